@@ -51,9 +51,6 @@ func (t Type) hintValue(s string, r Rules) string {
 	return r.offerType(hintAny)
 }
 
-// isCompactDate reports whether s is a valid date without dashes, such as 20261225.
-func isCompactDate(s string) bool { return addDashes(s) != s }
-
 // orSet appends a setting as an alternative to the advice. Key columns don't support these settings.
 func (r Rules) orSet(advice, setting string) string {
 	if r.IsKey {

@@ -1,11 +1,8 @@
 package value
 
 import (
-	"bytes"
-	"cmp"
 	"fmt"
 	"strconv"
-	"strings"
 	"unicode/utf8"
 )
 
@@ -78,47 +75,4 @@ func isCanonical(v any, s string) bool {
 		return v == s
 	}
 	return true // v is a []byte, which is always an exact copy of s
-}
-
-// Compare orders two primary key values. It also orders values of different Go types, so that all transactions that
-// sort with it lock rows in the same order. Values of types that can't be in a primary key sort first, and equal each
-// other.
-//
-// Strings and byte slices are compared bytewise. The database's own order may differ, for example if it stores a Uint64
-// as text.
-func Compare(a, b any) int {
-	switch x := a.(type) {
-	case int64:
-		if y, ok := b.(int64); ok {
-			return cmp.Compare(x, y)
-		}
-	case uint64:
-		if y, ok := b.(uint64); ok {
-			return cmp.Compare(x, y)
-		}
-	case string:
-		if y, ok := b.(string); ok {
-			return strings.Compare(x, y)
-		}
-	case []byte:
-		if y, ok := b.([]byte); ok {
-			return bytes.Compare(x, y)
-		}
-	}
-	return cmp.Compare(rank(a), rank(b))
-}
-
-// rank orders values of different Go types.
-func rank(v any) int {
-	switch v.(type) {
-	case int64:
-		return 1
-	case uint64:
-		return 2
-	case string:
-		return 3
-	case []byte:
-		return 4
-	}
-	return 0
 }

@@ -6,7 +6,6 @@ import (
 	"math"
 	"math/big"
 	"strings"
-	"time"
 )
 
 // A Merge says how a column's new value is combined with its stored value. It is the internal form of flush.Merge. With
@@ -135,30 +134,4 @@ func parseDecimals(a, b any) (x, y *big.Rat, ok bool) {
 	x, okX := new(big.Rat).SetString(PlainText(a))
 	y, okY := new(big.Rat).SetString(PlainText(b))
 	return x, y, okX && okY
-}
-
-// Compare orders two values of the type. Unlike the function Compare, it knows every kind.
-func (t Type) Compare(a, b any) int {
-	switch x := a.(type) {
-	case float64:
-		y, _ := b.(float64)
-		return cmp.Compare(x, y)
-	case time.Time:
-		y, _ := b.(time.Time)
-		return x.Compare(y)
-	case bool:
-		switch {
-		case a == b:
-			return 0
-		case x:
-			return 1
-		}
-		return -1
-	}
-	if t.Kind == Decimal {
-		if x, y, ok := parseDecimals(a, b); ok {
-			return x.Cmp(y)
-		}
-	}
-	return Compare(a, b)
 }

@@ -1,9 +1,7 @@
 package value
 
 import (
-	"bytes"
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
 )
@@ -61,46 +59,6 @@ func parseNumber(s string, buf []byte) (number, error) {
 	return n, nil
 }
 
-// shifted returns the integer part of |n| * 10^places. cut reports whether a fraction was discarded, and fits whether
-// the result is within the range of a uint64.
-func (n *number) shifted(places int) (whole uint64, cut, fits bool) {
-	var text [20]byte // the largest uint64 has 20 digits
-	end := n.point + places
-	switch {
-	case len(n.digits) == 0:
-		return 0, false, true
-	case end <= 0:
-		return 0, true, true
-	case end > len(text):
-		return 0, false, false
-	}
-	for i := range end {
-		text[i] = '0'
-		if i < len(n.digits) {
-			text[i] = n.digits[i]
-		}
-	}
-	whole, err := strconv.ParseUint(string(text[:end]), 10, 64)
-	return whole, len(n.digits) > end, err == nil
-}
-
-// decimalPlaces returns the number of digits after the decimal point. It is negative for an integer that ends in zeros.
-func (n *number) decimalPlaces() int { return len(n.digits) - n.point }
-
-// trim removes the zeros at both ends.
-func (n *number) trim() {
-	for len(n.digits) > 0 && n.digits[0] == '0' {
-		n.digits = n.digits[1:]
-		n.point--
-	}
-	for len(n.digits) > 0 && n.digits[len(n.digits)-1] == '0' {
-		n.digits = n.digits[:len(n.digits)-1]
-	}
-	if len(n.digits) == 0 {
-		*n = number{}
-	}
-}
-
 func leadingDigits(s string) (digits, rest string) {
 	i := 0
 	for i < len(s) && '0' <= s[i] && s[i] <= '9' {
@@ -128,128 +86,44 @@ func parseExponent(s string) (int, bool) {
 	return exponent, true
 }
 
-// LosesDigits reports whether s is a number that would be rounded if it were stored with scale decimal places. Trailing
-// zeros and floating-point noise don't count. As in PostgreSQL, scale can be negative: -3 rounds to thousands.
-func LosesDigits(s string, scale int) bool {
-	var buf [80]byte
-	n, err := parseNumber(s, buf[:0])
-	if err != nil {
-		return false
+// trim removes the zeros at both ends.
+func (n *number) trim() {
+	for len(n.digits) > 0 && n.digits[0] == '0' {
+		n.digits = n.digits[1:]
+		n.point--
 	}
-	return len(n.digits) > 0 && n.decimalPlaces() > scale && !n.endsInNoise(scale)
+	for len(n.digits) > 0 && n.digits[len(n.digits)-1] == '0' {
+		n.digits = n.digits[:len(n.digits)-1]
+	}
+	if len(n.digits) == 0 {
+		*n = number{}
+	}
 }
 
-// endsInNoise reports whether the digits beyond scale are the error of a computation with floats, as in
-// 19.990000000000002 or 99.9999999999986. Such a number is as long as a printed float, and has only zeros or
-// only nines from the scale until about where the precision of a float ends.
-func (n *number) endsInNoise(scale int) bool {
-	const exact = exactFloatDigits
-	const printed = 17      // digits of a printed float64; INCRBYFLOAT prints this many after the point
-	kept := n.point + scale // the number of significant digits within the scale
-	looksLikeFloat := len(n.digits) >= exact && min(len(n.digits), n.decimalPlaces()) <= printed
-	if !looksLikeFloat || kept > exact {
-		return false
-	}
-	run := n.countZerosOrNines(kept)
-	runEnd := max(n.point, 0) + scale + run // the number of digits up to the end of the run
-	// The run must reach the limit of a float's precision. Sums and differences have larger errors, so a long run may
-	// end earlier. With a scale of 2:
-	//
-	//	19.990000000000002  run 12, runEnd 16: noise
-	//	99.9999999999986    run 9, runEnd 13: noise
-	//	123456789.120001    run 3, runEnd 14: real digits
-	return (run >= 2 && runEnd > exact) || (run >= 4 && runEnd == exact) || (run >= 6 && runEnd >= exact-3)
-}
+// decimalPlaces returns the number of digits after the decimal point. It is negative for an integer that ends in zeros.
+func (n *number) decimalPlaces() int { return len(n.digits) - n.point }
 
-// countZerosOrNines returns the length of the run of zeros or of nines that begins at digits[start]. A negative start
-// refers to the zeros before the first significant digit.
-func (n *number) countZerosOrNines(start int) int {
-	if start < 0 {
-		return -start
-	}
-	rest := n.digits[start:]
-	zeros := len(rest) - len(bytes.TrimLeft(rest, "0"))
-	nines := len(rest) - len(bytes.TrimLeft(rest, "9"))
-	return max(zeros, nines)
-}
-
-func toInt64(s string) (any, error) {
-	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
-		return n, nil
-	}
-	whole, negative, ok := toWhole(s)
+// shifted returns the integer part of |n| * 10^places. cut reports whether a fraction was discarded, and fits whether
+// the result is within the range of a uint64.
+func (n *number) shifted(places int) (whole uint64, cut, fits bool) {
+	var text [20]byte // the largest uint64 has 20 digits
+	end := n.point + places
 	switch {
-	case ok && !negative && whole <= math.MaxInt64:
-		return int64(whole), nil
-	case ok && negative && whole <= -math.MinInt64:
-		return -int64(whole), nil
-	}
-	return nil, fmt.Errorf("%s is not a 64-bit integer", quote(s))
-}
-
-func toUint64(s string) (any, error) {
-	if n, err := strconv.ParseUint(s, 10, 64); err == nil {
-		return n, nil
-	}
-	whole, negative, ok := toWhole(s)
-	if !ok || negative {
-		return nil, fmt.Errorf("%s is not an unsigned 64-bit integer", quote(s))
-	}
-	return whole, nil
-}
-
-// toWhole reads a whole number in another notation, such as 1.0 or 1.7e9.
-func toWhole(s string) (whole uint64, negative, ok bool) {
-	var buf [40]byte
-	n, err := parseNumber(s, buf[:0])
-	if err != nil {
+	case len(n.digits) == 0:
+		return 0, false, true
+	case end <= 0:
+		return 0, true, true
+	case end > len(text):
 		return 0, false, false
 	}
-	whole, cut, fits := n.shifted(0)
-	return whole, n.negative, fits && !cut
-}
-
-// A rounding says which digits beyond its scale a Decimal may lose.
-type rounding int
-
-const (
-	roundNothing rounding = iota
-	roundNoise            // only floating-point noise; see endsInNoise
-	roundAll
-)
-
-func (t Type) toDecimal(s string, round rounding) (any, error) {
-	if !t.hasValidPrecision() {
-		return nil, errInvalid(t)
-	}
-	var buf [80]byte
-	n, err := parseNumber(s, buf[:0])
-	if err != nil {
-		return nil, err
-	}
-	if n.decimalPlaces() > t.Scale {
-		mayRound := round == roundAll || (round == roundNoise && n.endsInNoise(t.Scale))
-		if !mayRound {
-			return nil, fmt.Errorf("%s has more than %s after the point", quote(s), digitCount(t.Scale))
+	for i := range end {
+		text[i] = '0'
+		if i < len(n.digits) {
+			text[i] = n.digits[i]
 		}
-		n.round(t.Scale)
 	}
-	if n.point > t.Precision-t.Scale {
-		return nil, fmt.Errorf("%s has more than %s before the point", quote(s), digitCount(t.Precision-t.Scale))
-	}
-	var out [MaxPrecision + 3]byte // with a minus, a zero and a point
-	written := n.append(out[:0], t.Scale)
-	if string(written) == s {
-		return s, nil
-	}
-	return string(written), nil
-}
-
-func digitCount(n int) string {
-	if n == 1 {
-		return "1 digit"
-	}
-	return fmt.Sprintf("%d digits", n)
+	whole, err := strconv.ParseUint(string(text[:end]), 10, 64)
+	return whole, len(n.digits) > end, err == nil
 }
 
 // round rounds the number to scale digits after the point, half away from zero. The number
@@ -303,24 +177,3 @@ func (n *number) append(b []byte, scale int) []byte {
 	}
 	return b
 }
-
-// toFloat64 accepts the notation of a decimal only: strconv would also accept hexadecimal,
-// underscores, Inf and NaN.
-func toFloat64(s string) (any, error) {
-	var buf [40]byte
-	n, err := parseNumber(s, buf[:0])
-	if err != nil {
-		return nil, err
-	}
-	f, err := strconv.ParseFloat(s, 64)
-	if err != nil { // the syntax is valid, so this is an overflow
-		return nil, fmt.Errorf("%s is too large for a float64", quote(s))
-	}
-	if f == 0 && len(n.digits) > 0 {
-		return nil, fmt.Errorf("%s is too small for a float64", quote(s))
-	}
-	return f + 0, nil // -0 + 0 is 0
-}
-
-// IsNumber reports whether values of this kind can be added.
-func (k Kind) IsNumber() bool { return k == Int64 || k == Uint64 || k == Float64 || k == Decimal }

@@ -1,27 +1,11 @@
 package value
 
 import (
-	"bytes"
 	"fmt"
 	"strconv"
 	"time"
 	"unicode/utf8"
 )
-
-// Equal compares two results of Convert or FromDB for one column. Nil equals only nil.
-func Equal(a, b any) bool {
-	switch x := a.(type) {
-	case nil, string, int64, uint64, float64, bool:
-		return a == b
-	case []byte:
-		y, ok := b.([]byte)
-		return ok && bytes.Equal(x, y)
-	case time.Time:
-		y, ok := b.(time.Time)
-		return ok && x.Equal(y)
-	}
-	return false
-}
 
 const (
 	maxShownBytes  = 60 // bytes of a value in the text of Show

@@ -177,3 +177,6 @@ func (u Unit) String() string {
 func errInvalid(t Type) error {
 	return fmt.Errorf("not a valid type: {%d %d %d %d}", t.Kind, t.Precision, t.Scale, t.Unit)
 }
+
+// IsNumber reports whether values of this kind can be added.
+func (k Kind) IsNumber() bool { return k == Int64 || k == Uint64 || k == Float64 || k == Decimal }
