@@ -39,59 +39,72 @@ func parseStatement(syntax *Syntax, text string, names []string) (*Statement, er
 	if err != nil {
 		return nil, err
 	}
-	for len(tokens) > 0 && tokens[len(tokens)-1].Is(";") {
-		tokens = tokens[:len(tokens)-1]
-	}
+	tokens = trimTrailingSemicolons(tokens)
 	if len(tokens) == 0 {
 		return nil, errors.New("it is empty: write a statement, or remove it")
 	}
-	s := &Statement{Tokens: tokens}
-	if err := s.findVerb(syntax); err != nil {
+
+	s := &Statement{Tokens: tokens, Verb: findVerb(tokens)}
+	if err := s.checkVerb(syntax); err != nil {
 		return nil, err
 	}
-	for i, t := range tokens {
+	for i := range tokens {
 		if err := s.checkToken(syntax, i, names); err != nil {
 			return nil, err
 		}
-		if t.Kind == Param {
-			tokens[i].Param = slices.Index(names, t.paramName())
-			s.Params = append(s.Params, tokens[i].Param)
-		}
 	}
+
+	s.bindParams(names)
 	return s, nil
 }
 
-// findVerb sets s.Verb. It returns an error for any kind of statement that might end the worker's transaction.
-func (s *Statement) findVerb(syntax *Syntax) error {
-	isVerb := func(t Token) bool {
-		return t.Depth == 0 && t.Is("INSERT", "UPDATE", "DELETE", "REPLACE", "MERGE", "SELECT")
+func trimTrailingSemicolons(tokens []Token) []Token {
+	for len(tokens) > 0 && tokens[len(tokens)-1].Is(";") {
+		tokens = tokens[:len(tokens)-1]
 	}
-	if s.At(0).Is("WITH") {
-		// Verbs in common table expressions are in parentheses, so isVerb skips them. If there is no main verb, s.Verb
-		// stays at WITH, which is rejected below.
-		s.Verb = max(0, slices.IndexFunc(s.Tokens, isVerb))
-	}
-	switch verb := s.At(s.Verb); {
-	case isVerb(verb):
-		return nil
-	case verb.Is("CALL") && syntax.SafeCalls: // the server rejects a COMMIT inside the procedure
-		return nil
-	case verb.Is("CALL") && syntax.CommittingCalls:
-		return errors.New("a procedure could commit the worker's transaction: list its statements, or make it a function and write SELECT name(...)")
-	}
-	return fmt.Errorf("it begins with %s, but has to stay within the transaction that the worker begins and commits: write an INSERT, UPDATE, DELETE, MERGE, REPLACE or SELECT", s.At(0).Text)
+	return tokens
 }
 
-// reservedTables are the worker's own tables.
-var reservedTables = []string{"lockkeeper_fence", "lockkeeper_taken", "lockkeeper_parked"}
+// findVerb returns the index of the statement's main keyword. That is the first token, unless common table
+// expressions come before it: the verb of "WITH old AS (SELECT ...) DELETE ..." is DELETE.
+func findVerb(tokens []Token) int {
+	if tokens[0].Is("WITH") {
+		if i := slices.IndexFunc(tokens, isDataVerb); i >= 0 {
+			return i
+		}
+	}
+	return 0
+}
+
+// isDataVerb reports whether t is a keyword that reads or writes rows, outside of any parentheses.
+func isDataVerb(t Token) bool {
+	return t.Depth == 0 && t.Is("INSERT", "UPDATE", "DELETE", "REPLACE", "MERGE", "SELECT")
+}
+
+// checkVerb returns an error for any kind of statement that might end the worker's transaction.
+func (s *Statement) checkVerb(syntax *Syntax) error {
+	switch verb := s.At(s.Verb); {
+	case isDataVerb(verb):
+		return nil
+	case verb.Is("CALL") && syntax.SafeCalls:
+		// The server rejects a COMMIT inside the procedure.
+		return nil
+	case verb.Is("CALL") && syntax.CommittingCalls:
+		return errors.New("a procedure could commit the worker's transaction: " +
+			"list its statements, or make it a function and write SELECT name(...)")
+	}
+	return fmt.Errorf(
+		"it begins with %s, but has to stay within the transaction that the worker begins and commits: "+
+			"write an INSERT, UPDATE, DELETE, MERGE, REPLACE or SELECT", s.At(0).Text)
+}
 
 // checkToken returns an error if token i is not allowed in a user's statement.
 func (s *Statement) checkToken(syntax *Syntax, i int, names []string) error {
-	if placeholder := s.driverPlaceholder(syntax, i, names); placeholder != "" {
+	if placeholder, found := s.driverPlaceholder(syntax, i, names); found {
 		return fmt.Errorf("the placeholder %s is not supported: %s", placeholder, offerNames(names))
 	}
+
 	t := s.At(i)
-	isStringLiteral := t.Text[0] == '\''
 	switch {
 	case t.Is(";"):
 		return errors.New("it has several statements: put each in its own list item")
@@ -101,44 +114,51 @@ func (s *Statement) checkToken(syntax *Syntax, i int, names []string) error {
 		return errors.New("SELECT with INTO creates a table or a file: use INSERT INTO ... SELECT")
 	case s.isOrRollback(i):
 		return errors.New("OR ROLLBACK would end the worker's transaction: leave it out")
-	case !isStringLiteral && slices.Contains(reservedTables, strings.ToLower(t.Name())):
+	case namesReservedTable(t):
 		return fmt.Errorf("the table %s is reserved for the worker: use a table of your own", t.Name())
 	}
 	return nil
 }
 
-// driverPlaceholder returns the driver-style placeholder (?, $1, @name or %s) that starts at token i, or "" if there is
-// none. The same characters also occur in operators, so the neighboring tokens decide.
-func (s *Statement) driverPlaceholder(syntax *Syntax, i int, names []string) string {
-	previous := s.At(i - 1)
-	t := s.At(i)
-	next := s.At(i + 1)
-	switch {
-	case t.Kind == Word && t.Text[0] == '$':
-		return t.Text
-	case t.Is("?"):
-		// The JSON operators in "data ? 'a'" and "data @? '$.a'" are not placeholders.
-		isOperator := syntax.QuestionOperators && (previous.endsOperand() || previous.Is("@"))
-		if !isOperator {
-			return t.Text
-		}
-	case t.Is("@"):
-		endsOperator := previous.Is("<", "@") // <@ or @@
-		hasSpaceAfter := next.before != ""
-		if endsOperator || hasSpaceAfter {
-			return ""
-		}
-		// Where @name can be a variable, it counts as a placeholder only if it names one of the mapping's values.
-		if syntax.AtPlaceholders || slices.Contains(names, next.Text) {
-			return t.Text + next.Text
-		}
-	case t.Is("%"):
-		isModulo := previous.endsOperand()
-		if !isModulo && next.Is("S", "D", "(") { // %s, %d or %(name)s
-			return t.Text + next.Text
-		}
+// driverPlaceholder returns the driver-style placeholder ($1, ?, @name or %s) that starts at token i, if any.
+// The same characters also occur in operators, so the neighboring tokens decide.
+func (s *Statement) driverPlaceholder(syntax *Syntax, i int, names []string) (string, bool) {
+	switch t := s.At(i); {
+	case t.Kind == Word && strings.HasPrefix(t.Text, "$"):
+		return t.Text, true
+	case t.Is("?") && !s.isQuestionOperator(syntax, i):
+		return t.Text, true
+	case t.Is("@") && s.isAtPlaceholder(syntax, i, names):
+		return t.Text + s.At(i+1).Text, true
+	case t.Is("%") && s.isPercentPlaceholder(i):
+		return t.Text + s.At(i+1).Text, true
 	}
-	return ""
+	return "", false
+}
+
+// isQuestionOperator reports whether the ? at token i is a JSON operator, as in data ? 'a' or data @? '$.a'.
+func (s *Statement) isQuestionOperator(syntax *Syntax, i int) bool {
+	previous := s.At(i - 1)
+	return syntax.QuestionOperators && (previous.endsOperand() || previous.Is("@"))
+}
+
+// isAtPlaceholder reports whether the @ at token i starts a placeholder such as @name.
+func (s *Statement) isAtPlaceholder(syntax *Syntax, i int, names []string) bool {
+	next := s.At(i + 1)
+	endsOperator := s.At(i-1).Is("<", "@") // <@ or @@
+	hasSpaceAfter := next.before != ""
+	if endsOperator || hasSpaceAfter {
+		return false
+	}
+
+	// Where @name can be a variable, it counts as a placeholder only if it names one of the mapping's values.
+	return syntax.AtPlaceholders || slices.Contains(names, next.Text)
+}
+
+// isPercentPlaceholder reports whether the % at token i starts %s, %d or %(name)s.
+func (s *Statement) isPercentPlaceholder(i int) bool {
+	isModulo := s.At(i - 1).endsOperand()
+	return !isModulo && s.At(i+1).Is("S", "D", "(")
 }
 
 // isSelectInto reports whether token i is the INTO of a SELECT that writes to a table or file.
@@ -151,6 +171,25 @@ func (s *Statement) isSelectInto(i int) bool {
 // isOrRollback reports whether token i ends an OR ROLLBACK that directly follows the verb, as in INSERT OR ROLLBACK.
 func (s *Statement) isOrRollback(i int) bool {
 	return i == s.Verb+2 && s.At(i-1).Is("OR") && s.At(i).Is("ROLLBACK")
+}
+
+// reservedTables are the worker's own tables.
+var reservedTables = []string{"lockkeeper_fence", "lockkeeper_taken", "lockkeeper_parked"}
+
+func namesReservedTable(t Token) bool {
+	isStringLiteral := strings.HasPrefix(t.Text, "'")
+	return !isStringLiteral && slices.Contains(reservedTables, strings.ToLower(t.Name()))
+}
+
+// bindParams records which of names each parameter refers to, both in its token and in s.Params.
+func (s *Statement) bindParams(names []string) {
+	for i, t := range s.Tokens {
+		if t.Kind == Param {
+			nameIndex := slices.Index(names, t.paramName())
+			s.Tokens[i].Param = nameIndex
+			s.Params = append(s.Params, nameIndex)
+		}
+	}
 }
 
 // offerNames returns the part of an error message that tells the user which parameters are available.

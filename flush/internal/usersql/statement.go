@@ -56,7 +56,7 @@ func (s *Statement) EnclosingFunction(i int) Token {
 // QualifiedName parses the "table" or "schema.table" that begins at token i.
 func (s *Statement) QualifiedName(i int) TableName {
 	if s.At(i + 1).Is(".") {
-		return TableName{s.At(i).Name(), s.At(i + 2).Name()}
+		return TableName{Schema: s.At(i).Name(), Name: s.At(i + 2).Name()}
 	}
 	return TableName{Name: s.At(i).Name()}
 }

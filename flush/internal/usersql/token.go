@@ -66,8 +66,16 @@ func (t Token) paramName() string { return t.Text[1:] }
 // endsOperand reports whether a binary operator can follow the token. That is true of a name, a literal or a closing
 // bracket, but not of a keyword that introduces an expression: ? is an operator in "data ?", but not in "WHERE ?".
 func (t Token) endsOperand() bool {
-	if t.Kind == Word {
-		return !t.Is("SELECT", "WHERE", "CASE", "WHEN", "THEN", "ELSE", "AND", "OR", "NOT", "LIKE", "ILIKE", "BETWEEN", "FROM", "LIMIT")
+	switch t.Kind {
+	case Word:
+		return !t.Is(keywordsBeforeOperand...)
+	case Sign:
+		return t.Is(")", "]")
 	}
-	return t.Kind != Sign || t.Is(")", "]")
+	return true
+}
+
+var keywordsBeforeOperand = []string{
+	"SELECT", "WHERE", "CASE", "WHEN", "THEN", "ELSE",
+	"AND", "OR", "NOT", "LIKE", "ILIKE", "BETWEEN", "FROM", "LIMIT",
 }

@@ -3,45 +3,67 @@ package usersql
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// splitTokens cuts a statement into tokens.
+// splitTokens cuts a statement into tokens. Whitespace and comments are attached to the token that follows
+// them, so that [Statement.Rewrite] can put the text together again.
 func (syntax *Syntax) splitTokens(text string) ([]Token, error) {
 	var tokens []Token
+	previousEnd := 0
+	for offset := 0; offset < len(text); {
+		token, err := syntax.nextToken(text[offset:], tokens)
+		if err != nil {
+			return nil, err
+		}
+
+		end := offset + len(token.Text)
+		if token.Kind != blank {
+			token.before = text[previousEnd:offset]
+			tokens = append(tokens, token)
+			previousEnd = end
+		}
+		offset = end
+	}
+
+	setDepths(tokens)
+	return tokens, nil
+}
+
+// setDepths sets the Depth of each token. A parenthesis has the depth of the text outside it.
+func setDepths(tokens []Token) {
 	depth := 0
-	blankFrom := 0 // start of the whitespace and comments before the next token
-	for at := 0; at < len(text); {
-		rest := text[at:]
-		if slices.ContainsFunc(syntax.ExecutableComments, func(opening string) bool { return strings.HasPrefix(rest, opening) }) {
-			return nil, errors.New("it has a comment that the server would run: write its content without /*! and */")
-		}
-		kind, n := syntax.measureToken(rest)
-		if n == unterminated {
-			return nil, fmt.Errorf("the quote or comment at %s is unterminated: close it", value.Show(rest))
-		}
-		if kind == Param && syntax.ArraySlices && isSliceColon(tokens) {
-			kind = Sign
-			n = len(":")
-		}
-		at += n
-		if kind == blank {
-			continue
-		}
-		if rest[0] == ')' {
+	for i, token := range tokens {
+		if token.Text == ")" {
 			depth--
 		}
-		tokens = append(tokens, Token{Kind: kind, Text: rest[:n], before: text[blankFrom : at-n], Depth: depth})
-		if rest[0] == '(' {
+		tokens[i].Depth = depth
+		if token.Text == "(" {
 			depth++
 		}
-		blankFrom = at
 	}
-	return tokens, nil
+}
+
+// nextToken returns the token that rest starts with, given the tokens that precede it.
+func (syntax *Syntax) nextToken(rest string, preceding []Token) (Token, error) {
+	for _, opening := range syntax.ExecutableComments {
+		if strings.HasPrefix(rest, opening) {
+			return Token{}, errors.New(
+				"it has a comment that the server would run: write its content without /*! and */")
+		}
+	}
+
+	token, ok := syntax.scanToken(rest)
+	if !ok {
+		return Token{}, fmt.Errorf("the quote or comment at %s is unterminated: close it", value.Show(rest))
+	}
+	if token.Kind == Param && syntax.ArraySlices && isSliceColon(preceding) {
+		return Token{Kind: Sign, Text: ":"}, nil
+	}
+	return token, nil
 }
 
 // isSliceColon reports whether a colon after these tokens separates the bounds of a slice, as in tags[1:n].
@@ -57,43 +79,25 @@ func isSliceColon(before []Token) bool {
 	return open > 0 && before[len(before)-1].endsOperand()
 }
 
-// unterminated is the length that the measure functions return for a quote or comment that is never closed.
-const unterminated = -1
-
-// measureToken returns the kind of the first token in s, and its length in bytes or unterminated.
-func (syntax *Syntax) measureToken(s string) (TokenKind, int) {
-	switch c := s[0]; {
-	case c <= ' ': // a space or control character
-		return blank, 1
+// scanToken returns the token that s starts with. Like the other scan functions, it returns false for a quote
+// or comment that is never closed.
+func (syntax *Syntax) scanToken(s string) (Token, bool) {
+	switch {
+	case isSpaceOrControl(s[0]):
+		return Token{Kind: blank, Text: s[:1]}, true
 	case syntax.startsLineComment(s):
-		endsLine := func(r rune) bool { return r == '\n' || (r == '\r' && syntax.ReturnEndsComment) }
-		return blank, measureRun(s, func(r rune) bool { return !endsLine(r) })
+		return syntax.scanLineComment(s), true
 	case strings.HasPrefix(s, "/*"):
-		return blank, measureComment(s, syntax.NestedComments)
-	case c == '\'', c == '"', c == '`' && syntax.BacktickQuotes:
-		return Quoted, measureQuoted(s, 0, syntax.BackslashEscapes && c != '`')
-	case syntax.EscapeStrings && (strings.HasPrefix(s, "E'") || strings.HasPrefix(s, "e'")):
-		const backslashEscapes = true
-		return Quoted, measureQuoted(s, len("E"), backslashEscapes)
-	case c == '[' && syntax.BracketQuotes:
-		return Quoted, measureEnclosed(s, "]")
-	case strings.HasPrefix(s, "::"), strings.HasPrefix(s, "||"): // as one token, the cast in x::int isn't read as :int
-		return Sign, 2
-	case c == ':', c == '$': // a lone colon or a placeholder such as $1 is handled after the switch
-		n := 1 + measureRun(s[1:], isNameRune)
-		if c == ':' && n > 1 {
-			return Param, n
-		}
-		if c == '$' && syntax.DollarQuotes && strings.HasPrefix(s[n:], "$") {
-			delimiter := s[:n+1] // $$ or $tag$
-			return Quoted, measureEnclosed(s, delimiter)
-		}
+		return syntax.scanBlockComment(s)
 	}
-	if n := measureRun(s, func(r rune) bool { return isNameRune(r) || r == '$' }); n > 0 {
-		return Word, n
+
+	if style, isQuoted := syntax.detectQuoteStyle(s); isQuoted {
+		return style.scan(s)
 	}
-	return Sign, 1
+	return scanUnquoted(s), true
 }
+
+func isSpaceOrControl(c byte) bool { return c <= ' ' }
 
 func (syntax *Syntax) startsLineComment(s string) bool {
 	if s[0] == '#' {
@@ -103,59 +107,120 @@ func (syntax *Syntax) startsLineComment(s string) bool {
 	if !hasDashes {
 		return false
 	}
-	return !syntax.DashesNeedSpace || rest == "" || rest[0] <= ' '
+	return !syntax.DashesNeedSpace || rest == "" || isSpaceOrControl(rest[0])
 }
+
+func (syntax *Syntax) scanLineComment(s string) Token {
+	comment, _, _ := strings.Cut(s, "\n")
+	if syntax.ReturnEndsComment {
+		comment, _, _ = strings.Cut(comment, "\r")
+	}
+	return Token{Kind: blank, Text: comment}
+}
+
+func (syntax *Syntax) scanBlockComment(s string) (Token, bool) {
+	depth := 1
+	for end := len("/*"); end < len(s); {
+		switch rest := s[end:]; {
+		case strings.HasPrefix(rest, "*/"):
+			depth--
+			end += len("*/")
+		case syntax.NestedComments && strings.HasPrefix(rest, "/*"):
+			depth++
+			end += len("/*")
+		default:
+			end++
+		}
+		if depth == 0 {
+			return Token{Kind: blank, Text: s[:end]}, true
+		}
+	}
+	return Token{}, false
+}
+
+// A quoteStyle is one way to write a string literal or a quoted identifier.
+type quoteStyle struct {
+	opening, closing string
+
+	doublingEscapes  bool // a doubled closing quote doesn't end the token
+	backslashEscapes bool // a quote after a backslash doesn't end the token
+}
+
+// detectQuoteStyle returns the style of the opening quote that s starts with, if there is one.
+func (syntax *Syntax) detectQuoteStyle(s string) (quoteStyle, bool) {
+	switch first := s[:1]; {
+	case first == "'" || first == `"`:
+		return quoteStyle{
+			opening:          first,
+			closing:          first,
+			doublingEscapes:  true,
+			backslashEscapes: syntax.BackslashEscapes,
+		}, true
+	case syntax.EscapeStrings && (strings.HasPrefix(s, "E'") || strings.HasPrefix(s, "e'")):
+		return quoteStyle{
+			opening:          s[:len("E'")],
+			closing:          "'",
+			doublingEscapes:  true,
+			backslashEscapes: true,
+		}, true
+	case syntax.BacktickQuotes && first == "`":
+		return quoteStyle{opening: "`", closing: "`", doublingEscapes: true}, true
+	case syntax.BracketQuotes && first == "[":
+		return quoteStyle{opening: "[", closing: "]"}, true
+	case syntax.DollarQuotes && first == "$":
+		tag := leadingRun(s[1:], isNameRune)
+		if delimiter := "$" + tag + "$"; strings.HasPrefix(s, delimiter) {
+			return quoteStyle{opening: delimiter, closing: delimiter}, true
+		}
+	}
+	return quoteStyle{}, false
+}
+
+// scan returns the quoted token that s starts with, including its quotes.
+func (q quoteStyle) scan(s string) (Token, bool) {
+	doubled := q.closing + q.closing
+	for end := len(q.opening); end < len(s); {
+		switch rest := s[end:]; {
+		case q.backslashEscapes && rest[0] == '\\':
+			end += len(`\'`)
+		case q.doublingEscapes && strings.HasPrefix(rest, doubled):
+			end += len(doubled)
+		case strings.HasPrefix(rest, q.closing):
+			end += len(q.closing)
+			return Token{Kind: Quoted, Text: s[:end]}, true
+		default:
+			end++
+		}
+	}
+	return Token{}, false
+}
+
+// scanUnquoted returns the parameter, word or sign that s starts with.
+func scanUnquoted(s string) Token {
+	// Keeping :: together stops the cast in x::int from being read as the parameter :int.
+	if strings.HasPrefix(s, "::") || strings.HasPrefix(s, "||") {
+		return Token{Kind: Sign, Text: s[:2]}
+	}
+	if afterColon, hasColon := strings.CutPrefix(s, ":"); hasColon {
+		if name := leadingRun(afterColon, isNameRune); name != "" {
+			return Token{Kind: Param, Text: ":" + name}
+		}
+	}
+	if word := leadingRun(s, isWordRune); word != "" {
+		return Token{Kind: Word, Text: word}
+	}
+	return Token{Kind: Sign, Text: s[:1]}
+}
+
+// leadingRun returns the longest prefix of s whose runes all satisfy belongs.
+func leadingRun(s string, belongs func(rune) bool) string {
+	rest := strings.TrimLeftFunc(s, belongs)
+	return s[:len(s)-len(rest)]
+}
+
+// isWordRune also accepts the dollar sign, so that a placeholder such as $1 is one Word.
+func isWordRune(r rune) bool { return isNameRune(r) || r == '$' }
 
 func isNameRune(r rune) bool {
 	return r == '_' || r > unicode.MaxASCII || unicode.IsLetter(r) || unicode.IsDigit(r)
-}
-
-// measureRun returns the length of the longest prefix of s whose runes all satisfy belongs.
-func measureRun(s string, belongs func(rune) bool) int {
-	return len(s) - len(strings.TrimLeftFunc(s, belongs))
-}
-
-// measureEnclosed returns the length of a token such as [name] or $tag$text$tag$. Its opening delimiter must have the
-// same length as closing.
-func measureEnclosed(s, closing string) int {
-	n := strings.Index(s[len(closing):], closing)
-	if n < 0 {
-		return unterminated
-	}
-	return n + 2*len(closing)
-}
-
-// measureQuoted returns the length of a quoted token whose opening quote is s[open].
-func measureQuoted(s string, open int, backslashEscapes bool) int {
-	quote := s[open]
-	for i := open + 1; i < len(s); i++ {
-		switch {
-		case s[i] == '\\' && backslashEscapes:
-			i++
-		case s[i] == quote && i+1 < len(s) && s[i+1] == quote: // a doubled quote doesn't end the token
-			i++
-		case s[i] == quote:
-			return i + 1
-		}
-	}
-	return unterminated
-}
-
-// measureComment returns the length of the block comment that s begins with.
-func measureComment(s string, nests bool) int {
-	depth := 1
-	for i := len("/*"); i+1 < len(s); i++ {
-		switch {
-		case s[i:i+2] == "*/":
-			depth--
-			i++
-			if depth == 0 {
-				return i + 1
-			}
-		case s[i:i+2] == "/*" && nests:
-			depth++
-			i++
-		}
-	}
-	return unterminated
 }

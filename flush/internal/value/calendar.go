@@ -11,8 +11,8 @@ import (
 // A Calendar holds a column's time zone, and enables extra input formats such as 2026/12/25 and IANA zone names. A nil
 // Calendar is valid: it uses UTC and accepts none of the extra formats. A Calendar is safe for concurrent use.
 type Calendar struct {
-	Zone  *time.Location // for times without a zone or offset; nil means UTC
-	named sync.Map       // cache of the zones that appeared in values
+	Zone          *time.Location // for times without a zone or offset; nil means UTC
+	zonesBySuffix sync.Map       // caches the *time.Location for a suffix such as " Europe/Berlin"
 }
 
 func (c *Calendar) hasZone() bool { return c != nil && c.Zone != nil }
@@ -37,49 +37,76 @@ func errUnknownZone(name string) error {
 // ambiguous: CST is a zone in both China and America.
 var zoneName = regexp.MustCompile(`^( | ?\[)[A-Z][a-zA-Z]+(/[A-Z][\w+-]+){1,2}]?$`)
 
-// readOffset parses a timestamp's zone suffix, such as "", "+01:00" or " Europe/Berlin", and returns the UTC offset in
-// seconds. A zone's offset depends on the date, so wall gives the timestamp's local time, converted to Unix seconds as
-// if it were UTC.
-func (c *Calendar) readOffset(text string, wall int64) (int64, bool) {
-	if text == "" && c.hasZone() {
-		return offsetIn(c.Zone, wall), true
+// readOffset parses a timestamp's zone suffix, such as "", "+01:00" or " Europe/Berlin", and returns the UTC
+// offset in seconds. A zone's offset depends on the date, so it also needs the timestamp's local time.
+func (c *Calendar) readOffset(suffix string, wall wallTime) (int64, bool) {
+	if suffix == "" && c.hasZone() {
+		return wall.offsetIn(c.Zone), true
 	}
-	if offset, ok := parseOffset(text); ok || c == nil { // a nil Calendar doesn't accept zone names
-		return offset, ok
+	if offset, ok := parseOffset(suffix); ok {
+		return offset, true
 	}
-	if known, ok := c.named.Load(text); ok {
-		return offsetIn(known.(*time.Location), wall), true
+	if zone, ok := c.loadNamedZone(suffix); ok {
+		return wall.offsetIn(zone), true
 	}
-	if !zoneName.MatchString(text) {
-		return 0, false
-	}
-	text = strings.Clone(text) // so that the cache doesn't retain the large value that text may be part of
-	named, err := LoadZone(strings.Trim(text, " []"))
-	if err != nil {
-		return 0, false
-	}
-	c.named.Store(text, named)
-	return offsetIn(named, wall), true
+	return 0, false
 }
 
-// offsetIn returns the UTC offset of a local time. A time that is skipped or repeated by a DST transition gets the offset
-// from before the transition, which time.Date does not guarantee.
-func offsetIn(zone *time.Location, wall int64) int64 {
-	offsetAt := func(moment int64) int64 {
-		_, offset := time.Unix(moment, 0).In(zone).Zone()
-		return int64(offset)
+// loadNamedZone loads and caches the zone that a suffix names. A nil Calendar accepts no names.
+func (c *Calendar) loadNamedZone(suffix string) (*time.Location, bool) {
+	if c == nil {
+		return nil, false
 	}
-	// wall is less than a day from the instant that it denotes, so these two samples enclose any transition there.
+	if cached, ok := c.zonesBySuffix.Load(suffix); ok {
+		return cached.(*time.Location), true
+	}
+	if !zoneName.MatchString(suffix) {
+		return nil, false
+	}
+
+	// The suffix may be a substring of a large value, which the cache must not keep in memory.
+	suffix = strings.Clone(suffix)
+	zone, err := LoadZone(strings.Trim(suffix, " []"))
+	if err != nil {
+		return nil, false
+	}
+	c.zonesBySuffix.Store(suffix, zone)
+	return zone, true
+}
+
+// A wallTime is what a local clock shows, converted to Unix seconds as if that clock were in UTC.
+type wallTime int64
+
+// unix returns the real Unix time, given that the clock is offset seconds ahead of UTC.
+func (w wallTime) unix(offset int64) int64 { return int64(w) - offset }
+
+// offsetIn returns the UTC offset of zone when its clocks show w. A time that is skipped or repeated by a DST
+// transition gets the offset from before the transition, which time.Date does not guarantee.
+func (w wallTime) offsetIn(zone *time.Location) int64 {
+	// No zone is a whole day from UTC, so these two samples enclose any transition at w.
 	const day = 24 * 60 * 60
-	before := offsetAt(wall - day)
-	after := offsetAt(wall + day)
-	// An offset is valid if the zone uses it at the resulting instant. Both are valid for a repeated time, and neither
-	// is for a skipped one.
-	isValid := func(offset int64) bool { return offsetAt(wall-offset) == offset }
-	if before != after && !isValid(before) && isValid(after) {
+	before := offsetAt(zone, int64(w)-day)
+	after := offsetAt(zone, int64(w)+day)
+	if before == after {
+		return before
+	}
+
+	if !w.occursWithOffset(zone, before) && w.occursWithOffset(zone, after) {
 		return after
 	}
 	return before
+}
+
+// occursWithOffset reports whether the clocks in zone ever show w while offset is in effect. At a DST
+// transition, a repeated time occurs with both offsets, and a skipped time with neither.
+func (w wallTime) occursWithOffset(zone *time.Location, offset int64) bool {
+	return offsetAt(zone, w.unix(offset)) == offset
+}
+
+// offsetAt returns how many seconds zone is ahead of UTC at a Unix time.
+func offsetAt(zone *time.Location, unixSeconds int64) int64 {
+	_, offset := time.Unix(unixSeconds, 0).In(zone).Zone()
+	return int64(offset)
 }
 
 // FromClock converts the current time to a value of t, which must be a Timestamp or Date type.
@@ -111,5 +138,6 @@ func FromWallClock(v any, zone *time.Location) any {
 	if !isTime || zone == nil {
 		return v
 	}
-	return wall.Add(-time.Duration(offsetIn(zone, wall.Unix())) * time.Second)
+	offset := wallTime(wall.Unix()).offsetIn(zone)
+	return wall.Add(-time.Duration(offset) * time.Second)
 }

@@ -47,11 +47,11 @@ func Compare(a, b any) int {
 			return bytes.Compare(x, y)
 		}
 	}
-	return cmp.Compare(rank(a), rank(b))
+	return cmp.Compare(typeOrder(a), typeOrder(b))
 }
 
-// rank orders values of different Go types.
-func rank(v any) int {
+// typeOrder orders values of different Go types.
+func typeOrder(v any) int {
 	switch v.(type) {
 	case int64:
 		return 1
@@ -75,18 +75,27 @@ func (t Type) Compare(a, b any) int {
 		y, _ := b.(time.Time)
 		return x.Compare(y)
 	case bool:
-		switch {
-		case a == b:
-			return 0
-		case x:
-			return 1
-		}
-		return -1
+		return compareBool(x, b)
 	}
+
+	// Decimals are held as strings, whose bytewise order would put "10" before "9".
 	if t.Kind == Decimal {
-		if x, y, ok := parseDecimals(a, b); ok {
+		x, okX := decimalToRat(a)
+		y, okY := decimalToRat(b)
+		if okX && okY {
 			return x.Cmp(y)
 		}
 	}
 	return Compare(a, b)
+}
+
+// compareBool orders false before true.
+func compareBool(a bool, b any) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
 }

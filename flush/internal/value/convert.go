@@ -67,7 +67,10 @@ func (t Type) explainValue(s string, r Rules, cause error) error {
 func (t Type) convert(s string, r Rules) (any, error) {
 	switch t.Kind {
 	case Text:
-		return toText(s, r.Replace)
+		if r.Replace {
+			return toRepairedText(s)
+		}
+		return toText(s)
 	case Bytes:
 		return []byte(s), nil
 	case Int64:
@@ -86,46 +89,57 @@ func (t Type) convert(s string, r Rules) (any, error) {
 	case Timestamp:
 		return t.toTimestamp(s, r.Calendar)
 	case Date:
-		// toDate always parses a date with dashes. Its second argument is only the example that an error shows.
+		example := "2006-01-02"
 		if t.IsCompact {
-			return toDate(r.Calendar.normalize(addDashes(s)), "20060102")
+			example = "20060102"
+			s = addDashes(s)
 		}
-		return toDate(r.Calendar.normalize(s), "2006-01-02")
+		return toDate(r.Calendar.normalize(s), example)
 	case UUID:
 		return toUUID(s)
 	case JSON:
-		return toJSON(s, r.SyntaxOnly)
+		if r.SyntaxOnly && isWellFormedJSON(s) {
+			return s, nil
+		}
+		return toJSON(s)
 	}
 	return nil, errInvalid(t)
 }
 
-// toText accepts valid UTF-8 without NUL bytes. If replace is set, it substitutes U+FFFD for the offending bytes,
-// unless s is a serialized Java or Python object, which the substitution would corrupt.
-func toText(s string, replace bool) (any, error) {
-	valid := utf8.ValidString(s)
-	nul := strings.IndexByte(s, 0) >= 0
-	switch {
-	case valid && !nul:
-		return s, nil
-	case replace && !isJava(s) && !isPickle(s):
-		return strings.ReplaceAll(strings.ToValidUTF8(s, "\uFFFD"), "\x00", "\uFFFD"), nil
-	case !valid:
+// toText accepts valid UTF-8 without NUL bytes.
+func toText(s string) (any, error) {
+	if !utf8.ValidString(s) {
 		return nil, fmt.Errorf("%s is not UTF-8", quote(s))
 	}
-	return nil, fmt.Errorf("%s has a NUL byte", quote(s))
+	if hasNUL(s) {
+		return nil, fmt.Errorf("%s has a NUL byte", quote(s))
+	}
+	return s, nil
 }
 
-// toBool parses a boolean, ignoring case. It folds only ASCII letters, because strings.EqualFold would accept "yeſ".
+// toRepairedText substitutes U+FFFD for the bytes that toText rejects.
+func toRepairedText(s string) (any, error) {
+	if utf8.ValidString(s) && !hasNUL(s) {
+		return s, nil
+	}
+	// The substitution would corrupt a serialized object, so let toText reject it.
+	if isJava(s) || isPickle(s) {
+		return toText(s)
+	}
+
+	valid := strings.ToValidUTF8(s, "\uFFFD")
+	return strings.ReplaceAll(valid, "\x00", "\uFFFD"), nil
+}
+
+func hasNUL(s string) bool { return strings.IndexByte(s, 0) >= 0 }
+
+// toBool parses a boolean, ignoring case.
 func toBool(s string) (any, error) {
-	var lower [len("false")]byte // fits the longest accepted word
-	if len(s) <= len(lower) {
-		for i := range len(s) {
-			lower[i] = s[i]
-			if 'A' <= s[i] && s[i] <= 'Z' {
-				lower[i] += 'a' - 'A'
-			}
-		}
-		switch string(lower[:len(s)]) {
+	const longestWord = "false"
+	if len(s) <= len(longestWord) {
+		var buf [len(longestWord)]byte
+		lower := appendLowerASCII(buf[:0], s)
+		switch string(lower) {
 		case "1", "true", "t", "yes", "y", "on", "1.0":
 			return true, nil
 		case "0", "false", "f", "no", "n", "off", "0.0":
@@ -135,33 +149,67 @@ func toBool(s string) (any, error) {
 	return nil, fmt.Errorf("%s is not a bool", quote(s))
 }
 
-// toUUID parses 32 hexadecimal digits, either bare or grouped 8-4-4-4-12 by dashes, which makes 36 bytes. It returns
-// the grouped form in lowercase.
-func toUUID(s string) (any, error) {
-	var buf [32]byte
-	digits := buf[:0]
-	switch {
-	case len(s) == 32:
-		digits = append(digits, s...)
-	case len(s) == 36 && s[8] == '-' && s[13] == '-' && s[18] == '-' && s[23] == '-':
-		for _, group := range [...]string{s[:8], s[9:13], s[14:18], s[19:23], s[24:]} {
-			digits = append(digits, group...)
+// appendLowerASCII appends s to b in lowercase. It changes only ASCII letters, because Unicode case folding
+// would treat "yeſ" as "yes".
+func appendLowerASCII(b []byte, s string) []byte {
+	for i := range len(s) {
+		c := s[i]
+		if 'A' <= c && c <= 'Z' {
+			c += 'a' - 'A'
 		}
+		b = append(b, c)
 	}
-	var raw [16]byte
-	if n, _ := hex.Decode(raw[:], digits); n != len(raw) { // n falls short for a wrong layout or an invalid digit
+	return b
+}
+
+// A UUID is written as hexadecimal digits, either bare or grouped 8-4-4-4-12 by dashes.
+const (
+	bareUUIDLen    = 32
+	groupedUUIDLen = 36
+)
+
+// toUUID converts a UUID to the grouped form in lowercase.
+func toUUID(s string) (any, error) {
+	raw, ok := parseUUID(s)
+	if !ok {
 		return nil, fmt.Errorf("%s is not a UUID", quote(s))
 	}
-	if len(s) == 36 && !strings.ContainsAny(s, "ABCDEF") {
+
+	isFormatted := len(s) == groupedUUIDLen && !strings.ContainsAny(s, "ABCDEF")
+	if isFormatted {
 		return s, nil
 	}
 	return formatUUID(raw), nil
 }
 
+func parseUUID(s string) (raw [16]byte, ok bool) {
+	digits := make([]byte, 0, bareUUIDLen)
+	switch {
+	case len(s) == bareUUIDLen:
+		digits = append(digits, s...)
+	case isGroupedUUID(s):
+		for _, group := range [...]string{s[:8], s[9:13], s[14:18], s[19:23], s[24:]} {
+			digits = append(digits, group...)
+		}
+	default:
+		return raw, false
+	}
+
+	_, err := hex.Decode(raw[:], digits)
+	return raw, err == nil
+}
+
+func isGroupedUUID(s string) bool {
+	return len(s) == groupedUUIDLen && s[8] == '-' && s[13] == '-' && s[18] == '-' && s[23] == '-'
+}
+
 func formatUUID(raw [16]byte) string {
-	text := hex.AppendEncode(make([]byte, 0, 36), raw[:4])
-	for _, group := range [...][]byte{raw[4:6], raw[6:8], raw[8:10], raw[10:]} {
-		text = hex.AppendEncode(append(text, '-'), group)
+	text := make([]byte, 0, groupedUUIDLen)
+	for i, group := range [...][]byte{raw[:4], raw[4:6], raw[6:8], raw[8:10], raw[10:]} {
+		if i > 0 {
+			text = append(text, '-')
+		}
+		text = hex.AppendEncode(text, group)
 	}
 	return string(text)
 }

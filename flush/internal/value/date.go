@@ -2,39 +2,62 @@ package value
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
-// toDate parses a date such as 2006-01-02. It also accepts "2006-01-02 00:00:00", which programs write when they hold a
-// date as a time, and a month such as 2006-01, which means its first day. example is the format to show in the error.
+// toDate converts s to a date such as 2006-01-02. example is the format to suggest if s is invalid.
 func toDate(s, example string) (any, error) {
-	day := s
-	if len(s) == len("2006-01-02 00:00:00") && (s[10:] == " 00:00:00" || s[10:] == "T00:00:00") {
-		day = s[:10]
-	}
-	if len(s) == len("2006-01") {
-		day = s + "-01"
-	}
-	year, _, _, ok := parseDay(day)
-	if !ok || year == 0 {
+	text := dateOnly(s)
+	date, ok := parseDate(text)
+	if !ok || date.year == 0 {
 		return nil, fmt.Errorf("%s is not a date such as %s", quote(s), example)
 	}
-	return day, nil
+	return text, nil
 }
 
-// parseDay reads a day that exists. The year can be 0, because the time zone can move the time
-// to the year 1.
-func parseDay(s string) (year, month, day int, ok bool) {
-	if len(s) != 10 || s[4] != '-' || s[7] != '-' {
-		return 0, 0, 0, false
+// dateOnly rewrites two other ways to give a date: a month such as 2006-01 means its first day, and programs
+// that hold a date as a time write "2006-01-02 00:00:00". Other input is unchanged.
+func dateOnly(s string) string {
+	switch len(s) {
+	case len("2006-01"):
+		return s + "-01"
+	case len(time.DateTime):
+		if strings.HasSuffix(s, " 00:00:00") || strings.HasSuffix(s, "T00:00:00") {
+			return s[:len(time.DateOnly)]
+		}
 	}
-	century, okCentury := twoDigits(s[0:2], 99)
-	rest, okYear := twoDigits(s[2:4], 99)
-	month, okMonth := twoDigits(s[5:7], 12)
-	day, okDay := twoDigits(s[8:10], 31)
-	year = 100*century + rest
-	ok = okCentury && okYear && okMonth && okDay && month >= 1 && day >= 1 && day <= daysIn(year, month)
-	return year, month, day, ok
+	return s
+}
+
+// A civilDate is a date without a time zone.
+type civilDate struct{ year, month, day int }
+
+// parseDate parses a date such as 2006-01-02, and checks that it exists. It accepts the year 0, because a
+// timestamp's zone can move it into the year 1.
+func parseDate(s string) (civilDate, bool) {
+	if len(s) != len(time.DateOnly) || !hasDateSeparators(s, '-') {
+		return civilDate{}, false
+	}
+
+	year, ok := parseDigits(s[:4], 9999)
+	if !ok {
+		return civilDate{}, false
+	}
+	month, ok := parseDigits(s[5:7], 12)
+	if !ok || month == 0 {
+		return civilDate{}, false
+	}
+	day, ok := parseDigits(s[8:], daysIn(year, month))
+	if !ok || day == 0 {
+		return civilDate{}, false
+	}
+	return civilDate{year: year, month: month, day: day}, true
+}
+
+// hasDateSeparators reports whether s has separator where 2006-01-02 has dashes. s must have at least 8 bytes.
+func hasDateSeparators(s string, separator byte) bool {
+	return s[len("2006")] == separator && s[len("2006-01")] == separator
 }
 
 // daysIn returns how many days a month has: the last one is the day before the next month.
@@ -42,12 +65,16 @@ func daysIn(year, month int) int {
 	return time.Date(year, time.Month(month)+1, 0, 0, 0, 0, 0, time.UTC).Day()
 }
 
-// twoDigits parses the first two bytes of s as a number, and reports whether they are digits and within the limit.
-func twoDigits(s string, limit int) (int, bool) {
-	if s[0] < '0' || s[0] > '9' || s[1] < '0' || s[1] > '9' {
-		return 0, false
+// parseDigits parses a fixed-width field of a date or time, such as "07". It reports whether the field has
+// only digits and is at most limit.
+func parseDigits(field string, limit int) (int, bool) {
+	n := 0
+	for i := range len(field) {
+		if !isDigit(field[i]) {
+			return 0, false
+		}
+		n = 10*n + int(field[i]-'0')
 	}
-	n := int(s[0]-'0')*10 + int(s[1]-'0')
 	return n, n <= limit
 }
 
@@ -57,7 +84,7 @@ func addDashes(s string) string {
 		return s
 	}
 	day := s[:4] + "-" + s[4:6] + "-" + s[6:]
-	if _, _, _, ok := parseDay(day); !ok {
+	if _, ok := parseDate(day); !ok {
 		return s
 	}
 	return day

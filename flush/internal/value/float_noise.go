@@ -10,29 +10,50 @@ func LosesDigits(s string, scale int) bool {
 	if err != nil {
 		return false
 	}
-	return len(n.digits) > 0 && n.decimalPlaces() > scale && !n.endsInNoise(scale)
+	return n.exceedsScale(scale) && !n.endsInNoise(scale)
 }
 
-// endsInNoise reports whether the digits beyond scale are the error of a computation with floats, as in
-// 19.990000000000002 or 99.9999999999986. Such a number is as long as a printed float, and has only zeros or
-// only nines from the scale until about where the precision of a float ends.
+// endsInNoise reports whether the digits beyond scale are only floating-point error. n must exceed the scale.
+//
+// An application that computes a price with floats may write 19.990000000000002 for 19.99. Such noise has a
+// typical shape: after the scale comes a run of zeros or of nines, which lasts until about where a float's
+// precision ends. With a scale of 2:
+//
+//	19.990000000000002  12 zeros, up to digit 16: noise
+//	99.9999999999986    9 nines, up to digit 13: noise
+//	123456789.120001    3 zeros, up to digit 14: real digits
 func (n *number) endsInNoise(scale int) bool {
-	const exact = exactFloatDigits
-	const printed = 17      // digits of a printed float64; INCRBYFLOAT prints this many after the point
-	kept := n.point + scale // the number of significant digits within the scale
-	looksLikeFloat := len(n.digits) >= exact && min(len(n.digits), n.decimalPlaces()) <= printed
-	if !looksLikeFloat || kept > exact {
+	digitsWithinScale := n.point + scale
+	if !n.looksLikePrintedFloat() || digitsWithinScale > exactFloatDigits {
 		return false
 	}
-	run := n.countZerosOrNines(kept)
-	runEnd := max(n.point, 0) + scale + run // the number of digits up to the end of the run
-	// The run must reach the limit of a float's precision. Sums and differences have larger errors, so a long run may
-	// end earlier. With a scale of 2:
-	//
-	//	19.990000000000002  run 12, runEnd 16: noise
-	//	99.9999999999986    run 9, runEnd 13: noise
-	//	123456789.120001    run 3, runEnd 14: real digits
-	return (run >= 2 && runEnd > exact) || (run >= 4 && runEnd == exact) || (run >= 6 && runEnd >= exact-3)
+
+	runLength := n.countZerosOrNines(digitsWithinScale)
+	digitsBeforePoint := max(n.point, 0)
+	runEnd := digitsBeforePoint + scale + runLength
+
+	// Sums and differences have larger errors, so a run may end early. The earlier it ends, the longer it
+	// has to be.
+	switch {
+	case runEnd > exactFloatDigits:
+		return runLength >= 2
+	case runEnd == exactFloatDigits:
+		return runLength >= 4
+	case runEnd >= exactFloatDigits-3:
+		return runLength >= 6
+	}
+	return false
+}
+
+// looksLikePrintedFloat reports whether n has the length of a float that was printed in full.
+func (n *number) looksLikePrintedFloat() bool {
+	if len(n.digits) < exactFloatDigits {
+		return false
+	}
+
+	// A float64 is printed with up to 17 significant digits, and INCRBYFLOAT prints up to 17 decimal places.
+	const printed = 17
+	return len(n.digits) <= printed || n.decimalPlaces() <= printed
 }
 
 // countZerosOrNines returns the length of the run of zeros or of nines that begins at digits[start]. A negative start

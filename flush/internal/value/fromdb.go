@@ -90,15 +90,20 @@ func (t Type) fromInt(n int64) (any, error) {
 	case Int64:
 		return n, nil
 	case Float64:
-		// Accept only an exact conversion. The largest integers round up to 2^63, for which the result of int64(f)
-		// depends on the platform.
-		if f := float64(n); int64(f) == n && f < math.MaxInt64 {
-			return f, nil
+		if isExactAsFloat(n) {
+			return float64(n), nil
 		}
 	case Uint64, Decimal, Bool, Text:
 		return t.fromText(strconv.FormatInt(n, 10))
 	}
 	return nil, errStoredValue(t, n)
+}
+
+// isExactAsFloat reports whether a float64 can hold n without rounding.
+func isExactAsFloat(n int64) bool {
+	f := float64(n)
+	// The largest integers round up to 2^63, for which the result of int64(f) depends on the platform.
+	return f < math.MaxInt64 && int64(f) == n
 }
 
 func (t Type) fromUint(n uint64) (any, error) {
@@ -120,25 +125,32 @@ func (t Type) fromFloat(f float64) (any, error) {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		return nil, errStoredValue(t, f)
 	}
+
 	switch t.Kind {
 	case Float64:
-		return f + 0, nil // turns -0 into 0
+		return withoutNegativeZero(f), nil
 	case Int64, Uint64, Bool:
-		if math.Abs(f) < 1<<53 { // from 2^53 on, several integers share one float64
+		// From 2^53 on, several integers share one float64.
+		if math.Abs(f) < 1<<53 {
 			return t.fromText(strconv.FormatFloat(f, 'f', -1, 64))
 		}
 	case Decimal:
-		short := strconv.FormatFloat(f, 'e', -1, 64) // the fewest digits that identify f
-		var buf [40]byte
-		n, err := parseNumber(short, buf[:0])
-		if err != nil {
-			return nil, errStoredValue(t, f)
-		}
-		if len(n.digits) <= exactFloatDigits {
-			return t.toDecimal(short, roundNothing)
-		}
+		return t.decimalFromFloat(f)
 	}
 	return nil, errStoredValue(t, f)
+}
+
+func (t Type) decimalFromFloat(f float64) (any, error) {
+	shortest := strconv.FormatFloat(f, 'e', -1, 64)
+	var buf [40]byte
+	n, err := parseNumber(shortest, buf[:0])
+	if err != nil {
+		return nil, errStoredValue(t, f)
+	}
+	if len(n.digits) > exactFloatDigits {
+		return nil, errStoredValue(t, f)
+	}
+	return t.toDecimal(shortest, roundNothing)
 }
 
 // fromTime converts a value that the database returned as a time.Time. A Date is not converted to UTC first, because
@@ -148,10 +160,13 @@ func (t Type) fromTime(at time.Time) (any, error) {
 	case Timestamp:
 		return newTimestamp(at.Format(time.RFC3339Nano), at.Unix(), int64(at.Nanosecond()))
 	case Date:
-		midnight := at.Hour() == 0 && at.Minute() == 0 && at.Second() == 0 && at.Nanosecond() == 0
-		if year := at.Year(); midnight && year >= 1 && year <= 9999 {
+		if year := at.Year(); isMidnight(at) && year >= 1 && year <= 9999 {
 			return at.Format(time.DateOnly), nil
 		}
 	}
 	return nil, errStoredValue(t, at)
+}
+
+func isMidnight(at time.Time) bool {
+	return at.Hour() == 0 && at.Minute() == 0 && at.Second() == 0 && at.Nanosecond() == 0
 }

@@ -20,29 +20,26 @@ const (
 func (t Type) hintValue(s string, r Rules) string {
 	switch t.Kind {
 	case Text:
-		return r.orSet("use the type bytes", "invalid: replace")
+		return r.orSetting("use the type bytes", "invalid: replace")
 	case JSON:
 		return hintJSON(s, r)
 	}
-	word := strings.TrimLeft(strings.ToLower(s), "+-")
+
+	// These mistakes have the same fix for all the remaining kinds.
 	switch {
 	case s == "":
-		return r.orSet("write a value", "empty: null")
-	case slices.Contains(nullWords, word), strings.HasPrefix(s, "0000-00-00"): // MySQL's zero date
-		return r.orSet("write a value", "nulls: ["+quote(s)+"]")
+		return r.orSetting("write a value", "empty: null")
+	case looksLikeNull(s):
+		return r.orSetting("write a value", "nulls: ["+quote(s)+"]")
 	case s != strings.TrimSpace(s):
 		return "remove the surrounding whitespace"
 	}
+
 	switch t.Kind {
 	case Timestamp:
 		return t.hintTimestamp(s, r)
 	case Date:
-		if isCompactDate(s) {
-			return hintCompact
-		}
-		if _, err := parseRFC3339(s, nil); err == nil {
-			return "write the date without a time, or use the type timestamp"
-		}
+		return hintDate(s, r)
 	case Int64, Uint64, Decimal, Float64:
 		return t.hintNumber(s, r)
 	case Bool:
@@ -51,8 +48,14 @@ func (t Type) hintValue(s string, r Rules) string {
 	return r.offerType(hintAny)
 }
 
-// orSet appends a setting as an alternative to the advice. Key columns don't support these settings.
-func (r Rules) orSet(advice, setting string) string {
+// looksLikeNull reports whether s is one of nullWords, with any case and sign, or MySQL's zero date.
+func looksLikeNull(s string) bool {
+	word := strings.TrimLeft(strings.ToLower(s), "+-")
+	return slices.Contains(nullWords, word) || strings.HasPrefix(s, "0000-00-00")
+}
+
+// orSetting appends a setting as an alternative to the advice. Key columns don't support these settings.
+func (r Rules) orSetting(advice, setting string) string {
 	if r.IsKey {
 		return advice
 	}
@@ -70,21 +73,51 @@ func (r Rules) offerType(advice string) string {
 
 // hintJSON suggests a fix for invalid JSON, based on the text at the position of the syntax error.
 func hintJSON(s string, r Rules) string {
-	var e *json.SyntaxError
-	var v json.RawMessage
-	if err := json.Unmarshal([]byte(s), &v); !errors.As(err, &e) {
+	offending, ok := textAtSyntaxError(s)
+	if !ok {
 		return r.offerType(hintAny)
 	}
-	if e.Offset < 1 || e.Offset > int64(len(s)) {
-		return r.offerType(hintAny)
-	}
-	rest := s[e.Offset-1:] // Offset counts the offending byte
-	begins := func(word string) bool { return strings.HasPrefix(rest, word) }
+
 	switch {
-	case begins("NaN"), begins("Infinity"):
+	case hasAnyPrefix(offending, "NaN", "Infinity"):
 		return "JSON has no NaN and no Infinity, so write null"
-	case slices.ContainsFunc([]string{"'", "None", "True", "False"}, begins):
+	case hasAnyPrefix(offending, "'", "None", "True", "False"):
 		return "it looks like Python's repr, so use json.dumps"
+	}
+	return r.offerType(hintAny)
+}
+
+// textAtSyntaxError returns the rest of a JSON document, starting at the byte that the parser rejects.
+func textAtSyntaxError(document string) (string, bool) {
+	err := json.Unmarshal([]byte(document), new(json.RawMessage))
+	var syntaxErr *json.SyntaxError
+	if !errors.As(err, &syntaxErr) {
+		return "", false
+	}
+
+	// Offset is the number of bytes read, including the rejected one.
+	start := syntaxErr.Offset - 1
+	if start < 0 || start >= int64(len(document)) {
+		return "", false
+	}
+	return document[start:], true
+}
+
+func hasAnyPrefix(s string, prefixes ...string) bool {
+	for _, prefix := range prefixes {
+		if strings.HasPrefix(s, prefix) {
+			return true
+		}
+	}
+	return false
+}
+
+func hintDate(s string, r Rules) string {
+	if isCompactDate(s) {
+		return hintCompact
+	}
+	if _, err := parseRFC3339(s, nil); err == nil {
+		return "write the date without a time, or use the type timestamp"
 	}
 	return r.offerType(hintAny)
 }
@@ -94,18 +127,26 @@ func (t Type) hintNumber(s string, r Rules) string {
 	if err != nil {
 		return hintNotNumber(s, r)
 	}
-	exceedsScale := !r.Round && n.decimalPlaces() > t.Scale
-	switch {
-	case t.Kind == Float64:
+
+	switch t.Kind {
+	case Float64:
 		return r.offerType(hintAny)
-	case t.Kind != Decimal:
-		return "use a type that holds it, such as decimal(p,s)"
-	case exceedsScale && r.IsKey:
-		return "use a decimal(p,s) with a larger s"
-	case exceedsScale:
-		return "set scale: round, or use a decimal(p,s) with a larger s"
+	case Decimal:
+		return t.hintDecimal(n, r)
 	}
-	return "use a decimal(p,s) with a larger p"
+	return "use a type that holds it, such as decimal(p,s)"
+}
+
+// hintDecimal suggests a fix for a valid number with too many digits before or after the point.
+func (t Type) hintDecimal(n number, r Rules) string {
+	fractionFits := r.Round || n.decimalPlaces() <= t.Scale
+	if fractionFits {
+		return "use a decimal(p,s) with a larger p"
+	}
+	if r.IsKey {
+		return "use a decimal(p,s) with a larger s"
+	}
+	return "set scale: round, or use a decimal(p,s) with a larger s"
 }
 
 func hintNotNumber(s string, r Rules) string {
@@ -120,7 +161,7 @@ func hintNotNumber(s string, r Rules) string {
 
 func (t Type) hintTimestamp(s string, r Rules) string {
 	if n, err := parseNumber(s, nil); err == nil {
-		if likely := n.likelyUnit(); likely != noUnit && likely != t.Unit {
+		if likely, ok := n.likelyUnit(); ok && likely != t.Unit {
 			return fmt.Sprintf("it looks like the type timestamp(%s)", likely)
 		}
 		return r.offerType(hintAny)

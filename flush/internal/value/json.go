@@ -9,12 +9,9 @@ import (
 // maxNesting is far below the nesting at which a database's parser gives up or runs out of stack.
 const maxNesting = 500
 
-// toJSON validates a document and returns it unchanged. Unless syntaxOnly is set, it also rejects the strings that
-// PostgreSQL can't store, so that all databases accept the same documents.
-func toJSON(s string, syntaxOnly bool) (any, error) {
-	if syntaxOnly && !tooDeep(s) && json.Valid([]byte(s)) {
-		return s, nil
-	}
+// toJSON validates a document and returns it unchanged. It also rejects the strings that PostgreSQL can't
+// store, so that all databases accept the same documents.
+func toJSON(s string) (any, error) {
 	if !utf8.ValidString(s) {
 		return nil, fmt.Errorf("%s is not UTF-8", quote(s))
 	}
@@ -25,32 +22,45 @@ func toJSON(s string, syntaxOnly bool) (any, error) {
 	if !json.Valid([]byte(s)) {
 		return nil, fmt.Errorf("%s is not JSON", quote(s))
 	}
-	if what := describeBadEscape(s); what != "" {
-		return nil, fmt.Errorf("%s has %s in JSON", quote(s), what)
+	if err := checkEscapes(s); err != nil {
+		return nil, err
 	}
 	return s, nil
 }
 
+// isWellFormedJSON checks only the syntax and nesting of a document, whatever its strings contain.
+func isWellFormedJSON(s string) bool { return !tooDeep(s) && json.Valid([]byte(s)) }
+
 // tooDeep reports whether arrays and objects in s are nested deeper than maxNesting. s need not be valid JSON.
 func tooDeep(s string) bool {
 	depth := 0
-	inString := false
 	for i := 0; i < len(s); i++ {
-		switch c := s[i]; {
-		case inString && c == '\\':
-			i++ // skip the escaped byte, which may be a quote
-		case c == '"':
-			inString = !inString
-		case inString:
-			continue
-		case c == '[' || c == '{':
+		switch s[i] {
+		case '"':
+			i = closingQuote(s, i)
+		case '[', '{':
 			depth++
 			if depth > maxNesting {
 				return true
 			}
-		case c == ']' || c == '}':
+		case ']', '}':
 			depth--
 		}
 	}
 	return false
+}
+
+// closingQuote returns the index of the quote that closes the JSON string at s[opening]. An unterminated
+// string runs to len(s).
+func closingQuote(s string, opening int) int {
+	for i := opening + 1; i < len(s); i++ {
+		switch s[i] {
+		case '\\':
+			// Skip the escaped byte, which may be a quote.
+			i++
+		case '"':
+			return i
+		}
+	}
+	return len(s)
 }

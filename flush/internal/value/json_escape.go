@@ -1,6 +1,7 @@
 package value
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 	"unicode/utf16"
@@ -10,86 +11,103 @@ import (
 // escapeLen is the length of a Unicode escape sequence.
 const escapeLen = len(`\u0000`)
 
-// describeBadEscape describes the first escape sequence in s that PostgreSQL rejects, or returns "" if there is none.
-// s must be valid JSON, so that every backslash starts a complete escape sequence.
-func describeBadEscape(s string) string {
-	const half = "half of a surrogate pair"
+// checkEscapes returns an error for the first escape sequence that PostgreSQL rejects. The document must be
+// valid JSON, so that every backslash starts a complete escape sequence.
+func checkEscapes(document string) error {
+	rest := document
 	for {
-		i := strings.IndexByte(s, '\\')
-		if i < 0 {
-			return ""
+		backslash := strings.IndexByte(rest, '\\')
+		if backslash < 0 {
+			return nil
 		}
-		s = s[i:]
-		unit, ok := escapedUnit(s)
-		if !ok {
-			s = s[2:] // a short escape such as \n
-			continue
+
+		var r rune
+		r, rest = decodeEscape(rest[backslash:])
+		if r == 0 {
+			return fmt.Errorf(`%s has the escape \u0000 in JSON`, quote(document))
 		}
-		s = s[escapeLen:]
-		switch {
-		case unit == 0:
-			return `the escape \u0000`
-		case isLowSurrogate(unit): // without a high one before it
-			return half
-		case isHighSurrogate(unit):
-			low, ok := escapedUnit(s)
-			if !ok || !isLowSurrogate(low) {
-				return half
-			}
-			s = s[escapeLen:]
+		if utf16.IsSurrogate(r) {
+			return fmt.Errorf("%s has half of a surrogate pair in JSON", quote(document))
 		}
 	}
-}
-
-// UTF-16 encodes a character above U+FFFF as a high surrogate followed by a low one.
-func isHighSurrogate(unit uint64) bool { return 0xD800 <= unit && unit <= 0xDBFF }
-func isLowSurrogate(unit uint64) bool  { return 0xDC00 <= unit && unit <= 0xDFFF }
-
-// escapedUnit returns the UTF-16 unit of the \u escape that s starts with.
-func escapedUnit(s string) (uint64, bool) {
-	if len(s) < escapeLen || s[0] != '\\' || s[1] != 'u' {
-		return 0, false
-	}
-	unit, err := strconv.ParseUint(s[2:escapeLen], 16, 16)
-	return unit, err == nil
 }
 
 // UnquoteJSON returns the contents of a valid JSON string. Unlike encoding/json, it never substitutes U+FFFD, because
 // that is each column's decision: invalid bytes are kept, and a lone surrogate becomes three bytes that are not UTF-8.
 func UnquoteJSON(raw string) string {
-	// A backslash followed by letters[i] stands for meanings[i].
-	const letters, meanings = `"\/bfnrt`, "\"\\/\b\f\n\r\t"
-	s := raw[1 : len(raw)-1]
-	if !strings.Contains(s, `\`) {
-		return s
+	rest := raw[1 : len(raw)-1]
+	if !strings.Contains(rest, `\`) {
+		return rest
 	}
-	text := make([]byte, 0, len(s))
+
+	text := make([]byte, 0, len(rest))
 	for {
-		i := strings.IndexByte(s, '\\')
-		if i < 0 {
-			return string(append(text, s...))
+		backslash := strings.IndexByte(rest, '\\')
+		if backslash < 0 {
+			return string(append(text, rest...))
 		}
-		text = append(text, s[:i]...)
-		if s[i+1] == 'u' {
-			text, s = appendEscapedRune(text, s[i:])
-			continue
-		}
-		text = append(text, meanings[strings.IndexByte(letters, s[i+1])])
-		s = s[i+2:]
+		text = append(text, rest[:backslash]...)
+
+		var r rune
+		r, rest = decodeEscape(rest[backslash:])
+		text = appendRuneOrSurrogate(text, r)
 	}
 }
 
-// appendEscapedRune decodes the \u escape or the surrogate pair that s starts with.
-func appendEscapedRune(text []byte, s string) (longer []byte, rest string) {
-	unit, _ := escapedUnit(s)
+// decodeEscape decodes the valid escape sequence that s starts with.
+//
+// JSON writes a character above U+FFFF as a pair of UTF-16 surrogates, such as \ud83d\ude00. Both are decoded
+// together, so r is a surrogate only if its partner is missing.
+func decodeEscape(s string) (r rune, rest string) {
+	first, isUnicode := parseUnicodeEscape(s)
+	if !isUnicode {
+		return unescapeLetter(s[1]), s[len(`\n`):]
+	}
 	rest = s[escapeLen:]
-	if !utf16.IsSurrogate(rune(unit)) {
-		return utf8.AppendRune(text, rune(unit)), rest
+	if !utf16.IsSurrogate(first) {
+		return first, rest
 	}
-	low, _ := escapedUnit(rest) // 0 if no escape follows, which DecodeRune rejects
-	if r := utf16.DecodeRune(rune(unit), rune(low)); r != utf8.RuneError {
-		return utf8.AppendRune(text, r), rest[escapeLen:]
+
+	if second, ok := parseUnicodeEscape(rest); ok {
+		if combined := utf16.DecodeRune(first, second); combined != utf8.RuneError {
+			return combined, rest[escapeLen:]
+		}
 	}
-	// Package utf8 won't encode a lone surrogate, so apply the three-byte UTF-8 encoding by hand.
-	return append(text, 0xE0|byte(unit>>12), 0x80|byte(unit>>6)&0x3F, 0x80|byte(unit)&0x3F), rest
+	return first, rest
+}
+
+// parseUnicodeEscape returns the value of the \uXXXX escape that s starts with, if there is one.
+func parseUnicodeEscape(s string) (rune, bool) {
+	if len(s) < escapeLen || !strings.HasPrefix(s, `\u`) {
+		return 0, false
+	}
+	unit, err := strconv.ParseUint(s[len(`\u`):escapeLen], 16, 16)
+	return rune(unit), err == nil
+}
+
+// unescapeLetter returns the character that c stands for after a backslash. A quote, slash or backslash
+// stands for itself.
+func unescapeLetter(c byte) rune {
+	switch c {
+	case 'b':
+		return '\b'
+	case 'f':
+		return '\f'
+	case 'n':
+		return '\n'
+	case 'r':
+		return '\r'
+	case 't':
+		return '\t'
+	}
+	return rune(c)
+}
+
+// appendRuneOrSurrogate is like utf8.AppendRune, but doesn't replace a surrogate with U+FFFD.
+func appendRuneOrSurrogate(text []byte, r rune) []byte {
+	if !utf16.IsSurrogate(r) {
+		return utf8.AppendRune(text, r)
+	}
+	// This is the three-byte layout of UTF-8: 1110xxxx 10xxxxxx 10xxxxxx.
+	return append(text, 0xE0|byte(r>>12), 0x80|byte(r>>6)&0x3F, 0x80|byte(r)&0x3F)
 }

@@ -1,6 +1,7 @@
 package value
 
 import (
+	"bytes"
 	"encoding/json"
 	"strconv"
 	"strings"
@@ -9,49 +10,69 @@ import (
 // RoundedInJSON returns the first number in the JSON document s that would lose digits in a database that stores JSON
 // numbers as 64-bit integers or floats. It returns "" if there is none.
 func RoundedInJSON(s string) string {
-	inString := false
-	for i := 0; i < len(s); i++ {
-		switch c := s[i]; {
-		case inString && c == '\\':
-			i++
-		case c == '"':
-			inString = !inString
-		case !inString && (c == '-' || '0' <= c && c <= '9'):
-			afterNumber := strings.TrimLeft(s[i:], "+-.0123456789eE")
-			number := s[i : len(s)-len(afterNumber)]
-			if !keepsDigits(number) {
-				if !json.Valid([]byte(s)) { // the database rejects invalid JSON, so nothing is rounded
-					return ""
-				}
-				return number
-			}
-			i += len(number) - 1
-		}
+	literal, found := firstInexactNumber(s)
+	if !found {
+		return ""
 	}
-	return ""
+	// The database rejects invalid JSON, so nothing in it is rounded.
+	if !json.Valid([]byte(s)) {
+		return ""
+	}
+	return literal
 }
 
-// keepsDigits reports whether a JSON number keeps all its digits as a 64-bit integer or float. It also returns true for
-// input that can't be parsed as a float.
-func keepsDigits(number string) bool {
-	if len(number) <= exactFloatDigits && !strings.ContainsAny(number, "eE") {
+// firstInexactNumber returns the first number outside of the document's strings that would lose digits.
+func firstInexactNumber(document string) (string, bool) {
+	for i := 0; i < len(document); {
+		switch c := document[i]; {
+		case c == '"':
+			i = closingQuote(document, i) + 1
+		case c == '-' || isDigit(c):
+			literal := leadingNumber(document[i:])
+			if !keepsDigits(literal) {
+				return literal, true
+			}
+			i += len(literal)
+		default:
+			i++
+		}
+	}
+	return "", false
+}
+
+func leadingNumber(s string) string {
+	rest := strings.TrimLeft(s, "+-.0123456789eE")
+	return s[:len(s)-len(rest)]
+}
+
+// keepsDigits reports whether a JSON number keeps all its digits as a 64-bit integer or float.
+func keepsDigits(literal string) bool {
+	isShort := len(literal) <= exactFloatDigits && !strings.ContainsAny(literal, "eE")
+	return isShort || is64BitInteger(literal) || !isRoundedAsFloat(literal)
+}
+
+func is64BitInteger(literal string) bool {
+	if _, err := strconv.ParseInt(literal, 10, 64); err == nil {
 		return true
 	}
-	if _, err := strconv.ParseInt(number, 10, 64); err == nil {
-		return true
-	}
-	if _, err := strconv.ParseUint(number, 10, 64); err == nil {
-		return true
-	}
-	f, err := strconv.ParseFloat(number, 64)
-	if err != nil {
-		return true
-	}
-	want, err := parseNumber(number, nil)
+	_, err := strconv.ParseUint(literal, 10, 64)
+	return err == nil
+}
+
+// isRoundedAsFloat reports whether literal parses as a float64, but has other digits when printed again.
+func isRoundedAsFloat(literal string) bool {
+	f, err := strconv.ParseFloat(literal, 64)
 	if err != nil {
 		return false
 	}
-	// Print the float with as many significant digits as the input has, and see whether they are the same.
-	got, _ := parseNumber(strconv.FormatFloat(f, 'e', len(want.digits)-1, 64), nil)
-	return string(got.digits) == string(want.digits)
+	original, err := parseNumber(literal, nil)
+	if err != nil {
+		// A literal beyond the limits of parseNumber can't be compared, and counts as rounded.
+		return true
+	}
+
+	// Print as many significant digits as the original has. The 'e' format puts one before the point.
+	printed := strconv.FormatFloat(f, 'e', len(original.digits)-1, 64)
+	stored, _ := parseNumber(printed, nil)
+	return !bytes.Equal(stored.digits, original.digits)
 }

@@ -24,29 +24,34 @@ func (k Kind) CanBeKey() bool {
 // which is the one that [Type.Text] produces. For example, it rejects the integer "07", because player:07 and player:7
 // would otherwise map to the same row.
 func (t Type) Key(s string) (any, error) {
-	switch {
-	case t.Kind == Text && utf8.RuneCountInString(s) > MaxKeyChars:
-		return nil, fmt.Errorf("%s exceeds the key length limit of %d characters: shorten it", quote(s), MaxKeyChars)
-	case t.Kind == Bytes && len(s) > MaxKeyBytes:
-		return nil, fmt.Errorf("%s exceeds the key length limit of %d bytes: shorten it", quote(s), MaxKeyBytes)
-	case !t.Kind.CanBeKey():
+	if !t.Kind.CanBeKey() {
 		if err := t.Check(); err != nil {
 			return nil, err
 		}
 		return nil, fmt.Errorf("%s is a %s, which can't be in a key", quote(s), t)
 	}
+	if err := t.Kind.checkKeyLength(s); err != nil {
+		return nil, err
+	}
+
 	v, err := t.convert(s, Rules{})
 	if err != nil {
 		return nil, t.explainKey(s, err)
 	}
-	// This fast path avoids the allocation in t.Text. It can't check a compact date, whose converted value has dashes.
-	if !t.IsCompact && isCanonical(v, s) {
-		return v, nil
-	}
-	if canonical := t.Text(v); canonical != s {
-		return nil, fmt.Errorf(`%s has to be written "%s"`, quote(s), canonical)
+	if !t.isCanonical(v, s) {
+		return nil, fmt.Errorf(`%s has to be written "%s"`, quote(s), t.Text(v))
 	}
 	return v, nil
+}
+
+func (k Kind) checkKeyLength(s string) error {
+	if k == Text && utf8.RuneCountInString(s) > MaxKeyChars {
+		return fmt.Errorf("%s exceeds the key length limit of %d characters: shorten it", quote(s), MaxKeyChars)
+	}
+	if k == Bytes && len(s) > MaxKeyBytes {
+		return fmt.Errorf("%s exceeds the key length limit of %d bytes: shorten it", quote(s), MaxKeyBytes)
+	}
+	return nil
 }
 
 // explainKey adds the most likely fix to the conversion error of a primary key value.
@@ -63,16 +68,18 @@ func (t Type) explainKey(s string, cause error) error {
 	return fmt.Errorf("%w: %s", cause, hintAny)
 }
 
-// isCanonical reports whether formatting v, which was converted from s, gives s again. It doesn't allocate.
-func isCanonical(v any, s string) bool {
+// isCanonical reports whether t.Text(v) equals s, from which v was converted. For integers and bytes, it
+// avoids the allocation in t.Text.
+func (t Type) isCanonical(v any, s string) bool {
 	var buf [20]byte // fits any 64-bit integer
 	switch v := v.(type) {
 	case int64:
 		return string(strconv.AppendInt(buf[:0], v, 10)) == s
 	case uint64:
 		return string(strconv.AppendUint(buf[:0], v, 10)) == s
-	case string:
-		return v == s
+	case []byte:
+		// Bytes are always an exact copy of s.
+		return true
 	}
-	return true // v is a []byte, which is always an exact copy of s
+	return t.Text(v) == s
 }

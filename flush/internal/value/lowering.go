@@ -23,12 +23,16 @@ type Lowering struct {
 
 // MayBeTotal reports whether a column could hold a running total. Columns named like foreign keys are excluded.
 func MayBeTotal(column string, t Type) bool {
-	return t.Kind.IsNumber() && !strings.HasSuffix(strings.ToLower(column), "_id") && !strings.HasSuffix(column, "Id")
+	return t.Kind.IsNumber() && !isNamedLikeForeignKey(column)
+}
+
+func isNamedLikeForeignKey(column string) bool {
+	return strings.HasSuffix(strings.ToLower(column), "_id") || strings.HasSuffix(column, "Id")
 }
 
 // Compare records how a row's stored number would change if it were replaced by sent, the value from the given Redis
 // key. It ignores rows whose stored number isn't positive, because overwriting it with a count would not lower it.
-func (l *Lowering) Compare(key string, stored, sent any) {
+func (l *Lowering) Compare(redisKey string, stored, sent any) {
 	before, err := strconv.ParseFloat(PlainText(stored), 64)
 	if err != nil {
 		return
@@ -40,20 +44,30 @@ func (l *Lowering) Compare(key string, stored, sent any) {
 	if before <= 0 {
 		return
 	}
+
 	l.compared++
-	if after > before {
+	switch {
+	case after > before:
 		l.raised++
-	}
-	if after == before && before > 1 { // a delta of 1 often equals a total of 1 by chance
+	case after == before && before > 1:
+		// A match at 1 isn't counted, because a delta of 1 often equals a total of 1 by chance.
 		l.equal++
+	case !isRoughlyAtLeast(after, before):
+		l.lowered++
+		l.addExample(redisKey, stored, sent)
 	}
-	const rounding = 1e-6 // relative error of a single-precision column
-	if after >= before*(1-rounding) {
-		return
-	}
-	l.lowered++
+}
+
+// isRoughlyAtLeast reports whether a >= b, allowing for the relative error of a single-precision column.
+func isRoughlyAtLeast(a, b float64) bool {
+	const rounding = 1e-6
+	return a >= b*(1-rounding)
+}
+
+func (l *Lowering) addExample(redisKey string, stored, sent any) {
 	if len(l.examples) < maxLoweringExamples {
-		l.examples = append(l.examples, fmt.Sprintf("%s -> %s for %s", PlainText(stored), PlainText(sent), quote(key)))
+		example := fmt.Sprintf("%s -> %s for %s", PlainText(stored), PlainText(sent), quote(redisKey))
+		l.examples = append(l.examples, example)
 	}
 }
 

@@ -1,7 +1,6 @@
 package value
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"math/big"
@@ -19,15 +18,23 @@ const (
 	First Merge = "first"
 )
 
+// overwrite is the zero Merge.
+const overwrite Merge = ""
+
 // Absent is a placeholder value that means "don't write this column". An existing row keeps its value, and a new row
 // gets the column's default.
 type Absent struct{}
 
 // A mergeRule has everything that the flush knows about a kind of merge.
 type mergeRule struct {
-	accepts func(Kind) bool                           // reports whether the merge supports a column kind
-	combine func(t Type, old, later any) (any, error) // merges two values in Go; neither is nil or Absent
-	sql     string                                    // the SQL template that merges them; "" if nothing is computed
+	// accepts reports whether the merge supports a column kind.
+	accepts func(Kind) bool
+
+	// combine merges two values in Go. Neither is Absent, and old is not nil.
+	combine func(t Type, old, later any) (any, error)
+
+	// sql is the template that merges them in the database. It is empty if the database computes nothing.
+	sql string
 
 	accumulates bool // the values are deltas, so writes are not idempotent
 	keepsStored bool // the column is written only while it is NULL
@@ -35,7 +42,7 @@ type mergeRule struct {
 
 // mergeRules defines every merge. An unknown merge yields the zero mergeRule, whose functions are nil.
 var mergeRules = map[Merge]mergeRule{
-	"": {
+	overwrite: {
 		accepts: func(Kind) bool { return true },
 		combine: func(_ Type, _, later any) (any, error) { return later, nil },
 	},
@@ -59,7 +66,10 @@ var mergeRules = map[Merge]mergeRule{
 }
 
 // Accepts reports whether the merge exists, and works with values of the kind.
-func (m Merge) Accepts(k Kind) bool { return mergeRules[m].accepts != nil && mergeRules[m].accepts(k) }
+func (m Merge) Accepts(k Kind) bool {
+	rule, exists := mergeRules[m]
+	return exists && rule.accepts(k)
+}
 
 // Computes reports whether the database adds or compares values.
 func (m Merge) Computes() bool { return mergeRules[m].sql != "" }
@@ -74,7 +84,11 @@ func (m Merge) KeepsStored() bool { return mergeRules[m].keepsStored }
 // SQL returns the SQL expression for a column's new value. stored and sent are the expressions for its current value
 // and for the value from Redis. For example, Add.SQL("views", "?") returns "coalesce(views, 0) + ?".
 func (m Merge) SQL(stored, sent string) string {
-	return strings.NewReplacer("{stored}", stored, "{sent}", sent).Replace(cmp.Or(mergeRules[m].sql, "{sent}"))
+	if !m.Computes() {
+		return sent
+	}
+	placeholders := strings.NewReplacer("{stored}", stored, "{sent}", sent)
+	return placeholders.Replace(mergeRules[m].sql)
 }
 
 // CountSent returns how many times the value from Redis appears in the expression that [Merge.SQL] returns.
@@ -88,10 +102,13 @@ func (m Merge) Combine(t Type, old, later any) (any, error) {
 		return old, nil
 	case old == nil, old == Absent{}:
 		return later, nil
-	case mergeRules[m].combine == nil:
+	}
+
+	rule, exists := mergeRules[m]
+	if !exists {
 		return nil, fmt.Errorf("there is no merge %q", m)
 	}
-	return mergeRules[m].combine(t, old, later)
+	return rule.combine(t, old, later)
 }
 
 func (t Type) larger(old, later any) (any, error) {
@@ -108,30 +125,40 @@ func (t Type) add(old, later any) (any, error) {
 	return nil, fmt.Errorf("the sum of %s and %s does not fit into %s", Show(old), Show(later), t)
 }
 
+// addNumbers adds two values of t. fits is false if the sum overflows, or if the values can't be added.
 func (t Type) addNumbers(a, b any) (sum any, fits bool) {
 	switch x := a.(type) {
 	case int64:
 		y, ok := b.(int64)
-		overflows := (x+y < x) != (y < 0) // unless it wraps around, the sum is below x exactly when y is negative
-		return x + y, ok && !overflows
+		return x + y, ok && sumFitsInt64(x, y)
 	case uint64:
 		y, ok := b.(uint64)
-		return x + y, ok && x+y >= x
+		return x + y, ok && x <= math.MaxUint64-y
 	case float64:
 		y, ok := b.(float64)
 		return x + y, ok && !math.IsInf(x+y, 0)
 	}
-	// That leaves Decimal, whose values are strings.
-	x, y, ok := parseDecimals(a, b)
-	if !ok {
+	return t.addDecimals(a, b)
+}
+
+func sumFitsInt64(x, y int64) bool {
+	if y < 0 {
+		return x >= math.MinInt64-y
+	}
+	return x <= math.MaxInt64-y
+}
+
+func (t Type) addDecimals(a, b any) (sum any, fits bool) {
+	x, okX := decimalToRat(a)
+	y, okY := decimalToRat(b)
+	if !okX || !okY {
 		return nil, false
 	}
-	sum, err := t.toDecimal(x.Add(x, y).FloatString(t.Scale), roundNothing)
+
+	text := x.Add(x, y).FloatString(t.Scale)
+	sum, err := t.toDecimal(text, roundNothing)
 	return sum, err == nil
 }
 
-func parseDecimals(a, b any) (x, y *big.Rat, ok bool) {
-	x, okX := new(big.Rat).SetString(PlainText(a))
-	y, okY := new(big.Rat).SetString(PlainText(b))
-	return x, y, okX && okY
-}
+// decimalToRat parses the value of a Decimal, which is held as a string, for exact arithmetic.
+func decimalToRat(v any) (*big.Rat, bool) { return new(big.Rat).SetString(PlainText(v)) }

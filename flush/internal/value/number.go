@@ -37,31 +37,45 @@ func parseNumber(s string, buf []byte) (number, error) {
 	if len(s) > maxNumber {
 		return number{}, fmt.Errorf("%s exceeds the number length limit of %d bytes", quote(s), maxNumber)
 	}
-	rest, negative := strings.CutPrefix(s, "-")
-	if !negative {
-		rest = strings.TrimPrefix(rest, "+")
+
+	whole, rest := leadingDigits(trimSign(s))
+	fraction := ""
+	if afterPoint, hasPoint := strings.CutPrefix(rest, "."); hasPoint {
+		fraction, rest = leadingDigits(afterPoint)
 	}
-	before, rest := leadingDigits(rest)
-	after := ""
-	if tail, has := strings.CutPrefix(rest, "."); has {
-		after, rest = leadingDigits(tail)
-	}
-	exponent, validExponent := parseExponent(rest)
-	hasDigits := before != "" || after != ""
-	if !hasDigits || !validExponent {
+	exponent, isValidExponent := parseExponent(rest)
+
+	hasDigits := whole != "" || fraction != ""
+	if !hasDigits || !isValidExponent {
 		return number{}, fmt.Errorf("%s is not a decimal number", quote(s))
 	}
 	if exponent < -maxExponent || exponent > maxExponent {
 		return number{}, fmt.Errorf("%s has an exponent beyond %d", quote(s), maxExponent)
 	}
-	n := number{negative: negative, point: len(before) + exponent, digits: append(append(buf, before...), after...)}
+
+	buf = append(buf, whole...)
+	buf = append(buf, fraction...)
+	n := number{
+		negative: strings.HasPrefix(s, "-"),
+		digits:   buf,
+		point:    len(whole) + exponent,
+	}
 	n.trim()
 	return n, nil
 }
 
+func trimSign(s string) string {
+	if strings.HasPrefix(s, "-") || strings.HasPrefix(s, "+") {
+		return s[1:]
+	}
+	return s
+}
+
+func isDigit(c byte) bool { return '0' <= c && c <= '9' }
+
 func leadingDigits(s string) (digits, rest string) {
 	i := 0
-	for i < len(s) && '0' <= s[i] && s[i] <= '9' {
+	for i < len(s) && isDigit(s[i]) {
 		i++
 	}
 	return s[:i], s[i:]
@@ -72,17 +86,16 @@ func parseExponent(s string) (int, bool) {
 	if s == "" {
 		return 0, true
 	}
-	if len(s) < 2 || (s[0] != 'e' && s[0] != 'E') {
+	if s[0] != 'e' && s[0] != 'E' {
 		return 0, false
 	}
-	unsigned := s[1:]
-	if s[1] == '-' || s[1] == '+' {
-		unsigned = s[2:]
-	}
-	if digits, rest := leadingDigits(unsigned); digits == "" || rest != "" {
+	signed := s[1:]
+	if digits, rest := leadingDigits(trimSign(signed)); digits == "" || rest != "" {
 		return 0, false
 	}
-	exponent, _ := strconv.Atoi(s[1:]) // out of range, it returns the nearest int
+
+	// Only an overflow can fail here. Atoi then returns the nearest int, which the caller rejects.
+	exponent, _ := strconv.Atoi(signed)
 	return exponent, true
 }
 
@@ -103,76 +116,93 @@ func (n *number) trim() {
 // decimalPlaces returns the number of digits after the decimal point. It is negative for an integer that ends in zeros.
 func (n *number) decimalPlaces() int { return len(n.digits) - n.point }
 
-// shifted returns the integer part of |n| * 10^places. cut reports whether a fraction was discarded, and fits whether
-// the result is within the range of a uint64.
-func (n *number) shifted(places int) (whole uint64, cut, fits bool) {
-	var text [20]byte // the largest uint64 has 20 digits
-	end := n.point + places
-	switch {
-	case len(n.digits) == 0:
-		return 0, false, true
-	case end <= 0:
-		return 0, true, true
-	case end > len(text):
-		return 0, false, false
+// exceedsScale reports whether n has a significant digit after the first scale decimal places.
+func (n *number) exceedsScale(scale int) bool { return !n.isZero() && n.decimalPlaces() > scale }
+
+func (n *number) isZero() bool { return len(n.digits) == 0 }
+
+// digitAt returns digits[i], or '0' outside of digits. That supplies the zeros of 0.005 and of 1200.
+func (n *number) digitAt(i int) byte {
+	if i < 0 || i >= len(n.digits) {
+		return '0'
 	}
-	for i := range end {
-		text[i] = '0'
-		if i < len(n.digits) {
-			text[i] = n.digits[i]
-		}
+	return n.digits[i]
+}
+
+// scaledMagnitude returns the integer part of |n| * 10^places, if it fits in a uint64. For -1.234 and two
+// places, that is 123.
+func (n *number) scaledMagnitude(places int) (magnitude uint64, fits bool) {
+	const maxUint64Digits = 20
+	length := n.point + places
+	if n.isZero() || length <= 0 {
+		return 0, true
 	}
-	whole, err := strconv.ParseUint(string(text[:end]), 10, 64)
-	return whole, len(n.digits) > end, err == nil
+	if length > maxUint64Digits {
+		return 0, false
+	}
+
+	var text [maxUint64Digits]byte
+	for i := range length {
+		text[i] = n.digitAt(i)
+	}
+	magnitude, err := strconv.ParseUint(string(text[:length]), 10, 64)
+	return magnitude, err == nil
 }
 
 // round rounds the number to scale digits after the point, half away from zero. The number
 // must have more digits than that.
 func (n *number) round(scale int) {
 	keep := n.point + scale
-	if keep < 0 {
+	switch {
+	case keep < 0:
+		// Even the first digit to be dropped is a leading zero, as in 0.0009 with a scale of 2.
 		*n = number{}
-		return
+	case n.digits[keep] >= '5':
+		n.roundUp(keep)
+	default:
+		n.digits = n.digits[:keep]
+		n.trim()
 	}
-	up := n.digits[keep] >= '5'
-	n.digits = n.digits[:keep]
-	if up {
-		i := keep - 1
-		for ; i >= 0 && n.digits[i] == '9'; i-- {
-			n.digits[i] = '0'
-		}
-		if i >= 0 {
-			n.digits[i]++
-		} else {
-			// All the digits were nines, or there are none: 0.99 becomes 1, and 0.06 becomes
-			// 0.1. The digit that was cut off leaves the capacity to reslice. An append would make the
-			// caller's buffer escape to the heap.
-			n.digits = n.digits[:1]
-			n.digits[0] = '1'
-			n.point++
-		}
-	}
-	n.trim()
 }
 
-// append appends n to b, formatted with exactly scale decimal places. The caller must already have rounded n and
-// checked its range.
-func (n *number) append(b []byte, scale int) []byte {
+// roundUp keeps the first keep digits, and adds one to the last of them.
+func (n *number) roundUp(keep int) {
+	// The carry turns trailing nines into zeros, which aren't stored: 1.299 becomes 1.3.
+	for keep > 0 && n.digits[keep-1] == '9' {
+		keep--
+	}
+	if keep > 0 {
+		n.digits = n.digits[:keep]
+		n.digits[keep-1]++
+		return
+	}
+
+	// No digit is left to take the carry, so it becomes the only digit: 0.99 becomes 1, and 0.06 becomes 0.1.
+	// It is written in place, because an append would make the caller's buffer escape to the heap.
+	n.digits = n.digits[:1]
+	n.digits[0] = '1'
+	n.point++
+}
+
+// appendFixed appends n to b, formatted with exactly scale decimal places. The caller must already have
+// rounded n and checked its range.
+func (n *number) appendFixed(b []byte, scale int) []byte {
 	if n.negative {
 		b = append(b, '-')
 	}
-	if n.point <= 0 {
+
+	if n.point > 0 {
+		for i := range n.point {
+			b = append(b, n.digitAt(i))
+		}
+	} else {
 		b = append(b, '0')
 	}
-	// i indexes n.digits. Positions outside it are zeros: leading ones in 0.005, and trailing ones in 1200.
-	for i := min(n.point, 0); i < n.point+scale || i < n.point; i++ {
-		if i == n.point {
-			b = append(b, '.')
-		}
-		if i < 0 || i >= len(n.digits) {
-			b = append(b, '0')
-		} else {
-			b = append(b, n.digits[i])
+
+	if scale > 0 {
+		b = append(b, '.')
+		for i := range scale {
+			b = append(b, n.digitAt(n.point+i))
 		}
 	}
 	return b

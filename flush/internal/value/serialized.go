@@ -30,7 +30,9 @@ func RefuseSerialized(s string) error {
 	if format == "" {
 		return nil
 	}
-	return fmt.Errorf("%s is %s: have the application write text or JSON, or store it undecoded with the type bytes", quote(s), format)
+	return fmt.Errorf(
+		"%s is %s: have the application write text or JSON, or store it undecoded with the type bytes",
+		quote(s), format)
 }
 
 // RefuseAsText rejects serialized values that a text column would mistake for plain text. PHP arrays and objects are
@@ -45,9 +47,14 @@ func RefuseAsText(s string) error {
 // isJava reports whether s starts with the magic number and version of a Java serialization stream.
 func isJava(s string) bool { return strings.HasPrefix(s, "\xac\xed\x00\x05") }
 
-// textPickle matches the beginning of pickle's protocols 0 and 1, which have no header: a dict, a list, an object, or
-// a whole text or number.
-var textPickle = regexp.MustCompile(`^(\([dl]p\d+\n|[}\]]q[\x00\x01]|c[\w.]+\n\w+\n[pq]|[SV].*\np\d+\n\.$|[ILF]-?[\d.]+L?\n\.$)`)
+// textPickle matches the beginning of pickle's protocols 0 and 1, which have no header.
+var textPickle = regexp.MustCompile(`^(` +
+	`\([dl]p\d+\n|` + // a dict or list in protocol 0
+	`[}\]]q[\x00\x01]|` + // a dict or list in protocol 1
+	`c[\w.]+\n\w+\n[pq]|` + // an object, which starts with a module and a name
+	`[SV].*\np\d+\n\.$|` + // nothing but a string
+	`[ILF]-?[\d.]+L?\n\.$` + // nothing but a number
+	`)`)
 
 // isPickle reports whether s looks like a Python pickle. Every pickle ends with the STOP opcode, a period. Protocols 2
 // to 5 start with the byte 0x80 and the protocol number.
@@ -59,14 +66,33 @@ func isPickle(s string) bool {
 	return hasProtocolHeader || textPickle.MatchString(s)
 }
 
-// isMarshal reports whether s was written by Ruby's Marshal, whose output starts with the version bytes 4 and 8 and a
-// type character. The Rails 7.0 cache puts a NUL before them, and the Rails 7.1 cache uses its own 15-byte header.
+// isMarshal reports whether s was written by Ruby's Marshal, either directly or through the Rails cache.
 func isMarshal(s string) bool {
-	const types, railsHeader = `0TFi:"I[{}flocmMSuUeC/d`, 15
-	if strings.HasPrefix(s, "\x00\x11") {
-		// After the Rails 7.1 signature comes the payload type, from 1 to 4. Its high bit marks compression.
-		return len(s) >= railsHeader && s[2]&0x7f >= 1 && s[2]&0x7f <= 4
+	if hasRailsHeader(s) {
+		return true
 	}
-	rest, hasVersion := strings.CutPrefix(strings.TrimPrefix(s, "\x00"), "\x04\x08")
+
+	// The Rails 7.0 cache puts a NUL before Marshal's output.
+	s = strings.TrimPrefix(s, "\x00")
+
+	// That output starts with the format version, 4.8, and a character for the value's type.
+	const version = "\x04\x08"
+	const types = `0TFi:"I[{}flocmMSuUeC/d`
+	rest, hasVersion := strings.CutPrefix(s, version)
 	return hasVersion && rest != "" && strings.IndexByte(types, rest[0]) >= 0
+}
+
+// hasRailsHeader reports whether s starts with the header of a Rails 7.1 cache entry, whose first fields are
+// a signature and a payload type from 1 to 4.
+func hasRailsHeader(s string) bool {
+	const (
+		railsHeader    = 15 // bytes
+		signature      = "\x00\x11"
+		compressedFlag = 0x80
+	)
+	if len(s) < railsHeader || !strings.HasPrefix(s, signature) {
+		return false
+	}
+	payloadType := s[len(signature)] &^ compressedFlag
+	return 1 <= payloadType && payloadType <= 4
 }

@@ -25,11 +25,18 @@ const maxPHPDepth = 4096
 //	a:1:{i:0;s:3:"Ann";}           an array, with its number of members
 //	O:4:"User":1:{s:2:"id";i:7;}   an object, with its class name and number of members
 func isSerializedByPHP(s string) bool {
-	if len(s) < 2 || (s[1] != ':' && s != "N;") {
+	// Every value except null starts with a one-letter tag and a colon.
+	hasTag := len(s) >= 2 && s[1] == ':'
+	if !hasTag {
+		return s == "N;"
+	}
+	// A reference points to an earlier value, so it can't stand alone.
+	if s[0] == 'r' || s[0] == 'R' {
 		return false
 	}
+
 	rest, ok := skipPHPValue(s, 0)
-	return ok && rest == "" && s[0] != 'r' && s[0] != 'R' // a reference needs a value before it
+	return ok && rest == ""
 }
 
 // skipPHPValue returns what follows the serialized value at the start of s. ok is false if the value is malformed.
@@ -37,49 +44,62 @@ func skipPHPValue(s string, depth int) (rest string, ok bool) {
 	if scalar := phpScalar.FindString(s); scalar != "" {
 		return s[len(scalar):], true
 	}
-	if strings.HasPrefix(s, "a") {
-		const isOpaque = false
-		return skipPHPBody(s[1:], isOpaque, depth)
+	if body, isArray := strings.CutPrefix(s, "a"); isArray {
+		return skipPHPMembers(body, depth)
 	}
-	head := phpSized.FindStringSubmatch(s)
-	if head == nil {
+
+	// All other values start with a quoted text: the string itself, or the name of an enum case or class.
+	match := phpSized.FindStringSubmatch(s)
+	if match == nil {
 		return "", false
 	}
-	tag := head[1]
-	length := head[2]
-	rest, ok = skipPHPBytes(s[len(head[0]):], length, `"`)
-	switch {
-	case !ok:
+	header, tag, length := match[0], match[1], match[2]
+	rest, ok = skipPHPBytes(s[len(header):], length, `"`)
+	if !ok {
 		return "", false
-	case tag == "s", tag == "E": // a string or an enum case has no body
-		return strings.CutPrefix(rest, ";")
 	}
-	isOpaque := tag == "C"
-	return skipPHPBody(rest, isOpaque, depth)
+
+	switch tag {
+	case "O":
+		return skipPHPMembers(rest, depth)
+	case "C":
+		return skipPHPCustomBody(rest, depth)
+	}
+	// A string or an enum case has no body.
+	return strings.CutPrefix(rest, ";")
 }
 
-// skipPHPBody skips the ":<count>:{...}" of an array or object. If isOpaque is set, the object has a custom format, and
-// the count is in bytes instead of members.
-func skipPHPBody(s string, isOpaque bool, depth int) (rest string, ok bool) {
-	head := phpBody.FindStringSubmatch(s)
-	if head == nil || depth > maxPHPDepth {
+// skipPHPMembers skips the ":<number of members>:{...}" of an array or object.
+func skipPHPMembers(s string, depth int) (rest string, ok bool) {
+	match := phpBody.FindStringSubmatch(s)
+	if match == nil || depth > maxPHPDepth {
 		return "", false
 	}
-	rest = s[len(head[0]):]
-	if isOpaque {
-		return skipPHPBytes(rest, head[1], "}")
-	}
-	members, err := strconv.ParseInt(head[1], 10, 32)
+	header, count := match[0], match[1]
+	members, err := strconv.ParseInt(count, 10, 32)
 	if err != nil {
 		return "", false
 	}
-	for range 2 * members { // a key and a value each
+
+	// Each member is two serialized values: its key and its content.
+	rest = s[len(header):]
+	for range 2 * members {
 		rest, ok = skipPHPValue(rest, depth+1)
 		if !ok {
 			return "", false
 		}
 	}
 	return strings.CutPrefix(rest, "}")
+}
+
+// skipPHPCustomBody skips the ":<number of bytes>:{...}" of an object whose class defines its own format.
+func skipPHPCustomBody(s string, depth int) (rest string, ok bool) {
+	match := phpBody.FindStringSubmatch(s)
+	if match == nil || depth > maxPHPDepth {
+		return "", false
+	}
+	header, length := match[0], match[1]
+	return skipPHPBytes(s[len(header):], length, "}")
 }
 
 // skipPHPBytes skips count bytes, and then the terminator end. count is a decimal number.

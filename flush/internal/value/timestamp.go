@@ -19,107 +19,151 @@ func (t Type) toTimestamp(s string, c *Calendar) (any, error) {
 	switch t.Unit {
 	case RFC3339:
 		return parseRFC3339(c.normalize(s), c)
-	case Seconds:
-		return t.parseUnix(s, "seconds", 1)
-	case Millis:
-		return t.parseUnix(s, "milliseconds", 1e3)
-	case Micros:
-		return t.parseUnix(s, "microseconds", 1e6)
-	case Nanos:
-		return t.parseUnix(s, "nanoseconds", 1e9)
+	case Seconds, Millis, Micros, Nanos:
+		return parseUnix(s, t.Unit)
 	}
 	return nil, errInvalid(t)
 }
 
-// parseRFC3339 reads RFC 3339, and similar texts that programs write. Without a zone, the time is in that of the
-// calendar. It does not use the time package, whose RFC 3339 also accepts "1:02:03".
+// parseRFC3339 parses RFC 3339 and the variants that [Type.Convert] lists. A time without a zone is in the
+// calendar's zone. It doesn't use time.Parse, which also accepts a one-digit hour such as "1:02:03".
 func parseRFC3339(s string, c *Calendar) (any, error) {
-	// The first 16 bytes have the fixed layout 2006-01-02T15:04.
-	if len(s) < 16 || (s[10] != 'T' && s[10] != 't' && s[10] != ' ') || s[13] != ':' {
+	fields, ok := splitTimestamp(s)
+	if !ok {
 		return nil, errTimestamp(s)
 	}
-	year, month, day, ok := parseDay(s[:10])
-	hour, okHour := twoDigits(s[11:13], 23)
-	minute, okMinute := twoDigits(s[14:16], 59)
-	second, nanos, rest, okSecond := readSecond(s[16:])
-	at := time.Date(year, time.Month(month), day, hour, minute, second, 0, time.UTC).Unix()
-	offset, okZone := c.readOffset(rest, at)
-	switch {
-	case !ok || !okHour || !okMinute || !okSecond || !okZone:
+
+	wall, isValidTime := fields.parseWallTime()
+	nanos, isValidFraction := parseFraction(fields.fraction)
+	offset, isValidZone := c.readOffset(fields.zone, wall)
+	if !isValidTime || !isValidFraction || !isValidZone {
 		return nil, errTimestamp(s)
-	case second == 60:
+	}
+	if fields.second == "60" {
 		return nil, fmt.Errorf("%s has a leap second", quote(s))
 	}
-	return newTimestamp(s, at-offset, nanos)
+	return newTimestamp(s, wall.unix(offset), nanos)
 }
 
-// readSecond parses the seconds at the start of s, such as ":05" or ":05.123". They are optional, because Java omits
-// them when they are zero.
-func readSecond(s string) (second int, nanos int64, rest string, ok bool) {
-	if s == "" || s[0] != ':' {
-		return 0, 0, s, true
-	}
-	if len(s) < 3 {
-		return 0, 0, s, false
-	}
-	second, okSecond := twoDigits(s[1:3], 60) // allow 60, so that the caller can report a leap second
-	nanos, rest, okFraction := readFraction(s[3:])
-	return second, nanos, rest, okSecond && okFraction
+// timestampFields are the unchecked parts of a text such as 2006-01-02T15:04:05.123+01:00.
+type timestampFields struct {
+	date     string // "2006-01-02"
+	hour     string // "15"
+	minute   string // "04"
+	second   string // "05"
+	fraction string // "123"
+	zone     string // "+01:00"
 }
 
-// readFraction reads an optional fraction, down to the nanosecond.
-func readFraction(s string) (nanos int64, rest string, ok bool) {
-	if s == "" || s[0] != '.' && s[0] != ',' {
-		return 0, s, true
+// splitTimestamp cuts s into fields, and reports whether its separators are in the right places. The seconds
+// and their fraction are optional, because Java omits them when they are zero.
+func splitTimestamp(s string) (timestampFields, bool) {
+	const (
+		dateEnd   = len("2006-01-02")
+		hourEnd   = len("2006-01-02T15")
+		minuteEnd = len("2006-01-02T15:04")
+	)
+	if len(s) < minuteEnd || !isTimeSeparator(s[dateEnd]) || s[hourEnd] != ':' {
+		return timestampFields{}, false
 	}
-	digits, rest := leadingDigits(s[1:])
+	fields := timestampFields{
+		date:     s[:dateEnd],
+		hour:     s[dateEnd+1 : hourEnd],
+		minute:   s[hourEnd+1 : minuteEnd],
+		second:   "00",
+		fraction: "0",
+	}
+
+	rest, hasSeconds := strings.CutPrefix(s[minuteEnd:], ":")
+	if hasSeconds {
+		if len(rest) < 2 {
+			return timestampFields{}, false
+		}
+		fields.second = rest[:2]
+		rest = rest[2:]
+		if strings.HasPrefix(rest, ".") || strings.HasPrefix(rest, ",") {
+			fields.fraction, rest = leadingDigits(rest[1:])
+		}
+	}
+
+	fields.zone = rest
+	return fields, true
+}
+
+func isTimeSeparator(c byte) bool { return c == 'T' || c == 't' || c == ' ' }
+
+// parseWallTime parses the fields from the date to the second. It allows second 60, so that a leap second
+// can get its own error.
+func (f *timestampFields) parseWallTime() (wallTime, bool) {
+	date, okDate := parseDate(f.date)
+	hour, okHour := parseDigits(f.hour, 23)
+	minute, okMinute := parseDigits(f.minute, 59)
+	second, okSecond := parseDigits(f.second, 60)
+	if !okDate || !okHour || !okMinute || !okSecond {
+		return 0, false
+	}
+
+	asUTC := time.Date(date.year, time.Month(date.month), date.day, hour, minute, second, 0, time.UTC)
+	return wallTime(asUTC.Unix()), true
+}
+
+// parseFraction converts the digits after the decimal point to nanoseconds. It needs at least one digit, and
+// ignores those after the ninth.
+func parseFraction(digits string) (nanos int64, ok bool) {
 	for i := range 9 {
 		nanos *= 10
 		if i < len(digits) {
 			nanos += int64(digits[i] - '0')
 		}
 	}
-	return nanos, rest, digits != ""
+	return nanos, digits != ""
 }
 
-// parseOffset reads the offset from UTC in seconds: +01:00, +0100, +01, Z or UTC, also after a space. The
-// name of a region in brackets may follow, as in Java and JavaScript's Temporal.
-func parseOffset(s string) (int64, bool) {
-	if s == "" {
+// parseOffset converts a zone suffix to seconds ahead of UTC. It accepts +01:00, +0100, +01, Z and UTC, with
+// an optional space before them. No suffix means UTC.
+func parseOffset(suffix string) (int64, bool) {
+	if suffix == "" {
 		return 0, true
 	}
-	if before, region, named := strings.Cut(s, "["); named && strings.HasSuffix(region, "]") {
-		s = before
+
+	// Java and JavaScript's Temporal append the region, as in +01:00[Europe/Berlin]. It is ignored.
+	if strings.HasSuffix(suffix, "]") {
+		suffix, _, _ = strings.Cut(suffix, "[")
 	}
-	s = strings.TrimPrefix(s, " ")
-	switch s {
-	case "Z", "z", "UTC":
-		return 0, true
-	case "":
-		return 0, false
+	suffix = strings.TrimPrefix(suffix, " ")
+
+	if unsigned, isEast := strings.CutPrefix(suffix, "+"); isEast {
+		return parseUnsignedOffset(unsigned)
 	}
-	var minutes string
+	if unsigned, isWest := strings.CutPrefix(suffix, "-"); isWest {
+		seconds, ok := parseUnsignedOffset(unsigned)
+		return -seconds, ok
+	}
+	isUTC := suffix == "Z" || suffix == "z" || suffix == "UTC"
+	return 0, isUTC
+}
+
+// parseUnsignedOffset converts 01:00, 0100 or 01 to seconds.
+func parseUnsignedOffset(s string) (int64, bool) {
+	var minuteDigits string
 	switch {
-	case len(s) == len("+01"):
-		minutes = "00"
-	case len(s) == len("+0100"):
-		minutes = s[3:]
-	case len(s) == len("+01:00") && s[3] == ':':
-		minutes = s[4:]
+	case len(s) == len("01"):
+		minuteDigits = "00"
+	case len(s) == len("0100"):
+		minuteDigits = s[2:]
+	case len(s) == len("01:00") && s[2] == ':':
+		minuteDigits = s[3:]
 	default:
 		return 0, false
 	}
-	hour, okHour := twoDigits(s[1:3], 23)
-	minute, okMinute := twoDigits(minutes, 59)
-	offset := int64(hour*3600 + minute*60)
-	if s[0] == '-' {
-		offset = -offset
-	}
-	return offset, okHour && okMinute && (s[0] == '+' || s[0] == '-')
+
+	hours, okHours := parseDigits(s[:2], 23)
+	minutes, okMinutes := parseDigits(minuteDigits, 59)
+	return int64(hours*3600 + minutes*60), okHours && okMinutes
 }
 
-// newTimestamp checks the range of a time and truncates it to microseconds. nanos is never negative, so times before 1970 are
-// also rounded down. s is the original input, for the error message.
+// newTimestamp checks the range of a time and truncates it to microseconds. nanos is never negative, so
+// times before 1970 are also rounded down. s is the original input, for the error message.
 func newTimestamp(s string, seconds, nanos int64) (any, error) {
 	if seconds < firstSecond || seconds > lastSecond {
 		return nil, errYears(s)

@@ -2,7 +2,6 @@ package value
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -66,41 +65,70 @@ const (
 //
 // Names are in lower case. Spaces may be only inside the parentheses.
 func Parse(text string) (Type, error) {
-	name, inside, open := strings.Cut(text, "(")
-	inside, closed := strings.CutSuffix(inside, ")")
-	k := Kind(slices.Index(kindNames, name))
-	isKnown := k >= Text // an unknown name gives -1, and an empty one gives 0
-	if !isKnown || open != closed {
+	name, rest, hasOpening := strings.Cut(text, "(")
+	params, hasClosing := strings.CutSuffix(rest, ")")
+	kind, isKnown := parseKind(name)
+	if !isKnown || hasOpening != hasClosing {
 		return Type{}, fmt.Errorf("unknown type %s: one of %s", quote(text), Names())
 	}
-	t := Type{Kind: k}
+
 	switch {
-	case k == Decimal:
-		return parseDecimal(text, inside)
-	case k == Timestamp && open:
-		t.Unit = Unit(slices.Index(unitNames, strings.Trim(inside, " ")))
-		if t.Unit < Seconds { // unknown (-1), or RFC3339, which is written without parentheses
-			return Type{}, fmt.Errorf("type %s: timestamp(s), timestamp(ms), timestamp(us) or timestamp(ns), "+
-				"or timestamp alone for RFC 3339", quote(text))
-		}
+	case kind == Decimal:
+		return parseDecimalType(text, params)
+	case !hasOpening:
+		return Type{Kind: kind}, nil
+	case kind == Timestamp:
+		return parseUnixTimeType(text, params)
 	case text == compactDate:
-		t.IsCompact = true
-	case open:
-		return Type{}, fmt.Errorf("type %s: %s takes nothing in parentheses", quote(text), name)
+		return Type{Kind: Date, IsCompact: true}, nil
+	}
+	return Type{}, fmt.Errorf("type %s: %s takes nothing in parentheses", quote(text), name)
+}
+
+func parseKind(name string) (Kind, bool) {
+	for kind := Text; kind <= JSON; kind++ {
+		if kindNames[kind] == name {
+			return kind, true
+		}
+	}
+	return 0, false
+}
+
+// parseDecimalType parses the params "12,2" of the text "decimal(12,2)".
+func parseDecimalType(text, params string) (Type, error) {
+	precisionText, scaleText, _ := strings.Cut(params, ",")
+	precision, err := strconv.ParseUint(strings.Trim(precisionText, " "), 10, 8)
+	if err != nil {
+		return Type{}, errDecimalType(text)
+	}
+	scale, err := strconv.ParseUint(strings.Trim(scaleText, " "), 10, 8)
+	if err != nil {
+		return Type{}, errDecimalType(text)
+	}
+
+	t := Type{Kind: Decimal, Precision: int(precision), Scale: int(scale)}
+	if !t.hasValidPrecision() {
+		return Type{}, errDecimalType(text)
 	}
 	return t, nil
 }
 
-func parseDecimal(text, inside string) (Type, error) {
-	p, s, _ := strings.Cut(inside, ",")
-	precision, err1 := strconv.ParseUint(strings.Trim(p, " "), 10, 8)
-	scale, err2 := strconv.ParseUint(strings.Trim(s, " "), 10, 8)
-	t := Type{Kind: Decimal, Precision: int(precision), Scale: int(scale)}
-	if err1 != nil || err2 != nil || !t.hasValidPrecision() {
-		return Type{}, fmt.Errorf("type %s: decimal(p,s) with 1 to %d digits in all (p), and 0 to %d of them after the point (s)",
-			quote(text), MaxPrecision, MaxScale)
+func errDecimalType(text string) error {
+	return fmt.Errorf(
+		"type %s: decimal(p,s) with 1 to %d digits in all (p), and 0 to %d of them after the point (s)",
+		quote(text), MaxPrecision, MaxScale)
+}
+
+// parseUnixTimeType parses the params "ms" of the text "timestamp(ms)".
+func parseUnixTimeType(text, params string) (Type, error) {
+	name := strings.Trim(params, " ")
+	for unit := Seconds; unit <= Nanos; unit++ {
+		if unitNames[unit] == name {
+			return Type{Kind: Timestamp, Unit: unit}, nil
+		}
 	}
-	return t, nil
+	return Type{}, fmt.Errorf("type %s: timestamp(s), timestamp(ms), timestamp(us) or timestamp(ns), "+
+		"or timestamp alone for RFC 3339", quote(text))
 }
 
 // hasValidPrecision reports whether all databases can store numbers of this precision and scale.
@@ -119,16 +147,23 @@ func (t Type) Check() error {
 
 // isValid reports whether the kind exists, its parameters are within range, and no other parameter is set.
 func (t Type) isValid() bool {
+	hasPrecision := t.Precision != 0 || t.Scale != 0
+	hasUnit := t.Unit != RFC3339
+
 	switch t.Kind {
 	case Decimal:
-		return t.hasValidPrecision() && t == Type{Kind: Decimal, Precision: t.Precision, Scale: t.Scale}
+		return t.hasValidPrecision() && !hasUnit && !t.IsCompact
 	case Timestamp:
-		return RFC3339 <= t.Unit && t.Unit <= Nanos && t == Type{Kind: Timestamp, Unit: t.Unit}
+		return t.Unit.isValid() && !hasPrecision && !t.IsCompact
 	case Date:
-		return t == Type{Kind: Date, IsCompact: t.IsCompact}
+		return !hasPrecision && !hasUnit
 	}
-	return Text <= t.Kind && t.Kind <= JSON && t == Type{Kind: t.Kind}
+	return t.Kind.isValid() && !hasPrecision && !hasUnit && !t.IsCompact
 }
+
+func (k Kind) isValid() bool { return Text <= k && k <= JSON }
+
+func (u Unit) isValid() bool { return RFC3339 <= u && u <= Nanos }
 
 // Names lists the types, for messages.
 func Names() string {
@@ -141,7 +176,7 @@ func (t Type) String() string {
 	switch {
 	case t.IsCompact:
 		return compactDate
-	case t.Check() != nil:
+	case !t.isValid():
 		return fmt.Sprintf("invalid type {%d %d %d %d}", t.Kind, t.Precision, t.Scale, t.Unit)
 	case t.Kind == Decimal:
 		return fmt.Sprintf("decimal(%d,%d)", t.Precision, t.Scale)
@@ -152,13 +187,22 @@ func (t Type) String() string {
 }
 
 var kindNames = []string{
-	Text: "text", Bytes: "bytes", Int64: "int64", Uint64: "uint64", Decimal: "decimal", Float64: "float64",
-	Bool: "bool", Timestamp: "timestamp", Date: "date", UUID: "uuid", JSON: "json",
+	Text:      "text",
+	Bytes:     "bytes",
+	Int64:     "int64",
+	Uint64:    "uint64",
+	Decimal:   "decimal",
+	Float64:   "float64",
+	Bool:      "bool",
+	Timestamp: "timestamp",
+	Date:      "date",
+	UUID:      "uuid",
+	JSON:      "json",
 }
 
 // String returns the kind's name, such as "decimal".
 func (k Kind) String() string {
-	if k < Text || k > JSON {
+	if !k.isValid() {
 		return fmt.Sprintf("invalid kind %d", int(k))
 	}
 	return kindNames[k]
@@ -168,7 +212,7 @@ var unitNames = []string{RFC3339: "RFC 3339", Seconds: "s", Millis: "ms", Micros
 
 // String returns the unit as it is written in a type's name, such as "ms".
 func (u Unit) String() string {
-	if u < RFC3339 || u > Nanos {
+	if !u.isValid() {
 		return fmt.Sprintf("invalid unit %d", int(u))
 	}
 	return unitNames[u]

@@ -7,71 +7,110 @@ import (
 	"time"
 )
 
-// noUnit is the result of guessing the unit of a Unix timestamp when no unit is plausible. It borrows RFC3339, the
-// only Unit that isn't a unit of Unix time.
-const noUnit = RFC3339
+// unixUnits describes the units in which an application can write a Unix time.
+var unixUnits = [...]struct {
+	name      string // as shown in errors
+	perSecond int64
+}{
+	Seconds: {name: "seconds", perSecond: 1},
+	Millis:  {name: "milliseconds", perSecond: 1e3},
+	Micros:  {name: "microseconds", perSecond: 1e6},
+	Nanos:   {name: "nanoseconds", perSecond: 1e9},
+}
 
-// parseUnix parses a Unix timestamp in the unit of t. what names that unit in errors. Integers are taken as they are. A
-// number with a fraction or exponent is rejected if its size suggests a larger unit: for example, 1700000000.5 is in
-// seconds, and would be a time in 1970 if read as milliseconds.
-func (t Type) parseUnix(s, what string, perSecond int64) (any, error) {
-	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
-		return fromUnix(s, n, perSecond)
+// parseUnix parses a Unix time in the given unit.
+//
+// Integers are taken as they are. A number with a fraction or exponent is rejected if its size suggests a
+// coarser unit: 1700000000.5 is in seconds, and would be a time in 1970 if read as milliseconds.
+func parseUnix(s string, unit Unit) (any, error) {
+	if count, err := strconv.ParseInt(s, 10, 64); err == nil {
+		return fromUnix(s, count, unit)
 	}
+
 	var buf [40]byte
 	n, err := parseNumber(s, buf[:0])
 	if err != nil {
-		return nil, fmt.Errorf("%s is not a number of %s", quote(s), what)
+		return nil, fmt.Errorf("%s is not a number of %s", quote(s), unixUnits[unit].name)
 	}
-	if likely := n.likelyUnit(); likely != noUnit && likely.isCoarserThan(t.Unit) {
-		return nil, fmt.Errorf("%s would be about 1970 as a number of %s", quote(s), what)
+	if likely, ok := n.likelyUnit(); ok && likely.isCoarserThan(unit) {
+		return nil, fmt.Errorf("%s would be about 1970 as a number of %s", quote(s), unixUnits[unit].name)
 	}
-	micros, cut, fits := n.shifted(Micros.fractionDigits() - t.Unit.fractionDigits())
-	if !fits || micros > math.MaxInt64 {
+
+	micros, fits := n.toMicros(unit)
+	if !fits {
 		return nil, errYears(s)
 	}
-	at := int64(micros)
-	if n.negative {
-		at = -at
-		if cut {
-			at-- // round toward the past
-		}
-	}
-	return fromUnix(s, at, 1e6)
+	return fromUnix(s, micros, Micros)
 }
 
-// fromUnix converts a Unix time n, of which perSecond units make a second. s is the input to show in an error.
-func fromUnix(s string, n, perSecond int64) (any, error) {
-	seconds := n / perSecond
-	part := n % perSecond
-	if part < 0 { // before 1970; newTimestamp needs a fraction that isn't negative
+// toMicros converts n from the given unit to whole microseconds, rounding toward the past.
+func (n *number) toMicros(unit Unit) (micros int64, fits bool) {
+	places := Micros.fractionDigits() - unit.fractionDigits()
+	magnitude, fits := n.scaledMagnitude(places)
+	if !fits || magnitude > math.MaxInt64 {
+		return 0, false
+	}
+	if !n.negative {
+		return int64(magnitude), true
+	}
+
+	// Dropping digits rounds toward zero, which for a negative time is toward the future.
+	micros = -int64(magnitude)
+	if n.exceedsScale(places) {
+		micros--
+	}
+	return micros, true
+}
+
+// fromUnix returns the time that is count units after the start of 1970. s is the input to show in an error.
+func fromUnix(s string, count int64, unit Unit) (any, error) {
+	perSecond := unixUnits[unit].perSecond
+	seconds := count / perSecond
+	fraction := count % perSecond
+
+	// newTimestamp needs a fraction that isn't negative, so -1.25 s becomes -2 s + 0.75 s.
+	if fraction < 0 {
 		seconds--
-		part += perSecond
+		fraction += perSecond
 	}
-	return newTimestamp(s, seconds, part*(1e9/perSecond))
+
+	nanosPerUnit := 1e9 / perSecond
+	return newTimestamp(s, seconds, fraction*nanosPerUnit)
 }
 
-// likelyUnit returns the unit in which a Unix timestamp is a time after February 1973 and before
-// the year 5139, or noUnit if there is none.
-func (n *number) likelyUnit() Unit {
-	const minDigits, maxDigits = 9, 20 // 1973 in seconds, and 5138 in nanoseconds
-	if n.point < minDigits || n.point > maxDigits {
-		return noUnit
+// likelyUnit guesses the unit of a Unix time from its number of digits before the point. It returns the unit
+// that gives a time between March 1973 and the year 5138, if there is one.
+func (n *number) likelyUnit() (Unit, bool) {
+	switch n.point {
+	case 9, 10, 11:
+		return Seconds, true
+	case 12, 13, 14:
+		return Millis, true
+	case 15, 16, 17:
+		return Micros, true
+	case 18, 19, 20:
+		return Nanos, true
 	}
-	return Seconds + Unit(n.point-minDigits)/3 // each smaller unit adds three digits
+	return 0, false
 }
 
 // GuessUnit guesses the application's real unit for a timestamp that was parsed as a time near 1970. It returns the unit
 // that places it within the last 50 years, or RFC3339 if there is none.
 func (t Type) GuessUnit(at, now time.Time) Unit {
-	for unit := Seconds; unit < t.Unit; unit++ {
-		// Reinterpret the original number in this unit, which makes it 1000 times larger per step.
-		seconds := float64(at.UnixMicro()) / 1e6 * math.Pow10(t.Unit.fractionDigits()-unit.fractionDigits())
-		if seconds >= float64(now.AddDate(-50, 0, 0).Unix()) && seconds <= float64(now.Unix()) {
+	parsedSeconds := float64(at.UnixMicro()) / 1e6
+	for unit := Seconds; unit.isCoarserThan(t.Unit); unit++ {
+		// For example, seconds that were parsed as milliseconds came out 1000 times too small.
+		factor := math.Pow10(t.Unit.fractionDigits() - unit.fractionDigits())
+		if isInLast50Years(parsedSeconds*factor, now) {
 			return unit
 		}
 	}
 	return RFC3339
+}
+
+func isInLast50Years(unixSeconds float64, now time.Time) bool {
+	earliest := now.AddDate(-50, 0, 0)
+	return float64(earliest.Unix()) <= unixSeconds && unixSeconds <= float64(now.Unix())
 }
 
 // isCoarserThan compares two units of Unix time. It relies on their order: Seconds, Millis, Micros, Nanos.
