@@ -69,11 +69,6 @@ func (l *WaitList) mustWait(b *batch.Batch, change *batch.Change, dequeued map[*
 	return rejected != nil && now.Before(rejected.notBefore)
 }
 
-// hasEntryBefore reports whether an entry older than id waits for the row, not counting the first skip entries.
-func (w *waitingRow) hasEntryBefore(id int64, skip int) bool {
-	return skip < len(w.entries) && w.entries[skip] < id
-}
-
 // Postpone leaves a row for a later batch without counting an attempt. It reports whether a transaction must first store
 // the row in lockkeeper_parked.
 func (l *WaitList) Postpone(b *batch.Batch, plan *Plan, change *batch.Change, now time.Time) (needsTx bool) {

@@ -90,19 +90,6 @@ func (s *SQL) CheckZones(ctx context.Context) error {
 	return errors.Join(lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.Tables.CheckZones(ctx, s.DB, r.Table) })...)
 }
 
-// CollectWarnings calls warningsFor on each route's table, and concatenates the results.
-func (s *SQL) CollectWarnings(ctx context.Context, warningsFor func(context.Context, dialect.Queryer, *dialect.Table) ([]string, error)) ([]string, error) {
-	var all []string
-	for _, r := range s.tableRoutes() {
-		list, err := warningsFor(ctx, s.DB, r.Table)
-		if err != nil {
-			return nil, fmt.Errorf("flush: %w", err)
-		}
-		all = append(all, list...)
-	}
-	return all, nil
-}
-
 // tableRoutes returns the mappings that write with generated statements. Only for those is the target table known.
 func (s *SQL) tableRoutes() route.Routes {
 	return s.Routes.Filter(func(r *route.Route) bool { return !r.IsCustom() })
@@ -132,24 +119,6 @@ func (s *SQL) ProbeTarget(ctx context.Context, r *route.Route) error {
 		return err
 	}
 	return statements.Probe(ctx, s.DB)
-}
-
-// CollectStatementLosses returns a warning for each value that a mapping's custom SQL may alter.
-func (s *SQL) CollectStatementLosses(ctx context.Context) (all []string, err error) {
-	for _, r := range s.Routes.Filter(func(r *route.Route) bool { return len(r.SQL) > 0 }) {
-		statements, err := s.statementsOf(r)
-		if err != nil {
-			continue // ProbeTarget reports it
-		}
-		losses, err := statements.Losses(ctx, s.DB)
-		if err != nil {
-			return all, fmt.Errorf("flush: check the sql of the mapping %s: %w", r.Name, err)
-		}
-		for _, loss := range losses {
-			all = append(all, fmt.Sprintf("in the mapping %s, %s", r.Name, loss))
-		}
-	}
-	return all, nil
 }
 
 // CheckDeletes returns an error if two Redis keys can map to the same row, so that deleting it for one would affect

@@ -3,108 +3,17 @@ package sink
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"maps"
 	"math"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // This file parks the consumed entries that a transaction couldn't write. A counter whose row is missing or locked would
 // add a parked entry in every pass, so its deltas are summed instead: +2 and then +3 become one entry of +5, which keeps
 // the first delta's ID. parkEntries does this inside the transaction, and updateSumIndex notes the sums after the commit.
-
-// A sumIndex maps an entry's sumHash to the ID of the parked entry that accumulates its deltas. It is kept in memory
-// because lockkeeper_parked has no index for this lookup. A stale ID is safe, because the transaction reads the entry
-// before adding to it.
-type sumIndex map[uint64]int64
-
-func (index sumIndex) isLoaded() bool { return index != nil }
-
-// maxSums limits the size of a sumIndex. Entries beyond the limit aren't indexed, so later batches park their deltas
-// separately.
-const maxSums = 500_000
-
-// errNoSumIndex aborts the first transaction that needs the sumIndex. Write then loads the index and retries, so that
-// no row stays locked during the load.
-var errNoSumIndex = errors.New("the parked entries have to be read first")
-
-// sumHash returns an entry's key in a sumIndex. lockkeeper_parked also stores entries that are waiting for an automatic
-// retry. Their hash is inverted, so that they are summed separately from those that are parked until an operator acts.
-func sumHash(key, name string, waits bool) uint64 {
-	hash, _ := (&rows.Item{Key: key, Name: name}).Hashes()
-	if waits {
-		return ^hash
-	}
-	return hash
-}
-
-func (w *Writer) loadSumIndex(ctx context.Context) error {
-	index := make(sumIndex)
-	err := w.SQL.Tables.EachParkedName(ctx, w.SQL.DB, w.Job, maxSums, func(id int64, key, name string, waits bool) {
-		hash := sumHash(key, name, waits)
-		index[hash] = max(index[hash], id) // of several entries for one counter, the newest gets the deltas
-	})
-	if err != nil {
-		return err
-	}
-	w.sums = index
-	return nil
-}
-
-// updateSumIndex notes what a committed transaction has parked and unparked.
-func (w *Writer) updateSumIndex(changes []batch.Change) {
-	if !w.sums.isLoaded() {
-		return
-	}
-	for i := range changes {
-		t := changes[i].Taken
-		if t == nil {
-			continue
-		}
-		if t.Retry != nil { // the entry came from lockkeeper_parked, and the transaction has unparked it
-			if hash := sumHash(changes[i].Item.Key, changes[i].Item.Name, t.Retry.WasWaiting); w.sums[hash] == t.ID {
-				delete(w.sums, hash)
-			}
-		}
-		if sum := t.MergedRecord; sum != nil && len(w.sums) < maxSums {
-			w.sums[sumHash(sum.Key, sum.Name, sum.Waits)] = sum.ID
-		}
-	}
-}
-
-// refreshRetries rereads the entries that are about to be unparked. This batch was read while the previous one was
-// being written, and that write may have added to them.
-func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
-	retried := make(map[int64]*batch.Change)
-	for i := range changes {
-		change := &changes[i]
-		isRetry := change.Taken != nil && change.Taken.Retry != nil
-		if isRetry && batch.AddsUp(change.Route) {
-			retried[change.Taken.ID] = change
-		}
-	}
-	entries, _, err := w.SQL.Tables.ReadParked(ctx, tx, w.Job, slices.Sorted(maps.Keys(retried)), math.MaxInt)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		if change := retried[e.ID]; e.Value != change.Item.Text() {
-			// Replace the item and cells instead of modifying them, because copies of the row share both. A copy may be
-			// written after this transaction has failed, so its cells must still match its item.
-			change.Item = batch.ItemOf(&e)
-			change.Cells = make([]any, change.Route.Mapper.Width())
-			bad := change.Route.Mapper.Row(change.Item, nil, change.Cells) // fills row.Cells
-			if bad != nil && change.IsForTable() {
-				change.Refuse(bad)
-			}
-		}
-	}
-	return nil
-}
 
 // parkEntries parks the consumed entries that weren't written to their rows. Where possible, it adds a delta to an
 // earlier parked entry. An entry that is already stored is updated by deleting and reinserting it.
@@ -124,6 +33,33 @@ func (w *Writer) parkEntries(ctx context.Context, tx *sql.Tx, changes []batch.Ch
 type runningSum struct {
 	entry    *dialect.ParkedEntry
 	isStored bool // the database has the entry with exactly this value
+}
+
+// readSums returns the parked entries that the deltas in list can be added to, keyed by sumHash.
+func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, changes []batch.Change) (map[uint64]runningSum, error) {
+	var ids []int64
+	for i := range changes {
+		change := &changes[i]
+		if !change.MayMerge() {
+			continue
+		}
+		if !w.sums.isLoaded() {
+			return nil, errNoSumIndex
+		}
+		if id, isKnown := w.sums[sumHash(change.Item.Key, change.Item.Name, change.Outcome() == batch.Waiting)]; isKnown {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	entries, _, err := w.SQL.Tables.ReadParked(ctx, tx, w.Job, slices.Compact(ids), math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	sums := make(map[uint64]runningSum, len(entries))
+	for i, e := range entries {
+		sums[sumHash(e.Key, e.Name, e.Waits)] = runningSum{entry: &entries[i], isStored: true}
+	}
+	return sums, nil
 }
 
 // addToSums adds each unwritten delta to its sum, or starts a new sum with it, and links the row to that sum. It returns
@@ -154,33 +90,6 @@ func addToSums(changes []batch.Change, sums map[uint64]runningSum) (outdatedIDs 
 	return outdatedIDs
 }
 
-// readSums returns the parked entries that the deltas in list can be added to, keyed by sumHash.
-func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, changes []batch.Change) (map[uint64]runningSum, error) {
-	var ids []int64
-	for i := range changes {
-		change := &changes[i]
-		if !change.MayMerge() {
-			continue
-		}
-		if !w.sums.isLoaded() {
-			return nil, errNoSumIndex
-		}
-		if id, isKnown := w.sums[sumHash(change.Item.Key, change.Item.Name, change.Outcome() == batch.Waiting)]; isKnown {
-			ids = append(ids, id)
-		}
-	}
-	slices.Sort(ids)
-	entries, _, err := w.SQL.Tables.ReadParked(ctx, tx, w.Job, slices.Compact(ids), math.MaxInt)
-	if err != nil {
-		return nil, err
-	}
-	sums := make(map[uint64]runningSum, len(entries))
-	for i, e := range entries {
-		sums[sumHash(e.Key, e.Name, e.Waits)] = runningSum{entry: &entries[i], isStored: true}
-	}
-	return sums, nil
-}
-
 // addEntry adds the delta of entry, which was built from row, to sum. It reports whether it did so. The two must be
 // identical except for their IDs and values, and sum must not be the newer one.
 func addEntry(change *batch.Change, sum, entry *dialect.ParkedEntry) bool {
@@ -195,4 +104,34 @@ func addEntry(change *batch.Change, sum, entry *dialect.ParkedEntry) bool {
 		sum.Value = item.Text()
 	}
 	return isAdded
+}
+
+// refreshRetries rereads the entries that are about to be unparked. This batch was read while the previous one was
+// being written, and that write may have added to them.
+func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
+	retried := make(map[int64]*batch.Change)
+	for i := range changes {
+		change := &changes[i]
+		isRetry := change.Taken != nil && change.Taken.Retry != nil
+		if isRetry && batch.AddsUp(change.Route) {
+			retried[change.Taken.ID] = change
+		}
+	}
+	entries, _, err := w.SQL.Tables.ReadParked(ctx, tx, w.Job, slices.Sorted(maps.Keys(retried)), math.MaxInt)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if change := retried[e.ID]; e.Value != change.Item.Text() {
+			// Replace the item and cells instead of modifying them, because copies of the row share both. A copy may be
+			// written after this transaction has failed, so its cells must still match its item.
+			change.Item = batch.ItemOf(&e)
+			change.Cells = make([]any, change.Route.Mapper.Width())
+			bad := change.Route.Mapper.Row(change.Item, nil, change.Cells) // fills row.Cells
+			if bad != nil && change.IsForTable() {
+				change.Refuse(bad)
+			}
+		}
+	}
+	return nil
 }

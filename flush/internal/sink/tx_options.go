@@ -1,0 +1,35 @@
+package sink
+
+import (
+	"context"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+)
+
+// Limits keep a transaction from holding up the application.
+type Limits struct {
+	retry.LockPolicy
+	Deadline time.Duration // for the statements that lock the application's rows; 0 means none
+}
+
+// TxOptions are a session's options for one transaction.
+type TxOptions struct {
+	Limits
+	Step *dialect.CheckpointStep // nil if the job has no checkpoint
+}
+
+type txOptionsKey struct{}
+
+// WithTxOptions attaches options for Writer.Write to a context, so that they also pass through a flush.Term that wraps
+// the Writer.
+func WithTxOptions(ctx context.Context, o TxOptions) context.Context {
+	return context.WithValue(ctx, txOptionsKey{}, o)
+}
+
+// TxOptionsFrom returns the options that WithTxOptions attached to a context, or the zero value.
+func TxOptionsFrom(ctx context.Context) TxOptions {
+	o, _ := ctx.Value(txOptionsKey{}).(TxOptions)
+	return o
+}
