@@ -258,7 +258,7 @@ func (w *world) checkItems(s *slot, rows []Row, seen map[int64]int64, step *dial
 	}
 }
 
-// claimItems does what term.claimTaken does.
+// claimItems does what sink.Writer.markProcessed does.
 func (w *world) claimItems(t *itemTables, rows []Row) error {
 	moves, unparked := batch.TakenSources(originsOf(rows))
 	for _, move := range moves {

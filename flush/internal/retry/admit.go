@@ -6,30 +6,31 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 )
 
-// Every transaction passes its rows through Admit first. Suppose that entry 1 sets user 7's name, and waits for a lock.
+// Every transaction passes its changes through Admit first. Suppose that entry 1 sets user 7's name, and waits for a lock.
 // Entry 2 for the same user is then postponed too, unless entry 1 is in the same transaction. Other users are admitted.
 
-// Admit postpones the rows that must wait, and returns those that the next transaction has to write or park.
+// Admit postpones the changes that must wait, and returns those that the next transaction has to write or park.
 func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now time.Time) []batch.Change {
 	nothingWaits := !l.hasRows() && len(l.tables) == 0 && !b.HasDeferredStreamEntries()
 	if nothingWaits {
 		return changes
 	}
+
 	admitted := make([]batch.Change, 0, len(changes))
-	dequeued := make(map[*waitingRow]int) // how many of each row's waiting entries this transaction resolves
+	resolved := make(resolvedEntries)
 	inserts := make(insertCache)
 	for i := range changes {
 		change := &changes[i]
 		change.IfMissing = b.MissingRowOutcome(change.Route)
-		if l.mustWait(b, change, dequeued, now) {
-			needsTx := l.Postpone(b, plan, change, now)
-			if !needsTx {
+
+		if l.mustWait(b, change, resolved, now) {
+			// A postponed change is only admitted if the transaction has to store it in lockkeeper_parked.
+			if needsTx := l.Postpone(b, plan, change, now); !needsTx {
 				continue
 			}
 		}
-		if waiting := l.rowLeftBy(change); waiting != nil {
-			dequeued[waiting]++
-		}
+
+		l.countIfResolved(change, resolved)
 		if l.followsWaitingInsert(change, inserts, now) {
 			change.IfMissing = batch.Waiting
 		}
@@ -38,56 +39,92 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 	return admitted
 }
 
-// rowLeftBy returns the table row that a consumed entry stops waiting for if the next transaction commits, or nil.
-func (l *WaitList) rowLeftBy(change *batch.Change) *waitingRow {
-	keepsWaiting := !change.IsForTable() && change.Outcome() == batch.Waiting
-	if !change.IsConsumed() || keepsWaiting {
-		return nil
-	}
-	return l.byEntry[change.Taken.ID]
-}
+// resolvedEntries counts, for each row, the entries that stop waiting for it if the next transaction commits. They don't
+// hold up newer entries in the same transaction.
+type resolvedEntries map[*waitingRow]int
 
-// mustWait reports whether a row must stay out of the next transaction, because its retry isn't due or it would
-// overtake an older entry. dequeued counts the waiting entries of each table row that are already in that
-// transaction.
-func (l *WaitList) mustWait(b *batch.Batch, change *batch.Change, dequeued map[*waitingRow]int, now time.Time) bool {
-	if !change.IsForTable() { // it goes to lockkeeper_parked or is dropped, so it can't overtake a write
+// mustWait reports whether the next transaction must not write a change, because its retry isn't due or it would
+// overtake an older entry.
+func (l *WaitList) mustWait(b *batch.Batch, change *batch.Change, resolved resolvedEntries, now time.Time) bool {
+	if !change.IsForTable() {
+		// The change is being parked or dropped, so it can't overtake a write.
 		return false
 	}
 	if b.IsBehindLockedEntry(change) || l.IsTableLocked(change.Route, now) {
 		return true
 	}
-	waiting := l.find(change)
-	if change.IsConsumed() { // the Queue times its retries, so only the order matters here
-		return waiting != nil && waiting.hasEntryBefore(change.Taken.ID, dequeued[waiting])
+
+	if change.IsConsumed() {
+		// The Queue times the retries of consumed entries, so only their order matters here.
+		return l.wouldOvertake(change, resolved)
 	}
+	return l.isDelayed(change, now)
+}
+
+// wouldOvertake reports whether an older entry for the same row is still waiting, apart from the resolved ones.
+func (l *WaitList) wouldOvertake(change *batch.Change, resolved resolvedEntries) bool {
+	row := l.find(change)
+	if row == nil {
+		return false
+	}
+	oldestID, ok := row.oldestEntryAfter(resolved[row])
+	return ok && oldestID < change.Taken.ID
+}
+
+// isDelayed reports whether it is too early to retry a dirty key's change, after a conflict or a rejection.
+func (l *WaitList) isDelayed(change *batch.Change, now time.Time) bool {
+	row := l.find(change)
+	rowIsDelayed := row != nil && now.Before(row.notBefore)
+
 	// A deferred constraint may only accept the waiting rows together, so their individual delays are then ignored.
-	if waiting != nil && now.Before(waiting.notBefore) && !l.hasDeferredConstraint {
+	if rowIsDelayed && !l.hasDeferredConstraint {
 		return true
 	}
+
 	rejected := l.rejected[change.ParkedName()]
 	return rejected != nil && now.Before(rejected.notBefore)
 }
 
-// Postpone leaves a row for a later batch without counting an attempt. It reports whether a transaction must first store
-// the row in lockkeeper_parked.
+// countIfResolved counts an admitted change if it is a waiting entry that the transaction writes, parks or drops.
+func (l *WaitList) countIfResolved(change *batch.Change, resolved resolvedEntries) {
+	keepsWaiting := !change.IsForTable() && change.Outcome() == batch.Waiting
+	if !change.IsConsumed() || keepsWaiting {
+		return
+	}
+	if row, ok := l.byEntry[change.Taken.ID]; ok {
+		resolved[row]++
+	}
+}
+
+// Postpone leaves a change for a later batch without counting an attempt. It reports whether a transaction must first
+// store the change in lockkeeper_parked.
 func (l *WaitList) Postpone(b *batch.Batch, plan *Plan, change *batch.Change, now time.Time) (needsTx bool) {
-	if !change.IsConsumed() { // the value is still in Redis, so its key just stays dirty
-		if l.find(change) != nil || l.IsTableLocked(change.Route, now) {
-			b.DeferLockedChange(change)
-		} else {
-			b.DeferChange(change)
-		}
+	if !change.IsConsumed() {
+		l.keepDirty(b, change, now)
 		return false
 	}
+
 	entry := plan.entryOf(change)
-	if !entry.Reason.IsBacklog() { // the entry isn't stored as backlog yet
+	isStoredAsBacklog := entry.Reason.IsBacklog()
+	if !isStoredAsBacklog {
 		change.AwaitRow()
 		return true
 	}
-	// A failed transaction may have merged the entry's increment with another record, but that was rolled back.
-	change.Taken.MergedRecord = nil
+
+	forgetRolledBackMerge(change)
 	l.enqueue(change)
 	l.schedule(plan, change, entry, now)
 	return false
 }
+
+// keepDirty postpones a dirty key's change. Its value is still in Redis, so the key only has to stay dirty.
+func (l *WaitList) keepDirty(b *batch.Batch, change *batch.Change, now time.Time) {
+	if l.isRowWaiting(change) || l.IsTableLocked(change.Route, now) {
+		b.DeferLockedChange(change)
+	} else {
+		b.DeferChange(change)
+	}
+}
+
+// forgetRolledBackMerge unlinks a consumed entry from the record that a failed transaction added its increment to.
+func forgetRolledBackMerge(change *batch.Change) { change.Taken.MergedRecord = nil }

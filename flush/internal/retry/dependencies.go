@@ -11,48 +11,69 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// Changes to other rows overtake a waiting change, and can fail for that reason alone: a parent row or the row to update
-// doesn't exist yet, or a unique value is still in use. Such a change is dependent, and waits for the earlier ones.
+// Changes to other rows overtake a waiting change, and can fail for that reason alone. For example, while the insert of
+// user 7 waits for a lock, an order of that user violates a foreign key, and an update of that user finds no row. A
+// unique value can also still be in use. Such a change is dependent: it waits for the earlier one instead of being parked.
+//
+// A deferred constraint is only checked at the commit, and may accept a locked row only together with its dependent
+// rows. Such rows are called linked.
 
-// TryWaitForReference adds a row to the list if a waiting change may resolve its foreign key violation, by inserting
-// or deleting another row. It reports whether the row now waits.
+// TryWaitForReference makes a change wait if a waiting change may resolve its foreign key violation, by inserting or
+// deleting another row. It reports whether the change now waits.
 func (l *WaitList) TryWaitForReference(change *batch.Change, now time.Time) bool {
-	if !change.Route.IsCustom() && len(change.Route.Table.Key) == 0 {
-		return false // without a primary key, all later entries would wait behind it, so parking is better
-	}
-	cause := l.oldestFailed(now, func(w *waitingRow) bool { return !w.dependent })
-	return l.waitFor(cause, change, now)
-}
-
-// TryWaitForUniqueValue adds a row to the list if a waiting change to the same table may resolve its unique constraint
-// violation, by freeing the value. It reports whether the row now waits.
-func (l *WaitList) TryWaitForUniqueValue(change *batch.Change, now time.Time) bool {
-	cause := oldest(maps.Values(l.rows), now, func(w *waitingRow) bool {
-		return !w.dependent && mayWriteTo(w.route, change.Route.Table.Name)
-	})
-	return l.waitFor(cause, change, now)
-}
-
-// waitFor decides whether a rejected row should wait instead of being parked. cause is the oldest waiting row that
-// could explain the rejection, or nil. If cause started waiting first, the rejected row is recorded as dependent.
-func (l *WaitList) waitFor(cause *waitingRow, change *batch.Change, now time.Time) bool {
-	const maxSoloRejections = 2 // extra attempts for a row that was rejected without its dependent rows
-	own := l.find(change)
-	wasLocked := own != nil && !own.dependent
-	if wasLocked && own.soloRejections < maxSoloRejections && l.HasLinkedRows(now) {
-		// The row's lock was released while it was being tried alone. A deferred constraint may only accept it together
-		// with its dependent rows, so it gets another attempt.
-		own.soloRejections++
-		return true
-	}
-	if !l.precedes(cause, change) {
-		l.removeIfUnused(own) // the rejection is genuine, and the row isn't locked
+	lacksPrimaryKey := !change.Route.IsCustom() && len(change.Route.Table.Key) == 0
+	if lacksPrimaryKey {
+		// All later entries would wait behind this one, so parking it is better.
 		return false
 	}
-	waiting := l.countConflict(change, delayPerDependentRow, now)
-	waiting.dependent = true
-	l.failed[waiting] = true // its table row may not exist yet, so later updates to it may have to wait
-	return true
+
+	isLocked := func(row *waitingRow) bool { return !row.dependent }
+	cause := l.oldestFailed(now, isLocked)
+	return l.tryWaitFor(cause, change, now)
+}
+
+// TryWaitForUniqueValue makes a change wait if a waiting change to the same table may resolve its unique constraint
+// violation, by freeing the value. It reports whether the change now waits.
+func (l *WaitList) TryWaitForUniqueValue(change *batch.Change, now time.Time) bool {
+	isLockedInSameTable := func(row *waitingRow) bool {
+		return !row.dependent && mayWriteTo(row.route, change.Route.Table.Name)
+	}
+	cause := oldest(maps.Values(l.rows), now, isLockedInSameTable)
+	return l.tryWaitFor(cause, change, now)
+}
+
+// tryWaitFor makes a rejected change wait instead of being parked, if that can help, and reports whether it did. cause
+// is the oldest waiting row that could explain the rejection, or nil.
+func (l *WaitList) tryWaitFor(cause *waitingRow, change *batch.Change, now time.Time) bool {
+	ownRow := l.find(change)
+	if ownRow != nil && l.mayRetryWithLinkedRows(ownRow, now) {
+		ownRow.soloRejections++
+		return true
+	}
+	if l.precedes(cause, change) {
+		l.markDependent(change, now)
+		return true
+	}
+
+	// No earlier change explains the rejection, and the row isn't locked.
+	l.removeIfUnused(ownRow)
+	return false
+}
+
+// mayRetryWithLinkedRows reports whether a rejected row gets an extra attempt. A locked row is tried alone, and if its
+// lock has been released by then, a deferred constraint may reject it only because its dependent rows are absent.
+func (l *WaitList) mayRetryWithLinkedRows(row *waitingRow, now time.Time) bool {
+	const maxSoloRejections = 2
+	wasLocked := !row.dependent
+	return wasLocked && row.soloRejections < maxSoloRejections && l.HasLinkedRows(now)
+}
+
+func (l *WaitList) markDependent(change *batch.Change, now time.Time) {
+	row := l.countConflict(change, delayPerDependentRow, now)
+	row.dependent = true
+
+	// The row may not exist yet, so later updates to it may have to wait too.
+	l.failed[row] = true
 }
 
 // NoteRejectedCommit records that a deferred constraint rejected a transaction, possibly because it skipped locked rows.
@@ -60,7 +81,7 @@ func (l *WaitList) NoteRejectedCommit(changes []batch.Change, now time.Time) {
 	l.hasDeferredConstraint = true
 	for i := range changes {
 		change := &changes[i]
-		// A transaction leaves a row waiting either because it is locked or because it hasn't been inserted yet.
+		// A transaction leaves a change waiting if its row is either locked or not inserted yet.
 		wasLocked := change.TableResult == batch.Waiting && !awaitsInsert(change)
 		if wasLocked {
 			const noDelayPerRow = 0
@@ -74,7 +95,7 @@ func (l *WaitList) HasLinkedRows(now time.Time) bool {
 	if !l.hasDeferredConstraint {
 		return false
 	}
-	return l.oldestFailed(now, func(w *waitingRow) bool { return w.dependent }) != nil
+	return l.anyFailed(now, func(row *waitingRow) bool { return row.dependent })
 }
 
 // MayInsertLater reports whether a mapping has a change that waits for a lock and may insert a row.
@@ -82,35 +103,46 @@ func (l *WaitList) MayInsertLater(r *route.Route, now time.Time) bool {
 	if l.IsTableLocked(r, now) {
 		return true
 	}
-	return l.oldestFailed(now, func(w *waitingRow) bool { return w.route == r }) != nil
+	return l.anyFailed(now, func(row *waitingRow) bool { return row.route == r })
 }
 
 // An insertCache saves repeated searches in followsWaitingInsert. It maps a mapping to the oldest waiting change that
 // may insert into its table, or to nil if there is none.
 type insertCache map[*route.Route]*waitingRow
 
-// followsWaitingInsert reports whether row is an update whose table row may yet be inserted by an earlier change.
+// followsWaitingInsert reports whether change is an update whose row may yet be inserted by an earlier change.
 func (l *WaitList) followsWaitingInsert(change *batch.Change, cache insertCache, now time.Time) bool {
-	table := change.Route.Table
-	if table.Write != dialect.Update || len(l.failed) == 0 || !change.IsForTable() {
+	if !onlyUpdates(change.Route) || len(l.failed) == 0 || !change.IsForTable() {
 		return false
 	}
-	insert, cached := cache[change.Route]
-	if !cached {
-		insert = l.oldestFailed(now, func(w *waitingRow) bool {
-			return w.route.Table.Write != dialect.Update && mayWriteTo(w.route, table.Name)
-		})
+
+	insert, isCached := cache[change.Route]
+	if !isCached {
+		insert = l.oldestInsertInto(change.Route.Table.Name, now)
 		cache[change.Route] = insert
 	}
 	return l.precedes(insert, change)
 }
 
-// awaitsInsert reports whether Admit found that an earlier change may yet insert the table row that row updates.
+func (l *WaitList) oldestInsertInto(table string, now time.Time) *waitingRow {
+	return l.oldestFailed(now, func(row *waitingRow) bool {
+		return !onlyUpdates(row.route) && mayWriteTo(row.route, table)
+	})
+}
+
+func onlyUpdates(r *route.Route) bool { return r.Table.Write == dialect.Update }
+
+// awaitsInsert reports whether Admit found that an earlier change may yet insert the row that change updates.
 func awaitsInsert(change *batch.Change) bool { return change.IfMissing == batch.Waiting }
 
 // mayWriteTo reports whether a mapping may write to a table. User code can write to any table.
 func mayWriteTo(r *route.Route, table string) bool {
 	return r.IsCustom() || strings.EqualFold(r.Table.Name, table)
+}
+
+// anyFailed reports whether oldestFailed finds a row.
+func (l *WaitList) anyFailed(now time.Time, matches func(*waitingRow) bool) bool {
+	return l.oldestFailed(now, matches) != nil
 }
 
 // oldestFailed is like oldest, for the rows whose write failed and which may therefore not exist yet.
@@ -122,22 +154,23 @@ func (l *WaitList) oldestFailed(now time.Time, matches func(*waitingRow) bool) *
 // long overdue for a retry and may never be written.
 func oldest(rows iter.Seq[*waitingRow], now time.Time, matches func(*waitingRow) bool) *waitingRow {
 	var found *waitingRow
-	for w := range rows {
-		if !w.hasConflicted() || w.isOverdue(now) || !matches(w) {
+	for row := range rows {
+		if !row.hasConflicted() || row.isOverdue(now) || !matches(row) {
 			continue
 		}
-		if found == nil || w.since.Before(found.since) {
-			found = w
+		if found == nil || row.firstConflictAt.Before(found.firstConflictAt) {
+			found = row
 		}
 	}
 	return found
 }
 
-// precedes reports whether cause, which may be nil, is another row that started waiting no later than row.
+// precedes reports whether cause, which may be nil, is another row that started waiting no later than the change's own.
 func (l *WaitList) precedes(cause *waitingRow, change *batch.Change) bool {
 	if cause == nil {
 		return false
 	}
+
 	own := l.find(change)
 	if own == cause {
 		return false
@@ -145,5 +178,5 @@ func (l *WaitList) precedes(cause *waitingRow, change *batch.Change) bool {
 	if own == nil || !own.hasConflicted() {
 		return true
 	}
-	return !cause.since.After(own.since)
+	return !cause.firstConflictAt.After(own.firstConflictAt)
 }

@@ -1,4 +1,4 @@
-// Package retry decides why a row waits, when it is tried again, and when its attempts are used up. It uses no clock,
+// Package retry decides why a change waits, when it is tried again, and when its attempts are used up. It uses no clock,
 // goroutines or I/O: callers pass in the time and carry out the decisions.
 //
 // A consumed entry waits in lockkeeper_parked, for one of these reasons:
@@ -12,22 +12,26 @@
 //
 // An attempt doesn't count while a missing parent is known to be on its way ([ParentExpected]).
 //
-// A dirty key waits in Redis, and is read again after [RequeueDelay]. Its rows follow the rule for LockedRow if they are
-// locked, and the rule for Rejected otherwise, but count as backlog until their last attempt.
+// A dirty key waits in Redis, and is read again after [RequeueDelay]. Its changes follow the rule for LockedRow if their
+// rows are locked, and the rule for Rejected otherwise, but count as backlog until their last attempt.
 //
 // The worker reads one batch while it writes another, so each side has its own state, and neither needs a mutex:
 //
 //   - The reader's [Queue] holds the consumed entries to read back from lockkeeper_parked.
-//   - The writer's [WaitList] holds the locked and rejected rows, and keeps each row's entries in order.
+//   - The writer's [WaitList] holds the locked rows and rejected changes, and keeps each row's entries in order.
 //   - A [Plan] travels with each batch from the queue to the wait list and back.
 //
 // All of this state is in memory, so attempt counts start over with each epoch.
 //
 // # Terms
 //
-//   - A record is a consumed entry as it is stored in lockkeeper_parked.
-//   - A batch.Row has Taken set if it comes from a consumed entry. Otherwise it comes from a dirty key.
+//   - A change (batch.Change) is what one Redis key or entry writes, and a row is a row of the application's table.
+//   - A change comes either from a dirty key, whose value stays in Redis, or from an entry that a take mapping has
+//     consumed. The IDs of consumed entries increase over time.
+//   - A record is a consumed entry as it is stored in lockkeeper_parked. It is "stored as waiting" if it says that it
+//     waits for a locked row, a missing parent or a paused mapping, rather than that it was rejected.
+//   - A route is the compiled form of a mapping.
 //   - A conflict is an attempt that found its row locked. A row with repeated conflicts is starving (locks.go).
 //   - A dependent row isn't locked, but may only succeed after another waiting row is written (dependencies.go).
-//   - The quota is the number of rejected rows that one batch may retry (throttle.go).
+//   - The quota is the number of rejected changes that one batch may retry (throttle.go).
 package retry

@@ -1,7 +1,6 @@
 package retry
 
 import (
-	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
@@ -34,13 +33,17 @@ func (r Reason) IsWaiting() bool { return r.IsBacklog() || r == PausedMapping }
 
 // An Entry is the scheduled retry of a record in lockkeeper_parked.
 type Entry struct {
-	ledger.Request
-	Reason Reason
+	ledger.Request // identifies the record
+	Reason         Reason
 
-	mapping       string // the mapping's name; only set if the entry is stored as waiting
-	blocksMapping bool   // newer entries of the mapping would only queue up behind this one
-	attempts      attempts
-	notBefore     time.Time
+	attempts  attempts
+	notBefore time.Time
+
+	// mapping is the mapping's name. It is only set if the record is stored as waiting.
+	mapping string
+
+	// blocksMapping keeps the mapping's newer entries in Redis, because they would only queue up behind this one.
+	blocksMapping bool
 }
 
 // waitingEntry returns the retry for a record that is stored as waiting. A locked row and a missing parent have the same
@@ -57,21 +60,30 @@ func waitingEntry(record *dialect.ParkedEntry) Entry {
 	return entry
 }
 
-// consumedAt returns roughly when the entry was consumed, in Redis time. See batch.Taken.ID.
+// consumedAt returns roughly when the entry was consumed. An entry's ID approximates the Redis time in microseconds.
 func (e *Entry) consumedAt() time.Time { return time.UnixMicro(e.ID) }
 
-// IsThrottled reports whether the retry counts against a batch's quota, which normally applies after a failed
-// attempt.
-//
-// An entry with a missing parent is exempt if it will be parked rather than dropped. It gets only a few attempts, and
-// throttling them would delay a drain.
+// IsThrottled reports whether the retry counts against a batch's quota. It normally does after a failed attempt.
 func (e *Entry) IsThrottled(routes route.Routes) bool {
-	if e.Reason != MissingParent {
-		return e.attempts > 0
+	if e.Reason == MissingParent {
+		// An entry that will be parked rather than dropped gets only a few attempts. Throttling them would delay a drain.
+		return !parksMissingParents(routes, e.Key)
 	}
-	r, _ := routes.Match(e.Key)
-	if r == nil {
-		return true
+	return e.attempts > 0
+}
+
+// parksMissingParents reports whether a Redis key has mappings, and none of them drops entries without a parent.
+func parksMissingParents(routes route.Routes, redisKey string) bool {
+	matched, _ := routes.Match(redisKey)
+	if matched == nil {
+		return false
 	}
-	return slices.ContainsFunc(r.Family, func(member *route.Route) bool { return member.DropsMissingParents })
+
+	// A family consists of the mappings that share the same Redis keys.
+	for _, member := range matched.Family {
+		if member.DropsMissingParents {
+			return false
+		}
+	}
+	return true
 }

@@ -5,13 +5,15 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 // Each conflict delays the next attempt for its table row. When that attempt is due, the row is written after the rest
 // of its batch, because it may well be locked still.
 
 // A locked row's delay is minLockedDelay plus an amount for every waiting row, so that retries take only a share of the
-// worker's time. The amount reflects what it cost to find the conflict.
+// worker's time. The amount reflects what it cost to find the conflict. For example, with 1,000 waiting rows, a skipped
+// row is delayed by 500 ms + 1,000 * 200 µs = 700 ms.
 const (
 	minLockedDelay       = MinDelay / 2
 	delayPerSkippedRow   = 200 * time.Microsecond // the transaction skipped the row, and committed the others
@@ -20,85 +22,110 @@ const (
 	delayPerTimeSpent    = 4                      // for a slow failure, the amount is this multiple of its duration
 )
 
-// NoteLocked records that a row failed on a lock in a transaction of its own. Its table is presumed locked after several
-// such rows in succession, or after one slow failure.
+// NoteLocked records that a change failed on a lock in a transaction of its own. Its table is presumed locked after
+// several such rows in succession, or after one slow failure.
 func (l *WaitList) NoteLocked(change *batch.Change, conflict Conflict, now time.Time) {
-	delayPerRow := delayPerFailedRow
-	if conflict.IsSlow() {
-		delayPerRow = delayPerTimeSpent * conflict.Took
-	}
-	waiting := l.countConflict(change, delayPerRow, now)
-	waiting.dependent = false
-	l.failed[waiting] = true
-	if waiting.conflicts > 1 {
-		return // a row that is still locked says nothing new about its table
-	}
+	row := l.countConflict(change, conflict.delayPerRow(), now)
+	row.dependent = false
+	l.failed[row] = true
 
-	l.noteTableConflict(change.Route, conflict, delayPerRow, now)
+	// A row that was already known to be locked says nothing new about its table.
+	isNewlyLocked := row.conflicts <= 1
+	if isNewlyLocked {
+		l.countTableConflict(change.Route, conflict, now)
+	}
 }
 
-// countConflict counts a conflict on a row, and sets the time of its next attempt.
+// delayPerRow returns how much each waiting row adds to the delay after this conflict.
+func (c Conflict) delayPerRow() time.Duration {
+	if c.IsSlow() {
+		return delayPerTimeSpent * c.Took
+	}
+	return delayPerFailedRow
+}
+
+// countConflict adds a change's row to the list, counts a conflict on it, and sets the time of its next attempt.
 func (l *WaitList) countConflict(change *batch.Change, delayPerRow time.Duration, now time.Time) *waitingRow {
-	waiting := l.findOrAdd(change)
-	if !waiting.hasConflicted() {
-		waiting.since = now
+	row := l.findOrAdd(change)
+	if !row.hasConflicted() {
+		row.firstConflictAt = now
 	}
-	if now.Before(waiting.notBefore) {
-		return waiting // another entry for the same row has already counted this conflict
+	if now.Before(row.notBefore) {
+		// Another entry for the same row has already counted this conflict.
+		return row
 	}
-	waiting.conflicts++
+
+	row.conflicts++
 	delay := minLockedDelay + time.Duration(len(l.rows))*delayPerRow
-	waiting.notBefore = now.Add(min(delay, maxDelay))
-	return waiting
+	row.notBefore = now.Add(min(delay, maxDelay))
+	return row
 }
 
-// nextTry returns when to retry a consumed entry that waits for a locked row.
-func (l *WaitList) nextTry(change *batch.Change, now time.Time) time.Time {
-	next := now.Add(minLockedDelay)
-	if waiting := l.findOrAdd(change); waiting.notBefore.After(next) {
-		next = waiting.notBefore
-	}
-	if table := l.tables[change.Route]; table != nil && table.lockedUntil.After(next) {
-		next = table.lockedUntil
+// nextTry returns when to retry a consumed entry of the mapping r that waits for a locked row.
+func (l *WaitList) nextTry(row *waitingRow, r *route.Route, now time.Time) time.Time {
+	next := later(now.Add(minLockedDelay), row.notBefore)
+	if table, ok := l.tables[r]; ok {
+		next = later(next, table.lockedUntil)
 	}
 	return next
 }
 
-// SplitOffLocked separates the entries for previously locked rows, so that they don't delay the others. It groups them
-// by table row, starting with the row that has gone longest without a lock wait.
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// SplitOffLocked separates the changes to previously locked rows, so that they don't delay the others. It groups them
+// by row, starting with the row that has gone longest without a lock wait.
 func (l *WaitList) SplitOffLocked(changes []batch.Change) (others []batch.Change, groups [][]batch.Change) {
 	if len(l.rows) == 0 {
 		return changes, nil
 	}
-	byRow := make(map[*waitingRow][]batch.Change)
-	var order []*waitingRow
+
+	var lockedRows []*waitingRow
+	changesByRow := make(map[*waitingRow][]batch.Change)
 	for i := range changes {
-		var waiting *waitingRow
-		if canSplitOff(&changes[i]) {
-			waiting = l.find(&changes[i])
-		}
-		if waiting == nil || waiting.conflicts == 0 {
+		row, ok := l.rowToSplitOff(&changes[i])
+		if !ok {
 			others = append(others, changes[i])
 			continue
 		}
-		if byRow[waiting] == nil {
-			order = append(order, waiting)
+		if _, seen := changesByRow[row]; !seen {
+			lockedRows = append(lockedRows, row)
 		}
-		byRow[waiting] = append(byRow[waiting], changes[i])
+		changesByRow[row] = append(changesByRow[row], changes[i])
 	}
-	slices.SortStableFunc(order, func(a, b *waitingRow) int { return a.nextLockWait.Compare(b.nextLockWait) })
-	for _, waiting := range order {
-		groups = append(groups, byRow[waiting])
+
+	slices.SortStableFunc(lockedRows, byNextLockWait)
+	for _, row := range lockedRows {
+		groups = append(groups, changesByRow[row])
 	}
 	return others, groups
 }
 
-// canSplitOff reports whether a row may be written after the rest of its batch.
+func byNextLockWait(a, b *waitingRow) int { return a.nextLockWait.Compare(b.nextLockWait) }
+
+// rowToSplitOff returns a change's row if that row has had a conflict and the change can be split off.
+func (l *WaitList) rowToSplitOff(change *batch.Change) (row *waitingRow, ok bool) {
+	if !canSplitOff(change) {
+		return nil, false
+	}
+	row = l.find(change)
+	if row == nil || row.conflicts == 0 {
+		return nil, false
+	}
+	return row, true
+}
+
+// canSplitOff reports whether a change may be written after the rest of its batch.
 func canSplitOff(change *batch.Change) bool {
 	if !change.IsConsumed() {
 		return true
 	}
-	// Entries from a staged batch advance a checkpoint, so they must commit in order.
+
+	// New entries come from a staged batch in Redis, not from a retry. They advance a checkpoint, so they must commit in order.
 	isFromStagedBatch := change.Taken.Retry == nil
 	return !isFromStagedBatch && change.IsForTable()
 }

@@ -28,6 +28,13 @@ const (
 	conflictsUntilStarving = 2
 )
 
+// A lockEscalation records when each response to recent lock conflicts expires.
+type lockEscalation struct {
+	skipLockedUntil   time.Time // step 1
+	firstMayWaitUntil time.Time // step 2
+	cooldownUntil     time.Time // after a failed wait, no entry waits for a lock
+}
+
 // A LockPolicy says how a transaction treats the application's locks.
 type LockPolicy struct {
 	SkipsBusy  bool          // lock the available rows up front, and skip the others
@@ -46,64 +53,86 @@ type Conflict struct {
 // IsSlow reports whether the transaction took long to fail even though it wasn't meant to wait.
 func (c Conflict) IsSlow() bool { return !c.Policy.allowsWait() && c.Took >= slowFailure }
 
-// IsStarving reports whether a row has been locked so often that it should now get its own waiting transaction.
-func (l *WaitList) IsStarving(change *batch.Change, now time.Time) bool {
-	waiting := l.find(change)
-	return waiting != nil && waiting.conflicts >= conflictsUntilStarving && l.lockWaitFor(change, now) > 0
-}
-
-// lockWaitFor returns how long a transaction that starts with row may wait for its lock.
-func (l *WaitList) lockWaitFor(change *batch.Change, now time.Time) time.Duration {
-	if now.Before(l.escalation.cooldownUntil) || !change.IsForTable() {
-		return 0
-	}
-	waiting := l.find(change)
-	if waiting == nil {
-		return firstLockWait
-	}
-	if now.Before(waiting.nextLockWait) {
-		return 0
-	}
-	return firstLockWait << min(waiting.failedLockWaits, maxLockWaitDoublings)
-}
-
 // LockPolicyFor returns the policy for a transaction. Locking up front costs time, so it is only used after a conflict.
 func (l *WaitList) LockPolicyFor(changes []batch.Change, now time.Time) LockPolicy {
+	// Step 1 applies to every transaction for a while after a conflict.
 	policy := LockPolicy{SkipsBusy: now.Before(l.escalation.skipLockedUntil)}
 	first := &changes[0]
-	last := &changes[len(changes)-1]
-	switch {
-	case l.IsStarving(first, now) && first.Target() == last.Target(): // step 3: all entries change that table row
+
+	// Step 3 applies to the transaction that a starving row has to itself.
+	if l.IsStarving(first, now) && isForOneRow(changes) {
 		policy.FirstWait = l.lockWaitFor(first, now)
 		policy.IsStarving = true
-	case now.Before(l.escalation.firstMayWaitUntil) && l.find(first) == nil: // step 2, unless the row is already waiting
+		return policy
+	}
+
+	// Step 2 applies only to a row that isn't waiting yet.
+	if now.Before(l.escalation.firstMayWaitUntil) && !l.isRowWaiting(first) {
 		policy.FirstWait = l.lockWaitFor(first, now)
 	}
 	return policy
 }
 
-// NoteConflict escalates the lock policy, and reports whether the same transaction is worth repeating under it.
-func (l *WaitList) NoteConflict(changes []batch.Change, conflict Conflict, now time.Time) (tryAgain bool) {
-	l.escalation.skipLockedUntil = now.Add(conflictMemory)
-	if conflict.Policy.SkipsBusy { // step 1 wasn't enough, so enable step 2
-		l.escalation.firstMayWaitUntil = now.Add(conflictMemory)
-	}
-	if conflict.Policy.allowsWait() {
-		l.noteFailedLockWait(&changes[0], conflict.Took, now)
-		return false
-	}
-	if conflict.IsSlow() {
-		return false
-	}
-	if !conflict.Policy.SkipsBusy { // step 1 hasn't been tried yet
-		return true
-	}
-	return l.LockPolicyFor(changes, now).allowsWait() // skipping wasn't enough, so only a wait can help
+// isForOneRow reports whether all changes target the same row, judging by the first and the last.
+func isForOneRow(changes []batch.Change) bool {
+	return changes[0].Target() == changes[len(changes)-1].Target()
 }
 
-// noteFailedLockWait suspends lock waits in proportion to the time that a failed one has wasted: briefly for all
+// IsStarving reports whether a change's row has been locked so often that it should now get its own waiting transaction.
+func (l *WaitList) IsStarving(change *batch.Change, now time.Time) bool {
+	row := l.find(change)
+	if row == nil || row.conflicts < conflictsUntilStarving {
+		return false
+	}
+	return l.lockWaitFor(change, now) > 0
+}
+
+// lockWaitFor returns how long a transaction that starts with change may wait for its lock. During a cooldown, of all
+// rows or of this one, it may not wait at all.
+func (l *WaitList) lockWaitFor(change *batch.Change, now time.Time) time.Duration {
+	if now.Before(l.escalation.cooldownUntil) || !change.IsForTable() {
+		return 0
+	}
+
+	row := l.find(change)
+	if row == nil {
+		return firstLockWait
+	}
+	if now.Before(row.nextLockWait) {
+		return 0
+	}
+	doublings := min(row.failedLockWaits, maxLockWaitDoublings)
+	return firstLockWait << doublings
+}
+
+// NoteConflict escalates the lock policy, and reports whether the same transaction is worth repeating under it.
+func (l *WaitList) NoteConflict(changes []batch.Change, conflict Conflict, now time.Time) (tryAgain bool) {
+	triedSkipping := conflict.Policy.SkipsBusy
+	triedWaiting := conflict.Policy.allowsWait()
+
+	l.escalation.skipLockedUntil = now.Add(conflictMemory)
+	if triedSkipping {
+		l.escalation.firstMayWaitUntil = now.Add(conflictMemory)
+	}
+	if triedWaiting {
+		l.startCooldown(&changes[0], conflict.Took, now)
+	}
+
+	switch {
+	case triedWaiting, conflict.IsSlow():
+		return false
+	case triedSkipping:
+		// Skipping wasn't enough, so only a wait can help.
+		return l.LockPolicyFor(changes, now).allowsWait()
+	default:
+		// The next attempt skips locked rows.
+		return true
+	}
+}
+
+// startCooldown suspends lock waits in proportion to the time that a failed one has wasted: briefly for all
 // rows, and longer for the row that was waited for.
-func (l *WaitList) noteFailedLockWait(change *batch.Change, took time.Duration, now time.Time) {
+func (l *WaitList) startCooldown(change *batch.Change, took time.Duration, now time.Time) {
 	const (
 		negligibleWait    = 300 * time.Millisecond
 		rowCooldownFactor = 9 // a pause of 9 times the wait limits one row to a tenth of the time
@@ -111,8 +140,9 @@ func (l *WaitList) noteFailedLockWait(change *batch.Change, took time.Duration, 
 	if took <= negligibleWait {
 		return
 	}
+
 	l.escalation.cooldownUntil = now.Add(cooldownFactor * took)
-	waiting := l.findOrAdd(change)
-	waiting.failedLockWaits++
-	waiting.nextLockWait = now.Add(rowCooldownFactor * took)
+	row := l.findOrAdd(change)
+	row.failedLockWaits++
+	row.nextLockWait = now.Add(rowCooldownFactor * took)
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 // A child can reach the database before its parent, for example an order before its user. The worker first asks whether
@@ -37,32 +38,47 @@ const (
 func (p *Plan) WaitsBeforeParking(change *batch.Change) bool {
 	entry := p.entryOf(change)
 	switch entry.Reason {
-	case None: // this is its first attempt, and the parent may be in the same batch, where no lookup finds it
+	case None:
+		// This is its first attempt. The parent may be in the same batch, where no lookup finds it.
 		return true
-	case Rejected, Requested: // it is already parked, and stays visible to operators
+	case Rejected, Requested:
+		// The entry is already parked, and stays visible to operators.
 		return false
 	}
-	// Further waiting is pointless if order doesn't matter, because the entry is then retried after it is parked. It is
-	// costly if the entry's table row is unknown, because the rest of its list or stream then waits behind it.
-	retriedWhileParked := change.Route.IgnoresOrder
-	blocksLaterEntries := !change.Route.NamesOneRow()
-	if retriedWhileParked || blocksLaterEntries {
-		return entry.Reason != MissingParent // wait only once
+
+	if waitsOnlyOnce(change.Route) {
+		hasWaited := entry.Reason == MissingParent
+		return !hasWaited
 	}
 	return entry.attempts < maxAncestors
 }
 
-// WaitsBeforeDropping reports whether a row with a missing parent gets another attempt under no_row: drop. For a dirty
+// waitsOnlyOnce reports whether a second wait for a parent would be pointless or costly for a mapping's entries.
+func waitsOnlyOnce(r *route.Route) bool {
+	// If order doesn't matter, the entry is still retried after it is parked.
+	if r.IgnoresOrder {
+		return true
+	}
+
+	// If it isn't known which row the entry writes, the rest of its list or stream has to wait behind it.
+	return !r.NamesOneRow()
+}
+
+// WaitsBeforeDropping reports whether a change with a missing parent gets another attempt under no_row: drop. For a dirty
 // key, it also counts the attempt.
 func (l *WaitList) WaitsBeforeDropping(plan *Plan, change *batch.Change, now, redisNow time.Time) bool {
 	if !change.IsConsumed() {
 		return l.NoteRejected(change, now)
 	}
+
 	entry := plan.entryOf(change)
-	if entry.Reason != MissingParent {
+	hasWaited := entry.Reason == MissingParent
+	if !hasWaited {
 		return true
 	}
-	if redisNow.Sub(entry.consumedAt()) >= ParentWait {
+
+	age := redisNow.Sub(entry.consumedAt())
+	if age >= ParentWait {
 		return entry.attempts < minAttemptsBeforeDrop
 	}
 	return !entry.attempts.isLast()
@@ -73,37 +89,52 @@ func AwaitsScan(change *batch.Change, scanInterval time.Duration, redisNow time.
 	if !change.IsConsumed() || scanInterval <= 0 {
 		return false
 	}
-	wait := ParentWait + min(scanInterval, maxScanWait)
-	consumedAt := change.Taken.ID // an entry's ID approximates the Redis time in microseconds
-	return consumedAt > redisNow.Add(-wait).UnixMicro()
+
+	maxAge := ParentWait + min(scanInterval, maxScanWait)
+	cutoff := redisNow.Add(-maxAge)
+
+	// An entry's ID approximates the Redis time at which it was consumed, in microseconds.
+	return change.Taken.ID > cutoff.UnixMicro()
 }
 
-// PostponeForParent leaves a row with a missing parent for a later batch. It reports whether a transaction must first
-// store the row in lockkeeper_parked.
-func (l *WaitList) PostponeForParent(b *batch.Batch, plan *Plan, change *batch.Change, parent ParentState) (needsTx bool) {
+// PostponeForParent leaves a change with a missing parent for a later batch. It reports whether a transaction must first
+// store the change in lockkeeper_parked.
+func (l *WaitList) PostponeForParent(
+	b *batch.Batch, plan *Plan, change *batch.Change, parent ParentState,
+) (needsTx bool) {
 	if !change.IsConsumed() {
 		b.DeferChange(change)
 		return false
 	}
-	// The failed transaction may have merged the entry's increment with another record, but that was rolled back.
-	change.Taken.MergedRecord = nil
-	if change.Route.IgnoresOrder { // later entries for the same table row may overtake this one
-		l.forgetRow(change)
+
+	forgetRolledBackMerge(change)
+	if change.Route.IgnoresOrder {
+		// Later entries for the same row may overtake this one.
+		l.forgetChange(change)
 	} else {
 		l.enqueue(change)
 	}
 
 	entry := plan.entryOf(change)
-	if !entry.Reason.IsBacklog() { // the entry isn't stored as backlog yet
+	isStoredAsBacklog := entry.Reason.IsBacklog()
+	if !isStoredAsBacklog {
 		change.AwaitParent()
 		return true
 	}
-	firstAttempt := entry.Reason != MissingParent
-	if firstAttempt || parent == ParentUnknown {
-		entry.attempts.fail()
+	plan.scheduleForParent(entry, parent)
+	return false
+}
+
+// scheduleForParent schedules another attempt for an entry that is already stored as backlog.
+func (p *Plan) scheduleForParent(entry Entry, parent ParentState) {
+	// The attempt that first finds the parent missing counts even if the parent is expected.
+	hasWaited := entry.Reason == MissingParent
+	if !hasWaited || parent == ParentUnknown {
+		entry.attempts++
 	}
 	entry.Reason = MissingParent
-	entry.blocksMapping = false // only a lock sets this flag, which keeps the mapping's newer entries in Redis
-	plan.next = append(plan.next, entry)
-	return false
+
+	// The entry may have waited for a lock before. Only a lock keeps the mapping's newer entries in Redis.
+	entry.blocksMapping = false
+	p.next = append(p.next, entry)
 }

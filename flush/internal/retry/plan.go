@@ -30,49 +30,60 @@ func (p *Plan) ReasonOf(change *batch.Change) Reason { return p.entryOf(change).
 // entryOf returns the retry that the batch carries out for a consumed entry, or the zero Entry on its first attempt.
 func (p *Plan) entryOf(change *batch.Change) Entry { return p.current[change.Taken.ID] }
 
-// nextRetry returns the retry for an entry that was just stored as record. Its Reason is None if there is no retry.
-func (p *Plan) nextRetry(change *batch.Change, record *dialect.ParkedEntry) Entry {
-	if change.AwaitsParent() { // only on the first attempt; PostponeForParent schedules later ones without a new record
-		entry := waitingEntry(record)
-		entry.Reason = MissingParent
-		entry.attempts.fail()
-		return entry
-	}
-	if record.Waits {
-		return waitingEntry(record)
-	}
-	if !change.Taken.RetriesWhileParked {
-		return Entry{}
-	}
-	entry := Entry{
-		Request:  ledger.Request{Key: record.Key, ID: record.ID},
-		Reason:   Rejected,
-		attempts: p.entryOf(change).attempts,
-	}
-	if tryAgain := entry.attempts.fail(); !tryAgain {
-		return Entry{}
-	}
-	return entry
-}
-
 // ScheduleParked schedules the retry of an entry that a transaction has stored in lockkeeper_parked as record. It returns
 // the reason for the retry, or None if the entry stays parked.
-func (l *WaitList) ScheduleParked(plan *Plan, change *batch.Change, record *dialect.ParkedEntry, now time.Time) Reason {
-	entry := plan.nextRetry(change, record)
-	if entry.Reason != None {
-		l.schedule(plan, change, entry, now)
+func (l *WaitList) ScheduleParked(
+	plan *Plan, change *batch.Change, record *dialect.ParkedEntry, now time.Time,
+) Reason {
+	entry, ok := plan.nextRetry(change, record)
+	if !ok {
+		return None
 	}
+	l.schedule(plan, change, entry, now)
 	return entry.Reason
+}
+
+// nextRetry returns the retry for an entry that was just stored as record, if it gets one.
+func (p *Plan) nextRetry(change *batch.Change, record *dialect.ParkedEntry) (entry Entry, ok bool) {
+	switch {
+	case change.AwaitsParent():
+		// This was the first attempt, because PostponeForParent schedules later ones without storing a new record.
+		entry = waitingEntry(record)
+		entry.Reason = MissingParent
+		entry.attempts = 1
+		return entry, true
+
+	case record.Waits:
+		return waitingEntry(record), true
+
+	case change.Taken.RetriesWhileParked:
+		entry = Entry{
+			Request:  ledger.Request{Key: record.Key, ID: record.ID},
+			Reason:   Rejected,
+			attempts: p.entryOf(change).attempts + 1,
+		}
+		return entry, !entry.attempts.isExhausted()
+
+	default:
+		return Entry{}, false
+	}
 }
 
 // schedule adds a retry to a plan. For a locked row, it also sets the time of the retry. Queue.Settle sets the time
 // for the other reasons that have a delay.
 func (l *WaitList) schedule(plan *Plan, change *batch.Change, entry Entry, now time.Time) {
 	if entry.Reason == LockedRow {
-		r := change.Route
-		isOrderedQueue := !r.NamesOneRow() && change.IsInSequence() && r.Mapper.Keys.IsFixed()
-		entry.blocksMapping = isOrderedQueue || l.IsTableLocked(r, now)
-		entry.notBefore = l.nextTry(change, now)
+		entry.blocksMapping = holdsUpAllEntries(change) || l.IsTableLocked(change.Route, now)
+
+		row := l.findOrAdd(change)
+		entry.notBefore = l.nextTry(row, change.Route, now)
 	}
 	plan.next = append(plan.next, entry)
+}
+
+// holdsUpAllEntries reports whether every newer entry of a mapping has to wait behind change. If it isn't known which
+// row an entry writes, the rest of its list or stream waits. With a fixed key name, that is all that the mapping reads.
+func holdsUpAllEntries(change *batch.Change) bool {
+	holdsUpRedisKey := !change.Route.NamesOneRow() && change.IsInSequence()
+	return holdsUpRedisKey && change.Route.Mapper.Keys.IsFixed()
 }

@@ -10,9 +10,6 @@ import (
 
 // For each batch, Due lists the entries to retry, and Start moves the chosen ones into the batch's Plan. The write adds
 // to that plan the entries that need another attempt, and Settle puts those back into the queue.
-//
-// A record is "stored as waiting" if lockkeeper_parked says that it waits for a locked row, a missing parent or a
-// paused mapping, rather than that it was rejected.
 
 // maxBacklog is how many of a mapping's entries may wait in the database before newer ones are left in Redis.
 const maxBacklog = 50_000
@@ -57,7 +54,8 @@ func (q *Queue) AddRequest(request ledger.Request) {
 	entry := Entry{Request: request, mapping: known.mapping}
 	switch known.Reason {
 	case LockedRow, MissingParent:
-		entry.Reason = LockedRow // both reasons are stored with the same code, which is read back as LockedRow
+		// Both reasons are stored with the same code, which is read back as LockedRow.
+		entry.Reason = LockedRow
 	case PausedMapping:
 		entry.Reason = PausedMapping
 	default:
@@ -71,9 +69,11 @@ func (q *Queue) AddRequest(request ledger.Request) {
 func (q *Queue) AddWaiting(record *dialect.ParkedEntry, mapping string) {
 	entry := waitingEntry(record)
 	entry.mapping = mapping
+
 	if known := q.entries[record.ID]; known.Reason == MissingParent {
 		entry.attempts = known.attempts
-		if entry.Reason.IsBacklog() { // the record doesn't distinguish a missing parent from a locked row
+		// The record doesn't distinguish a missing parent from a locked row, but the known entry does.
+		if entry.Reason == LockedRow {
 			entry.Reason = MissingParent
 		}
 	}
@@ -83,20 +83,28 @@ func (q *Queue) AddWaiting(record *dialect.ParkedEntry, mapping string) {
 // Due returns the IDs of the entries to retry now, oldest first. It also updates the result of Blocks.
 func (q *Queue) Due(now time.Time) (ids []int64) {
 	clear(q.blocked)
-	backlog := make(map[string]int)
+	backlogSizes := make(map[string]int)
 	for id, entry := range q.entries {
 		if entry.Reason.IsBacklog() {
-			backlog[entry.mapping]++
-			if entry.blocksMapping || backlog[entry.mapping] >= maxBacklog {
-				q.blocked[entry.mapping] = true
-			}
+			backlogSizes[entry.mapping]++
+			q.blockIfNeeded(&entry, backlogSizes[entry.mapping])
 		}
-		if !q.inFlight[id] && !now.Before(entry.notBefore) {
+
+		isDue := !q.inFlight[id] && !now.Before(entry.notBefore)
+		if isDue {
 			ids = append(ids, id)
 		}
 	}
+
 	slices.Sort(ids)
 	return ids
+}
+
+// blockIfNeeded blocks an entry's mapping if newer entries would only queue up behind it, or the backlog is full.
+func (q *Queue) blockIfNeeded(entry *Entry, backlogSize int) {
+	if entry.blocksMapping || backlogSize >= maxBacklog {
+		q.blocked[entry.mapping] = true
+	}
 }
 
 // Blocks reports whether a mapping's new entries should stay in Redis, as of the last call to Due.
@@ -127,23 +135,42 @@ func (q *Queue) Settle(plan *Plan, parked int, now time.Time) {
 		delete(q.entries, id)
 		delete(q.inFlight, id)
 	}
-	failed := parked > 0
-	waiting := len(q.entries) + len(plan.next)
-	for _, entry := range plan.next {
+	q.addScheduled(plan.next, now)
+
+	if parked > 0 || anyLacksParent(plan.next) {
+		q.throttle.recordFailure(plan.quotaUsed, now.Sub(plan.startedAt), now)
+	} else {
+		q.throttle.recordSuccess(plan.quotaUsed)
+	}
+}
+
+// addScheduled queues the retries that a batch has scheduled, and sets their times.
+func (q *Queue) addScheduled(scheduled []Entry, now time.Time) {
+	waitingCount := len(q.entries) + len(scheduled)
+	for _, entry := range scheduled {
+		// If the batch merged an increment into a queued record, that record keeps its schedule.
+		if _, isQueued := q.entries[entry.ID]; isQueued {
+			continue
+		}
+
 		// A LockedRow entry already has its retry time, which the WaitList has set.
 		switch entry.Reason {
 		case MissingParent:
-			failed = true
 			entry.notBefore = now.Add(MinDelay)
 		case Rejected:
-			entry.notBefore = now.Add(entry.attempts.backoff(waiting))
+			entry.notBefore = now.Add(entry.attempts.backoff(waitingCount))
 		}
-		// If the batch merged an increment into a queued record, that record keeps its schedule.
-		if _, queued := q.entries[entry.ID]; !queued {
-			q.entries[entry.ID] = entry
+		q.entries[entry.ID] = entry
+	}
+}
+
+func anyLacksParent(entries []Entry) bool {
+	for i := range entries {
+		if entries[i].Reason == MissingParent {
+			return true
 		}
 	}
-	q.throttle.observe(plan.quotaUsed, failed, now.Sub(plan.startedAt), now)
+	return false
 }
 
 // AbandonBatches makes all in-flight entries due again.
@@ -156,13 +183,14 @@ func (q *Queue) Backlog() map[string]ledger.BusyList {
 		if !entry.Reason.IsBacklog() {
 			continue
 		}
-		list := backlog[entry.mapping]
-		if list.Entries == 0 || id < list.FirstID {
-			list.FirstID = id
+
+		summary := backlog[entry.mapping]
+		if summary.Entries == 0 || id < summary.FirstID {
+			summary.FirstID = id
 		}
-		list.LastID = max(list.LastID, id)
-		list.Entries++
-		backlog[entry.mapping] = list
+		summary.LastID = max(summary.LastID, id)
+		summary.Entries++
+		backlog[entry.mapping] = summary
 	}
 	return backlog
 }

@@ -7,33 +7,44 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 )
 
-// A rejectedRow is the retry state of a dirty key's row that the database rejected for a cause that may be temporary.
-type rejectedRow struct {
+// A rejectedChange is the retry state of a dirty key's change that the database rejected for a cause that may be
+// temporary.
+type rejectedChange struct {
 	attempts  attempts
 	triedAt   time.Time
 	notBefore time.Time
 }
 
-// NoteRejected counts a failed attempt for a dirty key's row, and reports whether it gets another one.
+// NoteRejected counts a failed attempt for a dirty key's change, and reports whether it gets another one.
 func (l *WaitList) NoteRejected(change *batch.Change, now time.Time) (tryAgain bool) {
 	name := change.ParkedName()
-	rejected := l.rejected[name]
-	if rejected == nil {
-		rejected = &rejectedRow{}
+	rejected, ok := l.rejected[name]
+	if !ok {
+		rejected = &rejectedChange{}
 		l.rejected[name] = rejected
 	}
-	if tryAgain := rejected.attempts.fail(); !tryAgain {
+
+	rejected.attempts++
+	if rejected.attempts.isExhausted() {
 		delete(l.rejected, name)
 		return false
 	}
 	rejected.triedAt = now
-	if change.Route.DropsMissingParents {
-		return true // the worker checks for late parents instead of backing off
-	}
-	if delay := rejected.attempts.backoff(len(l.rejected)); delay > MinDelay { // RequeueDelay already covers MinDelay
-		rejected.notBefore = now.Add(delay)
+
+	// Under no_row: drop, the worker checks for late parents instead of backing off.
+	if !change.Route.DropsMissingParents {
+		l.backOff(rejected, now)
 	}
 	return true
+}
+
+// backOff delays the next attempt. A dirty key waits at least MinDelay before it is read again (RequeueDelay), so only
+// a longer delay has to be recorded.
+func (l *WaitList) backOff(rejected *rejectedChange, now time.Time) {
+	delay := rejected.attempts.backoff(len(l.rejected))
+	if delay > MinDelay {
+		rejected.notBefore = now.Add(delay)
+	}
 }
 
 // AllowWhileParked allows automatic retries of a consumed entry that is being parked for a cause that may be
@@ -43,11 +54,12 @@ func AllowWhileParked(change *batch.Change) {
 	change.Taken.RetriesWhileParked = change.Route.IgnoresOrder
 }
 
-// ChooseRetries returns the names of the rejected rows that a batch retries, and delays those that exceed the quota.
+// ChooseRetries returns the names of the rejected changes that a batch retries, and delays those that exceed the quota.
 func (l *WaitList) ChooseRetries(changes []batch.Change, now time.Time) (names []string) {
 	if len(l.rejected) == 0 {
 		return nil
 	}
+
 	quota := l.throttle.quota(now)
 	for i := range changes {
 		name := changes[i].ParkedName()
@@ -55,6 +67,7 @@ func (l *WaitList) ChooseRetries(changes []batch.Change, now time.Time) (names [
 		if rejected == nil || now.Before(rejected.notBefore) {
 			continue
 		}
+
 		if len(names) < quota {
 			names = append(names, name)
 		} else {
@@ -64,9 +77,12 @@ func (l *WaitList) ChooseRetries(changes []batch.Change, now time.Time) (names [
 	return names
 }
 
-// NoteRetried adjusts the quota after a batch has tried the rows that ChooseRetries named.
+// NoteRetried adjusts the quota after a batch has tried the changes that ChooseRetries named.
 func (l *WaitList) NoteRetried(b *batch.Batch, names []string, took time.Duration, now time.Time) {
 	stillRejected := slices.ContainsFunc(names, func(name string) bool { return l.rejected[name] != nil })
-	failed := stillRejected || len(b.Parks) > 0
-	l.throttle.observe(len(names), failed, took, now)
+	if stillRejected || len(b.Parks) > 0 {
+		l.throttle.recordFailure(len(names), took, now)
+	} else {
+		l.throttle.recordSuccess(len(names))
+	}
 }

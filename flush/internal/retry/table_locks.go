@@ -11,8 +11,8 @@ import (
 
 // A tableLock collects the evidence that a mapping's whole table is locked.
 type tableLock struct {
-	failedRows  int // since the last successful write
-	since       time.Time
+	failedRows  int       // since the last successful write
+	since       time.Time // when the first of those rows failed
 	lockedUntil time.Time // zero until there is enough evidence
 }
 
@@ -22,27 +22,38 @@ func (l *WaitList) IsTableLocked(r *route.Route, now time.Time) bool {
 	return table != nil && now.Before(table.lockedUntil)
 }
 
-// noteTableConflict counts a newly locked row of a mapping, and presumes its table locked if there is enough evidence.
-func (l *WaitList) noteTableConflict(r *route.Route, conflict Conflict, delayPerRow time.Duration, now time.Time) {
-	const (
-		minFailedRows = 3
-		minTimeSpent  = 250 * time.Millisecond
-	)
+// countTableConflict counts a newly locked row of a mapping, and presumes its table locked if there is enough evidence.
+func (l *WaitList) countTableConflict(r *route.Route, conflict Conflict, now time.Time) {
 	table := l.tables[r]
 	if table == nil || table.isOutdated(now) {
 		table = &tableLock{since: now}
 		l.tables[r] = table
 	}
+
 	table.failedRows++
-	timeSpent := now.Sub(table.since)
-	keepsFailing := table.failedRows >= minFailedRows && timeSpent >= minTimeSpent
-	if keepsFailing || conflict.IsSlow() {
-		delay := max(delayPerTimeSpent*timeSpent, delayPerRow)
-		table.lockedUntil = now.Add(min(delay, conflictMemory))
+	if table.keepsFailing(now) || conflict.IsSlow() {
+		table.presumeLocked(conflict, now)
 	}
 }
 
-// isOutdated reports whether the evidence is too old or has already been acted on.
+func (t *tableLock) keepsFailing(now time.Time) bool {
+	const (
+		minFailedRows = 3
+		minTimeSpent  = 250 * time.Millisecond
+	)
+	return t.failedRows >= minFailedRows && now.Sub(t.since) >= minTimeSpent
+}
+
+// presumeLocked postpones the table's rows in proportion to the time that its failures have cost.
+func (t *tableLock) presumeLocked(latest Conflict, now time.Time) {
+	timeSpent := now.Sub(t.since)
+	delay := max(delayPerTimeSpent*timeSpent, latest.delayPerRow())
+	t.lockedUntil = now.Add(min(delay, conflictMemory))
+}
+
+// isOutdated reports whether the evidence must be collected again.
 func (t *tableLock) isOutdated(now time.Time) bool {
-	return now.Sub(t.since) > conflictMemory || !t.lockedUntil.IsZero()
+	isTooOld := now.Sub(t.since) > conflictMemory
+	wasActedOn := !t.lockedUntil.IsZero()
+	return isTooOld || wasActedOn
 }

@@ -6,14 +6,14 @@ import "time"
 // quarter of the worker's time.
 const cooldownFactor = 3
 
-// A throttle limits how many rejected rows a batch retries. The database doesn't say which row it rejected, so every
-// failed retry delays the other rows while a lookup or bisection finds it.
+// A throttle limits how many rejected changes a batch retries. The database doesn't say which row it rejected, so every
+// failed retry delays the other changes while a lookup or bisection finds it.
 type throttle struct {
 	nextQuota   int
 	pausedUntil time.Time
 }
 
-// quota returns how many rejected rows a batch may retry now.
+// quota returns how many rejected changes a batch may retry now.
 func (t *throttle) quota(now time.Time) int {
 	if now.Before(t.pausedUntil) {
 		return 0
@@ -21,25 +21,32 @@ func (t *throttle) quota(now time.Time) int {
 	return max(t.nextQuota, fewRejected)
 }
 
-// observe adjusts the quota after a batch has retried some rows. The quota grows if the batch succeeded. If it had
-// rejected rows again (failed), the quota is scaled so that the next such batch takes about targetTime.
-func (t *throttle) observe(retried int, failed bool, took time.Duration, now time.Time) {
+// recordSuccess raises the quota after a batch has retried some changes without a rejection.
+func (t *throttle) recordSuccess(retried int) {
+	const growthOnSuccess = 4
+	if retried > 0 {
+		t.nextQuota = growthOnSuccess * retried
+	}
+}
+
+// recordFailure scales the quota after a batch with retries had rejections again, so that the next such batch takes
+// about targetTime. For example, if 400 retries took a second, the next quota is 100.
+func (t *throttle) recordFailure(retried int, took time.Duration, now time.Time) {
 	const (
 		targetTime         = 250 * time.Millisecond
 		negligibleTime     = targetTime / 4
-		growthOnSuccess    = 4
 		maxGrowthOnFailure = 2
 	)
 	if retried == 0 {
 		return
 	}
-	if !failed {
-		t.nextQuota = growthOnSuccess * retried
-		return
-	}
-	toTarget := float64(targetTime) / float64(max(took, time.Millisecond))
-	t.nextQuota = int(float64(retried) * min(toTarget, maxGrowthOnFailure))
-	if retried >= fewRejected && took > negligibleTime {
+
+	scale := float64(targetTime) / float64(max(took, time.Millisecond))
+	scale = min(scale, maxGrowthOnFailure)
+	t.nextQuota = int(float64(retried) * scale)
+
+	wasCostly := retried >= fewRejected && took > negligibleTime
+	if wasCostly {
 		t.pausedUntil = now.Add(cooldownFactor * took)
 	}
 }

@@ -1,6 +1,7 @@
 package retry
 
 import (
+	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -13,9 +14,9 @@ type waitingRow struct {
 	entries   []int64 // sorted IDs of the consumed entries that wait for the row
 	dependent bool    // the row isn't locked itself, and only waits for other rows
 
-	since     time.Time // the first conflict, or zero
-	conflicts int       // attempts that found the row locked or dependent
-	notBefore time.Time // the earliest time of the next attempt
+	firstConflictAt time.Time // zero until the first conflict
+	conflicts       int       // attempts that found the row locked or dependent
+	notBefore       time.Time // the earliest time of the next attempt
 
 	failedLockWaits int       // transactions that waited for the row's lock in vain
 	nextLockWait    time.Time // until then, no transaction waits for this row's lock
@@ -23,14 +24,38 @@ type waitingRow struct {
 }
 
 // hasConflicted reports whether an attempt has found the row locked or dependent.
-func (w *waitingRow) hasConflicted() bool { return !w.since.IsZero() }
+func (w *waitingRow) hasConflicted() bool { return !w.firstConflictAt.IsZero() }
 
 // isOverdue reports whether only a dirty key waits for the row, and that key has missed its retry by over maxDelay.
 func (w *waitingRow) isOverdue(now time.Time) bool {
 	return len(w.entries) == 0 && now.Sub(w.notBefore) > maxDelay
 }
 
-// hasEntryBefore reports whether an entry older than id waits for the row, not counting the first skip entries.
-func (w *waitingRow) hasEntryBefore(id int64, skip int) bool {
-	return skip < len(w.entries) && w.entries[skip] < id
+// oldestEntryAfter returns the ID of the oldest entry that waits for the row, not counting the first skip entries.
+func (w *waitingRow) oldestEntryAfter(skip int) (id int64, ok bool) {
+	if skip >= len(w.entries) {
+		return 0, false
+	}
+	return w.entries[skip], true
+}
+
+// addEntry adds the ID of a waiting entry, and reports whether it is new.
+func (w *waitingRow) addEntry(id int64) (isNew bool) {
+	i, found := slices.BinarySearch(w.entries, id)
+	if found {
+		return false
+	}
+	w.entries = slices.Insert(w.entries, i, id)
+	return true
+}
+
+// removeEntry removes an ID, which must be present.
+func (w *waitingRow) removeEntry(id int64) {
+	i, _ := slices.BinarySearch(w.entries, id)
+	if i == 0 {
+		// Entries usually leave oldest first, which needs no copying.
+		w.entries = w.entries[1:]
+		return
+	}
+	w.entries = slices.Delete(w.entries, i, i+1)
 }

@@ -1,22 +1,29 @@
 package retry
 
 import (
-	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A WaitList tracks the table rows that can't be written yet. It decides which rows a transaction may write, and keeps
-// the entries for each row in order.
+// A WaitList tracks the rows that can't be written yet. It decides which changes a transaction may write, and keeps the
+// entries for each row in order.
 type WaitList struct {
-	rows    map[string]*waitingRow      // by batch.Row.Target
-	byEntry map[int64]*waitingRow       // by the ID of each consumed entry that waits for the row
-	failed  map[*waitingRow]bool        // rows whose write failed rather than being skipped, so they may not exist yet
-	tables  map[*route.Route]*tableLock // mappings whose conflicts may mean that the whole table is locked
+	// rows has every waiting row, keyed by batch.Change.Target.
+	rows map[string]*waitingRow
 
-	rejected map[string]*rejectedRow // by batch.Row.Name
+	// byEntry finds the row that a consumed entry waits for, by the entry's ID.
+	byEntry map[int64]*waitingRow
+
+	// failed is the subset of rows whose write failed. Unlike a row that a transaction skipped, they may not exist yet.
+	failed map[*waitingRow]bool
+
+	// tables has the mappings whose conflicts may mean that the whole table is locked.
+	tables map[*route.Route]*tableLock
+
+	// rejected has the rejected changes of dirty keys, keyed by batch.Change.ParkedName. throttle limits their retries.
+	rejected map[string]*rejectedChange
 	throttle throttle
 
 	// hasDeferredConstraint is set once a deferred constraint has rejected a commit. The constraint may only accept the
@@ -26,13 +33,6 @@ type WaitList struct {
 	escalation lockEscalation
 }
 
-// A lockEscalation records when each response to recent lock conflicts expires. locks.go describes the steps.
-type lockEscalation struct {
-	skipLockedUntil   time.Time // step 1: transactions lock their rows up front and skip locked ones
-	firstMayWaitUntil time.Time // step 2: the first entry of a transaction may wait for its lock
-	cooldownUntil     time.Time // after a failed wait, no entry waits for a lock
-}
-
 // NewWaitList returns an empty list.
 func NewWaitList() *WaitList {
 	return &WaitList{
@@ -40,13 +40,16 @@ func NewWaitList() *WaitList {
 		byEntry:  make(map[int64]*waitingRow),
 		failed:   make(map[*waitingRow]bool),
 		tables:   make(map[*route.Route]*tableLock),
-		rejected: make(map[string]*rejectedRow),
+		rejected: make(map[string]*rejectedChange),
 	}
 }
 
+// hasRows reports whether any row is waiting or has a rejected change.
 func (l *WaitList) hasRows() bool { return len(l.rows) > 0 || len(l.rejected) > 0 }
 
-// find returns the table row that a change targets, or nil if that row isn't waiting.
+func (l *WaitList) isRowWaiting(change *batch.Change) bool { return l.find(change) != nil }
+
+// find returns the row that a change targets, or nil if that row isn't waiting.
 func (l *WaitList) find(change *batch.Change) *waitingRow {
 	if len(l.rows) == 0 {
 		return nil // avoid computing the target
@@ -66,58 +69,71 @@ func (l *WaitList) findOrAdd(change *batch.Change) *waitingRow {
 func (l *WaitList) NoteCommitted(changes []batch.Change, now time.Time) {
 	for i := range changes {
 		change := &changes[i]
-		if change.TableResult == batch.Waiting { // the transaction skipped it
-			l.escalation.skipLockedUntil = now.Add(conflictMemory)
-			waiting := l.countConflict(change, delayPerSkippedRow, now)
-			waiting.dependent = awaitsInsert(change)
+		wasSkipped := change.TableResult == batch.Waiting
+		if wasSkipped {
+			l.recordSkipped(change, now)
 		}
-		// This includes entries that went to lockkeeper_parked without being tried.
+
 		if change.Outcome() == batch.Waiting {
-			if change.IsConsumed() && !change.AwaitsParent() { // PostponeForParent enqueues those if necessary
-				l.enqueue(change)
-			}
-			continue
+			l.recordWaiting(change)
+		} else {
+			l.recordFinished(change)
 		}
-		if change.IsForTable() {
-			delete(l.tables, change.Route) // the statement got through, so the table as a whole isn't locked
-		}
-		if l.hasRows() {
-			l.forgetRow(change)
-		}
+	}
+}
+
+// recordSkipped counts a conflict for a change that a transaction skipped, because its row is locked or not inserted yet.
+func (l *WaitList) recordSkipped(change *batch.Change, now time.Time) {
+	l.escalation.skipLockedUntil = now.Add(conflictMemory)
+	row := l.countConflict(change, delayPerSkippedRow, now)
+	row.dependent = awaitsInsert(change)
+}
+
+// recordWaiting handles a change that was skipped, or was stored as waiting without being tried.
+func (l *WaitList) recordWaiting(change *batch.Change) {
+	// If the entry waits for a parent, PostponeForParent has already enqueued it where order matters.
+	if change.IsConsumed() && !change.AwaitsParent() {
+		l.enqueue(change)
+	}
+}
+
+// recordFinished handles a change that was written, unchanged, parked or dropped.
+func (l *WaitList) recordFinished(change *batch.Change) {
+	if change.IsForTable() {
+		// A statement got through, so the table as a whole isn't locked.
+		delete(l.tables, change.Route)
+	}
+	if l.hasRows() {
+		l.forgetChange(change)
 	}
 }
 
 // enqueue makes later entries for the same table row wait behind a consumed entry.
 func (l *WaitList) enqueue(change *batch.Change) {
 	id := change.Taken.ID
-	if merged := change.Taken.MergedRecord; merged != nil && merged.ID != id { // it was merged into an older record
+
+	// If the entry's increment was added to an older record, that record waits in its place.
+	if merged := change.Taken.MergedRecord; merged != nil && merged.ID != id {
 		l.dequeue(id)
 		id = merged.ID
 	}
-	waiting := l.findOrAdd(change)
-	if i, found := slices.BinarySearch(waiting.entries, id); !found {
-		waiting.entries = slices.Insert(waiting.entries, i, id)
-		l.byEntry[id] = waiting
+
+	row := l.findOrAdd(change)
+	if isNew := row.addEntry(id); isNew {
+		l.byEntry[id] = row
 	}
 }
 
 // dequeue removes a consumed entry from those that wait for its table row.
 func (l *WaitList) dequeue(id int64) {
-	waiting := l.byEntry[id]
-	if waiting == nil {
-		return
+	if row, ok := l.byEntry[id]; ok {
+		delete(l.byEntry, id)
+		row.removeEntry(id)
 	}
-	delete(l.byEntry, id)
-	i, _ := slices.BinarySearch(waiting.entries, id)
-	if i == 0 { // the usual case needs no copying
-		waiting.entries = waiting.entries[1:]
-		return
-	}
-	waiting.entries = slices.Delete(waiting.entries, i, i+1)
 }
 
-// forgetRow discards the retry state of a row that has stopped waiting.
-func (l *WaitList) forgetRow(change *batch.Change) {
+// forgetChange discards the retry state of a change that has stopped waiting.
+func (l *WaitList) forgetChange(change *batch.Change) {
 	if change.IsConsumed() {
 		l.dequeue(change.Taken.ID)
 	} else {
@@ -129,28 +145,29 @@ func (l *WaitList) forgetRow(change *batch.Change) {
 }
 
 // removeIfUnused removes a row, which may be nil, unless consumed entries still wait for it.
-func (l *WaitList) removeIfUnused(waiting *waitingRow) {
-	if waiting != nil && len(waiting.entries) == 0 {
-		delete(l.rows, waiting.target)
-		delete(l.failed, waiting)
+func (l *WaitList) removeIfUnused(row *waitingRow) {
+	if row != nil && len(row.entries) == 0 {
+		delete(l.rows, row.target)
+		delete(l.failed, row)
 	}
 }
 
 // ForgetEntries forgets which consumed entries are waiting. The caller must retry all of them before any newer entry.
 func (l *WaitList) ForgetEntries() {
-	for _, waiting := range l.byEntry {
-		waiting.entries = nil
+	for _, row := range l.byEntry {
+		row.entries = nil
 	}
 	clear(l.byEntry)
 }
 
-// ForgetAbandoned removes rows that have missed their retry many times over, because their Redis keys were deleted or parked.
+// ForgetAbandoned removes rows that have missed their retry many times over, because their Redis keys were deleted
+// or parked.
 func (l *WaitList) ForgetAbandoned(now time.Time) {
 	const maxOverdue = 10 * maxDelay
 	cutoff := now.Add(-maxOverdue)
-	for _, waiting := range l.rows {
-		if waiting.notBefore.Before(cutoff) && waiting.nextLockWait.Before(cutoff) {
-			l.removeIfUnused(waiting)
+	for _, row := range l.rows {
+		if row.notBefore.Before(cutoff) && row.nextLockWait.Before(cutoff) {
+			l.removeIfUnused(row)
 		}
 	}
 	for name, rejected := range l.rejected {

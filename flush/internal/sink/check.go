@@ -6,43 +6,54 @@ import (
 	"fmt"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
 // Check returns nil if the database answers, has Lockkeeper's own tables, and lets this user write to them.
 func (s *SQL) Check(ctx context.Context) error {
-	// The resource name is arbitrary: the query only tests that the fence table is readable.
-	if _, err := s.Fence.Current(ctx, "check"); err != nil {
+	if err := s.probeFence(ctx); err != nil {
 		return s.explainFenceError(ctx, err)
 	}
 	if err := s.Tables.ProbeClaim(ctx, s.DB); err != nil {
 		return s.explainFenceError(ctx, err)
 	}
-	if s.Routes.Takes() { // take mappings also need lockkeeper_taken and lockkeeper_parked
+
+	// Take mappings also need lockkeeper_taken and lockkeeper_parked.
+	if s.Routes.Takes() {
 		return s.Tables.ProbeTaken(ctx, s.DB, s.Code)
 	}
 	return nil
 }
 
-// explainFenceError adds the likely cause to an error from accessing the fence table.
+// probeFence checks that lockkeeper_fence is readable, by looking up an arbitrary resource name.
+func (s *SQL) probeFence(ctx context.Context) error {
+	_, err := s.Fence.Current(ctx, "check")
+	return err
+}
+
+// explainFenceError adds the likely cause to an error from probing lockkeeper_fence.
 func (s *SQL) explainFenceError(ctx context.Context, err error) error {
-	switch {
-	case errors.Is(err, sqlfence.ErrNoTable):
+	if errors.Is(err, sqlfence.ErrNoTable) {
 		return fmt.Errorf("flush: the database is not ready; apply the migration: %w", err)
-	case s.Classify(err) == dialect.BadSchema:
-		return fmt.Errorf("flush: the database refuses access; check that the user has SELECT, INSERT and UPDATE on lockkeeper_fence: %w", err)
 	}
-	if cause := s.explain(ctx, err); cause != err { // explain returns err itself if it finds no cause
-		return fmt.Errorf("flush: %w", cause)
+	if s.Classify(err) == dialect.BadSchema {
+		return fmt.Errorf("flush: the database refuses access; "+
+			"check that the user has SELECT, INSERT and UPDATE on lockkeeper_fence: %w", err)
+	}
+	if cause, ok := s.findCause(ctx, err); ok {
+		return fmt.Errorf("flush: %s: %w", cause, err)
 	}
 	return fmt.Errorf("flush: the database can't be reached: %w", err)
 }
 
 // CheckTables checks that each route's table matches its mapping, and joins the errors.
 func (s *SQL) CheckTables(ctx context.Context) error {
-	return errors.Join(lists.Map(s.Routes, func(r *route.Route) error { return s.checkTable(ctx, r) })...)
+	var errs []error
+	for _, r := range s.Routes {
+		errs = append(errs, s.checkTable(ctx, r))
+	}
+	return errors.Join(errs...)
 }
 
 func (s *SQL) checkTable(ctx context.Context, r *route.Route) error {
@@ -73,21 +84,33 @@ func (s *SQL) CheckMappings(ctx context.Context) error {
 
 // CheckPrivileges checks that the database accepts writes to each route's table, and joins the errors.
 func (s *SQL) CheckPrivileges(ctx context.Context) error {
-	return errors.Join(lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.checkTablePrivileges(ctx, r) })...)
+	var errs []error
+	for _, r := range s.tableRoutes() {
+		errs = append(errs, s.checkTablePrivileges(ctx, r))
+	}
+	return errors.Join(errs...)
 }
 
 // checkTablePrivileges returns an error if a missing privilege or a rule on the table would reject every row. It ignores
 // other failures, such as a lost connection, which say nothing about privileges.
 func (s *SQL) checkTablePrivileges(ctx context.Context, r *route.Route) error {
-	if err := s.Tables.ProbeWrite(ctx, s.DB, r.Table); err != nil && s.Classify(err) == dialect.BadSchema {
-		return s.explain(ctx, fmt.Errorf("flush: %w", err))
+	err := s.Tables.ProbeWrite(ctx, s.DB, r.Table)
+	if err == nil {
+		return nil
 	}
-	return nil
+	if s.Classify(err) != dialect.BadSchema {
+		return nil
+	}
+	return s.explain(ctx, fmt.Errorf("flush: %w", err))
 }
 
 // CheckZones returns an error for each column that is evidently meant to get the current local time, but would get UTC.
 func (s *SQL) CheckZones(ctx context.Context) error {
-	return errors.Join(lists.Map(s.tableRoutes(), func(r *route.Route) error { return s.Tables.CheckZones(ctx, s.DB, r.Table) })...)
+	var errs []error
+	for _, r := range s.tableRoutes() {
+		errs = append(errs, s.Tables.CheckZones(ctx, s.DB, r.Table))
+	}
+	return errors.Join(errs...)
 }
 
 // tableRoutes returns the mappings that write with generated statements. Only for those is the target table known.
@@ -106,7 +129,7 @@ func (s *SQL) CheckWrites(ctx context.Context, r *route.Route) error {
 	return s.explain(ctx, s.Tables.ProbeWrite(ctx, s.DB, r.Table))
 }
 
-// ProbeTarget checks a mapping's table or custom SQL against the database schema.
+// ProbeTarget checks a mapping's table or custom SQL against the database schema. A Go function can't be checked.
 func (s *SQL) ProbeTarget(ctx context.Context, r *route.Route) error {
 	switch {
 	case r.Func != nil:
@@ -114,6 +137,7 @@ func (s *SQL) ProbeTarget(ctx context.Context, r *route.Route) error {
 	case !r.IsCustom():
 		return s.Tables.Probe(ctx, s.DB, r.Table)
 	}
+
 	statements, err := s.statementsOf(r)
 	if err != nil {
 		return err

@@ -9,43 +9,67 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// CheckRoutes returns an error unless the sink has every mapping of an engine, in any order. The sink
-// has checked only its own mappings, and creates only their tables.
+// CheckRoutes returns an error unless the sink has every mapping of an engine, in any order.
+//
+// Users pass their mappings twice: to flush.NewSQL for the sink, and in Config.Mappings for the engine. The two must
+// agree, because the sink checks and creates only the tables of its own mappings.
 func (s *SQL) CheckRoutes(engineRoutes route.Routes) error {
 	var errs []error
 	for _, r := range engineRoutes {
-		own := s.Routes.Filter(func(own *route.Route) bool { return own.Table.Name == r.Table.Name })
-		lacksTakeTables := r.Take && !s.Routes.Takes() // only a sink with a take mapping creates them
-		hasSameColumns := func(own *route.Route) bool { return describeDifference(r, own) == "" }
-		switch {
-		case len(own) == 0 || lacksTakeTables:
-			errs = append(errs, fmt.Errorf("flush: mapping of %q: NewSQL was given no mapping into the table %s: give both the same mappings", r.Mapper.Keys.Text, r.Name))
-		case !slices.ContainsFunc(own, hasSameColumns):
-			errs = append(errs, fmt.Errorf("flush: mapping of %q: table %s: %s: give both the same mappings", r.Mapper.Keys.Text, r.Name, describeDifference(r, own[0])))
+		if problem, found := s.findMismatch(r); found {
+			err := fmt.Errorf("flush: mapping of %q: %s: give both the same mappings", r.Mapper.Keys.Text, problem)
+			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// describeDifference describes a column that differs between r and the route of a sink, or returns "".
-func describeDifference(r, sinkRoute *route.Route) string {
-	engineColumns := describeColumns(r)
+// findMismatch describes why none of the sink's routes corresponds to engineRoute, if that is so.
+func (s *SQL) findMismatch(engineRoute *route.Route) (problem string, found bool) {
+	sinkRoutes := s.Routes.Filter(func(r *route.Route) bool { return r.Table.Name == engineRoute.Table.Name })
+
+	// Only a sink with a take mapping creates lockkeeper_taken and lockkeeper_parked.
+	lacksTakeTables := engineRoute.Take && !s.Routes.Takes()
+	if len(sinkRoutes) == 0 || lacksTakeTables {
+		return fmt.Sprintf("NewSQL was given no mapping into the table %s", engineRoute.Name), true
+	}
+
+	var differences []string
+	for _, sinkRoute := range sinkRoutes {
+		difference, differs := compareColumns(engineRoute, sinkRoute)
+		if !differs {
+			return "", false
+		}
+		differences = append(differences, difference)
+	}
+	return fmt.Sprintf("table %s: %s", engineRoute.Name, differences[0]), true
+}
+
+// compareColumns describes the first column that differs between two routes.
+func compareColumns(engineRoute, sinkRoute *route.Route) (difference string, differs bool) {
+	engineColumns := describeColumns(engineRoute)
 	sinkColumns := describeColumns(sinkRoute)
+
 	for _, name := range slices.Sorted(maps.Keys(engineColumns)) {
-		switch sinkType := sinkColumns[name]; sinkType {
-		case engineColumns[name]:
-			delete(sinkColumns, name)
-		case "":
-			return fmt.Sprintf("the column %q is %s in Config.Mappings, and NewSQL was given none", name, engineColumns[name])
-		default:
-			return fmt.Sprintf("the column %q is %s in Config.Mappings, and %s in what NewSQL was given", name, engineColumns[name], sinkType)
+		engineType := engineColumns[name]
+		sinkType := sinkColumns[name]
+		if sinkType == engineType {
+			continue
+		}
+
+		inEngine := fmt.Sprintf("the column %q is %s in Config.Mappings", name, engineType)
+		if sinkType == "" {
+			return inEngine + ", and NewSQL was given none", true
+		}
+		return fmt.Sprintf("%s, and %s in what NewSQL was given", inEngine, sinkType), true
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(sinkColumns)) {
+		if _, ok := engineColumns[name]; !ok {
+			return fmt.Sprintf("NewSQL was given a column %q, and Config.Mappings has none", name), true
 		}
 	}
-	if len(sinkColumns) > 0 { // only the columns that the engine lacks are left
-		name := slices.Min(slices.Collect(maps.Keys(sinkColumns)))
-		return fmt.Sprintf("NewSQL was given a column %q, and Config.Mappings has none", name)
-	}
-	return ""
+	return "", false
 }
 
 // describeColumns maps each column's name to a description of its type. It omits the unit in which Redis stores times,

@@ -18,11 +18,12 @@ func (s *SQL) ReadCheckpoint(ctx context.Context, job string) (dialect.Checkpoin
 func (s *SQL) AdvanceCheckpoint(ctx context.Context, job string, known int64, next dialect.Checkpoint) error {
 	if known == 0 {
 		if err := s.Tables.CreateCheckpoint(ctx, s.DB, job); err != nil {
-			return s.explain(ctx, s.explainMissingKey(ctx, err))
+			return s.explainFenceWrite(ctx, err)
 		}
 	}
+
 	err := s.Tables.AdvanceCheckpoint(ctx, s.DB, job, known, next)
-	return s.explain(ctx, s.explainMissingKey(ctx, err))
+	return s.explainFenceWrite(ctx, err)
 }
 
 // HasIdentity reports whether the database has an identity. Unlike sqlfence.Store.Identity, it writes nothing.

@@ -21,7 +21,8 @@ func (s *SQL) Migration() string {
 	}
 	for _, r := range s.Routes {
 		ddl := s.CreateTable(r)
-		if r.Create && !strings.Contains(text, ddl) { // mappings that share a table can produce the same statement
+		// Mappings that share a table can produce the same statement.
+		if r.Create && !strings.Contains(text, ddl) {
 			text += ddl
 		}
 	}
@@ -30,53 +31,83 @@ func (s *SQL) Migration() string {
 
 // CreateTable returns the statement for the table of a mapping, with the columns of all mappings that share it.
 func (s *SQL) CreateTable(r *route.Route) string {
-	sharing := s.Routes.Filter(func(other *route.Route) bool { return other.Table.Name == r.Table.Name && !other.IsCustom() })
+	var sharing route.Routes
+	for _, other := range s.tableRoutes() {
+		if other.Table.Name == r.Table.Name {
+			sharing = append(sharing, other)
+		}
+	}
 	if len(sharing) < 2 {
 		return s.Tables.CreateTable(r.Table)
 	}
-	t := *r.Table
-	t.Columns = nil
-	for _, other := range sharing {
-		for _, c := range other.Table.Columns {
-			sameName := func(known dialect.Column) bool { return strings.EqualFold(known.Name, c.Name) }
-			if !slices.ContainsFunc(slices.Concat(t.Key, t.Columns), sameName) {
-				c.NotNull = false // another mapping may insert the row
-				t.Columns = append(t.Columns, c)
-			}
-		}
-	}
-	return s.Tables.CreateTable(&t)
+
+	merged := *r.Table
+	merged.Columns = mergeColumns(sharing, r.Table.Key)
+	return s.Tables.CreateTable(&merged)
 }
 
-// Migrate creates the missing tables of Lockkeeper, and those of the routes with Create.
-func (s *SQL) Migrate(ctx context.Context) error { return s.explain(ctx, s.migrate(ctx)) }
-
-// migrate probes each table before it creates it, because a user who can write may lack the CREATE privilege.
-func (s *SQL) migrate(ctx context.Context) error {
-	if err := s.createOwnTables(ctx); err != nil {
-		return err
+// mergeColumns returns each column of the routes once, except for those in primaryKey. It makes them all nullable,
+// because a mapping that inserts a row has no values for the columns of the others.
+func mergeColumns(routes route.Routes, primaryKey []dialect.Column) []dialect.Column {
+	var merged []dialect.Column
+	for _, r := range routes {
+		for _, column := range r.Table.Columns {
+			if hasColumn(primaryKey, column.Name) || hasColumn(merged, column.Name) {
+				continue
+			}
+			column.NotNull = false
+			merged = append(merged, column)
+		}
 	}
-	return s.createMappedTables(ctx)
+	return merged
+}
+
+func hasColumn(columns []dialect.Column, name string) bool {
+	return slices.ContainsFunc(columns, func(c dialect.Column) bool { return strings.EqualFold(c.Name, name) })
+}
+
+// Migrate creates the missing tables of Lockkeeper, and those of the routes with Create. It probes each table before it
+// creates it, because a user who can write may lack the CREATE privilege.
+func (s *SQL) Migrate(ctx context.Context) error {
+	if err := s.createOwnTables(ctx); err != nil {
+		return s.explain(ctx, err)
+	}
+	if err := s.createMappedTables(ctx); err != nil {
+		return s.explain(ctx, err)
+	}
+	return nil
 }
 
 func (s *SQL) createOwnTables(ctx context.Context) error {
-	// The resource name is arbitrary: the query only tests that the fence table is readable.
-	if _, err := s.Fence.Current(ctx, "check"); err != nil {
+	if s.probeFence(ctx) != nil {
 		if err := s.Fence.Migrate(ctx); err != nil {
 			return err
 		}
 	}
-	probeTaken := func() error { return s.Tables.ProbeTaken(ctx, s.DB, s.Code) }
-	if s.Routes.Takes() && probeTaken() != nil {
-		for _, ddl := range s.Tables.CreateTaken() {
-			if err := s.create(ctx, ddl, probeTaken); err != nil {
-				return fmt.Errorf("flush: create the tables for take mappings: %w", errors.Join(err, probeTaken()))
-			}
+	if s.Routes.Takes() {
+		if err := s.createTakeTables(ctx); err != nil {
+			return fmt.Errorf("flush: create the tables for take mappings: %w", err)
 		}
 	}
+
 	// A table can exist without its primary key, for example during a restore.
 	if err := s.Tables.CheckOwnKeys(ctx, s.DB); err != nil {
 		return fmt.Errorf("flush: %w", err)
+	}
+	return nil
+}
+
+// createTakeTables creates lockkeeper_taken and lockkeeper_parked, unless they are already usable.
+func (s *SQL) createTakeTables(ctx context.Context) error {
+	probe := func() error { return s.Tables.ProbeTaken(ctx, s.DB, s.Code) }
+	if probe() == nil {
+		return nil
+	}
+
+	for _, ddl := range s.Tables.CreateTaken() {
+		if err := s.create(ctx, ddl, probe); err != nil {
+			return errors.Join(err, probe())
+		}
 	}
 	return nil
 }
@@ -102,16 +133,16 @@ func (s *SQL) create(ctx context.Context, ddl string, probe func() error) error 
 		maxAttempts = 10
 		retryDelay  = 20 * time.Millisecond
 	)
+
 	var err error
 	for range maxAttempts {
-		err = s.Tables.WithSettings(ctx, s.DB, func(q dialect.Queryer) error {
-			_, err := q.ExecContext(ctx, ddl)
-			return err
-		})
+		err = s.execDDL(ctx, ddl)
 		if err == nil {
 			return nil
 		}
-		if s.Classify(err) == dialect.Transient { // such as a lost connection; this loop only retries the race to create the table
+
+		// This loop only retries the race to create the table, and not a failure such as a lost connection.
+		if s.Classify(err) == dialect.Transient {
 			return err
 		}
 		if probe() == nil {
@@ -120,9 +151,17 @@ func (s *SQL) create(ctx context.Context, ddl string, probe func() error) error 
 		if s.Tables.LacksPrivilege(s.Code(err)) {
 			return err
 		}
+
 		if err := backoff.Sleep(ctx, retryDelay, nil); err != nil {
 			return err
 		}
 	}
 	return err
+}
+
+func (s *SQL) execDDL(ctx context.Context, ddl string) error {
+	return s.Tables.WithSettings(ctx, s.DB, func(q dialect.Queryer) error {
+		_, err := q.ExecContext(ctx, ddl)
+		return err
+	})
 }

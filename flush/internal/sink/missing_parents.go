@@ -1,8 +1,8 @@
 package sink
 
 import (
-	"cmp"
 	"context"
+	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -12,81 +12,130 @@ import (
 // This file finds the rows whose parent row is missing, such as an order whose user isn't in the database yet. One such
 // row fails the whole batch with a foreign key violation, so the worker needs to know which rows to leave out.
 
+// parentTables has one element for each of some rows: the name of the table that lacks the row's parent, or "" if no
+// parent is missing. For three orders of which the second has no user, it is {"", "users", ""}.
+type parentTables = []string
+
 // FindMissingParents looks for new rows that would violate a foreign key, in mappings with DropsMissingParents. It
 // writes nothing.
 //
-// parentTables[i][n] names the table that lacks the parent of the nth table row of list[i], or is "" if no parent is
-// missing. parentTables[i] is nil if list[i] wasn't examined. isComplete is false if some foreign key couldn't be
-// checked.
-func (s *SQL) FindMissingParents(ctx context.Context, changes []batch.Change) (parentTables [][]string, isComplete bool) {
+// byChange[i] describes the rows of changes[i], and is nil if that change wasn't examined. isComplete is false if some
+// foreign key couldn't be checked.
+func (s *SQL) FindMissingParents(
+	ctx context.Context, changes []batch.Change,
+) (byChange []parentTables, isComplete bool) {
+	search := s.newParentSearch(changes)
 	isComplete = true
-	dropping := routesOf(changes).Filter(func(r *route.Route) bool { return r.DropsMissingParents })
-	parentTables = s.findForNewRows(ctx, changes, dropping, func(r *route.Route, tableRows [][]any) []string {
-		found, isKnown := s.Tables.FindMissingParents(ctx, s.DB, r.Table, tableRows)
-		if !isKnown {
+	for _, r := range routesOf(changes) {
+		if !r.DropsMissingParents {
+			continue
+		}
+
+		children := search.childrenOf(r)
+		missing, checkedAll := s.Tables.FindMissingParents(ctx, s.DB, r.Table, children.rows)
+		if !checkedAll {
 			isComplete = false
 		}
-		return found
-	})
-	return parentTables, isComplete
+		search.recordForNewRows(ctx, children, missing)
+	}
+	return search.byChange, isComplete
 }
 
-// DiagnoseMissingParents is like FindMissingParents, but runs after a foreign key violation and covers every mapping that
-// inserts rows. If lookups don't reveal the cause, a single row is assumed to be at fault, and multiple rows are
-// tested with trial writes.
-func (s *SQL) DiagnoseMissingParents(ctx context.Context, changes []batch.Change, refusal error) [][]string {
-	return s.findForNewRows(ctx, changes, routesOf(changes).Filter((*route.Route).InsertsRows), func(r *route.Route, tableRows [][]any) []string {
-		if parentTables, isConclusive := s.lookUpParents(ctx, r, tableRows); isConclusive {
-			return parentTables
+// DiagnoseMissingParents is like FindMissingParents, but runs after the database has reported a foreign key violation.
+// It covers every mapping that inserts rows, and may use trial writes.
+func (s *SQL) DiagnoseMissingParents(ctx context.Context, changes []batch.Change, violation error) []parentTables {
+	search := s.newParentSearch(changes)
+	for _, r := range routesOf(changes) {
+		if !r.InsertsRows() {
+			continue
 		}
-		if !s.Tables.ViolatesMappedForeignKey(ctx, s.DB, r.Table, refusal) {
-			return make([]string, len(tableRows)) // no row lacks a parent
+
+		children := search.childrenOf(r)
+		missing, isConclusive := search.lookUp(ctx, children)
+		if !isConclusive {
+			missing = search.traceViolation(ctx, children, violation)
 		}
-		// Replacing a set also deletes rows, which can violate a foreign key too.
-		isOnlyPossibleCause := len(changes) == 1 && len(tableRows) == 1 && !r.ReplacesSet
-		if isOnlyPossibleCause {
-			return []string{dialect.UnknownTable} // a parent is missing, but the name of its table isn't known
-		}
-		return s.Tables.TryRows(ctx, s.DB, r.Table, tableRows, s.Code)
-	})
+		search.recordForNewRows(ctx, children, missing)
+	}
+	return search.byChange
 }
 
-// lookUpParents queries the parent tables of some rows. The result is conclusive if a parent is missing, or if every
-// foreign key could be checked.
-func (s *SQL) lookUpParents(ctx context.Context, r *route.Route, tableRows [][]any) (parentTables []string, isConclusive bool) {
+// A parentSearch examines the rows of one mapping at a time, and collects the results for each change.
+type parentSearch struct {
+	*SQL
+	changes  []batch.Change
+	byChange []parentTables
+}
+
+func (s *SQL) newParentSearch(changes []batch.Change) *parentSearch {
+	return &parentSearch{
+		SQL:      s,
+		changes:  changes,
+		byChange: make([]parentTables, len(changes)),
+	}
+}
+
+// childRows are the rows that one mapping inserts or updates.
+type childRows struct {
+	route         *route.Route
+	rows          [][]any
+	changeIndexes []int // the changes that the rows come from, in order
+}
+
+func (s *parentSearch) childrenOf(r *route.Route) childRows {
+	children := childRows{route: r}
+	for i := range s.changes {
+		change := &s.changes[i]
+		if change.Route == r && change.IsForTable() && !change.IsDelete {
+			children.rows = append(children.rows, change.TableRows()...)
+			children.changeIndexes = append(children.changeIndexes, i)
+		}
+	}
+	return children
+}
+
+// lookUp queries the parent tables. The result is conclusive if a parent is missing, or if every foreign key could be
+// checked.
+func (s *parentSearch) lookUp(ctx context.Context, children childRows) (missing parentTables, isConclusive bool) {
 	// A trigger could insert the parent during the write, so its absence now proves nothing. A mapping with
 	// "no_row: drop" relies on the lookup regardless.
-	triggerMayInsertParent := !r.DropsMissingParents && s.Tables.HasWriteTrigger(ctx, s.DB, r.Table)
-	if triggerMayInsertParent {
+	r := children.route
+	if !r.DropsMissingParents && s.Tables.HasWriteTrigger(ctx, s.DB, r.Table) {
 		return nil, false
 	}
-	parentTables, isComplete := s.Tables.FindMissingParents(ctx, s.DB, r.Table, tableRows)
-	foundAny := cmp.Or(parentTables...) != "" // Or returns the first nonempty name
-	return parentTables, isComplete || foundAny
+
+	missing, checkedAll := s.Tables.FindMissingParents(ctx, s.DB, r.Table, children.rows)
+	foundAny := slices.ContainsFunc(missing, func(table string) bool { return table != "" })
+	return missing, checkedAll || foundAny
 }
 
-// findForNewRows calls find once per route, with all of that route's table rows. find returns a parent table's name, or
-// "", for each row. findForNewRows clears the results for rows that are already stored, and groups them by entry, as
-// described at FindMissingParents.
-func (s *SQL) findForNewRows(ctx context.Context, changes []batch.Change, routes route.Routes, find func(r *route.Route, tableRows [][]any) []string) [][]string {
-	results := make([][]string, len(changes))
-	for _, r := range routes {
-		var tableRows [][]any
-		var indexes []int
-		for i := range changes {
-			if change := &changes[i]; change.Route == r && change.IsForTable() && !change.IsDelete {
-				tableRows = append(tableRows, change.TableRows()...)
-				indexes = append(indexes, i)
-			}
-		}
-		found := find(r, tableRows)
-		// A rejected update of a stored row is not a late event for a deleted parent, so it must not be treated as one.
-		s.Tables.ExcludeStoredRows(ctx, s.DB, r.Table, tableRows, found)
-		for _, i := range indexes {
-			n := len(changes[i].TableRows())
-			results[i] = found[:n]
-			found = found[n:]
-		}
+// traceViolation finds the rows that caused a violation when a lookup can't. A single row is assumed to be at fault,
+// and several rows are tested with trial writes.
+func (s *parentSearch) traceViolation(ctx context.Context, children childRows, violation error) parentTables {
+	r := children.route
+	if !s.Tables.ViolatesMappedForeignKey(ctx, s.DB, r.Table, violation) {
+		noneMissing := make(parentTables, len(children.rows))
+		return noneMissing
 	}
-	return results
+
+	// Replacing a set also deletes rows, which can violate a foreign key too.
+	isOnlyPossibleCause := len(s.changes) == 1 && len(children.rows) == 1 && !r.ReplacesSet
+	if isOnlyPossibleCause {
+		return parentTables{dialect.UnknownTable}
+	}
+	return s.Tables.TryRows(ctx, s.DB, r.Table, children.rows, s.Code)
+}
+
+// recordForNewRows divides the result for a mapping's rows among their changes.
+//
+// It first clears the result for rows that are already stored. A new row without a parent may be a late event for a
+// parent that was deleted, but a rejected update is not, and must not be treated as one.
+func (s *parentSearch) recordForNewRows(ctx context.Context, children childRows, missing parentTables) {
+	s.Tables.ExcludeStoredRows(ctx, s.DB, children.route.Table, children.rows, missing)
+
+	for _, i := range children.changeIndexes {
+		count := len(s.changes[i].TableRows())
+		s.byChange[i] = missing[:count]
+		missing = missing[count:]
+	}
 }

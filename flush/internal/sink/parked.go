@@ -13,7 +13,7 @@ import (
 
 // This file parks the consumed entries that a transaction couldn't write. A counter whose row is missing or locked would
 // add a parked entry in every pass, so its deltas are summed instead: +2 and then +3 become one entry of +5, which keeps
-// the first delta's ID. parkEntries does this inside the transaction, and updateSumIndex notes the sums after the commit.
+// the first delta's ID.
 
 // parkEntries parks the consumed entries that weren't written to their rows. Where possible, it adds a delta to an
 // earlier parked entry. An entry that is already stored is updated by deleting and reinserting it.
@@ -22,6 +22,7 @@ func (w *Writer) parkEntries(ctx context.Context, tx *sql.Tx, changes []batch.Ch
 	if err != nil {
 		return err
 	}
+
 	outdatedIDs := addToSums(changes, sums)
 	if err := w.SQL.Tables.UnparkEntries(ctx, tx, w.Job, outdatedIDs); err != nil {
 		return err
@@ -35,8 +36,30 @@ type runningSum struct {
 	isStored bool // the database has the entry with exactly this value
 }
 
-// readSums returns the parked entries that the deltas in list can be added to, keyed by sumHash.
-func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, changes []batch.Change) (map[uint64]runningSum, error) {
+// runningSums are a transaction's sums, keyed by the hash of their sumName.
+type runningSums map[uint64]runningSum
+
+// readSums reads the parked entries that the unwritten deltas in changes can be added to.
+func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, changes []batch.Change) (runningSums, error) {
+	ids, err := w.findSumIDs(changes)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := w.readEntries(ctx, tx, ids)
+	if err != nil {
+		return nil, err
+	}
+
+	sums := make(runningSums, len(entries))
+	for i := range entries {
+		entry := &entries[i]
+		sums[sumNameOf(entry).hash()] = runningSum{entry: entry, isStored: true}
+	}
+	return sums, nil
+}
+
+// findSumIDs looks up the unwritten deltas in the sumIndex, and returns the distinct IDs in ascending order.
+func (w *Writer) findSumIDs(changes []batch.Change) ([]int64, error) {
 	var ids []int64
 	for i := range changes {
 		change := &changes[i]
@@ -46,92 +69,110 @@ func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, changes []batch.Chang
 		if !w.sums.isLoaded() {
 			return nil, errNoSumIndex
 		}
-		if id, isKnown := w.sums[sumHash(change.Item.Key, change.Item.Name, change.Outcome() == batch.Waiting)]; isKnown {
+		if id, ok := w.sums.find(change); ok {
 			ids = append(ids, id)
 		}
 	}
+
 	slices.Sort(ids)
-	entries, _, err := w.SQL.Tables.ReadParked(ctx, tx, w.Job, slices.Compact(ids), math.MaxInt)
-	if err != nil {
-		return nil, err
-	}
-	sums := make(map[uint64]runningSum, len(entries))
-	for i, e := range entries {
-		sums[sumHash(e.Key, e.Name, e.Waits)] = runningSum{entry: &entries[i], isStored: true}
-	}
-	return sums, nil
+	return slices.Compact(ids), nil
 }
 
-// addToSums adds each unwritten delta to its sum, or starts a new sum with it, and links the row to that sum. It returns
-// the IDs of the stored entries that it has changed.
-func addToSums(changes []batch.Change, sums map[uint64]runningSum) (outdatedIDs []int64) {
+// readEntries reads the parked entries with the given ascending IDs, without a size limit.
+func (w *Writer) readEntries(ctx context.Context, tx *sql.Tx, ids []int64) ([]dialect.ParkedEntry, error) {
+	entries, _, err := w.SQL.Tables.ReadParked(ctx, tx, w.Job, ids, math.MaxInt)
+	return entries, err
+}
+
+// addToSums adds each unwritten delta to a sum, and sets the change's MergedRecord, so that the sum is parked in its
+// place. It returns the IDs of the stored entries that it has added to.
+func addToSums(changes []batch.Change, sums runningSums) (outdatedIDs []int64) {
 	for i := range changes {
 		change := &changes[i]
 		if !change.MayMerge() {
 			continue
 		}
-		entry, _ := change.ParkedEntry()
-		hash := sumHash(entry.Key, entry.Name, entry.Waits)
-		sum, exists := sums[hash]
-		isAdded := false
-		if exists {
-			isAdded = addEntry(change, sum.entry, &entry)
+
+		sum, wasStored := sums.add(change)
+		change.Taken.MergedRecord = sum
+		if wasStored {
+			outdatedIDs = append(outdatedIDs, sum.ID)
 		}
-		if !isAdded {
-			sum = runningSum{entry: &entry}
-		}
-		if sum.isStored {
-			outdatedIDs = append(outdatedIDs, sum.entry.ID)
-			sum.isStored = false
-		}
-		sums[hash] = sum
-		change.Taken.MergedRecord = sum.entry
 	}
 	return outdatedIDs
 }
 
-// addEntry adds the delta of entry, which was built from row, to sum. It reports whether it did so. The two must be
-// identical except for their IDs and values, and sum must not be the newer one.
-func addEntry(change *batch.Change, sum, entry *dialect.ParkedEntry) bool {
-	alike := *entry
-	alike.ID = sum.ID
-	alike.Value = sum.Value
-	if alike != *sum || sum.ID > entry.ID {
-		return false
-	}
-	item, isAdded := batch.SumItems(change.Route, batch.ItemOf(sum), change.Item)
-	if isAdded {
-		sum.Value = item.Text()
-	}
-	return isAdded
-}
+// add adds a change's delta to its sum, or starts a new sum if that isn't possible. wasStored reports whether the
+// database has the sum's previous value.
+func (sums runningSums) add(change *batch.Change) (sum *dialect.ParkedEntry, wasStored bool) {
+	delta, _ := change.ParkedEntry()
+	hash := sumNameOf(&delta).hash()
 
-// refreshRetries rereads the entries that are about to be unparked. This batch was read while the previous one was
-// being written, and that write may have added to them.
-func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
-	retried := make(map[int64]*batch.Change)
-	for i := range changes {
-		change := &changes[i]
-		isRetry := change.Taken != nil && change.Taken.Retry != nil
-		if isRetry && batch.AddsUp(change.Route) {
-			retried[change.Taken.ID] = change
+	if existing, ok := sums[hash]; ok && canJoinSum(&delta, existing.entry) {
+		total, isAdded := batch.SumItems(change.Route, batch.ItemOf(existing.entry), change.Item)
+		if isAdded {
+			existing.entry.Value = total.Text()
+			sums[hash] = runningSum{entry: existing.entry, isStored: false}
+			return existing.entry, existing.isStored
 		}
 	}
-	entries, _, err := w.SQL.Tables.ReadParked(ctx, tx, w.Job, slices.Sorted(maps.Keys(retried)), math.MaxInt)
+
+	sums[hash] = runningSum{entry: &delta, isStored: false}
+	return &delta, false
+}
+
+// canJoinSum reports whether delta is no older than sum, and differs from it only in its ID and value.
+func canJoinSum(delta, sum *dialect.ParkedEntry) bool {
+	if delta.ID < sum.ID {
+		return false
+	}
+
+	normalized := *delta
+	normalized.ID = sum.ID
+	normalized.Value = sum.Value
+	return normalized == *sum
+}
+
+// refreshRetries rereads the sums that are about to be unparked. This batch was read while the previous one was being
+// written, and that write may have added to them.
+func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
+	retriedByID := make(map[int64]*batch.Change)
+	for i := range changes {
+		change := &changes[i]
+		if isRetry(change) && batch.AddsUp(change.Route) {
+			retriedByID[change.Taken.ID] = change
+		}
+	}
+
+	ids := slices.Sorted(maps.Keys(retriedByID))
+	entries, err := w.readEntries(ctx, tx, ids)
 	if err != nil {
 		return err
 	}
-	for _, e := range entries {
-		if change := retried[e.ID]; e.Value != change.Item.Text() {
-			// Replace the item and cells instead of modifying them, because copies of the row share both. A copy may be
-			// written after this transaction has failed, so its cells must still match its item.
-			change.Item = batch.ItemOf(&e)
-			change.Cells = make([]any, change.Route.Mapper.Width())
-			bad := change.Route.Mapper.Row(change.Item, nil, change.Cells) // fills row.Cells
-			if bad != nil && change.IsForTable() {
-				change.Refuse(bad)
-			}
+
+	for _, entry := range entries {
+		change := retriedByID[entry.ID]
+		if entry.Value != change.Item.Text() {
+			rebuildChange(change, &entry)
 		}
 	}
 	return nil
+}
+
+// isRetry reports whether a change was read back from lockkeeper_parked.
+func isRetry(change *batch.Change) bool { return change.IsConsumed() && change.Taken.Retry != nil }
+
+// rebuildChange gives a change the current value of its parked entry.
+func rebuildChange(change *batch.Change, entry *dialect.ParkedEntry) {
+	// Replace the item and cells instead of modifying them, because copies of the change share both. A copy may be
+	// written after this transaction has failed, so its cells must still match its item.
+	mapper := change.Route.Mapper
+	change.Item = batch.ItemOf(entry)
+	change.Cells = make([]any, mapper.Width())
+
+	// Row converts the item, and stores the result in change.Cells.
+	badValue := mapper.Row(change.Item, nil, change.Cells)
+	if badValue != nil && change.IsForTable() {
+		change.Refuse(badValue)
+	}
 }

@@ -12,20 +12,23 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// claimTaken advances the stored positions past the consumed entries in rows, and unparks those being retried. It
-// fails if another transaction has already done so, and blocks later ones. This is separate from Writer.Claim, which
-// fences the whole job.
-func (w *Writer) claimTaken(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
-	moves, unparked := batch.TakenSources(changes)
+// This file has the steps of a transaction that write to Lockkeeper's own tables. markProcessed runs before the
+// application's rows are written, and recordProgress runs afterward.
+
+// markProcessed ensures that no other transaction writes the same consumed entries. It advances the positions past new
+// entries, and unparks those that are being retried. It fails if another transaction has already done so.
+func (w *Writer) markProcessed(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
+	moves, retriedIDs := batch.TakenSources(changes)
 	if err := w.SQL.Tables.MovePositions(ctx, tx, w.Job, moves); err != nil {
 		return err
 	}
-	if len(unparked) > 0 {
+
+	if len(retriedIDs) > 0 {
 		if err := w.refreshRetries(ctx, tx, changes); err != nil {
 			return err
 		}
 	}
-	return w.SQL.Tables.UnparkEntries(ctx, tx, w.Job, unparked)
+	return w.SQL.Tables.UnparkEntries(ctx, tx, w.Job, retriedIDs)
 }
 
 // recordProgress updates Lockkeeper's own tables after the rows have been written.
@@ -33,6 +36,7 @@ func (w *Writer) recordProgress(ctx context.Context, tx *sql.Tx, changes []batch
 	if err := w.parkEntries(ctx, tx, changes); err != nil {
 		return ownTablesError(err)
 	}
+
 	// advanceCheckpoint runs even if recording fails, because it also clears Step.IsCommitted. A flag left over from an
 	// earlier transaction of the batch would make this one look committed.
 	recordErr := w.recordJSONFields(ctx, tx, changes)
@@ -43,13 +47,10 @@ func (w *Writer) recordProgress(ctx context.Context, tx *sql.Tx, changes []batch
 	return checkpointErr
 }
 
-// recordJSONFields records, once per epoch, that rows were built from JSON inside a field, which is called their
-// carrier. A load into an empty Redis has no other way to tell whether "data.sku" is a JSON path or a field name.
+// recordJSONFields records in the database, once per epoch, which tables got their rows from JSON inside a field. A load
+// into an empty Redis has no other way to tell whether "data.sku" is a field name, or a JSON path in the field "data".
 func (w *Writer) recordJSONFields(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
-	w.jsonPending = routesOf(changes).Filter(func(r *route.Route) bool {
-		isLoadable := r.NeedsLoad() && !r.IsCustom()
-		return r.Mapper.HasReadCarrier() && isLoadable && !slices.Contains(w.jsonCommitted, r)
-	})
+	w.jsonPending = routesOf(changes).Filter(w.hasUnrecordedJSONField)
 	for _, r := range w.jsonPending {
 		if err := w.SQL.Tables.RecordOpenedFields(ctx, tx, r.Table); err != nil {
 			return ownTablesError(err)
@@ -58,32 +59,42 @@ func (w *Writer) recordJSONFields(ctx context.Context, tx *sql.Tx, changes []bat
 	return nil
 }
 
-// advanceCheckpoint runs just before the fencing check, so that it blocks the next worker no longer than that check
-// does.
+func (w *Writer) hasUnrecordedJSONField(r *route.Route) bool {
+	isLoadable := r.NeedsLoad() && !r.IsCustom()
+	hasReadJSONField := r.Mapper.HasReadCarrier()
+	return isLoadable && hasReadJSONField && !slices.Contains(w.jsonCommitted, r)
+}
+
+// advanceCheckpoint stores the checkpoint given in TxOptions. It runs just before the fencing check, so that it blocks
+// the next worker no longer than that check does.
 func (w *Writer) advanceCheckpoint(ctx context.Context, tx *sql.Tx) error {
 	step := TxOptionsFrom(ctx).Step
 	if step == nil {
 		return nil
 	}
-	if step.IsCommitted { // a wrapping Term has split the batch into several transactions
-		step.Known = step.Next.Commit // the commit number that the previous transaction stored
+
+	// User code that wraps the Writer (a flush.Term) can split a batch into several transactions, which then share one
+	// step. Each of them continues from the commit number that the previous one stored.
+	if step.IsCommitted {
+		step.Known = step.Next.Commit
 		step.Next.Commit++
 		step.IsCommitted = false
 	}
-	return w.explainOwnTables(ctx, tx, w.SQL.Tables.AdvanceCheckpoint(ctx, tx, w.Job, step.Known, step.Next))
+
+	if err := w.SQL.Tables.AdvanceCheckpoint(ctx, tx, w.Job, step.Known, step.Next); err != nil {
+		return w.explainOwnTables(ctx, tx, err)
+	}
+	return nil
 }
 
-// errOwnTables marks errors of Lockkeeper's own tables. No row of a batch is their cause.
+// errOwnTables marks errors of Lockkeeper's own tables. No change of a batch is their cause.
 var errOwnTables = errors.New("record the job's progress")
 
 // explainOwnTables classifies an error from Lockkeeper's own tables. It returns the fencing error if a newer worker has
 // taken over, and otherwise wraps err in errOwnTables.
 func (w *Writer) explainOwnTables(ctx context.Context, tx *sql.Tx, err error) error {
-	if err == nil {
-		return nil
-	}
 	if claimErr := w.Claim.Check(ctx, tx); errors.Is(claimErr, sqlfence.ErrFenced) {
-		return claimErr // a newer worker has modified the tables
+		return claimErr
 	}
 	return ownTablesError(err)
 }

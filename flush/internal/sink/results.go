@@ -7,54 +7,70 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// setResults translates the database's outcomes into the TableResult of each batch row. outcomes has one element per table
-// row, and sources[i] is the batch row that produced table row i.
-func setResults(r *route.Route, sources []*batch.Change, outcomes []dialect.Outcome) error {
-	hasFoundRow := r.HasFoundRow.Load() || slices.ContainsFunc(outcomes, func(o dialect.Outcome) bool { return o != dialect.NoRow })
+// setResults sets the TableResult of each change. The database reports one outcome for each of w.Rows, so a change with
+// several rows has several consecutive outcomes.
+func (w *routeWrite) setResults(outcomes []dialect.Outcome) error {
 	// A mapping that has never found a row may have the wrong primary key, so "no_row: drop" could discard all its values.
-	mayDrop := r.DropsNoRow && hasFoundRow
-	for i := 0; i < len(outcomes); {
-		change := sources[i]
-		tableRows := max(1, len(change.Set)) // without a Set, row.Cells is the only table row
-		outcome, err := joinOutcomes(change, outcomes[i:i+tableRows])
+	hasFoundRow := w.route.HasFoundRow.Load() || slices.ContainsFunc(outcomes, foundRow)
+	dropsInsteadOfParking := w.route.DropsNoRow && hasFoundRow
+
+	for start := 0; start < len(outcomes); {
+		change := w.sources[start]
+		end := start + rowCount(change)
+		outcome, err := joinOutcomes(change, outcomes[start:end])
 		if err != nil {
 			return err
 		}
-		switch {
-		case outcome == dialect.Unchanged:
+
+		// TableResult starts as batch.Written.
+		switch outcome {
+		case dialect.Unchanged:
 			change.TableResult = batch.Unchanged
-		case outcome == dialect.Busy:
+		case dialect.Busy:
 			change.TableResult = batch.Waiting
-		case outcome == dialect.NoRow && change.IfMissing == batch.Parked && mayDrop:
-			change.TableResult = batch.Dropped
-		case outcome == dialect.NoRow:
+		case dialect.NoRow:
 			change.TableResult = change.IfMissing
+			if change.IfMissing == batch.Parked && dropsInsteadOfParking {
+				change.TableResult = batch.Dropped
+			}
 		}
-		i += tableRows
+		start = end
 	}
 	return nil
 }
 
+func foundRow(outcome dialect.Outcome) bool { return outcome != dialect.NoRow }
+
+// rowCount returns how many rows a change has: those in its Set, or else the one in its Cells.
+func rowCount(change *batch.Change) int { return max(1, len(change.Set)) }
+
 // errLacksRow marks an entry of which only some elements have a row to update.
 var errLacksRow = errors.New("the table has no row")
 
-// joinOutcomes combines the outcomes of an entry's elements. It fails if some were written and others need a retry,
-// because an entry is parked or retried as a whole.
+// joinOutcomes combines the outcomes of a change's rows. A change is parked or retried as a whole, so it fails the
+// transaction if that is necessary for only some of the rows.
 func joinOutcomes(change *batch.Change, outcomes []dialect.Outcome) (dialect.Outcome, error) {
-	missing := slices.Index(outcomes, dialect.NoRow)
-	lacksRow := missing >= 0
-	waitsForRow := lacksRow && change.IfMissing == batch.Waiting
 	allEqual := slices.Min(outcomes) == slices.Max(outcomes)
-	switch {
-	case allEqual:
+	if allEqual {
 		return outcomes[0], nil
-	case slices.Contains(outcomes, dialect.Busy), waitsForRow:
-		return 0, dialect.ErrBusy
-	case lacksRow && !change.Route.DropsNoRow:
-		return 0, fmt.Errorf("%w with %s: insert the row and retry, or set no_row: drop", errLacksRow, change.Route.Mapper.DescribeKey(change.Set[missing]))
 	}
-	return dialect.Written, nil
+	if slices.Contains(outcomes, dialect.Busy) {
+		return 0, dialect.ErrBusy
+	}
+	if !slices.Contains(outcomes, dialect.NoRow) {
+		return dialect.Written, nil
+	}
+
+	// Some of the rows to update exist, and others don't.
+	if change.IfMissing == batch.Waiting {
+		return 0, dialect.ErrBusy
+	}
+	if change.Route.DropsNoRow {
+		return dialect.Written, nil
+	}
+	firstMissing := slices.Index(outcomes, dialect.NoRow)
+	primaryKey := change.Route.Mapper.DescribeKey(change.Set[firstMissing])
+	return 0, fmt.Errorf("%w with %s: insert the row and retry, or set no_row: drop", errLacksRow, primaryKey)
 }

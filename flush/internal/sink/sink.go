@@ -19,13 +19,20 @@ import (
 type SQL struct {
 	DB     *sql.DB
 	Fence  *sqlfence.Store
-	Tables *dialect.DB
+	Tables *dialect.DB // generates and runs the statements
 	Routes route.Routes
 
-	Address    string                              // the server's address, which helps to tell the database from a copy
-	Guard      func() error                        // the user's check that the connections are still valid; may be nil
-	Code       func(error) string                  // extracts a driver's error code
-	TableError func(table string, err error) error // labels an error of Write with the name of the mapping that caused it
+	// Address is the server's address, which helps to tell the database from a copy.
+	Address string
+
+	// Guard is the user's check that the connections are still valid. It may be nil.
+	Guard func() error
+
+	// Code extracts a driver's error code. It returns "" if the error has none.
+	Code func(error) string
+
+	// TableError labels an error of Write with the name of the mapping that caused it.
+	TableError func(mapping string, err error) error
 
 	statements sync.Map // caches the *dialect.Statements of each *route.Route
 }
@@ -35,15 +42,39 @@ type SQL struct {
 func (s *SQL) CheckNames() error {
 	var errs []error
 	for _, r := range s.Routes {
-		if !r.IsCustom() {
-			errs = append(errs, s.Tables.Check(r.Table))
-		} else if r.Func == nil {
-			_, err := s.statementsOf(r)
-			errs = append(errs, err)
-		}
+		errs = append(errs, s.checkNamesOf(r))
 	}
 	return errors.Join(errs...)
 }
+
+func (s *SQL) checkNamesOf(r *route.Route) error {
+	if !r.IsCustom() {
+		return s.Tables.Check(r.Table)
+	}
+	if r.Func != nil {
+		return nil
+	}
+	_, err := s.statementsOf(r)
+	return err
+}
+
+// statementsOf returns the parsed form of a mapping's custom SQL, which it caches.
+func (s *SQL) statementsOf(r *route.Route) (*dialect.Statements, error) {
+	if cached, ok := s.statements.Load(r); ok {
+		return cached.(*dialect.Statements), nil
+	}
+
+	columns := slices.Concat(r.Table.Key, r.Table.Columns)
+	statements, err := s.Tables.ParseStatements(r.SQL, columns)
+	if err != nil {
+		return nil, err
+	}
+	s.statements.Store(r, statements)
+	return statements, nil
+}
+
+// resource returns the name of a job's row in lockkeeper_fence.
+func resource(job string) string { return "flush:" + job }
 
 // Current returns the last claim of a job.
 func (s *SQL) Current(ctx context.Context, job string) (sqlfence.Row, error) {
@@ -56,49 +87,40 @@ func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (*s
 		return nil, err
 	}
 	claim, err := s.Fence.Claim(ctx, resource(job), holder)
-	return claim, s.explain(ctx, s.explainMissingKey(ctx, err))
+	return claim, s.explainFenceWrite(ctx, err)
 }
 
-// explainMissingKey annotates err if one of Lockkeeper's own tables has no primary key, as happens during a restore.
-func (s *SQL) explainMissingKey(ctx context.Context, err error) error {
+// explainFenceWrite is like explain, for a write to lockkeeper_fence. Such a write can also fail because Lockkeeper's
+// own tables have no primary keys, as happens during a restore.
+func (s *SQL) explainFenceWrite(ctx context.Context, err error) error {
 	if err == nil || errors.Is(err, sqlfence.ErrFenced) {
 		return err
 	}
+
 	mayLackPrimaryKey := s.Classify(err) == dialect.BadSchema || errors.Is(err, dialect.ErrCheckpointMoved)
-	if !mayLackPrimaryKey {
-		return err
+	if mayLackPrimaryKey {
+		if cause := s.Tables.CheckOwnKeys(ctx, s.DB); cause != nil {
+			err = fmt.Errorf("%s: %w", cause.Error(), err)
+		}
 	}
-	if cause := s.Tables.CheckOwnKeys(ctx, s.DB); cause != nil {
-		return fmt.Errorf("%s: %w", cause.Error(), err)
-	}
-	return err
+	return s.explain(ctx, err)
 }
 
-// explain prefixes err with its underlying cause, if that can be diagnosed.
+// explain prefixes err, which may be nil, with its underlying cause, if that can be diagnosed.
 func (s *SQL) explain(ctx context.Context, err error) error {
-	if err == nil || errors.Is(err, sqlfence.ErrFenced) {
-		return err
-	}
-	if cause := s.Tables.Cause(ctx, s.DB, err, s.Code(err)); cause != "" {
+	if cause, ok := s.findCause(ctx, err); ok {
 		return fmt.Errorf("%s: %w", cause, err)
 	}
 	return err
 }
 
-// resource returns the name of a job's row in the fence's table.
-func resource(job string) string { return "flush:" + job }
-
-// statementsOf parses the SQL of a mapping once.
-func (s *SQL) statementsOf(r *route.Route) (*dialect.Statements, error) {
-	if known, ok := s.statements.Load(r); ok {
-		return known.(*dialect.Statements), nil
+// findCause diagnoses an error, and may query the database to do so.
+func (s *SQL) findCause(ctx context.Context, err error) (cause string, ok bool) {
+	if err == nil || errors.Is(err, sqlfence.ErrFenced) {
+		return "", false
 	}
-	statements, err := s.Tables.ParseStatements(r.SQL, slices.Concat(r.Table.Key, r.Table.Columns))
-	if err != nil {
-		return nil, err
-	}
-	s.statements.Store(r, statements)
-	return statements, nil
+	cause = s.Tables.Cause(ctx, s.DB, err, s.Code(err))
+	return cause, cause != ""
 }
 
 // ReadPositions returns, for each hash slot, the position up to which its staging log has been committed.
@@ -109,11 +131,15 @@ func (s *SQL) ReadPositions(ctx context.Context, job string) (map[int]string, er
 // MovePositions updates staging log positions in a separate transaction. It returns dialect.ErrMoved unless every hash
 // slot was at its expected position.
 func (s *SQL) MovePositions(ctx context.Context, job string, moves []dialect.Move) error {
-	return dialect.InTransaction(ctx, s.DB, func(tx *sql.Tx) error { return s.Tables.MovePositions(ctx, tx, job, moves) })
+	return dialect.InTransaction(ctx, s.DB, func(tx *sql.Tx) error {
+		return s.Tables.MovePositions(ctx, tx, job, moves)
+	})
 }
 
 // ListParked returns one page of the parked entries after afterID, with truncated values.
-func (s *SQL) ListParked(ctx context.Context, job string, afterID int64, onlyWaiting bool) ([]dialect.ParkedEntry, error) {
+func (s *SQL) ListParked(
+	ctx context.Context, job string, afterID int64, onlyWaiting bool,
+) ([]dialect.ParkedEntry, error) {
 	return s.Tables.ListParked(ctx, s.DB, job, afterID, onlyWaiting, source.MaxKeys)
 }
 

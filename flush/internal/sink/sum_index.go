@@ -5,12 +5,14 @@ import (
 	"errors"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A sumIndex maps an entry's sumHash to the ID of the parked entry that accumulates its deltas. It is kept in memory
-// because lockkeeper_parked has no index for this lookup. A stale ID is safe, because the transaction reads the entry
-// before adding to it.
+// A sumIndex finds the parked entry that accumulates a counter's deltas. It maps the hash of a sumName to that entry's ID.
+//
+// It is kept in memory because lockkeeper_parked has no index for this lookup. A stale ID is safe, because the
+// transaction reads the entry before adding to it.
 type sumIndex map[uint64]int64
 
 func (index sumIndex) isLoaded() bool { return index != nil }
@@ -23,46 +25,90 @@ const maxSums = 500_000
 // no row stays locked during the load.
 var errNoSumIndex = errors.New("the parked entries have to be read first")
 
-// sumHash returns an entry's key in a sumIndex. lockkeeper_parked also stores entries that are waiting for an automatic
-// retry. Their hash is inverted, so that they are summed separately from those that are parked until an operator acts.
-func sumHash(key, name string, waits bool) uint64 {
-	hash, _ := (&rows.Item{Key: key, Name: name}).Hashes()
-	if waits {
+// A sumName identifies a sum. A counter can have two: one that waits for an automatic retry, and one that stays parked
+// until an operator acts.
+type sumName struct {
+	redisKey  string
+	entryName string // such as a hash field
+	isWaiting bool
+}
+
+func sumNameOf(entry *dialect.ParkedEntry) sumName {
+	return sumName{redisKey: entry.Key, entryName: entry.Name, isWaiting: entry.Waits}
+}
+
+func (n sumName) hash() uint64 {
+	item := rows.Item{Key: n.redisKey, Name: n.entryName}
+	hash, _ := item.Hashes()
+	if n.isWaiting {
+		// Inverting the hash keeps the counter's two sums apart.
 		return ^hash
 	}
 	return hash
 }
 
+// find returns the ID of the sum that an unwritten delta would be added to.
+func (index sumIndex) find(change *batch.Change) (id int64, ok bool) {
+	name := sumName{
+		redisKey:  change.Item.Key,
+		entryName: change.Item.Name,
+		isWaiting: change.Outcome() == batch.Waiting,
+	}
+	id, ok = index[name.hash()]
+	return id, ok
+}
+
+// loadSumIndex builds the index from lockkeeper_parked.
 func (w *Writer) loadSumIndex(ctx context.Context) error {
 	index := make(sumIndex)
-	err := w.SQL.Tables.EachParkedName(ctx, w.SQL.DB, w.Job, maxSums, func(id int64, key, name string, waits bool) {
-		hash := sumHash(key, name, waits)
-		index[hash] = max(index[hash], id) // of several entries for one counter, the newest gets the deltas
-	})
-	if err != nil {
+	if err := w.SQL.Tables.EachParkedName(ctx, w.SQL.DB, w.Job, maxSums, index.addStored); err != nil {
 		return err
 	}
 	w.sums = index
 	return nil
 }
 
-// updateSumIndex notes what a committed transaction has parked and unparked.
+// addStored indexes a row of lockkeeper_parked. Of several entries for one counter, the newest gets the deltas.
+func (index sumIndex) addStored(id int64, redisKey, entryName string, isWaiting bool) {
+	name := sumName{redisKey: redisKey, entryName: entryName, isWaiting: isWaiting}
+	hash := name.hash()
+	index[hash] = max(index[hash], id)
+}
+
+// updateSumIndex records what a committed transaction has parked and unparked.
 func (w *Writer) updateSumIndex(changes []batch.Change) {
 	if !w.sums.isLoaded() {
 		return
 	}
+
 	for i := range changes {
-		t := changes[i].Taken
-		if t == nil {
+		change := &changes[i]
+		if !change.IsConsumed() {
 			continue
 		}
-		if t.Retry != nil { // the entry came from lockkeeper_parked, and the transaction has unparked it
-			if hash := sumHash(changes[i].Item.Key, changes[i].Item.Name, t.Retry.WasWaiting); w.sums[hash] == t.ID {
-				delete(w.sums, hash)
-			}
+		if isRetry(change) {
+			w.sums.removeUnparked(change)
 		}
-		if sum := t.MergedRecord; sum != nil && len(w.sums) < maxSums {
-			w.sums[sumHash(sum.Key, sum.Name, sum.Waits)] = sum.ID
+		if sum := change.Taken.MergedRecord; sum != nil {
+			w.sums.addIfRoom(sum)
 		}
+	}
+}
+
+// removeUnparked removes a retried entry, which its transaction has unparked, if the index points to it.
+func (index sumIndex) removeUnparked(change *batch.Change) {
+	name := sumName{
+		redisKey:  change.Item.Key,
+		entryName: change.Item.Name,
+		isWaiting: change.Taken.Retry.WasWaiting,
+	}
+	if hash := name.hash(); index[hash] == change.Taken.ID {
+		delete(index, hash)
+	}
+}
+
+func (index sumIndex) addIfRoom(sum *dialect.ParkedEntry) {
+	if len(index) < maxSums {
+		index[sumNameOf(sum).hash()] = sum.ID
 	}
 }

@@ -13,83 +13,111 @@ import (
 
 // This file finds the rows that "missing: delete" removes. If the hash cart:7 has the fields a and b, and the table has the
 // rows (7, a), (7, b) and (7, c), then (7, c) is surplus. The leading columns that identify the Redis key are its owner.
-// In the names below, "key" means a primary key, as a []any with one value per column.
 
 // FindSurplus implements batch.RowFinder. Given the current contents of some Redis keys, it returns for each the
-// primary keys of its surplus rows: those whose entries are no longer in Redis.
+// primary keys of its surplus rows: those whose entries are no longer in Redis. After an error, the result may include
+// rows that do have an entry.
 //
 // A row belongs to a Redis key only if it matches the key's placeholder values exactly, even in a case-insensitive
 // column. Entries, however, are matched to rows by the database, as in a write.
-func (s *SQL) FindSurplus(ctx context.Context, contents []batch.Contents) ([][][]any, error) {
-	r := contents[0].Route
+func (s *SQL) FindSurplus(ctx context.Context, contents []batch.Contents) ([][]primaryKey, error) {
 	stored, err := s.readOwnedKeys(ctx, contents)
 	if err != nil {
 		return nil, err
 	}
-	isSurplus, unmatched := matchExactly(stored, contents)
-	candidates := slices.DeleteFunc(stored, func(key []any) bool {
-		return !isSurplus[rows.KeyID(key)] || slices.ContainsFunc(key, isInvalidKeyValue)
-	})
+
+	// Every stored row counts as surplus until an entry is found for it.
+	search := newSurplusSearch(stored)
+	unmatchedEntries := search.keepExactMatches(contents)
+	candidates := slices.DeleteFunc(stored, search.mustKeep)
 	if len(candidates) == 0 {
-		return make([][][]any, len(contents)), nil
+		return make([][]primaryKey, len(contents)), nil
 	}
-	// An unmatched entry is either new, or stored in an equivalent form, such as another case. Only the database can tell.
-	matchedByDatabase, err := s.readKeys(ctx, r, unmatched)
-	for _, key := range matchedByDatabase {
-		isSurplus[rows.KeyID(key)] = false
-	}
-	return groupByOwner(candidates, isSurplus, contents), err // after an error, the result may include rows that have an entry
+
+	// An unmatched entry is either new, or stored in an equivalent form, such as "A" for "a". Only the database can tell.
+	equivalentRows, err := s.readKeys(ctx, contents[0].Route, unmatchedEntries)
+	search.keep(equivalentRows)
+	return search.takeByOwner(candidates, contents), err
 }
 
-// matchExactly compares the primary keys of stored rows with those of the entries in Redis. isSurplus, which is keyed by
-// rows.KeyID, is true for the rows without an entry. unmatched lists the entries without a row.
-func matchExactly(stored [][]any, contents []batch.Contents) (isSurplus map[string]bool, unmatched [][]any) {
-	isSurplus = make(map[string]bool)
+// A surplusSearch tracks which stored rows have no entry in Redis.
+type surplusSearch struct {
+	// isSurplus has the rows.KeyID of every primary key seen so far, whether in the table or in Redis.
+	isSurplus map[string]bool
+}
+
+func newSurplusSearch(stored []primaryKey) surplusSearch {
+	isSurplus := make(map[string]bool)
 	for _, key := range stored {
 		isSurplus[rows.KeyID(key)] = true
 	}
-	for _, c := range contents {
-		for _, key := range c.Keys {
-			id := rows.KeyID(key)
-			if _, isKnown := isSurplus[id]; !isKnown {
-				unmatched = append(unmatched, key)
-			}
-			isSurplus[id] = false
-		}
-	}
-	return isSurplus, unmatched
+	return surplusSearch{isSurplus: isSurplus}
 }
 
-// groupByOwner returns the surplus primary keys that belong to each element of contents. It clears them in isSurplus, so
-// that a primary key is listed once even if a table without a unique index has it twice.
-func groupByOwner(candidates [][]any, isSurplus map[string]bool, contents []batch.Contents) [][][]any {
-	ownerWidth := contents[0].Route.Mapper.OwnerWidth
-	ownerIndex := make(map[string]int)
-	for i, c := range contents {
-		ownerIndex[rows.KeyID(c.Owner)] = i
+// keepExactMatches rules out the rows that have an entry with an identical primary key. It returns the distinct primary
+// keys of the other entries.
+func (s surplusSearch) keepExactMatches(contents []batch.Contents) (unmatched []primaryKey) {
+	for _, content := range contents {
+		for _, key := range content.Keys {
+			id := rows.KeyID(key)
+			if _, seen := s.isSurplus[id]; !seen {
+				unmatched = append(unmatched, key)
+			}
+			s.isSurplus[id] = false
+		}
 	}
-	surplus := make([][][]any, len(contents))
+	return unmatched
+}
+
+// mustKeep reports whether a stored row has an entry, or can't have come from one.
+func (s surplusSearch) mustKeep(key primaryKey) bool {
+	hasEntry := !s.isSurplus[rows.KeyID(key)]
+	return hasEntry || slices.ContainsFunc(key, isInvalidKeyValue)
+}
+
+// isInvalidKeyValue reports whether v is a primary key value that no entry could have written.
+func isInvalidKeyValue(v any) bool {
+	_, isUnreadable := v.(dialect.Unreadable)
+	return v == nil || isUnreadable
+}
+
+// keep rules out the given rows.
+func (s surplusSearch) keep(keys []primaryKey) {
+	for _, key := range keys {
+		s.isSurplus[rows.KeyID(key)] = false
+	}
+}
+
+// takeByOwner ends the search. For each element of contents, it returns the candidates that belong to it and are still
+// surplus.
+func (s surplusSearch) takeByOwner(candidates []primaryKey, contents []batch.Contents) [][]primaryKey {
+	indexByOwner := make(map[string]int)
+	for i, content := range contents {
+		indexByOwner[rows.KeyID(content.Owner)] = i
+	}
+
+	ownerWidth := contents[0].Route.Mapper.OwnerWidth
+	surplus := make([][]primaryKey, len(contents))
 	for _, key := range candidates {
 		id := rows.KeyID(key)
-		i, isOwned := ownerIndex[rows.KeyID(key[:ownerWidth])]
-		if isOwned && isSurplus[id] {
-			surplus[i] = append(surplus[i], key)
-			isSurplus[id] = false
+		owner := key[:ownerWidth]
+		i, isOwned := indexByOwner[rows.KeyID(owner)]
+		if !isOwned || !s.isSurplus[id] {
+			continue
 		}
+		surplus[i] = append(surplus[i], key)
+
+		// A table without a unique index can have the same primary key twice, but it must be listed only once.
+		s.isSurplus[id] = false
 	}
 	return surplus
 }
 
-// IsLocked reports whether another session has locked the whole table of a mapping. FindSurplus reports other errors.
+// IsLocked reports whether another session has locked the whole table of a mapping. It ignores other errors, and leaves
+// it to FindSurplus to report them.
 func (s *SQL) IsLocked(ctx context.Context, r *route.Route) bool {
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
 	err := s.Tables.ProbeLock(ctx, s.DB, r.Table)
 	return err != nil && s.IsBusy(err)
-}
-
-// isInvalidKeyValue reports whether v is a key column value that no entry could have written.
-func isInvalidKeyValue(v any) bool {
-	_, isUnreadable := v.(dialect.Unreadable)
-	return v == nil || isUnreadable
 }

@@ -10,84 +10,159 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 )
 
+// A transaction is one attempt to write some changes. They commit together with the job's progress, so that a crash can
+// neither lose a consumed entry nor write it twice:
+//
+//  1. writeChanges records the consumed entries as processed, and writes to the application's tables.
+//  2. recordProgress parks the entries that weren't written, and advances the checkpoint.
+//  3. sqlfence checks that this worker still has the job's claim, and commits.
+type transaction struct {
+	writeRequest
+	writer      *Writer
+	db          *SQL
+	requestedAt time.Time
+
+	// These are set by run.
+	tx            *sql.Tx
+	beganAt       time.Time
+	version       int64 // the version of the rows that it writes
+	skippedRowErr error // a dialect.ErrSkipped to report after the commit
+}
+
+// run is the body of the transaction, which sqlfence calls between BEGIN and its fencing check.
+func (t *transaction) run(ctx context.Context, tx *sql.Tx) error {
+	t.tx = tx
+	t.beganAt = time.Now()
+	if err := t.beginTurn(ctx); err != nil {
+		return err
+	}
+
+	t.version = t.writer.Claim.Epoch()<<epochShift | t.number
+	if err := t.writeChanges(ctx); err != nil {
+		if !t.mayCommitDespite(err) {
+			return rolledBack{error: err}
+		}
+		t.skippedRowErr = err
+	}
+	return t.writer.recordProgress(ctx, tx, t.changes)
+}
+
+// beginTurn gives the Writer the evidence from which it detects other writers of a single-writer database.
+func (t *transaction) beginTurn(ctx context.Context) error {
+	otherCommits, err := t.db.Tables.CountOtherCommits(ctx, t.tx)
+	if err != nil {
+		return err
+	}
+	waited := t.beganAt.Sub(t.requestedAt)
+	t.writer.turns.begin(waited, otherCommits, t.beganAt)
+	return nil
+}
+
+// mayCommitDespite reports whether err only means that a trigger or row policy skipped a row of a single dirty key. A
+// consumed entry is parked as a whole, so it must not be committed in part.
+func (t *transaction) mayCommitDespite(err error) bool {
+	isSingleDirtyKey := len(t.changes) == 1 && !t.changes[0].IsConsumed()
+	return isSingleDirtyKey && errors.Is(err, dialect.ErrSkipped)
+}
+
 // A rolledBack wraps the error of a statement that failed before the commit.
 type rolledBack struct{ error }
 
 func (e rolledBack) Unwrap() error { return e.error }
 
-// writeChanges writes to the application's tables. To avoid blocking the application, it runs every step that may wait for
-// a lock before it holds more than one of the application's rows: it reserves the tables, waits for the first row and
-// records the consumed entries as processed. Only then does it write the remaining rows.
-func (w *Writer) writeChanges(ctx context.Context, tx *sql.Tx, changes []batch.Change, version int64, skipSavepoint bool) error {
+// writeChanges writes to the application's tables.
+//
+// While a transaction waits for a lock, it blocks the application from the rows that it already holds. Every step that
+// may wait therefore comes first, while the transaction holds at most one of the application's rows.
+func (t *transaction) writeChanges(ctx context.Context) error {
 	limits := TxOptionsFrom(ctx).Limits
-	if !skipSavepoint {
-		if err := w.SQL.reserveTables(ctx, tx, changes); err != nil {
+	if !t.skipSavepoint {
+		if err := t.reserveTables(ctx); err != nil {
 			return err
 		}
 	}
-	firstMayWait, err := w.awaitFirstRow(ctx, tx, changes, limits.FirstWait)
+
+	firstWriteMayWait, err := t.awaitFirstRow(ctx, limits.FirstWait)
 	if err != nil {
 		return err
 	}
-	if err := w.claimTaken(ctx, tx, changes); err != nil {
-		return w.explainOwnTables(ctx, tx, err)
+	if err := t.writer.markProcessed(ctx, t.tx, t.changes); err != nil {
+		return t.writer.explainOwnTables(ctx, t.tx, err)
 	}
-	if firstMayWait {
-		if err := w.SQL.applyBatch(ctx, tx, changes[:1], version, dialect.Locking{MayWait: true, IsStarving: limits.IsStarving}); err != nil {
-			return err
-		}
-		if changes[0].TableResult == batch.Waiting { // later entries for its row must not overtake it
-			return w.SQL.TableError(changes[0].Route.Name, dialect.ErrBusy)
-		}
-		changes = changes[1:]
-		if len(changes) == 0 { // another applyBatch would forbid lock waits, but the commit of this row may wait too
-			return nil
-		}
+
+	if firstWriteMayWait {
+		return t.writeFirstThenRest(ctx, limits)
 	}
-	locking := dialect.Locking{SkipsBusy: limits.SkipsBusy, IsAlone: skipSavepoint}
-	if limits.Deadline > 0 {
-		locking.MaxTime = limits.Deadline
-	}
-	return w.applyWithTimeLimit(ctx, tx, changes, version, locking)
+	return t.writeWithoutWaiting(ctx, t.changes, limits)
 }
 
-// awaitFirstRow waits up to maxWait to lock the first entry's row. If that row can't be locked in advance, it reports
-// whether the statement that writes the entry may wait instead.
-func (w *Writer) awaitFirstRow(ctx context.Context, tx *sql.Tx, changes []batch.Change, maxWait time.Duration) (writeMayWait bool, err error) {
-	if maxWait <= 0 || len(changes) == 0 {
+// awaitFirstRow waits up to maxWait to lock the row of the first change. If that row can't be locked in advance, it
+// reports whether the statement that writes the change may wait instead.
+func (t *transaction) awaitFirstRow(ctx context.Context, maxWait time.Duration) (writeMayWait bool, err error) {
+	if maxWait <= 0 || len(t.changes) == 0 {
 		return false, nil
 	}
-	first := &changes[0]
+
+	first := &t.changes[0]
 	canLockInAdvance := !first.Route.IsCustom() && !first.Route.HasPath
 	if !canLockInAdvance {
 		return true, nil
 	}
-	acquiredLock, err := w.SQL.Tables.AwaitRow(ctx, tx, first.Route.Table, first.AppendCompared(nil), maxWait)
+
+	tableRows := first.AppendCompared(nil)
+	acquiredLock, err := t.db.Tables.AwaitRow(ctx, t.tx, first.Route.Table, tableRows, maxWait)
 	if err != nil {
-		return false, w.SQL.TableError(first.Route.Name, err)
+		return false, t.db.TableError(first.Route.Name, err)
 	}
 	if acquiredLock {
 		return false, nil
 	}
+
 	// There was no row to lock. A write of several rows must not wait, because it would hold some of them meanwhile.
 	mayNeedSeveralRows := first.IsDelete || first.Route.ReplacesSet
 	return !mayNeedSeveralRows, nil
 }
 
+// writeFirstThenRest writes the first change with statements that may wait for a lock, and the rest without waiting.
+func (t *transaction) writeFirstThenRest(ctx context.Context, limits Limits) error {
+	locking := dialect.Locking{MayWait: true, IsStarving: limits.IsStarving}
+	if err := t.apply(ctx, t.changes[:1], locking); err != nil {
+		return err
+	}
+	if first := &t.changes[0]; first.TableResult == batch.Waiting {
+		// The first change wasn't written, and later changes to its row must not overtake it.
+		return t.db.TableError(first.Route.Name, dialect.ErrBusy)
+	}
+
+	rest := t.changes[1:]
+	if len(rest) == 0 {
+		// Even an empty write would turn lock waits off, but the commit of the first change may wait too.
+		return nil
+	}
+	return t.writeWithoutWaiting(ctx, rest, limits)
+}
+
 var errTooSlow = errors.New("the transaction was aborted because it kept rows locked for too long")
 
-// applyWithTimeLimit writes rows, and returns errTooSlow if that exceeds locking.MaxTime for a reason other than a lock.
-func (w *Writer) applyWithTimeLimit(ctx context.Context, tx *sql.Tx, changes []batch.Change, version int64, locking dialect.Locking) error {
-	if locking.MaxTime > 0 {
+// writeWithoutWaiting writes changes with lock waits turned off. It returns errTooSlow if that exceeds limits.Deadline
+// for a reason other than a lock.
+func (t *transaction) writeWithoutWaiting(ctx context.Context, changes []batch.Change, limits Limits) error {
+	locking := dialect.Locking{SkipsBusy: limits.SkipsBusy, IsAlone: t.skipSavepoint}
+	if limits.Deadline > 0 {
+		locking.MaxTime = limits.Deadline
+
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, locking.MaxTime, errTooSlow)
+		ctx, cancel = context.WithTimeoutCause(ctx, limits.Deadline, errTooSlow)
 		defer cancel()
 	}
-	err := w.SQL.applyBatch(ctx, tx, changes, version, locking)
+
+	err := t.apply(ctx, changes, locking)
 	if err == nil {
 		return nil
 	}
-	if errors.Is(context.Cause(ctx), errTooSlow) && !w.SQL.Tables.IsBusy(err, w.SQL.Code) {
+
+	missedDeadline := errors.Is(context.Cause(ctx), errTooSlow)
+	if missedDeadline && !t.db.IsBusy(err) {
 		return errTooSlow
 	}
 	return err

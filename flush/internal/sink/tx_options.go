@@ -11,13 +11,17 @@ import (
 // Limits keep a transaction from holding up the application.
 type Limits struct {
 	retry.LockPolicy
-	Deadline time.Duration // for the statements that lock the application's rows; 0 means none
+
+	// Deadline limits the duration of the statements that lock the application's rows. Zero means no limit.
+	Deadline time.Duration
 }
 
-// TxOptions are a session's options for one transaction.
+// TxOptions are the worker's options for one transaction.
 type TxOptions struct {
 	Limits
-	Step *dialect.CheckpointStep // nil if the job has no checkpoint
+
+	// Step says how the transaction advances the job's checkpoint. It is nil if the job has none.
+	Step *dialect.CheckpointStep
 }
 
 type txOptionsKey struct{}

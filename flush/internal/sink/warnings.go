@@ -5,29 +5,37 @@ import (
 	"fmt"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
+// A warningsFunc inspects a table, and returns warnings for the user.
+type warningsFunc = func(context.Context, dialect.Queryer, *dialect.Table) ([]string, error)
+
 // CollectWarnings calls warningsFor on each route's table, and concatenates the results.
-func (s *SQL) CollectWarnings(ctx context.Context, warningsFor func(context.Context, dialect.Queryer, *dialect.Table) ([]string, error)) ([]string, error) {
+func (s *SQL) CollectWarnings(ctx context.Context, warningsFor warningsFunc) ([]string, error) {
 	var all []string
 	for _, r := range s.tableRoutes() {
-		list, err := warningsFor(ctx, s.DB, r.Table)
+		warnings, err := warningsFor(ctx, s.DB, r.Table)
 		if err != nil {
 			return nil, fmt.Errorf("flush: %w", err)
 		}
-		all = append(all, list...)
+		all = append(all, warnings...)
 	}
 	return all, nil
 }
 
 // CollectStatementLosses returns a warning for each value that a mapping's custom SQL may alter.
-func (s *SQL) CollectStatementLosses(ctx context.Context) (all []string, err error) {
-	for _, r := range s.Routes.Filter(func(r *route.Route) bool { return len(r.SQL) > 0 }) {
+func (s *SQL) CollectStatementLosses(ctx context.Context) ([]string, error) {
+	var all []string
+	for _, r := range s.Routes {
+		if len(r.SQL) == 0 {
+			continue
+		}
 		statements, err := s.statementsOf(r)
 		if err != nil {
-			continue // ProbeTarget reports it
+			// ProbeTarget reports SQL that can't be parsed.
+			continue
 		}
+
 		losses, err := statements.Losses(ctx, s.DB)
 		if err != nil {
 			return all, fmt.Errorf("flush: check the sql of the mapping %s: %w", r.Name, err)
