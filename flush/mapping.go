@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // A Mapping describes how the Redis keys that match a pattern become rows in a table.
@@ -220,49 +219,6 @@ const (
 // VersionColumn is the name of an optional column that records the epoch and batch that last wrote each row. The
 // engine sets it if the table has it.
 const VersionColumn = dialect.VersionColumn
-
-// Covers reports whether m matches every Redis key that other matches, which makes other unreachable if it is
-// listed after m. It detects only simple cases: patterns that differ in their placeholder names, or where m has
-// {id*} in place of {id}.
-func (m *Mapping) Covers(other *Mapping) bool {
-	a, err := rows.ParsePattern(m.Keys)
-	if err != nil {
-		return false
-	}
-	if m.sharesKeysWith(other) {
-		return m.coversEntryNames(other)
-	}
-	b, err := rows.ParsePattern(other.Keys)
-	if err != nil {
-		return false
-	}
-	return a.Covers(b)
-}
-
-// coversEntryNames reports whether m's Each.Name matches every field or member that other's matches.
-func (m *Mapping) coversEntryNames(other *Mapping) bool {
-	const isValuePattern = false
-	mine, _ := rows.ParseItemPattern(m.Each.Name, isValuePattern) // Check reports invalid patterns
-	theirs, _ := rows.ParseItemPattern(other.Each.Name, isValuePattern)
-	if mine == nil { // without a pattern, m matches every name
-		return true
-	}
-	return theirs != nil && mine.Covers(theirs)
-}
-
-// sharesKeysWith reports whether two mappings divide the fields or members of the same keys between them.
-func (m *Mapping) sharesKeysWith(other *Mapping) bool {
-	if !m.hasNamedEntries() || !other.hasNamedEntries() {
-		return false
-	}
-	return m.Keys == other.Keys && m.source() == other.source() && m.Take == other.Take
-}
-
-// hasNamedEntries reports whether Each.Name can select among the entries of a Redis key. Hash fields and members
-// have names, but list elements don't.
-func (m *Mapping) hasNamedEntries() bool {
-	return m.Each != nil && m.hasEntries() && m.source() != Lists
-}
 
 // isCustom reports whether the user's own code writes the entries.
 func (m *Mapping) isCustom() bool { return len(m.SQL) > 0 || m.Func != nil }

@@ -171,17 +171,6 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 	}
 }
 
-// findWorker returns the active worker, or else a healthy standby, or else the zero Member.
-func findWorker(s *Status, progress flushstate.Progress) (worker Member, isActive bool) {
-	switch {
-	case progress.Worker >= 0:
-		return s.Members[progress.Worker], true
-	case progress.Candidate >= 0:
-		return s.Members[progress.Candidate], false
-	}
-	return Member{}, false
-}
-
 func checkNoRewrite(s *Status) error {
 	if s.Rewriting {
 		return stalledError("the database was restored from an older snapshot, and no worker is active to rewrite all keys")

@@ -151,32 +151,3 @@ func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (Te
 	}
 	return &sqlTerm{Claim: claim, writer: sink.Writer{SQL: s.db, Claim: claim, Job: job}}, nil
 }
-
-// sqlTerm is the Term of a SQL sink.
-type sqlTerm struct {
-	*sqlfence.Claim
-	writer sink.Writer
-}
-
-// Write implements Term for a sink that wraps this one, and may have edited the rows.
-func (t *sqlTerm) Write(ctx context.Context, number int64, rows []Row) error {
-	var edited []batch.Change
-	var origins []*batch.Change // origins[i] is the engine's row that edited[i] came from
-	for i := range rows {
-		edited = rows[i].appendImported(edited)
-		for len(origins) < len(edited) { // once for each row that was just appended
-			origins = append(origins, rows[i].origin)
-		}
-	}
-	err := t.writer.Write(ctx, number, edited)
-	// Copy the results back. An original row may have become several rows, and it waits if any of them does.
-	for _, origin := range origins {
-		origin.TableResult = batch.Written // so that the next loop doesn't see a Waiting from an earlier attempt
-	}
-	for i, origin := range origins {
-		if origin.TableResult != batch.Waiting {
-			origin.TableResult = edited[i].TableResult
-		}
-	}
-	return err
-}

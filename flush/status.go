@@ -12,7 +12,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
-	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // Status is a job's state, as recorded in Redis.
@@ -263,63 +262,6 @@ func (e *Engine) findSuccessor(ctx context.Context, s *Status, control ledger.Co
 		return "", nil
 	}
 	return successor, nil
-}
-
-// listScanned returns the mappings whose changes a running worker will find by scanning.
-func (s *Status) listScanned() []string {
-	progress := s.judgeProgress()
-	if progress.AwaitsLoad() { // the whole job is halted, or a load is running
-		return nil
-	}
-	member, _ := findWorker(s, progress)
-	scanned := maps.Clone(member.ScanDelays)
-	for _, obstacle := range progress.Obstacles { // such as a pause or a failed scan
-		delete(scanned, obstacle.Table)
-	}
-	return slices.Collect(maps.Keys(scanned))
-}
-
-// judgeProgress returns what is blocking the job, except for reasons that depend on its lock.
-func (s *Status) judgeProgress() flushstate.Progress {
-	return flushstate.JudgeFlush(s.Facts())
-}
-
-// Facts lets the lockkeeper command and the dashboard derive the job's state from the same input as this package.
-// Its result is internal and not part of the stable API.
-func (s *Status) Facts() flushstate.FlushFacts {
-	return flushstate.FlushFacts{
-		Epoch:    s.Epoch,
-		Emptied:  s.Emptied != nil,
-		GoneBack: s.Emptied != nil && s.Emptied.GoneBack,
-		Loading:  s.Loading,
-		Restored: !s.Restored.IsZero(),
-		Lock:     flushstate.LockUnknown,
-		Pauses:   lists.Map(s.Pauses, pauseFacts),
-		Members:  lists.Map(s.Members, memberFacts),
-	}
-}
-
-func pauseFacts(p Pause) flushstate.PauseFacts {
-	return flushstate.PauseFacts{Table: p.Table, Retries: p.Retries}
-}
-
-func memberFacts(m Member) flushstate.MemberFacts {
-	return flushstate.MemberFacts{
-		Epoch:      m.Epoch,
-		Age:        m.Age,
-		IsReady:    m.Ready,
-		HasTrouble: flushstate.IsFailure(m.Trouble, m.TroubleSource),
-		Scans:      lists.Map(m.Scans, scanFacts),
-	}
-}
-
-func scanFacts(scan ScanResult) flushstate.ScanFacts {
-	return flushstate.ScanFacts{
-		Table:       scan.Table,
-		Failed:      scan.Trouble != "",
-		Refused:     scan.Refused,
-		NothingFits: scan.NothingFits,
-	}
 }
 
 // IsReady reports whether [Engine.Run] has reached the job's database and found Lockkeeper's tables there. Halts

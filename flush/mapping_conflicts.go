@@ -1,0 +1,147 @@
+package flush
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// A ConflictError reports that a mapping conflicts with another in the same job.
+type ConflictError struct {
+	Index  int // the index of the conflicting mapping
+	Keys   string
+	Reason string
+}
+
+func (e *ConflictError) Error() string {
+	return fmt.Sprintf("flush: mapping of %q: %s", e.Keys, e.Reason)
+}
+
+// CheckMappings checks a job's mappings for conflicts: duplicate names, an unreachable mapping, or one that would
+// delete another's rows. It returns a [*ConflictError] for each, joined into one error, or nil.
+func CheckMappings(mappings []Mapping) error {
+	var errs []error
+	names := Names(mappings)
+	for i := range mappings {
+		m := &mappings[i]
+		refuse := func(format string, args ...any) {
+			errs = append(errs, &ConflictError{Index: i, Keys: m.Keys, Reason: fmt.Sprintf(format, args...)})
+		}
+		if m.asksForDeletes() && m.sharesRows(mappings) {
+			refuse("it would delete rows that another mapping inserts into table %s: turn off its deletes%s", m.Table, m.hintConstant())
+		}
+		for n := range mappings[:i] {
+			earlier := &mappings[n]
+			if names[n] == names[i] {
+				refuse("the name %s is already used by the mapping of %q: choose a different name", names[i], earlier.Keys)
+			}
+			if earlier.sharesKeysWith(m) && (earlier.Scan != m.Scan || earlier.Follow != m.Follow) {
+				refuse("it shares its keys with an earlier mapping: give both the same scan and follow")
+			}
+			if earlier.sharesKeysWith(m) && (earlier.Changed != m.Changed || earlier.KeepKeys != m.KeepKeys) {
+				refuse("it shares its keys with an earlier mapping: give both the same changed and keep_keys")
+			}
+			if earlier.Covers(m) {
+				refuse("it is unreachable: all of its keys match %q, which comes before it", earlier.Keys)
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// hintConstant returns extra advice for a mapping that deletes entries from a shared table. It only deletes rows
+// that match the constants in its key, so a distinct constant protects the rows of other mappings.
+func (m *Mapping) hintConstant() string {
+	if !m.deletesEntries() {
+		return ""
+	}
+	return ", or give a key column a different constant in each mapping"
+}
+
+// Covers reports whether m matches every Redis key that other matches, which makes other unreachable if it is
+// listed after m. It detects only simple cases: patterns that differ in their placeholder names, or where m has
+// {id*} in place of {id}.
+func (m *Mapping) Covers(other *Mapping) bool {
+	a, err := rows.ParsePattern(m.Keys)
+	if err != nil {
+		return false
+	}
+	if m.sharesKeysWith(other) {
+		return m.coversEntryNames(other)
+	}
+	b, err := rows.ParsePattern(other.Keys)
+	if err != nil {
+		return false
+	}
+	return a.Covers(b)
+}
+
+// coversEntryNames reports whether m's Each.Name matches every field or member that other's matches.
+func (m *Mapping) coversEntryNames(other *Mapping) bool {
+	const isValuePattern = false
+	mine, _ := rows.ParseItemPattern(m.Each.Name, isValuePattern) // Check reports invalid patterns
+	theirs, _ := rows.ParseItemPattern(other.Each.Name, isValuePattern)
+	if mine == nil { // without a pattern, m matches every name
+		return true
+	}
+	return theirs != nil && mine.Covers(theirs)
+}
+
+// sharesKeysWith reports whether two mappings divide the fields or members of the same keys between them.
+func (m *Mapping) sharesKeysWith(other *Mapping) bool {
+	if !m.hasNamedEntries() || !other.hasNamedEntries() {
+		return false
+	}
+	return m.Keys == other.Keys && m.source() == other.source() && m.Take == other.Take
+}
+
+// hasNamedEntries reports whether Each.Name can select among the entries of a Redis key. Hash fields and members
+// have names, but list elements don't.
+func (m *Mapping) hasNamedEntries() bool {
+	return m.Each != nil && m.hasEntries() && m.source() != Lists
+}
+
+// sharesRows reports whether another mapping inserts rows into m's table that can't be distinguished from m's.
+func (m *Mapping) sharesRows(mappings []Mapping) bool {
+	for i := range mappings {
+		other := &mappings[i]
+		if other == m || !strings.EqualFold(other.Table, m.Table) {
+			continue
+		}
+		if other.write() != Update && !m.isDisjointFrom(other) {
+			return true
+		}
+	}
+	return false
+}
+
+// isDisjointFrom reports whether a constant key column separates m's rows from those of other.
+func (m *Mapping) isDisjointFrom(other *Mapping) bool {
+	otherColumns := slices.Concat(other.Key, other.Columns)
+	for _, mine := range m.Key {
+		for _, theirs := range otherColumns {
+			if strings.EqualFold(mine.Name, theirs.Name) && haveDifferentConstants(mine, theirs) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// haveDifferentConstants reports whether both columns are constant, with different values. It ignores case and
+// surrounding whitespace, as a collation might.
+func haveDifferentConstants(a, b Column) bool {
+	if a.Constant == nil || b.Constant == nil {
+		return false
+	}
+	return !strings.EqualFold(a.normalizedConstant(), b.normalizedConstant())
+}
+
+func (c *Column) normalizedConstant() string {
+	converted, _ := c.tableType().Convert(*c.Constant, value.Rules{})
+	return strings.TrimSpace(value.PlainText(converted))
+}
