@@ -133,6 +133,12 @@ func (c *Column) usesClock() bool {
 // isGenerated reports whether the worker, and not the application, is meant to fill the column.
 func (c *Column) isGenerated() bool { return c.Constant != nil || (c.Field == "" && c.usesClock()) }
 
+// isGeneratedTime reports whether the worker is meant to fill the column with the current time.
+func (c *Column) isGeneratedTime() bool { return c.isGenerated() && c.usesClock() }
+
+// field returns Field, or the column's name if Field is empty.
+func (c *Column) field() string { return cmp.Or(c.Field, c.Name) }
+
 // Empty is a column's policy for empty strings.
 type Empty string
 
@@ -165,7 +171,7 @@ func (c *Column) tableColumn() dialect.Column {
 		NamesStoredZone: c.StoredIn != "",
 		AssumesUTC:      c.Zone == "" && t.Unit == value.RFC3339 && !c.isGenerated(),
 	}
-	if c.isGenerated() && c.usesClock() && c.Zone != "UTC" {
+	if c.isGeneratedTime() && c.Zone != "UTC" {
 		// Zone has no effect on a timestamp from the worker's clock. Record it, so that a warning can suggest stored_in.
 		column.IneffectiveZone = c.Zone
 	}

@@ -6,91 +6,124 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// check returns the errors of the column that do not depend on other columns. Checks that pass leave nil elements.
-func (c *Column) check() []error {
-	nameErr := dialect.CheckName("column", c.Name)
-	t, err := value.Parse(string(c.Type))
+// check validates the settings of a column that don't depend on the rest of its mapping.
+func (c *Column) check(errs *problems) {
+	errs.add(dialect.CheckName("column", c.Name))
+
+	columnType, err := value.Parse(string(c.Type))
 	if err != nil {
-		return []error{nameErr, c.at("type").Errorf("%w", err)}
+		errs.addf(c.at("type"), "%w", err)
+		return
 	}
-	isTextTimestamp := t == value.Type{Kind: value.Timestamp} // not a Unix time, on which a zone has no effect
-	isKnownEmpty := slices.Contains([]Empty{"", EmptyValue, EmptyNull, EmptyPark}, c.Empty)
-	errs := []error{
-		nameErr,
-		c.at("scale").RefuseIf(c.Round && t.Kind != value.Decimal, "only a decimal can be rounded"),
-		c.at("invalid").RefuseIf(c.Replace && t.Kind != value.Text, "invalid bytes can be replaced only in a text column"),
-		c.at("empty").RefuseIf(!isKnownEmpty, "unknown policy %q for empty strings: use value, null or park", c.Empty),
-		c.checkMerge(t),
-		c.checkZone(c.Zone, isTextTimestamp, "zone", "timezone"),
-		c.checkZone(c.StoredIn, t.Kind == value.Timestamp, "stored_in"),
-		c.at("serialized").RefuseIf(c.KeepSerialized && t.Kind != value.Text && t.Kind != value.JSON,
-			"serialized applies only to a text column or a whole hash"),
-		checkChoice(c.at("absent"), "absent", c.Absent, AbsentNull, AbsentKeep),
+	kind := columnType.Kind
+
+	c.checkConversion(errs, kind)
+	c.checkMerge(errs, kind)
+	c.checkZones(errs, columnType)
+	if c.KeepSerialized && kind != value.Text && kind != value.JSON {
+		errs.addf(c.at("serialized"), "serialized applies only to a text column or a whole hash")
 	}
-	if c.Constant != nil {
-		return append(errs, c.checkFixedText(t, "constant", c.Constant),
-			c.at("constant").RefuseIf(c.Field != "" || c.Default != nil,
-				"constant can't be combined with field or default: remove them"))
+	errs.add(checkChoice(c.at("absent"), "absent", c.Absent, AbsentNull, AbsentKeep))
+	c.checkConstantOrDefault(errs, columnType)
+}
+
+// checkConversion checks Round, Replace and Empty.
+func (c *Column) checkConversion(errs *problems, kind value.Kind) {
+	if c.Round && kind != value.Decimal {
+		errs.addf(c.at("scale"), "only a decimal can be rounded")
 	}
-	return append(errs, c.checkFixedText(t, "default", c.Default))
+	if c.Replace && kind != value.Text {
+		errs.addf(c.at("invalid"), "invalid bytes can be replaced only in a text column")
+	}
+	if !isUnsetOrOneOf(c.Empty, EmptyValue, EmptyNull, EmptyPark) {
+		errs.addf(c.at("empty"), "unknown policy %q for empty strings: use value, null or park", c.Empty)
+	}
 }
 
 // mergedTypes describes the accepted types of each merge rule that restricts them.
 var mergedTypes = map[Merge]string{Add: "a number", Max: "a number, a timestamp or a date"}
 
-func (c *Column) checkMerge(t value.Type) error {
+func (c *Column) checkMerge(errs *problems, kind value.Kind) {
 	if err := checkChoice(c.at("merge"), "merge", c.Merge, Add, Max, First); err != nil {
-		return err
+		errs.add(err)
+		return
 	}
-	return c.at("merge").RefuseIf(!value.Merge(c.Merge).Accepts(t.Kind),
-		"merge: %s needs %s, not a %s", c.Merge, mergedTypes[c.Merge], c.Type)
+	if !value.Merge(c.Merge).Accepts(kind) {
+		errs.addf(c.at("merge"), "merge: %s needs %s, not a %s", c.Merge, mergedTypes[c.Merge], c.Type)
+	}
 }
 
-// checkZone checks a time zone setting, which the config file calls by one of names. suitsType says whether the setting
-// applies to the column's type. A zone always applies to a date that is filled with Now.
-func (c *Column) checkZone(zone string, suitsType bool, names ...string) error {
-	at := c.at(names...)
-	isCurrentDate := c.tableType().Kind == value.Date && c.usesClock()
-	if zone != "" && !suitsType && !isCurrentDate {
-		return at.Errorf("%s has no effect on the type %s: remove it, or use the type timestamp", names[0], c.Type)
+// checkZones checks that Zone and StoredIn name known time zones, and have an effect on the column.
+func (c *Column) checkZones(errs *problems, columnType value.Type) {
+	const noEffect = "%s has no effect on the type %s: remove it, or use the type timestamp"
+
+	// For a date that is filled with Now, either setting determines which day it is.
+	isCurrentDate := columnType.Kind == value.Date && c.usesClock()
+
+	// Zone says how to parse a timestamp that is written as text. A Unix time is the same in every zone.
+	isTextTimestamp := columnType == value.Type{Kind: value.Timestamp}
+	if c.Zone != "" && !isTextTimestamp && !isCurrentDate {
+		errs.addf(c.at("zone", "timezone"), noEffect, "zone", c.Type)
+	} else if _, err := value.LoadZone(c.Zone); err != nil {
+		errs.addf(c.at("zone", "timezone"), "%w", err)
 	}
-	_, err := value.LoadZone(zone)
-	return at.RefuseIf(err != nil, "%w", err)
+
+	if c.StoredIn != "" && columnType.Kind != value.Timestamp && !isCurrentDate {
+		errs.addf(c.at("stored_in"), noEffect, "stored_in", c.Type)
+	} else if _, err := value.LoadZone(c.StoredIn); err != nil {
+		errs.addf(c.at("stored_in"), "%w", err)
+	}
 }
 
-// checkFixedText checks the constant or the default, which may be nil.
-func (c *Column) checkFixedText(t value.Type, name string, text *string) error {
-	if text == nil || c.usesClock() {
+func (c *Column) checkConstantOrDefault(errs *problems, columnType value.Type) {
+	switch {
+	case c.Constant != nil:
+		errs.add(c.checkFixedText(columnType, "constant", *c.Constant))
+		if c.Field != "" || c.Default != nil {
+			errs.addf(c.at("constant"), "constant can't be combined with field or default: remove them")
+		}
+	case c.Default != nil:
+		errs.add(c.checkFixedText(columnType, "default", *c.Default))
+	}
+}
+
+// checkFixedText checks that text, the column's constant or default, is a value of the column's type.
+func (c *Column) checkFixedText(columnType value.Type, settingName, text string) error {
+	if c.usesClock() {
 		return nil
 	}
-	_, err := t.Convert(*text, value.Rules{Round: c.Round, Replace: c.Replace})
+	_, err := columnType.Convert(text, value.Rules{Round: c.Round, Replace: c.Replace})
 	if err == nil {
 		return nil
 	}
-	if *text == Now {
-		return c.at(name).Errorf("%s %q is not supported for type %s, only for timestamp and date columns: to store a Unix time, compute it in a mapping with sql", name, Now, c.Type)
+
+	at := c.at(settingName)
+	if text == Now {
+		return at.Errorf("%s %q is not supported for type %s, only for timestamp and date columns: "+
+			"to store a Unix time, compute it in a mapping with sql", settingName, Now, c.Type)
 	}
-	return c.at(name).Errorf("%s %w", name, err)
+	return at.Errorf("%s %w", settingName, err)
 }
 
-// checkAsKey checks a key column whose values must correspond one to one with their text in Redis. See
-// Mapping.hasExactKey.
-func (c *Column) checkAsKey() (errs []error) {
+// checkAsKey checks a key column whose values must correspond one to one with their text in Redis. For
+// example, a float64 column would give the Redis keys price:1 and price:1.0 the same row.
+func (c *Column) checkAsKey(errs *problems) {
 	if c.Type.lacksCanonicalForm() {
-		errs = append(errs, c.refuseAsKey("type", string(c.Type)+" has no canonical form: use text, bytes, int64, uint64, date or uuid"))
+		errs.add(c.keyError("type",
+			string(c.Type)+" has no canonical form: use text, bytes, int64, uint64, date or uuid"))
 	}
+
 	hasFixedValue := c.Default != nil || c.Constant != nil
 	hasEmptyPolicy := c.Empty != "" && c.Empty != EmptyValue
 	altersValue := c.Nulls != nil || c.Round || c.Replace
 	if hasFixedValue || hasEmptyPolicy || altersValue {
-		errs = append(errs, c.refuseAsKey("default", "defaults, constants, null handling, rounding and byte replacement are not allowed here: remove them"))
+		errs.add(c.keyError("default",
+			"defaults, constants, null handling, rounding and byte replacement are not allowed here: remove them"))
 	}
-	return errs
 }
 
 // lacksCanonicalForm reports whether different strings can represent the same value of type t.
@@ -102,8 +135,9 @@ func (t Type) lacksCanonicalForm() bool {
 	return !parsed.Kind.CanBeKey()
 }
 
-func (c *Column) refuseAsKey(name, reason string) error {
-	return c.at(name).Wrap(fmt.Errorf("key column %q: %s", c.Name, reason))
+// keyError returns the error for a setting that isn't allowed in a key column.
+func (c *Column) keyError(settingName, reason string) error {
+	return c.at(settingName).Wrap(fmt.Errorf("key column %q: %s", c.Name, reason))
 }
 
 // at locates one of the column's settings, for error messages.
@@ -111,6 +145,17 @@ func (c *Column) at(names ...string) setting.Place { return setting.OfColumn(c.N
 
 // checkChoice refuses a setting that is neither empty nor one of its choices.
 func checkChoice[T ~string](at setting.Place, name string, chosen T, choices ...T) error {
-	known := strings.Join(lists.Map(choices, func(choice T) string { return string(choice) }), " or ")
-	return at.RefuseIf(chosen != "" && !slices.Contains(choices, chosen), "%s: %q is unknown: use %s", name, chosen, known)
+	if isUnsetOrOneOf(chosen, choices...) {
+		return nil
+	}
+
+	var known []string
+	for _, choice := range choices {
+		known = append(known, string(choice))
+	}
+	return at.Errorf("%s: %q is unknown: use %s", name, chosen, strings.Join(known, " or "))
+}
+
+func isUnsetOrOneOf[T ~string](chosen T, choices ...T) bool {
+	return chosen == "" || slices.Contains(choices, chosen)
 }

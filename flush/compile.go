@@ -1,84 +1,122 @@
 package flush
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
-	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// compileMappings compiles validated mappings into routes.
+// compileMappings compiles validated mappings into routes. A route is the form in which the internal packages
+// see a mapping: its defaults are applied, its patterns are parsed, and what its settings imply is precomputed.
 func compileMappings(mappings []Mapping) route.Routes {
-	all := make(route.Routes, len(mappings))
+	routes := make(route.Routes, len(mappings))
 	for i, name := range Names(mappings) {
-		all[i] = mappings[i].compile(mappings[i].sharesRows(mappings))
-		all[i].Name = name
-		all[i].Rank = i
+		m := &mappings[i]
+		routes[i] = m.compile(m.sharesRows(mappings))
+		routes[i].Name = name
+		routes[i].Rank = i
 	}
-	// Mappings that divide the fields or members of the same Redis keys form a family. Its first route, the reader,
-	// reads those keys for all of them.
-	for i, r := range all {
-		r.Family = all.Filter(func(other *route.Route) bool {
-			return other == r || mappings[other.Rank].sharesKeysWith(&mappings[i])
-		})
+	linkFamilies(routes, mappings)
+	return routes
+}
+
+// linkFamilies sets each route's Family: itself, and the routes that flush other fields or members of the same
+// Redis keys. The first route of a family, its reader, reads those keys for all of them.
+func linkFamilies(routes route.Routes, mappings []Mapping) {
+	for i, r := range routes {
+		for j, other := range routes {
+			if i == j || mappings[j].sharesKeysWith(&mappings[i]) {
+				r.Family = append(r.Family, other)
+			}
+		}
 		if r.DeletesEntries {
 			r.Reader().DeletesMissing = true
 		}
 	}
-	return all
 }
 
 // compile derives the mapping's route, which is all that the rest of the engine uses. sharesRows says whether another
 // mapping inserts rows that can't be distinguished from this one's.
 func (m *Mapping) compile(sharesRows bool) *route.Route {
-	key, _ := m.rowColumns()
-	each := cmp.Or(m.Each, &Each{})
-	// With an exact key, the name of a Redis key determines its rows, and the reverse.
-	// In a shared table, another mapping's rows could be mistaken for elements that were removed from a collection.
-	oneRowPerKey := len(key) == len(m.Key)
-	exactKey := m.hasExactKey() && (!sharesRows || oneRowPerKey)
-	r := &route.Route{
-		Hash:                hashMappings(*m),
-		Patterns:            m.Keys + " " + each.Name,
-		Func:                m.bindFunc(),
-		OwnsRows:            exactKey && !sharesRows && m.write() == Upsert,
-		Verbatim:            exactKey && m.isPlain(),
-		IgnoresOrder:        m.ignoresOrder(),
-		Take:                m.Take,
-		Follow:              m.Follow,
-		ChangedSet:          m.Changed,
-		Group:               m.Group,
-		Create:              m.Create,
-		Scan:                m.Scan,
-		ScanDeletes:         m.ScanDeletes,
-		SQL:                 m.SQL,
-		DeletesMissing:      m.Missing == Delete,
-		ParksMissing:        m.Missing == Park,
-		TakesFromRight:      each.Oldest == Right,
-		DropsNoRow:          m.NoRow == NoRowDrop && m.write() == Update,
-		DropsMissingParents: m.NoRow == NoRowDrop && m.write() != Update,
+	// With an exact key, a write replaces all rows of a Redis key, such as those of a set's members. That is
+	// unsafe if rows are shared, because the other mapping's rows would look like removed members.
+	exactKey := m.hasExactKey()
+	if sharesRows && m.hasElementColumn() {
+		exactKey = false
 	}
-	r.DeletesEntries = m.deletesEntries()
-	r.RowsHash = m.rowsHash()
-	r.WouldOwnRows = m.hasExactKey() && m.write() == Upsert
-	r.Mapper, _ = m.newMapper(exactKey) // Check has reported any error
+
+	mapper, _ := m.newMapper(exactKey) // Check has reported any error
+	r := &route.Route{
+		Hash:     hashMappings(*m),
+		RowsHash: m.rowsHash(),
+		Patterns: m.Keys + " " + m.each().Name,
+
+		// How Redis keys are read.
+		Mapper:         mapper,
+		IsPaged:        mapper.IsEach,
+		HasPath:        m.each().Path != "",
+		Verbatim:       exactKey && m.isPlain(),
+		Take:           m.Take,
+		TakesFromRight: m.each().Oldest == Right,
+		Group:          m.Group,
+
+		// How rows are written.
+		SQL:          m.SQL,
+		Func:         m.bindFunc(),
+		Create:       m.Create,
+		IgnoresOrder: m.ignoresOrder(),
+		ReplacesSet:  exactKey && mapper.IsCollection(),
+		OwnsRows:     m.canOwnRows() && !sharesRows,
+		WouldOwnRows: m.canOwnRows(),
+	}
+	m.setChangeDetection(r)
+	m.setMissingPolicies(r)
+
 	r.Table = m.compileTable(r, exactKey)
-	keysOnly := *r.Table
-	keysOnly.Columns = nil
-	r.KeysOnly = &keysOnly
+	r.KeysOnly = withOnlyPrimaryKey(*r.Table)
 	r.IsMirror = r.Table.IsMirror()
-	r.ReplacesSet = exactKey && r.Mapper.IsCollection()
-	r.IsPaged = r.Mapper.IsEach
-	r.HasPath = each.Path != ""
-	// The worker looks for changes to these mappings even though they have no scan interval.
-	r.IsPolled = m.Scan == 0 && (m.Follow || m.Take || m.Changed != "" || r.Mapper.Keys.IsFixed())
-	r.IsSearched = m.Changed == "" || m.Take // otherwise, a scan reads only the Changed set instead of the keyspace
 	return r
+}
+
+// hasElementColumn reports whether the primary key has a column beyond Mapping.Key, such as a set's member.
+func (m *Mapping) hasElementColumn() bool {
+	primaryKey, _ := m.rowColumns()
+	return len(primaryKey) != len(m.Key)
+}
+
+// setChangeDetection sets how the worker finds the route's changes.
+func (m *Mapping) setChangeDetection(r *route.Route) {
+	r.Scan = m.Scan
+	r.Follow = m.Follow
+	r.ChangedSet = m.Changed
+
+	workerFindsChanges := m.Follow || m.Take || m.Changed != "" || r.Mapper.Keys.IsFixed()
+	r.IsPolled = workerFindsChanges && m.Scan == 0
+
+	// A scan searches the keyspace, unless it is enough to read the application's Changed set.
+	readsOnlyChangedSet := m.Changed != "" && !m.Take
+	r.IsSearched = !readsOnlyChangedSet
+}
+
+// setMissingPolicies sets what happens if a Redis key, an entry, a row or a parent row doesn't exist.
+func (m *Mapping) setMissingPolicies(r *route.Route) {
+	r.ScanDeletes = m.ScanDeletes
+	r.DeletesMissing = m.Missing == Delete
+	r.ParksMissing = m.Missing == Park
+	r.DeletesEntries = m.deletesEntries()
+
+	if m.NoRow == NoRowDrop {
+		r.DropsNoRow = m.write() == Update
+		r.DropsMissingParents = m.write() != Update
+	}
+}
+
+func withOnlyPrimaryKey(table dialect.Table) *dialect.Table {
+	table.Columns = nil
+	return &table
 }
 
 // rowsHash returns a fingerprint of only those settings that determine the contents of the rows.
@@ -102,10 +140,10 @@ func (m *Mapping) rowsHash() string {
 
 // compileTable describes the target table of the mapping's route r.
 func (m *Mapping) compileTable(r *route.Route, exactKey bool) *dialect.Table {
-	key, others := m.rowColumns()
+	primaryKey, others := m.rowColumns()
 	table := &dialect.Table{
 		Name:          m.Table,
-		ParentWidth:   len(key),
+		ParentWidth:   len(primaryKey),
 		KeepsRows:     !r.OwnsRows,
 		DeletesSingly: r.DeletesEntries,
 		IsTaken:       m.Take,
@@ -117,7 +155,8 @@ func (m *Mapping) compileTable(r *route.Route, exactKey bool) *dialect.Table {
 	if m.write() != Upsert {
 		table.Write = dialect.Write(m.write())
 	}
-	for _, c := range key {
+
+	for _, c := range primaryKey {
 		column := c.tableColumn()
 		column.NotNull = true
 		table.Key = append(table.Key, column)
@@ -135,24 +174,41 @@ func (m *Mapping) bindFunc() func(context.Context, *sql.Tx, []string, [][]any) e
 	if m.Func == nil {
 		return nil
 	}
-	names := m.columnNames()
-	zones := lists.Map(slices.Concat(m.rowColumns()), func(c Column) *time.Location { return c.storedZone() })
-	return func(ctx context.Context, tx *sql.Tx, keys []string, rows [][]any) error {
+
+	var params []funcParam
+	for _, c := range m.allColumns() {
+		params = append(params, funcParam{name: c.Name, zone: c.storedZone()})
+	}
+	return func(ctx context.Context, tx *sql.Tx, redisKeys []string, rows [][]any) error {
 		entries := make([]Entry, len(rows))
 		for i, row := range rows {
-			entries[i] = Entry{Key: keys[i], Values: make(map[string]any, len(names))}
-			for n, v := range row {
-				if at, isTime := v.(time.Time); isTime && zones[n] != nil {
-					v = at.In(zones[n])
-				}
-				entries[i].Values[names[n]] = v
-			}
+			entries[i] = Entry{Key: redisKeys[i], Values: entryValues(row, params)}
 		}
 		return m.Func(ctx, tx, entries)
 	}
 }
 
-// ignoresOrder reports whether a value may be written after newer ones.
+// A funcParam describes one of the values that a WriteFunc receives for each entry.
+type funcParam struct {
+	name string
+	zone *time.Location // the zone to convert a time to, if any
+}
+
+// entryValues converts a row, which has one cell per parameter, to Entry.Values.
+func entryValues(row []any, params []funcParam) map[string]any {
+	values := make(map[string]any, len(params))
+	for i, cell := range row {
+		param := params[i]
+		if at, isTime := cell.(time.Time); isTime && param.zone != nil {
+			cell = at.In(param.zone)
+		}
+		values[param.name] = cell
+	}
+	return values
+}
+
+// ignoresOrder reports whether a value may be written after newer ones. That is harmless if it can't
+// overwrite them, as when every column adds to its stored value.
 func (m *Mapping) ignoresOrder() bool {
 	if m.isCustom() {
 		return false
@@ -160,9 +216,9 @@ func (m *Mapping) ignoresOrder() bool {
 	if m.write() == Insert {
 		return true
 	}
+
 	for _, c := range m.Columns {
-		alwaysNow := c.isGenerated() && c.usesClock()
-		if c.Merge == "" && !alwaysNow {
+		if c.Merge == "" && !c.isGeneratedTime() {
 			return false
 		}
 	}

@@ -11,64 +11,89 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// newMapper returns the mapping's mapper, or an error if its patterns or fields are invalid.
+// newMapper returns the mapper that converts the mapping's Redis values to rows, or an error if its patterns or
+// fields are invalid. exactKey says whether a Redis key's name determines its rows; see hasExactKey.
 func (m *Mapping) newMapper(exactKey bool) (*rows.Mapper, error) {
-	l, err := m.layout(exactKey)
-	if err != nil {
+	layout := m.layout(exactKey)
+	if err := m.parsePatterns(&layout); err != nil {
 		return nil, err
 	}
-	// A serializer may have wrapped the values, as in "5" or 5L. Evident unwraps them only where that is unambiguous,
-	// Quoted also unwraps text, and Verbatim never unwraps.
+
+	// A serializer may have wrapped the values, as in "5" or 5L. Evident unwraps them only where that is
+	// unambiguous, Quoted also unwraps text, and Verbatim never unwraps.
 	quoting := rows.Evident
 	if m.Quoted {
 		quoting = rows.Quoted
 	} else if exactKey && m.isPlain() {
 		quoting = rows.Verbatim
 	}
-	key, others := m.rowColumns()
-	var parsed []rows.Column
-	for i, c := range slices.Concat(key, others) {
-		parsed = append(parsed, m.parseColumn(&c, quoting))
-		parsed[i].IsParent = i < len(m.Key)
+
+	primaryKey, others := m.rowColumns()
+	var columns []rows.Column
+	for i, c := range slices.Concat(primaryKey, others) {
+		column := m.parseColumn(&c, quoting)
+		// The columns of Mapping.Key come first. Package rows calls them parent columns.
+		column.IsParent = i < len(m.Key)
+		columns = append(columns, column)
 	}
-	return rows.NewMapper(l, parsed[:len(key)], parsed[len(key):])
+	keyWidth := len(primaryKey)
+	return rows.NewMapper(layout, columns[:keyWidth], columns[keyWidth:])
 }
 
-// layout describes how the mapping's data is stored in Redis.
-func (m *Mapping) layout(exactKey bool) (rows.Layout, error) {
-	each := *cmp.Or(m.Each, &Each{})
-	l := rows.Layout{
-		IsJSON:   each.Value == EachJSON || m.source() == Documents,
-		IsTaken:  m.Take,
-		ExactKey: exactKey,
-		Limit:    cmp.Or(m.Limit, defaultLimit),
+// layout describes how the mapping's data is stored in Redis, except for its patterns.
+func (m *Mapping) layout(exactKey bool) rows.Layout {
+	layout := rows.Layout{
+		Shape:       m.shape(),
+		ExactKey:    exactKey,
+		IsEach:      !exactKey && m.hasEntries(),
+		Path:        m.each().Path,
+		Limit:       cmp.Or(m.Limit, defaultLimit),
+		IsTaken:     m.Take,
+		KeepsKeys:   m.KeepKeys,
+		OwnsEntries: m.deletesEntries(),
 	}
-	l.Shape, _ = rows.ShapeOf(string(m.source()))
-	l.KeepsKeys = m.KeepKeys
-	l.IsEach = !exactKey && m.hasEntries()
-	l.Path = each.Path
-	l.OwnsEntries = m.deletesEntries()
-	if l.OwnsEntries {
-		l.OwnerWidth = len(m.ownerColumns())
+	if layout.OwnsEntries {
+		layout.OwnerWidth = len(m.ownerColumns())
 	}
-	if l.Path != "" && (l.IsEach || m.source() == Strings) {
-		l.IsJSON = true
-	}
-	if l.IsJSON {
-		each.Value = "" // the values are parsed as JSON, not matched against a pattern
-	}
-	var keysErr, nameErr, valueErr error
-	l.Keys, keysErr = rows.ParsePattern(m.Keys)
-	const forNames, forValues = false, true
-	l.Name, nameErr = rows.ParseItemPattern(each.Name, forNames)
-	l.Value, valueErr = rows.ParseItemPattern(each.Value, forValues)
-	if l.Path != "" && !l.IsEach {
+
+	// A path into a string or an entry implies that the whole value is JSON. A path into a whole hash doesn't,
+	// because it starts with a field name.
+	pathImpliesJSON := layout.Path != "" && (layout.IsEach || m.source() == Strings)
+	layout.IsJSON = pathImpliesJSON || m.each().Value == EachJSON || m.source() == Documents
+	return layout
+}
+
+// parsePatterns parses Keys, Each.Name and Each.Value into layout, and returns the errors of all three.
+func (m *Mapping) parsePatterns(layout *rows.Layout) error {
+	keys, keysErr := rows.ParsePattern(m.Keys)
+	layout.Keys = keys
+
+	name, nameErr := m.namePattern()
+	if layout.Path != "" && !layout.IsEach {
 		// The pattern matches the names in the JSON map, not fields or members.
-		l.ElementName = l.Name
-		l.Name = nil
+		layout.ElementName = name
+	} else {
+		layout.Name = name
 	}
-	keys := setting.Place{Names: []string{"keys"}, IsLacking: m.Keys == ""}
-	return l, errors.Join(keys.Wrap(keysErr), setting.Named("each").Wrap(errors.Join(nameErr, valueErr)))
+
+	var valueErr error
+	if !layout.IsJSON {
+		layout.Value, valueErr = m.valuePattern()
+	}
+
+	keysSetting := setting.Place{Names: []string{"keys"}, IsLacking: m.Keys == ""}
+	eachErr := errors.Join(nameErr, valueErr)
+	return errors.Join(keysSetting.Wrap(keysErr), setting.Named("each").Wrap(eachErr))
+}
+
+// namePattern parses Each.Name. It returns nil if that is not set.
+func (m *Mapping) namePattern() (*rows.Pattern, error) {
+	return rows.ParseItemPattern(m.each().Name, false)
+}
+
+// valuePattern parses Each.Value. It returns nil if that is not set.
+func (m *Mapping) valuePattern() (*rows.Pattern, error) {
+	return rows.ParseItemPattern(m.each().Value, true)
 }
 
 // parseColumn returns a column in the form of package rows.
@@ -77,7 +102,7 @@ func (m *Mapping) parseColumn(c *Column, quoting rows.Quoting) rows.Column {
 		Name:            c.Name,
 		Field:           c.Field,
 		Quoting:         quoting,
-		Rules:           value.Rules{Round: c.Round, Replace: c.Replace, IsMerged: value.Merge(c.Merge).Computes()},
+		Rules:           c.conversionRules(quoting),
 		Required:        c.Required,
 		Default:         c.Default,
 		Nulls:           c.Nulls,
@@ -90,6 +115,7 @@ func (m *Mapping) parseColumn(c *Column, quoting rows.Quoting) rows.Column {
 		KeepsSerialized: c.KeepSerialized,
 	}
 	parsed.Type, _ = value.Parse(string(c.Type))
+
 	if c.Constant != nil {
 		// A constant is implemented as the default of a field that is always missing.
 		parsed.Field = rows.NoField
@@ -101,11 +127,24 @@ func (m *Mapping) parseColumn(c *Column, quoting rows.Quoting) rows.Column {
 	if c.Empty == EmptyNull {
 		parsed.Nulls = append(slices.Clip(c.Nulls), "")
 	}
-	if quoting != rows.Verbatim {
-		parsed.Rules.Calendar = &value.Calendar{} // even without a zone, it enables extra formats such as 2026/12/25
-		if zone := cmp.Or(c.Zone, c.StoredIn); zone != "" {
-			parsed.Rules.Calendar.Zone, _ = value.LoadZone(zone)
-		}
-	}
 	return parsed
+}
+
+// conversionRules returns the rules for converting text from Redis to the column's type.
+func (c *Column) conversionRules(quoting rows.Quoting) value.Rules {
+	rules := value.Rules{
+		Round:    c.Round,
+		Replace:  c.Replace,
+		IsMerged: value.Merge(c.Merge).Computes(),
+	}
+	if quoting == rows.Verbatim {
+		return rules
+	}
+
+	// Even without a zone, a calendar enables extra formats such as 2026/12/25.
+	rules.Calendar = &value.Calendar{}
+	if zone := cmp.Or(c.Zone, c.StoredIn); zone != "" {
+		rules.Calendar.Zone, _ = value.LoadZone(zone)
+	}
+	return rules
 }

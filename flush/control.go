@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // A Pause describes a paused job or mapping.
@@ -37,18 +36,21 @@ type Pause struct {
 
 // exportPauses returns the pauses sorted by name, so the job's own pause comes first.
 func exportPauses(stored map[string]ledger.Pause) []Pause {
-	return lists.Map(slices.Sorted(maps.Keys(stored)), func(name string) Pause {
+	var pauses []Pause
+	for _, name := range slices.Sorted(maps.Keys(stored)) {
 		p := stored[name]
-		return Pause{
+		changesMeaning := p.Change != ""
+		pauses = append(pauses, Pause{
 			Table:          name,
 			Reason:         p.Reason,
 			By:             p.By,
 			Since:          p.Since,
-			Auto:           p.Auto || p.Change != "",
+			Auto:           p.Auto || changesMeaning,
 			Retries:        p.Retries,
-			ChangesMeaning: p.Change != "",
-		}
-	})
+			ChangesMeaning: changesMeaning,
+		})
+	}
+	return pauses
 }
 
 // PreviewPauses returns the pauses that a worker with this engine's mappings would set to request confirmation; see
@@ -92,23 +94,35 @@ func (e *Engine) Resume(ctx context.Context, table string) error {
 	if table == "" {
 		return e.job.Ledger.ResumeJob(ctx)
 	}
-	routes, unknownErr := e.job.Routes.Named(table)
-	if unknownErr != nil {
-		// No mapping has this name or table, but a removed mapping may have left a pause behind.
-		control, err := e.job.Ledger.ReadControl(ctx)
-		if err != nil {
-			return err
-		}
-		if !control.IsMappingPaused(table) {
-			return unknownErr
-		}
+
+	names, err := e.mappingsToResume(ctx, table)
+	if err != nil {
+		return err
 	}
 	var errs []error
-	// Pauses are stored by mapping name. Include table itself, which may be the name of a removed mapping.
-	for _, name := range slices.Compact(append(routes.Names(), table)) {
+	for _, name := range names {
 		errs = append(errs, e.job.Ledger.ResumeMapping(ctx, name))
 	}
 	return errors.Join(errs...)
+}
+
+// mappingsToResume returns the mapping names under which pauses of table may be stored. They include table
+// itself, because a mapping with that name may have been removed while it was paused.
+func (e *Engine) mappingsToResume(ctx context.Context, table string) ([]string, error) {
+	routes, unknownErr := e.job.Routes.Named(table)
+	if unknownErr == nil {
+		names := append(routes.Names(), table)
+		return slices.Compact(names), nil
+	}
+
+	control, err := e.job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !control.IsMappingPaused(table) {
+		return nil, unknownErr
+	}
+	return []string{table}, nil
 }
 
 // Now asks the active worker to start a pass immediately, which is useful for jobs with a long interval.

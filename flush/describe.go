@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
 // A Description summarizes a mapping's effective behavior. Its messages are meant for display, and their wording
@@ -28,42 +29,64 @@ func Describe(mappings []Mapping) ([]Description, error) {
 	if err := checkUntilError(mappings); err != nil {
 		return nil, err
 	}
-	all := compileMappings(mappings)
-	descriptions := make([]Description, len(all))
-	for i, r := range all {
+
+	descriptions := make([]Description, len(mappings))
+	for i, r := range compileMappings(mappings) {
 		m := &mappings[i]
-		d := Description{
-			Name:      r.Name,
-			Absent:    cmp.Or(m.absent(), AbsentNull),
-			KeepsRows: !r.OwnsRows && !r.DeletesEntries,
-			IsPolled:  r.IsPolled && !r.Follow && r.ChangedSet == "",
-			Origins:   r.Mapper.DescribeOrigins(),
-			Removes:   r.Mapper.DescribeTaken(),
-			Warnings:  r.Mapper.Warnings(m.replacedColumns(), len(r.SQL) > 0),
-		}
-		if !r.IsCustom() {
-			d.Write = m.write()
-		}
-		for _, name := range dialect.UnusedValues(r.SQL, m.columnNames()) {
-			d.Warnings = append(d.Warnings, fmt.Sprintf("no statement uses :%s: use it, or remove it unless its type is meant to select the entries", name))
-		}
-		for _, earlier := range mappings[:i] {
-			if shared := m.contestedColumns(&earlier); len(shared) > 0 {
-				d.Warnings = append(d.Warnings, fmt.Sprintf(
-					"the mapping of %q also sets %s, and the write order between mappings is undefined: if both can write the same row, use separate columns or a merge rule",
-					earlier.Keys, strings.Join(shared, ", ")))
-			}
-		}
-		descriptions[i] = d
+		descriptions[i] = m.describe(r)
+		descriptions[i].Warnings = m.warnings(r, mappings[:i])
 	}
 	return descriptions, CheckMappings(mappings)
 }
 
+// describe summarizes the mapping, whose route is r.
+func (m *Mapping) describe(r *route.Route) Description {
+	description := Description{
+		Name:      r.Name,
+		Absent:    cmp.Or(m.absent(), AbsentNull),
+		KeepsRows: !r.OwnsRows && !r.DeletesEntries,
+		IsPolled:  r.IsPolled && !r.Follow && r.ChangedSet == "",
+		Origins:   r.Mapper.DescribeOrigins(),
+		Removes:   r.Mapper.DescribeTaken(),
+	}
+	if !r.IsCustom() {
+		description.Write = m.write()
+	}
+	return description
+}
+
+// warnings lists the settings that are probably unintended, on their own or together with an earlier mapping.
+func (m *Mapping) warnings(r *route.Route, earlier []Mapping) []string {
+	hasSQL := len(r.SQL) > 0
+	warnings := r.Mapper.Warnings(m.replacedColumns(), hasSQL)
+
+	for _, name := range dialect.UnusedValues(r.SQL, m.columnNames()) {
+		warnings = append(warnings, fmt.Sprintf(
+			"no statement uses :%s: use it, or remove it unless its type is meant to select the entries", name))
+	}
+
+	for _, other := range earlier {
+		contested := m.contestedColumns(&other)
+		if len(contested) == 0 {
+			continue
+		}
+		warnings = append(warnings, fmt.Sprintf(
+			"the mapping of %q also sets %s, and the write order between mappings is undefined: "+
+				"if both can write the same row, use separate columns or a merge rule",
+			other.Keys, strings.Join(contested, ", ")))
+	}
+	return warnings
+}
+
 // replacedColumns returns the columns in which the last write wins.
 func (m *Mapping) replacedColumns() (names []string) {
+	if m.isCustom() || m.write() == Insert {
+		return nil
+	}
+
 	_, others := m.rowColumns()
 	for _, c := range others {
-		if c.Merge == "" && !m.isCustom() && m.write() != Insert && !c.usesClock() {
+		if c.Merge == "" && !c.usesClock() {
 			names = append(names, c.Name)
 		}
 	}
@@ -75,14 +98,17 @@ func (m *Mapping) contestedColumns(other *Mapping) (names []string) {
 	if !strings.EqualFold(m.Table, other.Table) || m.write() == Insert || other.write() == Insert {
 		return nil
 	}
+
 	for _, c := range m.Columns {
-		conflicts := func(o Column) bool {
-			sameMerge := c.Merge != "" && c.Merge == o.Merge
-			return strings.EqualFold(o.Name, c.Name) && !sameMerge
-		}
-		if !c.usesClock() && slices.ContainsFunc(other.Columns, conflicts) {
+		if !c.usesClock() && slices.ContainsFunc(other.Columns, c.conflictsWith) {
 			names = append(names, c.Name)
 		}
 	}
 	return names
+}
+
+// conflictsWith reports whether both set the same table column without a common merge rule.
+func (c *Column) conflictsWith(other Column) bool {
+	sameMerge := c.Merge != "" && c.Merge == other.Merge
+	return strings.EqualFold(c.Name, other.Name) && !sameMerge
 }

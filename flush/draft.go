@@ -45,6 +45,7 @@ func Draft(ctx context.Context, conn lockkeeper.Conn, o DraftOptions) (table, ma
 		As:      draft.Meaning(o.As),
 		Command: o.Command,
 	}
+
 	var db *draft.Database
 	if o.DB != nil {
 		tables, err := dialect.New(o.Dialect)
@@ -53,10 +54,12 @@ func Draft(ctx context.Context, conn lockkeeper.Conn, o DraftOptions) (table, ma
 		}
 		db = &draft.Database{Tables: tables, Pool: o.DB}
 	}
+
 	if o.Keys == "" {
 		patterns, err := draft.Survey(ctx, conn, options, db)
 		return "", patterns, err
 	}
+
 	request, err := draft.NewRequest(options)
 	if err != nil {
 		return "", "", err

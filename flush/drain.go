@@ -1,12 +1,11 @@
 package flush
 
 import (
-	"cmp"
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
@@ -15,20 +14,32 @@ import (
 // A Drain tracks the changes made before [Engine.BeginDrain] until they are written or parked. Unlike Status.Dirty,
 // its count reaches zero even while the application keeps writing. It is not safe for concurrent use.
 type Drain struct {
-	engine *Engine
-	first  Status // the status when the drain began
-	unaged int    // keys still in the application's dirty sets, which record no times to compare with a cutoff
+	engine  *Engine
+	atStart Status
 
-	// A dirty mark records the time of its key's first unflushed change. The drain waits for the marks up to a cutoff
-	// time, which depends on the key; see cutoffFor. The last two times are 0 until they are known.
-	beganAt   int64 // when the drain began; the cutoff for marks that the application creates
-	scannedAt int64 // when the worker's scans finished; the cutoff for marks that a worker creates
-	rereadAt  int64 // when all other marks had been flushed; the cutoff for the keys in paged
+	// A dirty mark records the time of its key's first unflushed change, so the drain waits until no mark is
+	// older than a cutoff time. There are three cutoffs, because a change isn't always marked when it is made.
 
-	isWorkerMarking bool              // a worker may have marked keys of any mapping since the drain began
-	paged           map[string]bool   // keys that may have been partly read when the drain began; nil means all
-	streamEnds      map[string]string // the ID that each stream's cursor must reach
+	// beganAt applies to the keys that the application marks as it writes them.
+	beganAt int64
+
+	// scannedAt applies to the keys that a worker marks, which can be as late as the end of its next scan.
+	scannedAt int64
+
+	// rereadAt applies to large keys that the worker was reading page by page. Their mark gets the time of the
+	// last page, although an earlier page may have changed before. It is set once all other marks are flushed.
+	rereadAt int64
+
+	// unaged counts the keys in the application's dirty sets, which have no times to compare with a cutoff.
+	unaged int
+
+	workerMayMarkAny bool              // scannedAt applies to all mappings, not just the scanned ones
+	paged            pagedKeys         // the keys that rereadAt applies to
+	streamTargets    map[string]string // by Redis key, the ID of the last stream entry to wait for
 }
+
+func (d *Drain) hasScanCutoff() bool   { return d.scannedAt != 0 }
+func (d *Drain) hasRereadCutoff() bool { return d.rereadAt != 0 }
 
 // Undrained counts the changes that a [Drain] is still waiting for.
 type Undrained struct {
@@ -39,7 +50,7 @@ type Undrained struct {
 // BeginDrain starts tracking the changes that are currently pending. Any process can call it; the active worker
 // does the flushing.
 func (e *Engine) BeginDrain(ctx context.Context) (*Drain, error) {
-	d := &Drain{engine: e, streamEnds: make(map[string]string)}
+	d := &Drain{engine: e, streamTargets: make(map[string]string)}
 	return d, d.begin(ctx)
 }
 
@@ -52,122 +63,142 @@ const untilNow = 0
 
 // begin timestamps the pending changes, and records the current time as the cutoff.
 func (d *Drain) begin(ctx context.Context) (err error) {
-	records := d.engine.job.Ledger
-	d.first, err = d.engine.Status(ctx)
+	d.atStart, err = d.engine.Status(ctx)
 	if err != nil {
 		return err
 	}
-	unaged := d.first.Unaged
-	if unaged > 0 && unaged <= maxUnaged {
-		err := records.MarkIntake(ctx) // turns the members of the application's dirty sets into timestamped marks
-		if err == nil {
-			unaged = 0
-		} else if !source.IsRefusal(err) { // without a worker's permissions, the drain waits until the sets are empty
-			return err
-		}
-	}
-	old, err := records.ReadOldMarks(ctx, untilNow)
+	unaged, err := d.markUnaged(ctx, d.atStart.Unaged)
 	if err != nil {
 		return err
 	}
+	marks, err := d.engine.job.Ledger.ReadOldMarks(ctx, untilNow)
+	if err != nil {
+		return err
+	}
+
 	d.unaged = unaged
-	d.beganAt = old.Until
-	d.paged = d.findPaged(old)
+	d.beganAt = marks.Until
+	d.paged = findPagedKeys(d.engine.job.Routes, marks)
 	return nil
 }
 
-func isReadInPages(r *route.Route) bool { return r.IsPaged && !r.Take }
-
-// findPaged returns the marked keys that the worker reads in several pages. If there are too many marks to list by
-// name, it returns nil, which means that any key of such a mapping may be affected.
-func (d *Drain) findPaged(old ledger.OldMarks) map[string]bool {
-	routes := d.engine.job.Routes
-	paged := make(map[string]bool)
-	for _, set := range old.Sets {
-		if set.Unnamed > 0 && slices.ContainsFunc(routes, isReadInPages) {
-			return nil
-		}
-		for key := range set.Since {
-			if r, _ := routes.Match(key); r != nil && isReadInPages(r) {
-				paged[key] = true
-			}
-		}
+// markUnaged tries to turn the members of the application's dirty sets into marks, which have times. It
+// returns how many members are left.
+func (d *Drain) markUnaged(ctx context.Context, members int) (int, error) {
+	if members <= 0 || members > maxUnaged {
+		return members, nil
 	}
-	return paged
+
+	err := d.engine.job.Ledger.MarkIntake(ctx)
+	if err == nil {
+		return 0, nil
+	}
+	if source.IsRefusal(err) {
+		// This process lacks a worker's permissions, so it has to wait until a worker has emptied the sets.
+		return members, nil
+	}
+	return 0, err
 }
 
 // Remaining returns the number of tracked changes that are still pending. Until its first success, it starts by
 // calling [Engine.AwaitScans], and returns any error from that call.
 func (d *Drain) Remaining(ctx context.Context) (Undrained, error) {
-	if d.scannedAt == 0 {
+	if !d.hasScanCutoff() {
 		if err := d.engine.AwaitScans(ctx); err != nil {
 			return Undrained{}, err
 		}
 	}
 	if d.unaged > 0 {
-		// Those keys get their times only when they are marked, so keep moving the cutoff forward until none is left.
-		if err := d.begin(ctx); err != nil {
+		if err := d.restart(ctx); err != nil {
 			return Undrained{}, err
 		}
-		d.scannedAt = d.beganAt
-		d.isWorkerMarking = true
 	}
-	s, err := d.engine.Status(ctx)
-	if err != nil {
-		return Undrained{}, err
-	}
-	// Read up to the latest cutoff. While neither is known, the argument is 0, which means untilNow.
-	old, err := d.engine.job.Ledger.ReadOldMarks(ctx, max(d.scannedAt, d.rereadAt))
-	if err != nil {
-		return Undrained{}, err
-	}
-	if d.scannedAt == 0 {
-		d.scannedAt = old.Until
-		d.isWorkerMarking = d.hasWorkerMarked(&s)
-	}
-	left, err := d.countTracked(ctx, old)
-	left.Keys += d.unaged + s.Stranded // stranded keys are held for a mapping that this engine doesn't know
+
+	left, err := d.poll(ctx)
 	if err != nil {
 		return left, err
 	}
-	mayHavePagedKeys := d.paged == nil || len(d.paged) > 0
-	needsReread := d.rereadAt == 0 && mayHavePagedKeys
-	if left.Keys > 0 || !needsReread {
+	if left.Keys > 0 || d.paged.isEmpty() || d.hasRereadCutoff() {
 		return left, nil
 	}
-	// A paged key's mark gets the time of its last page, although its first page may have changed earlier.
-	old, err = d.engine.job.Ledger.ReadOldMarks(ctx, untilNow)
+
+	// Everything else is flushed, so start waiting for the paged keys to be read once more.
+	marks, err := d.engine.job.Ledger.ReadOldMarks(ctx, untilNow)
 	if err != nil {
 		return left, err
 	}
-	d.rereadAt = old.Until
-	return d.countTracked(ctx, old)
+	d.rereadAt = marks.Until
+	return d.countTracked(ctx, marks)
 }
 
-// hasWorkerMarked reports whether a worker may have marked keys other than those that the engine's mappings scan.
-// That happens at the start of an epoch, after a database restore, and if the worker has different mappings.
-func (d *Drain) hasWorkerMarked(s *Status) bool {
-	hasOtherMappings := slices.ContainsFunc(s.Members, func(m Member) bool { return m.Config != s.Config })
-	hadNoActiveWorker := d.first.judgeProgress().Worker < 0
-	newEpoch := hadNoActiveWorker || s.Epoch != d.first.Epoch
-	restored := d.first.Rewriting || !slices.Equal(s.Losses, d.first.Losses)
-	return newEpoch || restored || hasOtherMappings
+// restart moves the cutoffs to the current time, so that they cover the unaged keys that have been marked
+// since the drain began.
+func (d *Drain) restart(ctx context.Context) error {
+	if err := d.begin(ctx); err != nil {
+		return err
+	}
+	d.scannedAt = d.beganAt
+	d.workerMayMarkAny = true
+	return nil
+}
+
+// poll counts the tracked changes that are still pending. The first poll after the scans sets scannedAt.
+func (d *Drain) poll(ctx context.Context) (Undrained, error) {
+	status, err := d.engine.Status(ctx)
+	if err != nil {
+		return Undrained{}, err
+	}
+
+	until := int64(untilNow)
+	if d.hasScanCutoff() {
+		until = max(d.scannedAt, d.rereadAt)
+	}
+	marks, err := d.engine.job.Ledger.ReadOldMarks(ctx, until)
+	if err != nil {
+		return Undrained{}, err
+	}
+	if !d.hasScanCutoff() {
+		d.scannedAt = marks.Until
+		d.workerMayMarkAny = mayHaveMarkedAnyKey(&d.atStart, &status)
+	}
+
+	left, err := d.countTracked(ctx, marks)
+	// Stranded keys are held for a mapping that this engine doesn't know, so their marks weren't read.
+	left.Keys += d.unaged + status.Stranded
+	return left, err
+}
+
+// mayHaveMarkedAnyKey reports whether, between two statuses, a worker may have marked keys other than those
+// that the engine's mappings scan. That happens at the start of an epoch, after a database restore, and if the
+// worker has different mappings.
+func mayHaveMarkedAnyKey(before, after *Status) bool {
+	_, hadActiveWorker := before.activeWorker()
+	newEpoch := !hadActiveWorker || after.Epoch != before.Epoch
+	restored := before.Rewriting || !slices.Equal(after.Losses, before.Losses)
+	hasOtherMappings := func(m Member) bool { return m.Config != after.Config }
+	return newEpoch || restored || slices.ContainsFunc(after.Members, hasOtherMappings)
 }
 
 // countTracked counts the marks that may represent changes made before the drain began.
-func (d *Drain) countTracked(ctx context.Context, old ledger.OldMarks) (Undrained, error) {
+func (d *Drain) countTracked(ctx context.Context, marks ledger.OldMarks) (Undrained, error) {
 	left := Undrained{Held: make(map[string]int)}
-	for _, set := range old.Sets {
-		// Since has the times of the oldest marks. Unnamed counts the rest, whose keys are unknown, so they all count.
-		maps.DeleteFunc(set.Since, func(key string, since int64) bool { return since > d.cutoffFor(key) })
-		written, err := d.countWrittenStreams(ctx, slices.Collect(maps.Keys(set.Since)))
+	for _, set := range marks.Sets {
+		var tracked []string
+		for key, markedAt := range set.Since {
+			if markedAt <= d.cutoffFor(key) {
+				tracked = append(tracked, key)
+			}
+		}
+		written, err := d.countWrittenStreams(ctx, lists.Filter(tracked, d.isStream))
 		if err != nil {
 			return left, err
 		}
-		keys := len(set.Since) - written + set.Unnamed
-		left.Keys += keys
+
+		// Only the oldest marks are read by name. Any of the others may be tracked, so they all count.
+		pending := len(tracked) - written + set.Unnamed
+		left.Keys += pending
 		if set.HeldTable != "" {
-			left.Held[set.HeldTable] = keys
+			left.Held[set.HeldTable] = pending
 		}
 	}
 	return left, nil
@@ -179,37 +210,74 @@ func (d *Drain) cutoffFor(key string) int64 {
 	if r == nil {
 		return d.scannedAt
 	}
-	mayBePartlyRead := isReadInPages(r) && (d.paged == nil || d.paged[key])
-	isMarkedByScan := !r.Take && (r.Scan > 0 || r.IsPolled) // take mappings scan without marking
-	switch {
-	case d.rereadAt != 0 && mayBePartlyRead:
+	if d.hasRereadCutoff() && isReadInPages(r) && d.paged.mayContain(key) {
 		return d.rereadAt
-	case d.isWorkerMarking || isMarkedByScan:
+	}
+
+	// The scan of a Take mapping doesn't mark the keys that it finds.
+	isMarkedByScan := !r.Take && (r.Scan > 0 || r.IsPolled)
+	if isMarkedByScan || d.workerMayMarkAny {
 		return d.scannedAt
 	}
 	return d.beganAt
 }
 
-// countWrittenStreams counts the streams among keys whose tracked entries are written, but that have received newer
-// ones. A stream keeps its mark and the mark's time as long as any entry is pending.
-func (d *Drain) countWrittenStreams(ctx context.Context, keys []string) (written int, err error) {
-	j := d.engine.job
-	streams := slices.DeleteFunc(keys, func(key string) bool {
-		r, _ := j.Routes.Match(key)
-		return r == nil || r.Mapper.Type != rows.Stream
-	})
-	ends, err := j.Ledger.ReadStreamEnds(ctx, streams)
+func (d *Drain) isStream(key string) bool {
+	r, _ := d.engine.job.Routes.Match(key)
+	return r != nil && r.Mapper.Type == rows.Stream
+}
+
+// countWrittenStreams counts the streams that are dirty only because of newer entries. A stream keeps its old
+// mark as long as any entry is pending, so a busy one might never pass a cutoff. The drain therefore remembers
+// a stream's last ID when it first sees it, and waits until the worker's cursor reaches that target.
+func (d *Drain) countWrittenStreams(ctx context.Context, streams []string) (int, error) {
+	lastIDs, err := d.engine.job.Ledger.ReadStreamEnds(ctx, streams)
 	if err != nil {
 		return 0, err
 	}
-	cursors, err := j.Ledger.ReadCursors(ctx, streams)
+	cursors, err := d.engine.job.Ledger.ReadCursors(ctx, streams)
+	if err != nil {
+		return 0, err
+	}
+
+	written := 0
 	for i, cursor := range cursors {
-		target := cmp.Or(d.streamEnds[streams[i]], ends[i]) // the stream's last ID when the drain first saw it
-		d.streamEnds[streams[i]] = target
-		hasNewerEntries := ends[i] != target
+		stream := streams[i]
+		if d.streamTargets[stream] == "" {
+			d.streamTargets[stream] = lastIDs[i]
+		}
+		target := d.streamTargets[stream]
+
+		hasNewerEntries := lastIDs[i] != target
 		if hasNewerEntries && cursor != "" && rows.CompareIDs(cursor, target) >= 0 {
 			written++
 		}
 	}
-	return written, err
+	return written, nil
 }
+
+// pagedKeys is the set of dirty keys that the worker may have partly read when the drain began.
+type pagedKeys struct {
+	isKnown bool // false if there were too many marks to read by name, so any key may be in the set
+	names   map[string]bool
+}
+
+func (p pagedKeys) isEmpty() bool              { return p.isKnown && len(p.names) == 0 }
+func (p pagedKeys) mayContain(key string) bool { return !p.isKnown || p.names[key] }
+
+func findPagedKeys(routes route.Routes, marks ledger.OldMarks) pagedKeys {
+	names := make(map[string]bool)
+	for _, set := range marks.Sets {
+		if set.Unnamed > 0 && slices.ContainsFunc(routes, isReadInPages) {
+			return pagedKeys{isKnown: false}
+		}
+		for key := range set.Since {
+			if r, _ := routes.Match(key); r != nil && isReadInPages(r) {
+				names[key] = true
+			}
+		}
+	}
+	return pagedKeys{isKnown: true, names: names}
+}
+
+func isReadInPages(r *route.Route) bool { return r.IsPaged && !r.Take }

@@ -1,16 +1,15 @@
 package flush
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -25,9 +24,9 @@ type Engine struct {
 	conn     lockkeeper.Conn
 	job      *job.Job
 	sink     resolvedSink // the zero value for an observer
-	guard    *guard.Guard
-	finder   *scan.Finder
-	reporter *reporter
+	guard    *guard.Guard // detects data loss, restores and a wrong database
+	finder   *scan.Finder // scans for changes that the application didn't mark
+	reporter *reporter    // publishes this worker's state for Status
 
 	hasGivenBatch bool // the user has set Config.Batch, so the worker doesn't adapt the batch size
 }
@@ -38,11 +37,13 @@ func New(conn lockkeeper.Conn, sink Sink, cfg Config) (*Engine, error) {
 	if conn == nil || sink == nil {
 		return nil, errors.New("flush: nil Conn or Sink")
 	}
+
 	hasGivenBatch := cfg.Batch != 0
 	cfg = cfg.withDefaults()
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
+
 	routes := compileMappings(cfg.Mappings)
 	resolved := resolveSink(sink)
 	if resolved.tables != nil {
@@ -50,6 +51,7 @@ func New(conn lockkeeper.Conn, sink Sink, cfg Config) (*Engine, error) {
 			return nil, err
 		}
 	}
+
 	e := newEngine(conn, resolved, cfg, routes)
 	e.hasGivenBatch = hasGivenBatch
 	return e, nil
@@ -66,56 +68,76 @@ func NewObserver(conn lockkeeper.Conn, prefix, job string, tables ...string) (*E
 	if err := checkJob(job); err != nil {
 		return nil, err
 	}
-	routes := lists.Map(tables, func(table string) *route.Route {
-		return &route.Route{Name: table, Table: &dialect.Table{Name: table}}
-	})
-	return newEngine(conn, resolvedSink{}, Config{Job: job, Prefix: prefix}.withDefaults(), routes), nil
+
+	var routes route.Routes
+	for _, table := range tables {
+		routes = append(routes, &route.Route{Name: table, Table: &dialect.Table{Name: table}})
+	}
+	cfg := Config{Job: job, Prefix: prefix}.withDefaults()
+	return newEngine(conn, resolvedSink{}, cfg, routes), nil
 }
 
-func newEngine(conn lockkeeper.Conn, s resolvedSink, cfg Config, routes route.Routes) *Engine {
-	k := KeysOf(cfg.Prefix, cfg.Job)
-	j := &job.Job{
-		Name:     cfg.Job,
-		Batch:    cfg.Batch,
-		Interval: cfg.Interval,
-		Log:      cfg.Logger.With("job", cfg.Job),
-		Routes:   routes,
-		Keys:     k.forLedger(),
-	}
-	sourceJob := source.Job{Name: cfg.Job, Prefix: k.prefix, OwnKey: k.Dirty, Log: j.Log}
-	for i, r := range routes[:len(cfg.Mappings)] { // the routes of an observer have no mappings
-		r.OwnPrefix = k.prefix
-		// These two matter only on Redis Cluster, and the server hasn't been contacted yet. OutsideKey is an example of
-		// a mapped key outside the job's hash slot, and Refusal says why the mappings can't run on a cluster.
-		sourceJob.OutsideKey = cmp.Or(source.KeyOutsideSlot(r.Mapper.Keys, k.Dirty), sourceJob.OutsideKey)
-		sourceJob.Refusal = errors.Join(sourceJob.Refusal, k.CheckCluster(&cfg.Mappings[i]))
-	}
-	j.Redis = source.NewRedis(conn, sourceJob)
-	j.Ledger = ledger.New(j.Redis, j.Keys, routes.Names())
-	for _, r := range routes {
-		j.Readers = append(j.Readers, &source.Reader{Redis: j.Redis, Mapper: r.Mapper, Cursors: j.Ledger.Cursors()})
-	}
+func newEngine(conn lockkeeper.Conn, db resolvedSink, cfg Config, routes route.Routes) *Engine {
 	e := &Engine{
 		cfg:  cfg,
 		conn: conn,
-		job:  j,
-		sink: s,
-		reporter: &reporter{
-			ledger:  j.Ledger,
-			scanned: routes.Scanned().Names(),
-			changed: make(chan struct{}, 1),
-		},
+		job:  newJob(conn, cfg, routes),
+		sink: db,
 	}
+	e.reporter = newReporter(e.job)
 	e.guard = &guard.Guard{
-		Job:            j,
-		Database:       s.database,
+		Job:            e.job,
+		Database:       db.database,
 		ReportSoon:     e.reporter.reportSoon,
 		AdoptDatabase:  cfg.AdoptDatabase,
 		AcceptEmpty:    cfg.AcceptEmpty,
 		AcceptRestored: cfg.AcceptRestored,
 	}
-	e.finder = &scan.Finder{Job: j, Guard: e.guard, CheckDeletes: e.sink.checkDeletes}
+	e.finder = &scan.Finder{Job: e.job, Guard: e.guard, CheckDeletes: e.sink.checkDeletes}
 	return e
+}
+
+// newJob returns what the internal packages share: the job's settings, its routes and its access to Redis.
+func newJob(conn lockkeeper.Conn, cfg Config, routes route.Routes) *job.Job {
+	keys := KeysOf(cfg.Prefix, cfg.Job)
+	for i := range cfg.Mappings {
+		routes[i].OwnPrefix = keys.prefix
+	}
+
+	log := cfg.Logger.With("job", cfg.Job)
+	redis := source.NewRedis(conn, newSourceJob(cfg, keys, routes, log))
+	ledgerKeys := keys.forLedger()
+	jobLedger := ledger.New(redis, ledgerKeys, routes.Names())
+
+	var readers []*source.Reader
+	for _, r := range routes {
+		readers = append(readers, &source.Reader{Redis: redis, Mapper: r.Mapper, Cursors: jobLedger.Cursors()})
+	}
+	return &job.Job{
+		Name:     cfg.Job,
+		Batch:    cfg.Batch,
+		Interval: cfg.Interval,
+		Log:      log,
+		Routes:   routes,
+		Keys:     ledgerKeys,
+		Redis:    redis,
+		Ledger:   jobLedger,
+		Readers:  readers,
+	}
+}
+
+// newSourceJob describes the job to package source. Redis hasn't been contacted yet, so this includes what
+// matters if it turns out to be a cluster: an example of a mapped key outside the job's hash slot, and the
+// reasons why mappings can't run there.
+func newSourceJob(cfg Config, keys Keys, routes route.Routes, log *slog.Logger) source.Job {
+	sourceJob := source.Job{Name: cfg.Job, Prefix: keys.prefix, OwnKey: keys.Dirty, Log: log}
+	for i := range cfg.Mappings {
+		if example := source.KeyOutsideSlot(routes[i].Mapper.Keys, keys.Dirty); example != "" {
+			sourceJob.OutsideKey = example
+		}
+		sourceJob.Refusal = errors.Join(sourceJob.Refusal, keys.CheckCluster(&cfg.Mappings[i]))
+	}
+	return sourceJob
 }
 
 // newReviewer returns the reviewer that decides which mapping changes need an operator's confirmation.
@@ -131,7 +153,7 @@ func (e *Engine) newReviewer(db resolvedSink) *meaning.Reviewer {
 func (e *Engine) jobNamed(name string) *job.Job {
 	cfg := e.cfg
 	cfg.Job = name
-	return newEngine(e.conn, resolvedSink{}, cfg, compileMappings(cfg.Mappings)).job
+	return newJob(e.conn, cfg, compileMappings(cfg.Mappings))
 }
 
 // isObserver reports whether the engine has no sink. See NewObserver.
@@ -145,7 +167,8 @@ func (e *Engine) checkSink() error {
 	}
 	for _, r := range e.job.Routes {
 		if e.sink.store == nil && !r.IsMirror {
-			return fmt.Errorf("flush: mapping of %q: a %T can only mirror keys: use the sink of NewSQL, or embed it", r.Mapper.Keys.Text, e.sink.Sink)
+			return fmt.Errorf("flush: mapping of %q: a %T can only mirror keys: use the sink of NewSQL, or embed it",
+				r.Mapper.Keys.Text, e.sink.Sink)
 		}
 	}
 	return nil

@@ -19,6 +19,7 @@ func TryFollow(ctx context.Context, conn lockkeeper.Conn, cfg Config) (FollowSta
 	if err := cfg.check(); err != nil {
 		return FollowState{}, err
 	}
-	state, err := scan.TryFollow(ctx, newEngine(conn, resolvedSink{}, cfg, compileMappings(cfg.Mappings)).job)
+
+	state, err := scan.TryFollow(ctx, newJob(conn, cfg, compileMappings(cfg.Mappings)))
 	return FollowState(state), err
 }

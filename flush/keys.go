@@ -54,6 +54,7 @@ func KeysOf(prefix, job string) Keys {
 	case lockkeeper.NoPrefix:
 		prefix = ""
 	}
+
 	base := prefix + LockName(job) + ":"
 	return Keys{
 		Dirty:    base + "dirty",
@@ -85,14 +86,18 @@ func (k Keys) CheckCluster(m *Mapping) error {
 	if err != nil {
 		return err
 	}
+
 	needsNoMarks := m.Scan > 0 || m.Follow || m.Take || m.Changed != ""
 	// KeyOutsideSlot returns "" if all keys that match the pattern are in the job's hash slot.
 	if needsNoMarks || p.IsFixed() || source.KeyOutsideSlot(p, k.Dirty) == "" {
 		return nil
 	}
+
 	tag := core.HashTag(k.Dirty)
+	suggestedPattern := "{{" + tag + "}}:" + m.Keys
 	return fmt.Errorf("%w: mapping of %q: a change can only be marked if the key has the hash tag {%s}. "+
-		"Rename the keys to match %q, or give the mapping a scan or follow: true", ErrCluster, m.Keys, tag, "{{"+tag+"}}:"+m.Keys)
+		"Rename the keys to match %q, or give the mapping a scan or follow: true",
+		ErrCluster, m.Keys, tag, suggestedPattern)
 }
 
 func (k Keys) forLedger() ledger.Keys {

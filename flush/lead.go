@@ -5,12 +5,16 @@ import (
 	"errors"
 	"log/slog"
 	"runtime"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/flush/internal/worker"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
+
+// finishTimeout is how long the current batch may take after the process was asked to end.
+const finishTimeout = 10 * time.Second
 
 // ballastBytes is the size of a heap ballast: memory that the active worker allocates but never touches. The garbage
 // collector runs whenever the heap has doubled. A worker has little live memory and each batch produces about 2 MiB of
@@ -20,47 +24,70 @@ const ballastBytes = 8 << 20
 // Lead flushes under lease until ctx is canceled or the database rejects this worker's epoch. [Engine.Run] calls it
 // whenever the worker is elected.
 func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
-	// The current batch is finished after ctx ends, but never beyond the lease.
-	work, cancel := lease.Bind(context.WithoutCancel(ctx))
+	workCtx, cancel := withTimeToFinish(ctx, lease)
 	defer cancel()
-	stopFinishing := context.AfterFunc(ctx, func() {
-		_ = sleep(work, finishTimeout)
-		cancel()
-	})
-	defer stopFinishing()
-	session, err := e.Begin(work, lease)
+
+	session, err := e.Begin(workCtx, lease)
 	if err != nil {
-		level := slog.LevelWarn
-		if source.IsRefusal(err) {
-			level = slog.LevelError
-		}
-		e.job.Log.Log(ctx, level, "elected, but the job could not be claimed", "error", err)
+		e.job.Log.Log(ctx, failureLevel(err), "elected, but the job could not be claimed", "error", err)
 		e.reporter.RecordPass(err)
 		return err
 	}
-	e.reporter.setEpoch(session.Epoch())
-	defer e.reporter.setEpoch(0)
-	stopScans := session.worker.StartScans(ctx)
-	ballast := make([]byte, ballastBytes)
-	err = session.worker.Run(ctx, work)
-	runtime.KeepAlive(ballast)
-	stopScans()
+	e.reporter.beginEpoch(session.Epoch())
+	defer e.reporter.endEpoch()
+
+	err = session.run(ctx, workCtx)
 	if e.cfg.Trace.Ended != nil {
 		e.cfg.Trace.Ended(err)
 	}
+
 	shutDown := ctx.Err() != nil && !errors.Is(err, sqlfence.ErrFenced)
 	steppedDown := errors.Is(err, ErrSteppedDown)
-	yieldedToLoad := errors.Is(err, worker.ErrLoadClaimed)
-	level := slog.LevelInfo
-	switch {
-	case source.IsRefusal(err):
-		level = slog.LevelError // it will fail again until an operator fixes it
-	case !shutDown && !steppedDown && !yieldedToLoad:
-		level = slog.LevelWarn
+	isExpected := shutDown || steppedDown || errors.Is(err, worker.ErrLoadClaimed)
+
+	level := failureLevel(err)
+	if isExpected && !source.IsRefusal(err) {
+		level = slog.LevelInfo
 	}
 	e.job.Log.Log(ctx, level, "term ended", "epoch", session.Epoch(), "error", err)
+
 	if shutDown && !steppedDown {
 		return nil
 	}
 	return err
+}
+
+// withTimeToFinish returns a context that outlives ctx by finishTimeout, so that the worker can finish its
+// current batch at shutdown. It never outlives the lease.
+func withTimeToFinish(ctx context.Context, lease *lockkeeper.Lease) (context.Context, context.CancelFunc) {
+	workCtx, cancel := lease.Bind(context.WithoutCancel(ctx))
+	stopWatching := context.AfterFunc(ctx, func() {
+		_ = sleep(workCtx, finishTimeout)
+		cancel()
+	})
+	return workCtx, func() {
+		stopWatching()
+		cancel()
+	}
+}
+
+// run scans and flushes until ctx is canceled or the epoch ends. Batches run under workCtx.
+func (s *Session) run(ctx, workCtx context.Context) error {
+	stopScans := s.worker.StartScans(ctx)
+
+	ballast := make([]byte, ballastBytes)
+	err := s.worker.Run(ctx, workCtx)
+	runtime.KeepAlive(ballast)
+
+	stopScans()
+	return err
+}
+
+// failureLevel returns the log level for a failure. A request that Redis refuses, for example because of a
+// missing permission, will fail again until an operator acts.
+func failureLevel(err error) slog.Level {
+	if source.IsRefusal(err) {
+		return slog.LevelError
+	}
+	return slog.LevelWarn
 }

@@ -100,15 +100,22 @@ func (o *LoadOptions) Check(mappings []Mapping) error {
 	if err := checkUntilError(mappings); err != nil {
 		return err
 	}
-	chosen, _ := compileMappings(mappings).Named(o.Table) // Load reports an unknown table
-	loaded := chosen.Filter((*route.Route).NeedsLoad)
-	if o.Table != "" && len(chosen) > 0 && len(loaded) == 0 {
-		return fmt.Errorf("flush: the entries of %s need no load: %s", o.Table, chosen[0].WhyNoLoad())
+	return o.checkRoutes(compileMappings(mappings))
+}
+
+// checkRoutes checks the options against the mappings that o.Table selects.
+func (o *LoadOptions) checkRoutes(routes route.Routes) error {
+	selected, _ := routes.Named(o.Table) // Load reports an unknown table
+	toLoad := selected.Filter((*route.Route).NeedsLoad)
+	if o.Table != "" && len(selected) > 0 && len(toLoad) == 0 {
+		return fmt.Errorf("flush: the entries of %s need no load: %s", o.Table, selected[0].WhyNoLoad())
 	}
-	for _, r := range loaded {
+
+	for _, r := range toLoad {
 		scanDeletesRows := r.DeletableShare() > 0
 		if o.Expire > 0 && scanDeletesRows {
-			return fmt.Errorf("flush: the scan would delete the rows of the table %s when the loaded keys expire: load this table without a TTL", r.Table.Name)
+			return fmt.Errorf("flush: the scan would delete the rows of the table %s when the loaded keys expire: "+
+				"load this table without a TTL", r.Table.Name)
 		}
 	}
 	return nil
@@ -135,14 +142,20 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, e
 	if err != nil {
 		return LoadResult{}, err
 	}
+
 	status, err := e.Status(ctx)
 	if err != nil {
 		return LoadResult{}, err
 	}
 	options := e.loadOptions(s.db, o)
-	options.IsFlushing = status.judgeProgress().WritesAllMappings()
-	options.Scanned = status.listScanned()
+	options.IsFlushing = status.progress().WritesAllMappings()
+	options.Scanned = status.scannedMappings()
+
 	found, err := e.reconciler(s.db).Load(ctx, routes, options)
+	return exportLoadResult(found), err
+}
+
+func exportLoadResult(found reconcile.LoadResult) LoadResult {
 	return LoadResult{
 		HoldEnded: found.HoldEnded,
 		Unloaded:  found.Unloaded,
@@ -151,7 +164,7 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, e
 		Halted:    found.IsAfterLoss,
 		GoneBack:  found.RolledBack,
 		Tables:    lists.Map(found.Tables, exportLoaded),
-	}, err
+	}
 }
 
 func exportLoaded(t reconcile.Loaded) Loaded {
@@ -180,16 +193,22 @@ func (e *Engine) loadOptions(db *sink.SQL, o LoadOptions) reconcile.LoadOptions 
 		DryRun:       o.DryRun,
 		Progress:     forwardProgress(o.Progress),
 		CheckWorkers: e.checkWorkers,
-		ClaimJob: func(ctx context.Context) (int64, error) {
-			// Start with the lowest fencing token. If the database has seen a higher one, the claim calls RaiseFence.
-			term, err := e.claimJob(ctx, &SQL{db}, &loadHolder{fence: 1, owner: "load " + rand.Text()})
-			if err != nil {
-				return 0, err
-			}
-			// Redis may also have lost the record of the mappings, against which workers check for unsafe config changes.
-			return term.Epoch(), meaning.RestoreRecord(ctx, e.job.Ledger, e.job.Routes)
-		},
+		ClaimJob:     func(ctx context.Context) (int64, error) { return e.claimForLoad(ctx, db) },
 	}
+}
+
+// claimForLoad claims the job as a new worker would, so that the active worker can't commit during the load.
+func (e *Engine) claimForLoad(ctx context.Context, db *sink.SQL) (epoch int64, err error) {
+	// Start with the lowest fencing token. If the database has seen a higher one, the claim calls RaiseFence.
+	holder := &loadHolder{fence: 1, owner: "load " + rand.Text()}
+	term, err := e.claimJob(ctx, &SQL{db: db}, holder)
+	if err != nil {
+		return 0, err
+	}
+	epoch = term.Epoch()
+
+	// Workers detect unsafe config changes from a record of the mappings, which Redis may have lost too.
+	return epoch, meaning.RestoreRecord(ctx, e.job.Ledger, e.job.Routes)
 }
 
 // A loadHolder lets a load claim the job, using the next fencing token that the database accepts. It needs no lock,
@@ -210,13 +229,15 @@ func (h *loadHolder) RaiseFence(_ context.Context, seen lockkeeper.Fence) error 
 
 // checkWorkers refuses to end a halt while a process with other mappings runs the job.
 func (e *Engine) checkWorkers(ctx context.Context) error {
-	s, err := e.Status(ctx)
-	for _, m := range s.Members {
-		if m.Config != s.Config && m.Age < MemberTimeout {
-			return fmt.Errorf("%w: load with the mappings of %s, or stop that process first", ErrOtherMappings, m.Label)
+	// Status can return the workers along with an error.
+	status, statusErr := e.Status(ctx)
+	for _, m := range status.Members {
+		if m.isAlive() && m.Config != status.Config {
+			return fmt.Errorf("%w: load with the mappings of %s, or stop that process first",
+				ErrOtherMappings, m.Label)
 		}
 	}
-	return err
+	return statusErr
 }
 
 // ErrOtherMappings indicates that a worker has different mappings, so [Engine.Load] could end the halt without

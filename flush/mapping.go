@@ -164,6 +164,7 @@ func Names(mappings []Mapping) []string {
 	for i := range mappings {
 		perTable[mappings[i].Table]++
 	}
+
 	numbers := make(map[string]int)
 	for i := range mappings {
 		m := &mappings[i]
@@ -196,6 +197,14 @@ const (
 
 // source returns the mapping's source, and Hashes for the zero value.
 func (m *Mapping) source() Source { return cmp.Or(m.Source, Hashes) }
+
+// each returns Mapping.Each, or its zero value if that is nil.
+func (m *Mapping) each() Each {
+	if m.Each == nil {
+		return Each{}
+	}
+	return *m.Each
+}
 
 // defaultLimit applies if Mapping.Limit is zero.
 const defaultLimit = 10_000

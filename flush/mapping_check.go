@@ -1,7 +1,6 @@
 package flush
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,46 +9,60 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// Each check returns a list of errors, in which nil stands for a rule that passed. setting.Named, setting.OfColumn and
-// setting.Lacking tie an error to the setting that is wrong or missing. The checks use these terms:
-//
-//   - A mapping has an exact key if its Redis key names and its values of Mapping.Key correspond one to one, as with
-//     "player:{id}" and the key column id.
-//   - An element column holds the member, position or ID that distinguishes the rows of one Redis key.
-//   - An owner column is a key column that is the same in all rows of one Redis key: a constant or a placeholder.
-//   - A mapping deletes entries if it deletes the row of a field, member or element that was removed from its Redis key.
+// problems collects validation errors, so that the user sees all of them at once.
+type problems []error
+
+// add records err, unless it is nil.
+func (p *problems) add(err error) {
+	if err != nil {
+		*p = append(*p, err)
+	}
+}
+
+// addf records an error about the setting that is wrong or missing, named as in the config file.
+func (p *problems) addf(at setting.Place, format string, args ...any) {
+	p.add(at.Errorf(format, args...))
+}
 
 // Check validates the mapping. It returns all problems joined into one error, or nil.
 func (m *Mapping) Check() error {
-	errs := slices.Concat(
-		m.checkTarget(),
-		m.checkColumns(),
-		m.checkOptions(),
-		m.checkEachOptions(),
-		m.checkDeletes(),
-		m.checkColumnOptions(),
-		m.checkSourceOptions(),
-		m.checkOwner(),
-		m.checkNumbers(),
-		m.checkSource(),
-	)
-	isKnownPolicy := slices.Contains([]Missing{"", Keep, Park, Delete}, m.Missing)
-	errs = append(errs, setting.Named("missing").RefuseIf(!isKnownPolicy,
-		"unknown policy %q for missing keys: use keep, park or delete", m.Missing))
-	if err := errors.Join(errs...); err != nil {
+	errs := new(problems)
+	if m.isCustom() {
+		m.checkCustomTarget(errs)
+	} else {
+		m.checkTableTarget(errs)
+	}
+	m.checkColumns(errs)
+	m.checkOptions(errs)
+	m.checkEachOptions(errs)
+	m.checkDeletes(errs)
+	m.checkColumnOptions(errs)
+	m.checkSourceOptions(errs)
+	m.checkOwnerColumns(errs)
+	m.checkNumbers(errs)
+	m.checkSource(errs)
+	if !isUnsetOrOneOf(m.Missing, Keep, Park, Delete) {
+		errs.addf(setting.Named("missing"),
+			"unknown policy %q for missing keys: use keep, park or delete", m.Missing)
+	}
+
+	if err := errors.Join(*errs...); err != nil {
 		return fmt.Errorf("flush: mapping of %q: %w", m.Keys, err)
 	}
 	return nil
 }
 
-// checkAll returns the result of Check for each mapping.
-func checkAll(mappings []Mapping) []error {
-	return lists.Map(mappings, func(m Mapping) error { return m.Check() })
+// checkAll returns the errors of all invalid mappings, joined, or nil.
+func checkAll(mappings []Mapping) error {
+	var errs problems
+	for i := range mappings {
+		errs.add(mappings[i].Check())
+	}
+	return errors.Join(errs...)
 }
 
 // checkUntilError returns the error of the first invalid mapping, or nil.
@@ -62,65 +75,82 @@ func checkUntilError(mappings []Mapping) error {
 	return nil
 }
 
-// checkSource checks the source type, and that the patterns and columns are valid for it.
-func (m *Mapping) checkSource() []error {
-	shape, known := rows.ShapeOf(string(m.source()))
-	if !known {
-		return []error{setting.Named("source").Errorf("unknown source %q: use hash, string, json, set, list, zset or stream", m.Source)}
-	}
-	errs := m.checkExactKey(shape)
-	mapper, err := m.newMapper(m.hasExactKey())
-	if err != nil {
-		return append(errs, err)
-	}
-	if m.KeepKeys && m.Take {
-		errs = append(errs, m.checkCounters(mapper)...)
-	}
-	return errs
-}
-
-// checkTarget checks the settings that determine where values are written.
-func (m *Mapping) checkTarget() []error {
-	if m.isCustom() {
-		return m.checkCustomTarget()
-	}
-	return m.checkTableTarget()
-}
-
-func (m *Mapping) checkCustomTarget() []error {
-	var sqlErr error
+// checkCustomTarget checks a mapping that writes with SQL or Func.
+func (m *Mapping) checkCustomTarget(errs *problems) {
 	if m.Func == nil {
-		sqlErr = dialect.CheckStatements(m.SQL, m.columnNames())
+		errs.add(dialect.CheckStatements(m.SQL, m.columnNames()))
 	}
-	return []error{
-		sqlErr,
-		setting.Named().RefuseIf(m.Name == "" && m.Table == "",
-			"a mapping with sql needs a name to identify it in status and pause"),
-		setting.Named().RefuseIf(len(m.SQL) > 0 && m.Func != nil, "it has both SQL and Func: remove one"),
-		setting.Named("sql").RefuseIf(!m.Take && !m.Repeatable,
-			"sql would run again for values that stay in Redis: add take: true, or repeatable: true if the statements are idempotent"),
-		setting.Named("sql").RefuseIf(len(m.Columns) > 0, "sql gets its parameters from values: rename columns to values"),
-		setting.Named("write").RefuseIf(m.Write != "" || m.Create || m.Absent != "",
-			"write, create and absent have no effect on sql: remove them"),
+
+	wholeMapping := setting.Named()
+	if m.Name == "" && m.Table == "" {
+		errs.addf(wholeMapping, "a mapping with sql needs a name to identify it in status and pause")
+	}
+	if len(m.SQL) > 0 && m.Func != nil {
+		errs.addf(wholeMapping, "it has both SQL and Func: remove one")
+	}
+
+	if !m.Take && !m.Repeatable {
+		errs.addf(setting.Named("sql"), "sql would run again for values that stay in Redis: "+
+			"add take: true, or repeatable: true if the statements are idempotent")
+	}
+	if len(m.Columns) > 0 {
+		errs.addf(setting.Named("sql"), "sql gets its parameters from values: rename columns to values")
+	}
+	if m.Write != "" || m.Create || m.Absent != "" {
+		errs.addf(setting.Named("write"), "write, create and absent have no effect on sql: remove them")
 	}
 }
 
-func (m *Mapping) checkTableTarget() []error {
-	key, others := m.rowColumns()
-	return []error{
-		setting.Place{Names: []string{"table"}, IsLacking: m.Table == ""}.Wrap(dialect.CheckTableName(m.Table)),
-		setting.Named("values").RefuseIf(len(m.Values) > 0 || m.Repeatable,
-			"values and repeatable apply only to sql: add sql, or use columns"),
-		setting.Lacking("columns").RefuseIf(len(m.Columns) == 0 && (m.hasExactKey() || len(key) == 0),
-			"no columns: list them with their types, such as columns: {name: text}"),
-		setting.Named("write").RefuseIf(len(others) == 0 && m.Write == Update,
-			"write: update needs a column that is not part of key"),
-		setting.Lacking("key").RefuseIf(len(key) == 0 && m.write() != Insert,
-			"no key: list the columns that identify a row, or append rows with write: insert and take: true"),
-		setting.Named("write").RefuseIf(len(key) == 0 && m.write() == Insert && !m.Take,
-			"write: insert without a key would append the same values repeatedly: add take: true, or a key"),
-		setting.Named("write").RefuseIf(m.Create && m.Write == Update,
-			"write: update never inserts rows, so the table from create would stay empty: remove write or create"),
+// checkTableTarget checks a mapping that writes to its Table.
+func (m *Mapping) checkTableTarget(errs *problems) {
+	table := setting.Place{Names: []string{"table"}, IsLacking: m.Table == ""}
+	errs.add(table.Wrap(dialect.CheckTableName(m.Table)))
+	if len(m.Values) > 0 || m.Repeatable {
+		errs.addf(setting.Named("values"), "values and repeatable apply only to sql: add sql, or use columns")
+	}
+
+	primaryKey, others := m.rowColumns()
+	if len(m.Columns) == 0 && (m.hasExactKey() || len(primaryKey) == 0) {
+		errs.addf(setting.Lacking("columns"),
+			"no columns: list them with their types, such as columns: {name: text}")
+	}
+	if len(others) == 0 && m.Write == Update {
+		errs.addf(setting.Named("write"), "write: update needs a column that is not part of key")
+	}
+
+	if len(primaryKey) == 0 {
+		if m.write() != Insert {
+			errs.addf(setting.Lacking("key"),
+				"no key: list the columns that identify a row, or append rows with write: insert and take: true")
+		} else if !m.Take {
+			errs.addf(setting.Named("write"),
+				"write: insert without a key would append the same values repeatedly: add take: true, or a key")
+		}
+	}
+	if m.Create && m.Write == Update {
+		errs.addf(setting.Named("write"),
+			"write: update never inserts rows, so the table from create would stay empty: remove write or create")
+	}
+}
+
+// checkColumns checks each column on its own, and that its name is neither reserved nor repeated.
+func (m *Mapping) checkColumns(errs *problems) {
+	seen := make(map[string]bool)
+	for _, c := range slices.Concat(m.Key, m.Columns, m.Values) {
+		c.check(errs)
+
+		if strings.EqualFold(c.Name, VersionColumn) {
+			err := fmt.Errorf("column %q is reserved: "+
+				"the worker fills it if the table has it, so remove it from the mapping", c.Name)
+			errs.add(c.at().Wrap(err))
+		}
+
+		name := strings.ToLower(c.Name)
+		if seen[name] {
+			err := fmt.Errorf("column %q is listed twice", c.Name)
+			errs.add(c.at().Wrap(err))
+		}
+		seen[name] = true
 	}
 }
 
@@ -128,44 +158,62 @@ func (m *Mapping) checkTableTarget() []error {
 const maxNameBytes = 128
 
 // checkOptions checks the name and the enumerated settings.
-func (m *Mapping) checkOptions() []error {
-	each := cmp.Or(m.Each, &Each{})
-	validName := len(m.Name) <= maxNameBytes && utf8.ValidString(m.Name) && !strings.ContainsFunc(m.Name, unicode.IsControl)
-	return []error{
-		checkChoice(setting.Named("write"), "write", m.Write, Upsert, Update, Insert),
-		checkChoice(setting.Named("no_row"), "no_row", m.NoRow, NoRowPark, NoRowDrop),
-		checkChoice(setting.Named("absent"), "absent", m.Absent, AbsentNull, AbsentKeep),
-		checkChoice(setting.Named("each"), "each: oldest", each.Oldest, Left, Right),
-		setting.Named("name").RefuseIf(!validName, "name: it must be one line of at most %d bytes", maxNameBytes),
-		setting.Named("no_row").RefuseIf(m.NoRow != "" && m.isCustom(),
-			"no_row has no effect on sql: remove it, and let the statement skip a missing row with INSERT ... SELECT ... WHERE EXISTS"),
+func (m *Mapping) checkOptions(errs *problems) {
+	errs.add(checkChoice(setting.Named("write"), "write", m.Write, Upsert, Update, Insert))
+	errs.add(checkChoice(setting.Named("no_row"), "no_row", m.NoRow, NoRowPark, NoRowDrop))
+	errs.add(checkChoice(setting.Named("absent"), "absent", m.Absent, AbsentNull, AbsentKeep))
+	errs.add(checkChoice(setting.Named("each"), "each: oldest", m.each().Oldest, Left, Right))
+
+	isOneLine := utf8.ValidString(m.Name) && !strings.ContainsFunc(m.Name, unicode.IsControl)
+	if !isOneLine || len(m.Name) > maxNameBytes {
+		errs.addf(setting.Named("name"), "name: it must be one line of at most %d bytes", maxNameBytes)
+	}
+	if m.NoRow != "" && m.isCustom() {
+		errs.addf(setting.Named("no_row"), "no_row has no effect on sql: "+
+			"remove it, and let the statement skip a missing row with INSERT ... SELECT ... WHERE EXISTS")
 	}
 }
 
 // checkEachOptions checks the fields of Mapping.Each against each other and the source type.
-func (m *Mapping) checkEachOptions() []error {
-	each := m.Each
-	if each == nil {
-		return nil
+func (m *Mapping) checkEachOptions(errs *problems) {
+	if m.Each == nil {
+		return
 	}
-	source := m.source()
-	hasPath := each.Path != ""
-	needsPath := source == Strings || source == Documents || source == Streams
-	hasValuePattern := each.Value != "" && each.Value != EachJSON
-	valueExcludesPath := hasValuePattern || (each.Value == EachJSON && source == Streams)
+	m.checkEachPath(errs)
+
 	at := setting.Named("each")
-	return []error{
-		at.RefuseIf(needsPath && !hasPath,
-			"each needs the source hash, set, zset or list, or the path of an array or map, such as each: {path: items}"),
-		at.RefuseIf(hasPath && valueExcludesPath, "each: path reads JSON, so value does not apply: remove it"),
-		at.RefuseIf(hasPath && !isValidPath(each.Path),
-			"each: path must be a dot-separated path, such as order.items, or a single dot for the whole value"),
-		at.RefuseIf(each.Oldest != "" && source != Lists, "each: oldest needs source: list"),
-		at.RefuseIf(hasValuePattern && !strings.Contains(each.Value, "{"),
-			`each: value must be json, or a pattern with placeholders such as "{status}:{time}"`),
-		at.RefuseIf(each.Name != "" && source == Lists, "each: the elements of a list have no names: use value"),
+	if m.Each.Oldest != "" && m.source() != Lists {
+		errs.addf(at, "each: oldest needs source: list")
+	}
+	if m.Each.hasValuePattern() && !strings.Contains(m.Each.Value, "{") {
+		errs.addf(at, `each: value must be json, or a pattern with placeholders such as "{status}:{time}"`)
+	}
+	if m.Each.Name != "" && m.source() == Lists {
+		errs.addf(at, "each: the elements of a list have no names: use value")
 	}
 }
+
+func (m *Mapping) checkEachPath(errs *problems) {
+	at := setting.Named("each")
+	source := m.source()
+	if m.Each.Path == "" {
+		if source == Strings || source == Documents || source == Streams {
+			errs.addf(at, "each needs the source hash, set, zset or list, "+
+				"or the path of an array or map, such as each: {path: items}")
+		}
+		return
+	}
+
+	if m.Each.hasValuePattern() || (m.Each.Value == EachJSON && source == Streams) {
+		errs.addf(at, "each: path reads JSON, so value does not apply: remove it")
+	}
+	if !isValidPath(m.Each.Path) {
+		errs.addf(at,
+			"each: path must be a dot-separated path, such as order.items, or a single dot for the whole value")
+	}
+}
+
+func (e *Each) hasValuePattern() bool { return e.Value != "" && e.Value != EachJSON }
 
 // isValidPath reports whether path is a valid Each.Path. A leading $ refers to the enclosing value, which only a
 // column can read.
@@ -178,43 +226,50 @@ func isValidPath(path string) bool {
 }
 
 // checkColumnOptions checks the column settings that depend on the rest of the mapping.
-func (m *Mapping) checkColumnOptions() []error {
-	var errs []error
+func (m *Mapping) checkColumnOptions(errs *problems) {
 	for _, c := range m.Columns {
-		errs = append(errs,
-			setting.OfColumn(c.Name, "merge").RefuseIf(c.Merge == Add && !m.Take,
-				"merge: add would add the same value repeatedly: add take: true"),
-			setting.OfColumn(c.Name, "merge").RefuseIf(c.Merge != "" && m.write() == Insert,
-				"write: insert never updates rows, so it can't merge: remove write or merge"))
-	}
-	key, _ := m.rowColumns()
-	for _, c := range slices.Concat(key, m.Values) {
-		errs = append(errs, setting.OfColumn(c.Name, "merge", "absent").RefuseIf(c.Merge != "" || c.Absent != "",
-			"merge and absent have no effect in key and values: remove them"))
-	}
-	for _, c := range key {
-		if c.usesClock() && !m.Take {
-			errs = append(errs, c.refuseAsKey("", "now would insert a new row every time the same value is flushed: add take: true"))
+		if c.Merge == Add && !m.Take {
+			errs.addf(c.at("merge"), "merge: add would add the same value repeatedly: add take: true")
+		}
+		if c.Merge != "" && m.write() == Insert {
+			errs.addf(c.at("merge"), "write: insert never updates rows, so it can't merge: remove write or merge")
 		}
 	}
-	return errs
+
+	primaryKey, _ := m.rowColumns()
+	for _, c := range slices.Concat(primaryKey, m.Values) {
+		if c.Merge != "" || c.Absent != "" {
+			errs.addf(c.at("merge", "absent"), "merge and absent have no effect in key and values: remove them")
+		}
+	}
+	for _, c := range primaryKey {
+		if c.usesClock() && !m.Take {
+			errs.add(c.keyError("", "now would insert a new row every time the same value is flushed: add take: true"))
+		}
+	}
 }
 
 // checkSourceOptions checks the settings that say how the worker finds changes, and what it leaves in Redis.
-func (m *Mapping) checkSourceOptions() []error {
-	hasDirtySet := m.Changed != ""
-	changed := setting.Named("changed")
-	return []error{
-		setting.Named("keep_keys").RefuseIf(m.KeepKeys && !m.Take,
-			"keep_keys needs take: true; without take, all keys stay as they are"),
-		setting.Named("group").RefuseIf(m.Group != "" && (!m.Take || m.source() != Streams),
-			"group needs source: stream and take: true"),
-		setting.Named("group").RefuseIf(m.Group == "lockkeeper",
-			"group: the consumer group lockkeeper is reserved for the worker's own position: remove the setting"),
-		changed.RefuseIf(hasDirtySet && (m.Follow || m.Scan > 0),
-			"changed can't be combined with follow or scan: choose one way to detect changes"),
-		changed.RefuseIf(hasDirtySet && m.hasFixedKey(),
-			"the worker already polls a key with a fixed name: remove changed"),
+func (m *Mapping) checkSourceOptions(errs *problems) {
+	if m.KeepKeys && !m.Take {
+		errs.addf(setting.Named("keep_keys"), "keep_keys needs take: true; without take, all keys stay as they are")
+	}
+
+	consumesStream := m.Take && m.source() == Streams
+	if m.Group != "" && !consumesStream {
+		errs.addf(setting.Named("group"), "group needs source: stream and take: true")
+	}
+	if m.Group == "lockkeeper" {
+		errs.addf(setting.Named("group"),
+			"group: the consumer group lockkeeper is reserved for the worker's own position: remove the setting")
+	}
+
+	if m.Changed != "" && (m.Follow || m.Scan > 0) {
+		errs.addf(setting.Named("changed"),
+			"changed can't be combined with follow or scan: choose one way to detect changes")
+	}
+	if m.Changed != "" && m.hasFixedKey() {
+		errs.addf(setting.Named("changed"), "the worker already polls a key with a fixed name: remove changed")
 	}
 }
 
@@ -227,57 +282,79 @@ func (m *Mapping) hasFixedKey() bool {
 	return p.IsFixed()
 }
 
+// checkNumbers checks Limit, Scan and ScanDeletes.
+func (m *Mapping) checkNumbers(errs *problems) {
+	if m.Limit < 0 || m.Limit > MaxLimit {
+		errs.addf(setting.Named("limit"), "limit of %d elements: it must be 1 to %d", m.Limit, MaxLimit)
+	}
+
+	at := setting.Named("scan")
+	if m.Scan != 0 && m.Scan < MinScan {
+		errs.addf(at, "scan every %s: it must be at least %s", m.Scan, MinScan)
+	}
+	if !isFraction(m.ScanDeletes) {
+		errs.addf(at, "scan deletes is %v: it must be a fraction from 0 to 1", m.ScanDeletes)
+	}
+	if m.ScanDeletes > 0 && m.Scan == 0 && !m.Follow {
+		errs.addf(at, "scan deletes need a scan")
+	}
+}
+
+// isFraction reports whether x is from 0 to 1. It is false for NaN.
+func isFraction(x float64) bool { return x >= 0 && x <= 1 }
+
+// checkSource checks the source type, and that the patterns and columns are valid for it.
+func (m *Mapping) checkSource(errs *problems) {
+	if _, known := rows.ShapeOf(string(m.source())); !known {
+		errs.addf(setting.Named("source"),
+			"unknown source %q: use hash, string, json, set, list, zset or stream", m.Source)
+		return
+	}
+	m.checkExactKey(errs)
+
+	mapper, err := m.newMapper(m.hasExactKey())
+	if err != nil {
+		errs.add(err)
+		return
+	}
+	if m.KeepKeys && m.Take {
+		m.checkCounters(errs, mapper)
+	}
+}
+
 // checkCounters checks that every value that KeepKeys resets to 0 is a counter that is added to its row.
-func (m *Mapping) checkCounters(mapper *rows.Mapper) (errs []error) {
-	key, others := m.rowColumns()
-	hasCounter := false
-	for i, c := range slices.Concat(key, others) {
-		if !mapper.IsCounter(i) {
-			continue
-		}
-		hasCounter = true
-		isKeyColumn := i < len(key)
-		isAdded := c.Merge == Add || m.isCustom() // custom code has no merge rule, and is assumed to add
-		errs = append(errs,
-			setting.OfColumn(c.Name, "merge").RefuseIf(isKeyColumn || !isAdded,
-				"keep_keys leaves each value at 0, so it is only for counters: give the column merge: add, or remove it"),
-			setting.OfColumn(c.Name, "type").RefuseIf(m.isCustom() && !c.tableType().Kind.IsNumber(),
-				"keep_keys resets everything in values to 0, but this value is not a counter: move it to key"),
-			setting.OfColumn(c.Name, "field").RefuseIf(m.source() == Hashes && m.Each == nil && strings.Contains(c.Field, "."),
-				"keep_keys can't subtract inside JSON, and a dot may denote a JSON path: use a field name without dots"))
-	}
-	if !mapper.HasPlainValues() || !hasCounter {
-		return []error{setting.Named("keep_keys").Errorf("keep_keys is for counters, but no column reads a plain number from a string, hash or zset: remove it")}
-	}
-	return errs
-}
+func (m *Mapping) checkCounters(errs *problems, mapper *rows.Mapper) {
+	primaryKey, others := m.rowColumns()
+	columns := slices.Concat(primaryKey, others)
 
-func (m *Mapping) checkNumbers() []error {
-	scan := setting.Named("scan")
-	isFraction := m.ScanDeletes >= 0 && m.ScanDeletes <= 1 // false for NaN
-	return []error{
-		setting.Named("limit").RefuseIf(m.Limit < 0 || m.Limit > MaxLimit,
-			"limit of %d elements: it must be 1 to %d", m.Limit, MaxLimit),
-		scan.RefuseIf(m.Scan != 0 && m.Scan < MinScan, "scan every %s: it must be at least %s", m.Scan, MinScan),
-		scan.RefuseIf(!isFraction,
-			"scan deletes is %v: it must be a fraction from 0 to 1", m.ScanDeletes),
-		scan.RefuseIf(m.ScanDeletes > 0 && m.Scan == 0 && !m.Follow, "scan deletes need a scan"),
+	var counterIndexes []int
+	for i := range columns {
+		if mapper.IsCounter(i) {
+			counterIndexes = append(counterIndexes, i)
+		}
 	}
-}
+	if !mapper.HasPlainValues() || len(counterIndexes) == 0 {
+		errs.addf(setting.Named("keep_keys"),
+			"keep_keys is for counters, but no column reads a plain number from a string, hash or zset: remove it")
+		return
+	}
 
-// checkColumns checks the names and types of all columns.
-func (m *Mapping) checkColumns() []error {
-	var errs []error
-	names := make(map[string]bool)
-	for _, c := range slices.Concat(m.Key, m.Columns, m.Values) {
-		errs = append(errs, c.check()...)
-		if strings.EqualFold(c.Name, VersionColumn) {
-			errs = append(errs, setting.OfColumn(c.Name).Wrap(fmt.Errorf("column %q is reserved: the worker fills it if the table has it, so remove it from the mapping", c.Name)))
+	for _, i := range counterIndexes {
+		counter := &columns[i]
+		isInPrimaryKey := i < len(primaryKey)
+		// Custom code has no merge rule, and is assumed to add.
+		isAdded := counter.Merge == Add || m.isCustom()
+		if isInPrimaryKey || !isAdded {
+			errs.addf(counter.at("merge"),
+				"keep_keys leaves each value at 0, so it is only for counters: give the column merge: add, or remove it")
 		}
-		if names[strings.ToLower(c.Name)] {
-			errs = append(errs, setting.OfColumn(c.Name).Wrap(fmt.Errorf("column %q is listed twice", c.Name)))
+		if m.isCustom() && !counter.tableType().Kind.IsNumber() {
+			errs.addf(counter.at("type"),
+				"keep_keys resets everything in values to 0, but this value is not a counter: move it to key")
 		}
-		names[strings.ToLower(c.Name)] = true
+		if m.source() == Hashes && m.Each == nil && strings.Contains(counter.Field, ".") {
+			errs.addf(counter.at("field"),
+				"keep_keys can't subtract inside JSON, and a dot may denote a JSON path: use a field name without dots")
+		}
 	}
-	return errs
 }

@@ -1,83 +1,112 @@
 package flush
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
+// To replace or delete the rows of a Redis key, the worker has to find them from the key's name alone. This
+// file checks that a mapping's primary key allows that.
+
 // checkDeletes checks that a mapping that is configured to delete rows is able to.
-func (m *Mapping) checkDeletes() []error {
-	canDelete := m.deletesEntries() || (m.hasExactKey() && m.write() == Upsert)
+func (m *Mapping) checkDeletes(errs *problems) {
+	canDelete := m.deletesEntries() || m.canOwnRows()
 	if canDelete || !m.asksForDeletes() {
-		return nil
+		return
 	}
-	return []error{setting.Named("missing", "scan").Errorf("%s", m.whyNoDeletes())}
+
+	// The advice depends on whether "missing: delete" would help.
+	at := setting.Named("missing", "scan")
+	withDelete := *m
+	withDelete.Missing = Delete
+	if withDelete.deletesEntries() {
+		errs.addf(at,
+			"a scan deletes the rows of entries only with missing: delete: add it, or remove deletes from scan")
+		return
+	}
+	errs.addf(at, "this mapping never deletes rows, because of its take, write, sql, source or key setting: "+
+		"remove missing: delete and the scan's deletes setting")
 }
 
 func (m *Mapping) asksForDeletes() bool { return m.Missing == Delete || m.ScanDeletes > 0 }
 
-// whyNoDeletes explains why the mapping can't delete rows. It tests on a copy whether "missing: delete" would
-// help.
-func (m *Mapping) whyNoDeletes() string {
-	deleting := *m
-	deleting.Missing = Delete
-	if deleting.deletesEntries() {
-		return "a scan deletes the rows of entries only with missing: delete: add it, or remove deletes from scan"
-	}
-	return "this mapping never deletes rows, because of its take, write, sql, source or key setting: remove missing: delete and the scan's deletes setting"
-}
-
-// checkOwner checks that, if the mapping deletes entries, its key columns identify each row's Redis key.
-func (m *Mapping) checkOwner() (errs []error) {
-	p, err := rows.ParsePattern(m.Keys)
+// checkOwnerColumns checks the primary key of a mapping that deletes the rows of removed entries. For the hash
+// "cart:{user_id}", it needs the owner column user_id, which identifies the Redis key, and another column such
+// as product_id, which identifies the entry.
+func (m *Mapping) checkOwnerColumns(errs *problems) {
+	pattern, err := rows.ParsePattern(m.Keys)
 	if err != nil {
-		return nil // checkSource reports it
+		return // checkSource reports it
 	}
 	if !m.deletesEntries() {
-		return nil
+		return
 	}
-	key, _ := m.rowColumns()
+
 	owners := m.ownerColumns()
-	for _, placeholder := range p.Parts {
-		hasColumn := slices.ContainsFunc(owners, func(c Column) bool { return c.Constant == nil && cmp.Or(c.Field, c.Name) == placeholder })
-		errs = append(errs, setting.Named("missing").RefuseIf(!hasColumn,
-			"missing: delete needs to know which Redis key owns each row: add the placeholder {%s} to key", placeholder))
-	}
-	for _, c := range key {
-		if c.Constant == nil && m.isOwnerColumn(c) {
-			errs = append(errs, c.checkAsKey()...)
-		} else if c.Default != nil {
-			errs = append(errs, c.refuseAsKey("default", "with missing: delete, a key column can't have a default: remove it, or use constant"))
+	for _, placeholder := range pattern.Parts {
+		if !anyColumnReads(owners, placeholder) {
+			errs.addf(setting.Named("missing"),
+				"missing: delete needs to know which Redis key owns each row: add the placeholder {%s} to key",
+				placeholder)
 		}
 	}
-	entriesShareOneRow := len(key) > 0 && len(key) == len(owners)
-	return append(errs, setting.Named("missing").RefuseIf(entriesShareOneRow,
-		"missing: delete needs a row for each entry: add a key column for the entry's name or part of it"))
+
+	primaryKey, _ := m.rowColumns()
+	for _, c := range primaryKey {
+		readsPlaceholder := c.Constant == nil && m.isOwnerColumn(c)
+		if readsPlaceholder {
+			c.checkAsKey(errs)
+		} else if c.Default != nil {
+			errs.add(c.keyError("default",
+				"with missing: delete, a key column can't have a default: remove it, or use constant"))
+		}
+	}
+
+	hasOnlyOwners := len(primaryKey) > 0 && len(primaryKey) == len(owners)
+	if hasOnlyOwners {
+		errs.addf(setting.Named("missing"),
+			"missing: delete needs a row for each entry: add a key column for the entry's name or part of it")
+	}
 }
 
-// checkExactKey checks the key columns of a mapping with an exact key.
-func (m *Mapping) checkExactKey(shape rows.Shape) (errs []error) {
-	if !m.hasExactKey() {
-		return nil
-	}
-	key, _ := m.rowColumns()
-	for i := range key {
-		c := &key[i]
-		errs = append(errs, c.checkAsKey()...)
-		isElementColumn := i >= len(m.Key) // rowColumns appends it to the columns of m.Key
-		want := elementTypes[m.source()]
-		if isElementColumn && want != "" && c.Type != want {
-			errs = append(errs, setting.OfColumn(c.Name, "type").Errorf("the %s of a %s must have type %s", shape.ElementField, m.source(), want))
+func anyColumnReads(columns []Column, field string) bool {
+	for _, c := range columns {
+		if c.Constant == nil && c.field() == field {
+			return true
 		}
 	}
-	elementColumns := len(key) - len(m.Key)
-	if shape.ElementField != "" && elementColumns != 1 && len(m.Columns) > 0 {
-		errs = append(errs, setting.Named("columns").Errorf("columns: exactly one column must read the field %q of a %s, to distinguish the rows of one Redis key", shape.ElementField, m.source()))
+	return false
+}
+
+// checkExactKey checks the primary key of a mapping whose Key consists of exactly its placeholders. For the set
+// "tags:{id}", the primary key is id, followed by one element column, which reads the field "member".
+func (m *Mapping) checkExactKey(errs *problems) {
+	if !m.hasExactKey() {
+		return
 	}
-	return errs
+	for _, c := range m.Key {
+		c.checkAsKey(errs)
+	}
+
+	elementField := m.shape().ElementField
+	elementColumns := 0
+	for _, c := range m.Columns {
+		if !m.identifiesElement(&c) {
+			continue
+		}
+		elementColumns++
+		c.checkAsKey(errs)
+		if want, ok := elementTypes[m.source()]; ok && c.Type != want {
+			errs.addf(c.at("type"), "the %s of a %s must have type %s", elementField, m.source(), want)
+		}
+	}
+
+	// checkTableTarget reports a mapping that has no columns at all.
+	if m.hasElements() && elementColumns != 1 && len(m.Columns) > 0 {
+		errs.addf(setting.Named("columns"),
+			"columns: exactly one column must read the field %q of a %s, to distinguish the rows of one Redis key",
+			elementField, m.source())
+	}
 }
 
 // elementTypes are the types of element columns, for sources that allow only one type.

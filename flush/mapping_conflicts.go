@@ -28,38 +28,56 @@ func CheckMappings(mappings []Mapping) error {
 	names := Names(mappings)
 	for i := range mappings {
 		m := &mappings[i]
-		refuse := func(format string, args ...any) {
-			errs = append(errs, &ConflictError{Index: i, Keys: m.Keys, Reason: fmt.Sprintf(format, args...)})
-		}
+
+		var reasons []string
 		if m.asksForDeletes() && m.sharesRows(mappings) {
-			refuse("it would delete rows that another mapping inserts into table %s: turn off its deletes%s", m.Table, m.hintConstant())
+			reasons = append(reasons, m.describeDeleteConflict())
 		}
-		for n := range mappings[:i] {
-			earlier := &mappings[n]
-			if names[n] == names[i] {
-				refuse("the name %s is already used by the mapping of %q: choose a different name", names[i], earlier.Keys)
+		for j := range i {
+			earlier := &mappings[j]
+			if names[j] == names[i] {
+				reasons = append(reasons, fmt.Sprintf(
+					"the name %s is already used by the mapping of %q: choose a different name", names[i], earlier.Keys))
 			}
-			if earlier.sharesKeysWith(m) && (earlier.Scan != m.Scan || earlier.Follow != m.Follow) {
-				refuse("it shares its keys with an earlier mapping: give both the same scan and follow")
-			}
-			if earlier.sharesKeysWith(m) && (earlier.Changed != m.Changed || earlier.KeepKeys != m.KeepKeys) {
-				refuse("it shares its keys with an earlier mapping: give both the same changed and keep_keys")
-			}
-			if earlier.Covers(m) {
-				refuse("it is unreachable: all of its keys match %q, which comes before it", earlier.Keys)
-			}
+			reasons = append(reasons, m.describeKeyConflicts(earlier)...)
+		}
+
+		for _, reason := range reasons {
+			errs = append(errs, &ConflictError{Index: i, Keys: m.Keys, Reason: reason})
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// hintConstant returns extra advice for a mapping that deletes entries from a shared table. It only deletes rows
-// that match the constants in its key, so a distinct constant protects the rows of other mappings.
-func (m *Mapping) hintConstant() string {
-	if !m.deletesEntries() {
-		return ""
+// describeDeleteConflict returns the reason for rejecting a mapping that deletes from a shared table.
+func (m *Mapping) describeDeleteConflict() string {
+	reason := fmt.Sprintf(
+		"it would delete rows that another mapping inserts into table %s: turn off its deletes", m.Table)
+	if m.deletesEntries() {
+		// Such a mapping deletes only the rows that match the constants in its primary key.
+		reason += ", or give a key column a different constant in each mapping"
 	}
-	return ", or give a key column a different constant in each mapping"
+	return reason
+}
+
+// describeKeyConflicts returns the conflicts that arise if an earlier mapping matches the same Redis keys.
+func (m *Mapping) describeKeyConflicts(earlier *Mapping) []string {
+	var reasons []string
+	if earlier.sharesKeysWith(m) {
+		if earlier.Scan != m.Scan || earlier.Follow != m.Follow {
+			reasons = append(reasons,
+				"it shares its keys with an earlier mapping: give both the same scan and follow")
+		}
+		if earlier.Changed != m.Changed || earlier.KeepKeys != m.KeepKeys {
+			reasons = append(reasons,
+				"it shares its keys with an earlier mapping: give both the same changed and keep_keys")
+		}
+	}
+	if earlier.Covers(m) {
+		reasons = append(reasons,
+			fmt.Sprintf("it is unreachable: all of its keys match %q, which comes before it", earlier.Keys))
+	}
+	return reasons
 }
 
 // Covers reports whether m matches every Redis key that other matches, which makes other unreachable if it is
@@ -82,9 +100,9 @@ func (m *Mapping) Covers(other *Mapping) bool {
 
 // coversEntryNames reports whether m's Each.Name matches every field or member that other's matches.
 func (m *Mapping) coversEntryNames(other *Mapping) bool {
-	const isValuePattern = false
-	mine, _ := rows.ParseItemPattern(m.Each.Name, isValuePattern) // Check reports invalid patterns
-	theirs, _ := rows.ParseItemPattern(other.Each.Name, isValuePattern)
+	// Check reports invalid patterns.
+	mine, _ := m.namePattern()
+	theirs, _ := other.namePattern()
 	if mine == nil { // without a pattern, m matches every name
 		return true
 	}
@@ -92,6 +110,7 @@ func (m *Mapping) coversEntryNames(other *Mapping) bool {
 }
 
 // sharesKeysWith reports whether two mappings divide the fields or members of the same keys between them.
+// For example, one can read the fields "views:{id}" of a hash, and the other its fields "likes:{id}".
 func (m *Mapping) sharesKeysWith(other *Mapping) bool {
 	if !m.hasNamedEntries() || !other.hasNamedEntries() {
 		return false
@@ -119,7 +138,8 @@ func (m *Mapping) sharesRows(mappings []Mapping) bool {
 	return false
 }
 
-// isDisjointFrom reports whether a constant key column separates m's rows from those of other.
+// isDisjointFrom reports whether a constant key column separates m's rows from those of other, as when
+// one mapping always writes kind = 'post' and the other kind = 'comment'.
 func (m *Mapping) isDisjointFrom(other *Mapping) bool {
 	otherColumns := slices.Concat(other.Key, other.Columns)
 	for _, mine := range m.Key {

@@ -8,27 +8,55 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// hasExactKey reports whether Redis key names and values of Mapping.Key correspond one to one, so that each can be
-// derived from the other. For example, "player:{id}" with the key column id pairs player:7 with the row whose id is 7.
+// This file derives how a mapping's Redis keys relate to its rows. The typical cases are:
+//
+//	Mapping                         Primary key          What is written together
+//	hash "player:{id}"              id                   the Redis key's one row
+//	set "tags:{id}"                 id, member           all rows of the Redis key
+//	hash "cart:{user}" with Each    user, product        the row of one entry (here, a hash field)
+
+// hasExactKey reports whether Redis key names and values of Mapping.Key correspond one to one, so that each can
+// be derived from the other. That is true of the first two cases above: player:7 has the row whose id is 7.
 func (m *Mapping) hasExactKey() bool {
-	p, err := rows.ParsePattern(m.Keys)
+	pattern, err := rows.ParsePattern(m.Keys)
 	if err != nil {
 		return false
 	}
-	if p.IsFixed() || m.Each != nil || m.Take || m.isCustom() {
+	if pattern.IsFixed() || m.Each != nil || m.Take || m.isCustom() {
 		return false
 	}
+	if m.hasElements() && !m.overwritesRows() {
+		return false
+	}
+	return readExactly(m.Key, pattern.Parts)
+}
+
+// readExactly reports whether the columns read every one of the placeholders, and nothing else.
+func readExactly(columns []Column, placeholders []string) bool {
+	var fields []string
+	for _, c := range columns {
+		fields = append(fields, c.field())
+	}
+	sorted := slices.Sorted(slices.Values(placeholders))
+	return slices.Equal(lists.Distinct(fields), sorted)
+}
+
+// canOwnRows reports whether rows can be inserted and deleted along with their Redis key, provided that no
+// other mapping inserts the same rows.
+func (m *Mapping) canOwnRows() bool { return m.hasExactKey() && m.write() == Upsert }
+
+// hasElements reports whether the source is a set, list, sorted set or stream.
+func (m *Mapping) hasElements() bool { return m.shape().ElementField != "" }
+
+// shape describes the mapping's source type. Check reports an unknown source.
+func (m *Mapping) shape() rows.Shape {
 	shape, _ := rows.ShapeOf(string(m.source()))
-	overwritesRows := m.write() == Upsert && !slices.ContainsFunc(m.Columns, m.keepsValue)
-	hasRowPerElement := shape.ElementField != ""
-	if hasRowPerElement && !overwritesRows {
-		return false
-	}
-	// The key columns must read every placeholder, and nothing else.
-	parts := lists.Map(m.Key, func(c Column) string { return cmp.Or(c.Field, c.Name) })
-	slices.Sort(parts)
-	slices.Sort(p.Parts)
-	return slices.Equal(slices.Compact(parts), p.Parts)
+	return shape
+}
+
+// overwritesRows reports whether a write sets all mapped columns, regardless of what the table holds.
+func (m *Mapping) overwritesRows() bool {
+	return m.write() == Upsert && !slices.ContainsFunc(m.Columns, m.keepsValue)
 }
 
 // keepsValue reports whether a write can leave the stored value in a column.
@@ -42,19 +70,29 @@ func (m *Mapping) isPlain() bool {
 	if usesNewerSettings || !m.hasExactKey() {
 		return false
 	}
-	altersValue := func(c Column) bool {
-		return c.Merge != "" || c.Absent != "" || c.Zone != "" || c.StoredIn != "" || c.Constant != nil || c.usesClock()
+
+	for _, c := range m.Columns {
+		hasWriteRule := c.Merge != "" || c.Absent != ""
+		hasZone := c.Zone != "" || c.StoredIn != ""
+		if hasWriteRule || hasZone || c.Constant != nil || c.usesClock() {
+			return false
+		}
 	}
-	return !slices.ContainsFunc(m.Columns, altersValue)
+	return true
 }
 
-// hasEntries reports whether each field, member or element is a separate entry. An exact key overrides this.
+// hasEntries reports whether a Redis key's fields, members or elements can be flushed as separate entries.
+// A mapping with an exact key flushes them together nevertheless.
 func (m *Mapping) hasEntries() bool {
-	if m.source() == Hashes {
-		return m.Each != nil && (m.Each.Path == "" || m.Each.Value == EachJSON)
+	if m.source() != Hashes {
+		shape := m.shape()
+		return shape.IsCollection()
 	}
-	shape, _ := rows.ShapeOf(string(m.source()))
-	return shape.IsCollection()
+	if m.Each == nil {
+		return false
+	}
+	// Without EachJSON, a path selects the JSON in a single field, so the whole hash is one entry.
+	return m.Each.Path == "" || m.Each.Value == EachJSON
 }
 
 // deletesEntries reports whether the mapping is configured to delete the rows of individual entries. Check decides
@@ -67,34 +105,37 @@ func (m *Mapping) deletesEntries() bool {
 	return hasSeveralRows && !m.hasExactKey()
 }
 
-// rowColumns returns the columns that identify a row, and the rest. Without Each, the column that holds an element's
-// member, position or ID comes last in key. If the mapping deletes entries, ownerColumns come first.
-func (m *Mapping) rowColumns() (key, others []Column) {
-	key = slices.Clone(m.Key)
+// rowColumns returns the columns that identify a row, and the rest.
+func (m *Mapping) rowColumns() (primaryKey, others []Column) {
+	primaryKey = slices.Clone(m.Key)
 	others = slices.Clone(m.Values)
+
+	// Without Each, a column such as a set's member is listed in Columns, but completes the primary key.
 	for _, c := range m.Columns {
 		if m.Each == nil && m.identifiesElement(&c) {
-			key = append(key, c)
+			primaryKey = append(primaryKey, c)
 		} else {
 			others = append(others, c)
 		}
 	}
+
+	// Put the owner columns first, so that a prefix of the primary key selects all rows of one Redis key.
 	if m.deletesEntries() {
-		key = append(m.ownerColumns(), slices.DeleteFunc(key, m.isOwnerColumn)...)
+		entryColumns := slices.DeleteFunc(primaryKey, m.isOwnerColumn)
+		primaryKey = append(m.ownerColumns(), entryColumns...)
 	}
-	return key, others
+	return primaryKey, others
 }
 
 // identifiesElement reports whether c holds an element's member, position or ID.
 func (m *Mapping) identifiesElement(c *Column) bool {
-	shape, _ := rows.ShapeOf(string(m.source()))
-	return c.Constant == nil && cmp.Or(c.Field, c.Name) == shape.ElementField
+	return c.Constant == nil && c.field() == m.shape().ElementField
 }
 
 // ownerColumns returns the key columns that have the same value in all rows of one Redis key: constants, and those that
 // read a placeholder of Keys. For "cart:{user_id}" with the key (user_id, product_id), it returns user_id.
 func (m *Mapping) ownerColumns() []Column {
-	return slices.DeleteFunc(slices.Clone(m.Key), func(c Column) bool { return !m.isOwnerColumn(c) })
+	return lists.Filter(m.Key, m.isOwnerColumn)
 }
 
 func (m *Mapping) isOwnerColumn(c Column) bool {
@@ -105,10 +146,16 @@ func (m *Mapping) isOwnerColumn(c Column) bool {
 	if err != nil {
 		return false
 	}
-	return slices.Contains(p.Parts, cmp.Or(c.Field, c.Name))
+	return slices.Contains(p.Parts, c.field())
 }
 
-// columnNames returns the names of rowColumns.
+// allColumns returns the columns in the order of a row's cells, which starts with the primary key.
+func (m *Mapping) allColumns() []Column {
+	primaryKey, others := m.rowColumns()
+	return slices.Concat(primaryKey, others)
+}
+
+// columnNames returns the names of allColumns.
 func (m *Mapping) columnNames() []string {
-	return lists.Map(slices.Concat(m.rowColumns()), func(c Column) string { return c.Name })
+	return lists.Map(m.allColumns(), func(c Column) string { return c.Name })
 }

@@ -110,18 +110,23 @@ func (e *Engine) GetParked(ctx context.Context, names ...string) ([]Parked, erro
 
 // exportParked converts stored records, and sets MayOverwrite from the current mappings.
 func (e *Engine) exportParked(ctx context.Context, stored []ledger.Parked) ([]Parked, error) {
-	list := lists.Map(stored, newParked)
-	if !slices.ContainsFunc(list, func(p Parked) bool { return p.Taken }) {
-		return list, nil
+	parked := lists.Map(stored, newParked)
+
+	// The retry of a dirty key reads its current value, so only a consumed entry can overwrite a newer one.
+	hasConsumed := slices.ContainsFunc(parked, func(p Parked) bool { return p.Taken })
+	if !hasConsumed {
+		return parked, nil
 	}
+
 	order, err := e.readWriteOrder(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for i := range list {
-		list[i].MayOverwrite = list[i].Taken && order.Matters(list[i].Key)
+	for i := range parked {
+		p := &parked[i]
+		p.MayOverwrite = p.Taken && order.Matters(p.Key)
 	}
-	return list, nil
+	return parked, nil
 }
 
 // readWriteOrder determines the Redis keys for which the order of writes matters, so that a late retry could overwrite
@@ -141,7 +146,8 @@ func (e *Engine) readWriteOrder(ctx context.Context) (meaning.WriteOrder, error)
 // marked. Each key stays parked until it is flushed. Keys that are already dirty or aren't parked are skipped.
 // Retrying a consumed entry can overwrite newer values. See Parked.MayOverwrite.
 func (e *Engine) RetryParked(ctx context.Context, list ...Parked) (int, error) {
-	return e.job.Ledger.RetryParked(ctx, lists.Map(list, func(p Parked) string { return p.Name() }))
+	names := lists.Map(list, func(p Parked) string { return p.Name() })
+	return e.job.Ledger.RetryParked(ctx, names)
 }
 
 // DropParked removes keys from the dead-letter queue and returns the number removed. For a consumed entry, the
@@ -152,16 +158,9 @@ func (e *Engine) RetryParked(ctx context.Context, list ...Parked) (int, error) {
 func (e *Engine) DropParked(ctx context.Context, list ...Parked) (int, error) {
 	dropped := 0
 	for chunk := range slices.Chunk(list, source.MaxKeys) {
-		var records []ledger.Parked
-		for _, p := range chunk {
-			if p.raw == "" {
-				return dropped, errors.New("flush: only what GetParked or EachParked returned can be dropped")
-			}
-			records = append(records, ledger.Parked{
-				Key:    p.Key,
-				Cause:  ledger.Cause{Entry: p.Entry, Kind: p.kind, Version: p.Version, BlocksDeletes: p.blocksDeletes},
-				Stored: p.raw,
-			})
+		records, err := recordsToDrop(chunk)
+		if err != nil {
+			return dropped, err
 		}
 		n, err := e.job.Ledger.DropParked(ctx, records)
 		if err != nil {
@@ -170,4 +169,22 @@ func (e *Engine) DropParked(ctx context.Context, list ...Parked) (int, error) {
 		dropped += n
 	}
 	return dropped, nil
+}
+
+// recordsToDrop converts parked keys back to the ledger's records, with the fields needed to drop them.
+func recordsToDrop(parked []Parked) ([]ledger.Parked, error) {
+	var records []ledger.Parked
+	for _, p := range parked {
+		if p.raw == "" {
+			return nil, errors.New("flush: only what GetParked or EachParked returned can be dropped")
+		}
+		cause := ledger.Cause{
+			Entry:         p.Entry,
+			Kind:          p.kind,
+			Version:       p.Version,
+			BlocksDeletes: p.blocksDeletes,
+		}
+		records = append(records, ledger.Parked{Key: p.Key, Cause: cause, Stored: p.raw})
+	}
+	return records, nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
@@ -108,6 +109,7 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 	if err := s.db.CheckRoutes(e.job.Routes); err != nil {
 		return nil, err
 	}
+
 	status, err := e.Status(ctx)
 	if err != nil {
 		return nil, err
@@ -116,6 +118,7 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 	if err != nil {
 		return nil, err
 	}
+
 	const defaultChanges = 10
 	found, err := e.reconciler(s.db).Plan(ctx, reconcile.PlanOptions{
 		Keys:     o.Keys,
@@ -123,49 +126,57 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 		Marks:    status.Dirty,
 		Progress: forwardProgress(o.Progress),
 	})
-	// The reconciler can return a partial plan along with an error, so err is checked again below.
 	if found == nil {
 		return nil, err
 	}
-	plan := &Plan{
-		Keys:       found.Keys,
-		Unmapped:   found.Unmapped,
-		Entries:    found.Entries,
-		Pauses:     status.Pauses,
-		WouldPause: wouldPause,
-		Tables:     lists.Map(found.Tables, exportTablePlan),
-	}
-	plan.Parked = lists.Map(found.Parked, func(p batch.Parking) Parked { return newParked(ledger.Parked{Key: p.Mark.Key, Cause: p.Cause}) })
+
+	// The reconciler can return a partial plan along with an error, and the caller gets both.
+	plan := exportPlan(found)
+	plan.Pauses = status.Pauses
+	plan.WouldPause = wouldPause
 	if err != nil {
 		return plan, err
 	}
+
 	for i, r := range e.job.Routes {
-		t := &plan.Tables[i]
-		otherEntries := t.Insert + t.Same + t.Park + t.Run + t.Drop + t.Stay
-		var warning string
-		switch {
-		case errors.Is(found.Tables[i].Problem, dialect.ErrNoTable) && !r.Create:
-			t.Problem = cmp.Or(suggestTable(ctx, s, r.Table.Name), t.Problem)
-		case t.Update > 0 || t.HasMore: // if most values would decrease, deltas may be overwriting running totals
-			warning = e.reconciler(s.db).LoweringWarning(ctx, r)
-		case otherEntries == 0: // no updates and no other entries, so the key pattern may be wrong
-			warning = e.job.ExplainNoKeys(ctx, r)
-		}
-		if warning != "" {
-			t.Warnings = append(t.Warnings, warning)
+		tableIsMissing := errors.Is(found.Tables[i].Problem, dialect.ErrNoTable)
+		if tableIsMissing && !r.Create {
+			plan.Tables[i].suggestTable(ctx, s, r.Table.Name)
+		} else {
+			e.addMappingWarning(ctx, s, r, &plan.Tables[i])
 		}
 	}
 	return plan, ctx.Err()
 }
 
-// suggestTable names the table that a misspelt name probably means, or returns "".
-func suggestTable(ctx context.Context, s *SQL, name string) string {
-	names, _ := s.db.Tables.ListTables(ctx, s.db.DB) // on error, there is no suggestion
-	likely := setting.Similar(name, names)
-	if likely == "" || likely == name {
-		return ""
+// suggestTable replaces t.Problem with a suggestion, if the name of a missing table looks like a typo.
+func (t *TablePlan) suggestTable(ctx context.Context, s *SQL, missing string) {
+	existing, _ := s.db.Tables.ListTables(ctx, s.db.DB) // on error, there is no suggestion
+	likely := setting.Similar(missing, existing)
+	if likely == "" || likely == missing {
+		return
 	}
-	return fmt.Sprintf("there is no table %q; if you meant %q, write table: %q in the mapping", name, likely, likely)
+	t.Problem = fmt.Sprintf("there is no table %q; if you meant %q, write table: %q in the mapping",
+		missing, likely, likely)
+}
+
+// addMappingWarning adds a warning to a mapping's plan if the data suggests that the mapping is wrong.
+func (e *Engine) addMappingWarning(ctx context.Context, s *SQL, r *route.Route, plan *TablePlan) {
+	mayUpdateRows := plan.Update > 0 || plan.HasMore
+	otherEntries := plan.Insert + plan.Same + plan.Park + plan.Run + plan.Drop + plan.Stay
+
+	var warning string
+	switch {
+	case mayUpdateRows:
+		// If most values would decrease, deltas may be overwriting running totals.
+		warning = e.reconciler(s.db).LoweringWarning(ctx, r)
+	case otherEntries == 0:
+		// Nothing was found, so the key pattern may be wrong.
+		warning = e.job.ExplainNoKeys(ctx, r)
+	}
+	if warning != "" {
+		plan.Warnings = append(plan.Warnings, warning)
+	}
 }
 
 // warnOfNewMappings logs a warning for each mapping that has never run and would decrease most values in a column.
@@ -175,12 +186,14 @@ func (e *Engine) warnOfNewMappings(ctx context.Context) {
 	if len(overwriting) == 0 || !canReadRows {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, job.CheckInterval)
 	defer cancel()
 	c, err := e.job.Ledger.ReadControl(ctx)
 	if err != nil { // the warning is optional, and the election that follows reports problems with Redis
 		return
 	}
+
 	for _, r := range overwriting {
 		if c.Mappings().SettingsHashes[r.Name] == r.RowsHash {
 			continue // a worker has already run the mapping with settings that produce the same rows
@@ -189,6 +202,20 @@ func (e *Engine) warnOfNewMappings(ctx context.Context) {
 			e.job.Log.Warn(warning, "table", r.Name)
 		}
 	}
+}
+
+func exportPlan(found *reconcile.Plan) *Plan {
+	return &Plan{
+		Keys:     found.Keys,
+		Unmapped: found.Unmapped,
+		Entries:  found.Entries,
+		Tables:   lists.Map(found.Tables, exportTablePlan),
+		Parked:   lists.Map(found.Parked, exportParking),
+	}
+}
+
+func exportParking(p batch.Parking) Parked {
+	return newParked(ledger.Parked{Key: p.Mark.Key, Cause: p.Cause})
 }
 
 func exportTablePlan(t reconcile.TablePlan) TablePlan {
@@ -214,15 +241,31 @@ func exportTablePlan(t reconcile.TablePlan) TablePlan {
 		Staying:          lists.Map(t.Staying, func(s reconcile.Staying) Staying { return Staying(s) }),
 	}
 	for _, c := range t.Changes {
-		columns := lists.Map(c.Columns, func(c reconcile.ColumnChange) ColumnChange { return ColumnChange(c) })
-		plan.Changes = append(plan.Changes, Change{Key: c.Key, Do: c.Do, Columns: columns, Entry: c.Entry, Row: c.Row})
+		plan.Changes = append(plan.Changes, exportChange(c))
 	}
 	if len(t.Lost) > 0 {
-		plan.Warnings = []string{fmt.Sprintf("these fields are lost, because take removes them from Redis and no column stores them: %s; "+
-			"to keep one, name it as the field of a column or value", strings.Join(lists.Map(t.Lost, strconv.Quote), ", "))}
+		plan.Warnings = []string{lostFieldsWarning(t.Lost)}
 	}
 	if t.Problem != nil {
 		plan.Problem = t.Problem.Error()
 	}
 	return plan
+}
+
+func exportChange(c reconcile.RowChange) Change {
+	return Change{
+		Key:     c.Key,
+		Do:      c.Do,
+		Columns: lists.Map(c.Columns, exportColumnChange),
+		Entry:   c.Entry,
+		Row:     c.Row,
+	}
+}
+
+func exportColumnChange(c reconcile.ColumnChange) ColumnChange { return ColumnChange(c) }
+
+func lostFieldsWarning(fields []string) string {
+	quoted := lists.Map(fields, strconv.Quote)
+	return fmt.Sprintf("these fields are lost, because take removes them from Redis and no column stores them: %s; "+
+		"to keep one, name it as the field of a column or value", strings.Join(quoted, ", "))
 }

@@ -48,7 +48,8 @@ func NewProducer(conn lockkeeper.Conn, prefix, job string) (*Producer, error) {
 // values, and leaves other fields unchanged.
 func (p *Producer) Set(ctx context.Context, key string, fieldsAndValues ...string) error {
 	if len(fieldsAndValues) == 0 || len(fieldsAndValues)%2 != 0 {
-		return fmt.Errorf("flush: set %q: got %d arguments, but expected one or more field-value pairs", key, len(fieldsAndValues))
+		return fmt.Errorf("flush: set %q: got %d arguments, but expected one or more field-value pairs",
+			key, len(fieldsAndValues))
 	}
 	_, err := p.Do(ctx, key, "HSET", fieldsAndValues...)
 	return err
@@ -76,16 +77,24 @@ func (p *Producer) Do(ctx context.Context, key, command string, args ...string) 
 	if err := checkCommand(command, args); err != nil {
 		return nil, err
 	}
+
 	reply, err := p.marker.RunCommand(ctx, p.keys.Mark(key), command, args)
 	switch {
 	case err == nil:
 		return reply, nil
 	case source.IsCrossSlot(err):
-		tag := core.HashTag(p.keys.Dirty)
-		return nil, fmt.Errorf("%w: %s %q: a producer can only change keys with the hash tag {%s}, such as %q. "+
-			"Rename the key, or write it without the producer and give its mapping a scan", ErrCluster, command, key, tag, "{"+tag+"}:"+key)
+		return nil, p.crossSlotError(command, key)
 	}
 	return nil, fmt.Errorf("flush: %s %q: %w", command, key, err)
+}
+
+// crossSlotError explains that Redis Cluster can't mark a key outside the job's hash slot.
+func (p *Producer) crossSlotError(command, key string) error {
+	tag := core.HashTag(p.keys.Dirty)
+	suggestedKey := "{" + tag + "}:" + key
+	return fmt.Errorf("%w: %s %q: a producer can only change keys with the hash tag {%s}, such as %q. "+
+		"Rename the key, or write it without the producer and give its mapping a scan",
+		ErrCluster, command, key, tag, suggestedKey)
 }
 
 // multiKeyCommands are the commands that can change other keys than the first.
@@ -98,7 +107,8 @@ var multiKeyCommands = []string{
 func checkCommand(command string, args []string) error {
 	command = strings.ToUpper(command)
 	if modifiesOtherKeys(command, args) {
-		return fmt.Errorf("flush: %s changes another key too, which would not be marked as dirty: write one key at a time", command)
+		return fmt.Errorf("flush: %s changes another key too, which would not be marked as dirty: "+
+			"write one key at a time", command)
 	}
 	return nil
 }
@@ -109,8 +119,10 @@ func modifiesOtherKeys(command string, args []string) bool {
 	case command == "DEL" || command == "UNLINK":
 		return len(args) > 0
 	case command == "SORT" || strings.HasPrefix(command, "GEORADIUS"):
-		isStoreOption := func(arg string) bool { return strings.HasPrefix(strings.ToUpper(arg), "STORE") } // or STOREDIST
 		return slices.ContainsFunc(args, isStoreOption)
 	}
 	return slices.Contains(multiKeyCommands, command)
 }
+
+// isStoreOption reports whether arg looks like STORE or STOREDIST, which write the result to another key.
+func isStoreOption(arg string) bool { return strings.HasPrefix(strings.ToUpper(arg), "STORE") }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
@@ -45,9 +46,16 @@ type reporter struct {
 	others       []Member             // the reports that were last read, which can include this worker's
 }
 
+func newReporter(j *job.Job) *reporter {
+	return &reporter{
+		ledger:  j.Ledger,
+		scanned: j.Routes.Scanned().Names(),
+		changed: make(chan struct{}, 1),
+	}
+}
+
 // startReports reports the state of this process until stop is called.
 func (r *reporter) startReports(ctx context.Context, label, config string) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
 	id := rand.Text()[:12]
 	r.mu.Lock()
 	r.me = Member{
@@ -57,52 +65,75 @@ func (r *reporter) startReports(ctx context.Context, label, config string) (stop
 		Started: time.Now().UTC().Truncate(time.Second),
 	}
 	r.mu.Unlock()
-	var reports sync.WaitGroup
-	reports.Go(func() {
-		for sent := 0; ctx.Err() == nil; sent++ {
-			r.sendReport(ctx, sent%readOthersEvery == 0)
-			_ = backoff.Sleep(ctx, reportInterval, r.changed)
-		}
-	})
+
+	ctx, cancel := context.WithCancel(ctx)
+	var loop sync.WaitGroup
+	loop.Go(func() { r.reportUntilCanceled(ctx) })
 	return func() {
 		cancel()
-		reports.Wait()
-		leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		// An empty report removes this worker from the list. If the request fails, its last report expires instead.
-		_, _ = r.ledger.ExchangeReports(leave, id, "", reportTTL)
+		loop.Wait()
+		r.removeReport(context.WithoutCancel(ctx), id)
 	}
 }
 
-// sendReport writes this worker's state to Redis. It also reads the other workers' reports if readsOthers is set or
-// this worker is failing.
-func (r *reporter) sendReport(ctx context.Context, readsOthers bool) {
+// reportUntilCanceled sends a report every reportInterval, and whenever reportSoon is called. It doesn't retry
+// a failed request, because the next report carries the same state.
+func (r *reporter) reportUntilCanceled(ctx context.Context) {
+	for sent := 0; ctx.Err() == nil; sent++ {
+		me := r.snapshot()
+		report, _ := json.Marshal(me) // it contains only strings, integers and valid times
+
+		isFailing := me.Trouble != ""
+		if isFailing || sent%readOthersEvery == 0 {
+			r.sendAndReadOthers(ctx, me.ID, string(report))
+		} else {
+			r.send(ctx, me.ID, string(report))
+		}
+		_ = backoff.Sleep(ctx, reportInterval, r.changed)
+	}
+}
+
+// snapshot returns this worker's current state. The result shares its slices with r.me and is read without the
+// mutex, so those slices must be replaced instead of edited in place.
+func (r *reporter) snapshot() Member {
 	r.mu.Lock()
 	me := r.me
 	me.ScanDelays = make(map[string]time.Duration)
+	// Even a standby lists its scanned mappings, so that AwaitScans knows that it will scan.
 	for _, name := range r.scanned {
-		me.ScanDelays[name] = 0 // even a standby lists these, so that AwaitScans knows that it will scan
+		me.ScanDelays[name] = 0
 	}
 	for name, due := range r.scanDue {
 		me.ScanDelays[name] = max(0, time.Since(due))
 	}
 	r.mu.Unlock()
+
 	me.Discarded = r.discards.Fields()
-	text, _ := json.Marshal(me) // it contains only strings, integers and valid times
-	var maxAge time.Duration    // zero reads no reports
-	if readsOthers || me.Trouble != "" {
-		maxAge = reportTTL
-	}
-	reports, err := r.ledger.ExchangeReports(ctx, me.ID, string(text), maxAge)
+	return me
+}
+
+// send stores a report without reading the other workers'.
+func (r *reporter) send(ctx context.Context, id, report string) {
+	_, _ = r.ledger.ExchangeReports(ctx, id, report, 0)
+}
+
+// sendAndReadOthers stores a report, and refreshes r.others in the same request.
+func (r *reporter) sendAndReadOthers(ctx context.Context, id, report string) {
+	reports, err := r.ledger.ExchangeReports(ctx, id, report, reportTTL)
 	if err != nil {
-		return // the next report carries the same state
-	}
-	if maxAge == 0 {
 		return
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.others = parseMembers(reports)
+}
+
+// removeReport removes this worker from the job's status. If the request fails, its report expires instead.
+func (r *reporter) removeReport(ctx context.Context, id string) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_, _ = r.ledger.ExchangeReports(ctx, id, "", reportTTL)
 }
 
 func (r *reporter) reportSoon() { job.Signal(r.changed) }
@@ -115,22 +146,39 @@ func (r *reporter) update(change func(me *Member)) {
 	r.reportSoon()
 }
 
-// setEpoch records the start of an epoch, or its end if epoch is 0.
-func (r *reporter) setEpoch(epoch int64) {
-	r.update(func(me *Member) {
-		me.Epoch = epoch
-		me.Backlogs = nil
-		me.Follow = nil
-		r.scanDue = make(map[string]time.Time)
-		if epoch != 0 { // scans from an earlier epoch don't count
-			me.Scans = nil
-			me.ScanRequest = 0
-			me.CheckRequest = 1 // 0 would mean an older release, which doesn't answer check requests
-			for _, name := range r.scanned {
-				r.scanDue[name] = time.Now()
-			}
-		}
-	})
+// beginEpoch records that this worker has become active.
+func (r *reporter) beginEpoch(epoch int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.clearEpochLocked()
+	r.me.Epoch = epoch
+
+	// Scans from an earlier epoch don't count, so all are due now.
+	r.me.Scans = nil
+	r.me.ScanRequest = 0
+	for _, name := range r.scanned {
+		r.scanDue[name] = time.Now()
+	}
+
+	// Start at 1, because 0 identifies an older release, which doesn't answer check requests.
+	r.me.CheckRequest = 1
+	r.reportSoon()
+}
+
+// endEpoch records that this worker is a standby again.
+func (r *reporter) endEpoch() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.clearEpochLocked()
+	r.reportSoon()
+}
+
+// clearEpochLocked clears the state that only an active worker has. The caller holds r.mu.
+func (r *reporter) clearEpochLocked() {
+	r.me.Epoch = 0
+	r.me.Backlogs = nil
+	r.me.Follow = nil
+	r.scanDue = make(map[string]time.Time)
 }
 
 // RecordScanRequest records the latest scan request that has been completed.
@@ -172,10 +220,12 @@ func (r *reporter) MoveScanDue(name string, next time.Time) {
 func (r *reporter) RecordBacklog(backlog scan.Backlog) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// Edit a copy, because sendReport may still be reading the original.
-	others := slices.DeleteFunc(slices.Clone(r.me.Backlogs), func(b Backlog) bool { return b.Table == backlog.Table })
-	r.me.Backlogs = append(others, Backlog(backlog))
-	slices.SortFunc(r.me.Backlogs, func(a, b Backlog) int { return cmp.Compare(a.Table, b.Table) })
+
+	backlogs := lists.Filter(r.me.Backlogs, func(b Backlog) bool { return b.Table != backlog.Table })
+	backlogs = append(backlogs, Backlog(backlog))
+	slices.SortFunc(backlogs, func(a, b Backlog) int { return cmp.Compare(a.Table, b.Table) })
+	r.me.Backlogs = backlogs
+
 	if backlog.Entries > 0 {
 		r.scanDue[backlog.Table] = time.Now()
 	}
@@ -204,40 +254,49 @@ func (r *reporter) RecordBatch(stats worker.Stats) {
 func (r *reporter) RecordPass(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.me.setTrouble(nil)
+	r.me.clearTrouble()
 	r.redisRefused = false
 	if err == nil {
 		r.me.LastPass = time.Now().UTC().Truncate(time.Millisecond)
 		return
 	}
-	if errors.Is(err, ErrPaused) || errors.Is(err, worker.ErrLoadClaimed) {
-		return // the status already shows a pause or a running load
+	if isExpectedInterruption(err) {
+		return
 	}
-	fenced := errors.Is(err, sqlfence.ErrFenced)
-	if errors.Is(err, context.Canceled) && !fenced {
-		return // the epoch ended normally
-	}
+
 	r.me.setTrouble(err)
 	r.redisRefused = source.IsRefusal(err)
-	if fenced {
+	if errors.Is(err, sqlfence.ErrFenced) {
 		r.me.Refused++
 	}
 }
 
-// recordCheck records the result of a readiness check.
-func (r *reporter) recordCheck(err error) {
+// isExpectedInterruption reports whether a pass was stopped by a pause or a load, which the status already
+// shows, or by the normal end of its epoch.
+func isExpectedInterruption(err error) bool {
+	if errors.Is(err, ErrPaused) || errors.Is(err, worker.ErrLoadClaimed) {
+		return true
+	}
+	return errors.Is(err, context.Canceled) && !errors.Is(err, sqlfence.ErrFenced)
+}
+
+// recordReadiness records the result of a readiness check.
+func (r *reporter) recordReadiness(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.me.Ready = err == nil
-	if r.me.Epoch != 0 {
+	if !r.me.isStandby() {
 		return // the active worker reports the errors of its passes instead
 	}
-	switch {
-	case err != nil:
+
+	if err != nil {
 		r.me.setTrouble(err)
 		r.redisRefused = false
-	case !r.redisRefused: // a refusal by Redis is reported until a pass succeeds
-		r.me.setTrouble(nil)
+		return
+	}
+	// A readiness check doesn't send the commands of a pass, so it can't show that Redis accepts them again.
+	if !r.redisRefused {
+		r.me.clearTrouble()
 	}
 }
 
@@ -245,7 +304,12 @@ func (r *reporter) recordCheck(err error) {
 func (r *reporter) StandbyIsReady() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.ContainsFunc(r.others, func(m Member) bool { return m.ID != r.me.ID && m.Ready && m.Epoch == 0 && m.Age < MemberTimeout })
+	for _, other := range r.others {
+		if other.ID != r.me.ID && other.isAlive() && other.isStandby() && other.Ready {
+			return true
+		}
+	}
+	return false
 }
 
 // ForgetScan discards a mapping's last scan result, so that the status shows only that a scan is due.
@@ -255,7 +319,7 @@ func (r *reporter) ForgetScan(name string) {
 	})
 }
 
-// scansExcept returns a copy of scans without the result of the named mapping. sendReport may still be reading the original.
+// scansExcept returns a copy of scans without the result of the named mapping.
 func scansExcept(scans []ScanResult, name string) []ScanResult {
-	return slices.DeleteFunc(slices.Clone(scans), func(s ScanResult) bool { return s.Table == name })
+	return lists.Filter(scans, func(s ScanResult) bool { return s.Table != name })
 }

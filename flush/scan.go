@@ -48,20 +48,39 @@ func (e *Engine) AwaitScans(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	unscanned := slices.DeleteFunc(e.job.Routes.Scanned(), func(r *route.Route) bool {
-		return slices.ContainsFunc(scanned, func(s ScanResult) bool { return s.Table == r.Name })
-	})
-	if len(unscanned) == 0 {
+
+	// This process handles the mappings that no worker has scanned.
+	var consuming, copying route.Routes
+	for _, r := range e.job.Routes.Scanned() {
+		if hasResultFor(scanned, r.Name) {
+			continue
+		}
+		if r.Take {
+			consuming = append(consuming, r)
+		} else {
+			copying = append(copying, r)
+		}
+	}
+	if len(consuming) == 0 && len(copying) == 0 {
 		return nil
 	}
-	if unscanned.Takes() {
-		if err := e.checkNothingToTake(ctx, unscanned.Filter(func(r *route.Route) bool { return r.Take })); err != nil {
+
+	// Any process can mark keys as dirty, but only the active worker can consume entries.
+	if len(consuming) > 0 {
+		if err := e.checkNothingToTake(ctx, consuming); err != nil {
+			return err
+		}
+		if err := e.checkAllTakenIsWritten(ctx); err != nil {
 			return err
 		}
 	}
 	const marksDeletes = false
-	_, err = e.finder.ScanOnce(ctx, unscanned.Filter(func(r *route.Route) bool { return !r.Take }), marksDeletes)
+	_, err = e.finder.ScanOnce(ctx, copying, marksDeletes)
 	return err
+}
+
+func hasResultFor(results []ScanResult, mapping string) bool {
+	return slices.ContainsFunc(results, func(s ScanResult) bool { return s.Table == mapping })
 }
 
 // A stalledError explains why a scan can't make progress. It matches ErrScanFailed.
@@ -71,99 +90,63 @@ func (e stalledError) Error() string { return "flush: " + string(e) }
 
 func (stalledError) Unwrap() error { return ErrScanFailed }
 
-// checkNothingToTake returns an error if take mappings have entries that haven't been consumed or written yet.
-func (e *Engine) checkNothingToTake(ctx context.Context, taken route.Routes) error {
-	notTaken := func(key string) error {
-		return stalledError(fmt.Sprintf("no worker is active to consume keys such as %q", key))
-	}
-	// Most Redis keys disappear once consumed, so any that exists has entries. Streams and KeepKeys counters remain,
-	// so their contents must be read.
-	removedWhenTaken := taken.Filter(func(r *route.Route) bool { return !r.StaysWhenTaken() })
-	err := e.job.WalkKeys(ctx, removedWhenTaken, func(_ int, keys []string, _ float64) error {
-		return notTaken(keys[0])
+// checkNothingToTake returns an error if Redis has entries for the given Take mappings.
+func (e *Engine) checkNothingToTake(ctx context.Context, routes route.Routes) error {
+	// Most Redis keys disappear once consumed, so any that exists has entries.
+	disappearing := routes.Filter(func(r *route.Route) bool { return !r.StaysWhenTaken() })
+	err := e.job.WalkKeys(ctx, disappearing, func(_ int, keys []string, _ float64) error {
+		return unconsumedError(keys[0])
 	})
 	if err != nil {
 		return err
 	}
-	key, err := e.reconciler(nil).FindUntaken(ctx, taken.Filter((*route.Route).StaysWhenTaken))
+
+	// Streams and KeepKeys counters stay in Redis, so their contents must be read. That needs no database.
+	staying := routes.Filter((*route.Route).StaysWhenTaken)
+	key, err := e.reconciler(nil).FindUntaken(ctx, staying)
 	if err != nil {
 		return err
 	}
 	if key != "" {
-		return notTaken(key)
+		return unconsumedError(key)
 	}
+	return nil
+}
+
+func unconsumedError(redisKey string) error {
+	return stalledError(fmt.Sprintf("no worker is active to consume keys such as %q", redisKey))
+}
+
+// checkAllTakenIsWritten returns an error if consumed entries are staged, or are waiting for their rows.
+func (e *Engine) checkAllTakenIsWritten(ctx context.Context) error {
 	hasStaged, err := take.HasStaged(ctx, e.job)
 	if err != nil {
 		return err
 	}
-	// Entries that are staged or waiting for their rows (Busy) take precedence over an error from Status.
-	s, err := e.Status(ctx)
-	if hasStaged || s.Busy > 0 {
+
+	// Unwritten entries take precedence over an error from Status.
+	status, statusErr := e.Status(ctx)
+	if hasStaged || status.Busy > 0 {
 		return stalledError("no worker is active to write the consumed entries")
 	}
-	return err
+	return statusErr
 }
 
-// explainStall returns an error if the scans can't finish until an operator acts. A halt blocks all scans, but a pause
-// blocks only those of Take mappings.
-func (e *Engine) explainStall(s *Status, progress flushstate.Progress) error {
-	if halt := progress.LastingHalt(e.cfg.AcceptEmpty); halt != nil {
-		return haltError(halt.Reason)
-	}
-	pause := progress.LastingPause(func(table string) bool {
-		paused, _ := e.job.Routes.Named(table)
-		return paused.Takes()
-	})
-	if pause == nil {
-		return nil
-	}
-	p := s.Pauses[pause.Index]
-	return stalledError(fmt.Sprintf("%s is paused by %s (%s)", cmp.Or(p.Table, e.cfg.Job), p.By, p.Reason))
-}
-
-// awaitWorkerScans requests scans from the active worker and returns their results, or nil if no worker accepts the
-// request. Requests have increasing sequence numbers. A worker reports the latest request that it has scanned for,
-// and the latest that it has run a check for, which compares Redis with the database.
+// awaitWorkerScans requests scans from the active worker, and returns their results. There are none if no worker
+// accepts the request.
 func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
-	var request int64 // 0 until it is sent
-	// Consumed entries may still be waiting for their rows when the scans end. This records the last such entry, so that
-	// later ones don't prolong the wait.
-	lastBusyID := int64(math.MaxInt64)
-	lastActiveAt := time.Now()
+	request := &scanRequest{
+		engine:       e,
+		lastActiveAt: time.Now(),
+		lastEntryID:  math.MaxInt64,
+	}
 	for {
-		s, err := e.Status(ctx)
+		done, err := request.poll(ctx)
 		if err != nil {
 			return nil, err
 		}
-		progress := s.judgeProgress()
-		if err := e.explainStall(&s, progress); err != nil {
-			return nil, err
-		}
-		worker, isActive := findWorker(&s, progress)
-		if isActive {
-			lastActiveAt = time.Now()
-		}
-		hasScans := len(worker.ScanDelays) > 0                 // it lists every scanned mapping, overdue or not
-		supportsChecks := isActive && worker.CheckRequest != 0 // older versions make no checks, and report 0
-		nobodyWillAnswer := (!hasScans && !supportsChecks) || time.Since(lastActiveAt) > MemberTimeout
-		owesCheck := supportsChecks && worker.CheckRequest < request
-		isPastCheck := isActive && request != 0 && !owesCheck
-		switch {
-		case nobodyWillAnswer:
-			return nil, checkNoRewrite(&s)
-		case isPastCheck && !hasScans:
-			return nil, nil
-		case isPastCheck && worker.ScanRequest >= request: // the scans are done, but their entries may wait for locked rows
-			lastBusyID = min(lastBusyID, s.busyEntries.LastID)
-			onlyLaterEntriesWait := s.busyEntries.FirstID > lastBusyID
-			if s.Busy == 0 || onlyLaterEntriesWait {
-				return worker.Scans, explainFailedScan(worker.Scans, progress)
-			}
-		case request == 0 || s.scanRequest < request: // the request hasn't been sent, or a failover lost it
-			request, err = e.job.Ledger.RequestScan(ctx)
-			if err != nil {
-				return nil, err
-			}
+		if done {
+			return request.results, nil
 		}
 		if err := sleep(ctx, scanPoll); err != nil {
 			return nil, err
@@ -171,22 +154,108 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 	}
 }
 
-func checkNoRewrite(s *Status) error {
-	if s.Rewriting {
-		return stalledError("the database was restored from an older snapshot, and no worker is active to rewrite all keys")
+// A scanRequest asks the active worker, which may be in another process, for two things: a check, which compares
+// Redis with the database, and a scan of each mapping. Redis gives each request a sequence number, and the
+// worker answers by reporting that number in Member.CheckRequest and Member.ScanRequest.
+type scanRequest struct {
+	engine       *Engine
+	number       int64
+	lastActiveAt time.Time    // when an active worker was last seen, or else when the wait began
+	lastEntryID  int64        // the newest consumed entry to wait for; unlimited until the scans end
+	results      []ScanResult // set when the worker has answered
+}
+
+func (r *scanRequest) isSent() bool { return r.number != 0 }
+
+// poll reads the job's status, sends the request if necessary, and reports whether the wait is over.
+func (r *scanRequest) poll(ctx context.Context) (done bool, err error) {
+	status, err := r.engine.Status(ctx)
+	if err != nil {
+		return false, err
+	}
+	progress := status.progress()
+	if err := r.engine.checkNotStalled(&status, progress); err != nil {
+		return false, err
+	}
+
+	worker, isActive := findWorker(&status, progress)
+	if isActive {
+		r.lastActiveAt = time.Now()
+	}
+	willAnswer := worker.runsScans() || (isActive && worker.runsChecks())
+	if !willAnswer || time.Since(r.lastActiveAt) > MemberTimeout {
+		return true, checkNoRewrite(&status)
+	}
+
+	if !isActive || !r.isAnsweredBy(&worker) {
+		return false, r.sendIfMissing(ctx, &status)
+	}
+	if !worker.runsScans() {
+		return true, nil
+	}
+
+	// The scans are done, but entries that they consumed may still be waiting for locked or missing rows. Wait
+	// for those, but not for entries that are consumed later.
+	r.lastEntryID = min(r.lastEntryID, status.busyEntries.LastID)
+	if status.Busy != 0 && status.busyEntries.FirstID <= r.lastEntryID {
+		return false, nil
+	}
+	r.results = worker.Scans
+	return true, checkScanResults(worker.Scans, progress)
+}
+
+// isAnsweredBy reports whether the active worker has done each part of the request that applies to it.
+func (r *scanRequest) isAnsweredBy(worker *Member) bool {
+	owesCheck := worker.runsChecks() && worker.CheckRequest < r.number
+	owesScans := worker.runsScans() && worker.ScanRequest < r.number
+	return r.isSent() && !owesCheck && !owesScans
+}
+
+// sendIfMissing sends the request for the first time, or again if Redis has lost it in a failover.
+func (r *scanRequest) sendIfMissing(ctx context.Context, status *Status) (err error) {
+	if r.isSent() && status.scanRequest >= r.number {
+		return nil
+	}
+	r.number, err = r.engine.job.Ledger.RequestScan(ctx)
+	return err
+}
+
+// checkNotStalled returns an error if the scans can't finish until an operator acts. A halt blocks all scans,
+// but a pause blocks only those of Take mappings.
+func (e *Engine) checkNotStalled(status *Status, progress flushstate.Progress) error {
+	if halt := progress.LastingHalt(e.cfg.AcceptEmpty); halt != nil {
+		return haltError(halt.Reason)
+	}
+
+	usesTake := func(mapping string) bool {
+		routes, _ := e.job.Routes.Named(mapping)
+		return routes.Takes()
+	}
+	obstacle := progress.LastingPause(usesTake)
+	if obstacle == nil {
+		return nil
+	}
+	pause := status.Pauses[obstacle.Index]
+	mappingOrJob := cmp.Or(pause.Table, e.cfg.Job)
+	return stalledError(fmt.Sprintf("%s is paused by %s (%s)", mappingOrJob, pause.By, pause.Reason))
+}
+
+func checkNoRewrite(status *Status) error {
+	if status.Rewriting {
+		return stalledError(
+			"the database was restored from an older snapshot, and no worker is active to rewrite all keys")
 	}
 	return nil
 }
 
-// explainFailedScan returns the error of the first of the worker's scans that has failed or was refused, or nil.
-func explainFailedScan(scans []ScanResult, progress flushstate.Progress) error {
-	failed := progress.Find(flushstate.ScanFailed)
-	refused := progress.Find(flushstate.ScanRefused)
-	switch {
-	case failed != nil:
-		return fmt.Errorf("%w: table %s: %s", ErrScanFailed, failed.Table, scans[failed.Index].Trouble)
-	case refused != nil:
-		return &ScanRefusedError{Table: refused.Table, Keys: scans[refused.Index].Keys, Gone: scans[refused.Index].Gone}
+// checkScanResults returns an error if one of the worker's scans has failed, or has refused to delete rows.
+func checkScanResults(results []ScanResult, progress flushstate.Progress) error {
+	if failed := progress.Find(flushstate.ScanFailed); failed != nil {
+		return fmt.Errorf("%w: table %s: %s", ErrScanFailed, failed.Table, results[failed.Index].Trouble)
+	}
+	if refused := progress.Find(flushstate.ScanRefused); refused != nil {
+		result := results[refused.Index]
+		return &ScanRefusedError{Table: refused.Table, Keys: result.Keys, Gone: result.Gone}
 	}
 	return nil
 }

@@ -12,6 +12,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
+// The worker describes what one Redis key or entry writes as a batch.Change, but a custom Term receives a Row.
+// If that Term wraps the SQL sink, the Rows come back, possibly edited, and are converted to changes again.
+//
+// The two differ in where they keep the cells that come from the Redis key's name. For the set tags:7:
+//
+//	batch.Change{Cells: [7], Set: [[7 "go"] [7 "sql"]]}
+//	Row{Key: [7], Children: [["go"] ["sql"]]}
+
 // writerOf returns the write function for term. The built-in SQL term skips the conversion to public rows.
 func writerOf(term Term, mappings []Mapping) worker.WriteFunc {
 	if own, ok := term.(*sqlTerm); ok {
@@ -26,30 +34,35 @@ func writerOf(term Term, mappings []Mapping) worker.WriteFunc {
 	}
 }
 
-// exportRow converts an internal row to the Row that a Term receives, given the engine's mappings.
-func exportRow(origin *batch.Change, mappings []Mapping) Row {
-	r := origin.Route
+// exportRow converts a change to the Row that a Term receives, given the engine's mappings.
+func exportRow(change *batch.Change, mappings []Mapping) Row {
+	r := change.Route
 	if r == route.Unmapped {
-		return Row{Mapping: &Mapping{}, origin: origin}
+		return Row{Mapping: &Mapping{}, origin: change}
 	}
-	parent := r.Table.ParentWidth // the number of leading cells that come from the Redis key's name
+
+	keyWidth := r.Table.ParentWidth
 	row := Row{
-		Mapping: &mappings[r.Rank], // Rank is the mapping's position in the job
-		Key:     origin.Cells[:parent:parent],
-		Delete:  origin.IsDelete,
-		origin:  origin,
+		Mapping: &mappings[r.Rank],
+		Key:     slices.Clip(change.Cells[:keyWidth]),
+		Delete:  change.IsDelete,
+		origin:  change,
 	}
 	if row.Delete {
 		return row
 	}
+
+	hasOneTableRow := keyWidth == len(r.Table.Key)
 	switch {
-	case r.HasPath: // Each.Path yields complete table rows, one per JSON element
+	case r.HasPath:
+		// Each.Path yields one table row per JSON element, each with its full primary key.
 		row.Key = nil
-		row.Children = origin.Set
-	case parent == len(r.Table.Key): // the Redis key has a single row
-		row.Values = origin.Cells[parent:]
+		row.Children = change.Set
+	case hasOneTableRow:
+		row.Values = change.Cells[keyWidth:]
 	default:
-		row.Children = lists.Map(origin.TableRows(), func(cells []any) []any { return cells[parent:] })
+		withoutKey := func(cells []any) []any { return cells[keyWidth:] }
+		row.Children = lists.Map(change.TableRows(), withoutKey)
 	}
 	return row
 }
@@ -63,54 +76,77 @@ type sqlTerm struct {
 // Write implements Term for a sink that wraps this one, and may have edited the rows.
 func (t *sqlTerm) Write(ctx context.Context, number int64, rows []Row) error {
 	var edited []batch.Change
-	var origins []*batch.Change // origins[i] is the engine's row that edited[i] came from
+	var origins []*batch.Change // origins[i] is the worker's change that edited[i] came from
 	for i := range rows {
-		edited = rows[i].appendImported(edited)
-		for len(origins) < len(edited) { // once for each row that was just appended
+		before := len(edited)
+		edited = rows[i].appendChanges(edited)
+		for range edited[before:] {
 			origins = append(origins, rows[i].origin)
 		}
 	}
+
 	err := t.writer.Write(ctx, number, edited)
-	// Copy the results back. An original row may have become several rows, and it waits if any of them does.
+	copyResults(origins, edited)
+	return err
+}
+
+// copyResults passes the result of each edited change back to its origin, where the worker reads it. An origin
+// may have become several changes, and it has to wait for a retry if any of them does.
+func copyResults(origins []*batch.Change, edited []batch.Change) {
+	// Clear any Waiting that is left from an earlier attempt.
 	for _, origin := range origins {
-		origin.TableResult = batch.Written // so that the next loop doesn't see a Waiting from an earlier attempt
+		origin.TableResult = batch.Written
 	}
 	for i, origin := range origins {
 		if origin.TableResult != batch.Waiting {
 			origin.TableResult = edited[i].TableResult
 		}
 	}
-	return err
 }
 
-// appendImported is the inverse of exportRow. A Term may have edited a mirror's row, so it can yield any number of
-// table rows, including none.
-func (r *Row) appendImported(changes []batch.Change) []batch.Change {
+// appendChanges is the inverse of exportRow. A Term may have edited r, so it can yield any number of changes.
+func (r *Row) appendChanges(changes []batch.Change) []batch.Change {
 	change := *r.origin
 	change.Cells = r.Key
 	change.Set = nil
 	change.IsDelete = r.Delete
-	tableRows := r.Children
-	// Without Values and Children, a mirror has no table rows. Any other mapping has one, which consists of only its key.
-	isSingleRow := r.Values != nil || (r.Children == nil && !change.Route.IsMirror)
-	if isSingleRow {
-		tableRows = [][]any{r.Values}
-	}
-	tableRows = lists.Map(tableRows, func(cells []any) []any { return slices.Concat(r.Key, cells) })
+
 	switch {
 	case change.IsDelete:
 		return append(changes, change)
+
 	case change.Route.HasPath:
+		// Set must not be nil even without children, because a nil Set means that Cells is the only table row.
+		change.Set = append([][]any{}, r.Children...)
 		change.Cells = r.origin.Cells
-		change.Set = append([][]any{}, r.Children...) // never nil, because a nil Set means that Cells is the only row
 		return append(changes, change)
-	case change.Route.ReplacesSet: // the table rows together replace all rows of the Redis key
-		change.Set = tableRows
+
+	case change.Route.ReplacesSet:
+		// One change replaces all table rows of the Redis key.
+		change.Set = r.tableRows()
 		return append(changes, change)
 	}
-	for _, cells := range tableRows {
+
+	for _, cells := range r.tableRows() {
 		change.Cells = cells
 		changes = append(changes, change)
 	}
 	return changes
+}
+
+// tableRows returns the complete table rows that r holds, each starting with r.Key.
+func (r *Row) tableRows() [][]any {
+	withKey := func(cells []any) []any { return slices.Concat(r.Key, cells) }
+	if r.Values != nil {
+		return [][]any{withKey(r.Values)}
+	}
+	if r.Children != nil {
+		return lists.Map(r.Children, withKey)
+	}
+
+	// Without Values and Children, a mirror has no table rows. Any other mapping writes just the primary key.
+	if r.origin.Route.IsMirror {
+		return nil
+	}
+	return [][]any{withKey(nil)}
 }

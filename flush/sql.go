@@ -3,7 +3,6 @@ package flush
 import (
 	"context"
 	"database/sql"
-	"errors"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -31,10 +30,11 @@ func NewSQL(db *sql.DB, d sqlfence.Dialect, mappings []Mapping) (*SQL, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(checkAll(mappings)...); err != nil {
+	if err := checkAll(mappings); err != nil {
 		return nil, err
 	}
-	s := &SQL{&sink.SQL{
+
+	s := &SQL{db: &sink.SQL{
 		DB:         db,
 		Fence:      fence,
 		Tables:     tables,

@@ -102,6 +102,7 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
+
 	control := stored.Control
 	s := Status{
 		Parked:       stored.Parked,
@@ -170,12 +171,16 @@ func (s *Status) setDirtyKeys(stored ledger.Status, routes route.Routes) {
 
 // setBacklogs sets the backlogs of the Take mappings, and includes their age in s.Oldest.
 func (s *Status) setBacklogs(control ledger.Control) {
-	if active := s.judgeProgress().Worker; active >= 0 { // an index into s.Members, or -1
-		s.Backlogs = slices.Clone(s.Members[active].Backlogs)
+	if active, ok := s.activeWorker(); ok {
+		s.Backlogs = slices.Clone(active.Backlogs)
 	}
-	if count := control.EntryCount(); count.Epoch == s.Epoch { // an earlier worker's count may be stale
+
+	// Status reads only Redis, so the active worker publishes a count of the consumed entries that are stored in
+	// the database. A count from an earlier epoch may be stale.
+	if count := control.EntryCount(); count.Epoch == s.Epoch {
 		s.addEntryCount(count, control.ReadAt())
 	}
+
 	for _, backlog := range s.Backlogs {
 		s.Oldest = max(s.Oldest, backlog.Oldest)
 	}
@@ -185,28 +190,36 @@ func (s *Status) setBacklogs(control ledger.Control) {
 // count toward the backlog.
 func (s *Status) addEntryCount(count ledger.EntryCount, now time.Time) {
 	s.Parked += count.Unlisted
-	for _, table := range slices.Sorted(maps.Keys(count.Busy)) {
-		busy := count.Busy[table]
-		backlog := s.findOrAddBacklog(table)
-		backlog.Entries += busy.Entries
-		// An entry's ID is also a Unix time in microseconds.
-		backlog.Oldest = max(backlog.Oldest, now.Sub(time.UnixMicro(busy.FirstID)))
+	for _, mapping := range slices.Sorted(maps.Keys(count.Busy)) {
+		busy := count.Busy[mapping]
+		s.addBusyEntries(busy)
 
-		s.Busy += busy.Entries
-		if s.busyEntries.FirstID == 0 || busy.FirstID < s.busyEntries.FirstID {
-			s.busyEntries.FirstID = busy.FirstID
-		}
-		s.busyEntries.LastID = max(s.busyEntries.LastID, busy.LastID)
+		// An entry's ID is also a Unix time in microseconds.
+		age := now.Sub(time.UnixMicro(busy.FirstID))
+		backlog := s.findOrAddBacklog(mapping)
+		backlog.Entries += busy.Entries
+		backlog.Oldest = max(backlog.Oldest, age)
 	}
 }
 
-func (s *Status) findOrAddBacklog(table string) *Backlog {
+// addBusyEntries adds one mapping's waiting entries to the job's count and range of IDs.
+func (s *Status) addBusyEntries(busy ledger.BusyList) {
+	s.Busy += busy.Entries
+
+	rangeIsEmpty := s.busyEntries.FirstID == 0
+	if rangeIsEmpty || busy.FirstID < s.busyEntries.FirstID {
+		s.busyEntries.FirstID = busy.FirstID
+	}
+	s.busyEntries.LastID = max(s.busyEntries.LastID, busy.LastID)
+}
+
+func (s *Status) findOrAddBacklog(mapping string) *Backlog {
 	for i := range s.Backlogs {
-		if s.Backlogs[i].Table == table {
+		if s.Backlogs[i].Table == mapping {
 			return &s.Backlogs[i]
 		}
 	}
-	s.Backlogs = append(s.Backlogs, Backlog{Table: table})
+	s.Backlogs = append(s.Backlogs, Backlog{Table: mapping})
 	return &s.Backlogs[len(s.Backlogs)-1]
 }
 
@@ -217,17 +230,21 @@ func (e *Engine) setMappings(s *Status, recorded ledger.Mappings) {
 		s.Mappings = countMappings(e.job.Routes)
 		return
 	}
-	s.Mappings = MappingCounts{
-		All:      len(recorded.SettingsHashes), // one hash per mapping
-		Taking:   len(recorded.TakePatterns),
-		NeedLoad: len(recorded.SettingsHashes) - len(recorded.TakePatterns), // assumes that all the others need one
+
+	// Prefer the newest worker's report. There may be no worker, and older releases report no counts.
+	s.Mappings = estimateMappingCounts(recorded)
+	if len(s.Members) > 0 {
+		newest := slices.MaxFunc(s.Members, func(a, b Member) int { return a.Started.Compare(b.Started) })
+		s.Config = newest.Config
+		s.Mappings = cmp.Or(newest.Mappings, s.Mappings)
 	}
-	if len(s.Members) == 0 {
-		return
-	}
-	newest := slices.MaxFunc(s.Members, func(a, b Member) int { return a.Started.Compare(b.Started) })
-	s.Config = newest.Config
-	s.Mappings = cmp.Or(newest.Mappings, s.Mappings) // older workers report no counts
+}
+
+// estimateMappingCounts counts the mappings recorded in Redis, assuming that all without Take need a load.
+func estimateMappingCounts(recorded ledger.Mappings) MappingCounts {
+	all := len(recorded.SettingsHashes)
+	taking := len(recorded.TakePatterns)
+	return MappingCounts{All: all, Taking: taking, NeedLoad: all - taking}
 }
 
 func countMappings(routes route.Routes) MappingCounts {
@@ -254,6 +271,7 @@ func (e *Engine) findSuccessor(ctx context.Context, s *Status, control ledger.Co
 	if successor == "" || s.Parked > 0 || s.Unaged > 0 {
 		return "", nil
 	}
+
 	hasMarks, err := e.job.Ledger.HasApplicationMarks(ctx)
 	if err != nil {
 		return "", err

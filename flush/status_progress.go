@@ -8,9 +8,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// judgeProgress returns what is blocking the job, except for reasons that depend on its lock.
-func (s *Status) judgeProgress() flushstate.Progress {
+// progress returns which worker is active, and the obstacles that keep the job from flushing, such as a halt, a
+// pause or a failed scan. It omits those that depend on the job's lock, which a Status doesn't describe.
+func (s *Status) progress() flushstate.Progress {
 	return flushstate.JudgeFlush(s.Facts())
+}
+
+// activeWorker returns the active worker, if there is one.
+func (s *Status) activeWorker() (Member, bool) {
+	index := s.progress().Worker
+	if index < 0 {
+		return Member{}, false
+	}
+	return s.Members[index], true
 }
 
 // Facts lets the lockkeeper command and the dashboard derive the job's state from the same input as this package.
@@ -51,12 +61,13 @@ func scanFacts(scan ScanResult) flushstate.ScanFacts {
 	}
 }
 
-// listScanned returns the mappings whose changes a running worker will find by scanning.
-func (s *Status) listScanned() []string {
-	progress := s.judgeProgress()
+// scannedMappings returns the mappings whose changes a running worker will find by scanning.
+func (s *Status) scannedMappings() []string {
+	progress := s.progress()
 	if progress.AwaitsLoad() { // the whole job is halted, or a load is running
 		return nil
 	}
+
 	member, _ := findWorker(s, progress)
 	scanned := maps.Clone(member.ScanDelays)
 	for _, obstacle := range progress.Obstacles { // such as a pause or a failed scan

@@ -81,14 +81,15 @@ func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verifie
 	if err := s.db.CheckRoutes(e.job.Routes); err != nil {
 		return nil, err
 	}
-	isFraction := o.Deletes >= 0 && o.Deletes <= 1
-	if o.Sample < 0 || !isFraction || (o.Deletes > 0 && !o.Repair) {
-		return nil, errors.New("flush: verify: Sample can't be negative, and Deletes must be a fraction from 0 to 1 and requires Repair")
+	if err := o.check(); err != nil {
+		return nil, err
 	}
+
 	status, err := e.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	const defaultDifferences = 20
 	found, err := e.reconciler(s.db).Verify(ctx, routes, reconcile.VerifyOptions{
 		Sample:      o.Sample,
@@ -96,9 +97,18 @@ func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verifie
 		Repair:      o.Repair,
 		Deletes:     o.Deletes,
 		Progress:    forwardProgress(o.Progress),
-		Scanned:     status.listScanned(),
+		Scanned:     status.scannedMappings(),
 	})
 	return lists.Map(found, exportVerified), err
+}
+
+func (o *VerifyOptions) check() error {
+	deletesWithoutRepair := o.Deletes > 0 && !o.Repair
+	if o.Sample < 0 || !isFraction(o.Deletes) || deletesWithoutRepair {
+		return errors.New("flush: verify: Sample can't be negative, " +
+			"and Deletes must be a fraction from 0 to 1 and requires Repair")
+	}
+	return nil
 }
 
 func exportVerified(v reconcile.Verified) Verified {

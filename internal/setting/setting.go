@@ -58,14 +58,6 @@ func (p Place) Errorf(format string, args ...any) error {
 	return &Error{p, err}
 }
 
-// RefuseIf is Errorf if a rule is broken, and otherwise returns nil.
-func (p Place) RefuseIf(isBroken bool, format string, args ...any) error {
-	if !isBroken {
-		return nil
-	}
-	return p.Errorf(format, args...)
-}
-
 // PlaceOf returns the place of an error, or the zero Place.
 func PlaceOf(err error) Place {
 	var placed *Error
