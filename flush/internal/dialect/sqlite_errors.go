@@ -1,0 +1,49 @@
+package dialect
+
+import (
+	"context"
+	"errors"
+	"strconv"
+)
+
+func (sqlite) guessCode(err error) string {
+	var coded interface{ Code() int }
+	if errors.As(err, &coded) {
+		const primaryCodeMask = 0xff // the higher bits hold the extended result code
+		return strconv.Itoa(coded.Code() & primaryCodeMask)
+	}
+	return ""
+}
+
+func (sqlite) classify(err error, code string) Class {
+	switch code {
+	case "19": // CONSTRAINT, also for a type that a STRICT table rejects
+		if errorContains(err, "FOREIGN KEY") {
+			return BadReference
+		}
+		return BadRow
+	case "18", "20": // TOOBIG, MISMATCH
+		return BadRow
+	case "3", "23", "25", "26": // PERM, AUTH, RANGE, NOTADB
+		return BadSchema
+	case "1": // ERROR: either the statement is invalid, or a function failed in a trigger, an index or a column
+		if errorContains(err, badStatement...) {
+			return BadSchema
+		}
+		return Unclear
+	case "2", "4", "12", "16", "24": // INTERNAL, ABORT, NOTFOUND, EMPTY, FORMAT
+		return Unclear
+	}
+	return Transient
+}
+
+// badStatement lists substrings of the errors for statements that can't run with any values. Matching on the text is
+// safe because SQLite doesn't localize its messages.
+var badStatement = []string{"no such", "has no column", "syntax error", "ON CONFLICT clause", "cannot modify", "malformed database schema"}
+
+func (sqlite) findCause(_ context.Context, _ Queryer, _ error, code string) string {
+	if code == "8" { // SQLITE_READONLY
+		return "the database file can't be written: check its permissions, and that the file system is writable"
+	}
+	return ""
+}
