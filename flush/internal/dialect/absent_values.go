@@ -4,8 +4,15 @@ import (
 	"slices"
 )
 
+// hasAbsent reports whether any row has an absent value.
 func (p *plan) hasAbsent(rows [][]any) bool {
-	return slices.ContainsFunc(rows, func(row []any) bool { return slices.ContainsFunc(row[len(p.table.Key):], isAbsent) })
+	keyWidth := len(p.table.Key)
+	for _, row := range rows {
+		if slices.ContainsFunc(row[keyWidth:], isAbsent) {
+			return true
+		}
+	}
+	return false
 }
 
 // fillAbsent prepares rows for an INSERT. An absent value stays absent if its column has a default. Otherwise it
@@ -14,21 +21,28 @@ func (p *plan) fillAbsent(rows [][]any) [][]any {
 	if !p.hasAbsent(rows) {
 		return rows
 	}
+
 	filled := make([][]any, len(rows))
 	for n, row := range rows {
-		filled[n] = slices.Clone(row)
-		for i, v := range row {
-			if !isAbsent(v) {
-				continue
-			}
-			if column := p.codecs[i].column; column != nil && column.hasDefault {
-				continue
-			}
-			if p.columns[i].Merge.Accumulates() {
-				filled[n][i] = p.columns[i].zero()
-			} else {
-				filled[n][i] = nil
-			}
+		filled[n] = p.fillAbsentInRow(row)
+	}
+	return filled
+}
+
+func (p *plan) fillAbsentInRow(row []any) []any {
+	filled := slices.Clone(row)
+	for i, v := range row {
+		if !isAbsent(v) {
+			continue
+		}
+		if dbColumn := p.codecs[i].column; dbColumn != nil && dbColumn.hasDefault {
+			continue
+		}
+
+		if p.columns[i].Merge.Accumulates() {
+			filled[i] = p.columns[i].zero()
+		} else {
+			filled[i] = nil
 		}
 	}
 	return filled
@@ -46,23 +60,22 @@ func (p *plan) groupByColumns(rows [][]any) (groups []rowGroup) {
 	if !p.hasAbsent(rows) {
 		return []rowGroup{{plan: p, rows: rows}}
 	}
+
+	keepsOrder := len(p.table.Key) == 0
 	groupOfMask := make(map[string]int)
-	mask := make([]byte, len(p.columns)) // 1 for each column that is present in the row
+	mask := make([]byte, len(p.columns))
 	for _, row := range rows {
-		clear(mask)
-		values := make([]any, 0, len(row))
-		for i, v := range row {
-			if !isAbsent(v) {
-				mask[i] = 1
-				values = append(values, v)
-			}
-		}
+		setPresenceMask(mask, row)
+		values := presentValuesOf(row)
+
 		group, canJoin := groupOfMask[string(mask)]
-		if canJoin && len(p.table.Key) == 0 {
+		if canJoin && keepsOrder {
 			// Joining an earlier group would reorder the rows. A row without values needs its own group, because
 			// INSERT ... DEFAULT VALUES inserts a single row.
-			canJoin = group == len(groups)-1 && len(values) > 0
+			isLastGroup := group == len(groups)-1
+			canJoin = isLastGroup && len(values) > 0
 		}
+
 		if !canJoin {
 			group = len(groups)
 			groupOfMask[string(mask)] = group
@@ -71,4 +84,25 @@ func (p *plan) groupByColumns(rows [][]any) (groups []rowGroup) {
 		groups[group].rows = append(groups[group].rows, values)
 	}
 	return groups
+}
+
+// setPresenceMask sets mask[i] to 1 if row[i] is present, and to 0 otherwise.
+func setPresenceMask(mask []byte, row []any) {
+	clear(mask)
+	for i, v := range row {
+		if !isAbsent(v) {
+			mask[i] = 1
+		}
+	}
+}
+
+// presentValuesOf returns a copy of row without its absent values.
+func presentValuesOf(row []any) []any {
+	values := make([]any, 0, len(row))
+	for _, v := range row {
+		if !isAbsent(v) {
+			values = append(values, v)
+		}
+	}
+	return values
 }

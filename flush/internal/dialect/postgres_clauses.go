@@ -5,61 +5,94 @@ import (
 	"strings"
 )
 
+// PostgreSQL statements receive their rows as one array parameter per column, and turn them back into rows with
+// unnest. This file builds the parts of SQL that those statements share.
+
 // whereParents returns the WHERE clause that matches the parents, which are passed as the first width arrays. If
-// width is more than 1, the statement must also include the FROM item from unnest.
+// width is more than 1, the statement must also include the FROM item from sentParents.
 func (s postgres) whereParents(p *plan, width int, excludesVersion bool) string {
+	exceptVersion := p.exceptVersion(excludesVersion, bigintParameterAfter(width))
+	if width == 1 {
+		return " WHERE " + p.qualifiedColumn(0) + " = ANY (" + s.keyArray(p, 0) + ")" + exceptVersion
+	}
+
 	terms := make([]string, width)
 	for i := range terms {
 		terms[i] = p.qualifiedColumn(i) + " = u." + p.quotedColumns[i]
 	}
-	if width == 1 {
-		terms[0] = p.qualifiedColumn(0) + " = ANY (" + s.arrayParameters(p, 1)[0] + ")"
-	}
-	return " WHERE " + strings.Join(terms, " AND ") + p.exceptVersion(excludesVersion, bigintParameter(width+1))
+	return " WHERE " + strings.Join(terms, " AND ") + exceptVersion
 }
 
-// sentRows returns a FROM item that unnests the first width arrays as lockkeeper_new(c0, c1, ..., n), where n is
-// the row number, and the condition that joins it to the table.
-func (s postgres) sentRows(p *plan, width int) (from, match string) {
-	arrays := s.arrayParameters(p, len(p.table.Key))
-	var names, terms []string
-	for i := range width {
-		names = append(names, "c"+strconv.Itoa(i))
-		if p.isKeyColumn(i) {
-			terms = append(terms, p.qualifiedColumn(i)+" = "+s.codecOf(p, i).dropZone("lockkeeper_new."+names[i]))
-		} else {
-			arrays = append(arrays, s.parameter(p, i)+"[]")
-		}
+// sentParents returns a FROM item for the first width key columns:
+//
+//	unnest($1::bigint[], $2::text[]) AS u(id, name)
+func (s postgres) sentParents(p *plan, width int) string {
+	return "unnest(" + list(s.keyArrays(p, width)) + ") AS u(" + list(p.quotedColumns[:width]) + ")"
+}
+
+// sentRows returns a FROM item for the first width columns, which must include the whole key. n numbers the rows
+// from 1:
+//
+//	unnest($1::bigint[], $2::text[]) WITH ORDINALITY AS lockkeeper_new(c0, c1, n)
+func (s postgres) sentRows(p *plan, width int) string {
+	keyWidth := len(p.table.Key)
+	arrays := s.keyArrays(p, keyWidth)
+	for i := keyWidth; i < width; i++ {
+		arrays = append(arrays, s.parameter(p, i)+"[]")
 	}
+
+	// A unique key has an index, but the planner would scan the whole table if it saw many keys. A subquery hides
+	// the array's length from it.
 	if p.isUnique {
-		// The key has an index, but the planner would scan the whole table if it saw many keys. A subquery hides the
-		// array's length from it.
 		for i := range arrays {
 			arrays[i] = "(SELECT " + arrays[i] + ")"
 		}
 	}
-	return "unnest(" + list(arrays) + ") WITH ORDINALITY AS lockkeeper_new(" + list(names) + ", n)", strings.Join(terms, " AND ")
-}
 
-// unnest returns a FROM item for the first width arrays, such as unnest($1::bigint[], $2::text[]) AS u(id, name).
-func (s postgres) unnest(p *plan, width int) string {
-	return "unnest(" + list(s.arrayParameters(p, width)) + ") AS u(" + list(p.quotedColumns[:width]) + ")"
-}
-
-// arrayParameters returns the array parameters for the first width columns. A key that is invalid for its column
-// becomes NULL and matches nothing, instead of failing the whole statement.
-func (s postgres) arrayParameters(p *plan, width int) []string {
-	params := make([]string, width)
-	for i := range params {
-		params[i] = s.parameter(p, i) + "[]"
-		switch codec := s.codecOf(p, i); {
-		case codec.validKeySQL != "":
-			params[i] = "ARRAY(SELECT CASE WHEN " + codec.validKeySQL + " THEN v::" + codec.cast + " END FROM unnest(" + params[i] + ") WITH ORDINALITY AS a(v, n) ORDER BY n)"
-		case codec.cast != "":
-			params[i] += "::" + codec.cast + "[]"
-		}
+	names := make([]string, width)
+	for i := range names {
+		names[i] = s.sentColumnName(i)
 	}
-	return params
+	return "unnest(" + list(arrays) + ") WITH ORDINALITY AS lockkeeper_new(" + list(names) + ", n)"
+}
+
+// matchSentKeys returns the condition that joins sentRows to the table, such as t.id = lockkeeper_new.c0.
+func (s postgres) matchSentKeys(p *plan) string {
+	terms := make([]string, len(p.table.Key))
+	for i := range terms {
+		sent := s.codecOf(p, i).dropZone("lockkeeper_new." + s.sentColumnName(i))
+		terms[i] = p.qualifiedColumn(i) + " = " + sent
+	}
+	return strings.Join(terms, " AND ")
+}
+
+// sentColumnName returns the name that column i has in sentRows.
+func (postgres) sentColumnName(i int) string { return "c" + strconv.Itoa(i) }
+
+// keyArrays returns the array parameters for the first width key columns.
+func (s postgres) keyArrays(p *plan, width int) []string {
+	arrays := make([]string, width)
+	for i := range arrays {
+		arrays[i] = s.keyArray(p, i)
+	}
+	return arrays
+}
+
+// keyArray returns the array parameter for key column i, with the cast that the column needs.
+func (s postgres) keyArray(p *plan, i int) string {
+	array := s.parameter(p, i) + "[]"
+	codec := s.codecOf(p, i)
+
+	// Casting an invalid key, such as a label that an enum lacks, would fail the whole statement. Instead, that key
+	// becomes NULL and matches nothing.
+	if codec.validKeySQL != "" {
+		keyOrNull := "CASE WHEN " + codec.validKeySQL + " THEN v::" + codec.cast + " END"
+		return "ARRAY(SELECT " + keyOrNull + " FROM unnest(" + array + ") WITH ORDINALITY AS a(v, n) ORDER BY n)"
+	}
+	if codec.cast != "" {
+		return array + "::" + codec.cast + "[]"
+	}
+	return array
 }
 
 // parameter returns the typed placeholder for column i, such as $1::bigint.
@@ -67,15 +100,15 @@ func (s postgres) parameter(p *plan, i int) string {
 	return "$" + strconv.Itoa(i+1) + "::" + s.sentType(p, i)
 }
 
-// bigintParameter returns parameter number n, counted from 1, as a bigint.
-func bigintParameter(n int) string { return "$" + strconv.Itoa(n) + "::bigint" }
+// bigintParameterAfter returns the placeholder that follows count others, such as $3::bigint after two.
+func bigintParameterAfter(count int) string { return "$" + strconv.Itoa(count+1) + "::bigint" }
 
 // selectedColumns returns the expressions that read the first width columns.
 func (s postgres) selectedColumns(p *plan, width int) []string {
 	columns := make([]string, width)
 	for i := range columns {
 		columns[i] = p.qualifiedColumn(i)
-		if s.codecOf(p, i).money {
+		if s.codecOf(p, i).isMoney {
 			columns[i] += "::numeric"
 		}
 		if s.codecOf(p, i).readAsText {

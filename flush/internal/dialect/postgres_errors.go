@@ -19,20 +19,20 @@ func (s postgres) lacksCharacter(err error) bool {
 	return s.guessCode(err) == "22P05" // untranslatable_character
 }
 
-// classify checks for a few specific SQLSTATEs, and otherwise decides by the first two characters, which give the
-// class.
-func (postgres) classify(err error, state string) Class {
+// classify handles the SQLSTATEs that are exceptions within their class, and leaves the rest to classifyByPrefix.
+func (s postgres) classify(err error, state string) Class {
 	switch state {
 	case "42501": // insufficient_privilege
 		if deniesRow(err) {
 			return BadRow
 		}
 	case "0A000": // feature_not_supported
-		if errorField(err, "Routine") == "RevalidateCachedQuery" { // a column has a new type, and the driver prepares the query again
+		if isStaleCachedQuery(err) {
 			return Transient
 		}
 	case "42P05", // duplicate_prepared_statement, behind a pooler
-		"XX001", "XX002": // data_corrupted, index_corrupted
+		"XX001", // data_corrupted
+		"XX002": // index_corrupted
 		return Transient
 	case "23503", // foreign_key_violation
 		"23001": // restrict_violation
@@ -42,41 +42,76 @@ func (postgres) classify(err error, state string) Class {
 	case "55000": // object_not_in_prerequisite_state: such as a table without a replica identity
 		return BadSchema
 	}
+	return s.classifyByPrefix(state)
+}
+
+// classifyByPrefix decides by the first two characters of a SQLSTATE, which give its class.
+func (postgres) classifyByPrefix(state string) Class {
+	// An error without a SQLSTATE doesn't come from the server. The connection may have broken, for example.
 	const sqlStateLength = 5
-	if len(state) != sqlStateLength { // the server reported no error, as when the connection breaks
+	if len(state) != sqlStateLength {
 		return Transient
 	}
+
 	switch state[:2] {
-	case "22", "23", // data exception, integrity constraint violation
-		"21",       // cardinality violation: rows of one batch that are equal for the database
-		"27", "44", // triggered data change violation, WITH CHECK OPTION violation
+	case "21", // cardinality violation: rows of one batch that are equal for the database
+		"22", // data exception
+		"23", // integrity constraint violation
+		"27", // triggered data change violation
+		"44", // WITH CHECK OPTION violation
 		"P0": // an exception that a trigger raises
 		return BadRow
-	case "42", "28", "3D", "3F", // syntax or access rule, authorization, no such database, no such schema
-		"0A", "2F", "38", "39", "54": // not supported, errors of functions, limits of the program
+	case "0A", // feature not supported
+		"28",             // invalid authorization
+		"2F", "38", "39", // errors of functions
+		"3D", // no such database
+		"3F", // no such schema
+		"42", // syntax error or access rule violation
+		"54": // program limit exceeded
 		return BadSchema
-	case "08", "53", "57", "58", // connection, resources, operator intervention, system error
-		"25", "26", "40", "55", "72", // state of the transaction or session, rollback, locks, snapshot too old
-		"F0", "HV": // configuration file, another server
+	case "08", // connection exception
+		"25", // invalid transaction state
+		"26", // invalid statement name
+		"40", // transaction rollback
+		"53", // insufficient resources
+		"55", // object not in prerequisite state, such as a locked row
+		"57", // operator intervention
+		"58", // system error
+		"72", // snapshot too old
+		"F0", // configuration file error
+		"HV": // foreign data wrapper error
 		return Transient
 	}
-	return Unclear // such as internal_error, with which hstore rejects a text, or a code that a trigger invents
+
+	// This includes internal_error, with which hstore rejects a text, and any code that a trigger invents.
+	return Unclear
 }
 
 // deniesRow reports whether a policy or trigger rejected one row, as opposed to a missing privilege. Both have the
 // same SQLSTATE and the message may be localized, but pgx and lib/pq also report the server routine.
-// ExecWithCheckOptions enforces policies, and exec_stmt_raise runs a RAISE statement in PL/pgSQL.
 func deniesRow(err error) bool {
 	routine := errorField(err, "Routine")
-	return routine == "ExecWithCheckOptions" || routine == "exec_stmt_raise" || errorContains(err, "violates row-level security")
+	byPolicy := routine == "ExecWithCheckOptions"
+	byRaiseStatement := routine == "exec_stmt_raise"
+	return byPolicy || byRaiseStatement || errorContains(err, "violates row-level security")
+}
+
+// isStaleCachedQuery reports whether a prepared query failed because a column has a new type. A retry can succeed,
+// since the driver then prepares the query again.
+func isStaleCachedQuery(err error) bool {
+	return errorField(err, "Routine") == "RevalidateCachedQuery"
 }
 
 // errorField returns a field of a pgx or lib/pq error, or "". It uses reflection because this package imports no
 // driver.
 func errorField(err error, name string) string {
 	for ; err != nil; err = errors.Unwrap(err) {
-		if v := reflect.Indirect(reflect.ValueOf(err)); v.Kind() == reflect.Struct && v.FieldByName(name).IsValid() {
-			return fmt.Sprint(v.FieldByName(name))
+		v := reflect.Indirect(reflect.ValueOf(err))
+		if v.Kind() != reflect.Struct {
+			continue
+		}
+		if field := v.FieldByName(name); field.IsValid() {
+			return fmt.Sprint(field)
 		}
 	}
 	return ""

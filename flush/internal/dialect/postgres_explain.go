@@ -5,63 +5,77 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-func (postgres) explainRejection(_ context.Context, _ Queryer, p *plan, rows [][]any, _ error, code string) (column, reason string) {
-	if code != "22003" { // numeric_value_out_of_range, which does not name the column
+// explainRejection names the column whose sum has overflowed, which the server's error doesn't do.
+func (postgres) explainRejection(
+	_ context.Context, _ Queryer, p *plan, rows [][]any, _ error, code string,
+) (column, reason string) {
+	if code != "22003" { // numeric_value_out_of_range
 		return "", ""
 	}
 	return explainSum(p, rows, nil)
 }
 
-// findRejectedColumn has the server cast the values without writing them. The SQLSTATE alone is not enough, because some
-// types report a bad value as a syntax error or an internal error.
-func (s postgres) findRejectedColumn(ctx context.Context, db *DB, q Queryer, t *Table, rows [][]any, code func(error) string) (column, reason string) {
+// findRejectedColumn has the server cast the values of each column without writing them. The SQLSTATE of the failed
+// write is not enough, because some types report a bad value as a syntax error or an internal error.
+//
+// If it finds no column, it returns empty strings, and the caller reports the database's own error.
+func (postgres) findRejectedColumn(
+	ctx context.Context, db *DB, q Queryer, t *Table, rows [][]any, code func(error) string,
+) (column, reason string) {
 	p, err := db.refreshPlan(ctx, q, t)
 	if err != nil {
-		return "", "" // report the database's error for the rows instead
+		return "", ""
 	}
+
 	for i, c := range p.columns {
-		dbColumn := p.codecs[i].column
-		if dbColumn == nil || c.Merge.Accumulates() { // a delta needn't fit the column, as long as the sum does
+		if p.codecs[i].column == nil {
 			continue
 		}
-		var values [][]any
-		for _, row := range rows {
-			if i < len(row) && hasValue(row[i]) {
-				values = append(values, row[i:i+1])
-			}
+		// A delta needn't fit the column, as long as the sum does.
+		if c.Merge.Accumulates() {
+			continue
 		}
+
 		trial := castTrial{db: db, queryer: q, plan: p, column: i, code: code}
-		rejected := trial.findRejected(ctx, values)
-		if rejected == nil {
-			continue
+		values := trial.columnValues(rows)
+		if rejected, found := trial.findRejected(ctx, values); found {
+			return c.Name, trial.explain(ctx, rejected)
 		}
-		shown := value.Show(rejected[0])
-		if s.lacksCharacter(trial.cast(ctx, [][]any{rejected})) {
-			return c.Name, shown + " contains a character that the database's encoding can't store: fix the value, or use a UTF8 database"
-		}
-		return c.Name, fmt.Sprintf("type %s does not accept %s: %s", dbColumn.typ, shown, s.hintValues(ctx, q, dbColumn.native.(postgresType)))
 	}
 	return "", ""
 }
 
 // A castTrial tests values against the type of one column. Each value is passed as a one-column row.
 type castTrial struct {
+	server  postgres
 	db      *DB
 	queryer Queryer
 	plan    *plan
-	column  int
+	column  int                // an index into plan.columns
 	code    func(error) string // extracts the SQLSTATE from a driver's error
 }
 
-// findRejected bisects values to find one that the type rejects. It returns nil if there is none.
-func (t castTrial) findRejected(ctx context.Context, values [][]any) []any {
-	if len(values) == 0 || !t.rejects(ctx, values) {
-		return nil
+// columnValues returns the values that rows have in the trial's column, except NULL and absent ones.
+func (t castTrial) columnValues(rows [][]any) [][]any {
+	i := t.column
+	var values [][]any
+	for _, row := range rows {
+		if i < len(row) && hasValue(row[i]) {
+			values = append(values, row[i:i+1])
+		}
 	}
+	return values
+}
+
+// findRejected bisects values to find one that the type rejects.
+func (t castTrial) findRejected(ctx context.Context, values [][]any) (rejected any, found bool) {
+	if len(values) == 0 || !t.rejects(ctx, values) {
+		return nil, false
+	}
+
 	for len(values) > 1 {
 		half := len(values) / 2
 		if t.rejects(ctx, values[:half]) {
@@ -70,9 +84,10 @@ func (t castTrial) findRejected(ctx context.Context, values [][]any) []any {
 			values = values[half:]
 		}
 	}
-	return values[0]
+	return values[0][0], true
 }
 
+// rejects reports whether the column's type rejects at least one of the values.
 func (t castTrial) rejects(ctx context.Context, values [][]any) bool {
 	err := t.cast(ctx, values)
 	if err == nil {
@@ -81,37 +96,67 @@ func (t castTrial) rejects(ctx context.Context, values [][]any) bool {
 	if t.db.Classify(err, t.code) == Transient {
 		return false
 	}
-	return t.cast(ctx, nil) == nil // the values are only at fault if the query works without them
+
+	// The values are only at fault if the query works without them.
+	return t.cast(ctx, nil) == nil
 }
 
+// cast has the server convert values to the column's type, and discards the result.
 func (t castTrial) cast(ctx context.Context, values [][]any) error {
+	i := t.column
+	converted := t.server.codecOf(t.plan, i).convert("u.v")
+	columnType := t.plan.codecs[i].column.typ
+	sentType := t.server.sentType(t.plan, i)
+	text := "SELECT count(" + converted + "::" + columnType + ") FROM unnest($1::" + sentType + "[]) AS u(v)"
+
 	return t.db.WithSettings(ctx, t.queryer, func(q Queryer) error {
-		return postgres{}.convertValues(ctx, q, t.plan, t.column, values)
+		return queryArrays(ctx, q, ignoreRow, text, t.plan.columns[i:i+1], values)
 	})
 }
 
-// convertValues has the server convert values of column i to the column's type.
-func (s postgres) convertValues(ctx context.Context, q Queryer, p *plan, i int, values [][]any) error {
-	text := "SELECT count(" + s.codecOf(p, i).convert("u.v") + "::" + p.codecs[i].column.typ + ") FROM unnest($1::" + s.sentType(p, i) + "[]) AS u(v)"
-	return queryArrays(ctx, q, ignoreRow, text, p.columns[i:i+1], values)
+// explain says why the column rejects a value, and how to fix that. It repeats the cast to get the server's error.
+func (t castTrial) explain(ctx context.Context, rejected any) string {
+	shown := value.Show(rejected)
+	err := t.cast(ctx, [][]any{{rejected}})
+	if t.server.lacksCharacter(err) {
+		return shown + " contains a character that the database's encoding can't store: " +
+			"fix the value, or use a UTF8 database"
+	}
+
+	dbColumn := t.plan.codecs[t.column].column
+	hint := t.server.hintValues(ctx, t.queryer, dbColumn.native.(postgresType))
+	return fmt.Sprintf("type %s does not accept %s: %s", dbColumn.typ, shown, hint)
 }
 
 // hintValues returns advice for a value that the type rejected. For an enum or an array of one, it lists the labels.
-func (postgres) hintValues(ctx context.Context, q Queryer, c postgresType) string {
-	const maxLabels = 20
-	labels, _ := queryColumn[string](ctx, q, // if the query fails, the hint omits the labels
-		`SELECT enumlabel::text FROM pg_enum WHERE enumtypid = to_regtype($1::text) ORDER BY enumsortorder`, strings.TrimSuffix(c.base, "[]"))
-	labels = lists.Map(labels, func(label string) string { return value.Show(label) })
-	if len(labels) > maxLabels {
-		labels = append(labels[:maxLabels], "...")
-	}
+func (s postgres) hintValues(ctx context.Context, q Queryer, typ postgresType) string {
+	elementType, isArray := strings.CutSuffix(typ.base, "[]")
+	labels := s.readEnumLabels(ctx, q, elementType)
+	isEnum := len(labels) > 0
+
 	switch {
-	case strings.HasSuffix(c.base, "[]") && len(labels) > 0:
+	case isArray && isEnum:
 		return "use an array such as {a,b} with elements from " + list(labels)
-	case strings.HasSuffix(c.base, "[]"):
+	case isArray:
 		return "use an array such as {a,b}"
-	case len(labels) > 0:
+	case isEnum:
 		return "use one of " + list(labels)
 	}
 	return "fix the value"
+}
+
+// readEnumLabels returns the first labels of an enum, formatted for a message. Other types have none. It ignores a
+// failed query, because the labels only serve as a hint.
+func (postgres) readEnumLabels(ctx context.Context, q Queryer, typeName string) []string {
+	const text = `SELECT enumlabel::text FROM pg_enum WHERE enumtypid = to_regtype($1::text) ORDER BY enumsortorder`
+	labels, _ := queryColumn[string](ctx, q, text, typeName)
+	for n, label := range labels {
+		labels[n] = value.Show(label)
+	}
+
+	const maxLabels = 20
+	if len(labels) > maxLabels {
+		return append(labels[:maxLabels], "...")
+	}
+	return labels
 }

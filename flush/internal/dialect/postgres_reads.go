@@ -12,42 +12,60 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// readSQL selects all rows of several parents, which are passed as one array for each of their width columns.
 func (s postgres) readSQL(p *plan, width, _ int, excludesVersion bool) string {
 	text := "SELECT " + list(s.selectedColumns(p, len(p.columns))) + " FROM " + p.quotedName
 	if width > 1 {
-		text += ", " + s.unnest(p, width)
+		text += ", " + s.sentParents(p, width)
 	}
 	return text + s.whereParents(p, width, excludesVersion)
 }
 
-func (s postgres) readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, scan func(*sql.Rows) error) error {
+func (s postgres) readRows(
+	ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, scan func(*sql.Rows) error,
+) error {
 	width := len(parents[0])
-	text := s.readSQL(p, width, 0, excludedVersion != noVersion)
-	return forEachGroup(parents, len(parents), maxArrayBytes, func(parents [][]any) error {
-		return queryArrays(ctx, q, scan, text, p.columns[:width], parents, appendVersion(nil, excludedVersion)...)
+	text := s.readSQL(p, width, anyRowCount, excludedVersion != noVersion)
+	return forEachGroup(parents, len(parents), maxArrayBytes, func(group [][]any) error {
+		versionArgs := appendVersion(nil, excludedVersion)
+		return queryArrays(ctx, q, scan, text, p.columns[:width], group, versionArgs...)
 	})
 }
 
-// listParents reads up to limit distinct parents that sort after the given one. It uses GROUP BY, because with
-// DISTINCT a key that is selected as text would also have to be sorted as text.
-func (s postgres) listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error {
-	var values []string
+// listParents reads up to limit distinct parents that sort after the given one. For the first page, after is empty.
+func (s postgres) listParents(
+	ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error,
+) error {
 	var args []any
 	for i, v := range after {
-		b, err := appendBare(nil, p.columns[i].Type.Kind, value.ToWallClock(v, p.columns[i].StoredIn))
+		column := &p.columns[i]
+		encoded, err := appendBare(nil, column.Type.Kind, value.ToWallClock(v, column.StoredIn))
 		if err != nil {
 			return err
 		}
-		values = append(values, s.codecOf(p, i).convert(s.parameter(p, i)))
-		args = append(args, string(b))
+		args = append(args, string(encoded))
 	}
-	key := p.quotedName + "." + strings.Join(p.keyColumns(p.table.ParentWidth), ", "+p.quotedName+".")
-	text := "SELECT " + list(s.selectedColumns(p, p.table.ParentWidth)) + " FROM " + p.quotedName + p.whereKeyed()
+	args = append(args, limit)
+
+	return query(ctx, q, scan, s.listParentsSQL(p, after), args...)
+}
+
+// listParentsSQL returns a query that takes the values of after, and then the limit. It uses GROUP BY, because with
+// DISTINCT a key that is selected as text would also have to be sorted as text.
+func (s postgres) listParentsSQL(p *plan, after []any) string {
+	width := p.table.ParentWidth
+	qualifier := p.quotedName + "."
+	parent := qualifier + strings.Join(p.keyColumns(width), ", "+qualifier)
+
+	text := "SELECT " + list(s.selectedColumns(p, width)) + " FROM " + p.quotedName + p.whereKeyed()
 	if len(after) > 0 {
-		text += " AND (" + key + ") > (" + list(values) + ")"
+		start := make([]string, len(after))
+		for i := range start {
+			start[i] = s.codecOf(p, i).convert(s.parameter(p, i))
+		}
+		text += " AND (" + parent + ") > (" + list(start) + ")"
 	}
-	text += " GROUP BY " + key + " ORDER BY " + key + " LIMIT " + bigintParameter(len(after)+1)
-	return query(ctx, q, scan, text, append(args, limit)...)
+	return text + " GROUP BY " + parent + " ORDER BY " + parent + " LIMIT " + bigintParameterAfter(len(after))
 }
 
 // lookupLimits allows any number of keys, because they are sent as one array per column.
@@ -59,9 +77,12 @@ func (postgres) lookupLimits(*plan, rowLock) (keys, bytes int) {
 // with FOR NO KEY UPDATE, like an UPDATE, so that others can still insert rows that reference a locked one.
 func (s postgres) lookUpSQL(p *plan, _ int, lock rowLock) string {
 	keyWidth := len(p.table.Key)
-	from, match := s.sentRows(p, keyWidth)
-	text := "SELECT " + list(append([]string{"lockkeeper_new.n - 1"}, s.selectedColumns(p, len(p.columns))[keyWidth:]...)) +
-		" FROM " + from + " JOIN " + p.quotedName + " ON " + match
+	nonKeyColumns := s.selectedColumns(p, len(p.columns))[keyWidth:]
+	selected := append([]string{"lockkeeper_new.n - 1"}, nonKeyColumns...)
+
+	text := "SELECT " + list(selected) +
+		" FROM " + s.sentRows(p, keyWidth) +
+		" JOIN " + p.quotedName + " ON " + s.matchSentKeys(p)
 	switch lock {
 	case updateLock:
 		text += " ORDER BY lockkeeper_new.n FOR NO KEY UPDATE"
@@ -71,17 +92,22 @@ func (s postgres) lookUpSQL(p *plan, _ int, lock rowLock) string {
 	return text
 }
 
-func (s postgres) lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, scan func(*sql.Rows) error) error {
-	return queryArrays(ctx, q, scan, s.lookUpSQL(p, 0, lock), p.table.Key, keys)
+func (s postgres) lookUpRows(
+	ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, scan func(*sql.Rows) error,
+) error {
+	text := s.lookUpSQL(p, anyRowCount, lock)
+	return queryArrays(ctx, q, scan, text, p.table.Key, keys)
 }
 
-// listKeys starts with an empty SELECT of the column, which gives the list the column's collation.
+// listKeys returns a query for the values that rows have in key column i.
 func (s postgres) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 	values := lists.Map(rows, func(row []any) []any { return row[i : i+1] })
 	args, err := encodeArrays(p.columns[i:i+1], values)
 	if err != nil {
 		return keyList{}, err
 	}
+
+	// The first SELECT returns no rows. It only gives the values the collation of the table's column.
 	text := "SELECT 0 AS n, " + p.quotedColumns[i] + " AS k FROM " + p.quotedName + " WHERE false" +
 		" UNION ALL SELECT n - 1, " + s.codecOf(p, i).convert("v") +
 		" FROM unnest($1::" + s.sentType(p, i) + "[]) WITH ORDINALITY AS u(v, n)"
@@ -89,26 +115,43 @@ func (s postgres) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 }
 
 // compareValues reports, for each row of want, whether the stored row with its key has the same value in column i.
-// The codec's equalSQL relies on the aliases that this query defines: t for the table and u.want for the value.
 func (s postgres) compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
-	keyWidth := len(p.table.Key)
+	// Only the key and column i are sent.
 	columns := append(slices.Clone(p.table.Key), p.columns[i])
-	rows := lists.Map(want, func(row []any) []any { return append(slices.Clone(row[:keyWidth]), row[i]) })
+	rows := make([][]any, len(want))
+	for n, row := range want {
+		key := row[:len(p.table.Key)]
+		rows[n] = append(slices.Clone(key), row[i])
+	}
+
 	args, err := encodeArrays(columns, rows)
 	if err != nil {
 		return nil, err
 	}
-	names := ""
-	terms := make([]string, keyWidth)
-	for k := range terms {
+	return queryColumn[bool](ctx, q, s.compareValuesSQL(p, i), args...)
+}
+
+// compareValuesSQL returns a query such as this one. The codec's equalSQL relies on the aliases t and u.want.
+//
+//	SELECT coalesce(t.doc = u.want::jsonb, false)
+//	FROM unnest($1::bigint[], $2::json[]) WITH ORDINALITY AS u(k0, want, n)
+//	LEFT JOIN players AS t ON t.id = u.k0 ORDER BY u.n
+func (s postgres) compareValuesSQL(p *plan, i int) string {
+	keyWidth := len(p.table.Key)
+	var names, keyMatches []string
+	for k := range keyWidth {
 		name := "k" + strconv.Itoa(k)
-		names += name + ", "
-		terms[k] = "t." + p.quotedColumns[k] + " = " + s.codecOf(p, k).dropZone("u."+name)
+		sentKey := s.codecOf(p, k).dropZone("u." + name)
+		names = append(names, name)
+		keyMatches = append(keyMatches, "t."+p.quotedColumns[k]+" = "+sentKey)
 	}
-	arrays := append(s.arrayParameters(p, keyWidth), "$"+strconv.Itoa(keyWidth+1)+"::"+s.sentType(p, i)+"[]")
-	text := "SELECT coalesce(" + p.codecs[i].equalSQL + ", false)" +
-		" FROM unnest(" + list(arrays) + ") WITH ORDINALITY AS u(" + names + "want, n)" +
-		" LEFT JOIN " + p.quotedName + " AS t ON " + strings.Join(terms, " AND ") +
+	names = append(names, "want", "n")
+
+	wantArray := "$" + strconv.Itoa(keyWidth+1) + "::" + s.sentType(p, i) + "[]"
+	arrays := append(s.keyArrays(p, keyWidth), wantArray)
+
+	return "SELECT coalesce(" + p.codecs[i].equalSQL + ", false)" +
+		" FROM unnest(" + list(arrays) + ") WITH ORDINALITY AS u(" + list(names) + ")" +
+		" LEFT JOIN " + p.quotedName + " AS t ON " + strings.Join(keyMatches, " AND ") +
 		" ORDER BY u.n"
-	return queryColumn[bool](ctx, q, text, args...)
 }

@@ -3,8 +3,11 @@ package dialect
 import (
 	"context"
 	"database/sql"
-	"strconv"
 )
+
+// PostgreSQL statements take one array per column, so their text doesn't depend on the number of rows or parents.
+// anyRowCount is passed where the server interface asks for that number.
+const anyRowCount = 0
 
 // insertSQL returns an INSERT that takes one array per column:
 //
@@ -12,29 +15,34 @@ import (
 //
 // If the arrays were unnested in FROM, the server would materialize all rows before inserting the first.
 func (s postgres) insertSQL(p *plan, _ int, existing onConflict) string {
-	overriding := ""
-	if p.setsIdentity {
-		overriding = " OVERRIDING SYSTEM VALUE"
-	}
 	values := make([]string, len(p.columns))
 	for i := range values {
-		values[i] = s.codecOf(p, i).convert("unnest(" + s.parameter(p, i) + "[])")
+		sent := "unnest(" + s.parameter(p, i) + "[])"
+		values[i] = s.codecOf(p, i).convert(sent)
 	}
 	if p.isVersioned {
-		values = append(values, bigintParameter(len(values)+1))
+		values = append(values, bigintParameterAfter(len(p.columns)))
 	}
 	if len(values) == 0 {
 		return "INSERT INTO " + p.quotedName + " DEFAULT VALUES"
 	}
-	text := "INSERT INTO " + p.quotedName + " (" + list(p.insertedNames()) + ")" + overriding + "\nSELECT " + list(values)
-	if existing == failOnConflict {
-		return text
+
+	text := "INSERT INTO " + p.quotedName + " (" + list(p.insertedNames()) + ")"
+	if p.setsIdentity {
+		text += " OVERRIDING SYSTEM VALUE"
 	}
-	return text + "\n" + p.conflictSQL(existing, "EXCLUDED.")
+	text += "\nSELECT " + list(values)
+	if existing != failOnConflict {
+		text += "\n" + p.conflictSQL(existing, "EXCLUDED.")
+	}
+	return text
 }
 
-func (s postgres) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error) {
-	return execArrays(ctx, tx, s.insertSQL(p, 0, existing), p.columns, rows, p.versionArgs(version))
+func (s postgres) insertRows(
+	ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict,
+) (count int64, err error) {
+	text := s.insertSQL(p, anyRowCount, existing)
+	return execArrays(ctx, tx, text, p.columns, rows, p.versionArgs(version))
 }
 
 // updateSQL returns an UPDATE that joins the table to one array per column:
@@ -43,22 +51,27 @@ func (s postgres) insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]
 //	FROM unnest($1::bigint[], $2::text[]) WITH ORDINALITY AS lockkeeper_new(c0, c1, n)
 //	WHERE t.id = lockkeeper_new.c0
 func (s postgres) updateSQL(p *plan, _ int) string {
-	from, match := s.sentRows(p, len(p.columns))
-	set := p.assignments(bigintParameter(len(p.columns)+1), func(i int) string {
-		return s.mergeSQL(p, i, s.codecOf(p, i).convert("lockkeeper_new.c"+strconv.Itoa(i)))
-	})
-	return "UPDATE " + p.quotedName + " SET " + set + "\nFROM " + from + "\nWHERE " + match
+	version := bigintParameterAfter(len(p.columns))
+	newValue := func(i int) string {
+		sent := s.codecOf(p, i).convert("lockkeeper_new." + s.sentColumnName(i))
+		return s.mergeSQL(p, i, sent)
+	}
+
+	return "UPDATE " + p.quotedName + " SET " + p.assignments(version, newValue) +
+		"\nFROM " + s.sentRows(p, len(p.columns)) +
+		"\nWHERE " + s.matchSentKeys(p)
 }
 
 func (s postgres) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
-	return execArrays(ctx, tx, s.updateSQL(p, 0), p.columns, rows, p.versionArgs(version))
+	text := s.updateSQL(p, anyRowCount)
+	return execArrays(ctx, tx, text, p.columns, rows, p.versionArgs(version))
 }
 
 // mergeSQL returns the expression that merges sent into column i. It casts money to numeric before computing with it.
 func (s postgres) mergeSQL(p *plan, i int, sent string) string {
 	stored := p.qualifiedColumn(i)
 	merge := p.columns[i].Merge
-	if s.codecOf(p, i).money && merge.Computes() {
+	if s.codecOf(p, i).isMoney && merge.Computes() {
 		stored += "::numeric"
 		sent += "::numeric"
 	}
@@ -70,14 +83,16 @@ func (s postgres) mergeSQL(p *plan, i int, sent string) string {
 func (s postgres) deleteSQL(p *plan, width, _ int, excludesVersion bool) string {
 	text := "DELETE FROM " + p.quotedName
 	if width > 1 {
-		text += " USING " + s.unnest(p, width)
+		text += " USING " + s.sentParents(p, width)
 	}
 	return text + s.whereParents(p, width, excludesVersion)
 }
 
-func (s postgres) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64) (count int64, err error) {
+func (s postgres) deleteRows(
+	ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64,
+) (count int64, err error) {
 	width := len(parents[0])
-	text := s.deleteSQL(p, width, 0, excludedVersion != noVersion)
+	text := s.deleteSQL(p, width, anyRowCount, excludedVersion != noVersion)
 	return execArrays(ctx, tx, text, p.columns[:width], parents, appendVersion(nil, excludedVersion))
 }
 
@@ -85,7 +100,8 @@ func (s postgres) deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [
 // policy applies (https://www.postgresql.org/docs/current/sql-createpolicy.html).
 // It also returns no row if a DO INSTEAD rule replaces the DELETE (ev_type 4).
 //
-// A row must pass at least one permissive policy and every restrictive one. Role 0 stands for PUBLIC.
+// A row must pass at least one permissive policy and every restrictive one. A policy applies if its command
+// is DELETE ('d') or ALL ('*'), and it names one of the user's roles or PUBLIC (role 0).
 const deletePolicyQuery = `SELECT '(' || coalesce(string_agg(term, ' OR ') FILTER (WHERE polpermissive), 'false') || ') AND ' ||
   coalesce(string_agg(term, ' AND ') FILTER (WHERE NOT polpermissive), 'true')
 FROM pg_policy, LATERAL (SELECT '(' || pg_get_expr(polqual, polrelid) || ')' AS term) AS t
@@ -96,25 +112,42 @@ HAVING row_security_active(to_regclass($1::text))
 
 // findUndeletable returns a row of the parents that a row policy kept from being deleted, or nil.
 //
-// A DELETE skips such rows silently, but so does a soft-delete trigger, so the row count proves nothing and the query
-// evaluates the policies itself. age(xmin) > 0 excludes the rows that this transaction has modified, since those passed
-// the policies and reached such a trigger.
-func (s postgres) findUndeletable(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64) (row []any, err error) {
+// A DELETE skips such rows silently, but so does a soft-delete trigger, so the row count proves nothing. Instead,
+// this reads the policies and searches for a row that fails them.
+func (s postgres) findUndeletable(
+	ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64,
+) ([]any, error) {
 	var policy string
-	err = query(ctx, q, scanInto(&policy), deletePolicyQuery, p.quotedName)
-	if err != nil {
+	if err := query(ctx, q, scanInto(&policy), deletePolicyQuery, p.quotedName); err != nil {
 		return nil, err
 	}
 	if policy == "" {
 		return nil, nil
 	}
+
 	width := len(parents[0])
-	text := "SELECT " + list(s.selectedColumns(p, len(p.columns))) + " FROM " + p.quotedName +
-		" WHERE (" + list(p.keyColumns(width)) + ") IN (SELECT * FROM " + s.unnest(p, width) + ") AND age(xmin) > 0 AND (" + policy + ") IS NOT TRUE" +
-		p.exceptVersion(excludedVersion != noVersion, bigintParameter(width+1)) + " LIMIT 1"
-	err = queryArrays(ctx, q, func(rows *sql.Rows) (err error) {
+	text := s.undeletableSQL(p, width, policy, excludedVersion)
+	versionArgs := appendVersion(nil, excludedVersion)
+
+	var row []any
+	scan := func(rows *sql.Rows) (err error) {
 		row, err = p.scanRow(rows, len(p.columns))
 		return err
-	}, text, p.columns[:width], parents, appendVersion(nil, excludedVersion)...)
+	}
+	err := queryArrays(ctx, q, scan, text, p.columns[:width], parents, versionArgs...)
 	return row, err
+}
+
+// undeletableSQL selects one row of the parents that fails the condition in policy.
+func (s postgres) undeletableSQL(p *plan, width int, policy string, excludedVersion int64) string {
+	// A row that this transaction has modified did pass the policies, and then reached a soft-delete trigger.
+	const notModifiedByThisTransaction = "age(xmin) > 0"
+
+	columns := s.selectedColumns(p, len(p.columns))
+	return "SELECT " + list(columns) + " FROM " + p.quotedName +
+		" WHERE (" + list(p.keyColumns(width)) + ") IN (SELECT * FROM " + s.sentParents(p, width) + ")" +
+		" AND " + notModifiedByThisTransaction +
+		" AND (" + policy + ") IS NOT TRUE" +
+		p.exceptVersion(excludedVersion != noVersion, bigintParameterAfter(width)) +
+		" LIMIT 1"
 }

@@ -32,6 +32,28 @@ func (t postgresType) isPlainText() bool { return t.base == "text" || t.base == 
 // isPaddedText reports whether the type is char(n), which pads strings with spaces.
 func (t postgresType) isPaddedText() bool { return t.base == "bpchar" }
 
+// preservesText reports whether the type is known not to normalize the text that it stores.
+func (t postgresType) preservesText() bool {
+	return t.category == enumCategory || t.isPlainText() || t.isPaddedText()
+}
+
+func (t postgresType) isFloat() bool { return t.base == "real" || t.base == "double precision" }
+
+// mayRound reports whether the type can have a precision to which it rounds, as numeric(5,2) and timestamp(0) do.
+func (t postgresType) mayRound() bool {
+	return strings.HasPrefix(t.base, "numeric") ||
+		strings.HasPrefix(t.base, "time") ||
+		strings.HasPrefix(t.base, "interval")
+}
+
+// naturalKind returns the kind that a mapping should have for a column. Arrays and unknown types are mapped as text.
+func (t postgresType) naturalKind() value.Kind {
+	if strings.HasSuffix(t.base, "[]") {
+		return value.Text
+	}
+	return cmp.Or(parseType(postgresTypes, t.base).kind, value.Text)
+}
+
 // needsTextCast reports whether a driver would alter the type's values unless they are selected as text.
 func (t postgresType) needsTextCast() bool {
 	switch t.category {
@@ -47,8 +69,8 @@ type postgresCodec struct {
 	readAsText  bool   // values are read as text, because a driver would change them
 	cast        string // the type to which values are cast
 	validKeySQL string // a condition that the key v is valid for that type, or "" if every key is
-	utc         bool   // the column has no time zone
-	money       bool   // the column has type money, and is read as a plain number
+	lacksZone   bool   // the column has no time zone
+	isMoney     bool   // the column has type money, and is read as a plain number
 }
 
 // convert returns SQL that converts a sent value to the column's type.
@@ -61,7 +83,7 @@ func (c postgresCodec) convert(expression string) string {
 
 // dropZone converts a time to UTC if the column has no time zone, regardless of the session's zone.
 func (c postgresCodec) dropZone(expression string) string {
-	if c.utc {
+	if c.lacksZone {
 		expression = "(" + expression + " AT TIME ZONE 'UTC')"
 	}
 	return expression
@@ -109,21 +131,33 @@ func (s postgres) columnType(t value.Type, inKey bool) string {
 	return postgresSentTypes[t.Kind]
 }
 
+// buildCodec decides how the values of a mapping's column are written to, read from and compared with dbColumn.
 func (s postgres) buildCodec(_ *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec {
 	typ := dbColumn.native.(postgresType)
-	native, suggestedType := s.chooseConversion(c.Type, typ, inKey)
+	conversion := postgresConversion{from: c.Type.Kind, to: typ, inKey: inKey}
+	native, suitable := conversion.chooseCodec()
+
+	// The aliases t and u.want come from compareValuesSQL.
+	stored := "t." + s.quote(dbColumn.name)
+	wanted := native.convert("u.want")
+
 	codec := columnCodec{
-		suggestedType:  suggestedType,
-		equalSQL:       s.comparisonSQL(c.Type, typ, "t."+s.quote(dbColumn.name), native.convert("u.want")),
-		storesInstants: !native.utc,
-		needsUTC:       !native.utc && isConvertedInZone(c.Type.Kind, typ),
+		equalSQL:       s.comparisonSQL(c.Type, typ, stored, wanted),
+		storesInstants: !native.lacksZone,
+		needsUTC:       !native.lacksZone && conversion.usesSessionZone(),
 		trimsSpaces:    inKey && typ.isPaddedText(),
+	}
+	if !suitable {
+		codec.suggestedType = conversion.suggestType()
 	}
 	if typ.base == "character varying" {
 		codec.maxChars = dbColumn.enforced.size
 	}
-	native.money = typ.base == "money" && c.Type.Kind.IsNumber()
-	if dbColumn.enforced.mergesFloatExactly(c) { // arithmetic with a float would round the stored number
+
+	native.isMoney = typ.base == "money" && c.Type.Kind.IsNumber()
+
+	// Arithmetic with a float would round the stored number, so the float becomes a numeric first.
+	if dbColumn.enforced.mergesFloatExactly(c) {
 		native.sendAsText = true
 		native.cast = "numeric"
 	}
@@ -134,134 +168,191 @@ func (s postgres) buildCodec(_ *tableInfo, c Column, dbColumn *columnInfo, inKey
 // comparisonSQL returns a condition that is true if column holds what writing want would store, or "" if the column
 // stores values as they are sent. For a type that rounds, want is cast with the column's precision, so that 1.234
 // matches 1.23 in a numeric(5,2).
-func (s postgres) comparisonSQL(t value.Type, c postgresType, column, want string) string {
-	typ := c.base
-	for _, roundingType := range []string{"numeric", "time", "interval"} {
-		if strings.HasPrefix(c.base, roundingType) {
-			typ = c.full
-		}
+func (postgres) comparisonSQL(mapped value.Type, typ postgresType, column, want string) string {
+	// char(n) ignores trailing spaces. Casting to it also truncates, so a second comparison uses the whole value.
+	hasLength := typ.full != typ.base
+	if typ.isPaddedText() && hasLength {
+		return column + "::text = " + want + "::" + typ.full + "::text" +
+			" AND rtrim(" + column + "::text) = rtrim(" + want + "::text)"
 	}
-	switch {
-	case c.isPaddedText() && c.full != c.base: // char(n) ignores trailing spaces
-		return column + "::text = " + want + "::" + c.full + "::text AND rtrim(" + column + "::text) = rtrim(" + want + "::text)"
-	case c.base == "jsonb":
+	if typ.base == "jsonb" {
 		return column + " = " + want + "::jsonb"
-	case typ != postgresSentTypes[t.Kind]: // compare as text, because types such as json have no = operator
-		return column + "::text = " + want + "::" + typ + "::text"
 	}
-	return ""
+
+	storedType := typ.base
+	if typ.mayRound() {
+		storedType = typ.full
+	}
+	if storedType == postgresSentTypes[mapped.Kind] {
+		return ""
+	}
+
+	// Compare as text, because types such as json have no = operator.
+	return column + "::text = " + want + "::" + storedType + "::text"
 }
 
-// chooseConversion returns how values are sent and read. If the column is unsuitable for type t, it also returns
-// the type that the mapping should have.
-func (postgres) chooseConversion(t value.Type, c postgresType, inKey bool) (codec postgresCodec, suggestedType string) {
-	sentAsText := postgresCodec{sendAsText: true, cast: c.base, readAsText: c.needsTextCast()}
-	if inKey && c.category == enumCategory {
-		sentAsText.validKeySQL = "v = ANY (enum_range(NULL::" + c.base + ")::text[])"
-	}
-	natural := c.naturalKind()
-	_, size, _ := splitType(c.full)
-	storesHexUUIDs := t.Kind == value.UUID && c.category == stringCategory && size == uuidHexDigits
+// A postgresConversion pairs the kind of a mapping's values with the type of the column that stores them. The two
+// needn't match: a mapping can write text to an enum, or a bool to an integer column.
+type postgresConversion struct {
+	from  value.Kind
+	to    postgresType
+	inKey bool // the column is part of the key, so its values are also compared
+}
+
+// chooseCodec returns how values are sent and read, and whether the column is suitable for them. The codec is set
+// in either case.
+func (c postgresConversion) chooseCodec() (codec postgresCodec, suitable bool) {
 	switch {
-	case inKey && storesHexUUIDs: // with its dashes, a UUID would find no row
-		return sentAsText, "text"
-	case c.category == stringCategory && t.Kind != value.Bytes: // a text column accepts everything
-		if t.Kind == value.Text && c.isPlainText() {
-			return postgresCodec{}, ""
-		}
-		if t.Kind != value.Text && !inKey {
-			return postgresCodec{}, ""
-		}
-		return sentAsText, "" // text can't be compared with a UUID or a number
-	case t.Kind == value.Text && natural != value.Bytes:
-		if inKey && (natural == value.Int64 || natural == value.UUID || natural == value.Date) {
-			return sentAsText, natural.String() // 7 and 07 would be one row
-		}
-		return sentAsText, ""
-	case c.isCustom && t.Kind == value.Bytes: // a type of an extension may accept bytes
-		return postgresCodec{}, ""
-	case c.isCustom:
-		return sentAsText, ""
+	case c.isHexUUIDKey():
+		return c.viaText(), false
+	case c.to.category == stringCategory && c.from != value.Bytes:
+		return c.toStringColumn(), true
+	case c.from == value.Text && c.to.naturalKind() != value.Bytes:
+		return c.viaText(), !c.normalizesTextKey()
+	case c.to.isCustom && c.from == value.Bytes:
+		// A type from an extension may accept bytes.
+		return c.direct(), true
+	case c.to.isCustom:
+		return c.viaText(), true
 	}
-	return chooseBuiltinConversion(t, c, inKey, sentAsText)
+	return c.toBuiltinColumn()
 }
 
-// chooseBuiltinConversion handles the cases that depend on PostgreSQL's casts between built-in types, such as a bool in
-// an integer column. sentAsText is the codec that sends the column's values as text.
-func chooseBuiltinConversion(t value.Type, c postgresType, inKey bool, sentAsText postgresCodec) (codec postgresCodec, suggestedType string) {
-	natural := c.naturalKind()
-	switch t.Kind {
+// isHexUUIDKey reports whether a key column stores UUIDs as hex digits without dashes. A UUID is sent with its
+// dashes, so it would find no row there.
+func (c postgresConversion) isHexUUIDKey() bool {
+	if !c.inKey || c.from != value.UUID {
+		return false
+	}
+	_, size, _ := splitType(c.to.full)
+	return c.to.category == stringCategory && size == uuidHexDigits
+}
+
+// toStringColumn returns the codec for a column such as text or char(n).
+func (c postgresConversion) toStringColumn() postgresCodec {
+	if c.from == value.Text {
+		if c.to.isPlainText() {
+			return c.direct()
+		}
+		return c.viaText()
+	}
+
+	// A UUID or a number can be assigned to a text column, but not compared with it.
+	if c.inKey {
+		return c.viaText()
+	}
+	return c.direct()
+}
+
+// normalizesTextKey reports whether different texts would become the same key, as 7 and 07 do in an integer column.
+func (c postgresConversion) normalizesTextKey() bool {
+	switch c.to.naturalKind() {
+	case value.Int64, value.UUID, value.Date:
+		return c.inKey
+	}
+	return false
+}
+
+// toBuiltinColumn handles the cases that depend on PostgreSQL's casts between built-in types.
+func (c postgresConversion) toBuiltinColumn() (codec postgresCodec, suitable bool) {
+	natural := c.to.naturalKind()
+	switch c.from {
 	case value.Bool:
-		if natural == value.Int64 || c.base == "numeric" {
-			return postgresCodec{cast: "integer"}, ""
+		if natural == value.Int64 || c.to.base == "numeric" {
+			return postgresCodec{cast: "integer"}, true
 		}
+
 	case value.Timestamp:
-		switch c.base {
+		switch c.to.base {
 		case "timestamp without time zone", "date", "time without time zone":
-			return postgresCodec{utc: true}, ""
+			return postgresCodec{lacksZone: true}, true
 		case "time with time zone":
-			return postgresCodec{}, ""
+			return c.direct(), true
 		}
+
 	case value.Date:
-		if strings.HasPrefix(c.base, "timestamp ") {
-			return postgresCodec{}, ""
+		if strings.HasPrefix(c.to.base, "timestamp ") {
+			return c.direct(), true
 		}
+
 	case value.Int64, value.Uint64, value.Decimal, value.Float64:
-		if inKey && t.Kind == value.Uint64 && natural == value.Int64 { // a numeric can't use an index on integers
-			return postgresCodec{cast: "bigint", validKeySQL: "v <= 9223372036854775807"}, ""
+		// A uint64 is sent as a numeric, which can't use an index on integers. A key is therefore cast if it fits.
+		if c.inKey && c.from == value.Uint64 && natural == value.Int64 {
+			return postgresCodec{cast: "bigint", validKeySQL: "v <= 9223372036854775807"}, true
 		}
-		if c.category == numericCategory {
-			return postgresCodec{}, ""
+		if c.to.category == numericCategory {
+			return c.direct(), true
 		}
 		if natural == value.JSON {
-			return sentAsText, ""
+			return c.viaText(), true
 		}
 	}
-	switch natural {
-	case t.Kind:
-		return postgresCodec{}, ""
-	case value.Decimal:
-		return postgresCodec{}, "decimal(p,s)"
-	}
-	return postgresCodec{}, natural.String()
+	return c.direct(), natural == c.from
 }
 
-// isConvertedInZone reports whether PostgreSQL may use the session's zone to convert a value for its column.
-// That applies to a timestamp in any column but timestamptz, and to other values if the column can contain a zoned
-// time, as a tstzrange or a composite type can.
-func isConvertedInZone(kind value.Kind, c postgresType) bool {
-	if kind == value.Timestamp {
-		return c.base != "timestamp with time zone"
+// direct returns the codec that sends values with their type in postgresSentTypes, and without a cast.
+func (postgresConversion) direct() postgresCodec { return postgresCodec{} }
+
+// viaText returns the codec that sends values as text, and casts that to the column's type.
+func (c postgresConversion) viaText() postgresCodec {
+	codec := postgresCodec{
+		sendAsText: true,
+		readAsText: c.to.needsTextCast(),
+		cast:       c.to.base,
 	}
-	return strings.Contains(c.base, "with time zone") || strings.HasPrefix(c.base, "tstz") || c.category == compositeCategory
+	if c.inKey && c.to.category == enumCategory {
+		codec.validKeySQL = "v = ANY (enum_range(NULL::" + c.to.base + ")::text[])"
+	}
+	return codec
 }
 
-// findAmbiguity detects key types that normalize or round values. For text keys, it assumes that all but a few
-// known types do.
-func (s postgres) findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnInfo) ambiguity {
+// suggestType returns the type that the mapping should declare, if chooseCodec has found the column unsuitable.
+func (c postgresConversion) suggestType() string {
+	if c.isHexUUIDKey() {
+		return "text"
+	}
+	natural := c.to.naturalKind()
+	if natural == value.Decimal {
+		return "decimal(p,s)"
+	}
+	return natural.String()
+}
+
+// usesSessionZone reports whether PostgreSQL may use the session's time zone to convert a value. That applies to a
+// timestamp in any column but timestamptz, and to other values if the column can contain a zoned time, as a
+// tstzrange or a composite type can.
+func (c postgresConversion) usesSessionZone() bool {
+	if c.from == value.Timestamp {
+		return c.to.base != "timestamp with time zone"
+	}
+	return strings.Contains(c.to.base, "with time zone") ||
+		strings.HasPrefix(c.to.base, "tstz") ||
+		c.to.category == compositeCategory
+}
+
+// findAmbiguity detects a key column whose type or collation can make different keys equal.
+func (s postgres) findAmbiguity(info *tableInfo, mapped value.Type, dbColumn *columnInfo) ambiguity {
 	typ := dbColumn.native.(postgresType)
 	column := s.quote(dbColumn.name)
 	alter := "ALTER TABLE " + info.quotedName + " ALTER COLUMN " + column + " TYPE "
-	isText := t.Kind == value.Text
-	keepsText := typ.category == enumCategory || typ.isPlainText() || typ.isPaddedText()
-	isFloat := typ.base == "real" || typ.base == "double precision"
-	switch {
-	case isText && !keepsText, t.Kind.IsNumber() && isFloat:
-		alter += s.columnType(t, true)
-		if typ.base == "inet" { // as text, an address has /32 at its end
+
+	isText := mapped.Kind == value.Text
+	normalizesText := isText && !typ.preservesText()
+	roundsNumbers := mapped.Kind.IsNumber() && typ.isFloat()
+	if normalizesText || roundsNumbers {
+		alter += s.columnType(mapped, true)
+		// A plain cast to text would turn the address 10.0.0.1 into 10.0.0.1/32.
+		if typ.base == "inet" {
 			alter += " USING abbrev(" + column + ")"
 		}
-		return ambiguity{reason: ambiguousType(dbColumn), change: alter, converts: !isText}
-	case isText && dbColumn.collation != "":
-		return ambiguity{reason: fmt.Sprintf("has collation %q, which can treat different keys as equal", dbColumn.collation), change: alter + dbColumn.typ + ` COLLATE "C"`}
+		return ambiguity{reason: ambiguousType(dbColumn), change: alter, converts: roundsNumbers}
+	}
+
+	if isText && dbColumn.collation != "" {
+		return ambiguity{
+			reason: fmt.Sprintf("has collation %q, which can treat different keys as equal", dbColumn.collation),
+			change: alter + dbColumn.typ + ` COLLATE "C"`,
+		}
 	}
 	return ambiguity{}
-}
-
-// naturalKind returns the kind that a mapping should have for a column.
-func (t postgresType) naturalKind() value.Kind {
-	if strings.HasSuffix(t.base, "[]") {
-		return value.Text
-	}
-	return cmp.Or(parseType(postgresTypes, t.base).kind, value.Text)
 }

@@ -28,16 +28,22 @@ type postgresBinding struct {
 	loop atomic.Pointer[string]
 }
 
-func (s postgres) bindStatements(ctx context.Context, tx preparer, user *Statements, last binding) (_ binding, err error) {
+func (s postgres) bindStatements(
+	ctx context.Context, tx preparer, user *Statements, last binding,
+) (_ binding, err error) {
 	b := &postgresBinding{user: user, casts: make([]castChoice, len(user.parsed))}
 	if last != nil {
 		copy(b.casts, last.(*postgresBinding).casts)
 	}
+
 	b.tag, err = chooseTag(ctx, tx, user.parsed)
 	if err != nil {
 		return nil, err
 	}
-	b.texts, err = user.bindEach(func(i int, _ *usersql.Statement) (string, error) { return b.bindCasts(ctx, tx, i) })
+
+	b.texts, err = user.bindEach(func(i int, _ *usersql.Statement) (string, error) {
+		return b.bindCasts(ctx, tx, i)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -53,30 +59,48 @@ var (
 // probe checks the privileges for statement i. EXPLAIN checks those on tables and functions. Those on sequences
 // and procedures are only enforced at run time, so they are queried separately.
 func (b *postgresBinding) probe(ctx context.Context, tx preparer, i int) error {
-	stmt := b.user.parsed[i]
-	if stmt.At(stmt.Verb).Is("CALL") {
-		name := stmt.QualifiedName(stmt.Verb + 1).Name
-		denied := fmt.Errorf("the procedure %s %w by this user: GRANT EXECUTE ON PROCEDURE %[1]s", name, errUnusable)
-		// The name may be overloaded, so the query returns a row only if the user can execute none of its procedures.
-		const text = "SELECT 1 FROM pg_proc WHERE lower(proname) = lower($1::text) HAVING NOT bool_or(has_function_privilege(oid, 'EXECUTE'))"
-		return query(ctx, tx, failWith(denied), text, name)
+	if procedure, isCall := procedureCalledBy(b.user.parsed[i]); isCall {
+		return b.checkProcedurePrivilege(ctx, tx, procedure)
 	}
-	plan, err := b.readPlan(ctx, tx, i)
+
+	queryPlan, err := b.readPlan(ctx, tx, i)
 	if err != nil {
 		return err
 	}
-	if plannedRemote.MatchString(plan) {
+	if plannedRemote.MatchString(queryPlan) {
 		return fmt.Errorf("a foreign table %w, because it commits separately: write to a local table", errUnusable)
 	}
-	for _, match := range plannedSequence.FindAllStringSubmatch(plan, -1) {
-		name := strings.ReplaceAll(match[1], "''", "'")
-		denied := fmt.Errorf("the sequence %s %w by this user: GRANT USAGE ON SEQUENCE %[1]s", name, errUnusable)
-		err := query(ctx, tx, failWith(denied), "SELECT 1 WHERE NOT has_sequence_privilege($1::text, 'USAGE, UPDATE')", name)
-		if err != nil {
+
+	for _, match := range plannedSequence.FindAllStringSubmatch(queryPlan, -1) {
+		sequence := strings.ReplaceAll(match[1], "''", "'")
+		if err := b.checkSequencePrivilege(ctx, tx, sequence); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// procedureCalledBy returns the name of the procedure in a CALL statement.
+func procedureCalledBy(stmt *usersql.Statement) (name string, isCall bool) {
+	if !stmt.At(stmt.Verb).Is("CALL") {
+		return "", false
+	}
+	return stmt.QualifiedName(stmt.Verb + 1).Name, true
+}
+
+// checkProcedurePrivilege fails if the user can execute none of the procedures with a name, which may be overloaded.
+func (postgres) checkProcedurePrivilege(ctx context.Context, q Queryer, name string) error {
+	const rowIfDenied = "SELECT 1 FROM pg_proc WHERE lower(proname) = lower($1::text) " +
+		"HAVING NOT bool_or(has_function_privilege(oid, 'EXECUTE'))"
+	denied := fmt.Errorf("the procedure %s %w by this user: GRANT EXECUTE ON PROCEDURE %[1]s", name, errUnusable)
+	return query(ctx, q, failWith(denied), rowIfDenied, name)
+}
+
+// checkSequencePrivilege fails if the user can't draw values from a sequence.
+func (postgres) checkSequencePrivilege(ctx context.Context, q Queryer, name string) error {
+	const rowIfDenied = "SELECT 1 WHERE NOT has_sequence_privilege($1::text, 'USAGE, UPDATE')"
+	denied := fmt.Errorf("the sequence %s %w by this user: GRANT USAGE ON SEQUENCE %[1]s", name, errUnusable)
+	return query(ctx, q, failWith(denied), rowIfDenied, name)
 }
 
 // readPlan returns the output of EXPLAIN for statement i, with NULL for every parameter. It returns "" if a domain or
@@ -85,11 +109,16 @@ func (b *postgresBinding) readPlan(ctx context.Context, tx Queryer, i int) (stri
 	if _, err := tx.ExecContext(ctx, "SAVEPOINT lockkeeper_plan"); err != nil {
 		return "", err
 	}
-	lines, err := queryColumn[string](ctx, tx, "EXPLAIN (VERBOSE) "+b.tag.appendTo(b.texts[i]), make([]any, len(b.casts[i]))...)
+
+	text := "EXPLAIN (VERBOSE) " + b.tag.appendTo(b.texts[i])
+	nulls := make([]any, len(b.casts[i]))
+	lines, err := queryColumn[string](ctx, tx, text, nulls...)
 	if err == nil {
 		return strings.Join(lines, "\n"), nil
 	}
-	if b.classify(err, b.guessCode(err)) != BadRow {
+
+	rejectsNull := b.classify(err, b.guessCode(err)) == BadRow
+	if !rejectsNull {
 		return "", err
 	}
 	_, err = tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_plan")
@@ -102,28 +131,36 @@ func (b *postgresBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, _ L
 		statementRun: statementRun{Statements: b.user, tx: tx, encode: b.encodeArgument},
 		casts:        b.casts,
 	}
-	// The loop iterates over arrays of parameter values, so it needs at least one parameter. Its types are fixed, so
-	// it can't switch to numeric for a number that exceeds a bigint.
-	mayLoop := len(rows) >= minCombinedRows && len(r.params) > 0 && !slices.ContainsFunc(rows, exceedsBigint)
+
+	mayLoop := r.mayLoop(rows)
 	if loop := b.loop.Load(); loop != nil && mayLoop {
-		if err := r.runLoops(ctx, *loop, rows); err != nil {
-			b.loop.Store(nil) // the next batch builds a new loop
-			return err
-		}
-		return nil
+		return b.runCachedLoop(ctx, r, *loop, rows)
 	}
-	if b.tag != randomTag { // the tag is a hash of the schema, which may have changed since the statements were bound
+
+	// The schema may have changed since the statements were bound.
+	if b.tag.isSchemaHash() {
 		r.tag, err = readSchemaTag(ctx, tx, r.parsed)
 		if err != nil {
 			return err
 		}
 	}
+
 	return r.withPrepared(ctx, b.texts, func() error {
-		if !mayLoop {
-			return r.runRows(ctx, rows)
+		if mayLoop {
+			return b.runNewLoop(ctx, r, rows)
 		}
-		return b.runNewLoop(ctx, r, rows)
+		return r.runRows(ctx, rows)
 	})
+}
+
+// runCachedLoop runs the loop of an earlier batch. If that fails, it drops the loop, so that the next batch builds
+// a new one.
+func (b *postgresBinding) runCachedLoop(ctx context.Context, r *postgresRun, loop string, rows [][]any) error {
+	if err := r.runLoops(ctx, loop, rows); err != nil {
+		b.loop.Store(nil)
+		return err
+	}
+	return nil
 }
 
 // runNewLoop builds a PL/pgSQL loop from the prepared statements, runs it, and caches it if possible. If the
@@ -139,7 +176,8 @@ func (b *postgresBinding) runNewLoop(ctx context.Context, r *postgresRun, rows [
 	if err := r.runLoops(ctx, loop, rows); err != nil {
 		return err
 	}
-	hasInferredType := slices.Contains(slices.Concat(b.casts...), noCast)
+
+	hasInferredType := r.usesCast(noCast)
 	if !hasInferredType {
 		b.loop.Store(&loop)
 	}
@@ -152,7 +190,20 @@ type postgresRun struct {
 	casts []castChoice
 }
 
-// runRows sends each statement by itself. They run in the database's own time zone, as the application's do.
+// mayLoop reports whether a batch is worth a PL/pgSQL loop, and its values allow one.
+func (r *postgresRun) mayLoop(rows [][]any) bool {
+	if len(rows) < minCombinedRows {
+		return false
+	}
+	// The loop iterates over arrays of parameter values, so it needs at least one parameter.
+	if len(r.params) == 0 {
+		return false
+	}
+	// Its types are fixed, so it can't switch to numeric for a number that exceeds a bigint.
+	return !slices.ContainsFunc(rows, exceedsBigint)
+}
+
+// runRows sends each statement by itself. They normally run in the database's time zone, as the application's do.
 func (r *postgresRun) runRows(ctx context.Context, rows [][]any) error {
 	if !r.staysInUTC() {
 		if _, err := r.tx.ExecContext(ctx, postgresFacts.localZoneSQL); err != nil {
@@ -165,20 +216,31 @@ func (r *postgresRun) runRows(ctx context.Context, rows [][]any) error {
 	if err := r.checkSchema(ctx); err != nil {
 		return err
 	}
-	return r.db.ApplySettings(ctx, r.tx) // restore the settings for the rest of the transaction
+
+	// Restore the settings, including the time zone, for the rest of the transaction.
+	return r.db.ApplySettings(ctx, r.tx)
 }
 
 // staysInUTC reports whether the statements run in UTC instead of the database's time zone. Any other zone would
-// shift a timestamptz parameter that is stored in a column without a time zone. If a statement reads the clock, however,
-// the database's zone takes priority, so that it sees the same local time as the application.
+// shift a timestamptz parameter that is stored in a column without a time zone. If a statement reads the clock,
+// however, the database's zone takes priority, so that it sees the same local time as the application.
 func (r *postgresRun) staysInUTC() bool {
-	if !slices.Contains(slices.Concat(r.casts...), "::timestamptz") {
-		return false
+	return r.usesCast("::timestamptz") && !r.readsClock()
+}
+
+// usesCast reports whether any parameter of any statement has the given cast.
+func (r *postgresRun) usesCast(cast string) bool {
+	return slices.Contains(slices.Concat(r.casts...), cast)
+}
+
+func (r *postgresRun) readsClock() bool {
+	for _, stmt := range r.parsed {
+		if stmt.Has("NOW", "CURRENT_DATE", "CURRENT_TIME", "CURRENT_TIMESTAMP", "LOCALTIME", "LOCALTIMESTAMP",
+			"CLOCK_TIMESTAMP", "STATEMENT_TIMESTAMP", "TRANSACTION_TIMESTAMP") {
+			return true
+		}
 	}
-	return !slices.ContainsFunc(r.parsed, func(stmt *usersql.Statement) bool {
-		return stmt.Has("NOW", "CURRENT_DATE", "CURRENT_TIME", "CURRENT_TIMESTAMP", "LOCALTIME", "LOCALTIMESTAMP",
-			"CLOCK_TIMESTAMP", "STATEMENT_TIMESTAMP", "TRANSACTION_TIMESTAMP")
-	})
+	return false
 }
 
 // execWithNumerics runs statement i for one row. If the row has a number that is too large for a bigint, it prepares
@@ -187,13 +249,16 @@ func (r *postgresRun) execWithNumerics(ctx context.Context, i int, row, args []a
 	if !exceedsBigint(row) {
 		return r.execStatement(ctx, i, row, args)
 	}
+
 	casts := slices.Clone(r.casts[i])
 	for n, param := range r.parsed[i].Params {
 		if casts[n] == "::bigint" && exceedsBigint(row[param:param+1]) {
 			casts[n] = "::numeric"
 		}
 	}
-	_, err := execPrepared(ctx, r.tx, r.tag.appendTo(renderWithCasts(r.parsed[i], "$", casts, 0)), args)
+
+	text := renderWithCasts(r.parsed[i], "$", casts)
+	_, err := execPrepared(ctx, r.tx, r.tag.appendTo(text), args)
 	if isTypeError(err) {
 		return fmt.Errorf("%w: a number is too large for a bigint: %w", errValue, err)
 	}

@@ -11,15 +11,11 @@ import (
 )
 
 // bindCasts searches for parameter casts with which statement i can be prepared, stores them in b.casts, and returns
-// the statement's SQL. It starts from the previous choice, because the server logs every failed attempt.
+// the statement's SQL.
 func (b *postgresBinding) bindCasts(ctx context.Context, tx preparer, i int) (string, error) {
-	stmt := b.user.parsed[i]
-	search := castSearch{tx: tx, tag: b.tag, statement: stmt, seen: make(map[string]bool)}
-	for n, param := range stmt.Params {
-		search.possible = append(search.possible, possibleCasts(b.user.params[param]))
-		search.casts = append(search.casts, search.possible[n][0])
-	}
-	copy(search.casts, b.casts[i])
+	search := b.newCastSearch(tx, i)
+
+	// A failed attempt aborts the transaction, so the search needs a savepoint to roll back to.
 	if _, err := tx.ExecContext(ctx, "SAVEPOINT lockkeeper_casts"); err != nil {
 		return "", err
 	}
@@ -30,7 +26,27 @@ func (b *postgresBinding) bindCasts(ctx context.Context, tx preparer, i int) (st
 	if _, err := tx.ExecContext(ctx, "RELEASE lockkeeper_casts"); err != nil {
 		return "", err
 	}
-	return renderWithCasts(stmt, "$", search.casts, 0), nil
+
+	return renderWithCasts(search.statement, "$", search.casts), nil
+}
+
+// newCastSearch returns a search for statement i that starts from the best candidate for each parameter.
+func (b *postgresBinding) newCastSearch(tx preparer, i int) *castSearch {
+	search := &castSearch{
+		tx:        tx,
+		tag:       b.tag,
+		statement: b.user.parsed[i],
+		seen:      make(map[string]bool),
+	}
+	for _, param := range search.statement.Params {
+		candidates := possibleCasts(b.user.params[param])
+		search.possible = append(search.possible, candidates)
+		search.casts = append(search.casts, candidates[0])
+	}
+
+	// The server logs every failed attempt, so the casts of a previous binding, if any, are a better start.
+	copy(search.casts, b.casts[i])
+	return search
 }
 
 // noCast lets the server infer the type of a parameter.
@@ -52,7 +68,8 @@ func possibleCasts(param Column) []string {
 			return []string{noCast, "::timestamp", natural}
 		}
 		return []string{noCast, natural, "::timestamp"}
-	case value.Int64, value.Uint64: // not numeric, which would keep a comparison from using an integer index
+	case value.Int64, value.Uint64:
+		// A cast to numeric would keep a comparison from using an integer index.
 		return []string{"::bigint", "::integer", "::smallint", "::text"}
 	case value.Float64:
 		return []string{natural, "::numeric", "::real"}
@@ -72,12 +89,13 @@ func possibleCasts(param Column) []string {
 type castChoice []string
 
 // renderWithCasts returns a statement's SQL with numbered parameters. With the prefix "$", for example, id = :id
-// becomes id = ($1::bigint). Each cast is padded with spaces to width, which may be 0.
-func renderWithCasts(s *usersql.Statement, prefix string, casts castChoice, width int) string {
-	n := 0
-	return s.Rewrite(func(int, usersql.Token) string {
-		n++
-		return fmt.Sprintf("(%s%d%-*s)", prefix, n, width, casts[n-1])
+// becomes id = ($1::bigint).
+func renderWithCasts(stmt *usersql.Statement, prefix string, casts castChoice) string {
+	rendered := 0
+	return stmt.Rewrite(func(int, usersql.Token) string {
+		cast := casts[rendered]
+		rendered++
+		return fmt.Sprintf("(%s%d%s)", prefix, rendered, cast)
 	})
 }
 
@@ -92,51 +110,105 @@ type castSearch struct {
 	seen      map[string]bool // the errors so far, identified by message and position in the SQL
 }
 
-// parameterInError matches the $2 in "could not determine data type of parameter $2", but not in a name such as a$2.
-var parameterInError = regexp.MustCompile(`\B\$\d+`)
-
 // tryCasts leaves working casts in c.casts. If it finds none, it returns the error for the casts that it started
 // with.
 func (c *castSearch) tryCasts(ctx context.Context) error {
-	// Errors are told apart by their position in the SQL. Padding every cast to the same width keeps an error in place
-	// when an unrelated cast changes.
-	const castWidth = 20
-	rejection := tryPrepare(ctx, c.tx, c.tag.appendTo(renderWithCasts(c.statement, "$", c.casts, castWidth)))
+	rejection := tryPrepare(ctx, c.tx, c.trialSQL())
+	if rejection == nil {
+		return nil
+	}
 	if !isTypeError(rejection) {
 		return rejection
 	}
 	if _, err := c.tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_casts"); err != nil {
 		return err
 	}
-	identity := rejection.Error() + errorField(rejection, "Position")
-	// The number of combinations is exponential, so the search gives up after a linear number of distinct errors.
-	maxErrors := 64 + 2*len(c.casts)
-	if c.seen[identity] || len(c.seen) > maxErrors {
+
+	errorID := rejection.Error() + errorField(rejection, "Position")
+	if c.seen[errorID] || c.isExhausted() {
 		return rejection
 	}
-	c.seen[identity] = true
-	// If the error names a parameter, vary only that one. Otherwise any of them may be at fault.
-	named := parameterInError.FindString(rejection.Error())
-	for i, current := range c.casts {
-		if named != "" && named != fmt.Sprint("$", i+1) {
-			continue
+	c.seen[errorID] = true
+
+	for _, n := range c.suspectParameters(rejection) {
+		found, err := c.tryOtherCasts(ctx, n)
+		if err != nil {
+			return err
 		}
-		next := slices.Index(c.possible[i], current) + 1
-		for _, cast := range c.possible[i][next:] {
-			c.casts[i] = cast
-			if err := c.tryCasts(ctx); !isTypeError(err) {
-				return err
-			}
+		if found {
+			return nil
 		}
-		c.casts[i] = current
 	}
 	return rejection
 }
 
+// trialSQL returns the statement with the current casts. Errors are told apart by their position in the SQL, so
+// every cast is padded to the same width. That keeps an error in place when an unrelated cast changes.
+func (c *castSearch) trialSQL() string {
+	const castWidth = 20
+	padded := make(castChoice, len(c.casts))
+	for n, cast := range c.casts {
+		padded[n] = fmt.Sprintf("%-*s", castWidth, cast)
+	}
+	return c.tag.appendTo(renderWithCasts(c.statement, "$", padded))
+}
+
+// isExhausted reports whether the search should give up. The number of combinations is exponential, so it only
+// follows a linear number of distinct errors.
+func (c *castSearch) isExhausted() bool {
+	maxErrors := 64 + 2*len(c.casts)
+	return len(c.seen) > maxErrors
+}
+
+// parameterInError matches the $2 in "could not determine data type of parameter $2", but not in a name such as a$2.
+var parameterInError = regexp.MustCompile(`\B\$\d+`)
+
+// suspectParameters returns the index of the parameter that a type error names, or all indexes if it names none.
+func (c *castSearch) suspectParameters(rejection error) []int {
+	named := parameterInError.FindString(rejection.Error())
+
+	var suspects []int
+	for n := range c.casts {
+		placeholder := fmt.Sprint("$", n+1)
+		if named == "" || named == placeholder {
+			suspects = append(suspects, n)
+		}
+	}
+	return suspects
+}
+
+// tryOtherCasts continues the search with each later candidate for parameter n. If they all end in type errors, it
+// restores the parameter's cast.
+func (c *castSearch) tryOtherCasts(ctx context.Context, n int) (found bool, err error) {
+	original := c.casts[n]
+	next := slices.Index(c.possible[n], original) + 1
+
+	for _, cast := range c.possible[n][next:] {
+		c.casts[n] = cast
+		err := c.tryCasts(ctx)
+		if err == nil {
+			return true, nil
+		}
+		if !isTypeError(err) {
+			return false, err
+		}
+	}
+
+	c.casts[n] = original
+	return false, nil
+}
+
+// isTypeError reports whether different casts might avoid an error.
 func isTypeError(err error) bool {
-	return slices.Contains([]string{
-		"42P18", "42P08", // indeterminate_datatype, ambiguous_parameter
-		"42883", "42725", // undefined_function, ambiguous_function: also for operators
-		"42804", "42846", // datatype_mismatch, cannot_coerce
-	}, postgres{}.guessCode(err))
+	code := postgres{}.guessCode(err)
+	switch code {
+	case "42P18", // indeterminate_datatype
+		"42P08", // ambiguous_parameter
+		"42883", // undefined_function, also for operators
+		"42725", // ambiguous_function, also for operators
+		"42804", // datatype_mismatch
+		"42846": // cannot_coerce
+		return true
+	}
+	return false
 }

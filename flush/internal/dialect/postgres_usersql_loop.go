@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
@@ -29,20 +28,33 @@ func (r *postgresRun) buildLoop(ctx context.Context) (loop string, ok bool, err 
 		if err != nil {
 			return "", false, err
 		}
-		if !canLoop || stmt.Has("LOOP") { // PL/pgSQL would take that word for the end of a FOR loop's query
+		if !canLoop {
 			return "", false, nil
 		}
-		body.WriteString("DECLARE ")
-		for n, param := range stmt.Params {
-			fmt.Fprintf(&body, "lockkeeper_%d %s := lockkeeper_row.v%d; ", n+1, types[n], param)
+		// PL/pgSQL would take the word LOOP for the end of a FOR loop's query.
+		if stmt.Has("LOOP") {
+			return "", false, nil
 		}
-		text := renderWithCasts(stmt, "lockkeeper_", r.casts[i], 0)
-		if returnsRows(stmt) { // PL/pgSQL rejects a result without a destination, so an empty loop discards it
-			text = "FOR lockkeeper_result IN " + text + " LOOP END LOOP"
-		}
-		body.WriteString("BEGIN " + text + "; END;\n")
+
+		body.WriteString(r.statementBlock(i, types))
 	}
 	return r.wrapInLoop(body.String()), true, nil
+}
+
+// statementBlock returns a block that declares a variable for each parameter of statement i, and runs the statement.
+func (r *postgresRun) statementBlock(i int, types []string) string {
+	stmt := r.parsed[i]
+	var variables strings.Builder
+	for n, param := range stmt.Params {
+		fmt.Fprintf(&variables, "lockkeeper_%d %s := lockkeeper_row.v%d; ", n+1, types[n], param)
+	}
+
+	text := renderWithCasts(stmt, "lockkeeper_", r.casts[i])
+	if returnsRows(stmt) {
+		// PL/pgSQL rejects a result without a destination, so an empty loop discards it.
+		text = "FOR lockkeeper_result IN " + text + " LOOP END LOOP"
+	}
+	return "DECLARE " + variables.String() + "BEGIN " + text + "; END;\n"
 }
 
 // wrapInLoop returns a DO block that runs body once for each row.
@@ -51,82 +63,129 @@ func (r *postgresRun) wrapInLoop(body string) string {
 	for i := range columns {
 		columns[i] = fmt.Sprintf("unnest(current_setting('lockkeeper.v%d')::text[]) AS v%[1]d", i)
 	}
-	quote := "$loop$"
-	if strings.Contains(body, quote) {
-		quote = "$loop" + rand.Text() + "$"
-	}
-	zone := ""
+
+	setZone := ""
 	if !r.staysInUTC() {
-		zone = postgresFacts.localZoneSQL + ";\n"
+		setZone = postgresFacts.localZoneSQL + ";\n"
 	}
-	// use_column resolves a name that is both a column and a variable to the column, as in plain SQL. The final PERFORM,
-	// which is PL/pgSQL's SELECT without a result, restores the transaction's settings.
+	// PERFORM is PL/pgSQL's SELECT without a result.
+	restoreSettings := "PERFORM" + strings.TrimPrefix(postgresSettings, "SELECT")
+
+	// use_column resolves a name that is both a column and a variable to the column, as in plain SQL.
 	block := "\n#variable_conflict use_column\n" +
 		"DECLARE lockkeeper_row record; lockkeeper_result record;\n" +
-		"BEGIN " + zone +
+		"BEGIN " + setZone +
 		"FOR lockkeeper_row IN SELECT " + list(columns) + " LOOP\n" +
 		body +
 		"END LOOP;\n" +
-		"PERFORM" + strings.TrimPrefix(postgresSettings, "SELECT") + "; END "
-	return "DO " + quote + block + quote
+		restoreSettings + "; END "
+
+	// The block is a dollar-quoted string, whose delimiter must not occur in the user's statements.
+	delimiter := "$loop$"
+	if strings.Contains(body, delimiter) {
+		delimiter = "$loop" + rand.Text() + "$"
+	}
+	return "DO " + delimiter + block + delimiter
 }
 
+// returnsRows reports whether a statement is a SELECT, or has a RETURNING clause outside of any parentheses.
 func returnsRows(stmt *usersql.Statement) bool {
 	if stmt.At(stmt.Verb).Is("SELECT") {
 		return true
 	}
-	return slices.ContainsFunc(stmt.Tokens, func(t usersql.Token) bool { return t.Depth == 0 && t.Is("RETURNING") })
+	for _, token := range stmt.Tokens {
+		if token.Depth == 0 && token.Is("RETURNING") {
+			return true
+		}
+	}
+	return false
 }
+
+// parameterTypesQuery selects the type of each parameter of the prepared statement $1, or one NULL if it has none.
+// It returns no rows if the user can't use PL/pgSQL, or if $2 names a procedure with output parameters. Only such a
+// procedure has a return type other than void.
+const parameterTypesQuery = "SELECT format_type(p.type, -1) FROM pg_prepared_statements " +
+	"LEFT JOIN unnest(parameter_types) WITH ORDINALITY AS p(type, n) ON true\n" +
+	"WHERE statement = $1::text " +
+	"AND EXISTS (SELECT FROM pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE'))\n" +
+	"  AND NOT EXISTS (SELECT FROM pg_proc " +
+	"WHERE proname IN ($2::text::name, lower($2::text)::name) AND prorettype <> 'void'::regtype)\n" +
+	"ORDER BY p.n"
 
 // readParameterTypes returns the parameter types of prepared statement i. canLoop is false if the user can't use
 // PL/pgSQL, or if the statement calls a procedure with output parameters.
 func (r *postgresRun) readParameterTypes(ctx context.Context, i int) (types []string, canLoop bool, err error) {
 	stmt := r.parsed[i]
-	procedure := ""
-	if stmt.At(stmt.Verb).Is("CALL") {
-		procedure = stmt.QualifiedName(stmt.Verb + 1).Name
-	}
-	// The query returns one row per parameter, or no rows if a loop is impossible. A procedure's return type is void
-	// unless it has output parameters.
-	names, err := queryColumn[sql.NullString](ctx, r.tx, `SELECT format_type(p.type, -1) FROM pg_prepared_statements LEFT JOIN unnest(parameter_types) WITH ORDINALITY AS p(type, n) ON true
-WHERE statement = $1::text AND EXISTS (SELECT FROM pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE'))
-  AND NOT EXISTS (SELECT FROM pg_proc WHERE proname IN ($2::text::name, lower($2::text)::name) AND prorettype <> 'void'::regtype)
-ORDER BY p.n`, r.sent[i], procedure)
+	procedure, _ := procedureCalledBy(stmt)
+	names, err := queryColumn[sql.NullString](ctx, r.tx, parameterTypesQuery, r.sent[i], procedure)
 	if err != nil {
 		return nil, false, err
 	}
-	types = lists.Map(names, func(name sql.NullString) string { return name.String })
-	expectedRows := max(1, len(stmt.Params)) // without parameters, the LEFT JOIN still returns a row
-	return types, len(types) == expectedRows, nil
+
+	expectedRows := max(1, len(stmt.Params))
+	if len(names) != expectedRows {
+		return nil, false, nil
+	}
+	for _, name := range names {
+		types = append(types, name.String)
+	}
+	return types, true, nil
 }
 
+// runLoops splits rows into groups of at most maxArrayBytes, and runs the loop for each.
 func (r *postgresRun) runLoops(ctx context.Context, loop string, rows [][]any) error {
-	return forEachGroup(rows, len(rows), maxArrayBytes, func(rows [][]any) error { return r.runLoop(ctx, loop, rows) })
+	return forEachGroup(rows, len(rows), maxArrayBytes, func(group [][]any) error {
+		if err := r.storeArrays(ctx, group); err != nil {
+			return err
+		}
+		_, err := r.tx.ExecContext(ctx, loop)
+		return err
+	})
 }
 
-// runLoop stores the values of each parameter as an array in the settings lockkeeper.v0, lockkeeper.v1 and so on, and
-// then runs the DO block that reads them.
-func (r *postgresRun) runLoop(ctx context.Context, loop string, rows [][]any) error {
+// storeArrays stores the values of each parameter as an array in the settings lockkeeper.v0, lockkeeper.v1 and so
+// on, where the loop reads them.
+func (r *postgresRun) storeArrays(ctx context.Context, rows [][]any) error {
 	settings := make([]string, len(r.params))
 	args := make([]any, len(r.params))
-	var array []byte
-	for i := range r.params {
-		used := slices.ContainsFunc(r.parsed, func(stmt *usersql.Statement) bool { return slices.Contains(stmt.Params, i) })
-		array = array[:0]
-		for _, row := range rows {
-			if text, ok := r.encode(row[i]).(string); ok && used {
-				array = appendQuoted(append(array, ','), text)
-			} else {
-				array = append(array, ",NULL"...)
-			}
-		}
+	var buf []byte
+	for param := range r.params {
 		// set_config returns the new value. IS NULL keeps the server from sending the whole array back.
-		settings[i] = fmt.Sprintf("set_config('lockkeeper.v%d', $%d::text, true) IS NULL", i, i+1)
-		args[i] = "{" + string(array[1:]) + "}" // array starts with a comma
+		settings[param] = fmt.Sprintf("set_config('lockkeeper.v%d', $%d::text, true) IS NULL", param, param+1)
+
+		buf = r.appendArray(buf[:0], rows, param)
+		args[param] = string(buf)
 	}
-	if _, err := r.tx.ExecContext(ctx, "SELECT "+list(settings), args...); err != nil {
-		return err
-	}
-	_, err := r.tx.ExecContext(ctx, loop)
+
+	_, err := r.tx.ExecContext(ctx, "SELECT "+list(settings), args...)
 	return err
+}
+
+// appendArray appends the values of one parameter as an array literal, such as {"7",NULL}. If no statement uses the
+// parameter, all elements are NULL.
+func (r *postgresRun) appendArray(buf []byte, rows [][]any, param int) []byte {
+	used := r.usesParameter(param)
+
+	buf = append(buf, '{')
+	for n, row := range rows {
+		if n > 0 {
+			buf = append(buf, ',')
+		}
+		text, hasText := r.encode(row[param]).(string)
+		if hasText && used {
+			buf = appendQuoted(buf, text)
+		} else {
+			buf = append(buf, "NULL"...)
+		}
+	}
+	return append(buf, '}')
+}
+
+func (r *postgresRun) usesParameter(param int) bool {
+	for _, stmt := range r.parsed {
+		if slices.Contains(stmt.Params, param) {
+			return true
+		}
+	}
+	return false
 }

@@ -30,10 +30,12 @@ func chooseTag(ctx context.Context, tx preparer, statements []*usersql.Statement
 	return readSchemaTag(ctx, tx, statements)
 }
 
-// keepsClosedStatements reports whether a pooler keeps closed statements prepared. It prepares and closes a trial
-// statement, and checks whether that still exists. Each trial would stay in such a pooler's cache, so it first looks for
-// statements that a worker has already left there.
+// isSchemaHash reports whether a tag from chooseTag is the kind that is used behind a pooler.
+func (t tag) isSchemaHash() bool { return t != randomTag }
+
+// keepsClosedStatements reports whether a pooler keeps closed statements prepared.
 func keepsClosedStatements(ctx context.Context, tx preparer) (bool, error) {
+	// A statement that a worker has left behind is proof enough, and avoids adding another to the pooler's cache.
 	kept, err := isPrepared(ctx, tx, "/* "+schemaTagPrefix)
 	if err != nil {
 		return false, err
@@ -41,6 +43,8 @@ func keepsClosedStatements(ctx context.Context, tx preparer) (bool, error) {
 	if kept {
 		return true, nil
 	}
+
+	// Prepare and close a trial statement, and check whether it still exists.
 	trial := tag(rand.Text())
 	if err := tryPrepare(ctx, tx, trial.appendTo("SELECT 1")); err != nil {
 		return false, err
@@ -50,7 +54,8 @@ func keepsClosedStatements(ctx context.Context, tx preparer) (bool, error) {
 
 // isPrepared reports whether the session has a prepared statement that contains part.
 func isPrepared(ctx context.Context, tx Queryer, part string) (found bool, err error) {
-	err = query(ctx, tx, scanInto(&found), "SELECT EXISTS (SELECT FROM pg_prepared_statements WHERE strpos(statement, $1::text) > 0)", part)
+	const text = "SELECT EXISTS (SELECT FROM pg_prepared_statements WHERE strpos(statement, $1::text) > 0)"
+	err = query(ctx, tx, scanInto(&found), text, part)
 	return found, err
 }
 
@@ -67,34 +72,53 @@ ORDER BY 1`
 // readSchemaTag returns a tag that changes whenever the statements' parameter types could change. It hashes the
 // schema objects that match any identifier in the statements.
 func readSchemaTag(ctx context.Context, tx Queryer, statements []*usersql.Statement) (tag, error) {
-	names := []byte("{NULL") // an array literal; NULL matches nothing, and lets every name follow a comma
-	for _, stmt := range statements {
-		for _, t := range stmt.Tokens {
-			if t.Kind == usersql.Word { // the server folds unquoted identifiers to lowercase
-				names = appendQuoted(append(names, ','), strings.ToLower(t.Text))
-			} else if t.Text[0] == '"' {
-				names = appendQuoted(append(names, ','), t.Name())
-			}
-		}
-	}
-	objects, err := queryColumn[string](ctx, tx, namedObjects, string(names)+"}")
+	objects, err := queryColumn[string](ctx, tx, namedObjects, identifierArray(statements))
 	if err != nil {
 		return "", err
 	}
-	const tagBytes = 12
+
 	hash := sha256.New()
 	for _, object := range objects {
 		fmt.Fprintln(hash, object)
 	}
-	return tag(fmt.Sprintf("%s%x", schemaTagPrefix, hash.Sum(nil)[:tagBytes])), nil
+	const tagBytes = 12
+	digest := hash.Sum(nil)[:tagBytes]
+	return tag(fmt.Sprintf("%s%x", schemaTagPrefix, digest)), nil
+}
+
+// identifierArray returns every word and quoted name of the statements as an array literal, such as
+// {NULL,"delete","from","Players"}. The NULL matches nothing, and lets every name follow a comma.
+func identifierArray(statements []*usersql.Statement) string {
+	array := []byte("{NULL")
+	for _, stmt := range statements {
+		for _, token := range stmt.Tokens {
+			if name, ok := nameInCatalog(token); ok {
+				array = append(array, ',')
+				array = appendQuoted(array, name)
+			}
+		}
+	}
+	return string(array) + "}"
+}
+
+// nameInCatalog returns the name that a token would refer to. The server folds unquoted identifiers to lowercase.
+func nameInCatalog(token usersql.Token) (name string, ok bool) {
+	if token.Kind == usersql.Word {
+		return strings.ToLower(token.Text), true
+	}
+	if strings.HasPrefix(token.Text, `"`) {
+		return token.Name(), true
+	}
+	return "", false
 }
 
 // checkSchema fails if the schema changed while the statements ran, for example because they waited for a
 // migration. The error has no code, so it is classified as transient.
 func (r *postgresRun) checkSchema(ctx context.Context) error {
-	if r.tag == randomTag { // no pooler caches the statements, so there is no schema hash to compare
+	if !r.tag.isSchemaHash() {
 		return nil
 	}
+
 	current, err := readSchemaTag(ctx, r.tx, r.parsed)
 	if err != nil {
 		return err

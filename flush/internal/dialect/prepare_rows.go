@@ -13,8 +13,36 @@ type combinedRows struct {
 	indexes []int // for each input row, the index of its combined row
 }
 
-// sortKeys returns the indexes of keys in sorted order. Equal keys stay in arrival order.
-func (p *plan) sortKeys(keys [][]any) []int {
+// combineRows merges the rows that have the same key, and sorts them. With a column that is summed, for example,
+// (9, +1), (7, +2) and (9, +3) become (7, +2) and (9, +4). It does not modify its input.
+//
+// keys[n] is the key by which rows[n] is grouped: either the row itself, or one spelling for all keys that the
+// database treats as equal, such as Ann and ann.
+func (p *plan) combineRows(rows, keys [][]any) (combinedRows, error) {
+	combined := combinedRows{
+		rows:    make([][]any, 0, len(rows)),
+		indexes: make([]int, len(rows)),
+	}
+
+	remaining := p.indexesInKeyOrder(keys)
+	for len(remaining) > 0 {
+		var sameKey []int
+		sameKey, remaining = p.cutFirstKey(keys, remaining)
+
+		row, err := p.mergeRows(rows, sameKey)
+		if err != nil {
+			return combinedRows{}, err
+		}
+		for _, n := range sameKey {
+			combined.indexes[n] = len(combined.rows)
+		}
+		combined.rows = append(combined.rows, row)
+	}
+	return combined, nil
+}
+
+// indexesInKeyOrder returns the indexes of keys in sorted order. Equal keys stay in arrival order.
+func (p *plan) indexesInKeyOrder(keys [][]any) []int {
 	// Most keys start with an integer. Comparing copies of it avoids several indirections per comparison.
 	type sortKey struct {
 		index     int
@@ -26,11 +54,15 @@ func (p *plan) sortKeys(keys [][]any) []int {
 		first, isInteger := key[0].(int64)
 		sorted[i] = sortKey{index: i, first: first, isInteger: isInteger}
 	}
+
 	slices.SortFunc(sorted, func(a, b sortKey) int {
 		if a.isInteger && b.isInteger && a.first != b.first {
 			return cmp.Compare(a.first, b.first)
 		}
-		return cmp.Or(p.compareKeys(keys[a.index], keys[b.index]), a.index-b.index)
+		if order := p.compareKeys(keys[a.index], keys[b.index]); order != 0 {
+			return order
+		}
+		return cmp.Compare(a.index, b.index)
 	})
 
 	order := make([]int, len(keys))
@@ -38,6 +70,18 @@ func (p *plan) sortKeys(keys [][]any) []int {
 		order[i] = key.index
 	}
 	return order
+}
+
+// cutFirstKey splits sorted indexes of keys into those that share the first key, and the rest.
+func (p *plan) cutFirstKey(keys [][]any, sorted []int) (sameKey, rest []int) {
+	for n := 1; n < len(sorted); n++ {
+		previous := keys[sorted[n-1]]
+		current := keys[sorted[n]]
+		if p.compareKeys(previous, current) != 0 {
+			return sorted[:n], sorted[n:]
+		}
+	}
+	return sorted, nil
 }
 
 func (p *plan) compareKeys(a, b []any) int {
@@ -49,42 +93,18 @@ func (p *plan) compareKeys(a, b []any) int {
 	return 0
 }
 
-// combineRows merges the rows that have the same key, and sorts them. keys[n] is the key by which rows[n] is grouped:
-// either the row itself, or one spelling for all keys that the database treats as equal, such as Ann and ann.
-// It does not modify its input.
-func (p *plan) combineRows(rows, keys [][]any) (combinedRows, error) {
-	order := p.sortKeys(keys)
-	out := combinedRows{rows: make([][]any, 0, len(rows)), indexes: make([]int, len(rows))}
-	for len(order) > 0 {
-		n := 1
-		for n < len(order) && p.compareKeys(keys[order[n-1]], keys[order[n]]) == 0 {
-			n++
-		}
-		sameKey := order[:n]
-		order = order[n:]
-
-		row, err := p.mergeRows(rows, sameKey)
-		if err != nil {
-			return combinedRows{}, err
-		}
-		for _, i := range sameKey {
-			out.indexes[i] = len(out.rows)
-		}
-		out.rows = append(out.rows, row)
-	}
-	return out, nil
-}
-
 // mergeRows merges the rows at the given indexes into one. With Insert, the first row wins.
 func (p *plan) mergeRows(rows [][]any, indexes []int) (merged []any, err error) {
 	first := rows[indexes[0]]
 	if len(indexes) == 1 || p.table.Write == Insert {
 		return first, nil
 	}
+
 	merged = slices.Clone(first)
 	for _, n := range indexes[1:] {
-		for i := len(p.table.Key); i < len(rows[n]); i++ {
-			merged[i], err = p.columns[i].mergeValues(merged[i], rows[n][i])
+		later := rows[n]
+		for i := len(p.table.Key); i < len(later); i++ {
+			merged[i], err = p.columns[i].mergeValues(merged[i], later[i])
 			if err != nil {
 				return nil, err
 			}
@@ -93,25 +113,35 @@ func (p *plan) mergeRows(rows [][]any, indexes []int) (merged []any, err error) 
 	return merged, nil
 }
 
-// mergeStored merges each rows[n] with stored[n] in Go, and returns the rows to write. A result that equals the
-// stored value becomes absent, because writing it again could change the format in which it is stored.
+// mergeStored merges each rows[n] with stored[n] in Go, and returns the rows to write.
 func (p *plan) mergeStored(rows, stored [][]any) (merged [][]any, err error) {
 	merged = make([][]any, len(rows))
 	for n, row := range rows {
-		merged[n] = slices.Clone(row)
-		for i := range p.columns {
-			c := &p.columns[i]
-			if !c.hasMerge() || isAbsent(row[i]) {
-				continue
-			}
-			merged[n][i], err = c.mergeValues(stored[n][i], row[i])
-			if err != nil {
-				return nil, err
-			}
-			if value.Equal(merged[n][i], stored[n][i]) {
-				merged[n][i] = value.Absent{}
-			}
+		merged[n], err = p.mergeStoredRow(row, stored[n])
+		if err != nil {
+			return nil, err
 		}
+	}
+	return merged, nil
+}
+
+func (p *plan) mergeStoredRow(row, stored []any) ([]any, error) {
+	merged := slices.Clone(row)
+	for i := range p.columns {
+		column := &p.columns[i]
+		if !column.hasMerge() || isAbsent(row[i]) {
+			continue
+		}
+
+		result, err := column.mergeValues(stored[i], row[i])
+		if err != nil {
+			return nil, err
+		}
+		// An unchanged value isn't written again, because that could change the format in which it is stored.
+		if value.Equal(result, stored[i]) {
+			result = value.Absent{}
+		}
+		merged[i] = result
 	}
 	return merged, nil
 }
@@ -122,6 +152,7 @@ func (p *plan) omitFilled(rows, stored [][]any) [][]any {
 	if !p.table.hasMergeFirst() {
 		return rows
 	}
+
 	rest := make([][]any, len(rows))
 	for n, row := range rows {
 		rest[n] = slices.Clone(row)
@@ -137,12 +168,19 @@ func (p *plan) omitFilled(rows, stored [][]any) [][]any {
 // countChangedByMerge returns how many of the stored rows a merge has to change.
 func (p *plan) countChangedByMerge(rows, stored [][]any) (count int64) {
 	for n, row := range rows {
-		for i := range p.columns {
-			if c := &p.columns[i]; c.hasMerge() && c.isChangedBy(stored[n][i], row[i]) {
-				count++
-				break
-			}
+		if p.mergeChangesRow(row, stored[n]) {
+			count++
 		}
 	}
 	return count
+}
+
+func (p *plan) mergeChangesRow(row, stored []any) bool {
+	for i := range p.columns {
+		column := &p.columns[i]
+		if column.hasMerge() && column.isChangedBy(stored[i], row[i]) {
+			return true
+		}
+	}
+	return false
 }

@@ -9,7 +9,8 @@ import (
 
 // ProbeClaim checks that the database user may update the fencing claims in lockkeeper_fence.
 func (db *DB) ProbeClaim(ctx context.Context, q Queryer) error {
-	if db.server.facts().hasOneWriter { // the UPDATE would block on the active worker's transaction
+	// If the database allows only one writer, the UPDATE would block on the active worker's transaction.
+	if db.server.facts().hasOneWriter {
 		return nil
 	}
 	_, err := q.ExecContext(ctx, "UPDATE lockkeeper_fence SET epoch = epoch WHERE 1 = 0")
@@ -31,23 +32,26 @@ func (db *DB) Probe(ctx context.Context, q Queryer, t *Table) error {
 }
 
 func (db *DB) probeTable(ctx context.Context, q Queryer, p *plan) error {
-	t := p.table
 	if !p.exists() {
-		if other := p.server.findSimilarTable(ctx, q, t.Name); other != "" {
-			return fmt.Errorf("%w %q: did you mean %q? Names are case-sensitive", ErrNoTable, t.Name, other)
-		}
-		return fmt.Errorf("%w %q visible to this database user; create it with\n%s", ErrNoTable, t.Name, db.CreateTable(t))
+		return db.explainMissingTable(ctx, q, p)
 	}
 	if p.isView() {
-		return fmt.Errorf("%q is a view or a foreign table: use the underlying table in the mapping", t.Name)
+		return fmt.Errorf("%q is a view or a foreign table: use the underlying table in the mapping", p.table.Name)
 	}
-	typeErrs := slices.DeleteFunc(checkColumnTypes(p, len(p.columns)), isAmbiguousKey) // Losses reports these
-	errs := slices.Concat(checkMissingColumns(p), typeErrs, p.problems, checkRequiredColumns(p), p.checkConversions())
-	errs = append(errs, checkVersion(p), checkIndexes(p))
-	if err := errors.Join(errs...); err != nil {
+	if err := checkTableSchema(p); err != nil {
 		return err
 	}
 	return probeRead(ctx, q, p)
+}
+
+// explainMissingTable returns an ErrNoTable that suggests either a similar name or a CREATE TABLE statement.
+func (db *DB) explainMissingTable(ctx context.Context, q Queryer, p *plan) error {
+	name := p.table.Name
+	if similar := p.server.findSimilarTable(ctx, q, name); similar != "" {
+		return fmt.Errorf("%w %q: did you mean %q? Names are case-sensitive", ErrNoTable, name, similar)
+	}
+	return fmt.Errorf("%w %q visible to this database user; create it with\n%s",
+		ErrNoTable, name, db.CreateTable(p.table))
 }
 
 // ProbeKeys returns an error if different Redis keys could share a row, whose key might then be read back in a
@@ -57,7 +61,10 @@ func (db *DB) ProbeKeys(ctx context.Context, q Queryer, t *Table) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(slices.Concat(checkColumnTypes(p, len(t.Key)), p.ambiguousIndexes)...)
+
+	errs := checkColumnTypes(p, len(t.Key))
+	errs = append(errs, p.ambiguousIndexes...)
+	return errors.Join(errs...)
 }
 
 // ProbeWrite returns an error if the database would reject every row, because of a missing privilege or a rule on
@@ -66,27 +73,53 @@ func (db *DB) ProbeWrite(ctx context.Context, q Queryer, t *Table) error {
 	if _, err := db.refreshPlan(ctx, q, t); err != nil {
 		return err
 	}
+
 	return db.withPlan(ctx, q, t, "write to", func(q Queryer, p *plan) error {
-		texts := writeStatements(p)
 		if t.IsMirror() {
-			// Check only the upsert, which comes first. The DELETE never runs if nothing is removed from Redis.
-			return p.server.checkPrivileges(ctx, q, texts[0])
+			// A mirror's DELETE isn't checked, because it never runs if nothing is removed from Redis.
+			upsert := writeStatements(p)[0]
+			return p.server.checkPrivileges(ctx, q, upsert)
 		}
-		if len(t.Key) > 0 {
-			texts = append(texts, p.server.lookUpSQL(p.lookupPlan(), 1, p.lookupLock()))
+
+		if err := probeWritePrivileges(ctx, q, p, t); err != nil {
+			return err
 		}
-		for _, text := range texts {
-			if err := p.server.checkPrivileges(ctx, q, text); err != nil {
-				return fmt.Errorf("%w (the mapping requires the privileges %s)", err, list(t.requiredPrivileges()))
-			}
-		}
-		for _, c := range p.unmappedColumns() {
-			if t.Write != Update && slices.Contains(p.traits[inaccessibleSequence], c.name) {
-				return schemaError{fmt.Errorf("the database user can't generate values for column %q: grant it USAGE on the column's sequence", c.name)}
-			}
+		if err := checkSequenceAccess(p, t); err != nil {
+			return err
 		}
 		return p.schemaErr
 	})
+}
+
+// probeWritePrivileges checks the privileges for each statement that a write runs, including its lookup.
+func probeWritePrivileges(ctx context.Context, q Queryer, p *plan, t *Table) error {
+	texts := writeStatements(p)
+	if len(t.Key) > 0 {
+		lookUpOneKey := p.server.lookUpSQL(p.lookupPlan(), 1, p.lookupLock())
+		texts = append(texts, lookUpOneKey)
+	}
+
+	for _, text := range texts {
+		if err := p.server.checkPrivileges(ctx, q, text); err != nil {
+			return fmt.Errorf("%w (the mapping requires the privileges %s)", err, list(t.requiredPrivileges()))
+		}
+	}
+	return nil
+}
+
+// checkSequenceAccess checks that the user may use the sequences that fill the unmapped columns of a new row.
+func checkSequenceAccess(p *plan, t *Table) error {
+	if t.Write == Update {
+		return nil
+	}
+
+	for _, c := range p.unmappedColumns() {
+		if slices.Contains(p.traits[inaccessibleSequence], c.name) {
+			return schemaError{fmt.Errorf("the database user can't generate values for column %q: "+
+				"grant it USAGE on the column's sequence", c.name)}
+		}
+	}
+	return nil
 }
 
 // probeRead checks that this user may read the columns, which the catalogs don't show reliably. It reads no rows.
@@ -99,6 +132,8 @@ func probeRead(ctx context.Context, q Queryer, p *plan) error {
 	if len(names) == 0 {
 		return nil
 	}
-	err := query(ctx, q, ignoreRow, "SELECT count(*) FROM (SELECT "+list(names)+" FROM "+p.quotedName+" LIMIT 0) AS probe")
+
+	text := "SELECT count(*) FROM (SELECT " + list(names) + " FROM " + p.quotedName + " LIMIT 0) AS probe"
+	err := query(ctx, q, ignoreRow, text)
 	return wrapError(fmt.Sprintf("read the table %q", p.table.Name), err)
 }

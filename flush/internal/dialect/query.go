@@ -38,6 +38,7 @@ func query(ctx context.Context, q Queryer, scan func(*sql.Rows) error, text stri
 	return rows.Err()
 }
 
+// ignoreRow is the scan function for a query whose result doesn't matter.
 func ignoreRow(*sql.Rows) error { return nil }
 
 // scanInto returns a scan function for a query with at most one row.
@@ -52,21 +53,23 @@ func failWith(err error) func(*sql.Rows) error {
 
 // queryColumn returns the values of a query that has one column.
 func queryColumn[T any](ctx context.Context, q Queryer, text string, args ...any) (values []T, err error) {
-	err = query(ctx, q, func(rows *sql.Rows) error {
+	scan := func(rows *sql.Rows) error {
 		var v T
 		if err := rows.Scan(&v); err != nil {
 			return err
 		}
 		values = append(values, v)
 		return nil
-	}, text, args...)
+	}
+
+	err = query(ctx, q, scan, text, args...)
 	return values, err
 }
 
 // queryMap returns the result of a two-column query, keyed by the first column.
 func queryMap[K comparable, V any](ctx context.Context, q Queryer, text string, args ...any) (map[K]V, error) {
 	values := make(map[K]V)
-	err := query(ctx, q, func(rows *sql.Rows) error {
+	scan := func(rows *sql.Rows) error {
 		var k K
 		var v V
 		if err := rows.Scan(&k, &v); err != nil {
@@ -74,7 +77,9 @@ func queryMap[K comparable, V any](ctx context.Context, q Queryer, text string, 
 		}
 		values[k] = v
 		return nil
-	}, text, args...)
+	}
+
+	err := query(ctx, q, scan, text, args...)
 	return values, err
 }
 

@@ -27,6 +27,7 @@ func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, ma
 	if len(parents) == 0 {
 		return nil, nil
 	}
+
 	var out [][]any
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) (err error) {
 		out, err = readRows(ctx, q, p, parents, noVersion, maxBytes)
@@ -38,26 +39,34 @@ func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, ma
 	if err != nil {
 		return nil, err
 	}
+
 	keyWidth := len(t.Key)
-	slices.SortStableFunc(out, func(a, b []any) int { return slices.CompareFunc(a[:keyWidth], b[:keyWidth], value.Compare) })
+	slices.SortStableFunc(out, func(a, b []any) int {
+		return slices.CompareFunc(a[:keyWidth], b[:keyWidth], value.Compare)
+	})
 	return out, nil
 }
 
-// readRepresentable bisects a failed read to skip the parents that the database's character set can't represent. Those
-// have no rows.
-func (db *DB) readRepresentable(ctx context.Context, q Queryer, t *Table, parents [][]any, maxBytes int, rejection error) ([][]any, error) {
+// readRepresentable repeats a read that failed on a character that the database's encoding lacks. A parent with
+// such a character can't have any rows, so this bisects the parents to skip it. rejection is the read's error.
+func (db *DB) readRepresentable(
+	ctx context.Context, q Queryer, t *Table, parents [][]any, maxBytes int, rejection error,
+) ([][]any, error) {
 	if len(parents) > 1 {
-		return ReadHalves(parents, func(half [][]any) ([][]any, error) { return db.Read(ctx, q, t, half, maxBytes) })
+		return ReadHalves(parents, func(half [][]any) ([][]any, error) {
+			return db.Read(ctx, q, t, half, maxBytes)
+		})
 	}
-	// Read only the key columns, to find out whether the character is in the key.
+
+	// The character is either in the parent or in a stored value. Reading only the key columns shows which.
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
 		_, err := readRows(ctx, q, p.keyPlan, parents, noVersion, maxBytes)
 		return err
 	})
-	if db.server.lacksCharacter(err) {
+	if isInParent := db.server.lacksCharacter(err); isInParent {
 		return nil, nil
 	}
-	return nil, rejection // the key itself is representable, so the character is in a stored value
+	return nil, rejection
 }
 
 // Keys returns a page of up to limit distinct parents. Pass nil as after for the first page, and then the last
@@ -69,6 +78,7 @@ func (db *DB) Keys(ctx context.Context, q Queryer, t *Table, after []any, limit 
 	case limit < 1:
 		return nil, errors.New("flush: limit must be at least 1")
 	}
+
 	var out [][]any
 	err := db.withPlan(ctx, q, t, "read the keys of", func(q Queryer, p *plan) error {
 		return p.server.listParents(ctx, q, p, after, limit, func(rows *sql.Rows) error {
@@ -94,41 +104,53 @@ func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column s
 	if dbColumn == nil {
 		return false
 	}
+
 	name := p.server.quote(column)
-	values, err := queryColumn[string](ctx, q, "SELECT "+name+" FROM "+p.quotedName+" WHERE "+name+" IS NOT NULL LIMIT 500")
+	text := "SELECT " + name + " FROM " + p.quotedName + " WHERE " + name + " IS NOT NULL LIMIT 500"
+	sample, err := queryColumn[string](ctx, q, text)
 	if err != nil {
 		return false
 	}
-	if len(values) == 0 {
-		some, _ := queryColumn[int](ctx, q, "SELECT 1 FROM "+p.quotedName+" LIMIT 1")
-		return len(some) > 0
+	if len(sample) == 0 {
+		// Either the column is NULL in every row, or the table is empty.
+		anyRow, _ := queryColumn[int](ctx, q, "SELECT 1 FROM "+p.quotedName+" LIMIT 1")
+		return len(anyRow) > 0
 	}
-	// The value of the table's default isn't known, so a value that the whole sample shares is assumed to be it.
-	isDefault := dbColumn.hasDefault || (hasValue(mappingDefault) && values[0] == value.PlainText(mappingDefault))
-	if !isDefault {
+
+	if allEqual := len(slices.Compact(sample)) == 1; !allEqual {
 		return false
 	}
-	allEqual := len(slices.Compact(values)) == 1
-	return allEqual
+	// The value of the table's default isn't known, so a value that the whole sample shares is assumed to be it.
+	if dbColumn.hasDefault {
+		return true
+	}
+	return hasValue(mappingDefault) && sample[0] == value.PlainText(mappingDefault)
 }
 
 // readRows reads the plan's columns for all rows of the parents, in no particular order. It omits the rows that have
-// excludedVersion, unless that is noVersion.
-func readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, maxBytes int) (out [][]any, err error) {
+// excludedVersion, unless that is noVersion. It returns ErrTooLarge only if the caller can retry with fewer parents.
+func readRows(
+	ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, maxBytes int,
+) (out [][]any, err error) {
 	if len(parents) == 0 {
 		return nil, nil
 	}
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	canSplit := len(parents) > 1
+	totalBytes := 0
 	err = p.server.readRows(ctx, q, p, parents, excludedVersion, func(rows *sql.Rows) error {
 		row, err := p.scanRow(rows, len(p.columns))
 		if err != nil {
 			return err
 		}
 		out = append(out, row)
-		maxBytes -= sizeOf(row)
-		if maxBytes < 0 && len(parents) > 1 {
-			stop() // otherwise the driver would read the rest, only to discard it
+
+		totalBytes += sizeOf(row)
+		if totalBytes > maxBytes && canSplit {
+			// Unless the query is canceled, the driver reads the remaining rows only to discard them.
+			cancel()
 			return ErrTooLarge
 		}
 		return nil

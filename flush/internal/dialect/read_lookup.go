@@ -4,13 +4,13 @@ import (
 	"context"
 	"database/sql"
 	"slices"
-
-	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
 // LookUp returns, for each row, the stored row that Apply would change, or nil. For an insert-only table, it reads
 // only the key. It takes no locks, and returns ErrTooLarge like Read.
-func (db *DB) LookUp(ctx context.Context, q Queryer, t *Table, rows [][]any, maxBytes int) (stored [][]any, err error) {
+func (db *DB) LookUp(
+	ctx context.Context, q Queryer, t *Table, rows [][]any, maxBytes int,
+) (stored [][]any, err error) {
 	err = db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) (err error) {
 		stored, err = lookUpRows(ctx, q, p, rows, noLock, maxBytes)
 		return err
@@ -21,24 +21,34 @@ func (db *DB) LookUp(ctx context.Context, q Queryer, t *Table, rows [][]any, max
 	if db.Classify(err, db.server.guessCode) != BadRow {
 		return stored, err
 	}
-	if len(rows) == 1 { // the key is invalid for its column, so it has no row
+
+	// A key that is invalid for its column fails the whole query. Bisect to isolate it, and report that it has no row.
+	if len(rows) == 1 {
 		return [][]any{nil}, nil
 	}
-	return ReadHalves(rows, func(half [][]any) ([][]any, error) { return db.LookUp(ctx, q, t, half, maxBytes) })
+	return ReadHalves(rows, func(half [][]any) ([][]any, error) {
+		return db.LookUp(ctx, q, t, half, maxBytes)
+	})
 }
 
 // lookUpRows returns the stored row for the key of each row, or nil if there is none, and takes the given lock. With
 // updateLock, it fails if a key matches several rows.
-func lookUpRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLock, maxBytes int) ([][]any, error) {
+func lookUpRows(
+	ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLock, maxBytes int,
+) ([][]any, error) {
 	stored := make([][]any, len(rows))
+	canSplit := len(rows) > 1
+	totalBytes := 0
+
 	err := matchRows(ctx, q, p.lookupPlan(), rows, lock, func(n int, row []any) error {
 		matchedBefore := stored[n] != nil
 		if matchedBefore && lock == updateLock {
 			return severalRowsError(p, row)
 		}
 		stored[n] = slices.Clone(row)
-		maxBytes -= sizeOf(row)
-		if maxBytes < 0 && len(rows) > 1 {
+
+		totalBytes += sizeOf(row)
+		if totalBytes > maxBytes && canSplit {
 			return ErrTooLarge
 		}
 		return nil
@@ -48,44 +58,83 @@ func lookUpRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowL
 
 // matchRows looks up the keys of rows, and calls visit for each match with its index in rows and the stored values
 // of p's columns. The database compares the keys. visit must not retain stored.
-func matchRows(ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLock, visit func(n int, stored []any) error) error {
-	keyWidth := len(p.table.Key)
-	keys := lists.Map(rows, func(row []any) []any { return row[:keyWidth] })
-
-	// The keys are sent in groups that fit into a statement. Each result row has match, then the non-key columns.
-	// match is the index of the key in its group, or the integer key itself if the server's returnsKey is true.
-	var match int64
-	stored := make([]any, len(p.columns))
-	dest := []any{&match}
-	for i := keyWidth; i < len(stored); i++ {
-		dest = append(dest, &stored[i])
+func matchRows(
+	ctx context.Context, q Queryer, p *plan, rows [][]any, lock rowLock, visit func(n int, stored []any) error,
+) error {
+	keys := make([][]any, len(rows))
+	for n, row := range rows {
+		keys[n] = row[:len(p.table.Key)]
 	}
 
-	offset := 0
+	// The keys are sent in groups that each fit into one statement.
+	scanner := newMatchScanner(p)
 	maxKeys, maxBytes := p.server.lookupLimits(p, lock)
 	return forEachGroup(keys, maxKeys, maxBytes, func(group [][]any) error {
-		groupStart := offset
-		offset += len(group)
-		var indexOfKey map[int64]int
-		matchIsKey := p.server.returnsKey(p)
-		if matchIsKey {
-			indexOfKey = indexIntegerKeys(group)
-		}
+		scanner.startGroup(group)
 		return p.server.lookUpRows(ctx, q, p, group, lock, func(result *sql.Rows) error {
-			if err := result.Scan(dest...); err != nil {
+			n, err := scanner.scan(result)
+			if err != nil {
 				return err
 			}
-			n := int(match)
-			if matchIsKey {
-				n = indexOfKey[match]
-			}
-			copy(stored, group[n]) // the key columns aren't selected, so use the key as it was sent
-			for i := keyWidth; i < len(stored); i++ {
-				stored[i] = p.decodeValue(i, stored[i])
-			}
-			return visit(groupStart+n, stored)
+			return visit(n, scanner.stored)
 		})
 	})
+}
+
+// A matchScanner decodes the results of a lookup. Each result row has a number that identifies the matched key,
+// followed by the non-key columns. That number is the key's index in its group or, if the server's returnsKey is
+// true, the integer key itself.
+type matchScanner struct {
+	plan       *plan
+	returnsKey bool
+
+	group      [][]any       // the keys of the current statement
+	groupStart int           // the number of keys in earlier groups
+	indexOfKey map[int64]int // each key's index in group; only set if returnsKey
+
+	// These are reused for every result row.
+	keyOrIndex int64
+	stored     []any
+	dest       []any // pointers to keyOrIndex and to the non-key values of stored
+}
+
+func newMatchScanner(p *plan) *matchScanner {
+	s := &matchScanner{plan: p, stored: make([]any, len(p.columns))}
+	s.dest = []any{&s.keyOrIndex}
+	for i := len(p.table.Key); i < len(s.stored); i++ {
+		s.dest = append(s.dest, &s.stored[i])
+	}
+	return s
+}
+
+// startGroup advances to the keys of the next statement.
+func (s *matchScanner) startGroup(keys [][]any) {
+	s.groupStart += len(s.group)
+	s.group = keys
+	s.returnsKey = s.plan.server.returnsKey(s.plan)
+	if s.returnsKey {
+		s.indexOfKey = indexIntegerKeys(keys)
+	}
+}
+
+// scan decodes a result row into s.stored, and returns the index of its key among the keys of all groups.
+func (s *matchScanner) scan(result *sql.Rows) (int, error) {
+	if err := result.Scan(s.dest...); err != nil {
+		return 0, err
+	}
+
+	indexInGroup := int(s.keyOrIndex)
+	if s.returnsKey {
+		indexInGroup = s.indexOfKey[s.keyOrIndex]
+	}
+
+	// The key columns aren't selected, so the row gets the key as it was sent.
+	key := s.group[indexInGroup]
+	copy(s.stored, key)
+	for i := len(key); i < len(s.stored); i++ {
+		s.stored[i] = s.plan.decodeValue(i, s.stored[i])
+	}
+	return s.groupStart + indexInGroup, nil
 }
 
 // indexIntegerKeys maps each integer key to the index of its first occurrence.

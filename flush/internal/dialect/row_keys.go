@@ -2,7 +2,6 @@ package dialect
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
@@ -14,11 +13,19 @@ func (p *plan) withoutKeysOf(rows, others [][]any) [][]any {
 	if len(rows) == 0 {
 		return nil
 	}
-	keys := make(map[string]bool, len(others))
+
+	excluded := make(map[string]bool, len(others))
 	for _, row := range others {
-		keys[p.encodeKey(row)] = true
+		excluded[p.encodeKey(row)] = true
 	}
-	return slices.DeleteFunc(slices.Clone(rows), func(row []any) bool { return keys[p.encodeKey(row)] })
+
+	kept := make([][]any, 0, len(rows))
+	for _, row := range rows {
+		if !excluded[p.encodeKey(row)] {
+			kept = append(kept, row)
+		}
+	}
+	return kept
 }
 
 // encodeKey returns a string that uniquely identifies a row's key.
@@ -42,5 +49,6 @@ func mapKey(values []any) string { return fmt.Sprintf("%#v", values) }
 
 // showKey formats a row's key for a message.
 func (p *plan) showKey(row []any) string {
-	return "(" + list(lists.Map(row[:len(p.table.Key)], value.Show)) + ")"
+	key := row[:len(p.table.Key)]
+	return "(" + list(lists.Map(key, value.Show)) + ")"
 }

@@ -9,112 +9,200 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A server implements what differs between databases. Every implementation embeds defaults.
+// A server implements what differs between databases. Its methods are grouped by subject in the interfaces below.
+// Every implementation embeds defaults, which provides the optional ones.
 type server interface {
 	facts() *facts
 
-	// Identifiers and arguments.
+	serverSyntax
+	serverCatalog
+	serverTypes
+	serverWrites
+	serverReads
+	serverPositions
+	serverLocks
+	serverErrors
+	serverUserSQL
+}
+
+// serverSyntax spells identifiers and arguments.
+type serverSyntax interface {
 	quote(name string) string
 	isSameColumn(a, b string) bool
-	rewritePlaceholders(text string) string // converts each ? to the database's placeholder syntax
+
+	// rewritePlaceholders converts each ? to the database's placeholder syntax.
+	rewritePlaceholders(text string) string
+
+	// encodeArgument converts a value of a row to an argument for the driver.
 	encodeArgument(v any) any
-	encodeBytes(s string) any // for a column of facts.bytesType
 
-	// Catalog queries. Methods that return only an error fill in info.
-	readSession(ctx context.Context, q Queryer, info *tableInfo) error // it may replace info.server with one adapted to the session
+	// encodeBytes returns the argument for a column of facts.bytesType.
+	encodeBytes(s string) any
+}
+
+// serverCatalog inspects the database and its tables.
+type serverCatalog interface {
+	// These fill in info. readSession may replace info.server with one that is adapted to the session, and
+	// readIndexes also sets info.problems.
+	readSession(ctx context.Context, q Queryer, info *tableInfo) error
 	readColumns(ctx context.Context, q Queryer, info *tableInfo) error
-	readIndexes(ctx context.Context, q Queryer, info *tableInfo) error // it also sets info.problems
-	readZone(ctx context.Context, q Queryer) (localZone, error)
-	readLocation(ctx context.Context, q Queryer, former string) (Location, error) // former is the Lineage of the job's previous location
+	readIndexes(ctx context.Context, q Queryer, info *tableInfo) error
 
-	traitsQuery(info *tableInfo) (text string, args []any) // selects (trait, detail) pairs
+	// readZone returns the database's own time zone.
+	readZone(ctx context.Context, q Queryer) (localZone, error)
+
+	// readLocation identifies the database. former is the Lineage of the job's previous location.
+	readLocation(ctx context.Context, q Queryer, former string) (Location, error)
+
+	// traitsQuery selects the table's traits as (trait, detail) pairs.
+	traitsQuery(info *tableInfo) (text string, args []any)
+
 	// referencesQuery selects the columns of all foreign keys in order, as (constraint, column, parent schema,
 	// parent table, parent column).
 	referencesQuery(info *tableInfo) (text string, args []any)
-	// warningQueries select the tables that deletes cascade to, and the first column of each index.
+
+	// warningQueries select the tables that deletes cascade to, and the first column of each index. Both take args.
 	warningQueries(info *tableInfo) (cascades, indexed string, args []any)
 
 	// findSimilarTable returns a table whose name differs only in case, or "".
 	findSimilarTable(ctx context.Context, q Queryer, name string) string
+
 	// checkTransactional rejects a table that may keep a write after a rollback, or lose it after a commit.
 	checkTransactional(ctx context.Context, q Queryer, name usersql.TableName) error
+
 	// checkPrivileges checks the privileges for a statement by planning it without running it.
 	checkPrivileges(ctx context.Context, q Queryer, text string) error
+}
 
-	// Column types.
-	checkTable(t *Table) error // rejects a definition that exceeds the database's limits
+// serverTypes relates the types of a mapping to column types.
+type serverTypes interface {
+	// checkTable rejects a definition that exceeds the database's limits.
+	checkTable(t *Table) error
+
+	// These return the parts of a new column's definition.
 	columnType(t value.Type, inKey bool) string
 	columnConstraint(c Column) string
-	buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec
-	findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnInfo) ambiguity
 
-	// Writes. Each returns the number of affected rows, in which an upsert may count an updated row twice.
-	// Rows that have excludedVersion are left alone, unless it is noVersion.
-	insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (count int64, err error)
-	updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (count int64, err error)
-	deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64) (count int64, err error)
+	// buildCodec decides how the values of c are written to and read from an existing column.
+	buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec
+
+	// findAmbiguity detects a key column that can treat different values of type t as equal.
+	findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnInfo) ambiguity
+}
+
+// serverWrites changes the rows of a mapping's table. Each write returns the number of affected rows, in which an
+// upsert may count an updated row twice.
+type serverWrites interface {
+	insertRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict) (int64, error)
+	updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error)
+
+	// deleteRows deletes the rows of the parents. It keeps those that have excludedVersion, unless that is noVersion.
+	deleteRows(ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64) (int64, error)
+
 	// findUndeletable returns a row that deleteRows has left because of a row policy, or nil.
 	findUndeletable(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64) ([]any, error)
+
 	// adjustStrategy applies database-specific rules to p.strategy.
 	adjustStrategy(p *plan)
 
-	// The SQL of the writes. rows and parents say how many the statement takes, and width is the number of key
-	// columns in a parent.
-	insertSQL(p *plan, rows int, existing onConflict) string
-	updateSQL(p *plan, rows int) string
-	deleteSQL(p *plan, width, parents int, excludesVersion bool) string
-	mergeSQL(p *plan, i int, sent string) string // SQL that merges the expression sent into column i
+	// These return the SQL of the writes.
+	insertSQL(p *plan, rowCount int, existing onConflict) string
+	updateSQL(p *plan, rowCount int) string
+	deleteSQL(p *plan, parentWidth, parentCount int, excludesVersion bool) string
 
-	// Reads and comparisons.
-	readRows(ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, scan func(*sql.Rows) error) error
+	// mergeSQL returns SQL that merges the expression sent into column i.
+	mergeSQL(p *plan, i int, sent string) string
+}
+
+// serverReads reads and compares the rows of a mapping's table. scan is called for each result row.
+type serverReads interface {
+	// readRows reads the rows of the parents. It omits those that have excludedVersion, unless that is noVersion.
+	readRows(
+		ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, scan func(*sql.Rows) error,
+	) error
+
+	// listParents reads up to limit distinct parents that sort after the given one.
 	listParents(ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error) error
-	// lookUpRows looks up at most lookupLimits keys. A result row has the index of its key, then the non-key columns.
+
+	// lookUpRows reads the rows that have the keys. A result row has the index of its key, then the non-key columns.
 	lookUpRows(ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, scan func(*sql.Rows) error) error
+
+	// lookupLimits returns how much one call of lookUpRows can take.
 	lookupLimits(p *plan, lock rowLock) (keys, bytes int)
+
 	// returnsKey reports whether lookUpRows returns the integer key itself instead of its index.
 	returnsKey(p *plan) bool
+
 	// listKeys builds a keyList from column i of rows.
 	listKeys(p *plan, i int, rows [][]any) (keyList, error)
+
 	// compareValues reports, for each wanted row, whether column i of the stored row has the wanted value.
 	compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error)
 
-	readSQL(p *plan, width, parents int, excludesVersion bool) string
-	lookUpSQL(p *plan, keys int, lock rowLock) string
+	// These return the SQL of readRows and lookUpRows.
+	readSQL(p *plan, parentWidth, parentCount int, excludesVersion bool) string
+	lookUpSQL(p *plan, keyCount int, lock rowLock) string
+}
 
-	// Statements for the checkpoints in lockkeeper_taken. A move is a row of job, slot, new position and old position.
-	// The moves of one statement belong to one job, and are sorted by slot.
-	readPositionCapacity(ctx context.Context, q Queryer) (capacity, error) // the size limits of one statement
+// serverPositions builds the statements for the checkpoints in lockkeeper_taken. A move is a row of job, slot, new
+// position and old position. The moves of one statement belong to one job, and are sorted by slot.
+type serverPositions interface {
+	// readPositionCapacity returns the size limits of one statement.
+	readPositionCapacity(ctx context.Context, q Queryer) (capacity, error)
+
+	// updatePositions returns an UPDATE for the slots that still have their old position.
 	updatePositions(moves [][]any) (text string, args []any)
+
 	// insertPositions returns an INSERT from INTO onward, to be formatted with facts.insertNewFormat.
 	insertPositions(moves [][]any) (text string, args []any)
+}
 
+// serverLocks limits how long a flush waits for the application's locks.
+type serverLocks interface {
 	// limitWaits applies facts.settingsSQL, and sets the transaction's lock timeout. 0 means as short as
 	// possible. Databases without per-transaction settings use tableInfo.limits instead.
 	limitWaits(ctx context.Context, tx *sql.Tx, wait time.Duration) error
+
 	// reserveTable takes the metadata lock on a table, where needed, so that later reads can't block on it.
 	reserveTable(ctx context.Context, tx *sql.Tx, quotedName string) error
+
 	// writesWait reports whether writes always wait for locks, so that rows must first be locked with a SELECT.
+	// Only such a database needs the two methods below.
 	writesWait() bool
 
-	// writtenTables returns the tables that a user's statement modifies. Like lockParents, it is only needed if
-	// writesWait is true.
+	// writtenTables returns the tables that a user's statement modifies.
 	writtenTables(s *usersql.Statement) []usersql.TableName
+
 	// lockParents takes the locks that the foreign keys of rows need.
 	lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any) error
+}
 
+// serverErrors classifies and explains the database's errors.
+type serverErrors interface {
 	// guessCode returns an error's code as the common drivers report it, or "". It only serves to avoid futile retries.
 	guessCode(err error) string
+
 	classify(err error, code string) Class
+
 	// lacksCharacter reports whether the database has rejected a text that its encoding can't hold.
 	lacksCharacter(err error) bool
 
 	// findCause explains an error that comes from the setup, such as a read-only database, or returns "".
 	findCause(ctx context.Context, q Queryer, err error, code string) string
-	// explainRejection uses the database's error to name the column for which rows were rejected, if it can.
-	explainRejection(ctx context.Context, q Queryer, p *plan, rows [][]any, rejection error, code string) (column, reason string)
-	// findRejectedColumn names such a column by having the database test the values, if it can.
-	findRejectedColumn(ctx context.Context, db *DB, q Queryer, t *Table, rows [][]any, code func(error) string) (column, reason string)
 
+	// explainRejection uses the database's error to name the column for which rows were rejected, if it can.
+	explainRejection(
+		ctx context.Context, q Queryer, p *plan, rows [][]any, rejection error, code string,
+	) (column, reason string)
+
+	// findRejectedColumn names such a column by having the database test the values, if it can.
+	findRejectedColumn(
+		ctx context.Context, db *DB, q Queryer, t *Table, rows [][]any, code func(error) string,
+	) (column, reason string)
+}
+
+// serverUserSQL supports the statements in a mapping's sql setting.
+type serverUserSQL interface {
 	// bindStatements adapts the user's statements to the schema and session. last is the previous binding, or nil.
 	bindStatements(ctx context.Context, q preparer, user *Statements, last binding) (binding, error)
 
@@ -141,10 +229,13 @@ type facts struct {
 	tableOptions string              // what follows the columns in CREATE TABLE
 
 	// Column types and SQL for Lockkeeper's own tables, lockkeeper_taken and lockkeeper_parked.
-	jobType, positionType, bytesType, timeType string
-	nowSQL                                     string // the expression for the present time
-	insertNewFormat                            string // format of an INSERT that skips existing keys; takes the INTO clause and the key columns
-	addKeyFormat                               string // format of a statement that adds a unique key; takes the table and the columns
+	jobType         string
+	positionType    string
+	bytesType       string
+	timeType        string
+	nowSQL          string // the expression for the present time
+	insertNewFormat string // format of an INSERT that skips existing keys; takes the INTO clause and the key columns
+	addKeyFormat    string // format of a statement that adds a unique key; takes the table and the columns
 
 	// Statements whose effect lasts until the transaction ends, or "" if the database has none.
 	settingsSQL             string // keeps the defaults of a session from changing values
@@ -162,6 +253,7 @@ type facts struct {
 	otherCommitsQuery string // selects a number that changes when another connection commits
 	tablesQuery       string // lists the tables that a mapping can name without a schema
 
+	// How to recognize particular errors.
 	privilegeCodes    []string // insufficient privilege
 	busyCodes         []string // lock timeout or deadlock
 	duplicateCodes    []string // unique violation

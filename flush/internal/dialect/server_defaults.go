@@ -52,7 +52,9 @@ func (defaults) explainRejection(context.Context, Queryer, *plan, [][]any, error
 	return "", ""
 }
 
-func (defaults) findRejectedColumn(context.Context, *DB, Queryer, *Table, [][]any, func(error) string) (column, reason string) {
+func (defaults) findRejectedColumn(
+	context.Context, *DB, Queryer, *Table, [][]any, func(error) string,
+) (column, reason string) {
 	return "", ""
 }
 

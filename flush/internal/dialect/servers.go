@@ -7,10 +7,10 @@ var servers = []struct {
 	dialect sqlfence.Dialect
 	server  server
 }{
-	{sqlfence.Postgres, postgres{}},
-	{sqlfence.MySQL, mysql{}},
-	{sqlfence.MariaDB, mysql{isMariaDB: true}},
-	{sqlfence.SQLite, sqlite{}},
+	{dialect: sqlfence.Postgres, server: postgres{}},
+	{dialect: sqlfence.MySQL, server: mysql{}},
+	{dialect: sqlfence.MariaDB, server: mysql{isMariaDB: true}},
+	{dialect: sqlfence.SQLite, server: sqlite{}},
 }
 
 // ReadCode returns the PostgreSQL or SQLite code of an error, or "". It omits MySQL, whose drivers have no method

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"strings"
 )
 
 // Only SQLite has these traits. traitsQuery selects them with an empty detail.
@@ -14,45 +15,74 @@ const (
 	conflictClause trait = "conflict" // a constraint may have ON CONFLICT
 )
 
-// readColumns reads the columns and the primary key of a table or view. A primary key without an index is the
-// rowid, which SQLite fills in, so it counts as having a default. In table_xinfo, hidden is 0 for an ordinary column,
-// and 2 or 3 for a generated one.
+// sqliteColumnsQuery selects one row for each column of the table or view ?1.
+const sqliteColumnsQuery = `SELECT name, type, ` +
+	// isNotNull and isComputed: hidden is 0 for an ordinary column, and 2 or 3 for a generated one.
+	`"notnull" AND hidden = 0, hidden IN (2, 3), ` +
+	// The column's number in the primary key counts from 1, and is 0 for other columns.
+	"pk,\n" +
+	// isView is the same in every row.
+	"  EXISTS (SELECT 1 FROM sqlite_schema AS s WHERE s.type = 'view' AND lower(s.name) = lower(?1)),\n" +
+	// hasDefault includes a primary key without an index. That is the rowid, which SQLite fills in.
+	"  upper(coalesce(dflt_value, 'NULL')) <> 'NULL' " +
+	"OR (pk = 1 AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1) WHERE origin = 'pk'))\n" +
+	"FROM pragma_table_xinfo(?1)"
+
+// readColumns reads the columns and the primary key of a table or view.
 func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) error {
-	primary := make(map[int]string) // by position in the key, from 1; the other columns have position 0, which is ignored
-	err := query(ctx, q, func(rows *sql.Rows) error {
+	primaryByNumber := make(map[int]string)
+	scan := func(rows *sql.Rows) error {
 		var c columnInfo
-		var position int
-		if err := rows.Scan(&c.name, &c.typ, &c.isNotNull, &c.isComputed, &position, &c.isView, &c.hasDefault); err != nil {
+		var numberInKey int
+		err := rows.Scan(&c.name, &c.typ, &c.isNotNull, &c.isComputed, &numberInKey, &c.isView, &c.hasDefault)
+		if err != nil {
 			return err
 		}
+
 		c.enforced.family = unenforcedFamily
 		c.nearest = s.nearestType(c.typ)
 		info.dbColumns = append(info.dbColumns, c)
-		primary[position] = c.name
+		if numberInKey > 0 {
+			primaryByNumber[numberInKey] = c.name
+		}
 		return nil
-	}, `SELECT name, type, "notnull" AND hidden = 0, hidden IN (2, 3), pk,
-  EXISTS (SELECT 1 FROM sqlite_schema AS s WHERE s.type = 'view' AND lower(s.name) = lower(?1)),
-  upper(coalesce(dflt_value, 'NULL')) <> 'NULL' OR (pk = 1 AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1) WHERE origin = 'pk'))
-FROM pragma_table_xinfo(?1)`, info.table.Name)
-	if err != nil {
+	}
+	if err := query(ctx, q, scan, sqliteColumnsQuery, info.table.Name); err != nil {
 		return err
 	}
-	for position := 1; primary[position] != ""; position++ {
-		info.primary = append(info.primary, primary[position])
+
+	for number := 1; primaryByNumber[number] != ""; number++ {
+		info.primary = append(info.primary, primaryByNumber[number])
 	}
 	return nil
 }
 
-// traitsQuery selects (trait, detail) pairs for an AUTOINCREMENT key, collations, ON CONFLICT clauses and triggers.
-// SQLite only records these in the text of CREATE statements, so the query matches patterns and can report too much.
-// Every trigger counts as one that can change an update.
+// traitsQuery selects (trait, detail) pairs. SQLite only records traits in the text of CREATE statements, so the
+// query matches patterns and can report too much.
 func (sqlite) traitsQuery(info *tableInfo) (string, []any) {
-	return `SELECT 'id' AS trait, c.name FROM sqlite_schema AS s, pragma_table_info(?1) AS c
-WHERE s.type = 'table' AND lower(s.name) = lower(?1) AND s.sql LIKE '%AUTOINCREMENT%' AND c.pk = 1 AND upper(c.type) = 'INTEGER'
-UNION ALL SELECT 'collate', '' FROM sqlite_schema WHERE lower(tbl_name) = lower(?1) AND sql LIKE '%COLLATE%'
-UNION ALL SELECT 'conflict', '' FROM sqlite_schema WHERE type = 'table' AND lower(name) = lower(?1) AND upper(sql) GLOB '*ON*[^A-Z_]CONFLICT[^A-Z_]*'
-UNION ALL SELECT iif(upper(sql) GLOB '*[^A-Z_]DELETE*ON*BEGIN*', 'deletes', 'writes'), sql FROM sqlite_schema WHERE type = 'trigger' AND lower(tbl_name) = lower(?1)
-UNION ALL SELECT 'update', sql FROM sqlite_schema WHERE type = 'trigger' AND lower(tbl_name) = lower(?1)`, []any{info.table.Name}
+	const (
+		autoIncrementKey = "SELECT 'id' AS trait, c.name FROM sqlite_schema AS s, pragma_table_info(?1) AS c\n" +
+			"WHERE s.type = 'table' AND lower(s.name) = lower(?1) " +
+			"AND s.sql LIKE '%AUTOINCREMENT%' AND c.pk = 1 AND upper(c.type) = 'INTEGER'"
+
+		collations = "SELECT 'collate', '' FROM sqlite_schema " +
+			"WHERE lower(tbl_name) = lower(?1) AND sql LIKE '%COLLATE%'"
+
+		conflictClauses = "SELECT 'conflict', '' FROM sqlite_schema " +
+			"WHERE type = 'table' AND lower(name) = lower(?1) AND upper(sql) GLOB '*ON*[^A-Z_]CONFLICT[^A-Z_]*'"
+
+		fromTriggers = " FROM sqlite_schema WHERE type = 'trigger' AND lower(tbl_name) = lower(?1)"
+
+		// A delete trigger has the form CREATE TRIGGER ... DELETE ON ... BEGIN.
+		triggersByEvent = "SELECT iif(upper(sql) GLOB '*[^A-Z_]DELETE*ON*BEGIN*', 'deletes', 'writes'), sql" +
+			fromTriggers
+
+		// Every trigger also counts as one that can change an update.
+		updateTriggers = "SELECT 'update', sql" + fromTriggers
+	)
+
+	selects := []string{autoIncrementKey, collations, conflictClauses, triggersByEvent, updateTriggers}
+	return strings.Join(selects, "\nUNION ALL "), []any{info.table.Name}
 }
 
 // warningQueries select the tables that reference this one with ON DELETE CASCADE, and the first column of each index
@@ -60,8 +90,10 @@ UNION ALL SELECT 'update', sql FROM sqlite_schema WHERE type = 'trigger' AND low
 func (sqlite) warningQueries(info *tableInfo) (cascades, indexed string, args []any) {
 	cascades = `SELECT DISTINCT s.name FROM sqlite_schema AS s, pragma_foreign_key_list(s.name) AS k
 WHERE s.type = 'table' AND lower(k."table") = lower(?) AND k.on_delete = 'CASCADE' ORDER BY 1`
-	indexed = `SELECT coalesce(x.name, '') FROM pragma_index_list(?1) AS l, pragma_index_info(l.name) AS x WHERE x.seqno = 0 AND NOT l.partial
-UNION SELECT name FROM pragma_table_info(?1) WHERE pk = 1`
+
+	indexed = "SELECT coalesce(x.name, '') FROM pragma_index_list(?1) AS l, pragma_index_info(l.name) AS x " +
+		"WHERE x.seqno = 0 AND NOT l.partial\n" +
+		"UNION SELECT name FROM pragma_table_info(?1) WHERE pk = 1"
 	return cascades, indexed, []any{info.table.Name}
 }
 
@@ -73,8 +105,16 @@ func (sqlite) readLocation(ctx context.Context, q Queryer, former string) (Locat
 	if err != nil {
 		return Location{}, err
 	}
-	host, _ := os.Hostname() // without it, equal paths count as one file
-	location := Location{Server: path, Instance: host + ":" + path, Address: path, Lineage: path}
+
+	// If the host name is unavailable, equal paths on different hosts count as one file.
+	host, _ := os.Hostname()
+	location := Location{
+		Server:   path,
+		Instance: host + ":" + path,
+		Address:  path,
+		Lineage:  path,
+	}
+
 	if former == "" {
 		return location, nil
 	}
@@ -85,8 +125,11 @@ func (sqlite) readLocation(ctx context.Context, q Queryer, former string) (Locat
 }
 
 // referencesQuery selects (constraint number, column, "", parent table, parent column) for the table's foreign keys.
-// It uses the parent's primary key if a foreign key names no columns. seq counts from 0, and pk from 1.
 func (sqlite) referencesQuery(info *tableInfo) (string, []any) {
-	return `SELECT f.id, f."from", '', f."table", coalesce(f."to", (SELECT name FROM pragma_table_info(f."table") WHERE pk = f.seq + 1), '')
-FROM pragma_foreign_key_list(?1) AS f ORDER BY f.id, f.seq`, []any{info.table.Name}
+	// A foreign key that names no columns refers to the parent's primary key. seq counts from 0, and pk from 1.
+	const parentKeyColumn = `(SELECT name FROM pragma_table_info(f."table") WHERE pk = f.seq + 1)`
+
+	const text = `SELECT f.id, f."from", '', f."table", coalesce(f."to", ` + parentKeyColumn + `, '')
+FROM pragma_foreign_key_list(?1) AS f ORDER BY f.id, f.seq`
+	return text, []any{info.table.Name}
 }

@@ -15,6 +15,7 @@ func (sqlite) guessCode(err error) string {
 	return ""
 }
 
+// classify decides by SQLite's primary result code. The comments give each code's name without its SQLITE_ prefix.
 func (sqlite) classify(err error, code string) Class {
 	switch code {
 	case "19": // CONSTRAINT, also for a type that a STRICT table rejects
@@ -39,7 +40,14 @@ func (sqlite) classify(err error, code string) Class {
 
 // badStatement lists substrings of the errors for statements that can't run with any values. Matching on the text is
 // safe because SQLite doesn't localize its messages.
-var badStatement = []string{"no such", "has no column", "syntax error", "ON CONFLICT clause", "cannot modify", "malformed database schema"}
+var badStatement = []string{
+	"no such",
+	"has no column",
+	"syntax error",
+	"ON CONFLICT clause",
+	"cannot modify",
+	"malformed database schema",
+}
 
 func (sqlite) findCause(_ context.Context, _ Queryer, _ error, code string) string {
 	if code == "8" { // SQLITE_READONLY

@@ -17,72 +17,120 @@ func (s sqlite) readIndexes(ctx context.Context, q Queryer, info *tableInfo) err
 }
 
 // checkAffinities returns an error for each column whose numeric affinity would alter the mapping's values, unless
-// those values are checked one by one when they are written.
+// those values are checked one by one when they are written. An INTEGER column stores the text 007 as 7, for example.
 func checkAffinities(info *tableInfo) (errs []error) {
 	for _, c := range slices.Concat(info.table.Key, info.table.Columns) {
 		dbColumn := info.findColumn(c.Name)
-		altersValues := dbColumn != nil && hasNumericAffinity(dbColumn.typ) && changesAsNumber(c.Type)
+		if dbColumn == nil {
+			continue
+		}
+		altersValues := hasNumericAffinity(dbColumn.typ) && changesAsNumber(c.Type)
 		if !altersValues || checksNumerals(info.table, c) {
 			continue
 		}
-		errs = append(errs, fmt.Errorf("column %q of table %q has type %s, so SQLite would convert %s values to numbers: use a TEXT column, or map it as a numeric type of at most 15 digits",
+
+		errs = append(errs, fmt.Errorf("column %q of table %q has type %s, "+
+			"so SQLite would convert %s values to numbers: "+
+			"use a TEXT column, or map it as a numeric type of at most 15 digits",
 			c.Name, info.table.Name, dbColumn.typ, c.Type))
 	}
 	return errs
 }
 
-// readCollatedIndexes reads the unique indexes, each of which can have collations of its own.
-// The query returns one row per indexed column, with "" for an expression, and omits partial indexes.
+// uniqueIndexColumnsQuery selects (index, column, collation, origin) for each column of each unique index, except
+// partial indexes. The column is "" for an expression, and the origin is "pk" for the primary key's index.
+const uniqueIndexColumnsQuery = "SELECT l.name, coalesce(x.name, ''), x.coll, l.origin " +
+	"FROM pragma_index_list(?) AS l, pragma_index_xinfo(l.name) AS x\n" +
+	`WHERE l."unique" AND NOT l.partial AND x.key ORDER BY l.seq, x.seqno`
+
+// readCollatedIndexes reads the unique indexes into info. Each index can have collations of its own, such as NOCASE,
+// under which Ann and ann are the same key.
 func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableInfo) error {
-	ambiguous := make(map[string]error)     // why an index can treat different keys as equal
-	primaryIndex := ""                      // the name of the primary key's index
-	collations := make(map[string][]string) // by index name, one for each of its columns
-	err := query(ctx, q, func(rows *sql.Rows) error {
-		var index, column, collation, origin string
-		if err := rows.Scan(&index, &column, &collation, &origin); err != nil {
-			return err
-		}
-		isTextKey := slices.ContainsFunc(info.table.Key, func(c Column) bool {
-			return c.Type.Kind == value.Text && s.isSameColumn(c.Name, column)
-		})
-		if isTextKey && !strings.EqualFold(collation, "BINARY") {
-			ambiguous[index] = fmt.Errorf("key column %q of table %q is indexed with collation %s, which can treat different keys as equal: %s",
-				column, info.table.Name, collation, dedicatedTableHint)
-		}
-		collations[index] = append(collations[index], collation)
-		if origin == "pk" { // readColumns has already recorded its columns
-			primaryIndex = index
-			return nil
-		}
-		info.addIndexColumn(index, column, false)
-		return nil
-	}, `SELECT l.name, coalesce(x.name, ''), x.coll, l.origin FROM pragma_index_list(?) AS l, pragma_index_xinfo(l.name) AS x
-WHERE l."unique" AND NOT l.partial AND x.key ORDER BY l.seq, x.seqno`, info.table.Name)
-	if err != nil {
+	indexes := &collatedIndexes{
+		server:     s,
+		info:       info,
+		collations: make(map[string][]string),
+		ambiguous:  make(map[string]error),
+	}
+	if err := query(ctx, q, indexes.addColumn, uniqueIndexColumnsQuery, info.table.Name); err != nil {
 		return err
 	}
-	if info.table.KeepsRows { // deleting a Redis key deletes no rows, so different keys can safely share one
-		indexes := slices.Concat(info.unique, []indexInfo{{name: primaryIndex, columns: info.primary}})
-		useIndexCollations(info, indexes, collations)
-		return nil
+
+	// Different Redis keys can safely share a row, as long as deleting one of them doesn't delete the row.
+	if info.table.KeepsRows {
+		indexes.applyToKeyColumns()
+	} else {
+		indexes.rejectAmbiguous()
 	}
-	if ambiguous[primaryIndex] != nil {
-		info.ambiguousIndexes = append(info.ambiguousIndexes, ambiguous[primaryIndex])
-	}
-	// ON CONFLICT needs an index that tells all keys apart.
-	info.unique = slices.DeleteFunc(info.unique, func(index indexInfo) bool { return ambiguous[index.name] != nil })
 	return nil
 }
 
-// useIndexCollations gives each key column the collation that it has in a unique index on the key, so that lookups
-// compare keys the same way as that index.
-func useIndexCollations(info *tableInfo, indexes []indexInfo, collations map[string][]string) {
-	for _, index := range indexes {
-		if !info.hasInKey(index.columns...) {
-			continue
-		}
-		for i, collation := range collations[index.name] {
-			info.findColumn(index.columns[i]).collation = collation
+// collatedIndexes collects the collations of a table's unique indexes. Its maps are keyed by index name.
+type collatedIndexes struct {
+	server sqlite
+	info   *tableInfo
+
+	primaryIndex string              // the name of the primary key's index, if it has one
+	collations   map[string][]string // one collation for each column of the index
+	ambiguous    map[string]error    // why the index can treat different keys as equal
+}
+
+// addColumn records one row of uniqueIndexColumnsQuery.
+func (c *collatedIndexes) addColumn(rows *sql.Rows) error {
+	var index, column, collation, origin string
+	if err := rows.Scan(&index, &column, &collation, &origin); err != nil {
+		return err
+	}
+
+	c.collations[index] = append(c.collations[index], collation)
+	if c.isTextKey(column) && !strings.EqualFold(collation, "BINARY") {
+		c.ambiguous[index] = fmt.Errorf(
+			"key column %q of table %q is indexed with collation %s, which can treat different keys as equal: %s",
+			column, c.info.table.Name, collation, dedicatedTableHint)
+	}
+
+	// readColumns has already recorded the columns of the primary key.
+	if origin == "pk" {
+		c.primaryIndex = index
+		return nil
+	}
+	c.info.addIndexColumn(index, column, false)
+	return nil
+}
+
+// isTextKey reports whether a column is in the mapping's key, with the type text.
+func (c *collatedIndexes) isTextKey(column string) bool {
+	for _, key := range c.info.table.Key {
+		if key.Type.Kind == value.Text && c.server.isSameColumn(key.Name, column) {
+			return true
 		}
 	}
+	return false
+}
+
+// applyToKeyColumns gives each key column the collation that it has in a unique index on the key, so that lookups
+// compare keys the same way as that index.
+func (c *collatedIndexes) applyToKeyColumns() {
+	primary := indexInfo{name: c.primaryIndex, columns: c.info.primary}
+	indexes := append(slices.Clone(c.info.unique), primary)
+
+	for _, index := range indexes {
+		if !c.info.hasInKey(index.columns...) {
+			continue
+		}
+		for i, collation := range c.collations[index.name] {
+			c.info.findColumn(index.columns[i]).collation = collation
+		}
+	}
+}
+
+// rejectAmbiguous records an error for an ambiguous primary key. It removes other ambiguous indexes from
+// info.unique, because ON CONFLICT needs an index that tells all keys apart.
+func (c *collatedIndexes) rejectAmbiguous() {
+	if err := c.ambiguous[c.primaryIndex]; err != nil {
+		c.info.ambiguousIndexes = append(c.info.ambiguousIndexes, err)
+	}
+	c.info.unique = slices.DeleteFunc(c.info.unique, func(index indexInfo) bool {
+		return c.ambiguous[index.name] != nil
+	})
 }
