@@ -1,0 +1,146 @@
+package dialect
+
+import (
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+)
+
+// A postgresConversion pairs the kind of a mapping's values with the type of the column that stores them. The two
+// needn't match: a mapping can write text to an enum, or a bool to an integer column.
+type postgresConversion struct {
+	from  value.Kind
+	to    postgresType
+	inKey bool // the column is part of the key, so its values are also compared
+}
+
+// chooseCodec returns how values are sent and read, and whether the column is suitable for them. The codec is set
+// in either case.
+func (c postgresConversion) chooseCodec() (codec postgresCodec, suitable bool) {
+	switch {
+	case c.isHexUUIDKey():
+		return c.viaText(), false
+	case c.to.category == stringCategory && c.from != value.Bytes:
+		return c.toStringColumn(), true
+	case c.from == value.Text && c.to.naturalKind() != value.Bytes:
+		return c.viaText(), !c.normalizesTextKey()
+	case c.to.isCustom && c.from == value.Bytes:
+		// A type from an extension may accept bytes.
+		return c.direct(), true
+	case c.to.isCustom:
+		return c.viaText(), true
+	}
+	return c.toBuiltinColumn()
+}
+
+// isHexUUIDKey reports whether a key column stores UUIDs as hex digits without dashes. A UUID is sent with its
+// dashes, so it would find no row there.
+func (c postgresConversion) isHexUUIDKey() bool {
+	if !c.inKey || c.from != value.UUID {
+		return false
+	}
+	_, size, _ := splitType(c.to.full)
+	return c.to.category == stringCategory && size == uuidHexDigits
+}
+
+// toStringColumn returns the codec for a column such as text or char(n).
+func (c postgresConversion) toStringColumn() postgresCodec {
+	if c.from == value.Text {
+		if c.to.isPlainText() {
+			return c.direct()
+		}
+		return c.viaText()
+	}
+
+	// A UUID or a number can be assigned to a text column, but not compared with it.
+	if c.inKey {
+		return c.viaText()
+	}
+	return c.direct()
+}
+
+// normalizesTextKey reports whether different texts would become the same key, as 7 and 07 do in an integer column.
+func (c postgresConversion) normalizesTextKey() bool {
+	switch c.to.naturalKind() {
+	case value.Int64, value.UUID, value.Date:
+		return c.inKey
+	}
+	return false
+}
+
+// toBuiltinColumn handles the cases that depend on PostgreSQL's casts between built-in types.
+func (c postgresConversion) toBuiltinColumn() (codec postgresCodec, suitable bool) {
+	natural := c.to.naturalKind()
+	switch c.from {
+	case value.Bool:
+		if natural == value.Int64 || c.to.base == "numeric" {
+			return postgresCodec{cast: "integer"}, true
+		}
+
+	case value.Timestamp:
+		switch c.to.base {
+		case "timestamp without time zone", "date", "time without time zone":
+			return postgresCodec{lacksZone: true}, true
+		case "time with time zone":
+			return c.direct(), true
+		}
+
+	case value.Date:
+		if strings.HasPrefix(c.to.base, "timestamp ") {
+			return c.direct(), true
+		}
+
+	case value.Int64, value.Uint64, value.Decimal, value.Float64:
+		// A uint64 is sent as a numeric, which can't use an index on integers. A key is therefore cast if it fits.
+		if c.inKey && c.from == value.Uint64 && natural == value.Int64 {
+			return postgresCodec{cast: "bigint", validKeySQL: "v <= 9223372036854775807"}, true
+		}
+		if c.to.category == numericCategory {
+			return c.direct(), true
+		}
+		if natural == value.JSON {
+			return c.viaText(), true
+		}
+	}
+	return c.direct(), natural == c.from
+}
+
+// direct returns the codec that sends values with their type in postgresSentTypes, and without a cast.
+func (postgresConversion) direct() postgresCodec { return postgresCodec{} }
+
+// viaText returns the codec that sends values as text, and casts that to the column's type.
+func (c postgresConversion) viaText() postgresCodec {
+	codec := postgresCodec{
+		sendAsText: true,
+		readAsText: c.to.needsTextCast(),
+		cast:       c.to.base,
+	}
+	if c.inKey && c.to.category == enumCategory {
+		codec.validKeySQL = "v = ANY (enum_range(NULL::" + c.to.base + ")::text[])"
+	}
+	return codec
+}
+
+// suggestType returns the type that the mapping should declare, if chooseCodec has found the column unsuitable.
+func (c postgresConversion) suggestType() string {
+	if c.isHexUUIDKey() {
+		return "text"
+	}
+	natural := c.to.naturalKind()
+	if natural == value.Decimal {
+		return "decimal(p,s)"
+	}
+	return natural.String()
+}
+
+// usesSessionZone reports whether PostgreSQL may use the session's time zone to convert a value. That applies to a
+// timestamp in any column but timestamptz, and to other values if the column can contain a zoned time, as a
+// tstzrange or a composite type can.
+func (c postgresConversion) usesSessionZone() bool {
+	if c.from == value.Timestamp {
+		return c.to.base != "timestamp with time zone"
+	}
+	return strings.Contains(c.to.base, "with time zone") ||
+		strings.HasPrefix(c.to.base, "tstz") ||
+		c.to.category == compositeCategory
+}
