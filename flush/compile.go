@@ -109,7 +109,7 @@ func (m *Mapping) setMissingPolicies(r *route.Route) {
 	r.DeletesEntries = m.deletesEntries()
 
 	if m.NoRow == NoRowDrop {
-		r.DropsNoRow = m.write() == Update
+		r.DropsWithoutRow = m.write() == Update
 		r.DropsMissingParents = m.write() != Update
 	}
 }

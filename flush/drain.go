@@ -197,8 +197,8 @@ func (d *Drain) countTracked(ctx context.Context, marks ledger.OldMarks) (Undrai
 		// Only the oldest marks are read by name. Any of the others may be tracked, so they all count.
 		pending := len(tracked) - written + set.Unnamed
 		left.Keys += pending
-		if set.HeldTable != "" {
-			left.Held[set.HeldTable] = pending
+		if set.HeldMapping != "" {
+			left.Held[set.HeldMapping] = pending
 		}
 	}
 	return left, nil

@@ -155,7 +155,7 @@ func (s simSink) FindSurplus(_ context.Context, contents []batch.Contents) (surp
 	err = s.ask("surplus", func(db *simDB) error {
 		surplus = make([][][]any, 1) // seen is the only key
 		for _, id := range slices.Sorted(maps.Keys(db.items.seen)) {
-			isKept := slices.ContainsFunc(contents[0].Keys, func(key []any) bool { return key[0] == id })
+			isKept := slices.ContainsFunc(contents[0].PrimaryKeys, func(key []any) bool { return key[0] == id })
 			if (!isKept && s.world.flaw != keepsSurplus) || s.world.flaw == deletesAllRows {
 				surplus[0] = append(surplus[0], []any{id})
 			}

@@ -302,7 +302,7 @@ func (w *world) applyItems(t *itemTables, rows []Row) (disorder string, err erro
 			return "", &TableError{row.origin.Route.Name, errors.Unwrap(err)}
 		}
 		switch lacksRow := (a == missingRow && !w.db.takes) || (a.table == "views" && row.Mapping.Key[0].Name == wrongColumn); {
-		case lacksRow && w.flaw == dropsWithoutRow && row.origin.Route.DropsNoRow:
+		case lacksRow && w.flaw == dropsWithoutRow && row.origin.Route.DropsWithoutRow:
 			row.origin.TableResult = batch.Dropped
 		case lacksRow:
 			row.origin.TableResult = row.origin.IfMissing

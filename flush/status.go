@@ -135,7 +135,7 @@ func (s *Status) setHalts(control ledger.Control) {
 		lost, lostAt := control.LostWrites()
 		s.Emptied = &Emptied{
 			Since:       control.HaltedSince(),
-			Loaded:      control.LoadedTables(),
+			Loaded:      control.LoadedMappings(),
 			GoneBack:    control.IsRolledBack(),
 			LostSeconds: lost.Seconds(),
 			LostAt:      lostAt,

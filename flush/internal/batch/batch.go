@@ -21,7 +21,7 @@ type Batch struct {
 	Parks         []Parking
 	SimilarFields []Parking                  // warnings about missing fields that may have a similar name
 	Skips         []ledger.Mark              // missing Redis keys whose rows are kept
-	Deferred      map[string][]ledger.Mark   // marks to set aside, by destination sorted set
+	DeferredMarks map[string][]ledger.Mark   // marks to set aside, by destination sorted set
 	Digests       map[string][]ledger.Digest // digests of the values that were read, by mapping
 	Contents      []Contents                 // Redis keys whose surplus rows must be deleted
 
@@ -42,7 +42,7 @@ type Batch struct {
 
 	// The remaining fields are the results of the write.
 	Committed     []Change     // the changes whose transactions have committed
-	Forgotten     []*rows.Item // deferred or deleted items, which must leave the pager's cache
+	ItemsToForget []*rows.Item // deferred or deleted items, which must leave the pager's cache
 	HasLockedRows bool         // a change was deferred because another transaction has locked its row
 
 	// Waiting has the Redis keys with deferred changes. For a stream, the value is the earliest deferred ID.
@@ -56,7 +56,7 @@ func New(page ledger.Page, pager *Pager) *Batch {
 	return &Batch{
 		Page:            page,
 		Pager:           pager,
-		Deferred:        make(map[string][]ledger.Mark),
+		DeferredMarks:   make(map[string][]ledger.Mark),
 		Digests:         make(map[string][]ledger.Digest),
 		Waiting:         make(map[string]string),
 		MarksToTake:     make(map[*route.Route][]DirtyKey),

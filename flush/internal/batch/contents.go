@@ -12,10 +12,10 @@ import (
 
 // Contents lists the rows that one mapping builds from a whole Redis key.
 type Contents struct {
-	Route *route.Route
-	Mark  ledger.Mark
-	Owner []any   // the primary key prefix that the rows share, such as 7 for "tags:7"
-	Keys  [][]any // their primary keys
+	Route       *route.Route
+	Mark        ledger.Mark
+	Owner       []any   // the primary key prefix that the rows share, such as 7 for "tags:7"
+	PrimaryKeys [][]any // their primary keys
 
 	HasSeveralPages bool // reading the Redis key took several requests
 }
@@ -107,7 +107,7 @@ func (b *Batch) addContents(r *route.Route, mark ledger.Mark, lastPage *seenPage
 			Route:           member,
 			Mark:            mark,
 			Owner:           prefix,
-			Keys:            primaryKeys,
+			PrimaryKeys:     primaryKeys,
 			HasSeveralPages: hasSeveralPages,
 		})
 	}

@@ -84,7 +84,7 @@ func findPendingKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string,
 // Visiting the three in that order misses no key that moves meanwhile.
 func walkPendingKeys(ctx context.Context, j *job.Job, reader *route.Route, visit func(keys []string)) error {
 	if reader.HasChangedSet() {
-		err := j.WalkListed(ctx, reader.ChangedSet, func(page job.Listed) error {
+		err := j.WalkChangedSet(ctx, reader.ChangedSet, func(page job.ChangedSetPage) error {
 			visit(page.Keys)
 			return nil
 		})

@@ -27,13 +27,13 @@ func (b *Batch) Postpone(unread []DirtyKey) {
 
 // DeferMark sets a mark aside in the given sorted set.
 func (b *Batch) DeferMark(set string, mark ledger.Mark) {
-	b.Deferred[set] = append(b.Deferred[set], mark)
+	b.DeferredMarks[set] = append(b.DeferredMarks[set], mark)
 }
 
 // DeferredKeys returns the Redis keys whose marks are set aside.
 func (b *Batch) DeferredKeys() map[string]bool {
 	keys := make(map[string]bool)
-	for _, marks := range b.Deferred {
+	for _, marks := range b.DeferredMarks {
 		for _, m := range marks {
 			keys[m.Key] = true
 		}
@@ -41,8 +41,8 @@ func (b *Batch) DeferredKeys() map[string]bool {
 	return keys
 }
 
-// NoteCommitted adds the changes of a transaction to Committed, and defers those that must be written later or again.
-func (b *Batch) NoteCommitted(changes []Change) {
+// RecordCommitted adds the changes of a transaction to Committed, and defers those that must be written later or again.
+func (b *Batch) RecordCommitted(changes []Change) {
 	for i := range changes {
 		b.deferIfUnfinished(&changes[i])
 	}
@@ -103,7 +103,7 @@ func (b *Batch) keepDirty(change *Change) {
 
 	// The pager has cached a repeated item as written, and would skip it in the retry unless it is evicted.
 	if change.IsRepeated {
-		b.Forgotten = append(b.Forgotten, change.Item)
+		b.ItemsToForget = append(b.ItemsToForget, change.Item)
 	}
 
 	// A stream's cursor must stay before its earliest deferred entry.

@@ -32,7 +32,7 @@ func (b *Batch) decideDrops(allowance func(*route.Route) int) map[*route.Route]b
 
 	mayDrop := make(map[*route.Route]bool)
 	for r := range ByRoute(b.Changes) {
-		if r.DropsNoRow {
+		if r.DropsWithoutRow {
 			mayDrop[r] = b.HasFoundRow(r) || changeCounts[r] <= allowance(r)
 		}
 	}
@@ -56,7 +56,7 @@ func (b *Batch) MissingRowOutcome(r *route.Route) Outcome {
 func (c *Change) NoRowReason() *rows.BadValue {
 	format := "the table %s has no row with %s: insert the row and retry, set no_row: drop, " +
 		"or set write: upsert if the mapping has all that a new row needs"
-	if c.Route.DropsNoRow {
+	if c.Route.DropsWithoutRow {
 		format = "the table %s has no row with %s, and the mapping has never found one, " +
 			"so it drops nothing: correct its key and retry"
 	}

@@ -8,7 +8,7 @@ import (
 
 // A consumed entry has left its Redis key, so if it can't be written, it must be stored in lockkeeper_parked:
 //
-//  1. Before a transaction, Refuse, Doubt or an Await method gives the entry a cause, which keeps it from its table.
+//  1. Before a transaction, Refuse, ParkInDoubt or an Await method gives the entry a cause, which keeps it from its table.
 //  2. The transaction writes the other changes, and may find that some of their rows are locked or missing.
 //  3. The same transaction stores the entries of both steps, as the records that ParkedEntries returns.
 
@@ -37,8 +37,8 @@ func (c *Change) Refuse(bad *rows.BadValue) {
 	c.Taken.Cause = &ledger.Cause{Table: c.Route.Name, Column: bad.Column, Reason: bad.Reason}
 }
 
-// Doubt makes the transaction park a consumed entry as in doubt: it may already have been written.
-func (c *Change) Doubt(isProbablyWritten bool) {
+// ParkInDoubt makes the transaction park a consumed entry as in doubt: it may already have been written.
+func (c *Change) ParkInDoubt(isProbablyWritten bool) {
 	c.Refuse(&rows.BadValue{Reason: ledger.ReasonRestored})
 	if isProbablyWritten {
 		c.Taken.Cause.Code = CodeProbablyWritten
@@ -83,7 +83,7 @@ func (c *Change) parkingCause() *ledger.Cause {
 // MayMerge reports whether the transaction parks the entry, and may merge it into one that is parked for the same
 // reason. For example, all increments of a counter whose row is missing can share one record with their sum.
 func (c *Change) MayMerge() bool {
-	return c.IsConsumed() && c.hasMergeableCause() && AddsUp(c.Route)
+	return c.IsConsumed() && c.hasMergeableCause() && CanSumEntries(c.Route)
 }
 
 // hasMergeableCause reports whether a consumed entry is parked because its row is missing or locked, or because the

@@ -12,8 +12,8 @@ import (
 // A counter whose row can't be written would park another increment in every pass. Such entries are merged instead.
 // A parked entry stores its text from Redis, not its cells, so the sum has to be turned back into an item.
 
-// AddsUp reports whether two consumed entries of a mapping may be merged if they have the same Redis key and name.
-func AddsUp(r *route.Route) bool {
+// CanSumEntries reports whether two consumed entries of a mapping may be merged if they have the same Redis key and name.
+func CanSumEntries(r *route.Route) bool {
 	if !r.Take || r.IsCustom() || r.HasPath {
 		return false
 	}

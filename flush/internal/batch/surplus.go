@@ -45,7 +45,7 @@ func AddDeletes(ctx context.Context, j *job.Job, db RowFinder, b *Batch, r *rout
 
 	// Evict the deleted entries from the pager's cache, so that they count as new if they are added again.
 	for i := range deletes {
-		b.Forgotten = append(b.Forgotten, deletes[i].Item)
+		b.ItemsToForget = append(b.ItemsToForget, deletes[i].Item)
 	}
 	b.Changes = slices.Insert(b.Changes, b.startOfMapping(r), deletes...)
 	return nil

@@ -45,14 +45,14 @@ func (p *plan) assignments(versionSQL string, valueSQL func(i int) string) strin
 	if p.isVersioned {
 		terms = append(terms, p.server.quote(VersionColumn)+" = "+versionSQL)
 	}
-	return list(terms)
+	return commaList(terms)
 }
 
 // conflictSQL returns an ON CONFLICT clause that skips or updates an existing row. excluded is the prefix for the
 // columns of the proposed row, including the dot, such as "EXCLUDED.".
 func (p *plan) conflictSQL(action onConflict, excluded string) string {
 	key := p.keyColumns(len(p.table.Key))
-	prefix := "ON CONFLICT (" + list(key) + ") DO "
+	prefix := "ON CONFLICT (" + commaList(key) + ") DO "
 
 	proposedVersion := excluded + p.server.quote(VersionColumn)
 	mergedValue := func(i int) string {
@@ -66,9 +66,9 @@ func (p *plan) conflictSQL(action onConflict, excluded string) string {
 	return prefix + "UPDATE SET " + set
 }
 
-// whereKeyed excludes rows with NULL in the key, which a unique index allows. They correspond to no Redis key, and
+// whereParentNotNull excludes rows with NULL in the key, which a unique index allows. They correspond to no Redis key, and
 // would break keyset pagination.
-func (p *plan) whereKeyed() string {
+func (p *plan) whereParentNotNull() string {
 	parentColumns := p.keyColumns(p.table.ParentWidth)
 	return " WHERE " + strings.Join(parentColumns, " IS NOT NULL AND ") + " IS NOT NULL"
 }
@@ -93,8 +93,8 @@ func appendVersion(args []any, version int64) []any {
 	return append(args, version)
 }
 
-// list joins names with commas.
-func list(names []string) string { return strings.Join(names, ", ") }
+// commaList joins names with commas.
+func commaList(names []string) string { return strings.Join(names, ", ") }
 
 // repeated returns "item, item, ..., item".
 func repeated(item string, n int) string {

@@ -22,7 +22,7 @@ func (db *DB) CreateTable(t *Table) string {
 // tableElements returns the lines within the parentheses of CREATE TABLE: the columns, then the primary key.
 func (db *DB) tableElements(p *plan) []string {
 	var lines []string
-	primaryKey := list(p.keyColumns(len(p.table.Key)))
+	primaryKey := commaList(p.keyColumns(len(p.table.Key)))
 
 	// An append-only mapping has no key, so its table gets an auto-increment one.
 	if len(p.table.Key) == 0 {

@@ -37,12 +37,12 @@ func (db *DB) Explain(
 	if reason != "" {
 		return column, reason
 	}
-	return db.Refused(ctx, q, t, rows, code)
+	return db.FindRejectedColumn(ctx, q, t, rows, code)
 }
 
-// Refused returns a column whose type rejects a value in rows, and the reason, or "" if there is none. It only
+// FindRejectedColumn returns a column whose type rejects a value in rows, and the reason, or "" if there is none. It only
 // works on databases that can convert values without writing them.
-func (db *DB) Refused(
+func (db *DB) FindRejectedColumn(
 	ctx context.Context, q Queryer, t *Table, rows [][]any, code func(error) string,
 ) (column, reason string) {
 	return db.server.findRejectedColumn(ctx, db, q, t, rows, code)

@@ -49,7 +49,7 @@ func (s mysql) explainOtherKey(ctx context.Context, q Queryer, p *plan) string {
 		// Rows with different keys can't conflict in the index on the key itself.
 		isOnKey := len(index.columns) == len(p.table.Key) && p.hasInKey(index.columns...)
 		if !isOnKey {
-			names = append(names, fmt.Sprintf("%q on (%s)", index.name, list(index.columns)))
+			names = append(names, fmt.Sprintf("%q on (%s)", index.name, commaList(index.columns)))
 		}
 	}
 	if len(names) == 0 {

@@ -22,7 +22,7 @@ func (s mysql) insertRows(
 }
 
 func (s mysql) insertSQL(p *plan, rows int, existing onConflict) string {
-	columns := list(p.insertedNames())
+	columns := commaList(p.insertedNames())
 	text := s.statementPrefix(p, "INSERT") + "INTO " + p.quotedName + " (" + columns + ") " + p.valuesSQL(rows)
 	if existing != updateOnConflict {
 		return text

@@ -47,7 +47,7 @@ func (s mysql) buildLookUp(p *plan, firstColumn string, keys int, lock rowLock) 
 	nonKeyColumns := s.selectedColumns(p)[keyWidth:]
 	columns := append([]string{firstColumn}, nonKeyColumns...)
 	condition := p.parentsCondition(keyWidth, keys)
-	return prefix + list(columns) + " FROM " + table + " WHERE " + condition + s.lockClause(p, lock)
+	return prefix + commaList(columns) + " FROM " + table + " WHERE " + condition + s.lockClause(p, lock)
 }
 
 // returnsKey reports whether a lookup selects the key itself, which is possible for a single integer column.

@@ -96,7 +96,7 @@ func setStatementPrefix(settings []string) string {
 	if len(settings) == 0 {
 		return ""
 	}
-	return "SET STATEMENT " + list(settings) + " FOR "
+	return "SET STATEMENT " + commaList(settings) + " FOR "
 }
 
 func optimizerComment(settings, hints []string) string {

@@ -12,7 +12,7 @@ import (
 
 // readSQL returns a query for the rows of the given number of parents.
 func (s mysql) readSQL(p *plan, width, parents int, excludesVersion bool) string {
-	columns := list(s.selectedColumns(p))
+	columns := commaList(s.selectedColumns(p))
 	return s.statementPrefix(p, "SELECT") + columns + " " + p.fromParents(width, parents, excludesVersion)
 }
 
@@ -49,7 +49,7 @@ func (s mysql) listParents(
 	ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error,
 ) error {
 	columns := s.pagingColumns(p)
-	text := s.statementPrefix(p, "SELECT") + "DISTINCT " + list(columns) + " FROM " + p.quotedName + p.whereKeyed()
+	text := s.statementPrefix(p, "SELECT") + "DISTINCT " + commaList(columns) + " FROM " + p.quotedName + p.whereParentNotNull()
 
 	var args []any
 	if len(after) > 0 {
@@ -58,7 +58,7 @@ func (s mysql) listParents(
 		text += " AND (" + condition + ")"
 	}
 
-	text += " ORDER BY " + list(columns) + " LIMIT ?"
+	text += " ORDER BY " + commaList(columns) + " LIMIT ?"
 	args = append(args, limit)
 	return query(ctx, q, scan, text, args...)
 }

@@ -118,7 +118,7 @@ func (db *DB) addTakeTableHint(ctx context.Context, q Queryer, t takeTable, err 
 // FindMissingTables returns those of Lockkeeper's own tables that the database does not have.
 func (db *DB) FindMissingTables(ctx context.Context, q Queryer, tables []string) (missing []string, err error) {
 	// One query is enough in the usual case, where all tables exist.
-	selectAll := "SELECT 1 FROM " + list(tables) + " WHERE 1 = 0"
+	selectAll := "SELECT 1 FROM " + commaList(tables) + " WHERE 1 = 0"
 	if err := query(ctx, q, ignoreRow, selectAll); err == nil {
 		return nil, nil
 	}
@@ -154,7 +154,7 @@ func (db *DB) CheckOwnKeys(ctx context.Context, q Queryer) error {
 }
 
 func (db *DB) missingOwnKeyError(table string, primaryKey []string) error {
-	columns := list(primaryKey)
+	columns := commaList(primaryKey)
 	addKeySQL := fmt.Sprintf(db.server.facts().addKeyFormat, table, columns)
 	return fmt.Errorf("table %s has no primary key: if a restore is running, wait for it to finish; "+
 		"otherwise keep only one row for each (%s), and run %s", table, columns, addKeySQL)

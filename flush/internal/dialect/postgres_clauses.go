@@ -27,7 +27,7 @@ func (s postgres) whereParents(p *plan, width int, excludesVersion bool) string 
 //
 //	unnest($1::bigint[], $2::text[]) AS u(id, name)
 func (s postgres) sentParents(p *plan, width int) string {
-	return "unnest(" + list(s.keyArrays(p, width)) + ") AS u(" + list(p.quotedColumns[:width]) + ")"
+	return "unnest(" + commaList(s.keyArrays(p, width)) + ") AS u(" + commaList(p.quotedColumns[:width]) + ")"
 }
 
 // sentRows returns a FROM item for the first width columns, which must include the whole key. n numbers the rows
@@ -53,7 +53,7 @@ func (s postgres) sentRows(p *plan, width int) string {
 	for i := range names {
 		names[i] = s.sentColumnName(i)
 	}
-	return "unnest(" + list(arrays) + ") WITH ORDINALITY AS lockkeeper_new(" + list(names) + ", n)"
+	return "unnest(" + commaList(arrays) + ") WITH ORDINALITY AS lockkeeper_new(" + commaList(names) + ", n)"
 }
 
 // matchSentKeys returns the condition that joins sentRows to the table, such as t.id = lockkeeper_new.c0.

@@ -136,11 +136,11 @@ func (s postgres) hintValues(ctx context.Context, q Queryer, typ postgresType) s
 
 	switch {
 	case isArray && isEnum:
-		return "use an array such as {a,b} with elements from " + list(labels)
+		return "use an array such as {a,b} with elements from " + commaList(labels)
 	case isArray:
 		return "use an array such as {a,b}"
 	case isEnum:
-		return "use one of " + list(labels)
+		return "use one of " + commaList(labels)
 	}
 	return "fix the value"
 }

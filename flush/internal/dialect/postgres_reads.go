@@ -14,7 +14,7 @@ import (
 
 // readSQL selects all rows of several parents, which are passed as one array for each of their width columns.
 func (s postgres) readSQL(p *plan, width, _ int, excludesVersion bool) string {
-	text := "SELECT " + list(s.selectedColumns(p, len(p.columns))) + " FROM " + p.quotedName
+	text := "SELECT " + commaList(s.selectedColumns(p, len(p.columns))) + " FROM " + p.quotedName
 	if width > 1 {
 		text += ", " + s.sentParents(p, width)
 	}
@@ -57,13 +57,13 @@ func (s postgres) listParentsSQL(p *plan, after []any) string {
 	qualifier := p.quotedName + "."
 	parent := qualifier + strings.Join(p.keyColumns(width), ", "+qualifier)
 
-	text := "SELECT " + list(s.selectedColumns(p, width)) + " FROM " + p.quotedName + p.whereKeyed()
+	text := "SELECT " + commaList(s.selectedColumns(p, width)) + " FROM " + p.quotedName + p.whereParentNotNull()
 	if len(after) > 0 {
 		start := make([]string, len(after))
 		for i := range start {
 			start[i] = s.codecOf(p, i).convert(s.parameter(p, i))
 		}
-		text += " AND (" + parent + ") > (" + list(start) + ")"
+		text += " AND (" + parent + ") > (" + commaList(start) + ")"
 	}
 	return text + " GROUP BY " + parent + " ORDER BY " + parent + " LIMIT " + bigintParameterAfter(len(after))
 }
@@ -80,7 +80,7 @@ func (s postgres) lookUpSQL(p *plan, _ int, lock rowLock) string {
 	nonKeyColumns := s.selectedColumns(p, len(p.columns))[keyWidth:]
 	selected := append([]string{"lockkeeper_new.n - 1"}, nonKeyColumns...)
 
-	text := "SELECT " + list(selected) +
+	text := "SELECT " + commaList(selected) +
 		" FROM " + s.sentRows(p, keyWidth) +
 		" JOIN " + p.quotedName + " ON " + s.matchSentKeys(p)
 	switch lock {
@@ -151,7 +151,7 @@ func (s postgres) compareValuesSQL(p *plan, i int) string {
 	arrays := append(s.keyArrays(p, keyWidth), wantArray)
 
 	return "SELECT coalesce(" + p.codecs[i].equalSQL + ", false)" +
-		" FROM unnest(" + list(arrays) + ") WITH ORDINALITY AS u(" + list(names) + ")" +
+		" FROM unnest(" + commaList(arrays) + ") WITH ORDINALITY AS u(" + commaList(names) + ")" +
 		" LEFT JOIN " + p.quotedName + " AS t ON " + strings.Join(keyMatches, " AND ") +
 		" ORDER BY u.n"
 }

@@ -27,11 +27,11 @@ func (s postgres) insertSQL(p *plan, _ int, existing onConflict) string {
 		return "INSERT INTO " + p.quotedName + " DEFAULT VALUES"
 	}
 
-	text := "INSERT INTO " + p.quotedName + " (" + list(p.insertedNames()) + ")"
+	text := "INSERT INTO " + p.quotedName + " (" + commaList(p.insertedNames()) + ")"
 	if p.setsIdentity {
 		text += " OVERRIDING SYSTEM VALUE"
 	}
-	text += "\nSELECT " + list(values)
+	text += "\nSELECT " + commaList(values)
 	if existing != failOnConflict {
 		text += "\n" + p.conflictSQL(existing, "EXCLUDED.")
 	}
@@ -144,8 +144,8 @@ func (s postgres) undeletableSQL(p *plan, width int, policy string, excludedVers
 	const notModifiedByThisTransaction = "age(xmin) > 0"
 
 	columns := s.selectedColumns(p, len(p.columns))
-	return "SELECT " + list(columns) + " FROM " + p.quotedName +
-		" WHERE (" + list(p.keyColumns(width)) + ") IN (SELECT * FROM " + s.sentParents(p, width) + ")" +
+	return "SELECT " + commaList(columns) + " FROM " + p.quotedName +
+		" WHERE (" + commaList(p.keyColumns(width)) + ") IN (SELECT * FROM " + s.sentParents(p, width) + ")" +
 		" AND " + notModifiedByThisTransaction +
 		" AND (" + policy + ") IS NOT TRUE" +
 		p.exceptVersion(excludedVersion != noVersion, bigintParameterAfter(width)) +

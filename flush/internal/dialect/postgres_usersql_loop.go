@@ -75,7 +75,7 @@ func (r *postgresRun) wrapInLoop(body string) string {
 	block := "\n#variable_conflict use_column\n" +
 		"DECLARE lockkeeper_row record; lockkeeper_result record;\n" +
 		"BEGIN " + setZone +
-		"FOR lockkeeper_row IN SELECT " + list(columns) + " LOOP\n" +
+		"FOR lockkeeper_row IN SELECT " + commaList(columns) + " LOOP\n" +
 		body +
 		"END LOOP;\n" +
 		restoreSettings + "; END "
@@ -157,7 +157,7 @@ func (r *postgresRun) storeArrays(ctx context.Context, rows [][]any) error {
 		args[param] = string(buf)
 	}
 
-	_, err := r.tx.ExecContext(ctx, "SELECT "+list(settings), args...)
+	_, err := r.tx.ExecContext(ctx, "SELECT "+commaList(settings), args...)
 	return err
 }
 

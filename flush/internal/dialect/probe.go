@@ -101,7 +101,7 @@ func probeWritePrivileges(ctx context.Context, q Queryer, p *plan, t *Table) err
 
 	for _, text := range texts {
 		if err := p.server.checkPrivileges(ctx, q, text); err != nil {
-			return fmt.Errorf("%w (the mapping requires the privileges %s)", err, list(t.requiredPrivileges()))
+			return fmt.Errorf("%w (the mapping requires the privileges %s)", err, commaList(t.requiredPrivileges()))
 		}
 	}
 	return nil
@@ -133,7 +133,7 @@ func probeRead(ctx context.Context, q Queryer, p *plan) error {
 		return nil
 	}
 
-	text := "SELECT count(*) FROM (SELECT " + list(names) + " FROM " + p.quotedName + " LIMIT 0) AS probe"
+	text := "SELECT count(*) FROM (SELECT " + commaList(names) + " FROM " + p.quotedName + " LIMIT 0) AS probe"
 	err := query(ctx, q, ignoreRow, text)
 	return wrapError(fmt.Sprintf("read the table %q", p.table.Name), err)
 }

@@ -50,5 +50,5 @@ func mapKey(values []any) string { return fmt.Sprintf("%#v", values) }
 // showKey formats a row's key for a message.
 func (p *plan) showKey(row []any) string {
 	key := row[:len(p.table.Key)]
-	return "(" + list(lists.Map(key, value.Show)) + ")"
+	return "(" + commaList(lists.Map(key, value.Show)) + ")"
 }

@@ -21,14 +21,14 @@ func (sqlite) readSQL(p *plan, width, parents int, excludesVersion bool) string 
 func (s sqlite) listParents(
 	ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error,
 ) error {
-	columns := list(p.keyColumns(p.table.ParentWidth))
-	text := "SELECT DISTINCT " + columns + " FROM " + p.quotedName + p.whereKeyed()
+	columns := commaList(p.keyColumns(p.table.ParentWidth))
+	text := "SELECT DISTINCT " + columns + " FROM " + p.quotedName + p.whereParentNotNull()
 	if len(after) > 0 {
 		bounds := make([]string, len(after))
 		for i := range bounds {
 			bounds[i] = s.lowerBoundSQL(p, i)
 		}
-		text += " AND (" + columns + ") > (" + list(bounds) + ")"
+		text += " AND (" + columns + ") > (" + commaList(bounds) + ")"
 	}
 	text += " ORDER BY " + columns + " LIMIT ?"
 
@@ -48,7 +48,7 @@ func (s sqlite) lowerBoundSQL(p *plan, i int) string {
 	column := p.quotedColumns[i]
 	formats := s.timestampFormats(parameter)
 	storedText := "SELECT max(" + column + ") FROM " + p.quotedName +
-		" WHERE " + column + " IN (" + list(formats) + ")"
+		" WHERE " + column + " IN (" + commaList(formats) + ")"
 	return "coalesce((" + storedText + "), " + formats[0] + ")"
 }
 
@@ -88,7 +88,7 @@ func (sqlite) numberedValues(rows, width int) string {
 	for n := range items {
 		items[n] = "(" + repeated("?", width) + ", " + strconv.Itoa(n) + ")"
 	}
-	return "VALUES " + list(items)
+	return "VALUES " + commaList(items)
 }
 
 // sentColumn refers to column i of a VALUES list. The unary plus makes comparisons convert it like a bound
@@ -102,7 +102,7 @@ func (s sqlite) joinCondition(p *plan) string {
 		stored := p.qualifiedColumn(i)
 		sent := s.sentColumn(i)
 		if s.hasSeveralFormats(p, i) {
-			terms[i] = stored + " IN (" + list(s.storedFormats(p, i, sent)) + ")"
+			terms[i] = stored + " IN (" + commaList(s.storedFormats(p, i, sent)) + ")"
 		} else {
 			terms[i] = stored + " = " + sent + s.collateKey(p, i)
 		}

@@ -29,7 +29,7 @@ func (s sqlite) insertSQL(p *plan, rows int, existing onConflict) string {
 		return text + " DEFAULT VALUES"
 	}
 
-	text += " (" + list(names) + ") " + p.valuesSQL(rows)
+	text += " (" + commaList(names) + ") " + p.valuesSQL(rows)
 	if existing == failOnConflict {
 		return text
 	}

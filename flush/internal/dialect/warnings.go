@@ -64,11 +64,11 @@ func warnOfUnmappedColumns(effects *warnings, p *plan) {
 	if !t.KeepsRows {
 		effects.addf("table %q has columns that are not mapped (%s), but the flush inserts and deletes whole rows, "+
 			"so new rows omit these columns and deleted rows lose their data: "+
-			"if the application owns these rows, set write: update", t.Name, list(unmapped))
+			"if the application owns these rows, set write: update", t.Name, commaList(unmapped))
 	}
 	if t.DeletesSingly {
 		effects.addf("table %q has columns that are not mapped (%s): with missing: delete, "+
-			"removing an entry from Redis deletes its whole row, including these columns", t.Name, list(unmapped))
+			"removing an entry from Redis deletes its whole row, including these columns", t.Name, commaList(unmapped))
 	}
 }
 
@@ -128,7 +128,7 @@ func warnOfNarrowIndex(effects *warnings, p *plan) {
 	index := p.keyIndexColumns()
 	if !t.IsMirror() && len(index) < len(t.Key) {
 		effects.addf("table %q has a unique index on (%s), which is only part of the mapping's key: "+
-			"a second row with the same values there can't be inserted", t.Name, list(index))
+			"a second row with the same values there can't be inserted", t.Name, commaList(index))
 	}
 }
 
@@ -140,7 +140,7 @@ func warnOfIndexOrder(effects *warnings, p *plan) {
 	if len(index) == len(key) && !p.hasUniqueIndexInOrder(key) {
 		effects.addf("table %q has a unique index on (%s), but the mapping's key is (%s): "+
 			"deletes, verify and load can be slow without an index in the key's order",
-			p.table.Name, list(index), list(key))
+			p.table.Name, commaList(index), commaList(key))
 	}
 }
 
@@ -166,7 +166,7 @@ func warnOfMissingIndex(ctx context.Context, q Queryer, effects *warnings, p *pl
 		risk = "a concurrent insert by the application can create a duplicate row"
 	}
 	effects.addf("table %q has no unique index on (%s): "+
-		"each batch reads its rows before it writes them, and %s", t.Name, list(key), risk)
+		"each batch reads its rows before it writes them, and %s", t.Name, commaList(key), risk)
 
 	// An index that isn't unique still helps to find rows if its first column is part of the key.
 	_, leadingColumnsQuery, args := p.server.warningQueries(p.tableInfo)
@@ -176,7 +176,7 @@ func warnOfMissingIndex(ctx context.Context, q Queryer, effects *warnings, p *pl
 	}
 	if !p.hasAnyInKey(leadingColumns) {
 		effects.addf("no index on table %q starts with a key column, so each batch scans the whole table: "+
-			"create an index on (%s)", t.Name, list(key))
+			"create an index on (%s)", t.Name, commaList(key))
 	}
 	return nil
 }

@@ -15,14 +15,14 @@ import (
 // A comparison holds an entry's value for a column, and the value stored in its row.
 type comparison struct {
 	name         string // identifies the entry in messages
-	sent         string // the value from Redis that the mapping would write
+	fromRedis    string // the value from Redis that the mapping would write
 	stored       string // the value in the row
 	isUnreadable bool   // the stored value is not of the type that the mapping gives the column
 }
 
 // compareCells pairs a converted value from Redis with the one that was read from its row.
 func compareCells(name string, sent, stored any) comparison {
-	c := comparison{name: name, sent: formatCell(sent)}
+	c := comparison{name: name, fromRedis: formatCell(sent)}
 	if unreadable, ok := stored.(dialect.Unreadable); ok {
 		c.stored = strings.Trim(unreadable.Text, `"`)
 		c.isUnreadable = true
@@ -34,19 +34,19 @@ func compareCells(name string, sent, stored any) comparison {
 
 func (c comparison) hasStored() bool { return c.stored != "" }
 
-func (c comparison) isEqual() bool { return c.sent == c.stored }
+func (c comparison) isEqual() bool { return c.fromRedis == c.stored }
 
 // isBehind reports whether Redis has an earlier time than the row.
-func (c comparison) isBehind() bool { return text.CompareNatural(c.sent, c.stored) < 0 }
+func (c comparison) isBehind() bool { return text.CompareNatural(c.fromRedis, c.stored) < 0 }
 
 // isBoolean reports whether both values are 0 or 1.
 func (c comparison) isBoolean() bool {
-	return (c.sent == "0" || c.sent == "1") && (c.stored == "0" || c.stored == "1")
+	return (c.fromRedis == "0" || c.fromRedis == "1") && (c.stored == "0" || c.stored == "1")
 }
 
 // ratio returns the number in Redis divided by the stored one.
 func (c comparison) ratio() float64 {
-	sent, _ := strconv.ParseFloat(c.sent, 64)
+	sent, _ := strconv.ParseFloat(c.fromRedis, 64)
 	stored, _ := strconv.ParseFloat(c.stored, 64)
 	return sent / stored
 }
@@ -65,7 +65,7 @@ func areMostNear(compared []comparison) bool {
 
 // countDistinct returns the number of distinct Redis values.
 func countDistinct(compared []comparison) int {
-	sent := lists.Map(compared, func(c comparison) string { return c.sent })
+	sent := lists.Map(compared, func(c comparison) string { return c.fromRedis })
 	return len(lists.Distinct(sent))
 }
 

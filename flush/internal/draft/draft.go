@@ -72,7 +72,7 @@ func buildMappings(ctx context.Context, r *Request, s *sample.Sample, db *Databa
 		return nil, err
 	}
 	if tableExists && redisKeys.isSequence() && r.As == unspecified {
-		cause := refuse("%s is a %s, so --as is required", quote(redisKeys.chosen[0].Name), redisKeys.source)
+		cause := refuse("%s is a %s, so --as is required", quote(redisKeys.redisKeys[0].Name), redisKeys.source)
 		return nil, cause.suggestMeanings(r.Options, findSequenceMeanings(ctx, r, s, db)...)
 	}
 

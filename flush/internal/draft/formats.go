@@ -61,7 +61,7 @@ func findFormatMismatch(ctx context.Context, f facts, key rowKey, c column) (mis
 
 	var sentShapes, storedShapes []string
 	for _, row := range compared {
-		sentShapes = append(sentShapes, shapeOf(row.sent))
+		sentShapes = append(sentShapes, shapeOf(row.fromRedis))
 		storedShapes = append(storedShapes, shapeOf(row.stored))
 	}
 	if !hasAny(sentShapes, storedShapes) {
@@ -97,7 +97,7 @@ func findLostMembers(compared []comparison) []string {
 	var sent, lost []string
 	losingRows := 0
 	for _, row := range compared {
-		members := listMembers(row.sent)
+		members := listMembers(row.fromRedis)
 		missing := without(listMembers(row.stored), members)
 		sent = append(sent, members...)
 		lost = append(lost, missing...)

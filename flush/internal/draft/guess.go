@@ -68,7 +68,7 @@ func guessPieces(
 
 	// The first option can only have a clue if piece and column are each other's best match.
 	best := pieces[0]
-	if leads(best, pieces, rankPiece) && isLikeliestColumn(f, key, best, target, open) {
+	if outranksOthers(best, pieces, rankPiece) && isLikeliestColumn(f, key, best, target, open) {
 		options[0].hasClue = hasClueForPair(ctx, f, key, best, target)
 	}
 	return options
@@ -78,7 +78,7 @@ func guessPieces(
 func isLikeliestColumn(f facts, key rowKey, p *piece, target tableColumn, open []tableColumn) bool {
 	candidates := lists.Filter(open, func(c tableColumn) bool { return mayFill(f, p, c) })
 	rankColumn := func(c tableColumn) []int { return rankPair(f, key, p, c) }
-	return leads(target, candidates, rankColumn)
+	return outranksOthers(target, candidates, rankColumn)
 }
 
 // hasClueForPair reports whether a clue says that the piece belongs in the column. A weak clue only counts if
@@ -108,7 +108,7 @@ func guessColumnsOfValue(
 
 	var options []option[string]
 	for _, c := range lists.SortByRank(candidates, cluesOf) {
-		hasBestClues := slices.Max(cluesOf(c)) > 0 && leads(c, candidates, cluesOf)
+		hasBestClues := slices.Max(cluesOf(c)) > 0 && outranksOthers(c, candidates, cluesOf)
 		mayOverwriteContent := !isPlainNumber(c) && !isTime(c) && hasStoredValues(ctx, f, key, p.into(c))
 		options = append(options, option[string]{
 			value:    c.Name,
@@ -133,7 +133,7 @@ func collectClues(ctx context.Context, f facts, key rowKey, p *piece, c tableCol
 	description := quote(c.Name) + " stores " + p.describe()
 	if len(compared) > 0 {
 		example := compared[0]
-		description += fmt.Sprintf(" (%s in the table, %s in Redis)", quote(example.stored), quote(example.sent))
+		description += fmt.Sprintf(" (%s in the table, %s in Redis)", quote(example.stored), quote(example.fromRedis))
 	}
 
 	isNearStored := !f.As.takes() && areMostNear(compared)
@@ -194,9 +194,9 @@ func scoreUpdateTime(key rowKey, c tableColumn) int {
 	return 1
 }
 
-// leads reports whether an item ranks higher than all others. A rank is a list of scores, in which each score only
+// outranksOthers reports whether an item ranks higher than all others. A rank is a list of scores, in which each score only
 // breaks ties among the earlier ones.
-func leads[T comparable](item T, all []T, rankOf func(T) []int) bool {
+func outranksOthers[T comparable](item T, all []T, rankOf func(T) []int) bool {
 	return slices.Equal(lists.Best(all, rankOf), []T{item})
 }
 

@@ -69,7 +69,7 @@ func offerUnambiguousKeys(ctx context.Context, f facts, keys []rowKey) ([]option
 	var options []option[rowKey]
 	hasUsersKey := false
 	for _, key := range keys {
-		support := weighKey(ctx, f, key, keys)
+		support := collectKeyEvidence(ctx, f, key, keys)
 		if ambiguity := explainAmbiguity(ctx, f, key); ambiguity != "" {
 			// The user's request can still be met by an earlier option, or with a column such as owner_type.
 			if support.isFromUser && !hasUsersKey && !lacksTypeColumn(f, key) {

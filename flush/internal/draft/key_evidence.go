@@ -13,8 +13,8 @@ import (
 // matches rows by both id and user_id. Most of the objections are therefore about the ID's owner: is 7 a cart
 // or a user?
 
-// weighKey returns the evidence for and against one of the candidate keys.
-func weighKey(ctx context.Context, f facts, key rowKey, candidates []rowKey) evidence {
+// collectKeyEvidence returns the evidence for and against one of the candidate keys.
+func collectKeyEvidence(ctx context.Context, f facts, key rowKey, candidates []rowKey) evidence {
 	support := evidence{
 		isFromUser: isChosenByUser(f, key),
 		isFromName: isNamedKey(f, key),

@@ -128,7 +128,7 @@ func isPlausibleWithoutRows(f facts, key rowKey) bool {
 // canIdentifyNewRows reports whether a key can give each entry of a queue its own new row.
 func canIdentifyNewRows(f facts, key rowKey) bool {
 	// If a Redis key holds several entries, a row key guessed from its name alone would merge them.
-	entriesShareRedisKey := len(f.entries) > len(f.chosen)
+	entriesShareRedisKey := len(f.entries) > len(f.redisKeys)
 	isGuessedFromRedisKey := func(c column) bool { return c.isFromKeyName() && !f.isNamed(c) }
 	if entriesShareRedisKey && lists.Every(key.columns, isGuessedFromRedisKey) {
 		return false

@@ -62,7 +62,7 @@ func (s layoutSearch) namePatterns() []pattern {
 	case s.source == rows.Hash:
 		return s.hashPatterns()
 	case s.hasMembers() && !s.canMirrorSet():
-		return guessNamePatterns(sample.ListNames(s.chosen))
+		return guessNamePatterns(sample.ListNames(s.redisKeys))
 	}
 	return []pattern{wholeRedisKey}
 }
@@ -74,14 +74,14 @@ func (s layoutSearch) canMirrorSet() bool {
 		return false
 	}
 	hasPlaceholder := !s.keys.IsFixed()
-	isTooLarge := slices.ContainsFunc(s.chosen, func(k sample.Key) bool { return k.Size > mirrorLimit })
+	isTooLarge := slices.ContainsFunc(s.redisKeys, func(k sample.Key) bool { return k.Size > mirrorLimit })
 	return hasPlaceholder && !isTooLarge
 }
 
 // hashPatterns returns the name patterns for a hash. A hash is either a collection with one row per field, or
 // an object that becomes a single row.
 func (s layoutSearch) hashPatterns() []pattern {
-	fields := sample.ListNames(s.chosen)
+	fields := sample.ListNames(s.redisKeys)
 	asCollection := guessNamePatterns(fields)
 	asObject := []pattern{wholeRedisKey}
 
@@ -140,11 +140,11 @@ func (s layoutSearch) payloads(names pattern) []string {
 	copiesToNewTable := !s.request.As.takes() && s.isForNewTable()
 	switch {
 	case s.hasMembers() && names.isSet():
-		return sample.ListNames(s.chosen)
+		return sample.ListNames(s.redisKeys)
 	case s.source == rows.String,
 		s.source == rows.List && !copiesToNewTable,
 		s.source == rows.Hash && names.isSet():
-		return sample.ListValues(s.chosen)
+		return sample.ListValues(s.redisKeys)
 	}
 	return nil
 }

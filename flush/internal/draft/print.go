@@ -30,7 +30,7 @@ func printMapping(w *yamlWriter, m *mapping) {
 // printSource prints which Redis keys to read, and how to split them into entries.
 func printSource(w *yamlWriter, m *mapping) {
 	keys := m.keys.format(m.placeholderNames(partOfKeyName))
-	example := fmt.Sprintf("such as %s (%d sampled)", m.quoteExample(), len(m.chosen))
+	example := fmt.Sprintf("such as %s (%d sampled)", m.quoteExample(), len(m.redisKeys))
 	w.writeLine("  - keys: "+scalar(keys), example)
 	w.writeLine("    source: "+m.source, "")
 

@@ -44,8 +44,8 @@ func applyLayout(s selection, l layout, r *Request, t *table) (*reading, error) 
 
 // addEntries splits the Redis keys into entries.
 func (d *reading) addEntries() {
-	maxPerKey := max(maxEntries/len(d.chosen), 1)
-	for _, redisKey := range d.chosen {
+	maxPerKey := max(maxEntries/len(d.redisKeys), 1)
+	for _, redisKey := range d.redisKeys {
 		switch {
 		case d.source == rows.Stream:
 			d.entries = append(d.entries, d.streamEntries(redisKey)...)
@@ -109,7 +109,7 @@ func (d *reading) elementEntries(redisKey sample.Key, limit int) []entry {
 
 // refuseEachPattern reports that --each matches nothing, and suggests the command without it.
 func (d *reading) refuseEachPattern(r *Request) *refusal {
-	firstName := lists.Head(d.chosen[0].Pairs, 1)
+	firstName := lists.Head(d.redisKeys[0].Pairs, 1)
 	cause := refuse("no field or member of %s matches --each %s: their names look like %s",
 		d.quoteExample(), quote(r.Each), quoteAll(firstName))
 	return cause.suggest(r.Options, "", func(o *Options) { o.Each = "" })

@@ -13,7 +13,7 @@ import (
 type selection struct {
 	keys           pattern      // matches the names of the Redis keys
 	each           pattern      // matches field or member names; set only by --each or listSplits
-	chosen         []sample.Key // the sampled Redis keys, which all have the same type
+	redisKeys      []sample.Key // the sampled Redis keys, which all have the same type
 	source         string       // the mapping's "source" setting
 	isQuoted       bool         // the application JSON-encodes its strings
 	isOneOfSeveral bool         // the sample was split into several mappings, one per column
@@ -21,15 +21,15 @@ type selection struct {
 	notes          []string     // comments to print with the mapping
 }
 
-func (s selection) isSequence() bool { return s.chosen[0].IsSequence() }
+func (s selection) isSequence() bool { return s.redisKeys[0].IsSequence() }
 
 func (s selection) hasMembers() bool { return s.source == rows.Set || s.source == rows.SortedSet }
 
 // quoteExample returns the name of one of the Redis keys, for use in a message.
-func (s selection) quoteExample() string { return quote(s.chosen[0].Name) }
+func (s selection) quoteExample() string { return quote(s.redisKeys[0].Name) }
 
 func (s selection) expires() bool {
-	return slices.ContainsFunc(s.chosen, func(k sample.Key) bool { return k.Expires })
+	return slices.ContainsFunc(s.redisKeys, func(k sample.Key) bool { return k.Expires })
 }
 
 // selectKeys keeps the Redis keys of the most common type, and checks that they can be flushed as requested.
@@ -37,7 +37,7 @@ func (s selection) expires() bool {
 func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error) {
 	redisKeys := keysOfCommonestType(sampled.Keys)
 	s := selection{keys: r.keyPattern, each: r.eachPattern, source: redisKeys[0].Type}
-	s.chosen, s.isQuoted = sample.RemoveQuotes(redisKeys)
+	s.redisKeys, s.isQuoted = sample.RemoveQuotes(redisKeys)
 	if sampled.Stray != "" {
 		const format = "Keys such as %s are skipped, because a placeholder doesn't match a colon."
 		s.notes = append(s.notes, fmt.Sprintf(format, quote(sampled.Stray)))
@@ -46,7 +46,7 @@ func selectKeys(r *Request, sampled *sample.Sample, t *table) (selection, error)
 	if err := checkFlushable(r, s); err != nil {
 		return s, err
 	}
-	if s.chosen[0].IsHyperLogLog() {
+	if s.redisKeys[0].IsHyperLogLog() {
 		return selectHyperLogLogs(r, s, t)
 	}
 	if err := checkFlags(r, s); err != nil {
@@ -74,7 +74,7 @@ func checkFlushable(r *Request, s selection) error {
 			"only strings, hashes, sets, sorted sets, lists and streams can be flushed",
 			s.quoteExample(), quote(s.source))
 	}
-	if library := sample.FindLibrary(s.chosen); library != "" && r.As.takes() {
+	if library := sample.FindLibrary(s.redisKeys); library != "" && r.As.takes() {
 		return refuse("keys such as %s belong to %s, which would lose data if a flush job consumed them",
 			s.quoteExample(), library)
 	}
@@ -128,7 +128,7 @@ func checkGroupFlag(r *Request, s selection) error {
 		return refuse("--group applies only to a stream with --as queue or --as increments").
 			suggest(r.Options, "", removeFlag)
 	}
-	if r.Group != noGroup && !slices.Contains(listGroups(s.chosen), r.Group) {
+	if r.Group != noGroup && !slices.Contains(listGroups(s.redisKeys), r.Group) {
 		return refuse("%s has no consumer group %s", s.quoteExample(), quote(r.Group)).
 			suggest(r.Options, "", removeFlag)
 	}

@@ -68,7 +68,7 @@ func listSplits(s selection) []selectionSplit {
 // splitByPart groups the Redis keys by the value of their i-th part.
 func splitByPart(s selection, i int) selectionSplit {
 	split := make(selectionSplit)
-	for _, redisKey := range s.chosen {
+	for _, redisKey := range s.redisKeys {
 		parts, ok := s.keys.Match(redisKey.Name)
 		if !ok || !utf8.ValidString(parts[i]) {
 			continue
@@ -76,7 +76,7 @@ func splitByPart(s selection, i int) selectionSplit {
 		word := parts[i]
 
 		subset := s
-		subset.chosen = append(split[word].chosen, redisKey)
+		subset.redisKeys = append(split[word].redisKeys, redisKey)
 		subset.keys = s.keys.withLiteral(i, word)
 		split[word] = subset
 	}
@@ -87,7 +87,7 @@ func splitByPart(s selection, i int) selectionSplit {
 // its IDs, such as *:views for 7:views.
 func listNameForms(s selection) []string {
 	var forms []string
-	for _, name := range sample.ListNames(s.chosen) {
+	for _, name := range sample.ListNames(s.redisKeys) {
 		if form := sample.FormOfName(name, sample.IDOrWord); form != "" {
 			forms = append(forms, form)
 		}

@@ -199,12 +199,12 @@ func proposeChangedSet(f facts, sets []sample.Key) choice[string] {
 // mayListSampledKeys reports whether a set's members may refer to the mapping's Redis keys, either by name (user:7)
 // or by ID (7).
 func mayListSampledKeys(f facts, set sample.Key) bool {
-	for _, redisKey := range f.chosen {
+	for _, redisKey := range f.redisKeys {
 		parts, _ := f.keys.Match(redisKey.Name)
 		if slices.Contains(set.Pairs, redisKey.Name) || slices.Contains(set.Pairs, parts[0]) {
 			return true
 		}
 	}
 	// A sample that reached its size limit may have missed the Redis keys that the set lists.
-	return len(f.chosen) == sample.MaxKeys
+	return len(f.redisKeys) == sample.MaxKeys
 }

@@ -41,7 +41,7 @@ func compareWithRows(ctx context.Context, f facts, key rowKey, columns []column)
 func countDecreases(c column, compared []comparison) *value.Lowering {
 	lowering := &value.Lowering{Column: c.name}
 	for _, row := range compared {
-		lowering.Compare(row.name, row.stored, row.sent)
+		lowering.Compare(row.name, row.stored, row.fromRedis)
 	}
 	return lowering
 }

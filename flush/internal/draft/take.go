@@ -171,5 +171,5 @@ func proposeKeepKeys(f facts) choice[string] {
 
 // keepsKeys reports whether the keys are counters in the cache of a framework, which may fail on a missing key.
 func (s selection) keepsKeys(as Meaning) bool {
-	return as == Increments && s.source == rows.String && route.IsBehindFramework(s.keys.Pattern)
+	return as == Increments && s.source == rows.String && route.HasFrameworkPrefix(s.keys.Pattern)
 }

@@ -22,7 +22,7 @@ var writerGroupName = regexp.MustCompile(`(?i)db|database|sql|flush|writ|persist
 // that this group has acknowledged. So choosing the wrong group loses entries, and omitting the right one
 // duplicates rows.
 func proposeGroup(ctx context.Context, f facts) choice[string] {
-	groups := listGroups(f.chosen)
+	groups := listGroups(f.redisKeys)
 	if !f.As.takes() || len(groups) == 0 || f.Group == noGroup {
 		return choice[string]{}
 	}
@@ -32,7 +32,7 @@ func proposeGroup(ctx context.Context, f facts) choice[string] {
 	if hasRows {
 		// A group may have written the rows. It is a clue if exactly one is named like a writer.
 		options = lists.SortByRank(options, rankGroupName)
-		options[0].hasClue = leads(options[0], options, rankGroupName)
+		options[0].hasClue = outranksOthers(options[0], options, rankGroupName)
 	} else {
 		// No group has written any rows, which is a clue for the first option, "none".
 		options[0].hasClue = true

@@ -24,20 +24,20 @@ type Guard struct {
 	probedSlot atomic.Uint32 // the slot whose canary key was probed last
 }
 
-// CheckIntact reads the control hash, and calls DetectLoss for the hash slots of Redis keys that the caller
+// HaltOnLossOfKeys reads the control hash, and calls HaltOnLoss for the hash slots of Redis keys that the caller
 // has just read.
-func (g *Guard) CheckIntact(ctx context.Context, keys []string) (ledger.Control, error) {
+func (g *Guard) HaltOnLossOfKeys(ctx context.Context, keys []string) (ledger.Control, error) {
 	control, err := g.Job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return control, err
 	}
-	return g.DetectLoss(ctx, control, g.Job.Redis.RemoteSlots(keys))
+	return g.HaltOnLoss(ctx, control, g.Job.Redis.RemoteSlots(keys))
 }
 
-// DetectLoss halts the job if Redis has lost the control hash or one of the given hash slots. It returns the
+// HaltOnLoss halts the job if Redis has lost the control hash or one of the given hash slots. It returns the
 // updated control hash, and an error that matches ErrPaused if the job is halted or a load is running. It
 // also creates the canary keys if necessary, so that no batch or scan runs without them.
-func (g *Guard) DetectLoss(ctx context.Context, control ledger.Control, slots []uint16) (ledger.Control, error) {
+func (g *Guard) HaltOnLoss(ctx context.Context, control ledger.Control, slots []uint16) (ledger.Control, error) {
 	control, err := g.haltIfKeysLost(ctx, control, slots)
 	g.logLosses(control) // even if the check failed partway
 	if err != nil {
@@ -140,7 +140,7 @@ func (g *Guard) ProbeCanaries(ctx context.Context, control ledger.Control) error
 	slots := g.nextSlotsToProbe()
 	ctx, cancel := context.WithTimeout(ctx, job.ControlInterval)
 	defer cancel()
-	if _, err := g.DetectLoss(ctx, control, slots); errors.Is(err, ErrPaused) {
+	if _, err := g.HaltOnLoss(ctx, control, slots); errors.Is(err, ErrPaused) {
 		return err
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 // A Tracker detects rollbacks of Redis and the database during one epoch. It stores the Redis position in the
 // database's checkpoint, and the checkpoint's commit number in Redis.
 //
-// For each batch, the worker calls Advance after reading it, NextStep before writing it, and NoteStep
+// For each batch, the worker calls Advance after reading it, NextStep before writing it, and RecordStep
 // afterwards. Compare checks the two records against each other between batches.
 //
 // One goroutine may read batches while another one writes them. Neither may run during Compare. All methods
@@ -126,8 +126,8 @@ func (t *Tracker) NextStep(position string) *dialect.CheckpointStep {
 	}
 }
 
-// NoteStep records the outcome of a transaction.
-func (t *Tracker) NoteStep(step *dialect.CheckpointStep) {
+// RecordStep records the outcome of a transaction.
+func (t *Tracker) RecordStep(step *dialect.CheckpointStep) {
 	if step == nil {
 		return
 	}

@@ -10,16 +10,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// Listed is one page of a changed set, the Redis set in which the application lists the keys it has changed.
-type Listed struct {
+// ChangedSetPage is one page of a changed set, the Redis set in which the application lists the keys it has changed.
+type ChangedSetPage struct {
 	Members []string // the members that identify Redis keys of a mapping, such as "7" for "user:7"
 	Keys    []string // the Redis keys that they identify
 	Unknown []string // the members that match no mapping
 }
 
-// WalkListed calls visit for each page of a changed set. It covers every member that is present throughout
+// WalkChangedSet calls visit for each page of a changed set. It covers every member that is present throughout
 // the walk.
-func (j *Job) WalkListed(ctx context.Context, set string, visit func(Listed) error) error {
+func (j *Job) WalkChangedSet(ctx context.Context, set string, visit func(ChangedSetPage) error) error {
 	return j.Redis.WalkPages(ctx, rows.Set, []string{set}, func(pages []source.ItemPage) error {
 		// WalkPages passes one page per Redis key, and the set is the only key.
 		page := &pages[0]
@@ -33,8 +33,8 @@ func (j *Job) WalkListed(ctx context.Context, set string, visit func(Listed) err
 }
 
 // resolveMembers finds the Redis keys that the members in a page of a changed set identify.
-func (j *Job) resolveMembers(set string, page *source.ItemPage) Listed {
-	var resolved Listed
+func (j *Job) resolveMembers(set string, page *source.ItemPage) ChangedSetPage {
+	var resolved ChangedSetPage
 	for _, member := range page.Items {
 		keys := j.Routes.KeysOfMember(set, member.Name)
 		if len(keys) == 0 {
@@ -47,16 +47,16 @@ func (j *Job) resolveMembers(set string, page *source.ItemPage) Listed {
 	return resolved
 }
 
-// FindListed reports for each Redis key whether the application has listed it in the mapping's changed set.
+// FindInChangedSet reports for each Redis key whether the application has listed it in the mapping's changed set.
 // Such a key may not be marked as dirty yet.
 //
-// The set can name a key in several forms, such as "7" or "user:7", with or without quotes. FindListed tries
+// The set can name a key in several forms, such as "7" or "user:7", with or without quotes. FindInChangedSet tries
 // each form.
-func (j *Job) FindListed(ctx context.Context, r *route.Route, keys []string) ([]bool, error) {
+func (j *Job) FindInChangedSet(ctx context.Context, r *route.Route, keys []string) ([]bool, error) {
 	inAnyForm := make([]bool, len(keys))
 	for form := range r.MemberFormCount() {
 		candidates := candidateMembers(r, keys, form)
-		inThisForm, err := j.Ledger.FindListed(ctx, r.ChangedSet, candidates)
+		inThisForm, err := j.Ledger.FindInChangedSet(ctx, r.ChangedSet, candidates)
 		if err != nil {
 			return nil, err
 		}

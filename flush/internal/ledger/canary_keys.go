@@ -35,8 +35,8 @@ type Canaries []string
 // HasMissing reports whether a slot has lost its data since its canary key was last written.
 func (c Canaries) HasMissing() bool { return slices.Contains(c, canaryMissing) }
 
-// IsKept reports whether the slot of a key is known to have lost nothing.
-func (c Canaries) IsKept(key string) bool {
+// IsIntact reports whether the slot of a key is known to have lost nothing.
+func (c Canaries) IsIntact(key string) bool {
 	if len(c) == 0 {
 		return false
 	}

@@ -26,8 +26,8 @@ var (
 
 const stagingTokenLength = 12
 
-// MarkListed removes members from a changed set and marks the corresponding keys as dirty.
-func (l *Ledger) MarkListed(ctx context.Context, set string, members, keys []string) error {
+// MarkFromChangedSet removes members from a changed set and marks the corresponding keys as dirty.
+func (l *Ledger) MarkFromChangedSet(ctx context.Context, set string, members, keys []string) error {
 	token := rand.Text()[:stagingTokenLength]
 	if err := l.stageMembers(ctx, set, members, keys, token); err != nil {
 		return err
@@ -72,7 +72,7 @@ func (l *Ledger) markUnconditionally(ctx context.Context, keys []string) error {
 	return err
 }
 
-// MarkStagedChanges finishes an interrupted MarkListed. It marks the keys that were left in the set's staging
+// MarkStagedChanges finishes an interrupted MarkFromChangedSet. It marks the keys that were left in the set's staging
 // hash, and returns their number.
 func (l *Ledger) MarkStagedChanges(ctx context.Context, set string) (marked int, err error) {
 	err = l.scanHash(ctx, l.stagingHash(set), func(keys, tokens []string) error {
@@ -91,10 +91,10 @@ func (l *Ledger) EachStagedChange(ctx context.Context, set string, visit func(ke
 	})
 }
 
-// FindListed reports for each key whether it is in a changed set or its staging hash. An application can list
+// FindInChangedSet reports for each key whether it is in a changed set or its staging hash. An application can list
 // a key in several forms, so members holds three consecutive candidates per key, starting with the key's full
 // name.
-func (l *Ledger) FindListed(ctx context.Context, set string, members []string) ([]bool, error) {
+func (l *Ledger) FindInChangedSet(ctx context.Context, set string, members []string) ([]bool, error) {
 	const membersPerKey = 3
 	scriptKeys := []string{l.stagingHash(set), set}
 	return l.evalBools(ctx, changedSetScript, scriptKeys, []string{"find"}, members, membersPerKey, source.MaxKeys)

@@ -122,7 +122,7 @@ func (l *Ledger) ForgetDigests(ctx context.Context, canaries Canaries) error {
 func (l *Ledger) forgetLostKeys(ctx context.Context, mappingName string, keys []string, canaries Canaries) error {
 	var lost []Digest
 	for _, key := range keys {
-		if !canaries.IsKept(key) {
+		if !canaries.IsIntact(key) {
 			lost = append(lost, Digest{Key: key, Sum: SumForget})
 		}
 	}

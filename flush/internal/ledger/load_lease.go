@@ -31,8 +31,8 @@ func (c Control) IsLoading() bool {
 // LoadEpoch returns the epoch that the last load has claimed. The database refuses earlier epochs.
 func (c Control) LoadEpoch() int64 { return script.Number(c.fields[fieldLoadEpoch]) }
 
-// LoadedTables returns the names of the mappings that were loaded during this halt.
-func (c Control) LoadedTables() []string { return decodeRecord[[]string](c.fields[fieldLoaded]) }
+// LoadedMappings returns the names of the mappings that were loaded during this halt.
+func (c Control) LoadedMappings() []string { return decodeRecord[[]string](c.fields[fieldLoaded]) }
 
 // A LoadLease keeps the workers from writing while a load runs.
 type LoadLease struct {

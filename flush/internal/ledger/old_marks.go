@@ -23,9 +23,9 @@ type OldMarks struct {
 
 // OldMarksOfSet are the old marks in one sorted set.
 type OldMarksOfSet struct {
-	HeldTable string           // the mapping whose pause deferred the marks, or ""
-	Since     map[string]int64 // the times of the oldest marks, by key
-	Unnamed   int              // the number of marks not included in Since
+	HeldMapping string           // the mapping whose pause deferred the marks, or ""
+	Since       map[string]int64 // the times of the oldest marks, by key
+	Unnamed     int              // the number of marks not included in Since
 }
 
 // ReadOldMarks atomically reads the marks made up to the given time, or up to now if until is 0.
@@ -51,7 +51,7 @@ func (l *Ledger) ReadOldMarks(ctx context.Context, until int64) (OldMarks, error
 	// The held sets follow the dirty set and the waiting set.
 	heldSets := old.Sets[2:]
 	for i, mappingName := range l.mappingNames {
-		heldSets[i].HeldTable = mappingName
+		heldSets[i].HeldMapping = mappingName
 	}
 	return old, nil
 }

@@ -61,9 +61,9 @@ func (l *Ledger) signalNewRequests(c Control) {
 // NewRequests returns a channel that is signaled when any read finds a new request. It supports one receiver.
 func (l *Ledger) NewRequests() <-chan struct{} { return l.newRequests }
 
-// HasOnlyRequestsOf reports whether the requests in c are still current: this process has read the control
+// HasSameRequests reports whether the requests in c are still current: this process has read the control
 // hash within maxAge, and found the same ones.
-func (l *Ledger) HasOnlyRequestsOf(c Control, maxAge time.Duration) bool {
+func (l *Ledger) HasSameRequests(c Control, maxAge time.Duration) bool {
 	seen := l.seenRequests.Load()
 	if c.fields == nil || seen == nil {
 		return false

@@ -102,7 +102,7 @@ func (l *differenceList) addDifferingColumns(change *batch.Change, redisRow, sto
 // addMissingRow adds a row that the table lacks, unless the mapping is meant to discard values without a row.
 func (l *differenceList) addMissingRow(change *batch.Change, redisRow []any) {
 	r := change.Route
-	if r.DropsNoRow {
+	if r.DropsWithoutRow {
 		return
 	}
 	l.add(change, rows.Difference{Redis: r.Mapper.DescribeRow(redisRow), Database: "no row"})

@@ -85,7 +85,7 @@ func (l *loader) recordLoss(ctx context.Context, control ledger.Control) error {
 	}
 
 	l.halted = control.IsHalted() || isLost || l.rolledBack
-	l.loaded = control.LoadedTables()
+	l.loaded = control.LoadedMappings()
 	return nil
 }
 

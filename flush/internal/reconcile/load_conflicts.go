@@ -98,7 +98,7 @@ func (t *tableLoader) tallyConflicts(units []*unit) resolution {
 
 // preferenceFor returns the side that wins a conflict. A key whose hash slot kept its data is newer than its rows.
 func (l *loader) preferenceFor(key string) Prefer {
-	if l.canaries.IsKept(key) {
+	if l.canaries.IsIntact(key) {
 		return PreferRedis
 	}
 	return l.opts.Prefer

@@ -93,7 +93,7 @@ func (p *planner) planChangedSet(ctx context.Context, r *route.Route) error {
 	if !r.HasChangedSet() || isWalked(r) {
 		return nil
 	}
-	err := p.Job.WalkListed(ctx, r.ChangedSet, func(page job.Listed) error {
+	err := p.Job.WalkChangedSet(ctx, r.ChangedSet, func(page job.ChangedSetPage) error {
 		return p.planChangedKeys(ctx, r, page.Keys)
 	})
 	return ignoreStop(err)

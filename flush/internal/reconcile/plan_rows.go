@@ -169,7 +169,7 @@ func (p *planner) countMissingRow(change *batch.Change) {
 	table := p.tableOf(change)
 	table.NoRow++
 
-	if change.Route.DropsNoRow {
+	if change.Route.DropsWithoutRow {
 		table.Drop++
 		p.addExample(change, "drop", nil)
 		return

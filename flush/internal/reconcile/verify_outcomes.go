@@ -19,7 +19,7 @@ func (v *verifier) keyStates(ctx context.Context, keys []string) ([]ledger.KeySt
 	}
 
 	// Keys move from the Changed set to the dirty set, so reading in that order can't miss one.
-	inChangedSet, err := v.Job.FindListed(ctx, v.route, keys)
+	inChangedSet, err := v.Job.FindInChangedSet(ctx, v.route, keys)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +90,7 @@ func rowsWithParents(tableRows [][]any, missingIn []string) (kept [][]any) {
 // countSame counts a key or entry that has no difference. If it has no stored row, and its mapping discards updates to
 // missing rows, it counts as dropped instead.
 func (v *verifier) countSame(stored [][]any) {
-	if len(stored) == 0 && v.route.DropsNoRow {
+	if len(stored) == 0 && v.route.DropsWithoutRow {
 		v.result.Dropped++
 	} else {
 		v.result.Same++

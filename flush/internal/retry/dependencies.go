@@ -76,8 +76,8 @@ func (l *WaitList) markDependent(change *batch.Change, now time.Time) {
 	l.failed[row] = true
 }
 
-// NoteRejectedCommit records that a deferred constraint rejected a transaction, possibly because it skipped locked rows.
-func (l *WaitList) NoteRejectedCommit(changes []batch.Change, now time.Time) {
+// RecordRejectedCommit records that a deferred constraint rejected a transaction, possibly because it skipped locked rows.
+func (l *WaitList) RecordRejectedCommit(changes []batch.Change, now time.Time) {
 	l.hasDeferredConstraint = true
 	for i := range changes {
 		change := &changes[i]

@@ -14,11 +14,11 @@ func TestRejectedRowWaitsOnlyForEarlierChanges(t *testing.T) {
 	child := f.dirtyRow(2)
 	check(t, "nothing is locked", f.list.TryWaitForReference(child, f.now), false)
 
-	f.list.NoteLocked(parent, retry.Conflict{}, f.now)
+	f.list.RecordLocked(parent, retry.Conflict{}, f.now)
 	check(t, "an earlier change is locked", f.list.TryWaitForReference(child, f.now), true)
 
 	f.now = f.now.Add(time.Second)
-	f.list.NoteCommitted([]batch.Change{*parent}, f.now)
-	f.list.NoteLocked(f.dirtyRow(3), retry.Conflict{}, f.now)
+	f.list.RecordCommitted([]batch.Change{*parent}, f.now)
+	f.list.RecordLocked(f.dirtyRow(3), retry.Conflict{}, f.now)
 	check(t, "only a later change is locked", f.list.TryWaitForReference(child, f.now), false)
 }

@@ -53,14 +53,14 @@ func (f *fixture) consumedRow(n int64) *batch.Change {
 
 // park commits a transaction that stores row in lockkeeper_parked.
 func (f *fixture) park(change *batch.Change) retry.Reason {
-	f.list.NoteCommitted([]batch.Change{*change}, f.now)
+	f.list.RecordCommitted([]batch.Change{*change}, f.now)
 	record, _ := change.ParkedEntry()
 	return f.list.ScheduleParked(&f.plan, change, &record, f.now)
 }
 
 // nextBatch acknowledges the current batch, starts another one after a delay, and returns the IDs that it retries.
 func (f *fixture) nextBatch(delay time.Duration) []int64 {
-	f.queue.Settle(&f.plan, 0, f.now)
+	f.queue.Finish(&f.plan, 0, f.now)
 	f.now = f.now.Add(delay)
 	f.plan = f.queue.NewPlan(f.now)
 	due := f.queue.Due(f.now)

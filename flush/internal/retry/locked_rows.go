@@ -22,9 +22,9 @@ const (
 	delayPerTimeSpent    = 4                      // for a slow failure, the amount is this multiple of its duration
 )
 
-// NoteLocked records that a change failed on a lock in a transaction of its own. Its table is presumed locked after
+// RecordLocked records that a change failed on a lock in a transaction of its own. Its table is presumed locked after
 // several such rows in succession, or after one slow failure.
-func (l *WaitList) NoteLocked(change *batch.Change, conflict Conflict, now time.Time) {
+func (l *WaitList) RecordLocked(change *batch.Change, conflict Conflict, now time.Time) {
 	row := l.countConflict(change, conflict.delayPerRow(), now)
 	row.dependent = false
 	l.failed[row] = true

@@ -105,8 +105,8 @@ func (l *WaitList) lockWaitFor(change *batch.Change, now time.Time) time.Duratio
 	return firstLockWait << doublings
 }
 
-// NoteConflict escalates the lock policy, and reports whether the same transaction is worth repeating under it.
-func (l *WaitList) NoteConflict(changes []batch.Change, conflict Conflict, now time.Time) (tryAgain bool) {
+// Escalate escalates the lock policy, and reports whether the same transaction is worth repeating under it.
+func (l *WaitList) Escalate(changes []batch.Change, conflict Conflict, now time.Time) (tryAgain bool) {
 	triedSkipping := conflict.Policy.SkipsBusy
 	triedWaiting := conflict.Policy.allowsWait()
 

@@ -13,7 +13,7 @@ func TestLockPolicyEscalates(t *testing.T) {
 	changes := []batch.Change{*f.dirtyRow(1)}
 	for _, want := range []retry.LockPolicy{{}, {SkipsBusy: true}, {SkipsBusy: true, FirstWait: time.Second}} {
 		check(t, "policy", f.list.LockPolicyFor(changes, f.now), want)
-		check(t, "try again", f.list.NoteConflict(changes, retry.Conflict{Policy: want}, f.now), want.FirstWait == 0)
+		check(t, "try again", f.list.Escalate(changes, retry.Conflict{Policy: want}, f.now), want.FirstWait == 0)
 	}
 	check(t, "policy a minute later", f.list.LockPolicyFor(changes, f.now.Add(time.Minute)), retry.LockPolicy{})
 }
@@ -25,8 +25,8 @@ func TestStarvingRowWaitsLongerEachTime(t *testing.T) {
 		policy := f.list.LockPolicyFor(changes, f.now)
 		check(t, "policy", policy, retry.LockPolicy{FirstWait: seconds * time.Second, IsStarving: seconds > 0})
 		conflict := retry.Conflict{Policy: policy, Took: policy.FirstWait}
-		f.list.NoteConflict(changes, conflict, f.now)
-		f.list.NoteLocked(&changes[0], conflict, f.now)
+		f.list.Escalate(changes, conflict, f.now)
+		f.list.RecordLocked(&changes[0], conflict, f.now)
 		f.now = f.now.Add(time.Minute)
 	}
 }
@@ -36,7 +36,7 @@ func TestRepeatedConflictsPostponeWholeTable(t *testing.T) {
 	other := *f.dirtyRow(9)
 	for id := range int64(3) {
 		check(t, "admitted before the third conflict", f.admit(other), 1)
-		f.list.NoteLocked(f.dirtyRow(id), retry.Conflict{}, f.now)
+		f.list.RecordLocked(f.dirtyRow(id), retry.Conflict{}, f.now)
 		f.now = f.now.Add(200 * time.Millisecond)
 	}
 	check(t, "admitted after it", f.admit(other), 0)

@@ -8,7 +8,7 @@ import (
 )
 
 // A child can reach the database before its parent, for example an order before its user. The worker first asks whether
-// the child may keep waiting: WaitsBeforeDropping under no_row: drop, and WaitsBeforeParking otherwise. If so,
+// the child may keep waiting: TryWaitBeforeDropping under no_row: drop, and WaitsBeforeParking otherwise. If so,
 // PostponeForParent schedules the next attempt.
 
 // A ParentState is what the worker knows about a missing parent row.
@@ -64,11 +64,11 @@ func waitsOnlyOnce(r *route.Route) bool {
 	return !r.NamesOneRow()
 }
 
-// WaitsBeforeDropping reports whether a change with a missing parent gets another attempt under no_row: drop. For a dirty
+// TryWaitBeforeDropping reports whether a change with a missing parent gets another attempt under no_row: drop. For a dirty
 // key, it also counts the attempt.
-func (l *WaitList) WaitsBeforeDropping(plan *Plan, change *batch.Change, now, redisNow time.Time) bool {
+func (l *WaitList) TryWaitBeforeDropping(plan *Plan, change *batch.Change, now, redisNow time.Time) bool {
 	if !change.IsConsumed() {
-		return l.NoteRejected(change, now)
+		return l.CountRejection(change, now)
 	}
 
 	entry := plan.entryOf(change)

@@ -12,7 +12,7 @@ func TestAttemptsForMissingParent(t *testing.T) {
 	const unlimited = 100
 	beforeParking := func(f *fixture, change *batch.Change) bool { return f.plan.WaitsBeforeParking(change) }
 	beforeDropping := func(f *fixture, change *batch.Change) bool {
-		return f.list.WaitsBeforeDropping(&f.plan, change, f.now, f.now)
+		return f.list.TryWaitBeforeDropping(&f.plan, change, f.now, f.now)
 	}
 	for name, tt := range map[string]struct {
 		waits        func(*fixture, *batch.Change) bool

@@ -69,7 +69,7 @@ func (p *Plan) nextRetry(change *batch.Change, record *dialect.ParkedEntry) (ent
 	}
 }
 
-// schedule adds a retry to a plan. For a locked row, it also sets the time of the retry. Queue.Settle sets the time
+// schedule adds a retry to a plan. For a locked row, it also sets the time of the retry. Queue.Finish sets the time
 // for the other reasons that have a delay.
 func (l *WaitList) schedule(plan *Plan, change *batch.Change, entry Entry, now time.Time) {
 	if entry.Reason == LockedRow {

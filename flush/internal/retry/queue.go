@@ -9,7 +9,7 @@ import (
 )
 
 // For each batch, Due lists the entries to retry, and Start moves the chosen ones into the batch's Plan. The write adds
-// to that plan the entries that need another attempt, and Settle puts those back into the queue.
+// to that plan the entries that need another attempt, and Finish puts those back into the queue.
 
 // maxBacklog is how many of a mapping's entries may wait in the database before newer ones are left in Redis.
 const maxBacklog = 50_000
@@ -115,7 +115,7 @@ func (q *Queue) NewPlan(now time.Time) Plan {
 	return Plan{startedAt: now, quota: q.throttle.quota(now)}
 }
 
-// Start adds entries to a batch's plan, and returns their requests. They are in flight until Settle or AbandonBatches.
+// Start adds entries to a batch's plan, and returns their requests. They are in flight until Finish or AbandonBatches.
 func (q *Queue) Start(plan *Plan, ids []int64) []ledger.Request {
 	plan.current = make(map[int64]Entry, len(ids))
 	requests := make([]ledger.Request, len(ids))
@@ -128,9 +128,9 @@ func (q *Queue) Start(plan *Plan, ids []int64) []ledger.Request {
 	return requests
 }
 
-// Settle replaces the retries that a written batch carried out with those that it scheduled. parked is the number of
+// Finish replaces the retries that a written batch carried out with those that it scheduled. parked is the number of
 // entries that the batch parked.
-func (q *Queue) Settle(plan *Plan, parked int, now time.Time) {
+func (q *Queue) Finish(plan *Plan, parked int, now time.Time) {
 	for id := range plan.current {
 		delete(q.entries, id)
 		delete(q.inFlight, id)

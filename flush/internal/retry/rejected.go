@@ -15,8 +15,8 @@ type rejectedChange struct {
 	notBefore time.Time
 }
 
-// NoteRejected counts a failed attempt for a dirty key's change, and reports whether it gets another one.
-func (l *WaitList) NoteRejected(change *batch.Change, now time.Time) (tryAgain bool) {
+// CountRejection counts a failed attempt for a dirty key's change, and reports whether it gets another one.
+func (l *WaitList) CountRejection(change *batch.Change, now time.Time) (tryAgain bool) {
 	name := change.ParkedName()
 	rejected, ok := l.rejected[name]
 	if !ok {
@@ -77,8 +77,8 @@ func (l *WaitList) ChooseRetries(changes []batch.Change, now time.Time) (names [
 	return names
 }
 
-// NoteRetried adjusts the quota after a batch has tried the changes that ChooseRetries named.
-func (l *WaitList) NoteRetried(b *batch.Batch, names []string, took time.Duration, now time.Time) {
+// AdjustQuota adjusts the quota after a batch has tried the changes that ChooseRetries named.
+func (l *WaitList) AdjustQuota(b *batch.Batch, names []string, took time.Duration, now time.Time) {
 	stillRejected := slices.ContainsFunc(names, func(name string) bool { return l.rejected[name] != nil })
 	if stillRejected || len(b.Parks) > 0 {
 		l.throttle.recordFailure(len(names), took, now)

@@ -14,7 +14,7 @@ func TestRejectedRowsGetMaxAttempts(t *testing.T) {
 	f.route.IgnoresOrder = true
 	for attempt := 1; attempt <= retry.MaxAttempts; attempt++ {
 		want := attempt < retry.MaxAttempts
-		check(t, fmt.Sprint("dirty key retried after attempt ", attempt), f.list.NoteRejected(f.dirtyRow(2), f.now), want)
+		check(t, fmt.Sprint("dirty key retried after attempt ", attempt), f.list.CountRejection(f.dirtyRow(2), f.now), want)
 
 		change := f.consumedRow(1)
 		reject(change)
@@ -38,7 +38,7 @@ func TestManyRejectedRowsBackOffAndAreThrottled(t *testing.T) {
 	}
 	for range 3 {
 		for i := range changes {
-			f.list.NoteRejected(&changes[i], f.now)
+			f.list.CountRejection(&changes[i], f.now)
 		}
 	}
 	chooseAfter := func(delay time.Duration) []string {
@@ -50,11 +50,11 @@ func TestManyRejectedRowsBackOffAndAreThrottled(t *testing.T) {
 	check(t, "retries after the backoff", len(names), 20)
 	check(t, "admitted rows", f.admit(changes...), 20)
 
-	f.list.NoteRetried(f.batch, names, time.Second, f.now)
+	f.list.AdjustQuota(f.batch, names, time.Second, f.now)
 	check(t, "retries during the cooldown", len(chooseAfter(2*time.Second)), 0)
 	names = chooseAfter(time.Second)
 
-	f.list.NoteCommitted(changes[:20], f.now)
-	f.list.NoteRetried(f.batch, names, time.Second, f.now)
+	f.list.RecordCommitted(changes[:20], f.now)
+	f.list.AdjustQuota(f.batch, names, time.Second, f.now)
 	check(t, "retries after a success", len(chooseAfter(time.Second)), 80)
 }

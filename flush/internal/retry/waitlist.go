@@ -65,8 +65,8 @@ func (l *WaitList) findOrAdd(change *batch.Change) *waitingRow {
 	return l.rows[target]
 }
 
-// NoteCommitted updates the list after a transaction has committed.
-func (l *WaitList) NoteCommitted(changes []batch.Change, now time.Time) {
+// RecordCommitted updates the list after a transaction has committed.
+func (l *WaitList) RecordCommitted(changes []batch.Change, now time.Time) {
 	for i := range changes {
 		change := &changes[i]
 		wasSkipped := change.TableResult == batch.Waiting

@@ -18,6 +18,6 @@ func TestEntriesForLockedRowStayInOrder(t *testing.T) {
 	check(t, "with a gap", f.admit(*f.consumedRow(0), *f.consumedRow(2)), 1)
 	check(t, "all in order", f.admit(*f.consumedRow(0), *f.consumedRow(1), *f.consumedRow(2)), 3)
 
-	f.list.NoteCommitted([]batch.Change{*f.consumedRow(0), *f.consumedRow(1)}, f.now)
+	f.list.RecordCommitted([]batch.Change{*f.consumedRow(0), *f.consumedRow(1)}, f.now)
 	check(t, "after the older entries are written", f.admit(*f.consumedRow(2)), 1)
 }

@@ -44,7 +44,7 @@ type Route struct {
 
 	// These properties say what happens to a value that can't be written yet.
 	IgnoresOrder        bool // a value may be written after newer ones
-	DropsNoRow          bool // it only updates, and drops values whose row does not exist
+	DropsWithoutRow     bool // it only updates, and drops values whose row does not exist
 	DropsMissingParents bool // it inserts rows, and drops values whose parent row is missing
 
 	// These settings say how changes are detected.

@@ -32,8 +32,8 @@ var (
 		`|^[^:]+::`) // Spring, as in "users::"
 )
 
-// IsBehindFramework reports whether keys begin with the prefix of a framework's cache.
-func IsBehindFramework(p *rows.Pattern) bool { return frameworkPrefix.MatchString(p.Literals[0]) }
+// HasFrameworkPrefix reports whether keys begin with the prefix of a framework's cache.
+func HasFrameworkPrefix(p *rows.Pattern) bool { return frameworkPrefix.MatchString(p.Literals[0]) }
 
 // SimilarPattern surrounds p with wildcards, so that a scan also returns the candidates for FindSimilar. The
 // result is suitable only for searching.

@@ -22,7 +22,7 @@ func (f *Finder) scanChangedSet(ctx context.Context, r *route.Route) mappingScan
 }
 
 func (s *mappingScan) consumeChangedSet(ctx context.Context) error {
-	control, err := s.Guard.CheckIntact(ctx, nil)
+	control, err := s.Guard.HaltOnLossOfKeys(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (s *mappingScan) requireAcceptedMapping(control ledger.Control) error {
 
 // consumeMembers goes through the set page by page. It stops early, without an error, if the key pattern looks wrong.
 func (s *mappingScan) consumeMembers(ctx context.Context) error {
-	err := s.Job.WalkListed(ctx, s.route.ChangedSet, func(page job.Listed) error {
+	err := s.Job.WalkChangedSet(ctx, s.route.ChangedSet, func(page job.ChangedSetPage) error {
 		return s.consumePage(ctx, page)
 	})
 	if errors.Is(err, errNoKey) {
@@ -68,7 +68,7 @@ func (s *mappingScan) consumeMembers(ctx context.Context) error {
 }
 
 // consumePage marks the keys that one page of the set identifies, and removes their members.
-func (s *mappingScan) consumePage(ctx context.Context, page job.Listed) error {
+func (s *mappingScan) consumePage(ctx context.Context, page job.ChangedSetPage) error {
 	s.countUnknown(page.Unknown)
 	if len(page.Members) == 0 {
 		return nil
@@ -82,7 +82,7 @@ func (s *mappingScan) consumePage(ctx context.Context, page job.Listed) error {
 	}
 
 	s.result.Keys += len(page.Keys)
-	return s.Job.Ledger.MarkListed(ctx, s.route.ChangedSet, page.Members, page.Keys)
+	return s.Job.Ledger.MarkFromChangedSet(ctx, s.route.ChangedSet, page.Members, page.Keys)
 }
 
 // countUnknown adds members that identify no key to the result, with the scan's first one as an example.

@@ -165,7 +165,7 @@ func (f *follower) holdBackDeletesLocked(r *route.Route) {
 
 // markGone marks keys as deleted, as a scan does, unless Redis has lost them.
 func (f *follower) markGone(ctx context.Context, r *route.Route, keys []string) error {
-	if _, err := f.runner.Guard.CheckIntact(ctx, keys); err != nil {
+	if _, err := f.runner.Guard.HaltOnLossOfKeys(ctx, keys); err != nil {
 		return err
 	}
 	scan := mappingScan{Finder: f.runner.Finder, route: r}

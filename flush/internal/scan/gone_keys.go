@@ -46,8 +46,8 @@ func (s *mappingScan) handleGone(ctx context.Context, mode goneMode) error {
 	if err != nil {
 		return err
 	}
-	// The keys may be missing because Redis has lost data. In that case, CheckIntact halts the job.
-	if _, err := s.Guard.CheckIntact(ctx, gone.vanished); err != nil {
+	// The keys may be missing because Redis has lost data. In that case, HaltOnLossOfKeys halts the job.
+	if _, err := s.Guard.HaltOnLossOfKeys(ctx, gone.vanished); err != nil {
 		return err
 	}
 	s.result.Gone = len(gone.vanished)

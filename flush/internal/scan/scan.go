@@ -108,7 +108,7 @@ func (f *Finder) scanRoutes(ctx context.Context, wanted route.Routes, mode goneM
 // markChangedKeys walks the keys of all scans, and marks those that changed. It returns errors that affect all scans,
 // and stores a single mapping's error in its scan.
 func (f *Finder) markChangedKeys(ctx context.Context, scans Scans, visitKeys keySource) error {
-	control, err := f.Guard.CheckIntact(ctx, nil)
+	control, err := f.Guard.HaltOnLossOfKeys(ctx, nil)
 	if err != nil {
 		return err
 	}

@@ -139,7 +139,7 @@ func (w *Writer) refreshRetries(ctx context.Context, tx *sql.Tx, changes []batch
 	retriedByID := make(map[int64]*batch.Change)
 	for i := range changes {
 		change := &changes[i]
-		if isRetry(change) && batch.AddsUp(change.Route) {
+		if isRetry(change) && batch.CanSumEntries(change.Route) {
 			retriedByID[change.Taken.ID] = change
 		}
 	}

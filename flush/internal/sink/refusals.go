@@ -71,7 +71,7 @@ func (s *SQL) HasBadValue(ctx context.Context, changes []batch.Change, mapping s
 		return false
 	}
 
-	rejectingColumn, _ := s.Tables.Refused(ctx, s.DB, target.Table, tableRows, s.Code)
+	rejectingColumn, _ := s.Tables.FindRejectedColumn(ctx, s.DB, target.Table, tableRows, s.Code)
 	return rejectingColumn != ""
 }
 

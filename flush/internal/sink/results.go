@@ -14,7 +14,7 @@ import (
 func (w *routeWrite) setResults(outcomes []dialect.Outcome) error {
 	// A mapping that has never found a row may have the wrong primary key, so "no_row: drop" could discard all its values.
 	hasFoundRow := w.route.HasFoundRow.Load() || slices.ContainsFunc(outcomes, foundRow)
-	dropsInsteadOfParking := w.route.DropsNoRow && hasFoundRow
+	dropsInsteadOfParking := w.route.DropsWithoutRow && hasFoundRow
 
 	for start := 0; start < len(outcomes); {
 		change := w.sources[start]
@@ -67,7 +67,7 @@ func joinOutcomes(change *batch.Change, outcomes []dialect.Outcome) (dialect.Out
 	if change.IfMissing == batch.Waiting {
 		return 0, dialect.ErrBusy
 	}
-	if change.Route.DropsNoRow {
+	if change.Route.DropsWithoutRow {
 		return dialect.Written, nil
 	}
 	firstMissing := slices.Index(outcomes, dialect.NoRow)

@@ -58,7 +58,7 @@ func newSurplusSearch(stored []primaryKey) surplusSearch {
 // keys of the other entries.
 func (s surplusSearch) keepExactMatches(contents []batch.Contents) (unmatched []primaryKey) {
 	for _, content := range contents {
-		for _, key := range content.Keys {
+		for _, key := range content.PrimaryKeys {
 			id := rows.KeyID(key)
 			if _, seen := s.isSurplus[id]; !seen {
 				unmatched = append(unmatched, key)

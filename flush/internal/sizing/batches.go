@@ -12,9 +12,9 @@ const maxBatchTime = time.Second
 // BatchSize returns the next batch's limit for dirty keys and, separately, for consumed entries.
 func (s *Sizer) BatchSize() int { return s.batchSize }
 
-// NoteBatch adjusts the batch size after a batch was written. size is the limit with which the batch was read, and
+// AdjustAfterBatch adjusts the batch size after a batch was written. size is the limit with which the batch was read, and
 // full reports whether the batch reached that limit.
-func (s *Sizer) NoteBatch(size int, full bool, took time.Duration) {
+func (s *Sizer) AdjustAfterBatch(size int, full bool, took time.Duration) {
 	if s.fixed {
 		return
 	}
@@ -49,5 +49,5 @@ func (s *Sizer) shrinkBatchTo(size int) { s.batchSize = max(FirstRows, min(s.bat
 
 func (s *Sizer) growBatchBy(factor int) { s.batchSize = min(factor*s.batchSize, s.maxBatch) }
 
-// NoteFailedPass undoes any growth of the batch size, because large requests may have caused the failure.
-func (s *Sizer) NoteFailedPass() { s.batchSize = min(s.batchSize, s.defaultBatch) }
+// AdjustAfterFailedPass undoes any growth of the batch size, because large requests may have caused the failure.
+func (s *Sizer) AdjustAfterFailedPass() { s.batchSize = min(s.batchSize, s.defaultBatch) }

@@ -10,8 +10,8 @@ import (
 // nearlyFull is the fill above which a transaction counts as full: the row limits are what bounded it.
 const nearlyFull = 0.9
 
-// NoteTransaction adjusts the row limits after a commit.
-func (s *Sizer) NoteTransaction(changes []batch.Change, took time.Duration) {
+// AdjustAfterCommit adjusts the row limits after a commit.
+func (s *Sizer) AdjustAfterCommit(changes []batch.Change, took time.Duration) {
 	size := s.measure(changes)
 	s.overhead.observe(len(changes), took)
 
@@ -73,8 +73,8 @@ func (s *Sizer) adjustAfterPartial(size transactionSize, took time.Duration) {
 	s.raiseLimits(size, s.factorToTarget(took))
 }
 
-// NoteTimeout adjusts the row limits after a timeout. The next transaction has at most half as many rows.
-func (s *Sizer) NoteTimeout(changes []batch.Change, took time.Duration) {
+// AdjustAfterTimeout adjusts the row limits after a timeout. The next transaction has at most half as many rows.
+func (s *Sizer) AdjustAfterTimeout(changes []batch.Change, took time.Duration) {
 	s.lastTimeout = took
 
 	scale := 0.5

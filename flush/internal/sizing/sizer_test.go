@@ -35,7 +35,7 @@ func TestSizerFindsTheSize(t *testing.T) {
 			if i > 0 && took > c.longest {
 				t.Errorf("%s: transaction %d takes %s", name, i, took)
 			}
-			z.NoteTransaction(backlog[:n], took)
+			z.AdjustAfterCommit(backlog[:n], took)
 		}
 		if n < c.leastRows {
 			t.Errorf("%s: the last transaction has %d rows, want at least %d", name, n, c.leastRows)
@@ -51,7 +51,7 @@ func TestSizerIgnoresTimeThatOnlyVaries(t *testing.T) {
 	rng, written := rand.New(rand.NewPCG(1, 2)), 0
 	for range 1000 {
 		n := z.CountFitting(backlog)
-		z.NoteTransaction(backlog[:n], time.Duration(50+rng.IntN(400))*time.Millisecond)
+		z.AdjustAfterCommit(backlog[:n], time.Duration(50+rng.IntN(400))*time.Millisecond)
 		written += n
 	}
 	if written < 1000*2000 {
@@ -66,7 +66,7 @@ func TestFastMappingDoesNotSizeASlowOne(t *testing.T) {
 		mixed = append(mixed, batch.Change{Route: fast})
 	}
 	for range 50 {
-		z.NoteTransaction(mixed[:z.CountFitting(mixed)], 71*time.Millisecond)
+		z.AdjustAfterCommit(mixed[:z.CountFitting(mixed)], 71*time.Millisecond)
 	}
 	for i := range mixed {
 		mixed[i].Route = slow
@@ -87,21 +87,21 @@ func TestGivenBatchShrinksOnlyAfterATimeout(t *testing.T) {
 			t.Errorf("%s: %d rows in a transaction and %d in a batch, want %d and 100", when, got, z.BatchSize(), n)
 		}
 	}
-	z.NoteTransaction(changes[:3], time.Millisecond)
-	z.NoteTransaction(changes, 20*time.Second)
-	z.NoteBatch(100, true, 20*time.Second)
+	z.AdjustAfterCommit(changes[:3], time.Millisecond)
+	z.AdjustAfterCommit(changes, 20*time.Second)
+	z.AdjustAfterBatch(100, true, 20*time.Second)
 	want("after a slow transaction", 100)
-	z.NoteTimeout(changes, 30*time.Second)
-	z.NoteTransaction(changes[:50], 18*time.Second)
+	z.AdjustAfterTimeout(changes, 30*time.Second)
+	z.AdjustAfterCommit(changes[:50], 18*time.Second)
 	want("after a timeout", 50)
-	z.NoteTransaction(changes[:50], time.Second)
+	z.AdjustAfterCommit(changes[:50], time.Second)
 	want("when the database is fast again", 100)
 }
 
 func TestSmallRestJoinsALargeTransaction(t *testing.T) {
 	z := sizing.NewSizer(500, 5000, false)
 	changes := slices.Repeat([]batch.Change{{Route: &route.Route{}}}, 5000)
-	z.NoteTransaction(changes[:2000], 50*time.Millisecond) // so 4,000 rows take the 100 ms that the sizer aims at
+	z.AdjustAfterCommit(changes[:2000], 50*time.Millisecond) // so 4,000 rows take the 100 ms that the sizer aims at
 	for sent, want := range map[int]int{4500: 4500, 5000: 4000} {
 		if got := z.CountFitting(changes[:sent]); got != want {
 			t.Errorf("%d of %d rows fit, want %d", got, sent, want)

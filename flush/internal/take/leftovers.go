@@ -98,7 +98,7 @@ func (c *Consumer) holdBackUnwritable(
 		mapping := change.Route.Name
 		switch {
 		case presence != flushstate.Unwritten:
-			change.Doubt(presence == flushstate.ProbablyWritten)
+			change.ParkInDoubt(presence == flushstate.ProbablyWritten)
 		case !ready || waiting.forResume[mapping]:
 			change.AwaitMapping()
 		case waiting.forRow[mapping] && change.IsForTable():

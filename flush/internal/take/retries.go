@@ -151,7 +151,7 @@ func (c *Consumer) startRetries(ctx context.Context, b *batchBuilder, ids []int6
 
 // finishRetries updates the retry queue and the sweeps after a batch is written.
 func (c *Consumer) finishRetries(taken *TakenBatch) {
-	c.retries.Settle(&taken.Retries, len(taken.Parks), time.Now())
+	c.retries.Finish(&taken.Retries, len(taken.Parks), time.Now())
 	c.sweeps = slices.DeleteFunc(c.sweeps, func(s *sweep) bool {
 		return slices.Contains(taken.Requests, s.Request)
 	})

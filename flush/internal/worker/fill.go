@@ -19,7 +19,7 @@ import (
 // Values are valid only if Redis had the job's data both before and after they were read. fillIfSafe makes the
 // first test, and advancePosition the second.
 func (s *Session) fillIfSafe(ctx context.Context, b *pendingBatch, needsCheck checkPolicy) error {
-	control, err := s.guard.DetectLoss(ctx, b.Control, nil)
+	control, err := s.guard.HaltOnLoss(ctx, b.Control, nil)
 	if err != nil {
 		return s.stopIfHalted(ctx, b, control, err)
 	}
@@ -42,8 +42,8 @@ func (s *Session) fill(ctx context.Context, b *pendingBatch, control ledger.Cont
 		return nil
 	}
 
-	// The consumer needs the control hash that DetectLoss returned. If the job is configured to accept an emptied
-	// Redis, DetectLoss may have just done so, and that affects the IDs of staged batches.
+	// The consumer needs the control hash that HaltOnLoss returned. If the job is configured to accept an emptied
+	// Redis, HaltOnLoss may have just done so, and that affects the IDs of staged batches.
 	b.Control = control
 	return s.consumer.Fill(ctx, b.Batch, &b.taken)
 }
@@ -81,7 +81,7 @@ func (s *Session) readDirtyKeys(ctx context.Context, b *pendingBatch, control le
 func (s *Session) advancePosition(ctx context.Context, b *pendingBatch) error {
 	if len(b.Changes) == 0 && len(b.Contents) == 0 {
 		// With no rows to write or delete, there is no position to commit.
-		_, err := s.guard.CheckIntact(ctx, b.Keys())
+		_, err := s.guard.HaltOnLossOfKeys(ctx, b.Keys())
 		return err
 	}
 
@@ -96,7 +96,7 @@ func (s *Session) advancePosition(ctx context.Context, b *pendingBatch) error {
 	}
 
 	b.position = position
-	_, err = s.guard.DetectLoss(ctx, control, slots)
+	_, err = s.guard.HaltOnLoss(ctx, control, slots)
 	return err
 }
 
@@ -106,7 +106,7 @@ func (s *Session) handleRedisBehind(ctx context.Context, b *pendingBatch, slots 
 	if err != nil {
 		return err
 	}
-	control, err = s.guard.DetectLoss(ctx, control, slots)
+	control, err = s.guard.HaltOnLoss(ctx, control, slots)
 	if err != nil {
 		return err
 	}

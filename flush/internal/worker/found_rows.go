@@ -48,7 +48,7 @@ func mayDropAfterAll(change *batch.Change) bool {
 	if change.IsConsumed() {
 		return false // its outcome is already committed
 	}
-	return change.Route.DropsNoRow && hasUnknownID(change)
+	return change.Route.DropsWithoutRow && hasUnknownID(change)
 }
 
 // hasUnknownID reports whether an update found no row although its mapping has found others. That is no reason to

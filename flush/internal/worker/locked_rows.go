@@ -71,7 +71,7 @@ func (s *Session) isStarving(group []batch.Change) bool {
 // policy may help. Otherwise it splits the changes until it has isolated one with a locked row, and postpones it.
 func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, tx txResult) error {
 	conflict := retry.Conflict{Policy: tx.limits.LockPolicy, Took: tx.took}
-	if tryAgain := s.waiting.NoteConflict(tx.changes, conflict, time.Now()); tryAgain {
+	if tryAgain := s.waiting.Escalate(tx.changes, conflict, time.Now()); tryAgain {
 		return s.writeChanges(ctx, b, tx.changes)
 	}
 
@@ -81,7 +81,7 @@ func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, tx tx
 			// The change was only being parked or dropped, so the lock isn't on its row.
 			return tx.err
 		}
-		s.waiting.NoteLocked(change, conflict, time.Now())
+		s.waiting.RecordLocked(change, conflict, time.Now())
 		return s.writeLater(ctx, b, change)
 	}
 

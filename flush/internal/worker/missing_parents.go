@@ -140,7 +140,7 @@ func (h *missingParentHandler) postponeOrDrop(
 		return nil
 	}
 	redisNow := h.batch.Control.ReadAt()
-	if h.session.waiting.WaitsBeforeDropping(&h.batch.taken.Retries, change, time.Now(), redisNow) {
+	if h.session.waiting.TryWaitBeforeDropping(&h.batch.taken.Retries, change, time.Now(), redisNow) {
 		h.postpone(change, retry.ParentUnknown)
 		return nil
 	}

@@ -43,7 +43,7 @@ func (s *Session) buildReceipt(ctx context.Context, b *pendingBatch) (*receipt, 
 	}
 
 	rcpt.pager = b.Pager
-	rcpt.forgottenItems = b.Forgotten
+	rcpt.forgottenItems = b.ItemsToForget
 	rcpt.taken = b.taken
 	rcpt.broken = maps.Clone(s.broken)
 	rcpt.Commit = s.tracker.LastCommit()
@@ -82,8 +82,8 @@ func (rcpt *receipt) unparkConsumableKeys() {
 }
 
 func (rcpt *receipt) addDeferredMarks(b *batch.Batch) {
-	rcpt.Deferred = b.Deferred
-	for _, marks := range b.Deferred {
+	rcpt.Deferred = b.DeferredMarks
+	for _, marks := range b.DeferredMarks {
 		rcpt.stats.Held += len(marks)
 	}
 }

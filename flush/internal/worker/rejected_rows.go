@@ -104,7 +104,7 @@ func (s *Session) retryOrParkDirtyKey(
 ) error {
 	parking := rejected.parkingFor(change)
 	if rejected.mayBeTemporary() {
-		hasAttemptsLeft := s.waiting.NoteRejected(change, time.Now())
+		hasAttemptsLeft := s.waiting.CountRejection(change, time.Now())
 		if hasAttemptsLeft {
 			b.DeferChange(change)
 			return nil

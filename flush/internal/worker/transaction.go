@@ -43,7 +43,7 @@ func (s *Session) runTransaction(ctx context.Context, tx transaction) txResult {
 
 	err := s.sink.Write(ctx, s.txNumber, tx.changes)
 	// The update itself records whether it was committed, so the tracker gets it even after an error.
-	s.tracker.NoteStep(checkpointUpdate)
+	s.tracker.RecordStep(checkpointUpdate)
 
 	result := txResult{transaction: tx, took: time.Since(began), err: err}
 	s.traceTransaction(result)

@@ -20,7 +20,7 @@ func (s *Session) deferWaitingMarks(b *batch.Batch, rcpt *receipt) {
 	s.recordPages(b, rcpt, alreadyDeferred)
 	s.recordTails(b, rcpt, alreadyDeferred)
 	s.deferWholeKeys(b)
-	s.waitingMarks += len(b.Deferred[s.job.Keys.Waiting])
+	s.waitingMarks += len(b.DeferredMarks[s.job.Keys.Waiting])
 }
 
 // recordPages adds the progress of paged keys to the receipt. It defers a key that has waiting changes after its

@@ -72,8 +72,8 @@ func (s *Session) writeAllChanges(ctx context.Context, b *pendingBatch) error {
 			return err
 		}
 	}
-	s.sizer.NoteBatch(b.Size, b.isFull, time.Since(began))
-	s.waiting.NoteRetried(b.Batch, retries, time.Since(began), time.Now())
+	s.sizer.AdjustAfterBatch(b.Size, b.isFull, time.Since(began))
+	s.waiting.AdjustQuota(b.Batch, retries, time.Since(began), time.Now())
 
 	return s.writeLockedRows(ctx, b, locked)
 }
