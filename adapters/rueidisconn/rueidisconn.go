@@ -50,7 +50,9 @@ var (
 // client's timeouts.
 //
 // The Conn skips that goroutine if a call made in the last 10 ms got a response. If the connection
-// breaks in that window, a call can wait up to Dialer.Timeout for another call to reconnect.
+// breaks in that window, a call can wait up to Dialer.Timeout for another call to reconnect. Such a
+// call also outlasts its deadline if an unresponsive connection has a full queue, so don't set
+// ClientOption.RingScaleEachConn below its default.
 func New(client rueidis.Client) *Conn {
 	c := &Conn{client: client, ping: pingEvery}
 	described := c.describeServer()

@@ -156,8 +156,8 @@ func (p *process) connect(preferRueidis bool) lockkeeper.Conn {
 				return p.link.dial(ctx, "", "")
 			},
 			AlwaysRESP2: p.w.proto == 2, DisableCache: true, ForceSingleClient: true,
-			ConnWriteTimeout:  2 * time.Second, // as rueidisconn advises
-			RingScaleEachConn: 6, ReadBufferEachConn: small, WriteBufferEachConn: small,
+			ConnWriteTimeout:   2 * time.Second, // as rueidisconn advises
+			ReadBufferEachConn: small, WriteBufferEachConn: small,
 		})
 		if err == nil {
 			p.hangUp, p.onRueidis = client.Close, true
