@@ -34,7 +34,7 @@ type Keys struct {
 	Control  string // hash: operator requests and paused mappings
 	Members  string // hash: worker to its state
 
-	prefix   string // Lockkeeper's key prefix, or base if there is none
+	prefix   string // tells Lockkeeper's keys from the application's: the key prefix, or base if there is none
 	base     string // the beginning of all keys above
 	registry string // the hash in which all jobs with the prefix list their mappings
 }
@@ -87,9 +87,12 @@ func (k Keys) CheckCluster(m *Mapping) error {
 		return err
 	}
 
-	needsNoMarks := m.Scan > 0 || m.Follow || m.Take || m.Changed != ""
+	// The application marks nothing if the worker finds the changes itself. That includes a fixed pattern, which
+	// has no placeholders and so names a single key for the worker to poll.
+	needsNoMarks := m.Scan > 0 || m.Follow || m.Take || m.Changed != "" || p.IsFixed()
+
 	// KeyOutsideSlot returns "" if all keys that match the pattern are in the job's hash slot.
-	if needsNoMarks || p.IsFixed() || source.KeyOutsideSlot(p, k.Dirty) == "" {
+	if needsNoMarks || source.KeyOutsideSlot(p, k.Dirty) == "" {
 		return nil
 	}
 

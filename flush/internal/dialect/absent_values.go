@@ -35,6 +35,7 @@ func (p *plan) fillAbsentInRow(row []any) []any {
 		if !isAbsent(v) {
 			continue
 		}
+		// dbColumn is nil if the catalog hasn't been read, or doesn't list the column.
 		if dbColumn := p.codecs[i].column; dbColumn != nil && dbColumn.hasDefault {
 			continue
 		}
@@ -55,7 +56,7 @@ type rowGroup struct {
 }
 
 // groupByColumns groups rows by which of their values are present, because all rows of one statement must set the
-// same columns. If the mapping has no key, the rows keep their order.
+// same columns. If the mapping has no primary key columns, it only appends rows, and they keep their order.
 func (p *plan) groupByColumns(rows [][]any) (groups []rowGroup) {
 	if !p.hasAbsent(rows) {
 		return []rowGroup{{plan: p, rows: rows}}

@@ -21,6 +21,7 @@ func (s mysql) statementPrefix(p *plan, verb string) string {
 func (s mysql) prefixWithLock(p *plan, verb string, lock rowLock, settings ...string) string {
 	settings = s.appendSessionOverrides(settings, p, verb)
 
+	// DB.Describe may display statements before the table was found in the catalog. They get no timeouts or lock hints.
 	var hints []string
 	foundInCatalog := !p.readAt.IsZero()
 	if lock != noLock && foundInCatalog {
@@ -34,6 +35,7 @@ func (s mysql) prefixWithLock(p *plan, verb string, lock rowLock, settings ...st
 
 // appendSessionOverrides appends the settings that the statement needs and the session lacks.
 func (s mysql) appendSessionOverrides(settings []string, p *plan, verb string) []string {
+	// Among other things, this mode makes the server reject invalid values instead of adjusting them.
 	if s.session.needsMode() {
 		settings = append(settings, "sql_mode = '"+s.session.modeOverride+"'")
 	}
@@ -48,6 +50,7 @@ func (s mysql) appendSessionOverrides(settings []string, p *plan, verb string) [
 		settings = append(settings, "time_zone = '+00:00'")
 	}
 
+	// A sql_select_limit in the session would silently truncate results.
 	if s.session.limitsRows {
 		settings = append(settings, "sql_select_limit = 9223372036854775807")
 	}
@@ -57,7 +60,8 @@ func (s mysql) appendSessionOverrides(settings []string, p *plan, verb string) [
 // appendTimeouts appends the settings that limit how long a locking statement waits and runs.
 func (s mysql) appendTimeouts(settings []string, limits statementLimits, lock rowLock) []string {
 	if lock == skipLockedRows {
-		// MariaDB fails with error 1180 if SKIP LOCKED is combined with a row lock timeout of 0.
+		// MariaDB fails with error 1180 if SKIP LOCKED is combined with a row lock timeout of 0, so limit only the
+		// wait for table locks.
 		settings = append(settings, s.tableWaitSetting())
 	} else {
 		settings = append(settings, s.waitSettings(limits.lockWait)...)
@@ -71,10 +75,12 @@ func (s mysql) appendTimeouts(settings []string, limits statementLimits, lock ro
 // lockHints returns MySQL's optimizer hints for a statement that locks rows.
 func (s mysql) lockHints(p *plan, verb string) (hints []string) {
 	if verb == "SELECT" && p.limits.lockWait > 0 {
+		// MySQL has no per-statement timeout for row locks, so limit the duration of the whole SELECT instead.
 		hints = append(hints, maxExecutionTime(p.limits.lockWait))
 	}
 	if verb != "INSERT" {
-		// Without an index hint, the server may scan a small table and block on unrelated rows.
+		// Without an index hint, the server may scan a small table and block on unrelated rows. The hint names only
+		// the table, which lets the server choose among its indexes.
 		hints = append(hints, "INDEX("+s.quote(withoutSchema(p.table.Name))+")")
 	}
 	return hints

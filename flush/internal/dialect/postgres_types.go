@@ -137,13 +137,13 @@ func (s postgres) buildCodec(_ *tableInfo, c Column, dbColumn *columnInfo, inKey
 	conversion := postgresConversion{from: c.Type.Kind, to: typ, inKey: inKey}
 	native, suitable := conversion.chooseCodec()
 
-	// The aliases t and u.want come from compareValuesSQL.
+	// equalSQL becomes part of the query in compareValuesSQL, where t is the table and u.want is the value to write.
 	stored := "t." + s.quote(dbColumn.name)
 	wanted := native.convert("u.want")
 
 	codec := columnCodec{
 		equalSQL:       s.comparisonSQL(c.Type, typ, stored, wanted),
-		storesInstants: !native.lacksZone,
+		storesInstants: !native.lacksZone, // as opposed to wall-clock times; irrelevant for other values
 		needsUTC:       !native.lacksZone && conversion.usesSessionZone(),
 		trimsSpaces:    inKey && typ.isPaddedText(),
 	}
@@ -151,12 +151,13 @@ func (s postgres) buildCodec(_ *tableInfo, c Column, dbColumn *columnInfo, inKey
 		codec.suggestedType = conversion.suggestType()
 	}
 	if typ.base == "character varying" {
-		codec.maxChars = dbColumn.enforced.size
+		codec.maxChars = dbColumn.enforced.size // the n of varchar(n)
 	}
 
 	native.isMoney = typ.base == "money" && c.Type.Kind.IsNumber()
 
-	// Arithmetic with a float would round the stored number, so the float becomes a numeric first.
+	// Merging a float into an exact number, such as a numeric, would use float arithmetic and round the stored value.
+	// The float is therefore cast to numeric first.
 	if dbColumn.enforced.mergesFloatExactly(c) {
 		native.sendAsText = true
 		native.cast = "numeric"
@@ -191,7 +192,8 @@ func (postgres) comparisonSQL(mapped value.Type, typ postgresType, column, want 
 	return column + "::text = " + want + "::" + storedType + "::text"
 }
 
-// findAmbiguity detects a key column whose type or collation can make different keys equal.
+// findAmbiguity detects a key column whose type or collation can make different keys equal. It returns the reason and
+// an ALTER TABLE statement that fixes the column, or the zero ambiguity if there is no problem.
 func (s postgres) findAmbiguity(info *tableInfo, mapped value.Type, dbColumn *columnInfo) ambiguity {
 	typ := dbColumn.native.(postgresType)
 	column := s.quote(dbColumn.name)
@@ -209,6 +211,7 @@ func (s postgres) findAmbiguity(info *tableInfo, mapped value.Type, dbColumn *co
 		return ambiguity{reason: ambiguousType(dbColumn), change: alter, converts: roundsNumbers}
 	}
 
+	// The collation is recorded only if it is nondeterministic, as a case-insensitive one is.
 	if isText && dbColumn.collation != "" {
 		return ambiguity{
 			reason: fmt.Sprintf("has collation %q, which can treat different keys as equal", dbColumn.collation),

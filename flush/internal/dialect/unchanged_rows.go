@@ -19,8 +19,9 @@ import (
 func (w *writer) mayFindUnchanged(rows [][]any) bool {
 	p := w.plan
 	if p.table.onlyInserts() {
-		// An insert skips existing rows by itself. The read only helps a mirror, which upserts instead, or a writer
-		// that must not block on the locks of those rows.
+		// An INSERT that skips existing rows needs no read. There are two exceptions:
+		//   - A mirror gets here if it has only key columns, but it is still written with an upsert.
+		//   - With locksAhead, the writer first locks every row that isn't known to be unchanged.
 		return p.table.IsMirror() || w.locksAhead
 	}
 
@@ -86,6 +87,7 @@ func (w *writer) markUnchanged(ctx context.Context, rows [][]any, outcomes []Out
 
 // filterByHotColumn returns the indexes of the rows that may be unchanged, judging by the hot column alone.
 func (w *writer) filterByHotColumn(ctx context.Context, hot *hotColumn, rows [][]any) (indexes []int, err error) {
+	// matchRows calls the function for each stored row that has the key of rows[n], so new rows are ruled out too.
 	err = matchRows(ctx, w.tx, hot.plan, rows, noLock, func(n int, stored []any) error {
 		storedValue := stored[len(stored)-1]
 		sentValue := rows[n][hot.index]
@@ -132,6 +134,8 @@ func (w *writer) markEqualRows(ctx context.Context, rows [][]any, outcomes []Out
 		return err
 	}
 
+	// Step 3 could mark a key with several stored rows as Unchanged again. Skipping it is safe, because the undecided
+	// rows are then written.
 	hasDuplicates := marker.unmarkDuplicates()
 	if hasDuplicates || len(marker.undecided.indexes) == 0 {
 		return nil
@@ -185,7 +189,7 @@ func (m *unchangedMarker) compareAndCount(stored, sent []any) comparison {
 func (m *unchangedMarker) unmarkDuplicates() (found bool) {
 	for n, count := range m.matches {
 		if count > 1 {
-			m.outcomes[n] = Written
+			m.outcomes[n] = Written // the zero Outcome, with which every row starts
 			found = true
 		}
 	}
@@ -201,6 +205,7 @@ type undecidedRows struct {
 
 // markEquivalentRows has the database compare the rows, and marks those that are equal as Unchanged.
 func (w *writer) markEquivalentRows(ctx context.Context, rows undecidedRows, outcomes []Outcome) error {
+	// This copies each value from want to have if the database considers the two equal.
 	if err := w.db.IgnoreFormatDifferences(ctx, w.tx, w.plan.table, rows.want, rows.have); err != nil {
 		return err
 	}

@@ -9,31 +9,36 @@ import (
 )
 
 // askForKey asks the user to choose the row key by running init again with named placeholders, as in
-// --keys 'views:{post_id}'. It returns nil if the key is already enabled, or if flags can't express every
-// answer. In that case the question goes into the file.
-func askForKey(f facts, key line[rowKey]) *refusal {
-	if key.verdict == active {
+// --keys 'views:{post_id}'. keyLine is the line of the config file that sets the row key. The result is
+// what init prints instead of a file: the question, and the commands that answer it.
+//
+// It returns nil if the line is already enabled (active). It also returns nil if flags can't express every
+// answer, in which case the question goes into the file.
+func askForKey(f facts, keyLine line[rowKey]) *refusal {
+	if keyLine.verdict == active {
 		return nil
 	}
-	key.options = selectKeysToOffer(f, key.options)
-	for _, o := range key.options {
+	keyLine.options = selectKeysToOffer(f, keyLine.options)
+	for _, o := range keyLine.options {
 		if !canChooseWithFlags(f, o.value) {
 			return nil
 		}
 	}
 
-	cause := refuse("%s\nUnique keys of the table: %s", key.question, describeUniqueIndexes(f.table))
+	cause := refuse("%s\nUnique keys of the table: %s", keyLine.question, describeUniqueIndexes(f.table))
+	// In a list or stream, each entry may be a row of its own instead of a delta.
 	if f.As == Increments && f.isSequence() {
 		cause.reason += "\nIf your old job inserts the entries, use --as queue. Otherwise:"
 	}
 
+	// A date in the name, as in views:7:2024-05-01, may mean that each Redis key counts one day.
 	mayBeDailyDeltas := f.As == unspecified && slices.ContainsFunc(f.parts, (*piece).isCalendar)
-	if len(key.options) > 0 {
-		suggestKeys(cause, f, key)
+	if len(keyLine.options) > 0 {
+		suggestKeys(cause, f, keyLine)
 	} else if mayBeDailyDeltas {
 		suggestDailyDeltas(cause, f)
 	}
-	return cause.suggestSQL()
+	return cause.suggestSQL() // custom SQL is always offered as well
 }
 
 // selectKeysToOffer returns the first few options. If each field or member is an entry, it leaves out the
@@ -53,6 +58,8 @@ func canChooseWithFlags(f facts, key rowKey) bool {
 		return false
 	}
 
+	// Each column must either lend its name to a placeholder, which has to be a plain identifier, or be filled
+	// from a field that already has its name.
 	for _, c := range key.columns {
 		canBePlaceholder := c.isFromPartOfName() && plainName.MatchString(c.name)
 		isNamedByField := c.isFromField() && isNamedInRedis(f, c)
@@ -60,6 +67,8 @@ func canChooseWithFlags(f facts, key rowKey) bool {
 			return false
 		}
 	}
+
+	// If all columns come from fields, there is no placeholder to name.
 	return slices.ContainsFunc(key.columns, column.isFromPartOfName)
 }
 
@@ -76,14 +85,15 @@ func describeUniqueIndexes(t *table) string {
 
 // suggestKeys adds a command for each option. If none is safe to copy, it lists them instead, and adds one
 // command in which the user must type the column names.
-func suggestKeys(cause *refusal, f facts, key line[rowKey]) {
-	if key.verdict == askedForName {
-		template := key.options[0].value.withBlanks()
+func suggestKeys(cause *refusal, f facts, keyLine line[rowKey]) {
+	noneIsSafeToCopy := keyLine.verdict == askedForName
+	if noneIsSafeToCopy {
+		template := keyLine.options[0].value.withBlanks()
 		cause.suggest(f.Options, "", namingParts(f, template.columns))
-		cause.candidates = key.describeOptions()
+		cause.candidates = keyLine.describeOptions()
 		return
 	}
-	for _, o := range key.options {
+	for _, o := range keyLine.options {
 		cause.suggest(f.Options, o.when, namingParts(f, o.value.columns))
 	}
 }

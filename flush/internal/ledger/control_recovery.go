@@ -47,7 +47,10 @@ type controlLoss struct {
 }
 
 // assessMissingControl finds out whether the hash was evicted, and gets a verdict on that and the other
-// evidence.
+// evidence. A missing hash halts the job, with two exceptions:
+//
+//   - GoOn: Redis evicted the hash to free memory, and this process has a snapshot of it.
+//   - Report: Redis was emptied, but all mappings use take, and the job's setup is still known.
 func (l *Ledger) assessMissingControl(ctx context.Context, evidence flushstate.LossEvidence) (controlLoss, error) {
 	// Work on a copy, to leave the caller's evidence unchanged.
 	var missing flushstate.MissingKeys
@@ -72,7 +75,8 @@ func (l *Ledger) assessMissingControl(ctx context.Context, evidence flushstate.L
 }
 
 // recoverControl rebuilds a missing control hash in c from this process's last snapshot. The verdict on the
-// loss decides which fields are restored, and whether the job halts.
+// loss decides which fields are restored, and whether the job halts. It changes only c, and writes nothing to
+// Redis.
 func (l *Ledger) recoverControl(ctx context.Context, c Control, evidence flushstate.LossEvidence) error {
 	loss, err := l.assessMissingControl(ctx, evidence)
 	if err != nil {
@@ -81,7 +85,8 @@ func (l *Ledger) recoverControl(ctx context.Context, c Control, evidence flushst
 
 	switch loss.verdict {
 	case flushstate.GoOn:
-		// The hash was only evicted, so everything in the snapshot still holds.
+		// The hash was only evicted, so everything in the snapshot still holds. Its position may be older
+		// than the database's, though. Accept all positions up to now, so that this isn't mistaken for a rollback.
 		c.restoreAllFields(loss.snapshot)
 		c.acceptPositions()
 	case flushstate.Report:
@@ -89,7 +94,8 @@ func (l *Ledger) recoverControl(ctx context.Context, c Control, evidence flushst
 		c.restoreSetup(loss.snapshot)
 		c.acceptEmptied(evidence.MissingKeys)
 	default:
-		// Keep the record of how the mappings read their keys, so that a config change is still noticed.
+		// The loss requires a halt. Keep only the record of how the mappings read their keys, so that a config
+		// change is still noticed.
 		c.restoreFields(loss.snapshot, fieldMeanings)
 		c.haltAsEmptied()
 	}
@@ -107,7 +113,14 @@ func (c Control) restoreAllFields(snapshot Control) {
 
 // restoreSetup copies the records of the mappings, and the pauses, from the snapshot.
 func (c Control) restoreSetup(snapshot Control) {
-	c.restoreFields(snapshot, fieldMeanings, fieldMappings, fieldMappingPause, fieldFound, fieldProved, fieldMatched)
+	c.restoreFields(snapshot,
+		fieldMeanings,     // how the mappings interpret their Redis keys
+		fieldMappings,     // the mappings of the latest epoch
+		fieldMappingPause, // which of them are paused
+		fieldFound,        // which have found a row to update
+		fieldProved,       // which have written rows
+		fieldMatched,      // which have consumed entries that match their patterns
+	)
 	if snapshot.IsPaused() {
 		c.fields[fieldPause] = snapshot.fields[fieldPause]
 	}

@@ -86,13 +86,14 @@ func Of(r *route.Route) Meaning {
 		IgnoresOrder: r.IgnoresOrder,
 		ChangedSet:   r.ChangedSet,
 		IsTaken:      r.Take,
-		OwnsRows:     r.OwnsRows && r.Mapper.Type != rows.Stream,
+		OwnsRows:     r.OwnsRows && r.Mapper.Type != rows.Stream, // the rows of a deleted stream are kept
 	}
 
 	if r.Mapper.Name != nil {
 		m.Names = r.Mapper.Name.Text
 	}
-	if r.Mapper.Kind() == rows.Hash {
+	hasRowPerHash := r.Mapper.Kind() == rows.Hash // with a row per field, the kind is rows.Field
+	if hasRowPerHash {
 		m.setHashFields(r)
 	}
 	if r.DeletesEntries {
@@ -107,7 +108,8 @@ func Of(r *route.Route) Meaning {
 	return m
 }
 
-// listErasingFields never returns nil, which in Meaning.Erasing marks a record from an earlier release.
+// listErasingFields returns the fields whose columns get a fallback, such as NULL, if an entry lacks them. It never
+// returns nil, which in Meaning.Erasing marks a record from an earlier release.
 func listErasingFields(r *route.Route) []string {
 	fields := []string{}
 	for _, f := range r.Mapper.Fallbacks() {
@@ -118,11 +120,12 @@ func listErasingFields(r *route.Route) []string {
 
 // setHashFields sets Fields, AlsoTaken and OpensFields for a mapping that turns each hash into one row.
 func (m *Meaning) setHashFields(r *route.Route) {
-	fields, primaryKeyWidth := r.Mapper.TakenFields()
-	valueFields := fields[primaryKeyWidth:]
+	fields, keyFieldCount := r.Mapper.TakenFields()
+	valueFields := fields[keyFieldCount:]
 
-	// Fields decides whether two mappings share data, so it prefers the fields that a column reads directly.
-	// Two jobs may both have a generated timestamp column, or read stats.a and stats.b, and share nothing.
+	// Fields decides whether two mappings share data, and valueFields is too broad for that. It includes the field
+	// of a generated timestamp column, and "stats" for a column that reads stats.a. Another job may have the same
+	// timestamp column, or read stats.b, and share nothing. These fields therefore count only if there are no others.
 	m.Fields = filterDirectlyRead(r, valueFields)
 	if len(m.Fields) == 0 {
 		m.Fields = valueFields
@@ -130,7 +133,8 @@ func (m *Meaning) setHashFields(r *route.Route) {
 
 	if r.Take {
 		m.AlsoTaken = without(valueFields, m.Fields)
-		// A carrier is a hash field whose JSON holds a column's value.
+		// A carrier is a hash field whose JSON holds a column's value. For example, "views.today" can name either
+		// a field or the member "today" of the carrier "views". Only the data shows which.
 		m.OpensFields = r.Mapper.HasReadCarrier()
 	}
 }

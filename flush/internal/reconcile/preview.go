@@ -80,6 +80,7 @@ func parseKeyNames(r *route.Route, names []string) (valid []batch.DirtyKey, reje
 			}
 		}
 
+		// ParseKey adds an invalid key to rejected.Parks.
 		placeholders, _ := r.Match(name)
 		if key, ok := rejected.ParseKey(r, ledger.Mark{Key: name}, placeholders); ok {
 			valid = append(valid, key)
@@ -117,7 +118,8 @@ func (rc *Reconciler) readFirstValues(
 	if r.Take {
 		return rc.Job.Readers[r.Rank].ReadValues(ctx, keys, batch.MaxBytes)
 	}
-	// Unlike ReadValues, this also reads the unmapped fields of a hash that lacks a mapped one.
+	// Unlike ReadValues, this also reads the unmapped fields of a hash that lacks a mapped one, because the
+	// missing value may be there under another name.
 	return rc.Job.Readers[r.Rank].ReadForRows(ctx, keys, batch.MaxBytes)
 }
 

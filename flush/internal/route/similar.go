@@ -48,6 +48,9 @@ func FindSimilar(p *rows.Pattern, key, ownPrefix string) (SimilarKey, bool) {
 	if _, matches := p.Match(key); matches {
 		return SimilarKey{}, false
 	}
+
+	// Skip keys that are too long to show in a message, and Lockkeeper's own keys. Those start with ownPrefix,
+	// possibly inside a hash tag.
 	withoutBrace := strings.TrimPrefix(key, "{")
 	if len(key) > maxExampleBytes || isOwnKey(withoutBrace, ownPrefix) {
 		return SimilarKey{}, false

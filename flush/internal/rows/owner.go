@@ -11,6 +11,8 @@ import (
 // With Layout.OwnsEntries, a flush deletes the stored rows that a Redis key's items don't produce. This file computes
 // the primary keys for that comparison. For example, if each field of the hash "cart:7" has a row with the primary key
 // (user, sku), the hash owns all rows that start with 7 (OwnerKey), and its field "a" keeps the row (7, "a") (RowKeys).
+//
+// RowKeys uses m.keysOnly, a second Mapper that has only the primary key columns.
 
 // OwnerKey converts the parts of a Redis key to the primary key prefix that all its rows share. It rejects a part that
 // is not in canonical format, such as 07 for an integer.
@@ -54,11 +56,11 @@ func (m *Mapper) RowKeys(it *Item) (primaryKeys [][]any, areKnown bool) {
 func (m *Mapper) rowKeysFromValue(it *Item) (primaryKeys [][]any, areKnown bool) {
 	primaryKey := make([]any, m.keyWidth)
 	bad := m.keysOnly.Row(it, nil, primaryKey)
-	if !bad.IsRejected() {
+	if !bad.IsRejected() { // bad is nil or only a warning
 		return [][]any{primaryKey}, true
 	}
 
-	// A member is also the item's name, so it has been invalid for as long as the item has existed.
+	// A member can't change, because it is also the item's name. Treat it like any other invalid name.
 	readsOnlyMember := it.Kind == Set || (it.Kind == SortedSet && m.keysOnly.scoreColumn() == noColumn)
 	if readsOnlyMember {
 		return nil, isKnownToHaveNoRow(it.Name, bad)
@@ -79,9 +81,11 @@ func (m *Mapper) convertKeyFromNames(it *Item, primaryKey []any) *BadValue {
 	return m.keysOnly.convertName(it.Name, primaryKey)
 }
 
-// isKnownToHaveNoRow reports whether an item whose name was rejected can't stand for a stored row. It usually can: if
-// the application starts to write user-7 instead of 7, the row 7 must not be deleted. The exceptions are a text
-// that can't represent an integer ID, and a sentinel such as __empty__.
+// isKnownToHaveNoRow reports whether an item with an invalid name can be ignored when deciding which rows to delete.
+//
+// Most invalid names may still refer to a stored row: if the application starts to write user-7 instead of 7, the
+// row 7 must not be deleted. Only two kinds are ignored: text that can't be an ID of its integer column, such as 1.5,
+// and a sentinel such as __empty__.
 func isKnownToHaveNoRow(name string, bad *BadValue) bool {
 	expectsInteger := bad.column != nil && bad.column.isInteger()
 	if expectsInteger && !bad.column.mayContainIntegerID(bad.text) {
@@ -96,7 +100,7 @@ func (c *Column) mayContainIntegerID(text string) bool {
 		return false
 	}
 	if !plainNumber.MatchString(text) {
-		return true
+		return true // for example, user-7 or a binary encoding
 	}
 
 	// A number that the column rejects is a fraction or out of range.
@@ -128,11 +132,13 @@ func (m *Mapper) HasConstantsOf(row []any) bool {
 // EntryOf returns the name of the hash field or member that produces the given primary key. If the name can't be
 // derived, it returns a description of the primary key.
 func (m *Mapper) EntryOf(primaryKey []any) string {
-	// The name can only be rebuilt if items and rows correspond one to one.
+	// The name can only be rebuilt if items and rows correspond one to one. An expanded array has several rows per
+	// item, and CheckOwnRows fails if several items can share a row.
 	if m.expandsArray() || m.CheckOwnRows() != nil {
 		return m.DescribeKey(primaryKey)
 	}
 
+	// Use the column that stores the whole name. Without one, composeText assembles the name from its parts.
 	row := make([]any, m.Width())
 	copy(row, primaryKey)
 	nameColumn := m.findColumn(fromName, 0)

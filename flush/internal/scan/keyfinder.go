@@ -7,7 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A keyFinder supplies the Redis keys for one assignment, in one of two ways:
+// A keyFinder supplies the Redis keys for one run of a scanner, in one of two ways:
 //
 //   - With a sharedWalk, it buffers all of its keys, and delivers them when that walk has ended.
 //   - Otherwise, or if the shared walk had no room for its keys, it walks alone and delivers them in chunks.

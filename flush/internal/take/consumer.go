@@ -16,8 +16,8 @@ type Consumer struct {
 	job        *job.Job
 	db         Database
 	epoch      int64
-	onMismatch MismatchHandler
-	inspector  Inspector
+	onMismatch MismatchHandler // decides whether to halt if staging logs and checkpoints disagree
+	inspector  Inspector       // examines entries before a new or edited mapping writes them
 
 	mu    sync.Mutex
 	inbox []*Task // submitted tasks that aren't queued yet; guarded by mu
@@ -29,10 +29,11 @@ type Consumer struct {
 	inFlight    int                             // unacknowledged batches that have consumed entries
 	lastID      int64                           // the highest entry ID so far
 
-	// Which mappings may be consumed, by name.
-	paused     map[string]bool // seen paused during this pass
-	checked    map[string]bool // passed their checks since they were last paused
-	slowChecks map[string]slowCheck
+	// Which mappings may be consumed, by name. Each must first pass checks of its table, of Redis's eviction
+	// settings and of the permission to run WAIT (findFault).
+	paused     map[string]bool      // seen paused during this pass
+	checked    map[string]bool      // passed their checks since they were last paused
+	slowChecks map[string]slowCheck // their last check timed out
 
 	// Keeping Redis and the database in agreement.
 	logs     stagingLogs
