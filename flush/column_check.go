@@ -31,7 +31,7 @@ func (c *Column) check(errs *problems) {
 	c.checkConstantOrDefault(errs, columnType)
 }
 
-// checkConversion checks Round, Replace and Empty.
+// checkConversion checks Round, Replace and Empty, which the config file calls scale, invalid and empty.
 func (c *Column) checkConversion(errs *problems, kind value.Kind) {
 	if c.Round && kind != value.Decimal {
 		errs.addf(c.at("scale"), "only a decimal can be rounded")
@@ -94,7 +94,7 @@ func (c *Column) checkConstantOrDefault(errs *problems, columnType value.Type) {
 // checkFixedText checks that text, the column's constant or default, is a value of the column's type.
 func (c *Column) checkFixedText(columnType value.Type, settingName, text string) error {
 	if c.usesClock() {
-		return nil
+		return nil // text is Now, which stands for the current time in a timestamp or date column
 	}
 	_, err := columnType.Convert(text, value.Rules{Round: c.Round, Replace: c.Replace})
 	if err == nil {
@@ -140,7 +140,7 @@ func (c *Column) keyError(settingName, reason string) error {
 	return c.at(settingName).Wrap(fmt.Errorf("key column %q: %s", c.Name, reason))
 }
 
-// at locates one of the column's settings, for error messages.
+// at locates one of the column's settings, for error messages. names are its aliases in the config file.
 func (c *Column) at(names ...string) setting.Place { return setting.OfColumn(c.Name, names...) }
 
 // checkChoice refuses a setting that is neither empty nor one of its choices.

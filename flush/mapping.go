@@ -241,8 +241,10 @@ func (m *Mapping) write() Write {
 	return cmp.Or(m.Write, Upsert)
 }
 
-// absent returns the effective Absent policy. Take removes the mapped fields from a hash, so the next flush sees only
-// those that were written since. By default, the columns of the other fields therefore keep their values.
+// absent returns the mapping's Absent policy, where "" means AbsentNull.
+//
+// Take removes the mapped fields from a hash, so the next flush sees only those that were written since. By default,
+// the columns of the other fields therefore keep their values.
 func (m *Mapping) absent() Absent {
 	if m.Take && m.source() == Hashes && m.Each == nil && !m.isCustom() {
 		return cmp.Or(m.Absent, AbsentKeep)

@@ -7,26 +7,32 @@ import (
 	"strings"
 )
 
-// A Checkpoint is the database's record of a job's progress. It is stored as a row of lockkeeper_fence, so it
-// needs no migration or extra privilege. That is why the names of the columns don't match the fields.
+// A Checkpoint is the database's record of a whole job's progress. Comparing it with Redis shows whether either has
+// lost writes. It is separate from the per-slot checkpoints in lockkeeper_taken.
+//
+// It is stored as a row of lockkeeper_fence, so it needs no migration or extra privilege. That is why the names of the
+// columns don't match the fields.
 type Checkpoint struct {
-	// Commit (column fence) is the number of the last transaction. It keeps increasing across epochs.
+	// Commit (column fence) is the number of the last transaction. It keeps increasing when another worker takes over.
 	Commit int64
 
-	// Position (column owner) is the Redis position that the rows reflect.
+	// Position (column owner) is a timestamp that was also written to Redis. If Redis has an older one, it has lost
+	// writes that the rows may already reflect.
 	Position string
 
-	// Proof (column epoch) is the last number written to prove that workers share this database.
+	// Proof (column epoch) is the last number that the active worker wrote at the request of a standby. Reading it back
+	// proves to the standby that it is connected to the same database, and not to a clone.
 	Proof int64
 
-	// Server (column claimed_at) identifies the Redis server, its FLUSHDB count, and what FLUSHDB would erase.
-	// It has at most 32 bytes.
+	// Server (column claimed_at) helps to diagnose why the job's keys are missing from Redis. In at most 32 bytes, it
+	// identifies the Redis server, its FLUSHDB count, and the job state that FLUSHDB would erase, such as pauses.
 	Server string
 }
 
-// A CheckpointStep has the arguments of AdvanceCheckpoint for one transaction, and its outcome.
+// A CheckpointStep has the arguments of AdvanceCheckpoint for one transaction, and its outcome. The worker passes it to
+// the code that writes a batch, and reads it afterward to learn which commit number was stored.
 type CheckpointStep struct {
-	Known       int64      // the last commit number that the caller knows of
+	Known       int64      // the number of the last transaction that is known to have committed
 	Next        Checkpoint // the checkpoint to store
 	IsCommitted bool
 }
@@ -71,7 +77,8 @@ var ErrCheckpointMoved = errors.New(
 	"the job's checkpoint in lockkeeper_fence is not the expected one: the database may have gone back in time")
 
 // AdvanceCheckpoint stores the nonzero fields of next. It returns ErrCheckpointMoved unless the stored commit
-// number is at least known and less than next.Commit.
+// number is at least known and less than next.Commit. That number can exceed known if a transaction committed, but
+// the caller never received the confirmation.
 func (db *DB) AdvanceCheckpoint(ctx context.Context, q Queryer, job string, known int64, next Checkpoint) error {
 	set, args := next.setClause()
 	text := "UPDATE lockkeeper_fence SET " + set + " WHERE resource = ? AND fence >= ? AND fence < ?"

@@ -16,8 +16,9 @@ import (
 const strictMode = "NO_AUTO_VALUE_ON_ZERO,STRICT_ALL_TABLES,NO_ZERO_IN_DATE,NO_ZERO_DATE," +
 	"ERROR_FOR_DIVISION_BY_ZERO,NO_ENGINE_SUBSTITUTION"
 
-// A mysqlSession records how a session differs from the settings that package sqlfence asks for. MySQL and MariaDB
-// have no per-transaction settings, so each statement overrides the differences (see mysql_prefix.go).
+// A mysqlSession records how a session differs from the settings that a flush needs: strictMode, UTC, utf8mb4 and no
+// row limit. MySQL and MariaDB have no per-transaction settings, so each statement overrides the differences (see
+// mysql_prefix.go).
 type mysqlSession struct {
 	modeOverride  string // the sql_mode that statements need, or "" if the session has it
 	nonUTCZone    bool   // time_zone is not +00:00
@@ -64,7 +65,7 @@ func (s mysql) readSession(ctx context.Context, q Queryer, info *tableInfo) (err
 
 // readMySQLSession reads the session's settings. It fails if one is harmful and can't be overridden per statement.
 func readMySQLSession(ctx context.Context, q Queryer) (mysqlSession, error) {
-	// The placeholder is only there for wasSentPrepared.
+	// The placeholder and its argument 0 are only there for wasSentPrepared.
 	const text = "SELECT ?, @@version, @@sql_mode, @@time_zone, @@sql_select_limit, @@max_allowed_packet, " +
 		"@@character_set_client, @@character_set_connection, @@character_set_results LIMIT 1"
 

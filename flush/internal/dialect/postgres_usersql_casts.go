@@ -59,7 +59,7 @@ const noCast = ""
 // keeps a time in UTC for a column without a time zone. Numbers are always cast, or 1.5 in "$1 * 2" would be
 // parsed as an integer.
 func possibleCasts(param Column) []string {
-	natural := "::" + postgresSentTypes[param.Type.Kind]
+	natural := "::" + postgresSentTypes[param.Type.Kind] // the type that this kind of value is normally sent as
 	switch param.Type.Kind {
 	case value.Text:
 		return []string{noCast, natural}
@@ -69,7 +69,7 @@ func possibleCasts(param Column) []string {
 		}
 		return []string{noCast, natural, "::timestamp"}
 	case value.Int64, value.Uint64:
-		// A cast to numeric would keep a comparison from using an integer index.
+		// numeric is not a candidate, because it would keep a comparison from using an integer index.
 		return []string{"::bigint", "::integer", "::smallint", "::text"}
 	case value.Float64:
 		return []string{natural, "::numeric", "::real"}

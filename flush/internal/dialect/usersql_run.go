@@ -93,7 +93,7 @@ func (r *statementRun) appendArguments(args []any, stmt *usersql.Statement, row 
 }
 
 // A tag is a comment appended to a prepared statement, which controls whether caches treat it as the same
-// statement.
+// statement. For example, a hash of the schema lets them reuse the statement until a table that it names is altered.
 type tag string
 
 // randomTag produces a different comment each time. Some drivers derive a prepared statement's name from its text.

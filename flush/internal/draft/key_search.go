@@ -12,6 +12,9 @@ import (
 
 // This file lists candidate row keys. It pairs each part of a name, such as the 7 in views:7, with each column
 // that could hold it. key_lookup.go then counts the rows that each candidate matches.
+//
+// The parameter f has what init knows about the sample, the table and the command line. f.As is the --as flag, which
+// says what the Redis data means, and f.Column is the --column flag, which names the column for the value.
 
 // listKeys returns the distinct candidate keys, starting with those that fill a unique index.
 func listKeys(f facts) []rowKey {
@@ -146,6 +149,7 @@ func receivesOtherValue(f facts, part *piece, c tableColumn) bool {
 
 // isMeantForPart reports whether a column's name, type and indexes fit what the part holds: dates or IDs.
 func isMeantForPart(f facts, part *piece, c tableColumn) bool {
+	// A month such as 2026-01 doesn't identify a day.
 	if part.allMatch(yearAndMonth) && foldName(c.Name) == "day" {
 		return false
 	}
@@ -163,9 +167,12 @@ func isMeantForPart(f facts, part *piece, c tableColumn) bool {
 
 	// Any other column needs a type that is used for IDs, and must not hold an amount such as view_count.
 	idKinds := []value.Kind{anyKind, value.Int64, value.Uint64, value.Text, value.UUID}
-	isAmount := isPlainNumber(c) && (isCountName(c.Name) || slices.Contains(f.namedColumns(), c))
+	isAmount := isPlainNumber(c) && (isCountName(c.Name) || isNamedForValue(f, c))
 	return slices.Contains(idKinds, c.Type.Kind) && !isAmount
 }
+
+// isNamedForValue reports whether the patterns name c as the column for the value, as post:{id}:score does for score.
+func isNamedForValue(f facts, c tableColumn) bool { return slices.Contains(f.namedColumns(), c) }
 
 // completeIndex fills the unassigned columns of an index from fields, or with the day of the flush. It returns
 // false if a column is left without a source.
@@ -179,7 +186,10 @@ func completeIndex(f facts, partial assignment, index []tableColumn) (assignment
 			assigned = append(assigned, field.intoKey(c))
 			continue
 		}
-		if f.As != Increments || !isDay(c) {
+
+		// Deltas without a date, such as views:7 for the index (post_id, day), count toward the day of their flush.
+		isDailyCounter := f.As == Increments && isDay(c)
+		if !isDailyCounter {
 			return nil, false
 		}
 		dayOfFlush := column{name: c.Name, typ: value.Type{Kind: value.Date}, defaultValue: defaultNow}
@@ -224,7 +234,8 @@ func mayBeKeyField(f facts, field *piece) bool {
 	return isMajority(len(field.values), len(f.entries))
 }
 
-// rankKeyField ranks a field by how well its name fits a key column. Unrelated names score zero throughout.
+// rankKeyField returns scores for how well a field's name fits a key column, with the most important score first. They
+// are all zero if the names are unrelated.
 func rankKeyField(f facts, field *piece, c tableColumn) []int {
 	// The field task_id fits the column tasks.id.
 	namesTable := foldName(c.Name) == "id" && ownerOf(field.name) == lastOf(f.table.words)
@@ -272,12 +283,14 @@ func canIgnorePart(f facts, key rowKey, part *piece) bool {
 		return true
 	}
 
-	// Deltas can share a row, because they add up.
+	// Deltas can share a row, because they add up. For example, views:7:2026-01-02 and views:7:2026-01-03 can both be
+	// added to row 7.
 	if f.As == Increments {
-		otherPartsSuffice := f.names.countParts() > 1 && isUnique
+		hasCompoundNames := f.names.countParts() > 1 // hash fields or members have names such as 7:42
+		otherPartsSuffice := hasCompoundNames && isUnique
 		return isInRedisKey || part.isNamedByUser || part.isCalendar() || otherPartsSuffice
 	}
 
-	// Times from different days can share a row, because the latest wins.
+	// If the value is a time, as in last_seen:2026-01-02:7, different days can share a row, because the latest wins.
 	return part.isCalendar() && f.hasOneValue() && f.soleValue().areTimes()
 }

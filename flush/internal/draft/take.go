@@ -13,9 +13,12 @@ import (
 
 // This file proposes the settings for consuming entries: take, oldest and keep_keys. An empty choice leaves its
 // setting out of the file.
+//
+// f.As is the --as flag, with which the user says what the Redis data means, such as a queue or increments.
 
-// proposeTake asks before consuming values that the application may still need, or whose column is commented out.
-// Neither answer is harmless, so these questions have no option to copy.
+// proposeTake proposes take: true if --as calls for consuming entries. It asks a question instead if the application
+// may still need the values, or if their column is commented out. Users tend to copy the first option and neither
+// answer is harmless, so these questions list no options.
 func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column]) choice[string] {
 	if !f.As.takes() {
 		return choice[string]{}
@@ -57,7 +60,8 @@ func (f facts) hasNamedRecords() bool {
 	if f.isSequence() || f.hasMembers() {
 		return false
 	}
-	return !f.hasNamedEntries() || f.isJSON
+	isWholeRedisKey := !f.hasNamedEntries() // otherwise, each hash field is an entry
+	return isWholeRedisKey || f.isJSON
 }
 
 // areMostEntriesStored reports whether most entries have a row with the same IDs and strings. Numeric IDs match by
@@ -88,10 +92,11 @@ func areMostEntriesStored(ctx context.Context, f facts, key rowKey, columns []co
 
 // findDiscardedPiece returns a piece that take would remove unsaved, because its column is commented out.
 func findDiscardedPiece(f facts, columns []line[column]) (*piece, bool) {
-	mapped := assumedColumns(columns)
+	mapped := assumedColumns(columns) // those whose lines are enabled or await an answer
 	for _, l := range columns {
 		likeliest := l.options[0].value
-		if l.verdict != suggested || !likeliest.isFromRedis() {
+		isCommentedOut := l.verdict == suggested
+		if !isCommentedOut || !likeliest.isFromRedis() {
 			continue
 		}
 		if f.discards(likeliest.from) && !usesPiece(mapped, likeliest.from) {
@@ -108,7 +113,8 @@ func proposeOldest(f facts, key rowKey, columns []column) choice[string] {
 		return choice[string]{}
 	}
 
-	// Unordered times both rise and fall, so a direction must be over this many times as common as the other.
+	// Times that rise from left to right mean that the left end is the oldest. Unordered times both rise and fall, so
+	// one direction must be far more common than the other: evidence only counts if agreeing exceeds byChance.
 	const clearMajority = 4
 	rising, falling := countTimeSteps(f)
 	left := option[string]{

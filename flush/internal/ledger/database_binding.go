@@ -15,12 +15,15 @@ import (
 
 // A Binding describes the database that a worker wants to bind the job to.
 type Binding struct {
-	Identity    string
-	Location    *flushstate.Location    // nil if the sink does not know it
-	IsClaimed   bool                    // the database has a claim of the job
-	IsAdopted   bool                    // this database may replace the recorded one
-	Evidence    flushstate.LossEvidence // why the job's keys are missing from Redis, if they are
-	HasSeenKeys bool                    // the job's keys existed when the worker looked, so it gathered no Evidence
+	Identity  string               // a copy of the database has the same identity
+	Location  *flushstate.Location // the database server, which tells copies apart; nil if unknown
+	IsClaimed bool                 // lockkeeper_fence has the job's row, so the job has run before
+	IsAdopted bool                 // the user allows this database to replace the recorded one
+
+	// The worker reads the control hash before it builds a Binding. If the job's own Redis keys exist then, it sets
+	// HasSeenKeys. If they are lost, it gathers Evidence of the cause, such as eviction or FLUSHDB.
+	Evidence    flushstate.LossEvidence
+	HasSeenKeys bool
 }
 
 // ErrOutdated means that Redis lost the job's keys after the caller built its Binding. The caller must build
@@ -37,8 +40,8 @@ var ErrCopy = errors.New("the database is a copy")
 // caller must compare the identity in the returned Control with its own.
 func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 	return l.tryUpdate(ctx, func(c Control) error {
-		// This comes first, because KnownLocations falls back to the last snapshot only while c has no
-		// identity.
+		// If Redis has lost the control hash, KnownLocations returns the locations that this process remembers, so that
+		// a copy can't take over. It detects the loss by the missing identity, so it must run before c gets one.
 		locations := l.KnownLocations(c, b.Identity)
 
 		if err := l.recoverIfMissing(ctx, c, b); err != nil {
@@ -48,7 +51,7 @@ func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 			c.setDatabase(b.Identity)
 		}
 		if c.Database() != b.Identity {
-			return nil
+			return nil // the job keeps its other database
 		}
 		return c.bindLocation(b, locations)
 	})
@@ -70,11 +73,12 @@ func (l *Ledger) recoverIfMissing(ctx context.Context, c Control, b Binding) err
 // time.
 func (c Control) setDatabase(identity string) {
 	if c.hasDatabase() && c.Database() != identity {
-		c.raiseField(fieldAdoptedAt)
+		c.raiseField(fieldAdoptedAt) // to the Redis server's time
 	}
 	c.fields[fieldDatabase] = identity
 
-	// fieldAccepted only excuses a missing identity, and the hash has one now.
+	// A missing identity normally means that Redis has lost data. fieldAccepted says that an operator has accepted that
+	// loss, and is no longer needed once the hash has an identity.
 	c.fields[fieldAccepted] = ""
 }
 
@@ -102,8 +106,8 @@ func (c Control) AdoptedAt() time.Time {
 	return time.UnixMicro(script.Number(c.fields[fieldAdoptedAt]))
 }
 
-// needsNewVersion is appended to the identity so that older releases see a different database and stay out of
-// the election.
+// needsNewVersion is appended to the identity if the job has mappings that not every release supports. Releases that
+// don't know the suffix see a different database, so their workers never become active.
 const needsNewVersion = " (the job has mappings that need a newer version of Lockkeeper)"
 
 // ExcludeOldVersions sets whether workers from older releases are locked out of the job.

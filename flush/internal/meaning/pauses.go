@@ -9,8 +9,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// Pauses are stored by mapping name. A pause is set by an operator, by a review, or automatically after
-// failed writes.
+// Pauses are stored by mapping name. There are three kinds:
+//
+//   - A review, which is a Reviewer's check of the config, pauses an unsafe mapping and sets Pause.Change.
+//   - A worker pauses a mapping after failed writes, and sets Pause.Auto.
+//   - An operator's pause has neither field set.
 
 // wholeJob is the name under which a pause of all mappings is stored.
 const wholeJob = ""
@@ -19,8 +22,8 @@ func isReviewPause(p ledger.Pause) bool { return p.Change != "" }
 
 func isOperatorPause(p ledger.Pause) bool { return !p.Auto && !isReviewPause(p) }
 
-// pauseUpdates holds the pauses that a review sets or ends, by mapping name, in the format of
-// ledger.Review.Pauses. A pause without an update stays as it is.
+// pauseUpdates holds a review's changes to the stored pauses, by mapping name. A non-nil value sets a pause,
+// and nil ends it. A mapping that isn't in the map stays as it is.
 type pauseUpdates map[string]*ledger.Pause
 
 func (u pauseUpdates) set(mapping string, p ledger.Pause) { u[mapping] = &p }
@@ -47,14 +50,14 @@ func (u pauseUpdates) endsAny() bool {
 func (rec record) planPauses(routes route.Routes, stored, needed map[string]ledger.Pause) pauseUpdates {
 	updates := rec.moveOperatorPauses(routes, stored)
 
-	// The pauses of earlier reviews end, except for those that are still needed.
+	// End the pauses of earlier reviews. The next loop undoes this for those that are still needed.
 	for name, p := range stored {
 		if isReviewPause(p) {
 			updates.endUnlessSet(name)
 		}
 	}
 	for name, p := range needed {
-		// An operator's pause takes precedence.
+		// Only moveOperatorPauses can have set this name, and an operator's pause takes precedence.
 		if updates.isSet(name) {
 			continue
 		}
@@ -78,6 +81,7 @@ func (rec record) moveOperatorPauses(routes route.Routes, stored map[string]ledg
 		}
 		for _, r := range routes {
 			if rec.inheritsPause(r, routes, name, p) {
+				// Move the pause to r. It also stays under its old name if a mapping with that name inherits it.
 				updates.set(r.Name, p)
 				updates.endUnlessSet(name)
 			}
@@ -88,8 +92,11 @@ func (rec record) moveOperatorPauses(routes route.Routes, stored map[string]ledg
 
 // inheritsPause reports whether the pause p, which is stored under name, applies to r after a config edit.
 func (rec record) inheritsPause(r *route.Route, routes route.Routes, name string, p ledger.Pause) bool {
+	// p.Table is the table or mapping that the operator asked to pause. name can be a table too, because a mapping is
+	// named after its table by default.
 	writesPausedTable := strings.EqualFold(r.Table.Name, p.Table) || r.Table.Name == name
 
+	// Look r up by its meaning, to learn whether the job has run it before, and under which name.
 	current := Of(r)
 	recorded, isRecorded := rec.lookup(&current)
 	isNew := !isRecorded || recorded.isRemoved()

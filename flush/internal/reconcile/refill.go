@@ -65,7 +65,7 @@ func (l *loader) expectedRedisKeys(r *route.Route, parentKeys [][]any) []string 
 	var redisKeys []string
 	for _, parentKey := range parentKeys {
 		if slices.ContainsFunc(parentKey, isUnreadable) {
-			continue
+			continue // a stored value can't be converted to the type that the mapping gives its column
 		}
 
 		// Another mapping's pattern may take precedence for this name.

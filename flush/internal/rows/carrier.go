@@ -83,8 +83,8 @@ func (m *Mapper) findCarrier(it *Item, c *resolvedColumn) (*carrier, bool) {
 
 // seemsToHoldJSON reports whether the item's value for a carrier is meant as a JSON object or array.
 //
-// Ordinary text can start with a bracket too, as in "[Draft] Hello". Invalid JSON therefore only counts if it
-// mentions the first segment of the path, or if the mapping expands an array.
+// Ordinary text can start with a bracket too, as in "[Draft] Hello". Invalid JSON therefore only counts if there is
+// another reason to expect JSON: the text has the path's first segment in quotes, or the mapping expands a JSON array.
 func (m *Mapper) seemsToHoldJSON(it *Item, candidate *carrier) bool {
 	text, _ := m.fieldOf(it, candidate.field)
 	if !beginsContainer(text) {
@@ -122,20 +122,26 @@ func (c *carrier) readPath(text string, q Quoting) (raw string, err error) {
 		return "", err
 	}
 
-	// Inside a carrier, even a Verbatim mapping removes evident wrapping.
+	// A Verbatim mapping normally removes no wrapping. Inside a carrier, it does so where the wrapping is unambiguous
+	// (Evident).
 	innerQuoting := q
 	if q == Verbatim {
 		innerQuoting = Evident
 	}
+
+	// follow fills reached with the JSON at each step of the path: for "a.b", the whole document, then a, then b.
+	const onlyPath = 0 // the index of c.path in c.tree
 	reached := make([]string, len(c.tree.steps))
 	c.tree.follow(skipSpace(text), innerQuoting, reached)
-	if raw := c.tree.valueAt(0, reached); raw != "" {
+	if raw := c.tree.valueAt(onlyPath, reached); raw != "" {
 		return raw, nil
 	}
 
-	// Other columns may have values, so the check can't assume that no path was found.
+	// Look for a near miss in the deepest value found. checkMissingPath accepts weaker evidence if the paths of all
+	// columns are missing, but only this column's path is known here.
+	const allPathsMissing = false
 	deepest, rest := c.tree.lastReached(c.path, reached)
-	return "", checkMissingPath(q.unwrapContainer(deepest), c.path, rest, []string{c.path}, false)
+	return "", checkMissingPath(q.unwrapContainer(deepest), c.path, rest, []string{c.path}, allPathsMissing)
 }
 
 // HasReadCarrier reports whether the mapper has ever looked for a column inside the JSON of a field.

@@ -23,7 +23,10 @@ type Pattern struct {
 // A partRule says which text a part can match.
 type partRule struct {
 	allowsColon bool
-	hasStar     bool // the part was written as {name*}, so MatchStretched may extend it
+
+	// hasStar means that the part was written as {name*}. It can then extend past the first occurrence of the next
+	// literal, so that "{url*}:{day}" matches "a:b:7" (see MatchStretched).
+	hasStar bool
 }
 
 // ParsePattern parses a pattern as flush.Mapping.Keys describes it.

@@ -43,9 +43,11 @@ type Finder struct {
 	CheckDeletes func(ctx context.Context, r *route.Route) error
 }
 
-// ScanOnce compares the keys of some mappings with their digests, and marks those that differ. It returns the first
-// mapping's result, and the errors of all. Without marksDeletes, keys that have disappeared are left to a later scan,
-// and it is an error if their rows would have to be deleted.
+// ScanOnce marks the changed keys of the wanted mappings as dirty. It finds them by their digests, or in a mapping's
+// Changed set. It returns the result of the first scan, and the errors of all.
+//
+// If marksDeletes is false, keys that have disappeared are left to a later scan, and it is an error if their rows would
+// have to be deleted.
 func (f *Finder) ScanOnce(ctx context.Context, wanted route.Routes, marksDeletes bool) (Result, error) {
 	mode := leaveGoneKeys
 	if marksDeletes {
@@ -65,7 +67,8 @@ func (f *Finder) ScanOnce(ctx context.Context, wanted route.Routes, marksDeletes
 	return scans[0].result, scans.Err()
 }
 
-// scanKeyspace scans the wanted mappings in a walk of their own, except for those that only read a Changed set.
+// scanKeyspace starts one walk for all wanted mappings whose keys must be searched for. It skips the others, for which
+// the application lists the changed keys in a Changed set.
 func (f *Finder) scanKeyspace(ctx context.Context, wanted route.Routes, mode goneMode) Scans {
 	searched := wanted.Filter(func(r *route.Route) bool { return r.IsSearched })
 	onlyChangedSets := len(wanted) > 0 && len(searched) == 0
@@ -79,8 +82,8 @@ func (f *Finder) scanKeyspace(ctx context.Context, wanted route.Routes, mode gon
 	return f.scanRoutes(ctx, searched, mode, visitKeys)
 }
 
-// A keySource calls visit with all Redis keys of the scanned mappings. If it has to start over, it either calls restart
-// before it repeats the keys, or returns errIncomplete.
+// A keySource calls visit with all Redis keys of the scanned mappings, a chunk at a time. If it has to start over,
+// it either returns errIncomplete, or calls restart so that the keys that it repeats aren't counted twice.
 type keySource func(ctx context.Context, restart func() error, visit job.Visit) error
 
 // scanRoutes scans several mappings in one walk. An error in one mapping, such as a missing permission, doesn't stop
@@ -108,6 +111,7 @@ func (f *Finder) scanRoutes(ctx context.Context, wanted route.Routes, mode goneM
 // markChangedKeys walks the keys of all scans, and marks those that changed. It returns errors that affect all scans,
 // and stores a single mapping's error in its scan.
 func (f *Finder) markChangedKeys(ctx context.Context, scans Scans, visitKeys keySource) error {
+	// Don't scan if Redis has lost the job's own state. No application keys have been read yet, so none are passed.
 	control, err := f.Guard.HaltOnLossOfKeys(ctx, nil)
 	if err != nil {
 		return err
@@ -116,7 +120,7 @@ func (f *Finder) markChangedKeys(ctx context.Context, scans Scans, visitKeys key
 		return err
 	}
 
-	markChunk := func(routeIndex int, keys []string, _ float64) error {
+	markChunk := func(routeIndex int, keys []string, progress float64) error {
 		scan := &scans[routeIndex]
 		if scan.err == nil {
 			scan.err = scan.markChanged(ctx, keys)
@@ -127,7 +131,7 @@ func (f *Finder) markChangedKeys(ctx context.Context, scans Scans, visitKeys key
 }
 
 // announceDigests tells the workers about the mappings that are scanned for the first time. From then on, they
-// maintain the digests of those mappings, even if they don't scan them.
+// maintain the digests of those mappings, even if they don't scan them. Take mappings have no digests.
 func (f *Finder) announceDigests(ctx context.Context, scans Scans, control ledger.Control) error {
 	for i := range scans {
 		r := scans[i].route

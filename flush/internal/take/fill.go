@@ -13,9 +13,9 @@ import (
 // themselves are in the batch.Batch.
 type TakenBatch struct {
 	HasWork   bool             // the consumer made progress or has more to do
-	HasSynced bool             // all waiting entries will be retried before any newer entry
+	HasSynced bool             // the entries that await a retry were reloaded, and will precede any newer entry
 	Items     int              // how many of the batch's last changes are consumed entries
-	Requests  []ledger.Request // the retries and drops that the batch carries out
+	Requests  []ledger.Request // the retries and drops of parked entries that the batch carries out
 	Retries   retry.Plan
 	Parks     []batch.Parking  // the entries that the batch parked, except those that count as backlog
 	Faults    map[string]error // mappings to pause, with the reasons
@@ -33,8 +33,8 @@ type batchBuilder struct {
 	taken    *TakenBatch
 	sweeping bool // a sweep is in progress
 
-	// unready has the mappings whose check timed out. They are skipped for the rest of the batch, so that no
-	// entry overtakes an older one.
+	// A mapping's table is checked before its entries are consumed. unready has the mappings for which that timed out.
+	// They are skipped for the rest of the batch, so that no entry overtakes an older one.
 	unready map[string]bool
 }
 
@@ -57,7 +57,7 @@ func (c *Consumer) Fill(ctx context.Context, to *batch.Batch, taken *TakenBatch)
 	b := newBatchBuilder(to, taken)
 	c.applyControl(b.Control)
 	c.submitDirtyKeys(b)
-	c.probeStagingLogs(ctx)
+	c.probeStagingLogs(ctx) // notices outside changes, such as a late request from an earlier worker
 
 	// addEntries may add some entries before it fails, so the batch is finished either way.
 	defer c.finishFill(b)
@@ -92,6 +92,8 @@ func (c *Consumer) addEntries(ctx context.Context, b *batchBuilder) error {
 			return err
 		}
 	}
+
+	// synchronize can return nil and leave the consumer out of sync, if the staging logs and checkpoints disagree.
 	hasLeftovers := b.taken.Items > 0
 	if !c.logs.isInSync || hasLeftovers {
 		return nil
@@ -117,8 +119,8 @@ func (c *Consumer) needsSync(control ledger.Control) bool {
 	return !c.logs.isInSync || hasNewRequests || !time.Now().Before(c.nextSync)
 }
 
-// finishFill counts a batch with consumed entries as in flight. It also submits them to the Inspector, which
-// decides whether a new or edited mapping may write them.
+// finishFill counts a batch with consumed entries as in flight. If the entries show that a new or edited mapping would
+// lose values, it first marks them to be parked until that mapping resumes.
 func (c *Consumer) finishFill(b *batchBuilder) {
 	if b.taken.Items == 0 {
 		return
