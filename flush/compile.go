@@ -33,6 +33,7 @@ func linkFamilies(routes route.Routes, mappings []Mapping) {
 			}
 		}
 		if r.DeletesEntries {
+			// A missing Redis key has lost all of its entries, and it is the reader that finds it missing.
 			r.Reader().DeletesMissing = true
 		}
 	}
@@ -41,6 +42,9 @@ func linkFamilies(routes route.Routes, mappings []Mapping) {
 // compile derives the mapping's route, which is all that the rest of the engine uses. sharesRows says whether another
 // mapping inserts rows that can't be distinguished from this one's.
 func (m *Mapping) compile(sharesRows bool) *route.Route {
+	// A mapping has an exact key if its Redis keys and the values of Mapping.Key correspond one to one, as player:7
+	// and the ID 7 do.
+	//
 	// With an exact key, a write replaces all rows of a Redis key, such as those of a set's members. That is
 	// unsafe if rows are shared, because the other mapping's rows would look like removed members.
 	exactKey := m.hasExactKey()
@@ -58,7 +62,7 @@ func (m *Mapping) compile(sharesRows bool) *route.Route {
 		Mapper:         mapper,
 		IsPaged:        mapper.IsEach,
 		HasPath:        m.each().Path != "",
-		Verbatim:       exactKey && m.isPlain(),
+		Verbatim:       exactKey && m.isPlain(), // a serializer's quotes are not removed from values
 		Take:           m.Take,
 		TakesFromRight: m.each().Oldest == Right,
 		Group:          m.Group,
@@ -93,6 +97,8 @@ func (m *Mapping) setChangeDetection(r *route.Route) {
 	r.Follow = m.Follow
 	r.ChangedSet = m.Changed
 
+	// In these cases, the worker looks for changes even if no Scan interval is configured. A fixed pattern has no
+	// placeholders, so there is only one Redis key to poll.
 	workerFindsChanges := m.Follow || m.Take || m.Changed != "" || r.Mapper.Keys.IsFixed()
 	r.IsPolled = workerFindsChanges && m.Scan == 0
 
@@ -108,6 +114,8 @@ func (m *Mapping) setMissingPolicies(r *route.Route) {
 	r.ParksMissing = m.Missing == Park
 	r.DeletesEntries = m.deletesEntries()
 
+	// For an update, NoRow refers to the row itself. The other writes insert that row, so for them it refers to the
+	// parent row of a foreign key.
 	if m.NoRow == NoRowDrop {
 		r.DropsWithoutRow = m.write() == Update
 		r.DropsMissingParents = m.write() != Update

@@ -110,6 +110,8 @@ func (m *Mapping) checkTableTarget(errs *problems) {
 	}
 
 	primaryKey, others := m.rowColumns()
+	// Columns may be empty if the primary key alone makes up the row, but not if that key only repeats the name of the
+	// Redis key, as the ID 7 does for player:7 (an exact key).
 	if len(m.Columns) == 0 && (m.hasExactKey() || len(primaryKey) == 0) {
 		errs.addf(setting.Lacking("columns"),
 			"no columns: list them with their types, such as columns: {name: text}")

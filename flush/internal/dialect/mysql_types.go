@@ -92,6 +92,8 @@ func (s mysql) columnType(t value.Type, inKey bool) string {
 
 // findAmbiguity explains how a key column's type or collation can treat different values as equal, and how to fix
 // that. It returns the zero value if the column keeps all values apart.
+//
+// The result has converts set if a comparison converts the key first, so that the text 7up may find the number 7.
 func (s mysql) findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnInfo) ambiguity {
 	alter := "ALTER TABLE " + info.quotedName + " MODIFY " + s.quote(dbColumn.name) + " "
 

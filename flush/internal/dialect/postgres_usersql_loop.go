@@ -13,7 +13,9 @@ import (
 
 // buildLoop returns a DO block that runs the statements for many rows, if PL/pgSQL can do that. Each parameter
 // becomes a variable of the same type. A block takes no arguments, so it reads them from settings of the transaction.
-// It changes the time zone and restores the settings as runRows does.
+//
+// The statements normally run in the database's time zone, as the application's do. The block then restores the
+// worker's own settings for the rest of the transaction.
 //
 // The core of the block looks like this:
 //
@@ -122,6 +124,7 @@ func (r *postgresRun) readParameterTypes(ctx context.Context, i int) (types []st
 		return nil, false, err
 	}
 
+	// The query returns one row even for a statement without parameters, and none if the loop is impossible.
 	expectedRows := max(1, len(stmt.Params))
 	if len(names) != expectedRows {
 		return nil, false, nil

@@ -58,6 +58,7 @@ var wholeRedisKey pattern
 func (s layoutSearch) namePatterns() []pattern {
 	switch {
 	case s.each.isSet():
+		// The pattern came from --each, or from splitting the sample into several mappings.
 		return []pattern{s.each}
 	case s.source == rows.Hash:
 		return s.hashPatterns()
@@ -135,7 +136,9 @@ func anyNameMatchesColumn(names []string, t *table) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return len(closestTo(name, t.columns)) > 0 })
 }
 
-// payloads returns the strings that may hold several values, as in {"id":7,"views":42} or 7|42.
+// payloads returns the strings that may hold several values, as in {"id":7,"views":42} or 7|42. They are the
+// members of a set or sorted set, and the values of other types. It returns nil if they aren't to be split, as when
+// a set or hash is read as a whole (names is unset), or a list is copied to a new table.
 func (s layoutSearch) payloads(names pattern) []string {
 	copiesToNewTable := !s.request.As.takes() && s.isForNewTable()
 	switch {
@@ -174,7 +177,8 @@ func (s layoutSearch) jsonLayouts(names pattern, payloads []string) []layout {
 	return layouts
 }
 
-// delimitedLayout returns the layout that splits list elements or hash values such as 7|42 into parts.
+// delimitedLayout returns the layout that splits list elements or hash values such as 7|42 into parts. A separator
+// alone is not enough: the first payload must also have a part that is a number.
 func (s layoutSearch) delimitedLayout(names pattern, payloads []string) (layout, bool) {
 	hasElements := s.source == rows.List || (s.source == rows.Hash && names.isSet())
 	if !hasElements || areObjects(payloads) || s.request.mapsWholeValue() {

@@ -36,8 +36,9 @@ func askAboutIgnored(f facts, key rowKey, columns []column, write string) choice
 func listIgnoredPieces(f facts, key rowKey, columns []column, write string) []*piece {
 	var ignored []*piece
 
-	// Fields and values count, unless they stay in Redis and the mapping only updates rows.
-	if write != update || f.losesFields() {
+	// Include fields and values if the mapping can insert rows, or if take would remove unmapped fields from Redis.
+	insertsRows := write != update
+	if insertsRows || f.losesFields() {
 		for _, p := range listUnusedPieces(f, key, columns) {
 			if !p.isPartOfName() {
 				ignored = append(ignored, p)
@@ -45,7 +46,7 @@ func listIgnoredPieces(f facts, key rowKey, columns []column, write string) []*p
 		}
 	}
 
-	// Parts of names count, unless they are numbers.
+	// Include the parts of names that are not numbers, such as "like" in post:7:like.
 	for _, p := range key.ignoredParts(f.parts) {
 		if !usesPiece(columns, p) && !p.allMatch(sample.Digits) {
 			ignored = append(ignored, p)
@@ -58,7 +59,7 @@ func listIgnoredPieces(f facts, key rowKey, columns []column, write string) []*p
 // the whole entry, the JSON array that it is in, and an element's ID, such as a list position.
 func listUnusedPieces(f facts, key rowKey, columns []column) []*piece {
 	mapped := slices.Concat(key.columns, columns)
-	enclosingArray := rows.OuterPrefix + f.path
+	enclosingArray := rows.OuterPrefix + f.path // such as "$.items"
 	return lists.Filter(listValues(f, key), func(p *piece) bool {
 		if p == f.whole || p.name == enclosingArray || p.origin == elementID {
 			return false
@@ -91,7 +92,8 @@ func (d *reading) mayBeAction(p *piece, mapped []column) bool {
 		return true
 	}
 
-	// For rows such as likes, even a constant field counts. The old job may have just consumed every "unlike".
+	// If the rows hold only IDs and times, as likes do, even a field with one value may be an action. The sample may
+	// lack "unlike" only because the application's existing flush code has just consumed those entries.
 	isConstantField := p.isField() && len(lists.Distinct(p.values)) == 1
 	if isConstantField && receiveOnlyIDsAndTimes(mapped) {
 		return true
@@ -119,7 +121,7 @@ func (d *reading) dividesIntoFewKinds(p *piece) bool {
 		return false
 	}
 
-	// A very small number always counts as few. A larger one does only if the values repeat.
+	// Up to equalByChance kinds are always few. Up to sample.FewWords are few if they occur at least twice on average.
 	if kinds <= equalByChance {
 		return true
 	}

@@ -126,6 +126,7 @@ func (l *Ledger) forgetLostKeys(ctx context.Context, mappingName string, keys []
 			lost = append(lost, Digest{Key: key, Sum: SumForget})
 		}
 	}
+	// Recording SumForget deletes a digest without marking its key as dirty.
 	_, err := l.RecordScanned(ctx, mappingName, lost)
 	return err
 }

@@ -10,15 +10,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A record has the meanings that a job has worked with, the newest last. It keeps those of removed mappings,
-// because their keys may get a mapping again. Its methods do no I/O.
+// A record has the meanings that a job has run with, in the order they were added. It keeps those of removed
+// mappings, because their keys may get a mapping again. Its methods do no I/O.
 type record []Meaning
 
 // maxFormer is how many meanings of removed mappings a record keeps.
 const maxFormer = 50
 
-// removedScope replaces Meaning.DeleteScope when a mapping is removed. Redis and the table may then drift apart.
-// Because this value matches no real one, the mapping's deletions are checked again if it is added back.
+// removedScope is the Meaning.DeleteScope of a removed mapping that deleted rows along with their entries.
+//
+// A real scope identifies the table and primary key of those rows. This one matches none, so the deletions are checked
+// again if the mapping is added back. Redis and the table may have drifted apart in the meantime.
 const removedScope = "former"
 
 // isRemoved reports whether the mapping of a recorded meaning has been removed from the config.
@@ -57,15 +59,15 @@ func DescribeWanted(routes route.Routes) string { return newRecord(routes).finge
 
 // RestoreRecord records the meanings of the given mappings during a load. It does nothing unless the job is
 // halted and Redis has lost its record.
-func RestoreRecord(ctx context.Context, records *ledger.Ledger, routes route.Routes) error {
-	c, err := records.ReadControl(ctx)
+func RestoreRecord(ctx context.Context, jobLedger *ledger.Ledger, routes route.Routes) error {
+	c, err := jobLedger.ReadControl(ctx)
 	if err != nil {
 		return err
 	}
 	if !c.IsHalted() || len(readRecord(c, routes)) > 0 {
 		return nil
 	}
-	_, err = records.RecordReview(ctx, c, ledger.Review{Meanings: newRecord(routes).encode()})
+	_, err = jobLedger.RecordReview(ctx, c, ledger.Review{Meanings: newRecord(routes).encode()})
 	return err
 }
 
@@ -133,6 +135,8 @@ func (rec record) updated(routes route.Routes, active []Meaning) record {
 	for _, m := range active {
 		rec = rec.with(m)
 	}
+
+	// Repeat both steps, because the loop may have replaced meanings or made the record too long.
 	return rec.renamedFor(routes).trimmed(len(routes))
 }
 
@@ -153,7 +157,8 @@ func (m *Meaning) supersedes(old Meaning) bool {
 		return false
 	}
 	coversKeys := m.parseKeys().Covers(old.parseKeys())
-	return coversKeys && m.Names == old.Names && m.sharesKeysWith(old)
+	hasSameEntryPattern := m.Names == old.Names
+	return coversKeys && hasSameEntryPattern && m.sharesKeysWith(old)
 }
 
 // renamedFor returns a copy of the record in which each meaning has its mapping's current name, or is marked as

@@ -57,6 +57,7 @@ func (m *Mapper) encodeCarriers(column int, consumed []string) []string {
 }
 
 // encodeOwnField returns the position of the column's field, and that of its quoted form if the mapper reads one.
+// The quoted form is the field's name in double quotes, as a JSON serializer writes it.
 func (m *Mapper) encodeOwnField(c *resolvedColumn, consumed []string) string {
 	encoded := strconv.Itoa(luaIndex(consumed, c.Field))
 	if quoted, ok := m.quotedField(c.index); ok {
@@ -72,7 +73,9 @@ func luaIndex(fields []string, name string) int { return slices.Index(fields, na
 // carrier is consumed even if the path is missing, so that the value gets parked.
 func (m *Mapper) isArrayColumn(column int) bool { return m.expandsArray() && column == m.Width() }
 
-// takesCarrier predicts, for a dry run, whether carriers.lua would consume or report the carrier Fields[field].
+// takesCarrier predicts, for a dry run, whether carriers.lua would consume the carrier Fields[field], or reject the
+// hash because that carrier seems to hold a value in a format other than JSON. A column doesn't need its carriers if
+// the hash has a field with its full name, such as "data.sku".
 func (m *Mapper) takesCarrier(it *Item, field int) bool {
 	for _, column := range m.fieldColumns {
 		c := &m.columns[column]
@@ -100,8 +103,9 @@ func (c *resolvedColumn) carrierAt(field int) (*carrier, bool) {
 // needsCarrier reports whether candidate holds the column's value, or seems to hold it in an unreadable format.
 func (m *Mapper) needsCarrier(it *Item, column int, candidate *carrier) bool {
 	text, _ := m.fieldOf(it, candidate.field)
-	member := candidate.firstMember()
+	member := candidate.firstMember() // "item" for the path item.sku
 
+	// A column can have several carriers, such as "a" and "a.b" for a.b.c. It reads only the first that has JSON.
 	chosen, hasJSON := m.findCarrier(it, &m.columns[column])
 	if !hasJSON {
 		// The value may still be there in another format, such as that of PHP's serializer.
@@ -113,7 +117,8 @@ func (m *Mapper) needsCarrier(it *Item, column int, candidate *carrier) bool {
 	}
 
 	raw, _ := chosen.readPath(text, m.quoting)
-	if raw != "" || m.isArrayColumn(column) {
+	hasPath := raw != ""
+	if hasPath || m.isArrayColumn(column) {
 		return true
 	}
 

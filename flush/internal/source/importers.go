@@ -13,7 +13,8 @@ import (
 // While a slot migrates, its owner redirects requests for missing keys to the receiving node. A made-up key
 // in that slot (a routing key) is therefore the way to reach an importer.
 
-// importerCache holds the result of findImporters for one fingerprint.
+// importerCache holds the result of findImporters for one fingerprint. A fingerprint consists of the cluster's slot
+// ranges, and each primary's run ID and counts of commands that move keys.
 type importerCache struct {
 	fingerprint *fingerprint
 	keys        []string

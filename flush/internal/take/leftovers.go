@@ -60,10 +60,12 @@ func (c *Consumer) findLeftovers(logs []slotLog, control ledger.Control) []lefto
 		for _, id := range unwritten {
 			// Accepting a loss of data starts a new generation. If a batch is older than that, and the
 			// checkpoint isn't in the log, the checkpoint doesn't show whether the batch was written.
+			// JudgePresence then estimates that from the times and entry counts in the batch IDs.
 			presence := flushstate.Unwritten
 			if !checkpointInLog && id.Generation() < control.Generation() {
 				lastWritten := checkpoint.BatchID()
-				presence = flushstate.JudgePresence(string(id), string(lastWritten), control.AdoptedAt())
+				switchedDatabaseAt := control.AdoptedAt()
+				presence = flushstate.JudgePresence(string(id), string(lastWritten), switchedDatabaseAt)
 			}
 			ref := ledger.StagedRef{Slot: log.slot, ID: id}
 			leftovers = append(leftovers, leftover{ref: ref, presence: presence})
@@ -83,7 +85,7 @@ func (c *Consumer) skipWritten(staged ledger.StagedRef, items []rows.Item) []row
 }
 
 // holdBackUnwritable diverts the changes of a leftover to lockkeeper_parked if they may already be written,
-// if their mapping isn't ready, or if they would overtake older entries that are still waiting.
+// if their mapping is paused or not yet checked, or if they would overtake older entries that are still waiting.
 func (c *Consumer) holdBackUnwritable(
 	ctx context.Context, b *batchBuilder, changes []batch.Change,
 	presence flushstate.Presence, waiting waitingMappings,
@@ -102,6 +104,7 @@ func (c *Consumer) holdBackUnwritable(
 		case !ready || waiting.forResume[mapping]:
 			change.AwaitMapping()
 		case waiting.forRow[mapping] && change.IsForTable():
+			// IsForTable excludes a change that is already being parked or dropped, which keeps that outcome.
 			change.AwaitRow()
 		}
 	}
