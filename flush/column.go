@@ -131,6 +131,7 @@ func (c *Column) usesClock() bool {
 }
 
 // isGenerated reports whether the worker, and not the application, is meant to fill the column.
+// If Field is set, the application is expected to supply the value, and a default of Now is only a fallback.
 func (c *Column) isGenerated() bool { return c.Constant != nil || (c.Field == "" && c.usesClock()) }
 
 // isGeneratedTime reports whether the worker is meant to fill the column with the current time.
@@ -161,6 +162,9 @@ func (c *Column) storedZone() *time.Location {
 // tableColumn returns a validated column, as the database sees it.
 func (c *Column) tableColumn() dialect.Column {
 	t := c.tableType()
+
+	// A time that the application writes as text may omit its zone. A Unix time needs none.
+	mayLackZone := t.Unit == value.RFC3339 && !c.isGenerated()
 	column := dialect.Column{
 		Name:            c.Name,
 		Type:            t,
@@ -169,10 +173,11 @@ func (c *Column) tableColumn() dialect.Column {
 		HasDefault:      c.Default != nil,
 		StoredIn:        c.storedZone(),
 		NamesStoredZone: c.StoredIn != "",
-		AssumesUTC:      c.Zone == "" && t.Unit == value.RFC3339 && !c.isGenerated(),
+		AssumesUTC:      c.Zone == "" && mayLackZone,
 	}
 	if c.isGeneratedTime() && c.Zone != "UTC" {
 		// Zone has no effect on a timestamp from the worker's clock. Record it, so that a warning can suggest stored_in.
+		// "UTC" needs no warning, because times are stored in UTC by default.
 		column.IneffectiveZone = c.Zone
 	}
 	return column

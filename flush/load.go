@@ -232,6 +232,7 @@ func (e *Engine) checkWorkers(ctx context.Context) error {
 	// Status can return the workers along with an error.
 	status, statusErr := e.Status(ctx)
 	for _, m := range status.Members {
+		// status.Config identifies this engine's own config.
 		if m.isAlive() && m.Config != status.Config {
 			return fmt.Errorf("%w: load with the mappings of %s, or stop that process first",
 				ErrOtherMappings, m.Label)

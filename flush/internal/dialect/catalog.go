@@ -17,10 +17,10 @@ type tableInfo struct {
 	limits     statementLimits // set by plan.withLimits
 
 	// These are known after readCatalog.
-	readAt      time.Time    // zero while the table has not been found
-	dbColumns   []columnInfo // empty if there is no such table
-	isVersioned bool         // the table has VersionColumn
-	traits      map[trait][]string
+	readAt      time.Time          // zero while the table has not been found
+	dbColumns   []columnInfo       // empty if there is no such table
+	isVersioned bool               // the table has VersionColumn
+	traits      map[trait][]string // the details of each trait, such as the name of the auto-increment column
 	localZone   localZone
 	references  []reference // the foreign keys; only loaded if the flush must lock their parent rows itself
 
@@ -71,7 +71,9 @@ func newTableInfo(s server, t *Table) *tableInfo {
 	if schema, name, hasSchema := strings.Cut(t.Name, "."); hasSchema {
 		info.quotedName = s.quote(schema) + "." + s.quote(name)
 	}
-	info.isVersioned = !t.KeepsRows // a guess, until the database is asked
+
+	// Until the catalog is read, assume that a table has VersionColumn if its rows are deleted with their Redis keys.
+	info.isVersioned = !t.KeepsRows
 	return info
 }
 
@@ -118,8 +120,8 @@ func (info *tableInfo) readConstraintsForWrites(ctx context.Context, q Queryer) 
 		}
 	}
 
-	// If writes always wait for locks, the rows that they need are first locked with a SELECT. That includes
-	// the rows that foreign keys refer to.
+	// The flush avoids waiting for the application's row locks. On a server where a write always waits for them, it
+	// first locks the rows with a SELECT, which needn't wait. That includes the rows that foreign keys refer to.
 	if info.server.writesWait() {
 		references, err := info.readReferences(ctx, q)
 		if err != nil {
@@ -205,10 +207,12 @@ func (info *tableInfo) unmappedRequiredColumns() []columnInfo {
 // with VersionColumn doesn't, because workers of all releases must write it identically.
 func (info *tableInfo) followsApplication() bool { return !info.table.IsMirror() || !info.isVersioned }
 
-// usesApplicationFormat reports whether a column's values are written in the format that web frameworks use.
+// usesApplicationFormat reports whether a column's values are written in the format that web frameworks use, such
+// as a UUID as 32 hex digits. inKey says whether the column is part of the mapping's key.
 func (info *tableInfo) usesApplicationFormat(inKey bool) bool {
-	// A mirror's keys are also read without the other columns, so their format must not depend on those.
-	// Table.IsMirror does depend on them, so it can't be used for a key column.
+	// A key must have the same format whether it is read alone or with the other mapped columns. Table.IsMirror, and
+	// thus followsApplication, depends on those columns. For a key column, any versioned table whose rows are deleted
+	// with their Redis keys is therefore treated as a mirror.
 	mayBeVersionedMirror := info.isVersioned && !info.table.KeepsRows
 	if inKey && mayBeVersionedMirror {
 		return false

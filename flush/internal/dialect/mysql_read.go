@@ -10,7 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// readSQL returns a query for the rows of the given number of parents.
+// readSQL returns a query for the rows of the given number of parents. Its arguments are width key values for each
+// parent and then, if excludesVersion is set, a version whose rows the query omits.
 func (s mysql) readSQL(p *plan, width, parents int, excludesVersion bool) string {
 	columns := commaList(s.selectedColumns(p))
 	return s.statementPrefix(p, "SELECT") + columns + " " + p.fromParents(width, parents, excludesVersion)
@@ -25,20 +26,24 @@ func (s mysql) selectedColumns(p *plan) []string {
 	return expressions
 }
 
+// selectExpression returns the SQL that reads column i.
 func (s mysql) selectExpression(p *plan, i int) string {
 	column := p.quotedColumns[i]
 	codec := s.codecOf(p, i)
 	kind := p.columns[i].Type.Kind
 
-	// Adding 0 makes the server return a number instead of a label or bit string.
-	if codec.form == asNumber || (codec.byOrdinal && kind.IsNumber()) {
+	// Adding 0 makes the server return a number instead of a label or bit string. asNumber marks the BIT, SET and
+	// FLOAT columns that need this, and byOrdinal those in which a number means an ENUM ordinal or a SET bitmask.
+	readsOrdinal := codec.byOrdinal && kind.IsNumber()
+	if codec.form == asNumber || readsOrdinal {
 		return column + " + 0"
 	}
 
 	// Casting to BINARY protects dates from conversion by the driver, and text from conversion to the session's
-	// character set.
+	// character set, which is narrow if it isn't utf8mb4.
+	storesDates := p.codecs[i].enforced.hasDate()
 	mayLoseCharacters := s.session.narrowCharset && (kind == value.Text || kind == value.JSON)
-	if p.codecs[i].enforced.hasDate() || mayLoseCharacters {
+	if storesDates || mayLoseCharacters {
 		return "CAST(CONVERT(" + column + " USING utf8mb4) AS BINARY)"
 	}
 	return column
@@ -106,7 +111,7 @@ func (s mysql) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 	converted := "CONVERT(k USING " + charset + ")"
 
 	// CONVERT turns unsupported characters into question marks, so values that it alters are kept apart from those
-	// that it doesn't.
+	// that it doesn't. Otherwise, an emoji would equal a real "?" in latin1.
 	lossless := "HEX(CONVERT(" + converted + " USING utf8mb4)) = HEX(k)"
 	return keyList{
 		query:       strings.Join(selects, " UNION ALL "),

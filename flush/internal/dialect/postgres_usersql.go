@@ -14,20 +14,26 @@ import (
 
 // User SQL runs on PostgreSQL in two stages. bindStatements finds a cast for each parameter with which the server
 // accepts the statements. run then sends them row by row, or wraps them in a PL/pgSQL loop for a large batch.
+//
+// A prepared statement keeps its parameter types when a column is altered, so a cached one can be stale. Each statement
+// therefore ends with a tag, a SQL comment that makes caches treat it as new. The tag is normally random. Behind a
+// pooler such as PgBouncer, whose cache random tags would flood, it is a hash of the schema instead. In that case,
+// checkSchema fails the batch if the schema changed while the statements ran.
 
 // A postgresBinding has the user's statements with a cast for each parameter.
 type postgresBinding struct {
 	postgres
 	user  *Statements
-	tag   tag          // the SQL comment that identifies the statements to caches: random, or a hash of the schema
+	tag   tag
 	texts []string     // the SQL of each statement, including its casts
-	casts []castChoice // by statement
+	casts []castChoice // casts[i][n] is the cast for parameter n of statement i, such as "::bigint", or noCast
 
-	// loop caches the result of buildLoop. It is only set if every parameter has a cast, because an inferred type
+	// loop caches the PL/pgSQL loop. It is only set if every parameter has a cast, because an inferred type
 	// can change when a table is altered.
 	loop atomic.Pointer[string]
 }
 
+// bindStatements chooses the tag and the casts. last is the previous binding of the same statements, or nil.
 func (s postgres) bindStatements(
 	ctx context.Context, tx preparer, user *Statements, last binding,
 ) (_ binding, err error) {
@@ -57,7 +63,8 @@ var (
 )
 
 // probe checks the privileges for statement i. EXPLAIN checks those on tables and functions. Those on sequences
-// and procedures are only enforced at run time, so they are queried separately.
+// and procedures are only enforced at run time, so they are queried separately. probe also rejects a write to a
+// foreign table.
 func (b *postgresBinding) probe(ctx context.Context, tx preparer, i int) error {
 	if procedure, isCall := procedureCalledBy(b.user.parsed[i]); isCall {
 		return b.checkProcedurePrivilege(ctx, tx, procedure)
@@ -121,6 +128,7 @@ func (b *postgresBinding) readPlan(ctx context.Context, tx Queryer, i int) (stri
 	if !rejectsNull {
 		return "", err
 	}
+	// The statement may still work with real values, but the error has aborted the transaction.
 	_, err = tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_plan")
 	return "", err
 }

@@ -34,7 +34,7 @@ func findUsedParameters(texts, names []string) map[string]bool {
 	for _, known := range servers {
 		statements, err := usersql.Parse(&known.server.facts().syntax, texts, names)
 		if err != nil {
-			continue
+			continue // the statements may be written for another database
 		}
 		for _, s := range statements {
 			for _, i := range s.Params {

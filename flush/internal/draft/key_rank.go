@@ -11,7 +11,8 @@ type keyRanker struct {
 	isTableEmpty bool
 }
 
-// rank ranks a key by its names and matched rows. Each score only breaks ties among the earlier ones.
+// rank scores a key by its names and by whether the sampled entries find rows with it. Higher is better, and each
+// score only breaks ties among the earlier ones.
 //
 // Small numbers match in many columns, so the number of matches is ignored. Text IDs rarely match by chance,
 // so a match on those counts most.
@@ -26,11 +27,11 @@ func (r keyRanker) rank(key rowKey) []int {
 	hasTextIDs := slices.ContainsFunc(key.columns, column.hasTextIDs)
 	return []int{
 		oneIf(matchesRows && hasTextIDs),
-		oneIf(key.hasSimilarTotals),
+		oneIf(key.hasSimilarTotals), // the rows hold about the same totals as Redis
 		nameScore,
 		oneIf(matchesRows),
-		-len(key.ignoredParts(f.parts)), // fewer is better
-		oneIf(!matchesRows && f.table.isUnique(key.columns)),
+		-len(key.ignoredParts(f.parts)),                      // fewer is better
+		oneIf(!matchesRows && f.table.isUnique(key.columns)), // without matches to go by, prefer a unique index
 		r.scoreIDOrder(key),
 	}
 }
@@ -53,19 +54,21 @@ func (r keyRanker) scoreIDOrder(key rowKey) int {
 	return score
 }
 
-// scoreKeyName rates how strongly the names in Redis point to one column of a key.
+// scoreKeyName rates how strongly the names in Redis point to one column of a key. The column is filled from the
+// clock, a constant, or the piece c.from.
 func scoreKeyName(f facts, key rowKey, c column) int {
 	const none, weak, strong = 0, 1, 2
 	switch {
 	case c.isFromClock():
 		return weak
 	case c.isConstant():
+		// The Redis key pattern may mention the constant, as post:{id}:likes does for "Post".
 		if hasAny(f.keyWords(), stems(c.constant)) {
 			return strong
 		}
 		return none
 	case len(key.columns) > 1 && isColumnOfMembers(f, c):
-		if c.from.origin == partOfEntryName {
+		if getsMembers := c.from.origin == partOfEntryName; getsMembers {
 			return strong
 		}
 		return none
@@ -103,8 +106,8 @@ func refersToAny(columnName string, entities []string) bool {
 	return isReference(columnName) && slices.Contains(entities, stems(columnName)[0])
 }
 
-// mayMissRow reports whether the names in Redis hold information that the key doesn't use: an ignored part, or a word
-// that refers to another foreign key column.
+// mayMissRow reports whether the key may select the wrong row, because the names in Redis hold information that it
+// doesn't use: an ignored part, or a word that refers to a foreign key column outside the key.
 func mayMissRow(f facts, key rowKey) bool {
 	ignored := key.ignoredParts(f.parts)
 	for _, c := range f.table.freeColumns(key.columns) {
@@ -118,6 +121,7 @@ func mayMissRow(f facts, key rowKey) bool {
 			return true
 		}
 	}
+	// If the key uses the 7 in stats:7:42 and no name supports that, the ID could just as well be the 42.
 	return reliesOnUnnamedPart(f, key) && ignoresPossibleID(f, key)
 }
 

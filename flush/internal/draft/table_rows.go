@@ -98,6 +98,8 @@ func (c column) cellsByEntry(entryCount int) []any {
 		}
 		return cells
 	}
+
+	// Any other column gets a constant or the current time.
 	for i := range cells {
 		if c.isConstant() {
 			cells[i] = c.constant
@@ -118,7 +120,7 @@ func (t *table) toDialect(key, others []column) *dialect.Table {
 	converted := &dialect.Table{
 		Name:        t.name,
 		ParentWidth: len(key), // rows are looked up by all of the key's columns
-		KeepsRows:   true,
+		KeepsRows:   true,     // with Insert, this allows a table without a key
 		Write:       dialect.Update,
 	}
 	// An update needs both a row key and a column to set.
@@ -161,16 +163,17 @@ func (t *table) compareWithAnyRows(ctx context.Context, c column) []comparison {
 	if err != nil {
 		return nil
 	}
-	stored := t.listStored(ctx, []column{c}, maxOffers)
+	const maxValues = maxOffers
+	stored := t.listStored(ctx, []column{c}, maxValues)
 	return lists.Map(stored, func(row []any) comparison { return compareCells("", sent, row[0]) })
 }
 
-// listStored returns the key columns of up to limit rows, omitting rows with a NULL in them. It returns none
-// after an error.
-func (t *table) listStored(ctx context.Context, key []column, limit int) [][]any {
+// listStored returns up to limit distinct combinations of the columns' stored values, omitting those with a NULL. It
+// returns none after an error. Tables.Keys does the reading, but the columns needn't be a real key of the table.
+func (t *table) listStored(ctx context.Context, columns []column, limit int) [][]any {
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()
-	stored, _ := t.db.Tables.Keys(ctx, t.db.Pool, t.toDialect(key, nil), nil, limit)
+	stored, _ := t.db.Tables.Keys(ctx, t.db.Pool, t.toDialect(columns, nil), nil, limit)
 	return lists.Filter(stored, func(row []any) bool { return !slices.Contains(row, nil) })
 }
 
@@ -199,7 +202,7 @@ func (t *table) isEmpty(ctx context.Context) bool {
 	return !t.hasMoreRows(ctx, []column{probe}, 0)
 }
 
-// hasMoreRows reports whether the table may have more than n values of a key. After an error, it assumes so.
+// hasMoreRows reports whether the table may have more than n distinct values of a key. After an error, it assumes so.
 func (t *table) hasMoreRows(ctx context.Context, key []column, n int) bool {
 	ctx, cancel := context.WithTimeout(ctx, maxCompareTime)
 	defer cancel()

@@ -70,6 +70,7 @@ func matchesExample(p *rows.Pattern, example string) bool {
 // readsNameOf reports whether m reads any hash field or member that other reads. If other has no fixed list
 // of fields, an example name is generated from its pattern.
 func (m *Meaning) readsNameOf(other *Meaning) bool {
+	// A take mapping can remove more from a hash than its Fields. AlsoTaken lists the rest.
 	names := slices.Concat(other.Fields, other.AlsoTaken)
 	if names == nil {
 		names = []string{exampleOf(other.parseNames())}
@@ -106,11 +107,13 @@ func isValidPart(part, typeName string) bool {
 	if err != nil {
 		return true
 	}
+
+	// Unwrap removes what a serializer added, such as quotes. A non-nil Calendar also accepts dates such as 2026/12/25.
 	_, err = columnType.Convert(rows.Unwrap(part), value.Rules{Calendar: &value.Calendar{}})
 	return err == nil
 }
 
-// withoutUnopenedCarriers returns a copy of m that doesn't claim fields that it may never consume.
+// withoutUnopenedCarriers returns a copy of m whose AlsoTaken omits the fields that it may never consume.
 //
 // A column that reads "views.today" means either a field of that name, or a path into JSON in the field "views",
 // which is called its carrier. Until the mapping has read (opened) such JSON, the copy assumes the former.
@@ -156,7 +159,7 @@ func parseStoredPattern(text string) *rows.Pattern {
 // parseNames parses the pattern for field or member names. If it is missing or corrupt, the result matches
 // every name.
 func (m *Meaning) parseNames() *rows.Pattern {
-	const isValue = false
+	const isValue = false // patterns for values have different rules for colons
 	p, _ := rows.ParseItemPattern(m.Names, isValue)
 	return cmp.Or(p, anyName)
 }

@@ -20,6 +20,7 @@ func (v *preview) addWholeKey(r *route.Route, key *batch.DirtyKey, val *rows.Val
 	case r.Take && val.Type == r.Mapper.Type:
 		v.addTaken(r, r.Mapper.ItemOf(key.Key, val))
 	case val.Exists():
+		// This covers mappings without take, and parks a Redis key of the wrong type for any mapping.
 		v.AddValue(r, *key, val)
 	}
 }
@@ -44,9 +45,10 @@ func (v *preview) addPageItem(r *route.Route, redisKey string, item *rows.Item) 
 			v.AddItem(writer, batch.DirtyKey{Mark: mark}, item, batch.EntryName(item))
 			return
 		}
-		// No mapping accepts the name. TakerOf rejects it too, and supplies the reason.
 	}
 
+	// TakerOf finds the mapping that consumes the item. Without take, this point is reached only if no mapping accepts
+	// the name. TakerOf then rejects it too, and is called just for the reason.
 	taker, rejection := r.TakerOf(item.Name)
 	switch {
 	case rejection == nil:
@@ -67,11 +69,12 @@ func (v *preview) addTaken(r *route.Route, item *rows.Item) {
 		return
 	}
 
-	// A mapping that keeps its Redis keys resets the counters that it consumes, so 0 means nothing is pending.
+	// With KeepsKeys, a consumed counter is reset instead of deleted, so 0 means that nothing is pending.
 	if r.Mapper.KeepsKeys {
 		isNonzero, bad := r.Mapper.HasNonzeroCounter(item)
 		if bad != nil {
 			v.parkKey(r, item.Key, bad)
+			return
 		}
 		if !isNonzero {
 			return
@@ -126,7 +129,7 @@ func plannedParking(c *batch.Change, bad *rows.BadValue) batch.Parking {
 		Column:  bad.Column,
 		Reason:  bad.Reason,
 	})
-	// An entry has no ID until it is consumed.
+	// An entry has no ID until it is consumed, so clear the one that ParkingOf has filled in.
 	p.Entry = ""
 	return p
 }

@@ -34,7 +34,8 @@ type UnmatchedKeys struct {
 }
 
 // NewUnmatchedKeys returns a collector for counted, a subset of candidates. Each key is attributed to the
-// candidate with the longest matching prefix, so that separate scans don't count it twice.
+// candidate with the longest matching prefix, so that separate scans don't count it twice. For example, a scan for
+// user:{id} also finds user:archive:7:x, but leaves it to the candidate user:archive:{id}.
 func NewUnmatchedKeys(candidates, counted Routes) *UnmatchedKeys {
 	searchable := candidates.Filter((*Route).hasSearchablePrefix)
 	slices.SortStableFunc(searchable, longestPrefixFirst)

@@ -116,7 +116,8 @@ func (t *pathTree) lastReached(path string, reached []string) (raw, rest string)
 // unwrapContainer removes the two wrappings that can hide members: a JSON string, and Jackson's class name.
 func (q Quoting) unwrapContainer(raw string) string { return q.openObject(q.openString(raw)) }
 
-// openObject returns the object in Jackson's [class, object], and other valid JSON unchanged.
+// openObject returns the object in Jackson's [class, object], and other valid JSON unchanged. With Verbatim, which
+// turns unwrapping off, it always returns raw.
 func (q Quoting) openObject(raw string) string {
 	if inner := removeClass(raw); q != Verbatim && inner[0] == '{' {
 		return inner

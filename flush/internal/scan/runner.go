@@ -29,7 +29,7 @@ type Runner struct {
 // Start starts the dispatcher and the follower in the background. Each mapping is due immediately, because the
 // previous active worker may have missed a scan. stop cancels all goroutines, and waits for them.
 func (rn *Runner) Start(ctx context.Context) (stop func()) {
-	follower := newFollower(rn)
+	follower := newFollower(rn) // nil if no mapping uses change capture
 	rn.scanners = newScanners(rn, follower)
 	d := &dispatcher{
 		runner:    rn,
@@ -51,7 +51,8 @@ func (rn *Runner) Start(ctx context.Context) (stop func()) {
 	}
 }
 
-// scan runs the kind of scan that an assignment needs, and returns one mappingScan for each mapping that is due.
+// scan carries out an assignment, the dispatcher's order to scan the mappings in a.due. It returns one mappingScan for
+// each of them. a.finder supplies the key names from a walk, and is nil if only a Changed set needs to be read.
 func (rn *Runner) scan(ctx context.Context, a *assignment) Scans {
 	// A mapping with a Changed set or Take is always alone in its assignment.
 	first := a.due[0]
@@ -80,7 +81,7 @@ func (rn *Runner) scan(ctx context.Context, a *assignment) Scans {
 
 // scanDigests compares the keys of an assignment with their digests.
 func (rn *Runner) scanDigests(ctx context.Context, a *assignment) Scans {
-	// A keyFinder never starts over, so it has no use for the restart callback.
+	// scanRoutes passes a callback for walks that start over. It is ignored, because a.finder never does.
 	visitKeys := func(ctx context.Context, _ func() error, visit job.Visit) error {
 		return a.finder.visitKeys(ctx, visit)
 	}
@@ -98,7 +99,8 @@ func (rn *Runner) addWalkStats(ctx context.Context, a *assignment, scans Scans) 
 	for i := range scans {
 		scan := &scans[i]
 
-		// walked and waited are parts of Took. They need a cap because a shared walk can begin before this scan does.
+		// The time spent walking and the time spent waiting for the database must not add up to more than the scan
+		// took. Without a cap they could, because a shared walk can begin before this scan does.
 		scan.walked = min(walk.took, scan.result.Took)
 		scan.waited = min(scan.waited, scan.result.Took-scan.walked)
 
