@@ -39,6 +39,9 @@ func exportPauses(stored map[string]ledger.Pause) []Pause {
 	var pauses []Pause
 	for _, name := range slices.Sorted(maps.Keys(stored)) {
 		p := stored[name]
+
+		// Change identifies the config change that awaits confirmation. A worker sets such a pause, but stores it
+		// without Auto, because earlier releases end automatic pauses on any config change.
 		changesMeaning := p.Change != ""
 		pauses = append(pauses, Pause{
 			Table:          name,
@@ -62,6 +65,7 @@ func (e *Engine) PreviewPauses(ctx context.Context) ([]Pause, error) {
 	return e.previewPauses(ctx, e.sink)
 }
 
+// previewPauses takes the database as a parameter, because Plan supplies its own.
 func (e *Engine) previewPauses(ctx context.Context, db resolvedSink) ([]Pause, error) {
 	c, err := e.job.Ledger.ReadControl(ctx)
 	if err != nil {

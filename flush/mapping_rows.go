@@ -14,9 +14,14 @@ import (
 //	hash "player:{id}"              id                   the Redis key's one row
 //	set "tags:{id}"                 id, member           all rows of the Redis key
 //	hash "cart:{user}" with Each    user, product        the row of one entry (here, a hash field)
+//
+// Mapping.Keys is the pattern of the Redis keys, whereas Mapping.Key lists primary key columns.
 
 // hasExactKey reports whether Redis key names and values of Mapping.Key correspond one to one, so that each can
 // be derived from the other. That is true of the first two cases above: player:7 has the row whose id is 7.
+//
+// The rows of an exact key are written together, as a copy of the Redis key. Mappings that write entry by entry
+// (Each or Take), or through custom SQL or a Func, therefore never have one.
 func (m *Mapping) hasExactKey() bool {
 	pattern, err := rows.ParsePattern(m.Keys)
 	if err != nil {
@@ -28,11 +33,11 @@ func (m *Mapping) hasExactKey() bool {
 	if m.hasElements() && !m.overwritesRows() {
 		return false
 	}
-	return readExactly(m.Key, pattern.Parts)
+	return columnsReadExactly(m.Key, pattern.Parts)
 }
 
-// readExactly reports whether the columns read every one of the placeholders, and nothing else.
-func readExactly(columns []Column, placeholders []string) bool {
+// columnsReadExactly reports whether the columns read every one of the placeholders, and nothing else.
+func columnsReadExactly(columns []Column, placeholders []string) bool {
 	var fields []string
 	for _, c := range columns {
 		fields = append(fields, c.field())
@@ -101,6 +106,8 @@ func (m *Mapping) deletesEntries() bool {
 	if m.Missing != Delete || m.write() != Upsert || m.Take || m.isCustom() {
 		return false
 	}
+
+	// Even a Redis key without separate entries has several rows if Each.Path expands a JSON array or map in it.
 	hasSeveralRows := m.hasEntries() || (m.Each != nil && m.source() != Streams)
 	return hasSeveralRows && !m.hasExactKey()
 }
@@ -108,7 +115,7 @@ func (m *Mapping) deletesEntries() bool {
 // rowColumns returns the columns that identify a row, and the rest.
 func (m *Mapping) rowColumns() (primaryKey, others []Column) {
 	primaryKey = slices.Clone(m.Key)
-	others = slices.Clone(m.Values)
+	others = slices.Clone(m.Values) // a mapping with SQL or Func has Values instead of Columns
 
 	// Without Each, a column such as a set's member is listed in Columns, but completes the primary key.
 	for _, c := range m.Columns {
@@ -119,7 +126,7 @@ func (m *Mapping) rowColumns() (primaryKey, others []Column) {
 		}
 	}
 
-	// Put the owner columns first, so that a prefix of the primary key selects all rows of one Redis key.
+	// Put the columns that identify the Redis key first, so that a prefix of the primary key selects all of its rows.
 	if m.deletesEntries() {
 		entryColumns := slices.DeleteFunc(primaryKey, m.isOwnerColumn)
 		primaryKey = append(m.ownerColumns(), entryColumns...)

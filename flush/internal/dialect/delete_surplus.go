@@ -7,17 +7,21 @@ import (
 )
 
 // If the set tags:7 changes from {a, b} to {a, c}, the rows (7, a) and (7, c) are wanted, and (7, b) is surplus.
-// The wanted rows are written first, and the surplus is found by comparing primary keys afterward.
+// The surplus is found by comparing primary keys. In a versioned table, that happens after the wanted rows are
+// written, and in an unversioned table, before.
 //
 // The difficulty is that a column or trigger can reformat a key, for example by storing Ann as ann. A wanted row
 // then looks like surplus, and must not be deleted.
+//
+// findRows lets the database do the comparison, and returns the rows as they are stored. With keyPlan it reads only
+// their primary keys, and with versionPlan also their versions.
 
 // deleteSurplus deletes the rows of entries that were removed from a Redis key, such as former members of a set.
 // replaced lists the parents, and wanted lists all rows that they should keep.
 //
 // The candidates for deletion are the untouched rows: those that don't have this transaction's version, or all of the
-// parents' rows in an unversioned table. deleteSurplus returns their keys, even if a row-level security policy
-// protects one of them (ErrSkipped).
+// parents' rows in an unversioned table. deleteSurplus returns the keys of all candidates, deleted or not. It also
+// returns them with ErrSkipped, which means that a row-level security policy prevented a deletion.
 func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (untouched [][]any, err error) {
 	p := w.plan
 	untouched, err = readRows(ctx, w.tx, p.keyPlan, replaced, w.version, math.MaxInt)
@@ -33,7 +37,8 @@ func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (u
 		return nil, err
 	}
 
-	// If every row with an old version is surplus, deleting by parent is equivalent, and faster.
+	// deleteRows spares the rows that have this transaction's version. If all others are surplus, it can therefore
+	// delete by parent, which is faster. Its last argument is the number of deletions to expect.
 	if p.isVersioned && len(surplus) == len(untouched) {
 		return untouched, w.deleteRows(ctx, replaced, len(surplus))
 	}
@@ -43,8 +48,8 @@ func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (u
 	return untouched, w.deleteRows(ctx, surplus, len(surplus))
 }
 
-// findSurplus returns the untouched keys that match no wanted row. Keys that differ in Go are compared again by the
-// database, because a column may reformat them.
+// findSurplus returns the untouched keys that match no wanted row. It compares the keys in memory first, and
+// asks the database only if a wanted row could still be mistaken for surplus.
 func (w *writer) findSurplus(ctx context.Context, untouched, wanted [][]any) ([][]any, error) {
 	candidates := w.plan.withoutKeysOf(untouched, wanted)
 	if len(candidates) == 0 {
@@ -65,7 +70,7 @@ func (w *writer) findSurplus(ctx context.Context, untouched, wanted [][]any) ([]
 }
 
 // withoutReformattedRows omits the candidates that are wanted rows whose key is stored in another format. It
-// finds them by looking up unmatched, the wanted rows whose keys equal none of the stored keys in Go.
+// finds them by looking up unmatched, the wanted rows whose keys matched no stored key in memory.
 func (w *writer) withoutReformattedRows(ctx context.Context, candidates, unmatched [][]any) ([][]any, error) {
 	stored, err := w.findRows(ctx, w.plan.keyPlan, unmatched)
 	if err != nil {
@@ -119,6 +124,7 @@ func (w *writer) withoutNormalizedRows(ctx context.Context, surplus, notFound []
 		return nil, err
 	}
 
+	// Undo the trial by returning to the savepoint. The nil says that no statement has failed.
 	if err := w.rollBackAttempt(ctx, nil); err != nil {
 		return nil, err
 	}

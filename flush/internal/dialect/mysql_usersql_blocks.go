@@ -20,6 +20,9 @@ import (
 // as to run.
 const maxBlockStatements = 1000
 
+// shortestLockWait asks waitSettings for the shortest lock timeouts that a statement can have.
+const shortestLockWait time.Duration = 0
+
 // supportsBlocks reports whether the user's statements can be combined into blocks.
 func (b *mysqlBinding) supportsBlocks() bool {
 	if b.isMariaDB {
@@ -96,13 +99,13 @@ func (b *mysqlBinding) buildBlock(ctx context.Context, rows int) string {
 
 	insert := b.statements[0]
 	row, _ := findValuesRow(insert.parsed) // supportsBlocks has found it
-	settings := slices.Concat(insert.settings, b.waitSettings(0))
+	settings := slices.Concat(insert.settings, b.waitSettings(shortestLockWait))
 	return b.render(row.repeat(rows), settings)
 }
 
 // buildCompoundStatement returns a block for MariaDB, which stops at the first error.
 func (b *mysqlBinding) buildCompoundStatement(ctx context.Context, rows int) string {
-	settings := b.waitSettings(0)
+	settings := b.waitSettings(shortestLockWait)
 
 	// MariaDB would keep running an abandoned block and holding its locks, so the block gets the deadline of ctx.
 	if deadline, ok := ctx.Deadline(); ok {

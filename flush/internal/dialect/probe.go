@@ -54,14 +54,15 @@ func (db *DB) explainMissingTable(ctx context.Context, q Queryer, p *plan) error
 		ErrNoTable, name, db.CreateTable(p.table))
 }
 
-// ProbeKeys returns an error if different Redis keys could share a row, whose key might then be read back in a
-// different format.
+// ProbeKeys returns an error if different Redis keys could share a row, as user:Ann and user:ann do if the key
+// column ignores case. Deleting the row for one of them would then affect both.
 func (db *DB) ProbeKeys(ctx context.Context, q Queryer, t *Table) error {
 	p, err := db.refreshPlanWithIndexes(ctx, q, t)
 	if err != nil {
 		return err
 	}
 
+	// Either a key column or an index on it may treat different values as equal.
 	errs := checkColumnTypes(p, len(t.Key))
 	errs = append(errs, p.ambiguousIndexes...)
 	return errors.Join(errs...)
@@ -87,7 +88,7 @@ func (db *DB) ProbeWrite(ctx context.Context, q Queryer, t *Table) error {
 		if err := checkSequenceAccess(p, t); err != nil {
 			return err
 		}
-		return p.schemaErr
+		return p.schemaErr // nil unless the table's definition rules out every write
 	})
 }
 
@@ -127,6 +128,7 @@ func checkSequenceAccess(p *plan, t *Table) error {
 func probeRead(ctx context.Context, q Queryer, p *plan) error {
 	names := p.insertedNames()
 	if p.table.KeepsRows {
+		// Such a mapping only needs to read the columns of its lookup, which are just the key if it only inserts.
 		names = p.lookupPlan().quotedColumns
 	}
 	if len(names) == 0 {

@@ -9,6 +9,9 @@ import (
 )
 
 // This file matches names in Redis to the names of columns, such as views to view_count.
+//
+// A plain suffix is a last word that normally leaves the meaning of a name unchanged: "total", "at", or one of the
+// count suffixes "count", "cnt" and "num".
 
 // How closely two names agree, from least to most.
 const (
@@ -40,10 +43,11 @@ func compareNames(a, b string) int {
 		return otherName
 	}
 
-	// A suffix changes the meaning of a state, which is a value that can't be added up. So rating_count doesn't
-	// match rating. It does match the plural, ratings.
-	isPlural := strings.HasSuffix(a, "s") || strings.HasSuffix(b, "s")
-	if endsWithOneOf(short, states) && !isPlural {
+	// The names differ only in a plain suffix. That does change the meaning of the words in states, which name values
+	// that can't be added up: rating is a score, whereas rating_count counts scores, as the plural ratings does.
+	// short and long were made singular, so only the original names can show a plural.
+	eitherIsPlural := strings.HasSuffix(a, "s") || strings.HasSuffix(b, "s")
+	if endsWithOneOf(short, states) && !eitherIsPlural {
 		return otherName
 	}
 	return withSuffix
@@ -66,7 +70,7 @@ func addsPlainSuffix(short, long []string) bool {
 	return endsWithOneOf(long, plainSuffixes) && haveSameLetters(short, dropLastWord(long))
 }
 
-// areEquivalentNames reports whether two names differ at most in spelling and a plain suffix.
+// areEquivalentNames reports whether two names differ at most in naming style, plurals and a plain suffix.
 func areEquivalentNames(a, b string) bool { return compareNames(a, b) != otherName }
 
 // closestTo returns the columns that best match a name, ignoring naming style and simple suffixes.

@@ -24,7 +24,8 @@ type yamlWriter struct {
 	questions []string // the questions printed so far, which the command repeats in its error
 }
 
-// writeSetting prints a line according to its verdict.
+// writeSetting prints a line as an enabled setting, a commented-out suggestion or a question, depending on its
+// verdict. The best option comes first in l.options. An option's when field is the comment printed next to it.
 func (w *yamlWriter) writeSetting(indent, name string, l line[string]) {
 	switch l.verdict {
 	case active:

@@ -13,6 +13,7 @@ import (
 
 // Workers must not write while flush load is filling Redis from the database. The load therefore holds a
 // lease, stored as an ID and an expiry time in one field of the control hash.
+// The expiry is measured by the Redis server's clock (Control.now).
 
 // loadTTL is how long workers wait for a load that has stopped renewing its lease.
 const loadTTL = 30 * time.Second

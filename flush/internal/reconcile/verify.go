@@ -113,6 +113,7 @@ func (rc *Reconciler) checkRepair(ctx context.Context, routes route.Routes, opts
 		return err
 	}
 
+	// Deleting the row of a missing Redis key is only safe if no other Redis key can map to that row.
 	for _, r := range routes {
 		if opts.Deletes > 0 && r.OwnsRows {
 			if err := rc.Sink.CheckDeletes(ctx, r); err != nil {
@@ -129,6 +130,8 @@ func (rc *Reconciler) walkForVerifiers(ctx context.Context, verifiers []*verifie
 	for _, v := range verifiers {
 		routes = append(routes, v.route)
 	}
+
+	// Mappings that share their Redis keys have one reader, so a key may go to several verifiers.
 	readers := routes.Readers()
 
 	restart := func() error {
@@ -199,10 +202,10 @@ func (v *verifier) finish(ctx context.Context, progress func(share float64)) err
 	return v.verifyOrphans(ctx, progress)
 }
 
-// inFirstHalf scales the progress of a step to the range from 0% to 50%.
+// inFirstHalf scales the progress of a first step, such as the keyspace walk, to the range from 0% to 50%.
 func inFirstHalf(share float64) float64 { return share / 2 }
 
-// inSecondHalf scales the progress of a step to the range from 50% to 100%.
+// inSecondHalf scales the progress of the remaining work to the range from 50% to 100%.
 func inSecondHalf(share float64) float64 { return (1 + share) / 2 }
 
 func (v *verifier) reportProgress(share float64) {

@@ -12,6 +12,7 @@ import (
 // Mapper.Row converts an item in three steps:
 //
 //  1. convertNames fills the columns that read the item's name or a pattern part, such as 7 in player:7.
+//     An item's name is its hash field name, member, list index or stream entry ID.
 //  2. checkFieldsMatch looks for signs that the mapping doesn't match the data.
 //  3. convertValue fills the columns that read a field, a JSON path, the value or the score.
 
@@ -32,8 +33,10 @@ func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 		return mismatch
 	}
 
+	// This is the last step, so the row is complete if bad is only a warning.
 	if bad := m.convertValue(it, payload, row); bad != nil {
 		if m.hasElementColumn() {
+			// The Redis key has several rows, so say which one is affected.
 			bad.Reason = m.DescribeRow(row) + ": " + bad.Reason
 		}
 		return bad
@@ -85,12 +88,13 @@ func (m *Mapper) convertElementID(it *Item, row []any) *BadValue {
 	return nil
 }
 
-// convertValue fills the columns that convertNames does not.
-func (m *Mapper) convertValue(it *Item, payload string, row []any) (warning *BadValue) {
+// convertValue fills the columns that convertNames does not. It returns a rejection, a warning or nil.
+func (m *Mapper) convertValue(it *Item, payload string, row []any) *BadValue {
+	var jsonProblem *BadValue
 	if m.IsJSON {
-		warning = m.convertDocument(it, row)
-		if warning.IsRejected() {
-			return warning
+		jsonProblem = m.convertDocument(it, row)
+		if jsonProblem.IsRejected() {
+			return jsonProblem
 		}
 	}
 
@@ -111,7 +115,7 @@ func (m *Mapper) convertValue(it *Item, payload string, row []any) (warning *Bad
 			return c.Refuse(err)
 		}
 	}
-	return warning
+	return jsonProblem // nil, or only a warning
 }
 
 // ParentKey converts the parts of a Redis key to the values of the leading primary key columns. It returns nil unless
@@ -178,6 +182,7 @@ func (m *Mapper) convertCollection(redisKey string, v *Value, parent []any) ([][
 	// All rows share one allocation.
 	freeCells := make([]any, v.Count*width)
 
+	// fill uses up one text per element, or two in a sorted set: the member and its score.
 	remaining := v.Texts
 	for len(remaining) > 0 {
 		it := Item{Kind: v.Type, Key: redisKey}

@@ -25,7 +25,8 @@ func (m *Mapper) ItemOf(key string, v *Value) *Item {
 		if !v.Has(i) {
 			continue
 		}
-		// A field that is only a carrier stays in Redis unless a column needs it.
+		// For a column that reads "data.sku", m.Fields also lists the carrier "data". Unless a column reads "data"
+		// itself, the script consumes it only if it seems to hold the sku and the hash has no field named "data.sku".
 		if m.isOnlyCarrier(i) && !m.takesCarrier(&Item{read: v}, i) {
 			continue
 		}
@@ -36,6 +37,9 @@ func (m *Mapper) ItemOf(key string, v *Value) *Item {
 
 // TakenFields returns the distinct mapped fields of a hash, or none with ReadsAllFields. The first keyCount fields only
 // identify the row. The rest are value fields, and the script consumes a hash only if it has at least one of those.
+//
+// With KeepsKeys, the script resets counters instead of deleting fields. The counters are then the value fields, and
+// keyCount covers all other mapped fields.
 func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 	if m.KeepsKeys {
 		return m.counterFields()
@@ -58,6 +62,7 @@ func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 	fields = slices.Concat(keyFields, valueFields)
 
 	// If the application writes only primary key fields, they have to count as values, or nothing would be consumed.
+	// That includes the case where the worker generates the values of all other columns.
 	if len(valueFields) == 0 || m.allGenerated(valueColumns) {
 		return fields, 0
 	}

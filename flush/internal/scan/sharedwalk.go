@@ -15,6 +15,8 @@ const maxSharedBytes = 4 << 20
 // A sharedWalk traverses the keyspace once, and buffers the keys of several scans until it is done. If the buffer
 // overflows, it detaches the scan with the most keys, which then walks alone. That way, a mapping that is paused or
 // far behind doesn't block the others.
+//
+// Each scan is represented by its keyFinder, which holds the scan's buffer.
 type sharedWalk struct {
 	runner     *Runner
 	spec       walkSpec     // combines the specs of all finders
@@ -54,6 +56,8 @@ var errAllDetached = errors.New("each scan has too many keys for a shared walk")
 
 // runOrWait runs the walk for its first caller, and makes the others wait until it has ended. If all scans fail before
 // they need keys, there is no walk.
+//
+// It only fails if ctx is canceled. The walk's own error reaches each finder in keyFinder.walk.
 func (w *sharedWalk) runOrWait(ctx context.Context) error {
 	isFirst := !w.hasBegun.Swap(true)
 	if isFirst {

@@ -17,15 +17,18 @@ import (
 //   - A cluster rejects the script. The job then sends separate requests for keys in different slots.
 //   - A single server runs it.
 //   - A sharding proxy or ring client may also run it, but on only one of its servers. refuseShards detects that.
+//
+// A client that knows only one address is probed too, because the server behind it may still enforce hash slots.
 
 // The values of Redis.layout, which says whether keys in different hash slots need separate requests.
 const (
 	layoutUnknown int32 = iota
 	layoutSingle
-	layoutCluster // also assumed without a probe if all of the job's keys share one slot
+	layoutCluster // also assumed without a probe in one case; see probeSlots
 )
 
 // CheckCluster refuses mappings that a cluster can't flush, before anything is written.
+// A client with one address is exempt, both here and in detectLayout.
 func (r *Redis) CheckCluster(ctx context.Context) error {
 	if r.hasOneAddress() {
 		return nil
@@ -61,7 +64,7 @@ var slotsScript = loadScript("slots")
 
 // probeSlots detects a cluster by using keys from two slots in one request.
 func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
-	// If the job has only one slot, all of its keys are local in either layout.
+	// If all mapped keys are in the job's own slot, no request spans slots, so it is safe to assume a cluster.
 	if r.job.usesOneSlot() && !r.hasOneAddress() {
 		return layoutCluster, nil
 	}
@@ -74,7 +77,7 @@ func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
 		case IsCrossSlot(err):
 			return layoutCluster, r.requireClusterConn()
 		case r.hasOneAddress() && script.Denied(err.Error()):
-			continue
+			continue // the Redis ACL forbids this key, but may allow the next one
 		default:
 			return layoutUnknown, err
 		}
@@ -86,7 +89,8 @@ func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
 }
 
 // layoutProbeKeys returns the keys that probeSlots pairs with the job's own key, in turn. The Redis user may
-// lack permission for a made-up key, so one matches a mapping, and another is under Lockkeeper's prefix.
+// lack permission for a made-up key, so there are up to two: OutsideKey, which matches a mapping and is outside
+// the job's slot, and a key under Lockkeeper's prefix.
 func (j *Job) layoutProbeKeys() []string {
 	prefixedKey := j.Prefix + "flush"
 	if j.usesOneSlot() {
@@ -99,6 +103,8 @@ func (j *Job) layoutProbeKeys() []string {
 // servers. It ignores other errors, which later requests will report.
 func (r *Redis) CheckShards(ctx context.Context) error {
 	err := r.detectLayout(ctx)
+
+	// The survey remembers what refuseShards found, if the probe got that far.
 	if r.survey.Known() == script.OnSeveralServers {
 		return err
 	}

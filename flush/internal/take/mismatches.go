@@ -20,6 +20,7 @@ import (
 // of every batch ID.
 
 // A MismatchHandler decides whether mismatches between staging logs and checkpoints halt the job.
+// If they don't, it has accepted and recorded the loss. The consumer's handler is its onMismatch field.
 type MismatchHandler func(
 	ctx context.Context, control ledger.Control, mismatches []flushstate.Mismatch,
 ) (isHalted bool, err error)
@@ -34,7 +35,7 @@ type slotMismatch struct {
 func (m slotMismatch) describe() flushstate.Mismatch {
 	return flushstate.Mismatch{
 		Written: string(m.checkpoint.BatchID()),
-		Left:    m.checkpoint.Left,
+		Left:    m.checkpoint.Left, // the entries of that batch that aren't written yet
 		Dropped: string(m.lastDropped),
 	}
 }
@@ -82,7 +83,7 @@ func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control
 }
 
 // handleMismatchInSlot handles a mismatch that was found while filling b. If the job's state or its checkpoints
-// may have changed as a result, it asks for another batch, which reads them again.
+// may have changed as a result, it sets HasWork to ask for another batch, which reads them again.
 func (c *Consumer) handleMismatchInSlot(ctx context.Context, b *batchBuilder, slot int) error {
 	stateChanged, err := c.haltIfSlotIsLost(ctx, b.Control, slot)
 	if err != nil {
@@ -119,10 +120,12 @@ func (c *Consumer) haltIfSlotIsLost(ctx context.Context, control ledger.Control,
 // handleMismatches collects the mismatches of all hash slots, so that onMismatch decides only once per
 // incident whether to halt the job.
 func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control) error {
+	// If this worker has already halted in this generation, and Redis still has the record of that halt, there is
+	// nothing to decide. confirm notes the time, which postpones the next check for the mismatch.
 	generation := control.Generation()
-	isRecordedInRedis := control.RestoredAt() > 0
-	isAlreadyDecided := c.halt.appliesTo(generation) && isRecordedInRedis
-	if isAlreadyDecided {
+	isHaltRecordedInRedis := control.RestoredAt() > 0
+	isAlreadyHalted := c.halt.appliesTo(generation) && isHaltRecordedInRedis
+	if isAlreadyHalted {
 		c.halt.confirm(generation)
 		return nil
 	}
@@ -157,10 +160,12 @@ func (c *Consumer) haltOrRepair(ctx context.Context, control ledger.Control, mis
 		c.halt.confirm(control.Generation())
 		return nil
 	}
+
+	// The loss was accepted, so the consumer may continue.
 	c.halt.end()
 
-	// If the whole job is halted because Redis has older data, an operator may still bring back the newer
-	// Redis. That one matches the current checkpoints, so keep them.
+	// Independently of the consumer, the whole job may be halted because Redis has older data. An operator can then
+	// still bring back the newer Redis, which matches the current checkpoints, so keep them.
 	if control.IsRolledBack() {
 		return nil
 	}
