@@ -36,16 +36,22 @@ func Describe(mappings []Mapping) ([]Description, error) {
 		descriptions[i] = m.describe(r)
 		descriptions[i].Warnings = m.warnings(r, mappings[:i])
 	}
+
+	// Each mapping is valid on its own, but they may still conflict with each other.
 	return descriptions, CheckMappings(mappings)
 }
 
-// describe summarizes the mapping, whose route is r.
+// describe summarizes the mapping, of which r is the compiled form.
 func (m *Mapping) describe(r *route.Route) Description {
+	// Route.IsPolled also covers mappings that are told which Redis keys have changed, by change capture or by a set
+	// that the application fills. Description.IsPolled excludes those.
+	isToldOfChanges := r.Follow || r.ChangedSet != ""
+
 	description := Description{
 		Name:      r.Name,
 		Absent:    cmp.Or(m.absent(), AbsentNull),
 		KeepsRows: !r.OwnsRows && !r.DeletesEntries,
-		IsPolled:  r.IsPolled && !r.Follow && r.ChangedSet == "",
+		IsPolled:  r.IsPolled && !isToldOfChanges,
 		Origins:   r.Mapper.DescribeOrigins(),
 		Removes:   r.Mapper.DescribeTaken(),
 	}
@@ -78,14 +84,14 @@ func (m *Mapping) warnings(r *route.Route, earlier []Mapping) []string {
 	return warnings
 }
 
-// replacedColumns returns the columns in which the last write wins.
+// replacedColumns returns the columns in which the last write wins, except those that can get the current time.
 func (m *Mapping) replacedColumns() (names []string) {
 	if m.isCustom() || m.write() == Insert {
 		return nil
 	}
 
-	_, others := m.rowColumns()
-	for _, c := range others {
+	_, nonKeyColumns := m.rowColumns()
+	for _, c := range nonKeyColumns {
 		if c.Merge == "" && !c.usesClock() {
 			names = append(names, c.Name)
 		}
@@ -93,7 +99,8 @@ func (m *Mapping) replacedColumns() (names []string) {
 	return names
 }
 
-// contestedColumns returns the columns whose value depends on which of two mappings writes last.
+// contestedColumns returns the columns whose value depends on which of two mappings writes last, except those that
+// m can set to the current time.
 func (m *Mapping) contestedColumns(other *Mapping) (names []string) {
 	if !strings.EqualFold(m.Table, other.Table) || m.write() == Insert || other.write() == Insert {
 		return nil

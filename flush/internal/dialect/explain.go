@@ -9,13 +9,14 @@ import (
 )
 
 // Cause returns the cause of an error, with a hint, if the database's message does not name it;
-// otherwise "". It uses the code, because the message may be in any language.
+// otherwise "". It uses the database's error code, because the message may be in any language.
 func (db *DB) Cause(ctx context.Context, q Queryer, err error, code string) string {
 	return db.server.findCause(ctx, q, err, code)
 }
 
 // Explain finds out why the database rejected rows. It returns the column at fault and the reason, or "" if
 // neither the column types nor the error reveal one. A reason without a column concerns the whole row.
+// code extracts the database's error code from a driver's error.
 func (db *DB) Explain(
 	ctx context.Context, q Queryer, t *Table, rows [][]any, rejection error, code func(error) string,
 ) (column, reason string) {

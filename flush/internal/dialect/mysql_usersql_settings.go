@@ -13,6 +13,7 @@ import (
 // chooseSettings returns the settings that a user's statement needs and the worker's session lacks: strict mode, and
 // the time zone of the application's NOW(). It rejects a statement that the session would misinterpret.
 func (b *mysqlBinding) chooseSettings(ctx context.Context, q Queryer, stmt *usersql.Statement) ([]string, error) {
+	// The explicit LIMIT overrides the session's sql_select_limit.
 	const text = "SELECT @@sql_mode, @@global.sql_mode, " +
 		"IF(@@global.time_zone = 'SYSTEM' AND @@system_time_zone = 'UTC', '+00:00', @@global.time_zone) LIMIT 1"
 	var sessionMode, serverMode, serverZone string
@@ -50,8 +51,8 @@ func isDoubleQuoted(token usersql.Token) bool { return token.Text[0] == '"' }
 
 // appendZoneSetting appends time_zone, unless the session already has the right zone for the statement.
 //
-// A statement runs in the application's zone, unless it needs UTC. The application's zone is the session's if that
-// isn't UTC, and otherwise the server's default.
+// Unless it needs UTC, a statement runs in the application's zone, so that NOW() gives both the same result. The
+// application's zone is assumed to be the session's if that isn't UTC, and otherwise the server's default.
 func (b *mysqlBinding) appendZoneSetting(
 	ctx context.Context, q Queryer, settings []string, stmt *usersql.Statement, serverZone string,
 ) ([]string, error) {
@@ -73,8 +74,9 @@ func (b *mysqlBinding) appendZoneSetting(
 	return settings, nil
 }
 
-// needsUTC reports whether the server may interpret a UTC parameter in the session's time zone. It does so for
-// TIMESTAMP columns, but not for DATETIME.
+// needsUTC reports whether running stmt in a zone other than UTC could shift a timestamp parameter. By default, such a
+// parameter is sent as a UTC time without an offset. A DATETIME column stores it unchanged, but a TIMESTAMP column
+// interprets it in the session's zone.
 func (b *mysqlBinding) needsUTC(ctx context.Context, q Queryer, stmt *usersql.Statement) (bool, error) {
 	if !b.hasUTCParam(stmt) {
 		return false, nil

@@ -14,12 +14,12 @@ import (
 func checkTableSchema(p *plan) error {
 	errs := checkMissingColumns(p)
 	for _, err := range checkColumnTypes(p, len(p.columns)) {
-		// An ambiguous key can be written, so Losses reports it instead.
+		// An ambiguous key doesn't prevent writes, so DB.Losses reports it instead.
 		if !isAmbiguousKey(err) {
 			errs = append(errs, err)
 		}
 	}
-	errs = append(errs, p.problems...)
+	errs = append(errs, p.problems...) // found in the catalog, such as a storage engine without transactions
 	errs = append(errs, checkRequiredColumns(p)...)
 	errs = append(errs, p.checkConversions()...)
 	errs = append(errs, checkVersion(p), checkIndexes(p))
@@ -193,6 +193,8 @@ func hintColumn(p *plan, c *columnInfo) string {
 func checkIndexes(p *plan) error {
 	t := p.table
 	key := columnNames(p.table.Key)
+
+	// keyIndexColumns returns a unique index that has only key columns, so equal lengths mean an exact match.
 	if !t.IsMirror() || len(p.keyIndexColumns()) == len(key) {
 		return nil
 	}

@@ -4,23 +4,32 @@ import "context"
 
 // Looking rows up before writing them costs a query, so the writer first tries a plain INSERT, upsert or UPDATE. If
 // that fails or misses a row, it rolls back to a savepoint and takes the slow path, lookUpAndWrite.
+//
+// A batch tends to resemble the previous one, so the plan keeps three hints between batches:
+//
+//   - fastPathWorked: a fast path wrote the last batch, so the savepoint may be skipped.
+//   - lastBatchMixed: a plain UPDATE, or INSERT for an insert-only mapping, would have missed rows of the last batch.
+//     The slow path updates this hint from the rows that it finds.
+//   - upsertFailed: an upsert failed or skipped rows, so this plan doesn't try one again.
 
 // A fastPath writes rows with distinct keys without looking them up. It reports whether the database's response
 // proves that each row was written exactly once.
 type fastPath func(ctx context.Context, rows [][]any) (done bool, err error)
 
-// tryFastPath writes either all rows or none. If it writes none, it leaves a savepoint for the slow path.
+// tryFastPath writes either all rows or none. If it returns false and no error, it has set the savepoint, which the
+// slow path needs for its own retries.
 func (w *writer) tryFastPath(ctx context.Context, rows [][]any) (done bool, err error) {
 	write, hasFastPath := w.chooseFastPath(rows)
 
 	// The flag stays cleared unless this attempt succeeds.
 	workedLastTime := w.plan.fastPathWorked.Swap(false)
+	isOnlyTableInTx := w.alone
 
 	switch {
 	case !hasFastPath:
 		_, err = w.tx.ExecContext(ctx, setSavepoint)
 		return false, err
-	case workedLastTime && w.alone:
+	case workedLastTime && isOnlyTableInTx:
 		// Here, a failure repeats the transaction. That is acceptable, because it is unlikely and affects one table.
 		done, err = w.writeWithoutSavepoint(ctx, write, rows)
 	default:
@@ -96,8 +105,8 @@ func (w *writer) writeWithoutSavepoint(ctx context.Context, write fastPath, rows
 	return true, nil
 }
 
-// requestRepeat returns ErrRepeat, which asks the caller to run the transaction again. It also records that the batch
-// mixes new and existing rows, so that chooseFastPath avoids the statements that fail on such a batch.
+// requestRepeat returns ErrRepeat, which asks the caller to run the transaction again. Whatever the failure was, it
+// assumes that the batch mixes new and existing rows, so that chooseFastPath avoids the statements that fail on those.
 func (w *writer) requestRepeat() error {
 	w.plan.lastBatchMixed.Store(true)
 	return ErrRepeat
@@ -107,7 +116,7 @@ func (w *writer) requestRepeat() error {
 func (w *writer) chooseFastPath(rows [][]any) (write fastPath, ok bool) {
 	p := w.plan
 	switch {
-	case p.needsLookup:
+	case p.needsLookup: // no fast path is safe, for example because a key column is ambiguous
 		return nil, false
 	case p.table.onlyInserts():
 		return w.tryInsert, p.shouldTryInsert()
@@ -117,6 +126,7 @@ func (w *writer) chooseFastPath(rows [][]any) (write fastPath, ok bool) {
 	return w.tryUpdate, p.shouldTryUpdate()
 }
 
+// shouldTryInsert reports whether to insert blindly, that is, without first leaving out the rows that already exist.
 func (p *plan) shouldTryInsert() bool {
 	// If the last batch had existing rows, this one probably does too, and some databases can't skip them.
 	likelyToFail := p.server.facts().cannotSkipConflicts && p.lastBatchMixed.Load()

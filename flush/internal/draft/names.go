@@ -8,6 +8,9 @@ import (
 
 // This file infers meaning from English names: that likes is a count, that user_id refers to a user, or that
 // created_at holds a time.
+//
+// Names are compared by their stems, which are their words in lowercase and in the singular: the stems of postViews are
+// "post" and "view".
 
 // The words in these two lists can be evidence, so adding one may enable a line without asking the user.
 var (

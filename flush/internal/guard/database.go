@@ -15,8 +15,8 @@ import (
 // databases apart, and its location, which tells the original from a copy. BindDatabase reads both, and
 // compares them with that record.
 
-// A Database gives a guard access to the job's database. A field is nil if the sink doesn't support it. If a
-// field is set, so are the fields above it.
+// A Database gives a guard access to the job's database. A field is nil if the job's sink (the destination of
+// its writes) doesn't support it. If a field is set, so are the fields above it.
 type Database struct {
 	Identity func(ctx context.Context) (string, error)
 	Current  func(ctx context.Context, job string) (sqlfence.Row, error) // reads the job's current claim
@@ -85,9 +85,10 @@ func (g *Guard) readBinding(ctx context.Context, db Database, control ledger.Con
 		return ledger.Binding{}, err
 	}
 	binding.IsAdopted = g.AdoptDatabase
-	binding.HasSeenKeys = isBound(control)
+	binding.HasSeenKeys = isBound(control) // lets Ledger.BindDatabase notice if Redis loses the job's keys meanwhile
 
-	// The job's database has an identity, so this can't be it. checkIdentity returns the appropriate error.
+	// identifyDatabase creates a missing identity unless the job must stay with the one that Redis names. So this is
+	// either the wrong database or one whose Lockkeeper tables were dropped, and checkIdentity's error says which.
 	if binding.Identity == noIdentity {
 		return binding, checkIdentity(control, binding)
 	}
@@ -113,8 +114,8 @@ func (g *Guard) readBinding(ctx context.Context, db Database, control ledger.Con
 	return binding, nil
 }
 
-// excludeOldWorkers keeps workers of old releases from running the job, unless every release supports its
-// mappings.
+// excludeOldWorkers keeps workers of old releases from running the job, unless all its mappings are plain
+// mirrors, which every release supports. A plain mirror owns its rows and copies values from Redis verbatim.
 func (g *Guard) excludeOldWorkers(ctx context.Context, control ledger.Control) error {
 	needsNewVersion := !g.Job.Routes.ArePlainMirrors()
 	return g.Job.Ledger.ExcludeOldVersions(ctx, control, needsNewVersion)

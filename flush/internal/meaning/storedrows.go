@@ -19,10 +19,11 @@ type Sample struct {
 	Entries  [][]any  // entries from Redis, converted to rows
 	Stored   [][]any  // Stored[i] is the table's current row for Entries[i], or nil if it has none
 	Rows     [][]any  // the table's first rows
-	Defaults []string // the columns that have a default
+	Defaults []string // the names of the columns that have a default
 }
 
-// checkStoredRows objects if an edit would erase values in the rows that exist.
+// checkStoredRows objects if an edit would erase values in the rows that exist. e.added lists the fields that the
+// edit introduces, each with its column and the fallback value that the column gets if an entry lacks the field.
 func (rv *Reviewer) checkStoredRows(ctx context.Context, r *route.Route, e edit) objection {
 	var overwriting []rows.Fallback
 	for _, f := range e.added {
@@ -106,11 +107,11 @@ func (s *Sample) wouldErase(f rows.Fallback, e edit) bool {
 		}
 	}
 
-	// If f may be the replacement of a removed field, either sign is enough.
+	// An edit that also removes a field may be a rename, as from nick to nickname, so either observation is enough.
 	if e.removesFields() {
 		return erasesAValue || isAlwaysMissing
 	}
-	// Otherwise f may simply be optional, so it takes both.
+	// Otherwise f may simply be optional, and some entries are expected to lack it.
 	return erasesAValue && isAlwaysMissing
 }
 

@@ -27,9 +27,10 @@ const (
 	watchInterval = 100 * time.Millisecond
 )
 
-// isBeingWritten reports whether an unflushed change may be newer than the start of the comparison. With Follow, the
-// worker learns of changes immediately, so that is always true. Otherwise, the first call watches the keys.
+// isBeingWritten reports whether an unflushed change may be newer than the start of the comparison. It watches the
+// mapping's keys at most once, and reuses the result.
 func (v *verifier) isBeingWritten(ctx context.Context) (bool, error) {
+	// With change capture, the worker learns of changes immediately, so one that it has yet to see is assumed to be new.
 	if v.route.Reader().Follow {
 		return true, nil
 	}
@@ -70,7 +71,8 @@ func (v *verifier) watchKeys(ctx context.Context) (activity, error) {
 	return quiet, nil
 }
 
-// checksumKeys returns a checksum over the keys in v.findings and the mapping's other keys, up to watchedKeys.
+// checksumKeys returns a checksum of about watchedKeys Redis keys at most. It starts with those that differ from their
+// rows (v.findings), which are always included, and continues with a scan of the mapping's keys.
 func (v *verifier) checksumKeys(ctx context.Context) (uint64, error) {
 	var checksum keyChecksum
 	if err := v.addToChecksum(ctx, &checksum, v.findings.keys()); err != nil {

@@ -9,10 +9,14 @@ import (
 
 // This file converts the columns that read an item's name or a part of a pattern. With the pattern "player:{id}",
 // it splits the part "7" from player:7, and converts it to the type of the column that reads {id}.
+//
+// A mapping can have patterns for the Redis key, for an item's name and for its value. An item's name is a hash field's
+// name or a member, and its pattern may look like "{sku}:{size}".
 
 // convertName converts the columns that read an item's name or its parts. With nil for row, it only checks them.
 func (m *Mapper) convertName(name string, row []any) *BadValue {
-	badPart := m.convertParts(fromNamePart, m.Name, name, row)
+	namePattern := m.Name
+	badPart := m.convertParts(fromNamePart, namePattern, name, row)
 	badName := m.convertTexts(fromName, []string{name}, maybeWrapped, row)
 	return cmp.Or(badPart, badName)
 }
@@ -51,8 +55,8 @@ func refuseUnmatched(p *Pattern, text string) *BadValue {
 	return rejectf("%s does not match the pattern %q", value.Show(text), p.Text)
 }
 
-// convertTexts fills each column that has the given origin with its element of texts. If row is nil, it only
-// validates the texts.
+// convertTexts fills each column that has the given origin with its element of texts, which holds either a pattern's
+// parts or one complete name. If row is nil, it only validates the texts.
 func (m *Mapper) convertTexts(from origin, texts []string, form textForm, row []any) *BadValue {
 	for i := range m.columns {
 		c := &m.columns[i]
@@ -83,7 +87,7 @@ func (c *resolvedColumn) normalizePart(text string, form textForm) string {
 
 	// Hourly counters have names such as views:2026010215, whose part must be read as 2026-01-02T15:00.
 	isInName := c.origin != fromValuePart
-	if isInName && c.Type == (value.Type{Kind: value.Timestamp}) {
+	if isInName && c.Type == (value.Type{Kind: value.Timestamp, Unit: value.RFC3339}) {
 		return value.NormalizeHour(text)
 	}
 	return text
@@ -149,6 +153,7 @@ func splitText(from origin, p *Pattern, text string) (parts []string, matches bo
 	if matches {
 		return parts, true
 	}
+	// Backtrack, so that a {name*} part can contain its separator: "{url*}:{day}" splits "a:b:7" into "a:b" and "7".
 	return splitBy((*Pattern).MatchStretched, from, p, text)
 }
 
@@ -171,6 +176,7 @@ func splitBy(match patternMatcher, from origin, p *Pattern, text string) (parts 
 		return nil, false
 	}
 
+	// Evident is the Quoting mode that only removes unambiguous wrapping.
 	if plain := Evident.unwrap(text); plain != text {
 		if parts, ok := match(p, plain); ok {
 			return parts, true

@@ -37,7 +37,7 @@ func (m *Mapper) unmappedValueParts() []string {
 func (m *Mapper) unmappedInFields(fields []string) (paths []string) {
 	for pair := range slices.Chunk(fields, 2) {
 		name := m.quoting.unwrap(pair[0])
-		text := pair[len(pair)-1]
+		text := pair[len(pair)-1] // unlike pair[1], this is safe if the last name has no value
 		paths = append(paths, m.unmappedAt(name, text)...)
 	}
 	return paths
@@ -87,6 +87,7 @@ func (m *Mapper) unmappedAt(path, text string) (paths []string) {
 }
 
 // unmappedInElements returns the unmapped paths in each element of the array at Path, such as "lines.price".
+// m.elements is the Mapper for the columns that read an element, which it treats as a JSON document of its own.
 func (m *Mapper) unmappedInElements(array string) (paths []string) {
 	for member := m.readContainer(array); member.next(); {
 		for _, name := range m.elements.unmappedInDocument(member.value) {
@@ -98,9 +99,11 @@ func (m *Mapper) unmappedInElements(array string) (paths []string) {
 	return paths
 }
 
-// readsAllOf reports whether a column reads the whole value at path. Using it as a carrier doesn't count.
+// readsAllOf reports whether a column reads the whole value at path. A column that reads "data.sku" also adds its
+// carrier "data" to the end of m.Fields, but doesn't read all of it.
 func (m *Mapper) readsAllOf(path string) bool {
-	return slices.Contains(m.Fields[:m.carriersStart], path)
+	withoutCarriers := m.Fields[:m.carriersStart]
+	return slices.Contains(withoutCarriers, path)
 }
 
 // readsBelow reports whether a column reads something inside the value at path, such as "user.id" inside "user".

@@ -26,8 +26,9 @@ type takeScan struct {
 	lastRequest int64 // the latest scan request when this scan began
 }
 
-// errSuperseded ends a slow take scan when an operator asks for a new one. If the new scan had to wait for the slow one,
-// it would also cover all entries that have come meanwhile.
+// errSuperseded ends a slow take scan when a command such as drain requests a scan. Only a scan that begins after the
+// request can answer it. If the slow scan finished first, the command would also have to wait for all entries that
+// arrived in the meantime.
 var errSuperseded = errors.New("an operator has asked for a new scan")
 
 // These limits bound how far take scans run ahead of the consumer. They allow for three batches at a time: one being
@@ -86,7 +87,8 @@ func (s *takeScan) consumeKeys(ctx context.Context, finder *keyFinder) error {
 	return waitErr
 }
 
-// consumeStagedBatches makes the consumer look for leftover staged batches in every hash slot, and waits for it.
+// consumeStagedBatches makes the consumer look for leftover staged batches in every hash slot, and waits for it. A failed
+// pass or an earlier worker can leave such batches, whose entries have left their Redis keys but may be unwritten.
 func (s *takeScan) consumeStagedBatches(ctx context.Context) error {
 	task := take.NewTask(s.route, nil)
 	task.ChecksStagingLogs = true
@@ -99,9 +101,11 @@ func (s *takeScan) consumeStagedBatches(ctx context.Context) error {
 	return waitErr
 }
 
-// discountIdleWait removes the share of idle items from s.waited: if 90 of 100 items were idle, a tenth remains.
-// Waiting for the consumer normally doesn't lengthen the cooldown. Checking idle items has to, because it loads Redis
-// without making progress.
+// discountIdleWait lengthens the cooldown after a scan that found idle items.
+//
+// The time spent waiting for the consumer, s.waited, is deducted from the cooldown, because database writes put no load
+// on Redis. Checking idle items does load Redis, so their share is removed from s.waited: if 90 of 100 items were idle,
+// a tenth remains.
 func (s *takeScan) discountIdleWait() {
 	if s.idle > 0 {
 		total := s.found + s.idle

@@ -14,6 +14,8 @@ import (
 
 // A listener subscribes to one primary. A subscription can stop delivering without an error: notifications get disabled,
 // the network drops it, or the server is replaced. To detect that, the listener writes a probe key and waits for its event.
+//
+// There are two methods of subscribing: keyspace notifications, which are preferred, and CLIENT TRACKING.
 type listener struct {
 	feed     *Feed
 	watcher  lockkeeper.Watcher
@@ -104,7 +106,7 @@ func (l *listener) listenBy(ctx context.Context, watch lockkeeper.Watch) error {
 }
 
 // refreshRouting makes a cluster client find out which primary owns the probe key now, by sending a request
-// for that key. Without a token or commands, the script does nothing.
+// for that key. With these arguments, the probe script does nothing.
 func (l *listener) refreshRouting(ctx context.Context) error {
 	_, err := l.feed.Redis.Eval(ctx, probeScript, []string{l.probeKey}, noToken)
 	return err

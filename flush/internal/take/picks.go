@@ -11,7 +11,7 @@ import (
 
 // A task first turns its Redis keys into picks, which say what to consume. A pick names a Redis key. If each
 // field or member of that key is a separate entry, it also lists their names. nextRequests builds Redis
-// requests (ledger.Take) from the first picks, and advance removes what those requests consumed.
+// requests (ledger.Take) from the first picks, and Task.advance removes what those requests consumed.
 
 // pickNames adds a pick for the fields or members in a page that should be consumed.
 func (task *Task) pickNames(page *source.ItemPage) {
@@ -55,8 +55,8 @@ func (task *Task) skipName(key, name string, rejection *rows.BadValue) {
 	}
 }
 
-// groupBySlot sorts the task's keys by hash slot, once. On Redis Cluster, most of the cost is per slot, not
-// per key.
+// groupBySlot makes the Redis keys of each hash slot adjacent, both among the picks and among the keys that have yet to
+// be read. They can then share a request, which matters because most of the cost on Redis Cluster is per slot.
 func (task *Task) groupBySlot(slotOf func(key string) int) {
 	if task.isGrouped {
 		return

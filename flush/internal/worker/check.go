@@ -15,6 +15,9 @@ import (
 //
 //   - A required check follows a failed pass or a relevant change of the control hash, and must succeed.
 //   - A routine check runs periodically or on request, and tolerates an unresponsive database.
+//
+// A check has two parts. s.tracker detects restores by comparing the progress recorded in Redis with that in the
+// database, and s.reviewer pauses the mappings whose config has changed unsafely.
 
 // maxChecks limits how often a check is repeated because other processes keep changing the control hash.
 const maxChecks = 10
@@ -28,8 +31,8 @@ func (s *Session) initialCheck(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	const isFirst = true
-	if err := s.tracker.Compare(ctx, control, isFirst); err != nil {
+	const justClaimed = true
+	if err := s.tracker.Compare(ctx, control, justClaimed); err != nil {
 		return err
 	}
 	control, err = s.reviewUntilStable(ctx)
@@ -39,6 +42,8 @@ func (s *Session) initialCheck(ctx context.Context) error {
 
 	s.checkedAt = time.Now()
 	s.lastControl = control
+
+	// The review may have changed the recorded mappings. A job with only take mappings keeps a hash of them in the database.
 	return s.tracker.RecordSetup(ctx, control)
 }
 
@@ -66,7 +71,9 @@ func (s *Session) reviewUntilStable(ctx context.Context) (ledger.Control, error)
 
 // isCheckRequired reports whether it is unsafe to write a batch without a check.
 func (s *Session) isCheckRequired(control ledger.Control) bool {
-	return s.failedSinceCheck || s.tracker.IsDue(control) || s.reviewer.IsDue(control)
+	return s.failedSinceCheck ||
+		s.tracker.IsDue(control) || // Redis may have returned to an earlier state
+		s.reviewer.IsDue(control) // the recorded mappings or their pauses have changed since the last review
 }
 
 // isCheckDue reports whether a required or routine check should run before the next batch.
@@ -97,8 +104,9 @@ func (s *Session) check(ctx context.Context, control ledger.Control) error {
 	return nil
 }
 
-// checkDatabase detects restores, and dropped or recreated tables. A routine check tolerates an unresponsive
-// database, because the next write reports that.
+// checkDatabase detects restores, and dropped or recreated tables. A routine check ignores any error from the
+// comparison, unless the database may have been replaced or another worker has claimed the job (ErrFenced). If the
+// database is unresponsive, the next write reports that.
 func (s *Session) checkDatabase(ctx context.Context, control ledger.Control) error {
 	required := s.isCheckRequired(control)
 	timeout := job.CheckInterval
@@ -126,13 +134,13 @@ func (s *Session) checkDatabase(ctx context.Context, control ledger.Control) err
 // compareWithDatabase compares the progress that is recorded in Redis with that in the database.
 func (s *Session) compareWithDatabase(ctx context.Context, control ledger.Control) error {
 	rollbacksBefore := s.tracker.Rollbacks()
-	const isFirst = false
-	err := s.tracker.Compare(ctx, control, isFirst)
+	const justClaimed = false
+	err := s.tracker.Compare(ctx, control, justClaimed)
 
 	// A database that was restored or has failed over may have lost consumed entries, so the consumer has to
 	// repeat its own comparison. Compare may have detected a restore even if it then failed.
 	wasRestored := s.tracker.Rollbacks() > rollbacksBefore
-	mayHaveLostEntries := wasRestored || control.Locations().FailedOverAt != 0
+	mayHaveLostEntries := wasRestored || control.Locations().FailedOverAt != 0 // reset once a failover's loss is known
 	if s.consumer != nil && mayHaveLostEntries {
 		s.consumer.SynchronizeSoon()
 	}
@@ -157,7 +165,7 @@ func (s *Session) publishAnsweredRequest(b *pendingBatch) {
 	case b.stopErr != nil:
 		answered = b.Control.ScanRequest() // a stopped job runs no checks, so every request counts as answered
 	case b.Control.IsRewriteDue():
-		return // the requester also has to wait until all keys are rewritten
+		return // the database has lost commits, so the requester must wait until all keys are marked as dirty again
 	}
 	if answered > s.publishedRequest {
 		s.publishedRequest = answered
