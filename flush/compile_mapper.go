@@ -12,7 +12,8 @@ import (
 )
 
 // newMapper returns the mapper that converts the mapping's Redis values to rows, or an error if its patterns or
-// fields are invalid. exactKey says whether a Redis key's name determines its rows; see hasExactKey.
+// fields are invalid. exactKey says whether Redis key names and values of Mapping.Key correspond one to one, as
+// player:7 does with the id 7.
 func (m *Mapping) newMapper(exactKey bool) (*rows.Mapper, error) {
 	layout := m.layout(exactKey)
 	if err := m.parsePatterns(&layout); err != nil {
@@ -25,6 +26,7 @@ func (m *Mapping) newMapper(exactKey bool) (*rows.Mapper, error) {
 	if m.Quoted {
 		quoting = rows.Quoted
 	} else if exactKey && m.isPlain() {
+		// A plain mapping uses only the settings that every release supports, and copies its values as they are.
 		quoting = rows.Verbatim
 	}
 
@@ -42,10 +44,12 @@ func (m *Mapping) newMapper(exactKey bool) (*rows.Mapper, error) {
 
 // layout describes how the mapping's data is stored in Redis, except for its patterns.
 func (m *Mapping) layout(exactKey bool) rows.Layout {
+	// With an exact key, all fields, members or elements of a Redis key are flushed together.
+	flushesEntriesSeparately := !exactKey && m.hasEntries()
 	layout := rows.Layout{
 		Shape:       m.shape(),
 		ExactKey:    exactKey,
-		IsEach:      !exactKey && m.hasEntries(),
+		IsEach:      flushesEntriesSeparately,
 		Path:        m.each().Path,
 		Limit:       cmp.Or(m.Limit, defaultLimit),
 		IsTaken:     m.Take,
@@ -53,6 +57,7 @@ func (m *Mapping) layout(exactKey bool) rows.Layout {
 		OwnsEntries: m.deletesEntries(),
 	}
 	if layout.OwnsEntries {
+		// The owner columns identify the Redis key that a row came from, such as user_id for cart:{user_id}.
 		layout.OwnerWidth = len(m.ownerColumns())
 	}
 
@@ -88,12 +93,14 @@ func (m *Mapping) parsePatterns(layout *rows.Layout) error {
 
 // namePattern parses Each.Name. It returns nil if that is not set.
 func (m *Mapping) namePattern() (*rows.Pattern, error) {
-	return rows.ParseItemPattern(m.each().Name, false)
+	const isValue = false
+	return rows.ParseItemPattern(m.each().Name, isValue)
 }
 
 // valuePattern parses Each.Value. It returns nil if that is not set.
 func (m *Mapping) valuePattern() (*rows.Pattern, error) {
-	return rows.ParseItemPattern(m.each().Value, true)
+	const isValue = true
+	return rows.ParseItemPattern(m.each().Value, isValue)
 }
 
 // parseColumn returns a column in the form of package rows.
@@ -114,7 +121,7 @@ func (m *Mapping) parseColumn(c *Column, quoting rows.Quoting) rows.Column {
 		StoredIn:        c.storedZone(),
 		KeepsSerialized: c.KeepSerialized,
 	}
-	parsed.Type, _ = value.Parse(string(c.Type))
+	parsed.Type, _ = value.Parse(string(c.Type)) // Check reports an invalid type
 
 	if c.Constant != nil {
 		// A constant is implemented as the default of a field that is always missing.
@@ -135,7 +142,7 @@ func (c *Column) conversionRules(quoting rows.Quoting) value.Rules {
 	rules := value.Rules{
 		Round:    c.Round,
 		Replace:  c.Replace,
-		IsMerged: value.Merge(c.Merge).Computes(),
+		IsMerged: value.Merge(c.Merge).Computes(), // only merges that add or compare limit the types that errors suggest
 	}
 	if quoting == rows.Verbatim {
 		return rules
@@ -144,7 +151,7 @@ func (c *Column) conversionRules(quoting rows.Quoting) value.Rules {
 	// Even without a zone, a calendar enables extra formats such as 2026/12/25.
 	rules.Calendar = &value.Calendar{}
 	if zone := cmp.Or(c.Zone, c.StoredIn); zone != "" {
-		rules.Calendar.Zone, _ = value.LoadZone(zone)
+		rules.Calendar.Zone, _ = value.LoadZone(zone) // Check reports an invalid zone
 	}
 	return rules
 }

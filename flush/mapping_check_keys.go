@@ -6,10 +6,12 @@ import (
 )
 
 // To replace or delete the rows of a Redis key, the worker has to find them from the key's name alone. This
-// file checks that a mapping's primary key allows that.
+// file checks that a mapping's primary key allows that. In particular, checkAsKey rejects the column types and settings
+// that would give two names the same row, as float64 would for price:1 and price:1.0.
 
 // checkDeletes checks that a mapping that is configured to delete rows is able to.
 func (m *Mapping) checkDeletes(errs *problems) {
+	// Rows are deleted either along with a single entry, or along with the whole Redis key that owns them.
 	canDelete := m.deletesEntries() || m.canOwnRows()
 	if canDelete || !m.asksForDeletes() {
 		return

@@ -11,26 +11,28 @@ import (
 // column that stores them unchanged.
 type columnCodec struct {
 	column   *columnInfo // nil if the column doesn't exist, or the catalog hasn't been read
-	enforced sqlType     // a copy of column.enforced
+	enforced sqlType     // the type to which the database converts values, copied from column
 	native   any         // database-specific details
 
 	// These fields describe a mismatch between the mapping's type and the column's.
 	suggestedType string // the mapping type to suggest if the column accepts no value of the current one
-	loss          string // a warning for Losses that doesn't follow from the enforced type
-	roundsSums    bool   // the column stores the mapping's exact numbers as floats
+	loss          string // a warning about altered values, beyond those that DB.Losses derives from enforced
+	roundsSums    bool   // the column stores the mapping's exact numbers as floats, so adding to it would round
 
-	// equalSQL tests whether the column holds a wanted value. It is set if the column may round or reformat
-	// values, such as 09:30 to 09:30:00.
+	// equalSQL is a condition that tests whether the column holds a value, such as opens = CAST(? AS TIME(0)).
+	// It is set if the column may round or reformat values, such as 09:30 to 09:30:00.
 	equalSQL string
 
 	// These fields describe the format in which values are sent.
 	encode func(v any) any // converts a value for the column; nil if none needs converting
 	isHex  bool            // UUIDs are stored without dashes
 
-	// These fields describe how the column treats time zones.
+	// These fields describe how the column treats time zones. A column stores either instants, like MySQL's
+	// TIMESTAMP, or wall-clock times, like its DATETIME. Writes use the application's time zone as the session's,
+	// unless a column needs UTC.
+	storesInstants bool           // isZoned and needsUTC are only set together with this
 	isZoned        bool           // the column interprets times in the session's time zone
-	needsUTC       bool           // writing in any other time zone would alter values
-	storesInstants bool           // the column stores instants, not wall-clock times
+	needsUTC       bool           // a session in any other time zone would alter the values
 	storedIn       *time.Location // the time zone of the column's wall-clock times, or nil
 
 	// The database would silently alter values outside these limits, so codec_limits.go rejects them.
@@ -42,7 +44,8 @@ type columnCodec struct {
 	checkFormat func(column string, v any) string // returns why the column would misinterpret v, or ""
 }
 
-// newCodec completes the database's codec for a column with the rules that all databases share.
+// newCodec completes the database's codec for a column with the rules that all databases share. inKey says
+// whether the column is part of the row's key.
 func newCodec(info *tableInfo, mapped Column, inKey bool) columnCodec {
 	dbColumn := info.findColumn(mapped.Name)
 	if dbColumn == nil {

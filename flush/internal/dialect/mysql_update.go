@@ -5,6 +5,13 @@ import (
 	"database/sql"
 )
 
+// One UPDATE gives many rows different values by using a CASE expression (a keyCase) for each column:
+//
+//	UPDATE t SET name = CASE id WHEN ? THEN ? WHEN ? THEN ? END WHERE id IN (?, ?)
+//
+// The server evaluates a CASE linearly for every row, so a long one is nested as a search tree. Its caseOrder says how
+// a subtree is selected: with "id <= ?" for ascendingIntegers, and with "id IN (?, ...)" for arbitraryKeys.
+
 // updateRows updates many rows per statement, and returns the number of affected rows.
 func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
 	order := p.caseOrderOf(rows)
@@ -24,17 +31,18 @@ func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any
 	})
 }
 
+// updateSQL returns the UPDATE for the given number of rows, whose keys may be in any order.
 func (s mysql) updateSQL(p *plan, rows int) string {
 	newValue := newKeyCase(p, rows, arbitraryKeys, thenNewValue)
 	return s.updateWithCaseSQL(p, rows, newValue)
 }
 
-// updateWithCaseSQL returns an UPDATE of several rows, in which the CASE expression newValue picks each row's new value:
-//
-//	UPDATE t SET name = CASE id WHEN ? THEN ? WHEN ? THEN ? END WHERE id IN (?, ?)
+// updateWithCaseSQL returns an UPDATE of several rows, in which the CASE newValue picks each row's new value.
 func (s mysql) updateWithCaseSQL(p *plan, rows int, newValue *keyCase) string {
+	// The prefix is the word UPDATE with any settings and hints, such as lock timeouts.
 	prefix, table := s.prefixForKeys(p, "UPDATE", updateLock, rows)
-	set := p.assignments("?", func(i int) string { return s.mergeSQL(p, i, newValue.text.String()) })
+	const versionSQL = "?"
+	set := p.assignments(versionSQL, func(i int) string { return s.mergeSQL(p, i, newValue.text.String()) })
 	return prefix + table + " SET " + set + " WHERE " + p.parentsCondition(len(p.table.Key), rows)
 }
 
@@ -72,7 +80,7 @@ func (s mysql) layOutUpdate(p *plan, order caseOrder) updateLayout {
 		caseColumns:     caseColumns,
 		argumentsPerRow: argumentsPerRow,
 		maxRows:         min(maxKeys, limit.rows(argumentsPerRow)),
-		maxBytes:        limit.bytes / keyCopies,
+		maxBytes:        limit.bytes / keyCopies, // in the worst case, all of a row's bytes are in its key
 	}
 }
 

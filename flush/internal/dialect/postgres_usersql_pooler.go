@@ -14,7 +14,8 @@ import (
 const schemaTagPrefix = "lockkeeper schema "
 
 // chooseTag returns the tag for a new binding. A tag is an SQL comment that is appended to each statement, so that
-// caches treat statements with different tags as distinct. It is normally random.
+// caches treat statements with different tags as distinct. It is normally randomTag, which stands for a new random
+// comment on each use.
 //
 // PgBouncer 1.21 and later can keep closed statements prepared, in a cache shared with the application, which
 // random tags would flood. A constant tag won't do either, because a prepared statement keeps its parameter types

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// valueLists is embedded by the databases that use multi-row VALUES lists, with one parameter per value.
+// valueLists is embedded by mysql and sqlite, which use multi-row VALUES lists, with one parameter per value.
 type valueLists struct{ defaults }
 
 // maxParents limits the alternatives in one condition. At 1,000 or more, a server may turn them into a subquery.

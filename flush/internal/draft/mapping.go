@@ -10,8 +10,12 @@ import (
 )
 
 // A mapping holds the resolved lines for one reading of the sample.
+//
+// A line's verdict says whether it is enabled (active), a question for the user, or neither. Later lines can't wait
+// for the user's answer, so they build on a line's assumed value: the winning option, or a question's first one.
 type mapping struct {
-	facts
+	facts // the command's flags, the sample, and the table, which is nil if it doesn't exist yet
+
 	key     line[rowKey]
 	columns []line[column]
 
@@ -26,7 +30,8 @@ type mapping struct {
 	notes         []string
 }
 
-// buildMapping proposes and resolves each line of a mapping. Later lines build on the earlier ones.
+// buildMapping proposes and resolves each line of a mapping. changedSets are the Redis sets in which the application
+// may be recording changed IDs, such as dirty_users.
 func buildMapping(ctx context.Context, f facts, changedSets []sample.Key) *mapping {
 	m := &mapping{facts: f, notes: slices.Clone(f.notes)}
 	if f.table == nil {
@@ -83,7 +88,7 @@ func (m *mapping) resolveForExistingTable(ctx context.Context, changedSets []sam
 	columns = assumedColumns(m.columns)
 	m.ignored = resolve(askAboutIgnored(f, key, columns, write))
 	m.missing = resolve(proposeDeletes(ctx, f, key, columns, write))
-	sqlRefusal := checkTableMapping(f, key, columns, write)
+	sqlRefusal := checkTableMapping(f, key, columns, write) // nil unless the rows need custom SQL
 	m.resolveRedisSettings(ctx, changedSets)
 
 	m.keepFirstRefusal(askForMeaning(f, columns, stored))
@@ -92,6 +97,9 @@ func (m *mapping) resolveForExistingTable(ctx context.Context, changedSets []sam
 }
 
 // keepFirstRefusal records r, which may be nil, unless there is an earlier refusal. The user sees only one.
+//
+// Refusals come from checks such as askForMeaning (are the numbers deltas or totals?) and askForGroup (which consumer
+// group?). The user answers by running init again with a flag such as --as or --group.
 func (m *mapping) keepFirstRefusal(r *refusal) {
 	if m.refusal == nil {
 		m.refusal = r
@@ -176,7 +184,8 @@ func (m *mapping) addLossWarnings(ctx context.Context) {
 	}
 
 	db := m.table.db
-	mapped := m.table.toDialect(nil, m.allColumns())
+	var noKey []column // the key columns are checked like any others
+	mapped := m.table.toDialect(noKey, m.allColumns())
 	// An error is unlikely, because the table was just read, and would only omit these warnings.
 	losses, _ := db.Tables.Losses(ctx, db.Pool, mapped)
 	for _, loss := range losses {

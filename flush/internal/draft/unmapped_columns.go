@@ -32,6 +32,7 @@ func proposeOtherColumns(ctx context.Context, f facts, key rowKey, columns []col
 			continue
 		}
 
+		// Unless every entry is appended as a new row, the column may already have a value.
 		if !key.appends() {
 			keepStoredValues(proposal.options, c)
 		}

@@ -11,12 +11,17 @@ import (
 // A full server may evict canary keys, which is no reason to halt. This file recognizes such keys by the
 // server's counters (see eviction.go), and writes them again. They must not stay missing, because a restart
 // or failover resets the counters, and the keys would then look lost.
+//
+// Canary keys are first created, and then confirmed if none was lost in the meantime. Confirming sets them to
+// canaryKept, and records the servers' FLUSHALL and FLUSHDB counters as a baseline. The values canaryMissing and
+// canaryEvicted are never stored: they describe a key that a read didn't find.
 
 // relabelEvicted changes canaryMissing to canaryEvicted, in place, wherever eviction explains the missing key.
 func (l *Ledger) relabelEvicted(ctx context.Context, c Control, canaries []canary) error {
 	// After a loss, the emptied server may fill up and start evicting. Eviction therefore explains nothing
 	// from the start of a halt until the canary keys are confirmed again.
-	if c.IsHalted() || !c.HasCanaries() {
+	areConfirmed := c.HasCanaries()
+	if c.IsHalted() || !areConfirmed {
 		return nil
 	}
 	if !slices.ContainsFunc(canaries, canary.isMissing) {
@@ -24,6 +29,7 @@ func (l *Ledger) relabelEvicted(ctx context.Context, c Control, canaries []canar
 	}
 
 	for _, missing := range l.missingByPrimary(ctx, canaries) {
+		// Any of the slots identifies their common primary.
 		eviction, err := l.readPrimaryEviction(ctx, missing[0].slot)
 		if err != nil {
 			return err
@@ -97,6 +103,7 @@ func (l *Ledger) recreateEvicted(ctx context.Context, seen Control, slots []uint
 			return err
 		}
 	}
+	// This is a compare-and-set, so it writes only the keys that are still missing.
 	_, err := l.replaceCanaries(ctx, slots, canaryMissing, canaryKept)
 	return err
 }

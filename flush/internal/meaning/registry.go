@@ -70,7 +70,8 @@ type otherJob struct {
 func (o *otherJob) hasRetired() bool { return !o.isRunning && !o.hasUnwrittenEntries }
 
 // read finds the other jobs. Only the first read has to succeed, because the hash may be on a primary that
-// the job does not need otherwise.
+// the job does not need otherwise. If a later read fails, the previous result stays in use. A permission error is only
+// a warning, even on the first read.
 func (reg *registry) read(ctx context.Context, c ledger.Control) error {
 	texts, readErr := reg.job.Ledger.ReadRegistry(ctx)
 	others := reg.findOverlappingJobs(c, texts)

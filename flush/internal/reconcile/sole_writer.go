@@ -29,8 +29,8 @@ func whyNotComparable(all route.Routes, r *route.Route) string {
 }
 
 // toleratesOtherWriters reports whether a mapping's rows can be verified even if several entries write to the same row.
-// That is true for a merge rule such as max. If a column is overwritten or accumulated, its value depends on the
-// history of writes instead.
+// That is true for a merge rule such as max: the stored value must be at least each entry's, whichever wrote it. If a
+// column is overwritten or accumulated, its value depends on the history of writes instead.
 func toleratesOtherWriters(r *route.Route) bool {
 	for _, c := range r.Table.Columns {
 		isOverwritten := c.Merge == ""

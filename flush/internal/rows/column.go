@@ -70,7 +70,8 @@ func (c *Column) convertField(text string) (any, error) {
 	return v, nil
 }
 
-// convertJSON converts a value from a valid JSON document. An empty raw means that the value is missing.
+// convertJSON converts a value from a valid JSON document. An empty raw means that the value is missing. q is the
+// quoting with which the document was parsed, which differs from c.Quoting only to test if "quoted: true" would help.
 func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
 	if raw == "" {
 		return c.convertMissing()

@@ -23,13 +23,15 @@ func (s *scanner) finishScan(scan *mappingScan, began time.Time) {
 	schedule := s.schedules[r]
 	sleep := schedule.advance(scan, flushInterval)
 
+	// Wake the worker if the mapping's changes are due within about one flush interval, not once per Scan period.
 	markedKeys := scan.result.Changed + scan.result.Deleted
 	if markedKeys > 0 && needsPromptScans(r) {
 		s.runner.Wake()
 	}
 	s.logProblems(scan, schedule)
 
-	// Leave such a scan unreported, so that the status shows it as overdue until the deletes happen.
+	// An incomplete scan must not delete the rows of keys that are gone. If it found such keys, leave it unreported,
+	// so that the status shows the scan as overdue until a complete one deletes the rows.
 	if scan.defersDeletes {
 		return
 	}
@@ -40,6 +42,7 @@ func (s *scanner) finishScan(scan *mappingScan, began time.Time) {
 	}
 	s.runner.Report.RecordScan(scan.result, scan.err, schedule.cooldownEnds)
 
+	// A complete scan may close a gap in the change notifications.
 	if r.Follow && scan.sawAllKeys() {
 		s.follower.recordScan(r, began, schedule.cooldown.usualCost)
 	}
@@ -50,6 +53,7 @@ func (s *scanner) logProblems(scan *mappingScan, schedule *schedule) {
 	log := s.runner.Job.Log
 	mapping := scan.route.Name
 
+	// Warn only once, when WarnAtWalk scans in a row have been incomplete.
 	if schedule.cooldown.incompleteScans == source.WarnAtWalk {
 		log.Warn(source.KeysKeepMoving, "table", mapping)
 	}
@@ -71,6 +75,7 @@ func isPowerOfTwo(n int) bool { return bits.OnesCount(uint(n)) == 1 }
 // followWouldHelp reports whether a take mapping polls the whole keyspace, which change capture would avoid. That
 // excludes mappings with Scan, whose delay is intentional, and with Changed, which rules out Follow.
 func followWouldHelp(r *route.Route) bool {
+	// A take mapping is polled unless it has Scan. A fixed pattern has no placeholders, so it names a single key.
 	pollsToTake := r.Take && r.IsPolled && !r.Follow
 	walksKeyspace := !r.HasChangedSet() && !r.Mapper.Keys.IsFixed()
 	return pollsToTake && walksKeyspace

@@ -43,8 +43,12 @@ func (p *PageReader) Read(
 		return nil, err
 	}
 
-	maxItems := min(max(p.MaxItems, MaxKeys), MaxItems)
+	// Clamp the caller's setting to the package's request limits, which keep scripts from blocking Redis for long.
+	const lowerBound, upperBound = MaxKeys, MaxItems
+	maxItems := min(max(p.MaxItems, lowerBound), upperBound)
 	keys = lists.Head(keys, min(maxItems, MaxBulkKeys))
+
+	// Local keys can share a script, but each remote key needs its own, so read only the leading keys of one kind.
 	keys, isRemote := r.firstRun(keys)
 	request := pageRequest{
 		keyType:  keyType,
@@ -59,7 +63,9 @@ func (p *PageReader) Read(
 	return r.readPages(ctx, request)
 }
 
-// readRemote pipelines one script per key. It returns the pages before the first one that exceeds the budget.
+// readRemote pipelines one script per key. The budget limits the number of scripts (its width), and gives each a share
+// of its bytes. A script that needs more than its share returns no page. The result ends there, because callers expect
+// the pages to belong to the leading keys.
 func (p *PageReader) readRemote(ctx context.Context, r *Redis, request pageRequest) ([]ItemPage, error) {
 	keyCount := min(len(request.keys), p.budget.Width())
 	replies, err := p.budget.Send(keyCount, func(shares []Share) ([]any, error) {

@@ -14,6 +14,9 @@ import (
 // Operators see the entries in lockkeeper_parked through copies in Redis. Only the oldest entries are listed
 // that way. One summary record per mapping represents the rest, and a request to retry or drop it applies to
 // all of them.
+//
+// Entries that wait for a locked row or a missing parent row are in the same table, but operators see them as backlog.
+// They have no copies.
 
 // MaxListed is how many parked entries get a copy.
 const MaxListed = 10_000
@@ -27,10 +30,10 @@ type listing struct {
 	lastListedID   int64          // entries with higher IDs have no copy
 	unlisted       map[string]int // the number of those entries, by mapping
 	publishedCount string         // the last ledger.EntryCount stored in Redis
-	nextRecount    time.Time      // the earliest time to count the entries again
+	nextRecount    time.Time      // the end of the cooldown after the last synchronization, which counts the entries
 }
 
-// includes reports whether a parked entry gets a copy. One that waits for an automatic retry always does.
+// includes reports whether a parked entry gets a copy. One that only waits for its mapping to resume always does.
 func (l *listing) includes(id int64, p *batch.Parking) bool { return id <= l.lastListedID || p.Waits }
 
 // countNew counts a newly parked entry as listed or, if the listing is full, as part of its mapping's summary.
@@ -49,6 +52,7 @@ func (l *listing) countNew(id int64, p *batch.Parking) {
 // updateListing updates the copies in Redis after a batch is written. It adds copies of the entries that the
 // batch parked, as far as MaxListed allows, and removes those of the entries that it wrote or dropped.
 func (c *Consumer) updateListing(ctx context.Context, taken *TakenBatch) error {
+	// The control hash only supplies the time at which marks were read, and parked entries have no marks.
 	ack := ledger.NewParkingAck(ledger.Control{})
 	summariesChanged := c.listing.addParked(&ack, taken.Parks)
 	c.removeFinishedCopies(&ack, taken)
@@ -83,8 +87,9 @@ func (c *Consumer) removeFinishedCopies(ack *ledger.Ack, taken *TakenBatch) {
 		parkedAgain[id] = true
 	}
 
+	// Each request retried or dropped one entry. The entry is finished unless its retry parked it again.
 	for _, request := range taken.Requests {
-		hasCopy := c.retries.Get(request.ID).Reason.IsParked()
+		hasCopy := c.retries.Get(request.ID).Reason.IsParked() // false for backlog
 		if hasCopy && !parkedAgain[request.ID] {
 			ack.UnparkEntry(request.Key, strconv.FormatInt(request.ID, 10))
 			c.listing.copies--
@@ -102,7 +107,7 @@ func (c *Consumer) scheduleRefill() {
 	}
 }
 
-// publishCount publishes the number of entries without a copy, if it has changed.
+// publishCount stores the number of unlisted entries and the backlog in Redis, if either has changed.
 func (c *Consumer) publishCount(ctx context.Context) error {
 	count := ledger.EntryCount{Epoch: c.epoch, Busy: c.retries.Backlog()}
 	for _, s := range c.summariesByKey() {
