@@ -16,12 +16,13 @@ import (
 //
 // Stream entries for the same table row must take effect in order, so a deferred entry places a hold on that row.
 // Later entries are then either deferred too (waitBehind), or written now and once more after it (writeAgain).
+// Other changes place no hold, and deferStreamEntry ignores them.
 
 // Postpone leaves unread keys for the next batch.
 func (b *Batch) Postpone(unread []DirtyKey) {
 	if len(unread) > 0 {
 		b.Truncated = true
-		b.DropMarks(KeyNames(unread))
+		b.DropMarks(KeyNames(unread)) // only from this batch; the keys stay dirty in Redis
 	}
 }
 
@@ -55,7 +56,8 @@ func (b *Batch) RecordCommitted(changes []Change) {
 	}
 }
 
-// deferIfUnfinished defers a change that its transaction skipped, or that overtook a deferred entry for the same row.
+// deferIfUnfinished defers a change that its transaction skipped because of a locked row. It also defers a stream entry
+// that was written ahead of a deferred one for the same row, whose retry could overwrite it.
 func (b *Batch) deferIfUnfinished(change *Change) {
 	// A consumed entry has left its Redis key, so it waits in lockkeeper_parked instead.
 	if change.IsConsumed() {
@@ -101,12 +103,14 @@ func (b *Batch) keepDirty(change *Change) {
 	key := change.Mark.Key
 	b.deferredEntries[key] = append(b.deferredEntries[key], change.Entry)
 
-	// The pager has cached a repeated item as written, and would skip it in the retry unless it is evicted.
+	// IsRepeated means that this worker has written the same item before. The pager remembers that, and would skip
+	// the item in the retry.
 	if change.IsRepeated {
 		b.ItemsToForget = append(b.ItemsToForget, change.Item)
 	}
 
-	// A stream's cursor must stay before its earliest deferred entry.
+	// b.Waiting lists every Redis key with a deferred change. For a stream, it must hold the earliest deferred ID,
+	// because the stream's cursor has to stay before that entry.
 	if b.isEarliestDeferred(change) {
 		b.Waiting[key] = change.Entry
 	}
@@ -118,5 +122,6 @@ func (b *Batch) isEarliestDeferred(change *Change) bool {
 	if !ok {
 		return true
 	}
-	return change.Entry != wholeKey && rows.CompareIDs(change.Entry, earliest) < 0
+	isSingleEntry := change.Entry != wholeKey
+	return isSingleEntry && rows.CompareIDs(change.Entry, earliest) < 0
 }

@@ -56,7 +56,9 @@ var mysqlFacts = facts{
 	},
 	duplicateCodes: []string{
 		"1062", "1586", // a duplicate entry
-		mysqlIncorrectValue, mysqlResultOutOfRange, // an upsert hit another key's row; see hitOtherKey
+
+		// Our upserts raise one of these on purpose if they conflict with a row that has a different key.
+		mysqlIncorrectValue, mysqlResultOutOfRange,
 	},
 	timeoutCodes: []string{
 		"1969", // max_statement_time
@@ -66,6 +68,7 @@ var mysqlFacts = facts{
 	// go-sql-driver/mysql reports this for a value above max_allowed_packet.
 	unsendableMessage: "packet for query is too large",
 
+	// In both queries, highRowLimit keeps the session's sql_select_limit from truncating the result.
 	agesQuery: `SELECT TABLE_NAME, TIMESTAMPDIFF(SECOND, CREATE_TIME, NOW()) FROM information_schema.TABLES
 WHERE TABLE_SCHEMA = DATABASE() AND CREATE_TIME IS NOT NULL AND TABLE_NAME IN (%s)` + highRowLimit,
 
@@ -74,7 +77,7 @@ WHERE TABLE_SCHEMA = DATABASE() AND TABLE_TYPE <> 'VIEW' ORDER BY 1` + highRowLi
 }
 
 // mysqlTypes describes column types by their first word. The capacity is in bits for integers, in decimal digits for
-// floats, and in bytes for TEXT and BLOB types.
+// floats, and in bytes for TEXT and BLOB types. A type without a kind is mapped as text.
 var mysqlTypes = map[string]baseType{
 	"tinyint":   {kind: value.Int64, family: integerFamily, capacity: 8},
 	"smallint":  {kind: value.Int64, family: integerFamily, capacity: 16},

@@ -36,10 +36,10 @@ func (db *DB) withPlan(
 }
 
 // mayBeSchemaChange reports whether an altered table could explain err. That is assumed of every error except
-// a lock conflict, a foreign key violation and ErrRepeat.
+// a lock conflict, a foreign key violation and ErrRepeat, which only asks to repeat a write with a savepoint.
 func (db *DB) mayBeSchemaChange(err error) bool {
-	code := db.server.guessCode
-	causedByOtherRows := db.IsBusy(err, code) || db.Classify(err, code) == BadReference
+	codeOf := db.server.guessCode
+	causedByOtherRows := db.IsBusy(err, codeOf) || db.Classify(err, codeOf) == BadReference
 	return !causedByOtherRows && !errors.Is(err, ErrRepeat)
 }
 

@@ -51,7 +51,8 @@ type serverCatalog interface {
 	// readZone returns the database's own time zone.
 	readZone(ctx context.Context, q Queryer) (localZone, error)
 
-	// readLocation identifies the database. former is the Lineage of the job's previous location.
+	// readLocation identifies the database. former is the name by which replication knows the server that the job
+	// used before (Location.Lineage).
 	readLocation(ctx context.Context, q Queryer, former string) (Location, error)
 
 	// traitsQuery selects the table's traits as (trait, detail) pairs.
@@ -130,7 +131,8 @@ type serverReads interface {
 	// lookupLimits returns how much one call of lookUpRows can take.
 	lookupLimits(p *plan, lock rowLock) (keys, bytes int)
 
-	// returnsKey reports whether lookUpRows returns the integer key itself instead of its index.
+	// returnsKey reports whether a result row of lookUpRows starts with the key itself instead of its index. MySQL
+	// does that if the key is a single integer column.
 	returnsKey(p *plan) bool
 
 	// listKeys builds a keyList from column i of rows.
@@ -160,7 +162,8 @@ type serverPositions interface {
 // serverLocks limits how long a flush waits for the application's locks.
 type serverLocks interface {
 	// limitWaits applies facts.settingsSQL, and sets the transaction's lock timeout. 0 means as short as
-	// possible. Databases without per-transaction settings use tableInfo.limits instead.
+	// possible. It does nothing on a database without per-transaction settings, where any timeouts are set
+	// per statement (tableInfo.limits).
 	limitWaits(ctx context.Context, tx *sql.Tx, wait time.Duration) error
 
 	// reserveTable takes the metadata lock on a table, where needed, so that later reads can't block on it.
@@ -177,11 +180,14 @@ type serverLocks interface {
 	lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any) error
 }
 
-// serverErrors classifies and explains the database's errors.
+// serverErrors classifies and explains the database's errors. A parameter named code is the database's code for the
+// error, such as a SQLSTATE, or a function that extracts it.
 type serverErrors interface {
-	// guessCode returns an error's code as the common drivers report it, or "". It only serves to avoid futile retries.
+	// guessCode returns an error's code as the common drivers report it, or "". It has to guess because this
+	// package imports no driver.
 	guessCode(err error) string
 
+	// classify says what kind of failure err is, such as a bad row or a foreign key violation.
 	classify(err error, code string) Class
 
 	// lacksCharacter reports whether the database has rejected a text that its encoding can't hold.
@@ -246,7 +252,7 @@ type facts struct {
 	cannotSkipConflicts bool // an insert with skipOnConflict fails if a row exists
 	hasOneWriter        bool // a statement that could write waits for every other transaction that writes
 	namesNoConstraint   bool // a foreign key violation doesn't name the constraint
-	readsUncommitted    bool // a transaction can see the rows that open ones have inserted
+	readsUncommitted    bool // READ UNCOMMITTED shows the rows that open transactions have inserted
 
 	writersQuery      string // lists the open transactions that have written to a table
 	agesQuery         string // selects the age of each table in seconds

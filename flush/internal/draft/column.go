@@ -33,6 +33,8 @@ func (c column) isConstant() bool { return c.constant != "" }
 
 func (c column) isFromClock() bool { return c.defaultValue == defaultNow }
 
+// isFromPartOfName reports whether the source is a part of the name of a Redis key, field or member. Values can have
+// parts too, which only piece.isPart includes.
 func (c column) isFromPartOfName() bool { return c.isFromRedis() && c.from.isPartOfName() }
 
 func (c column) isFromField() bool { return c.isFromRedis() && c.from.isField() }
@@ -66,6 +68,7 @@ func columnFilledBy(columns []column, p *piece) (column, bool) {
 }
 
 // truncatesID reports whether a text column would receive only the end of an ID, such as the 01 of device-01.
+// A day, hour, week or month (isCalendar) is complete without the word before it.
 func (c column) truncatesID() bool {
 	return c.isFromRedis() && c.typ.Kind == value.Text && c.from.hasWordPrefix() && !c.from.isCalendar()
 }
@@ -109,10 +112,10 @@ func (c column) neverDecreases() bool {
 	return isMonotonicName(c.name) && !slices.ContainsFunc(c.from.values, isNegative)
 }
 
-// withMerge returns an option that gives the column a merge rule.
-func (c column) withMerge(merge value.Merge, when string) option[column] {
+// withMerge returns an option that gives the column a merge rule. The comment is printed next to the option.
+func (c column) withMerge(merge value.Merge, comment string) option[column] {
 	c.merge = merge
-	return option[column]{value: c, when: when}
+	return option[column]{value: c, when: comment}
 }
 
 // needsDateConversion reports whether a timestamp column would receive days or months, which requires custom SQL.
@@ -158,8 +161,8 @@ func isNamedByPrecedingWord(t *table, c column) bool {
 	}
 
 	// slug:hello points to the column slug, if a unique index has it. Naming style and plurals don't matter.
-	isColumnName := compareNames(word, c.name) >= otherStyle
-	return isColumnName && t.isInUniqueIndex(c.name)
+	differsAtMostInStyle := compareNames(word, c.name) >= otherStyle
+	return differsAtMostInStyle && t.isInUniqueIndex(c.name)
 }
 
 // isNamed reports whether the user or a name in Redis pairs the column with its piece.

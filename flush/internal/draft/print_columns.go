@@ -10,6 +10,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// A line's verdict determines how it is printed. Two verdicts are questions, which have FILL_IN (the constant blank) in
+// place of a value, followed by the options:
+//
+//   - asked: the user can copy an option as it is.
+//   - askedForName: the options are mere guesses, so they have FILL_IN too, and the user must type the name.
+//
+// An option's field "when" is the comment that is printed next to it.
+
 // printKey prints the "key" setting: either the columns of the row key, or a question.
 func printKey(w *yamlWriter, m *mapping) {
 	if m.key.verdict.isQuestion() {
@@ -28,14 +36,16 @@ func printKey(w *yamlWriter, m *mapping) {
 	}
 }
 
-// formatKeyQuestion formats the first few options of a question about the row key.
+// formatKeyQuestion formats the first few options of a question about the row key. write is the mapping's "write"
+// setting, or its first option if that is a question too.
 func formatKeyQuestion(question line[rowKey], write string) line[string] {
 	var offered []option[rowKey]
 	for _, o := range lists.Head(question.options, maxOffers) {
 		// The "write" setting was chosen for the first option. Say how to change it if this one needs another.
-		if o.value.appends() && write != insert {
+		needsInsert := o.value.appends() // without key columns, every entry is a new row
+		if needsInsert && write != insert {
 			o.when += "; also set write: insert and remove the merge settings"
-		} else if !o.value.appends() && write == insert {
+		} else if !needsInsert && write == insert {
 			o.when += "; also set write: update"
 		}
 		if question.verdict == askedForName {
@@ -77,7 +87,9 @@ func printColumns(w *yamlWriter, m *mapping) {
 
 // userMustNameField reports whether a line's options guess at a field without a clue, so none is safe to copy.
 func userMustNameField(l line[column]) bool {
-	return l.differsInNames && l.verdict != asked && !l.options[0].hasClue
+	choosesBetweenFields := l.differsInNames
+	isReadyToCopy := l.verdict == asked
+	return choosesBetweenFields && !isReadyToCopy && !l.options[0].hasClue
 }
 
 // withBlankField replaces an option's field with FILL_IN, so that only its comment names the field.

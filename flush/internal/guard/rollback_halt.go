@@ -9,6 +9,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
+// Each rollback concerns one Redis server. That is either the server with the control hash (affectsControl), or another
+// cluster primary, which is identified by the hash slot of its anchor. Only a job on Redis Cluster has canary keys
+// (HasCanaries), so only there can a loss be narrowed down to some hash slots.
+
 // HaltIfRolledBack halts the job if a Redis rollback requires it, and returns the updated control hash.
 func (g *Guard) HaltIfRolledBack(
 	ctx context.Context, db Database, control ledger.Control,
@@ -47,6 +51,7 @@ func (g *Guard) haltForRollbacks(
 		return updated, err
 	}
 	if !updated.IsHalted() {
+		// An operator has accepted a loss since control was read, or the control hash is gone.
 		return updated, nil
 	}
 	return updated, g.invalidateRolledBack(ctx, control, halting)

@@ -25,8 +25,8 @@ type Pause struct {
 	Auto    bool      `json:"auto,omitempty"`    // a worker set the pause
 	Retries bool      `json:"retries,omitempty"` // the worker periodically retries the mapping
 
-	// Change identifies the change of meaning that an operator must accept. Such a pause doesn't set Auto,
-	// because earlier releases end automatic pauses on any config change.
+	// Change identifies a config change that would reinterpret the mapping's Redis keys, which an operator must
+	// accept. Such a pause doesn't set Auto, because earlier releases end automatic pauses on any config change.
 	Change string `json:"change,omitempty"`
 }
 

@@ -33,8 +33,9 @@ func (t *tableLoader) encodePage(page [][]any) []*unit {
 	return units
 }
 
-// firstUnit returns the unit that starts at the first row of a page. An item has just that row, while a whole
-// Redis key also has the following rows with the same parent key.
+// firstUnit returns the unit that starts at the first row of a page. If the mapping's Redis keys and parent keys
+// correspond one to one (ExactKey), the unit is a whole Redis key, with all rows of that parent key. Otherwise it is
+// an item, with just the first row.
 func (t *tableLoader) firstUnit(page [][]any) *unit {
 	mapper := t.route.Mapper
 	parent := t.parentKeyOf(page[0])
@@ -43,6 +44,7 @@ func (t *tableLoader) firstUnit(page [][]any) *unit {
 		return &unit{key: key, stored: page[:1], item: mapper.Encode(page[0])}
 	}
 
+	// CompareKeys ignores the cells of a row that come after the parent key.
 	rowCount := 1
 	for rowCount < len(page) && rows.CompareKeys(parent, page[rowCount]) == 0 {
 		rowCount++
@@ -85,6 +87,8 @@ func (t *tableLoader) representsEntry(stored []any) bool {
 func (t *tableLoader) mapsBackToRows(u *unit) bool {
 	r := t.route
 	owner, parts := t.Job.Routes.Match(u.redisKey())
+
+	// If several mappings share a Redis key, Match returns the one that reads it for all of them.
 	if owner != r.Reader() {
 		// The job routes this Redis key to an unrelated mapping, or to none.
 		return false
@@ -143,6 +147,7 @@ func (t *tableLoader) encodeWholeKey(u *unit) *rows.BadValue {
 		return &rows.BadValue{Reason: err.Error()}
 	}
 	if u.needsNoKey() {
+		// The row has no value to store in Redis, so there is nothing to flush back.
 		return nil
 	}
 	return t.checkRoundTrip(u)
@@ -155,6 +160,8 @@ func (t *tableLoader) checkRoundTrip(u *unit) *rows.BadValue {
 	if bad != nil {
 		return bad
 	}
+
+	// asInRedis requires equal values, regardless of merge rules.
 	differences := compareRows(change, u.stored, asInRedis)
 	if len(differences) == 0 {
 		return nil
@@ -180,7 +187,8 @@ func (t *tableLoader) simulateFlush(u *unit) (*batch.Change, *rows.BadValue) {
 	scratch.SimilarFields = nil
 
 	if u.isItem() {
-		scratch.AddItem(t.route, u.key, u.item, "")
+		const noEntryName = "" // nothing is really parked, so the item needs no name
+		scratch.AddItem(t.route, u.key, u.item, noEntryName)
 	} else {
 		scratch.AddValue(t.route, u.key, &u.value)
 	}

@@ -75,6 +75,7 @@ func (v *verifier) tallyDeletes(ctx context.Context, deletes []batch.Change, ove
 	return nil
 }
 
+// addSurplusFinding counts a surplus row as one more differing entry of its Redis key.
 func (v *verifier) addSurplusFinding(change *batch.Change) {
 	f := v.addFinding(change.Mark.Key, Difference{
 		Key:      change.Mark.Key,

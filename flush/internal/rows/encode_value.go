@@ -37,7 +37,8 @@ func (m *Mapper) EncodeValue(stored [][]any) (Value, error) {
 	return m.collectionValue(items), nil
 }
 
-// checkScoreEncoded returns an error if the row has a score that Encode had to leave out of the item.
+// checkScoreEncoded returns an error if Encode has left the item's score empty. It does that if a float64, which is how
+// Redis stores a score, can't represent the row's number exactly.
 func (m *Mapper) checkScoreEncoded(it *Item, row []any) error {
 	scoreColumn := m.scoreColumn()
 	if scoreColumn == noColumn || it.Value != "" {

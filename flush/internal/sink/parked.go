@@ -14,6 +14,10 @@ import (
 // This file parks the consumed entries that a transaction couldn't write. A counter whose row is missing or locked would
 // add a parked entry in every pass, so its deltas are summed instead: +2 and then +3 become one entry of +5, which keeps
 // the first delta's ID.
+//
+// Change.MayMerge selects the unwritten deltas that can be summed. A sum is identified by its sumName: the Redis key,
+// the entry's name, and whether it waits for an automatic retry. lockkeeper_parked has no index for that lookup, so the
+// Writer keeps one in memory (w.sums), which gives the ID of each sum.
 
 // parkEntries parks the consumed entries that weren't written to their rows. Where possible, it adds a delta to an
 // earlier parked entry. An entry that is already stored is updated by deleting and reinserting it.
@@ -58,7 +62,7 @@ func (w *Writer) readSums(ctx context.Context, tx *sql.Tx, changes []batch.Chang
 	return sums, nil
 }
 
-// findSumIDs looks up the unwritten deltas in the sumIndex, and returns the distinct IDs in ascending order.
+// findSumIDs looks up the unwritten deltas in w.sums, and returns the distinct IDs of their sums in ascending order.
 func (w *Writer) findSumIDs(changes []batch.Change) ([]int64, error) {
 	var ids []int64
 	for i := range changes {
@@ -67,6 +71,7 @@ func (w *Writer) findSumIDs(changes []batch.Change) ([]int64, error) {
 			continue
 		}
 		if !w.sums.isLoaded() {
+			// Write loads the index outside this transaction, and then tries again.
 			return nil, errNoSumIndex
 		}
 		if id, ok := w.sums.find(change); ok {
@@ -172,6 +177,8 @@ func rebuildChange(change *batch.Change, entry *dialect.ParkedEntry) {
 
 	// Row converts the item, and stores the result in change.Cells.
 	badValue := mapper.Row(change.Item, nil, change.Cells)
+
+	// A change that is already due to be parked or dropped isn't sent to the table, and keeps that outcome.
 	if badValue != nil && change.IsForTable() {
 		change.Refuse(badValue)
 	}

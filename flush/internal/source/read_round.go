@@ -19,9 +19,10 @@ const (
 // oneValueLimit is the byte limit for reading a single key. The script always returns its first value, whatever the size.
 const oneValueLimit = 1
 
-// readValueRound reads the values of the first few keys. It reads small values in bulk. If that stops at a
-// large value, it reads that one value with a plain command.
+// readValueRound reads the values of the first few keys, at least one. It reads small values in bulk. If that stops
+// at a large value, it reads that one value with a plain command.
 func (r *Reader) readValueRound(ctx context.Context, keys []string, maxBytes int) ([]rows.Value, error) {
+	// A round reads either local or remote keys, so it ends before the first key of the other kind.
 	keys, isRemote := r.Redis.firstRun(keys)
 	strategy := r.chooseStrategy(keys[0])
 	if isRemote && strategy != smallByPipeline {
@@ -39,6 +40,8 @@ func (r *Reader) readValueRound(ctx context.Context, keys []string, maxBytes int
 	}
 
 	if bulk.nextIsLarge {
+		// The Conn is a Commander. Any other Conn starts with allByScript, and stays with it because lastWasSmall is
+		// only set below.
 		commander, _ := r.Redis.conn.(lockkeeper.Commander)
 		largeKey := keys[len(values)]
 		large, err := r.readByCommand(ctx, commander, largeKey)
@@ -48,7 +51,7 @@ func (r *Reader) readValueRound(ctx context.Context, keys []string, maxBytes int
 		values = append(values, large)
 	}
 
-	// The sizes of these values determine the strategy and the width of the next round.
+	// The sizes of these values determine the next round's strategy, and how many keys its pipeline reads (the width).
 	lastSize := rows.Size(values[len(values)-1])
 	r.lastWasSmall.Store(lastSize < largeValueBytes)
 	if isRemote {

@@ -36,6 +36,8 @@ func (c *Consumer) runTasks(ctx context.Context, b *batchBuilder) error {
 			return err
 		}
 
+		// The step may have put the consumer out of sync or paused the mapping. The task then stays in the queue, even
+		// if it has nothing left to consume.
 		if task.isDone() && c.logs.isInSync && !c.isPaused(task.Route) {
 			c.completeOnAck(b, task)
 		}
@@ -50,6 +52,7 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 		return err
 	}
 	if !ready {
+		// The mapping is paused, or the checks that must precede consuming haven't finished.
 		return nil
 	}
 
@@ -63,14 +66,14 @@ func (c *Consumer) stepTask(ctx context.Context, b *batchBuilder, task *Task) er
 	return c.consumeNext(ctx, b, task)
 }
 
-// lookForLeftovers is the first step of a task with ChecksStagingLogs. It opens the hash slots that have
-// leftovers, and makes the next batch synchronize, which also reloads the checkpoints.
+// lookForLeftovers is the first step of a task that must also find the leftovers in every hash slot. It opens the
+// slots that have any, and makes the next batch reload the staging logs and checkpoints.
 func (c *Consumer) lookForLeftovers(ctx context.Context, task *Task) error {
 	c.logs.markOutOfSync()
 	if err := c.openAllChangedSlots(ctx); err != nil {
 		return err
 	}
-	task.ChecksStagingLogs = false
+	task.ChecksStagingLogs = false // this step is done
 	return nil
 }
 
@@ -122,6 +125,7 @@ func (c *Consumer) recordFirstMatch(ctx context.Context, control ledger.Control,
 // pauseAfterRefusal pauses a mapping whose command Redis has refused. Retrying won't fix a reply such as
 // NOPERM, but other mappings may still work.
 func (c *Consumer) pauseAfterRefusal(b *batchBuilder, r *route.Route, refusal error) {
+	// Fill does this after any other error, but never sees this one.
 	c.logs.markOutOfSync()
 	fault := fmt.Errorf("%w; take needs the commands %s", refusal, requiredCommands(r.Mapper))
 	c.pauseMapping(b, r, fault)

@@ -25,7 +25,7 @@ import (
 // child row can't be undone, so the worker first rules out that its parent is merely late.
 type parentSearch struct {
 	session   *Session
-	table     string       // may be dialect.UnknownTable
+	table     string       // the parent table, or dialect.UnknownTable if it couldn't be identified
 	inserters route.Routes // the job's other mappings that may insert into the table
 
 	jobIsBehind        bool                   // one of the inserters has pending changes
