@@ -100,6 +100,7 @@ func newEngine(conn lockkeeper.Conn, db resolvedSink, cfg Config, routes route.R
 // newJob returns what the internal packages share: the job's settings, its routes and its access to Redis.
 func newJob(conn lockkeeper.Conn, cfg Config, routes route.Routes) *job.Job {
 	keys := KeysOf(cfg.Prefix, cfg.Job)
+	// routes[i] is compiled from cfg.Mappings[i]. An observer has no mappings, and its routes hold only names.
 	for i := range cfg.Mappings {
 		routes[i].OwnPrefix = keys.prefix
 	}
@@ -165,8 +166,9 @@ func (e *Engine) checkSink() error {
 	if e.isObserver() {
 		return errObserver
 	}
+	canOnlyMirror := e.sink.store == nil
 	for _, r := range e.job.Routes {
-		if e.sink.store == nil && !r.IsMirror {
+		if canOnlyMirror && !r.IsMirror {
 			return fmt.Errorf("flush: mapping of %q: a %T can only mirror keys: use the sink of NewSQL, or embed it",
 				r.Mapper.Keys.Text, e.sink.Sink)
 		}

@@ -171,7 +171,7 @@ func (e *Engine) addMappingWarning(ctx context.Context, s *SQL, r *route.Route, 
 		// If most values would decrease, deltas may be overwriting running totals.
 		warning = e.reconciler(s.db).LoweringWarning(ctx, r)
 	case otherEntries == 0:
-		// Nothing was found, so the key pattern may be wrong.
+		// No existing Redis key or entry was found, so the key pattern may be wrong.
 		warning = e.job.ExplainNoKeys(ctx, r)
 	}
 	if warning != "" {
@@ -189,13 +189,14 @@ func (e *Engine) warnOfNewMappings(ctx context.Context) {
 
 	ctx, cancel := context.WithTimeout(ctx, job.CheckInterval)
 	defer cancel()
-	c, err := e.job.Ledger.ReadControl(ctx)
+	control, err := e.job.Ledger.ReadControl(ctx)
 	if err != nil { // the warning is optional, and the election that follows reports problems with Redis
 		return
 	}
 
 	for _, r := range overwriting {
-		if c.Mappings().SettingsHashes[r.Name] == r.RowsHash {
+		recordedRowsHash := control.Mappings().SettingsHashes[r.Name]
+		if recordedRowsHash == r.RowsHash {
 			continue // a worker has already run the mapping with settings that produce the same rows
 		}
 		if warning := e.reconciler(e.sink.tables).LoweringWarning(ctx, r); warning != "" {

@@ -32,6 +32,8 @@ func (db *DB) createTakenSQL() string {
 	return db.createOwnTableSQL("lockkeeper_taken", "job, slot", columns)
 }
 
+// createParkedSQL defines the dead-letter queue. A large entry spans several rows, which are numbered by part, and size
+// is its total length. waits says whether the entry will be retried automatically.
 func (db *DB) createParkedSQL() string {
 	f := db.server.facts()
 	columns := []string{"job " + f.jobType, "id BIGINT", "part INTEGER", "size BIGINT", "waits SMALLINT"}
@@ -62,7 +64,7 @@ type takeTable struct {
 }
 
 // ProbeTaken checks that the database user can use lockkeeper_taken and lockkeeper_parked. It writes nothing, and
-// does not wait for a worker's transaction.
+// does not wait for a worker's transaction. code extracts the database's error code from a driver error.
 func (db *DB) ProbeTaken(ctx context.Context, q Queryer, code func(error) string) error {
 	taken := takeTable{
 		name:         "lockkeeper_taken",

@@ -18,8 +18,8 @@ import (
 // key with value.Compare. Each holds its key and column values, as returned by value.Type.FromDB or as an
 // Unreadable.
 //
-// If there are several parents and their rows exceed maxBytes, Read returns ErrTooLarge and abandons the
-// connection.
+// If there are several parents and their rows exceed maxBytes, Read returns ErrTooLarge. It cancels the query to
+// stop early, which may close the connection.
 func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, maxBytes int) ([][]any, error) {
 	if err := t.checkParents(parents); err != nil {
 		return nil, err

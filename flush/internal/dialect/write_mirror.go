@@ -17,6 +17,7 @@ func (w *writer) writeMirrorRows(ctx context.Context, rows [][]any) error {
 	if err != nil {
 		return err
 	}
+	// A skipped row keeps its old version. The deletes that follow need to know, or they would consider it obsolete.
 	w.hasSkippedRows = count < int64(len(rows))
 	if !w.hasSkippedRows {
 		return nil
@@ -47,6 +48,8 @@ func (w *writer) confirmRowsExist(ctx context.Context, rows [][]any) error {
 // for an existing row, which would waste sequence values, so existing rows are sent with their stored IDs.
 func (w *writer) upsertKeepingIDs(ctx context.Context, rows [][]any) (int64, error) {
 	p := w.plan
+	// The IDs are the table's unmapped auto-increment columns. idPlan has the key followed by the IDs, and planWithIDs
+	// has a whole row followed by them. Both are nil if the table has no such columns.
 	hasGeneratedIDs := p.planWithIDs != nil
 	if !hasGeneratedIDs {
 		return w.upsertRows(ctx, p, rows)
@@ -96,7 +99,8 @@ func (w *writer) findRows(ctx context.Context, p *plan, rows [][]any) ([][]any, 
 		return found, nil
 	}
 
-	// The database returned a key in another format than it was sent in. Bisect until that key is read by itself.
+	// The database returned a key in a different format, such as ann for Ann, so it matches none of the rows.
+	// Bisect until that key is read by itself.
 	return ReadHalves(rows, func(half [][]any) ([][]any, error) {
 		return w.findRows(ctx, p, half)
 	})
@@ -120,7 +124,8 @@ func (w *writer) alignByKey(p *plan, rows, stored [][]any) (found [][]any, ok bo
 			return nil, false
 		}
 
-		// With child tables, a key can have several rows. Prefer the one that this transaction has written.
+		// A key can have several rows, because PostgreSQL's unique indexes don't cover inheriting tables. If p
+		// reads the version, prefer the row that this transaction has written. Otherwise, the choice is arbitrary.
 		if found[n] == nil || w.hasVersion(row) {
 			found[n] = row
 		}
@@ -128,6 +133,6 @@ func (w *writer) alignByKey(p *plan, rows, stored [][]any) (found [][]any, ok bo
 	return found, true
 }
 
-// hasVersion reports whether this transaction has written a row. The row must have been read with plan.versionPlan,
-// whose last column is the version.
+// hasVersion reports whether this transaction has written a row. The result is meaningful only if the row was read
+// with plan.versionPlan, whose last column is the version.
 func (w *writer) hasVersion(row []any) bool { return value.Equal(row[len(row)-1], w.version) }

@@ -7,6 +7,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
+// Notes are written before the user has answered the file's questions, so they rely on each line's assumed value: the
+// enabled option, or the first option of a question. m.As is the --as flag, which says what kind of data Redis holds.
+
 // The notes that can end a mapping. Each %s stands for a list of field or column names.
 const (
 	assumesRPushNote = `WARNING: This file assumes that the application uses RPUSH. ` +
@@ -30,16 +33,18 @@ const (
 // listNotes returns the comments that end a mapping. The command repeats each WARNING on standard error.
 func listNotes(m *mapping) []string {
 	var notes []string
-	if m.table != nil {
+	if tableExists := m.table != nil; tableExists {
 		notes = slices.Concat(notesOnUnmappedFields(m), notesOnUnmappedColumns(m))
 	}
 
 	// The "oldest" line is commented out if nothing shows which end of the list is the oldest.
-	if m.As == Queue && m.oldest.verdict == suggested {
+	oldestIsCommentedOut := m.oldest.verdict == suggested
+	if m.As == Queue && oldestIsCommentedOut {
 		notes = append(notes, assumesRPushNote)
 	}
 	// "missing: keep" is enabled without a question only if the mapping is unable to delete rows.
-	if m.missing.verdict == active && m.missing.assumed() == "keep" {
+	missingIsEnabled := m.missing.verdict == active
+	if missingIsEnabled && m.missing.assumed() == "keep" {
 		notes = append(notes, keepsRowsNote)
 	}
 	if m.As.takes() {
@@ -70,6 +75,7 @@ func notesOnUnmappedFields(m *mapping) []string {
 // inserted rows.
 func notesOnUnmappedColumns(m *mapping) []string {
 	mapped := assumedColumns(m.columns)
+	// The "write" line may still be a question. Every option except "update" can insert rows.
 	mayInsert := slices.ContainsFunc(m.write.options, func(o option[string]) bool { return o.value != update })
 
 	var alwaysNull, unchanged []string
@@ -96,6 +102,7 @@ func notesOnAlwaysNull(m *mapping, mapped []column, names []string) []string {
 	format := alwaysNullNote
 
 	// A field that the sample missed is written only if some column stores the whole entry as JSON.
+	// m.whole is the piece for that JSON, or nil if the layout has none.
 	skipsUnknownFields := m.whole != nil && !usesPiece(mapped, m.whole)
 	if m.losesFields() && skipsUnknownFields {
 		format += " If the sample missed a rare field for it, take discards that field."
@@ -117,7 +124,7 @@ func notesOnSometimesNull(m *mapping, mapped []column) []string {
 
 func defaultsToNull(c tableColumn) bool { return !c.HasDefault && !c.IsRequired }
 
-// formatNote returns one note about the names, or no note if there are none.
+// formatNote returns one note about the names, or no note if there are none. It lists at most maxFields names.
 func formatNote(format string, names []string) []string {
 	if len(names) == 0 {
 		return nil

@@ -10,6 +10,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
+// In this file, "flush" refers to the Redis commands FLUSHDB and FLUSHALL.
+//
+// A take-only job stores a flushEvidence in its checkpoint, where it survives the loss of Redis's data. The evidence
+// identifies the Redis process (by its run_id), that process's flush statistics, the job's setup and the database.
+// The same run_id with new statistics indicates a flush. A new run_id indicates a restart or a different server.
+
 // A lossDiagnosis says what is known about why Redis has lost the control hash.
 type lossDiagnosis struct {
 	evidence       flushstate.LossEvidence
@@ -39,7 +45,8 @@ func (g *Guard) diagnoseLoss(ctx context.Context, db Database, control ledger.Co
 		return unexplained, nil
 	}
 
-	location, err := db.Store.ReadLocation(ctx, flushstate.Location{})
+	var formerLocation flushstate.Location // empty, because it was stored in the lost control hash
+	location, err := db.Store.ReadLocation(ctx, formerLocation)
 	if err != nil {
 		return lossDiagnosis{}, err
 	}
@@ -51,6 +58,7 @@ func (g *Guard) diagnoseLoss(ctx context.Context, db Database, control ledger.Co
 		mayBePromoted: len(location.Ancestors) > 0,
 	}
 	if !facts.now.identifiesServer() {
+		// Redis hides its run_id, so nothing shows whether this is the same server.
 		return unexplained, nil
 	}
 
@@ -77,6 +85,7 @@ func (g *Guard) hasStartedSinceClaim(ctx context.Context, db Database, server fl
 	if err != nil {
 		return false, nil // an undated claim proves nothing
 	}
+	// StartedBy is the server's start time in Unix microseconds, rounded up to a whole second.
 	return server.StartedBy > claimedAt.Add(-maxClockSkew).UnixMicro(), nil
 }
 
@@ -126,7 +135,8 @@ func (f lossFacts) isSetupKnown() bool {
 
 // databaseIsCopy reports whether the checkpoint reveals that the database is a copy.
 func (f lossFacts) databaseIsCopy() bool {
-	// The remembered control hash has the database's locations, so Ledger.BindDatabase detects a copy itself.
+	// The remembered control hash says where the job's database runs. Ledger.BindDatabase checks that, and detects
+	// a copy without the checkpoint.
 	if f.remembersControl {
 		return false
 	}

@@ -67,8 +67,8 @@ func (l *Ledger) NextPage(ctx context.Context, skip, count int) (Page, error) {
 
 // The layout of the reply of page.lua.
 const (
-	pageTime = iota
-	pageIntake
+	pageTime   = iota
+	pageIntake // the total size of Keys.Changed and Keys.Deleted, which form the intake
 	pageParked
 	pageDeferred // the size of each deferred set: first Keys.Waiting, then Keys.Held for each mapping
 	pageControl
@@ -92,7 +92,7 @@ func (l *Ledger) ReadPage(ctx context.Context, set string, skip, count int) (Pag
 	if err != nil {
 		return Page{}, err
 	}
-	l.rememberControl(page.Control)
+	l.rememberControl(page.Control) // for recovery, in case Redis loses the control hash
 	return page, nil
 }
 
@@ -144,6 +144,7 @@ func parseMarks(keys, versions []any) []Mark {
 // EachMarked calls visit with all dirty keys in chunks, including deferred keys and the intake. It may pass a
 // key more than once. It writes nothing.
 func (l *Ledger) EachMarked(ctx context.Context, visit func(keys []string)) error {
+	// A key can be marked without a version, so the hash of versions alone would miss some.
 	if err := l.eachInDirtySetOrIntake(ctx, visit); err != nil {
 		return err
 	}

@@ -76,6 +76,8 @@ func (v *verifier) refreshFindings(ctx context.Context, keys []string) (findings
 
 // isScanned reports whether a worker detects the mapping's changes even if the application doesn't mark them.
 func (v *verifier) isScanned() bool {
+	// Mappings that share Redis keys are scanned through one of them, the reader. Unless IsSearched is set, its scans
+	// only read a set in which the application lists its changes.
 	reader := v.route.Reader()
 	return reader.IsSearched && slices.Contains(v.opts.Scanned, reader.Name)
 }

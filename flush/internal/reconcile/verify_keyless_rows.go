@@ -16,6 +16,7 @@ import (
 // leaves the orphans. A candidate is a batch.Change that holds only the parent key and the Redis key.
 
 // verifyOrphans counts the orphans, and has them deleted if the options allow it.
+// This is the second half of verifying a mapping, so it reports progress from 50% to 100%.
 func (v *verifier) verifyOrphans(ctx context.Context, progress func(share float64)) error {
 	err := v.eachParentPage(ctx, v.route, func(parentKeys [][]any) error {
 		v.result.Rows += len(parentKeys)
@@ -41,7 +42,7 @@ func (v *verifier) estimateTableProgress() float64 {
 
 // recordOrphans counts the orphans among the rows with these parent keys, and adds them to v.deletableKeys.
 func (v *verifier) recordOrphans(ctx context.Context, parentKeys [][]any) error {
-	candidates := v.tallyParentKeys(parentKeys)
+	candidates := v.collectCandidates(parentKeys)
 	orphans, err := v.confirmOrphans(ctx, candidates)
 	if err != nil {
 		return err
@@ -59,8 +60,9 @@ func (v *verifier) recordOrphans(ctx context.Context, parentKeys [][]any) error 
 	return nil
 }
 
-// tallyParentKeys counts the rows that no Redis key can map to as orphans, and returns the mapping's other rows.
-func (v *verifier) tallyParentKeys(parentKeys [][]any) (candidates []batch.Change) {
+// collectCandidates returns a candidate for each of the mapping's parent keys. An unreadable parent key can't come from
+// any Redis key, so it is counted as an orphan immediately.
+func (v *verifier) collectCandidates(parentKeys [][]any) (candidates []batch.Change) {
 	mapper := v.route.Mapper
 	for _, parentKey := range parentKeys {
 		// If the mapping always writes kind = "post", a row with kind = "video" may belong to another mapping.

@@ -43,7 +43,8 @@ func (m *Mapper) DescribeOrigins() map[string]string {
 func (m *Mapper) describeColumnSource(i int) string {
 	c := &m.columns[i]
 	if c.isFilledByOther {
-		// The column belongs to the inner mapper, which converts the elements of a JSON array.
+		// The mapping expands an array, and a second mapper, m.elements, fills this column from each element.
+		// m.resolved returns the column as the mapper that fills it sees it.
 		return m.elements.describeOrigin(m.resolved(i)) + " of each element of " + m.Path
 	}
 
@@ -82,7 +83,7 @@ func (m *Mapper) describeOrigin(c *resolvedColumn) string {
 	return m.describeField(c.Field)
 }
 
-// ReadFields returns the fields and paths that the columns look for.
+// ReadFields returns the fields and paths that the columns look for. It omits columns whose value the worker generates.
 func (m *Mapper) ReadFields() (fields []string) {
 	for i := range m.Width() {
 		if c := m.resolved(i); c.origin == fromField && !c.IsGenerated {
@@ -92,10 +93,13 @@ func (m *Mapper) ReadFields() (fields []string) {
 	return fields
 }
 
-// NameTypes returns the column type for each part of an item's name. Without a name pattern, the whole name counts as
-// one part. A part that no column reads is "" or omitted, and accepts any value.
+// NameTypes returns the column type for each part of an item's name, which is a member or a hash field's name. The
+// name pattern "{sku}:{size}", for example, has two parts. Without a pattern, the whole name counts as one part.
+//
+// A part that no column reads accepts any value. Its type is "", or omitted at the end of the list.
 func (m *Mapper) NameTypes() []string {
-	nameIsOnePart := m.IsEach && m.Name == nil
+	hasNamePattern := m.Name != nil
+	nameIsOnePart := m.IsEach && !hasNamePattern // with IsEach, each field, member or element is an item
 
 	var types []string
 	for _, c := range m.columns {
@@ -121,8 +125,8 @@ type Fallback struct {
 	Value       any // nil for NULL, or the default; in a take mapping, it can also be value.Absent
 }
 
-// Fallbacks returns the columns' fallbacks. It omits columns that default to the current time. In a mapping without
-// take, it also omits columns that keep their stored value.
+// Fallbacks returns the fallbacks that would lose data if the config named the wrong field. For example, a column that
+// reads "nmae" instead of "name" would overwrite every stored name with NULL.
 func (m *Mapper) Fallbacks() []Fallback {
 	var fallbacks []Fallback
 	for i := m.keyWidth; i < m.Width(); i++ {
@@ -152,7 +156,7 @@ func (m *Mapper) fallbackLosesData(c *resolvedColumn, fallback any) bool {
 		return true
 	}
 	_, isAbsent := fallback.(value.Absent)
-	keepsStoredValue := isAbsent || c.IsMerged
+	keepsStoredValue := isAbsent || c.IsMerged // a merge, such as add or max, ignores NULL
 	return !keepsStoredValue
 }
 
@@ -168,7 +172,7 @@ func (m *Mapper) DescribeTaken() string {
 	if !m.IsTaken {
 		return ""
 	}
-	if m.KeepsKeys {
+	if resetsCounters := m.KeepsKeys; resetsCounters {
 		return m.describeTakenAmounts()
 	}
 
@@ -216,8 +220,8 @@ func (m *Mapper) describeTakenHash() string {
 // describeTakenByName describes a mapping whose items are single members or hash fields.
 func (m *Mapper) describeTakenByName() string {
 	noun := cmp.Or(m.ElementField, Field) // "member" or "field"
-	if m.Name != nil {
-		return fmt.Sprintf("each %s that matches %q and the column types", noun, m.Name.Text)
+	if namePattern := m.Name; namePattern != nil {
+		return fmt.Sprintf("each %s that matches %q and the column types", noun, namePattern.Text)
 	}
 	return fmt.Sprintf("each %s whose name is valid for the column types", noun)
 }

@@ -44,8 +44,8 @@ func sortFields(fields []string) []string {
 	return slices.Concat(pairs...)
 }
 
-// encodeJSONMember returns one field as `"name":"text"`. With Quoted, a text that is already JSON is embedded without
-// its Java types, instead of becoming a JSON string.
+// encodeJSONMember returns one field as `"name":"text"`. If the application writes its fields with a JSON serializer
+// (Quoted), a text that is already JSON is embedded without its Java class names, instead of becoming a JSON string.
 func (c *Column) encodeJSONMember(name, text string) (string, error) {
 	if err := c.checkStorableText(name); err != nil {
 		return "", err
@@ -95,16 +95,16 @@ func decodeFields(stored any) (fields []string) {
 	if !isStorableJSON(text) {
 		return nil
 	}
-	member := readMembers(text)
-	if !member.isObject {
+	iter := readMembers(text)
+	if !iter.isObject {
 		return nil
 	}
 
-	for member.next() {
-		if isString := member.value[0] == '"'; !isString {
+	for iter.next() {
+		if isString := iter.value[0] == '"'; !isString {
 			return nil
 		}
-		fields = append(fields, member.name, value.UnquoteJSON(member.value))
+		fields = append(fields, iter.name, value.UnquoteJSON(iter.value))
 	}
 	return fields
 }

@@ -126,7 +126,7 @@ func (w *routeWrite) add(change *batch.Change) {
 	}
 
 	// A column such as updated_at would make every row look changed, so rows are compared without the current time.
-	if w.route.Mapper.WithoutClock != nil {
+	if writesCurrentTime := w.route.Mapper.WithoutClock != nil; writesCurrentTime {
 		w.Compared = change.AppendCompared(w.Compared)
 	}
 }
@@ -170,6 +170,7 @@ func (t *transaction) callFunc(ctx context.Context, write *routeWrite) error {
 		redisKeys[i] = change.Mark.Key
 	}
 
+	// Catch turns a panic in the user's function into an error.
 	err := script.Catch(func() error {
 		return write.route.Func(ctx, t.tx, redisKeys, write.Rows)
 	})

@@ -96,7 +96,7 @@ func (r *Redis) EvalEach(
 type Call struct{ Keys, Args []string }
 
 // EvalAll runs a script once for each call, and returns the replies in the order of calls. The calls may execute in any
-// order, and a call may execute twice.
+// order, and a call may execute twice, because the Redis client may resend it.
 func (r *Redis) EvalAll(ctx context.Context, s *script.Script, calls []Call) ([]any, error) {
 	pipeliner, hasPipelines := r.conn.(lockkeeper.Pipeliner)
 	if !hasPipelines || len(calls) == 1 {

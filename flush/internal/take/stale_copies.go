@@ -16,7 +16,7 @@ import (
 //
 // A copy is stale if its entry is no longer listed. That happens, for example, when a worker crashes between
 // writing a retried entry and removing its copy. But if no entry is left at all, lockkeeper_parked may have
-// been dropped.
+// been dropped. A stale copy then counts as a lost entry, unless a retry could explain it.
 
 // maxRemovals limits the work of one removeStaleCopies, because early releases made a copy of every entry.
 const maxRemovals = 2 * MaxListed
@@ -27,7 +27,7 @@ var errRemovalLimit = errors.New("reached the limit of copies to remove")
 type copyCleanup struct {
 	// The records that should be in Redis.
 	listedIDs []int64            // sorted
-	summaries map[string]summary // by summaryKey
+	summaries map[string]summary // by the Key of their record
 
 	removed int // stale copies found so far
 	lost    int // entries that disappeared from lockkeeper_parked without a retry or drop
@@ -40,6 +40,8 @@ func (c *Consumer) removeStaleCopies(
 ) (removedAll bool, err error) {
 	cleanup := &copyCleanup{listedIDs: listedIDs, summaries: c.summariesByKey()}
 	scanErr := c.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
+		// The page also has the Redis keys that earlier workers couldn't consume. Track those, so that they are
+		// unparked once they can be consumed.
 		c.inheritReports(page)
 		return c.cleanPage(ctx, control, cleanup, page)
 	})
@@ -54,6 +56,7 @@ func (c *Consumer) removeStaleCopies(
 		return false, scanErr
 	}
 
+	// An Ack collects changes to the parked records in Redis, and Acknowledge applies them.
 	ack := ledger.NewParkingAck(control)
 	c.addSummaries(&ack)
 	if _, err := c.job.Acknowledge(ctx, c.epoch, &ack); err != nil {
@@ -94,6 +97,7 @@ func (cleanup *copyCleanup) isStale(record *ledger.Parked) bool {
 	if record.Kind != ledger.TakenEntry {
 		return false
 	}
+	// Entry holds the entry's ID in lockkeeper_parked, or the reserved summaryID if the record is a summary.
 	id := script.Number(record.Entry)
 	if id == summaryID {
 		return cleanup.summaries[record.Key].entries == 0
@@ -105,13 +109,14 @@ func (cleanup *copyCleanup) isStale(record *ledger.Parked) bool {
 // mayHaveBeenRetried reports whether a worker had a reason to retry or drop an entry, which would explain
 // why it is missing from lockkeeper_parked.
 func (c *Consumer) mayHaveBeenRetried(record *ledger.Parked) bool {
-	isRequested := c.isQueued(script.Number(record.Entry)) || len(c.sweeps) > 0
+	isQueuedForRetry := c.isQueued(script.Number(record.Entry))
+	mayBeInSweep := len(c.sweeps) > 0
 
-	// Workers retry these two kinds of entry without a request.
-	wasRejectedByDatabase := record.Code != ""
-	waitedForMapping := record.Reason == batch.ReasonWaits
+	// Workers retry these two kinds of entry without an operator's request.
+	wasRejectedByDatabase := record.Code != "" // Code is the database's error code
+	mappingWasPaused := record.Reason == batch.ReasonWaits
 
-	return isRequested || wasRejectedByDatabase || waitedForMapping
+	return isQueuedForRetry || mayBeInSweep || wasRejectedByDatabase || mappingWasPaused
 }
 
 func (c *Consumer) recordLostEntries(ctx context.Context, count int) error {

@@ -9,15 +9,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 )
 
-// A transaction aborts as soon as it hits one of the application's locks. The session repeats it under a stricter
-// retry.LockPolicy, or in smaller parts, until only the locked rows are left. Those wait in the retry.WaitList.
+// A transaction aborts as soon as it hits one of the application's locks. The session then escalates its
+// retry.LockPolicy: the next attempt skips locked rows, and the one after that may also block briefly on the lock of
+// its first row. If neither helps, the session splits the changes until only those with locked rows are left.
+//
+// Those changes are postponed to a later batch, and tracked in the wait list (s.waiting). A change on that list
+// doesn't block in the database.
 
-// starvingRowsBudget is how long a batch keeps starting transactions that wait for a single row.
+// starvingRowsBudget is how long a batch keeps starting transactions that block on a single row's lock.
 const starvingRowsBudget = time.Second
 
 // writeLockedRows retries the changes whose rows were locked. Each group holds the changes for one row.
 //
-// A row that was found locked repeatedly is starving, and gets a transaction of its own that waits for the lock.
+// A row that was found locked repeatedly is starving, and gets a transaction of its own that blocks on the lock.
 // All other changes are then written together.
 func (s *Session) writeLockedRows(ctx context.Context, b *pendingBatch, groups [][]batch.Change) error {
 	starving, rest := s.splitOffStarving(groups)
@@ -51,9 +55,10 @@ func (s *Session) writeStarving(
 ) (untried [][]batch.Change, err error) {
 	deadline := time.Now().Add(starvingRowsBudget)
 	for i, group := range groups {
-		// After a failed lock wait, the wait list suspends further ones by reporting no row as starving.
-		mayWait := time.Now().Before(deadline) && s.isStarving(group)
-		if !mayWait {
+		// Check isStarving again: if an earlier group has wasted time on a lock that it didn't get, the wait list
+		// starts a cooldown, during which no row counts as starving.
+		mayBlock := time.Now().Before(deadline) && s.isStarving(group)
+		if !mayBlock {
 			return groups[i:], nil
 		}
 		if err := s.writeChanges(ctx, b, group); err != nil {
@@ -67,7 +72,7 @@ func (s *Session) isStarving(group []batch.Change) bool {
 	return s.waiting.IsStarving(&group[0], time.Now())
 }
 
-// handleLockConflict handles a transaction that failed on a lock. It repeats the transaction if a stricter lock
+// handleLockConflict handles a transaction that failed on a lock. It repeats the transaction if an escalated lock
 // policy may help. Otherwise it splits the changes until it has isolated one with a locked row, and postpones it.
 func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, tx txResult) error {
 	conflict := retry.Conflict{Policy: tx.limits.LockPolicy, Took: tx.took}
@@ -94,7 +99,8 @@ func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, tx tx
 }
 
 // writeSingly writes each change of the given mapping in its own transaction, until its whole table appears to be
-// locked. The changes of other mappings are written as usual.
+// locked. It then passes the rest to writeChanges together, which postpones them without trying the table. The changes
+// of other mappings are written as usual.
 func (s *Session) writeSingly(ctx context.Context, b *pendingBatch, changes []batch.Change, mapping string) error {
 	for r, remaining := range batch.ByRoute(changes) {
 		for len(remaining) > 0 {
@@ -112,8 +118,8 @@ func (s *Session) writeSingly(ctx context.Context, b *pendingBatch, changes []ba
 }
 
 // tryWaitForDependency adds a change to the wait list if the database may have rejected it only because it overtook a
-// waiting change, such as one that inserts its parent row or frees a unique value. It reports whether the change now
-// waits.
+// postponed change, such as one that inserts its parent row or frees a unique value. It reports whether it added the
+// change.
 func (s *Session) tryWaitForDependency(change *batch.Change, class dialect.Class, txErr error) bool {
 	if class == dialect.BadReference {
 		return s.waiting.TryWaitForReference(change, time.Now())
@@ -126,11 +132,13 @@ func (s *Session) tryWaitForDependency(change *batch.Change, class dialect.Class
 	return false
 }
 
-// writeLater postpones a change, and stores it in lockkeeper_parked if necessary.
+// writeLater postpones a change. A dirty key just stays dirty, but a consumed entry has left its Redis key, and must
+// be kept in lockkeeper_parked.
 func (s *Session) writeLater(ctx context.Context, b *pendingBatch, change *batch.Change) error {
 	if needsTx := s.postponeChange(b, change); !needsTx {
 		return nil
 	}
+	// postponeChange has flagged the change, so this stores it in lockkeeper_parked instead of its table.
 	return s.writeChanges(ctx, b, []batch.Change{*change})
 }
 
@@ -140,7 +148,7 @@ func (s *Session) postponeChange(b *pendingBatch, change *batch.Change) (needsTx
 	return s.waiting.Postpone(b.Batch, &b.taken.Retries, change, time.Now())
 }
 
-// hasLockedRows reports whether changes wait for rows that another transaction has locked.
+// hasLockedRows reports whether any dirty key or consumed entry is postponed because its row is locked.
 func (s *Session) hasLockedRows() bool {
 	return s.hasLockedMarks || (s.consumer != nil && s.consumer.HasLockedRows())
 }
