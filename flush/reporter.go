@@ -32,6 +32,10 @@ const (
 )
 
 // A reporter publishes this worker's state in Redis, and caches the other workers' latest reports.
+//
+// Reports also answer scan requests. With such a request, a command asks the active worker to scan each mapping, and
+// to check Redis against the database. Requests are numbered, and the worker reports the latest number for which it
+// has done each part, in Member.ScanRequest and Member.CheckRequest.
 type reporter struct {
 	ledger  *ledger.Ledger
 	scanned []string      // the names of the mappings that are scanned
@@ -41,7 +45,7 @@ type reporter struct {
 
 	mu           sync.Mutex
 	me           Member
-	redisRefused bool                 // Redis refused a request of the last pass
+	redisRefused bool                 // the last pass got a Redis error that retrying won't fix
 	scanDue      map[string]time.Time // when each mapping's next scan is due, by name; empty for a standby
 	others       []Member             // the reports that were last read, which can include this worker's
 }
@@ -114,7 +118,7 @@ func (r *reporter) snapshot() Member {
 
 // send stores a report without reading the other workers'.
 func (r *reporter) send(ctx context.Context, id, report string) {
-	_, _ = r.ledger.ExchangeReports(ctx, id, report, 0)
+	_, _ = r.ledger.ExchangeReports(ctx, id, report, 0) // a maximum age of 0 skips the other reports
 }
 
 // sendAndReadOthers stores a report, and refreshes r.others in the same request.
@@ -160,7 +164,7 @@ func (r *reporter) beginEpoch(epoch int64) {
 		r.scanDue[name] = time.Now()
 	}
 
-	// Start at 1, because 0 identifies an older release, which doesn't answer check requests.
+	// Start at 1, because 0 identifies an older release, which doesn't run checks on request.
 	r.me.CheckRequest = 1
 	r.reportSoon()
 }
@@ -267,7 +271,7 @@ func (r *reporter) RecordPass(err error) {
 	r.me.setTrouble(err)
 	r.redisRefused = source.IsRefusal(err)
 	if errors.Is(err, sqlfence.ErrFenced) {
-		r.me.Refused++
+		r.me.Refused++ // counts rejections because of a newer claim, and is unrelated to redisRefused
 	}
 }
 

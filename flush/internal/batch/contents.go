@@ -60,7 +60,8 @@ func (page *seenPage) addItem(r *route.Route, it *rows.Item) {
 
 	// A binary or serialized name might match the pattern of any mapping once it is decoded, so none of them can be
 	// sure that it has seen all of its entries.
-	if route.IsSerialized(it.Name) && writer.Mapper.CheckName(it.Name) != nil {
+	needsDecoding := route.IsSerialized(it.Name) && writer.Mapper.CheckName(it.Name) != nil
+	if needsDecoding {
 		page.addUnreadable(it, r.Family...)
 	}
 

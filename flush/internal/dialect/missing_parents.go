@@ -10,7 +10,8 @@ import (
 // A foreign key violation doesn't say which rows caused it, and bisecting would cost three transactions per row.
 // The worker therefore looks up the parent rows, or tries the rows in a transaction that it rolls back.
 //
-// In this file, a parent is the row that a foreign key references.
+// In this file, a parent is the row that a foreign key references. The results matter most with no_row: drop, where
+// the worker may discard a row that is reported as lacking its parent. A failed lookup therefore reports no rows.
 
 // UnknownTable replaces the parent table's name when a missing parent is known only from a foreign key violation.
 const UnknownTable = "?"
@@ -28,6 +29,8 @@ func (db *DB) FindMissingParents(
 
 	complete = true
 	for _, key := range keys {
+		// Unless the mapping writes every column of a foreign key, the Redis entry doesn't determine the parent. A
+		// violation is then a problem with the table, so there is nothing to check for these rows.
 		if !key.isMapped() {
 			continue
 		}
@@ -178,6 +181,6 @@ func (db *DB) ListWriters(ctx context.Context, q Queryer, table string) []string
 		return nil
 	}
 	quotedName := newTableInfo(db.server, &Table{Name: table}).quotedName
-	writers, _ := queryColumn[string](ctx, q, text, quotedName)
+	writers, _ := queryColumn[string](ctx, q, text, quotedName) // a failed query counts as "can't list them"
 	return writers
 }

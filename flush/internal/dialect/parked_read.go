@@ -9,12 +9,16 @@ import (
 )
 
 // This file reads lockkeeper_parked. A large entry is split over several rows, called parts (see parked.go), so
-// queries use part = 0 to see each entry once.
+// queries use part = 0 to see each entry once. An entry is waiting (waits = 1) if it is there for an automatic retry.
+//
+// The suffixes highRowLimit and unlimited are LIMIT clauses. They override a session's row limit, such as MySQL's
+// sql_select_limit, which would silently truncate the result.
 
 // EachParkedName calls visit for the newest entries that are not elements of lists, the newest first.
 func (db *DB) EachParkedName(
 	ctx context.Context, q Queryer, job string, limit int, visit func(id int64, key, name string, waits bool),
 ) error {
+	// The caller looks for parked counters, so that it can add later deltas to them.
 	text := db.server.rewritePlaceholders("SELECT id, redis_key, name, waits FROM lockkeeper_parked " +
 		"WHERE job = ? AND part = 0 AND kind <> ? ORDER BY id DESC LIMIT ?")
 
@@ -57,7 +61,8 @@ func (db *DB) CountParked(
 func (db *DB) ListParked(
 	ctx context.Context, q Queryer, job string, afterID int64, onlyWaiting bool, limit int,
 ) ([]ParkedEntry, error) {
-	// Read only the start of the value, but all parts of the other fields.
+	// Read only the start of the value, but all parts of the other fields. maxListedValue is one byte more than a
+	// preview shows, so that the caller can tell whether the value was truncated.
 	valuePreview := fmt.Sprintf("CASE WHEN part = 0 THEN substr(value, 1, %d) END", maxListedValue)
 	columns := strings.Replace(parkedTextColumns, "value", valuePreview, 1)
 

@@ -11,7 +11,7 @@ import (
 // The zero value means that no rounding applies.
 type roundingRule struct {
 	precision, scale int
-	inJSON           bool // the type is of floatJSONFamily
+	inJSON           bool // the column holds JSON, and stores the numbers in it as floats
 }
 
 func (rule roundingRule) applies() bool { return rule != roundingRule{} }
@@ -55,6 +55,7 @@ func (t sqlType) fixedPoint() roundingRule {
 	case t.family == currencyFamily:
 		return roundingRule{precision: int64Digits, scale: 2}
 	case t.size > 0 && (t.family == floatFamily || t.family == decimalFamily):
+		// The type declares its digits, as DECIMAL(10,2) and FLOAT(7,4) do.
 		return roundingRule{precision: t.size, scale: t.scale}
 	}
 	return roundingRule{}

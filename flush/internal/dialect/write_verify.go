@@ -10,20 +10,28 @@ import (
 
 // An UPDATE can succeed without storing its values, for example if a trigger skips the row. A consumed entry would then
 // be lost, because it is deleted from Redis after the commit. This file detects that, and returns ErrSkipped.
+//
+// The number of affected rows is usually proof enough. However, a BEFORE UPDATE trigger can discard values in a row
+// that still counts as affected. plan.triggers records the two ways:
+//
+//   - usesOldRow: the trigger may keep the whole old row, as with RETURN OLD.
+//   - restoredColumns: it may keep the old values of these columns, as with SET NEW.views = OLD.views.
 
 // verifyUpdateCount checks that no update was lost. before holds the stored rows as they were before the update. It
 // only reads the rows back if the count doesn't prove that all were updated.
 func (w *writer) verifyUpdateCount(ctx context.Context, rows, before [][]any, count updateCount) error {
 	p := w.plan
+	hasUniqueIndex := p.isUnique
 	expected := count.sent
 	countsOnlyChanges := p.server.facts().countsOnlyChanges
-	if countsOnlyChanges && p.isUnique {
-		// This database doesn't count a row that keeps its values, so expect only those that a merge must change.
+	if countsOnlyChanges && hasUniqueIndex {
+		// MySQL doesn't count a row that keeps its values, so expect at least those that a merge must change. For
+		// example, adding 5 changes a row, but adding 0 doesn't.
 		expected = p.countChangedByMerge(rows, before)
 	}
 
 	// Without a unique index, a higher count could come from duplicates, and hide a skipped row.
-	allCounted := count.affected == expected || (count.affected > expected && p.isUnique)
+	allCounted := count.affected == expected || (count.affected > expected && hasUniqueIndex)
 	if allCounted && !p.triggers.mayDiscardValues() {
 		return nil
 	}
@@ -74,7 +82,7 @@ func (w *writer) confirmUpdates(ctx context.Context, update unconfirmedUpdate) e
 		if err != nil {
 			return err
 		}
-		have[n] = row.before
+		have[n] = row.before // now reduced to the same columns as want[n]
 	}
 
 	// A value that seems to have been missed may differ from the stored one only in formatting.
@@ -82,7 +90,11 @@ func (w *writer) confirmUpdates(ctx context.Context, update unconfirmedUpdate) e
 }
 
 // reduceToMissedValues returns the row's key and the sent values that the update seems to have missed. It sets all
-// other columns to nil, in both the result and row.before, so that they compare as equal.
+// other columns to nil, in both the result and row.before, so that they compare as equal. For example:
+//
+//	before {7, "a", 1}, sent {7, "b", 2}, after {7, "b", 1}
+//
+// If a trigger restores the last column, the result is {7, nil, 2}, and row.before becomes {7, nil, 1}.
 //
 // A missed delta needs no comparison, and is reported as ErrSkipped immediately.
 func (p *plan) reduceToMissedValues(row *updatedRow) ([]any, error) {

@@ -84,7 +84,8 @@ func (p *piece) plainName() string {
 	return envelope.ReplaceAllString(p.name, "")
 }
 
-// overlaps reports whether two pieces are the same, or one is inside the other, as user.id is inside user.
+// overlaps reports whether two pieces are the same, or one is inside the other, as user.id is inside user. The
+// whole value (rows.WholeField) contains every field, but is only recognized as p, not as other.
 func (p *piece) overlaps(other *piece) bool {
 	if p == other {
 		return true

@@ -10,6 +10,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
+// A database is recognized by its identity, and told apart from its copies by its location. Only db.Store can read
+// the location, or test for an identity without creating one. A custom sink may have no Store, in which case
+// db.keepsCheckpoints is false, and the identity has to suffice.
+
 // identifyDatabase returns a binding with a database's identity and, if the sink can tell, its location.
 func (g *Guard) identifyDatabase(
 	ctx context.Context, db Database, control ledger.Control,
@@ -39,7 +43,7 @@ const noIdentity = "none"
 func (g *Guard) readOrCreateIdentity(ctx context.Context, db Database, control ledger.Control) (string, error) {
 	mayBind := !isBound(control) || g.AdoptDatabase
 	if mayBind || !db.keepsCheckpoints() {
-		return db.Identity(ctx)
+		return db.Identity(ctx) // creates the identity if there is none
 	}
 	hasIdentity, err := db.Store.HasIdentity(ctx)
 	if err != nil {
@@ -53,8 +57,9 @@ func (g *Guard) readOrCreateIdentity(ctx context.Context, db Database, control l
 
 // readLocation returns where db runs. recorded is the location that Redis has for the job's database.
 //
-// A different server is taken for a promoted replica if the recorded server is in its replication history
-// (Ancestors). An old copy can have the same history, so readLocation clears the Ancestors of such a copy.
+// A different server is taken for a promoted replica if its replication history (Ancestors) contains the recorded
+// server's name in replication (Lineage). An old copy can have the same history, so readLocation clears the
+// Ancestors of such a copy, to keep it from passing as a replica.
 func (g *Guard) readLocation(
 	ctx context.Context, db Database, control ledger.Control, recorded flushstate.Location,
 ) (flushstate.Location, error) {
@@ -119,9 +124,11 @@ func (g *Guard) recordCurrentLocation(ctx context.Context, control ledger.Contro
 	}
 
 	withLocation := func(all flushstate.Locations, now time.Time) flushstate.Locations {
-		const isAdopted = false
+		const isAdopted = false // the job stays with its database, so the former location doesn't become a copy
 		return all.WithCurrent(location, isAdopted, now)
 	}
+
+	// EditLocations doesn't return what it stores, so the result is computed from the caller's snapshot.
 	updated := withLocation(control.Locations(), control.ReadAt())
 	return updated, g.Job.Ledger.EditLocations(ctx, control, withLocation)
 }

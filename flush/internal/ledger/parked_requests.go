@@ -17,7 +17,7 @@ import (
 // Each request is a field of the hash Keys.Requests, named like the parked entry. Its value has the action, a
 // random token that distinguishes repeated requests, and the Version if there is one:
 //
-//	"orders entry 1712"  "retry TOKEN"
+//	"orders entry 1712"  "retry TOKEN"      retries entry 1712, which came from the Redis key "orders"
 //	"orders entry 0"     "drop TOKEN 1950"  drops the entries after the ID 1950
 
 // The actions of a Request.

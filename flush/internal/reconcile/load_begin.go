@@ -29,14 +29,14 @@ func (l *loader) begin(ctx context.Context) error {
 		return err
 	}
 
-	if err := l.recordLoss(ctx, control); err != nil {
+	if err := l.detectLoss(ctx, control); err != nil {
 		return err
 	}
 
 	// In a Redis Cluster, canary keys show which hash slots a known loss affects, and can reveal a new loss.
 	needsCanaries := l.halted || control.HasCanaries()
 	if spansHashSlots && needsCanaries {
-		return l.recordLostSlots(ctx, control)
+		return l.detectLostSlots(ctx, control)
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (l *loader) stopWorkers(ctx context.Context) (ledger.Control, error) {
 		return control, err
 	}
 
-	// The claim makes the database reject any in-flight batch from an earlier epoch.
+	// Claiming the job starts a new epoch, so the database rejects any in-flight batch from an earlier epoch.
 	epoch, err := l.opts.ClaimJob(ctx)
 	if err != nil {
 		return control, err
@@ -73,8 +73,8 @@ func (l *loader) stopWorkers(ctx context.Context) (ledger.Control, error) {
 	return l.Guard.HaltIfRolledBack(ctx, l.Database(), control)
 }
 
-// recordLoss records whether Redis has lost the job's data, and which mappings have been loaded since.
-func (l *loader) recordLoss(ctx context.Context, control ledger.Control) error {
+// detectLoss notes in l whether Redis has lost the job's data, and which mappings have been loaded since.
+func (l *loader) detectLoss(ctx context.Context, control ledger.Control) error {
 	isLost, err := l.Guard.IsLost(ctx, l.Database(), control)
 	if err != nil {
 		return err
@@ -89,12 +89,14 @@ func (l *loader) recordLoss(ctx context.Context, control ledger.Control) error {
 	return nil
 }
 
-// recordLostSlots records which hash slots of a Redis Cluster have lost their data, according to their canary
-// keys. A missing canary key reveals a new loss.
-func (l *loader) recordLostSlots(ctx context.Context, control ledger.Control) error {
+// detectLostSlots notes in l which hash slots of a Redis Cluster have lost their data, according to their canary
+// keys. In the other slots, Redis is newer than the rows, so it wins any conflict. A missing canary key reveals a
+// new loss, which halts the job.
+func (l *loader) detectLostSlots(ctx context.Context, control ledger.Control) error {
 	canaries, err := l.startCanaryCheck(ctx, control)
 	if err != nil {
-		// A job whose workers lack the permission too has no canary keys. Every slot then counts as lost.
+		// If the Redis ACL denies access to canary keys and the job has none, the load continues without them.
+		// l.canaries stays nil, so every slot counts as lost.
 		if script.Denied(err.Error()) && !control.HasCanaries() {
 			return nil
 		}
@@ -110,7 +112,8 @@ func (l *loader) recordLostSlots(ctx context.Context, control ledger.Control) er
 	return nil
 }
 
-// startCanaryCheck saves the FLUSHALL statistics, and then reads the canary keys. endHalt completes the check.
+// startCanaryCheck saves the primaries' FLUSHALL and FLUSHDB counters, and then reads the canary keys. After the
+// load, endHalt checks the canary keys again, and stores these counters as the baseline for detecting another loss.
 func (l *loader) startCanaryCheck(ctx context.Context, control ledger.Control) (ledger.Canaries, error) {
 	stats, err := l.Job.Ledger.ReadFlushAllStats(ctx)
 	if err != nil {

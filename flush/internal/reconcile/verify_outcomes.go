@@ -68,7 +68,7 @@ func (v *verifier) tallyDropped(ctx context.Context, changes []batch.Change) (ke
 		case 0:
 			v.result.Dropped++
 		default:
-			change.Set = withParent
+			change.Set = withParent // Set holds the rows of a change that has several
 			kept = append(kept, change)
 		}
 	}

@@ -40,6 +40,8 @@ func newPathMapper(l Layout, primaryKey, columns []Column) (*Mapper, error) {
 	inner, innerErr := newMapper(l.innerLayout(), innerColumns[:keyWidth], innerColumns[keyWidth:])
 
 	outer.elements = inner
+	// WithoutClock is a variant of a mapper that doesn't fill in the current time as a default. The outer variant
+	// needs the matching inner one.
 	if outer.WithoutClock != nil {
 		outer.WithoutClock.elements = inner.WithoutClock
 	}
@@ -47,6 +49,7 @@ func newPathMapper(l Layout, primaryKey, columns []Column) (*Mapper, error) {
 }
 
 // divideColumns returns a copy of the columns for each mapper, in which those that the other mapper fills are marked.
+// A column is explicit if its prefix, "$." or ".", says where to read it, so that its name can't mean anything else.
 func (l *Layout) divideColumns(columns []Column) (outer, inner []Column) {
 	outer = slices.Clone(columns)
 	inner = slices.Clone(columns)
@@ -75,8 +78,8 @@ func (l *Layout) divideColumns(columns []Column) (outer, inner []Column) {
 	return outer, inner
 }
 
-// arrayColumn returns the extra column in which the outer mapper stores the array. It has the same quoting as
-// the other columns.
+// arrayColumn returns the extra column in which the outer mapper stores the array. The array comes from the
+// same JSON as the other columns, so it copies their Quoting, which says how to remove a serializer's wrapping.
 func (l *Layout) arrayColumn(others []Column) Column {
 	array := Column{
 		Field:      l.Path,
@@ -119,7 +122,7 @@ func (m *Mapper) Rows(it *Item) ([][]any, *BadValue) {
 	if bad := m.Row(it, nil, outerRow); bad.IsRejected() {
 		return nil, bad
 	}
-	sharedCells := outerRow[:m.Width()]
+	sharedCells := outerRow[:m.Width()] // Width doesn't count the extra column
 	arrayCell := outerRow[m.Width()]
 
 	array, bad := m.openArray(arrayCell)
@@ -208,6 +211,7 @@ func (it *Item) isElementNameColumn(c *resolvedColumn) bool {
 }
 
 // checkEnclosingValue returns an error if a field is missing from the element but present in the enclosing value.
+// The user has then probably written "customer" for "$.customer". The caller has already searched the element.
 func (it *Item) checkEnclosingValue(c *resolvedColumn) error {
 	if !it.isArrayElement() || c.isExplicit {
 		return nil

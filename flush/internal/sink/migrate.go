@@ -106,7 +106,7 @@ func (s *SQL) createTakeTables(ctx context.Context) error {
 
 	for _, ddl := range s.Tables.CreateTaken() {
 		if err := s.create(ctx, ddl, probe); err != nil {
-			return errors.Join(err, probe())
+			return errors.Join(err, probe()) // also say why the tables aren't usable as they are
 		}
 	}
 	return nil

@@ -29,7 +29,7 @@ type Task struct {
 	badKeys    []batch.Parking   // keys that can't be consumed
 	isInBatch  bool              // an in-flight batch has the task's last entries
 	isGrouped  bool              // the picks and unread keys have been sorted by hash slot
-	isAdmitted bool              // the Inspector has allowed the entries to be consumed
+	isAdmitted bool              // the entries have passed the Inspector, which checks new or edited mappings
 
 	isWithdrawn atomic.Bool
 
@@ -80,6 +80,7 @@ func (task *Task) queueKey(key string) {
 // Withdraw cancels the task, leaving its unconsumed entries in Redis. It is safe for concurrent use.
 func (task *Task) Withdraw() { task.isWithdrawn.Store(true) }
 
+// isDone reports whether no work is left. The consumer clears ChecksStagingLogs once it has done that check.
 func (task *Task) isDone() bool {
 	return len(task.picks) == 0 && len(task.unread.Keys) == 0 && !task.ChecksStagingLogs
 }

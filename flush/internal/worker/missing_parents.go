@@ -21,9 +21,12 @@ const reasonParkedParent = "its parent row is missing, but a parked key or entry
 // change whose parent row is missing is postponed for as long as package retry allows. It is then parked, or
 // dropped if its mapping has no_row: drop.
 type missingParentHandler struct {
-	session  *Session
-	batch    *pendingBatch
-	tx       txResult
+	session *Session
+	batch   *pendingBatch
+	tx      txResult // the failed transaction
+
+	// A search finds out whether anything may still insert the parents that one mapping misses in one table. Only
+	// mappings with no_row: drop need one, because a drop can't be undone.
 	searches parentSearches
 
 	// nextTx collects the changes that need another transaction: those that have their parents, those to drop,
@@ -80,6 +83,7 @@ func (h *missingParentHandler) handleAll(ctx context.Context) (found bool, err e
 		}
 	}
 
+	// Mark the Redis keys that hold the missing parents as dirty, so that their rows don't wait for the next scan.
 	return found, h.searches.markParents(ctx, h.session.job.Ledger)
 }
 
@@ -97,7 +101,8 @@ func (h *missingParentHandler) searchFor(ctx context.Context, child *route.Route
 func (h *missingParentHandler) postponeOrPark(
 	ctx context.Context, change *batch.Change, parentTable string,
 ) error {
-	// A change that is already on the wait list may be the one that inserts the parent.
+	// A change that is postponed because of a locked row may be the one that inserts the parent. If there is such a
+	// change, this one waits for it.
 	if h.session.waiting.TryWaitForReference(change, time.Now()) {
 		if needsTx := h.session.postponeChange(h.batch, change); needsTx {
 			h.addToNextTx(change)
@@ -105,6 +110,8 @@ func (h *missingParentHandler) postponeOrPark(
 		return nil
 	}
 
+	// Otherwise, the change gets a limited number of attempts. After the last, a dirty key is parked in Redis, and
+	// a consumed entry is parked in the database by the next transaction.
 	if !change.IsConsumed() {
 		return h.session.retryOrParkDirtyKey(ctx, h.batch, change, h.rejectionFor(parentTable))
 	}
@@ -134,13 +141,17 @@ func (h *missingParentHandler) rejectionFor(parentTable string) rejection {
 func (h *missingParentHandler) postponeOrDrop(
 	ctx context.Context, change *batch.Change, missing batch.MissingParents, search *parentSearch,
 ) error {
-	search.collectParentKeys(ctx, change, missing)
+	search.collectParentKeys(ctx, change, missing) // for markParents in handleAll
+
+	// Another mapping of this job may have the parent among its pending changes.
 	if search.jobIsBehind {
 		h.postpone(change, retry.ParentExpected)
 		return nil
 	}
+
 	redisNow := h.batch.Control.ReadAt()
-	if h.session.waiting.TryWaitBeforeDropping(&h.batch.taken.Retries, change, time.Now(), redisNow) {
+	hasAttemptsLeft := h.session.waiting.TryWaitBeforeDropping(&h.batch.taken.Retries, change, time.Now(), redisNow)
+	if hasAttemptsLeft {
 		h.postpone(change, retry.ParentUnknown)
 		return nil
 	}
@@ -151,6 +162,7 @@ func (h *missingParentHandler) postponeOrDrop(
 	if err != nil {
 		return err
 	}
+	// The parent may be in a writer's backlog, or in a Redis key that the next scan will find.
 	if writers.AreBehind || retry.AwaitsScan(change, writers.ScanDelay, redisNow) {
 		h.postpone(change, retry.ParentExpected)
 		return nil
@@ -184,7 +196,7 @@ func (h *missingParentHandler) dropUnlessMisconfigured(
 }
 
 // postpone leaves a change for a later batch. With retry.ParentExpected, a writer of the parent table is behind,
-// so the failure doesn't use up one of the change's attempts.
+// so the failure doesn't use up one of the change's attempts. With retry.ParentUnknown, it does.
 func (h *missingParentHandler) postpone(change *batch.Change, parent retry.ParentState) {
 	needsTx := h.session.waiting.PostponeForParent(h.batch.Batch, &h.batch.taken.Retries, change, parent)
 	if needsTx {
