@@ -44,7 +44,7 @@ func (m *Mapper) describeColumnSource(i int) string {
 	c := &m.columns[i]
 	if c.isFilledByOther {
 		// The mapping expands an array, and a second mapper, m.elements, fills this column from each element.
-		// m.resolved returns the column as the mapper that fills it sees it.
+		// m.resolved returns that mapper's copy of the column.
 		return m.elements.describeOrigin(m.resolved(i)) + " of each element of " + m.Path
 	}
 

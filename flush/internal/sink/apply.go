@@ -126,7 +126,7 @@ func (w *routeWrite) add(change *batch.Change) {
 	}
 
 	// A column such as updated_at would make every row look changed, so rows are compared without the current time.
-	if writesCurrentTime := w.route.Mapper.WithoutClock != nil; writesCurrentTime {
+	if comparesWithoutTime := w.route.Mapper.WithoutClock != nil; comparesWithoutTime {
 		w.Compared = change.AppendCompared(w.Compared)
 	}
 }

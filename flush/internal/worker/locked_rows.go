@@ -13,8 +13,8 @@ import (
 // retry.LockPolicy: the next attempt skips locked rows, and the one after that may also block briefly on the lock of
 // its first row. If neither helps, the session splits the changes until only those with locked rows are left.
 //
-// Those changes are postponed to a later batch, and tracked in the wait list (s.waiting). A change on that list
-// doesn't block in the database.
+// Those changes are postponed to a later batch, and tracked in the wait list (s.waiting). Between attempts, they
+// wait outside of any transaction.
 
 // starvingRowsBudget is how long a batch keeps starting transactions that block on a single row's lock.
 const starvingRowsBudget = time.Second
