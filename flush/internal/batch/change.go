@@ -19,7 +19,7 @@ import (
 type Change struct {
 	Route *route.Route
 	Mark  ledger.Mark // the dirty mark of the Redis key, as the batch read it
-	Entry string      // the name under which the item would be parked, or wholeKey
+	Entry string      // the name under which the item would be parked; "" stands for the whole Redis key
 
 	// These say what to write, as the table above shows.
 	Cells    []any
@@ -30,7 +30,7 @@ type Change struct {
 	// as updated_at from making an unchanged row look changed. It is nil if no column needs that.
 	WithoutClock [][]any
 
-	Item       *rows.Item // nil if the change comes from a whole key that stays in Redis
+	Item       *rows.Item // the source entry; nil for a whole Redis key that is copied, not consumed
 	Taken      *Taken     // nil unless the entry was consumed
 	IsRepeated bool       // the same item was already written in this epoch
 

@@ -8,6 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// This file compares two types for each column i. p.columns[i].Type is the type in the mapping, and
+// p.codecs[i].enforced is the SQL type to which the database converts the values.
+
 // Losses returns warnings about columns that silently truncate or reinterpret values, and about key columns that
 // can treat different keys as equal.
 func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error) {
@@ -31,7 +34,9 @@ func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error)
 func warnOfColumnLosses(losses *warnings, p *plan, i int) {
 	mapped := p.columns[i]
 	codec := &p.codecs[i]
-	if codec.column == nil || codec.isHex { // the column is missing, or only omits the dashes of UUIDs
+	isMissing := codec.column == nil
+	onlyDropsUUIDDashes := codec.isHex
+	if isMissing || onlyDropsUUIDDashes {
 		return
 	}
 
@@ -67,14 +72,14 @@ func (p *plan) describeLoss(i int) string {
 	if loss, found := p.describeNumberLoss(i); found {
 		return loss
 	}
-	return p.codecs[i].loss
+	return p.codecs[i].loss // a warning that is specific to this database, if any
 }
 
 func (p *plan) describeTimeLoss(i int) (loss string, found bool) {
 	kind := p.columns[i].Type.Kind
 	codec := &p.codecs[i]
 
-	// Only timestamps in a key have a resolution.
+	// The column rounds times to a multiple of resolution, which is set only for timestamps in the primary key.
 	if codec.resolution > time.Microsecond {
 		const format = "stores times with a resolution of %s: a key with a more precise time is parked"
 		return fmt.Sprintf(format, codec.resolution), true
@@ -83,9 +88,10 @@ func (p *plan) describeTimeLoss(i int) (loss string, found bool) {
 		return "drops the time of day: change it to a timestamp type", true
 	}
 
-	// Fractional seconds only matter in a key, where two times would share a row, and in a mirror, whose rows
-	// can be loaded back into Redis.
-	needsFractions := p.isKeyColumn(i) || !p.table.KeepsRows
+	// Fractional seconds only matter in a key, where two times would share a row, and in rows that their Redis
+	// key owns (they are deleted with it), because those can be loaded back into Redis.
+	redisKeyOwnsRows := !p.table.KeepsRows
+	needsFractions := p.isKeyColumn(i) || redisKeyOwnsRows
 	mayBeTime := kind == value.Timestamp || kind == value.Text
 	if mayBeTime && needsFractions && dropsMicroseconds(codec.enforced) {
 		const format = "truncates or rounds seconds to %d decimal places: increase its precision to 6"
@@ -103,23 +109,24 @@ func dropsMicroseconds(typ sqlType) bool {
 func (p *plan) describeNumberLoss(i int) (loss string, found bool) {
 	mappedType := p.columns[i].Type
 	codec := &p.codecs[i]
-	number := codec.enforced.fixedPoint()
+	digits := codec.enforced.fixedPoint() // the precision and scale of a type such as decimal(10,2)
 
-	// codec.rounding covers the numbers that the flush parks instead of letting the column round them.
+	// If codec.rounding is set, the flush parks a number instead of letting the column round it. Floats are inexact
+	// anyway, so for them it is set only if they are added to an exact number.
 	parksRoundedValues := codec.rounding.isFixedPoint()
 
 	switch {
-	case mappedType.Kind == value.Float64 && number.isFixedPoint() && !parksRoundedValues:
+	case mappedType.Kind == value.Float64 && digits.isFixedPoint() && !parksRoundedValues:
 		const format = "rounds numbers to %d decimal places: increase its scale, or use its type in the mapping"
-		return fmt.Sprintf(format, number.scale), true
+		return fmt.Sprintf(format, digits.scale), true
 
-	case codec.rounding.inJSON:
+	case codec.rounding.inJSON: // a JSON type that rounds its numbers to floats
 		return "stores about 15 digits of numbers other than 64-bit integers: " +
 			"a key with a more precise value is parked", true
 
 	case parksRoundedValues:
 		const format = "stores at most %d decimal places: a key with a more precise value is parked; %s"
-		return fmt.Sprintf(format, number.scale, number.hint()), true
+		return fmt.Sprintf(format, digits.scale, digits.hint()), true
 
 	case codec.enforced.family == floatFamily && maxDigits(mappedType) > codec.enforced.capacity:
 		const format = "stores only %d significant digits: change it to a more precise type"

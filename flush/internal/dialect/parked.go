@@ -39,7 +39,7 @@ func (e *ParkedEntry) texts() []*string {
 	return []*string{&e.Mapping, &e.Kind, &e.Key, &e.Name, &e.Value, &e.Column, &e.Reason, &e.Code}
 }
 
-// ParkEntries stores entries of any size, with the time of the database.
+// ParkEntries stores entries of any size. Their parked_at comes from the database's clock.
 func (db *DB) ParkEntries(ctx context.Context, tx *sql.Tx, job string, entries []ParkedEntry) error {
 	var parts [][]any
 	for _, e := range entries {
@@ -101,7 +101,8 @@ func (db *DB) deleteParked(ctx context.Context, tx *sql.Tx, job string, ids []in
 	from, args := fromParked(db.server, job, ids)
 	deleteAllParts := "DELETE" + from
 
-	// Every entry has exactly one part 0, so deleting those first counts the entries.
+	// Every entry has exactly one part 0, so deleting those first counts the entries. If one is missing,
+	// execExpectingRows returns ErrMoved.
 	if err := execExpectingRows(ctx, db.server, tx, len(ids), deleteAllParts+" AND part = 0", args); err != nil {
 		return err
 	}

@@ -7,7 +7,8 @@ import (
 )
 
 // LookUp returns, for each row, the stored row that Apply would change, or nil. For an insert-only table, it reads
-// only the key. It takes no locks, and returns ErrTooLarge like Read.
+// only the key. It takes no locks. It returns ErrTooLarge if the stored rows exceed maxBytes, unless only one row
+// was requested.
 func (db *DB) LookUp(
 	ctx context.Context, q Queryer, t *Table, rows [][]any, maxBytes int,
 ) (stored [][]any, err error) {

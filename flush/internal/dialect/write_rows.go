@@ -9,13 +9,14 @@ import (
 // Before a write, the writer sets aside two kinds of rows: those that already have their values (Unchanged), and those
 // that another transaction has locked (Busy). Every outcome starts as Written, which here means "still to be written".
 //
-// Throughout this file, compared[n] is rows[n] with value.Absent for each value that must not cause an update by itself.
+// Throughout this file, compared[n] is rows[n] with value.Absent for each value that must not cause an update by itself,
+// such as the current time for updated_at.
 
 // maxComparedKeys is how many keys the database compares with each other in one query.
 const maxComparedKeys = 1000
 
-// writeRows writes rows and returns their outcomes. If the database has to compare their keys, it works in chunks
-// of maxComparedKeys.
+// writeRows writes rows and returns their outcomes. Only the database can tell which ambiguous keys are equal. If
+// the write may have to ask it before combining the rows, it works in chunks of maxComparedKeys.
 func (w *writer) writeRows(ctx context.Context, rows, compared [][]any) ([]Outcome, error) {
 	outcomes := make([]Outcome, len(rows))
 	if len(rows) > 0 && len(w.plan.table.Key) == 0 {
@@ -41,7 +42,8 @@ func (w *writer) writeRows(ctx context.Context, rows, compared [][]any) ([]Outco
 	return outcomes, nil
 }
 
-// appendRows inserts rows without a key.
+// appendRows inserts the rows of a mapping that has no key columns. It first takes the locks that their foreign keys
+// need.
 func (w *writer) appendRows(ctx context.Context, rows [][]any) error {
 	if err := w.plan.server.lockParents(ctx, w.tx, w.plan, rows); err != nil {
 		return err
@@ -61,6 +63,7 @@ func (w *writer) writeChunk(ctx context.Context, rows, compared [][]any, outcome
 	if err := w.markRowsToSkip(ctx, rows, compared, outcomes); err != nil {
 		return err
 	}
+	// failsIfBusy is set when a parent's rows are replaced together, so that none of them may be left for later.
 	if w.failsIfBusy && slices.Contains(outcomes, Busy) {
 		return ErrBusy
 	}
@@ -82,7 +85,8 @@ func (w *writer) writeChunk(ctx context.Context, rows, compared [][]any, outcome
 	return nil
 }
 
-// markRowsToSkip sets the outcomes of the rows that are Unchanged or Busy. With w.locksAhead, it locks the others.
+// markRowsToSkip sets the outcomes of the rows that are Unchanged or Busy. It finds busy rows only if w.locksAhead
+// is set, by trying to lock the rows with a SELECT before the write.
 func (w *writer) markRowsToSkip(ctx context.Context, rows, compared [][]any, outcomes []Outcome) error {
 	skipsUnchanged := !w.rewritesAll && w.mayFindUnchanged(compared)
 	if !skipsUnchanged && !w.locksAhead {
@@ -113,8 +117,9 @@ func (w *writer) markRowsToSkip(ctx context.Context, rows, compared [][]any, out
 	return nil
 }
 
-// combineCompared combines compared by the keys of rows. If the write will have the database compare the keys, it
-// does the same.
+// combineCompared merges the elements of compared whose rows have the same key. It has to group them as the write
+// will. A write with a lookup asks the database which keys are equal, such as Ann and ann, so this function then
+// asks too.
 func (w *writer) combineCompared(ctx context.Context, rows, compared [][]any) (combinedRows, error) {
 	p := w.plan
 	keysMayCollide := p.hasAmbiguousKey() && len(rows) > 1
@@ -154,7 +159,8 @@ func filterByOutcome(rows [][]any, outcomes []Outcome, wanted Outcome) (selected
 //
 // If the mapping only updates, noRow has the indexes of the rows that don't exist.
 func (w *writer) applyRows(ctx context.Context, rows [][]any) (noRow []int, err error) {
-	combined, err := w.plan.combineRows(rows, rows)
+	keys := rows // each row starts with its key
+	combined, err := w.plan.combineRows(rows, keys)
 	if err != nil {
 		return nil, err
 	}

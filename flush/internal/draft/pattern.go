@@ -40,7 +40,8 @@ func globToPattern(typed string) string {
 	return joinNumberedPattern(stars.Split(typed, -1))
 }
 
-// namePattern returns the pattern for fields or members that has these literals. Its parts must not be adjacent.
+// namePattern returns the pattern for fields or members that has these literals. It ignores parse errors, so the
+// caller must avoid adjacent placeholders: only the first and the last literal may be empty.
 func namePattern(literals []string) pattern {
 	const isValue = false
 	p, _ := rows.ParseItemPattern(joinNumberedPattern(literals), isValue)

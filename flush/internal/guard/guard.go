@@ -31,6 +31,8 @@ func (g *Guard) HaltOnLossOfKeys(ctx context.Context, keys []string) (ledger.Con
 	if err != nil {
 		return control, err
 	}
+	// RemoteSlots omits the hash slot of the control hash, whose loss shows in that hash itself. It returns nothing
+	// on a single server.
 	return g.HaltOnLoss(ctx, control, g.Job.Redis.RemoteSlots(keys))
 }
 
@@ -44,10 +46,13 @@ func (g *Guard) HaltOnLoss(ctx context.Context, control ledger.Control, slots []
 		return control, err
 	}
 
-	if err := g.checkMayWrite(control); err != nil {
-		return control, err
+	if control.IsHalted() && !g.AcceptEmpty {
+		return control, haltError(control)
 	}
-	if control.IsHalted() {
+	if control.IsLoading() {
+		return control, errLoading
+	}
+	if control.IsHalted() && g.AcceptEmpty {
 		control, err = g.acceptLoss(ctx)
 		if err != nil {
 			return control, err
@@ -88,18 +93,6 @@ func (g *Guard) haltIfClaimed(ctx context.Context, control ledger.Control) (ledg
 	return g.BindDatabase(ctx, g.Database)
 }
 
-// checkMayWrite fails if the job has to wait, either for an operator to end its halt or for a load to finish
-// repopulating Redis from the database.
-func (g *Guard) checkMayWrite(control ledger.Control) error {
-	if control.IsHalted() && !g.AcceptEmpty {
-		return haltError(control)
-	}
-	if control.IsLoading() {
-		return errLoading
-	}
-	return nil
-}
-
 // acceptLoss ends the halt of a job with AcceptEmpty, and returns the updated control hash.
 func (g *Guard) acceptLoss(ctx context.Context) (ledger.Control, error) {
 	g.Job.Log.Warn("Redis has lost the job's data; the job goes on, because it is set to accept that")
@@ -107,8 +100,11 @@ func (g *Guard) acceptLoss(ctx context.Context) (ledger.Control, error) {
 	return g.Job.Ledger.AcceptLoss(ctx, isByOperator)
 }
 
-// ensureCanaries creates the job's canary keys if necessary, and fails if the job is halted afterwards.
+// ensureCanaries creates the job's canary keys if necessary. If a primary is emptied during their creation,
+// the job halts, and the error is ErrEmptied.
 func (g *Guard) ensureCanaries(ctx context.Context, control ledger.Control) (ledger.Control, error) {
+	// A custom destination may be unable to report the job's claim. An emptied Redis then looks like a job that has
+	// never run, so that loss goes undetected. Such a job gets no canary keys either.
 	if !g.Database.keepsClaims() {
 		return control, nil
 	}
@@ -125,13 +121,15 @@ func (g *Guard) ensureCanaries(ctx context.Context, control ledger.Control) (led
 // canariesPerProbe is the number of hash slots that ProbeCanaries checks.
 const canariesPerProbe = 5
 
-// ProbeCanaries checks a few canary keys, so that even an idle job detects an emptied primary. It ignores
-// unresponsive primaries, which are reported by the scans and batches that need them.
+// ProbeCanaries checks a few canary keys, so that even an idle job detects an emptied primary. It fails only if
+// the job is halted or a load is running. It ignores all other errors, such as an unresponsive primary, which is
+// reported by the scans and batches that need it.
 func (g *Guard) ProbeCanaries(ctx context.Context, control ledger.Control) error {
 	if !control.HasCanaries() {
 		return nil
 	}
-	// The error can be ignored, because the next probe asks again.
+	// Canary keys matter only if a mapping can have keys outside the hash slot of the control hash. The error can be
+	// ignored, because the next probe asks again.
 	usesOtherSlots, _ := g.Job.Redis.HasRemoteKeys(ctx)
 	if !usesOtherSlots {
 		return nil

@@ -17,18 +17,22 @@ import (
 
 // A Cause says why a key, or one of its entries, is parked. Redis keeps it as JSON.
 type Cause struct {
-	Table   string `json:"table,omitempty"` // the name of the mapping
-	Column  string `json:"column,omitempty"`
-	Reason  string `json:"reason"`
-	Code    string `json:"code,omitempty"`
-	Entry   string `json:"entry,omitempty"` // the ID or escaped name of the entry; noEntry for a whole key
+	Table  string `json:"table,omitempty"` // the name of the mapping
+	Column string `json:"column,omitempty"`
+	Reason string `json:"reason"`
+	Code   string `json:"code,omitempty"`
+	Entry  string `json:"entry,omitempty"` // the ID or escaped name of the entry; noEntry for a whole key
+
+	// Version is normally the version of the mark that was parked: a number followed by opUpdate or opDelete, such
+	// as "42D". In a summary, it is the ID of the last entry that has its own record.
 	Version string `json:"version"`
 
-	Kind  string `json:"kind,omitempty"` // the kind of entry; unused for a whole key
-	Field string `json:"field,omitempty"`
-	Value string `json:"value,omitempty"`
+	Kind  string `json:"kind,omitempty"`  // the kind of entry; unused for a whole key
+	Field string `json:"field,omitempty"` // a preview of the name of a consumed entry
+	Value string `json:"value,omitempty"` // a preview of its value
 
-	// Unlisted is set in a summary, a record that stands for this many entries. See parked_requests.go.
+	// Of the consumed entries that are parked, only the oldest have their own records. A summary record stands for
+	// the rest, and Unlisted is their number.
 	Unlisted int `json:"unlisted,omitempty"`
 
 	// IsInRedis means that removing the key or entry from Redis resolves the cause.
@@ -117,9 +121,11 @@ func (l *Ledger) GetParked(ctx context.Context, names []string) ([]Parked, error
 	return found, nil
 }
 
-// AddParkedState adds what the parked records say about a page's keys: Mark.HasParkedDelete and
-// Page.Vanished. The scripts that mark keys don't read those records, so a newer mark would otherwise hide a
-// parked delete.
+// AddParkedState looks up which keys in a page of marks are also parked, and sets two fields:
+//
+//   - Mark.HasParkedDelete, if the parked change is a delete. The scripts that mark keys don't read the parked
+//     records, so a newer mark would otherwise hide that delete.
+//   - Page.Vanished, which lists the parked keys whose rejected values have since disappeared from Redis.
 func (l *Ledger) AddParkedState(ctx context.Context, page *Page) error {
 	if !page.HasParked {
 		return nil

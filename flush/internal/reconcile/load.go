@@ -33,10 +33,10 @@ type LoadOptions struct {
 	Progress func(Progress)
 
 	IsFlushing bool     // a worker was writing all mappings when the load began
-	Scanned    []string // see VerifyOptions
+	Scanned    []string // the mappings whose changes a worker finds by itself
 
-	ClaimJob     func(ctx context.Context) (epoch int64, err error)
-	CheckWorkers func(ctx context.Context) error // fails if a process runs the job with other mappings
+	ClaimJob     func(ctx context.Context) (epoch int64, err error) // makes the database reject in-flight batches
+	CheckWorkers func(ctx context.Context) error                    // fails if a process runs the job with other mappings
 }
 
 // A loader stops the workers for one load, and ends the halt afterwards.
@@ -67,6 +67,7 @@ func (rc *Reconciler) Load(ctx context.Context, routes route.Routes, opts LoadOp
 		return LoadResult{}, err
 	}
 	if l.halted {
+		// If a worker has other mappings, this load could end the halt without loading all of that worker's keys.
 		if err := opts.CheckWorkers(ctx); err != nil {
 			return LoadResult{}, err
 		}

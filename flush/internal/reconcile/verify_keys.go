@@ -60,7 +60,8 @@ func (v *verifier) verifyWholeKeys(ctx context.Context, keys []string) error {
 // between the Redis read and the database read appears to differ once.
 const firstComparisons = 2
 
-// verifyFirstRounds returns the keys that differ in each of the first comparisons.
+// verifyFirstRounds returns the keys that differ in each of the first comparisons. A round is one comparison, and
+// records the outcome of every key that it doesn't return.
 func (v *verifier) verifyFirstRounds(ctx context.Context, keys []string) (mismatches keyMismatches, err error) {
 	for range firstComparisons {
 		mismatches, err = v.verifyRound(ctx, keys)
@@ -102,7 +103,7 @@ func (v *verifier) recordConfirmed(before, after keyMismatches) {
 			continue
 		}
 		f := v.addFinding(key, m.differences...)
-		f.differ++
+		f.differ++ // the whole key counts once, however many of its values differ
 		f.firstEntry = m.firstEntry
 	}
 }

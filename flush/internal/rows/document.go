@@ -16,8 +16,11 @@ type document struct {
 	quoting Quoting // the setting with which the payload was parsed
 }
 
-// convertDocument converts the columns that read a path into a JSON document. If the item is rejected with the quoting
-// Verbatim, it tries again with Quoted, only to suggest that setting.
+// convertDocument converts the columns that read a path into a JSON document. The result is nil, a warning or a
+// rejection.
+//
+// The quoting Verbatim never removes a serializer's wrapping, whereas Quoted does. If Verbatim rejects an item that
+// Quoted would accept, the item is still rejected, but the reason suggests that setting.
 func (m *Mapper) convertDocument(it *Item, row []any) *BadValue {
 	bad := m.convertPaths(it, m.quoting, row)
 	if !bad.IsRejected() || m.quoting != Verbatim {
@@ -38,49 +41,52 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 	}
 	doc := &document{stored: payload, decoded: q.openString(payload), quoting: q}
 
-	// Look up all paths in one walk. reached receives the JSON at each step of m.paths, and for most mappings it
-	// fits on the stack.
+	// Look up all paths in one walk. The path "user.name" has a step for the document, one for user and one for
+	// name. stepValues receives the JSON at each step, or "" if there is none. For most mappings it fits on the stack.
 	stepCount := len(m.paths.steps)
-	reached := make([]string, 0, 32)
-	reached = slices.Grow(reached, stepCount)[:stepCount]
-	m.paths.follow(doc.decoded, q, reached)
+	stepValues := make([]string, 0, 32)
+	stepValues = slices.Grow(stepValues, stepCount)[:stepCount]
+	m.paths.follow(doc.decoded, q, stepValues)
 
-	nearMiss := m.findPathNearMiss(it, doc, reached)
+	nearMiss := m.findPathNearMiss(it, doc, stepValues)
 	if nearMiss.IsRejected() {
 		return nearMiss
 	}
-	if bad := m.fillPathColumns(it, doc, reached, row); bad != nil {
+	if bad := m.fillPathColumns(it, doc, stepValues, row); bad != nil {
 		return bad
 	}
 	return nearMiss // nil, or only a warning
 }
 
 // findPathNearMiss reports the first column whose path is missing, but whose value seems to be elsewhere.
-func (m *Mapper) findPathNearMiss(it *Item, doc *document, reached []string) *BadValue {
+func (m *Mapper) findPathNearMiss(it *Item, doc *document, stepValues []string) *BadValue {
 	exists := func(c *resolvedColumn) bool {
-		return m.selectJSON(it, c, doc, reached) != ""
+		return m.selectJSON(it, c, doc, stepValues) != ""
 	}
+	// noneFound means that the document has none of the paths that the columns name.
 	checkMissing := func(c *resolvedColumn, noneFound bool) error {
 		if err := it.checkScalarElement(c, doc.decoded); err != nil {
 			return err
 		}
 
-		deepest, rest := m.paths.lastReached(c.Field, reached)
+		// For "user.name" in {"user": {"id": 7}}, deepest is {"id": 7} and rest is "name".
+		deepest, rest := m.paths.lastReached(c.Field, stepValues)
 		parent := doc.quoting.unwrapContainer(deepest)
 		if err := checkMissingPath(parent, c.Field, rest, m.Fields, noneFound); err != nil {
 			return err
 		}
+		// The member that an array element lacks may be in the value that contains the array.
 		return it.checkEnclosingValue(c)
 	}
 	return m.findNearMiss(exists, checkMissing)
 }
 
 // fillPathColumns converts the JSON of each column that reads a path, and stores the results in row.
-func (m *Mapper) fillPathColumns(it *Item, doc *document, reached []string, row []any) *BadValue {
+func (m *Mapper) fillPathColumns(it *Item, doc *document, stepValues []string, row []any) *BadValue {
 	anyFound := false
 	for _, column := range m.fieldColumns {
 		c := &m.columns[column]
-		raw := m.selectJSON(it, c, doc, reached)
+		raw := m.selectJSON(it, c, doc, stepValues)
 		if raw != "" {
 			anyFound = true
 		}
@@ -105,21 +111,23 @@ func (m *Mapper) requiresSomePath() bool {
 	if m.expandsArray() {
 		return false
 	}
+	// A mapping whose rows are identified by the Redis key's name (ExactKey) accepts such a document.
 	return len(m.fieldColumns) > 0 && !m.ExactKey
 }
 
-// selectJSON returns the raw JSON that a column reads, or "" if it is missing.
-func (m *Mapper) selectJSON(it *Item, c *resolvedColumn, doc *document, reached []string) string {
+// selectJSON returns the raw JSON that a column reads, or "" if it is missing. A json column that reads the whole
+// document gets doc.decoded, or doc.stored if it couldn't store the decoded form.
+func (m *Mapper) selectJSON(it *Item, c *resolvedColumn, doc *document, stepValues []string) string {
 	isJSONColumn := c.Type.Kind == value.JSON
 	if isJSONColumn && c.Field == WholeField {
 		return storableForm(doc.stored, doc.decoded)
 	}
-	if raw := m.paths.valueAt(c.index, reached); raw != "" {
+	if raw := m.paths.valueAt(c.index, stepValues); raw != "" {
 		return raw
 	}
 
-	// If the document has no member named "value", that name can mean the document itself. Only a json column can
-	// store an object or array.
+	// If the document has no member named "value", that name can mean the document itself, except in a mapping with
+	// an exact key. Only a json column can store an object or array.
 	if c.Field == "value" && !m.ExactKey {
 		if isJSONColumn {
 			return storableForm(doc.stored, doc.decoded)

@@ -82,7 +82,9 @@ func (c census) listGroups() []Group {
 	return mergeGroups(slices.Collect(maps.Values(c.groups)), c.isWordAnID)
 }
 
-// isWordAnID guesses from the key names alone whether a word is an ID, like ann in user:ann:score.
+// isWordAnID guesses from the key names alone whether a word is an ID, like ann in user:ann:score. There,
+// word.before is "user:" and word.after is "score". word.siblings holds the word's own group and those that differ
+// only in that word, such as user:bob:score.
 func (c census) isWordAnID(word candidate) bool {
 	if word.isCodeAfterID() {
 		return true
@@ -116,9 +118,12 @@ func (c census) hasManySiblings(word candidate) bool {
 // hasFewKeys is false for a word with far more keys than its siblings, such as session in app:session:* among
 // app:ann:* and app:bob:*. Such a word keeps its own group.
 func (c candidate) hasFewKeys() bool {
-	if c.group.Count <= maxExamples {
+	isTinyGroup := c.group.Count <= maxExamples
+	if isTinyGroup {
 		return true
 	}
-	median := c.siblings[len(c.siblings)/2].Count
-	return len(c.siblings) > 1 && c.group.Count <= FewWords*median
+
+	const maxRatioToMedian = FewWords
+	median := c.siblings[len(c.siblings)/2].Count // the siblings are sorted by their number of keys
+	return len(c.siblings) > 1 && c.group.Count <= maxRatioToMedian*median
 }

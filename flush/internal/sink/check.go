@@ -37,6 +37,8 @@ func (s *SQL) explainFenceError(ctx context.Context, err error) error {
 	if errors.Is(err, sqlfence.ErrNoTable) {
 		return fmt.Errorf("flush: the database is not ready; apply the migration: %w", err)
 	}
+	// BadSchema covers errors that persist until someone changes the database. A missing table is handled above, so
+	// the likely cause is a missing privilege.
 	if s.Classify(err) == dialect.BadSchema {
 		return fmt.Errorf("flush: the database refuses access; "+
 			"check that the user has SELECT, INSERT and UPDATE on lockkeeper_fence: %w", err)
@@ -98,7 +100,8 @@ func (s *SQL) checkTablePrivileges(ctx context.Context, r *route.Route) error {
 	if err == nil {
 		return nil
 	}
-	if s.Classify(err) != dialect.BadSchema {
+	rejectsEveryRow := s.Classify(err) == dialect.BadSchema
+	if !rejectsEveryRow {
 		return nil
 	}
 	return s.explain(ctx, fmt.Errorf("flush: %w", err))

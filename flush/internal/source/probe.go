@@ -12,8 +12,11 @@ import (
 )
 
 // A probe tests a subscription end to end: a script writes the probe key, and the listener waits for the resulting messages.
-// With tracking, one invalidation is enough. With notifications, the script finally publishes a random token, so any event
-// that has not arrived before the token is disabled.
+// These depend on the method by which the server reports changes:
+//
+//   - CLIENT TRACKING sends the same invalidation message for every kind of write, so one message is enough.
+//   - Keyspace notifications name an event, such as "hset", and some events may be disabled. The script therefore ends
+//     by publishing a random token. An event that hasn't arrived before the token is disabled.
 
 var probeScript = loadScript("probe")
 
@@ -72,8 +75,9 @@ func probeCommandsFor(mappers []*rows.Mapper) []string {
 	return commands
 }
 
-// checkExpiryEvents returns an error if the last probe contradicts l.missesExpiredFields. Even an improvement
-// ends the subscription, because the Coverage that it has reported is then out of date.
+// checkExpiryEvents checks that the server reports expired hash fields, or that it still doesn't if the listener
+// expects that (l.missesExpiredFields). Even an improvement is an error, which ends the subscription, because the
+// listener tells its feed only once which changes it can detect.
 func (l *listener) checkExpiryEvents(probeReply any) error {
 	// Valkey 9 reports expired hash fields only if "expired" events are enabled. To test that, the script
 	// also lets a hash expire there, and says so with this reply.

@@ -19,9 +19,10 @@ import (
 //  4. Add the staged entries that aren't written yet to the batch (leftovers.go).
 
 // synchronize reloads the consumer's state from the database and Redis, and adds leftover staged batches to
-// b. If the two mismatch, the consumer stays out of sync and may halt. No other batch with consumed entries
-// may be in flight.
+// b. If the checkpoints contradict the staging logs, the consumer stays out of sync and may halt. No other batch
+// with consumed entries may be in flight.
 func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
+	// The generation increases whenever a loss of data is accepted, so a halt applies only to the one in which it began.
 	generation := b.Control.Generation()
 	if c.halt.isRecentlyConfirmed(generation) {
 		// The job is halted, and it is too early to check again.
@@ -35,12 +36,14 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	}
 
 	if mismatches := c.findMismatches(logs, generation); len(mismatches) > 0 {
+		// One slot is enough. Unless it has lost all its data, the handler collects the mismatches of all slots itself.
 		return c.handleMismatchInSlot(ctx, b, mismatches[0].slot)
 	}
 	if err := c.clearIncidents(ctx, b.Control); err != nil {
 		return err
 	}
 
+	// HasSynced tells the worker that the parked entries which await a retry are reloaded with this batch.
 	b.taken.HasSynced = true
 	hasParked, err := c.syncParked(ctx, b.Control)
 	if err != nil {
@@ -114,7 +117,7 @@ func (c *Consumer) scanAllSlotsOnce(ctx context.Context) error {
 	c.logs.newest = make(map[int]ledger.StagedID, len(c.logs.checkpoints))
 	for slot, checkpoint := range c.logs.checkpoints {
 		c.logs.newest[slot] = checkpoint.StagedID
-		isPartlyWritten := checkpoint.Left > 0
+		isPartlyWritten := checkpoint.Left > 0 // Left counts the batch's unwritten entries
 		if isPartlyWritten {
 			c.logs.open[slot] = true
 		}
@@ -133,10 +136,11 @@ func (c *Consumer) dropWrittenAndReadLogs(ctx context.Context) ([]slotLog, error
 	dropUpTo := make([]ledger.StagedRef, len(slots))
 	for i, slot := range slots {
 		checkpoint := c.logs.checkpoints[slot]
-		if checkpoint.Left == 0 {
+		isFullyWritten := checkpoint.Left == 0
+		if isFullyWritten {
 			dropUpTo[i] = ledger.StagedRef{Slot: slot, ID: checkpoint.StagedID}
 		} else {
-			// The checkpoint's batch is only partly written. A reference without an ID drops nothing.
+			// A reference without an ID drops nothing.
 			dropUpTo[i] = ledger.StagedRef{Slot: slot}
 		}
 	}

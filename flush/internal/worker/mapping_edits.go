@@ -16,7 +16,8 @@ type configChange struct {
 }
 
 // isKnownEdit reports whether the mappings were certainly edited. Older releases store no summary, so a missing
-// one proves nothing. The only evidence of an edit is then an outdated mapping name in a pause or a parked key.
+// one proves nothing. The only evidence of an edit is then a pause that names a removed mapping, or a parked key
+// that now belongs to another mapping.
 func (c configChange) isKnownEdit() bool { return c.previous.ConfigHash != "" }
 
 // hasMapping reports whether a summary includes the mapping with the given name.
