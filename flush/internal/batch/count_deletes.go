@@ -80,8 +80,9 @@ func findPendingKeys(ctx context.Context, j *job.Job, r *route.Route) ([]string,
 
 // walkPendingKeys visits every place where a pending key of the mapping can be. It also finds other mappings' keys.
 //
-// The application may add a key to Route.ChangedSet, from where it moves to a staging hash and then to the dirty set.
-// Visiting the three in that order misses no key that moves meanwhile.
+// The application may list the keys that it changes in its own Redis set (Route.ChangedSet). The worker moves them
+// from there to a temporary staging hash, and then to the dirty set. Visiting the three in that order misses no key
+// that moves meanwhile.
 func walkPendingKeys(ctx context.Context, j *job.Job, reader *route.Route, visit func(keys []string)) error {
 	if reader.HasChangedSet() {
 		err := j.WalkChangedSet(ctx, reader.ChangedSet, func(page job.ChangedSetPage) error {

@@ -138,6 +138,8 @@ func (t *parentTrial) tryNextChunk(ctx context.Context, tx *sql.Tx) (wasRejected
 		return true, nil
 	}
 
+	// The rejected row is alone. It counts as lacking a parent only if it violates a foreign key whose columns
+	// are all mapped.
 	t.lacksParent[t.next] = class == BadReference && t.db.namesMappedKey(t.foreignKeys, err)
 	t.next++
 	return true, nil
@@ -146,9 +148,11 @@ func (t *parentTrial) tryNextChunk(ctx context.Context, tx *sql.Tx) (wasRejected
 // setUpTrial keeps a transaction from waiting for locks. It also makes deferred foreign keys immediate, because the
 // trial never commits.
 func (db *DB) setUpTrial(ctx context.Context, tx *sql.Tx, t *Table) error {
-	if err := db.LimitWaits(ctx, tx, false); err != nil {
+	const mayWait = false
+	if err := db.LimitWaits(ctx, tx, mayWait); err != nil {
 		return err
 	}
+	// Fail now if another session holds or awaits a lock on the whole table.
 	if err := db.ReserveTable(ctx, tx, t); err != nil {
 		return err
 	}

@@ -11,7 +11,11 @@ import (
 )
 
 // A write can lock its rows with a SELECT before it changes them. AwaitRow waits for one row, whereas
-// lockFreeRows locks the available rows and reports the rest as Busy. locks.go explains when waiting is allowed.
+// lockFreeRows locks the available rows and reports the rest as Busy. A transaction may wait for a row only while
+// it holds no other locks, so that it doesn't block the application in the meantime.
+//
+// Throughout this file, outcomes[i] belongs to rows[i]. Nothing has been written yet, so Written, the zero value,
+// means that the row is still to be written.
 
 // A rowLock is the lock that a lookup takes.
 type rowLock string
@@ -71,7 +75,7 @@ func (w *writer) lockFirstChangedRow(
 		return false, nil
 	}
 
-	// Every outcome starts as Written, and stays so unless the row already has its values.
+	// Rule out the rows that already have their values.
 	outcomes := make([]Outcome, len(rows))
 	if len(rows) > 1 {
 		if err := w.markUnchanged(ctx, rows, outcomes); err != nil {
@@ -91,7 +95,7 @@ func (w *writer) lockFirstChangedRow(
 	return locked, err
 }
 
-// lockFreeRows locks the existing rows that are still to be written, which are those with the outcome Written.
+// lockFreeRows locks the existing rows that are still to be written.
 // If another transaction has locked one, its outcome becomes Busy.
 func (w *writer) lockFreeRows(ctx context.Context, rows [][]any, outcomes []Outcome) error {
 	_, candidates := filterByOutcome(rows, outcomes, Written)
@@ -106,8 +110,9 @@ func (w *writer) lockFreeRows(ctx context.Context, rows [][]any, outcomes []Outc
 		return nil
 	}
 
-	// On this database, the write itself would wait for locks, so acquire the remaining ones now. Locking the
-	// missing rows fails if the application is inserting one of them.
+	// On this database, a write can't be told not to wait, so acquire its remaining locks with SELECTs now.
+	// A row may seem to be missing because the application has inserted it but not committed yet. A locking read
+	// then fails, so only its error matters here.
 	if _, err := w.splitByLookup(ctx, rows, failures.missing, updateLock); err != nil {
 		return err
 	}

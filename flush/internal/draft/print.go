@@ -7,6 +7,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
+// This file prints a mapping whose choices have been resolved. writeLine prints a fixed line with an optional
+// trailing comment. writeSetting prints a resolved choice, which is enabled (active), commented out (suggested),
+// turned into a question (asked) or omitted. A question has the constant blank, FILL_IN, in place of its value.
+
 // printMapping prints one mapping of the file: first how to read Redis, then how to write the table.
 func printMapping(w *yamlWriter, m *mapping) {
 	printSource(w, m)
@@ -36,7 +40,7 @@ func printSource(w *yamlWriter, m *mapping) {
 
 	if m.hasEachSettings() {
 		printEach(w, m)
-	} else if m.source == rows.List && m.table != nil {
+	} else if m.source == rows.List && m.hasExistingTable() {
 		w.writeLine("    each: true", "one row per element, from left to right")
 	}
 
@@ -44,6 +48,8 @@ func printSource(w *yamlWriter, m *mapping) {
 		w.writeLine("    quoted: true", "the strings are JSON-encoded")
 	}
 }
+
+func (m *mapping) hasExistingTable() bool { return m.table != nil }
 
 // placeholderNames returns the names of the parts that come from one of the mapping's patterns.
 func (m *mapping) placeholderNames(from origin) []string {
@@ -65,7 +71,8 @@ func (m *mapping) hasEachSettings() bool {
 // hasJSONElements reports whether the entries are JSON, and "source: json" doesn't already say so.
 func (m *mapping) hasJSONElements() bool { return m.isJSON && m.source != rows.JSON }
 
-// printEach prints "each" and the settings under it.
+// printEach prints "each" and the settings under it. m.names is the pattern for field or member names, and
+// m.values is the pattern that splits a value such as 7|42. m.path leads to a JSON array whose elements become rows.
 func printEach(w *yamlWriter, m *mapping) {
 	w.writeLine("    each:", "one row per field, member or element")
 	if m.names.isSet() {
@@ -82,8 +89,8 @@ func printEach(w *yamlWriter, m *mapping) {
 		w.writeLine(columnIndent+"path: "+scalar(m.path), "")
 	}
 
-	// The suggested direction of a list is also the default, so enabling the line only spells that out.
-	// listNotes warns if the order matters.
+	// "oldest" says which end of a list has its oldest element. The suggested end is also the default, so
+	// enabling the line only spells that out. listNotes warns if the order matters.
 	oldest := m.oldest
 	if oldest.verdict == suggested {
 		oldest.verdict = active
@@ -125,7 +132,7 @@ func printIgnored(w *yamlWriter, m *mapping) {
 // printTable prints the name of the table, and the settings that only a new table gets.
 func printTable(w *yamlWriter, m *mapping) {
 	w.writeLine("    table: "+scalar(m.TableName), "")
-	if m.table != nil {
+	if m.hasExistingTable() {
 		return
 	}
 
@@ -140,25 +147,25 @@ func (m *mapping) mirrorsWholeKeys() bool {
 	if m.As.takes() || m.source == rows.Stream {
 		return false
 	}
-	return !m.names.isSet() && len(m.keys.Parts) > 0
+	hasRowPerName := m.names.isSet() // each field or member is a separate entry
+	return !hasRowPerName && len(m.keys.Parts) > 0
 }
 
 // printWriteSettings prints what to do about missing rows and missing fields.
 func printWriteSettings(w *yamlWriter, m *mapping) {
 	w.writeSetting(mappingIndent, "write", m.write)
 
-	tableExists := m.table != nil
 	hasParent := slices.ContainsFunc(m.allColumns(), func(c column) bool { return isReference(c.name) })
 	if m.write.assumed() == update {
 		// The comment printed on "write: update" says that values without a row are parked. This one continues it.
 		w.writeLine("    # no_row: drop",
 			"enable to discard those values instead, such as views of a deleted post")
-	} else if tableExists && hasParent {
+	} else if m.hasExistingTable() && hasParent {
 		w.writeLine("    # no_row: drop",
 			"enable to discard entries with a missing parent row instead of parking them")
 	}
 
-	if tableExists && slices.ContainsFunc(assumedColumns(m.columns), column.isFromField) {
+	if m.hasExistingTable() && slices.ContainsFunc(assumedColumns(m.columns), column.isFromField) {
 		w.writeLine("    absent: keep", "a missing field leaves its column unchanged")
 	}
 }

@@ -90,7 +90,7 @@ func (g *Guard) findRollbacks(
 }
 
 // findAnchorRollbacks returns the primaries whose anchor is behind its copy in the control hash. It skips
-// unresponsive primaries, which are reported by the batches that need them.
+// any anchor that can't be read, whatever the error. A failing primary is reported by the batches that need it.
 func (g *Guard) findAnchorRollbacks(ctx context.Context, control ledger.Control) []rollback {
 	var rollbacks []rollback
 	expected := control.Anchors()

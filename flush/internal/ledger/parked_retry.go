@@ -10,6 +10,9 @@ import (
 // An operator can retry or drop whatever is parked. A key or entry that is still in Redis is retried by marking
 // the key as dirty. A consumed entry is parked in the database, so the worker is asked to retry or drop it (see
 // parked_requests.go).
+//
+// Either way, a Redis hash has a Parked record for it. The record's name is "orders" for that whole Redis key, or
+// "orders entry 1712" for one of its entries.
 
 // RetryParked queues a retry for each name that is still parked, as an update or a delete like before. It
 // returns the number of new marks and retry requests, even after an error.
@@ -59,6 +62,7 @@ func (l *Ledger) resetEntryProgress(ctx context.Context, records []Parked) error
 		return err
 	}
 
+	// The worker also remembers which entries it has handled. RequestRewrite makes it forget them all.
 	hasEntries := slices.ContainsFunc(records, func(p Parked) bool { return !p.isWholeKey() })
 	if !hasEntries {
 		return nil
@@ -77,7 +81,8 @@ func (l *Ledger) markParked(ctx context.Context, records []Parked) (int, error) 
 	return l.markKeys(ctx, noMapping, keys, ops)
 }
 
-// retryOperation returns the operation that repeats a parked mark with this version.
+// retryOperation returns the operation that repeats a parked mark, whose version also says whether it was
+// a delete. A forced operation marks the Redis key whether or not it exists.
 func retryOperation(version string) string {
 	mark := Mark{Version: version}
 	if mark.IsDelete() {
@@ -99,6 +104,10 @@ func (l *Ledger) DropParked(ctx context.Context, records []Parked) (int, error) 
 	return l.deleteParkedIfUnchanged(ctx, records)
 }
 
+// keysWithBlockedDeletes returns the Redis keys in which a parked entry prevents rows from being deleted.
+//
+// The worker can't tell which rows belong to such an entry, so it deletes none of that Redis key's rows. Dropping
+// the record leaves the entry in Redis, so it has to be parked again to keep the problem visible.
 func keysWithBlockedDeletes(records []Parked) []string {
 	var keys []string
 	for _, p := range records {

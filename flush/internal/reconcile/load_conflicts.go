@@ -31,6 +31,7 @@ func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit) error
 		return nil
 	}
 
+	// Recording a digest as SumForget removes it.
 	if _, err := t.Job.Ledger.RecordScanned(ctx, t.route.Name, t.digestsToForget(units)); err != nil {
 		return err
 	}
@@ -44,6 +45,7 @@ func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit) error
 // toleratesPendingChanges reports whether a Redis key that the application has just changed can be left to
 // the worker. If the operator prefers a side, that side wins for such a key too.
 func (t *tableLoader) toleratesPendingChanges() bool {
+	// IsFlushing means that a worker was writing all mappings when the load began.
 	workerWillFlush := t.opts.IsFlushing && !t.halted
 	return workerWillFlush && t.opts.Prefer == noPreference
 }
@@ -52,6 +54,7 @@ func (t *tableLoader) toleratesPendingChanges() bool {
 // application has just changed it.
 func (t *tableLoader) recordPendingChanges(ctx context.Context, units []*unit) error {
 	for redisKeys := range slices.Chunk(t.uncheckedConflicts(units), source.MaxKeys) {
+		// Compare the keys again, as verify does. This returns only the differences that no pending change explains.
 		persistent, err := t.verifier.refreshFindings(ctx, redisKeys)
 		if err != nil {
 			return err
@@ -96,7 +99,10 @@ func (t *tableLoader) tallyConflicts(units []*unit) resolution {
 	return writes
 }
 
-// preferenceFor returns the side that wins a conflict. A key whose hash slot kept its data is newer than its rows.
+// preferenceFor returns the side that wins a conflict.
+//
+// A Redis Cluster may lose only some of its hash slots. Each slot has a canary key, which disappears with its data.
+// If that canary is intact, the Redis key is newer than its rows, and wins whichever side the operator prefers.
 func (l *loader) preferenceFor(key string) Prefer {
 	if l.canaries.IsIntact(key) {
 		return PreferRedis

@@ -69,7 +69,7 @@ func (v *verifier) tallyKeyStates(ctx context.Context, names []string) ([]string
 
 // parseKeys converts the placeholders in the names of the mapping's Redis keys to column values.
 func (v *verifier) parseKeys(names []string) (valid []batch.DirtyKey, invalid []batch.Parking) {
-	var scratch batch.Batch
+	var scratch batch.Batch // ParseKey adds each invalid name to scratch.Parks
 	for _, name := range names {
 		placeholders, _ := v.route.Match(name)
 		if key, ok := scratch.ParseKey(v.route, ledger.Mark{Key: name}, placeholders); ok {
@@ -106,6 +106,7 @@ func (r *keyRound) compareValues(ctx context.Context, keys []batch.DirtyKey) err
 
 // compareChanges adds the changes that differ from their stored rows to r.mismatches, and counts the others.
 func (r *keyRound) compareChanges(ctx context.Context, changes []batch.Change) error {
+	// Leave out the rows that a worker drops because their foreign key refers to a missing row.
 	changes = r.tallyDropped(ctx, changes)
 	return r.eachStored(ctx, r.route.Table, changes, func(change *batch.Change, stored [][]any) {
 		if differences := compareRows(change, stored, r.expect); differences != nil {

@@ -14,6 +14,8 @@ import (
 // A load reverses a flush: it turns the row (7, "Ann") back into player:7 = {name: "Ann"}. That is only possible if each
 // item has its own row (CheckOwnRows), and the row stores the whole item (CheckEncoding). Encode then rebuilds one item,
 // and EncodeValue an entire Redis key.
+//
+// A generated column (IsGenerated) is filled by the worker, for example with a constant, so it isn't loaded.
 
 // Encode is the inverse of Row, for a mapper that passes CheckEncoding. The round trip is not guaranteed: call Row on
 // the result to verify it.
@@ -24,7 +26,7 @@ func (m *Mapper) Encode(row []any) *Item {
 
 	switch it.Kind {
 	case SortedSet:
-		// Columns can read the member as either the name or the payload.
+		// A member is both the item's name and its payload, so use whichever one the columns store.
 		it.Name = cmp.Or(name, payload)
 		it.Value = m.encodeScore(row)
 	case Hash:
@@ -62,6 +64,7 @@ func (m *Mapper) setHashFields(it *Item, row []any) {
 		}
 
 		// NULL is normally loaded as a missing field, but the next flush would turn that into the default.
+		// c.Nulls lists the strings that mean NULL, such as "null", and format writes the first of them instead.
 		needsExplicitNull := c.Default != nil && len(c.Nulls) > 0
 		if row[column] != nil || needsExplicitNull {
 			it.Fields = append(it.Fields, c.Field, c.format(row[column]))
@@ -161,10 +164,12 @@ func (m *Mapper) HasValue(row []any) bool {
 
 // Constant returns the value that the i-th column has in all rows, or nil.
 func (m *Mapper) Constant(i int) any {
+	// Callers only ask about primary key columns. With an exact key, those all come from Redis.
 	if m.ExactKey {
 		return nil
 	}
 	c := &m.columns[i]
+	// A column is constant if it always gets its default, unless that default is the current time (c.Now).
 	if c.origin != fromDefault || c.Now != nil {
 		return nil
 	}

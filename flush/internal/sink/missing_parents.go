@@ -11,9 +11,12 @@ import (
 
 // This file finds the rows whose parent row is missing, such as an order whose user isn't in the database yet. One such
 // row fails the whole batch with a foreign key violation, so the worker needs to know which rows to leave out.
+//
+// A mapping with "no_row: drop" (Route.DropsMissingParents) discards such rows. Other mappings retry or park them.
 
 // parentTables has one element for each of some rows: the name of the table that lacks the row's parent, or "" if no
-// parent is missing. For three orders of which the second has no user, it is {"", "users", ""}.
+// parent is missing. For three orders of which the second has no user, it is {"", "users", ""}. The name is
+// dialect.UnknownTable if the only evidence is a rejected write.
 type parentTables = []string
 
 // FindMissingParents looks for new rows that would violate a foreign key, in mappings with DropsMissingParents. It
@@ -82,6 +85,8 @@ type childRows struct {
 	changeIndexes []int // the changes that the rows come from, in order
 }
 
+// childrenOf collects a mapping's rows. It skips deletes, and changes that aren't sent to the table because they
+// are already due to be parked or dropped.
 func (s *parentSearch) childrenOf(r *route.Route) childRows {
 	children := childRows{route: r}
 	for i := range s.changes {
@@ -110,7 +115,7 @@ func (s *parentSearch) lookUp(ctx context.Context, children childRows) (missing 
 }
 
 // traceViolation finds the rows that caused a violation when a lookup can't. A single row is assumed to be at fault,
-// and several rows are tested with trial writes.
+// and several rows are tested with trial writes, which are rolled back.
 func (s *parentSearch) traceViolation(ctx context.Context, children childRows, violation error) parentTables {
 	r := children.route
 	if !s.Tables.ViolatesMappedForeignKey(ctx, s.DB, r.Table, violation) {
@@ -128,8 +133,9 @@ func (s *parentSearch) traceViolation(ctx context.Context, children childRows, v
 
 // recordForNewRows divides the result for a mapping's rows among their changes.
 //
-// It first clears the result for rows that are already stored. A new row without a parent may be a late event for a
-// parent that was deleted, but a rejected update is not, and must not be treated as one.
+// It first clears the result for rows that are already stored. A new row without a parent may be obsolete, like a
+// comment on a post that has since been deleted. A rejected update of a stored row is not, and dropping it would
+// leave that row out of date.
 func (s *parentSearch) recordForNewRows(ctx context.Context, children childRows, missing parentTables) {
 	s.Tables.ExcludeStoredRows(ctx, s.DB, children.route.Table, children.rows, missing)
 

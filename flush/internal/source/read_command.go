@@ -57,7 +57,8 @@ func (r *Reader) readOneByScript(ctx context.Context, key string) (rows.Value, e
 	return read.values[0], nil
 }
 
-// parseCommandReply parses the reply to readCommand. An error or an empty reply gives a value that does not exist.
+// parseCommandReply parses the reply to readCommand. An empty reply gives a value that does not exist. So does an
+// error from the server, such as WRONGTYPE, which tryCommand returns as the reply.
 func (r *Reader) parseCommandReply(reply any) rows.Value {
 	var items []any
 	switch reply := reply.(type) {
