@@ -19,6 +19,7 @@ type Drain struct {
 
 	// A dirty mark records the time of its key's first unflushed change, so the drain waits until no mark is
 	// older than a cutoff time. There are three cutoffs, because a change isn't always marked when it is made.
+	// They are in microseconds, and 0 until they are set.
 
 	// beganAt applies to the keys that the application marks as it writes them.
 	beganAt int64
@@ -26,11 +27,13 @@ type Drain struct {
 	// scannedAt applies to the keys that a worker marks, which can be as late as the end of its next scan.
 	scannedAt int64
 
-	// rereadAt applies to large keys that the worker was reading page by page. Their mark gets the time of the
-	// last page, although an earlier page may have changed before. It is set once all other marks are flushed.
+	// rereadAt applies to large keys that the worker was reading page by page. A page that it had already
+	// read may have changed before the drain began, so such a key must be flushed once more. This cutoff is set
+	// when no marks up to the other two are left.
 	rereadAt int64
 
-	// unaged counts the keys in the application's dirty sets, which have no times to compare with a cutoff.
+	// unaged counts the dirty keys of unknown age. The application has added them to its dirty sets, which are
+	// plain Redis sets, so they have no time to compare with a cutoff until they are turned into marks.
 	unaged int
 
 	workerMayMarkAny bool              // scannedAt applies to all mappings, not just the scanned ones
@@ -61,7 +64,7 @@ const maxUnaged = 100_000
 // untilNow makes Ledger.ReadOldMarks use the current time as its cutoff.
 const untilNow = 0
 
-// begin timestamps the pending changes, and records the current time as the cutoff.
+// begin marks the unaged keys if it can, and then sets beganAt to the current time.
 func (d *Drain) begin(ctx context.Context) (err error) {
 	d.atStart, err = d.engine.Status(ctx)
 	if err != nil {
@@ -132,7 +135,7 @@ func (d *Drain) Remaining(ctx context.Context) (Undrained, error) {
 }
 
 // restart moves the cutoffs to the current time, so that they cover the unaged keys that have been marked
-// since the drain began.
+// since the drain began. Those keys can belong to any mapping.
 func (d *Drain) restart(ctx context.Context) error {
 	if err := d.begin(ctx); err != nil {
 		return err
@@ -214,7 +217,8 @@ func (d *Drain) cutoffFor(key string) int64 {
 		return d.rereadAt
 	}
 
-	// The scan of a Take mapping doesn't mark the keys that it finds.
+	// The worker looks for changes if the mapping has a scan interval, or is polled for another reason, such as
+	// Follow. It marks the keys that it finds, except those of a Take mapping, which it consumes directly.
 	isMarkedByScan := !r.Take && (r.Scan > 0 || r.IsPolled)
 	if isMarkedByScan || d.workerMayMarkAny {
 		return d.scannedAt
@@ -248,6 +252,7 @@ func (d *Drain) countWrittenStreams(ctx context.Context, streams []string) (int,
 		}
 		target := d.streamTargets[stream]
 
+		// Without newer entries, the stream isn't busy, so the drain can wait for its mark to be cleared.
 		hasNewerEntries := lastIDs[i] != target
 		if hasNewerEntries && cursor != "" && rows.CompareIDs(cursor, target) >= 0 {
 			written++

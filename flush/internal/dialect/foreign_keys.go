@@ -126,7 +126,7 @@ func (p *plan) mappedIndexOf(name string) int {
 func (db *DB) ViolatesMappedForeignKey(ctx context.Context, q Queryer, t *Table, rejection error) bool {
 	keys, err := db.foreignKeysOf(ctx, q, t)
 	if err != nil {
-		return false
+		return false // without the foreign keys, the error can't be attributed to one
 	}
 	return db.namesMappedKey(keys, rejection)
 }
@@ -181,7 +181,8 @@ func (db *DB) referencedValues(key foreignKey, row []any, parentColumns []Column
 	return values, true
 }
 
-// referencingIndex returns the index in a row of the value that refers to parentColumn.
+// referencingIndex returns the index in a row of the value that refers to parentColumn. The value will be used as
+// one of parentColumn, so both columns must have the same kind of type.
 func (db *DB) referencingIndex(key foreignKey, parentColumn Column) (i int, found bool) {
 	for n, c := range key.parent.Key {
 		if db.server.isSameColumn(c.Name, parentColumn.Name) && c.Type.Kind == parentColumn.Type.Kind {

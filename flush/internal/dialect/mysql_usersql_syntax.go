@@ -6,8 +6,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
-// This file recognizes a few shapes of user SQL from its tokens, without a full parser. A token's Depth is the number
-// of parentheses around it, and Statement.At returns an empty token for an index that is out of range.
+// This file recognizes a few shapes of user SQL from its tokens, without a full parser:
+//
+//   - Token.Depth is the number of parentheses around a token. In (a), a has depth 1, and both parentheses have 0.
+//   - Statement.Verb is the index of the main keyword, such as INSERT. It is 0 unless a WITH clause comes first.
+//   - Statement.At returns an empty token for an index that is out of range, such as the -1 of a failed search.
 
 // A valuesRow locates the (:a, :b) in INSERT INTO t VALUES (:a, :b).
 type valuesRow struct {
@@ -20,7 +23,7 @@ type valuesRow struct {
 func findValuesRow(stmt *usersql.Statement) (row valuesRow, ok bool) {
 	keyword := slices.IndexFunc(stmt.Tokens, func(t usersql.Token) bool { return t.Depth == 0 && t.Is("VALUES") })
 	start := keyword + 1
-	if !stmt.At(0).Is("INSERT") || !stmt.At(start).Is("(") {
+	if !stmt.At(0).Is("INSERT") || keyword < 0 || !stmt.At(start).Is("(") {
 		return valuesRow{}, false
 	}
 	// Rule out the other forms of INSERT, and anything that could depend on the results of earlier statements.
@@ -65,12 +68,14 @@ func fillsAllColumns(stmt *usersql.Statement) bool {
 		return false
 	}
 
-	source := slices.IndexFunc(stmt.Tokens, startsInsertedData)
-	hasAssignments := stmt.At(source).Is("SET")  // INSERT INTO t SET a = 1
-	hasColumnList := stmt.At(source - 1).Is(")") // INSERT INTO t (a) VALUES (1)
+	dataStart := slices.IndexFunc(stmt.Tokens, startsInsertedData)
+	hasAssignments := stmt.At(dataStart).Is("SET")  // INSERT INTO t SET a = 1
+	hasColumnList := stmt.At(dataStart - 1).Is(")") // INSERT INTO t (a) VALUES (1)
 	return !hasAssignments && !hasColumnList
 }
 
+// startsInsertedData reports whether token is the keyword that follows an INSERT's table and optional column list.
+// A SELECT counts at any depth, because it may be in parentheses.
 func startsInsertedData(token usersql.Token) bool {
 	return token.Is("SELECT") || (token.Depth == 0 && token.Is("VALUES", "VALUE", "SET"))
 }
@@ -84,6 +89,7 @@ func findTables(stmt *usersql.Statement) (written, named []usersql.TableName) {
 	var cursor clauseCursor
 	for i, token := range stmt.Tokens {
 		if i == stmt.Verb {
+			// Every verb except SELECT is followed by the tables that it writes.
 			cursor.inTargets = !verb.Is("SELECT")
 			continue
 		}

@@ -17,7 +17,8 @@ type preparer interface {
 	PrepareContext(ctx context.Context, query string) (*sql.Stmt, error)
 }
 
-// These suffixes override a session's row limit, such as MySQL's sql_select_limit.
+// These suffixes override a session's row limit, such as MySQL's sql_select_limit, which would silently truncate
+// the result of a query without a LIMIT.
 const (
 	highRowLimit = " LIMIT 1000000"
 	unlimited    = " LIMIT 9223372036854775807"

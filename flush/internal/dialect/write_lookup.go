@@ -14,7 +14,8 @@ import (
 func (w *writer) writeBySlowPath(ctx context.Context, rows [][]any, combined combinedRows) (noRow []int, err error) {
 	// Keys that differ in Go may still share a row, so combine them again as the database compares them.
 	if w.plan.hasAmbiguousKey() && len(combined.rows) > 1 {
-		combined, err = w.combineByUnifiedKeys(ctx, rows, rows)
+		keys := rows // every row starts with its key
+		combined, err = w.combineByUnifiedKeys(ctx, rows, keys)
 		if err != nil {
 			return nil, err
 		}
@@ -78,7 +79,8 @@ func (w *writer) unifyKeyColumn(ctx context.Context, i int, keys, unified [][]an
 }
 
 // lookUpAndWrite is the slow path: it locks the existing rows, inserts the missing ones, and then updates the existing
-// ones. It returns the stored row for each of rows, or nil. The caller must have set the savepoint.
+// ones. It returns the stored row for each of rows, or nil. The caller must have set a savepoint, to which a failed
+// attempt is rolled back.
 //
 // The application may insert a missing row concurrently, so a failed attempt is retried for as long as the number of
 // missing rows decreases.
@@ -144,19 +146,22 @@ func (w *writer) lookUpRows(ctx context.Context, rows [][]any, lock rowLock) ([]
 // they don't exist instead. After an error, mayRetry says whether a concurrent insert could be the cause.
 func (w *writer) insertOrConfirmMissing(ctx context.Context, missing [][]any) (mayRetry bool, err error) {
 	if w.plan.table.Write == Update {
+		// A row that seems to have been hidden from the lookup may just have been inserted since.
 		return true, w.confirmMissing(ctx, missing)
 	}
 	err = w.insertMissing(ctx, missing)
+	// A concurrent insert causes a duplicate key error. It can't explain a row that is missing after our insert.
 	return !errors.Is(err, ErrSkipped), err
 }
 
 // confirmMissing returns ErrSkipped if one of the rows exists, but a row-level security policy hid it from the
-// locking read.
+// lookup's SELECT FOR UPDATE, which returns only the rows that the user may update.
 func (w *writer) confirmMissing(ctx context.Context, rows [][]any) error {
 	if !w.plan.hasTrait(rowPolicy) {
 		return nil
 	}
 
+	// Despite its name, shareLock is a plain read unless the database needs a lock to see the newest rows.
 	stored, err := w.lookUpRows(ctx, rows, shareLock)
 	if err != nil {
 		return err
@@ -169,7 +174,8 @@ func (w *writer) confirmMissing(ctx context.Context, rows [][]any) error {
 }
 
 // insertMissing inserts rows. If they are consumed entries and the database reports fewer inserts than were sent, it
-// reads them back, because a trigger may have either dropped them or routed them to a child table.
+// reads them back, because a trigger may have either dropped them or routed them to a child table. Other rows
+// aren't checked, because Redis still has their values.
 func (w *writer) insertMissing(ctx context.Context, rows [][]any) error {
 	count, err := w.insertRows(ctx, rows, failOnConflict)
 	if err != nil {
@@ -189,7 +195,10 @@ func (w *writer) insertMissing(ctx context.Context, rows [][]any) error {
 	return nil
 }
 
-// updateExisting updates the rows that the lookup found, and records whether a fast path would have worked.
+// updateExisting updates the rows that the lookup found, unless the mapping only inserts.
+//
+// It also records in lastBatchMixed whether a plain UPDATE (or INSERT, if the mapping only inserts) would have
+// missed some of the rows. The next batch uses that to choose its fast path.
 func (w *writer) updateExisting(ctx context.Context, split rowSplit) error {
 	if w.plan.table.onlyInserts() {
 		w.plan.lastBatchMixed.Store(len(split.existing) > 0)

@@ -13,6 +13,7 @@ import (
 // proposeNewTable proposes a column for every part and every field. The hash user:7 with the field firstName
 // gives the key id and the column first_name. The entries of a queue become rows without a key.
 func proposeNewTable(f facts) (choice[rowKey], []choice[column]) {
+	// A part's column is named after its placeholder, so name the placeholders first, avoiding the fields' names.
 	f.nameParts(f.fields, f.namesInNewTable)
 
 	// The name of Lockkeeper's own column is reserved.
@@ -37,7 +38,8 @@ func proposeNewTable(f facts) (choice[rowKey], []choice[column]) {
 
 // enabledByName returns a choice that needs no question, because its only option is named after the data.
 func enabledByName[T any](proposed T) choice[T] {
-	return only(proposed, evidence{isFromName: true}, "")
+	const noComment = ""
+	return only(proposed, evidence{isFromName: true}, noComment)
 }
 
 // A newColumnBuilder gives the columns of a new table distinct names.
@@ -60,6 +62,7 @@ func defineNewColumn(f facts, p *piece) (string, value.Type) {
 
 	name := cmp.Or(snakeCase(p.name), "field")
 	if p.origin == wholeValue {
+		// A whole value has no field name. Prefer the column that the user specified, and then the key pattern.
 		name = cmp.Or(f.Column, f.nameOfValue(), name)
 	}
 	typ := p.typeOfValue(name)
@@ -72,6 +75,8 @@ func defineNewColumn(f facts, p *piece) (string, value.Type) {
 	return name, typ
 }
 
+// typeOfNewPart returns the column type for a part. Values such as 20260102 are dates. Any other type must have the
+// sampled values as its canonical form: 007 isn't an integer, because user:007 and user:7 would then share a row.
 func (p *piece) typeOfNewPart() value.Type {
 	if p.allMatch(compactDay) {
 		return value.Type{Kind: value.Date, IsCompact: true}
@@ -88,6 +93,7 @@ func (d *reading) namesInNewTable(part *piece) []string {
 	case kind == value.Date:
 		names = append(names, "day")
 	case part.origin == partOfEntryName && kind == value.Text && part.wordBefore == "":
+		// The part is text in a field or member name, as in a leaderboard with the members ann and bob.
 		names = append(names, "name")
 	case len(d.parts) == 1 && d.partsIdentifyEntry():
 		names = append(names, "id")
@@ -102,7 +108,8 @@ func (d *reading) namesInNewTable(part *piece) []string {
 // partsIdentifyEntry reports whether the parts tell all entries apart. They don't for the unnamed elements of a
 // list, set or stream, which share the parts of their Redis key.
 func (d *reading) partsIdentifyEntry() bool {
-	return d.names.isSet() || d.source == rows.Hash || d.source == rows.String || d.source == rows.JSON
+	entryNamesHaveParts := d.names.isSet()
+	return entryNamesHaveParts || d.source == rows.Hash || d.source == rows.String || d.source == rows.JSON
 }
 
 // nameOfValue derives a column name from the end of the pattern, as in article:*:views or last_seen, or returns "".

@@ -15,7 +15,8 @@ import (
 
 // A take-only job can continue after Redis is emptied, because no Redis key holds the current value of a row.
 // But it must first rule out that Redis was restored or replaced, so it stores a few hashes in its checkpoint
-// for comparison.
+// for comparison. For example, the same run_id with different FLUSHDB statistics shows that a command emptied
+// the server. diagnoseLoss makes the comparison.
 
 // flushEvidence lets a take-only job determine why its Redis keys are missing. It is stored in
 // dialect.Checkpoint.Server. In this file, "flush" refers to the Redis commands FLUSHDB and FLUSHALL.

@@ -60,6 +60,8 @@ func (l *Ledger) MarkDeleted(ctx context.Context, mappingName string, keys []str
 // only for opDelete, which also removes the key's digest.
 func (l *Ledger) markKeys(ctx context.Context, mappingName string, keys, ops []string) (int, error) {
 	marked := 0
+
+	// A run is a series of consecutive keys that one script call handles.
 	remainingOps := ops
 	err := l.eachKeyRun(ctx, keys, func(run keyRun) error {
 		runOps := remainingOps[:run.keyCount()]
@@ -77,6 +79,10 @@ func (l *Ledger) markKeys(ctx context.Context, mappingName string, keys, ops []s
 }
 
 // touchArgs returns the arguments for touch.lua. ops has one operation for each key of the run.
+//
+// A run's keys are either all local or all remote. The script receives local keys as KEYS, and checks for itself
+// whether they exist. Remote keys are in other hash slots of a cluster, which it can't access, so the arguments
+// give each key's name and whether it exists ("1" or "0").
 func touchArgs(run keyRun, ops []string) []string {
 	if len(run.local) > 0 {
 		return slices.Clone(ops)

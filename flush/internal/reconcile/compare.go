@@ -91,6 +91,7 @@ func (l *differenceList) addDifferingColumns(change *batch.Change, redisRow, sto
 	r := change.Route
 	expected, err := expect(r.Table, stored, redisRow)
 	if err != nil {
+		// The expected values can't be computed, so report the whole row as different, with the error as the reason.
 		l.add(change, rows.Difference{Redis: "a row", Database: err.Error()})
 		return
 	}
@@ -108,7 +109,7 @@ func (l *differenceList) addMissingRow(change *batch.Change, redisRow []any) {
 	l.add(change, rows.Difference{Redis: r.Mapper.DescribeRow(redisRow), Database: "no row"})
 }
 
-// addSurplusRow adds a stored row whose entry Redis lacks.
+// addSurplusRow adds a stored row whose entry Redis lacks. For a set, the Redis side reads "no member".
 func (l *differenceList) addSurplusRow(change *batch.Change, stored []any) {
 	mapper := change.Route.Mapper
 	l.add(change, rows.Difference{Redis: "no " + mapper.ElementField, Database: mapper.DescribeRow(stored)})

@@ -11,8 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A paged key is verified one page at a time. Entries that match their rows are counted immediately. The others may
-// just have been changed or flushed, so recheckMismatches reads both sides again before it records a finding.
+// If a mapping flushes each field, member or element separately, its Redis keys are verified one page of entries at a
+// time, and result.Keys counts entries. Those that match their rows are counted immediately. The others may just have
+// been changed or flushed, so recheckMismatches reads both sides again before it records a finding.
 
 // An entryMismatch is a field, member or element that appears to differ from its row, or can't be converted to one.
 type entryMismatch struct {
@@ -61,6 +62,7 @@ func (v *verifier) roomInSample() int { return max(0, v.opts.Sample-v.result.Key
 
 // tallyEntries returns the entries that differ from their rows, and counts the others.
 func (v *verifier) tallyEntries(ctx context.Context, changes []batch.Change) ([]entryMismatch, error) {
+	// An entry that the worker drops for lack of a parent row (a foreign key) has no row to compare.
 	changes = v.tallyDropped(ctx, changes)
 
 	var differing []entryMismatch

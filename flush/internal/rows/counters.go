@@ -13,7 +13,8 @@ import (
 
 // HasPlainValues reports whether the items' values can be Redis counters.
 func (m *Mapper) HasPlainValues() bool {
-	if m.IsJSON || m.ReadsAllFields || m.expandsArray() || m.Value != nil {
+	hasValuePattern := m.Value != nil // such as "{count}|{price}"
+	if m.IsJSON || m.ReadsAllFields || m.expandsArray() || hasValuePattern {
 		return false
 	}
 	return m.Type == String || m.Type == Hash || m.Type == SortedSet
@@ -29,6 +30,7 @@ func (m *Mapper) IsCounter(i int) bool {
 	case fromScore:
 		return true
 	case fromField:
+		// A primary key field identifies the row, and a generated column is filled by the worker.
 		isInPrimaryKey := i < m.keyWidth
 		return !isInPrimaryKey && !c.IsGenerated
 	}
@@ -53,13 +55,16 @@ func (m *Mapper) counterFields() (fields []string, firstCounter int) {
 	return fields, firstCounter
 }
 
-// isCounterField reports whether Fields[i] is the field of a counter column.
+// isCounterField reports whether Fields[i] is the field of a counter column. Fields has three sections:
+//
+//  1. The columns' fields. Here, fieldColumns[i] is the index of the column that reads Fields[i].
+//  2. With "quoted: true", the same names in quotes, as a JSON serializer writes them.
+//  3. The fields that are read only as carriers. They hold JSON, so they aren't counters.
 func (m *Mapper) isCounterField(i int) bool {
 	if m.isOnlyCarrier(i) {
 		return false
 	}
 
-	// Fields starts with one name for each of fieldColumns, and may then repeat those names in quotes.
 	if isQuotedName := i >= len(m.fieldColumns); isQuotedName {
 		i -= len(m.fieldColumns)
 	}
@@ -76,7 +81,7 @@ func isCounterValue(text string) bool {
 
 // HasNonzeroCounter reports whether any of the item's counters is nonzero. It rejects a value that can't be decremented.
 func (m *Mapper) HasNonzeroCounter(it *Item) (hasNonzero bool, bad *BadValue) {
-	if it.Kind == Hash {
+	if isWholeHash := it.Kind == Hash; isWholeHash {
 		return m.hasNonzeroField(it)
 	}
 

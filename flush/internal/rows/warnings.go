@@ -9,6 +9,8 @@ import (
 // Warnings returns likely mistakes in the mapping. replaced lists the columns in which the last write wins. isSQL means
 // that the mapping uses custom SQL, so its columns are statement parameters.
 func (m *Mapper) Warnings(replaced []string, isSQL bool) []string {
+	// The warnings concern patterns without parts, parts outside the primary key, items that share a row, take and
+	// custom SQL. They are meant for mappings whose rows aren't simply a copy of one Redis key.
 	if m.ExactKey {
 		return nil
 	}
@@ -23,7 +25,8 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) []string {
 		l.warnOfGuessedParameters()
 		l.warnOfNullParameters()
 	} else if m.IsTaken {
-		for _, c := range m.columns[m.keyWidth:m.Width()] {
+		nonKeyColumns := m.columns[m.keyWidth:m.Width()]
+		for _, c := range nonKeyColumns {
 			l.warnOfOverwrittenCounter(&c)
 			l.warnOfConsumedField(&c)
 		}
@@ -42,7 +45,10 @@ func (l *linter) warn(format string, args ...any) {
 	l.warnings = append(l.warnings, fmt.Sprintf(format, args...))
 }
 
-// warnOfWildcard looks for a key pattern such as "user:*".
+// readsWholeHashes reports whether each item is a whole hash, as opposed to one field or another Redis type.
+func (l *linter) readsWholeHashes() bool { return l.Kind() == Hash }
+
+// warnOfWildcard looks for a key pattern such as "user:*", in which the * matches only itself.
 func (l *linter) warnOfWildcard() {
 	if hint := l.Keys.WildcardHint(); hint != "" {
 		l.warn("%s", hint)
@@ -82,6 +88,7 @@ func (l *linter) warnOfUnorderedWrites() {
 	if l.Type == List || l.Type == Stream {
 		return
 	}
+	// CheckOwnRows fails if the primary key doesn't give each item a row of its own.
 	if err := l.CheckOwnRows(); err != nil {
 		l.warn("%s, and they are written in any order: set merge if entries can share a row", err)
 	}
@@ -113,7 +120,7 @@ func (l *linter) warnOfGuessedParameters() {
 
 // warnOfNullParameters looks for numeric SQL parameters that are NULL if a consumed hash lacks their field.
 func (l *linter) warnOfNullParameters() {
-	if !l.IsTaken || l.Kind() != Hash {
+	if !l.IsTaken || !l.readsWholeHashes() {
 		return
 	}
 
@@ -138,6 +145,7 @@ func (l *linter) warnOfNullParameters() {
 
 // warnOfOverwrittenCounter looks for a consumed delta that replaces the stored total instead of being added to it.
 func (l *linter) warnOfOverwrittenCounter(c *resolvedColumn) {
+	// Overwrites is set if the user has asked for the stored value to be replaced.
 	isReplacedImplicitly := slices.Contains(l.replaced, c.Name) && !c.Overwrites
 	if isReplacedImplicitly && l.mayReadCounter(c) {
 		l.warn("each consumed value overwrites the column %s, but a consumed counter restarts at 0: "+
@@ -154,7 +162,7 @@ func (l *linter) mayReadCounter(c *resolvedColumn) bool {
 	case fromScore:
 		return true
 	case fromField:
-		return l.Kind() == Hash
+		return l.readsWholeHashes()
 	case fromPayload:
 		return l.Type != Set
 	}
@@ -163,7 +171,7 @@ func (l *linter) mayReadCounter(c *resolvedColumn) bool {
 
 // warnOfConsumedField looks for a column whose settings assume that its hash field stays in Redis.
 func (l *linter) warnOfConsumedField(c *resolvedColumn) {
-	isHashField := c.origin == fromField && l.Kind() == Hash
+	isHashField := c.origin == fromField && l.readsWholeHashes()
 	if !isHashField || c.IsGenerated {
 		return
 	}

@@ -34,7 +34,7 @@ func (rn *Runner) isCountDue(routes route.Routes) bool {
 }
 
 // newUnmatchedCounter returns the counter of unmatched keys for a walk. For a pattern that had no keys, the counter
-// also looks for similar ones.
+// also looks for similar ones. A fixed key, whose pattern has no placeholders, is left to explainMissingFixedKey.
 func (rn *Runner) newUnmatchedCounter(ctx context.Context, walked route.Routes) *route.UnmatchedKeys {
 	counter := route.NewUnmatchedKeys(rn.Job.Routes.Scanned(), walked)
 
@@ -83,7 +83,7 @@ func (rn *Runner) updateCount(ctx context.Context, a *assignment, scan *mappingS
 		case !r.Mapper.Keys.IsFixed():
 			count.whyNoKeys = walk.unmatched.AdviceFor(r)
 		case isFirstCount || a.requested:
-			// The hint for a fixed key costs an extra walk, so other scans keep the previous hint.
+			// The hint for a fixed key costs an extra walk, so it is refreshed only if a command requested the scan.
 			count.whyNoKeys = rn.explainMissingFixedKey(ctx, r)
 		}
 		count.at = time.Now()

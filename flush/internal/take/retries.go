@@ -17,7 +17,8 @@ import (
 
 // HasLockedRows reports whether entries wait for rows or tables that another transaction has locked.
 func (c *Consumer) HasLockedRows() bool {
-	// If the check of a mapping timed out, its table is probably locked.
+	// A mapping is checked against its table before its entries are consumed. slowChecks lists those whose check
+	// timed out, probably because the table is locked.
 	hasLockedTable := len(c.slowChecks) > 0
 	return hasLockedTable || c.retries.Has(retry.LockedRow)
 }
@@ -77,7 +78,8 @@ func (c *Consumer) addRetries(ctx context.Context, b *batchBuilder) error {
 	return c.startRetries(ctx, b, ids)
 }
 
-// planRetries gives the batch a new retry plan, and returns as many due entries as fit into the batch.
+// planRetries gives the batch a new retry plan, and returns as many due entries as fit into the batch. The plan
+// tracks the batch's quota, the retries that it carries out, and those that it schedules for later.
 func (c *Consumer) planRetries(ctx context.Context, b *batchBuilder) (ids []int64, err error) {
 	now := time.Now()
 	b.taken.Retries = c.retries.NewPlan(now)
@@ -110,8 +112,9 @@ func (c *Consumer) planRetries(ctx context.Context, b *batchBuilder) (ids []int6
 	return ids, nil
 }
 
-// ensureReadyForRetry calls ensureReady for the mapping of a queued entry. An entry that is being dropped, or
-// has no take mapping, isn't written to a mapping's table and is always ready.
+// ensureReadyForRetry reports whether an entry's mapping has passed its check and isn't paused, and runs that
+// check if necessary. An entry that is being dropped, or has no take mapping, isn't written to a mapping's table
+// and is always ready.
 func (c *Consumer) ensureReadyForRetry(ctx context.Context, b *batchBuilder, entry *retry.Entry) (bool, error) {
 	r := c.routeOf(entry.Key)
 	if entry.IsDrop || r == nil || !r.Take {
@@ -125,7 +128,7 @@ func (c *Consumer) ensureReadyForRetry(ctx context.Context, b *batchBuilder, ent
 func (c *Consumer) startRetries(ctx context.Context, b *batchBuilder, ids []int64) error {
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	records, countRead, err := c.db.ReadParked(ctx, c.job.Name, ids)
+	records, idsCovered, err := c.db.ReadParked(ctx, c.job.Name, ids)
 	if err != nil {
 		return err
 	}
@@ -138,12 +141,14 @@ func (c *Consumer) startRetries(ctx context.Context, b *batchBuilder, ids []int6
 			Retry: &batch.Retry{IsDrop: entry.IsDrop, WasWaiting: entry.Reason.IsWaiting()},
 		})
 	}
+	// Convert the values of the changes that were just added into rows.
 	convertTaken(b.lastChanges(len(records)))
 
-	// ReadParked stops at a byte limit. The entries that it didn't reach stay due.
-	requests := c.retries.Start(&b.taken.Retries, ids[:countRead])
+	// ReadParked stops at a byte limit. The entries that it didn't reach stay due. idsCovered can exceed
+	// len(records), because it includes the IDs that aren't in the table.
+	requests := c.retries.Start(&b.taken.Retries, ids[:idsCovered])
 	b.taken.Requests = append(b.taken.Requests, requests...)
-	if countRead > 0 {
+	if idsCovered > 0 {
 		b.taken.HasWork = true
 	}
 	return nil
@@ -152,6 +157,8 @@ func (c *Consumer) startRetries(ctx context.Context, b *batchBuilder, ids []int6
 // finishRetries updates the retry queue and the sweeps after a batch is written.
 func (c *Consumer) finishRetries(taken *TakenBatch) {
 	c.retries.Finish(&taken.Retries, len(taken.Parks), time.Now())
+
+	// taken.Requests lists the requests that the batch completes. A sweep adds its own once it has no entries left.
 	c.sweeps = slices.DeleteFunc(c.sweeps, func(s *sweep) bool {
 		return slices.Contains(taken.Requests, s.Request)
 	})

@@ -18,12 +18,13 @@ import (
 //
 // Values are valid only if Redis had the job's data both before and after they were read. fillIfSafe makes the
 // first test, and advancePosition the second.
-func (s *Session) fillIfSafe(ctx context.Context, b *pendingBatch, needsCheck checkPolicy) error {
-	control, err := s.guard.HaltOnLoss(ctx, b.Control, nil)
+func (s *Session) fillIfSafe(ctx context.Context, b *pendingBatch, isCheckDue checkPolicy) error {
+	var noSlots []uint16 // the hash slots of b's keys are tested after the read
+	control, err := s.guard.HaltOnLoss(ctx, b.Control, noSlots)
 	if err != nil {
 		return s.stopIfHalted(ctx, b, control, err)
 	}
-	if needsCheck(control) {
+	if isCheckDue(control) {
 		b.requestCheck(control)
 		return nil
 	}
@@ -48,7 +49,8 @@ func (s *Session) fill(ctx context.Context, b *pendingBatch, control ledger.Cont
 	return s.consumer.Fill(ctx, b.Batch, &b.taken)
 }
 
-// stopIfHalted stores err in b.stopErr if it means that the job is halted or paused. It returns any other error.
+// stopIfHalted stores err in b.stopErr if it matches guard.ErrPaused, which the guard returns while the job is halted
+// or a load is repopulating Redis. It returns any other error.
 func (s *Session) stopIfHalted(ctx context.Context, b *pendingBatch, control ledger.Control, err error) error {
 	if !errors.Is(err, guard.ErrPaused) {
 		return err
@@ -66,6 +68,7 @@ func (s *Session) stopIfHalted(ctx context.Context, b *pendingBatch, control led
 // data loss.
 func (s *Session) readDirtyKeys(ctx context.Context, b *pendingBatch, control ledger.Control) error {
 	if len(b.Marks) == 0 {
+		// On Redis Cluster, each hash slot has a canary key. Reading a few lets an idle job notice an emptied primary.
 		return s.guard.ProbeCanaries(ctx, control)
 	}
 	if err := batch.Fill(ctx, s.job, b.Batch); err != nil {
@@ -79,13 +82,15 @@ func (s *Session) readDirtyKeys(ctx context.Context, b *pendingBatch, control le
 // The position is a timestamp that the worker advances in Redis and commits with the rows. If Redis has an older one
 // than the session last saw, it is behind: it has lost writes. advancePosition then sets b.needsCheck.
 func (s *Session) advancePosition(ctx context.Context, b *pendingBatch) error {
-	if len(b.Changes) == 0 && len(b.Contents) == 0 {
+	mayDeleteSurplusRows := len(b.Contents) > 0
+	if len(b.Changes) == 0 && !mayDeleteSurplusRows {
 		// With no rows to write or delete, there is no position to commit.
 		_, err := s.guard.HaltOnLossOfKeys(ctx, b.Keys())
 		return err
 	}
 
-	// On Redis Cluster, hash slots other than the job's own can lose data while the control hash survives.
+	// On Redis Cluster, a hash slot is remote if it isn't that of the control hash. Such a slot can lose data while
+	// the control hash survives, so it needs its own test.
 	slots := s.job.Redis.RemoteSlots(b.Keys())
 	position, control, err := s.tracker.Advance(ctx, b.Control, slots)
 	if errors.Is(err, ledger.ErrBehind) {
