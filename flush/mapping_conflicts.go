@@ -161,6 +161,8 @@ func haveDifferentConstants(a, b Column) bool {
 	return !strings.EqualFold(a.normalizedConstant(), b.normalizedConstant())
 }
 
+// normalizedConstant converts the constant to the column's type, and returns it as text. The result is "" for a time
+// or a bool, so two such constants always count as equal.
 func (c *Column) normalizedConstant() string {
 	converted, _ := c.tableType().Convert(*c.Constant, value.Rules{})
 	return strings.TrimSpace(value.PlainText(converted))

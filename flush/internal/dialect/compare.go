@@ -27,6 +27,7 @@ func (db *DB) IgnoreFormatDifferences(ctx context.Context, q Queryer, t *Table, 
 	}
 
 	for i := len(t.Key); i < len(p.columns); i++ {
+		// Only a column that may round or reformat its values has an SQL condition for comparing them.
 		mayReformat := p.codecs[i].equalSQL != ""
 		if !mayReformat {
 			continue

@@ -40,8 +40,8 @@ func (s mysql) bindStatements(ctx context.Context, q preparer, user *Statements,
 
 // addStatement appends stmt to the binding and returns its SQL, or fails if it can't run safely.
 func (b *mysqlBinding) addStatement(ctx context.Context, q Queryer, stmt *usersql.Statement) (string, error) {
-	written, _ := findTables(stmt)
-	for _, table := range written {
+	writtenTables, _ := findTables(stmt)
+	for _, table := range writtenTables {
 		if err := b.checkTransactional(ctx, q, table); err != nil {
 			return "", err
 		}
@@ -70,6 +70,7 @@ func (b *mysqlBinding) addStatement(ctx context.Context, q Queryer, stmt *usersq
 
 // render returns a statement's SQL with the settings applied, and with a placeholder for each :name.
 func (b *mysqlBinding) render(stmt *usersql.Statement, settings []string) string {
+	// MariaDB takes the settings in a SET STATEMENT prefix, and MySQL in an optimizer hint after the verb.
 	prefix, hint := b.formatSettings(settings)
 	hinted := usersql.Statement{Tokens: slices.Clone(stmt.Tokens)}
 	hinted.Tokens[stmt.Verb].Text += hint
@@ -82,18 +83,21 @@ func (b *mysqlBinding) renderParam(_ int, token usersql.Token) string {
 	switch typ.Kind {
 	case value.Decimal, value.Timestamp, value.Date:
 		// These are sent as strings, which arithmetic would convert to floats.
-		return " CAST(? AS " + b.columnType(typ, false) + ")"
+		const inKey = false
+		return " CAST(? AS " + b.columnType(typ, inKey) + ")"
 	}
 	return "?"
 }
 
 // probe prepares statement i, which makes the server check privileges. It avoids EXPLAIN, which could call functions
-// and lock rows. A random comment keeps the text distinct from any statement that was prepared earlier.
+// and lock rows. A random comment makes the text unique, in case the driver names prepared statements after their
+// text and an earlier one is still on the connection.
 func (b *mysqlBinding) probe(ctx context.Context, q preparer, i int) error {
 	return tryPrepare(ctx, q, randomTag.appendTo(b.texts[i]))
 }
 
-// run runs the statements for each row.
+// run runs the statements for each row. To save round trips, it combines many rows into one request, called a block,
+// where possible. Blocks ignore locking, because only the write of a single entry may wait for a lock.
 func (b *mysqlBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, locking Locking) error {
 	if len(rows) >= minCombinedRows && b.supportsBlocks() {
 		return b.runBlocks(ctx, tx, rows)

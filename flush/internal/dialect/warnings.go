@@ -7,6 +7,13 @@ import (
 	"strings"
 )
 
+// Most warnings depend on how much control the mapping has over the table's rows:
+//
+//   - With Table.KeepsRows, rows outlive their Redis key, and may belong to the application. If DeletesSingly is also
+//     set, removing one entry, such as a hash field, still deletes that entry's row.
+//   - Without KeepsRows, deleting a Redis key deletes its rows. Such a table is a mirror if each write is also an
+//     upsert that overwrites all mapped columns.
+
 type warnings []string
 
 func (w *warnings) addf(format string, args ...any) { *w = append(*w, fmt.Sprintf(format, args...)) }
@@ -112,7 +119,8 @@ func warnOfKey(ctx context.Context, q Queryer, effects *warnings, p *plan) error
 	}
 
 	// A mirror without a unique index needs no warning, because Probe rejects it.
-	if !t.IsMirror() && !p.hasKeyIndex() {
+	hasUniqueIndex := p.hasKeyIndex()
+	if !t.IsMirror() && !hasUniqueIndex {
 		return warnOfMissingIndex(ctx, q, effects, p)
 	}
 	if !t.KeepsRows {
@@ -122,7 +130,8 @@ func warnOfKey(ctx context.Context, q Queryer, effects *warnings, p *plan) error
 	return nil
 }
 
-// warnOfNarrowIndex adds a warning if the unique index has only some of the key's columns.
+// warnOfNarrowIndex adds a warning if the unique index has only some of the key's columns. For a mirror, Probe
+// reports that as an error instead.
 func warnOfNarrowIndex(effects *warnings, p *plan) {
 	t := p.table
 	index := p.keyIndexColumns()

@@ -9,7 +9,15 @@ import (
 
 // This file proposes each column's merge rule, which says how a value from Redis is combined with the stored
 // one: it replaces it, is added to it (add), wins if it is larger (max), or leaves an existing one alone (first).
-// The comparison in storedValues shows which rules could damage data.
+//
+// Rules matter most for amounts, which are numbers other than IDs and times. The proposals draw on:
+//
+//   - f.As, the --as flag, with which the user says what Redis holds, such as increments or totals.
+//   - storedValues, which compares the sample with the stored rows. For each column of amounts, it has a
+//     value.Lowering that counts the rows whose number Redis would lower, leave equal or raise.
+//
+// Setting isFromUser or isFromName on an option is evidence for it, which can settle a choice without its question
+// being asked.
 
 // The default merge rule overwrites the stored value. A line can omit it or spell it out.
 const (
@@ -115,6 +123,7 @@ func looksLikeCachedField(f facts, source option[column], stored storedValues) b
 		return false
 	}
 
+	// The field isn't suspected if it is the only one mapped, and wasn't matched to its column by name.
 	mapsSeveralColumns := len(stored.byColumn) > 1
 	return source.isFromName || mapsSeveralColumns
 }
@@ -146,8 +155,9 @@ func proposeTotalMerge(f facts, key rowKey, source option[column], stored stored
 	replace := c.withMerge(mergeReplace,
 		"it can decrease: OVERWRITES the stored value, even if a lost Redis key restarts from zero")
 
-	// Always ask before lowering most of the rows.
-	if lowering.IsMost() {
+	// If most rows would decrease, Redis probably holds deltas rather than totals, so always ask.
+	lowersMostRows := lowering.IsMost()
+	if lowersMostRows {
 		question := lowering.String() + "; " + loweringHint
 		prefersReplace := f.As == Copy && !isCountName(c.name)
 		return either(larger, replace, question).reversedIf(prefersReplace)
@@ -158,13 +168,15 @@ func proposeTotalMerge(f facts, key rowKey, source option[column], stored stored
 		return only(c, source.evidence, source.when)
 	}
 
-	// A name such as views is evidence for max. Likes can decrease, so they need replace. That is safe if
-	// another counter shows, for more than one Redis key, that it was never reset.
+	// A name such as views is evidence for max.
 	larger.isFromName = c.neverDecreases()
+
+	// Likes can decrease, so they need replace, which is unsafe if Redis keys are lost and restart from zero. A Redis
+	// key shows no sign of that if an increase-only counter in it, such as views, is ahead of its row.
 	isAheadOfAllRows := lowering.CountIfAllAhead() > 0
 	if areEquivalentNames(c.name, "likes") && !f.expires() && isAheadOfAllRows {
 		replace.agreeing = stored.countNeverResetKeys()
-		replace.byChance = 1
+		replace.byChance = 1 // agreeing must exceed this to count as evidence
 	}
 
 	question := "can the total in " + quote(c.name) + " decrease?"
@@ -177,7 +189,8 @@ func isRunningTotal(f facts, key rowKey, c column) bool {
 	if f.As != unspecified {
 		return f.As == Totals
 	}
-	return key.found > 0 && (isCountName(c.name) || f.expires())
+	sampleHasRows := key.found > 0
+	return sampleHasRows && (isCountName(c.name) || f.expires())
 }
 
 // proposeTakeMerge lists the merge rules for a consumed number, which is either a delta or a current value.
@@ -210,7 +223,8 @@ func proposeTakeMerge(f facts, key rowKey, c column, lowering *value.Lowering) c
 func offerAsDelta(f facts, c column, lowering *value.Lowering) option[column] {
 	add := c.withMerge(value.Add, "a delta: added to the stored value")
 
-	isOnlyNumber := !f.isOneOfSeveral && (!c.isFromRedis() || c.from.origin == wholeValue)
+	isOnlyMapping := !f.isOneOfSeveral // the sample wasn't split into one mapping per column
+	isOnlyNumber := isOnlyMapping && (!c.isFromRedis() || c.from.origin == wholeValue)
 	add.isFromUser = f.As == Increments && (isOnlyNumber || isCountName(c.name))
 	if lowering.AreMostEqual() {
 		add.doubt = "most sampled rows already equal Redis, so adding may double them; " +
@@ -223,6 +237,7 @@ func offerAsDelta(f facts, c column, lowering *value.Lowering) option[column] {
 func offerAsCurrentValue(f facts, c column) option[column] {
 	replace := c.withMerge(mergeReplace, "a current value: the last one OVERWRITES the stored value")
 	replace.isFromUser = f.As == Queue
+	// Only a name such as price or rating suggests that the numbers can't be added up.
 	if !isStateName(c.name) {
 		replace.doubt = "they may be deltas"
 	}
@@ -234,7 +249,8 @@ func isLikelyDelta(f facts, key rowKey, c column, lowering *value.Lowering) bool
 	if isStateName(c.name) || lowering.AreMostEqual() {
 		return false
 	}
-	if f.As == Increments || lowering.IsMost() {
+	isBelowMostRows := lowering.IsMost()
+	if f.As == Increments || isBelowMostRows {
 		return true
 	}
 	// Events with a composite key and no rows yet may be meant for a summary table, such as one with a row per
@@ -245,7 +261,7 @@ func isLikelyDelta(f facts, key rowKey, c column, lowering *value.Lowering) bool
 // askAboutNulls turns the choice of a merge rule into a question if a JSON null would clear a stored value,
 // because the null may just mean "no value".
 func askAboutNulls(f facts, key rowKey, merges choice[column]) choice[column] {
-	c := resolve(merges).assumed()
+	c := resolve(merges).assumed() // the column with the winning rule, or else the first one offered
 	if f.table == nil || key.appends() || !overwritesWithNull(c) {
 		return merges
 	}

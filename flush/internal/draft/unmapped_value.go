@@ -8,6 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
+// In this file, columns are the non-key columns that are mapped so far, and free are the writable columns that are
+// still unmapped. With --column, the user names one column to receive each entry's whole value (f.mapsWholeValue).
+
 const renamedFieldHint = `If only the names differ, write the mapping by hand and set each column's "field": ` +
 	"see docs/guides/flush.md#common-mappings"
 
@@ -27,7 +30,7 @@ func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *re
 			renamedFieldHint+"\nOtherwise:", f.quoteExample(), tableName).suggestSQL()
 	case f.hasOneValue():
 		return askForSoleValue(ctx, f, key, columns, free)
-	case f.whole != nil:
+	case f.whole != nil: // the entries have fields, and f.whole is all of them as one JSON value
 		return askForWholeEntry(ctx, f, key, columns, free)
 	case len(columns) == 0 && !keyCanBeWholeRow(key, free):
 		return refuse("no column of table %s matches the data in %s", tableName, f.quoteExample()).suggestSQL()
@@ -44,8 +47,11 @@ func lacksDelta(f facts, columns []column) bool {
 	if f.isOneOfSeveral {
 		return false
 	}
-	valueAwaitsColumn := f.hasOneValue() && len(columns) == 0
-	return !valueAwaitsColumn
+	// An entry's only value may be the delta, and merely lack a column. askForSoleValue asks for one.
+	if f.hasOneValue() && len(columns) == 0 {
+		return false
+	}
+	return true
 }
 
 // askForSoleValue is askForValue for entries that have a single value or score.
@@ -78,8 +84,9 @@ func askForWholeEntry(ctx context.Context, f facts, key rowKey, columns []column
 	candidates := listColumnsForValue(f, f.whole, free)
 	if !f.mapsWholeValue() {
 		if len(columns) > 0 {
-			return nil
+			return nil // the row already gets more than its key
 		}
+		// A row with only its key is acceptable, unless that leaves out fields which a JSON column could hold.
 		couldStoreMore := len(candidates) > 0 && len(listUnusedPieces(f, key, nil)) > 0
 		if keyCanBeWholeRow(key, free) && !couldStoreMore {
 			return nil
@@ -92,7 +99,7 @@ func askForWholeEntry(ctx context.Context, f facts, key rowKey, columns []column
 }
 
 // isValueMapped reports whether a column receives the piece. A key column counts only if a non-key column is mapped
-// as well.
+// as well. Otherwise the row would consist of its key alone, and the caller decides whether that is enough.
 func isValueMapped(p *piece, key rowKey, columns []column) bool {
 	if len(columns) == 0 {
 		return false

@@ -42,7 +42,8 @@ func (l *Ledger) getTexts(ctx context.Context, hash string, fields []string) ([]
 // getFields returns the values of hash fields, with nil for each missing field.
 func (l *Ledger) getFields(ctx context.Context, hash string, fields ...string) ([]any, error) {
 	args := append([]string{hashGet}, fields...)
-	return l.redis.EvalList(ctx, hashFieldsScript, len(fields), []string{hash}, args...)
+	replyLength := len(fields)
+	return l.redis.EvalList(ctx, hashFieldsScript, replyLength, []string{hash}, args...)
 }
 
 // scanHash calls visit with all fields of a hash, about source.MaxKeys at a time, until visit returns an

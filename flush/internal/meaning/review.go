@@ -24,7 +24,7 @@ type Reviewer struct {
 	tables     Tables
 	objections map[*route.Route]objection // the latest results of updateObjections
 	openEdits  map[*route.Route]edit      // the unverified part of each take mapping's edit
-	evidence   map[*route.Route]evidence  // what the consumer has found for the next review
+	evidence   map[*route.Route]evidence  // what take.Consumer has seen in entries, for the next review
 	isSampled  map[*route.Route]bool      // AdmitsKeys has already read some of the mapping's entries
 
 	reviewedState string // the result of stateFingerprint after the last review
@@ -70,6 +70,7 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 	if err := rv.registry.read(ctx, c); err != nil {
 		return false, err
 	}
+	// A running take mapping is judged by the entries that its consumer has seen, without a search of Redis.
 	rv.updateObjections(ctx, c, readRecord(c, rv.job.Routes), consumerOnly)
 	review, active := rv.concludeReview(c)
 
@@ -84,7 +85,7 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 
 	rv.logNewPauses(c.Pauses(), review.Pauses)
 	rv.reviewedState = stateFingerprint(c.WithReview(review))
-	rv.registry.write(ctx, c, active)
+	rv.registry.write(ctx, c, active) // a failure is only logged
 	return pauseUpdates(review.Pauses).endsAny(), nil
 }
 
@@ -109,6 +110,7 @@ func (rv *Reviewer) Preview(ctx context.Context, c ledger.Control) (map[string]l
 		return nil, err
 	}
 	rec := readRecord(c, rv.job.Routes)
+	// A preview consumes nothing, so it has to search Redis for entries to inspect.
 	rv.updateObjections(ctx, c, rec, searchRedis)
 
 	// A preview ignores data that it couldn't read, because the table may not exist yet.
@@ -144,12 +146,15 @@ func (rv *Reviewer) concludeReview(c ledger.Control) (review ledger.Review, acti
 		delete(rv.objections, r)
 		delete(rv.evidence, r)
 		if rv.HasQuestion(r) {
-			// No entry has verified the new fields yet, so later reviews must still see them as new.
+			// No entry has verified the new fields yet, so later reviews must still see them as new. Record the
+			// fields from before the edit for them to compare with.
 			v.meaning.FormerErasing = rv.openEdits[r].undo(v.meaning.Erasing)
 		}
 		active = append(active, v.meaning)
 	}
 
+	// Another job is stranded if an operator has accepted a conflict with it, and it has stopped with staged or
+	// parked entries left.
 	review = ledger.Review{
 		Meanings:     rec.updated(routes, active).encode(),
 		Pauses:       rec.planPauses(routes, c.Pauses(), neededPauses),
@@ -198,6 +203,8 @@ func (rv *Reviewer) reviewMapping(c ledger.Control, rec record, r *route.Route) 
 // operator has accepted, and whether JSON was found inside a field.
 func (m *Meaning) inheritFrom(recorded *Meaning) {
 	m.Accepts = recorded.Accepts
+	// A column that reads "views.today" may turn out to read JSON inside the hash field "views" (OpensFields). That
+	// matters only if the mapping may consume such fields in addition to those that it names (AlsoTaken).
 	if m.AlsoTaken != nil && recorded.OpensFields {
 		m.OpensFields = true
 	}
@@ -219,6 +226,7 @@ func (rv *Reviewer) findPauseReasons(rec record, r *route.Route, current *Meanin
 		reasons.fromMeanings = append(reasons.fromMeanings, conflict.reason)
 		reasons.conflictingJobs = append(reasons.conflictingJobs, conflict.jobName)
 	}
+	// A new mapping must not flush the Redis keys of a halted job, or renaming a job would bypass its halt.
 	if _, isRecorded := rec.lookup(current); !isRecorded {
 		reasons.fromMeanings = append(reasons.fromMeanings, rv.registry.describeHaltedJobs(current)...)
 	}

@@ -54,6 +54,8 @@ func (rc *Reconciler) eachStored(
 func (rc *Reconciler) readStored(
 	ctx context.Context, t *dialect.Table, changes []batch.Change,
 ) ([]storedRows, error) {
+	// The changes share a mapping, so the first one stands for all. If that mapping expands a JSON array or map
+	// (HasPath), Change.Set holds a table row for each element.
 	first := &changes[0]
 	hasRowPerElement := first.Set != nil && first.Route.HasPath
 	if hasRowPerElement {
@@ -122,7 +124,8 @@ func rowsWithPrefix(sorted [][]any, prefix []any) storedRows {
 	return sorted[start:end]
 }
 
-// compareToPrefix compares the first len(prefix) cells of a row with prefix.
+// compareToPrefix compares the first len(prefix) cells of a row with prefix. CompareKeys needs the shorter slice
+// first, so the arguments are swapped and the result is negated.
 func compareToPrefix(row, prefix []any) int { return -rows.CompareKeys(prefix, row) }
 
 // lookUpElements reads the stored rows for a mapping with a path, which builds a row from each JSON element. For
@@ -130,7 +133,8 @@ func compareToPrefix(row, prefix []any) int { return -rows.CompareKeys(prefix, r
 func (rc *Reconciler) lookUpElements(
 	ctx context.Context, t *dialect.Table, changes []batch.Change,
 ) ([]storedRows, error) {
-	// A single change has no size limit, because eachStored can't split it.
+	// A single change has no size limit, because eachStored can't split it. LookUp and Read lift the limit themselves
+	// for one primary key or prefix, but here a single change can have many primary keys.
 	maxBytes := maxStoredBytes
 	if len(changes) == 1 {
 		maxBytes = math.MaxInt

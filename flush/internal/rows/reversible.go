@@ -7,6 +7,9 @@ import (
 
 // Some mappings lose information, so their rows can't be traced back to Redis. For example, if the primary key for
 // "views:{post}:{day}" is only the post, all its days share one row. This file detects such mappings.
+//
+// An item's name is its hash field name, member, list index or stream entry ID. Like the Redis key, the name and the
+// payload can be split into parts, by the optional patterns Mapper.Name and Mapper.Value.
 
 // CheckOwnRows returns an error if several items can map to the same row.
 func (m *Mapper) CheckOwnRows() error {
@@ -21,7 +24,8 @@ func (m *Mapper) CheckOwnRows() error {
 	return nil
 }
 
-// checkPartsInPrimaryKey returns an error unless the primary key contains every part of one pattern.
+// checkPartsInPrimaryKey returns an error unless the primary key contains every part of the pattern that from
+// selects: the one for the Redis key, the item's name or its payload.
 func (m *Mapper) checkPartsInPrimaryKey(from origin) error {
 	for i, part := range m.partNames(from) {
 		if !m.isPrimaryKeyColumn(m.findColumn(from, i)) {
@@ -106,6 +110,9 @@ func (m *Mapper) checkTypeLoadable() error {
 		return errors.New("whole hashes can only be loaded " +
 			"if the key columns are exactly the parts of the key pattern")
 	}
+
+	// A mapping without an exact key either deletes the row of each removed item (OwnsEntries), or keeps it. A list
+	// can be loaded in neither case, so this error describes how to get an exact key.
 	if m.Type == List && m.OwnsEntries {
 		return errors.New("lists can only be loaded if the mapping does not use each, " +
 			"and its key columns are exactly the parts of the key pattern")
@@ -128,7 +135,8 @@ func (m *Mapper) checkValueStored() error {
 		}
 		return nil
 	case Set, Hash:
-		// A set's member is in the primary key, and a hash is rebuilt from its fields.
+		// A set's member is in the primary key, and a whole hash is rebuilt from its fields. If each hash field is an
+		// item of its own, the kind is Field, which the default case handles.
 		return nil
 	default:
 		return m.checkPayloadStored()

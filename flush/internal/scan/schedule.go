@@ -9,6 +9,9 @@ import (
 
 // A mapping is normally due when its cooldown ends. Change capture can move that time, a failure shortens the
 // cooldown, and a scan may start early to share another mapping's walk.
+//
+// A mapping polls if it relies on frequent scans to find changes within about one flush interval. A mapping with Follow
+// (change capture) polls only while the follower is not subscribed. Otherwise the follower times its scans.
 
 // maxRetryDelay limits the backoff after a failed scan, because the alert stays active until the retry.
 const maxRetryDelay = 8 * time.Second
@@ -39,7 +42,8 @@ func (s *schedule) advance(scan *mappingScan, flushInterval time.Duration) time.
 	return sleep
 }
 
-// retryDelay returns the exponential backoff after a failed scan with the given cost.
+// retryDelay returns the exponential backoff after a failed scan. cost is how long that scan took, excluding the time
+// spent waiting for the database.
 func retryDelay(cost time.Duration, earlierFailures int) time.Duration {
 	const maxDoublings = 3
 	base := max(job.ControlInterval, cost)
@@ -89,9 +93,10 @@ func (s *scanner) mayJoin(r *route.Route, othersCooldown time.Duration) bool {
 		return false
 	}
 
-	// A mapping that polls joins as soon as the load limit allows, unless the others walk more than once per flush
-	// interval. A mapping with Follow polls only while the follower leaves its due time unchanged.
-	isPolling := needsPromptScans(r) && due.Equal(schedule.cooldownEnds)
+	// A mapping that polls joins as soon as it has slept for minSleep, which limits its load on Redis. The exception is
+	// a walk that recurs more than once per flush interval, which is more often than polling requires.
+	isMovedByFollower := !due.Equal(schedule.cooldownEnds)
+	isPolling := needsPromptScans(r) && !isMovedByFollower
 	if isPolling && othersCooldown >= s.runner.Job.Interval {
 		return time.Since(schedule.cooldown.began) >= schedule.cooldown.minSleep
 	}

@@ -26,6 +26,7 @@ func (c *Consumer) syncParked(ctx context.Context, control ledger.Control) (hasP
 	if err != nil {
 		return false, err
 	}
+	// Queue the operators' requests to retry or drop parked entries.
 	if err := c.loadRequests(ctx); err != nil {
 		return false, err
 	}
@@ -57,7 +58,7 @@ func (c *Consumer) syncParked(ctx context.Context, control ledger.Control) (hasP
 // missing copies to Redis. It returns the sorted IDs of the entries that have a copy.
 func (c *Consumer) rebuildListing(ctx context.Context, control ledger.Control) (listedIDs []int64, err error) {
 	c.listing = listing{
-		lastListedID:   allListed,
+		lastListedID:   allListed, // above every ID, until the listing turns out to be full
 		unlisted:       make(map[string]int),
 		publishedCount: control.EntryCount().Text(),
 	}
