@@ -18,7 +18,7 @@ import (
 // active worker also does this periodically; see Mapping.Scan. If the job is halted or a load is running, the error
 // matches [ErrPaused].
 func (e *Engine) Scan(ctx context.Context, table string) (ScanResult, error) {
-	if table == "" {
+	if table == "" { // Named would select all mappings
 		return ScanResult{}, route.NoTableError(table)
 	}
 	routes, err := e.job.Routes.Named(table)
@@ -126,7 +126,8 @@ func (e *Engine) checkAllTakenIsWritten(ctx context.Context) error {
 
 	// Unwritten entries take precedence over an error from Status.
 	status, statusErr := e.Status(ctx)
-	if hasStaged || status.Busy > 0 {
+	entriesWaitForRows := status.Busy > 0
+	if hasStaged || entriesWaitForRows {
 		return stalledError("no worker is active to write the consumed entries")
 	}
 	return statusErr
@@ -178,13 +179,17 @@ func (r *scanRequest) poll(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 
+	// If no worker is active, this is a healthy standby that may take over, or else the zero Member.
 	worker, isActive := findWorker(&status, progress)
 	if isActive {
 		r.lastActiveAt = time.Now()
 	}
+
+	// A worker runs scans if it has scanned mappings, and runs checks on request unless it is an older release. A
+	// standby is only worth waiting for if it runs scans, and takes over within MemberTimeout.
 	willAnswer := worker.runsScans() || (isActive && worker.runsChecks())
 	if !willAnswer || time.Since(r.lastActiveAt) > MemberTimeout {
-		return true, checkNoRewrite(&status)
+		return true, checkNoRewritePending(&status)
 	}
 
 	if !isActive || !r.isAnsweredBy(&worker) {
@@ -195,9 +200,10 @@ func (r *scanRequest) poll(ctx context.Context) (done bool, err error) {
 	}
 
 	// The scans are done, but entries that they consumed may still be waiting for locked or missing rows. Wait
-	// for those, but not for entries that are consumed later.
+	// for those, but not for entries that are consumed later. Entry IDs increase, so min keeps those out of the wait.
 	r.lastEntryID = min(r.lastEntryID, status.busyEntries.LastID)
-	if status.Busy != 0 && status.busyEntries.FirstID <= r.lastEntryID {
+	earlierEntriesWait := status.Busy != 0 && status.busyEntries.FirstID <= r.lastEntryID
+	if earlierEntriesWait {
 		return false, nil
 	}
 	r.results = worker.Scans
@@ -228,6 +234,7 @@ func (e *Engine) checkNotStalled(status *Status, progress flushstate.Progress) e
 	}
 
 	usesTake := func(mapping string) bool {
+		// The empty name of a job-wide pause selects all mappings. An unknown name, the only error, selects none.
 		routes, _ := e.job.Routes.Named(mapping)
 		return routes.Takes()
 	}
@@ -240,7 +247,9 @@ func (e *Engine) checkNotStalled(status *Status, progress flushstate.Progress) e
 	return stalledError(fmt.Sprintf("%s is paused by %s (%s)", mappingOrJob, pause.By, pause.Reason))
 }
 
-func checkNoRewrite(status *Status) error {
+// checkNoRewritePending returns an error if keys still have to be marked as dirty because the database was restored.
+// It is called when no worker is available to do that.
+func checkNoRewritePending(status *Status) error {
 	if status.Rewriting {
 		return stalledError(
 			"the database was restored from an older snapshot, and no worker is active to rewrite all keys")

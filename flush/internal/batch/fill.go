@@ -29,6 +29,7 @@ func Fill(ctx context.Context, j *job.Job, b *Batch) error {
 			// Package take reads these keys as it consumes their entries.
 			b.MarksToTake[r] = keys
 		case r.IsPaged:
+			// These collections are read a page at a time. Pages don't count against bytesLeft.
 			if err := b.Pager.readPages(ctx, j.Redis, b, r, keys); err != nil {
 				return err
 			}
@@ -51,8 +52,8 @@ func readBudget(maxKeys int) int {
 	return min(max(maxKeys, source.MaxBulkKeys)*bytesPerKey, MaxBytes)
 }
 
-// routeMarks returns the keys to read, indexed by Route.Rank. It includes deleted keys, which may have been recreated.
-// It parks keys that can't have a row, and sets aside the keys of paused mappings.
+// routeMarks returns the keys to read, by their mapping's index in j.Routes (Route.Rank). It includes deleted keys,
+// which may have been recreated. It parks keys that can't have a row, and sets aside the keys of paused mappings.
 func routeMarks(j *job.Job, b *Batch) [][]DirtyKey {
 	keysByRank := make([][]DirtyKey, len(j.Routes))
 	pauses := b.Control.Pauses()
@@ -110,7 +111,7 @@ func readValues(
 func sortInLockOrder(changes []Change) {
 	slices.SortFunc(changes, func(a, b Change) int {
 		cellsFromName := a.Cells[:a.Route.Table.ParentWidth]
-		order := rows.CompareKeys(cellsFromName, b.Cells)
+		order := rows.CompareKeys(cellsFromName, b.Cells) // ignores b's remaining cells
 		if order != 0 || a.Entry == wholeKey {
 			return order
 		}

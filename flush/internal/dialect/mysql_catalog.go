@@ -11,6 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
+// Queries in this file that end with a LIMIT, such as highRowLimit, do so to override the session's sql_select_limit.
+
 // mysqlIsTable is the condition that selects one table in information_schema. It takes catalogArgs.
 const mysqlIsTable = "TABLE_SCHEMA = coalesce(?, DATABASE()) AND TABLE_NAME = ?"
 
@@ -54,7 +56,7 @@ FROM information_schema.COLUMNS WHERE ` + mysqlIsTable + ` ORDER BY ORDINAL_POSI
 			return err
 		}
 		c.enforced = s.parseDeclaredType(c.typ)
-		c.nearest = c.enforced.nearestType()
+		c.nearest = c.enforced.nearestType() // the closest type that a mapping can declare
 		info.dbColumns = append(info.dbColumns, c)
 		return nil
 	}
@@ -69,7 +71,7 @@ func (mysql) parseDeclaredType(declared string) sqlType {
 
 	// A time type without a size stores whole seconds, so datetime means datetime(0).
 	if typ.family == datetimeFamily || typ.family == timeOfDayFamily {
-		typ.size = max(typ.size, 0)
+		typ.size = max(typ.size, 0) // an undeclared size is negative
 	}
 	return typ
 }
@@ -131,7 +133,8 @@ WHERE ` + mysqlIsTable
 }
 
 // readZone returns the time zone that the application presumably uses. That is the session's zone unless it is
-// +00:00, and otherwise the server's default.
+// +00:00, and otherwise the server's default. A session at +00:00 says nothing about the application, because the
+// lockkeeper binary sets that zone on its own connections.
 func (s mysql) readZone(ctx context.Context, q Queryer) (localZone, error) {
 	setting := "@@global.time_zone"
 	if s.session.nonUTCZone {

@@ -12,6 +12,7 @@ import (
 // ReadPositions returns a job's checkpoints from lockkeeper_taken, by hash slot. A slot's position records which of
 // its staged entries have been committed.
 func (db *DB) ReadPositions(ctx context.Context, q Queryer, job string) (map[int]string, error) {
+	// The suffix overrides any row limit of the session, which would hide some slots.
 	text := db.server.rewritePlaceholders("SELECT slot, position FROM lockkeeper_taken WHERE job = ?" + unlimited)
 	positions, err := queryMap[int, string](ctx, q, text, db.server.encodeBytes(job))
 	return positions, wrapError("read lockkeeper_taken", err)
@@ -53,6 +54,7 @@ func (db *DB) MovePositions(ctx context.Context, tx *sql.Tx, job string, moves [
 // many moves, as with Redis Cluster.
 func (db *DB) capacityFor(ctx context.Context, q Queryer, moves []Move) (capacity, error) {
 	if len(moves) <= maxIDsPerStatement {
+		// This many moves fit into one statement on any database.
 		return capacity{arguments: maxIDsPerStatement * moveWidth, bytes: maxStatementBytes}, nil
 	}
 	return db.server.readPositionCapacity(ctx, q)
@@ -93,8 +95,8 @@ func (db *DB) execPositionUpdates(ctx context.Context, tx *sql.Tx, moves [][]any
 func (db *DB) execPositionInserts(ctx context.Context, tx *sql.Tx, moves [][]any, limit capacity) error {
 	const primaryKey = "job, slot"
 	return forEachGroup(moves, limit.rows(moveWidth), limit.bytes, func(group [][]any) error {
-		into, args := db.server.insertPositions(group)
-		text := fmt.Sprintf(db.server.facts().insertNewFormat, into, primaryKey)
+		intoClause, args := db.server.insertPositions(group)
+		text := fmt.Sprintf(db.server.facts().insertNewFormat, intoClause, primaryKey)
 		return execExpectingRows(ctx, db.server, tx, len(group), text, args)
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// sqlite writes with short multi-row statements, which are prepared once per transaction.
+// sqlite writes with short multi-row VALUES statements, which are prepared once per transaction.
 type sqlite struct{ valueLists }
 
 var sqliteFacts = facts{
@@ -83,7 +83,7 @@ func (sqlite) encodeArgument(v any) any {
 	switch v := v.(type) {
 	case time.Time:
 		return v.UTC().Format("2006-01-02T15:04:05.000000Z")
-	case localTime:
+	case localTime: // stored as the wall-clock time of its own zone
 		return strings.TrimSuffix(v.at.Format("2006-01-02 15:04:05.000000"), ".000000")
 	case uint64:
 		return strconv.FormatUint(v, 10)
@@ -92,7 +92,7 @@ func (sqlite) encodeArgument(v any) any {
 			return int64(1)
 		}
 		return int64(0)
-	case Unreadable:
+	case Unreadable: // a stored value that is invalid for the mapping's type is sent back as it was read
 		return v.raw
 	}
 	return v

@@ -12,6 +12,13 @@ import (
 
 // This file matches pieces with non-key columns. The best evidence is a matching name, followed by matching stored
 // values. A guess leads to a question.
+//
+// The inputs are in a facts value, f. It combines the flags (f.As is --as, and f.Column is --column), the reading of the
+// sample (f.entries, f.parts, f.fields) and the target table.
+//
+// A tableColumn is a column in the database. A column is its line in the config file, and p.into(c) builds the line that
+// fills c from the piece p. Two checks compare their types: canStore requires only that the values convert, whereas
+// suits requires that the column is intended for them. A text column can store a number, but doesn't suit it.
 
 // equalByChance is the number of distinct values that a column may share with an unrelated field by coincidence.
 const equalByChance = 4
@@ -79,7 +86,7 @@ func (m *columnMatcher) matchByStoredValues(ctx context.Context, pieces []*piece
 		for _, c := range agreeing {
 			m.options[c.Name] = []option[column]{offerPiece(p, c, support)}
 		}
-		// An unmatched whole value needs no guess, because askForValue asks about it.
+		// An unmatched whole value needs no guess, because a later step asks for its column (askForValue).
 		if len(agreeing) == 0 && p.origin != wholeValue {
 			remaining = append(remaining, p)
 		}
@@ -115,7 +122,8 @@ func (m *columnMatcher) findAgreeingColumns(ctx context.Context, p *piece) ([]ta
 // isAgreementMeaningful reports whether finding a piece's values in a column would count as evidence.
 func isAgreementMeaningful(f facts, key rowKey, p *piece) bool {
 	// A few rows, or a few distinct values, can agree by coincidence.
-	if key.found <= equalByChance || len(lists.Distinct(p.values)) <= equalByChance {
+	matchedRows := key.found
+	if matchedRows <= equalByChance || len(lists.Distinct(p.values)) <= equalByChance {
 		return false
 	}
 	// Deltas can't be compared with the totals that the rows hold.
@@ -150,6 +158,7 @@ func (m *columnMatcher) buildChoices(ctx context.Context) []choice[column] {
 		if m.isOpen(c) {
 			continue
 		}
+		// The options name different pieces, so picking the wrong one would put the wrong values in c.
 		sources := choice[column]{question: askWhichValue(c), differsInNames: true}
 		for _, o := range m.options[c.Name] {
 			sources.options = append(sources.options, matchStoredFormat(ctx, m.facts, m.key, o))
@@ -188,9 +197,10 @@ func listValues(f facts, key rowKey) []*piece {
 // canPartBeValue reports whether a part may fill a non-key column.
 func canPartBeValue(f facts, key rowKey, part *piece) bool {
 	switch {
-	case part.origin == partOfValue:
+	case part.origin == partOfValue: // such as the 42 in the value 7|42
 		return true
 	case key.isUnknown:
+		// The user has yet to choose the row key, which may need this part.
 		return false
 	case f.As == Increments:
 		// The parts of a name only distinguish one counter from another.
@@ -293,6 +303,7 @@ func proposeCount(f facts, key rowKey) []choice[column] {
 		return nil
 	}
 
+	// If the entries also have a number that is neither a time nor an ID, adding 1 may be wrong.
 	for _, p := range listUnusedPieces(f, key, nil) {
 		if p.kind().IsNumber() && !p.areTimes() && !isReference(p.name) {
 			support.doubt = "the amount to add may be " + p.describe()

@@ -11,6 +11,14 @@ import (
 )
 
 // A reading holds the entries and pieces that result from applying a layout to the sampled keys.
+//
+// The embedded structs supply the mapping's source setting, such as "hash", and these rules for splitting the data:
+//
+//   - keys is the pattern for the names of the Redis keys, such as cart:*.
+//   - names is the pattern for field or member names. It is set only if each field or member becomes a row.
+//   - values is the pattern that splits a value such as 7|42 into parts. It is unset if values are used whole.
+//   - path locates a JSON array whose elements become the rows. If it is set, expand replaces an entry with one entry
+//     per element. Otherwise, expand returns the entry itself.
 type reading struct {
 	selection
 	layout
@@ -63,7 +71,7 @@ func (d *reading) streamEntries(stream sample.Key) []entry {
 	var entries []entry
 	for pair := range slices.Chunk(stream.Pairs, 2) {
 		name, content := pair[0], pair[1]
-		if name == "" {
+		if startsEntry := name == ""; startsEntry {
 			next := entry{key: stream.Name, name: content}
 			entries = append(entries, expand(next, d.path)...)
 			continue
@@ -98,7 +106,7 @@ func (d *reading) elementEntries(redisKey sample.Key, limit int) []entry {
 
 		e := entry{key: redisKey.Name, name: pair[0], value: pair[1]}
 		if d.source == rows.List {
-			e.name = strconv.Itoa(len(entries))
+			e.name = strconv.Itoa(len(entries)) // list elements have no names, so number them
 		} else if d.names.isSet() && !d.names.matches(e.name) {
 			continue
 		}
@@ -119,7 +127,8 @@ func (d *reading) refuseEachPattern(r *Request) *refusal {
 func (d *reading) checkMappable(r *Request, t *table) error {
 	example := d.quoteExample()
 
-	if t == nil && d.newTableNeedsID(r.As) && len(d.parts) == 0 {
+	isNewTable := t == nil
+	if isNewTable && d.newTableNeedsID(r.As) && len(d.parts) == 0 {
 		return refuse("%s has no ID to identify a row: put a * in place of the ID in --keys", example)
 	}
 	if !d.hasData() {

@@ -147,7 +147,8 @@ func (g *Guard) readProof(ctx context.Context, number int64) (proofProgress, err
 		return proofProgress{}, err
 	}
 
-	// The worker answers only the latest challenge, so another standby's later number counts as well.
+	// The worker answers only the latest challenge, so another standby's later number counts as well. A number above
+	// lastAsked doesn't, because Redis has no record of such a challenge.
 	lastAsked, lastAnswered := control.Challenge()
 	return proofProgress{
 		isWritten:  lastAnswered >= number,
@@ -162,7 +163,7 @@ func (g *Guard) recordChallenge(
 ) {
 	withResult := func(known flushstate.Locations, _ time.Time) flushstate.Locations {
 		if result == challengePassed {
-			return known.WithOther(db.location)
+			return known.WithOther(db.location) // another location of the job's own database
 		}
 		// A read-only database is never recorded as a copy, because it may be a lagging replica.
 		if result == challengeFailed && db.canWrite {

@@ -17,9 +17,9 @@ import (
 // batch in the same hash slot, where they stay until they are committed. A slot's staged batches form its
 // staging log. The database stores a checkpoint into that log, so each entry is written once.
 
-// A StagedID names a staged batch. It has the form GENERATION-RANDOM.STAMP, where the stamp consists of the
-// counters that flushstate.StampBatch adds. The generation changes whenever a loss of data is accepted. An ID
-// has up to 74 bytes, so that it fits the checkpoint's column.
+// A StagedID names a staged batch. It has the form GENERATION-RANDOM.STAMP, and up to 74 bytes, so that it fits
+// the checkpoint's column. The generation changes whenever a loss of data is accepted. The stamp holds the time of
+// staging and a running count of entries, which continues from the previous batch's ID (flushstate.StampBatch).
 type StagedID string
 
 // NoStagedBatch comes before the first staged batch of a slot.
@@ -42,11 +42,11 @@ type Pick struct {
 type Take struct {
 	Slot int
 
-	// After is the slot's newest staged batch. If Redis has another one, nothing is taken.
+	// After is the slot's newest staged batch, as far as the caller knows. If Redis disagrees, nothing is taken.
 	After StagedID
 
-	// Written is the batch that the database gets before the new one. It equals After unless a loss was
-	// accepted. Written, Generation and Now are used to build the new batch's ID.
+	// The next three fields are used to build the new batch's ID. Written is the batch that precedes the new one in
+	// the database, as After does in Redis. The two differ only after a loss of data was accepted.
 	Written    StagedID
 	Generation int64
 	Now        time.Time // by the clock of Redis

@@ -12,6 +12,9 @@ import (
 // finish is the last step of a load. If the job is halted, it ends the halt on two conditions: no mapping
 // still needs a load, and no entry is at risk of being consumed twice. If the halt remains, it records which
 // mappings are fully loaded, so that a later load only has to cover the others.
+//
+// result.HoldEnded reports whether the halt has ended or, in a dry run, would end. result.Unloaded and result.Untaken
+// name the mappings and the Redis key that prevent it.
 func (l *loader) finish(ctx context.Context, result *LoadResult) (err error) {
 	if !l.halted {
 		// The renewal fails if the load has lost the lease that kept the workers from writing.
@@ -46,7 +49,7 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) (err error) {
 // data, or "" if there is none. Such entries may come from a snapshot, and be in the database already. If the
 // halt ended, a worker would write them again.
 func (l *loader) findKeyAtRiskOfReplay(ctx context.Context) (string, error) {
-	// After a known rollback, the worker detects restored entries itself.
+	// If Redis is known to have been restored from an older snapshot, the worker detects restored entries itself.
 	if l.rolledBack {
 		return "", nil
 	}
@@ -109,6 +112,8 @@ func (l *loader) endHalt(ctx context.Context) error {
 		return err
 	}
 
+	// On Redis Cluster, each hash slot has a canary key. If one has disappeared during the load, the loaded keys may
+	// be gone too. l.flushAllStats was read earlier, so that a FLUSHALL since then can be detected.
 	if l.canaries != nil {
 		intact, err := l.Job.Ledger.ConfirmCanaries(ctx, l.flushAllStats)
 		if err != nil {

@@ -11,7 +11,8 @@ import (
 
 // Admit postpones the changes that must wait, and returns those that the next transaction has to write or park.
 func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now time.Time) []batch.Change {
-	nothingWaits := !l.hasRows() && len(l.tables) == 0 && !b.HasDeferredStreamEntries()
+	mayHaveLockedTable := len(l.tables) > 0
+	nothingWaits := !l.hasRows() && !mayHaveLockedTable && !b.HasDeferredStreamEntries()
 	if nothingWaits {
 		return changes
 	}
@@ -21,6 +22,7 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 	inserts := make(insertCache)
 	for i := range changes {
 		change := &changes[i]
+		// IfMissing is the outcome of an update that finds no row. Normally, it is parked or dropped.
 		change.IfMissing = b.MissingRowOutcome(change.Route)
 
 		if l.mustWait(b, change, resolved, now) {
@@ -32,6 +34,7 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 
 		l.countIfResolved(change, resolved)
 		if l.followsWaitingInsert(change, inserts, now) {
+			// An earlier change may yet insert the row, so the update waits if it finds none.
 			change.IfMissing = batch.Waiting
 		}
 		admitted = append(admitted, *change)
@@ -50,7 +53,8 @@ func (l *WaitList) mustWait(b *batch.Batch, change *batch.Change, resolved resol
 		// The change is being parked or dropped, so it can't overtake a write.
 		return false
 	}
-	if b.IsBehindLockedEntry(change) || l.IsTableLocked(change.Route, now) {
+	olderStreamEntryWaitsForRow := b.IsBehindLockedEntry(change)
+	if olderStreamEntryWaitsForRow || l.IsTableLocked(change.Route, now) {
 		return true
 	}
 
@@ -67,6 +71,7 @@ func (l *WaitList) wouldOvertake(change *batch.Change, resolved resolvedEntries)
 	if row == nil {
 		return false
 	}
+	// A row's entries are admitted in order, so the resolved ones are its oldest. Skip that many.
 	oldestID, ok := row.oldestEntryAfter(resolved[row])
 	return ok && oldestID < change.Taken.ID
 }
@@ -76,7 +81,8 @@ func (l *WaitList) isDelayed(change *batch.Change, now time.Time) bool {
 	row := l.find(change)
 	rowIsDelayed := row != nil && now.Before(row.notBefore)
 
-	// A deferred constraint may only accept the waiting rows together, so their individual delays are then ignored.
+	// A deferred SQL constraint is checked at commit, and may only accept the waiting rows together. Once one has
+	// rejected a commit, their individual delays are therefore ignored.
 	if rowIsDelayed && !l.hasDeferredConstraint {
 		return true
 	}
@@ -87,6 +93,7 @@ func (l *WaitList) isDelayed(change *batch.Change, now time.Time) bool {
 
 // countIfResolved counts an admitted change if it is a waiting entry that the transaction writes, parks or drops.
 func (l *WaitList) countIfResolved(change *batch.Change, resolved resolvedEntries) {
+	// A postponed entry is admitted only to be stored in lockkeeper_parked, so it still holds up newer ones.
 	keepsWaiting := !change.IsForTable() && change.Outcome() == batch.Waiting
 	if !change.IsConsumed() || keepsWaiting {
 		return
@@ -107,10 +114,13 @@ func (l *WaitList) Postpone(b *batch.Batch, plan *Plan, change *batch.Change, no
 	entry := plan.entryOf(change)
 	isStoredAsBacklog := entry.Reason.IsBacklog()
 	if !isStoredAsBacklog {
+		// Have the transaction store the entry as waiting for a locked row, instead of writing it.
 		change.AwaitRow()
 		return true
 	}
 
+	// The entry's record already says that it waits, so only the state in memory changes: newer entries for the row
+	// line up behind it, and its retry is added to the plan.
 	forgetRolledBackMerge(change)
 	l.enqueue(change)
 	l.schedule(plan, change, entry, now)
@@ -127,4 +137,5 @@ func (l *WaitList) keepDirty(b *batch.Batch, change *batch.Change, now time.Time
 }
 
 // forgetRolledBackMerge unlinks a consumed entry from the record that a failed transaction added its increment to.
+// Unwritten increments of one counter can share a record, such as 5 for 2 and 3, but a rollback undoes that addition.
 func forgetRolledBackMerge(change *batch.Change) { change.Taken.MergedRecord = nil }

@@ -38,10 +38,12 @@ func checkMissingField(field string, others []string, noneFound bool) error {
 	return nil
 }
 
-// checkOtherFieldName returns an error if the name of an unmapped field may be another form of the missing one.
+// checkOtherFieldName returns an error if the name of an unmapped field may be another form of the missing one,
+// such as userName for user_name. With noneFound, a prefix or suffix is allowed too, as in "user.name" for "name".
 func checkOtherFieldName(missing, name string, noneFound bool) error {
 	isVariant := isVariantOf(missing, name, noneFound)
 	if isVariant || noneFound {
+		// If the name is a serializer's output instead of plain text, the error names that format.
 		if err := value.RefuseSerialized(name); err != nil {
 			return fmt.Errorf("it is missing, and the name of the field %w", err)
 		}

@@ -13,6 +13,9 @@ var readScript = loadScript("read")
 
 // readByScript reads keys in order with one request, until it reaches the byte limit. It also stops before a key with
 // more than maxElements elements, which it reports as nextIsLarge.
+//
+// maxElements only limits what this script reads. The mapping has its own limit, Mapper.Limit, which is checked first.
+// For a key above that limit, the script returns the count without the elements, and continues with the next key.
 func (r *Reader) readByScript(ctx context.Context, keys []string, maxBytes, maxElements int) (bulkRead, error) {
 	if r.canJoinFields() {
 		read, err := r.runReadScript(ctx, keys, r.joinedFieldsArgs(maxBytes))
@@ -35,7 +38,8 @@ func (r *Reader) canJoinFields() bool {
 	return r.readsFields() && len(r.Mapper.Fields) > 1 && !r.separatorSeen.Load()
 }
 
-// joinedFieldsArgs returns the arguments that make read.lua join the mapped fields of each hash.
+// joinedFieldsArgs returns the arguments that make read.lua join the mapped fields of each hash. They are
+// those of scriptArgs, except for the third: the script treats it as a separator if it isn't a number.
 func (r *Reader) joinedFieldsArgs(maxBytes int) []string {
 	args := []string{r.Mapper.Type, r.byteLimitArg(maxBytes), fieldSeparator}
 	return append(args, r.Mapper.Fields...)
@@ -46,19 +50,19 @@ func (r *Reader) joinedFieldsArgs(maxBytes int) []string {
 func (r *Reader) scriptArgs(maxBytes, maxElements int) []string {
 	kind := r.Mapper.Type
 	if r.isWholeHash() {
-		// The script uses HGETALL for the kind "fields", and HMGET for "hash".
+		// To the script, "fields" means all fields (HGETALL), and "hash" means only the mapped ones (HMGET).
 		kind = "fields"
 	}
 
 	args := []string{kind, r.byteLimitArg(maxBytes), strconv.Itoa(maxElements)}
-	if r.readsFields() {
+	if onlyMappedFields := r.readsFields(); onlyMappedFields {
 		return append(args, r.Mapper.Fields...)
 	}
 	return append(args, strconv.Itoa(r.Mapper.Limit))
 }
 
-// byteLimitArg caps maxBytes at what one script may read. The cap is higher for strings and fields, because
-// they are cheaper to read than elements.
+// byteLimitArg caps maxBytes at what one script may read. The cap is higher for strings and mapped hash fields,
+// because they are cheaper to read than the elements of a collection.
 func (r *Reader) byteLimitArg(maxBytes int) string {
 	if r.isStringOrFields() {
 		return strconv.Itoa(min(maxBytes, maxFieldBytes))

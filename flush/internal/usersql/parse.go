@@ -10,6 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
+// The checks in this file rely on two properties of tokens: Token.Is ignores the token's case, and Statement.At returns
+// the zero Token for an index that is out of range.
+
 // Parse parses one statement from each of texts. names lists the values that a :name parameter may refer to. An invalid
 // statement is nil in the result, and the errors of all statements are joined.
 func Parse(syntax *Syntax, texts, names []string) ([]*Statement, error) {

@@ -82,7 +82,8 @@ func (l *parkLimiter) countKeys(c ledger.Control, mapping string, n int) {
 // countAndEnforce counts a parked key, and pauses its mapping if there are too many.
 func (l *parkLimiter) countAndEnforce(ctx context.Context, parking *batch.Parking) error {
 	mapping := parking.Table
-	// A change that is parked because its parent may be parked says nothing about its own mapping.
+	// A change can violate a foreign key because the change that inserts its parent row is parked. That says nothing
+	// about its own mapping.
 	causedByOtherMapping := strings.HasPrefix(parking.Reason, reasonParkedParent)
 	if l.proven[mapping] || causedByOtherMapping {
 		return nil
@@ -122,7 +123,7 @@ func (l *parkLimiter) discountAlreadyParked(ctx context.Context, t *tally) error
 		return err
 	}
 	for _, record := range records {
-		if record.First.Before(t.since) {
+		if wasAlreadyParked := record.First.Before(t.since); wasAlreadyParked {
 			t.parked--
 		}
 	}
