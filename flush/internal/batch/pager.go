@@ -139,7 +139,8 @@ func (p *Pager) resumeOrRestart(mark ledger.Mark) KeyProgress {
 
 // addItem adds the change for an item of a page, or parks or skips the item.
 func (p *Pager) addItem(b *Batch, writer *route.Route, mark ledger.Mark, progress *KeyProgress, it *rows.Item) {
-	// An item that keeps its key from deleting surplus rows is never skipped, so that it is parked again.
+	// If an item's primary key can't be determined, its row would look surplus, so the mapping deletes none of that
+	// Redis key's rows. Such an item is never skipped, so that it is parked again even if an operator has dropped it.
 	cached := p.cache.Recall(it)
 	blocksDeletes := progress.seen.blocksDeletes(it)
 	if !blocksDeletes && progress.canSkip(writer, cached) {
@@ -149,7 +150,7 @@ func (p *Pager) addItem(b *Batch, writer *route.Route, mark ledger.Mark, progres
 	change := b.EmptyChange(writer, mark, it)
 	change.Entry = EntryName(it)
 	change.IsRepeated = cached == rows.WasWritten
-	bad := convertItem(&change, it, nil)
+	bad := convertItem(&change, it, nil) // no primary key values have been parsed from the Redis key's name yet
 	if !bad.IsRejected() {
 		b.addChange(&change, bad)
 		return
@@ -177,7 +178,8 @@ func (progress *KeyProgress) canSkip(writer *route.Route, cached rows.Memory) bo
 	}
 }
 
-// finishPagedKey records the contents and the digest of a Redis key whose last page has been read.
+// finishPagedKey runs after the last page of a Redis key. It records the primary keys of all pages, with which
+// AddDeletes finds surplus rows, and the digest.
 func (b *Batch) finishPagedKey(r *route.Route, mark ledger.Mark, progress *KeyProgress) {
 	b.addContents(r, mark, progress.seen)
 	if r.HasDigests(b.Control) {
@@ -198,11 +200,12 @@ func (p *Pager) ForgetItems(items []*rows.Item) {
 
 // Advance records the pages and items of an acknowledged batch.
 func (p *Pager) Advance(pages []KeyProgress, written, parked []*rows.Item) {
+	const asWritten, asParked = false, true
 	for _, it := range written {
-		p.cache.Remember(it, false)
+		p.cache.Remember(it, asWritten)
 	}
 	for _, it := range parked {
-		p.cache.Remember(it, true)
+		p.cache.Remember(it, asParked)
 	}
 
 	for _, progress := range pages {

@@ -20,7 +20,7 @@ type mysqlCodec struct {
 	form      form
 	labels    []string // of an ENUM or SET
 	isSet     bool     // the column is a SET
-	byOrdinal bool     // a number means an ENUM ordinal or a SET bitmask
+	byOrdinal bool     // an unsigned integer is sent as an ENUM ordinal or a SET bitmask, regardless of form
 }
 
 // A form is the representation in which a column's values are sent or read.
@@ -86,6 +86,7 @@ func (s mysql) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey
 			return pair.checkLabel(column, codec.encodeValue(v), native.labels)
 		}
 	}
+	// Web frameworks store a UUID in a char(32) column without dashes, so match them in a table that uses their formats.
 	if info.usesApplicationFormat(inKey) {
 		codec.useHexIfDeclared(c.Type, dbColumn)
 	}
@@ -111,7 +112,8 @@ func (p mysqlPairing) newNativeCodec() mysqlCodec {
 		codec.labels = labels
 	}
 
-	// Ordinals would be confused with numeric labels. In a text key, an ordinal and its label would share a row.
+	// Numbers are ordinals unless that is ambiguous. In enum('2','5'), 2 could mean either label. In a text key of
+	// enum('low','high'), the different keys "2" and "high" would write the same row.
 	hasNumericLabels := slices.ContainsFunc(labels, isNumeral)
 	isTextKey := p.inKey && !p.kind.IsNumber()
 	codec.byOrdinal = !hasNumericLabels && !isTextKey
@@ -203,7 +205,8 @@ func (p mysqlPairing) suggestMappingType() string {
 	return ""
 }
 
-// checkLabel returns the reason for rejecting an unknown ENUM or SET label that the server would accept, or "".
+// checkLabel catches the unknown ENUM or SET labels that the server would silently store as a different label.
+// It returns the reason for rejecting such a value, or "".
 func (p mysqlPairing) checkLabel(column string, encoded any, labels []string) string {
 	label, isLabel := encoded.(string)
 	if !isLabel {

@@ -62,7 +62,7 @@ var postgresFacts = facts{
 }
 
 // postgresTypes describes column types by their first word, such as "double" for double precision. The capacity is in
-// bits for integers, and in decimal digits for floats.
+// bits for integers, and in decimal digits for floats. A type without a kind is mapped as text.
 var postgresTypes = map[string]baseType{
 	"smallint":  {kind: value.Int64, family: integerFamily, capacity: 16},
 	"integer":   {kind: value.Int64, family: integerFamily, capacity: 32},

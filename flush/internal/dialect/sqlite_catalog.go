@@ -39,6 +39,7 @@ func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) err
 			return err
 		}
 
+		// An ordinary SQLite column accepts any value, so its declared type only suggests the closest mapping type.
 		c.enforced.family = unenforcedFamily
 		c.nearest = s.nearestType(c.typ)
 		info.dbColumns = append(info.dbColumns, c)
@@ -97,8 +98,8 @@ WHERE s.type = 'table' AND lower(k."table") = lower(?) AND k.on_delete = 'CASCAD
 	return cascades, indexed, []any{info.table.Name}
 }
 
-// readLocation identifies the database by its path. If the former path is gone, the file was moved rather than
-// copied.
+// readLocation identifies the database by its path. former is the path that the job used before, or "". If that
+// file is gone, the database is taken to have been moved rather than copied.
 func (sqlite) readLocation(ctx context.Context, q Queryer, former string) (Location, error) {
 	var path string
 	err := query(ctx, q, scanInto(&path), "SELECT file FROM pragma_database_list WHERE name = 'main'")

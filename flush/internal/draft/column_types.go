@@ -8,6 +8,9 @@ import (
 
 // This file decides which columns of an existing table can store a piece, and which "type" the config file
 // gives them.
+//
+// There are two checks of a value against a type. accepts allows any text that converts to the type. acceptsCanonical
+// allows only one spelling of each value, its canonical form: 7, for example, but not 007.
 
 // into maps the piece to a non-key column.
 func (p *piece) into(c tableColumn) column {
@@ -18,7 +21,8 @@ func (p *piece) into(c tableColumn) column {
 func (p *piece) intoKey(c tableColumn) column {
 	t := typeFor(p, c, acceptsCanonical)
 	// An ID is mapped as an integer even if its column is declared as NUMERIC or a float.
-	if t == c.Type && (t.Kind == value.Decimal || t.Kind == value.Float64) {
+	isDeclaredType := t == c.Type
+	if isDeclaredType && (t.Kind == value.Decimal || t.Kind == value.Float64) {
 		t = value.Type{Kind: value.Int64}
 	}
 	return column{name: c.Name, typ: t, from: p, isKey: true}
@@ -77,7 +81,8 @@ func canStoreAsKey(f facts, p *piece, c tableColumn) bool {
 	return p.convertsTo(t, accepts)
 }
 
-// needsCanonicalForm reports whether a part must be in canonical form, because its Redis key is copied rather than consumed.
+// needsCanonicalForm reports whether p comes from the name of a Redis key that is copied as a whole, rather than
+// consumed or split up as with --each. Such a Redis key owns its rows, so post:7 and post:007 must not share one.
 func needsCanonicalForm(f facts, p *piece) bool {
 	return p.origin == partOfKeyName && !f.As.takes() && !f.hasNamedEntries()
 }

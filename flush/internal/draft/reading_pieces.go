@@ -17,6 +17,7 @@ import (
 // addPieces splits the entries into pieces. For the hash post:7, these are the part 7, the fields title and views,
 // and the whole hash as JSON. t is nil if the table doesn't exist yet.
 func (d *reading) addPieces(as Meaning, t *table) {
+	// There can be three patterns: for Redis keys, for field or member names, and for delimited values such as 7|42.
 	d.addParts(d.keys, partOfKeyName, redisKeyOfEntry)
 	d.addParts(d.names, partOfEntryName, nameOfEntry)
 	d.addParts(d.values, partOfValue, valueOfEntry)
@@ -60,12 +61,16 @@ func (d *reading) addParts(p pattern, from origin, textOf func(entry) string) {
 
 // addBuiltInFields adds the pieces that the config file has fixed names for, such as "score".
 func (d *reading) addBuiltInFields(as Meaning) {
+	entriesAreArrayElements := d.path != ""          // d.path leads to an array inside a JSON value
+	nameIsUsedWhole := !d.names.isSet() && !d.isJSON // it is split into neither parts nor JSON fields
+
+	// Depending on the Redis type, an entry's name is its stream entry ID, its list index or the member itself.
 	switch {
 	case d.source == rows.Stream:
 		d.addField("id", elementID, nameOfEntry)
-	case d.source == rows.List && !as.takes() && d.path == "":
+	case d.source == rows.List && !as.takes() && !entriesAreArrayElements:
 		d.addField("position", elementID, nameOfEntry)
-	case d.hasMembers() && !d.names.isSet() && !d.isJSON:
+	case d.hasMembers() && nameIsUsedWhole:
 		d.addField("member", elementID, nameOfEntry)
 	}
 
@@ -97,6 +102,9 @@ type fieldLimits struct {
 }
 
 // addNamedFields adds the application's own fields and JSON paths. Those that can't be mapped get a note instead.
+//
+// For example, no path can address a JSON member that has a dot in its name. collectFields flags such a name by
+// appending the constant unreachable to it.
 func (d *reading) addNamedFields(limits fieldLimits) {
 	fields := d.collectFields(limits.depth)
 

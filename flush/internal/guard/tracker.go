@@ -25,7 +25,7 @@ type Tracker struct {
 	claimEpoch int64 // the epoch with which the worker has claimed the database
 
 	// Owned by the goroutine that reads batches.
-	positionEpoch   int64                    // the epoch to put in new positions
+	positionEpoch   int64                    // for new positions: claimEpoch, or a stored position's epoch if that is later
 	position        flushstate.RedisPosition // the latest position that is committed, or may yet be
 	isBehind        bool                     // a server was behind its expected position
 	replicationID   string                   // identifies the Redis server that the next batch is expected to be read from
@@ -90,6 +90,8 @@ func (t *Tracker) advancePositions(
 		return control, err
 	}
 
+	// An operator who accepts a loss accepts it for all positions before that time, so the new position must be later.
+	// Stream is a replication ID. A server with a different one keeps its position, and only reports its own ID.
 	position, control, err := t.guard.Job.Ledger.AdvancePosition(ctx, ledger.Advance{
 		Slot:     source.OwnSlot,
 		Epoch:    t.positionEpoch,

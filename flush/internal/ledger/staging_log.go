@@ -62,6 +62,8 @@ func (l *Ledger) ReadStagingLogs(ctx context.Context, slots []int) ([]StagingLog
 	return stagingLogs, nil
 }
 
+// stagingLogKey returns the Redis key of a slot's hash. A single server has only source.OwnSlot. In stored names,
+// a staged batch is called a parcel.
 func (l *Ledger) stagingLogKey(slot int) string {
 	if slot == source.OwnSlot {
 		return l.keys.StagingLog

@@ -8,7 +8,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A mapping with exact keys is loaded as whole Redis keys, so each unit in this file is one Redis key.
+// This file loads mappings with exact keys, whose Redis keys correspond one to one to parent keys. They are loaded as
+// whole Redis keys, so each unit in this file is one Redis key.
 
 // createKeys creates the Redis keys that are missing, and compares the others with their rows.
 func (t *tableLoader) createKeys(ctx context.Context, units []*unit) error {
@@ -18,6 +19,7 @@ func (t *tableLoader) createKeys(ctx context.Context, units []*unit) error {
 
 	var toCreate, toCompare []*unit
 	for _, u := range units {
+		// A Redis key stays absent if the application has deleted it, or if its row has no value to store.
 		belongsInRedis := !u.isDeleted && !u.needsNoKey()
 		if belongsInRedis && !t.opts.DryRun {
 			toCreate = append(toCreate, u)
@@ -50,7 +52,7 @@ func (t *tableLoader) flagDeletedKeys(ctx context.Context, units []*unit) error 
 
 // recordKeyConflicts reads the Redis keys that the load didn't create, and compares them with their rows.
 func (t *tableLoader) recordKeyConflicts(ctx context.Context, unread []*unit) error {
-	reader := t.Job.Readers[t.route.Rank]
+	reader := t.Job.Readers[t.route.Rank] // Rank is the mapping's index in the job
 	for len(unread) > 0 {
 		// A read stops at its byte limit, so it may cover only the first keys.
 		values, err := reader.ReadValues(ctx, namesOf(unread), maxPageBytes)

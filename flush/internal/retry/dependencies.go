@@ -17,13 +17,17 @@ import (
 //
 // A deferred constraint is only checked at the commit, and may accept a locked row only together with its dependent
 // rows. Such rows are called linked.
+//
+// WaitList.rows holds all waiting rows. Those that a transaction merely skipped as locked already exist in the table.
+// WaitList.failed holds those whose write failed, which may not exist yet.
 
 // TryWaitForReference makes a change wait if a waiting change may resolve its foreign key violation, by inserting or
 // deleting another row. It reports whether the change now waits.
 func (l *WaitList) TryWaitForReference(change *batch.Change, now time.Time) bool {
 	lacksPrimaryKey := !change.Route.IsCustom() && len(change.Route.Table.Key) == 0
 	if lacksPrimaryKey {
-		// All later entries would wait behind this one, so parking it is better.
+		// Without a primary key, a whole list or stream is kept in order as if it were one row. All its later entries
+		// would wait behind this one, so parking it is better.
 		return false
 	}
 
@@ -84,6 +88,7 @@ func (l *WaitList) RecordRejectedCommit(changes []batch.Change, now time.Time) {
 		// A transaction leaves a change waiting if its row is either locked or not inserted yet.
 		wasLocked := change.TableResult == batch.Waiting && !awaitsInsert(change)
 		if wasLocked {
+			// The delay normally grows with the number of waiting rows. Here, the row gets only the minimum.
 			const noDelayPerRow = 0
 			l.countConflict(change, noDelayPerRow, now)
 		}
@@ -112,8 +117,11 @@ type insertCache map[*route.Route]*waitingRow
 
 // followsWaitingInsert reports whether change is an update whose row may yet be inserted by an earlier change.
 func (l *WaitList) followsWaitingInsert(change *batch.Change, cache insertCache, now time.Time) bool {
-	if !onlyUpdates(change.Route) || len(l.failed) == 0 || !change.IsForTable() {
+	if !onlyUpdates(change.Route) || len(l.failed) == 0 {
 		return false
+	}
+	if !change.IsForTable() {
+		return false // the change is parked or dropped without being sent to its table
 	}
 
 	insert, isCached := cache[change.Route]

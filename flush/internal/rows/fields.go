@@ -12,7 +12,8 @@ import (
 
 // fieldOf returns the value of Fields[i] in a hash or stream entry.
 func (m *Mapper) fieldOf(it *Item, i int) (text string, exists bool) {
-	// If only the mapped fields were read, their values are in the order of m.Fields.
+	// If only the mapped fields of a hash were read, it.read has their values in the order of m.Fields. Otherwise,
+	// it.Fields has all fields, as alternating names and values.
 	if it.read != nil {
 		return it.read.Texts[i], it.read.Has(i)
 	}
@@ -38,7 +39,7 @@ func (m *Mapper) convertFieldColumn(it *Item, c *resolvedColumn) (any, error) {
 	case hasPlain && hasQuoted:
 		return nil, errors.New("it exists both with and without quotes: delete one of the two fields")
 	case c.Field == NoField:
-		// NoField selects the default, even if a real field has that name.
+		// NoField is a reserved name for a column that always gets its default, even if a real field has that name.
 		return c.convertMissing()
 	case hasPlain:
 		return c.convertField(plain)
@@ -131,7 +132,7 @@ func (m *Mapper) checkConsumedFields(it *Item, others []string) *BadValue {
 }
 
 // checkEntryHasField rejects a consumed stream entry that has only unmapped fields, because all its data would be lost.
-// It accepts any entry if no column expects a field from the application.
+// It accepts any entry if the worker itself generates the value of every column that would otherwise read a field.
 func (m *Mapper) checkEntryHasField(it *Item, others []string) *BadValue {
 	hasMappedField := len(others) < len(it.Fields)
 	if hasMappedField || m.allGenerated(m.fieldColumns) {
@@ -156,7 +157,8 @@ func (m *Mapper) findNearMiss(
 			continue
 		}
 		if err := checkMissing(c, noneFound); err != nil {
-			// If another column has a value, the missing field may be optional. A Verbatim mapping then only warns.
+			// If another column has a value, the missing field may be optional. A Verbatim mapping, which never
+			// removes wrapping from values, then writes the row with a warning instead of parking the item.
 			bad := c.Refuse(err)
 			bad.IsWarning = m.quoting == Verbatim && found != foundNothing
 			return bad

@@ -14,6 +14,9 @@ import (
 
 // This file has the steps of a transaction that write to Lockkeeper's own tables. markProcessed runs before the
 // application's rows are written, and recordProgress runs afterward.
+//
+// The positions ensure that each consumed entry is written once. The checkpoint is a separate row that numbers the
+// job's commits, so that the worker can detect a database that was restored from a backup.
 
 // markProcessed ensures that no other transaction writes the same consumed entries. It advances the positions past new
 // entries, and unparks those that are being retried. It fails if another transaction has already done so.
@@ -24,6 +27,7 @@ func (w *Writer) markProcessed(ctx context.Context, tx *sql.Tx, changes []batch.
 	}
 
 	if len(retriedIDs) > 0 {
+		// The previous batch may have added to a parked sum after this batch read it, so reread the sums first.
 		if err := w.refreshRetries(ctx, tx, changes); err != nil {
 			return err
 		}
@@ -50,6 +54,7 @@ func (w *Writer) recordProgress(ctx context.Context, tx *sql.Tx, changes []batch
 // recordJSONFields records in the database, once per epoch, which tables got their rows from JSON inside a field. A load
 // into an empty Redis has no other way to tell whether "data.sku" is a field name, or a JSON path in the field "data".
 func (w *Writer) recordJSONFields(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
+	// These mappings are added to w.jsonCommitted only if the transaction commits.
 	w.jsonPending = routesOf(changes).Filter(w.hasUnrecordedJSONField)
 	for _, r := range w.jsonPending {
 		if err := w.SQL.Tables.RecordOpenedFields(ctx, tx, r.Table); err != nil {
@@ -68,6 +73,7 @@ func (w *Writer) hasUnrecordedJSONField(r *route.Route) bool {
 // advanceCheckpoint stores the checkpoint given in TxOptions. It runs just before the fencing check, so that it blocks
 // the next worker no longer than that check does.
 func (w *Writer) advanceCheckpoint(ctx context.Context, tx *sql.Tx) error {
+	// The step holds the last commit number that is known to be stored (Known), and the checkpoint to store (Next).
 	step := TxOptionsFrom(ctx).Step
 	if step == nil {
 		return nil

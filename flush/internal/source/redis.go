@@ -52,11 +52,12 @@ type Job struct {
 // usesOneSlot reports whether all mapped keys are in the hash slot of the job's own keys.
 func (j *Job) usesOneSlot() bool { return j.OutsideKey == "" }
 
-// samplePrefix returns the prefix of the sample keys with which Redis.survey detects sharding. Only sharding that
-// separates the job's keys matters, so the samples must be distributed across servers in the same way.
+// samplePrefix returns a key prefix for Redis.survey, which detects sharding by asking which server receives each of
+// many random keys with that prefix. Only sharding that separates the job's keys matters, so these samples must be
+// distributed across servers like the job's keys.
 func (j *Job) samplePrefix() string {
 	switch {
-	case j.usesOneSlot():
+	case j.usesOneSlot(): // the samples get the job's hash tag, so any sharding that honors it keeps them together
 		return j.OwnKey + ":"
 	case core.HashTag(j.Prefix) != "": // the tag would put all samples on one server
 		return j.OutsideKey + ":"
@@ -70,7 +71,7 @@ type Redis struct {
 	conn    lockkeeper.Conn
 	job     Job
 	ownSlot uint16
-	dialect script.Dialect
+	dialect script.Dialect // whether the server accepts scripts that start with a shebang line
 	layout  atomic.Int32   // whether Redis is a cluster; layoutUnknown until detectLayout has run
 	survey  *script.Survey // detects a proxy or ring client that shards the keys
 
