@@ -6,6 +6,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
+// A stream's cursor is stored in Redis, and is the ID up to which every entry is written or parked. If entry 2 of 5 is
+// deferred, the cursor stays before it, although entries 3 to 5 may be written.
+
 // A streamProgress remembers what has become of the entries after a stream's stored cursor, while a deferred entry
 // holds that cursor back. It exists only in memory.
 //
@@ -20,9 +23,12 @@ type streamProgress struct {
 	deferred      map[string][]string
 	deferredBytes int
 
-	resumeAfter string          // the ID after which the current round continues, or betweenRounds
-	holds       map[string]hold // the current round's holds, by Change.Target
-	times       WaitTimes
+	resumeAfter string    // the ID after which the current round continues, or betweenRounds
+	times       WaitTimes // since when the deferred entries have been waiting
+
+	// A deferred entry can make later entries for the same table row wait, or be written again after it. holds records
+	// which of the two applies to each row (Change.Target) in the current round.
+	holds map[string]hold
 }
 
 // betweenRounds is the value of resumeAfter when the next read starts at the stored cursor.
@@ -95,7 +101,8 @@ func (p *Pager) AdvanceStreams(tails []Tail) {
 	}
 }
 
-// isCaughtUp reports whether the stored cursor has caught up with all entries that were written ahead of it.
+// isCaughtUp reports whether the stored cursor has caught up with all entries that were written ahead of it, so that
+// the stream's progress can be discarded. The tail is the part of the stream that one batch has read.
 func (t *Tail) isCaughtUp() bool {
 	if t.hasDeferredEntries() {
 		return false
@@ -104,7 +111,10 @@ func (t *Tail) isCaughtUp() bool {
 		// Nothing was written ahead of the cursor.
 		return true
 	}
-	return !t.HasMore || rows.CompareIDs(t.Last, t.progress.doneUpTo) >= 0
+
+	// No entry is deferred, so the cursor has moved to t.Last, the last ID that was read.
+	isAtEndOfStream := !t.HasMore
+	return isAtEndOfStream || rows.CompareIDs(t.Last, t.progress.doneUpTo) >= 0
 }
 
 // advance updates the progress of a stream with the tail that an acknowledged batch has read from it.
@@ -119,6 +129,7 @@ func (s *streamProgress) advance(tail *Tail) {
 	}
 	s.times = tail.times
 
+	// An entry that this batch has tried stays deferred only if the batch deferred it again.
 	for _, id := range tail.tried {
 		s.removeDeferred(id)
 	}

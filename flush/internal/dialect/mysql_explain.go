@@ -24,7 +24,8 @@ func (s mysql) explainRejection(
 
 	blamed, found := findBlamedColumn(p, rows, rejection, code)
 
-	// A delta can be in range even though its sum with the stored value is not.
+	// A delta can be in range even though its sum with the stored value is not. explainSum can also
+	// find the column itself, so blamed.info may be nil.
 	if code == mysqlColumnOutOfRange || code == mysqlResultOutOfRange {
 		if column, reason := explainSum(p, rows, blamed.info); reason != "" {
 			return column, reason
@@ -117,7 +118,7 @@ var mysqlColumnErrors = []string{
 func findNamedColumn(p *plan, message string) (blamed blamedColumn, found bool) {
 	lastOffset := -1
 	for i, mapped := range p.columns {
-		dbColumn := p.codecs[i].column
+		dbColumn := p.codecs[i].column // nil if the column doesn't exist, or the catalog hasn't been read
 		offset := lastIndexOfQuoted(message, mapped.Name)
 		if dbColumn != nil && offset > lastOffset {
 			blamed = blamedColumn{index: i, info: dbColumn}

@@ -10,6 +10,8 @@ import (
 
 // whereParents returns the WHERE clause that matches the parents, which are passed as the first width arrays. If
 // width is more than 1, the statement must also include the FROM item from sentParents.
+//
+// With excludesVersion, the clause skips the rows whose version equals the parameter after those arrays.
 func (s postgres) whereParents(p *plan, width int, excludesVersion bool) string {
 	exceptVersion := p.exceptVersion(excludesVersion, bigintParameterAfter(width))
 	if width == 1 {
@@ -60,6 +62,7 @@ func (s postgres) sentRows(p *plan, width int) string {
 func (s postgres) matchSentKeys(p *plan) string {
 	terms := make([]string, len(p.table.Key))
 	for i := range terms {
+		// If the column stores times without a zone, dropZone converts the sent time to UTC.
 		sent := s.codecOf(p, i).dropZone("lockkeeper_new." + s.sentColumnName(i))
 		terms[i] = p.qualifiedColumn(i) + " = " + sent
 	}
@@ -84,7 +87,7 @@ func (s postgres) keyArray(p *plan, i int) string {
 	codec := s.codecOf(p, i)
 
 	// Casting an invalid key, such as a label that an enum lacks, would fail the whole statement. Instead, that key
-	// becomes NULL and matches nothing.
+	// becomes NULL and matches nothing. validKeySQL is a condition that refers to the key as v.
 	if codec.validKeySQL != "" {
 		keyOrNull := "CASE WHEN " + codec.validKeySQL + " THEN v::" + codec.cast + " END"
 		return "ARRAY(SELECT " + keyOrNull + " FROM unnest(" + array + ") WITH ORDINALITY AS a(v, n) ORDER BY n)"

@@ -57,6 +57,7 @@ func (s sqlite) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 }
 
 // updateSQL returns an UPDATE that joins the table to a VALUES list. The version, if any, is the list's last column.
+// The unary plus makes SQLite convert a value in a comparison as it would a bound parameter.
 //
 //	UPDATE t SET name = +lockkeeper_new.column2
 //	FROM (VALUES (?, ?), (?, ?)) AS lockkeeper_new WHERE t.id = +lockkeeper_new.column1
@@ -74,10 +75,11 @@ func (s sqlite) updateSQL(p *plan, rows int) string {
 }
 
 // statementPrefix returns the start of an INSERT or UPDATE. OR ABORT overrides a table's own ON CONFLICT clause, which
-// could drop a row or delete another one. A versioned mirror keeps that clause (followsApplication is false), because
+// could drop a row or delete another one. A versioned mirror keeps that clause, because
 // workers of all releases must write it identically.
 func (sqlite) statementPrefix(p *plan, verb string) string {
-	if p.hasTrait(conflictClause) && p.followsApplication() {
+	isVersionedMirror := !p.followsApplication()
+	if p.hasTrait(conflictClause) && !isVersionedMirror {
 		return verb + " OR ABORT "
 	}
 	return verb + " "
@@ -118,7 +120,8 @@ func (sqlite) noOverflowSQL(sum string, kind value.Kind) string {
 func (s sqlite) adjustStrategy(p *plan) {
 	p.ambiguousKeys = s.findCollatedKeys(p)
 
-	// A unique index compares the stored text, so it allows one row for each format of the same key.
+	// A unique index compares the stored text, so it allows one row for each format of the same key, such as
+	// two ways of writing the same time.
 	for i := range p.table.Key {
 		if s.hasSeveralFormats(p, i) {
 			p.isUnique = false
@@ -126,6 +129,8 @@ func (s sqlite) adjustStrategy(p *plan) {
 	}
 
 	p.needsLookup = p.hasAmbiguousKey() || slices.ContainsFunc(p.table.Columns, s.cannotMerge)
+
+	// After Apply has merged values in Go, it writes the results with this plan, so that they aren't merged twice.
 	p.withoutMerges = newPlan(p.tableInfo, removeMerges(p.table.Columns))
 }
 

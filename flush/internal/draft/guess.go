@@ -12,6 +12,9 @@ import (
 
 // Guesses never enable a line. They order a question's options, and decide whether a clue favors the first one. Without
 // a clue, the user has to type the answer.
+//
+// Most guesses compare names. The function resemblance rates a pair of names, from lowest to highest, as unlike, alike
+// (ip and ip_address) or sameWords. A column is open if it is still unmatched.
 
 // guessColumn returns the open column to ask about for p, which is one of the unmatched pieces.
 func (m *columnMatcher) guessColumn(p *piece, unmatched []*piece) (tableColumn, bool) {
@@ -31,8 +34,11 @@ func (m *columnMatcher) guessColumn(p *piece, unmatched []*piece) (tableColumn, 
 	return lists.Best(candidates, rankColumn)[0], true
 }
 
-// isMainData reports whether an unmatched piece seems to carry the entry's main data. That is a part of the
-// value, a queue's only unmatched time, or the only amount in an update where no name matched.
+// isMainData reports whether an unmatched piece seems to carry the entry's main data. That is one of:
+//
+//   - text that a placeholder matches in the entry's value, rather than in a name
+//   - a queue's only unmatched time
+//   - the only unmatched amount, if entries update rows and no piece has matched a column by name
 func (m *columnMatcher) isMainData(p *piece, unmatched []*piece) bool {
 	switch {
 	case p.origin == partOfValue:
@@ -90,8 +96,10 @@ func hasClueForPair(ctx context.Context, f facts, key rowKey, p *piece, c tableC
 		return true
 	}
 
+	sampleHasRows := key.found > 0
+
 	// Text fits too many columns for its type to be a clue.
-	matchesByType := !p.isPartOfName() && key.found == 0 && p.kind() != value.Text
+	matchesByType := !p.isPartOfName() && !sampleHasRows && p.kind() != value.Text
 	hasWeakClue := likeness == alike || matchesByType || p.origin == partOfValue
 	return hasWeakClue && !hasStoredValues(ctx, f, key, p.into(c))
 }
@@ -136,9 +144,13 @@ func collectClues(ctx context.Context, f facts, key rowKey, p *piece, c tableCol
 		description += fmt.Sprintf(" (%s in the table, %s in Redis)", quote(example.stored), quote(example.fromRedis))
 	}
 
+	// Only copied values are expected to be close to the stored ones. Consumed values, such as deltas, are not.
 	isNearStored := !f.As.takes() && areMostNear(compared)
+
 	// The words for page views are interchangeable, so hits:* suggests the column view_count.
-	isSynonym := isMonotonicName(c.Name) && hasAny(views, stems(c.Name)) && hasAny(views, f.keyWords())
+	// isMonotonicName rules out names that mean more than the plain counter, such as daily_views.
+	isViewCounter := isMonotonicName(c.Name) && hasAny(views, stems(c.Name))
+	isSynonym := isViewCounter && hasAny(views, f.keyWords())
 	clues := []int{
 		oneIf(isNearStored),
 		resemblance(f, p, c),
@@ -158,19 +170,25 @@ func mayFill(f facts, p *piece, c tableColumn) bool {
 	if isMilestone || f.table.isOwnID(c.Name) || !canStore(p, c) {
 		return false
 	}
+
+	// The column can store the piece. A reference such as user_id then accepts anything but times, and a boolean column
+	// accepts any piece with a similar name.
 	if isReference(c.Name) && !p.areTimes() {
 		return true
 	}
 	if c.Type.Kind == value.Bool && resemblance(f, p, c) > unlike {
 		return true
 	}
+
+	// Otherwise, the column must be intended for such values. A text column can store a number, but doesn't suit it.
+	// Nor does an ID belong in a column for amounts.
 	isNumericID := isReference(p.name) && p.kind().IsNumber()
 	return p.suits(c) && !isNumericID
 }
 
-// rankPair ranks how likely a piece is to belong in a column.
+// rankPair ranks how likely a piece is to belong in a column. Each score only breaks ties among the earlier ones.
 func rankPair(f facts, key rowKey, p *piece, c tableColumn) []int {
-	pathEnd := lastOf(strings.Split(p.name, "."))
+	pathEnd := lastOf(strings.Split(p.name, ".")) // "city" for the JSON path address.city
 	pathEndsInColumnName := p.isField() && foldName(pathEnd) == foldName(c.Name)
 	isNamedByPattern := slices.Contains(f.namedColumns(), c)
 	return []int{
@@ -215,6 +233,7 @@ func hasStoredValues(ctx context.Context, f facts, key rowKey, c column) bool {
 	}
 	compared := f.table.compare(ctx, f.entries, key.columns, c)
 	if len(compared) == 0 {
+		// No sampled entry was compared with a row, so assume that any row may have a value.
 		return !f.table.isEmpty(ctx)
 	}
 	return slices.ContainsFunc(compared, comparison.hasStored)

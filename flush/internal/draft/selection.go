@@ -21,6 +21,7 @@ type selection struct {
 	notes          []string     // comments to print with the mapping
 }
 
+// isSequence reports whether the Redis keys are lists or streams.
 func (s selection) isSequence() bool { return s.redisKeys[0].IsSequence() }
 
 func (s selection) hasMembers() bool { return s.source == rows.Set || s.source == rows.SortedSet }
@@ -128,7 +129,8 @@ func checkGroupFlag(r *Request, s selection) error {
 		return refuse("--group applies only to a stream with --as queue or --as increments").
 			suggest(r.Options, "", removeFlag)
 	}
-	if r.Group != noGroup && !slices.Contains(listGroups(s.redisKeys), r.Group) {
+	namesGroup := r.Group != noGroup // "--group none" takes over no consumer group
+	if namesGroup && !slices.Contains(listGroups(s.redisKeys), r.Group) {
 		return refuse("%s has no consumer group %s", s.quoteExample(), quote(r.Group)).
 			suggest(r.Options, "", removeFlag)
 	}

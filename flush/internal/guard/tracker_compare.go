@@ -18,7 +18,8 @@ import (
 // This file compares the records that Redis and the database keep of each other, in three steps:
 //
 //  1. checkClaim confirms that the database still belongs to this worker.
-//  2. finalizeCheckpoint makes the checkpoint final, and notices if the database has lost commits.
+//  2. finalizeCheckpoint returns the checkpoint once no earlier transaction can change it, and notices if the database
+//     has lost commits.
 //  3. handleRedisRollbacks notices if Redis is behind that checkpoint, or a primary is behind its recorded anchor.
 
 // Compare checks Redis against the database. A Redis rollback is reported or halts the job, and a database
@@ -124,8 +125,8 @@ func (t *Tracker) identifyServer(ctx context.Context, control ledger.Control) er
 // cases:
 //
 //   - The claim is older, so the database was restored from a backup.
-//   - The claim is a successor's, and IsDue is true. Normally the worker learns of a successor when its next write fails,
-//     but in this state it reads no batches and would never reach that write.
+//   - The claim is a successor's, and Redis is behind its expected position (IsDue). Normally the worker learns of a
+//     successor when its next write fails. But it reads no batches while Redis is behind, so it would never get there.
 func (t *Tracker) checkClaim(ctx context.Context, control ledger.Control) (isOurs bool, err error) {
 	claim, err := t.guard.Database.Current(ctx, t.guard.Job.Name)
 	if err != nil {
@@ -141,7 +142,8 @@ func (t *Tracker) checkClaim(ctx context.Context, control ledger.Control) (isOur
 	return claim.Epoch == t.claimEpoch, nil
 }
 
-// handleRedisRollbacks either halts the job, or advances the servers past the positions they lost.
+// handleRedisRollbacks looks for Redis servers that have lost writes. It either halts the job, or reports the loss and
+// advances the servers past the positions they lost.
 func (t *Tracker) handleRedisRollbacks(ctx context.Context, control ledger.Control) error {
 	if control.IsHalted() || !isBound(control) {
 		return nil
@@ -163,6 +165,8 @@ func (t *Tracker) handleRedisRollbacks(ctx context.Context, control ledger.Contr
 			return err
 		}
 	}
+
+	// Advance sets isBehind to request a comparison, which is now complete.
 	t.isBehind = false
 	return nil
 }
@@ -188,7 +192,10 @@ func (t *Tracker) skipLostPositions(ctx context.Context, control ledger.Control,
 		if err != nil {
 			return err
 		}
-		if !r.affectsControl() {
+
+		// The lost position was either in the control hash or in the anchor key of a primary.
+		isAnchor := !r.affectsControl()
+		if isAnchor {
 			anchors[r.slot] = position
 		}
 	}

@@ -40,8 +40,8 @@ func (reg *registry) findConflicts(ours *Meaning) []conflict {
 // hasAccepted reports whether an operator has accepted the mapping's conflict with the named job.
 func (m *Meaning) hasAccepted(jobName string) bool { return slices.Contains(m.Accepts, jobName) }
 
-// conflictsWith reports whether one mapping would remove what the other needs: the members of a set of
-// changed keys, or the data of a key that at least one of them takes.
+// conflictsWith reports whether one mapping would remove what the other needs: the members of a Redis set in
+// which the application lists its changed keys, or the data of a key that at least one of them consumes (IsTaken).
 func (m *Meaning) conflictsWith(other Meaning) bool {
 	if m.sharesSetWith(other) {
 		return true
@@ -49,6 +49,9 @@ func (m *Meaning) conflictsWith(other Meaning) bool {
 	if !m.IsTaken && !other.IsTaken {
 		return false
 	}
+
+	// A column that reads "views.today" means either a field of that name, or a path into JSON in the field "views", its
+	// carrier. The carrier counts as consumed only once the mapping has read ("opened") such JSON.
 	ours := m.withoutUnopenedCarriers()
 	theirs := other.withoutUnopenedCarriers()
 	return ours.sharesKeysWith(theirs)
@@ -75,6 +78,7 @@ func describeConflict(jobName string, ours, theirs *Meaning) string {
 }
 
 // allowsTakeover reports whether this job may take over the other job's Redis keys without asking an operator.
+// The other job counts as removed if an operator has deleted its state from Redis.
 func (o *otherJob) allowsTakeover(ours, theirs *Meaning) bool {
 	if !o.hasRetired() {
 		return false
@@ -86,6 +90,7 @@ func (o *otherJob) allowsTakeover(ours, theirs *Meaning) bool {
 		// Even a removed job leaves its rows behind, so the meanings must be compatible.
 		return ours.canReplace(theirs)
 	}
+	// The data would go to another database from now on, so stopping the other job isn't enough.
 	return o.isRemoved
 }
 
@@ -138,7 +143,8 @@ func (reg *registry) findStrandedJobs(active []Meaning) []string {
 	var names []string
 	for _, ours := range active {
 		for _, other := range reg.others {
-			if ours.hasAccepted(other.name) && other.hasUnwrittenEntries {
+			isStranded := other.hasUnwrittenEntries // only set for a stopped job
+			if ours.hasAccepted(other.name) && isStranded {
 				names = append(names, other.name)
 			}
 		}

@@ -80,7 +80,7 @@ func (p *planner) countUnwritten(b *batch.Batch) {
 	for _, park := range b.Parks {
 		p.countParking(park)
 
-		// A worker consumes an entry even if it then parks it.
+		// A worker consumes an entry even if it then parks it, unless a problem with the table blocks the mapping.
 		if park.Kind == ledger.TakenEntry && !p.tables[park.Table].isBlocked() {
 			p.tables[park.Table].Take++
 		}

@@ -10,6 +10,9 @@ import (
 // A child can reach the database before its parent, for example an order before its user. The worker first asks whether
 // the child may keep waiting: TryWaitBeforeDropping under no_row: drop, and WaitsBeforeParking otherwise. If so,
 // PostponeForParent schedules the next attempt.
+//
+// A consumed entry is stored in lockkeeper_parked both while it waits and after it is parked. While it waits, it counts
+// as backlog: operators see it as a pending change rather than as a failure.
 
 // A ParentState is what the worker knows about a missing parent row.
 type ParentState int
@@ -25,8 +28,8 @@ const (
 	// same batch, and each attempt writes one more level of that chain.
 	maxAncestors = 3
 
-	// minAttemptsBeforeDrop replaces MaxAttempts once an entry has waited for ParentWait. Retries are throttled, so
-	// using up MaxAttempts could take a long time.
+	// minAttemptsBeforeDrop replaces MaxAttempts once an entry has waited for ParentWait, which is how long MaxAttempts
+	// take at full speed. Retries are throttled, so actually using them up could take much longer.
 	minAttemptsBeforeDrop = 3
 
 	// maxScanWait limits the wait for a scan. A mapping that scans less often probably has its keys marked as well.
@@ -68,7 +71,8 @@ func waitsOnlyOnce(r *route.Route) bool {
 // key, it also counts the attempt.
 func (l *WaitList) TryWaitBeforeDropping(plan *Plan, change *batch.Change, now, redisNow time.Time) bool {
 	if !change.IsConsumed() {
-		return l.CountRejection(change, now)
+		hasAttemptsLeft := l.CountRejection(change, now)
+		return hasAttemptsLeft
 	}
 
 	entry := plan.entryOf(change)
@@ -107,18 +111,21 @@ func (l *WaitList) PostponeForParent(
 		return false
 	}
 
+	// The failed transaction may have added the entry's delta to an older record, but that was rolled back.
 	forgetRolledBackMerge(change)
+
 	if change.Route.IgnoresOrder {
 		// Later entries for the same row may overtake this one.
 		l.forgetChange(change)
 	} else {
+		// Later entries for the same row must wait behind this one.
 		l.enqueue(change)
 	}
 
 	entry := plan.entryOf(change)
 	isStoredAsBacklog := entry.Reason.IsBacklog()
 	if !isStoredAsBacklog {
-		change.AwaitParent()
+		change.AwaitParent() // sets the cause that the transaction will store
 		return true
 	}
 	plan.scheduleForParent(entry, parent)

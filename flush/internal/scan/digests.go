@@ -11,8 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A digest is a hash of a Redis key's value. For a paged key, it is accumulated page by page, so that a large key never
-// has to fit in memory.
+// A digest is a hash of a Redis key's value. If a mapping reads its keys in pages of fields or members, the digest is
+// accumulated page by page, so that a large key never has to fit in memory.
 
 // markChanged compares keys with their digests, and marks those that differ.
 func (s *mappingScan) markChanged(ctx context.Context, keys []string) error {

@@ -39,7 +39,7 @@ func sumNameOf(entry *dialect.ParkedEntry) sumName {
 
 func (n sumName) hash() uint64 {
 	item := rows.Item{Key: n.redisKey, Name: n.entryName}
-	hash, _ := item.Hashes()
+	hash, _ := item.Hashes() // the second hash also covers the value, which doesn't identify a sum
 	if n.isWaiting {
 		// Inverting the hash keeps the counter's two sums apart.
 		return ^hash

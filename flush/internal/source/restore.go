@@ -222,6 +222,8 @@ func (r *Restorer) restoreLarge(ctx context.Context, key Key, mode restoreMode) 
 	tempName := r.Redis.KeyInSlot(script.Slot(key.name), "lk-load:"+rand.Text())
 	names := []string{key.name, tempName}
 
+	// stage.lua renames the key at the "last" step. At every step but the "first", it fails if the temporary key has
+	// disappeared. A large key has at least two chunks, so the first step is never the last.
 	step := "first"
 	unsent := key.args
 	for len(unsent) > 0 {

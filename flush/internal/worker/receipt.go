@@ -21,13 +21,13 @@ type receipt struct {
 
 	// Progress within large keys and streams, applied to pager once Redis has confirmed Ack.
 	pager          *batch.Pager
-	pages          []batch.KeyProgress
-	tails          []batch.Tail
+	pages          []batch.KeyProgress // how far each paged key was read
+	tails          []batch.Tail        // how far each stream was read
 	writtenItems   []*rows.Item
 	parkedItems    []*rows.Item
-	forgottenItems []*rows.Item
+	forgottenItems []*rows.Item // deferred or deleted items, which the pager must not skip as unchanged
 
-	// The consumer's part of the acknowledgment.
+	// These fields are for the consumer, which moves the entries of take mappings into staged batches.
 	taken  take.TakenBatch
 	broken map[string]bool // mappings whose tables rejected all rows in this pass
 }
@@ -60,7 +60,7 @@ func (s *Session) addRemainingMarks(b *batch.Batch, rcpt *receipt) {
 	rcpt.unparkConsumableKeys()
 	s.addParkedKeys(b, rcpt)
 	s.deferWaitingMarks(b, rcpt)
-	rcpt.addDeferredMarks(b)
+	rcpt.addDeferredMarks(b) // must follow the two calls above, which can defer more marks
 
 	// A deferred key isn't fully written, so it keeps its mark and gets no digest.
 	deferred := b.DeferredKeys()
@@ -84,7 +84,7 @@ func (rcpt *receipt) unparkConsumableKeys() {
 func (rcpt *receipt) addDeferredMarks(b *batch.Batch) {
 	rcpt.Deferred = b.DeferredMarks
 	for _, marks := range b.DeferredMarks {
-		rcpt.stats.Held += len(marks)
+		rcpt.stats.Held += len(marks) // includes the waiting marks, not only those of paused mappings
 	}
 }
 
@@ -156,7 +156,7 @@ func (s *Session) addStreams(b *batch.Batch, rcpt *receipt, deferred map[string]
 		}
 
 		cursor := s.lastFinishedEntry(b, &tail)
-		streamIsGone := tail.Last == ""
+		streamIsGone := tail.Last == "" // moving its cursor to "" deletes the cursor
 		if cursor != tail.Before || streamIsGone {
 			rcpt.MoveCursor(key, tail.Before, cursor)
 		}
@@ -168,8 +168,8 @@ func (s *Session) lastFinishedEntry(b *batch.Batch, tail *batch.Tail) string {
 	if s.pauser.paused[tail.Route.Name] {
 		return tail.Before
 	}
-	if first, waits := b.Waiting[tail.Mark.Key]; waits {
-		return rows.IDBefore(first)
+	if firstWaitingID, waits := b.Waiting[tail.Mark.Key]; waits {
+		return rows.IDBefore(firstWaitingID)
 	}
 	return tail.Last
 }
