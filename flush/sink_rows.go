@@ -12,6 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
+// A Term is the active worker's write access to a Sink. Users can implement both.
+//
 // The worker describes what one Redis key or entry writes as a batch.Change, but a custom Term receives a Row.
 // If that Term wraps the SQL sink, the Rows come back, possibly edited, and are converted to changes again.
 //
@@ -25,12 +27,12 @@ func writerOf(term Term, mappings []Mapping) worker.WriteFunc {
 	if own, ok := term.(*sqlTerm); ok {
 		return own.writer.Write
 	}
-	return func(ctx context.Context, number int64, changes []batch.Change) error {
+	return func(ctx context.Context, batchNumber int64, changes []batch.Change) error {
 		exported := make([]Row, len(changes))
 		for i := range changes {
 			exported[i] = exportRow(&changes[i], mappings)
 		}
-		return term.Write(ctx, number, exported)
+		return term.Write(ctx, batchNumber, exported)
 	}
 }
 
@@ -38,13 +40,14 @@ func writerOf(term Term, mappings []Mapping) worker.WriteFunc {
 func exportRow(change *batch.Change, mappings []Mapping) Row {
 	r := change.Route
 	if r == route.Unmapped {
+		// The entry was consumed, but matches none of the current mappings, so it has no cells to export.
 		return Row{Mapping: &Mapping{}, origin: change}
 	}
 
-	keyWidth := r.Table.ParentWidth
+	keyWidth := r.Table.ParentWidth // 1 in the example above; the whole primary key if rows outlive their Redis keys
 	row := Row{
-		Mapping: &mappings[r.Rank],
-		Key:     slices.Clip(change.Cells[:keyWidth]),
+		Mapping: &mappings[r.Rank],                    // Rank is the mapping's index
+		Key:     slices.Clip(change.Cells[:keyWidth]), // appending to Key must not overwrite the other cells
 		Delete:  change.IsDelete,
 		origin:  change,
 	}
@@ -74,7 +77,7 @@ type sqlTerm struct {
 }
 
 // Write implements Term for a sink that wraps this one, and may have edited the rows.
-func (t *sqlTerm) Write(ctx context.Context, number int64, rows []Row) error {
+func (t *sqlTerm) Write(ctx context.Context, batchNumber int64, rows []Row) error {
 	var edited []batch.Change
 	var origins []*batch.Change // origins[i] is the worker's change that edited[i] came from
 	for i := range rows {
@@ -85,7 +88,7 @@ func (t *sqlTerm) Write(ctx context.Context, number int64, rows []Row) error {
 		}
 	}
 
-	err := t.writer.Write(ctx, number, edited)
+	err := t.writer.Write(ctx, batchNumber, edited)
 	copyResults(origins, edited)
 	return err
 }
@@ -118,7 +121,7 @@ func (r *Row) appendChanges(changes []batch.Change) []batch.Change {
 	case change.Route.HasPath:
 		// Set must not be nil even without children, because a nil Set means that Cells is the only table row.
 		change.Set = append([][]any{}, r.Children...)
-		change.Cells = r.origin.Cells
+		change.Cells = r.origin.Cells // exportRow left Key empty
 		return append(changes, change)
 
 	case change.Route.ReplacesSet:

@@ -27,7 +27,7 @@ func EntryName(it *rows.Item) string {
 type Parking struct {
 	Mark ledger.Mark
 	ledger.Cause
-	Item  *rows.Item // set if the Redis key is read in pages
+	Item  *rows.Item // the field, member or element at fault, if it was read in a page or has been removed
 	Waits bool       // a consumed entry that is parked only until its mapping resumes
 	IsNew bool       // a consumed entry that operators haven't seen before
 }
@@ -50,6 +50,8 @@ func NewParking(mapping string, m ledger.Mark, entry string, bad *rows.BadValue)
 // Parking returns the record that parks a change of a mapping without take.
 func (c *Change) Parking(bad *rows.BadValue) Parking {
 	p := NewParking(c.Route.Name, c.Mark, c.Entry, bad)
+	// With IsInRedis, the record is cleared once its key or entry is gone from Redis. A parked delete must stay,
+	// although its key or entry is already gone.
 	p.IsInRedis = !c.IsDelete
 	if c.determinesSurplusRows() {
 		p.setBlocksDeletes()
@@ -60,8 +62,8 @@ func (c *Change) Parking(bad *rows.BadValue) Parking {
 	return p
 }
 
-// determinesSurplusRows reports whether the change says which rows its Redis key keeps. While such a change is
-// parked, none of them can be deleted.
+// determinesSurplusRows reports whether the change writes a whole Redis key whose surplus rows are deleted. Those are
+// the stored rows that the key's value doesn't yield, so while that value is parked, none of them can be deleted.
 func (c *Change) determinesSurplusRows() bool {
 	writesWholeKey := c.Entry == wholeKey && !c.IsDelete
 	deletesSurplusRows := c.Route.ReplacesSet || c.Route.DeletesEntries

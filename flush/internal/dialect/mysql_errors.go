@@ -135,14 +135,14 @@ func (mysql) findCause(ctx context.Context, q Queryer, err error, code string) s
 	case mysqlReadOnlyOption, mysqlReadOnlyTransaction, mysqlReadOnlyMode:
 		return readOnlyCause
 	}
+	// go-sql-driver/mysql may close a connection that can't write, without saying why.
 	if errors.Is(err, driver.ErrBadConn) && isReadOnly(ctx, q) {
 		return readOnlyCause
 	}
 	return ""
 }
 
-// isReadOnly asks the server whether it is read-only. go-sql-driver/mysql closes a connection that
-// can't write, and does not say why.
+// isReadOnly asks the server whether it is read-only. It returns false if the query fails.
 func isReadOnly(ctx context.Context, q Queryer) (readOnly bool) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()

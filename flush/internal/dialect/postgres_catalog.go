@@ -27,22 +27,27 @@ func (s postgres) readColumns(ctx context.Context, q Queryer, info *tableInfo) e
 
 // postgresColumnsQuery describes each column a of table r. t is the declared type. If that is a domain, b is the type
 // behind it, and otherwise b is the same as t.
+//
+// A type modifier (typmod) encodes parameters such as the 20 in varchar(20). It comes from either the column or a
+// domain, and is -1 everywhere else, so greatest and max pick the one that is set.
+//
+// The comments in the query name the fields that scanCatalogColumn fills.
 const postgresColumnsQuery = "SELECT a.attname::text, format_type(a.atttypid, a.atttypmod), " +
 	// collation: only a nondeterministic one can treat different strings as equal.
 	"CASE WHEN c.collisdeterministic THEN '' ELSE coalesce(c.collname::text, '') END,\n" +
-	"  (a.attnotnull OR t.typnotnull) AND a.attgenerated = '',\n" + // isNotNull
+	"  (a.attnotnull OR t.typnotnull) AND a.attgenerated = '',\n" + // isNotNull: only if it can be written
 	"  a.attgenerated <> '', " + // isComputed
 	"a.attidentity = 'a', " + // isIdentity: only GENERATED ALWAYS
 	"r.relkind IN ('v', 'm', 'f'),\n" + // isView: includes materialized views and foreign tables
-	"  format_type(b.oid, greatest(a.atttypmod, d.mod)), " + // full
-	"format_type(b.oid, -1), " + // base
+	"  format_type(b.oid, greatest(a.atttypmod, d.mod)), " + // full: such as numeric(10,2)
+	"format_type(b.oid, -1), " + // base: such as numeric
 	"b.typcategory::text,\n" + // category
 	// isCustom: an enum, or a type from an extension.
 	"  b.typtype = 'e' " +
 	"OR b.typtype = 'b' AND b.typcategory = 'U' AND b.typnamespace <> 'pg_catalog'::regnamespace,\n" +
 	"  a.atthasdef OR t.typdefault IS NOT NULL OR a.attidentity <> ''\n" + // hasDefault
 	"FROM pg_attribute a JOIN pg_class r ON r.oid = a.attrelid JOIN pg_type t ON t.oid = a.atttypid\n" +
-	// A domain can be based on another one. d follows that chain, and finds the base type and its length.
+	// A domain can be based on another one. d follows that chain, and finds the base type and its modifier.
 	"  CROSS JOIN LATERAL (WITH RECURSIVE behind AS (SELECT t.oid, t.typbasetype, t.typtypmod\n" +
 	"    UNION ALL SELECT n.oid, n.typbasetype, n.typtypmod " +
 	"FROM behind JOIN pg_type n ON n.oid = behind.typbasetype)\n" +
@@ -67,6 +72,8 @@ func (postgres) scanCatalogColumn(rows *sql.Rows) (columnInfo, error) {
 
 	column.native = native
 	column.isBinary = native.base == "bytea"
+
+	// enforced is the SQL type to which PostgreSQL converts values, and nearest is the closest type of a mapping.
 	column.enforced = parseType(postgresTypes, native.full)
 	column.nearest = column.enforced.nearestType()
 	if native.naturalKind() == value.Text {
@@ -113,8 +120,8 @@ func (postgres) referencesQuery(info *tableInfo) (string, []any) {
 	return text, []any{info.quotedName}
 }
 
-// readZone returns the session's default time zone. It resets the zone by setting it to NULL, which returns the
-// default, and then switches back to UTC. q must be a transaction.
+// readZone returns the session's default time zone, which this package's transactions override with UTC. The first
+// set_config restores and returns the default, and the second switches back to UTC. q must be a transaction.
 func (postgres) readZone(ctx context.Context, q Queryer) (zone localZone, err error) {
 	const text = "SELECT set_config('TimeZone', NULL, true), set_config('TimeZone', 'UTC', true)"
 	var ignored string
@@ -122,8 +129,10 @@ func (postgres) readZone(ctx context.Context, q Queryer) (zone localZone, err er
 	return zone, err
 }
 
-// warningQueries select the tables that reference this one with ON DELETE CASCADE, without their partitions, and the
-// first column of each valid index that covers all rows.
+// warningQueries returns two queries that both take args:
+//
+//   - cascades selects the tables that reference this one with ON DELETE CASCADE, without their partitions.
+//   - indexed selects the first column of each valid index that isn't partial.
 func (postgres) warningQueries(info *tableInfo) (cascades, indexed string, args []any) {
 	cascades = `SELECT DISTINCT conrelid::regclass::text FROM pg_constraint ` +
 		`WHERE confrelid = to_regclass($1::text) AND confdeltype = 'c' AND conparentid = 0 ORDER BY 1`
@@ -155,9 +164,9 @@ func (postgres) checkTransactional(ctx context.Context, q Queryer, t usersql.Tab
 	return query(ctx, q, failWith(unlogged), text, t.Name)
 }
 
-// checkPrivileges runs EXPLAIN on a generated statement, with NULL for each parameter. The parameters can be counted
-// by their text, because they are numbered consecutively and each has a cast, as in $1::bigint.
+// checkPrivileges runs EXPLAIN on a generated statement, which needs the same privileges but doesn't execute it.
 func (postgres) checkPrivileges(ctx context.Context, q Queryer, text string) error {
+	// Each parameter needs an argument. They are numbered consecutively, and each has a cast, as in $1::bigint.
 	parameters := 0
 	for strings.Contains(text, "$"+strconv.Itoa(parameters+1)+"::") {
 		parameters++

@@ -10,11 +10,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// readSQL qualifies each column, because SQLite treats an unknown quoted name as a string literal.
-func (sqlite) readSQL(p *plan, width, parents int, excludesVersion bool) string {
+// readSQL selects the rows of parentCount parents. With excludesVersion, it omits the rows whose version equals the
+// last argument.
+func (sqlite) readSQL(p *plan, parentWidth, parentCount int, excludesVersion bool) string {
+	// Without the table name, SQLite would treat the quoted name of a missing column as a string literal.
 	qualifier := p.quotedName + "."
 	columns := qualifier + strings.Join(p.quotedColumns, ", "+qualifier)
-	return "SELECT " + columns + " " + p.fromParents(width, parents, excludesVersion)
+	return "SELECT " + columns + " " + p.fromParents(parentWidth, parentCount, excludesVersion)
 }
 
 // listParents reads up to limit distinct parents that sort after the given one.
@@ -52,6 +54,7 @@ func (s sqlite) lowerBoundSQL(p *plan, i int) string {
 	return "coalesce((" + storedText + "), " + formats[0] + ")"
 }
 
+// lookupLimits returns how many keys one call of lookUpRows may take, and their maximum total size.
 func (sqlite) lookupLimits(p *plan, _ rowLock) (keys, bytes int) {
 	return sqliteCapacity.rows(len(p.table.Key)), maxStatementBytes / 2
 }
@@ -62,20 +65,23 @@ func (s sqlite) lookUpRows(
 	return query(ctx, q, scan, s.lookUpSQL(p, len(keys), noLock), p.flattenArguments(keys)...)
 }
 
-// lookUpSQL selects the index of each key that has a row, followed by the row's non-key columns. The index follows the
-// key in the VALUES list. No lock is needed, because SQLite has only one writer at a time.
-func (s sqlite) lookUpSQL(p *plan, keys int, _ rowLock) string {
+// lookUpSQL selects the index of each key that has a row, followed by the row's non-key columns. No lock is needed,
+// because SQLite has only one writer at a time.
+func (s sqlite) lookUpSQL(p *plan, keyCount int, _ rowLock) string {
 	keyWidth := len(p.table.Key)
-	text := "SELECT " + s.sentColumn(keyWidth)
+	keyIndex := s.sentColumn(keyWidth) // numberedValues puts the index after the key's values
+	text := "SELECT " + keyIndex
 	for i := keyWidth; i < len(p.columns); i++ {
 		text += ", " + p.qualifiedColumn(i)
 	}
-	return text + " FROM (" + s.numberedValues(keys, keyWidth) + ") AS lockkeeper_new" +
+	return text + " FROM (" + s.numberedValues(keyCount, keyWidth) + ") AS lockkeeper_new" +
 		" JOIN " + p.quotedName + " ON " + s.joinCondition(p)
 }
 
-// listKeys starts with an empty SELECT of the column, which gives the list the column's collation.
+// listKeys builds a query that selects each row's value for key column i as k, and the row's index as n. The caller
+// uses it to find out which values the column treats as equal, such as Ann and ann.
 func (s sqlite) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
+	// The first SELECT returns no rows, but gives k the column's collation.
 	text := "SELECT " + p.qualifiedColumn(i) + " AS k, 0 AS n FROM " + p.quotedName + " WHERE 0" +
 		" UNION ALL SELECT * FROM (" + s.numberedValues(len(rows), 1) + ")"
 	args := lists.Map(rows, func(row []any) any { return row[i] })
@@ -91,8 +97,8 @@ func (sqlite) numberedValues(rows, width int) string {
 	return "VALUES " + commaList(items)
 }
 
-// sentColumn refers to column i of a VALUES list. The unary plus makes comparisons convert it like a bound
-// parameter.
+// sentColumn refers to column i of the VALUES list named lockkeeper_new. The unary plus removes its type affinity, so
+// that a comparison converts it to the type of the table's column, as it would a bound parameter.
 func (sqlite) sentColumn(i int) string { return "+lockkeeper_new.column" + strconv.Itoa(i+1) }
 
 // joinCondition returns the condition that joins the table's key to the VALUES list named lockkeeper_new.
@@ -120,7 +126,8 @@ func (s sqlite) collateKey(p *plan, i int) string {
 }
 
 // hasSeveralFormats reports whether column i may store the same value as different texts. That is true of timestamps,
-// and of UUIDs that this mapping writes as plain hex digits, but that a mirror may have written with dashes.
+// and of UUIDs that this mapping writes as plain hex digits, but that a mirror may have written with dashes. The
+// latter applies only to a mapping whose rows outlive their Redis keys (KeepsRows), which is never a mirror itself.
 func (sqlite) hasSeveralFormats(p *plan, i int) bool {
 	if p.columns[i].Type.Kind == value.Timestamp {
 		return true

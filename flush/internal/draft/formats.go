@@ -13,6 +13,8 @@ import (
 
 // Even the correct column may receive values in a format that the application can't read. This file compares the format
 // of the values in Redis with that of the stored ones.
+//
+// A column here is a proposed line of the config file: it is filled from the piece c.from, converted to the type c.typ.
 
 // matchStoredFormat returns the option unchanged if it writes the format that the column already holds.
 // Otherwise it tries leaving Unix times unconverted. If the formats still differ, it adds a doubt.
@@ -31,8 +33,8 @@ func matchStoredFormat(ctx context.Context, f facts, key rowKey, o option[column
 	}
 
 	o.doubt = mismatch + "; converting or partly updating a value requires custom SQL"
-	o.hasClue = false
-	o.when = o.value.from.describe()
+	o.hasClue = false                // it is not safe to offer first
+	o.when = o.value.from.describe() // the comment printed with the option shows a sample value
 	return o
 }
 
@@ -41,6 +43,7 @@ func withRawUnixTimes(t *table, c column) column {
 	if declared := t.declared(c).Type; declared.Kind == value.Text {
 		c.typ = declared
 	} else {
+		// Use the narrowest type that accepts all the sampled values.
 		c.typ = c.from.inferType(accepts)
 	}
 	return c
@@ -59,13 +62,14 @@ func findFormatMismatch(ctx context.Context, f facts, key rowKey, c column) (mis
 		return "stored values such as " + quote(compared[0].stored) + " are not of type " + c.typ.String(), true
 	}
 
-	var sentShapes, storedShapes []string
+	var redisShapes, storedShapes []string
 	for _, row := range compared {
-		sentShapes = append(sentShapes, shapeOf(row.fromRedis))
+		redisShapes = append(redisShapes, shapeOf(row.fromRedis))
 		storedShapes = append(storedShapes, shapeOf(row.stored))
 	}
-	if !hasAny(sentShapes, storedShapes) {
-		return "Redis has " + sentShapes[0] + ", but the column has " + storedShapes[0], true
+	haveCommonShape := hasAny(redisShapes, storedShapes)
+	if !haveCommonShape {
+		return "Redis has " + redisShapes[0] + ", but the column has " + storedShapes[0], true
 	}
 
 	if lost := findLostMembers(compared); len(lost) > 0 {
@@ -91,8 +95,6 @@ func readFormatExamples(ctx context.Context, f facts, key rowKey, c column) []co
 func showsStoredFormat(row comparison) bool { return row.hasStored() && row.stored != "0" }
 
 // findLostMembers returns the members that stored JSON objects would lose if the values from Redis replaced them.
-// Unless most rows would lose something, it omits the members that appear in any value from Redis, because those are
-// probably just optional.
 func findLostMembers(compared []comparison) []string {
 	var sent, lost []string
 	losingRows := 0
@@ -106,10 +108,12 @@ func findLostMembers(compared []comparison) []string {
 		}
 	}
 
+	// As in the sample, JSON members beyond the first maxPaths are ignored.
 	lost = lists.Head(lists.Distinct(lost), maxPaths)
 	if isMajority(losingRows, len(compared)) {
 		return lost
 	}
+	// At most half the rows lose something, so a member that appears in any value from Redis is probably optional.
 	return without(lost, lists.Distinct(sent))
 }
 

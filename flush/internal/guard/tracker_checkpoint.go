@@ -10,7 +10,14 @@ import (
 
 // A transaction with an unknown outcome may still commit and change the checkpoint. Before the tracker relies
 // on the checkpoint, it therefore makes it final: it writes a commit number above all attempted ones, which
-// blocks such a transaction. The same write answers a standby's challenge and stores the flushEvidence.
+// blocks such a transaction.
+//
+// The same write can store two other things:
+//
+//   - Checkpoint.Proof answers a challenge, which is a number that a standby has asked for in the control hash. If the
+//     standby can read it back, it uses the same database as the active worker, and not a copy.
+//   - Checkpoint.Server holds the flushEvidence of a take-only job: the Redis run_id and hashes of its FLUSHDB
+//     statistics and of the job's setup. If the job's Redis keys disappear, this evidence helps to tell why.
 
 // RecordSetup updates the flushEvidence in a take-only job's checkpoint after the recorded mappings have
 // changed, without waiting for the next Compare. It does nothing for other jobs.
@@ -98,6 +105,7 @@ func (t *Tracker) needsWrite(update checkpointUpdate) bool {
 // commit is missing, because a read may be served by a replica.
 func (t *Tracker) writeCheckpoint(ctx context.Context, update checkpointUpdate) (dialect.Checkpoint, error) {
 	jobName := t.guard.Job.Name
+	// The write is rejected unless knownCommit <= the stored commit number < next.Commit.
 	writeErr := t.store.AdvanceCheckpoint(ctx, jobName, update.knownCommit, update.next)
 	if writeErr == nil {
 		return t.store.ReadCheckpoint(ctx, jobName)
@@ -111,7 +119,8 @@ func (t *Tracker) writeCheckpoint(ctx context.Context, update checkpointUpdate) 
 	if err != nil {
 		return dialect.Checkpoint{}, err
 	}
-	if stored.Commit < update.knownCommit {
+	wasRolledBack := stored.Commit < update.knownCommit
+	if wasRolledBack {
 		return stored, t.handleDatabaseRollback(ctx, update.next)
 	}
 	return dialect.Checkpoint{}, writeErr
@@ -125,7 +134,7 @@ func (t *Tracker) handleDatabaseRollback(ctx context.Context, next dialect.Check
 		return err
 	}
 
-	const anyCommit = 0
+	const anyCommit = 0 // as the lower bound for the stored commit number
 	return t.store.AdvanceCheckpoint(ctx, t.guard.Job.Name, anyCommit, next)
 }
 

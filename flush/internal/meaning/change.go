@@ -98,6 +98,7 @@ func describeToggledTake(after *Meaning) string {
 }
 
 // compareMergeRules detects a value that was added to its column and would now replace it, or the reverse.
+// Added and Replaced list where the values of a take mapping come from, such as "field views".
 func compareMergeRules(before, after *Meaning) (reason string, isUnsafe bool) {
 	formerDeltas := without(before.Added, after.Added)
 	for _, source := range formerDeltas {
@@ -118,6 +119,7 @@ func compareMergeRules(before, after *Meaning) (reason string, isUnsafe bool) {
 }
 
 // compareCustomSQL detects deltas that would replace totals because custom SQL was added, edited or removed.
+// Meaning.SQL is sqlAdds if a take mapping's custom SQL seems to add its values, and sqlOther if it doesn't.
 func compareCustomSQL(before, after *Meaning) (reason string, isUnsafe bool) {
 	hadDeltas := before.Added != nil || before.SQL == sqlAdds
 	if hadDeltas && after.SQL == sqlOther {
@@ -131,7 +133,8 @@ func compareCustomSQL(before, after *Meaning) (reason string, isUnsafe bool) {
 	return "", false
 }
 
-// compareDeletion detects a mapping that stops or starts deleting rows together with their Redis keys.
+// compareDeletion detects a mapping that stops or starts deleting rows together with their Redis keys
+// (OwnsRows). It allows a switch between that and deleting rows with their entries, which deletesRows also covers.
 func compareDeletion(before, after *Meaning) (reason string, isUnsafe bool) {
 	if before.OwnsRows && !after.deletesRows() {
 		return fmt.Sprintf("the rows of the keys %s were deleted with them, and would now stay; "+

@@ -50,7 +50,7 @@ func newTableLoader(l *loader, r *route.Route) *tableLoader {
 			Reconciler: l.Reconciler,
 			route:      r,
 			opts:       VerifyOptions{Scanned: l.opts.Scanned},
-			expect:     asInRedis,
+			expect:     asInRedis, // rows must equal the values in Redis, regardless of merge rules
 			result:     &Verified{},
 		},
 		pending: make(map[string]bool),
@@ -75,6 +75,8 @@ func (t *tableLoader) load(ctx context.Context) (err error) {
 // loadPage creates what Redis lacks for one page of rows, and resolves conflicts with what it already has.
 func (t *tableLoader) loadPage(ctx context.Context, page [][]any) error {
 	defer t.reportProgress()
+
+	// The load's lease keeps the job's workers stopped.
 	if err := t.renewLease(ctx); err != nil {
 		return err
 	}

@@ -9,9 +9,14 @@ import (
 // A transaction aborts as soon as it hits one of the application's locks. Repeated conflicts escalate in steps:
 //
 //  1. Transactions lock their rows up front, and skip those that are already locked.
-//  2. If that isn't enough, the first entry of a transaction may wait for its lock.
-//  3. A row that fails on its own is postponed. If it stays locked, it is starving, and gets its own waiting transaction.
-//  4. If several rows of a mapping fail in succession, the whole table is presumed locked, and is left alone for a while.
+//  2. If a transaction still hits a lock, for example in a trigger, its first entry may wait for that lock. The
+//     transaction has locked no other entry's row at that point.
+//  3. A row that fails on its own is postponed. If it stays locked, it is starving, and gets a transaction of its own
+//     that waits for the lock.
+//  4. If several rows of a mapping fail in succession, the whole table is presumed locked, and all its rows are
+//     postponed for a while. This step is in table_locks.go.
+//
+// In the comments below, to wait is to block on a SQL lock. A row that the WaitList keeps for a later batch is postponed.
 
 const (
 	// conflictMemory is how long a conflict affects later transactions.
@@ -66,7 +71,7 @@ func (l *WaitList) LockPolicyFor(changes []batch.Change, now time.Time) LockPoli
 		return policy
 	}
 
-	// Step 2 applies only to a row that isn't waiting yet.
+	// Step 2 applies only to a row that hasn't been postponed.
 	if now.Before(l.escalation.firstMayWaitUntil) && !l.isRowWaiting(first) {
 		policy.FirstWait = l.lockWaitFor(first, now)
 	}
@@ -90,7 +95,11 @@ func (l *WaitList) IsStarving(change *batch.Change, now time.Time) bool {
 // lockWaitFor returns how long a transaction that starts with change may wait for its lock. During a cooldown, of all
 // rows or of this one, it may not wait at all.
 func (l *WaitList) lockWaitFor(change *batch.Change, now time.Time) time.Duration {
-	if now.Before(l.escalation.cooldownUntil) || !change.IsForTable() {
+	if now.Before(l.escalation.cooldownUntil) {
+		return 0
+	}
+	if !change.IsForTable() {
+		// The change is only being parked or dropped, so it needs no lock on its row.
 		return 0
 	}
 
@@ -120,6 +129,7 @@ func (l *WaitList) Escalate(changes []batch.Change, conflict Conflict, now time.
 
 	switch {
 	case triedWaiting, conflict.IsSlow():
+		// Either there is no stronger policy to try, or another failure would take too long.
 		return false
 	case triedSkipping:
 		// Skipping wasn't enough, so only a wait can help.

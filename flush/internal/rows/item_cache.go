@@ -56,6 +56,8 @@ func (c *ItemCache) Recall(it *Item) Memory {
 	case stamp | parkedBit:
 		return WasParked
 	default:
+		// If the new value committed unnoticed and Redis then returned to the old one, the old stamp would make the
+		// worker skip a write that the row needs.
 		bucket.remove(i)
 		return IsNew
 	}

@@ -22,7 +22,9 @@ func (f *Finder) scanChangedSet(ctx context.Context, r *route.Route) mappingScan
 }
 
 func (s *mappingScan) consumeChangedSet(ctx context.Context) error {
-	control, err := s.Guard.HaltOnLossOfKeys(ctx, nil)
+	// Read the control hash, and stop if it shows that Redis has lost the job's data.
+	var noKeysRead []string
+	control, err := s.Guard.HaltOnLossOfKeys(ctx, noKeysRead)
 	if err != nil {
 		return err
 	}
@@ -30,14 +32,18 @@ func (s *mappingScan) consumeChangedSet(ctx context.Context) error {
 		return err
 	}
 
+	// The key pattern is trusted once any scan has found a Redis key that confirms it. See recordFirstMatch.
 	s.hasMatch = control.HasMatched(s.route.Name, s.route.Patterns)
 	if err := s.consumeMembers(ctx); err != nil {
 		return err
 	}
 
-	// An interrupted scan may have removed members from the set without marking their keys.
+	// Between the removal of a member and the marking of its key, the key is staged in a Redis hash. Mark the keys that
+	// an interrupted scan has left there.
 	recovered, err := s.Job.Ledger.MarkStagedChanges(ctx, s.route.ChangedSet)
 	s.result.Changed = s.result.Keys + recovered
+
+	// Report if the set has members, but nothing has ever matched the mapping.
 	s.result.NothingFits = !s.hasMatch && s.result.Ignored > 0
 	return err
 }
@@ -47,6 +53,7 @@ func (s *mappingScan) consumeChangedSet(ctx context.Context) error {
 func (s *mappingScan) requireAcceptedMapping(control ledger.Control) error {
 	pauses := control.Pauses()
 	for _, r := range s.routesSharingSet() {
+		// Change identifies the config change to accept. It is empty for any other pause, or if there is none.
 		pausedByConfigChange := pauses[r.Name].Change != ""
 		if !pausedByConfigChange {
 			return nil

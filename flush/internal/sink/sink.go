@@ -97,6 +97,8 @@ func (s *SQL) explainFenceWrite(ctx context.Context, err error) error {
 		return err
 	}
 
+	// Without a primary key, the table can hold duplicate rows. ErrCheckpointMoved may be a sign of that, because it
+	// is returned whenever the update of the checkpoint affects anything but exactly one row.
 	mayLackPrimaryKey := s.Classify(err) == dialect.BadSchema || errors.Is(err, dialect.ErrCheckpointMoved)
 	if mayLackPrimaryKey {
 		if cause := s.Tables.CheckOwnKeys(ctx, s.DB); cause != nil {

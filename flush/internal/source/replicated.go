@@ -45,6 +45,8 @@ func (r *Redis) evalAllThenWait(
 	ctx context.Context, replicas *replication.Replicas, s, touch *script.Script, calls []Call,
 ) ([]any, error) {
 	// TellingServer wraps each reply so that it identifies its server. AwaitAll unwraps the replies again.
+	//
+	// The pipelines are kept short, because Redis may run their scripts back to back while other clients wait.
 	var wrappedReplies []any
 	for chunk := range slices.Chunk(calls, maxLongScripts) {
 		chunkReplies, err := r.EvalAll(ctx, replication.TellingServer(s), chunk)
@@ -61,6 +63,9 @@ func (r *Redis) evalAllThenWait(
 
 	ctx, cancel := context.WithTimeout(ctx, replicatedTimeout)
 	defer cancel()
+
+	// WAIT covers only the writes of its own connection, which may not be the pipeline's. AwaitAll therefore runs touch
+	// on each server, and waits for that write. A replica that has received it also has all earlier ones.
 	replies, err := replicas.AwaitAll(ctx, touch, firstKeys, wrappedReplies)
 	return replies, r.handleWaitError(err)
 }
@@ -73,7 +78,8 @@ func (r *Redis) canWaitForPipelines(ctx context.Context) bool {
 	return r.replicas.Load().CanTellServersApart(ctx, r.job.OwnKey)
 }
 
-// handleWaitError returns the error from waiting for replicas. If waiting is merely unavailable, it warns instead.
+// handleWaitError returns the error from waiting for replicas. If waiting is unavailable, for example because
+// the Redis user lacks a permission or the server lacks WAIT, the script has still run. It then warns and returns nil.
 func (r *Redis) handleWaitError(err error) error {
 	if err == nil {
 		r.cantWait.Store(nil)

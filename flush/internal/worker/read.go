@@ -19,11 +19,16 @@ type pendingBatch struct {
 	// If Redis later has an older one, it has lost data. It is empty if the batch has only consumed entries.
 	position string
 
-	stopErr      error // why the batch must not be written, or nil
-	needsCheck   bool  // the batch must be discarded, and read again after a check
-	hasNext      bool  // more changes are probably pending
-	isFull       bool  // the batch size limited the number of changes
-	ignoresSizer bool  // a deferred constraint may need all rows in one transaction, however long that takes
+	// If either of these is set, the batch must not be written.
+	stopErr    error // why the worker must stop writing, such as a pause or a halt
+	needsCheck bool  // the batch must be read again after a check
+
+	hasNext bool // more changes are probably pending
+	isFull  bool // the batch size limited the number of changes
+
+	// ignoresSizer lifts the limits that keep transactions short. It is set during the write if a deferred constraint
+	// may need all rows in one transaction.
+	ignoresSizer bool
 }
 
 func (b *pendingBatch) isEmpty() bool { return len(b.Marks) == 0 && !b.taken.HasWork }
@@ -35,6 +40,8 @@ func (b *pendingBatch) requestCheck(control ledger.Control) {
 }
 
 // A checkPolicy reports whether a check must run before the next batch, given the current control hash.
+// Session.isCheckRequired asks for one only if writing would otherwise be unsafe. Session.isCheckDue also asks for
+// the routine ones: periodic checks, and those that a drain or a standby is waiting for.
 type checkPolicy func(ledger.Control) bool
 
 // readAlone reads a batch while no other batch is in flight. It first runs a check if one is due.
@@ -49,6 +56,7 @@ func (s *Session) readAlone(ctx context.Context) (*pendingBatch, error) {
 			if b.stopErr == nil {
 				s.lastControl = b.Control
 			}
+			// Tell a command such as drain if the check that it asked for has run.
 			s.publishAnsweredRequest(b)
 			return b, nil
 		}
@@ -59,7 +67,7 @@ func (s *Session) readAlone(ctx context.Context) (*pendingBatch, error) {
 		// A check has just run, so the next routine one can wait until after this batch.
 		policy = s.isCheckRequired
 	}
-	return nil, errUnstableControl
+	return nil, errUnstableControl // every read called for yet another check
 }
 
 // readAhead reads a batch while the keys in inFlight are being written. If a check is due, it returns an empty batch.
@@ -77,11 +85,11 @@ func (s *Session) readAhead(ctx context.Context, inFlight []string, size int) (*
 // readBatch reads marks and then their values, skipping the keys in inFlight. If a value changes between the two
 // reads, no change is lost, because its key is marked again.
 func (s *Session) readBatch(
-	ctx context.Context, inFlight []string, size int, needsCheck checkPolicy,
+	ctx context.Context, inFlight []string, size int, policy checkPolicy,
 ) (*pendingBatch, error) {
 	if s.consumer != nil {
-		// Queue the consumer's new tasks before reading the control hash, so that each task runs after the operator
-		// requests that preceded it.
+		// The job has take mappings, whose Redis keys are submitted to the consumer as tasks. Accept those before
+		// NextPage reads the control hash, so that each task runs after the operator requests that preceded it.
 		s.consumer.AcceptTasks()
 	}
 
@@ -99,7 +107,9 @@ func (s *Session) readBatch(
 	if b.stopErr != nil {
 		return b, nil
 	}
-	if err := s.fillIfSafe(ctx, b, needsCheck); err != nil {
+
+	// This reads the values. It sets b.stopErr if the job is halted, or b.needsCheck if a check must run first.
+	if err := s.fillIfSafe(ctx, b, policy); err != nil {
 		return nil, err
 	}
 
@@ -114,6 +124,7 @@ func (s *Session) readBatch(
 
 // trackOperatorRequests remembers which requests the pass started with, and resets the pager if one calls for it.
 func (s *Session) trackOperatorRequests(control ledger.Control) {
+	// Only the first batch of a pass sets seenRequests. A request that arrives later starts the next pass.
 	if s.seenRequests == requestsNotRead {
 		s.seenRequests = control.OperatorRequests()
 	}
@@ -129,7 +140,8 @@ func (b *pendingBatch) reachedSize(size int, hasMoreMarks bool) bool {
 		return true
 	}
 	if b.Truncated {
-		// A batch that is less than half full was cut short by large values, not by its size.
+		// Some values were left for the next batch. If this one is less than half full, it was cut short by large
+		// values, not by its size.
 		capacity := min(size, source.MaxItems)
 		return 2*len(b.Changes) >= capacity
 	}
