@@ -11,6 +11,9 @@ import (
 //  1. Before a transaction, Refuse, ParkInDoubt or an Await method gives the entry a cause, which keeps it from its table.
 //  2. The transaction writes the other changes, and may find that some of their rows are locked or missing.
 //  3. The same transaction stores the entries of both steps, as the records that ParkedEntries returns.
+//
+// IsForTable tells the two steps apart. It is false for an entry that was parked or dropped before the transaction,
+// and true for one that takes part in step 2. TableResult is the result of that step.
 
 // ReasonWaits identifies an entry that is parked only until its mapping resumes. The text is stored and compared.
 const ReasonWaits = "its mapping is paused; the worker writes it when the mapping is resumed"
@@ -47,6 +50,7 @@ func (c *Change) ParkInDoubt(isProbablyWritten bool) {
 
 // AwaitMapping parks a consumed entry until its mapping resumes, so that it doesn't block later staged batches.
 func (c *Change) AwaitMapping() {
+	// An entry that is already parked or dropped keeps that outcome.
 	if c.IsForTable() {
 		c.Refuse(&rows.BadValue{Reason: ReasonWaits})
 	}
@@ -71,9 +75,9 @@ func (c *Change) parkingCause() *ledger.Cause {
 	}
 
 	switch c.TableResult {
-	case Waiting:
+	case Waiting: // the row is locked
 		return &lockedRowCause
-	case Parked:
+	case Parked: // there is no row to update
 		return &ledger.Cause{Reason: c.NoRowReason().Reason}
 	default:
 		return nil
@@ -101,6 +105,7 @@ func (c *Change) hasMergeableCause() bool {
 		return true
 	default:
 		// A rejected entry has the database's error code, and one that waits for a lock has CodeBusy.
+		// Causes that come from Refuse, such as an invalid value or a paused mapping, have no code.
 		return cause.Code != ""
 	}
 }

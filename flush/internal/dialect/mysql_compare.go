@@ -16,8 +16,11 @@ import (
 func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, want [][]any) ([]bool, error) {
 	codec := &p.codecs[i]
 	keyWidth := len(p.table.Key)
-	hasKey := p.parentsCondition(keyWidth, 1)
-	subquery := "(SELECT " + codec.equalSQL + " FROM " + p.quotedName + " WHERE " + hasKey + ")"
+
+	// A parent is a prefix of the primary key. At the full width, one parent is one row, so maxParents limits the rows
+	// of a query. codec.equalSQL is the condition that comparisonSQL has built for the column.
+	matchesKey := p.parentsCondition(keyWidth, 1)
+	subquery := "(SELECT " + codec.equalSQL + " FROM " + p.quotedName + " WHERE " + matchesKey + ")"
 
 	same := make([]bool, 0, len(want))
 	err := forEachGroup(want, maxParents, maxStatementBytes, func(group [][]any) error {
@@ -37,6 +40,7 @@ func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, wan
 	return same, err
 }
 
+// encodeForComparison returns the query argument for a wanted value. codec.enforced is the column's SQL type.
 func (s mysql) encodeForComparison(codec *columnCodec, v any) any {
 	encoded := s.encodeArgument(codec.encodeValue(v))
 
@@ -67,7 +71,9 @@ func appendBoolColumns(results []bool, rows *sql.Rows, count int) ([]bool, error
 // comparisonSQL returns a condition that compares the column with one parameter, the wanted value, or "" if the type
 // has no such condition. The server rounds that value as it would in a write, which for fractional seconds depends on
 // sql_mode.
-func (s mysql) comparisonSQL(t value.Type, dbColumn *columnInfo) string {
+func (s mysql) comparisonSQL(mappedType value.Type, dbColumn *columnInfo) string {
+	// decimal(10,2) has size 10 and scale 2. In time(3), the size counts the fractional digits. A type without
+	// parentheses has a negative size.
 	base, size, scale := splitType(strings.ToLower(dbColumn.typ))
 	column := s.quote(dbColumn.name)
 	fractionDigits := max(size, 0)
@@ -90,6 +96,7 @@ func (s mysql) comparisonSQL(t value.Type, dbColumn *columnInfo) string {
 		// A BINARY column pads its values with zero bytes.
 		return "TRIM(TRAILING X'00' FROM " + column + ") = TRIM(TRAILING X'00' FROM ?)"
 	case "decimal":
+		// 65 digits is the maximum precision, so the cast rounds to the scale without narrowing the range.
 		return fmt.Sprintf("%s = CAST(? AS DECIMAL(65,%d))", column, scale)
 	case "float", "double":
 		return "ABS(" + column + " - ?) <= " + floatToleranceSQL(column, base, size, scale)
@@ -98,7 +105,7 @@ func (s mysql) comparisonSQL(t value.Type, dbColumn *columnInfo) string {
 	if dbColumn.enforced.family != integerFamily {
 		return ""
 	}
-	if t.Kind == value.Float64 {
+	if mappedType.Kind == value.Float64 {
 		// An integer column stores 2.5 as 2 or 3, depending on the driver's protocol, so accept both.
 		return "ABS(" + column + " - ?) <= 0.5"
 	}

@@ -67,6 +67,7 @@ func appendColumnArray(b []byte, column *Column, rows [][]any, i int) ([]byte, e
 		if n > 0 {
 			b = append(b, ',')
 		}
+		// If the column stores local times without a zone, StoredIn names that zone. Other values are unchanged.
 		element := value.ToWallClock(row[i], column.StoredIn)
 		var err error
 		b, err = appendElement(b, column.Type.Kind, element)
@@ -83,6 +84,7 @@ func appendElement(b []byte, kind value.Kind, v any) ([]byte, error) {
 	case nil:
 		return append(b, "NULL"...), nil
 	case Unreadable:
+		// The value came from the table but is invalid for the mapping's type, so it is sent back as it was read.
 		return appendQuoted(b, fmt.Sprint(v.raw)), nil
 	case string:
 		if isStringKind(kind) {

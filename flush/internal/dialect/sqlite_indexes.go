@@ -25,7 +25,8 @@ func checkAffinities(info *tableInfo) (errs []error) {
 			continue
 		}
 		altersValues := hasNumericAffinity(dbColumn.typ) && changesAsNumber(c.Type)
-		if !altersValues || checksNumerals(info.table, c) {
+		isCheckedOnWrite := checksNumerals(info.table, c)
+		if !altersValues || isCheckedOnWrite {
 			continue
 		}
 
@@ -56,7 +57,8 @@ func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableI
 		return err
 	}
 
-	// Different Redis keys can safely share a row, as long as deleting one of them doesn't delete the row.
+	// Under such a collation, the Redis keys user:Ann and user:ann share a row. That is safe only if deleting a Redis
+	// key deletes no rows (KeepsRows). Otherwise, deleting one of them would remove the other's data.
 	if info.table.KeepsRows {
 		indexes.applyToKeyColumns()
 	} else {
@@ -90,11 +92,12 @@ func (c *collatedIndexes) addColumn(rows *sql.Rows) error {
 	}
 
 	// readColumns has already recorded the columns of the primary key.
-	if origin == "pk" {
+	isPrimary := origin == "pk"
+	if isPrimary {
 		c.primaryIndex = index
 		return nil
 	}
-	c.info.addIndexColumn(index, column, false)
+	c.info.addIndexColumn(index, column, isPrimary)
 	return nil
 }
 
@@ -115,7 +118,8 @@ func (c *collatedIndexes) applyToKeyColumns() {
 	indexes := append(slices.Clone(c.info.unique), primary)
 
 	for _, index := range indexes {
-		if !c.info.hasInKey(index.columns...) {
+		hasOnlyKeyColumns := c.info.hasInKey(index.columns...)
+		if !hasOnlyKeyColumns {
 			continue
 		}
 		for i, collation := range c.collations[index.name] {

@@ -22,8 +22,11 @@ func Propose(ctx context.Context, r *Request, s *sample.Sample, db *Database) (s
 		return "", err
 	}
 
+	// The mappings share one table, which is nil if it has yet to be created. The user may then have overlooked an
+	// existing table that resembles the key pattern or the requested name.
 	if first := mappings[0]; first.table == nil {
-		if existing := guessTable(ctx, r.Keys+" "+r.Table, s.Keys, db); existing != nil {
+		searchWords := r.Keys + " " + r.Table
+		if existing := guessTable(ctx, searchWords, s.Keys, db); existing != nil {
 			first.notes = append(first.notes, existingTableWarning(r.Options, existing))
 		}
 	}
@@ -67,17 +70,17 @@ func buildMappings(ctx context.Context, r *Request, s *sample.Sample, db *Databa
 		return nil, askToConfirmTable(r)
 	}
 
-	redisKeys, err := selectKeys(r, s, target)
+	selected, err := selectKeys(r, s, target)
 	if err != nil {
 		return nil, err
 	}
-	if tableExists && redisKeys.isSequence() && r.As == unspecified {
-		cause := refuse("%s is a %s, so --as is required", quote(redisKeys.redisKeys[0].Name), redisKeys.source)
+	if tableExists && selected.isSequence() && r.As == unspecified {
+		cause := refuse("%s is a %s, so --as is required", quote(selected.redisKeys[0].Name), selected.source)
 		return nil, cause.suggestMeanings(r.Options, findSequenceMeanings(ctx, r, s, db)...)
 	}
 
 	var mappings []*mapping
-	for _, subset := range splitByColumns(redisKeys, r, target) {
+	for _, subset := range splitByColumns(selected, r, target) {
 		m, err := chooseLayout(ctx, r, subset, target, s.ChangedSets)
 		if err != nil {
 			return nil, err
@@ -103,12 +106,13 @@ func findSequenceMeanings(ctx context.Context, r *Request, s *sample.Sample, db 
 	possible := []Meaning{Queue}
 	for _, as := range []Meaning{Increments, Copy} {
 		trial := *r
-		trial.As = as
+		trial.As = as // with --as set, buildMappings doesn't call this function again
 		mappings, err := buildMappings(ctx, &trial, s, db)
 		if err != nil {
 			continue
 		}
-		if len(mappings[0].key.options) > 0 && mappings[0].canMapValue {
+		hasKey := len(mappings[0].key.options) > 0
+		if hasKey && mappings[0].canMapValue {
 			possible = append(possible, as)
 		}
 	}
@@ -141,15 +145,17 @@ func chooseLayout(ctx context.Context, r *Request, s selection, t *table, change
 func (m *mapping) rankLayout() []int {
 	key := m.rowKey()
 	hasKey := len(m.key.options) > 0
+	// Hash fields and set members have names that could identify their rows. A layout ranks lower if it would
+	// insert a new row for them every time.
 	insertsNamedEntries := key.appends() && m.hasNamedEntries()
-	matchesRows := key.found > 0
+	matchesRows := key.found > 0 // some sampled entries already have a row
 	return []int{
 		oneIf(hasKey && m.canMapValue),
 		oneIf(hasKey && !insertsNamedEntries),
 		oneIf(matchesRows),
-		oneIf(len(m.matchedPieces) > 0),
+		oneIf(len(m.matchedPieces) > 0), // there is evidence for mapping at least one piece
 		m.countMappedPieces(),
-		oneIf(!key.truncatesID()),
+		oneIf(!key.truncatesID()), // a text column should get all of device-01, not just 01
 		m.scoreSplitValues(),
 	}
 }
@@ -166,6 +172,7 @@ func (m *mapping) countMappedPieces() int {
 }
 
 // scoreSplitValues favors a layout that splits values into pieces, by the number of columns proposed for it.
+// A value is split if it is read as JSON, or by a value pattern (m.values).
 func (m *mapping) scoreSplitValues() int {
 	splitsValues := m.values.isSet() || m.isJSON
 	if !splitsValues {
@@ -173,7 +180,8 @@ func (m *mapping) scoreSplitValues() int {
 	}
 	count := 0
 	for _, c := range assumedColumns(m.columns) {
-		if c.isFromRedis() && c.merge != value.First {
+		keepsStoredValue := c.merge == value.First
+		if c.isFromRedis() && !keepsStoredValue {
 			count++
 		}
 	}
@@ -202,14 +210,17 @@ func finishMapping(ctx context.Context, m *mapping, changedSets []sample.Key) *m
 // is at risk.
 func (m *mapping) findOnlyColumn(ctx context.Context) (name string, ok bool) {
 	suggestsOneCommand := m.refusal != nil && len(m.refusal.offers) == 1
-	if !suggestsOneCommand || m.mapsWholeValue() || !m.hasOneValue() {
+	hasColumnFlag := m.mapsWholeValue()
+	if !suggestsOneCommand || hasColumnFlag || !m.hasOneValue() {
 		return "", false
 	}
-	mayOverwrite := !m.rowKey().appends() && !m.table.isEmpty(ctx)
+	onlyInserts := m.rowKey().appends()
+	mayOverwrite := !onlyInserts && !m.table.isEmpty(ctx)
 	if mayOverwrite {
 		return "", false
 	}
 
+	// Accept the suggested --column if it suits the value, and the table's other columns are only IDs and times.
 	command := m.refusal.offers[0]
 	for _, c := range m.table.named(command.Column) {
 		if m.soleValue().suits(c) && isOnlyValue(m.facts, m.rowKey(), c) {

@@ -16,7 +16,7 @@ const maxOffers = 6
 type refusal struct {
 	reason     string
 	offers     []offer
-	candidates []string // the possible answers, if the suggested command contains FILL_IN
+	candidates []string // the possible answers, if the suggested command contains FILL_IN (the constant blank)
 
 	suggestsSQL bool // custom SQL is the answer if no offer applies
 }
@@ -96,7 +96,8 @@ type flagSetter func(o *Options, answer string)
 // suggestAnswers adds the commands for a question whose answer is the value of a flag.
 func (r *refusal) suggestAnswers(flags Options, question line[string], setFlag flagSetter) *refusal {
 	// If no answer is safe to copy, list them all and leave FILL_IN in the command.
-	if question.verdict == askedForName {
+	userMustTypeAnswer := question.verdict == askedForName
+	if userMustTypeAnswer {
 		r.candidates = question.describeOptions()
 		return r.suggest(flags, "", func(o *Options) { setFlag(o, blank) })
 	}

@@ -14,7 +14,10 @@ import (
 )
 
 // On Redis Cluster, each primary can be rolled back on its own, so each keeps a position in an anchor key.
-// An anchor is identified by its hash slot. A job without canary keys has no anchors.
+// The control hash records the position that each anchor must have reached (Control.Anchors), so an anchor that is
+// behind its record reveals a rollback.
+//
+// An anchor is identified by its hash slot. A job without canary keys, such as one on a single server, has no anchors.
 
 // anchorPositions holds the positions of anchors by hash slot.
 type anchorPositions = map[int]flushstate.RedisPosition
@@ -74,6 +77,9 @@ func (t *Tracker) advanceAnchors(
 }
 
 // newAdvance returns the request that moves the position in a slot past the expected one.
+//
+// Positions are compared by epoch first, so the epoch must not decrease. The new position must also be later than the
+// last time that an operator accepted a loss, because losing any earlier position counts as already accepted.
 func (t *Tracker) newAdvance(control ledger.Control, slot int, expected flushstate.RedisPosition) ledger.Advance {
 	return ledger.Advance{
 		Slot:     slot,
@@ -86,20 +92,22 @@ func (t *Tracker) newAdvance(control ledger.Control, slot int, expected flushsta
 // createMissingAnchors creates an anchor on each primary that has none, for example after slots have moved.
 // It returns the new anchors.
 func (t *Tracker) createMissingAnchors(ctx context.Context, control ledger.Control) anchorPositions {
+	// A take-only job needs no anchors: its batches carry no position, and a rollback shows in its staging logs.
 	if t.guard.Job.Routes.OnlyTake() || !control.HasCanaries() {
 		return nil
 	}
 
 	existing := control.Anchors()
 	created := make(anchorPositions)
-	allSlots := ledger.SpreadSlots(0, script.Slots)
+	allSlots := ledger.SpreadSlots(0, script.Slots) // every hash slot once, in scattered order
 	for _, slot := range t.chooseAnchorSlots(ctx, control, allSlots) {
 		if _, exists := existing[slot]; exists {
 			continue
 		}
 		positions, err := t.advanceAnchors(ctx, control, []int{slot})
 		if err != nil {
-			continue // an unresponsive primary gets its anchor later
+			// Whatever the error, the other primaries still get their anchors. The next call tries this one again.
+			continue
 		}
 		maps.Copy(created, positions)
 	}

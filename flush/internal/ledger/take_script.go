@@ -14,6 +14,7 @@ import (
 var takeScript = loadScript("take")
 
 // takeCall builds the request that stages a batch under the given ID.
+// t.After is the batch that the worker expects to be the newest in the staging log, and share is the byte limit.
 func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call {
 	keys := []string{l.stagingLogKey(t.Slot)}
 	args := []string{string(t.After), string(id), takeMode(t.Mapper), strconv.Itoa(t.MaxItems), share.Argument()}
@@ -27,6 +28,8 @@ func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call 
 		args = appendHashArgs(args, t.Mapper)
 	}
 
+	// A pick is a Redis key to consume from. If the mapping consumes individual fields or members, every pick lists
+	// their names. Otherwise, none does.
 	for _, pick := range t.Picks {
 		keys = append(keys, pick.Key)
 		if len(pick.Names) > 0 {
@@ -73,20 +76,21 @@ func carrierFlags(m *rows.Mapper, fields []string) (letters string) {
 
 // The layout of the reply of take.lua, if it has examined the keys.
 const (
-	takeBatch = iota
-	takeDone
-	takeLeft
-	takeMismatches
-	takeIdle
-	takeLagging
-	takeID
-	_ // the byte count for source.Budget
+	takeBatch      = iota // the encoded staged batch, or "" if nothing was consumed
+	takeDone              // how many picks the script has completed
+	takeLeft              // at most how many items remain in the next pick
+	takeMismatches        // the Redis keys whose type or content doesn't suit the mapping
+	takeIdle              // how many counters and streams had nothing new
+	takeLagging           // a stream that has to keep many entries for a consumer group, and that group
+	takeID                // the ID of the staged batch
+	_                     // the byte count for source.Budget
 	takeReplyLength
 )
 
 // parseTakeResult parses a reply of take.lua.
 func parseTakeResult(reply any) (TakeResult, error) {
 	if reply == nil {
+		// The staging log doesn't end with the batch that the worker expected, so the script has taken nothing.
 		return TakeResult{IsOutdated: true}, nil
 	}
 	if source.IsOverShare(reply) {

@@ -16,8 +16,8 @@ import (
 // reasons in the data.
 func WhyUnloadable(all route.Routes, r *route.Route) string {
 	// Each stored value must come from a single entry, so no mapping may share rows with r.
-	mayShareRows := func(*route.Route) bool { return false }
-	if why := whyNotSoleWriter(all, r, mayShareRows); why != "" {
+	neverShareRows := func(*route.Route) bool { return false }
+	if why := whyNotSoleWriter(all, r, neverShareRows); why != "" {
 		return why
 	}
 	if refusal := r.Mapper.CheckEncoding(); refusal != nil {
@@ -58,6 +58,7 @@ func (t *tableLoader) findJSONPathRefusal(ctx context.Context) (string, error) {
 		return "", nil
 	}
 
+	// A field counts as "opened" once a worker has recorded that it reads the JSON inside it.
 	isPath, err := t.Sink.Tables.HasOpenedFields(ctx, t.Sink.DB, t.route.Table)
 	if err != nil {
 		return "", err

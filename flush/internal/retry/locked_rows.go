@@ -26,11 +26,13 @@ const (
 // several such rows in succession, or after one slow failure.
 func (l *WaitList) RecordLocked(change *batch.Change, conflict Conflict, now time.Time) {
 	row := l.countConflict(change, conflict.delayPerRow(), now)
-	row.dependent = false
+	row.dependent = false // the row is locked itself, even if it only waited for other rows before
+
+	// The failed write may have been the row's insert. Listing it makes later updates to the row wait for it.
 	l.failed[row] = true
 
 	// A row that was already known to be locked says nothing new about its table.
-	isNewlyLocked := row.conflicts <= 1
+	isNewlyLocked := row.conflicts <= 1 // the count already includes this conflict
 	if isNewlyLocked {
 		l.countTableConflict(change.Route, conflict, now)
 	}
@@ -105,6 +107,8 @@ func (l *WaitList) SplitOffLocked(changes []batch.Change) (others []batch.Change
 	return others, groups
 }
 
+// byNextLockWait orders rows by when a transaction may next block on their SQL lock, instead of skipping them. Each
+// such lock wait that fails postpones the row's next one, so the rows take turns.
 func byNextLockWait(a, b *waitingRow) int { return a.nextLockWait.Compare(b.nextLockWait) }
 
 // rowToSplitOff returns a change's row if that row has had a conflict and the change can be split off.
@@ -125,7 +129,9 @@ func canSplitOff(change *batch.Change) bool {
 		return true
 	}
 
-	// New entries come from a staged batch in Redis, not from a retry. They advance a checkpoint, so they must commit in order.
+	// New entries come from a staged batch in Redis. They advance a checkpoint, so they must commit in order.
+	// A retried entry may be written later, unless it is being parked or dropped and so doesn't touch the row at all.
 	isFromStagedBatch := change.Taken.Retry == nil
-	return !isFromStagedBatch && change.IsForTable()
+	touchesRow := change.IsForTable()
+	return !isFromStagedBatch && touchesRow
 }

@@ -70,6 +70,7 @@ func (it *Item) fill(texts []string) (rest []string) {
 		}
 	}
 
+	// This is a string or list element, or the last text of a malformed list that should consist of pairs.
 	it.Value = texts[0]
 	return texts[1:]
 }

@@ -96,14 +96,17 @@ func isErrorReply(err error) bool {
 
 // canBePattern reports whether a form can be written as a pattern of keys.
 func canBePattern(form string) bool {
-	// A literal * would be read as a wildcard, and two adjacent wildcards have no boundary.
+	// Wildcard is a NUL byte, so any * in a form is literal, but a pattern would read it as a wildcard.
+	// Two adjacent wildcards have no boundary.
 	isAmbiguous := strings.Contains(form, "*") || strings.Contains(form, Wildcard+Wildcard)
+	// text.Line replaces line breaks and control characters, and leaves printable text unchanged.
 	isPrintable := utf8.ValidString(form) && text.Line(GlobOf(form)) == GlobOf(form)
 	return isPrintable && !isAmbiguous
 }
 
 // isIDOfRow reports whether a word is the ID of a row, such as hello in views:hello. That is assumed if its key
 // looks like one row, and so does a sibling of the same type, such as views:bye.
+// word.before and word.after are the rest of the form, and the siblings are the groups that differ only in the word.
 func isIDOfRow(word candidate) bool {
 	hasNamespace := strings.HasSuffix(word.before, ":") && strings.ContainsFunc(word.before, unicode.IsLetter)
 	hasOtherID := strings.Contains(word.before+word.after, Wildcard)

@@ -14,9 +14,11 @@ import (
 func (s *SQL) Classify(err error) dialect.Class {
 	switch {
 	case errors.Is(err, errOwnTables):
-		// No change is at fault, so none must be parked.
+		// A statement on one of Lockkeeper's own tables failed. No change is at fault, so none may be parked.
 		return dialect.Transient
 	case errors.Is(err, errFuncRefuses), errors.Is(err, errLacksRow):
+		// The user's WriteFunc returned an error of its own, or an entry that updates several rows found only some
+		// of them. The database reported neither, so there is no error code to classify.
 		return dialect.BadRow
 	}
 	return s.Tables.Classify(err, s.Code)
@@ -62,6 +64,7 @@ func (s *SQL) HasBadValue(ctx context.Context, changes []batch.Change, mapping s
 	var tableRows [][]any
 	for i := range changes {
 		change := &changes[i]
+		// Skip custom mappings, whose columns are unknown, and changes that were parked or dropped before the write.
 		if change.Route.Name == mapping && !change.Route.IsCustom() && change.IsForTable() {
 			target = change.Route
 			tableRows = append(tableRows, sentRows(change)...)
@@ -71,6 +74,7 @@ func (s *SQL) HasBadValue(ctx context.Context, changes []batch.Change, mapping s
 		return false
 	}
 
+	// The database converts the values without writing them. One that can't do so reports no column.
 	rejectingColumn, _ := s.Tables.FindRejectedColumn(ctx, s.DB, target.Table, tableRows, s.Code)
 	return rejectingColumn != ""
 }
@@ -90,6 +94,7 @@ func (s *SQL) FindBadValue(ctx context.Context, change *batch.Change, refusal er
 	return newBadValue(r, columnName, reason)
 }
 
+// newBadValue describes a rejected value. columnName is "" if the reason concerns no particular column.
 func newBadValue(r *route.Route, columnName, reason string) *rows.BadValue {
 	// The mapper numbers the primary key columns first, and then those in Table.Columns.
 	primaryKeyWidth := len(r.Table.Key)

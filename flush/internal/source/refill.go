@@ -33,6 +33,7 @@ const maxRefilled = 500
 // Refill writes individual items (fields, members or strings) from the database back to Redis, and leaves the rest of
 // their keys alone. It returns what Redis had for each item before.
 func (r *Restorer) Refill(ctx context.Context, items []*rows.Item, mode RefillMode) ([]Refilled, error) {
+	// groupBySlot needs to know whether Redis is a cluster.
 	if err := r.Redis.detectLayout(ctx); err != nil {
 		return nil, err
 	}

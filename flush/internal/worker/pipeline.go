@@ -11,6 +11,9 @@ import (
 //
 //	database:          write 1   write 2         write 3
 //	Redis:     read 1  read 2    ack 1, read 3   ack 2, read 4
+//
+// A batch is read either during a write (readAhead), or while no other batch is in flight (readAlone). Only readAlone
+// can run a check for data loss.
 type pipeline struct {
 	session    *Session
 	shouldStop func() bool // reports whether to stop reading ahead
@@ -25,6 +28,9 @@ func (s *Session) flushBatches(ctx, work context.Context, shouldStop func() bool
 	if err != nil {
 		return err
 	}
+
+	// The first batch also says whether the job has parked keys or deferred marks. Clear the parked keys that have left
+	// Redis, and return the deferred marks that are due to the dirty set.
 	s.unparkRemoved(work, first)
 	if err := s.requeueMarks(work, &first.Page); err != nil {
 		return err
@@ -46,11 +52,13 @@ func (p *pipeline) run(ctx, work context.Context) error {
 		wasReadAhead := p.toAck != nil
 		switch {
 		case b.isEmpty() && wasReadAhead:
-			// The read-ahead may have missed marks, or found that a check is due.
+			// This doesn't prove that nothing is pending. readAhead returns an empty batch when a check is due. It also
+			// skips the in-flight marks by count, so it can skip others instead if the dirty set was reordered.
 			if err := p.ackAndReread(work); err != nil {
 				return err
 			}
 		case b.isEmpty() || b.stopErr != nil:
+			// Nothing is pending, or the control hash says that this worker must not write, and stopErr says why.
 			if err := p.ackWritten(work); err != nil {
 				return err
 			}
@@ -94,7 +102,7 @@ func (p *pipeline) advance(ctx, work context.Context) error {
 	previous := p.toAck
 	current := p.toWrite
 	readNext := current.hasNext && !p.shouldStop()
-	// The write updates the sizer, so the other goroutine must not read it.
+	// The write adjusts the batch size, so reading it in the other goroutine would be a data race.
 	size := session.sizer.BatchSize()
 
 	var next *pendingBatch
