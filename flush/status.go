@@ -152,7 +152,7 @@ func (s *Status) setHalts(control ledger.Control) {
 // setDirtyKeys sets the number and age of the dirty keys.
 func (s *Status) setDirtyKeys(stored ledger.Status, routes route.Routes) {
 	s.Oldest = max(stored.Dirty.Oldest, stored.Waiting.Oldest)
-	s.Unaged = stored.Intake // added to a dirty set by the application, and not yet given a version
+	s.Unaged = stored.Intake // keys that the application has added to a dirty set, which have no version yet
 	s.Waiting = stored.Waiting.Keys
 
 	marked := stored.Dirty.Keys + stored.Waiting.Keys
@@ -164,7 +164,9 @@ func (s *Status) setDirtyKeys(stored ledger.Status, routes route.Routes) {
 		s.Oldest = max(s.Oldest, held.Oldest)
 		marked += held.Keys
 	}
-	// Every marked key has a version. Any surplus versions belong to keys that are held for unknown mappings.
+
+	// Marking a key also stores a version number for it, whichever set the key then waits in. The loop above covers
+	// only this engine's mappings, so any further versions belong to keys that are held for other mappings.
 	s.Stranded = max(0, stored.Versions-marked)
 	s.Dirty = marked + s.Unaged + s.Stranded
 }
@@ -189,7 +191,7 @@ func (s *Status) setBacklogs(control ledger.Control) {
 // addEntryCount adds the consumed entries that are stored only in the database. Those that are waiting for their rows
 // count toward the backlog.
 func (s *Status) addEntryCount(count ledger.EntryCount, now time.Time) {
-	s.Parked += count.Unlisted
+	s.Parked += count.Unlisted // so far, s.Parked counts only what is listed in Redis
 	for _, mapping := range slices.Sorted(maps.Keys(count.Busy)) {
 		busy := count.Busy[mapping]
 		s.addBusyEntries(busy)
@@ -223,7 +225,8 @@ func (s *Status) findOrAddBacklog(mapping string) *Backlog {
 	return &s.Backlogs[len(s.Backlogs)-1]
 }
 
-// setMappings sets s.Config and s.Mappings. An observer has no mappings of its own, so it uses the workers'.
+// setMappings sets s.Config and s.Mappings. An observer, which NewObserver creates to monitor or control a job, has
+// no mappings of its own, so it uses the workers'.
 func (e *Engine) setMappings(s *Status, recorded ledger.Mappings) {
 	s.Config = hashMappings(e.cfg.Mappings...)
 	if !e.isObserver() {

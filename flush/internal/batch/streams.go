@@ -10,15 +10,18 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A stream's stored cursor can't move past a deferred entry. So that the entry doesn't block the stream, the worker
+// A stream's cursor is stored in Redis, and is the ID up to which all entries have been flushed.
+//
+// The cursor can't move past a deferred entry. So that the entry doesn't block the stream, the worker
 // reads ahead in rounds, each from the cursor to the end, and tracks in memory which entries it has written. A stream
 // that user code writes stops at the deferred entry instead.
 //
 // For example, if entry 2 of entries 1 to 5 is deferred, the first round writes 1, 3, 4 and 5, and the stored cursor
 // stays before 2. The next round retries 2 and skips 3 to 5. Once 2 is written, the cursor moves to 5.
 //
-// Entries that change the same table row, their target, must take effect in order. A deferred entry therefore places a
-// hold on its target for the rest of the round, which makes later entries wait for it or be written again after it.
+// Entries that change the same table row, their target, must take effect in order. A deferred entry can therefore place
+// a hold on its target for the rest of the round. If the row is locked, the hold makes later entries wait. Otherwise, a
+// hold is needed only if the retry could overwrite later entries, which are then written now and again after it.
 
 // A Tail is the part of a stream that a batch has read. Each entry becomes a Change, and they all share one mark.
 type Tail struct {
@@ -89,9 +92,10 @@ func (t *Tail) ContinuesRound() bool {
 		return false
 	}
 
-	// If the mapping doesn't say which row an entry changes, all entries have the same target, and one hold applies
-	// to the rest of the stream.
-	if !t.Route.NamesOneRow() && len(t.holds) > 0 {
+	// If the mapping doesn't say which row an entry changes, all entries have the same target. Any hold then applies
+	// to the rest of the stream, so reading ahead would only defer more entries.
+	holdsWholeStream := !t.Route.NamesOneRow() && len(t.holds) > 0
+	if holdsWholeStream {
 		return false
 	}
 	return t.minDeferredEntries() < maxWaitingEntries
@@ -110,8 +114,8 @@ func (t *Tail) minDeferredEntries() int {
 // hasDeferredEntries reports whether the round has deferred an entry, in this batch or an earlier one.
 func (t *Tail) hasDeferredEntries() bool { return t.IsAhead() || len(t.deferred) > 0 }
 
-// readAhead adds the next entries of the streams that are in the middle of a round, and returns the other keys. p may
-// be nil.
+// readAhead adds to b the next entries of the streams that are in the middle of a round. It returns the other keys,
+// which the caller still has to read. A nil Pager tracks no rounds, so it returns all keys.
 func (p *Pager) readAhead(
 	ctx context.Context, redis *source.Redis, b *Batch, r *route.Route, keys []DirtyKey,
 ) (others []DirtyKey, err error) {

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// insertRows sends rows in multi-row INSERTs. If the driver uses prepared statements, it keeps them shorter, because
-// preparing one statement for all rows would double the server's time.
+// insertRows sends rows in multi-row INSERTs, and returns the number of affected rows. If the driver uses prepared
+// statements, the INSERTs are shorter, because preparing one statement for all rows would double the server's time.
 func (s mysql) insertRows(
 	ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, existing onConflict,
 ) (int64, error) {
@@ -40,7 +40,8 @@ func (s mysql) insertSQL(p *plan, rows int, existing onConflict) string {
 //	name = VALUES(name),
 //	lockkeeper_version = IF(t.id = VALUES(id), VALUES(lockkeeper_version), 'the row of another key')
 //
-// An unversioned table gets the check on its first non-key column, or on the key if no other column is mapped.
+// The version column is numeric, so the server rejects that string. An unversioned table fails with an overflow
+// instead. It gets the check on its first non-key column, or on the key if no other column is mapped.
 func (s mysql) upsertAssignments(p *plan) string {
 	sameKey := s.sameKeyCondition(p)
 	newVersion := s.proposedValue(s.quote(VersionColumn))

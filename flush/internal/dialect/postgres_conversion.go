@@ -8,6 +8,10 @@ import (
 
 // A postgresConversion pairs the kind of a mapping's values with the type of the column that stores them. The two
 // needn't match: a mapping can write text to an enum, or a bool to an integer column.
+//
+// A column's natural kind is the one that does match it, such as Int64 for bigint. It is Text for arrays and unknown
+// types. A custom type is an enum or comes from an extension. A type's full name includes its length, as in
+// numeric(12,2), and its base name doesn't.
 type postgresConversion struct {
 	from  value.Kind
 	to    postgresType
@@ -80,6 +84,7 @@ func (c postgresConversion) toBuiltinColumn() (codec postgresCodec, suitable boo
 	case value.Timestamp:
 		switch c.to.base {
 		case "timestamp without time zone", "date", "time without time zone":
+			// These columns receive the time in UTC, regardless of the session's time zone.
 			return postgresCodec{lacksZone: true}, true
 		case "time with time zone":
 			return c.direct(), true
@@ -91,7 +96,9 @@ func (c postgresConversion) toBuiltinColumn() (codec postgresCodec, suitable boo
 		}
 
 	case value.Int64, value.Uint64, value.Decimal, value.Float64:
-		// A uint64 is sent as a numeric, which can't use an index on integers. A key is therefore cast if it fits.
+		// A uint64 is sent as a numeric, which can't use an index on integers, so a key is cast to bigint. That cast
+		// would fail the whole statement if a key is too large. validKeySQL therefore tests each key, which it calls
+		// v, and a key that fails the test matches no row.
 		if c.inKey && c.from == value.Uint64 && natural == value.Int64 {
 			return postgresCodec{cast: "bigint", validKeySQL: "v <= 9223372036854775807"}, true
 		}
@@ -116,6 +123,7 @@ func (c postgresConversion) viaText() postgresCodec {
 		cast:       c.to.base,
 	}
 	if c.inKey && c.to.category == enumCategory {
+		// A key that isn't one of the enum's labels must match no row, rather than fail the cast.
 		codec.validKeySQL = "v = ANY (enum_range(NULL::" + c.to.base + ")::text[])"
 	}
 	return codec

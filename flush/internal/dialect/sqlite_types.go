@@ -39,7 +39,7 @@ func (s sqlite) columnConstraint(c Column) string {
 	var check string
 	switch s.columnType(c.Type, false) {
 	case "TEXT":
-		check = name + " < x''"
+		check = name + " < x''" // the column's affinity has already converted numbers to text
 	case "BLOB":
 		check = name + " >= x''"
 	case "REAL":
@@ -63,6 +63,8 @@ func (sqlite) nearestType(declared string) value.Type {
 		return nearest
 	}
 
+	// The type's name is unknown, so nearest is text. That is right only if the name contains a word such as CHAR,
+	// which rules out numeric affinity.
 	untyped := declared == "" || strings.EqualFold(declared, "any")
 	if untyped || hasNumericAffinity(declared) {
 		return value.Type{}
@@ -70,8 +72,8 @@ func (sqlite) nearestType(declared string) value.Type {
 	return nearest
 }
 
-// buildCodec returns the codec for a mapped column. It never suggests another type, because a column accepts any
-// value unless its table is STRICT.
+// buildCodec returns the codec for a mapped column, which says how values are formatted and checked. It never sets
+// suggestedType, because a column accepts any value unless its table is STRICT.
 func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec {
 	codec := columnCodec{roundsSums: c.Type.Kind == value.Int64 && hasRealAffinity(dbColumn.typ)}
 	if checksNumerals(info.table, c) && hasNumericAffinity(dbColumn.typ) {
@@ -84,8 +86,11 @@ func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKe
 	choosesFormat := c.StoredIn == nil
 	isDatetime := choosesFormat && c.Type.Kind == value.Timestamp && typ.family == datetimeFamily
 	isHexUUID := choosesFormat && c.Type.Kind == value.UUID && typ.size == uuidHexDigits
-	usesApplicationFormat := info.usesApplicationFormat(inKey)
 
+	// Most tables get the formats that web frameworks use, such as UUIDs without dashes. A versioned mirror keeps
+	// Lockkeeper's own formats, because workers of all releases must write it identically. codec.loss is a warning
+	// for the user that the application may expect another format.
+	usesApplicationFormat := info.usesApplicationFormat(inKey)
 	const hint = ": if the application uses a different format, map the column as text"
 	switch {
 	case isDatetime && usesApplicationFormat:
@@ -110,11 +115,13 @@ func (sqlite) findAmbiguity(_ *tableInfo, t value.Type, dbColumn *columnInfo) am
 	return ambiguity{}
 }
 
-// checksNumerals reports whether text may be written to a column with numeric affinity, such as one declared as
-// json or datetime, provided that each value passes checkNumeral.
+// checksNumerals reports whether text may be written to a column with numeric affinity, such as one declared as json
+// or datetime, provided that each value passes checkNumeral. If not, checkAffinities rejects the whole column for
+// text and JSON.
 func checksNumerals(t *Table, c Column) bool {
 	switch c.Type.Kind {
 	case value.JSON:
+		// JSON is limited to mappings whose rows remain when their Redis key is deleted.
 		return t.KeepsRows
 	case value.Text:
 		// Drivers read a datetime column as a time, which verify could not compare with text. Plain text is therefore

@@ -28,7 +28,7 @@ var recognizableTypes = []struct {
 	{value.Date, regexp.MustCompile(`^\d{4}-\d\d-\d\d$`)},
 	{value.Timestamp, regexp.MustCompile(`^\d{4}-\d\d-\d\d[T ]`)},
 	{value.JSON, regexp.MustCompile(`^[{[]`)},
-	{value.Text, regexp.MustCompile(``)},
+	{value.Text, regexp.MustCompile(``)}, // matches everything
 }
 
 // inferType returns the narrowest type that stores all values losslessly.
@@ -65,27 +65,30 @@ func (p *piece) kind() value.Kind {
 	return p.inferred
 }
 
-// typeOfValue is like inferType, but treats numbers with a name such as created_at as Unix times.
-func (p *piece) typeOfValue(name string) value.Type {
+// typeOfValue returns the type for a new column that stores the piece. It is like inferType, but treats numbers as
+// Unix times if they look like them and the column has a name such as created_at.
+func (p *piece) typeOfValue(columnName string) value.Type {
 	check := accepts
 	if p.origin == elementID {
+		// The piece identifies an element of its Redis key, as a set member does, so 7 and 007 must remain distinct.
 		check = acceptsCanonical
 	}
 	t := p.inferType(check)
 
-	isNamedLikeTime := slices.Contains(timeWords, lastOf(words(name)))
+	isNamedLikeTime := slices.Contains(timeWords, lastOf(words(columnName)))
 	if isNamedLikeTime && t.Kind.IsNumber() && p.areUnixTimes() {
 		return value.Type{Kind: value.Timestamp, Unit: p.unitOfTime()}
 	}
 	return t
 }
 
-// convertsTo reports whether a type accepts most of the first values. The dry run checks the rest.
+// convertsTo reports whether a type accepts most of the first sample.MaxKeys values. The rest are checked when init
+// dry-runs the generated file.
 func (p *piece) convertsTo(t value.Type, check typeCheck) bool {
 	return len(p.values) == 0 || p.mostly(func(v string) bool { return check(t, v) })
 }
 
-// mostly reports whether more than half of the first values meet a condition.
+// mostly reports whether more than half of the first sample.MaxKeys values meet a condition.
 func (p *piece) mostly(condition func(string) bool) bool {
 	values := lists.Head(p.values, sample.MaxKeys)
 	return isMajority(len(lists.Filter(values, condition)), len(values))

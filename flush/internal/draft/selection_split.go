@@ -14,13 +14,16 @@ import (
 
 // One pattern can match data for several columns, and each column then needs its own mapping. For example,
 // article:*:* matches article:7:views and article:7:likes, and one hash may have the fields 7:views and 7:likes.
+//
+// A selection holds the sampled Redis keys for one mapping, with a pattern for their names (keys) and an optional one
+// for their field or member names (each). Splitting it narrows one of these patterns, for example to article:*:views.
 
 // A selectionSplit divides a selection into subsets. It is indexed by the text that tells them apart, such as
 // "views" and "likes".
 type selectionSplit map[string]selection
 
-// splitByColumns returns one selection per column that the names refer to. If they don't refer to columns, it
-// returns just s.
+// splitByColumns returns one selection for each column of t that the names of the Redis keys, fields or members refer
+// to. It returns just s if they refer to none, if there is no table, or if --column has already chosen the column.
 func splitByColumns(s selection, r *Request, t *table) []selection {
 	if t == nil || r.mapsWholeValue() {
 		return []selection{s}
@@ -39,6 +42,7 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 			matched[i].isOneOfSeveral = len(matched) > 1
 		}
 		if len(unmatched) > 0 {
+			// The note concerns the whole split, so only the first mapping prints it.
 			matched[0].notes = append(slices.Clip(s.notes), describeUnmatchedNames(unmatched))
 		}
 		return matched
@@ -46,8 +50,9 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 	return []selection{s}
 }
 
-// listSplits returns the ways to split a selection: by each placeholder in the pattern of its Redis keys, and
-// by the forms of its field or member names.
+// listSplits returns the ways to split a selection. It can be split by any placeholder in the pattern of its Redis
+// keys, provided that another placeholder remains. Unless the user has specified --each, it can also be split by the
+// forms of its field or member names, such as *:views and *:likes.
 func listSplits(s selection) []selectionSplit {
 	var splits []selectionSplit
 	if len(s.keys.Parts) > 1 {
@@ -110,14 +115,14 @@ func splitByForm(s selection, forms []string) selectionSplit {
 func matchSplitToColumns(s selection, split selectionSplit, as Meaning, t *table) ([]selection, []string) {
 	var matched []selection
 	var unmatched []string
-	isTaken := make(map[string]bool)
+	isColumnUsed := make(map[string]bool)
 	for _, name := range slices.Sorted(maps.Keys(split)) {
 		columnName, ok := findColumnForSubset(s, name, as, t)
-		if !ok || isTaken[columnName] {
+		if !ok || isColumnUsed[columnName] {
 			unmatched = append(unmatched, name)
 			continue
 		}
-		isTaken[columnName] = true
+		isColumnUsed[columnName] = true
 
 		subset := split[name]
 		subset.column = columnName

@@ -17,7 +17,9 @@ type edit struct {
 	hadFields bool            // the mapping had erasing fields before; false for a new mapping
 }
 
-// findEdit determines which erasing fields a mapping has gained and lost since it was recorded.
+// findEdit determines which erasing fields a mapping has gained and lost since it was recorded. If its former fields
+// are unknown, there is nothing to check, except for an unrecorded take mapping: that removes entries from Redis, so
+// a wrong field name would lose their values.
 func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, current *Meaning) edit {
 	if former, isKnown := rec.findFormerErasing(current, rv.job.Routes); isKnown {
 		return newEdit(r, former)
@@ -38,9 +40,10 @@ func (rv *Reviewer) findEditOfUnrecordedTake(c ledger.Control, r *route.Route, c
 		return newEdit(r, theirs.erasingBefore(current))
 	}
 
-	// If the mapping has probably run before, there is nothing left to compare it with.
-	redisLostData := c.IsHalted() || c.Generation() > 0
-	isRecordLost := redisLostData && c.Meanings() == ""
+	// The mapping has probably run before if its patterns have already matched entries, or if the job's whole record
+	// is missing after a data loss. It then isn't new, but there are no former fields to compare it with.
+	hasLostData := c.IsHalted() || c.Generation() > 0 // the generation increases when an operator accepts a loss
+	isRecordLost := hasLostData && c.Meanings() == ""
 	if c.HasMatched(r.Name, r.Patterns) || isRecordLost {
 		return edit{}
 	}
@@ -58,6 +61,8 @@ func newEdit(r *route.Route, former []string) edit {
 		}
 	}
 
+	// ReadFields lists what the columns look for, such as "data.sku". Fields also has the fields that contain those
+	// values, such as "data".
 	stillRead := slices.Concat(r.Mapper.Fields, r.Mapper.ReadFields())
 	return edit{
 		added:     added,
@@ -102,6 +107,8 @@ func (rec record) findPredecessor(current *Meaning, routes route.Routes) (before
 // recordsErasing reports whether a stored meaning lists its erasing fields. Earlier releases don't store them.
 func (m *Meaning) recordsErasing() bool { return m.Erasing != nil || m.hasUnverifiedEdit() }
 
+// hasUnverifiedEdit reports whether m comes from an edit whose new fields have yet to be verified against entries in
+// Redis. Until they are, FormerErasing keeps the erasing fields from before that edit.
 func (m *Meaning) hasUnverifiedEdit() bool { return m.FormerErasing != nil }
 
 // erasingBefore returns the erasing fields of the recorded meaning m, as the baseline for finding the new

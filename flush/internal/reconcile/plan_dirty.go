@@ -12,9 +12,12 @@ import (
 // Dirty keys wait in four places, which a plan reads in pages without removing anything:
 //
 //   - The job's dirty set.
-//   - Its waiting set, for keys whose rows are waiting on other rows.
+//   - Its waiting set, for keys that await a retry, for example because of a locked row or a missing parent row.
 //   - A mapping's held set, for keys that were set aside while it was paused.
 //   - A mapping's Changed set, in which the application lists the keys that it has changed.
+//
+// To plan a key is to add to the plan what a worker would write for it. groupMarks divides each page into whole keys,
+// which are read or deleted in one step, and keys that are planned entry by entry, such as a hash with a row per field.
 
 // planDirty plans the job's dirty keys, and then each mapping's held keys and Changed set.
 func (p *planner) planDirty(ctx context.Context) error {
@@ -82,13 +85,13 @@ func (p *planner) planSet(ctx context.Context, set string, countHeld func(ledger
 }
 
 func (p *planner) reportDirtyProgress() {
-	estimatedTotal := max(1, p.opts.Marks)
+	estimatedTotal := max(1, p.opts.Marks) // Marks is the caller's estimate of the number of dirty keys
 	share := float64(p.plan.Keys) / float64(estimatedTotal)
 	p.opts.Progress(Progress{Done: p.plan.Keys, Share: min(1, share)})
 }
 
-// planChangedSet plans the keys in a mapping's Changed set, as if they were marked. To count no key twice, it
-// skips those that really are marked, and the mappings that planWalked covers.
+// planChangedSet plans the keys in a mapping's Changed set, as if they were marked. To count no key twice, it skips
+// those that really are marked, and any mapping whose keys planWalked finds by searching the keyspace.
 func (p *planner) planChangedSet(ctx context.Context, r *route.Route) error {
 	if !r.HasChangedSet() || isWalked(r) {
 		return nil

@@ -137,6 +137,8 @@ func (q *Queue) Finish(plan *Plan, parked int, now time.Time) {
 	}
 	q.addScheduled(plan.next, now)
 
+	// If entries are still being rejected, the throttle bases the next quota on how long this batch took, so that
+	// failing retries use only a share of the worker's time.
 	if parked > 0 || anyLacksParent(plan.next) {
 		q.throttle.recordFailure(plan.quotaUsed, now.Sub(plan.startedAt), now)
 	} else {

@@ -34,10 +34,11 @@ func (s *SQL) FindSurplus(ctx context.Context, contents []batch.Contents) ([][]p
 		return make([][]primaryKey, len(contents)), nil
 	}
 
-	// An unmatched entry is either new, or stored in an equivalent form, such as "A" for "a". Only the database can tell.
+	// An unmatched entry is either new, or stored in an equivalent form, such as "A" for "a". Only the database can
+	// tell. One lookup covers all contents, because they belong to the same mapping.
 	equivalentRows, err := s.readKeys(ctx, contents[0].Route, unmatchedEntries)
 	search.keep(equivalentRows)
-	return search.takeByOwner(candidates, contents), err
+	return search.groupByOwner(candidates, contents), err
 }
 
 // A surplusSearch tracks which stored rows have no entry in Redis.
@@ -88,9 +89,9 @@ func (s surplusSearch) keep(keys []primaryKey) {
 	}
 }
 
-// takeByOwner ends the search. For each element of contents, it returns the candidates that belong to it and are still
+// groupByOwner ends the search. For each element of contents, it returns the candidates that belong to it and are still
 // surplus.
-func (s surplusSearch) takeByOwner(candidates []primaryKey, contents []batch.Contents) [][]primaryKey {
+func (s surplusSearch) groupByOwner(candidates []primaryKey, contents []batch.Contents) [][]primaryKey {
 	indexByOwner := make(map[string]int)
 	for i, content := range contents {
 		indexByOwner[rows.KeyID(content.Owner)] = i

@@ -31,7 +31,8 @@ func (r *Redis) ReadTail(ctx context.Context, key, after string) (*rows.Tail, er
 	return streams[0].Tail, nil
 }
 
-// readLocalTails reads the tails of the first few streams. The script looks up their cursors itself.
+// readLocalTails reads the tails of local streams in order, and may reach a byte limit before the last of them. The
+// script looks up their cursors itself.
 func (r *Redis) readLocalTails(
 	ctx context.Context, cursors Cursors, keys []string, maxBytes int,
 ) ([]rows.Value, error) {
@@ -130,13 +131,15 @@ func entriesAfter(key, id string, maxBytes int) entriesRequest {
 	return entriesRequest{
 		streams:    []string{key},
 		after:      []string{id},
-		cursorHash: key,
+		cursorHash: key, // a placeholder, which the script ignores because after is set
 		maxEntries: MaxEntries,
 		maxBytes:   maxBytes,
 	}
 }
 
-// readEntries returns the tails of the first few streams of a request, and always at least one value.
+// readEntries runs one script, which reads the streams of a request in order until it reaches its byte limit. The
+// result has a value for each stream that the script reached, and always for the first. A missing key has the zero
+// Value.
 func (r *Redis) readEntries(ctx context.Context, request entriesRequest) ([]rows.Value, error) {
 	keys := append([]string{request.cursorHash}, request.streams...)
 	maxBytes := min(request.maxBytes, MaxScriptBytes)

@@ -52,7 +52,7 @@ func parseInteger(s string) (integer, bool) {
 		return integer{}, false
 	}
 
-	magnitude, fits := n.scaledMagnitude(0)
+	magnitude, fits := n.scaledMagnitude(0) // |n| * 10^0, if that fits in a uint64
 	return integer{negative: n.negative, magnitude: magnitude}, fits
 }
 
@@ -68,7 +68,7 @@ type rounding int
 
 const (
 	roundNothing rounding = iota
-	roundNoise            // only floating-point noise; see endsInNoise
+	roundNoise            // only floating-point error, as in 19.990000000000002
 	roundAll
 )
 
@@ -92,7 +92,7 @@ func (t Type) toDecimal(s string, mode rounding) (any, error) {
 	}
 
 	maxWholeDigits := t.Precision - t.Scale
-	if n.point > maxWholeDigits {
+	if wholeDigits := n.point; wholeDigits > maxWholeDigits {
 		return nil, fmt.Errorf("%s has more than %s before the point", quote(s), digitCount(maxWholeDigits))
 	}
 

@@ -24,8 +24,8 @@ func (s *Session) handleFailure(ctx context.Context, b *pendingBatch, tx txResul
 	}
 }
 
-// classifyError classifies a transaction error. A value that is invalid for its column makes it BadRow, whatever
-// its code.
+// classifyError classifies a transaction error. If the error seems to concern the whole table (BadSchema) or has no
+// known cause (Unclear), it looks for a value that is invalid for its column, and returns BadRow if there is one.
 func (s *Session) classifyError(ctx context.Context, changes []batch.Change, txErr error) dialect.Class {
 	class := s.sink.Class(txErr)
 	if class != dialect.BadSchema && class != dialect.Unclear {
@@ -33,6 +33,7 @@ func (s *Session) classifyError(ctx context.Context, changes []batch.Change, txE
 	}
 	failure := s.sink.AsTableError(txErr)
 	if failure == nil || s.sink.SQL == nil {
+		// The values can't be checked, because the error names no mapping or the job has a custom sink.
 		return class
 	}
 
@@ -94,6 +95,7 @@ func flagForParking(change *batch.Change, rejected rejection) {
 	parking := rejected.parkingFor(change)
 	change.Taken.Cause = &parking.Cause
 	if rejected.mayBeTemporary() {
+		// The parked entry is retried automatically, provided that its mapping can write entries in any order.
 		retry.AllowWhileParked(change)
 	}
 }
