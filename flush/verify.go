@@ -97,7 +97,7 @@ func (e *Engine) Verify(ctx context.Context, s *SQL, o VerifyOptions) ([]Verifie
 		Repair:      o.Repair,
 		Deletes:     o.Deletes,
 		Progress:    forwardProgress(o.Progress),
-		Scanned:     status.scannedMappings(),
+		Scanned:     status.scannedMappings(), // a running worker will find their changes by itself
 	})
 	return lists.Map(found, exportVerified), err
 }

@@ -14,6 +14,7 @@ import (
 
 // CanSumEntries reports whether two consumed entries of a mapping may be merged if they have the same Redis key and name.
 func CanSumEntries(r *route.Route) bool {
+	// Merging needs one known row per entry. With HasPath, an entry has a row for each element of a JSON array.
 	if !r.Take || r.IsCustom() || r.HasPath {
 		return false
 	}

@@ -108,7 +108,9 @@ func (c *keyCase) writeCondition(start, end int) {
 		return
 	}
 
-	c.text.WriteString(" WHEN " + c.plan.parentsCondition(1, end-start) + " THEN ")
+	const keyWidth = 1
+	inList := c.plan.parentsCondition(keyWidth, end-start) // such as id IN (?, ?, ?)
+	c.text.WriteString(" WHEN " + inList + " THEN ")
 	for row := start; row < end; row++ {
 		c.bindKey(row)
 	}

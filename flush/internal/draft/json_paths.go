@@ -96,6 +96,7 @@ func (p *piece) addJSON(entryIndex int, raw json.RawMessage) {
 	}
 	var unquoted string
 	if err := json.Unmarshal(raw, &unquoted); err != nil {
+		// The value isn't a string.
 		p.add(entryIndex, string(raw))
 		return
 	}

@@ -10,6 +10,11 @@ import (
 
 // This file proposes three settings: "write" (whether to insert rows), "missing" (whether to delete rows) and
 // "changed" (where to find dirty keys). An empty choice leaves its setting out of the file.
+//
+// The proposals rely on two inputs:
+//
+//   - f.As is the --as flag. With "increments" or "queue", the mapping consumes its entries (f.As.takes).
+//   - key.found and key.missing count the sampled IDs that have a row in the table, and those that have none.
 
 // The values of the setting write.
 const (
@@ -22,10 +27,11 @@ const (
 // enabled only if the table is empty, each row is a combination such as a day and a URL, or there is nothing to
 // update.
 func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) choice[string] {
+	// Without key columns, there is no row to look up, and every entry is appended to the table.
 	if key.appends() && f.As.takes() {
 		return only(insert, evidence{isFromUser: true}, "inserts one row per entry")
 	}
-	if f.table == nil {
+	if tableExists := f.table != nil; !tableExists {
 		return choice[string]{}
 	}
 
@@ -35,6 +41,7 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	question := "should missing rows be inserted (" + describeMissingRows(key) + ")?"
 
 	if len(columns) == 0 {
+		// If only an ID is mapped and the table has more columns, the user may yet pick one for the entry's value.
 		valueAwaitsColumn := len(key.columns) == 1 && len(unmapped) > 0
 		if valueAwaitsColumn {
 			return choice[string]{}
@@ -61,6 +68,7 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 // offerUpsert returns the option that inserts missing rows.
 func offerUpsert(ctx context.Context, f facts, key rowKey) option[string] {
 	o := option[string]{value: upsert, when: "inserts missing rows; " + describeMissingRows(key)}
+	// A name such as views:{day}:{url} is evidence for inserting, because each new combination needs a new row.
 	o.isFromName = !key.hasOwnID(f.table) && key.isCombination()
 	// An empty table has no rows to update, so a user who chooses it is asking for inserts.
 	o.isFromUser = key.found == 0 && f.table.isEmpty(ctx)
@@ -88,7 +96,8 @@ func describeMissingRows(key rowKey) string {
 func offerUpdate(f facts, key rowKey, unmapped []tableColumn) option[string] {
 	o := option[string]{value: update, when: "only updates existing rows; values without a row are parked"}
 
-	// Rows are evidence if agreeing > byChance. Here, at least half of the sampled IDs must have a row.
+	// The stored rows support an option if agreeing > byChance. With these values, they do if some sampled IDs
+	// have a row, and found >= missing.
 	o.agreeing = key.found
 	o.byChance = max(0, key.missing-1)
 
@@ -127,17 +136,21 @@ func applicationInsertsRows(f facts, key rowKey, unmapped []tableColumn) bool {
 // proposeDeletes decides whether to delete a row when its field, member or element is removed from Redis. That is
 // enabled only for a copy where Redis clearly holds all the data.
 func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, write string) choice[string] {
-	if !f.hasRowPerElement() || f.As != Copy || f.isOneOfSeveral {
+	copiesElements := f.hasRowPerElement() && f.As == Copy
+	sharesRows := f.isOneOfSeveral // the sample was split into several mappings, one per column
+	if !copiesElements || sharesRows {
 		return choice[string]{}
 	}
-	if len(key.columns) == 1 && write != upsert {
+	onlyUpdatesByID := len(key.columns) == 1 && write != upsert
+	if onlyUpdatesByID {
 		return choice[string]{}
 	}
 
 	keeping := option[string]{value: "keep", when: "rows are kept when entries are removed from Redis"}
+	// Deleting requires upsert, and a key column for every placeholder in the patterns.
 	canDelete := write == upsert && len(key.ignoredParts(f.parts)) == 0
 	if !canDelete {
-		// listNotes warns the user about this.
+		// listNotes warns the user that removed entries keep their rows.
 		return only(keeping.value, evidence{isOnlyAnswer: true}, keeping.when)
 	}
 	if f.expires() {
@@ -154,7 +167,7 @@ func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, 
 func offerDelete(ctx context.Context, f facts, key rowKey, columns []column) option[string] {
 	o := option[string]{
 		value:    "delete",
-		evidence: evidence{isFromUser: true},
+		evidence: evidence{isFromUser: true}, // --as copy asks for rows that follow Redis
 		when:     "Redis holds every entry: a row is DELETED when its entry is removed or expires",
 	}
 
@@ -171,7 +184,9 @@ func offerDelete(ctx context.Context, f facts, key rowKey, columns []column) opt
 // proposeChangedSet looks for a set in which the application records changed IDs, such as dirty_users. It never
 // enables one without asking, because the worker would remove IDs from it.
 func proposeChangedSet(f facts, sets []sample.Key) choice[string] {
-	if f.As.takes() || len(f.keys.Parts) != 1 || f.names.isSet() {
+	hasOnePlaceholder := len(f.keys.Parts) == 1
+	hasRowPerFieldOrMember := f.names.isSet()
+	if f.As.takes() || !hasOnePlaceholder || hasRowPerFieldOrMember {
 		return choice[string]{}
 	}
 
@@ -200,6 +215,7 @@ func proposeChangedSet(f facts, sets []sample.Key) choice[string] {
 // or by ID (7).
 func mayListSampledKeys(f facts, set sample.Key) bool {
 	for _, redisKey := range f.redisKeys {
+		// The pattern has one placeholder, so parts[0] is the ID. set.Pairs contains the sampled members.
 		parts, _ := f.keys.Match(redisKey.Name)
 		if slices.Contains(set.Pairs, redisKey.Name) || slices.Contains(set.Pairs, parts[0]) {
 			return true

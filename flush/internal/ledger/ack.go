@@ -29,13 +29,16 @@ var (
 type Ack struct {
 	Digests  map[string][]Digest // by mapping name, for the keys whose marks are removed
 	Deferred map[string][]Mark   // the marks to defer, by destination sorted set
-	Commit   int64               // see Control.LastCommit; 0 if it is unknown
+	Commit   int64               // the number of the committed transaction, or 0 if it is unknown
 
 	// WaitingSince optionally gives a deferred key's mark a later time, in microseconds. All of the key's
 	// changes before that time have been flushed.
 	WaitingSince map[string]int64
 
-	readAt     int64    // when the marks were read, in microseconds by the Redis clock
+	// readAt is when the marks were read, in microseconds by the Redis clock. A mark that has changed since gets
+	// this time, which moves it behind older marks, so that a busy key can't starve the others.
+	readAt int64
+
 	markArgs   []string // the arguments for ack.lua, which addMark collects
 	cursorArgs []string // the arguments for advance.lua, which MoveCursor collects
 }
@@ -62,7 +65,8 @@ func (a *Ack) UnparkEntry(key, entry string) {
 // Park removes a mark and parks its key. If the cause names an entry, Park parks only that entry and leaves
 // the key's mark in place.
 func (a *Ack) Park(m Mark, cause Cause) {
-	// The new record replaces the one that is parked now. If that holds a delete, it must not be forgotten.
+	// Parking a key again overwrites its record in the dead-letter queue. If that record is for a delete that was
+	// never written, the new one must also say "delete", or a retry would treat the key as merely updated.
 	if m.HasParkedDelete {
 		cause.Version = asDeleteVersion(m.Version)
 	}

@@ -8,7 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// This file collects the entries against which the new fields of a take mapping are verified.
+// When a config change makes a take mapping read a new field, a misspelled name would lose the consumed values.
+// This file collects the entries against which such fields are checked. Entries "verify" a field if they show
+// whether its name is right. They "may lose a value" if they seem to hold it under another name.
 //
 // A queue is often empty when its worker starts. Whether the entries have the new fields then remains an open
 // question, kept in Reviewer.openEdits, until the consumer finds entries that answer it. The next review
@@ -80,11 +82,12 @@ func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Change) bool {
 func (rv *Reviewer) requestReview(r *route.Route, collected evidence) {
 	collected.awaitsReview = true
 	rv.evidence[r] = collected
-	rv.forgetReviewedState()
+	rv.forgetReviewedState() // otherwise, the review is skipped while the meanings and pauses are unchanged
 }
 
 // consumeEvidence returns the entries that the consumer has found, plus a sample from Redis if from is
-// searchRedis. Afterward, the consumer may request another review.
+// searchRedis. Afterward, the consumer may request another review. The evidence itself is kept, so that later
+// reviews see it too if this one pauses the mapping.
 func (rv *Reviewer) consumeEvidence(
 	ctx context.Context, r *route.Route, from entrySource,
 ) ([]sampledEntry, error) {

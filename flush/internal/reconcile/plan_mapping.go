@@ -42,6 +42,8 @@ func (p *planner) recordTableProblem(ctx context.Context, r *route.Route, table 
 		return
 	}
 
+	// The schema matches, but a missing privilege or a rule on the table could still reject every write. A plan
+	// doesn't check that for a mirror.
 	if !r.IsMirror {
 		table.Problem = p.Sink.CheckWrites(ctx, r)
 	}
@@ -82,7 +84,8 @@ func (p *planner) recordTakeProblem(ctx context.Context, table *TablePlan) error
 	case evictionRisk != nil:
 		table.Problem = evictionRisk
 	case migrated:
-		// A plan must also work before the migration, when this check would always fail.
+		// Check that this user can write to Lockkeeper's own tables. A plan must also work before the migration
+		// has created them, when this check would always fail.
 		if problem := p.Sink.Check(ctx); problem != nil {
 			table.Problem = problem
 		}
@@ -90,10 +93,12 @@ func (p *planner) recordTakeProblem(ctx context.Context, table *TablePlan) error
 	return nil
 }
 
-// hasOwnTables reports whether a migration has created Lockkeeper's own tables. It tries a read that names no
-// job, and takes any error other than a missing privilege to mean that they don't exist.
+// hasOwnTables reports whether a migration has created Lockkeeper's own tables. It tries to read one of them.
+// If access is denied, it assumes that they exist, so that the caller goes on to report the missing privilege.
+// Any other error is taken to mean that they don't.
 func (p *planner) hasOwnTables(ctx context.Context) bool {
-	_, err := p.Sink.ReadPositions(ctx, "")
+	const noJob = "" // only the error matters
+	_, err := p.Sink.ReadPositions(ctx, noJob)
 	if err != nil {
 		return p.Sink.Tables.LacksPrivilege(p.Sink.Code(err))
 	}

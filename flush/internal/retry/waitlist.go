@@ -16,7 +16,8 @@ type WaitList struct {
 	// byEntry finds the row that a consumed entry waits for, by the entry's ID.
 	byEntry map[int64]*waitingRow
 
-	// failed is the subset of rows whose write failed. Unlike a row that a transaction skipped, they may not exist yet.
+	// failed is the subset of rows whose write failed. That write may have been the row's insert, so an update
+	// that finds no row may have to wait for it.
 	failed map[*waitingRow]bool
 
 	// tables has the mappings whose conflicts may mean that the whole table is locked.
@@ -30,6 +31,7 @@ type WaitList struct {
 	// waiting rows together, so their individual delays are then ignored.
 	hasDeferredConstraint bool
 
+	// escalation says until when transactions respond to recent conflicts, for example by skipping locked rows.
 	escalation lockEscalation
 }
 
@@ -69,6 +71,8 @@ func (l *WaitList) findOrAdd(change *batch.Change) *waitingRow {
 func (l *WaitList) RecordCommitted(changes []batch.Change, now time.Time) {
 	for i := range changes {
 		change := &changes[i]
+		// TableResult is the result of a write to the application's table. Outcome also covers the changes that were
+		// never sent to that table, because they were stored as waiting, parked or dropped beforehand.
 		wasSkipped := change.TableResult == batch.Waiting
 		if wasSkipped {
 			l.recordSkipped(change, now)
@@ -84,6 +88,7 @@ func (l *WaitList) RecordCommitted(changes []batch.Change, now time.Time) {
 
 // recordSkipped counts a conflict for a change that a transaction skipped, because its row is locked or not inserted yet.
 func (l *WaitList) recordSkipped(change *batch.Change, now time.Time) {
+	// More conflicts are likely, so the next transactions also skip locked rows instead of failing on them.
 	l.escalation.skipLockedUntil = now.Add(conflictMemory)
 	row := l.countConflict(change, delayPerSkippedRow, now)
 	row.dependent = awaitsInsert(change)
@@ -91,7 +96,8 @@ func (l *WaitList) recordSkipped(change *batch.Change, now time.Time) {
 
 // recordWaiting handles a change that was skipped, or was stored as waiting without being tried.
 func (l *WaitList) recordWaiting(change *batch.Change) {
-	// If the entry waits for a parent, PostponeForParent has already enqueued it where order matters.
+	// Only consumed entries need to be kept in order, because a dirty key is read again for each attempt. If the entry
+	// waits for a parent, PostponeForParent has already enqueued it, unless its mapping ignores the order.
 	if change.IsConsumed() && !change.AwaitsParent() {
 		l.enqueue(change)
 	}
@@ -99,7 +105,7 @@ func (l *WaitList) recordWaiting(change *batch.Change) {
 
 // recordFinished handles a change that was written, unchanged, parked or dropped.
 func (l *WaitList) recordFinished(change *batch.Change) {
-	if change.IsForTable() {
+	if wasSentToTable := change.IsForTable(); wasSentToTable {
 		// A statement got through, so the table as a whole isn't locked.
 		delete(l.tables, change.Route)
 	}
@@ -139,7 +145,7 @@ func (l *WaitList) forgetChange(change *batch.Change) {
 	} else {
 		delete(l.rejected, change.ParkedName())
 	}
-	if change.IsForTable() {
+	if targetsRow := change.IsForTable(); targetsRow {
 		l.removeIfUnused(l.find(change))
 	}
 }

@@ -16,7 +16,7 @@ type Mapper struct {
 	// Fields lists the hash fields, stream fields or JSON paths to read, in three consecutive sections:
 	//
 	//  1. The field of each column in fieldColumns.
-	//  2. With Quoted, the same field names in quotes. This section ends at carriersStart.
+	//  2. If the serializer quotes strings (Quoted), the same names in quotes. This section ends at carriersStart.
 	//  3. The fields that are only read as carriers.
 	//
 	// For example, if a hash's columns read "name" and "data.sku" without Quoted, Fields is [name, data.sku, data].
@@ -45,7 +45,8 @@ type Mapper struct {
 	elements *Mapper // with Path, fills the columns that read the array's elements
 	keysOnly *Mapper // with OwnsEntries, builds only the primary keys
 
-	// hasReadCarrier is set once a column has been looked up in a carrier. WithoutClock shares the flag.
+	// hasReadCarrier is set once a column has been looked up in a carrier. Only the data shows whether "data.sku"
+	// is a field of its own or a path into the field "data". WithoutClock shares the flag.
 	hasReadCarrier *atomic.Bool
 }
 
@@ -68,6 +69,8 @@ func NewMapper(l Layout, primaryKey, columns []Column) (*Mapper, error) {
 		return m, nil
 	}
 
+	// The mapping deletes the rows of items that have left Redis. To tell which rows to keep, it needs the primary
+	// keys of the remaining items, even if their other columns are invalid.
 	m.keysOnly, err = build(l, primaryKey, nil)
 	return m, err
 }
@@ -105,8 +108,9 @@ func newMapper(l Layout, primaryKey, nonKey []Column) (*Mapper, error) {
 func (m *Mapper) setColumns(columns []resolvedColumn) {
 	m.columns = columns
 	for i, c := range columns {
-		m.quoting = c.Quoting // the same for all columns
-		if c.origin == fromName && m.ExactKey {
+		m.quoting = c.Quoting                 // the same for all columns
+		readsItemName := c.origin == fromName // such as a member, a list index or a stream entry ID
+		if readsItemName && m.ExactKey {
 			m.elementColumn = i
 		}
 	}
@@ -233,6 +237,7 @@ func (m *Mapper) Column(i int) *Column { return &m.resolved(i).Column }
 
 // resolved returns the i-th column from the mapper that fills it.
 func (m *Mapper) resolved(i int) *resolvedColumn {
+	// If the mapping expands an array, m and m.elements each fill some of the columns, using the same indexes.
 	if m.columns[i].isFilledByOther {
 		return &m.elements.columns[i]
 	}

@@ -54,7 +54,7 @@ type follower struct {
 	// These fields determine when scans are due.
 	subscribed   bool
 	gaplessSince time.Time // while subscribed: no notification has been missed since this time
-	pollsFrom    time.Time // while not subscribed: when to fall back to polling
+	pollsFrom    time.Time // while not subscribed: when to fall back to polling with scans
 	lastScans    map[*route.Route]followedScan
 	changed      chan struct{} // closed and replaced when a scan may have become due
 
@@ -149,7 +149,7 @@ func (f *follower) recordUnsubscribed(cause error, grace time.Duration) {
 
 	f.subscribed = false
 	f.state.Method = FollowsByScan
-	f.state.Unheard = ""
+	f.state.Unheard = "" // this warning about unreported changes applied to the lost subscription
 	f.recordGapLocked(cause.Error())
 	f.publishLocked()
 }

@@ -37,6 +37,7 @@ func (t *transaction) run(ctx context.Context, tx *sql.Tx) error {
 		return err
 	}
 
+	// The epoch is in the high bits, and the transaction's number in the low bits.
 	t.version = t.writer.Claim.Epoch()<<epochShift | t.number
 	if err := t.writeChanges(ctx); err != nil {
 		if !t.mayCommitDespite(err) {
@@ -47,7 +48,8 @@ func (t *transaction) run(ctx context.Context, tx *sql.Tx) error {
 	return t.writer.recordProgress(ctx, tx, t.changes)
 }
 
-// beginTurn gives the Writer the evidence from which it detects other writers of a single-writer database.
+// beginTurn records how long BEGIN took, and whether other connections have committed. SQLite allows one writer at
+// a time, so if these show that others want to write, the Writer leaves gaps between its transactions.
 func (t *transaction) beginTurn(ctx context.Context) error {
 	otherCommits, err := t.db.Tables.CountOtherCommits(ctx, t.tx)
 	if err != nil {
@@ -58,8 +60,9 @@ func (t *transaction) beginTurn(ctx context.Context) error {
 	return nil
 }
 
-// mayCommitDespite reports whether err only means that a trigger or row policy skipped a row of a single dirty key. A
-// consumed entry is parked as a whole, so it must not be committed in part.
+// mayCommitDespite reports whether err only means that a trigger or row policy skipped a row of a single dirty key.
+// Committing the key's other rows is safe, because Redis still has its value and the write can be repeated. A consumed
+// entry is parked as a whole, so it must not be committed in part.
 func (t *transaction) mayCommitDespite(err error) bool {
 	isSingleDirtyKey := len(t.changes) == 1 && !t.changes[0].IsConsumed()
 	return isSingleDirtyKey && errors.Is(err, dialect.ErrSkipped)
@@ -76,7 +79,10 @@ func (e rolledBack) Unwrap() error { return e.error }
 // may wait therefore comes first, while the transaction holds at most one of the application's rows.
 func (t *transaction) writeChanges(ctx context.Context) error {
 	limits := TxOptionsFrom(ctx).Limits
-	if !t.skipSavepoint {
+
+	// Fail now if a whole table is locked, before this transaction holds any rows. The fast path for a single table
+	// omits both this step and the savepoint.
+	if isFastPath := t.skipSavepoint; !isFastPath {
 		if err := t.reserveTables(ctx); err != nil {
 			return err
 		}
@@ -109,7 +115,7 @@ func (t *transaction) awaitFirstRow(ctx context.Context, maxWait time.Duration) 
 		return true, nil
 	}
 
-	tableRows := first.AppendCompared(nil)
+	tableRows := first.AppendCompared(nil) // AwaitRow locks the first of these that differs from its stored row
 	acquiredLock, err := t.db.Tables.AwaitRow(ctx, t.tx, first.Route.Table, tableRows, maxWait)
 	if err != nil {
 		return false, t.db.TableError(first.Route.Name, err)
@@ -119,12 +125,14 @@ func (t *transaction) awaitFirstRow(ctx context.Context, maxWait time.Duration) 
 	}
 
 	// There was no row to lock. A write of several rows must not wait, because it would hold some of them meanwhile.
+	// ReplacesSet means that the change replaces all the rows of a collection, such as a Redis set.
 	mayNeedSeveralRows := first.IsDelete || first.Route.ReplacesSet
 	return !mayNeedSeveralRows, nil
 }
 
 // writeFirstThenRest writes the first change with statements that may wait for a lock, and the rest without waiting.
 func (t *transaction) writeFirstThenRest(ctx context.Context, limits Limits) error {
+	// IsStarving means that locks have blocked this change repeatedly, which lets more of its statements wait.
 	locking := dialect.Locking{MayWait: true, IsStarving: limits.IsStarving}
 	if err := t.apply(ctx, t.changes[:1], locking); err != nil {
 		return err
@@ -147,6 +155,7 @@ var errTooSlow = errors.New("the transaction was aborted because it kept rows lo
 // writeWithoutWaiting writes changes with lock waits turned off. It returns errTooSlow if that exceeds limits.Deadline
 // for a reason other than a lock.
 func (t *transaction) writeWithoutWaiting(ctx context.Context, changes []batch.Change, limits Limits) error {
+	// SkipsBusy skips locked rows instead of failing on them. IsAlone selects the fast path for a single table.
 	locking := dialect.Locking{SkipsBusy: limits.SkipsBusy, IsAlone: t.skipSavepoint}
 	if limits.Deadline > 0 {
 		locking.MaxTime = limits.Deadline

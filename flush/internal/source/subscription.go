@@ -11,6 +11,7 @@ import (
 
 // This file defines what a listener can subscribe to, and decodes the resulting messages. Besides the mapped
 // keys, every subscription covers the probe key, which the listener writes to test it (see probe.go).
+// The probe key is also each Watch.Key, which selects the server: the primary that owns that Redis key.
 
 // The methods by which a server reports changes: keyspace notifications, or CLIENT TRACKING of key prefixes.
 const (

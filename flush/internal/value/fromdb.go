@@ -64,7 +64,7 @@ func (t Type) fromText(s string) (any, error) {
 		if len(s) == len(time.DateOnly) {
 			s += "T00:00"
 		}
-		return parseRFC3339(s, nil)
+		return parseRFC3339(s, nil) // with no calendar, a time without a zone is in UTC
 	case Decimal:
 		return t.toDecimal(s, roundNothing)
 	}
