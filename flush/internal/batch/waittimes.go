@@ -26,7 +26,7 @@ type readRound struct {
 }
 
 // unknownTime is the start of a round that hasn't happened, and thus the time of the entries that a first round defers.
-// It is less than every real time.
+// It is less than every real time, so it leaves a mark's time unchanged: that time only moves forward.
 const unknownTime = 0
 
 // AdvanceWaitTimes returns new mark times for the keys whose round ends with this batch. Call it once, after the write.
@@ -34,6 +34,7 @@ func (b *Batch) AdvanceWaitTimes() map[string]int64 {
 	markTimes := make(map[string]int64)
 	readAt := b.Control.ReadAt().UnixMicro()
 
+	// A page is the part of a collection, such as a hash, that this batch has read. The last page ends the round.
 	for i := range b.Pages {
 		page := &b.Pages[i]
 		key := page.StartMark.Key
@@ -43,6 +44,8 @@ func (b *Batch) AdvanceWaitTimes() map[string]int64 {
 		}
 	}
 
+	// A tail is the part of a stream that this batch has read. Once an entry is deferred, later batches may read past
+	// it. The round ends when they stop doing so, which can be before the end of the stream.
 	for i := range b.Tails {
 		tail := &b.Tails[i]
 		key := tail.Mark.Key
@@ -89,7 +92,8 @@ func (w *WaitTimes) EndRound(sawAllEntries bool) int64 {
 
 // endFullRound is EndRound for a round that has seen every entry.
 func (w *WaitTimes) endFullRound() int64 {
-	// If the lookup of surplus rows has to wait, the key is deferred as a whole, and its pending deletes are unknown.
+	// If the lookup of surplus rows has to wait, the key itself is deferred, under the entry name wholeKey. Its pending
+	// deletes are then unknown, and could be of any age.
 	_, hasUnknownDeletes := w.current.pendingSince[wholeKey]
 	if hasUnknownDeletes || !w.hasDeferred() {
 		w.reset()

@@ -15,6 +15,7 @@ import (
 // column, or whose parent table the user can't read.
 //
 // The write would take the same locks to check its foreign keys, but on MySQL it can't limit its wait for them.
+// MariaDB can, so p.references is empty there, and this file's SQL only runs on MySQL.
 func (s mysql) lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any) error {
 	// Waiting while holding another parent's lock could deadlock, so only the first foreign key may wait. The shuffle
 	// gives each one a chance to be first.
@@ -29,6 +30,7 @@ func (s mysql) lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]an
 
 		lockClause := " FOR SHARE NOWAIT"
 		if i == 0 {
+			// This clause waits, unless p.limits.lockWait is 0.
 			lockClause = s.lockClause(p, shareLock)
 		}
 		if err := s.lockReferencedRows(ctx, tx, p, ref, rows, lockClause); err != nil {
@@ -63,17 +65,20 @@ func (s mysql) lockReferencedRows(
 }
 
 // selectReferencedSQL returns a query for the given number of rows in a foreign key's parent table.
-func (s mysql) selectReferencedSQL(p *plan, ref reference, keys int) string {
+func (s mysql) selectReferencedSQL(p *plan, ref reference, keyCount int) string {
 	table := s.quoteEscaped(ref.parent)
 	if ref.schema != "" {
 		table = s.quoteEscaped(ref.schema) + "." + table
 	}
 	columns := lists.Map(ref.parentColumns, s.quoteEscaped)
+
+	// MySQL has no per-statement timeout for row locks, so the query limits its total execution time instead.
 	timeout := max(p.limits.lockWait, time.Second)
 
-	// The index hint avoids a table scan, which would lock other rows.
+	// The index hint avoids a table scan, which would lock other rows. The argument of waitSettings and the
+	// discarded statement prefix only matter on MariaDB.
 	_, hint := s.formatSettings(s.waitSettings(0), "INDEX(parent)", maxExecutionTime(timeout))
-	return "SELECT" + hint + " 1 FROM " + table + " AS parent WHERE " + anyKeyCondition(columns, keys)
+	return "SELECT" + hint + " 1 FROM " + table + " AS parent WHERE " + anyKeyCondition(columns, keyCount)
 }
 
 // parentKeys returns the distinct values that rows have for a foreign key, encoded for the driver.

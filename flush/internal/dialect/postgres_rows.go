@@ -88,6 +88,8 @@ func (s postgres) deleteSQL(p *plan, width, _ int, excludesVersion bool) string 
 	return text + s.whereParents(p, width, excludesVersion)
 }
 
+// deleteRows deletes the rows of the parents, except those that have excludedVersion. With noVersion, it deletes all
+// of their rows.
 func (s postgres) deleteRows(
 	ctx context.Context, tx *sql.Tx, p *plan, parents [][]any, excludedVersion int64,
 ) (count int64, err error) {

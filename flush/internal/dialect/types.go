@@ -50,9 +50,9 @@ const (
 // A sqlType is a column's type as the table declares it, such as decimal(10,2).
 type sqlType struct {
 	baseType
-	size       int // the first number in parentheses, or undeclaredSize
-	scale      int // the second number in parentheses, or 0
-	isUnsigned bool
+	size       int  // the first number in parentheses, or undeclaredSize
+	scale      int  // the second number in parentheses, or 0
+	isUnsigned bool // only on MySQL and MariaDB, which set it after parseType
 }
 
 // undeclaredSize is the size of a type without parentheses. It isn't 0, because that is a valid size: datetime(0).
@@ -127,7 +127,8 @@ func (t sqlType) hasRoomForDecimal(number string) bool {
 	return digits <= t.size-t.scale
 }
 
-// hasRoomForInteger checks a number against the type's bits. An unsigned type also rejects a sign or a fraction.
+// hasRoomForInteger checks a number against the type's bits. An unsigned type also rejects text that isn't an unsigned
+// integer, such as -1 or 1.5. A signed type only rejects an overflow.
 func (t sqlType) hasRoomForInteger(number string) bool {
 	if t.isUnsigned {
 		_, err := strconv.ParseUint(number, 10, t.capacity)

@@ -9,6 +9,9 @@ import (
 )
 
 // This file checks candidate row keys against the table's rows, to find out which are worth offering.
+//
+// A key column is "named" (facts.isNamed) if a name pairs it with its piece. That name comes either from Redis, as in
+// user:* for user_id, or from the user, as in the placeholder {user_id} (column.isNamedByUser).
 
 // lookUpKey returns the key with its counts of found and missing rows.
 //
@@ -37,7 +40,11 @@ func withRowCounts(ctx context.Context, f facts, key rowKey) rowKey {
 	key.missing = len(sampled) - len(found)
 	key.isUnchecked = !ok
 
-	if !f.As.takes() && key.found > equalByChance {
+	// Consumed values are deltas or queue entries, so only copied ones can be totals. A few rows could resemble them
+	// by coincidence.
+	copiesValues := !f.As.takes()
+	hasEnoughRows := key.found > equalByChance
+	if copiesValues && hasEnoughRows {
 		key.hasSimilarTotals = hasSimilarTotals(ctx, f, key)
 	}
 	return key
@@ -134,9 +141,12 @@ func canIdentifyNewRows(f facts, key rowKey) bool {
 		return false
 	}
 
+	// A new row gets its auto-increment ID from the database, not from Redis.
 	if f.table.isAutoIncrement(key.columns[0].name) {
 		return false
 	}
+
+	// Without a unique index, the entries need an identity of their own, as hash fields and set members have.
 	return f.table.isUnique(key.columns) || f.hasNamedEntries()
 }
 
@@ -165,6 +175,7 @@ func findKeysByValues(ctx context.Context, f facts) []rowKey {
 func listKeysForUnmatchedFields(f facts) []rowKey {
 	var unmatched []*piece
 	for _, field := range f.fields {
+		// f.fields can also contain pieces that have no field name, such as a whole value.
 		if field.isField() && len(closestTo(field.plainName(), f.table.columns)) == 0 {
 			unmatched = append(unmatched, field)
 		}

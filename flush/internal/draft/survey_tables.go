@@ -55,7 +55,7 @@ func likelyTableWords(pattern string) []string {
 	return slices.Concat(stems(pattern), stems(asActions))
 }
 
-// memberName matches the name of a JSON member.
+// memberName matches the name of a JSON member, including its quotes and colon. Name comparisons ignore those.
 var memberName = regexp.MustCompile(`"\w+":`)
 
 // firstFieldNames returns the names of a Redis key's first few fields, and of the first members in its JSON values.
@@ -75,7 +75,8 @@ func firstFieldNames(redisKey sample.Key) []string {
 func listTablesByRelevance(ctx context.Context, db *Database, patternWords []string) []string {
 	names, _ := db.listTables(ctx)
 	return lists.SortByRank(names, func(name string) []int {
-		return rank(hasAny(patternWords, stems(name)))
+		sharesWord := hasAny(patternWords, stems(name))
+		return rank(sharesWord)
 	})
 }
 

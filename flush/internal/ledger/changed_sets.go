@@ -17,6 +17,7 @@ import (
 //  2. Mark the key as dirty.
 //  3. Remove the key from the staging hash, unless a different token shows that it was staged again.
 //
+// A change is thus always in the set, in the staging hash or marked, so a crash between the steps can't lose it.
 // The staging hash is unrelated to the staged batches of take mappings.
 
 var (
@@ -92,8 +93,8 @@ func (l *Ledger) EachStagedChange(ctx context.Context, set string, visit func(ke
 }
 
 // FindInChangedSet reports for each key whether it is in a changed set or its staging hash. An application can list
-// a key in several forms, so members holds three consecutive candidates per key, starting with the key's full
-// name.
+// a key in several forms, so members holds three consecutive candidates per key, such as user:7, 7 and "7" (with the
+// quotes). The key's full name must come first, because the staging hash uses that form.
 func (l *Ledger) FindInChangedSet(ctx context.Context, set string, members []string) ([]bool, error) {
 	const membersPerKey = 3
 	scriptKeys := []string{l.stagingHash(set), set}
@@ -106,5 +107,6 @@ func (l *Ledger) stagingHash(set string) string {
 	if slot := l.redis.SlotOf(set); slot != source.OwnSlot {
 		return l.redis.KeyInSlot(uint16(slot), "lk-listed")
 	}
+	// The set is in the job's own slot, or Redis is a single server.
 	return l.keys.Listed
 }

@@ -45,6 +45,7 @@ type legacyJob struct {
 
 // wasTaken reports whether r reads Redis keys that the job used to consume.
 func (l legacyJob) wasTaken(r *route.Route) bool {
+	// A release 0.3 worker may already have noticed that take was removed, and paused the mapping for that reason.
 	if pause := l.pauses[r.Name]; pause.IsForRemovedTake() {
 		return true
 	}
@@ -95,9 +96,16 @@ func (l legacyJob) overlapsAnyMapping(pattern *rows.Pattern) bool {
 
 // hasStoppedOwningRows reports whether r had its table to itself, and now shares the rows with another mapping.
 func (l legacyJob) hasStoppedOwningRows(r *route.Route) bool {
-	sharesRowsNow := r.WouldOwnRows && !r.OwnsRows && r.Mapper.Type != rows.Stream
+	// A mapping owns its rows if they are deleted with their Redis key. The rows of a stream never are.
+	if r.Mapper.Type == rows.Stream {
+		return false
+	}
+
+	// WouldOwnRows is what OwnsRows would be if no other mapping inserted into the table.
+	sharesRowsNow := r.WouldOwnRows && !r.OwnsRows
 
 	// By default, a table's only mapping is named after it. A second mapping renames "player" to "player:1".
+	// SettingsHashes holds each former mapping's RowsHash by name, so an equal hash identifies r under its old name.
 	wasNamedAfterTable := l.stored.SettingsHashes[r.Table.Name] == r.RowsHash
 	isNamedAfterTable := r.Name == r.Table.Name
 	return sharesRowsNow && wasNamedAfterTable && !isNamedAfterTable

@@ -12,7 +12,7 @@ import (
 )
 
 // With scans or change capture, it is the worker that marks Redis keys as dirty, so the dirty set doesn't show
-// everything that is pending. A plan therefore walks the keyspace, and previews all keys of such a mapping.
+// everything that is pending. A plan therefore walks the keyspace, and previews all keys of most such mappings.
 
 // isWalked reports whether the plan finds a mapping's keys by walking the keyspace, rather than in the dirty set.
 func isWalked(r *route.Route) bool {
@@ -21,12 +21,15 @@ func isWalked(r *route.Route) bool {
 		return true
 	}
 
+	// Even without a scan interval, the worker looks for the keys of a take mapping, and for a key with a fixed name.
+	// IsSearched excludes the mappings for which it only reads the application's Changed set.
 	searchesWithoutScanSetting := r.IsPolled && r.IsSearched
 	if searchesWithoutScanSetting {
 		return true
 	}
 
-	// The plan of a mirror covers only its dirty keys, even if it has periodic scans.
+	// Periodic scans also call for a walk. The exception, which Engine.Plan documents, is a mirror: a mapping that
+	// replaces and deletes whole rows. Its plan covers only the keys that are already dirty.
 	return r.Scan > 0 && !r.IsMirror
 }
 
@@ -34,6 +37,9 @@ func isWalked(r *route.Route) bool {
 func (p *planner) planWalked(ctx context.Context) error {
 	all := p.Job.Routes
 	readers := all.Filter(isWalked).Readers()
+
+	// An unmatched key is attributed to the mapping with the longest matching prefix. Here, all mappings are
+	// candidates for that, and all get a count.
 	unmatched := route.NewUnmatchedKeys(all, all)
 	walkErr := p.walkKeys(ctx, readers, unmatched)
 
@@ -80,6 +86,7 @@ func hasPlaceholders(r *route.Route) bool { return !r.Mapper.Keys.IsFixed() }
 // tryCountUnmatched walks the keyspace only to count the keys that match no mapping. It ignores Redis errors,
 // because a job that needs no SCAN otherwise may lack the permission for it.
 func (p *planner) tryCountUnmatched(ctx context.Context, unmatched *route.UnmatchedKeys) error {
+	// The walk has no mappings to visit, so it needs no callback.
 	_ = p.Job.WalkKeysWith(ctx, nil, job.WalkOptions{Unmatched: unmatched}, nil)
 	return ctx.Err()
 }

@@ -31,6 +31,7 @@ type matchFunc func(p *rows.Pattern, key string) (parts []string, matches bool)
 // firstMatch returns the first route whose pattern matches key, with the key's parts, or nil.
 func (all Routes) firstMatch(key string, match matchFunc) (*Route, []string) {
 	for _, r := range all {
+		// A broad pattern such as {type}:{id} must not match Lockkeeper's own Redis keys.
 		if r.excludesOwnKey(key) {
 			continue
 		}
@@ -78,7 +79,8 @@ func (all Routes) Readers() (readers Routes) {
 	return readers
 }
 
-// Scanned returns the reader of each family whose Redis keys the worker scans or polls for changes.
+// Scanned returns the reader of each family whose Redis keys the worker scans or polls for changes. A route is polled
+// if it has no scan interval, but needs scans anyway because of change capture, Take, a Changed set or a fixed key.
 func (all Routes) Scanned() Routes {
 	scanned := all.Filter(func(r *Route) bool { return r.Scan > 0 || r.IsPolled })
 	return scanned.Readers()
@@ -94,14 +96,14 @@ func (all Routes) OnlyTake() bool {
 	return lists.Every(all, func(r *Route) bool { return r.Take })
 }
 
-// Polls reports whether the worker has to look for the changes of one of the routes itself. Only the active
-// worker then knows which changes are pending.
+// Polls reports whether any route has Take or is polled (see Scanned). The dirty set then doesn't show all pending
+// changes, so only the active worker knows them.
 func (all Routes) Polls() bool {
 	return slices.ContainsFunc(all, func(r *Route) bool { return r.Take || r.IsPolled })
 }
 
-// ArePlainMirrors reports whether all mappings own their rows and read values verbatim. Every release
-// supports such mappings.
+// ArePlainMirrors reports whether all mappings own their rows (deleting a Redis key deletes them), and read values
+// verbatim (without removing a serializer's quotes). Every release supports such mappings.
 func (all Routes) ArePlainMirrors() bool {
 	return lists.Every(all, func(r *Route) bool { return r.OwnsRows && r.Verbatim })
 }

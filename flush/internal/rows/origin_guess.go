@@ -14,7 +14,8 @@ import (
 // the value, because no other column is left to do so. If the user may have meant something else, it returns an error.
 func (l *Layout) guessValueColumn(columns []Column, keyWidth int) (int, error) {
 	// With an exact key, resolveInValue decides. If the value has fields or parts, columns read those by name.
-	if l.ExactKey || l.hasFields() || l.Value != nil {
+	valueHasParts := l.Value != nil // a pattern such as "{count}|{price}" splits it
+	if l.ExactKey || l.hasFields() || valueHasParts {
 		return noColumn, nil
 	}
 	if slices.ContainsFunc(columns, l.namesValue) {
@@ -71,7 +72,8 @@ func (l *Layout) findValueCandidates(columns []Column, keyWidth int) (withoutDef
 	return withoutDefault, withDefault
 }
 
-// partsWithoutColumn returns the parts of the key and name patterns that no column names.
+// partsWithoutColumn returns the parts that no column reads, from the patterns for the Redis key and for the name of
+// a hash field or member.
 func (l *Layout) partsWithoutColumn(columns []Column) []string {
 	var named []string
 	for _, c := range columns {

@@ -12,6 +12,9 @@ import (
 
 // A walk returns only the keys that exist. To detect deletions, a scan also goes through the stored digests, and checks
 // which of their keys are missing.
+//
+// Many missing keys can mean that Redis has lost data, so Route.DeletableShare limits the fraction of a mapping's keys
+// whose rows one scan may delete. At 0, scans never delete rows. A scan that exceeds the limit deletes none.
 
 // goneKeys lists the Redis keys for which a mapping still has a digest, although they no longer exist or no longer
 // belong to it.
@@ -22,7 +25,7 @@ type goneKeys struct {
 	foreign  []string // belong to another mapping or to none, since the mappings were edited
 }
 
-// deletesRows reports whether recording the keys would delete more rows of the mapping.
+// deletesRows reports whether recordGone would mark any newly vanished keys, so that the worker deletes their rows.
 func (g *goneKeys) deletesRows(r *route.Route) bool {
 	return r.DeletableShare() > 0 && len(g.vanished) > 0
 }
@@ -144,12 +147,14 @@ func (s *mappingScan) requireNoDeletes(gone goneKeys) error {
 // recordGone marks missing keys as deleted if the mapping allows deletes. Otherwise, it only removes their digests.
 func (s *mappingScan) recordGone(ctx context.Context, gone goneKeys) error {
 	if gone.deletesRows(s.route) {
+		// This fails if two Redis keys can map to the same row, since the other key may still need it.
 		if err := s.CheckDeletes(ctx, s.route); err != nil {
 			return err
 		}
 	}
 
-	// In place of a real digest, SumForget removes the stored one, and SumGone marks the key as deleted.
+	// In place of a real digest, SumForget removes the stored one, and SumGone marks the key as deleted. The keys
+	// in gone.deleting are sent again, because that removes their digests once the worker has deleted their rows.
 	missingSum := ledger.SumForget
 	if s.route.DeletableShare() > 0 {
 		missingSum = ledger.SumGone

@@ -22,7 +22,7 @@ type Sizer struct {
 }
 
 const (
-	// maxLockTime is the longest acceptable transaction. The sizer aims for half of it.
+	// maxLockTime is the longest acceptable duration of a transaction, not counting its fixed cost. See ceiling.
 	maxLockTime = 200 * time.Millisecond
 
 	// FirstRows is the size of a mapping's first transaction. It is small because triggers can be arbitrarily slow.

@@ -16,7 +16,7 @@ const (
 	walkStepBytes = 512 << 10
 )
 
-// scanCluster scans all primaries.
+// scanCluster scans all primaries that the Redis client lists, and passes the keys that match glob to w.
 func (r *Redis) scanCluster(ctx context.Context, glob string, w *walker) error {
 	conn, err := r.clusterConn()
 	if err != nil {
@@ -34,7 +34,10 @@ func (r *Redis) scanCluster(ctx context.Context, glob string, w *walker) error {
 	return nil
 }
 
-// scanServer scans the cluster node that routingKeys lead to, or the only server if routingKeys is nil.
+// scanServer scans one server with walk.lua, and passes the keys that it finds to w.
+//
+// Without a cluster, routingKeys is nil. On a cluster, it holds a Redis key that directs the script to a node that
+// scanCluster misses: clients don't list a node that is still importing its first hash slot.
 func (r *Redis) scanServer(
 	ctx context.Context, routingKeys []string, patterns []*rows.Pattern, w *walker,
 ) error {
@@ -114,7 +117,8 @@ func (r *Redis) runScanStep(
 	}, nil
 }
 
-// estimateProgress returns the fraction of the server's hash table that has been scanned.
+// estimateProgress returns roughly which fraction of a scan is done. examined is a sum of COUNT hints, not an exact
+// number of keys, so the result is capped at 1.
 func estimateProgress(cursor string, examined, totalKeys int64) float64 {
 	if cursor == "0" {
 		return 1
