@@ -12,8 +12,8 @@ import (
 )
 
 // A table row is surplus if its entry has left Redis. For example, if the set "tags:7" holds a and b, the row (7, c) is
-// surplus. Reading the Redis key yields its Contents, a RowFinder compares them with the table, and AddDeletes adds a
-// delete to the batch for each row that is left over.
+// surplus. Reading the Redis key yields its Contents: the primary keys (7, a) and (7, b). A RowFinder compares them
+// with the table, and AddDeletes adds a delete to the batch for each row that is left over.
 
 // A RowFinder queries the tables of mappings with Route.DeletesEntries.
 type RowFinder interface {
@@ -141,7 +141,7 @@ func (b *Batch) invalidateDigest(c *Contents) {
 }
 
 // startOfMapping returns the index in b.Changes at which a mapping's changes start, or would start if it had any.
-// Changes are ordered by the rank of their mapping, except that consumed entries come last.
+// Changes are in the order of the job's mappings (Route.Rank), except that consumed entries come last.
 func (b *Batch) startOfMapping(r *route.Route) int {
 	for i := range b.Changes {
 		change := &b.Changes[i]
@@ -187,6 +187,7 @@ func eachBatch(ctx context.Context, j *job.Job, redisKeys []string, visit func(*
 				return err
 			}
 
+			// Record only how far each key was read. No items were written or parked.
 			pager.Advance(b.Pages, nil, nil)
 			finished := slices.DeleteFunc(b.Keys(), pager.hasMorePages)
 			unread.DropMarks(finished)

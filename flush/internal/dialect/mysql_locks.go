@@ -61,6 +61,8 @@ func (s mysql) reserveTable(ctx context.Context, tx *sql.Tx, quotedName string) 
 // reserveTableSQL returns a query that takes the metadata lock, but reads and locks no rows.
 func (s mysql) reserveTableSQL(quotedName string) string {
 	const minWait = 50 * time.Millisecond
+	// MariaDB takes its timeouts in the prefix. MySQL takes them in the hint, and gives up after minWait instead of
+	// the full second of its shortest lock timeout.
 	prefix, hint := s.formatSettings(s.waitSettings(0), maxExecutionTime(minWait))
 	text := prefix + "SELECT" + hint + " 1 FROM " + quotedName + " LIMIT 0"
 	if s.writesWait() {

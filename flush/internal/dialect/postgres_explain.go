@@ -8,7 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// explainRejection names the column whose sum has overflowed, which the server's error doesn't do.
+// explainRejection names the column that overflowed when a delta was added to it, which the server's error doesn't do.
 func (postgres) explainRejection(
 	_ context.Context, _ Queryer, p *plan, rows [][]any, _ error, code string,
 ) (column, reason string) {
@@ -31,7 +31,7 @@ func (postgres) findRejectedColumn(
 	}
 
 	for i, c := range p.columns {
-		if p.codecs[i].column == nil {
+		if p.codecs[i].column == nil { // the table has no such column
 			continue
 		}
 		// A delta needn't fit the column, as long as the sum does.

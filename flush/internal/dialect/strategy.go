@@ -70,9 +70,11 @@ func (p *plan) joinSchemaProblems() error {
 
 // toleratesDuplicateInserts reports whether inserting an existing row causes a key conflict, and has no other effect.
 func (p *plan) toleratesDuplicateInserts() bool {
+	// keyIndexColumns is the part of the key that a unique index covers, so equal lengths mean the whole key.
+	conflictsOnKey := len(p.keyIndexColumns()) == len(p.table.Key)
+
 	// The database builds the new row before it detects the conflict. By then, it may have generated an ID, checked
 	// NOT NULL constraints and fired triggers.
-	conflictsOnKey := len(p.keyIndexColumns()) == len(p.table.Key)
 	wastesIDs := slices.ContainsFunc(p.unmappedColumns(), p.isAutoIncrement)
 	violatesNotNull := len(p.unmappedRequiredColumns()) > 0
 	return conflictsOnKey && !wastesIDs && !violatesNotNull && !p.hasTriggers()

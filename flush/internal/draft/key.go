@@ -10,6 +10,11 @@ import (
 
 // This file proposes a mapping's key: the columns that identify an entry's row. key_search.go lists the candidates,
 // key_rank.go orders them, and key_evidence.go collects the evidence for each.
+//
+// Most functions take the facts: the flags of init, the sample from Redis, and the target table.
+//
+// Some keys need a type column. In a polymorphic association, owner_id alone doesn't identify a row, because
+// owner_type says whether the owner 7 is a post or a comment.
 
 // The limits of the search for a key.
 const (
@@ -43,6 +48,7 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 
 	question := fmt.Sprintf("which columns of table %s identify the row for %s?",
 		quote(f.table.name), quote(f.entries[0].describe()))
+	// differsInNames says that the options name different columns, so the wrong pick would misplace values.
 	return choice[rowKey]{options: options, question: question, differsInNames: true}
 }
 
@@ -51,6 +57,8 @@ func proposeKey(ctx context.Context, f facts) choice[rowKey] {
 func findPlausibleKeys(ctx context.Context, f facts, ranker keyRanker) []rowKey {
 	candidates := lists.SortByRank(listKeys(f), ranker.rank)
 	candidates = lists.Head(candidates, maxLookups)
+
+	// For each key that lacks its type column, also try versions that include it.
 	candidates = addOwnerTypes(ctx, f, candidates)
 
 	var plausible []rowKey
@@ -71,7 +79,8 @@ func offerUnambiguousKeys(ctx context.Context, f facts, keys []rowKey) ([]option
 	for _, key := range keys {
 		support := collectKeyEvidence(ctx, f, key, keys)
 		if ambiguity := explainAmbiguity(ctx, f, key); ambiguity != "" {
-			// The user's request can still be met by an earlier option, or with a column such as owner_type.
+			// An ambiguous key is normally just skipped. If the user asked for it, fail, unless an earlier option
+			// already meets the request or adding the type column may do so.
 			if support.isFromUser && !hasUsersKey && !lacksTypeColumn(f, key) {
 				return nil, fmt.Errorf("the key columns must identify one row, but %s", ambiguity)
 			}
@@ -90,7 +99,7 @@ func offerKey(f facts, key rowKey, support evidence) option[rowKey] {
 	return option[rowKey]{value: key, evidence: support, when: key.describe(f.parts)}
 }
 
-// lacksTypeColumn reports whether the table has a column such as owner_type that could complete the key.
+// lacksTypeColumn reports whether the key has a column such as owner_id, but omits the table's owner_type.
 func lacksTypeColumn(f facts, key rowKey) bool { return findTypeColumn(f.table, key) != "" }
 
 // hasClueForFirstKey reports whether the first of the sorted options outranks all others, and nothing
@@ -112,15 +121,16 @@ func mayHaveOtherOwner(ctx context.Context, f facts, key rowKey) bool {
 // acceptOnlyUniqueKey handles an empty table, which has no rows to provide evidence. If only one option is a
 // sensible way to fill a unique index, it marks that option as the only answer.
 func acceptOnlyUniqueKey(ctx context.Context, f facts, options []option[rowKey]) {
-	// For a queue, inserting every entry makes sense too.
+	// For a list or stream with --as queue, inserting every entry makes sense too, so no key is the only answer.
 	if f.queuesEvents() {
 		return
 	}
 
 	var sensible []*option[rowKey]
 	for i, o := range options {
-		mayBeSurrogate := o.value.hasOwnID(f.table) && len(options) > 1
-		if fillsIndexExactly(f, o.value) && !mayBeSurrogate {
+		// If the ID from Redis also fits another key, don't assume that it is the table's own ID.
+		guessesOwnID := o.value.hasOwnID(f.table) && len(options) > 1
+		if fillsIndexExactly(f, o.value) && !guessesOwnID {
 			sensible = append(sensible, &options[i])
 		}
 	}
@@ -134,7 +144,7 @@ func acceptOnlyUniqueKey(ctx context.Context, f facts, options []option[rowKey])
 		return
 	}
 	answer.isOnlyAnswer = true
-	answer.doubt = ""
+	answer.doubt = "" // a doubt would keep the option from being enabled
 }
 
 // fillsIndexExactly reports whether the key fills a unique index from Redis, with no column or part left over.
@@ -174,7 +184,7 @@ func offerKeysByValues(ctx context.Context, f facts) []option[rowKey] {
 // offerNewRows adds the option of inserting every queue entry.
 func offerNewRows(f facts, options []option[rowKey]) []option[rowKey] {
 	// --as queue counts as asking for this option, unless a key is plausible too, or the members look like
-	// 7:42 and so may identify a row by two IDs.
+	// 7:42 and so may identify a row by two IDs. f.names is the pattern of the member or field names.
 	mayBePairOfIDs := f.names.countParts() > 1 && !f.names.isNamedByUser
 	isImpliedByFlag := len(options) == 0 && !mayBePairOfIDs
 	options = append(options, option[rowKey]{
@@ -182,10 +192,11 @@ func offerNewRows(f facts, options []option[rowKey]) []option[rowKey] {
 		when:     "insert each entry as a new row",
 	})
 
-	// An event's own "id", unlike its "post_id", is seldom the ID of a row. If the likeliest key assumes that
-	// it is, reverse the order so that inserting comes first.
+	// The entries of a list or stream are usually events, whose "id", unlike their "post_id", is seldom the ID of a
+	// row. If the likeliest key assumes that it is, reverse the order so that inserting comes first.
 	likeliest := options[0].value
-	if f.isSequence() && likeliest.hasOwnID(f.table) && !isReference(likeliest.columns[0].from.name) {
+	usesEventIDAsRowID := f.isSequence() && likeliest.hasOwnID(f.table) && !isReference(likeliest.columns[0].from.name)
+	if usesEventIDAsRowID {
 		slices.Reverse(options)
 	}
 	return options

@@ -35,7 +35,7 @@ func Survey(ctx context.Context, conn lockkeeper.Conn, o Options, db *Database) 
 		return "", err
 	}
 
-	// Report an unusable database now, because guessTable ignores errors.
+	// Report an unusable database now, because guessTable ignores errors. A nil db just has no tables.
 	if _, err := db.listTables(ctx); err != nil {
 		return "", err
 	}
@@ -105,6 +105,7 @@ func isWholeSegmentID(segment string, t *table) bool {
 	if !strings.Contains(segment, sample.Wildcard) || strings.ContainsAny(segment, `{}"`) {
 		return false
 	}
+	// Look for a text column that shares a word with the segment. stems splits a name into singular words.
 	return slices.ContainsFunc(t.columns, func(c tableColumn) bool {
 		return c.Type.Kind == value.Text && hasAny(stems(segment), stems(c.Name))
 	})

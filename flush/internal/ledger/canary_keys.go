@@ -11,15 +11,20 @@ import (
 // On a cluster, one primary can lose its data while the others keep theirs. To detect that, a job writes a
 // small canary key to every hash slot (canary_setup.go). A missing canary key counts as data loss
 // (lost_slots.go), unless Redis merely evicted it (evicted_canaries.go).
+//
+// A primary can be emptied even while the keys are being written, so that takes two steps. The job creates the missing
+// keys as unconfirmed, and then confirms them if they all still exist. It records the confirmation by storing a new
+// random token in the control hash. Accepting a loss clears the token, so both steps run again.
 
 var canaryScript = loadScript("canary_key")
 
-// The values of a canary key.
+// The states of a canary key. Only canaryUnconfirmed and canaryKept are stored in Redis.
 const (
 	// canaryMissing stands for a key that doesn't exist.
 	canaryMissing = ""
 
-	// canaryUnconfirmed is stored while the key is new, or after its slot has lost data.
+	// canaryUnconfirmed is stored in a key that is new, or was recreated after a loss. Its slot doesn't count as
+	// intact yet.
 	canaryUnconfirmed = "lost"
 
 	// canaryKept is stored once the key is confirmed. Its slot counts as intact.
@@ -57,8 +62,8 @@ func (c canary) isMissing() bool { return c.value == canaryMissing }
 // which is different each time the keys are confirmed.
 func (c Control) HasCanaries() bool { return c.fields[fieldCanaries] != "" }
 
-// resetCanaries clears the token, so that the worker creates and confirms all canary keys again. The existing
-// keys stay in Redis.
+// resetCanaries clears the token in this snapshot of the control hash. Once the snapshot is saved, the worker
+// creates and confirms the canary keys again. The existing keys stay in Redis.
 func (c Control) resetCanaries() { c.fields[fieldCanaries] = "" }
 
 // hasSameCanaries reports whether no loss was accepted, and no keys were confirmed, since seen was read.
@@ -81,6 +86,7 @@ func allCanarySlots() []uint16 { return SpreadSlots(0, script.Slots) }
 // HasEmptiedPrimary reports whether a primary has lost its data. It reads only a sample of the canary keys:
 // those that were written first.
 func (l *Ledger) HasEmptiedPrimary(ctx context.Context, c Control) (bool, error) {
+	// An emptied primary loses all its canary keys, so the sample only has to include one of its slots.
 	found, err := l.readCanaries(ctx, c, SpreadSlots(0, primarySampleSize))
 	if err != nil {
 		return false, err
@@ -120,7 +126,7 @@ func (l *Ledger) canaryKey(slot uint16) string { return l.redis.KeyInSlot(slot, 
 func parseCanaries(slots []uint16, replies []any) []canary {
 	canaries := make([]canary, len(replies))
 	for i, reply := range replies {
-		value, _ := reply.(string)
+		value, _ := reply.(string) // a nil reply becomes canaryMissing
 		canaries[i] = canary{slot: slots[i], value: value}
 	}
 	return canaries

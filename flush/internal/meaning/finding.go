@@ -12,6 +12,9 @@ import (
 // This file looks for an edit's new fields in a sample of entries. A missing field proves little, because it may
 // be optional. Its name is considered wrong if the entries have the value under another name: a field that the
 // edit has removed, or one with a similar spelling.
+//
+// Each new field is passed as a rows.Fallback, which holds the field's name, its column, and the value that the column
+// gets if the field is missing. A column reads the field with its own name, unless its "field" setting names another.
 
 // A sampledEntry is an entry from Redis, converted to a row.
 type sampledEntry struct {
@@ -108,11 +111,14 @@ func (e edit) findIntendedName(r *route.Route, f rows.Fallback, entries []sample
 		return findUnmapped(entries, func(name string) bool { return isClearTypo(f.Field, name) })
 	}
 
-	onlyAddsColumns := e.hadFields && !e.removesFields()
+	isExistingMapping := e.hadFields
+	onlyAddsColumns := isExistingMapping && !e.removesFields()
 	if onlyAddsColumns && !hasFieldSetting {
 		// Nothing was renamed, and there is no setting to misspell.
 		return ""
 	}
+
+	// Look for a name other than the configured one: the column's own name, or a similar spelling.
 	return findUnmapped(entries, func(name string) bool {
 		if name == f.Field {
 			return false
@@ -121,8 +127,8 @@ func (e edit) findIntendedName(r *route.Route, f rows.Fallback, entries []sample
 	})
 }
 
-// isClearTypo reports whether field is a misspelling of name that doesn't contain it. A hash often holds a
-// total, such as likes, next to its delta, such as _likes, and that is no typo.
+// isClearTypo reports whether field is a misspelling of name, and not just name with a prefix or suffix. A hash
+// often holds a total, such as likes, next to its delta, such as _likes, and that is no typo.
 func isClearTypo(field, name string) bool {
 	return IsMisspelt(field, name) && !strings.Contains(field, name)
 }

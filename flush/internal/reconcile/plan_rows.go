@@ -14,8 +14,8 @@ import (
 // planChanges compares each change with its stored rows, and counts what a pass would do with it, such as an
 // insert or an update.
 func (p *planner) planChanges(ctx context.Context, changes []batch.Change) error {
-	for r, run := range batch.ByRoute(changes) {
-		if err := p.planMappingChanges(ctx, r, run); err != nil {
+	for r, mappingChanges := range batch.ByRoute(changes) {
+		if err := p.planMappingChanges(ctx, r, mappingChanges); err != nil {
 			return err
 		}
 	}
@@ -28,6 +28,10 @@ func (p *planner) planMappingChanges(ctx context.Context, r *route.Route, change
 	if r.Take {
 		table.countTaken(changes)
 	}
+
+	// table.Problem says why the mapping can't be written now. Any problem blocks the mapping, except a missing table
+	// that a migration would create. In that case, and for a mirror with any problem, the changes are still counted
+	// below, as if the table were empty.
 	if table.isBlocked() && !r.IsMirror {
 		return nil
 	}
@@ -81,7 +85,8 @@ func (p *planner) planAsIfTableEmpty(changes []batch.Change) {
 func (p *planner) parkAmbiguous(
 	ctx context.Context, r *route.Route, changes []batch.Change,
 ) ([]batch.Change, error) {
-	// Only an update that looks up its row can match several.
+	// Only an update that looks up its row can match several. That rules out mirrors, insert-only mappings, and
+	// mappings with no columns to update besides the primary key.
 	updatesByLookup := !r.IsMirror && r.Table.Write != dialect.Insert && len(r.Table.Columns) > 0
 	if !updatesByLookup {
 		return changes, nil
@@ -108,6 +113,7 @@ func (p *planner) parkAmbiguous(
 func (p *planner) planChange(change *batch.Change, stored [][]any) {
 	switch {
 	case change.Route.IsCustom():
+		// The effect of custom SQL is unknown, so the plan only counts how often it would run.
 		p.tableOf(change).Run++
 		p.addExample(change, "run", stored)
 	case change.IsDelete:

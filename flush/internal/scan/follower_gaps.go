@@ -9,6 +9,13 @@ import (
 
 // Only a scan that begins after notifications have resumed can close a gap. For example, if the subscription is lost at
 // 10:00 and restored at 10:02, a scan that began at 10:01 may have read a key just before it changed unnoticed.
+//
+// While notifications are arriving, a mapping is scanned for three reasons:
+//
+//   - To close a gap.
+//   - To handle deletes that the follower has held back. If too many keys disappear, Redis may have lost them, so the
+//     follower leaves their rows for the next scan to decide on.
+//   - As a routine repair, which finds changes that were missed without a known gap.
 
 // A followedScan is the last complete scan of a mapping with Follow.
 type followedScan struct {
@@ -89,6 +96,7 @@ func (f *follower) nextScan(r *route.Route, nextPoll time.Time) time.Time {
 	last := f.lastScans[r]
 	switch {
 	case !f.subscribed:
+		// Fall back to polling, but not before the grace period for subscribing ends at pollsFrom.
 		return later(nextPoll, f.pollsFrom)
 
 	case f.leavesGapOpenLocked(last):
@@ -96,7 +104,8 @@ func (f *follower) nextScan(r *route.Route, nextPoll time.Time) time.Time {
 		return later(f.gaplessSince, last.ended.Add(last.cost))
 
 	case last.missedDeletes():
-		// Rows are waiting to be deleted, so scan ahead of the routine repair if possible.
+		// Rows are waiting to be deleted, so scan ahead of the routine repair if possible. Each scan may delete a share of
+		// the rows, so minDeletesScan keeps a rapid series of these scans from emptying the table.
 		sleep := min(last.limitLoad(minDeletesScan), last.repairPeriod(r))
 		return later(last.heldBackAt, last.ended.Add(sleep))
 

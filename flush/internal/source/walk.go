@@ -103,6 +103,7 @@ func (r *Redis) walkCluster(ctx context.Context, patterns []*rows.Pattern, w *wa
 		return err
 	}
 
+	// Each importing node is represented by a key name that routes requests to it.
 	importers, err := r.findImporters(ctx, before)
 	if err != nil {
 		return err

@@ -113,7 +113,7 @@ func hasAnyPrefix(s string, prefixes ...string) bool {
 }
 
 func hintDate(s string, r Rules) string {
-	if isCompactDate(s) {
+	if isCompactDate(s) { // no dashes, as in 20261225
 		return hintCompact
 	}
 	if _, err := parseRFC3339(s, nil); err == nil {
