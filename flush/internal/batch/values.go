@@ -10,6 +10,9 @@ import (
 
 // A dirty key becomes changes in two steps. ParseKey converts the placeholders in its name, such as 7 in "player:7",
 // and AddValue converts its value. Either step parks what it can't convert.
+//
+// If the name identifies the rows, the converted placeholders are the leading values of their primary key. They pass
+// from the first step to the second in DirtyKey.Parent.
 
 // ParseKey converts the placeholder values in a Redis key's name. If one is invalid, it parks the key and returns false.
 func (b *Batch) ParseKey(r *route.Route, mark ledger.Mark, placeholders []string) (key DirtyKey, ok bool) {
@@ -27,6 +30,7 @@ func (b *Batch) ParseKey(r *route.Route, mark ledger.Mark, placeholders []string
 }
 
 // checkOwnerKeys validates the placeholder values for each mapping that uses them to find rows to delete.
+// They form the owner key: the primary key prefix that all rows of the Redis key share.
 func checkOwnerKeys(r *route.Route, placeholders []string) *rows.BadValue {
 	for _, member := range r.Family {
 		if !member.DeletesEntries {
@@ -39,7 +43,8 @@ func checkOwnerKeys(r *route.Route, placeholders []string) *rows.BadValue {
 	return nil
 }
 
-// addValues builds changes for the first len(values) keys, and leaves the rest for the next batch.
+// addValues builds changes for the first len(values) keys. There are fewer values than keys if the read reached its
+// byte limit, and the remaining keys are then left for the next batch.
 func (b *Batch) addValues(r *route.Route, keys []DirtyKey, values []rows.Value) {
 	hasDigests := r.HasDigests(b.Control)
 	b.Changes = slices.Grow(b.Changes, len(values))
@@ -54,7 +59,7 @@ func (b *Batch) addValues(r *route.Route, keys []DirtyKey, values []rows.Value) 
 
 // AddValue builds the changes for one Redis key, or parks or skips the key.
 func (b *Batch) AddValue(r *route.Route, key DirtyKey, v *rows.Value) {
-	isStream := v.Tail != nil
+	isStream := v.Tail != nil // a stream's tail is its entries after the last flushed one
 	hasMappedType := v.Type == r.Mapper.Type
 	switch {
 	case isStream:
@@ -64,7 +69,6 @@ func (b *Batch) AddValue(r *route.Route, key DirtyKey, v *rows.Value) {
 	case hasMappedType:
 		b.addWholeValue(r, key, v)
 	case v.Exists():
-		// A Redis key of the wrong type has no entries, so it doesn't block deletes.
 		b.parkKey(r, key.Mark, r.Mapper.RefuseType(v.Type))
 	default:
 		b.addMissingKey(r, key)
@@ -96,7 +100,8 @@ func (b *Batch) addWholeValue(r *route.Route, key DirtyKey, v *rows.Value) {
 	change.Cells = newCells(r)
 	bad = convertItem(&change, &item, key.Parent)
 	if bad == nil && r.DeletesEntries {
-		// Treat the value as a single page, so that any stored rows that it does not yield are found to be surplus.
+		// One item can yield several rows, such as one per element of a JSON array. Record them, so that AddDeletes
+		// can delete the key's other rows. addContents expects a key that was read in pages, so this one has one page.
 		onlyPage := appendPage(nil, r, []rows.Item{item})
 		b.addContents(r, key.Mark, onlyPage)
 	}
@@ -125,7 +130,7 @@ func (b *Batch) addMissingKey(r *route.Route, key DirtyKey) {
 	}
 }
 
-// parkKey parks a whole Redis key because of its name or its type.
+// parkKey parks a whole Redis key because of its name or its type. It is unparked once it is removed from Redis.
 func (b *Batch) parkKey(r *route.Route, mark ledger.Mark, bad *rows.BadValue) {
 	b.Parks = append(b.Parks, NewParking(r.Name, mark, wholeKey, bad))
 }

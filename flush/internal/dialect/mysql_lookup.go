@@ -32,21 +32,21 @@ func (s mysql) lookUpRows(
 }
 
 // lookUpSQL returns the query that lookUpRows sends for the given number of keys.
-func (s mysql) lookUpSQL(p *plan, keys int, lock rowLock) string {
+func (s mysql) lookUpSQL(p *plan, keyCount int, lock rowLock) string {
 	if s.returnsKey(p) {
-		return s.buildLookUp(p, p.quotedColumns[0], keys, lock)
+		return s.buildLookUp(p, p.quotedColumns[0], keyCount, lock)
 	}
-	keyIndex := newKeyCase(p, keys, arbitraryKeys, thenKeyIndex)
-	return s.buildLookUp(p, keyIndex.text.String(), keys, lock)
+	keyIndex := newKeyCase(p, keyCount, arbitraryKeys, thenKeyIndex)
+	return s.buildLookUp(p, keyIndex.text.String(), keyCount, lock)
 }
 
 // buildLookUp returns a query that selects firstColumn and the non-key columns for the given number of keys.
-func (s mysql) buildLookUp(p *plan, firstColumn string, keys int, lock rowLock) string {
+func (s mysql) buildLookUp(p *plan, firstColumn string, keyCount int, lock rowLock) string {
 	keyWidth := len(p.table.Key)
-	prefix, table := s.prefixForKeys(p, "SELECT", lock, keys)
+	prefix, table := s.prefixForKeys(p, "SELECT", lock, keyCount)
 	nonKeyColumns := s.selectedColumns(p)[keyWidth:]
 	columns := append([]string{firstColumn}, nonKeyColumns...)
-	condition := p.parentsCondition(keyWidth, keys)
+	condition := p.parentsCondition(keyWidth, keyCount)
 	return prefix + commaList(columns) + " FROM " + table + " WHERE " + condition + s.lockClause(p, lock)
 }
 
@@ -65,7 +65,8 @@ func (s mysql) lookupLimits(p *plan, lock rowLock) (keys, bytes int) {
 		return keys, limit.bytes
 	}
 
-	// Each key is sent up to three times in the CASE, and once in the WHERE clause.
+	// A long CASE is nested as a search tree of up to three levels. Each key is sent at most once per level, and once
+	// more in the WHERE clause.
 	const copies = 4
 	argumentsPerKey := copies * len(p.table.Key)
 	keys = min(s.maxArbitraryKeys(p, lock), limit.rows(argumentsPerKey))
@@ -76,7 +77,7 @@ func (s mysql) lookupLimits(p *plan, lock rowLock) (keys, bytes int) {
 func (s mysql) maxIntegerKeys(p *plan, lock rowLock) int {
 	const (
 		maxIndexedIntegers   = 8000 // the range optimizers give up at about twice as many
-		maxUnindexedIntegers = 500
+		maxUnindexedIntegers = 500  // for a locking statement that has no index hint
 	)
 	if s.mayLockOtherRows(p, lock) {
 		return maxUnindexedIntegers
@@ -84,9 +85,11 @@ func (s mysql) maxIntegerKeys(p *plan, lock rowLock) int {
 	return maxIndexedIntegers
 }
 
-// maxArbitraryKeys returns how many keys of any type one statement may match. The default is maxParents.
+// maxArbitraryKeys returns how many keys of any type one statement may match. It falls back to maxParents, the
+// general limit on alternatives in one condition, if a longer list could lock other rows. It does the same for a
+// composite key, whose CASE can't be nested, so that the server has to try each branch in turn.
 func (s mysql) maxArbitraryKeys(p *plan, lock rowLock) int {
-	const maxIndexedKeys = 1700 // with more, a keyCase takes much longer per row
+	const maxIndexedKeys = 1700 // with more, the CASE takes much longer per row
 	if s.mayLockOtherRows(p, lock) || len(p.table.Key) != 1 {
 		return maxParents
 	}
@@ -105,8 +108,8 @@ func (s mysql) mayLockOtherRows(p *plan, lock rowLock) bool {
 
 // prefixForKeys returns the start of a statement that matches the given number of keys, and the table reference to
 // use in it. For a long list of keys on MariaDB, it forces the index and keeps the IN list from becoming a subquery.
-func (s mysql) prefixForKeys(p *plan, verb string, lock rowLock, keys int) (prefix, table string) {
-	if !s.isMariaDB || keys <= maxParents {
+func (s mysql) prefixForKeys(p *plan, verb string, lock rowLock, keyCount int) (prefix, table string) {
+	if !s.isMariaDB || keyCount <= maxParents {
 		return s.prefixWithLock(p, verb, lock), p.quotedName
 	}
 
@@ -126,7 +129,8 @@ func (p *plan) keyIndexName() (name string, ok bool) {
 	primary := indexInfo{name: "PRIMARY", columns: p.primary}
 	for _, index := range slices.Concat([]indexInfo{primary}, p.unique) {
 		isOnKey := len(index.columns) == 1 && p.hasInKey(index.columns...)
-		if isOnKey && slices.Contains(p.searchable, index.name) {
+		canBeForced := slices.Contains(p.searchable, index.name)
+		if isOnKey && canBeForced {
 			return index.name, true
 		}
 	}

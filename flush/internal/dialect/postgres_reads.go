@@ -12,7 +12,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// readSQL selects all rows of several parents, which are passed as one array for each of their width columns.
+// Lists of keys are sent as one array per column: (1, a) and (2, b) become {1,2} and {a,b}. A query's text therefore
+// doesn't depend on their number, and readSQL and lookUpSQL ignore the count that the server interface passes.
+
+// readSQL selects all rows of several parents. It matches a parent of one column with = ANY, and joins with the
+// unnested arrays for a wider one. With excludesVersion, the last parameter is a row version to omit.
 func (s postgres) readSQL(p *plan, width, _ int, excludesVersion bool) string {
 	text := "SELECT " + commaList(s.selectedColumns(p, len(p.columns))) + " FROM " + p.quotedName
 	if width > 1 {
@@ -21,6 +25,7 @@ func (s postgres) readSQL(p *plan, width, _ int, excludesVersion bool) string {
 	return text + s.whereParents(p, width, excludesVersion)
 }
 
+// readRows calls scan for the rows of the parents. It omits those that have excludedVersion, unless that is noVersion.
 func (s postgres) readRows(
 	ctx context.Context, q Queryer, p *plan, parents [][]any, excludedVersion int64, scan func(*sql.Rows) error,
 ) error {
@@ -78,6 +83,8 @@ func (postgres) lookupLimits(*plan, rowLock) (keys, bytes int) {
 func (s postgres) lookUpSQL(p *plan, _ int, lock rowLock) string {
 	keyWidth := len(p.table.Key)
 	nonKeyColumns := s.selectedColumns(p, len(p.columns))[keyWidth:]
+
+	// sentRows presents the keys as the table lockkeeper_new, whose column n numbers them from 1.
 	selected := append([]string{"lockkeeper_new.n - 1"}, nonKeyColumns...)
 
 	text := "SELECT " + commaList(selected) +
@@ -99,7 +106,8 @@ func (s postgres) lookUpRows(
 	return queryArrays(ctx, q, scan, text, p.table.Key, keys)
 }
 
-// listKeys returns a query for the values that rows have in key column i.
+// listKeys returns a query for the values that rows have in key column i, with each value as k and its index as n.
+// Partitioning the result by k shows which values the database treats as equal, such as Ann and ann.
 func (s postgres) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 	values := lists.Map(rows, func(row []any) []any { return row[i : i+1] })
 	args, err := encodeArrays(p.columns[i:i+1], values)

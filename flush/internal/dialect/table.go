@@ -60,9 +60,12 @@ type Column struct {
 	StoredIn *time.Location
 
 	// These fields describe the mapping's time zone settings, for the checks in zone_warnings.go.
-	NamesStoredZone bool   // the mapping sets stored_in, even if to UTC
-	AssumesUTC      bool   // its times in Redis may lack a zone, and the mapping names none
-	IneffectiveZone string // the mapping's zone setting, if the column is only meant to get the current time
+	NamesStoredZone bool // the mapping sets stored_in, even if to UTC
+	AssumesUTC      bool // its times in Redis may lack a zone, and the mapping names none
+
+	// IneffectiveZone is the zone setting of a column that only gets the current time. That setting applies only to
+	// times read from Redis, so the user may have meant stored_in.
+	IneffectiveZone string
 }
 
 // hasMerge reports whether new values are combined with the stored one, instead of overwriting it.

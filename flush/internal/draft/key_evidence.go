@@ -12,6 +12,9 @@ import (
 // This file collects the evidence for and against a row key. Most tables count from 1, so the 7 in cart:7
 // matches rows by both id and user_id. Most of the objections are therefore about the ID's owner: is 7 a cart
 // or a user?
+//
+// Each candidate key has already been looked up in the table: key.found counts the sampled IDs that have a row,
+// and key.missing those that have none. For a column c, c.from is the piece of the entry that fills it.
 
 // collectKeyEvidence returns the evidence for and against one of the candidate keys.
 func collectKeyEvidence(ctx context.Context, f facts, key rowKey, candidates []rowKey) evidence {
@@ -19,6 +22,8 @@ func collectKeyEvidence(ctx context.Context, f facts, key rowKey, candidates []r
 		isFromUser: isChosenByUser(f, key),
 		isFromName: isNamedKey(f, key),
 	}
+
+	// Matching rows count only if Redis supplies the whole key, and no column gets a value such as today's date.
 	if lists.Every(key.columns, column.isFromRedis) {
 		support.agreeing = key.found
 	}
@@ -69,6 +74,7 @@ func findUnexplainedPart(f facts, key rowKey) (*piece, bool) {
 
 // doubtKey returns the first objection to a key that the user didn't choose, or "" if there is none.
 func doubtKey(ctx context.Context, f facts, key rowKey, candidates []rowKey) string {
+	// Check whether the IDs may refer to a column of another candidate, such as carts.user_id instead of carts.id.
 	if rival := findRivalColumn(ctx, f, key, candidates); rival != "" {
 		return "column " + quote(rival) + " could also match"
 	}
@@ -78,6 +84,7 @@ func doubtKey(ctx context.Context, f facts, key rowKey, candidates []rowKey) str
 		return "no unique index covers the likeliest columns"
 	}
 	if typeColumn := findTypeColumn(f.table, key); typeColumn != "" {
+		// For example, owner_type says whether the owner_id 7 is a post or a comment.
 		return "column " + quote(typeColumn) + " may determine what the ID refers to"
 	}
 	first := key.columns[0].name
@@ -136,6 +143,8 @@ func fieldSuggestsOtherOwner(f facts, c column) bool {
 // namesOtherOwner reports whether the name of a column's piece has a word that the column doesn't explain.
 // For posts.id, the name post_id has none, but parent_id has "parent".
 func namesOtherOwner(t *table, c column) bool {
+	// A column that is just called id belongs to the entity in the table's name. Stems are the words of a name in
+	// the singular, and fillers are words such as "id" that name no entity.
 	owner := cmp.Or(ownerOf(c.name), lastOf(t.words))
 	expected := slices.Concat(fillers, stems(c.name), []string{owner})
 	unexpected := without(stems(c.from.plainName()), expected)

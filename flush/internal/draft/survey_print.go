@@ -37,7 +37,7 @@ func (r surveyReport) format() string {
 	return out.String()
 }
 
-// rankFinding puts the patterns with a table first, and then those with the most Redis keys.
+// rankFinding puts the patterns with a table first, and then those with the most Redis keys. Higher ranks sort first.
 func rankFinding(f finding) []int {
 	hasTable := f.flags.Table != ""
 	return []int{oneIf(hasTable), f.group.Count}

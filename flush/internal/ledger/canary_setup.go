@@ -13,6 +13,10 @@ import (
 //
 //  1. CreateCanaries creates the missing keys as canaryUnconfirmed.
 //  2. If all keys still exist, ConfirmCanaries changes them to canaryKept and records that in the control hash.
+//
+// A canary key can also go missing because Redis evicted it, which doesn't halt the job. To tell the two apart, the
+// primaries' FLUSHALL and FLUSHDB counters (flushAllStats) are read before step 1, and stored in step 2. A missing key
+// can count as evicted only while its primary's counters are unchanged.
 
 // EnsureCanaries creates the canary keys if the job has none yet and its mappings can have keys outside the
 // job's own slot. It halts the job if a primary is emptied in the meantime. It returns the updated control
@@ -50,6 +54,7 @@ func (l *Ledger) EnsureCanaries(ctx context.Context, c Control, log *slog.Logger
 
 // needsCanaries reports whether the job has no canary keys and is in a state to create them.
 func (l *Ledger) needsCanaries(c Control) bool {
+	// If the control hash names no database, the job has never run, or Redis has lost the hash.
 	if !c.hasDatabase() || c.IsHalted() || l.canariesDenied.Load() {
 		return false
 	}
@@ -68,7 +73,8 @@ func (l *Ledger) installCanaries(ctx context.Context, c Control, log *slog.Logge
 	}
 
 	// If a loss was just accepted, the slots that survived it still have their confirmed keys. The other
-	// slots have lost their data, so their digests are obsolete.
+	// slots have lost their data, so ForgetDigests removes their digests. A scan would otherwise conclude that
+	// the application had deleted the keys in those slots.
 	if slices.Contains(before, canaryKept) {
 		if err := l.ForgetDigests(ctx, before); err != nil {
 			return c, err
@@ -106,14 +112,16 @@ func (l *Ledger) CreateCanaries(ctx context.Context, c Control) (Canaries, error
 // flushAllStats is the result of ReadFlushAllStats from before the keys were read or created.
 func (l *Ledger) ConfirmCanaries(ctx context.Context, flushAllStats string) (intact bool, err error) {
 	// A key counts as evicted only if the control hash says that the keys are confirmed. To tolerate evictions,
-	// the checks below use the hash as it will be afterward.
+	// the checks below use the hash as it will be afterward. The hash records a confirmation as a random token, so
+	// that its readers can tell one confirmation from the next.
 	token := rand.Text()
 	confirmed := Control{fields: map[string]string{
 		fieldCanaries: token,
 		fieldFlushes:  flushAllStats,
 	}}
 
-	// Check the oldest keys first, to avoid confirming keys that were written after their primary was emptied.
+	// A primary that was emptied during CreateCanaries still has the keys that were written to it afterward. To avoid
+	// confirming those, HasEmptiedPrimary checks the keys that were written first.
 	emptied, err := l.HasEmptiedPrimary(ctx, confirmed)
 	if err != nil {
 		return false, err
@@ -130,7 +138,8 @@ func (l *Ledger) ConfirmCanaries(ctx context.Context, flushAllStats string) (int
 		return false, nil
 	}
 
-	// fieldEvicts is cleared, because an earlier eviction can't explain a key that goes missing from now on.
+	// fieldEvicts records that canary keys have been evicted. It is cleared, because an earlier eviction can't explain
+	// a key that goes missing from now on.
 	return true, l.setControl(ctx,
 		fieldCanaries, token,
 		fieldEvicts, "",

@@ -157,8 +157,8 @@ func (rv *Reviewer) reviewTakeEdit(ctx context.Context, r *route.Route, e edit, 
 		return o
 	}
 
-	isExistingMapping := e.hadFields
-	mayEraseStored := updatesStoredRows(r) && isExistingMapping && len(entries) > 0
+	hadErasingFields := e.hadFields // false for a new mapping
+	mayEraseStored := updatesStoredRows(r) && hadErasingFields && len(entries) > 0
 	if !mayEraseStored {
 		return objection{}
 	}

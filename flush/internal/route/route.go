@@ -28,12 +28,13 @@ type Route struct {
 	// Family lists the routes that share the same Redis keys, including this one. See Reader.
 	Family Routes
 
-	// These properties say which rows the mapping replaces or deletes.
+	// These properties say which rows the mapping replaces or deletes. IsMirror implies OwnsRows, which implies
+	// WouldOwnRows. Those three and ReplacesSet require exact keys, whereas DeletesEntries is set only without them.
 	OwnsRows       bool // the rows of a key are deleted with it
 	WouldOwnRows   bool // it would own its rows if no other mapping inserted into its table
 	IsMirror       bool // it owns its rows, and a write replaces all their values
 	ReplacesSet    bool // a key is read whole, and the rows of its removed elements are deleted
-	DeletesEntries bool // the rows of removed entries are deleted, in a mapping without Mapper.ExactKey
+	DeletesEntries bool // the rows of removed entries are deleted
 
 	// These properties say how Redis keys are found and read.
 	Verbatim   bool // values are read as stored, without removing a serializer's quotes
@@ -60,7 +61,7 @@ type Route struct {
 	// These settings say what happens when a Redis key no longer exists.
 	DeletesMissing bool    // a missing dirty key deletes its rows
 	ParksMissing   bool    // a missing dirty key is parked
-	ScanDeletes    float64 // the fraction of keys whose rows one scan may delete; see DeletableShare
+	ScanDeletes    float64 // the fraction of keys whose rows one scan may delete, or 0 if unset; see DeletableShare
 
 	// These settings say how rows are written. SQL and Func replace the worker's own statements.
 	Create bool // a migration creates the table
@@ -181,4 +182,7 @@ func (r *Route) loadExemption() (reason string, isExempt bool) {
 
 // entriesHaveNoValue reports whether the mapping writes individual entries that carry no data besides a
 // primary key.
-func (r *Route) entriesHaveNoValue() bool { return !r.Mapper.ExactKey && !r.Mapper.HasValue(nil) }
+func (r *Route) entriesHaveNoValue() bool {
+	var anyRow []any // given nil, HasValue reports whether any row can have non-key data from Redis
+	return !r.Mapper.ExactKey && !r.Mapper.HasValue(anyRow)
+}

@@ -19,6 +19,9 @@ import (
 //  3. The items have fields, so it reads the one that it names.
 //  4. It is the only column left to read the value (see origin_guess.go).
 //  5. It has a default, which every row gets.
+//
+// Two field names are special. NoField is the reserved name for a column that always gets its default.
+// Layout.ElementField is the built-in name for what identifies an element, such as "member" in a set or "id" in a stream.
 
 // An origin is the piece of an item that a column reads.
 type origin int
@@ -43,6 +46,7 @@ type resolvedColumn struct {
 	index  int // index into the pattern's parts, or for fromField, into Mapper.Fields
 
 	// isGuessed means that the column sets no field and its name matches no part, so it is assumed to read the value.
+	// It reads the field with its own name under rule 3, and the whole value under rule 4.
 	isGuessed bool
 
 	// carriers lists the fields whose JSON may contain the column's value.
@@ -50,7 +54,8 @@ type resolvedColumn struct {
 }
 
 // resolveColumns decides which piece of an item each column reads. The first keyWidth columns are the primary key, and
-// valueColumn is the result of guessValueColumn. It returns all columns, even if some have errors.
+// valueColumn is the index of the column that rule 4 applies to, or noColumn. It returns all columns, even if some have
+// errors.
 func (l *Layout) resolveColumns(columns []Column, keyWidth, valueColumn int) ([]resolvedColumn, error) {
 	errs := []error{l.checkDistinctParts()}
 	nonKeyCount := len(columns) - keyWidth
@@ -67,8 +72,8 @@ func (l *Layout) resolveColumns(columns []Column, keyWidth, valueColumn int) ([]
 
 		errs = append(errs, l.resolveColumn(c, nonKeyCount))
 
-		// A column gets a generated value when its data is missing. That varies only for a field: a column with
-		// fromDefault never has data in Redis, and one with any other origin always does.
+		// IsGenerated means that the worker supplies the value, as for updated_at. So far, it reflects only the
+		// column's settings. The origin overrides that, except for a field, which an item may or may not have.
 		if c.origin != fromField {
 			c.IsGenerated = c.origin == fromDefault
 		}
@@ -82,7 +87,7 @@ func (l *Layout) resolveColumn(c *resolvedColumn, nonKeyCount int) error {
 	case c.isFilledByOther:
 		c.origin = fromOtherMapper
 		return nil
-	case c.isExplicit:
+	case c.isExplicit: // the config wrote the field as a path
 		c.origin = l.originOfPath(c)
 		return nil
 	case l.ExactKey && !c.IsParent:
@@ -128,6 +133,8 @@ func (l *Layout) resolveInValue(c *resolvedColumn, nonKeyCount int) error {
 // hasAmbiguousDefault reports whether a column's default may be meant as a constant. A column that sets no field reads
 // the whole of a Redis string, but the user may have intended the string for another column.
 func (l *Layout) hasAmbiguousDefault(c *resolvedColumn, nonKeyCount int) bool {
+	// A Verbatim mapping is exempt: it uses only the settings that every release supports, and constant isn't one of
+	// them. With a single non-key column, there is no other column that the string could be meant for.
 	if c.Quoting == Verbatim || nonKeyCount <= 1 {
 		return false
 	}
@@ -155,6 +162,7 @@ func (l *Layout) fieldInValue(c *resolvedColumn) string {
 func (l *Layout) resolveAnywhere(c *resolvedColumn) error {
 	setsField := c.Field != ""
 	if c.isGuessed {
+		// Rule 4 was decided in advance, and applies only to a column that rules 1 to 3 don't cover.
 		c.Field = "value"
 	} else if !setsField {
 		c.Field = c.Name
@@ -168,6 +176,7 @@ func (l *Layout) resolveAnywhere(c *resolvedColumn) error {
 
 	// The column names neither a pattern part nor a built-in field.
 	if !setsField && !c.IsGenerated {
+		// This only enables a warning that the column may have been meant for an unused part.
 		c.isGuessed = true
 	}
 	if l.hasFields() {
@@ -196,7 +205,7 @@ func (l *Layout) findOrigin(field string) (from origin, index int, isKnown bool)
 // findBuiltinField resolves a built-in field name, such as "score" or "value". It returns false for any other name.
 func (l *Layout) findBuiltinField(field string) (origin, bool) {
 	switch {
-	case field == NoField && !l.readsNoFieldFromRedis():
+	case field == NoField && !l.treatsDefaultAsMissingField():
 		return fromDefault, true
 	case l.meansScore(field):
 		return fromScore, true
@@ -208,9 +217,10 @@ func (l *Layout) findBuiltinField(field string) (origin, bool) {
 	return 0, false
 }
 
-// readsNoFieldFromRedis reports whether NoField, which marks a column that always gets its default, is read like an
-// ordinary field. The stored digests of such a mapping count it as a missing field, and would otherwise not match.
-func (l *Layout) readsNoFieldFromRedis() bool { return l.ExactKey && l.hasFields() }
+// treatsDefaultAsMissingField reports whether NoField is looked up like an ordinary field, so that the column gets its
+// default because the field is missing. Such a mapping's stored digests (the hashes with which scans detect changes)
+// include that missing field, and would otherwise not match.
+func (l *Layout) treatsDefaultAsMissingField() bool { return l.ExactKey && l.hasFields() }
 
 // meansScore reports whether field refers to a sorted set's score. "value" does too, unless the member is parsed as
 // JSON or with a value pattern.

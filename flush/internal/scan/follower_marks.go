@@ -36,7 +36,8 @@ func (f *follower) collectKey(key string) {
 // gapFullBuffer is the cause of the gap that opens when the buffer reaches maxReportedBytes.
 const gapFullBuffer = "Redis reported changes faster than the worker could mark the keys as dirty"
 
-// recordFullBufferLocked extends the gap for every dropped key, but publishes it only for the first.
+// recordFullBufferLocked extends the gap for every dropped key, but publishes it only for the first. Publishing wakes
+// the dispatcher, and reports the follower's state to the job's other processes.
 func (f *follower) recordFullBufferLocked() {
 	alreadyPublished := f.state.Gap == gapFullBuffer
 	f.recordGapLocked(gapFullBuffer)
@@ -158,6 +159,7 @@ func (f *follower) holdBackDeletesLocked(r *route.Route) {
 	last.heldBackAt = time.Now()
 	f.lastScans[r] = last
 
+	// No notification was missed, so the gap is only shown in the job's status.
 	f.showGapLocked("too many Redis keys of table " + r.Name +
 		" have disappeared to delete their rows before the next scan")
 	f.publishLocked()

@@ -50,7 +50,8 @@ func (s *Sizer) growAfterFull(size transactionSize, took time.Duration) {
 	minGrowth := probeGrowth
 	timeForRows := took - s.overhead.estimate
 	if timeForRows < maxLockTime/4 {
-		// Twice as many rows would still take less than half of maxLockTime.
+		// Twice as many rows would still take less than half of maxLockTime, which is the ceiling without the fixed
+		// overhead of a transaction.
 		minGrowth = fastGrowth
 	}
 	s.raiseLimits(size, max(s.factorToTarget(took), minGrowth))
@@ -60,7 +61,7 @@ func (s *Sizer) growAfterFull(size transactionSize, took time.Duration) {
 // a full one would take too long. For example, if a fill of 0.2 took half the ceiling, a fill of 0.4 would reach it, so
 // the limits are scaled by 0.4.
 func (s *Sizer) adjustAfterPartial(size transactionSize, took time.Duration) {
-	// This much of a duration counts as noise, and is not extrapolated.
+	// This much of a duration counts as noise, and is not extrapolated. If nothing remains, ratio divides by 1 ms.
 	const jitter = 20 * time.Millisecond
 	fillAtCeiling := size.fill * ratio(s.ceiling(), took-jitter)
 

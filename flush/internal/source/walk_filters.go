@@ -13,6 +13,8 @@ import (
 
 // SCAN accepts only one glob, but a walk can have several patterns. This file builds server-side filters that pass at least
 // the keys of all patterns. The caller of Walk does the exact matching.
+//
+// globOf is for a plain SCAN of the primaries of a cluster. stepArgs is for walk.lua, which scans one server.
 
 // globOf returns a glob for SCAN that matches at least the keys of all the patterns:
 //
