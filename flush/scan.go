@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -94,10 +93,10 @@ func (stalledError) Unwrap() error { return ErrScanFailed }
 func (e *Engine) checkNothingToTake(ctx context.Context, routes route.Routes) error {
 	// Most Redis keys disappear once consumed, so any that exists has entries.
 	disappearing := routes.Filter(func(r *route.Route) bool { return !r.StaysWhenTaken() })
-	err := e.job.WalkKeys(ctx, disappearing, func(_ int, keys []string, _ float64) error {
-		return unconsumedError(keys[0])
-	})
-	if err != nil {
+	failOnFirstKey := func(routeIndex int, redisKeys []string, progress float64) error {
+		return unconsumedError(redisKeys[0])
+	}
+	if err := e.job.WalkKeys(ctx, disappearing, failOnFirstKey); err != nil {
 		return err
 	}
 
@@ -139,7 +138,6 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 	request := &scanRequest{
 		engine:       e,
 		lastActiveAt: time.Now(),
-		lastEntryID:  math.MaxInt64,
 	}
 	for {
 		done, err := request.poll(ctx)
@@ -162,8 +160,10 @@ type scanRequest struct {
 	engine       *Engine
 	number       int64
 	lastActiveAt time.Time    // when an active worker was last seen, or else when the wait began
-	lastEntryID  int64        // the newest consumed entry to wait for; unlimited until the scans end
 	results      []ScanResult // set when the worker has answered
+
+	scansEnded  bool
+	lastEntryID int64 // once scansEnded, the newest consumed entry to wait for
 }
 
 func (r *scanRequest) isSent() bool { return r.number != 0 }
@@ -179,35 +179,58 @@ func (r *scanRequest) poll(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 
-	// If no worker is active, this is a healthy standby that may take over, or else the zero Member.
 	worker, isActive := findWorker(&status, progress)
-	if isActive {
-		r.lastActiveAt = time.Now()
+	if !isActive {
+		return r.pollStandby(ctx, &status, &worker)
 	}
+	r.lastActiveAt = time.Now()
+	return r.pollActiveWorker(ctx, &status, progress, &worker)
+}
 
-	// A worker runs scans if it has scanned mappings, and runs checks on request unless it is an older release. A
-	// standby is only worth waiting for if it runs scans, and takes over within MemberTimeout.
-	willAnswer := worker.runsScans() || (isActive && worker.runsChecks())
-	if !willAnswer || time.Since(r.lastActiveAt) > MemberTimeout {
-		return true, checkNoRewritePending(&status)
+// pollStandby continues poll while no worker is active. A standby is only worth waiting for if it runs scans, and
+// takes over within MemberTimeout. If there is no healthy standby, it is the zero Member, which runs no scans.
+func (r *scanRequest) pollStandby(ctx context.Context, status *Status, standby *Member) (done bool, err error) {
+	if !standby.runsScans() || time.Since(r.lastActiveAt) > MemberTimeout {
+		return giveUpOnWorker(status)
 	}
+	err = r.sendIfMissing(ctx, status)
+	return false, err
+}
 
-	if !isActive || !r.isAnsweredBy(&worker) {
-		return false, r.sendIfMissing(ctx, &status)
+// pollActiveWorker continues poll. The wait is over once the worker has answered, and the entries that its scans
+// consumed are written or parked.
+func (r *scanRequest) pollActiveWorker(
+	ctx context.Context, status *Status, progress flushstate.Progress, worker *Member,
+) (done bool, err error) {
+	// An older release runs no checks on request, so without scanned mappings it never answers.
+	if !worker.runsScans() && !worker.runsChecks() {
+		return giveUpOnWorker(status)
+	}
+	if !r.isAnsweredBy(worker) {
+		err = r.sendIfMissing(ctx, status)
+		return false, err
 	}
 	if !worker.runsScans() {
 		return true, nil
 	}
 
-	// The scans are done, but entries that they consumed may still be waiting for locked or missing rows. Wait
-	// for those, but not for entries that are consumed later. Entry IDs increase, so min keeps those out of the wait.
-	r.lastEntryID = min(r.lastEntryID, status.busyEntries.LastID)
-	earlierEntriesWait := status.Busy != 0 && status.busyEntries.FirstID <= r.lastEntryID
-	if earlierEntriesWait {
+	// Entries that the scans consumed may still be waiting for locked or missing rows.
+	r.excludeEntriesAfter(status.busyEntries.LastID)
+	if status.Busy != 0 && status.busyEntries.FirstID <= r.lastEntryID {
 		return false, nil
 	}
+
 	r.results = worker.Scans
 	return true, checkScanResults(worker.Scans, progress)
+}
+
+// excludeEntriesAfter keeps entries that are consumed after the scans out of the wait. They have higher IDs, so
+// the first call sets a limit that later calls can only lower.
+func (r *scanRequest) excludeEntriesAfter(id int64) {
+	if !r.scansEnded || id < r.lastEntryID {
+		r.lastEntryID = id
+	}
+	r.scansEnded = true
 }
 
 // isAnsweredBy reports whether the active worker has done each part of the request that applies to it.
@@ -247,14 +270,14 @@ func (e *Engine) checkNotStalled(status *Status, progress flushstate.Progress) e
 	return stalledError(fmt.Sprintf("%s is paused by %s (%s)", mappingOrJob, pause.By, pause.Reason))
 }
 
-// checkNoRewritePending returns an error if keys still have to be marked as dirty because the database was restored.
-// It is called when no worker is available to do that.
-func checkNoRewritePending(status *Status) error {
+// giveUpOnWorker ends the wait without results, because no worker will answer. That is an error if the database was
+// restored, and a worker still has to mark all keys as dirty.
+func giveUpOnWorker(status *Status) (done bool, err error) {
 	if status.Rewriting {
-		return stalledError(
+		return true, stalledError(
 			"the database was restored from an older snapshot, and no worker is active to rewrite all keys")
 	}
-	return nil
+	return true, nil
 }
 
 // checkScanResults returns an error if one of the worker's scans has failed, or has refused to delete rows.

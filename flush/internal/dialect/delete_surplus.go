@@ -17,14 +17,15 @@ import (
 // their primary keys, and with versionPlan also their versions.
 
 // deleteSurplus deletes the rows of entries that were removed from a Redis key, such as former members of a set.
-// replaced lists the parents, and wanted lists all rows that they should keep.
+// wanted lists all rows that the parents should keep.
 //
-// The candidates for deletion are the untouched rows: those that don't have this transaction's version, or all of the
-// parents' rows in an unversioned table. deleteSurplus returns the keys of all candidates, deleted or not. It also
-// returns them with ErrSkipped, which means that a row-level security policy prevented a deletion.
-func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (untouched [][]any, err error) {
+// Only untouched rows can be surplus: those that don't have this transaction's version, or all of the parents' rows
+// in an unversioned table. deleteSurplus returns their keys, so that the caller can avoid inserting rows that exist.
+// It also returns them with ErrSkipped, which means that a row-level security policy prevented a deletion.
+func (w *writer) deleteSurplus(ctx context.Context, parents, wanted [][]any) (untouched [][]any, err error) {
 	p := w.plan
-	untouched, err = readRows(ctx, w.tx, p.keyPlan, replaced, w.version, math.MaxInt)
+	excludedVersion := w.version
+	untouched, err = readRows(ctx, w.tx, p.keyPlan, parents, excludedVersion, math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
@@ -37,13 +38,13 @@ func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (u
 		return nil, err
 	}
 
-	// deleteRows spares the rows that have this transaction's version. If all others are surplus, it can therefore
-	// delete by parent, which is faster. Its last argument is the number of deletions to expect.
+	// deleteRows accepts parents such as (7) or full keys such as (7, b), and only deletes untouched rows. If all of
+	// those are surplus, deleting by parent is faster. That also deletes any with NULL in the rest of their key.
 	if p.isVersioned && len(surplus) == len(untouched) {
-		return untouched, w.deleteRows(ctx, replaced, len(surplus))
+		return untouched, w.deleteRows(ctx, parents, len(surplus))
 	}
 
-	// A row with NULL in its key can't have come from Redis, so it is kept.
+	// Otherwise, delete by full key. Keys with NULL, which can't have come from Redis, are left out.
 	surplus = slices.DeleteFunc(surplus, func(key []any) bool { return slices.Contains(key, nil) })
 	return untouched, w.deleteRows(ctx, surplus, len(surplus))
 }
@@ -51,17 +52,17 @@ func (w *writer) deleteSurplus(ctx context.Context, replaced, wanted [][]any) (u
 // findSurplus returns the untouched keys that match no wanted row. It compares the keys in memory first, and
 // asks the database only if a wanted row could still be mistaken for surplus.
 func (w *writer) findSurplus(ctx context.Context, untouched, wanted [][]any) ([][]any, error) {
-	candidates := w.plan.withoutKeysOf(untouched, wanted)
-	if len(candidates) == 0 {
+	apparentSurplus := w.plan.withoutKeysOf(untouched, wanted)
+	if len(apparentSurplus) == 0 {
 		return nil, nil
 	}
 	if !w.plan.isVersioned {
 		unmatched := w.plan.withoutKeysOf(wanted, untouched)
-		return w.withoutReformattedRows(ctx, candidates, unmatched)
+		return w.excludeWantedByLookup(ctx, apparentSurplus, unmatched)
 	}
 
 	// If every wanted row got the new version, the version alone identifies the surplus.
-	someUntouchedAreWanted := len(candidates) < len(untouched)
+	someUntouchedAreWanted := len(apparentSurplus) < len(untouched)
 	wantedMayBeOld := w.plan.hasTriggers() || w.hasUnchangedRows || someUntouchedAreWanted
 	if !wantedMayBeOld {
 		return untouched, nil
@@ -69,18 +70,18 @@ func (w *writer) findSurplus(ctx context.Context, untouched, wanted [][]any) ([]
 	return w.findVersionedSurplus(ctx, untouched, wanted)
 }
 
-// withoutReformattedRows omits the candidates that are wanted rows whose key is stored in another format. It
+// excludeWantedByLookup removes wanted rows that only look like surplus, because their keys were reformatted. It
 // finds them by looking up unmatched, the wanted rows whose keys matched no stored key in memory.
-func (w *writer) withoutReformattedRows(ctx context.Context, candidates, unmatched [][]any) ([][]any, error) {
+func (w *writer) excludeWantedByLookup(ctx context.Context, apparentSurplus, unmatched [][]any) ([][]any, error) {
 	stored, err := w.findRows(ctx, w.plan.keyPlan, unmatched)
 	if err != nil {
 		return nil, err
 	}
-	return w.plan.withoutKeysOf(candidates, keepFoundRows(stored)), nil
+	return w.plan.withoutKeysOf(apparentSurplus, keepFoundRows(stored)), nil
 }
 
-// findVersionedSurplus handles the case where a wanted row may still have an old version, because it was unchanged or
-// a trigger skipped its update.
+// findVersionedSurplus handles the case where a wanted row may still have an old version. Either the writer didn't
+// send it because it had its values already (hasUnchangedRows), or it was sent and a trigger discarded the update.
 func (w *writer) findVersionedSurplus(ctx context.Context, untouched, wanted [][]any) ([][]any, error) {
 	stored, err := w.findRows(ctx, w.plan.versionPlan, wanted)
 	if err != nil {
@@ -90,25 +91,25 @@ func (w *writer) findVersionedSurplus(ctx context.Context, untouched, wanted [][
 	oldButWanted := slices.DeleteFunc(keepFoundRows(stored), w.hasVersion)
 	surplus := w.plan.withoutKeysOf(untouched, oldButWanted)
 
-	// A wanted row that wasn't found may be among the surplus, under a key that a trigger has normalized.
+	// A wanted row that wasn't found may be among the surplus, under a key that a trigger has reformatted.
 	if len(surplus) > 0 && len(notFound) > 0 && w.triggerMayKeepOldVersion() {
-		return w.withoutNormalizedRows(ctx, surplus, notFound)
+		return w.excludeWantedByTrial(ctx, surplus, notFound)
 	}
 	return surplus, nil
 }
 
-// triggerMayKeepOldVersion reports whether a write was seen to be skipped in a table with triggers, or an update
-// trigger may have undone one.
+// triggerMayKeepOldVersion reports whether a trigger may have discarded a write: fewer rows were affected than sent
+// (hasSkippedRows), or the table has an update trigger, which can undo a write that still counts.
 func (w *writer) triggerMayKeepOldVersion() bool {
 	return w.plan.hasTriggers() && (w.hasSkippedRows || w.plan.hasTrait(updateTrigger))
 }
 
-// withoutNormalizedRows removes wanted rows that only look like surplus: one trigger normalized their keys, and
+// excludeWantedByTrial removes wanted rows that only look like surplus: one trigger reformatted their keys, and
 // another skipped or undid their update.
 //
 // Only a trial can identify them. It deletes the surplus, writes the rows that weren't found, checks which keys
 // reappear, and rolls back.
-func (w *writer) withoutNormalizedRows(ctx context.Context, surplus, notFound [][]any) ([][]any, error) {
+func (w *writer) excludeWantedByTrial(ctx context.Context, surplus, notFound [][]any) ([][]any, error) {
 	if _, err := w.tx.ExecContext(ctx, setSavepoint); err != nil {
 		return nil, err
 	}

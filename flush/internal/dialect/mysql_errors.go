@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -37,10 +38,13 @@ const (
 
 // lacksCharacter reports whether a string was rejected because a column's character set can't represent it. For an
 // argument in a WHERE clause, the servers report this as a conflict with a COERCIBLE collation.
-//
-// Error 1271 is a collation conflict that doesn't name its operands, and 3854 and 3988 are failed conversions.
 func (mysql) lacksCharacter(err error) bool {
-	return errorContains(err, ",COERCIBLE)", "Error 1271 ", "Error 3854 ", "Error 3988 ")
+	return errorContains(err,
+		",COERCIBLE)",
+		"Error 1271 ", // a collation conflict that doesn't name its operands
+		"Error 3854 ", // a failed conversion
+		"Error "+mysqlImpossibleConversion+" ",
+	)
 }
 
 // classify looks up a server error number in the lists below.
@@ -63,9 +67,13 @@ func (mysql) classify(err error, code string) Class {
 	return Unclear // such as a number that a trigger invents
 }
 
-// isSystemOrClientCode reports whether a code is empty, an operating system error (below 1000), or a client
-// error (2xxx).
-func isSystemOrClientCode(code string) bool { return len(code) < 4 || code[0] == '2' }
+// isSystemOrClientCode reports whether a code is empty, or comes from the operating system or the client.
+func isSystemOrClientCode(code string) bool {
+	const firstServerCode = "1000" // operating system errors have fewer digits
+	isEmptyOrSystem := len(code) < len(firstServerCode)
+	isClient := strings.HasPrefix(code, "2") // 2xxx
+	return isEmptyOrSystem || isClient
+}
 
 // mysqlReferenceErrors are foreign key violations: a parent row is missing, or is still referenced.
 var mysqlReferenceErrors = []string{"1216", "1217", "1451", "1452"}
@@ -73,13 +81,14 @@ var mysqlReferenceErrors = []string{"1216", "1217", "1451", "1452"}
 // mysqlRowErrors are caused by the values of a row.
 var mysqlRowErrors = []string{
 	// NULL
-	"1048", "1263",
+	mysqlBadNull, "1263",
 	// A duplicate
 	"1022", "1062", "1169", "1586", "1761", "1762",
 	// Out of range, truncated, malformed
-	"1264", "1265", "1292", "1366", "1367", "1406", "1411", "1441", "1525", "1690",
+	mysqlColumnOutOfRange, mysqlDataTruncated, mysqlTruncatedValue, mysqlIncorrectValue,
+	mysqlDataTooLong, mysqlResultOutOfRange, "1367", "1411", "1441", "1525",
 	// Character sets, JSON
-	"1300", "1977", "3140", "3141", "3988", "4079",
+	"1300", "1977", mysqlInvalidJSON, "3141", mysqlImpossibleConversion, "4079",
 	// An invalid geometry value
 	"1416",
 	// Too large: the row, the packet, a result
@@ -124,7 +133,7 @@ var mysqlTransientErrors = []string{
 	// The transaction, a pooler, other nodes
 	"1180", "1181", "1243", "1402", "3100",
 	// Read-only: a failover is going on
-	"1290", "1792", "1836",
+	mysqlReadOnlyOption, mysqlReadOnlyTransaction, mysqlReadOnlyMode,
 	// Interrupted, or out of time
 	"1317", "1969", "3024",
 }

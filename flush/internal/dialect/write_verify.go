@@ -18,7 +18,12 @@ import (
 //   - restoredColumns: it may keep the old values of these columns, as with SET NEW.views = OLD.views.
 
 // verifyUpdateCount checks that no update was lost. before holds the stored rows as they were before the update. It
-// only reads the rows back if the count doesn't prove that all were updated.
+// only reads the rows back if the count doesn't prove that all were updated:
+//
+//	Affected rows       Proof?
+//	as expected         yes, unless a trigger may discard values
+//	more than expected  likewise, but only with a unique index
+//	fewer               no
 func (w *writer) verifyUpdateCount(ctx context.Context, rows, before [][]any, count updateCount) error {
 	p := w.plan
 	hasUniqueIndex := p.isUnique
@@ -62,60 +67,64 @@ type updatedRow struct {
 
 // confirmUpdates reads updated rows back, and returns ErrSkipped if a column that should have changed did not. It
 // overwrites non-key values in update.before.
+//
+// It first finds the columns that kept their old values. Both sides of that comparison were read from the database,
+// so it is exact: isSameStored for a value, and IsSameRow for a row. confirmValues then compares those columns with
+// the sent values, which the database may format differently.
 func (w *writer) confirmUpdates(ctx context.Context, update unconfirmedUpdate) error {
 	after, err := w.lookUpRows(ctx, update.sent, updateLock)
 	if err != nil {
 		return err
 	}
 
+	// want gets the sent values that seem to be missed, and have keeps the stored values in their place. All other
+	// non-key columns become nil in both, so that they compare as equal. If a trigger restores the last column:
+	//
+	//	before {7, "a", 1}, sent {7, "b", 2}, after {7, "b", 1}: want {7, nil, 2}, have {7, nil, 1}
 	want := make([][]any, len(update.sent))
-	have := make([][]any, len(update.sent))
+	have := update.before[:len(update.sent)]
 	for n, sent := range update.sent {
-		before := update.before[n]
 		row := updatedRow{
 			sent:         sent,
-			before:       before,
+			before:       update.before[n],
 			after:        after[n],
-			seemsSkipped: update.maySkipRows && IsSameRow(before, after[n]),
+			seemsSkipped: update.maySkipRows && IsSameRow(update.before[n], after[n]),
 		}
-		want[n], err = w.plan.reduceToMissedValues(&row)
-		if err != nil {
-			return err
+		want[n] = slices.Clone(row.before)
+		for i := len(w.plan.table.Key); i < len(sent); i++ {
+			missed, err := w.plan.seemsMissed(&row, i)
+			if err != nil {
+				return err
+			}
+			if missed {
+				want[n][i] = sent[i]
+			} else {
+				want[n][i] = nil
+				have[n][i] = nil
+			}
 		}
-		have[n] = row.before // now reduced to the same columns as want[n]
 	}
-
-	// A value that seems to have been missed may differ from the stored one only in formatting.
 	return w.confirmValues(ctx, want, have)
 }
 
-// reduceToMissedValues returns the row's key and the sent values that the update seems to have missed. It sets all
-// other columns to nil, in both the result and row.before, so that they compare as equal. For example:
-//
-//	before {7, "a", 1}, sent {7, "b", 2}, after {7, "b", 1}
-//
-// If a trigger restores the last column, the result is {7, nil, 2}, and row.before becomes {7, nil, 1}.
-//
-// A missed delta needs no comparison, and is reported as ErrSkipped immediately.
-func (p *plan) reduceToMissedValues(row *updatedRow) ([]any, error) {
-	missed := slices.Clone(row.before)
-	for i := len(p.table.Key); i < len(row.sent); i++ {
-		column := &p.columns[i]
-		keptOldValue := row.after != nil && isSameStored(row.before[i], row.after[i])
-		seemsMissed := keptOldValue && column.isChangedBy(row.before[i], row.sent[i])
-
-		switch {
-		case seemsMissed && column.Merge.Accumulates():
-			return nil, fmt.Errorf("%w: %s was not added to the column %q of the row %s",
-				ErrSkipped, value.Show(row.sent[i]), column.Name, p.showKey(row.sent))
-		case seemsMissed && p.mustHaveChanged(row, i):
-			missed[i] = row.sent[i]
-		default:
-			missed[i] = nil
-			row.before[i] = nil
-		}
+// seemsMissed reports whether column i has kept its old value although the update should have changed it. A missed
+// delta can't be a matter of formatting, so it is reported as ErrSkipped immediately.
+func (p *plan) seemsMissed(row *updatedRow, i int) (bool, error) {
+	// Only a surviving old value counts as evidence of a lost update, and a row that wasn't found has none.
+	if row.after == nil {
+		return false, nil
 	}
-	return missed, nil
+
+	column := &p.columns[i]
+	keptOldValue := isSameStored(row.before[i], row.after[i])
+	if !keptOldValue || !column.isChangedBy(row.before[i], row.sent[i]) {
+		return false, nil
+	}
+	if column.Merge.Accumulates() {
+		return false, fmt.Errorf("%w: %s was not added to the column %q of the row %s",
+			ErrSkipped, value.Show(row.sent[i]), column.Name, p.showKey(row.sent))
+	}
+	return p.mustHaveChanged(row, i), nil
 }
 
 // mustHaveChanged reports whether an old value in column i indicates a lost update. Usually it doesn't, because a
@@ -132,6 +141,8 @@ func (w *writer) confirmValues(ctx context.Context, want, have [][]any) error {
 	if err := w.db.IgnoreFormatDifferences(ctx, w.tx, p.table, want, have); err != nil {
 		return err
 	}
+
+	// Values that differed only in formatting are identical now, so an exact comparison is enough.
 	for n, row := range want {
 		for i := len(p.table.Key); i < len(row); i++ {
 			if !value.Equal(row[i], have[n][i]) {

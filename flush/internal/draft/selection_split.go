@@ -70,7 +70,8 @@ func listSplits(s selection) []selectionSplit {
 	return splits
 }
 
-// splitByPart groups the Redis keys by the value of their i-th part.
+// splitByPart groups the Redis keys by the word that fills their i-th placeholder. For article:*:* and i = 1, the
+// subset "views" gets the pattern article:*:views and the Redis keys that match it.
 func splitByPart(s selection, i int) selectionSplit {
 	split := make(selectionSplit)
 	for _, redisKey := range s.redisKeys {
@@ -80,9 +81,13 @@ func splitByPart(s selection, i int) selectionSplit {
 		}
 		word := parts[i]
 
-		subset := s
-		subset.redisKeys = append(split[word].redisKeys, redisKey)
-		subset.keys = s.keys.withLiteral(i, word)
+		subset, exists := split[word]
+		if !exists {
+			subset = s
+			subset.keys = s.keys.withLiteral(i, word)
+			subset.redisKeys = nil
+		}
+		subset.redisKeys = append(subset.redisKeys, redisKey)
 		split[word] = subset
 	}
 	return split
@@ -133,9 +138,10 @@ func matchSplitToColumns(s selection, split selectionSplit, as Meaning, t *table
 
 // findColumnForSubset returns the only numeric column that a subset's name refers to.
 func findColumnForSubset(s selection, name string, as Meaning, t *table) (string, bool) {
-	// Counters in a framework's cache get the keep_keys setting, which allows only numbers that add up. That
-	// rules out a state such as a rating.
-	if s.keepsKeys(as) && isStateName(name) {
+	// A web framework may fail if a counter disappears from its cache, so such keys are drafted with keep_keys.
+	// That setting only works for numbers that add up: views do, but a rating or a price doesn't.
+	mustAddUp := s.keepsKeys(as)
+	if mustAddUp && isStateName(name) {
 		return "", false
 	}
 

@@ -37,6 +37,9 @@ func (l *Ledger) AcceptRestored(ctx context.Context) error {
 	return err
 }
 
+// HasGap reports whether a worker has recorded a gap and halted the take mappings.
+func (c Control) HasGap() bool { return c.RestoredAt() > 0 }
+
 // RestoredAt returns when a worker found the current gap and halted the take mappings, in microseconds, or 0
 // if there is no gap.
 func (c Control) RestoredAt() int64 { return script.Number(c.fields[fieldRestored]) }
@@ -61,17 +64,18 @@ func (c Control) Gap() flushstate.Gap {
 	return record.Gap
 }
 
-// RecordGap records a gap and when it was first found. A nil gap clears the record. RecordGap does nothing if
-// a new generation has begun, or Redis was emptied, since seen was read.
+// RecordGap records a gap and when it was first found. It does nothing if a new generation has begun,
+// or Redis was emptied, since seen was read.
 func (l *Ledger) RecordGap(ctx context.Context, seen Control, gap *flushstate.Gap) error {
-	if gap == nil {
-		return l.swapGap(ctx, seen, "", "")
-	}
-
 	// A gap that is already recorded keeps its time.
 	foundAt := cmp.Or(seen.RestoredAt(), seen.now)
 	record := gapRecord{Gap: *gap, RestoredAt: foundAt}
 	return l.swapGap(ctx, seen, strconv.FormatInt(foundAt, 10), encodeRecord(record))
+}
+
+// ClearGap removes the record of a gap, on the conditions of RecordGap.
+func (l *Ledger) ClearGap(ctx context.Context, seen Control) error {
+	return l.swapGap(ctx, seen, "", "")
 }
 
 // swapGap writes the two fields that describe a gap, on the conditions of RecordGap. Empty values remove them.

@@ -27,16 +27,19 @@ const (
 type Mark struct {
 	Key string
 
-	// Version is a number followed by the operation, opUpdate or opDelete. It is empty for a key that was
-	// marked without a version, which counts as an update.
+	// Version is a number followed by the operation:
+	//
+	//   - "U" (opUpdate) or "D" (opDelete).
+	//   - "DU", which intake.lua records for a deleted key if it can't check whether the key exists again.
+	//
+	// It is empty for a key that was marked without a version, which counts as an update.
 	Version string
 
 	// HasParkedDelete is set by AddParkedState if an earlier delete of the key is parked.
 	HasParkedDelete bool
 }
 
-// IsDelete reports whether the mark records a delete. That includes the operation "DU", which intake.lua
-// records for a deleted key if it can't check whether the key exists again.
+// IsDelete reports whether the mark records a delete, which includes "DU".
 func (m Mark) IsDelete() bool { return m.HasParkedDelete || strings.Contains(m.Version, opDelete) }
 
 // IsFromApplication reports whether the application itself has marked the key. A worker distinguishes its
@@ -61,7 +64,8 @@ func (l *Ledger) MarkDeleted(ctx context.Context, mappingName string, keys []str
 func (l *Ledger) markKeys(ctx context.Context, mappingName string, keys, ops []string) (int, error) {
 	marked := 0
 
-	// A run is a series of consecutive keys that one script call handles.
+	// A run is a series of consecutive keys that one script call handles. They are either all local, and passed
+	// as KEYS, or all remote: in other hash slots of a cluster, which the script can't access.
 	remainingOps := ops
 	err := l.eachKeyRun(ctx, keys, func(run keyRun) error {
 		runOps := remainingOps[:run.keyCount()]
@@ -80,9 +84,8 @@ func (l *Ledger) markKeys(ctx context.Context, mappingName string, keys, ops []s
 
 // touchArgs returns the arguments for touch.lua. ops has one operation for each key of the run.
 //
-// A run's keys are either all local or all remote. The script receives local keys as KEYS, and checks for itself
-// whether they exist. Remote keys are in other hash slots of a cluster, which it can't access, so the arguments
-// give each key's name and whether it exists ("1" or "0").
+// The script checks for itself whether local keys exist. For remote keys, the arguments give each key's name and
+// whether it exists ("1" or "0").
 func touchArgs(run keyRun, ops []string) []string {
 	if len(run.local) > 0 {
 		return slices.Clone(ops)
@@ -104,6 +107,7 @@ func (l *Ledger) ForgetChanges(ctx context.Context, mappingName string, keys []s
 		k.Changed, k.Deleted, // sets
 		k.Dirty, k.Waiting, k.Held(mappingName), // sorted sets
 	}
-	_, err := l.evalInChunks(ctx, forgetScript, records, nil, keys, source.MaxKeys)
+	var noCommonArgs []string
+	_, err := l.evalInChunks(ctx, forgetScript, records, noCommonArgs, keys, source.MaxKeys)
 	return err
 }

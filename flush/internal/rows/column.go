@@ -190,7 +190,7 @@ func (c *Column) unwrapDocument(text string) string {
 	}
 	if c.Quoting == Quoted {
 		// Undo a double encoding, in which {"id":7} is stored as the JSON string "{\"id\":7}".
-		return storableForm(standard, c.Quoting.openString(standard))
+		return storableForm(standard, c.Quoting.decodeNestedJSON(standard))
 	}
 	return standard
 }

@@ -39,7 +39,7 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 	if err != nil {
 		return &BadValue{Reason: err.Error()}
 	}
-	doc := &document{stored: payload, decoded: q.openString(payload), quoting: q}
+	doc := &document{stored: payload, decoded: q.decodeNestedJSON(payload), quoting: q}
 
 	// Look up all paths in one walk. The path "user.name" has a step for the document, one for user and one for
 	// name. stepValues receives the JSON at each step, or "" if there is none. For most mappings it fits on the stack.

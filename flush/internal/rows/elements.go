@@ -170,7 +170,7 @@ func (m *Mapper) openArray(cell any) (string, *BadValue) {
 	}
 
 	// The array may be encoded in a JSON string, or have a class name, as in ["java.util.ArrayList", [1, 2]].
-	text = m.quoting.openString(strings.TrimSpace(text))
+	text = m.quoting.decodeNestedJSON(strings.TrimSpace(text))
 	if inner := removeClass(text); isContainer(inner) {
 		return inner, nil
 	}

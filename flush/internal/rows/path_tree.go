@@ -72,7 +72,7 @@ func (t *pathTree) follow(root string, q Quoting, reached []string) {
 		}
 
 		// A path continues into JSON that is encoded in a string.
-		raw := q.openString(reached[i])
+		raw := q.decodeNestedJSON(reached[i])
 
 		// In Jackson's ["com.example.User", {"id": 7}], both the paths "id" and "1.id" lead to the member.
 		inner := q.openObject(raw)
@@ -114,7 +114,7 @@ func (t *pathTree) lastReached(path string, reached []string) (raw, rest string)
 }
 
 // unwrapContainer removes the two wrappings that can hide members: a JSON string, and Jackson's class name.
-func (q Quoting) unwrapContainer(raw string) string { return q.openObject(q.openString(raw)) }
+func (q Quoting) unwrapContainer(raw string) string { return q.openObject(q.decodeNestedJSON(raw)) }
 
 // openObject returns the object in Jackson's [class, object], and other valid JSON unchanged. With Verbatim, which
 // turns unwrapping off, it always returns raw.

@@ -15,7 +15,7 @@ type Quoting int
 const (
 	Verbatim Quoting = iota // never unwrap
 	Evident                 // unwrap only where it is unambiguous
-	Quoted                  // also unwrap text columns and the names of mapped fields
+	Quoted                  // also unwrap text columns, the names of mapped fields, and ambiguous suffixes as in 12B
 )
 
 const hintQuoted = "; set quoted: true in the mapping to accept this format"
@@ -98,9 +98,9 @@ func (q Quoting) readJSON(text string) (string, error) {
 	return standard, nil
 }
 
-// openString undoes a double encoding: it turns the JSON string "{\"id\":7}" into {"id":7}. Valid JSON is returned
-// unchanged unless it is a string that contains an object or array.
-func (q Quoting) openString(raw string) string {
+// decodeNestedJSON undoes a double encoding: it turns the JSON string "{\"id\":7}" into {"id":7}. Valid JSON is
+// returned unchanged unless it is a string that contains an object or array.
+func (q Quoting) decodeNestedJSON(raw string) string {
 	if q == Verbatim || raw[0] != '"' {
 		return raw
 	}
@@ -119,11 +119,11 @@ func (q Quoting) openString(raw string) string {
 }
 
 // storableForm chooses what to store for a JSON document that was encoded inside the JSON string raw. It prefers
-// opened, the decoded document. If a json column would reject that, for example because it contains \u0000, it returns
+// the decoded document. If a json column would reject that, for example because it contains \u0000, it returns
 // raw, where the backslash is itself escaped.
-func storableForm(raw, opened string) string {
-	if opened == raw || isStorableJSON(opened) {
-		return opened
+func storableForm(raw, decoded string) string {
+	if decoded == raw || isStorableJSON(decoded) {
+		return decoded
 	}
 	return raw
 }

@@ -45,7 +45,7 @@ func (m *Mapper) unmappedInFields(fields []string) (paths []string) {
 
 // unmappedInDocument returns the paths in a JSON document that no column reads.
 func (m *Mapper) unmappedInDocument(document string) (paths []string) {
-	// The document may itself be the array whose elements become rows.
+	// The path "." (WholeField) means that the document itself is the array whose elements become rows.
 	if m.Path == WholeField {
 		return m.unmappedInElements(document)
 	}
@@ -91,8 +91,9 @@ func (m *Mapper) unmappedAt(path, text string) (paths []string) {
 func (m *Mapper) unmappedInElements(array string) (paths []string) {
 	for member := m.readContainer(array); member.next(); {
 		for _, name := range m.elements.unmappedInDocument(member.value) {
-			// If Path is the root ".", report "price" instead of "..price".
-			path := strings.TrimPrefix(m.Path+"."+name, "..")
+			// An array at the root has no name to put before "price", so remove its path and the separator.
+			const rootPrefix = WholeField + "."
+			path := strings.TrimPrefix(m.Path+"."+name, rootPrefix)
 			paths = append(paths, path)
 		}
 	}

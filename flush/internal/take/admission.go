@@ -34,9 +34,9 @@ func (c *Consumer) admitTask(ctx context.Context, task *Task) bool {
 	return true
 }
 
-// parkUnadmitted shows consumed entries to the inspector, because admitTask only samples the Redis keys at
-// one point in time. Entries that aren't admitted are parked until their mapping resumes.
-func (c *Consumer) parkUnadmitted(changes []batch.Change) {
+// parkIfMappingLosesValues shows consumed entries to the inspector, because admitTask only samples the Redis keys
+// at one point in time. Entries that it rejects are parked until their mapping resumes.
+func (c *Consumer) parkIfMappingLosesValues(changes []batch.Change) {
 	for _, r := range c.job.Routes.Filter(c.inspector.HasQuestion) {
 		pending := changesToWrite(r, changes)
 		if len(pending) == 0 || c.inspector.AdmitsTaken(r, pending) {

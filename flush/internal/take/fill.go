@@ -13,11 +13,11 @@ import (
 // themselves are in the batch.Batch.
 type TakenBatch struct {
 	HasWork   bool             // the consumer made progress or has more to do
-	HasSynced bool             // the entries that await a retry were reloaded, and will precede any newer entry
+	HasSynced bool             // the consumer reloaded its state for this batch (synchronize.go)
 	Items     int              // how many of the batch's last changes are consumed entries
 	Requests  []ledger.Request // the retries and drops of parked entries that the batch carries out
 	Retries   retry.Plan
-	Parks     []batch.Parking  // the entries that the batch parked, except those that count as backlog
+	Parks     []batch.Parking  // the entries that the batch parked, except those that only wait, as for a locked row
 	Faults    map[string]error // mappings to pause, with the reasons
 	Reports   []batch.Parking  // Redis keys that can't be consumed
 	Resolved  []string         // previously reported keys that can now be consumed
@@ -125,7 +125,7 @@ func (c *Consumer) finishFill(b *batchBuilder) {
 	if b.taken.Items == 0 {
 		return
 	}
-	c.parkUnadmitted(b.lastChanges(b.taken.Items))
+	c.parkIfMappingLosesValues(b.lastChanges(b.taken.Items))
 	c.inFlight++
 	b.taken.HasWork = true
 }

@@ -16,10 +16,21 @@ import (
 
 // A staging log holds the ID of the last dropped batch, followed by the batches that are still staged. The
 // slot's checkpoint names the last written batch. If the log doesn't contain it, they mismatch: Redis or the
-// database was restored from an older snapshot. Accepting such a loss starts a new generation, which is part
-// of every batch ID.
+// database was restored from an older snapshot.
+//
+// A mismatch is resolved in one of two ways:
+//
+//   - The consumer halts until an operator accepts the loss. The operator's decision starts a new generation. Every
+//     batch ID includes its generation, so older mismatches can then be ignored.
+//   - The MismatchHandler accepts the loss itself. The generation stays, and the consumer repairs the checkpoints.
+//
+// Two independent halts appear in this file:
+//
+//   - The consumer's halt stops the take mappings after a mismatch. It is in c.halt, and Redis records it as a gap.
+//   - The job's halt stops all mappings after Redis has lost data. ledger.Control describes it with IsHalted,
+//     HaltedSince and IsRolledBack (Redis has older data, as opposed to none).
 
-// A MismatchHandler decides whether mismatches between staging logs and checkpoints halt the job.
+// A MismatchHandler decides whether mismatches between staging logs and checkpoints halt the consumer.
 // If they don't, it has accepted and recorded the loss. The consumer's handler is its onMismatch field.
 type MismatchHandler func(
 	ctx context.Context, control ledger.Control, mismatches []flushstate.Mismatch,
@@ -67,7 +78,7 @@ func (c *Consumer) findMismatches(logs []slotLog, generation int64) []slotMismat
 // consumed entries have reappeared too, so that the operator only has to decide once.
 func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control) error {
 	// Look once per halt, and not while a batch is about to move the checkpoints.
-	if c.inFlight > 0 || c.halt.examined.Equal(control.HaltedSince()) {
+	if c.inFlight > 0 || c.halt.examinedJobHalt.Equal(control.HaltedSince()) {
 		return nil
 	}
 
@@ -78,14 +89,14 @@ func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control
 	if err := c.handleMismatches(ctx, control); err != nil {
 		return err
 	}
-	c.halt.examined = control.HaltedSince()
+	c.halt.examinedJobHalt = control.HaltedSince()
 	return nil
 }
 
 // handleMismatchInSlot handles a mismatch that was found while filling b. If the job's state or its checkpoints
 // may have changed as a result, it sets HasWork to ask for another batch, which reads them again.
 func (c *Consumer) handleMismatchInSlot(ctx context.Context, b *batchBuilder, slot int) error {
-	stateChanged, err := c.haltIfSlotIsLost(ctx, b.Control, slot)
+	stateChanged, err := c.haltJobIfSlotIsLost(ctx, b.Control, slot)
 	if err != nil {
 		return err
 	}
@@ -97,16 +108,16 @@ func (c *Consumer) handleMismatchInSlot(ctx context.Context, b *batchBuilder, sl
 	if err := c.handleMismatches(ctx, b.Control); err != nil {
 		return err
 	}
-	if !c.IsHalted() {
+	if !c.halt.isActive {
 		b.taken.HasWork = true
 	}
 	return nil
 }
 
-// haltIfSlotIsLost handles a cause of mismatches other than a restore: on Redis Cluster, the slot's primary
+// haltJobIfSlotIsLost handles a cause of mismatches other than a restore: on Redis Cluster, the slot's primary
 // may have lost all its data, which a missing canary key reveals. It reports whether the job is now halted or
 // in a new generation.
-func (c *Consumer) haltIfSlotIsLost(ctx context.Context, control ledger.Control, slot int) (bool, error) {
+func (c *Consumer) haltJobIfSlotIsLost(ctx context.Context, control ledger.Control, slot int) (bool, error) {
 	if slot == source.OwnSlot || !control.HasCanaries() {
 		return false, nil
 	}
@@ -118,15 +129,12 @@ func (c *Consumer) haltIfSlotIsLost(ctx context.Context, control ledger.Control,
 }
 
 // handleMismatches collects the mismatches of all hash slots, so that onMismatch decides only once per
-// incident whether to halt the job.
+// incident whether to halt the consumer.
 func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control) error {
-	// If this worker has already halted in this generation, and Redis still has the record of that halt, there is
-	// nothing to decide. confirm notes the time, which postpones the next check for the mismatch.
+	// There is nothing to decide if the consumer is already halted, and Redis still has the record of that.
 	generation := control.Generation()
-	isHaltRecordedInRedis := control.RestoredAt() > 0
-	isAlreadyHalted := c.halt.appliesTo(generation) && isHaltRecordedInRedis
-	if isAlreadyHalted {
-		c.halt.confirm(generation)
+	if c.halt.isActiveIn(generation) && control.HasGap() {
+		c.halt.postponeRecheck()
 		return nil
 	}
 
@@ -157,15 +165,15 @@ func (c *Consumer) haltOrRepair(ctx context.Context, control ledger.Control, mis
 		return err
 	}
 	if halted {
-		c.halt.confirm(control.Generation())
+		c.halt.begin(control.Generation())
 		return nil
 	}
 
-	// The loss was accepted, so the consumer may continue.
+	// The handler has accepted the loss, so the consumer may continue.
 	c.halt.end()
 
-	// Independently of the consumer, the whole job may be halted because Redis has older data. An operator can then
-	// still bring back the newer Redis, which matches the current checkpoints, so keep them.
+	// While the job is halted because Redis has older data, an operator can still bring back the newer Redis.
+	// That one matches the current checkpoints, so keep them.
 	if control.IsRolledBack() {
 		return nil
 	}

@@ -22,10 +22,10 @@ import (
 // b. If the checkpoints contradict the staging logs, the consumer stays out of sync and may halt. No other batch
 // with consumed entries may be in flight.
 func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
-	// The generation increases whenever a loss of data is accepted, so a halt applies only to the one in which it began.
+	// A halt ends when an operator accepts the loss, which starts a new generation.
 	generation := b.Control.Generation()
 	if c.halt.isRecentlyConfirmed(generation) {
-		// The job is halted, and it is too early to check again.
+		// The consumer is halted, and it is too early to check again.
 		return nil
 	}
 
@@ -36,7 +36,7 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	}
 
 	if mismatches := c.findMismatches(logs, generation); len(mismatches) > 0 {
-		// One slot is enough. Unless it has lost all its data, the handler collects the mismatches of all slots itself.
+		// The first slot is only used to test for an emptied cluster node. After that, all slots are compared.
 		return c.handleMismatchInSlot(ctx, b, mismatches[0].slot)
 	}
 	if err := c.clearIncidents(ctx, b.Control); err != nil {
@@ -85,15 +85,17 @@ func (c *Consumer) reloadOpenStagingLogs(ctx context.Context) ([]slotLog, error)
 func (c *Consumer) reloadCheckpoints(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, job.WriteTimeout)
 	defer cancel()
-	stored, err := c.db.ReadPositions(ctx, c.job.Name)
+
+	// A position is a checkpoint in the text form that the database stores.
+	positions, err := c.db.ReadPositions(ctx, c.job.Name)
 	if err != nil {
 		return err
 	}
 
 	before := c.logs.checkpoints
-	c.logs.checkpoints = make(map[int]batch.StagingOffset, len(stored))
-	for slot, text := range stored {
-		c.logs.checkpoints[slot] = batch.ParseStagingOffset(text)
+	c.logs.checkpoints = make(map[int]batch.StagingOffset, len(positions))
+	for slot, position := range positions {
+		c.logs.checkpoints[slot] = batch.ParseStagingOffset(position)
 	}
 
 	// The job's own slot is always read again, whether or not its checkpoint differs.
@@ -152,10 +154,10 @@ func (c *Consumer) dropWrittenAndReadLogs(ctx context.Context) ([]slotLog, error
 	return pairWithSlots(slots, logs), nil
 }
 
-// clearIncidents ends the halt and clears the stored records of a mismatch (which the ledger calls a gap) and
-// of a failover. Call it once Redis and the database agree.
+// clearIncidents ends the consumer's halt, once Redis and the database agree. It also clears two records in Redis:
+// the gap, which says how far apart the mismatches showed them to be, and any database failover.
 func (c *Consumer) clearIncidents(ctx context.Context, control ledger.Control) error {
-	gapErr := c.job.Ledger.RecordGap(ctx, control, nil)
+	gapErr := c.job.Ledger.ClearGap(ctx, control)
 	failoverErr := c.job.Ledger.EndFailover(ctx, control)
 	if err := errors.Join(gapErr, failoverErr); err != nil {
 		return err

@@ -43,7 +43,8 @@ func (s *Session) initialCheck(ctx context.Context) error {
 	s.checkedAt = time.Now()
 	s.lastControl = control
 
-	// The review may have changed the recorded mappings. A job with only take mappings keeps a hash of them in the database.
+	// The review may have changed the recorded mappings. A job with only take mappings keeps a hash of them in the
+	// database, as evidence for deciding whether it can continue if Redis is emptied.
 	return s.tracker.RecordSetup(ctx, control)
 }
 
@@ -80,7 +81,7 @@ func (s *Session) isCheckRequired(control ledger.Control) bool {
 func (s *Session) isCheckDue(control ledger.Control) bool {
 	return s.isCheckRequired(control) ||
 		time.Since(s.checkedAt) >= job.CheckInterval ||
-		control.ScanRequest() > s.checkRequest || // a drain has asked for a check
+		control.ScanRequest() > s.answeredScanRequest || // a new scan request also asks for a check
 		s.tracker.IsChallenged(control) // a standby is waiting to verify that it reaches the same database
 }
 
@@ -97,7 +98,7 @@ func (s *Session) check(ctx context.Context, control ledger.Control) error {
 
 	s.checkedAt = time.Now()
 	s.failedSinceCheck = false
-	s.checkRequest = max(s.checkRequest, control.ScanRequest())
+	s.answeredScanRequest = max(s.answeredScanRequest, control.ScanRequest())
 	if resumed { // the review has ended a mapping's pause, so its changes can be written now
 		s.passIsDue = true
 	}
@@ -140,8 +141,8 @@ func (s *Session) compareWithDatabase(ctx context.Context, control ledger.Contro
 	// A database that was restored or has failed over may have lost consumed entries, so the consumer has to
 	// repeat its own comparison. Compare may have detected a restore even if it then failed.
 	wasRestored := s.tracker.Rollbacks() > rollbacksBefore
-	mayHaveLostEntries := wasRestored || control.Locations().FailedOverAt != 0 // reset once a failover's loss is known
-	if s.consumer != nil && mayHaveLostEntries {
+	hasFailedOver := control.Locations().FailedOverAt != 0 // the consumer clears this once it is in sync
+	if s.consumer != nil && (wasRestored || hasFailedOver) {
 		s.consumer.SynchronizeSoon()
 	}
 	return err
@@ -154,21 +155,25 @@ func (s *Session) mayReachOtherDatabase() bool {
 	if store == nil {
 		return false
 	}
-	return store.CheckConnections() != nil
+
+	// CheckConnections only calls the user's Guard function, whose error is how it reports such a replacement.
+	guardErr := store.CheckConnections()
+	return guardErr != nil
 }
 
-// publishAnsweredRequest publishes the latest scan request after which a check has run. flush.Engine.AwaitScans waits
-// until its own request is published.
+// publishAnsweredRequest tells flush.Engine.AwaitScans that the check it asked for has run. Scan requests are
+// numbered. Each appears in the control hash, is answered by the next check, and is then published here.
 func (s *Session) publishAnsweredRequest(b *pendingBatch) {
-	answered := s.checkRequest
+	answered := s.answeredScanRequest
 	switch {
 	case b.stopErr != nil:
-		answered = b.Control.ScanRequest() // a stopped job runs no checks, so every request counts as answered
+		// A worker that must stop writing, as in a pause or halt, runs no checks, so every request counts as answered.
+		answered = b.Control.ScanRequest()
 	case b.Control.IsRewriteDue():
 		return // the database has lost commits, so the requester must wait until all keys are marked as dirty again
 	}
-	if answered > s.publishedRequest {
-		s.publishedRequest = answered
+	if answered > s.publishedScanRequest {
+		s.publishedScanRequest = answered
 		s.reporter.RecordCheckRequest(answered)
 	}
 }
