@@ -53,9 +53,9 @@ type loader struct {
 	// and spans several slots.
 	canaries ledger.Canaries
 
-	// flushAllStats holds the FLUSHALL statistics from before the canary keys were read. endHalt needs them to
+	// flushAllBaseline holds the FLUSHALL statistics from before the canary keys were read. endHalt needs them to
 	// detect a second loss.
-	flushAllStats string
+	flushAllBaseline string
 }
 
 // Load fills Redis from the rows of some mappings. After an error, the result holds what was done so far.

@@ -119,7 +119,7 @@ func (l *loader) startCanaryCheck(ctx context.Context, control ledger.Control) (
 	if err != nil {
 		return nil, err
 	}
-	l.flushAllStats = stats
+	l.flushAllBaseline = stats
 	return l.Job.Ledger.ReadCanaries(ctx, control)
 }
 
@@ -143,8 +143,8 @@ func (l *loader) haltForNewLoss(ctx context.Context, control ledger.Control, can
 	return err
 }
 
-// renewLease keeps the workers stopped. A dry run has no lease to renew.
-func (l *loader) renewLease(ctx context.Context) error {
+// renewLeaseUnlessDryRun keeps the workers stopped. A dry run has no lease to renew.
+func (l *loader) renewLeaseUnlessDryRun(ctx context.Context) error {
 	if l.opts.DryRun {
 		return nil
 	}

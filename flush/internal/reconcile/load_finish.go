@@ -13,12 +13,11 @@ import (
 // still needs a load, and no entry is at risk of being consumed twice. If the halt remains, it records which
 // mappings are fully loaded, so that a later load only has to cover the others.
 //
-// result.HoldEnded reports whether the halt has ended or, in a dry run, would end. result.Unloaded and result.Untaken
-// name the mappings and the Redis key that prevent it.
+// In a dry run, result says whether the halt would end.
 func (l *loader) finish(ctx context.Context, result *LoadResult) (err error) {
 	if !l.halted {
 		// The renewal fails if the load has lost the lease that kept the workers from writing.
-		return l.renewLease(ctx)
+		return l.renewLeaseUnlessDryRun(ctx)
 	}
 
 	result.Untaken, err = l.findKeyAtRiskOfReplay(ctx)
@@ -73,14 +72,19 @@ func (l *loader) hasOnlyNewEntries(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
+	// This reads the server that has the job's own keys. On Redis Cluster, startedEmpty is also false if another
+	// primary may have reloaded old data.
 	server, startedEmpty, err := l.Job.Ledger.ReadEmptyStart(ctx, control, source.OwnSlot)
 	if err != nil {
 		return false, err
 	}
 
-	ranFlushAll := server.FlushAllStats != ""
-	return startedEmpty && !ranFlushAll, nil
+	return startedEmpty && !hasRunFlushAll(server.FlushAllStats), nil
 }
+
+// hasRunFlushAll reports whether a server's command statistics list any call of FLUSHALL or FLUSHDB.
+func hasRunFlushAll(flushAllStats string) bool { return flushAllStats != "" }
 
 // recordComplete adds the fully loaded mappings to l.loaded.
 func (l *loader) recordComplete(results []Loaded) {
@@ -113,9 +117,9 @@ func (l *loader) endHalt(ctx context.Context) error {
 	}
 
 	// On Redis Cluster, each hash slot has a canary key. If one has disappeared during the load, the loaded keys may
-	// be gone too. l.flushAllStats was read earlier, so that a FLUSHALL since then can be detected.
+	// be gone too.
 	if l.canaries != nil {
-		intact, err := l.Job.Ledger.ConfirmCanaries(ctx, l.flushAllStats)
+		intact, err := l.Job.Ledger.ConfirmCanaries(ctx, l.flushAllBaseline)
 		if err != nil {
 			return err
 		}

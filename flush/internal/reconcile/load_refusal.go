@@ -94,7 +94,7 @@ func (t *tableLoader) findNameRefusal(ctx context.Context) (refusal string, err 
 			refusal = description
 			return errStopWalk
 		}
-		return t.renewLease(ctx)
+		return t.renewLeaseUnlessDryRun(ctx)
 	}
 
 	reader := t.route.Reader()

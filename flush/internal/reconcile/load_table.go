@@ -77,7 +77,7 @@ func (t *tableLoader) loadPage(ctx context.Context, page [][]any) error {
 	defer t.reportProgress()
 
 	// The load's lease keeps the job's workers stopped.
-	if err := t.renewLease(ctx); err != nil {
+	if err := t.renewLeaseUnlessDryRun(ctx); err != nil {
 		return err
 	}
 

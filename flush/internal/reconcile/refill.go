@@ -55,7 +55,7 @@ func (l *loader) countMissingInTable(ctx context.Context, r *route.Route, result
 			return err
 		}
 		// The lease that begin acquired keeps the workers stopped, so it must outlast the check.
-		return l.renewLease(ctx)
+		return l.renewLeaseUnlessDryRun(ctx)
 	})
 }
 

@@ -6,10 +6,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 )
 
-// Every transaction passes its changes through Admit first. Suppose that entry 1 sets user 7's name, and waits for a lock.
-// Entry 2 for the same user is then postponed too, unless entry 1 is in the same transaction. Other users are admitted.
-
-// Admit postpones the changes that must wait, and returns those that the next transaction has to write or park.
+// Admit postpones the changes that must wait, and returns the work of the next transaction: the other changes, and any
+// postponed entries that it has to store in lockkeeper_parked. If a transaction rolls back, its changes pass through
+// Admit again.
+//
+// Suppose that entry 1 sets user 7's name, and waits because the row is locked. Entry 2 for the same user is then
+// postponed too, unless entry 1 is in the same transaction. Other users are unaffected.
 func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now time.Time) []batch.Change {
 	mayHaveLockedTable := len(l.tables) > 0
 	nothingWaits := !l.hasRows() && !mayHaveLockedTable && !b.HasDeferredStreamEntries()
@@ -17,19 +19,22 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 		return changes
 	}
 
-	admitted := make([]batch.Change, 0, len(changes))
+	forTx := make([]batch.Change, 0, len(changes))
 	resolved := make(resolvedEntries)
 	inserts := make(insertCache)
 	for i := range changes {
 		change := &changes[i]
-		// IfMissing is the outcome of an update that finds no row. Normally, it is parked or dropped.
+
+		// Start from the batch's default for an update that finds no row, which an earlier call may have overridden
+		// below. Changes arrive with that default already set (Batch.LimitDrops).
 		change.IfMissing = b.MissingRowOutcome(change.Route)
 
 		if l.mustWait(b, change, resolved, now) {
-			// A postponed change is only admitted if the transaction has to store it in lockkeeper_parked.
-			if needsTx := l.Postpone(b, plan, change, now); !needsTx {
-				continue
+			if mustStore := l.Postpone(b, plan, change, now); mustStore {
+				// Postpone has redirected the change from its table to lockkeeper_parked.
+				forTx = append(forTx, *change)
 			}
+			continue
 		}
 
 		l.countIfResolved(change, resolved)
@@ -37,9 +42,9 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 			// An earlier change may yet insert the row, so the update waits if it finds none.
 			change.IfMissing = batch.Waiting
 		}
-		admitted = append(admitted, *change)
+		forTx = append(forTx, *change)
 	}
-	return admitted
+	return forTx
 }
 
 // resolvedEntries counts, for each row, the entries that stop waiting for it if the next transaction commits. They don't
@@ -62,7 +67,7 @@ func (l *WaitList) mustWait(b *batch.Batch, change *batch.Change, resolved resol
 		// The Queue times the retries of consumed entries, so only their order matters here.
 		return l.wouldOvertake(change, resolved)
 	}
-	return l.isDelayed(change, now)
+	return !l.isDue(change, now)
 }
 
 // wouldOvertake reports whether an older entry for the same row is still waiting, apart from the resolved ones.
@@ -71,29 +76,33 @@ func (l *WaitList) wouldOvertake(change *batch.Change, resolved resolvedEntries)
 	if row == nil {
 		return false
 	}
-	// A row's entries are admitted in order, so the resolved ones are its oldest. Skip that many.
-	oldestID, ok := row.oldestEntryAfter(resolved[row])
-	return ok && oldestID < change.Taken.ID
+	// A row's entries are admitted in order, so the resolved ones are its oldest.
+	resolvedCount := resolved[row]
+	if resolvedCount >= len(row.entries) {
+		return false
+	}
+	oldestWaitingID := row.entries[resolvedCount]
+	return oldestWaitingID < change.Taken.ID
 }
 
-// isDelayed reports whether it is too early to retry a dirty key's change, after a conflict or a rejection.
-func (l *WaitList) isDelayed(change *batch.Change, now time.Time) bool {
+// isDue reports whether a dirty key's change has no delay left from a conflict or a rejection.
+func (l *WaitList) isDue(change *batch.Change, now time.Time) bool {
 	row := l.find(change)
-	rowIsDelayed := row != nil && now.Before(row.notBefore)
+	rowIsDue := row == nil || !now.Before(row.dueAt)
 
 	// A deferred SQL constraint is checked at commit, and may only accept the waiting rows together. Once one has
 	// rejected a commit, their individual delays are therefore ignored.
-	if rowIsDelayed && !l.hasDeferredConstraint {
-		return true
+	if !rowIsDue && !l.hasDeferredConstraint {
+		return false
 	}
 
 	rejected := l.rejected[change.ParkedName()]
-	return rejected != nil && now.Before(rejected.notBefore)
+	return rejected == nil || !now.Before(rejected.dueAt)
 }
 
 // countIfResolved counts an admitted change if it is a waiting entry that the transaction writes, parks or drops.
 func (l *WaitList) countIfResolved(change *batch.Change, resolved resolvedEntries) {
-	// A postponed entry is admitted only to be stored in lockkeeper_parked, so it still holds up newer ones.
+	// An entry that was postponed before this call is only being stored, so it still holds up newer ones.
 	keepsWaiting := !change.IsForTable() && change.Outcome() == batch.Waiting
 	if !change.IsConsumed() || keepsWaiting {
 		return
@@ -103,9 +112,9 @@ func (l *WaitList) countIfResolved(change *batch.Change, resolved resolvedEntrie
 	}
 }
 
-// Postpone leaves a change for a later batch without counting an attempt. It reports whether a transaction must first
-// store the change in lockkeeper_parked.
-func (l *WaitList) Postpone(b *batch.Batch, plan *Plan, change *batch.Change, now time.Time) (needsTx bool) {
+// Postpone leaves a change for a later batch without counting an attempt. If it is a consumed entry that isn't stored
+// as backlog yet, Postpone redirects it to lockkeeper_parked, and the caller must pass it to a transaction.
+func (l *WaitList) Postpone(b *batch.Batch, plan *Plan, change *batch.Change, now time.Time) (mustStore bool) {
 	if !change.IsConsumed() {
 		l.keepDirty(b, change, now)
 		return false
@@ -119,9 +128,12 @@ func (l *WaitList) Postpone(b *batch.Batch, plan *Plan, change *batch.Change, no
 		return true
 	}
 
+	// An earlier transaction may have added the entry's increment to an older record, and then failed. Its rollback
+	// undid that merge, so the entry waits under its own ID.
+	change.Taken.MergedRecord = nil
+
 	// The entry's record already says that it waits, so only the state in memory changes: newer entries for the row
 	// line up behind it, and its retry is added to the plan.
-	forgetRolledBackMerge(change)
 	l.enqueue(change)
 	l.schedule(plan, change, entry, now)
 	return false
@@ -135,7 +147,3 @@ func (l *WaitList) keepDirty(b *batch.Batch, change *batch.Change, now time.Time
 		b.DeferChange(change)
 	}
 }
-
-// forgetRolledBackMerge unlinks a consumed entry from the record that a failed transaction added its increment to.
-// Unwritten increments of one counter can share a record, such as 5 for 2 and 3, but a rollback undoes that addition.
-func forgetRolledBackMerge(change *batch.Change) { change.Taken.MergedRecord = nil }

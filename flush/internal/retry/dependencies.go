@@ -12,7 +12,7 @@ import (
 )
 
 // Changes to other rows overtake a waiting change, and can fail for that reason alone. For example, while the insert of
-// user 7 waits for a lock, an order of that user violates a foreign key, and an update of that user finds no row. A
+// user 7 waits for a retry, an order of that user violates a foreign key, and an update of that user finds no row. A
 // unique value can also still be in use. Such a change is dependent: it waits for the earlier one instead of being parked.
 //
 // A deferred constraint is only checked at the commit, and may accept a locked row only together with its dependent
@@ -103,7 +103,7 @@ func (l *WaitList) HasLinkedRows(now time.Time) bool {
 	return l.anyFailed(now, func(row *waitingRow) bool { return row.dependent })
 }
 
-// MayInsertLater reports whether a mapping has a change that waits for a lock and may insert a row.
+// MayInsertLater reports whether a mapping has a change that waits for a locked row and may insert a row.
 func (l *WaitList) MayInsertLater(r *route.Route, now time.Time) bool {
 	if l.IsTableLocked(r, now) {
 		return true

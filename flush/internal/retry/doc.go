@@ -31,6 +31,10 @@
 //   - A record is a consumed entry as it is stored in lockkeeper_parked. It is "stored as waiting" if it says that it
 //     waits for a locked row, a missing parent or a paused mapping, rather than that it was rejected.
 //   - A route is the compiled form of a mapping.
+//   - A change waits when it is left for a later batch, and so does its row. To postpone a change is to make it wait
+//     (package batch says "defer"). Its retry is due once a delay has passed.
+//   - A transaction blocks when it stands still until it gets a SQL lock or reaches its lock timeout.
+//   - A cooldown suspends blocking or retrying after it has wasted time.
 //   - A conflict is an attempt that found its row locked. A row with repeated conflicts is starving (locks.go).
 //   - A dependent row isn't locked, but may only succeed after another waiting row is written (dependencies.go).
 //   - The quota is the number of rejected changes that one batch may retry (throttle.go).

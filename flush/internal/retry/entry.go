@@ -36,14 +36,14 @@ type Entry struct {
 	ledger.Request // identifies the record
 	Reason         Reason
 
-	attempts  attempts
-	notBefore time.Time
+	attempts attempts
+	dueAt    time.Time
 
 	// mapping is the mapping's name. It is only set if the record is stored as waiting.
 	mapping string
 
-	// blocksMapping keeps the mapping's newer entries in Redis, because they would only queue up behind this one.
-	blocksMapping bool
+	// holdsBackMapping keeps the mapping's newer entries in Redis, because they would only queue up behind this one.
+	holdsBackMapping bool
 }
 
 // waitingEntry returns the retry for a record that is stored as waiting. A locked row and a missing parent have the same

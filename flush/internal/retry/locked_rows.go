@@ -52,20 +52,20 @@ func (l *WaitList) countConflict(change *batch.Change, delayPerRow time.Duration
 	if !row.hasConflicted() {
 		row.firstConflictAt = now
 	}
-	if now.Before(row.notBefore) {
+	if now.Before(row.dueAt) {
 		// Another entry for the same row has already counted this conflict.
 		return row
 	}
 
 	row.conflicts++
 	delay := minLockedDelay + time.Duration(len(l.rows))*delayPerRow
-	row.notBefore = now.Add(min(delay, maxDelay))
+	row.dueAt = now.Add(min(delay, maxDelay))
 	return row
 }
 
-// nextTry returns when to retry a consumed entry of the mapping r that waits for a locked row.
-func (l *WaitList) nextTry(row *waitingRow, r *route.Route, now time.Time) time.Time {
-	next := later(now.Add(minLockedDelay), row.notBefore)
+// nextDueAt returns when to retry a consumed entry of the mapping r that waits for a locked row.
+func (l *WaitList) nextDueAt(row *waitingRow, r *route.Route, now time.Time) time.Time {
+	next := later(now.Add(minLockedDelay), row.dueAt)
 	if table, ok := l.tables[r]; ok {
 		next = later(next, table.lockedUntil)
 	}
@@ -80,7 +80,7 @@ func later(a, b time.Time) time.Time {
 }
 
 // SplitOffLocked separates the changes to previously locked rows, so that they don't delay the others. It groups them
-// by row, starting with the row that has gone longest without a lock wait.
+// by row, starting with the row whose cooldown ends first.
 func (l *WaitList) SplitOffLocked(changes []batch.Change) (others []batch.Change, groups [][]batch.Change) {
 	if len(l.rows) == 0 {
 		return changes, nil
@@ -100,16 +100,16 @@ func (l *WaitList) SplitOffLocked(changes []batch.Change) (others []batch.Change
 		changesByRow[row] = append(changesByRow[row], changes[i])
 	}
 
-	slices.SortStableFunc(lockedRows, byNextLockWait)
+	slices.SortStableFunc(lockedRows, byCooldownEnd)
 	for _, row := range lockedRows {
 		groups = append(groups, changesByRow[row])
 	}
 	return others, groups
 }
 
-// byNextLockWait orders rows by when a transaction may next block on their SQL lock, instead of skipping them. Each
-// such lock wait that fails postpones the row's next one, so the rows take turns.
-func byNextLockWait(a, b *waitingRow) int { return a.nextLockWait.Compare(b.nextLockWait) }
+// byCooldownEnd orders rows by when a transaction may next block on them. A lock timeout restarts the row's cooldown,
+// so the rows take turns.
+func byCooldownEnd(a, b *waitingRow) int { return a.cooldownUntil.Compare(b.cooldownUntil) }
 
 // rowToSplitOff returns a change's row if that row has had a conflict and the change can be split off.
 func (l *WaitList) rowToSplitOff(change *batch.Change) (row *waitingRow, ok bool) {

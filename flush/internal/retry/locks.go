@@ -9,14 +9,12 @@ import (
 // A transaction aborts as soon as it hits one of the application's locks. Repeated conflicts escalate in steps:
 //
 //  1. Transactions lock their rows up front, and skip those that are already locked.
-//  2. If a transaction still hits a lock, for example in a trigger, its first entry may wait for that lock. The
-//     transaction has locked no other entry's row at that point.
+//  2. If a transaction still hits a lock, for example in a trigger, its first change may block on that lock. The
+//     transaction has locked no other change's row at that point.
 //  3. A row that fails on its own is postponed. If it stays locked, it is starving, and gets a transaction of its own
-//     that waits for the lock.
+//     that blocks on the lock.
 //  4. If several rows of a mapping fail in succession, the whole table is presumed locked, and all its rows are
 //     postponed for a while. This step is in table_locks.go.
-//
-// In the comments below, to wait is to block on a SQL lock. A row that the WaitList keeps for a later batch is postponed.
 
 const (
 	// conflictMemory is how long a conflict affects later transactions.
@@ -26,7 +24,7 @@ const (
 	// fail if it can't lock its rows up front.
 	slowFailure = 900 * time.Millisecond
 
-	// The wait for a row's lock doubles each time it fails, up to four seconds.
+	// A row's lock timeout starts at one second, and doubles each time it expires, up to four seconds.
 	firstLockWait        = time.Second
 	maxLockWaitDoublings = 2
 
@@ -35,19 +33,19 @@ const (
 
 // A lockEscalation records when each response to recent lock conflicts expires.
 type lockEscalation struct {
-	skipLockedUntil   time.Time // step 1
-	firstMayWaitUntil time.Time // step 2
-	cooldownUntil     time.Time // after a failed wait, no entry waits for a lock
+	skipLockedUntil    time.Time // step 1
+	firstMayBlockUntil time.Time // step 2
+	cooldownUntil      time.Time // after a lock timeout, no transaction blocks until then
 }
 
 // A LockPolicy says how a transaction treats the application's locks.
 type LockPolicy struct {
 	SkipsBusy  bool          // lock the available rows up front, and skip the others
-	FirstWait  time.Duration // how long the first entry may wait
-	IsStarving bool          // the first entry was blocked so often that all its statements may wait
+	FirstWait  time.Duration // how long the first change may block
+	IsStarving bool          // the first change's row is starving, so all its statements may block
 }
 
-func (p LockPolicy) allowsWait() bool { return p.FirstWait > 0 }
+func (p LockPolicy) mayBlock() bool { return p.FirstWait > 0 }
 
 // A Conflict describes a transaction that failed on a lock.
 type Conflict struct {
@@ -55,8 +53,8 @@ type Conflict struct {
 	Took   time.Duration
 }
 
-// IsSlow reports whether the transaction took long to fail even though it wasn't meant to wait.
-func (c Conflict) IsSlow() bool { return !c.Policy.allowsWait() && c.Took >= slowFailure }
+// IsSlow reports whether the transaction took long to fail even though it wasn't meant to block.
+func (c Conflict) IsSlow() bool { return !c.Policy.mayBlock() && c.Took >= slowFailure }
 
 // LockPolicyFor returns the policy for a transaction. Locking up front costs time, so it is only used after a conflict.
 func (l *WaitList) LockPolicyFor(changes []batch.Change, now time.Time) LockPolicy {
@@ -64,37 +62,35 @@ func (l *WaitList) LockPolicyFor(changes []batch.Change, now time.Time) LockPoli
 	policy := LockPolicy{SkipsBusy: now.Before(l.escalation.skipLockedUntil)}
 	first := &changes[0]
 
-	// Step 3 applies to the transaction that a starving row has to itself.
-	if l.IsStarving(first, now) && isForOneRow(changes) {
-		policy.FirstWait = l.lockWaitFor(first, now)
+	// Step 3 applies to the transaction that a starving row has to itself. Comparing only the ends is an
+	// approximation: rows A, B, A also pass, but even then only the first change may block.
+	if l.IsStarving(first, now) && startsAndEndsWithSameRow(changes) {
+		policy.FirstWait = l.lockTimeoutFor(first, now)
 		policy.IsStarving = true
 		return policy
 	}
 
-	// Step 2 applies only to a row that hasn't been postponed.
-	if now.Before(l.escalation.firstMayWaitUntil) && !l.isRowWaiting(first) {
-		policy.FirstWait = l.lockWaitFor(first, now)
+	// Step 2 applies only to a row that isn't on the wait list yet.
+	if now.Before(l.escalation.firstMayBlockUntil) && !l.isRowWaiting(first) {
+		policy.FirstWait = l.lockTimeoutFor(first, now)
 	}
 	return policy
 }
 
-// isForOneRow reports whether all changes target the same row, judging by the first and the last.
-func isForOneRow(changes []batch.Change) bool {
+func startsAndEndsWithSameRow(changes []batch.Change) bool {
 	return changes[0].Target() == changes[len(changes)-1].Target()
 }
 
-// IsStarving reports whether a change's row has been locked so often that it should now get its own waiting transaction.
+// IsStarving reports whether a change should now get a transaction of its own that blocks:
+// its row is starving, and no cooldown prevents it.
 func (l *WaitList) IsStarving(change *batch.Change, now time.Time) bool {
 	row := l.find(change)
-	if row == nil || row.conflicts < conflictsUntilStarving {
-		return false
-	}
-	return l.lockWaitFor(change, now) > 0
+	return row != nil && row.isStarving() && l.lockTimeoutFor(change, now) > 0
 }
 
-// lockWaitFor returns how long a transaction that starts with change may wait for its lock. During a cooldown, of all
-// rows or of this one, it may not wait at all.
-func (l *WaitList) lockWaitFor(change *batch.Change, now time.Time) time.Duration {
+// lockTimeoutFor returns how long a transaction that starts with change may block. During a cooldown, of all rows or
+// of this one, it may not block at all.
+func (l *WaitList) lockTimeoutFor(change *batch.Change, now time.Time) time.Duration {
 	if now.Before(l.escalation.cooldownUntil) {
 		return 0
 	}
@@ -107,52 +103,58 @@ func (l *WaitList) lockWaitFor(change *batch.Change, now time.Time) time.Duratio
 	if row == nil {
 		return firstLockWait
 	}
-	if now.Before(row.nextLockWait) {
+	if now.Before(row.cooldownUntil) {
 		return 0
 	}
-	doublings := min(row.failedLockWaits, maxLockWaitDoublings)
+	doublings := min(row.lockTimeouts, maxLockWaitDoublings)
 	return firstLockWait << doublings
 }
 
 // Escalate escalates the lock policy, and reports whether the same transaction is worth repeating under it.
 func (l *WaitList) Escalate(changes []batch.Change, conflict Conflict, now time.Time) (tryAgain bool) {
 	triedSkipping := conflict.Policy.SkipsBusy
-	triedWaiting := conflict.Policy.allowsWait()
+	triedBlocking := conflict.Policy.mayBlock()
 
 	l.escalation.skipLockedUntil = now.Add(conflictMemory)
 	if triedSkipping {
-		l.escalation.firstMayWaitUntil = now.Add(conflictMemory)
+		l.escalation.firstMayBlockUntil = now.Add(conflictMemory)
 	}
-	if triedWaiting {
+	if triedBlocking {
 		l.startCooldown(&changes[0], conflict.Took, now)
 	}
 
 	switch {
-	case triedWaiting, conflict.IsSlow():
+	case triedBlocking, conflict.IsSlow():
 		// Either there is no stronger policy to try, or another failure would take too long.
 		return false
 	case triedSkipping:
-		// Skipping wasn't enough, so only a wait can help.
-		return l.LockPolicyFor(changes, now).allowsWait()
+		// Skipping wasn't enough, so only blocking can help.
+		return l.LockPolicyFor(changes, now).mayBlock()
 	default:
 		// The next attempt skips locked rows.
 		return true
 	}
 }
 
-// startCooldown suspends lock waits in proportion to the time that a failed one has wasted: briefly for all
-// rows, and longer for the row that was waited for.
+// startCooldown suspends blocking in proportion to the time that a lock timeout has wasted: briefly for all
+// rows, and longer for the row that caused it.
 func (l *WaitList) startCooldown(change *batch.Change, took time.Duration, now time.Time) {
 	const (
 		negligibleWait    = 300 * time.Millisecond
-		rowCooldownFactor = 9 // a pause of 9 times the wait limits one row to a tenth of the time
+		rowCooldownFactor = 9 // limits blocking on one row to a tenth of the worker's time
 	)
 	if took <= negligibleWait {
 		return
 	}
 
-	l.escalation.cooldownUntil = now.Add(cooldownFactor * took)
+	l.escalation.cooldownUntil = now.Add(cooldownAfter(took))
 	row := l.findOrAdd(change)
-	row.failedLockWaits++
-	row.nextLockWait = now.Add(rowCooldownFactor * took)
+	row.lockTimeouts++
+	row.cooldownUntil = now.Add(rowCooldownFactor * took)
+}
+
+// cooldownAfter returns the cooldown that limits failed work to a quarter of the worker's time.
+func cooldownAfter(wasted time.Duration) time.Duration {
+	const cooldownFactor = 3
+	return cooldownFactor * wasted
 }

@@ -112,7 +112,7 @@ func (l *WaitList) PostponeForParent(
 	}
 
 	// The failed transaction may have added the entry's delta to an older record, but that was rolled back.
-	forgetRolledBackMerge(change)
+	change.Taken.MergedRecord = nil
 
 	if change.Route.IgnoresOrder {
 		// Later entries for the same row may overtake this one.
@@ -141,7 +141,7 @@ func (p *Plan) scheduleForParent(entry Entry, parent ParentState) {
 	}
 	entry.Reason = MissingParent
 
-	// The entry may have waited for a lock before. Only a lock keeps the mapping's newer entries in Redis.
-	entry.blocksMapping = false
+	// The entry may have waited for a locked row before. Only a lock keeps the mapping's newer entries in Redis.
+	entry.holdsBackMapping = false
 	p.next = append(p.next, entry)
 }

@@ -73,10 +73,10 @@ func (p *Plan) nextRetry(change *batch.Change, record *dialect.ParkedEntry) (ent
 // for the other reasons that have a delay.
 func (l *WaitList) schedule(plan *Plan, change *batch.Change, entry Entry, now time.Time) {
 	if entry.Reason == LockedRow {
-		entry.blocksMapping = holdsUpAllEntries(change) || l.IsTableLocked(change.Route, now)
+		entry.holdsBackMapping = holdsUpAllEntries(change) || l.IsTableLocked(change.Route, now)
 
 		row := l.findOrAdd(change)
-		entry.notBefore = l.nextTry(row, change.Route, now)
+		entry.dueAt = l.nextDueAt(row, change.Route, now)
 	}
 	plan.next = append(plan.next, entry)
 }

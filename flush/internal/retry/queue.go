@@ -18,7 +18,7 @@ const maxBacklog = 50_000
 type Queue struct {
 	entries  map[int64]Entry // by ID
 	inFlight map[int64]bool  // entries in an unacknowledged batch
-	blocked  map[string]bool // mappings whose new entries should stay in Redis
+	heldBack map[string]bool // mappings whose new entries should stay in Redis
 	throttle throttle        // sets the quota of each plan
 }
 
@@ -27,7 +27,7 @@ func NewQueue() *Queue {
 	return &Queue{
 		entries:  make(map[int64]Entry),
 		inFlight: make(map[int64]bool),
-		blocked:  make(map[string]bool),
+		heldBack: make(map[string]bool),
 	}
 }
 
@@ -82,15 +82,15 @@ func (q *Queue) AddWaiting(record *dialect.ParkedEntry, mapping string) {
 
 // Due returns the IDs of the entries to retry now, oldest first. It also updates the result of Blocks.
 func (q *Queue) Due(now time.Time) (ids []int64) {
-	clear(q.blocked)
+	clear(q.heldBack)
 	backlogSizes := make(map[string]int)
 	for id, entry := range q.entries {
 		if entry.Reason.IsBacklog() {
 			backlogSizes[entry.mapping]++
-			q.blockIfNeeded(&entry, backlogSizes[entry.mapping])
+			q.holdBackIfNeeded(&entry, backlogSizes[entry.mapping])
 		}
 
-		isDue := !q.inFlight[id] && !now.Before(entry.notBefore)
+		isDue := !q.inFlight[id] && !now.Before(entry.dueAt)
 		if isDue {
 			ids = append(ids, id)
 		}
@@ -100,15 +100,15 @@ func (q *Queue) Due(now time.Time) (ids []int64) {
 	return ids
 }
 
-// blockIfNeeded blocks an entry's mapping if newer entries would only queue up behind it, or the backlog is full.
-func (q *Queue) blockIfNeeded(entry *Entry, backlogSize int) {
-	if entry.blocksMapping || backlogSize >= maxBacklog {
-		q.blocked[entry.mapping] = true
+// holdBackIfNeeded holds back an entry's mapping if newer entries would only queue up behind it, or the backlog is full.
+func (q *Queue) holdBackIfNeeded(entry *Entry, backlogSize int) {
+	if entry.holdsBackMapping || backlogSize >= maxBacklog {
+		q.heldBack[entry.mapping] = true
 	}
 }
 
 // Blocks reports whether a mapping's new entries should stay in Redis, as of the last call to Due.
-func (q *Queue) Blocks(mapping string) bool { return q.blocked[mapping] }
+func (q *Queue) Blocks(mapping string) bool { return q.heldBack[mapping] }
 
 // NewPlan returns an empty plan with the current quota.
 func (q *Queue) NewPlan(now time.Time) Plan {
@@ -158,9 +158,9 @@ func (q *Queue) addScheduled(scheduled []Entry, now time.Time) {
 		// A LockedRow entry already has its retry time, which the WaitList has set.
 		switch entry.Reason {
 		case MissingParent:
-			entry.notBefore = now.Add(MinDelay)
+			entry.dueAt = now.Add(MinDelay)
 		case Rejected:
-			entry.notBefore = now.Add(entry.attempts.backoff(waitingCount))
+			entry.dueAt = now.Add(entry.attempts.backoff(waitingCount))
 		}
 		q.entries[entry.ID] = entry
 	}

@@ -10,9 +10,9 @@ import (
 // A rejectedChange is the retry state of a dirty key's change that the database rejected for a cause that may be
 // temporary.
 type rejectedChange struct {
-	attempts  attempts
-	triedAt   time.Time
-	notBefore time.Time
+	attempts attempts
+	triedAt  time.Time
+	dueAt    time.Time
 }
 
 // CountRejection counts a failed attempt for a dirty key's change, and reports whether it gets another one.
@@ -43,7 +43,7 @@ func (l *WaitList) CountRejection(change *batch.Change, now time.Time) (tryAgain
 func (l *WaitList) backOff(rejected *rejectedChange, now time.Time) {
 	delay := rejected.attempts.backoff(len(l.rejected))
 	if delay > MinDelay {
-		rejected.notBefore = now.Add(delay)
+		rejected.dueAt = now.Add(delay)
 	}
 }
 
@@ -54,7 +54,7 @@ func AllowWhileParked(change *batch.Change) {
 	change.Taken.RetriesWhileParked = change.Route.IgnoresOrder
 }
 
-// ChooseRetries returns the names of the rejected changes that a batch retries, and delays those that exceed the quota.
+// ChooseRetries returns the names of the rejected changes that a batch retries, and makes those over the quota wait.
 func (l *WaitList) ChooseRetries(changes []batch.Change, now time.Time) (names []string) {
 	if len(l.rejected) == 0 {
 		return nil
@@ -64,14 +64,14 @@ func (l *WaitList) ChooseRetries(changes []batch.Change, now time.Time) (names [
 	for i := range changes {
 		name := changes[i].ParkedName()
 		rejected := l.rejected[name]
-		if rejected == nil || now.Before(rejected.notBefore) {
+		if rejected == nil || now.Before(rejected.dueAt) {
 			continue
 		}
 
 		if len(names) < quota {
 			names = append(names, name)
 		} else {
-			rejected.notBefore = now.Add(MinDelay)
+			rejected.dueAt = now.Add(MinDelay)
 		}
 	}
 	return names

@@ -6,7 +6,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A statement such as ALTER TABLE blocks every row of a table. Finding that out row by row would take one failed
+// A statement such as ALTER TABLE locks every row of a table. Finding that out row by row would take one failed
 // transaction each, so after a few of them, all rows of the mapping are postponed.
 
 // A tableLock collects the evidence that a mapping's whole table is locked.

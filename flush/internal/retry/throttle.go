@@ -2,20 +2,16 @@ package retry
 
 import "time"
 
-// cooldownFactor is the ratio of the pause after failed work to the time that the work took. It limits such work to a
-// quarter of the worker's time.
-const cooldownFactor = 3
-
 // A throttle limits how many rejected changes a batch retries. The database doesn't say which row it rejected, so every
 // failed retry delays the other changes while a lookup or bisection finds it.
 type throttle struct {
-	nextQuota   int
-	pausedUntil time.Time
+	nextQuota     int
+	cooldownUntil time.Time
 }
 
 // quota returns how many rejected changes a batch may retry now.
 func (t *throttle) quota(now time.Time) int {
-	if now.Before(t.pausedUntil) {
+	if now.Before(t.cooldownUntil) {
 		return 0
 	}
 	return max(t.nextQuota, fewRejected)
@@ -47,6 +43,6 @@ func (t *throttle) recordFailure(retried int, took time.Duration, now time.Time)
 
 	wasCostly := retried >= fewRejected && took > negligibleTime
 	if wasCostly {
-		t.pausedUntil = now.Add(cooldownFactor * took)
+		t.cooldownUntil = now.Add(cooldownAfter(took))
 	}
 }

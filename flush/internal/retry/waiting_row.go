@@ -16,11 +16,11 @@ type waitingRow struct {
 
 	firstConflictAt time.Time // zero until the first conflict
 	conflicts       int       // attempts that found the row locked or dependent
-	notBefore       time.Time // the earliest time of the next attempt
+	dueAt           time.Time // the earliest time of the next attempt
 
-	failedLockWaits int       // transactions that waited for the row's lock in vain
-	nextLockWait    time.Time // until then, no transaction waits for this row's lock
-	soloRejections  int       // rejections while it was tried without the rows that depend on it
+	lockTimeouts   int       // transactions that blocked on the row's lock in vain
+	cooldownUntil  time.Time // until then, no transaction blocks on the row's lock
+	soloRejections int       // rejections while it was tried without the rows that depend on it
 }
 
 // hasConflicted reports whether an attempt has found the row locked or dependent.
@@ -28,16 +28,11 @@ func (w *waitingRow) hasConflicted() bool { return !w.firstConflictAt.IsZero() }
 
 // isOverdue reports whether only a dirty key waits for the row, and that key has missed its retry by over maxDelay.
 func (w *waitingRow) isOverdue(now time.Time) bool {
-	return len(w.entries) == 0 && now.Sub(w.notBefore) > maxDelay
+	return len(w.entries) == 0 && now.Sub(w.dueAt) > maxDelay
 }
 
-// oldestEntryAfter returns the ID of the oldest entry that waits for the row, not counting the first skip entries.
-func (w *waitingRow) oldestEntryAfter(skip int) (id int64, ok bool) {
-	if skip >= len(w.entries) {
-		return 0, false
-	}
-	return w.entries[skip], true
-}
+// isStarving reports whether the row has had repeated conflicts.
+func (w *waitingRow) isStarving() bool { return w.conflicts >= conflictsUntilStarving }
 
 // addEntry adds the ID of a waiting entry, and reports whether it is new.
 func (w *waitingRow) addEntry(id int64) (isNew bool) {

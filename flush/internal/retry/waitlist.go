@@ -172,12 +172,12 @@ func (l *WaitList) ForgetAbandoned(now time.Time) {
 	const maxOverdue = 10 * maxDelay
 	cutoff := now.Add(-maxOverdue)
 	for _, row := range l.rows {
-		if row.notBefore.Before(cutoff) && row.nextLockWait.Before(cutoff) {
+		if row.dueAt.Before(cutoff) && row.cooldownUntil.Before(cutoff) {
 			l.removeIfUnused(row)
 		}
 	}
 	for name, rejected := range l.rejected {
-		if rejected.triedAt.Before(cutoff) && rejected.notBefore.Before(cutoff) {
+		if rejected.triedAt.Before(cutoff) && rejected.dueAt.Before(cutoff) {
 			delete(l.rejected, name)
 		}
 	}

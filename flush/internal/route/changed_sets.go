@@ -22,28 +22,32 @@ func (all Routes) KeysOfMember(set, member string) []string {
 
 	var keys []string
 	for _, r := range all {
-		if r.ChangedSet != set {
-			continue
+		if r.ChangedSet == set {
+			keys = all.appendKeysOfMember(keys, r, member)
 		}
+	}
+	return keys
+}
 
-		prefixedKey, lackedPrefix := all.addClientPrefix(r, member)
-		if lackedPrefix {
-			keys = append(keys, prefixedKey)
-		}
+// appendKeysOfMember appends the Redis keys of r that member stands for, as a key without its prefix or as an ID.
+func (all Routes) appendKeysOfMember(keys []string, r *Route, member string) []string {
+	keyFromID := r.keyPrefix() + member + r.keySuffix()
+	mayBeID := all.patternSelects(keyFromID, r)
 
-		keyFromID := r.keyPrefix() + member + r.keySuffix()
-		if !all.belongsTo(keyFromID, r) {
-			continue
-		}
-		// The member user:7 could also be the ID of app:user:user:7. That second reading counts only if the
-		// mapping accepts such an ID.
-		if lackedPrefix && r.Mapper.CheckKey(keyFromID) != nil {
-			continue
-		}
+	if prefixedKey, ok := all.addClientPrefix(r, member); ok {
+		keys = append(keys, prefixedKey)
+
+		// The member user:7 could also be the ID in app:user:user:7, but not if the ID's column is an integer.
+		mayBeID = mayBeID && r.fitsColumnTypes(keyFromID)
+	}
+	if mayBeID {
 		keys = append(keys, keyFromID)
 	}
 	return keys
 }
+
+// fitsColumnTypes reports whether the placeholder values in a Redis key are valid for their columns.
+func (r *Route) fitsColumnTypes(key string) bool { return r.Mapper.CheckKey(key) == nil }
 
 // addClientPrefix returns the key of r that consists of a Redis client's prefix and member, if there is one.
 // Clients that prefix every key don't prefix set members.
@@ -57,15 +61,15 @@ func (all Routes) addClientPrefix(r *Route, member string) (key string, ok bool)
 		if !endsWithSeparator(clientPrefix) || !strings.HasPrefix(member, rest) {
 			continue
 		}
-		if key := clientPrefix + member; all.belongsTo(key, r) {
+		if key := clientPrefix + member; all.patternSelects(key, r) {
 			return key, true
 		}
 	}
 	return "", false
 }
 
-// belongsTo reports whether Match selects r for a Redis key.
-func (all Routes) belongsTo(key string, r *Route) bool {
+// patternSelects reports whether a Redis key belongs to r, judging by the key patterns alone.
+func (all Routes) patternSelects(key string, r *Route) bool {
 	owner, _ := all.Match(key)
 	return owner == r
 }

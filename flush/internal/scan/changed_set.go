@@ -11,6 +11,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
+// errPatternUnconfirmed stops the walk of a Changed set while no Redis key matches the key pattern. With a wrong
+// pattern, the scan would empty the set and make every ID look like a deleted key.
+var errPatternUnconfirmed = errors.New("no Redis key matches the mappings that use the set")
+
 // scanChangedSet scans a mapping whose application lists its changes in a Redis set (Route.ChangedSet). For example,
 // after updating user:7, the application adds "7" to the set. The scan removes that member, and marks user:7 as dirty.
 func (f *Finder) scanChangedSet(ctx context.Context, r *route.Route) mappingScan {
@@ -22,9 +26,7 @@ func (f *Finder) scanChangedSet(ctx context.Context, r *route.Route) mappingScan
 }
 
 func (s *mappingScan) consumeChangedSet(ctx context.Context) error {
-	// Read the control hash, and stop if it shows that Redis has lost the job's data.
-	var noKeysRead []string
-	control, err := s.Guard.HaltOnLossOfKeys(ctx, noKeysRead)
+	control, err := s.readControlOrHalt(ctx)
 	if err != nil {
 		return err
 	}
@@ -32,7 +34,7 @@ func (s *mappingScan) consumeChangedSet(ctx context.Context) error {
 		return err
 	}
 
-	// The key pattern is trusted once any scan has found a Redis key that confirms it. See recordFirstMatch.
+	// The key pattern is trusted once any scan has found a Redis key that confirms it.
 	s.hasMatch = control.HasMatched(s.route.Name, s.route.Patterns)
 	if err := s.consumeMembers(ctx); err != nil {
 		return err
@@ -46,6 +48,12 @@ func (s *mappingScan) consumeChangedSet(ctx context.Context) error {
 	// Report if the set has members, but nothing has ever matched the mapping.
 	s.result.NothingFits = !s.hasMatch && s.result.Ignored > 0
 	return err
+}
+
+// readControlOrHalt returns the control hash. If Redis has lost the job's own state, it halts the job and fails.
+func (f *Finder) readControlOrHalt(ctx context.Context) (ledger.Control, error) {
+	// Given no application keys, the guard checks only the job's own.
+	return f.Guard.HaltOnLossOfKeys(ctx, nil)
 }
 
 // requireAcceptedMapping returns an error if every mapping that uses the set is paused until an operator accepts a
@@ -68,7 +76,8 @@ func (s *mappingScan) consumeMembers(ctx context.Context) error {
 	err := s.Job.WalkChangedSet(ctx, s.route.ChangedSet, func(page job.ChangedSetPage) error {
 		return s.consumePage(ctx, page)
 	})
-	if errors.Is(err, errNoKey) {
+	if errors.Is(err, errPatternUnconfirmed) {
+		// The scan still succeeds. Operators learn of the problem from result.NothingFits and result.WhyIgnored.
 		return nil
 	}
 	return err
@@ -76,14 +85,23 @@ func (s *mappingScan) consumeMembers(ctx context.Context) error {
 
 // consumePage marks the keys that one page of the set identifies, and removes their members.
 func (s *mappingScan) consumePage(ctx context.Context, page job.ChangedSetPage) error {
-	s.countUnknown(page.Unknown)
+	s.ignoreUnknown(page.Unknown)
 	if len(page.Members) == 0 {
 		return nil
 	}
 
-	// With a wrong key pattern, the scan would empty the set and make every ID look like a deleted key.
 	if !s.hasMatch {
-		if err := s.recordFirstMatch(ctx, page.Keys); err != nil {
+		confirmed, err := s.searchForAnyKey(ctx, page.Keys)
+		if err != nil {
+			return err
+		}
+		if !confirmed {
+			s.ignoreUnconfirmed(page.Keys)
+			return errPatternUnconfirmed
+		}
+
+		s.hasMatch = true
+		if err := s.Job.Ledger.RecordMatch(ctx, s.route.Name, s.route.Patterns); err != nil {
 			return err
 		}
 	}
@@ -92,8 +110,8 @@ func (s *mappingScan) consumePage(ctx context.Context, page job.ChangedSetPage) 
 	return s.Job.Ledger.MarkFromChangedSet(ctx, s.route.ChangedSet, page.Members, page.Keys)
 }
 
-// countUnknown adds members that identify no key to the result, with the scan's first one as an example.
-func (s *mappingScan) countUnknown(members []string) {
+// ignoreUnknown adds members that identify no key to the result, with the scan's first one as an example.
+func (s *mappingScan) ignoreUnknown(members []string) {
 	if s.result.Ignored == 0 && len(members) > 0 {
 		s.result.WhyIgnored = fmt.Sprintf(
 			"member %q of set %q is not a Redis key or ID of any mapping that uses the set",
@@ -102,32 +120,16 @@ func (s *mappingScan) countUnknown(members []string) {
 	s.result.Ignored += len(members)
 }
 
-var (
-	errNoKey    = errors.New("no Redis key matches the mappings that use the set")
-	errKeyFound = errors.New("one key is enough")
-)
-
-// recordFirstMatch looks for a Redis key that confirms the key pattern, and records the match for later scans. If
-// there is none, it counts changedKeys as ignored and returns errNoKey.
-func (s *mappingScan) recordFirstMatch(ctx context.Context, changedKeys []string) error {
-	exists, err := s.anyKeyExists(ctx, changedKeys)
-	if err != nil {
-		return err
-	}
-	if !exists {
-		s.result.Ignored += len(changedKeys)
-		s.result.WhyIgnored = fmt.Sprintf("set %q lists %q, but no Redis key matches %q",
-			s.route.ChangedSet, changedKeys[0], s.route.Mapper.Keys.Text)
-		return errNoKey
-	}
-
-	s.hasMatch = true
-	return s.Job.Ledger.RecordMatch(ctx, s.route.Name, s.route.Patterns)
+// ignoreUnconfirmed adds Redis keys to the result as ignored, because nothing confirms their pattern.
+func (s *mappingScan) ignoreUnconfirmed(keys []string) {
+	s.result.Ignored += len(keys)
+	s.result.WhyIgnored = fmt.Sprintf("set %q lists %q, but no Redis key matches %q",
+		s.route.ChangedSet, keys[0], s.route.Mapper.Keys.Text)
 }
 
-// anyKeyExists reports whether any mapping that uses the set has a Redis key. It tries likelyKeys before it searches
+// searchForAnyKey reports whether any mapping that uses the set has a Redis key. It tries likelyKeys before it walks
 // the keyspace.
-func (s *mappingScan) anyKeyExists(ctx context.Context, likelyKeys []string) (bool, error) {
+func (s *mappingScan) searchForAnyKey(ctx context.Context, likelyKeys []string) (bool, error) {
 	states, err := s.Job.Ledger.KeyStates(ctx, likelyKeys)
 	if err != nil {
 		return false, err
@@ -138,9 +140,17 @@ func (s *mappingScan) anyKeyExists(ctx context.Context, likelyKeys []string) (bo
 		}
 	}
 
-	stopAtFirstKey := func(int, []string, float64) error { return errKeyFound }
-	err = s.Job.WalkKeys(ctx, s.routesSharingSet().Readers(), stopAtFirstKey)
-	if errors.Is(err, errKeyFound) {
+	return s.walkToFirstKey(ctx)
+}
+
+// walkToFirstKey walks the keyspace until it finds a Redis key of a mapping that uses the set.
+func (s *mappingScan) walkToFirstKey(ctx context.Context) (found bool, err error) {
+	// A visitor can only end a walk by returning an error.
+	errStopWalk := errors.New("one key is enough")
+	stop := func(routeIndex int, keys []string, progress float64) error { return errStopWalk }
+
+	err = s.Job.WalkKeys(ctx, s.routesSharingSet().Readers(), stop)
+	if errors.Is(err, errStopWalk) {
 		return true, nil
 	}
 	return false, err

@@ -111,8 +111,7 @@ func (f *Finder) scanRoutes(ctx context.Context, wanted route.Routes, mode goneM
 // markChangedKeys walks the keys of all scans, and marks those that changed. It returns errors that affect all scans,
 // and stores a single mapping's error in its scan.
 func (f *Finder) markChangedKeys(ctx context.Context, scans Scans, visitKeys keySource) error {
-	// Don't scan if Redis has lost the job's own state. No application keys have been read yet, so none are passed.
-	control, err := f.Guard.HaltOnLossOfKeys(ctx, nil)
+	control, err := f.readControlOrHalt(ctx)
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ func (rn *Runner) scanToTake(ctx context.Context, r *route.Route, a *assignment)
 	if !errors.Is(s.err, errSuperseded) {
 		rn.Report.RecordBacklog(s.remainingBacklog(ctx))
 	}
-	s.discountIdleWait()
+	s.extendCooldownForIdleItems()
 	s.finish(s.began)
 	return s.mappingScan
 }
@@ -101,12 +101,12 @@ func (s *takeScan) consumeStagedBatches(ctx context.Context) error {
 	return waitErr
 }
 
-// discountIdleWait lengthens the cooldown after a scan that found idle items.
+// extendCooldownForIdleItems makes the time spent on idle items count as load on Redis.
 //
 // The time spent waiting for the consumer, s.waited, is deducted from the cooldown, because database writes put no load
 // on Redis. Checking idle items does load Redis, so their share is removed from s.waited: if 90 of 100 items were idle,
 // a tenth remains.
-func (s *takeScan) discountIdleWait() {
+func (s *takeScan) extendCooldownForIdleItems() {
 	if s.idle > 0 {
 		total := s.found + s.idle
 		s.waited = time.Duration(float64(s.waited) * float64(s.found) / float64(total))

@@ -13,6 +13,12 @@ import (
 // row fails the whole batch with a foreign key violation, so the worker needs to know which rows to leave out.
 //
 // A mapping with "no_row: drop" (Route.DropsMissingParents) discards such rows. Other mappings retry or park them.
+//
+// Only new rows are reported. A new row without a parent may be obsolete, like a comment on a post that has since been
+// deleted. A rejected update of a stored row is not, and dropping it would leave that row out of date.
+//
+// The search is best effort, so its queries return no errors. A row that can't be checked isn't reported as lacking
+// a parent.
 
 // parentTables has one element for each of some rows: the name of the table that lacks the row's parent, or "" if no
 // parent is missing. For three orders of which the second has no user, it is {"", "users", ""}. The name is
@@ -39,7 +45,8 @@ func (s *SQL) FindMissingParents(
 		if !checkedAll {
 			isComplete = false
 		}
-		search.recordForNewRows(ctx, children, missing)
+		s.Tables.ExcludeStoredRows(ctx, s.DB, r.Table, children.rows, missing)
+		search.record(children, missing)
 	}
 	return search.byChange, isComplete
 }
@@ -58,7 +65,8 @@ func (s *SQL) DiagnoseMissingParents(ctx context.Context, changes []batch.Change
 		if !isConclusive {
 			missing = search.traceViolation(ctx, children, violation)
 		}
-		search.recordForNewRows(ctx, children, missing)
+		s.Tables.ExcludeStoredRows(ctx, s.DB, r.Table, children.rows, missing)
+		search.record(children, missing)
 	}
 	return search.byChange
 }
@@ -131,14 +139,8 @@ func (s *parentSearch) traceViolation(ctx context.Context, children childRows, v
 	return s.Tables.TryRows(ctx, s.DB, r.Table, children.rows, s.Code)
 }
 
-// recordForNewRows divides the result for a mapping's rows among their changes.
-//
-// It first clears the result for rows that are already stored. A new row without a parent may be obsolete, like a
-// comment on a post that has since been deleted. A rejected update of a stored row is not, and dropping it would
-// leave that row out of date.
-func (s *parentSearch) recordForNewRows(ctx context.Context, children childRows, missing parentTables) {
-	s.Tables.ExcludeStoredRows(ctx, s.DB, children.route.Table, children.rows, missing)
-
+// record divides the result for a mapping's rows among their changes.
+func (s *parentSearch) record(children childRows, missing parentTables) {
 	for _, i := range children.changeIndexes {
 		count := len(s.changes[i].TableRows())
 		s.byChange[i] = missing[:count]
