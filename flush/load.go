@@ -157,10 +157,10 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, e
 
 func exportLoadResult(found reconcile.LoadResult) LoadResult {
 	return LoadResult{
-		HoldEnded: found.HoldEnded,
-		Unloaded:  found.Unloaded,
+		HoldEnded: found.HaltEnded,
+		Unloaded:  found.UnloadedMappings,
 		LeftOut:   found.LeftOut,
-		Untaken:   found.Untaken,
+		Untaken:   found.KeyAtRiskOfReplay,
 		Halted:    found.IsAfterLoss,
 		GoneBack:  found.RolledBack,
 		Tables:    lists.Map(found.Tables, exportLoaded),

@@ -35,12 +35,12 @@ func NewSQL(db *sql.DB, d sqlfence.Dialect, mappings []Mapping) (*SQL, error) {
 	}
 
 	s := &SQL{db: &sink.SQL{
-		DB:         db,
-		Fence:      fence,
-		Tables:     tables,
-		Routes:     compileMappings(mappings),
-		Code:       ErrorCode,
-		TableError: func(table string, err error) error { return &TableError{Table: table, Err: err} },
+		DB:          db,
+		Fence:       fence,
+		Tables:      tables,
+		Routes:      compileMappings(mappings),
+		ErrorCodeOf: ErrorCode,
+		TableError:  func(table string, err error) error { return &TableError{Table: table, Err: err} },
 	}}
 	if err := s.db.CheckNames(); err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func (s *SQL) SetAddress(address string) { s.db.Address = address }
 //   - the error number for MySQL and MariaDB, in digits
 //   - the primary result code for SQLite, in digits
 //   - "" for an error that didn't come from the database
-func (s *SQL) Codes(code func(error) string) { s.db.Code = code }
+func (s *SQL) Codes(code func(error) string) { s.db.ErrorCodeOf = code }
 
 // ErrorCode returns the database error code from an error that has a SQLState method, as in PostgreSQL drivers, or
 // a Code method, as in modernc.org/sqlite.
@@ -141,7 +141,7 @@ func (s *SQL) Current(ctx context.Context, job string) (sqlfence.Row, error) {
 func (s *SQL) Class(err error) Class { return Class(s.db.Classify(err)) }
 
 // Code returns the database error code for err, or "" if it has none.
-func (s *SQL) Code(err error) string { return s.db.Code(err) }
+func (s *SQL) Code(err error) string { return s.db.ErrorCodeOf(err) }
 
 // Claim implements [Sink].
 func (s *SQL) Claim(ctx context.Context, job string, holder sqlfence.Holder) (Term, error) {

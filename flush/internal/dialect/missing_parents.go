@@ -128,10 +128,10 @@ func (db *DB) findMissing(ctx context.Context, q Queryer, t *Table, keys [][]any
 	return keys, nil
 }
 
-// ExcludeStoredRows clears missingIn, the result of FindMissingParents, for rows that already exist. A new row
+// ClearMissingForStoredRows clears missingIn, the result of FindMissingParents, for rows that already exist. A new row
 // without a parent may be a late event for a parent that was deleted, but a rejected update is not. If the
-// lookup fails, ExcludeStoredRows clears missingIn for all rows.
-func (db *DB) ExcludeStoredRows(ctx context.Context, q Queryer, t *Table, rows [][]any, missingIn []string) {
+// lookup fails, it clears missingIn for all rows.
+func (db *DB) ClearMissingForStoredRows(ctx context.Context, q Queryer, t *Table, rows [][]any, missingIn []string) {
 	keyWidth := len(t.Key)
 	if keyWidth == 0 {
 		return

@@ -20,17 +20,17 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) (err error) {
 		return l.renewLeaseUnlessDryRun(ctx)
 	}
 
-	result.Untaken, err = l.findKeyAtRiskOfReplay(ctx)
+	result.KeyAtRiskOfReplay, err = l.findKeyAtRiskOfReplay(ctx)
 	if err != nil {
 		return err
 	}
 	l.recordComplete(result.Tables)
-	result.Unloaded = l.unloadedMappings()
+	result.UnloadedMappings = l.unloadedMappings()
 
-	risksReplay := result.Untaken != ""
-	canEndHalt := len(result.Unloaded) == 0 && !risksReplay
+	risksReplay := result.KeyAtRiskOfReplay != ""
+	canEndHalt := len(result.UnloadedMappings) == 0 && !risksReplay
 	if l.opts.DryRun {
-		result.HoldEnded = canEndHalt
+		result.HaltEnded = canEndHalt
 		return nil
 	}
 	if !canEndHalt {
@@ -40,7 +40,7 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) (err error) {
 	if err := l.endHalt(ctx); err != nil {
 		return err
 	}
-	result.HoldEnded = true
+	result.HaltEnded = true
 	return nil
 }
 

@@ -7,13 +7,13 @@ import (
 
 // A LoadResult says what a load did, or in a dry run what it would do. It becomes a flush.LoadResult.
 type LoadResult struct {
-	Tables      []Loaded
-	HoldEnded   bool              // the load has ended the job's halt
-	Unloaded    []string          // the mappings for which the job stays halted
-	LeftOut     map[string]string // the mappings that need no load, with the reasons
-	Untaken     string            // a Redis key whose entries might be consumed twice, so the halt remains
-	IsAfterLoss bool              // Redis had lost the job's data
-	RolledBack  bool              // Redis had been restored from an older snapshot, not emptied
+	Tables            []Loaded
+	HaltEnded         bool              // the load has ended the job's halt
+	UnloadedMappings  []string          // the mappings for which the job stays halted
+	LeftOut           map[string]string // the mappings that need no load, with the reasons
+	KeyAtRiskOfReplay string            // a Redis key whose entries might be consumed twice, so the halt remains
+	IsAfterLoss       bool              // Redis had lost the job's data
+	RolledBack        bool              // Redis had been restored from an older snapshot, not emptied
 }
 
 // Loaded is the result of loading one mapping. Except for Rows, its counts are Redis keys or entries.

@@ -40,12 +40,12 @@ type lockEscalation struct {
 
 // A LockPolicy says how a transaction treats the application's locks.
 type LockPolicy struct {
-	SkipsBusy  bool          // lock the available rows up front, and skip the others
-	FirstWait  time.Duration // how long the first change may block
-	IsStarving bool          // the first change's row is starving, so all its statements may block
+	SkipsBusy        bool          // lock the available rows up front, and skip the others
+	FirstLockTimeout time.Duration // how long the first change may block
+	IsStarving       bool          // the first change's row is starving, so all its statements may block
 }
 
-func (p LockPolicy) mayBlock() bool { return p.FirstWait > 0 }
+func (p LockPolicy) mayBlock() bool { return p.FirstLockTimeout > 0 }
 
 // A Conflict describes a transaction that failed on a lock.
 type Conflict struct {
@@ -64,15 +64,15 @@ func (l *WaitList) LockPolicyFor(changes []batch.Change, now time.Time) LockPoli
 
 	// Step 3 applies to the transaction that a starving row has to itself. Comparing only the ends is an
 	// approximation: rows A, B, A also pass, but even then only the first change may block.
-	if l.IsStarving(first, now) && startsAndEndsWithSameRow(changes) {
-		policy.FirstWait = l.lockTimeoutFor(first, now)
+	if l.NeedsBlockingTx(first, now) && startsAndEndsWithSameRow(changes) {
+		policy.FirstLockTimeout = l.lockTimeoutFor(first, now)
 		policy.IsStarving = true
 		return policy
 	}
 
 	// Step 2 applies only to a row that isn't on the wait list yet.
 	if now.Before(l.escalation.firstMayBlockUntil) && !l.isRowWaiting(first) {
-		policy.FirstWait = l.lockTimeoutFor(first, now)
+		policy.FirstLockTimeout = l.lockTimeoutFor(first, now)
 	}
 	return policy
 }
@@ -81,9 +81,9 @@ func startsAndEndsWithSameRow(changes []batch.Change) bool {
 	return changes[0].Target() == changes[len(changes)-1].Target()
 }
 
-// IsStarving reports whether a change should now get a transaction of its own that blocks:
+// NeedsBlockingTx reports whether a change should now get a transaction of its own that blocks:
 // its row is starving, and no cooldown prevents it.
-func (l *WaitList) IsStarving(change *batch.Change, now time.Time) bool {
+func (l *WaitList) NeedsBlockingTx(change *batch.Change, now time.Time) bool {
 	row := l.find(change)
 	return row != nil && row.isStarving() && l.lockTimeoutFor(change, now) > 0
 }

@@ -11,9 +11,9 @@ import (
 func TestLockPolicyEscalates(t *testing.T) {
 	f := newFixture()
 	changes := []batch.Change{*f.dirtyRow(1)}
-	for _, want := range []retry.LockPolicy{{}, {SkipsBusy: true}, {SkipsBusy: true, FirstWait: time.Second}} {
+	for _, want := range []retry.LockPolicy{{}, {SkipsBusy: true}, {SkipsBusy: true, FirstLockTimeout: time.Second}} {
 		check(t, "policy", f.list.LockPolicyFor(changes, f.now), want)
-		check(t, "try again", f.list.Escalate(changes, retry.Conflict{Policy: want}, f.now), want.FirstWait == 0)
+		check(t, "try again", f.list.Escalate(changes, retry.Conflict{Policy: want}, f.now), want.FirstLockTimeout == 0)
 	}
 	check(t, "policy a minute later", f.list.LockPolicyFor(changes, f.now.Add(time.Minute)), retry.LockPolicy{})
 }
@@ -23,8 +23,8 @@ func TestStarvingRowWaitsLongerEachTime(t *testing.T) {
 	changes := []batch.Change{*f.dirtyRow(1)}
 	for _, seconds := range []time.Duration{0, 0, 1, 2, 4, 4} {
 		policy := f.list.LockPolicyFor(changes, f.now)
-		check(t, "policy", policy, retry.LockPolicy{FirstWait: seconds * time.Second, IsStarving: seconds > 0})
-		conflict := retry.Conflict{Policy: policy, Took: policy.FirstWait}
+		check(t, "policy", policy, retry.LockPolicy{FirstLockTimeout: seconds * time.Second, IsStarving: seconds > 0})
+		conflict := retry.Conflict{Policy: policy, Took: policy.FirstLockTimeout}
 		f.list.Escalate(changes, conflict, f.now)
 		f.list.RecordLocked(&changes[0], conflict, f.now)
 		f.now = f.now.Add(time.Minute)

@@ -80,7 +80,7 @@ func (q *Queue) AddWaiting(record *dialect.ParkedEntry, mapping string) {
 	q.entries[record.ID] = entry
 }
 
-// Due returns the IDs of the entries to retry now, oldest first. It also updates the result of Blocks.
+// Due returns the IDs of the entries to retry now, oldest first. It also updates the result of HoldsBack.
 func (q *Queue) Due(now time.Time) (ids []int64) {
 	clear(q.heldBack)
 	backlogSizes := make(map[string]int)
@@ -107,8 +107,8 @@ func (q *Queue) holdBackIfNeeded(entry *Entry, backlogSize int) {
 	}
 }
 
-// Blocks reports whether a mapping's new entries should stay in Redis, as of the last call to Due.
-func (q *Queue) Blocks(mapping string) bool { return q.heldBack[mapping] }
+// HoldsBack reports whether a mapping's new entries should stay in Redis, as of the last call to Due.
+func (q *Queue) HoldsBack(mapping string) bool { return q.heldBack[mapping] }
 
 // NewPlan returns an empty plan with the current quota.
 func (q *Queue) NewPlan(now time.Time) Plan {

@@ -19,7 +19,7 @@ func (s *takeScan) reportBacklog(ctx context.Context) {
 
 	pendingKeys := 0
 	for _, task := range s.tasks {
-		pendingKeys += task.Keys
+		pendingKeys += task.KeyCount
 	}
 	pendingEntries := s.countEntries(ctx)
 

@@ -134,7 +134,7 @@ func (s *takeScan) submit(ctx context.Context, task *take.Task) error {
 	s.runner.Consumer.Submit(task)
 	s.runner.Wake()
 
-	return s.awaitTasks(ctx, s.maxPendingTasks(task.Keys))
+	return s.awaitTasks(ctx, s.maxPendingTasks(task.KeyCount))
 }
 
 // maxPendingTasks returns how many tasks of a given size the scan may leave pending. The mappings that take keys by a

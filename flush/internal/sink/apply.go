@@ -191,4 +191,4 @@ func (t *transaction) isConnectionLost(ctx context.Context) bool {
 	return err != nil && !t.db.hasErrorCode(err)
 }
 
-func (s *SQL) hasErrorCode(err error) bool { return s.Code(err) != "" }
+func (s *SQL) hasErrorCode(err error) bool { return s.ErrorCodeOf(err) != "" }

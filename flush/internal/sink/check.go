@@ -21,7 +21,7 @@ func (s *SQL) Check(ctx context.Context) error {
 
 	// Take mappings also need lockkeeper_taken and lockkeeper_parked.
 	if s.Routes.Takes() {
-		return s.Tables.ProbeTaken(ctx, s.DB, s.Code)
+		return s.Tables.ProbeTaken(ctx, s.DB, s.ErrorCodeOf)
 	}
 	return nil
 }

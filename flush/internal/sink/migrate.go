@@ -99,7 +99,7 @@ func (s *SQL) createOwnTables(ctx context.Context) error {
 
 // createTakeTables creates lockkeeper_taken and lockkeeper_parked, unless they are already usable.
 func (s *SQL) createTakeTables(ctx context.Context) error {
-	probe := func() error { return s.Tables.ProbeTaken(ctx, s.DB, s.Code) }
+	probe := func() error { return s.Tables.ProbeTaken(ctx, s.DB, s.ErrorCodeOf) }
 	if probe() == nil {
 		return nil
 	}
@@ -148,7 +148,7 @@ func (s *SQL) create(ctx context.Context, ddl string, probe func() error) error 
 		if probe() == nil {
 			return nil
 		}
-		if s.Tables.LacksPrivilege(s.Code(err)) {
+		if s.Tables.LacksPrivilege(s.ErrorCodeOf(err)) {
 			return err
 		}
 

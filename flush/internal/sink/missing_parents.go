@@ -45,7 +45,7 @@ func (s *SQL) FindMissingParents(
 		if !checkedAll {
 			isComplete = false
 		}
-		s.Tables.ExcludeStoredRows(ctx, s.DB, r.Table, children.rows, missing)
+		s.Tables.ClearMissingForStoredRows(ctx, s.DB, r.Table, children.rows, missing)
 		search.record(children, missing)
 	}
 	return search.byChange, isComplete
@@ -65,7 +65,7 @@ func (s *SQL) DiagnoseMissingParents(ctx context.Context, changes []batch.Change
 		if !isConclusive {
 			missing = search.traceViolation(ctx, children, violation)
 		}
-		s.Tables.ExcludeStoredRows(ctx, s.DB, r.Table, children.rows, missing)
+		s.Tables.ClearMissingForStoredRows(ctx, s.DB, r.Table, children.rows, missing)
 		search.record(children, missing)
 	}
 	return search.byChange
@@ -136,7 +136,7 @@ func (s *parentSearch) traceViolation(ctx context.Context, children childRows, v
 	if isOnlyPossibleCause {
 		return parentTables{dialect.UnknownTable}
 	}
-	return s.Tables.TryRows(ctx, s.DB, r.Table, children.rows, s.Code)
+	return s.Tables.TryRows(ctx, s.DB, r.Table, children.rows, s.ErrorCodeOf)
 }
 
 // record divides the result for a mapping's rows among their changes.

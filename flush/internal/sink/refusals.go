@@ -21,11 +21,11 @@ func (s *SQL) Classify(err error) dialect.Class {
 		// of them. The database reported neither, so there is no error code to classify.
 		return dialect.BadRow
 	}
-	return s.Tables.Classify(err, s.Code)
+	return s.Tables.Classify(err, s.ErrorCodeOf)
 }
 
 // IsBusy reports whether a statement failed on a lock held by another transaction.
-func (s *SQL) IsBusy(err error) bool { return s.Tables.IsBusy(err, s.Code) }
+func (s *SQL) IsBusy(err error) bool { return s.Tables.IsBusy(err, s.ErrorCodeOf) }
 
 // YieldedToLock reports whether Write rolled back because the application holds a lock. That can also happen during the
 // commit, which checks deferred foreign keys.
@@ -52,7 +52,7 @@ func (s *SQL) IsTooSlow(err error) bool {
 	if errors.Is(err, errTooSlow) {
 		return true
 	}
-	return failedBeforeCommit(err) && s.Tables.IsTimeout(err, s.Code)
+	return failedBeforeCommit(err) && s.Tables.IsTimeout(err, s.ErrorCodeOf)
 }
 
 // failedBeforeCommit reports whether Write rolled back while it was writing the changes.
@@ -75,7 +75,7 @@ func (s *SQL) HasBadValue(ctx context.Context, changes []batch.Change, mapping s
 	}
 
 	// The database converts the values without writing them. One that can't do so reports no column.
-	rejectingColumn, _ := s.Tables.FindRejectedColumn(ctx, s.DB, target.Table, tableRows, s.Code)
+	rejectingColumn, _ := s.Tables.FindRejectedColumn(ctx, s.DB, target.Table, tableRows, s.ErrorCodeOf)
 	return rejectingColumn != ""
 }
 
@@ -87,7 +87,7 @@ func (s *SQL) FindBadValue(ctx context.Context, change *batch.Change, refusal er
 		return nil
 	}
 
-	columnName, reason := s.Tables.Explain(ctx, s.DB, r.Table, sentRows(change), refusal, s.Code)
+	columnName, reason := s.Tables.Explain(ctx, s.DB, r.Table, sentRows(change), refusal, s.ErrorCodeOf)
 	if reason == "" {
 		return nil
 	}

@@ -28,8 +28,8 @@ type SQL struct {
 	// Guard is the user's check that the connections are still valid. It may be nil.
 	Guard func() error
 
-	// Code extracts a driver's error code. It returns "" if the error has none.
-	Code func(error) string
+	// ErrorCodeOf extracts a driver's error code. It returns "" if the error has none.
+	ErrorCodeOf func(error) string
 
 	// TableError labels an error of Write with the name of the mapping that caused it.
 	TableError func(mapping string, err error) error
@@ -121,7 +121,7 @@ func (s *SQL) findCause(ctx context.Context, err error) (cause string, ok bool) 
 	if err == nil || errors.Is(err, sqlfence.ErrFenced) {
 		return "", false
 	}
-	cause = s.Tables.Cause(ctx, s.DB, err, s.Code(err))
+	cause = s.Tables.Cause(ctx, s.DB, err, s.ErrorCodeOf(err))
 	return cause, cause != ""
 }
 

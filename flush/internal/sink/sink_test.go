@@ -119,7 +119,7 @@ func onEachSink(t *testing.T, test func(t *testing.T, s *sink.SQL)) {
 		for _, statement := range tables.CreateTaken() {
 			storetest.Exec(t, db, statement)
 		}
-		test(t, &sink.SQL{DB: db, Fence: p.Fences(t, db), Tables: tables, Code: store.ErrorCode})
+		test(t, &sink.SQL{DB: db, Fence: p.Fences(t, db), Tables: tables, ErrorCodeOf: store.ErrorCode})
 	})
 }
 

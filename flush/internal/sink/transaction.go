@@ -88,7 +88,7 @@ func (t *transaction) writeChanges(ctx context.Context) error {
 		}
 	}
 
-	firstWriteMayWait, err := t.awaitFirstRow(ctx, limits.FirstWait)
+	firstWriteMayWait, err := t.awaitFirstRow(ctx, limits.FirstLockTimeout)
 	if err != nil {
 		return err
 	}

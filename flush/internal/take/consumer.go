@@ -116,7 +116,7 @@ func (c *Consumer) isPaused(r *route.Route) bool {
 // either behind entries in the retry queue, or for a table whose check timed out.
 func (c *Consumer) isHeldUp(r *route.Route) bool {
 	for _, member := range r.Family {
-		if c.retries.Blocks(member.Name) || c.slowChecks[member.Name].isBackingOff() {
+		if c.retries.HoldsBack(member.Name) || c.slowChecks[member.Name].isBackingOff() {
 			return true
 		}
 	}

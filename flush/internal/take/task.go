@@ -16,7 +16,7 @@ import (
 // no I/O.
 type Task struct {
 	Route             *route.Route
-	Keys              int           // how many Redis keys the task was given
+	KeyCount          int           // how many Redis keys the task was given
 	ChecksStagingLogs bool          // also look for leftover staged batches in every hash slot
 	IsAwaited         bool          // a command is waiting for the task
 	Done              chan struct{} // closed once the entries are written or parked
@@ -44,7 +44,7 @@ type Task struct {
 func NewTask(r *route.Route, keys []string) *Task {
 	task := &Task{
 		Route:     r,
-		Keys:      len(keys),
+		KeyCount:  len(keys),
 		Done:      make(chan struct{}),
 		unread:    source.ItemReader{Type: r.Mapper.Type},
 		remaining: make(map[string]int),

@@ -69,7 +69,7 @@ func (s *Session) writeStarving(
 }
 
 func (s *Session) isStarving(group []batch.Change) bool {
-	return s.waiting.IsStarving(&group[0], time.Now())
+	return s.waiting.NeedsBlockingTx(&group[0], time.Now())
 }
 
 // handleLockConflict handles a transaction that failed on a lock. It repeats the transaction if an escalated lock
@@ -125,7 +125,7 @@ func (s *Session) tryWaitForDependency(change *batch.Change, class dialect.Class
 		return s.waiting.TryWaitForReference(change, time.Now())
 	}
 	db := s.sink.SQL
-	isDuplicate := class == dialect.BadRow && db != nil && db.Tables.IsDuplicate(txErr, db.Code)
+	isDuplicate := class == dialect.BadRow && db != nil && db.Tables.IsDuplicate(txErr, db.ErrorCodeOf)
 	if isDuplicate {
 		return s.waiting.TryWaitForUniqueValue(change, time.Now())
 	}
