@@ -8,20 +8,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// This file derives how a mapping's Redis keys relate to its rows. The typical cases are:
-//
-//	Mapping                         Primary key          What is written together
-//	hash "player:{id}"              id                   the Redis key's one row
-//	set "tags:{id}"                 id, member           all rows of the Redis key
-//	hash "cart:{user}" with Each    user, product        the row of one entry (here, a hash field)
-//
-// Mapping.Keys is the pattern of the Redis keys, whereas Mapping.Key lists primary key columns.
+// This file derives how a mapping's Redis keys relate to its rows. Mapping.Keys is the pattern of the Redis keys,
+// whereas Mapping.Key lists primary key columns.
 
-// hasExactKey reports whether Redis key names and values of Mapping.Key correspond one to one, so that each can
-// be derived from the other. That is true of the first two cases above: player:7 has the row whose id is 7.
+// hasExactKey reports whether each Redis key is copied as a whole, to the rows that its name alone selects. The name
+// and the values of Mapping.Key can then be derived from each other.
 //
-// The rows of an exact key are written together, as a copy of the Redis key. Mappings that write entry by entry
-// (Each or Take), or through custom SQL or a Func, therefore never have one.
+//	Redis key                 Mapping.Key      One write covers                       Exact
+//	hash player:7             id               the row with id = 7                    yes
+//	set tags:7                id               all rows with id = 7, one per member   yes
+//	hash cart:7, with Each    user, product    the row of one hash field              no
 func (m *Mapping) hasExactKey() bool {
 	pattern, err := rows.ParsePattern(m.Keys)
 	if err != nil {
@@ -69,10 +65,11 @@ func (m *Mapping) keepsValue(c Column) bool {
 	return c.Merge != "" || cmp.Or(c.Absent, m.absent()) == AbsentKeep
 }
 
-// isPlain reports whether the mapping only mirrors whole keys verbatim, which every release supports.
+// isPlain reports whether the mapping copies whole Redis keys with none of the options below. Such a mapping reads
+// values verbatim, without removing a serializer's quotes. Older releases can run it too.
 func (m *Mapping) isPlain() bool {
-	usesNewerSettings := m.Name != "" || m.Write != "" || m.Absent != "" || m.Quoted
-	if usesNewerSettings || !m.hasExactKey() {
+	hasOptions := m.Name != "" || m.Write != "" || m.Absent != "" || m.Quoted
+	if hasOptions || !m.hasExactKey() {
 		return false
 	}
 
@@ -86,8 +83,8 @@ func (m *Mapping) isPlain() bool {
 	return true
 }
 
-// hasEntries reports whether a Redis key's fields, members or elements can be flushed as separate entries.
-// A mapping with an exact key flushes them together nevertheless.
+// hasEntries reports whether a Redis key can be split into entries: fields, members or elements. They are flushed
+// separately only if hasExactKey is false.
 func (m *Mapping) hasEntries() bool {
 	if m.source() != Hashes {
 		shape := m.shape()
@@ -126,7 +123,8 @@ func (m *Mapping) rowColumns() (primaryKey, others []Column) {
 		}
 	}
 
-	// Put the columns that identify the Redis key first, so that a prefix of the primary key selects all of its rows.
+	// A prefix of the primary key must select all rows of one Redis key. For "cart:{user_id}", this reorders
+	// (product_id, user_id) to (user_id, product_id).
 	if m.deletesEntries() {
 		entryColumns := slices.DeleteFunc(primaryKey, m.isOwnerColumn)
 		primaryKey = append(m.ownerColumns(), entryColumns...)

@@ -33,9 +33,7 @@ const (
 
 // A reporter publishes this worker's state in Redis, and caches the other workers' latest reports.
 //
-// Reports also answer scan requests. With such a request, a command asks the active worker to scan each mapping, and
-// to check Redis against the database. Requests are numbered, and the worker reports the latest number for which it
-// has done each part, in Member.ScanRequest and Member.CheckRequest.
+// Commands also poll the reports to learn when the scans that they requested are done. See scanRequest.
 type reporter struct {
 	ledger  *ledger.Ledger
 	scanned []string      // the names of the mappings that are scanned
@@ -43,11 +41,11 @@ type reporter struct {
 
 	discards take.Discards // the unmapped fields of consumed entries
 
-	mu           sync.Mutex
-	me           Member
-	redisRefused bool                 // the last pass got a Redis error that retrying won't fix
-	scanDue      map[string]time.Time // when each mapping's next scan is due, by name; empty for a standby
-	others       []Member             // the reports that were last read, which can include this worker's
+	mu              sync.Mutex
+	me              Member
+	troubleIsSticky bool                 // me.Trouble is a Redis error that retrying won't fix, such as NOPERM
+	scanDue         map[string]time.Time // when each mapping's next scan is due, by name; empty for a standby
+	others          []Member             // the reports that were last read, which can include this worker's
 }
 
 func newReporter(j *job.Job) *reporter {
@@ -137,7 +135,8 @@ func (r *reporter) sendAndReadOthers(ctx context.Context, id, report string) {
 func (r *reporter) removeReport(ctx context.Context, id string) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	_, _ = r.ledger.ExchangeReports(ctx, id, "", reportTTL)
+	const noReport = ""
+	_, _ = r.ledger.ExchangeReports(ctx, id, noReport, reportTTL)
 }
 
 func (r *reporter) reportSoon() { job.Signal(r.changed) }
@@ -259,7 +258,7 @@ func (r *reporter) RecordPass(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.me.clearTrouble()
-	r.redisRefused = false
+	r.troubleIsSticky = false
 	if err == nil {
 		r.me.LastPass = time.Now().UTC().Truncate(time.Millisecond)
 		return
@@ -269,9 +268,9 @@ func (r *reporter) RecordPass(err error) {
 	}
 
 	r.me.setTrouble(err)
-	r.redisRefused = source.IsRefusal(err)
+	r.troubleIsSticky = source.IsRefusal(err)
 	if errors.Is(err, sqlfence.ErrFenced) {
-		r.me.Refused++ // counts rejections because of a newer claim, and is unrelated to redisRefused
+		r.me.Refused++
 	}
 }
 
@@ -295,11 +294,11 @@ func (r *reporter) recordReadiness(err error) {
 
 	if err != nil {
 		r.me.setTrouble(err)
-		r.redisRefused = false
+		r.troubleIsSticky = false
 		return
 	}
 	// A readiness check doesn't send the commands of a pass, so it can't show that Redis accepts them again.
-	if !r.redisRefused {
+	if !r.troubleIsSticky {
 		r.me.clearTrouble()
 	}
 }

@@ -153,17 +153,21 @@ func (e *Engine) awaitWorkerScans(ctx context.Context) ([]ScanResult, error) {
 	}
 }
 
-// A scanRequest asks the active worker, which may be in another process, for two things: a check, which compares
-// Redis with the database, and a scan of each mapping. Redis gives each request a sequence number, and the
-// worker answers by reporting that number in Member.CheckRequest and Member.ScanRequest.
+// A scanRequest asks the active worker, which may be in another process, to scan each mapping and to check Redis
+// against the database. For example:
+//
+//  1. The request is stored in Redis, which gives it the number 5.
+//  2. The worker reports Member.ScanRequest = 5 after the scans, and Member.CheckRequest = 5 after the check.
+//  3. Some consumed entries, with IDs up to 900, are still waiting for locked or missing rows. 900 becomes the cutoff.
+//  4. The request is done when no entry up to 900 is waiting. Entries that are consumed later don't delay it.
 type scanRequest struct {
 	engine       *Engine
 	number       int64
 	lastActiveAt time.Time    // when an active worker was last seen, or else when the wait began
 	results      []ScanResult // set when the worker has answered
 
-	scansEnded  bool
-	lastEntryID int64 // once scansEnded, the newest consumed entry to wait for
+	hasCutoff bool
+	cutoffID  int64
 }
 
 func (r *scanRequest) isSent() bool { return r.number != 0 }
@@ -180,25 +184,20 @@ func (r *scanRequest) poll(ctx context.Context) (done bool, err error) {
 	}
 
 	worker, isActive := findWorker(&status, progress)
-	if !isActive {
-		return r.pollStandby(ctx, &status, &worker)
+	if isActive {
+		r.lastActiveAt = time.Now()
+		return r.pollActiveWorker(ctx, &status, progress, &worker)
 	}
-	r.lastActiveAt = time.Now()
-	return r.pollActiveWorker(ctx, &status, progress, &worker)
+
+	// Give a standby some time to take over, if there is one that would run the scans.
+	if worker.runsScans() && time.Since(r.lastActiveAt) <= MemberTimeout {
+		return false, r.sendIfMissing(ctx, &status)
+	}
+	return giveUpOnWorker(&status)
 }
 
-// pollStandby continues poll while no worker is active. A standby is only worth waiting for if it runs scans, and
-// takes over within MemberTimeout. If there is no healthy standby, it is the zero Member, which runs no scans.
-func (r *scanRequest) pollStandby(ctx context.Context, status *Status, standby *Member) (done bool, err error) {
-	if !standby.runsScans() || time.Since(r.lastActiveAt) > MemberTimeout {
-		return giveUpOnWorker(status)
-	}
-	err = r.sendIfMissing(ctx, status)
-	return false, err
-}
-
-// pollActiveWorker continues poll. The wait is over once the worker has answered, and the entries that its scans
-// consumed are written or parked.
+// pollActiveWorker reports whether the worker has answered, and the entries that its scans consumed are written or
+// parked. It sends the request if necessary.
 func (r *scanRequest) pollActiveWorker(
 	ctx context.Context, status *Status, progress flushstate.Progress, worker *Member,
 ) (done bool, err error) {
@@ -207,30 +206,26 @@ func (r *scanRequest) pollActiveWorker(
 		return giveUpOnWorker(status)
 	}
 	if !r.isAnsweredBy(worker) {
-		err = r.sendIfMissing(ctx, status)
-		return false, err
+		return false, r.sendIfMissing(ctx, status)
 	}
 	if !worker.runsScans() {
 		return true, nil
 	}
 
-	// Entries that the scans consumed may still be waiting for locked or missing rows.
-	r.excludeEntriesAfter(status.busyEntries.LastID)
-	if status.Busy != 0 && status.busyEntries.FirstID <= r.lastEntryID {
+	// The cutoff must never rise, or newly consumed entries would prolong the wait.
+	if r.hasCutoff {
+		r.cutoffID = min(r.cutoffID, status.lastBusyID)
+	} else {
+		r.cutoffID = status.lastBusyID
+		r.hasCutoff = true
+	}
+	entriesStillWait := status.Busy != 0 && status.firstBusyID <= r.cutoffID
+	if entriesStillWait {
 		return false, nil
 	}
 
 	r.results = worker.Scans
 	return true, checkScanResults(worker.Scans, progress)
-}
-
-// excludeEntriesAfter keeps entries that are consumed after the scans out of the wait. They have higher IDs, so
-// the first call sets a limit that later calls can only lower.
-func (r *scanRequest) excludeEntriesAfter(id int64) {
-	if !r.scansEnded || id < r.lastEntryID {
-		r.lastEntryID = id
-	}
-	r.scansEnded = true
 }
 
 // isAnsweredBy reports whether the active worker has done each part of the request that applies to it.

@@ -12,12 +12,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A Term is the active worker's write access to a Sink. Users can implement both.
+// This file converts between the worker's batch.Change and the public Row, which a custom Sink receives in Term.Write.
+// If that sink wraps the SQL sink, it passes the Rows on, possibly edited, and they are converted back:
 //
-// The worker describes what one Redis key or entry writes as a batch.Change, but a custom Term receives a Row.
-// If that Term wraps the SQL sink, the Rows come back, possibly edited, and are converted to changes again.
+//	worker -> exportRow -> custom Term.Write -> sqlTerm.Write -> appendChanges -> database
 //
-// The two differ in where they keep the cells that come from the Redis key's name. For the set tags:7:
+// The set tags:7, with the members "go" and "sql", has these two forms:
 //
 //	batch.Change{Cells: [7], Set: [[7 "go"] [7 "sql"]]}
 //	Row{Key: [7], Children: [["go"] ["sql"]]}
@@ -44,7 +44,7 @@ func exportRow(change *batch.Change, mappings []Mapping) Row {
 		return Row{Mapping: &Mapping{}, origin: change}
 	}
 
-	keyWidth := r.Table.ParentWidth // 1 in the example above; the whole primary key if rows outlive their Redis keys
+	keyWidth := r.Table.ParentWidth // the length of Row.Key: 1 for tags:7
 	row := Row{
 		Mapping: &mappings[r.Rank],                    // Rank is the mapping's index
 		Key:     slices.Clip(change.Cells[:keyWidth]), // appending to Key must not overwrite the other cells

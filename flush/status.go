@@ -15,8 +15,13 @@ import (
 )
 
 // Status is a job's state, as recorded in Redis.
+//
+// It counts two kinds of pending work:
+//
+//   - Dirty counts Redis keys. Unaged, Waiting, Held and Stranded are parts of that total.
+//   - Backlogs counts the entries of Take mappings. Busy is a part of that total.
 type Status struct {
-	Dirty    int           // keys waiting to be flushed, including Unaged, Waiting and Held
+	Dirty    int           // keys waiting to be flushed, including Unaged, Waiting, Held and Stranded
 	Oldest   time.Duration // the age of the oldest pending change
 	Unaged   int           // dirty keys of unknown age, which the application added to a dirty set
 	Waiting  int           // dirty keys awaiting a retry because of a locked row or a missing parent row
@@ -48,8 +53,9 @@ type Status struct {
 
 	Mappings MappingCounts // this engine's mappings; for an observer, the workers'
 
-	scanRequest int64           // the sequence number of the latest scan request in Redis
-	busyEntries ledger.BusyList // the IDs of the entries in Busy
+	scanRequest int64 // the sequence number of the latest scan request in Redis
+	firstBusyID int64 // the lowest ID of the entries that Busy counts; 0 if there are none
+	lastBusyID  int64 // the highest
 }
 
 // MappingCounts counts a job's mappings by kind, which determines the recovery options for a halt.
@@ -62,7 +68,7 @@ type MappingCounts struct {
 
 // Held counts the changes that are held back because their mapping is or was paused.
 type Held struct {
-	Table  string
+	Table  string // the mapping's name
 	Keys   int
 	Oldest time.Duration
 }
@@ -129,7 +135,8 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 	return s, nil
 }
 
-// setHalts sets the fields that describe a halt after a data loss or a restore.
+// setHalts describes the two kinds of halt: Emptied stops the whole job after Redis lost data, and Restored stops
+// its Take mappings after a restore.
 func (s *Status) setHalts(control ledger.Control) {
 	if control.IsHalted() {
 		lost, lostAt := control.LostWrites()
@@ -165,8 +172,8 @@ func (s *Status) setDirtyKeys(stored ledger.Status, routes route.Routes) {
 		marked += held.Keys
 	}
 
-	// Marking a key also stores a version number for it, whichever set the key then waits in. The loop above covers
-	// only this engine's mappings, so any further versions belong to keys that are held for other mappings.
+	// Redis stores one version per marked key. If it has 10 versions and 8 keys were counted above, the other 2
+	// are held for mappings that this engine doesn't have.
 	s.Stranded = max(0, stored.Versions-marked)
 	s.Dirty = marked + s.Unaged + s.Stranded
 }
@@ -188,13 +195,17 @@ func (s *Status) setBacklogs(control ledger.Control) {
 	}
 }
 
-// addEntryCount adds the consumed entries that are stored only in the database. Those that are waiting for their rows
-// count toward the backlog.
+// addEntryCount adds the consumed entries in the lockkeeper_parked table: parked ones to s.Parked, and those that
+// are waiting for their rows to s.Busy and s.Backlogs.
 func (s *Status) addEntryCount(count ledger.EntryCount, now time.Time) {
 	s.Parked += count.Unlisted // so far, s.Parked counts only what is listed in Redis
 	for _, mapping := range slices.Sorted(maps.Keys(count.Busy)) {
 		busy := count.Busy[mapping]
-		s.addBusyEntries(busy)
+		s.Busy += busy.Entries
+		if s.firstBusyID == 0 || busy.FirstID < s.firstBusyID {
+			s.firstBusyID = busy.FirstID
+		}
+		s.lastBusyID = max(s.lastBusyID, busy.LastID)
 
 		// An entry's ID is also a Unix time in microseconds.
 		age := now.Sub(time.UnixMicro(busy.FirstID))
@@ -202,17 +213,6 @@ func (s *Status) addEntryCount(count ledger.EntryCount, now time.Time) {
 		backlog.Entries += busy.Entries
 		backlog.Oldest = max(backlog.Oldest, age)
 	}
-}
-
-// addBusyEntries adds one mapping's waiting entries to the job's count and range of IDs.
-func (s *Status) addBusyEntries(busy ledger.BusyList) {
-	s.Busy += busy.Entries
-
-	rangeIsEmpty := s.busyEntries.FirstID == 0
-	if rangeIsEmpty || busy.FirstID < s.busyEntries.FirstID {
-		s.busyEntries.FirstID = busy.FirstID
-	}
-	s.busyEntries.LastID = max(s.busyEntries.LastID, busy.LastID)
 }
 
 func (s *Status) findOrAddBacklog(mapping string) *Backlog {
