@@ -8,10 +8,12 @@ import (
 // PostgreSQL statements receive their rows as one array parameter per column, and turn them back into rows with
 // unnest. This file builds the parts of SQL that those statements share.
 
-// whereParents returns the WHERE clause that matches the parents, which are passed as the first width arrays. If
-// width is more than 1, the statement must also include the FROM item from sentParents.
+// whereParents returns the WHERE clause that matches rows by their first width key columns:
 //
-// With excludesVersion, the clause skips the rows whose version equals the parameter after those arrays.
+//	width 1:  WHERE t.id = ANY ($1::bigint[])
+//	width 2:  WHERE t.id = u.id AND t.name = u.name  (the caller must add u, with sentParents)
+//
+// excludesVersion adds a condition on the next parameter, such as AND t.lockkeeper_version <> $2::bigint.
 func (s postgres) whereParents(p *plan, width int, excludesVersion bool) string {
 	exceptVersion := p.exceptVersion(excludesVersion, bigintParameterAfter(width))
 	if width == 1 {

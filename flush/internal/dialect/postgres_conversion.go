@@ -6,12 +6,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A postgresConversion pairs the kind of a mapping's values with the type of the column that stores them. The two
-// needn't match: a mapping can write text to an enum, or a bool to an integer column.
+// A postgresConversion decides how to write a mapping's values to a column, whose type may differ from theirs. For
+// example:
 //
-// A column's natural kind is the one that does match it, such as Int64 for bigint. It is Text for arrays and unknown
-// types. A custom type is an enum or comes from an extension. A type's full name includes its length, as in
-// numeric(12,2), and its base name doesn't.
+//	from       to         SQL                                  codec
+//	Int64      bigint     $1::bigint                           direct
+//	Text       inet       $1::text::inet                       viaText
+//	Bool       smallint   $1::boolean::integer                 cast
+//	Timestamp  timestamp  $1::timestamptz AT TIME ZONE 'UTC'   lacksZone
 type postgresConversion struct {
 	from  value.Kind
 	to    postgresType
@@ -21,20 +23,24 @@ type postgresConversion struct {
 // chooseCodec returns how values are sent and read, and whether the column is suitable for them. The codec is set
 // in either case.
 func (c postgresConversion) chooseCodec() (codec postgresCodec, suitable bool) {
+	fromBytes := c.from == value.Bytes
+	toBytes := c.to.naturalKind() == value.Bytes
+
 	switch {
 	case c.isHexUUIDKey():
 		return c.viaText(), false
-	case c.to.category == stringCategory && c.from != value.Bytes:
+	case c.to.category == stringCategory && !fromBytes:
 		return c.toStringColumn(), true
-	case c.from == value.Text && c.to.naturalKind() != value.Bytes:
+	case c.from == value.Text && !toBytes:
 		return c.viaText(), !c.normalizesTextKey()
-	case c.to.isCustom && c.from == value.Bytes:
+	case c.to.isCustom && fromBytes:
 		// A type from an extension may accept bytes.
 		return c.direct(), true
-	case c.to.isCustom:
+	case c.to.isCustom: // an enum, or a type from an extension
 		return c.viaText(), true
+	default:
+		return c.toBuiltinColumn()
 	}
-	return c.toBuiltinColumn()
 }
 
 // isHexUUIDKey reports whether a key column stores UUIDs as hex digits without dashes. A UUID is sent with its
@@ -74,10 +80,10 @@ func (c postgresConversion) normalizesTextKey() bool {
 
 // toBuiltinColumn handles the cases that depend on PostgreSQL's casts between built-in types.
 func (c postgresConversion) toBuiltinColumn() (codec postgresCodec, suitable bool) {
-	natural := c.to.naturalKind()
+	columnKind := c.to.naturalKind()
 	switch c.from {
 	case value.Bool:
-		if natural == value.Int64 || c.to.base == "numeric" {
+		if columnKind == value.Int64 || c.to.base == "numeric" {
 			return postgresCodec{cast: "integer"}, true
 		}
 
@@ -96,20 +102,19 @@ func (c postgresConversion) toBuiltinColumn() (codec postgresCodec, suitable boo
 		}
 
 	case value.Int64, value.Uint64, value.Decimal, value.Float64:
-		// A uint64 is sent as a numeric, which can't use an index on integers, so a key is cast to bigint. That cast
-		// would fail the whole statement if a key is too large. validKeySQL therefore tests each key, which it calls
-		// v, and a key that fails the test matches no row.
-		if c.inKey && c.from == value.Uint64 && natural == value.Int64 {
+		// A uint64 is sent as a numeric, which can't use an integer index, so keys are cast to bigint. A key v that
+		// is too large must match no row, rather than fail the cast and with it the whole statement.
+		if c.inKey && c.from == value.Uint64 && columnKind == value.Int64 {
 			return postgresCodec{cast: "bigint", validKeySQL: "v <= 9223372036854775807"}, true
 		}
 		if c.to.category == numericCategory {
 			return c.direct(), true
 		}
-		if natural == value.JSON {
+		if columnKind == value.JSON {
 			return c.viaText(), true
 		}
 	}
-	return c.direct(), natural == c.from
+	return c.direct(), columnKind == c.from
 }
 
 // direct returns the codec that sends values with their type in postgresSentTypes, and without a cast.
@@ -134,11 +139,11 @@ func (c postgresConversion) suggestType() string {
 	if c.isHexUUIDKey() {
 		return "text"
 	}
-	natural := c.to.naturalKind()
-	if natural == value.Decimal {
+	columnKind := c.to.naturalKind()
+	if columnKind == value.Decimal {
 		return "decimal(p,s)"
 	}
-	return natural.String()
+	return columnKind.String()
 }
 
 // usesSessionZone reports whether PostgreSQL may use the session's time zone to convert a value. That applies to a

@@ -10,8 +10,12 @@ func (postgres) readPositionCapacity(context.Context, Queryer) (capacity, error)
 	return capacity{arguments: math.MaxInt, bytes: maxArrayBytes}, nil
 }
 
-// updatePositions passes the positions as jsonb objects, whose keys the server binary-searches. A join with arrays
-// would be quadratic until the table has statistics.
+// updatePositions returns a compare-and-set UPDATE of one job's checkpoints. To move slot 3 from "a" to "b" and slot 9
+// from "x" to "y", the arguments are:
+//
+//	{"3":"b","9":"y"}, job, {3,9}, {"3":"a","9":"x"}
+//
+// The server binary-searches the keys of a jsonb. A join with arrays would be quadratic until the table has statistics.
 func (postgres) updatePositions(moves [][]any) (text string, args []any) {
 	text = `UPDATE lockkeeper_taken SET position = ?::jsonb ->> slot::text
 WHERE job = ? AND slot = ANY ((SELECT ?::integer[])::integer[]) AND position = ?::jsonb ->> slot::text`
@@ -23,7 +27,7 @@ WHERE job = ? AND slot = ANY ((SELECT ?::integer[])::integer[]) AND position = ?
 	return text, []any{newPositions, job, slots, oldPositions}
 }
 
-// insertPositions returns an INSERT from INTO onward, which adds a row for the slot of each move.
+// insertPositions returns a statement that inserts a row for each slot. The caller adds the INSERT keyword.
 func (postgres) insertPositions(moves [][]any) (text string, args []any) {
 	text = "INTO lockkeeper_taken (job, slot, position) " +
 		"SELECT ?::bytea, key::integer, value FROM json_each_text(?::json)"

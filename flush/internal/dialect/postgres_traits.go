@@ -4,8 +4,8 @@ import (
 	"strings"
 )
 
-// traitsQuery selects a (trait, detail) row for each trait of the table, which is $1. See catalog_traits.go for the
-// names of the traits, such as 'id' and 'deletes'.
+// traitsQuery finds the properties of table $1 that affect writes. Each row is a trait from catalog_traits.go and its
+// detail, such as ('id', 'order_no') for a serial column order_no.
 func (postgres) traitsQuery(info *tableInfo) (string, []any) {
 	queries := []string{
 		postgresIDTraits,
@@ -19,7 +19,7 @@ func (postgres) traitsQuery(info *tableInfo) (string, []any) {
 	return strings.Join(queries, "\nUNION ") + " ORDER BY 1, 2", []any{info.quotedName}
 }
 
-// postgresIDTraits finds auto-increment columns. They are 'closed' if this user can't both read and insert them.
+// postgresIDTraits lists each auto-increment column: as 'id' if this user may read and insert it, or else as 'closed'.
 const postgresIDTraits = "SELECT CASE WHEN has_column_privilege(a.attrelid, a.attnum, 'SELECT') " +
 	"AND has_column_privilege(a.attrelid, a.attnum, 'INSERT')\n" +
 	"  THEN 'id' ELSE 'closed' END AS trait, a.attname::text\n" +
@@ -34,8 +34,10 @@ const postgresIDTraits = "SELECT CASE WHEN has_column_privilege(a.attrelid, a.at
 	"    WHERE n.classid = 'pg_attrdef'::regclass AND n.objid = d.oid AND n.refclassid = 'pg_proc'::regclass " +
 	"AND f.provolatile = 'v' AND f.probin IS NULL))"
 
-// postgresTriggerTraits tests each trigger g, whose function is f, against a list of (trait, detail, condition).
-// The bits of tgtype are 1 for ROW, 2 for BEFORE, 4 for INSERT, 8 for DELETE and 16 for UPDATE.
+// postgresTriggerTraits selects, for each trigger, the (trait, detail, condition) rows whose condition holds.
+// prosrc is the source of the trigger's function, and tgtype is a bit mask:
+//
+//	1 ROW, 2 BEFORE, 4 INSERT, 8 DELETE, 16 UPDATE
 const postgresTriggerTraits = "SELECT k.trait, k.text FROM pg_trigger g JOIN pg_proc f ON f.oid = g.tgfoid,\n" +
 	"  LATERAL (VALUES ('update', f.prosrc, g.tgtype & 19 = 19), -- BEFORE UPDATE, FOR EACH ROW\n" +
 	"    ('deletes', f.prosrc, g.tgtype & 11 = 11), -- BEFORE DELETE, FOR EACH ROW\n" +

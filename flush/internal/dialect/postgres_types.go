@@ -46,7 +46,7 @@ func (t postgresType) mayRound() bool {
 		strings.HasPrefix(t.base, "interval")
 }
 
-// naturalKind returns the kind that a mapping should have for a column. Arrays and unknown types are mapped as text.
+// naturalKind returns the kind that matches the type, such as Int64 for bigint. Arrays and unknown types are Text.
 func (t postgresType) naturalKind() value.Kind {
 	if strings.HasSuffix(t.base, "[]") {
 		return value.Text
@@ -68,7 +68,7 @@ type postgresCodec struct {
 	sendAsText  bool   // values are sent as text
 	readAsText  bool   // values are read as text, because a driver would change them
 	cast        string // the type to which values are cast
-	validKeySQL string // a condition that the key v is valid for that type, or "" if every key is
+	validKeySQL string // SQL that tests whether a key, named v, can be cast; "" if every key can
 	lacksZone   bool   // the column has no time zone
 	isMoney     bool   // the column has type money, and is read as a plain number
 }
@@ -156,8 +156,7 @@ func (s postgres) buildCodec(_ *tableInfo, c Column, dbColumn *columnInfo, inKey
 
 	native.isMoney = typ.base == "money" && c.Type.Kind.IsNumber()
 
-	// Merging a float into an exact number, such as a numeric, would use float arithmetic and round the stored value.
-	// The float is therefore cast to numeric first.
+	// numeric + float would use float arithmetic and round the stored value, so cast the float to numeric first.
 	if dbColumn.enforced.mergesFloatExactly(c) {
 		native.sendAsText = true
 		native.cast = "numeric"
@@ -166,9 +165,12 @@ func (s postgres) buildCodec(_ *tableInfo, c Column, dbColumn *columnInfo, inKey
 	return codec
 }
 
-// comparisonSQL returns a condition that is true if column holds what writing want would store, or "" if the column
-// stores values as they are sent. For a type that rounds, want is cast with the column's precision, so that 1.234
-// matches 1.23 in a numeric(5,2).
+// comparisonSQL returns a condition that is true if writing want would leave column unchanged. It converts want as
+// the column would, so that 1.234 matches a stored 1.23:
+//
+//	t.price::text = u.want::numeric(5,2)::text
+//
+// It returns "" if the column stores values exactly as they are sent.
 func (postgres) comparisonSQL(mapped value.Type, typ postgresType, column, want string) string {
 	// char(n) ignores trailing spaces. Casting to it also truncates, so a second comparison uses the whole value.
 	hasLength := typ.full != typ.base
@@ -203,7 +205,8 @@ func (s postgres) findAmbiguity(info *tableInfo, mapped value.Type, dbColumn *co
 	normalizesText := isText && !typ.preservesText()
 	roundsNumbers := mapped.Kind.IsNumber() && typ.isFloat()
 	if normalizesText || roundsNumbers {
-		alter += s.columnType(mapped, true)
+		const inKey = true
+		alter += s.columnType(mapped, inKey)
 		// A plain cast to text would turn the address 10.0.0.1 into 10.0.0.1/32.
 		if typ.base == "inet" {
 			alter += " USING abbrev(" + column + ")"

@@ -12,19 +12,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
-// User SQL runs on PostgreSQL in two stages. bindStatements finds a cast for each parameter with which the server
-// accepts the statements. run then sends them row by row, or wraps them in a PL/pgSQL loop for a large batch.
+// A mapping's own SQL runs on PostgreSQL in two stages:
 //
-// A prepared statement keeps its parameter types when a column is altered, so a cached one can be stale. Each statement
-// therefore ends with a tag, a SQL comment that makes caches treat it as new. The tag is normally random. Behind a
-// pooler such as PgBouncer, whose cache random tags would flood, it is a hash of the schema instead. In that case,
-// checkSchema fails the batch if the schema changed while the statements ran.
+//  1. bindStatements finds parameter casts that the server accepts: id = :id becomes id = ($1::bigint).
+//  2. run executes the statements for a batch, either row by row or in a PL/pgSQL loop on the server.
 
 // A postgresBinding has the user's statements with a cast for each parameter.
 type postgresBinding struct {
 	postgres
 	user  *Statements
-	tag   tag
+	tag   tag          // a SQL comment that keeps caches from reusing a stale statement; see chooseTag
 	texts []string     // the SQL of each statement, including its casts
 	casts []castChoice // casts[i][n] is the cast for parameter n of statement i, such as "::bigint", or noCast
 
@@ -62,9 +59,8 @@ var (
 	plannedRemote   = regexp.MustCompile(`Remote SQL: (INSERT|UPDATE|DELETE) `)
 )
 
-// probe checks the privileges for statement i. EXPLAIN checks those on tables and functions. Those on sequences
-// and procedures are only enforced at run time, so they are queried separately. probe also rejects a write to a
-// foreign table.
+// probe checks that the user may run statement i, and that it doesn't write to a foreign table. EXPLAIN checks
+// table and function privileges. Sequences and procedures are only checked at run time, so they need separate queries.
 func (b *postgresBinding) probe(ctx context.Context, tx preparer, i int) error {
 	if procedure, isCall := procedureCalledBy(b.user.parsed[i]); isCall {
 		return b.checkProcedurePrivilege(ctx, tx, procedure)
@@ -124,12 +120,11 @@ func (b *postgresBinding) readPlan(ctx context.Context, tx Queryer, i int) (stri
 		return strings.Join(lines, "\n"), nil
 	}
 
-	rejectsNull := b.classify(err, b.guessCode(err)) == BadRow
-	if !rejectsNull {
-		return "", err
+	if b.classify(err, b.guessCode(err)) == BadRow {
+		// A NULL was rejected. Real values may still work, so just recover the aborted transaction.
+		_, rollbackErr := tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_plan")
+		return "", rollbackErr
 	}
-	// The statement may still work with real values, but the error has aborted the transaction.
-	_, err = tx.ExecContext(ctx, "ROLLBACK TO lockkeeper_plan")
 	return "", err
 }
 
@@ -145,7 +140,7 @@ func (b *postgresBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, _ L
 		return b.runCachedLoop(ctx, r, *loop, rows)
 	}
 
-	// The schema may have changed since the statements were bound.
+	// Hash the schema again, since it may have changed after binding. Without a hash, r.tag defaults to randomTag.
 	if b.tag.isSchemaHash() {
 		r.tag, err = readSchemaTag(ctx, tx, r.parsed)
 		if err != nil {
@@ -185,8 +180,7 @@ func (b *postgresBinding) runNewLoop(ctx context.Context, r *postgresRun, rows [
 		return err
 	}
 
-	hasInferredType := r.usesCast(noCast)
-	if !hasInferredType {
+	if r.castsEveryParameter() {
 		b.loop.Store(&loop)
 	}
 	return r.checkSchema(ctx)
@@ -213,12 +207,12 @@ func (r *postgresRun) mayLoop(rows [][]any) bool {
 
 // runRows sends each statement by itself. They normally run in the database's time zone, as the application's do.
 func (r *postgresRun) runRows(ctx context.Context, rows [][]any) error {
-	if !r.staysInUTC() {
+	if r.usesLocalZone() {
 		if _, err := r.tx.ExecContext(ctx, postgresFacts.localZoneSQL); err != nil {
 			return err
 		}
 	}
-	if err := r.runRowByRow(ctx, rows, r.execWithNumerics); err != nil {
+	if err := r.runRowByRow(ctx, rows, r.execRow); err != nil {
 		return err
 	}
 	if err := r.checkSchema(ctx); err != nil {
@@ -229,12 +223,18 @@ func (r *postgresRun) runRows(ctx context.Context, rows [][]any) error {
 	return r.db.ApplySettings(ctx, r.tx)
 }
 
-// staysInUTC reports whether the statements run in UTC instead of the database's time zone. Any other zone would
-// shift a timestamptz parameter that is stored in a column without a time zone. If a statement reads the clock,
-// however, the database's zone takes priority, so that it sees the same local time as the application.
-func (r *postgresRun) staysInUTC() bool {
-	return r.usesCast("::timestamptz") && !r.readsClock()
+// usesLocalZone reports whether the statements run in the database's time zone rather than in UTC.
+func (r *postgresRun) usesLocalZone() bool {
+	if r.usesCast("::timestamptz") {
+		// Any zone but UTC would shift this parameter if it is stored in a column without a time zone. It matters more,
+		// however, that now() gives the same local time as in the application.
+		return r.readsClock()
+	}
+	return true
 }
+
+// castsEveryParameter reports whether all parameter types are explicit, rather than inferred by the server.
+func (r *postgresRun) castsEveryParameter() bool { return !r.usesCast(noCast) }
 
 // usesCast reports whether any parameter of any statement has the given cast.
 func (r *postgresRun) usesCast(cast string) bool {
@@ -251,9 +251,9 @@ func (r *postgresRun) readsClock() bool {
 	return false
 }
 
-// execWithNumerics runs statement i for one row. If the row has a number that is too large for a bigint, it prepares
+// execRow runs statement i for one row. If the row has a number that is too large for a bigint, it prepares
 // a separate statement that casts this parameter to numeric.
-func (r *postgresRun) execWithNumerics(ctx context.Context, i int, row, args []any) error {
+func (r *postgresRun) execRow(ctx context.Context, i int, row, args []any) error {
 	if !exceedsBigint(row) {
 		return r.execStatement(ctx, i, row, args)
 	}

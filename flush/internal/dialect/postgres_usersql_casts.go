@@ -40,7 +40,7 @@ func (b *postgresBinding) newCastSearch(tx preparer, i int) *castSearch {
 	}
 	for _, param := range search.statement.Params {
 		candidates := possibleCasts(b.user.params[param])
-		search.possible = append(search.possible, candidates)
+		search.candidates = append(search.candidates, candidates)
 		search.casts = append(search.casts, candidates[0])
 	}
 
@@ -91,23 +91,28 @@ type castChoice []string
 // renderWithCasts returns a statement's SQL with numbered parameters. With the prefix "$", for example, id = :id
 // becomes id = ($1::bigint).
 func renderWithCasts(stmt *usersql.Statement, prefix string, casts castChoice) string {
-	rendered := 0
+	n := 0
 	return stmt.Rewrite(func(int, usersql.Token) string {
-		cast := casts[rendered]
-		rendered++
-		return fmt.Sprintf("(%s%d%s)", prefix, rendered, cast)
+		cast := casts[n]
+		n++
+		return fmt.Sprintf("(%s%d%s)", prefix, n, cast)
 	})
 }
 
-// A castSearch is a depth-first search for casts. It changes one cast at a time, and only continues from a change
-// that produces a new type error.
+// A castSearch finds casts by trial and error. For an integer :days in "due_date + :days", it prepares:
+//
+//	due_date + ($1::bigint)   fails, because there is no operator date + bigint
+//	due_date + ($1::integer)  succeeds
+//
+// The search is depth-first, and changes one cast at a time. A new type error counts as progress, so the search
+// continues from there. A repeated one makes it backtrack.
 type castSearch struct {
-	tx        preparer
-	tag       tag
-	statement *usersql.Statement
-	possible  [][]string // the candidate casts for each parameter
-	casts     castChoice
-	seen      map[string]bool // the errors so far, identified by message and position in the SQL
+	tx         preparer
+	tag        tag
+	statement  *usersql.Statement
+	candidates [][]string      // the candidate casts for each parameter
+	casts      castChoice      // the combination being tried
+	seen       map[string]bool // the errors so far, identified by message and position in the SQL
 }
 
 // tryCasts leaves working casts in c.casts. If it finds none, it returns the error for the casts that it started
@@ -181,9 +186,9 @@ func (c *castSearch) suspectParameters(rejection error) []int {
 // restores the parameter's cast.
 func (c *castSearch) tryOtherCasts(ctx context.Context, n int) (found bool, err error) {
 	original := c.casts[n]
-	next := slices.Index(c.possible[n], original) + 1
+	next := slices.Index(c.candidates[n], original) + 1
 
-	for _, cast := range c.possible[n][next:] {
+	for _, cast := range c.candidates[n][next:] {
 		c.casts[n] = cast
 		err := c.tryCasts(ctx)
 		if err == nil {

@@ -11,13 +11,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
-// buildLoop returns a DO block that runs the statements for many rows, if PL/pgSQL can do that. Each parameter
-// becomes a variable of the same type. A block takes no arguments, so it reads them from settings of the transaction.
+// buildLoop returns a DO block that runs the statements for many rows in one round trip. ok is false if PL/pgSQL
+// can't run them.
 //
-// The statements normally run in the database's time zone, as the application's do. The block then restores the
-// worker's own settings for the rest of the transaction.
-//
-// The core of the block looks like this:
+// A DO block takes no arguments, so storeArrays passes the values in transaction-local settings. With lockkeeper.v0
+// set to {"7","8"}, this loop runs "DELETE FROM t WHERE id = :id" for the IDs 7 and 8:
 //
 //	FOR lockkeeper_row IN SELECT unnest(current_setting('lockkeeper.v0')::text[]) AS v0 LOOP
 //	  DECLARE lockkeeper_1 bigint := lockkeeper_row.v0;
@@ -59,7 +57,8 @@ func (r *postgresRun) statementBlock(i int, types []string) string {
 	return "DECLARE " + variables.String() + "BEGIN " + text + "; END;\n"
 }
 
-// wrapInLoop returns a DO block that runs body once for each row.
+// wrapInLoop returns a DO block that runs body once for each row. Like runRows, it normally switches to the
+// database's time zone first, and restores the worker's settings afterward.
 func (r *postgresRun) wrapInLoop(body string) string {
 	columns := make([]string, len(r.params))
 	for i := range columns {
@@ -67,7 +66,7 @@ func (r *postgresRun) wrapInLoop(body string) string {
 	}
 
 	setZone := ""
-	if !r.staysInUTC() {
+	if r.usesLocalZone() {
 		setZone = postgresFacts.localZoneSQL + ";\n"
 	}
 	// PERFORM is PL/pgSQL's SELECT without a result.
@@ -103,9 +102,11 @@ func returnsRows(stmt *usersql.Statement) bool {
 	return false
 }
 
-// parameterTypesQuery selects the type of each parameter of the prepared statement $1, or one NULL if it has none.
-// It returns no rows if the user can't use PL/pgSQL, or if $2 names a procedure with output parameters. Only such a
-// procedure has a return type other than void.
+// parameterTypesQuery describes the prepared statement $1. $2 is the procedure that it calls, or "". It returns:
+//
+//   - no rows if the user can't use PL/pgSQL, or the procedure has output parameters (its return type isn't void)
+//   - one NULL if the statement has no parameters
+//   - otherwise, the type of each parameter
 const parameterTypesQuery = "SELECT format_type(p.type, -1) FROM pg_prepared_statements " +
 	"LEFT JOIN unnest(parameter_types) WITH ORDINALITY AS p(type, n) ON true\n" +
 	"WHERE statement = $1::text " +
@@ -124,8 +125,7 @@ func (r *postgresRun) readParameterTypes(ctx context.Context, i int) (types []st
 		return nil, false, err
 	}
 
-	// The query returns one row even for a statement without parameters, and none if the loop is impossible.
-	expectedRows := max(1, len(stmt.Params))
+	expectedRows := max(1, len(stmt.Params)) // a statement without parameters yields one NULL
 	if len(names) != expectedRows {
 		return nil, false, nil
 	}

@@ -13,22 +13,23 @@ import (
 
 const schemaTagPrefix = "lockkeeper schema "
 
-// chooseTag returns the tag for a new binding. A tag is an SQL comment that is appended to each statement, so that
-// caches treat statements with different tags as distinct. It is normally randomTag, which stands for a new random
-// comment on each use.
+// chooseTag decides how to avoid stale prepared statements, which keep their old parameter types after a column is
+// altered. Caches look statements up by their text, so each one ends with a comment that varies, called its tag:
 //
-// PgBouncer 1.21 and later can keep closed statements prepared, in a cache shared with the application, which
-// random tags would flood. A constant tag won't do either, because a prepared statement keeps its parameter types
-// when a column is altered. Behind such a pooler, the tag is therefore a hash of the relevant schema.
+//	DELETE ... /* 7GQ2XK... */                    randomTag: changes on every use
+//	DELETE ... /* lockkeeper schema 9f3c1a... */  schema hash: changes with the schema
+//
+// The hash is only used behind a pooler that keeps closed statements prepared, as PgBouncer 1.21 and later can.
+// Random tags would flood its cache, which the application shares.
 func chooseTag(ctx context.Context, tx preparer, statements []*usersql.Statement) (tag, error) {
 	kept, err := keepsClosedStatements(ctx, tx)
 	if err != nil {
 		return "", err
 	}
-	if !kept {
-		return randomTag, nil
+	if kept {
+		return readSchemaTag(ctx, tx, statements)
 	}
-	return readSchemaTag(ctx, tx, statements)
+	return randomTag, nil
 }
 
 // isSchemaHash reports whether a tag from chooseTag is the kind that is used behind a pooler.
@@ -37,7 +38,7 @@ func (t tag) isSchemaHash() bool { return t != randomTag }
 // keepsClosedStatements reports whether a pooler keeps closed statements prepared.
 func keepsClosedStatements(ctx context.Context, tx preparer) (bool, error) {
 	// A statement that a worker has left behind is proof enough, and avoids adding another to the pooler's cache.
-	kept, err := isPrepared(ctx, tx, "/* "+schemaTagPrefix)
+	kept, err := hasPreparedContaining(ctx, tx, "/* "+schemaTagPrefix)
 	if err != nil {
 		return false, err
 	}
@@ -50,11 +51,11 @@ func keepsClosedStatements(ctx context.Context, tx preparer) (bool, error) {
 	if err := tryPrepare(ctx, tx, trial.appendTo("SELECT 1")); err != nil {
 		return false, err
 	}
-	return isPrepared(ctx, tx, string(trial))
+	return hasPreparedContaining(ctx, tx, string(trial))
 }
 
-// isPrepared reports whether the session has a prepared statement that contains part.
-func isPrepared(ctx context.Context, tx Queryer, part string) (found bool, err error) {
+// hasPreparedContaining reports whether the session has a prepared statement that contains part.
+func hasPreparedContaining(ctx context.Context, tx Queryer, part string) (found bool, err error) {
 	const text = "SELECT EXISTS (SELECT FROM pg_prepared_statements WHERE strpos(statement, $1::text) > 0)"
 	err = query(ctx, tx, scanInto(&found), text, part)
 	return found, err

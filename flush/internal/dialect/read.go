@@ -10,9 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// Rows are read in two ways. A read (readRows) takes parents, and returns all of their rows with the keys as stored. A
-// lookup (matchRows) takes complete keys, and has the database say which key each row matched. Only a lookup can
-// tell that the stored row ann belongs to the key Ann.
+// This file reads rows by parent, and returns their keys as stored. With a case-insensitive column, asking for Ann may
+// return ann. To learn which requested key each row matched, use a lookup (matchRows) instead.
 
 // Read returns the rows of the given parents, which must be distinct and of equal length. The rows are sorted by
 // key with value.Compare. Each holds its key and column values, as returned by value.Type.FromDB or as an
@@ -34,7 +33,7 @@ func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, ma
 		return err
 	})
 	if db.server.lacksCharacter(err) {
-		out, err = db.readRepresentable(ctx, q, t, parents, maxBytes, err)
+		out, err = db.readEncodableParents(ctx, q, t, parents, maxBytes, err)
 	}
 	if err != nil {
 		return nil, err
@@ -47,10 +46,10 @@ func (db *DB) Read(ctx context.Context, q Queryer, t *Table, parents [][]any, ma
 	return out, nil
 }
 
-// readRepresentable repeats a read that failed on a character that the database's encoding lacks. A parent with
-// such a character can't have any rows, so this bisects the parents to skip it. rejection is the read's error.
-func (db *DB) readRepresentable(
-	ctx context.Context, q Queryer, t *Table, parents [][]any, maxBytes int, rejection error,
+// readEncodableParents recovers from readErr, an encoding error such as for an emoji in a LATIN1 database. A parent
+// that can't be encoded has no rows, so it is isolated by bisection and skipped.
+func (db *DB) readEncodableParents(
+	ctx context.Context, q Queryer, t *Table, parents [][]any, maxBytes int, readErr error,
 ) ([][]any, error) {
 	if len(parents) > 1 {
 		return ReadHalves(parents, func(half [][]any) ([][]any, error) {
@@ -63,10 +62,10 @@ func (db *DB) readRepresentable(
 		_, err := readRows(ctx, q, p.keyPlan, parents, noVersion, maxBytes)
 		return err
 	})
-	if isInParent := db.server.lacksCharacter(err); isInParent {
-		return nil, nil
+	if db.server.lacksCharacter(err) {
+		return nil, nil // the parent itself can't be encoded
 	}
-	return nil, rejection
+	return nil, readErr
 }
 
 // Keys returns a page of up to limit distinct parents. Pass nil as after for the first page, and then the last
@@ -93,8 +92,8 @@ func (db *DB) Keys(ctx context.Context, q Queryer, t *Table, after []any, limit 
 	return out, err
 }
 
-// HasOnlyDefaults reports whether a table has rows, and a sample of a column contains only NULL and one default
-// value, either the table's or the mapping's. It returns false if it can't tell.
+// HasOnlyDefaults reports whether a column looks unused: it is NULL in every row, or its sampled non-NULL values all
+// equal one default, the table's or the mapping's. It returns false for an empty table, or if it can't tell.
 func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column string, mappingDefault any) bool {
 	p, err := db.refreshPlan(ctx, q, t)
 	if err != nil {
@@ -117,7 +116,7 @@ func (db *DB) HasOnlyDefaults(ctx context.Context, q Queryer, t *Table, column s
 		return len(anyRow) > 0
 	}
 
-	if allEqual := len(slices.Compact(sample)) == 1; !allEqual {
+	if valuesDiffer := len(slices.Compact(sample)) > 1; valuesDiffer {
 		return false
 	}
 	// The value of the table's default isn't known, so a value that the whole sample shares is assumed to be it.
