@@ -48,15 +48,15 @@ type caseArgument struct {
 }
 
 const (
-	caseBranches   = 12               // the factor by which subtrees grow from one level to the next
-	maxLeafKeys    = 2 * caseBranches // the most branches in one CASE, whether they are keys or subtrees
-	keysPerSubtree = 8                // sorted keys need at most one <= argument for this many keys
+	subtreeGrowth   = 12                // a full subtree has 12 keys, or 144, or 1,728
+	maxCaseBranches = 2 * subtreeGrowth // in one CASE, whether its branches are keys or subtrees
+	keysPerBound    = 8                 // for estimates: a tree has at most one "id <= ?" for this many keys
 )
 
 // newKeyCase builds the expression for the given number of keys.
 func newKeyCase(p *plan, keys int, order caseOrder, result caseResult) *keyCase {
 	// Leave room for each key, its value, and the bounds of the subtrees.
-	expectedArguments := 2*keys + keys/keysPerSubtree
+	expectedArguments := 2*keys + keys/keysPerBound
 	c := &keyCase{
 		plan:      p,
 		order:     order,
@@ -70,7 +70,7 @@ func newKeyCase(p *plan, keys int, order caseOrder, result caseResult) *keyCase 
 // writeTree writes the CASE for the keys from start up to, but not including, end.
 func (c *keyCase) writeTree(start, end int) {
 	// A composite key is never nested, because writeCondition selects a subtree by one column.
-	if end-start <= maxLeafKeys || len(c.plan.table.Key) > 1 {
+	if end-start <= maxCaseBranches || len(c.plan.table.Key) > 1 {
 		c.writeLeaf(start, end)
 		return
 	}
@@ -89,12 +89,12 @@ func (c *keyCase) writeTree(start, end int) {
 	c.text.WriteString(" END")
 }
 
-// subtreeSize returns the smallest power of caseBranches that splits the keys into at most maxLeafKeys subtrees.
+// subtreeSize returns the smallest power of subtreeGrowth that splits the keys into at most maxCaseBranches subtrees.
 // For example, 1,000 keys are split into subtrees of 144, and those into subtrees of 12.
 func subtreeSize(keys int) int {
-	size := caseBranches
-	for size*maxLeafKeys < keys {
-		size *= caseBranches
+	size := subtreeGrowth
+	for size*maxCaseBranches < keys {
+		size *= subtreeGrowth
 	}
 	return size
 }

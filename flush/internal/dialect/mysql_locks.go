@@ -12,6 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
+// shortestLockWait asks waitSettings for the shortest lock timeouts that a statement can have.
+const shortestLockWait time.Duration = 0
+
 // waitSettings returns one statement's timeouts for table and row locks. With 0, MariaDB fails without queuing for
 // the lock, so it can't deadlock. MySQL has no per-statement timeout for row locks.
 func (s mysql) waitSettings(wait time.Duration) []string {
@@ -63,7 +66,7 @@ func (s mysql) reserveTableSQL(quotedName string) string {
 	const minWait = 50 * time.Millisecond
 	// MariaDB takes its timeouts in the prefix. MySQL takes them in the hint, and gives up after minWait instead of
 	// the full second of its shortest lock timeout.
-	prefix, hint := s.formatSettings(s.waitSettings(0), maxExecutionTime(minWait))
+	prefix, hint := s.formatSettings(s.waitSettings(shortestLockWait), maxExecutionTime(minWait))
 	text := prefix + "SELECT" + hint + " 1 FROM " + quotedName + " LIMIT 0"
 	if s.writesWait() {
 		// FOR UPDATE takes the kind of metadata lock that writes need.
@@ -82,9 +85,8 @@ func (s mysql) writtenTables(statement *usersql.Statement) []usersql.TableName {
 	return written
 }
 
-// lockClause returns the clause that makes a SELECT take the lock. MySQL needs NOWAIT to avoid blocking, whereas
-// MariaDB gets a timeout in the statement's prefix. shareLock is needed because under REPEATABLE READ, only a locking
-// read sees the latest rows.
+// lockClause returns the clause that makes a SELECT take the lock. To avoid blocking, MySQL needs NOWAIT, whereas
+// MariaDB relies on the timeout from waitSettings.
 func (s mysql) lockClause(p *plan, lock rowLock) string {
 	needsNoWait := s.writesWait() && p.limits.lockWait == 0
 	switch lock {
@@ -92,14 +94,15 @@ func (s mysql) lockClause(p *plan, lock rowLock) string {
 		return ""
 	case skipLockedRows:
 		return " FOR UPDATE SKIP LOCKED"
-	case shareLock:
+	case shareLock: // under REPEATABLE READ, only a locking read sees the latest rows
 		if needsNoWait {
 			return " FOR SHARE NOWAIT"
 		}
 		return " LOCK IN SHARE MODE"
+	default: // updateLock
+		if needsNoWait {
+			return " FOR UPDATE NOWAIT"
+		}
+		return " FOR UPDATE"
 	}
-	if needsNoWait {
-		return " FOR UPDATE NOWAIT"
-	}
-	return " FOR UPDATE"
 }

@@ -10,11 +10,11 @@ import (
 
 // lookUpRows reads the stored rows that have the given keys.
 //
-// The caller needs to know which key each row has matched, but the stored key may be spelled differently, such as
-// Ann for ann. The first column is therefore the index of the requested key. Only an integer key is selected as is:
+// The first column tells the caller which key a row has matched. An integer key is selected as is. Any other key may
+// be stored differently, such as Ann for ann, so the query selects its index in keys instead:
 //
-//	SELECT CASE name WHEN ? THEN 0 WHEN ? THEN 1 END, score FROM t WHERE name IN (?, ?)
 //	SELECT id, score FROM t WHERE id IN (?, ?)
+//	SELECT CASE name WHEN ? THEN 0 WHEN ? THEN 1 END, score FROM t WHERE name IN (?, ?)
 func (s mysql) lookUpRows(
 	ctx context.Context, q Queryer, p *plan, keys [][]any, lock rowLock, scan func(*sql.Rows) error,
 ) error {
@@ -61,7 +61,8 @@ func (mysql) returnsKey(p *plan) bool {
 func (s mysql) lookupLimits(p *plan, lock rowLock) (keys, bytes int) {
 	limit := s.session.capacity()
 	if s.returnsKey(p) {
-		keys = min(s.maxIntegerKeys(p, lock), limit.rows(1))
+		const argumentsPerKey = 1
+		keys = min(s.maxIntegerKeys(p, lock), limit.rows(argumentsPerKey))
 		return keys, limit.bytes
 	}
 
@@ -85,15 +86,17 @@ func (s mysql) maxIntegerKeys(p *plan, lock rowLock) int {
 	return maxIndexedIntegers
 }
 
-// maxArbitraryKeys returns how many keys of any type one statement may match. It falls back to maxParents, the
-// general limit on alternatives in one condition, if a longer list could lock other rows. It does the same for a
-// composite key, whose CASE can't be nested, so that the server has to try each branch in turn.
+// maxArbitraryKeys returns how many keys of any type one statement may match.
 func (s mysql) maxArbitraryKeys(p *plan, lock rowLock) int {
-	const maxIndexedKeys = 1700 // with more, the CASE takes much longer per row
-	if s.mayLockOtherRows(p, lock) || len(p.table.Key) != 1 {
-		return maxParents
+	const (
+		shortList = maxParents // the limit that suits any condition
+		longList  = 1700       // with more keys, the CASE takes much longer per row
+	)
+	// The CASE for a composite key can't be nested, so the server has to try each branch in turn.
+	if len(p.table.Key) != 1 || s.mayLockOtherRows(p, lock) {
+		return shortList
 	}
-	return maxIndexedKeys
+	return longList
 }
 
 // mayLockOtherRows reports whether a long list of keys could make the server scan the table and lock unrelated rows.

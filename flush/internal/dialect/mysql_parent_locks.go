@@ -11,11 +11,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// lockParents share-locks the rows that foreign keys reference. It skips a foreign key that has an unmapped
-// column, or whose parent table the user can't read.
+// lockParents share-locks the rows that foreign keys reference: before a write of orders.user_id = 7, it locks row 7
+// of users. The write would take that lock anyway, but on MySQL it couldn't limit its wait. On MariaDB it can, so
+// p.references is empty there.
 //
-// The write would take the same locks to check its foreign keys, but on MySQL it can't limit its wait for them.
-// MariaDB can, so p.references is empty there, and this file's SQL only runs on MySQL.
+// A foreign key is skipped if it has an unmapped column, or if the database user can't read its parent table.
 func (s mysql) lockParents(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any) error {
 	// Waiting while holding another parent's lock could deadlock, so only the first foreign key may wait. The shuffle
 	// gives each one a chance to be first.
@@ -75,9 +75,8 @@ func (s mysql) selectReferencedSQL(p *plan, ref reference, keyCount int) string 
 	// MySQL has no per-statement timeout for row locks, so the query limits its total execution time instead.
 	timeout := max(p.limits.lockWait, time.Second)
 
-	// The index hint avoids a table scan, which would lock other rows. The argument of waitSettings and the
-	// discarded statement prefix only matter on MariaDB.
-	_, hint := s.formatSettings(s.waitSettings(0), "INDEX(parent)", maxExecutionTime(timeout))
+	// The index hint avoids a table scan, which would lock other rows.
+	_, hint := s.formatSettings(s.waitSettings(shortestLockWait), "INDEX(parent)", maxExecutionTime(timeout))
 	return "SELECT" + hint + " 1 FROM " + table + " AS parent WHERE " + anyKeyCondition(columns, keyCount)
 }
 

@@ -11,11 +11,13 @@ func (mysql) readPositionCapacity(ctx context.Context, q Queryer) (capacity, err
 	return session.capacity(), err
 }
 
-// updatePositions returns an UPDATE of several checkpoints. For slots 3 and 8, it picks each row's position with
-// ELT(INTERVAL(slot,3,8), ?, ?). INTERVAL finds the slot's index, using a binary search if the slots are literals.
+// updatePositions returns a compare-and-set of several checkpoints, which must belong to one job and be sorted by slot:
 //
-// The moves must belong to one job and be sorted by slot. The expression appears twice: with the new positions in SET,
-// and with the expected ones in WHERE.
+//	UPDATE lockkeeper_taken SET position = ELT(INTERVAL(slot,3,8), <new for 3>, <new for 8>)
+//	WHERE job = ? AND slot IN (3,8) AND position = ELT(INTERVAL(slot,3,8), <old for 3>, <old for 8>)
+//
+// INTERVAL returns 1 for slot 3 and 2 for slot 8, and ELT picks that argument. The slots are literals so that INTERVAL
+// uses a binary search.
 func (mysql) updatePositions(moves [][]any) (text string, args []any) {
 	slots := slotList(moves)
 	bySlot := "ELT(INTERVAL(slot," + slots + "), " + repeated("?", len(moves)) + ")"

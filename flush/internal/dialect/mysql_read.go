@@ -32,15 +32,15 @@ func (s mysql) selectExpression(p *plan, i int) string {
 	codec := s.codecOf(p, i)
 	kind := p.columns[i].Type.Kind
 
-	// Adding 0 makes the server return a number instead of a label or bit string. asNumber marks the BIT, SET and
-	// FLOAT columns that need this, and byOrdinal those in which a number means an ENUM ordinal or a SET bitmask.
+	// Adding 0 makes the server return a number instead of a label or bit string, such as 2 for the 'high' in
+	// ENUM('low','high').
 	readsOrdinal := codec.byOrdinal && kind.IsNumber()
 	if codec.form == asNumber || readsOrdinal {
 		return column + " + 0"
 	}
 
-	// Casting to BINARY protects dates from conversion by the driver, and text from conversion to the session's
-	// character set, which is narrow if it isn't utf8mb4.
+	// Casting to BINARY prevents two conversions: the driver can't parse a date, and the server can't convert text to
+	// a session character set that lacks some of its characters.
 	storesDates := p.codecs[i].enforced.hasDate()
 	mayLoseCharacters := s.session.narrowCharset && (kind == value.Text || kind == value.JSON)
 	if storesDates || mayLoseCharacters {
@@ -49,12 +49,13 @@ func (s mysql) selectExpression(p *plan, i int) string {
 	return column
 }
 
-// listParents reads the page of parents that follows after, or the first page if after is empty.
+// listParents reads one page of parents. after is the last parent of the previous page, or empty for the first page.
 func (s mysql) listParents(
 	ctx context.Context, q Queryer, p *plan, after []any, limit int, scan func(*sql.Rows) error,
 ) error {
 	columns := s.pagingColumns(p)
-	text := s.statementPrefix(p, "SELECT") + "DISTINCT " + commaList(columns) + " FROM " + p.quotedName + p.whereParentNotNull()
+	text := s.statementPrefix(p, "SELECT") + "DISTINCT " + commaList(columns) +
+		" FROM " + p.quotedName + p.whereParentNotNull()
 
 	var args []any
 	if len(after) > 0 {
@@ -110,8 +111,8 @@ func (s mysql) listKeys(p *plan, i int, rows [][]any) (keyList, error) {
 	charset, _, _ := strings.Cut(collation, "_")
 	converted := "CONVERT(k USING " + charset + ")"
 
-	// CONVERT turns unsupported characters into question marks, so values that it alters are kept apart from those
-	// that it doesn't. Otherwise, an emoji would equal a real "?" in latin1.
+	// CONVERT turns an unsupported character into "?", so in latin1 an emoji would equal a real "?". To keep the two
+	// apart, also group by whether the value survives the conversion.
 	lossless := "HEX(CONVERT(" + converted + " USING utf8mb4)) = HEX(k)"
 	return keyList{
 		query:       strings.Join(selects, " UNION ALL "),

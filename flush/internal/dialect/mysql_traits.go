@@ -2,7 +2,14 @@ package dialect
 
 import "slices"
 
-// traitsQuery selects the table's (trait, detail) pairs. It is a UNION of the parts below.
+// traitsQuery returns a query for the table's auto-increment columns and triggers. Each row is a trait and a detail:
+//
+//	'id'       order_id         an auto-increment or sequence column
+//	'closed'   order_id         the same, but the user can't both select and insert it
+//	'update'   SET NEW.n = ...  a BEFORE UPDATE trigger
+//	'trigger'  SET NEW.n = ...  a BEFORE INSERT trigger
+//	'trigger'                   MySQL only: the table may have triggers that the user can't see
+//	'writes'                    MySQL only: any INSERT or UPDATE trigger
 func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
 	tableArgs := s.catalogArgs(info)
 
@@ -25,8 +32,7 @@ func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
 	return text + highRowLimit, args
 }
 
-// mysqlIDColumnsSQL selects the name of each auto-increment or sequence column. Its trait is idColumn, or
-// inaccessibleID if the user can't both select and insert it.
+// mysqlIDColumnsSQL selects the 'id' and 'closed' rows.
 const mysqlIDColumnsSQL = `SELECT IF(PRIVILEGES LIKE '%select%insert%', 'id', 'closed') AS trait, ` +
 	`CAST(COLUMN_NAME AS CHAR) FROM information_schema.COLUMNS
 WHERE ` + mysqlIsTable + ` AND (EXTRA LIKE '%auto_increment%' OR COLUMN_DEFAULT LIKE '%nextval(%')`
@@ -34,21 +40,19 @@ WHERE ` + mysqlIsTable + ` AND (EXTRA LIKE '%auto_increment%' OR COLUMN_DEFAULT 
 // mysqlIsTriggerOfTable is the equivalent of mysqlIsTable for information_schema.TRIGGERS.
 const mysqlIsTriggerOfTable = "EVENT_OBJECT_SCHEMA = coalesce(?, DATABASE()) AND EVENT_OBJECT_TABLE = ?"
 
-// mysqlBeforeTriggersSQL selects the source of each BEFORE UPDATE trigger as updateTrigger, and of each BEFORE
-// INSERT trigger as otherTrigger. The source is empty without the TRIGGER privilege.
+// mysqlBeforeTriggersSQL selects the source of the BEFORE triggers, which is empty without the TRIGGER privilege.
 const mysqlBeforeTriggersSQL = `
 UNION ALL SELECT IF(EVENT_MANIPULATION = 'UPDATE', 'update', 'trigger'), ` +
 	`CAST(coalesce(ACTION_STATEMENT, '') AS CHAR) FROM information_schema.TRIGGERS
 WHERE ` + mysqlIsTriggerOfTable + ` AND EVENT_MANIPULATION <> 'DELETE' AND ACTION_TIMING = 'BEFORE'`
 
-// mysqlWriteTriggersSQL selects writeTrigger for each insert or update trigger.
+// mysqlWriteTriggersSQL selects the 'writes' rows.
 const mysqlWriteTriggersSQL = `
 UNION ALL SELECT 'writes', '' FROM information_schema.TRIGGERS
 WHERE ` + mysqlIsTriggerOfTable + ` AND EVENT_MANIPULATION <> 'DELETE'`
 
-// mysqlHiddenTriggersSQL selects otherTrigger if the user has the TRIGGER privilege neither globally, nor on the
-// table, nor on its schema. GRANTEE has the form 'user'@'host', so its quotes, CHAR(39), are removed to compare
-// it with CURRENT_USER().
+// mysqlHiddenTriggersSQL selects a row unless the user has the TRIGGER privilege globally, on the table or on its
+// schema. Removing the quotes, CHAR(39), turns the GRANTEE 'user'@'host' into the user@host of CURRENT_USER().
 const mysqlHiddenTriggersSQL = `
 UNION ALL SELECT 'trigger', '' FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM ` +
 	`(SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.USER_PRIVILEGES

@@ -17,8 +17,8 @@ func (mysql) checkTable(t *Table) error {
 	for _, c := range t.Key {
 		bytes += mysqlIndexBytes(c.Type.Kind)
 	}
-	// The sum assumes the column types that columnType would create. A mapping with KeepsRows is exempt, because the
-	// key columns of its table may be shorter or unindexed.
+	// The sum assumes the column types that Lockkeeper would create. Rows that outlive their Redis keys may be in the
+	// application's own table, whose key columns can be shorter or unindexed.
 	if bytes > maxIndexBytes && !t.KeepsRows {
 		return fmt.Errorf("the key can take %d bytes, but an index is limited to %d: "+
 			"use at most three text columns", bytes, maxIndexBytes)
@@ -92,16 +92,17 @@ func (s mysql) columnType(t value.Type, inKey bool) string {
 
 // findAmbiguity explains how a key column's type or collation can treat different values as equal, and how to fix
 // that. It returns the zero value if the column keeps all values apart.
-//
-// The result has converts set if a comparison converts the key first, so that the text 7up may find the number 7.
 func (s mysql) findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnInfo) ambiguity {
 	alter := "ALTER TABLE " + info.quotedName + " MODIFY " + s.quote(dbColumn.name) + " "
 
-	if s.hasSeveralSpellings(t.Kind, dbColumn) {
+	if s.typeConflatesKeys(t.Kind, dbColumn) {
+		const inKey = true
+		// Unless both sides are text, a comparison converts the key, so the text 7up may find the number 7.
+		comparesAsText := t.Kind == value.Text && dbColumn.collation != ""
 		return ambiguity{
 			reason:   ambiguousType(dbColumn),
-			change:   alter + s.columnType(t, true) + " NOT NULL",
-			converts: t.Kind != value.Text || dbColumn.collation == "",
+			change:   alter + s.columnType(t, inKey) + " NOT NULL",
+			converts: !comparesAsText,
 		}
 	}
 
@@ -116,8 +117,8 @@ func (s mysql) findAmbiguity(info *tableInfo, t value.Type, dbColumn *columnInfo
 	return ambiguity{}
 }
 
-// hasSeveralSpellings reports whether the column's type can turn different values of a kind into the same one.
-func (mysql) hasSeveralSpellings(kind value.Kind, dbColumn *columnInfo) bool {
+// typeConflatesKeys reports whether the column's type can store two different keys as the same value.
+func (mysql) typeConflatesKeys(kind value.Kind, dbColumn *columnInfo) bool {
 	base, _, _ := splitType(strings.ToLower(dbColumn.typ))
 	switch base {
 	case "char", "binary", "varchar", "varbinary", "enum",

@@ -8,9 +8,6 @@ import (
 // One UPDATE gives many rows different values by using a CASE expression (a keyCase) for each column:
 //
 //	UPDATE t SET name = CASE id WHEN ? THEN ? WHEN ? THEN ? END WHERE id IN (?, ?)
-//
-// The server evaluates a CASE linearly for every row, so a long one is nested as a search tree. Its caseOrder says how
-// a subtree is selected: with "id <= ?" for ascendingIntegers, and with "id IN (?, ...)" for arbitraryKeys.
 
 // updateRows updates many rows per statement, and returns the number of affected rows.
 func (s mysql) updateRows(ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64) (int64, error) {
@@ -60,13 +57,16 @@ func (s mysql) layOutUpdate(p *plan, order caseOrder) updateLayout {
 	caseColumns := listCaseColumns(p)
 	cases := len(caseColumns)
 
-	// A row's key is sent in every CASE, and once more in the WHERE clause.
+	// Count one row's arguments. For example, to set two columns by sorted integer IDs, a row needs:
+	//
+	//	keys    3  one in each CASE, and one in the WHERE clause
+	//	values  2  one in each CASE
+	//	bounds  1  its share of the "id <= ?" conditions that nest a long CASE, rounded up
 	keyCopies := cases*keyCopiesPerCase(keyWidth, order) + 1
 	keyArguments := keyCopies * keyWidth
 	valueArguments := cases
-	// Each CASE has at most one "id <= ?" per keysPerSubtree rows. This is one row's share, rounded up.
-	subtreeArguments := (cases + keysPerSubtree - 1) / keysPerSubtree
-	argumentsPerRow := keyArguments + valueArguments + subtreeArguments
+	boundArguments := (cases + keysPerBound - 1) / keysPerBound
+	argumentsPerRow := keyArguments + valueArguments + boundArguments
 
 	var maxKeys int
 	if order == ascendingIntegers {
@@ -96,13 +96,13 @@ func listCaseColumns(p *plan) []int {
 	return columns
 }
 
-// keyCopiesPerCase returns how often one keyCase can bind the same key. A nested CASE repeats each key on up to three
-// levels. Sorted integers are selected by range instead, and the CASE for a composite key isn't nested.
+// keyCopiesPerCase returns how often one keyCase can bind the same key.
 func keyCopiesPerCase(keyWidth int, order caseOrder) int {
-	if order == ascendingIntegers || keyWidth > 1 {
-		return 1
+	nestsWithInLists := order == arbitraryKeys && keyWidth <= 1
+	if nestsWithInLists {
+		return 3 // in up to two levels of "WHEN id IN (?, ...)", and in the key's own "WHEN ?"
 	}
-	return 3
+	return 1
 }
 
 // buildArguments returns the arguments of each CASE, then the version, and then the keys for the WHERE clause.

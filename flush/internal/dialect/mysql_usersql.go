@@ -57,7 +57,7 @@ func (b *mysqlBinding) addStatement(ctx context.Context, q Queryer, stmt *usersq
 	if err != nil {
 		return "", err
 	}
-	noWait := slices.Concat(settings, b.waitSettings(0))
+	noWait := slices.Concat(settings, b.waitSettings(shortestLockWait))
 	withWait := slices.Concat(settings, b.waitSettings(briefWait))
 
 	b.statements = append(b.statements, mysqlStatement{
@@ -97,7 +97,7 @@ func (b *mysqlBinding) probe(ctx context.Context, q preparer, i int) error {
 }
 
 // run runs the statements for each row. To save round trips, it combines many rows into one request, called a block,
-// where possible. Blocks ignore locking, because only the write of a single entry may wait for a lock.
+// where possible. A block always has the shortest lock timeouts, because only the write of a single entry may wait.
 func (b *mysqlBinding) run(ctx context.Context, tx *sql.Tx, rows [][]any, locking Locking) error {
 	if len(rows) >= minCombinedRows && b.supportsBlocks() {
 		return b.runBlocks(ctx, tx, rows)

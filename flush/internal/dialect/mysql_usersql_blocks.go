@@ -20,9 +20,6 @@ import (
 // as to run.
 const maxBlockStatements = 1000
 
-// shortestLockWait asks waitSettings for the shortest lock timeouts that a statement can have.
-const shortestLockWait time.Duration = 0
-
 // supportsBlocks reports whether the user's statements can be combined into blocks.
 func (b *mysqlBinding) supportsBlocks() bool {
 	if b.isMariaDB {

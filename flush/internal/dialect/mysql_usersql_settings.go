@@ -49,10 +49,13 @@ func checkModeDependentSyntax(stmt *usersql.Statement, sessionMode, serverMode s
 
 func isDoubleQuoted(token usersql.Token) bool { return token.Text[0] == '"' }
 
-// appendZoneSetting appends time_zone, unless the session already has the right zone for the statement.
+// appendZoneSetting makes the statement run in the application's time zone, so that both get the same NOW(), unless
+// its parameters need UTC. The application is assumed to use the session's zone or, if that is UTC, the server's:
 //
-// Unless it needs UTC, a statement runs in the application's zone, so that NOW() gives both the same result. The
-// application's zone is assumed to be the session's if that isn't UTC, and otherwise the server's default.
+//	session  server  normally     if needsUTC
+//	+00:00   +00:00  no setting   no setting
+//	+00:00   +02:00  set +02:00   no setting
+//	+05:00   any     no setting   set +00:00
 func (b *mysqlBinding) appendZoneSetting(
 	ctx context.Context, q Queryer, settings []string, stmt *usersql.Statement, serverZone string,
 ) ([]string, error) {

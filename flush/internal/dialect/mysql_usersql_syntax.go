@@ -22,8 +22,11 @@ type valuesRow struct {
 // repeating the statement.
 func findValuesRow(stmt *usersql.Statement) (row valuesRow, ok bool) {
 	keyword := slices.IndexFunc(stmt.Tokens, func(t usersql.Token) bool { return t.Depth == 0 && t.Is("VALUES") })
+	if keyword < 0 {
+		return valuesRow{}, false
+	}
 	start := keyword + 1
-	if !stmt.At(0).Is("INSERT") || keyword < 0 || !stmt.At(start).Is("(") {
+	if !stmt.At(0).Is("INSERT") || !stmt.At(start).Is("(") {
 		return valuesRow{}, false
 	}
 	// Rule out the other forms of INSERT, and anything that could depend on the results of earlier statements.
@@ -80,10 +83,12 @@ func startsInsertedData(token usersql.Token) bool {
 	return token.Is("SELECT") || (token.Depth == 0 && token.Is("VALUES", "VALUE", "SET"))
 }
 
-// findTables returns the tables that a statement may write to, and all that it names. Both lists can have
-// further names, such as aliases.
+// findTables returns the tables that a statement may write to (its targets), and all the tables that it names. Either
+// list can include names that aren't tables, such as aliases.
 //
-// For UPDATE a JOIN b ON ... SET x = (SELECT y FROM c), written has a and b, and named also has c.
+//	statement                                            written  named
+//	INSERT INTO a SELECT y FROM b                        a        b, a
+//	UPDATE a JOIN b ON ... SET x = (SELECT y FROM c)     a, b     c, a, b
 func findTables(stmt *usersql.Statement) (written, named []usersql.TableName) {
 	verb := stmt.At(stmt.Verb)
 	var cursor clauseCursor
@@ -113,7 +118,7 @@ func findTables(stmt *usersql.Statement) (written, named []usersql.TableName) {
 // A clauseCursor tracks which part of a statement findTables has reached.
 type clauseCursor struct {
 	inTargets     bool // in the list of the tables to write, such as between UPDATE and SET
-	subqueryDepth int  // the Depth of the outermost enclosing subquery, if there is one
+	subqueryDepth int  // the Depth of the outermost enclosing subquery, or 0 outside subqueries
 }
 
 func (c *clauseCursor) inSubquery() bool { return c.subqueryDepth != 0 }
@@ -138,7 +143,7 @@ func mayBeTableName(token usersql.Token) bool {
 	return isName && !token.Is(verbModifiers...)
 }
 
-// mayStartTarget reports whether token i is at a place where the list of the tables to write can name one.
+// mayStartTarget reports whether token i is where a table name can start, like a, b and c in UPDATE a, b JOIN c.
 func mayStartTarget(stmt *usersql.Statement, i int) bool {
 	previous := stmt.At(i - 1)
 	followsVerb := i == stmt.Verb+1 || previous.Is(verbModifiers...)

@@ -15,8 +15,8 @@ const maxPlans = 1024
 // maxPlanAge is how long a new trigger or column can go unnoticed.
 const maxPlanAge = 10 * time.Second
 
-// withPlan calls f with the table's current plan and with ApplySettings in effect. If f fails in a way that a schema
-// change could explain, the cached plan is discarded. action, such as "write to", starts the error message.
+// withPlan calls f with the table's current plan, inside WithSettings. If f fails in a way that a schema change could
+// explain, the cached plan is discarded. action, such as "write to", starts the error message.
 func (db *DB) withPlan(
 	ctx context.Context, q Queryer, t *Table, action string, f func(q Queryer, p *plan) error,
 ) error {
@@ -56,8 +56,8 @@ func (db *DB) currentPlan(ctx context.Context, q Queryer, t *Table) (*plan, erro
 	return p, nil
 }
 
-// cachedPlan returns the table's plan without querying the database. If none is cached, it builds one from the mapping
-// alone, whose zero readAt makes currentPlan replace it. It fails if Check rejects the table.
+// cachedPlan returns the table's plan without querying the database. On a cache miss, it validates the mapping and
+// caches a provisional plan, built without the catalog. That plan's readAt is zero, so currentPlan sees it as expired.
 func (db *DB) cachedPlan(t *Table) (*plan, error) {
 	db.mu.Lock()
 	defer db.mu.Unlock()
@@ -71,9 +71,9 @@ func (db *DB) cachedPlan(t *Table) (*plan, error) {
 	if len(db.plans) >= maxPlans {
 		clear(db.plans)
 	}
-	p := newPlan(newTableInfo(db.server, t), t.Columns)
-	db.plans[t] = p
-	return p, nil
+	provisional := newPlan(newTableInfo(db.server, t), t.Columns)
+	db.plans[t] = provisional
+	return provisional, nil
 }
 
 // refreshPlan reads the catalog, and replaces the table's cached plan.
