@@ -6,9 +6,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A mapping with Route.DeletesEntries collects the primary key of each row while it reads a Redis key. After the last
-// page, any other table rows of that Redis key are surplus, and are deleted. An entry that is added during the read
-// marks the key as dirty again or changes its digest, so a later batch writes its row.
+// To delete the rows of removed entries (Route.DeletesEntries), the worker must know which rows to keep. While it reads
+// the set "tags:7" with the members a and b, it collects the primary keys (7, a) and (7, b). After the last page, any
+// other row that starts with 7 is surplus. A member that is added during the read marks the key as dirty again or
+// changes its digest, so a later batch writes its row.
 
 // Contents lists the rows that one mapping builds from a whole Redis key.
 type Contents struct {
@@ -51,15 +52,14 @@ func appendPage(previous *seenPage, r *route.Route, items []rows.Item) *seenPage
 	return page
 }
 
-// addItem records an item's primary keys under the member of r's family that writes the item, if there is one.
+// addItem records an item's primary keys for the mapping that writes it, if there is one.
 func (page *seenPage) addItem(r *route.Route, it *rows.Item) {
 	writer := r.WriterOf(it.Name)
 	if writer == nil {
 		return
 	}
 
-	// A binary or serialized name might match the pattern of any mapping once it is decoded, so none of them can be
-	// sure that it has seen all of its entries.
+	// A binary or serialized name could belong to any mapping once it is decoded, so it blocks all their deletes.
 	needsDecoding := route.IsSerialized(it.Name) && writer.Mapper.CheckName(it.Name) != nil
 	if needsDecoding {
 		page.addUnreadable(it, r.Family...)
@@ -92,22 +92,22 @@ func (page *seenPage) blocksDeletes(it *rows.Item) bool {
 // lastPage is nil if the key doesn't exist.
 func (b *Batch) addContents(r *route.Route, mark ledger.Mark, lastPage *seenPage) {
 	hasSeveralPages := lastPage != nil && lastPage.previous != nil
-	for _, member := range r.Family {
-		if !member.DeletesEntries {
+	for _, writer := range r.Family {
+		if !writer.DeletesEntries {
 			continue
 		}
-		primaryKeys, ok := collectPrimaryKeys(lastPage, member)
+		primaryKeys, ok := collectPrimaryKeys(lastPage, writer)
 		if !ok {
 			continue
 		}
 
 		// Neither call can fail: the Redis key was routed to r, and ParseKey has validated its placeholders.
 		placeholders, _ := r.Match(mark.Key)
-		prefix, _ := member.Mapper.OwnerKey(placeholders)
+		owner, _ := writer.Mapper.OwnerKey(placeholders)
 		b.Contents = append(b.Contents, Contents{
-			Route:           member,
+			Route:           writer,
 			Mark:            mark,
-			Owner:           prefix,
+			Owner:           owner,
 			PrimaryKeys:     primaryKeys,
 			HasSeveralPages: hasSeveralPages,
 		})

@@ -13,10 +13,6 @@ import (
 //   - Postpone: the batch had no room to read the Redis key, so its mark stays in the dirty set.
 //   - DeferMark: the mark moves to another sorted set, for example while its mapping is paused.
 //   - DeferChange and DeferLockedChange: one change can't be written yet, but the others of its Redis key may be.
-//
-// Stream entries for the same table row must take effect in order, so a deferred entry places a hold on that row.
-// Later entries are then either deferred too (waitBehind), or written now and once more after it (writeAgain).
-// Other changes place no hold, and deferStreamEntry ignores them.
 
 // Postpone leaves unread keys for the next batch.
 func (b *Batch) Postpone(unread []DirtyKey) {
@@ -56,8 +52,7 @@ func (b *Batch) RecordCommitted(changes []Change) {
 	}
 }
 
-// deferIfUnfinished defers a change that its transaction skipped because of a locked row. It also defers a stream entry
-// that was written ahead of a deferred one for the same row, whose retry could overwrite it.
+// deferIfUnfinished defers a change that still needs a write, although its transaction has committed.
 func (b *Batch) deferIfUnfinished(change *Change) {
 	// A consumed entry has left its Redis key, so it waits in lockkeeper_parked instead.
 	if change.IsConsumed() {
@@ -65,30 +60,37 @@ func (b *Batch) deferIfUnfinished(change *Change) {
 	}
 	switch {
 	case change.TableResult == Waiting:
+		// The transaction skipped the locked row.
 		b.DeferLockedChange(change)
 	case b.holdOn(change) == writeAgain:
+		// An earlier stream entry for this row is deferred. Its retry may undo this write, so repeat it afterward.
 		b.DeferChange(change)
 	}
 }
 
 // DeferChange leaves a change for a later batch, so its Redis key stays dirty. Later stream entries don't wait for it.
 func (b *Batch) DeferChange(change *Change) {
-	effect := noHold
 	if retryCanOverwrite(change.Route) {
-		effect = writeAgain
+		b.deferStreamEntry(change, writeAgain)
+	} else {
+		b.deferStreamEntry(change, noHold)
 	}
-	b.deferStreamEntry(change, effect)
 	b.keepDirty(change)
 }
 
-// retryCanOverwrite reports whether the retry of a stream entry could undo what later entries have written.
+// retryCanOverwrite reports whether the retry of a stream entry could undo a later entry, for example by setting an
+// order's status back from "shipped" to "paid".
 func retryCanOverwrite(r *route.Route) bool {
-	// User code receives the later entries again together with the retried one.
-	if r.IsCustom() {
+	switch {
+	case r.IsCustom(): // user code receives the later entries again, together with the retried one
 		return false
+	case r.IgnoresOrder:
+		return false
+	case len(r.Table.Key) == 0: // every entry inserts its own row
+		return false
+	default:
+		return true
 	}
-	// Without a primary key, every entry inserts its own row.
-	return !r.IgnoresOrder && len(r.Table.Key) > 0
 }
 
 // DeferLockedChange is like DeferChange, but later stream entries for the same table row wait behind this one.
@@ -103,14 +105,12 @@ func (b *Batch) keepDirty(change *Change) {
 	key := change.Mark.Key
 	b.deferredEntries[key] = append(b.deferredEntries[key], change.Entry)
 
-	// IsRepeated means that this worker has written the same item before. The pager remembers that, and would skip
-	// the item in the retry.
+	// A retry skips the items that the pager remembers as written, so the pager must forget an earlier write.
 	if change.IsRepeated {
 		b.ItemsToForget = append(b.ItemsToForget, change.Item)
 	}
 
-	// b.Waiting lists every Redis key with a deferred change. For a stream, it must hold the earliest deferred ID,
-	// because the stream's cursor has to stay before that entry.
+	// Record the earliest deferred entry, because a stream's cursor must stay before it.
 	if b.isEarliestDeferred(change) {
 		b.Waiting[key] = change.Entry
 	}

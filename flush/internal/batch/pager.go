@@ -15,7 +15,7 @@ import (
 // Reading a page doesn't move the pager forward. The batch carries the new KeyProgress, and Advance stores it once the
 // batch is acknowledged, so the page of a failed batch is read again.
 type Pager struct {
-	lastRewrite string                     // the latest request to rewrite all items when the pager was created
+	lastRewrite string                     // Control.LastRewrite when the pager was created, for IsOutdated
 	cache       rows.ItemCache             // the items that were written or parked
 	progress    map[string]KeyProgress     // for each Redis key that has more pages or deferred changes
 	streams     map[string]*streamProgress // for each stream that was read beyond its stored cursor
@@ -139,11 +139,11 @@ func (p *Pager) resumeOrRestart(mark ledger.Mark) KeyProgress {
 
 // addItem adds the change for an item of a page, or parks or skips the item.
 func (p *Pager) addItem(b *Batch, writer *route.Route, mark ledger.Mark, progress *KeyProgress, it *rows.Item) {
-	// If an item's primary key can't be determined, its row would look surplus, so the mapping deletes none of that
-	// Redis key's rows. Such an item is never skipped, so that it is parked again even if an operator has dropped it.
 	cached := p.cache.Recall(it)
 	blocksDeletes := progress.seen.blocksDeletes(it)
-	if !blocksDeletes && progress.canSkip(writer, cached) {
+	// An item with an unreadable primary key blocks deletes, so park it again even if an operator has dropped it.
+	needsChange := blocksDeletes || progress.needsWrite(writer, cached)
+	if !needsChange {
 		return
 	}
 
@@ -151,30 +151,30 @@ func (p *Pager) addItem(b *Batch, writer *route.Route, mark ledger.Mark, progres
 	change.Entry = EntryName(it)
 	change.IsRepeated = cached == rows.WasWritten
 	bad := convertItem(&change, it, nil) // no primary key values have been parsed from the Redis key's name yet
-	if !bad.IsRejected() {
-		b.addChange(&change, bad)
+	if bad.IsRejected() {
+		parking := change.Parking(bad)
+		if blocksDeletes && parking.Kind == ledger.ItemEntry {
+			parking.setBlocksDeletes()
+		}
+		b.Parks = append(b.Parks, parking)
 		return
 	}
-
-	parking := change.Parking(bad)
-	if blocksDeletes && parking.Kind == ledger.ItemEntry {
-		parking.setBlocksDeletes()
-	}
-	b.Parks = append(b.Parks, parking)
+	b.addChange(&change, bad) // bad is nil or a warning
 }
 
-// canSkip reports whether an item needs no change, given what the cache knows about its current value.
-func (progress *KeyProgress) canSkip(writer *route.Route, cached rows.Memory) bool {
+// needsWrite reports whether an item must go to the database, given what happened to the same value before.
+func (progress *KeyProgress) needsWrite(writer *route.Route, cached rows.Memory) bool {
 	switch cached {
 	case rows.IsNew:
-		return false
-	case rows.WasWritten:
-		// A written item is compared with its row again whenever the Redis key changes, which it hasn't in a retry.
-		// User code has no row to compare with, and would receive the item twice.
-		return progress.isRetry || writer.IsCustom()
-	default:
-		// The item was parked with the same value.
 		return true
+	case rows.WasWritten:
+		if progress.isRetry {
+			return false // the Redis key hasn't changed since
+		}
+		// Compare the item with its row again. User code has no row to compare with, and would receive it twice.
+		return !writer.IsCustom()
+	default: // it was parked
+		return false
 	}
 }
 

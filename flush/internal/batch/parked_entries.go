@@ -6,14 +6,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A consumed entry has left its Redis key, so if it can't be written, it must be stored in lockkeeper_parked:
+// A consumed entry has left its Redis key, so if it can't be written, its transaction must store it in
+// lockkeeper_parked. The problem is found at one of two times:
 //
-//  1. Before a transaction, Refuse, ParkInDoubt or an Await method gives the entry a cause, which keeps it from its table.
-//  2. The transaction writes the other changes, and may find that some of their rows are locked or missing.
-//  3. The same transaction stores the entries of both steps, as the records that ParkedEntries returns.
-//
-// IsForTable tells the two steps apart. It is false for an entry that was parked or dropped before the transaction,
-// and true for one that takes part in step 2. TableResult is the result of that step.
+//	When               Example                            IsForTable   Recorded in
+//	before the write   invalid value, paused mapping      false        Taken.Cause
+//	during the write   locked row, no row to update       true         TableResult
 
 // ReasonWaits identifies an entry that is parked only until its mapping resumes. The text is stored and compared.
 const ReasonWaits = "its mapping is paused; the worker writes it when the mapping is resumed"
@@ -69,9 +67,8 @@ func (c *Change) AwaitsParent() bool {
 
 // parkingCause returns why a consumed entry is stored in lockkeeper_parked, or nil if it isn't.
 func (c *Change) parkingCause() *ledger.Cause {
-	// An entry that isn't sent to its table got its cause before the write, or has none because it is dropped.
 	if !c.IsForTable() {
-		return c.Taken.Cause
+		return c.Taken.Cause // nil if the entry is dropped
 	}
 
 	switch c.TableResult {
@@ -95,18 +92,19 @@ func (c *Change) MayMerge() bool {
 func (c *Change) hasMergeableCause() bool {
 	cause := c.parkingCause()
 	switch {
-	case cause == nil, cause.Code == CodeProbablyWritten:
+	case cause == nil: // not parked
+		return false
+	case cause.Code == CodeProbablyWritten:
 		return false
 	case c.AwaitsParent():
 		// The attempts to find a parent are limited, and the entry would inherit the count of the older one.
 		return false
-	case c.IsForTable():
-		// The write found no row to update, or skipped a locked one.
+	case c.IsForTable(): // the write found the row missing or locked
 		return true
-	default:
-		// A rejected entry has the database's error code, and one that waits for a lock has CodeBusy.
-		// Causes that come from Refuse, such as an invalid value or a paused mapping, have no code.
-		return cause.Code != ""
+	case cause.Code != "": // the database's error code, or CodeBusy for a locked row
+		return true
+	default: // such as an invalid value or a paused mapping
+		return false
 	}
 }
 

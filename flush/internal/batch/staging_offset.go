@@ -39,23 +39,24 @@ func (o StagingOffset) BatchID() ledger.StagedID { return cmp.Or(o.StagedID, led
 
 // Unwritten returns the staged batches that have entries after the offset. If the log doesn't contain the offset, Redis
 // or the database was restored from an older snapshot, and Unwritten returns all staged batches and false.
+//
+// A log starts with the batch that was last deleted from Redis. In the log [A B C], only B and C still have entries:
+//
+//	Offset   staged   inLog
+//	"A"      B, C     true
+//	"B 3"    B, C     true
+//	"B"      C        true
+//	"A 3"    B, C     false, because those three entries are gone
 func (o StagingOffset) Unwritten(log ledger.StagingLog) (staged []ledger.StagedID, inLog bool) {
-	// The log lists batch IDs from oldest to newest. It starts with the batch that was last deleted from Redis, and
-	// only the others still have their entries.
-	stillStaged := log[1:]
-
-	if o.isAtEndOfBatch() {
-		if i := slices.Index(log, o.BatchID()); i >= 0 {
-			return log[i+1:], true
-		}
-		return stillStaged, false
-	}
-
-	// The offset's own batch is partly written, so it must not be the deleted one.
-	if i := slices.Index(log, o.BatchID()); i > 0 {
+	i := slices.Index(log, o.BatchID())
+	switch {
+	case i >= 0 && o.isAtEndOfBatch():
+		return log[i+1:], true
+	case i > 0: // partly written, and still in Redis
 		return log[i:], true
+	default:
+		return log[1:], false
 	}
-	return stillStaged, false
 }
 
 func (o StagingOffset) isAtEndOfBatch() bool { return o.Left == 0 }

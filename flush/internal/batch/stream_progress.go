@@ -6,14 +6,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// A stream's cursor is stored in Redis, and is the ID up to which every entry is written or parked. If entry 2 of 5 is
-// deferred, the cursor stays before it, although entries 3 to 5 may be written.
-
-// A streamProgress remembers what has become of the entries after a stream's stored cursor, while a deferred entry
-// holds that cursor back. It exists only in memory.
+// A streamProgress keeps the worker from writing stream entries twice while a deferred entry holds the stored cursor
+// back. It exists only in memory.
 //
-// The worker reads such a stream in rounds, each from the cursor to the end. A round can span several batches. It
-// retries the deferred entries, and skips those that are done.
+// If entry 2 of 5 is deferred and the others are written, doneUpTo is 5 and deferred contains 2. The next round, or
+// read from the cursor to the end of the stream, then retries 2 and skips 3 to 5.
 type streamProgress struct {
 	// The entries up to this ID are written or parked, except the deferred ones. It is "" if none is.
 	doneUpTo string
@@ -23,12 +20,9 @@ type streamProgress struct {
 	deferred      map[string][]string
 	deferredBytes int
 
-	resumeAfter string    // the ID after which the current round continues, or betweenRounds
-	times       WaitTimes // since when the deferred entries have been waiting
-
-	// A deferred entry can make later entries for the same table row wait, or be written again after it. holds records
-	// which of the two applies to each row (Change.Target) in the current round.
-	holds map[string]hold
+	resumeAfter string          // the ID after which the current round continues, or betweenRounds
+	times       WaitTimes       // since when the deferred entries have been waiting
+	holds       map[string]hold // the current round's holds, by table row (Change.Target)
 }
 
 // betweenRounds is the value of resumeAfter when the next read starts at the stored cursor.
@@ -50,8 +44,11 @@ func (p *Pager) progressOfStream(key string) (*streamProgress, bool) {
 func (s *streamProgress) pendingEntries(read *rows.Tail) []rows.Entry {
 	entries := slices.Clone(read.Entries)
 	for id, fields := range s.deferred {
-		fieldsWereKept := fields != nil
-		if fieldsWereKept && s.isInRange(read, id) && !containsID(read.Entries, id) {
+		if fields == nil {
+			continue // there was no room to keep a copy
+		}
+		wasTrimmed := s.isInRange(read, id) && !containsID(read.Entries, id)
+		if wasTrimmed {
 			entries = append(entries, rows.Entry{ID: id, Fields: fields})
 		}
 	}
@@ -101,8 +98,7 @@ func (p *Pager) AdvanceStreams(tails []Tail) {
 	}
 }
 
-// isCaughtUp reports whether the stored cursor has caught up with all entries that were written ahead of it, so that
-// the stream's progress can be discarded. The tail is the part of the stream that one batch has read.
+// isCaughtUp reports whether the cursor alone says which entries are flushed, so that no streamProgress is needed.
 func (t *Tail) isCaughtUp() bool {
 	if t.hasDeferredEntries() {
 		return false

@@ -10,18 +10,18 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A stream's cursor is stored in Redis, and is the ID up to which all entries have been flushed.
+// A stream's cursor is stored in Redis, and is the ID up to which all entries have been flushed. It can't move past a
+// deferred entry. To keep that entry from blocking the stream, the worker reads ahead, and remembers in memory what it
+// has written. Each read from the cursor to the end is a round, which can span several batches. Here, the row of
+// entry 2 is locked during the first round:
 //
-// The cursor can't move past a deferred entry. So that the entry doesn't block the stream, the worker
-// reads ahead in rounds, each from the cursor to the end, and tracks in memory which entries it has written. A stream
-// that user code writes stops at the deferred entry instead.
+//	Round   Reads    Writes   Defers   Cursor afterward
+//	1       1 to 3   1, 3     2        before 2
+//	1       4, 5     4, 5              before 2
+//	2       2 to 5   2                 5
 //
-// For example, if entry 2 of entries 1 to 5 is deferred, the first round writes 1, 3, 4 and 5, and the stored cursor
-// stays before 2. The next round retries 2 and skips 3 to 5. Once 2 is written, the cursor moves to 5.
-//
-// Entries that change the same table row, their target, must take effect in order. A deferred entry can therefore place
-// a hold on its target for the rest of the round. If the row is locked, the hold makes later entries wait. Otherwise, a
-// hold is needed only if the retry could overwrite later entries, which are then written now and again after it.
+// A stream that user code writes stops at the deferred entry instead. See stream_holds.go for how entries that change
+// the same table row stay in order.
 
 // A Tail is the part of a stream that a batch has read. Each entry becomes a Change, and they all share one mark.
 type Tail struct {
@@ -86,14 +86,15 @@ func (t *Tail) resume(progress *streamProgress, entries []rows.Entry) {
 // IsAhead reports whether the read started beyond a deferred entry, in which case Before isn't the stored cursor.
 func (t *Tail) IsAhead() bool { return t.progress != nil && t.progress.isMidRound() }
 
-// ContinuesRound reports whether the next batch continues after this tail even though an entry is deferred.
+// ContinuesRound reports whether the next batch reads ahead from the end of this tail, rather than from the cursor.
 func (t *Tail) ContinuesRound() bool {
-	if !t.hasDeferredEntries() || !t.HasMore || t.Route.IsCustom() {
+	needsReadAhead := t.hasDeferredEntries() && t.HasMore
+	if !needsReadAhead || t.Route.IsCustom() {
 		return false
 	}
 
-	// If the mapping doesn't say which row an entry changes, all entries have the same target. Any hold then applies
-	// to the rest of the stream, so reading ahead would only defer more entries.
+	// If the mapping doesn't say which row an entry changes, any later entry might change the deferred entry's row.
+	// Where their order matters, reading ahead would only defer more entries.
 	holdsWholeStream := !t.Route.NamesOneRow() && len(t.holds) > 0
 	if holdsWholeStream {
 		return false

@@ -53,7 +53,13 @@ func AddDeletes(ctx context.Context, j *job.Job, db RowFinder, b *Batch, r *rout
 
 // ContentsOf returns the contents that the batch has for one mapping.
 func (b *Batch) ContentsOf(r *route.Route) []Contents {
-	return slices.DeleteFunc(slices.Clone(b.Contents), func(c Contents) bool { return c.Route != r })
+	contents := make([]Contents, 0, len(b.Contents))
+	for _, c := range b.Contents {
+		if c.Route == r {
+			contents = append(contents, c)
+		}
+	}
+	return contents
 }
 
 // findDeletes returns a delete for each surplus row.
@@ -91,8 +97,8 @@ func (c *Contents) newDelete(primaryKey []any) Change {
 	}
 }
 
-// dropUnconfirmedDeletes rereads a multi-page Redis key, and removes those of its deletes that the second read doesn't
-// find too. A paged read can miss an entry that moves within its list, or if Redis fails over between pages.
+// dropUnconfirmedDeletes reads a multi-page Redis key again, and keeps a delete for that key only if both reads agree
+// on it. A paged read can miss an entry that moves within its list, or if Redis fails over between pages.
 func (b *Batch) dropUnconfirmedDeletes(
 	ctx context.Context, j *job.Job, db RowFinder, contents *Contents, deletes []Change,
 ) ([]Change, error) {
@@ -102,13 +108,16 @@ func (b *Batch) dropUnconfirmedDeletes(
 	}
 
 	confirmed, readErr := rereadSurplus(ctx, j, db, contents)
-	isUnconfirmed := func(change Change) bool {
-		return belongsToKey(change) && !confirmed[rows.KeyID(change.Cells)]
+	kept := deletes[:0]
+	for _, change := range deletes {
+		isForOtherKey := !belongsToKey(change)
+		if isForOtherKey || confirmed[rows.KeyID(change.Cells)] {
+			kept = append(kept, change)
+		}
 	}
-	kept := slices.DeleteFunc(deletes, isUnconfirmed)
 
-	// An unconfirmed delete may still be needed, so the next scan must revisit the key. That also applies if the second
-	// read failed, because the batch is still acknowledged, with its digests, after a schema error.
+	// A dropped delete may still be needed, so make the next scan revisit the key. Do this before returning readErr:
+	// after a schema error, the batch is still acknowledged and its digests are stored.
 	if len(kept) < len(deletes) {
 		b.invalidateDigest(contents)
 	}
@@ -189,9 +198,19 @@ func eachBatch(ctx context.Context, j *job.Job, redisKeys []string, visit func(*
 
 			// Record only how far each key was read. No items were written or parked.
 			pager.Advance(b.Pages, nil, nil)
-			finished := slices.DeleteFunc(b.Keys(), pager.hasMorePages)
-			unread.DropMarks(finished)
+			unread.DropMarks(b.fullyReadKeys())
 		}
 	}
 	return nil
+}
+
+// fullyReadKeys returns the batch's Redis keys that have been read to their end. Call it after Pager.Advance.
+func (b *Batch) fullyReadKeys() []string {
+	keys := make([]string, 0, len(b.Marks))
+	for _, mark := range b.Marks {
+		if !b.Pager.hasMorePages(mark.Key) {
+			keys = append(keys, mark.Key)
+		}
+	}
+	return keys
 }

@@ -5,15 +5,17 @@ import (
 	"slices"
 )
 
-// WaitTimes tracks how long the deferred entries of one Redis key have been pending.
+// WaitTimes keeps a job's lag accurate for a Redis key that stays dirty because some entry of it is always deferred.
+// Lag is measured from the time of the key's mark, so that time must advance to that of the oldest deferred entry.
 //
-// A job's lag is measured from the times of its marks. A key stays dirty while any entry is deferred, which can be
-// forever if new ones keep arriving. Its mark must therefore advance to the time of the oldest deferred entry, or the
-// lag would appear to grow.
+// The time of an entry is estimated from rounds, which are reads of the key from start to end. A newly deferred entry
+// must have changed after the previous round started. All times are Redis time in microseconds:
 //
-// The worker reads such a key in rounds. An entry that wasn't deferred in the previous round must have changed after
-// that round started. For example, if rounds start at 10, 20 and 30, and an entry is deferred in the last two, it
-// counts as pending since 10. All times are Redis time in microseconds.
+//	Round starts at   Deferred entries          New time of the mark
+//	10                a since an unknown time   unchanged
+//	20                b since 10                10
+//	30                b since 10, c since 20    10
+//	40                c since 20                20
 type WaitTimes struct {
 	current  readRound
 	previous readRound
@@ -25,8 +27,7 @@ type readRound struct {
 	pendingSince map[string]int64 // by deferred entry
 }
 
-// unknownTime is the start of a round that hasn't happened, and thus the time of the entries that a first round defers.
-// It is less than every real time, so it leaves a mark's time unchanged: that time only moves forward.
+// unknownTime is less than every real time. A mark's time only moves forward, so unknownTime leaves it unchanged.
 const unknownTime = 0
 
 // AdvanceWaitTimes returns new mark times for the keys whose round ends with this batch. Call it once, after the write.
@@ -34,7 +35,7 @@ func (b *Batch) AdvanceWaitTimes() map[string]int64 {
 	markTimes := make(map[string]int64)
 	readAt := b.Control.ReadAt().UnixMicro()
 
-	// A page is the part of a collection, such as a hash, that this batch has read. The last page ends the round.
+	// The round of a collection, such as a hash, ends with its last page.
 	for i := range b.Pages {
 		page := &b.Pages[i]
 		key := page.StartMark.Key
@@ -44,8 +45,7 @@ func (b *Batch) AdvanceWaitTimes() map[string]int64 {
 		}
 	}
 
-	// A tail is the part of a stream that this batch has read. Once an entry is deferred, later batches may read past
-	// it. The round ends when they stop doing so, which can be before the end of the stream.
+	// The round of a stream ends when the worker goes back to retry deferred entries, which can be mid-stream.
 	for i := range b.Tails {
 		tail := &b.Tails[i]
 		key := tail.Mark.Key
@@ -92,8 +92,7 @@ func (w *WaitTimes) EndRound(sawAllEntries bool) int64 {
 
 // endFullRound is EndRound for a round that has seen every entry.
 func (w *WaitTimes) endFullRound() int64 {
-	// If the lookup of surplus rows has to wait, the key itself is deferred, under the entry name wholeKey. Its pending
-	// deletes are then unknown, and could be of any age.
+	// wholeKey is deferred if a locked table prevented the search for rows to delete. Those could be of any age.
 	_, hasUnknownDeletes := w.current.pendingSince[wholeKey]
 	if hasUnknownDeletes || !w.hasDeferred() {
 		w.reset()

@@ -120,8 +120,8 @@ func (info *tableInfo) readConstraintsForWrites(ctx context.Context, q Queryer) 
 		}
 	}
 
-	// The flush avoids waiting for the application's row locks. On a server where a write always waits for them, it
-	// first locks the rows with a SELECT, which needn't wait. That includes the rows that foreign keys refer to.
+	// On some servers, a write always waits for the application's row locks. To avoid that, the flush first locks
+	// the rows with a nonblocking SELECT. It needs the foreign keys to lock the referenced rows too.
 	if info.server.writesWait() {
 		references, err := info.readReferences(ctx, q)
 		if err != nil {
@@ -187,7 +187,13 @@ func (info *tableInfo) hasInKey(names ...string) bool {
 
 // unmappedColumns returns the columns that are neither written by the mapping nor generated.
 func (info *tableInfo) unmappedColumns() []columnInfo {
-	return slices.DeleteFunc(slices.Clone(info.dbColumns), info.isWrittenOrGenerated)
+	unmapped := make([]columnInfo, 0, len(info.dbColumns))
+	for _, c := range info.dbColumns {
+		if !info.isWrittenOrGenerated(c) {
+			unmapped = append(unmapped, c)
+		}
+	}
+	return unmapped
 }
 
 func (info *tableInfo) isWrittenOrGenerated(c columnInfo) bool {
@@ -203,19 +209,21 @@ func (info *tableInfo) unmappedRequiredColumns() []columnInfo {
 	return slices.DeleteFunc(info.unmappedColumns(), columnInfo.isOptional)
 }
 
-// followsApplication reports whether writes follow the application's conventions, such as its time zone. A mirror
-// with VersionColumn doesn't, because workers of all releases must write it identically.
-func (info *tableInfo) followsApplication() bool { return !info.table.IsMirror() || !info.isVersioned }
+// followsApplication reports whether writes follow the application's conventions, such as its time zone.
+func (info *tableInfo) followsApplication() bool {
+	// Older releases may write the same versioned mirror, and all workers must write it identically.
+	isVersionedMirror := info.table.IsMirror() && info.isVersioned
+	return !isVersionedMirror
+}
 
 // usesApplicationFormat reports whether a column's values are written in the format that web frameworks use, such
 // as a UUID as 32 hex digits. inKey says whether the column is part of the mapping's key.
 func (info *tableInfo) usesApplicationFormat(inKey bool) bool {
-	// A key must have the same format whether it is read alone or with the other mapped columns. Table.IsMirror, and
-	// thus followsApplication, depends on those columns. For a key column, any versioned table whose rows are deleted
-	// with their Redis keys is therefore treated as a mirror.
-	mayBeVersionedMirror := info.isVersioned && !info.table.KeepsRows
-	if inKey && mayBeVersionedMirror {
-		return false
+	if inKey {
+		// A key must have one format, whether it is read alone or with the other columns. IsMirror depends on those
+		// columns, so decide without it.
+		mayBeVersionedMirror := info.isVersioned && !info.table.KeepsRows
+		return !mayBeVersionedMirror
 	}
 	return info.followsApplication()
 }
