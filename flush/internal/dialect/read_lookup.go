@@ -82,9 +82,11 @@ func matchRows(
 	})
 }
 
-// A matchScanner decodes the results of a lookup. Each result row has a number that identifies the matched key,
-// followed by the non-key columns. That number is the key's index in its group or, if the server's returnsKey is
-// true, the integer key itself.
+// A matchScanner decodes the results of a lookup. If a statement looks up the IDs 40 and 70, and only 70 has a row,
+// the result is one of these:
+//
+//	(1, "Ann")   the key's index, then the non-key columns
+//	(70, "Ann")  with returnsKey, the key itself instead of its index
 type matchScanner struct {
 	plan       *plan
 	returnsKey bool

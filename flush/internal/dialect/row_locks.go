@@ -36,9 +36,9 @@ func (p *plan) canLockRows() bool {
 	return p.exists() && !p.isView() && !p.hasTrait(rowPolicy)
 }
 
-// AwaitRow waits for the lock on the first row that a write would change. rows is WriteSet.Compared for one
-// entry, or the entry's key. The transaction must not hold any locks yet. AwaitRow returns false if there is no
-// row to lock.
+// AwaitRow waits for the lock on the first row that writing one entry would change. rows holds either the entry's
+// rows (WriteSet.Compared) or just its primary key. The transaction must not hold any locks yet. AwaitRow returns
+// false if there is no row to lock.
 func (db *DB) AwaitRow(
 	ctx context.Context, tx *sql.Tx, t *Table, rows [][]any, wait time.Duration,
 ) (locked bool, err error) {
@@ -106,14 +106,19 @@ func (w *writer) lockFreeRows(ctx context.Context, rows [][]any, outcomes []Outc
 	for _, i := range failures.busy {
 		outcomes[i] = Busy
 	}
-	if !w.plan.server.writesWait() {
-		return nil
+	if w.plan.server.writesWait() {
+		return w.lockMissingAndReferencedRows(ctx, rows, outcomes, failures.missing)
 	}
+	return nil
+}
 
-	// On this database, a write can't be told not to wait, so acquire its remaining locks with SELECTs now.
-	// A row may seem to be missing because the application has inserted it but not committed yet. A locking read
-	// then fails, so only its error matters here.
-	if _, err := w.splitByLookup(ctx, rows, failures.missing, updateLock); err != nil {
+// lockMissingAndReferencedRows acquires a write's remaining locks with SELECTs, for a database whose writes can't be
+// told not to wait. missing holds the indexes of the rows that a plain read didn't find.
+func (w *writer) lockMissingAndReferencedRows(
+	ctx context.Context, rows [][]any, outcomes []Outcome, missing []int,
+) error {
+	// This fails if the application has inserted one of the missing rows, but hasn't committed yet.
+	if _, err := w.splitByLookup(ctx, rows, missing, updateLock); err != nil {
 		return err
 	}
 

@@ -16,24 +16,23 @@ func (s sqlite) readIndexes(ctx context.Context, q Queryer, info *tableInfo) err
 	return s.readCollatedIndexes(ctx, q, info)
 }
 
-// checkAffinities returns an error for each column whose numeric affinity would alter the mapping's values, unless
-// those values are checked one by one when they are written. An INTEGER column stores the text 007 as 7, for example.
+// checkAffinities returns an error for each column that would silently convert the mapping's values to numbers. An
+// INTEGER column stores the text 007 as 7, for example.
 func checkAffinities(info *tableInfo) (errs []error) {
 	for _, c := range slices.Concat(info.table.Key, info.table.Columns) {
 		dbColumn := info.findColumn(c.Name)
 		if dbColumn == nil {
 			continue
 		}
-		altersValues := hasNumericAffinity(dbColumn.typ) && changesAsNumber(c.Type)
-		isCheckedOnWrite := checksNumerals(info.table, c)
-		if !altersValues || isCheckedOnWrite {
-			continue
+		if allowsTextInNumericColumn(info.table, c) {
+			continue // each value is checked when it is written
 		}
-
-		errs = append(errs, fmt.Errorf("column %q of table %q has type %s, "+
-			"so SQLite would convert %s values to numbers: "+
-			"use a TEXT column, or map it as a numeric type of at most 15 digits",
-			c.Name, info.table.Name, dbColumn.typ, c.Type))
+		if hasNumericAffinity(dbColumn.typ) && changesAsNumber(c.Type) {
+			errs = append(errs, fmt.Errorf("column %q of table %q has type %s, "+
+				"so SQLite would convert %s values to numbers: "+
+				"use a TEXT column, or map it as a numeric type of at most 15 digits",
+				c.Name, info.table.Name, dbColumn.typ, c.Type))
+		}
 	}
 	return errs
 }
@@ -57,7 +56,7 @@ func (s sqlite) readCollatedIndexes(ctx context.Context, q Queryer, info *tableI
 		return err
 	}
 
-	// Under such a collation, the Redis keys user:Ann and user:ann share a row. That is safe only if deleting a Redis
+	// With a NOCASE index, the Redis keys user:Ann and user:ann share a row. That is safe only if deleting a Redis
 	// key deletes no rows (KeepsRows). Otherwise, deleting one of them would remove the other's data.
 	if info.table.KeepsRows {
 		indexes.applyToKeyColumns()

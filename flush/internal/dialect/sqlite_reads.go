@@ -38,15 +38,15 @@ func (s sqlite) listParents(
 	return query(ctx, q, scan, text, args...)
 }
 
-// lowerBoundSQL returns the expression for column i of the parent after which listParents continues.
+// lowerBoundSQL returns the SQL for after[i] in listParents, which is normally just a placeholder such as ?1.
 func (s sqlite) lowerBoundSQL(p *plan, i int) string {
 	parameter := "?" + strconv.Itoa(i+1)
 	if p.columns[i].Type.Kind != value.Timestamp {
 		return parameter
 	}
 
-	// Timestamps are compared as text, so a bound in another format than the stored one would skip or repeat rows. A
-	// subquery finds the stored text. If its row is gone, the bound falls back to the first format.
+	// Timestamps are compared as text, so continuing after 2006-01-02T09:00:00Z would skip 2006-01-02 10:00:00, and the
+	// opposite mismatch would repeat rows. Use the bound as the table stores it, or formats[0] if its row is gone.
 	column := p.quotedColumns[i]
 	formats := s.timestampFormats(parameter)
 	storedText := "SELECT max(" + column + ") FROM " + p.quotedName +
@@ -67,6 +67,9 @@ func (s sqlite) lookUpRows(
 
 // lookUpSQL selects the index of each key that has a row, followed by the row's non-key columns. No lock is needed,
 // because SQLite has only one writer at a time.
+//
+//	SELECT +lockkeeper_new.column2, t.name
+//	FROM (VALUES (?, 0), (?, 1)) AS lockkeeper_new JOIN t ON t.id = +lockkeeper_new.column1
 func (s sqlite) lookUpSQL(p *plan, keyCount int, _ rowLock) string {
 	keyWidth := len(p.table.Key)
 	keyIndex := s.sentColumn(keyWidth) // numberedValues puts the index after the key's values
@@ -125,9 +128,9 @@ func (s sqlite) collateKey(p *plan, i int) string {
 	return " COLLATE " + s.quote(dbColumn.collation)
 }
 
-// hasSeveralFormats reports whether column i may store the same value as different texts. That is true of timestamps,
-// and of UUIDs that this mapping writes as plain hex digits, but that a mirror may have written with dashes. The
-// latter applies only to a mapping whose rows outlive their Redis keys (KeepsRows), which is never a mirror itself.
+// hasSeveralFormats reports whether a lookup must try several formats of key column i:
+//   - A timestamp may be stored as 2006-01-02T15:04:05Z or 2006-01-02 15:04:05, for example.
+//   - A UUID that a KeepsRows mapping writes without dashes may have been stored with dashes by a mirror.
 func (sqlite) hasSeveralFormats(p *plan, i int) bool {
 	if p.columns[i].Type.Kind == value.Timestamp {
 		return true

@@ -33,7 +33,9 @@ func (sqlite) columnType(t value.Type, _ bool) string {
 
 // columnConstraint makes a column reject values of other types. A STRICT table would too, but SQLite before 3.37
 // can't open a file that has one. typeof() would take 5% of a worker's time, so the check relies on the sort order
-// instead: numbers come before the empty string, and all text before the empty blob.
+// instead:
+//
+//	numbers < '' <= text < x'' <= blobs
 func (s sqlite) columnConstraint(c Column) string {
 	name := s.quote(c.Name)
 	var check string
@@ -63,8 +65,7 @@ func (sqlite) nearestType(declared string) value.Type {
 		return nearest
 	}
 
-	// The type's name is unknown, so nearest is text. That is right only if the name contains a word such as CHAR,
-	// which rules out numeric affinity.
+	// Other names go by their affinity: varchar(20) holds text, whereas point would convert 007 to a number.
 	untyped := declared == "" || strings.EqualFold(declared, "any")
 	if untyped || hasNumericAffinity(declared) {
 		return value.Type{}
@@ -76,32 +77,36 @@ func (sqlite) nearestType(declared string) value.Type {
 // suggestedType, because a column accepts any value unless its table is STRICT.
 func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey bool) columnCodec {
 	codec := columnCodec{roundsSums: c.Type.Kind == value.Int64 && hasRealAffinity(dbColumn.typ)}
-	if checksNumerals(info.table, c) && hasNumericAffinity(dbColumn.typ) {
+	if hasNumericAffinity(dbColumn.typ) && allowsTextInNumericColumn(info.table, c) {
 		codec.checkFormat = checkNumeral
 	}
 
-	// SQLite has no types for times and UUIDs (https://www.sqlite.org/datatype3.html), so their text format matters.
-	// With stored_in, times are already written like datetime(), and there is no format to choose.
-	typ := parseType(sqliteTypes, dbColumn.typ)
-	choosesFormat := c.StoredIn == nil
-	isDatetime := choosesFormat && c.Type.Kind == value.Timestamp && typ.family == datetimeFamily
-	isHexUUID := choosesFormat && c.Type.Kind == value.UUID && typ.size == uuidHexDigits
-
-	// Most tables get the formats that web frameworks use, such as UUIDs without dashes. A versioned mirror keeps
-	// Lockkeeper's own formats, because workers of all releases must write it identically. codec.loss is a warning
-	// for the user that the application may expect another format.
+	// SQLite stores times and UUIDs as text (https://www.sqlite.org/datatype3.html), so their format matters:
+	//
+	//	declared type  application's format  Lockkeeper's format
+	//	datetime       2006-01-02 15:04:05   2006-01-02T15:04:05.000000Z
+	//	char(32)       UUID without dashes   UUID with dashes
 	usesApplicationFormat := info.usesApplicationFormat(inKey)
+	if usesApplicationFormat {
+		codec.useHexIfDeclared(c.Type, dbColumn)
+	}
+	if c.StoredIn != nil {
+		return codec // with stored_in, times always have the application's format
+	}
+
+	typ := parseType(sqliteTypes, dbColumn.typ)
+	isDatetime := c.Type.Kind == value.Timestamp && typ.family == datetimeFamily
+	isSizedForHexUUID := c.Type.Kind == value.UUID && typ.size == uuidHexDigits
+
+	// codec.loss is the warning for a column that gets Lockkeeper's format.
 	const hint = ": if the application uses a different format, map the column as text"
 	switch {
 	case isDatetime && usesApplicationFormat:
 		codec.encode = s.formatDatetime
 	case isDatetime:
 		codec.loss = "receives timestamps as text, such as 2006-01-02T15:04:05.000000Z" + hint
-	case isHexUUID:
-		codec.loss = "receives UUIDs with dashes" + hint
-	}
-	if usesApplicationFormat {
-		codec.useHexIfDeclared(c.Type, dbColumn)
+	case isSizedForHexUUID:
+		codec.loss = "receives UUIDs with dashes" + hint // not shown if codec.isHex
 	}
 	return codec
 }
@@ -115,10 +120,9 @@ func (sqlite) findAmbiguity(_ *tableInfo, t value.Type, dbColumn *columnInfo) am
 	return ambiguity{}
 }
 
-// checksNumerals reports whether text may be written to a column with numeric affinity, such as one declared as json
-// or datetime, provided that each value passes checkNumeral. If not, checkAffinities rejects the whole column for
-// text and JSON.
-func checksNumerals(t *Table, c Column) bool {
+// allowsTextInNumericColumn reports whether c may write text or JSON to a column with numeric affinity, which includes
+// columns declared as json or datetime. If so, each value must pass checkNumeral.
+func allowsTextInNumericColumn(t *Table, c Column) bool {
 	switch c.Type.Kind {
 	case value.JSON:
 		// JSON is limited to mappings whose rows remain when their Redis key is deleted.

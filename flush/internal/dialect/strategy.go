@@ -87,10 +87,9 @@ func (p *plan) alwaysNeedsLookup() bool {
 		return true
 	}
 
-	// A fast path trusts the number of affected rows. That number is misleading if a key can match several rows, or if
-	// a trigger can restore old values in a row that still counts.
-	rowCountProvesWrite := p.isUnique && !p.triggers.mayDiscardValues()
-	return !rowCountProvesWrite
+	// A fast path takes "2 rows affected" as proof that both of its keys were written. But one key may have matched
+	// both rows, or a trigger may have restored a row's old values.
+	return !p.isUnique || p.triggers.mayDiscardValues()
 }
 
 // findAmbiguousKeys returns the indexes of the key columns that can treat different values as equal.

@@ -19,9 +19,8 @@ import (
 func (w *writer) mayFindUnchanged(rows [][]any) bool {
 	p := w.plan
 	if p.table.onlyInserts() {
-		// An INSERT that skips existing rows needs no read. There are two exceptions:
-		//   - A mirror gets here if it has only key columns, but it is still written with an upsert.
-		//   - With locksAhead, the writer first locks every row that isn't known to be unchanged.
+		// An INSERT skips existing rows by itself. A read only helps if those rows would otherwise be upserted (in a
+		// mirror that has only key columns) or locked before the write.
 		return p.table.IsMirror() || w.locksAhead
 	}
 
@@ -34,7 +33,7 @@ func (w *writer) mayFindUnchanged(rows [][]any) bool {
 	return false
 }
 
-// zeroDeltas returns a row with the typed 0 in each column that accumulates, and nil in the other columns.
+// zeroDeltas returns a row that adds nothing. For (id, name, views), where views is a sum, it is (nil, nil, int64(0)).
 func (p *plan) zeroDeltas() []any {
 	zeros := make([]any, len(p.columns))
 	for i := range p.columns {
@@ -48,7 +47,8 @@ func (p *plan) zeroDeltas() []any {
 // hasNonzeroDelta reports whether a row adds anything to a sum. zeros is the result of zeroDeltas.
 func hasNonzeroDelta(row, zeros []any) bool {
 	for i, zero := range zeros {
-		if zero != nil && !isAbsent(row[i]) && !value.Equal(row[i], zero) {
+		isDelta := zero != nil && !isAbsent(row[i])
+		if isDelta && !value.Equal(row[i], zero) {
 			return true
 		}
 	}
@@ -134,10 +134,11 @@ func (w *writer) markEqualRows(ctx context.Context, rows [][]any, outcomes []Out
 		return err
 	}
 
-	// Step 3 could mark a key with several stored rows as Unchanged again. Skipping it is safe, because the undecided
-	// rows are then written.
-	hasDuplicates := marker.unmarkDuplicates()
-	if hasDuplicates || len(marker.undecided.indexes) == 0 {
+	// Without a unique index, id 7 can match two stored rows, of which only one is equal. Leave that key to the write.
+	if hasDuplicates := marker.unmarkDuplicates(); hasDuplicates {
+		return nil // markEquivalentRows could mark it again, so the undecided rows are written too
+	}
+	if len(marker.undecided.indexes) == 0 {
 		return nil
 	}
 	return w.markEquivalentRows(ctx, marker.undecided, outcomes)
@@ -184,8 +185,7 @@ func (m *unchangedMarker) compareAndCount(stored, sent []any) comparison {
 	return rowResult
 }
 
-// unmarkDuplicates resets the outcome of each key that has several stored rows, so that the write decides what
-// becomes of it. It reports whether there was such a key.
+// unmarkDuplicates resets the outcome of each key that has several stored rows, and reports whether it found any.
 func (m *unchangedMarker) unmarkDuplicates() (found bool) {
 	for n, count := range m.matches {
 		if count > 1 {

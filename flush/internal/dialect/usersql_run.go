@@ -13,6 +13,26 @@ import (
 // loop, instead of being sent one by one. A round trip costs several times as much as a simple statement.
 const minCombinedRows = 20
 
+// A tag is a SQL comment that controls statement caches, which identify a statement by its text:
+//
+//	UPDATE posts SET views = views + $1 /* tag */
+//
+// With a hash of the schema as its tag, a statement is reused until one of its tables is altered.
+type tag string
+
+// randomTag, the zero value, stands for a new random comment each time. It avoids name collisions: some drivers name
+// a prepared statement after its text, and behind a connection pooler, a canceled transaction can leave that name in
+// use on the server connection.
+const randomTag tag = ""
+
+func (t tag) appendTo(text string) string {
+	comment := string(t)
+	if t == randomTag {
+		comment = rand.Text()
+	}
+	return text + " /* " + comment + " */"
+}
+
 // A statementRun holds the state of one call of Run. Each call prepares the statements again, because a statement
 // from the driver's cache would keep its old parameter types after a column is altered.
 type statementRun struct {
@@ -90,21 +110,4 @@ func (r *statementRun) appendArguments(args []any, stmt *usersql.Statement, row 
 		args = append(args, r.encode(v))
 	}
 	return args
-}
-
-// A tag is a comment appended to a prepared statement, which controls whether caches treat it as the same
-// statement. For example, a hash of the schema lets them reuse the statement until a table that it names is altered.
-type tag string
-
-// randomTag produces a different comment each time. Some drivers derive a prepared statement's name from its text.
-// Behind a connection pooler, a canceled transaction can leave its statement on the server connection, and preparing
-// the same text there again would fail because the name is in use.
-const randomTag tag = ""
-
-func (t tag) appendTo(text string) string {
-	comment := string(t)
-	if t == randomTag {
-		comment = rand.Text()
-	}
-	return text + " /* " + comment + " */"
 }

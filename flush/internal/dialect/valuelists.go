@@ -10,10 +10,11 @@ import (
 // valueLists is embedded by mysql and sqlite, which use multi-row VALUES lists, with one parameter per value.
 type valueLists struct{ defaults }
 
-// maxParents limits the alternatives in one condition. At 1,000 or more, a server may turn them into a subquery.
+// maxParents limits the parents in one WHERE clause, as in user_id IN (?, ?, ...). At 1,000 or more, a server may turn
+// the list into a subquery.
 const maxParents = 100
 
-// sendRows runs a statement that contains plan.valuesSQL, with as many rows at a time as the limit allows.
+// sendRows runs an INSERT or UPDATE with as many rows at a time as limit allows. text(n) returns its SQL for n rows.
 func (valueLists) sendRows(
 	ctx context.Context, tx *sql.Tx, p *plan, rows [][]any, version int64, limit capacity, text func(rows int) string,
 ) (int64, error) {
@@ -79,8 +80,8 @@ func (p *plan) appendArguments(args, row []any) []any {
 	return args
 }
 
-// appendWritten encodes a row for an INSERT or UPDATE and appends it to args. Writes run in the plan's time zone, so
-// it shifts the times of the columns that interpret them in that zone.
+// appendWritten is appendArguments for an INSERT or UPDATE, which runs in the time zone p.zone. At UTC+2, it sends
+// 10:00 UTC as 12:00 if the column interprets times in the session's zone.
 func (p *plan) appendWritten(args, row []any) []any {
 	start := len(args)
 	args = p.appendArguments(args, row)
@@ -112,19 +113,19 @@ func (p *plan) valuesSQL(rows int) string {
 	return "VALUES " + repeated(row, rows)
 }
 
-// fromParents returns the FROM and WHERE clauses for the given number of parents.
-func (p *plan) fromParents(width, parents int, excludesVersion bool) string {
-	condition := p.parentsCondition(width, parents) + p.exceptVersion(excludesVersion, "?")
+// fromParents returns clauses such as "FROM t WHERE user_id IN (?, ?)", for two parents of one column each.
+func (p *plan) fromParents(parentWidth, parentCount int, excludesVersion bool) string {
+	condition := p.parentsCondition(parentWidth, parentCount) + p.exceptVersion(excludesVersion, "?")
 	return "FROM " + p.quotedName + " WHERE " + condition
 }
 
-// parentsCondition returns a condition that matches the given number of parents. It avoids (a, b) IN (...), for which
-// these databases don't use the index.
-func (p *plan) parentsCondition(width, parents int) string {
-	if width == 1 {
-		return p.quotedColumns[0] + " IN (" + repeated("?", parents) + ")"
+// parentsCondition returns a condition that matches parentCount parents. It avoids (a, b) IN (...), for which these
+// databases don't use the index.
+func (p *plan) parentsCondition(parentWidth, parentCount int) string {
+	if parentWidth == 1 {
+		return p.quotedColumns[0] + " IN (" + repeated("?", parentCount) + ")"
 	}
-	return "(" + anyKeyCondition(p.keyColumns(width), parents) + ")"
+	return "(" + anyKeyCondition(p.keyColumns(parentWidth), parentCount) + ")"
 }
 
 // anyKeyCondition returns "(a = ? AND b = ?) OR ..." with n alternatives.
