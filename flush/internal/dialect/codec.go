@@ -16,7 +16,7 @@ type columnCodec struct {
 
 	// These fields describe a mismatch between the mapping's type and the column's.
 	suggestedType string // the mapping type to suggest if the column accepts no value of the current one
-	loss          string // a warning about altered values, beyond those that DB.Losses derives from enforced
+	loss          string // a database-specific warning that the column alters values
 	roundsSums    bool   // the column stores the mapping's exact numbers as floats, so adding to it would round
 
 	// equalSQL is a condition that tests whether the column holds a value, such as opens = CAST(? AS TIME(0)).
@@ -27,13 +27,11 @@ type columnCodec struct {
 	encode func(v any) any // converts a value for the column; nil if none needs converting
 	isHex  bool            // UUIDs are stored without dashes
 
-	// These fields describe how the column treats time zones. A column stores either instants, like MySQL's
-	// TIMESTAMP, or wall-clock times, like its DATETIME. Writes use the application's time zone as the session's,
-	// unless a column needs UTC.
-	storesInstants bool           // isZoned and needsUTC are only set together with this
-	isZoned        bool           // the column interprets times in the session's time zone
-	needsUTC       bool           // a session in any other time zone would alter the values
-	storedIn       *time.Location // the time zone of the column's wall-clock times, or nil
+	// A time column stores either instants, like MySQL's TIMESTAMP, or wall-clock times, like its DATETIME.
+	storesInstants bool
+	isZoned        bool           // instants only: the column interprets times in the session's time zone
+	needsUTC       bool           // instants only: write in UTC, as the application's time zone would alter values
+	storedIn       *time.Location // wall-clock times only: their time zone, or nil
 
 	// The database would silently alter values outside these limits, so codec_limits.go rejects them.
 	maxChars    int                               // trailing spaces beyond this length are truncated

@@ -10,21 +10,21 @@ import (
 // Rows are deleted for two reasons. If the set tags:7 is deleted in Redis, deleteParents removes all rows of parent 7.
 // If the set only loses members, deleteSurplus removes the rows of those members. Both end in deleteRows.
 
-// deleteParents deletes all rows of the parents, except rows that were just written for another parent that the
-// database treats as equal, such as Ann and ann.
+// deleteParents deletes all rows of the parents.
 func (w *writer) deleteParents(ctx context.Context, parents [][]any) error {
-	// A key that its column would alter has no row, and could match the row of another key.
+	// Skip keys that the table can't store. If a column trims "ann " to "ann", the DELETE could hit another key's row.
 	parents = slices.DeleteFunc(slices.Clone(parents), w.plan.wouldAlterKey)
 	if len(parents) == 0 {
 		return nil
 	}
 
-	// A parent that is only a prefix of the primary key can have any number of rows.
+	// With a primary key such as (user, tag), a parent has any number of rows. Those that this transaction wrote are
+	// kept: in a case-insensitive column, deleting tags:Ann would otherwise remove the new rows of tags:ann.
 	if len(parents[0]) < len(w.plan.table.Key) {
 		return w.deleteRows(ctx, parents, math.MaxInt)
 	}
 
-	// Each parent is a complete primary key, so it has at most one row, which is deleted whatever its version.
+	// The parent is the whole primary key. Delete its one row, even if this transaction wrote it.
 	anyVersion := &writer{db: w.db, tx: w.tx, plan: w.plan, version: noVersion}
 	return anyVersion.deleteRows(ctx, parents, len(parents))
 }

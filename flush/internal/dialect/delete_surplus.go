@@ -6,22 +6,22 @@ import (
 	"slices"
 )
 
-// If the set tags:7 changes from {a, b} to {a, c}, the rows (7, a) and (7, c) are wanted, and (7, b) is surplus.
-// The surplus is found by comparing primary keys. In a versioned table, that happens after the wanted rows are
-// written, and in an unversioned table, before.
+// This file deletes the rows of entries that were removed from a Redis key. Suppose that the set tags:7 changes from
+// {a, b} to {a, c}. A versioned table is written first, here with version 5, and then looks like this:
+//
+//	primary key  version  wanted (in Redis)  untouched (not just written)
+//	(7, a)       4        yes                yes, if its write was skipped
+//	(7, b)       4        no                 yes
+//	(7, c)       5        yes                no
+//
+// A row is surplus if it is untouched and not wanted, like (7, b). An unversioned table is written after the delete,
+// so all of its rows are untouched.
 //
 // The difficulty is that a column or trigger can reformat a key, for example by storing Ann as ann. A wanted row
 // then looks like surplus, and must not be deleted.
-//
-// findRows lets the database do the comparison, and returns the rows as they are stored. With keyPlan it reads only
-// their primary keys, and with versionPlan also their versions.
 
-// deleteSurplus deletes the rows of entries that were removed from a Redis key, such as former members of a set.
-// wanted lists all rows that the parents should keep.
-//
-// Only untouched rows can be surplus: those that don't have this transaction's version, or all of the parents' rows
-// in an unversioned table. deleteSurplus returns their keys, so that the caller can avoid inserting rows that exist.
-// It also returns them with ErrSkipped, which means that a row-level security policy prevented a deletion.
+// deleteSurplus deletes the parents' rows that are not in wanted. It returns the keys of the untouched rows, so that
+// the caller can avoid inserting rows that exist. They are also valid if the error is ErrSkipped.
 func (w *writer) deleteSurplus(ctx context.Context, parents, wanted [][]any) (untouched [][]any, err error) {
 	p := w.plan
 	excludedVersion := w.version
@@ -38,8 +38,8 @@ func (w *writer) deleteSurplus(ctx context.Context, parents, wanted [][]any) (un
 		return nil, err
 	}
 
-	// deleteRows accepts parents such as (7) or full keys such as (7, b), and only deletes untouched rows. If all of
-	// those are surplus, deleting by parent is faster. That also deletes any with NULL in the rest of their key.
+	// If no untouched row is wanted, deleting by parent is faster. The version protects the rows just written.
+	// This also deletes a row such as (7, NULL).
 	if p.isVersioned && len(surplus) == len(untouched) {
 		return untouched, w.deleteRows(ctx, parents, len(surplus))
 	}
@@ -57,39 +57,42 @@ func (w *writer) findSurplus(ctx context.Context, untouched, wanted [][]any) ([]
 		return nil, nil
 	}
 	if !w.plan.isVersioned {
-		unmatched := w.plan.withoutKeysOf(wanted, untouched)
-		return w.excludeWantedByLookup(ctx, apparentSurplus, unmatched)
+		apparentlyNew := w.plan.withoutKeysOf(wanted, untouched)
+		return w.excludeWantedByLookup(ctx, apparentSurplus, apparentlyNew)
 	}
 
-	// If every wanted row got the new version, the version alone identifies the surplus.
 	someUntouchedAreWanted := len(apparentSurplus) < len(untouched)
-	wantedMayBeOld := w.plan.hasTriggers() || w.hasUnchangedRows || someUntouchedAreWanted
-	if !wantedMayBeOld {
-		return untouched, nil
+	if w.plan.hasTriggers() || w.hasUnchangedRows || someUntouchedAreWanted {
+		return w.findVersionedSurplus(ctx, untouched, wanted)
 	}
-	return w.findVersionedSurplus(ctx, untouched, wanted)
+	return untouched, nil // every wanted row got the new version
 }
 
-// excludeWantedByLookup removes wanted rows that only look like surplus, because their keys were reformatted. It
-// finds them by looking up unmatched, the wanted rows whose keys matched no stored key in memory.
-func (w *writer) excludeWantedByLookup(ctx context.Context, apparentSurplus, unmatched [][]any) ([][]any, error) {
-	stored, err := w.findRows(ctx, w.plan.keyPlan, unmatched)
+// excludeWantedByLookup returns the rows of apparentSurplus that really are surplus. If Redis has Ann and the table
+// has ann, then Ann appears to be new and ann appears to be surplus. Looking up Ann returns ann, which is thus kept.
+func (w *writer) excludeWantedByLookup(ctx context.Context, apparentSurplus, apparentlyNew [][]any) ([][]any, error) {
+	stored, err := w.findRows(ctx, w.plan.keyPlan, apparentlyNew)
 	if err != nil {
 		return nil, err
 	}
 	return w.plan.withoutKeysOf(apparentSurplus, keepFoundRows(stored)), nil
 }
 
-// findVersionedSurplus handles the case where a wanted row may still have an old version. Either the writer didn't
-// send it because it had its values already (hasUnchangedRows), or it was sent and a trigger discarded the update.
+// findVersionedSurplus looks up the wanted rows, and returns the untouched keys that belong to none of them. A wanted
+// row stays untouched if it needed no update, or if a trigger discarded the update.
 func (w *writer) findVersionedSurplus(ctx context.Context, untouched, wanted [][]any) ([][]any, error) {
 	stored, err := w.findRows(ctx, w.plan.versionPlan, wanted)
 	if err != nil {
 		return nil, err
 	}
 	notFound := splitByStored(wanted, stored).missing
-	oldButWanted := slices.DeleteFunc(keepFoundRows(stored), w.hasVersion)
-	surplus := w.plan.withoutKeysOf(untouched, oldButWanted)
+	untouchedButWanted := stored[:0]
+	for _, row := range stored {
+		if row != nil && !w.hasVersion(row) {
+			untouchedButWanted = append(untouchedButWanted, row)
+		}
+	}
+	surplus := w.plan.withoutKeysOf(untouched, untouchedButWanted)
 
 	// A wanted row that wasn't found may be among the surplus, under a key that a trigger has reformatted.
 	if len(surplus) > 0 && len(notFound) > 0 && w.triggerMayKeepOldVersion() {
@@ -98,17 +101,16 @@ func (w *writer) findVersionedSurplus(ctx context.Context, untouched, wanted [][
 	return surplus, nil
 }
 
-// triggerMayKeepOldVersion reports whether a trigger may have discarded a write: fewer rows were affected than sent
-// (hasSkippedRows), or the table has an update trigger, which can undo a write that still counts.
+// triggerMayKeepOldVersion reports whether a trigger may have discarded a write. The number of affected rows reveals
+// a skipped write, but not one that an update trigger has undone.
 func (w *writer) triggerMayKeepOldVersion() bool {
 	return w.plan.hasTriggers() && (w.hasSkippedRows || w.plan.hasTrait(updateTrigger))
 }
 
-// excludeWantedByTrial removes wanted rows that only look like surplus: one trigger reformatted their keys, and
-// another skipped or undid their update.
+// excludeWantedByTrial returns the rows of surplus that really are surplus, when a lookup can't tell. Suppose that one
+// trigger stores Ann as ann, and another discards the update. Ann is then not found, and ann looks like surplus.
 //
-// Only a trial can identify them. It deletes the surplus, writes the rows that weren't found, checks which keys
-// reappear, and rolls back.
+// The trial deletes ann, writes Ann, sees that ann has reappeared, and rolls back.
 func (w *writer) excludeWantedByTrial(ctx context.Context, surplus, notFound [][]any) ([][]any, error) {
 	if _, err := w.tx.ExecContext(ctx, setSavepoint); err != nil {
 		return nil, err
@@ -138,8 +140,13 @@ func (w *writer) findJustWritten(ctx context.Context, keys [][]any) ([][]any, er
 	if err != nil {
 		return nil, err
 	}
-	isOld := func(row []any) bool { return !w.hasVersion(row) }
-	return slices.DeleteFunc(keepFoundRows(stored), isOld), nil
+	written := stored[:0]
+	for _, row := range stored {
+		if row != nil && w.hasVersion(row) {
+			written = append(written, row)
+		}
+	}
+	return written, nil
 }
 
 // keepFoundRows removes, in place, the nil elements with which findRows reports keys that have no row.

@@ -12,18 +12,14 @@ func (db *DB) FindDuplicateRows(ctx context.Context, q Queryer, t *Table, keys [
 	err := db.withPlan(ctx, q, t, "read", func(q Queryer, p *plan) error {
 		return markDuplicateRows(ctx, q, p, keys, reasons)
 	})
-	if err == nil {
-		return reasons, nil
+	if err != nil && db.Classify(err, db.server.guessCode) == BadRow {
+		// One key that is invalid for its column fails the whole query. Bisect to check the others.
+		if len(keys) > 1 {
+			return db.findDuplicatesInHalves(ctx, q, t, keys)
+		}
+		return reasons, nil // an invalid key has no rows, so it has no duplicates
 	}
-	if db.Classify(err, db.server.guessCode) != BadRow {
-		return reasons, err
-	}
-
-	// One of the keys is invalid for its column, and so has no row. Bisect to check the others.
-	if len(keys) <= 1 {
-		return reasons, nil
-	}
-	return db.findDuplicatesInHalves(ctx, q, t, keys)
+	return reasons, err
 }
 
 func (db *DB) findDuplicatesInHalves(ctx context.Context, q Queryer, t *Table, keys [][]any) ([]error, error) {

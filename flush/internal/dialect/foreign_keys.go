@@ -9,7 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// In this file, a parent is the row that a foreign key references.
+// In this file, a parent is the row that a foreign key references: if orders.user_id references users.id, an order's
+// parent is its user. A column is mapped if the mapping writes it.
 
 // A reference is a foreign key as the catalog describes it.
 type reference struct {
@@ -80,31 +81,37 @@ func (info *tableInfo) readReferences(ctx context.Context, q Queryer) (found []r
 	return found, err
 }
 
-// foreignKeyOf describes how to look up a reference. No lookup is possible if a column isn't mapped, or if the
-// table references itself, since the parent may then be an earlier row of the same transaction.
+// foreignKeyOf resolves a reference against the mapping's columns.
 func (p *plan) foreignKeyOf(ref reference) foreignKey {
 	key := foreignKey{name: ref.name, columnIndexes: p.columnIndexesOf(ref)}
 	parentName := strings.TrimPrefix(ref.schema+"."+ref.parent, ".")
-	if !key.isMapped() || p.table.HasName(parentName) {
-		return key
-	}
 
-	// The parent table is never written. It is described as a Table only so that LookUp can read it.
-	key.parent = &Table{
+	// If the table references itself, a lookup would miss a parent that is an earlier row of the same transaction.
+	referencesItself := p.table.HasName(parentName)
+	if key.isMapped() && !referencesItself {
+		key.parent = p.lookupTableFor(parentName, ref.parentColumns, key.columnIndexes)
+	}
+	return key
+}
+
+// lookupTableFor describes a parent table so that LookUp can read it. The table is never written. Each key column
+// gets the type of the mapped column that references it.
+func (p *plan) lookupTableFor(parentName string, parentColumns []string, columnIndexes []int) *Table {
+	parent := &Table{
 		Name:        parentName,
-		ParentWidth: len(key.columnIndexes),
+		ParentWidth: len(columnIndexes),
 		Write:       Update,
 		KeepsRows:   true,
 	}
-	for n, i := range key.columnIndexes {
-		key.parent.Key = append(key.parent.Key, Column{
-			Name:     ref.parentColumns[n],
+	for n, i := range columnIndexes {
+		parent.Key = append(parent.Key, Column{
+			Name:     parentColumns[n],
 			Type:     p.columns[i].Type,
 			NotNull:  true,
 			StoredIn: p.columns[i].StoredIn,
 		})
 	}
-	return key
+	return parent
 }
 
 // columnIndexesOf returns the index of each column of a foreign key in a row, or notMapped.
@@ -135,8 +142,12 @@ func (db *DB) ViolatesMappedForeignKey(ctx context.Context, q Queryer, t *Table,
 // errors don't name the constraint, that is only certain when every foreign key is mapped.
 func (db *DB) namesMappedKey(keys []foreignKey, rejection error) bool {
 	if db.server.facts().namesNoConstraint {
-		hasUnmapped := slices.ContainsFunc(keys, func(k foreignKey) bool { return !k.isMapped() })
-		return len(keys) > 0 && !hasUnmapped
+		for _, key := range keys {
+			if !key.isMapped() {
+				return false
+			}
+		}
+		return len(keys) > 0
 	}
 
 	for _, key := range keys {
@@ -147,8 +158,8 @@ func (db *DB) namesMappedKey(keys []foreignKey, rejection error) bool {
 	return false
 }
 
-// ParentOf returns a row's values for the given columns of a parent table, or nil if no foreign key references
-// exactly those columns.
+// ParentOf returns the key of a row's parent. Given an order, the table users and its column id, that is the order's
+// user_id. It returns nil if no foreign key references exactly those columns.
 func (db *DB) ParentOf(ctx context.Context, q Queryer, t *Table, row []any, parent string, columns []Column) []any {
 	keys, err := db.foreignKeysOf(ctx, q, t)
 	if err != nil {
@@ -181,8 +192,8 @@ func (db *DB) referencedValues(key foreignKey, row []any, parentColumns []Column
 	return values, true
 }
 
-// referencingIndex returns the index in a row of the value that refers to parentColumn. The value will be used as
-// one of parentColumn, so both columns must have the same kind of type.
+// referencingIndex returns the index of the column that references parentColumn, such as user_id for users.id. Both
+// must have the same kind of type, because the caller uses the user_id as an id.
 func (db *DB) referencingIndex(key foreignKey, parentColumn Column) (i int, found bool) {
 	for n, c := range key.parent.Key {
 		if db.server.isSameColumn(c.Name, parentColumn.Name) && c.Type.Kind == parentColumn.Type.Kind {

@@ -88,10 +88,10 @@ func (p *plan) describeTimeLoss(i int) (loss string, found bool) {
 		return "drops the time of day: change it to a timestamp type", true
 	}
 
-	// Fractional seconds only matter in a key, where two times would share a row, and in rows that their Redis
-	// key owns (they are deleted with it), because those can be loaded back into Redis.
-	redisKeyOwnsRows := !p.table.KeepsRows
-	needsFractions := p.isKeyColumn(i) || redisKeyOwnsRows
+	// Lost fractions of a second matter in a key, where 10:00:00.1 and 10:00:00.2 would share a row, and in rows that
+	// can be loaded back into Redis.
+	canBeLoaded := !p.table.KeepsRows
+	needsFractions := p.isKeyColumn(i) || canBeLoaded
 	mayBeTime := kind == value.Timestamp || kind == value.Text
 	if mayBeTime && needsFractions && dropsMicroseconds(codec.enforced) {
 		const format = "truncates or rounds seconds to %d decimal places: increase its precision to 6"
@@ -106,13 +106,18 @@ func dropsMicroseconds(typ sqlType) bool {
 	return hasSeconds && typ.hasSize() && typ.size < microsecondDigits
 }
 
+// describeNumberLoss describes what happens to numbers that are too precise for column i. For example:
+//
+//	mapping              column         result
+//	float64              decimal(10,2)  1.005 is rounded, since floats are inexact anyway
+//	json                 MySQL's json   a number with 30 significant digits is parked
+//	decimal(10,3)        decimal(10,2)  1.005 is parked
+//	float64, merge: add  decimal(10,2)  1.005 is parked
+//	int64                MySQL's float  123456789 is rounded
 func (p *plan) describeNumberLoss(i int) (loss string, found bool) {
 	mappedType := p.columns[i].Type
 	codec := &p.codecs[i]
-	digits := codec.enforced.fixedPoint() // the precision and scale of a type such as decimal(10,2)
-
-	// If codec.rounding is set, the flush parks a number instead of letting the column round it. Floats are inexact
-	// anyway, so for them it is set only if they are added to an exact number.
+	digits := codec.enforced.fixedPoint()
 	parksRoundedValues := codec.rounding.isFixedPoint()
 
 	switch {
@@ -120,7 +125,7 @@ func (p *plan) describeNumberLoss(i int) (loss string, found bool) {
 		const format = "rounds numbers to %d decimal places: increase its scale, or use its type in the mapping"
 		return fmt.Sprintf(format, digits.scale), true
 
-	case codec.rounding.inJSON: // a JSON type that rounds its numbers to floats
+	case codec.rounding.inJSON:
 		return "stores about 15 digits of numbers other than 64-bit integers: " +
 			"a key with a more precise value is parked", true
 

@@ -29,10 +29,8 @@ func (db *DB) FindMissingParents(
 
 	complete = true
 	for _, key := range keys {
-		// Unless the mapping writes every column of a foreign key, the Redis entry doesn't determine the parent. A
-		// violation is then a problem with the table, so there is nothing to check for these rows.
 		if !key.isMapped() {
-			continue
+			continue // a violation would be a problem with the table, not with these rows
 		}
 		if checked := db.markMissingParents(ctx, pool, key, rows, missingIn); !checked {
 			complete = false
@@ -48,32 +46,32 @@ func (db *DB) markMissingParents(
 	if !key.canLookUp() {
 		return false
 	}
-	p, err := db.currentPlan(ctx, pool, key.parent)
+	parentPlan, err := db.currentPlan(ctx, pool, key.parent)
 	if err != nil {
 		return false
 	}
 	// Row-level security may hide a parent from the lookup even though it satisfies the foreign key.
-	if !p.exists() || p.hasTrait(rowPolicy) {
+	if !parentPlan.exists() || parentPlan.hasTrait(rowPolicy) {
 		return false
 	}
 
-	parentKeys, rowsOf := groupByParent(p, key, rows)
+	parentKeys, rowsOf := groupByParent(parentPlan, key, rows)
 	missing, err := db.findMissingParentKeys(ctx, pool, key.parent, parentKeys)
 	if err != nil {
 		return false
 	}
 
 	for _, parentKey := range missing {
-		for _, i := range rowsOf[p.encodeKey(parentKey)] {
+		for _, i := range rowsOf[parentPlan.encodeKey(parentKey)] {
 			missingIn[i] = key.parent.Name
 		}
 	}
 	return true
 }
 
-// groupByParent returns the distinct parent keys that rows reference, and the indexes of the rows for each encoded
-// key. p is the plan of the parent table.
-func groupByParent(p *plan, key foreignKey, rows [][]any) (parentKeys [][]any, rowsOf map[string][]int) {
+// groupByParent returns the distinct parent keys that rows reference, and the row indexes for each encoded key. For
+// orders with the user IDs 7, 9 and 7, it returns [7, 9] and {7: [0, 2], 9: [1]}.
+func groupByParent(parentPlan *plan, key foreignKey, rows [][]any) (parentKeys [][]any, rowsOf map[string][]int) {
 	rowsOf = make(map[string][]int)
 	for i, row := range rows {
 		values := valuesAt(row, key.columnIndexes)
@@ -81,7 +79,7 @@ func groupByParent(p *plan, key foreignKey, rows [][]any) (parentKeys [][]any, r
 		if slices.ContainsFunc(values, func(v any) bool { return !hasValue(v) }) {
 			continue
 		}
-		id := p.encodeKey(values)
+		id := parentPlan.encodeKey(values)
 		if rowsOf[id] == nil {
 			parentKeys = append(parentKeys, values)
 		}
@@ -128,9 +126,9 @@ func (db *DB) findMissing(ctx context.Context, q Queryer, t *Table, keys [][]any
 	return keys, nil
 }
 
-// ClearMissingForStoredRows clears missingIn, the result of FindMissingParents, for rows that already exist. A new row
-// without a parent may be a late event for a parent that was deleted, but a rejected update is not. If the
-// lookup fails, it clears missingIn for all rows.
+// ClearMissingForStoredRows keeps updates from being dropped: it sets missingIn[i] to "" if rows[i] already exists in
+// t, or if the lookup fails. A new order without a user may be a late event for a user who was deleted, but an update
+// that assigns an existing order to an unknown user is not.
 func (db *DB) ClearMissingForStoredRows(ctx context.Context, q Queryer, t *Table, rows [][]any, missingIn []string) {
 	keyWidth := len(t.Key)
 	if keyWidth == 0 {

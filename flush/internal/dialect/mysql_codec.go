@@ -14,8 +14,13 @@ import (
 // A mysqlCodec is the MySQL-specific part of a columnCodec. The server converts most texts and numbers by itself, so
 // the zero value suits most columns.
 //
-// The main exceptions are ENUM and SET, which accept both labels and numbers. In enum('low','high'), the ordinal 2
-// means the label 'high'. A SET reads a number as a bitmask of its labels.
+// The main exceptions are ENUM and SET, which accept a label, or a number as an ordinal or a bitmask:
+//
+//	column              value     sent as  stored
+//	enum('low','high')  high      'high'   'high'
+//	enum('low','high')  2         2        'high'
+//	enum('2','5')       2         '2'      '2'
+//	set('a','b')        3         3        'a,b'
 type mysqlCodec struct {
 	form      form
 	labels    []string // of an ENUM or SET
@@ -30,7 +35,7 @@ const (
 	asIs     form = iota
 	asLabel       // an ENUM or SET label, sent as a string so that it isn't mistaken for an ordinal
 	asBytes       // a UUID as 16 bytes
-	asNumber      // a BIT, SET or FLOAT as a number, when it is read
+	asNumber      // a BIT, SET or FLOAT, read with + 0 so that the server returns a number
 	asText        // a number as a string, for a JSON column or a text key column
 )
 
@@ -62,10 +67,9 @@ func (s mysql) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey
 	case "timestamp":
 		codec.isZoned = true
 		codec.storesInstants = true
-		// The server interprets a value for a TIMESTAMP column in the session's zone. A write can only use the
-		// application's zone if the value is a time that can be converted to it, and the server accepts its offset.
-		canUseLocalZone := c.Type.Kind == value.Timestamp && info.localZone.offset <= maxOffset
-		codec.needsUTC = !canUseLocalZone
+		// The server reads a TIMESTAMP in the session's time zone, which is normally the application's. Use UTC if we
+		// can't convert the values to that zone, or if the server would reject its offset.
+		codec.needsUTC = c.Type.Kind != value.Timestamp || info.localZone.offset > maxOffset
 	case "varchar":
 		codec.maxChars = size
 	case "char":
@@ -86,7 +90,6 @@ func (s mysql) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKey
 			return pair.checkLabel(column, codec.encodeValue(v), native.labels)
 		}
 	}
-	// Web frameworks store a UUID in a char(32) column without dashes, so match them in a table that uses their formats.
 	if info.usesApplicationFormat(inKey) {
 		codec.useHexIfDeclared(c.Type, dbColumn)
 	}
@@ -112,8 +115,7 @@ func (p mysqlPairing) newNativeCodec() mysqlCodec {
 		codec.labels = labels
 	}
 
-	// Numbers are ordinals unless that is ambiguous. In enum('2','5'), 2 could mean either label. In a text key of
-	// enum('low','high'), the different keys "2" and "high" would write the same row.
+	// Ordinals are ambiguous if a label is a number, or in a text key, where "2" and "high" would write the same row.
 	hasNumericLabels := slices.ContainsFunc(labels, isNumeral)
 	isTextKey := p.inKey && !p.kind.IsNumber()
 	codec.byOrdinal = !hasNumericLabels && !isTextKey
@@ -205,8 +207,8 @@ func (p mysqlPairing) suggestMappingType() string {
 	return ""
 }
 
-// checkLabel catches the unknown ENUM or SET labels that the server would silently store as a different label.
-// It returns the reason for rejecting such a value, or "".
+// checkLabel returns why a string must be rejected, or "". Most unknown labels fail on the server, but
+// enum('low','high') would silently store both "2" and "high " as 'high'.
 func (p mysqlPairing) checkLabel(column string, encoded any, labels []string) string {
 	label, isLabel := encoded.(string)
 	if !isLabel {
@@ -214,7 +216,6 @@ func (p mysqlPairing) checkLabel(column string, encoded any, labels []string) st
 		return ""
 	}
 
-	// The server reads digits as an ordinal, and ignores trailing spaces.
 	_, err := strconv.ParseInt(strings.TrimSpace(label), 10, 64)
 	looksLikeOrdinal := err == nil
 	isPaddedKey := p.inKey && strings.HasSuffix(label, " ")

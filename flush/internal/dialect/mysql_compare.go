@@ -17,13 +17,13 @@ func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, wan
 	codec := &p.codecs[i]
 	keyWidth := len(p.table.Key)
 
-	// A parent is a prefix of the primary key. At the full width, one parent is one row, so maxParents limits the rows
-	// of a query. codec.equalSQL is the condition that comparisonSQL has built for the column.
-	matchesKey := p.parentsCondition(keyWidth, 1)
+	const keysPerSubquery = 1
+	matchesKey := p.parentsCondition(keyWidth, keysPerSubquery)
 	subquery := "(SELECT " + codec.equalSQL + " FROM " + p.quotedName + " WHERE " + matchesKey + ")"
 
+	const maxRowsPerQuery = maxParents
 	same := make([]bool, 0, len(want))
-	err := forEachGroup(want, maxParents, maxStatementBytes, func(group [][]any) error {
+	err := forEachGroup(want, maxRowsPerQuery, maxStatementBytes, func(group [][]any) error {
 		var args []any
 		for _, row := range group {
 			args = append(args, s.encodeForComparison(codec, row[i]))
@@ -40,7 +40,7 @@ func (s mysql) compareValues(ctx context.Context, q Queryer, p *plan, i int, wan
 	return same, err
 }
 
-// encodeForComparison returns the query argument for a wanted value. codec.enforced is the column's SQL type.
+// encodeForComparison returns the query argument for a wanted value.
 func (s mysql) encodeForComparison(codec *columnCodec, v any) any {
 	encoded := s.encodeArgument(codec.encodeValue(v))
 
@@ -68,9 +68,8 @@ func appendBoolColumns(results []bool, rows *sql.Rows, count int) ([]bool, error
 	return results, nil
 }
 
-// comparisonSQL returns a condition that compares the column with one parameter, the wanted value, or "" if the type
-// has no such condition. The server rounds that value as it would in a write, which for fractional seconds depends on
-// sql_mode.
+// comparisonSQL returns a condition such as opens = CAST(? AS TIME(0)), or "" if the column's type has none. The cast
+// makes the server round the wanted value as it would in a write. For fractional seconds, that depends on sql_mode.
 func (s mysql) comparisonSQL(mappedType value.Type, dbColumn *columnInfo) string {
 	// decimal(10,2) has size 10 and scale 2. In time(3), the size counts the fractional digits. A type without
 	// parentheses has a negative size.

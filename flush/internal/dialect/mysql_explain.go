@@ -24,8 +24,8 @@ func (s mysql) explainRejection(
 
 	blamed, found := findBlamedColumn(p, rows, rejection, code)
 
-	// A delta can be in range even though its sum with the stored value is not. explainSum can also
-	// find the column itself, so blamed.info may be nil.
+	// Adding 100 to a stored 100 overflows a TINYINT, although the value itself fits. If no column was found,
+	// blamed.info is nil, and explainSum considers every column with a delta.
 	if code == mysqlColumnOutOfRange || code == mysqlResultOutOfRange {
 		if column, reason := explainSum(p, rows, blamed.info); reason != "" {
 			return column, reason
@@ -139,8 +139,8 @@ func lastIndexOfQuoted(message, name string) int {
 	)
 }
 
-// findUnconvertibleColumn returns the column that caused mysqlImpossibleConversion, if only one can have. The
-// error names the character set into which a text can't be converted, but not the column.
+// findUnconvertibleColumn returns the column that caused mysqlImpossibleConversion. The error only names a character
+// set, such as latin1, so this succeeds if exactly one latin1 column was sent a character that latin1 may lack.
 func findUnconvertibleColumn(p *plan, rows [][]any, rejection error) (blamed blamedColumn, found bool) {
 	var candidates []blamedColumn
 	for i := range p.columns {
