@@ -7,10 +7,10 @@ import "context"
 //
 // A batch tends to resemble the previous one, so the plan keeps three hints between batches:
 //
-//   - fastPathWorked: a fast path wrote the last batch, so the savepoint may be skipped.
-//   - lastBatchMixed: a plain UPDATE, or INSERT for an insert-only mapping, would have missed rows of the last batch.
-//     The slow path updates this hint from the rows that it finds.
-//   - upsertFailed: an upsert failed or skipped rows, so this plan doesn't try one again.
+//	Hint            Set when                                         Effect
+//	fastPathWorked  a fast path wrote the last batch                 the savepoint may be skipped
+//	lastBatchMixed  a plain UPDATE or INSERT would have missed rows  see shouldTryUpdate and shouldTryInsert
+//	upsertFailed    an upsert failed or skipped rows                 this plan never tries one again
 
 // A fastPath writes rows with distinct keys without looking them up. It reports whether the database's response
 // proves that each row was written exactly once.
@@ -23,14 +23,13 @@ func (w *writer) tryFastPath(ctx context.Context, rows [][]any) (done bool, err 
 
 	// The flag stays cleared unless this attempt succeeds.
 	workedLastTime := w.plan.fastPathWorked.Swap(false)
-	isOnlyTableInTx := w.alone
 
 	switch {
 	case !hasFastPath:
 		_, err = w.tx.ExecContext(ctx, setSavepoint)
 		return false, err
-	case workedLastTime && isOnlyTableInTx:
-		// Here, a failure repeats the transaction. That is acceptable, because it is unlikely and affects one table.
+	case workedLastTime && w.alone:
+		// A failure is unlikely, and the transaction that it would repeat writes only this table.
 		done, err = w.writeWithoutSavepoint(ctx, write, rows)
 	default:
 		done, err = w.writeWithSavepoint(ctx, write, rows)
@@ -48,13 +47,10 @@ func (w *writer) writeWithSavepoint(ctx context.Context, write fastPath, rows []
 	}
 
 	done, err = write(ctx, rows)
-	if err != nil {
-		return false, w.rollBackAttempt(ctx, err)
+	if err == nil && done {
+		return true, nil
 	}
-	if !done {
-		return false, w.rollBackAttempt(ctx, nil)
-	}
-	return true, nil
+	return false, w.rollBackAttempt(ctx, err)
 }
 
 // The savepoint ends with the transaction. Releasing it would cost a round trip.
@@ -63,8 +59,8 @@ const (
 	rollbackToSavepoint = "ROLLBACK TO " + setSavepoint
 )
 
-// rollBackAttempt rolls back to the savepoint so that the write can be retried. failure is the attempt's error, if
-// any, and is returned when a retry can't succeed.
+// rollBackAttempt rolls back to the savepoint, and returns nil if the caller may then try the write another way.
+// failure is the attempt's error, if it had one.
 func (w *writer) rollBackAttempt(ctx context.Context, failure error) error {
 	if w.isUnretryable(failure) {
 		return failure
@@ -93,21 +89,18 @@ func (w *writer) isUnretryable(failure error) bool {
 // whole transaction.
 func (w *writer) writeWithoutSavepoint(ctx context.Context, write fastPath, rows [][]any) (done bool, err error) {
 	done, err = write(ctx, rows)
-	if err != nil {
-		if w.isUnretryable(err) || ctx.Err() != nil {
-			return false, err
-		}
-		return false, w.requestRepeat()
+	if err == nil && done {
+		return true, nil
 	}
-	if !done {
-		return false, w.requestRepeat()
+	if err != nil && (w.isUnretryable(err) || ctx.Err() != nil) {
+		return false, err
 	}
-	return true, nil
+	return false, w.requestRepeat()
 }
 
-// requestRepeat returns ErrRepeat, which asks the caller to run the transaction again. Whatever the failure was, it
-// assumes that the batch mixes new and existing rows, so that chooseFastPath avoids the statements that fail on those.
+// requestRepeat returns ErrRepeat, which asks the caller to run the transaction again.
 func (w *writer) requestRepeat() error {
+	// Assume that a mix of new and existing rows caused the failure, so that the next attempt allows for both.
 	w.plan.lastBatchMixed.Store(true)
 	return ErrRepeat
 }
@@ -122,8 +115,9 @@ func (w *writer) chooseFastPath(rows [][]any) (write fastPath, ok bool) {
 		return w.tryInsert, p.shouldTryInsert()
 	case p.shouldTryUpsert(rows):
 		return w.tryUpsert, true
+	default:
+		return w.tryUpdate, p.shouldTryUpdate()
 	}
-	return w.tryUpdate, p.shouldTryUpdate()
 }
 
 // shouldTryInsert reports whether to insert blindly, that is, without first leaving out the rows that already exist.

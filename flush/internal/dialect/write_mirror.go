@@ -9,8 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// writeMirrorRows upserts the rows of a mirror. If too few rows are affected and no trigger explains it, it checks
-// whether the database treated two keys as equal.
+// writeMirrorRows upserts the rows of a mirror. If fewer rows are affected than were sent, and nothing harmless
+// explains that, it checks that all of them exist.
 func (w *writer) writeMirrorRows(ctx context.Context, rows [][]any) error {
 	p := w.plan
 	count, err := w.upsertKeepingIDs(ctx, rows)
@@ -48,8 +48,11 @@ func (w *writer) confirmRowsExist(ctx context.Context, rows [][]any) error {
 // for an existing row, which would waste sequence values, so existing rows are sent with their stored IDs.
 func (w *writer) upsertKeepingIDs(ctx context.Context, rows [][]any) (int64, error) {
 	p := w.plan
-	// The IDs are the table's unmapped auto-increment columns. idPlan has the key followed by the IDs, and planWithIDs
-	// has a whole row followed by them. Both are nil if the table has no such columns.
+	// For a table with the key name, the mapped column score and an unmapped auto-increment column id:
+	//
+	//	p              name, score
+	//	p.idPlan       name, id
+	//	p.planWithIDs  name, score, id
 	hasGeneratedIDs := p.planWithIDs != nil
 	if !hasGeneratedIDs {
 		return w.upsertRows(ctx, p, rows)
@@ -99,8 +102,8 @@ func (w *writer) findRows(ctx context.Context, p *plan, rows [][]any) ([][]any, 
 		return found, nil
 	}
 
-	// The database returned a key in a different format, such as ann for Ann, so it matches none of the rows.
-	// Bisect until that key is read by itself.
+	// We asked for Ann and Bob, say, and got a row for ann. Only the database knows which key that row matched, so
+	// bisect until the key is requested by itself.
 	return ReadHalves(rows, func(half [][]any) ([][]any, error) {
 		return w.findRows(ctx, p, half)
 	})
@@ -117,11 +120,11 @@ func (w *writer) alignByKey(p *plan, rows, stored [][]any) (found [][]any, ok bo
 	found = make([][]any, len(rows))
 	for _, row := range stored {
 		n, known := indexOfKey[p.encodeKey(row)]
-		if len(rows) == 1 {
-			// Only one key was read, so the row belongs to it, whatever its format.
-			n = 0
-		} else if !known {
-			return nil, false
+		if !known {
+			if len(rows) != 1 {
+				return nil, false
+			}
+			n = 0 // only one key was requested, so this is its row, even if it says ann for Ann
 		}
 
 		// A key can have several rows, because PostgreSQL's unique indexes don't cover inheriting tables. If p

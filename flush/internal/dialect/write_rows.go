@@ -9,20 +9,20 @@ import (
 // Before a write, the writer sets aside two kinds of rows: those that already have their values (Unchanged), and those
 // that another transaction has locked (Busy). Every outcome starts as Written, which here means "still to be written".
 //
-// Throughout this file, compared[n] is rows[n] with value.Absent for each value that must not cause an update by itself,
-// such as the current time for updated_at.
+// Throughout this file, compared[n] is the form of rows[n] that is compared with the stored row. For the row
+// {7, "title", now}, it is {7, "title", value.Absent}, so that a new updated_at alone doesn't cause an update.
 
 // maxComparedKeys is how many keys the database compares with each other in one query.
 const maxComparedKeys = 1000
 
-// writeRows writes rows and returns their outcomes. Only the database can tell which ambiguous keys are equal. If
-// the write may have to ask it before combining the rows, it works in chunks of maxComparedKeys.
+// writeRows writes rows and returns their outcomes.
 func (w *writer) writeRows(ctx context.Context, rows, compared [][]any) ([]Outcome, error) {
 	outcomes := make([]Outcome, len(rows))
 	if len(rows) > 0 && len(w.plan.table.Key) == 0 {
 		return outcomes, w.appendRows(ctx, rows)
 	}
 
+	// The write may have to ask the database which keys are equal, such as Ann and ann. A mirror's upsert never asks.
 	chunkSize := len(rows)
 	if w.plan.hasAmbiguousKey() && !w.plan.table.IsMirror() {
 		chunkSize = maxComparedKeys
@@ -75,11 +75,11 @@ func (w *writer) writeChunk(ctx context.Context, rows, compared [][]any, outcome
 	if len(pending) == 0 {
 		return nil
 	}
-	missing, err := w.applyRows(ctx, pending)
+	noRow, err := w.applyRows(ctx, pending)
 	if err != nil {
 		return err
 	}
-	for _, n := range missing {
+	for _, n := range noRow {
 		outcomes[indexInChunk[n]] = NoRow
 	}
 	return nil
@@ -117,16 +117,16 @@ func (w *writer) markRowsToSkip(ctx context.Context, rows, compared [][]any, out
 	return nil
 }
 
-// combineCompared merges the elements of compared whose rows have the same key. It has to group them as the write
-// will. A write with a lookup asks the database which keys are equal, such as Ann and ann, so this function then
-// asks too.
+// combineCompared returns compared with one row per key. It must group the rows as the write will: if the write is
+// going to ask the database whether Ann equals ann, so does this function.
 func (w *writer) combineCompared(ctx context.Context, rows, compared [][]any) (combinedRows, error) {
 	p := w.plan
-	keysMayCollide := p.hasAmbiguousKey() && len(rows) > 1
+	keys := rows // each row starts with its key
+	keysMayCollide := p.hasAmbiguousKey() && len(keys) > 1
 	if p.needsLookup && keysMayCollide {
-		return w.combineByUnifiedKeys(ctx, compared, rows)
+		return w.combineByUnifiedKeys(ctx, compared, keys)
 	}
-	return p.combineRows(compared, rows)
+	return p.combineRows(compared, keys)
 }
 
 // lockBeforeWrite takes the locks that the rows with the outcome Written need.

@@ -17,13 +17,8 @@ import (
 //   - usesOldRow: the trigger may keep the whole old row, as with RETURN OLD.
 //   - restoredColumns: it may keep the old values of these columns, as with SET NEW.views = OLD.views.
 
-// verifyUpdateCount checks that no update was lost. before holds the stored rows as they were before the update. It
-// only reads the rows back if the count doesn't prove that all were updated:
-//
-//	Affected rows       Proof?
-//	as expected         yes, unless a trigger may discard values
-//	more than expected  likewise, but only with a unique index
-//	fewer               no
+// verifyUpdateCount checks that no update was lost. It reads the rows back unless the number of affected rows proves
+// that. before[n] is what the table held for rows[n] before the update.
 func (w *writer) verifyUpdateCount(ctx context.Context, rows, before [][]any, count updateCount) error {
 	p := w.plan
 	hasUniqueIndex := p.isUnique
@@ -43,21 +38,53 @@ func (w *writer) verifyUpdateCount(ctx context.Context, rows, before [][]any, co
 
 	// A low count only points to a skipped row if the database counts unchanged rows too.
 	countIsShort := count.affected < expected && !countsOnlyChanges
-	return w.confirmUpdates(ctx, unconfirmedUpdate{
-		sent:        rows,
-		before:      before,
-		maySkipRows: p.triggers.usesOldRow || countIsShort,
-	})
+	maySkipRows := p.triggers.usesOldRow || countIsShort
+	return w.confirmUpdates(ctx, rows, before, maySkipRows)
 }
 
-// An unconfirmedUpdate is an update whose number of affected rows doesn't prove that it took effect.
-type unconfirmedUpdate struct {
-	sent        [][]any
-	before      [][]any // the stored row for each of sent, before the update
-	maySkipRows bool    // the database may have skipped whole rows
+// confirmUpdates reads updated rows back, and returns ErrSkipped if a column that should have changed did not.
+// maySkipRows says that the database may have skipped whole rows. The non-key values in before are overwritten.
+//
+// An old value isn't proof by itself: sending 09:30 to a column that holds 09:30:00 changes nothing. The suspect
+// columns are therefore collected in want and have, for confirmValues to compare. If a trigger restores views:
+//
+//	        id  title  views
+//	before  7   "a"    1
+//	sent    7   "b"    2
+//	after   7   "b"    1
+//	want    7   nil    2
+//	have    7   nil    1
+func (w *writer) confirmUpdates(ctx context.Context, sent, before [][]any, maySkipRows bool) error {
+	p := w.plan
+	after, err := w.lookUpRows(ctx, sent, updateLock)
+	if err != nil {
+		return err
+	}
+
+	want := make([][]any, len(sent))
+	have := before[:len(sent)]
+	for n := range sent {
+		row := updatedRow{sent: sent[n], before: before[n], after: after[n]}
+		row.seemsSkipped = maySkipRows && IsSameRow(row.before, row.after)
+
+		want[n] = slices.Clone(row.before)
+		for i := len(p.table.Key); i < len(row.sent); i++ {
+			stale := p.isStale(&row, i)
+			switch {
+			case stale && p.columns[i].Merge.Accumulates(): // formatting can't explain a missing delta
+				return fmt.Errorf("%w: %s was not added to the column %q of the row %s",
+					ErrSkipped, value.Show(row.sent[i]), p.columns[i].Name, p.showKey(row.sent))
+			case stale && p.mayHaveBeenDiscarded(&row, i):
+				want[n][i] = row.sent[i]
+			default:
+				want[n][i], have[n][i] = nil, nil
+			}
+		}
+	}
+	return w.confirmValues(ctx, want, have)
 }
 
-// An updatedRow is one row of an unconfirmedUpdate that has been read back.
+// An updatedRow is a row that has been updated and read back.
 type updatedRow struct {
 	sent         []any
 	before       []any
@@ -65,72 +92,16 @@ type updatedRow struct {
 	seemsSkipped bool  // the database may have skipped whole rows, and this one is the same as before
 }
 
-// confirmUpdates reads updated rows back, and returns ErrSkipped if a column that should have changed did not. It
-// overwrites non-key values in update.before.
-//
-// It first finds the columns that kept their old values. Both sides of that comparison were read from the database,
-// so it is exact: isSameStored for a value, and IsSameRow for a row. confirmValues then compares those columns with
-// the sent values, which the database may format differently.
-func (w *writer) confirmUpdates(ctx context.Context, update unconfirmedUpdate) error {
-	after, err := w.lookUpRows(ctx, update.sent, updateLock)
-	if err != nil {
-		return err
-	}
-
-	// want gets the sent values that seem to be missed, and have keeps the stored values in their place. All other
-	// non-key columns become nil in both, so that they compare as equal. If a trigger restores the last column:
-	//
-	//	before {7, "a", 1}, sent {7, "b", 2}, after {7, "b", 1}: want {7, nil, 2}, have {7, nil, 1}
-	want := make([][]any, len(update.sent))
-	have := update.before[:len(update.sent)]
-	for n, sent := range update.sent {
-		row := updatedRow{
-			sent:         sent,
-			before:       update.before[n],
-			after:        after[n],
-			seemsSkipped: update.maySkipRows && IsSameRow(update.before[n], after[n]),
-		}
-		want[n] = slices.Clone(row.before)
-		for i := len(w.plan.table.Key); i < len(sent); i++ {
-			missed, err := w.plan.seemsMissed(&row, i)
-			if err != nil {
-				return err
-			}
-			if missed {
-				want[n][i] = sent[i]
-			} else {
-				want[n][i] = nil
-				have[n][i] = nil
-			}
-		}
-	}
-	return w.confirmValues(ctx, want, have)
+// isStale reports whether column i has kept its old value although the update should have changed it.
+func (p *plan) isStale(row *updatedRow, i int) bool {
+	keptOldValue := row.after != nil && isSameStored(row.before[i], row.after[i])
+	return keptOldValue && p.columns[i].isChangedBy(row.before[i], row.sent[i])
 }
 
-// seemsMissed reports whether column i has kept its old value although the update should have changed it. A missed
-// delta can't be a matter of formatting, so it is reported as ErrSkipped immediately.
-func (p *plan) seemsMissed(row *updatedRow, i int) (bool, error) {
-	// Only a surviving old value counts as evidence of a lost update, and a row that wasn't found has none.
-	if row.after == nil {
-		return false, nil
-	}
-
-	column := &p.columns[i]
-	keptOldValue := isSameStored(row.before[i], row.after[i])
-	if !keptOldValue || !column.isChangedBy(row.before[i], row.sent[i]) {
-		return false, nil
-	}
-	if column.Merge.Accumulates() {
-		return false, fmt.Errorf("%w: %s was not added to the column %q of the row %s",
-			ErrSkipped, value.Show(row.sent[i]), column.Name, p.showKey(row.sent))
-	}
-	return p.mustHaveChanged(row, i), nil
-}
-
-// mustHaveChanged reports whether an old value in column i indicates a lost update. Usually it doesn't, because a
-// trigger may legitimately turn the new value into the old one, for example by lowercasing it.
-func (p *plan) mustHaveChanged(row *updatedRow, i int) bool {
-	isComputed := p.columns[i].Merge.Computes() // as with add or max
+// mayHaveBeenDiscarded reports whether a stale value in column i suggests a lost update. Usually it doesn't: if the
+// row holds ann and we send Ann, a trigger may just have lowercased the new value.
+func (p *plan) mayHaveBeenDiscarded(row *updatedRow, i int) bool {
+	isComputed := p.columns[i].Merge.Computes() // as with max
 	isRestoredByTrigger := slices.Contains(p.triggers.restoredColumns, i)
 	return isComputed || isRestoredByTrigger || row.seemsSkipped
 }

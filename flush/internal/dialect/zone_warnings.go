@@ -9,9 +9,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file finds columns that may get their times in another zone than the application uses. A mapping has two
-// settings for that, and both default to UTC: zone says how to read a time from Redis that names no zone, and stored_in
-// says which zone to write to a column whose type has none.
+// This file finds columns that may receive times in the wrong zone. Two settings matter, and both default to UTC:
+//
+//	zone       how to read a time from Redis that has no offset, such as "2026-01-02 09:30:00"
+//	stored_in  how to write a time to a column whose type has no zone, such as DATETIME
 
 // describeZone returns a warning if column i may use a different time zone than the application, or "".
 func (p *plan) describeZone(i int) string {
@@ -19,8 +20,9 @@ func (p *plan) describeZone(i int) string {
 		return ""
 	}
 
+	typeLacksZone := !p.codecs[i].storesInstants
 	switch {
-	case !p.codecs[i].storesInstants:
+	case typeLacksZone:
 		return fmt.Sprintf("receives times in UTC, but the database's time zone is %s: "+
 			"if the application stores local times there, set their time zone in the mapping, "+
 			"such as stored_in: Asia/Shanghai; otherwise set stored_in: UTC", p.localZone.name)
@@ -39,8 +41,8 @@ func (p *plan) mayNeedZoneSetting(i int) bool {
 	return usesLocalTime && c.Type.Kind == value.Timestamp && !c.NamesStoredZone
 }
 
-// CheckZones returns an error for each column that is evidently meant to get the current local time, but would get
-// UTC.
+// CheckZones returns an error for each column that gets the current time, and sets zone where it needs stored_in. The
+// user evidently wants local time there, but would get UTC.
 func (db *DB) CheckZones(ctx context.Context, q Queryer, t *Table) error {
 	p, err := db.currentPlan(ctx, q, t)
 	if err != nil {

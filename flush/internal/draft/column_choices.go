@@ -10,15 +10,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file matches pieces with non-key columns. The best evidence is a matching name, followed by matching stored
-// values. A guess leads to a question.
+// This file decides which piece fills each non-key column. It matches them in three rounds:
 //
-// The inputs are in a facts value, f. It combines the flags (f.As is --as, and f.Column is --column), the reading of the
-// sample (f.entries, f.parts, f.fields) and the target table.
+//	Round          Example                                         Result
+//	name           the field views and the column view_count       evidence
+//	stored values  the field n equals the column qty in every row  evidence
+//	guess          the field ip resembles the column ip_address    a question
 //
-// A tableColumn is a column in the database. A column is its line in the config file, and p.into(c) builds the line that
-// fills c from the piece p. Two checks compare their types: canStore requires only that the values convert, whereas
-// suits requires that the column is intended for them. A text column can store a number, but doesn't suit it.
+// A tableColumn is a column in the database, and a column is its line in the config file. p.into(c) builds the line
+// that fills c from the piece p.
 
 // equalByChance is the number of distinct values that a column may share with an unrelated field by coincidence.
 const equalByChance = 4
@@ -104,7 +104,8 @@ func (m *columnMatcher) findAgreeingColumns(ctx context.Context, p *piece) ([]ta
 	var agreeing []tableColumn
 	var support evidence
 	for _, c := range m.openColumns() {
-		if !canStore(p, c) || !p.suits(c) {
+		hasFittingType := canStore(p, c) && p.suits(c)
+		if !hasFittingType {
 			continue
 		}
 		compared := f.table.compare(ctx, f.entries, m.key.columns, p.into(c))
@@ -245,8 +246,13 @@ func findNamedColumns(f facts, p *piece) ([]tableColumn, evidence) {
 	return named, support
 }
 
-// columnsNamedInRedis returns the columns that a field's name or the pattern suggests for a piece. The
-// built-in names value, score and position don't come from Redis, so they suggest nothing.
+// columnsNamedInRedis returns the columns that a name in Redis suggests for a piece:
+//
+//	the value of post:7:views  views
+//	the field title            title
+//	the 42 in post:7:user:42   user_id, unless there is also a field user_id
+//
+// The built-in names value, score and position don't come from Redis, so they suggest nothing.
 func columnsNamedInRedis(f facts, p *piece) []tableColumn {
 	switch {
 	case p.origin == wholeValue:
@@ -285,8 +291,8 @@ func isNamedExactly(f facts, p *piece, c tableColumn) bool {
 	return slices.Contains(patternWords, name)
 }
 
-// proposeCount handles a list or stream whose entries hold only a row's ID, as in RPUSH views 7. It proposes adding 1 to
-// a column for each entry.
+// proposeCount handles a list or stream whose entries hold only a row's ID, as in RPUSH views 7. It proposes adding 1
+// to a column for each entry.
 func proposeCount(f facts, key rowKey) []choice[column] {
 	if f.As != Increments || !f.isSequence() || len(key.columns) == 0 {
 		return nil
@@ -304,7 +310,8 @@ func proposeCount(f facts, key rowKey) []choice[column] {
 	}
 
 	// If the entries also have a number that is neither a time nor an ID, adding 1 may be wrong.
-	for _, p := range listUnusedPieces(f, key, nil) {
+	var noMappedColumns []column
+	for _, p := range listUnusedPieces(f, key, noMappedColumns) {
 		if p.kind().IsNumber() && !p.areTimes() && !isReference(p.name) {
 			support.doubt = "the amount to add may be " + p.describe()
 		}

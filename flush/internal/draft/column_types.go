@@ -28,12 +28,19 @@ func (p *piece) intoKey(c tableColumn) column {
 	return column{name: c.Name, typ: t, from: p, isKey: true}
 }
 
-// typeFor returns the config file type for writing a piece to a column. That is usually the declared type.
+// typeFor returns the config file type for writing a piece to a column. That is the declared type, except in cases
+// such as these:
+//
+//	Value in Redis        Column           Type
+//	20260102              day DATE         compact date
+//	1767225600            created_at TEXT  timestamp in seconds
+//	true                  active INTEGER   bool
+//	18446744073709551615  hash BIGINT      uint64
 func typeFor(p *piece, c tableColumn, check typeCheck) value.Type {
 	switch {
 	case isDay(c) && p.allMatch(compactDay):
 		return value.Type{Kind: value.Date, IsCompact: true}
-	case c.Type.Kind == value.Timestamp, isTime(c) && p.areUnixTimes():
+	case c.Type.Kind == value.Timestamp || (isTime(c) && p.areUnixTimes()):
 		return value.Type{Kind: value.Timestamp, Unit: p.unitOfTime()}
 	case keepsInferredType(p, c):
 		return p.inferType(check)
@@ -43,11 +50,10 @@ func typeFor(p *piece, c tableColumn, check typeCheck) value.Type {
 	return c.Type
 }
 
-// keepsInferredType reports whether the values determine the type instead of the column. They do for an
-// untyped column, for booleans in an integer column, and for a JSON field in a text column.
+// keepsInferredType reports whether the sampled values determine the type, instead of the column.
 func keepsInferredType(p *piece, c tableColumn) bool {
 	switch c.Type.Kind {
-	case anyKind:
+	case anyKind: // an untyped column
 		return true
 	case value.Int64:
 		return p.kind() == value.Bool
@@ -71,7 +77,7 @@ func overflowsInt64(p *piece, c tableColumn) bool {
 // canStore reports whether a column can store a piece.
 func canStore(p *piece, c tableColumn) bool { return p.convertsTo(p.into(c).typ, accepts) }
 
-// canStoreAsKey reports whether a column can store a piece as part of the row key, which may require the canonical form.
+// canStoreAsKey reports whether a column can store a piece as part of the row key.
 func canStoreAsKey(f facts, p *piece, c tableColumn) bool {
 	t := p.intoKey(c).typ
 	// A date in another form is accepted here, and checkTableMapping later reports that it needs converting.
@@ -81,10 +87,11 @@ func canStoreAsKey(f facts, p *piece, c tableColumn) bool {
 	return p.convertsTo(t, accepts)
 }
 
-// needsCanonicalForm reports whether p comes from the name of a Redis key that is copied as a whole, rather than
-// consumed or split up as with --each. Such a Redis key owns its rows, so post:7 and post:007 must not share one.
+// needsCanonicalForm reports whether a key column must reject 007 as a spelling of 7. A Redis key that is copied as a
+// whole owns its rows, so post:7 and post:007 must not share one.
 func needsCanonicalForm(f facts, p *piece) bool {
-	return p.origin == partOfKeyName && !f.As.takes() && !f.hasNamedEntries()
+	copiesWholeKeys := !f.As.takes() && !f.hasNamedEntries()
+	return copiesWholeKeys && p.origin == partOfKeyName
 }
 
 // suits reports whether the column is intended for such values. A text column can store a number, but doesn't suit it.

@@ -22,8 +22,8 @@ func Propose(ctx context.Context, r *Request, s *sample.Sample, db *Database) (s
 		return "", err
 	}
 
-	// The mappings share one table, which is nil if it has yet to be created. The user may then have overlooked an
-	// existing table that resembles the key pattern or the requested name.
+	// Before proposing a new table, look for a similar one that the user may have overlooked. All the mappings write
+	// to the same table, so one warning is enough.
 	if first := mappings[0]; first.table == nil {
 		searchWords := r.Keys + " " + r.Table
 		if existing := guessTable(ctx, searchWords, s.Keys, db); existing != nil {
@@ -58,7 +58,8 @@ func renderMappings(mappings []*mapping) (string, error) {
 	return w.String(), nil
 }
 
-// buildMappings returns one mapping, or one per column if the names in Redis refer to several columns.
+// buildMappings usually returns one mapping. If the names in Redis refer to several columns, as post:7:views and
+// post:7:likes do, it returns one per column.
 func buildMappings(ctx context.Context, r *Request, s *sample.Sample, db *Database) ([]*mapping, error) {
 	target, err := db.readTable(ctx, r.TableName)
 	if err != nil {
@@ -171,8 +172,8 @@ func (m *mapping) countMappedPieces() int {
 	return count
 }
 
-// scoreSplitValues favors a layout that splits values into pieces, by the number of columns proposed for it.
-// A value is split if it is read as JSON, or by a value pattern (m.values).
+// scoreSplitValues favors a layout that splits a value, such as {"x": 1, "y": 2} or 1|2, over one that stores it
+// whole. The score is the number of columns that the layout updates from Redis.
 func (m *mapping) scoreSplitValues() int {
 	splitsValues := m.values.isSet() || m.isJSON
 	if !splitsValues {
@@ -206,23 +207,24 @@ func finishMapping(ctx context.Context, m *mapping, changedSets []sample.Key) *m
 	return m
 }
 
-// findOnlyColumn answers the question for --column, if just one column suits the value and no stored value
-// is at risk.
+// findOnlyColumn returns the column for an unnamed value, if there is no point in asking for --column. For example,
+// the value of n:7 can only go to total in an empty table with the columns id, total and updated_at.
 func (m *mapping) findOnlyColumn(ctx context.Context) (name string, ok bool) {
-	suggestsOneCommand := m.refusal != nil && len(m.refusal.offers) == 1
-	hasColumnFlag := m.mapsWholeValue()
-	if !suggestsOneCommand || hasColumnFlag || !m.hasOneValue() {
+	// A question about a flag is a refusal that offers one command for each possible answer.
+	hasOneAnswer := m.refusal != nil && len(m.refusal.offers) == 1
+	canAnswer := hasOneAnswer && m.Column == "" && m.hasOneValue()
+	if !canAnswer {
 		return "", false
 	}
+
 	onlyInserts := m.rowKey().appends()
 	mayOverwrite := !onlyInserts && !m.table.isEmpty(ctx)
 	if mayOverwrite {
 		return "", false
 	}
 
-	// Accept the suggested --column if it suits the value, and the table's other columns are only IDs and times.
-	command := m.refusal.offers[0]
-	for _, c := range m.table.named(command.Column) {
+	offeredColumn := m.refusal.offers[0].Column
+	for _, c := range m.table.named(offeredColumn) {
 		if m.soleValue().suits(c) && isOnlyValue(m.facts, m.rowKey(), c) {
 			return c.Name, true
 		}

@@ -95,34 +95,33 @@ func readFormatExamples(ctx context.Context, f facts, key rowKey, c column) []co
 func showsStoredFormat(row comparison) bool { return row.hasStored() && row.stored != "0" }
 
 // findLostMembers returns the members that stored JSON objects would lose if the values from Redis replaced them.
+// Replacing {"name": "Ann", "age": 30} with {"name": "Ann"} loses age.
 func findLostMembers(compared []comparison) []string {
-	var sent, lost []string
-	losingRows := 0
+	var seenInRedis, lost []string
+	rowsWithLoss := 0
 	for _, row := range compared {
-		members := listMembers(row.fromRedis)
-		missing := without(listMembers(row.stored), members)
-		sent = append(sent, members...)
-		lost = append(lost, missing...)
-		if len(missing) > 0 {
-			losingRows++
+		inRedis := listMembers(row.fromRedis)
+		seenInRedis = append(seenInRedis, inRedis...)
+		if onlyStored := without(listMembers(row.stored), inRedis); len(onlyStored) > 0 {
+			lost = append(lost, onlyStored...)
+			rowsWithLoss++
 		}
 	}
 
-	// As in the sample, JSON members beyond the first maxPaths are ignored.
 	lost = lists.Head(lists.Distinct(lost), maxPaths)
-	if isMajority(losingRows, len(compared)) {
+	if isMajority(rowsWithLoss, len(compared)) {
 		return lost
 	}
-	// At most half the rows lose something, so a member that appears in any value from Redis is probably optional.
-	return without(lost, lists.Distinct(sent))
+	// If few rows would lose age, and other values in Redis do have it, it is probably just optional.
+	return without(lost, lists.Distinct(seenInRedis))
 }
 
 // listMembers returns the member names of a JSON object, or nil for any other string.
 func listMembers(text string) []string {
 	members := make(fieldSet)
 	if areObjects([]string{text}) {
-		const entryIndex, depth = 0, 1 // there is one object, and only its top-level members matter
-		members.addPaths(entryIndex, "", text, depth)
+		const entryIndex, prefix, depth = 0, "", 1 // there is one object, and only its top-level members matter
+		members.addPaths(entryIndex, prefix, text, depth)
 	}
 	return slices.Collect(maps.Keys(members))
 }

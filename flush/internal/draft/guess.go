@@ -10,13 +10,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// Guesses never enable a line. They order a question's options, and decide whether a clue favors the first one. Without
-// a clue, the user has to type the answer.
+// When no evidence says where a piece belongs, init asks the user. This file guesses which answer to list first. Users
+// tend to copy that one, so it is printed ready to copy only if a clue favors it. A guess never enables a line.
 //
-// Most guesses compare names. The function resemblance rates a pair of names, from lowest to highest, as unlike, alike
-// (ip and ip_address) or sameWords. A column is open if it is still unmatched.
+// Most guesses use resemblance, which rates two names: unlike < alike (ip and ip_address) < sameWords.
 
-// guessColumn returns the open column to ask about for p, which is one of the unmatched pieces.
+// guessColumn returns the unmatched column to ask about for p, which is one of the unmatched pieces.
 func (m *columnMatcher) guessColumn(p *piece, unmatched []*piece) (tableColumn, bool) {
 	// An entry's main data is worth a question even if no column has a similar name.
 	isMainData := m.isMainData(p, unmatched)
@@ -36,7 +35,7 @@ func (m *columnMatcher) guessColumn(p *piece, unmatched []*piece) (tableColumn, 
 
 // isMainData reports whether an unmatched piece seems to carry the entry's main data. That is one of:
 //
-//   - text that a placeholder matches in the entry's value, rather than in a name
+//   - a part of the entry's value, such as the 42 in 7|42
 //   - a queue's only unmatched time
 //   - the only unmatched amount, if entries update rows and no piece has matched a column by name
 func (m *columnMatcher) isMainData(p *piece, unmatched []*piece) bool {
@@ -87,8 +86,8 @@ func isLikeliestColumn(f facts, key rowKey, p *piece, target tableColumn, open [
 	return outranksOthers(target, candidates, rankColumn)
 }
 
-// hasClueForPair reports whether a clue says that the piece belongs in the column. A weak clue only counts if
-// no stored value is at risk.
+// hasClueForPair reports whether a clue says that the piece belongs in the column. A strong clue always counts, and a
+// weak one only if a wrong guess would overwrite nothing.
 func hasClueForPair(ctx context.Context, f facts, key rowKey, p *piece, c tableColumn) bool {
 	likeness := resemblance(f, p, c)
 	hasStrongClue := likeness == sameWords || slices.Contains(f.namedColumns(), c) || isOnlyValue(f, key, c)
@@ -96,11 +95,10 @@ func hasClueForPair(ctx context.Context, f facts, key rowKey, p *piece, c tableC
 		return true
 	}
 
-	sampleHasRows := key.found > 0
-
-	// Text fits too many columns for its type to be a clue.
-	matchesByType := !p.isPartOfName() && !sampleHasRows && p.kind() != value.Text
-	hasWeakClue := likeness == alike || matchesByType || p.origin == partOfValue
+	// The caller has checked that the types fit. That is no clue for text, which fits too many columns.
+	hasTellingType := !p.isPartOfName() && p.kind() != value.Text
+	allRowsAreNew := key.found == 0
+	hasWeakClue := likeness == alike || (hasTellingType && allRowsAreNew) || p.origin == partOfValue
 	return hasWeakClue && !hasStoredValues(ctx, f, key, p.into(c))
 }
 
@@ -171,19 +169,16 @@ func mayFill(f facts, p *piece, c tableColumn) bool {
 		return false
 	}
 
-	// The column can store the piece. A reference such as user_id then accepts anything but times, and a boolean column
-	// accepts any piece with a similar name.
-	if isReference(c.Name) && !p.areTimes() {
+	switch {
+	case isReference(c.Name) && !p.areTimes(): // a column such as user_id takes an ID of any type
 		return true
-	}
-	if c.Type.Kind == value.Bool && resemblance(f, p, c) > unlike {
+	case c.Type.Kind == value.Bool && resemblance(f, p, c) > unlike:
 		return true
+	case isReference(p.name) && p.kind().IsNumber(): // a field such as user_id is a number, but not an amount
+		return false
+	default:
+		return p.suits(c)
 	}
-
-	// Otherwise, the column must be intended for such values. A text column can store a number, but doesn't suit it.
-	// Nor does an ID belong in a column for amounts.
-	isNumericID := isReference(p.name) && p.kind().IsNumber()
-	return p.suits(c) && !isNumericID
 }
 
 // rankPair ranks how likely a piece is to belong in a column. Each score only breaks ties among the earlier ones.
@@ -212,8 +207,7 @@ func scoreUpdateTime(key rowKey, c tableColumn) int {
 	return 1
 }
 
-// outranksOthers reports whether an item ranks higher than all others. A rank is a list of scores, in which each score only
-// breaks ties among the earlier ones.
+// outranksOthers reports whether an item ranks first, without a tie.
 func outranksOthers[T comparable](item T, all []T, rankOf func(T) []int) bool {
 	return slices.Equal(lists.Best(all, rankOf), []T{item})
 }
