@@ -130,8 +130,11 @@ func (c *Column) usesClock() bool {
 	return kind == value.Timestamp || kind == value.Date
 }
 
-// isGenerated reports whether the worker, and not the application, is meant to fill the column.
-// If Field is set, the application is expected to supply the value, and a default of Now is only a fallback.
+// isGenerated reports whether the worker, and not the application, is meant to fill the column:
+//
+//	Constant: "1" or Now           yes
+//	Default: Now                   yes
+//	Default: Now, Field: "seen"    no: the application writes the field, and Now is only a fallback
 func (c *Column) isGenerated() bool { return c.Constant != nil || (c.Field == "" && c.usesClock()) }
 
 // isGeneratedTime reports whether the worker is meant to fill the column with the current time.
@@ -176,7 +179,7 @@ func (c *Column) tableColumn() dialect.Column {
 		AssumesUTC:      c.Zone == "" && mayLackZone,
 	}
 	if c.isGeneratedTime() && c.Zone != "UTC" {
-		// Zone has no effect on a timestamp from the worker's clock. Record it, so that a warning can suggest stored_in.
+		// Zone has no effect on a timestamp from the worker's clock, so a warning suggests stored_in instead.
 		// "UTC" needs no warning, because times are stored in UTC by default.
 		column.IneffectiveZone = c.Zone
 	}

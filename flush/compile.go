@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // compileMappings compiles validated mappings into routes. A route is the form in which the internal packages
@@ -23,8 +24,8 @@ func compileMappings(mappings []Mapping) route.Routes {
 	return routes
 }
 
-// linkFamilies sets each route's Family: itself, and the routes that flush other fields or members of the same
-// Redis keys. The first route of a family, its reader, reads those keys for all of them.
+// linkFamilies groups the routes that share Redis keys, such as one for a hash's "views:{id}" fields and one for its
+// "likes:{id}" fields. The first route of a family, its reader, reads the hash for all of them.
 func linkFamilies(routes route.Routes, mappings []Mapping) {
 	for i, r := range routes {
 		for j, other := range routes {
@@ -33,7 +34,7 @@ func linkFamilies(routes route.Routes, mappings []Mapping) {
 			}
 		}
 		if r.DeletesEntries {
-			// A missing Redis key has lost all of its entries, and it is the reader that finds it missing.
+			// If the whole Redis key is gone, so are r's entries, but only the reader notices.
 			r.Reader().DeletesMissing = true
 		}
 	}
@@ -42,11 +43,8 @@ func linkFamilies(routes route.Routes, mappings []Mapping) {
 // compile derives the mapping's route, which is all that the rest of the engine uses. sharesRows says whether another
 // mapping inserts rows that can't be distinguished from this one's.
 func (m *Mapping) compile(sharesRows bool) *route.Route {
-	// A mapping has an exact key if its Redis keys and the values of Mapping.Key correspond one to one, as player:7
-	// and the ID 7 do.
-	//
-	// With an exact key, a write replaces all rows of a Redis key, such as those of a set's members. That is
-	// unsafe if rows are shared, because the other mapping's rows would look like removed members.
+	// With an exact key, flushing the set tags:7 replaces all rows WHERE id = 7. That would also delete the rows
+	// that another mapping has inserted with id = 7, so a mapping that shares rows writes member by member instead.
 	exactKey := m.hasExactKey()
 	if sharesRows && m.hasElementColumn() {
 		exactKey = false
@@ -62,7 +60,7 @@ func (m *Mapping) compile(sharesRows bool) *route.Route {
 		Mapper:         mapper,
 		IsPaged:        mapper.IsEach,
 		HasPath:        m.each().Path != "",
-		Verbatim:       exactKey && m.isPlain(), // a serializer's quotes are not removed from values
+		Verbatim:       m.quoting(exactKey) == rows.Verbatim,
 		Take:           m.Take,
 		TakesFromRight: m.each().Oldest == Right,
 		Group:          m.Group,
@@ -102,9 +100,8 @@ func (m *Mapping) setChangeDetection(r *route.Route) {
 	workerFindsChanges := m.Follow || m.Take || m.Changed != "" || r.Mapper.Keys.IsFixed()
 	r.IsPolled = workerFindsChanges && m.Scan == 0
 
-	// A scan searches the keyspace, unless it is enough to read the application's Changed set.
-	readsOnlyChangedSet := m.Changed != "" && !m.Take
-	r.IsSearched = !readsOnlyChangedSet
+	// The application's Changed set makes searching the keyspace unnecessary, except with Take.
+	r.IsSearched = m.Changed == "" || m.Take
 }
 
 // setMissingPolicies sets what happens if a Redis key, an entry, a row or a parent row doesn't exist.
@@ -157,7 +154,7 @@ func (m *Mapping) compileTable(r *route.Route, exactKey bool) *dialect.Table {
 		IsTaken:       m.Take,
 	}
 	if exactKey {
-		// Rows that agree in the first ParentWidth key columns are replaced together: here, all rows of one Redis key.
+		// With the primary key (id, member), a ParentWidth of 1 replaces all rows of one id together.
 		table.ParentWidth = len(m.Key)
 	}
 	if m.write() != Upsert {
@@ -187,9 +184,9 @@ func (m *Mapping) bindFunc() func(context.Context, *sql.Tx, []string, [][]any) e
 	for _, c := range m.allColumns() {
 		params = append(params, funcParam{name: c.Name, zone: c.storedZone()})
 	}
-	return func(ctx context.Context, tx *sql.Tx, redisKeys []string, rows [][]any) error {
-		entries := make([]Entry, len(rows))
-		for i, row := range rows {
+	return func(ctx context.Context, tx *sql.Tx, redisKeys []string, batch [][]any) error {
+		entries := make([]Entry, len(batch))
+		for i, row := range batch {
 			entries[i] = Entry{Key: redisKeys[i], Values: entryValues(row, params)}
 		}
 		return m.Func(ctx, tx, entries)
@@ -226,7 +223,8 @@ func (m *Mapping) ignoresOrder() bool {
 	}
 
 	for _, c := range m.Columns {
-		if c.Merge == "" && !c.isGeneratedTime() {
+		lastWriteWins := c.Merge == ""
+		if lastWriteWins && !c.isGeneratedTime() {
 			return false
 		}
 	}

@@ -12,29 +12,20 @@ import (
 )
 
 // newMapper returns the mapper that converts the mapping's Redis values to rows, or an error if its patterns or
-// fields are invalid. exactKey says whether Redis key names and values of Mapping.Key correspond one to one, as
-// player:7 does with the id 7.
+// fields are invalid. exactKey says that the rows are a copy of one whole Redis key, which is named by their
+// Mapping.Key columns, as player:7 is by id = 7.
 func (m *Mapping) newMapper(exactKey bool) (*rows.Mapper, error) {
 	layout := m.layout(exactKey)
 	if err := m.parsePatterns(&layout); err != nil {
 		return nil, err
 	}
 
-	// A serializer may have wrapped the values, as in "5" or 5L. Evident unwraps them only where that is
-	// unambiguous, Quoted also unwraps text, and Verbatim never unwraps.
-	quoting := rows.Evident
-	if m.Quoted {
-		quoting = rows.Quoted
-	} else if exactKey && m.isPlain() {
-		// A plain mapping uses only the settings that every release supports, and copies its values as they are.
-		quoting = rows.Verbatim
-	}
-
+	quoting := m.quoting(exactKey)
 	primaryKey, others := m.rowColumns()
 	var columns []rows.Column
 	for i, c := range slices.Concat(primaryKey, others) {
 		column := m.parseColumn(&c, quoting)
-		// The columns of Mapping.Key come first. Package rows calls them parent columns.
+		// For the set "tags:{id}" with the primary key (id, member), id is in Mapping.Key and is the parent column.
 		column.IsParent = i < len(m.Key)
 		columns = append(columns, column)
 	}
@@ -42,14 +33,24 @@ func (m *Mapping) newMapper(exactKey bool) (*rows.Mapper, error) {
 	return rows.NewMapper(layout, columns[:keyWidth], columns[keyWidth:])
 }
 
+// quoting decides whether to unwrap values that a serializer has written, such as "5" or 5L for the number 5.
+func (m *Mapping) quoting(exactKey bool) rows.Quoting {
+	switch {
+	case m.Quoted:
+		return rows.Quoted // unwrap, even in text columns
+	case exactKey && m.isPlain():
+		return rows.Verbatim // a simple mirror copies its values as they are
+	default:
+		return rows.Evident // unwrap only where that is unambiguous
+	}
+}
+
 // layout describes how the mapping's data is stored in Redis, except for its patterns.
 func (m *Mapping) layout(exactKey bool) rows.Layout {
-	// With an exact key, all fields, members or elements of a Redis key are flushed together.
-	flushesEntriesSeparately := !exactKey && m.hasEntries()
 	layout := rows.Layout{
 		Shape:       m.shape(),
 		ExactKey:    exactKey,
-		IsEach:      flushesEntriesSeparately,
+		IsEach:      m.hasEntries() && !exactKey, // flush entry by entry, unless the Redis key is copied whole
 		Path:        m.each().Path,
 		Limit:       cmp.Or(m.Limit, defaultLimit),
 		IsTaken:     m.Take,
@@ -57,12 +58,12 @@ func (m *Mapping) layout(exactKey bool) rows.Layout {
 		OwnsEntries: m.deletesEntries(),
 	}
 	if layout.OwnsEntries {
-		// The owner columns identify the Redis key that a row came from, such as user_id for cart:{user_id}.
+		// For "cart:{user_id}", the width is 1: user_id alone selects all rows of one cart.
 		layout.OwnerWidth = len(m.ownerColumns())
 	}
 
-	// A path into a string or an entry implies that the whole value is JSON. A path into a whole hash doesn't,
-	// because it starts with a field name.
+	// The path "order.items" implies that a string or an entry is JSON. In a hash that is read whole, only the field
+	// "order" is.
 	pathImpliesJSON := layout.Path != "" && (layout.IsEach || m.source() == Strings)
 	layout.IsJSON = pathImpliesJSON || m.each().Value == EachJSON || m.source() == Documents
 	return layout
@@ -74,11 +75,10 @@ func (m *Mapping) parsePatterns(layout *rows.Layout) error {
 	layout.Keys = keys
 
 	name, nameErr := m.namePattern()
-	if layout.Path != "" && !layout.IsEach {
-		// The pattern matches the names in the JSON map, not fields or members.
-		layout.ElementName = name
+	if layout.IsEach || layout.Path == "" {
+		layout.Name = name // matches hash fields or members
 	} else {
-		layout.Name = name
+		layout.ElementName = name // with the path "items", matches sku1 in {"items": {"sku1": 2}}
 	}
 
 	var valueErr error
@@ -86,7 +86,11 @@ func (m *Mapping) parsePatterns(layout *rows.Layout) error {
 		layout.Value, valueErr = m.valuePattern()
 	}
 
-	keysSetting := setting.Place{Names: []string{"keys"}, IsLacking: m.Keys == ""}
+	// Point each error at its setting in the config file.
+	keysSetting := setting.Named("keys")
+	if m.Keys == "" {
+		keysSetting = setting.Lacking("keys")
+	}
 	eachErr := errors.Join(nameErr, valueErr)
 	return errors.Join(keysSetting.Wrap(keysErr), setting.Named("each").Wrap(eachErr))
 }
@@ -142,10 +146,10 @@ func (c *Column) conversionRules(quoting rows.Quoting) value.Rules {
 	rules := value.Rules{
 		Round:    c.Round,
 		Replace:  c.Replace,
-		IsMerged: value.Merge(c.Merge).Computes(), // only merges that add or compare limit the types that errors suggest
+		IsMerged: value.Merge(c.Merge).Computes(), // with Add or Max, errors don't suggest another column type
 	}
 	if quoting == rows.Verbatim {
-		return rules
+		return rules // a simple mirror has no time zones, and accepts only the standard date formats
 	}
 
 	// Even without a zone, a calendar enables extra formats such as 2026/12/25.

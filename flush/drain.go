@@ -17,27 +17,23 @@ type Drain struct {
 	engine  *Engine
 	atStart Status
 
-	// A dirty mark records the time of its key's first unflushed change, so the drain waits until no mark is
-	// older than a cutoff time. There are three cutoffs, because a change isn't always marked when it is made.
-	// They are in microseconds, and 0 until they are set.
+	// A dirty mark records when its key became dirty, so the drain waits until no mark is older than a cutoff time.
+	// A change isn't always marked when it is made, so the cutoff depends on the key:
+	//
+	//	Cutoff      Applies to                             Is set when
+	//	beganAt     keys that the application marks        the drain begins
+	//	scannedAt   keys that a worker finds and marks     the worker has finished its next scan
+	//	rereadAt    keys that are read in pages (paged)    no marks up to the other two cutoffs are left
+	//
+	// The cutoffs are in microseconds, and 0 until they are set.
+	beganAt, scannedAt, rereadAt int64
 
-	// beganAt applies to the keys that the application marks as it writes them.
-	beganAt int64
-
-	// scannedAt applies to the keys that a worker marks, which can be as late as the end of its next scan.
-	scannedAt int64
-
-	// rereadAt applies to large keys that the worker was reading page by page. A page that it had already
-	// read may have changed before the drain began, so such a key must be flushed once more. This cutoff is set
-	// when no marks up to the other two are left.
-	rereadAt int64
-
-	// unaged counts the dirty keys of unknown age. The application has added them to its dirty sets, which are
-	// plain Redis sets, so they have no time to compare with a cutoff until they are turned into marks.
+	// unaged counts the dirty keys that have no time yet: the application has added them to a dirty set with SADD,
+	// and they haven't been turned into marks.
 	unaged int
 
-	workerMayMarkAny bool              // scannedAt applies to all mappings, not just the scanned ones
-	paged            pagedKeys         // the keys that rereadAt applies to
+	workerMayMarkAny bool // scannedAt applies to all mappings, not just the scanned ones
+	paged            pagedKeys
 	streamTargets    map[string]string // by Redis key, the ID of the last stream entry to wait for
 }
 
@@ -85,20 +81,16 @@ func (d *Drain) begin(ctx context.Context) (err error) {
 	return nil
 }
 
-// markUnaged tries to turn the members of the application's dirty sets into marks, which have times. It
-// returns how many members are left.
-func (d *Drain) markUnaged(ctx context.Context, members int) (int, error) {
-	if members <= 0 || members > maxUnaged {
-		return members, nil
+// markUnaged tries to turn the unaged keys into marks. It is given their number, and returns how many are left.
+func (d *Drain) markUnaged(ctx context.Context, unaged int) (int, error) {
+	if unaged <= 0 || unaged > maxUnaged {
+		return unaged, nil
 	}
 
 	err := d.engine.job.Ledger.MarkIntake(ctx)
-	if err == nil {
-		return 0, nil
-	}
 	if source.IsRefusal(err) {
-		// This process lacks a worker's permissions, so it has to wait until a worker has emptied the sets.
-		return members, nil
+		// This process lacks a worker's permissions, so it has to wait until a worker has marked the keys.
+		return unaged, nil
 	}
 	return 0, err
 }
@@ -152,15 +144,16 @@ func (d *Drain) poll(ctx context.Context) (Undrained, error) {
 		return Undrained{}, err
 	}
 
-	until := int64(untilNow)
-	if d.hasScanCutoff() {
-		until = max(d.scannedAt, d.rereadAt)
+	isFirstPoll := !d.hasScanCutoff()
+	until := max(d.scannedAt, d.rereadAt)
+	if isFirstPoll {
+		until = untilNow
 	}
 	marks, err := d.engine.job.Ledger.ReadOldMarks(ctx, until)
 	if err != nil {
 		return Undrained{}, err
 	}
-	if !d.hasScanCutoff() {
+	if isFirstPoll {
 		d.scannedAt = marks.Until
 		d.workerMayMarkAny = mayHaveMarkedAnyKey(&d.atStart, &status)
 	}
@@ -171,15 +164,14 @@ func (d *Drain) poll(ctx context.Context) (Undrained, error) {
 	return left, err
 }
 
-// mayHaveMarkedAnyKey reports whether, between two statuses, a worker may have marked keys other than those
-// that the engine's mappings scan. That happens at the start of an epoch, after a database restore, and if the
-// worker has different mappings.
+// mayHaveMarkedAnyKey reports whether, between two statuses, a worker may have marked keys even for mappings that
+// have no scan in this engine's config.
 func mayHaveMarkedAnyKey(before, after *Status) bool {
 	_, hadActiveWorker := before.activeWorker()
 	newEpoch := !hadActiveWorker || after.Epoch != before.Epoch
-	restored := before.Rewriting || !slices.Equal(after.Losses, before.Losses)
+	databaseRestored := before.Rewriting || !slices.Equal(after.Losses, before.Losses)
 	hasOtherMappings := func(m Member) bool { return m.Config != after.Config }
-	return newEpoch || restored || slices.ContainsFunc(after.Members, hasOtherMappings)
+	return newEpoch || databaseRestored || slices.ContainsFunc(after.Members, hasOtherMappings)
 }
 
 // countTracked counts the marks that may represent changes made before the drain began.
@@ -192,12 +184,12 @@ func (d *Drain) countTracked(ctx context.Context, marks ledger.OldMarks) (Undrai
 				tracked = append(tracked, key)
 			}
 		}
-		written, err := d.countWrittenStreams(ctx, lists.Filter(tracked, d.isStream))
+		written, err := d.pollStreams(ctx, lists.Filter(tracked, d.isStream))
 		if err != nil {
 			return left, err
 		}
 
-		// Only the oldest marks are read by name. Any of the others may be tracked, so they all count.
+		// set.Since lists only the oldest marks. Unnamed counts the rest, any of which may be tracked.
 		pending := len(tracked) - written + set.Unnamed
 		left.Keys += pending
 		if set.HeldMapping != "" {
@@ -217,8 +209,7 @@ func (d *Drain) cutoffFor(key string) int64 {
 		return d.rereadAt
 	}
 
-	// The worker looks for changes if the mapping has a scan interval, or is polled for another reason, such as
-	// Follow. It marks the keys that it finds, except those of a Take mapping, which it consumes directly.
+	// With Take, the worker consumes the keys that it finds instead of marking them.
 	isMarkedByScan := !r.Take && (r.Scan > 0 || r.IsPolled)
 	if isMarkedByScan || d.workerMayMarkAny {
 		return d.scannedAt
@@ -231,10 +222,12 @@ func (d *Drain) isStream(key string) bool {
 	return r != nil && r.Mapper.Type == rows.Stream
 }
 
-// countWrittenStreams counts the streams that are dirty only because of newer entries. A stream keeps its old
-// mark as long as any entry is pending, so a busy one might never pass a cutoff. The drain therefore remembers
-// a stream's last ID when it first sees it, and waits until the worker's cursor reaches that target.
-func (d *Drain) countWrittenStreams(ctx context.Context, streams []string) (int, error) {
+// pollStreams records a target for each stream that it hasn't seen before, and counts the streams that are dirty only
+// because of entries after their target.
+//
+// A stream keeps its old mark as long as any entry is pending, so a busy one might never pass a cutoff. Instead, if
+// its last ID is 100-0 when the drain first sees it, it is done once the worker's cursor reaches 100-0.
+func (d *Drain) pollStreams(ctx context.Context, streams []string) (int, error) {
 	lastIDs, err := d.engine.job.Ledger.ReadStreamEnds(ctx, streams)
 	if err != nil {
 		return 0, err
@@ -261,7 +254,8 @@ func (d *Drain) countWrittenStreams(ctx context.Context, streams []string) (int,
 	return written, nil
 }
 
-// pagedKeys is the set of dirty keys that the worker may have partly read when the drain began.
+// pagedKeys is the set of dirty keys that the worker may have partly read when the drain began. If it was on page 5
+// of a hash, that flush misses a recent change to page 1, so the drain has to wait for one more flush.
 type pagedKeys struct {
 	isKnown bool // false if there were too many marks to read by name, so any key may be in the set
 	names   map[string]bool

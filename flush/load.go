@@ -49,17 +49,18 @@ type LoadResult struct {
 	HoldEnded bool     `json:"hold_ended"`         // the job was halted and has resumed
 	Unloaded  []string `json:"unloaded,omitempty"` // tables that must still be loaded to end the halt
 
-	// Halted reports that Redis had lost the job's data. In that case, a key that differs from its rows has changed
-	// since the loss. If GoneBack is also set, the key may instead be missing a change.
+	// Halted reports that Redis had lost the job's data, so a key that differs from its rows has changed since the
+	// loss. GoneBack reports that Redis was restored from an older snapshot, so the key may instead be missing a
+	// change.
 	Halted   bool `json:"halted,omitempty"`
 	GoneBack bool `json:"gone_back,omitempty"`
 
 	// LeftOut maps the name of each mapping that needs no load to the reason.
 	LeftOut map[string]string `json:"left_out,omitempty"`
 
-	// Untaken names a Redis key with entries for a Take mapping, if the job is halted and such a key exists. Unless
-	// Redis shows that it started empty, those entries may come from a snapshot and already be written, so only
-	// Engine.AcceptEmpty ends the halt.
+	// Untaken names a Redis key that holds entries for a Take mapping while the job is halted, if there is one. The
+	// entries may come from a snapshot and already be in the database. Only Engine.AcceptEmpty then ends the halt,
+	// unless Redis shows that it started empty.
 	Untaken string `json:"untaken,omitempty"`
 }
 
@@ -137,9 +138,10 @@ func (e *Engine) Load(ctx context.Context, s *SQL, o LoadOptions) (LoadResult, e
 	if e.isObserver() {
 		return LoadResult{}, errObserver
 	}
-	routes, err := e.job.Routes.Named(o.Table)
-	err = errors.Join(err, s.db.CheckRoutes(e.job.Routes), o.Check(e.cfg.Mappings))
-	if err != nil {
+	routes, tableErr := e.job.Routes.Named(o.Table)
+	sinkErr := s.db.CheckRoutes(e.job.Routes)
+	optionsErr := o.Check(e.cfg.Mappings)
+	if err := errors.Join(tableErr, sinkErr, optionsErr); err != nil {
 		return LoadResult{}, err
 	}
 
@@ -229,11 +231,11 @@ func (h *loadHolder) RaiseFence(_ context.Context, seen lockkeeper.Fence) error 
 
 // checkWorkers refuses to end a halt while a process with other mappings runs the job.
 func (e *Engine) checkWorkers(ctx context.Context) error {
-	// Status can return the workers along with an error.
+	// Even a failed Status can list the workers, and a mismatch takes precedence over its error.
 	status, statusErr := e.Status(ctx)
+	ownConfig := status.Config
 	for _, m := range status.Members {
-		// status.Config identifies this engine's own config.
-		if m.isAlive() && m.Config != status.Config {
+		if m.isAlive() && m.Config != ownConfig {
 			return fmt.Errorf("%w: load with the mappings of %s, or stop that process first",
 				ErrOtherMappings, m.Label)
 		}

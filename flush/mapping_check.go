@@ -103,16 +103,20 @@ func (m *Mapping) checkCustomTarget(errs *problems) {
 
 // checkTableTarget checks a mapping that writes to its Table.
 func (m *Mapping) checkTableTarget(errs *problems) {
-	table := setting.Place{Names: []string{"table"}, IsLacking: m.Table == ""}
+	table := setting.Named("table")
+	if m.Table == "" {
+		table = setting.Lacking("table")
+	}
 	errs.add(table.Wrap(dialect.CheckTableName(m.Table)))
 	if len(m.Values) > 0 || m.Repeatable {
 		errs.addf(setting.Named("values"), "values and repeatable apply only to sql: add sql, or use columns")
 	}
 
 	primaryKey, others := m.rowColumns()
-	// Columns may be empty if the primary key alone makes up the row, but not if that key only repeats the name of the
-	// Redis key, as the ID 7 does for player:7 (an exact key).
-	if len(m.Columns) == 0 && (m.hasExactKey() || len(primaryKey) == 0) {
+	// A primary key such as (user_id, post_id), read from a set of likes, is a useful row on its own. The id of
+	// "player:{id}" is not, because it only repeats the name of the Redis key.
+	needsColumns := m.hasExactKey() || len(primaryKey) == 0
+	if needsColumns && len(m.Columns) == 0 {
 		errs.addf(setting.Lacking("columns"),
 			"no columns: list them with their types, such as columns: {name: text}")
 	}
@@ -120,15 +124,16 @@ func (m *Mapping) checkTableTarget(errs *problems) {
 		errs.addf(setting.Named("write"), "write: update needs a column that is not part of key")
 	}
 
-	if len(primaryKey) == 0 {
-		if m.write() != Insert {
-			errs.addf(setting.Lacking("key"),
-				"no key: list the columns that identify a row, or append rows with write: insert and take: true")
-		} else if !m.Take {
-			errs.addf(setting.Named("write"),
-				"write: insert without a key would append the same values repeatedly: add take: true, or a key")
-		}
+	// Without a primary key, rows can only be appended, which requires both Insert and Take.
+	if len(primaryKey) == 0 && m.write() != Insert {
+		errs.addf(setting.Lacking("key"),
+			"no key: list the columns that identify a row, or append rows with write: insert and take: true")
 	}
+	if len(primaryKey) == 0 && m.write() == Insert && !m.Take {
+		errs.addf(setting.Named("write"),
+			"write: insert without a key would append the same values repeatedly: add take: true, or a key")
+	}
+
 	if m.Create && m.Write == Update {
 		errs.addf(setting.Named("write"),
 			"write: update never inserts rows, so the table from create would stay empty: remove write or create")

@@ -5,19 +5,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// To replace or delete the rows of a Redis key, the worker has to find them from the key's name alone. This
-// file checks that a mapping's primary key allows that. In particular, checkAsKey rejects the column types and settings
-// that would give two names the same row, as float64 would for price:1 and price:1.0.
+// To replace or delete the rows of cart:7, the worker has to find them from that name alone: WHERE user_id = 7. This
+// file checks that a mapping's primary key allows that.
 
 // checkDeletes checks that a mapping that is configured to delete rows is able to.
 func (m *Mapping) checkDeletes(errs *problems) {
-	// Rows are deleted either along with a single entry, or along with the whole Redis key that owns them.
-	canDelete := m.deletesEntries() || m.canOwnRows()
-	if canDelete || !m.asksForDeletes() {
+	if !m.asksForDeletes() {
 		return
 	}
+	if m.deletesEntries() || m.canOwnRows() {
+		return // rows are deleted with their entry, or with their whole Redis key
+	}
 
-	// The advice depends on whether "missing: delete" would help.
+	// The mapping can't delete. Suggest "missing: delete" only if a copy with that setting could.
 	at := setting.Named("missing", "scan")
 	withDelete := *m
 	withDelete.Missing = Delete
@@ -32,9 +32,11 @@ func (m *Mapping) checkDeletes(errs *problems) {
 
 func (m *Mapping) asksForDeletes() bool { return m.Missing == Delete || m.ScanDeletes > 0 }
 
-// checkOwnerColumns checks the primary key of a mapping that deletes the rows of removed entries. For the hash
-// "cart:{user_id}", it needs the owner column user_id, which identifies the Redis key, and another column such
-// as product_id, which identifies the entry.
+// checkOwnerColumns checks the primary key of a mapping that deletes the rows of removed entries. The hash
+// "cart:{user_id}" needs two kinds of key column:
+//
+//	user_id       an owner column, which identifies the Redis key; one for each placeholder
+//	product_id    identifies the entry; at least one
 func (m *Mapping) checkOwnerColumns(errs *problems) {
 	pattern, err := rows.ParsePattern(m.Keys)
 	if err != nil {
@@ -93,18 +95,19 @@ func (m *Mapping) checkExactKey(errs *problems) {
 	elementField := m.shape().ElementField
 	elementColumns := 0
 	for _, c := range m.Columns {
-		if !m.identifiesElement(&c) {
-			continue
-		}
-		elementColumns++
-		c.checkAsKey(errs)
-		if want, ok := elementTypes[m.source()]; ok && c.Type != want {
-			errs.addf(c.at("type"), "the %s of a %s must have type %s", elementField, m.source(), want)
+		if m.identifiesElement(&c) {
+			elementColumns++
+			c.checkAsKey(errs)
+			if want, ok := elementTypes[m.source()]; ok && c.Type != want {
+				errs.addf(c.at("type"), "the %s of a %s must have type %s", elementField, m.source(), want)
+			}
 		}
 	}
 
-	// checkTableTarget reports a mapping that has no columns at all.
-	if m.hasElements() && elementColumns != 1 && len(m.Columns) > 0 {
+	if len(m.Columns) == 0 {
+		return // checkTableTarget reports it
+	}
+	if m.hasElements() && elementColumns != 1 {
 		errs.addf(setting.Named("columns"),
 			"columns: exactly one column must read the field %q of a %s, to distinguish the rows of one Redis key",
 			elementField, m.source())
