@@ -14,9 +14,8 @@ import (
 //  1. CreateCanaries creates the missing keys as canaryUnconfirmed.
 //  2. If all keys still exist, ConfirmCanaries changes them to canaryKept and records that in the control hash.
 //
-// A canary key can also go missing because Redis evicted it, which doesn't halt the job. To tell the two apart, the
-// primaries' FLUSHALL and FLUSHDB counters (flushAllStats) are read before step 1, and stored in step 2. A missing key
-// can count as evicted only while its primary's counters are unchanged.
+// Step 2 also stores flushAllStats, the primaries' FLUSHALL and FLUSHDB counters from before step 1. If a canary key
+// goes missing later, they help to tell an emptied primary from a harmless eviction (evicted_canaries.go).
 
 // EnsureCanaries creates the canary keys if the job has none yet and its mappings can have keys outside the
 // job's own slot. It halts the job if a primary is emptied in the meantime. It returns the updated control
@@ -54,11 +53,8 @@ func (l *Ledger) EnsureCanaries(ctx context.Context, c Control, log *slog.Logger
 
 // needsCanaries reports whether the job has no canary keys and is in a state to create them.
 func (l *Ledger) needsCanaries(c Control) bool {
-	// If the control hash names no database, the job has never run, or Redis has lost the hash.
-	if !c.hasDatabase() || c.IsHalted() || l.canariesDenied.Load() {
-		return false
-	}
-	return !c.HasCanaries()
+	canCreate := c.hasDatabase() && !c.IsHalted() && !l.canariesDenied.Load()
+	return canCreate && !c.HasCanaries()
 }
 
 // installCanaries creates and confirms the canary keys. The caller must hold creatingCanaries.
@@ -72,10 +68,10 @@ func (l *Ledger) installCanaries(ctx context.Context, c Control, log *slog.Logge
 		return c, l.disableCanariesIfDenied(err, log)
 	}
 
-	// If a loss was just accepted, the slots that survived it still have their confirmed keys. The other
-	// slots have lost their data, so ForgetDigests removes their digests. A scan would otherwise conclude that
-	// the application had deleted the keys in those slots.
-	if slices.Contains(before, canaryKept) {
+	// Finding confirmed canary keys means that a loss was just accepted, and their slots survived it. Forget the
+	// digests of all other slots, or a scan would conclude that the application had deleted the lost keys.
+	someSlotsSurvived := slices.Contains(before, canaryKept)
+	if someSlotsSurvived {
 		if err := l.ForgetDigests(ctx, before); err != nil {
 			return c, err
 		}
@@ -111,10 +107,10 @@ func (l *Ledger) CreateCanaries(ctx context.Context, c Control) (Canaries, error
 // ConfirmCanaries sets the canary keys to canaryKept, unless Redis has lost one since CreateCanaries began.
 // flushAllStats is the result of ReadFlushAllStats from before the keys were read or created.
 func (l *Ledger) ConfirmCanaries(ctx context.Context, flushAllStats string) (intact bool, err error) {
-	// A key counts as evicted only if the control hash says that the keys are confirmed. To tolerate evictions,
-	// the checks below use the hash as it will be afterward. The hash records a confirmation as a random token, so
-	// that its readers can tell one confirmation from the next.
-	token := rand.Text()
+	token := rand.Text() // tells this confirmation from the next
+
+	// The checks below must tolerate evictions, but relabelEvicted recognizes those only after a confirmation. So give
+	// them the control hash as it will be once this one succeeds.
 	confirmed := Control{fields: map[string]string{
 		fieldCanaries: token,
 		fieldFlushes:  flushAllStats,
@@ -138,11 +134,9 @@ func (l *Ledger) ConfirmCanaries(ctx context.Context, flushAllStats string) (int
 		return false, nil
 	}
 
-	// fieldEvicts records that canary keys have been evicted. It is cleared, because an earlier eviction can't explain
-	// a key that goes missing from now on.
 	return true, l.setControl(ctx,
 		fieldCanaries, token,
-		fieldEvicts, "",
+		fieldEvicts, "", // earlier evictions can't explain a key that goes missing from now on
 		fieldFlushes, flushAllStats,
 	)
 }

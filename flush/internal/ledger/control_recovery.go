@@ -9,12 +9,18 @@ import (
 
 // This file detects that the control hash is missing, and rebuilds it.
 //
-// In every release, a worker writes its database's identity to the control hash before it claims the job in
-// the database. So if the database has a claim and Redis has no identity, Redis has lost the job's data. That
-// covers the slot of the job's own keys; canary_keys.go covers the other slots of a cluster.
+// An empty hash is normal for a job that has never run. But a worker always writes its database's identity to the hash
+// before it claims the job in lockkeeper_fence, so a claim without an identity proves that Redis has lost the hash.
+// flushstate.JudgeLoss then gives one of three verdicts:
+//
+//	Verdict  When                                                         Restored from this process's snapshot
+//	GoOn     Redis evicted the hash, and there is a snapshot              everything
+//	Report   Redis was emptied, all mappings use take, and the setup      the setup
+//	         (the records of the mappings, and the pauses) is known
+//	HaltJob  otherwise                                                    only fieldMeanings
 
-// IsLost reports whether Redis has lost the job's own keys in a way that requires a halt, and no process has
-// handled that yet. claimed means that the job has a claim in the database.
+// IsLost reports whether the control hash is missing, and rebuilding it would leave the job halted. claimed means that
+// the job has a claim in the database.
 func (l *Ledger) IsLost(
 	ctx context.Context, c Control, claimed bool, evidence flushstate.LossEvidence,
 ) (bool, error) {
@@ -33,8 +39,7 @@ func (l *Ledger) IsLost(
 	return loss.verdict == flushstate.HaltJob, nil
 }
 
-// isMissing reports whether the control hash is lost, and that loss is not accepted yet. claimed means that
-// the job has a claim in the database. Without one, the job has never run, so an empty hash is normal.
+// isMissing reports whether Redis has lost the control hash, and that loss is not accepted yet.
 func (c Control) isMissing(claimed bool) bool {
 	isAccepted := c.fields[fieldAccepted] != ""
 	return claimed && !c.hasDatabase() && !isAccepted
@@ -46,11 +51,7 @@ type controlLoss struct {
 	snapshot Control // the hash as this process last read it; empty if it never has
 }
 
-// assessMissingControl finds out whether the hash was evicted, and gets a verdict on that and the other
-// evidence. A missing hash halts the job, with two exceptions:
-//
-//   - GoOn: Redis evicted the hash to free memory, and this process has a snapshot of it.
-//   - Report: Redis was emptied, but all mappings use take, and the job's setup is still known.
+// assessMissingControl adds to the evidence whether the hash was evicted, and gets the verdict.
 func (l *Ledger) assessMissingControl(ctx context.Context, evidence flushstate.LossEvidence) (controlLoss, error) {
 	// Work on a copy, to leave the caller's evidence unchanged.
 	var missing flushstate.MissingKeys
@@ -85,18 +86,14 @@ func (l *Ledger) recoverControl(ctx context.Context, c Control, evidence flushst
 
 	switch loss.verdict {
 	case flushstate.GoOn:
-		// The hash was only evicted, so everything in the snapshot still holds. Its position may be older
-		// than the database's, though. Accept all positions up to now, so that this isn't mistaken for a rollback.
 		c.restoreAllFields(loss.snapshot)
+		// The snapshot's position may be older than the database's, which must not be mistaken for a rollback.
 		c.acceptPositions()
 	case flushstate.Report:
-		// Redis was emptied, but the job can continue because all of its mappings use take.
 		c.restoreSetup(loss.snapshot)
 		c.acceptEmptied(evidence.MissingKeys)
-	default:
-		// The loss requires a halt. Keep only the record of how the mappings read their keys, so that a config
-		// change is still noticed.
-		c.restoreFields(loss.snapshot, fieldMeanings)
+	default: // flushstate.HaltJob
+		c.restoreFields(loss.snapshot, fieldMeanings) // so that a config change is still noticed
 		c.haltAsEmptied()
 	}
 	return nil

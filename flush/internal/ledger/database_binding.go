@@ -20,10 +20,8 @@ type Binding struct {
 	IsClaimed bool                 // lockkeeper_fence has the job's row, so the job has run before
 	IsAdopted bool                 // the user allows this database to replace the recorded one
 
-	// The worker reads the control hash before it builds a Binding. If the job's own Redis keys exist then, it sets
-	// HasSeenKeys. If they are lost, it gathers Evidence of the cause, such as eviction or FLUSHDB.
-	Evidence    flushstate.LossEvidence
-	HasSeenKeys bool
+	Evidence    flushstate.LossEvidence // if the control hash was missing: the cause, such as eviction or FLUSHDB
+	HasSeenKeys bool                    // the control hash still named a database when the worker built this Binding
 }
 
 // ErrOutdated means that Redis lost the job's keys after the caller built its Binding. The caller must build
@@ -40,8 +38,8 @@ var ErrCopy = errors.New("the database is a copy")
 // caller must compare the identity in the returned Control with its own.
 func (l *Ledger) BindDatabase(ctx context.Context, b Binding) (Control, error) {
 	return l.tryUpdate(ctx, func(c Control) error {
-		// If Redis has lost the control hash, KnownLocations returns the locations that this process remembers, so that
-		// a copy can't take over. It detects the loss by the missing identity, so it must run before c gets one.
+		// This must come first. KnownLocations falls back to the remembered locations only while c has no identity, and
+		// without them a copy could take over after Redis has lost the hash.
 		locations := l.KnownLocations(c, b.Identity)
 
 		if err := l.recoverIfMissing(ctx, c, b); err != nil {
@@ -76,10 +74,7 @@ func (c Control) setDatabase(identity string) {
 		c.raiseField(fieldAdoptedAt) // to the Redis server's time
 	}
 	c.fields[fieldDatabase] = identity
-
-	// A missing identity normally means that Redis has lost data. fieldAccepted says that an operator has accepted that
-	// loss, and is no longer needed once the hash has an identity.
-	c.fields[fieldAccepted] = ""
+	c.fields[fieldAccepted] = "" // its only purpose was to excuse the missing identity; see isMissing
 }
 
 // bindLocation records b.Location as the database's current location, or returns ErrCopy.
@@ -106,8 +101,8 @@ func (c Control) AdoptedAt() time.Time {
 	return time.UnixMicro(script.Number(c.fields[fieldAdoptedAt]))
 }
 
-// needsNewVersion is appended to the identity if the job has mappings that not every release supports. Releases that
-// don't know the suffix see a different database, so their workers never become active.
+// needsNewVersion is appended to the stored identity to lock out releases that don't support the job's mappings. They
+// don't strip the suffix, so they see a different database and never become active.
 const needsNewVersion = " (the job has mappings that need a newer version of Lockkeeper)"
 
 // ExcludeOldVersions sets whether workers from older releases are locked out of the job.

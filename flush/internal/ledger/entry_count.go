@@ -2,14 +2,15 @@ package ledger
 
 import "context"
 
-// An EntryCount summarizes the entries in the lockkeeper_parked table. Redis lists only some of them in the
-// Keys.Parked hash, so the active worker publishes this count of the rest.
+// An EntryCount tells readers of Redis about the entries in the lockkeeper_parked table that have no record of their
+// own in the Keys.Parked hash. The active worker publishes it.
 type EntryCount struct {
 	// Epoch identifies the worker that published the count. Workers from early releases publish none, because
 	// they list every entry in Redis.
 	Epoch int64 `json:"epoch"`
 
-	// Unlisted is the number of parked entries, minus the fields of Keys.Parked that represent them.
+	// Unlisted must be added to the length of Keys.Parked to count everything that is parked. If one summary record
+	// there stands for 500 entries, Unlisted is 499.
 	Unlisted int `json:"unlisted,omitempty"`
 
 	// Busy describes the entries that are waiting for their rows, by mapping name.

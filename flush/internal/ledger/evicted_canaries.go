@@ -11,17 +11,12 @@ import (
 // A full server may evict canary keys, which is no reason to halt. This file recognizes such keys by the
 // server's counters (see eviction.go), and writes them again. They must not stay missing, because a restart
 // or failover resets the counters, and the keys would then look lost.
-//
-// Canary keys are first created, and then confirmed if none was lost in the meantime. Confirming sets them to
-// canaryKept, and records the servers' FLUSHALL and FLUSHDB counters as a baseline. The values canaryMissing and
-// canaryEvicted are never stored: they describe a key that a read didn't find.
 
 // relabelEvicted changes canaryMissing to canaryEvicted, in place, wherever eviction explains the missing key.
 func (l *Ledger) relabelEvicted(ctx context.Context, c Control, canaries []canary) error {
 	// After a loss, the emptied server may fill up and start evicting. Eviction therefore explains nothing
 	// from the start of a halt until the canary keys are confirmed again.
-	areConfirmed := c.HasCanaries()
-	if c.IsHalted() || !areConfirmed {
+	if c.IsHalted() || !c.HasCanaries() {
 		return nil
 	}
 	if !slices.ContainsFunc(canaries, canary.isMissing) {

@@ -37,8 +37,8 @@ func (l *Ledger) readEvictionAt(ctx context.Context, routingKey string) (flushst
 	return flushstate.ParseEviction(info), info != "", nil
 }
 
-// ReadFlushAllStats returns the primaries' FLUSHALL and FLUSHDB counters, separated by spaces. ConfirmCanaries
-// stores them as the baseline.
+// ReadFlushAllStats returns the primaries' distinct FLUSHALL and FLUSHDB counters, such as
+// "calls=1,usec=9 calls=2,usec=20". ConfirmCanaries stores them as the baseline.
 func (l *Ledger) ReadFlushAllStats(ctx context.Context) (string, error) {
 	var distinct []string
 	for _, slot := range l.oneSlotPerPrimary(ctx) {
@@ -70,14 +70,9 @@ func (l *Ledger) isControlEvicted(ctx context.Context, last Control) (bool, erro
 	if err != nil {
 		return false, err
 	}
-	if !eviction.MayLoseAnyKey() {
-		return false, nil
-	}
 
 	// Every pass reads the control hash, so unlike a canary key, it can only just have disappeared. A server
 	// that evicted it must still be nearly full.
-	if !eviction.IsNearlyFull {
-		return false, nil
-	}
-	return eviction.HasOnlyEvicted(last.baselineFlushAllStats()...), nil
+	mayHaveEvicted := eviction.MayLoseAnyKey() && eviction.IsNearlyFull
+	return mayHaveEvicted && eviction.HasOnlyEvicted(last.baselineFlushAllStats()...), nil
 }

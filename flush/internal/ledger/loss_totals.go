@@ -11,8 +11,7 @@ import (
 )
 
 // The control hash keeps only the latest Loss of each kind, so a small loss could hide a large one before it.
-// The two kinds in this file therefore carry a running total, which starts over after lossShownFor without a
-// loss.
+// LossOfEntries and LossOfValues therefore carry a running total, which starts over after lossShownFor without a loss.
 
 // unknownSum replaces the total of lost entries once any incident has an unknown size.
 const unknownSum = "?"
@@ -32,14 +31,21 @@ func incidentID(gap flushstate.Gap) string { return fmt.Sprint(gap.Until.Unix(),
 func (l *Ledger) RecordLostEntries(ctx context.Context, gap flushstate.Gap, text string) error {
 	_, err := l.update(ctx, func(c Control) {
 		earlier, hasEarlier := c.recentTally()
+		if !hasEarlier {
+			const noneLost = "0"
+			c.recordIncident(gap, noneLost, text)
+			return
+		}
+
+		isRepeat := incidentID(gap) == earlier.lastIncident
 		switch {
-		case !hasEarlier:
-			c.recordIncident(gap, "0", text)
-		case earlier.lastIncident != incidentID(gap):
-			c.recordIncident(gap, earlier.total, text+describeEarlierLosses(earlier.total))
-		case !gap.IsSizeKnown():
-			// This looks like a repeat, but two different gaps of unknown size can have the same ID.
+		case isRepeat && gap.IsSizeKnown():
+			// The total already includes this gap.
+		case isRepeat:
+			// Report it anyway, because two different gaps of unknown size can have the same ID.
 			c.recordIncident(gap, earlier.total, text)
+		default:
+			c.recordIncident(gap, earlier.total, text+describeEarlierLosses(earlier.total))
 		}
 	})
 	return err

@@ -29,10 +29,11 @@ type Mark struct {
 
 	// Version is a number followed by the operation:
 	//
-	//   - "U" (opUpdate) or "D" (opDelete).
-	//   - "DU", which intake.lua records for a deleted key if it can't check whether the key exists again.
-	//
-	// It is empty for a key that was marked without a version, which counts as an update.
+	//	"42U"   an update
+	//	"42D"   a delete
+	//	"42DU"  a delete, but intake.lua couldn't check whether the key exists again
+	//	"042U"  a leading zero means that a worker marked the key, not the application
+	//	""      marked without a version, which counts as an update
 	Version string
 
 	// HasParkedDelete is set by AddParkedState if an earlier delete of the key is parked.
@@ -42,8 +43,7 @@ type Mark struct {
 // IsDelete reports whether the mark records a delete, which includes "DU".
 func (m Mark) IsDelete() bool { return m.HasParkedDelete || strings.Contains(m.Version, opDelete) }
 
-// IsFromApplication reports whether the application itself has marked the key. A worker distinguishes its
-// own marks by giving their versions a leading zero.
+// IsFromApplication reports whether the application itself has marked the key.
 func (m Mark) IsFromApplication() bool { return m.Version != "" && m.Version[0] != '0' }
 
 // noMapping is the mapping name to pass to markKeys for operations that don't touch digests.
@@ -63,9 +63,6 @@ func (l *Ledger) MarkDeleted(ctx context.Context, mappingName string, keys []str
 // only for opDelete, which also removes the key's digest.
 func (l *Ledger) markKeys(ctx context.Context, mappingName string, keys, ops []string) (int, error) {
 	marked := 0
-
-	// A run is a series of consecutive keys that one script call handles. They are either all local, and passed
-	// as KEYS, or all remote: in other hash slots of a cluster, which the script can't access.
 	remainingOps := ops
 	err := l.eachKeyRun(ctx, keys, func(run keyRun) error {
 		runOps := remainingOps[:run.keyCount()]
@@ -82,10 +79,10 @@ func (l *Ledger) markKeys(ctx context.Context, mappingName string, keys, ops []s
 	return marked, err
 }
 
-// touchArgs returns the arguments for touch.lua. ops has one operation for each key of the run.
+// touchArgs returns the ARGV of touch.lua. For example, to update user:7 and delete user:8:
 //
-// The script checks for itself whether local keys exist. For remote keys, the arguments give each key's name and
-// whether it exists ("1" or "0").
+//	U D                    local keys: they are in KEYS, so the script checks whether they exist
+//	user:7 1 U user:8 0 D  remote keys: they are in other hash slots, so 1 or 0 says whether they exist
 func touchArgs(run keyRun, ops []string) []string {
 	if len(run.local) > 0 {
 		return slices.Clone(ops)

@@ -23,23 +23,22 @@ type Cause struct {
 	Code   string `json:"code,omitempty"`
 	Entry  string `json:"entry,omitempty"` // the ID or escaped name of the entry; noEntry for a whole key
 
-	// Version is normally the version of the mark that was parked: a number followed by opUpdate or opDelete, such
-	// as "42D". In a summary, it is the ID of the last entry that has its own record.
+	// Version is the version of the mark that was parked, such as "42D".
 	Version string `json:"version"`
 
 	Kind  string `json:"kind,omitempty"`  // the kind of entry; unused for a whole key
 	Field string `json:"field,omitempty"` // a preview of the name of a consumed entry
 	Value string `json:"value,omitempty"` // a preview of its value
 
-	// Of the consumed entries that are parked, only the oldest have their own records. A summary record stands for
-	// the rest, and Unlisted is their number.
+	// Unlisted is set in a summary record, which stands for this many consumed entries. Only the oldest entries get
+	// their own records, and a summary's Version holds the ID of the last one that did.
 	Unlisted int `json:"unlisted,omitempty"`
 
 	// IsInRedis means that removing the key or entry from Redis resolves the cause.
 	IsInRedis bool `json:"in_redis,omitempty"`
 
-	// BlocksDeletes means that it is unknown which rows belong to the entry. Any row of its key might, so none
-	// may be deleted for lacking an entry.
+	// BlocksDeletes keeps the worker from deleting the key's rows that seem to have no entry in Redis. It is set if
+	// this entry's rows are unknown, because they could be among them.
 	BlocksDeletes bool `json:"holds_deletes,omitempty"`
 }
 

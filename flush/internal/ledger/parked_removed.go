@@ -33,7 +33,8 @@ func (l *Ledger) FindRemovedParked(
 	return removed, next, err
 }
 
-// selectRemoved returns the parked keys and entries whose cause has been removed from Redis.
+// selectRemoved returns the records whose key or entry no longer exists in Redis. It checks only the records that a
+// removal resolves (Cause.IsInRedis).
 func (l *Ledger) selectRemoved(ctx context.Context, records []Parked) ([]Parked, error) {
 	candidates := make([]Parked, 0, len(records))
 	for i := range records {
