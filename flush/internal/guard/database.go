@@ -87,8 +87,8 @@ func (g *Guard) readBinding(ctx context.Context, db Database, control ledger.Con
 	binding.IsAdopted = g.AdoptDatabase
 	binding.HasSeenKeys = isBound(control) // lets Ledger.BindDatabase notice if Redis loses the job's keys meanwhile
 
-	// identifyDatabase creates a missing identity unless the job must stay with the one that Redis names. So this is
-	// either the wrong database or one whose Lockkeeper tables were dropped, and checkIdentity's error says which.
+	// A bound job's database has an identity. One without is the wrong database, or has lost Lockkeeper's tables.
+	// checkIdentity's error says which.
 	if binding.Identity == noIdentity {
 		return binding, checkIdentity(control, binding)
 	}
@@ -97,25 +97,33 @@ func (g *Guard) readBinding(ctx context.Context, db Database, control ledger.Con
 	if err != nil {
 		return ledger.Binding{}, err
 	}
-	if isBound(control) || !binding.IsClaimed {
-		return binding, nil
-	}
 
-	// The claim shows that the job has run, yet Redis names no database. So Redis has lost the control hash.
-	diagnosis, err := g.diagnoseLoss(ctx, db, control)
-	if err != nil {
-		return ledger.Binding{}, err
+	// A claim shows that the job has run, so Redis should name its database.
+	if binding.IsClaimed && !isBound(control) {
+		binding.Evidence, err = g.explainLostControl(ctx, db, control, binding.Location)
+		if err != nil {
+			return ledger.Binding{}, err
+		}
 	}
-	if diagnosis.databaseIsCopy && !g.AdoptDatabase {
-		return ledger.Binding{}, fmt.Errorf("%w: this one (%s) is a copy of it",
-			ErrOtherDatabase, binding.Location)
-	}
-	binding.Evidence = diagnosis.evidence
 	return binding, nil
 }
 
-// excludeOldWorkers keeps workers of old releases from running the job, unless all its mappings are plain
-// mirrors, which every release supports. A plain mirror owns its rows and copies values from Redis verbatim.
+// explainLostControl gathers evidence of why Redis has lost the control hash. It fails if db turns out to be a copy
+// that the job may not adopt.
+func (g *Guard) explainLostControl(
+	ctx context.Context, db Database, control ledger.Control, location *flushstate.Location,
+) (flushstate.LossEvidence, error) {
+	diagnosis, err := g.diagnoseLoss(ctx, db, control)
+	if err != nil {
+		return flushstate.LossEvidence{}, err
+	}
+	if diagnosis.databaseIsCopy && !g.AdoptDatabase {
+		return flushstate.LossEvidence{}, fmt.Errorf("%w: this one (%s) is a copy of it", ErrOtherDatabase, location)
+	}
+	return diagnosis.evidence, nil
+}
+
+// excludeOldWorkers locks workers of old releases out of a job whose mappings they may not support.
 func (g *Guard) excludeOldWorkers(ctx context.Context, control ledger.Control) error {
 	needsNewVersion := !g.Job.Routes.ArePlainMirrors()
 	return g.Job.Ledger.ExcludeOldVersions(ctx, control, needsNewVersion)

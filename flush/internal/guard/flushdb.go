@@ -100,7 +100,7 @@ func currentFlushEvidence(server flushstate.Server, control ledger.Control) flus
 // keepStoredEvidence is the value of Checkpoint.Server with which a write leaves that column unchanged.
 const keepStoredEvidence = ""
 
-// evidenceToStore returns the encoded evidence for the next checkpoint, given that of the stored one.
+// evidenceToStore returns the next value of Checkpoint.Server. stored is its current value.
 func (g *Guard) evidenceToStore(ctx context.Context, control ledger.Control, stored string) (string, error) {
 	server, err := g.Job.Ledger.ReadServer(ctx, control, source.OwnSlot)
 	if err != nil {
@@ -110,8 +110,8 @@ func (g *Guard) evidenceToStore(ctx context.Context, control ledger.Control, sto
 		return stored, nil
 	}
 
-	// The difference may come from a FLUSHDB that ran after the control hash was read. Until a process has
-	// handled that loss and bound the job again, diagnoseLoss needs the evidence from before it.
+	// FLUSHDB may have run since control was read. Saving the new statistics would hide it from diagnoseLoss, so keep
+	// the old ones until the job is bound again.
 	latest, err := g.Job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return "", err

@@ -10,11 +10,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// In this file, "flush" refers to the Redis commands FLUSHDB and FLUSHALL.
+// This file works out why a take-only job's keys have disappeared from Redis. It compares what Redis INFO says now
+// with the flushEvidence that the job has saved in the database:
 //
-// A take-only job stores a flushEvidence in its checkpoint, where it survives the loss of Redis's data. The evidence
-// identifies the Redis process (by its run_id), that process's flush statistics, the job's setup and the database.
-// The same run_id with new statistics indicates a flush. A new run_id indicates a restart or a different server.
+//	run_id   Other evidence                           Conclusion
+//	same     new FLUSHDB or FLUSHALL statistics       a command emptied the server (wasFlushed)
+//	changed  started without data, after the claim    the server restarted (restartedEmpty)
+//	changed  was already running before the claim     unexplained; the Redis URL may be wrong
+//	hidden                                            unexplained
 
 // A lossDiagnosis says what is known about why Redis has lost the control hash.
 type lossDiagnosis struct {
@@ -22,9 +25,8 @@ type lossDiagnosis struct {
 	databaseIsCopy bool // the database is a copy of the one that was used with this Redis server
 }
 
-// diagnoseLoss looks for the two causes of a lost control hash after which a take-only job can continue:
-// FLUSHDB or FLUSHALL on its Redis server, and a restart without data. It compares the flushEvidence in the
-// checkpoint with the current one. Other jobs store no such evidence, so their losses stay unexplained.
+// diagnoseLoss looks for the cause of a lost control hash. Only a take-only job saves the evidence for that, so the
+// losses of other jobs stay unexplained.
 func (g *Guard) diagnoseLoss(ctx context.Context, db Database, control ledger.Control) (lossDiagnosis, error) {
 	onlyTakes := g.Job.Routes.OnlyTake()
 	unexplained := lossDiagnosis{evidence: flushstate.LossEvidence{OnlyTakes: onlyTakes}}
@@ -122,8 +124,7 @@ func (f lossFacts) wasFlushed() bool {
 // isSetupKnown reports whether the job can continue with the setup that it had before the loss. Continuing
 // with any other could hide a config change or end a pause.
 func (f lossFacts) isSetupKnown() bool {
-	// A halt after a restore isn't recovered with the rest of the setup, so continuing would end it without
-	// an operator.
+	// Only an operator may end a halt after a restore, and the rebuilt control hash would lack that halt.
 	if f.remembersRestore {
 		return false
 	}
@@ -141,7 +142,7 @@ func (f lossFacts) databaseIsCopy() bool {
 		return false
 	}
 
-	// Only a copy or a promoted replica has a checkpoint that names this Redis server, but another database.
+	// A checkpoint that was written to another database got here by copying or by replication.
 	writtenElsewhere := f.wasFlushed() && !f.now.hasSameDatabase(f.before)
 	return writtenElsewhere && !f.mayBePromoted
 }

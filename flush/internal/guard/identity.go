@@ -10,9 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// A database is recognized by its identity, and told apart from its copies by its location. Only db.Store can read
-// the location, or test for an identity without creating one. A custom sink may have no Store, in which case
-// db.keepsCheckpoints is false, and the identity has to suffice.
+// A database is recognized by its identity, and told apart from its copies by its location. A custom sink may have no
+// Store (keepsCheckpoints is false). Its location is then unknown, and reading its identity always creates one if
+// there is none.
 
 // identifyDatabase returns a binding with a database's identity and, if the sink can tell, its location.
 func (g *Guard) identifyDatabase(
@@ -57,9 +57,9 @@ func (g *Guard) readOrCreateIdentity(ctx context.Context, db Database, control l
 
 // readLocation returns where db runs. recorded is the location that Redis has for the job's database.
 //
-// A different server is taken for a promoted replica if its replication history (Ancestors) contains the recorded
-// server's name in replication (Lineage). An old copy can have the same history, so readLocation clears the
-// Ancestors of such a copy, to keep it from passing as a replica.
+// If the job ran on server A, and db is on server B with Ancestors [A], B looks like A's promoted replica. But last
+// week's clone of A has the same Ancestors. readLocation clears them for such a copy, so that it can't pass as a
+// replica.
 func (g *Guard) readLocation(
 	ctx context.Context, db Database, control ledger.Control, recorded flushstate.Location,
 ) (flushstate.Location, error) {
@@ -68,16 +68,14 @@ func (g *Guard) readLocation(
 		return flushstate.Location{}, err
 	}
 	seemsPromoted := !location.IsSameInstance(recorded) && slices.Contains(location.Ancestors, recorded.Lineage)
-	if !seemsPromoted {
-		return location, nil
-	}
-
-	isCopy, err := g.isOldCopy(ctx, db, control)
-	if err != nil {
-		return flushstate.Location{}, err
-	}
-	if isCopy {
-		location.Ancestors = nil
+	if seemsPromoted {
+		isCopy, err := g.isOldCopy(ctx, db, control)
+		if err != nil {
+			return flushstate.Location{}, err
+		}
+		if isCopy {
+			location.Ancestors = nil
+		}
 	}
 	return location, nil
 }

@@ -9,9 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Each rollback concerns one Redis server. That is either the server with the control hash (affectsControl), or another
-// cluster primary, which is identified by the hash slot of its anchor. Only a job on Redis Cluster has canary keys
-// (HasCanaries), so only there can a loss be narrowed down to some hash slots.
+// This file halts the job after a Redis rollback. On Redis Cluster (HasCanaries), it also marks the hash slots of the
+// affected primaries, so that a load knows which ones to repair.
 
 // HaltIfRolledBack halts the job if a Redis rollback requires it, and returns the updated control hash.
 func (g *Guard) HaltIfRolledBack(
@@ -115,8 +114,9 @@ func (g *Guard) findLostPrimaries(
 		return isLost, nil
 	}
 
-	// The control hash was rolled back, so its copies of the anchors are too old to reveal other rollbacks.
-	// Every primary that may have restarted since the hash's position therefore counts as lost.
+	// The control hash was rolled back, which can hide other rollbacks: if an anchor went from position 90 back to 60,
+	// and the hash now expects 50, the anchor looks fine. So count every primary as lost that may have restarted since
+	// the hash's own position.
 	for slot, primary := range primaryOfSlot {
 		if _, decided := isLost[primary]; decided {
 			continue

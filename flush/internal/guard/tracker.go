@@ -25,10 +25,10 @@ type Tracker struct {
 	claimEpoch int64 // the epoch with which the worker has claimed the database
 
 	// Owned by the goroutine that reads batches.
-	positionEpoch   int64                    // for new positions: claimEpoch, or a stored position's epoch if that is later
+	positionEpoch   int64                    // the epoch of new positions; at least claimEpoch
 	position        flushstate.RedisPosition // the latest position that is committed, or may yet be
 	isBehind        bool                     // a server was behind its expected position
-	replicationID   string                   // identifies the Redis server that the next batch is expected to be read from
+	replicationID   string                   // of the Redis server that should serve the next batch
 	primaryOfSlot   []string                 // nil unless the job has anchors
 	primariesReadAt time.Time
 
@@ -64,8 +64,8 @@ func (t *Tracker) IsChallenged(control ledger.Control) bool {
 	return t.isEnabled() && asked > answered
 }
 
-// Advance advances the positions after values were read from the given hash slots. It returns the position to
-// commit with their rows, and the control hash. After ledger.ErrBehind, the values must not be written.
+// Advance moves the Redis position forward after a batch was read from the given hash slots. It returns the position
+// to commit with the batch, and the control hash. After ledger.ErrBehind, the batch must not be written.
 func (t *Tracker) Advance(
 	ctx context.Context, control ledger.Control, slots []uint16,
 ) (position string, updated ledger.Control, err error) {
@@ -90,15 +90,13 @@ func (t *Tracker) advancePositions(
 		return control, err
 	}
 
-	// An operator who accepts a loss accepts it for all positions before that time, so the new position must be later.
-	// Stream is a replication ID. A server with a different one keeps its position, and only reports its own ID.
 	position, control, err := t.guard.Job.Ledger.AdvancePosition(ctx, ledger.Advance{
 		Slot:     source.OwnSlot,
 		Epoch:    t.positionEpoch,
 		Expected: t.position,
-		After:    control.AcceptedAt(),
+		After:    control.AcceptedAt(), // or a loss of the new position would count as already accepted
 		Anchors:  anchors,
-		Stream:   t.replicationID,
+		Stream:   t.replicationID, // a server with another ID returns that ID instead of advancing
 	})
 	if err != nil {
 		return control, err

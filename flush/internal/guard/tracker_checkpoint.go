@@ -8,16 +8,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// A transaction with an unknown outcome may still commit and change the checkpoint. Before the tracker relies
-// on the checkpoint, it therefore makes it final: it writes a commit number above all attempted ones, which
-// blocks such a transaction.
+// The tracker can rely on the checkpoint only once it is final, which means that no earlier transaction can change it.
+// Suppose that transaction 7 has committed, and the COMMIT of 8 has timed out. The checkpoint says 7, but may still
+// become 8. So the tracker writes 9, which blocks 8 because the commit number can only increase.
 //
-// The same write can store two other things:
+// The same write can also store:
 //
-//   - Checkpoint.Proof answers a challenge, which is a number that a standby has asked for in the control hash. If the
-//     standby can read it back, it uses the same database as the active worker, and not a copy.
-//   - Checkpoint.Server holds the flushEvidence of a take-only job: the Redis run_id and hashes of its FLUSHDB
-//     statistics and of the job's setup. If the job's Redis keys disappear, this evidence helps to tell why.
+//   - Checkpoint.Proof, the answer to a standby's challenge (standby.go)
+//   - Checkpoint.Server, the flushEvidence of a take-only job (flushdb.go)
 
 // RecordSetup updates the flushEvidence in a take-only job's checkpoint after the recorded mappings have
 // changed, without waiting for the next Compare. It does nothing for other jobs.
@@ -97,8 +95,8 @@ func (t *Tracker) planCheckpoint(ctx context.Context, control ledger.Control) (c
 
 // needsWrite reports whether the last commit is in doubt, or the update has something new to store.
 func (t *Tracker) needsWrite(update checkpointUpdate) bool {
-	commitsAgree := update.stored.Commit == update.knownCommit && t.lastAttempted == update.knownCommit
-	return !commitsAgree || update.answersChallenge() || update.changesEvidence()
+	isCommitInDoubt := update.stored.Commit != update.knownCommit || t.lastAttempted != update.knownCommit
+	return isCommitInDoubt || update.answersChallenge() || update.changesEvidence()
 }
 
 // writeCheckpoint applies an update, and handles a database rollback. Only a rejected write proves that a

@@ -121,12 +121,13 @@ func (t *Tracker) identifyServer(ctx context.Context, control ledger.Control) er
 	return nil
 }
 
-// checkClaim reports whether the database still has this worker's claim. It returns sqlfence.ErrFenced in two
-// cases:
+// checkClaim reports whether the database still has this worker's claim. For a worker with epoch 5:
 //
-//   - The claim is older, so the database was restored from a backup.
-//   - The claim is a successor's, and Redis is behind its expected position (IsDue). Normally the worker learns of a
-//     successor when its next write fails. But it reads no batches while Redis is behind, so it would never get there.
+//	Claim  Meaning                            Result
+//	4      the database was restored          sqlfence.ErrFenced
+//	5      the claim is ours                  true
+//	6      a successor has taken over         false; our next write will fail
+//	6      the same, while Redis is behind    sqlfence.ErrFenced, because no batch runs, so no write would fail
 func (t *Tracker) checkClaim(ctx context.Context, control ledger.Control) (isOurs bool, err error) {
 	claim, err := t.guard.Database.Current(ctx, t.guard.Job.Name)
 	if err != nil {
@@ -193,9 +194,7 @@ func (t *Tracker) skipLostPositions(ctx context.Context, control ledger.Control,
 			return err
 		}
 
-		// The lost position was either in the control hash or in the anchor key of a primary.
-		isAnchor := !r.affectsControl()
-		if isAnchor {
+		if r.IsOfAnchor {
 			anchors[r.slot] = position
 		}
 	}

@@ -50,12 +50,12 @@ func (j *Job) resolveMembers(set string, page *source.ItemPage) ChangedSetPage {
 // FindInChangedSet reports for each Redis key whether the application has listed it in the mapping's changed set.
 // Such a key may not be marked as dirty yet.
 //
-// The set can name a key in several forms, such as "7" or "user:7", with or without quotes. FindInChangedSet tries
-// each form.
+// The set may list app:user:7 in the forms 7, app:user:7 or user:7, with or without quotes. Each lookup tries one form
+// for all keys.
 func (j *Job) FindInChangedSet(ctx context.Context, r *route.Route, keys []string) ([]bool, error) {
 	inAnyForm := make([]bool, len(keys))
-	for form := range r.MemberFormCount() {
-		candidates := candidateMembers(r, keys, form)
+	for formIndex := range r.MemberFormCount() {
+		candidates := candidateMembers(r, keys, formIndex)
 		inThisForm, err := j.Ledger.FindInChangedSet(ctx, r.ChangedSet, candidates)
 		if err != nil {
 			return nil, err
@@ -69,12 +69,12 @@ func (j *Job) FindInChangedSet(ctx context.Context, r *route.Route, keys []strin
 	return inAnyForm, nil
 }
 
-// candidateMembers returns the three names under which the ledger looks up each key: its full name, and one of
-// the forms from Route.MembersOf without and with quotes. For example, these can be user:7, 7 and "7".
-func candidateMembers(r *route.Route, keys []string, form int) []string {
+// candidateMembers returns the three names per key that Ledger.FindInChangedSet expects: the Redis key, a member, and
+// that member in quotes. For app:user:7 and formIndex 0, they are app:user:7, 7 and "7".
+func candidateMembers(r *route.Route, keys []string, formIndex int) []string {
 	var candidates []string
 	for _, key := range keys {
-		member := r.MembersOf(key)[form]
+		member := r.MembersOf(key)[formIndex]
 		candidates = append(candidates, key, member, strconv.Quote(member))
 	}
 	return candidates

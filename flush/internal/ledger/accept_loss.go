@@ -3,10 +3,16 @@ package ledger
 import "context"
 
 // A halt (see halt.go) ends when the loss is accepted, or when a load has repopulated Redis from the database.
+//
+// Take mappings halt separately when they find a gap between the staging logs and the database. beginGeneration
+// accepts every gap so far, so whether it is called depends on the loss:
+//
+//	Redis was    Consumed entries                New generation
+//	emptied      the staged ones are gone        always
+//	rolled back  written ones may be back        only if an operator agrees to write them twice
 
 // AcceptLoss lets the job continue with the data that Redis has now. It ends any halt, revokes the lease of
-// any load, and also covers a loss that no worker has noticed yet. With isByOperator, it additionally accepts
-// that consumed entries may be written twice after a rollback.
+// any load, and also covers a loss that no worker has noticed yet. isByOperator means that an operator asked.
 func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, error) {
 	return l.update(ctx, func(c Control) {
 		if isByOperator && (c.IsRolledBack() || c.mayHaveUnnoticedGap()) {
@@ -16,9 +22,8 @@ func (l *Ledger) AcceptLoss(ctx context.Context, isByOperator bool) (Control, er
 	})
 }
 
-// mayHaveUnnoticedGap reports whether a cluster primary may have lost staged batches without a worker
-// noticing yet. acceptLoss resets the canary keys that would reveal such a loss, so it has to be accepted at
-// the same time.
+// mayHaveUnnoticedGap reports whether a cluster primary may have lost staged batches without a worker noticing.
+// That loss must be accepted now, because acceptLoss resets the canary keys that would reveal it.
 func (c Control) mayHaveUnnoticedGap() bool {
 	hasKnownGap := c.fields[fieldRestored] != ""
 	return c.HasCanaries() && !hasKnownGap
@@ -38,9 +43,6 @@ func (c Control) acceptLoss() {
 
 // endHalt ends the halt of the whole job.
 func (c Control) endHalt() {
-	// An emptied Redis has lost its staged batches too, which a new generation accepts. A rollback is
-	// different: it can bring back entries that were already written, and only an operator may decide to
-	// write them twice. The generation then stays, so the take mappings can still halt by themselves.
 	if c.wasEmptied() {
 		c.beginGeneration()
 	}
