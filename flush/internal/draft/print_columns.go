@@ -10,13 +10,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// A line's verdict determines how it is printed. Two verdicts are questions, which have FILL_IN (the constant blank) in
-// place of a value, followed by the options:
+// This file prints the "key" and "columns" settings. Users tend to copy the first option of a question, so a name that
+// is only a guess is replaced with FILL_IN (the constant blank), which makes them type it:
 //
-//   - asked: the user can copy an option as it is.
-//   - askedForName: the options are mere guesses, so they have FILL_IN too, and the user must type the name.
+//	Verdict        Printed option
+//	asked          {type: int64, field: hits}
+//	askedForName   {type: int64, field: FILL_IN}
 //
-// An option's field "when" is the comment that is printed next to it.
+// The guess then appears only in the comment next to the option, which is option.when.
 
 // printKey prints the "key" setting: either the columns of the row key, or a question.
 func printKey(w *yamlWriter, m *mapping) {
@@ -87,9 +88,10 @@ func printColumns(w *yamlWriter, m *mapping) {
 
 // userMustNameField reports whether a line's options guess at a field without a clue, so none is safe to copy.
 func userMustNameField(l line[column]) bool {
-	choosesBetweenFields := l.differsInNames
-	isReadyToCopy := l.verdict == asked
-	return choosesBetweenFields && !isReadyToCopy && !l.options[0].hasClue
+	if l.verdict == asked || l.options[0].hasClue {
+		return false
+	}
+	return l.differsInNames
 }
 
 // withBlankField replaces an option's field with FILL_IN, so that only its comment names the field.
@@ -125,7 +127,7 @@ func (m *mapping) formatValueColumn(c column) string {
 		// A missing field adds nothing, and mustn't insert NULL.
 		c.defaultValue = "0"
 	case c.from.origin == wholeValue && m.source == rows.String:
-		// A string has only one value, so it needs no "field". formatColumn omits that if the names are equal.
+		// A string has only one value. Naming it after the column prints int64, not {type: int64, field: value}.
 		c.from = &piece{name: c.name, values: c.from.values}
 	}
 	return formatColumn(c)

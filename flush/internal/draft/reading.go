@@ -12,13 +12,13 @@ import (
 
 // A reading holds the entries and pieces that result from applying a layout to the sampled keys.
 //
-// The embedded structs supply the mapping's source setting, such as "hash", and these rules for splitting the data:
+// The embedded fields keys, names, values and path say how to split the data. Only keys is always set:
 //
-//   - keys is the pattern for the names of the Redis keys, such as cart:*.
-//   - names is the pattern for field or member names. It is set only if each field or member becomes a row.
-//   - values is the pattern that splits a value such as 7|42 into parts. It is unset if values are used whole.
-//   - path locates a JSON array whose elements become the rows. If it is set, expand replaces an entry with one entry
-//     per element. Otherwise, expand returns the entry itself.
+//	Field    Example   Data in Redis            Result
+//	keys     cart:*    Redis key cart:7         the part 7
+//	names    sku:*     field or member sku:42   one entry per field or member, with the part 42
+//	values   *|*       value 7|42               the parts 7 and 42
+//	path     items     value {"items": [...]}   one entry per array element (see expand)
 type reading struct {
 	selection
 	layout
@@ -65,13 +65,14 @@ func (d *reading) addEntries() {
 	}
 }
 
-// streamEntries returns all sampled entries of a stream. In the sample, a pair without a name holds the ID of an
-// entry, and the pairs after it are that entry's fields.
+// streamEntries returns all sampled entries of a stream. In stream.Pairs, an empty name starts the next entry:
+//
+//	"", "1700-0", "user", "7", "", "1701-0", "user", "8"
 func (d *reading) streamEntries(stream sample.Key) []entry {
 	var entries []entry
 	for pair := range slices.Chunk(stream.Pairs, 2) {
 		name, content := pair[0], pair[1]
-		if startsEntry := name == ""; startsEntry {
+		if name == "" {
 			next := entry{key: stream.Name, name: content}
 			entries = append(entries, expand(next, d.path)...)
 			continue
@@ -192,6 +193,6 @@ func (d *reading) hasFields() bool {
 	return d.source == rows.Stream || (d.source == rows.Hash && !d.names.isSet())
 }
 
-// soleValue returns the value or score of a reading that has one value. It is the last field, because it follows
-// "position" or "member", and such a reading has no named fields.
+// soleValue returns the value or score, and requires hasOneValue. d.fields then always ends with it, as in
+// [value], [position, value] or [member, score].
 func (d *reading) soleValue() *piece { return d.fields[len(d.fields)-1] }

@@ -14,12 +14,12 @@ import (
 
 // One pattern can match data for several columns, and each column then needs its own mapping. For example,
 // article:*:* matches article:7:views and article:7:likes, and one hash may have the fields 7:views and 7:likes.
-//
-// A selection holds the sampled Redis keys for one mapping, with a pattern for their names (keys) and an optional one
-// for their field or member names (each). Splitting it narrows one of these patterns, for example to article:*:views.
 
-// A selectionSplit divides a selection into subsets. It is indexed by the text that tells them apart, such as
-// "views" and "likes".
+// A selectionSplit divides a selection into subsets, each under a label that may name a column:
+//
+//	Split by           Example           Label     The subset's pattern
+//	Redis key          article:7:views   views     keys = article:*:views
+//	field or member    7:views           *:views   each = *:views
 type selectionSplit map[string]selection
 
 // splitByColumns returns one selection for each column of t that the names of the Redis keys, fields or members refer
@@ -50,12 +50,10 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 	return []selection{s}
 }
 
-// listSplits returns the ways to split a selection. It can be split by any placeholder in the pattern of its Redis
-// keys, provided that another placeholder remains. Unless the user has specified --each, it can also be split by the
-// forms of its field or member names, such as *:views and *:likes.
+// listSplits returns the ways to split a selection, in the order to try them.
 func listSplits(s selection) []selectionSplit {
 	var splits []selectionSplit
-	if len(s.keys.Parts) > 1 {
+	if len(s.keys.Parts) > 1 { // a split uses up one placeholder, and another must remain
 		for i := range s.keys.Parts {
 			splits = append(splits, splitByPart(s, i))
 		}
@@ -93,8 +91,8 @@ func splitByPart(s selection, i int) selectionSplit {
 	return split
 }
 
-// listNameForms returns the distinct forms of the field or member names. A form is a name with wildcards for
-// its IDs, such as *:views for 7:views.
+// listNameForms returns the distinct field or member names, with sample.Wildcard in place of their IDs. The names
+// 7:views, 8:views and 7:likes have two such forms: *:views and *:likes.
 func listNameForms(s selection) []string {
 	var forms []string
 	for _, name := range sample.ListNames(s.redisKeys) {
@@ -109,44 +107,46 @@ func listNameForms(s selection) []string {
 func splitByForm(s selection, forms []string) selectionSplit {
 	split := make(selectionSplit)
 	for _, form := range forms {
+		label := sample.GlobOf(form)
+		textAroundIDs := strings.Split(form, sample.Wildcard)
+
 		subset := s
-		subset.each = namePattern(strings.Split(form, sample.Wildcard))
-		split[sample.GlobOf(form)] = subset
+		subset.each = namePattern(textAroundIDs)
+		split[label] = subset
 	}
 	return split
 }
 
-// matchSplitToColumns returns the subsets of s that each name a different column, and the names of the rest.
+// matchSplitToColumns returns the subsets of s that each name a different column, and the labels of the rest.
 func matchSplitToColumns(s selection, split selectionSplit, as Meaning, t *table) ([]selection, []string) {
 	var matched []selection
 	var unmatched []string
 	isColumnUsed := make(map[string]bool)
-	for _, name := range slices.Sorted(maps.Keys(split)) {
-		columnName, ok := findColumnForSubset(s, name, as, t)
+	for _, label := range slices.Sorted(maps.Keys(split)) {
+		columnName, ok := findColumnForLabel(s, label, as, t)
 		if !ok || isColumnUsed[columnName] {
-			unmatched = append(unmatched, name)
+			unmatched = append(unmatched, label)
 			continue
 		}
 		isColumnUsed[columnName] = true
 
-		subset := split[name]
+		subset := split[label]
 		subset.column = columnName
 		matched = append(matched, subset)
 	}
 	return matched, unmatched
 }
 
-// findColumnForSubset returns the only numeric column that a subset's name refers to.
-func findColumnForSubset(s selection, name string, as Meaning, t *table) (string, bool) {
-	// A web framework may fail if a counter disappears from its cache, so such keys are drafted with keep_keys.
-	// That setting only works for numbers that add up: views do, but a rating or a price doesn't.
-	mustAddUp := s.keepsKeys(as)
-	if mustAddUp && isStateName(name) {
+// findColumnForLabel returns the only numeric column that a label refers to, such as view_count for "views".
+func findColumnForLabel(s selection, label string, as Meaning, t *table) (string, bool) {
+	// keep_keys resets flushed counters to 0. That works for numbers that add up, but not for a price or a rating.
+	isLikePriceOrRating := isStateName(label)
+	if isLikePriceOrRating && s.keepsKeys(as) {
 		return "", false
 	}
 
-	named := namedByPattern([]string{name}, t)
-	numeric := lists.Filter(named, isPlainNumber)
+	matchingColumns := namedByPattern([]string{label}, t)
+	numeric := lists.Filter(matchingColumns, isPlainNumber)
 	if len(numeric) != 1 {
 		return "", false
 	}

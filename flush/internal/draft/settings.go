@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
 )
 
@@ -31,7 +32,7 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 	if key.appends() && f.As.takes() {
 		return only(insert, evidence{isFromUser: true}, "inserts one row per entry")
 	}
-	if tableExists := f.table != nil; !tableExists {
+	if f.table == nil { // the table doesn't exist yet
 		return choice[string]{}
 	}
 
@@ -51,14 +52,15 @@ func proposeWrite(ctx context.Context, f facts, key rowKey, columns []column) ch
 		return choice[string]{options: []option[string]{inserting}, question: question}
 	}
 
-	// If upsert makes the Redis keys own their rows, it requires a unique index on exactly the key columns.
+	// A mirror needs a unique index on exactly its key columns. Without one, offer only to update.
 	if key.found > 0 && upsertsAsMirror(f, key) && !f.table.hasExactIndex(key.columns) {
 		question += " To insert them, add a unique index on " + key.quoteNames() + " and run init again."
 		return choice[string]{options: []option[string]{updating}, question: question}
 	}
 
-	// Missing rows count as rare once there are equalByChance existing rows for each of them.
-	fewMissing := key.found >= equalByChance*key.missing
+	// Offer both options, the likelier one first.
+	const minFoundPerMissing = equalByChance
+	fewMissing := key.found >= minFoundPerMissing*key.missing
 	if fewMissing || applicationInsertsRows(f, key, unmapped) {
 		return either(updating, inserting, question)
 	}
@@ -96,8 +98,8 @@ func describeMissingRows(key rowKey) string {
 func offerUpdate(f facts, key rowKey, unmapped []tableColumn) option[string] {
 	o := option[string]{value: update, when: "only updates existing rows; values without a row are parked"}
 
-	// The stored rows support an option if agreeing > byChance. With these values, they do if some sampled IDs
-	// have a row, and found >= missing.
+	// The rows are evidence for updating if at least half of the sampled IDs have one. resolve tests
+	// agreeing > byChance, so subtracting 1 lets a tie pass, such as 5 found and 5 missing.
 	o.agreeing = key.found
 	o.byChance = max(0, key.missing-1)
 
@@ -110,13 +112,10 @@ func offerUpdate(f facts, key rowKey, unmapped []tableColumn) option[string] {
 // canSupplyWholeRow reports whether the data in Redis is enough for a new row. It is if the unmapped columns are
 // only times, numbers or, with take, the table's own ID.
 func canSupplyWholeRow(f facts, unmapped []tableColumn) bool {
-	for _, c := range unmapped {
+	return lists.Every(unmapped, func(c tableColumn) bool {
 		isNewID := f.As.takes() && f.table.isOwnID(c.Name)
-		if !isTime(c) && !isPlainNumber(c) && !isNewID {
-			return false
-		}
-	}
-	return true
+		return isTime(c) || isPlainNumber(c) || isNewID
+	})
 }
 
 // applicationInsertsRows guesses whether the application inserts the rows itself.
@@ -171,10 +170,16 @@ func offerDelete(ctx context.Context, f facts, key rowKey, columns []column) opt
 		when:     "Redis holds every entry: a row is DELETED when its entry is removed or expires",
 	}
 
-	unmapped := f.table.freeColumns(key.columns, columns)
-	lost := slices.DeleteFunc(unmapped, isRowTimestamp)
-	if len(lost) > 0 {
-		o.doubt = "that would lose " + quoteAll(columnNames(lost)) + ", which Redis doesn't store"
+	var onlyInSQL []string
+	for _, c := range f.table.freeColumns(key.columns, columns) {
+		if isRowTimestamp(c) { // such as created_at
+			continue
+		}
+		onlyInSQL = append(onlyInSQL, c.Name)
+	}
+
+	if len(onlyInSQL) > 0 {
+		o.doubt = "that would lose " + quoteAll(onlyInSQL) + ", which Redis doesn't store"
 	} else if f.table.hasMoreRows(ctx, key.columns, key.found) {
 		o.doubt = "some rows have no entry in the sample"
 	}

@@ -14,7 +14,7 @@ type storedValues struct {
 	// byColumn has the compared values for each column that is filled from Redis.
 	byColumn map[string][]comparison
 
-	// amounts counts the numbers that would decrease, stay or increase, for each column that receives amounts.
+	// amounts counts the rows that would decrease or increase, for each numeric column other than IDs and times.
 	amounts map[string]*value.Lowering
 }
 
@@ -78,9 +78,12 @@ func (s storedValues) showsDecrease(c column) bool {
 	return s.amounts[c.name].IsAny()
 }
 
-// countNeverResetKeys returns how many Redis keys the sample shows not to have been lost and recreated. That
-// would restart an increase-only counter, such as views, from zero. So if such a counter exceeds the stored
-// number in every row, all of the compared Redis keys count. Otherwise none does.
+// countNeverResetKeys returns how many sampled Redis keys were evidently not lost and recreated, which would have
+// restarted their counters from zero. It needs a counter that only increases, and is ahead of every compared row:
+//
+//	views in Redis   views in SQL   Result
+//	105, 230         100, 200       2
+//	105, 3           100, 200       0
 func (s storedValues) countNeverResetKeys() int {
 	count := 0
 	for name, lowering := range s.amounts {

@@ -74,10 +74,12 @@ func chooseCommand(ctx context.Context, group sample.Group, flags Options, db *D
 	return finding{group: group, flags: flags}
 }
 
-// chooseGlob returns the --keys for a group. t may be nil.
+// chooseGlob returns the --keys for a group. t may be nil. group.Form has a wildcard for whatever looks like an ID,
+// which is wrong in two cases:
 //
-// It starts from the group's form: the name that its Redis keys share, with sample.Wildcard in place of what looks
-// like an ID. It then corrects wildcards that cover only some of an ID, or something that isn't an ID.
+//	Redis key        group.Form       Result           Reason
+//	usage:key1       usage:key*       usage:*          the ID is all of "key1"
+//	shop:1:views:7   shop:*:views:*   shop:1:views:*   the 1 is a Django cache version
 func chooseGlob(group sample.Group, t *table) string {
 	segments := strings.Split(group.Form, ":")
 	if t != nil {
@@ -98,14 +100,12 @@ func chooseGlob(group sample.Group, t *table) string {
 	return sample.GlobOf(strings.Join(segments, ":"))
 }
 
-// isWholeSegmentID reports whether the text next to a segment's wildcard belongs to the ID. The survey groups
-// usage:key1 under usage:key*. If the table has a text column such as api_key, the ID is probably "key1", so
-// usage:* is better.
+// isWholeSegmentID reports whether the word in a segment such as key* belongs to the ID. It probably does if a text
+// column has the same word in its name, as api_key does.
 func isWholeSegmentID(segment string, t *table) bool {
 	if !strings.Contains(segment, sample.Wildcard) || strings.ContainsAny(segment, `{}"`) {
 		return false
 	}
-	// Look for a text column that shares a word with the segment. stems splits a name into singular words.
 	return slices.ContainsFunc(t.columns, func(c tableColumn) bool {
 		return c.Type.Kind == value.Text && hasAny(stems(segment), stems(c.Name))
 	})

@@ -16,9 +16,9 @@ import (
 //
 // f.As is the --as flag, with which the user says what the Redis data means, such as a queue or increments.
 
-// proposeTake proposes take: true if --as calls for consuming entries. It asks a question instead if the application
-// may still need the values, or if their column is commented out. Users tend to copy the first option and neither
-// answer is harmless, so these questions list no options.
+// proposeTake proposes take: true if --as calls for consuming entries. That removes data from Redis, so it asks first
+// if the application may still read the data, or if some of it wouldn't be saved. These questions list no options,
+// because users tend to copy the first one and neither answer is harmless.
 func proposeTake(ctx context.Context, f facts, key rowKey, columns []line[column]) choice[string] {
 	if !f.As.takes() {
 		return choice[string]{}
@@ -84,8 +84,8 @@ func areMostEntriesStored(ctx context.Context, f facts, key rowKey, columns []co
 	equalRows := lookUpKey(ctx, f, rowKey{columns: slices.Concat(key.columns, ids, texts)})
 	mostRowsExist := equalRows.found > 1 && equalRows.found > equalRows.missing
 
-	// Identical entries are looked up only once. A long queue that repeats a few stored values shouldn't count,
-	// so also compare with the number of entries.
+	// Those counts are of distinct entries. 100 entries that repeat 3 stored values give 3 found and 0 missing,
+	// which shouldn't pass.
 	entryCount := min(len(f.entries), maxCompared)
 	return mostRowsExist && isMajority(equalRows.found, entryCount)
 }
@@ -113,8 +113,8 @@ func proposeOldest(f facts, key rowKey, columns []column) choice[string] {
 		return choice[string]{}
 	}
 
-	// Times that rise from left to right mean that the left end is the oldest. Unordered times both rise and fall, so
-	// one direction must be far more common than the other: evidence only counts if agreeing exceeds byChance.
+	// If the times rise from left to right, the left end is the oldest. Unordered times both rise and fall, so a
+	// direction wins only by a clear majority: 9 steps against 2 are enough, but 8 against 2 aren't.
 	const clearMajority = 4
 	rising, falling := countTimeSteps(f)
 	left := option[string]{

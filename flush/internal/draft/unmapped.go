@@ -102,12 +102,8 @@ func (d *reading) mayBeAction(p *piece, mapped []column) bool {
 }
 
 func receiveOnlyIDsAndTimes(columns []column) bool {
-	for _, c := range columns {
-		if c.isFromRedis() && !c.holdsTimes() && !isReference(c.name) {
-			return false
-		}
-	}
-	return true
+	fromRedis := lists.Filter(columns, column.isFromRedis)
+	return lists.Every(fromRedis, func(c column) bool { return c.holdsTimes() || isReference(c.name) })
 }
 
 // dividesIntoFewKinds reports whether a piece has a few distinct values, like an enum.
@@ -121,12 +117,12 @@ func (d *reading) dividesIntoFewKinds(p *piece) bool {
 		return false
 	}
 
-	// Up to equalByChance kinds are always few. Up to sample.FewWords are few if they occur at least twice on average.
-	if kinds <= equalByChance {
-		return true
-	}
-	entriesPerKind := len(d.entries) / kinds
-	return kinds <= sample.FewWords && entriesPerKind >= 2
+	const (
+		alwaysFew     = equalByChance
+		fewIfRepeated = sample.FewWords
+	)
+	areRepeated := len(d.entries) >= 2*kinds
+	return kinds <= alwaysFew || (kinds <= fewIfRepeated && areRepeated)
 }
 
 // discards reports whether a take mapping removes the piece from Redis even if it is unmapped.

@@ -40,18 +40,15 @@ func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *re
 
 // lacksDelta reports whether --as increments has no number to add, and --column wouldn't help.
 func lacksDelta(f facts, columns []column) bool {
-	if f.As != Increments || slices.ContainsFunc(columns, column.hasAmounts) {
+	if f.As != Increments {
 		return false
 	}
-	// If the sample was split into several mappings, the deltas may be in one of the others.
-	if f.isOneOfSeveral {
-		return false
-	}
-	// An entry's only value may be the delta, and merely lack a column. askForSoleValue asks for one.
-	if f.hasOneValue() && len(columns) == 0 {
-		return false
-	}
-	return true
+
+	isMapped := slices.ContainsFunc(columns, column.hasAmounts)
+	mayBeInOtherMapping := f.isOneOfSeveral
+	onlyNeedsColumn := f.hasOneValue() && len(columns) == 0 // askForSoleValue asks for one
+	mayHaveDelta := isMapped || mayBeInOtherMapping || onlyNeedsColumn
+	return !mayHaveDelta
 }
 
 // askForSoleValue is askForValue for entries that have a single value or score.
@@ -82,20 +79,22 @@ func askForWholeEntry(ctx context.Context, f facts, key rowKey, columns []column
 
 	// Unless the user asked for a JSON column with --column, it is a last resort.
 	candidates := listColumnsForValue(f, f.whole, free)
-	if !f.mapsWholeValue() {
-		if len(columns) > 0 {
-			return nil // the row already gets more than its key
-		}
-		// A row with only its key is acceptable, unless that leaves out fields which a JSON column could hold.
-		couldStoreMore := len(candidates) > 0 && len(listUnusedPieces(f, key, nil)) > 0
-		if keyCanBeWholeRow(key, free) && !couldStoreMore {
-			return nil
-		}
+	if f.mapsWholeValue() || needsJSONColumn(f, key, columns, free, candidates) {
+		cause := askForColumn(ctx, f, key, f.whole, candidates)
+		cause.reason += "\n" + renamedFieldHint
+		return cause
 	}
+	return nil
+}
 
-	cause := askForColumn(ctx, f, key, f.whole, candidates)
-	cause.reason += "\n" + renamedFieldHint
-	return cause
+// needsJSONColumn reports whether a row would get only its key, and that isn't enough. jsonColumns are the free
+// columns that could hold a whole entry.
+func needsJSONColumn(f facts, key rowKey, columns []column, free, jsonColumns []tableColumn) bool {
+	if len(columns) > 0 {
+		return false
+	}
+	couldStoreMore := len(jsonColumns) > 0 && len(listUnusedPieces(f, key, columns)) > 0
+	return couldStoreMore || !keyCanBeWholeRow(key, free)
 }
 
 // isValueMapped reports whether a column receives the piece. A key column counts only if a non-key column is mapped
