@@ -79,9 +79,9 @@ func offerUnambiguousKeys(ctx context.Context, f facts, keys []rowKey) ([]option
 	for _, key := range keys {
 		support := collectKeyEvidence(ctx, f, key, keys)
 		if ambiguity := explainAmbiguity(ctx, f, key); ambiguity != "" {
-			// An ambiguous key is normally just skipped. If the user asked for it, fail, unless an earlier option
-			// already meets the request or adding the type column may do so.
-			if support.isFromUser && !hasUsersKey && !lacksTypeColumn(f, key) {
+			// The user's request can still be met by an earlier option, or by this key with its type column added.
+			hasSubstitute := hasUsersKey || lacksTypeColumn(f, key)
+			if support.isFromUser && !hasSubstitute {
 				return nil, fmt.Errorf("the key columns must identify one row, but %s", ambiguity)
 			}
 			continue
@@ -110,7 +110,7 @@ func hasClueForFirstKey(ctx context.Context, f facts, options []option[rowKey], 
 		return false
 	}
 	key := options[0].value
-	return !mayMissRow(f, key) && !mayHaveOtherOwner(ctx, f, key)
+	return !mayPickWrongRow(f, key) && !mayHaveOtherOwner(ctx, f, key)
 }
 
 // mayHaveOtherOwner reports whether the key's IDs may refer to a different entity than its columns do.
@@ -154,8 +154,8 @@ func fillsIndexExactly(f facts, key rowKey) bool {
 		len(key.ignoredParts(f.parts)) == 0
 }
 
-// hasIDAfterOtherEntity reports whether the word before a numeric ID names another entity than its column or
-// table does, as with user:7 for tenant_id. The known entities are "user" and the names of the tables.
+// hasIDAfterOtherEntity reports whether the key uses one entity's numeric ID for another, as when the 7 in user:7
+// fills tenant_id. The known entities are "user" and the names of the tables.
 func hasIDAfterOtherEntity(ctx context.Context, f facts, key rowKey) bool {
 	// After an error, only "user" is recognized.
 	tables, _ := f.table.db.listTables(ctx)
@@ -183,8 +183,8 @@ func offerKeysByValues(ctx context.Context, f facts) []option[rowKey] {
 
 // offerNewRows adds the option of inserting every queue entry.
 func offerNewRows(f facts, options []option[rowKey]) []option[rowKey] {
-	// --as queue counts as asking for this option, unless a key is plausible too, or the members look like
-	// 7:42 and so may identify a row by two IDs. f.names is the pattern of the member or field names.
+	// --as queue implies inserting, unless an entry may identify a row: either a key was found, or the members or
+	// fields have names such as 7:42.
 	mayBePairOfIDs := f.names.countParts() > 1 && !f.names.isNamedByUser
 	isImpliedByFlag := len(options) == 0 && !mayBePairOfIDs
 	options = append(options, option[rowKey]{
@@ -192,8 +192,8 @@ func offerNewRows(f facts, options []option[rowKey]) []option[rowKey] {
 		when:     "insert each entry as a new row",
 	})
 
-	// The entries of a list or stream are usually events, whose "id", unlike their "post_id", is seldom the ID of a
-	// row. If the likeliest key assumes that it is, reverse the order so that inserting comes first.
+	// In a list or stream entry such as {"id":9,"post_id":7}, "id" usually identifies the event, not a row. If the
+	// likeliest key would find the row by it, offer inserting first.
 	likeliest := options[0].value
 	usesEventIDAsRowID := f.isSequence() && likeliest.hasOwnID(f.table) && !isReference(likeliest.columns[0].from.name)
 	if usesEventIDAsRowID {

@@ -28,8 +28,8 @@ func collectKeyEvidence(ctx context.Context, f facts, key rowKey, candidates []r
 		support.agreeing = key.found
 	}
 
-	// Numeric IDs can match by chance, so at least half of them must have a row. Rows count as evidence if
-	// agreeing > byChance, which here means found >= missing.
+	// Numeric IDs can match by chance, so at least half of them must have a row. If 5 have none, up to 4 matches
+	// prove nothing.
 	if !slices.ContainsFunc(key.columns, column.hasTextIDs) {
 		support.byChance = max(0, key.missing-1)
 	}
@@ -57,9 +57,8 @@ func isChosenByUser(f facts, key rowKey) bool {
 // isNamedKey reports whether the user or a name in Redis points to each of the key's columns.
 func isNamedKey(f facts, key rowKey) bool { return lists.Every(key.columns, f.isNamed) }
 
-// findUnexplainedPart returns a part that a key for deltas ignores for no apparent reason. If the key uses only
-// the 7 in views:7:mobile and views:7:web, both deltas are added to one row. That is expected only if the
-// ignored part is a date, or if the user named it.
+// findUnexplainedPart returns a part whose omission from the key would add different counters to one row, such as
+// the device in views:7:mobile and views:7:web. Omitting a date, or a part that the user named, is expected.
 func findUnexplainedPart(f facts, key rowKey) (*piece, bool) {
 	if f.As != Increments || lists.Every(key.columns, column.isFromField) {
 		return nil, false
@@ -121,8 +120,8 @@ func expectsExistingRows(f facts, key rowKey) bool {
 	return len(key.columns) > 1 && !mayBeNew
 }
 
-// wordSuggestsOtherOwner reports whether the word before a numeric part points away from the part's column.
-// For user:7 and carts.id, it does so if carts has a separate user_id column, or doesn't mention users at all.
+// wordSuggestsOtherOwner reports whether the word before a numeric ID argues against its column. The 7 in user:7 is
+// unlikely to be carts.id if carts has a separate user_id column, or doesn't mention users at all.
 func wordSuggestsOtherOwner(f facts, c column) bool {
 	if !c.isNumericPart() || f.isNamed(c) {
 		return false
@@ -140,12 +139,10 @@ func fieldSuggestsOtherOwner(f facts, c column) bool {
 	return namesOtherOwner(f.table, c)
 }
 
-// namesOtherOwner reports whether the name of a column's piece has a word that the column doesn't explain.
-// For posts.id, the name post_id has none, but parent_id has "parent".
+// namesOtherOwner reports whether the field or placeholder that fills c is named after another entity. For the
+// column posts.id, that is true of parent_id, but not of post_id or id.
 func namesOtherOwner(t *table, c column) bool {
-	// A column that is just called id belongs to the entity in the table's name. Stems are the words of a name in
-	// the singular, and fillers are words such as "id" that name no entity.
-	owner := cmp.Or(ownerOf(c.name), lastOf(t.words))
+	owner := cmp.Or(ownerOf(c.name), lastOf(t.words)) // "post" for both likes.post_id and posts.id
 	expected := slices.Concat(fillers, stems(c.name), []string{owner})
 	unexpected := without(stems(c.from.plainName()), expected)
 	return len(unexpected) > 0

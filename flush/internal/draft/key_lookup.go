@@ -20,14 +20,14 @@ import (
 func lookUpKey(ctx context.Context, f facts, key rowKey) rowKey {
 	key = withRowCounts(ctx, f, key)
 
-	verbatim, ok := withUnconvertedDate(f.table, key)
+	asText, ok := withNextDateAsText(f.table, key)
 	if !ok {
 		return key
 	}
 	// The recursion handles any further dates in the key.
-	verbatim = lookUpKey(ctx, f, verbatim)
-	if verbatim.found > key.found {
-		return verbatim
+	asText = lookUpKey(ctx, f, asText)
+	if asText.found > key.found {
+		return asText
 	}
 	return key
 }
@@ -67,9 +67,9 @@ func hasSimilarTotals(ctx context.Context, f facts, key rowKey) bool {
 	return false
 }
 
-// withUnconvertedDate returns a copy of the key that treats one more compact date as text. It returns false if
-// the key has no compact date, apart from those for columns that are declared as dates.
-func withUnconvertedDate(t *table, key rowKey) (rowKey, bool) {
+// withNextDateAsText returns a copy of the key that looks up one more date as the text 20260102 instead of converting
+// it to 2026-01-02. It skips columns that are declared as dates, and returns false if no date is left.
+func withNextDateAsText(t *table, key rowKey) (rowKey, bool) {
 	for i, c := range key.columns {
 		if c.typ.IsCompact && t.declared(c).Type.Kind != value.Date {
 			columns := slices.Clone(key.columns)
@@ -80,7 +80,7 @@ func withUnconvertedDate(t *table, key rowKey) (rowKey, bool) {
 	return rowKey{}, false
 }
 
-// isPlausibleKey reports whether anything besides column types supports a key that has been looked up.
+// isPlausibleKey reports whether names, indexes or matching rows support a key. The key must have been looked up.
 func isPlausibleKey(f facts, key rowKey) bool {
 	// Queued events can be inserted without a key, so only a unique one is worth offering.
 	if f.queuesEvents() && !f.table.isUnique(key.columns) {
@@ -90,7 +90,7 @@ func isPlausibleKey(f facts, key rowKey) bool {
 		return true
 	}
 
-	// The table's own ID is enough to find a row, so further columns need the support of both rows and names.
+	// id alone finds a row, so (id, tenant_id) is plausible only if it matches rows and tenant_id is named.
 	if len(key.columns) > 1 && key.hasOwnID(f.table) {
 		isOwnIDOrNamed := func(c column) bool { return f.table.isOwnID(c.name) || f.isNamed(c) }
 		return key.found > 0 && lists.Every(key.columns, isOwnIDOrNamed)

@@ -36,8 +36,10 @@ func (r keyRanker) rank(key rowKey) []int {
 	}
 }
 
-// scoreIDOrder rates a composite key of an empty table by convention: the user comes first in a pair of IDs,
-// as in likes:{user_id}:{post_id}. Sets are the exception, because there the users are the members.
+// scoreIDOrder rates a composite key of an empty table by where the user's ID conventionally goes:
+//
+//	SET likes:{user_id}:{post_id} 1   first
+//	SADD likes:{post_id} {user_id}    not first, because users are the members
 func (r keyRanker) scoreIDOrder(key rowKey) int {
 	if !r.isTableEmpty || len(key.columns) < 2 {
 		return 0
@@ -54,8 +56,7 @@ func (r keyRanker) scoreIDOrder(key rowKey) int {
 	return score
 }
 
-// scoreKeyName rates how strongly the names in Redis point to one column of a key. The column is filled from the
-// clock, a constant, or the piece c.from.
+// scoreKeyName rates how strongly the names in Redis point to one column of a key.
 func scoreKeyName(f facts, key rowKey, c column) int {
 	const none, weak, strong = 0, 1, 2
 	switch {
@@ -76,22 +77,22 @@ func scoreKeyName(f facts, key rowKey, c column) int {
 		return strong
 	}
 
-	if isNamedInRedis(f, c) {
-		if c.from.isField() || !f.table.isOwnID(c.name) {
-			return strong
-		}
-		// The table's name says little about its own ID, since the 7 in cart:7 is often a user ID. It only
-		// counts if there are several parts, as with post:7:42 for posts.id.
-		if len(f.parts) > 1 {
-			return weak
-		}
-	}
-
-	// The table's name or the pattern may mention a foreign key's entity, as post_stats does for post_id.
-	if refersToAny(c.name, f.table.words) || refersToAny(c.name, f.keyWords()) {
+	namesMatch := isNamedInRedis(f, c)
+	switch {
+	case namesMatch && c.from.isField(): // the field postId for post_id
+		return strong
+	case namesMatch && !f.table.isOwnID(c.name): // user:7 for user_id
+		return strong
+	case namesMatch && len(f.parts) > 1: // post:7:42 for posts.id
+		// A single part doesn't count for the table's own ID, because the 7 in cart:7 is often a user ID.
 		return weak
+	case refersToAny(c.name, f.table.words): // the table post_stats for post_id
+		return weak
+	case refersToAny(c.name, f.keyWords()): // post:views:7 for post_id
+		return weak
+	default:
+		return none
 	}
-	return none
 }
 
 // isColumnOfMembers reports whether a set's name says that its members belong in the column. For example,
@@ -106,9 +107,8 @@ func refersToAny(columnName string, entities []string) bool {
 	return isReference(columnName) && slices.Contains(entities, stems(columnName)[0])
 }
 
-// mayMissRow reports whether the key may select the wrong row, because the names in Redis hold information that it
-// doesn't use: an ignored part, or a word that refers to a foreign key column outside the key.
-func mayMissRow(f facts, key rowKey) bool {
+// mayPickWrongRow reports whether the names in Redis say something about the row that the key doesn't use.
+func mayPickWrongRow(f facts, key rowKey) bool {
 	ignored := key.ignoredParts(f.parts)
 	for _, c := range f.table.freeColumns(key.columns) {
 		// If the table has a column such as "day", an ignored part may say which day the row is for.

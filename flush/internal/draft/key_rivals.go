@@ -7,15 +7,14 @@ import (
 
 // findRivalColumn returns the name of a column outside the key that the sampled IDs may refer to instead, or "".
 // For example, the 7 in cart:7 may be carts.user_id instead of carts.id.
-//
-// Another candidate is a rival if it matches more rows. A weak key also has a rival in any candidate that may
-// hold the same IDs. A key is weak if it has the table's own ID, or if the names don't point to it.
 func findRivalColumn(ctx context.Context, f facts, key rowKey, candidates []rowKey) string {
+	// If names point to the key, as user:7 does to user_id, a rival must match more rows. The table's own ID doesn't
+	// get that advantage.
 	isWeak := key.hasOwnID(f.table) || !isNamedKey(f, key)
 	ignoredCount := len(key.ignoredParts(f.parts))
 
 	for _, other := range candidates {
-		// A candidate that explains less of the name in Redis is no rival.
+		// A candidate that ignores more parts of the Redis name is no rival.
 		if len(other.ignoredParts(f.parts)) > ignoredCount {
 			continue
 		}
@@ -32,15 +31,16 @@ func findRivalColumn(ctx context.Context, f facts, key rowKey, candidates []rowK
 	return ""
 }
 
-// mayHoldSameIDs reports whether the sampled IDs may belong in a column of the other key instead of in key.
+// mayHoldSameIDs reports whether the sampled IDs may belong in otherColumn, a column of the candidate other. In the
+// examples, key is carts.id and otherColumn is carts.user_id.
 func mayHoldSameIDs(ctx context.Context, f facts, key, other rowKey, otherColumn column) bool {
 	matchesHalfAsMany := other.found > 0 && 2*other.found >= key.found
 	if other.isUnchecked || matchesHalfAsMany {
 		return true
 	}
 
-	// The other key matches few rows now, but more may be inserted. That only counts against the table's own
-	// ID, and only if the other column holds IDs of the same type.
+	// user_id matches few rows, but the rest may not have been inserted yet. It can still compete with the table's own
+	// ID if it holds IDs of the same type.
 	if !key.hasOwnID(f.table) {
 		return false
 	}
@@ -50,14 +50,14 @@ func mayHoldSameIDs(ctx context.Context, f facts, key, other rowKey, otherColumn
 		return false
 	}
 
-	// A few matching rows may be a coincidence. More than a few rarely are if the IDs are text.
-	if key.found <= equalByChance {
+	switch {
+	case key.found <= equalByChance:
+		return true // so few matches on id may be a coincidence
+	case id.hasTextIDs():
+		return false // this many text IDs rarely match by chance
+	case isNamedKey(f, key):
+		return identifiesOneRow(ctx, f, other) // cart:7 can mean user 7 only if each user has one cart
+	default:
 		return true
 	}
-	if id.hasTextIDs() {
-		return false
-	}
-
-	// If the names point to the key, the other key competes only if it also identifies one row.
-	return !isNamedKey(f, key) || identifiesOneRow(ctx, f, other)
 }

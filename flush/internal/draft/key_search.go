@@ -131,8 +131,8 @@ func canIdentify(f facts, part *piece, c tableColumn) bool {
 	return !receivesOtherValue(f, part, c) && isMeantForPart(f, part, c)
 }
 
-// receivesOtherValue reports whether a column is reserved for the value by --column, or for a field with the
-// column's name. A field that just repeats the part, such as id = 7 in post:7, doesn't count.
+// receivesOtherValue reports whether c is already taken, because --column names it or a field has its name. A field
+// that just repeats the part, such as id = 7 in post:7, doesn't count.
 func receivesOtherValue(f facts, part *piece, c tableColumn) bool {
 	if c.Name == f.Column {
 		return true
@@ -162,7 +162,8 @@ func isMeantForPart(f facts, part *piece, c tableColumn) bool {
 
 	// A unique index accepts any part, except that a date such as 20260102 isn't the table's own ID.
 	if isIndexed {
-		return !part.isCalendar() || !f.table.isOwnID(c.Name)
+		usesDateAsOwnID := part.isCalendar() && f.table.isOwnID(c.Name)
+		return !usesDateAsOwnID
 	}
 
 	// Any other column needs a type that is used for IDs, and must not hold an amount such as view_count.
@@ -214,8 +215,8 @@ func findKeyField(f facts, assigned assignment, c tableColumn) (*piece, bool) {
 		return nil, false
 	}
 
-	// If the entries are elements of a JSON array, paths outside the array sort first. Taking the last of the
-	// best therefore prefers the element's own field.
+	// In {"id":1,"items":[{"id":2}]}, with one row per item, both id fields may tie. The outer one sorts first, so
+	// take the last to get the item's own.
 	best := lists.Best(candidates, func(field *piece) []int { return rankKeyField(f, field, c) })
 	return best[len(best)-1], true
 }
@@ -272,8 +273,8 @@ func canIgnorePart(f facts, key rowKey, part *piece) bool {
 	isInRedisKey := part.origin == partOfKeyName
 	isUnique := f.table.isUnique(key.columns)
 
-	// A part that the user named after a column is needed, unless it is in the name of a queue whose entries
-	// are unique without it.
+	// The user wants {user_id} to fill the column user_id. Only a queue such as orders:{user_id} can leave it out of
+	// the row key, if that key is unique without it.
 	if part.isNamedByUser && len(f.table.named(part.name)) > 0 {
 		return f.As == Queue && isInRedisKey && isUnique
 	}

@@ -102,8 +102,7 @@ func (s layoutSearch) hashPatterns() []pattern {
 
 // guessNamePatterns returns the distinct patterns that field or member names may have, the most likely first.
 func guessNamePatterns(names []string) []pattern {
-	// Each guess lists the literals around the placeholders, or is nil if it doesn't fit the names. Two empty
-	// literals make the whole name one placeholder.
+	// Each guess is the text around the placeholders, such as "post:" and "" for post:7. It is nil if it doesn't fit.
 	wholeName := []string{"", ""}
 	guesses := [][]string{
 		sample.LiteralsAroundIDs(names, sample.IDOrWord),
@@ -136,20 +135,20 @@ func anyNameMatchesColumn(names []string, t *table) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return len(closestTo(name, t.columns)) > 0 })
 }
 
-// payloads returns the strings that may hold several values, as in {"id":7,"views":42} or 7|42. They are the
-// members of a set or sorted set, and the values of other types. It returns nil if they aren't to be split, as when
-// a set or hash is read as a whole (names is unset), or a list is copied to a new table.
+// payloads returns the sampled strings that may be split into several columns, such as {"id":7,"views":42} or 7|42.
 func (s layoutSearch) payloads(names pattern) []string {
+	hasRowPerName := names.isSet()
 	copiesToNewTable := !s.request.As.takes() && s.isForNewTable()
 	switch {
-	case s.hasMembers() && names.isSet():
-		return sample.ListNames(s.redisKeys)
-	case s.source == rows.String,
-		s.source == rows.List && !copiesToNewTable,
-		s.source == rows.Hash && names.isSet():
+	case s.hasMembers() && hasRowPerName:
+		return sample.ListNames(s.redisKeys) // the members of a set or sorted set
+	case s.source == rows.Hash && hasRowPerName,
+		s.source == rows.String,
+		s.source == rows.List && !copiesToNewTable:
 		return sample.ListValues(s.redisKeys)
+	default:
+		return nil
 	}
-	return nil
 }
 
 // jsonLayouts returns the layouts with one row per JSON object, or per element of an array in the payloads.

@@ -25,7 +25,7 @@ type mapping struct {
 	ignored line[string] // asks whether unmapped data is safe to ignore
 
 	canMapValue   bool     // the value is mapped, or has a candidate column
-	refusal       *refusal // a question that another command answers, or why the layout needs custom SQL
+	refusal       *refusal // asks the user to rerun init with a flag such as --as, or to use custom SQL
 	matchedPieces []*piece // the pieces that were mapped by evidence
 	notes         []string
 }
@@ -97,9 +97,6 @@ func (m *mapping) resolveForExistingTable(ctx context.Context, changedSets []sam
 }
 
 // keepFirstRefusal records r, which may be nil, unless there is an earlier refusal. The user sees only one.
-//
-// Refusals come from checks such as askForMeaning (are the numbers deltas or totals?) and askForGroup (which consumer
-// group?). The user answers by running init again with a flag such as --as or --group.
 func (m *mapping) keepFirstRefusal(r *refusal) {
 	if m.refusal == nil {
 		m.refusal = r
@@ -116,8 +113,7 @@ func (m *mapping) resolveValueColumns(ctx context.Context, key rowKey) {
 	m.canMapValue = question == nil || len(question.offers) > 0
 }
 
-// resolveMerges adds merge rules to the columns. That can turn an enabled line into a question, so it also records
-// which pieces had evidence.
+// resolveMerges adds a merge rule, such as add or max, to each column.
 func (m *mapping) resolveMerges(key rowKey, stored storedValues) {
 	for i, l := range m.columns {
 		if l.verdict != active {
@@ -129,6 +125,8 @@ func (m *mapping) resolveMerges(key rowKey, stored storedValues) {
 		merges := proposeMerge(m.facts, key, winner, stored)
 		merges = askAboutNulls(m.facts, key, merges)
 		m.columns[i] = resolve(merges)
+
+		// The line may now be a question about the rule, so remember that its piece is settled.
 		m.matchedPieces = append(m.matchedPieces, winner.value.from)
 	}
 }
@@ -197,8 +195,8 @@ func (m *mapping) addLossWarnings(ctx context.Context) {
 func (m *mapping) namePartsAfterColumns() {
 	columns := m.allColumns()
 
-	// A placeholder shadows a field of the same name. Avoid the names of mapped fields, and of those that the
-	// user may still pick to answer a question. Only "id" stays available unless that field is mapped.
+	// A placeholder {title} would hide the field title. So avoid the names of mapped fields and, while there are open
+	// questions, of any field except "id", because the user's answer may map it.
 	var reserved []*piece
 	for _, field := range m.fields {
 		mayBeChosen := !m.isReady() && foldName(field.name) != "id"

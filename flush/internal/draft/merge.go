@@ -7,17 +7,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file proposes each column's merge rule, which says how a value from Redis is combined with the stored
-// one: it replaces it, is added to it (add), wins if it is larger (max), or leaves an existing one alone (first).
+// This file proposes each column's merge rule. If the row has 10 and Redis has 3, the rules write:
 //
-// Rules matter most for amounts, which are numbers other than IDs and times. The proposals draw on:
+//	replace   3
+//	add      13
+//	max      10, the larger value
+//	first    10, the existing value
 //
-//   - f.As, the --as flag, with which the user says what Redis holds, such as increments or totals.
-//   - storedValues, which compares the sample with the stored rows. For each column of amounts, it has a
-//     value.Lowering that counts the rows whose number Redis would lower, leave equal or raise.
-//
-// Setting isFromUser or isFromName on an option is evidence for it, which can settle a choice without its question
-// being asked.
+// Rules matter most for amounts, which are numbers other than IDs and times. The proposals draw on the --as flag
+// (f.As), and on how many sampled rows Redis would lower, leave equal or raise (value.Lowering). A question is skipped
+// if evidence, such as isFromUser or isFromName, settles it.
 
 // The default merge rule overwrites the stored value. A line can omit it or spell it out.
 const (
@@ -100,11 +99,12 @@ func isFieldAmongCounters(f facts, c column) bool {
 	return f.table != nil && f.As.counts() && c.isFromField() && !c.hasAmounts()
 }
 
-// proposeNonCounterMerge offers the column without evidence, so that its line is commented out. If no counter
-// is mapped, that could leave nothing to write, so it asks instead.
+// proposeNonCounterMerge comments out the line of a field such as title. If no counter is mapped, that could leave
+// nothing to write, so it asks instead.
 func proposeNonCounterMerge(c column, stored storedValues) choice[column] {
-	if len(stored.amounts) > 0 {
-		return only(c, evidence{}, "not a counter, so it may be a stale copy that would overwrite the row")
+	if mapsCounter := len(stored.amounts) > 0; mapsCounter {
+		var noEvidence evidence
+		return only(c, noEvidence, "not a counter, so it may be a stale copy that would overwrite the row")
 	}
 	question := "should Redis overwrite column " + quote(c.name) + "? The value isn't a counter."
 	return either(offerKeeping(c), offerOverwriting(c), question)
@@ -123,7 +123,7 @@ func looksLikeCachedField(f facts, source option[column], stored storedValues) b
 		return false
 	}
 
-	// The field isn't suspected if it is the only one mapped, and wasn't matched to its column by name.
+	// Suspect a cache only if the field has its column's name, or is one of several that are mapped.
 	mapsSeveralColumns := len(stored.byColumn) > 1
 	return source.isFromName || mapsSeveralColumns
 }
@@ -171,12 +171,12 @@ func proposeTotalMerge(f facts, key rowKey, source option[column], stored stored
 	// A name such as views is evidence for max.
 	larger.isFromName = c.neverDecreases()
 
-	// Likes can decrease, so they need replace, which is unsafe if Redis keys are lost and restart from zero. A Redis
-	// key shows no sign of that if an increase-only counter in it, such as views, is ahead of its row.
+	// Likes can decrease, so they need replace, which is unsafe if a lost Redis key restarts from zero. A hash with
+	// views=120 likes=9 for a row with views=100 likes=8 shows no such restart, and so is evidence for replace.
 	isAheadOfAllRows := lowering.CountIfAllAhead() > 0
 	if areEquivalentNames(c.name, "likes") && !f.expires() && isAheadOfAllRows {
 		replace.agreeing = stored.countNeverResetKeys()
-		replace.byChance = 1 // agreeing must exceed this to count as evidence
+		replace.byChance = 1 // one such Redis key isn't enough
 	}
 
 	question := "can the total in " + quote(c.name) + " decrease?"
@@ -203,9 +203,10 @@ func proposeTakeMerge(f facts, key rowKey, c column, lowering *value.Lowering) c
 		return choice[column]{options: []option[column]{add}, question: question}
 	}
 
-	options := []option[column]{offerAsCurrentValue(f, c), add}
+	replace := offerAsCurrentValue(f, c)
+	options := []option[column]{replace, add}
 	if isLikelyDelta(f, key, c, lowering) {
-		slices.Reverse(options)
+		options = []option[column]{add, replace}
 	}
 
 	// max comes first for a name such as best_score, and last otherwise.
@@ -218,8 +219,8 @@ func proposeTakeMerge(f facts, key rowKey, c column, lowering *value.Lowering) c
 	return choice[column]{options: options, question: question}
 }
 
-// offerAsDelta returns the option to add, which --as increments asks for. An entry with several numbers may
-// include prices or states, so the flag then applies only to those that are named like counts.
+// offerAsDelta returns the option to add, which --as increments asks for. If an entry has several numbers, the flag
+// covers only those named like counts: views, but not price.
 func offerAsDelta(f facts, c column, lowering *value.Lowering) option[column] {
 	add := c.withMerge(value.Add, "a delta: added to the stored value")
 

@@ -39,18 +39,16 @@ func compareNames(a, b string) int {
 		return otherStyle
 	case differInCountSuffix(short, long):
 		return withSuffix
-	case !addsPlainSuffix(short, long):
+	case addsPlainSuffix(short, long):
+		// rating is a score, whereas rating_count is how many scores there are. Only the plural, ratings, matches it.
+		eitherIsPlural := strings.HasSuffix(a, "s") || strings.HasSuffix(b, "s")
+		if endsWithOneOf(short, stateWords) && !eitherIsPlural {
+			return otherName
+		}
+		return withSuffix
+	default:
 		return otherName
 	}
-
-	// The names differ only in a plain suffix. That does change the meaning of the words in states, which name values
-	// that can't be added up: rating is a score, whereas rating_count counts scores, as the plural ratings does.
-	// short and long were made singular, so only the original names can show a plural.
-	eitherIsPlural := strings.HasSuffix(a, "s") || strings.HasSuffix(b, "s")
-	if endsWithOneOf(short, states) && !eitherIsPlural {
-		return otherName
-	}
-	return withSuffix
 }
 
 // haveSameLetters compares two names without their word boundaries, so that page_view equals pageview.
@@ -75,15 +73,16 @@ func areEquivalentNames(a, b string) bool { return compareNames(a, b) != otherNa
 
 // closestTo returns the columns that best match a name, ignoring naming style and simple suffixes.
 func closestTo(name string, columns []tableColumn) []tableColumn {
-	named := lists.Filter(columns, func(c tableColumn) bool { return areEquivalentNames(name, c.Name) })
-	return lists.Best(named, func(c tableColumn) []int { return []int{compareNames(name, c.Name)} })
+	equivalent := lists.Filter(columns, func(c tableColumn) bool { return areEquivalentNames(name, c.Name) })
+	byCloseness := func(c tableColumn) []int { return []int{compareNames(name, c.Name)} }
+	return lists.Best(equivalent, byCloseness)
 }
 
 // frameworkPrefix matches the key prefixes that Django (":1:") and Laravel ("myapp_database_") add.
 var frameworkPrefix = regexp.MustCompile(`^(\S*:1:|[^:]*[_-]database[_-])`)
 
-// namedByPattern returns the columns that the literals of a pattern name: article:*:views names articles.views.
-// The pattern's other words must be neutral, because an extra word may change the meaning, as in daily:views:*.
+// namedByPattern returns the columns whose name appears in a pattern: articles.views for article:*:views. It returns
+// none if the pattern has an extra word that may change the meaning, as in daily:views:*.
 func namedByPattern(literals []string, t *table) []tableColumn {
 	unprefixed := frameworkPrefix.ReplaceAllString(strings.Join(literals, " "), "")
 	patternWords := words(unprefixed)
@@ -108,11 +107,12 @@ func namedByPattern(literals []string, t *table) []tableColumn {
 	return nil
 }
 
-// listNeutralWords returns the words that don't change what a pattern means: those in the table's name, two
-// generic ones, and the owners of the table's foreign keys.
+// listNeutralWords returns the words that don't change what a pattern means. For a table articles with a column
+// author_id, they are "article", "author", and the generic "stat" and "counter".
 func listNeutralWords(t *table) []string {
 	owners := lists.Map(columnNames(t.columns), ownerOf)
-	return slices.Concat(t.words, stems("stats counters"), owners)
+	generic := stems("stats counters")
+	return slices.Concat(t.words, generic, owners)
 }
 
 func listNonIDColumns(t *table) []tableColumn {

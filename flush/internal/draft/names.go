@@ -12,23 +12,24 @@ import (
 // Names are compared by their stems, which are their words in lowercase and in the singular: the stems of postViews are
 // "post" and "view".
 
-// The words in these two lists can be evidence, so adding one may enable a line without asking the user.
+// The words in these lists can be evidence, so adding one may enable a line without asking the user.
 var (
 	// plainSuffixes don't change what a name means: views_total means views.
 	plainSuffixes = append(stems("total at"), countSuffixes...)
+	countSuffixes = stems("count cnt num")
 
 	// monotonicCounters never decrease.
 	monotonicCounters = append(stems("clicks impressions downloads plays pulls"), views...)
+	views             = stems("views pageviews pv visits hits")
+
+	periods = stems("day date hour week month year period bucket")
 )
 
 // The words in these lists only raise a question, or put its options in order.
 var (
-	countSuffixes = stems("count cnt num")
-	views         = stems("views pageviews pv visits hits")
-	timeWords     = stems("at time timestamp ts date datetime seen created updated modified")
-	periods       = stems("day date hour week month year period bucket")
-	actions       = stems("action op operation deleted removed")
-	peaks         = stems("max peak best highest highscore longest")
+	timeWords = stems("at time timestamp ts date datetime seen created updated modified")
+	actions   = stems("action op operation deleted removed")
+	peaks     = stems("max peak best highest highscore longest")
 
 	// fillers say nothing about the subject of a name.
 	fillers = append(stems("id"), plainSuffixes...)
@@ -37,8 +38,8 @@ var (
 	milestones = stems("deleted removed archived revoked verified confirmed banned locked " +
 		"canceled cancelled expires published")
 
-	// states are numbers that can't be added up.
-	states = stems("avg average mean percent ratio per last latest current first min status state type " +
+	// stateWords name numbers that can't be added up.
+	stateWords = stems("avg average mean percent ratio per last latest current first min status state type " +
 		"version level code price rate rating score rank position progress priority limit")
 )
 
@@ -61,7 +62,7 @@ func isCountName(name string) bool {
 }
 
 func hasStateOrPeak(nameStems []string) bool {
-	return hasAny(states, nameStems) || hasAny(peaks, nameStems)
+	return hasAny(stateWords, nameStems) || hasAny(peaks, nameStems)
 }
 
 // isMonotonicName reports whether a column is named after a counter that can't decrease, such as view_count.
@@ -71,7 +72,7 @@ func isMonotonicName(column string) bool {
 }
 
 // isStateName reports whether a name suggests a number that can't be added up, such as a price or a rating.
-func isStateName(name string) bool { return hasAny(states, stems(name)) && !isCountName(name) }
+func isStateName(name string) bool { return hasAny(stateWords, stems(name)) && !isCountName(name) }
 
 // ownerOf returns the entity that a foreign key column refers to, such as "user" for user_id. It returns "" for
 // other columns, including a plain id.
