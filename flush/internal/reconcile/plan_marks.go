@@ -9,12 +9,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// markGroups holds a page of dirty keys, grouped by how they are planned. Depending on its mapping, a Redis
-// key is planned either as a whole or entry by entry.
+// markGroups holds a page of dirty keys, grouped by the function that plans them.
 type markGroups struct {
-	wholeKeys []ledger.Mark             // the keys that are read or deleted whole, or match no mapping
-	pagedKeys map[*route.Route][]string // the keys whose entries are read in pages
-	byEntry   int                       // the number of keys that aren't in wholeKeys
+	wholeKeys   []ledger.Mark             // planWholeKeys: read or deleted in one step, or matching no mapping
+	pagedKeys   map[*route.Route][]string // planByEntry: read in pages, such as a hash with a row per field
+	walkedCount int                       // planWalked: only counted, because the keyspace walk finds them again
 }
 
 // groupMarks groups a page of dirty keys. It also adds those that may have lost entries to p.surplusCandidates.
@@ -41,19 +40,20 @@ func (g *markGroups) add(r *route.Route, mark ledger.Mark) {
 		// All of the key's rows are deleted. A walk wouldn't find the key, so it can't be left to planWalked.
 		g.wholeKeys = append(g.wholeKeys, mark)
 	case isWalked(r):
-		// planWalked plans the key's entries later, so it is only counted.
-		g.byEntry++
+		g.walkedCount++
 	case r.IsPaged:
-		g.byEntry++
 		g.pagedKeys[r] = append(g.pagedKeys[r], mark.Key)
 	default:
 		g.wholeKeys = append(g.wholeKeys, mark)
 	}
 }
 
-// planByEntry counts the keys that are planned entry by entry, and plans those that are read in pages.
+// planByEntry counts the walked and the paged keys as examined, and plans the entries of the paged ones.
 func (p *planner) planByEntry(ctx context.Context, groups markGroups) error {
-	p.plan.Keys += groups.byEntry
+	p.plan.Keys += groups.walkedCount
+	for _, keys := range groups.pagedKeys {
+		p.plan.Keys += len(keys)
+	}
 
 	for _, r := range p.Job.Routes {
 		keys := groups.pagedKeys[r]
@@ -70,7 +70,7 @@ func (p *planner) planByEntry(ctx context.Context, groups markGroups) error {
 // planWholeKeys builds batches from a page of dirty keys, as a worker would, and plans their changes.
 func (p *planner) planWholeKeys(ctx context.Context, page ledger.Page) error {
 	for len(page.Marks) > 0 {
-		// The control hash says which mappings are paused. Omit it, so that the batch includes their changes.
+		// A plan also covers paused mappings, so leave out page.Control, which tells the batch to skip them.
 		unpaused := ledger.Page{Marks: slices.Clone(page.Marks), HasParked: page.HasParked}
 		b := batch.New(unpaused, batch.NewPager(page.Control))
 		if err := batch.Fill(ctx, p.Job, b); err != nil {

@@ -22,16 +22,19 @@ func (p *planner) planChanges(ctx context.Context, changes []batch.Change) error
 	return nil
 }
 
-// planMappingChanges plans changes that all belong to r.
+// planMappingChanges plans changes that all belong to r. What it compares them with depends on table.Problem:
+//
+//	Problem                                      Compared with
+//	none                                         the stored rows, if they can be looked up
+//	a missing table that a migration creates     an empty table
+//	any other (isBlocked), for a mirror          an empty table
+//	any other (isBlocked), for other mappings    nothing: no writes are planned
 func (p *planner) planMappingChanges(ctx context.Context, r *route.Route, changes []batch.Change) error {
 	table := p.tables[r.Name]
 	if r.Take {
 		table.countTaken(changes)
 	}
 
-	// table.Problem says why the mapping can't be written now. Any problem blocks the mapping, except a missing table
-	// that a migration would create. In that case, and for a mirror with any problem, the changes are still counted
-	// below, as if the table were empty.
 	if table.isBlocked() && !r.IsMirror {
 		return nil
 	}
@@ -51,8 +54,8 @@ func (p *planner) planMappingChanges(ctx context.Context, r *route.Route, change
 	return p.eachStored(ctx, r.Table, unambiguous, p.planChange)
 }
 
-// splitElements returns a change for each table row of the given changes. A mapping with a path builds
-// one row from each element of a JSON array, and Change.Set holds all rows of that array.
+// splitElements returns a change for each table row. If a mapping's path selects the JSON array [{"id":1},{"id":2}],
+// one change holds both rows in Set. It becomes two changes, each with its row in Cells.
 func splitElements(entries []batch.Change) (elements []batch.Change) {
 	for _, entry := range entries {
 		for _, cells := range entry.TableRows() {
@@ -85,10 +88,9 @@ func (p *planner) planAsIfTableEmpty(changes []batch.Change) {
 func (p *planner) parkAmbiguous(
 	ctx context.Context, r *route.Route, changes []batch.Change,
 ) ([]batch.Change, error) {
-	// Only an update that looks up its row can match several. That rules out mirrors, insert-only mappings, and
-	// mappings with no columns to update besides the primary key.
-	updatesByLookup := !r.IsMirror && r.Table.Write != dialect.Insert && len(r.Table.Columns) > 0
-	if !updatesByLookup {
+	// Only an update that looks up its row can match several.
+	neverUpdates := r.Table.Write == dialect.Insert || len(r.Table.Columns) == 0
+	if r.IsMirror || neverUpdates {
 		return changes, nil
 	}
 

@@ -11,26 +11,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// With scans or change capture, it is the worker that marks Redis keys as dirty, so the dirty set doesn't show
-// everything that is pending. A plan therefore walks the keyspace, and previews all keys of most such mappings.
+// If it is the worker that detects a mapping's changes, the dirty set lacks those that it hasn't noticed yet. To
+// include them, a plan walks the keyspace with SCAN, and previews every Redis key of the mapping.
 
 // isWalked reports whether the plan finds a mapping's keys by walking the keyspace, rather than in the dirty set.
 func isWalked(r *route.Route) bool {
-	// Change capture marks nothing unless a worker is running.
-	if r.Follow {
+	switch {
+	case r.Follow:
+		// Change capture marks nothing unless a worker is running.
 		return true
-	}
-
-	// Even without a scan interval, the worker looks for the keys of a take mapping, and for a key with a fixed name.
-	// IsSearched excludes the mappings for which it only reads the application's Changed set.
-	searchesWithoutScanSetting := r.IsPolled && r.IsSearched
-	if searchesWithoutScanSetting {
+	case r.IsPolled && r.IsSearched:
+		// The worker looks for these Redis keys even without a scan interval: they are consumed, or have a fixed name.
 		return true
+	case r.IsMirror:
+		// As Engine.Plan documents, a scan interval alone doesn't extend a mirror's plan beyond its dirty keys.
+		return false
+	default:
+		return r.Scan > 0
 	}
-
-	// Periodic scans also call for a walk. The exception, which Engine.Plan documents, is a mirror: a mapping that
-	// replaces and deletes whole rows. Its plan covers only the keys that are already dirty.
-	return r.Scan > 0 && !r.IsMirror
 }
 
 // planWalked plans all keys of the walked mappings, and counts the keys that match no mapping.
@@ -38,8 +36,7 @@ func (p *planner) planWalked(ctx context.Context) error {
 	all := p.Job.Routes
 	readers := all.Filter(isWalked).Readers()
 
-	// An unmatched key is attributed to the mapping with the longest matching prefix. Here, all mappings are
-	// candidates for that, and all get a count.
+	// Every mapping, walked or not, gets a count of its near misses, such as user:7:x for user:{id}:likes.
 	unmatched := route.NewUnmatchedKeys(all, all)
 	walkErr := p.walkKeys(ctx, readers, unmatched)
 
@@ -50,7 +47,7 @@ func (p *planner) planWalked(ctx context.Context) error {
 	return ignoreStop(walkErr)
 }
 
-// walkKeys plans the keys of the given mappings. It returns errStopWalk once all exceed PlanOptions.Keys.
+// walkKeys plans the keys of the given mappings. It returns errStopWalk once the plan of each is truncated.
 func (p *planner) walkKeys(ctx context.Context, readers route.Routes, unmatched *route.UnmatchedKeys) error {
 	visit := func(readerIndex int, keys []string, _ float64) error {
 		if err := p.planKeys(ctx, readers[readerIndex], keys); err != nil {

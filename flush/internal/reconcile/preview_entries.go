@@ -11,9 +11,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
-// A preview must predict what a worker would do with each entry, without consuming it: write it (Changes), park it
-// (Parks), or leave it in Redis (ignored).
-
 // addWholeKey adds a Redis key whose value was read whole, unless the key doesn't exist.
 func (v *preview) addWholeKey(r *route.Route, key *batch.DirtyKey, val *rows.Value) {
 	switch {
@@ -36,8 +33,8 @@ func (v *preview) addPage(r *route.Route, page *source.ItemPage) {
 	}
 }
 
-// addPageItem adds an item for the mapping that accepts its name. That need not be r, because several mappings
-// can share a Redis key, for example to write different fields of one hash.
+// addPageItem adds a field, member or element for the mapping that accepts its name. That need not be r: two
+// mappings can share a hash, with one writing the fields views:{id} and the other likes:{id}.
 func (v *preview) addPageItem(r *route.Route, redisKey string, item *rows.Item) {
 	mark := ledger.Mark{Key: redisKey}
 	if !r.Take {
@@ -45,10 +42,9 @@ func (v *preview) addPageItem(r *route.Route, redisKey string, item *rows.Item) 
 			v.AddItem(writer, batch.DirtyKey{Mark: mark}, item, batch.EntryName(item))
 			return
 		}
+		// No mapping accepts the name. WriterOf doesn't say why, so continue to get the rejection from TakerOf.
 	}
 
-	// TakerOf finds the mapping that consumes the item. Without take, this point is reached only if no mapping accepts
-	// the name. TakerOf then rejects it too, and is called just for the reason.
 	taker, rejection := r.TakerOf(item.Name)
 	switch {
 	case rejection == nil:
@@ -71,12 +67,12 @@ func (v *preview) addTaken(r *route.Route, item *rows.Item) {
 
 	// With KeepsKeys, a consumed counter is reset instead of deleted, so 0 means that nothing is pending.
 	if r.Mapper.KeepsKeys {
-		isNonzero, bad := r.Mapper.HasNonzeroCounter(item)
+		hasDelta, bad := r.Mapper.HasNonzeroCounter(item)
 		if bad != nil {
 			v.parkKey(r, item.Key, bad)
 			return
 		}
-		if !isNonzero {
+		if !hasDelta {
 			return
 		}
 	}

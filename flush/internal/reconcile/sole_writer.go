@@ -22,15 +22,18 @@ func whyNotComparable(all route.Routes, r *route.Route) string {
 		return ""
 	}
 
-	mayShareRows := func(other *route.Route) bool {
+	bothTolerate := func(other *route.Route) bool {
 		return toleratesOtherWriters(r) && toleratesOtherWriters(other)
 	}
-	return whyNotSoleWriter(all, r, mayShareRows)
+	return whyNotSoleWriter(all, r, bothTolerate)
 }
 
 // toleratesOtherWriters reports whether a mapping's rows can be verified even if several entries write to the same row.
-// That is true for a merge rule such as max: the stored value must be at least each entry's, whichever wrote it. If a
-// column is overwritten or accumulated, its value depends on the history of writes instead.
+// That depends on how each column is merged. For an entry with the value 5, the stored value can be:
+//
+//	max           5 or more, whatever the other entries wrote
+//	overwritten   anything: the last write wins
+//	accumulated   anything: it depends on all earlier writes
 func toleratesOtherWriters(r *route.Route) bool {
 	for _, c := range r.Table.Columns {
 		isOverwritten := c.Merge == ""
@@ -44,13 +47,13 @@ func toleratesOtherWriters(r *route.Route) bool {
 // whyNotSoleWriter explains why a stored value of r may have been written by more than one entry. It returns ""
 // if each value has a single source.
 //
-// mayShareRows reports whether the caller accepts that a mapping's entries write to the same rows as r's.
+// The entries of a mapping, including r itself, don't count as other writers if mayShareRows returns true for it.
 func whyNotSoleWriter(all route.Routes, r *route.Route, mayShareRows func(*route.Route) bool) string {
 	if r.IsCustom() {
 		return "the mapping runs its own statements, so the rows it writes are unknown"
 	}
 
-	// Two entries of r itself may map to the same row.
+	// Entries of r itself may collide: views:7:mon and views:7:tue share a row if the primary key omits the day.
 	if !mayShareRows(r) {
 		if err := r.Mapper.CheckOwnRows(); err != nil {
 			return err.Error()

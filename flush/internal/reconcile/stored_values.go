@@ -9,9 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// ignoreFormatting keeps formatting from being reported as a difference. A database may return a value in a
-// different format than it was written in. If that is the only difference, ignoreFormatting overwrites the value
-// in stored with the one from Redis. stored[i] holds the rows of changes[i].
+// ignoreFormatting edits stored, so that formatting isn't reported as a difference. If Redis has 09:30 and the
+// database returns it as 09:30:00, the cell in stored becomes 09:30. stored[i] holds the rows of changes[i].
 func (rc *Reconciler) ignoreFormatting(
 	ctx context.Context, t *dialect.Table, changes []batch.Change, stored []storedRows,
 ) error {
@@ -30,11 +29,13 @@ func (rc *Reconciler) ignoreFormatting(
 			}
 		}
 	}
+
+	// This edits the rows in fromDatabase, which are the same slices as those in stored.
 	return rc.Sink.Tables.IgnoreFormatDifferences(ctx, rc.Sink.DB, t, fromRedis, fromDatabase)
 }
 
-// withOnlyComparableValues returns a copy of a row with NULL for the values that are absent or accumulated.
-// Those don't say what the table should hold, and IgnoreFormatDifferences skips NULLs.
+// withOnlyComparableValues returns a copy of a row with NULL for the cells that don't say what the table should hold,
+// such as a missing field or an increment. IgnoreFormatDifferences skips NULLs.
 func withOnlyComparableValues(t *dialect.Table, row []any) []any {
 	row = slices.Clone(row)
 	for n, c := range t.Columns {

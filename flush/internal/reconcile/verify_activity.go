@@ -8,8 +8,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// An unflushed change is normal while the application is writing, but counts as a difference once it has stopped. Verify
-// tells these cases apart by watching the digests of the mapping's keys.
+// A Redis key that has changed since its last flush is normal while the application is writing, but counts as a
+// difference once the application has stopped. Verify tells which applies by watching the mapping's keys for changes.
 
 // An activity says whether the application writes the keys of a mapping.
 type activity int
@@ -20,17 +20,16 @@ const (
 	live                      // a key changed
 )
 
-// A mapping is quiet if none of its keys changes for watchTime. In a large mapping, only about watchedKeys are watched.
 const (
-	watchedKeys   = 100_000
+	watchedKeys   = 100_000 // approximate limit, for large mappings
 	watchTime     = 2 * time.Second
 	watchInterval = 100 * time.Millisecond
 )
 
-// isBeingWritten reports whether an unflushed change may be newer than the start of the comparison. It watches the
-// mapping's keys at most once, and reuses the result.
+// isBeingWritten reports whether the application is writing to the mapping's Redis keys. The first call blocks for
+// about watchTime if nothing changes, and later calls reuse its result.
 func (v *verifier) isBeingWritten(ctx context.Context) (bool, error) {
-	// With change capture, the worker learns of changes immediately, so one that it has yet to see is assumed to be new.
+	// Change capture reports a write immediately, so one that the worker hasn't seen is assumed to have just happened.
 	if v.route.Reader().Follow {
 		return true, nil
 	}

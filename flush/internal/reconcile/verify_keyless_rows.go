@@ -12,8 +12,8 @@ import (
 )
 
 // An orphan is a row whose Redis key doesn't exist. A walk of the keyspace can't find it, so verify pages through
-// the table and derives the Redis key of each row. Every row starts as a candidate, and a series of filters
-// leaves the orphans. A candidate is a batch.Change that holds only the parent key and the Redis key.
+// the table. With the pattern user:{id}, the row with id 7 becomes a candidate: a batch.Change with the Cells [7] and
+// the Mark user:7. It is an orphan if user:7 is missing, and no worker is about to delete the row.
 
 // verifyOrphans counts the orphans, and has them deleted if the options allow it.
 // This is the second half of verifying a mapping, so it reports progress from 50% to 100%.
@@ -42,7 +42,21 @@ func (v *verifier) estimateTableProgress() float64 {
 
 // recordOrphans counts the orphans among the rows with these parent keys, and adds them to v.deletableKeys.
 func (v *verifier) recordOrphans(ctx context.Context, parentKeys [][]any) error {
-	candidates := v.collectCandidates(parentKeys)
+	var candidates []batch.Change
+	for _, parentKey := range parentKeys {
+		switch {
+		case !v.route.Mapper.HasConstantsOf(parentKey):
+			// If the mapping always writes kind = "post", a row with kind = "video" may belong to another mapping.
+			continue
+		case slices.ContainsFunc(parentKey, isUnreadable):
+			// No Redis key can map to this row, so there is nothing to confirm.
+			v.countOrphan(fmt.Sprint(parentKey))
+		default:
+			mark := ledger.Mark{Key: v.route.Mapper.KeyName(parentKey)}
+			candidates = append(candidates, batch.Change{Route: v.route, Cells: parentKey, Mark: mark})
+		}
+	}
+
 	orphans, err := v.confirmOrphans(ctx, candidates)
 	if err != nil {
 		return err
@@ -60,28 +74,6 @@ func (v *verifier) recordOrphans(ctx context.Context, parentKeys [][]any) error 
 	return nil
 }
 
-// collectCandidates returns a candidate for each of the mapping's parent keys. An unreadable parent key can't come from
-// any Redis key, so it is counted as an orphan immediately.
-func (v *verifier) collectCandidates(parentKeys [][]any) (candidates []batch.Change) {
-	mapper := v.route.Mapper
-	for _, parentKey := range parentKeys {
-		// If the mapping always writes kind = "post", a row with kind = "video" may belong to another mapping.
-		if !mapper.HasConstantsOf(parentKey) {
-			continue
-		}
-		if slices.ContainsFunc(parentKey, isUnreadable) {
-			v.countOrphan(fmt.Sprint(parentKey))
-			continue
-		}
-		candidates = append(candidates, batch.Change{
-			Route: v.route,
-			Cells: parentKey,
-			Mark:  ledger.Mark{Key: mapper.KeyName(parentKey)},
-		})
-	}
-	return candidates
-}
-
 func (v *verifier) countOrphan(name string) {
 	v.result.Orphans++
 	v.addDifferences(Difference{
@@ -95,7 +87,7 @@ func (v *verifier) countOrphan(name string) {
 // confirmOrphans returns the candidates that have no Redis key and that no worker is about to delete. It checks
 // twice, because the application may delete a key after its row was read, and the worker then deletes the row.
 func (v *verifier) confirmOrphans(ctx context.Context, candidates []batch.Change) ([]batch.Change, error) {
-	candidates, err := v.selectOrphans(ctx, candidates)
+	candidates, err := v.selectKeylessRows(ctx, candidates)
 	if err != nil {
 		return nil, err
 	}
@@ -103,11 +95,11 @@ func (v *verifier) confirmOrphans(ctx context.Context, candidates []batch.Change
 	if err != nil {
 		return nil, err
 	}
-	return v.selectOrphans(ctx, candidates)
+	return v.selectKeylessRows(ctx, candidates)
 }
 
-// selectOrphans returns the candidates whose row still exists, although their Redis key is missing and not dirty.
-func (v *verifier) selectOrphans(ctx context.Context, candidates []batch.Change) ([]batch.Change, error) {
+// selectKeylessRows returns the candidates whose row still exists, although their Redis key is missing and not dirty.
+func (v *verifier) selectKeylessRows(ctx context.Context, candidates []batch.Change) ([]batch.Change, error) {
 	states, err := v.keyStates(ctx, redisKeysOf(candidates))
 	if err != nil {
 		return nil, err
@@ -155,7 +147,8 @@ func (v *verifier) withoutPendingDeletes(
 	if err != nil {
 		return nil, err
 	}
-	if len(unknownToScans) == len(candidates) {
+	awaitingScan := len(candidates) - len(unknownToScans)
+	if awaitingScan == 0 {
 		return candidates, nil
 	}
 
@@ -170,7 +163,8 @@ func (v *verifier) withoutPendingDeletes(
 	return candidates, nil
 }
 
-// selectUnknownToScans returns the candidates without a recorded digest. A scan can't notice their deletion.
+// selectUnknownToScans returns the candidates whose rows no scan will delete. A scan notices that a Redis key is
+// gone only if a digest was recorded for it.
 func (v *verifier) selectUnknownToScans(
 	ctx context.Context, candidates []batch.Change,
 ) ([]batch.Change, error) {

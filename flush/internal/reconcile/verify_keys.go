@@ -26,9 +26,11 @@ func (v *verifier) recordFindings(ctx context.Context, keys []string) error {
 
 // verifyWholeKeys compares keys that aren't read in pages.
 //
-// A single comparison may see a change that the worker is about to write. So a difference counts only if it is seen
-// both before and after a moment at which its key isn't dirty. Each step counts the keys whose outcome it knows,
-// and passes on the rest.
+// A Redis key might differ from its row just because the worker is about to flush it. To rule that out:
+//
+//  1. Compare the keys with their rows. Each comparison is called a round.
+//  2. Of the keys that differ, count the dirty ones as pending.
+//  3. Run another round for the rest. A key that still differs in the same way becomes a finding.
 func (v *verifier) verifyWholeKeys(ctx context.Context, keys []string) error {
 	v.result.Keys += len(keys)
 
@@ -56,14 +58,13 @@ func (v *verifier) verifyWholeKeys(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// firstComparisons is how many times a key is compared before checking whether it is dirty. A key that is written
-// between the Redis read and the database read appears to differ once.
-const firstComparisons = 2
+// firstRounds is the number of rounds in step 1. One isn't enough, because a key appears to differ if it is written
+// between the Redis read and the database read.
+const firstRounds = 2
 
-// verifyFirstRounds returns the keys that differ in each of the first comparisons. A round is one comparison, and
-// records the outcome of every key that it doesn't return.
+// verifyFirstRounds returns the keys that differ in every one of the first rounds, and counts the others.
 func (v *verifier) verifyFirstRounds(ctx context.Context, keys []string) (mismatches keyMismatches, err error) {
-	for range firstComparisons {
+	for range firstRounds {
 		mismatches, err = v.verifyRound(ctx, keys)
 		if err != nil {
 			return nil, err
@@ -93,7 +94,7 @@ func (v *verifier) tallyDirty(ctx context.Context, keys []string) (clean []strin
 	return clean, nil
 }
 
-// recordConfirmed adds a finding for each key that differed in the same way in both comparisons. The other keys
+// recordConfirmed adds a finding for each key that differed in the same way in both rounds. The other keys
 // changed in between, so they count as pending.
 func (v *verifier) recordConfirmed(before, after keyMismatches) {
 	for _, key := range after.keys() {
@@ -115,12 +116,12 @@ type keyMismatch struct {
 	valuesHash  uint64       // for other types: an order-independent hash of the Redis values that differ
 }
 
-// isSameAs reports whether two comparisons saw the same mismatch.
+// isSameAs reports whether two rounds saw the same mismatch.
 func (m *keyMismatch) isSameAs(other *keyMismatch) bool {
 	return m.firstEntry == other.firstEntry && m.valuesHash == other.valuesHash
 }
 
-// keyMismatches holds the result of one comparison, by Redis key.
+// keyMismatches holds the result of one round, by Redis key.
 type keyMismatches map[string]*keyMismatch
 
 func (all keyMismatches) keys() []string { return slices.Sorted(maps.Keys(all)) }
@@ -145,7 +146,7 @@ func (all keyMismatches) add(change *batch.Change, differences []Difference, max
 	}
 }
 
-// mismatchSeed is shared by all comparisons, so that equal values always have equal hashes.
+// mismatchSeed is shared by all rounds, so that equal values always have equal hashes.
 var mismatchSeed = maphash.MakeSeed()
 
 func hashPair(name, text string) uint64 {

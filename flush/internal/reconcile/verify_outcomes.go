@@ -75,12 +75,11 @@ func (v *verifier) tallyDropped(ctx context.Context, changes []batch.Change) (ke
 	return kept
 }
 
-// rowsWithParents returns the table rows that aren't known to lack a parent. For each row, missingIn names the
-// table that lacks its parent, if any. It is nil if the rows weren't examined.
+// rowsWithParents returns the table rows whose foreign keys are satisfied. If missingIn is ["", "users"], the second
+// row refers to a row that the table users lacks. If it is nil, nothing was checked, and all rows are kept.
 func rowsWithParents(tableRows [][]any, missingIn []string) (kept [][]any) {
 	for i, row := range tableRows {
-		lacksParent := missingIn != nil && missingIn[i] != ""
-		if !lacksParent {
+		if missingIn == nil || missingIn[i] == "" {
 			kept = append(kept, row)
 		}
 	}
