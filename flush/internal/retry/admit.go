@@ -13,8 +13,7 @@ import (
 // Suppose that entry 1 sets user 7's name, and waits because the row is locked. Entry 2 for the same user is then
 // postponed too, unless entry 1 is in the same transaction. Other users are unaffected.
 func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now time.Time) []batch.Change {
-	mayHaveLockedTable := len(l.tables) > 0
-	nothingWaits := !l.hasRows() && !mayHaveLockedTable && !b.HasDeferredStreamEntries()
+	nothingWaits := !l.hasRows() && len(l.tables) == 0 && !b.HasDeferredStreamEntries()
 	if nothingWaits {
 		return changes
 	}
@@ -25,8 +24,7 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 	for i := range changes {
 		change := &changes[i]
 
-		// Start from the batch's default for an update that finds no row, which an earlier call may have overridden
-		// below. Changes arrive with that default already set (Batch.LimitDrops).
+		// After a rollback, IfMissing may still be Waiting from the previous call. Restore the default.
 		change.IfMissing = b.MissingRowOutcome(change.Route)
 
 		if l.mustWait(b, change, resolved, now) {
@@ -47,8 +45,8 @@ func (l *WaitList) Admit(b *batch.Batch, plan *Plan, changes []batch.Change, now
 	return forTx
 }
 
-// resolvedEntries counts, for each row, the entries that stop waiting for it if the next transaction commits. They don't
-// hold up newer entries in the same transaction.
+// resolvedEntries counts how many of each row's waiting entries the next transaction writes, parks or drops. They are
+// admitted oldest first: if entries 4, 6 and 9 wait for a row and its count is 2, only entry 9 still holds up others.
 type resolvedEntries map[*waitingRow]int
 
 // mustWait reports whether the next transaction must not write a change, because its retry isn't due or it would
@@ -76,7 +74,6 @@ func (l *WaitList) wouldOvertake(change *batch.Change, resolved resolvedEntries)
 	if row == nil {
 		return false
 	}
-	// A row's entries are admitted in order, so the resolved ones are its oldest.
 	resolvedCount := resolved[row]
 	if resolvedCount >= len(row.entries) {
 		return false
@@ -87,12 +84,9 @@ func (l *WaitList) wouldOvertake(change *batch.Change, resolved resolvedEntries)
 
 // isDue reports whether a dirty key's change has no delay left from a conflict or a rejection.
 func (l *WaitList) isDue(change *batch.Change, now time.Time) bool {
-	row := l.find(change)
-	rowIsDue := row == nil || !now.Before(row.dueAt)
-
-	// A deferred SQL constraint is checked at commit, and may only accept the waiting rows together. Once one has
-	// rejected a commit, their individual delays are therefore ignored.
-	if !rowIsDue && !l.hasDeferredConstraint {
+	// A deferred SQL constraint may only accept the waiting rows together, so they can't each have their own delay.
+	rowDelaysApply := !l.hasDeferredConstraint
+	if row := l.find(change); row != nil && rowDelaysApply && now.Before(row.dueAt) {
 		return false
 	}
 
@@ -128,8 +122,7 @@ func (l *WaitList) Postpone(b *batch.Batch, plan *Plan, change *batch.Change, no
 		return true
 	}
 
-	// An earlier transaction may have added the entry's increment to an older record, and then failed. Its rollback
-	// undid that merge, so the entry waits under its own ID.
+	// A rollback undid any merge of this increment into an older record, so the entry waits under its own ID.
 	change.Taken.MergedRecord = nil
 
 	// The entry's record already says that it waits, so only the state in memory changes: newer entries for the row

@@ -11,15 +11,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// Changes to other rows overtake a waiting change, and can fail for that reason alone. For example, while the insert of
-// user 7 waits for a retry, an order of that user violates a foreign key, and an update of that user finds no row. A
-// unique value can also still be in use. Such a change is dependent: it waits for the earlier one instead of being parked.
+// A change may fail merely because it overtook one that waits for a lock. Its row is then dependent: it waits too,
+// instead of being parked.
 //
-// A deferred constraint is only checked at the commit, and may accept a locked row only together with its dependent
-// rows. Such rows are called linked.
+//	Waiting change             Dependent change          Fails with             Detected by
+//	insert user 7              insert user 7's order     foreign key violation  TryWaitForReference
+//	insert user 7              update user 7             no such row            followsWaitingInsert
+//	rename user 7 from "ann"   rename user 8 to "ann"    unique violation       TryWaitForUniqueValue
 //
-// WaitList.rows holds all waiting rows. Those that a transaction merely skipped as locked already exist in the table.
-// WaitList.failed holds those whose write failed, which may not exist yet.
+// Only a row in WaitList.failed can be a waiting insert, because a row that was skipped as locked already exists.
 
 // TryWaitForReference makes a change wait if a waiting change may resolve its foreign key violation, by inserting or
 // deleting another row. It reports whether the change now waits.
@@ -54,7 +54,7 @@ func (l *WaitList) tryWaitFor(cause *waitingRow, change *batch.Change, now time.
 		ownRow.soloRejections++
 		return true
 	}
-	if l.precedes(cause, change) {
+	if cause != nil && l.precedes(cause, change) {
 		l.markDependent(change, now)
 		return true
 	}
@@ -64,8 +64,8 @@ func (l *WaitList) tryWaitFor(cause *waitingRow, change *batch.Change, now time.
 	return false
 }
 
-// mayRetryWithLinkedRows reports whether a rejected row gets an extra attempt. A locked row is tried alone, and if its
-// lock has been released by then, a deferred constraint may reject it only because its dependent rows are absent.
+// mayRetryWithLinkedRows reports whether a previously locked row gets an extra attempt. Such a row is retried alone,
+// so it may have been rejected only because its linked rows weren't in the transaction (see HasLinkedRows).
 func (l *WaitList) mayRetryWithLinkedRows(row *waitingRow, now time.Time) bool {
 	const maxSoloRejections = 2
 	wasLocked := !row.dependent
@@ -95,7 +95,8 @@ func (l *WaitList) RecordRejectedCommit(changes []batch.Change, now time.Time) {
 	}
 }
 
-// HasLinkedRows reports whether a deferred constraint may require some waiting rows to commit together.
+// HasLinkedRows reports whether some waiting rows may have to commit together. For example, if users 7 and 8 swap
+// names, a deferred unique constraint accepts both updates in one transaction, but neither alone.
 func (l *WaitList) HasLinkedRows(now time.Time) bool {
 	if !l.hasDeferredConstraint {
 		return false
@@ -111,8 +112,7 @@ func (l *WaitList) MayInsertLater(r *route.Route, now time.Time) bool {
 	return l.anyFailed(now, func(row *waitingRow) bool { return row.route == r })
 }
 
-// An insertCache saves repeated searches in followsWaitingInsert. It maps a mapping to the oldest waiting change that
-// may insert into its table, or to nil if there is none.
+// An insertCache holds the result of oldestInsertInto, which may be nil, for the table of each mapping.
 type insertCache map[*route.Route]*waitingRow
 
 // followsWaitingInsert reports whether change is an update whose row may yet be inserted by an earlier change.
@@ -129,7 +129,7 @@ func (l *WaitList) followsWaitingInsert(change *batch.Change, cache insertCache,
 		insert = l.oldestInsertInto(change.Route.Table.Name, now)
 		cache[change.Route] = insert
 	}
-	return l.precedes(insert, change)
+	return insert != nil && l.precedes(insert, change)
 }
 
 func (l *WaitList) oldestInsertInto(table string, now time.Time) *waitingRow {
@@ -173,12 +173,8 @@ func oldest(rows iter.Seq[*waitingRow], now time.Time, matches func(*waitingRow)
 	return found
 }
 
-// precedes reports whether cause, which may be nil, is another row that started waiting no later than the change's own.
+// precedes reports whether cause is another row that started waiting no later than the change's own row.
 func (l *WaitList) precedes(cause *waitingRow, change *batch.Change) bool {
-	if cause == nil {
-		return false
-	}
-
 	own := l.find(change)
 	if own == cause {
 		return false
@@ -186,5 +182,5 @@ func (l *WaitList) precedes(cause *waitingRow, change *batch.Change) bool {
 	if own == nil || !own.hasConflicted() {
 		return true
 	}
-	return !cause.firstConflictAt.After(own.firstConflictAt)
+	return cause.firstConflictAt.Compare(own.firstConflictAt) <= 0
 }

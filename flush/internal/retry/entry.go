@@ -63,27 +63,25 @@ func waitingEntry(record *dialect.ParkedEntry) Entry {
 // consumedAt returns roughly when the entry was consumed. An entry's ID approximates the Redis time in microseconds.
 func (e *Entry) consumedAt() time.Time { return time.UnixMicro(e.ID) }
 
-// IsThrottled reports whether the retry counts against a batch's quota. It normally does after a failed attempt.
+// IsThrottled reports whether the retry counts against a batch's quota:
+//
+//	Missing parent, then dropped  yes
+//	Missing parent, then parked   no: it gets only a few attempts, and throttling them would delay a drain
+//	Any other reason              once an attempt has been counted
 func (e *Entry) IsThrottled(routes route.Routes) bool {
 	if e.Reason == MissingParent {
-		// An entry that will be parked rather than dropped gets only a few attempts. Throttling them would delay a drain.
-		return !parksMissingParents(routes, e.Key)
+		matched, _ := routes.Match(e.Key)
+		isUnmapped := matched == nil
+		return isUnmapped || anyDropsMissingParents(matched.Family)
 	}
 	return e.attempts > 0
 }
 
-// parksMissingParents reports whether a Redis key has mappings, and none of them drops entries without a parent.
-func parksMissingParents(routes route.Routes, redisKey string) bool {
-	matched, _ := routes.Match(redisKey)
-	if matched == nil {
-		return false
-	}
-
-	// A family consists of the mappings that share the same Redis keys.
-	for _, member := range matched.Family {
-		if member.DropsMissingParents {
-			return false
+func anyDropsMissingParents(routes route.Routes) bool {
+	for _, r := range routes {
+		if r.DropsMissingParents {
+			return true
 		}
 	}
-	return true
+	return false
 }

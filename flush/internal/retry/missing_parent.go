@@ -7,12 +7,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A child can reach the database before its parent, for example an order before its user. The worker first asks whether
-// the child may keep waiting: TryWaitBeforeDropping under no_row: drop, and WaitsBeforeParking otherwise. If so,
-// PostponeForParent schedules the next attempt.
+// A child can reach the database before its parent, for example an order before its user. The worker postpones the
+// order with PostponeForParent for as long as it has attempts left:
 //
-// A consumed entry is stored in lockkeeper_parked both while it waits and after it is parked. While it waits, it counts
-// as backlog: operators see it as a pending change rather than as a failure.
+//	Mapping       Change          Attempts are limited by  After the last one
+//	no_row: drop  any             TryWaitBeforeDropping    dropped
+//	any other     consumed entry  WaitsBeforeParking       parked
+//	any other     dirty key       CountRejection           parked
 
 // A ParentState is what the worker knows about a missing parent row.
 type ParentState int
@@ -24,13 +25,13 @@ const (
 )
 
 const (
-	// maxAncestors limits the attempts before an entry is parked. Its parent, grandparent and so on may arrive in the
-	// same batch, and each attempt writes one more level of that chain.
-	maxAncestors = 3
+	// maxWaitsBeforeParking allows for a chain of parents in one batch, such as a user, an order and an order line.
+	// Each attempt writes one more level of the chain.
+	maxWaitsBeforeParking = 3
 
-	// minAttemptsBeforeDrop replaces MaxAttempts once an entry has waited for ParentWait, which is how long MaxAttempts
-	// take at full speed. Retries are throttled, so actually using them up could take much longer.
-	minAttemptsBeforeDrop = 3
+	// An entry that is older than ParentWait is dropped after this many waits. Retries are throttled, so using up
+	// MaxAttempts could take much longer.
+	maxWaitsOfOldEntry = 3
 
 	// maxScanWait limits the wait for a scan. A mapping that scans less often probably has its keys marked as well.
 	maxScanWait = 5 * time.Minute
@@ -50,10 +51,10 @@ func (p *Plan) WaitsBeforeParking(change *batch.Change) bool {
 	}
 
 	if waitsOnlyOnce(change.Route) {
-		hasWaited := entry.Reason == MissingParent
-		return !hasWaited
+		isFirstWait := entry.Reason != MissingParent
+		return isFirstWait
 	}
-	return entry.attempts < maxAncestors
+	return entry.attempts < maxWaitsBeforeParking
 }
 
 // waitsOnlyOnce reports whether a second wait for a parent would be pointless or costly for a mapping's entries.
@@ -67,8 +68,8 @@ func waitsOnlyOnce(r *route.Route) bool {
 	return !r.NamesOneRow()
 }
 
-// TryWaitBeforeDropping reports whether a change with a missing parent gets another attempt under no_row: drop. For a dirty
-// key, it also counts the attempt.
+// TryWaitBeforeDropping reports whether a change with a missing parent gets another attempt under no_row: drop.
+// It counts a dirty key's failed attempt. A consumed entry's attempt is counted later, when its retry is scheduled.
 func (l *WaitList) TryWaitBeforeDropping(plan *Plan, change *batch.Change, now, redisNow time.Time) bool {
 	if !change.IsConsumed() {
 		hasAttemptsLeft := l.CountRejection(change, now)
@@ -76,14 +77,14 @@ func (l *WaitList) TryWaitBeforeDropping(plan *Plan, change *batch.Change, now, 
 	}
 
 	entry := plan.entryOf(change)
-	hasWaited := entry.Reason == MissingParent
-	if !hasWaited {
+	isFirstWait := entry.Reason != MissingParent
+	if isFirstWait {
 		return true
 	}
 
 	age := redisNow.Sub(entry.consumedAt())
 	if age >= ParentWait {
-		return entry.attempts < minAttemptsBeforeDrop
+		return entry.attempts < maxWaitsOfOldEntry
 	}
 	return !entry.attempts.isLast()
 }
@@ -111,7 +112,7 @@ func (l *WaitList) PostponeForParent(
 		return false
 	}
 
-	// The failed transaction may have added the entry's delta to an older record, but that was rolled back.
+	// The rollback undid any merge of this increment into an older record, so the entry waits under its own ID.
 	change.Taken.MergedRecord = nil
 
 	if change.Route.IgnoresOrder {
@@ -123,25 +124,27 @@ func (l *WaitList) PostponeForParent(
 	}
 
 	entry := plan.entryOf(change)
-	isStoredAsBacklog := entry.Reason.IsBacklog()
-	if !isStoredAsBacklog {
-		change.AwaitParent() // sets the cause that the transaction will store
-		return true
+	if entry.Reason.IsBacklog() {
+		plan.scheduleForParent(entry, parent)
+		return false
 	}
-	plan.scheduleForParent(entry, parent)
-	return false
+
+	// The entry must first be stored as waiting. ScheduleParked schedules its retry once that is done.
+	change.AwaitParent()
+	return true
 }
 
 // scheduleForParent schedules another attempt for an entry that is already stored as backlog.
 func (p *Plan) scheduleForParent(entry Entry, parent ParentState) {
-	// The attempt that first finds the parent missing counts even if the parent is expected.
-	hasWaited := entry.Reason == MissingParent
-	if !hasWaited || parent == ParentUnknown {
+	// Repeated waits for an expected parent don't count.
+	isFirstWait := entry.Reason != MissingParent
+	if isFirstWait || parent == ParentUnknown {
 		entry.attempts++
 	}
 	entry.Reason = MissingParent
 
-	// The entry may have waited for a locked row before. Only a lock keeps the mapping's newer entries in Redis.
+	// If an earlier wait for a lock stopped the mapping from consuming, let it resume. Newer entries that must not
+	// overtake this one then wait in lockkeeper_parked instead of in Redis.
 	entry.holdsBackMapping = false
 	p.next = append(p.next, entry)
 }

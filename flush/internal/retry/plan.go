@@ -62,7 +62,8 @@ func (p *Plan) nextRetry(change *batch.Change, record *dialect.ParkedEntry) (ent
 			Reason:   Rejected,
 			attempts: p.entryOf(change).attempts + 1,
 		}
-		return entry, !entry.attempts.isExhausted()
+		hasAttemptsLeft := !entry.attempts.isExhausted()
+		return entry, hasAttemptsLeft
 
 	default:
 		return Entry{}, false
@@ -81,8 +82,9 @@ func (l *WaitList) schedule(plan *Plan, change *batch.Change, entry Entry, now t
 	plan.next = append(plan.next, entry)
 }
 
-// holdsUpAllEntries reports whether every newer entry of a mapping has to wait behind change. If it isn't known which
-// row an entry writes, the rest of its list or stream waits. With a fixed key name, that is all that the mapping reads.
+// holdsUpAllEntries reports whether every newer entry of a mapping has to wait behind change. Suppose that custom SQL
+// writes the elements of the list "events". Any two may touch the same row, so the whole list waits, and the mapping
+// has no other Redis key to consume. With the pattern events:{id}, its other lists could continue.
 func holdsUpAllEntries(change *batch.Change) bool {
 	holdsUpRedisKey := !change.Route.NamesOneRow() && change.IsInSequence()
 	return holdsUpRedisKey && change.Route.Mapper.Keys.IsFixed()

@@ -28,13 +28,13 @@ type Route struct {
 	// Family lists the routes that share the same Redis keys, including this one. See Reader.
 	Family Routes
 
-	// These properties say which rows the mapping replaces or deletes. IsMirror implies OwnsRows, which implies
-	// WouldOwnRows. Those three and ReplacesSet require exact keys, whereas DeletesEntries is set only without them.
-	OwnsRows       bool // the rows of a key are deleted with it
-	WouldOwnRows   bool // it would own its rows if no other mapping inserted into its table
-	IsMirror       bool // it owns its rows, and a write replaces all their values
-	ReplacesSet    bool // a key is read whole, and the rows of its removed elements are deleted
-	DeletesEntries bool // the rows of removed entries are deleted
+	// These properties require exact keys, as when the Redis key user:7, and no other, writes the rows with id 7.
+	WouldOwnRows bool // it qualifies for OwnsRows, ignoring other mappings that insert into its table
+	OwnsRows     bool // deleting a Redis key deletes its rows; implies WouldOwnRows
+	IsMirror     bool // a write replaces all values of the rows; implies OwnsRows
+	ReplacesSet  bool // a Redis key is read whole, and the rows of its removed elements are deleted
+
+	DeletesEntries bool // the rows of removed entries are deleted; only set without exact keys
 
 	// These properties say how Redis keys are found and read.
 	Verbatim   bool // values are read as stored, without removing a serializer's quotes
@@ -96,16 +96,19 @@ func (r *Route) NamesOneRow() bool { return !r.IsCustom() && !r.HasPath && len(r
 
 // HasDigests reports whether Redis keeps a digest of each key: a hash of its value, with which a scan
 // detects changes.
-func (r *Route) HasDigests(c ledger.Control) bool {
+func (r *Route) HasDigests(control ledger.Control) bool {
 	// A stream needs none, because a cursor records how far it has been flushed.
 	if r.Mapper.Type == rows.Stream {
 		return false
 	}
 
 	pollsByComparing := r.IsPolled && !r.HasChangedSet()
-	// Once any process has scanned the mapping, c tells all workers to maintain its digests, whatever their
-	// config.
-	return r.Scan > 0 || pollsByComparing || c.HasDigests(r.Name)
+	if r.Scan > 0 || pollsByComparing {
+		return true
+	}
+
+	// Once any process has scanned the mapping, all workers maintain its digests, whatever their config.
+	return control.HasDigests(r.Name)
 }
 
 // ScanDelay returns how long an unmarked change can wait for the next scan, or 0 if the worker is notified or

@@ -79,8 +79,7 @@ func (all Routes) Readers() (readers Routes) {
 	return readers
 }
 
-// Scanned returns the reader of each family whose Redis keys the worker scans or polls for changes. A route is polled
-// if it has no scan interval, but needs scans anyway because of change capture, Take, a Changed set or a fixed key.
+// Scanned returns the reader of each family whose Redis keys the worker scans or polls for changes.
 func (all Routes) Scanned() Routes {
 	scanned := all.Filter(func(r *Route) bool { return r.Scan > 0 || r.IsPolled })
 	return scanned.Readers()
@@ -96,14 +95,14 @@ func (all Routes) OnlyTake() bool {
 	return lists.Every(all, func(r *Route) bool { return r.Take })
 }
 
-// Polls reports whether any route has Take or is polled (see Scanned). The dirty set then doesn't show all pending
+// Polls reports whether any route has Take or IsPolled. The dirty set then doesn't show all pending
 // changes, so only the active worker knows them.
 func (all Routes) Polls() bool {
 	return slices.ContainsFunc(all, func(r *Route) bool { return r.Take || r.IsPolled })
 }
 
 // ArePlainMirrors reports whether all mappings own their rows (deleting a Redis key deletes them), and read values
-// verbatim (without removing a serializer's quotes). Every release supports such mappings.
+// verbatim (without removing a serializer's quotes).
 func (all Routes) ArePlainMirrors() bool {
 	return lists.Every(all, func(r *Route) bool { return r.OwnsRows && r.Verbatim })
 }

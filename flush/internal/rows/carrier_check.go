@@ -8,38 +8,40 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// checkCarriersAreJSON reports a missing field whose carrier exists but does not contain JSON.
+// checkCarriersAreJSON catches a column that would be left empty because its carrier isn't JSON. Suppose that a column
+// reads "status.reason", and the hash has "status" instead. The first matching case applies:
 //
-// The carrier may be unrelated: a hash can have both "status" and an optional "status.reason". The result is therefore
-// only a warning if the mapping is verbatim or other columns have values, unless the value is clearly serialized inside
-// the carrier.
+//	status is a serialized object that seems to contain "reason"  rejected
+//	another column's field exists, or the mapping is Verbatim     warning, because "status" may be unrelated
+//	otherwise                                                     rejected
 func (m *Mapper) checkCarriersAreJSON(it *Item) *BadValue {
 	if !m.hasCarrierOnlyFields() {
 		return nil
 	}
 
 	var bad *BadValue
-	var anyFound, isInSerialized bool
+	var anyFieldExists, anyHidesValue bool
 	for _, column := range m.fieldColumns {
 		c := &m.columns[column]
 		if m.hasFieldOrCarrier(it, c) {
-			anyFound = true
+			anyFieldExists = true
 			continue
 		}
 		for i := range c.carriers {
 			candidate := &c.carriers[i]
-			if !m.holdsNonJSON(it, candidate) {
-				continue
+			if m.holdsNonJSON(it, candidate) {
+				var hidesValue bool
+				bad, hidesValue = m.refuseNonJSON(it, c, candidate)
+				anyHidesValue = anyHidesValue || hidesValue
 			}
-			cause, hidesValue := m.refuseNonJSON(it, c, candidate)
-			bad = cause
-			isInSerialized = isInSerialized || hidesValue
 		}
 	}
 
-	if bad != nil && !isInSerialized {
-		bad.IsWarning = anyFound || m.quoting == Verbatim
+	if bad == nil {
+		return nil
 	}
+	mayBeUnrelated := anyFieldExists || m.quoting == Verbatim
+	bad.IsWarning = mayBeUnrelated && !anyHidesValue
 	return bad
 }
 
@@ -64,7 +66,8 @@ func (m *Mapper) refuseNonJSON(it *Item, c *resolvedColumn, from *carrier) (bad 
 	return c.Refuse(fmt.Errorf("it is missing, and in the field %s, %w", name, cause)), hidesValue
 }
 
-// hasName reports whether a serialized object contains name. A match that continues a word or sentence is ignored.
+// hasName reports whether a serialized object contains name. It finds sku in s:3:"sku", but not in "old_sku" or
+// "no sku".
 func hasName(text, name string) bool {
 	found, _ := regexp.MatchString(`[^\w ]`+regexp.QuoteMeta(name), text) // the expression is valid
 	return found

@@ -73,17 +73,19 @@ func luaIndex(fields []string, name string) int { return slices.Index(fields, na
 // carrier is consumed even if the path is missing, so that the value gets parked.
 func (m *Mapper) isArrayColumn(column int) bool { return m.expandsArray() && column == m.Width() }
 
-// takesCarrier predicts, for a dry run, whether carriers.lua would consume the carrier Fields[field], or reject the
-// hash because that carrier seems to hold a value in a format other than JSON. A column doesn't need its carriers if
-// the hash has a field with its full name, such as "data.sku".
+// takesCarrier predicts, for a dry run, whether carriers.lua would act on the carrier Fields[field]. For a column that
+// reads "data.sku":
+//
+//	Hash                                    Script               Result
+//	data = {"sku":7}                        consumes data        true
+//	data = a:1:{s:3:"sku";i:7;} (from PHP)  rejects the hash     true
+//	data = {"size":2}                       leaves data alone    false
+//	has a field named "data.sku"            leaves data alone    false
 func (m *Mapper) takesCarrier(it *Item, field int) bool {
 	for _, column := range m.fieldColumns {
 		c := &m.columns[column]
 		candidate, isCarrier := c.carrierAt(field)
-		if !isCarrier || m.hasOwnField(it, c) {
-			continue
-		}
-		if m.needsCarrier(it, column, candidate) {
+		if isCarrier && !m.hasOwnField(it, c) && m.needsCarrier(it, column, candidate) {
 			return true
 		}
 	}
@@ -105,7 +107,6 @@ func (m *Mapper) needsCarrier(it *Item, column int, candidate *carrier) bool {
 	text, _ := m.fieldOf(it, candidate.field)
 	member := candidate.firstMember() // "item" for the path item.sku
 
-	// A column can have several carriers, such as "a" and "a.b" for a.b.c. It reads only the first that has JSON.
 	chosen, hasJSON := m.findCarrier(it, &m.columns[column])
 	if !hasJSON {
 		// The value may still be there in another format, such as that of PHP's serializer.
@@ -113,6 +114,7 @@ func (m *Mapper) needsCarrier(it *Item, column int, candidate *carrier) bool {
 		return isSerialized && (m.isArrayColumn(column) || hasName(text, member))
 	}
 	if chosen.field != candidate.field {
+		// The column reads another of its carriers, such as "a.b" instead of "a" for a.b.c.
 		return false
 	}
 
