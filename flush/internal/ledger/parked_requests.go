@@ -9,16 +9,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Consumed entries are parked in the database. Operators see only copies in the Keys.Parked hash, so they ask
-// the worker to retry or drop them. Only the oldest entries are copied (take.MaxListed). The rest are
-// represented by one summary per mapping, with ID 0. The summary's Version is the ID of the last copied
-// entry.
+// Consumed entries are parked in the database. Operators see only a listing of them in Redis (Keys.Parked), so they
+// ask the worker to retry or drop them. Each request is a field of the hash Keys.Requests:
 //
-// Each request is a field of the hash Keys.Requests, named like the parked entry. Its value has the action, a
-// random token that distinguishes repeated requests, and the Version if there is one:
+//	Field                Value              Request
+//	"orders entry 1712"  "retry TOKEN"      retry entry 1712, which came from the Redis key "orders"
+//	"orders entry 0"     "drop TOKEN 1950"  drop the mapping's entries after 1950
 //
-//	"orders entry 1712"  "retry TOKEN"      retries entry 1712, which came from the Redis key "orders"
-//	"orders entry 0"     "drop TOKEN 1950"  drops the entries after the ID 1950
+// TOKEN is random, to tell repeated requests apart.
+//
+// Only the oldest entries are listed individually (take.MaxListed). Entry 0 is a summary that stands for the rest of
+// a mapping's entries. Its Parked.Version is the last listed ID, here 1950.
 
 // The actions of a Request.
 const (

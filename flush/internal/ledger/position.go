@@ -12,14 +12,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// A position is an increasing timestamp that the worker writes to Redis and commits with its rows. If Redis
-// later has an older position than the database, Redis has lost writes. A position also includes the worker's
-// epoch and a prefix of the server's replication ID, called its stream (the replication stream, not the Redis
-// data type).
+// Positions reveal that Redis has lost writes. A position is the worker's epoch and an increasing timestamp. The
+// worker writes it to Redis, and then commits it with its rows. If the database has epoch 7 at 12:05 while Redis has
+// epoch 7 at 12:00, Redis was rolled back.
 //
-// The job's control hash in Redis has the position of its own server. On a cluster, each primary also has an
-// anchor: a hash in one of its slots, with that primary's position. The control hash records which position
-// each anchor must have.
+// Each primary of a cluster can be rolled back separately, so it keeps its own position in a hash called its anchor:
+//
+//	Server                         Its position is in  Compared with the copy in
+//	the one with the control hash  the control hash    the database
+//	each primary of a cluster      its anchor          the control hash
 
 // positionKey returns the hash that has the position for a slot. An anchor's name ends like that of a canary
 // key, so that the same ACL rule covers both.
@@ -35,7 +36,7 @@ func (c Control) Position() flushstate.RedisPosition {
 	return flushstate.ParsePosition(c.fields[fieldPosition])
 }
 
-// Anchors returns the position that each anchor must have, by its slot.
+// Anchors returns the control hash's copy of each anchor's position, by hash slot.
 func (c Control) Anchors() map[int]flushstate.RedisPosition {
 	anchors := make(map[int]flushstate.RedisPosition)
 	for field, text := range c.fields {
@@ -60,8 +61,7 @@ func anchorFields(anchors map[int]flushstate.RedisPosition) (fieldsAndValues []s
 	return fieldsAndValues
 }
 
-// RecordAnchors records the positions that the anchors in these slots must have. A zero position removes an
-// anchor's record.
+// RecordAnchors copies the anchors' positions to the control hash. A zero position removes the copy.
 func (l *Ledger) RecordAnchors(ctx context.Context, anchors map[int]flushstate.RedisPosition) error {
 	if len(anchors) == 0 {
 		return nil
@@ -69,7 +69,7 @@ func (l *Ledger) RecordAnchors(ctx context.Context, anchors map[int]flushstate.R
 	return l.setControl(ctx, anchorFields(anchors)...)
 }
 
-// ReadAnchor returns the position that an anchor has.
+// ReadAnchor reads the position from the anchor itself.
 func (l *Ledger) ReadAnchor(ctx context.Context, slot int) (flushstate.RedisPosition, error) {
 	values, err := l.getFields(ctx, l.positionKey(slot), fieldPosition)
 	if err != nil {

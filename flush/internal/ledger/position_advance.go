@@ -21,11 +21,11 @@ type Advance struct {
 	Slot     int // the slot of an anchor, or source.OwnSlot
 	Epoch    int64
 	Expected flushstate.RedisPosition // the position that the server should have reached
-	After    int64                    // the new position is later than this time
-	IsForced bool                     // the position moves although the server lacks the expected one
+	After    int64                    // a time that the new position must exceed
+	IsForced bool                     // advance even if the server is behind Expected
 
-	// Stream is the replication ID that the server must have, or "" for any. A server with another one keeps its
-	// position, and only returns its ID.
+	// Stream is a prefix of the expected replication ID, or "" for any. A server with another ID reports that ID,
+	// and doesn't advance.
 	Stream string
 
 	Anchors map[int]flushstate.RedisPosition // to record in the same step; only for source.OwnSlot
@@ -57,8 +57,7 @@ func (l *Ledger) AdvancePosition(ctx context.Context, a Advance) (flushstate.Red
 		return a.Expected, c, ErrBehind
 	}
 
-	// Redis stores only a position's epoch and time. Add the prefix of the replication ID, and let Then carry
-	// over the times of earlier positions from a.Expected.
+	// Redis stores only Epoch and At. Stream comes from the reply, and RedisPosition.Then fills in the rest.
 	replicationID, _ := reply[positionStream].(string)
 	prefixLength := min(len(replicationID), flushstate.StreamLength)
 	found.Stream = replicationID[:prefixLength]

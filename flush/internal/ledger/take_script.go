@@ -13,13 +13,17 @@ import (
 
 var takeScript = loadScript("take")
 
-// takeCall builds the request that stages a batch under the given ID.
-// t.After is the batch that the worker expects to be the newest in the staging log, and share is the byte limit.
+// takeCall builds the request that stages a batch under the given ID. share limits how many bytes it may read.
 func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call {
-	keys := []string{l.stagingLogKey(t.Slot)}
-	args := []string{string(t.After), string(id), takeMode(t.Mapper), strconv.Itoa(t.MaxItems), share.Argument()}
+	kind := t.Mapper.Kind() // the Redis type, or rows.Field for a hash with one row per field
+	kindArg := kind
+	if t.Mapper.KeepsKeys {
+		kindArg += " keep" // reset counters to 0 instead of deleting them
+	}
 
-	switch t.Mapper.Kind() {
+	keys := []string{l.stagingLogKey(t.Slot)}
+	args := []string{string(t.After), string(id), kindArg, strconv.Itoa(t.MaxItems), share.Argument()}
+	switch kind {
 	case rows.Stream:
 		args = append(args, t.Group)
 	case rows.List:
@@ -40,48 +44,40 @@ func (l *Ledger) takeCall(t *Take, id StagedID, share source.Share) source.Call 
 	return source.Call{Keys: keys, Args: args}
 }
 
-// takeMode returns the kind of the items, followed by "keep" for counters that are reset to 0, not deleted.
-func takeMode(m *rows.Mapper) string {
-	if m.KeepsKeys {
-		return m.Kind() + " keep"
-	}
-	return m.Kind()
-}
-
-// appendHashArgs appends one argument that describes the hash fields to consume, and then their names.
+// appendHashArgs appends a header that says how to consume a hash's fields, and then their names.
+//
+// Suppose that the primary key comes from the field "id", and another column reads "data.sku". That can be a field's
+// name, or a path into JSON in the field "data". The fields are then id, data.sku and data, and the header is
+// "1 aaj 2:3@6;":
+//
+//	1       the first field only identifies the row
+//	aaj     when to consume each field: a for always, j only if its JSON has a column's value
+//	2:3@6;  the column reads field 2, or else the JSON in field 3 (see rows.Mapper.EncodeLookups)
 func appendHashArgs(args []string, m *rows.Mapper) []string {
-	// The first keyFieldCount fields identify the row.
 	fields, keyFieldCount := m.TakenFields()
-	flags := carrierFlags(m, fields)
-	// The lookups say which fields, or which JSON paths inside them, may hold each column's value.
-	lookups := m.EncodeLookups(fields)
 
-	args = append(args, strconv.Itoa(keyFieldCount)+" "+flags+" "+lookups)
-	return append(args, fields...)
-}
-
-// carrierFlags tells take.lua when to consume each hash field, with one letter per field: "a" means always,
-// and "j" only if the field's JSON contains a column's value. The latter kind is called a carrier: the field
-// "data" may carry "data.sku".
-func carrierFlags(m *rows.Mapper, fields []string) (letters string) {
+	whenToConsume := ""
 	for _, field := range fields {
-		if m.IsOnlyCarrier(field) {
-			letters += "j"
+		if onlyJSONIsMapped := m.IsOnlyCarrier(field); onlyJSONIsMapped {
+			whenToConsume += "j"
 		} else {
-			letters += "a"
+			whenToConsume += "a"
 		}
 	}
-	return letters
+
+	header := strconv.Itoa(keyFieldCount) + " " + whenToConsume + " " + m.EncodeLookups(fields)
+	args = append(args, header)
+	return append(args, fields...)
 }
 
 // The layout of the reply of take.lua, if it has examined the keys.
 const (
 	takeBatch      = iota // the encoded staged batch, or "" if nothing was consumed
-	takeDone              // how many picks the script has completed
-	takeLeft              // at most how many items remain in the next pick
+	takeDone              // how many of the Redis keys the script finished before the batch was full
+	takeLeft              // if it stopped partway through a Redis key, an upper bound on the items left there
 	takeMismatches        // the Redis keys whose type or content doesn't suit the mapping
 	takeIdle              // how many counters and streams had nothing new
-	takeLagging           // a stream that has to keep many entries for a consumer group, and that group
+	takeLagging           // {stream, group} if a slow consumer group keeps a long stream from being trimmed
 	takeID                // the ID of the staged batch
 	_                     // the byte count for source.Budget
 	takeReplyLength

@@ -40,8 +40,10 @@ func (reg *registry) findConflicts(ours *Meaning) []conflict {
 // hasAccepted reports whether an operator has accepted the mapping's conflict with the named job.
 func (m *Meaning) hasAccepted(jobName string) bool { return slices.Contains(m.Accepts, jobName) }
 
-// conflictsWith reports whether one mapping would remove what the other needs: the members of a Redis set in
-// which the application lists its changed keys, or the data of a key that at least one of them consumes (IsTaken).
+// conflictsWith reports whether one mapping would remove what the other needs. That happens in two cases:
+//
+//   - Both empty the same Redis set, in which the application lists its changed keys.
+//   - Both read the same data, and at least one of them consumes it.
 func (m *Meaning) conflictsWith(other Meaning) bool {
 	if m.sharesSetWith(other) {
 		return true
@@ -50,10 +52,8 @@ func (m *Meaning) conflictsWith(other Meaning) bool {
 		return false
 	}
 
-	// A column that reads "views.today" means either a field of that name, or a path into JSON in the field "views", its
-	// carrier. The carrier counts as consumed only once the mapping has read ("opened") such JSON.
-	ours := m.withoutUnopenedCarriers()
-	theirs := other.withoutUnopenedCarriers()
+	ours := m.withKnownTakenFields()
+	theirs := other.withKnownTakenFields()
 	return ours.sharesKeysWith(theirs)
 }
 

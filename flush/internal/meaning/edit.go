@@ -12,18 +12,19 @@ import (
 // fallback value, such as NULL, when an entry lacks it. For example, renaming the column total to amount adds
 // the field "amount" and removes "total". The zero value means that there is nothing to check.
 type edit struct {
-	added     []rows.Fallback // the erasing fields that are new
-	removed   []string        // the former erasing fields that the mapping has stopped reading
-	hadFields bool            // the mapping had erasing fields before; false for a new mapping
+	added            []rows.Fallback // the erasing fields that are new
+	removed          []string        // the former erasing fields that the mapping has stopped reading
+	hadErasingFields bool            // false for a new mapping
 }
 
-// findEdit determines which erasing fields a mapping has gained and lost since it was recorded. If its former fields
-// are unknown, there is nothing to check, except for an unrecorded take mapping: that removes entries from Redis, so
-// a wrong field name would lose their values.
+// findEdit determines which erasing fields a mapping has gained and lost since it was recorded.
 func (rv *Reviewer) findEdit(c ledger.Control, rec record, r *route.Route, current *Meaning) edit {
 	if former, isKnown := rec.findFormerErasing(current, rv.job.Routes); isKnown {
 		return newEdit(r, former)
 	}
+
+	// There is nothing to compare with. A take mapping may still need a check, because it removes entries from Redis,
+	// so a wrong field name would lose their values.
 	if _, isRecorded := rec.lookup(current); r.Take && !isRecorded {
 		return rv.findEditOfUnrecordedTake(c, r, current)
 	}
@@ -37,7 +38,7 @@ func (rv *Reviewer) findEditOfUnrecordedTake(c ledger.Control, r *route.Route, c
 		if !theirs.recordsErasing() {
 			return edit{}
 		}
-		return newEdit(r, theirs.erasingBefore(current))
+		return newEdit(r, theirs.baselineFor(current))
 	}
 
 	// The mapping has probably run before if its patterns have already matched entries, or if the job's whole record
@@ -65,9 +66,9 @@ func newEdit(r *route.Route, former []string) edit {
 	// values, such as "data".
 	stillRead := slices.Concat(r.Mapper.Fields, r.Mapper.ReadFields())
 	return edit{
-		added:     added,
-		removed:   without(former, stillRead),
-		hadFields: len(former) > 0,
+		added:            added,
+		removed:          without(former, stillRead),
+		hadErasingFields: len(former) > 0,
 	}
 }
 
@@ -81,7 +82,7 @@ func (rec record) findFormerErasing(current *Meaning, routes route.Routes) (fiel
 		// An earlier release recorded this meaning, and listed only the fields of a hash.
 		return before.Fields, before.Fields != nil
 	}
-	return before.erasingBefore(current), true
+	return before.baselineFor(current), true
 }
 
 // findPredecessor returns the meaning that a mapping had before its latest edit.
@@ -111,23 +112,25 @@ func (m *Meaning) recordsErasing() bool { return m.Erasing != nil || m.hasUnveri
 // Redis. Until they are, FormerErasing keeps the erasing fields from before that edit.
 func (m *Meaning) hasUnverifiedEdit() bool { return m.FormerErasing != nil }
 
-// erasingBefore returns the erasing fields of the recorded meaning m, as the baseline for finding the new
-// fields of current. If m itself came from an edit that no entry has verified, the baseline predates that edit.
-func (m *Meaning) erasingBefore(current *Meaning) []string {
+// baselineFor returns the erasing fields to compare current with, given its recorded meaning m. An edit that is still
+// unverified is left out of the baseline, so that it is checked again:
+//
+//	Unverified edit in m  current has  Baseline    Effect
+//	total -> amount       amount       total       amount is checked, as the entries may still have total
+//	total -> total, tax   total, tax   total       tax is checked
+//	total -> total, tax   total, vat   total, tax  vat is checked as a possible new name for tax
+func (m *Meaning) baselineFor(current *Meaning) []string {
 	if !m.hasUnverifiedEdit() {
 		return m.Erasing
 	}
 
-	// If the unverified edit renamed total to amount, the entries may still have total.
-	if removed := without(m.FormerErasing, m.Erasing); len(removed) > 0 {
-		return m.FormerErasing
+	beforeEdit, afterEdit := m.FormerErasing, m.Erasing
+	if removed := without(beforeEdit, afterEdit); len(removed) > 0 {
+		return beforeEdit
 	}
-
-	// If it only added tax, and current has vat instead, then tax must be in the baseline. It then counts as
-	// removed, and vat is checked as its possible replacement.
-	added := without(m.Erasing, m.FormerErasing)
+	added := without(afterEdit, beforeEdit)
 	addedThenRemoved := without(added, current.Erasing)
-	return append(slices.Clone(m.FormerErasing), addedThenRemoved...)
+	return append(slices.Clone(beforeEdit), addedThenRemoved...)
 }
 
 // removesFields reports whether the edit has removed a field, so that an added one may be its replacement.

@@ -8,14 +8,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// When a config change makes a take mapping read a new field, a misspelled name would lose the consumed values.
-// This file collects the entries against which such fields are checked. Entries "verify" a field if they show
-// whether its name is right. They "may lose a value" if they seem to hold it under another name.
+// If an edit gives a take mapping a misspelled field name, the mapping would consume entries and lose their values.
+// Only real entries can reveal that, and a queue is often empty when its worker starts. So while a new field is
+// unverified, the consumer (package take) asks before it consumes entries, and again before it writes them.
 //
-// A queue is often empty when its worker starts. Whether the entries have the new fields then remains an open
-// question, kept in Reviewer.openEdits, until the consumer finds entries that answer it. The next review
-// checks those entries, and pauses the mapping if they would lose values. The consumer is the part of the
-// worker that runs take mappings (package take).
+// For example, after a queue's mapping is edited to read "amount" instead of "total":
+//
+//	The entries have  May consume (AdmitsKeys)  May write (AdmitsTaken)  Review
+//	amount            not yet                   yes                      requested, to record the field as verified
+//	total             no                        no                       requested, and may pause the mapping
+//	neither           yes                       yes                      none: the field stays unverified
 
 // evidence is the data that the consumer has found for the next review of an edited mapping.
 type evidence struct {
@@ -31,14 +33,13 @@ const searchedKeys = 500
 // take.Inspector.
 func (rv *Reviewer) HasQuestion(r *route.Route) bool { return len(rv.openEdits[r].added) > 0 }
 
-// AdmitsKeys reports whether the consumer may consume the given Redis keys now. If their entries would verify
-// a new field or may lose a value, it requests a review first and returns false. It implements
-// take.Inspector.
+// AdmitsKeys reports whether the given Redis keys may be consumed now. If not, a review has been requested. It
+// implements take.Inspector.
 func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []string) bool {
 	if rv.evidence[r].awaitsReview {
 		return false
 	}
-	// One sample is enough, because AdmitsTaken checks later entries without an extra read.
+	// isSampled is never reset: after one harmless sample, AdmitsTaken checks later entries without an extra read.
 	if rv.isSampled[r] {
 		return true
 	}
@@ -60,8 +61,7 @@ func (rv *Reviewer) AdmitsKeys(ctx context.Context, r *route.Route, keys []strin
 	return true
 }
 
-// AdmitsTaken reports whether consumed entries may be written, which is the case unless one of them may lose
-// a value. It requests a review if one may, or if the entries verify a new field. It implements
+// AdmitsTaken reports whether consumed entries may be written. It may request a review either way. It implements
 // take.Inspector.
 func (rv *Reviewer) AdmitsTaken(r *route.Route, taken []batch.Change) bool {
 	openEdit := rv.openEdits[r]
@@ -85,16 +85,17 @@ func (rv *Reviewer) requestReview(r *route.Route, collected evidence) {
 	rv.forgetReviewedState() // otherwise, the review is skipped while the meanings and pauses are unchanged
 }
 
-// consumeEvidence returns the entries that the consumer has found, plus a sample from Redis if from is
-// searchRedis. Afterward, the consumer may request another review. The evidence itself is kept, so that later
-// reviews see it too if this one pauses the mapping.
-func (rv *Reviewer) consumeEvidence(
-	ctx context.Context, r *route.Route, from entrySource,
-) ([]sampledEntry, error) {
+// markEvidenceReviewed lets the consumer request another review. It keeps the evidence, which later reviews need
+// again if this one pauses the mapping.
+func (rv *Reviewer) markEvidenceReviewed(r *route.Route) {
 	collected := rv.evidence[r]
 	collected.awaitsReview = false
 	rv.evidence[r] = collected
+}
 
+// gatherEntries returns the entries that the consumer has found. With searchRedis, it adds a sample of its own.
+func (rv *Reviewer) gatherEntries(ctx context.Context, r *route.Route, from entrySource) ([]sampledEntry, error) {
+	collected := rv.evidence[r]
 	keys := collected.redisKeys
 	if from == searchRedis {
 		moreKeys := rv.job.FindSomeKeys(ctx, r.Reader(), searchedKeys)

@@ -102,23 +102,19 @@ func (e edit) findFormerName(entries []sampledEntry) string {
 func (e edit) findIntendedName(r *route.Route, f rows.Fallback, entries []sampledEntry) string {
 	column := r.Mapper.Column(f.ColumnIndex).Name
 	hasFieldSetting := f.Field != column
+	mistakeIsHarmless := losesNothingIfMissing(r, f)
+	onlyAddsColumns := e.hadErasingFields && !e.removesFields()
 
-	// If a wrong name would do little harm, only a clear typo in an explicit "field" setting counts.
-	if losesNothingIfMissing(r, f) {
-		if !hasFieldSetting {
-			return ""
-		}
+	// Without a "field" setting to misspell, a name is suspect only in a new mapping or after a possible rename, and
+	// only if values could be lost.
+	if !hasFieldSetting && (onlyAddsColumns || mistakeIsHarmless) {
+		return ""
+	}
+	if mistakeIsHarmless {
 		return findUnmapped(entries, func(name string) bool { return isClearTypo(f.Field, name) })
 	}
 
-	isExistingMapping := e.hadFields
-	onlyAddsColumns := isExistingMapping && !e.removesFields()
-	if onlyAddsColumns && !hasFieldSetting {
-		// Nothing was renamed, and there is no setting to misspell.
-		return ""
-	}
-
-	// Look for a name other than the configured one: the column's own name, or a similar spelling.
+	// For a column total with "field: amuont", the user may have meant either total or amount.
 	return findUnmapped(entries, func(name string) bool {
 		if name == f.Field {
 			return false

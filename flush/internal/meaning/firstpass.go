@@ -70,9 +70,8 @@ const (
 	searchRedis                     // those, and others from a search of Redis
 )
 
-// recheckFactor multiplies the duration of a check, in whole seconds, to give the time for which its
-// objection is cached. For example, the objection from a 3.5 s check is reused for 30 s, so slow checks use
-// only a small share of the worker's time. A check that takes less than a second runs at every review.
+// recheckFactor keeps slow checks to a small share of the worker's time. The objection from a check that took 3 s is
+// reused for 30 s. Only whole seconds count, so a check that takes less than 1 s runs at every review.
 const recheckFactor = 10
 
 // updateObjections checks the first pass of each mapping, and stores the results in rv.objections.
@@ -134,7 +133,8 @@ func (rv *Reviewer) reviewEdit(ctx context.Context, r *route.Route, e edit, from
 	if updatesStoredRows(r) {
 		return rv.checkStoredRows(ctx, r, e)
 	}
-	entries, err := rv.consumeEvidence(ctx, r, from)
+	rv.markEvidenceReviewed(r)
+	entries, err := rv.gatherEntries(ctx, r, from)
 	if err != nil {
 		return e.objectionForReadError(r, err)
 	}
@@ -143,12 +143,13 @@ func (rv *Reviewer) reviewEdit(ctx context.Context, r *route.Route, e edit, from
 
 // reviewTakeEdit is reviewEdit for a take mapping, whose Redis keys may have no entries at the moment.
 func (rv *Reviewer) reviewTakeEdit(ctx context.Context, r *route.Route, e edit, from entrySource) objection {
-	entries, err := rv.consumeEvidence(ctx, r, from)
+	rv.markEvidenceReviewed(r)
+	entries, err := rv.gatherEntries(ctx, r, from)
 	if err != nil {
 		return e.objectionForReadError(r, err)
 	}
 
-	// The fields that these entries leave unverified remain an open question for later entries.
+	// Fields that these entries can't verify are checked against later ones (evidence.go).
 	unverified := e
 	unverified.added = e.findUnverified(r, entries)
 	rv.openEdits[r] = unverified
@@ -157,12 +158,11 @@ func (rv *Reviewer) reviewTakeEdit(ctx context.Context, r *route.Route, e edit, 
 		return o
 	}
 
-	hadErasingFields := e.hadFields // false for a new mapping
-	mayEraseStored := updatesStoredRows(r) && hadErasingFields && len(entries) > 0
-	if !mayEraseStored {
-		return objection{}
+	mayEraseStored := updatesStoredRows(r) && e.hadErasingFields && len(entries) > 0
+	if mayEraseStored {
+		return rv.checkStoredRows(ctx, r, e)
 	}
-	return rv.checkStoredRows(ctx, r, e)
+	return objection{}
 }
 
 // updatesStoredRows reports whether a mapping is known to overwrite existing rows. That requires a primary

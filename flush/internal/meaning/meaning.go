@@ -118,14 +118,18 @@ func listErasingFields(r *route.Route) []string {
 	return fields
 }
 
-// setHashFields sets Fields, AlsoTaken and OpensFields for a mapping that turns each hash into one row.
+// setHashFields sets Fields, AlsoTaken and OpensFields for a mapping that turns each hash into one row. For a take
+// mapping with a column that reads stats.a, and a "default: now" column seen_at:
+//
+//	Fields     stats.a
+//	AlsoTaken  seen_at, and stats, which may hold JSON with the member "a"
+//
+// They are kept apart because Fields decides whether two mappings share data. Another job may read stats.b, or have
+// a seen_at column too, and share nothing.
 func (m *Meaning) setHashFields(r *route.Route) {
 	fields, keyFieldCount := r.Mapper.TakenFields()
 	valueFields := fields[keyFieldCount:]
 
-	// Fields decides whether two mappings share data, and valueFields is too broad for that. It includes the field
-	// of a generated timestamp column, and "stats" for a column that reads stats.a. Another job may have the same
-	// timestamp column, or read stats.b, and share nothing. These fields therefore count only if there are no others.
 	m.Fields = filterDirectlyRead(r, valueFields)
 	if len(m.Fields) == 0 {
 		m.Fields = valueFields
@@ -133,9 +137,7 @@ func (m *Meaning) setHashFields(r *route.Route) {
 
 	if r.Take {
 		m.AlsoTaken = without(valueFields, m.Fields)
-		// A carrier is a hash field whose JSON holds a column's value. For example, "views.today" can name either
-		// a field or the member "today" of the carrier "views". Only the data shows which.
-		m.OpensFields = r.Mapper.HasReadCarrier()
+		m.OpensFields = r.Mapper.HasReadCarrier() // a value has come from JSON in a field such as stats
 	}
 }
 

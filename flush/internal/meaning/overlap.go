@@ -113,20 +113,20 @@ func isValidPart(part, typeName string) bool {
 	return err == nil
 }
 
-// withoutUnopenedCarriers returns a copy of m whose AlsoTaken omits the fields that it may never consume.
+// withKnownTakenFields returns a copy of m whose AlsoTaken omits the hash fields that it may never consume.
 //
-// A column that reads "views.today" means either a field of that name, or a path into JSON in the field "views",
-// which is called its carrier. Until the mapping has read (opened) such JSON, the copy assumes the former.
-func (m *Meaning) withoutUnopenedCarriers() Meaning {
+// A column that reads "views.today" means either a field of that name, or a path into JSON in the field "views". The
+// copy lists "views" only once the mapping has actually read JSON from a field (OpensFields).
+func (m *Meaning) withKnownTakenFields() Meaning {
 	narrowed := *m
 	if !m.OpensFields {
-		narrowed.AlsoTaken = slices.DeleteFunc(slices.Clone(m.AlsoTaken), m.mayBeCarrier)
+		narrowed.AlsoTaken = slices.DeleteFunc(slices.Clone(m.AlsoTaken), m.hasPathInto)
 	}
 	return narrowed
 }
 
-// mayBeCarrier reports whether a column's field may be a path into the given hash field.
-func (m *Meaning) mayBeCarrier(hashField string) bool {
+// hasPathInto reports whether a mapped name looks like a path into hashField, as "views.today" does for "views".
+func (m *Meaning) hasPathInto(hashField string) bool {
 	pathPrefix := rows.Unwrap(hashField) + "."
 	for _, field := range m.Fields {
 		if strings.HasPrefix(field, pathPrefix) {
