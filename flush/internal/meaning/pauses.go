@@ -28,13 +28,7 @@ type pauseUpdates map[string]*ledger.Pause
 
 func (u pauseUpdates) set(mapping string, p ledger.Pause) { u[mapping] = &p }
 func (u pauseUpdates) isSet(mapping string) bool          { return u[mapping] != nil }
-func (u pauseUpdates) leaveUnchanged(mapping string)      { delete(u, mapping) }
-
-func (u pauseUpdates) endUnlessSet(mapping string) {
-	if !u.isSet(mapping) {
-		u[mapping] = nil
-	}
-}
+func (u pauseUpdates) end(mapping string)                 { u[mapping] = nil }
 
 func (u pauseUpdates) endsAny() bool {
 	for _, p := range u {
@@ -45,71 +39,82 @@ func (u pauseUpdates) endsAny() bool {
 	return false
 }
 
-// planPauses returns the updates that a review makes to the stored pauses. needed has the pauses that it has
-// found necessary, by mapping name.
+// planPauses returns the updates that a review makes to the stored pauses. needed has a pause for each unsafe mapping.
 func (rec record) planPauses(routes route.Routes, stored, needed map[string]ledger.Pause) pauseUpdates {
-	updates := rec.moveOperatorPauses(routes, stored)
+	operatorUpdates := rec.moveOperatorPauses(routes, stored)
 
-	// End the pauses of earlier reviews. The next loop undoes this for those that are still needed.
-	for name, p := range stored {
-		if isReviewPause(p) {
-			updates.endUnlessSet(name)
+	updates := maps.Clone(operatorUpdates)
+	for name, update := range planReviewPauses(stored, needed) {
+		if operatorUpdates.isSet(name) {
+			continue // an operator's pause takes precedence
 		}
+		updates[name] = update
 	}
+	return updates
+}
+
+// planReviewPauses sets the needed pauses that are new or have new reasons, and ends those that are no longer needed.
+func planReviewPauses(stored, needed map[string]ledger.Pause) pauseUpdates {
+	updates := make(pauseUpdates)
 	for name, p := range needed {
-		// Only moveOperatorPauses can have set this name, and an operator's pause takes precedence.
-		if updates.isSet(name) {
-			continue
-		}
-		if existing, isPaused := stored[name]; isPaused && existing.Change == p.Change {
-			updates.leaveUnchanged(name)
-		} else {
+		if p.Change != stored[name].Change {
 			updates.set(name, p)
 		}
 	}
+	for name, p := range stored {
+		if _, isNeeded := needed[name]; isReviewPause(p) && !isNeeded {
+			updates.end(name)
+		}
+	}
 	return updates
 }
 
-// moveOperatorPauses makes operators' pauses follow their mappings and tables when mappings are added or renamed.
-// For example, a second mapping for a paused table renames "player" to "player:1", and both must be paused.
+// moveOperatorPauses keeps operators' pauses in effect when a config edit adds or renames mappings.
+//
+// For example, an operator pauses the mapping "player", which is named after its table. Adding a second mapping for
+// that table renames the first to "player:1". Both inherit the pause, and the one stored under "player" ends.
 func (rec record) moveOperatorPauses(routes route.Routes, stored map[string]ledger.Pause) pauseUpdates {
 	updates := make(pauseUpdates)
-	for _, name := range slices.Sorted(maps.Keys(stored)) {
-		p := stored[name]
-		if name == wholeJob || !isOperatorPause(p) {
+	for _, pausedName := range slices.Sorted(maps.Keys(stored)) {
+		p := stored[pausedName]
+		if pausedName == wholeJob || !isOperatorPause(p) {
 			continue
 		}
-		for _, r := range routes {
-			if rec.inheritsPause(r, routes, name, p) {
-				// Move the pause to r. It also stays under its old name if a mapping with that name inherits it.
-				updates.set(r.Name, p)
-				updates.endUnlessSet(name)
-			}
+
+		heirs := routes.Filter(func(r *route.Route) bool { return rec.inheritsPause(r, routes, pausedName, p) })
+		for _, r := range heirs {
+			updates.set(r.Name, p)
+		}
+		hasMoved := len(heirs) > 0 && !updates.isSet(pausedName)
+		if hasMoved {
+			updates.end(pausedName)
 		}
 	}
 	return updates
 }
 
-// inheritsPause reports whether the pause p, which is stored under name, applies to r after a config edit.
-func (rec record) inheritsPause(r *route.Route, routes route.Routes, name string, p ledger.Pause) bool {
-	// p.Table is the table or mapping that the operator asked to pause. name can be a table too, because a mapping is
-	// named after its table by default.
-	writesPausedTable := strings.EqualFold(r.Table.Name, p.Table) || r.Table.Name == name
+// inheritsPause reports whether the pause p, which is stored under pausedName, applies to r after a config edit.
+func (rec record) inheritsPause(r *route.Route, routes route.Routes, pausedName string, p ledger.Pause) bool {
+	// Either name may be a table's: p.Table is what the operator typed, and a mapping's name defaults to its table.
+	writesPausedTable := strings.EqualFold(r.Table.Name, p.Table) || r.Table.Name == pausedName
 
-	// Look r up by its meaning, to learn whether the job has run it before, and under which name.
-	current := Of(r)
-	recorded, isRecorded := rec.lookup(&current)
-	isNew := !isRecorded || recorded.isRemoved()
-	if isNew {
-		return r.Name == name || writesPausedTable
-	}
-
-	// The paused mapping keeps its pause, even if it was renamed.
-	if recorded.Mapping == name {
+	switch rec.recordedName(r) {
+	case "": // r is new
+		return r.Name == pausedName || writesPausedTable
+	case pausedName: // r is the paused mapping, possibly renamed
 		return true
+	default: // r already existed alongside the paused mapping
+		isPausedNameGone := !slices.Contains(routes.Names(), pausedName)
+		return isPausedNameGone && writesPausedTable
 	}
+}
 
-	// The table's other mappings inherit the pause only if no mapping has its name anymore.
-	isNameGone := !slices.Contains(routes.Names(), name)
-	return isNameGone && writesPausedTable
+// recordedName returns the name that r had before the config edit, or "" if the edit added it.
+func (rec record) recordedName(r *route.Route) string {
+	current := Of(r)
+	recorded, found := rec.lookup(&current)
+	if !found || recorded.isRemoved() {
+		return ""
+	}
+	return recorded.Mapping
 }

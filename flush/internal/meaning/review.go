@@ -70,7 +70,7 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 	if err := rv.registry.read(ctx, c); err != nil {
 		return false, err
 	}
-	// A running take mapping is judged by the entries that its consumer has seen, without a search of Redis.
+	// Check a running take mapping against the entries that the worker has already read, instead of searching Redis.
 	rv.updateObjections(ctx, c, readRecord(c, rv.job.Routes), consumerOnly)
 	review, active := rv.concludeReview(c)
 
@@ -91,7 +91,7 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 
 func (rv *Reviewer) logNewPauses(before map[string]ledger.Pause, updates pauseUpdates) {
 	for name, p := range updates {
-		if updates.isSet(name) && isReviewPause(*p) && p.Change != before[name].Change {
+		if p != nil && isReviewPause(*p) && p.Change != before[name].Change {
 			rv.job.Log.Error("mapping paused, because it would change what its keys mean",
 				"table", name, "reason", p.Reason)
 		}
@@ -146,15 +146,13 @@ func (rv *Reviewer) concludeReview(c ledger.Control) (review ledger.Review, acti
 		delete(rv.objections, r)
 		delete(rv.evidence, r)
 		if rv.HasQuestion(r) {
-			// No entry has verified the new fields yet, so later reviews must still see them as new. Record the
-			// fields from before the edit for them to compare with.
+			// Say the field total was renamed to amount, and no entry has shown yet whether amount exists.
+			// Remember total, so that later reviews still check amount as a new field.
 			v.meaning.FormerErasing = rv.openEdits[r].undo(v.meaning.Erasing)
 		}
 		active = append(active, v.meaning)
 	}
 
-	// Another job is stranded if an operator has accepted a conflict with it, and it has stopped with staged or
-	// parked entries left.
 	review = ledger.Review{
 		Meanings:     rec.updated(routes, active).encode(),
 		Pauses:       rec.planPauses(routes, c.Pauses(), neededPauses),
@@ -199,13 +197,14 @@ func (rv *Reviewer) reviewMapping(c ledger.Control, rec record, r *route.Route) 
 	return verdict{needsPause: true, pause: pause}
 }
 
-// inheritFrom copies the parts of a recorded meaning that don't come from the config: the conflicts that an
-// operator has accepted, and whether JSON was found inside a field.
+// inheritFrom copies the parts of a recorded meaning that the config can't supply.
 func (m *Meaning) inheritFrom(recorded *Meaning) {
-	m.Accepts = recorded.Accepts
-	// A column that reads "views.today" may turn out to read JSON inside the hash field "views" (OpensFields). That
-	// matters only if the mapping may consume such fields in addition to those that it names (AlsoTaken).
-	if m.AlsoTaken != nil && recorded.OpensFields {
+	m.Accepts = recorded.Accepts // the conflicts that an operator has accepted
+
+	// Only the data shows that "views.today" is a path into JSON in the hash field "views", so that the mapping
+	// consumes "views" too. OpensFields remembers that discovery.
+	mayConsumeExtraFields := m.AlsoTaken != nil
+	if mayConsumeExtraFields && recorded.OpensFields {
 		m.OpensFields = true
 	}
 }

@@ -22,8 +22,8 @@ type Sample struct {
 	Defaults []string // the names of the columns that have a default
 }
 
-// checkStoredRows objects if an edit would erase values in the rows that exist. e.added lists the fields that the
-// edit introduces, each with its column and the fallback value that the column gets if an entry lacks the field.
+// checkStoredRows objects if a field that the edit adds seems to be misnamed, so that its fallback, such as NULL, would
+// overwrite the values in existing rows.
 func (rv *Reviewer) checkStoredRows(ctx context.Context, r *route.Route, e edit) objection {
 	var overwriting []rows.Fallback
 	for _, f := range e.added {
@@ -47,7 +47,7 @@ func (rv *Reviewer) checkStoredRows(ctx context.Context, r *route.Route, e edit)
 	var all objection
 	for _, f := range overwriting {
 		column := r.Mapper.Column(f.ColumnIndex).Name
-		if sample.hasValuesToLose(f, column) && sample.wouldErase(f, e) {
+		if sample.hasValuesToLose(f, column) && sample.looksMisnamed(f, e) {
 			all = all.join(e.objectionForErasedColumn(r, f.Field, column))
 		}
 	}
@@ -93,19 +93,20 @@ func areAllEqual(values []any) bool {
 	return true
 }
 
-// wouldErase reports whether the sample suggests that the new field f is misnamed, and would erase stored values.
-func (s *Sample) wouldErase(f rows.Fallback, e edit) bool {
-	isAlwaysMissing := true
+// looksMisnamed reports whether the sample suggests that the new field f has a different name in Redis.
+func (s *Sample) looksMisnamed(f rows.Fallback, e edit) bool {
+	missingCount := 0
 	erasesAValue := false
 	for i, entry := range s.Entries {
 		// An entry without the field has the fallback value in its place.
-		isMissing := value.Equal(entry[f.ColumnIndex], f.Value)
-		if !isMissing {
-			isAlwaysMissing = false
-		} else if holdsValue(s.Stored[i], f) {
-			erasesAValue = true
+		if value.Equal(entry[f.ColumnIndex], f.Value) {
+			missingCount++
+			if holdsValue(s.Stored[i], f) {
+				erasesAValue = true
+			}
 		}
 	}
+	isAlwaysMissing := missingCount == len(s.Entries)
 
 	// An edit that also removes a field may be a rename, as from nick to nickname, so either observation is enough.
 	if e.removesFields() {

@@ -10,13 +10,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// With scans or change capture, a changed Redis key isn't dirty until the worker notices the change. Until
-// then, it differs from its row although nothing is wrong. Verify therefore reports only persistent findings,
-// which no such pending change explains. The key's digest shows whether it has changed since it was flushed:
+// With scans or change capture, a changed Redis key isn't dirty until the worker notices the change. Until then, it
+// differs from its row although nothing is wrong. Verify counts that as pending, and reports only the other findings,
+// which it calls persistent. It tells them apart by the digest (hash of the value) recorded at the key's last flush:
 //
-//   - If it hasn't, the row is wrong, and the finding is persistent.
-//   - If it has, the digest doesn't show how long ago. The finding is persistent only if the application
-//     doesn't write to the mapping's keys during the comparison.
+//	Redis key since its last flush   Application                     Finding
+//	unchanged                        writing or idle                 persistent: the row is wrong
+//	changed                          writing to the mapping's keys   pending: the change may be very recent
+//	changed                          idle                            persistent, if the key still differs
 
 // A finding records the confirmed differences of a Redis key that isn't dirty.
 type finding struct {
@@ -76,10 +77,10 @@ func (v *verifier) refreshFindings(ctx context.Context, keys []string) (findings
 
 // isScanned reports whether a worker detects the mapping's changes even if the application doesn't mark them.
 func (v *verifier) isScanned() bool {
-	// Mappings that share Redis keys are scanned through one of them, the reader. Unless IsSearched is set, its scans
-	// only read a set in which the application lists its changes.
+	// Mappings that share Redis keys are scanned through one of them, the reader.
 	reader := v.route.Reader()
-	return reader.IsSearched && slices.Contains(v.opts.Scanned, reader.Name)
+	scansKeyspace := reader.IsSearched // otherwise it only reads the keys that the application lists as changed
+	return scansKeyspace && slices.Contains(v.opts.Scanned, reader.Name)
 }
 
 // selectPersistent returns those of a scanned mapping's findings that no pending change explains.
@@ -109,26 +110,27 @@ func (v *verifier) selectPersistent(ctx context.Context) (findings, error) {
 // findWrongRows returns the findings that can't be caused by an unflushed change, because the Redis key held its last
 // flushed value both before and after the comparison.
 func (v *verifier) findWrongRows(ctx context.Context, keys []string) (findings, error) {
-	before, err := v.findFlushedKeys(ctx, keys)
+	digestsBefore, err := v.findUnchangedKeys(ctx, keys)
 	if err != nil {
 		return nil, err
 	}
-	if len(before) == 0 {
+	if len(digestsBefore) == 0 {
 		return nil, nil
 	}
 
-	flushedKeys := slices.Sorted(maps.Keys(before))
-	wrong, err := v.compareAgain(ctx, flushedKeys)
+	unchangedKeys := slices.Sorted(maps.Keys(digestsBefore))
+	wrong, err := v.compareAgain(ctx, unchangedKeys)
 	if err != nil {
 		return nil, err
 	}
 
-	after, err := v.findFlushedKeys(ctx, wrong.keys())
+	digestsAfter, err := v.findUnchangedKeys(ctx, wrong.keys())
 	if err != nil {
 		return nil, err
 	}
 	for key := range wrong {
-		if after[key] != before[key] {
+		changedMeanwhile := digestsAfter[key] != digestsBefore[key]
+		if changedMeanwhile {
 			delete(wrong, key)
 		}
 	}
@@ -150,8 +152,8 @@ func (v *verifier) compareAgain(ctx context.Context, keys []string) (findings, e
 	return again.findings, nil
 }
 
-// findFlushedKeys returns the keys that haven't changed since they were flushed, each with its digest.
-func (v *verifier) findFlushedKeys(ctx context.Context, keys []string) (map[string]string, error) {
+// findUnchangedKeys returns the keys that still hold their last flushed value, each with its digest.
+func (v *verifier) findUnchangedKeys(ctx context.Context, keys []string) (map[string]string, error) {
 	current, err := v.computeDigests(ctx, keys)
 	if err != nil {
 		return nil, err
@@ -161,13 +163,13 @@ func (v *verifier) findFlushedKeys(ctx context.Context, keys []string) (map[stri
 		return nil, err
 	}
 
-	flushed := make(map[string]string)
+	unchanged := make(map[string]string)
 	for i, digest := range recorded {
 		if matchesRecordedDigest(current[i], digest) {
-			flushed[keys[i]] = digest
+			unchanged[keys[i]] = digest
 		}
 	}
-	return flushed, nil
+	return unchanged, nil
 }
 
 // readRecordedDigests returns the digest that the worker has recorded for each key, or "" if there is none.

@@ -33,10 +33,9 @@ func (l *loader) begin(ctx context.Context) error {
 		return err
 	}
 
-	// In a Redis Cluster, canary keys show which hash slots a known loss affects, and can reveal a new loss.
 	needsCanaries := l.halted || control.HasCanaries()
 	if spansHashSlots && needsCanaries {
-		return l.detectLostSlots(ctx, control)
+		return l.checkHashSlots(ctx, control)
 	}
 	return nil
 }
@@ -89,10 +88,14 @@ func (l *loader) detectLoss(ctx context.Context, control ledger.Control) error {
 	return nil
 }
 
-// detectLostSlots notes in l which hash slots of a Redis Cluster have lost their data, according to their canary
-// keys. In the other slots, Redis is newer than the rows, so it wins any conflict. A missing canary key reveals a
-// new loss, which halts the job.
-func (l *loader) detectLostSlots(ctx context.Context, control ledger.Control) error {
+// checkHashSlots finds out which hash slots of a Redis Cluster have lost their data. Each slot has a small canary key,
+// which disappears with that data:
+//
+//	Canary keys    Job       Result
+//	some missing   any       a new loss, which halts the job
+//	all present    halted    a known loss; their values show which slots it affected
+//	all present    running   no loss
+func (l *loader) checkHashSlots(ctx context.Context, control ledger.Control) error {
 	canaries, err := l.startCanaryCheck(ctx, control)
 	if err != nil {
 		// If the Redis ACL denies access to canary keys and the job has none, the load continues without them.
@@ -112,8 +115,8 @@ func (l *loader) detectLostSlots(ctx context.Context, control ledger.Control) er
 	return nil
 }
 
-// startCanaryCheck saves the primaries' FLUSHALL and FLUSHDB counters, and then reads the canary keys. After the
-// load, endHalt checks the canary keys again, and stores these counters as the baseline for detecting another loss.
+// startCanaryCheck reads the canary keys. It first saves how often the primaries have run FLUSHALL and FLUSHDB, which
+// endHalt needs to detect a second loss.
 func (l *loader) startCanaryCheck(ctx context.Context, control ledger.Control) (ledger.Canaries, error) {
 	stats, err := l.Job.Ledger.ReadFlushAllStats(ctx)
 	if err != nil {

@@ -31,8 +31,7 @@ func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit) error
 		return nil
 	}
 
-	// Recording a digest as SumForget removes it.
-	if _, err := t.Job.Ledger.RecordScanned(ctx, t.route.Name, t.digestsToForget(units)); err != nil {
+	if err := t.forgetAbsentKeys(ctx, units); err != nil {
 		return err
 	}
 	if err := t.replace(ctx, writes.toReplace); err != nil {
@@ -42,10 +41,9 @@ func (t *tableLoader) resolveConflicts(ctx context.Context, units []*unit) error
 	return err
 }
 
-// toleratesPendingChanges reports whether a Redis key that the application has just changed can be left to
-// the worker. If the operator prefers a side, that side wins for such a key too.
+// toleratesPendingChanges reports whether a Redis key that the application has just changed can be left for the worker
+// to flush. If the operator prefers a side, that side wins even over a recent change.
 func (t *tableLoader) toleratesPendingChanges() bool {
-	// IsFlushing means that a worker was writing all mappings when the load began.
 	workerWillFlush := t.opts.IsFlushing && !t.halted
 	return workerWillFlush && t.opts.Prefer == noPreference
 }
@@ -128,8 +126,14 @@ func (t *tableLoader) countUnresolved(u *unit) {
 	t.addDifference(*u.difference)
 }
 
-// digestsToForget lists the digests to remove after Redis has lost data. The load creates no Redis key for a row
-// without values. If that key kept its digest, the next scan would consider it deleted, and delete the row.
+// forgetAbsentKeys keeps the next scan from deleting rows after Redis has lost data. For example, if row 7 has only
+// NULL values, the load doesn't create player:7. A scan that still had a digest (hash of the value) for player:7 would
+// conclude that the application has deleted the key.
+func (t *tableLoader) forgetAbsentKeys(ctx context.Context, units []*unit) error {
+	_, err := t.Job.Ledger.RecordScanned(ctx, t.route.Name, t.digestsToForget(units))
+	return err
+}
+
 func (t *tableLoader) digestsToForget(units []*unit) (digests []ledger.Digest) {
 	scansDeleteRows := t.route.DeletableShare() > 0
 	if !t.halted || !scansDeleteRows {

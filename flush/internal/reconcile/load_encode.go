@@ -20,7 +20,7 @@ func (t *tableLoader) encodePage(page [][]any) []*unit {
 		u := t.firstUnit(page)
 		page = page[len(u.stored):]
 
-		if t.isSkipped(u) {
+		if !t.belongsToMapping(u) {
 			t.result.Skipped++
 			continue
 		}
@@ -33,9 +33,11 @@ func (t *tableLoader) encodePage(page [][]any) []*unit {
 	return units
 }
 
-// firstUnit returns the unit that starts at the first row of a page. If the mapping's Redis keys and parent keys
-// correspond one to one (ExactKey), the unit is a whole Redis key, with all rows of that parent key. Otherwise it is
-// an item, with just the first row.
+// firstUnit returns the unit that starts at the first row of a page. For the rows (7, ann), (7, bob) and (8, ann) of
+// the sets friends:{id}, that is:
+//
+//   - With ExactKey, the whole Redis key friends:7, built from the first two rows.
+//   - Without it, one item: the member ann of friends:7.
 func (t *tableLoader) firstUnit(page [][]any) *unit {
 	mapper := t.route.Mapper
 	parent := t.parentKeyOf(page[0])
@@ -55,26 +57,26 @@ func (t *tableLoader) firstUnit(page [][]any) *unit {
 
 func (t *tableLoader) parentKeyOf(row []any) []any { return row[:t.route.Table.ParentWidth] }
 
-// isSkipped reports whether a unit's rows stand for nothing that this mapping keeps in Redis.
-func (t *tableLoader) isSkipped(u *unit) bool {
+// belongsToMapping reports whether the mapping could have written a unit's rows. A table may hold other rows too.
+func (t *tableLoader) belongsToMapping(u *unit) bool {
 	firstRow := u.stored[0]
 	if u.isItem() && !t.representsEntry(firstRow) {
-		return true
-	}
-
-	// A primary key that can't be converted to its mapped type isn't safe to skip, because the database may
-	// consider it equal to one that a worker writes. encodeUnit reports it.
-	if slices.ContainsFunc(t.parentKeyOf(firstRow), isUnreadable) {
 		return false
 	}
-	return !t.mapsBackToRows(u)
+
+	// Even if a primary key can't be converted to its mapped type, the database may consider it equal to one that a
+	// worker writes. Keep the unit, so that encodeUnit reports it.
+	if slices.ContainsFunc(t.parentKeyOf(firstRow), isUnreadable) {
+		return true
+	}
+	return t.mapsBackToRows(u)
 }
 
 // representsEntry reports whether a stored row shows that the mapping had an entry for it.
 func (t *tableLoader) representsEntry(stored []any) bool {
 	mapper := t.route.Mapper
 
-	// A mapping that sets a primary key column to a constant can't have written a row with another value.
+	// A mapping that always sets the primary key column kind to "post" can't have written a "video" row.
 	if !mapper.HasConstantsOf(stored) {
 		return false
 	}
@@ -83,14 +85,13 @@ func (t *tableLoader) representsEntry(stored []any) bool {
 	return mapper.HasValue(stored) || t.route.DeletesEntries
 }
 
-// mapsBackToRows reports whether a worker would write a key or item of this name to the unit's rows.
+// mapsBackToRows reports whether a worker would flush the unit to the same rows that it was built from.
 func (t *tableLoader) mapsBackToRows(u *unit) bool {
 	r := t.route
-	owner, parts := t.Job.Routes.Match(u.redisKey())
 
 	// If several mappings share a Redis key, Match returns the one that reads it for all of them.
-	if owner != r.Reader() {
-		// The job routes this Redis key to an unrelated mapping, or to none.
+	reader, parts := t.Job.Routes.Match(u.redisKey())
+	if reader != r.Reader() {
 		return false
 	}
 	if u.isItem() {

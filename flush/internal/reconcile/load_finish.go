@@ -44,9 +44,9 @@ func (l *loader) finish(ctx context.Context, result *LoadResult) (err error) {
 	return nil
 }
 
-// findKeyAtRiskOfReplay returns a Redis key of a take mapping that has entries although Redis has lost its
-// data, or "" if there is none. Such entries may come from a snapshot, and be in the database already. If the
-// halt ended, a worker would write them again.
+// findKeyAtRiskOfReplay returns a Redis key whose entries a take mapping might consume twice, or "" if there is none.
+// For example, views:7 holds a delta of 3 after the loss. If it came from a snapshot, the row may already include those
+// 3 views, and ending the halt would add them again.
 func (l *loader) findKeyAtRiskOfReplay(ctx context.Context) (string, error) {
 	// If Redis is known to have been restored from an older snapshot, the worker detects restored entries itself.
 	if l.rolledBack {

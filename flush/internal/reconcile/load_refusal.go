@@ -49,16 +49,16 @@ func (t *tableLoader) findRefusal(ctx context.Context) (string, error) {
 
 // findJSONPathRefusal refuses a mapping whose table holds only part of the JSON in a hash field.
 //
-// A mapped field such as data.sku is either a literal field name, or a path into the JSON in the field "data".
-// The settings don't say which, but a worker records in the database when it reads a field as a path.
+// For example, a column reads data.sku. If that is the literal name of a hash field, the load can restore it. If it is
+// a path into the field data = {"sku": 1, "qty": 2}, the load would lose qty.
 func (t *tableLoader) findJSONPathRefusal(ctx context.Context) (string, error) {
-	// If another column stores the whole field "data" (the carrier), the hash can be rebuilt either way.
 	refusalIfPath := t.route.Mapper.CheckCarriersStored()
 	if refusalIfPath == nil {
+		// No field can be a path, or another column stores the whole JSON.
 		return "", nil
 	}
 
-	// A field counts as "opened" once a worker has recorded that it reads the JSON inside it.
+	// The config doesn't say which it is, but a worker records in the database when it reads a field as a path.
 	isPath, err := t.Sink.Tables.HasOpenedFields(ctx, t.Sink.DB, t.route.Table)
 	if err != nil {
 		return "", err
@@ -69,8 +69,8 @@ func (t *tableLoader) findJSONPathRefusal(ctx context.Context) (string, error) {
 	return "", t.warnIfPathsUnrecorded(ctx)
 }
 
-// warnIfPathsUnrecorded warns if the job has no checkpoint, because a worker may then never have recorded how
-// it reads a dotted field. Such a job must still load: it may come from a release without JSON paths.
+// warnIfPathsUnrecorded warns that treating data.sku as a literal name is a guess if the job has no checkpoint: a
+// worker may never have recorded a path. It can't refuse, because the job may come from a release without JSON paths.
 func (t *tableLoader) warnIfPathsUnrecorded(ctx context.Context) error {
 	checkpoint, err := t.Sink.Tables.ReadCheckpoint(ctx, t.Sink.DB, t.Job.Name)
 	if err != nil {
