@@ -15,13 +15,14 @@ func LosesDigits(s string, scale int) bool {
 
 // endsInNoise reports whether the digits beyond scale are only floating-point error. n must exceed the scale.
 //
-// An application that computes a price with floats may write 19.990000000000002 for 19.99. Such noise has a
-// typical shape: after the scale comes a run of zeros or of nines, which lasts until about where a float's
-// precision ends. With a scale of 2:
+// An application that computes a price with floats may write 19.990000000000002 for 19.99. Noise shows as a run of
+// zeros or of nines that starts right after the scale and ends near digit 15, where a float's precision ends.
+// With a scale of 2, and the run in brackets:
 //
-//	19.990000000000002  12 zeros, up to digit 16: noise
-//	99.9999999999986    9 nines, up to digit 13: noise
-//	123456789.120001    3 zeros, up to digit 14: real digits
+//	number                runLength  runEnd  noise
+//	19.99[000000000000]2  12         16      yes
+//	99.99[999999999]86    9          13      yes
+//	123456789.12[000]1    3          14      no, the run is too short
 func (n *number) endsInNoise(scale int) bool {
 	digitsWithinScale := n.point + scale
 	if !n.looksLikePrintedFloat() || digitsWithinScale > exactFloatDigits {
@@ -52,14 +53,14 @@ func (n *number) looksLikePrintedFloat() bool {
 	}
 
 	// A float64 is printed with up to 17 significant digits, and INCRBYFLOAT prints up to 17 decimal places.
-	const printed = 17
-	return len(n.digits) <= printed || n.decimalPlaces() <= printed
+	const maxPrinted = 17
+	return len(n.digits) <= maxPrinted || n.decimalPlaces() <= maxPrinted
 }
 
-// countZerosOrNines returns the length of the run of zeros or of nines that begins at digits[start]. A negative start
-// refers to the zeros before the first significant digit.
+// countZerosOrNines returns the length of the run of zeros or of nines that begins at digits[start].
 func (n *number) countZerosOrNines(start int) int {
 	if start < 0 {
+		// Leading zeros aren't stored: in 0.00[000]7, digits is "7" and the run starts at -3.
 		return -start
 	}
 	rest := n.digits[start:]

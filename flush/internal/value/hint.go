@@ -45,7 +45,7 @@ func (t Type) hintValue(s string, r Rules) string {
 	case Bool:
 		return "write true or false, or use another type"
 	}
-	return r.offerType(hintAny)
+	return r.unlessMerged(hintAny)
 }
 
 // looksLikeNull reports whether s is one of nullWords, with any case and sign, or MySQL's zero date.
@@ -62,9 +62,9 @@ func (r Rules) orSetting(advice, setting string) string {
 	return advice + ", or set " + setting
 }
 
-// offerType returns advice that suggests another column type. For a column with a merge setting, which that type may
-// not support, it returns generic advice instead.
-func (r Rules) offerType(advice string) string {
+// unlessMerged returns the advice to use another type, except for a column whose merge setting may not support that
+// type. For example, "use the type text" would be wrong with merge: add.
+func (r Rules) unlessMerged(advice string) string {
 	if r.IsMerged && !r.IsKey {
 		return "correct it"
 	}
@@ -75,7 +75,7 @@ func (r Rules) offerType(advice string) string {
 func hintJSON(s string, r Rules) string {
 	offending, ok := textAtSyntaxError(s)
 	if !ok {
-		return r.offerType(hintAny)
+		return r.unlessMerged(hintAny)
 	}
 
 	switch {
@@ -84,7 +84,7 @@ func hintJSON(s string, r Rules) string {
 	case hasAnyPrefix(offending, "'", "None", "True", "False"):
 		return "it looks like Python's repr, so use json.dumps"
 	}
-	return r.offerType(hintAny)
+	return r.unlessMerged(hintAny)
 }
 
 // textAtSyntaxError returns the rest of a JSON document, starting at the byte that the parser rejects.
@@ -119,7 +119,7 @@ func hintDate(s string, r Rules) string {
 	if _, err := parseRFC3339(s, nil); err == nil {
 		return "write the date without a time, or use the type timestamp"
 	}
-	return r.offerType(hintAny)
+	return r.unlessMerged(hintAny)
 }
 
 func (t Type) hintNumber(s string, r Rules) string {
@@ -130,7 +130,7 @@ func (t Type) hintNumber(s string, r Rules) string {
 
 	switch t.Kind {
 	case Float64:
-		return r.offerType(hintAny)
+		return r.unlessMerged(hintAny)
 	case Decimal:
 		return t.hintDecimal(n, r)
 	}
@@ -154,9 +154,9 @@ func hintNotNumber(s string, r Rules) string {
 		return "use a decimal point and no thousands separators"
 	}
 	if _, err := toBool(s); err == nil {
-		return r.offerType("use the type bool")
+		return r.unlessMerged("use the type bool")
 	}
-	return r.offerType(hintAny)
+	return r.unlessMerged(hintAny)
 }
 
 func (t Type) hintTimestamp(s string, r Rules) string {
@@ -164,7 +164,7 @@ func (t Type) hintTimestamp(s string, r Rules) string {
 		if likely, ok := n.likelyUnit(); ok && likely != t.Unit {
 			return fmt.Sprintf("it looks like the type timestamp(%s)", likely)
 		}
-		return r.offerType(hintAny)
+		return r.unlessMerged(hintAny)
 	}
 	if _, err := parseRFC3339(s, nil); err == nil {
 		return "use the type timestamp"
@@ -173,5 +173,5 @@ func (t Type) hintTimestamp(s string, r Rules) string {
 	if _, err := t.toTimestamp(s, new(Calendar)); err == nil {
 		return "give the column a zone, such as zone: UTC, which also reads this format"
 	}
-	return r.offerType(hintAny)
+	return r.unlessMerged(hintAny)
 }

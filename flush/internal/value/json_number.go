@@ -29,7 +29,7 @@ func firstInexactNumber(document string) (string, bool) {
 			i = closingQuote(document, i) + 1
 		case c == '-' || isDigit(c):
 			literal := leadingNumber(document[i:])
-			if !keepsDigits(literal) {
+			if isInexactNumber(literal) {
 				return literal, true
 			}
 			i += len(literal)
@@ -45,10 +45,13 @@ func leadingNumber(s string) string {
 	return s[:len(s)-len(rest)]
 }
 
-// keepsDigits reports whether a JSON number keeps all its digits as a 64-bit integer or float.
-func keepsDigits(literal string) bool {
+// isInexactNumber reports whether storing a JSON number as a 64-bit integer or float would round it.
+func isInexactNumber(literal string) bool {
 	isShort := len(literal) <= exactFloatDigits && !strings.ContainsAny(literal, "eE")
-	return isShort || is64BitInteger(literal) || !isRoundedAsFloat(literal)
+	if isShort || is64BitInteger(literal) {
+		return false
+	}
+	return isRoundedAsFloat(literal)
 }
 
 func is64BitInteger(literal string) bool {

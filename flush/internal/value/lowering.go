@@ -9,15 +9,17 @@ import (
 // maxLoweringExamples is how many rows a Lowering names.
 const maxLoweringExamples = 3
 
-// A Lowering counts how many of a column's stored numbers would decrease. If most would, Redis probably holds deltas,
-// which must not overwrite the running totals.
+// A Lowering detects that a flush would overwrite a column's running totals with deltas. If most rows would decrease,
+// as from views=5000 to views=3, Redis probably holds deltas.
 type Lowering struct {
 	Column string
 
-	compared int      // rows whose stored number is positive; the other counts are subsets of these
-	lowered  int      // the number would decrease by more than a rounding error
-	equal    int      // the number is above 1, and wouldn't change
-	raised   int      // the number would increase
+	// Row counts, with examples of "stored number -> number in Redis".
+	compared int // all rows whose stored number is positive
+	lowered  int // 5000 -> 3
+	equal    int // 5000 -> 5000
+	raised   int // 5000 -> 5003
+
 	examples []string // the first few lowered rows
 }
 
@@ -50,9 +52,10 @@ func (l *Lowering) Compare(redisKey string, stored, sent any) {
 	case after > before:
 		l.raised++
 	case after == before && before > 1:
-		// A match at 1 isn't counted, because a delta of 1 often equals a total of 1 by chance.
 		l.equal++
-	case !isRoughlyAtLeast(after, before):
+	case isRoughlyAtLeast(after, before):
+		// Inconclusive: a rounding error, or a match such as 1 -> 1, where a delta often equals the total by chance.
+	default:
 		l.lowered++
 		l.addExample(redisKey, stored, sent)
 	}

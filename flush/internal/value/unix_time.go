@@ -45,6 +45,7 @@ func parseUnix(s string, unit Unit) (any, error) {
 
 // toMicros converts n from the given unit to whole microseconds, rounding toward the past.
 func (n *number) toMicros(unit Unit) (micros int64, fits bool) {
+	// Move the decimal point to the right: by 6 places for seconds, and by -3 for nanoseconds.
 	places := Micros.fractionDigits() - unit.fractionDigits()
 	magnitude, fits := n.scaledMagnitude(places)
 	if !fits || magnitude > math.MaxInt64 {
@@ -94,12 +95,12 @@ func (n *number) likelyUnit() (Unit, bool) {
 	return 0, false
 }
 
-// GuessUnit guesses the application's real unit for a timestamp that was parsed as a time near 1970. It returns the unit
-// that places it within the last 50 years, or RFC3339 if there is none.
+// GuessUnit returns the unit that the application probably meant when t parsed its timestamp as a time near 1970. For
+// example, 1700000000 is in 1970 as timestamp(ms) but in 2023 as timestamp(s), so the guess is Seconds. If no coarser
+// unit gives a time in the last 50 years, it returns RFC3339, the zero Unit.
 func (t Type) GuessUnit(at, now time.Time) Unit {
 	parsedSeconds := float64(at.UnixMicro()) / 1e6
 	for unit := Seconds; unit.isCoarserThan(t.Unit); unit++ {
-		// For example, seconds that were parsed as milliseconds came out 1000 times too small.
 		factor := math.Pow10(t.Unit.fractionDigits() - unit.fractionDigits())
 		if isInLast50Years(parsedSeconds*factor, now) {
 			return unit

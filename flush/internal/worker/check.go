@@ -11,13 +11,13 @@ import (
 )
 
 // A check keeps the worker from writing after Redis or the database was restored, or after an unsafe config change.
-// It runs when a session begins, and later between batches:
+// s.tracker detects restores by comparing the progress recorded in Redis with that in the database, and s.reviewer
+// pauses the mappings whose config has changed unsafely.
+//
+// A check runs when a session begins, and later between batches:
 //
 //   - A required check follows a failed pass or a relevant change of the control hash, and must succeed.
 //   - A routine check runs periodically or on request, and tolerates an unresponsive database.
-//
-// A check has two parts. s.tracker detects restores by comparing the progress recorded in Redis with that in the
-// database, and s.reviewer pauses the mappings whose config has changed unsafely.
 
 // maxChecks limits how often a check is repeated because other processes keep changing the control hash.
 const maxChecks = 10
@@ -43,8 +43,8 @@ func (s *Session) initialCheck(ctx context.Context) error {
 	s.checkedAt = time.Now()
 	s.lastControl = control
 
-	// The review may have changed the recorded mappings. A job with only take mappings keeps a hash of them in the
-	// database, as evidence for deciding whether it can continue if Redis is emptied.
+	// The review may have changed the mappings that are recorded in Redis, so update their hash in the database.
+	// A job with only take mappings needs that hash to decide whether it can continue if Redis is emptied.
 	return s.tracker.RecordSetup(ctx, control)
 }
 
@@ -105,9 +105,7 @@ func (s *Session) check(ctx context.Context, control ledger.Control) error {
 	return nil
 }
 
-// checkDatabase detects restores, and dropped or recreated tables. A routine check ignores any error from the
-// comparison, unless the database may have been replaced or another worker has claimed the job (ErrFenced). If the
-// database is unresponsive, the next write reports that.
+// checkDatabase detects restores, and dropped or recreated tables.
 func (s *Session) checkDatabase(ctx context.Context, control ledger.Control) error {
 	required := s.isCheckRequired(control)
 	timeout := job.CheckInterval
@@ -124,11 +122,14 @@ func (s *Session) checkDatabase(ctx context.Context, control ledger.Control) err
 	if err := s.guard.FindDroppedTables(ctx); err != nil {
 		return err
 	}
-	if compareErr != nil {
-		if mustSucceed || errors.Is(compareErr, sqlfence.ErrFenced) {
-			return compareErr
-		}
+	if errors.Is(compareErr, sqlfence.ErrFenced) { // another worker has claimed the job
+		return compareErr
 	}
+	if compareErr != nil && mustSucceed {
+		return compareErr
+	}
+
+	// Any other compareErr is ignored. If the database is unresponsive, the next write reports that.
 	return s.handleRecreatedTables(ctx, control)
 }
 
@@ -161,8 +162,8 @@ func (s *Session) mayReachOtherDatabase() bool {
 	return guardErr != nil
 }
 
-// publishAnsweredRequest tells flush.Engine.AwaitScans that the check it asked for has run. Scan requests are
-// numbered. Each appears in the control hash, is answered by the next check, and is then published here.
+// publishAnsweredRequest tells a waiting command, such as a drain, that its check has run. For example,
+// flush.Engine.AwaitScans makes scan request 7, the next check sets s.answeredScanRequest to 7, and this publishes it.
 func (s *Session) publishAnsweredRequest(b *pendingBatch) {
 	answered := s.answeredScanRequest
 	switch {

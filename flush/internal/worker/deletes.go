@@ -8,9 +8,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// addDeletes adds deletes for the entries that were removed from the batch's Redis keys. For example, if a
-// hash has lost a field, the row of that field must go. Such rows are found by comparing the table with each Redis
-// key's contents, which are the entries that it has now.
+// addDeletes adds deletes for the rows whose entries were removed from the batch's Redis keys. For example, if the
+// table has rows for the fields a and b of the hash cart:7, whose contents are now just a, the row for b must go.
 func (s *Session) addDeletes(ctx context.Context, b *pendingBatch) error {
 	s.pauser.addPauses(b.Control)
 	for _, r := range s.job.Routes {
@@ -22,7 +21,7 @@ func (s *Session) addDeletes(ctx context.Context, b *pendingBatch) error {
 			return err
 		}
 
-		// The mapping may have been paused earlier, or by the call above.
+		// Set a paused mapping's keys aside until it resumes. This comes last because the call above may pause it.
 		if s.pauser.paused[r.Name] {
 			for _, c := range contents {
 				b.DeferMark(s.job.Keys.Held(r.Name), c.Mark)
@@ -47,11 +46,9 @@ func (s *Session) addMappingDeletes(
 		return nil
 	}
 
-	if err := batch.AddDeletes(ctx, s.job, s.sink.Rows, b.Batch, r); err != nil {
-		if s.sink.Class(err) == dialect.BadSchema {
-			return s.pauser.pauseTemporarily(ctx, r.Name, err.Error())
-		}
-		return err
+	err := batch.AddDeletes(ctx, s.job, s.sink.Rows, b.Batch, r)
+	if err != nil && s.sink.Class(err) == dialect.BadSchema {
+		return s.pauser.pauseTemporarily(ctx, r.Name, err.Error())
 	}
-	return nil
+	return err
 }
