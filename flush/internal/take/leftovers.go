@@ -58,20 +58,29 @@ func (c *Consumer) findLeftovers(logs []slotLog, control ledger.Control) []lefto
 		checkpoint := c.logs.checkpoints[log.slot]
 		unwritten, checkpointInLog := checkpoint.Unwritten(log.ids)
 		for _, id := range unwritten {
-			// Accepting a loss of data starts a new generation. If a batch is older than that, and the
-			// checkpoint isn't in the log, the checkpoint doesn't show whether the batch was written.
-			// JudgePresence then estimates that from the times and entry counts in the batch IDs.
 			presence := flushstate.Unwritten
-			if !checkpointInLog && id.Generation() < control.Generation() {
-				lastWritten := checkpoint.BatchID()
-				switchedDatabaseAt := control.AdoptedAt()
-				presence = flushstate.JudgePresence(string(id), string(lastWritten), switchedDatabaseAt)
+			if !checkpointInLog {
+				presence = presenceAfterRestore(id, checkpoint, control)
 			}
 			ref := ledger.StagedRef{Slot: log.slot, ID: id}
 			leftovers = append(leftovers, leftover{ref: ref, presence: presence})
 		}
 	}
 	return leftovers
+}
+
+// presenceAfterRestore estimates whether the database already has a staged batch, when a restore has left the
+// checkpoint pointing outside the staging log.
+func presenceAfterRestore(
+	id ledger.StagedID, checkpoint batch.StagingOffset, control ledger.Control,
+) flushstate.Presence {
+	stagedAfterLossWasAccepted := id.Generation() >= control.Generation()
+	if stagedAfterLossWasAccepted {
+		return flushstate.Unwritten
+	}
+	lastWritten := checkpoint.BatchID()
+	switchedDatabaseAt := control.AdoptedAt()
+	return flushstate.JudgePresence(string(id), string(lastWritten), switchedDatabaseAt)
 }
 
 // skipWritten returns the items of a staged batch that come after its slot's checkpoint.
@@ -90,6 +99,7 @@ func (c *Consumer) holdBackUnwritable(
 	ctx context.Context, b *batchBuilder, changes []batch.Change,
 	presence flushstate.Presence, waiting waitingMappings,
 ) error {
+	mayBeWritten := presence != flushstate.Unwritten
 	for i := range changes {
 		change := &changes[i]
 		ready, err := c.ensureReady(ctx, b, change.Route)
@@ -99,7 +109,7 @@ func (c *Consumer) holdBackUnwritable(
 
 		mapping := change.Route.Name
 		switch {
-		case presence != flushstate.Unwritten:
+		case mayBeWritten:
 			change.ParkInDoubt(presence == flushstate.ProbablyWritten)
 		case !ready || waiting.forResume[mapping]:
 			change.AwaitMapping()

@@ -11,12 +11,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Operators see the entries in lockkeeper_parked through copies in Redis. Only the oldest entries are listed
-// that way. One summary record per mapping represents the rest, and a request to retry or drop it applies to
-// all of them.
+// The listing shows operators what is in the table lockkeeper_parked, by copying entries to Redis:
 //
-// Entries that wait for a locked row or a missing parent row are in the same table, but operators see them as backlog.
-// They have no copies.
+//	Entry in the table                          Shown as
+//	among the oldest MaxListed                  a copy of its own (it is "listed")
+//	newer than those                            part of its mapping's summary (summaries.go)
+//	waits for its mapping to resume             a copy of its own, even if the listing is full
+//	waits for a locked row or a missing parent  part of the backlog count
 
 // MaxListed is how many parked entries get a copy.
 const MaxListed = 10_000
@@ -30,7 +31,7 @@ type listing struct {
 	lastListedID   int64          // entries with higher IDs have no copy
 	unlisted       map[string]int // the number of those entries, by mapping
 	publishedCount string         // the last ledger.EntryCount stored in Redis
-	nextRecount    time.Time      // the end of the cooldown after the last synchronization, which counts the entries
+	nextRecount    time.Time      // the earliest time to read the table again in order to refill the listing
 }
 
 // includes reports whether a parked entry gets a copy. One that only waits for its mapping to resume always does.
@@ -52,7 +53,7 @@ func (l *listing) countNew(id int64, p *batch.Parking) {
 // updateListing updates the copies in Redis after a batch is written. It adds copies of the entries that the
 // batch parked, as far as MaxListed allows, and removes those of the entries that it wrote or dropped.
 func (c *Consumer) updateListing(ctx context.Context, taken *TakenBatch) error {
-	// The control hash only supplies the time at which marks were read, and parked entries have no marks.
+	// An Ack only uses its Control for dirty keys, and this one has none.
 	ack := ledger.NewParkingAck(ledger.Control{})
 	summariesChanged := c.listing.addParked(&ack, taken.Parks)
 	c.removeFinishedCopies(&ack, taken)
@@ -98,8 +99,7 @@ func (c *Consumer) removeFinishedCopies(ack *ledger.Ack, taken *TakenBatch) {
 	}
 }
 
-// scheduleRefill brings the next synchronization forward if unlisted entries could take the place of a
-// removed copy, because only synchronizing lists them.
+// scheduleRefill brings the next synchronization forward, so that it lists another entry in place of a removed copy.
 func (c *Consumer) scheduleRefill() {
 	hasUnlisted := len(c.listing.unlisted) > 0
 	if hasUnlisted && c.listing.nextRecount.Before(c.nextSync) {

@@ -12,9 +12,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 )
 
-// The listing is the set of parked entries that are copied to Redis for operators to see. It holds the oldest
-// MaxListed entries and those that wait for an automatic retry. The rest are only counted.
-//
 // lockkeeper_parked is the source of truth for parked entries. A crash or failover can leave their copies in
 // Redis outdated, so syncParked reads the table, adds the missing copies and removes the stale ones.
 
@@ -35,23 +32,26 @@ func (c *Consumer) syncParked(ctx context.Context, control ledger.Control) (hasP
 		return false, err
 	}
 	c.lastRequest = control.LastRequest()
-
-	// The delays grow with the time spent here, so that a large table can't monopolize the worker.
-	now := time.Now()
-	took := now.Sub(began)
-	cooldown := job.PollSleepFactor * took
-	c.listing.nextRecount = now.Add(cooldown)
-	if removedAll {
-		c.nextSync = now.Add(max(SyncInterval, cooldown))
-	} else {
-		// Come back soon for the remaining stale copies.
-		c.nextSync = now.Add(took)
-	}
+	c.scheduleNextSync(began, removedAll)
 
 	if err := c.publishCount(ctx); err != nil {
 		return false, err
 	}
 	return len(listedIDs) > 0 || c.retries.Len() > 0, nil
+}
+
+// scheduleNextSync sets delays in proportion to how long this synchronization took, so that a large table can't
+// monopolize the worker. If stale copies remain, the next one comes sooner.
+func (c *Consumer) scheduleNextSync(began time.Time, removedAllStale bool) {
+	now := time.Now()
+	took := now.Sub(began)
+	cooldown := job.PollSleepFactor * took
+	c.listing.nextRecount = now.Add(cooldown)
+	if removedAllStale {
+		c.nextSync = now.Add(max(SyncInterval, cooldown))
+	} else {
+		c.nextSync = now.Add(took)
+	}
 }
 
 // rebuildListing reads lockkeeper_parked, queues all waiting entries for an immediate retry, and adds the
@@ -138,16 +138,16 @@ func (c *Consumer) extendListing(
 }
 
 // addMissingCopies adds the copies that Redis lacks. Existing ones keep their timestamps and attempt counts.
-func (c *Consumer) addMissingCopies(ctx context.Context, control ledger.Control, parks []batch.Parking) error {
-	names := lists.Map(parks, func(p batch.Parking) string { return p.Name() })
+func (c *Consumer) addMissingCopies(ctx context.Context, control ledger.Control, wanted []batch.Parking) error {
+	names := lists.Map(wanted, func(p batch.Parking) string { return p.Name() })
 	existing, err := c.job.Ledger.GetParked(ctx, names)
 	if err != nil {
 		return err
 	}
 
-	// existing has the same order as parks, but omits the entries without a copy. Walk the two together.
+	// Both slices are in the same order. With wanted = [4 5 6] and existing = [4 6], entry 5 needs a copy.
 	ack := ledger.NewParkingAck(control)
-	for _, p := range parks {
+	for _, p := range wanted {
 		hasCopy := len(existing) > 0 && existing[0].Entry == p.Entry
 		if hasCopy {
 			existing = existing[1:]

@@ -14,24 +14,22 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A staging log holds the ID of the last dropped batch, followed by the batches that are still staged. The
-// slot's checkpoint names the last written batch. If the log doesn't contain it, they mismatch: Redis or the
-// database was restored from an older snapshot.
+// A mismatch reveals that Redis or the database was restored from an older snapshot. Suppose that a hash slot has
+// the staging log [B C]: batch B was written and dropped, and C is still staged.
 //
-// A mismatch is resolved in one of two ways:
+//	Checkpoint  Meaning
+//	end of A    mismatch: the database has lost B
+//	end of B    in agreement: C is written next
+//	end of D    mismatch: Redis has no record of D, and may hold its entries again
 //
-//   - The consumer halts until an operator accepts the loss. The operator's decision starts a new generation. Every
-//     batch ID includes its generation, so older mismatches can then be ignored.
-//   - The MismatchHandler accepts the loss itself. The generation stays, and the consumer repairs the checkpoints.
+// A mismatch can halt the consumer (c.halt), which stops only the take mappings. That is independent of a halt of
+// the whole job (Control.IsHalted), which follows data loss in Redis.
 //
-// Two independent halts appear in this file:
-//
-//   - The consumer's halt stops the take mappings after a mismatch. It is in c.halt, and Redis records it as a gap.
-//   - The job's halt stops all mappings after Redis has lost data. ledger.Control describes it with IsHalted,
-//     HaltedSince and IsRolledBack (Redis has older data, as opposed to none).
+// When an operator accepts the loss, the job's generation number increases. Every batch ID includes its generation,
+// so older mismatches can then be ignored.
 
-// A MismatchHandler decides whether mismatches between staging logs and checkpoints halt the consumer.
-// If they don't, it has accepted and recorded the loss. The consumer's handler is its onMismatch field.
+// A MismatchHandler decides whether mismatches halt the consumer until an operator accepts the loss. If they don't,
+// the handler has accepted and recorded the loss itself, and the consumer repairs the checkpoints.
 type MismatchHandler func(
 	ctx context.Context, control ledger.Control, mismatches []flushstate.Mismatch,
 ) (isHalted bool, err error)
@@ -77,35 +75,37 @@ func (c *Consumer) findMismatches(logs []slotLog, generation int64) []slotMismat
 // LookForMismatches examines a job that is halted because Redis was restored. The status can then say whether
 // consumed entries have reappeared too, so that the operator only has to decide once.
 func (c *Consumer) LookForMismatches(ctx context.Context, control ledger.Control) error {
-	// Look once per halt, and not while a batch is about to move the checkpoints.
-	if c.inFlight > 0 || c.halt.examinedJobHalt.Equal(control.HaltedSince()) {
-		return nil
+	if c.inFlight > 0 {
+		return nil // a batch is about to move the checkpoints
+	}
+	if c.halt.examinedJobHalt.Equal(control.HaltedSince()) {
+		return nil // once per halt is enough
 	}
 
 	c.logs.markOutOfSync()
 	if _, err := c.reloadOpenStagingLogs(ctx); err != nil {
 		return err
 	}
-	if err := c.handleMismatches(ctx, control); err != nil {
+	if err := c.handleRestore(ctx, control); err != nil {
 		return err
 	}
 	c.halt.examinedJobHalt = control.HaltedSince()
 	return nil
 }
 
-// handleMismatchInSlot handles a mismatch that was found while filling b. If the job's state or its checkpoints
-// may have changed as a result, it sets HasWork to ask for another batch, which reads them again.
-func (c *Consumer) handleMismatchInSlot(ctx context.Context, b *batchBuilder, slot int) error {
-	stateChanged, err := c.haltJobIfSlotIsLost(ctx, b.Control, slot)
+// handleMismatch responds to the cause of a mismatch in slot: an emptied cluster primary, or else a restore.
+// If the control hash or the checkpoints may have changed, it sets HasWork so that another batch rereads them.
+func (c *Consumer) handleMismatch(ctx context.Context, b *batchBuilder, slot int) error {
+	controlChanged, err := c.haltJobIfSlotIsLost(ctx, b.Control, slot)
 	if err != nil {
 		return err
 	}
-	if stateChanged {
+	if controlChanged {
 		b.taken.HasWork = true
 		return nil
 	}
 
-	if err := c.handleMismatches(ctx, b.Control); err != nil {
+	if err := c.handleRestore(ctx, b.Control); err != nil {
 		return err
 	}
 	if !c.halt.isActive {
@@ -114,9 +114,8 @@ func (c *Consumer) handleMismatchInSlot(ctx context.Context, b *batchBuilder, sl
 	return nil
 }
 
-// haltJobIfSlotIsLost handles a cause of mismatches other than a restore: on Redis Cluster, the slot's primary
-// may have lost all its data, which a missing canary key reveals. It reports whether the job is now halted or
-// in a new generation.
+// haltJobIfSlotIsLost uses a slot's canary key to check whether its Redis Cluster primary has lost all its data.
+// It reports whether the job is now halted or in a new generation.
 func (c *Consumer) haltJobIfSlotIsLost(ctx context.Context, control ledger.Control, slot int) (bool, error) {
 	if slot == source.OwnSlot || !control.HasCanaries() {
 		return false, nil
@@ -128,12 +127,12 @@ func (c *Consumer) haltJobIfSlotIsLost(ctx context.Context, control ledger.Contr
 	return after.IsHalted() || after.Generation() != control.Generation(), nil
 }
 
-// handleMismatches collects the mismatches of all hash slots, so that onMismatch decides only once per
+// handleRestore collects the mismatches of all hash slots, so that onMismatch decides only once per
 // incident whether to halt the consumer.
-func (c *Consumer) handleMismatches(ctx context.Context, control ledger.Control) error {
-	// There is nothing to decide if the consumer is already halted, and Redis still has the record of that.
+func (c *Consumer) handleRestore(ctx context.Context, control ledger.Control) error {
 	generation := control.Generation()
-	if c.halt.isActiveIn(generation) && control.HasGap() {
+	isHaltStoredInRedis := control.HasGap()
+	if c.halt.isActiveIn(generation) && isHaltStoredInRedis {
 		c.halt.postponeRecheck()
 		return nil
 	}
@@ -172,8 +171,8 @@ func (c *Consumer) haltOrRepair(ctx context.Context, control ledger.Control, mis
 	// The handler has accepted the loss, so the consumer may continue.
 	c.halt.end()
 
-	// While the job is halted because Redis has older data, an operator can still bring back the newer Redis.
-	// That one matches the current checkpoints, so keep them.
+	// If the whole job is halted because Redis has older data, an operator may still bring back the newer data.
+	// Keep the checkpoints, which match the newer data.
 	if control.IsRolledBack() {
 		return nil
 	}

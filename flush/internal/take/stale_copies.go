@@ -11,14 +11,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// Operators see the oldest entries of lockkeeper_parked through copies in Redis. Those entries are called
-// listed, and a summary record per mapping stands for the rest.
+// A parked entry's copy in Redis can outlive its row in lockkeeper_parked. For example, a worker retries entry 7,
+// commits, and crashes before it removes the copy. Operators would keep seeing entry 7 as parked.
 //
-// A copy is stale if its entry is no longer listed. That happens, for example, when a worker crashes between
-// writing a retried entry and removing its copy. But if no entry is left at all, lockkeeper_parked may have
-// been dropped. A stale copy then counts as a lost entry, unless a retry could explain it.
+// Stale copies can also mean that someone has dropped the table. They are therefore recorded as data loss
+// if the table has no entries to list, and no retry can explain why they are gone.
 
-// maxRemovals limits the work of one removeStaleCopies, because early releases made a copy of every entry.
+// maxRemovals limits the work of one removeStaleCopies. Redis can hold far more than MaxListed copies, because early
+// releases had no limit.
 const maxRemovals = 2 * MaxListed
 
 var errRemovalLimit = errors.New("reached the limit of copies to remove")
@@ -40,8 +40,7 @@ func (c *Consumer) removeStaleCopies(
 ) (removedAll bool, err error) {
 	cleanup := &copyCleanup{listedIDs: listedIDs, summaries: c.summariesByKey()}
 	scanErr := c.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
-		// The page also has the Redis keys that earlier workers couldn't consume. Track those, so that they are
-		// unparked once they can be consumed.
+		// Unrelated to the cleanup, but it needs the same records.
 		c.inheritReports(page)
 		return c.cleanPage(ctx, control, cleanup, page)
 	})
@@ -52,7 +51,8 @@ func (c *Consumer) removeStaleCopies(
 			return false, err
 		}
 	}
-	if scanErr != nil && !errors.Is(scanErr, errRemovalLimit) {
+	stoppedAtLimit := errors.Is(scanErr, errRemovalLimit)
+	if scanErr != nil && !stoppedAtLimit {
 		return false, scanErr
 	}
 

@@ -7,9 +7,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// A sweep is an operator's request to retry or drop all parked entries that a summary represents
-// (summaries.go). A retry also covers the listed entries, because more may have been listed since the
-// operator looked.
+// A sweep carries out an operator's request to retry or drop a summary (summaries.go). It pages through
+// lockkeeper_parked, and queues a request for each entry. If entries 1 to 10,000 are listed, and the summary stands
+// for 10,001 to 12,000:
+//
+//   - A drop covers 10,001 to 12,000.
+//   - A retry covers 1 to 12,000, because more entries may have been listed since the operator looked.
 type sweep struct {
 	ledger.Request
 	afterID   int64 // the last entry that was examined
@@ -26,7 +29,7 @@ func (c *Consumer) startSweep(request ledger.Request) {
 	}
 	c.sweeps = append(c.sweeps, &sweep{
 		Request: request,
-		afterID: request.ListedUpTo,
+		afterID: request.ListedUpTo, // 0 for a retry
 		lastID:  c.lastID,
 	})
 }
@@ -58,9 +61,10 @@ func (c *Consumer) advanceSweep(ctx context.Context, b *batchBuilder, s *sweep) 
 	b.taken.HasWork = true
 	b.sweeping = true
 
-	// The batch that queues the sweep's last entries doesn't complete the request. A later one does, when
-	// it finds nothing left.
-	if len(page) == 0 || s.afterID >= s.lastID {
+	// Test this before afterID moves. The request must be completed by a later batch than the one that queues its
+	// last entries.
+	isFinished := len(page) == 0 || s.afterID >= s.lastID
+	if isFinished {
 		s.awaitsAck = true
 		b.taken.Requests = append(b.taken.Requests, s.Request)
 	}
@@ -79,10 +83,14 @@ func (c *Consumer) sweepCovers(s *sweep, record *dialect.ParkedEntry) bool {
 	if record.Waits {
 		return false // the worker retries it automatically
 	}
-	if record.ID > s.lastID || c.summaryKey(record.Mapping) != s.Key {
+	if record.ID > s.lastID {
+		return false // newer than the request
+	}
+	if c.summaryKey(record.Mapping) != s.Key {
 		return false
 	}
-	// Like a request to retry all parked keys, a sweep doesn't retry entries that may already be written.
-	inDoubt := record.Reason == ledger.ReasonRestored
-	return s.IsDrop || !inDoubt
+	if inDoubt := record.Reason == ledger.ReasonRestored; inDoubt {
+		return s.IsDrop // a retry could write it twice
+	}
+	return true
 }

@@ -22,7 +22,6 @@ import (
 // b. If the checkpoints contradict the staging logs, the consumer stays out of sync and may halt. No other batch
 // with consumed entries may be in flight.
 func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
-	// A halt ends when an operator accepts the loss, which starts a new generation.
 	generation := b.Control.Generation()
 	if c.halt.isRecentlyConfirmed(generation) {
 		// The consumer is halted, and it is too early to check again.
@@ -36,14 +35,13 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	}
 
 	if mismatches := c.findMismatches(logs, generation); len(mismatches) > 0 {
-		// The first slot is only used to test for an emptied cluster node. After that, all slots are compared.
-		return c.handleMismatchInSlot(ctx, b, mismatches[0].slot)
+		return c.handleMismatch(ctx, b, mismatches[0].slot)
 	}
 	if err := c.clearIncidents(ctx, b.Control); err != nil {
 		return err
 	}
 
-	// HasSynced tells the worker that the parked entries which await a retry are reloaded with this batch.
+	// Let the worker forget its list of waiting entries, because syncParked queues them all for a retry.
 	b.taken.HasSynced = true
 	hasParked, err := c.syncParked(ctx, b.Control)
 	if err != nil {
@@ -75,7 +73,7 @@ func (c *Consumer) reloadOpenStagingLogs(ctx context.Context) ([]slotLog, error)
 	if err := c.reloadCheckpoints(ctx); err != nil {
 		return nil, err
 	}
-	if err := c.scanAllSlotsOnce(ctx); err != nil {
+	if err := c.openInheritedSlots(ctx); err != nil {
 		return nil, err
 	}
 	return c.dropWrittenAndReadLogs(ctx)
@@ -92,7 +90,7 @@ func (c *Consumer) reloadCheckpoints(ctx context.Context) error {
 		return err
 	}
 
-	before := c.logs.checkpoints
+	remembered := c.logs.checkpoints
 	c.logs.checkpoints = make(map[int]batch.StagingOffset, len(positions))
 	for slot, position := range positions {
 		c.logs.checkpoints[slot] = batch.ParseStagingOffset(position)
@@ -100,7 +98,7 @@ func (c *Consumer) reloadCheckpoints(ctx context.Context) error {
 
 	// The job's own slot is always read again, whether or not its checkpoint differs.
 	c.logs.open[source.OwnSlot] = true
-	for slot, expected := range before {
+	for slot, expected := range remembered {
 		if c.logs.checkpoints[slot] != expected {
 			c.logs.open[slot] = true
 		}
@@ -108,8 +106,9 @@ func (c *Consumer) reloadCheckpoints(ctx context.Context) error {
 	return nil
 }
 
-// scanAllSlotsOnce opens the slots in which earlier workers may have left staged batches.
-func (c *Consumer) scanAllSlotsOnce(ctx context.Context) error {
+// openInheritedSlots opens the slots in which earlier workers may have left staged batches. That takes a read of
+// every staging log, so it is done once per epoch.
+func (c *Consumer) openInheritedSlots(ctx context.Context) error {
 	if c.logs.hasSeenAll {
 		return nil
 	}
@@ -154,8 +153,8 @@ func (c *Consumer) dropWrittenAndReadLogs(ctx context.Context) ([]slotLog, error
 	return pairWithSlots(slots, logs), nil
 }
 
-// clearIncidents ends the consumer's halt, once Redis and the database agree. It also clears two records in Redis:
-// the gap, which says how far apart the mismatches showed them to be, and any database failover.
+// clearIncidents ends the consumer's halt and deletes its record in Redis, now that Redis and the database agree.
+// It also forgets any database failover, so that a later loss isn't blamed on it.
 func (c *Consumer) clearIncidents(ctx context.Context, control ledger.Control) error {
 	gapErr := c.job.Ledger.ClearGap(ctx, control)
 	failoverErr := c.job.Ledger.EndFailover(ctx, control)

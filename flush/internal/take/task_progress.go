@@ -6,10 +6,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
 
-// A task is done when it has no picks left. A busy list or stream may never become empty, so a task doesn't
-// wait for that. It records the length that it first sees in Task.remaining, and drops the pick once that
-// many entries have been consumed. After each round of requests, advance updates the task that sent them, and
-// countDown then updates the remaining counts of all tasks.
+// A busy list or stream may never become empty, so a task only waits for as many entries as it first saw there.
+// For a list of 250 entries that keeps growing, and requests for up to 100:
+//
+//	Request  Task.remaining["events"]
+//	1        advance sets it to 250, then countDown lowers it to 150
+//	2        countDown lowers it to 50
+//	3        countDown reaches 0 or less, and drops the pick
 
 // advance removes the consumed entries from the picks. There is one result for each request.
 func (task *Task) advance(requests []*ledger.Take, results []ledger.TakeResult) {
@@ -32,11 +35,10 @@ func (task *Task) advance(requests []*ledger.Take, results []ledger.TakeResult) 
 		unfinished = append(unfinished, rest...)
 	}
 
-	// The requests were built from the first picks. Replace those with the unfinished ones, without moving
-	// the others. For example, if A, B and C of [A B C D] were sent and only B finished, the slice shrinks to
-	// [B C D] and is then overwritten to give [A C D].
-	task.picks = task.picks[finished:]
-	copy(task.picks, unfinished)
+	// The requests were built from the first picks, so only the front of the slice changes. Suppose that A, B and C
+	// of [A B C D] were sent, and only B finished:
+	task.picks = task.picks[finished:] // [B C D]
+	copy(task.picks, unfinished)       // [A C D]
 }
 
 // countResult adds the outcome of one request to the task's results.
@@ -93,9 +95,9 @@ func (task *Task) dropPick(key string) {
 // countItems returns how many entries were consumed from each key.
 func countItems(results ...ledger.TakeResult) map[string]int {
 	counts := make(map[string]int)
-	for _, taken := range results {
-		for i := range taken.Items {
-			counts[taken.Items[i].Key]++
+	for _, result := range results {
+		for i := range result.Items {
+			counts[result.Items[i].Key]++
 		}
 	}
 	return counts

@@ -80,8 +80,8 @@ type wallTime int64
 // unix returns the real Unix time, given that the clock is offset seconds ahead of UTC.
 func (w wallTime) unix(offset int64) int64 { return int64(w) - offset }
 
-// offsetIn returns the UTC offset of zone when its clocks show w. A time that is skipped or repeated by a DST
-// transition gets the offset from before the transition, which time.Date does not guarantee.
+// offsetIn returns the UTC offset of zone when its clocks show w. Unlike time.Date, it guarantees that a time which a
+// DST transition skips or repeats gets the offset from before the transition.
 func (w wallTime) offsetIn(zone *time.Location) int64 {
 	// No zone is a whole day from UTC, so these two samples enclose any transition at w.
 	const day = 24 * 60 * 60
@@ -91,14 +91,17 @@ func (w wallTime) offsetIn(zone *time.Location) int64 {
 		return before
 	}
 
-	if !w.occursWithOffset(zone, before) && w.occursWithOffset(zone, after) {
+	switch {
+	case w.occursWithOffset(zone, before):
+		return before // earlier than the transition, or repeated by it
+	case w.occursWithOffset(zone, after):
 		return after
+	default:
+		return before // skipped, like 02:30 when the clocks jump from 02:00 to 03:00
 	}
-	return before
 }
 
-// occursWithOffset reports whether the clocks in zone ever show w while offset is in effect. At a DST
-// transition, a repeated time occurs with both offsets, and a skipped time with neither.
+// occursWithOffset reports whether the clocks in zone ever show w while offset is in effect.
 func (w wallTime) occursWithOffset(zone *time.Location, offset int64) bool {
 	return offsetAt(zone, w.unix(offset)) == offset
 }
