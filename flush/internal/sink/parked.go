@@ -11,16 +11,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 )
 
-// This file parks the consumed entries that a transaction couldn't write. A counter whose row is missing or locked would
-// add a parked entry in every pass, so its deltas are summed instead: +2 and then +3 become one entry of +5, which keeps
-// the first delta's ID.
+// This file parks the consumed entries that a transaction couldn't write. A counter whose row is missing or locked
+// would add a parked entry in every pass, so its deltas are summed instead:
 //
-// Change.MayMerge selects the unwritten deltas that can be summed. A sum is identified by its sumName: the Redis key,
-// the entry's name, and whether it waits for an automatic retry. lockkeeper_parked has no index for that lookup, so the
-// Writer keeps one in memory (w.sums), which gives the ID of each sum.
+//	Unwritten delta      lockkeeper_parked afterward
+//	ID 10: views:7 +2    ID 10: views:7 +2
+//	ID 14: views:7 +3    ID 10: views:7 +5
+//
+// Change.MayMerge reports whether a change is an unwritten delta that can be summed.
 
-// parkEntries parks the consumed entries that weren't written to their rows. Where possible, it adds a delta to an
-// earlier parked entry. An entry that is already stored is updated by deleting and reinserting it.
+// parkEntries parks the consumed entries that weren't written to their rows. It updates a stored sum by deleting and
+// reinserting it.
 func (w *Writer) parkEntries(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
 	sums, err := w.readSums(ctx, tx, changes)
 	if err != nil {
@@ -89,8 +90,8 @@ func (w *Writer) readEntries(ctx context.Context, tx *sql.Tx, ids []int64) ([]di
 	return entries, err
 }
 
-// addToSums adds each unwritten delta to a sum, and sets the change's MergedRecord, so that the sum is parked in its
-// place. It returns the IDs of the stored entries that it has added to.
+// addToSums adds each unwritten delta to its sum, or starts a new sum with it. It sets the change's MergedRecord, so
+// that the sum is parked in its place, and returns the IDs of the stored sums that it has added to.
 func addToSums(changes []batch.Change, sums runningSums) (outdatedIDs []int64) {
 	for i := range changes {
 		change := &changes[i]
@@ -98,32 +99,31 @@ func addToSums(changes []batch.Change, sums runningSums) (outdatedIDs []int64) {
 			continue
 		}
 
-		sum, wasStored := sums.add(change)
-		change.Taken.MergedRecord = sum
-		if wasStored {
-			outdatedIDs = append(outdatedIDs, sum.ID)
+		delta, _ := change.ParkedEntry()
+		hash := sumNameOf(&delta).hash()
+		entry := &delta
+		if sum, ok := sums[hash]; ok && sum.tryAdd(change, &delta) {
+			entry = sum.entry
+			if sum.isStored {
+				outdatedIDs = append(outdatedIDs, entry.ID)
+			}
 		}
+		sums[hash] = runningSum{entry: entry, isStored: false}
+		change.Taken.MergedRecord = entry
 	}
 	return outdatedIDs
 }
 
-// add adds a change's delta to its sum, or starts a new sum if that isn't possible. wasStored reports whether the
-// database has the sum's previous value.
-func (sums runningSums) add(change *batch.Change) (sum *dialect.ParkedEntry, wasStored bool) {
-	delta, _ := change.ParkedEntry()
-	hash := sumNameOf(&delta).hash()
-
-	if existing, ok := sums[hash]; ok && canJoinSum(&delta, existing.entry) {
-		total, isAdded := batch.SumItems(change.Route, batch.ItemOf(existing.entry), change.Item)
-		if isAdded {
-			existing.entry.Value = total.Text()
-			sums[hash] = runningSum{entry: existing.entry, isStored: false}
-			return existing.entry, existing.isStored
-		}
+// tryAdd adds a change to the sum, and reports whether that was possible. delta is the change as a parked entry.
+func (sum runningSum) tryAdd(change *batch.Change, delta *dialect.ParkedEntry) bool {
+	if !canJoinSum(delta, sum.entry) {
+		return false
 	}
-
-	sums[hash] = runningSum{entry: &delta, isStored: false}
-	return &delta, false
+	total, ok := batch.SumItems(change.Route, batch.ItemOf(sum.entry), change.Item)
+	if ok {
+		sum.entry.Value = total.Text()
+	}
+	return ok
 }
 
 // canJoinSum reports whether delta is no older than sum, and differs from it only in its ID and value.

@@ -51,8 +51,13 @@ func (w *Writer) recordProgress(ctx context.Context, tx *sql.Tx, changes []batch
 	return checkpointErr
 }
 
-// recordJSONFields records in the database, once per epoch, which tables got their rows from JSON inside a field. A load
-// into an empty Redis has no other way to tell whether "data.sku" is a field name, or a JSON path in the field "data".
+// recordJSONFields stores a hint for loading the tables back into an empty Redis. A column that is mapped to "data.sku"
+// can have come from either of these hashes, and the row doesn't show which:
+//
+//	HSET item:7 data.sku A1
+//	HSET item:7 data '{"sku": "A1"}'
+//
+// The tables whose mappings have read the second form are recorded, once per epoch.
 func (w *Writer) recordJSONFields(ctx context.Context, tx *sql.Tx, changes []batch.Change) error {
 	// These mappings are added to w.jsonCommitted only if the transaction commits.
 	w.jsonPending = routesOf(changes).Filter(w.hasUnrecordedJSONField)
@@ -73,14 +78,13 @@ func (w *Writer) hasUnrecordedJSONField(r *route.Route) bool {
 // advanceCheckpoint stores the checkpoint given in TxOptions. It runs just before the fencing check, so that it blocks
 // the next worker no longer than that check does.
 func (w *Writer) advanceCheckpoint(ctx context.Context, tx *sql.Tx) error {
-	// The step holds the last commit number that is known to be stored (Known), and the checkpoint to store (Next).
 	step := TxOptionsFrom(ctx).Step
 	if step == nil {
 		return nil
 	}
 
-	// User code that wraps the Writer (a flush.Term) can split a batch into several transactions, which then share one
-	// step. Each of them continues from the commit number that the previous one stored.
+	// User code that wraps the Writer (a flush.Term) can split a batch into several transactions, which share one step.
+	// If the previous one moved the commit number from 41 (Known) to 42 (Next), this one moves it from 42 to 43.
 	if step.IsCommitted {
 		step.Known = step.Next.Commit
 		step.Next.Commit++

@@ -12,7 +12,8 @@ import (
 // setResults sets the TableResult of each change. The database reports one outcome for each of w.Rows, so a change with
 // several rows has several consecutive outcomes.
 func (w *routeWrite) setResults(outcomes []dialect.Outcome) error {
-	// A mapping that has never found a row may have the wrong primary key, so "no_row: drop" could discard all its values.
+	// "no_row: drop" takes effect only once the mapping has found a row. Otherwise, a mistake in its primary key would
+	// discard all its values.
 	hasFoundRow := w.route.HasFoundRow.Load() || slices.ContainsFunc(outcomes, foundRow)
 	dropsInsteadOfParking := w.route.DropsWithoutRow && hasFoundRow
 
@@ -49,23 +50,26 @@ func rowCount(change *batch.Change) int { return max(1, len(change.Set)) }
 // errLacksRow marks an entry of which only some elements have a row to update.
 var errLacksRow = errors.New("the table has no row")
 
-// joinOutcomes combines the outcomes of a change's rows. A change is parked or retried as a whole, so it fails the
-// transaction if that is necessary for only some of the rows.
+// joinOutcomes combines the outcomes of a change's rows. A change is parked or retried as a whole, so it must not be
+// committed in part. If only some of its rows need parking or a retry, the error rolls back the others.
 func joinOutcomes(change *batch.Change, outcomes []dialect.Outcome) (dialect.Outcome, error) {
 	allEqual := slices.Min(outcomes) == slices.Max(outcomes)
-	if allEqual {
+	switch {
+	case allEqual:
 		return outcomes[0], nil
-	}
-	if slices.Contains(outcomes, dialect.Busy) {
+	case slices.Contains(outcomes, dialect.Busy):
 		return 0, dialect.ErrBusy
-	}
-	if !slices.Contains(outcomes, dialect.NoRow) {
+	case slices.Contains(outcomes, dialect.NoRow):
+		return joinPartlyMissing(change, outcomes)
+	default: // some rows were written, and the rest were unchanged
 		return dialect.Written, nil
 	}
+}
 
-	// Some of the rows to update exist, and others don't.
+// joinPartlyMissing returns the outcome of an update that found only some of its rows.
+func joinPartlyMissing(change *batch.Change, outcomes []dialect.Outcome) (dialect.Outcome, error) {
 	if change.IfMissing == batch.Waiting {
-		return 0, dialect.ErrBusy
+		return 0, dialect.ErrBusy // retry the change, as for a locked row
 	}
 	if change.Route.DropsWithoutRow {
 		return dialect.Written, nil

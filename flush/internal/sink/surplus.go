@@ -2,7 +2,6 @@ package sink
 
 import (
 	"context"
-	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -11,8 +10,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
-// This file finds the rows that "missing: delete" removes. If the hash cart:7 has the fields a and b, and the table has the
-// rows (7, a), (7, b) and (7, c), then (7, c) is surplus. The leading columns that identify the Redis key are its owner.
+// This file finds the rows that "missing: delete" removes. For a hash cart:7 with the fields a and b:
+//
+//	(7, a)  stays, because it matches a field exactly
+//	(7, B)  stays if the database considers "B" equal to "b"
+//	(7, c)  is surplus
+//
+// The leading columns that identify the Redis key, here (7), are a row's owner.
 
 // FindSurplus implements batch.RowFinder. Given the current contents of some Redis keys, it returns for each the
 // primary keys of its surplus rows: those whose entries are no longer in Redis. After an error, the result may include
@@ -28,8 +32,8 @@ func (s *SQL) FindSurplus(ctx context.Context, contents []batch.Contents) ([][]p
 
 	// Every stored row counts as surplus until an entry is found for it.
 	search := newSurplusSearch(stored)
-	unmatchedEntries := search.keepExactMatches(contents)
-	candidates := slices.DeleteFunc(stored, search.mustKeep)
+	unmatchedEntries := search.ruleOutExactMatches(contents)
+	candidates := search.filterSurplus(stored)
 	if len(candidates) == 0 {
 		return make([][]primaryKey, len(contents)), nil
 	}
@@ -37,7 +41,7 @@ func (s *SQL) FindSurplus(ctx context.Context, contents []batch.Contents) ([][]p
 	// An unmatched entry is either new, or stored in an equivalent form, such as "A" for "a". Only the database can
 	// tell. One lookup covers all contents, because they belong to the same mapping.
 	equivalentRows, err := s.readKeys(ctx, contents[0].Route, unmatchedEntries)
-	search.keep(equivalentRows)
+	search.ruleOut(equivalentRows)
 	return search.groupByOwner(candidates, contents), err
 }
 
@@ -55,9 +59,9 @@ func newSurplusSearch(stored []primaryKey) surplusSearch {
 	return surplusSearch{isSurplus: isSurplus}
 }
 
-// keepExactMatches rules out the rows that have an entry with an identical primary key. It returns the distinct primary
-// keys of the other entries.
-func (s surplusSearch) keepExactMatches(contents []batch.Contents) (unmatched []primaryKey) {
+// ruleOutExactMatches rules out the rows that have an entry with an identical primary key. It returns the distinct
+// primary keys of the other entries.
+func (s surplusSearch) ruleOutExactMatches(contents []batch.Contents) (unmatched []primaryKey) {
 	for _, content := range contents {
 		for _, key := range content.PrimaryKeys {
 			id := rows.KeyID(key)
@@ -70,20 +74,28 @@ func (s surplusSearch) keepExactMatches(contents []batch.Contents) (unmatched []
 	return unmatched
 }
 
-// mustKeep reports whether a stored row has an entry, or can't have come from one.
-func (s surplusSearch) mustKeep(key primaryKey) bool {
-	hasEntry := !s.isSurplus[rows.KeyID(key)]
-	return hasEntry || slices.ContainsFunc(key, isInvalidKeyValue)
+// filterSurplus returns the stored rows that still count as surplus. It overwrites its argument.
+func (s surplusSearch) filterSurplus(stored []primaryKey) []primaryKey {
+	surplus := stored[:0]
+	for _, key := range stored {
+		if s.isSurplus[rows.KeyID(key)] && couldComeFromRedis(key) {
+			surplus = append(surplus, key)
+		}
+	}
+	return surplus
 }
 
-// isInvalidKeyValue reports whether v is a primary key value that no entry could have written.
-func isInvalidKeyValue(v any) bool {
-	_, isUnreadable := v.(dialect.Unreadable)
-	return v == nil || isUnreadable
+// couldComeFromRedis reports whether an entry could have written a primary key. Other rows are never deleted.
+func couldComeFromRedis(key primaryKey) bool {
+	for _, cell := range key {
+		if _, isUnreadable := cell.(dialect.Unreadable); isUnreadable || cell == nil {
+			return false
+		}
+	}
+	return true
 }
 
-// keep rules out the given rows.
-func (s surplusSearch) keep(keys []primaryKey) {
+func (s surplusSearch) ruleOut(keys []primaryKey) {
 	for _, key := range keys {
 		s.isSurplus[rows.KeyID(key)] = false
 	}

@@ -80,9 +80,8 @@ func (e rolledBack) Unwrap() error { return e.error }
 func (t *transaction) writeChanges(ctx context.Context) error {
 	limits := TxOptionsFrom(ctx).Limits
 
-	// Fail now if a whole table is locked, before this transaction holds any rows. The fast path for a single table
-	// omits both this step and the savepoint.
-	if isFastPath := t.skipSavepoint; !isFastPath {
+	// Fail now if a whole table is locked, before this transaction holds any rows.
+	if !t.isFastPath {
 		if err := t.reserveTables(ctx); err != nil {
 			return err
 		}
@@ -102,8 +101,13 @@ func (t *transaction) writeChanges(ctx context.Context) error {
 	return t.writeWithoutWaiting(ctx, t.changes, limits)
 }
 
-// awaitFirstRow waits up to maxWait to lock the row of the first change. If that row can't be locked in advance, it
-// reports whether the statement that writes the change may wait instead.
+// awaitFirstRow waits up to maxWait to lock the row of the first change. writeMayWait reports whether the waiting is
+// left to the statement that writes the change:
+//
+//	custom mapping, or a row per JSON element   yes: its rows can't be locked in advance
+//	the row is now locked                       no need
+//	no row to lock, single-row write            yes
+//	no row to lock, delete or set replacement   no: it could hold some rows while it waits for others
 func (t *transaction) awaitFirstRow(ctx context.Context, maxWait time.Duration) (writeMayWait bool, err error) {
 	if maxWait <= 0 || len(t.changes) == 0 {
 		return false, nil
@@ -124,10 +128,8 @@ func (t *transaction) awaitFirstRow(ctx context.Context, maxWait time.Duration) 
 		return false, nil
 	}
 
-	// There was no row to lock. A write of several rows must not wait, because it would hold some of them meanwhile.
-	// ReplacesSet means that the change replaces all the rows of a collection, such as a Redis set.
-	mayNeedSeveralRows := first.IsDelete || first.Route.ReplacesSet
-	return !mayNeedSeveralRows, nil
+	writesOneRow := !first.IsDelete && !first.Route.ReplacesSet
+	return writesOneRow, nil
 }
 
 // writeFirstThenRest writes the first change with statements that may wait for a lock, and the rest without waiting.
@@ -144,7 +146,7 @@ func (t *transaction) writeFirstThenRest(ctx context.Context, limits Limits) err
 
 	rest := t.changes[1:]
 	if len(rest) == 0 {
-		// Even an empty write would turn lock waits off, but the commit of the first change may wait too.
+		// Leave lock waits on for the commit. writeWithoutWaiting would turn them off, even with nothing to write.
 		return nil
 	}
 	return t.writeWithoutWaiting(ctx, rest, limits)
@@ -155,8 +157,8 @@ var errTooSlow = errors.New("the transaction was aborted because it kept rows lo
 // writeWithoutWaiting writes changes with lock waits turned off. It returns errTooSlow if that exceeds limits.Deadline
 // for a reason other than a lock.
 func (t *transaction) writeWithoutWaiting(ctx context.Context, changes []batch.Change, limits Limits) error {
-	// SkipsBusy skips locked rows instead of failing on them. IsAlone selects the fast path for a single table.
-	locking := dialect.Locking{SkipsBusy: limits.SkipsBusy, IsAlone: t.skipSavepoint}
+	// SkipsBusy skips locked rows instead of failing on them.
+	locking := dialect.Locking{SkipsBusy: limits.SkipsBusy, IsAlone: t.isFastPath}
 	if limits.Deadline > 0 {
 		locking.MaxTime = limits.Deadline
 

@@ -23,7 +23,9 @@ func (s *Sizer) AdjustAfterCommit(changes []batch.Change, took time.Duration) {
 	case size.fill > nearlyFull:
 		s.growAfterFull(size, took)
 	default:
-		s.adjustAfterPartial(size, took)
+		// A partly filled transaction can move the limits either way: down if its rows were slow, up if they were fast.
+		s.shrinkIfFullWouldBeSlow(size, took)
+		s.raiseLimits(size, s.factorToTarget(took))
 	}
 }
 
@@ -49,29 +51,23 @@ func (s *Sizer) growAfterFull(size transactionSize, took time.Duration) {
 
 	minGrowth := probeGrowth
 	timeForRows := took - s.overhead.estimate
-	if timeForRows < maxLockTime/4 {
-		// Twice as many rows would still take less than half of maxLockTime, which is the ceiling without the fixed
-		// overhead of a transaction.
+	if timeForRows < maxLockTime/4 { // twice as many rows would still take less than half of maxLockTime
 		minGrowth = fastGrowth
 	}
 	s.raiseLimits(size, max(s.factorToTarget(took), minGrowth))
 }
 
-// adjustAfterPartial handles a partly filled transaction that stayed within the ceiling. A few slow rows can show that
-// a full one would take too long. For example, if a fill of 0.2 took half the ceiling, a fill of 0.4 would reach it, so
-// the limits are scaled by 0.4.
-func (s *Sizer) adjustAfterPartial(size transactionSize, took time.Duration) {
+// shrinkIfFullWouldBeSlow extrapolates from a partly filled transaction. If the limit is 100 rows and 20 rows took half
+// the ceiling, about 40 would reach it, so that becomes the limit.
+func (s *Sizer) shrinkIfFullWouldBeSlow(size transactionSize, took time.Duration) {
 	// This much of a duration counts as noise, and is not extrapolated. If nothing remains, ratio divides by 1 ms.
 	const jitter = 20 * time.Millisecond
 	fillAtCeiling := size.fill * ratio(s.ceiling(), took-jitter)
 
-	// A few rows are weak evidence, so the limits shrink to no less than a quarter, or than what was just written.
+	// A few rows are weak evidence, so keep at least a quarter of each limit, and room for the rows just written.
 	const minScale = 0.25
 	scale := max(fillAtCeiling, size.fill, minScale)
 	s.scaleLimits(size, min(1, scale))
-
-	// If the rows were fast, allow as many as would meet the target.
-	s.raiseLimits(size, s.factorToTarget(took))
 }
 
 // AdjustAfterTimeout adjusts the row limits after a timeout. The next transaction has at most half as many rows.

@@ -5,9 +5,11 @@ import (
 	"sync/atomic"
 )
 
-// A script stops reading at a byte limit, but always returns at least one value, of any size. Scripts in a pipeline
-// can't see each other's totals, so each is given a share of the pipeline's limit. A script that would exceed twice its
-// share changes nothing and returns only the number of bytes it needs.
+// This file limits how many bytes a pipeline of scripts returns. The scripts can't see each other's totals, so each
+// gets a share of the limit. If 16 scripts divide 512 KiB, each has:
+//
+//   - A soft limit of 32 KiB. The script stops reading there, but its last value can be of any size.
+//   - A hard limit of 64 KiB. Beyond that, the script changes nothing and returns only the number of bytes it needs.
 
 const (
 	// maxRoundBytes is the byte limit that is divided among the scripts of one pipeline.
@@ -41,15 +43,15 @@ type Share struct {
 	Index int // which of the n scripts of Budget.Send gets this share
 	Bytes int // the soft limit: the script stops reading once it has this many bytes
 
-	isFirst bool // the first script has no hard limit, so that each pipeline makes progress
+	hasHardLimit bool // false for the first script, so that each pipeline makes progress
 }
 
 // Argument encodes the share for a script: the soft limit, then the hard limit if there is one, as in "4096 8192".
 func (s Share) Argument() string {
-	if s.isFirst {
-		return strconv.Itoa(s.Bytes)
+	if s.hasHardLimit {
+		return strconv.Itoa(s.Bytes) + " " + strconv.Itoa(hardLimitFactor*s.Bytes)
 	}
-	return strconv.Itoa(s.Bytes) + " " + strconv.Itoa(hardLimitFactor*s.Bytes)
+	return strconv.Itoa(s.Bytes)
 }
 
 // IsOverShare reports whether a script has done nothing, because it needs more than its share.
@@ -58,8 +60,9 @@ func IsOverShare(reply any) bool {
 	return isNumber
 }
 
-// Send calls send to run n scripts with equal shares. Scripts that need more are retried once, as many as fit in a second
-// pipeline. It returns each script's last reply. The replies total at most 4 × maxRoundBytes, plus two values of any size.
+// Send runs n scripts with equal shares, and returns each one's last reply. send must run one pipeline, with a script
+// for each share. Scripts that exceed their hard limit are retried in a second pipeline, as many as fit, so callers
+// must still check IsOverShare. The replies total at most 4 × maxRoundBytes, plus two values of any size.
 func (b *Budget) Send(n int, send func([]Share) ([]any, error)) ([]any, error) {
 	replies, err := send(equalShares(n))
 	if err != nil {
@@ -88,9 +91,9 @@ func equalShares(n int) []Share {
 	shares := make([]Share, n)
 	for i := range shares {
 		shares[i] = Share{
-			Index:   i,
-			Bytes:   min(MaxScriptBytes, maxRoundBytes/n),
-			isFirst: i == 0,
+			Index:        i,
+			Bytes:        min(MaxScriptBytes, maxRoundBytes/n),
+			hasHardLimit: i > 0,
 		}
 	}
 	return shares
@@ -110,16 +113,14 @@ func retryShares(replies []any) []Share {
 		needed := bytesNeeded(reply)
 		isFirst := len(retries) == 0
 		fits := needed <= bytesLeft && needed <= maxHardLimit
-		if !isFirst && !fits {
-			continue
+		if isFirst || fits {
+			retries = append(retries, Share{
+				Index:        i,
+				Bytes:        min(MaxScriptBytes, needed),
+				hasHardLimit: !isFirst,
+			})
+			bytesLeft -= needed
 		}
-
-		retries = append(retries, Share{
-			Index:   i,
-			Bytes:   min(MaxScriptBytes, needed),
-			isFirst: isFirst,
-		})
-		bytesLeft -= needed
 	}
 	return retries
 }

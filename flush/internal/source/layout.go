@@ -24,11 +24,11 @@ import (
 const (
 	layoutUnknown int32 = iota
 	layoutSingle
-	layoutCluster // also assumed without a probe in one case; see probeSlots
+	layoutCluster // may also be assumed without a probe, if all mapped keys are in the job's slot
 )
 
 // CheckCluster refuses mappings that a cluster can't flush, before anything is written.
-// A client with one address is exempt, both here and in detectLayout.
+// The mappings of a client with one address are never refused, so it needs no probe yet.
 func (r *Redis) CheckCluster(ctx context.Context) error {
 	if r.hasOneAddress() {
 		return nil
@@ -88,9 +88,8 @@ func (r *Redis) probeSlots(ctx context.Context) (layout int32, err error) {
 	return layoutSingle, nil
 }
 
-// layoutProbeKeys returns the keys that probeSlots pairs with the job's own key, in turn. The Redis user may
-// lack permission for a made-up key, so there are up to two: OutsideKey, which matches a mapping and is outside
-// the job's slot, and a key under Lockkeeper's prefix.
+// layoutProbeKeys returns the candidates for the probe's second key. The Redis ACL may forbid a made-up name, so one
+// matches a mapping (OutsideKey), and the other is under Lockkeeper's prefix.
 func (j *Job) layoutProbeKeys() []string {
 	prefixedKey := j.Prefix + "flush"
 	if j.usesOneSlot() {
@@ -104,8 +103,8 @@ func (j *Job) layoutProbeKeys() []string {
 func (r *Redis) CheckShards(ctx context.Context) error {
 	err := r.detectLayout(ctx)
 
-	// The survey remembers what refuseShards found, if the probe got that far.
-	if r.survey.Known() == script.OnSeveralServers {
+	// If refuseShards has found several servers, r.survey has cached that result.
+	if isSharded := r.survey.Known() == script.OnSeveralServers; isSharded {
 		return err
 	}
 	return nil

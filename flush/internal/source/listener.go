@@ -14,8 +14,6 @@ import (
 
 // A listener subscribes to one primary. A subscription can stop delivering without an error: notifications get disabled,
 // the network drops it, or the server is replaced. To detect that, the listener writes a probe key and waits for its event.
-//
-// There are two methods of subscribing: keyspace notifications, which are preferred, and CLIENT TRACKING.
 type listener struct {
 	feed     *Feed
 	watcher  lockkeeper.Watcher
@@ -28,26 +26,28 @@ type listener struct {
 	probeState probeState
 }
 
-// listen subscribes using the first method that the server supports, and returns the error that ends the subscription.
-// Notifications that omit expired hash fields are the last resort.
+// listen uses the first subscription that works, and returns the error that ends it. It tries, in order:
+//
+//  1. Notifications by key (__keyspace@)
+//  2. Notifications by event (__keyevent@)
+//  3. CLIENT TRACKING
+//  4. Step 1 or 2 again, if its only flaw was that it doesn't report expired hash fields
 func (l *listener) listen(ctx context.Context) error {
 	errByMethod := make(map[string]error)
 	watches := l.watches()
 	for i, watch := range watches {
 		err := l.listenBy(ctx, watch)
-		if l.isLive {
-			// The subscription worked before it failed, so there is no need for another method.
+		switch {
+		case l.isLive: // it worked before it failed, so there is no need for another method
 			return err
-		}
-		if err == errExpiriesOff {
-			// The subscription works but omits expired hash fields, which another one may report.
+		case err == errExpiriesOff: // it omits expired hash fields, which another method may report
 			untried := watches[i+1:]
 			return l.listenWithFallback(ctx, untried, watch)
-		}
-		if !isUnsupported(err) {
+		case isUnsupported(err):
+			errByMethod[methodOf(watch)] = err
+		default:
 			return err
 		}
-		errByMethod[methodOf(watch)] = err
 	}
 	return fmt.Errorf("%v; CLIENT TRACKING failed: %v", errByMethod[Notifications], errByMethod[Tracking])
 }
