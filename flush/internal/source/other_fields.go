@@ -20,9 +20,9 @@ type sparseHash struct {
 
 func (h sparseHash) name() string { return h.key }
 
-// addOtherFields sets OtherFields for each hash that lacks a mapped field, because the missing value may be there under
-// another name or format. It reads the names of the unmapped fields, but fetches a value only if it may contain the
-// mapped fields, as a field named "data" or "payload" might.
+// addOtherFields sets OtherFields, the unmapped fields, for each hash that lacks a mapped one. A missing "view_count"
+// may be there as "viewCount", or inside a field such as "data". Only fields that may contain others are read with
+// their values; the rest have just their names.
 func (r *Reader) addOtherFields(ctx context.Context, keys []string, values []rows.Value) error {
 	var sparse []sparseHash
 	for i := range values {
@@ -82,8 +82,12 @@ func (r *Reader) readRemoteOtherFields(ctx context.Context, hashes []sparseHash)
 	return replies, nil
 }
 
-// otherFieldsArgs returns the arguments for others.lua: the byte limit, the number of mapped fields in each hash, and the
-// names of the mapped fields. The script skips a hash whose length equals that number, because it has no other fields.
+// otherFieldsArgs returns the arguments for others.lua. If "name" and "score" are mapped, and the first of two hashes
+// has one of them while the second has neither, the arguments are:
+//
+//	MaxScriptBytes  1 0  "name" "score"
+//
+// The script skips a hash whose HLEN equals its count, because it has no other fields.
 func (r *Reader) otherFieldsArgs(hashes []sparseHash) []string {
 	args := []string{strconv.Itoa(MaxScriptBytes)}
 	for _, hash := range hashes {

@@ -75,22 +75,26 @@ func probeCommandsFor(mappers []*rows.Mapper) []string {
 	return commands
 }
 
-// checkExpiryEvents checks that the server reports expired hash fields, or that it still doesn't if the listener
-// expects that (l.missesExpiredFields). Even an improvement is an error, which ends the subscription, because the
-// listener tells its feed only once which changes it can detect.
+// checkExpiryEvents fails unless the server treats expired hash fields as the listener expects. Even an improvement
+// must end the subscription, because a listener tells its feed only once which changes it can detect.
 func (l *listener) checkExpiryEvents(probeReply any) error {
-	// Valkey 9 reports expired hash fields only if "expired" events are enabled. To test that, the script
-	// also lets a hash expire there, and says so with this reply.
-	const hasExpiredAHash = 2
-	missedExpiry := script.Number(probeReply) == hasExpiredAHash && !l.probeState.hasEvent("expired")
+	// Valkey 9 reports expired hash fields only if "expired" events are enabled. On such a server, the script tests
+	// that by letting a hash expire, and replies with 2.
+	const expiredAHash = 2
+	isReported := true
+	if script.Number(probeReply) == expiredAHash {
+		isReported = l.probeState.hasEvent("expired")
+	}
 
-	if missedExpiry == l.missesExpiredFields {
+	isExpected := !l.missesExpiredFields
+	switch {
+	case isExpected && !isReported:
+		return errExpiriesOff
+	case isReported && !isExpected:
+		return errExpiriesOn
+	default:
 		return nil
 	}
-	if missedExpiry {
-		return errExpiriesOff
-	}
-	return errExpiriesOn
 }
 
 // sendProbe runs the commands on the probe key, waits for the probe's last message, and returns the script's reply.

@@ -11,11 +11,13 @@ import (
 
 var readScript = loadScript("read")
 
-// readByScript reads keys in order with one request, until it reaches the byte limit. It also stops before a key with
-// more than maxElements elements, which it reports as nextIsLarge.
+// readByScript reads keys in order with one request, until it reaches the byte limit. For a collection, the first
+// matching row applies:
 //
-// maxElements only limits what this script reads. The mapping has its own limit, Mapper.Limit, which is checked first.
-// For a key above that limit, the script returns the count without the elements, and continues with the next key.
+//	Elements                The script
+//	more than Mapper.Limit  returns only their count, and continues
+//	more than maxElements   stops, and the result has nextIsLarge
+//	any other number        returns them, and continues
 func (r *Reader) readByScript(ctx context.Context, keys []string, maxBytes, maxElements int) (bulkRead, error) {
 	if r.canJoinFields() {
 		read, err := r.runReadScript(ctx, keys, r.joinedFieldsArgs(maxBytes))
@@ -35,27 +37,29 @@ func (r *Reader) readByScript(ctx context.Context, keys []string, maxBytes, maxE
 // canJoinFields reports whether the script may join the values of a hash into one string, which Redis returns
 // much faster than a list.
 func (r *Reader) canJoinFields() bool {
-	return r.readsFields() && len(r.Mapper.Fields) > 1 && !r.separatorSeen.Load()
+	return r.readsOnlyMappedFields() && len(r.Mapper.Fields) > 1 && !r.separatorSeen.Load()
 }
 
-// joinedFieldsArgs returns the arguments that make read.lua join the mapped fields of each hash. They are
-// those of scriptArgs, except for the third: the script treats it as a separator if it isn't a number.
+// joinedFieldsArgs is like scriptArgs, but passes fieldSeparator in place of maxElements. That makes read.lua join the
+// values of each hash.
 func (r *Reader) joinedFieldsArgs(maxBytes int) []string {
 	args := []string{r.Mapper.Type, r.byteLimitArg(maxBytes), fieldSeparator}
 	return append(args, r.Mapper.Fields...)
 }
 
-// scriptArgs returns the usual arguments for read.lua: the kind of key, the byte limit and maxElements,
-// followed by either the mapped hash fields or the mapping's own limit on the elements of a key.
+// scriptArgs returns the arguments for read.lua:
+//
+//	Mapped hash fields  "hash"    maxBytes  maxElements  "name" "score" ...
+//	Whole hash          "fields"  maxBytes  maxElements  Mapper.Limit
+//	Set, and so on      "set"     maxBytes  maxElements  Mapper.Limit
 func (r *Reader) scriptArgs(maxBytes, maxElements int) []string {
 	kind := r.Mapper.Type
 	if r.isWholeHash() {
-		// To the script, "fields" means all fields (HGETALL), and "hash" means only the mapped ones (HMGET).
 		kind = "fields"
 	}
 
 	args := []string{kind, r.byteLimitArg(maxBytes), strconv.Itoa(maxElements)}
-	if onlyMappedFields := r.readsFields(); onlyMappedFields {
+	if r.readsOnlyMappedFields() {
 		return append(args, r.Mapper.Fields...)
 	}
 	return append(args, strconv.Itoa(r.Mapper.Limit))

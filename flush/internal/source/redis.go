@@ -52,14 +52,15 @@ type Job struct {
 // usesOneSlot reports whether all mapped keys are in the hash slot of the job's own keys.
 func (j *Job) usesOneSlot() bool { return j.OutsideKey == "" }
 
-// samplePrefix returns a key prefix for Redis.survey, which detects sharding by asking which server receives each of
-// many random keys with that prefix. Only sharding that separates the job's keys matters, so these samples must be
-// distributed across servers like the job's keys.
+// samplePrefix returns the prefix of the random key names that are used to detect sharding, by checking whether they
+// all reach one server. Only sharding that separates the job's keys matters, so the names must spread as those do.
 func (j *Job) samplePrefix() string {
 	switch {
-	case j.usesOneSlot(): // the samples get the job's hash tag, so any sharding that honors it keeps them together
+	case j.usesOneSlot():
+		// The job's keys share a hash tag, so give it to the random names too.
 		return j.OwnKey + ":"
-	case core.HashTag(j.Prefix) != "": // the tag would put all samples on one server
+	case core.HashTag(j.Prefix) != "":
+		// A prefix such as "{app}:" would send every name to one server, and hide the sharding.
 		return j.OutsideKey + ":"
 	default:
 		return j.Prefix

@@ -21,8 +21,8 @@ type Cursors struct {
 	Read func(ctx context.Context, stream string) (string, error) // for a remote stream, whose script can't use Hash
 }
 
-// ReadTail reads one request's worth of stream entries after an ID, or from the start if after is "". It returns nil if
-// the key is not a stream.
+// ReadTail reads one request's worth of stream entries after an ID, or from the start if the ID is "". It returns nil
+// if the key is not a stream.
 func (r *Redis) ReadTail(ctx context.Context, key, after string) (*rows.Tail, error) {
 	streams, err := r.readEntries(ctx, entriesAfter(key, after, MaxScriptBytes))
 	if err != nil {
@@ -59,8 +59,8 @@ func (r *Redis) readRemoteTail(
 	return streams[0], nil
 }
 
-// readTails is like readEntries, but isn't limited to the bytes of one script. That limit may cut off the last
-// stream that the script reaches, so further scripts continue that stream, up to request.maxBytes in total.
+// readTails reads streams in order, up to request.maxBytes. One script returns only about MaxScriptBytes, so it may
+// stop partway through a stream. Further scripts continue that stream, but don't start the next one.
 func (r *Redis) readTails(ctx context.Context, request entriesRequest) ([]rows.Value, error) {
 	streams, err := r.readEntries(ctx, request)
 	if err != nil {
@@ -107,11 +107,13 @@ func (r *Redis) extendTail(ctx context.Context, tail *rows.Tail, key, cursorHash
 	return nil
 }
 
-// The layout of one stream in the reply of entries.lua.
+// The layout of one stream in the reply of entries.lua:
+//
+//	{"17-0", 1, {"18-0", {"user", "ann"}}, {"19-0", {"user", "bob"}}}
 const (
 	tailAfter   = iota // the ID after which the script started reading
 	tailHasMore        // nonzero if more entries may follow
-	tailEntries        // the first of any number of entries, each {ID, {field, value, ...}}
+	tailEntries        // the first of any number of entries
 )
 
 // An entriesRequest is one call of entries.lua.
@@ -120,10 +122,9 @@ type entriesRequest struct {
 	maxEntries int // per stream
 	maxBytes   int
 
-	// By default, each stream is read from its cursor in cursorHash. If after has an ID for each stream, the script starts
-	// after those IDs instead, and cursorHash can be any key in the streams' hash slot.
-	cursorHash string
-	after      []string
+	// Where to start in each stream.
+	after      []string // one entry ID per stream, or nil to use the stored cursors
+	cursorHash string   // the hash of stored cursors; with explicit IDs, any key in the streams' slot
 }
 
 // entriesAfter returns a request for the entries of one stream after an ID. It uses no other key.
@@ -131,7 +132,7 @@ func entriesAfter(key, id string, maxBytes int) entriesRequest {
 	return entriesRequest{
 		streams:    []string{key},
 		after:      []string{id},
-		cursorHash: key, // a placeholder, which the script ignores because after is set
+		cursorHash: key, // a placeholder, which the script ignores when given an ID
 		maxEntries: MaxEntries,
 		maxBytes:   maxBytes,
 	}

@@ -12,8 +12,8 @@ import (
 // A consumed entry becomes a batch.Change in two steps. addChange appends an empty change to the batch, and
 // convertTaken fills it in. The steps are separate so that the second can run in the background.
 
-// addStaged adds an empty change to b for each item, and returns those changes. items must be the unwritten
-// entries of the staged batch, up to its end. routeOf returns the mapping of an item's Redis key.
+// addStaged adds an empty change to b for each item, and returns those changes. The items must be all the entries of
+// the staged batch that are not written yet. routeOf returns the mapping of an item's Redis key.
 func (c *Consumer) addStaged(
 	b *batchBuilder, staged ledger.StagedRef, items []rows.Item, routeOf func(key string) *route.Route,
 ) []batch.Change {
@@ -23,7 +23,9 @@ func (c *Consumer) addStaged(
 	b.Changes = slices.Grow(b.Changes, len(items))
 	taken := make([]batch.Taken, len(items))
 
-	// Each entry records how writing it moves the slot's checkpoint.
+	// Each entry records how writing it moves the slot's checkpoint. For three entries of staged batch B:
+	//
+	//	previous checkpoint -> {B, Left: 2} -> {B, Left: 1} -> {B, Left: 0}
 	checkpoint := c.logs.checkpoints[staged.Slot]
 	for i := range items {
 		item := &items[i]
@@ -74,15 +76,17 @@ func familyMemberFor(r *route.Route, item *rows.Item) *route.Route {
 
 // convertTaken fills in the changes of consumed entries, or gives them a reason to be parked.
 //
-// Unless a mapping has Route.HasPath, it only writes to the memory that Change.Cells and Change.Taken point
-// to. Another goroutine may therefore copy the Change structs in the meantime, as happens when the batch
-// grows.
+// It may run in the background while the batch grows and copies its Change structs, so it must write only to what
+// Change.Cells and Change.Taken point to. Mappings with Route.HasPath also assign Change.Set, so they can't be
+// converted in the background.
 func convertTaken(changes []batch.Change) {
 	for i := range changes {
 		change := &changes[i]
-		bad := errUnmapped
-		if change.Route != route.Unmapped {
-			bad = change.Convert(change.Item, nil)
+		var bad *rows.BadValue
+		if change.Route == route.Unmapped {
+			bad = errUnmapped
+		} else {
+			bad = change.Convert(change.Item, nil) // nil: the key's name hasn't been parsed yet
 		}
 
 		// A change that is already being parked or dropped keeps that outcome.

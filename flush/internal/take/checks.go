@@ -69,7 +69,13 @@ func (c *Consumer) pauseMapping(b *batchBuilder, r *route.Route, fault error) {
 	b.taken.HasWork = true
 }
 
-// A slowCheck is the backoff state of a mapping whose check timed out. Other mappings continue in the meantime.
+// A slowCheck is the backoff state of a mapping whose check timed out. A running check blocks the other mappings, so
+// longer checks are further apart:
+//
+//	Check  Timeout  Delay if it times out
+//	1st    2 s      none
+//	2nd    4 s      8 s
+//	3rd    8 s      16 s
 type slowCheck struct {
 	timeout   time.Duration // the timeout that the last check exceeded
 	notBefore time.Time     // the earliest time for the next check
@@ -85,8 +91,6 @@ func (s slowCheck) nextTimeout() time.Duration {
 
 // afterTimeout returns the state after another check has timed out.
 func (s slowCheck) afterTimeout() slowCheck {
-	// A check blocks the other mappings, so longer checks must be further apart. s.timeout is still 0 when
-	// the first check times out, so the second one isn't delayed.
 	const delayFactor = 4
 	delay := delayFactor * s.timeout
 	return slowCheck{timeout: s.nextTimeout(), notBefore: time.Now().Add(delay)}
