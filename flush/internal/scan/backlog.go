@@ -33,17 +33,18 @@ func (s *takeScan) reportBacklog(ctx context.Context) {
 	})
 }
 
-// remainingBacklog returns what a finished take scan leaves for the next one. That is nothing, unless its key refilled
-// during a long scan. Without this exception, a growing queue would look healthy at the start of every scan.
+// remainingBacklog returns what a finished take scan leaves for the next one, which is normally nothing. A queue that
+// refilled during a long scan is reported, or a growing queue would look healthy at the start of every scan.
 func (s *takeScan) remainingBacklog(ctx context.Context) Backlog {
 	backlog := Backlog{Table: s.route.Name}
 	if time.Since(s.began) < job.ControlInterval {
 		return backlog
 	}
 
-	// The key has refilled if it holds more than half of what the scan consumed, and more than half a batch.
+	// After a scan that consumed 10,000 entries, a queue has refilled if it holds more than 5,000.
+	refillThreshold := max(s.found, s.Job.Batch) / 2
 	remaining := s.countEntries(ctx) - s.result.Ignored
-	if 2*remaining > max(s.found, s.Job.Batch) {
+	if remaining > refillThreshold {
 		backlog.Entries = remaining
 		backlog.Oldest = time.Since(s.began)
 	}

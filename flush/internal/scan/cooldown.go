@@ -10,24 +10,22 @@ import (
 // maxFirstCost caps the cost of a worker's first scan, which has no earlier scan to be compared with.
 const maxFirstCost = 3 * time.Second
 
-// A cooldown holds the measurements that determine how long a mapping sleeps after a scan.
+// A cooldown determines how long a mapping sleeps after a scan. To limit the load on Redis, a polled mapping sleeps
+// job.PollSleepFactor times as long as its scans usually take. For example, for three scans in a row:
 //
-// The cost of a scan is its duration, excluding the time spent waiting for the database. To limit the load on Redis, a
-// polled mapping sleeps job.PollSleepFactor times as long: if its scans cost 2 s, it sleeps for 18 s.
+//	cost  usualCost  sleep
+//	2 s   2 s        18 s
+//	20 s  2 s        18 s   one slow scan suggests an outage or a suspended process
+//	20 s  20 s       180 s  a second one suggests a large keyspace
 type cooldown struct {
-	began time.Time     // when the scan ended; zero before the mapping's first scan
-	cost  time.Duration // the cost of that scan
+	began       time.Time     // when the scan ended; zero before the mapping's first scan
+	cost        time.Duration // the scan's duration, minus the time spent waiting for the database
+	usualCost   time.Duration // cost, capped at the cost of the previous successful scan
+	successCost time.Duration // the cost of the latest successful scan, at least 1 ms; 0 if none has succeeded
 
-	// usualCost is the lesser of cost and the cost of the previous successful scan. A large keyspace makes every scan
-	// slow. A single slow scan points to an outage or a suspended process, which is no reason to sleep longer.
-	usualCost time.Duration
-
-	hasSucceeded bool          // this scan or an earlier one succeeded
-	successCost  time.Duration // the cost of the latest successful scan, at least 1 ms
-
-	// minSleep is the minimum sleep before the mapping may join another mapping's walk. It leaves out the cost of
-	// walking, because that walk happens anyway.
-	minSleep time.Duration
+	// sleepBeforeJoining is the shorter sleep that is enough if the next scan joins another mapping's walk. That walk
+	// happens anyway, so its cost isn't counted.
+	sleepBeforeJoining time.Duration
 
 	incompleteScans int // number of consecutive scans that may have missed keys
 }
@@ -35,7 +33,7 @@ type cooldown struct {
 // after returns the cooldown for a scan that has just ended. c is the cooldown that preceded that scan.
 func (c cooldown) after(scan *mappingScan, now time.Time) cooldown {
 	previousCost := maxFirstCost
-	if c.hasSucceeded {
+	if c.successCost > 0 {
 		previousCost = c.successCost
 	}
 	cost := scan.result.Took - scan.waited
@@ -43,15 +41,13 @@ func (c cooldown) after(scan *mappingScan, now time.Time) cooldown {
 	costWithoutWalk := min(cost-scan.walked, usualCost)
 
 	next := cooldown{
-		began:        now,
-		cost:         cost,
-		usualCost:    usualCost,
-		hasSucceeded: c.hasSucceeded,
-		successCost:  c.successCost,
-		minSleep:     job.PollSleepFactor * costWithoutWalk,
+		began:              now,
+		cost:               cost,
+		usualCost:          usualCost,
+		successCost:        c.successCost,
+		sleepBeforeJoining: job.PollSleepFactor * costWithoutWalk,
 	}
 	if scan.err == nil {
-		next.hasSucceeded = true
 		next.successCost = max(cost, time.Millisecond)
 	}
 	if scan.incomplete {
@@ -64,17 +60,20 @@ func (c cooldown) after(scan *mappingScan, now time.Time) cooldown {
 // put no load on Redis, so it counts as sleep.
 func (c cooldown) length(mapping *route.Route, flushInterval, waited time.Duration) time.Duration {
 	sleepForLoad := job.PollSleepFactor*c.usualCost - waited
+	pollSleep := max(flushInterval, sleepForLoad)
+	configuredPeriod := mapping.Scan
 
-	sleep := mapping.Scan
-	if needsPromptScans(mapping) {
-		sleep = max(flushInterval, sleepForLoad)
-		// A configured scan period takes precedence over the load limit.
-		if mapping.Scan > 0 {
-			sleep = min(sleep, mapping.Scan)
-		}
+	var sleep time.Duration
+	switch {
+	case needsPromptScans(mapping) && configuredPeriod > 0:
+		sleep = min(pollSleep, configuredPeriod) // the user's setting overrides the load limit
+	case needsPromptScans(mapping):
+		sleep = pollSleep
+	default:
+		sleep = configuredPeriod
 	}
 
-	// The keys that an incomplete scan missed must not wait for a long period, such as an hour.
+	// Repeat an incomplete scan soon. With an hourly period, the keys that it missed would wait for another hour.
 	if c.incompleteScans > 0 {
 		earliestRepeat := max(job.ControlInterval, sleepForLoad)
 		sleep = min(sleep, earliestRepeat)

@@ -24,11 +24,11 @@ type followedScan struct {
 
 	// The follower may delete the rows of only a limited share of the keys between two scans (see reserveDeletes).
 	deleted    int       // number of deletes reserved since this scan
-	heldBackAt time.Time // when the limit last left deletes to the next scan
+	heldBackAt time.Time // when deletes last exceeded the limit, and were left to the next scan
 }
 
-// missedDeletes reports whether the scan began too early to see the deletes that were last held back.
-func (s followedScan) missedDeletes() bool { return !s.began.After(s.heldBackAt) }
+// covers reports whether the scan is sure to have seen everything that happened up to t.
+func (s followedScan) covers(t time.Time) bool { return s.began.After(t) }
 
 // recordGapLocked records that notifications were missed until now, so that every mapping needs a new scan.
 // Without a subscription, the gap lasts until recordSubscribed sets gaplessSince.
@@ -75,16 +75,12 @@ func (f *follower) isCaughtUpLocked() bool {
 	}
 	for _, r := range f.routes {
 		last := f.lastScans[r]
-		if f.leavesGapOpenLocked(last) || last.missedDeletes() {
+		caughtUp := last.covers(f.gaplessSince) && last.covers(last.heldBackAt)
+		if !caughtUp {
 			return false
 		}
 	}
 	return true
-}
-
-// leavesGapOpenLocked reports whether a scan began too early to close the last gap.
-func (f *follower) leavesGapOpenLocked(scan followedScan) bool {
-	return !scan.began.After(f.gaplessSince)
 }
 
 // nextScan returns when a mapping's next scan is due. nextPoll is the time at which it would be due without change
@@ -99,13 +95,13 @@ func (f *follower) nextScan(r *route.Route, nextPoll time.Time) time.Time {
 		// Fall back to polling, but not before the grace period for subscribing ends at pollsFrom.
 		return later(nextPoll, f.pollsFrom)
 
-	case f.leavesGapOpenLocked(last):
-		// Sleep as long as a scan takes, so that repeated gaps keep scans running at most half of the time.
+	case !last.covers(f.gaplessSince):
+		// Close the gap. Sleep as long as a scan takes, so that repeated gaps keep scans running at most half the time.
 		return later(f.gaplessSince, last.ended.Add(last.cost))
 
-	case last.missedDeletes():
-		// Rows are waiting to be deleted, so scan ahead of the routine repair if possible. Each scan may delete a share of
-		// the rows, so minDeletesScan keeps a rapid series of these scans from emptying the table.
+	case !last.covers(last.heldBackAt):
+		// Handle the held-back deletes. Each scan may delete a share of the rows, so without minDeletesScan, a rapid
+		// series of scans could empty the table.
 		sleep := min(last.limitLoad(minDeletesScan), last.repairPeriod(r))
 		return later(last.heldBackAt, last.ended.Add(sleep))
 

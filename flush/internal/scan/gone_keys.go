@@ -19,10 +19,11 @@ import (
 // goneKeys lists the Redis keys for which a mapping still has a digest, although they no longer exist or no longer
 // belong to it.
 type goneKeys struct {
-	known    int      // number of keys that still exist, plus those in vanished
 	vanished []string // have disappeared since the last scan
 	deleting []string // an earlier scan has marked them as deleted
 	foreign  []string // belong to another mapping or to none, since the mappings were edited
+
+	surviving int // number of keys with a digest that still exist
 }
 
 // deletesRows reports whether recordGone would mark any newly vanished keys, so that the worker deletes their rows.
@@ -32,7 +33,8 @@ func (g *goneKeys) deletesRows(r *route.Route) bool {
 
 // exceedsLimit reports whether a larger share of the keys has vanished than one scan may delete.
 func (g *goneKeys) exceedsLimit(r *route.Route) bool {
-	return float64(len(g.vanished)) > r.DeletableShare()*float64(g.known)
+	total := g.surviving + len(g.vanished)
+	return float64(len(g.vanished)) > r.DeletableShare()*float64(total)
 }
 
 // A goneMode says what a scan does about gone keys.
@@ -110,7 +112,7 @@ func (g *goneSearch) addPage(ctx context.Context, keys, sums []string) error {
 	}
 	for i, state := range states {
 		if state.Exists {
-			g.gone.known++
+			g.gone.surviving++
 		} else {
 			g.addMissing(ownKeys[i], ownSums[i])
 		}
@@ -128,7 +130,6 @@ func (g *goneSearch) addMissing(key, sum string) {
 		return
 	}
 	g.seen[key] = true
-	g.gone.known++
 	g.gone.vanished = append(g.gone.vanished, key)
 }
 
@@ -145,6 +146,9 @@ func (s *mappingScan) requireNoDeletes(gone goneKeys) error {
 }
 
 // recordGone marks missing keys as deleted if the mapping allows deletes. Otherwise, it only removes their digests.
+//
+// A delete spans two scans. The first records SumGone for user:7, which tells the worker to delete its rows. A later
+// scan finds user:7 in gone.deleting and records SumGone again, which removes the digest if the worker has finished.
 func (s *mappingScan) recordGone(ctx context.Context, gone goneKeys) error {
 	if gone.deletesRows(s.route) {
 		// This fails if two Redis keys can map to the same row, since the other key may still need it.
@@ -153,9 +157,7 @@ func (s *mappingScan) recordGone(ctx context.Context, gone goneKeys) error {
 		}
 	}
 
-	// In place of a real digest, SumForget removes the stored one, and SumGone marks the key as deleted. The keys
-	// in gone.deleting are sent again, because that removes their digests once the worker has deleted their rows.
-	missingSum := ledger.SumForget
+	missingSum := ledger.SumForget // removes the digest, and keeps the rows
 	if s.route.DeletableShare() > 0 {
 		missingSum = ledger.SumGone
 	}

@@ -51,18 +51,15 @@ func (rn *Runner) Start(ctx context.Context) (stop func()) {
 	}
 }
 
-// scan carries out an assignment, the dispatcher's order to scan the mappings in a.due. It returns one mappingScan for
-// each of them. a.finder supplies the key names from a walk, and is nil if only a Changed set needs to be read.
+// scan scans the mappings that are due, and returns one mappingScan for each.
 func (rn *Runner) scan(ctx context.Context, a *assignment) Scans {
 	// A mapping with a Changed set or Take is always alone in its assignment.
 	first := a.due[0]
 
 	if first.HasChangedSet() {
 		setScan := rn.scanChangedSet(ctx, first)
-		if setScan.err != nil {
-			return Scans{setScan}
-		}
-		if needsWalk := a.finder != nil; !needsWalk {
+		onlyReadsSet := a.finder == nil
+		if setScan.err != nil || onlyReadsSet {
 			return Scans{setScan}
 		}
 		// Let the worker flush the keys from the set without waiting for the walk.
@@ -81,8 +78,8 @@ func (rn *Runner) scan(ctx context.Context, a *assignment) Scans {
 
 // scanDigests compares the keys of an assignment with their digests.
 func (rn *Runner) scanDigests(ctx context.Context, a *assignment) Scans {
-	// scanRoutes passes a callback for walks that start over. It is ignored, because a.finder never does.
-	visitKeys := func(ctx context.Context, _ func() error, visit job.Visit) error {
+	// restart is unused, because a keyFinder returns errIncomplete instead of starting its walk over.
+	visitKeys := func(ctx context.Context, restart func() error, visit job.Visit) error {
 		return a.finder.visitKeys(ctx, visit)
 	}
 	return rn.scanRoutes(ctx, a.due, recordGoneKeys, visitKeys)
@@ -99,8 +96,7 @@ func (rn *Runner) addWalkStats(ctx context.Context, a *assignment, scans Scans) 
 	for i := range scans {
 		scan := &scans[i]
 
-		// The time spent walking and the time spent waiting for the database must not add up to more than the scan
-		// took. Without a cap they could, because a shared walk can begin before this scan does.
+		// A shared walk can begin before this scan does, so cap the parts to keep walked + waited <= Took.
 		scan.walked = min(walk.took, scan.result.Took)
 		scan.waited = min(scan.waited, scan.result.Took-scan.walked)
 

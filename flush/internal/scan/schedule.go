@@ -7,11 +7,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A mapping is normally due when its cooldown ends. Change capture can move that time, a failure shortens the
-// cooldown, and a scan may start early to share another mapping's walk.
+// A mapping's next scan is normally due when its cooldown ends, with three exceptions:
 //
-// A mapping polls if it relies on frequent scans to find changes within about one flush interval. A mapping with Follow
-// (change capture) polls only while the follower is not subscribed. Otherwise the follower times its scans.
+//   - After a failure, it is retried sooner (retryDelay).
+//   - With Follow, change notifications replace most scans, so the follower picks the time (refreshDueTime).
+//   - It may start early to share another mapping's walk (mayJoin).
 
 // maxRetryDelay limits the backoff after a failed scan, because the alert stays active until the retry.
 const maxRetryDelay = 8 * time.Second
@@ -83,26 +83,28 @@ func (s *scanner) cooldownOf(r *route.Route) time.Duration {
 	return max(0, due.Sub(schedule.cooldown.began))
 }
 
-// mayJoin reports whether a mapping that isn't due yet may be scanned early, to share a walk that is about to start.
-// othersCooldown is the shortest cooldown among the mappings that are due. Without early scans, mappings with the same
-// period would drift apart, because their scans end at different times.
-func (s *scanner) mayJoin(r *route.Route, othersCooldown time.Duration) bool {
+// mayJoin reports whether a mapping that isn't due yet may share a walk that is about to start. Without early starts,
+// mappings with the same period would drift apart and walk separately, because their scans end at different times.
+//
+// walkPeriod is how often the walk recurs: the shortest cooldown among the mappings that are due.
+func (s *scanner) mayJoin(r *route.Route, walkPeriod time.Duration) bool {
 	schedule := s.schedules[r]
 	due := s.refreshDueTime(r)
 	if !schedule.hasScanned() || s.isRetrying(r) {
 		return false
 	}
 
-	// A mapping that polls joins as soon as it has slept for minSleep, which limits its load on Redis. The exception is
-	// a walk that recurs more than once per flush interval, which is more often than polling requires.
-	isMovedByFollower := !due.Equal(schedule.cooldownEnds)
-	isPolling := needsPromptScans(r) && !isMovedByFollower
-	if isPolling && othersCooldown >= s.runner.Job.Interval {
-		return time.Since(schedule.cooldown.began) >= schedule.cooldown.minSleep
+	// A polling mapping wants one scan per flush interval. Unless the walk is more frequent than that, the mapping
+	// joins whenever its load on Redis allows.
+	dueAfterCooldown := due.Equal(schedule.cooldownEnds) // false if the follower picked another time
+	isPolling := needsPromptScans(r) && dueAfterCooldown
+	if isPolling && walkPeriod >= s.runner.Job.Interval {
+		slept := time.Since(schedule.cooldown.began)
+		return slept >= schedule.cooldown.sleepBeforeJoining
 	}
 
-	// Otherwise, it must be almost due. For example, with cooldowns of 60 s and 30 s, it may start 3 s early.
+	// Otherwise, it must be almost due. With a cooldown of 60 s and a walk every 30 s, it may start 3 s early.
 	remaining := time.Until(due)
-	maxEarly := min(s.cooldownOf(r), othersCooldown) / earlyDivisor
+	maxEarly := min(s.cooldownOf(r), walkPeriod) / earlyDivisor
 	return remaining <= maxEarly
 }

@@ -22,8 +22,8 @@ type takeScan struct {
 	found      int       // number of consumed items, plus keys that couldn't be consumed
 	idle       int       // number of counters at 0, and streams without a new entry
 
-	requested   bool  // an operator waits for the scan
-	lastRequest int64 // the latest scan request when this scan began
+	requested      bool  // an operator waits for the scan
+	requestAtStart int64 // the latest scan request when this scan began
 }
 
 // errSuperseded ends a slow take scan when a command such as drain requests a scan. Only a scan that begins after the
@@ -42,19 +42,19 @@ const (
 // batches.
 func (rn *Runner) scanToTake(ctx context.Context, r *route.Route, a *assignment) mappingScan {
 	s := &takeScan{
-		mappingScan: rn.newMappingScan(r),
-		runner:      rn,
-		began:       time.Now(),
-		reportedAt:  time.Now(),
-		requested:   a.requested,
-		lastRequest: rn.lastRequest.Load(),
+		mappingScan:    rn.newMappingScan(r),
+		runner:         rn,
+		began:          time.Now(),
+		reportedAt:     time.Now(),
+		requested:      a.requested,
+		requestAtStart: rn.lastRequest.Load(),
 	}
 	s.err = s.run(ctx, a.finder)
 
 	if !errors.Is(s.err, errSuperseded) {
 		rn.Report.RecordBacklog(s.remainingBacklog(ctx))
 	}
-	s.extendCooldownForIdleItems()
+	s.excludeIdleItemsFromWait()
 	s.finish(s.began)
 	return s.mappingScan
 }
@@ -87,8 +87,8 @@ func (s *takeScan) consumeKeys(ctx context.Context, finder *keyFinder) error {
 	return waitErr
 }
 
-// consumeStagedBatches makes the consumer look for leftover staged batches in every hash slot, and waits for it. A failed
-// pass or an earlier worker can leave such batches, whose entries have left their Redis keys but may be unwritten.
+// consumeStagedBatches makes the consumer look for leftover staged batches in every hash slot, and waits for it. After
+// a failed pass or a change of worker, they can hold unwritten entries that are no longer in the scanned keys.
 func (s *takeScan) consumeStagedBatches(ctx context.Context) error {
 	task := take.NewTask(s.route, nil)
 	task.ChecksStagingLogs = true
@@ -101,29 +101,28 @@ func (s *takeScan) consumeStagedBatches(ctx context.Context) error {
 	return waitErr
 }
 
-// extendCooldownForIdleItems makes the time spent on idle items count as load on Redis.
-//
-// The time spent waiting for the consumer, s.waited, is deducted from the cooldown, because database writes put no load
-// on Redis. Checking idle items does load Redis, so their share is removed from s.waited: if 90 of 100 items were idle,
-// a tenth remains.
-func (s *takeScan) extendCooldownForIdleItems() {
+// excludeIdleItemsFromWait reduces s.waited, the time spent waiting for the consumer, to the database's share of it.
+// Idle items load only Redis, so they must not shorten the cooldown as database writes do. If the scan waited for 10 s
+// and 90 of 100 items were idle, s.waited becomes 1 s.
+func (s *takeScan) excludeIdleItemsFromWait() {
 	if s.idle > 0 {
 		total := s.found + s.idle
 		s.waited = time.Duration(float64(s.waited) * float64(s.found) / float64(total))
 	}
 }
 
-// flagWrongPattern flags a scan that found keys but no matching items. That suggests a wrong pattern, unless the pattern
-// has matched before and everything has been consumed.
+// flagWrongPattern sets NothingFits if the mapping has Redis keys, but no item in them has ever matched. This scan
+// alone can't tell, because earlier scans may have consumed all matching items.
 func (s *takeScan) flagWrongPattern(ctx context.Context) error {
-	if s.result.Keys == 0 || s.found+s.idle > 0 {
+	matchingItems := s.found + s.idle
+	if s.result.Keys == 0 || matchingItems > 0 {
 		return nil
 	}
-	c, err := s.Job.Ledger.ReadControl(ctx)
+	control, err := s.Job.Ledger.ReadControl(ctx)
 	if err != nil {
 		return err
 	}
-	s.result.NothingFits = !c.HasMatched(s.route.Name, s.route.Patterns)
+	s.result.NothingFits = !control.HasMatched(s.route.Name, s.route.Patterns)
 	return nil
 }
 
@@ -183,7 +182,7 @@ func (s *takeScan) awaitTasks(ctx context.Context, maxPending int) error {
 
 // isSuperseded reports whether a scan request has arrived during a scan that no command is waiting for.
 func (s *takeScan) isSuperseded() bool {
-	return !s.requested && s.runner.lastRequest.Load() != s.lastRequest
+	return !s.requested && s.runner.lastRequest.Load() != s.requestAtStart
 }
 
 func (s *takeScan) countTask(task *take.Task) {

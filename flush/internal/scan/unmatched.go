@@ -7,9 +7,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A mistake in a key pattern causes no error: the keys just aren't flushed. To make it visible, walks count the keys
-// that have a mapping's prefix but match no mapping, and suggest a similar key if a pattern matches nothing. That makes
-// Redis send more key names, so the findings are cached between scans.
+// A mistake in a key pattern causes no error: with user:{id}:stats, the key user:7:stat just isn't flushed. To make
+// that visible, walks count the unmatched keys, which have a mapping's prefix (user:) but match no mapping. If a
+// pattern matches nothing, they also suggest a similar key. This makes Redis send more names, so results are cached.
 
 // countUnmatchedEvery is how often a scan also counts the keys that match no mapping. The scans in between reuse that
 // count.
@@ -44,15 +44,15 @@ func (rn *Runner) newUnmatchedCounter(ctx context.Context, walked route.Routes) 
 			keyless = append(keyless, r)
 		}
 	}
-	for _, r := range rn.withoutConsumed(ctx, keyless) {
+	for _, r := range rn.suspectMappings(ctx, keyless) {
 		counter.LookForSimilar(r)
 	}
 	return counter
 }
 
-// withoutConsumed filters out the take mappings whose pattern has matched before. They have no keys because everything
-// has been consumed, not because the pattern is wrong.
-func (rn *Runner) withoutConsumed(ctx context.Context, keyless route.Routes) route.Routes {
+// suspectMappings is given mappings without Redis keys, and returns those whose pattern may be wrong. A take mapping
+// that has matched before is not a suspect: it has simply consumed all its keys.
+func (rn *Runner) suspectMappings(ctx context.Context, keyless route.Routes) route.Routes {
 	if !keyless.Takes() {
 		return keyless
 	}
@@ -62,10 +62,15 @@ func (rn *Runner) withoutConsumed(ctx context.Context, keyless route.Routes) rou
 		// Without the record of earlier matches, assume that all take mappings have matched.
 		return keyless.Filter(func(r *route.Route) bool { return !r.Take })
 	}
-	return keyless.Filter(func(r *route.Route) bool {
-		consumed := r.Take && control.HasMatched(r.Name, r.Patterns)
-		return !consumed
-	})
+
+	var suspects route.Routes
+	for _, r := range keyless {
+		if r.Take && control.HasMatched(r.Name, r.Patterns) {
+			continue
+		}
+		suspects = append(suspects, r)
+	}
+	return suspects
 }
 
 // updateCount refreshes a mapping's cached count after a scan that saw all of its keys.
@@ -76,15 +81,17 @@ func (rn *Runner) updateCount(ctx context.Context, a *assignment, scan *mappingS
 
 	if walkCounted := walk.unmatched != nil; walkCounted {
 		count.Unmatched = walk.unmatched.Of(r)
-		isFirstCount := count.at.IsZero()
 		switch {
 		case count.hasKeys:
 			count.whyNoKeys = ""
-		case !r.Mapper.Keys.IsFixed():
+		case r.Mapper.Keys.IsFixed():
+			// This hint costs an extra walk, so the first one is reused until a command requests a scan.
+			isFirstCount := count.at.IsZero()
+			if isFirstCount || a.requested {
+				count.whyNoKeys = rn.explainMissingFixedKey(ctx, r)
+			}
+		default:
 			count.whyNoKeys = walk.unmatched.AdviceFor(r)
-		case isFirstCount || a.requested:
-			// The hint for a fixed key costs an extra walk, so it is refreshed only if a command requested the scan.
-			count.whyNoKeys = rn.explainMissingFixedKey(ctx, r)
 		}
 		count.at = time.Now()
 	}
@@ -94,8 +101,8 @@ func (rn *Runner) updateCount(ctx context.Context, a *assignment, scan *mappingS
 
 // explainMissingFixedKey runs a short walk to suggest a similar key. A key that was consumed needs no hint.
 func (rn *Runner) explainMissingFixedKey(ctx context.Context, r *route.Route) string {
-	unexplained := rn.withoutConsumed(ctx, route.Routes{r})
-	if len(unexplained) == 0 {
+	suspects := rn.suspectMappings(ctx, route.Routes{r})
+	if len(suspects) == 0 {
 		return ""
 	}
 	return rn.Job.ExplainNoKeys(ctx, r)
