@@ -9,19 +9,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// This file resolves each column's origin, once per mapping. For a sorted set with the key pattern "rank:{game}", the
-// column game reads a key part, member reads the item's name, and a single remaining column reads the score.
+// This file decides which piece of an item each column reads, once per mapping. The first rule that applies wins:
 //
-// Unless the layout has an exact key (see resolveInValue), the first rule that applies wins:
+//	Rule                                    Redis key               Column  Reads
+//	1. The column names a pattern part      hash user:{id}          id      {id}
+//	2. It names a built-in field            sorted set rank:{game}  member  the member
+//	3. The items have fields                hash user:{id}          email   the hash field "email"
+//	4. Only it is left to read the value    string views:{post}     total   the string (see origin_guess.go)
+//	5. It has a default                     string views:{post}     source  nothing: every row gets the default
 //
-//  1. The column names a pattern part.
-//  2. It names a built-in field, such as "member" or "score".
-//  3. The items have fields, so it reads the one that it names.
-//  4. It is the only column left to read the value (see origin_guess.go).
-//  5. It has a default, which every row gets.
-//
-// Two field names are special. NoField is the reserved name for a column that always gets its default.
-// Layout.ElementField is the built-in name for what identifies an element, such as "member" in a set or "id" in a stream.
+// With an exact key, these rules apply only to the parent key. All other columns read the value (resolveInValue).
 
 // An origin is the piece of an item that a column reads.
 type origin int
@@ -45,8 +42,8 @@ type resolvedColumn struct {
 	origin origin
 	index  int // index into the pattern's parts, or for fromField, into Mapper.Fields
 
-	// isGuessed means that the column sets no field and its name matches no part, so it is assumed to read the value.
-	// It reads the field with its own name under rule 3, and the whole value under rule 4.
+	// isGuessed means that rule 3, 4 or 5 chose what the column reads, because the config sets no field for it. The
+	// user may have meant a pattern part instead (see warnOfGuessedParameters).
 	isGuessed bool
 
 	// carriers lists the fields whose JSON may contain the column's value.
@@ -72,10 +69,13 @@ func (l *Layout) resolveColumns(columns []Column, keyWidth, valueColumn int) ([]
 
 		errs = append(errs, l.resolveColumn(c, nonKeyCount))
 
-		// IsGenerated means that the worker supplies the value, as for updated_at. So far, it reflects only the
-		// column's settings. The origin overrides that, except for a field, which an item may or may not have.
-		if c.origin != fromField {
-			c.IsGenerated = c.origin == fromDefault
+		switch c.origin {
+		case fromDefault:
+			c.IsGenerated = true // the worker supplies the value
+		case fromField:
+			// An item may lack a field such as updated_at, so IsGenerated stays as the column's settings have it.
+		default:
+			c.IsGenerated = false
 		}
 	}
 	return resolved, errors.Join(errs...)
@@ -93,7 +93,7 @@ func (l *Layout) resolveColumn(c *resolvedColumn, nonKeyCount int) error {
 	case l.ExactKey && !c.IsParent:
 		return l.resolveInValue(c, nonKeyCount)
 	default:
-		return l.resolveAnywhere(c)
+		return l.resolveByRules(c)
 	}
 }
 
@@ -111,7 +111,7 @@ func (l *Layout) originOfPath(c *resolvedColumn) origin {
 // resolveInValue sets the origin of a column that must read from the value, even if a pattern part has the same name.
 // With an exact key, that is every column outside the parent key.
 func (l *Layout) resolveInValue(c *resolvedColumn, nonKeyCount int) error {
-	isAmbiguous := l.hasAmbiguousDefault(c, nonKeyCount)
+	isAmbiguous := l.hasAmbiguousDefault(c, nonKeyCount) // needs c.Field as the config has it
 
 	c.Field = l.fieldInValue(c)
 	if c.Field != NoField && !l.offersField(c.Field) {
@@ -130,17 +130,17 @@ func (l *Layout) resolveInValue(c *resolvedColumn, nonKeyCount int) error {
 	return nil
 }
 
-// hasAmbiguousDefault reports whether a column's default may be meant as a constant. A column that sets no field reads
-// the whole of a Redis string, but the user may have intended the string for another column.
+// hasAmbiguousDefault reports whether a column's default may be meant as a constant. Suppose that the string views:7
+// is mapped to the columns total and source, and source sets only "default: web". Both would read the string, although
+// the user probably wants "web" in every row.
 func (l *Layout) hasAmbiguousDefault(c *resolvedColumn, nonKeyCount int) bool {
-	// A Verbatim mapping is exempt: it uses only the settings that every release supports, and constant isn't one of
-	// them. With a single non-key column, there is no other column that the string could be meant for.
-	if c.Quoting == Verbatim || nonKeyCount <= 1 {
-		return false
+	if c.Quoting == Verbatim {
+		return false // the mapping also runs on older releases, which have no constant setting
 	}
 	readsStringImplicitly := l.Source == String && c.Field == ""
 	hasUserDefault := c.Default != nil && !c.IsGenerated
-	return readsStringImplicitly && hasUserDefault
+	hasOtherColumns := nonKeyCount > 1
+	return readsStringImplicitly && hasUserDefault && hasOtherColumns
 }
 
 // fieldInValue returns the field of the value that a column reads.
@@ -148,7 +148,7 @@ func (l *Layout) fieldInValue(c *resolvedColumn) string {
 	switch {
 	case c.IsGenerated && !l.offersField(c.Name):
 		// For example, a set has only members, so there is nothing to read for updated_at.
-		return NoField
+		return NoField // the column always gets its default
 	case c.Field != "":
 		return c.Field
 	case l.Source == String:
@@ -158,36 +158,40 @@ func (l *Layout) fieldInValue(c *resolvedColumn) string {
 	}
 }
 
-// resolveAnywhere sets the origin of a column that may read any piece of the item, by the rules at the top of this file.
-func (l *Layout) resolveAnywhere(c *resolvedColumn) error {
-	setsField := c.Field != ""
-	if c.isGuessed {
-		// Rule 4 was decided in advance, and applies only to a column that rules 1 to 3 don't cover.
+// resolveByRules sets the origin of a column by the rules at the top of this file.
+func (l *Layout) resolveByRules(c *resolvedColumn) error {
+	omitsField := c.Field == ""
+	switch {
+	case c.isGuessed: // rule 4; guessValueColumn has already ruled out 1 to 3
 		c.Field = "value"
-	} else if !setsField {
+	case omitsField:
 		c.Field = c.Name
 	}
 
-	if from, index, ok := l.findOrigin(c.Field); ok {
+	if from, index, ok := l.findOrigin(c.Field); ok { // rules 1, 2 and 4
 		c.origin = from
 		c.index = index
 		return nil
 	}
 
-	// The column names neither a pattern part nor a built-in field.
-	if !setsField && !c.IsGenerated {
-		// This only enables a warning that the column may have been meant for an unused part.
+	if omitsField && !c.IsGenerated {
 		c.isGuessed = true
 	}
-	if l.hasFields() {
+	switch {
+	case l.hasFields(): // rule 3
 		c.origin = fromField
-		return nil
-	}
-	if !setsField && c.Default != nil {
+	case omitsField && c.Default != nil: // rule 5
 		c.origin = fromDefault
-		return nil
+	default:
+		return l.refuseUnknownField(c)
 	}
-	return l.refuseUnknownField(c)
+	return nil
+}
+
+// isPartOrBuiltin reports whether field names a pattern part or a built-in field.
+func (l *Layout) isPartOrBuiltin(field string) bool {
+	_, _, isKnown := l.findOrigin(field)
+	return isKnown
 }
 
 // findOrigin looks for a name among the pattern parts first, and then among the built-in fields. For a part, index is
@@ -205,7 +209,11 @@ func (l *Layout) findOrigin(field string) (from origin, index int, isKnown bool)
 // findBuiltinField resolves a built-in field name, such as "score" or "value". It returns false for any other name.
 func (l *Layout) findBuiltinField(field string) (origin, bool) {
 	switch {
-	case field == NoField && !l.treatsDefaultAsMissingField():
+	case field == NoField && l.ExactKey && l.hasFields():
+		// Treat NoField as an ordinary field that is always missing, which also yields the default. Scans detect
+		// changes by comparing digests, and the ones stored for these mappings include the missing field.
+		return 0, false
+	case field == NoField:
 		return fromDefault, true
 	case l.meansScore(field):
 		return fromScore, true
@@ -216,11 +224,6 @@ func (l *Layout) findBuiltinField(field string) (origin, bool) {
 	}
 	return 0, false
 }
-
-// treatsDefaultAsMissingField reports whether NoField is looked up like an ordinary field, so that the column gets its
-// default because the field is missing. Such a mapping's stored digests (the hashes with which scans detect changes)
-// include that missing field, and would otherwise not match.
-func (l *Layout) treatsDefaultAsMissingField() bool { return l.ExactKey && l.hasFields() }
 
 // meansScore reports whether field refers to a sorted set's score. "value" does too, unless the member is parsed as
 // JSON or with a value pattern.
@@ -236,9 +239,11 @@ func (l *Layout) meansScore(field string) bool {
 func (l *Layout) meansItemName(field string) bool {
 	kind := l.Kind()
 	switch field {
-	case l.ElementField:
-		// The elements that are consumed from a list have no position.
-		return kind != List || !l.IsTaken
+	case l.ElementField: // "member" in a set, "position" in a list, "id" in a stream
+		if kind == List && l.IsTaken {
+			return false // consumed elements have no position
+		}
+		return true
 	case "name":
 		// If the items have fields, "name" is one of those.
 		return !l.hasFields() && kind != List && kind != String
@@ -266,7 +271,7 @@ func (l *Layout) suggestedFields() []string {
 
 	nameField := cmp.Or(l.ElementField, "name")
 	for _, field := range []string{nameField, "score", "value"} {
-		if _, _, isKnown := l.findOrigin(field); isKnown {
+		if l.isPartOrBuiltin(field) {
 			fields = append(fields, field)
 		}
 	}

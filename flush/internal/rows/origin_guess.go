@@ -56,10 +56,7 @@ func (l *Layout) namesValue(c Column) bool {
 func (l *Layout) findValueCandidates(columns []Column, keyWidth int) (withoutDefault, withDefault []int) {
 	for i := keyWidth; i < len(columns); i++ {
 		c := &columns[i]
-		if c.Field != "" || c.IsGenerated {
-			continue
-		}
-		if _, _, isKnown := l.findOrigin(c.Name); isKnown {
+		if c.Field != "" || c.IsGenerated || l.isPartOrBuiltin(c.Name) {
 			continue
 		}
 

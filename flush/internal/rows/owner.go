@@ -8,9 +8,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// With Layout.OwnsEntries, a flush deletes the stored rows that a Redis key's items don't produce. This file computes
-// the primary keys for that comparison. For example, if each field of the hash "cart:7" has a row with the primary key
-// (user, sku), the hash owns all rows that start with 7 (OwnerKey), and its field "a" keeps the row (7, "a") (RowKeys).
+// This file tells a flush which rows to delete when items disappear from a Redis key (Layout.OwnsEntries). For the
+// hash cart:7 = {a: 1, b: 2} and the primary key (user, sku):
+//
+//	OwnerKey  (7)                 the hash owns every row of user 7
+//	RowKeys   (7, "a"), (7, "b")  these rows stay, and the user's other rows are deleted
 //
 // RowKeys uses m.keysOnly, a second Mapper that has only the primary key columns.
 
@@ -60,7 +62,7 @@ func (m *Mapper) rowKeysFromValue(it *Item) (primaryKeys [][]any, areKnown bool)
 		return [][]any{primaryKey}, true
 	}
 
-	// A member can't change, because it is also the item's name. Treat it like any other invalid name.
+	// A member can't be updated, so it was never valid. Judge it like an invalid hash field name.
 	readsOnlyMember := it.Kind == Set || (it.Kind == SortedSet && m.keysOnly.scoreColumn() == noColumn)
 	if readsOnlyMember {
 		return nil, isKnownToHaveNoRow(it.Name, bad)
@@ -83,9 +85,10 @@ func (m *Mapper) convertKeyFromNames(it *Item, primaryKey []any) *BadValue {
 
 // isKnownToHaveNoRow reports whether an item with an invalid name can be ignored when deciding which rows to delete.
 //
-// Most invalid names may still refer to a stored row: if the application starts to write user-7 instead of 7, the
-// row 7 must not be deleted. Only two kinds are ignored: text that can't be an ID of its integer column, such as 1.5,
-// and a sentinel such as __empty__.
+//	Name       Column   Ignored
+//	user-7     integer  no: the application may have changed its format, so row 7 must not be deleted
+//	1.5, n/a   integer  yes: it can't be an ID in any format
+//	__empty__  any      yes: it is a sentinel
 func isKnownToHaveNoRow(name string, bad *BadValue) bool {
 	expectsInteger := bad.column != nil && bad.column.isInteger()
 	if expectsInteger && !bad.column.mayContainIntegerID(bad.text) {
@@ -132,9 +135,8 @@ func (m *Mapper) HasConstantsOf(row []any) bool {
 // EntryOf returns the name of the hash field or member that produces the given primary key. If the name can't be
 // derived, it returns a description of the primary key.
 func (m *Mapper) EntryOf(primaryKey []any) string {
-	// The name can only be rebuilt if items and rows correspond one to one. An expanded array has several rows per
-	// item, and CheckOwnRows fails if several items can share a row.
-	if m.expandsArray() || m.CheckOwnRows() != nil {
+	itemHasManyRows := m.expandsArray()
+	if itemHasManyRows || m.itemsCanShareRow() {
 		return m.DescribeKey(primaryKey)
 	}
 
@@ -145,3 +147,5 @@ func (m *Mapper) EntryOf(primaryKey []any) string {
 	name := m.composeText(row, nameColumn, fromNamePart)
 	return cmp.Or(name, m.DescribeKey(primaryKey))
 }
+
+func (m *Mapper) itemsCanShareRow() bool { return m.CheckOwnRows() != nil }

@@ -4,14 +4,17 @@ import (
 	"strings"
 )
 
-// A pathTree is a trie of the columns' JSON paths, so that each object or array is parsed only once. For the paths
-// "user.id" and "user.name", steps holds the root, "user", "id" and "name", and ends is [2, 3].
+// A pathTree is a trie of the columns' JSON paths, so that each object or array is parsed only once. It holds no data:
+// follow writes what it finds to the caller's slice, reached. For the paths "user.id" and "user.name":
 //
-// The tree holds no data. follow stores the JSON of each step in a slice that the caller provides, named reached,
-// and the other methods read it from there. JSON is never empty, so "" means that the document lacks the step.
+//	i  steps[i]  reached[i]
+//	0  the root  {"user": {"id": 7}}
+//	1  user      {"id": 7}
+//	2  id        7
+//	3  name      empty, because the document lacks it
 type pathTree struct {
 	steps []pathStep // steps[0] is the document root; parents precede their children
-	ends  []int      // for each path, the index in steps of its last segment
+	ends  []int      // for each path, the index in steps of its last segment: [2, 3] above
 }
 
 type pathStep struct {
@@ -74,7 +77,7 @@ func (t *pathTree) follow(root string, q Quoting, reached []string) {
 		// A path continues into JSON that is encoded in a string.
 		raw := q.decodeNestedJSON(reached[i])
 
-		// In Jackson's ["com.example.User", {"id": 7}], both the paths "id" and "1.id" lead to the member.
+		// Read Jackson's ["com.example.User", {"id": 7}] twice: as an object for "id", and as an array for "1.id".
 		inner := q.openObject(raw)
 		if hasClassName := len(inner) < len(raw); hasClassName {
 			t.readChildren(i, inner, reached)

@@ -52,7 +52,7 @@ func (p *Pattern) literalAfter(part int) string { return p.Literals[part+1] }
 // MatchStretched extends a {name*} part to later occurrences of the following literal until the rest matches. For
 // example, "{url*}:{day}" splits "a:b:7" into "a:b" and "7", where MatchDirectly fails.
 //
-// It backtracks only to the most recent such part, and every search moves forward, so it runs in time linear in the
+// It backtracks only to the nearest {name*} part, and every search moves forward, so it runs in time linear in the
 // key's length.
 func (p *Pattern) MatchStretched(key string) ([]string, bool) {
 	// The last part already extends to the end, so only an earlier one can be stretched.
@@ -101,8 +101,11 @@ const (
 	noOccurrence = math.MaxInt // after every end
 )
 
-// findSpans places the parts from left to right in text, which lacks the pattern's first and last literals. If a part
-// is invalid, it goes back to the previous {name*} part and extends it.
+// findSpans places the parts from left to right in text, which lacks the pattern's first and last literals. For
+// "{url*}:{day}" and "a:b:7":
+//
+//	url = "a"    day = "b:7"  day can't contain a colon, so go back and extend url
+//	url = "a:b"  day = "7"    match
 func (p *Pattern) findSpans(text string) ([]partSpan, bool) {
 	spans := make([]partSpan, len(p.Parts))
 	for i := range spans {
@@ -144,10 +147,10 @@ func (p *Pattern) nextEnd(text string, part int, span *partSpan) int {
 	case p.rules[part].hasStar:
 		// The part must not be empty, and must end later than in the previous attempt.
 		return indexFrom(text, literal, max(span.start, span.end)+1)
-	case span.end < span.start:
-		return indexFrom(text, literal, span.start)
+	case span.end >= span.start:
+		return span.end // the occurrence that the previous attempt found is still the next one
 	default:
-		return span.end
+		return indexFrom(text, literal, span.start)
 	}
 }
 

@@ -111,8 +111,12 @@ func (m *Mapper) checkTypeLoadable() error {
 			"if the key columns are exactly the parts of the key pattern")
 	}
 
-	// A mapping without an exact key either deletes the row of each removed item (OwnsEntries), or keeps it. A list
-	// can be loaded in neither case, so this error describes how to get an exact key.
+	// Whether a collection can be loaded depends on how the mapping treats the row of a removed element:
+	//
+	//	Mapping      Row      Set  List
+	//	ExactKey     deleted  yes  yes
+	//	OwnsEntries  deleted  yes  no
+	//	neither      kept     no   no
 	if m.Type == List && m.OwnsEntries {
 		return errors.New("lists can only be loaded if the mapping does not use each, " +
 			"and its key columns are exactly the parts of the key pattern")
@@ -134,11 +138,11 @@ func (m *Mapper) checkValueStored() error {
 			return errors.New("no column stores the score")
 		}
 		return nil
-	case Set, Hash:
-		// A set's member is in the primary key, and a whole hash is rebuilt from its fields. If each hash field is an
-		// item of its own, the kind is Field, which the default case handles.
-		return nil
-	default:
+	case Set:
+		return nil // the member is in the primary key
+	case Hash:
+		return nil // a whole hash is rebuilt from its fields
+	default: // a string, list element, stream entry or single hash field
 		return m.checkPayloadStored()
 	}
 }

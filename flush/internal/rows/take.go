@@ -25,21 +25,22 @@ func (m *Mapper) ItemOf(key string, v *Value) *Item {
 		if !v.Has(i) {
 			continue
 		}
-		// For a column that reads "data.sku", m.Fields also lists the carrier "data". Unless a column reads "data"
-		// itself, the script consumes it only if it seems to hold the sku and the hash has no field named "data.sku".
-		if m.isOnlyCarrier(i) && !m.takesCarrier(&Item{read: v}, i) {
-			continue
+		// The script consumes every field that a column reads directly. It consumes "data" for a column that reads
+		// "data.sku" only if the sku seems to be in there.
+		isReadDirectly := !m.isOnlyCarrier(i)
+		if isReadDirectly || m.takesCarrier(&Item{read: v}, i) {
+			it.Fields = append(it.Fields, field, v.Texts[i])
 		}
-		it.Fields = append(it.Fields, field, v.Texts[i])
 	}
 	return it
 }
 
-// TakenFields returns the distinct mapped fields of a hash, or none with ReadsAllFields. The first keyCount fields only
-// identify the row. The rest are value fields, and the script consumes a hash only if it has at least one of those.
+// TakenFields returns the distinct mapped fields of a hash, or none with ReadsAllFields. The script consumes a hash
+// only if it has one of the value fields, fields[keyCount:]. For the primary key sku and the counter sold:
 //
-// With KeepsKeys, the script resets counters instead of deleting fields. The counters are then the value fields, and
-// keyCount covers all other mapped fields.
+//	           fields[:keyCount]  fields[keyCount:]
+//	normally   sku                title, sold
+//	KeepsKeys  sku, title         sold, which is reset instead of deleted
 func (m *Mapper) TakenFields() (fields []string, keyCount int) {
 	if m.KeepsKeys {
 		return m.counterFields()

@@ -9,8 +9,7 @@ import (
 // Warnings returns likely mistakes in the mapping. replaced lists the columns in which the last write wins. isSQL means
 // that the mapping uses custom SQL, so its columns are statement parameters.
 func (m *Mapper) Warnings(replaced []string, isSQL bool) []string {
-	// The warnings concern patterns without parts, parts outside the primary key, items that share a row, take and
-	// custom SQL. They are meant for mappings whose rows aren't simply a copy of one Redis key.
+	// The checks are meant for mappings whose rows aren't simply a copy of one Redis key.
 	if m.ExactKey {
 		return nil
 	}

@@ -82,9 +82,8 @@ func (c census) listGroups() []Group {
 	return mergeGroups(slices.Collect(maps.Values(c.groups)), c.isWordAnID)
 }
 
-// isWordAnID guesses from the key names alone whether a word is an ID, like ann in user:ann:score. There,
-// word.before is "user:" and word.after is "score". word.siblings holds the word's own group and those that differ
-// only in that word, such as user:bob:score.
+// isWordAnID guesses from the key names alone whether a word is an ID, like ann in user:ann:score. The evidence is
+// the word's siblings: the groups that differ only in that word, such as user:bob:score, and its own group.
 func (c census) isWordAnID(word candidate) bool {
 	if word.isCodeAfterID() {
 		return true
@@ -93,7 +92,7 @@ func (c census) isWordAnID(word candidate) bool {
 	if word.before == rootPrefix && c.branches[rootPrefix] <= maxRoots {
 		return false
 	}
-	return c.hasManySiblings(word) && word.hasFewKeys()
+	return c.hasManySiblings(word) && word.hasTypicalKeyCount()
 }
 
 // isCodeAfterID recognizes the currencies in price:7:USD and price:7:EUR, where two siblings are enough.
@@ -115,15 +114,17 @@ func (c census) hasManySiblings(word candidate) bool {
 	return len(word.siblings) > FewWords
 }
 
-// hasFewKeys is false for a word with far more keys than its siblings, such as session in app:session:* among
-// app:ann:* and app:bob:*. Such a word keeps its own group.
-func (c candidate) hasFewKeys() bool {
-	isTinyGroup := c.group.Count <= maxExamples
-	if isTinyGroup {
+// hasTypicalKeyCount reports whether a word has about as many keys as its siblings, or fewer. If app:ann:* and
+// app:bob:* have 10 keys each and app:session:* has 5,000, session is probably not another user.
+func (c candidate) hasTypicalKeyCount() bool {
+	if isTinyGroup := c.group.Count <= maxExamples; isTinyGroup {
 		return true
+	}
+	if len(c.siblings) == 1 {
+		return false // there is no other group to compare it with
 	}
 
 	const maxRatioToMedian = FewWords
 	median := c.siblings[len(c.siblings)/2].Count // the siblings are sorted by their number of keys
-	return len(c.siblings) > 1 && c.group.Count <= maxRatioToMedian*median
+	return c.group.Count <= maxRatioToMedian*median
 }

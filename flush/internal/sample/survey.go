@@ -3,7 +3,6 @@ package sample
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -63,11 +62,16 @@ func ReadSurvey(ctx context.Context, conn lockkeeper.Conn) (*Survey, error) {
 
 // readGroups samples the largest groups, skipping those that no pattern can express.
 func readGroups(ctx context.Context, redis *reader, groups []Group) ([]Group, error) {
-	groups = slices.DeleteFunc(groups, func(g Group) bool { return !canBePattern(g.Form) })
+	var usable []Group
+	for _, g := range groups {
+		if canBePattern(g.Form) {
+			usable = append(usable, g)
+		}
+	}
 
 	var sampled []Group
 	began := time.Now()
-	for _, g := range lists.Head(groups, maxGroups) {
+	for _, g := range lists.Head(usable, maxGroups) {
 		if time.Since(began) > surveyReads {
 			break
 		}
@@ -104,9 +108,8 @@ func canBePattern(form string) bool {
 	return isPrintable && !isAmbiguous
 }
 
-// isIDOfRow reports whether a word is the ID of a row, such as hello in views:hello. That is assumed if its key
-// looks like one row, and so does a sibling of the same type, such as views:bye.
-// word.before and word.after are the rest of the form, and the siblings are the groups that differ only in the word.
+// isIDOfRow guesses from the keys' content whether a word is an ID. If views:hello and views:bye have the same Redis
+// type and each looks like one row, hello and bye are assumed to identify those rows.
 func isIDOfRow(word candidate) bool {
 	hasNamespace := strings.HasSuffix(word.before, ":") && strings.ContainsFunc(word.before, unicode.IsLetter)
 	hasOtherID := strings.Contains(word.before+word.after, Wildcard)

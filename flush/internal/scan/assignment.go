@@ -11,8 +11,7 @@ import (
 type assignment struct {
 	scanner *scanner
 
-	// due holds the mappings to scan: either one with Take, a Changed set or a fixed key, or any number of others (see
-	// newScanners). The first one therefore tells what kind of scan they all need.
+	// due holds the mappings to scan. They all need the same kind of scan (see newScanners).
 	due route.Routes
 
 	request   int64 // the number of the latest scan request
@@ -30,8 +29,8 @@ type triggers struct {
 	redisRecovered bool
 }
 
-// consumeTriggers returns the scanner's triggers, given a control hash that was just read successfully. It resets
-// them, so that a pass request or the end of an outage starts only one scan.
+// consumeTriggers returns the scanner's triggers and resets them, so that a pass request or the end of an outage starts
+// only one scan. The caller must have just read control, which proves that Redis is up.
 func (s *scanner) consumeTriggers(control ledger.Control) triggers {
 	events := triggers{
 		scanRequest:    control.ScanRequest(),
@@ -50,7 +49,7 @@ func newAssignment(s *scanner, events triggers) *assignment {
 	var due route.Routes
 	for _, r := range s.routes {
 		scheduled := !time.Now().Before(s.refreshDueTime(r))
-		// A polled mapping without change capture has no changes for the pass until a scan finds them.
+		// Without change capture, the requested pass has nothing to flush until a scan finds the changes.
 		neededForPass := events.passRequested && r.IsPolled && !r.Follow
 		retryNow := events.redisRecovered && s.schedules[r].failures > 0
 		if scheduled || unanswered || neededForPass || retryNow {
@@ -79,15 +78,17 @@ func (a *assignment) canShareWalk() bool {
 func (a *assignment) needsKeys() bool {
 	r := a.scanner.anyRoute()
 	if !r.IsSearched {
-		return false
+		return false // the Changed set is enough
 	}
-	if !r.HasChangedSet() || a.requested {
+	if !r.HasChangedSet() {
 		return true
 	}
 
-	// A take mapping with a Changed set needs an occasional walk as a repair: a worker may have stopped after clearing
-	// the marks of keys that it hadn't consumed yet. Complete walks refresh the count of unmatched keys, so its age
-	// serves as the time since the last walk.
-	lastWalk := a.scanner.runner.lastCount(r).at
+	// This is a take mapping with a Changed set. The set misses keys if a worker stopped after clearing their marks but
+	// before consuming them, so walk the keyspace occasionally, and whenever a command is waiting.
+	if a.requested {
+		return true
+	}
+	lastWalk := a.scanner.runner.lastCount(r).at // complete walks refresh this count of unmatched keys
 	return time.Since(lastWalk) >= DefaultRepairScan
 }
