@@ -9,12 +9,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 )
 
-// A transaction aborts as soon as it hits one of the application's locks. The session then escalates its
-// retry.LockPolicy: the next attempt skips locked rows, and the one after that may also block briefly on the lock of
-// its first row. If neither helps, the session splits the changes until only those with locked rows are left.
+// A transaction aborts as soon as it hits one of the application's locks. The session then tries these in turn:
 //
-// Those changes are postponed to a later batch, and tracked in the wait list (s.waiting). Between attempts, they
-// wait outside of any transaction.
+//  1. Repeat the transaction, skipping locked rows.
+//  2. Repeat it, also allowing it to block briefly on the lock of its first row.
+//  3. Split the changes until only those with locked rows are left, and postpone them to a later batch.
+//
+// Postponed changes are tracked in the wait list (s.waiting), and wait outside of any transaction.
 
 // starvingRowsBudget is how long a batch keeps starting transactions that block on a single row's lock.
 const starvingRowsBudget = time.Second
@@ -99,19 +100,18 @@ func (s *Session) handleLockConflict(ctx context.Context, b *pendingBatch, tx tx
 }
 
 // writeSingly writes each change of the given mapping in its own transaction, until its whole table appears to be
-// locked. It then passes the rest to writeChanges together, which postpones them without trying the table. The changes
-// of other mappings are written as usual.
+// locked. The changes of other mappings are written as usual.
 func (s *Session) writeSingly(ctx context.Context, b *pendingBatch, changes []batch.Change, mapping string) error {
 	for r, remaining := range batch.ByRoute(changes) {
-		for len(remaining) > 0 {
-			next := remaining
-			if r.Name == mapping && !s.waiting.IsTableLocked(r, time.Now()) {
-				next = remaining[:1]
-			}
-			if err := s.writeChanges(ctx, b, next); err != nil {
+		for r.Name == mapping && len(remaining) > 0 && !s.waiting.IsTableLocked(r, time.Now()) {
+			if err := s.writeChanges(ctx, b, remaining[:1]); err != nil {
 				return err
 			}
-			remaining = remaining[len(next):]
+			remaining = remaining[1:]
+		}
+		// Whatever is left belongs to another mapping, or to a locked table, which writeChanges postpones untried.
+		if err := s.writeChanges(ctx, b, remaining); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -9,23 +9,27 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// A configChange holds the summaries of the previous worker's mappings and of this worker's, which differ.
+// Each worker stores a summary of its mappings in Redis, so that the next one can tell whether the config was edited.
+// An edit may have fixed whatever paused a mapping or parked a key:
+//
+//	Stored summary             Automatic pauses that end    Parked keys that are retried (if isSafeToRetry)
+//	same as this worker's      none                         none
+//	different                  all                          all
+//	missing (older releases)   those of removed mappings    those that now match another mapping
+
+// A configChange holds the stored summary and this worker's.
 type configChange struct {
 	previous ledger.Mappings
 	current  ledger.Mappings
 }
 
-// isKnownEdit reports whether the mappings were certainly edited. Older releases store no summary, so a missing
-// one proves nothing. The only evidence of an edit is then a pause that names a removed mapping, or a parked key
-// that now belongs to another mapping.
+// isKnownEdit reports whether the stored summary is different, rather than missing.
 func (c configChange) isKnownEdit() bool { return c.previous.ConfigHash != "" }
 
 // hasMapping reports whether a summary includes the mapping with the given name.
 func hasMapping(summary ledger.Mappings, name string) bool { return summary.SettingsHashes[name] != "" }
 
-// adoptMappings handles a config change. Each worker stores a summary of its mappings in Redis. If the previous
-// worker's summary differs, a Redis key may now convert to different rows or belong to another mapping, and a
-// rejected value may now be valid. adoptMappings therefore queues the affected keys to be flushed again.
+// adoptMappings queues the Redis keys that a config change affects to be flushed again, and stores the new summary.
 func (s *Session) adoptMappings(ctx context.Context, control ledger.Control, mappingsHash string) error {
 	previous := control.Mappings()
 	if previous.ConfigHash == mappingsHash {
@@ -53,16 +57,14 @@ func (s *Session) adoptMappings(ctx context.Context, control ledger.Control, map
 	return s.job.Ledger.RecordMappings(ctx, current)
 }
 
-// endAutoPauses ends the automatic pauses whose cause may be gone: all of them after a known edit, and otherwise
-// those of removed mappings.
+// endAutoPauses ends the automatic pauses whose cause may be gone.
 func (s *Session) endAutoPauses(ctx context.Context, control ledger.Control, edit configChange) error {
 	for _, pause := range sortedPauses(control) {
-		causeMayBeGone := edit.isKnownEdit() || !hasMapping(edit.current, pause.Table)
-		if !isAutoPause(pause) || !causeMayBeGone {
-			continue
-		}
-		if err := s.job.Ledger.EndAutoPause(ctx, control, pause.Table); err != nil {
-			return err
+		wasRemoved := !hasMapping(edit.current, pause.Table)
+		if isAutoPause(pause) && (edit.isKnownEdit() || wasRemoved) {
+			if err := s.job.Ledger.EndAutoPause(ctx, control, pause.Table); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -71,18 +73,18 @@ func (s *Session) endAutoPauses(ctx context.Context, control ledger.Control, edi
 // describeMappings returns the summary that the next worker compares its mappings with. SettingsHashes maps each
 // mapping's name to a hash of the settings that determine its rows.
 func describeMappings(routes route.Routes, hash string) ledger.Mappings {
-	record := ledger.Mappings{
+	summary := ledger.Mappings{
 		ConfigHash:     hash,
 		SettingsHashes: make(map[string]string),
 		Polls:          routes.Polls(),
 	}
 	for _, r := range routes {
-		record.SettingsHashes[r.Name] = r.RowsHash
+		summary.SettingsHashes[r.Name] = r.RowsHash
 		if r.Take {
-			record.TakePatterns = append(record.TakePatterns, r.Mapper.Keys.Text)
+			summary.TakePatterns = append(summary.TakePatterns, r.Mapper.Keys.Text)
 		}
 	}
-	return record
+	return summary
 }
 
 // isAutoPause reports whether a worker paused a mapping because its rows couldn't be written.
@@ -158,8 +160,7 @@ func (s *Session) requeueHeldMarks(ctx context.Context, previous ledger.Mappings
 	return nil
 }
 
-// retryParked retries the parked keys that now belong to a different mapping. After a known edit, it retries those
-// of all mappings.
+// retryParked retries the parked keys that the config change may have fixed.
 func (s *Session) retryParked(ctx context.Context, edit configChange) error {
 	return s.job.Ledger.EachParked(ctx, func(page []ledger.Parked) error {
 		var names []string

@@ -46,26 +46,28 @@ type checkPolicy func(ledger.Control) bool
 
 // readAlone reads a batch while no other batch is in flight. It first runs a check if one is due.
 func (s *Session) readAlone(ctx context.Context) (*pendingBatch, error) {
+	var noneInFlight []string
 	policy := s.isCheckDue
 	for range maxChecks {
-		b, err := s.readBatch(ctx, nil, s.sizer.BatchSize(), policy)
+		b, err := s.readBatch(ctx, noneInFlight, s.sizer.BatchSize(), policy)
 		if err != nil {
 			return nil, err
 		}
-		if !b.needsCheck {
-			if b.stopErr == nil {
-				s.lastControl = b.Control
+		if b.needsCheck {
+			if err := s.check(ctx, b.Control); err != nil {
+				return nil, err
 			}
-			// Tell a command such as drain if the check that it asked for has run.
-			s.publishAnsweredRequest(b)
-			return b, nil
+			// Read again. The next routine check can wait until after this batch.
+			policy = s.isCheckRequired
+			continue
 		}
 
-		if err := s.check(ctx, b.Control); err != nil {
-			return nil, err
+		if b.stopErr == nil {
+			s.lastControl = b.Control
 		}
-		// A check has just run, so the next routine one can wait until after this batch.
-		policy = s.isCheckRequired
+		// Tell a command such as drain if the check that it asked for has run.
+		s.publishAnsweredRequest(b)
+		return b, nil
 	}
 	return nil, errUnstableControl // every read called for yet another check
 }
@@ -88,8 +90,8 @@ func (s *Session) readBatch(
 	ctx context.Context, inFlight []string, size int, policy checkPolicy,
 ) (*pendingBatch, error) {
 	if s.consumer != nil {
-		// The job has take mappings, whose Redis keys are submitted to the consumer as tasks. Accept those before
-		// NextPage reads the control hash, so that each task runs after the operator requests that preceded it.
+		// A task is a Redis key to consume. Accept tasks before NextPage reads the control hash, so that an operator's
+		// request, such as a pause, applies to every task that was submitted after it.
 		s.consumer.AcceptTasks()
 	}
 
@@ -115,8 +117,8 @@ func (s *Session) readBatch(
 
 	hasMoreMarks := len(page.Marks) == maxMarks
 	b.isFull = b.reachedSize(size, hasMoreMarks)
-	// NextPage skips the in-flight marks by their number, not by name. If the order of the dirty set has changed
-	// in the meantime, it may have skipped other marks instead.
+	// With 100 keys in flight, NextPage skips the first 100 marks. If the dirty set was reordered in the meantime,
+	// some of those belong to other keys.
 	mayHaveMissedMarks := len(inFlight) > 0
 	b.hasNext = hasMoreMarks || mayHaveMissedMarks || b.Truncated || b.taken.HasWork
 	return b, nil

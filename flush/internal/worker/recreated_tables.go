@@ -13,19 +13,22 @@ import (
 // tableAgePrecision is the precision with which the database reports the age of a table.
 const tableAgePrecision = time.Second
 
-// handleRecreatedTables looks for tables that were recreated after the job had already handled a restore. This
-// happens when a MariaDB dump restores Lockkeeper's own tables long before the application's. The job then
-// rewrites all keys again, or reports that consumed entries were lost.
+// handleRecreatedTables detects that the job recovered from a database restore before the restore had finished. For
+// example, with a MariaDB dump:
+//
+//	10:00  The dump restores Lockkeeper's own tables.
+//	10:01  The job notices, and rewrites all keys (rewrittenAt) or accepts the loss of consumed entries (acceptedAt).
+//	10:30  The dump recreates the table players (createdAt), which erases what the job has written to it since.
+//
+// The job must then rewrite all keys again or, for a take mapping, report that more entries were lost.
 func (s *Session) handleRecreatedTables(ctx context.Context, control ledger.Control) error {
 	db := s.sink.SQL
 	if db == nil || control.IsRewriteDue() {
 		return nil
 	}
-	// The job recovers from a restore by rewriting the keys that it copies, and accepting the loss of consumed
-	// entries.
 	rewrittenAt, acceptedAt := control.RestoreTimes()
 	if rewrittenAt.IsZero() && acceptedAt.IsZero() {
-		return nil
+		return nil // no recent restore
 	}
 
 	// Only a mapping without custom SQL or a custom function has a known table.

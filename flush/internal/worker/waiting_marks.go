@@ -4,28 +4,27 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 )
 
-// deferWaitingMarks moves the marks of keys with waiting changes to the waiting set, and records how far each
-// paged key and stream was read. Those keys are deferred only after their last part, so that a waiting change
-// doesn't delay the rest of its key.
+// deferWaitingMarks moves a Redis key's mark to the waiting set if one of its changes needs a retry.
+//
+// A large key is read over several batches, and one waiting change must not delay the rest of it. If a field on page 1
+// of a three-page hash has a locked row, pages 2 and 3 are still written, and only then is the mark moved. The receipt
+// therefore also records how far each paged key and stream was read.
 func (s *Session) deferWaitingMarks(b *batch.Batch, rcpt *receipt) {
 	if b.HasLockedRows {
 		s.hasLockedMarks = true
 	}
 
-	// Some keys are already deferred, mostly because their mappings are paused. Neither their progress nor the time
-	// since which they have waited is recorded.
-	alreadyDeferred := b.DeferredKeys()
+	alreadyDeferred := b.DeferredKeys() // mostly the keys of paused mappings, which record no progress
 	rcpt.WaitingSince = b.AdvanceWaitTimes()
 
-	s.recordPages(b, rcpt, alreadyDeferred)
-	s.recordTails(b, rcpt, alreadyDeferred)
+	s.advancePagedKeys(b, rcpt, alreadyDeferred)
+	s.advanceStreamTails(b, rcpt, alreadyDeferred)
 	s.deferWholeKeys(b)
 	s.waitingMarks += len(b.DeferredMarks[s.job.Keys.Waiting])
 }
 
-// recordPages adds the progress of paged keys to the receipt. It defers a key that has waiting changes after its
-// last page.
-func (s *Session) recordPages(b *batch.Batch, rcpt *receipt, alreadyDeferred map[string]bool) {
+// advancePagedKeys records the progress of paged keys. After the last page, it defers those that need a retry.
+func (s *Session) advancePagedKeys(b *batch.Batch, rcpt *receipt, alreadyDeferred map[string]bool) {
 	for _, page := range b.Pages {
 		key := page.StartMark.Key
 		if alreadyDeferred[key] {
@@ -42,9 +41,11 @@ func (s *Session) recordPages(b *batch.Batch, rcpt *receipt, alreadyDeferred map
 	}
 }
 
-// recordTails adds the progress of streams to the receipt. A stream is read past its waiting entries, in a round
-// that can span several batches. If entries still wait when that round ends, the stream is deferred.
-func (s *Session) recordTails(b *batch.Batch, rcpt *receipt, alreadyDeferred map[string]bool) {
+// advanceStreamTails records the progress of streams, and defers those that need a retry and can't be read further.
+//
+// For example, a batch reads entries 1 to 100, and entry 5 has to wait. The stored cursor stays before 5, but the next
+// batch may still continue at 101.
+func (s *Session) advanceStreamTails(b *batch.Batch, rcpt *receipt, alreadyDeferred map[string]bool) {
 	for _, tail := range b.Tails {
 		key := tail.Mark.Key
 		if alreadyDeferred[key] || s.pauser.paused[tail.Route.Name] {
@@ -52,8 +53,10 @@ func (s *Session) recordTails(b *batch.Batch, rcpt *receipt, alreadyDeferred map
 			continue
 		}
 		rcpt.tails = append(rcpt.tails, tail)
-		waits := hasWaitingChanges(b, key) || tail.IsAhead()
-		if waits && !tail.ContinuesRound() {
+
+		earlierEntryWaits := tail.IsAhead()
+		needsRetry := hasWaitingChanges(b, key) || earlierEntryWaits
+		if needsRetry && !tail.ContinuesRound() {
 			b.DeferMark(s.job.Keys.Waiting, tail.Mark)
 		}
 	}

@@ -52,19 +52,19 @@ func (s *Session) updatePauses(ctx context.Context, b *pendingBatch) error {
 	return s.parkLimiter.limitInvalidValues(ctx, b.Batch)
 }
 
-// dropsLeft returns how many more updates a mapping with no_row: drop may discard while none of its updates has
-// ever matched a row. Such a mapping probably has the wrong primary key, so it may drop only a few.
+// dropsLeft returns how many more updates no_row: drop may discard. The limit applies only until one of the mapping's
+// updates matches a row, because a mapping with the wrong primary key would otherwise discard everything.
 func (s *Session) dropsLeft(r *route.Route) int { return ParkAllowance - s.dropped[r] }
 
 // writeAllChanges writes b.Changes. Those whose rows were locked before come last, so that they neither delay the
 // others nor distort the timing from which the batch size and the retry quota are derived.
 func (s *Session) writeAllChanges(ctx context.Context, b *pendingBatch) error {
 	began := time.Now()
+	// Only a quota of the previously rejected changes is retried. ChooseRetries makes the others wait longer.
 	retries := s.waiting.ChooseRetries(b.Changes, began)
 	unlocked, locked := s.waiting.SplitOffLocked(b.Changes)
 
-	// A batch normally has the changes of its dirty keys and up to b.Size consumed entries, so this loop runs
-	// once. Only recovered staged batches can make it larger.
+	// This loop normally runs once. A batch exceeds normalSize only if it includes recovered staged batches.
 	dirtyKeyChanges := len(b.Changes) - b.taken.Items
 	normalSize := dirtyKeyChanges + b.Size
 	for changes := range slices.Chunk(unlocked, normalSize) {
