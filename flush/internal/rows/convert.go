@@ -11,7 +11,7 @@ import (
 
 // Mapper.Row converts an item in three steps:
 //
-//  1. convertNames fills the columns that read the item's name or a pattern part, such as 7 in player:7.
+//  1. convertNameAndParts fills the columns that read the item's name or a pattern part, such as 7 in player:7.
 //     An item's name is its hash field name, member, list index or stream entry ID.
 //  2. checkFieldsMatch looks for signs that the mapping doesn't match the data.
 //  3. convertValue fills the columns that read a field, a JSON path, the value or the score.
@@ -24,7 +24,7 @@ func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 	}
 
 	payload := it.payload()
-	if bad := m.convertNames(it, payload, parent, row); bad != nil {
+	if bad := m.convertNameAndParts(it, payload, parent, row); bad != nil {
 		return bad
 	}
 
@@ -46,24 +46,24 @@ func (m *Mapper) Row(it *Item, parent, row []any) *BadValue {
 
 // checkFieldsMatch returns a rejection or a warning if the item's fields suggest a mistake in the mapping.
 func (m *Mapper) checkFieldsMatch(it *Item) *BadValue {
-	unmapped := m.checkUnmappedFields(it)
-	if unmapped.IsRejected() {
-		return unmapped
+	mismatch := m.checkUnmappedFields(it)
+	if mismatch.IsRejected() {
+		return mismatch
 	}
 	if bad := m.checkCarriersAreJSON(it); bad != nil {
 		return bad
 	}
-	return unmapped
+	return mismatch // nil, or only a warning
 }
 
-// convertNames converts the columns that read a name, or a part of a pattern.
-func (m *Mapper) convertNames(it *Item, payload string, parent, row []any) *BadValue {
+// convertNameAndParts converts the columns that read a name, or a part of a pattern.
+func (m *Mapper) convertNameAndParts(it *Item, payload string, parent, row []any) *BadValue {
 	if !m.ExactKey {
 		// Convert all three even if one fails, so that the row of a rejected item is as complete as possible.
 		badKey := m.convertParts(fromKeyPart, m.Keys, it.Key, row)
 		badName := m.convertName(it.Name, row)
-		badValue := m.convertParts(fromValuePart, m.Value, payload, row)
-		return cmp.Or(badKey, badName, badValue)
+		badPayload := m.convertParts(fromValuePart, m.Value, payload, row)
+		return cmp.Or(badKey, badName, badPayload)
 	}
 
 	// With an exact key, ParentKey has already converted the parts of the Redis key.
@@ -88,7 +88,7 @@ func (m *Mapper) convertElementID(it *Item, row []any) *BadValue {
 	return nil
 }
 
-// convertValue fills the columns that convertNames does not. It returns a rejection, a warning or nil.
+// convertValue fills the columns that convertNameAndParts does not. It returns a rejection, a warning or nil.
 func (m *Mapper) convertValue(it *Item, payload string, row []any) *BadValue {
 	var jsonProblem *BadValue
 	if m.IsJSON {

@@ -7,13 +7,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file converts the columns that read an item's name or a part of a pattern. With the pattern "player:{id}",
-// it splits the part "7" from player:7, and converts it to the type of the column that reads {id}.
+// This file fills the columns that read an item's name or a part of a pattern. For example, in a hash:
 //
-// A mapping can have patterns for the Redis key, for an item's name and for its value. An item's name is a hash field's
-// name or a member, and its pattern may look like "{sku}:{size}".
+//	            Text      Pattern          Parts      Origin
+//	Redis key   cart:7    cart:{user}      7          fromKeyPart
+//	field name  shirt:XL  {sku}:{size}     shirt, XL  fromNamePart
+//	value       2|9.50    {count}|{price}  2, 9.50    fromValuePart
 
-// convertName converts the columns that read an item's name or its parts. With nil for row, it only checks them.
+// convertName fills the columns that read an item's name or its parts. If row is nil, it only validates them.
 func (m *Mapper) convertName(name string, row []any) *BadValue {
 	namePattern := m.Name
 	badPart := m.convertParts(fromNamePart, namePattern, name, row)
@@ -55,8 +56,8 @@ func refuseUnmatched(p *Pattern, text string) *BadValue {
 	return rejectf("%s does not match the pattern %q", value.Show(text), p.Text)
 }
 
-// convertTexts fills each column that has the given origin with its element of texts, which holds either a pattern's
-// parts or one complete name. If row is nil, it only validates the texts.
+// convertTexts fills the columns that have the given origin. texts is a pattern's parts, such as ["shirt", "XL"], or
+// one complete name. If row is nil, it only validates them.
 func (m *Mapper) convertTexts(from origin, texts []string, form textForm, row []any) *BadValue {
 	for i := range m.columns {
 		c := &m.columns[i]
@@ -127,11 +128,15 @@ func hasPointOrExponent(number string) bool {
 
 // CheckKey validates the parts of a Redis key against the types of their columns.
 func (m *Mapper) CheckKey(key string) *BadValue {
-	return m.convertParts(fromKeyPart, m.Keys, key, nil)
+	var noRow []any
+	return m.convertParts(fromKeyPart, m.Keys, key, noRow)
 }
 
 // CheckName validates an item's name against its pattern and the types of its columns.
-func (m *Mapper) CheckName(name string) *BadValue { return m.convertName(name, nil) }
+func (m *Mapper) CheckName(name string) *BadValue {
+	var noRow []any
+	return m.convertName(name, noRow)
+}
 
 // MatchesName reports whether the name of an item matches the pattern for names, whatever the types of its parts.
 func (m *Mapper) MatchesName(name string) bool {
@@ -176,8 +181,7 @@ func splitBy(match patternMatcher, from origin, p *Pattern, text string) (parts 
 		return nil, false
 	}
 
-	// Evident is the Quoting mode that only removes unambiguous wrapping.
-	if plain := Evident.unwrap(text); plain != text {
+	if plain := Unwrap(text); plain != text {
 		if parts, ok := match(p, plain); ok {
 			return parts, true
 		}

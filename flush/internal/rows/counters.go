@@ -37,8 +37,8 @@ func (m *Mapper) IsCounter(i int) bool {
 	return false
 }
 
-// counterFields returns the distinct mapped fields of a hash, with the counters last. fields[firstCounter:] are reset
-// when the hash is consumed, and the fields before them are left unchanged.
+// counterFields returns the distinct mapped fields of a hash, with the counters last. For example, if "day" is in the
+// primary key, it might return [day, views, likes] and 1. Consuming the hash resets only views and likes.
 func (m *Mapper) counterFields() (fields []string, firstCounter int) {
 	for i, field := range m.Fields {
 		if !m.isCounterField(i) && !slices.Contains(fields, field) {
@@ -55,16 +55,13 @@ func (m *Mapper) counterFields() (fields []string, firstCounter int) {
 	return fields, firstCounter
 }
 
-// isCounterField reports whether Fields[i] is the field of a counter column. Fields has three sections:
-//
-//  1. The columns' fields. Here, fieldColumns[i] is the index of the column that reads Fields[i].
-//  2. With "quoted: true", the same names in quotes, as a JSON serializer writes them.
-//  3. The fields that are read only as carriers. They hold JSON, so they aren't counters.
+// isCounterField reports whether Fields[i] is the field of a counter column.
 func (m *Mapper) isCounterField(i int) bool {
 	if m.isOnlyCarrier(i) {
-		return false
+		return false // it holds JSON
 	}
 
+	// With "quoted: true", Fields lists each column's field twice: [views, likes, "views", "likes"].
 	if isQuotedName := i >= len(m.fieldColumns); isQuotedName {
 		i -= len(m.fieldColumns)
 	}

@@ -16,19 +16,15 @@ type document struct {
 	quoting Quoting // the setting with which the payload was parsed
 }
 
-// convertDocument converts the columns that read a path into a JSON document. The result is nil, a warning or a
-// rejection.
-//
-// The quoting Verbatim never removes a serializer's wrapping, whereas Quoted does. If Verbatim rejects an item that
-// Quoted would accept, the item is still rejected, but the reason suggests that setting.
+// convertDocument fills the columns that read a JSON path. It returns a rejection, a warning or nil.
 func (m *Mapper) convertDocument(it *Item, row []any) *BadValue {
 	bad := m.convertPaths(it, m.quoting, row)
-	if !bad.IsRejected() || m.quoting != Verbatim {
-		return bad
-	}
-	worksIfQuoted := m.convertPaths(it, Quoted, row) == nil
-	if worksIfQuoted {
-		bad.Reason += hintQuoted
+	if bad.IsRejected() && m.quoting == Verbatim {
+		// The item stays rejected. The second attempt only shows whether to suggest "quoted: true".
+		worksIfQuoted := m.convertPaths(it, Quoted, row) == nil
+		if worksIfQuoted {
+			bad.Reason += hintQuoted
+		}
 	}
 	return bad
 }
@@ -41,10 +37,12 @@ func (m *Mapper) convertPaths(it *Item, q Quoting, row []any) *BadValue {
 	}
 	doc := &document{stored: payload, decoded: q.decodeNestedJSON(payload), quoting: q}
 
-	// Look up all paths in one walk. The path "user.name" has a step for the document, one for user and one for
-	// name. stepValues receives the JSON at each step, or "" if there is none. For most mappings it fits on the stack.
+	// Look up all paths in one walk. For the paths "user.id" and "user.name", stepValues might receive:
+	//
+	//	(root)               user       id  name
+	//	{"user": {"id": 7}}  {"id": 7}  7   "" (missing)
 	stepCount := len(m.paths.steps)
-	stepValues := make([]string, 0, 32)
+	stepValues := make([]string, 0, 32) // stays on the stack for most mappings
 	stepValues = slices.Grow(stepValues, stepCount)[:stepCount]
 	m.paths.follow(doc.decoded, q, stepValues)
 
@@ -75,7 +73,6 @@ func (m *Mapper) findPathNearMiss(it *Item, doc *document, stepValues []string) 
 		if err := checkMissingPath(parent, c.Field, rest, m.Fields, noneFound); err != nil {
 			return err
 		}
-		// The member that an array element lacks may be in the value that contains the array.
 		return it.checkEnclosingValue(c)
 	}
 	return m.findNearMiss(exists, checkMissing)
@@ -115,8 +112,11 @@ func (m *Mapper) requiresSomePath() bool {
 	return len(m.fieldColumns) > 0 && !m.ExactKey
 }
 
-// selectJSON returns the raw JSON that a column reads, or "" if it is missing. A json column that reads the whole
-// document gets doc.decoded, or doc.stored if it couldn't store the decoded form.
+// selectJSON returns the raw JSON that a column reads, or "" if it is missing. A few fields have a second meaning,
+// which applies if the document has no member with that name:
+//
+//	value                  the whole document, if the column can store it and the mapping has no exact key
+//	$name, name, position  the element's map key or array index (see isElementNameColumn)
 func (m *Mapper) selectJSON(it *Item, c *resolvedColumn, doc *document, stepValues []string) string {
 	isJSONColumn := c.Type.Kind == value.JSON
 	if isJSONColumn && c.Field == WholeField {
@@ -126,8 +126,6 @@ func (m *Mapper) selectJSON(it *Item, c *resolvedColumn, doc *document, stepValu
 		return raw
 	}
 
-	// If the document has no member named "value", that name can mean the document itself, except in a mapping with
-	// an exact key. Only a json column can store an object or array.
 	if c.Field == "value" && !m.ExactKey {
 		if isJSONColumn {
 			return storableForm(doc.stored, doc.decoded)
@@ -136,8 +134,6 @@ func (m *Mapper) selectJSON(it *Item, c *resolvedColumn, doc *document, stepValu
 			return doc.decoded
 		}
 	}
-
-	// Likewise, "name" or "position" can mean the map key or array index of an element.
 	if it.isElementNameColumn(c) {
 		return quoteJSON(it.Name)
 	}
@@ -150,10 +146,10 @@ func (doc *document) isScalar() bool {
 	return !isContainer(withoutClass)
 }
 
-// checkScalarElement returns an error if a column expects a member in an array element such as 7 or "a".
-// The member may be missing if the column has a default, or an explicit path such as ".sku".
+// checkScalarElement returns an error if a column looks for a member, such as "sku", in the elements of [7, 8].
+// It allows that if the column has a default, or writes the field as ".sku".
 func (it *Item) checkScalarElement(c *resolvedColumn, text string) error {
-	isScalarElement := it.isArrayElement() && !isContainer(text) && text != "null"
+	isScalarElement := it.isJSONElement() && !isContainer(text) && text != "null"
 	mayBeMissing := c.isExplicit || c.Default != nil
 	if isScalarElement && !mayBeMissing {
 		return errors.New("the element has no members: " +

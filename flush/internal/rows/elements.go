@@ -15,9 +15,12 @@ import (
 //
 //	{"customer": 7, "lines": [{"sku": "a"}, {"sku": "b"}]}
 //
-// Two mappers share the work. The outer mapper fills the columns that are the same in every row, such as "$.customer",
-// and extracts the array into an extra last column. The inner mapper fills the rest, such as "sku". It treats each
-// element as a hash field that contains JSON.
+// Two mappers share the work. The outer one runs once, and the inner one completes a copy of its row for each element:
+//
+//	                 $.customer  sku  (extra column)
+//	outer            7                [{"sku": "a"}, {"sku": "b"}]
+//	inner, 1st row   7           "a"
+//	inner, 2nd row   7           "b"
 
 const (
 	OuterPrefix = "$."    // marks a path into the enclosing value instead of the element
@@ -31,6 +34,7 @@ type element struct {
 }
 
 // newPathMapper returns the outer mapper for a layout with a Path. Its elements field is the inner mapper.
+// Like newMapper, it returns a mapper even on error.
 func newPathMapper(l Layout, primaryKey, columns []Column) (*Mapper, error) {
 	keyWidth := len(primaryKey)
 	outerColumns, innerColumns := l.divideColumns(slices.Concat(primaryKey, columns))
@@ -40,33 +44,29 @@ func newPathMapper(l Layout, primaryKey, columns []Column) (*Mapper, error) {
 	inner, innerErr := newMapper(l.innerLayout(), innerColumns[:keyWidth], innerColumns[keyWidth:])
 
 	outer.elements = inner
-	// WithoutClock is a variant of a mapper that doesn't fill in the current time as a default. The outer variant
-	// needs the matching inner one.
 	if outer.WithoutClock != nil {
 		outer.WithoutClock.elements = inner.WithoutClock
 	}
 	return outer, errors.Join(outerErr, innerErr)
 }
 
-// divideColumns returns a copy of the columns for each mapper, in which those that the other mapper fills are marked.
-// A column is explicit if its prefix, "$." or ".", says where to read it, so that its name can't mean anything else.
+// divideColumns gives each mapper a copy of all columns. A column's field decides which mapper fills it:
+//
+//	$.customer  outer
+//	.sku        inner
+//	id          outer if it names a pattern part, as in "order:{id}", or a built-in field; otherwise inner
 func (l *Layout) divideColumns(columns []Column) (outer, inner []Column) {
 	outer = slices.Clone(columns)
 	inner = slices.Clone(columns)
 	for i, c := range columns {
 		field := cmp.Or(c.Field, c.Name)
+		_, _, isOuter := l.findOrigin(field) // a pattern part or a built-in field
 
-		// A pattern part or a built-in field, such as "score", belongs to the enclosing item.
-		_, _, isOuter := l.findOrigin(field)
-
-		// "$.customer" is a path in the enclosing value.
 		if path, ok := strings.CutPrefix(field, OuterPrefix); ok {
 			outer[i].Field = cmp.Or(path, WholeField)
 			outer[i].isExplicit = true
 			isOuter = true
 		}
-
-		// ".sku" is a path in the element.
 		if path, ok := strings.CutPrefix(field, "."); ok && path != "" {
 			inner[i].Field = path
 			inner[i].isExplicit = true
@@ -78,8 +78,7 @@ func (l *Layout) divideColumns(columns []Column) (outer, inner []Column) {
 	return outer, inner
 }
 
-// arrayColumn returns the extra column in which the outer mapper stores the array. The array comes from the
-// same JSON as the other columns, so it copies their Quoting, which says how to remove a serializer's wrapping.
+// arrayColumn returns the extra column in which the outer mapper stores the array.
 func (l *Layout) arrayColumn(others []Column) Column {
 	array := Column{
 		Field:      l.Path,
@@ -93,7 +92,7 @@ func (l *Layout) arrayColumn(others []Column) Column {
 		KeepsAbsent: true,
 	}
 	if len(others) > 0 {
-		array.Quoting = others[0].Quoting
+		array.Quoting = others[0].Quoting // the same for all columns
 	}
 	return array
 }
@@ -116,17 +115,18 @@ func (l *Layout) innerLayout() Layout {
 }
 
 // Rows returns one row per element at Path, in order. The slice is nil only if the item is rejected. One invalid element
-// rejects the whole item, so that a retry can't write the other elements twice.
+// rejects the whole item, so that a retry can't write the other elements twice. Warnings are dropped.
 func (m *Mapper) Rows(it *Item) ([][]any, *BadValue) {
 	outerRow := make([]any, len(m.columns))
-	if bad := m.Row(it, nil, outerRow); bad.IsRejected() {
+	var noParentKey []any
+	if bad := m.Row(it, noParentKey, outerRow); bad.IsRejected() {
 		return nil, bad
 	}
 	sharedCells := outerRow[:m.Width()] // Width doesn't count the extra column
 	arrayCell := outerRow[m.Width()]
 
 	array, bad := m.openArray(arrayCell)
-	if bad != nil {
+	if bad.IsRejected() {
 		return nil, bad
 	}
 	return m.convertElements(it, array, sharedCells)
@@ -135,6 +135,7 @@ func (m *Mapper) Rows(it *Item) ([][]any, *BadValue) {
 // convertElements returns a row for each element of the array. Each row starts as a copy of sharedCells, and
 // the inner mapper completes it.
 func (m *Mapper) convertElements(outer *Item, array string, sharedCells []any) ([][]any, *BadValue) {
+	var noParentKey []any
 	rows := [][]any{}
 	for member := readMembers(array); member.next(); {
 		if len(rows) == m.Limit {
@@ -148,7 +149,7 @@ func (m *Mapper) convertElements(outer *Item, array string, sharedCells []any) (
 			Value:   member.value,
 			element: &element{outer: *outer, isInMap: member.isObject},
 		}
-		if bad := m.elements.Row(&inner, nil, row); bad.IsRejected() {
+		if bad := m.elements.Row(&inner, noParentKey, row); bad.IsRejected() {
 			bad.Reason = fmt.Sprintf("element %s of %s: %s", value.Show(member.name), m.Path, bad.Reason)
 			return nil, bad
 		}
@@ -160,21 +161,25 @@ func (m *Mapper) convertElements(outer *Item, array string, sharedCells []any) (
 // openArray returns the JSON array or map in cell, which is the outer mapper's extra column. A JSON null counts as an
 // empty array, but a missing path is an error.
 func (m *Mapper) openArray(cell any) (string, *BadValue) {
-	// The cell is nil for a JSON null, value.Absent for a missing path, and otherwise a string of JSON.
-	if cell == nil {
-		return "[]", nil
-	}
-	text, isFound := cell.(string)
-	if !isFound {
+	var text string
+	switch cell := cell.(type) {
+	case string:
+		text = strings.TrimSpace(cell)
+	case nil:
+		text = "null"
+	default: // value.Absent
 		return "", m.refuseMissingArray()
+	}
+	if text == "null" {
+		return "[]", nil
 	}
 
 	// The array may be encoded in a JSON string, or have a class name, as in ["java.util.ArrayList", [1, 2]].
-	text = m.quoting.decodeNestedJSON(strings.TrimSpace(text))
-	if inner := removeClass(text); isContainer(inner) {
-		return inner, nil
+	text = m.quoting.decodeNestedJSON(text)
+	if withoutClass := removeClass(text); isContainer(withoutClass) {
+		return withoutClass, nil
 	}
-	if isContainer(text) || text == "null" {
+	if isContainer(text) {
 		return text, nil
 	}
 	return "", rejectf("%s is %s, not an array or map: correct the path of each", m.Path, value.Show(text))
@@ -192,7 +197,7 @@ func (m *Mapper) refuseMissingArray() *BadValue {
 // isElementNameColumn reports whether the column refers to the element's map key or array index. It assumes that
 // the element has no member for the column.
 func (it *Item) isElementNameColumn(c *resolvedColumn) bool {
-	if !it.isArrayElement() || c.isExplicit {
+	if !it.isJSONElement() || c.isExplicit {
 		return false
 	}
 
@@ -204,8 +209,8 @@ func (it *Item) isElementNameColumn(c *resolvedColumn) bool {
 	case "name":
 		// In {"a": {"price": 5}}, "name" could mean "a", or an optional member next to "price". A column of the
 		// primary key is never optional.
-		mayBeOptionalMember := !c.Rules.IsKey && isContainer(it.Value)
-		return it.element.isInMap && !mayBeOptionalMember
+		isScalar := !isContainer(it.Value)
+		return it.element.isInMap && (isScalar || c.Rules.IsKey)
 	}
 	return false
 }
@@ -213,7 +218,7 @@ func (it *Item) isElementNameColumn(c *resolvedColumn) bool {
 // checkEnclosingValue returns an error if a field is missing from the element but present in the enclosing value.
 // The user has then probably written "customer" for "$.customer". The caller has already searched the element.
 func (it *Item) checkEnclosingValue(c *resolvedColumn) error {
-	if !it.isArrayElement() || c.isExplicit {
+	if !it.isJSONElement() || c.isExplicit {
 		return nil
 	}
 	name, _, _ := strings.Cut(c.Field, ".")

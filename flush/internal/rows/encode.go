@@ -21,7 +21,7 @@ import (
 // the result to verify it.
 func (m *Mapper) Encode(row []any) *Item {
 	it := &Item{Kind: m.Kind(), Key: m.KeyName(row)}
-	name := m.composeText(row, m.findColumn(fromName, 0), fromNamePart)
+	name := m.composeText(row, m.wholeNameColumn(), fromNamePart)
 	payload := m.composeText(row, m.wholeValueColumn(), fromValuePart)
 
 	switch it.Kind {
@@ -63,8 +63,8 @@ func (m *Mapper) setHashFields(it *Item, row []any) {
 			continue
 		}
 
-		// NULL is normally loaded as a missing field, but the next flush would turn that into the default.
-		// c.Nulls lists the strings that mean NULL, such as "null", and format writes the first of them instead.
+		// NULL is normally loaded by omitting the field. If the column has a default, the next flush would then
+		// overwrite the NULL, so write the column's text for NULL, such as "null", if it has one.
 		needsExplicitNull := c.Default != nil && len(c.Nulls) > 0
 		if row[column] != nil || needsExplicitNull {
 			it.Fields = append(it.Fields, c.Field, c.format(row[column]))
@@ -155,7 +155,10 @@ func parseScore(text string) (score float64, isExact bool) {
 // HasValue reports whether a row has non-key data to load into Redis. If row is nil, it reports whether any row can.
 func (m *Mapper) HasValue(row []any) bool {
 	for i := m.keyWidth; i < m.Width(); i++ {
-		if !m.Column(i).IsGenerated && (row == nil || row[i] != nil) {
+		if m.Column(i).IsGenerated {
+			continue
+		}
+		if row == nil || row[i] != nil {
 			return true
 		}
 	}
@@ -169,14 +172,11 @@ func (m *Mapper) Constant(i int) any {
 		return nil
 	}
 	c := &m.columns[i]
-	// A column is constant if it always gets its default, unless that default is the current time (c.Now).
-	if c.origin != fromDefault || c.Now != nil {
-		return nil
+	if c.origin == fromDefault && c.Now == nil { // the current time is not a constant
+		v, _ := c.convertMissing() // can't fail, because the default was validated with the mapping
+		return v
 	}
-
-	// The conversion can't fail, because the default was validated with the mapping.
-	v, _ := c.convertMissing()
-	return v
+	return nil
 }
 
 // findColumn returns the index of the first column with the given origin, or noColumn. index selects a pattern part or
@@ -189,6 +189,9 @@ func (m *Mapper) findColumn(from origin, index int) int {
 	}
 	return noColumn
 }
+
+// wholeNameColumn returns the index of the column that holds the item's entire name, or noColumn.
+func (m *Mapper) wholeNameColumn() int { return m.findColumn(fromName, 0) }
 
 // scoreColumn returns the index of the column that reads a sorted set score, or noColumn.
 func (m *Mapper) scoreColumn() int { return m.findColumn(fromScore, 0) }

@@ -10,18 +10,23 @@ import (
 )
 
 // A missing field becomes NULL, which loses data if the application merely spelled or nested the field differently.
-// The checks in this file detect such near misses, so that the key is parked or gets a warning (see
-// Mapper.findNearMiss). If a key has none of the mapped fields, weaker evidence is enough.
+// This file detects such near misses, so that the Redis key is parked or gets a warning. Weak evidence counts only if
+// the item has none of the mapped fields (noneFound). For a missing "name":
+//
+//	The item has             Near miss
+//	Name                     always
+//	data: {"name": "Ann"}    always, because "data" is a common wrapper (see envelopes)
+//	user.name                with noneFound
+//	owner: {"name": "Ann"}   with noneFound
 
 // envelopes are common names for a field that wraps an object's real fields, as in {"data": {"name": "Ann"}}. The Lua
 // script that lists a hash's unmapped fields ("others" in package source) also returns the values of these.
 var envelopes = [...]string{"attributes", "data", "fields", "payload"}
 
 // checkMissingField returns an error if a field that is missing from a hash or stream entry seems to exist with a
-// different spelling, or inside another field. others holds the unmapped fields, as alternating names and values.
-// noneFound means that all mapped fields are missing.
-func checkMissingField(field string, others []string, noneFound bool) error {
-	for pair := range slices.Chunk(others, 2) {
+// different spelling, or inside another field. unmapped holds alternating names and values.
+func checkMissingField(field string, unmapped []string, noneFound bool) error {
+	for pair := range slices.Chunk(unmapped, 2) {
 		name := pair[0]
 		text := pair[1]
 		if err := checkOtherFieldName(field, name, noneFound); err != nil {
@@ -29,7 +34,7 @@ func checkMissingField(field string, others []string, noneFound bool) error {
 		}
 
 		mayWrapField := noneFound || slices.Contains(envelopes[:], name)
-		if mayWrapField && hasMember(text, field) {
+		if mayWrapField && hasMemberAtAnyDepth(text, field) {
 			return fmt.Errorf("it is missing, but the field %s has it inside %s: "+
 				"write its path, such as field: %s.%s, or change how the application writes it",
 				value.Show(name), value.Show(text), name, field)
@@ -38,8 +43,7 @@ func checkMissingField(field string, others []string, noneFound bool) error {
 	return nil
 }
 
-// checkOtherFieldName returns an error if the name of an unmapped field may be another form of the missing one,
-// such as userName for user_name. With noneFound, a prefix or suffix is allowed too, as in "user.name" for "name".
+// checkOtherFieldName returns an error if an unmapped field's name may be another form of the missing one.
 func checkOtherFieldName(missing, name string, noneFound bool) error {
 	isVariant := isVariantOf(missing, name, noneFound)
 	if isVariant || noneFound {
@@ -60,18 +64,17 @@ func checkOtherFieldName(missing, name string, noneFound bool) error {
 }
 
 // checkMissingPath returns an error if a path that is missing from a JSON document seems to exist with a different
-// spelling or nesting. raw is the deepest value that exists along the path, and rest is the remainder of the path. For
-// "user.name" in {"user": {"Name": "Ann"}}, raw is {"Name": "Ann"} and rest is "name".
-//
-// mapped lists the paths of all columns, and noneFound means that all of them are missing.
-func checkMissingPath(raw, path, rest string, mapped []string, noneFound bool) error {
+// spelling or nesting. mapped lists the paths of all columns. For the path "user.name" in {"user": {"Name": "Ann"}},
+// the lookup stops at deepest = {"Name": "Ann"}, with rest = "name" left to find.
+func checkMissingPath(deepest, path, rest string, mapped []string, noneFound bool) error {
 	parentPath := strings.TrimSuffix(path, rest)
 	missing, _, _ := strings.Cut(rest, ".")
 
-	// JSON can repeat a name, and then the last member wins. Each envelope therefore has its own flag.
+	// inEnvelope[i] means that envelopes[i] has the missing member. It is read after the loop, because in
+	// {"data": {"name": "Ann"}, "data": {}} only the last "data" counts.
 	var inEnvelope [len(envelopes)]bool
 
-	member := readMembers(raw)
+	member := readMembers(deepest)
 	for member.isObject && member.next() {
 		// The path "a.b" looks as if it reads {"a.b": 1}, but it only reads {"a": {"b": 1}}.
 		if member.name == rest {
@@ -85,18 +88,17 @@ func checkMissingPath(raw, path, rest string, mapped []string, noneFound bool) e
 			return similarMemberError(member.name)
 		}
 		if i := slices.Index(envelopes[:], member.name); i >= 0 {
-			inEnvelope[i] = hasMember(member.value, missing)
+			inEnvelope[i] = hasMemberAtAnyDepth(member.value, missing)
 		}
 	}
 	if slices.Contains(inEnvelope[:], true) {
-		return nestedMemberError(raw)
+		return nestedMemberError(deepest)
 	}
 
-	// A match at any depth is weak evidence. It counts only if no path was found, or if raw is something other than
-	// an object, such as an array or a string that wraps one.
+	// A match at any depth is weak evidence, unless the lookup stopped at a non-object, such as [{"name": "Ann"}].
 	searchNested := noneFound || !member.isObject
-	if searchNested && hasMember(raw, missing) {
-		return nestedMemberError(raw)
+	if searchNested && hasMemberAtAnyDepth(deepest, missing) {
+		return nestedMemberError(deepest)
 	}
 	return nil
 }
@@ -130,8 +132,8 @@ func anyLeadsThrough(paths []string, parentPath, member string) bool {
 // memberName matches the name of a member in JSON, also in JSON that is itself inside a JSON string.
 var memberName = regexp.MustCompile(`"([^"\\]+)\\*"\s*:`)
 
-// hasMember reports whether text has JSON with a member of this name, at any depth.
-func hasMember(text, name string) bool {
+// hasMemberAtAnyDepth reports whether text has JSON with a member of this name, ignoring case and separators.
+func hasMemberAtAnyDepth(text, name string) bool {
 	name = normalizeName(name)
 	for {
 		match := memberName.FindStringSubmatchIndex(text)

@@ -76,15 +76,15 @@ func (m *Mapper) checkUnmappedFields(it *Item) *BadValue {
 		return nil
 	}
 
-	others := m.unmappedFields(it)
-	if len(others) == 0 {
+	unmapped := m.unmappedFields(it)
+	if len(unmapped) == 0 {
 		return nil
 	}
-	if bad := m.findFieldNearMiss(it, others); bad != nil {
+	if bad := m.findFieldNearMiss(it, unmapped); bad != nil {
 		return bad
 	}
 	if m.IsTaken {
-		return m.checkConsumedFields(it, others)
+		return m.checkConsumedFields(it, unmapped)
 	}
 	return nil
 }
@@ -96,54 +96,59 @@ func (it *Item) hasMalformedFields() bool {
 }
 
 // unmappedFields returns the fields that the mapper doesn't read, as alternating names and values.
-func (m *Mapper) unmappedFields(it *Item) (others []string) {
+func (m *Mapper) unmappedFields(it *Item) (unmapped []string) {
 	if it.read != nil {
-		others = it.read.OtherFields
+		unmapped = it.read.OtherFields
 	}
 	for i := 0; i < len(it.Fields); i += 2 {
 		if !slices.Contains(m.Fields, it.Fields[i]) {
-			others = append(others, it.Fields[i], it.Fields[i+1])
+			unmapped = append(unmapped, it.Fields[i], it.Fields[i+1])
 		}
 	}
-	return others
+	return unmapped
 }
 
-// findFieldNearMiss reports the first missing field that seems to be among others, the unmapped fields.
-func (m *Mapper) findFieldNearMiss(it *Item, others []string) *BadValue {
+// findFieldNearMiss reports the first missing field that seems to be among the unmapped ones.
+func (m *Mapper) findFieldNearMiss(it *Item, unmapped []string) *BadValue {
 	exists := func(c *resolvedColumn) bool {
 		return m.hasFieldOrCarrier(it, c)
 	}
 	checkMissing := func(c *resolvedColumn, noneFound bool) error {
-		return checkMissingField(c.Field, others, noneFound)
+		return checkMissingField(c.Field, unmapped, noneFound)
 	}
 	return m.findNearMiss(exists, checkMissing)
 }
 
-// checkConsumedFields decides whether a take mapping may drop others, the unmapped fields of an item.
-func (m *Mapper) checkConsumedFields(it *Item, others []string) *BadValue {
+// checkConsumedFields decides whether a take mapping may drop an item's unmapped fields.
+func (m *Mapper) checkConsumedFields(it *Item, unmapped []string) *BadValue {
 	if it.Kind == Stream {
-		return m.checkEntryHasField(it, others)
+		return m.checkEntryHasField(it, unmapped)
 	}
 
-	// Only the mapped fields of a hash are consumed, so this field must have been removed from the mapping
-	// afterward. It is gone from Redis, and ignoring it would lose its value.
+	// Only the mapped fields of a hash are consumed, so the mapping must have changed since then. The unmapped fields
+	// are already gone from the hash, and ignoring them would lose their values.
 	return rejectf("it was consumed with the field %s, which the mapping no longer has: "+
-		"map it again, or remove it from the value in lockkeeper_parked", value.Show(others[0]))
+		"map it again, or remove it from the value in lockkeeper_parked", value.Show(unmapped[0]))
 }
 
 // checkEntryHasField rejects a consumed stream entry that has only unmapped fields, because all its data would be lost.
-// It accepts any entry if the worker itself generates the value of every column that would otherwise read a field.
-func (m *Mapper) checkEntryHasField(it *Item, others []string) *BadValue {
-	hasMappedField := len(others) < len(it.Fields)
+// The exception is a mapping that expects no fields, apart from those that the worker can generate.
+func (m *Mapper) checkEntryHasField(it *Item, unmapped []string) *BadValue {
+	hasMappedField := len(unmapped) < len(it.Fields)
 	if hasMappedField || m.allGenerated(m.fieldColumns) {
 		return nil
 	}
 	return rejectf("it has none of the mapped fields, only others such as %s: "+
-		"add them to the mapping, then retry", value.Show(others[0]))
+		"add them to the mapping, then retry", value.Show(unmapped[0]))
 }
 
 // findNearMiss calls checkMissing for each column whose field or path doesn't exist, and returns the first error.
-// noneFound tells checkMissing that the item has none of the fields that the columns name.
+// If other columns have values, the missing field may just be optional, so the check is more lenient:
+//
+//	Other columns found   noneFound  An error becomes
+//	nothing               true       a rejection
+//	only the whole value  true       a warning with Verbatim quoting, otherwise a rejection
+//	a named field         false      a warning with Verbatim quoting, otherwise a rejection
 func (m *Mapper) findNearMiss(
 	exists func(c *resolvedColumn) bool,
 	checkMissing func(c *resolvedColumn, noneFound bool) error,
@@ -157,10 +162,9 @@ func (m *Mapper) findNearMiss(
 			continue
 		}
 		if err := checkMissing(c, noneFound); err != nil {
-			// If another column has a value, the missing field may be optional. A Verbatim mapping, which never
-			// removes wrapping from values, then writes the row with a warning instead of parking the item.
+			anyColumnHasValue := found != foundNothing
 			bad := c.Refuse(err)
-			bad.IsWarning = m.quoting == Verbatim && found != foundNothing
+			bad.IsWarning = m.quoting == Verbatim && anyColumnHasValue
 			return bad
 		}
 	}

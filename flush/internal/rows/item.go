@@ -35,8 +35,8 @@ func (it *Item) payload() string {
 	return it.Value
 }
 
-// isArrayElement reports whether the item is an element of the array or map at Layout.Path.
-func (it *Item) isArrayElement() bool { return it.element != nil }
+// isJSONElement reports whether the item is an element of the JSON array or map at Layout.Path.
+func (it *Item) isJSONElement() bool { return it.element != nil }
 
 // AppendItems appends the items of one Redis key. texts is its data as a flat list. For example, the sorted set
 // ["ann", "12", "bob", "7"] has two items, each with a member and a score.

@@ -13,13 +13,12 @@ import (
 type Mapper struct {
 	Layout
 
-	// Fields lists the hash fields, stream fields or JSON paths to read, in three consecutive sections:
+	// Fields lists the hash fields, stream fields or JSON paths to read, in three consecutive sections. If a hash's
+	// columns read name and data.sku with "quoted: true", those are:
 	//
-	//  1. The field of each column in fieldColumns.
-	//  2. If the serializer quotes strings (Quoted), the same names in quotes. This section ends at carriersStart.
-	//  3. The fields that are only read as carriers.
-	//
-	// For example, if a hash's columns read "name" and "data.sku" without Quoted, Fields is [name, data.sku, data].
+	//	name, data.sku      the field of each column in fieldColumns
+	//	"name", "data.sku"  the same in quotes; empty without "quoted: true"
+	//	data, "data"        the fields that are only read as carriers, from carriersStart on
 	Fields []string
 
 	// ReadsAllFields says that a column reads all fields of a hash or of a stream entry, whatever their names.
@@ -65,13 +64,12 @@ func NewMapper(l Layout, primaryKey, columns []Column) (*Mapper, error) {
 	if err != nil {
 		return m, err
 	}
-	if !l.OwnsEntries {
-		return m, nil
+	if l.OwnsEntries {
+		// The mapping deletes the rows of items that have left Redis. To tell which rows to keep, it needs the primary
+		// keys of the remaining items, even if their other columns are invalid.
+		var noOtherColumns []Column
+		m.keysOnly, err = build(l, primaryKey, noOtherColumns)
 	}
-
-	// The mapping deletes the rows of items that have left Redis. To tell which rows to keep, it needs the primary
-	// keys of the remaining items, even if their other columns are invalid.
-	m.keysOnly, err = build(l, primaryKey, nil)
 	return m, err
 }
 
