@@ -90,7 +90,7 @@ func (s *Session) readBatch(
 	ctx context.Context, inFlight []string, size int, policy checkPolicy,
 ) (*pendingBatch, error) {
 	if s.consumer != nil {
-		// A task is a Redis key to consume. Accept tasks before NextPage reads the control hash, so that an operator's
+		// A task lists Redis keys to consume. Accept tasks before NextPage reads the control hash, so that an operator's
 		// request, such as a pause, applies to every task that was submitted after it.
 		s.consumer.AcceptTasks()
 	}
