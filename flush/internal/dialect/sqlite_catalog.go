@@ -16,17 +16,24 @@ const (
 )
 
 // sqliteColumnsQuery selects one row for each column of the table or view ?1.
-const sqliteColumnsQuery = `SELECT name, type, ` +
-	// isNotNull and isComputed: hidden is 0 for an ordinary column, and 2 or 3 for a generated one.
-	`"notnull" AND hidden = 0, hidden IN (2, 3), ` +
-	// The column's number in the primary key counts from 1, and is 0 for other columns.
-	"pk,\n" +
-	// isView is the same in every row.
-	"  EXISTS (SELECT 1 FROM sqlite_schema AS s WHERE s.type = 'view' AND lower(s.name) = lower(?1)),\n" +
-	// hasDefault includes a primary key without an index. That is the rowid, which SQLite fills in.
-	"  upper(coalesce(dflt_value, 'NULL')) <> 'NULL' " +
-	"OR (pk = 1 AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1) WHERE origin = 'pk'))\n" +
-	"FROM pragma_table_xinfo(?1)"
+const sqliteColumnsQuery = `SELECT name, type, ` + sqliteIsNotNull + `, ` + sqliteIsComputed + `, ` +
+	sqliteNumberInKey + `,
+  ` + sqliteIsView + `,
+  ` + sqliteHasDefault + `
+FROM pragma_table_xinfo(?1)`
+
+const (
+	// hidden is 0 for an ordinary column, and 2 or 3 for a generated one.
+	sqliteIsNotNull  = `"notnull" AND hidden = 0`
+	sqliteIsComputed = `hidden IN (2, 3)`
+
+	sqliteNumberInKey = `pk` // counts from 1, and is 0 outside the primary key
+	sqliteIsView      = `EXISTS (SELECT 1 FROM sqlite_schema AS s WHERE s.type = 'view' AND lower(s.name) = lower(?1))`
+
+	// A primary key without an index is the rowid, which SQLite fills in.
+	sqliteIsRowID    = `(pk = 1 AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1) WHERE origin = 'pk'))`
+	sqliteHasDefault = `upper(coalesce(dflt_value, 'NULL')) <> 'NULL' OR ` + sqliteIsRowID
+)
 
 // readColumns reads the columns and the primary key of a table or view.
 func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) error {
@@ -60,6 +67,14 @@ func (s sqlite) readColumns(ctx context.Context, q Queryer, info *tableInfo) err
 
 // traitsQuery selects (trait, detail) pairs. SQLite only records traits in the text of CREATE statements, so the
 // query matches patterns and can report too much.
+//
+//	In SQL       In Go            Selected for
+//	'id'         idColumn         an INTEGER PRIMARY KEY AUTOINCREMENT
+//	'collate'    namedCollation   any COLLATE
+//	'conflict'   conflictClause   any ON CONFLICT
+//	'deletes'    deleteTrigger    a DELETE trigger
+//	'writes'     writeTrigger     an INSERT or UPDATE trigger
+//	'update'     updateTrigger    every trigger, since each is assumed to be able to change an update
 func (sqlite) traitsQuery(info *tableInfo) (string, []any) {
 	const (
 		autoIncrementKey = "SELECT 'id' AS trait, c.name FROM sqlite_schema AS s, pragma_table_info(?1) AS c\n" +
@@ -69,16 +84,16 @@ func (sqlite) traitsQuery(info *tableInfo) (string, []any) {
 		collations = "SELECT 'collate', '' FROM sqlite_schema " +
 			"WHERE lower(tbl_name) = lower(?1) AND sql LIKE '%COLLATE%'"
 
+		// [^A-Z_] is a word boundary, so this matches "UNIQUE ON CONFLICT IGNORE" but not a column on_conflict.
 		conflictClauses = "SELECT 'conflict', '' FROM sqlite_schema " +
 			"WHERE type = 'table' AND lower(name) = lower(?1) AND upper(sql) GLOB '*ON*[^A-Z_]CONFLICT[^A-Z_]*'"
 
 		fromTriggers = " FROM sqlite_schema WHERE type = 'trigger' AND lower(tbl_name) = lower(?1)"
 
-		// A delete trigger has the form CREATE TRIGGER ... DELETE ON ... BEGIN.
+		// The pattern matches "CREATE TRIGGER t AFTER DELETE ON users BEGIN ...".
 		triggersByEvent = "SELECT iif(upper(sql) GLOB '*[^A-Z_]DELETE*ON*BEGIN*', 'deletes', 'writes'), sql" +
 			fromTriggers
 
-		// Every trigger also counts as one that can change an update.
 		updateTriggers = "SELECT 'update', sql" + fromTriggers
 	)
 
@@ -98,8 +113,8 @@ WHERE s.type = 'table' AND lower(k."table") = lower(?) AND k.on_delete = 'CASCAD
 	return cascades, indexed, []any{info.table.Name}
 }
 
-// readLocation identifies the database by its path. former is the path that the job used before, or "". If that
-// file is gone, the database is taken to have been moved rather than copied.
+// readLocation identifies the database by its path, which stands in for the server, address and replication name that
+// SQLite lacks. former is the job's previous path, or "". If that file is gone, it counts as moved rather than copied.
 func (sqlite) readLocation(ctx context.Context, q Queryer, former string) (Location, error) {
 	var path string
 	err := query(ctx, q, scanInto(&path), "SELECT file FROM pragma_database_list WHERE name = 'main'")
@@ -125,7 +140,8 @@ func (sqlite) readLocation(ctx context.Context, q Queryer, former string) (Locat
 	return location, nil
 }
 
-// referencesQuery selects (constraint number, column, "", parent table, parent column) for the table's foreign keys.
+// referencesQuery selects (constraint number, column, parent schema, parent table, parent column) for the table's
+// foreign keys. The schema is empty, because SQLite's foreign keys can't cross schemas.
 func (sqlite) referencesQuery(info *tableInfo) (string, []any) {
 	// A foreign key that names no columns refers to the parent's primary key. seq counts from 0, and pk from 1.
 	const parentKeyColumn = `(SELECT name FROM pragma_table_info(f."table") WHERE pk = f.seq + 1)`

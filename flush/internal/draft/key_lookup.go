@@ -18,18 +18,18 @@ import (
 // A column that isn't declared as a date may store a day as either 2026-01-02 or 20260102. If Redis has the
 // compact form, lookUpKey tries both, and returns the version of the key that finds more rows.
 func lookUpKey(ctx context.Context, f facts, key rowKey) rowKey {
-	key = withRowCounts(ctx, f, key)
-
-	asText, ok := withNextDateAsText(f.table, key)
-	if !ok {
-		return key
+	best := withRowCounts(ctx, f, key)
+	for {
+		// Each round switches one more of the key's dates to the compact form.
+		asText, ok := withNextDateAsText(f.table, key)
+		if !ok {
+			return best
+		}
+		key = withRowCounts(ctx, f, asText)
+		if key.found > best.found {
+			best = key
+		}
 	}
-	// The recursion handles any further dates in the key.
-	asText = lookUpKey(ctx, f, asText)
-	if asText.found > key.found {
-		return asText
-	}
-	return key
 }
 
 // withRowCounts queries the rows of the sampled entries, and returns the key with the results filled in.
@@ -43,7 +43,8 @@ func withRowCounts(ctx context.Context, f facts, key rowKey) rowKey {
 	// Consumed values are deltas or queue entries, so only copied ones can be totals. A few rows could resemble them
 	// by coincidence.
 	copiesValues := !f.As.takes()
-	hasEnoughRows := key.found > equalByChance
+	const minRows = equalByChance + 1
+	hasEnoughRows := key.found >= minRows
 	if copiesValues && hasEnoughRows {
 		key.hasSimilarTotals = hasSimilarTotals(ctx, f, key)
 	}
@@ -55,7 +56,8 @@ func hasSimilarTotals(ctx context.Context, f facts, key rowKey) bool {
 	numberColumns := lists.Filter(f.table.freeColumns(key.columns), isPlainNumber)
 	for _, c := range numberColumns {
 		for _, field := range f.fields {
-			if resemblance(f, field, c) <= unlike {
+			hasSimilarName := resemblance(f, field, c) > unlike
+			if !hasSimilarName {
 				continue
 			}
 			compared := f.table.compare(ctx, f.entries, key.columns, field.into(c))
@@ -141,13 +143,15 @@ func canIdentifyNewRows(f facts, key rowKey) bool {
 		return false
 	}
 
-	// A new row gets its auto-increment ID from the database, not from Redis.
+	// A new row gets its auto-increment ID from the database, not from Redis. That ID can only be the key's sole
+	// column here, because isPlausibleKey handles the composite keys that include it.
 	if f.table.isAutoIncrement(key.columns[0].name) {
 		return false
 	}
 
-	// Without a unique index, the entries need an identity of their own, as hash fields and set members have.
-	return f.table.isUnique(key.columns) || f.hasNamedEntries()
+	// Without a unique index, the entries need an identity of their own.
+	entriesAreFieldsOrMembers := f.hasNamedEntries()
+	return f.table.isUnique(key.columns) || entriesAreFieldsOrMembers
 }
 
 // looksLikeIDColumn reports whether a name or an index suggests that the column belongs in a key. A constant or

@@ -78,7 +78,7 @@ func (l *Ledger) markParked(ctx context.Context, records []Parked) (int, error) 
 		keys[i] = p.Key
 		ops[i] = retryOperation(p.Version)
 	}
-	return l.markKeys(ctx, noMapping, keys, ops)
+	return l.markKeys(ctx, noMapping, keys, ops) // forced operations touch no digest, so they need no mapping name
 }
 
 // retryOperation returns the operation that repeats a parked mark, whose version also says whether it was
@@ -92,8 +92,10 @@ func retryOperation(version string) string {
 }
 
 // DropParked discards up to source.MaxKeys parked keys and returns how many. It skips any that were parked
-// again after they were read. If an entry is blocking deletes, its key is marked as dirty so that the worker
-// parks it again.
+// again after they were read.
+//
+// Dropping a record leaves an unconsumed entry in Redis. If that entry blocks deletes, the problem must stay visible,
+// so its key is marked as dirty and the worker parks it again.
 func (l *Ledger) DropParked(ctx context.Context, records []Parked) (int, error) {
 	if _, err := l.requestForConsumed(ctx, actionDrop, records); err != nil {
 		return 0, err
@@ -105,9 +107,7 @@ func (l *Ledger) DropParked(ctx context.Context, records []Parked) (int, error) 
 }
 
 // keysWithBlockedDeletes returns the Redis keys in which a parked entry prevents rows from being deleted.
-//
-// The worker can't tell which rows belong to such an entry, so it deletes none of that Redis key's rows. Dropping
-// the record leaves the entry in Redis, so it has to be parked again to keep the problem visible.
+// The worker can't tell which rows belong to such an entry, so it deletes none of that Redis key's rows.
 func keysWithBlockedDeletes(records []Parked) []string {
 	var keys []string
 	for _, p := range records {
@@ -122,7 +122,8 @@ func keysWithBlockedDeletes(records []Parked) []string {
 func (l *Ledger) deleteParkedIfUnchanged(ctx context.Context, records []Parked) (int, error) {
 	args := []string{hashDeleteIfUnchanged}
 	for _, p := range records {
-		args = append(args, ParkedName(p.Key, p.Entry), p.Stored)
+		recordAsRead := p.Stored
+		args = append(args, ParkedName(p.Key, p.Entry), recordAsRead)
 	}
 
 	deleted, err := l.redis.Eval(ctx, hashFieldsScript, []string{l.keys.Parked}, args...)

@@ -33,17 +33,22 @@ func (rec record) findUnsafeChange(r *route.Route, routes route.Routes) (reason 
 
 	for _, before := range slices.Backward(rec) {
 		redisKey, overlaps := current.findSharedKey(&before)
-		if !overlaps {
+		if !overlaps || !isRoutedTo(r, redisKey, routes) {
 			continue
 		}
-		// Several patterns may match the Redis key, but the job routes it to only one family.
-		owner, _ := routes.Match(redisKey)
-		isReadByMapping := owner != nil && slices.Contains(owner.Family, r)
-		if isReadByMapping && !before.describesSiblingOf(r) {
-			return compareMeanings(&before, &current)
+		if before.describesSiblingOf(r) {
+			continue
 		}
+		return compareMeanings(&before, &current)
 	}
 	return "", false
+}
+
+// isRoutedTo reports whether r gets a Redis key. Several patterns may match the key, but it goes to only one family:
+// a group of mappings that share their Redis keys.
+func isRoutedTo(r *route.Route, redisKey string, routes route.Routes) bool {
+	owner, _ := routes.Match(redisKey)
+	return owner != nil && slices.Contains(owner.Family, r)
 }
 
 // describesSiblingOf reports whether m still describes another mapping in r's family. If so, r was added
@@ -82,7 +87,12 @@ func compareMeanings(before, after *Meaning) (reason string, isUnsafe bool) {
 	return compareDeletion(before, after)
 }
 
-// describeToggledTake explains the harm of adding or removing take, which is always unsafe.
+// describeToggledTake explains the harm of adding or removing take, which is always unsafe. For a row with 100 views:
+//
+//	Edit                       Redis has   Harm
+//	remove take                3, a delta  the row becomes 3
+//	add take                   100         the application loses its Redis key
+//	add take with merge: add   100         the row becomes 200
 func describeToggledTake(after *Meaning) string {
 	if !after.IsTaken {
 		return fmt.Sprintf("the job took the keys %s before, so they have only what came since, "+
@@ -133,8 +143,8 @@ func compareCustomSQL(before, after *Meaning) (reason string, isUnsafe bool) {
 	return "", false
 }
 
-// compareDeletion detects a mapping that stops or starts deleting rows together with their Redis keys
-// (OwnsRows). It allows a switch between that and deleting rows with their entries, which deletesRows also covers.
+// compareDeletion detects a switch between never deleting rows and deleting them with their Redis key (OwnsRows).
+// The third option, deleting a row with its entry, is compatible with both.
 func compareDeletion(before, after *Meaning) (reason string, isUnsafe bool) {
 	if before.OwnsRows && !after.deletesRows() {
 		return fmt.Sprintf("the rows of the keys %s were deleted with them, and would now stay; "+

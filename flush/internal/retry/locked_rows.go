@@ -8,8 +8,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
-// Each conflict delays the next attempt for its table row. When that attempt is due, the row is written after the rest
-// of its batch, because it may well be locked still.
+// A row that had a lock conflict is retried after the rest of its batch, because it may well be locked still.
+// Three separate times restrict the retry:
+//
+//	Time                Set after                      Until then
+//	row.dueAt           a conflict on the row          the row's next attempt is delayed
+//	table.lockedUntil   many conflicts or a slow one   the whole table is presumed locked
+//	row.cooldownUntil   a lock timeout on the row      the row may be tried, but without blocking on its lock
 
 // A locked row's delay is minLockedDelay plus an amount for every waiting row, so that retries take only a share of the
 // worker's time. The amount reflects what it cost to find the conflict. For example, with 1,000 waiting rows, a skipped
@@ -19,8 +24,10 @@ const (
 	delayPerSkippedRow   = 200 * time.Microsecond // the transaction skipped the row, and committed the others
 	delayPerDependentRow = 2 * time.Millisecond   // a constraint rejected the row
 	delayPerFailedRow    = 20 * time.Millisecond  // the row's own transaction failed on a lock
-	delayPerTimeSpent    = 4                      // for a slow failure, the amount is this multiple of its duration
 )
+
+// delayPerTimeSpent is a multiplier: each second spent on a slow failure adds four seconds of delay.
+const delayPerTimeSpent = 4
 
 // RecordLocked records that a change failed on a lock in a transaction of its own. Its table is presumed locked after
 // several such rows in succession, or after one slow failure.
@@ -28,12 +35,12 @@ func (l *WaitList) RecordLocked(change *batch.Change, conflict Conflict, now tim
 	row := l.countConflict(change, conflict.delayPerRow(), now)
 	row.dependent = false // the row is locked itself, even if it only waited for other rows before
 
-	// The failed write may have been the row's insert. Listing it makes later updates to the row wait for it.
+	// The failed write may have been the row's insert, so later updates to the row have to wait for it.
 	l.failed[row] = true
 
 	// A row that was already known to be locked says nothing new about its table.
-	isNewlyLocked := row.conflicts <= 1 // the count already includes this conflict
-	if isNewlyLocked {
+	isFirstConflict := row.conflicts == 1
+	if isFirstConflict {
 		l.countTableConflict(change.Route, conflict, now)
 	}
 }
@@ -46,15 +53,15 @@ func (c Conflict) delayPerRow() time.Duration {
 	return delayPerFailedRow
 }
 
-// countConflict adds a change's row to the list, counts a conflict on it, and sets the time of its next attempt.
+// countConflict adds a change's row to l.rows, and sets the time of its next attempt. It counts one conflict per
+// attempt, however many entries the row has.
 func (l *WaitList) countConflict(change *batch.Change, delayPerRow time.Duration, now time.Time) *waitingRow {
 	row := l.findOrAdd(change)
 	if !row.hasConflicted() {
 		row.firstConflictAt = now
 	}
 	if now.Before(row.dueAt) {
-		// Another entry for the same row has already counted this conflict.
-		return row
+		return row // this attempt is already counted
 	}
 
 	row.conflicts++
@@ -117,7 +124,7 @@ func (l *WaitList) rowToSplitOff(change *batch.Change) (row *waitingRow, ok bool
 		return nil, false
 	}
 	row = l.find(change)
-	if row == nil || row.conflicts == 0 {
+	if row == nil || !row.hasConflicted() {
 		return nil, false
 	}
 	return row, true

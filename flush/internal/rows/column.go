@@ -12,35 +12,34 @@ import (
 
 // A Column holds the settings for converting one column's values. It is the parsed form of flush.Column.
 type Column struct {
-	Name    string
-	Field   string // the field or key part that the column reads
-	Type    value.Type
-	Rules   value.Rules
-	Quoting Quoting // how a serializer has wrapped the values; the same for all columns of a mapping
+	Name  string
+	Field string // the field or key part that the column reads
+	Type  value.Type
+	Rules value.Rules
+
+	// Quoting says when to remove a serializer's wrapping, such as the quotes of "5": never (Verbatim), where it is
+	// unambiguous (Evident), or even in text columns (Quoted). It is the same for all columns of a mapping.
+	Quoting Quoting
 
 	IsParent bool // the column is listed in the mapping's key setting
 
-	// Missing, null and empty values.
-	Required   bool
-	Default    *string
-	Nulls      []string // values that mean NULL
-	ParksEmpty bool     // an empty string is an error, which parks the key
+	// A missing field gets its value from the first of these that is set, and is otherwise treated as null.
+	// value.Absent leaves the stored value unchanged.
+	omitsClock  bool             // value.Absent instead of Now, so that the time doesn't make a row look changed
+	Now         func() time.Time // the current time; such a column is never compared with its stored value
+	Default     *string
+	KeepsAbsent bool // value.Absent, unless the column is Required
 
+	// A null becomes SQL NULL, unless one of these is set.
+	Required bool // null becomes the Default, or an error if there is none
+	IsMerged bool // the column has a merge rule, such as add or max, which ignores null: it becomes value.Absent
+
+	Nulls           []string       // values that mean null
+	ParksEmpty      bool           // an empty string is an error, which parks the key
 	Overwrites      bool           // the user intends to replace a number that looks like a running total
 	KeepsSerialized bool           // a text column accepts values serialized by PHP or Ruby
 	StoredIn        *time.Location // time zone of the stored timestamps, or nil
-
-	KeepsAbsent bool // a missing field becomes value.Absent, which leaves the stored value unchanged
-	IsMerged    bool // both a missing field and NULL become value.Absent
-
-	// Now is set if the column defaults to the current time. Such a column is never compared with its stored value.
-	Now func() time.Time
-
-	// IsGenerated means that the worker fills the column, so a load does not write it into Redis.
-	IsGenerated bool
-
-	// omitsClock replaces the result of Now with value.Absent, so that the time doesn't make a row look changed.
-	omitsClock bool
+	IsGenerated     bool           // the worker fills the column, so a load does not write it into Redis
 
 	// A mapping that writes one row per JSON array element has two mappers (see elements.go), each with its own copy of
 	// every column. isFilledByOther is set on the copy in the mapper that doesn't fill the column.
@@ -70,9 +69,9 @@ func (c *Column) convertField(text string) (any, error) {
 	return v, nil
 }
 
-// convertJSON converts a value from a valid JSON document. An empty raw means that the value is missing. q is the
-// quoting with which the document was parsed, which differs from c.Quoting only to test if "quoted: true" would help.
-func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
+// convertJSON converts a value from a valid JSON document. An empty raw means that the value is missing.
+// documentQuoting is c.Quoting, except when the caller is testing whether "quoted: true" would help.
+func (c *Column) convertJSON(raw string, documentQuoting Quoting) (any, error) {
 	if raw == "" {
 		return c.convertMissing()
 	}
@@ -80,7 +79,7 @@ func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
 	// Jackson can wrap a value with its class name, as in ["java.lang.Long", 7]. A json column keeps that.
 	text := strings.TrimSpace(raw)
 	kind := c.Type.Kind
-	if q != Verbatim && kind != value.JSON {
+	if documentQuoting != Verbatim && kind != value.JSON {
 		text = removeClass(text)
 	}
 
@@ -102,9 +101,10 @@ func (c *Column) convertJSON(raw string, q Quoting) (any, error) {
 }
 
 // acceptsTimeArray reports whether the column accepts a time in Jackson's array format, such as [2026,12,25].
-// Rules.Calendar is set unless the quoting is Verbatim.
 func (c *Column) acceptsTimeArray() bool {
-	return c.Rules.Calendar != nil && (c.Type.Kind == value.Timestamp || c.Type.Kind == value.Date)
+	isTime := c.Type.Kind == value.Timestamp || c.Type.Kind == value.Date
+	acceptsExtraFormats := c.Rules.Calendar != nil // a Calendar enables them, besides holding the time zone
+	return isTime && acceptsExtraFormats
 }
 
 // convertText converts a value that is already unwrapped.
@@ -121,16 +121,23 @@ func (c *Column) convertText(text string) (any, error) {
 // convertMissing returns the column's value when its field does not exist.
 func (c *Column) convertMissing() (any, error) {
 	switch {
-	case c.omitsClock:
-		return value.Absent{}, nil
-	case c.Now != nil:
-		return c.Type.FromClock(c.Now(), c.Rules.Calendar), nil
-	case c.Default != nil:
-		return c.Type.Convert(*c.Default, c.Rules)
+	case c.omitsClock, c.Now != nil, c.Default != nil:
+		return c.convertDefault()
 	case c.KeepsAbsent && !c.Required:
 		return value.Absent{}, nil
 	}
 	return c.convertNull("it is missing")
+}
+
+// convertDefault returns the column's default, which must exist: the current time or a constant.
+func (c *Column) convertDefault() (any, error) {
+	switch {
+	case c.omitsClock:
+		return value.Absent{}, nil
+	case c.Now != nil:
+		return c.Type.FromClock(c.Now(), c.Rules.Calendar), nil
+	}
+	return c.Type.Convert(*c.Default, c.Rules)
 }
 
 // convertNull returns the column's value for a null or missing field, or an error if it needs a value. why starts that
@@ -141,8 +148,7 @@ func (c *Column) convertNull(why string) (any, error) {
 		return nil, errors.New(why + ", but it is part of the row's key: " +
 			"write a value, or correct the field in the mapping")
 	case c.Required && c.Default != nil:
-		// The column doesn't allow NULL, so the default replaces it.
-		return c.convertMissing()
+		return c.convertDefault()
 	case c.Required:
 		return nil, errors.New(why + ", but the column is required: write a value, or remove required")
 	case c.IsMerged:
@@ -190,7 +196,8 @@ func (c *Column) unwrapDocument(text string) string {
 	}
 	if c.Quoting == Quoted {
 		// Undo a double encoding, in which {"id":7} is stored as the JSON string "{\"id\":7}".
-		return storableForm(standard, c.Quoting.decodeNestedJSON(standard))
+		decoded := c.Quoting.decodeNestedJSON(standard)
+		return storableForm(standard, decoded) // decoded, unless a json column would reject it
 	}
 	return standard
 }

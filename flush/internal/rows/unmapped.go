@@ -59,7 +59,8 @@ func (m *Mapper) unmappedInDocument(document string) (paths []string) {
 	return paths
 }
 
-// readsDocument reports whether a column gets a whole JSON text. For a JSON column, the field "value" can mean that too.
+// readsDocument reports whether a column counts as reading the whole JSON document. That includes a json column with
+// the field "value", which can fall back to the document if no member has that name.
 func readsDocument(c resolvedColumn) bool {
 	if c.origin != fromField {
 		return false
@@ -89,12 +90,11 @@ func (m *Mapper) unmappedAt(path, text string) (paths []string) {
 // unmappedInElements returns the unmapped paths in each element of the array at Path, such as "lines.price".
 // m.elements is the Mapper for the columns that read an element, which it treats as a JSON document of its own.
 func (m *Mapper) unmappedInElements(array string) (paths []string) {
+	// The prefix is "lines." for the path "lines", and empty for an array at the root (WholeField).
+	prefix := strings.TrimPrefix(m.Path+".", WholeField+".")
 	for member := m.readContainer(array); member.next(); {
 		for _, name := range m.elements.unmappedInDocument(member.value) {
-			// An array at the root has no name to put before "price", so remove its path and the separator.
-			const rootPrefix = WholeField + "."
-			path := strings.TrimPrefix(m.Path+"."+name, rootPrefix)
-			paths = append(paths, path)
+			paths = append(paths, prefix+name)
 		}
 	}
 	return paths

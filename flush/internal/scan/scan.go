@@ -43,17 +43,22 @@ type Finder struct {
 	CheckDeletes func(ctx context.Context, r *route.Route) error
 }
 
-// ScanOnce marks the changed keys of the wanted mappings as dirty. It finds them by their digests, or in a mapping's
-// Changed set. It returns the result of the first scan, and the errors of all.
+// ScanOnce marks the changed keys of the wanted mappings as dirty. It returns the errors of all scans, but only the
+// first one's Result, which is meant for callers that want a single mapping.
 //
-// If marksDeletes is false, keys that have disappeared are left to a later scan, and it is an error if their rows would
-// have to be deleted.
+// marksDeletes says what happens to a Redis key that has disappeared:
+//
+//	marksDeletes   Its rows must be deleted   Its rows stay
+//	true           mark the key as deleted    remove its digest
+//	false          return an error            leave it to a later scan
 func (f *Finder) ScanOnce(ctx context.Context, wanted route.Routes, marksDeletes bool) (Result, error) {
 	mode := leaveGoneKeys
 	if marksDeletes {
 		mode = recordGoneKeys
 	}
 
+	// A mapping's keys are either searched for, or listed by the application in a Changed set. A take mapping with
+	// a Changed set gets both scans.
 	scans := f.scanKeyspace(ctx, wanted, mode)
 	for _, r := range wanted {
 		if r.HasChangedSet() {
@@ -67,8 +72,8 @@ func (f *Finder) ScanOnce(ctx context.Context, wanted route.Routes, marksDeletes
 	return scans[0].result, scans.Err()
 }
 
-// scanKeyspace starts one walk for all wanted mappings whose keys must be searched for. It skips the others, for which
-// the application lists the changed keys in a Changed set.
+// scanKeyspace scans the wanted mappings whose keys must be searched for. If wanted is empty, it scans nothing, but
+// still halts the job if Redis has lost the job's state.
 func (f *Finder) scanKeyspace(ctx context.Context, wanted route.Routes, mode goneMode) Scans {
 	searched := wanted.Filter(func(r *route.Route) bool { return r.IsSearched })
 	onlyChangedSets := len(wanted) > 0 && len(searched) == 0
@@ -76,26 +81,26 @@ func (f *Finder) scanKeyspace(ctx context.Context, wanted route.Routes, mode gon
 		return nil
 	}
 
-	visitKeys := func(ctx context.Context, restart func() error, visit job.Visit) error {
-		return f.Job.WalkKeysWith(ctx, searched, job.WalkOptions{Restart: restart}, visit)
+	walk := func(ctx context.Context, onRestart func() error, onChunk job.Visit) error {
+		return f.Job.WalkKeysWith(ctx, searched, job.WalkOptions{Restart: onRestart}, onChunk)
 	}
-	return f.scanRoutes(ctx, searched, mode, visitKeys)
+	return f.scanRoutes(ctx, searched, mode, walk)
 }
 
-// A keySource calls visit with all Redis keys of the scanned mappings, a chunk at a time. If it has to start over,
-// it either returns errIncomplete, or calls restart so that the keys that it repeats aren't counted twice.
-type keySource func(ctx context.Context, restart func() error, visit job.Visit) error
+// A keySource walks the Redis keys of the scanned mappings, and passes them to onChunk. If it has to start over,
+// it either returns errIncomplete, or calls onRestart so that repeated keys aren't counted twice.
+type keySource func(ctx context.Context, onRestart func() error, onChunk job.Visit) error
 
 // scanRoutes scans several mappings in one walk. An error in one mapping, such as a missing permission, doesn't stop
 // the others.
-func (f *Finder) scanRoutes(ctx context.Context, wanted route.Routes, mode goneMode, visitKeys keySource) Scans {
+func (f *Finder) scanRoutes(ctx context.Context, wanted route.Routes, mode goneMode, walk keySource) Scans {
 	began := time.Now()
 	scans := make(Scans, len(wanted))
 	for i, r := range wanted {
 		scans[i] = f.newMappingScan(r)
 	}
 
-	walkErr := f.markChangedKeys(ctx, scans, visitKeys)
+	walkErr := f.markChangedKeys(ctx, scans, walk)
 
 	for i := range scans {
 		scan := &scans[i]
@@ -110,7 +115,7 @@ func (f *Finder) scanRoutes(ctx context.Context, wanted route.Routes, mode goneM
 
 // markChangedKeys walks the keys of all scans, and marks those that changed. It returns errors that affect all scans,
 // and stores a single mapping's error in its scan.
-func (f *Finder) markChangedKeys(ctx context.Context, scans Scans, visitKeys keySource) error {
+func (f *Finder) markChangedKeys(ctx context.Context, scans Scans, walk keySource) error {
 	control, err := f.readControlOrHalt(ctx)
 	if err != nil {
 		return err
@@ -126,7 +131,7 @@ func (f *Finder) markChangedKeys(ctx context.Context, scans Scans, visitKeys key
 		}
 		return ctx.Err()
 	}
-	return visitKeys(ctx, scans.resetKeyCounts, markChunk)
+	return walk(ctx, scans.resetKeyCounts, markChunk)
 }
 
 // announceDigests tells the workers about the mappings that are scanned for the first time. From then on, they

@@ -16,8 +16,8 @@ type TakenBatch struct {
 	HasSynced bool             // the consumer reloaded its state for this batch (synchronize.go)
 	Items     int              // how many of the batch's last changes are consumed entries
 	Requests  []ledger.Request // the retries and drops of parked entries that the batch carries out
-	Retries   retry.Plan
-	Parks     []batch.Parking  // the entries that the batch parked, except those that only wait, as for a locked row
+	Retries   retry.Plan       // how Ack must update the retry queue
+	Parks     []batch.Parking  // the entries that the batch parked; waiting for a locked row, say, doesn't count
 	Faults    map[string]error // mappings to pause, with the reasons
 	Reports   []batch.Parking  // Redis keys that can't be consumed
 	Resolved  []string         // previously reported keys that can now be consumed
@@ -45,7 +45,7 @@ func newBatchBuilder(to *batch.Batch, taken *TakenBatch) *batchBuilder {
 }
 
 func (b *batchBuilder) isFull() bool {
-	const maxStagedBytes = batch.MaxBytes / 4
+	const maxStagedBytes = batch.MaxBytes / 4 // consumed entries get a quarter of the batch's memory limit
 	return b.taken.Items >= b.Size || b.taken.bytes >= maxStagedBytes
 }
 
@@ -103,8 +103,8 @@ func (c *Consumer) addEntries(ctx context.Context, b *batchBuilder) error {
 	if err := c.addRetries(ctx, b); err != nil {
 		return err
 	}
-	hasRetries := len(b.taken.Requests) > 0 || b.sweeping
-	if hasRetries {
+	handlesParkedEntries := len(b.taken.Requests) > 0 || b.sweeping
+	if handlesParkedEntries {
 		return nil
 	}
 

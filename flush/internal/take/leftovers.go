@@ -56,9 +56,9 @@ func (c *Consumer) findLeftovers(logs []slotLog, control ledger.Control) []lefto
 	var leftovers []leftover
 	for _, log := range logs {
 		checkpoint := c.logs.checkpoints[log.slot]
-		unwritten, checkpointInLog := checkpoint.Unwritten(log.ids)
-		for _, id := range unwritten {
-			presence := flushstate.Unwritten
+		remainingIDs, checkpointInLog := checkpoint.Unwritten(log.ids)
+		for _, id := range remainingIDs {
+			presence := flushstate.Unwritten // only a restore can put this in doubt
 			if !checkpointInLog {
 				presence = presenceAfterRestore(id, checkpoint, control)
 			}
@@ -74,11 +74,12 @@ func (c *Consumer) findLeftovers(logs []slotLog, control ledger.Control) []lefto
 func presenceAfterRestore(
 	id ledger.StagedID, checkpoint batch.StagingOffset, control ledger.Control,
 ) flushstate.Presence {
+	// A new generation begins whenever an operator accepts a data loss.
 	stagedAfterLossWasAccepted := id.Generation() >= control.Generation()
 	if stagedAfterLossWasAccepted {
 		return flushstate.Unwritten
 	}
-	lastWritten := checkpoint.BatchID()
+	lastWritten := checkpoint.BatchID() // its StagedID, or NoStagedBatch if that is empty
 	switchedDatabaseAt := control.AdoptedAt()
 	return flushstate.JudgePresence(string(id), string(lastWritten), switchedDatabaseAt)
 }
