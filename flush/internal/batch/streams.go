@@ -20,8 +20,8 @@ import (
 //	1       4, 5     4, 5              before 2
 //	2       2 to 5   2                 5
 //
-// A stream that user code writes stops at the deferred entry instead. See stream_holds.go for how entries that change
-// the same table row stay in order.
+// If entry 5 changes the same table row as entry 2, it must not overtake it. Entry 2 therefore places a hold on that
+// row for the rest of the round (stream_holds.go). A stream that user code writes never reads ahead.
 
 // A Tail is the part of a stream that a batch has read. Each entry becomes a Change, and they all share one mark.
 type Tail struct {
@@ -35,7 +35,7 @@ type Tail struct {
 	progress *streamProgress // nil unless an earlier batch deferred an entry
 	tried    []string        // IDs of the entries in this batch; only tracked if progress is set
 	deferred []rows.Entry    // the entries that this batch deferred
-	holds    map[string]hold // the round's holds so far, by Change.Target
+	holds    map[string]hold // the round's holds so far, by table row (Change.Target)
 }
 
 // maxWaitingEntries is the number of deferred entries at which a round ends early.
@@ -63,7 +63,7 @@ func (b *Batch) addTail(r *route.Route, key DirtyKey, read *rows.Tail) {
 	}
 
 	b.Tails = append(b.Tails, tail)
-	if tail.hasDeferredEntries() {
+	if tail.IsAhead() { // an earlier batch of this round deferred an entry
 		b.hasDeferredStreamEntries = true
 	}
 	if tail.HasMore {
@@ -93,8 +93,8 @@ func (t *Tail) ContinuesRound() bool {
 		return false
 	}
 
-	// If the mapping doesn't say which row an entry changes, any later entry might change the deferred entry's row.
-	// Where their order matters, reading ahead would only defer more entries.
+	// If the mapping doesn't say which row an entry changes, a hold applies to every later entry. Reading ahead would
+	// only defer more of them.
 	holdsWholeStream := !t.Route.NamesOneRow() && len(t.holds) > 0
 	if holdsWholeStream {
 		return false
@@ -107,12 +107,13 @@ func (t *Tail) minDeferredEntries() int {
 	if t.progress == nil {
 		return len(t.deferred)
 	}
-	// Assume that every entry that this batch tried was a retry, although some may be new.
-	notRetried := len(t.progress.deferred) - len(t.tried)
-	return notRetried + len(t.deferred)
+	// If 100 entries were deferred, and this batch tried 30 and deferred 5, at least 75 remain. There are more if some
+	// of the 25 finished entries were new.
+	finished := len(t.tried) - len(t.deferred)
+	return len(t.progress.deferred) - finished
 }
 
-// hasDeferredEntries reports whether the round has deferred an entry, in this batch or an earlier one.
+// hasDeferredEntries reports whether any batch of the current round has deferred an entry.
 func (t *Tail) hasDeferredEntries() bool { return t.IsAhead() || len(t.deferred) > 0 }
 
 // readAhead adds to b the next entries of the streams that are in the middle of a round. It returns the other keys,

@@ -8,11 +8,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file compares two types for each column i. p.columns[i].Type is the type in the mapping, and
-// p.codecs[i].enforced is the SQL type to which the database converts the values.
+// A value can lose precision between its type in the mapping (p.columns[i].Type) and the SQL type of its column
+// (p.codecs[i].enforced). In the warnings, "a key is parked" refers to a Redis key.
 
-// Losses returns warnings about columns that silently truncate or reinterpret values, and about key columns that
-// can treat different keys as equal.
+// Losses returns warnings about columns that silently truncate or reinterpret values, and about primary key columns
+// that can treat different values as equal.
 func (db *DB) Losses(ctx context.Context, q Queryer, t *Table) ([]string, error) {
 	p, err := db.refreshPlanWithIndexes(ctx, q, t)
 	if err != nil {
@@ -54,7 +54,8 @@ func warnOfColumnLosses(losses *warnings, p *plan, i int) {
 
 // warnOfAmbiguousKeys adds a warning for each key column or index that can treat different keys as equal.
 func warnOfAmbiguousKeys(losses *warnings, p *plan) {
-	for _, err := range checkColumnTypes(p, len(p.table.Key)) {
+	keyColumnCount := len(p.table.Key) // the key columns come first
+	for _, err := range checkColumnTypes(p, keyColumnCount) {
 		if isAmbiguousKey(err) {
 			*losses = append(*losses, err.Error())
 		}
@@ -88,10 +89,10 @@ func (p *plan) describeTimeLoss(i int) (loss string, found bool) {
 		return "drops the time of day: change it to a timestamp type", true
 	}
 
-	// Lost fractions of a second matter in a key, where 10:00:00.1 and 10:00:00.2 would share a row, and in rows that
-	// can be loaded back into Redis.
-	canBeLoaded := !p.table.KeepsRows
-	needsFractions := p.isKeyColumn(i) || canBeLoaded
+	// Fractions of a second matter in a primary key, where 10:00:00.1 and 10:00:00.2 would share a row. They also
+	// matter if a Redis key owns its rows, because flush load rebuilds the Redis key from them.
+	redisKeyOwnsRows := !p.table.KeepsRows
+	needsFractions := p.isKeyColumn(i) || redisKeyOwnsRows
 	mayBeTime := kind == value.Timestamp || kind == value.Text
 	if mayBeTime && needsFractions && dropsMicroseconds(codec.enforced) {
 		const format = "truncates or rounds seconds to %d decimal places: increase its precision to 6"
@@ -106,34 +107,36 @@ func dropsMicroseconds(typ sqlType) bool {
 	return hasSeconds && typ.hasSize() && typ.size < microsecondDigits
 }
 
-// describeNumberLoss describes what happens to numbers that are too precise for column i. For example:
-//
-//	mapping              column         result
-//	float64              decimal(10,2)  1.005 is rounded, since floats are inexact anyway
-//	json                 MySQL's json   a number with 30 significant digits is parked
-//	decimal(10,3)        decimal(10,2)  1.005 is parked
-//	float64, merge: add  decimal(10,2)  1.005 is parked
-//	int64                MySQL's float  123456789 is rounded
+// describeNumberLoss describes what happens to a number that is too precise for column i: either the worker parks it,
+// or the database rounds it.
 func (p *plan) describeNumberLoss(i int) (loss string, found bool) {
 	mappedType := p.columns[i].Type
 	codec := &p.codecs[i]
-	digits := codec.enforced.fixedPoint()
-	parksRoundedValues := codec.rounding.isFixedPoint()
+	columnDigits := codec.enforced.fixedPoint() // the 10 and 2 of decimal(10,2)
 
+	// The worker parks a value that would undergo this rounding.
+	forbiddenRounding := codec.rounding
 	switch {
-	case mappedType.Kind == value.Float64 && digits.isFixedPoint() && !parksRoundedValues:
-		const format = "rounds numbers to %d decimal places: increase its scale, or use its type in the mapping"
-		return fmt.Sprintf(format, digits.scale), true
-
-	case codec.rounding.inJSON:
+	case forbiddenRounding.inJSON:
+		// For example, a 30-digit number in MySQL's json.
 		return "stores about 15 digits of numbers other than 64-bit integers: " +
 			"a key with a more precise value is parked", true
 
-	case parksRoundedValues:
+	case forbiddenRounding.isFixedPoint():
+		// For example, 1.005 in decimal(10,2), mapped as decimal(10,3) or as float64 with merge: add.
 		const format = "stores at most %d decimal places: a key with a more precise value is parked; %s"
-		return fmt.Sprintf(format, digits.scale, digits.hint()), true
+		return fmt.Sprintf(format, columnDigits.scale, columnDigits.hint()), true
+	}
+
+	// Any other number is written, and the database may round it.
+	switch {
+	case mappedType.Kind == value.Float64 && columnDigits.isFixedPoint():
+		// For example, 1.005 in decimal(10,2). It isn't parked, because floats are inexact anyway.
+		const format = "rounds numbers to %d decimal places: increase its scale, or use its type in the mapping"
+		return fmt.Sprintf(format, columnDigits.scale), true
 
 	case codec.enforced.family == floatFamily && maxDigits(mappedType) > codec.enforced.capacity:
+		// For example, the int64 123456789 in MySQL's float.
 		const format = "stores only %d significant digits: change it to a more precise type"
 		return fmt.Sprintf(format, codec.enforced.capacity), true
 	}

@@ -55,14 +55,13 @@ func (s sqlite) columnConstraint(c Column) string {
 // nearestType returns the mapping type that best matches a declared type, or the zero Type if the column accepts any.
 func (sqlite) nearestType(declared string) value.Type {
 	typ := parseType(sqliteTypes, declared)
-	nearest := typ.nearestType()
-
-	// SQLite stores decimals as floats, so a column such as decimal(30,2) can't keep all the digits that it declares.
-	if typ.kind == value.Decimal && changesAsNumber(nearest) {
-		return value.Type{Kind: value.Float64}
-	}
 	if isKnownName := typ.kind != 0; isKnownName {
-		return nearest
+		byName := typ.nearestType()
+		// SQLite stores decimals as floats, so decimal(30,2) can't keep all the digits that it declares.
+		if typ.kind == value.Decimal && changesAsNumber(byName) {
+			return value.Type{Kind: value.Float64}
+		}
+		return byName
 	}
 
 	// Other names go by their affinity: varchar(20) holds text, whereas point would convert 007 to a number.
@@ -70,7 +69,7 @@ func (sqlite) nearestType(declared string) value.Type {
 	if untyped || hasNumericAffinity(declared) {
 		return value.Type{}
 	}
-	return nearest
+	return value.Type{Kind: value.Text}
 }
 
 // buildCodec returns the codec for a mapped column, which says how values are formatted and checked. It never sets
@@ -86,12 +85,14 @@ func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKe
 	//	declared type  application's format  Lockkeeper's format
 	//	datetime       2006-01-02 15:04:05   2006-01-02T15:04:05.000000Z
 	//	char(32)       UUID without dashes   UUID with dashes
+	//
+	// Versioned mirrors get Lockkeeper's format, which older workers write too. Other tables get the application's.
 	usesApplicationFormat := info.usesApplicationFormat(inKey)
 	if usesApplicationFormat {
 		codec.useHexIfDeclared(c.Type, dbColumn)
 	}
 	if c.StoredIn != nil {
-		return codec // with stored_in, times always have the application's format
+		return codec // newCodec sets the encoder for times with stored_in
 	}
 
 	typ := parseType(sqliteTypes, dbColumn.typ)
@@ -105,8 +106,8 @@ func (s sqlite) buildCodec(info *tableInfo, c Column, dbColumn *columnInfo, inKe
 		codec.encode = s.formatDatetime
 	case isDatetime:
 		codec.loss = "receives timestamps as text, such as 2006-01-02T15:04:05.000000Z" + hint
-	case isSizedForHexUUID:
-		codec.loss = "receives UUIDs with dashes" + hint // not shown if codec.isHex
+	case isSizedForHexUUID && !codec.isHex:
+		codec.loss = "receives UUIDs with dashes" + hint
 	}
 	return codec
 }
@@ -121,11 +122,12 @@ func (sqlite) findAmbiguity(_ *tableInfo, t value.Type, dbColumn *columnInfo) am
 }
 
 // allowsTextInNumericColumn reports whether c may write text or JSON to a column with numeric affinity, which includes
-// columns declared as json or datetime. If so, each value must pass checkNumeral.
+// columns declared as json or datetime. If so, checkNumeral rejects only the values that SQLite would alter.
+// Otherwise, checkAffinities rejects the whole mapping.
 func allowsTextInNumericColumn(t *Table, c Column) bool {
 	switch c.Type.Kind {
 	case value.JSON:
-		// JSON is limited to mappings whose rows remain when their Redis key is deleted.
+		// A mapping whose Redis keys own their rows, such as a mirror, needs a TEXT column instead.
 		return t.KeepsRows
 	case value.Text:
 		// Drivers read a datetime column as a time, which verify could not compare with text. Plain text is therefore

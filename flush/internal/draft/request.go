@@ -96,8 +96,7 @@ func NewRequest(o Options) (*Request, error) {
 	if err != nil {
 		return nil, refuse("%v", err)
 	}
-	const isValue = false // --each matches the names of fields or members
-	each, err := rows.ParseItemPattern(globToPattern(o.Each), isValue)
+	each, err := parseNamePattern(o.Each)
 	if err != nil {
 		return nil, refuse("%v", err)
 	}
@@ -115,6 +114,11 @@ func NewRequest(o Options) (*Request, error) {
 	}, nil
 }
 
+// parseNamePattern parses --each, which matches the names of fields or members rather than their values.
+func parseNamePattern(each string) (*rows.Pattern, error) {
+	return rows.ParseItemPattern(globToPattern(each), false /* isValue */)
+}
+
 // validate makes the checks that don't require parsing the patterns.
 func (o Options) validate() error {
 	if !slices.Contains([]Meaning{unspecified, Increments, Totals, Queue, Copy}, o.As) {
@@ -127,7 +131,8 @@ func (o Options) validate() error {
 	}
 
 	// The user may have copied a suggested command without replacing its FILL_IN.
-	if o.Column == blank || o.Group == blank || strings.Contains(patterns, "{"+blank+"}") {
+	hasFillIn := o.Column == blank || o.Group == blank || strings.Contains(patterns, "{"+blank+"}")
+	if hasFillIn {
 		return refuse("%s is a placeholder: replace it with one of the names that init listed", blank)
 	}
 	return nil

@@ -83,15 +83,15 @@ func (w *keyWalk) visitFixedKeys(ctx context.Context) error {
 		if hasPlaceholders(r) {
 			continue
 		}
-		fixedKey := r.Mapper.Keys.Key(nil)
-		page, err := w.job.Redis.ReadSize(ctx, r.Mapper.Type, fixedKey)
+		fixedKey := r.Mapper.Keys.Key(nil) // no placeholders to fill in
+		keyInfo, err := w.job.Redis.ReadSize(ctx, r.Mapper.Type, fixedKey)
 		if err != nil {
 			return err
 		}
-		if exists := page.Type != ""; !exists {
+		if isMissing := keyInfo.Type == ""; isMissing {
 			continue
 		}
-		if err := w.visit(i, []string{page.Key}, 0); err != nil {
+		if err := w.visit(i, []string{keyInfo.Key}, 0); err != nil {
 			return err
 		}
 	}

@@ -29,7 +29,7 @@ func (r *Redis) readPages(ctx context.Context, req pageRequest) ([]ItemPage, err
 	return req.parseReply(reply)
 }
 
-// args returns the script's arguments. byteLimit has the format of [Share.Argument].
+// args returns the script's arguments. byteLimit is a soft limit and an optional hard one, as in "4096 8192".
 func (req pageRequest) args(byteLimit string) []string {
 	args := []string{req.keyType, strconv.Itoa(req.maxItems), byteLimit}
 	for _, key := range req.keys {
@@ -75,8 +75,8 @@ func (req pageRequest) parsePage(key string, parts []any) ItemPage {
 	if parts[pageType] != "none" {
 		page.Type, _ = parts[pageType].(string)
 	}
-	hasRequestedType := len(parts) >= pageItems
-	if !hasRequestedType {
+	hasCursor := len(parts) > pageCursor
+	if !hasCursor { // the key is missing, or has another type
 		return page
 	}
 

@@ -30,63 +30,66 @@ type Refilled struct {
 // maxRefilled is about how many fields, members or strings one request writes.
 const maxRefilled = 500
 
-// Refill writes individual items (fields, members or strings) from the database back to Redis, and leaves the rest of
-// their keys alone. It returns what Redis had for each item before.
+// Refill writes items from the database back to Redis, and leaves the rest of their keys alone. An item is a field, a
+// member, a string or, if its kind is rows.Hash, several fields of one hash.
+//
+// It returns what Redis had for each item before. If the item is {name: Ann, score: 5} and the hash had only
+// {score: 9}, the result is {name: Ann, score: 9}.
 func (r *Restorer) Refill(ctx context.Context, items []*rows.Item, mode RefillMode) ([]Refilled, error) {
 	// groupBySlot needs to know whether Redis is a cluster.
 	if err := r.Redis.detectLayout(ctx); err != nil {
 		return nil, err
 	}
 
-	// Each result starts as a copy of its item. refillSlot sends the copy's values, and then overwrites them
-	// with those that Redis already had.
 	results := make([]Refilled, len(items))
 	for i, item := range items {
 		results[i].Item = *item
 		results[i].Item.Fields = slices.Clone(item.Fields)
 	}
 
-	_, err := MapConcurrently(r.groupBySlot(results), func(group []*Refilled) (struct{}, error) {
-		return struct{}{}, r.refillSlot(ctx, group, mode)
+	type noResult struct{} // each call fills in its own elements of results
+	_, err := MapConcurrently(r.groupBySlot(items), func(indexes []int) (noResult, error) {
+		return noResult{}, r.refillSlot(ctx, items, indexes, mode, results)
 	})
 	return results, err
 }
 
-// groupBySlot returns pointers to the results, in groups whose keys one script can access together.
-func (r *Restorer) groupBySlot(results []Refilled) [][]*Refilled {
-	bySlot := make(map[int][]*Refilled)
-	for i := range results {
-		result := &results[i]
-		slot := r.Redis.SlotOf(result.Item.Key)
-		bySlot[slot] = append(bySlot[slot], result)
+// groupBySlot returns the indexes of the items, in groups whose keys one script can access together.
+func (r *Restorer) groupBySlot(items []*rows.Item) [][]int {
+	bySlot := make(map[int][]int)
+	for i, item := range items {
+		slot := r.Redis.SlotOf(item.Key)
+		bySlot[slot] = append(bySlot[slot], i)
 	}
 	return slices.Collect(maps.Values(bySlot))
 }
 
-// refillSlot refills items that share a slot, in as many requests as needed.
-func (r *Restorer) refillSlot(ctx context.Context, items []*Refilled, mode RefillMode) error {
-	for len(items) > 0 {
+// refillSlot sends items[i] and updates results[i] for each i in indexes, in as many requests as needed.
+func (r *Restorer) refillSlot(
+	ctx context.Context, items []*rows.Item, indexes []int, mode RefillMode, results []Refilled,
+) error {
+	for len(indexes) > 0 {
 		request := refillRequest{args: []string{r.Mapper.Type, r.ttlArg(), string(mode)}}
-		for len(items) > 0 && !request.isFull() {
-			request.addItem(items[0])
-			items = items[1:]
+		for len(indexes) > 0 && !request.isFull() {
+			request.addItem(items[indexes[0]], indexes[0])
+			indexes = indexes[1:]
 		}
 
-		if err := r.sendRefill(ctx, &request); err != nil {
+		if err := r.sendRefill(ctx, &request, results); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// sendRefill runs the script, and stores what Redis had before in the request's targets.
-func (r *Restorer) sendRefill(ctx context.Context, request *refillRequest) error {
+// sendRefill runs the script, and stores what Redis had before in results.
+func (r *Restorer) sendRefill(ctx context.Context, request *refillRequest, results []Refilled) error {
 	replies, err := r.Redis.EvalList(ctx, refillScript, len(request.keys), request.keys, request.args...)
 	if err != nil {
 		return err
 	}
 	for i, reply := range replies {
-		request.targets[i].store(script.Texts(reply))
+		request.targets[i].store(results, script.Texts(reply))
 	}
 	return nil
 }
@@ -103,37 +106,45 @@ func (r *refillRequest) isFull() bool {
 	return len(r.keys) >= maxRefilled || r.bytes >= MaxScriptBytes
 }
 
-// addItem adds an item's values to the request. An item of kind rows.Hash has one value per field. Any other
-// item has a single value.
-func (r *refillRequest) addItem(result *Refilled) {
-	item := &result.Item
+// addItem adds each of an item's values to the request.
+func (r *refillRequest) addItem(item *rows.Item, itemIndex int) {
 	if item.Kind != rows.Hash {
-		r.addValue(result, item.Name, &item.Value)
+		r.addValue(item.Key, item.Name, item.Value, refillTarget{itemIndex: itemIndex})
+		return
 	}
-	for pair := range slices.Chunk(item.Fields, 2) {
-		field, value := pair[0], &pair[1]
-		r.addValue(result, field, value)
+	for i := 0; i < len(item.Fields); i += 2 {
+		name, value := item.Fields[i], item.Fields[i+1]
+		r.addValue(item.Key, name, value, refillTarget{itemIndex: itemIndex, valueIndex: i + 1})
 	}
 }
 
-// addValue adds one value to the request. If Redis already has a value, the reply overwrites *value with it.
-func (r *refillRequest) addValue(result *Refilled, name string, value *string) {
-	r.keys = append(r.keys, result.Item.Key)
-	r.args = append(r.args, name, *value)
-	r.targets = append(r.targets, refillTarget{keyType: &result.Type, value: value})
-	r.bytes += len(name) + len(*value)
+func (r *refillRequest) addValue(key, name, value string, target refillTarget) {
+	r.keys = append(r.keys, key)
+	r.args = append(r.args, name, value)
+	r.targets = append(r.targets, target)
+	r.bytes += len(name) + len(value)
 }
 
-// A refillTarget points to the parts of a Refilled that receive one reply.
-type refillTarget struct{ keyType, value *string }
+// A refillTarget is the position of one value in the results of Refill.
+type refillTarget struct {
+	itemIndex  int
+	valueIndex int // the index in Item.Fields; only for rows.Hash
+}
 
-// store saves one result of refill.lua: {} for a missing value, {type, value} for an existing one, or {type} for a key of
-// another type.
-func (t refillTarget) store(reply []string) {
-	if len(reply) > 0 {
-		*t.keyType = reply[0]
+// store saves the reply for one value, which is {type, value} if Redis had it.
+func (t refillTarget) store(results []Refilled, reply []string) {
+	if len(reply) == 0 { // the value was missing
+		return
 	}
-	if len(reply) > 1 {
-		*t.value = reply[1]
+	result := &results[t.itemIndex]
+	result.Type = reply[0]
+	if len(reply) == 1 { // the key has another type
+		return
+	}
+
+	if result.Item.Kind == rows.Hash {
+		result.Item.Fields[t.valueIndex] = reply[1]
+	} else {
+		result.Item.Value = reply[1]
 	}
 }

@@ -10,10 +10,10 @@ import (
 
 var walkScript = loadScript("walk")
 
-// One request examines about walkStepKeys keys. It stops earlier once the matching key names exceed walkStepBytes.
+// The limits that stepArgs passes to walk.lua. A call stops when it reaches either.
 const (
-	walkStepKeys  = 4500
-	walkStepBytes = 512 << 10
+	walkStepKeys  = 4500      // keys examined
+	walkStepBytes = 512 << 10 // total size of the matching key names
 )
 
 // scanCluster scans all primaries that the Redis client lists, and passes the keys that match glob to w.
@@ -126,7 +126,7 @@ func estimateProgress(cursor string, examined, totalKeys int64) float64 {
 	return min(1, float64(examined)/float64(tableSize(totalKeys)))
 }
 
-// tableSize returns the minimum size of the server's hash table: the next power of two.
+// tableSize returns the minimum size of the hash table that SCAN traverses: the next power of two.
 func tableSize(keys int64) int64 {
 	return int64(1) << bits.Len64(uint64(max(0, keys-1)))
 }

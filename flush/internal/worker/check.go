@@ -31,8 +31,7 @@ func (s *Session) initialCheck(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	const justClaimed = true
-	if err := s.tracker.Compare(ctx, control, justClaimed); err != nil {
+	if err := s.tracker.Compare(ctx, control, true /* isFirst */); err != nil {
 		return err
 	}
 	control, err = s.reviewUntilStable(ctx)
@@ -136,8 +135,7 @@ func (s *Session) checkDatabase(ctx context.Context, control ledger.Control) err
 // compareWithDatabase compares the progress that is recorded in Redis with that in the database.
 func (s *Session) compareWithDatabase(ctx context.Context, control ledger.Control) error {
 	rollbacksBefore := s.tracker.Rollbacks()
-	const justClaimed = false
-	err := s.tracker.Compare(ctx, control, justClaimed)
+	err := s.tracker.Compare(ctx, control, false /* isFirst */)
 
 	// A database that was restored or has failed over may have lost consumed entries, so the consumer has to
 	// repeat its own comparison. Compare may have detected a restore even if it then failed.
@@ -157,13 +155,12 @@ func (s *Session) mayReachOtherDatabase() bool {
 		return false
 	}
 
-	// CheckConnections only calls the user's Guard function, whose error is how it reports such a replacement.
-	guardErr := store.CheckConnections()
-	return guardErr != nil
+	// CheckConnections only calls a user-supplied hook, which returns an error if the database was replaced.
+	return store.CheckConnections() != nil
 }
 
-// publishAnsweredRequest tells a waiting command, such as a drain, that its check has run. For example,
-// flush.Engine.AwaitScans makes scan request 7, the next check sets s.answeredScanRequest to 7, and this publishes it.
+// publishAnsweredRequest tells a waiting command, such as a drain, that its check has run. The command asks for a scan
+// and a check with a single numbered request. Publishing 7 means that the requests up to 7 need no further check.
 func (s *Session) publishAnsweredRequest(b *pendingBatch) {
 	answered := s.answeredScanRequest
 	switch {
