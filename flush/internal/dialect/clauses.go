@@ -22,7 +22,7 @@ func (p *plan) insertedNames() []string {
 	return p.quotedColumns
 }
 
-// versionArgs returns the version as an argument list, or nil if the table is unversioned.
+// versionArgs returns the version for a write to store, as an argument list, or nil if the table has no VersionColumn.
 func (p *plan) versionArgs(version int64) []any {
 	if p.isVersioned {
 		return []any{version}
@@ -33,10 +33,11 @@ func (p *plan) versionArgs(version int64) []any {
 // assignments returns a SET list, such as "score" = ?, "lockkeeper_version" = ?. valueSQL(i) is the expression
 // for mapped column i, and versionSQL is the one for VersionColumn. Key columns are not assigned.
 func (p *plan) assignments(versionSQL string, valueSQL func(i int) string) string {
-	// A plan may omit mapped columns whose values are absent. It may also end with unmapped auto-increment
-	// columns, which must not be assigned.
 	keyWidth := len(p.table.Key)
-	mappedWidth := min(len(p.columns), keyWidth+len(p.table.Columns))
+	mappedWidth := keyWidth + len(p.table.Columns) // excludes any unmapped auto-increment columns at the plan's end
+	if len(p.columns) < mappedWidth {
+		mappedWidth = len(p.columns) // the plan omits columns whose values are absent
+	}
 
 	var terms []string
 	for i := keyWidth; i < mappedWidth; i++ {
@@ -73,11 +74,16 @@ func (p *plan) whereParentNotNull() string {
 	return " WHERE " + strings.Join(parentColumns, " IS NOT NULL AND ") + " IS NOT NULL"
 }
 
-// noVersion makes a read or delete cover all rows. Any other version excludes the rows that have it.
+// A write to a versioned table always stores a version, but a read or delete chooses whether to exclude one:
+//
+//	excludedVersion  SQL from exceptVersion          Argument from appendVersion
+//	noVersion        none                            none
+//	42               AND t.lockkeeper_version <> ?   42
+
+// noVersion makes a read or delete cover all rows.
 const noVersion = 0
 
-// exceptVersion returns a condition such as " AND t.lockkeeper_version <> ?", which protects the rows that the
-// transaction has just written. It returns "" if excludesVersion is false.
+// exceptVersion returns the condition that protects the rows that the transaction has just written, or "".
 func (p *plan) exceptVersion(excludesVersion bool, parameter string) string {
 	if !excludesVersion {
 		return ""
@@ -85,12 +91,12 @@ func (p *plan) exceptVersion(excludesVersion bool, parameter string) string {
 	return " AND " + p.quotedName + "." + p.server.quote(VersionColumn) + " <> " + parameter
 }
 
-// appendVersion appends the argument for the condition that exceptVersion returns, if a version is to be excluded.
-func appendVersion(args []any, version int64) []any {
-	if version == noVersion {
+// appendVersion appends the argument for the condition that exceptVersion returns, if any.
+func appendVersion(args []any, excludedVersion int64) []any {
+	if excludedVersion == noVersion {
 		return args
 	}
-	return append(args, version)
+	return append(args, excludedVersion)
 }
 
 // commaList joins names with commas.

@@ -24,7 +24,7 @@ type evidence struct {
 type option[T any] struct {
 	value T
 	evidence
-	when string // the comment printed with the option: when it applies, or what it does
+	when string // tells the user when to pick the option, such as "a delta: added to the stored value"
 }
 
 // A choice has the options for one line, the most likely first.
@@ -89,13 +89,16 @@ func (c choice[T]) strongestOptions() []option[T] {
 	return lists.Best(supported, option[T].rankEvidence)
 }
 
-func (o option[T]) hasEvidence() bool { return slices.Max(o.rankEvidence()) > 0 }
+func (o option[T]) hasEvidence() bool {
+	return o.isFromUser || o.isFromName || o.rowsAgree() || o.isOnlyAnswer
+}
 
 // rankEvidence ranks an option by the kinds of evidence that it has, strongest first.
 func (o option[T]) rankEvidence() []int {
-	rowsAgree := o.agreeing > o.byChance
-	return rank(o.isFromUser, o.isFromName, rowsAgree, o.isOnlyAnswer)
+	return rank(o.isFromUser, o.isFromName, o.rowsAgree(), o.isOnlyAnswer)
 }
+
+func (e evidence) rowsAgree() bool { return e.agreeing > e.byChance }
 
 func (e evidence) hasDoubt() bool { return e.doubt != "" }
 

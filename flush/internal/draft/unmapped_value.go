@@ -2,14 +2,17 @@ package draft
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// In this file, columns are the non-key columns that are mapped so far, and free are the writable columns that are
-// still unmapped. With --column, the user names one column to receive each entry's whole value (f.mapsWholeValue).
+// This file asks where to store data that matches no column. The user answers with --column, which names the column
+// for an entry's single value, such as 42, or for all of its fields as JSON, such as {"name":"ann","age":30}.
+//
+// Throughout, columns are the non-key columns mapped so far, and free are the writable columns still unmapped.
 
 const renamedFieldHint = `If only the names differ, write the mapping by hand and set each column's "field": ` +
 	"see docs/guides/flush.md#common-mappings"
@@ -31,8 +34,8 @@ func askForValue(ctx context.Context, f facts, key rowKey, columns []column) *re
 	case f.hasOneValue():
 		return askForSoleValue(ctx, f, key, columns, free)
 	case f.whole != nil: // the entries have fields, and f.whole is all of them as one JSON value
-		return askForWholeEntry(ctx, f, key, columns, free)
-	case len(columns) == 0 && !keyCanBeWholeRow(key, free):
+		return askForJSONColumn(ctx, f, key, columns, free)
+	case len(columns) == 0 && !keyAloneMakesRow(key, free):
 		return refuse("no column of table %s matches the data in %s", tableName, f.quoteExample()).suggestSQL()
 	}
 	return nil
@@ -45,7 +48,7 @@ func lacksDelta(f facts, columns []column) bool {
 	}
 
 	isMapped := slices.ContainsFunc(columns, column.hasAmounts)
-	mayBeInOtherMapping := f.isOneOfSeveral
+	mayBeInOtherMapping := f.isOneOfSeveral                 // the sample was split into one mapping per column
 	onlyNeedsColumn := f.hasOneValue() && len(columns) == 0 // askForSoleValue asks for one
 	mayHaveDelta := isMapped || mayBeInOtherMapping || onlyNeedsColumn
 	return !mayHaveDelta
@@ -54,66 +57,75 @@ func lacksDelta(f facts, columns []column) bool {
 // askForSoleValue is askForValue for entries that have a single value or score.
 func askForSoleValue(ctx context.Context, f facts, key rowKey, columns []column, free []tableColumn) *refusal {
 	sole := f.soleValue()
-	if isValueMapped(sole, key, columns) {
+	hasNonKeyColumn := len(columns) > 0
+	if hasNonKeyColumn && isValueMapped(sole, key, columns) {
+		return nil
+	}
+	if canOmitSoleValue(f, key, free) {
 		return nil
 	}
 
-	// A table such as likes(user_id, post_id, created_at) has no place for the value, unless that is a time.
-	isJoinTable := len(key.columns) > 1 && lists.Every(free, isTime)
-	if isJoinTable && !f.mapsWholeValue() && !sole.areTimes() {
-		return nil
+	refused := askForColumn(ctx, f, key, sole, listColumnsForValue(f, sole, free))
+	if len(refused.offers) == 0 {
+		return refused.suggestSQL()
 	}
-
-	cause := askForColumn(ctx, f, key, sole, listColumnsForValue(f, sole, free))
-	if len(cause.offers) == 0 {
-		return cause.suggestSQL()
-	}
-	return cause
+	return refused
 }
 
-// askForWholeEntry is askForValue for entries with fields, which could all go into one column as JSON.
-func askForWholeEntry(ctx context.Context, f facts, key rowKey, columns []column, free []tableColumn) *refusal {
-	if isValueMapped(f.whole, key, columns) {
+// canOmitSoleValue reports whether the table is a join table with no place for the value. For example,
+// likes(user_id, post_id, created_at) has a place for a time, but not for the value 1.
+func canOmitSoleValue(f facts, key rowKey, free []tableColumn) bool {
+	hasColumnFlag := f.mapsWholeValue()
+	if hasColumnFlag {
+		return false
+	}
+	isJoinTable := len(key.columns) > 1 && lists.Every(free, isTime)
+	return isJoinTable && !f.soleValue().areTimes()
+}
+
+// askForJSONColumn is askForValue for entries with fields, which could all go into one column as JSON.
+func askForJSONColumn(ctx context.Context, f facts, key rowKey, columns []column, free []tableColumn) *refusal {
+	entryAsJSON := f.whole
+	hasNonKeyColumn := len(columns) > 0
+	if hasNonKeyColumn && isValueMapped(entryAsJSON, key, columns) {
 		return nil
 	}
 
-	// Unless the user asked for a JSON column with --column, it is a last resort.
-	candidates := listColumnsForValue(f, f.whole, free)
-	if f.mapsWholeValue() || needsJSONColumn(f, key, columns, free, candidates) {
-		cause := askForColumn(ctx, f, key, f.whole, candidates)
-		cause.reason += "\n" + renamedFieldHint
-		return cause
+	candidates := listColumnsForValue(f, entryAsJSON, free)
+	hasColumnFlag := f.mapsWholeValue()
+	if hasColumnFlag || shouldOfferJSONColumn(f, key, columns, free, candidates) {
+		refused := askForColumn(ctx, f, key, entryAsJSON, candidates)
+		refused.reason += "\n" + renamedFieldHint
+		return refused
 	}
 	return nil
 }
 
-// needsJSONColumn reports whether a row would get only its key, and that isn't enough. jsonColumns are the free
-// columns that could hold a whole entry.
-func needsJSONColumn(f facts, key rowKey, columns []column, free, jsonColumns []tableColumn) bool {
+// shouldOfferJSONColumn reports whether to ask for a JSON column, the last resort for a row that gets only its key.
+func shouldOfferJSONColumn(f facts, key rowKey, columns []column, free, jsonColumns []tableColumn) bool {
 	if len(columns) > 0 {
 		return false
 	}
-	couldStoreMore := len(jsonColumns) > 0 && len(listUnusedPieces(f, key, columns)) > 0
-	return couldStoreMore || !keyCanBeWholeRow(key, free)
+	if keyAloneMakesRow(key, free) {
+		// Ask only if a JSON column could keep data that would otherwise be left out.
+		return len(jsonColumns) > 0 && len(listUnusedPieces(f, key, columns)) > 0
+	}
+	return true
 }
 
-// isValueMapped reports whether a column receives the piece. A key column counts only if a non-key column is mapped
-// as well. Otherwise the row would consist of its key alone, and the caller decides whether that is enough.
+// isValueMapped reports whether a key or non-key column receives the piece.
 func isValueMapped(p *piece, key rowKey, columns []column) bool {
-	if len(columns) == 0 {
-		return false
-	}
 	return usesPiece(columns, p) || usesPiece(key.columns, p)
 }
 
-// keyCanBeWholeRow reports whether a row makes sense with only its key. It does if the key has several columns, as
+// keyAloneMakesRow reports whether a row makes sense with only its key. It does if the key has several columns, as
 // in likes(user_id, post_id), or if the table has no other column to fill.
-func keyCanBeWholeRow(key rowKey, free []tableColumn) bool {
+func keyAloneMakesRow(key rowKey, free []tableColumn) bool {
 	return len(key.columns) > 1 || (len(key.columns) == 1 && len(free) == 0)
 }
 
 // listColumnsForValue returns the free columns that are intended for values like the piece's. If there are none, a
-// single value falls back to any column that can store it, but a whole entry doesn't.
+// single value falls back to any column that can store it, but an entry as JSON doesn't.
 func listColumnsForValue(f facts, p *piece, free []tableColumn) []tableColumn {
 	candidates := lists.Filter(free, func(c tableColumn) bool { return canStore(p, c) })
 	isCounter := f.As == Increments || (f.As == Totals && !p.areTimes())
@@ -128,36 +140,38 @@ func listColumnsForValue(f facts, p *piece, free []tableColumn) []tableColumn {
 	return candidates
 }
 
-// askForColumn offers the candidates as values of --column.
+// askForColumn returns a refusal that says why p has no column, and suggests the candidates for --column.
 func askForColumn(ctx context.Context, f facts, key rowKey, p *piece, candidates []tableColumn) *refusal {
-	cause := explainMissingColumn(f, p)
-	which := resolve(choice[string]{
+	reason := explainMissingColumn(f, p)
+	answers := resolve(choice[string]{
 		options:        guessColumnsOfValue(ctx, f, key, p, candidates),
-		question:       cause.reason,
+		question:       reason,
 		differsInNames: true,
 	})
-	return cause.suggestAnswers(f.Options, which, func(o *Options, name string) { o.Column = name })
+	refused := &refusal{reason: reason}
+	return refused.suggestAnswers(f.Options, answers, func(o *Options, name string) { o.Column = name })
 }
 
 // explainMissingColumn explains why a value is unmapped.
-func explainMissingColumn(f facts, p *piece) *refusal {
+func explainMissingColumn(f facts, p *piece) string {
 	if err := value.RefuseSerialized(p.values[0]); err != nil {
-		return refuse("the value %v", err)
+		return fmt.Sprintf("the value %v", err)
 	}
 
 	named, _ := findNamedColumns(f, p)
 	if len(named) > 0 && !canStore(p, named[0]) {
 		c := named[0]
-		return refuse("column %s has type %s, which can't store %s", quote(c.Name), quote(c.Declared), p.describe())
+		return fmt.Sprintf("column %s has type %s, which can't store %s",
+			quote(c.Name), quote(c.Declared), p.describe())
 	}
 
 	tableName := quote(f.table.name)
 	if f.mapsWholeValue() {
-		return refuse("table %s has no writable non-key column %s", tableName, quote(f.Column))
+		return fmt.Sprintf("table %s has no writable non-key column %s", tableName, quote(f.Column))
 	}
 	if p == f.whole {
-		return refuse("no field of %s matches a column of table %s by name and type", f.quoteExample(), tableName)
+		return fmt.Sprintf("no field of %s matches a column of table %s by name and type", f.quoteExample(), tableName)
 	}
 	firstEntry := quote(f.entries[0].describe())
-	return refuse("which column of table %s stores the %s of %s?", tableName, p.name, firstEntry)
+	return fmt.Sprintf("which column of table %s stores the %s of %s?", tableName, p.name, firstEntry)
 }

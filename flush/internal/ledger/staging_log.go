@@ -16,6 +16,7 @@ import (
 // Each slot has one hash. Its field "ids" holds the StagingLog, separated by spaces, and each batch is in the
 // field named after its ID.
 
+// stagingLogScript drops the batches up to a given ID. Without an ID, it still writes, but changes nothing.
 var stagingLogScript = loadScript("staging_log")
 
 // A StagingLog lists a slot's last dropped batch, followed by the batches still in Redis, oldest first. It is
@@ -99,7 +100,7 @@ func (l *Ledger) ConfirmStagingLogs(ctx context.Context, written []StagedRef) ([
 
 // evalReplicated runs a script whose first key is a staging log, and waits until the replicas have its writes.
 func (l *Ledger) evalReplicated(ctx context.Context, s *script.Script, calls []source.Call) ([]any, error) {
-	// Redis's WAIT needs a preceding write. Without arguments, stagingLogScript writes but changes nothing.
+	// Redis's WAIT needs a preceding write. Whatever s is, stagingLogScript can supply one by running without an ID.
 	harmlessWrite := stagingLogScript
 	return l.redis.EvalReplicated(ctx, s, harmlessWrite, calls)
 }
@@ -122,8 +123,10 @@ func (l *Ledger) ReadStaged(ctx context.Context, stagedBatches []StagedRef) (map
 		}
 
 		for i, staged := range thisRound {
-			// The reply is a list with the one requested field.
-			encoded := strings.Join(script.Texts(replies[i]), "")
+			var encoded string
+			if fields := script.Texts(replies[i]); len(fields) > 0 {
+				encoded = fields[0] // readCall asks for only one
+			}
 			items[staged], err = parseStaged(encoded)
 			if err != nil {
 				return nil, err

@@ -22,10 +22,13 @@ type Reviewer struct {
 	registry registry
 
 	tables     Tables
-	objections map[*route.Route]objection // the latest results of updateObjections
-	openEdits  map[*route.Route]edit      // the unverified part of each take mapping's edit
-	evidence   map[*route.Route]evidence  // what take.Consumer has seen in entries, for the next review
-	isSampled  map[*route.Route]bool      // AdmitsKeys has already read some of the mapping's entries
+	objections map[*route.Route]objection // written by updateObjections, read by findPauseReasons
+
+	// After a take mapping is edited to read "amount" instead of "total", only real entries can show that "amount"
+	// exists. These maps track that check (evidence.go).
+	openEdits map[*route.Route]edit     // the field changes that are still unverified
+	evidence  map[*route.Route]evidence // the entries for the next review to inspect
+	isSampled map[*route.Route]bool     // a first sample of entries has shown no problem
 
 	reviewedState string // the result of stateFingerprint after the last review
 }
@@ -72,7 +75,13 @@ func (rv *Reviewer) Review(ctx context.Context, c ledger.Control) (hasResumed bo
 	}
 	// Check a running take mapping against the entries that the worker has already read, instead of searching Redis.
 	rv.updateObjections(ctx, c, readRecord(c, rv.job.Routes), consumerOnly)
-	review, active := rv.concludeReview(c)
+	review, active, approved := rv.concludeReview(c)
+
+	// A later review inspects the approved mappings afresh, whether or not this one gets stored.
+	for _, r := range approved {
+		delete(rv.objections, r)
+		delete(rv.evidence, r)
+	}
 
 	isStored, err := rv.job.Ledger.RecordReview(ctx, c, review)
 	if err != nil {
@@ -99,7 +108,7 @@ func (rv *Reviewer) logNewPauses(before map[string]ledger.Pause, updates pauseUp
 }
 
 // ReadParentWriters summarizes the state of other jobs that insert rows into table. It may run concurrently
-// with the methods of take.Inspector.
+// with HasQuestion, AdmitsKeys and AdmitsTaken, which check entries as they are consumed.
 func (rv *Reviewer) ReadParentWriters(ctx context.Context, c ledger.Control, table string) ParentWriters {
 	return rv.registry.readParentWriters(ctx, c, table)
 }
@@ -129,9 +138,9 @@ func (rv *Reviewer) Preview(ctx context.Context, c ledger.Control) (map[string]l
 	return pauses, nil
 }
 
-// concludeReview returns the updated record and pauses to store in Redis, and the meanings of the mappings
-// that may run. It discards the objections and evidence of those mappings.
-func (rv *Reviewer) concludeReview(c ledger.Control) (review ledger.Review, active []Meaning) {
+// concludeReview returns the updated record and pauses to store in Redis. approved lists the mappings that may run,
+// and active has their meanings.
+func (rv *Reviewer) concludeReview(c ledger.Control) (review ledger.Review, active []Meaning, approved []*route.Route) {
 	routes := rv.job.Routes
 	rec := readRecord(c, routes)
 
@@ -143,22 +152,22 @@ func (rv *Reviewer) concludeReview(c ledger.Control) (review ledger.Review, acti
 			continue
 		}
 
-		delete(rv.objections, r)
-		delete(rv.evidence, r)
-		if rv.HasQuestion(r) {
-			// Say the field total was renamed to amount, and no entry has shown yet whether amount exists.
-			// Remember total, so that later reviews still check amount as a new field.
-			v.meaning.FormerErasing = rv.openEdits[r].undo(v.meaning.Erasing)
+		if hasUnverifiedFields := rv.HasQuestion(r); hasUnverifiedFields {
+			// Record the old fields [total] next to the new ones [amount], so that later reviews still check amount.
+			newFields := v.meaning.Erasing
+			oldFields := rv.openEdits[r].undo(newFields)
+			v.meaning.FormerErasing = oldFields
 		}
 		active = append(active, v.meaning)
+		approved = append(approved, r)
 	}
 
 	review = ledger.Review{
 		Meanings:     rec.updated(routes, active).encode(),
 		Pauses:       rec.planPauses(routes, c.Pauses(), neededPauses),
-		StrandedJobs: rv.registry.findStrandedJobs(active),
+		StrandedJobs: rv.registry.findStrandedJobs(active), // conflicting jobs that stopped with unwritten entries
 	}
-	return review, active
+	return review, active, approved
 }
 
 // A verdict is the result of reviewing one mapping.
@@ -202,9 +211,10 @@ func (m *Meaning) inheritFrom(recorded *Meaning) {
 	m.Accepts = recorded.Accepts // the conflicts that an operator has accepted
 
 	// Only the data shows that "views.today" is a path into JSON in the hash field "views", so that the mapping
-	// consumes "views" too. OpensFields remembers that discovery.
-	mayConsumeExtraFields := m.AlsoTaken != nil
-	if mayConsumeExtraFields && recorded.OpensFields {
+	// consumes "views" too.
+	hasSeenJSONInField := recorded.OpensFields
+	consumesHashAsRow := m.AlsoTaken != nil // setHashFields sets the list in that case, even if it is empty
+	if consumesHashAsRow && hasSeenJSONInField {
 		m.OpensFields = true
 	}
 }

@@ -19,11 +19,25 @@ type keyRound struct {
 // verifyRound compares keys with their rows, and returns the mismatches. It records the outcome of all other
 // keys, so the caller must pass only the mismatches to a later round.
 func (v *verifier) verifyRound(ctx context.Context, names []string) (keyMismatches, error) {
-	names, err := v.tallyKeyStates(ctx, names)
+	states, err := v.keyStates(ctx, names)
 	if err != nil {
 		return nil, err
 	}
-	keys, invalid := v.parseKeys(names)
+
+	// Dirty and parked keys are only counted, and deleted ones are skipped. A stream is compared even if it is dirty
+	// or parked, because most of its entries predate that.
+	toCompare := make([]string, 0, len(names))
+	for i, state := range states {
+		switch {
+		case state.Marked && !v.isStream():
+			v.result.Pending++
+		case state.Parked && !v.isStream():
+			v.result.Parked++
+		case state.Exists:
+			toCompare = append(toCompare, names[i])
+		}
+	}
+	keys, invalid := v.parseKeys(toCompare)
 
 	round := keyRound{
 		verifier:   v,
@@ -45,31 +59,10 @@ func (v *verifier) verifyRound(ctx context.Context, names []string) (keyMismatch
 	return round.mismatches, nil
 }
 
-// tallyKeyStates counts the dirty and the parked keys. It returns the others, unless they have been deleted since
-// the walk. A stream is compared even if it is dirty or parked, because most of its entries predate that.
-func (v *verifier) tallyKeyStates(ctx context.Context, names []string) ([]string, error) {
-	states, err := v.keyStates(ctx, names)
-	if err != nil {
-		return nil, err
-	}
-
-	toCompare := make([]string, 0, len(names))
-	for i, state := range states {
-		switch {
-		case state.Marked && !v.isStream():
-			v.result.Pending++
-		case state.Parked && !v.isStream():
-			v.result.Parked++
-		case state.Exists:
-			toCompare = append(toCompare, names[i])
-		}
-	}
-	return toCompare, nil
-}
-
-// parseKeys converts the placeholders in the names of the mapping's Redis keys to column values.
+// parseKeys extracts column values from the names of Redis keys, such as 7 from player:7.
 func (v *verifier) parseKeys(names []string) (valid []batch.DirtyKey, invalid []batch.Parking) {
-	var scratch batch.Batch // ParseKey adds each invalid name to scratch.Parks
+	// The worker's parser takes each name as a dirty mark, and collects the invalid ones in a batch's Parks.
+	var scratch batch.Batch
 	for _, name := range names {
 		placeholders, _ := v.route.Match(name)
 		if key, ok := scratch.ParseKey(v.route, ledger.Mark{Key: name}, placeholders); ok {
@@ -108,9 +101,12 @@ func (r *keyRound) compareValues(ctx context.Context, keys []batch.DirtyKey) err
 func (r *keyRound) compareChanges(ctx context.Context, changes []batch.Change) error {
 	// Leave out the rows that a worker drops because their foreign key refers to a missing row.
 	changes = r.tallyDropped(ctx, changes)
+
+	matchRule := r.expect // for example, with merge: max, a stored 10 matches a 7 in Redis
+	maxExamples := r.opts.Differences
 	return r.eachStored(ctx, r.route.Table, changes, func(change *batch.Change, stored [][]any) {
-		if differences := compareRows(change, stored, r.expect); differences != nil {
-			r.mismatches.add(change, differences, r.opts.Differences)
+		if differences := compareRows(change, stored, matchRule); differences != nil {
+			r.mismatches.add(change, differences, maxExamples)
 			return
 		}
 		// A stream has a change for each entry, but compareStreams counts it only once.

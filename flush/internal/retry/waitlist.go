@@ -16,14 +16,15 @@ type WaitList struct {
 	// byEntry finds the row that a consumed entry waits for, by the entry's ID.
 	byEntry map[int64]*waitingRow
 
-	// failed is the subset of rows whose write failed. That write may have been the row's insert, so an update
-	// that finds no row may have to wait for it.
+	// failed is the subset of rows that may not exist yet: their write, possibly an insert, failed on a lock or
+	// depends on another waiting row. An update that finds no row may have to wait for them.
 	failed map[*waitingRow]bool
 
 	// tables has the mappings whose conflicts may mean that the whole table is locked.
 	tables map[*route.Route]*tableLock
 
-	// rejected has the rejected changes of dirty keys, keyed by batch.Change.ParkedName. throttle limits their retries.
+	// rejected has the changes of dirty keys that the database refused, for example over a foreign key. It is keyed
+	// by batch.Change.ParkedName. throttle limits their retries.
 	rejected map[string]*rejectedChange
 	throttle throttle
 
@@ -31,7 +32,7 @@ type WaitList struct {
 	// waiting rows together, so their individual delays are then ignored.
 	hasDeferredConstraint bool
 
-	// escalation says until when transactions respond to recent conflicts, for example by skipping locked rows.
+	// escalation holds the timers that a lock conflict starts, such as how long to keep skipping locked rows.
 	escalation lockEscalation
 }
 
@@ -67,26 +68,29 @@ func (l *WaitList) findOrAdd(change *batch.Change) *waitingRow {
 	return l.rows[target]
 }
 
-// RecordCommitted updates the list after a transaction has committed.
+// RecordCommitted updates the list after a transaction has committed. Each change is in one of three states:
+//
+//	skipped    sent to its table, but the row is locked or not inserted yet
+//	postponed  stored as waiting in lockkeeper_parked, instead of being sent to its table
+//	finished   written, unchanged, parked or dropped
 func (l *WaitList) RecordCommitted(changes []batch.Change, now time.Time) {
 	for i := range changes {
 		change := &changes[i]
-		// TableResult is the result of a write to the application's table. Outcome also covers the changes that were
-		// never sent to that table, because they were stored as waiting, parked or dropped beforehand.
 		wasSkipped := change.TableResult == batch.Waiting
 		if wasSkipped {
 			l.recordSkipped(change, now)
 		}
 
-		if change.Outcome() == batch.Waiting {
-			l.recordWaiting(change)
-		} else {
+		isFinished := change.Outcome() != batch.Waiting
+		if isFinished {
 			l.recordFinished(change)
+		} else {
+			l.recordWaiting(change)
 		}
 	}
 }
 
-// recordSkipped counts a conflict for a change that a transaction skipped, because its row is locked or not inserted yet.
+// recordSkipped counts a conflict for the row of a skipped change.
 func (l *WaitList) recordSkipped(change *batch.Change, now time.Time) {
 	// More conflicts are likely, so the next transactions also skip locked rows instead of failing on them.
 	l.escalation.skipLockedUntil = now.Add(conflictMemory)
@@ -94,18 +98,20 @@ func (l *WaitList) recordSkipped(change *batch.Change, now time.Time) {
 	row.dependent = awaitsInsert(change)
 }
 
-// recordWaiting handles a change that was skipped, or was stored as waiting without being tried.
+// recordWaiting keeps later entries for the same row from overtaking a skipped or postponed change.
 func (l *WaitList) recordWaiting(change *batch.Change) {
-	// Only consumed entries need to be kept in order, because a dirty key is read again for each attempt. If the entry
-	// waits for a parent, PostponeForParent has already enqueued it, unless its mapping ignores the order.
-	if change.IsConsumed() && !change.AwaitsParent() {
-		l.enqueue(change)
+	if !change.IsConsumed() {
+		return // a dirty key is read again for each attempt, so it has no order to keep
 	}
+	if change.AwaitsParent() {
+		return // PostponeForParent alone decides whether this entry may be overtaken
+	}
+	l.enqueue(change)
 }
 
-// recordFinished handles a change that was written, unchanged, parked or dropped.
+// recordFinished discards the retry state that a finished change makes obsolete.
 func (l *WaitList) recordFinished(change *batch.Change) {
-	if wasSentToTable := change.IsForTable(); wasSentToTable {
+	if change.IsForTable() {
 		// A statement got through, so the table as a whole isn't locked.
 		delete(l.tables, change.Route)
 	}
@@ -145,7 +151,7 @@ func (l *WaitList) forgetChange(change *batch.Change) {
 	} else {
 		delete(l.rejected, change.ParkedName())
 	}
-	if targetsRow := change.IsForTable(); targetsRow {
+	if change.IsForTable() {
 		l.removeIfUnused(l.find(change))
 	}
 }

@@ -28,10 +28,10 @@ const (
 	// FirstRows is the size of a mapping's first transaction. It is small because triggers can be arbitrarily slow.
 	FirstRows = 8
 
-	// A transaction with at least manyRows may be filled up to maxFill. The few rows beyond the limit would otherwise
-	// cost the round trips of another transaction.
-	manyRows = 1000
-	maxFill  = 1.2
+	// A transaction with at least manyChanges may be filled up to maxFill. The few rows beyond the limit would
+	// otherwise cost the round trips of another transaction.
+	manyChanges = 1000
+	maxFill     = 1.2
 )
 
 // NewSizer returns a sizer whose batches start at defaultBatch and, unless fixed is set, can grow to maxBatch.
@@ -47,7 +47,7 @@ func NewSizer(defaultBatch, maxBatch int, fixed bool) *Sizer {
 
 // CountFitting returns how many leading changes fit into one transaction. The first one always fits.
 func (s *Sizer) CountFitting(changes []batch.Change) int {
-	if len(changes) >= manyRows && s.measure(changes).fill <= maxFill {
+	if len(changes) >= manyChanges && s.measure(changes).fill <= maxFill {
 		return len(changes)
 	}
 
@@ -71,8 +71,9 @@ func (s *Sizer) CountFitting(changes []batch.Change) int {
 
 // Deadline returns how long a transaction may run before it is aborted and split, or 0 for no limit.
 func (s *Sizer) Deadline(changes []batch.Change) time.Duration {
-	// Don't split a transaction whose size the user chose, or that is no larger than the cautious first one.
-	if s.fixed || len(changes) <= FirstRows {
+	// Don't split a transaction whose size the user chose, or that has no more changes than a first one may have.
+	const maxFirstChanges = FirstRows // each change counts as at least one row
+	if s.fixed || len(changes) <= maxFirstChanges {
 		return 0
 	}
 
@@ -116,7 +117,10 @@ func (s *Sizer) measure(changes []batch.Change) transactionSize {
 }
 
 // tableRowCount returns how many table rows a change writes, and at least 1.
-func tableRowCount(change *batch.Change) int { return max(1, len(change.Set)) }
+func tableRowCount(change *batch.Change) int {
+	tableRows := change.Set // nil for a single row or a delete
+	return max(1, len(tableRows))
+}
 
 // ratio returns a/b, treating b as at least one millisecond.
 func ratio(a, b time.Duration) float64 { return float64(a) / float64(max(b, time.Millisecond)) }

@@ -17,7 +17,7 @@ import (
 type Task struct {
 	Route             *route.Route
 	KeyCount          int           // how many Redis keys the task was given
-	ChecksStagingLogs bool          // also look for leftover staged batches in every hash slot
+	ChecksStagingLogs bool          // a search of all hash slots for leftover staged batches is still to be done
 	IsAwaited         bool          // a command is waiting for the task
 	Done              chan struct{} // closed once the entries are written or parked
 
@@ -80,7 +80,7 @@ func (task *Task) queueKey(key string) {
 // Withdraw cancels the task, leaving its unconsumed entries in Redis. It is safe for concurrent use.
 func (task *Task) Withdraw() { task.isWithdrawn.Store(true) }
 
-// isDone reports whether no work is left. The consumer clears ChecksStagingLogs once it has done that check.
+// isDone reports whether no work is left.
 func (task *Task) isDone() bool {
 	return len(task.picks) == 0 && len(task.unread.Keys) == 0 && !task.ChecksStagingLogs
 }
@@ -98,12 +98,14 @@ func (task *Task) ignore(key string, bad *rows.BadValue) {
 func (task *Task) report(key string, bad *rows.BadValue) {
 	task.Found++
 	if len(task.badKeys) < maxReportedKeys {
-		wholeKey := batch.NewParking(task.Route.Name, ledger.Mark{Key: key}, "", bad)
-		task.badKeys = append(task.badKeys, wholeKey)
+		const wholeKey = "" // instead of the name of one entry
+		parking := batch.NewParking(task.Route.Name, ledger.Mark{Key: key}, wholeKey, bad)
+		task.badKeys = append(task.badKeys, parking)
 	}
 }
 
-// hasTaken reports whether a finished task is known to have consumed a key without problems.
+// hasTaken reports whether a finished task was given a key and found no reason to park it. That includes a key that
+// it ignored.
 func (task *Task) hasTaken(key string) bool {
 	if _, found := slices.BinarySearch(task.keys, key); !found {
 		return false
