@@ -297,5 +297,5 @@ func (e *Engine) IsReady() bool {
 // restored from an older snapshot. It is read-only. With Config.AcceptEmpty, the job doesn't halt for these
 // reasons.
 func (e *Engine) IsEmptied(ctx context.Context, s *SQL) (bool, error) {
-	return e.guard.IsEmptied(ctx, guard.Database{Identity: s.Identity, Current: s.Current, Store: s.db})
+	return e.guard.IsEmptied(ctx, guard.Database{Identity: s.Identity, ReadClaim: s.Current, Store: s.db})
 }

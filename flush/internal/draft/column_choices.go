@@ -182,7 +182,7 @@ func listValues(f facts, key rowKey) []*piece {
 		}
 	}
 	all = append(all, f.fields...)
-	if f.whole != nil && f.As != Increments && f.mapsWholeValue() {
+	if f.whole != nil && f.As != Increments && f.hasColumnFlag() {
 		all = append(all, f.whole)
 	}
 
@@ -226,7 +226,7 @@ func offerPiece(p *piece, c tableColumn, e evidence) option[column] {
 
 // findNamedColumns returns the columns that the user or a name in Redis assigns to a piece.
 func findNamedColumns(f facts, p *piece) ([]tableColumn, evidence) {
-	if f.isWholeValue(p) && f.mapsWholeValue() {
+	if f.isWholeValue(p) && f.hasColumnFlag() {
 		return f.table.named(f.Column), evidence{isFromUser: true}
 	}
 	if p.isNamedByUser {

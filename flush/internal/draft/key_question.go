@@ -54,7 +54,7 @@ func selectKeysToOffer(f facts, options []option[rowKey]) []option[rowKey] {
 // canChooseWithFlags reports whether naming placeholders is enough to choose the key.
 func canChooseWithFlags(f facts, key rowKey) bool {
 	// Flags apply to all mappings at once, so they can't answer for one among several.
-	if f.isOneOfSeveral {
+	if f.isOneOfSeveralMappings {
 		return false
 	}
 

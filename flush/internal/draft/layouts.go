@@ -153,7 +153,7 @@ func (s layoutSearch) payloads(names pattern) []string {
 
 // jsonLayouts returns the layouts with one row per JSON object, or per element of an array in the payloads.
 func (s layoutSearch) jsonLayouts(names pattern, payloads []string) []layout {
-	if s.isForNewTable() && s.request.mapsWholeValue() {
+	if s.isForNewTable() && s.request.hasColumnFlag() {
 		return nil
 	}
 
@@ -168,7 +168,7 @@ func (s layoutSearch) jsonLayouts(names pattern, payloads []string) []layout {
 	}
 
 	supportsPath := s.source == rows.String || s.source == rows.List
-	if supportsPath && !s.isForNewTable() && !s.request.mapsWholeValue() {
+	if supportsPath && !s.isForNewTable() && !s.request.hasColumnFlag() {
 		for _, path := range listArrays(payloads) {
 			layouts = append(layouts, layout{isJSON: true, path: path})
 		}
@@ -180,7 +180,7 @@ func (s layoutSearch) jsonLayouts(names pattern, payloads []string) []layout {
 // alone is not enough: the first payload must also have a part that is a number.
 func (s layoutSearch) delimitedLayout(names pattern, payloads []string) (layout, bool) {
 	hasElements := s.source == rows.List || (s.source == rows.Hash && names.isSet())
-	if !hasElements || areObjects(payloads) || s.request.mapsWholeValue() {
+	if !hasElements || areObjects(payloads) || s.request.hasColumnFlag() {
 		return layout{}, false
 	}
 

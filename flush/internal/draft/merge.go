@@ -224,7 +224,7 @@ func proposeTakeMerge(f facts, key rowKey, c column, lowering *value.Lowering) c
 func offerAsDelta(f facts, c column, lowering *value.Lowering) option[column] {
 	add := c.withMerge(value.Add, "a delta: added to the stored value")
 
-	isOnlyMapping := !f.isOneOfSeveral // the sample wasn't split into one mapping per column
+	isOnlyMapping := !f.isOneOfSeveralMappings // the sample wasn't split into one mapping per column
 	isOnlyNumber := isOnlyMapping && (!c.isFromRedis() || c.from.origin == wholeValue)
 	add.isFromUser = f.As == Increments && (isOnlyNumber || isCountName(c.name))
 	if lowering.AreMostEqual() {

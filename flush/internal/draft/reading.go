@@ -136,7 +136,7 @@ func (d *reading) checkMappable(r *Request, t *table) error {
 		return refuse("%s has no fields that can be mapped: "+
 			"run init again after the application has written some data", example)
 	}
-	if r.mapsWholeValue() && !d.hasOneValue() && d.whole == nil {
+	if r.hasColumnFlag() && !d.hasOneValue() && d.whole == nil {
 		cause := refuse("--column applies only to entries with a single value or score, but %s is a %s",
 			example, d.source)
 		return cause.suggest(r.Options, "", func(o *Options) { o.Column = "" })

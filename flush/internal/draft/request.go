@@ -55,8 +55,8 @@ type Options struct {
 	Command string // the beginning of each suggested command; "lockkeeper flush init" by default
 }
 
-// mapsWholeValue reports whether --column sends each entry's whole value to one column.
-func (o Options) mapsWholeValue() bool { return o.Column != "" }
+// hasColumnFlag reports whether --column sends each entry's whole value to one column.
+func (o Options) hasColumnFlag() bool { return o.Column != "" }
 
 // commandLine returns the command that has these options.
 func (o Options) commandLine() string {

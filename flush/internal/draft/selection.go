@@ -11,14 +11,14 @@ import (
 
 // A selection holds the sampled Redis keys for one mapping.
 type selection struct {
-	keys           pattern      // matches the names of the Redis keys
-	each           pattern      // matches field or member names; set only by --each or listSplits
-	redisKeys      []sample.Key // the sampled Redis keys, which all have the same type
-	source         string       // the mapping's "source" setting
-	isQuoted       bool         // the application JSON-encodes its strings
-	isOneOfSeveral bool         // the sample was split into several mappings, one per column
-	column         string       // the column that distinguishes this selection from the others, or ""
-	notes          []string     // comments to print with the mapping
+	keys                   pattern      // matches the names of the Redis keys
+	each                   pattern      // matches field or member names; set only by --each or listSplits
+	redisKeys              []sample.Key // the sampled Redis keys, which all have the same type
+	source                 string       // the mapping's "source" setting
+	isQuoted               bool         // the application JSON-encodes its strings
+	isOneOfSeveralMappings bool         // the sample was split into several mappings, one per column
+	column                 string       // the column that distinguishes this selection from the others, or ""
+	notes                  []string     // comments to print with the mapping
 }
 
 // isSequence reports whether the Redis keys are lists or streams.

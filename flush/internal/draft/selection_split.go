@@ -25,7 +25,7 @@ type selectionSplit map[string]selection
 // splitByColumns returns one selection for each column of t that the names of the Redis keys, fields or members refer
 // to. It returns just s if they refer to none, if there is no table, or if --column has already chosen the column.
 func splitByColumns(s selection, r *Request, t *table) []selection {
-	if t == nil || r.mapsWholeValue() {
+	if t == nil || r.hasColumnFlag() {
 		return []selection{s}
 	}
 
@@ -39,7 +39,7 @@ func splitByColumns(s selection, r *Request, t *table) []selection {
 		}
 
 		for i := range matched {
-			matched[i].isOneOfSeveral = len(matched) > 1
+			matched[i].isOneOfSeveralMappings = len(matched) > 1
 		}
 		if len(unmatched) > 0 {
 			// The note concerns the whole split, so only the first mapping prints it.

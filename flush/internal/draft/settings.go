@@ -136,7 +136,7 @@ func applicationInsertsRows(f facts, key rowKey, unmapped []tableColumn) bool {
 // enabled only for a copy where Redis clearly holds all the data.
 func proposeDeletes(ctx context.Context, f facts, key rowKey, columns []column, write string) choice[string] {
 	copiesElements := f.hasRowPerElement() && f.As == Copy
-	sharesRows := f.isOneOfSeveral // the sample was split into several mappings, one per column
+	sharesRows := f.isOneOfSeveralMappings // the sample was split into several mappings, one per column
 	if !copiesElements || sharesRows {
 		return choice[string]{}
 	}

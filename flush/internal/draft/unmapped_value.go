@@ -48,7 +48,7 @@ func lacksDelta(f facts, columns []column) bool {
 	}
 
 	isMapped := slices.ContainsFunc(columns, column.hasAmounts)
-	mayBeInOtherMapping := f.isOneOfSeveral                 // the sample was split into one mapping per column
+	mayBeInOtherMapping := f.isOneOfSeveralMappings         // the sample was split into one mapping per column
 	onlyNeedsColumn := f.hasOneValue() && len(columns) == 0 // askForSoleValue asks for one
 	mayHaveDelta := isMapped || mayBeInOtherMapping || onlyNeedsColumn
 	return !mayHaveDelta
@@ -75,8 +75,7 @@ func askForSoleValue(ctx context.Context, f facts, key rowKey, columns []column,
 // canOmitSoleValue reports whether the table is a join table with no place for the value. For example,
 // likes(user_id, post_id, created_at) has a place for a time, but not for the value 1.
 func canOmitSoleValue(f facts, key rowKey, free []tableColumn) bool {
-	hasColumnFlag := f.mapsWholeValue()
-	if hasColumnFlag {
+	if f.hasColumnFlag() {
 		return false
 	}
 	isJoinTable := len(key.columns) > 1 && lists.Every(free, isTime)
@@ -92,8 +91,7 @@ func askForJSONColumn(ctx context.Context, f facts, key rowKey, columns []column
 	}
 
 	candidates := listColumnsForValue(f, entryAsJSON, free)
-	hasColumnFlag := f.mapsWholeValue()
-	if hasColumnFlag || shouldOfferJSONColumn(f, key, columns, free, candidates) {
+	if f.hasColumnFlag() || shouldOfferJSONColumn(f, key, columns, free, candidates) {
 		refused := askForColumn(ctx, f, key, entryAsJSON, candidates)
 		refused.reason += "\n" + renamedFieldHint
 		return refused
@@ -166,7 +164,7 @@ func explainMissingColumn(f facts, p *piece) string {
 	}
 
 	tableName := quote(f.table.name)
-	if f.mapsWholeValue() {
+	if f.hasColumnFlag() {
 		return fmt.Sprintf("table %s has no writable non-key column %s", tableName, quote(f.Column))
 	}
 	if p == f.whole {

@@ -18,13 +18,13 @@ import (
 // A Database gives a guard access to the job's database. A field is nil if the job's sink (the destination of
 // its writes) doesn't support it. If a field is set, so are the fields above it.
 type Database struct {
-	Identity func(ctx context.Context) (string, error)
-	Current  func(ctx context.Context, job string) (sqlfence.Row, error) // reads the job's current claim
-	Store    Store
+	Identity  func(ctx context.Context) (string, error)
+	ReadClaim func(ctx context.Context, job string) (sqlfence.Row, error) // reads the job's current claim
+	Store     Store
 }
 
 func (db Database) supportsIdentity() bool { return db.Identity != nil }
-func (db Database) keepsClaims() bool      { return db.Current != nil }
+func (db Database) keepsClaims() bool      { return db.ReadClaim != nil }
 func (db Database) keepsCheckpoints() bool { return db.Store != nil }
 
 // A Store is a database that keeps checkpoints. sink.SQL implements it.
@@ -134,7 +134,7 @@ func (g *Guard) wasClaimed(ctx context.Context, db Database) (bool, error) {
 	if !db.keepsClaims() {
 		return false, nil
 	}
-	claim, err := db.Current(ctx, g.Job.Name)
+	claim, err := db.ReadClaim(ctx, g.Job.Name)
 	if errors.Is(err, sqlfence.ErrNoTable) {
 		return false, nil
 	}

@@ -80,7 +80,7 @@ func (g *Guard) diagnoseLoss(ctx context.Context, db Database, control ledger.Co
 // URL, that was already running.
 func (g *Guard) hasStartedSinceClaim(ctx context.Context, db Database, server flushstate.Server) (bool, error) {
 	const maxClockSkew = time.Minute // between Redis and the clock that dated the claim
-	claim, err := db.Current(ctx, g.Job.Name)
+	claim, err := db.ReadClaim(ctx, g.Job.Name)
 	if err != nil {
 		return false, err
 	}

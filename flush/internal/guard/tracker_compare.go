@@ -129,7 +129,7 @@ func (t *Tracker) identifyServer(ctx context.Context, control ledger.Control) er
 //	6      a successor has taken over         false; our next write will fail
 //	6      the same, while Redis is behind    sqlfence.ErrFenced, because no batch runs, so no write would fail
 func (t *Tracker) checkClaim(ctx context.Context, control ledger.Control) (isOurs bool, err error) {
-	claim, err := t.guard.Database.Current(ctx, t.guard.Job.Name)
+	claim, err := t.guard.Database.ReadClaim(ctx, t.guard.Job.Name)
 	if err != nil {
 		return false, err
 	}

@@ -17,7 +17,7 @@ type Reconciler struct {
 
 // Database returns the reconciler's database in the form that the guard needs to notice a loss of data.
 func (rc *Reconciler) Database() guard.Database {
-	return guard.Database{Identity: rc.Sink.Fence.Identity, Current: rc.Sink.Current, Store: rc.Sink}
+	return guard.Database{Identity: rc.Sink.Fence.Identity, ReadClaim: rc.Sink.Current, Store: rc.Sink}
 }
 
 // unknownShare is the value of Progress.Share when the total amount of work is unknown.

@@ -181,7 +181,7 @@ func (c *Consumer) haltOrRepair(ctx context.Context, control ledger.Control, mis
 
 // verifyClaim returns sqlfence.ErrFenced if another worker has claimed the job.
 func (c *Consumer) verifyClaim(ctx context.Context) error {
-	claim, err := c.db.Current(ctx, c.job.Name)
+	claim, err := c.db.ReadClaim(ctx, c.job.Name)
 	if err != nil {
 		return err
 	}

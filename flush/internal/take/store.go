@@ -27,6 +27,6 @@ type Store interface {
 // A Database is the consumer's access to the SQL database.
 type Database struct {
 	Store
-	Check   func(ctx context.Context) error                             // tests the database as a whole
-	Current func(ctx context.Context, job string) (sqlfence.Row, error) // reads the current claim on the job
+	Check     func(ctx context.Context) error                             // tests the database as a whole
+	ReadClaim func(ctx context.Context, job string) (sqlfence.Row, error) // reads the current claim on the job
 }
