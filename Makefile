@@ -155,7 +155,7 @@ bench: deps ## benchmarks of a free lock, compared with the raw commands of the 
 bench-peers: deps ## compare Lockkeeper with other lock libraries, about 30 minutes; ARGS=-quick takes less
 	@$(call lab,bench)
 
-bench-flush: deps ## flushes from Redis into each database: speed, round trips, distance, cluster and memory, up to 20 minutes; ARGS=-quick takes 5
+bench-flush: deps ## flushes from Redis into each database: speed, round trips, distance, cluster and memory, up to 30 minutes; ARGS=-quick takes 5
 	@$(call lab,flushbench)
 
 bench-scripts: deps ## how long each Lua script blocks Redis at its limits, two minutes; ARGS='-only RE -runs N'
