@@ -77,7 +77,8 @@ func (w *writer) confirmUpdates(ctx context.Context, sent, before [][]any, maySk
 			case stale && p.mayHaveBeenDiscarded(&row, i):
 				want[n][i] = row.sent[i]
 			default:
-				want[n][i], have[n][i] = nil, nil
+				want[n][i] = nil
+				have[n][i] = nil
 			}
 		}
 	}

@@ -88,7 +88,7 @@ func (w *keyWalk) visitFixedKeys(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if isMissing := keyInfo.Type == ""; isMissing {
+		if keyInfo.Type == "" { // the key doesn't exist
 			continue
 		}
 		if err := w.visit(i, []string{keyInfo.Key}, 0); err != nil {

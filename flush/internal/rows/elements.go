@@ -60,7 +60,7 @@ func (l *Layout) divideColumns(columns []Column) (outer, inner []Column) {
 	inner = slices.Clone(columns)
 	for i, c := range columns {
 		field := cmp.Or(c.Field, c.Name)
-		_, _, isOuter := l.findOrigin(field) // a pattern part or a built-in field
+		isOuter := l.isPartOrBuiltin(field)
 
 		if path, ok := strings.CutPrefix(field, OuterPrefix); ok {
 			outer[i].Field = cmp.Or(path, WholeField)

@@ -62,12 +62,7 @@ func ReadSurvey(ctx context.Context, conn lockkeeper.Conn) (*Survey, error) {
 
 // readGroups samples the largest groups, skipping those that no pattern can express.
 func readGroups(ctx context.Context, redis *reader, groups []Group) ([]Group, error) {
-	var usable []Group
-	for _, g := range groups {
-		if canBePattern(g.Form) {
-			usable = append(usable, g)
-		}
-	}
+	usable := lists.Filter(groups, func(g Group) bool { return canBePattern(g.Form) })
 
 	var sampled []Group
 	began := time.Now()
