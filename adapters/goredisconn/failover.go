@@ -12,13 +12,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
-// setFinder tells a finder how rdb finds the current primary. By itself, go-redis looks for it only
-// after a redirection, which a silent server can't send.
+// setFinder configures how f discovers rdb's current primary. On its own, go-redis looks it up only after a redirect,
+// which an unresponsive server can't send.
 func setFinder(f *script.Finder, rdb redis.UniversalClient) {
 	switch rdb := rdb.(type) {
 	case *redis.ClusterClient:
-		// Unlike ReloadState, this does not wait for a reload that hangs. With six nodes, one reload in six
-		// does, since go-redis asks a random node, and waits for ReadTimeout if that is the silent one.
+		// Unlike ReloadState, this does not wait for a hung reload. With six nodes, one reload in six hangs, because
+		// go-redis queries a random node, and waits for ReadTimeout if it picks the unresponsive one.
 		f.Most, f.Look = 10, func() {
 			_ = rdb.ForEachMaster(context.Background(), func(context.Context, *redis.Client) error { return nil })
 		}
@@ -30,8 +30,8 @@ func setFinder(f *script.Finder, rdb redis.UniversalClient) {
 	}
 }
 
-// replaced reports whether a request could not be sent because its node of a cluster has gone, and another
-// node has taken over the slot. By itself, go-redis does not ask for the slots after such an error.
+// replaced reports whether a request could not be sent because its cluster node is down and another node has taken over
+// the slot. On its own, go-redis does not reload the slot map after such an error.
 func (c *Conn) replaced(ctx context.Context, key string, err error) bool {
 	cluster, ok := c.rdb.(*redis.ClusterClient)
 	dial := script.DialError(err)
@@ -42,7 +42,7 @@ func (c *Conn) replaced(ctx context.Context, key string, err error) bool {
 	return err == nil && (dial.Addr == nil || dial.Addr.String() != primary.Options().Addr)
 }
 
-// failoverAddr is the address in the options of clients that redis.NewFailoverClient has made.
+// failoverAddr is the Options.Addr of clients created by redis.NewFailoverClient.
 const failoverAddr = "FailoverClient"
 
 // UsesSentinel reports whether the client was created by redis.NewFailoverClient. If so, lockkeeper.New
@@ -70,21 +70,20 @@ func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 	return fmt.Sprintf("set DialTimeout to 3 s and ReadTimeout to 1 s in redis.FailoverOptions; they are %s and %s", dial, read)
 }
 
-// sentinelPatience is how long a Sentinel may take to answer, at first and at most.
+// sentinelPatience and maxSentinelPatience are the initial and maximum timeouts for a Sentinel's reply.
 const (
 	sentinelPatience    = 300 * time.Millisecond
 	maxSentinelPatience = 8 * sentinelPatience
 )
 
-// leaveSilentSentinel makes go-redis ask the other Sentinels if its own does not answer within patience.
-// By itself, it would ask the silent one again and again, each time for longer than a request lasts. It
-// returns the patience for the next time, which is more on a slow network: a client that leaves one
-// Sentinel after the other never reaches the primary.
+// leaveSilentSentinel makes go-redis query the other Sentinels if its current one does not reply within patience. On its
+// own, go-redis would keep retrying the unresponsive one, each time for longer than a request lasts. The result is the
+// timeout for the next call, which is longer on a slow network: a client that abandons one Sentinel after another never
+// reaches the primary.
 //
-// go-redis gives access to its Sentinel in one place: the function that connects to the primary first
-// asks the Sentinel for the address. Here it then fails, because there is no such network. If the
-// context has ended, it closes the connection to the Sentinel, and all calls that hang go on at once
-// with the other Sentinels.
+// go-redis exposes its Sentinel in only one place: the dialer for the primary first queries the Sentinel for the
+// address. Here the dial then fails, because the network name is invalid. If the context is done, the dialer closes the
+// Sentinel connection, and all blocked calls immediately continue with the other Sentinels.
 func leaveSilentSentinel(opts *redis.Options, patience time.Duration) time.Duration {
 	ask := func(ctx context.Context) {
 		if conn, err := opts.Dialer(ctx, "no network", ""); err == nil {
@@ -128,8 +127,8 @@ type usedContext struct {
 
 func (c usedContext) Done() <-chan struct{} { c.use(); return c.Context.Done() }
 
-// An endedContext decides at its first use whether it has ended, and has then ended for an unusual reason.
-// After the usual ones, go-redis would stay with its Sentinel.
+// An endedContext decides on first use whether it is done, and if so reports a nonstandard error. After the standard
+// context errors, go-redis would keep its Sentinel.
 type endedContext struct {
 	context.Context
 	ended func() bool

@@ -2,31 +2,31 @@ package core
 
 import "time"
 
-// This file decides who gets a lock next inside one process. The calls of the process take turns with one hold on the
-// server, which saves a request for each. The server reserves a block of fencing tokens for that, so each turn has its own. The
-// owner is the random token in the lock's value. In a handoff, the server gives the lock to the next process.
+// This file decides who gets a lock next within one process. The process's calls take turns with one hold on the server,
+// which saves a request per call. The server reserves a block of fencing tokens, so each turn has its own. The owner is
+// the random token in the lock's value. In a handoff, the server grants the lock to the next process.
 
-// How long the calls of one process pass a hold on among themselves.
+// Limits on passing a hold between the calls of one process.
 const (
-	// While other processes wait, or may wait unnoticed. A few turns make up for the round trip of a
-	// handoff, but waiting processes must not wait for more.
+	// While other processes are waiting, or may be waiting unnoticed. A few turns amortize the round trip of a handoff,
+	// but waiting processes must not be delayed any longer.
 	maxContendedPasses = 8
 	maxContendedTime   = 10 * time.Millisecond
-	// While no process is known to wait. The message about one can be lost.
+	// While no other process is known to be waiting. The notification about a waiter can be lost.
 	maxUncontendedTime = time.Second
 )
 
-// A Grant has the data that come with a lock.
+// A Grant contains the data returned with an acquired lock.
 type Grant struct {
 	Fence        uint64
-	Last         uint64 // the last fencing token in reserve for later turns; 0: none is
-	Server       int64  // the server's time of the handoff, or of the answer, in us
+	Last         uint64 // the last fencing token reserved for later turns; 0 if none
+	Server       int64  // server time of the handoff or the reply, in us
 	Slot         int    // of a semaphore
 	Others       bool   // other processes wait in the queue on the server
-	IsSubscribed bool   // the subscription has worked since before the request
+	IsSubscribed bool   // the subscription has been active since before the request
 }
 
-// A Hold is a lock that one process has, for one turn or for several.
+// A Hold is one grant of a lock to a process, which lasts for one or more turns.
 type Hold struct {
 	Lease      Lease
 	Owner      string
@@ -35,12 +35,12 @@ type Hold struct {
 	Unanswered Unanswered // requests of the owner that may still run
 
 	fence, last  uint64 // the fencing token of the current turn, and the last reserved one
-	spent        uint64 // the highest fencing token that Raise has got too late for its turn; it must not be given out again
+	spent        uint64 // the highest fencing token that reached Raise after its turn; must not be reissued
 	isSubscribed bool
 	othersWait   bool
 	isOverlong   bool // the server may keep it for longer than the TTL in Kind
 	began        Instant
-	passes       int // how often the hold has gone from one call to the next
+	passes       int // how many times the hold has passed from one call to the next
 	writes       int // the requests of Lease.Exec that may still run
 }
 
@@ -55,10 +55,10 @@ func NewHold(owner string, k Kind, sent Instant, g Grant) *Hold {
 // Fence returns the fencing token of the current turn.
 func (h *Hold) Fence() uint64 { return h.fence }
 
-// FirstFence returns the fencing token of the first turn, which the lock's value has unless the fencing token was raised.
+// FirstFence returns the first turn's fencing token, which is the one in the lock's value unless it was raised.
 func (h *Hold) FirstFence() uint64 { return h.fence - uint64(h.passes) }
 
-// ChangeTerms records that the current turn has asked for other terms.
+// ChangeTerms records that the current turn has requested different terms.
 func (h *Hold) ChangeTerms(t Terms) {
 	h.isOverlong = h.isOverlong || t.TTL < h.Kind.Terms.TTL
 	h.Kind.Terms = t
@@ -67,15 +67,15 @@ func (h *Hold) ChangeTerms(t Terms) {
 // BeginWrite records a write that the server accepts from every turn of this hold. No other call gets a turn while it may still run.
 func (h *Hold) BeginWrite() { h.writes++ }
 
-// EndWrite records the answer to a write.
+// EndWrite records the reply to a write.
 func (h *Hold) EndWrite() { h.writes-- }
 
 // Turns returns how many turns came before the current one.
 func (h *Hold) Turns() int { return h.passes }
 
-// Used returns the last fencing token that was used, which a release tells the server. With the fencing tokens 10 to 19 in reserve,
-// that is 12 in the third turn, and 13 to 19 are free again. It returns 0 if there was one turn and no fencing token is in
-// reserve, because then the lock's value on the server has the fencing token.
+// Used returns the last fencing token used, which a release reports to the server. If tokens 10 to 19 are reserved, it
+// returns 12 in the third turn, and 13 to 19 become available again. It returns 0 if there was only one turn and no
+// tokens are reserved, because the lock's value on the server then already contains the token.
 func (h *Hold) Used() uint64 {
 	if h.passes == 0 && h.fence == h.last {
 		return 0
@@ -83,8 +83,8 @@ func (h *Hold) Used() uint64 {
 	return max(h.fence, h.spent)
 }
 
-// Raise records a fencing token that the server has made. isForCurrentTurn means that it is for the current turn;
-// otherwise the turn has ended and does not get it. The fencing tokens in reserve are lost.
+// Raise records a fencing token issued by the server. If isForCurrentTurn is false, the turn that requested the token
+// has ended and does not receive it. The reserved fencing tokens are discarded.
 func (h *Hold) Raise(fence uint64, isForCurrentTurn bool) {
 	switch {
 	case !isForCurrentTurn:
@@ -99,8 +99,8 @@ func (h *Hold) Raise(fence uint64, isForCurrentTurn bool) {
 // NoteUnsubscribed records that messages may be missed from now on.
 func (h *Hold) NoteUnsubscribed() { h.isSubscribed = false }
 
-// answered handles the result of a request for the lock that was still in flight when a handoff brought the lock.
-// If a request stays counted in Unanswered, the client later sends another release in the background (undo.go).
+// answered handles the result of an acquire request that was still in flight when a handoff granted the lock. If a
+// request stays counted in Unanswered, the client later sends another release in the background (undo.go).
 func (h *Hold) answered(now Instant, r Reply, isReleasing bool) {
 	if r.Answer == NoAnswer {
 		return // the request may still run, so it stays counted
@@ -110,19 +110,19 @@ func (h *Hold) answered(now Instant, r Reply, isReleasing bool) {
 		h.Unanswered.answered()
 		return
 	}
-	// The request may have taken the lock again, so it stays counted, and the client releases once more. If it is the only
-	// one, no request is in flight any more, and that release need not wait.
+	// The request may have reacquired the lock, so it stays counted, and the client releases again. If it is the only
+	// one, nothing is in flight anymore, and that release need not wait.
 	if h.Unanswered.Count == 1 {
 		h.Unanswered = alreadyRan(now)
 	}
 }
 
-// alreadyRan stands for one request whose time limits are over: it needs a release, but no wait.
+// alreadyRan represents one request whose deadlines have passed: it needs a release, but no wait.
 func alreadyRan(now Instant) Unanswered {
 	return Unanswered{Count: 1, Deadline: now, NotAfter: LongAgo}
 }
 
-// mayPass reports whether w can have the next turn without the server.
+// mayPass reports whether w can have the next turn without a request to the server.
 func (h *Hold) mayPass(now Instant, w *Waiter) bool {
 	t := h.Kind.Terms
 	shortestTurn := (t.TTL - t.Margin) / 4 // no call should begin with a lease that is about to end

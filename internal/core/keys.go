@@ -10,7 +10,7 @@ const (
 	PlacesSuffix = ":lk-places"
 )
 
-// The names of the locks of flushes and schedules begin with these, and continue inside the hash tag.
+// Prefixes of the lock names of flush jobs and schedules. The name continues inside the hash tag.
 const (
 	FlushLockPrefix    = "flush:{"
 	ScheduleLockPrefix = "schedule:{"
@@ -23,7 +23,7 @@ func LockKeys(key string) [4]string {
 	if HashTag(key) == "" {
 		open, end = "{", "}"
 	}
-	// All three are parts of one string, which saves allocations for callers that make a lock for each use.
+	// The three keys share one string, which saves allocations for callers that create a lock for each use.
 	all := open + key + end + FenceSuffix + open + key + end + LineSuffix + open + key + end + PlacesSuffix
 	tag := len(open) + len(key) + len(end)
 	queue := tag + len(FenceSuffix)
@@ -31,8 +31,8 @@ func LockKeys(key string) [4]string {
 	return [4]string{key, all[:queue], all[queue:waiters], all[waiters:]}
 }
 
-// EndsSuffix ends the key of the sorted set that says when each holder of a shared lock expires. It ends like the key of
-// a queue, so that older versions of Lockkeeper leave it out of their lists of locks.
+// EndsSuffix is the key suffix of the sorted set that stores when each holder of a shared lock expires. It ends like a
+// wait queue's key, so that older versions of Lockkeeper omit it when they list locks.
 const EndsSuffix = ":lk-ends" + LineSuffix
 
 // GroupKeys returns the keys that a lock with several holders adds, given the key of its queue.

@@ -2,8 +2,8 @@ package core
 
 import "time"
 
-// This file has the times and limits of a lock that follow from its TTL, or are fixed. The default TTL itself, and
-// whatever else a program can set, is in config.go of the root package.
+// This file defines the intervals and limits of a lock that are fixed or derived from its TTL. The default TTL and all
+// other configurable settings are in the root package's config.go.
 
 // DefaultMargin returns how long before the key's expiry a holder stops relying on its lease, if the client has chosen
 // no margin.
@@ -15,32 +15,32 @@ func MarginFits(margin, ttl time.Duration) bool { return margin < RenewInterval(
 // RenewInterval returns the longest time from a grant or a renewal to the next renewal.
 func RenewInterval(ttl time.Duration) time.Duration { return ttl / 3 }
 
-// RenewTimeout returns the longest wait for the answer to a renewal.
+// RenewTimeout returns the maximum wait for the reply to a renewal.
 func RenewTimeout(ttl time.Duration) time.Duration { return ttl / 4 }
 
 // firstRenewRetry is the pause after the first failure of a renewal.
 const firstRenewRetry = 20 * time.Millisecond
 
-// renewRetryPause returns the wait before the next try of a renewal. It doubles with each failure. It gets shorter again
-// when little of the lease is left, because a failover may end just in time.
+// renewRetryPause returns the backoff before a renewal is retried. It doubles with each failure, but shrinks again when
+// the lease is about to end, because a failover may complete just in time.
 func renewRetryPause(ttl, left time.Duration, failures int) time.Duration {
 	ttl = min(ttl, waitTTL)
 	doubled := backoff(failures, firstRenewRetry, ttl/10)
 	return min(doubled, max(left/4, ttl/20, firstRenewRetry))
 }
 
-// The intervals at which a waiter asks for the lock. A message or the end of the holder's TTL normally comes first.
+// The intervals at which a waiter polls for the lock. A notification or the holder's expiry normally comes first.
 const (
 	minPoll          = 50 * time.Millisecond
 	maxPoll          = time.Second
-	unsubscribedPoll = 200 * time.Millisecond // a process that gets no messages learns of its turn only by asking
+	unsubscribedPoll = 200 * time.Millisecond // without notifications, only a poll detects the process's turn
 
-	pastExpiry  = time.Millisecond     // a waiter asks this long after the holder's TTL, which the server rounds down
-	perPosition = 5 * time.Millisecond // and this much later for each waiter before it, so that the first one asks first
+	pastExpiry  = time.Millisecond     // poll delay after the holder's TTL, which the server rounds down
+	perPosition = 5 * time.Millisecond // extra delay per waiter ahead, so that the first waiter polls first
 )
 
-// Poll returns how often a waiter near the head of the queue asks, give or take a quarter. Normally a
-// message comes first; a poll finds out if that was lost.
+// Poll returns the poll interval of a waiter near the head of the queue, before jitter of up to 25% either way. A
+// notification normally arrives first; the poll covers a lost one.
 func (t Terms) Poll() time.Duration {
 	return min(maxPoll, max(t.Handoff().validity()/3, minPoll))
 }
@@ -54,7 +54,7 @@ const (
 	maxHandoffMargin   = time.Second
 )
 
-// After a failed request, a waiter pauses for the first of these. Each further failure doubles that, up to the second.
+// A waiter's backoff after a failed request starts at the minimum and doubles with each failure, up to the maximum.
 const (
 	minRetryPause = 25 * time.Millisecond
 	maxRetryPause = time.Second
@@ -67,11 +67,11 @@ const (
 	RequestFirst = 500 * time.Millisecond
 )
 
-// waitTTL caps the waits and pauses that are a share of the TTL: a lock with a longer TTL waits as if it had this one.
+// waitTTL caps the timeouts and delays that are a fraction of the TTL: a lock with a longer TTL uses this one for them.
 const waitTTL = 10 * time.Second
 
-// MaxRetry is how long a call on a lease retries at most: as long as a lease with a TTL of waitTTL can last.
+// MaxRetry is the maximum time that a call on a lease retries: as long as a lease with a TTL of waitTTL can last.
 const MaxRetry = waitTTL - waitTTL/10
 
-// MaxLabelBytes is the length of the longest label of a process.
+// MaxLabelBytes is the maximum length of a process's label.
 const MaxLabelBytes = 256

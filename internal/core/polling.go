@@ -5,23 +5,22 @@ import "time"
 // requestLimit returns how long a request to acquire a lock may take.
 func (t Terms) requestLimit() time.Duration { return min(maxRequestTime, t.validity()) }
 
-// A process that is far back in the queue asks less often: half as often behind 64 others, and so
-// on, so that ten thousand waiters cost the server little. queue.lua has the same
-// numbers, for how long a position lives.
+// A process far back in the wait queue polls less often: half as often behind 64 others, and so on, so that ten thousand
+// waiters put little load on the server. queue.lua uses the same numbers for the TTL of a queue position.
 const (
 	waitersPerSlowdown = 64
 	maxSlowdown        = 10
 )
 
-// A pace chooses how long a waiter pauses before it asks for the lock again.
+// A pace chooses the delay before a waiter's next acquire request.
 type pace struct {
-	jitter      float64 // from 0 to 1; keeps waiters from asking at the same moment
+	jitter      float64 // from 0 to 1; keeps waiters from polling at the same moment
 	failures    int
-	lateAnswers int // requests in a row that the server has refused as too late
+	lateAnswers int // consecutive requests that the server rejected as too late
 }
 
-// untilFree returns how long to wait for a held lock: until its TTL ends or the next poll is due,
-// whichever is first. Not all waiters poll at once.
+// untilFree returns how long to wait for a held lock: until it expires or the next poll is due, whichever comes first.
+// Polls are staggered across waiters.
 func (p *pace) untilFree(r Reply, t Terms) time.Duration {
 	poll := t.Poll()
 	if r.IsUnsubscribed {
@@ -31,7 +30,7 @@ func (p *pace) untilFree(r Reply, t Terms) time.Duration {
 	if r.Left < 0 { // the holder's key has no TTL
 		return poll
 	}
-	// After an expiry, the waiters ask in their order: each a little later for each of the r.Before that are ahead of it.
+	// After an expiry, waiters poll in queue order: each adds a short delay for each of the r.Before waiters ahead.
 	return min(r.Left+pastExpiry+time.Duration(r.Before)*perPosition, poll)
 }
 
@@ -41,14 +40,14 @@ func (p *pace) afterFailure() time.Duration {
 	return p.spread(d)
 }
 
-// spread returns 75 to 125 percent of d, evenly over the calls.
+// spread returns 75 to 125 percent of d, evenly distributed across calls.
 func (p *pace) spread(d time.Duration) time.Duration {
 	p.jitter = golden(p.jitter)
 	return time.Duration(float64(d) * (0.75 + p.jitter/2))
 }
 
-// golden returns the number in [0, 1) that follows x such that all are spread evenly
-// (additive recurrence with the golden ratio).
+// golden returns the successor of x in an evenly distributed sequence in [0, 1) (additive recurrence with the golden
+// ratio).
 func golden(x float64) float64 {
 	x += 0.6180339887498949
 	if x >= 1 {

@@ -6,35 +6,35 @@ import "time"
 type ReleaseAction uint8
 
 const (
-	Send    ReleaseAction = iota // send a release, and give up at Until
+	Send    ReleaseAction = iota // send a release that times out at Until
 	Sleep                        // wait until Until, then send again
-	Freed                        // the owner does not have the lock any more; done
-	NotHeld                      // Release only: the server says that the owner did not have the lock
-	GiveUp                       // no answer in time: an Undo takes over from a Release, and an Undo leaves the lock to its TTL
+	Freed                        // the owner no longer holds the lock; done
+	NotHeld                      // Release only: the server reports that the owner did not hold the lock
+	GiveUp                       // no reply in time: an Undo takes over from a Release; an Undo lets the lock expire
 )
 
-// A ReleaseStep is an action with its time. The root package carries it out.
+// A ReleaseStep is an action and its deadline. The root package executes it.
 type ReleaseStep struct {
 	Do    ReleaseAction
 	Until Instant
 }
 
-// Pauses and time limits of the requests that give something back.
+// Backoff and timeouts for release requests.
 const (
 	releaseTimeout  = time.Second
 	minReleasePause = 25 * time.Millisecond
 	maxReleasePause = 500 * time.Millisecond
-	pastNotAfter    = 10 * time.Millisecond // an Undo asks this long after the last time at which a lost request can run
+	pastNotAfter    = 10 * time.Millisecond // an Undo retries this long after the last moment a lost request can run
 )
 
-// ReleaseGrace is the time that a release has even if its caller has none: enough for a second request if the first one
-// meets a dead connection.
+// ReleaseGrace is the time allowed for a release even if its caller has none left: enough for a second request if the
+// first hits a dead connection.
 const ReleaseGrace = releaseTimeout + RequestFirst
 
-// A Release gives a lock back, and retries after failures. If a retry finds that the owner does not
-// have the lock, an earlier request without an answer has released it.
+// A Release releases a lock, and retries after failures. If a retry finds that the owner does not hold the lock, an
+// earlier request that got no reply is assumed to have released it.
 type Release struct {
-	until      Instant // the caller waits no longer
+	until      Instant // when the caller stops waiting
 	isHurried  bool
 	mayHaveRun bool // a request without a usable reply may have released the lock
 	failures   int
@@ -46,7 +46,7 @@ func NewRelease(until Instant) Release { return Release{until: until} }
 // Until returns when the caller stops waiting.
 func (r *Release) Until() Instant { return r.until }
 
-// Hurry means that the caller's context has ended. The release ends by until, and after its second failure.
+// Hurry records that the caller's context is done. The release then ends by until, or after its second failure.
 func (r *Release) Hurry(until Instant) {
 	r.until = min(r.until, until)
 	r.isHurried = true
@@ -69,7 +69,7 @@ func (r *Release) send(now Instant) ReleaseStep {
 	return ReleaseStep{Do: Send, Until: min(r.until, now.Add(releaseTimeout))}
 }
 
-// Done handles a reply. deleted means that the owner had the lock, which is now released.
+// Done handles a reply. deleted means that the owner held the lock, which is now released.
 func (r *Release) Done(deleted bool) ReleaseStep {
 	if deleted || r.mayHaveRun {
 		return ReleaseStep{Do: Freed}

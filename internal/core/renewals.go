@@ -2,18 +2,19 @@ package core
 
 import "time"
 
-// This file decides when each held lock is renewed, and when its validity ends: the time for which the process may rely
-// on the lock, which is the TTL less the margin. The margin and the interval are set in margin_and_intervals.go.
-// Terms are a TTL and a margin. A turn is the time for which one call has the lock. A queue has the calls that wait for it.
+// This file decides when each held lock is renewed, and when its validity ends. The validity is how long the process may
+// rely on the lock: the TTL minus the safety margin. The margin and the interval are set in margin_and_intervals.go.
+// Terms are a TTL and a margin. A turn is the period in which one call holds the lock. A queue contains the calls that
+// wait for it.
 
-// An End is why a lease is over.
+// An End is the reason why a lease ended.
 type End uint8
 
 const (
 	NotEnded       End = iota
-	Expired            // validity ended: no renewal was answered in time
-	Taken              // the server said that the key is gone or has another owner
-	MaxHoldReached     // the longest hold that the caller allowed is over
+	Expired            // validity ended: no renewal was confirmed in time
+	Taken              // the server reported that the key is gone or has another owner
+	MaxHoldReached     // the caller's maximum hold time has elapsed
 	Withdrawn          // released, or closed with its client
 )
 
@@ -22,26 +23,26 @@ type Outcome uint8
 
 const (
 	Renewed Outcome = iota
-	NotOurs         // the server answered that the key is gone or has another owner
-	Unsure          // no answer, or an error: it may have been renewed or not
+	NotOurs         // the server reported that the key is gone or has another owner
+	Unsure          // no reply, or an error: the lease may or may not have been renewed
 )
 
-// A Lease says for how long a process may rely on a hold without asking the server. It belongs to one Keeper.
+// A Lease tracks how long a process may rely on a hold without contacting the server. It belongs to one Keeper.
 type Lease struct {
 	Holder any // the root package's object for this hold
 
 	terms      Terms
 	interval   time.Duration // from the grant to the first renewal
-	proven     Instant       // the end of validity according to the server's answers
-	maxHoldEnd Instant       // the end of the longest turn
+	proven     Instant       // the end of validity according to the server's replies
+	maxHoldEnd Instant       // when the turn reaches its maximum hold time
 	until      Instant       // the end of validity: the earlier of the two
 	due        Instant       // next renewal; Never while one is in flight
-	failures   int           // renewals in a row without an answer
+	failures   int           // consecutive renewals without a usable reply
 	end        End
 	at         int // position in the heap; -1 outside
 }
 
-// NewLease describes a hold that was granted after sent. Renewals ask for the terms.
+// NewLease describes a hold that was granted after sent. Renewals request terms.
 func NewLease(terms, granted Terms, sent Instant) Lease {
 	l := Lease{terms: terms, interval: granted.renewInterval(), maxHoldEnd: Never, at: -1}
 	l.proven = granted.Until(sent)
@@ -62,7 +63,7 @@ func (l *Lease) Limit(now Instant, longest time.Duration) {
 	l.until = min(l.proven, l.maxHoldEnd)
 	switch {
 	case l.until == l.maxHoldEnd:
-		l.due = Never // it can't be lengthened
+		l.due = Never // a renewal can't extend the validity
 	case l.due == Never:
 		l.due = now
 	}
@@ -77,8 +78,8 @@ func (l *Lease) Proven() Instant { return l.proven }
 // Terms returns the terms of the lease.
 func (l *Lease) Terms() Terms { return l.terms }
 
-// RenewalTerms returns the terms that a renewal asks for if it is sent now. They keep the key for no longer than the
-// limit of the turn, and the margin with which the turn began. marginOf returns the margin that a TTL needs.
+// RenewalTerms returns the terms for a renewal sent now. They keep the key no longer than the turn's limit plus the
+// margin with which the turn began. marginOf returns the margin that a TTL needs.
 func (l *Lease) RenewalTerms(now Instant, margin time.Duration, marginOf func(ttl time.Duration) time.Duration) Terms {
 	left := max(l.maxHoldEnd.Sub(now), 0)
 	if left >= l.terms.TTL-margin {
@@ -88,24 +89,24 @@ func (l *Lease) RenewalTerms(now Instant, margin time.Duration, marginOf func(tt
 	return Terms{TTL: ttl, Margin: max(margin, marginOf(ttl))}
 }
 
-// KeyLife returns for about how long from now the server may still keep the key. A renewal without an answer may have run.
+// KeyLife estimates how much longer the server may keep the key. A renewal that got no reply may have run.
 func (l *Lease) KeyLife(now Instant) time.Duration {
 	return max(l.terms.TTL, l.proven.Sub(now)+l.terms.Margin)
 }
 
-// IsOverdue reports whether the last renewal had no usable answer.
+// IsOverdue reports whether the last renewal got no usable reply.
 func (l *Lease) IsOverdue() bool { return l.failures > 0 }
 
 // End returns why the lease is over, or NotEnded.
 func (l *Lease) End() End { return l.end }
 
-// Deadline returns when a renewal sent now is given up: soon enough for another try on another
-// connection, and never after validity ended. With a long TTL, further tries have more time, in case the server is slow.
+// Deadline returns when a renewal sent now times out: early enough for a retry on another connection, and never after
+// validity ends. With a long TTL, retries get more time, in case the server is slow.
 func (l *Lease) Deadline(now Instant) Instant {
 	return l.DeadlineWithin(now, backoff(l.failures, RenewTimeout(waitTTL), MaxRetry))
 }
 
-// DeadlineWithin is Deadline for a request that has longest at most, however long the TTL is.
+// DeadlineWithin is like Deadline, with the timeout capped at longest regardless of the TTL.
 func (l *Lease) DeadlineWithin(now Instant, longest time.Duration) Instant {
 	wait := min(longest, RenewTimeout(l.terms.TTL))
 	left := l.until.Sub(now)
@@ -115,8 +116,8 @@ func (l *Lease) DeadlineWithin(now Instant, longest time.Duration) Instant {
 	return min(l.until, now.Add(max(wait, 5*time.Millisecond)))
 }
 
-// nextRenewal is a third of the TTL after the last success, or a little sooner, so
-// that two more tries fit. A renewal that cannot lengthen validity any more is not made.
+// nextRenewal is a third of the TTL after the last success, or slightly earlier, so that two more attempts fit. A
+// renewal that can no longer extend the validity is skipped.
 func (l *Lease) nextRenewal(asked Terms, sent Instant, early float64) Instant {
 	if l.until == l.maxHoldEnd {
 		return Never
@@ -124,7 +125,7 @@ func (l *Lease) nextRenewal(asked Terms, sent Instant, early float64) Instant {
 	return sent.Add(time.Duration(float64(asked.renewInterval()) * (1 - early)))
 }
 
-// next is when the keeper has to look at this lease again.
+// next returns when the keeper must check this lease again.
 func (l *Lease) next() Instant { return min(l.until, l.due) }
 func (l *Lease) spot() *int    { return &l.at }
 
@@ -132,21 +133,20 @@ func (l *Lease) spot() *int    { return &l.at }
 // up for more than about half a millisecond.
 const Batch = 128
 
-// How much sooner than after a third of its TTL a lease may be renewed, so that leases that were taken
-// together do not stay together.
+// How much earlier than a third of its TTL a lease may be renewed, so that leases acquired together drift apart.
 const (
 	earlyFirst = 0.5
 	early      = 0.1
 )
 
-// A Keeper decides for all leases of one client when to renew and when validity
-// ends, and for all its queues when to ask. The zero value is ready.
+// A Keeper decides when each of a client's leases is renewed and when its validity ends, and when each of its wait
+// queues polls. The zero value is ready to use.
 type Keeper struct {
 	leases      heap[*Lease]
 	queues      heap[*WaitQueue]
-	check       time.Duration // half of the smallest margin there is, or less
+	check       time.Duration // at most half of the smallest margin
 	ticks       int           // since check was computed
-	hasNewLease bool          // a lease has come since the last call of Rest
+	hasNewLease bool          // a lease was added since the last call to Rest
 	jitter      float64       // in [0, 1)
 }
 
@@ -192,14 +192,13 @@ func (k *Keeper) Watch(l *WaitQueue) {
 	}
 }
 
-// Drop stops keeping a lease that was released or closed. The answer to a renewal that was in flight
-// is ignored, and is no loss.
+// Drop stops keeping a lease that was released or closed. The reply to an in-flight renewal is ignored, and does not
+// count as a lost lease.
 func (k *Keeper) Drop(l *Lease) { k.finish(l, Withdrawn) }
 
-// Wake returns when Tick has to be called at the latest, given that it is now.
-// A lease is looked at every half margin even when nothing is due: a timer does
-// not run while the machine is suspended, and a machine that comes back before
-// the key expires must notice before the key expires.
+// Wake returns the latest time at which Tick must be called. Leases are checked every half margin even when nothing is
+// due: timers don't run while the machine is suspended, and a machine that resumes before the key expires must also
+// notice before it expires.
 func (k *Keeper) Wake(now Instant) Instant {
 	wake := Never
 	if len(k.queues) > 0 {
@@ -211,9 +210,9 @@ func (k *Keeper) Wake(now Instant) Instant {
 	return wake
 }
 
-// Rest is Wake for a caller that goes to sleep now. If leases have come and gone since the last
-// call, the next one is likely to come soon, and to be released soon as well. A caller that slept
-// until then would have to be woken for each of them, so Rest wakes it once as if a lease were kept.
+// Rest is like Wake, for a caller that is about to sleep. If leases were added and removed since the last call, another
+// is likely to be acquired and released soon. A caller that slept indefinitely would have to be woken for each one, so
+// Rest schedules one wakeup as if a lease were still kept.
 func (k *Keeper) Rest(now Instant) Instant {
 	hasNewLease := k.hasNewLease
 	k.hasNewLease = false
@@ -223,9 +222,8 @@ func (k *Keeper) Rest(now Instant) Instant {
 	return now.Add(max(k.check, time.Millisecond))
 }
 
-// Tick returns the leases that are over at now, and those that have to be renewed. If one is due, those
-// that come due within a twentieth of their TTL ride along until the request is full. A lease whose
-// renewal failed keeps its backoff.
+// Tick returns the leases that must be renewed, and those that have ended at now. If one is due, those due within a
+// twentieth of their TTL join its batch until the request is full. A lease whose renewal failed keeps its backoff.
 func (k *Keeper) Tick(now Instant) (renew, ended []*Lease) {
 	defer k.relax()
 	for len(k.leases) > 0 {
@@ -246,7 +244,7 @@ func (k *Keeper) Tick(now Instant) (renew, ended []*Lease) {
 	return renew, ended
 }
 
-// DueQueue returns a queue that has to ask at now, or nil, and watches it no longer.
+// DueQueue returns a wait queue that is due to poll at now, and stops watching it. It returns nil if there is none.
 func (k *Keeper) DueQueue(now Instant) *WaitQueue {
 	if len(k.queues) == 0 || k.queues[0].at > now {
 		return nil
@@ -256,8 +254,8 @@ func (k *Keeper) DueQueue(now Instant) *WaitQueue {
 	return l
 }
 
-// spread returns numbers in [0, 1), evenly over the calls, and 0 while there are so few
-// leases that all may be renewed in one request.
+// spread returns numbers in [0, 1), evenly distributed across calls, or 0 while there are so few leases that one request
+// can renew them all.
 func (k *Keeper) spread() float64 {
 	if len(k.leases) < Batch {
 		return 0
@@ -266,8 +264,8 @@ func (k *Keeper) spread() float64 {
 	return k.jitter
 }
 
-// relax computes check anew, so rarely that it costs nothing: one short lease must
-// not make the keeper look often forever.
+// relax recomputes check, rarely enough that the cost is negligible. Otherwise one short lease would make the keeper
+// check frequently forever.
 func (k *Keeper) relax() {
 	k.ticks++
 	if k.ticks <= len(k.leases) || len(k.leases) == 0 {
@@ -280,19 +278,19 @@ func (k *Keeper) relax() {
 	}
 }
 
-// Expire ends the lease if its validity is over at now, and reports whether it is over, then or before.
-// Call it before relying on a lease, because a timer can be late.
+// Expire ends the lease if its validity is over at now, and reports whether it has ended, now or earlier. Call it before
+// relying on a lease, because a timer can be late.
 func (k *Keeper) Expire(l *Lease, now Instant) bool {
 	return l.end != NotEnded || k.expire(l, now)
 }
 
-// Renewal handles the outcome of a renewal that was sent at sent and asked for these terms. It returns
-// why the lease is over, or NotEnded.
+// Renewal handles the outcome of a renewal that was sent at sent with the terms asked. It returns why the lease ended,
+// or NotEnded.
 //
-// A success counts from the time of sending, with the terms of the request, and only while validity lasts: a lost
-// lease never revives, and a later Change does not lengthen what the server has granted. A success never
-// shortens validity, because the server never shortens the key's TTL (see renew.lua), in whatever order requests
-// run. Without an answer, the lease stands until its time, and the renewal is retried soon.
+// A success counts from the send time, with the request's terms, and only while the lease is valid: a lost lease is
+// never revived, and a later Change does not extend what the server granted. A success never shortens validity, because
+// the server never shortens the key's TTL (see renew.lua), in whatever order requests run. Without a reply, the validity
+// is unchanged, and the renewal is retried soon.
 func (k *Keeper) Renewal(l *Lease, asked Terms, sent, now Instant, outcome Outcome) End {
 	switch {
 	case l.end != NotEnded:
@@ -308,25 +306,23 @@ func (k *Keeper) Renewal(l *Lease, asked Terms, sent, now Instant, outcome Outco
 		l.due = max(l.nextRenewal(asked, sent, early*k.spread()), now)
 	default:
 		pause := renewRetryPause(l.terms.TTL, l.until.Sub(now), l.failures)
-		l.due = max(now.Add(min(pause, firstRenewRetry)), sent.Add(pause)) // the wait for the answer counts as a pause
+		l.due = max(now.Add(min(pause, firstRenewRetry)), sent.Add(pause)) // waiting for the reply counts as backoff
 		l.failures++
 	}
 	k.leases.fix(l.at)
 	return NotEnded
 }
 
-// Change sets the terms that renewals ask for from now on. Validity does not
-// change until one succeeds.
+// Change sets the terms for future renewals. Validity does not change until one succeeds.
 func (k *Keeper) Change(l *Lease, terms Terms) {
 	l.terms = terms
 	k.check = min(k.check, terms.Margin/2)
 }
 
-// Taken handles the server's answer that the key is gone or has another owner. It returns why the lease
-// is over.
+// Taken handles a reply that the key is gone or has another owner. It returns why the lease ended.
 func (k *Keeper) Taken(l *Lease) End { return k.finish(l, Taken) }
 
-// expire ends the lease when its time has come.
+// expire ends the lease if its validity is over.
 func (k *Keeper) expire(l *Lease, now Instant) bool {
 	if now < l.until {
 		return false
@@ -339,7 +335,7 @@ func (k *Keeper) expire(l *Lease, now Instant) bool {
 	return true
 }
 
-// finish takes the lease off the heap with its reason, once.
+// finish removes the lease from the heap and records the reason, unless it has already ended.
 func (k *Keeper) finish(l *Lease, end End) End {
 	if l.end == NotEnded {
 		l.end = end

@@ -3,17 +3,16 @@ package core
 import "time"
 
 const (
-	// MaxSending is how many requests of a retry queue are in flight while the server answers: enough to fill the
-	// requests that travel together.
+	// MaxSending is the limit on a retry queue's in-flight requests while the server responds: enough to fill the
+	// request batches.
 	MaxSending = 256
 
-	// failurePause is the pause after a failure, for servers that fail at once.
+	// failurePause is the delay after a failure, for servers that fail immediately.
 	failurePause = 25 * time.Millisecond
 )
 
-// A RetryQueue has requests of one kind for one server, which a client sends without a caller. It sends few of them at
-// a time until one succeeds, then many, and few again after a failure. So a failure costs the same however long the
-// retry queue is.
+// A RetryQueue holds background requests of one kind for one server. It keeps few in flight until one succeeds, then
+// many, and few again after a failure. The cost of a failure is therefore independent of the queue's length.
 type RetryQueue struct {
 	tasks     heap[*Task]
 	least     int // how many may be in flight without a success
@@ -50,7 +49,7 @@ func (q *RetryQueue) Schedule(t *Task, due Instant) {
 	q.tasks.add(t)
 }
 
-// Remove removes a task if it still waits.
+// Remove removes a task if it is still queued.
 func (q *RetryQueue) Remove(t *Task) { q.tasks.remove(t) }
 
 // IsDone reports whether no task waits or is in flight, and a new one would not have to wait for a pause.
@@ -58,8 +57,8 @@ func (q *RetryQueue) IsDone(now Instant) bool {
 	return len(q.tasks) == 0 && q.sending == 0 && now >= q.restUntil
 }
 
-// Next removes and returns the task to send now. If there is none, it returns when to call Next again, unless
-// another method is called before.
+// Next removes and returns the task to send now. If there is none, it returns when to call Next again, unless another
+// method is called first.
 func (q *RetryQueue) Next(now Instant) (t *Task, wake Instant) {
 	switch {
 	case now < q.restUntil:

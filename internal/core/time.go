@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// An Instant is a moment on the clock of one process, in nanoseconds from an arbitrary origin. The clock never
-// goes back, and it also runs while the machine is suspended if the system has such a clock.
+// An Instant is a point on one process's clock, in nanoseconds from an arbitrary origin. The clock is monotonic, and
+// keeps running while the machine is suspended if the system provides such a clock.
 type Instant int64
 
 // Never is later than every other instant.
@@ -23,10 +23,10 @@ func (i Instant) Add(d time.Duration) Instant {
 // Sub returns the time from j to i.
 func (i Instant) Sub(j Instant) time.Duration { return time.Duration(i - j) }
 
-// Terms are the times that a hold was requested with.
+// Terms are the TTL and safety margin that a hold was requested with.
 type Terms struct {
 	TTL    time.Duration // how long the key lives on the server without a renewal
-	Margin time.Duration // taken off for clock-rate error and for stopping work
+	Margin time.Duration // subtracted to allow for clock drift and for stopping work
 }
 
 // validity returns for how long a hold may be relied on.
@@ -39,11 +39,12 @@ func (t Terms) Until(sent Instant) Instant { return sent.Add(t.TTL - t.Margin) }
 // renewInterval is RenewInterval, but at most half the validity, because Limited can cut the TTL almost to the margin.
 func (t Terms) renewInterval() time.Duration { return min(RenewInterval(t.TTL), t.validity()/2) }
 
-// Limited returns the terms of a lock with WithMaxHold; 0 is no limit. If the holder dies, only the TTL frees the lock. So
-// a long TTL is cut to what the hold needs: maxHold, the margin, and the time of a slow answer, from which maxHold counts.
-// A TTL of up to waitTTL, which is 10 s, frees the lock soon anyway, and stays as it is.
+// Limited returns the terms of a lock with WithMaxHold; 0 means no limit. If the holder dies, only the TTL frees the
+// lock, so a long TTL is reduced to what the hold needs: maxHold, the margin, and the time for a slow reply, since
+// maxHold counts from the reply. A TTL of up to waitTTL (10 s) frees the lock soon anyway, and is unchanged.
 //
-// The calls of a process pass a lock on only if their Terms are equal. Rounding to seconds makes them so for similar limits.
+// Calls within a process pass a lock to each other only if their Terms are equal. Rounding to seconds makes the Terms
+// equal for similar limits.
 func (t Terms) Limited(maxHold time.Duration) Terms {
 	if maxHold > 0 && maxHold < t.TTL && t.TTL > waitTTL {
 		t.TTL = min(t.TTL, (maxHold + maxRequestTime + t.Margin).Round(time.Second))
@@ -51,9 +52,9 @@ func (t Terms) Limited(maxHold time.Duration) Terms {
 	return t
 }
 
-// Handoff returns the terms of a handoff. Its TTL is short, because the next process may have died
-// unnoticed. But it is long enough for a live one, which has asked within the last Poll, to rely on the
-// lock without asking again. The first renewal brings the whole TTL and margin.
+// Handoff returns the terms of a handoff. Its TTL is short, because the next process may have died unnoticed, but long
+// enough for a live one, which has polled within the last Poll interval, to rely on the lock without another request.
+// The first renewal sets the full TTL and margin.
 func (t Terms) Handoff() Terms {
 	margin := min(t.Margin, maxHandoffMargin)
 	return Terms{TTL: min(t.TTL, margin+maxHandoffValidity), Margin: margin}

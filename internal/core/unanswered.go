@@ -1,12 +1,11 @@
 package core
 
-// Unanswered counts the requests of one attempt to get a lock that have had no answer, and so may still run on the
-// server.
+// Unanswered counts the requests of one acquire attempt that got no reply, and so may still run on the server.
 type Unanswered struct {
 	Count    int
-	Deadline Instant // when the client gives up the last of them
-	NotAfter int64   // the server refuses them after this time, in microseconds of its clock; 0 means never
-	Only     bool    // there was one request and no position, so only this request can have taken the lock
+	Deadline Instant // when the last of them times out on the client
+	NotAfter int64   // the server rejects them after this time, in microseconds on its clock; 0 means never
+	Only     bool    // there was one request and no queue position, so only it can have acquired the lock
 }
 
 // sent adds a request. If any of the requests has no NotAfter, the result has none.

@@ -2,16 +2,16 @@ package core
 
 import "time"
 
-// A grant is the primary's word that a process has a lock. A client that waits for replicas gives the lock back if they
-// do not confirm it. This file tells whether calls wait for that reason, and not because of another holder.
+// A grant is the primary's confirmation that a process holds a lock. A client that waits for replicas releases the lock
+// if they don't confirm it too. This file determines whether that, rather than another holder, is why calls are waiting.
 
-// Unconfirmed records the grants of one lock that a process has got since the replicas last confirmed one. They keep
-// the other calls of the process waiting, but no call works under them. The zero value is ready.
+// Unconfirmed records the grants of one lock that a process has received since the replicas last confirmed one. They
+// block the process's other calls, but no work runs under them. The zero value is ready to use.
 type Unconfirmed struct {
-	open    int           // grants that wait for the replicas now
-	changed Instant       // when one last began or ended to wait
-	waited  time.Duration // for how long at least one has waited, up to changed
-	hasLack bool          // the replicas have had their time for one, and have not confirmed it
+	open    int           // grants currently waiting for the replicas
+	changed Instant       // when a grant last started or stopped waiting
+	waited  time.Duration // total time with at least one grant waiting, up to changed
+	hasLack bool          // the replicas failed to confirm a grant in the time allowed
 }
 
 // Begin records that a grant begins to wait for the replicas.
@@ -21,16 +21,16 @@ func (u *Unconfirmed) Begin(now Instant) {
 	u.open++
 }
 
-// Confirmed records that the replicas have a grant.
+// Confirmed records that the replicas have confirmed a grant.
 func (u *Unconfirmed) Confirmed(now Instant) { *u = Unconfirmed{open: u.open - 1, changed: now} }
 
-// CutOff records that a grant is given back before any answer could have come. Its time does not count.
+// CutOff records that a grant is released before any reply could have arrived. Its waiting time does not count.
 func (u *Unconfirmed) CutOff(now Instant) {
 	u.open--
 	u.changed = now
 }
 
-// Failed records that a grant is given back. isLack is false if that alone is too little to blame the replicas.
+// Failed records that an unconfirmed grant is released. isLack is false if that alone doesn't prove a replica outage.
 func (u *Unconfirmed) Failed(now Instant, isLack bool) {
 	u.waited = u.Waited(now)
 	u.changed = now
@@ -40,7 +40,7 @@ func (u *Unconfirmed) Failed(now Instant, isLack bool) {
 	u.open--
 }
 
-// Waited returns for how long grants have waited in vain.
+// Waited returns how long grants have waited without confirmation.
 func (u *Unconfirmed) Waited(now Instant) time.Duration {
 	if u.open == 0 {
 		return u.waited
@@ -48,8 +48,9 @@ func (u *Unconfirmed) Waited(now Instant) time.Duration {
 	return u.waited + now.Sub(u.changed)
 }
 
-// IsOutage reports whether the replicas are why calls wait now. Under overload each grant has only a moment for them,
-// so it is enough that these moments add up to patience. A grant that went back more than recent ago explains nothing.
+// IsOutage reports whether calls are currently waiting because of the replicas. Under overload, each grant waits only
+// briefly for them, so it is enough that these waits add up to patience. A grant released more than recent ago is no
+// evidence of a current outage.
 func (u *Unconfirmed) IsOutage(now Instant, patience, recent time.Duration) bool {
 	blamesReplicas := u.hasLack || u.Waited(now) >= patience
 	isRecent := u.open > 0 || now.Sub(u.changed) < recent

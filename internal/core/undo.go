@@ -5,7 +5,7 @@ import "time"
 // If a call returns while one of its requests is unanswered, that request may still acquire the lock. This file decides how
 // long the client keeps sending releases for the call's owner token.
 
-// An undo ends after so many answers that have not settled it, however long the TTL is.
+// An undo ends after this many inconclusive replies, regardless of the TTL.
 const (
 	maxMisses   = int(2 * time.Minute / maxReleasePause) // TCP assumes that no segment lives for longer
 	maxRefusals = int(2 * waitTTL / maxReleasePause)
@@ -19,22 +19,22 @@ const LongAgo = 1
 // acquired has expired.
 type Undo struct {
 	unanswered    Unanswered
-	expiresAt     Instant // by then, any lock that the owner's requests have taken has expired
+	expiresAt     Instant // by then, any lock that the owner's requests acquired has expired
 	failures      int
-	misses        int // answered releases after which a request of the owner could still run
+	misses        int // completed releases after which a request of the owner could still run
 	refusals      int
 	isHurried     bool
 	isSending     bool // a request is in flight
-	isAnswerStale bool // the release in flight may have run before a request of the owner that was answered since
+	isAnswerStale bool // the in-flight release may have run before an owner's request that has since completed
 
 	position *QueuePosition // the queue position that the owner gives up; nil if it did not wait
 }
 
-// NewUndo describes the undo of an owner with these unanswered requests. If one of them takes the lock, the
-// lock has this TTL.
+// NewUndo describes the undo of an owner with these unanswered requests. ttl is the lock's TTL if one of them acquires
+// it.
 func NewUndo(now Instant, unanswered Unanswered, ttl time.Duration) Undo {
 	if unanswered.Count > 0 && unanswered.NotAfter == 0 {
-		// The server does not limit when the request may run, so keep looking for a second TTL.
+		// The server does not limit when the request may run, so keep releasing for a second TTL.
 		ttl *= 2
 	}
 	return Undo{unanswered: unanswered, expiresAt: max(now, unanswered.Deadline).Add(ttl)}
@@ -79,17 +79,17 @@ func (u *Undo) Resume(now Instant) ReleaseStep {
 	return ReleaseStep{Do: Send, Until: now.Add(releaseTimeout)}
 }
 
-// Done handles a reply. deleted means that the owner had the lock, which is now released. Otherwise,
-// serverTime is the server's time in microseconds.
+// Done handles a reply. deleted means that the owner held the lock, which is now released. Otherwise, serverTime is the
+// server's time in microseconds.
 func (u *Undo) Done(now Instant, deleted bool, serverTime int64) ReleaseStep {
 	isAnswerStale := u.isAnswerStale
 	u.isSending = false
 	u.isAnswerStale = false
-	if isAnswerStale { // that request may have taken the lock after this release, so release again at once
+	if isAnswerStale { // that request may have acquired the lock after this release, so retry immediately
 		return u.sleep(now, 0)
 	}
 	if u.unanswered.Count == 0 || (deleted && u.unanswered.Only) {
-		return ReleaseStep{Do: Freed} // no request is open, or the only one has run, since the owner had the lock
+		return ReleaseStep{Do: Freed} // no request is pending, or the only one has run, as the owner held the lock
 	}
 	if u.unanswered.NotAfter == 0 || deleted { // there is no time limit, or the reply has no time to compare it with
 		if u.isHurried || u.misses >= maxMisses {
@@ -99,20 +99,20 @@ func (u *Undo) Done(now Instant, deleted bool, serverTime int64) ReleaseStep {
 		return u.sleep(now, backoff(u.misses, minReleasePause, maxReleasePause))
 	}
 	if left := time.Duration(u.unanswered.NotAfter-serverTime) * time.Microsecond; left >= 0 {
-		// Sleep in short steps, because the lost request may take the lock meanwhile.
+		// Sleep in short steps, because the lost request may acquire the lock in the meantime.
 		return u.sleep(now, min(left+pastNotAfter, maxReleasePause))
 	}
-	return ReleaseStep{Do: Freed} // the release ran after NotAfter, from when the server refuses the owner's requests
+	return ReleaseStep{Do: Freed} // the release ran after NotAfter, so the server now rejects the owner's requests
 }
 
-// Answered handles the late answer to a request. After the last of them, the undo ends with the next
-// release that it sends, which may be at once.
+// Answered handles a late reply to a request. After the last one, the undo ends with the next release that it sends,
+// which may be immediately.
 func (u *Undo) Answered() {
 	u.unanswered.answered()
 	u.isAnswerStale = u.isSending
 }
 
-// IsAfterFailure reports whether a request of the owner or of the undo has had no answer.
+// IsAfterFailure reports whether a request of the owner or of the undo got no reply.
 func (u *Undo) IsAfterFailure() bool { return u.unanswered.Count > 0 || u.failures > 0 }
 
 // ExpiresBy tells the undo that the lock expires by then, so later retries are pointless.

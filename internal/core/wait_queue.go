@@ -21,7 +21,7 @@ type Kind struct {
 	Terms Terms
 	Label string
 
-	// WholeMargin rules out the smaller margin of a handoff: the process renews the lock before it relies on it.
+	// WholeMargin disallows the smaller margin of a handoff: the process renews the lock before it relies on it.
 	WholeMargin bool
 }
 
@@ -39,35 +39,35 @@ func (k Kind) shortTerms(ttl time.Duration) Terms {
 type QueuePosition struct {
 	Owner      string
 	Since      int64      // server time in us at which its wait began; 0: with the first request
-	Unanswered Unanswered // its requests without an answer
+	Unanswered Unanswered // its requests that got no reply
 
 	unansweredBefore Unanswered // the same without the last request
 
-	// A handoff can't have happened before validFrom, so its validity counts from then. validFrom is when the last request
-	// with the answer Held was sent, or else the owner's first request. heldAt and heldFence are the server's time and the
-	// holder's fencing token in that answer. They show whether a message is older than the answer.
+	// A handoff can't have happened before validFrom, so its validity counts from then. validFrom is the send time of
+	// the last request that returned Held, or else of the owner's first request. heldAt and heldFence are the server
+	// time and the holder's fencing token in that reply. They show whether a notification predates the reply.
 	validFrom  Instant
 	heldAt     int64
 	heldFence  uint64
-	handoffTTL time.Duration // the shortest TTL that a request has named for a handoff
+	handoffTTL time.Duration // the shortest handoff TTL in any request
 
-	longestTTL time.Duration // for which the server may keep a grant to this owner; it never shortens one
-	ttlLimit   time.Duration // requests ask for no more while the position waits, see replaceOwner; 0: no limit
+	longestTTL time.Duration // how long the server may keep a grant to this owner; it never shortens one
+	ttlLimit   time.Duration // maximum TTL to request while waiting (see replaceOwner); 0: no limit
 
 	isOnServer     bool // Redis has confirmed the queue position or granted the lock
 	isGranted      bool // the server's last response or message was a grant
-	waitersAhead   int  // how many were before it, at the last answer
+	waitersAhead   int  // as of the last reply
 	missedHandoffs int  // handoffs that came too late to be relied on
 	isWanted       bool // another process waits for this owner
 
-	hasAskedAgain bool // after a grant with the terms of a call that had left
+	hasAskedAgain bool // has retried after a grant with the terms of a call that had left
 }
 
 // isQueued reports whether Redis last reported the owner as waiting behind another holder.
 func (p *QueuePosition) isQueued() bool { return p.isOnServer && !p.isGranted }
 
-// A WaitQueue has the calls of one process that wait for one key, in their order, and the one position on the
-// server that they share.
+// A WaitQueue contains the calls of one process that wait for one key, in arrival order, and the single queue position
+// that they share on the server.
 //
 //	empty -> asking <-> sleeping -> held -> releasing -> empty, asking or sleeping
 type WaitQueue struct {
@@ -77,8 +77,8 @@ type WaitQueue struct {
 	length       int
 	newOwner     func() string // returns a new random token
 	pace         pace          // chooses the pauses between requests
-	due          Instant       // while sleeping: when to ask again
-	mustAskAgain bool          // while asking or releasing: ask again as soon as the answer comes
+	due          Instant       // while sleeping: when to send the next request
+	mustAskAgain bool          // while asking or releasing: retry as soon as the reply arrives
 	position     QueuePosition // zero if the process has no position
 	hold         *Hold         // the lock, while held or releasing
 	heapIndex    int           // in the keeper's heap; -1 outside
@@ -91,15 +91,15 @@ type queueState uint8
 const (
 	empty     queueState = iota
 	asking               // a request for the position is in flight
-	sleeping             // waiting for a message, or until due
-	held                 // this process has the lock
+	sleeping             // waiting for a notification, or until due
+	held                 // this process holds the lock
 	releasing            // the release is in flight
 )
 
 // An Action tells the root package what to do after an event. At most one of Ask, Serve and Fail is set.
 type Action struct {
 	Ask   bool    // send the request that Request describes
-	Serve *Waiter // this call has the lock now
+	Serve *Waiter // this call now holds the lock
 	Fail  bool    // the request failed permanently, so all calls fail
 
 	Drop     bool // undo the owner in Position; with Ask, only after that request has completed
@@ -130,7 +130,7 @@ func (wq *WaitQueue) First() *Waiter { return wq.first }
 // Hold returns the hold that the process has, or nil.
 func (wq *WaitQueue) Hold() *Hold { return wq.hold }
 
-// Due returns when Resume has to be called; Never if the queue waits for something else.
+// Due returns when Resume must be called, or Never if the queue is waiting for another event.
 func (wq *WaitQueue) Due() Instant {
 	if wq.state != sleeping {
 		return Never
@@ -157,7 +157,7 @@ func (wq *WaitQueue) HasTrouble() bool { return wq.pace.failures > 0 }
 // Backdate records that the wait began before the first request, at this server time in us; 0 is unknown.
 func (wq *WaitQueue) Backdate(since int64) { wq.position.Since = since }
 
-// begin asks for the first waiter with a new owner.
+// begin requests the lock for the first waiter, with a new owner.
 func (wq *WaitQueue) begin(now Instant) Action {
 	wq.newPosition(now)
 	return wq.ask()
@@ -269,15 +269,15 @@ func (wq *WaitQueue) Request(now Instant, sender Sender) Request {
 	}
 }
 
-// Asked records how long a request may run. The client gives it up at deadline, and the server refuses it
-// after notAfter, in us of its clock; 0 is never.
+// Asked records how long a request may run. It times out on the client at deadline, and the server rejects it after
+// notAfter, in us on the server's clock; 0 means never.
 func (wq *WaitQueue) Asked(deadline Instant, notAfter int64) {
 	wq.position.unansweredBefore = wq.position.Unanswered
 	wq.position.Unanswered.sent(deadline, notAfter)
 }
 
-// Replied handles the result of a request. It returns false if the request is of a former owner: then
-// a grant has to be undone, and any other answer is out of date.
+// Replied handles the result of a request. It returns false if the request belongs to a former owner: a grant must then
+// be undone, and any other reply is stale.
 func (wq *WaitQueue) Replied(now Instant, req Request, r Reply) (Action, bool) {
 	if wq.hold != nil && wq.hold.Owner == req.Owner {
 		wq.hold.answered(now, r, wq.state == releasing)
@@ -298,8 +298,8 @@ func (wq *WaitQueue) Replied(now Instant, req Request, r Reply) (Action, bool) {
 	return wq.replied(now, req, r), true
 }
 
-// RepliedLate handles the answer to a request for which Replied has got NoAnswer. It takes only a grant that can
-// still be relied on, and only if the server has said nothing else about the position since.
+// RepliedLate handles a late reply to a request that Replied has seen as NoAnswer. It accepts only a grant that is still
+// valid, and only if the server has reported nothing else about the queue position since.
 func (wq *WaitQueue) RepliedLate(now Instant, req Request, r Reply) (action Action, taken bool) {
 	if r.Answer != Granted || wq.position.Owner != req.Owner || wq.position.isOnServer || now >= req.Kind.Terms.Until(req.Sent) {
 		return Action{}, false
@@ -312,7 +312,7 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 	if r.Panicked {
 		r.Answer = Rejected
 	}
-	if r.Answer != Held { // a slow link may need the whole TTL
+	if r.Answer != Held { // a slow link may need the full TTL
 		wq.position.ttlLimit = 0
 	}
 	switch r.Answer {
@@ -324,13 +324,13 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 		if wq.first != nil && req.PollTTL != 0 {
 			return wq.ask()
 		}
-		if wq.first != nil && wq.first.Kind.Terms != req.Kind.Terms { // the TTL and the margin are of a call that has left
+		if wq.first != nil && wq.first.Kind.Terms != req.Kind.Terms { // the terms belong to a call that has left
 			return wq.adaptGrant(now, req, r.Grant)
 		}
 		if until := req.Kind.Terms.Until(req.Sent); now < until {
 			return wq.deliver(now, req.Kind, NewLease(req.Kind.Terms, req.Kind.Terms, req.Sent), r.Grant)
 		}
-		// The lock was granted, but may have expired by now. Asking again makes it live longer.
+		// The lock was granted, but may have expired by now. A retry extends it.
 		wq.position.isOnServer = true
 		return wq.sleep(now, wq.pace.afterFailure())
 	case Held:
@@ -342,12 +342,13 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 		}
 		return wq.sleep(now, wq.pace.untilFree(r, req.Kind.Terms))
 	case Late:
-		// The estimate of the server's clock was wrong, and has just been corrected. So a few requests follow without a pause.
+		// The estimate of the server's clock was wrong and has just been corrected, so retry a few times without a
+		// delay.
 		wq.pace.lateAnswers++
 		if wq.pace.lateAnswers <= 3 {
 			return wq.ask()
 		}
-		wq.pace.lateAnswers = 0 // after a pause, the estimate of a slow clock is wrong again: only asking at once helps
+		wq.pace.lateAnswers = 0 // after a delay, a slow clock's estimate is wrong again: only immediate retries help
 		return wq.sleep(now, wq.pace.afterFailure())
 	case Trouble, NoAnswer, Unsent:
 		return wq.sleep(now, wq.pace.afterFailure())
@@ -384,7 +385,7 @@ func (wq *WaitQueue) adaptGrant(now Instant, req Request, g Grant) Action {
 	kind := wq.first.Kind
 	granted := kind.shortTerms(req.Kind.Terms.TTL)
 	lease := NewLease(kind.Terms, granted, req.Sent)
-	// A grant is of use if it leaves time for the renewal that brings the call's own terms.
+	// A grant is usable if it leaves time for the renewal that sets the call's own terms.
 	isOfUse := lease.until.Sub(now) >= min(granted.TTL/3, kind.Terms.renewInterval())
 	if wq.position.hasAskedAgain && isOfUse {
 		lease.due = min(lease.due, now.Add(min(firstRenewalDelay, granted.TTL/10)))
@@ -403,7 +404,7 @@ func (wq *WaitQueue) noteStillWaiting(req Request, r Reply) {
 	wq.position.isOnServer = true
 	wq.position.isGranted = false
 	wq.position.waitersAhead = r.Before
-	if wq.position.Unanswered.Count == 0 { // only a handoff can bring the lock now
+	if wq.position.Unanswered.Count == 0 { // only a handoff can grant the lock now
 		wq.position.longestTTL = req.Kind.Terms.Handoff().TTL
 	}
 	if wq.position.Since == 0 {
@@ -417,8 +418,8 @@ func (wq *WaitQueue) sleep(now Instant, d time.Duration) Action {
 	return Action{}
 }
 
-// Resume asks again because the queue is due, or for a reason to ask at once: a new subscription, for
-// example, may have missed messages.
+// Resume sends another request, because the queue is due or an event calls for an immediate retry. For example, a new
+// subscription may have missed notifications.
 func (wq *WaitQueue) Resume() Action {
 	switch wq.state {
 	case sleeping:
@@ -433,15 +434,15 @@ func (wq *WaitQueue) Resume() Action {
 // can't block the others forever.
 const maxMissedHandoffs = 3
 
-// firstRenewalDelay is the pause before the first renewal of a lock that was handed over with less than its TTL.
+// firstRenewalDelay is the delay before the first renewal of a lock that was handed off with less than its full TTL.
 const firstRenewalDelay = 100 * time.Millisecond
 
-// Granted handles the message that the lock was handed to an owner. It returns false if another owner
-// waits here: then the message's owner has to be undone on the server.
+// Granted handles a notification that the lock was handed off to an owner. It returns false if a different owner is
+// waiting here: the notified owner must then be undone on the server.
 //
-// The message does not prove that the owner has the lock now. It may be late, and even be about a
-// missed handoff after which the server answered "held". A newer handoff happened after QueuePosition.validFrom,
-// and validity counts from there. If too little of it is left, the queue asks again.
+// The notification does not prove that the owner holds the lock now. It may be late, or even refer to a missed handoff
+// after which the server replied Held. A newer handoff happened after QueuePosition.validFrom, so validity counts from
+// then. If too little validity remains, the queue sends another request.
 func (wq *WaitQueue) Granted(now Instant, owner string, g Grant) (Action, bool) {
 	if wq.hold != nil && wq.hold.Owner == owner {
 		return Action{}, true // already known
@@ -454,7 +455,7 @@ func (wq *WaitQueue) Granted(now Instant, owner string, g Grant) (Action, bool) 
 		return wq.Resume(), true
 	}
 	kind := wq.first.Kind
-	if kind.WholeMargin || wq.position.longestTTL > kind.Terms.TTL { // the handoff does not fit the call's margin or TTL, so ask
+	if kind.WholeMargin || wq.position.longestTTL > kind.Terms.TTL { // unsuitable margin or TTL for this call, so poll
 		return wq.Resume(), true
 	}
 	granted := Terms{TTL: wq.position.handoffTTL, Margin: kind.Terms.Handoff().Margin}
@@ -462,14 +463,13 @@ func (wq *WaitQueue) Granted(now Instant, owner string, g Grant) (Action, bool) 
 		return wq.Resume(), true
 	}
 	lease := NewLease(kind.Terms, granted, wq.position.validFrom)
-	// The process asks the server instead if the message is older than the last answer, or if less than a third of the
-	// validity is left.
+	// Poll instead if the notification predates the last reply, or if less than a third of the validity remains.
 	isOutdated := g.Server < wq.position.heldAt || g.Fence <= wq.position.heldFence
 	if isOutdated || lease.until.Sub(now) < granted.validity()/3 {
 		wq.position.missedHandoffs++
 		if wq.position.missedHandoffs >= maxMissedHandoffs {
 			wq.position.missedHandoffs = 0
-			wq.position.Since = 0 // without Since, its wait begins anew
+			wq.position.Since = 0 // clearing Since restarts its wait
 		}
 		return wq.Resume(), true
 	}
@@ -479,7 +479,7 @@ func (wq *WaitQueue) Granted(now Instant, owner string, g Grant) (Action, bool) 
 	return wq.deliver(now, kind, lease, g), true
 }
 
-// Wanted records that another process waits for the lock that the owner has, or is about to get.
+// Wanted records that another process is waiting for the lock that the owner holds or is about to acquire.
 func (wq *WaitQueue) Wanted(owner string) {
 	switch {
 	case wq.hold != nil && wq.hold.Owner == owner:
@@ -534,7 +534,7 @@ func (wq *WaitQueue) Done(now Instant) (next *Waiter, again bool) {
 // describes that part. Otherwise req is zero.
 func (wq *WaitQueue) Released(now Instant, owner string, req Request, r Reply) Action {
 	if wq.hold == nil || wq.hold.Owner != owner {
-		// The next hold was faster than this answer.
+		// The next hold began before this reply arrived.
 		action, _ := wq.Replied(now, req, r)
 		return action
 	}
@@ -550,7 +550,7 @@ func (wq *WaitQueue) Released(now Instant, owner string, req Request, r Reply) A
 			wq.position.Unanswered.answered()
 		}
 		return wq.drop()
-	case !again: // a call has come during the release
+	case !again: // a call joined during the release
 		return wq.begin(now)
 	}
 	wq.state = asking
@@ -558,7 +558,7 @@ func (wq *WaitQueue) Released(now Instant, owner string, req Request, r Reply) A
 	return action
 }
 
-// Lost handles a hold that ended before its time. Waiting calls have to ask the server.
+// Lost handles a hold that ended prematurely. Waiting calls must request the lock from the server.
 func (wq *WaitQueue) Lost(now Instant, h *Hold) Action {
 	if wq.hold != h || wq.state != held {
 		return Action{}

@@ -9,7 +9,7 @@ type Waiter struct {
 	next, prev *Waiter
 }
 
-// The calls of a queue, in their order.
+// A wait queue's calls form a doubly linked list, in arrival order.
 
 func (wq *WaitQueue) push(w *Waiter) {
 	w.queued = true
