@@ -2,6 +2,7 @@ package adapters_test
 
 import (
 	"bytes"
+	"context"
 	"log/slog"
 	"strings"
 	"testing"
@@ -64,5 +65,29 @@ func TestSentinelAdvice(t *testing.T) {
 	}
 	if _, err = locks.Mutex("report").Try(t.Context()); err == nil || !strings.Contains(err.Error(), "redis.NewFailoverClient") {
 		t.Errorf("with the address of a Sentinel: %v", err)
+	}
+}
+
+// With RouteByLatency, redis.NewUniversalClient returns a ClusterClient from redis.NewFailoverClusterClient:
+// https://pkg.go.dev/github.com/redis/go-redis/v9#NewUniversalClient
+func TestUsesSentinelWithAClusterClient(t *testing.T) {
+	t.Parallel()
+	s := redistest.StartSentinel(t)
+	noSlots := func(context.Context) ([]redis.ClusterSlot, error) { return nil, nil }
+	for name, tt := range map[string]struct {
+		client redis.UniversalClient
+		want   bool
+	}{
+		"Sentinel with replica routing": {
+			client: redis.NewUniversalClient(&redis.UniversalOptions{MasterName: s.Name, Addrs: s.Addrs(), RouteByLatency: true}),
+			want:   true,
+		},
+		"Redis Cluster":   {client: redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{s.Servers[0].Addr()}})},
+		"custom slot map": {client: redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: noSlots})},
+	} {
+		t.Cleanup(func() { _ = tt.client.Close() })
+		if got := goredisconn.New(tt.client).UsesSentinel(); got != tt.want {
+			t.Errorf("%s: got %t, want %t", name, got, tt.want)
+		}
 	}
 }

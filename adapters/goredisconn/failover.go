@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
+	"runtime"
+	"strings"
 	"sync"
 	"time"
 
@@ -45,11 +48,19 @@ func (c *Conn) replaced(ctx context.Context, key string, err error) bool {
 // failoverAddr is the Options.Addr of clients created by redis.NewFailoverClient.
 const failoverAddr = "FailoverClient"
 
-// UsesSentinel reports whether the client was created by redis.NewFailoverClient. If so, lockkeeper.New
-// warns unless Config.Sentinel is set.
+// UsesSentinel reports whether the client was created by redis.NewFailoverClient or redis.NewFailoverClusterClient.
+// If so, lockkeeper.New warns unless Config.Sentinel is set.
 func (c *Conn) UsesSentinel() bool {
-	rdb, ok := c.rdb.(*redis.Client)
-	return ok && rdb.Options().Addr == failoverAddr
+	switch rdb := c.rdb.(type) {
+	case *redis.Client:
+		return rdb.Options().Addr == failoverAddr
+	case *redis.ClusterClient:
+		// Only the name of the function that finds the nodes distinguishes this client from one with a custom slot map.
+		findNodes := runtime.FuncForPC(reflect.ValueOf(rdb.Options().ClusterSlots).Pointer())
+		return strings.Contains(findNodes.Name(), "NewFailoverClusterClient")
+	default:
+		return false
+	}
 }
 
 // TimeoutAdvice implements lockkeeper.TimeoutAdviser. Timeouts matter with Sentinel because go-redis
