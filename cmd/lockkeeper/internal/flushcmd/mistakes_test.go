@@ -56,6 +56,27 @@ func TestMistakesGetSafeAdvice(t *testing.T) {
 	})
 }
 
+func TestPlanSaysThatItOmitsUnscannedKeys(t *testing.T) {
+	t.Parallel()
+	const (
+		mirror = `{job: f, mappings: [{keys: "article:{id}", SETTING, table: articles, key: {id: int64}, columns: {title: text}}]}`
+		note   = "NOTE: articles: changes that the next scan will find are not shown"
+	)
+	u := articleApp.install(t, storetest.NewPlace(t, "SQLite"))
+	for name, tt := range map[string]struct{ setting, want string }{
+		"mirror":      {"scan: {every: 1m}", "Plan: nothing to write\n" + note},
+		"update":      {"scan: {every: 1m}, write: update", "Plan: 1 to update\n\n"},
+		"with follow": {"scan: {every: 1m}, follow: true", "Plan: 1 to update\n\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			file := clitest.WriteFile(t, "f.yaml", strings.Replace(mirror, "SETTING", tt.setting, 1))
+			if r := clitest.RunIn(t, u.env, "flush", "plan", "-f", file); !strings.HasPrefix(r.Stdout, tt.want) {
+				t.Errorf("got:\n%s%s\nwant it to start with %q", r.Stdout, r.Stderr, tt.want)
+			}
+		})
+	}
+}
+
 func TestVariableInDatabaseURL(t *testing.T) {
 	t.Parallel()
 	for url, code := range map[string]int{

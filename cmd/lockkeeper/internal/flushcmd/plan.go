@@ -99,7 +99,7 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 	if asJSON {
 		return cli.PrintJSON(c.Stdout, p)
 	}
-	lines := planSummary(p)
+	lines := append(planSummary(p), c.noteUnscanned(p)...)
 	if p.Keys+p.Entries == 0 {
 		lines = append(lines, c.Server.DescribeDatabases(ctx))
 	}
@@ -194,6 +194,20 @@ func planSummary(p *flush.Plan) []string {
 		result += fmt.Sprintf(" (%d held back by a pause or problem)", total.Held)
 	}
 	return append([]string{"Plan: " + result}, notices...)
+}
+
+// noteUnscanned returns a line for each scanned mapping of which the plan has examined no Redis key, although some
+// match. For a mirror, the plan covers only the keys that a scan has already marked as dirty.
+func (c *console) noteUnscanned(p *flush.Plan) (lines []string) {
+	for i := range p.Tables {
+		t, m := &p.Tables[i], &c.Mappings[i]
+		examined := t.Insert + t.Update + t.Same + t.Delete + t.Missing + t.Park + t.Run + t.Drop + t.Stay
+		if m.Scan > 0 && !m.Take && !m.Follow && examined == 0 && len(t.Warnings) == 0 {
+			lines = append(lines, fmt.Sprintf("NOTE: %s: changes that the next scan will find are not shown; to compare all keys with their rows, run %s",
+				text.Line(t.Table), c.Command("verify")))
+		}
+	}
+	return lines
 }
 
 // planLines shows the details of a plan, with the SQL last. besides is how many keys wait that were not looked at.
