@@ -6,12 +6,13 @@
 --
 -- Reply: {NOW_US, {TTL_MS, TYPE, CLUE, COUNT}, ...}. TYPE and CLUE are '' if unknown.
 --   TYPE    CLUE                               COUNT
---   string  the first 1024 bytes               0
+--   string  a lock's first 1024 bytes, or ''   0
 --   hash    'MODE HOLDER' of the first holder  holders, or -1 if the fields can't be read
 --   zset    '__write__' for a write lock       members
 local keys = KEYS -- on Redis Cluster, all in one hash slot
 
 local MAX_HOLDERS = 1000
+local MAX_FIELD_BYTES = 100 -- how much of a hash field is matched against a holder's format
 local NO_SUCH_KEY = -2 -- from PTTL
 
 -- tryCommand runs an optional command, and returns its reply. It returns nil for a key of another type, and nil, true
@@ -54,7 +55,7 @@ end
 -- Redisson stores 'CLIENT:THREAD' = reentry count. A read-write lock also has mode = 'read' or 'write', and its
 -- writer's field ends in ':write'.
 local function readHash(key)
-  local mode = tryCommand('HGET', key, 'mode') -- false for a hash without that field
+  local mode = tryCommand('HGET', key, 'mode') -- false for a hash without that field, nil if the command failed
   local fieldCount, isDenied = tryCommand('HLEN', key)
   if not fieldCount then
     local isUnreadableHash = isDenied and mode ~= nil
@@ -79,7 +80,7 @@ local function readHash(key)
   for i = 1, #fields, 2 do
     local field, reentryCount = fields[i], fields[i + 1]
     if field ~= 'mode' then
-      local holder, suffix = string.match(string.sub(field, 1, 100), '^([%x-]+:[%x-]+)(.*)$')
+      local holder, suffix = string.match(string.sub(field, 1, MAX_FIELD_BYTES), '^([%x-]+:[%x-]+)(.*)$')
       local isHolder = holder and (suffix == '' or suffix == ':write') and string.find(reentryCount, '^[1-9]%d*$')
       if not isHolder then
         return '', 0

@@ -1,10 +1,13 @@
 -- How leases are stored, for all kinds of lock.
 --
--- The owner token of a semaphore or shared lock ends in '~LIMIT'. Such a shared owner is admitted while the lock has
--- fewer than LIMIT holders, all of them shared. A reader has '~0', which stands for 10000.
+-- The owner token of a semaphore or shared lock ends in '~LIMIT'. That owner is admitted while the lock has fewer than
+-- LIMIT holders, and none of them is exclusive. A reader has '~0', which stands for 10000.
 --
--- A sole holder has slot 0, and is stored like a mutex: 'lk1:OWNER:FENCE:SINCE:LABEL'. A second holder turns the lock
--- into a group, which lasts until its last holder leaves:
+-- A sole holder has slot 0, and is stored like a mutex: 'lk1:OWNER:FENCE:SINCE:LABEL'. FENCE is its fencing token,
+-- SINCE the time of the grant, and LABEL describes the holder to operators.
+--
+-- A second holder turns the lock into a group, which lasts until its last holder leaves. In these formats, capitals are
+-- placeholders and the rest is literal:
 --   keys.lock       'lk1:*~LIMIT:FENCE:SINCE:several holders SLOTS EXPIRY'
 --     LIMIT           that of the most recently admitted holder
 --     FENCE:SINCE     the group's ID: its own fencing token and creation time
@@ -12,6 +15,8 @@
 --     EXPIRY          that of the longest lease; the key expires then
 --   keys.expiries   sorted set '...:lk-ends:lk-line': owner tokens, scored by their lease's EXPIRY
 --   keys.holders    hash '...:lk-line:lk-places': owner token -> 'EXPIRY:SLOT:FENCE:SINCE:LABEL'
+--
+-- Both names end like the wait queue's keys, so that older releases don't list them as locks.
 --
 -- EXPIRY is a server time in milliseconds, and SINCE in microseconds. keys.expiries and keys.holders only count while
 -- the lock is a group. They outlive it by 101 s when written, so that the fast path of acquire_shared.lua only has to

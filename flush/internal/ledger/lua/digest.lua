@@ -5,29 +5,40 @@
 --   * A key gets a new version before it gets a different digest.
 --   * The digest of a key that was already dirty is stored as unconfirmed. written.lua then compares it with the
 --     value that the worker wrote.
+--
+--   The scan found                                       New mark   Stored digest
+--   an unchanged value                                   -          kept
+--   a changed value                                      yes        replaced
+--   a missing key whose delete isn't marked or flushed   a delete   DIGEST_GONE
+--   a missing key whose delete is pending                -          DIGEST_GONE
+--   a missing key whose delete is flushed                -          removed
+--   a missing key whose rows are kept                    -          removed
+--
 -- Reply: the number of keys marked.
 local dirtyKey, versionsKey, clockKey, digestsKey = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
--- ARGV are pairs: a data key and its digest. A missing key has SUM_GONE to delete its rows, or SUM_FORGET to keep them.
-local SUM_FORGET = ''
+-- ARGV are pairs: a data key and its digest. A missing key has DIGEST_GONE to delete its rows, or DIGEST_FORGET to keep
+-- them.
+local DIGEST_FORGET = ''
 
 -- include: marks.lua
 -- include: digest_format.lua
 
 local marker = newMarker(dirtyKey, versionsKey, clockKey)
 for i = 1, #ARGV, 2 do
-  local key, scanned = ARGV[i], string.match(ARGV[i + 1], SERVER_DIGEST)
+  local key, scanned = ARGV[i], string.match(ARGV[i + 1], SERVER_DIGEST_PATTERN)
   local stored = redis.call('HGET', digestsKey, key)
   local version = redis.call('HGET', versionsKey, key)
   local isUnchanged = stored == scanned or stored == UNCONFIRMED .. scanned
-  local isGone = scanned == SUM_GONE
+  local isGone = scanned == DIGEST_GONE
   local isDeleteFlushed = isGone and not version and (isUnchanged or not stored)
 
-  if scanned == SUM_FORGET or isDeleteFlushed then
+  if scanned == DIGEST_FORGET or isDeleteFlushed then
     redis.call('HDEL', digestsKey, key)
   else
+    -- If isGone and isUnchanged hold, the key has a version. Otherwise, isDeleteFlushed would be true.
     local isDeletePending = isGone and isUnchanged and string.sub(version, -1) == 'D'
     if isGone and not isDeletePending then
-      writeMark(marker, key, BY_APPLICATION, 'D') -- unlike a scan's other marks, this one has no leading zero
+      writeMark(marker, key, BY_APPLICATION, 'D') -- the stored format: a scan's delete has no leading zero
     elseif not isUnchanged then
       renewMark(marker, key, version)
     end

@@ -1,12 +1,12 @@
 -- A mapping's digests hash stores a digest of each data key's value, which scans use to detect changes. If a key has
 -- no mark, its digest describes the value that was last written or parked.
 
-local SUM_GONE = 'gone' -- the key is missing, and its rows are deleted or about to be
-local SUM_KEPT = 'kept' -- the key may have rows; this matches no value, so the next scan sees a change
+local DIGEST_GONE = 'gone' -- the key is missing, and its rows are deleted or about to be
+local DIGEST_KEPT = 'kept' -- the key may have rows; this matches no value, so the next scan sees a change
 
 -- A scan adds this prefix if the key was already dirty, because a worker may be writing another value.
 local UNCONFIRMED = '?'
 
 -- Redis 7.2 changed how scores are formatted, so a request gives a sorted set's digest as "<since 7.2>|<before 7.2>".
 -- This pattern matches the one for this server, or the whole of any other digest.
-local SERVER_DIGEST = (redis.REDIS_VERSION_NUM or 0) >= 0x70200 and '^[^|]*' or '[^|]*$'
+local SERVER_DIGEST_PATTERN = (redis.REDIS_VERSION_NUM or 0) >= 0x70200 and '^[^|]*' or '[^|]*$'

@@ -1,5 +1,5 @@
 -- Checking whether JSON contains a path. This doesn't validate the JSON: the worker does, and parks invalid values.
--- Positions are 1-based byte offsets.
+-- The entry point is hasPath. Positions are 1-based byte offsets.
 local CONTROL_ESCAPES = {b = '\b', f = '\f', n = '\n', r = '\r', t = '\t'}
 local HIGH_SURROGATES, LOW_SURROGATES, SURROGATES_END = 0xD800, 0xDC00, 0xE000
 
@@ -64,9 +64,12 @@ local function findMember(json, start, name)
     elseif token == '"' then
       local contentStart = at + 1
       at = findClosingQuote(json, at)
-      local colon = at and isObject and depth == 1 and select(2, string.find(json, '^%s*:', at + 1))
-      if colon and unescape(string.sub(json, contentStart, at - 1)) == name then
-        return colon + 1
+      local mayBeMemberName = at and isObject and depth == 1
+      if mayBeMemberName then
+        local _, colon = string.find(json, '^%s*:', at + 1)
+        if colon and unescape(string.sub(json, contentStart, at - 1)) == name then
+          return colon + 1
+        end
       end
     elseif token == ',' and depth == 1 and not isObject then
       index = index + 1
@@ -94,17 +97,17 @@ local function hasPath(json, start, path)
     start = 1
   end
 
-  local _, container = string.find(json, '^%s*%a*[%[{]', start) -- the letters allow for Fastjson's Set[...]
-  if not container then
+  local _, containerStart = string.find(json, '^%s*%a*[%[{]', start) -- the letters allow for Fastjson's Set[...]
+  if not containerStart then
     return false
   end
-  local member = findMember(json, container, name)
+  local member = findMember(json, containerStart, name)
   if member and hasPath(json, member, rest) then
     return true
   end
 
   -- Jackson wraps an object as ["com.example.Class", {...}].
-  local _, wrapped = string.find(json, '^%[%s*"[%w_$]+%.[%w_$.]+"%s*,%s*{', container)
+  local _, wrapped = string.find(json, '^%[%s*"[%w_$]+%.[%w_$.]+"%s*,%s*{', containerStart)
   local wrappedMember = wrapped and findMember(json, wrapped, name)
   return wrappedMember and hasPath(json, wrappedMember, rest)
 end

@@ -27,7 +27,7 @@ local function markReported(key, exists)
     gone[#gone + 1] = key
   end
   if exists and tracksGoneKeys and not hasDigest then
-    redis.call('HSET', digestsKey, key, SUM_KEPT)
+    redis.call('HSET', digestsKey, key, DIGEST_KEPT)
   end
 end
 

@@ -8,7 +8,8 @@
 --     are skipped.
 local OWN_GROUP = 'lockkeeper'
 
--- The time spent on each field name or value of an entry, expressed in bytes of a script's budget.
+-- The time spent on each field name or value of an entry, expressed in bytes of a script's budget. Callers of
+-- readEntries charge it.
 local STREAM_STRING_COST = 16
 
 -- readGroups returns a stream's consumer groups by name.
@@ -29,7 +30,8 @@ local function readGroups(key)
   return groups
 end
 
--- openStream returns the state for readEntries. It returns nil for a missing key, and nil and a reason for a mismatch.
+-- openStream returns the state for readEntries. It returns nil for a missing key. If the key doesn't fit the mapping,
+-- it returns nil and the reason: the key's type, or 'group NAME' for a former group that doesn't exist.
 local function openStream(key, formerName)
   local keyType = redis.call('TYPE', key).ok
   if keyType == 'none' then
@@ -40,7 +42,8 @@ local function openStream(key, formerName)
 
   local groups = readGroups(key)
   local own, former = groups[OWN_GROUP], groups[formerName]
-  if formerName ~= '' and not former and not own and next(groups) then
+  local hasGroups = next(groups) ~= nil
+  if formerName ~= '' and not former and not own and hasGroups then
     return nil, 'group ' .. formerName -- the stream has only other groups, so the name is probably wrong
   end
 

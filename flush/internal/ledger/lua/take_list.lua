@@ -18,6 +18,7 @@ local function collectList(batch, key, options)
       elements = redis.call('LRANGE', key, -taken - count, -taken - 1)
     end
 
+    -- Add the oldest element first. LRANGE always replies from left to right.
     for i = 1, #elements do
       addText(batch, elements[fromLeft and i or #elements + 1 - i])
       taken = taken + 1

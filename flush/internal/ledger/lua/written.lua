@@ -10,7 +10,7 @@
 local dirtyKey, versionsKey, clockKey, digestsKey, epochKey = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local workerEpoch = ARGV[1] -- '0' for a load, which is always accepted
 -- The remaining ARGV are triples: a data key, the version that was read ('' if it had no mark), and the digest of the
--- written value. A missing key has SUM_GONE if its rows were deleted, or else SUM_KEPT.
+-- written value. A missing key has DIGEST_GONE if its rows were deleted, or else DIGEST_KEPT.
 local FIRST_DIGEST = 2
 
 if workerEpoch ~= '0' and redis.call('GET', epochKey) ~= workerEpoch then
@@ -22,7 +22,7 @@ end
 
 local marker = newMarker(dirtyKey, versionsKey, clockKey)
 for i = FIRST_DIGEST, #ARGV, 3 do
-  local key, versionRead, written = ARGV[i], ARGV[i + 1], string.match(ARGV[i + 2], SERVER_DIGEST)
+  local key, versionRead, written = ARGV[i], ARGV[i + 1], string.match(ARGV[i + 2], SERVER_DIGEST_PATTERN)
   local version = redis.call('HGET', versionsKey, key)
   if (version or '') == versionRead then
     local stored = redis.call('HGET', digestsKey, key)
@@ -31,10 +31,10 @@ for i = FIRST_DIGEST, #ARGV, 3 do
     if scanSawOtherValue then
       renewMark(marker, key, version)
       -- Either value may be the current one. Keep a placeholder, so that a scan still notices if the key disappears.
-      redis.call('HSET', digestsKey, key, SUM_KEPT)
-    elseif written == SUM_GONE then
+      redis.call('HSET', digestsKey, key, DIGEST_KEPT)
+    elseif written == DIGEST_GONE then
       redis.call('HDEL', digestsKey, key)
-    elseif stored ~= written and (stored or written ~= SUM_KEPT) then -- don't start tracking a missing key
+    elseif stored ~= written and (stored or written ~= DIGEST_KEPT) then -- don't start tracking a missing key
       redis.call('HSET', digestsKey, key, written)
     end
   end

@@ -3,7 +3,7 @@
 --
 -- Replies:
 --   {result, ..., cost}   one result per key, in order, until the item or byte budget is used up
---   cost                  the cost exceeds maxCost, so the items are withheld
+--   cost                  just the number, if it exceeds maxCost; the items are withheld
 -- The cost estimates the caller's memory use in bytes. A result is one of:
 --   {type, total items in the key, next cursor or '0' at the end, chunk, ...}
 --   {type}                the key is missing ('none') or has another type
@@ -37,7 +37,7 @@ local function readChunk(key, cursor, count)
 end
 
 local TYPE, SIZE, CURSOR = 1, 2, 3 -- positions in a result
-local reply, cost, count = {}, 0, FIRST_COUNT
+local reply, cost, chunkSize = {}, 0, FIRST_COUNT
 for i = 1, #dataKeys do
   local key = dataKeys[i]
   local result = {redis.call('TYPE', key).ok}
@@ -47,7 +47,7 @@ for i = 1, #dataKeys do
     result[CURSOR] = ARGV[CURSOR_OFFSET + i]
     local isAtEnd = false
     while itemsLeft > 0 and bytesLeft > 0 and not isAtEnd do
-      local cursor, chunk = readChunk(key, result[CURSOR], count)
+      local cursor, chunk = readChunk(key, result[CURSOR], chunkSize)
       result[CURSOR] = cursor
       result[#result + 1] = chunk
       isAtEnd = cursor == '0'
@@ -59,12 +59,12 @@ for i = 1, #dataKeys do
       end
       cost = cost + chunkBytes + ITEM_COST * chunkItems
       bytesLeft = bytesLeft - chunkBytes
-      -- A scan does work even if it returns few items, so an unfinished one is charged its full count.
-      itemsLeft = itemsLeft - math.max(chunkItems, isAtEnd and 1 or count)
+      -- A scan does work even if it returns few items, so an unfinished one is charged its full chunk size.
+      itemsLeft = itemsLeft - math.max(chunkItems, isAtEnd and 1 or chunkSize)
 
       -- Assume that the next items are about as large as these.
       local itemsThatFit = math.floor(bytesLeft * (chunkItems + 1) / chunkBytes)
-      count = math.max(1, math.min(MAX_COUNT_GROWTH * count, itemsLeft, itemsThatFit))
+      chunkSize = math.max(1, math.min(MAX_COUNT_GROWTH * chunkSize, itemsLeft, itemsThatFit))
     end
   end
   if itemsLeft <= 0 or bytesLeft <= 0 then

@@ -9,7 +9,10 @@ local command      = ARGV[1] -- creates a key: SET, HSET, SADD, RPUSH or ZADD
 local ttlMs        = ARGV[2] -- or '0'
 local mode         = ARGV[3] -- 'replace', 'create' or 'guard'; see writable.lua
 local FIELDS_ARG   = 4       -- length-prefixed lists: the mapped hash fields, then the command's arguments for each key
-local dataKeyCount = mode == 'guard' and #KEYS - 2 or #KEYS -- the data keys precede those of writable.lua
+-- For example, '2 name age 4 name Ann age 7' maps two fields, and writes both to the only key.
+
+-- KEYS are the data keys. In 'guard' mode, the job's versions hash and deleted set follow.
+local dataKeyCount = mode == 'guard' and #KEYS - 2 or #KEYS
 -- include: writable.lua
 
 local PTTL_NO_KEY = -2

@@ -1,7 +1,8 @@
 -- joblists: save the list of jobs that a scheduler runs, or read all lists.
 -- flags:   allow-oom
 --
--- The lists distinguish a job that was removed for a while from one whose schedulers were all down.
+-- A scheduler reads the lists before it catches up. A job whose schedulers were all down has missed its ticks, but one
+-- that was removed from the schedule for a while has not.
 --
 -- Guarantees:
 --   * A read deletes nothing, so the last lists outlive their schedulers.
@@ -21,6 +22,7 @@ if jobsHash == '' then
   return fields
 end
 
+-- Delete the expired lists, except for the MIN_LISTS most recent ones.
 local nowUs = serverTime()
 local lists = {}
 for i = 1, #fields, 2 do
