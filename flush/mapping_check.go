@@ -177,7 +177,7 @@ func (m *Mapping) checkOptions(errs *problems) {
 	}
 	if m.NoRow != "" && m.isCustom() {
 		errs.addf(setting.Named("no_row"), "no_row has no effect on sql: "+
-			"remove it, and let the statement skip a missing row with INSERT ... SELECT ... WHERE EXISTS")
+			"remove it, and an entry that violates a foreign key waits for its parent row and is then parked")
 	}
 }
 

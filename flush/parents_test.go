@@ -140,6 +140,26 @@ func TestStoppedParentJob(t *testing.T) {
 	}
 }
 
+// A stopped parent job keeps orphans waiting, so a job that merely has SQL or a trigger must not count as one.
+func TestUnrelatedJobDoesNotHoldUpOrphans(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newParentWorld(t, 1)
+		storetest.Exec(t, w.db, "CREATE TABLE audit (id bigint)",
+			"CREATE TRIGGER log AFTER INSERT ON replies BEGIN INSERT INTO audit SELECT id FROM users; END")
+		replies := takenHashes("replies", "")
+		withSQL := Mapping{
+			Name: "audit", Keys: "audit:{id}", Take: true, Values: append(replies.Key, replies.Columns...),
+			SQL: []string{"INSERT INTO audit SELECT :id FROM users WHERE id = :parent"},
+		}
+		w.startJob("forum", replies, withSQL).stop()
+		shop := w.startJob("shop", takenHashes("orders", NoRowDrop))
+
+		w.send("orders", firstOrphan, 20*time.Second)
+		w.wantUnwritten(shop, 0, 0)
+	})
+}
+
 func TestDrainEndsTheWaitForLateParents(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {

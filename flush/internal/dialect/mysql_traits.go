@@ -10,18 +10,19 @@ import "slices"
 //	'trigger'  SET NEW.n = ...  a BEFORE INSERT trigger
 //	'trigger'                   MySQL only: the table may have triggers that the user can't see
 //	'hidden'                    the same, for a mapping without take
-//	'after'                     MariaDB only: an AFTER INSERT or AFTER UPDATE trigger
+//	'after'    INSERT INTO ...  an AFTER INSERT or AFTER UPDATE trigger
 //	'writes'                    MySQL only: any INSERT or UPDATE trigger
 func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
 	tableArgs := s.catalogArgs(info)
 
-	text := mysqlIDColumnsSQL + mysqlBeforeTriggersSQL
+	text := mysqlIDColumnsSQL + mysqlBeforeTriggersSQL + mysqlAfterTriggersSQL
 	args := slices.Concat(tableArgs, tableArgs, tableArgs)
 	if s.isMariaDB {
-		return text + mariaDBAfterTriggersSQL + highRowLimit, args
+		return text + highRowLimit, args
 	}
 
 	text += mysqlWriteTriggersSQL
+	args = append(args, tableArgs...)
 
 	// MySQL hides triggers entirely from a user without the TRIGGER privilege. The table of a take mapping is
 	// then assumed to have one.
@@ -53,9 +54,9 @@ const mysqlWriteTriggersSQL = `
 UNION ALL SELECT 'writes', '' FROM information_schema.TRIGGERS
 WHERE ` + mysqlIsTriggerOfTable + ` AND EVENT_MANIPULATION <> 'DELETE'`
 
-// mariaDBAfterTriggersSQL selects the 'after' rows.
-const mariaDBAfterTriggersSQL = `
-UNION ALL SELECT 'after', '' FROM information_schema.TRIGGERS
+// mysqlAfterTriggersSQL selects the 'after' rows.
+const mysqlAfterTriggersSQL = `
+UNION ALL SELECT 'after', CAST(coalesce(ACTION_STATEMENT, '') AS CHAR) FROM information_schema.TRIGGERS
 WHERE ` + mysqlIsTriggerOfTable + ` AND EVENT_MANIPULATION <> 'DELETE' AND ACTION_TIMING = 'AFTER'`
 
 // mysqlHiddenTriggersSQL yields a row unless the user has the TRIGGER privilege globally, on the table or on its

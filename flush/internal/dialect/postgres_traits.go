@@ -13,6 +13,7 @@ func (postgres) traitsQuery(info *tableInfo) (string, []any) {
 		postgresRuleTraits,
 		postgresDeleteRuleTraits,
 		postgresInheritanceTraits,
+		postgresPartitionTraits,
 		postgresSequenceTraits,
 		postgresPolicyTraits,
 	}
@@ -59,6 +60,11 @@ const postgresDeleteRuleTraits = "SELECT 'deletes', pg_get_ruledef(oid) FROM pg_
 // postgresInheritanceTraits has a row if other tables inherit from this one.
 const postgresInheritanceTraits = "SELECT 'children', '' FROM pg_class " +
 	"WHERE oid = to_regclass($1::text) AND relkind = 'r' AND relhassubclass"
+
+// postgresPartitionTraits finds the partitioned tables that contain this one, at any level.
+const postgresPartitionTraits = "SELECT 'part', c.relname::text " +
+	"FROM pg_partition_ancestors(to_regclass($1::text)) a JOIN pg_class c ON c.oid = a.relid " +
+	"WHERE a.relid <> to_regclass($1::text)"
 
 // postgresSequenceTraits finds the columns whose default depends on a sequence s that this user may not use.
 const postgresSequenceTraits = "SELECT 'sequence', a.attname::text " +

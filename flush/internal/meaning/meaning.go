@@ -44,6 +44,9 @@ type Meaning struct {
 	OnlyUpdates bool          `json:"only_updates,omitempty"` // the mapping inserts no rows
 	ScanDelay   time.Duration `json:"scan_delay,omitempty"`   // how long a change may wait for a scan to find it
 
+	// Inserts lists the tables into which custom SQL appears to insert. Releases up to 0.7 don't store it.
+	Inserts []string `json:"inserts,omitempty"`
+
 	IgnoresOrder bool `json:"ignores_order,omitempty"` // entries may be written in any order
 
 	ChangedSet string `json:"changed,omitempty"` // the Redis set in which the application lists its changed keys
@@ -98,6 +101,9 @@ func Of(r *route.Route) Meaning {
 	}
 	if r.DeletesEntries {
 		m.DeleteScope = deleteScopeOf(r)
+	}
+	for _, statement := range r.SQL {
+		m.Inserts = append(m.Inserts, dialect.InsertTargets(statement)...)
 	}
 	if r.Take && len(r.SQL) > 0 {
 		m.SQL = classifySQL(r.SQL)

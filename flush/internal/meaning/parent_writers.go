@@ -2,9 +2,9 @@ package meaning
 
 import (
 	"context"
+	"slices"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 )
@@ -39,9 +39,10 @@ func (rv *Reviewer) RefreshParentJobs(ctx context.Context, upTo time.Time) {
 	reg.refreshAfter = began
 }
 
-// ParentJobs returns the other jobs that insert rows into table, as of the last review or refresh. Like a refresh, it
-// may run concurrently with HasQuestion, AdmitsKeys and AdmitsTaken, which check entries as they are consumed.
-func (rv *Reviewer) ParentJobs(c ledger.Control, table string) (jobs []ParentJob) {
+// ParentJobs returns the other jobs that insert into a table for which suppliesParents is true, as of the last review
+// or refresh. Like a refresh, it may run concurrently with HasQuestion, AdmitsKeys and AdmitsTaken, which check entries
+// as they are consumed.
+func (rv *Reviewer) ParentJobs(c ledger.Control, suppliesParents func(table string) bool) (jobs []ParentJob) {
 	for name, text := range rv.registry.latest {
 		if name == rv.job.Name {
 			continue
@@ -52,8 +53,8 @@ func (rv *Reviewer) ParentJobs(c ledger.Control, table string) (jobs []ParentJob
 		}
 		var parent ParentJob
 		for _, m := range other.Meanings {
-			target := dialect.Table{Name: m.Table}
-			if !m.OnlyUpdates && target.HasName(table) {
+			insertsIntoTable := m.Table != "" && !m.OnlyUpdates
+			if (insertsIntoTable && suppliesParents(m.Table)) || slices.ContainsFunc(m.Inserts, suppliesParents) {
 				parent.Mappings = append(parent.Mappings, m.Mapping)
 				parent.ScanDelay = max(parent.ScanDelay, m.ScanDelay)
 			}

@@ -108,6 +108,7 @@ func (m *Meaning) clearSafeSettings() {
 	m.FormerErasing = nil
 	m.OpensFields = false
 	m.OnlyUpdates = false
+	m.Inserts = nil
 	m.IgnoresOrder = false
 	m.ScanDelay = 0
 }

@@ -9,10 +9,7 @@ import (
 )
 
 var (
-	// writeTarget matches the table in INSERT INTO t, REPLACE INTO t, MERGE INTO t and a leading UPDATE t.
-	writeTarget = regexp.MustCompile("(?i)(?:\\bINTO|^\\s*UPDATE)\\s+([\\pL\\d_.\"`]+)")
-	unquoter    = strings.NewReplacer(`"`, "", "`", "")
-
+	leadingUpdate  = regexp.MustCompile(`(?i)^\s*UPDATE\b`)
 	plainInsert    = regexp.MustCompile(`(?i)^\s*(INSERT|REPLACE)\s`)
 	updateOrDelete = regexp.MustCompile(`(?i)^\s*(UPDATE|DELETE)\s`)
 )
@@ -25,8 +22,9 @@ func (r *Route) WrittenTables() []*dialect.Table {
 		tables = append(tables, r.Table)
 	}
 	for _, statement := range r.SQL {
-		for _, match := range writeTarget.FindAllStringSubmatch(statement, -1) {
-			if name := unquoter.Replace(match[1]); name != r.Table.Name {
+		// UPDATE t names its table as INTO t does.
+		for _, name := range dialect.InsertTargets(leadingUpdate.ReplaceAllString(statement, "INTO")) {
+			if name != r.Table.Name {
 				tables = append(tables, &dialect.Table{Name: name})
 			}
 		}

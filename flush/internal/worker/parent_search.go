@@ -44,7 +44,7 @@ type parentSearch struct {
 	inserters        route.Routes // this job's mappings that may insert the rows
 	otherJobs        []meaning.ParentJob
 	transactions     openTransactions
-	mayBeUncommitted bool      // a long transaction is writing to the table, or the query for those has failed
+	mayBeUncommitted bool      // a long transaction is writing to the table, or a query for its writers has failed
 	drainingSince    time.Time // zero unless a drain is waiting
 
 	neededUpTo  time.Time // the latest time that a waiting change has asked for
@@ -117,7 +117,8 @@ type parentSearches struct {
 	all     []*parentSearch
 	dueAt   time.Time // the searches don't advance before this time
 
-	outages map[string]outage // the parent jobs that had no worker when last checked, by name
+	outages  map[string]outage // the parent jobs that had no worker when last checked, by name
+	indirect indirectInserts
 
 	// delaysOutcome is set when a change waits that would otherwise have been dropped or parked at its first attempt.
 	delaysOutcome bool
@@ -214,21 +215,46 @@ func (s *Session) searchFor(ctx context.Context, b *pendingBatch, ref reference)
 		startedBy = startedBy.Add(-maxJobListAge)
 	}
 	s.reviewer.RefreshParentJobs(ctx, startedBy)
-	search.otherJobs = s.reviewer.ParentJobs(b.Control, ref.table)
+	parentTable := &dialect.Table{Name: ref.table}
 	if ref.isUpdate {
+		search.otherJobs = s.reviewer.ParentJobs(b.Control, parentTable.HasName)
 		search.inserters = s.job.Routes.Filter(ref.mayBeInsertedBy)
 		return search
 	}
 
 	db := s.sink.SQL
+	var catalogErr error
+	suppliesParents := func(table string) bool {
+		if parentTable.HasName(table) {
+			return true
+		}
+		if catalogErr != nil {
+			return false
+		}
+		var targets []string
+		targets, catalogErr = s.parents.indirect.of(ctx, db, table)
+		return slices.ContainsFunc(targets, parentTable.HasName)
+	}
+
+	// Another job counts only if it is known to insert the parents, because any parent job can hold up this one.
+	search.otherJobs = s.reviewer.ParentJobs(b.Control, suppliesParents)
 	search.inserters = s.job.Routes.Filter(func(r *route.Route) bool {
 		if ref.mayBeInsertedBy(r) {
 			return true
 		}
+		if r == ref.child {
+			return false
+		}
 		// Another mapping's trigger may insert the parent. The triggers that custom SQL runs are unknown.
-		return r != ref.child && (r.IsCustom() || db.Tables.MayHaveTrigger(ctx, db.DB, r.Table))
+		if r.IsCustom() || db.Tables.MayHaveTrigger(ctx, db.DB, r.Table) {
+			return true
+		}
+		return r.InsertsRows() && suppliesParents(r.Table.Name)
 	})
 	s.refreshOpenTransactions(ctx, search)
+	if catalogErr != nil {
+		search.mayBeUncommitted = true
+	}
 	return search
 }
 

@@ -1,0 +1,75 @@
+package worker_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/sqlfence"
+)
+
+// slowPosts writes to a table, and finds new keys only if a child's worker brings its next scan forward.
+func slowPosts(table string) flush.Mapping {
+	return flush.Mapping{
+		Keys: "post:{id}", Take: true, Scan: time.Hour, Table: table,
+		Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("likes int64"),
+	}
+}
+
+// wantEventAfterItsPost writes a post and its event to Redis, after the workers have finished their first scans.
+func wantEventAfterItsPost(w *flushtest.World) {
+	w.T.Helper()
+	w.StartWorker("a", w.Sink, nil)
+	w.AwaitScans()
+	w.Do("HSET", "post:7", "likes", 1)
+	w.Do("RPUSH", "events", `{"post":7,"n":1}`)
+	w.AwaitRows("SELECT post, n FROM event", "7 1")
+}
+
+func TestAnotherJobInsertsTheParentIndirectly(t *testing.T) {
+	testcost.Long(t, "waits for a second attempt")
+	t.Parallel()
+	const mysqlTrigger = "CREATE TRIGGER add_post AFTER INSERT ON draft FOR EACH ROW INSERT INTO `post` VALUES (NEW.id)"
+	triggers := map[sqlfence.Dialect][]string{
+		sqlfence.SQLite: {"CREATE TRIGGER add_post AFTER INSERT ON draft BEGIN INSERT INTO post VALUES (NEW.id); END"},
+		sqlfence.Postgres: {
+			"CREATE FUNCTION add_post() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.post VALUES (NEW.id); RETURN NEW; END'",
+			"CREATE TRIGGER add_post AFTER INSERT ON draft FOR EACH ROW EXECUTE FUNCTION add_post()",
+		},
+		sqlfence.MariaDB: {mysqlTrigger},
+		sqlfence.MySQL:   {mysqlTrigger},
+	}
+	withSQL := flush.Mapping{
+		Name: "posts", Keys: "post:{id}", Take: true, Scan: time.Hour,
+		Values: flushtest.Columns("id int64", "likes int64"), SQL: []string{"INSERT INTO post SELECT :id WHERE :likes > 0"},
+	}
+	for name, posts := range map[string]flush.Mapping{"sql without a table": withSQL, "trigger": slowPosts("draft")} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+				w.CreateChildren("event (post bigint, n bigint")
+				w.Exec("CREATE TABLE draft (id bigint PRIMARY KEY, likes bigint)")
+				w.Exec(triggers[w.Place.Kind]...)
+				other := w.Renamed("posts").WithMappings(posts)
+				other.StartWorker("b", other.Sink, nil)
+				other.AwaitScans()
+				wantEventAfterItsPost(w)
+			}, lateEvents())
+		})
+	}
+}
+
+// A row that is inserted into a partition is a row of its partitioned table:
+// https://www.postgresql.org/docs/current/ddl-partitioning.html
+func TestParentIsWrittenToAPartition(t *testing.T) {
+	testcost.Long(t, "waits for a second attempt")
+	t.Parallel()
+	flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+		w.Exec("CREATE TABLE post (id bigint PRIMARY KEY, likes bigint) PARTITION BY RANGE (id)",
+			"CREATE TABLE post_1 PARTITION OF post FOR VALUES FROM (0) TO (100)",
+			"CREATE TABLE event (post bigint REFERENCES post, n bigint)")
+		wantEventAfterItsPost(w)
+	}, slowPosts("post_1"), lateEvents())
+}
