@@ -18,11 +18,18 @@ func slowPosts(table string) flush.Mapping {
 	}
 }
 
-// wantEventAfterItsPost writes a post and its event to Redis, after the workers have finished their first scans.
+// startAndScan starts a worker, and waits until no scan is due for an hour.
+func startAndScan(w *flushtest.World, name string) {
+	w.T.Helper()
+	w.StartWorker(name, w.Sink, nil)
+	w.AwaitStatus("the first scan has ended", func(s flush.Status) bool { return len(s.Members) > 0 && len(s.Members[0].Scans) > 0 })
+	w.AwaitScans()
+}
+
+// wantEventAfterItsPost writes a post and its event to Redis, and waits for the event's row.
 func wantEventAfterItsPost(w *flushtest.World) {
 	w.T.Helper()
-	w.StartWorker("a", w.Sink, nil)
-	w.AwaitScans()
+	startAndScan(w, "a")
 	w.Do("HSET", "post:7", "likes", 1)
 	w.Do("RPUSH", "events", `{"post":7,"n":1}`)
 	w.AwaitRows("SELECT post, n FROM event", "7 1")
@@ -52,9 +59,7 @@ func TestAnotherJobInsertsTheParentIndirectly(t *testing.T) {
 				w.CreateChildren("event (post bigint, n bigint")
 				w.Exec("CREATE TABLE draft (id bigint PRIMARY KEY, likes bigint)")
 				w.Exec(triggers[w.Place.Kind]...)
-				other := w.Renamed("posts").WithMappings(posts)
-				other.StartWorker("b", other.Sink, nil)
-				other.AwaitScans()
+				startAndScan(w.Renamed("posts").WithMappings(posts), "b")
 				wantEventAfterItsPost(w)
 			}, lateEvents())
 		})
