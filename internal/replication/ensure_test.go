@@ -2,6 +2,7 @@ package replication_test
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"sync"
@@ -75,6 +76,38 @@ func TestOnlyPrimaryDoesNotQueueBehindAFrozenReplica(t *testing.T) {
 		calls.Wait()
 		if got, want := time.Since(start), 200*time.Millisecond; got != want {
 			t.Errorf("200 calls took %s, want one WAIT timeout of %s", got, want)
+		}
+	})
+}
+
+func TestCallAfterCloseLeavesNoSentinelConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dialed []net.Conn
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := dialSentinel(ctx, network, addr)
+			dialed = append(dialed, conn)
+			return conn, err
+		}
+		conn := new(frozenReplicaConn)
+		conn.gate = gate.New(gate.Client{Conn: conn, PoolSize: 20})
+		r := replication.NewReplicasWith(conn, replication.Policy{
+			Sentinel: &replication.SentinelConfig{Name: "m", Addrs: []string{"127.0.0.1:1"}, Dial: dial},
+		})
+		r.Close()
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, err := r.Ensure(ctx, replication.Need{OnlyPrimary: true}, script.Probe, []string{"key"}, nil); err != nil {
+			t.Fatalf("Ensure: %v", err)
+		}
+		if len(dialed) == 0 {
+			t.Fatal("got no connection to the Sentinel, want at least one")
+		}
+		for _, link := range dialed {
+			if err := link.SetDeadline(time.Time{}); !errors.Is(err, io.ErrClosedPipe) {
+				t.Errorf("using a connection: got %v, want %v", err, io.ErrClosedPipe)
+				_ = link.Close() // ends the mock's goroutine
+			}
 		}
 	})
 }

@@ -37,8 +37,9 @@ type sentinels struct {
 	cfg  SentinelConfig
 	last atomic.Pointer[round]
 
-	turn  chan struct{} // a cancelable mutex that guards links
-	links []*sentinelLink
+	turn     chan struct{} // a cancelable mutex that guards the fields below
+	links    []*sentinelLink
+	isClosed bool
 }
 
 // A round is the result of querying all Sentinels once.
@@ -80,10 +81,19 @@ func (s *sentinels) discover(views Views) bool {
 
 func (s *sentinels) close() {
 	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
-	for _, l := range s.links {
-		l.close()
+	defer s.endTurn()
+	s.isClosed = true
+}
+
+// endTurn releases the mutex. After close, it first closes all connections, because a call that was still in flight,
+// such as Lease.Extend, may have reopened them.
+func (s *sentinels) endTurn() {
+	if s.isClosed {
+		for _, l := range s.links {
+			l.close()
+		}
 	}
+	<-s.turn
 }
 
 // recent returns the last views, or nil if they are older than viewTTL.
@@ -100,7 +110,7 @@ func (s *sentinels) query(ctx context.Context) (Views, error) {
 	called := time.Now()
 	select {
 	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
+		defer s.endTurn()
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: no Sentinel responded in time", ErrNotReplicated)
 	}
