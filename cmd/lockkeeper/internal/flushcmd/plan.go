@@ -202,7 +202,8 @@ func (c *console) noteUnscanned(p *flush.Plan) (lines []string) {
 	for i := range p.Tables {
 		t, m := &p.Tables[i], &c.Mappings[i]
 		examined := t.Insert + t.Update + t.Same + t.Delete + t.Missing + t.Park + t.Run + t.Drop + t.Stay
-		if m.Scan > 0 && !m.Take && !m.Follow && examined == 0 && len(t.Warnings) == 0 {
+		isExplained := t.Problem != "" || len(t.Warnings) > 0
+		if m.Scan > 0 && !m.Take && !m.Follow && examined == 0 && !isExplained {
 			lines = append(lines, fmt.Sprintf("NOTE: %s: changes that the next scan will find are not shown; to compare all keys with their rows, run %s",
 				text.Line(t.Table), c.Command("verify")))
 		}
