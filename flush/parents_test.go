@@ -160,6 +160,27 @@ func TestUnrelatedJobDoesNotHoldUpOrphans(t *testing.T) {
 	})
 }
 
+func TestJobsWhoseSQLInsertsTheSameParentsDoNotWaitForEachOther(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newParentWorld(t, 1)
+		var jobs []*parentJob
+		for _, name := range []string{"shop", "app"} {
+			columns := takenHashes(name, "")
+			jobs = append(jobs, w.startJob(name, Mapping{
+				Name: name, Keys: columns.Keys, Take: true, Values: append(columns.Key, columns.Columns...),
+				SQL: []string{"INSERT INTO users (id) VALUES (1) ON CONFLICT DO NOTHING", "INSERT INTO orders VALUES (:id, :parent)"},
+			}))
+		}
+
+		w.send("shop", firstOrphan, 0)
+		w.send("app", firstOrphan+1, 15*time.Second)
+		for _, j := range jobs {
+			w.wantUnwritten(j, 0, 1)
+		}
+	})
+}
+
 func TestDrainEndsTheWaitForLateParents(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {

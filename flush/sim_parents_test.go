@@ -151,7 +151,9 @@ func (w *parentWorld) drawMapping(name string) Mapping {
 	if m.Take && name != "replies" && w.rng.IntN(3) == 0 {
 		m.SQL = []string{"INSERT INTO " + name + " (id, parent) VALUES (:id, :parent)"}
 		m.Values, m.Key, m.Columns, m.NoRow = slices.Concat(m.Key, m.Columns), nil, nil, ""
-		m.Table = oneOf(w.rng, "", name)
+		if name != "users" { // another job needs the table's name
+			m.Table = oneOf(w.rng, "", name)
+		}
 	}
 	return m
 }

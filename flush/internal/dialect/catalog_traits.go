@@ -22,10 +22,9 @@ const (
 	otherTrigger         trait = "trigger"  // any detail: another trigger or a rule can skip or change a write
 	deleteTrigger        trait = "deletes"  // the source of a trigger or rule that can take the place of a delete
 	writeTrigger         trait = "writes"   // the source of a trigger for inserts or updates; on MySQL, no detail
-	afterTrigger         trait = "after"    // the source of an AFTER INSERT or AFTER UPDATE trigger on MySQL or MariaDB
+	afterTrigger         trait = "after"    // no detail: MariaDB has an AFTER INSERT or AFTER UPDATE trigger
 	hiddenTriggers       trait = "hidden"   // no detail: MySQL hides any triggers from this user
 	childTables          trait = "children" // no detail: other tables inherit from this one, but not its unique indexes
-	partitionOf          trait = "part"     // the name of a partitioned table that contains this one
 	inaccessibleSequence trait = "sequence" // the name of a column whose sequence this user may not use
 )
 
@@ -92,33 +91,4 @@ func (db *DB) MayHaveTrigger(ctx context.Context, q Queryer, t *Table) bool {
 		}
 	}
 	return false
-}
-
-// insertTarget matches the table in INSERT INTO t, REPLACE INTO t and MERGE INTO t.
-var insertTarget = regexp.MustCompile("(?i)\\bINTO\\s+([\\pL\\d_.\"`]+)")
-
-// InsertTargets returns the tables into which SQL text appears to insert. It doesn't look inside called functions.
-func InsertTargets(text string) (tables []string) {
-	for _, match := range insertTarget.FindAllStringSubmatch(text, -1) {
-		tables = append(tables, strings.NewReplacer(`"`, "", "`", "").Replace(match[1]))
-	}
-	return tables
-}
-
-// IndirectInserts returns the other tables that are known to receive rows when a table is written: those into which
-// its visible triggers insert, and those of which it is a partition. It always queries the catalog.
-func (db *DB) IndirectInserts(ctx context.Context, q Queryer, table string) ([]string, error) {
-	info := newTableInfo(db.server, &Table{Name: table})
-	err := db.WithSettings(ctx, q, func(q Queryer) error { return info.readTraits(ctx, q) })
-	if err != nil {
-		return nil, db.ignoreIfPermanent(err)
-	}
-
-	tables := info.traits[partitionOf]
-	for _, trigger := range []trait{writeTrigger, updateTrigger, otherTrigger, afterTrigger} {
-		for _, source := range info.traits[trigger] {
-			tables = append(tables, InsertTargets(source)...)
-		}
-	}
-	return tables, nil
 }

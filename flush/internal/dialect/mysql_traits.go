@@ -10,19 +10,18 @@ import "slices"
 //	'trigger'  SET NEW.n = ...  a BEFORE INSERT trigger
 //	'trigger'                   MySQL only: the table may have triggers that the user can't see
 //	'hidden'                    the same, for a mapping without take
-//	'after'    INSERT INTO ...  an AFTER INSERT or AFTER UPDATE trigger
+//	'after'                     MariaDB only: an AFTER INSERT or AFTER UPDATE trigger
 //	'writes'                    MySQL only: any INSERT or UPDATE trigger
 func (s mysql) traitsQuery(info *tableInfo) (string, []any) {
 	tableArgs := s.catalogArgs(info)
 
-	text := mysqlIDColumnsSQL + mysqlBeforeTriggersSQL + mysqlAfterTriggersSQL
+	text := mysqlIDColumnsSQL + mysqlBeforeTriggersSQL
 	args := slices.Concat(tableArgs, tableArgs, tableArgs)
 	if s.isMariaDB {
-		return text + highRowLimit, args
+		return text + mariaDBAfterTriggersSQL + highRowLimit, args
 	}
 
 	text += mysqlWriteTriggersSQL
-	args = append(args, tableArgs...)
 
 	// MySQL hides triggers entirely from a user without the TRIGGER privilege. The table of a take mapping is
 	// then assumed to have one.
@@ -54,9 +53,9 @@ const mysqlWriteTriggersSQL = `
 UNION ALL SELECT 'writes', '' FROM information_schema.TRIGGERS
 WHERE ` + mysqlIsTriggerOfTable + ` AND EVENT_MANIPULATION <> 'DELETE'`
 
-// mysqlAfterTriggersSQL selects the 'after' rows.
-const mysqlAfterTriggersSQL = `
-UNION ALL SELECT 'after', CAST(coalesce(ACTION_STATEMENT, '') AS CHAR) FROM information_schema.TRIGGERS
+// mariaDBAfterTriggersSQL selects the 'after' rows.
+const mariaDBAfterTriggersSQL = `
+UNION ALL SELECT 'after', '' FROM information_schema.TRIGGERS
 WHERE ` + mysqlIsTriggerOfTable + ` AND EVENT_MANIPULATION <> 'DELETE' AND ACTION_TIMING = 'AFTER'`
 
 // mysqlHiddenTriggersSQL yields a row unless the user has the TRIGGER privilege globally, on the table or on its
@@ -68,3 +67,11 @@ const mysqlHiddenTriggersSQL = ` FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM ` +
   UNION ALL SELECT GRANTEE, PRIVILEGE_TYPE FROM information_schema.SCHEMA_PRIVILEGES ` +
 	`WHERE TABLE_SCHEMA = coalesce(?, DATABASE())) AS granted
   WHERE PRIVILEGE_TYPE = 'TRIGGER' AND HEX(REPLACE(GRANTEE, LEFT(GRANTEE, 1), '')) = HEX(CURRENT_USER()))`
+
+// writeTargetsQuery finds a trigger's source only if the user has the TRIGGER privilege.
+func (s mysql) writeTargetsQuery(info *tableInfo) (string, []any) {
+	const text = `SELECT 'schema', CAST(coalesce(DATABASE(), '') AS CHAR)
+UNION ALL SELECT 'trigger', CAST(coalesce(ACTION_STATEMENT, '') AS CHAR) FROM information_schema.TRIGGERS
+WHERE ` + mysqlIsTriggerOfTable + ` AND EVENT_MANIPULATION <> 'DELETE'` + highRowLimit
+	return text, s.catalogArgs(info)
+}

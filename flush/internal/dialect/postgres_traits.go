@@ -13,7 +13,6 @@ func (postgres) traitsQuery(info *tableInfo) (string, []any) {
 		postgresRuleTraits,
 		postgresDeleteRuleTraits,
 		postgresInheritanceTraits,
-		postgresPartitionTraits,
 		postgresSequenceTraits,
 		postgresPolicyTraits,
 	}
@@ -61,11 +60,6 @@ const postgresDeleteRuleTraits = "SELECT 'deletes', pg_get_ruledef(oid) FROM pg_
 const postgresInheritanceTraits = "SELECT 'children', '' FROM pg_class " +
 	"WHERE oid = to_regclass($1::text) AND relkind = 'r' AND relhassubclass"
 
-// postgresPartitionTraits finds the partitioned tables that contain this one, at any level.
-const postgresPartitionTraits = "SELECT 'part', c.relname::text " +
-	"FROM pg_partition_ancestors(to_regclass($1::text)) a JOIN pg_class c ON c.oid = a.relid " +
-	"WHERE a.relid <> to_regclass($1::text)"
-
 // postgresSequenceTraits finds the columns whose default depends on a sequence s that this user may not use.
 const postgresSequenceTraits = "SELECT 'sequence', a.attname::text " +
 	"FROM pg_attrdef d JOIN pg_attribute a ON a.attrelid = d.adrelid AND a.attnum = d.adnum\n" +
@@ -77,3 +71,19 @@ const postgresSequenceTraits = "SELECT 'sequence', a.attname::text " +
 
 // postgresPolicyTraits has a row if row-level security applies to this user.
 const postgresPolicyTraits = "SELECT 'policy', '' WHERE row_security_active(to_regclass($1::text))"
+
+// writeTargetsQuery ignores the case of the name, because PostgreSQL folds it unless a statement quotes it.
+func (postgres) writeTargetsQuery(info *tableInfo) (string, []any) {
+	const text = `WITH written AS (
+  SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+  WHERE c.relname IN ($2::name, lower($2::text)::name)
+    AND CASE WHEN $1::text = '' THEN pg_table_is_visible(c.oid) ELSE lower(n.nspname) = lower($1::text) END)
+SELECT 'schema', unnest(current_schemas(false))::text
+UNION SELECT 'table', n.nspname || '.' || c.relname FROM written w, pg_partition_ancestors(w.oid) a
+  JOIN pg_class c ON c.oid = a.relid JOIN pg_namespace n ON n.oid = c.relnamespace
+UNION SELECT 'trigger', f.prosrc FROM written w JOIN pg_trigger g ON g.tgrelid = w.oid JOIN pg_proc f ON f.oid = g.tgfoid
+  WHERE g.tgenabled <> 'D' AND g.tgtype & 20 <> 0`
+	name := withoutSchema(info.table.Name)
+	schema := strings.TrimSuffix(strings.TrimSuffix(info.table.Name, name), ".")
+	return text, []any{schema, name}
+}

@@ -58,6 +58,10 @@ type serverCatalog interface {
 	// traitsQuery selects the table's traits as (trait, detail) pairs.
 	traitsQuery(info *tableInfo) (text string, args []any)
 
+	// writeTargetsQuery selects (kind, detail) pairs without locking the table: each 'schema' in which unqualified names
+	// are found, each partitioned 'table' that contains this one, and the source of each insert or update 'trigger'.
+	writeTargetsQuery(info *tableInfo) (text string, args []any)
+
 	// referencesQuery selects the columns of all foreign keys in order, as (constraint, column, parent schema,
 	// parent table, parent column).
 	referencesQuery(info *tableInfo) (text string, args []any)

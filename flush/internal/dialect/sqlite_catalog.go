@@ -101,6 +101,13 @@ func (sqlite) traitsQuery(info *tableInfo) (string, []any) {
 	return strings.Join(selects, "\nUNION ALL "), []any{info.table.Name}
 }
 
+// writeTargetsQuery omits DELETE triggers, which it recognizes as traitsQuery does.
+func (sqlite) writeTargetsQuery(info *tableInfo) (string, []any) {
+	const text = "SELECT 'schema', 'main' UNION ALL SELECT 'trigger', sql FROM sqlite_schema " +
+		"WHERE type = 'trigger' AND lower(tbl_name) = lower(?1) AND upper(sql) NOT GLOB '*[^A-Z_]DELETE*ON*BEGIN*'"
+	return text, []any{withoutSchema(info.table.Name)}
+}
+
 // warningQueries select the tables that reference this one with ON DELETE CASCADE, and the first column of each index
 // that covers all rows. The primary key is added separately, because a rowid has no entry in the index list.
 func (sqlite) warningQueries(info *tableInfo) (cascades, indexed string, args []any) {

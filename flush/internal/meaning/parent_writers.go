@@ -2,7 +2,6 @@ package meaning
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
@@ -39,10 +38,10 @@ func (rv *Reviewer) RefreshParentJobs(ctx context.Context, upTo time.Time) {
 	reg.refreshAfter = began
 }
 
-// ParentJobs returns the other jobs that insert into a table for which suppliesParents is true, as of the last review
-// or refresh. Like a refresh, it may run concurrently with HasQuestion, AdmitsKeys and AdmitsTaken, which check entries
-// as they are consumed.
-func (rv *Reviewer) ParentJobs(c ledger.Control, suppliesParents func(table string) bool) (jobs []ParentJob) {
+// ParentJobs returns the other jobs with a mapping for which suppliesParents is true, as of the last review or refresh.
+// Like a refresh, it may run concurrently with HasQuestion, AdmitsKeys and AdmitsTaken, which check entries as they
+// are consumed.
+func (rv *Reviewer) ParentJobs(c ledger.Control, suppliesParents func(Meaning) bool) (jobs []ParentJob) {
 	for name, text := range rv.registry.latest {
 		if name == rv.job.Name {
 			continue
@@ -53,8 +52,7 @@ func (rv *Reviewer) ParentJobs(c ledger.Control, suppliesParents func(table stri
 		}
 		var parent ParentJob
 		for _, m := range other.Meanings {
-			insertsIntoTable := m.Table != "" && !m.OnlyUpdates
-			if (insertsIntoTable && suppliesParents(m.Table)) || slices.ContainsFunc(m.Inserts, suppliesParents) {
+			if suppliesParents(m) {
 				parent.Mappings = append(parent.Mappings, m.Mapping)
 				parent.ScanDelay = max(parent.ScanDelay, m.ScanDelay)
 			}

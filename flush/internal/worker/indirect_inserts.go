@@ -2,32 +2,93 @@ package worker
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 )
 
-// indirectInserts caches dialect.DB.IndirectInserts, which every batch with a missing parent needs for the tables of all
-// jobs. The zero value is an empty cache.
-type indirectInserts struct {
-	byTable   map[string][]string
+// A supplierCheck decides which mappings are known to insert the parent rows of a reference: directly, with custom SQL,
+// through a trigger, or into a partition. It requires evidence, because a stopped parent job keeps orphans waiting.
+type supplierCheck struct {
+	reference
+	db        *sink.SQL
+	cache     *targetCache
+	hasFailed bool // a catalog query has failed, so a supplier may have been missed
+}
+
+func (c *supplierCheck) isSupplier(ctx context.Context, m meaning.Meaning) bool {
+	if c.child.IsCustom() {
+		// Custom SQL waits for all tables that it references, and often inserts into some of them itself. Two such jobs
+		// would wait for each other. Its entries are never dropped, so only the other mapping's own table counts.
+		return !m.OnlyUpdates && c.mayBeParent(m.Table)
+	}
+	if m.Table != "" && c.isReachedFrom(ctx, m.Table, !m.OnlyUpdates) {
+		return true
+	}
+	const insertsRows = true
+	return slices.ContainsFunc(m.Inserts, func(table string) bool { return c.isReachedFrom(ctx, table, insertsRows) })
+}
+
+// isReachedFrom reports whether writes to a table insert parent rows.
+func (c *supplierCheck) isReachedFrom(ctx context.Context, table string, insertsRows bool) bool {
+	if insertsRows && c.isParent(table) {
+		return true
+	}
+
+	// Every batch of updates gets here, so those query the catalog only to compare schemas.
+	differsAtMostInSchema := insertsRows && c.mayBeParent(table)
+	if c.hasFailed || (c.isUpdate && !differsAtMostInSchema) {
+		return differsAtMostInSchema
+	}
+	targets, err := c.cache.read(ctx, c.db, table)
+	if err != nil {
+		c.hasFailed = true
+		return differsAtMostInSchema
+	}
+	if insertsRows && slices.ContainsFunc(targets.Tables, c.isParent) {
+		return true
+	}
+	return slices.ContainsFunc(targets.Triggered, c.isParent)
+}
+
+// mayBeParent compares a name with that of the parent table, ignoring their schemas.
+func (c *supplierCheck) mayBeParent(table string) bool {
+	parent := dialect.Table{Name: c.table}
+	return parent.HasName(table)
+}
+
+// isParent is like mayBeParent, but a name with a schema must match in full.
+func (c *supplierCheck) isParent(table string) bool {
+	if strings.Contains(table, ".") {
+		return strings.EqualFold(table, c.table)
+	}
+	return c.mayBeParent(table)
+}
+
+// A targetCache holds the write targets of the tables of all jobs, which every batch with a missing parent needs. The
+// zero value is an empty cache.
+type targetCache struct {
+	byTable   map[string]dialect.WriteTargets
 	expiresAt time.Time
 }
 
-// of returns the other tables that receive rows when a table is written.
-func (c *indirectInserts) of(ctx context.Context, db *sink.SQL, table string) ([]string, error) {
+func (c *targetCache) read(ctx context.Context, db *sink.SQL, table string) (dialect.WriteTargets, error) {
 	if !time.Now().Before(c.expiresAt) {
-		c.byTable = make(map[string][]string)
+		c.byTable = make(map[string]dialect.WriteTargets)
 		c.expiresAt = time.Now().Add(retry.ParentWait) // so that a new trigger is seen before an entry is dropped
 	}
 	if targets, isCached := c.byTable[table]; isCached {
 		return targets, nil
 	}
 
-	targets, err := db.Tables.IndirectInserts(ctx, db.DB, table)
+	targets, err := db.Tables.ReadWriteTargets(ctx, db.DB, table)
 	if err != nil {
-		return nil, err
+		return dialect.WriteTargets{}, err
 	}
 	c.byTable[table] = targets
 	return targets, nil

@@ -18,6 +18,14 @@ func slowPosts(table string) flush.Mapping {
 	}
 }
 
+// postsWithSQL is like slowPosts, but only its statement names a table.
+func postsWithSQL(statement string) flush.Mapping {
+	return flush.Mapping{
+		Name: "posts", Keys: "post:{id}", Take: true, Scan: time.Hour,
+		Values: flushtest.Columns("id int64", "likes int64"), SQL: []string{statement},
+	}
+}
+
 // startAndScan starts a worker, and waits until no scan is due for an hour.
 func startAndScan(w *flushtest.World, name string) {
 	w.T.Helper()
@@ -48,10 +56,7 @@ func TestAnotherJobInsertsTheParentIndirectly(t *testing.T) {
 		sqlfence.MariaDB: {mysqlTrigger},
 		sqlfence.MySQL:   {mysqlTrigger},
 	}
-	withSQL := flush.Mapping{
-		Name: "posts", Keys: "post:{id}", Take: true, Scan: time.Hour,
-		Values: flushtest.Columns("id int64", "likes int64"), SQL: []string{"INSERT INTO post SELECT :id WHERE :likes > 0"},
-	}
+	withSQL := postsWithSQL("INSERT INTO post SELECT :id WHERE :likes > 0")
 	for name, posts := range map[string]flush.Mapping{"sql without a table": withSQL, "trigger": slowPosts("draft")} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -64,6 +69,45 @@ func TestAnotherJobInsertsTheParentIndirectly(t *testing.T) {
 			}, lateEvents())
 		})
 	}
+}
+
+func TestAnotherJobInsertsTheParentOnPostgres(t *testing.T) {
+	testcost.Long(t, "waits for a second attempt")
+	t.Parallel()
+	updates := slowPosts("draft")
+	updates.Write = flush.Update
+	for name, posts := range map[string]flush.Mapping{
+		"trigger of an update": updates,
+		"uppercase name":       postsWithSQL("INSERT INTO DRAFT VALUES (:id + 1, :likes)"),
+		"default schema":       postsWithSQL("INSERT INTO public.post SELECT :id WHERE :likes > 0"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+				w.CreateChildren("event (post bigint, n bigint")
+				w.Exec("CREATE TABLE draft (id bigint PRIMARY KEY, likes bigint)", "INSERT INTO draft VALUES (7, 0)",
+					"CREATE FUNCTION add_post() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO post VALUES (7); RETURN NEW; END'",
+					"CREATE TRIGGER add_post AFTER INSERT OR UPDATE ON draft FOR EACH ROW EXECUTE FUNCTION add_post()")
+				startAndScan(w.Renamed("posts").WithMappings(posts), "b")
+				wantEventAfterItsPost(w)
+			}, lateEvents())
+		})
+	}
+}
+
+// The other job has stopped, so the orphan would wait forever if it counted as a parent job.
+func TestLockedTableInAnotherSchemaDoesNotHoldUpOrphans(t *testing.T) {
+	testcost.Long(t, "waits for all attempts")
+	t.Parallel()
+	flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+		w.CreateChildren("event (post bigint, n bigint")
+		w.Exec("CREATE SCHEMA history", "CREATE TABLE history.post (id bigserial, likes bigint)")
+		w.Renamed("posts").WithMappings(postsWithSQL("INSERT INTO history.post VALUES (:id, :likes)")).Pass()
+		w.HoldLocks("LOCK TABLE history.post")
+		w.Do("RPUSH", "events", `{"post":7,"n":1}`)
+		w.StartWorker("a", w.Sink, nil)
+		awaitDropped(w, 1)
+	}, lateEvents())
 }
 
 // A row that is inserted into a partition is a row of its partitioned table:

@@ -117,8 +117,8 @@ type parentSearches struct {
 	all     []*parentSearch
 	dueAt   time.Time // the searches don't advance before this time
 
-	outages  map[string]outage // the parent jobs that had no worker when last checked, by name
-	indirect indirectInserts
+	outages map[string]outage // the parent jobs that had no worker when last checked, by name
+	targets targetCache
 
 	// delaysOutcome is set when a change waits that would otherwise have been dropped or parked at its first attempt.
 	delaysOutcome bool
@@ -215,29 +215,14 @@ func (s *Session) searchFor(ctx context.Context, b *pendingBatch, ref reference)
 		startedBy = startedBy.Add(-maxJobListAge)
 	}
 	s.reviewer.RefreshParentJobs(ctx, startedBy)
-	parentTable := &dialect.Table{Name: ref.table}
+	check := &supplierCheck{reference: ref, db: s.sink.SQL, cache: &s.parents.targets}
+	search.otherJobs = s.reviewer.ParentJobs(b.Control, func(m meaning.Meaning) bool { return check.isSupplier(ctx, m) })
 	if ref.isUpdate {
-		search.otherJobs = s.reviewer.ParentJobs(b.Control, parentTable.HasName)
 		search.inserters = s.job.Routes.Filter(ref.mayBeInsertedBy)
 		return search
 	}
 
 	db := s.sink.SQL
-	var catalogErr error
-	suppliesParents := func(table string) bool {
-		if parentTable.HasName(table) {
-			return true
-		}
-		if catalogErr != nil {
-			return false
-		}
-		var targets []string
-		targets, catalogErr = s.parents.indirect.of(ctx, db, table)
-		return slices.ContainsFunc(targets, parentTable.HasName)
-	}
-
-	// Another job counts only if it is known to insert the parents, because any parent job can hold up this one.
-	search.otherJobs = s.reviewer.ParentJobs(b.Control, suppliesParents)
 	search.inserters = s.job.Routes.Filter(func(r *route.Route) bool {
 		if ref.mayBeInsertedBy(r) {
 			return true
@@ -249,10 +234,10 @@ func (s *Session) searchFor(ctx context.Context, b *pendingBatch, ref reference)
 		if r.IsCustom() || db.Tables.MayHaveTrigger(ctx, db.DB, r.Table) {
 			return true
 		}
-		return r.InsertsRows() && suppliesParents(r.Table.Name)
+		return check.isSupplier(ctx, meaning.Of(r)) // its table may be a partition of the parent table
 	})
 	s.refreshOpenTransactions(ctx, search)
-	if catalogErr != nil {
+	if check.hasFailed {
 		search.mayBeUncommitted = true
 	}
 	return search
