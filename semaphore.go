@@ -1,6 +1,7 @@
 package lockkeeper
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"slices"
@@ -128,7 +129,6 @@ type sharerQueue struct {
 	entries      map[*call]*list.Element
 	positions    []*sharerPosition // the first is for the first call, and so on
 	maxPositions int
-	since        int64  // the server's time in microseconds at which the last position has joined the queue
 	former       answer // the last holder that was known to a position which is gone now; for errors
 }
 
@@ -188,6 +188,7 @@ func (q *sharerQueue) leave(a *call, now core.Instant) {
 
 // assignPositions gives the first calls a position each, and gives up the positions that no call needs.
 func (q *sharerQueue) assignPositions(now core.Instant) {
+	q.sortPositions()
 	used := 0
 	for e := q.calls.Front(); e != nil && used < q.maxPositions; e = e.Next() {
 		a := e.Value.(*queuedCall)
@@ -212,14 +213,27 @@ func (q *sharerQueue) assignPositions(now core.Instant) {
 	}
 }
 
+// sortPositions puts the positions in the order of the queue in Redis, because concurrent first requests can arrive there
+// in any order. It stops at the first position whose order isn't known yet.
+func (q *sharerQueue) sortPositions() {
+	known := q.positions
+	if i := slices.IndexFunc(known, func(p *sharerPosition) bool { return p.since() == 0 }); i >= 0 {
+		known = known[:i]
+	}
+	slices.SortStableFunc(known, func(a, b *sharerPosition) int { return cmp.Compare(a.since(), b.since()) })
+}
+
 // addLatePosition makes a position for a call that has waited here. It joins the queue on the server as if it had waited
 // there from the start, and behind the earlier positions of the queue.
 func (q *sharerQueue) addLatePosition(a *queuedCall, now core.Instant) {
-	if since := q.c.transport.ServerTime(a.joinedAt); since != 0 {
-		q.since = max(q.since+1, since) // a microsecond later keeps the order
+	since := q.c.transport.ServerTime(a.joinedAt)
+	if since != 0 {
+		for _, earlier := range q.positions {
+			since = max(since, earlier.since()+1) // a microsecond later keeps the order
+		}
 	}
 	p := q.addPosition(&a.call, now)
-	p.waitQueue.core.Backdate(q.since)
+	p.waitQueue.core.Backdate(since)
 	p.waitQueue.apply(now, core.Action{Ask: true})
 }
 
@@ -285,6 +299,8 @@ func (p *sharerPosition) nextOwner() string {
 	p.hasOwner = true
 	return p.waitQueue.id
 }
+
+func (p *sharerPosition) since() int64 { return p.waitQueue.core.Since() }
 
 func (p *sharerPosition) waitingCall() *call { return p.call }
 

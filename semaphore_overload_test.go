@@ -149,6 +149,62 @@ func TestPlacesPassBetweenCallsWithOtherOptions(t *testing.T) {
 	})
 }
 
+// The first two calls send their own requests for a queue position, and the others wait in the process. Each call has
+// its own label, so a grant can go only to the call that its position is assigned to.
+func TestSlowFirstRequestsKeepTheOrderOfCalls(t *testing.T) {
+	tests := []struct {
+		name     string
+		delays   [2]time.Duration // of the first two calls' requests
+		canceled int              // how many of the first calls stop waiting
+		want     []int
+	}{
+		{name: "requests arrive in reverse order", delays: [2]time.Duration{20 * ms, 0}, canceled: 2, want: []int{2, 3}},
+		{name: "requests arrive after later calls", delays: [2]time.Duration{20 * ms, 20 * ms}, want: []int{0, 1, 2, 3}},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				s := newServer()
+				c, w := s.process(t)
+				holder := mustTry(t, c.Semaphore("orders", 1))
+				early, cancelEarly := context.WithCancel(t.Context())
+				defer cancelEarly()
+				served := make(chan int, 4)
+				var calls sync.WaitGroup
+				for i := range cap(served) {
+					ctx := t.Context()
+					if i < tt.canceled {
+						ctx = early
+					}
+					if i < len(tt.delays) {
+						w.breaks(once(slow(tt.delays[i], 0)))
+					}
+					calls.Go(func() {
+						_ = c.Semaphore("orders", 1, lockkeeper.WithLabel(fmt.Sprint(i))).Do(ctx, func(context.Context, *lockkeeper.Lease) error {
+							served <- i
+							time.Sleep(100 * ms)
+							return nil
+						})
+					})
+					settled(ms)
+				}
+				settled(100 * ms)
+				cancelEarly()
+				settled(100 * ms)
+				mustRelease(t, holder)
+				calls.Wait()
+				var got []int
+				for len(served) > 0 {
+					got = append(got, <-served)
+				}
+				if !slices.Equal(got, tt.want) {
+					t.Errorf("served calls: got %v, want %v", got, tt.want)
+				}
+			})
+		})
+	}
+}
+
 func TestCancelledWaitIsGone(t *testing.T) {
 	eachKind(t, func(t *testing.T, s *server, lockOf func(*lockkeeper.Client) *lockkeeper.Lock) {
 		c, w := s.process(t)

@@ -154,6 +154,9 @@ func (wq *WaitQueue) Join(now Instant, w *Waiter) Action {
 // HasTrouble reports whether the last request for the position has failed.
 func (wq *WaitQueue) HasTrouble() bool { return wq.pace.failures > 0 }
 
+// Since returns the server time in us by which Redis orders the queue position, or 0 if it isn't known yet.
+func (wq *WaitQueue) Since() int64 { return wq.position.Since }
+
 // Backdate records that the wait began before the first request, at this server time in us; 0 is unknown.
 func (wq *WaitQueue) Backdate(since int64) { wq.position.Since = since }
 
