@@ -1,8 +1,14 @@
 package rueidisconn
 
 import (
+	"context"
+	"crypto/tls"
+	"net"
 	"strconv"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/redis/rueidis"
 
@@ -40,5 +46,52 @@ func TestOwnConnectionEndsWithTheClient(t *testing.T) {
 	}
 	if conn.fallback.isOpen() {
 		t.Error("the connection is still open after Close")
+	}
+}
+
+// Rueidis pings an idle connection. If the ping gets no reply within ConnWriteTimeout, it closes the connection and fails
+// all requests on it, however recent. See backgroundPing in https://github.com/redis/rueidis/blob/v1.0.80/pipe.go.
+func TestTryRetriesAfterKeepAliveTimeout(t *testing.T) {
+	t.Parallel()
+	const keepAlive, writeTimeout = time.Second, 10 * time.Second
+	tests := []struct {
+		name       string
+		pipelining bool
+	}{
+		{name: "idle connection", pipelining: false},
+		{name: "pipelined connection", pipelining: true},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			server := redistest.Start(t)
+			synctest.Test(t, func(t *testing.T) {
+				t.Cleanup(func() { time.Sleep(time.Minute) }) // goroutines of rueidis outlive its Close
+				var oldLink, newLink redistest.Bridge
+				var dials atomic.Int32
+				conn := New(connect(t, rueidis.ClientOption{
+					InitAddress: []string{server.Addr()}, ForceSingleClient: true, PipelineMultiplex: -1,
+					AlwaysPipelining: tt.pipelining, Dialer: net.Dialer{KeepAlive: keepAlive}, ConnWriteTimeout: writeTimeout,
+					DialCtxFn: func(ctx context.Context, addr string, _ *net.Dialer, _ *tls.Config) (net.Conn, error) {
+						if dials.Add(1) == 1 {
+							return oldLink.Dial(ctx, "tcp", addr)
+						}
+						return newLink.Dial(ctx, "tcp", addr)
+					},
+				}))
+				locks, err := lockkeeper.New(conn, lockkeeper.Config{})
+				if err != nil {
+					t.Fatal(err)
+				}
+				oldLink.Swallow(server.Addr())
+				time.Sleep(keepAlive + writeTimeout - 50*time.Millisecond)
+
+				if _, err := locks.Mutex("orders").Try(t.Context()); err != nil {
+					t.Errorf("Try just before the timeout: got %v, want the lock", err)
+				}
+				if err := locks.Close(t.Context()); err != nil {
+					t.Error(err)
+				}
+			})
+		})
 	}
 }

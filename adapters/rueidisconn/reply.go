@@ -3,7 +3,9 @@ package rueidisconn
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 
@@ -91,6 +93,10 @@ func pairs(messages map[string]rueidis.RedisMessage, err error) (any, error) {
 // failure converts the error of a call without a reply for a lockkeeper.Conn. It may be an error that
 // the server sent while rueidis connected.
 func failure(ctx context.Context, err error) error {
+	// This is ConnWriteTimeout. Rueidis reports the deadline of a request as context.DeadlineExceeded.
+	if errors.Is(err, os.ErrDeadlineExceeded) && script.DialError(err) == nil {
+		err = fmt.Errorf("%w: %w", script.ErrConnTimedOut, err)
+	}
 	var sent *rueidis.RedisError
 	if !errors.As(err, &sent) {
 		return script.ContextError(ctx, "rueidisconn", err)

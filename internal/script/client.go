@@ -14,6 +14,9 @@ import (
 // ErrClientClosed is in the error of a request whose Redis client the application has closed. Asking again can't help.
 var ErrClientClosed = errors.New("close the Lockkeeper client before the Redis client")
 
+// ErrConnTimedOut is in the error of a request whose shared connection has timed out, possibly because of an earlier request.
+var ErrConnTimedOut = errors.New("the connection was closed because it stopped responding")
+
 // ContextError makes the error of a Redis client match that of ctx when, and only when, ctx is over.
 // A client can notice the deadline a moment before ctx does. It can also fail with the error of
 // another context: that of its own limit for a dial, or of another call on the same connection.
@@ -70,7 +73,7 @@ func Closed(err error) bool {
 	}
 	var used *net.OpError
 	isReset := errors.As(err, &used) && used.Op != "dial" && !used.Timeout()
-	return isReset || errors.Is(err, io.EOF) || errors.As(err, new(*foreignError))
+	return isReset || errors.Is(err, io.EOF) || errors.Is(err, ErrConnTimedOut) || errors.As(err, new(*foreignError))
 }
 
 // firstScan and maxScan are how many keys the server looks at in one request: few at first, for a caller that
