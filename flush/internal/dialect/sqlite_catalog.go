@@ -88,23 +88,25 @@ func (sqlite) traitsQuery(info *tableInfo) (string, []any) {
 		conflictClauses = "SELECT 'conflict', '' FROM sqlite_schema " +
 			"WHERE type = 'table' AND lower(name) = lower(?1) AND upper(sql) GLOB '*ON*[^A-Z_]CONFLICT[^A-Z_]*'"
 
-		fromTriggers = " FROM sqlite_schema WHERE type = 'trigger' AND lower(tbl_name) = lower(?1)"
-
-		// The pattern matches "CREATE TRIGGER t AFTER DELETE ON users BEGIN ...".
-		triggersByEvent = "SELECT iif(upper(sql) GLOB '*[^A-Z_]DELETE*ON*BEGIN*', 'deletes', 'writes'), sql" +
-			fromTriggers
-
-		updateTriggers = "SELECT 'update', sql" + fromTriggers
+		triggersByEvent = "SELECT iif(" + sqliteIsDeleteTrigger + ", 'deletes', 'writes'), sql" + sqliteFromTriggers
+		updateTriggers  = "SELECT 'update', sql" + sqliteFromTriggers
 	)
 
 	selects := []string{autoIncrementKey, collations, conflictClauses, triggersByEvent, updateTriggers}
 	return strings.Join(selects, "\nUNION ALL "), []any{info.table.Name}
 }
 
-// writeTargetsQuery omits DELETE triggers, which it recognizes as traitsQuery does.
+const (
+	sqliteFromTriggers = " FROM sqlite_schema WHERE type = 'trigger' AND lower(tbl_name) = lower(?1)"
+
+	// The pattern matches "CREATE TRIGGER t AFTER DELETE ON users BEGIN ...".
+	sqliteIsDeleteTrigger = "upper(sql) GLOB '*[^A-Z_]DELETE*ON*BEGIN*'"
+)
+
+// writeTargetsQuery omits DELETE triggers.
 func (sqlite) writeTargetsQuery(info *tableInfo) (string, []any) {
-	const text = "SELECT 'schema', 'main' UNION ALL SELECT 'trigger', sql FROM sqlite_schema " +
-		"WHERE type = 'trigger' AND lower(tbl_name) = lower(?1) AND upper(sql) NOT GLOB '*[^A-Z_]DELETE*ON*BEGIN*'"
+	const text = "SELECT 'schema', 'main' UNION ALL SELECT 'trigger', sql" +
+		sqliteFromTriggers + " AND NOT (" + sqliteIsDeleteTrigger + ")"
 	return text, []any{withoutSchema(info.table.Name)}
 }
 
