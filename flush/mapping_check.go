@@ -177,7 +177,7 @@ func (m *Mapping) checkOptions(errs *problems) {
 	}
 	if m.NoRow != "" && m.isCustom() {
 		errs.addf(setting.Named("no_row"), "no_row has no effect on sql: "+
-			"remove it, and an entry that violates a foreign key waits for its parent row and is then parked")
+			"remove it; entries with a missing parent row are retried and then parked")
 	}
 }
 
