@@ -75,3 +75,35 @@ func TestSentinelRefuses(t *testing.T) {
 		_ = rdb.Close()
 	}
 }
+
+// A closedOnce fails the first script with redis.ErrClosed.
+type closedOnce struct{ hasFailed atomic.Bool }
+
+func (*closedOnce) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (*closedOnce) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (h *closedOnce) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if strings.HasPrefix(cmd.Name(), "eval") && !h.hasFailed.Swap(true) {
+			return redis.ErrClosed
+		}
+		return next(ctx, cmd)
+	}
+}
+
+// A Sentinel failover closes the connections to the old primary. If one of them is still in its handshake, its request
+// fails with redis.ErrClosed. See initConn in https://github.com/redis/go-redis/blob/v9.24.1/redis.go.
+func TestClosedConnectionIsNotAClosedClient(t *testing.T) {
+	t.Parallel()
+	rdb := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr()})
+	t.Cleanup(func() { _ = rdb.Close() })
+	rdb.AddHook(new(closedOnce))
+
+	got, err := goredisconn.New(rdb).Eval(t.Context(), "return 1", nil, nil)
+	if got != int64(1) {
+		t.Errorf("got %v, %v, want 1", got, err)
+	}
+}

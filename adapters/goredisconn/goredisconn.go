@@ -215,8 +215,8 @@ func sendRequest(ctx context.Context, r *request) (any, error) {
 	if err == nil {
 		err = c.checkShard(r.key) // the ring may have changed its mind since
 	}
-	mayHaveLeft := err == redis.ErrClosed && !c.OneServer() // go-redis closes the client of a node that has left
-	if mayHaveLeft || err != nil && c.replaced(ctx, r.key, err) {
+	// ErrClosed can also mean that a node has left the cluster, or that a failover has closed a new connection.
+	if err == redis.ErrClosed || err != nil && c.replaced(ctx, r.key, err) {
 		err = c.process(ctx, r)
 	}
 	if err == redis.ErrClosed { // a wrapped one may be of the client for a Sentinel
