@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 var _ lockkeeper.ReplicaWaiter = (*Conn)(nil)
@@ -19,7 +20,17 @@ func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, re
 	return c.Gate(keys[0]).EvalWait(ctx, r, c.evalWait)
 }
 
+// evalWait reloads a cluster's slot map after a redirection, because the client of a single node doesn't follow one.
 func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, error) {
+	value, have, err := c.evalWaitOnPrimary(ctx, r)
+	hasMoved := !c.OneServer() && script.IsMoved(script.ErrorText(err))
+	if hasMoved && c.finder.Find(ctx) == nil {
+		return c.evalWaitOnPrimary(ctx, r)
+	}
+	return value, have, err
+}
+
+func (c *Conn) evalWaitOnPrimary(ctx context.Context, r gate.WaitRequest) (any, int, error) {
 	client, err := c.primary(ctx, r.Keys[0])
 	if err != nil {
 		return nil, 0, failure(ctx, err)

@@ -15,8 +15,8 @@ import (
 
 var _ lockkeeper.ReplicaWaiter = (*Conn)(nil)
 
-// After a failover, rueidis knows the new primary of a cluster with up to 100 nodes within slotsKnown. Until
-// then, EvalWait tries to connect every slotsRetry.
+// After a failover or a slot migration, rueidis knows the new primary of a cluster with up to 100 nodes within
+// slotsKnown. Until then, EvalWait retries every slotsRetry.
 const (
 	slotsKnown = 1500 * time.Millisecond
 	slotsRetry = 50 * time.Millisecond
@@ -45,9 +45,16 @@ func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, erro
 		}
 		return cmp.Or(results[0].NonRedisError(), results[1].NonRedisError())
 	}
+	missedPrimary := func(err error) bool {
+		if err != nil {
+			return script.DialError(err) != nil
+		}
+		refusal, isRefusal := rueidis.IsRedisErr(results[0].Error())
+		return isRefusal && script.IsMoved(refusal.Error()) // a dedicated connection follows no redirection
+	}
 	began := time.Now()
 	err := c.client.Dedicated(send)
-	for script.DialError(err) != nil && !c.OneServer() && time.Since(began) < slotsKnown && backoff.Sleep(ctx, slotsRetry, nil) == nil {
+	for !c.OneServer() && missedPrimary(err) && time.Since(began) < slotsKnown && backoff.Sleep(ctx, slotsRetry, nil) == nil {
 		err = c.client.Dedicated(send)
 	}
 	if err != nil {

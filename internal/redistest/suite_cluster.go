@@ -215,11 +215,23 @@ func failover(t *testing.T, c *cluster) {
 	for i := range 6 {
 		leases = append(leases, acquired(t, locks, c.nameOn(i%2, i)))
 	}
+	idle := c.open(t, Target{Addr: c.nodes[1].Addr(), Bridge: c.bridge}).(lockkeeper.ReplicaWaiter)
+	evalWait := func() error {
+		_, _, err := idle.EvalWait(t.Context(), "return 1", []string{lockkeeper.DefaultPrefix + c.nameOn(0, 0)}, nil, 0, time.Second)
+		return err
+	}
+	if err := evalWait(); err != nil {
+		t.Fatal(err)
+	}
 	c.await(t, "the replica has all keys", func() bool { return replica.Do(t, "DBSIZE") == primary.Do(t, "DBSIZE") })
 	replica.Do(t, "CLUSTER", "FAILOVER", "TAKEOVER") // needs no election, which could time out
 	c.await(t, "the replica is the primary", func() bool {
 		return !slices.ContainsFunc(c.nodes, func(node *Server) bool { return node.ownerOf(0) != int64(replica.port) })
 	})
+	// The Redis clients follow no redirection for a script and its WAIT, which must share a connection.
+	if err := evalWait(); err != nil {
+		t.Errorf("EvalWait after the failover: got %v, want no error", err)
+	}
 	time.Sleep(clusterTTL * 3 / 2)
 	for _, lease := range leases {
 		if err := lease.Err(); err != nil {
