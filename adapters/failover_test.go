@@ -230,10 +230,11 @@ func (p *processes) check(ctx context.Context, failed time.Time, hears func(clie
 		kept = "lost"
 		problems = append(problems, fmt.Sprintf("the lease is lost after %s: %v", time.Since(failed), err))
 	}
-	if err := p.lineIsBack(ctx, hears); err != nil {
+	backAt, err := p.lineIsBack(ctx, hears)
+	if err != nil {
 		problems = append(problems, fmt.Sprintf("the line is not back: %v", err))
 	}
-	line := time.Since(failed)
+	line := backAt.Sub(failed)
 	if err := p.turn.Release(ctx); err != nil {
 		problems = append(problems, fmt.Sprintf("release of a lock that others wait for: %v", err))
 	}
@@ -258,7 +259,11 @@ func (p *processes) check(ctx context.Context, failed time.Time, hears func(clie
 
 // lineIsBack waits until both waiting clients have asked for their place again, and are subscribed there. A new primary
 // has the places from the old one, so only a place whose time grows shows that its client has found that server.
-func (p *processes) lineIsBack(ctx context.Context, hears func(client string) bool) error {
+//
+// A client may resubscribe right after its first reply from the new server, and a release at that moment would skip it.
+// So the state must last a while. The result is the time at which it began.
+func (p *processes) lineIsBack(ctx context.Context, hears func(client string) bool) (backAt time.Time, err error) {
+	const stableFor = 200 * time.Millisecond
 	lastLeft := make(map[string]time.Duration)
 	hasAsked := make(map[string]bool)
 	for ctx.Err() == nil {
@@ -274,12 +279,17 @@ func (p *processes) lineIsBack(ctx context.Context, hears func(client string) bo
 				back++
 			}
 		}
-		if back == 2 {
-			return nil
+		switch {
+		case back < 2:
+			backAt = time.Time{}
+		case backAt.IsZero():
+			backAt = time.Now()
+		case time.Since(backAt) >= stableFor:
+			return backAt, nil
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
-	return ctx.Err()
+	return time.Now(), ctx.Err()
 }
 
 // safeLeft is the time that a place must have left, of its 4 s, so that it outlasts the release that follows.
