@@ -392,6 +392,8 @@ func (a *call) result(ctx context.Context) (*Lease, error) {
 
 func (a *call) waitingCall() *call { return a }
 
+func (*call) noteQueued(core.Instant) {} // the calls for a mutex share one position
+
 // accept gives the call a lease on a lock that this process has, lets the keeper renew it, and wakes the caller.
 func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
 	c := a.lock.c

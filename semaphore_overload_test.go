@@ -158,7 +158,8 @@ func TestSlowFirstRequestsKeepTheOrderOfCalls(t *testing.T) {
 		canceled int              // how many of the first calls stop waiting
 		want     []int
 	}{
-		{name: "requests arrive in reverse order", delays: [2]time.Duration{20 * ms, 0}, canceled: 2, want: []int{2, 3}},
+		{name: "requests arrive in reverse order", delays: [2]time.Duration{20 * ms, 0}, want: []int{0, 1, 2, 3}},
+		{name: "later calls inherit reversed positions", delays: [2]time.Duration{20 * ms, 0}, canceled: 2, want: []int{2, 3}},
 		{name: "requests arrive after later calls", delays: [2]time.Duration{20 * ms, 20 * ms}, want: []int{0, 1, 2, 3}},
 	}
 	for _, tt := range tests {
@@ -203,6 +204,36 @@ func TestSlowFirstRequestsKeepTheOrderOfCalls(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestReadersAdmittedTogetherKeepTheirLabels(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newServer()
+		c, w := s.process(t)
+		writer := mustTry(t, c.Mutex("orders"))
+		var readers []<-chan outcome
+		for i, delay := range []time.Duration{0, 30 * ms, 20 * ms, 10 * ms} {
+			w.breaks(once(slow(delay, 0)))
+			readers = append(readers, linesUp(t.Context(), c.Shared("orders", lockkeeper.WithLabel(fmt.Sprint(i)))))
+		}
+		settled(100 * ms)
+		mustRelease(t, writer)
+		settled(100 * ms)
+
+		queue, err := c.Queue(t.Context(), "orders", len(readers))
+		if err != nil {
+			t.Fatal(err)
+		}
+		labels := make(map[string]string) // by owner
+		for _, hold := range queue.Holds {
+			labels[hold.Holder.Owner] = hold.Holder.Label
+		}
+		for i, reader := range readers {
+			if got, want := labels[must(t, "a reader", reader).Owner()], fmt.Sprint(i); got != want {
+				t.Errorf("label of reader %d: got %q, want %q", i, got, want)
+			}
+		}
+	})
 }
 
 func TestCancelledWaitIsGone(t *testing.T) {

@@ -58,6 +58,9 @@ func (a answer) newer(b answer) answer {
 type queueWaiter interface {
 	waitingCall() *call
 
+	// noteQueued is called when Redis has fixed the order of the queue position.
+	noteQueued(now core.Instant)
+
 	// accept takes the next turn with a hold. wasContended means that the lock had other holders during the wait.
 	accept(h *hold, now core.Instant, wasContended bool)
 
@@ -141,6 +144,10 @@ func (wq *waitQueue) handleResult(now core.Instant, r *acquireRequest, result ac
 		return
 	}
 	wq.applyAnswer(now, action, r, result)
+	hasJustQueued := r.Since == 0 && result.Answer == core.Held
+	if first := wq.core.First(); hasJustQueued && first != nil {
+		first.Call.(queueWaiter).noteQueued(now)
+	}
 }
 
 // applyAnswer executes the action that follows a reply. It saves the reply for the errors of calls that time out.
