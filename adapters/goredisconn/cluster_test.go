@@ -1,7 +1,9 @@
 package goredisconn
 
 import (
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -17,4 +19,22 @@ func TestLocksOnACluster(t *testing.T) {
 		t.Cleanup(func() { _ = rdb.Close() })
 		return New(rdb)
 	})
+}
+
+// A reshard moves slots faster than the Conn reloads the slot map.
+func TestEvalWaitDuringAReshard(t *testing.T) {
+	t.Parallel()
+	redistest.SkipFailoverIfShort(t)
+	cluster := redistest.ClusterOf(t, redistest.StartCluster(t, 3, 0))
+	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs()})
+	t.Cleanup(func() { _ = rdb.Close() })
+	conn := New(rdb)
+	for i, key := range []string{"a", "b", "c", "d"} {
+		home := slices.Index(cluster.Servers, cluster.Primary(key))
+		cluster.MoveSlot(key, cluster.Servers[(home+1)%len(cluster.Servers)])
+		got, _, err := conn.EvalWait(t.Context(), "return redis.call('INCR', KEYS[1])", []string{key}, nil, 0, time.Second)
+		if got != int64(1) {
+			t.Errorf("after move %d: got %v, %v, want 1", i+1, got, err)
+		}
+	}
 }

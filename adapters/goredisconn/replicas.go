@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/backoff"
 	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
@@ -20,14 +21,24 @@ func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, re
 	return c.Gate(keys[0]).EvalWait(ctx, r, c.evalWait)
 }
 
+// After a redirection, evalWait retries for longer than the finder's minimum interval between two reloads.
+const (
+	maxRedirections  = 20
+	redirectionPause = 25 * time.Millisecond
+)
+
 // evalWait reloads a cluster's slot map after a redirection, because the client of a single node doesn't follow one.
 func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, error) {
-	value, have, err := c.evalWaitOnPrimary(ctx, r)
-	hasMoved := !c.OneServer() && script.IsMoved(script.ErrorText(err))
-	if hasMoved && c.finder.Find(ctx) == nil {
-		return c.evalWaitOnPrimary(ctx, r)
+	for redirections := 0; ; redirections++ {
+		value, have, err := c.evalWaitOnPrimary(ctx, r)
+		hasMoved := !c.OneServer() && script.IsMoved(script.ErrorText(err))
+		if !hasMoved || redirections == maxRedirections {
+			return value, have, err
+		}
+		if c.finder.Find(ctx) != nil || backoff.Sleep(ctx, redirectionPause, nil) != nil {
+			return nil, 0, err
+		}
 	}
-	return value, have, err
 }
 
 func (c *Conn) evalWaitOnPrimary(ctx context.Context, r gate.WaitRequest) (any, int, error) {
