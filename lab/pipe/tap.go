@@ -59,7 +59,9 @@ func (t *tap) script(ctx context.Context, short bool, keys, args []string, run f
 	singles := batch.split(keys, asRenewal(args))
 	kind := scriptOf(singles[0].keys, singles[0].args)
 	if kind == "" {
-		return run()
+		reply, err := run()
+		w.noteRefusal(t.p, keys, err)
+		return reply, err
 	}
 	var queries []*query
 	for _, r := range singles {
@@ -76,6 +78,19 @@ func (t *tap) script(ctx context.Context, short bool, keys, args []string, run f
 		}
 	}
 	return reply, err
+}
+
+// noteRefusal records a permanent error of a script that doesn't change the lock, such as the probe for replicas. Like
+// any permanent error, it ends a wait.
+func (w *world) noteRefusal(p *process, keys []string, err error) {
+	var refused *lockkeeper.ReplyError
+	if len(keys) == 0 || !errors.As(err, &refused) || refused.Transient() || refused.Code == "NOSCRIPT" {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p.on(keys[0]).refused = w.now()
+	w.note(p.name, "is told an error:", keys[0], err.Error())
 }
 
 // innerReply returns the reply of the script that replicas.lua has wrapped, and any other reply unchanged.
