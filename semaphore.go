@@ -304,7 +304,7 @@ func (p *sharerPosition) since() int64 { return p.waitQueue.core.Since() }
 
 func (p *sharerPosition) waitingCall() *call { return p.call }
 
-// noteQueued reorders the positions before any of them is granted, because a grant keeps the label that it was issued with.
+// noteQueued reorders the positions as early as possible, because a grant keeps the label that it was issued with.
 func (p *sharerPosition) noteQueued(now core.Instant) { p.queue.assignPositions(now) }
 
 func (p *sharerPosition) accept(h *hold, now core.Instant, wasContended bool) {

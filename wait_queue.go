@@ -58,7 +58,7 @@ func (a answer) newer(b answer) answer {
 type queueWaiter interface {
 	waitingCall() *call
 
-	// noteQueued is called when Redis has fixed the order of the queue position.
+	// noteQueued is called when Redis first reports the time by which it orders the queue position.
 	noteQueued(now core.Instant)
 
 	// accept takes the next turn with a hold. wasContended means that the lock had other holders during the wait.

@@ -261,7 +261,7 @@ func (p *processes) check(ctx context.Context, failed time.Time, hears func(clie
 // has the places from the old one, so only a place whose time grows shows that its client has found that server.
 //
 // A client may resubscribe right after its first reply from the new server, and a release at that moment would skip it.
-// So the state must last a while. The result is the time at which it began.
+// Both clients must therefore stay subscribed for stableFor. The result is the start of that period.
 func (p *processes) lineIsBack(ctx context.Context, hears func(client string) bool) (backAt time.Time, err error) {
 	const stableFor = 200 * time.Millisecond
 	lastLeft := make(map[string]time.Duration)

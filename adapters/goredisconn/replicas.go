@@ -21,13 +21,13 @@ func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, re
 	return c.Gate(keys[0]).EvalWait(ctx, r, c.evalWait)
 }
 
-// After a redirection, evalWait retries for longer than the finder's minimum interval between two reloads.
+// The retries after MOVED must outlast the finder's minimum interval between reloads of the slot map.
 const (
 	maxRedirections  = 20
 	redirectionPause = 25 * time.Millisecond
 )
 
-// evalWait reloads a cluster's slot map after a redirection, because the client of a single node doesn't follow one.
+// evalWait reloads the slot map and retries after MOVED, because a single node's client doesn't follow redirections.
 func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, error) {
 	for redirections := 0; ; redirections++ {
 		value, have, err := c.evalWaitOnPrimary(ctx, r)

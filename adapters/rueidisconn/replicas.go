@@ -50,7 +50,7 @@ func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, erro
 			return script.DialError(err) != nil
 		}
 		refusal, isRefusal := rueidis.IsRedisErr(results[0].Error())
-		return isRefusal && script.IsMoved(refusal.Error()) // a dedicated connection follows no redirection
+		return isRefusal && script.IsMoved(refusal.Error()) // a dedicated connection doesn't follow redirections
 	}
 	began := time.Now()
 	err := c.client.Dedicated(send)

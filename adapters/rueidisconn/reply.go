@@ -93,7 +93,7 @@ func pairs(messages map[string]rueidis.RedisMessage, err error) (any, error) {
 // failure converts the error of a call without a reply for a lockkeeper.Conn. It may be an error that
 // the server sent while rueidis connected.
 func failure(ctx context.Context, err error) error {
-	// This is ConnWriteTimeout. Rueidis reports the deadline of a request as context.DeadlineExceeded.
+	// Rueidis reports ConnWriteTimeout as os.ErrDeadlineExceeded, and a request's deadline as context.DeadlineExceeded.
 	if errors.Is(err, os.ErrDeadlineExceeded) && script.DialError(err) == nil {
 		err = fmt.Errorf("%w: %w", script.ErrConnTimedOut, err)
 	}

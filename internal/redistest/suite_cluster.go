@@ -228,7 +228,7 @@ func failover(t *testing.T, c *cluster) {
 	c.await(t, "the replica is the primary", func() bool {
 		return !slices.ContainsFunc(c.nodes, func(node *Server) bool { return node.ownerOf(0) != int64(replica.port) })
 	})
-	// The Redis clients follow no redirection for a script and its WAIT, which must share a connection.
+	// A script and its WAIT share a connection to one node, so the adapter has to handle MOVED itself.
 	if err := evalWait(); err != nil {
 		t.Errorf("EvalWait after the failover: got %v, want no error", err)
 	}

@@ -14,7 +14,7 @@ import (
 // ErrClientClosed is in the error of a request whose Redis client the application has closed. Asking again can't help.
 var ErrClientClosed = errors.New("close the Lockkeeper client before the Redis client")
 
-// ErrConnTimedOut is in the error of a request whose shared connection has timed out, possibly because of an earlier request.
+// ErrConnTimedOut means that a shared connection timed out, possibly while waiting for the reply to an earlier request.
 var ErrConnTimedOut = errors.New("the connection was closed because it stopped responding")
 
 // ContextError makes the error of a Redis client match that of ctx when, and only when, ctx is over.
