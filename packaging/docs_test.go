@@ -415,7 +415,7 @@ var changing = []struct {
 	word    string
 }{
 	{regexp.MustCompile(` --redis redis://[\w.:]+`), ""}, // the pages use the default Redis
-	{regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:]+Z|(Mon|Tue|Wed|Thu|Fri|Sat|Sun) \d+ [A-Z][a-z]+ [\d:]+( [A-Z]+)?`), "TIME"},
+	{regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:]+Z|(Mon|Tue|Wed|Thu|Fri|Sat|Sun) \d+ [A-Z][a-z]+ (\d{4} )?[\d:]+( [A-Z]+)?`), "TIME"},
 	{regexp.MustCompile(`\b\d{16}\b`), "FENCE"},
 	{regexp.MustCompile(`\b(\d+(\.\d+)?(ms|d|h|m|s))+\b`), "DURATION"},
 	{regexp.MustCompile(`\b(db|[a-z0-9]+(\.[a-z0-9]+)+):\d+\b`), "ADDRESS"},

@@ -46,7 +46,7 @@ func TestStatus(t *testing.T) {
     No space left
 
 JOB             NEXT +IN +NOW  LAST RUN
-nightly/report  \w+ \d+ \w+ 02:30 UTC .* failed \S+ ago
+nightly/report  \w+ \d+ \w+ (\d{4} )?02:30 UTC .* failed \S+ ago
 
 FLUSH    ACTIVE +STANDBYS  OLDEST CHANGE    PARKED
 players  \S+ +0         nothing pending  -
