@@ -91,10 +91,10 @@ func (l *Ledger) DropStaged(ctx context.Context, written []StagedRef) ([]Staging
 	return lists.Map(replies, parseStagingLog), nil
 }
 
-// ConfirmStagingLogs is like DropStaged, but also waits until the remaining batches would survive a failover.
-// An empty ID drops nothing.
-func (l *Ledger) ConfirmStagingLogs(ctx context.Context, written []StagedRef) ([]StagingLog, error) {
-	replies, err := l.evalReplicated(ctx, stagingLogScript, lists.Map(written, l.dropCall))
+// ConfirmStagingLogs is like ReadStagingLogs, but also waits until the listed batches would survive a failover.
+func (l *Ledger) ConfirmStagingLogs(ctx context.Context, slots []int) ([]StagingLog, error) {
+	dropNothing := func(slot int) source.Call { return l.dropCall(StagedRef{Slot: slot}) }
+	replies, err := l.evalReplicated(ctx, stagingLogScript, lists.Map(slots, dropNothing))
 	if err != nil {
 		return nil, err
 	}

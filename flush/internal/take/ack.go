@@ -39,6 +39,9 @@ func (c *Consumer) Ack(ctx context.Context, taken *TakenBatch, broken map[string
 	return nil
 }
 
+// KeepStaged makes Ack leave the staged batches in Redis. The next synchronization drops them.
+func (taken *TakenBatch) KeepStaged() { taken.stagedBatches = nil }
+
 // dropStaged drops each hash slot's staged batches up to the written one, and closes the slots that have none
 // left.
 func (c *Consumer) dropStaged(ctx context.Context, written map[int]ledger.StagedID) error {

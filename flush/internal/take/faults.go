@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
@@ -71,8 +70,7 @@ func checkTable(ctx context.Context, db Database, r *route.Route, timeout time.D
 // checkWaitPermission sends a no-op request that waits for the replicas, to find out whether Redis permits
 // that.
 func checkWaitPermission(ctx context.Context, j *job.Job) (fault, err error) {
-	dropNothing := []ledger.StagedRef{{Slot: source.OwnSlot}}
-	if _, err := j.Ledger.ConfirmStagingLogs(ctx, dropNothing); err != nil {
+	if _, err := j.Ledger.ConfirmStagingLogs(ctx, []int{source.OwnSlot}); err != nil {
 		return nil, err
 	}
 	return j.Redis.MissingWaitPermission(), nil

@@ -3,6 +3,7 @@ package take
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
@@ -43,6 +44,19 @@ func (l *stagingLogs) update(logs []slotLog) {
 			delete(l.open, log.slot)
 		}
 	}
+}
+
+// writtenBatches returns, by slot, the checkpoint's batch if it is fully written but still staged.
+func (l *stagingLogs) writtenBatches(logs []slotLog) map[int]ledger.StagedID {
+	written := make(map[int]ledger.StagedID)
+	for _, log := range logs {
+		checkpoint := l.checkpoints[log.slot]
+		staged := log.ids[1:]
+		if checkpoint.Left == 0 && slices.Contains(staged, checkpoint.StagedID) {
+			written[log.slot] = checkpoint.StagedID
+		}
+	}
+	return written
 }
 
 // openChangedSlots looks for staging logs that differ from what the consumer expects. It opens their slots

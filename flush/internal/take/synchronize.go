@@ -16,7 +16,8 @@ import (
 //  1. Read the checkpoints from the database, and the staging logs from Redis.
 //  2. Stop if they contradict each other (mismatches.go).
 //  3. Reload the parked entries (listing_sync.go).
-//  4. Add the staged entries that aren't written yet to the batch (leftovers.go).
+//  4. Drop the staged batches that are fully written.
+//  5. Add the staged entries that aren't written yet to the batch (leftovers.go).
 
 // synchronize reloads the consumer's state from the database and Redis, and adds leftover staged batches to
 // b. If the checkpoints contradict the staging logs, the consumer stays out of sync and may halt. No other batch
@@ -48,6 +49,10 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 		return err
 	}
 
+	// As in Ack, a staged batch stays in Redis until the entries that it parked are published.
+	if err := c.dropStaged(ctx, c.logs.writtenBatches(logs)); err != nil {
+		return err
+	}
 	c.logs.update(logs)
 	if err := c.addLeftovers(ctx, b, logs); err != nil {
 		return err
@@ -68,7 +73,8 @@ func (c *Consumer) synchronize(ctx context.Context, b *batchBuilder) error {
 	return nil
 }
 
-// reloadOpenStagingLogs reads the checkpoints, and then the staging logs that may have staged batches.
+// reloadOpenStagingLogs reads the checkpoints, and then the staging logs that may have staged batches. It returns
+// the logs once their batches are replicated, so that a failover can't lose them.
 func (c *Consumer) reloadOpenStagingLogs(ctx context.Context) ([]slotLog, error) {
 	if err := c.reloadCheckpoints(ctx); err != nil {
 		return nil, err
@@ -76,7 +82,13 @@ func (c *Consumer) reloadOpenStagingLogs(ctx context.Context) ([]slotLog, error)
 	if err := c.openInheritedSlots(ctx); err != nil {
 		return nil, err
 	}
-	return c.dropWrittenAndReadLogs(ctx)
+
+	slots := interleavedSlots(c.logs.open)
+	logs, err := c.job.Ledger.ConfirmStagingLogs(ctx, slots)
+	if err != nil {
+		return nil, err
+	}
+	return pairWithSlots(slots, logs), nil
 }
 
 // reloadCheckpoints replaces the checkpoints with those of the database, and opens the slots where they differ.
@@ -128,29 +140,6 @@ func (c *Consumer) openInheritedSlots(ctx context.Context) error {
 	}
 	c.logs.hasSeenAll = true
 	return nil
-}
-
-// dropWrittenAndReadLogs drops the fully written batches of the open slots. It returns their staging logs
-// once the remaining batches are replicated, so that a failover can't lose them.
-func (c *Consumer) dropWrittenAndReadLogs(ctx context.Context) ([]slotLog, error) {
-	slots := interleavedSlots(c.logs.open)
-	dropUpTo := make([]ledger.StagedRef, len(slots))
-	for i, slot := range slots {
-		checkpoint := c.logs.checkpoints[slot]
-		isFullyWritten := checkpoint.Left == 0
-		if isFullyWritten {
-			dropUpTo[i] = ledger.StagedRef{Slot: slot, ID: checkpoint.StagedID}
-		} else {
-			// A reference without an ID drops nothing.
-			dropUpTo[i] = ledger.StagedRef{Slot: slot}
-		}
-	}
-
-	logs, err := c.job.Ledger.ConfirmStagingLogs(ctx, dropUpTo)
-	if err != nil {
-		return nil, err
-	}
-	return pairWithSlots(slots, logs), nil
 }
 
 // clearIncidents ends the consumer's halt and deletes its record in Redis, now that Redis and the database agree.

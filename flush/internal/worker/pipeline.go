@@ -128,6 +128,11 @@ func (p *pipeline) advance(ctx, work context.Context) error {
 	if previous != nil {
 		session.recordAck(previous, ackErr)
 	}
+	if ackErr != nil && written != nil {
+		// Dropping this batch from the staging log would also drop the previous one, whose parked entries may not
+		// be published yet.
+		written.taken.KeepStaged()
+	}
 	p.toAck = written
 	p.toWrite = next
 	if err := errors.Join(writeErr, ackErr, readErr); err != nil {
