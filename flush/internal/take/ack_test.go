@@ -1,10 +1,12 @@
 package take_test
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 )
@@ -57,6 +59,50 @@ func TestBatchStaysStagedUntilItsParkedEntriesArePublished(t *testing.T) {
 			w.WantDirtyAndParked(0, 1)
 			w.WantReply("1", "HLEN", stagingLogKey) // only the field "ids"
 			w.WantRows(flushtest.SelectLines, "a;b")
+		})
+	}
+}
+
+// noShebangConn rejects scripts that declare flags, as Redis 6.2 does. Later versions run a script without flags by the
+// rules of 6.2: when memory is full, its first write must be one that uses none
+// (https://redis.io/docs/latest/develop/programmability/eval-intro/#execution-under-low-memory-conditions).
+type noShebangConn struct{ lockkeeper.Conn }
+
+func (c noShebangConn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
+	if strings.HasPrefix(src, "#!") {
+		return nil, lockkeeper.NewReplyError("ERR Error compiling script: user_script:1: unexpected symbol near '#'")
+	}
+	return c.Conn.Eval(ctx, src, keys, args)
+}
+
+// Only dropping the staged batches frees memory, so whatever must be published before that has to fit in a full Redis.
+func TestFullRedis62DropsStagedBatches(t *testing.T) {
+	t.Parallel()
+	cases := map[string]struct{ constraint string }{
+		"an entry is parked":            {constraint: "CHECK (line <> 'x')"},
+		"an entry waits for its parent": {constraint: "REFERENCES letters (letter)"},
+	}
+	for name, tc := range cases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			queue := flushtest.LogQueue()
+			queue.Create = false
+			w := flushtest.NewWorld(t, flushtest.StartRedis(t), queue)
+			w.Exec(
+				"CREATE TABLE letters (letter text PRIMARY KEY)",
+				"INSERT INTO letters VALUES ('a'), ('b')",
+				"CREATE TABLE log (id integer PRIMARY KEY, line text "+tc.constraint+")",
+			)
+			w.Do("RPUSH", "log", "a", "x", "b")
+
+			engine := w.NewEngine(noShebangConn{w.Conn}, func(cfg *flush.Config) {
+				cfg.Trace.Read = func(int) { w.Do("CONFIG", "SET", "maxmemory", "1") }
+			})
+			w.PassOf(w.Begin(engine))
+
+			w.WantRows(flushtest.SelectLines, "a;b")
+			w.WantRows("SELECT count(*) FROM lockkeeper_parked", "1")
+			w.WantReply("1", "HLEN", stagingLogKey) // only the field "ids"
 		})
 	}
 }
