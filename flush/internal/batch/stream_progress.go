@@ -3,6 +3,7 @@ package batch
 import (
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -78,6 +79,22 @@ func (s *streamProgress) isDone(entry rows.Entry) bool {
 	}
 	_, isDeferred := s.deferred[entry.ID]
 	return !isDeferred && rows.CompareIDs(entry.ID, s.doneUpTo) <= 0
+}
+
+// RewindStreams forgets which entries were written ahead of the cursors, if Redis has lost writes since the last call.
+// A stream may then have other entries under those IDs. No batch with a Tail may be in flight.
+func (p *Pager) RewindStreams(c ledger.Control) {
+	rollback := c.LastRollback()
+	if rollback == p.lastRollback {
+		return
+	}
+	p.lastRollback = rollback
+
+	// Keep the deferred entries, because a trimmed one has no other copy.
+	for _, progress := range p.streams {
+		progress.doneUpTo = ""
+		progress.resumeAfter = betweenRounds
+	}
 }
 
 // AdvanceStreams records the tails of an acknowledged batch.

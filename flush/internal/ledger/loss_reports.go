@@ -44,6 +44,11 @@ func (c Control) recordLoss(kind, text string) {
 	c.fields[fieldLoss+kind] = strconv.FormatInt(c.now, 10) + " " + text
 }
 
+// LastRollback identifies the latest loss of Redis writes that was reported or accepted. It is only for comparisons.
+func (c Control) LastRollback() string {
+	return strconv.FormatInt(c.AcceptedAt(), 10) + " " + c.fields[fieldLoss+LossOfWrites]
+}
+
 // Losses returns the recent losses, the oldest first.
 func (c Control) Losses() []Loss {
 	var losses []Loss

@@ -111,6 +111,9 @@ func (s *Session) readBatch(
 		return nil, err
 	}
 	s.trackOperatorRequests(page.Control)
+	if len(inFlight) == 0 {
+		s.pager.RewindStreams(page.Control)
+	}
 
 	b := &pendingBatch{Batch: batch.New(page, s.pager)}
 	b.Size = size

@@ -1,0 +1,65 @@
+package batch_test
+
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/redistest"
+)
+
+// XADD only requires an ID above the stream's last one (https://redis.io/docs/latest/commands/xadd/). Once Redis has
+// lost writes, a new entry can therefore get a lower ID than one that the worker has already written.
+func TestRollbackBehindADeferredStreamEntry(t *testing.T) {
+	t.Parallel()
+	comments := flush.Mapping{
+		Keys: "comments", Source: flush.Streams, Table: "comment",
+		Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "post", Type: flush.Int64}},
+	}
+	cases := map[string]struct {
+		serverArgs []string
+		lastSave   []any // a restart loses the writes after this command
+		hasPlayers bool  // a restore halts the job only if it could revert rows
+	}{
+		"a power cut": {
+			serverArgs: []string{"--appendonly", "yes", "--appendfsync", "always"},
+			lastSave:   []any{"CONFIG", "SET", "appendonly", "no"},
+		},
+		"a restore":                    {lastSave: []any{"SAVE"}},
+		"a restore that halts the job": {lastSave: []any{"SAVE"}, hasPlayers: true},
+	}
+	for name, tc := range cases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := redistest.Start(t, redistest.Args(tc.serverArgs...))
+			mappings := []flush.Mapping{comments}
+			if tc.hasPlayers {
+				mappings = append(mappings, flushtest.Players())
+			}
+			w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), mappings...)
+			w.CreateChildren("comment (entry varchar(20) PRIMARY KEY, post bigint")
+			session := w.NewSession()
+			addComment := func(id string, post int) {
+				w.Do("XADD", "comments", id, "post", post)
+				w.Do("SADD", w.Keys().Changed, "comments")
+			}
+
+			addComment("1-1", 1)
+			w.PassOf(session)
+			w.Do(tc.lastSave...)
+			addComment("8-1", 3) // deferred, because there is no post 3
+			addComment("9-1", 1)
+			w.PassOf(session)
+
+			server.Restart()
+			addComment("2-1", 2)
+			if tc.hasPlayers {
+				w.WantHalt(session)
+				w.AcceptEmpty()
+			}
+			w.Exec("INSERT INTO post VALUES (3)")
+			w.PassUntilFlushed(session)
+			w.WantRows("SELECT entry FROM comment ORDER BY entry", "1-1;2-1;8-1;9-1")
+		})
+	}
+}
