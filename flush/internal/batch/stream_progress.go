@@ -126,8 +126,16 @@ func (t *Tail) isCaughtUp() bool {
 	}
 
 	// No entry is deferred, so the cursor has moved to t.Last, the last ID that was read.
-	isAtEndOfStream := !t.HasMore
-	return isAtEndOfStream || rows.CompareIDs(t.Last, t.progress.doneUpTo) >= 0
+	if !t.HasMore {
+		return true
+	}
+	// After RewindStreams, deferred entries can lie beyond doneUpTo.
+	for id := range t.progress.deferred {
+		if rows.CompareIDs(id, t.Last) > 0 {
+			return false
+		}
+	}
+	return rows.CompareIDs(t.Last, t.progress.doneUpTo) >= 0
 }
 
 // advance updates the progress of a stream with the tail that an acknowledged batch has read from it.

@@ -1,10 +1,12 @@
 package batch_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
@@ -46,10 +48,12 @@ func TestRollbackBehindADeferredStreamEntry(t *testing.T) {
 
 			addComment("1-1", 1)
 			w.PassOf(session)
+			// The reread then has to get through several batches before it reaches the deferred entry.
+			w.DoMany(2*source.MaxEntries, func(i int) []any { return []any{"XADD", "comments", fmt.Sprint("1-", i+2), "post", 1} })
 			w.Do(tc.lastSave...)
 			addComment("8-1", 3) // deferred, because there is no post 3
 			addComment("9-1", 1)
-			w.PassOf(session)
+			w.PassUntilIdle(session)
 
 			server.Restart()
 			addComment("2-1", 2)
@@ -59,7 +63,7 @@ func TestRollbackBehindADeferredStreamEntry(t *testing.T) {
 			}
 			w.Exec("INSERT INTO post VALUES (3)")
 			w.PassUntilFlushed(session)
-			w.WantRows("SELECT entry FROM comment ORDER BY entry", "1-1;2-1;8-1;9-1")
+			w.WantRows("SELECT entry FROM comment WHERE entry NOT LIKE '1-%' ORDER BY entry", "2-1;8-1;9-1")
 		})
 	}
 }
