@@ -15,12 +15,12 @@ import (
 // Reading a page doesn't move the pager forward. The batch carries the new KeyProgress, and Advance stores it once the
 // batch is acknowledged, so the page of a failed batch is read again.
 type Pager struct {
-	lastRewrite  string                     // Control.LastRewrite when the pager was created, for IsOutdated
-	lastRollback string                     // Control.LastRollback as of the last call to RewindStreams
-	cache        rows.ItemCache             // the items that were written or parked
-	progress     map[string]KeyProgress     // for each Redis key that has more pages or deferred changes
-	streams      map[string]*streamProgress // for each stream that was read beyond its stored cursor
-	readers      map[*route.Route]*source.PageReader
+	lastRewrite string                     // Control.LastRewrite when the pager was created, for IsOutdated
+	history     string                     // of Redis, as of the last call to RewindStreams
+	cache       rows.ItemCache             // the items that were written or parked
+	progress    map[string]KeyProgress     // for each Redis key that has more pages or deferred changes
+	streams     map[string]*streamProgress // for each stream that was read beyond its stored cursor
+	readers     map[*route.Route]*source.PageReader
 }
 
 // A KeyProgress describes all pages of a Redis key that have been read so far.
@@ -41,11 +41,10 @@ func (progress *KeyProgress) IsComplete() bool { return progress.Next == "" }
 // NewPager returns a pager with an empty cache.
 func NewPager(c ledger.Control) *Pager {
 	return &Pager{
-		lastRewrite:  c.LastRewrite(),
-		lastRollback: c.LastRollback(),
-		progress:     make(map[string]KeyProgress),
-		streams:      make(map[string]*streamProgress),
-		readers:      make(map[*route.Route]*source.PageReader),
+		lastRewrite: c.LastRewrite(),
+		progress:    make(map[string]KeyProgress),
+		streams:     make(map[string]*streamProgress),
+		readers:     make(map[*route.Route]*source.PageReader),
 	}
 }
 

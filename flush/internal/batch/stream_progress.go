@@ -3,7 +3,6 @@ package batch
 import (
 	"slices"
 
-	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
@@ -81,14 +80,14 @@ func (s *streamProgress) isDone(entry rows.Entry) bool {
 	return !isDeferred && rows.CompareIDs(entry.ID, s.doneUpTo) <= 0
 }
 
-// RewindStreams forgets which entries were written ahead of the cursors, if Redis has lost writes since the last call.
-// A stream may then have other entries under those IDs. No batch with a Tail may be in flight.
-func (p *Pager) RewindStreams(c ledger.Control) {
-	rollback := c.LastRollback()
-	if rollback == p.lastRollback {
+// RewindStreams forgets which entries were finished ahead of the cursors, if history has changed since the last call.
+// Redis may then have lost the records of parked entries, or have other entries under the same IDs. No batch with a
+// Tail may be in flight.
+func (p *Pager) RewindStreams(history string) {
+	if history == p.history {
 		return
 	}
-	p.lastRollback = rollback
+	p.history = history
 
 	// Keep the deferred entries, because a trimmed one has no other copy.
 	for _, progress := range p.streams {

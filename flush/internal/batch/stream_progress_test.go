@@ -10,14 +10,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
 )
 
+const commentTable = "comment (entry varchar(20) PRIMARY KEY, post bigint"
+
+func commentStream() flush.Mapping {
+	return flush.Mapping{
+		Keys: "comments", Source: flush.Streams, Table: "comment",
+		Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "post", Type: flush.Int64}},
+	}
+}
+
 // XADD only requires an ID above the stream's last one (https://redis.io/docs/latest/commands/xadd/). Once Redis has
 // lost writes, a new entry can therefore get a lower ID than one that the worker has already written.
 func TestRollbackBehindADeferredStreamEntry(t *testing.T) {
 	t.Parallel()
-	comments := flush.Mapping{
-		Keys: "comments", Source: flush.Streams, Table: "comment",
-		Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "post", Type: flush.Int64}},
-	}
 	cases := map[string]struct {
 		serverArgs []string
 		lastSave   []any // a restart loses the writes after this command
@@ -34,12 +39,12 @@ func TestRollbackBehindADeferredStreamEntry(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server := redistest.Start(t, redistest.Args(tc.serverArgs...))
-			mappings := []flush.Mapping{comments}
+			mappings := []flush.Mapping{commentStream()}
 			if tc.hasPlayers {
 				mappings = append(mappings, flushtest.Players())
 			}
 			w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), mappings...)
-			w.CreateChildren("comment (entry varchar(20) PRIMARY KEY, post bigint")
+			w.CreateChildren(commentTable)
 			session := w.NewSession()
 			addComment := func(id string, post int) {
 				w.Do("XADD", "comments", id, "post", post)
@@ -66,4 +71,29 @@ func TestRollbackBehindADeferredStreamEntry(t *testing.T) {
 			w.WantRows("SELECT entry FROM comment WHERE entry NOT LIKE '1-%' ORDER BY entry", "2-1;8-1;9-1")
 		})
 	}
+}
+
+// The worker advances its position before it acknowledges a batch, so it can't detect the loss of just that
+// acknowledgment.
+func TestLostRecordOfAParkedStreamEntry(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
+	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), commentStream())
+	w.CreateChildren(commentTable)
+	session := w.NewSession()
+	w.Do("XADD", "comments", "1-1", "post", 3) // deferred, because there is no post 3
+	w.Do("XADD", "comments", "2-1", "post", "not a number")
+	w.Do("SADD", w.Keys().Changed, "comments")
+	w.PassOf(session)
+	w.WantReply("1", "HLEN", w.Keys().Parked)
+
+	w.Do("DEL", w.Keys().Parked) // stands for the lost write
+	server.Restart()
+	w.Exec("INSERT INTO post VALUES (3)")
+	w.Do("PING") // reconnects
+	w.PassUntilFlushed(session)
+
+	w.WantLosses()
+	w.WantRows("SELECT entry FROM comment", "1-1")
+	w.WantReply("[comments entry 2-1]", "HKEYS", w.Keys().Parked)
 }

@@ -112,7 +112,7 @@ func (s *Session) readBatch(
 	}
 	s.trackOperatorRequests(page.Control)
 	if len(inFlight) == 0 {
-		s.pager.RewindStreams(page.Control)
+		s.pager.RewindStreams(s.tracker.History(page.Control))
 	}
 
 	b := &pendingBatch{Batch: batch.New(page, s.pager)}
