@@ -16,11 +16,14 @@ import (
 // batch is acknowledged, so the page of a failed batch is read again.
 type Pager struct {
 	lastRewrite string                     // Control.LastRewrite when the pager was created, for IsOutdated
-	history     string                     // of Redis, as of the last call to RewindStreams
 	cache       rows.ItemCache             // the items that were written or parked
 	progress    map[string]KeyProgress     // for each Redis key that has more pages or deferred changes
 	streams     map[string]*streamProgress // for each stream that was read beyond its stored cursor
 	readers     map[*route.Route]*source.PageReader
+
+	// The arguments of the last call to RewindStreams.
+	rollback      string
+	replicationID string
 }
 
 // A KeyProgress describes all pages of a Redis key that have been read so far.

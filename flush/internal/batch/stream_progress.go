@@ -13,7 +13,8 @@ import (
 // read from the cursor to the end of the stream, then retries 2 and skips 3 to 5.
 type streamProgress struct {
 	// The entries up to this ID are written or parked, except the deferred ones. It is "" if none is.
-	doneUpTo string
+	doneUpTo  string
+	hasParked bool // one of those entries was parked
 
 	// deferred keeps the fields of deferred entries by ID, in case the stream is trimmed before they are retried. Once
 	// deferredBytes exceeds MaxBytes, further entries are recorded with nil fields.
@@ -80,19 +81,28 @@ func (s *streamProgress) isDone(entry rows.Entry) bool {
 	return !isDeferred && rows.CompareIDs(entry.ID, s.doneUpTo) <= 0
 }
 
-// RewindStreams forgets which entries were finished ahead of the cursors, if history has changed since the last call.
-// Redis may then have lost the records of parked entries, or have other entries under the same IDs. No batch with a
-// Tail may be in flight.
-func (p *Pager) RewindStreams(history string) {
-	if history == p.history {
+// RewindStreams forgets which entries were finished ahead of the cursors, if Redis may have lost writes since the last
+// call. No batch with a Tail may be in flight.
+//
+//   - After a rollback, any stream may have other entries under the same IDs.
+//   - After a restart or failover, which changes the replication ID, the record of a parked entry may be missing. That
+//     isn't detected as a rollback, because the record is written after the position.
+func (p *Pager) RewindStreams(rollback, replicationID string) {
+	isRolledBack := rollback != p.rollback
+	isNewServer := replicationID != p.replicationID
+	if !isRolledBack && !isNewServer {
 		return
 	}
-	p.history = history
+	p.rollback = rollback
+	p.replicationID = replicationID
 
-	// Keep the deferred entries, because a trimmed one has no other copy.
 	for _, progress := range p.streams {
-		progress.doneUpTo = ""
-		progress.resumeAfter = betweenRounds
+		if isRolledBack || progress.hasParked {
+			// Keep the deferred entries, because a trimmed one has no other copy.
+			progress.doneUpTo = ""
+			progress.hasParked = false
+			progress.resumeAfter = betweenRounds
+		}
 	}
 }
 
@@ -148,6 +158,7 @@ func (s *streamProgress) advance(tail *Tail) {
 		s.holds = nil
 	}
 	s.times = tail.times
+	s.hasParked = s.hasParked || tail.HasParked
 
 	// An entry that this batch has tried stays deferred only if the batch deferred it again.
 	for _, id := range tail.tried {

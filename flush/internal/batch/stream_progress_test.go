@@ -97,3 +97,23 @@ func TestLostRecordOfAParkedStreamEntry(t *testing.T) {
 	w.WantRows("SELECT entry FROM comment", "1-1")
 	w.WantReply("[comments entry 2-1]", "HKEYS", w.Keys().Parked)
 }
+
+func TestRestartWithoutLossWritesNoStreamEntryAgain(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
+	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), commentStream())
+	w.CreateChildren(commentTable)
+	session := w.NewSession()
+	w.Do("XADD", "comments", "1-1", "post", 3) // deferred, because there is no post 3
+	w.Do("XADD", "comments", "2-1", "post", 1)
+	w.Do("SADD", w.Keys().Changed, "comments")
+	w.PassOf(session)
+	w.WantRows("SELECT entry FROM comment", "2-1")
+
+	w.Exec("DELETE FROM comment", "INSERT INTO post VALUES (3)")
+	server.Restart()
+	w.Do("PING") // reconnects
+	w.PassUntilFlushed(session)
+
+	w.WantRows("SELECT entry FROM comment", "1-1")
+}

@@ -31,6 +31,8 @@ type Tail struct {
 	Last    string // the last ID that was read; "" if the stream is gone
 	HasMore bool   // there are probably more entries
 
+	HasParked bool // the batch has parked one of the entries; set when the batch is written
+
 	times    WaitTimes       // since when the deferred entries have been waiting
 	progress *streamProgress // nil unless an earlier batch deferred an entry
 	tried    []string        // IDs of the entries in this batch; only tracked if progress is set

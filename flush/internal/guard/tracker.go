@@ -57,11 +57,8 @@ func (t *Tracker) IsDue(control ledger.Control) bool {
 	return t.isEnabled() && (t.isBehind || control.Position().IsBehind(t.position))
 }
 
-// History returns a value that changes whenever Redis may have lost writes. A restart or failover counts even if no
-// rollback was detected, because the position doesn't cover the writes that follow it, such as an acknowledgment.
-func (t *Tracker) History(control ledger.Control) string {
-	return t.replicationID + " " + control.LastRollback()
-}
+// ReplicationID returns the ID that the job's Redis server last reported, or "" if the server hides it.
+func (t *Tracker) ReplicationID() string { return t.replicationID }
 
 // IsChallenged reports whether a standby waits for Compare to write a number, which proves that both use the
 // same database.

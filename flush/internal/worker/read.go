@@ -112,7 +112,7 @@ func (s *Session) readBatch(
 	}
 	s.trackOperatorRequests(page.Control)
 	if len(inFlight) == 0 {
-		s.pager.RewindStreams(s.tracker.History(page.Control))
+		s.pager.RewindStreams(page.Control.LastRollback(), s.tracker.ReplicationID())
 	}
 
 	b := &pendingBatch{Batch: batch.New(page, s.pager)}

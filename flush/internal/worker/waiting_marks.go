@@ -46,12 +46,18 @@ func (s *Session) advancePagedKeys(b *batch.Batch, rcpt *receipt, alreadyDeferre
 // For example, a batch reads entries 1 to 100, and entry 5 has to wait. The stored cursor stays before 5, but the next
 // batch may still continue at 101.
 func (s *Session) advanceStreamTails(b *batch.Batch, rcpt *receipt, alreadyDeferred map[string]bool) {
+	hasParked := make(map[string]bool)
+	for _, parking := range b.Parks {
+		hasParked[parking.Mark.Key] = true
+	}
+
 	for _, tail := range b.Tails {
 		key := tail.Mark.Key
 		if alreadyDeferred[key] || s.pauser.paused[tail.Route.Name] {
 			delete(rcpt.WaitingSince, key)
 			continue
 		}
+		tail.HasParked = hasParked[key]
 		rcpt.tails = append(rcpt.tails, tail)
 
 		earlierEntryWaits := tail.IsAhead()
