@@ -73,15 +73,22 @@ func TestRollbackBehindADeferredStreamEntry(t *testing.T) {
 	}
 }
 
-// The worker advances its position before it acknowledges a batch, so it can't detect the loss of just that
-// acknowledgment.
-func TestLostRecordOfAParkedStreamEntry(t *testing.T) {
-	t.Parallel()
+// startWithDeferredComment starts a Redis that keeps every write across a restart, and adds a comment without a post.
+func startWithDeferredComment(t *testing.T) (*redistest.Server, *flushtest.World, *flush.Session) {
+	t.Helper()
 	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
 	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), commentStream())
 	w.CreateChildren(commentTable)
 	session := w.NewSession()
 	w.Do("XADD", "comments", "1-1", "post", 3) // deferred, because there is no post 3
+	return server, w, session
+}
+
+// The worker advances its position before it acknowledges a batch, so it can't detect the loss of just that
+// acknowledgment.
+func TestLostRecordOfAParkedStreamEntry(t *testing.T) {
+	t.Parallel()
+	server, w, session := startWithDeferredComment(t)
 	w.Do("XADD", "comments", "2-1", "post", "not a number")
 	w.Do("SADD", w.Keys().Changed, "comments")
 	w.PassOf(session)
@@ -100,11 +107,7 @@ func TestLostRecordOfAParkedStreamEntry(t *testing.T) {
 
 func TestRestartWithoutLossWritesNoStreamEntryAgain(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
-	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), commentStream())
-	w.CreateChildren(commentTable)
-	session := w.NewSession()
-	w.Do("XADD", "comments", "1-1", "post", 3) // deferred, because there is no post 3
+	server, w, session := startWithDeferredComment(t)
 	w.Do("XADD", "comments", "2-1", "post", 1)
 	w.Do("SADD", w.Keys().Changed, "comments")
 	w.PassOf(session)
