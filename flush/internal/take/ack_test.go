@@ -106,3 +106,15 @@ func TestFullRedis62DropsStagedBatches(t *testing.T) {
 		})
 	}
 }
+
+func TestWorkerStartsOnAFullRedis62(t *testing.T) {
+	t.Parallel()
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	w.Do("RPUSH", "log", "a", "b")
+	w.Do("CONFIG", "SET", "maxmemory", "1")
+
+	w.PassOf(w.Begin(w.NewEngine(noShebangConn{w.Conn}, nil)))
+
+	w.WantRows(flushtest.SelectLines, "a;b")
+	w.WantReply("0", "LLEN", "log")
+}
