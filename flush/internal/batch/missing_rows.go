@@ -22,11 +22,11 @@ const (
 
 // ReasonParkedParent starts the reason for parking a change with RowMayBeParked instead of dropping it. Such a change
 // doesn't count toward pausing its mapping.
-const ReasonParkedParent = "its parent row is missing, but a parked key or entry of "
+const ReasonParkedParent = "its parent row is missing, but may still be inserted by "
 
-// ParkedParentReason returns that reason. owner describes the mapping or job that has parked something.
+// ParkedParentReason returns that reason. owner describes what may insert the row.
 func ParkedParentReason(owner string) *rows.BadValue {
-	const remedy = " may insert that row, so it was not dropped: resolve those first, then retry"
+	const remedy = ", so it was not dropped: resolve any parked parents, paused mappings and stopped jobs, then retry"
 	return &rows.BadValue{Reason: ReasonParkedParent + owner + remedy}
 }
 
@@ -75,7 +75,7 @@ func (b *Batch) MissingRowOutcome(r *route.Route) Outcome {
 // NoRowReason returns the reason for parking an update that found no row.
 func (c *Change) NoRowReason() *rows.BadValue {
 	if c.Route.DropsWithoutRow && c.MissingRow == RowMayBeParked {
-		return ParkedParentReason("another mapping for the table " + c.Route.Table.Name + ", or a stopped job,")
+		return ParkedParentReason("another mapping for the table " + c.Route.Table.Name)
 	}
 	format := "the table %s has no row with %s: check the mapping's table and key; if they are correct, " +
 		"insert the row and retry, set write: upsert to insert missing rows (even deleted ones), " +

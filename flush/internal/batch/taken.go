@@ -3,6 +3,7 @@ package batch
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -20,6 +21,9 @@ type Taken struct {
 
 	Slot     int           // the hash slot whose staging log has the entry
 	From, To StagingOffset // the checkpoint before and after this entry
+
+	// CountedAt is when the entry was counted as part of a backlog in Redis. It is nil if unknown or not needed.
+	CountedAt *time.Time
 
 	Retry *Retry // set if the entry comes from lockkeeper_parked rather than a staged batch
 

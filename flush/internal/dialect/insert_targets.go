@@ -11,9 +11,9 @@ import (
 )
 
 var (
-	// insertTarget matches the table in INSERT INTO t, REPLACE INTO t and MERGE INTO t.
-	insertTarget = regexp.MustCompile("(?i)\\bINTO\\s+([\\pL\\d_.\"`]+)")
-	unquoter     = strings.NewReplacer(`"`, "", "`", "")
+	// insertTarget matches the table in INSERT INTO t, REPLACE INTO t and MERGE INTO t. Its parts may be quoted.
+	insertTarget = regexp.MustCompile(`(?i)\bINTO\b\s*((?:[\pL\d_$.]|"[^"]+"|\x60[^\x60]+\x60|\[[^\]]+\])+)`)
+	unquoter     = strings.NewReplacer(`"`, "", "`", "", "[", "", "]", "")
 )
 
 // InsertTargets returns the tables into which SQL text appears to insert. It doesn't look inside called functions.

@@ -33,6 +33,7 @@ type registry struct {
 
 	latest       map[string]string // like encoded, but RefreshParentJobs also updates it between reviews
 	refreshAfter time.Time
+	refreshErr   error // the result of the last refresh
 }
 
 // wasRead reports whether any read of the registry has succeeded.

@@ -10,7 +10,8 @@
 //	PausedMapping  when the mapping resumes           unlimited          parked
 //	Requested      immediately                        one                parked
 //
-// The attempts for a missing parent continue beyond that limit for as long as a mapping may still insert it.
+// The attempts for a missing parent continue beyond that limit for as long as a mapping may still insert it. Entries
+// that must stay in order with such an entry wait as LockedRow, and get no retries of their own.
 //
 // A dirty key waits in Redis, and is read again after [RequeueDelay]. Its changes follow the rule for LockedRow if their
 // rows are locked, and the rule for Rejected otherwise, but count as backlog until their last attempt.

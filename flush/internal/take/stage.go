@@ -34,8 +34,18 @@ func (c *Consumer) stagePicks(ctx context.Context, b *batchBuilder, task *Task) 
 	for i := range results {
 		c.addResult(b, task.Route, requests[i].Slot, &results[i])
 	}
-	c.startConversion(task.Route, b.Changes[firstAdded:])
+	added := b.Changes[firstAdded:]
+	for _, other := range c.tasks {
+		// Counts are wrong if the application trims a list, so only mappings that never drop entries rely on them.
+		if other.Route == task.Route && other.Route.IsCustom() && other.isCountingDown() {
+			other.dateBacklog(added)
+		}
+	}
+	c.startConversion(task.Route, added)
 
+	if !task.isCountingDown() {
+		task.beganAt = b.Control.ReadAt()
+	}
 	task.advance(requests, results)
 	countDown(c.tasks, results)
 	return nil

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
@@ -30,6 +31,9 @@ type Task struct {
 	isInBatch  bool              // an in-flight batch has the task's last entries
 	isGrouped  bool              // the picks and unread keys have been sorted by hash slot
 	isAdmitted bool              // the entries have passed the Inspector, which checks new or edited mappings
+
+	// Every count in remaining had been taken by countedAt, and the first one after the Redis time beganAt.
+	countedAt, beganAt time.Time
 
 	isWithdrawn atomic.Bool
 

@@ -2,8 +2,12 @@ package take
 
 import (
 	"slices"
+	"strconv"
+	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // A busy list or stream may never become empty, so a task only waits for as many entries as it first saw there.
@@ -65,6 +69,7 @@ func (task *Task) keepRemainder(pick *ledger.Pick, result ledger.TakeResult) {
 	if !isLengthKnown {
 		consumed := countItems(result)[pick.Key]
 		task.remaining[pick.Key] = consumed + result.ItemsLeft
+		task.countedAt = time.Now()
 	}
 }
 
@@ -81,6 +86,25 @@ func countDown(tasks []*Task, results []ledger.TakeResult) {
 			if task.remaining[key] <= 0 {
 				task.dropPick(key)
 			}
+		}
+	}
+}
+
+// dateBacklog sets CountedAt for the newly consumed entries that the task has counted before. Call it before countDown.
+// An orphan holds up the rest of its queue, so without that time, each batch of a backlog would begin another wait.
+func (task *Task) dateBacklog(changes []batch.Change) {
+	countedAt := task.countedAt
+	firstNewID := strconv.FormatInt(task.beganAt.UnixMilli(), 10) + "-0"
+	consumed := make(map[string]int)
+	for i := range changes {
+		item, taken := changes[i].Item, changes[i].Taken
+		consumed[item.Key]++
+
+		// The count of a stream is too high if it retains entries that were already consumed.
+		isNew := item.Kind == rows.Stream && rows.CompareIDs(item.Name, firstNewID) >= 0
+		wasCounted := consumed[item.Key] <= task.remaining[item.Key] && !isNew
+		if wasCounted && (taken.CountedAt == nil || countedAt.Before(*taken.CountedAt)) {
+			taken.CountedAt = &countedAt
 		}
 	}
 }
