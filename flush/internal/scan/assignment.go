@@ -37,6 +37,9 @@ func (s *scanner) consumeTriggers(control ledger.Control) triggers {
 		passRequested:  control.LastPassRequest() != s.lastPassRequest,
 		redisRecovered: s.awaitsRedis,
 	}
+	if s.answerByCapture(control) {
+		events.scanRequest = s.answered.Load()
+	}
 	s.lastPassRequest = control.LastPassRequest()
 	s.awaitsRedis = false
 	return events

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 )
 
@@ -21,9 +22,14 @@ type mappingCoverage struct {
 	isWanted bool
 }
 
-// ScanAfter returns when the last complete scan of a mapping began. Unless that was after since, it brings the next
-// scan forward, as far as the limit on the load of Redis allows. It is safe for concurrent use.
-func (rn *Runner) ScanAfter(r *route.Route, since time.Time) (began time.Time) {
+// CatchUp returns the time until which change capture or a scan has found a mapping's changes. If that isn't after
+// since and needs a scan, it brings the next one forward, as far as the limit on the load of Redis allows. It is safe
+// for concurrent use.
+func (rn *Runner) CatchUp(r *route.Route, since time.Time) (foundUpTo time.Time) {
+	if upTo, ok := rn.follower.capturedUpTo(r); ok {
+		return upTo
+	}
+
 	rn.coverage.mu.Lock()
 	defer rn.coverage.mu.Unlock()
 	m := rn.coverage.findLocked(r)
@@ -63,4 +69,31 @@ func (c *coverage) isDue(r *route.Route) bool {
 	defer c.mu.Unlock()
 	m := c.findLocked(r)
 	return m.isWanted && (m.began.Before(c.commandAt) || !time.Now().Before(m.earliest))
+}
+
+// A seenRequest is a scan request, and a time by which it had been made.
+type seenRequest struct {
+	number int64
+	at     time.Time
+}
+
+// answerByCapture reports whether change capture replaces the scan that another job has requested in search of parent
+// rows. If so, a later call answers the request, once the changes before it have been marked as dirty.
+func (s *scanner) answerByCapture(control ledger.Control) bool {
+	answered := s.answered.Load()
+	onlyAwaitsParents := control.FullScanRequest() <= answered && answered < control.ScanRequest()
+	upTo, isCaptured := s.follower.capturedUpTo(s.routes...)
+
+	// A take mapping clears its marks before it consumes the keys, so the other job can't tell when they are written.
+	if !onlyAwaitsParents || !isCaptured || s.anyRoute().Take {
+		return false
+	}
+
+	switch {
+	case s.parentRequest.number <= answered:
+		s.parentRequest = seenRequest{number: control.ScanRequest(), at: time.Now()}
+	case upTo.After(s.parentRequest.at):
+		s.setAnswered(s.parentRequest.number)
+	}
+	return true
 }

@@ -50,6 +50,8 @@ type follower struct {
 	// These fields buffer the changed keys that haven't been marked as dirty yet.
 	reported      map[string]*route.Route
 	reportedBytes int
+	reportedUpTo  time.Time // apart from gaps, all earlier changes have reached the buffer
+	markedUpTo    time.Time // the same for the dirty set
 
 	// These fields determine when scans are due.
 	subscribed   bool
@@ -81,6 +83,7 @@ func newFollower(runner *Runner) *follower {
 // listen maintains the subscriptions until ctx is canceled.
 func (f *follower) listen(ctx context.Context) {
 	feed := newFeed(f.runner.Job, f.collectKey)
+	feed.OnProgress = f.recordProgress
 	failures := 0
 	lastWarning := ""
 	for {

@@ -83,6 +83,22 @@ func (f *follower) isCaughtUpLocked() bool {
 	return true
 }
 
+// capturedUpTo returns the time until which all changes of some mappings have been marked as dirty. ok is false if only
+// a scan can tell, because one of them has a gap or doesn't use change capture. f may be nil.
+func (f *follower) capturedUpTo(routes ...*route.Route) (upTo time.Time, ok bool) {
+	if f == nil {
+		return time.Time{}, false
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, r := range routes {
+		if !r.Follow || !f.subscribed || !f.lastScans[r].covers(f.gaplessSince) {
+			return time.Time{}, false
+		}
+	}
+	return f.markedUpTo, true
+}
+
 // nextScan returns when a mapping's next scan is due. nextPoll is the time at which it would be due without change
 // capture.
 func (f *follower) nextScan(r *route.Route, nextPoll time.Time) time.Time {

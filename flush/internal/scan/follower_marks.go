@@ -33,6 +33,13 @@ func (f *follower) collectKey(key string) {
 	f.reportedBytes += rows.TextSize(key)
 }
 
+// recordProgress records that collectKey has received the changes until upTo.
+func (f *follower) recordProgress(upTo time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.reportedUpTo = upTo
+}
+
 // gapFullBuffer is the cause of the gap that opens when the buffer reaches maxReportedBytes.
 const gapFullBuffer = "Redis reported changes faster than the worker could mark the keys as dirty"
 
@@ -52,27 +59,36 @@ func (f *follower) markReported(ctx context.Context) {
 		if err := backoff.Sleep(ctx, markInterval, nil); err != nil {
 			return
 		}
-		for r, keys := range f.drainReported() {
+		byRoute, upTo := f.drainReported()
+		for r, keys := range byRoute {
 			if err := f.markKeys(ctx, r, keys); err != nil {
 				f.recordMarkFailure(ctx, err)
 			}
 		}
+		if ctx.Err() != nil {
+			return // a canceled request opens no gap
+		}
+
+		f.mu.Lock()
+		f.markedUpTo = upTo
+		f.mu.Unlock()
 	}
 }
 
-// drainReported empties the buffer, and returns its keys by mapping.
-func (f *follower) drainReported() map[*route.Route][]string {
+// drainReported empties the buffer, and returns its keys by mapping and the time up to which they are complete.
+func (f *follower) drainReported() (byRoute map[*route.Route][]string, upTo time.Time) {
 	f.mu.Lock()
+	upTo = f.reportedUpTo
 	reported := f.reported
 	f.reported = make(map[string]*route.Route)
 	f.reportedBytes = 0
 	f.mu.Unlock()
 
-	byRoute := make(map[*route.Route][]string)
+	byRoute = make(map[*route.Route][]string)
 	for key, r := range reported {
 		byRoute[r] = append(byRoute[r], key)
 	}
-	return byRoute
+	return byRoute, upTo
 }
 
 // recordMarkFailure opens a gap, unless the worker is stopping.

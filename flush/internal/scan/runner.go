@@ -25,12 +25,14 @@ type Runner struct {
 
 	lastRequest atomic.Int64 // the latest scan request that the dispatcher has seen
 	coverage    coverage
+	follower    *follower // nil if no mapping uses change capture
 }
 
 // Start starts the dispatcher and the follower in the background. Each mapping is due immediately, because the
 // previous active worker may have missed a scan. stop cancels all goroutines, and waits for them.
 func (rn *Runner) Start(ctx context.Context) (stop func()) {
-	follower := newFollower(rn) // nil if no mapping uses change capture
+	follower := newFollower(rn)
+	rn.follower = follower
 	rn.scanners = newScanners(rn, follower)
 	d := &dispatcher{
 		runner:    rn,

@@ -12,7 +12,7 @@ import (
 //   - After a failure, it is retried sooner (retryDelay).
 //   - With Follow, change notifications replace most scans, so the follower picks the time (refreshDueTime).
 //   - It may start early to share another mapping's walk (mayJoin).
-//   - It starts early if the worker is looking for a missing parent row (Runner.ScanAfter).
+//   - It starts early if the worker is looking for a missing parent row (Runner.CatchUp).
 
 // maxRetryDelay limits the backoff after a failed scan, because the alert stays active until the retry.
 const maxRetryDelay = 8 * time.Second

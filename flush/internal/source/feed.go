@@ -33,6 +33,9 @@ type Feed struct {
 
 	// OnLive is called as soon as each primary has proved that it reports changes.
 	OnLive func(Coverage)
+
+	// OnProgress, if not nil, is then called periodically. OnKey has received every change from OnLive until upTo.
+	OnProgress func(upTo time.Time)
 }
 
 // A Coverage says how the servers report changes.
@@ -55,15 +58,17 @@ func (f *Feed) Run(ctx context.Context) error {
 	probeKeys := f.Redis.probeKeys(ranges)
 
 	// The first failure cancels ctx, which stops all listeners, and is kept as the context's cause.
-	var listeners sync.WaitGroup
-	defer listeners.Wait()
+	var running sync.WaitGroup
+	defer running.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
+	var listeners []*listener
 	live := make(chan Coverage, len(probeKeys))
 	for _, key := range probeKeys {
 		l := &listener{feed: f, watcher: watcher, probeKey: key, live: live}
-		listeners.Go(func() {
+		listeners = append(listeners, l)
+		running.Go(func() {
 			err := l.listen(ctx)
 			cancel(err)
 		})
@@ -75,7 +80,7 @@ func (f *Feed) Run(ctx context.Context) error {
 	}
 	f.OnLive(coverage)
 
-	err = f.watchSlotRanges(ctx, ranges)
+	err = f.watchSlotRanges(ctx, ranges, listeners)
 	cancel(err)
 	return context.Cause(ctx)
 }
@@ -103,17 +108,23 @@ func awaitCoverage(ctx context.Context, live <-chan Coverage, listenerCount int)
 }
 
 // watchSlotRanges polls the cluster layout until it differs from initial, a request fails or ctx is canceled.
-func (f *Feed) watchSlotRanges(ctx context.Context, initial []script.SlotRange) error {
+func (f *Feed) watchSlotRanges(ctx context.Context, initial []script.SlotRange, listeners []*listener) error {
 	for {
 		if err := backoff.Sleep(ctx, probeInterval, nil); err != nil {
 			return err
 		}
+		probeTimes := lists.Map(listeners, func(l *listener) time.Time { return *l.probedAt.Load() })
 		current, err := f.Redis.readSlotRanges(ctx)
 		if err != nil {
 			return err
 		}
 		if !slices.Equal(current, initial) {
 			return errors.New("hash slots have moved to a different primary")
+		}
+
+		// A server sends its messages in order, so a probe's follow those of all earlier changes.
+		if f.OnProgress != nil && len(probeTimes) > 0 {
+			f.OnProgress(slices.MinFunc(probeTimes, time.Time.Compare))
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -24,6 +25,7 @@ type listener struct {
 	missesExpiredFields bool // no available method reports expired hash fields, so probes tolerate that
 
 	probeState probeState
+	probedAt   atomic.Pointer[time.Time] // when the last successful probe began
 }
 
 // listen uses the first subscription that works, and returns the error that ends it. It tries, in order:
@@ -134,9 +136,11 @@ func (l *listener) probeUntilFailure(ctx context.Context, ready <-chan struct{},
 		return err
 	}
 	for {
+		began := time.Now()
 		if err := l.probe(ctx, method); err != nil {
 			return err
 		}
+		l.probedAt.Store(&began)
 		if !l.isLive {
 			l.live <- Coverage{Method: method, MissesExpiredFields: l.missesExpiredFields}
 			l.isLive = true

@@ -1,0 +1,70 @@
+package scan_test
+
+import (
+	"regexp"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/testcost"
+)
+
+func TestSearchForParentsWithChangeCapture(t *testing.T) {
+	testcost.Long(t)
+	t.Parallel()
+	cases := map[string]struct {
+		inOtherJob, losesNotifications bool
+	}{
+		"same job needs no scan":       {},
+		"other job needs no scan":      {inOtherJob: true},
+		"same job, lost notification":  {losesNotifications: true},
+		"other job, lost notification": {inOtherJob: true, losesNotifications: true},
+	}
+	for name, tc := range cases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			id := []flush.Column{{Name: "id", Type: flush.Int64}}
+			articles := flush.Mapping{
+				Name: "articles", Keys: "article:{id}", Follow: true, Table: "article", Key: id,
+				Columns: []flush.Column{{Name: "title", Type: flush.Text}},
+			}
+			views := flush.Mapping{
+				Name: "views", Keys: "views", Each: &flush.Each{Name: "{id}"}, Take: true,
+				Table: "article", Write: flush.Update, NoRow: flush.NoRowDrop, Key: id,
+				Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
+			}
+			w := flushtest.NewWorld(t, redisWithNotifications(t, "KA"), articles, views)
+			w.Exec("CREATE TABLE article (id bigint PRIMARY KEY, title text, views bigint DEFAULT 0)")
+			parent, child := w, w
+			if tc.inOtherJob {
+				parent = w.WithMappings(articles)
+				child = w.WithMappings(views).Renamed("counters")
+				child.StartWorker("child", child.Sink, nil)
+			}
+			parent.StartWorker("parent", parent.Sink, nil)
+			awaitFollowing(parent, "notifications")
+			scansBefore := scanCalls(w)
+
+			if tc.losesNotifications {
+				w.Do("CONFIG", "SET", "notify-keyspace-events", "")
+			}
+			w.Do("HSET", "article:1", "title", "new")
+			w.Do("HSET", "views", 1, 5, 404, 1)
+
+			w.AwaitRows("SELECT id, views FROM article", "1 5")
+			w.AwaitRows("SELECT count(*) FROM lockkeeper_parked", "0")
+			if !tc.losesNotifications {
+				assert.Equal(t, scanCalls(w), scansBefore)
+			}
+
+			scansBefore = scanCalls(w)
+			parent.AwaitScans()
+			assert.NotEqual(t, scanCalls(w), scansBefore, "a command still gets a full scan")
+		})
+	}
+}
+
+func scanCalls(w *flushtest.World) string {
+	return regexp.MustCompile(`cmdstat_scan:calls=\d+`).FindString(w.Do("INFO", "commandstats").(string))
+}
