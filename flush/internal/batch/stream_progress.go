@@ -1,13 +1,15 @@
 package batch
 
 import (
+	"maps"
 	"slices"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 )
 
 // A streamProgress keeps the worker from writing stream entries twice while a deferred entry holds the stored cursor
-// back. It exists only in memory.
+// back. It is kept in memory, and stored only when the worker stops (Pager.Handoff).
 //
 // If entry 2 of 5 is deferred and the others are written, doneUpTo is 5 and deferred contains 2. The next round, or
 // read from the cursor to the end of the stream, then retries 2 and skips 3 to 5.
@@ -46,7 +48,7 @@ func (s *streamProgress) pendingEntries(read *rows.Tail) []rows.Entry {
 	entries := slices.Clone(read.Entries)
 	for id, fields := range s.deferred {
 		if fields == nil {
-			continue // there was no room to keep a copy
+			continue // there was no room to keep a copy, or an earlier worker had it
 		}
 		wasTrimmed := s.isInRange(read, id) && !containsID(read.Entries, id)
 		if wasTrimmed {
@@ -102,6 +104,39 @@ func (p *Pager) RewindStreams(rollback, replicationID string) {
 			progress.doneUpTo = ""
 			progress.hasParked = false
 			progress.resumeAfter = betweenRounds
+		}
+	}
+}
+
+// Handoff returns the progress of all streams, without the fields of their deferred entries.
+func (p *Pager) Handoff(epoch int64) ledger.Handoff {
+	h := ledger.Handoff{Epoch: epoch, Rewrite: p.lastRewrite, Rollback: p.rollback, ReplicationID: p.replicationID}
+	for _, key := range slices.Sorted(maps.Keys(p.streams)) {
+		progress := p.streams[key]
+		h.Streams = append(h.Streams, ledger.StreamHandoff{
+			Key:       []byte(key),
+			DoneUpTo:  progress.doneUpTo,
+			Deferred:  slices.Sorted(maps.Keys(progress.deferred)),
+			HasParked: progress.hasParked,
+		})
+	}
+	return h
+}
+
+// Adopt makes a new pager continue from a handoff. IsOutdated and RewindStreams then notice what has happened since.
+func (p *Pager) Adopt(h ledger.Handoff) {
+	p.lastRewrite = h.Rewrite
+	p.rollback = h.Rollback
+	p.replicationID = h.ReplicationID
+	for _, stream := range h.Streams {
+		deferred := make(map[string][]string, len(stream.Deferred))
+		for _, id := range stream.Deferred {
+			deferred[id] = nil
+		}
+		p.streams[string(stream.Key)] = &streamProgress{
+			doneUpTo:  stream.DoneUpTo,
+			hasParked: stream.HasParked,
+			deferred:  deferred,
 		}
 	}
 }

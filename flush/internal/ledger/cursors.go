@@ -65,3 +65,36 @@ func (l *Ledger) ReadStreamEnds(ctx context.Context, streams []string) ([]string
 func (l *Ledger) ReadCursors(ctx context.Context, streams []string) ([]string, error) {
 	return l.getTexts(ctx, l.keys.Cursors, streams)
 }
+
+// A Handoff tells the next worker which stream entries beyond the cursors are finished. It is stored in the hash of
+// cursors, under that hash's own name, which no stream can have. Releases up to 0.8 ignore it.
+type Handoff struct {
+	Epoch         int64           `json:"epoch"` // of the worker that wrote it
+	Rewrite       string          `json:"rewrite"`
+	Rollback      string          `json:"rollback"`
+	ReplicationID string          `json:"replication_id"`
+	Streams       []StreamHandoff `json:"streams"`
+}
+
+// A StreamHandoff says that a stream's entries up to DoneUpTo are written or parked, except the deferred ones.
+type StreamHandoff struct {
+	Key       []byte   `json:"key"` // not a string, because JSON would replace invalid UTF-8
+	DoneUpTo  string   `json:"done_up_to"`
+	Deferred  []string `json:"deferred"`
+	HasParked bool     `json:"has_parked"`
+}
+
+// ReadHandoff returns the stored handoff, or the zero value.
+func (l *Ledger) ReadHandoff(ctx context.Context) (Handoff, error) {
+	texts, err := l.getTexts(ctx, l.keys.Cursors, []string{l.keys.Cursors})
+	if err != nil {
+		return Handoff{}, err
+	}
+	return decodeRecord[Handoff](texts[0]), nil
+}
+
+// WriteHandoff replaces the stored handoff.
+func (l *Ledger) WriteHandoff(ctx context.Context, h Handoff) error {
+	_, err := l.redis.Eval(ctx, hashFieldsScript, []string{l.keys.Cursors}, hashSet, l.keys.Cursors, encodeRecord(h))
+	return err
+}

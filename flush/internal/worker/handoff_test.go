@@ -1,0 +1,67 @@
+package worker_test
+
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+)
+
+func TestRestartBehindAWaitingStreamEntry(t *testing.T) {
+	t.Parallel()
+	cases := map[string]struct {
+		whileStopped func(*flushtest.World)
+		wantRows     string
+	}{
+		"a clean stop keeps the application's edit": {
+			whileStopped: func(*flushtest.World) {},
+			wantRows:     "1 shipped;2 paid",
+		},
+		"so does a second one": {
+			whileStopped: func(w *flushtest.World) { w.Pass() },
+			wantRows:     "1 shipped;2 paid",
+		},
+		"a resync writes every entry again": {
+			whileStopped: func(w *flushtest.World) { w.Resync() },
+			wantRows:     "1 paid;2 paid",
+		},
+		"a crashed worker outdates the handoff": {
+			whileStopped: func(w *flushtest.World) { w.NewSession() },
+			wantRows:     "1 paid;2 paid",
+		},
+	}
+	for name, tc := range cases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			const selectOrders = "SELECT id, state FROM orders ORDER BY id"
+			buyers := flush.Mapping{
+				Name: "buyers", Keys: "order:{id}", Table: "orders",
+				Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
+				Columns: []flush.Column{{Name: "buyer", Type: flush.Text}},
+			}
+			payments := flush.Mapping{
+				Name: "payments", Keys: "payments", Source: flush.Streams,
+				Table: "orders", Write: flush.Update, NoRow: flush.NoRowDrop,
+				Key:     []flush.Column{{Name: "id", Field: "order", Type: flush.Int64}},
+				Columns: []flush.Column{{Name: "state", Type: flush.Text}},
+			}
+			w := flushtest.NewWorld(t, flushtest.StartRedis(t), buyers, payments)
+			w.Exec("CREATE TABLE orders (id bigint PRIMARY KEY, buyer text, state text)", "INSERT INTO orders (id) VALUES (1)")
+			w.Must(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Table: "buyers"}))
+			w.SetMarked("order:2", "buyer", "Ann")
+			w.Do("XADD", "payments", "*", "order", 2, "state", "paid")
+			w.Do("XADD", "payments", "*", "order", 1, "state", "paid")
+			first := w.StartWorker("first", w.Sink, nil)
+			w.AwaitRows(selectOrders, "1 paid")
+			w.Exec("UPDATE orders SET state = 'shipped'")
+
+			first.Stop()
+			tc.whileStopped(w)
+			w.StartWorker("second", w.Sink, nil)
+			w.Resume("buyers")
+
+			w.AwaitRows("SELECT state FROM orders WHERE id = 2", "paid")
+			w.WantRows(selectOrders, tc.wantRows)
+		})
+	}
+}
