@@ -63,7 +63,7 @@ type Difference struct {
 	Column   string `json:"column,omitempty"` // empty for the whole row
 	Redis    string `json:"redis"`            // the expected value, or "no key"
 	Database string `json:"database"`         // the stored value, or "no row"
-	Entry    string `json:"entry,omitempty"`  // the field, member or position, with Mapping.Each
+	Entry    string `json:"entry,omitempty"`  // the field, member or position, with Mapping.Each, or the stream ID
 }
 
 // Verify compares Redis keys with their rows, field by field. A key differs if flushing it would change its row, so

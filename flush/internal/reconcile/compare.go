@@ -116,9 +116,13 @@ func (l *differenceList) addSurplusRow(change *batch.Change, stored []any) {
 }
 
 func (l *differenceList) add(change *batch.Change, d rows.Difference) {
+	entry := change.ItemName()
+	if change.Route.Mapper.Type == rows.Stream {
+		entry = change.Entry
+	}
 	*l = append(*l, Difference{
 		Key:      change.Mark.Key,
-		Entry:    change.ItemName(),
+		Entry:    entry,
 		Table:    change.Route.Name,
 		Column:   d.Column,
 		Redis:    d.Redis,

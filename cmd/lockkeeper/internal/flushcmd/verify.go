@@ -118,8 +118,8 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 		return c.stopped(ctx, err, verifiedSoFar(found))
 	}
 	f.streams = make(map[string]bool)
-	for i := range c.Mappings {
-		f.streams[c.Mappings[i].Table] = c.Mappings[i].Source == flush.Streams
+	for i, name := range flush.Names(c.Mappings) {
+		f.streams[name] = c.Mappings[i].Source == flush.Streams
 	}
 	isJudged := len(notCompared(found)) < len(found)
 	isSame := isJudged && f.countUnrepaired(found) == 0 && !isLost // a sample of an empty Redis has no differences
@@ -241,10 +241,24 @@ func printVerified(a *cli.App, f *verifyFlags, found []flush.Verified, isSame bo
 			lines = append(lines, fmt.Sprintf("table %s: no Redis keys found; if you expect some, check the pattern and the database number in the Redis URL", v.Table))
 		}
 	}
+	lines = append(lines, f.streamRemedies(found)...)
 	if isSame {
 		lines = append(lines, f.verdict(found))
 	}
 	return cli.PrintLines(a.Stdout, lines)
+}
+
+// streamRemedies says how to resolve stream entries that can't be written. Unlike other values, they can't be edited.
+func (f *verifyFlags) streamRemedies(found []flush.Verified) (lines []string) {
+	for i := range found {
+		v := &found[i]
+		hasEntry := slices.ContainsFunc(v.Differences, func(d flush.Difference) bool { return d.Entry != "" })
+		if f.streams[v.Table] && hasEntry {
+			lines = append(lines, fmt.Sprintf("table %s: parked drop leaves an entry in its stream, and --repair retries it; "+
+				"to discard one permanently, run XDEL in Redis with the key and entry ID shown above", v.Table))
+		}
+	}
+	return lines
 }
 
 func (f *verifyFlags) verdict(found []flush.Verified) string {

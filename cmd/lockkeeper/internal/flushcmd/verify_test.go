@@ -268,3 +268,29 @@ mappings:
 	s.Flush("verify").Want(t, cli.ExitOK, "not compared: points\n", "")
 	s.Flush("verify", "--table", "points", "--json").Want(t, cli.ExitFailed, `"not_compared"`, "nothing was compared")
 }
+
+func TestVerifyGivesARemedyForDroppedStreamEntries(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStage(t, "")
+	s.File = clitest.WriteFile(t, "log.yaml", "job: players\ndatabase: sqlite:"+s.Database+`
+interval: 10ms
+mappings:
+  - {name: audit, keys: "log:{user}", source: stream, table: log, create: true, key: {user: int64}, columns: {id: text, n: int64}}
+`)
+	s.Migrated()
+	s.Exec("CREATE TRIGGER reject BEFORE INSERT ON log WHEN new.n = 13 BEGIN SELECT RAISE(ABORT, 'rejected'); END")
+	do(s, "log:1", "XADD", "1-1", "n", "1")
+	do(s, "log:1", "XADD", "2-1", "n", "not a number")
+	do(s, "log:1", "XADD", "3-1", "n", "13")
+	works(s)
+	s.Flush("drain").Want(t, cli.ExitOK, "", "")
+	s.Flush("parked", "drop", "--all", "--yes").Want(t, cli.ExitOK, "", "")
+
+	result := s.Flush("verify")
+
+	for _, want := range []string{"log:1 2-1 ", "log:1 3-1 ", "run XDEL"} {
+		result.Want(t, cli.ExitFailed, want, "")
+	}
+	do(s, "log:1", "XDEL", "2-1", "3-1")
+	s.Flush("verify").Want(t, cli.ExitOK, "", "")
+}
