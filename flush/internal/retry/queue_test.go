@@ -7,6 +7,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestQueueSchedulesEachReason(t *testing.T) {
@@ -54,4 +56,35 @@ func TestReloadKeepsMissingParentReason(t *testing.T) {
 	record, _ := change.ParkedEntry()
 	f.queue.AddWaiting(&record, "renamed")
 	check(t, "waits under the new name", f.queue.MappingsWith(retry.MissingParent)["renamed"], true)
+}
+
+func TestEntryBehindAnOrphanHasNoRetryOfItsOwn(t *testing.T) {
+	cases := map[string]struct {
+		sql                []string
+		wantDue            []int64
+		wantDueAfterOrphan []int64
+	}{
+		"it joins the orphan's retry": {wantDue: []int64{entryID(1), entryID(2)}},
+		"with custom SQL, it doesn't": {
+			sql:                []string{"CALL add_order(:id)"},
+			wantDue:            []int64{entryID(1)},
+			wantDueAfterOrphan: []int64{entryID(2)},
+		},
+	}
+	for name, tc := range cases {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture()
+			f.route.SQL = tc.sql
+			f.route.Mapper = &rows.Mapper{}
+			orphan, next := f.consumedRow(1), f.consumedRow(2)
+			f.list.PostponeForParent(f.batch, &f.plan, orphan)
+			f.park(orphan)
+			next.AwaitRow()
+			f.park(next)
+
+			assert.Len(t, f.nextBatch(time.Second-time.Millisecond), 0)
+			assert.SliceEqual(t, f.nextBatch(time.Millisecond), tc.wantDue)
+			assert.SliceEqual(t, f.nextBatch(0), tc.wantDueAfterOrphan)
+		})
+	}
 }

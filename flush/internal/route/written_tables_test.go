@@ -23,10 +23,14 @@ func TestNamesTable(t *testing.T) {
 
 func TestMayInsertInto(t *testing.T) {
 	for statement, want := range map[string]bool{
-		"INSERT Orders SET id = :id":       true,
-		"SELECT add_purchase(:id)":         true,
-		"INSERT INTO lines VALUES (:id)":   false,
-		"update orders set buyer = :buyer": false,
+		"INSERT Orders SET id = :id":                  true,
+		"SELECT add_purchase(:id)":                    true,
+		"INSERT INTO lines VALUES (:id)":              false,
+		"INSERT INTO orders_log VALUES (:id)":         false,
+		`INSERT INTO "orders-log" VALUES (:id)`:       false,
+		`INSERT INTO "my-shop"."orders" VALUES (:id)`: true,
+		"INSERT INTO lines SELECT id FROM orders":     false,
+		"update orders set buyer = :buyer":            false,
 	} {
 		r := &Route{Table: &dialect.Table{}, SQL: []string{statement}}
 		if got := r.MayInsertInto("shop.orders"); got != want {

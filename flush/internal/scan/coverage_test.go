@@ -11,7 +11,7 @@ import (
 )
 
 func TestSearchForParentsWithChangeCapture(t *testing.T) {
-	testcost.Long(t)
+	testcost.Long(t, "waits for several attempts")
 	t.Parallel()
 	cases := map[string]struct {
 		inOtherJob, losesNotifications bool

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // A renamed job looks only in Redis for the entries of its predecessor. A batch must therefore stay staged for as long
@@ -113,8 +115,12 @@ func TestWorkerStartsOnAFullRedis62(t *testing.T) {
 	w.Do("RPUSH", "log", "a", "b")
 	w.Do("CONFIG", "SET", "maxmemory", "1")
 
-	w.PassOf(w.Begin(w.NewEngine(noShebangConn{w.Conn}, nil)))
+	engine := w.NewEngine(noShebangConn{w.Conn}, nil)
+	locks := w.NewLocks(lockkeeper.Config{})
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() { assert.ErrorIs(t, engine.Run(t.Context(), locks), context.Canceled) })
 
-	w.WantRows(flushtest.SelectLines, "a;b")
+	w.AwaitRows(flushtest.SelectLines, "a;b")
 	w.WantReply("0", "LLEN", "log")
 }
