@@ -72,13 +72,14 @@ func TestSlowParts(t *testing.T) {
 	}
 	redistest.Program(t) // skips or fails the test if there is none
 	var out strings.Builder
-	if err := run(t.Context(), &out, options{only: "distance,cluster,trips,search,follow", db: "sqlite", rows: 200, rounds: 1, silent: true}); err != nil {
+	if err := run(t.Context(), &out, options{only: "distance,cluster,trips,search,follow,orphans", db: "sqlite", rows: 200, rounds: 1, silent: true}); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
 		`without a delay( \| [0-9.]+){3} \|`,
 		`3 primaries ÷ one server, 2 ms away( \| [0-9.]+){3} \|`,
 		`\| 3 primaries \| SQLite \| queue \| [0-9.,]+ \|`, // the round trips
+		`\| sql queue \| updated_at( \| [0-9.,]+){4} \|`,
 		`searched( \| [0-9.,]+){3} \|`,
 		`20 mappings( \| [0-9.,]+){3} \|`,
 		`\| tracking( \| [0-9.,]+){5} \|`, // the delay with follow

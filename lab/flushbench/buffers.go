@@ -44,6 +44,12 @@ type buffer struct {
 	Follows  bool `json:"follows"`   // the mapping of counterKeys has Follow
 	Mappings int  `json:"mappings"`  // among which counterKeys are divided; 0 is one
 	Others   int  `json:"others"`    // keys of no mapping
+
+	// These fields are for the part orphans.
+	HasParents bool `json:"has_parents"` // the entries need articles, which another mapping inserts
+	HasOrphans bool `json:"has_orphans"` // there are 1% more entries, for deleted articles
+	HasTrigger bool `json:"has_trigger"` // a trigger maintains updated_at
+	UsesSQL    bool `json:"uses_sql"`    // a statement inserts each entry of visitQueue
 }
 
 // bufferOf returns a buffer whose size makes each layout take about the same time.
@@ -72,6 +78,9 @@ func (b *bench) buffers(layouts ...layout) (all []buffer) {
 
 // mappings returns the job that flushes the buffer.
 func (u buffer) mappings() []flush.Mapping {
+	if u.HasParents {
+		return u.mappingsWithParents()
+	}
 	id := []flush.Column{{Name: "id", Type: flush.Int64}}
 	switch u.Layout {
 	case mirror, followed:
@@ -153,6 +162,9 @@ func (u buffer) addEntries(ctx context.Context, p redis.Pipeliner, markSHA strin
 	var args []any // of the one command for all entries, if there is one
 	keys := flush.KeysOf("", job)
 	for i := from; i < to; i++ {
+		if u.HasOrphans && i%orphanEvery == 0 {
+			args = append(args, u.orphan(i)...)
+		}
 		switch {
 		case u.Layout == mirror:
 			p.EvalSha(ctx, markSHA, keys.Mark(u.keyPrefix()+strconv.Itoa(first+i)), append([]any{"U", "HSET"}, hash(i, u.Edition)...)...)
@@ -201,15 +213,18 @@ func (u buffer) createTables(ctx context.Context, db target) error {
 	return errors.Join(sink.Migrate(ctx), db.settle(ctx))
 }
 
+var serialTypes = map[sqlfence.Dialect]string{sqlfence.SQLite: "INTEGER", sqlfence.Postgres: "BIGSERIAL", sqlfence.MariaDB: "BIGINT AUTO_INCREMENT"}
+
 // tableStatements returns the statements that make the table, unless the mapping does.
 func (u buffer) tableStatements(kind sqlfence.Dialect) []string {
-	const create, values = "CREATE TABLE articles (id INTEGER %s, title VARCHAR(200) NOT NULL, views BIGINT NOT NULL)", "'The title of an article', 1000"
+	const create, values = "CREATE TABLE articles (id INTEGER %s, title VARCHAR(200) NOT NULL, views BIGINT NOT NULL DEFAULT 0)", "'The title of an article', 1000"
 	switch {
+	case u.HasParents:
+		return u.tablesWithParents(kind)
 	case u.Layout == mirror, u.Layout == followed, u.Layout == largeStream:
 		return nil
 	case u.Layout == visitQueue:
-		id := map[sqlfence.Dialect]string{sqlfence.SQLite: "INTEGER", sqlfence.Postgres: "BIGSERIAL", sqlfence.MariaDB: "BIGINT AUTO_INCREMENT"}[kind]
-		return []string{"CREATE TABLE visits (id " + id + " PRIMARY KEY, article BIGINT NOT NULL, path VARCHAR(200) NOT NULL, millis BIGINT NOT NULL)"}
+		return []string{"CREATE TABLE visits (id " + serialTypes[kind] + " PRIMARY KEY, article BIGINT NOT NULL, path VARCHAR(200) NOT NULL, millis BIGINT NOT NULL)"}
 	case kind == sqlfence.Postgres:
 		return []string{fmt.Sprintf(create, "NOT NULL"), fmt.Sprintf("INSERT INTO articles SELECT generate_series(0, %d), %s", u.Articles-1, values),
 			"ALTER TABLE articles ADD PRIMARY KEY (id)", "ANALYZE articles"}
@@ -248,6 +263,9 @@ func (u buffer) checkWritten(ctx context.Context, db *sql.DB) error {
 func (u buffer) checkEmptied(ctx context.Context, on *servers) error {
 	if u.Layout == mirror {
 		return checkMarks(ctx, on, 0)
+	}
+	if u.HasOrphans {
+		return nil // the worker stops after the last valid entry
 	}
 	return each(len(on.primaries), func(i int) error {
 		keys, err := on.primaries[i].Keys(ctx, "vi*").Result()

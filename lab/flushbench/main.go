@@ -21,16 +21,17 @@ import (
 
 // options are the flags.
 type options struct {
-	quick   bool
-	only    string
-	db      string
-	layouts string
-	rows    int
-	backlog int
-	rounds  int
-	batch   int
-	profile string
-	silent  bool
+	quick    bool
+	only     string
+	db       string
+	layouts  string
+	rows     int
+	backlog  int
+	rounds   int
+	batch    int
+	profile  string
+	baseline string
+	silent   bool
 }
 
 // A bench is a run of the program.
@@ -54,6 +55,7 @@ var parts = map[string]func(*bench, context.Context) error{
 	"speed": (*bench).measureSpeeds, "produce": (*bench).measureProducers, "take": (*bench).measureTakes, "far": (*bench).measureFarTakes,
 	"distance": (*bench).measureDistance, "cluster": (*bench).measureCluster, "trips": (*bench).measureTrips, "search": (*bench).measureSearch,
 	"follow": (*bench).measureFollow, "application": (*bench).measureApplication, "load": (*bench).measureLoads, "memory": (*bench).measureMemory,
+	"orphans": (*bench).measureOrphans,
 }
 
 // kinds are the databases by their names for -db.
@@ -61,7 +63,7 @@ var kinds = map[string]sqlfence.Dialect{"sqlite": sqlfence.SQLite, "postgres": s
 
 // The defaults of the lists, which have all choices.
 const (
-	allParts     = "speed,produce,take,far,distance,cluster,trips,search,follow,application,load,memory"
+	allParts     = "speed,produce,take,orphans,far,distance,cluster,trips,search,follow,application,load,memory"
 	allDatabases = "sqlite,postgres,mariadb"
 	allLayouts   = "mirror,follow,keys,hash,queue,sql,stream"
 )
@@ -80,12 +82,13 @@ func main() {
 	flag.BoolVar(&o.quick, "quick", false, "one round with 50,000 rows")
 	flag.StringVar(&o.only, "only", allParts, "the parts to run")
 	flag.StringVar(&o.db, "db", allDatabases, "the databases")
-	flag.StringVar(&o.layouts, "layouts", allLayouts, "the layouts for take, far, distance, trips and memory")
+	flag.StringVar(&o.layouts, "layouts", allLayouts, "the layouts for take, orphans, far, distance, trips and memory")
 	flag.IntVar(&o.rows, "rows", 0, "counters per measurement, from which the other sizes follow; 0 means 200,000")
 	flag.IntVar(&o.backlog, "backlog", 0, "entries of the queue in memory; counters get a tenth; 0 means 50 times -rows")
 	flag.IntVar(&o.rounds, "rounds", 0, "rounds; 0 means 3")
 	flag.IntVar(&o.batch, "batch", 0, "entries per transaction of the flush and of the loop; 0 means their defaults")
 	flag.StringVar(&o.profile, "profile", "", "write a CPU profile of each cell's last worker into this folder")
+	flag.StringVar(&o.baseline, "baseline", "", "a build of this program with another release, which the part orphans also measures")
 	flag.Parse()
 	if err := run(ctx, os.Stdout, o); err != nil {
 		fmt.Fprintln(os.Stderr, "flushbench:", err)

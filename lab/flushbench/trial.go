@@ -33,6 +33,8 @@ type trial struct {
 	on   *servers // nil is the one server
 	path path
 
+	program string // the worker's executable; "" is this one
+
 	// start says in which state the worker waits for its entries. With cold, they are in Redis before it starts.
 	start startState
 	// ready runs when the worker waits for the clock to start. Unless the start is cold, it fills Redis.
@@ -46,7 +48,10 @@ func (t trial) name() string {
 	for _, flag := range []struct {
 		word  string
 		isSet bool
-	}{{"following", t.Follows}, {"changed", t.Edition > 0}} {
+	}{
+		{"following", t.Follows}, {"changed", t.Edition > 0},
+		{"sql", t.UsesSQL}, {"trigger", t.HasTrigger}, {"orphans", t.HasOrphans}, {"baseline", t.program != ""},
+	} {
 		if flag.isSet {
 			name += " " + flag.word
 		}
@@ -168,7 +173,7 @@ func (b *bench) runWorker(ctx context.Context, t trial) (cell, error) {
 	if err != nil {
 		return cell{}, err
 	}
-	child, err := rig.StartChild(asWorker, os.Stderr)
+	child, err := rig.StartProgram(t.program, asWorker, os.Stderr)
 	if err != nil {
 		return cell{}, err
 	}

@@ -2,6 +2,7 @@ package rig
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -28,12 +29,17 @@ type Child struct {
 // StartChild starts this program as a worker. The environment variable tells the process
 // that it is one. Its standard error goes to log.
 func StartChild(variable string, log *os.File, env ...string) (*Child, error) {
+	return StartProgram("", variable, log, env...)
+}
+
+// StartProgram is like StartChild, but runs another build of this program unless path is empty.
+func StartProgram(path, variable string, log *os.File, env ...string) (*Child, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	heard := make(chan json.RawMessage, 1024)
-	c := &Child{Heard: heard, cmd: exec.Command(self), exited: make(chan struct{})}
+	c := &Child{Heard: heard, cmd: exec.Command(cmp.Or(path, self)), exited: make(chan struct{})}
 	// Under the race detector, a process otherwise sleeps for a second before it exits.
 	c.cmd.Env = append(append(os.Environ(), variable+"=1", "GORACE=atexit_sleep_ms=0"), env...)
 	c.cmd.Stderr = log
