@@ -110,11 +110,12 @@ func (db *DB) deleteParked(ctx context.Context, tx *sql.Tx, job string, ids []in
 	return err
 }
 
-// fromParked returns the clauses that find all parts of these entries.
+// fromParked returns the clauses that find all parts of one or more entries. The range is redundant, but the table
+// fills up faster than it is analyzed, and PostgreSQL would then read all of the job's rows for a list of IDs.
 func fromParked(s server, job string, ids []int64) (text string, args []any) {
-	args = append(args, s.encodeBytes(job))
+	args = append(args, s.encodeBytes(job), slices.Min(ids), slices.Max(ids))
 	for _, id := range ids {
 		args = append(args, id)
 	}
-	return " FROM lockkeeper_parked WHERE job = ? AND id IN (" + repeated("?", len(ids)) + ")", args
+	return " FROM lockkeeper_parked WHERE job = ? AND id BETWEEN ? AND ? AND id IN (" + repeated("?", len(ids)) + ")", args
 }
