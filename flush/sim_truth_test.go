@@ -236,7 +236,8 @@ func (w *world) safe(t *truth, e *entryTruth) bool {
 // checkCursors checks that no cursor has moved over an entry that is not safe.
 func (w *world) checkCursors(before shot, by string) {
 	for key, cursor := range w.redis.Peek(w.keys.Cursors).Fields {
-		if before.cursors[key] == cursor {
+		isHandoff := key == w.keys.Cursors // a wrong one makes the next worker move a cursor too far
+		if isHandoff || before.cursors[key] == cursor {
 			continue
 		}
 		t := w.byKey[key]
