@@ -26,8 +26,8 @@ import (
 type Client struct {
 	conn        Conn
 	cfg         Config
-	hasLogger   bool   // the caller has set Config.Logger
-	id          string // random; part of the value of each lock that it holds, and of its channel's name
+	givenLogger *slog.Logger // Config.Logger before defaults, so it may be nil
+	id          string       // random; part of the value of each lock that it holds, and of its channel's name
 	clock       *clock.Clock
 	tasks       *tasks.Group
 	transport   *transport.Transport
@@ -84,8 +84,7 @@ func New(conn Conn, cfg Config) (*Client, error) {
 }
 
 func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
-	hasLogger := cfg.Logger != nil
-	loggerOrDefault := cmp.Or(cfg.Logger, slog.Default())
+	givenLogger := cfg.Logger
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
@@ -100,7 +99,7 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 		}
 	}
 	if cfg.Sentinel == nil && usesSentinel(conn) {
-		loggerOrDefault.Warn("a planned failover can give a lock to two holders, because Sentinel failover protection is off",
+		cfg.Logger.Warn("a planned failover can give a lock to two holders, because Sentinel failover protection is off",
 			"advice", "set lockkeeper.Config.Sentinel to the primary's name and the Sentinel addresses")
 	}
 	group := tasks.New()
@@ -111,7 +110,7 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 	c := &Client{
 		conn:            conn,
 		cfg:             cfg,
-		hasLogger:       hasLogger,
+		givenLogger:     givenLogger,
 		id:              rand.Text()[:13],
 		clock:           clk,
 		tasks:           group,
@@ -146,6 +145,10 @@ func (c *Client) Prefix() string { return c.cfg.Prefix }
 
 // TTL returns the TTL of locks that don't override it: Config.TTL, or [DefaultTTL] if that is unset.
 func (c *Client) TTL() time.Duration { return c.cfg.TTL }
+
+// Logger returns Config.Logger, or [slog.Default] if that is unset. Schedulers and flush jobs without a logger of their
+// own send their warnings and errors to it.
+func (c *Client) Logger() *slog.Logger { return cmp.Or(c.givenLogger, slog.Default()) }
 
 // Replicas lets packages schedule and flush apply Config.Sentinel and Config.Replicas to their own writes. Its result
 // is internal and not part of the stable API.

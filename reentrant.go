@@ -3,7 +3,6 @@ package lockkeeper
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/core"
@@ -197,11 +196,7 @@ func (l *Lock) noteWait(ctx context.Context) {
 	if own == nil {
 		return
 	}
-	logger := c.cfg.Logger
-	if !c.hasLogger { // the call keeps other processes out too, and nothing else would tell why
-		logger = slog.Default()
-	}
-	logger.Warn("possible deadlock: a call is waiting for a lock that its own context holds"+l.hintFor(own), "name", l.name)
+	c.cfg.Logger.Warn("possible deadlock: a call is waiting for a lock that its own context holds"+l.hintFor(own), "name", l.name)
 }
 
 // excludesMore reports whether a lease of the same name is too weak for a call of this lock.

@@ -1,10 +1,12 @@
 package dashboard
 
 import (
+	"cmp"
 	"log/slog"
 	"net/http"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/logging"
 	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/web"
 )
@@ -22,7 +24,7 @@ type Config struct {
 	// hidden from users that [WithUser] marks as read-only.
 	OutputForAll bool
 
-	// Logger records user actions. If nil, nothing is logged.
+	// Logger records user actions. If nil, only warnings and errors are logged, to [lockkeeper.Client.Logger].
 	Logger *slog.Logger
 }
 
@@ -38,7 +40,8 @@ type Page struct {
 func New(locks *lockkeeper.Client, cfg Config) *Page {
 	collector := monitor.NewCollector(locks)
 	collector.Record()
-	return &Page{collector, web.Handler(web.Config{Collector: collector, Hosts: cfg.Hosts, OutputForAll: cfg.OutputForAll, Log: cfg.Logger})}
+	log := cmp.Or(cfg.Logger, logging.Fallback(locks.Logger))
+	return &Page{collector, web.Handler(web.Config{Collector: collector, Hosts: cfg.Hosts, OutputForAll: cfg.OutputForAll, Log: log})}
 }
 
 func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) { p.handler.ServeHTTP(w, r) }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
@@ -16,6 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/logging"
 )
 
 // An Engine runs one flush job. It is safe for concurrent use, but calls to [Engine.Run] must not overlap.
@@ -29,6 +31,8 @@ type Engine struct {
 	reporter *reporter    // publishes this worker's state for Status
 
 	hasGivenBatch bool // the user has set Config.Batch, so the worker doesn't adapt the batch size
+
+	locks atomic.Pointer[lockkeeper.Client] // nil until Open, Run or Begin supplies the lock client
 }
 
 // New returns an engine that reads from conn and writes to sink, without contacting either. The sink must have the
@@ -81,9 +85,12 @@ func newEngine(conn lockkeeper.Conn, db resolvedSink, cfg Config, routes route.R
 	e := &Engine{
 		cfg:  cfg,
 		conn: conn,
-		job:  newJob(conn, cfg, routes),
 		sink: db,
 	}
+	if cfg.Logger == nil {
+		e.cfg.Logger = logging.Fallback(e.inheritedLogger)
+	}
+	e.job = newJob(conn, e.cfg, routes)
 	e.reporter = newReporter(e.job)
 	e.guard = &guard.Guard{
 		Job:            e.job,
@@ -95,6 +102,14 @@ func newEngine(conn lockkeeper.Conn, db resolvedSink, cfg Config, routes route.R
 	}
 	e.finder = &scan.Finder{Job: e.job, Guard: e.guard, CheckDeletes: e.sink.checkDeletes}
 	return e
+}
+
+// inheritedLogger returns the destination of warnings and errors if Config.Logger is nil.
+func (e *Engine) inheritedLogger() *slog.Logger {
+	if locks := e.locks.Load(); locks != nil {
+		return locks.Logger()
+	}
+	return slog.Default()
 }
 
 // newJob returns what the internal packages share: the job's settings, its routes and its access to Redis.

@@ -1,11 +1,14 @@
 package flush
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
+	"github.com/lockkeeper/lockkeeper/internal/logging"
 )
 
 // TryFollow tests change capture for the mappings that use Follow. It subscribes as a worker would, and
@@ -20,6 +23,7 @@ func TryFollow(ctx context.Context, conn lockkeeper.Conn, cfg Config) (FollowSta
 		return FollowState{}, err
 	}
 
+	cfg.Logger = cmp.Or(cfg.Logger, logging.Fallback(slog.Default))
 	state, err := scan.TryFollow(ctx, newJob(conn, cfg, compileMappings(cfg.Mappings)))
 	return FollowState(state), err
 }

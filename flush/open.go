@@ -32,6 +32,7 @@ func Open(ctx context.Context, locks *lockkeeper.Client, db *sql.DB, d sqlfence.
 	if err != nil {
 		return nil, err
 	}
+	engine.locks.Store(locks)
 	if err := sink.Migrate(ctx); err != nil {
 		return nil, err
 	}

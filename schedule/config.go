@@ -8,7 +8,9 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/logging"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
@@ -36,14 +38,15 @@ type Config struct {
 	// Now returns the wall clock time, which determines when ticks are due. If nil, time.Now is used.
 	Now func() time.Time
 
-	// Logger logs runs, failures and schedulers whose jobs differ. If nil, nothing is logged.
+	// Logger logs runs, failures and schedulers whose jobs differ. If nil, only warnings and errors are logged, to
+	// [lockkeeper.Client.Logger], and each is repeated at most 10 times a minute per job.
 	//
 	// Failures to reach Redis occur once per job and request, so they are logged at Debug level. The code that
 	// owns the connection can log the outage once instead.
 	Logger *slog.Logger
 }
 
-func (c Config) withDefaults() Config {
+func (c Config) withDefaults(locks *lockkeeper.Client) Config {
 	if c.Label == "" {
 		c.Label = script.DefaultLabel()
 	}
@@ -54,7 +57,7 @@ func (c Config) withDefaults() Config {
 		c.Now = time.Now
 	}
 	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
+		c.Logger = logging.Fallback(locks.Logger)
 	}
 	return c
 }

@@ -45,7 +45,7 @@ func newScheduler(locks *lockkeeper.Client, cfg Config, jobs []Job, check func(J
 	if locks == nil {
 		return nil, errors.New("schedule: nil Client")
 	}
-	cfg = cfg.withDefaults()
+	cfg = cfg.withDefaults(locks)
 	s := &Scheduler{shared: newShared(locks, cfg), reloaded: make(chan struct{}, 1)}
 	set, err := newJobSet(jobs, check, func(j Job) *runner { return newRunner(s.shared, j) })
 	if err := errors.Join(cfg.check(), err); err != nil {

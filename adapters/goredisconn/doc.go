@@ -2,7 +2,7 @@
 //
 //	rdb := redis.NewClient(&redis.Options{Addr: "localhost:6379"})
 //	defer rdb.Close()
-//	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{Logger: slog.Default()})
+//	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{})
 //
 // # Options
 //

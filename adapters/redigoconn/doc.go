@@ -9,7 +9,7 @@
 //		},
 //	}
 //	defer pool.Close()
-//	locks, err := lockkeeper.New(redigoconn.New(pool), lockkeeper.Config{Logger: slog.Default()})
+//	locks, err := lockkeeper.New(redigoconn.New(pool), lockkeeper.Config{})
 //
 // You can share your application's existing pool. Redigo doesn't support Redis Cluster; for that, use
 // package goredisconn or rueidisconn.

@@ -3,7 +3,7 @@
 //	client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{"localhost:6379"}})
 //	// ...
 //	defer client.Close()
-//	locks, err := lockkeeper.New(rueidisconn.New(client), lockkeeper.Config{Logger: slog.Default()})
+//	locks, err := lockkeeper.New(rueidisconn.New(client), lockkeeper.Config{})
 //
 // # Options
 //

@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -152,10 +153,11 @@ func (s *stage) connectDB(ctx context.Context) error {
 	if err := s.wantEmpty(ctx); err != nil {
 		return err
 	}
-	if s.engine, err = flush.New(s.server.Conn, s.sink, flush.Config{Prefix: s.app.KeyPrefix(), Job: s.job, Mappings: mappings}); err != nil {
+	silent := slog.New(slog.DiscardHandler) // log lines would corrupt the screen
+	if s.engine, err = flush.New(s.server.Conn, s.sink, flush.Config{Prefix: s.app.KeyPrefix(), Job: s.job, Mappings: mappings, Logger: silent}); err != nil {
 		return err
 	}
-	s.locks, err = lockkeeper.New(s.server.Conn, lockkeeper.Config{Prefix: s.app.KeyPrefix(), TTL: s.options.TTL})
+	s.locks, err = lockkeeper.New(s.server.Conn, lockkeeper.Config{Prefix: s.app.KeyPrefix(), TTL: s.options.TTL, Logger: silent})
 	return err
 }
 

@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"regexp"
 	"slices"
 	"strings"
@@ -249,6 +250,7 @@ func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, co
 		d.Other = otherDatabase(ctx, a, j, conn, sink)
 		cfg := j.Flush()
 		cfg.Prefix = a.KeyPrefix()
+		cfg.Logger = slog.New(slog.DiscardHandler)
 		if engine, err := flush.New(conn, sink, cfg); err == nil {
 			d.DataLost, _ = engine.IsEmptied(ctx, sink.SQL) // the check "rights" reports a missing right
 			if status, err := engine.Status(ctx); err == nil && !status.Restored.IsZero() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -59,6 +60,7 @@ func tryDraft(ctx context.Context, a *cli.App, conn lockkeeper.Conn, draft strin
 	}
 	cfg := file.Flush()
 	cfg.Prefix = a.KeyPrefix()
+	cfg.Logger = slog.New(slog.DiscardHandler)
 	engine, err := flush.New(conn, sink, cfg)
 	if err != nil {
 		return warnings, err
