@@ -61,27 +61,62 @@ func (s *Schedule) verdict(concerns func(State) bool) Verdict {
 	return Verdict{!first.Fails, first.Line()}
 }
 
-// DefaultMaxAge is how long a change or a scan may wait before a check fails, unless the caller says otherwise.
+// DefaultMaxAge is how long a change or a scan may be overdue before a job is unhealthy.
 const DefaultMaxAge = time.Minute
 
-// Check reports whether a job is well. It fails if a change or a scan waits for longer than maxAge, or if a
-// person has to do something. Until then, a paused job is well.
-func (s *Flush) Check(maxAge time.Duration) Verdict {
-	if i := slices.IndexFunc(s.States, func(state State) bool { return state.Fails }); i >= 0 {
+// LagLimit returns how long a change may be pending in a healthy job. A change isn't due until the interval has passed.
+func (s *Flush) LagLimit() time.Duration { return s.expectedInterval() + DefaultMaxAge }
+
+// Health returns the job's default verdict, which the commands, the dashboard and the metrics share. It fails if an
+// operator has to act, or if a change or a scan is overdue by more than DefaultMaxAge. Until then, a paused job passes.
+func (s *Flush) Health() Verdict { return s.verdict(s.LagLimit(), DefaultMaxAge) }
+
+// Check is like Health, but applies the caller's limit to changes and scans, regardless of the interval.
+func (s *Flush) Check(maxAge time.Duration) Verdict { return s.verdict(maxAge, maxAge) }
+
+func (s *Flush) verdict(lagLimit, scanLimit time.Duration) Verdict {
+	if i := slices.IndexFunc(s.States, State.needsOperator); i >= 0 {
 		return Verdict{false, s.States[i].Line()}
 	}
-	if _, overdue := s.overdueScan(); max(s.oldest(), overdue) > maxAge && !s.IsReplaced() {
-		state := s.States[0]
-		if state.Name == StateOK { // the lag is normal for the job, but too high for the caller
-			state = State{Name: StateBehind, Text: s.Remaining()}
-		}
-		line := fmt.Sprintf("%s; the limit is %s", state.Line(), text.Duration(maxAge))
-		if maxAge < s.of.interval {
-			line += fmt.Sprintf(", which is less than the flush interval (%s): raise --max-age or max_age", text.Duration(s.of.interval))
-		}
-		return Verdict{false, line}
+
+	state := s.States[0]
+	isLagging, isScanLate := s.exceeds(lagLimit, scanLimit)
+	if !isLagging && !isScanLate {
+		return Verdict{true, state.Line()}
 	}
-	return Verdict{true, s.States[0].Line()}
+
+	if state.Name == StateOK { // the lag is normal for the job, but too high for the caller
+		state = State{Name: StateBehind, Text: s.Remaining()}
+	}
+	limit := scanLimit
+	if isLagging {
+		limit = lagLimit
+	}
+	line := fmt.Sprintf("%s; the limit is %s", state.Line(), text.Duration(limit))
+	if interval := s.expectedInterval(); lagLimit < interval {
+		line += fmt.Sprintf(", which is less than the flush interval (%s): raise or omit --max-age or max_age", text.Duration(interval))
+	}
+	return Verdict{false, line}
+}
+
+func (s *Flush) exceeds(lagLimit, scanLimit time.Duration) (isLagging, isScanLate bool) {
+	if s.IsReplaced() {
+		return false, false
+	}
+	_, overdue := s.overdueScan()
+	return s.oldest() > lagLimit, overdue > scanLimit
+}
+
+// failOverdueStates marks the states that explain an excessive delay as failures, so that the states agree with Health.
+func (s *Flush) failOverdueStates() {
+	isLagging, isScanLate := s.exceeds(s.LagLimit(), DefaultMaxAge)
+	failsOnlyByDelay := (isLagging || isScanLate) && !slices.ContainsFunc(s.States, State.needsOperator)
+	for i := range s.States {
+		state := &s.States[i]
+		isVerdict := i == 0 && failsOnlyByDelay
+		state.isOverdue = isVerdict || (state.Name == StateBehind && isLagging) || (state.Name == StateScanning && isScanLate)
+		state.Fails = state.Fails || state.isOverdue
+	}
 }
 
 // Check reports whether all is well with everything.

@@ -233,7 +233,7 @@ func (c *Collector) Flush(ctx context.Context, job string) Reading[*Flush] {
 		if !lock.Held && s.Epoch == 0 && s.Dirty == 0 && len(s.Members) == 0 && s.Emptied == nil {
 			return nil, notFoundError{fmt.Errorf("flush job %q not found in Redis", job)}
 		}
-		f := NewFlush(FlushFile("", time.Minute).WithCommands(c.Commands), job, s, lock.State, time.Now())
+		f := NewFlush(FlushFile("", 0).WithCommands(c.Commands), job, s, lock.State, time.Now())
 		f.inLine = lock.Length
 		f.ReadParkedCauses(ctx, e, maxParkedCauses)
 		c.mu.Lock()

@@ -1,7 +1,9 @@
 package monitor
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -102,6 +104,7 @@ type FlushProcess struct {
 
 	// See flush.Member for these.
 	scanDelays    map[string]time.Duration
+	scanIntervals map[string]time.Duration
 	troubleSource string
 }
 
@@ -205,6 +208,7 @@ func newFlushProcess(m *flush.Member, s *flush.Status) FlushProcess {
 		Discarded:       m.Discarded,
 		IntervalSeconds: m.Interval.Seconds(),
 		scanDelays:      m.ScanDelays,
+		scanIntervals:   m.ScanIntervals,
 		troubleSource:   m.TroubleSource,
 	}
 	if flushstate.IsLegacyPause(m.Trouble, m.TroubleSource) {
@@ -269,6 +273,27 @@ func (s *Flush) Interval() time.Duration {
 		return text.FromSeconds(worker.IntervalSeconds).Round(time.Microsecond)
 	}
 	return 0
+}
+
+// expectedInterval is like Interval, but falls back to the other workers during a takeover, and then to the config file.
+func (s *Flush) expectedInterval() time.Duration {
+	var longest float64
+	for i := range s.Processes {
+		longest = max(longest, s.Processes[i].IntervalSeconds)
+	}
+	return cmp.Or(s.Interval(), text.FromSeconds(longest), s.of.interval)
+}
+
+// ScanIntervals describes each mapping whose unmarked changes wait for a periodic scan. The reported lag doesn't
+// include that wait.
+func (s *Flush) ScanIntervals() (sentences []string) {
+	if worker := s.Worker(); worker != nil {
+		for mapping, interval := range worker.scanIntervals {
+			sentences = append(sentences, fmt.Sprintf("%s is scanned every %s, so a change can take that long to be detected", text.Line(mapping), interval))
+		}
+	}
+	slices.Sort(sentences)
+	return sentences
 }
 
 // NoFlush returns the state of a job while Redis does not answer.

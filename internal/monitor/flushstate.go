@@ -57,6 +57,7 @@ func (s *Flush) Judge() {
 	if s.IsReplaced() {
 		s.States = []State{{Name: StateReplaced, Text: "job " + s.Successor + " has taken over all mappings, so this job needs no workers"}}
 	}
+	s.failOverdueStates()
 	s.States = PutFirst(s.refusal, s.States)
 	s.State = s.States[0].Name
 }
@@ -221,7 +222,11 @@ func (s *Flush) DescribeLoss(loss flush.Loss) string {
 func (s *Flush) isBehind() *State {
 	progress := s.Progress()
 	hasOtherCause := progress.Vacancy() != nil || progress.AwaitsLoad() || progress.Halt() != nil || s.Rewriting
-	if s.oldest() <= s.of.interval+behindAfter || hasOtherCause {
+	normalLag := DefaultMaxAge
+	if interval := s.expectedInterval(); interval > 0 {
+		normalLag = interval + behindAfter
+	}
+	if s.oldest() <= normalLag || hasOtherCause {
 		return nil
 	}
 	behind := s.Remaining()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestStatesOfScansAndHolds(t *testing.T) {
@@ -43,9 +44,9 @@ func TestStatesOfScansAndHolds(t *testing.T) {
 				t.Errorf("the states are %q, want only %s", StateLines(f.States), c.want)
 			}
 			o := Overview{Redis: Redis{Answers: true}}
-			o.take("flush", f.Job, f.overviewStates())
+			o.take("flush", f.Job, f.States)
 			o.judge(nil)
-			verdicts := []Verdict{f.Check(DefaultMaxAge), o.Check()}
+			verdicts := []Verdict{f.Health(), o.Check()}
 			if slices.ContainsFunc(verdicts, func(v Verdict) bool { return v.OK == c.fails }) {
 				t.Errorf("the job and the overview say %+v, want OK %t", verdicts, !c.fails)
 			}
@@ -87,5 +88,45 @@ func TestOverviewPutsTheWorstFirst(t *testing.T) {
 	}
 	if want := []string{StateRestored, StateMapping, StateFailed, StateParked}; !slices.Equal(names, want) {
 		t.Errorf("the states are %q, want %q", names, want)
+	}
+}
+
+func TestJobAndOverviewAgreeOnLag(t *testing.T) {
+	const long = 5 * time.Minute
+	tests := []struct {
+		name          string
+		interval, lag time.Duration
+		pauses        []flush.Pause
+		isTakeover    bool
+		wantOK        bool
+	}{
+		{name: "at the limit", interval: time.Second, lag: 61 * time.Second, wantOK: true},
+		{name: "over the limit", interval: time.Second, lag: 62 * time.Second},
+		{name: "within a long interval", interval: long, lag: long, wantOK: true},
+		{name: "beyond a long interval", interval: long, lag: long + 61*time.Second},
+		{name: "takeover within a long interval", interval: long, lag: long, isTakeover: true, wantOK: true},
+		{name: "stuck takeover", interval: time.Second, lag: long, isTakeover: true},
+		{name: "short pause", interval: time.Second, lag: time.Minute, pauses: []flush.Pause{{}}, wantOK: true},
+		{name: "long pause", interval: time.Second, lag: long, pauses: []flush.Pause{{}}},
+		{name: "older worker without an interval", lag: 61 * time.Second},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			worker := flush.Member{Epoch: 1, Ready: true, Interval: tt.interval}
+			if tt.isTakeover {
+				worker.Epoch = 0
+			}
+			status := flush.Status{Epoch: 1, Dirty: 1, Oldest: tt.lag, Pauses: tt.pauses, Members: []flush.Member{worker}}
+
+			job := NewFlush(FlushFile("", 0), "views", status, lockkeeper.State{Held: !tt.isTakeover}, now)
+			overview := Overview{Redis: Redis{Answers: true}}
+			overview.take("flush", job.Job, job.States)
+			overview.judge(nil)
+
+			assert.Equal(t, job.Health().OK, tt.wantOK)
+			assert.Equal(t, overview.Check().OK, tt.wantOK)
+			assert.True(t, job.Check(tt.lag).OK, "an explicit limit replaces the default")
+			assert.False(t, job.Check(tt.lag-time.Second).OK, "an explicit limit ignores the interval")
+		})
 	}
 }

@@ -161,7 +161,7 @@ func (c *Collector) Overview(ctx context.Context) *Overview {
 		o.take("schedule", s.Schedule, s.States)
 	}
 	for _, f := range o.Flushes {
-		o.take("flush", f.Job, f.overviewStates())
+		o.take("flush", f.Job, f.States)
 	}
 	o.judge(refusal)
 	o.Changes = c.record.take(o)
@@ -203,27 +203,10 @@ func SilenceReason(err error) string {
 	return text.Line(err.Error())
 }
 
-// overviewStates returns the states of a job for an Overview. A scan needs attention only if it is overdue by
-// more than DefaultMaxAge, and then it fails the check.
-func (s *Flush) overviewStates() []State {
-	_, overdue := s.overdueScan()
-	var states []State
-	for _, state := range s.States {
-		if state.Name == StateScanning {
-			if overdue <= DefaultMaxAge {
-				continue
-			}
-			state.Fails = true
-		}
-		states = append(states, state)
-	}
-	return states
-}
-
 // take adds the states of a schedule or a flush that need attention.
 func (o *Overview) take(kind, name string, states []State) {
 	for _, state := range states {
-		if state.Name != StateOK && state.Name != StateBehind && state.Name != StateNoWrites {
+		if state.Name != StateOK && !state.isRoutine() && state.Name != StateNoWrites {
 			if state.Job != "" {
 				state.Text = text.QuoteName(name) + "/" + text.QuoteName(state.Job) + strings.TrimPrefix(state.Text, state.Job)
 			} else {

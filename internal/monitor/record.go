@@ -222,7 +222,7 @@ func (r *record) takeStates(o *Overview, isFirst bool) {
 	}
 	for _, f := range o.Flushes {
 		state := f.States[0]
-		if state.Name == StateBehind || state.Name == StateScanning {
+		if state.isRoutine() {
 			state = State{Name: StateOK}
 		}
 		take(subject{"flush", f.Job, ""}, state.Name, f.happened(state))

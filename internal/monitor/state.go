@@ -30,6 +30,16 @@ type State struct {
 	// In an Overview, Kind is "schedule" or "flush", and Of is its name.
 	Kind string `json:"-"`
 	Of   string `json:"-"`
+
+	isOverdue bool // Fails is set only because of the default limits on a flush job's delays
+}
+
+// needsOperator reports whether the state fails a check, whatever delay the caller tolerates.
+func (s State) needsOperator() bool { return s.Fails && !s.isOverdue }
+
+// isRoutine reports whether the state is a delay that healthy flush jobs have too.
+func (s State) isRoutine() bool {
+	return !s.Fails && (s.Name == StateBehind || s.Name == StateScanning)
 }
 
 // newState returns a state that does not fail a check. do is "" if there is nothing to do.
@@ -122,7 +132,7 @@ func ScheduleFile(file string) Origin { return Origin{group: "schedule", file: f
 // ScheduleOnRedis is the origin of a schedule for a reader that has no file.
 func ScheduleOnRedis(name string) Origin { return Origin{group: "schedule", name: name} }
 
-// FlushFile is the origin of a flush with this interval. "" is for a reader that has no file.
+// FlushFile is the origin of a flush with this interval. A reader that has no file passes "" and 0.
 func FlushFile(file string, interval time.Duration) Origin {
 	return Origin{group: "flush", file: file, interval: interval}
 }

@@ -57,15 +57,16 @@ func (h *handler) checkJob(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) checkFlush(w http.ResponseWriter, r *http.Request) {
-	maxAge := monitor.DefaultMaxAge
+	judge := (*monitor.Flush).Health
 	if value := r.FormValue("max_age"); value != "" {
-		var err error
-		if maxAge, err = time.ParseDuration(value); err != nil || maxAge < 0 {
+		maxAge, err := time.ParseDuration(value)
+		if err != nil || maxAge < 0 {
 			http.Error(w, fmt.Sprintf("max_age=%q: must be a duration such as 90s or 5m", value), http.StatusBadRequest)
 			return
 		}
+		judge = func(f *monitor.Flush) monitor.Verdict { return f.Check(maxAge) }
 	}
-	check(h, w, r, h.collector.Flush(r.Context(), nameIn(r, "job")), func(f *monitor.Flush) monitor.Verdict { return f.Check(maxAge) })
+	check(h, w, r, h.collector.Flush(r.Context(), nameIn(r, "job")), judge)
 }
 
 func (h *handler) checkLock(w http.ResponseWriter, r *http.Request) {

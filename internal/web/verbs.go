@@ -86,7 +86,7 @@ func (h *handler) flushOf(ctx context.Context, o *order) (*operate.Flush, error)
 	if err != nil {
 		return nil, err
 	}
-	origin := monitor.FlushFile("", time.Minute).WithCommands(h.collector.Commands)
+	origin := monitor.FlushFile("", 0).WithCommands(h.collector.Commands)
 	return &operate.Flush{Engine: e, Locks: locks, Hints: hints(origin), Job: job, Look: func(ctx context.Context) (flush.Status, lockkeeper.State, error) {
 		lock, err := locks.Inspect(ctx, flush.LockName(job))
 		if err != nil {

@@ -56,8 +56,12 @@ groups:
           summary: "{{ $labels.instance }} could not reload the schedule {{ $labels.schedule }}, and still runs the old jobs"
           description: Fix the file. The scheduler's log has the error.
           runbook_url: https://github.com/lockkeeper/lockkeeper/blob/main/docs/reference/schedule.md#reloading
+      # Older versions of serve don't export the lag limit, so 60 s applies to them.
       - alert: LockkeeperChangesWait
-        expr: lockkeeper_flush_oldest_change_seconds > 60 unless on (name) lockkeeper_flush_paused == 1
+        expr: |
+          lockkeeper_flush_oldest_change_seconds > 60
+          unless lockkeeper_flush_oldest_change_seconds <= lockkeeper_flush_lag_limit_seconds
+          unless on (name) lockkeeper_flush_paused == 1
         for: 1m
         labels: {severity: warning}
         annotations:

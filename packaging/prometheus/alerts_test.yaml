@@ -173,3 +173,16 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: '{alertname="LockkeeperScheduleReloadFailed",instance="b"}', value: 1}
+  - name: two jobs have an interval of five minutes, and one is stuck
+    interval: 1m
+    input_series:
+      - {series: lockkeeper_redis_up, values: 1x20}
+      - {series: 'lockkeeper_flush_oldest_change_seconds{name="healthy"}', values: 0+60x4 0+60x4}
+      - {series: 'lockkeeper_flush_lag_limit_seconds{name="healthy"}', values: 360x20}
+      - {series: 'lockkeeper_flush_oldest_change_seconds{name="stuck"}', values: 0+60x20}
+      - {series: 'lockkeeper_flush_lag_limit_seconds{name="stuck"}', values: 360x20}
+    promql_expr_test:
+      - expr: 'count by (alertname, name) (ALERTS{alertstate="firing"})'
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="LockkeeperChangesWait",name="stuck"}', value: 1}

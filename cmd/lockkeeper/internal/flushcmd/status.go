@@ -40,7 +40,8 @@ every two seconds. A note counts scanned keys that share a pattern's prefix but 
 and otherwise appends a report every two seconds.
 
 --check is a health check. It prints only the most important line, and exits with 1 if:
-  - A change or scan has been pending for longer than --max-age.
+  - A change or scan has been pending for longer than --max-age. If you omit the flag, a change
+    may wait for the job's interval plus one minute.
   - No worker is running, Redis or the database is unresponsive, or Redis rejects writes.
   - Redis lost the job's data, or Redis or the database was restored.
   - A mapping is paused or matches nothing, a scan failed or was refused, or keys are parked.`,
@@ -49,6 +50,7 @@ and otherwise appends a report every two seconds.
   lockkeeper flush status -f players.yaml --check --max-age 5m
   lockkeeper flush status -f players.yaml --json | jq .oldest_seconds`,
 		RunE: func(c *cobra.Command, _ []string) error {
+			hasMaxAge := c.Flags().Changed("max-age")
 			return onConsole(a, c, func(ctx context.Context, c *console) error {
 				if watch {
 					return c.watchStatus(ctx, asJSON)
@@ -58,8 +60,10 @@ and otherwise appends a report every two seconds.
 					return err
 				}
 				switch {
-				case check:
+				case check && hasMaxAge:
 					return a.Verdict(s.Check(maxAge))
+				case check:
+					return a.Verdict(s.Health())
 				case asJSON:
 					return cli.PrintJSON(a.Stdout, s)
 				}
@@ -131,7 +135,7 @@ func (s *jobStatus) lines(now time.Time) []string {
 	for _, loss := range s.Losses {
 		lines = append(lines, "lost    "+s.DescribeLoss(loss))
 	}
-	for _, note := range slices.Concat(s.DiscardNotes(), s.UnmatchedNotes()) {
+	for _, note := range slices.Concat(s.ScanIntervals(), s.DiscardNotes(), s.UnmatchedNotes()) {
 		lines = append(lines, "note    "+note)
 	}
 	for _, advice := range s.Advice() {

@@ -47,6 +47,7 @@ var (
 
 	flushOK          = describeFlush("ok", "1 if the job's health check (/check/flush/JOB) passes.")
 	flushOldest      = describeFlush("oldest_change_seconds", "Age of the oldest change not yet written to the database.")
+	flushLagLimit    = describeFlush("lag_limit_seconds", "Age at which a pending change fails the health check: the job's interval plus one minute.")
 	flushDirty       = describeFlush("dirty_keys", "Number of Redis keys with changes not yet written to the database.")
 	flushParked      = describeFlush("parked_keys", "Number of keys parked because they can't be written to the database.")
 	flushPaused      = describeFlush("paused", "1 if the job is paused.")
@@ -91,7 +92,7 @@ func (f *Fleet) Describe(out chan<- *prometheus.Desc) {
 		redisUp, redisRoundTrip, readable, locksHeld, locksWaiting, lockHeld, lockHolders, lockWaiting,
 		scheduleProcesses, jobOK, jobPaused, jobRunning, jobNext, jobLastRun, jobLastSuccess, jobLastDuration,
 		flushOK, flushOldest, flushDirty, flushParked, flushPaused, flushEmptied, flushScanFails, flushActive, flushStandbys, flushLastPass, flushRefused,
-		flushRestored, flushBacklog, flushIgnored, flushNothingFits,
+		flushLagLimit, flushRestored, flushBacklog, flushIgnored, flushNothingFits,
 	} {
 		out <- d
 	}
@@ -202,11 +203,12 @@ func (out sender) schedule(s *monitor.Schedule) {
 }
 
 func (f *Fleet) collectFlush(out sender, s *monitor.Flush) {
-	out.flag(flushOK, s.Check(monitor.DefaultMaxAge).OK, s.Job)
+	out.flag(flushOK, s.Health().OK, s.Job)
 	if s.IsReplaced() { // no alert misses its process, and none takes the job for lost
 		return
 	}
 	out.gauge(flushOldest, s.OldestSeconds, s.Job)
+	out.gauge(flushLagLimit, s.LagLimit().Seconds(), s.Job)
 	out.gauge(flushDirty, float64(s.Dirty), s.Job)
 	out.gauge(flushParked, float64(s.Parked), s.Job)
 	standbys, lastPass := 0, time.Time{}

@@ -31,7 +31,7 @@ The server discovers them from their Redis keys, so it needs no config file. End
   /healthz                       200 while this process is running
   /readyz                        200 if Redis responds, otherwise 503
   /check/schedule/SCHEDULE/JOB   200 if the job is healthy, otherwise 503 with the reason
-  /check/flush/JOB?max_age=60s   the same for a flush job
+  /check/flush/JOB               the same for a flush job; ?max_age=5m sets the lag limit
   /check/lock/NAME               200 if the lock is held; with ?held=false, if it is free
   /metrics                       Prometheus metrics
   /api/v1/status                 full status as JSON; docs/reference/json-and-metrics.md

@@ -102,7 +102,7 @@ func tables(o *monitor.Overview, commands text.CommandBuilder) (lines []string) 
 		})...)
 	}
 	for _, f := range o.Flushes {
-		for _, note := range slices.Concat(f.DiscardNotes(), f.UnmatchedNotes(), f.Advice()) {
+		for _, note := range slices.Concat(f.ScanIntervals(), f.DiscardNotes(), f.UnmatchedNotes(), f.Advice()) {
 			lines = append(lines, f.Job+": "+note)
 		}
 	}
