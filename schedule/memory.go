@@ -15,6 +15,7 @@ type memory struct {
 	known       jobstore.Known
 	reported    jobstore.Attempt // the last attempt that was reported as lost
 	lastClaimed int64            // see jobstore.State
+	lastMissed  int64            // see jobstore.State
 	completed   jobstore.Finish  // the last final outcome seen in Redis
 	ownEnd      jobstore.Finish  // the outcome of this scheduler's last run
 }
@@ -58,6 +59,14 @@ func (m *memory) learnTick(last int64, zonedTick cron.ZonedTick) {
 	if zonedTick.Tick > m.known.Done.Tick {
 		m.known.Done = zonedTick
 	}
+}
+
+// learnMissed notes a tick that has missed its deadline, and returns the latest such tick.
+func (m *memory) learnMissed(tick int64) int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.lastMissed = max(m.lastMissed, tick)
+	return m.lastMissed
 }
 
 // learnDone notes that a run must not begin again.

@@ -160,7 +160,7 @@ func (j *Job) nextTick(st jobstore.State, now time.Time) plannedRun {
 	if st.Paused != nil {
 		return plannedRun{}
 	}
-	done := j.doneUntil(st)
+	done := laterOf(time.UnixMilli(st.LastMissed).UTC(), j.doneUntil(st))
 	last := j.tickAt(latest(j.When, done, now))
 	if last.Kind != "" && last.startAt.After(now) { // still delayed by jitter, so the previous tick may be due
 		if before := j.tickAt(latest(j.When, done, last.scheduled.Add(-1))); j.meetsDeadline(before, now) {
@@ -168,7 +168,7 @@ func (j *Job) nextTick(st jobstore.State, now time.Time) plannedRun {
 		}
 		return last
 	}
-	if last.Kind == "" && j.Leader && st.LastClaimed > st.DoneUntil { // interrupted, perhaps on a host where it was due earlier
+	if last.Kind == "" && j.Leader && st.LastClaimed > max(st.DoneUntil, st.LastMissed) { // interrupted, perhaps on a host where it was due earlier
 		if last = j.tickAt(time.UnixMilli(st.LastClaimed)); last.startAt.After(now) {
 			return last
 		}

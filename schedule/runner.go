@@ -281,6 +281,7 @@ func (r *runner) next(ctx context.Context) (plannedRun, error) {
 	if err != nil {
 		return plannedRun{}, err
 	}
+	r.memory.learnMissed(former.LastMissed)
 	st, err := r.join(ctx)
 	if err != nil {
 		return plannedRun{}, err
@@ -294,7 +295,9 @@ func (r *runner) next(ctx context.Context) (plannedRun, error) {
 		run.missed.after = laterOf(run.missed.after, r.handledUntil(former))
 	}
 	if run.missed.isFinal { // otherwise, the scheduler that claims the next tick logs the whole series
-		r.logMissed(run.missed)
+		if err := r.skipMissed(ctx, run.missed, st); err != nil {
+			return plannedRun{}, err
+		}
 	}
 	if !r.Leader && run.due(now) {
 		run.postpone(now, r.failure.headStartLeft(&r.Job, run, st, now, r.ablePeers(r.Name)))
@@ -346,6 +349,7 @@ func (r *runner) joinWith(ctx context.Context, join jobstore.JoinFunc, zonedTick
 	needsZonedTick = r.addZonedTick(&st)
 	r.joined.Store(true)
 	r.memory.learn(st)
+	st.LastMissed = r.memory.learnMissed(st.LastMissed)
 	r.observeSkips(st)
 	r.mayBeLost.Store(r.unsettled(st, r.cfg.Now()) != jobstore.Attempt{} && r.Job.next(st, r.cfg.Now()).watchIn <= 0)
 	return st, needsZonedTick, nil

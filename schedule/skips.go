@@ -16,6 +16,9 @@ import (
 // maxCounted limits the work of counting a series. A longer one is logged with only its first and last tick.
 const maxCounted = 10_000
 
+// maxAhead is how far this host's clock may be ahead of Redis and still decide that a tick has missed its deadline.
+const maxAhead = 500 * time.Millisecond
+
 // A skipLog tracks a job's skipped ticks in this scheduler. It is safe for concurrent use.
 type skipLog struct {
 	mu              sync.Mutex
@@ -49,7 +52,7 @@ func (j *Job) gapBefore(run plannedRun, st jobstore.State, now time.Time) gap {
 		return g
 	}
 	// If our clock is ahead, other schedulers can still run a tick that is too late for us.
-	if serverNow := time.UnixMicro(st.NowMicros); now.Sub(serverNow) > maxEarly {
+	if serverNow := time.UnixMicro(st.NowMicros); now.Sub(serverNow) > maxAhead {
 		g.until = serverNow.Add(-j.startDeadline() - j.Jitter)
 	}
 	g.isFinal = j.startDeadline() > 0 && j.minHoldLeft(st) <= 0 && j.unsettled(st, now) == jobstore.Attempt{}
@@ -58,7 +61,7 @@ func (j *Job) gapBefore(run plannedRun, st jobstore.State, now time.Time) gap {
 
 // handledUntil returns the time up to which all ticks have started or count as done.
 func (j *Job) handledUntil(st jobstore.State) time.Time {
-	return laterOf(j.doneUntil(st), time.UnixMilli(st.LastClaimed))
+	return laterOf(j.doneUntil(st), time.UnixMilli(max(st.LastClaimed, st.LastMissed)))
 }
 
 func laterOf(a, b time.Time) time.Time {
@@ -75,12 +78,34 @@ func (l *skipLog) noteBusy(now time.Time) {
 	l.busyUntil = now
 }
 
+// lastTickIn returns the latest tick in a gap, or no run if it has none.
+func (j *Job) lastTickIn(g gap) plannedRun {
+	if !g.until.After(g.after) {
+		return plannedRun{}
+	}
+	return j.tickAt(latest(j.When, g.after, g.until))
+}
+
+// skipMissed records and logs the ticks in a final gap. An operator who reads the log may run the job by hand, so the
+// ticks must stay skipped even if the deadline is raised later.
+func (r *runner) skipMissed(ctx context.Context, g gap, seen jobstore.State) error {
+	last := r.lastTickIn(g)
+	if last.Kind == "" {
+		return nil
+	}
+	isRecorded, err := r.store.RecordMissed(ctx, r.Name, last.Number, seen)
+	if isRecorded {
+		r.memory.learnMissed(last.Number)
+	}
+	if isRecorded || err != nil { // if only the reply was lost, the next attempt finds nothing to log
+		r.logMissed(g)
+	}
+	return err
+}
+
 // logMissed logs the ticks in a gap, with the rule that skips them and the most likely cause of the delay.
 func (r *runner) logMissed(g gap) {
-	if !g.until.After(g.after) {
-		return
-	}
-	last := r.tickAt(latest(r.When, g.after, g.until))
+	last := r.lastTickIn(g)
 	if last.Kind == "" {
 		return
 	}

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
 var skipLine = regexp.MustCompile(`msg="ticks skipped" schedule=nightly job=report (.*)`)
@@ -121,4 +124,78 @@ func TestTickSkippedAfterRepeatedCrashesIsLogged(t *testing.T) {
 			t.Errorf("got skips %q, want %q", got, want)
 		}
 	})
+}
+
+func TestSkippedTickDoesNotRunAfterDeadlineIsRaised(t *testing.T) {
+	t.Parallel()
+	raise := func(j *Job) { j.CatchUp = CatchUpOne }
+	start := (*stage).start
+	tests := map[string]steps{
+		"reload":    {80: reload(raise)},
+		"restart":   {75: stopAll, 78: func(s *stage) { raise(&s.job) }, 80: start},
+		"rename":    {75: stopAll, 78: func(s *stage) { raise(&s.job); editName(&s.job) }, 80: start},
+		"data loss": {72: emptyRedis, 80: reload(raise)},
+	}
+	for name, change := range tests {
+		forBothKinds(t, name, func(t *testing.T, server *fakeServer, _ *logbook, isLeader bool) {
+			s := newStage(t, server, Job{CatchUp: CatchUpNone}, isLeader)
+			defer s.close()
+			s.start()
+			s.play(steps{50: stopAll, 70: start})
+			s.at(71)
+			require.Contains(t, skipsIn(&s.output), "first=01:00 last=01:00")
+
+			s.play(change)
+
+			s.at(119)
+			assert.Equal(t, strings.Count(s.String(), "run ok"), 0)
+			s.at(170)
+			assert.Equal(t, strings.Count(s.String(), "run ok"), 1, "the next tick runs")
+		})
+	}
+}
+
+// During a deploy that changes catch_up, one scheduler may skip a tick that another has already decided to run.
+func TestTickIsEitherClaimedOrRecordedAsMissed(t *testing.T) {
+	t.Parallel()
+	for name, isClaimFirst := range map[string]bool{"claim first": true, "record first": false} {
+		forBothKinds(t, name, func(t *testing.T, server *fakeServer, l *logbook, isLeader bool) {
+			ctx := t.Context()
+			locks, err := lockkeeper.New(server.Memory, lockkeeper.Config{})
+			require.NoError(t, err)
+			defer locks.Close(ctx)
+			scheduler, err := New(locks, Config{Name: testSchedule}, l.job("a", Job{Name: "report", When: Every(time.Minute), Leader: isLeader}, 0))
+			require.NoError(t, err)
+			r := scheduler.job("report")
+			seen, err := r.join(ctx)
+			require.NoError(t, err)
+			time.Sleep(70 * time.Second)
+			run, err := r.next(ctx)
+			require.NoError(t, err)
+			lease, err := r.lock.Try(ctx)
+			require.NoError(t, err)
+
+			if isClaimFirst {
+				_, err = r.claim(ctx, lease, &run)
+				require.NoError(t, err)
+			}
+			isRecorded, err := r.store.RecordMissed(ctx, r.Name, run.Number, seen)
+			require.NoError(t, err)
+			isClaimed, err := r.claim(ctx, lease, &run) // idempotent
+			require.NoError(t, err)
+
+			assert.Equal(t, isRecorded, !isClaimFirst)
+			assert.Equal(t, isClaimed, isClaimFirst)
+		})
+	}
+}
+
+func TestFastClockDoesNotSkipTickForOtherSchedulers(t *testing.T) {
+	tick := time.Date(2000, 1, 1, 0, 1, 0, 0, time.UTC)
+	job := Job{When: Every(time.Minute), CatchUp: CatchUpNone}
+	state := jobstore.State{DoneUntil: tick.Add(-time.Minute).UnixMilli(), NowMicros: tick.Add(-time.Second).UnixMicro()}
+
+	run := job.next(state, tick.Add(6*time.Second))
+
+	assert.Equal(t, job.lastTickIn(run.missed).Kind, "")
 }

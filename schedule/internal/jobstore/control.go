@@ -37,6 +37,13 @@ func (s *Store) SkipTicks(ctx context.Context, job string, until time.Time) erro
 	return err
 }
 
+// RecordMissed keeps all ticks up to the given one from starting. It returns false, and records nothing, if a run has
+// started since seen was read.
+func (s *Store) RecordMissed(ctx context.Context, job string, tick int64, seen State) (bool, error) {
+	reply, err := s.eval(ctx, missScript, []string{s.Keys(job).State}, digits(tick), digits(seen.Started))
+	return number(reply) == 1, err
+}
+
 // Forget deletes the output, the state and the history of a job.
 func (s *Store) Forget(ctx context.Context, job string) error {
 	if err := s.DeleteOutput(ctx, job); err != nil { // first: without its state, the job can't be found again

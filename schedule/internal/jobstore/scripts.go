@@ -23,6 +23,7 @@ var (
 	lookScript       = loadScript("look")
 	looksScript      = loadScript("looks")
 	controlScript    = loadScript("control")
+	missScript       = loadScript("miss")
 	memberScript     = loadScript("member")
 	jobListsScript   = loadScript("joblists")
 	stopScript       = loadScript("stop")

@@ -14,6 +14,7 @@ type State struct {
 	DoneUntil   int64          // all ticks up to this time are done; 0 if Redis doesn't know the job
 	ZonedTick   cron.ZonedTick // the last done tick, if the job has a time zone
 	LastClaimed int64          // the latest tick that a scheduler has claimed
+	LastMissed  int64          // the latest tick that was skipped because it missed its catch-up deadline
 	When        string
 
 	// These times are on the Redis clock.
@@ -122,6 +123,7 @@ func parseState(now, fields any) State {
 		DoneUntil:   number(m["last"]),
 		ZonedTick:   cron.ParseZonedTick(m["local"]),
 		LastClaimed: max(parseAttempt(m["run"]).tick(), parseAttempt(m["ended"]).tick()),
+		LastMissed:  number(m["missed"]),
 		When:        m["when"],
 		Started:     number(m["started"]),
 		Created:     number(m["new"]),

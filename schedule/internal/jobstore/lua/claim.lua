@@ -9,7 +9,7 @@
 --   * The request is idempotent.
 -- Replies:
 --   {'run', startedUs}   the caller must run the job
---   {'done'}             the tick or trigger is already done, was stopped, or has reached maxLostRuns
+--   {'done'}             the tick or trigger is already done, was skipped or stopped, or has reached maxLostRuns
 --   {'paused'}           the job is paused, which blocks ticks and their retries, but not triggers
 --   {'early', ms}        the run can't start for this long
 --   {'lost'}             the caller doesn't hold the lock
@@ -78,7 +78,8 @@ end
 if not isRetry then
   local isDone
   if isTick then
-    isDone = readDoneUntilMs(stateKey) >= tonumber(number)
+    local missedMs = tonumber(redis.call('HGET', stateKey, 'missed') or '') or 0
+    isDone = math.max(readDoneUntilMs(stateKey), missedMs) >= tonumber(number)
   else
     local pendingTrigger = redis.call('HGET', stateKey, 'trigger') or '' -- 'NUMBER JSON'
     isDone = not hasPrefix(pendingTrigger, number .. ' ')

@@ -8,6 +8,7 @@
 --   when       TEXT                          a human-readable description of when the job runs
 --   last       MS                            all ticks up to this time are done
 --   local      LAST_MS TICK_MS LOCAL_TIME    the last done tick as a zoned tick; stale if LAST_MS differs from 'last'
+--   missed     MS                            the latest tick that missed its deadline; no tick up to it may start
 --   since      MS                            when the job was created, rescheduled, resumed or added back
 --   new        MS                            when a scheduler that knew no earlier tick created the hash
 --   back       MS                            when a scheduler detected that Redis had lost the hash
