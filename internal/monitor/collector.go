@@ -170,7 +170,18 @@ func (c *Collector) readSchedule(ctx context.Context, name string, jobs []string
 		isUnable := slices.ContainsFunc(s.Members, func(m schedule.Member) bool { return m.Unable[j.Name] != "" })
 		return !isUnable && s.Time.Sub(j.Seen) > most
 	})
+	slices.SortStableFunc(s.Jobs, compareSources)
 	return NewSchedule(ScheduleOnRedis(name).WithCommands(c.Commands), s), nil
+}
+
+// compareSources orders jobs by their file and line, as in "app.crontab:12".
+func compareSources(a, b schedule.JobStatus) int {
+	const digits = "0123456789"
+	return cmp.Or(
+		cmp.Compare(strings.TrimRight(a.Source, digits), strings.TrimRight(b.Source, digits)),
+		cmp.Compare(len(a.Source), len(b.Source)), // line 9 comes before line 10
+		cmp.Compare(a.Source, b.Source),
+	)
 }
 
 // observer returns a scheduler that reads the state of these jobs. It is kept, since it knows

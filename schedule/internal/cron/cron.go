@@ -105,6 +105,11 @@ func (c *Expr) parse() error {
 		}
 		return fmt.Errorf("cron %q: found %d fields, expected 5: minute, hour, day of the month, month, day of the week%s", c.expr, len(part), hint)
 	}
+	if part[2] == "?" || part[4] == "?" {
+		// Accepting it would silently move a Quartz job with a numeric weekday to the next day.
+		return fmt.Errorf(`cron %q: "?" is not supported; replace it with "*", and write weekdays as names such as MON, `+
+			"because 1 is Sunday in Quartz but Monday here", c.expr)
+	}
 	for i, set := range []*uint64{&c.minutes, &c.hours, &c.days, &c.months, &c.weekdays} {
 		var err error
 		*set, err = fields[i].parse(part[i])

@@ -9,6 +9,7 @@ import (
 	"time"
 	_ "time/tzdata" // the tests need these zones on any machine
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/testcost"
 )
 
@@ -381,7 +382,7 @@ func TestCronErrors(t *testing.T) {
 		"* * * * TUE#6":   `"6" after # is neither`,
 		"* * * * 1-3#2":   `"1-3" is not a number`,
 		"0 0 */31 * 2#2":  "never matches",
-		"* * ? * *":       `"?" is not a number`,
+		"* * ? * *":       `"?" is not supported`,
 		"0 0 31 2 *":      "never matches",
 		"0 0 30,31 2 *":   "never matches",
 		"0 0 31 4,6,9 *":  "never matches",
@@ -408,4 +409,14 @@ func zone(t testing.TB, name string) *time.Location {
 		t.Fatal(err)
 	}
 	return loc
+}
+
+// Quartz allows "?" in either day field: https://quartz-scheduler.org/api/2.1.7/org/quartz/CronTrigger.html
+func TestQuestionMarkErrorGivesRemedy(t *testing.T) {
+	for _, expr := range []string{"30 2 1 * ?", "30 2 ? * 2-6"} {
+		err := Parse(expr, time.UTC).Check()
+
+		assert.ErrorContains(t, err, `replace it with "*"`)
+		assert.ErrorContains(t, err, "1 is Sunday in Quartz")
+	}
 }
