@@ -71,6 +71,11 @@ func (e Eviction) MayLoseAnyKey() bool {
 	return e.LosesAnyKey() || (e.Scope == EvictsUnknown && e.Policy != "")
 }
 
+// MayLoseKeysWithTTL reports whether the server may evict keys that have a TTL, as every lock does.
+func (e Eviction) MayLoseKeysWithTTL() bool {
+	return e.MayLoseAnyKey() || (e.Scope == EvictsKeysWithTTL && e.Limited)
+}
+
 // HasOnlyEvicted reports whether the server has evicted keys, and was not emptied since it began to count them.
 // harmless has the values of FlushAllStats from a time when nothing was missing.
 func (e Eviction) HasOnlyEvicted(harmless ...string) bool {

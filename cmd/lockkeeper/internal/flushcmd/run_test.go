@@ -34,7 +34,7 @@ func TestEviction(t *testing.T) {
 
 	for _, tt := range []struct{ policy, memory, says string }{
 		{"allkeys-lru", "0", "Redis may evict unflushed changes"},
-		{"volatile-ttl", "100mb", "Redis may evict keys that have a TTL, flushed or not"},
+		{"volatile-ttl", "100mb", "Redis may evict keys that have a TTL, including held locks"},
 		{"volatile-ttl", "0", ""},
 		{"noeviction", "100mb", ""},
 	} {

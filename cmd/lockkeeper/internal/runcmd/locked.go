@@ -147,6 +147,10 @@ func (r *lockedRun) under(ctx context.Context, lease *lockkeeper.Lease) error {
 	} else {
 		lost = r.giveBack(lease)
 	}
+	var loss *lockkeeper.LostError
+	if errors.As(lost, &loss) && loss.Reason == script.NotOurs {
+		r.server.WarnOfEviction(context.WithoutCancel(ctx), r.PlainLog(false)) // --quiet doesn't hide the loss either
+	}
 	switch {
 	case errors.Is(failed, lockkeeper.ErrLost):
 		return cli.Exit(cli.ExitLost, fmt.Errorf("%w; the command was not run", failed))
