@@ -138,10 +138,20 @@ func (o Origin) DescribeRefusedScan(table string, keys, gone int) *State {
 // doesn't fail a check, because an idle job looks the same as one with a wrong pattern.
 func (s *Flush) hasFoundNoKeys() bool {
 	w := s.Worker()
-	if w == nil || len(w.Scans) == 0 || w.Total.Keys > 0 || w.Total.Taken > 0 || s.Amount() != "" {
+	if w == nil || len(w.Scans) == 0 || w.Total != (flush.Stats{}) || s.Amount() != "" {
 		return false
 	}
 	return !slices.ContainsFunc(w.Scans, func(scan flush.ScanResult) bool { return scan.Keys > 0 || scan.Trouble != "" })
+}
+
+// describeDrops returns the end of a sentence if the active worker has dropped values and written none, which suggests
+// the wrong table.
+func (s *Flush) describeDrops() string {
+	w := s.Worker()
+	if w == nil || w.Total.Dropped == 0 || w.Total.Upserts > 0 {
+		return ""
+	}
+	return "; the active worker has written no rows, and dropped " + text.Count(w.Total.Dropped, "value", "values") + " without a matching row"
 }
 
 // UnmatchedNotes returns the signs of a wrong key pattern that the scans have found.

@@ -49,7 +49,7 @@ func (s *Flush) Judge() {
 		}
 	}
 	if len(s.States) == 0 {
-		s.States = []State{{Name: StateOK, Text: s.describeGoodState() + s.IgnoredNote() + s.describeLastLoss()}}
+		s.States = []State{{Name: StateOK, Text: s.describeGoodState() + s.describeDrops() + s.IgnoredNote() + s.describeLastLoss()}}
 		if s.hasFoundNoKeys() {
 			s.States[0].Text += "; the active worker has found no matching Redis keys yet"
 		}

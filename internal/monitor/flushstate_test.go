@@ -130,3 +130,13 @@ func TestJobAndOverviewAgreeOnLag(t *testing.T) {
 		})
 	}
 }
+
+func TestDroppedValuesCountAsFoundKeys(t *testing.T) {
+	worker := flush.Member{Epoch: 1, Ready: true, Total: flush.Stats{Dropped: 5}, Scans: []flush.ScanResult{{Table: "post"}}}
+
+	job := NewFlush(Origin{}, "views", flush.Status{Epoch: 1, Members: []flush.Member{worker}}, lockkeeper.State{Held: true}, now)
+
+	assert.Contains(t, job.Health().Text, "dropped 5 values")
+	assert.NotContains(t, job.Health().Text, "no matching Redis keys")
+	assert.Len(t, job.UnmatchedNotes(), 0)
+}

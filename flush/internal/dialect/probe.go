@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
@@ -53,12 +56,38 @@ func (db *DB) explainMissingTable(ctx context.Context, q Queryer, p *plan) error
 		return fmt.Errorf("%w %q: did you mean %q? Names are case-sensitive", ErrNoTable, name, similar)
 	}
 	existing, _ := db.ListTables(ctx, q) // on error, there is no suggestion
+	if p.table.Write == Update {
+		return explainMissingUpdateTable(name, existing)
+	}
 	if similar := setting.Similar(name, existing); similar != "" && similar != name {
 		return fmt.Errorf("%w %q; if you meant %q, write table: %q in the mapping; otherwise, create the table",
 			ErrNoTable, name, similar, similar)
 	}
 	return fmt.Errorf("%w %q visible to this database user: check its name and the database URL; if it is new, create it with\n%s",
 		ErrNoTable, name, db.CreateTable(p.table))
+}
+
+// explainMissingUpdateTable never suggests creating the table. A new table would have no rows to update, so the mapping
+// would drop or park every value.
+func explainMissingUpdateTable(name string, existing []string) error {
+	const reason = "write: update needs the table that already has the rows"
+
+	// Frameworks add prefixes, as in wp_posts and blog_article.
+	candidates := lists.Filter(existing, func(table string) bool {
+		return strings.HasSuffix(strings.ToLower(table), "_"+strings.ToLower(name))
+	})
+	if similar := setting.Similar(name, existing); len(candidates) == 0 && similar != "" && similar != name {
+		candidates = []string{similar}
+	}
+	if len(candidates) == 0 {
+		return fmt.Errorf("%w %q visible to this database user; %s: check its name, any prefix and the database URL",
+			ErrNoTable, name, reason)
+	}
+
+	const maxCandidates = 3
+	quoted := lists.Map(lists.Head(candidates, maxCandidates), strconv.Quote)
+	return fmt.Errorf("%w %q; %s: if you meant %s, use that name in the mapping",
+		ErrNoTable, name, reason, strings.Join(quoted, " or "))
 }
 
 // ProbeKeys returns an error if different Redis keys could share a row, as user:Ann and user:ann do if the key

@@ -58,7 +58,7 @@ func checkTables(f *Facts) []Finding {
 	case d.Fence != nil:
 		return bad(Serious, oneLine(d.Fence), "workers can't write without the lockkeeper_fence table", "create the table", d.Migrate)
 	case d.Tables != nil:
-		return bad(Serious, withoutStatements(d.Tables), "the mapping is paused, and its changes stay pending in Redis", "check the names in the mapping, then create any missing tables with this command; existing tables must be altered manually", d.Migrate)
+		return bad(Serious, withoutStatements(d.Tables), "the mapping is paused, and its changes stay pending in Redis", "check the names in the mapping, then run this command; it adds only the tables of mappings that ask for that, and alters none", d.Migrate)
 	}
 	return fine("all tables match their mappings")
 }

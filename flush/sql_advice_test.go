@@ -1,0 +1,30 @@
+package flush_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
+)
+
+func TestMissingTableOfUpdateMappingIsNotToBeCreated(t *testing.T) {
+	t.Parallel()
+	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		assertAdvice := func(want string) {
+			t.Helper()
+			err := w.Sink.CheckTables(t.Context())
+			require.ErrorContains(t, err, want)
+			assert.NotContains(t, strings.ToLower(err.Error()), "create")
+		}
+
+		assertAdvice("check its name")
+
+		w.Exec("CREATE TABLE posts (id bigint)")
+		assertAdvice(`if you meant "posts"`)
+
+		w.Exec("CREATE TABLE blog_post (id bigint)")
+		assertAdvice(`if you meant "blog_post"`)
+	}, flushtest.ViewCounts())
+}
