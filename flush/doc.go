@@ -16,6 +16,7 @@
 //		Take:   true, // remove flushed counters from Redis
 //		Follow: true, // enable change capture
 //		Table:  "articles", Write: flush.Update,
+//		NoRow:   flush.NoRowDrop, // discard views of deleted articles
 //		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
 //		Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
 //	}}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -30,7 +31,9 @@ type Engine struct {
 	finder   *scan.Finder // scans for changes that the application didn't mark
 	reporter *reporter    // publishes this worker's state for Status
 
-	hasGivenBatch bool // the user has set Config.Batch, so the worker doesn't adapt the batch size
+	hasGivenBatch  bool      // the user has set Config.Batch, so the worker doesn't adapt the batch size
+	hasGivenLogger bool      // the user has set Config.Logger
+	settingsOnce   sync.Once // for warnOfSettings
 
 	locks atomic.Pointer[lockkeeper.Client] // nil until Open, Run or Begin supplies the lock client
 }
@@ -83,9 +86,10 @@ func NewObserver(conn lockkeeper.Conn, prefix, job string, tables ...string) (*E
 
 func newEngine(conn lockkeeper.Conn, db resolvedSink, cfg Config, routes route.Routes) *Engine {
 	e := &Engine{
-		cfg:  cfg,
-		conn: conn,
-		sink: db,
+		cfg:            cfg,
+		conn:           conn,
+		sink:           db,
+		hasGivenLogger: cfg.Logger != nil,
 	}
 	if cfg.Logger == nil {
 		e.cfg.Logger = logging.Fallback(e.inheritedLogger)

@@ -36,6 +36,7 @@ func Example() {
 	mappings := []flush.Mapping{{
 		Keys: "views:{id}", Source: flush.Strings, Take: true, Follow: true,
 		Table: "articles", Write: flush.Update,
+		NoRow:   flush.NoRowDrop, // discard views of deleted articles
 		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
 	}}
@@ -137,6 +138,7 @@ func ExampleEngine_Plan() {
 	mappings := []flush.Mapping{{
 		Keys: "views:{id}", Source: flush.Strings, Take: true, Follow: true,
 		Table: "articles", Write: flush.Update,
+		NoRow:   flush.NoRowDrop, // discard views of deleted articles
 		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
 	}}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"runtime"
+	"sync"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
@@ -36,7 +37,13 @@ func (e *Engine) Lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	e.reporter.beginEpoch(session.Epoch())
 	defer e.reporter.endEpoch()
 
+	watchCtx, stopWatching := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() { e.watchUnmarked(watchCtx) })
 	err = session.run(ctx, workCtx)
+	stopWatching()
+	watcher.Wait()
+
 	if e.cfg.Trace.Ended != nil {
 		e.cfg.Trace.Ended(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/reconcile"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
 // PlanOptions configures [Engine.Plan].
@@ -64,6 +66,7 @@ type TablePlan struct {
 	//   - Take would lose some fields
 	//   - the numbers in Redis would decrease most of the stored ones
 	//   - no Redis key matches the mapping
+	//   - Redis keys match, but nothing detects their changes
 	Warnings []string `json:"warnings,omitempty"`
 
 	SQL     string `json:"sql"`               // the statements that a pass would run
@@ -136,8 +139,13 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 		return plan, err
 	}
 
+	unmarked, _ := e.job.UnmarkedRoutes(ctx) // the warning is optional
 	for i, r := range e.job.Routes {
-		e.addMappingWarning(ctx, s, r, &plan.Tables[i])
+		table := &plan.Tables[i]
+		e.addMappingWarning(ctx, s, r, table)
+		if slices.Contains(unmarked, r) && e.job.HasOnlyUnmarkedKeys(ctx, r) {
+			table.Warnings = append(table.Warnings, flushstate.UnmarkedAdvice)
+		}
 	}
 	return plan, ctx.Err()
 }

@@ -181,6 +181,7 @@ func (r *reporter) clearEpochLocked() {
 	r.me.Epoch = 0
 	r.me.Backlogs = nil
 	r.me.Follow = nil
+	r.me.Unmarked = nil
 	r.scanDue = make(map[string]time.Time)
 }
 

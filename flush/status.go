@@ -138,6 +138,9 @@ func (e *Engine) Status(ctx context.Context) (Status, error) {
 		scanRequest:  control.ScanRequest(),
 	}
 	s.StepDown, _ = control.StepDown()
+	for i := range s.Members {
+		s.Members[i].Unmarked = lists.Filter(s.Members[i].Unmarked, control.IsUnmarked) // a mark may have arrived since
+	}
 	s.setHalts(control)
 	s.setDirtyKeys(stored, e.job.Routes)
 	s.setBacklogs(control)
@@ -293,7 +296,7 @@ func (e *Engine) findSuccessor(ctx context.Context, s *Status, control ledger.Co
 		return "", nil
 	}
 
-	hasMarks, err := e.job.Ledger.HasApplicationMarks(ctx)
+	hasMarks, err := e.job.Ledger.HasApplicationMarks(ctx, func(string) bool { return true })
 	if err != nil {
 		return "", err
 	}

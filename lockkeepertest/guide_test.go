@@ -146,6 +146,7 @@ func flushViews(ctx context.Context, locks *lockkeeper.Client, db *sql.DB, diale
 	mappings := []flush.Mapping{{
 		Keys: "views:{id}", Source: flush.Strings, Take: true, Follow: true, // the application calls INCR views:7
 		Table: "articles", Write: flush.Update,
+		NoRow:   flush.NoRowDrop, // discard views of deleted articles
 		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}}, // without Add, the count would replace the column
 	}}

@@ -105,6 +105,7 @@ type FlushProcess struct {
 	// See flush.Member for these.
 	scanDelays    map[string]time.Duration
 	scanIntervals map[string]time.Duration
+	unmarked      []string
 	troubleSource string
 }
 
@@ -209,6 +210,7 @@ func newFlushProcess(m *flush.Member, s *flush.Status) FlushProcess {
 		IntervalSeconds: m.Interval.Seconds(),
 		scanDelays:      m.ScanDelays,
 		scanIntervals:   m.ScanIntervals,
+		unmarked:        m.Unmarked,
 		troubleSource:   m.TroubleSource,
 	}
 	if flushstate.IsLegacyPause(m.Trouble, m.TroubleSource) {

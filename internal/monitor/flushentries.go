@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -191,6 +192,11 @@ func (s *Flush) DiscardNotes() (notes []string) {
 
 // Advice returns a sentence for each mapping whose rows could arrive sooner. It has no effect on the state.
 func (s *Flush) Advice() (sentences []string) {
+	if w := s.Worker(); w != nil {
+		for _, mapping := range w.unmarked {
+			sentences = append(sentences, text.Line(mapping)+": "+flushstate.UnmarkedAdvice)
+		}
+	}
 	for _, scan := range s.Scans() {
 		if scan.Advice != "" {
 			sentences = append(sentences, scan.Table+": "+text.Line(scan.Advice))

@@ -78,6 +78,9 @@ func (s *Flush) describeGoodState() string {
 		return "flushing; " + s.Remaining()
 	}
 	w := s.Worker()
+	if w != nil && len(w.unmarked) > 0 {
+		return "nothing pending, but no key of " + strings.Join(w.unmarked, " or ") + " was ever marked by the application, so you may need follow or scan"
+	}
 	if s.hearsAll() {
 		return "all changes reported by Redis are flushed"
 	}

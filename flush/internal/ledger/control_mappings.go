@@ -48,6 +48,21 @@ func (l *Ledger) RecordProof(ctx context.Context, mappingName, settingsHash stri
 	return l.setControl(ctx, fieldProved+mappingName, settingsHash)
 }
 
+// IsUnmarked reports whether a mapping is recorded as still waiting for the application's first mark.
+func (c Control) IsUnmarked(mappingName string) bool {
+	return c.fields[fieldUnmarked+mappingName] != ""
+}
+
+// RecordUnmarked records that the application has never marked a key of a mapping.
+func (l *Ledger) RecordUnmarked(ctx context.Context, mappingName string) error {
+	return l.setControl(ctx, fieldUnmarked+mappingName, "1")
+}
+
+// ClearUnmarked reverts RecordUnmarked.
+func (l *Ledger) ClearUnmarked(ctx context.Context, mappingName string) error {
+	return l.setControl(ctx, fieldUnmarked+mappingName, "")
+}
+
 // HasTaken reports whether the job may have staged batches, or entries that are parked in the database.
 func (c Control) HasTaken() bool { return c.fields[fieldTakes] != "" }
 

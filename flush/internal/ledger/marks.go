@@ -162,14 +162,20 @@ func (l *Ledger) RecordedDeletes(ctx context.Context, keys []string) ([]bool, er
 	return l.evalBools(ctx, deletesScript, scriptKeys, nil, keys, argsPerKey, source.MaxBulkKeys)
 }
 
-// HasApplicationMarks reports whether the application itself has marked a key that is not flushed.
-func (l *Ledger) HasApplicationMarks(ctx context.Context) (bool, error) {
+// WasEverMarked reports whether anyone, including a worker, has ever marked one of the job's keys.
+func (l *Ledger) WasEverMarked(ctx context.Context) (bool, error) {
+	replies, err := l.redis.CommandEach(ctx, "EXISTS", []string{l.keys.Clock})
+	return err == nil && script.Number(replies[0]) == 1, err
+}
+
+// HasApplicationMarks reports whether a dirty key that satisfies matches was marked by the application.
+func (l *Ledger) HasApplicationMarks(ctx context.Context, matches func(key string) bool) (bool, error) {
 	// Returning an error is the only way to end the scan early.
 	errFound := errors.New("one mark is enough")
-	err := l.scanHash(ctx, l.keys.Versions, func(_, versions []string) error {
-		for _, version := range versions {
+	err := l.scanHash(ctx, l.keys.Versions, func(keys, versions []string) error {
+		for i, version := range versions {
 			mark := Mark{Version: version}
-			if mark.IsFromApplication() {
+			if mark.IsFromApplication() && matches(keys[i]) {
 				return errFound
 			}
 		}

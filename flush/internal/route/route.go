@@ -86,6 +86,9 @@ func (r *Route) IsCustom() bool { return len(r.SQL) > 0 || r.Func != nil }
 // HasChangedSet reports whether the application lists the keys that it changes in a Redis set.
 func (r *Route) HasChangedSet() bool { return r.ChangedSet != "" }
 
+// NeedsMarks reports whether the worker detects no changes itself, so that only the application's marks flush a key.
+func (r *Route) NeedsMarks() bool { return !r.IsPolled && r.Scan == 0 }
+
 // FamilyDeletesEntries reports whether one of the mappings that share the keys has DeletesEntries.
 func (r *Route) FamilyDeletesEntries() bool {
 	return slices.ContainsFunc(r.Family, func(member *Route) bool { return member.DeletesEntries })

@@ -33,6 +33,19 @@ func (m *Mapper) Warnings(replaced []string, isSQL bool) []string {
 	return l.warnings
 }
 
+// CounterWarnings returns only those Warnings that are about a consumed counter without a merge rule.
+func (m *Mapper) CounterWarnings(replaced []string) []string {
+	if !m.IsTaken {
+		return nil
+	}
+
+	l := linter{Mapper: m, replaced: replaced}
+	for _, c := range m.columns[m.keyWidth:m.Width()] {
+		l.warnOfOverwrittenCounter(&c)
+	}
+	return l.warnings
+}
+
 // A linter collects the warnings for one mapping. Each warnOf method looks for one mistake.
 type linter struct {
 	*Mapper
@@ -148,7 +161,7 @@ func (l *linter) warnOfOverwrittenCounter(c *resolvedColumn) {
 	isReplacedImplicitly := slices.Contains(l.replaced, c.Name) && !c.Overwrites
 	if isReplacedImplicitly && l.mayReadCounter(c) {
 		l.warn("each consumed value overwrites the column %s, but a consumed counter restarts at 0: "+
-			"set merge: add for deltas, or merge: replace to overwrite on purpose", c.Name)
+			"set merge: add for deltas, or merge: replace to overwrite on purpose (Column.Merge or Column.Overwrite in Go)", c.Name)
 	}
 }
 

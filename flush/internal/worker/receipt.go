@@ -38,6 +38,7 @@ func (s *Session) buildReceipt(ctx context.Context, b *pendingBatch) (*receipt, 
 		Ack:   ledger.NewAck(&b.Page),
 		stats: Stats{Keys: len(b.Marks), Missing: len(b.Skips)},
 	}
+	s.job.RecordFirstMarks(ctx, &b.Page)
 	if err := s.recordOutcomes(ctx, b, rcpt); err != nil {
 		return nil, err
 	}

@@ -70,6 +70,7 @@ func checkTables(ctx context.Context, a *cli.App, j *flushfile.Definition) error
 			a.Log.Warn("take mappings can't run until this user can write to Lockkeeper's own tables", "job", j.Job, "error", err)
 		}
 	}
+	warnOfMappings(a, j)
 	warnOfLosses(ctx, a, j, s)
 	_, err = fmt.Fprintln(a.Stdout, "\nthe tables match their mappings")
 	checkMeanings(ctx, a, j, s)
@@ -371,6 +372,7 @@ func migrate(ctx context.Context, a *cli.App, j *flushfile.Definition) error {
 	if err := errors.Join(refused, s.CheckWrites(ctx)); err != nil { // flush run may have another user
 		a.Log.Warn("this user can't write to the tables", "job", j.Job, "error", err)
 	}
+	warnOfMappings(a, j)
 	warnOfLosses(ctx, a, j, s)
 	_, err = fmt.Fprintf(a.Stdout, "%s is ready for job %s\n", j.Target, j.Job)
 	return err

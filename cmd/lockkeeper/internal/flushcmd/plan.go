@@ -41,6 +41,7 @@ The plan also warns about:
   - Unmapped fields that take would discard
   - Numbers in Redis that would lower most of the values in a column
   - Redis keys that share a pattern's prefix but match no mapping
+  - A mapping without follow or scan whose Redis keys the application has never marked as dirty
   - A mapping that matches no Redis keys, as with a misspelled pattern or the wrong database number`,
 		Example: `  lockkeeper flush plan -f players.yaml
   lockkeeper flush plan -f players.yaml --keys 1000 --changes 3

@@ -227,7 +227,6 @@ func warnOfTables(ctx context.Context, a *cli.App, j *flushfile.Definition, s *f
 
 // warnOfLosses logs columns that would change values without an error, and what the flush does to other data.
 func warnOfLosses(ctx context.Context, a *cli.App, j *flushfile.Definition, s *flushfile.Sink) {
-	warnOfMappings(a, j)
 	losses, _ := s.Losses(ctx) // a table that can't be looked at has been reported
 	effects, _ := s.SideEffects(ctx)
 	for _, warning := range append(effects, losses...) {

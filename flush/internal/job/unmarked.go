@@ -1,0 +1,74 @@
+package job
+
+import (
+	"context"
+	"slices"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+)
+
+// A mapping without change detection is correct if the application marks its keys, and otherwise flushes nothing. To
+// tell the two apart, a worker records such a mapping as unmarked before it first runs, and the application's first mark
+// clears that record. A mapping that ran under an older release has no record, so it isn't suspected unless its whole
+// job has never had a mark.
+
+// UnmarkedRoutes returns the mappings that rely on marks, but have never had one from the application flushed.
+func (j *Job) UnmarkedRoutes(ctx context.Context) (route.Routes, error) {
+	candidates := j.Routes.Readers().Filter((*route.Route).NeedsMarks)
+	if len(candidates) == 0 {
+		return nil, nil
+	}
+	control, err := j.Ledger.ReadControl(ctx)
+	if err != nil {
+		return nil, err
+	}
+	wasEverMarked, err := j.Ledger.WasEverMarked(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	recorded := control.Mappings().SettingsHashes
+	isRecordMissing := len(recorded) == 0 && control.Database() != "" // the earliest releases don't record mappings
+	return candidates.Filter(func(r *route.Route) bool {
+		if control.HasDigests(r.Name) {
+			return false // the program may run its own scans
+		}
+		isNew := recorded[r.Name] == "" && !isRecordMissing
+		return isNew || !wasEverMarked || control.IsUnmarked(r.Name)
+	}), nil
+}
+
+// HasOnlyUnmarkedKeys reports whether Redis has keys of a mapping, and no pending mark from the application for any.
+// The result is only used for advice, so it is false after an error.
+func (j *Job) HasOnlyUnmarkedKeys(ctx context.Context, r *route.Route) bool {
+	if len(j.FindSomeKeys(ctx, r, 1)) == 0 {
+		return false
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, maxSearch)
+	defer cancel()
+
+	// Look in the order in which a mark travels, so that it can't slip past.
+	if status, err := j.Ledger.ReadStatus(ctx); err != nil || status.Intake > 0 {
+		return false
+	}
+	hasMarks, err := j.Ledger.HasApplicationMarks(ctx, func(key string) bool { return j.isReadBy(r, key) })
+	return err == nil && !hasMarks
+}
+
+// RecordFirstMarks clears the record of each unmarked mapping for which a page has a mark from the application. Call it
+// before the page is acknowledged.
+func (j *Job) RecordFirstMarks(ctx context.Context, page *ledger.Page) {
+	for _, r := range j.Routes {
+		isProof := func(m ledger.Mark) bool { return m.IsFromApplication() && j.isReadBy(r, m.Key) }
+		if r.NeedsMarks() && page.Control.IsUnmarked(r.Name) && slices.ContainsFunc(page.Marks, isProof) {
+			_ = j.Ledger.ClearUnmarked(ctx, r.Name) // if this fails, the next mark tries again
+		}
+	}
+}
+
+func (j *Job) isReadBy(r *route.Route, key string) bool {
+	reader, _ := j.Routes.Match(key)
+	return reader == r
+}

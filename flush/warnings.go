@@ -1,0 +1,74 @@
+package flush
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+)
+
+// warnOfSettings logs the mapping settings that are probably unintended. Correct jobs can have most of them too, so a
+// program that hasn't asked for a log hears only of overwritten counters, which destroy the stored totals.
+func (e *Engine) warnOfSettings() {
+	earlier := make(columnWriters)
+	for i, r := range e.job.Routes {
+		m := &e.cfg.Mappings[i]
+		warnings := r.Mapper.CounterWarnings(m.replacedColumns())
+		if e.hasGivenLogger {
+			warnings = m.warnings(r, earlier)
+			earlier.add(m)
+		}
+		for _, warning := range warnings {
+			e.job.Log.Warn(warning, "mapping", r.Name)
+		}
+	}
+}
+
+// recordUnmarked records the mappings that are waiting for the application's first mark. It must precede the election,
+// after which new mappings look like old ones. It ignores errors, because the record is only used for advice.
+func (e *Engine) recordUnmarked(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, job.CheckInterval)
+	defer cancel()
+
+	routes, _ := e.job.UnmarkedRoutes(ctx)
+	for _, r := range routes {
+		_ = e.job.Ledger.RecordUnmarked(ctx, r.Name)
+	}
+}
+
+// watchUnmarked warns about each unmarked mapping once Redis has keys for it. It returns when no such mapping is left,
+// or ctx is canceled.
+func (e *Engine) watchUnmarked(ctx context.Context) {
+	// Each search scans the keyspace, so they become rare for a mapping that is simply unused.
+	const firstDelay, maxDelay = time.Second, 15 * time.Minute
+
+	watched := e.job.Routes.Filter((*route.Route).NeedsMarks)
+	for delay := firstDelay; len(watched) > 0 && sleep(ctx, delay) == nil; delay = min(2*delay, maxDelay) {
+		watched = slices.DeleteFunc(watched, func(r *route.Route) bool { return e.warnIfUnmarked(ctx, r) })
+	}
+}
+
+// warnIfUnmarked logs and reports a mapping that has keys but was never marked. It returns false if it can't tell yet.
+func (e *Engine) warnIfUnmarked(ctx context.Context, r *route.Route) (isDecided bool) {
+	control, err := e.job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return false
+	}
+	if !control.IsUnmarked(r.Name) || control.HasDigests(r.Name) {
+		return true
+	}
+	if !e.job.HasOnlyUnmarkedKeys(ctx, r) {
+		return false
+	}
+
+	// The first mark may have been flushed during the search.
+	if control, err = e.job.Ledger.ReadControl(ctx); err != nil || !control.IsUnmarked(r.Name) {
+		return false
+	}
+	e.job.WarnOnce(r.Name, flushstate.UnmarkedAdvice, "mapping", r.Name)
+	e.reporter.update(func(me *Member) { me.Unmarked = append(slices.Clip(me.Unmarked), r.Name) })
+	return true
+}
