@@ -201,9 +201,14 @@ func (e *Engine) loadOptions(db *sink.SQL, o LoadOptions) reconcile.LoadOptions 
 
 // claimForLoad claims the job as a new worker would, so that the active worker can't commit during the load.
 func (e *Engine) claimForLoad(ctx context.Context, db *sink.SQL) (epoch int64, err error) {
+	control, err := e.job.Ledger.ReadControl(ctx)
+	if err != nil {
+		return 0, err
+	}
+
 	// Start with the lowest fencing token. If the database has seen a higher one, the claim calls RaiseFence.
 	holder := &loadHolder{fence: 1, owner: "load " + rand.Text()}
-	term, err := e.claimJob(ctx, &SQL{db: db}, holder)
+	term, err := e.claimJob(ctx, &SQL{db: db}, holder, control.ForgottenEpoch())
 	if err != nil {
 		return 0, err
 	}

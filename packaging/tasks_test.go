@@ -377,7 +377,8 @@ func removeJob(k *task) {
 	k.next()
 	k.stop()
 	k.wantIn(k.must("lockkeeper status"), "views")
-	k.wantNotIn(k.next(), "views")
+	k.next()
+	k.wantNotIn(k.must("lockkeeper status"), "views")
 	k.wantCount(k.sqlite(viewsQuery), count)
 }
 

@@ -43,7 +43,7 @@ func TestUsage(t *testing.T) {
 		{args: []string{"xyz"}, want: `unknown command "xyz" for lockkeeper; see lockkeeper --help`},
 		{args: []string{"flush", "rum"}, want: `unknown command "rum" for lockkeeper flush; did you mean run?`},
 		{args: []string{"flush", "chek", "-f", "x"}, want: `unknown command "chek" for lockkeeper flush; did you mean check?`},
-		{args: []string{"flush", "-f", "x"}, want: "lockkeeper flush needs a command before -f: check, drain, load, migrate, now, "},
+		{args: []string{"flush", "-f", "x"}, want: "lockkeeper flush needs a command before -f: check, drain, forget, load, migrate, now, "},
 		{args: []string{"flush", "parked", "-f", "x"}, want: "lockkeeper flush parked needs a command before -f: drop, ls, retry, show\n"},
 		{args: []string{"flush", "parked", "--file=x"}, want: "lockkeeper flush parked needs a command before --file: drop, ls, retry, show\n"},
 		{args: []string{"--nonsense"}, want: "unknown flag: --nonsense"},

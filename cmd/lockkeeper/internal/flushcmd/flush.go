@@ -35,7 +35,7 @@ settings, run lockkeeper help flush-file.`,
 		cli.AddFileFlag(sub, "flush")
 		c.AddCommand(sub)
 	}
-	c.AddCommand(initCommand(a), parkedCommand(a), scriptCommand(a))
+	c.AddCommand(initCommand(a), parkedCommand(a), forgetCommand(a), scriptCommand(a))
 	return c
 }
 
