@@ -257,7 +257,7 @@ func (r *Replicas) tryWait(ctx context.Context, key string, p Primary) (err erro
 		return err
 	case script.Denied(answer) && !p.LacksOffsets:
 		return ErrNoWaitRight
-	case script.Denied(answer), script.Code(answer) == "ERR" && !wasNotRun(err):
+	case script.Denied(answer), script.Code(answer) == "ERR" && !wasNotRun(err) && !script.IsWaitOnReplica(answer):
 		return fmt.Errorf("%w: the server refuses WAIT: %s", ErrCantWait, answer)
 	}
 	return nil // unrelated to WAIT, so leave it to the real script

@@ -32,8 +32,9 @@ var classes = map[string]struct {
 	"TRYAGAIN":    {Transient, true}, // the slot is being migrated
 	"MOVED":       {Transient, true},
 	"ASK":         {Transient, true},
-	"REDIRECT":    {Transient, true}, // as READONLY, of Valkey 8 for a client that can follow
-	"NOSCRIPT":    {Transient, true}, // flushed between two calls
+	"REDIRECT":    {Transient, true},  // as READONLY, of Valkey 8 for a client that can follow
+	"NOSCRIPT":    {Transient, true},  // flushed between two calls
+	"UNBLOCKED":   {Transient, false}, // a demotion or CLIENT UNBLOCK interrupted the WAIT after the script
 	"NOAUTH":      {Refused, true},
 	"WRONGPASS":   {Refused, true},
 	"DENIED":      {Refused, true}, // protected mode
@@ -65,7 +66,7 @@ func Classify(code, line string) Class {
 	if c, known := classes[code]; known {
 		return c.class
 	}
-	if HasTooManyClients(line) {
+	if HasTooManyClients(line) || IsWaitOnReplica(line) {
 		return Transient
 	}
 	return Refused

@@ -31,6 +31,12 @@ func IsNoPrimary(line string) bool {
 	return IsReadOnly(line) || code == "MASTERDOWN" || code == "LOADING"
 }
 
+// IsWaitOnReplica reports whether the server has refused WAIT because it is a replica. It may have been the primary when
+// it ran the preceding script.
+func IsWaitOnReplica(line string) bool {
+	return strings.Contains(line, "WAIT cannot be used with replica")
+}
+
 // IsScriptUnknown reports whether the server has no script with the hash of EVALSHA.
 func IsScriptUnknown(line string) bool { return Code(line) == "NOSCRIPT" }
 
