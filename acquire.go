@@ -58,6 +58,7 @@ type acquireMode struct {
 	waits            bool         // Acquire or Do, not Try
 	isReleasedByCall bool         // the call releases the lease itself, also when the client closes
 	defersMaxHold    bool         // the time of WithMaxHold begins only with Lease.startMaxHold
+	needsConfirming  bool         // the caller gets the lease only after Lease.confirm
 	until            core.Instant // a call that does not wait ends then at the latest
 
 	// reserve is the time that the call needs after its grant. It leaves the queue that long before its deadline.
@@ -399,6 +400,7 @@ func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
 	c := a.lock.c
 	l := &a.leaseStorage
 	*l = Lease{lock: a.lock, hold: h, isReleasedByCall: a.mode.isReleasedByCall, wasContended: wasContended, turn: h.core.Turns(), began: now}
+	l.isUnconfirmed = a.mode.needsConfirming
 	l.fence.Store(h.core.Fence())
 	longest := a.lock.maxHold
 	if a.mode.defersMaxHold {

@@ -42,6 +42,7 @@ type Lease struct {
 	err              error // why it is over
 	isReleasedByCall bool  // Do or Adopt releases it, so Close must not
 	released         bool  // Release was called
+	isUnconfirmed    bool  // no caller has it until the replicas do, so its loss is not reported
 	isGrantTraced    bool  // Trace.Grant was called, so Trace.End has to follow
 	done             chan struct{}
 	boundContexts    map[*context.CancelCauseFunc]struct{} // the contexts from Bind whose cancel function has not been called
@@ -247,7 +248,12 @@ func (l *Lease) loseWithInner(end core.End) {
 	c.mu.Lock()
 	err := l.lostError(end)
 	leases := l.appendWithInnerLocked(nil)
+	isUnconfirmed := l.isUnconfirmed
 	c.mu.Unlock()
+	if isUnconfirmed {
+		l.finish(err)
+		return
+	}
 	wasActive := false
 	for _, lease := range leases {
 		if lease.finish(err) == err || lease.addLossAfterClose(err) {
@@ -340,9 +346,12 @@ func (l *Lease) changeEndToLoss() error {
 	c.mu.Lock()
 	err := l.lostError(core.Taken)
 	l.err = err
+	isUnconfirmed := l.isUnconfirmed
 	c.mu.Unlock()
-	c.logLoss(l.lock.name, err)
-	l.traceLoss(err)
+	if !isUnconfirmed {
+		c.logLoss(l.lock.name, err)
+		l.traceLoss(err)
+	}
 	return err
 }
 

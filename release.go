@@ -102,8 +102,10 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 		if why == errReleased { // it has ended in the meantime
 			r.err = l.lostError(end)
 			l.err = r.err
-			c.logLoss(l.lock.name, r.err)
-			defer l.traceLoss(r.err) // runs after the mutex is unlocked
+			if !l.isUnconfirmed {
+				c.logLoss(l.lock.name, r.err)
+				defer l.traceLoss(r.err) // runs after the mutex is unlocked
+			}
 		}
 	default:
 		r.endTurnLocked()

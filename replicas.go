@@ -32,6 +32,7 @@ func withReplicas(obtain obtainFunc) obtainFunc {
 	return func(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 		unconfirmed := mode
 		unconfirmed.defersMaxHold = true
+		unconfirmed.needsConfirming = true
 		unconfirmed.until = l.c.endOfCall(ctx, mode)
 		unconfirmed.reserve += l.confirmReserve()
 		watch := l.c.watches.join(l.key())
@@ -199,6 +200,7 @@ func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 	if lease := &h.core.Lease; lease.End() != core.NotEnded || now >= lease.Until() {
 		return errGrantGone
 	}
+	l.isUnconfirmed = false
 	h.confirmed = true
 	h.replicas = max(h.replicas, l.lock.replicas)
 	return nil
