@@ -141,7 +141,7 @@ type loss struct {
 
 // losses groups missing rights by their effect, the worst first.
 func (f *Facts) losses(missing []string) (list []loss) {
-	for _, without := range []string{"", rights.NobodyWoken, rights.DeadServed, rights.NoList} {
+	for _, without := range []string{"", rights.NoMigration, rights.NobodyWoken, rights.DeadServed, rights.NoList} {
 		l := loss{level: Serious}
 		if without != "" {
 			l.level, l.why = Warning, "locks work, but "+without

@@ -108,6 +108,16 @@ func TestClusterRuleAllowsAsking(t *testing.T) {
 	}
 }
 
+func TestDoctorWarnsIfAskingIsDenied(t *testing.T) {
+	t.Parallel()
+	node := redistest.StartCluster(t, 1, 0)[0]
+	node.Do(t, "ACL", "SETUSER", "default", "-asking")
+
+	report := diagnose(t, cli.ExitOK, "--redis", clitest.ClusterURL(node))
+
+	wantFinding(t, report, "rights", doctor.Warning, "ACL SETUSER default +asking")
+}
+
 func TestDoctorOfACluster(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--cluster-enabled", "yes"))

@@ -88,8 +88,8 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 	looking, cancel := context.WithTimeout(ctx, lookMost)
 	defer cancel()
 	for _, look := range []func(context.Context, *Facts) error{
-		p.network, p.config, p.cluster, p.latency, p.slowest, p.rights, p.channelRights, p.tryWait, p.keys, p.replicas, p.findShards,
-		p.unseen, p.waitAsWorker,
+		p.network, p.config, p.cluster, p.latency, p.slowest, p.rights, p.tryAsking, p.channelRights, p.tryWait, p.keys, p.replicas,
+		p.findShards, p.unseen, p.waitAsWorker,
 	} {
 		_ = p.ask(looking, func(ctx context.Context) error { return look(ctx, f) })
 		if ctx.Err() != nil {
@@ -228,6 +228,18 @@ func (p *Patient) rights(ctx context.Context, f *Facts) error {
 	lack, err := rights.Missing(ctx, p.Conn, p.Use, trialName())
 	var reply *lockkeeper.ReplyError
 	f.Rights = Rights{Known: err == nil || errors.As(err, &reply) && !reply.Transient(), Missing: lack.Rights, Gone: lack.Gone, Refusal: err}
+	return err
+}
+
+// tryAsking checks the permission for ASKING, which a cluster client sends by itself to follow a slot migration.
+func (p *Patient) tryAsking(ctx context.Context, f *Facts) error {
+	if !slices.Contains(p.Use.Commands, "asking") {
+		return nil
+	}
+	err := p.Redis.Do(ctx, "ASKING").Err()
+	if err != nil && script.Denied(err.Error()) {
+		f.Rights.Missing = append(f.Rights.Missing, "+asking")
+	}
 	return err
 }
 

@@ -163,6 +163,7 @@ func quoted(word string) string {
 const (
 	NobodyWoken = "waiters poll for the lock instead of being notified"
 	DeadServed  = "a dead waiter is handed the lock once, which blocks it for a few seconds"
+	NoMigration = "a lease can be lost while its hash slot is migrating"
 	NoList      = "locks can't be listed"
 )
 
@@ -173,6 +174,8 @@ func Without(right string) string {
 		return NobodyWoken
 	case right == "+pubsub|numsub", right == "+info":
 		return DeadServed
+	case right == "+asking":
+		return NoMigration
 	case right == "+scan":
 		return NoList
 	}
