@@ -12,7 +12,8 @@ import (
 // return promptly. [context.Cause] reports the reason.
 //
 // Do returns nil only if fn returned nil and the lock was held throughout. If the lease was lost, the
-// error matches both [ErrLost] and any error from fn.
+// error matches both [ErrLost] and any error from fn. If Do stops waiting while the lock is still held,
+// the error matches [ErrSkipped].
 //
 // It is not an error if Redis does not respond to the release, because the work completed under the
 // lock. The release is retried in the background. See [Lease.Release] for how long Do waits for it.
@@ -21,11 +22,11 @@ func (l *Lock) Do(ctx context.Context, fn func(ctx context.Context, lease *Lease
 }
 
 // TryDo is like [Lock.Do], but doesn't wait for the lock. If the lock is held, it returns an error that
-// matches [ErrHeld] without calling fn. It acquires the lock as [Lock.Try] does, with the same time
-// limits and errors.
+// matches [ErrSkipped] and [ErrHeld] without calling fn. It acquires the lock as [Lock.Try] does, with
+// the same time limits and errors.
 //
-// TryDo also returns fn's error, so if fn acquires other locks, ErrHeld may refer to one of those.
-// [HeldError.Name] identifies the lock.
+// Test for ErrSkipped to find out whether the work was left to another holder. TryDo also returns fn's
+// error, so ErrHeld may refer to another lock that fn failed to acquire halfway through its work.
 func (l *Lock) TryDo(ctx context.Context, fn func(ctx context.Context, lease *Lease) error) error {
 	return l.do(ctx, acquireMode{isReleasedByCall: true, until: core.Never}, fn)
 }
@@ -39,10 +40,20 @@ func (l *Lock) do(ctx context.Context, mode acquireMode, fn func(ctx context.Con
 	}
 	defer l.c.tasks.EndWork()
 	lease, err := l.acquire(ctx, mode)
+	if held, ok := err.(*HeldError); ok {
+		skipped := *held // Trace.Acquire may have kept the original
+		skipped.isSkipped = true
+		return &skipped
+	}
 	if err != nil {
 		return err
 	}
-	return lease.run(ctx, fn)
+
+	err = lease.run(ctx, fn)
+	if errors.Is(err, ErrSkipped) {
+		return &startedError{err}
+	}
+	return err
 }
 
 // run runs fn under the lease, and releases it however fn ends.

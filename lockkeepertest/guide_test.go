@@ -28,7 +28,7 @@ func cleanUp(ctx context.Context, locks *lockkeeper.Client, removeOldFiles func(
 	err := locks.Mutex("clean-up").TryDo(ctx, func(ctx context.Context, _ *lockkeeper.Lease) error {
 		return removeOldFiles(ctx)
 	})
-	if errors.Is(err, lockkeeper.ErrHeld) {
+	if errors.Is(err, lockkeeper.ErrSkipped) {
 		return nil // another process is doing it
 	}
 	return err
