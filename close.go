@@ -16,7 +16,8 @@ import (
 //   - Under Do, TryDo or Election.Run, Close waits for the function to return. Calling Close from that function
 //     therefore deadlocks until ctx is done.
 //   - For a lease with a context from [Lease.Bind], Close waits until the lease is released or all cancel functions
-//     have been called. After the safety margin (Config.Margin), it logs a warning and releases the lock anyway.
+//     have been called. It logs a warning and releases the lock anyway 1.5 s before ctx's deadline, but not before the
+//     safety margin (Config.Margin) has passed. Without a deadline, it waits only for the margin.
 //   - Any other lease is released immediately.
 //
 // While it waits, Close renews the locks until ctx's deadline, or for 10 s if it has none. After that, a lock expires
@@ -35,13 +36,14 @@ import (
 // Close does not close the Conn, or wait for requests that the Conn has abandoned, such as a canceled WAIT. Those end
 // at their timeout, or when the Redis client is closed. A second Close waits for the same shutdown.
 func (c *Client) Close(ctx context.Context) error {
-	if ctx.Err() != nil {
+	isHurried := ctx.Err() != nil
+	if isHurried {
 		var cancel context.CancelFunc
 		grace := max(closeGrace, c.clock.Until(c.releasesPromisedUntil()))
 		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), grace, contextError(ctx))
 		defer cancel()
 	}
-	leases, isFirst := c.beginClose(ctx)
+	leases, isFirst := c.beginClose(ctx, isHurried)
 	if !isFirst {
 		return c.awaitClose(ctx)
 	}
@@ -63,12 +65,13 @@ const closeGrace = time.Second
 // A shutdown is the state of a client after Close was called. The client's mutex guards it.
 type shutdown struct {
 	core.Shutdown
-	logged map[string]bool // the names that were logged as not released
+	isHurried bool            // the context of Close was already done, so the deadline is not the caller's
+	logged    map[string]bool // the names that were logged as not released
 }
 
 // beginClose ends all waits and rejects new calls. It returns the leases whose locks are still held.
 // isFirst is false if Close was called before.
-func (c *Client) beginClose(ctx context.Context) (leases []*Lease, isFirst bool) {
+func (c *Client) beginClose(ctx context.Context, isHurried bool) (leases []*Lease, isFirst bool) {
 	deadline := c.clock.DeadlineOf(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,8 +82,9 @@ func (c *Client) beginClose(ctx context.Context) (leases []*Lease, isFirst bool)
 	c.tasks.RefuseCalls()
 	now := c.clock.Now()
 	c.shutdown = shutdown{
-		Shutdown: core.NewShutdown(now, deadline),
-		logged:   make(map[string]bool),
+		Shutdown:  core.NewShutdown(now, deadline),
+		isHurried: isHurried,
+		logged:    make(map[string]bool),
 	}
 	for _, wq := range c.waitQueues {
 		wq.apply(now, wq.core.Close())
@@ -130,7 +134,7 @@ func (l *Lease) hasWorkLocked() bool {
 	return isBound && !l.released
 }
 
-// awaitWork waits, after Close has canceled the lease, until its work has stopped or its margin has passed. It
+// awaitWork waits, after Close has canceled the lease, until its work has stopped or its time is up. It
 // warns if the lease is about to be released under running work.
 func (l *Lease) awaitWork() {
 	c := l.lock.c
@@ -144,15 +148,20 @@ func (l *Lease) awaitWork() {
 		margin = l.lock.kind.Terms.Margin
 	}
 	until := c.shutdown.WorkDeadline(&h.core.Lease, margin)
+	drainUntil := until
+	if !c.shutdown.isHurried {
+		drainUntil = c.shutdown.DrainDeadline(&h.core.Lease).Add(-c.health.Slowness())
+	}
 	c.mu.Unlock()
 	_ = backoff.Sleep(context.Background(), c.clock.Until(until), stopped) // outlasts Close's context, for a second Close
+	_ = backoff.Sleep(c.tasks.Context(), c.clock.Until(drainUntil), stopped)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	willRelease := l.isReleasedByCall || !c.tasks.IsStopped()
 	if willRelease && l.hasWorkLocked() {
 		c.cfg.Logger.Warn("releasing a lease at close although its work has not stopped", "name", l.lock.name, "margin", margin,
-			"advice", "run the work with Do or TryDo, or increase Config.Margin")
+			"advice", "call the cancel function from Bind when the work stops, and give Close a deadline that covers the work")
 	}
 }
 

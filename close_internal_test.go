@@ -14,7 +14,7 @@ func TestAcquireBesideClose(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.beginClose(t.Context())
+		c.beginClose(t.Context(), false)
 		for _, mode := range []acquireMode{{until: core.Never}, {waits: true, until: core.Never}} {
 			if lease, err := obtainExclusive(t.Context(), c.Mutex("orders"), mode); err != ErrClosed || lease != nil {
 				t.Errorf("%+v: got %v, %v; want ErrClosed", mode, lease, err)
@@ -36,7 +36,7 @@ func TestErrDuringCloseIsNoLoss(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.beginClose(t.Context())
+		c.beginClose(t.Context(), false)
 		if err := lease.Err(); err != ErrClosed {
 			t.Errorf("got %v, want ErrClosed", err)
 		}

@@ -155,7 +155,7 @@ func (l *Lease) Err() error {
 // lock finds the lease in them.
 //
 // Call cancel once the work has stopped. It does not release the lease. Until then, [Client.Close] assumes that the
-// work is still running, and gives it the safety margin to stop.
+// work is still running, and gives it time to stop.
 func (l *Lease) Bind(parent context.Context) (context.Context, context.CancelFunc) {
 	inner, cancel := context.WithCancelCause(parent)
 	b := &boundContext{Context: inner, lease: l, cancel: cancel}

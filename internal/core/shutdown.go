@@ -40,6 +40,15 @@ func (s *Shutdown) WorkDeadline(l *Lease, margin time.Duration) Instant {
 	return min(s.began, l.Until()).Add(margin)
 }
 
+// DrainDeadline returns how long the caller's deadline lets work keep its lock, leaving time for the release. Without a
+// deadline, or if the lease had already ended, it returns the start of the shutdown.
+func (s *Shutdown) DrainDeadline(l *Lease) Instant {
+	if s.deadline == Never || l.Until() <= s.began {
+		return s.began
+	}
+	return s.deadline.Add(-ReleaseGrace)
+}
+
 // WorkStopped restarts the retry period, so that waiting for work doesn't use up the time for releasing its lock.
 func (s *Shutdown) WorkStopped(now Instant) { s.retryUntil = max(s.retryUntil, now.Add(MaxRetry)) }
 
