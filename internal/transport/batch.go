@@ -31,8 +31,7 @@ const (
 	// maxBatchWait limits how long a request waits for in-flight batches, which may be stuck on dead connections.
 	maxBatchWait = 100 * time.Millisecond
 
-	// A batch ends at the earliest deadline of its requests. So their deadlines may differ only by the first request's
-	// timeout, divided by deadlineShare.
+	// Batching may cost a request its timeout divided by deadlineShare. See batchedRequest.slack.
 	deadlineShare = 20
 
 	// A caller yields its core so that others can join. If that takes longer than maxYield, the cores are busy with
@@ -67,8 +66,9 @@ type Batcher struct {
 	waiting   []*batchedRequest // in the order of their calls
 	yieldEnd  core.Instant      // until when the requests wait for a caller that has yielded
 	nextYield core.Instant      // no caller yields before then
-	timer     *time.Timer       // ends the wait of the first request after maxBatchWait
-	isArmed   bool              // the timer runs
+	sendBy    core.Instant      // when the waiting requests are sent, however many batches are in flight
+	timer     *time.Timer       // enforces sendBy
+	firesAt   core.Instant      // 0 unless the timer runs
 	idle      sync.Pool         // of *batchedRequest
 }
 
@@ -111,7 +111,10 @@ func (b *Batcher) run(ctx context.Context, need replication.Need, deadline core.
 	}
 	t.layout.StartSurvey(ctx)
 	now := t.clock.NowOrEarlier()
-	if !t.layout.isOneServer() || deadline < now.Add(2*maxBatchWait) { // the wait for a batch may use half of the time at most
+	// The wait for a batch may use half of the time at most. Replicated requests shorten that wait instead, because alone
+	// they would queue for the few connections that WAIT may use.
+	isUrgent := !b.isReplicated && deadline < now.Add(2*maxBatchWait)
+	if !t.layout.isOneServer() || isUrgent {
 		return b.runScript(ctx, need, b.single, deadline, keys, args)
 	}
 	r, _ := b.idle.Get().(*batchedRequest)
@@ -180,6 +183,11 @@ type batchedRequest struct {
 	argsOfBatch [][]string // a buffer for BatchRule.Pack, which is used again with the request
 }
 
+// slack returns how much of its time a request can spare for batching.
+func (r *batchedRequest) slack() time.Duration {
+	return min(maxBatchWait, max(0, r.deadline.Sub(r.joinedAt))/deadlineShare)
+}
+
 // A batchedReply gives a caller its result, or tells it to send something.
 type batchedReply struct {
 	value         any
@@ -196,6 +204,13 @@ func (b *Batcher) join(r *batchedRequest) {
 	defer b.mu.Unlock()
 	b.waiting = append(b.waiting, r)
 	now := r.joinedAt
+	sendBy := now.Add(maxBatchWait)
+	if b.isReplicated {
+		sendBy = now.Add(r.slack())
+	}
+	if len(b.waiting) == 1 || sendBy < b.sendBy {
+		b.sendBy = sendBy
+	}
 	if len(b.waiting) == 1 && b.inFlight < maxBatchesInFlight && now >= b.nextYield {
 		b.yieldEnd, b.nextYield = now.Add(maxYield), core.Never // only one caller yields at a time
 		b.mu.Unlock()
@@ -224,8 +239,8 @@ func (b *Batcher) dispatchLocked(now core.Instant, running *batchedRequest) {
 	if len(b.waiting) == 0 {
 		return
 	}
-	if left := b.waiting[0].joinedAt.Add(maxBatchWait).Sub(now); left > 0 && (b.inFlight >= maxBatchesInFlight || now < b.yieldEnd) {
-		b.armLocked(left)
+	if now < b.sendBy && (b.inFlight >= maxBatchesInFlight || now < b.yieldEnd) {
+		b.armLocked(now)
 		return
 	}
 	for len(b.waiting) > 0 {
@@ -255,23 +270,27 @@ func (b *Batcher) startLocked(batch []*batchedRequest) {
 	}
 }
 
-// armLocked starts the timer unless it runs.
-func (b *Batcher) armLocked(d time.Duration) {
-	switch {
-	case b.isArmed:
+// armLocked starts the timer unless it will fire in time.
+func (b *Batcher) armLocked(now core.Instant) {
+	switch d := b.sendBy.Sub(now); {
+	case b.firesAt != 0 && b.firesAt <= b.sendBy:
 		return
 	case b.timer == nil:
-		b.timer = time.AfterFunc(d, func() { b.update(func() { b.isArmed = false }) })
+		b.timer = time.AfterFunc(d, func() { b.update(func() { b.firesAt = 0 }) })
 	default:
 		b.timer.Reset(d)
 	}
-	b.isArmed = true
+	b.firesAt = b.sendBy
 }
 
-// takeBatchLocked dequeues the first waiting request and all that can share its batch.
+// takeBatchLocked dequeues the first waiting request and all that can share its batch. A batch ends at the earliest
+// deadline of its requests, so their deadlines must be similar.
 func (b *Batcher) takeBatchLocked() []*batchedRequest {
 	first := b.waiting[0]
-	maxGap := min(maxBatchWait, max(0, first.deadline.Sub(first.joinedAt))/deadlineShare)
+	maxGap := first.slack()
+	if b.isReplicated { // these are idempotent, so send can repeat those that the batch has cut short
+		maxGap = maxBatchWait
+	}
 	batch := make([]*batchedRequest, 0, min(len(b.waiting), maxBatchSize))
 	b.waiting = slices.DeleteFunc(b.waiting, func(r *batchedRequest) bool {
 		hasSameTerms := r.need == first.need && r.priority == first.priority && r.deadline.Sub(first.deadline).Abs() <= maxGap
@@ -288,12 +307,19 @@ func (b *Batcher) takeBatchLocked() []*batchedRequest {
 func (b *Batcher) send(ctx context.Context, batch []*batchedRequest) {
 	var values []any
 	outcome := batchedReply{err: errSenderExited}
+	deadline := core.Never
+	for _, r := range batch {
+		deadline = min(deadline, r.deadline)
+	}
 	// The replies go out in a deferred call, so that the other callers get one even if this goroutine is ended.
 	defer func() {
 		for i, r := range batch {
 			one := outcome
 			if outcome.err == nil && len(batch) > 1 {
 				one.value, one.sendUnbatched = values[i], values[i] == nil
+			}
+			if outcome.err != nil && b.isReplicated && r.deadline.Sub(deadline) > 2*r.slack() {
+				one.sendUnbatched = true // it may succeed in its own time
 			}
 			r.reply <- one
 		}
@@ -304,21 +330,20 @@ func (b *Batcher) send(ctx context.Context, batch []*batchedRequest) {
 		outcome.hasTimedOut = outcome.err != nil && b.transport.clock.Until(r.deadline) < time.Millisecond
 		return
 	}
-	values, outcome = b.sendTogether(ctx, batch)
+	values, outcome = b.sendTogether(ctx, deadline, batch)
 }
 
 var errSenderExited = errors.New("a hook or the Conn has ended the goroutine that sent the request")
 
 // sendTogether returns each request's value and their shared outcome. It uses the values of the sender's context, which
 // include the batch's priority.
-func (b *Batcher) sendTogether(ctx context.Context, batch []*batchedRequest) ([]any, batchedReply) {
+func (b *Batcher) sendTogether(ctx context.Context, deadline core.Instant, batch []*batchedRequest) ([]any, batchedReply) {
 	t := b.transport
 	keys := make([]string, 0, 4*len(batch))
-	args, deadline := batch[0].argsOfBatch[:0], batch[0].deadline
+	args := batch[0].argsOfBatch[:0]
 	for _, r := range batch {
 		keys = append(keys, r.keys...)
 		args = append(args, r.args)
-		deadline = min(deadline, r.deadline)
 	}
 	batch[0].argsOfBatch = args
 	reply, err := b.runScript(t.tasks.WithValuesOf(ctx), batch[0].need, b.rule.Script, deadline, keys, b.rule.Pack(args))

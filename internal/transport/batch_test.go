@@ -24,6 +24,7 @@ func TestCallerThatHasYieldedHoldsUpNobody(t *testing.T) {
 			}
 			b := &Batcher{transport: &Transport{clock: clock}, rule: &BatchRule{Fits: func(a, b []string) bool { return fits || a[0] == b[0] }}}
 			b.waiting = []*batchedRequest{request("first")}
+			b.sendBy = clock.NowOrEarlier().Add(maxBatchWait)
 			b.yieldEnd, b.nextYield = clock.NowOrEarlier().Add(maxYield), core.Never
 			time.Sleep(maxYield)
 			later := request("later")
