@@ -3,6 +3,7 @@ package goredisconn
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,6 +32,7 @@ type Conn struct {
 	gates  gate.Set   // of the servers of a cluster or a ring
 
 	knowsSlots atomic.Bool // go-redis has loaded the slots of the cluster
+	poolChecks sync.Map    // has the *redis.Client of each server for which checkPipelinePool is running
 }
 
 var (

@@ -60,7 +60,7 @@ func (c *Conn) evalWaitOnPrimary(ctx context.Context, r gate.WaitRequest) (any, 
 	}
 	eval := run(ctx, r.Script, r.Keys, args...)
 	wait := pipe.Do(ctx, "WAIT", r.Replicas, r.Timeout.Milliseconds())
-	if _, err := pipe.Exec(ctx); err != nil {
+	if err := c.execPipeline(ctx, pipe, r.Keys[0], r.Timeout); err != nil {
 		return nil, 0, failure(ctx, err)
 	}
 	have, err := wait.Int()

@@ -93,6 +93,13 @@ const nearbySilence = 300 * time.Millisecond
 // maxSilence returns how long the server may leave all requests unanswered. They may all be on new connections.
 func (g *Gate) maxSilence() time.Duration { return nearbySilence + TripsToConnect*g.roundTrip.Usual() }
 
+// MaxSilence returns how long a healthy server may take to answer a request.
+func (g *Gate) MaxSilence() time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.maxSilence()
+}
+
 // connectTime returns the time for a request that may need a new connection.
 func (g *Gate) connectTime() time.Duration {
 	return 500*time.Millisecond + TripsToConnect*g.roundTrip.Usual()

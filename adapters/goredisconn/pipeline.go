@@ -1,0 +1,74 @@
+package goredisconn
+
+import (
+	"context"
+	"os"
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/script"
+)
+
+// execPipeline runs a pipeline for the server of key, which may block it for up to blocks.
+//
+// Since 9.23, go-redis has a second pool for pipelines. pingServer doesn't reach its connections, which can all be dead
+// while the main pool works. An overdue pipeline therefore starts a check, so that its retry gets a live connection.
+func (c *Conn) execPipeline(ctx context.Context, pipe redis.Pipeliner, key string, blocks time.Duration) error {
+	check := time.AfterFunc(blocks+c.Gate(key).MaxSilence(), func() { c.checkPipelinePool(key) })
+	_, err := pipe.Exec(ctx)
+	if !os.IsTimeout(err) {
+		check.Stop()
+	}
+	return err
+}
+
+// poolCheckTimeout limits how long checkPipelinePool waits for the server to respond on a new connection.
+const poolCheckTimeout = 2 * time.Second
+
+// checkPipelinePool pings all idle pipeline connections to the server of key concurrently, so that go-redis closes the
+// unresponsive ones.
+func (c *Conn) checkPipelinePool(key string) {
+	server := c.serverOf(key)
+	if server == nil || idlePipelineConns(server) == 0 {
+		return
+	}
+	if _, isRunning := c.poolChecks.LoadOrStore(server, true); isRunning {
+		return
+	}
+	defer c.poolChecks.Delete(server)
+
+	pingIdle := func(ctx context.Context) error {
+		var pings sync.WaitGroup
+		sender := withDeadlinesIfAllowed(server)
+		for range idlePipelineConns(server) {
+			pings.Go(func() {
+				defer script.Recover(new(error))
+				pipe := sender.Pipeline()
+				pipe.Ping(ctx)
+				_, _ = pipe.Exec(ctx) // a failure closes the connection
+			})
+		}
+		pings.Wait()
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), poolCheckTimeout)
+	defer cancel()
+	defer script.Recover(new(error)) // the requests report errors and panics
+	_ = gate.ProbeFirst(ctx,
+		func(ctx context.Context) error { return probe(ctx, server.Options()) },
+		pingIdle,
+		func(context.Context) error { return nil }) // keep the connections if the server refuses new ones
+}
+
+// idlePipelineConns returns 0 if there is no pipeline pool. It uses reflection because older versions lack the field.
+func idlePipelineConns(server *redis.Client) int {
+	stats := reflect.ValueOf(server.PoolStats()).Elem().FieldByName("PipelineStats")
+	if stats.Kind() != reflect.Pointer || stats.IsNil() {
+		return 0
+	}
+	return int(stats.Elem().FieldByName("IdleConns").Uint())
+}
