@@ -22,11 +22,8 @@ func (c *Client) newBatchers() clientBatchers {
 	t := c.transport
 	s := c.scripts
 	always := func(_, _ []string) bool { return true }
-	var acquires, releases *transport.BatchRule
-	if c.cfg.FailoverPause == 0 {
-		acquires = &transport.BatchRule{Script: s.AcquireBatch, Accepts: lockproto.CanBatchAcquire, Fits: lockproto.AcquiresFit, Pack: lockproto.PackAcquires}
-		releases = &transport.BatchRule{Script: s.ReleaseBatch, Accepts: lockproto.CanBatchRelease, Fits: always, Pack: lockproto.PackReleases}
-	}
+	acquires := &transport.BatchRule{Script: s.AcquireBatch, Accepts: lockproto.CanBatchAcquire, Fits: lockproto.AcquiresFit, Pack: lockproto.PackAcquires}
+	releases := &transport.BatchRule{Script: s.ReleaseBatch, Accepts: lockproto.CanBatchRelease, Fits: always, Pack: lockproto.PackReleases}
 	confirmWith := func(renew *script.Script) transport.ReplicatedBatcher {
 		return t.NewReplicatedBatcher(renew, &transport.BatchRule{
 			Script: renew, Accepts: func([]string) bool { return true }, Fits: always,

@@ -1,8 +1,7 @@
 package lockproto
 
 // A batch combines several Acquire or Release requests for mutexes, starting from their encoded arguments.
-// lua/acquire_batch.lua and lua/release_batch.lua take the concatenated keys and return one reply per request. They don't
-// support the failover pause.
+// lua/acquire_batch.lua and lua/release_batch.lua take the concatenated keys and return one reply per request.
 
 // CanBatchAcquire reports whether an Acquire can be batched, which requires NotAfter to be set and Since to be unset.
 func CanBatchAcquire(args []string) bool { return args[notAfterArg] != "0" && len(args) <= sinceArg }

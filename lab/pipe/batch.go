@@ -32,9 +32,6 @@ const (
 	releaseAll   batchKind = "releaseall.lua"
 )
 
-// keysPerMutex counts the lock, its fence counter and the two keys of its wait queue.
-const keysPerMutex = 4
-
 // batchKindOf recognizes a script by the layout of its keys.
 func batchKindOf(keys, args []string) batchKind {
 	count := func(suffix string) (n int) {
@@ -67,6 +64,10 @@ func (k batchKind) split(keys, args []string) (singles []request) {
 	add := func(lock string, args ...string) {
 		tag := "{" + lock + "}"
 		singles = append(singles, request{[]string{lock, tag + ":lk-fence", tag + ":lk-line", tag + ":lk-places"}, args})
+	}
+	keysPerMutex := 4 // the lock, its fence counter and the two keys of its wait queue
+	if len(keys) > keysPerMutex && strings.Contains(keys[keysPerMutex], ":lk-server") {
+		keysPerMutex++ // the key of the failover pause
 	}
 	switch k {
 	case unbatched:

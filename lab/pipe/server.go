@@ -173,8 +173,10 @@ func (s *server) run(verb string, args []string) any {
 	if verb == "EVALSHA" && !s.known[script] {
 		return errorLine("NOSCRIPT No matching script. Please use EVAL.")
 	}
-	if last := len(keys) - 1; last > 0 && strings.HasSuffix(keys[last], ":lk-server") {
-		keys[last] += ":kept" // a Memory never pauses for the key's real name
+	for i, key := range keys {
+		if i > 0 && strings.HasSuffix(key, ":lk-server") {
+			keys[i] += ":kept" // a Memory never pauses for the key's real name
+		}
 	}
 	s.w.countPath(keys, rest)
 	var reply any

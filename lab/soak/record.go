@@ -151,16 +151,14 @@ func (r *recorder) CloseIdleConnections() {
 
 // describe returns one event for each lock in a request.
 func describe(keys, args []string) (sent []event) {
-	if last := len(keys) - 1; strings.HasSuffix(keys[last], serverSuffix) {
-		keys = keys[:last]
-	}
+	keys = slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return strings.HasSuffix(key, serverSuffix) })
 	if strings.HasSuffix(keys[len(keys)-1], logSuffix) { // Exec has events of its own
 		return nil
 	}
 	if isOfAll(keys) {
 		return describeAll(keys, args)
 	}
-	keys = slices.DeleteFunc(slices.Clone(keys), isOfGroup) // the scripts of sharers are like the others but for these
+	keys = slices.DeleteFunc(keys, isOfGroup) // the scripts of sharers are like the others but for these
 	e := event{What: asked, Name: lockOf(keys[0])}
 	if len(args) > 0 {
 		e.Owner = ownerOf(args[0])

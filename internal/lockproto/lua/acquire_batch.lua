@@ -1,10 +1,11 @@
--- acquires: run several independent acquire.lua requests from one client. Not for a cluster or a failover pause.
+-- acquires: run several independent acquire.lua requests from one client. Not for a cluster.
 -- flags:
 --
 -- Guarantees: those of acquire.lua, even if a lock appears twice.
 -- Replies: a list with acquire.lua's reply for each lock, or nil where it needs a separate request (see single.lua).
 local KEYS, ARGV, redis = KEYS, ARGV, redis -- locals are faster than globals
-local LOCK, COUNTER, QUEUE, KEYS_PER_LOCK = 1, 2, 3, 4 -- KEYS has the keys of acquire.lua for each lock
+local LOCK, COUNTER, QUEUE = 1, 2, 3 -- KEYS has the keys of acquire.lua for each lock
+local KEYS_PER_LOCK = FAILOVER_PAUSE_US and 5 or 4 -- the fifth is the pause key
 
 local ttlMs       = ARGV[1]
 local label       = ARGV[2]
@@ -23,13 +24,21 @@ end
 local time = redis.call('TIME')
 local now = #time[2] == 6 and time[1] .. time[2] or time[1] .. string.sub('000000' .. time[2], -6)
 
--- The fast path applies if there is a deadline that hasn't passed, and no lock has a holder or waiters.
+-- The fast path applies if there is a deadline that hasn't passed, no lock has a holder or waiters, and no failover
+-- pause is in effect.
 local locksAndQueues = {}
 for offset = 0, #KEYS - 1, KEYS_PER_LOCK do
   locksAndQueues[#locksAndQueues + 1] = KEYS[offset + LOCK]
   locksAndQueues[#locksAndQueues + 1] = KEYS[offset + QUEUE]
 end
 local useFastPath = #now == #deadline and now <= deadline and redis.call('EXISTS', unpack(locksAndQueues)) == 0
+if useFastPath and FAILOVER_PAUSE_US then -- on one server, all locks have the same pause key
+  -- include: pause.lua
+  local pauseMs, pauseError = updateFailoverPause(KEYS[#KEYS], now)
+  if pauseMs or pauseError then -- gopher-lua, which test servers use, miscompiles "x = not a and not b"
+    useFastPath = false
+  end
+end
 local valueSuffix = now .. ':' .. now .. ':' .. label -- 'FENCE:SINCE:LABEL'
 
 local replies = {}

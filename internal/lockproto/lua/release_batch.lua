@@ -1,9 +1,10 @@
--- releases: run several independent release.lua requests from one client. Not for a cluster or a failover pause.
+-- releases: run several independent release.lua requests from one client. Not for a cluster.
 -- flags: allow-oom
 --
 -- Guarantees: those of release.lua, even if a lock appears twice.
 -- Replies: a list with release.lua's reply for each lock, or nil where it needs a separate request (see single.lua).
-local LOCK, QUEUE, WAITERS, KEYS_PER_LOCK = 1, 3, 4, 4 -- KEYS has the keys of release.lua for each lock
+local LOCK, QUEUE, WAITERS = 1, 3, 4 -- KEYS has the keys of release.lua for each lock
+local KEYS_PER_LOCK = FAILOVER_PAUSE_US and 5 or 4 -- the fifth is the pause key
 local ownerPrefixes = ARGV -- 'lk1:OWNER:' for each lock
 
 local function release(KEYS, ARGV)
