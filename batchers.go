@@ -14,9 +14,13 @@ type lockBatchers struct {
 	releaseAgain     transport.ReplicatedBatcher // see releaseOnNewPrimary
 }
 
-// clientBatchers has the batchers for each kind of lock. A sharer is a reader or a holder of a semaphore. Confirmations
-// are batched for every kind, and other requests only for mutexes.
-type clientBatchers struct{ mutex, sharer, flushWorker lockBatchers }
+// clientBatchers has the batchers for each kind of lock. A sharer is a reader or a holder of a semaphore. On a single
+// server, confirmations are batched for every kind, and other requests only for mutexes. On a cluster, all are pipelined.
+type clientBatchers struct {
+	mutex, sharer, flushWorker lockBatchers
+
+	renew map[*script.Script]*transport.Batcher // for a cluster, where each hash slot needs its own renewal
+}
 
 func (c *Client) newBatchers() clientBatchers {
 	t := c.transport
@@ -31,6 +35,10 @@ func (c *Client) newBatchers() clientBatchers {
 		})
 	}
 	return clientBatchers{
+		renew: map[*script.Script]*transport.Batcher{
+			s.Renew:       t.NewBatcher(s.Renew, nil),
+			s.RenewShared: t.NewBatcher(s.RenewShared, nil),
+		},
 		mutex: lockBatchers{
 			acquire:      t.NewBatcher(s.Acquire, acquires),
 			release:      t.NewBatcher(s.Release, releases),

@@ -91,6 +91,8 @@ type Watch struct {
 // OneServer is an optional [Conn] interface that reports whether all requests go to a single address. If so, and no
 // sharding proxy is detected, Lockkeeper may batch requests while the client has at least eight concurrent calls. A
 // batch carries the context values of one of its callers.
+//
+// On Redis Cluster, requests are batched only if the Conn is one of the adapters, and not a type that wraps one.
 type OneServer interface {
 	OneServer() bool
 }

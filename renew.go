@@ -247,10 +247,13 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 // keeps it: a former primary continues renewing a lock that expires on the new one.
 func (c *Client) sendRenewal(ctx context.Context, deadline core.Instant, r lockproto.Request) (any, error) {
 	ctx = gate.WithPriority(ctx, gate.PriorityUrgent)
-	if c.cfg.Sentinel == nil {
-		return c.send(ctx, deadline, r)
+	if c.cfg.Sentinel != nil {
+		return c.sendReplicated(ctx, replication.Need{Urgent: true}, deadline, r)
 	}
-	return c.sendReplicated(ctx, replication.Need{Urgent: true}, deadline, r)
+	if batcher := c.batchers.renew[r.Script]; batcher != nil && c.layout.NeedsOneSlot() {
+		return batcher.Run(ctx, deadline, r.Keys, r.Args)
+	}
+	return c.send(ctx, deadline, r)
 }
 
 // recordRenewal records the outcomes of a batch. Without outcomes, they are unknown. A lease is renewed again at once, and

@@ -63,6 +63,9 @@ func (c *Conn) describeServer(server *redis.Client) gate.Client {
 	if server != nil {
 		described.PoolSize = server.Options().PoolSize
 	}
+	if _, isCluster := c.rdb.(*redis.ClusterClient); isCluster && server != nil {
+		described.Pipeline, described.PipelineWait = c.pipelineScripts, c.evalWait
+	}
 	return described
 }
 

@@ -54,6 +54,9 @@ var (
 // request continues in the background and holds its connection no longer than the client's timeouts
 // allow. This also applies to a *redis.Client that disables deadlines with a ReadTimeout or
 // WriteTimeout of -2.
+//
+// With a *redis.ClusterClient, concurrent requests for one node share a pipeline, so a hook receives
+// them in its ProcessPipelineHook.
 func New(rdb redis.UniversalClient) *Conn {
 	c := newPlainConn(rdb, pingEvery)
 	setFinder(&c.finder, rdb)
@@ -204,10 +207,15 @@ func (c *Conn) do(ctx context.Context, r *request) (any, error) {
 	if err == nil {
 		return value, nil
 	}
+	return nil, c.noteFailure(g, r.key, err)
+}
+
+// noteFailure looks for a new primary if the gate of a failed request is closed. It returns the error for the caller.
+func (c *Conn) noteFailure(g *gate.Gate, key string, err error) error {
 	if g.Failure() != nil {
-		c.finder.Note(r.key, err)
+		c.finder.Note(key, err)
 	}
-	return nil, c.blamePool(r.key, err)
+	return c.blamePool(key, err)
 }
 
 // sendRequest sends a request that its gate has admitted.

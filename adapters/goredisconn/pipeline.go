@@ -2,6 +2,7 @@ package goredisconn
 
 import (
 	"context"
+	"errors"
 	"os"
 	"reflect"
 	"sync"
@@ -12,6 +13,47 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
 )
+
+// pipelineScripts implements gate.Client.Pipeline. It goes through the cluster client, which runs the application's hooks
+// and follows redirections.
+func (c *Conn) pipelineScripts(ctx context.Context, sha string, calls []script.Call) ([]any, error) {
+	key := calls[0].Keys[0]
+	g := c.Gate(key)
+	replies, err := gate.Send(ctx, g, key, calls, func(ctx context.Context, calls []script.Call) (any, error) {
+		defer c.finder.Follow()()
+		pipe := c.rdb.Pipeline()
+		requests := queueScripts(ctx, pipe, "evalsha", sha, calls)
+		_ = c.execPipeline(ctx, pipe, key, 0) // a request that a hook has stopped has a nil reply, and the others have their errors
+		replies, err := gate.CollectReplies(len(calls), func(i int) (any, error) { return requests[i].result(ctx) })
+		if errors.Is(err, redis.ErrClosed) || c.replaced(ctx, key, err) {
+			return make([]any, len(calls)), nil // sendRequest handles these
+		}
+		c.finder.Note(key, err)
+		return replies, err
+	})
+	if err != nil {
+		return nil, c.noteFailure(g, key, err)
+	}
+	return replies.([]any), nil
+}
+
+// queueScripts adds a request for each call to a pipeline. text is the script's source or digest.
+func queueScripts(ctx context.Context, pipe redis.Pipeliner, verb any, text string, calls []script.Call) []*request {
+	requests := make([]*request, len(calls))
+	for i, call := range calls {
+		requests[i] = newScriptRequest(ctx, verb, text, call.Keys, call.Args)
+		_ = pipe.Process(ctx, requests[i]) // it only queues the command
+	}
+	return requests
+}
+
+// result returns the outcome of a pipelined request.
+func (r *request) result(ctx context.Context) (any, error) {
+	if err := r.Err(); err != nil {
+		return nil, failure(ctx, err)
+	}
+	return reply(r.Val())
+}
 
 // execPipeline runs a pipeline for the server of key, which may block it for up to blocks.
 //

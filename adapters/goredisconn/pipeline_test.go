@@ -2,6 +2,7 @@ package goredisconn_test
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -12,9 +13,12 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/auth"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A firewall connects a synctest bubble to real servers, and can silently drop the established connections.
@@ -88,6 +92,78 @@ func TestEvalWaitRecoversFromDroppedConnections(t *testing.T) {
 
 				assert.LessOrEqual(t, failures, maxFailures)
 				time.Sleep(time.Minute) // lets the pings end
+			})
+		})
+	}
+}
+
+// A scriptCounter is a hook that counts EVALSHA commands.
+type scriptCounter struct{ single, pipelined atomic.Int64 }
+
+func (*scriptCounter) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (c *scriptCounter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if cmd.Name() == "evalsha" {
+			c.single.Add(1)
+		}
+		return next(ctx, cmd)
+	}
+}
+
+func (c *scriptCounter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		if cmds[0].Name() == "evalsha" {
+			c.pipelined.Add(int64(len(cmds)))
+		}
+		return next(ctx, cmds)
+	}
+}
+
+// An embeddingConn stands for an application's own Conn. Its client uses the clock of the bubble.
+type embeddingConn struct{ *goredisconn.Conn }
+
+func (embeddingConn) InProcess() bool { return true }
+
+// A transparentConn is an embeddingConn that counts as the adapter itself.
+type transparentConn struct{ embeddingConn }
+
+func (c transparentConn) Adapter() script.Runner { return c.Conn }
+
+func TestClusterHooksSeePipelinedRequests(t *testing.T) {
+	const leases, ttl = 60, time.Hour
+	node := redistest.StartCluster(t, 1, 0)[0]
+	for name, tt := range map[string]struct {
+		wrap          func(embeddingConn) lockkeeper.Conn
+		wantPipelines bool
+	}{
+		"adapter":     {wrap: func(c embeddingConn) lockkeeper.Conn { return transparentConn{c} }, wantPipelines: true},
+		"custom Conn": {wrap: func(c embeddingConn) lockkeeper.Conn { return c }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				defer time.Sleep(time.Minute) // goroutines of go-redis may outlive its Close
+				dial := redistest.GoRedisDialer(t, redis.Version(), new(firewall).dial)
+				rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{node.Addr()}, Dialer: dial, PoolSize: 2 * leases})
+				defer rdb.Close()
+				locks, err := lockkeeper.New(tt.wrap(embeddingConn{goredisconn.New(rdb)}), lockkeeper.Config{TTL: ttl})
+				require.NoError(t, err)
+				for i := range leases {
+					_, err := locks.Mutex(fmt.Sprint(i)).Acquire(t.Context())
+					require.NoError(t, err)
+				}
+				var hook scriptCounter
+				rdb.AddHook(&hook)
+				node.ResetStats(t)
+
+				time.Sleep(ttl)
+				pipelinedRenewals := hook.pipelined.Load()
+				assert.NoError(t, locks.Close(t.Context()))
+
+				assert.Equal(t, pipelinedRenewals > leases, tt.wantPipelines, "renewals")
+				assert.Equal(t, hook.pipelined.Load() > pipelinedRenewals, tt.wantPipelines, "releases")
+				assert.GreaterOrEqual(t, hook.single.Load()+hook.pipelined.Load(), node.Commands(t)["evalsha"])
+				assert.Equal(t, node.Commands(t)["del"], leases)
 			})
 		})
 	}

@@ -17,7 +17,7 @@ var _ lockkeeper.ReplicaWaiter = (*Conn)(nil)
 
 // EvalWait implements lockkeeper.ReplicaWaiter.
 func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
-	r := gate.WaitRequest{Script: src, Keys: keys, Args: args, Replicas: replicas, Timeout: timeout}
+	r := gate.NewWaitRequest(src, keys, args, replicas, timeout)
 	return c.Gate(keys[0]).EvalWait(ctx, r, c.evalWait)
 }
 
@@ -42,33 +42,32 @@ func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, erro
 }
 
 func (c *Conn) evalWaitOnPrimary(ctx context.Context, r gate.WaitRequest) (any, int, error) {
-	client, err := c.primary(ctx, r.Keys[0])
+	client, err := c.primary(ctx, r.Key())
 	if err != nil {
 		return nil, 0, failure(ctx, err)
 	}
 	if most := client.Options().ReadTimeout; most > 0 {
 		r.Timeout = min(r.Timeout, most*3/4) // so that the answer to WAIT comes before this timeout
 	}
-	args := make([]any, len(r.Args))
-	for i, arg := range r.Args {
-		args[i] = arg
+	verb := any("eval")
+	if r.IsDigest {
+		verb = "evalsha"
 	}
 	pipe := client.Pipeline() // uses one connection
-	run := pipe.Eval
-	if r.IsDigest {
-		run = pipe.EvalSha
-	}
-	eval := run(ctx, r.Script, r.Keys, args...)
+	requests := queueScripts(ctx, pipe, verb, r.Script, r.Calls)
 	wait := pipe.Do(ctx, "WAIT", r.Replicas, r.Timeout.Milliseconds())
-	if err := c.execPipeline(ctx, pipe, r.Keys[0], r.Timeout); err != nil {
+	if err := c.execPipeline(ctx, pipe, r.Key(), r.Timeout); err != nil && wait.Val() == nil {
 		return nil, 0, failure(ctx, err)
 	}
-	have, err := wait.Int()
+	value, err := r.Reply(func(i int) (any, error) { return requests[i].result(ctx) })
 	if err != nil {
 		return nil, 0, err
 	}
-	value, err := reply(eval.Val())
-	return value, have, err
+	have, err := wait.Int()
+	if err != nil {
+		return nil, 0, failure(ctx, err)
+	}
+	return value, have, nil
 }
 
 // primary returns a client of the server that has a key.

@@ -14,7 +14,7 @@ var _ lockkeeper.ReplicaWaiter = (*Conn)(nil)
 
 // EvalWait implements lockkeeper.ReplicaWaiter.
 func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
-	r := gate.WaitRequest{Script: src, Keys: keys, Args: args, Replicas: replicas, Timeout: timeout}
+	r := gate.NewWaitRequest(src, keys, args, replicas, timeout)
 	return c.Gate(keys[0]).EvalWait(ctx, r, c.evalWait)
 }
 
@@ -28,7 +28,8 @@ func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, erro
 	if r.IsDigest {
 		command = "EVALSHA"
 	}
-	raw, err := ask(ctx, conn, command, appendAll(appendAll([]any{r.Script, len(r.Keys)}, r.Keys), r.Args))
+	call := r.Calls[0]
+	raw, err := ask(ctx, conn, command, appendAll(appendAll([]any{r.Script, len(call.Keys)}, call.Keys), call.Args))
 	if err != nil {
 		return nil, 0, failure(ctx, err)
 	}

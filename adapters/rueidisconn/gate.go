@@ -32,7 +32,14 @@ func (c *Conn) Gate(key string) *gate.Gate {
 	if i == len(*ranges) {
 		return c.gate
 	}
-	return c.gates.Get((*ranges)[i].Primary, c.describeServer)
+	return c.gates.Get((*ranges)[i].Primary, c.describeNode)
+}
+
+// describeNode is describeServer for a primary of a cluster. Rueidis itself pipelines all requests but those with WAIT.
+func (c *Conn) describeNode() gate.Client {
+	described := c.describeServer()
+	described.PipelineWait = c.evalWait
+	return described
 }
 
 // sharedRequests is a quarter of the queue that a connection of rueidis has by default.

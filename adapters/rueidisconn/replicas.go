@@ -3,6 +3,8 @@ package rueidisconn
 import (
 	"cmp"
 	"context"
+	"slices"
+	"strconv"
 	"time"
 
 	"github.com/redis/rueidis"
@@ -25,32 +27,24 @@ const (
 // EvalWait implements lockkeeper.ReplicaWaiter. It uses a dedicated connection so that WAIT doesn't
 // block other requests.
 func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
-	r := gate.WaitRequest{Script: src, Keys: keys, Args: args, Replicas: replicas, Timeout: timeout}
+	r := gate.NewWaitRequest(src, keys, args, replicas, timeout)
 	return c.Gate(keys[0]).EvalWait(ctx, r, c.evalWait)
 }
 
 func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, error) {
 	var results []rueidis.RedisResult
 	send := func(conn rueidis.DedicatedClient) error {
-		var eval rueidis.Completed
-		if r.IsDigest {
-			eval = conn.B().Evalsha().Sha1(r.Script).Numkeys(int64(len(r.Keys))).Key(r.Keys...).Arg(r.Args...).Build()
-		} else {
-			eval = conn.B().Eval().Script(r.Script).Numkeys(int64(len(r.Keys))).Key(r.Keys...).Arg(r.Args...).Build()
-		}
-		wait := conn.B().Wait().Numreplicas(int64(r.Replicas)).Timeout(r.Timeout.Milliseconds()).Build()
-		results = conn.DoMulti(ctx, eval, wait)
+		results = conn.DoMulti(ctx, waitCommands(conn, r)...)
 		if needsReconnect(results[0]) {
 			conn.Close() // instead of giving it back to the pool
 		}
-		return cmp.Or(results[0].NonRedisError(), results[1].NonRedisError())
+		return cmp.Or(results[0].NonRedisError(), results[len(r.Calls)].NonRedisError())
 	}
 	missedPrimary := func(err error) bool {
 		if err != nil {
 			return script.DialError(err) != nil
 		}
-		refusal, isRefusal := rueidis.IsRedisErr(results[0].Error())
-		return isRefusal && script.IsMoved(refusal.Error()) // a dedicated connection doesn't follow redirections
+		return isMoved(results[0]) // a dedicated connection doesn't follow redirections
 	}
 	began := time.Now()
 	err := c.client.Dedicated(send)
@@ -60,13 +54,40 @@ func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, erro
 	if err != nil {
 		return nil, 0, failure(ctx, err)
 	}
-	value, err := reply(results[0])
+	if len(r.Calls) > 1 && slices.ContainsFunc(results, isMoved) {
+		c.finder.Start() // the calls were grouped by outdated slots
+	}
+	value, err := r.Reply(func(i int) (any, error) { return replyOrFailure(ctx, results[i]) })
 	if err != nil {
 		return nil, 0, err
 	}
-	have, err := results[1].AsInt64()
+	have, err := results[len(r.Calls)].AsInt64()
 	if err != nil {
 		return nil, 0, failure(ctx, err)
 	}
 	return value, int(have), nil
+}
+
+// waitCommands returns a command for each call, followed by WAIT.
+func waitCommands(conn rueidis.DedicatedClient, r gate.WaitRequest) []rueidis.Completed {
+	verb := "EVAL"
+	if r.IsDigest {
+		verb = "EVALSHA"
+	}
+	commands := make([]rueidis.Completed, 0, len(r.Calls)+1)
+	for i, call := range r.Calls {
+		eval := conn.B().Arbitrary(verb, r.Script, strconv.Itoa(len(call.Keys)))
+		if i == 0 {
+			eval = eval.Keys(call.Keys...)
+		} else { // a dedicated client panics at keys of a second slot, so leave the check to Redis
+			eval = eval.Args(call.Keys...)
+		}
+		commands = append(commands, eval.Args(call.Args...).Build())
+	}
+	return append(commands, conn.B().Wait().Numreplicas(int64(r.Replicas)).Timeout(r.Timeout.Milliseconds()).Build())
+}
+
+func isMoved(result rueidis.RedisResult) bool {
+	refusal, isRefusal := rueidis.IsRedisErr(result.Error())
+	return isRefusal && script.IsMoved(refusal.Error())
 }

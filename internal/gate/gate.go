@@ -32,6 +32,11 @@ type Client struct {
 	// last answer, and answers is their number since its last failure. Nil stands for always.
 	EndsOnTime func(quiet time.Duration, answers int) bool
 
+	// Pipeline and PipelineWait send several calls of a script in one round trip. They are only for a node of a cluster,
+	// where no script can reach the keys of several slots, and may be nil.
+	Pipeline     PipelineFunc
+	PipelineWait WaitFunc
+
 	Shared   int // how many requests fit on the connections that the client has from its start
 	PoolSize int // how many requests can be on their way at most; 0 is any number
 

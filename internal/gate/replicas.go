@@ -34,14 +34,31 @@ func newReplicaGate(client Client, catchUpUntil *atomic.Pointer[time.Time]) *Gat
 
 // A WaitRequest is a script followed by WAIT on the same connection.
 type WaitRequest struct {
-	Script     string // the source, or its SHA-1 digest if IsDigest is set
-	IsDigest   bool
-	Keys, Args []string
-	Replicas   int
-	Timeout    time.Duration // of WAIT
+	Script   string // the source, or its SHA-1 digest if IsDigest is set
+	IsDigest bool
+	Calls    []script.Call // several only for Client.PipelineWait
+	Replicas int
+	Timeout  time.Duration // of WAIT
 }
 
-// A WaitFunc sends a WaitRequest. It returns the script's reply and the number of replicas that have its writes.
+// NewWaitRequest returns the request for one call. It copies keys and args, because it may outlive its caller.
+func NewWaitRequest(src string, keys, args []string, replicas int, timeout time.Duration) WaitRequest {
+	call := script.Call{Keys: slices.Clone(keys), Args: slices.Clone(args)}
+	return WaitRequest{Script: src, Calls: []script.Call{call}, Replicas: replicas, Timeout: timeout}
+}
+
+// Key returns the key that selects the server.
+func (r WaitRequest) Key() string { return r.Calls[0].Keys[0] }
+
+// Reply returns the result of the only call, or that of CollectReplies for several.
+func (r WaitRequest) Reply(result func(i int) (any, error)) (any, error) {
+	if len(r.Calls) == 1 {
+		return result(0)
+	}
+	return CollectReplies(len(r.Calls), result)
+}
+
+// A WaitFunc sends a WaitRequest. It returns the request's Reply and the number of replicas that have its writes.
 type WaitFunc func(context.Context, WaitRequest) (reply any, have int, err error)
 
 type optionalWaitKey struct{}
@@ -59,9 +76,7 @@ func (g *Gate) EvalWait(ctx context.Context, r WaitRequest, send WaitFunc) (any,
 		reply any
 		have  int
 	}
-	r.Keys = slices.Clone(r.Keys) // the request may outlive this call
-	r.Args = slices.Clone(r.Args)
-	value, err := Send(ctx, g.replicaGate, r.Keys[0], r, func(ctx context.Context, r WaitRequest) (any, error) {
+	value, err := Send(ctx, g.replicaGate, r.Key(), r, func(ctx context.Context, r WaitRequest) (any, error) {
 		reply, have, err := g.replicaGate.sendByDigest(ctx, r, send)
 		if err == nil && have < r.Replicas {
 			err = &FewReplicasError{have}

@@ -133,10 +133,28 @@ func (r *Replicas) guessPlan(ctx context.Context, key string) {
 	}
 }
 
-func (r *Replicas) runCounted(ctx context.Context, want int, s *script.Script, keys, args []string) (reply any, err error) {
+// CanPipeline reports whether EnsurePipeline does everything that Ensure would.
+func (r *Replicas) CanPipeline(need Need) bool { return need.AtLeast > 0 && r.sentinels == nil }
+
+// EnsurePipeline is Ensure for several calls to one node of a cluster, which share a WAIT. The reply is a list, as from
+// gate.CollectReplies.
+func EnsurePipeline(ctx context.Context, node *gate.Gate, need Need, s *script.Script, calls []script.Call) (any, error) {
+	return requireReplicas(ctx, need.AtLeast, func(timeout time.Duration) (any, int, error) {
+		return node.PipelineWait(ctx, gate.WaitRequest{Script: s.Source(), Calls: calls, Replicas: need.AtLeast, Timeout: timeout})
+	})
+}
+
+func (r *Replicas) runCounted(ctx context.Context, want int, s *script.Script, keys, args []string) (any, error) {
+	return requireReplicas(ctx, want, func(timeout time.Duration) (any, int, error) {
+		return r.conn.(WaitConn).EvalWait(ctx, s.Source(), keys, args, want, timeout)
+	})
+}
+
+// requireReplicas calls evalWait with a timeout for WAIT, and returns a *TooFewError if it counts too few replicas.
+func requireReplicas(ctx context.Context, want int, evalWait func(time.Duration) (any, int, error)) (reply any, err error) {
 	defer script.Recover(&err)
 	timeout := waitTimeout(ctx, maxCountWait, 2)
-	reply, have, err := r.conn.(WaitConn).EvalWait(ctx, s.Source(), keys, args, want, timeout)
+	reply, have, err := evalWait(timeout)
 	var before *gate.FewReplicasError // from the earlier requests that this one timed out behind
 	switch {
 	case errors.As(err, &before) && before.Have < want:

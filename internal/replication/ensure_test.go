@@ -28,7 +28,7 @@ func (c *frozenReplicaConn) EvalSha(ctx context.Context, sha string, keys, args 
 }
 
 func (c *frozenReplicaConn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
-	request := gate.WaitRequest{Script: src, Keys: keys, Args: args, Replicas: replicas, Timeout: timeout}
+	request := gate.NewWaitRequest(src, keys, args, replicas, timeout)
 	return c.gate.EvalWait(ctx, request, func(ctx context.Context, r gate.WaitRequest) (any, int, error) {
 		if r.Replicas > 0 {
 			time.Sleep(r.Timeout)

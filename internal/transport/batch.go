@@ -18,6 +18,9 @@ import (
 // This file batches concurrent requests, because system calls dominate the cost of an uncontended lock. Each caller queues
 // its request and waits on a channel. One of them receives the whole batch, sends it, and distributes the replies.
 //
+// On a single server, a batch is one call of a batch script. On Redis Cluster, a script can reach only one hash slot, so
+// a batch is a pipeline. Each node has its own queue there, so that a slow one doesn't delay the others.
+//
 // A batch that waits for replicas can take seconds, and any of its callers may be canceled in that time. It is therefore
 // sent from a goroutine in the client's task group.
 
@@ -57,9 +60,12 @@ type BatchRule struct {
 type Batcher struct {
 	transport *Transport
 	single    *script.Script
-	rule      *BatchRule // nil disables batching
+	rule      *BatchRule // nil if no script can run a batch
 
 	isReplicated bool // it belongs to a ReplicatedBatcher
+
+	byNode sync.Map   // on a cluster, the *Batcher that queues the requests for each *gate.Gate
+	node   *gate.Gate // set in the batchers of byNode
 
 	mu        sync.Mutex
 	inFlight  int               // batches in flight
@@ -72,7 +78,7 @@ type Batcher struct {
 	idle      sync.Pool         // of *batchedRequest
 }
 
-// NewBatcher returns a batcher for a script. Without a rule, or if the Conn has several addresses, it makes no batches.
+// NewBatcher returns a batcher for a script. The rule may be nil, and applies only if the Conn has one address.
 func (t *Transport) NewBatcher(single *script.Script, rule *BatchRule) *Batcher {
 	if !t.layout.HasOneAddress() {
 		rule = nil
@@ -106,15 +112,15 @@ func (b *Batcher) run(ctx context.Context, need replication.Need, deadline core.
 	t := b.transport
 	callers := t.batchCallers.Add(1)
 	defer t.batchCallers.Add(-1)
-	if callers < manyCallers || b.rule == nil || !b.rule.Accepts(args) || t.layout.NeedsOneSlot() {
+	if callers < manyCallers {
 		return b.runScript(ctx, need, b.single, deadline, keys, args)
 	}
-	t.layout.StartSurvey(ctx)
+	queue := b.queueFor(ctx, need, keys[0], args)
 	now := t.clock.NowOrEarlier()
 	// The wait for a batch may use half of the time at most. Replicated requests shorten that wait instead, because alone
 	// they would queue for the few connections that WAIT may use.
 	isUrgent := !b.isReplicated && deadline < now.Add(2*maxBatchWait)
-	if !t.layout.isOneServer() || isUrgent {
+	if queue == nil || isUrgent {
 		return b.runScript(ctx, need, b.single, deadline, keys, args)
 	}
 	r, _ := b.idle.Get().(*batchedRequest)
@@ -123,8 +129,8 @@ func (b *Batcher) run(ctx context.Context, need replication.Need, deadline core.
 	}
 	r.keys, r.args, r.joinedAt, r.deadline, r.priority = keys, args, now, deadline, gate.PriorityOf(ctx)
 	r.ctx, r.need = ctx, need
-	b.join(r)
-	reply, err := b.await(r)
+	queue.join(r)
+	reply, err := queue.await(r)
 	if err != nil { // r can't be reused, because its batch still refers to it
 		return nil, explainEnd(ctx, t.clock.AsDeadline(deadline), err, t.health.isTooShortToJudge(now, t.clock.Now()))
 	}
@@ -139,6 +145,31 @@ func (b *Batcher) run(ctx context.Context, need replication.Need, deadline core.
 		return nil, explainEnd(ctx, t.clock.AsDeadline(deadline), late.err, t.health.isTooShortToJudge(now, deadline))
 	}
 	return reply.value, reply.err
+}
+
+// queueFor returns the batcher whose queue a request can join, or nil if it has to be sent alone.
+func (b *Batcher) queueFor(ctx context.Context, need replication.Need, key string, args []string) *Batcher {
+	t := b.transport
+	if b.rule != nil {
+		if !b.rule.Accepts(args) || t.layout.NeedsOneSlot() {
+			return nil
+		}
+		t.layout.StartSurvey(ctx)
+		if !t.layout.isOneServer() {
+			return nil
+		}
+		return b
+	}
+
+	node := t.health.ServerOf(key).gate
+	if !node.CanPipeline(t.conn, b.isReplicated) || b.isReplicated && !t.replicas.CanPipeline(need) {
+		return nil
+	}
+	queue, ok := b.byNode.Load(node)
+	if !ok {
+		queue, _ = b.byNode.LoadOrStore(node, &Batcher{transport: t, single: b.single, isReplicated: b.isReplicated, node: node})
+	}
+	return queue.(*Batcher)
 }
 
 // runScript sends one request, for a single caller or for a whole batch.
@@ -294,7 +325,7 @@ func (b *Batcher) takeBatchLocked() []*batchedRequest {
 	batch := make([]*batchedRequest, 0, min(len(b.waiting), maxBatchSize))
 	b.waiting = slices.DeleteFunc(b.waiting, func(r *batchedRequest) bool {
 		hasSameTerms := r.need == first.need && r.priority == first.priority && r.deadline.Sub(first.deadline).Abs() <= maxGap
-		isTaken := len(batch) < maxBatchSize && hasSameTerms && b.rule.Fits(first.args, r.args)
+		isTaken := len(batch) < maxBatchSize && hasSameTerms && (b.node != nil || b.rule.Fits(first.args, r.args))
 		if isTaken {
 			batch = append(batch, r)
 		}
@@ -339,26 +370,53 @@ var errSenderExited = errors.New("a hook or the Conn has ended the goroutine tha
 // include the batch's priority.
 func (b *Batcher) sendTogether(ctx context.Context, deadline core.Instant, batch []*batchedRequest) ([]any, batchedReply) {
 	t := b.transport
-	keys := make([]string, 0, 4*len(batch))
-	args := batch[0].argsOfBatch[:0]
-	for _, r := range batch {
-		keys = append(keys, r.keys...)
-		args = append(args, r.args)
+	run := b.runBatchScript
+	if b.node != nil {
+		run = b.runPipeline
 	}
-	batch[0].argsOfBatch = args
-	reply, err := b.runScript(t.tasks.WithValuesOf(ctx), batch[0].need, b.rule.Script, deadline, keys, b.rule.Pack(args))
-	t.layout.MustSplit(keys, err) // after a refusal, there are no more batches
+	reply, err := run(t.tasks.WithValuesOf(ctx), deadline, batch)
 	if err != nil {
 		// If one request may have caused the error, each is sent again alone, so that only that one fails.
 		mayConcernOne := errors.As(err, new(*script.PanicError)) || script.ErrorText(err) != "" && !script.RefusesAll(script.ErrorText(err))
 		return nil, batchedReply{err: err, sendUnbatched: mayConcernOne, hasTimedOut: t.clock.Until(deadline) < time.Millisecond}
-	}
-	if b.rule.IsForAll != nil && b.rule.IsForAll(reply) {
-		return slices.Repeat([]any{reply}, len(batch)), batchedReply{}
 	}
 	values, _ := reply.([]any)
 	if len(values) != len(batch) {
 		return nil, batchedReply{err: fmt.Errorf("unexpected reply %v (%T)", reply, reply)}
 	}
 	return values, batchedReply{}
+}
+
+// runBatchScript sends a batch as one call of the rule's script.
+func (b *Batcher) runBatchScript(ctx context.Context, deadline core.Instant, batch []*batchedRequest) (any, error) {
+	first := batch[0]
+	keys, args := make([]string, 0, len(first.keys)*len(batch)), first.argsOfBatch[:0]
+	for _, r := range batch {
+		keys = append(keys, r.keys...)
+		args = append(args, r.args)
+	}
+	first.argsOfBatch = args
+	reply, err := b.runScript(ctx, first.need, b.rule.Script, deadline, keys, b.rule.Pack(args))
+	b.transport.layout.MustSplit(keys, err) // after a refusal, there are no more batches
+	if err == nil && b.rule.IsForAll != nil && b.rule.IsForAll(reply) {
+		return slices.Repeat([]any{reply}, len(batch)), nil
+	}
+	return reply, err
+}
+
+// runPipeline sends a batch as a pipeline to the batcher's node.
+func (b *Batcher) runPipeline(ctx context.Context, deadline core.Instant, batch []*batchedRequest) (any, error) {
+	t := b.transport
+	calls := make([]script.Call, len(batch))
+	for i, r := range batch {
+		calls[i] = script.Call{Keys: r.keys, Args: r.args}
+	}
+	if b.isReplicated {
+		return t.sendReplicated(ctx, deadline, func(ctx context.Context) (any, error) {
+			return replication.EnsurePipeline(ctx, b.node, batch[0].need, b.single, calls)
+		})
+	}
+	return t.send(ctx, deadline, calls[0].Keys, func(ctx context.Context) (any, error) {
+		return b.node.Pipeline(ctx, b.single.SHA(&t.shebang), calls)
+	})
 }

@@ -1,16 +1,20 @@
 package transport
 
 import (
+	"context"
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/clock"
 	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/gate"
 	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // On busy cores, a caller that has yielded may not run again for a long time. Later callers do not wait for it, whether
@@ -59,5 +63,57 @@ func TestEachCallerOfABatchGetsItsOwnReply(t *testing.T) {
 		if got, most := server.requests.Load(), int32(manyCallers-1+maxBatchesInFlight+2); got > most {
 			t.Errorf("%d requests, want at most %d", got, most)
 		}
+	})
+}
+
+// A fakeCluster has a node for each key.
+type fakeCluster struct {
+	script.Runner
+	delays    map[string]time.Duration
+	gates     gate.Set
+	pipelines atomic.Int32
+}
+
+func (c *fakeCluster) Gate(key string) *gate.Gate {
+	return c.gates.Get(key, func() gate.Client { return gate.Client{Conn: c, Pipeline: c.pipeline} })
+}
+
+func (c *fakeCluster) EvalSha(_ context.Context, _ string, keys, args []string) (any, error) {
+	time.Sleep(c.delays[keys[0]])
+	return args[0], nil
+}
+
+func (c *fakeCluster) pipeline(_ context.Context, _ string, calls []script.Call) (replies []any, _ error) {
+	c.pipelines.Add(1)
+	var delay time.Duration
+	for _, call := range calls {
+		delay = max(delay, c.delays[call.Keys[0]])
+		replies = append(replies, call.Args[0])
+	}
+	time.Sleep(delay)
+	return replies, nil
+}
+
+func TestSlowNodeDoesNotDelayOtherNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &fakeCluster{delays: map[string]time.Duration{"slow": time.Second, "fast": ms}}
+		batcher := newTransport(cluster).NewBatcher(script.Probe, nil)
+		start := time.Now()
+
+		var callers sync.WaitGroup
+		for i := range maxBatchSize * maxBatchesInFlight {
+			for node, delay := range cluster.delays {
+				callers.Go(func() {
+					id := strconv.Itoa(i)
+					reply, err := batcher.Run(t.Context(), core.Instant(time.Minute), []string{node}, []string{id})
+					assert.NoError(t, err)
+					assert.Equal(t, reply, any(id))
+					assert.LessOrEqual(t, time.Since(start), 2*delay, node)
+				})
+			}
+		}
+		callers.Wait()
+
+		assert.Greater(t, cluster.pipelines.Load(), 0)
 	})
 }

@@ -65,10 +65,15 @@ func (t *Transport) Layout() *Layout { return t.layout }
 // Run runs a script without batching, and times out at deadline. It uses only the values of ctx. Cancellation would not
 // stop a request that was already sent, and would make the Redis client discard its connection.
 func (t *Transport) Run(ctx context.Context, s *script.Script, deadline core.Instant, keys, args []string) (any, error) {
+	return t.send(ctx, deadline, keys, func(ctx context.Context) (any, error) { return s.Run(ctx, t.conn, &t.shebang, keys, args) })
+}
+
+// send calls request with the deadline, and records the outcome for the server of keys.
+func (t *Transport) send(ctx context.Context, deadline core.Instant, keys []string, request func(context.Context) (any, error)) (any, error) {
 	r := &requestContext{Context: ctx, deadline: t.clock.AsDeadline(deadline), idleAlarms: &t.idleAlarms}
 	defer r.free()
 	sent := t.clock.NowOrEarlier()
-	reply, err := s.Run(r, t.conn, &t.shebang, keys, args)
+	reply, err := request(r)
 	now := t.clock.NowOrEarlier()
 	if err == nil {
 		t.health.noteAnswer(sent, now)
@@ -80,11 +85,16 @@ func (t *Transport) Run(ctx context.Context, s *script.Script, deadline core.Ins
 
 // RunReplicated is like Run, but also waits for replicas. Unlike Run, it returns when ctx is canceled.
 func (t *Transport) RunReplicated(ctx context.Context, need replication.Need, s *script.Script, deadline core.Instant, keys, args []string) (any, error) {
+	return t.sendReplicated(ctx, deadline, func(ctx context.Context) (any, error) { return t.replicas.Ensure(ctx, need, s, keys, args) })
+}
+
+// sendReplicated is send for a request that waits for replicas.
+func (t *Transport) sendReplicated(ctx context.Context, deadline core.Instant, request func(context.Context) (any, error)) (any, error) {
 	endsAt := t.clock.AsDeadline(deadline)
 	limited, cancel := context.WithDeadline(ctx, endsAt)
 	defer cancel()
 	sent := t.clock.NowOrEarlier()
-	reply, err := t.replicas.Ensure(limited, need, s, keys, args)
+	reply, err := request(limited)
 	now := t.clock.NowOrEarlier()
 	if err == nil {
 		t.health.noteReplicatedAnswer(now)

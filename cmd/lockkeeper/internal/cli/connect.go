@@ -49,6 +49,9 @@ type Conn struct {
 	sentinel    *lockkeeper.Sentinel // nil unless the URL names Sentinels
 }
 
+// Adapter implements gate.Wrapper.
+func (c *Conn) Adapter() script.Runner { return c.Conn }
+
 // TimeoutAdvice implements lockkeeper.TimeoutAdviser.
 func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 	switch {
