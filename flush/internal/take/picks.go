@@ -2,6 +2,7 @@ package take
 
 import (
 	"slices"
+	"sort"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
@@ -63,9 +64,30 @@ func (task *Task) groupBySlot(slotOf func(key string) int) {
 	}
 	task.isGrouped = true
 
-	bySlot := func(a, b string) int { return compareInterleaved(slotOf(a), slotOf(b)) }
-	slices.SortFunc(task.picks, func(a, b ledger.Pick) int { return bySlot(a.Key, b.Key) })
-	slices.SortFunc(task.unread.Keys, bySlot)
+	sortBySlot(task.picks, func(pick ledger.Pick) int { return slotOf(pick.Key) })
+	sortBySlot(task.unread.Keys, slotOf)
+}
+
+// sortBySlot sorts items in place, in interleaved order. It hashes each key once, and not in every comparison.
+func sortBySlot[T any](items []T, slotOf func(T) int) {
+	ranks := make([]int, len(items))
+	for i, item := range items {
+		ranks[i] = interleavedRank(slotOf(item))
+	}
+	sort.Sort(byRank[T]{items, ranks})
+}
+
+// byRank sorts items together with their ranks, which avoids a copy of the items.
+type byRank[T any] struct {
+	items []T
+	ranks []int
+}
+
+func (s byRank[T]) Len() int           { return len(s.items) }
+func (s byRank[T]) Less(i, j int) bool { return s.ranks[i] < s.ranks[j] }
+func (s byRank[T]) Swap(i, j int) {
+	s.items[i], s.items[j] = s.items[j], s.items[i]
+	s.ranks[i], s.ranks[j] = s.ranks[j], s.ranks[i]
 }
 
 // nextRequests builds one request per hash slot from the first picks, up to maxSlots requests and maxItems
