@@ -28,6 +28,7 @@ func InsertTargets(text string) (tables []string) {
 type WriteTargets struct {
 	Tables    []string // the table itself, and the partitioned tables that contain it
 	Triggered []string // the tables into which its visible triggers appear to insert
+	IsView    bool     // the writes go to unknown tables
 }
 
 // ReadWriteTargets reads the targets of any table, whose name may be spelled as in a statement. It takes no lock on
@@ -35,6 +36,7 @@ type WriteTargets struct {
 func (db *DB) ReadWriteTargets(ctx context.Context, q Queryer, table string) (WriteTargets, error) {
 	var defaultSchemas, triggered []string
 	tables := []string{table}
+	isView := false
 	scan := func(rows *sql.Rows) error {
 		var kind, detail string
 		if err := rows.Scan(&kind, &detail); err != nil {
@@ -45,6 +47,8 @@ func (db *DB) ReadWriteTargets(ctx context.Context, q Queryer, table string) (Wr
 			defaultSchemas = append(defaultSchemas, strings.ToLower(detail))
 		case "table":
 			tables = append(tables, detail)
+		case "view":
+			isView = true
 		case "trigger":
 			triggered = append(triggered, InsertTargets(detail)...)
 		}
@@ -61,5 +65,9 @@ func (db *DB) ReadWriteTargets(ctx context.Context, q Queryer, table string) (Wr
 		}
 		return name
 	}
-	return WriteTargets{Tables: lists.Map(tables, trimDefaultSchema), Triggered: lists.Map(triggered, trimDefaultSchema)}, nil
+	return WriteTargets{
+		Tables:    lists.Map(tables, trimDefaultSchema),
+		Triggered: lists.Map(triggered, trimDefaultSchema),
+		IsView:    isView,
+	}, nil
 }

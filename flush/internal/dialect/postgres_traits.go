@@ -75,12 +75,13 @@ const postgresPolicyTraits = "SELECT 'policy', '' WHERE row_security_active(to_r
 // writeTargetsQuery ignores the case of the name, because PostgreSQL folds it unless a statement quotes it.
 func (postgres) writeTargetsQuery(info *tableInfo) (string, []any) {
 	const text = `WITH written AS (
-  SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+  SELECT c.oid, c.relkind FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
   WHERE c.relname IN ($2::name, lower($2::text)::name)
     AND CASE WHEN $1::text = '' THEN pg_table_is_visible(c.oid) ELSE lower(n.nspname) = lower($1::text) END)
 SELECT 'schema', unnest(current_schemas(false))::text
 UNION SELECT 'table', n.nspname || '.' || c.relname FROM written w, pg_partition_ancestors(w.oid) a
   JOIN pg_class c ON c.oid = a.relid JOIN pg_namespace n ON n.oid = c.relnamespace
+UNION SELECT 'view', '' FROM written WHERE relkind = 'v'
 UNION SELECT 'trigger', f.prosrc FROM written w JOIN pg_trigger g ON g.tgrelid = w.oid JOIN pg_proc f ON f.oid = g.tgfoid
   WHERE g.tgenabled <> 'D' AND g.tgtype & 20 <> 0`
 	name := withoutSchema(info.table.Name)

@@ -122,3 +122,26 @@ func TestParentIsWrittenToAPartition(t *testing.T) {
 		wantEventAfterItsPost(w)
 	}, slowPosts("post_1"), lateEvents())
 }
+
+// Simple views are updatable: https://www.postgresql.org/docs/current/sql-createview.html#SQL-CREATEVIEW-UPDATABLE-VIEWS
+func TestUpdateWaitsForAnInsertThroughAView(t *testing.T) {
+	testcost.Long(t, "waits for a second attempt")
+	t.Parallel()
+	views := flush.Mapping{
+		Keys: "views", Each: &flush.Each{Name: "{id}"}, Take: true, Table: "post", Write: flush.Update, NoRow: flush.NoRowDrop,
+		Key: flushtest.Columns("id int64"), Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
+	}
+	flushtest.OnDatabases(t, []string{"PostgreSQL", "SQLite"}, func(t *testing.T, w *flushtest.World) {
+		w.Exec("CREATE TABLE post (id bigint PRIMARY KEY, likes bigint, views bigint DEFAULT 0)",
+			"CREATE VIEW published AS SELECT id, likes FROM post")
+		if w.Place.Kind == sqlfence.SQLite {
+			w.Exec("CREATE TRIGGER publish INSTEAD OF INSERT ON published BEGIN INSERT INTO post (id) VALUES (NEW.id); END")
+		}
+		startAndScan(w, "a")
+
+		w.Do("HSET", "post:7", "likes", 1)
+		w.Do("HSET", "views", 7, 5)
+
+		w.AwaitRows("SELECT id, views FROM post", "7 5")
+	}, postsWithSQL("INSERT INTO published VALUES (:id, :likes)"), views)
+}
