@@ -78,7 +78,7 @@ func ExampleLock_TryDo() {
 		fmt.Println("cleaning up")
 		return ctx.Err() // ctx is canceled if the lease is lost
 	})
-	if errors.Is(err, lockkeeper.ErrHeld) {
+	if errors.Is(err, lockkeeper.ErrSkipped) {
 		fmt.Println("another process is cleaning up")
 	} else if err != nil {
 		log.Fatal(err)
