@@ -140,10 +140,11 @@ func (e *Engine) Plan(ctx context.Context, s *SQL, o PlanOptions) (*Plan, error)
 	}
 
 	unmarked, _ := e.job.UnmarkedRoutes(ctx) // the warning is optional
+	unmarked = e.job.WithOnlyUnmarkedKeys(ctx, unmarked)
 	for i, r := range e.job.Routes {
 		table := &plan.Tables[i]
 		e.addMappingWarning(ctx, s, r, table)
-		if slices.Contains(unmarked, r) && e.job.HasOnlyUnmarkedKeys(ctx, r) {
+		if slices.Contains(unmarked, r) {
 			table.Warnings = append(table.Warnings, flushstate.UnmarkedAdvice)
 		}
 	}

@@ -42,30 +42,31 @@ func (e *Engine) recordUnmarked(ctx context.Context) {
 // watchUnmarked warns about each unmarked mapping once Redis has keys for it. It returns when no such mapping is left,
 // or ctx is canceled.
 func (e *Engine) watchUnmarked(ctx context.Context) {
-	// Each search scans the keyspace, so they become rare for a mapping that is simply unused.
+	// Each search scans the keyspace, so they become rare for a mapping that is simply unused. In a large keyspace,
+	// they are rare from the start.
 	const firstDelay, maxDelay = time.Second, 15 * time.Minute
+	const maxCheapSearch = 100 * time.Millisecond
 
 	watched := e.job.Routes.Filter((*route.Route).NeedsMarks)
 	for delay := firstDelay; len(watched) > 0 && sleep(ctx, delay) == nil; delay = min(2*delay, maxDelay) {
-		watched = slices.DeleteFunc(watched, func(r *route.Route) bool { return e.warnIfUnmarked(ctx, r) })
+		control, err := e.job.Ledger.ReadControl(ctx)
+		if err != nil {
+			continue
+		}
+		watched = watched.Filter(func(r *route.Route) bool { return control.IsUnmarked(r.Name) && !control.HasDigests(r.Name) })
+
+		began := time.Now()
+		found := e.job.WithOnlyUnmarkedKeys(ctx, watched)
+		if time.Since(began) > maxCheapSearch {
+			delay = maxDelay
+		}
+		watched = slices.DeleteFunc(watched, func(r *route.Route) bool { return slices.Contains(found, r) && e.warnIfUnmarked(ctx, r) })
 	}
 }
 
-// warnIfUnmarked logs and reports a mapping that has keys but was never marked. It returns false if it can't tell yet.
-func (e *Engine) warnIfUnmarked(ctx context.Context, r *route.Route) (isDecided bool) {
-	control, err := e.job.Ledger.ReadControl(ctx)
-	if err != nil {
-		return false
-	}
-	if !control.IsUnmarked(r.Name) || control.HasDigests(r.Name) {
-		return true
-	}
-	if !e.job.HasOnlyUnmarkedKeys(ctx, r) {
-		return false
-	}
-
-	// The first mark may have been flushed during the search.
-	if control, err = e.job.Ledger.ReadControl(ctx); err != nil || !control.IsUnmarked(r.Name) {
+// warnIfUnmarked logs and reports a mapping that has keys, unless its first mark was flushed during the search for them.
+func (e *Engine) warnIfUnmarked(ctx context.Context, r *route.Route) (hasWarned bool) {
+	if control, err := e.job.Ledger.ReadControl(ctx); err != nil || !control.IsUnmarked(r.Name) {
 		return false
 	}
 	e.job.WarnOnce(r.Name, flushstate.UnmarkedAdvice, "mapping", r.Name)

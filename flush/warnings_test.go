@@ -1,10 +1,16 @@
 package flush_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
@@ -75,4 +81,42 @@ func TestMarkedMappingGetsNoDetectionAdvice(t *testing.T) {
 
 	w.Pass()
 	assert.Len(t, w.FirstPlan().Warnings, 0, "a flushed mark")
+}
+
+// An endlessScanConn simulates a keyspace that is too large to search.
+type endlessScanConn struct {
+	flushtest.PatientConn
+	scans       atomic.Int32
+	hasTimedOut atomic.Bool
+}
+
+func (c *endlessScanConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	if !slices.Contains(args, "player:*") {
+		return c.PatientConn.EvalSha(ctx, sha, keys, args)
+	}
+	<-ctx.Done()
+	c.hasTimedOut.Store(errors.Is(ctx.Err(), context.DeadlineExceeded))
+	c.scans.Add(1)
+	return nil, ctx.Err()
+}
+
+func TestUnusedMappingsShareRareScansOfLargeKeyspace(t *testing.T) {
+	t.Parallel()
+	guests := flushtest.Players()
+	guests.Keys, guests.Table = "player:{id}:guest", "guest"
+	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.Players(), guests)
+	conn := &endlessScanConn{PatientConn: w.Conn}
+	engine := w.NewEngine(conn, nil)
+	locks := w.NewLocks(lockkeeper.Config{})
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var worker sync.WaitGroup
+	defer worker.Wait()
+	defer cancel()
+	worker.Go(func() { _ = engine.Run(ctx, locks) })
+	w.Await("the first scan", func() bool { return conn.scans.Load() > 0 })
+	time.Sleep(3500 * time.Millisecond) // enough for the usual delay of two seconds, and another scan
+
+	assert.Equal(t, conn.scans.Load(), 1)
+	assert.False(t, conn.hasTimedOut.Load(), "a timeout is logged as an outage")
 }

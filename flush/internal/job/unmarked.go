@@ -3,9 +3,13 @@ package job
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 )
 
 // A mapping without change detection is correct if the application marks its keys, and otherwise flushes nothing. To
@@ -39,14 +43,37 @@ func (j *Job) UnmarkedRoutes(ctx context.Context) (route.Routes, error) {
 	}), nil
 }
 
-// HasOnlyUnmarkedKeys reports whether Redis has keys of a mapping, and no pending mark from the application for any.
-// The result is only used for advice, so it is false after an error.
-func (j *Job) HasOnlyUnmarkedKeys(ctx context.Context, r *route.Route) bool {
-	if len(j.FindSomeKeys(ctx, r, 1)) == 0 {
-		return false
-	}
+// WithOnlyUnmarkedKeys returns those of the mappings that have keys in Redis, and no pending mark from the application.
+// The result is only used for advice, so it may be incomplete after an error.
+func (j *Job) WithOnlyUnmarkedKeys(ctx context.Context, routes route.Routes) route.Routes {
+	return j.withKeys(ctx, routes).Filter(func(r *route.Route) bool { return j.hasNoPendingMarks(ctx, r) })
+}
 
-	ctx, cancel := context.WithTimeout(ctx, maxSearch)
+// withKeys returns those of the mappings for which one shared scan finds a key within a second.
+func (j *Job) withKeys(ctx context.Context, routes route.Routes) route.Routes {
+	if len(routes) == 0 {
+		return nil
+	}
+	ctx, stop := limitSearch(ctx, maxSearch/2)
+	defer stop()
+
+	var found route.Routes
+	inspect := func(key string) int {
+		if reader, _ := j.Routes.Match(key); slices.Contains(routes, reader) && !slices.Contains(found, reader) {
+			found = append(found, reader)
+		}
+		if len(found) == len(routes) {
+			stop()
+		}
+		return source.SkipKey
+	}
+	patterns := lists.Map(routes, func(r *route.Route) *rows.Pattern { return r.Mapper.Keys })
+	_ = j.Redis.Walk(ctx, patterns, inspect, nil, nil)
+	return found
+}
+
+func (j *Job) hasNoPendingMarks(ctx context.Context, r *route.Route) bool {
+	ctx, cancel := limitSearch(ctx, maxSearch)
 	defer cancel()
 
 	// Look in the order in which a mark travels, so that it can't slip past.
@@ -55,6 +82,16 @@ func (j *Job) HasOnlyUnmarkedKeys(ctx context.Context, r *route.Route) bool {
 	}
 	hasMarks, err := j.Ledger.HasApplicationMarks(ctx, func(key string) bool { return j.isReadBy(r, key) })
 	return err == nil && !hasMarks
+}
+
+// limitSearch cancels a search after limit. With a deadline, its last request would time out and look like an outage.
+func limitSearch(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(limit, cancel)
+	return ctx, func() {
+		timer.Stop()
+		cancel()
+	}
 }
 
 // RecordFirstMarks clears the record of each unmarked mapping for which a page has a mark from the application. Call it
