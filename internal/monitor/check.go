@@ -110,6 +110,9 @@ func (s *Flush) exceeds(lagLimit, scanLimit time.Duration) (isLagging, isScanLat
 // failOverdueStates marks the states that explain an excessive delay as failures, so that the states agree with Health.
 func (s *Flush) failOverdueStates() {
 	isLagging, isScanLate := s.exceeds(s.LagLimit(), DefaultMaxAge)
+	if s.expectedInterval() == 0 && s.States[0].Name == StateBehind {
+		isLagging = false // the job may just be sleeping: workers before 0.8 and custom loops report no interval
+	}
 	failsOnlyByDelay := (isLagging || isScanLate) && !slices.ContainsFunc(s.States, State.needsOperator)
 	for i := range s.States {
 		state := &s.States[i]

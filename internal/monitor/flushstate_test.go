@@ -108,7 +108,6 @@ func TestJobAndOverviewAgreeOnLag(t *testing.T) {
 		{name: "stuck takeover", interval: time.Second, lag: long, isTakeover: true},
 		{name: "short pause", interval: time.Second, lag: time.Minute, pauses: []flush.Pause{{}}, wantOK: true},
 		{name: "long pause", interval: time.Second, lag: long, pauses: []flush.Pause{{}}},
-		{name: "older worker without an interval", lag: 61 * time.Second},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -139,4 +138,17 @@ func TestDroppedValuesCountAsFoundKeys(t *testing.T) {
 	assert.Contains(t, job.Health().Text, "dropped 5 values")
 	assert.NotContains(t, job.Health().Text, "no matching Redis keys")
 	assert.Len(t, job.UnmatchedNotes(), 0)
+}
+
+func TestOverviewToleratesLagIfIntervalIsUnknown(t *testing.T) {
+	oldWorker := flush.Member{Epoch: 1, Ready: true}
+	status := flush.Status{Epoch: 1, Dirty: 1, Oldest: 61 * time.Second, Members: []flush.Member{oldWorker}}
+
+	job := NewFlush(FlushFile("", 0), "views", status, lockkeeper.State{Held: true}, now)
+	overview := Overview{Redis: Redis{Answers: true}}
+	overview.take("flush", job.Job, job.States)
+	overview.judge(nil)
+
+	assert.True(t, overview.Check().OK)
+	assert.False(t, job.Health().OK, "the job's own check keeps its limit of one minute")
 }
