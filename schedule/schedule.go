@@ -98,6 +98,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	startReports := sync.OnceFunc(func() {
 		wg.Go(func() {
 			_ = s.store.CheckTags(work) // the jobs wait for it and report its error; the process should not show up without them
+			wg.Go(func() { s.checkEviction(work) })
 			s.runHeartbeats(work)
 		})
 	})

@@ -24,6 +24,7 @@ var (
 	looksScript      = loadScript("looks")
 	controlScript    = loadScript("control")
 	missScript       = loadScript("miss")
+	memoryInfoScript = loadScript("memoryinfo")
 	memberScript     = loadScript("member")
 	jobListsScript   = loadScript("joblists")
 	stopScript       = loadScript("stop")

@@ -73,6 +73,22 @@ func (s *Store) Listen(ctx context.Context, ready func(), changed func(job strin
 	return err
 }
 
+// ReadMemoryInfo returns INFO memory from the server that stores a job, or "" if the server hides it.
+func (s *Store) ReadMemoryInfo(ctx context.Context, job string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	reply, err := memoryInfoScript.Run(ctx, s.conn, &s.dialect, []string{s.Keys(job).State}, nil)
+	if err != nil && !IsPermanent(err) {
+		return "", s.unavailable(err)
+	}
+	info, _ := reply.(string)
+	if info == "" {
+		info, _ = script.PlainInfo(ctx, s.conn, "memory")
+	}
+	return info, nil
+}
+
 func (s *Store) channel() string { return channelOf(s.locks.Prefix(), s.schedule) }
 
 // eval runs a script. Its errors name the schedule.

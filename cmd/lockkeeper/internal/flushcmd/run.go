@@ -322,7 +322,7 @@ func (m *serverCheck) judge(info doctor.Info) error {
 	case e.Scope == flushstate.EvictsUnknown: // no refusal, because jobs of earlier releases run on such servers
 		m.warn("Redis may evict unflushed changes under an unrecognized policy; disable eviction", "policy", e.Policy)
 	case e.Scope == flushstate.EvictsKeysWithTTL && e.Limited:
-		m.warn(cli.EvictionWarning, "policy", e.Policy)
+		m.warn(flushstate.EvictionWarning, "policy", e.Policy)
 	case e.Scope != flushstate.EvictsAnyKey: // the server evicts nothing
 	case e.Limited && len(m.job.NamesWithTake("")) > 0:
 		return cli.Unavailable(fmt.Errorf("the Redis server at %s may evict consumed entries before they are written (maxmemory-policy %s): "+

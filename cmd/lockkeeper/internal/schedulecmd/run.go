@@ -2,7 +2,6 @@ package schedulecmd
 
 import (
 	"context"
-	"log/slog"
 	"sync"
 	"time"
 
@@ -120,9 +119,7 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 	jobs := &deployer{crew: crew, locks: locks, watcher: o.watcher, keepsOutput: o.keepsOutput}
 	jobs.accept(t)
 	a.Log.Info("started", "schedule", t.Name, "jobs", len(t.Jobs), "redis", server.Address)
-	stopCheck := startEvictionCheck(ctx, server, a.Log)
 	err = crew.runJobs(ctx, func() error { return jobs.run(ctx) })
-	stopCheck()
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 	if err := locks.Close(closing); err != nil {
@@ -134,26 +131,6 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 		return nil
 	}
 	return server.Explain(err)
-}
-
-// startEvictionCheck checks the eviction policy in the background, so that an unavailable primary delays no job.
-func startEvictionCheck(ctx context.Context, server *cli.Server, log *slog.Logger) (stop func()) {
-	// A proxy that doesn't support INFO may close the connection, which looks like an outage. Hence the growing delay.
-	const firstDelay, maxDelay = time.Second, time.Hour
-
-	ctx, cancel := context.WithCancel(ctx)
-	var check sync.WaitGroup
-	check.Go(func() {
-		for delay := firstDelay; !server.WarnOfEviction(ctx, log); delay = min(2*delay, maxDelay) {
-			if cli.Sleep(ctx, delay) != nil {
-				return
-			}
-		}
-	})
-	return func() {
-		cancel()
-		check.Wait()
-	}
 }
 
 // runJobs calls run, which ends with ctx, and then waits for on_failure, and for background tasks for the rest of --finish.

@@ -1,0 +1,52 @@
+package schedule
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/lockkeepertest"
+)
+
+func TestSchedulerWarnsOnceOfEviction(t *testing.T) {
+	tests := []struct {
+		name, info   string
+		wantWarnings int
+	}{
+		{name: "keys with a TTL", info: "maxmemory:100\r\nmaxmemory_policy:volatile-lru\r\n", wantWarnings: 1},
+		{name: "no eviction", info: "maxmemory:100\r\nmaxmemory_policy:noeviction\r\n"},
+		{name: "hidden policy"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				redis := lockkeepertest.NewMemory()
+				redis.SetHook(func(_ context.Context, call lockkeepertest.Call, run func() (any, error)) (any, error) {
+					if call.Script == "memoryinfo" {
+						return tt.info, nil
+					}
+					return run()
+				})
+				var log aLog
+				locks, err := lockkeeper.New(redis, lockkeeper.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+				require.NoError(t, err)
+				job := Job{Name: "report", When: Every(time.Hour), Run: func(context.Context, Tick) error { return nil }}
+				scheduler, err := New(locks, Config{Name: testSchedule}, job)
+				require.NoError(t, err)
+
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				assert.ErrorIs(t, scheduler.Run(ctx), context.DeadlineExceeded)
+				require.NoError(t, locks.Close(t.Context()))
+
+				assert.Equal(t, strings.Count(log.String(), "Redis may evict keys"), tt.wantWarnings)
+			})
+		})
+	}
+}
