@@ -108,6 +108,14 @@ func digestCases(l *limits) []benchCase {
 			wantPrefix: bulkCountArg,
 		},
 		{
+			script:     ledgerDir + "/lua/delete_key.lua",
+			what:       "a set of 512 marks",
+			fill:       marks(512),
+			keys:       []string{k.Dirty},
+			args:       []string{"false"},
+			wantPrefix: "1",
+		},
+		{
 			script:     ledgerDir + "/lua/deletes.lua",
 			what:       bulkCaption + " in the set deleted, beside 512 marks",
 			fill:       append(marks(512), perKey([]string{"SADD", k.Deleted}, bulkCount)),

@@ -73,6 +73,8 @@ func scheduleCases(l *limits) []benchCase {
 			fill: [][]string{gather([]string{"HSET", "members"}, processes, func(i int) []string { return []string{strconv.Itoa(i), forever + " " + says} })},
 			keys: []string{"members"}, args: []string{"me", says, "30000"}, wantPrefix: "[1", plain: [][]string{{"HGETALL", "members"}}},
 		jobListsCase(life),
+		{script: jobstore + "/lua/miss.lua", what: "one tick", fill: job, keys: keys[1:2], args: []string{"1796078062000", "1796078002000"}, wantPrefix: "1"},
+		{script: jobstore + "/lua/memoryinfo.lua", what: "one server", keys: keys[1:2], wantPrefix: "# Memory"},
 		{script: jobstore + "/lua/reportloss.lua", what: "a run without an end", fill: job, keys: keys[1:2],
 			args: []string{"1", "tick", "1796078002000", "me", life}, wantPrefix: "1"},
 		each("joins", keys[1:], "[[1", "every 1m0s", "1", life, "0", "60000", "", "", "0", "", "", "0", "", "", "0"),
