@@ -64,7 +64,10 @@ func (c *Conn) describeServer(server *redis.Client) gate.Client {
 		described.PoolSize = server.Options().PoolSize
 	}
 	if _, isCluster := c.rdb.(*redis.ClusterClient); isCluster && server != nil {
-		described.Pipeline, described.PipelineWait = c.pipelineScripts, c.evalWait
+		described.PipelineWait = c.evalWait
+		if hooksSeePipelines(c.rdb) && hooksSeePipelines(server) {
+			described.Pipeline = c.pipelineScripts
+		}
 	}
 	return described
 }

@@ -56,7 +56,7 @@ var (
 // WriteTimeout of -2.
 //
 // With a *redis.ClusterClient, concurrent requests for one node share a pipeline, so a hook receives
-// them in its ProcessPipelineHook.
+// them in its ProcessPipelineHook. If a hook implements only ProcessHook, they are sent separately.
 func New(rdb redis.UniversalClient) *Conn {
 	c := newPlainConn(rdb, pingEvery)
 	setFinder(&c.finder, rdb)

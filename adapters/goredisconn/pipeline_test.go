@@ -120,6 +120,13 @@ func (c *scriptCounter) ProcessPipelineHook(next redis.ProcessPipelineHook) redi
 	}
 }
 
+// A commandHook is a scriptCounter that ignores pipelines.
+type commandHook struct{ scriptCounter }
+
+func (*commandHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
 // An embeddingConn stands for an application's own Conn. Its client uses the clock of the bubble.
 type embeddingConn struct{ *goredisconn.Conn }
 
@@ -133,12 +140,17 @@ func (c transparentConn) Adapter() script.Runner { return c.Conn }
 func TestClusterHooksSeePipelinedRequests(t *testing.T) {
 	const leases, ttl = 60, time.Hour
 	node := redistest.StartCluster(t, 1, 0)[0]
+	adapter := func(c embeddingConn) lockkeeper.Conn { return transparentConn{c} }
 	for name, tt := range map[string]struct {
-		wrap          func(embeddingConn) lockkeeper.Conn
-		wantPipelines bool
+		wrap                  func(embeddingConn) lockkeeper.Conn
+		clusterHook, nodeHook redis.Hook
+		wantPipelines         bool
 	}{
-		"adapter":     {wrap: func(c embeddingConn) lockkeeper.Conn { return transparentConn{c} }, wantPipelines: true},
-		"custom Conn": {wrap: func(c embeddingConn) lockkeeper.Conn { return c }},
+		"adapter":                        {wrap: adapter, wantPipelines: true},
+		"hooks handle pipelines":         {wrap: adapter, clusterHook: new(scriptCounter), nodeHook: new(scriptCounter), wantPipelines: true},
+		"cluster hook ignores pipelines": {wrap: adapter, clusterHook: new(commandHook)},
+		"node hook ignores pipelines":    {wrap: adapter, nodeHook: new(commandHook)},
+		"custom Conn":                    {wrap: func(c embeddingConn) lockkeeper.Conn { return c }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -146,6 +158,12 @@ func TestClusterHooksSeePipelinedRequests(t *testing.T) {
 				dial := redistest.GoRedisDialer(t, redis.Version(), new(firewall).dial)
 				rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{node.Addr()}, Dialer: dial, PoolSize: 2 * leases})
 				defer rdb.Close()
+				if tt.clusterHook != nil {
+					rdb.AddHook(tt.clusterHook)
+				}
+				if tt.nodeHook != nil {
+					rdb.OnNewNode(func(node *redis.Client) { node.AddHook(tt.nodeHook) })
+				}
 				locks, err := lockkeeper.New(tt.wrap(embeddingConn{goredisconn.New(rdb)}), lockkeeper.Config{TTL: ttl})
 				require.NoError(t, err)
 				for i := range leases {

@@ -38,8 +38,9 @@ func isEmptyLayout(cmd redis.Cmder) bool {
 
 func (skipRemovedNode) DialHook(next redis.DialHook) redis.DialHook { return next }
 
+// ProcessPipelineHook wraps next, because goredisconn doesn't pipeline lock requests past a hook that returns it unchanged.
 func (skipRemovedNode) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
+	return func(ctx context.Context, cmds []redis.Cmder) error { return next(ctx, cmds) }
 }
 
 // noSlotsError is the redis.Error that such a node returns for any key. Callers see it only if no node knows the layout.

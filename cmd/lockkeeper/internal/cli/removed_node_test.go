@@ -4,7 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestRemovedSeedNodeIsSkipped(t *testing.T) {
@@ -21,4 +24,16 @@ func TestRemovedSeedNodeIsSkipped(t *testing.T) {
 	if err := alone.Redis.Get(t.Context(), "key").Err(); err == nil || !strings.Contains(err.Error(), "CLUSTERDOWN") {
 		t.Errorf("without another seed node: %v", err)
 	}
+}
+
+func TestRemovedNodeHookAllowsPipelines(t *testing.T) {
+	t.Parallel()
+	const waitsForReplicas = false
+	node := redistest.StartCluster(t, 1, 0)[0]
+	conn := goredisconn.New(connectTo(t, "redis-cluster://"+node.Addr()+"?read_timeout=1m").Redis)
+
+	_, err := conn.Eval(t.Context(), "return 1", []string{"key"}, nil) // loads the slot map
+
+	require.NoError(t, err)
+	assert.True(t, conn.Gate("key").CanPipeline(conn, waitsForReplicas))
 }
