@@ -3,12 +3,15 @@ package goredisconn
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestLocksOnACluster(t *testing.T) {
@@ -37,4 +40,35 @@ func TestEvalWaitDuringAReshard(t *testing.T) {
 			t.Errorf("after move %d: got %v, %v, want 1", i+1, got, err)
 		}
 	}
+}
+
+func TestReloadSkipsUnresponsiveNode(t *testing.T) {
+	if !hasMinorVersion(24) {
+		t.Skip("reloads don't wait for each other before go-redis 9.24")
+	}
+	const reloads = 40 // each begins with a random node
+	cluster := redistest.ClusterOf(t, redistest.StartCluster(t, 2, 0))
+	frozen := cluster.Primary("key").Addr()
+	synctest.Test(t, func(t *testing.T) {
+		defer time.Sleep(time.Minute) // goroutines of go-redis may outlive its Close
+		var bridge redistest.Bridge
+		dial := redistest.GoRedisDialer(t, redis.Version(), bridge.Dial)
+		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs(), Dialer: dial})
+		defer rdb.Close()
+		conn := New(rdb)
+		for range 2 { // the first request loads the slot map
+			_, err := conn.Eval(t.Context(), "return 1", []string{"key"}, nil)
+			require.NoError(t, err)
+		}
+
+		bridge.Swallow(frozen)
+		var slowest time.Duration
+		for range reloads {
+			start := time.Now()
+			conn.finder.Look()
+			slowest = max(slowest, time.Since(start))
+		}
+
+		assert.LessOrEqual(t, slowest, time.Second)
+	})
 }

@@ -22,8 +22,10 @@ func setFinder(f *script.Finder, rdb redis.UniversalClient) {
 	case *redis.ClusterClient:
 		// Unlike ReloadState, this does not wait for a hung reload. With six nodes, one reload in six hangs, because
 		// go-redis queries a random node, and waits for ReadTimeout if it picks the unresponsive one.
+		// Since 9.24, this needs the help of reloadHook.
+		ctx := context.WithValue(context.Background(), reloadKey{}, f)
 		f.Most, f.Look = 10, func() {
-			_ = rdb.ForEachMaster(context.Background(), func(context.Context, *redis.Client) error { return nil })
+			_ = rdb.ForEachMaster(ctx, func(context.Context, *redis.Client) error { return nil })
 		}
 	case *redis.Client:
 		if opts := rdb.Options(); opts.Addr == failoverAddr {
@@ -31,6 +33,34 @@ func setFinder(f *script.Finder, rdb redis.UniversalClient) {
 			f.Most, f.Look = 1, func() { patience = leaveSilentSentinel(opts, patience) }
 		}
 	}
+}
+
+// reloadKey is the context key for the *script.Finder that has started a reload of the slot map.
+type reloadKey struct{}
+
+// A reloadHook makes the reloads of a Conn give up early on an unresponsive node, so that go-redis queries the next one.
+// Since 9.24, all callers share one reload, and a hung one would hide a failover for the whole ReadTimeout.
+type reloadHook struct {
+	conn *Conn
+	node *redis.Client
+}
+
+func (h reloadHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if ctx.Value(reloadKey{}) != &h.conn.finder {
+			return next(ctx, cmd)
+		}
+		ctx = context.WithValue(ctx, reloadKey{}, nil) // Process runs this hook again
+		ctx, cancel := context.WithTimeout(ctx, h.conn.gateOf(h.node).MaxSilence())
+		defer cancel()
+		return withDeadlinesIfAllowed(h.node).Process(ctx, cmd)
+	}
+}
+
+func (reloadHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (reloadHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
 }
 
 // replaced reports whether a request could not be sent because its cluster node is down and another node has taken over

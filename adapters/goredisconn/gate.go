@@ -26,7 +26,18 @@ func (c *Conn) Gate(key string) *gate.Gate {
 	if server == nil || c.OneServer() {
 		return c.gate
 	}
-	return c.gates.Get(server.Options().Addr, func() gate.Client { return c.describeServer(server) })
+	return c.gateOf(server)
+}
+
+// gateOf returns the gate of a server in a cluster or a ring.
+func (c *Conn) gateOf(server *redis.Client) *gate.Gate {
+	return c.gates.Get(server.Options().Addr, func() gate.Client {
+		// Before 9.24, the hook is unnecessary, and AddHook is not safe for concurrent use.
+		if _, isCluster := c.rdb.(*redis.ClusterClient); isCluster && hasMinorVersion(24) {
+			server.AddHook(reloadHook{c, server})
+		}
+		return c.describeServer(server)
+	})
 }
 
 // serverOf returns the client of the server that has a key, or nil if that is unknown. It sends nothing.

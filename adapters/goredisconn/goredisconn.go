@@ -57,6 +57,8 @@ var (
 //
 // With a *redis.ClusterClient, concurrent requests for one node share a pipeline, so a hook receives
 // them in its ProcessPipelineHook. If a hook implements only ProcessHook, they are sent separately.
+// With go-redis 9.24 or newer, the Conn adds a hook to each primary's client, which affects only the
+// Conn's own reloads of the slot map.
 func New(rdb redis.UniversalClient) *Conn {
 	c := newPlainConn(rdb, pingEvery)
 	setFinder(&c.finder, rdb)
@@ -112,10 +114,13 @@ func withDeadlinesIfAllowed(rdb *redis.Client) *redis.Client {
 
 // withTimeoutKeepsHooks reports whether a client from WithTimeout has the hooks of the original one, as it does
 // since go-redis 9.24.
-func withTimeoutKeepsHooks() bool {
+func withTimeoutKeepsHooks() bool { return hasMinorVersion(24) }
+
+// hasMinorVersion reports whether go-redis is version 9.least or newer.
+func hasMinorVersion(least int) bool {
 	var minor int
 	_, err := fmt.Sscanf(redis.Version(), "9.%d", &minor)
-	return err != nil || minor >= 24
+	return err != nil || minor >= least
 }
 
 // A deadlineHook sends requests of this package through another client, which an older go-redis has made

@@ -16,6 +16,9 @@ func hooksSeePipelines(client redis.UniversalClient) bool {
 }
 
 func ignoresPipelines(hook redis.Hook) bool {
+	if _, isOwn := hook.(reloadHook); isOwn {
+		return false
+	}
 	single := func(context.Context, redis.Cmder) error { return nil }
 	pipeline := func(context.Context, []redis.Cmder) error { return nil }
 	return wraps(hook.ProcessHook(single), single) && !wraps(hook.ProcessPipelineHook(pipeline), pipeline)
