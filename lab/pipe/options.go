@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -57,6 +58,7 @@ func (p *params) drawOptions(rng *rand.Rand) {
 func (p *process) config() lockkeeper.Config {
 	w := p.w
 	cfg := lockkeeper.Config{Prefix: prefix, Margin: p.margin, Label: p.name, FenceTTL: w.fenceTTL, MaxQueue: w.maxQueue}
+	cfg.Logger = slog.New(slog.DiscardHandler) // every injected fault causes a warning
 	if w.pause > 3*p.margin {
 		cfg.TTL, cfg.FailoverPause = w.pause, w.pause
 	} else if w.pause > 0 { // the margin fits no TTL of this history
