@@ -71,7 +71,7 @@ endif
 ALL_PACKAGES := go list -e ./cmd/lockkeeper/internal/flushcmd ./flush ./flush/internal/worker . ./schedule ./...
 PACKAGES      = $$($(ALL_PACKAGES) | grep -v /packaging)
 
-# A test that is too long for this says so itself, with package internal/testcost.
+# A test that is too long for this says so itself, with package internal/test/testcost.
 test: deps ## the quick tests of the lock, the schedule, the flush, the commands and the adapters, on real servers; SKIPPED=1 lists the skipped tests
 	@$(call gotest,.) -short $(PACKAGES); status=$$?; scripts/deps.sh --report servers; exit $$status
 
@@ -84,7 +84,7 @@ test-all: deps-all lint ## lint, race detector, long tests, browser, packages, M
 # make test-all runs the packages of PLAIN without the race detector, in a fraction of the CPU time: they have no
 # goroutines, or their tests mostly start programs. lab/pipe runs both ways. -short leaves the long suites of lab to
 # make test-lab.
-PLAIN := /internal/(core|flushstate|schedulerules|memredis|repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|benchplot|flushbench|scriptbench|schematest|browsertest)$$
+PLAIN := /internal/(lock/core|flushstate|schedulerules|memredis|test/repotest|dialect|rows|value)$$|/packaging|/lab/(oracle|bench|benchplot|flushbench|scriptbench|schematest|browsertest)$$
 
 # SQLite is C that was translated to Go, and checking its pointers is slow. -race=false for it would be faster still,
 # but then the detector reports races on data that a sync.Map protects. No other target shares these builds, so
@@ -115,7 +115,7 @@ test-plain-redis test-plain-valkey: test-plain-%:
 	@if [ ! -x "$(NEWEST)" ]; then echo "make $@: skipped, because there is no $(NEWEST); make deps-all installs it with micromamba"; exit; fi; \
 	export LOCKKEEPER_REDIS_SERVER="$(NEWEST)" LOCKKEEPER_BULK=1; \
 	$(call gotest,.) -short -skip '^TestSimulation|./^(PostgreSQL|MariaDB|miniredis)' ./flush . ./schedule/... \
-		./flush/internal/{batch,guard,job,ledger,meaning,reconcile,scan,source,take,worker} ./internal/{lockproto,replication,script} && \
+		./flush/internal/{batch,guard,job,ledger,meaning,reconcile,scan,source,take,worker} ./internal/{lock/lockproto,redis/replication,redis/script} && \
 	$(call gotest,.) -run '^TestClusterWithADatabaseNumber$$' ./cmd/lockkeeper
 
 test-race-lab:
@@ -181,7 +181,7 @@ histories: deps ## every simulation with fresh seeds, about 10 minutes; HISTORIE
 	go test -C lab -vet=off -count=1 -timeout 5h -v -run '^TestHistories$$' ./pipe
 	go test -vet=off -count=1 -timeout 5h -v -run '^Test(Simulation(Of.*)?|PassLeavesNothing)$$' ./flush
 	go test -vet=off -count=1 -run '^Test(Fleet|NoLocalTimeTwice|BatchesAgreeWithSingleRequests|ScriptsAgreeInMemory)$$' \
-		./schedule ./schedule/internal/jobstore ./internal/lockproto
+		./schedule ./schedule/internal/jobstore ./internal/lock/lockproto
 
 fuzz: deps ## every fuzz function of every module for FUZZTIME (10s)
 	@FUZZTIME=$(FUZZTIME) scripts/fuzz.sh $(MODULES)

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/tasks"
-	"github.com/lockkeeper/lockkeeper/internal/transport"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/tasks"
+	"github.com/lockkeeper/lockkeeper/internal/redis/transport"
 )
 
 // This file implements Try, Acquire and Do. Try sends its request directly, while Acquire and Do join the process's wait

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/lockproto"
-	"github.com/lockkeeper/lockkeeper/internal/transport"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/transport"
 )
 
 // This file has All, whose single locks are called its parts. All first tries to take the parts with one request
@@ -225,7 +225,7 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 	request := lockproto.AcquireAll{Count: len(requests), Lock: describe, NotAfter: notAfter}.Encode(c.scripts)
 	raw, err := c.send(ctx, deadline, request)
 	c.layout.MustSplit(request.Keys, err) // only lets the layout learn whether the server is a cluster
-	if gate.IsUnsent(err) {
+	if breaker.IsUnsent(err) {
 		return nil, nil, err
 	}
 	reply := lockproto.ReadAcquireAll(raw, len(requests))

@@ -1,9 +1,9 @@
 package lockkeeper
 
 import (
-	"github.com/lockkeeper/lockkeeper/internal/lockproto"
-	"github.com/lockkeeper/lockkeeper/internal/script"
-	"github.com/lockkeeper/lockkeeper/internal/transport"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/transport"
 )
 
 // lockBatchers send the requests of one kind of lock, each with the script for that kind. A Lock points to its own, so

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/replication"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // Conn is Lockkeeper's interface to a Redis client. The goredisconn, rueidisconn and redigoconn adapters implement

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
 // Do acquires the lock, calls fn, and releases the lock when fn returns or panics. The context passed

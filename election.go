@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
 // An Election keeps one process, the leader, active while the others stand by. It is a mutex that the

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/replication"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 )
 
 // checkFailoverPause warns if Config.FailoverPause can't work, because the server does not tell scripts its identity. It
 // asks once, in the background, after the server has answered an acquire. The pause itself is in
-// internal/lockproto/lua/pause.lua.
+// internal/lock/lockproto/lua/pause.lua.
 func (c *Client) checkFailoverPause(ctx context.Context) {
 	if c.isPauseChecked.Swap(true) {
 		return

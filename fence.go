@@ -4,12 +4,12 @@ import (
 	"context"
 	"strconv"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 )
 
 // The server makes the fencing tokens: each is its time in microseconds, or the last fencing token plus one if that is larger. The
-// scripts in internal/lockproto/lua that do so are:
+// scripts in internal/lock/lockproto/lua that do so are:
 //
 //   - acquire.lua, acquire_batch.lua, acquireall.lua and acquire_shared.lua, for a free lock;
 //   - handoff.lua, for a lock that goes to a waiter;

@@ -15,9 +15,9 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/lockproto"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // This file is for tools and operators. It reads who holds locks and who waits for them, and breaks a lock. A sharer is a
@@ -374,7 +374,7 @@ func parseHolder(value string) Holder {
 	return h
 }
 
-// groupLabel begins the label of a lock with several holders, see internal/lockproto/lua/lease.lua.
+// groupLabel begins the label of a lock with several holders, see internal/lock/lockproto/lua/lease.lua.
 const groupLabel = "several holders"
 
 // listHeld yields the locks that match and are held, as read returns them.

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/lockproto"
-	"github.com/lockkeeper/lockkeeper/internal/script"
-	"github.com/lockkeeper/lockkeeper/internal/tasks"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/lock/tasks"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // This file has a lock while it is held. The process has one hold on the server, and its calls take turns with that hold,
@@ -23,7 +23,7 @@ import (
 // come first. Then follow the ways in which a lease ends, the hold, and the limit of WithMaxHold.
 //
 // Without a renewal, a lease ends a margin before its key expires, so that the work has time to stop. That margin and the
-// interval of renewals are set in internal/core/margin_and_intervals.go.
+// interval of renewals are set in internal/lock/core/margin_and_intervals.go.
 
 // A Lease is one holder's time-limited ownership of a lock. The client renews it automatically until it is released
 // or lost. All methods are safe for concurrent use.
@@ -423,8 +423,8 @@ type hold struct {
 	backgroundCtx *tasks.Context // has the context values of the call that has the turn
 	marginTimer   *time.Timer    // frees the lock after WithMaxHold
 
-	priority    gate.Priority // with which the adapter sends the requests that wait for replicas
-	mayBeRaised bool          // RaiseFence was called, so the server may have a larger fencing token
+	priority    breaker.Priority // with which the adapter sends the requests that wait for replicas
+	mayBeRaised bool             // RaiseFence was called, so the server may have a larger fencing token
 }
 
 // holdOf returns the hold to which one of the keeper's records belongs.

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/clock"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/clock"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
 // A sleeper is a machine that can be suspended. gap is how far the clock that includes suspensions is

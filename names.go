@@ -3,8 +3,8 @@ package lockkeeper
 import (
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 )
 
 // maxNameBytes limits a name together with its prefix.

@@ -3,7 +3,7 @@ package lockkeeper
 import (
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
 // An Option configures a [Lock].

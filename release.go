@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/lockproto"
-	"github.com/lockkeeper/lockkeeper/internal/transport"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/redis/transport"
 )
 
 // This file releases a lock. When allowed, the hold passes directly to the next local waiter. Otherwise the lock is

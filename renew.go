@@ -6,18 +6,18 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/lockproto"
-	"github.com/lockkeeper/lockkeeper/internal/replication"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // This file keeps leases alive. One goroutine of the client, the keeper, wakes when core.Keeper says that something is
 // due, and starts the renewals in batches. A core.Lease is the keeper's record of one held lock, and its terms are the
 // TTL and the margin.
 //
-// The interval of renewals and the margin are set in internal/core/margin_and_intervals.go.
+// The interval of renewals and the margin are set in internal/lock/core/margin_and_intervals.go.
 
 // Extend immediately renews the lease with a new TTL, in one round trip. Later renewals also use this TTL. Call it
 // before a long busy period. A shorter TTL does not reduce the time already granted.
@@ -246,7 +246,7 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 // sendRenewal sends a renewal. With Config.Sentinel, it counts only if a planned failover
 // keeps it: a former primary continues renewing a lock that expires on the new one.
 func (c *Client) sendRenewal(ctx context.Context, deadline core.Instant, r lockproto.Request) (any, error) {
-	ctx = gate.WithPriority(ctx, gate.PriorityUrgent)
+	ctx = breaker.WithPriority(ctx, breaker.PriorityUrgent)
 	if c.cfg.Sentinel != nil {
 		return c.sendReplicated(ctx, replication.Need{Urgent: true}, deadline, r)
 	}

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/lockproto"
-	"github.com/lockkeeper/lockkeeper/internal/replication"
-	"github.com/lockkeeper/lockkeeper/internal/transport"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
+	"github.com/lockkeeper/lockkeeper/internal/redis/transport"
 )
 
 // This file implements WithReplicas, Config.Replicas and Config.Sentinel. After the primary grants a lock, the call
@@ -242,7 +242,7 @@ func (l *Lease) renewOnReplicas(ctx context.Context, fence uint64, until core.In
 	r.Add(l.hold.describe(fence), l.hold.lock.ttl)
 	request := r.Encode()
 	sent := c.clock.Now()
-	reply, err := l.hold.lock.batchers.confirm.Run(gate.WithPriority(ctx, l.hold.priority), need, until, request.Keys, request.Args)
+	reply, err := l.hold.lock.batchers.confirm.Run(breaker.WithPriority(ctx, l.hold.priority), need, until, request.Keys, request.Args)
 	if err == nil {
 		usual := max(time.Duration(c.confirmTime.Load()), c.health.RoundTrip(l.lock.key()))
 		c.confirmTime.Store(int64(min(c.clock.Now().Sub(sent), usual+usual/4))) // one slow answer changes little
@@ -270,7 +270,7 @@ func (h *hold) releaseOnNewPrimary(ctx context.Context) {
 	defer c.mu.Unlock()
 	used := h.core.Used()
 	c.tasks.StartAwaited(func() {
-		ctx := gate.WithPriority(c.tasks.WithValuesOf(ctx), h.priority)
+		ctx := breaker.WithPriority(c.tasks.WithValuesOf(ctx), h.priority)
 		request := lockproto.Release{Keys: &h.lock.keys, Owner: h.core.Owner, UsedFence: used}.Encode(c.scripts)
 		// The Redis client may close the connection as it changes the server. In the end, the TTL frees the lock.
 		for deadline := c.clock.Now().Add(maxPrimarySwitch); c.clock.Now() < deadline; {

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/lockproto"
-	"github.com/lockkeeper/lockkeeper/internal/script"
-	"github.com/lockkeeper/lockkeeper/internal/transport"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/transport"
 )
 
 // This file sends a single acquire request and interprets its reply or error.
@@ -142,8 +142,8 @@ func classifyError(err error) core.Reply {
 	var reply *ReplyError
 	switch hasPanicked := errors.As(err, new(*script.PanicError)); {
 	case errors.Is(err, script.ErrClientClosed):
-		return core.Reply{Answer: core.Rejected, NoEffect: gate.IsUnsent(err)}
-	case gate.IsUnsent(err):
+		return core.Reply{Answer: core.Rejected, NoEffect: breaker.IsUnsent(err)}
+	case breaker.IsUnsent(err):
 		return core.Reply{Answer: core.Unsent, NoEffect: true, Panicked: hasPanicked, Stale: script.Closed(err)}
 	case !errors.As(err, &reply):
 		return core.Reply{Answer: core.NoAnswer, Panicked: hasPanicked, Stale: script.Closed(err)}

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // This file implements locks with several concurrent holders, called sharers: readers and semaphore holders. Unlike mutex
@@ -64,7 +64,7 @@ func (s sharing) sharingRank() int {
 	return s.slots
 }
 
-// ownerSuffix returns the last characters of an owner in a lock's value, see internal/lockproto/lua/lease.lua.
+// ownerSuffix returns the last characters of an owner in a lock's value, see internal/lock/lockproto/lua/lease.lua.
 func (s sharing) ownerSuffix() string {
 	if !s.isSharer {
 		return ":"

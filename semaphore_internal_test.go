@@ -3,7 +3,7 @@ package lockkeeper
 import (
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
 // The place of a call gets the lock after the call's context has ended, and before the call has left.

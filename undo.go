@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/clock"
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/lockproto"
-	"github.com/lockkeeper/lockkeeper/internal/script"
-	"github.com/lockkeeper/lockkeeper/internal/tasks"
+	"github.com/lockkeeper/lockkeeper/internal/lock/clock"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/lock/tasks"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // This file cleans up after calls that have returned. An unanswered request may still acquire the lock for the call's owner
@@ -145,7 +145,7 @@ func (u *undo) prepare(now core.Instant) func() bool {
 	}
 	var ctx context.Context = &u.backgroundCtx
 	if u.machine.IsAfterFailure() {
-		ctx = gate.WithPriority(ctx, gate.PriorityRetry)
+		ctx = breaker.WithPriority(ctx, breaker.PriorityRetry)
 	}
 	deadline := c.health.StretchDeadline(now, step.Until, now.Add(min(u.ttl, core.MaxRetry)))
 	if c.closed { // the last retry must not outlive Close

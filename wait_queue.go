@@ -6,9 +6,9 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/transport"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/transport"
 )
 
 // This file is the client side of a lock's wait queue. The process joins the queue in Redis with an owner token, and
@@ -121,7 +121,7 @@ func (wq *waitQueue) ask(now core.Instant) {
 // prepareRetry returns the function that sends the next request, when its turn in the retry queue has come.
 func (wq *waitQueue) prepareRetry(now core.Instant) func() bool {
 	r := wq.nextRequest(now, core.SentInBackground, core.Never)
-	ctx := gate.WithPriority(wq.backgroundCtx, gate.PriorityRetry)
+	ctx := breaker.WithPriority(wq.backgroundCtx, breaker.PriorityRetry)
 	return func() bool { return wq.sendRequest(ctx, &r) }
 }
 
@@ -258,7 +258,7 @@ func (wq *waitQueue) serve(now core.Instant, w *core.Waiter) {
 	wq.firstHold = nil
 	h.core = wq.core.Hold()
 	if wq.retry != nil { // after an outage, grants come faster than replicas confirm them, so those waits get a low priority
-		h.priority = gate.PriorityRetry
+		h.priority = breaker.PriorityRetry
 		wq.retry = nil
 	}
 	h.start(wq, waiter.waitingCall().lock)

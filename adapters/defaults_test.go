@@ -19,8 +19,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/adapters/redigoconn"
 	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 // busyClients open a Redis client with its default connections, all of which its service has used. The defaults that depend
@@ -76,7 +76,7 @@ func withDefaultClients(t *testing.T, test func(*testing.T, service)) {
 		runInBubble(t, name, func(t *testing.T, k *link) {
 			conn, closeClient := open(t, k, server.Addr())
 			t.Cleanup(closeClient)
-			test(t, service{k, warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(gate.Router)}), closeClient, server})
+			test(t, service{k, warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(breaker.Router)}), closeClient, server})
 		})
 	}
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/redigoconn"
 	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 // A link leads from a bubble to real servers.

@@ -17,8 +17,8 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/redigoconn"
 	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 // crowd takes and releases a free lock every 10 ms for a time, whether or not earlier calls have returned. It returns how
@@ -46,7 +46,7 @@ func crowd(t *testing.T, locks *lockkeeper.Client, lasts time.Duration) int32 {
 // A gatedInBubble also shows the gates of its adapter.
 type gatedInBubble struct {
 	inBubble
-	gate.Router
+	breaker.Router
 }
 
 // Ten seconds of silence cost two connections a second, and not one for each call. The calls work again with the link.
@@ -55,7 +55,7 @@ func TestCrowdThroughSilence(t *testing.T) {
 	for name, open := range overLink {
 		runInBubble(t, name, func(t *testing.T, k *link) {
 			conn := open(t, k, addr)
-			locks := warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(gate.Router)})
+			locks := warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(breaker.Router)})
 			before := k.made.Load()
 			k.dead.Store(math.MaxInt32)
 			if failed := crowd(t, locks, 10*time.Second); failed != 1000 {
@@ -93,7 +93,7 @@ func TestStallKeepsIdleConnections(t *testing.T) {
 	} {
 		runInBubble(t, name, func(t *testing.T, k *link) {
 			conn, borrow, countIdle := open(t, k)
-			locks := warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(gate.Router)})
+			locks := warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(breaker.Router)})
 			var borrowed []io.Closer
 			for range 30 {
 				borrowed = append(borrowed, borrow())
@@ -118,12 +118,12 @@ func TestFullServerEndsAnOutage(t *testing.T) {
 		server := redistest.Start(t)
 		runInBubble(t, name, func(t *testing.T, k *link) {
 			conn := open(t, k, server.Addr())
-			locks := warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(gate.Router)})
+			locks := warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(breaker.Router)})
 			k.refuses.Store(true)
 			if _, err := conn.Eval(t.Context(), "return redis.error_reply('BUSY a script runs')", []string{"key"}, nil); err == nil {
 				t.Fatal("the server was not busy")
 			}
-			if conn.(gate.Router).Gate("key").Failure() == nil {
+			if conn.(breaker.Router).Gate("key").Failure() == nil {
 				t.Fatal("the gate is open")
 			}
 			if err := acquire(t, locks, "orders").Release(t.Context()); err != nil {

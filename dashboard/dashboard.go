@@ -6,9 +6,9 @@ import (
 	"net/http"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/admin/web"
 	"github.com/lockkeeper/lockkeeper/internal/logging"
-	"github.com/lockkeeper/lockkeeper/internal/monitor"
-	"github.com/lockkeeper/lockkeeper/internal/web"
 )
 
 // Config configures a [Page]. The zero value works for access through localhost.

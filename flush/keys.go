@@ -9,8 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
 // LockName returns the name of the lock that elects a job's active worker. Its Redis key is in the same hash slot

@@ -17,7 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
-	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // The kinds of failures.

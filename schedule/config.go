@@ -9,9 +9,9 @@ import (
 	"unicode"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/logging"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // Config configures a [Scheduler].

@@ -12,7 +12,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/replication"
+	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )

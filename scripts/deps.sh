@@ -61,7 +61,7 @@ redis_server() {
 	command -v "${LOCKKEEPER_REDIS_SERVER:-redis-server}"
 }
 
-# postgres looks in the same places as internal/sqltest. Debian's packages do not put the programs into PATH.
+# postgres looks in the same places as internal/test/sqltest. Debian's packages do not put the programs into PATH.
 postgres() {
 	local initdb
 	if [[ -n ${LOCKKEEPER_POSTGRES_BIN:-} ]]; then
@@ -86,7 +86,7 @@ mariadb() {
 	return 1
 }
 
-# galera looks in the same places as internal/sqltest.
+# galera looks in the same places as internal/test/sqltest.
 galera() {
 	compgen -G '/usr/lib*/galera*/libgalera_smm.so'
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 //go:embed lua/*.lua

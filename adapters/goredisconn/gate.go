@@ -11,8 +11,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // Each server has a gate, which holds requests back while the server fails, and pings it until it is back. This file
@@ -21,7 +21,7 @@ import (
 
 // Gate returns the circuit breaker that package lockkeeper uses to limit requests to a failing server.
 // The result is internal and not part of the stable API.
-func (c *Conn) Gate(key string) *gate.Gate {
+func (c *Conn) Gate(key string) *breaker.Gate {
 	server := c.serverOf(key)
 	if server == nil || c.OneServer() {
 		return c.gate
@@ -30,8 +30,8 @@ func (c *Conn) Gate(key string) *gate.Gate {
 }
 
 // gateOf returns the gate of a server in a cluster or a ring.
-func (c *Conn) gateOf(server *redis.Client) *gate.Gate {
-	return c.gates.Get(server.Options().Addr, func() gate.Client {
+func (c *Conn) gateOf(server *redis.Client) *breaker.Gate {
+	return c.gates.Get(server.Options().Addr, func() breaker.Client {
 		// Before 9.24, the hook is unnecessary, and AddHook is not safe for concurrent use.
 		if _, isCluster := c.rdb.(*redis.ClusterClient); isCluster && hasMinorVersion(24) {
 			server.AddHook(reloadHook{c, server})
@@ -69,8 +69,8 @@ func (c *Conn) noteSlots() {
 }
 
 // describeServer describes the client of one server to its gate. server is nil if it is unknown.
-func (c *Conn) describeServer(server *redis.Client) gate.Client {
-	described := gate.Client{Name: "goredisconn", Conn: c, Ping: c.pingServer, EndsOnTime: c.endsOnTime}
+func (c *Conn) describeServer(server *redis.Client) breaker.Client {
+	described := breaker.Client{Name: "goredisconn", Conn: c, Ping: c.pingServer, EndsOnTime: c.endsOnTime}
 	if server != nil {
 		described.PoolSize = server.Options().PoolSize
 	}
@@ -83,18 +83,18 @@ func (c *Conn) describeServer(server *redis.Client) gate.Client {
 	return described
 }
 
-// endsOnTime implements gate.Client.EndsOnTime. While no server answers, go-redis may be connecting to one that never will.
+// endsOnTime implements breaker.Client.EndsOnTime. While no server answers, go-redis may be connecting to one that never will.
 func (c *Conn) endsOnTime(time.Duration, int) bool {
 	isSearching := c.finder.Look != nil && c.finder.Lost()
 	return !c.leave && !isSearching // leave is set for a client that may ignore deadlines
 }
 
-// pingServer implements gate.Client.Ping. go-redis makes a new connection only when it has no idle one, and those may all
+// pingServer implements breaker.Client.Ping. go-redis makes a new connection only when it has no idle one, and those may all
 // be dead. So after one has failed, a short ping tries them all at once, as soon as the server answers on another one.
-func (c *Conn) pingServer(ctx context.Context, key string, kind gate.PingKind) error {
+func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind) error {
 	server, reason := c.serverOf(key), c.Gate(key).Failure()
-	wasUnanswered := script.ErrorText(reason) == "" && !gate.IsUnsent(reason) // the request that has closed the gate
-	idleMayBeDead := kind == gate.RepeatedPing || (kind == gate.FirstPing && wasUnanswered)
+	wasUnanswered := script.ErrorText(reason) == "" && !breaker.IsUnsent(reason) // the request that has closed the gate
+	idleMayBeDead := kind == breaker.RepeatedPing || (kind == breaker.FirstPing && wasUnanswered)
 	switch {
 	case server == nil:
 		return c.pingOnce(ctx, "") // the gate is for all servers, so any may answer
@@ -108,7 +108,7 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind gate.PingKind) e
 		}
 		return c.pingOnce(ctx, key) // the dead connections may have filled the pool
 	}
-	return gate.ProbeFirst(ctx,
+	return breaker.ProbeFirst(ctx,
 		func(ctx context.Context) error { return probe(ctx, server.Options()) },
 		checkIdle,
 		func(ctx context.Context) error { return c.pingOnce(ctx, key) })
@@ -167,7 +167,7 @@ func (c *Conn) processPing(ctx context.Context, r *request) error {
 // blamePool adds to the error of a request that ran out of time that its pool has no free connection, if that is so.
 func (c *Conn) blamePool(key string, err error) error {
 	server := c.serverOf(key)
-	if server == nil || !errors.Is(err, context.DeadlineExceeded) && !gate.IsUnsent(err) {
+	if server == nil || !errors.Is(err, context.DeadlineExceeded) && !breaker.IsUnsent(err) {
 		return err
 	}
 	stats, size := server.PoolStats(), server.Options().PoolSize

@@ -10,8 +10,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // A Conn adapts a go-redis client for Lockkeeper. It is safe for concurrent use.
@@ -28,8 +28,8 @@ type Conn struct {
 	ping  time.Duration
 
 	finder script.Finder
-	gate   *gate.Gate // of the one server; of a cluster, only until its slots are known
-	gates  gate.Set   // of the servers of a cluster or a ring
+	gate   *breaker.Gate // of the one server; of a cluster, only until its slots are known
+	gates  breaker.Set   // of the servers of a cluster or a ring
 
 	knowsSlots atomic.Bool // go-redis has loaded the slots of the cluster
 	poolChecks sync.Map    // has the *redis.Client of each server for which checkPipelinePool is running
@@ -88,7 +88,7 @@ func New(rdb redis.UniversalClient) *Conn {
 func newPlainConn(rdb redis.UniversalClient, ping time.Duration) *Conn {
 	c := &Conn{rdb: rdb, sender: rdb, leave: true, ping: ping}
 	client, _ := rdb.(*redis.Client)
-	c.gate = gate.New(c.describeServer(client))
+	c.gate = breaker.New(c.describeServer(client))
 	return c
 }
 
@@ -204,11 +204,11 @@ func newScriptRequest(ctx context.Context, verb any, script string, keys, args [
 // do runs one request.
 func (c *Conn) do(ctx context.Context, r *request) (any, error) {
 	if err := c.checkShard(r.key); err != nil {
-		return nil, &gate.UnsentError{Err: failure(ctx, err)}
+		return nil, &breaker.UnsentError{Err: failure(ctx, err)}
 	}
 	r.conn = c
 	g := c.Gate(r.key)
-	value, err := gate.Send(ctx, g, r.key, r, sendRequest)
+	value, err := breaker.Send(ctx, g, r.key, r, sendRequest)
 	if err == nil {
 		return value, nil
 	}
@@ -216,7 +216,7 @@ func (c *Conn) do(ctx context.Context, r *request) (any, error) {
 }
 
 // noteFailure looks for a new primary if the gate of a failed request is closed. It returns the error for the caller.
-func (c *Conn) noteFailure(g *gate.Gate, key string, err error) error {
+func (c *Conn) noteFailure(g *breaker.Gate, key string, err error) error {
 	if g.Failure() != nil {
 		c.finder.Note(key, err)
 	}
@@ -235,7 +235,7 @@ func sendRequest(ctx context.Context, r *request) (any, error) {
 		err = c.process(ctx, r)
 	}
 	if err == redis.ErrClosed { // a wrapped one may be of the client for a Sentinel
-		return nil, &gate.UnsentError{Err: failure(ctx, err), Failure: script.ErrClientClosed}
+		return nil, &breaker.UnsentError{Err: failure(ctx, err), Failure: script.ErrClientClosed}
 	}
 	if err != nil {
 		err = failure(ctx, err)

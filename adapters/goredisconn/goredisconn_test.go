@@ -16,8 +16,8 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
-	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 

@@ -10,21 +10,21 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// pipelineScripts implements gate.Client.Pipeline. It goes through the cluster client, which runs the application's hooks
+// pipelineScripts implements breaker.Client.Pipeline. It goes through the cluster client, which runs the application's hooks
 // and follows redirections.
 func (c *Conn) pipelineScripts(ctx context.Context, sha string, calls []script.Call) ([]any, error) {
 	key := calls[0].Keys[0]
 	g := c.Gate(key)
-	replies, err := gate.Send(ctx, g, key, calls, func(ctx context.Context, calls []script.Call) (any, error) {
+	replies, err := breaker.Send(ctx, g, key, calls, func(ctx context.Context, calls []script.Call) (any, error) {
 		defer c.finder.Follow()()
 		pipe := c.rdb.Pipeline()
 		requests := queueScripts(ctx, pipe, "evalsha", sha, calls)
 		_ = c.execPipeline(ctx, pipe, key, 0) // a request that a hook has stopped has a nil reply, and the others have their errors
-		replies, err := gate.CollectReplies(len(calls), func(i int) (any, error) { return requests[i].result(ctx) })
+		replies, err := breaker.CollectReplies(len(calls), func(i int) (any, error) { return requests[i].result(ctx) })
 		if errors.Is(err, redis.ErrClosed) || c.replaced(ctx, key, err) {
 			return make([]any, len(calls)), nil // sendRequest handles these
 		}
@@ -100,7 +100,7 @@ func (c *Conn) checkPipelinePool(key string) {
 	ctx, cancel := context.WithTimeout(context.Background(), poolCheckTimeout)
 	defer cancel()
 	defer script.Recover(new(error)) // the requests report errors and panics
-	_ = gate.ProbeFirst(ctx,
+	_ = breaker.ProbeFirst(ctx,
 		func(ctx context.Context) error { return probe(ctx, server.Options()) },
 		pingIdle,
 		func(context.Context) error { return nil }) // keep the connections if the server refuses new ones

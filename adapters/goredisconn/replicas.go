@@ -9,15 +9,15 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 var _ lockkeeper.ReplicaWaiter = (*Conn)(nil)
 
 // EvalWait implements lockkeeper.ReplicaWaiter.
 func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
-	r := gate.NewWaitRequest(src, keys, args, replicas, timeout)
+	r := breaker.NewWaitRequest(src, keys, args, replicas, timeout)
 	return c.Gate(keys[0]).EvalWait(ctx, r, c.evalWait)
 }
 
@@ -28,7 +28,7 @@ const (
 )
 
 // evalWait reloads the slot map and retries after MOVED, because a single node's client doesn't follow redirections.
-func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, error) {
+func (c *Conn) evalWait(ctx context.Context, r breaker.WaitRequest) (any, int, error) {
 	for redirections := 0; ; redirections++ {
 		value, have, err := c.evalWaitOnPrimary(ctx, r)
 		hasMoved := !c.OneServer() && script.IsMoved(script.ErrorText(err))
@@ -41,7 +41,7 @@ func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, erro
 	}
 }
 
-func (c *Conn) evalWaitOnPrimary(ctx context.Context, r gate.WaitRequest) (any, int, error) {
+func (c *Conn) evalWaitOnPrimary(ctx context.Context, r breaker.WaitRequest) (any, int, error) {
 	client, err := c.primary(ctx, r.Key())
 	if err != nil {
 		return nil, 0, failure(ctx, err)

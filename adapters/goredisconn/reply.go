@@ -12,8 +12,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // reply converts a reply to the form of RESP2: nil, int64, string or []any of these. A script's reply
@@ -64,7 +64,7 @@ func failure(ctx context.Context, err error) error {
 		return reply
 	}
 	if errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted) {
-		return &gate.UnsentError{Err: script.ContextError(ctx, "goredisconn", err)}
+		return &breaker.UnsentError{Err: script.ContextError(ctx, "goredisconn", err)}
 	}
 	return script.ContextError(ctx, "goredisconn", err)
 }

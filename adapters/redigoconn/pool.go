@@ -8,14 +8,14 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // provenFor is how long an answer proves that the pool has a recently used connection.
 const provenFor = time.Second
 
-// endsOnTime implements gate.Client.EndsOnTime. The application's functions that dial or test a connection may ignore the
+// endsOnTime implements breaker.Client.EndsOnTime. The application's functions that dial or test a connection may ignore the
 // context.
 func (c *Conn) endsOnTime(quiet time.Duration, answers int) bool {
 	p := c.pool
@@ -26,10 +26,10 @@ func (c *Conn) endsOnTime(quiet time.Duration, answers int) bool {
 func (c *Conn) borrow(ctx context.Context) (redis.Conn, error) {
 	conn, err := c.pool.GetContext(ctx)
 	if errors.Is(err, redis.ErrPoolExhausted) {
-		return nil, &gate.UnsentError{Err: failure(ctx, err)}
+		return nil, &breaker.UnsentError{Err: failure(ctx, err)}
 	}
 	if err != nil && err.Error() == "redigo: get on closed pool" { // redigo has no variable for it
-		return nil, &gate.UnsentError{Err: failure(ctx, err), Failure: script.ErrClientClosed}
+		return nil, &breaker.UnsentError{Err: failure(ctx, err), Failure: script.ErrClientClosed}
 	}
 	if err != nil {
 		return nil, failure(ctx, err)
@@ -37,9 +37,9 @@ func (c *Conn) borrow(ctx context.Context) (redis.Conn, error) {
 	return conn, nil
 }
 
-// pingServer implements gate.Client.Ping. It closes the idle connections only if one of them gives no answer, although the server
+// pingServer implements breaker.Client.Ping. It closes the idle connections only if one of them gives no answer, although the server
 // does on a new one, or although the ping is patient.
-func (c *Conn) pingServer(ctx context.Context, key string, kind gate.PingKind) error {
+func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind) error {
 	args := []any{script.PingSource, 1, key}
 	if key == "" {
 		args = []any{script.PingSource, 0}
@@ -59,10 +59,10 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind gate.PingKind) e
 		c.dropIdle(ctx)
 		return ping(ctx)
 	}
-	if kind == gate.PatientPing {
+	if kind == breaker.PatientPing {
 		return checkIdle(ctx)
 	}
-	return gate.ProbeFirst(ctx, c.probe, checkIdle, ping)
+	return breaker.ProbeFirst(ctx, c.probe, checkIdle, ping)
 }
 
 // probe waits for any answer on a connection outside the pool.

@@ -9,8 +9,8 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // A Conn adapts a redigo pool for Lockkeeper. It is safe for concurrent use.
@@ -19,7 +19,7 @@ import (
 // client.
 type Conn struct {
 	pool *redis.Pool
-	gate *gate.Gate
+	gate *breaker.Gate
 	ping time.Duration
 
 	finder script.Finder // only for hasMoved
@@ -38,13 +38,13 @@ var (
 // connections so that the next request dials the current primary.
 func New(pool *redis.Pool) *Conn {
 	c := &Conn{pool: pool, ping: pingEvery}
-	c.gate = gate.New(gate.Client{Name: "redigoconn", Conn: c, Ping: c.pingServer, EndsOnTime: c.endsOnTime, PoolSize: pool.MaxActive})
+	c.gate = breaker.New(breaker.Client{Name: "redigoconn", Conn: c, Ping: c.pingServer, EndsOnTime: c.endsOnTime, PoolSize: pool.MaxActive})
 	return c
 }
 
 // Gate returns the circuit breaker that package lockkeeper uses to limit requests to a failing server.
 // The result is internal and not part of the stable API.
-func (c *Conn) Gate(string) *gate.Gate {
+func (c *Conn) Gate(string) *breaker.Gate {
 	return c.gate
 }
 
@@ -101,8 +101,8 @@ type request struct {
 
 // do runs one command. key is its first key, or "".
 func (c *Conn) do(ctx context.Context, key, command string, args []any) (any, error) {
-	value, err := gate.Send(ctx, c.gate, key, request{c, command, args}, sendRequest)
-	if gate.IsUnsent(err) {
+	value, err := breaker.Send(ctx, c.gate, key, request{c, command, args}, sendRequest)
+	if breaker.IsUnsent(err) {
 		err = c.blamePool(err)
 	}
 	return value, err

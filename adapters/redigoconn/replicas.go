@@ -7,18 +7,18 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
 )
 
 var _ lockkeeper.ReplicaWaiter = (*Conn)(nil)
 
 // EvalWait implements lockkeeper.ReplicaWaiter.
 func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
-	r := gate.NewWaitRequest(src, keys, args, replicas, timeout)
+	r := breaker.NewWaitRequest(src, keys, args, replicas, timeout)
 	return c.Gate(keys[0]).EvalWait(ctx, r, c.evalWait)
 }
 
-func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, error) {
+func (c *Conn) evalWait(ctx context.Context, r breaker.WaitRequest) (any, int, error) {
 	conn, err := c.borrow(ctx)
 	if err != nil {
 		return nil, 0, err

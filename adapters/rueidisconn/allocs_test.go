@@ -6,7 +6,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 // The Conn adds no allocation to those of rueidis. The race detector would make the counts vary, because it drops

@@ -9,8 +9,8 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // Each server has a gate, which holds requests back while the server fails, and pings it until it is back. This file
@@ -22,7 +22,7 @@ import (
 
 // Gate returns the circuit breaker for the server that owns key, for use by package lockkeeper. The
 // result is internal and not part of the stable API.
-func (c *Conn) Gate(key string) *gate.Gate {
+func (c *Conn) Gate(key string) *breaker.Gate {
 	ranges := c.slots.Load()
 	if ranges == nil || key == "" {
 		return c.gate
@@ -36,7 +36,7 @@ func (c *Conn) Gate(key string) *gate.Gate {
 }
 
 // describeNode is describeServer for a primary of a cluster. Rueidis itself pipelines all requests but those with WAIT.
-func (c *Conn) describeNode() gate.Client {
+func (c *Conn) describeNode() breaker.Client {
 	described := c.describeServer()
 	described.PipelineWait = c.evalWait
 	return described
@@ -47,8 +47,8 @@ const sharedRequests = 256
 
 // describeServer returns what a gate needs. For a client with one address, New replaces its Ping by
 // pingOnNewConnection, and sets Bypass to leaveSharedConnections.
-func (c *Conn) describeServer() gate.Client {
-	return gate.Client{Name: "rueidisconn", Conn: c, Ping: c.pingServer, EndsOnTime: endsOnTime, Shared: sharedRequests, IsInDoubt: c.finder.Lost()}
+func (c *Conn) describeServer() breaker.Client {
+	return breaker.Client{Name: "rueidisconn", Conn: c, Ping: c.pingServer, EndsOnTime: endsOnTime, Shared: sharedRequests, IsInDoubt: c.finder.Lost()}
 }
 
 const (
@@ -60,37 +60,37 @@ const (
 	answersUntilConnected = 64
 )
 
-// endsOnTime implements gate.Client.EndsOnTime. Rueidis keeps a request's deadline only if its connection is open.
+// endsOnTime implements breaker.Client.EndsOnTime. Rueidis keeps a request's deadline only if its connection is open.
 func endsOnTime(quiet time.Duration, answers int) bool {
 	return quiet < recentAnswer && answers >= answersUntilConnected
 }
 
-// pingServer implements gate.Client.Ping on the connections that the requests use.
-func (c *Conn) pingServer(ctx context.Context, key string, _ gate.PingKind) error {
+// pingServer implements breaker.Client.Ping on the connections that the requests use.
+func (c *Conn) pingServer(ctx context.Context, key string, _ breaker.PingKind) error {
 	_, err := sendRequest(ctx, request{c, key, c.pingCommand(key).Build()})
 	return err
 }
 
-// pingOnNewConnection implements gate.Client.Ping for one address, which may lead to another server by now. If that
+// pingOnNewConnection implements breaker.Client.Ping for one address, which may lead to another server by now. If that
 // answers first, the requests go to the new connection.
-func (c *Conn) pingOnNewConnection(ctx context.Context, key string, kind gate.PingKind) error {
-	if kind == gate.PatientPing { // this kind may use any connection, and a new one costs rueidis a megabyte
+func (c *Conn) pingOnNewConnection(ctx context.Context, key string, kind breaker.PingKind) error {
+	if kind == breaker.PatientPing { // this kind may use any connection, and a new one costs rueidis a megabyte
 		return c.pingServer(ctx, key, kind)
 	}
 	err := c.prepareOwnConnection(ctx, key)
-	newConnectionWorks := gate.IsAnswer(err) && !failedToConnect(err) // WRONGPASS is an answer, but gives no connection
+	newConnectionWorks := breaker.IsAnswer(err) && !failedToConnect(err) // WRONGPASS is an answer, but gives no connection
 	sharedOnesFail := c.gate.Failure() != nil
 	if newConnectionWorks && sharedOnesFail {
 		c.fallback.open()
 	}
 	c.finder.Note(key, err)
-	if failedToConnect(err) && !gate.HasRunOut(ctx) { // a server that refuses new connections may still answer on the shared ones
+	if failedToConnect(err) && !breaker.HasRunOut(ctx) { // a server that refuses new connections may still answer on the shared ones
 		return c.pingServer(ctx, key, kind)
 	}
 	return err
 }
 
-// leaveSharedConnections implements gate.Client.Bypass. Rueidis picks a shared connection at random, and keeps a dead one
+// leaveSharedConnections implements breaker.Client.Bypass. Rueidis picks a shared connection at random, and keeps a dead one
 // for ClientOption.ConnWriteTimeout.
 func (c *Conn) leaveSharedConnections(ctx context.Context, key string) {
 	if !c.fallback.isOpen() && c.prepareOwnConnection(ctx, key) == nil {

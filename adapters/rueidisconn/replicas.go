@@ -11,8 +11,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 var _ lockkeeper.ReplicaWaiter = (*Conn)(nil)
@@ -27,11 +27,11 @@ const (
 // EvalWait implements lockkeeper.ReplicaWaiter. It uses a dedicated connection so that WAIT doesn't
 // block other requests.
 func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
-	r := gate.NewWaitRequest(src, keys, args, replicas, timeout)
+	r := breaker.NewWaitRequest(src, keys, args, replicas, timeout)
 	return c.Gate(keys[0]).EvalWait(ctx, r, c.evalWait)
 }
 
-func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, error) {
+func (c *Conn) evalWait(ctx context.Context, r breaker.WaitRequest) (any, int, error) {
 	var results []rueidis.RedisResult
 	send := func(conn rueidis.DedicatedClient) error {
 		results = conn.DoMulti(ctx, waitCommands(conn, r)...)
@@ -69,7 +69,7 @@ func (c *Conn) evalWait(ctx context.Context, r gate.WaitRequest) (any, int, erro
 }
 
 // waitCommands returns a command for each call, followed by WAIT.
-func waitCommands(conn rueidis.DedicatedClient, r gate.WaitRequest) []rueidis.Completed {
+func waitCommands(conn rueidis.DedicatedClient, r breaker.WaitRequest) []rueidis.Completed {
 	verb := "EVAL"
 	if r.IsDigest {
 		verb = "EVALSHA"

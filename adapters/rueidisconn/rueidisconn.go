@@ -11,8 +11,8 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // A Conn adapts a rueidis client for Lockkeeper. It is safe for concurrent use.
@@ -28,8 +28,8 @@ type Conn struct {
 	finder   script.Finder
 	fallback *fallbackConn // nil for clients with more than one address
 
-	gate      *gate.Gate // of the one server; of a cluster, only while its slots are unknown
-	gates     gate.Set   // of the primaries of a cluster
+	gate      *breaker.Gate // of the one server; of a cluster, only while its slots are unknown
+	gates     breaker.Set   // of the primaries of a cluster
 	slots     atomic.Pointer[[]script.SlotRange]
 	firstLook sync.Once // for the slots
 }
@@ -65,11 +65,11 @@ func New(client rueidis.Client) *Conn {
 		// long as ClientOption.Dialer.Timeout, and the others must not wait for it.
 		c.finder.Most, c.finder.Look = 32, c.lookForPrimaries
 		c.finder.IsSameServer = func(a, b string) bool { return c.Gate(a) == c.Gate(b) }
-		described.Ping = func(ctx context.Context, _ string, kind gate.PingKind) error {
+		described.Ping = func(ctx context.Context, _ string, kind breaker.PingKind) error {
 			return c.pingServer(ctx, "", kind) // the gate is for all nodes, so any may answer
 		}
 	}
-	c.gate = gate.New(described)
+	c.gate = breaker.New(described)
 	return c
 }
 
@@ -104,7 +104,7 @@ type request struct {
 func (c *Conn) do(ctx context.Context, key string, cmd rueidis.Completed) (any, error) {
 	c.firstLook.Do(c.finder.Start)
 	g := c.Gate(key)
-	value, err := gate.Send(ctx, g, key, request{c, key, cmd}, sendRequest)
+	value, err := breaker.Send(ctx, g, key, request{c, key, cmd}, sendRequest)
 	if err != nil && g.Failure() != nil {
 		c.finder.Note(key, err)
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"iter"
 
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // Scan implements lockkeeper.Scanner. Cluster primaries are scanned sequentially. Iteration stops at

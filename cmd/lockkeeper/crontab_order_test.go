@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 func TestStatusListsCrontabJobsInFileOrder(t *testing.T) {

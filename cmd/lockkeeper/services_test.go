@@ -14,11 +14,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/doctor"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
-	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
-	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // A standIn is a real server with the restrictions of a service. It stands for a Redis or for a database.

@@ -3,7 +3,7 @@ package flushstate
 import "time"
 
 // This file decides whether a loss halts a flush job. The texts about a halt are elsewhere: those of the status in
-// internal/monitor/flushhalt.go, the errors in flush/internal/guard/errors.go, and the stored ones in
+// internal/admin/monitor/flushhalt.go, the errors in flush/internal/guard/errors.go, and the stored ones in
 // flush/internal/ledger/loss_halt.go and control_recovery.go.
 
 // A Verdict says what a flush job does after Redis or its database has lost data. A job halts only if a person can make

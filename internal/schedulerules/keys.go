@@ -1,6 +1,6 @@
 package schedulerules
 
-import "github.com/lockkeeper/lockkeeper/internal/core"
+import "github.com/lockkeeper/lockkeeper/internal/lock/core"
 
 // JobListsKey returns the Redis key that records which jobs the schedulers of a schedule have. Its suffix keeps it out
 // of the lock listings of every release.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 )
 
 // TestAbout: each database tells its version, and ReadSettings notices sessions without limits, as behind a pooler.

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 // TestParsePasted: each form leads to its address, and URLWithoutPassword means the same. The forms of libpq are from

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
-	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // TestRefusedSettings: a pooler refuses even the user's own settings of a session, PgBouncer with 08P01 and Amazon's RDS Proxy

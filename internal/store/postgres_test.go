@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/store"
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 // The variables of libpq count with every version of pgx: https://www.postgresql.org/docs/current/libpq-envars.html.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/store"
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 func TestParse(t *testing.T) {

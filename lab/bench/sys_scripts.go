@@ -93,7 +93,7 @@ func (s *scriptSession) recordCycle(ctx context.Context, name string) (acquire, 
 		}
 	}
 	cycle := conn.requests[len(conn.requests)-2:]
-	const notAfter = 3 // see internal/lockproto/lua/acquire.lua
+	const notAfter = 3 // see internal/lock/lockproto/lua/acquire.lua
 	cycle[0].args[notAfter] = strings.Repeat("9", len(cycle[0].args[notAfter]))
 	return cycle[0], cycle[1], nil
 }

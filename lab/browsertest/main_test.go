@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/binarytest"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 func TestMain(m *testing.M) {

@@ -16,8 +16,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/binarytest"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 // TestScreenshots takes the pictures for the README and the manual. They show the demo, a flush and a schedule:

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )

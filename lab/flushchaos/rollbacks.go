@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 	"github.com/lockkeeper/lockkeeper/lab/rig/database"
 	"github.com/lockkeeper/lockkeeper/sqlfence"

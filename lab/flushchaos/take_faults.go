@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 // A faultSort has the faults of one nemesis, and its longest pause between two of them.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
 	"github.com/lockkeeper/lockkeeper/lab/oracle"
 )
 
@@ -158,7 +158,7 @@ func (w *world) isTooFarToConfirm() bool {
 	if w.halves {
 		shortest /= 2
 	}
-	return core.RenewTimeout(shortest) < (gate.TripsToConnect+1)*2*w.latency
+	return core.RenewTimeout(shortest) < (breaker.TripsToConnect+1)*2*w.latency
 }
 
 // allowedAtEnd is allowed for a waiting call whose context has ended.

@@ -289,7 +289,7 @@ func kindOfScript(args []string) string {
 	return scriptOf(first.keys, first.args)
 }
 
-// scriptOf recognizes a script by the form of its keys and arguments (see the headers in internal/lockproto/lua). It
+// scriptOf recognizes a script by the form of its keys and arguments (see the headers in internal/lock/lockproto/lua). It
 // returns "" for a script that changes no hold.
 func scriptOf(keys, args []string) string {
 	switch {

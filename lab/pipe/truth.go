@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/lab/oracle"
 )
 
@@ -19,7 +19,7 @@ type grant struct {
 	left  time.Duration // until it ends
 }
 
-// grants returns the holds of a lock by their owners. See internal/lockproto/lua/lease.lua for the format.
+// grants returns the holds of a lock by their owners. See internal/lock/lockproto/lua/lease.lua for the format.
 func (s *server) grants(lock string) map[string]grant {
 	value, _ := s.memory.Get(lock)
 	part := strings.SplitN(value, ":", 5) // lk1 OWNER FENCE SINCE LABEL

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 // A Redis is a redistest.Server that ends with this process, not with a test. Except for Do,

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
@@ -19,9 +19,9 @@ func TestEveryScriptHasACase(t *testing.T) {
 		t.Fatal(err)
 	}
 	scripts["flush/lua/forgotten.lua"] = script.New("return 1")
-	delete(scripts, "internal/lockproto/lua/renew.lua")
+	delete(scripts, "internal/lock/lockproto/lua/renew.lua")
 	err = checkCases(scripts, cases)
-	for _, want := range []string{"flush/lua/forgotten.lua has no case", "internal/lockproto/lua/renew.lua has a case, but is no script"} {
+	for _, want := range []string{"flush/lua/forgotten.lua has no case", "internal/lock/lockproto/lua/renew.lua has a case, but is no script"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("the check returned %v, want an error with %q", err, want)
 		}
@@ -45,13 +45,13 @@ func TestCases(t *testing.T) {
 	}
 	only := ""
 	if testing.Short() {
-		only = "^internal/lockproto/lua/re"
+		only = "^internal/lock/lockproto/lua/re"
 	}
 	var out strings.Builder
 	if err := run(t.Context(), &out, root, only, 1); err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(out.String(), "| internal/lockproto/lua/renew.lua | 128 leases of one client | ") {
+	if !strings.Contains(out.String(), "| internal/lock/lockproto/lua/renew.lua | 128 leases of one client | ") {
 		t.Errorf("no row of renew.lua in:\n%s", out.String())
 	}
 }

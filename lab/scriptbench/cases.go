@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
@@ -90,7 +90,7 @@ func lockCases(l *limits) []benchCase {
 	lockKeys := func(n int) []string { return gather(nil, n, func(i int) []string { return []string{lockKey(i)} }) }
 	listed := l.of(".", "maxWaiters")
 
-	together := l.of("internal/transport", "maxBatchSize")
+	together := l.of("internal/redis/transport", "maxBatchSize")
 	owners := func(first ...string) []string {
 		return gather(first, together, func(i int) []string { return []string{"lk1:" + owner(i) + ":"} })
 	}

@@ -9,7 +9,7 @@ import (
 
 const (
 	ledgerDir = "flush/internal/ledger"
-	lockDir   = "internal/lockproto"
+	lockDir   = "internal/lock/lockproto"
 	digest    = "0123456789abcdef0123"
 
 	unsettledDigest = "?3210fedcba9876543210" // digest.lua puts a ? before the digest of a key that had a mark already

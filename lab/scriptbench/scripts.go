@@ -15,8 +15,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/lockproto"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // load returns the scripts below root by their file names, and all cases. A script without a case is an
@@ -53,7 +53,7 @@ func checkCases(scripts map[string]*script.Script, cases []benchCase) error {
 // readScripts reads all scripts. A file without flags is only a part that other scripts include.
 func readScripts(files fs.FS) (map[string]*script.Script, error) {
 	scripts := make(map[string]*script.Script)
-	for _, pattern := range []string{"internal/lockproto/lua/*.lua", "*/lua/*.lua", "adapters/*/lua/*.lua", "*/internal/*/lua/*.lua", "internal/foreign/lua/*.lua"} {
+	for _, pattern := range []string{"internal/lock/lockproto/lua/*.lua", "*/lua/*.lua", "adapters/*/lua/*.lua", "*/internal/*/lua/*.lua", "internal/admin/foreign/lua/*.lua"} {
 		names, err := fs.Glob(files, pattern)
 		if err != nil {
 			return nil, err

@@ -14,7 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/adapters/redigoconn"
 	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 // The adapters. Half of the workers use go-redis and half use rueidis, and each adapter has a crowd.

@@ -122,7 +122,7 @@ func (r *round) expires(ctx context.Context, key string) bool {
 	left, ok := reply.(int64)
 	longest := r.Linger
 	if isOfGroup(key) {
-		longest += 101 * time.Second // see internal/lockproto/lua/lease.lua
+		longest += 101 * time.Second // see internal/lock/lockproto/lua/lease.lua
 	}
 	return err == nil && ok && left != noTTL && (left == noKey || left <= longest.Milliseconds())
 }

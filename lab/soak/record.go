@@ -33,7 +33,7 @@ const (
 
 // A recorder is a Conn that writes down each request before it is sent, and each answer before
 // the client gets it. It knows the scripts by their keys and arguments, which the headers in
-// internal/lockproto/lua list.
+// internal/lock/lockproto/lua list.
 //
 // Now and then it is a fault itself: it runs a renewal or a release once more, some time later,
 // like a client that repeats a request although only the answer was lost.
@@ -307,7 +307,7 @@ func digits(reply any) uint64 {
 	return n
 }
 
-// hear writes down that the lock was handed to an owner. See internal/lockproto/message.go for the format.
+// hear writes down that the lock was handed to an owner. See internal/lock/lockproto/message.go for the format.
 func (r *recorder) hear(payload string) {
 	part := strings.SplitN(payload, ":", 7) // g lk1 OWNER FENCE SINCE OTHERS KEY
 	if len(part) == 7 && part[0] == "g" {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 

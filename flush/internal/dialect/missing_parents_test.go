@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 func TestListWritersReportsAFailedQuery(t *testing.T) {

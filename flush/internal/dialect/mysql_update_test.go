@@ -7,7 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 func TestUpdateOfManyIntegerKeysGivesEachRowItsValue(t *testing.T) {

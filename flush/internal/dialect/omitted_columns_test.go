@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 func TestOmittedColumnIsToldFromANullValue(t *testing.T) {

@@ -3,7 +3,7 @@ package dialect_test
 import (
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 func TestBlockingTriggerIsToldFromARejectedRow(t *testing.T) {

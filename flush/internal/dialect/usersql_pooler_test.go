@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 // A keepingPooler does what PgBouncer does with max_prepared_statements: it closes no statement, and prepares each text

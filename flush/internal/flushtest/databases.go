@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 // DatabaseServers are the databases that are reached over a network.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // This file halts the job after a Redis rollback. On Redis Cluster (HasCanaries), it also marks the hash slots of the

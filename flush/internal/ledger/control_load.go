@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // Workers must not write while flush load is filling Redis from the database. The load therefore holds a

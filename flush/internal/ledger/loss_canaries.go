@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // On a cluster, one primary can lose its data while the others keep theirs. To detect that, a job writes a

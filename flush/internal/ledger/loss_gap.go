@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // Staging logs in Redis list the batches that a job has consumed, and the database's checkpoint names the

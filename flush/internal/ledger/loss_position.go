@@ -10,7 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // Positions reveal that Redis has lost writes. A position is the worker's epoch and an increasing timestamp. The

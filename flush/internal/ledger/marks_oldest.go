@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 var oldestScript = loadScript("oldest")

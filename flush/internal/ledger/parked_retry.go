@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // An operator can retry or drop whatever is parked. A key or entry that is still in Redis is retried by marking

@@ -6,7 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 func TestMappingsThatCannotBeJudgedOrLoaded(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // A worker that flushed a partly loaded Redis could overwrite correct rows. A load therefore holds a lease that stops

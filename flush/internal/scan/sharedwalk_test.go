@@ -15,8 +15,8 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
-	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // walkCounts say what walks have cost.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // On a cluster, a request can only use keys from one hash slot. This file separates local keys, which share the slot of

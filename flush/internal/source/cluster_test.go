@@ -18,9 +18,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
-	"github.com/lockkeeper/lockkeeper/internal/script"
-	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // TestKeysOnCluster: a job on a Redis Cluster of three primaries.

@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/internal/core"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // A walk scans the primaries in turn, so it misses a key that migrates to one it has already scanned. SCAN also accepts a

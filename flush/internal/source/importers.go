@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // An importer is a cluster node that is receiving its first hash slot. It already holds keys, but clients

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 var itemsScript = loadScript("items")

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // Before its first request with application keys, a job probes how Redis distributes them, by sending one script with keys

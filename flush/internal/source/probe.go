@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // A probe tests a subscription end to end: a script writes the probe key, and the listener waits for the resulting messages.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // A load recreates Redis keys from rows. Small keys are written several to a request (restoreSmall). A key that is too large

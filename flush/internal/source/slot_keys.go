@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // A cluster derives a key's hash slot from its name, or only from its hash tag (the part in braces) if it

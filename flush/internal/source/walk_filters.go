@@ -8,7 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // SCAN accepts only one glob, but a walk can have several patterns. This file builds server-side filters that pass at least

@@ -5,7 +5,7 @@ import (
 	"math/bits"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 var walkScript = loadScript("walk")

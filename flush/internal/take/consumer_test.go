@@ -13,9 +13,9 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
-	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // failAtGuard makes a pass fail before its n-th transaction if 2n-1 is given, and after that has committed if 2n is.

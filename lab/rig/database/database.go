@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )

@@ -10,7 +10,7 @@ import (
 	_ "time/tzdata" // the tests need these zones on any machine
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
-	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // ticks returns the ticks in [from, to).

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/schedulerules"
-	"github.com/lockkeeper/lockkeeper/internal/script"
 )
 
 // A JobList names the jobs in one version of a schedule.

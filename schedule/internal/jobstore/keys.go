@@ -1,7 +1,7 @@
 package jobstore
 
 import (
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
 // Keys are a job's Redis keys, which share a hash slot.

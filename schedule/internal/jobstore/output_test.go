@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 // On a real server the hash stays within its limit as MEMORY USAGE counts it, for large outputs and for many

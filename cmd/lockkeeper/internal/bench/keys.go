@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/core"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 //go:embed lua/*.lua

@@ -3,7 +3,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 )
 
 // AddCheckFlag gives a command the flag --check, for monitors. It excludes the flags in others.

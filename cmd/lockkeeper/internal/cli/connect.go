@@ -16,7 +16,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // Timeouts are short if another server can answer instead: each request to a silent server costs the

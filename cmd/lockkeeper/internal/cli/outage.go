@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/gate"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // While Redis does not answer, the log repeats that every tellEvery, and after tellOften every
@@ -105,7 +105,7 @@ func (c *WatchedConn) heard(sent time.Time, err error) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.since.IsZero() && errors.Is(err, context.DeadlineExceeded) && errors.Is(err, gate.ErrSilent) {
+	if c.since.IsZero() && errors.Is(err, context.DeadlineExceeded) && errors.Is(err, breaker.ErrSilent) {
 		return err // the request before this one shows whether the link is dead or only slow
 	}
 	now := time.Now()

@@ -12,7 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/lockkeeper/lockkeeper/internal/gate"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
 )
 
 // TestOneOutage: in a failover of a cluster, some requests succeed and others fail. The log has one line about its
@@ -72,7 +72,7 @@ func TestOutageIsToldSeldom(t *testing.T) {
 func TestSecondTryIsNoOutage(t *testing.T) {
 	conn := &WatchedConn{server: new(Server), log: slog.New(slog.DiscardHandler)}
 	_ = conn.heard(time.Now(), nil)
-	_ = conn.heard(time.Now(), &gate.UnsentError{Err: context.DeadlineExceeded, Failure: gate.ErrSilent})
+	_ = conn.heard(time.Now(), &breaker.UnsentError{Err: context.DeadlineExceeded, Failure: breaker.ErrSilent})
 	if err := conn.Ready(); err != nil {
 		t.Error(err)
 	}

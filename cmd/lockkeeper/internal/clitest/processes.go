@@ -1,6 +1,6 @@
 package clitest
 
-import "github.com/lockkeeper/lockkeeper/internal/binarytest"
+import "github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 
 // The parts that lab needs too are in package binarytest. These names save the tests of commands a second import.
 type (

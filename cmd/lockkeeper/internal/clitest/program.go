@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 // ClockAhead is the variable that sets the program's wall clock ahead, by a duration such as 1h.

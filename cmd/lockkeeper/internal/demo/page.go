@@ -5,8 +5,8 @@ import (
 	"net"
 	"sync"
 
-	"github.com/lockkeeper/lockkeeper/internal/monitor"
-	"github.com/lockkeeper/lockkeeper/internal/web"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/admin/web"
 )
 
 // serve shows the web page of lockkeeper serve on a free port of this machine, until stop is called.

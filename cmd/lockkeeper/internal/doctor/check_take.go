@@ -9,7 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
-	"github.com/lockkeeper/lockkeeper/internal/replication"
+	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 )
 
 // waitAsWorker tries the wait for replicas with the worker's own code.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
-	"github.com/lockkeeper/lockkeeper/internal/replication"
+	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 )
 
 // Info has the fields of INFO or CLUSTER INFO by name. It is nil if the command is refused.

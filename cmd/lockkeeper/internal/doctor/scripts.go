@@ -3,7 +3,7 @@ package doctor
 import (
 	"embed"
 
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 //go:embed lua/*.lua

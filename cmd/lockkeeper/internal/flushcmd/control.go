@@ -9,7 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/operate"
+	"github.com/lockkeeper/lockkeeper/internal/admin/operate"
 )
 
 func nowCommand(a *cli.App) *cobra.Command {

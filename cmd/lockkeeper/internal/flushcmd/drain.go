@@ -14,8 +14,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
-	"github.com/lockkeeper/lockkeeper/internal/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/internal/storetest"
+	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 const scoresByUser = users + "CREATE TABLE scores (user_id integer PRIMARY KEY, points integer NOT NULL); INSERT INTO scores VALUES (2, 10)"

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 // A rollout goes on only if the new pod is ready: https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#min-ready-seconds

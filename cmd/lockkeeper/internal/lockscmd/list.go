@@ -15,7 +15,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 )
 
 const (

@@ -16,8 +16,8 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/monitor"
-	"github.com/lockkeeper/lockkeeper/internal/web"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/admin/web"
 )
 
 // A Process has the metrics of this process, and serves them at the address of --metrics. Without that flag it is

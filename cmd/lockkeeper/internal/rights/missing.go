@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // trials has arguments for commands. With them, a command changes nothing if the key does not exist: it has

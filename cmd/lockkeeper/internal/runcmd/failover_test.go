@@ -12,8 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
-	"github.com/lockkeeper/lockkeeper/internal/replication"
+	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 func TestPauseIsNoConflict(t *testing.T) {

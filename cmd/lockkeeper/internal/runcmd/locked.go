@@ -18,10 +18,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
-	"github.com/lockkeeper/lockkeeper/internal/lockproto"
-	"github.com/lockkeeper/lockkeeper/internal/monitor"
-	"github.com/lockkeeper/lockkeeper/internal/replication"
-	"github.com/lockkeeper/lockkeeper/internal/script"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
 // A lockedRun is a command under a lock.

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/binarytest"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 // BenchmarkBurst compares a scheduler's CPU time for 100 and 1,000 jobs that are due together. It fails unless every

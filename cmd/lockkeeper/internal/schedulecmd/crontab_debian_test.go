@@ -15,7 +15,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
-	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // TestAgainstDebianCron gives the same generated crontabs to Debian's cron and to ParseCrontab.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/internal/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/schedulerules"
-	"github.com/lockkeeper/lockkeeper/internal/script"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 

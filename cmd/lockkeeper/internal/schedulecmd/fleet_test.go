@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
-	"github.com/lockkeeper/lockkeeper/internal/testcost"
+	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 

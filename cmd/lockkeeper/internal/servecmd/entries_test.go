@@ -6,7 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
-	"github.com/lockkeeper/lockkeeper/internal/binarytest"
+	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 )
 
 // TestEntriesAreShown: without the file, the page, the checks and the metrics know of counters and queues.

@@ -8,7 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/flush"
-	"github.com/lockkeeper/lockkeeper/internal/binarytest"
+	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 )
 
 // TestHoldIsShown: the checks, the metrics and the pages tell of a hold, and no button ends it.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
-	"github.com/lockkeeper/lockkeeper/internal/monitor"
-	"github.com/lockkeeper/lockkeeper/internal/web"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/admin/web"
 )
 
 // defaultListen is the default of --listen.

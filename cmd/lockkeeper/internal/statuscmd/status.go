@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
-	"github.com/lockkeeper/lockkeeper/internal/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushcmd"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/schedulecmd"
-	"github.com/lockkeeper/lockkeeper/internal/monitor"
-	"github.com/lockkeeper/lockkeeper/internal/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 func TestMain(m *testing.M) {

@@ -18,8 +18,8 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/lockkeeper/lockkeeper/internal/admin/web"
 	"github.com/lockkeeper/lockkeeper/internal/text"
-	"github.com/lockkeeper/lockkeeper/internal/web"
 )
 
 // A Gate passes on only the requests of users.

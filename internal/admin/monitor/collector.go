@@ -1,0 +1,310 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/admin/foreign"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+// ErrNotFound matches the error for a schedule, a job or a flush that Redis does not know.
+var ErrNotFound = errors.New("not found")
+
+// A notFoundError matches ErrNotFound, and names the missing thing.
+type notFoundError struct{ error }
+
+func (e notFoundError) Unwrap() error      { return e.error }
+func (notFoundError) Is(target error) bool { return target == ErrNotFound }
+
+var errBehind = errors.New("the subscriber is too slow")
+
+// A Collector reads the state of everything that uses one Redis. It is safe for concurrent use.
+// Callers that ask for the same within two seconds share one answer, so many of them cost Redis
+// no more than one.
+type Collector struct {
+	// Commands formats the commands that states suggest. By default they carry only the client's prefix.
+	// Set it before calling any method.
+	Commands text.CommandBuilder
+
+	locks   *lockkeeper.Client
+	foreign *foreign.Reader
+	cache   *cache
+	feed    feed
+	dialect script.ShebangSupport
+	record  record
+
+	mu        sync.Mutex
+	observers map[string]*observer // by the name of the schedule
+	zones     map[string]*time.Location
+	meters    map[string]*Meter // by the job of a flush
+}
+
+// An observer knows the jobs of a schedule.
+type observer struct {
+	jobs []string
+	*schedule.Scheduler
+}
+
+// NewCollector makes a collector. It reads only what its callers ask for.
+func NewCollector(locks *lockkeeper.Client) *Collector {
+	var commands text.CommandBuilder
+	if locks.Prefix() != lockkeeper.DefaultPrefix {
+		commands.Flags = []string{"--prefix", locks.Prefix()}
+	}
+	return &Collector{
+		Commands:  commands,
+		locks:     locks,
+		foreign:   foreign.NewReader(locks),
+		cache:     newCache(),
+		feed:      feed{subscribers: make(map[chan []Event]bool)},
+		record:    record{active: make(map[string]FlushLeader), tracks: make(map[string][]Sample)},
+		observers: make(map[string]*observer),
+		zones:     make(map[string]*time.Location),
+		meters:    make(map[string]*Meter),
+	}
+}
+
+// Wait sets the longest time that callers wait for Redis, which is otherwise 2 seconds. Call it before
+// any other method.
+func (c *Collector) Wait(most time.Duration) { c.cache.patience = most }
+
+// Close ends all reads, and waits for them.
+func (c *Collector) Close() { c.cache.close() }
+
+// Ping measures how long Redis takes to answer.
+func (c *Collector) Ping(ctx context.Context) Reading[time.Duration] {
+	return get(ctx, c.cache, "ping", func(ctx context.Context) (time.Duration, error) {
+		began := time.Now()
+		_, err := c.locks.Inspect(ctx, "ping")
+		return time.Since(began), err
+	})
+}
+
+// indexName is the name of the index in the cache.
+const indexName = "index"
+
+func (c *Collector) index(ctx context.Context) Reading[*index] {
+	return get(ctx, c.cache, indexName, func(ctx context.Context) (*index, error) { return readIndex(ctx, c.locks) })
+}
+
+// forgetAfter is how long a schedule without a process stays visible.
+const forgetAfter = 7 * 24 * time.Hour
+
+// Schedule returns the state of a schedule, with all its jobs.
+func (c *Collector) Schedule(ctx context.Context, name string) Reading[*Schedule] {
+	return getJudged(ctx, c, "schedule "+name, func(ctx context.Context) (*Schedule, error) {
+		x := c.index(ctx)
+		if x.At.IsZero() {
+			return nil, x.Err
+		}
+		jobs, ok := x.Value.schedules[name]
+		if !ok {
+			return nil, notFoundError{fmt.Errorf("schedule %q not found in Redis", name)}
+		}
+		s, err := c.readSchedule(ctx, name, jobs)
+		if err == nil {
+			c.mu.Lock()
+			c.zones[name] = s.zone
+			c.mu.Unlock()
+		}
+		return s, err
+	})
+}
+
+// Job returns the state of a schedule, with this job alone.
+func (c *Collector) Job(ctx context.Context, name, job string) Reading[*Schedule] {
+	return getJudged(ctx, c, "job "+name+"/"+job, func(ctx context.Context) (*Schedule, error) {
+		s, err := c.readSchedule(ctx, name, []string{job})
+		if err == nil && len(s.Jobs) == 0 {
+			err = notFoundError{fmt.Errorf("job %q of schedule %q not found in Redis", job, name)}
+		}
+		if err == nil && zoneOf(&s.Jobs[0]) == nil { // as in the list of all jobs
+			c.mu.Lock()
+			s.zone = cmp.Or(c.zones[name], s.zone)
+			c.mu.Unlock()
+		}
+		return s, err
+	})
+}
+
+// JobNames returns all jobs of a schedule that Redis knows, including those without a process.
+func (c *Collector) JobNames(ctx context.Context, schedule string) Reading[[]string] {
+	x := c.index(ctx)
+	r := Reading[[]string]{At: x.At, Err: x.Err, Since: x.Since}
+	if x.Value != nil {
+		r.Value = x.Value.schedules[schedule]
+	}
+	return r
+}
+
+func (c *Collector) readSchedule(ctx context.Context, name string, jobs []string) (*Schedule, error) {
+	o, err := c.observer(name, jobs)
+	if err != nil {
+		return nil, notFoundError{err}
+	}
+	s, err := settled(ctx, c.cache, o.Status, func(s schedule.Status) bool {
+		return len(s.Members) > 0 && !slices.ContainsFunc(s.Jobs, func(j schedule.JobStatus) bool { return j.Late() && !hasFailed(&j) })
+	})
+	if err != nil {
+		return nil, err
+	}
+	// Processes report their jobs every few seconds, and less often if there are many. Redis
+	// still has jobs that were removed from the file.
+	most := time.Minute + time.Duration(len(jobs)/500)*10*time.Second
+	if len(s.Members) == 0 {
+		most = forgetAfter
+	}
+	s.Jobs = slices.DeleteFunc(s.Jobs, func(j schedule.JobStatus) bool {
+		isUnable := slices.ContainsFunc(s.Members, func(m schedule.Member) bool { return m.Unable[j.Name] != "" })
+		return !isUnable && s.Time.Sub(j.Seen) > most
+	})
+	slices.SortStableFunc(s.Jobs, compareSources)
+	return NewSchedule(ScheduleOnRedis(name).WithCommands(c.Commands), s), nil
+}
+
+// compareSources orders jobs by their file and line, as in "app.crontab:12".
+func compareSources(a, b schedule.JobStatus) int {
+	const digits = "0123456789"
+	return cmp.Or(
+		cmp.Compare(strings.TrimRight(a.Source, digits), strings.TrimRight(b.Source, digits)),
+		cmp.Compare(len(a.Source), len(b.Source)), // line 9 comes before line 10
+		cmp.Compare(a.Source, b.Source),
+	)
+}
+
+// observer returns a scheduler that reads the state of these jobs. It is kept, since it knows
+// their times.
+func (c *Collector) observer(name string, jobs []string) (*observer, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if o := c.observers[name]; o != nil && slices.Equal(o.jobs, jobs) {
+		return o, nil
+	}
+	s, err := schedule.NewObserver(c.locks, name, jobs...)
+	if err != nil {
+		return nil, err
+	}
+	o := &observer{jobs, s}
+	if len(jobs) > 1 { // an observer of one job costs nothing, and callers can ask for any name
+		c.observers[name] = o
+	}
+	return o, nil
+}
+
+// Runs returns the last runs of a job.
+func (c *Collector) Runs(ctx context.Context, name, job string, most int) Reading[[]schedule.Run] {
+	return get(ctx, c.cache, fmt.Sprintf("runs %d %s/%s", most, name, job), func(ctx context.Context) ([]schedule.Run, error) {
+		o, err := c.observer(name, []string{job})
+		if err != nil {
+			return nil, notFoundError{err}
+		}
+		runs, err := o.History(ctx, job, most)
+		if len(runs) == 0 && err == nil {
+			if known := c.Job(ctx, name, job); errors.Is(known.Err, ErrNotFound) {
+				return nil, known.Err
+			}
+		}
+		return append([]schedule.Run{}, runs...), err // no runs are [], and not null
+	})
+}
+
+// Flush returns the state of a flush's job.
+func (c *Collector) Flush(ctx context.Context, job string) Reading[*Flush] {
+	return getJudged(ctx, c, "flush "+job, func(ctx context.Context) (*Flush, error) {
+		var tables []string
+		if x := c.index(ctx); !x.At.IsZero() {
+			tables = x.Value.flushes[job]
+		}
+		e, err := flush.NewObserver(c.locks.Conn(), c.prefix(), job, tables...)
+		if err != nil {
+			return nil, notFoundError{err}
+		}
+		lock, err := settled(ctx, c.cache, func(ctx context.Context) (lockkeeper.Queue, error) {
+			return c.locks.Queue(ctx, flush.LockName(job), 0)
+		}, func(lock lockkeeper.Queue) bool { return lock.Held })
+		if err != nil {
+			return nil, err
+		}
+		s, err := e.Status(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if !lock.Held && s.Epoch == 0 && s.Dirty == 0 && len(s.Members) == 0 && s.Emptied == nil {
+			return nil, notFoundError{fmt.Errorf("flush job %q not found in Redis", job)}
+		}
+		f := NewFlush(FlushFile("", 0).WithCommands(c.Commands), job, s, lock.State, time.Now())
+		f.inLine = lock.Length
+		f.ReadParkedCauses(ctx, e, maxParkedCauses)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.meters[job] == nil {
+			c.meters[job] = &Meter{}
+		}
+		c.meters[job].Add(f)
+		return f, nil
+	})
+}
+
+// maxParkedCauses is how many parked entries a Collector reads for the state of a job.
+const maxParkedCauses = 1000
+
+// prefix returns the prefix in the form that package flush needs.
+func (c *Collector) prefix() string { return cmp.Or(c.locks.Prefix(), lockkeeper.NoPrefix) }
+
+// Parked returns parked keys of a flush, in any order.
+func (c *Collector) Parked(ctx context.Context, job string, most int) Reading[[]flush.Parked] {
+	return get(ctx, c.cache, fmt.Sprintf("parked %d %s", most, job), func(ctx context.Context) ([]flush.Parked, error) {
+		e, err := flush.NewObserver(c.locks.Conn(), c.prefix(), job)
+		if err != nil {
+			return nil, notFoundError{err}
+		}
+		list := []flush.Parked{}
+		err = e.EachParked(ctx, func(p flush.Parked) bool {
+			list = append(list, p)
+			return len(list) < most
+		})
+		return list, err
+	})
+}
+
+// maxWaiters is how many waiting processes of one lock a Collector reads.
+const maxWaiters = 100
+
+// Lock returns one lock, with the first processes that wait for it.
+func (c *Collector) Lock(ctx context.Context, name string) Reading[lockkeeper.Queue] {
+	return get(ctx, c.cache, "lock "+name, func(ctx context.Context) (lockkeeper.Queue, error) { return ReadQueue(ctx, c.locks, name, maxWaiters) })
+}
+
+// Match returns the held locks whose names match a pattern, sorted by name.
+func (c *Collector) Match(ctx context.Context, pattern string, most int) Reading[[]Lock] {
+	return get(ctx, c.cache, fmt.Sprintf("locks %d %s", most, pattern), func(ctx context.Context) ([]Lock, error) {
+		return firstLocks(HeldLocks(ctx, c.locks, pattern), most)
+	})
+}
+
+// firstLocks returns the locks that are found first, sorted by name.
+func firstLocks(locks iter.Seq2[lockkeeper.Queue, error], most int) ([]Lock, error) {
+	list := []Lock{}
+	for q, err := range locks {
+		if err != nil {
+			return nil, err
+		}
+		if list = append(list, NewLock(&q)); len(list) == most {
+			break
+		}
+	}
+	slices.SortFunc(list, func(a, b Lock) int { return strings.Compare(a.Name, b.Name) })
+	return list, nil
+}

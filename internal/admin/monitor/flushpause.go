@@ -1,0 +1,95 @@
+package monitor
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+func (p *FlushPause) describeStart() string {
+	return PausedBy(p.By, p.Since, text.FromSeconds(p.Seconds))
+}
+
+func (p *FlushPause) describeResume() string {
+	if p.ChangesMeaning {
+		return "to accept this change: "
+	}
+	return "to resume it: "
+}
+
+func (s *Flush) describePausedMappings() *State {
+	var list []string
+	var resume, repair string
+	for _, p := range s.Pauses {
+		if p.Table == "" {
+			continue
+		}
+		what := fmt.Sprintf("table %s was paused %s: %s", p.Table, p.describeStart(), text.Line(p.Reason))
+		if p.Retries {
+			what += " (the worker retries automatically)"
+			repair = s.suggestRepair(p.Reason)
+		} else if resume == "" {
+			resume = p.describeResume() + s.of.Command("resume --table", p.Table)
+		}
+		list = append(list, what)
+	}
+	state := newState(StateMapping, strings.Join(list, "; "), cmp.Or(resume, repair))
+	first := slices.IndexFunc(s.Pauses, func(p FlushPause) bool { return p.Table != "" && p.Auto })
+	if first < 0 { // an operator knows what to do about an own pause
+		return state
+	}
+	p := &s.Pauses[first]
+	return state.withDecision(Decision{Summary: p.summarize(), Details: list, Choices: s.listChoicesOfPause(p)})
+}
+
+// summarize says why a worker has paused a mapping.
+func (p *FlushPause) summarize() string {
+	switch {
+	case p.ChangesMeaning:
+		return "table " + p.Table + " was paused because its mapping could corrupt or delete rows"
+	case p.Retries:
+		return "table " + p.Table + " was paused because the worker can't write to it"
+	}
+	return "table " + p.Table + " was paused because too many of its keys can't be written"
+}
+
+const changesWait = "This discards nothing: pending changes stay in Redis."
+
+func (s *Flush) listChoicesOfPause(p *FlushPause) []Choice {
+	resume := s.of.Command("resume --table", p.Table)
+	switch {
+	case p.ChangesMeaning:
+		return []Choice{
+			{"If the change is a mistake, revert it, check the config file and restart the workers.", changesWait, s.of.Command("check --tables")},
+			{"If the change is intended and you have prepared the data for it, accept it.", "The worker then writes the rows as described above. Any data that this discards is permanently lost.", resume},
+		}
+	case p.Retries:
+		repair, command, _ := strings.Cut(s.suggestRepair(p.Reason), ": ")
+		return []Choice{{"To fix this, " + repair + ". The worker then resumes automatically.", changesWait, command}}
+	}
+	return []Choice{
+		{"If the mapping is wrong, review the errors, fix the config file and restart the workers.", changesWait, s.of.Command("parked ls --table", p.Table)},
+		{"If the mapping is correct and the values are invalid, resume it.", "This discards nothing: the worker parks the invalid values.", resume},
+	}
+}
+
+// deniedRight matches the codes of PostgreSQL, MariaDB and MySQL for a missing right. The message can be in any language.
+var deniedRight = regexp.MustCompile(`SQLSTATE 42501|Error (1142|1143|1370)\b`)
+
+const grantRedisRights = "grant the Redis user the permissions listed in docs/operations/redis-acl.md"
+
+// suggestRepair returns the remedy for a mapping that the worker has paused. It goes by what the servers have said.
+func (s *Flush) suggestRepair(reason string) string {
+	switch {
+	case deniedRight.MatchString(reason):
+		return "grant the privilege named in the error (a trigger or function may need it on another table)"
+	case script.Denied(reason):
+		return grantRedisRights
+	}
+	return "check the tables against the config file: " + s.of.Command("migrate")
+}

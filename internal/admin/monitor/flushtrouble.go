@@ -1,0 +1,115 @@
+package monitor
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// Trouble is the error that a process of a flush reports, and its source says where it comes from, such as Redis or the
+// database. This file turns it into a State for the status: a name, what has happened, and what to do. Where an
+// operator has to decide, each Choice says when to take it, what it costs, and its command.
+
+// describeTrouble returns the state for the error that a process reports. what describes it in full.
+func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
+	name, do := s.classifyTrouble(p.Trouble, p.troubleSource)
+	state := newState(name, what, do)
+	d := Decision{Details: []string{fmt.Sprintf("%s reports: %s", p.Label, strings.TrimPrefix(text.Line(p.Trouble), "flush: "))}}
+	switch cmp.Or(p.troubleSource, guessTroubleSource(p.Trouble)) {
+	case flushstate.TroubleOfOtherDatabase:
+		d.Summary, d.Choices = "a worker is connected to a different database, so the job is halted", s.listChoicesOfDatabase()
+	case flushstate.TroubleOfDroppedTables:
+		d.Summary, d.Choices = "Lockkeeper's own tables were dropped, so the job can't write", s.listChoicesOfTables(remakeTables)
+	case flushstate.TroubleOfRemadeTables:
+		d.Summary, d.Choices = "Lockkeeper's own tables were recreated, so the job is halted", s.listChoicesOfTables("run --adopt-database")
+	default:
+		return state
+	}
+	return state.withDecision(d)
+}
+
+// remakeTables does in one step what would otherwise be two halts: new tables look like another database.
+const remakeTables = "run --migrate --adopt-database"
+
+func (s *Flush) listChoicesOfDatabase() []Choice {
+	return []Choice{
+		{"If the database URL is wrong, fix it and restart the worker.", changesWait, s.of.Command("run")},
+		{
+			"If you moved or restored the job's database there, or the previous URL was a mistake, adopt it. Use this flag only once, on one worker.",
+			"This discards any data that exists only in the previous database." + s.announceRestored("If the new one is missing consumed entries"),
+			s.of.Command("run --adopt-database"),
+		},
+	}
+}
+
+func (s *Flush) listChoicesOfTables(goOn string) []Choice {
+	cost := "This discards the previous contents of those tables."
+	if s.Parked > 0 && mayTake(s.mappings) {
+		cost = fmt.Sprintf("This discards %d parked %s, so first save whatever parked show can still display.", s.Parked, s.ParkedNoun())
+	}
+	return []Choice{
+		{"If a restore is in progress, let it finish. Otherwise, restore the lockkeeper_* tables from a backup and exclude them from schema migrations. The job then resumes automatically.", changesWait, ""},
+		{"If no restore is in progress and you have no backup, continue with new tables. Use this command only once, for one worker.", cost + s.announceRestored("If any entries were consumed"), s.of.Command(goOn)},
+	}
+}
+
+// announceRestored returns a sentence about the halt that follows the move to an older database, if the job may take.
+func (s *Flush) announceRestored(condition string) string {
+	if !mayTake(s.mappings) {
+		return ""
+	}
+	return " " + condition + ", the job then halts with " + StateRestored + " until you run resume --accept-restored."
+}
+
+// classifyTrouble returns the state for the error that a process reports, and the remedy.
+func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
+	if source == "" {
+		source = guessTroubleSource(trouble)
+	}
+	switch {
+	case source == flushstate.TroubleOfOtherDatabase:
+		move := "to move the job to this database"
+		if mayTake(s.mappings) {
+			move += " (it halts with " + StateRestored + " if consumed entries are missing)"
+		}
+		return StateOther, "correct the database URL in the worker's config file or, " + move + ", start the worker once with " + s.of.Command("run --adopt-database")
+	case source == flushstate.TroubleOfDroppedTables:
+		return StateDatabase, s.suggestForDroppedTables("start a worker once with " + s.of.Command(remakeTables))
+	case source == flushstate.TroubleOfRemadeTables:
+		return StateOther, s.suggestForDroppedTables("start a worker once with " + s.of.Command("run --adopt-database"))
+	case source != flushstate.TroubleOfRedis:
+		return StateDatabase, ""
+	case script.Denied(trouble):
+		return StateRedis, grantRedisRights
+	}
+	return StateRedis, ""
+}
+
+func (s *Flush) suggestForDroppedTables(goOn string) string {
+	do := "restore the lockkeeper_* tables from a backup and exclude them from schema migrations; without a backup, "
+	if s.Parked > 0 && s.Polls {
+		do += fmt.Sprintf("save what %s still shows of %d parked %s, and ", s.of.Command("parked ls"), s.Parked, s.ParkedNoun())
+	}
+	return do + goOn
+}
+
+// Workers of earlier releases report their trouble without its source. These are their words, whatever the errors say today.
+const (
+	releasedOtherDatabase = "flush: this is another database than the one that the job was flushed into"
+	releasedRedis         = ": Redis: "
+)
+
+// guessTroubleSource returns the source of the trouble of such a worker.
+func guessTroubleSource(trouble string) string {
+	switch {
+	case strings.Contains(trouble, releasedOtherDatabase):
+		return flushstate.TroubleOfOtherDatabase
+	case strings.Contains(trouble, releasedRedis):
+		return flushstate.TroubleOfRedis
+	}
+	return flushstate.TroubleOfDatabase
+}

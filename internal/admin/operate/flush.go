@@ -1,0 +1,273 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// A Flush carries out users' requests about the job of a flush.
+type Flush struct {
+	*flush.Engine
+	Hints
+	Job   string
+	Locks *lockkeeper.Client // on the same Redis as the Engine
+
+	// Look returns the present state of the job, and of its lock. Its errors are explained
+	// already.
+	Look func(context.Context) (flush.Status, lockkeeper.State, error)
+
+	// NamesOf returns the names of the mappings of a table. Only requests about a table need it.
+	NamesOf func(table string) []string
+}
+
+// sendRequest sends a request about the job, see sendConfirmed. Its errors are explained.
+func (f *Flush) sendRequest(ctx context.Context, send func() error) error {
+	return sendConfirmed(ctx, f.Locks, flush.LockName(f.Job), func() error { return f.explain(send()) })
+}
+
+// selects reports whether a request about a table, or with "" about the job, means what has this name.
+func (f *Flush) selects(table, name string) bool {
+	return name == table || (table != "" && slices.Contains(f.NamesOf(table), name))
+}
+
+// Now asks the active process for a pass at once.
+func (f *Flush) Now(ctx context.Context) (string, error) {
+	s, lock, err := f.Look(ctx)
+	if err != nil {
+		return "", err
+	}
+	progress := monitor.JudgeProgress(s, lock)
+	halt := progress.Halt()
+	if halt != nil && halt.Reason.StopsWholeJob() {
+		return "", f.HaltError(s, halt.Reason)
+	}
+	if pause := progress.Find(flushstate.JobPaused); pause != nil {
+		p := s.Pauses[pause.Index]
+		return "", refuse("%s was paused %s: nothing is flushed until %s", f.Job, monitor.PausedBy(p.By, p.Since, time.Since(p.Since)), f.untilResumed("resume"))
+	}
+	if progress.Vacancy() != nil {
+		return "", refuse("%s has no active worker; a new worker flushes immediately, so start one: %s", f.Job, f.Command("run"))
+	}
+	if err := f.sendRequest(ctx, func() error { return f.Engine.Now(ctx) }); err != nil {
+		return "", err
+	}
+	said := nameOf(lock) + " was asked to flush now"
+	if s.Dirty > 0 || !s.Polls {
+		said += "; " + text.Count(s.Dirty, "key is pending", "keys are pending")
+	}
+	if halt != nil {
+		return "", refuse("%s, but %s", said, f.HaltError(s, halt.Reason))
+	}
+	return said, nil
+}
+
+// HaltError returns the refusal for a job that has halted, with the ways to end the halt.
+func (f *Flush) HaltError(s flush.Status, reason flushstate.Reason) error {
+	summary := monitor.SummarizeHalt(reason, f.Job, s.Gap)
+	if reason == flushstate.RedisEmptied {
+		summary += "\n  " + monitor.CheckRedisURL
+	}
+	return refuse("%s", monitor.WithChoices(summary, monitor.ListChoices(reason, s, f.Command)...))
+}
+
+// An Acceptance says which kinds of data loss an operator accepts.
+type Acceptance struct {
+	Empty    bool // Redis has lost the job's data
+	Restored bool // consumed entries may be written twice or stay lost
+}
+
+// covers reports whether the acceptance may end a halt. A restart from an older snapshot is a loss of both kinds.
+func (a Acceptance) covers(halt flushstate.Reason) bool {
+	switch halt {
+	case flushstate.RedisEmptied:
+		return a.Empty
+	case flushstate.Restored:
+		return a.Restored
+	}
+	return a.Empty || a.Restored
+}
+
+// Accept ends the halt after a data loss, and the pause of the job. It refuses if the job is halted for another kind of
+// loss. A restore is never accepted in advance, because that could hide one that the operator doesn't know about.
+func (f *Flush) Accept(ctx context.Context, accepted Acceptance) (string, error) {
+	s, lock, err := f.Look(ctx)
+	if err != nil {
+		return "", err
+	}
+	halt := monitor.JudgeProgress(s, lock).Halt()
+	if halt == nil && !accepted.Empty {
+		return "", refuse("%s is not halted by a restore, so there is nothing to accept (only an active worker can detect one); see %s", f.Job, f.Command("status"))
+	}
+	if halt != nil && !accepted.covers(halt.Reason) {
+		return "", f.HaltError(s, halt.Reason)
+	}
+	accept := f.AcceptEmpty // ends both halts if the job has both
+	if halt != nil && halt.Reason == flushstate.Restored {
+		accept = f.AcceptRestored
+	}
+	err = f.sendRequest(ctx, func() error { return errors.Join(accept(ctx), f.Engine.Resume(ctx, ""), f.Engine.Now(ctx)) })
+	if err != nil {
+		return "", err
+	}
+	return f.describeAccepted(s), nil
+}
+
+// describeAccepted describes the consequences of Accept for a job that had the status s.
+func (f *Flush) describeAccepted(s flush.Status) string {
+	entries := "entries that reappeared in Redis are written a second time, and entries missing from the database stay lost; " +
+		"any in-doubt entries are parked; see " + f.Command("status")
+	keys := f.Job + " resumed with the current contents of Redis"
+	if s.Mappings.NeedLoad > 0 {
+		keys += ": keys that the application writes will overwrite their rows"
+	}
+	isEmptied := s.Emptied != nil
+	isRestored := !s.Restored.IsZero()
+	switch {
+	case isEmptied && isRestored:
+		return keys + "; " + entries
+	case isEmptied:
+		return keys
+	case isRestored:
+		return f.Job + " resumed consuming: " + entries
+	}
+	return f.Job + " was not halted on this Redis, so there was no halt to end; any data loss that no worker has reported yet is now accepted"
+}
+
+// PauseOf returns the pause of the job, or of the mapping of a table, or nil.
+func PauseOf(s flush.Status, table string) *flush.Pause {
+	for i := range s.Pauses {
+		if s.Pauses[i].Table == table {
+			return &s.Pauses[i]
+		}
+	}
+	return nil
+}
+
+// nameOf returns the name of a lock's holder.
+func nameOf(lock lockkeeper.State) string {
+	if lock.Holder.Foreign || lock.Holder.Label == "" {
+		return lock.Holder.String()
+	}
+	return text.Line(lock.Holder.Label)
+}
+
+// part names the job, or the mapping of a table.
+func (f *Flush) part(table string) string {
+	if table == "" {
+		return f.Job
+	}
+	return fmt.Sprintf("table %s of job %s", table, f.Job)
+}
+
+// Pause stops the job, or the mapping of a table, until it is resumed.
+func (f *Flush) Pause(ctx context.Context, p flush.Pause) (string, error) {
+	s, _, err := f.Look(ctx)
+	if err != nil {
+		return "", err
+	}
+	if err := f.sendRequest(ctx, func() error { return f.Engine.Pause(ctx, p) }); err != nil {
+		return "", err
+	}
+	resume := f.untilResumed("resume")
+	if p.Table != "" {
+		resume = f.untilResumed("resume --table", p.Table)
+	}
+	said := fmt.Sprintf("%s is paused", f.part(p.Table))
+	if i := slices.IndexFunc(s.Pauses, func(old flush.Pause) bool { return f.selects(p.Table, old.Table) }); i >= 0 {
+		said += wasPaused(s.Pauses[i].By, s.Pauses[i].Reason)
+	}
+	return said + "; changes stay in Redis until " + resume, nil
+}
+
+// Resume ends the pause of the job, or of the mapping of a table.
+func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
+	s, lock, err := f.Look(ctx)
+	if err != nil {
+		return "", err
+	}
+	if err := f.sendRequest(ctx, func() error { return f.Engine.Resume(ctx, table) }); err != nil {
+		return "", err
+	}
+	if halt := monitor.JudgeProgress(s, lock).Halt(); halt != nil {
+		return "", refuse("%s is not paused now, but %s", f.part(table), f.HaltError(s, halt.Reason))
+	}
+	said, others := " was not paused", ""
+	for _, p := range s.Pauses {
+		if !f.selects(table, p.Table) {
+			others += fmt.Sprintf("; %s is still paused by %s: %s", f.part(p.Table), text.Line(p.By), text.Line(p.Reason))
+			continue
+		}
+		said = " resumed"
+		if p.ChangesMeaning {
+			others += fmt.Sprintf("; confirmed the change in how %s interprets its Redis keys", p.Table)
+		}
+	}
+	return f.part(table) + said + others, nil
+}
+
+// A StepDown is the request to an active process to hand over.
+type StepDown struct {
+	Who   string // the process
+	Epoch int64  // in which it is active
+
+	flush  *Flush
+	before lockkeeper.State
+}
+
+// StepDown asks the active process to hand over to a standby. With a fence, it only asks the
+// process whose lock has that fence.
+func (f *Flush) StepDown(ctx context.Context, fence lockkeeper.Fence) (*StepDown, error) {
+	s, lock, err := f.Look(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case !lock.Held:
+		return nil, refuse("%s has no active worker to step down", f.Job)
+	case fence.Valid() && lock.Holder.Fence != fence:
+		return nil, refuse("%s has since become the active worker, and was not asked to step down", nameOf(lock))
+	case lock.Holder.Foreign || s.Epoch == 0:
+		return nil, refuse("%s holds the lock for %s but has not started flushing, so it can't step down", nameOf(lock), f.Job)
+	}
+	return &StepDown{nameOf(lock), s.Epoch, f, lock}, f.sendRequest(ctx, func() error { return f.Engine.StepDown(ctx, s.Epoch) })
+}
+
+// Wait waits until another epoch is active, or until no process is active and none stands by. It
+// returns a sentence that says which of the two has happened.
+func (d *StepDown) Wait(ctx context.Context, interval time.Duration) (string, error) {
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return "", ctx.Err()
+		case <-ticker.C:
+		}
+		s, lock, err := d.flush.Look(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return "", ctx.Err()
+		case err != nil:
+			return "", err
+		case lock.Held && lock.Holder.Fence != d.before.Holder.Fence && s.Epoch > d.Epoch:
+			return fmt.Sprintf("%s has stepped down; %s is active (epoch %d)", d.Who, nameOf(lock), s.Epoch), nil
+		case !lock.Held && !hasOtherStandby(s, d.Who):
+			return d.Who + " has stepped down; no worker is active, and there is no other standby", nil
+		}
+	}
+}
+
+// hasOtherStandby reports whether a process with another label could become active.
+func hasOtherStandby(s flush.Status, label string) bool {
+	return slices.ContainsFunc(s.Members, func(m flush.Member) bool {
+		return m.Label != label && m.Ready && m.Age < flush.MemberTimeout
+	})
+}

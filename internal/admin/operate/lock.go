@@ -1,0 +1,133 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// An UnsureError says that Redis did not answer, and may have run the request all the same.
+type UnsureError struct{ Err error }
+
+func (e *UnsureError) Error() string {
+	return e.Err.Error() + "; the request may still have taken effect"
+}
+func (e *UnsureError) Unwrap() error { return e.Err }
+
+// Break ends the hold with this fence and no other, and says which processes have the lock now. If it refuses, the
+// Refusal has the state of the lock.
+func Break(ctx context.Context, locks *lockkeeper.Client, name string, fence lockkeeper.Fence) (string, error) {
+	q, err := readBreakable(ctx, locks, name)
+	if err != nil {
+		return "", err
+	}
+	hold, found := monitor.FindHold(q, fence)
+	shown := text.QuoteName(name)
+	switch {
+	case !fence.Valid():
+		return "", refuseBreak(q, "a fencing token is required: %s", whoHas(q, shown, monitor.HolderName))
+	case q.Holder.Group > 0 && q.Holder.Fence == fence:
+		return "", refuseBreak(q, "fencing token %s refers to all holders of %s; nothing was broken. %s", fence, shown, whoHas(q, "it", monitor.HolderLine))
+	case !found && !monitor.MayHaveMoreHolds(q):
+		return "", refuseBreak(q, "no current holder of %s has fencing token %s; nothing was broken. %s", shown, fence, whoHas(q, "it", monitor.HolderLine))
+	case !found: // the library finds it among all holders
+		hold.Holder = lockkeeper.Holder{Label: "a holder", Fence: fence}
+	}
+	holder := monitor.HolderLabel(hold.Holder)
+	now, err := sendBreak(ctx, locks, q, fence, holder)
+	if err != nil {
+		return "", err
+	}
+	warning := holder + " will notice at its next renewal, within a third of its TTL, and may keep working until then"
+	if monitor.IsTicket(hold.Holder) {
+		warning = "the ticket can no longer be adopted"
+	}
+	return fmt.Sprintf("%s was revoked from %s; %s\n%s", shown, monitor.HolderLine(hold.Holder), now, warning), nil
+}
+
+// BreakAll ends all holds of a lock. The fence is that of their group, which lasts until the lock is free. If the lock
+// has one holder and no group, BreakAll is Break.
+func BreakAll(ctx context.Context, locks *lockkeeper.Client, name string, fence lockkeeper.Fence) (string, error) {
+	q, err := readBreakable(ctx, locks, name)
+	if err != nil {
+		return "", err
+	}
+	shown := text.QuoteName(name)
+	switch {
+	case q.Holder.Group == 0:
+		return Break(ctx, locks, name, fence)
+	case !fence.Valid():
+		return "", refuseBreak(q, "the group's fencing token is required: %s", whoHas(q, shown, monitor.HolderName))
+	case q.Holder.Fence != fence:
+		return "", refuseBreak(q, "fencing token %s does not refer to all holders of %s; nothing was broken. %s", fence, shown, whoHas(q, "it", monitor.HolderLine))
+	}
+	now, err := sendBreak(ctx, locks, q, fence, "every holder")
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%s was revoked from %s; %s\neach holder will notice at its next renewal, within a third of its TTL, and may keep working until then",
+		shown, monitor.HoldersLine(q), now), nil
+}
+
+// readBreakable returns the state of a lock, or a Refusal if it is free or belongs to another program.
+func readBreakable(ctx context.Context, locks *lockkeeper.Client, name string) (*lockkeeper.Queue, error) {
+	q, err := monitor.ReadQueue(ctx, locks, name, 0)
+	if err != nil {
+		return nil, err
+	}
+	if refusal := RefuseUnbreakable(&q); refusal != nil {
+		return nil, refusal
+	}
+	return &q, nil
+}
+
+// RefuseUnbreakable returns the refusal to break a lock that is free or belongs to another program, and otherwise nil.
+func RefuseUnbreakable(q *lockkeeper.Queue) *Refusal {
+	switch name := text.QuoteName(q.Name); {
+	case !q.Held:
+		return refuseBreak(q, "%s is free: there is nothing to break", name)
+	case q.Holder.Foreign:
+		return refuseBreak(q, "%s holds %s, and lockkeeper never deletes its key", monitor.HolderLabel(q.Holder), name)
+	}
+	return nil
+}
+
+func refuseBreak(q *lockkeeper.Queue, format string, args ...any) *Refusal {
+	return &Refusal{fmt.Sprintf(format, args...), q}
+}
+
+// sendBreak ends the hold or the group with this fence, and says who has the lock afterwards.
+func sendBreak(ctx context.Context, locks *lockkeeper.Client, q *lockkeeper.Queue, fence lockkeeper.Fence, holder string) (now string, err error) {
+	err = sendConfirmed(ctx, locks, q.Name, func() error { return locks.Break(ctx, q.Name, fence) })
+	switch {
+	case errors.Is(err, lockkeeper.ErrHeld), errors.Is(err, lockkeeper.ErrNotHeld):
+		return "", refuseBreak(q, "%s no longer holds %s; nothing was broken", holder, text.QuoteName(q.Name))
+	case errors.As(err, new(*lockkeeper.ReplyError)), errors.As(err, new(*UnconfirmedError)):
+		return "", err
+	case err != nil:
+		return "", &UnsureError{err}
+	}
+	after, err := locks.Queue(ctx, q.Name, 0)
+	switch {
+	case err != nil:
+		return "could not read the current holder from Redis", nil
+	case !after.Held:
+		return "the lock is now free", nil
+	case len(after.Holds) > 1:
+		return monitor.HoldersLine(&after) + " now hold it", nil
+	}
+	return monitor.HoldersLine(&after) + " now holds it", nil
+}
+
+// whoHas names the holders of a lock in a sentence. describe names a holder that is alone.
+func whoHas(q *lockkeeper.Queue, lock string, describe func(lockkeeper.Holder) string) string {
+	holds := monitor.Holds(q)
+	if len(holds) > 1 {
+		return fmt.Sprintf("%s hold %s", monitor.HoldersLine(q), lock)
+	}
+	return fmt.Sprintf("%s has held %s for %s", describe(holds[0].Holder), lock, text.Duration(monitor.HeldFor(q)))
+}

@@ -1,0 +1,74 @@
+package operate
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// A Refusal says why nothing was done.
+type Refusal struct {
+	Text string
+	Lock *lockkeeper.Queue // the state of the lock that was not broken
+}
+
+func (r *Refusal) Error() string { return r.Text }
+
+func refuse(format string, args ...any) error { return &Refusal{Text: fmt.Sprintf(format, args...)} }
+
+// An UnconfirmedError says that the primary has carried out a request, but that a failover may undo it. It
+// matches lockkeeper.ErrUnavailable.
+type UnconfirmedError struct{ Err error }
+
+func (e *UnconfirmedError) Error() string {
+	return "the request may be lost, because a failover is in progress or the replicas have not confirmed it (" + e.Err.Error() +
+		"); check in a few seconds, and retry if it has not taken effect"
+}
+
+func (e *UnconfirmedError) Unwrap() error      { return e.Err }
+func (*UnconfirmedError) Is(target error) bool { return target == lockkeeper.ErrUnavailable }
+
+// sendConfirmed sends a request about the lock with this name, or about its job. Behind Sentinel, the request
+// counts only when the replicas have it: a former primary goes on taking writes, and all of them are lost.
+func sendConfirmed(ctx context.Context, locks *lockkeeper.Client, name string, send func() error) error {
+	doubt, err := locks.Replicas().ConfirmWrites(ctx, locks.Prefix()+name+":lk-confirm", send)
+	if doubt != nil {
+		return &UnconfirmedError{doubt}
+	}
+	return err
+}
+
+// Hints adapt the sentences about a schedule or a flush to their readers.
+type Hints struct {
+	// Command returns a command line to suggest.
+	Command monitor.CommandFunc
+
+	// HasResumeButton omits the command for ending a pause.
+	HasResumeButton bool
+
+	// Explain says what an error of Redis means; nil leaves it as it is.
+	Explain func(error) error
+}
+
+func (h *Hints) explain(err error) error {
+	if err == nil || h.Explain == nil {
+		return err
+	}
+	return h.Explain(err)
+}
+
+// untilResumed completes a sentence that ends in "until".
+func (h *Hints) untilResumed(verb string, args ...string) string {
+	if h.HasResumeButton {
+		return "it is resumed"
+	}
+	return "you run " + h.Command(verb, args...)
+}
+
+// wasPaused returns a remark about a pause that replaces another one.
+func wasPaused(by, reason string) string {
+	return fmt.Sprintf(" (previously paused by %s: %s)", text.Line(by), text.Line(reason))
+}

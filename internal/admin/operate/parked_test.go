@@ -1,0 +1,112 @@
+package operate_test
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/admin/operate"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+)
+
+// A parkedJob is a flush job without a worker, whose dead-letter queue the test fills.
+type parkedJob struct {
+	*operate.Flush
+	t      *testing.T
+	server *redistest.Server
+	conn   *observedConn
+	keys   flush.Keys
+}
+
+// An observedConn calls onScript, if it is set, before each script.
+type observedConn struct {
+	lockkeeper.Conn
+	onScript func()
+}
+
+func (c *observedConn) InProcess() bool { return true } // disables timeouts
+func (c *observedConn) OneServer() bool { return true }
+
+func (c *observedConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	if c.onScript != nil {
+		c.onScript()
+	}
+	return c.Conn.EvalSha(ctx, sha, keys, args)
+}
+
+func newParkedJob(t *testing.T) *parkedJob {
+	server := redistest.Start(t)
+	conn := redistest.NewConn(server.Addr())
+	t.Cleanup(conn.Close)
+	j := &parkedJob{t: t, server: server, conn: &observedConn{Conn: conn}, keys: flush.KeysOf("", "views")}
+	engine, err := flush.NewObserver(j.conn, "", "views")
+	j.must(err)
+	j.Flush = &operate.Flush{Engine: engine, Job: "views"}
+	return j
+}
+
+func (j *parkedJob) must(err error) {
+	j.t.Helper()
+	if err != nil {
+		j.t.Fatal(err)
+	}
+}
+
+// park stores n records, of which the ith was parked at time i. Each # in name and cause stands for i.
+func (j *parkedJob) park(n int, name, cause string) {
+	args := []string{"HSET", j.keys.Parked}
+	for i := 1; i <= n; i++ {
+		id := strconv.Itoa(i)
+		args = append(args, strings.ReplaceAll(name, "#", id), strings.ReplaceAll("1 # # "+cause, "#", id))
+	}
+	j.server.Do(j.t, args...)
+}
+
+func TestListParkedReturnsOldest(t *testing.T) {
+	j := newParkedJob(t)
+	j.park(1200, "v:#", `{"reason":"bad"}`)
+	list, counts, err := j.ListParked(t.Context(), operate.ParkedFilter{}, 3)
+	j.must(err)
+	var names []string
+	for _, p := range list {
+		names = append(names, p.Name())
+	}
+	if want := []string{"v:1", "v:2", "v:3"}; !slices.Equal(names, want) || counts.Records != 1200 {
+		t.Errorf("got %q of %d, want %q of 1200", names, counts.Records, want)
+	}
+}
+
+func TestParkedKeysAreNotHeldInMemory(t *testing.T) {
+	const records, reasonBytes = 6000, 1000
+	j := newParkedJob(t)
+	j.park(records, "v:#", `{"reason":"`+strings.Repeat("x", reasonBytes)+`"}`)
+	liveBytes := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	before := liveBytes()
+	var growth int64
+	j.conn.onScript = func() { growth = max(growth, liveBytes()-before) }
+
+	_, _, err := j.ListParked(t.Context(), operate.ParkedFilter{}, 100)
+	j.must(err)
+	selection, err := j.SelectToRetry(t.Context(), operate.ParkedFilter{})
+	j.must(err)
+	_, err = selection.Retry(t.Context())
+	j.must(err)
+
+	if got := fmt.Sprint(j.server.Do(t, "ZCARD", j.keys.Dirty)); got != strconv.Itoa(records) {
+		t.Errorf("got %s dirty keys, want %d", got, records)
+	}
+	if growth >= records*reasonBytes {
+		t.Errorf("the heap grew by %d bytes, want less than the %d bytes of all reasons", growth, records*reasonBytes)
+	}
+}

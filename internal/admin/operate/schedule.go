@@ -1,0 +1,173 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+// A Schedule carries out users' requests about a schedule.
+type Schedule struct {
+	*schedule.Scheduler
+	Hints
+	Look func(context.Context) (*monitor.Schedule, error) // its present state; errors are explained already
+
+	Locks *lockkeeper.Client // of the Scheduler
+}
+
+// sendRequest sends a request about a job, see sendConfirmed. Its errors are explained.
+func (s *Schedule) sendRequest(ctx context.Context, now *monitor.Schedule, job string, send func() error) error {
+	return sendConfirmed(ctx, s.Locks, schedule.LockName(now.Schedule, job), func() error { return s.explain(send()) })
+}
+
+// Trigger asks for a run now, and returns the time of the request by the clock of Redis. If the
+// job is running, it runs once more afterwards.
+func (s *Schedule) Trigger(ctx context.Context, job string, r schedule.Request) (time.Time, error) {
+	now, err := s.Look(ctx)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return s.trigger(ctx, now, job, r)
+}
+
+// TriggerOnce asks for a run now, unless the job is running or has such a request already.
+func (s *Schedule) TriggerOnce(ctx context.Context, job string, r schedule.Request) (string, error) {
+	now, err := s.Look(ctx)
+	if err != nil {
+		return "", err
+	}
+	switch j := find(now, job); {
+	case j == nil:
+	case j.Running != nil:
+		return "", refuse("%s is already running: started on %s %s ago", job, text.Line(j.Running.Who), text.Duration(now.Since(j.Running.Started)))
+	case j.Request != nil:
+		return "", refuse("%s was already triggered by %s %s ago", job, text.Line(j.Request.By), text.Duration(now.Since(j.Request.At)))
+	}
+	_, err = s.trigger(ctx, now, job, r)
+	return job + " was triggered", err
+}
+
+func (s *Schedule) trigger(ctx context.Context, now *monitor.Schedule, job string, r schedule.Request) (time.Time, error) {
+	if len(now.Processes) == 0 { // else the job would run whenever a process is started, perhaps in a week
+		return time.Time{}, refuse("no scheduler is running %s, so %s can't run; start one: %s", now.Schedule, job, s.Command("run"))
+	}
+	if who, why := now.Unable(job); len(who) == len(now.Processes) {
+		return time.Time{}, refuse("no host in schedule %s can run %s: %s", now.Schedule, job, text.Line(why))
+	}
+	var asked time.Time
+	err := s.sendRequest(ctx, now, job, func() (err error) {
+		asked, err = s.Scheduler.Trigger(ctx, job, r)
+		return err
+	})
+	return asked, err
+}
+
+// Pause stops the ticks of a job until it is resumed.
+func (s *Schedule) Pause(ctx context.Context, job string, p schedule.Pause) (string, error) {
+	now, err := s.Look(ctx)
+	if err != nil {
+		return "", err
+	}
+	if err := s.sendRequest(ctx, now, job, func() error { return s.Scheduler.Pause(ctx, job, p) }); err != nil {
+		return "", err
+	}
+	said := job + " is paused"
+	if j := find(now, job); j != nil && j.Paused != nil {
+		said += wasPaused(j.Paused.By, j.Paused.Reason)
+	}
+	return said + " until " + s.untilResumed("resume", job), nil
+}
+
+// Resume ends the pause of a job.
+func (s *Schedule) Resume(ctx context.Context, job string) (string, error) {
+	now, err := s.Look(ctx)
+	if err != nil {
+		return "", err
+	}
+	if err := s.sendRequest(ctx, now, job, func() error { return s.Scheduler.Resume(ctx, job) }); err != nil {
+		return "", err
+	}
+	if j := find(now, job); j == nil || j.Paused == nil {
+		return job + " was not paused", nil
+	}
+	return job + " resumed", nil
+}
+
+// Stop asks the process that has a run to end it, and does not wait for that. run is the ID of the run that the
+// user has seen; "" is the current one. It returns the attempt that it found in progress or waiting for a retry.
+func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop) (said string, stopped *schedule.Run, err error) {
+	now, err := s.Look(ctx)
+	if err != nil {
+		return "", nil, err
+	}
+	j := find(now, job)
+	if j == nil || j.Current() == nil {
+		return "", nil, refuse("%s is not running, so nothing was stopped%s", job, mayStillRun(now, j))
+	}
+	current := j.Current()
+	if run == "" {
+		run = current.ID
+	}
+	who := text.Line(current.Who)
+	var refusal error
+	err = s.sendRequest(ctx, now, job, func() error {
+		err := s.Scheduler.Stop(ctx, job, run, stop)
+		switch {
+		case errors.Is(err, schedule.ErrNoRun):
+			refusal = refuse("run %s of %s is not in progress, so nothing was stopped", text.QuoteName(run), job)
+		case errors.Is(err, schedule.ErrUnstoppable):
+			refusal = refuse("%s is running %s with a Lockkeeper version that doesn't support stop requests, so nothing was stopped; "+
+				"kill the run on that host. To prevent retries and further runs, first run %s", who, job, s.Command("pause", job))
+		default:
+			return err
+		}
+		return nil
+	})
+	if err := cmp.Or(refusal, err); err != nil {
+		return "", nil, err
+	}
+	said = fmt.Sprintf("%s was asked to stop the run of %s that started %s ago", who, job, text.Duration(now.Since(current.Started)))
+	if j.Running == nil {
+		said = fmt.Sprintf("the retry of %s on %s was canceled", job, who)
+	}
+	if j.Request != nil || (!j.Next.IsZero() && !j.Next.After(now.At) && !j.Next.Equal(current.Scheduled)) {
+		said += "; another run is due and will start next"
+	}
+	return said, current, nil
+}
+
+// recentFailure is for how long after a failure its on_failure may still run, or wait for those of earlier runs.
+const recentFailure = 5 * time.Minute
+
+// mayStillRun returns the end of a sentence about processes of an idle job that a stop can't reach, or "". j may be nil.
+func mayStillRun(now *monitor.Schedule, j *schedule.JobStatus) string {
+	if j == nil {
+		return ""
+	}
+	switch last := j.LastRun(); {
+	case last == nil, last.Outcome == schedule.OK:
+	case !last.IsEndKnown(), last.Outcome == schedule.Hanging:
+		return fmt.Sprintf("; however, %s has not reported the end of the last run, so check whether it is still running on that host", text.Line(last.Who))
+	case now.Since(last.Ended) < recentFailure:
+		return fmt.Sprintf("; its last run ended %s ago (%s). If the job has an on_failure command, stop does not affect it: %s kills it after one minute",
+			text.Duration(now.Since(last.Ended)), last.Outcome, text.Line(last.Who))
+	}
+	return ""
+}
+
+// find returns the state of a job, or nil.
+func find(s *monitor.Schedule, job string) *schedule.JobStatus {
+	for i := range s.Jobs {
+		if s.Jobs[i].Name == job {
+			return &s.Jobs[i]
+		}
+	}
+	return nil
+}

@@ -1,0 +1,213 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"mime"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/admin/operate"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// An action is a change that a user can request. A POST to its path does it.
+type action struct {
+	path string
+	name string // the command's name
+	do   func(context.Context, *handler, *order) (string, error)
+
+	// ask returns the question before a dangerous action. A GET of the path shows it.
+	ask func(context.Context, *handler, *order) (*question, error)
+}
+
+var actions = []action{
+	{"/api/v1/schedules/{schedule}/jobs/{job}/trigger", "schedule trigger", trigger, nil},
+	{"/api/v1/schedules/{schedule}/jobs/{job}/stop", "schedule stop", stopRun, askStopRun},
+	{"/api/v1/schedules/{schedule}/jobs/{job}/pause", "schedule pause", pauseJob, askPauseJob},
+	{"/api/v1/schedules/{schedule}/jobs/{job}/resume", "schedule resume", resumeJob, nil},
+	{"/api/v1/flush/{job}/now", "flush now", flushNow, nil},
+	{"/api/v1/flush/{job}/pause", "flush pause", pauseFlush, askPauseFlush},
+	{"/api/v1/flush/{job}/resume", "flush resume", resumeFlush, nil},
+	{"/api/v1/flush/{job}/step-down", "flush step-down", stepDown, askStepDown},
+	{"/api/v1/flush/{job}/retry", "flush parked retry", retryParked, askRetryParked},
+	{"/api/v1/locks/{name}/break", "break", breakLock, askBreak},
+}
+
+// An order is the request of a user for an action, as a form or as JSON.
+type order struct {
+	Reason string   `json:"reason"`
+	Fence  string   `json:"fence"` // of the hold that the user means; "" is any
+	All    bool     `json:"all"`   // the user means all holders of a lock
+	Run    string   `json:"run"`   // the ID of the run that the user means; "" is the current one
+	Names  []string `json:"names"` // of parked keys; none is all
+	Back   string   `json:"-"`     // the link to the page to which the browser returns
+
+	fence  lockkeeper.Fence // Fence as a number
+	user   string
+	target string // such as nightly/report
+	path   func(name string) string
+}
+
+const (
+	maxOrder  = 1 << 20
+	maxReason = 1000
+
+	// actionMost is how long an action may take. It is less than the WriteTimeout of Serve.
+	actionMost = 20 * time.Second
+)
+
+func readOrder(w http.ResponseWriter, r *http.Request) (*order, error) {
+	o := &order{user: userOf(r.Context()).Name, path: func(key string) string { return nameIn(r, key) }}
+	for _, name := range nameKeys {
+		if value := nameIn(r, name); value != "" {
+			o.target = strings.TrimPrefix(o.target+"/"+value, "/")
+		}
+	}
+	r.Body = http.MaxBytesReader(w, r.Body, maxOrder)
+	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind == "application/json" {
+		if err := json.NewDecoder(r.Body).Decode(o); err != nil {
+			return nil, fmt.Errorf("invalid request body, expected JSON such as {\"reason\":\"text\"}: %w", err)
+		}
+	} else {
+		if err := r.ParseForm(); err != nil {
+			return nil, fmt.Errorf("invalid form data: %w", err)
+		}
+		o.Reason, o.Fence, o.Names, o.Back = r.Form.Get("reason"), r.Form.Get("fence"), r.Form["names"], r.Form.Get("back")
+		o.Run = r.Form.Get("run")
+		var err error
+		if o.All, err = strconv.ParseBool(cmp.Or(r.Form.Get("all"), "false")); err != nil {
+			return nil, fmt.Errorf("all=%q: must be true or false", r.Form.Get("all"))
+		}
+	}
+	o.Reason = strings.TrimSpace(o.Reason)
+	if len(o.Reason) > maxReason {
+		return nil, fmt.Errorf("the reason is %d bytes long; the limit is %d", len(o.Reason), maxReason)
+	}
+	if o.Fence != "" {
+		n, err := strconv.ParseUint(o.Fence, 10, 64)
+		if err != nil || n == 0 {
+			return nil, fmt.Errorf("fence=%q: must be the lock's numeric fencing token", o.Fence)
+		}
+		o.fence = lockkeeper.Fence(n)
+	}
+	if o.Back != "" && !isLocal(o.Back) {
+		return nil, fmt.Errorf("back=%q: must be a relative link to a dashboard page", o.Back)
+	}
+	return o, nil
+}
+
+// isLocal reports whether a link leads to a page of this server.
+func isLocal(link string) bool {
+	u, err := url.Parse(link)
+	return err == nil && u.Scheme == "" && u.Host == "" && !strings.HasPrefix(link, "//") && !strings.Contains(link, `\`)
+}
+
+// mayAct refuses users who may not act.
+func (h *handler) mayAct(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		switch u := userOf(r.Context()); {
+		case u.MayAct:
+			next(w, r)
+		case u.Name == "":
+			h.tell(w, r, http.StatusForbidden, "actions require authentication: start lockkeeper serve with --users FILE, or use dashboard.WithUser in Go", "")
+		default:
+			h.tell(w, r, http.StatusForbidden, fmt.Sprintf("%s has read-only access", u.Name), "")
+		}
+	}
+}
+
+// lacks says which field is missing, or returns "".
+func (a *action) lacks(o *order) string {
+	switch {
+	case strings.HasSuffix(a.name, " pause") && o.Reason == "":
+		return "a pause needs a reason to show to other users: send reason=TEXT"
+	case a.name == "break" && o.fence == 0 && o.All:
+		return "the lock's group_fence is required: send it as fence=NUMBER"
+	case a.name == "break" && o.fence == 0:
+		return "the holder's fencing token is required: send it as fence=NUMBER"
+	}
+	return ""
+}
+
+// act carries out an action, and keeps a record of it.
+func (h *handler) act(a *action) http.HandlerFunc {
+	return h.mayAct(func(w http.ResponseWriter, r *http.Request) {
+		o, err := readOrder(w, r)
+		if err != nil {
+			h.tell(w, r, http.StatusBadRequest, err.Error(), "")
+			return
+		}
+		if lacks := a.lacks(o); lacks != "" {
+			if wantsPage(r) {
+				h.question(a)(w, r) // its form asks for the field
+				return
+			}
+			h.tell(w, r, http.StatusBadRequest, lacks, "")
+			return
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), actionMost)
+		defer cancel()
+		done, err := a.do(ctx, h, o)
+		if err != nil {
+			done = err.Error()
+		}
+		done, choices, _ := strings.Cut(done, "\n\n") // a page shows the choices of a halt already
+		done = text.Line(strings.ReplaceAll(done, "\n", ". "))
+		h.record(ctx, &monitor.Action{User: o.user, Action: a.name, Target: o.target, Reason: o.Reason, OK: err == nil, Result: done})
+		status := statusOfAction(err)
+		if !wantsPage(r) {
+			if choices != "" {
+				done += ". " + text.Line(strings.Join(strings.Fields(choices), " "))
+			}
+			writeJSON(w, status, result{err == nil, done})
+			return
+		}
+		if o.Back == "" {
+			h.tell(w, r, status, done, "")
+			return
+		}
+		back, _ := url.Parse(o.Back) // isLocal has parsed it before
+		query := back.Query()
+		query.Set("result", h.results.add(result{err == nil, done}))
+		back.RawQuery = query.Encode()
+		redirect(w, back.String(), http.StatusSeeOther)
+	})
+}
+
+// record writes an action into the log and the list on Redis, even if the client has gone.
+func (h *handler) record(ctx context.Context, a *monitor.Action) {
+	h.log.Info("serve: action", "user", a.User, "action", a.Action, "target", a.Target, "reason", a.Reason, "ok", a.OK, "result", a.Result)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	defer cancel()
+	if err := h.collector.AddAction(ctx, a); err != nil {
+		h.log.Warn("serve: failed to record the action in the audit log", "error", err)
+	}
+}
+
+// statusOfAction returns the status code for the result of an action.
+func statusOfAction(err error) int {
+	var refusal *operate.Refusal
+	switch {
+	case err == nil:
+		return http.StatusOK
+	case errors.As(err, &refusal):
+		return http.StatusConflict
+	}
+	return statusOf(err)
+}
+
+// actionsDone lists the last actions of users.
+func (h *handler) actionsDone(w http.ResponseWriter, r *http.Request) {
+	if limit, ok := limitOf(w, r, "limit", 100, monitor.MaxActions); ok {
+		send(w, h.collector.Actions(r.Context(), limit))
+	}
+}

@@ -1,0 +1,101 @@
+package web
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// silentSince is the header of an old answer. It says since when Redis has been silent.
+const silentSince = "Lockkeeper-Silent-Since"
+
+func (h *handler) status(w http.ResponseWriter, r *http.Request) {
+	writeJSON(w, http.StatusOK, h.collector.Overview(r.Context()))
+}
+
+func (h *handler) locks(w http.ResponseWriter, r *http.Request) {
+	if limit, ok := limitOf(w, r, "limit", 1000, 10_000); ok {
+		locks, _ := h.readLocks(r, limit)
+		send(w, locks)
+	}
+}
+
+func (h *handler) lock(w http.ResponseWriter, r *http.Request) {
+	read := h.readLock(r)
+	shown := monitor.Reading[monitor.Queue]{At: read.At, Err: read.Err, Since: read.Since}
+	if !read.At.IsZero() {
+		shown.Value = monitor.NewQueue(&read.Value)
+	}
+	send(w, shown)
+}
+
+func (h *handler) schedules(w http.ResponseWriter, r *http.Request) {
+	send(w, h.collector.Schedules(r.Context()))
+}
+
+func (h *handler) schedule(w http.ResponseWriter, r *http.Request) {
+	send(w, h.collector.Schedule(r.Context(), nameIn(r, "schedule")))
+}
+
+func (h *handler) runs(w http.ResponseWriter, r *http.Request) {
+	if limit, ok := limitOf(w, r, "runs", 20, 1000); ok {
+		send(w, h.collector.Runs(r.Context(), nameIn(r, "schedule"), nameIn(r, "job"), limit))
+	}
+}
+
+func (h *handler) flushes(w http.ResponseWriter, r *http.Request) {
+	send(w, h.collector.Flushes(r.Context()))
+}
+
+func (h *handler) flush(w http.ResponseWriter, r *http.Request) {
+	send(w, h.collector.Flush(r.Context(), nameIn(r, "job")))
+}
+
+func (h *handler) parked(w http.ResponseWriter, r *http.Request) {
+	if limit, ok := limitOf(w, r, "limit", 100, 10_000); ok {
+		send(w, h.collector.Parked(r.Context(), nameIn(r, "job"), limit))
+	}
+}
+
+// limitOf reads a number from 1 to most. It refuses the request if the value is no such number.
+func limitOf(w http.ResponseWriter, r *http.Request, name string, usual, most int) (limit int, ok bool) {
+	value := r.FormValue(name)
+	if value == "" {
+		return usual, true
+	}
+	limit, err := strconv.Atoi(value)
+	if err != nil || limit < 1 || limit > most {
+		fail(w, http.StatusBadRequest, fmt.Sprintf("%s=%q: must be a number from 1 to %d", name, value, most))
+		return 0, false
+	}
+	return limit, true
+}
+
+// send sends the last answer of Redis, or an error if there was none yet.
+func send[T any](w http.ResponseWriter, r monitor.Reading[T]) {
+	if r.Err != nil {
+		if status := statusOf(r.Err); r.At.IsZero() || status != http.StatusServiceUnavailable {
+			fail(w, status, r.Err.Error())
+			return
+		}
+		w.Header().Set(silentSince, r.Since.UTC().Format(time.RFC3339))
+	}
+	writeJSON(w, http.StatusOK, r.Value)
+}
+
+func fail(w http.ResponseWriter, status int, why string) {
+	writeJSON(w, status, map[string]string{"error": text.Line(why)})
+}
+
+func writeJSON(w http.ResponseWriter, status int, value any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	encoder := json.NewEncoder(w)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(value) // the client may have gone
+}

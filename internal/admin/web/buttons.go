@@ -1,0 +1,69 @@
+package web
+
+import (
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+)
+
+// A button starts an action.
+type button struct {
+	Name string
+	To   target
+	Asks bool // a question comes first
+}
+
+// Buttons are the actions that the user can start on this page.
+func (p *page) Buttons() (list []button) {
+	if !p.User.MayAct {
+		return nil
+	}
+	switch d := p.Data.(type) {
+	case *jobPage:
+		to := func(verb string) target {
+			return newTarget("api/v1/schedules/{schedule}/jobs/{job}/"+verb, d.Schedule.Schedule, d.Job.Name)
+		}
+		list = append(list, button{"Run now", to("trigger"), false}, pauseButton(to, d.Job.Paused != nil))
+		if run := d.Job.Current(); run != nil && d.Job.Stop == nil && !d.showsOtherRunThan(run) {
+			stop := to("stop")
+			stop.Query.Set("run", run.ID)
+			list = append(list, button{"Stop...", stop, true})
+		}
+	case *flushPage:
+		to := func(verb string) target { return newTarget("api/v1/flush/{job}/"+verb, d.Flush.Job) }
+		if d.Flush.CanPass() {
+			list = append(list, button{"Flush now", to("now"), false})
+		}
+		list = append(list, pauseButton(to, d.Flush.IsPaused()))
+		if d.Flush.Active != nil {
+			list = append(list, button{"Step down...", to("step-down"), true})
+		}
+		if d.Flush.Parked > 0 {
+			list = append(list, retryButton(to("retry"), d.Flush.RetryMayOverwrite()))
+		}
+	case monitor.Queue:
+		if p.MayBreak() {
+			return lockButtons(p.Title, &d.Lock)
+		}
+	}
+	return list
+}
+
+func pauseButton(to func(verb string) target, isPaused bool) button {
+	if isPaused {
+		return button{"Resume", to("resume"), false}
+	}
+	return button{"Pause...", to("pause"), true}
+}
+
+func retryButton(to target, mayOverwrite bool) button {
+	if mayOverwrite {
+		return button{"Retry parked keys...", to, true}
+	}
+	return button{"Retry parked keys", to, false}
+}
+
+// BackFrom returns the link from the path of an action to this page.
+func (p *page) BackFrom(path string) string {
+	return strings.Repeat("../", strings.Count(path, "/")) + p.Here.String()
+}

@@ -1,0 +1,127 @@
+package web
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+// Checks is the path below which ChecksHandler answers.
+const Checks = "/check/"
+
+// ChecksHandler answers monitors that ask about everything, or a schedule, a job, a flush or a lock.
+func ChecksHandler(collector *monitor.Collector) http.Handler {
+	h := &handler{collector: collector}
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET "+Checks+"{$}", h.checkAll)
+	mux.HandleFunc("GET "+Checks+"schedule/{schedule}", h.checkSchedule)
+	mux.HandleFunc("GET "+Checks+"schedule/{schedule}/{job}", h.checkJob)
+	mux.HandleFunc("GET "+Checks+"flush/{job}", h.checkFlush)
+	mux.HandleFunc("GET "+Checks+"lock/{name}", h.checkLock)
+	return rejoinNames(mux)
+}
+
+// health says that this process lives, whatever the state of Redis.
+func (h *handler) health(w http.ResponseWriter, _ *http.Request) {
+	h.answer(w, monitor.Verdict{OK: true, Text: "OK"})
+}
+
+// ready says whether Redis answers.
+func (h *handler) ready(w http.ResponseWriter, r *http.Request) {
+	ping := h.collector.Ping(r.Context())
+	if ping.Err != nil {
+		h.answer(w, silent(ping.Err, ping.Since))
+		return
+	}
+	h.answer(w, monitor.Verdict{OK: true, Text: fmt.Sprintf("OK: Redis responded in %.1f ms", ping.Value.Seconds()*1000)})
+}
+
+func (h *handler) checkAll(w http.ResponseWriter, r *http.Request) {
+	h.answer(w, h.collector.Overview(r.Context()).Check())
+}
+
+func (h *handler) checkSchedule(w http.ResponseWriter, r *http.Request) {
+	check(h, w, r, h.collector.Schedule(r.Context(), nameIn(r, "schedule")), (*monitor.Schedule).Check)
+}
+
+func (h *handler) checkJob(w http.ResponseWriter, r *http.Request) {
+	job := nameIn(r, "job")
+	check(h, w, r, h.collector.Job(r.Context(), nameIn(r, "schedule"), job), func(s *monitor.Schedule) monitor.Verdict { return s.CheckJob(job) })
+}
+
+func (h *handler) checkFlush(w http.ResponseWriter, r *http.Request) {
+	judge := (*monitor.Flush).Health
+	if value := r.FormValue("max_age"); value != "" {
+		maxAge, err := time.ParseDuration(value)
+		if err != nil || maxAge < 0 {
+			http.Error(w, fmt.Sprintf("max_age=%q: must be a duration such as 90s or 5m", value), http.StatusBadRequest)
+			return
+		}
+		judge = func(f *monitor.Flush) monitor.Verdict { return f.Check(maxAge) }
+	}
+	check(h, w, r, h.collector.Flush(r.Context(), nameIn(r, "job")), judge)
+}
+
+func (h *handler) checkLock(w http.ResponseWriter, r *http.Request) {
+	held := true
+	if value := r.FormValue("held"); value != "" {
+		var err error
+		if held, err = strconv.ParseBool(value); err != nil {
+			http.Error(w, fmt.Sprintf("held=%q: must be true or false", value), http.StatusBadRequest)
+			return
+		}
+	}
+	check(h, w, r, h.collector.Lock(r.Context(), nameIn(r, "name")), func(q lockkeeper.Queue) monitor.Verdict { return monitor.CheckLock(&q, held) })
+}
+
+// check answers a monitor. It reports an old value as an outage, since that proves nothing.
+func check[T any](h *handler, w http.ResponseWriter, r *http.Request, read monitor.Reading[T], judge func(T) monitor.Verdict) {
+	if read.Err != nil && statusOf(read.Err) != http.StatusServiceUnavailable {
+		http.Error(w, text.Line(read.Err.Error()), statusOf(read.Err))
+		return
+	}
+	var refusal *monitor.State
+	if read.Err == nil || errors.As(read.Err, new(*lockkeeper.ReplyError)) { // reading a schedule counts as a write
+		refusal = h.collector.WriteRefusal(r.Context())
+	}
+	switch {
+	case refusal != nil:
+		h.answer(w, monitor.Verdict{Text: refusal.Line()})
+	case read.Err != nil:
+		h.answer(w, silent(read.Err, read.Since))
+	default:
+		h.answer(w, judge(read.Value))
+	}
+}
+
+func silent(err error, since time.Time) monitor.Verdict {
+	return monitor.Verdict{Text: fmt.Sprintf("%s since %s: %s", monitor.StateUnreachable, since.UTC().Format(time.RFC3339), monitor.SilenceReason(err))}
+}
+
+// answer writes a verdict as a line, with 503 if the check fails. It omits connection details, because checks can be
+// unauthenticated, and monitors forward their text.
+func (h *handler) answer(w http.ResponseWriter, v monitor.Verdict) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	if !v.OK {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+	_, _ = fmt.Fprintln(w, redact(h.collector.Commands.StripConnection(v.Text))) // the client may have gone
+}
+
+// statusOf returns the status code for an error of the collector.
+func statusOf(err error) int {
+	switch {
+	case errors.Is(err, monitor.ErrNotFound), errors.Is(err, schedule.ErrNoRun):
+		return http.StatusNotFound
+	case errors.Is(err, lockkeeper.ErrInvalid):
+		return http.StatusBadRequest
+	}
+	return http.StatusServiceUnavailable
+}

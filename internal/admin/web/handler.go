@@ -1,0 +1,112 @@
+package web
+
+import (
+	"log/slog"
+	"net/http"
+
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+)
+
+// A Config has the settings of a Handler.
+type Config struct {
+	Collector *monitor.Collector
+
+	// Metrics serves /metrics. It is nil for a program that has metrics of its own.
+	Metrics http.Handler
+
+	// Hosts are the names under which browsers may reach the handler, besides localhost and IP addresses. A
+	// foreign site can make its own name point here, but the browser then sends that name. With a port, as in
+	// ops.example.com:8080, pages on other ports of that name can't act through a proxy that hides the port.
+	Hosts []string
+
+	// Authenticate wraps all paths except /healthz and /readyz, and refuses users who may not
+	// look. It sets the user of a request with [WithUser]; without that, no request may act. It
+	// is nil if only users who may look can reach the address.
+	Authenticate func(http.Handler) http.Handler
+
+	// OutputForAll shows the output of runs also to users who may only look.
+	OutputForAll bool
+
+	// Log gets the actions of users. nil logs nothing.
+	Log *slog.Logger
+}
+
+// Handler returns the handler of all paths.
+func Handler(cfg Config) http.Handler {
+	h := &handler{collector: cfg.Collector, log: cfg.Log, outputForAll: cfg.OutputForAll, triggering: make(chan struct{}, 1)}
+	if h.log == nil {
+		h.log = slog.New(slog.DiscardHandler)
+	}
+	inside := http.NewServeMux()
+	for path, serve := range map[string]http.HandlerFunc{
+		"/api/v1/status":                                 h.status,
+		"/api/v1/locks":                                  h.locks,
+		"/api/v1/locks/{name}":                           h.lock,
+		"/api/v1/schedules":                              h.schedules,
+		"/api/v1/schedules/{schedule}":                   h.schedule,
+		"/api/v1/schedules/{schedule}/jobs/{job}/runs":   h.runs,
+		"/api/v1/schedules/{schedule}/jobs/{job}/output": h.output,
+		"/api/v1/flush":                                  h.flushes,
+		"/api/v1/flush/{job}":                            h.flush,
+		"/api/v1/flush/{job}/parked":                     h.parked,
+		"/api/v1/events":                                 h.events,
+		"/api/v1/actions":                                h.actionsDone,
+
+		"/{$}":                        h.firstPage,
+		"/schedules/{schedule}":       h.schedulePage,
+		"/schedules/{schedule}/{job}": h.jobPage,
+		"/flush/{job}":                h.flushPage,
+		"/locks":                      h.locksPage,
+		"/locks/{name}":               h.lockPage,
+		"/assets/{file}":              h.assets,
+	} {
+		inside.HandleFunc("GET "+path, serve)
+	}
+	for i := range actions {
+		a := &actions[i]
+		inside.HandleFunc("POST "+a.path, h.act(a))
+		if a.ask != nil {
+			inside.HandleFunc("GET "+a.path, h.question(a))
+		}
+	}
+	inside.Handle("GET "+Checks, ChecksHandler(cfg.Collector))
+	inside.HandleFunc("GET /check", func(w http.ResponseWriter, _ *http.Request) { redirect(w, "check/", http.StatusTemporaryRedirect) })
+	if cfg.Metrics != nil {
+		inside.Handle("GET /metrics", cfg.Metrics)
+	}
+	users := rejoinNames(inside)
+	if cfg.Authenticate != nil {
+		users = cfg.Authenticate(users)
+	}
+	all := http.NewServeMux()
+	all.HandleFunc("GET /healthz", h.health)
+	all.HandleFunc("GET /readyz", h.ready)
+	own := parseSites(cfg.Hosts)
+	all.Handle("/", own.refuseOtherSites(users))
+	return guard(own, all)
+}
+
+// A handler answers with the values of the collector.
+type handler struct {
+	collector    *monitor.Collector
+	log          *slog.Logger
+	outputForAll bool
+	results      results
+	triggering   chan struct{} // has room for one: runs are requested one at a time
+}
+
+// guard refuses requests with a foreign host name, and keeps answers out of caches and frames.
+func guard(own ownSites, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		header := w.Header()
+		header.Set("Cache-Control", "no-store")
+		header.Set("X-Content-Type-Options", "nosniff")
+		header.Set("Referrer-Policy", "same-origin") // with no-referrer, browsers would send forms with the origin "null"
+		header.Set("Content-Security-Policy", "default-src 'none'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
+		if !own.allowsHost(r.Host) {
+			http.Error(w, "this host name is not allowed: use localhost or an IP address, or allow it with --host NAME (Config.Hosts in Go)", http.StatusMisdirectedRequest)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}

@@ -1,0 +1,97 @@
+package web
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"strconv"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/admin/foreign"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+// foreignParameter makes a request ask for the locks of other libraries, whose names are whole keys.
+const foreignParameter = "foreign"
+
+func asksForForeign(r *http.Request) bool {
+	isForeign, _ := strconv.ParseBool(r.FormValue(foreignParameter))
+	return isForeign
+}
+
+// A locksPage is the data of the template "locks".
+type locksPage struct {
+	Pattern string
+	Locks   []monitor.Lock
+	More    bool
+	Notes   []string // why locks may be missing
+}
+
+// maxLocks is how many locks a page shows.
+const maxLocks = 500
+
+// readLocks returns the locks that a request asks for, and why some may be missing.
+func (h *handler) readLocks(r *http.Request, most int) (locks monitor.Reading[[]monitor.Lock], notes []string) {
+	pattern := cmp.Or(r.FormValue("match"), "*")
+	if !asksForForeign(r) {
+		return h.collector.Match(r.Context(), pattern, most), nil
+	}
+	// The name of any key can be a secret, such as that of a session, just as the output of a run can.
+	search := foreign.Search{Pattern: pattern, AnyKey: foreign.HasFixedBeginning(pattern) && h.mayReadOutput(r)}
+	switch known := "only Redisson, ShedLock and Symfony locks are detected automatically; "; {
+	case !h.mayReadOutput(r):
+		notes = []string{known + "listing other keys requires the act role, because key names can contain secrets"}
+	case !search.AnyKey:
+		notes = []string{known + "for redis-py and other libraries, search by key prefix, such as lock:*"}
+	}
+	read := h.collector.MatchForeign(r.Context(), search, most)
+	locks = monitor.Reading[[]monitor.Lock]{Value: read.Value.Locks, At: read.At, Err: read.Err, Since: read.Since}
+	return locks, append(notes, read.Value.Notes...)
+}
+
+// readLock returns the lock that a request names.
+func (h *handler) readLock(r *http.Request) monitor.Reading[lockkeeper.Queue] {
+	if asksForForeign(r) {
+		return h.collector.ForeignLock(r.Context(), nameIn(r, "name"))
+	}
+	return h.collector.Lock(r.Context(), nameIn(r, "name"))
+}
+
+func (h *handler) locksPage(w http.ResponseWriter, r *http.Request) {
+	locks, notes := h.readLocks(r, maxLocks)
+	show(h, w, r, &page{Title: "Locks", Body: "locks", IsForeign: asksForForeign(r)}, locks, func(p *page, list []monitor.Lock) {
+		p.Data = &locksPage{r.FormValue("match"), list, len(list) == maxLocks, notes}
+		p.States = []monitor.State{{Name: monitor.StateOK, Text: text.Count(len(list), "lock is held", "locks are held")}}
+		if len(list) == maxLocks {
+			p.States[0].Text = fmt.Sprintf("at least %d locks are held", maxLocks)
+		}
+		if p.IsForeign {
+			p.States[0].Text += " by other libraries"
+		}
+	})
+}
+
+func (h *handler) lockPage(w http.ResponseWriter, r *http.Request) {
+	p := &page{Title: nameIn(r, "name"), Body: "lock", IsForeign: asksForForeign(r)}
+	p.Trail = []link{{Path: p.linkTo("locks"), Name: "Locks"}}
+	show(h, w, r, p, h.readLock(r), func(p *page, q lockkeeper.Queue) {
+		p.Data = monitor.NewQueue(&q)
+		p.States = []monitor.State{{Name: monitor.StateOK, Text: monitor.CheckLock(&q, true).Text}}
+	})
+}
+
+// LockPath returns the link to a lock that this page lists.
+func (p *page) LockPath(name string) string { return p.linkTo("locks/{name}", name) }
+
+// linkTo returns a link that stays among the locks of other libraries if this page shows those.
+func (p *page) linkTo(pattern string, names ...string) string {
+	to := newTarget(pattern, names...)
+	if p.IsForeign {
+		to.Query.Set(foreignParameter, "true")
+	}
+	return to.String()
+}
+
+// MayBreak reports whether a lock's page has buttons. Their actions take a name, and not a whole key.
+func (p *page) MayBreak() bool { return p.User.MayAct && !p.IsForeign }

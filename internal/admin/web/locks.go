@@ -1,0 +1,122 @@
+package web
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/admin/operate"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+)
+
+const breakPattern = "api/v1/locks/{name}/break"
+
+// A holderList has the first holders of a lock.
+type holderList struct {
+	First []monitor.LockHolder
+	More  string // a note about the others; "" if there are none
+}
+
+func firstHolders(l monitor.Lock, most int) holderList {
+	list := holderList{First: l.Holders[:min(len(l.Holders), most)]}
+	switch more := len(l.Holders) - len(list.First); {
+	case l.MoreHolders:
+		list.More = "and at least " + text.Thousands(more) + " more"
+	case more > 0:
+		list.More = "and " + text.Thousands(more) + " more"
+	}
+	return list
+}
+
+// lockButtons returns the buttons at the top of a lock's page. A reader or a slot has its button in its own row.
+func lockButtons(name string, l *monitor.Lock) []button {
+	to := newTarget(breakPattern, name)
+	switch {
+	case len(l.Holders) > 1:
+		to.Query.Set("all", "true")
+		return []button{{"Break all...", to, true}}
+	case l.Holder != nil && !l.Holder.Foreign && l.GroupFence == "":
+		return []button{{"Break...", to, true}}
+	}
+	return nil
+}
+
+// BreakButton returns the button that ends one hold of this page's lock.
+func (p *page) BreakButton(fence string) button {
+	to := newTarget(breakPattern, p.Title)
+	to.Query.Set("fence", fence)
+	return button{"Break...", to, true}
+}
+
+// askBreak asks about the hold with the order's fence, about the only hold if the order has none, or about all holds.
+func askBreak(ctx context.Context, h *handler, o *order) (*question, error) {
+	lock, err := h.collector.Client().Queue(ctx, o.path("name"), 1)
+	if err != nil {
+		return nil, err
+	}
+	name, holds := text.QuoteName(lock.Name), monitor.Holds(&lock)
+	switch {
+	case !lock.Held:
+		return &question{Title: fmt.Sprintf("%s is free: there is nothing to break.", name)}, nil
+	case lock.Holder.Foreign:
+		return &question{Title: fmt.Sprintf("Another program holds %s, and Lockkeeper never deletes its key.", name)}, nil
+	case o.All && lock.Holder.Group > 0:
+		return askBreakAll(&lock), nil
+	case o.fence.Valid():
+		if hold, found := monitor.FindHold(&lock, o.fence); found {
+			return askBreakOne(&lock, hold), nil
+		}
+		return &question{Title: fmt.Sprintf("The lease on %s that you selected has ended.", name), Facts: []string{"Go back to see who holds the lock now."}}, nil
+	case len(holds) > 1 || holds[0].Holder.Group > 0:
+		return &question{Title: fmt.Sprintf("%s has %s.", name, monitor.CountHolders(&lock)), Facts: []string{"Go back and choose one of them."}}, nil
+	}
+	return askBreakOne(&lock, holds[0]), nil
+}
+
+func askBreakOne(lock *lockkeeper.Queue, hold lockkeeper.Hold) *question {
+	facts := []string{
+		fmt.Sprintf("%s has held it for %s. %s", monitor.HolderLine(hold.Holder), text.Duration(monitor.HoldAge(lock, hold)), nextInLine(lock)),
+		"Do this only if the holder is stuck. It detects the loss within a third of its TTL. Until then, it may run concurrently with the next holder, and its writes are rejected only if the database checks fencing tokens.",
+	}
+	if monitor.IsTicket(hold.Holder) {
+		facts[1] = "This lease is being transferred with a ticket, so no process is using it. If you break it, the recipient can't adopt it and won't finish the work."
+	}
+	q := &question{
+		Title:  fmt.Sprintf("Revoke %s from %s?", text.QuoteName(lock.Name), monitor.HolderName(hold.Holder)),
+		Facts:  facts,
+		Button: "Break the lock",
+		Fence:  hold.Holder.Fence.String(),
+	}
+	if len(lock.Holds) > 1 {
+		q.Facts, q.Button = append(facts, "The other holders keep the lock."), "Break this lease"
+	}
+	return q
+}
+
+func askBreakAll(lock *lockkeeper.Queue) *question {
+	return &question{
+		Title: fmt.Sprintf("Revoke %s from all its holders?", text.QuoteName(lock.Name)),
+		Facts: []string{
+			fmt.Sprintf("It is held by %s. Any holder that joins before you confirm also loses it. %s", monitor.HoldersLine(lock), nextInLine(lock)),
+			"Do this only if all holders are stuck. Each detects the loss within a third of its TTL, and may run concurrently with the next holders until then.",
+		},
+		Button: "Break all leases",
+		Fence:  lock.Holder.Fence.String(),
+		All:    true,
+	}
+}
+
+func nextInLine(lock *lockkeeper.Queue) string {
+	if len(lock.Waiters) == 0 {
+		return "There are no waiters."
+	}
+	return fmt.Sprintf("%s is first in the wait queue.", text.OrDash(text.Line(lock.Waiters[0].Label)))
+}
+
+func breakLock(ctx context.Context, h *handler, o *order) (string, error) {
+	if o.All {
+		return operate.BreakAll(ctx, h.collector.Client(), o.path("name"), o.fence)
+	}
+	return operate.Break(ctx, h.collector.Client(), o.path("name"), o.fence)
+}

@@ -1,0 +1,86 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+// outputTimeout is how long a request waits for the output of a run.
+const outputTimeout = 2 * time.Second
+
+// mayReadOutput reports whether the sender of a request may see what runs print, which can hold secrets. Where the
+// server knows its users, the right to look is not enough, since monitors have it too.
+func (h *handler) mayReadOutput(r *http.Request) bool {
+	u, isKnown := r.Context().Value(userKey{}).(user)
+	return !isKnown || u.MayAct || h.outputForAll
+}
+
+const outputDenied = "viewing job output requires the act role, because output can contain secrets; " +
+	"to show it to all users, use lockkeeper serve --output-for-all (Config.OutputForAll in Go)"
+
+// readOutput reads the output of the run that a request names, or else of the current or the latest one.
+func (h *handler) readOutput(r *http.Request, offset int64) (schedule.Output, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), outputTimeout)
+	defer cancel()
+	return h.collector.Output(ctx, nameIn(r, "schedule"), nameIn(r, "job"), r.FormValue("run"), offset)
+}
+
+// output answers with a part of a run's output.
+func (h *handler) output(w http.ResponseWriter, r *http.Request) {
+	if !h.mayReadOutput(r) {
+		fail(w, http.StatusForbidden, outputDenied)
+		return
+	}
+	var offset int64
+	if value := r.FormValue("offset"); value != "" {
+		var err error
+		if offset, err = strconv.ParseInt(value, 10, 64); err != nil || offset < 0 {
+			fail(w, http.StatusBadRequest, fmt.Sprintf("offset=%q: must be a byte offset, such as the value of next in the previous response", value))
+			return
+		}
+	}
+	out, err := h.readOutput(r, offset)
+	if err != nil {
+		fail(w, statusOf(err), err.Error())
+		return
+	}
+	writeJSON(w, http.StatusOK, struct {
+		Run    schedule.Run `json:"run"`
+		Text   string       `json:"text"`
+		Offset int64        `json:"offset"`
+		Next   int64        `json:"next"`
+	}{out.Run, out.Text, out.Offset, out.Next})
+}
+
+// A shownOutput is the data of the template "output".
+type shownOutput struct {
+	schedule.Output
+	IsChosen bool   // the link names the run, so the page stays with it
+	Unread   string // why the output can't be shown
+}
+
+// Skipped returns how many bytes of the beginning are not kept.
+func (o *shownOutput) Skipped() int { return int(o.Offset) }
+
+// outputOfPage returns the output for the page of a job, or nil if the job has not run yet.
+func (h *handler) outputOfPage(r *http.Request, redis monitor.Redis) *shownOutput {
+	shown := &shownOutput{IsChosen: r.FormValue("run") != ""}
+	if !redis.Answers {
+		shown.Unread = "Redis is not responding"
+		return shown
+	}
+	out, err := h.readOutput(r, 0)
+	if errors.Is(err, schedule.ErrNoRun) && !shown.IsChosen {
+		return nil
+	}
+	shown.Output, shown.Unread = out, unread(err)
+	shown.Text = monitor.PrintableOutput(out.Text)
+	return shown
+}

@@ -1,0 +1,142 @@
+package web
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/text"
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+func (h *handler) schedulePage(w http.ResponseWriter, r *http.Request) {
+	name := nameIn(r, "schedule")
+	show(h, w, r, &page{Title: name, Body: "schedule"}, h.collector.Schedule(r.Context(), name), func(p *page, s *monitor.Schedule) {
+		p.States, p.Data = slices.Clone(s.States), s
+		for i := range p.States {
+			if state := &p.States[i]; state.Job != "" { // a link to the page of the job
+				state.Kind, state.Of = "schedule", name
+			}
+		}
+	})
+}
+
+// A jobPage is the data of the template "job".
+type jobPage struct {
+	Schedule *monitor.Schedule
+	Job      schedule.JobStatus
+	Runs     []schedule.Run
+	Unread   string // why there are no runs, or old ones
+
+	MayReadOutput bool
+	Output        *shownOutput // nil if the job has not run, or the user may not read it
+}
+
+// showsOtherRunThan reports whether the page has the output of another run. A button beside it would mislead.
+func (j *jobPage) showsOtherRunThan(run *schedule.Run) bool {
+	return j.Output != nil && j.Output.Run.ID != "" && j.Output.Run.ID != run.ID
+}
+
+// LinkTo returns the link to this page with the output of a run.
+func (j *jobPage) LinkTo(run string) string {
+	to := newTarget(jobPattern, j.Schedule.Schedule, j.Job.Name)
+	to.Query.Set("run", run)
+	return to.String()
+}
+
+// Strip draws all runs as bars.
+func (j *jobPage) Strip() any { return strip(j.Runs) }
+
+// maxOK is how many of the last runs a page always lists. It lists earlier ones only if they have
+// failed.
+const maxOK = 20
+
+// A listedRun is a row of the table of runs.
+type listedRun struct {
+	schedule.Run
+	Began string
+}
+
+func (j *jobPage) Listed() (list []listedRun) {
+	for i, run := range j.Runs {
+		if i < maxOK || run.Outcome != schedule.OK {
+			list = append(list, listedRun{run, began(j.Runs, i)})
+		}
+	}
+	return list
+}
+
+func (h *handler) jobPage(w http.ResponseWriter, r *http.Request) {
+	name, job := nameIn(r, "schedule"), nameIn(r, "job")
+	p := &page{Title: name + "/" + job, Crumb: job, Body: "job", isLive: true, Trail: []link{{Path: schedulePath(name), Name: name}}}
+	show(h, w, r, p, h.collector.Job(r.Context(), name, job), func(p *page, s *monitor.Schedule) {
+		runs := h.collector.Runs(r.Context(), name, job, maxRuns)
+		data := &jobPage{Schedule: s, Job: s.Jobs[0], Runs: runs.Value, Unread: unread(runs.Err), MayReadOutput: h.mayReadOutput(r)}
+		if lost := data.Job.Interrupted; lost != nil && !slices.ContainsFunc(data.Runs, func(r schedule.Run) bool { return r.ID == lost.ID }) {
+			data.Runs = append([]schedule.Run{*data.Job.LastRun()}, data.Runs...) // the history has it only once the next run begins
+		}
+		if data.MayReadOutput {
+			data.Output = h.outputOfPage(r, p.Redis)
+		}
+		p.States, p.Data = s.States, data
+		if s.State == monitor.StateOK {
+			p.States = []monitor.State{{Name: s.State, Text: strings.TrimPrefix(s.CheckJob(job).Text, s.State+": ")}}
+		}
+	})
+}
+
+// A flushPage is the data of the template "flush".
+type flushPage struct {
+	Flush  *monitor.Flush
+	Plots  []plot
+	Parked []flush.Parked
+	Unread string // why there are no parked keys, or old ones
+}
+
+// maxParked is how many parked keys a page shows.
+const maxParked = 100
+
+func (h *handler) flushPage(w http.ResponseWriter, r *http.Request) {
+	job := nameIn(r, "job")
+	show(h, w, r, &page{Title: job, Body: "flush"}, h.collector.Flush(r.Context(), job), func(p *page, f *monitor.Flush) {
+		data := &flushPage{Flush: f, Plots: plotsOf(h.collector.Samples(job), p.At)}
+		if f.Parked > 0 {
+			parked := h.collector.Parked(r.Context(), job, maxParked)
+			data.Parked, data.Unread = parked.Value, unread(parked.Err)
+		}
+		p.States = monitor.WithoutImplied(f.States)
+		p.Data = data
+	})
+}
+
+// show sends a page with the last answer of Redis, or the reason why there is none.
+func show[T any](h *handler, w http.ResponseWriter, r *http.Request, p *page, read monitor.Reading[T], fill func(*page, T)) {
+	h.prepare(p, r)
+	status := http.StatusOK
+	if read.At.IsZero() && read.Err != nil {
+		status, p.Body, p.Data = statusOf(read.Err), "nothing", unread(read.Err)
+	} else {
+		fill(p, read.Value)
+		p.Redis.Seen = read.At.UTC()
+	}
+	switch {
+	case status == http.StatusNotFound:
+		p.States = []monitor.State{{Name: "NOT FOUND", Text: unread(read.Err), Fails: true}}
+		p.Data = "The home page lists all schedules and flush jobs found in Redis."
+	case read.Err != nil && p.Redis.Answers:
+		p.States = append([]monitor.State{{Name: monitor.StateUnread, Text: unread(read.Err), Fails: true}}, p.States...)
+	}
+	if status != http.StatusNotFound && p.Redis.Answers {
+		p.States = monitor.PutFirst(h.collector.WriteRefusal(r.Context()), p.States)
+	}
+	p.write(w, status)
+}
+
+func unread(err error) string {
+	if err == nil {
+		return ""
+	}
+	return text.Line(err.Error())
+}

@@ -1,0 +1,174 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/admin/operate"
+	"github.com/lockkeeper/lockkeeper/schedule"
+)
+
+// hints adapts messages to the page. Its users have buttons, but no file of the schedule or the flush.
+func hints(of monitor.Origin) operate.Hints {
+	return operate.Hints{Command: of.Command, HasResumeButton: true}
+}
+
+// scheduleOf returns the schedule and the job of an order.
+func (h *handler) scheduleOf(ctx context.Context, o *order) (*operate.Schedule, string, error) {
+	name, job := o.path("schedule"), o.path("job")
+	if known := h.collector.Job(ctx, name, job); known.Err != nil {
+		return nil, job, known.Err
+	}
+	s, err := schedule.NewObserver(h.collector.Client(), name, job)
+	if err != nil {
+		return nil, job, err
+	}
+	origin := monitor.ScheduleOnRedis(name).WithCommands(h.collector.Commands)
+	return &operate.Schedule{Scheduler: s, Locks: h.collector.Client(), Hints: hints(origin), Look: func(ctx context.Context) (*monitor.Schedule, error) {
+		status, err := s.Status(ctx)
+		return monitor.NewSchedule(origin, status), err
+	}}, job, nil
+}
+
+func trigger(ctx context.Context, h *handler, o *order) (string, error) {
+	s, job, err := h.scheduleOf(ctx, o)
+	if err != nil {
+		return "", err
+	}
+	select { // a second click waits, and then finds the request of the first
+	case h.triggering <- struct{}{}:
+		defer func() { <-h.triggering }()
+	case <-ctx.Done():
+		return "", ctx.Err()
+	}
+	return s.TriggerOnce(ctx, job, schedule.Request{Reason: o.Reason, By: o.user})
+}
+
+func stopRun(ctx context.Context, h *handler, o *order) (string, error) {
+	s, job, err := h.scheduleOf(ctx, o)
+	if err != nil {
+		return "", err
+	}
+	said, _, err := s.Stop(ctx, job, o.Run, schedule.Stop{Reason: o.Reason, By: o.user})
+	return said, err
+}
+
+func pauseJob(ctx context.Context, h *handler, o *order) (string, error) {
+	s, job, err := h.scheduleOf(ctx, o)
+	if err != nil {
+		return "", err
+	}
+	return s.Pause(ctx, job, schedule.Pause{Reason: o.Reason, By: o.user})
+}
+
+func resumeJob(ctx context.Context, h *handler, o *order) (string, error) {
+	s, job, err := h.scheduleOf(ctx, o)
+	if err != nil {
+		return "", err
+	}
+	return s.Resume(ctx, job)
+}
+
+// flushOf returns the flush of an order.
+func (h *handler) flushOf(ctx context.Context, o *order) (*operate.Flush, error) {
+	job := o.path("job")
+	if known := h.collector.Flush(ctx, job); known.Err != nil {
+		return nil, known.Err
+	}
+	locks := h.collector.Client()
+	e, err := flush.NewObserver(locks.Conn(), cmp.Or(locks.Prefix(), lockkeeper.NoPrefix), job)
+	if err != nil {
+		return nil, err
+	}
+	origin := monitor.FlushFile("", 0).WithCommands(h.collector.Commands)
+	return &operate.Flush{Engine: e, Locks: locks, Hints: hints(origin), Job: job, Look: func(ctx context.Context) (flush.Status, lockkeeper.State, error) {
+		lock, err := locks.Inspect(ctx, flush.LockName(job))
+		if err != nil {
+			return flush.Status{}, lock, err
+		}
+		s, err := e.Status(ctx)
+		return s, lock, err
+	}}, nil
+}
+
+func flushNow(ctx context.Context, h *handler, o *order) (string, error) {
+	f, err := h.flushOf(ctx, o)
+	if err != nil {
+		return "", err
+	}
+	return f.Now(ctx)
+}
+
+func pauseFlush(ctx context.Context, h *handler, o *order) (string, error) {
+	f, err := h.flushOf(ctx, o)
+	if err != nil {
+		return "", err
+	}
+	return f.Pause(ctx, flush.Pause{Reason: o.Reason, By: o.user})
+}
+
+func resumeFlush(ctx context.Context, h *handler, o *order) (string, error) {
+	f, err := h.flushOf(ctx, o)
+	if err != nil {
+		return "", err
+	}
+	return f.Resume(ctx, "")
+}
+
+// stepDownMost is how long a user waits for the name of the new active process.
+const stepDownMost = 15 * time.Second
+
+func stepDown(ctx context.Context, h *handler, o *order) (string, error) {
+	f, err := h.flushOf(ctx, o)
+	if err != nil {
+		return "", err
+	}
+	asked, err := f.StepDown(ctx, o.fence)
+	if err != nil {
+		return "", err
+	}
+	waiting, cancel := context.WithTimeout(ctx, stepDownMost)
+	defer cancel()
+	done, err := asked.Wait(waiting, 200*time.Millisecond)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Sprintf("%s was asked to step down but did not do so within %s", asked.Who, stepDownMost), nil
+	}
+	return done, err
+}
+
+// parkedOf returns the parked entries that an order selects for a retry. It is an error if there are none.
+func parkedOf(ctx context.Context, f *operate.Flush, o *order) (*operate.ParkedSelection, error) {
+	selection, err := f.SelectToRetry(ctx, operate.ParkedFilter{Names: o.Names})
+	if err != nil {
+		return nil, err
+	}
+	if selection.Records == 0 && selection.Skipped == 0 {
+		return nil, &operate.Refusal{Text: f.Job + " has no matching parked keys"}
+	}
+	return selection, nil
+}
+
+func retryParked(ctx context.Context, h *handler, o *order) (string, error) {
+	f, err := h.flushOf(ctx, o)
+	if err != nil {
+		return "", err
+	}
+	selection, err := parkedOf(ctx, f, o)
+	if err != nil {
+		return "", err
+	}
+	done, err := selection.Retry(ctx)
+	if err != nil {
+		return "", err
+	}
+	if warning := selection.OverwriteWarning(); warning != "" {
+		done += "; warning: " + warning
+	}
+	return done, nil
+}

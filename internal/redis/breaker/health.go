@@ -1,0 +1,137 @@
+package breaker
+
+import (
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+)
+
+// This file has what a gate knows of its server's health. The gate closes, and so holds requests back, when the server
+// fails or is silent for too long. The next answer opens it again.
+
+// Failure returns why the gate is closed. It returns nil if the gate is open or nil.
+func (g *Gate) Failure() error {
+	if g == nil {
+		return nil
+	}
+	if err := g.closedBy.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// FailureSince is Failure for any moment since a time. It also counts a silence that is too short to close the gate, if
+// that has lasted for patience and the time to connect.
+func (g *Gate) FailureSince(since time.Time, patience time.Duration) error {
+	if g == nil {
+		return nil
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	hasFallenSilent := g.inFlight > 0 && g.answers > 0 && time.Since(g.quietSince) >= patience+TripsToConnect*g.roundTrip.longest()
+	switch {
+	case g.Failure() != nil, g.reopenedAt.After(since):
+		return g.lastFailure
+	case hasFallenSilent:
+		return ErrSilent
+	}
+	return nil
+}
+
+// TimeToAnswer returns how long a new request will probably take: a round trip, and the wait behind others at the gate.
+func (g *Gate) TimeToAnswer() time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	trip := g.roundTrip.Steady()
+	if g.Failure() != nil || g.inFlight == 0 {
+		return trip
+	}
+	// Each round trip serves about inFlight requests. With 4 on their way and 8 waiting, a new one takes 3 round trips.
+	return trip + trip*time.Duration(g.waiting.countNew())/time.Duration(g.inFlight)
+}
+
+const (
+	// FirstGuess stands for the round trip before the first answers.
+	FirstGuess = 20 * time.Millisecond
+
+	// TripsToConnect is how many round trips a request takes at most on a new connection of go-redis.
+	TripsToConnect = 5
+)
+
+// A RoundTrip estimates how long an answer takes. It samples one request of each round trip and goes by the shorter
+// of the last two samples, so that one stall changes nothing.
+type RoundTrip struct {
+	last, before time.Duration
+	sampledAt    time.Time
+	steady       time.Duration
+}
+
+// Note records an answer.
+func (r *RoundTrip) Note(sent, now time.Time) {
+	r.steady = min(now.Sub(sent), 2*(r.steady+time.Millisecond))
+	if !sent.Before(r.sampledAt) { // requests that were on their way together may have met the same stall
+		r.before = r.last
+		r.last = now.Sub(sent)
+		r.sampledAt = now
+	}
+}
+
+// longest returns how long an answer takes if the link has just become slow.
+func (r *RoundTrip) longest() time.Duration { return max(r.last, r.before) }
+
+// Usual returns the estimate. It is 0 until there are two samples.
+func (r *RoundTrip) Usual() time.Duration { return min(r.last, r.before) }
+
+// Steady returns an estimate that falls at once, but only about doubles with each slow answer. It is for callers to whom
+// one that is too long does more harm than one that is too short.
+func (r *RoundTrip) Steady() time.Duration { return r.steady }
+
+// nearbySilence is how long a nearby server may leave all requests unanswered before its gate closes. Up to a round trip of
+// 40 ms, it closes within core.RequestFirst, so that a call's second request does not follow the first onto a dead connection.
+const nearbySilence = 300 * time.Millisecond
+
+// maxSilence returns how long the server may leave all requests unanswered. They may all be on new connections.
+func (g *Gate) maxSilence() time.Duration { return nearbySilence + TripsToConnect*g.roundTrip.Usual() }
+
+// MaxSilence returns how long a healthy server may take to answer a request.
+func (g *Gate) MaxSilence() time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.maxSilence()
+}
+
+// connectTime returns the time for a request that may need a new connection.
+func (g *Gate) connectTime() time.Duration {
+	return 500*time.Millisecond + TripsToConnect*g.roundTrip.Usual()
+}
+
+// noticeSilenceLocked closes the gate if the requests on their way have had no answer for too long.
+func (g *Gate) noticeSilenceLocked(now time.Time) {
+	if g.inFlight > 0 && g.Failure() == nil && now.Sub(g.quietSince) >= g.maxSilence() {
+		g.closeLocked(ErrSilent)
+	}
+}
+
+func (g *Gate) closeLocked(reason error) {
+	reason = script.HideContextError(reason) // other calls report it
+	g.closedBy.Store(&reason)
+	g.answers = 0
+	g.lastFailure = reason
+}
+
+// noteAnswerLocked opens the gate.
+func (g *Gate) noteAnswerLocked(now time.Time) {
+	wasConnecting := g.answeredAt.IsZero() && g.Failure() == ErrSilent // on a slow link, that looks like silence
+	if g.Failure() != nil && !wasConnecting {
+		g.reopenedAt = now
+		if now.Sub(g.quietSince) >= g.maxSilence() {
+			g.waiting.demoteToRetry() // after a long failure, new requests go before those that have piled up
+		}
+		g.prolongCatchUp(now)
+	}
+	g.closedBy.Store(nil)
+	g.pings.hasTimedOut = false
+	g.answers++
+	g.answeredAt = now
+	g.quietSince = now
+}

@@ -1,0 +1,111 @@
+package breaker
+
+import (
+	"cmp"
+	"container/list"
+	"context"
+	"time"
+)
+
+// A Priority says which requests a gate admits first.
+type Priority int
+
+const (
+	PriorityNormal Priority = iota
+	PriorityUrgent          // renews a lease, or lets other requests travel together
+	PriorityRetry           // repeats or undoes a request that has failed, or has waited through a failure
+)
+
+type priorityKey struct{}
+
+// WithPriority returns a context for requests with this priority.
+func WithPriority(ctx context.Context, p Priority) context.Context {
+	return context.WithValue(ctx, priorityKey{}, p)
+}
+
+// PriorityOf returns the priority of a request with this context.
+func PriorityOf(ctx context.Context) Priority {
+	p, _ := ctx.Value(priorityKey{}).(Priority)
+	return p
+}
+
+// A waiter is a request that the gate has not admitted yet.
+type waiter struct {
+	ctx      context.Context
+	key      string
+	came     time.Time
+	deadline time.Time // zero if there is none
+	queue    *list.List
+	element  *list.Element
+
+	decided chan struct{} // closed when pass or err is set
+	pass    pass
+	err     error
+}
+
+// backlogTurn is how many requests are admitted for each one of a backlog, at most. Without such turns, a client that is
+// always busy would never get to its backlog.
+const backlogTurn = 16
+
+// queues has the waiters of a gate, in their order.
+type queues struct {
+	byPriority [PriorityRetry + 1]list.List
+	popped     int
+}
+
+func (q *queues) countNew() int {
+	return q.byPriority[PriorityUrgent].Len() + q.byPriority[PriorityNormal].Len()
+}
+
+func (q *queues) isEmpty() bool { return q.countNew() == 0 && q.byPriority[PriorityRetry].Len() == 0 }
+
+func (q *queues) push(w *waiter, p Priority) {
+	w.queue = &q.byPriority[p]
+	w.element = w.queue.PushBack(w)
+}
+
+// remove removes a waiter, unless it has been removed before.
+func (q *queues) remove(w *waiter) { w.queue.Remove(w.element) }
+
+// pop removes the waiter whose turn it is. There must be one.
+func (q *queues) pop() *waiter {
+	q.popped++
+	isBacklogsTurn := q.popped%backlogTurn == 0 && q.byPriority[PriorityRetry].Len() > 0
+	p := PriorityRetry
+	switch {
+	case q.byPriority[PriorityUrgent].Len() > 0:
+		p = PriorityUrgent
+	case q.byPriority[PriorityNormal].Len() > 0 && !isBacklogsTurn:
+		p = PriorityNormal
+	}
+	queue := &q.byPriority[p]
+	return queue.Remove(queue.Front()).(*waiter)
+}
+
+// demoteToRetry gives all normal waiters PriorityRetry.
+func (q *queues) demoteToRetry() {
+	for normal := &q.byPriority[PriorityNormal]; normal.Len() > 0; {
+		q.push(normal.Remove(normal.Front()).(*waiter), PriorityRetry)
+	}
+}
+
+// rejectUpTo ends the wait of all requests that have come by a time.
+func (q *queues) rejectUpTo(came time.Time, err error) {
+	for p := range q.byPriority {
+		for e := q.byPriority[p].Front(); e != nil; {
+			w := e.Value.(*waiter)
+			e = e.Next()
+			if !w.came.After(came) {
+				q.remove(w)
+				w.err = err
+				close(w.decided)
+			}
+		}
+	}
+}
+
+// latest returns the last waiter with the highest priority. There must be a waiter.
+func (q *queues) latest() *waiter {
+	last := cmp.Or(q.byPriority[PriorityUrgent].Back(), q.byPriority[PriorityNormal].Back(), q.byPriority[PriorityRetry].Back())
+	return last.Value.(*waiter)
+}

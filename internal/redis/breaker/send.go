@@ -1,0 +1,50 @@
+package breaker
+
+import (
+	"context"
+
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+)
+
+// Send waits until the gate admits a request for a key, and calls send with it. It returns at the deadline of ctx at
+// the latest. send may go on after that, so the caller must not change the request.
+func Send[Request any](ctx context.Context, g *Gate, key string, r Request, send func(context.Context, Request) (any, error)) (reply any, err error) {
+	p, err := g.enter(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	if !p.extendTo.IsZero() || !p.endsOnTime && ctx.Done() != nil {
+		return sendAside(ctx, g, key, p, r, send)
+	}
+	err = errPanicked
+	defer func() { g.leave(ctx, key, p, err) }()
+	return send(ctx, r)
+}
+
+var errPanicked = new(script.PanicError)
+
+// sendAside sends a request in a goroutine, which keeps its place among the requests on their way until it ends.
+func sendAside[Request any](ctx context.Context, g *Gate, key string, p pass, r Request, send func(context.Context, Request) (any, error)) (any, error) {
+	var reply any
+	ended := make(chan error, 1)
+	go func() {
+		ctx := ctx
+		if !p.extendTo.IsZero() {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithDeadline(context.WithoutCancel(ctx), p.extendTo)
+			defer cancel()
+		}
+		err := script.Catch(func() (err error) {
+			reply, err = send(ctx, r)
+			return err
+		})
+		g.leave(ctx, key, p, err)
+		ended <- err
+	}()
+	select {
+	case err := <-ended:
+		return reply, err
+	case <-ctx.Done():
+		return nil, script.ContextError(ctx, g.client.Name, ctx.Err())
+	}
+}

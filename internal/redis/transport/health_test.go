@@ -1,0 +1,141 @@
+package transport
+
+import (
+	"context"
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+)
+
+// A gatedServer is a Conn like those of the adapters. Its requests are for the key "a", and other keys have another gate.
+type gatedServer struct {
+	*fakeServer
+	gates breaker.Set
+}
+
+func (s *gatedServer) Gate(key string) *breaker.Gate {
+	return s.gates.Get(key, func() breaker.Client { return breaker.Client{Name: "test", PoolSize: 1} })
+}
+
+func (s *gatedServer) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	return breaker.Send(ctx, s.Gate("a"), "a", sha, func(ctx context.Context, sha string) (any, error) {
+		return s.fakeServer.EvalSha(ctx, sha, keys, args)
+	})
+}
+
+func withAndWithoutGate(t *testing.T, test func(t *testing.T, s *fakeServer, tr *Transport)) {
+	plain, gated := new(fakeServer), &gatedServer{fakeServer: new(fakeServer)}
+	t.Run("without a gate", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) { test(t, plain, newTransport(plain)) })
+	})
+	t.Run("with a gate", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) { test(t, gated.fakeServer, newTransport(gated)) })
+	})
+}
+
+func mustSend(t *testing.T, tr *Transport, times int) {
+	t.Helper()
+	for range times {
+		if err := send(t.Context(), tr, time.Minute); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// One slow answer gives the next request more time at once, but the estimate of the round trip rises only slowly.
+func TestHealthFollowsTheLink(t *testing.T) {
+	withAndWithoutGate(t, func(t *testing.T, s *fakeServer, tr *Transport) {
+		type times struct{ roundTrip, patience, forRequest time.Duration }
+		for i, step := range []struct {
+			delay time.Duration
+			want  times
+		}{
+			{10 * ms, times{2 * ms, 90 * ms, time.Second}},
+			{10 * ms, times{6 * ms, 90 * ms, time.Second}},
+			{10 * ms, times{10 * ms, 90 * ms, time.Second}},
+			{400 * ms, times{22 * ms, maxPatience, 2 * time.Second}},
+			{400 * ms, times{46 * ms, maxPatience, 2 * time.Second}},
+			{ms / 10, times{ms, 45 * ms, time.Second}},
+		} {
+			s.delay = step.delay
+			mustSend(t, tr, 1)
+			h := tr.health
+			got := times{h.RoundTrip("a"), h.Patience(), h.StretchDeadline(0, core.Instant(time.Second), core.Never).Sub(0)}
+			if got != step.want {
+				t.Errorf("after answer %d: got %+v, want %+v", i, got, step.want)
+			}
+		}
+	})
+}
+
+func TestRoundTripIsThatOfTheGateWithItsQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		conn := &gatedServer{fakeServer: &fakeServer{delay: 10 * ms}}
+		busy, idle := newTransport(conn), newTransport(conn)
+		idle.health.noteAnswer(0, core.Instant(time.Second)) // so that its last answer does not limit the estimate
+		mustSend(t, busy, 3)
+		for range 4 {
+			go mustSend(t, busy, 1)
+		}
+		synctest.Wait()
+		if got := idle.health.RoundTrip("a"); got != 40*ms {
+			t.Errorf("behind three waiting requests: %s", got)
+		}
+		time.Sleep(time.Second)
+		if got := idle.health.RoundTrip("a"); got != 10*ms {
+			t.Errorf("without other requests: %s", got)
+		}
+	})
+}
+
+func TestQuickAnswerOfAnotherServerEndsAStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tr := newTransport(&gatedServer{fakeServer: &fakeServer{delay: 200 * ms}})
+		mustSend(t, tr, 10)
+		if got := tr.health.RoundTrip("a"); got != 200*ms {
+			t.Errorf("during the stall: %s", got)
+		}
+		now := tr.clock.Now()
+		tr.health.noteAnswer(now.Add(-ms), now)
+		if got := tr.health.RoundTrip("a"); got != ms {
+			t.Errorf("after a quick answer: %s", got)
+		}
+	})
+}
+
+func TestBusyClientExpectsNoLateAnswer(t *testing.T) {
+	withAndWithoutGate(t, func(t *testing.T, _ *fakeServer, tr *Transport) {
+		mustSend(t, tr, busyAfter)
+		if tr.health.MayAnswerLate("a", tr.clock.Now()) {
+			t.Error("a late answer is expected while quick ones keep coming")
+		}
+		time.Sleep(time.Second)
+		if !tr.health.MayAnswerLate("a", tr.clock.Now()) {
+			t.Error("no late answer is expected after a pause")
+		}
+	})
+}
+
+func TestFailureCountsForItsServer(t *testing.T) {
+	withAndWithoutGate(t, func(t *testing.T, s *fakeServer, tr *Transport) {
+		h, hasGates := tr.health, tr.health.gates != nil
+		s.err = serverError("NOPERM no right")
+		if err := send(t.Context(), tr, time.Second); err == nil || h.FailureSince("a", 0) != nil {
+			t.Errorf("after the refusal %v, the failure is %v", err, h.FailureSince("a", 0))
+		}
+		s.err = io.EOF
+		if err := send(t.Context(), tr, time.Second); err == nil || h.FailureSince("a", 0) != io.EOF {
+			t.Errorf("after %v, the failure is %v", err, h.FailureSince("a", 0))
+		}
+		if err := h.FailureSince("b", 0); (err == nil) != hasGates {
+			t.Errorf("the failure of another key is %v", err)
+		}
+		if err := h.Failure("a"); (err != nil) != hasGates {
+			t.Errorf("requests are held back because of %v", err)
+		}
+	})
+}

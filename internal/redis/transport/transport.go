@@ -1,0 +1,128 @@
+package transport
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/lock/clock"
+	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/lock/tasks"
+	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
+	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+)
+
+// MaxRequestWords is how many arguments ElastiCache Serverless allows in one request, here with the command's name.
+const MaxRequestWords = 3999
+
+// Config has what a Transport needs from its client.
+type Config struct {
+	Conn     script.Runner
+	Prefix   string // of the client's keys
+	Clock    *clock.Clock
+	Tasks    *tasks.Group
+	Replicas *replication.Replicas
+
+	IsServerInProcess bool // the server runs in this process, so no network delays the first answer
+
+	// IsFailure reports whether an error means that the server can't serve now, and not that it refuses one request.
+	IsFailure func(error) bool
+}
+
+// A Transport sends the requests of a client.
+type Transport struct {
+	conn     script.Runner
+	clock    *clock.Clock
+	tasks    *tasks.Group
+	replicas *replication.Replicas
+	health   *Health
+	layout   *Layout
+	shebang  script.ShebangSupport
+
+	idleAlarms   sync.Pool    // of *alarm
+	batchCallers atomic.Int32 // concurrent calls of Batcher.Run
+
+	// serverOffset is the server's time in microseconds at the origin of our clock, or up to a round trip more; 0
+	// while it is unknown.
+	serverOffset atomic.Int64
+}
+
+// New returns a transport. It sends nothing yet.
+func New(cfg Config) *Transport {
+	return &Transport{
+		conn: cfg.Conn, clock: cfg.Clock, tasks: cfg.Tasks, replicas: cfg.Replicas,
+		health: newHealth(cfg), layout: newLayout(cfg),
+	}
+}
+
+// Health returns the observed health of the servers.
+func (t *Transport) Health() *Health { return t.health }
+
+// Layout returns the observed distribution of keys across servers.
+func (t *Transport) Layout() *Layout { return t.layout }
+
+// Run runs a script without batching, and times out at deadline. It uses only the values of ctx. Cancellation would not
+// stop a request that was already sent, and would make the Redis client discard its connection.
+func (t *Transport) Run(ctx context.Context, s *script.Script, deadline core.Instant, keys, args []string) (any, error) {
+	return t.send(ctx, deadline, keys, func(ctx context.Context) (any, error) { return s.Run(ctx, t.conn, &t.shebang, keys, args) })
+}
+
+// send calls request with the deadline, and records the outcome for the server of keys.
+func (t *Transport) send(ctx context.Context, deadline core.Instant, keys []string, request func(context.Context) (any, error)) (any, error) {
+	r := &requestContext{Context: ctx, deadline: t.clock.AsDeadline(deadline), idleAlarms: &t.idleAlarms}
+	defer r.free()
+	sent := t.clock.NowOrEarlier()
+	reply, err := request(r)
+	now := t.clock.NowOrEarlier()
+	if err == nil {
+		t.health.noteAnswer(sent, now)
+		return reply, nil
+	}
+	t.health.noteError(keys, sent, now, err)
+	return reply, explainEnd(ctx, r.deadline, err, t.health.isTooShortToJudge(sent, now))
+}
+
+// RunReplicated is like Run, but also waits for replicas. Unlike Run, it returns when ctx is canceled.
+func (t *Transport) RunReplicated(ctx context.Context, need replication.Need, s *script.Script, deadline core.Instant, keys, args []string) (any, error) {
+	return t.sendReplicated(ctx, deadline, func(ctx context.Context) (any, error) { return t.replicas.Ensure(ctx, need, s, keys, args) })
+}
+
+// sendReplicated is send for a request that waits for replicas.
+func (t *Transport) sendReplicated(ctx context.Context, deadline core.Instant, request func(context.Context) (any, error)) (any, error) {
+	endsAt := t.clock.AsDeadline(deadline)
+	limited, cancel := context.WithDeadline(ctx, endsAt)
+	defer cancel()
+	sent := t.clock.NowOrEarlier()
+	reply, err := request(limited)
+	now := t.clock.NowOrEarlier()
+	if err == nil {
+		t.health.noteReplicatedAnswer(now)
+		return reply, nil
+	}
+	return reply, explainEnd(ctx, endsAt, err, t.health.isTooShortToJudge(sent, now))
+}
+
+// NoteServerTime records the server's time, read at some moment after sent.
+func (t *Transport) NoteServerTime(sent core.Instant, serverMicros int64) {
+	if serverMicros > 0 {
+		t.serverOffset.Store(serverMicros - time.Duration(sent).Microseconds())
+	}
+}
+
+// ServerTime returns the server's time at i in microseconds, or up to a round trip more; 0 while it is unknown.
+func (t *Transport) ServerTime(i core.Instant) int64 {
+	offset := t.serverOffset.Load()
+	if offset == 0 {
+		return 0
+	}
+	return offset + time.Duration(i).Microseconds()
+}
+
+// Close frees the connections that the client has made for itself.
+func (t *Transport) Close() {
+	t.replicas.Close()
+	if conn, ok := t.conn.(interface{ CloseIdleConnections() }); ok {
+		conn.CloseIdleConnections()
+	}
+}

@@ -1,0 +1,110 @@
+package binarytest
+
+import (
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+)
+
+// A Process is the program in the background.
+type Process struct {
+	T      *testing.T
+	Cmd    *exec.Cmd
+	Exited chan struct{}
+
+	stderr SyncBuffer
+}
+
+// Start starts the program in the background, and kills it at the end of the test.
+func Start(t *testing.T, env []string, args ...string) *Process {
+	t.Helper()
+	return StartCommand(t, Command(t, env, args...))
+}
+
+// StartCommand starts a command in the background, and kills it at the end of the test.
+func StartCommand(t *testing.T, cmd *exec.Cmd) *Process {
+	t.Helper()
+	p := &Process{T: t, Cmd: cmd, Exited: make(chan struct{})}
+	if cmd.Stderr == nil {
+		cmd.Stderr = &p.stderr
+	}
+	if err := p.Cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		_ = p.Cmd.Wait() // ProcessState has the exit code
+		close(p.Exited)
+	}()
+	t.Cleanup(func() {
+		_ = p.Cmd.Process.Kill() // it fails if the process has ended
+		<-p.Exited
+		if t.Failed() {
+			t.Logf("standard error of %q:\n%s", cmd.Args, p.Stderr())
+		}
+	})
+	return p
+}
+
+// Stderr returns the standard error of the process until now.
+func (p *Process) Stderr() string { return p.stderr.String() }
+
+// Says waits until the process has logged a text.
+func (p *Process) Says(text string) {
+	p.T.Helper()
+	redistest.Until(p.T, "the process says "+text, func() bool {
+		return p.hasExited() || strings.Contains(p.Stderr(), text)
+	})
+	if !strings.Contains(p.Stderr(), text) {
+		p.T.Fatalf("it has ended, and does not say %q", text)
+	}
+}
+
+// Said checks that the process has logged a text by now.
+func (p *Process) Said(t *testing.T, text string) {
+	t.Helper()
+	if !strings.Contains(p.Stderr(), text) {
+		t.Errorf("the log has no %q", text)
+	}
+}
+
+// Signal sends a signal, waits for the process to end, and returns its exit code.
+func (p *Process) Signal(sig syscall.Signal) int {
+	p.T.Helper()
+	p.Send(sig)
+	return p.ExitCode()
+}
+
+// Send sends a signal, and does not wait for its effect.
+func (p *Process) Send(sig syscall.Signal) {
+	p.T.Helper()
+	if err := p.Cmd.Process.Signal(sig); err != nil {
+		p.T.Fatal(err)
+	}
+}
+
+// Stop sends SIGTERM, and checks that the process ends with the exit code 0.
+func (p *Process) Stop() {
+	p.T.Helper()
+	if code := p.Signal(syscall.SIGTERM); code != 0 {
+		p.T.Errorf("exit code %d after SIGTERM", code)
+	}
+}
+
+// ExitCode waits for the process to end and returns its exit code.
+func (p *Process) ExitCode() int {
+	p.T.Helper()
+	redistest.Until(p.T, "the process ends", p.hasExited)
+	return p.Cmd.ProcessState.ExitCode()
+}
+
+func (p *Process) hasExited() bool {
+	select {
+	case <-p.Exited:
+		return true
+	default:
+		return false
+	}
+}
