@@ -1,14 +1,13 @@
 package lockkeeper_test
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestNilConn(t *testing.T) {
-	if _, err := lockkeeper.New(nil, lockkeeper.Config{}); !errors.Is(err, lockkeeper.ErrInvalid) {
-		t.Errorf("got %v", err)
-	}
+	_, err := lockkeeper.New(nil, lockkeeper.Config{})
+	assert.ErrorIs(t, err, lockkeeper.ErrInvalid)
 }

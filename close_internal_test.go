@@ -5,20 +5,20 @@ import (
 	"testing/synctest"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // The client is closed after a call was counted and before it joins the line.
 func TestAcquireBesideClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := New(new(grantor), Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		c.beginClose(t.Context(), false)
 		for _, mode := range []acquireMode{{until: core.Never}, {waits: true, until: core.Never}} {
-			if lease, err := obtainExclusive(t.Context(), c.Mutex("orders"), mode); err != ErrClosed || lease != nil {
-				t.Errorf("%+v: got %v, %v; want ErrClosed", mode, lease, err)
-			}
+			lease, err := obtainExclusive(t.Context(), c.Mutex("orders"), mode)
+			assert.Equal(t, err, ErrClosed, mode)
+			assert.Equal(t, lease, nil, mode)
 		}
 		c.tasks.Stop()
 	})
@@ -28,17 +28,11 @@ func TestAcquireBesideClose(t *testing.T) {
 func TestErrDuringCloseIsNoLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := New(new(grantor), Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer c.tasks.Stop()
 		lease, err := c.Mutex("orders").Try(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		c.beginClose(t.Context(), false)
-		if err := lease.Err(); err != ErrClosed {
-			t.Errorf("got %v, want ErrClosed", err)
-		}
+		assert.Equal(t, lease.Err(), ErrClosed)
 	})
 }

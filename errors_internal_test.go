@@ -4,15 +4,15 @@ import (
 	"context"
 	"errors"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // A context ends between two looks at it: its own error is still visible.
 func TestContextEndsInBetween(t *testing.T) {
 	inner, cancel := context.WithCancelCause(t.Context())
 	cancel(errors.New("gave up"))
-	if err := contextError(&endsLate{Context: inner}); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
-	}
+	assert.ErrorIs(t, contextError(&endsLate{Context: inner}), context.Canceled)
 }
 
 // endsLate is a context that has not ended at the first look.

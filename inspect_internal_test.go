@@ -1,9 +1,11 @@
 package lockkeeper
 
 import (
-	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // foreignValues are what other programs may keep under a lock's key.
@@ -16,18 +18,15 @@ var foreignValues = []string{
 
 func TestParseHolderForeign(t *testing.T) {
 	for _, value := range foreignValues {
-		if got := parseHolder(value); got != (Holder{Foreign: true}) {
-			t.Errorf("%q is read as %+v", value, got)
-		}
+		got := parseHolder(value)
+		assert.Equal(t, got, Holder{Foreign: true}, value)
 	}
 }
 
 func TestParseHolder(t *testing.T) {
 	for _, label := range []string{"", "host/7", "a:b:c", ":", "line\nline", "\x00\xff", "lk1:x:5:6:y"} {
 		want := Holder{Owner: "OWNER", Fence: 1796062911501180, Since: time.UnixMicro(1796062911501179), Label: label}
-		if got := parseHolder("lk1:OWNER:1796062911501180:1796062911501179:" + label); got != want {
-			t.Errorf("label %q: got %+v, want %+v", label, got, want)
-		}
+		assert.Equal(t, parseHolder("lk1:OWNER:1796062911501180:1796062911501179:"+label), want, label)
 	}
 }
 
@@ -38,9 +37,7 @@ func TestHolderInWords(t *testing.T) {
 		"host/7 (fence 5)":                {Owner: "x", Fence: 5, Label: "host/7"},
 		`"a\u202eb" (fence 5)`:            {Owner: "x", Fence: 5, Label: "a\u202eb"},
 	} {
-		if got := h.String(); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
+		assert.Equal(t, h.String(), want)
 	}
 }
 
@@ -54,17 +51,16 @@ func FuzzParseHolder(f *testing.F) {
 	f.Fuzz(func(t *testing.T, value string) {
 		h := parseHolder(value)
 		if h.Foreign {
-			if h != (Holder{Foreign: true}) {
-				t.Errorf("%q is foreign and %+v", value, h)
-			}
+			assert.Equal(t, h, Holder{Foreign: true}, value)
 			return
 		}
 		since := Fence(h.Since.UnixMicro()).String()
 		if again := "lk1:" + h.Owner + ":" + h.Fence.String() + ":" + since + ":" + h.Label; again != value {
 			t.Errorf("%q is read as %+v, which is %q", value, h, again)
 		}
-		if h.Owner == "" || strings.Contains(h.Owner, ":") || !h.Fence.Valid() || h.Since.IsZero() {
-			t.Errorf("%q is read as %+v", value, h)
-		}
+		require.NotEqual(t, h.Owner, "", value)
+		assert.NotContains(t, h.Owner, ":", value)
+		assert.True(t, h.Fence.Valid(), value)
+		assert.False(t, h.Since.IsZero(), value)
 	})
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/clock"
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A sleeper is a machine that can be suspended. gap is how far the clock that includes suspensions is
@@ -54,14 +56,10 @@ func suspended(t *testing.T) (*sleeper, *Lease, context.Context) {
 	t.Helper()
 	s := &sleeper{start: time.Now()}
 	c, err := newClient(new(grantor), Config{}, clock.NewOn(clock.Machine{SinceBoot: s.read, WallNanos: s.wall}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close(context.Background()) })
 	lease, err := c.Mutex("orders").Try(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	ctx, cancel := lease.Bind(t.Context())
 	t.Cleanup(cancel)
 	return s, lease, ctx
@@ -73,14 +71,10 @@ func TestSuspendEndsALeaseWithinHalfAMargin(t *testing.T) {
 	for name, before := range map[string]func(t *testing.T, s *sleeper, lease *Lease) *Lease{
 		"first lease": func(_ *testing.T, _ *sleeper, lease *Lease) *Lease { return lease },
 		"taken while the keeper sleeps after a short hold": func(t *testing.T, _ *sleeper, lease *Lease) *Lease {
-			if err := lease.Release(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, lease.Release(t.Context()))
 			time.Sleep(600 * time.Millisecond)
 			next, err := lease.lock.Try(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			return next
 		},
 		"the time is set back by as much": func(_ *testing.T, s *sleeper, lease *Lease) *Lease {
@@ -101,9 +95,7 @@ func TestSuspendEndsALeaseWithinHalfAMargin(t *testing.T) {
 				case <-ctx.Done():
 				case <-time.After(time.Minute):
 				}
-				if took := time.Since(resumed); took > 500*time.Millisecond {
-					t.Errorf("noticed after %s", took)
-				}
+				assert.LessOrEqual(t, time.Since(resumed), 500*time.Millisecond)
 				var lost *LostError
 				if !errors.As(context.Cause(ctx), &lost) {
 					t.Errorf("the cause is %v", context.Cause(ctx))
@@ -127,16 +119,10 @@ func TestSuspendIsSeenAtOnceByErr(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s, lease, ctx := suspended(t)
-				if err := ask(lease, context.Background()); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, ask(lease, context.Background()))
 				s.suspend(20 * time.Second)
-				if ask(lease, ctx) == nil {
-					t.Error("the loss was not noticed")
-				}
-				if !errors.Is(context.Cause(ctx), ErrLost) {
-					t.Errorf("the cause is %v", context.Cause(ctx))
-				}
+				assert.Error(t, ask(lease, ctx), "the loss was not noticed")
+				assert.ErrorIs(t, context.Cause(ctx), ErrLost)
 			})
 		})
 	}
@@ -149,9 +135,8 @@ func TestSuspendBelowBelief(t *testing.T) {
 		s.suspend(8 * time.Second)
 		time.Sleep(500 * time.Millisecond)
 		synctest.Wait()
-		if lease.Err() != nil || time.Until(lease.Deadline()) < 8*time.Second {
-			t.Errorf("err %v, deadline in %s", lease.Err(), time.Until(lease.Deadline()))
-		}
+		require.NoError(t, lease.Err())
+		assert.GreaterOrEqual(t, time.Until(lease.Deadline()), 8*time.Second)
 	})
 }
 
@@ -165,8 +150,7 @@ func TestBoundContextDoesNotWaitForTheKeeper(t *testing.T) {
 		c.keeper.Drop(&lease.hold.core.Lease)
 		lease.err = lease.lostError(core.Expired)
 		c.mu.Unlock()
-		if ctx.Err() == nil || !errors.Is(context.Cause(ctx), ErrLost) {
-			t.Errorf("err %v, cause %v", ctx.Err(), context.Cause(ctx))
-		}
+		require.Error(t, ctx.Err())
+		assert.ErrorIs(t, context.Cause(ctx), ErrLost)
 	})
 }

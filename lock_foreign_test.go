@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // Plain clients and Lockkeeper exclude each other.
@@ -22,9 +24,9 @@ func TestPlainClientsExcludeAndAreExcluded(t *testing.T) {
 			t.Fatalf("SET: %v", got)
 		}
 		held := wantHeld(t, lock)
-		if !held.Holder.Foreign || held.Left <= 0 || held.Left > time.Minute {
-			t.Errorf("held error %+v", held)
-		}
+		assert.True(t, held.Holder.Foreign)
+		assert.Greater(t, held.Left, 0)
+		assert.LessOrEqual(t, held.Left, time.Minute)
 		s.Do(t, "PEXPIRE", "orders", "1")
 		lease := mustAcquire(t, lock) // after the foreign value has expired
 		if got := s.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != nil {
@@ -42,9 +44,7 @@ func TestPlainClientsExcludeAndAreExcluded(t *testing.T) {
 		redistest.Until(t, "the waiter is in the line", func() bool { return s.Do(t, "EXISTS", "{orders}:lk-line") == int64(1) })
 		s.Do(t, "DEL", "orders") // by its holder, without a wake-up
 		got := soon(t, "the waiter", result)
-		if got.err != nil {
-			t.Fatal(got.err)
-		}
+		require.NoError(t, got.err)
 		mustRelease(t, got.lease)
 	})
 }
@@ -85,9 +85,7 @@ func TestForeignValuesAreLeftAlone(t *testing.T) {
 			s.Do(t, command...)
 			dump, ttl := s.Do(t, "DUMP", ordersKey), s.Do(t, "PEXPIRETIME", ordersKey)
 			for what, err := range useAgainst(t, c, lease) {
-				if err != nil {
-					t.Errorf("%s: %v", what, err)
-				}
+				assert.NoError(t, err, what)
 				if now := s.Do(t, "DUMP", ordersKey); !reflect.DeepEqual(now, dump) || s.Do(t, "PEXPIRETIME", ordersKey) != ttl {
 					t.Fatalf("%s changed it to %q, expiring at %v", what, now, s.Do(t, "PEXPIRETIME", ordersKey))
 				}

@@ -13,7 +13,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // If a client's timeouts are too long, the log names the setting to change. If they are right, it says nothing.
@@ -41,9 +43,8 @@ func TestSentinelAdvice(t *testing.T) {
 	} {
 		var log bytes.Buffer
 		cfg := lockkeeper.Config{Sentinel: &lockkeeper.Sentinel{Name: s.Name, Addrs: s.Addrs()}, Logger: slog.New(slog.NewTextHandler(&log, nil))}
-		if _, err := lockkeeper.New(test.conn, cfg); err != nil {
-			t.Fatal(err)
-		}
+		_, err := lockkeeper.New(test.conn, cfg)
+		require.NoError(t, err)
 		if got := log.String(); test.want == "" && got != "" || !strings.Contains(got, test.want) {
 			t.Errorf("%s: the log has %q, want %q", test.name, got, test.want)
 		}
@@ -51,21 +52,17 @@ func TestSentinelAdvice(t *testing.T) {
 	for _, a := range adapters {
 		for conn, want := range map[lockkeeper.Conn]bool{a.sentinel(t, s.Name, s.Addrs()): true, a.single(t, s.Servers[0].Addr()): false} {
 			var log bytes.Buffer
-			if _, err := lockkeeper.New(conn, lockkeeper.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}); err != nil {
-				t.Fatal(err)
-			}
+			_, err := lockkeeper.New(conn, lockkeeper.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+			require.NoError(t, err)
 			if got := strings.Contains(log.String(), "Config.Sentinel"); got != want {
 				t.Errorf("%s without Config.Sentinel: the log has %q, want a warning = %t", a.name, &log, want)
 			}
 		}
 	}
 	locks, err := lockkeeper.New(goRedis(t, redis.NewClient(&redis.Options{Addr: s.Sentinels[0].Addr()})), lockkeeper.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err = locks.Mutex("report").Try(t.Context()); err == nil || !strings.Contains(err.Error(), "redis.NewFailoverClient") {
-		t.Errorf("with the address of a Sentinel: %v", err)
-	}
+	require.NoError(t, err)
+	_, err = locks.Mutex("report").Try(t.Context())
+	assert.ErrorContains(t, err, "redis.NewFailoverClient", "with the address of a Sentinel")
 }
 
 // With RouteByLatency, redis.NewUniversalClient returns a ClusterClient from redis.NewFailoverClusterClient:
@@ -86,8 +83,6 @@ func TestUsesSentinelWithAClusterClient(t *testing.T) {
 		"custom slot map": {client: redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: noSlots})},
 	} {
 		t.Cleanup(func() { _ = tt.client.Close() })
-		if got := goredisconn.New(tt.client).UsesSentinel(); got != tt.want {
-			t.Errorf("%s: got %t, want %t", name, got, tt.want)
-		}
+		assert.Equal(t, goredisconn.New(tt.client).UsesSentinel(), tt.want, name)
 	}
 }

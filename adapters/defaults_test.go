@@ -20,7 +20,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/redigoconn"
 	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // busyClients open a Redis client with its default connections, all of which its service has used. The defaults that depend
@@ -46,9 +48,7 @@ var busyClients = map[string]func(t *testing.T, k *link, addr string) (conn lock
 	"rueidis": func(t *testing.T, k *link, addr string) (lockkeeper.Conn, func()) {
 		// See singleClientMultiplex in https://github.com/redis/rueidis/blob/v1.0.77/rueidis.go.
 		client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{addr}, PipelineMultiplex: 2, DialCtxFn: rueidisOver(k, addr).DialCtxFn})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		for k.made.Load() < 4 {
 			client.Do(t.Context(), client.B().Get().Key("key").Build())
 		}
@@ -118,14 +118,13 @@ func TestReleaseOutlivesItsCall(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		began := time.Now()
-		if err := lease.Release(ctx); !errors.Is(err, lockkeeper.ErrUnavailable) || time.Since(began) > 2*time.Second {
-			t.Errorf("after %s: %v", time.Since(began), err)
-		}
+		err := lease.Release(ctx)
+		require.ErrorIs(t, err, lockkeeper.ErrUnavailable)
+		assert.LessOrEqual(t, time.Since(began), 2*time.Second)
 		s.dead.Store(s.made.Load())
 		time.Sleep(3 * time.Second)
-		if _, err := s.locks.Mutex("orders").Try(t.Context()); err != nil {
-			t.Error(err)
-		}
+		_, err = s.locks.Mutex("orders").Try(t.Context())
+		assert.NoError(t, err)
 	})
 }
 
@@ -137,16 +136,12 @@ func TestCloseReleasesAcrossAnOutage(t *testing.T) {
 				acquire(t, s.locks, "held")
 				released := acquire(t, s.locks, "released")
 				s.dead.Store(math.MaxInt32)
-				if err := released.Release(t.Context()); !errors.Is(err, lockkeeper.ErrUnavailable) {
-					t.Errorf("Release: got %v, want ErrUnavailable", err)
-				}
+				assert.ErrorIs(t, released.Release(t.Context()), lockkeeper.ErrUnavailable)
 				time.AfterFunc(outage, func() { s.dead.Store(s.made.Load()) })
 				time.Sleep(closeAfter)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
-				if err := s.locks.Close(ctx); err != nil {
-					t.Error(err)
-				}
+				assert.NoError(t, s.locks.Close(ctx))
 				if left := s.server.Do(t, "EXISTS", s.locks.Prefix()+"held", s.locks.Prefix()+"released"); left != int64(0) {
 					t.Errorf("%v locks are left", left)
 				}
@@ -163,13 +158,11 @@ func TestClosedClientIsNotAskedAgain(t *testing.T) {
 		began := time.Now()
 		_, err := s.locks.Mutex("free", lockkeeper.WithMaxWait(time.Minute)).Acquire(t.Context())
 		for _, err := range []error{err, lease.Release(t.Context())} {
-			if !errors.Is(err, lockkeeper.ErrUnavailable) {
-				t.Errorf("got %v", err)
-			}
+			assert.ErrorIs(t, err, lockkeeper.ErrUnavailable)
 		}
-		if err := s.locks.Close(t.Context()); err != nil || time.Since(began) > 0 {
-			t.Errorf("closed after %s: %v", time.Since(began), err)
-		}
+		err = s.locks.Close(t.Context())
+		require.NoError(t, err)
+		assert.LessOrEqual(t, time.Since(began), 0)
 	})
 }
 

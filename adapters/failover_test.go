@@ -19,7 +19,9 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestMain(m *testing.M) {
@@ -74,9 +76,7 @@ func goRedis(t *testing.T, rdb redis.UniversalClient) lockkeeper.Conn {
 
 func newRueidis(t *testing.T, option rueidis.ClientOption) lockkeeper.Conn {
 	client, err := rueidis.NewClient(option)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(client.Close)
 	return rueidisconn.New(client)
 }
@@ -118,9 +118,8 @@ func start(t *testing.T, name string, open func() lockkeeper.Conn) *processes {
 	p := &processes{name: tag + name, served: make(chan int, 4)}
 	for i := range p.locks {
 		var err error
-		if p.locks[i], err = lockkeeper.New(open(), lockkeeper.Config{TTL: ttl()}); err != nil {
-			t.Fatal(err)
-		}
+		p.locks[i], err = lockkeeper.New(open(), lockkeeper.Config{TTL: ttl()})
+		require.NoError(t, err)
 		t.Cleanup(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			defer cancel()
@@ -129,9 +128,7 @@ func start(t *testing.T, name string, open func() lockkeeper.Conn) *processes {
 	}
 	p.held, p.turn = acquire(t, p.locks[0], p.name+" held"), acquire(t, p.locks[0], p.name+" turn")
 	before, err := p.handOff(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	p.before = before
 	for i, locks := range p.locks[1:] {
 		p.wait.Go(func() {
@@ -156,9 +153,7 @@ func start(t *testing.T, name string, open func() lockkeeper.Conn) *processes {
 func acquire(t *testing.T, locks *lockkeeper.Client, name string) *lockkeeper.Lease {
 	t.Helper()
 	lease, err := locks.Mutex(name).Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return lease
 }
 
@@ -324,9 +319,7 @@ func survive(t *testing.T, open func(adapter) lockkeeper.Conn, fail func(), hear
 		checks.Go(func() {
 			line, err := p.check(t.Context(), failed, hears)
 			t.Log(t.Name(), line)
-			if err != nil {
-				t.Error(err)
-			}
+			assert.NoError(t, err)
 		})
 	}
 	checks.Wait()
@@ -395,9 +388,8 @@ func openIdle(t *testing.T, open func(adapter) lockkeeper.Conn) idleClients {
 	idle := make(idleClients)
 	for _, a := range adapters {
 		idle[a.name] = open(a)
-		if _, err := idle[a.name].Eval(t.Context(), "return 1", []string{tag}, nil); err != nil {
-			t.Fatal(err)
-		}
+		_, err := idle[a.name].Eval(t.Context(), "return 1", []string{tag}, nil)
+		require.NoError(t, err)
 	}
 	return idle
 }
@@ -408,9 +400,7 @@ func (idle idleClients) try(t *testing.T) {
 	t.Helper()
 	for name, conn := range idle {
 		locks, err := lockkeeper.New(conn, lockkeeper.Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		began := time.Now()
 		var both sync.WaitGroup
 		for _, lock := range []string{"one", "two"} {
@@ -428,12 +418,10 @@ func (idle idleClients) try(t *testing.T) {
 		both.Wait()
 		t.Logf("%s %-10s first Try of an idle client %.1f s", t.Name(), name, time.Since(began).Seconds())
 		// WithReplicas sends this next. There may be no replica.
-		if _, _, err := conn.(lockkeeper.ReplicaWaiter).EvalWait(t.Context(), "return 1", []string{tag}, nil, 0, time.Second); err != nil {
-			t.Errorf("%s: EvalWait: %v", name, err)
-		}
-		if err := locks.Close(t.Context()); err != nil { // releases the locks
-			t.Errorf("%s: %v", name, err)
-		}
+		_, _, err = conn.(lockkeeper.ReplicaWaiter).EvalWait(t.Context(), "return 1", []string{tag}, nil, 0, time.Second)
+		assert.NoError(t, err, name)
+		// releases the locks
+		assert.NoError(t, locks.Close(t.Context()), name)
 	}
 }
 

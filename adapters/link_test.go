@@ -22,7 +22,9 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/redigoconn"
 	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A link leads from a bubble to real servers.
@@ -135,16 +137,12 @@ func warmClient(t *testing.T, conn lockkeeper.Conn) *lockkeeper.Client {
 // warmClientOf is warmClient for a Conn that is made for a bubble.
 func warmClientOf(t *testing.T, conn lockkeeper.Conn) *lockkeeper.Client {
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{TTL: time.Hour, Prefix: t.Name() + ":"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() {
 		_ = locks.Close(t.Context()) // it has ended, so Close takes a second at most
 		time.Sleep(limit)            // for the last requests
 	})
-	if err := acquire(t, locks, "warm").Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, acquire(t, locks, "warm").Release(t.Context()))
 	return locks
 }
 
@@ -165,12 +163,12 @@ func TestSlowOrDeadLink(t *testing.T) {
 					defer cancel()
 					began := time.Now()
 					lease, err := take(locks.Mutex("orders"), ctx)
-					if took := time.Since(began); err != nil || took > max(delay, 550*time.Millisecond) {
-						t.Fatalf("after %s: %v", took, err)
-					}
-					if err := lease.Release(ctx); err != nil || time.Since(began) > time.Second+6*delay {
-						t.Errorf("released after %s: %v", time.Since(began), err)
-					}
+					took := time.Since(began)
+					require.NoError(t, err)
+					require.LessOrEqual(t, took, max(delay, 550*time.Millisecond))
+					err = lease.Release(ctx)
+					require.NoError(t, err)
+					assert.LessOrEqual(t, time.Since(began), time.Second+6*delay)
 				})
 			}
 		}
@@ -190,9 +188,7 @@ func slowClient(t *testing.T, k *link, addr string, delay time.Duration, cfg loc
 		inBubble
 		replicaWaiter
 	}{inBubble{conn}, any(conn).(replicaWaiter)}, cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() {
 		_ = locks.Close(t.Context())
 		time.Sleep(limit)
@@ -210,9 +206,8 @@ func TestSlowLinkWithoutAConnection(t *testing.T) {
 	for _, delay := range []time.Duration{time.Second, 2 * time.Second} {
 		runInBubble(t, delay.String(), func(t *testing.T, k *link) {
 			lock := slowClient(t, k, addr, delay, lockkeeper.Config{}).Mutex("orders", lockkeeper.WithMaxWait(25*time.Second))
-			if _, err := lock.Acquire(t.Context()); err != nil {
-				t.Error(err)
-			}
+			_, err := lock.Acquire(t.Context())
+			assert.NoError(t, err)
 		})
 	}
 }
@@ -248,9 +243,9 @@ func TestSlowLinkBehindSentinel(t *testing.T) {
 			began := time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), delay*3/2)
 			defer cancel()
-			if _, err := locks.Mutex("short").Try(ctx); err == nil || time.Since(began) > delay*3/2 {
-				t.Errorf("with a deadline, after %s: %v", time.Since(began), err)
-			}
+			_, err := locks.Mutex("short").Try(ctx)
+			require.Error(t, err)
+			assert.LessOrEqual(t, time.Since(began), delay*3/2)
 		})
 	}
 }
@@ -285,14 +280,11 @@ func TestRueidisConnectsForAnotherCall(t *testing.T) {
 	server := redistest.Start(t)
 	runInBubble(t, "deadline", func(t *testing.T, k *link) {
 		client, err := rueidis.NewClient(rueidisOver(k, server.Addr()))
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer client.Close()
 		conn := rueidisconn.New(client)
-		if _, err := conn.Eval(context.Background(), "return 1", nil, nil); err != nil {
-			t.Fatal(err)
-		}
+		_, err = conn.Eval(context.Background(), "return 1", nil, nil)
+		require.NoError(t, err)
 		server.Do(t, "CLIENT", "KILL", "TYPE", "normal")
 		ping := func() { client.Do(t.Context(), client.B().Arbitrary("PING").Build()) }
 		ping() // finds the connection closed
@@ -302,9 +294,8 @@ func TestRueidisConnectsForAnotherCall(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		began := time.Now()
-		if _, err := conn.Eval(ctx, "return 1", nil, nil); time.Since(began) > 100*time.Millisecond {
-			t.Errorf("after %s: %v", time.Since(began), err)
-		}
+		_, err = conn.Eval(ctx, "return 1", nil, nil)
+		assert.LessOrEqual(t, time.Since(began), 100*time.Millisecond, err)
 		time.Sleep(10 * time.Second)
 	})
 }

@@ -2,7 +2,6 @@ package adapters_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -18,7 +17,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/redigoconn"
 	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // crowd takes and releases a free lock every 10 ms for a time, whether or not earlier calls have returned. It returns how
@@ -61,9 +62,7 @@ func TestCrowdThroughSilence(t *testing.T) {
 			if failed := crowd(t, locks, 10*time.Second); failed != 1000 {
 				t.Fatalf("%d of 1000 calls have failed without a link", failed)
 			}
-			if made := k.made.Load() - before; made > 30 {
-				t.Errorf("%d connections were made", made)
-			}
+			assert.LessOrEqual(t, k.made.Load()-before, 30)
 			k.dead.Store(k.made.Load())
 			if failed := crowd(t, locks, time.Second); failed > 0 {
 				t.Errorf("%d of 100 calls have failed since the link was back", failed)
@@ -120,15 +119,10 @@ func TestFullServerEndsAnOutage(t *testing.T) {
 			conn := open(t, k, server.Addr())
 			locks := warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(breaker.Router)})
 			k.refuses.Store(true)
-			if _, err := conn.Eval(t.Context(), "return redis.error_reply('BUSY a script runs')", []string{"key"}, nil); err == nil {
-				t.Fatal("the server was not busy")
-			}
-			if conn.(breaker.Router).Gate("key").Failure() == nil {
-				t.Fatal("the gate is open")
-			}
-			if err := acquire(t, locks, "orders").Release(t.Context()); err != nil {
-				t.Error(err)
-			}
+			_, err := conn.Eval(t.Context(), "return redis.error_reply('BUSY a script runs')", []string{"key"}, nil)
+			require.Error(t, err, "the server was not busy")
+			require.Error(t, conn.(breaker.Router).Gate("key").Failure(), "the gate is open")
+			assert.NoError(t, acquire(t, locks, "orders").Release(t.Context()))
 		})
 	}
 }
@@ -144,14 +138,12 @@ func TestShortDeadlinesCostNoConnection(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
 				_, err := locks.Mutex(fmt.Sprint(i)).Try(ctx)
 				cancel()
-				if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, lockkeeper.ErrUnavailable) {
-					t.Error(err)
-				}
+				assert.ErrorIs(t, err, context.DeadlineExceeded)
+				assert.NotErrorIs(t, err, lockkeeper.ErrUnavailable)
 				time.Sleep(time.Second)
 			}
-			if made := k.made.Load() - before; made > 1 { // an undo goes beside the request that it undoes
-				t.Errorf("%d connections were made", made)
-			}
+			// an undo goes beside the request that it undoes
+			assert.LessOrEqual(t, k.made.Load()-before, 1)
 		})
 	}
 }
@@ -162,9 +154,7 @@ func TestRueidisClosesForAnotherCall(t *testing.T) {
 	addr := redistest.Start(t).Addr()
 	runInBubble(t, "Try", func(t *testing.T, k *link) {
 		client, err := rueidis.NewClient(rueidisOver(k, addr))
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		t.Cleanup(client.Close)
 		locks := warmClient(t, rueidisconn.New(client))
 		k.dead.Store(k.made.Load())
@@ -172,9 +162,8 @@ func TestRueidisClosesForAnotherCall(t *testing.T) {
 		defer cancel()
 		go client.Do(ctx, client.B().Arbitrary("PING").Build())
 		time.Sleep(time.Millisecond)
-		if _, err := locks.Mutex("orders").Try(t.Context()); err != nil {
-			t.Error(err)
-		}
+		_, err = locks.Mutex("orders").Try(t.Context())
+		assert.NoError(t, err)
 	})
 }
 
@@ -185,9 +174,7 @@ func TestDeadIdleConnectionsCostNoLease(t *testing.T) {
 		rdb := redis.NewClient(&redis.Options{Addr: addr, Dialer: redistest.GoRedisDialer(t, redis.Version(), k.dial), PoolSize: 30})
 		locks := warmClient(t, goRedis(t, rdb))
 		lease, err := locks.Mutex("orders", lockkeeper.WithTTL(10*time.Second)).Try(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		var taken []*redis.Conn
 		for range 20 {
 			conn := rdb.Conn()
@@ -199,8 +186,6 @@ func TestDeadIdleConnectionsCostNoLease(t *testing.T) {
 		}
 		k.dead.Store(k.made.Load())
 		time.Sleep(time.Minute)
-		if err := lease.Err(); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, lease.Err())
 	})
 }

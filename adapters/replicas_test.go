@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/redigoconn"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A burstLoad acquires new locks in bursts on several clients, and keeps them.
@@ -51,9 +52,7 @@ func startBurstLoad(t *testing.T, cfg lockkeeper.Config, conns ...lockkeeper.Con
 		client := &burstClient{Conn: conn}
 		load.clients = append(load.clients, client)
 		locks, err := lockkeeper.New(client, cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		t.Cleanup(func() { _ = locks.Close(context.Background()) })
 		running.Go(func() {
 			for round := 0; ctx.Err() == nil; round++ {

@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/redigoconn"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -38,9 +39,7 @@ func checkWatches(t *testing.T, conn lockkeeper.Conn, server *redistest.Server, 
 		t.Helper()
 		select {
 		case got := <-messages:
-			if got != want {
-				t.Errorf("got the message %q, want %q", got, want)
-			}
+			assert.Equal(t, got, want)
 		case err := <-ended:
 			t.Fatal(err)
 		}
@@ -60,15 +59,11 @@ func checkWatches(t *testing.T, conn lockkeeper.Conn, server *redistest.Server, 
 	server.Do(t, "SET", key, "2")
 	wantMessage(messages, ended, script.InvalidationChannel+" "+key)
 	server.Do(t, "FLUSHALL")
-	if err := <-ended; !errors.Is(err, script.ErrInvalidatedAll) {
-		t.Errorf("FLUSHALL gave %v", err)
-	}
+	assert.ErrorIs(t, <-ended, script.ErrInvalidatedAll)
 
 	_, ended = startWatch(t.Context(), t, conn, tracking)
 	server.Do(t, "CLIENT", "KILL", "TYPE", "pubsub") // the type whose output buffer the server limits
-	if err := <-ended; err == nil {
-		t.Error("a closed connection gave no error")
-	}
+	assert.Error(t, <-ended, "a closed connection gave no error")
 }
 
 var withNotifications = redistest.Args("--notify-keyspace-events", "KA")
@@ -85,9 +80,7 @@ func TestWatch(t *testing.T) {
 	for name, conn := range conns {
 		t.Run(name, func(t *testing.T) { checkWatches(t, conn, server, "k") })
 		info, err := script.PlainInfo(t.Context(), conn, "replication")
-		if !strings.Contains(info, "role:master") {
-			t.Errorf("%s: got the INFO %q, %v", name, info, err)
-		}
+		assert.Contains(t, info, "role:master", name, err)
 	}
 	server.Do(t, "ACL", "SETUSER", "default", "-psubscribe")
 	for name, conn := range conns {

@@ -16,7 +16,9 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/dashboard"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -27,14 +29,10 @@ func TestPage(t *testing.T) {
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr()})
 	defer func() { _ = rdb.Close() }()
 	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{Label: "web-1"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = locks.Close(context.Background()) }()
 	lease, err := locks.Mutex("orders").Try(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	page := dashboard.New(locks, dashboard.Config{Hosts: []string{"admin.example.com"}})
 	defer page.Close()
 	mux := http.NewServeMux()
@@ -61,9 +59,8 @@ func TestPage(t *testing.T) {
 		{ask("POST", site+"api/v1/locks/orders/break?fence="+lease.Fence().String()), "ann has read-only access", "is taken"},
 		{ask("POST", site+"api/v1/locks/orders/break?fence="+lease.Fence().String(), "Act"), "was revoked from web-1", "read-only"},
 	} {
-		if !strings.Contains(tt.answer, tt.has) || strings.Contains(tt.answer, tt.lacks) {
-			t.Errorf("no %s, or %s, in:\n%s", tt.has, tt.lacks, tt.answer)
-		}
+		assert.Contains(t, tt.answer, tt.has)
+		assert.NotContains(t, tt.answer, tt.lacks)
 	}
 }
 
@@ -73,9 +70,7 @@ func TestRuns(t *testing.T) {
 	rdb := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr()})
 	defer func() { _ = rdb.Close() }()
 	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = locks.Close(context.Background()) }()
 	cause := make(chan error, 1)
 	jobs, err := schedule.New(locks, schedule.Config{Name: "nightly"}, schedule.Job{Name: "report", When: schedule.Every(24 * time.Hour),
@@ -85,9 +80,7 @@ func TestRuns(t *testing.T) {
 			cause <- context.Cause(ctx)
 			return ctx.Err()
 		}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	var scheduler sync.WaitGroup
 	defer scheduler.Wait()
 	ctx, cancel := context.WithCancel(t.Context())

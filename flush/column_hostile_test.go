@@ -16,7 +16,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -33,9 +35,7 @@ type hostile struct {
 func readHostile(t *testing.T) []hostile {
 	t.Helper()
 	f, err := os.Open("testdata/hostile.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = f.Close() }()
 	var list []hostile
 	kind := ""
@@ -48,16 +48,12 @@ func readHostile(t *testing.T) []hostile {
 			kind = strings.Trim(line, "[]")
 		default:
 			h, err := parseHostile(line)
-			if err != nil {
-				t.Fatalf("line %d: %v", n, err)
-			}
+			require.NoError(t, err, n)
 			h.line, h.kind = n, kind
 			list = append(list, h)
 		}
 	}
-	if err := lines.Err(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, lines.Err())
 	return list
 }
 
@@ -165,19 +161,13 @@ func TestHostileValues(t *testing.T) {
 
 		// Verify reads back the values that were written.
 		found, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		same := 0
 		for _, v := range found {
 			same += v.Same
-			if v.Differ+v.Orphans+v.Pending+v.Unreadable > 0 {
-				t.Errorf("verify: %+v", v)
-			}
+			assert.LessOrEqual(t, v.Differ+v.Orphans+v.Pending+v.Unreadable, 0, v)
 		}
-		if same != good {
-			t.Errorf("verify: %d of %d are the same", same, good)
-		}
+		assert.Equal(t, same, good)
 
 		// Some values are written in the same way as others. Each key of such a pair is deleted alone.
 		deleted := make(map[int]bool)
@@ -226,26 +216,20 @@ func compareHostile(w *flushtest.World, list []hostile) {
 func hostileRows(w *flushtest.World, kind string) map[int64]string {
 	w.T.Helper()
 	rows, err := w.DB.QueryContext(w.T.Context(), "SELECT k, v FROM "+hostileTable(kind))
-	if err != nil {
-		w.T.Fatal(err)
-	}
+	require.NoError(w.T, err)
 	defer func() { _ = rows.Close() }()
 	_, typ, _ := strings.Cut(":"+strings.TrimPrefix(strings.TrimPrefix(kind, "key:"), "member:"), ":")
 	found := make(map[int64]string)
 	for rows.Next() {
 		var k int64
 		var v any
-		if err := rows.Scan(&k, &v); err != nil {
-			w.T.Fatal(err)
-		}
+		require.NoError(w.T, rows.Scan(&k, &v))
 		if _, twice := found[k]; twice {
 			w.T.Errorf("%s: line %d is there twice", kind, k)
 		}
 		found[k] = plain(w.T, typ, v)
 	}
-	if err := rows.Err(); err != nil {
-		w.T.Fatal(err)
-	}
+	require.NoError(w.T, rows.Err())
 	return found
 }
 
@@ -260,9 +244,7 @@ func plain(t *testing.T, typ string, v any) string {
 	switch {
 	case typ == "float64" && isText: // MariaDB's texts have as many digits as needed
 		f, err := strconv.ParseFloat(text, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		v = f
 	case strings.HasPrefix(typ, "timestamp") && isText:
 		for _, layout := range []string{"2006-01-02T15:04:05.999999Z", "2006-01-02 15:04:05.999999"} {
@@ -314,8 +296,8 @@ func tooLarge(t *testing.T, w *flushtest.World) {
 	s := w.NewSession()
 	w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
 	w.WantRows("SELECT k FROM v_bytes ORDER BY k", "0")
-	if p := w.GetParked("bytes=2"); !strings.Contains(p.Reason, "max_allowed_packet") || len(p.Reason) > 1000 {
-		t.Errorf("%.2000q", p.Reason)
-	}
+	p := w.GetParked("bytes=2")
+	assert.Contains(t, p.Reason, "max_allowed_packet")
+	assert.LessOrEqual(t, len(p.Reason), 1000)
 	w.WantDirtyAndParked(0, 1)
 }

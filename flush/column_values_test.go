@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 const (
@@ -137,9 +138,7 @@ func TestRowsOfItems(t *testing.T) {
 		{quoted, `id 7 "n" 5 n 6`, "!both with and without"},
 	} {
 		m, err := c.mapping.newMapper(false)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		row := make([]any, 1+len(c.mapping.Columns))
 		wantCells(t, c.texts, row, m.Row(&rows.AppendItems(nil, m.Kind(), "k", strings.Split(c.texts, " "))[0], nil, row), c.want)
 	}
@@ -153,9 +152,7 @@ func TestLoadKeepsLocalTimesAndCompactDates(t *testing.T) {
 	m := (&Mapping{Keys: "k:{day}", Key: []Column{{Name: "day", Type: "date(yyyymmdd)"}}, Columns: []Column{{Name: "at", Type: Timestamp, Zone: "Asia/Shanghai"}}}).compile(false).Mapper
 	row := []any{"2026-12-25", time.Date(2026, 12, 25, 10, 0, 0, 0, time.UTC)}
 	v, err := m.EncodeValue([][]any{row})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	wantCells(t, row, []any{m.KeyName(row[:1]), v.Texts[0]}, nil, `"k:20261225" "2026-12-25T18:00:00+08:00"`)
 	key, bad := m.ParentKey([]string{"2026-12-25"})
 	wantCells(t, "a second spelling", key, bad, `!written "20261225"`)
@@ -176,9 +173,7 @@ func TestDefaultNow(t *testing.T) {
 			{Name: "given", Type: Date, Default: pointerTo(Now)}, {Name: "at", Type: "timestamp(s)", Default: pointerTo(Now)},
 			{Name: "day", Type: Date, Default: pointerTo(Now), Zone: "America/New_York"}, {Name: "word", Type: Text, Default: pointerTo(Now)},
 		}}
-		if err := m.Check(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, m.Check())
 		mapper := m.compile(false).Mapper
 		time.Sleep(time.Hour + time.Nanosecond)
 		row, bad := valuesOf(mapper, &rows.Value{Type: rows.Hash, Texts: []string{"2026-01-02", "", "", ""}, Missing: []bool{false, true, true, true}})
@@ -207,9 +202,8 @@ func TestPartAndFieldWithOneName(t *testing.T) {
 		m := Mapping{Keys: "p:{id}", Table: "p", Take: c.isTaken, Key: []Column{{Name: "id", Type: Text}},
 			Columns: []Column{{Name: "other", Field: "id", Type: Text}, {Name: "n", Type: Int64}}}
 		descriptions, err := Describe([]Mapping{m})
-		if err != nil || descriptions[0].Origins["other"] != c.origin {
-			t.Fatalf("with take %t: %+v, %v", c.isTaken, descriptions, err)
-		}
+		require.NoError(t, err, c.isTaken)
+		require.Equal(t, descriptions[0].Origins["other"], c.origin, c.isTaken)
 		mapper, row := m.compile(false).Mapper, make([]any, 3)
 		parent, _ := mapper.ParentKey([]string{"7"})
 		bad := mapper.Row(&rows.Item{Kind: rows.Hash, Key: "p:7", Fields: strings.Fields(c.read)}, parent, row)

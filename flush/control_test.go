@@ -1,12 +1,13 @@
 package flush_test
 
 import (
-	"errors"
 	"testing"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestPauseByHand: an operator pauses a mapping, and then the job.
@@ -16,9 +17,7 @@ func TestPauseByHand(t *testing.T) {
 		e, s := w.NewEngine(w.Conn, nil), w.NewSession()
 		pause := func(table string) {
 			t.Helper()
-			if err := e.Pause(t.Context(), flush.Pause{Table: table, Reason: "a test", By: "me"}); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, e.Pause(t.Context(), flush.Pause{Table: table, Reason: "a test", By: "me"}))
 		}
 		began := time.Now().Truncate(time.Second)
 		pause("player")
@@ -43,24 +42,20 @@ func TestPauseByHand(t *testing.T) {
 		if now := w.Do("ZSCORE", w.Keys().Held("player"), "player:1"); now != marked {
 			t.Errorf("put aside with the time %v, but marked at %v", now, marked)
 		}
-		if now := w.Do("HGET", w.Keys().Versions, "player:1"); now != version {
-			t.Errorf("the version was %v and is %v", version, now)
-		}
+		assert.Equal(t, w.Do("HGET", w.Keys().Versions, "player:1"), version)
 		w.Resume("player")
 		w.PassUntilFlushed(s)
 		w.WantRows(flushtest.SelectPlayers, "1 Ann -;2 Bea -")
 
 		pause("")
 		w.SetMarked("player:1", "name", "Amy")
-		if _, err := s.Pass(t.Context()); err != flush.ErrPaused {
-			t.Errorf("a pass of a paused job: %v", err)
-		}
+		_, err = s.Pass(t.Context())
+		assert.Equal(t, err, flush.ErrPaused, "a pass of a paused job")
 		w.WantDirtyAndParked(1, 0)
 		w.Resume("")
 		w.WantStats(w.PassOf(s), flush.Stats{Keys: 1, Upserts: 1})
-		if err := e.Pause(t.Context(), flush.Pause{Table: "nothing"}); err == nil {
-			t.Error("paused a table without a mapping")
-		}
+		err = e.Pause(t.Context(), flush.Pause{Table: "nothing"})
+		assert.Error(t, err, "paused a table without a mapping")
 	}, flushtest.Players(), flushtest.AllSources()[6])
 }
 
@@ -69,13 +64,10 @@ func TestStepDownEndsATerm(t *testing.T) {
 	t.Parallel()
 	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
 	s := w.NewSession()
-	if err := w.NewEngine(w.Conn, nil).StepDown(t.Context(), s.Epoch()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, w.NewEngine(w.Conn, nil).StepDown(t.Context(), s.Epoch()))
 	w.SetMarked("player:1", "name", "Ann")
-	if _, err := s.Pass(t.Context()); !errors.Is(err, flush.ErrSteppedDown) {
-		t.Errorf("%v; want ErrSteppedDown", err)
-	}
+	_, err := s.Pass(t.Context())
+	assert.ErrorIs(t, err, flush.ErrSteppedDown)
 	w.WantDirtyAndParked(1, 0)
 	w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1})
 }

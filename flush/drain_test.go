@@ -16,6 +16,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -23,9 +25,7 @@ import (
 func beginDrain(w *flushtest.World) (wantRemaining func(keys int)) {
 	w.T.Helper()
 	d, err := w.NewEngine(w.Conn, nil).BeginDrain(w.T.Context())
-	if err != nil {
-		w.T.Fatal(err)
-	}
+	require.NoError(w.T, err)
 	return func(keys int) {
 		w.T.Helper()
 		if left, err := d.Remaining(w.T.Context()); err != nil || left.Keys != keys {
@@ -124,9 +124,8 @@ func TestDrainDoesNotWaitForTheEndOfAStream(t *testing.T) {
 				p.XAdd(t.Context(), &redis.XAddArgs{Stream: "log:1", Values: []string{"n", "1"}})
 			}
 		})
-		if _, err := w.Producer.Do(t.Context(), "log:1", "XADD", "*", "n", "1"); err != nil {
-			t.Fatal(err)
-		}
+		_, err := w.Producer.Do(t.Context(), "log:1", "XADD", "*", "n", "1")
+		require.NoError(t, err)
 	}
 	add(10)
 	wantRemaining := beginDrain(w)
@@ -137,9 +136,8 @@ func TestDrainDoesNotWaitForTheEndOfAStream(t *testing.T) {
 	wantRemaining(0)
 
 	w.PassUntilIdle(w.NewSession())
-	if _, err := w.Producer.Do(t.Context(), "log:1", "XDEL", "0-1"); err != nil {
-		t.Fatal(err)
-	}
+	_, err := w.Producer.Do(t.Context(), "log:1", "XDEL", "0-1")
+	require.NoError(t, err)
 	beginDrain(w)(1) // without later entries, a drain leaves no mark
 }
 
@@ -227,9 +225,7 @@ func TestDrainKeepsItsCutoffAfterAFailedRequest(t *testing.T) {
 	w.Do("EVAL", "for i = 0, 100000 do redis.call('SADD', KEYS[1], i) end return 1", "1", w.Keys().Changed)
 	conn := flushtest.NewTap(w)
 	drain, err := w.NewEngine(conn, nil).BeginDrain(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	w.Do("DEL", w.Keys().Changed)
 
 	cutoffRequest := []string{"0", strconv.Itoa(source.MaxBulkKeys)}
@@ -244,10 +240,6 @@ func TestDrainKeepsItsCutoffAfterAFailedRequest(t *testing.T) {
 	}
 	conn.Before = nil
 	left, err := drain.Remaining(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if left.Keys == 0 {
-		t.Error("the drain finished, although player:1 is still dirty")
-	}
+	require.NoError(t, err)
+	assert.NotEqual(t, left.Keys, 0, "the drain finished, although player:1 is still dirty")
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func teamMembers() flush.Mapping {
@@ -54,37 +56,29 @@ func TestMappingsInAnotherOrder(t *testing.T) {
 		{"SET", "title:1", "a title"}, {"SET", "joke:1", "a joke"}, {"SADD", "team:1", "ada"}, {"XADD", "events:1", "1-1", "text", "an event"},
 		{"SADD", w.Keys().Changed, "title:1", "joke:1", "team:1", "events:1"},
 	} {
-		if err := rdb.Do(ctx, c...).Err(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, rdb.Do(ctx, c...).Err())
 	}
 	w.PassOf(w.Begin(e))
 	for table, want := range map[string]string{"title": "a title", "joke": "a joke", "event": "an event"} {
 		var text string
-		if err := w.DB.QueryRowContext(ctx, "SELECT text FROM "+table).Scan(&text); err != nil || text != want {
-			t.Errorf("table %s has %q, %v; want %q", table, text, err, want)
-		}
+		err := w.DB.QueryRowContext(ctx, "SELECT text FROM "+table).Scan(&text)
+		assert.NoError(t, err, table)
+		assert.Equal(t, text, want, table)
 	}
-	if err := rdb.Del(ctx, "joke:1").Err(); err != nil { // its row is then an orphan
-		t.Fatal(err)
-	}
+	// its row is then an orphan
+	require.NoError(t, rdb.Del(ctx, "joke:1").Err())
 	all, err := e.Verify(ctx, w.Sink, flush.VerifyOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, v := range all {
 		orphans := 0
 		if v.Table == "joke" {
 			orphans = 1
 		}
-		if v.Differ != 0 || v.Orphans != orphans {
-			t.Errorf("verify: %+v", v)
-		}
+		assert.Equal(t, v.Differ, 0)
+		assert.Equal(t, v.Orphans, orphans)
 	}
 	plan, err := e.Plan(ctx, w.Sink, flush.PlanOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, table := range plan.Tables {
 		if !strings.Contains(table.SQL, `"`+table.Table+`"`) {
 			t.Errorf("the plan of table %s has the SQL %q", table.Table, table.SQL)

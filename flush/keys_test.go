@@ -7,18 +7,15 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestNoPrefix(t *testing.T) {
 	t.Parallel()
 	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
 	p, err := flush.NewProducer(w.Conn, lockkeeper.NoPrefix, flushtest.JobName)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Set(t.Context(), "player:1", "name", "Ann"); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
+	require.NoError(t, p.Set(t.Context(), "player:1", "name", "Ann"))
 	for _, key := range w.Do("KEYS", "*").([]any) {
 		if key != "player:1" && !strings.HasPrefix(key.(string), "flush:{players}:") {
 			t.Errorf("the producer made the key %q", key)

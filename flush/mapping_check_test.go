@@ -6,6 +6,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestKeyTypes(t *testing.T) {
@@ -16,9 +18,7 @@ func TestKeyTypes(t *testing.T) {
 			Key:     []flush.Column{{Name: "f", Type: kind}},
 			Columns: []flush.Column{{Name: "n", Type: flush.Int64}},
 		}
-		if err := m.Check(); err == nil || !strings.Contains(err.Error(), "use text, bytes, int64") {
-			t.Errorf("%s as a key: got %v", kind, err)
-		}
+		assert.ErrorContains(t, m.Check(), "use text, bytes, int64", kind)
 	}
 }
 
@@ -29,9 +29,7 @@ func TestReservedNames(t *testing.T) {
 		"sqlite": {Keys: "f:{f}", Table: "sqlite_x"},
 		"column": {Keys: "f:{f}", Table: "f", Columns: []flush.Column{{Name: "LOCKKEEPER_version", Type: flush.Text}}},
 	} {
-		if err := m.Check(); err == nil || !strings.Contains(err.Error(), "reserved") {
-			t.Errorf("%s: got %v", name, err)
-		}
+		assert.ErrorContains(t, m.Check(), "reserved", name)
 	}
 }
 
@@ -43,9 +41,8 @@ func TestOneTableTwice(t *testing.T) {
 	other.Keys, other.Table = "gamer:{id}", "Player"
 	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
 	mappings := []flush.Mapping{flushtest.Players(), other}
-	if _, err := flush.New(w.Conn, w.Sink, flush.Config{Job: flushtest.JobName, Mappings: mappings}); err == nil || !strings.Contains(err.Error(), "Player") {
-		t.Errorf("flush.New: %v", err)
-	}
+	_, err := flush.New(w.Conn, w.Sink, flush.Config{Job: flushtest.JobName, Mappings: mappings})
+	assert.ErrorContains(t, err, "Player", "flush.New")
 }
 
 // TestMappingThatCoversAnother: a mapping that can never get a key is refused.
@@ -58,12 +55,9 @@ func TestMappingThatCoversAnother(t *testing.T) {
 		b.Key = []flush.Column{{Name: "id", Field: strings.Trim(pair[1], "p:{}"), Type: flush.Int64}}
 		a.Key = []flush.Column{{Name: "id", Type: flush.Int64}}
 		sink, err := flush.NewSQL(w.DB, w.Place.Kind, []flush.Mapping{a, b})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := flush.New(w.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{a, b}}); err == nil || !strings.Contains(err.Error(), "it is unreachable") {
-			t.Errorf("%v: %v", pair, err)
-		}
+		require.NoError(t, err)
+		_, err = flush.New(w.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{a, b}})
+		assert.ErrorContains(t, err, "it is unreachable", pair)
 		if _, err := flush.New(w.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{b, a}}); pair[0] != "p:{id}" && err != nil {
 			t.Errorf("%v the other way round: %v", pair, err)
 		}
@@ -100,9 +94,7 @@ func TestSettingsOfStayingKeysAreChecked(t *testing.T) {
 	} {
 		m := flushtest.WithKeepKeys(flushtest.ViewKeys())
 		edit(&m)
-		if err := m.Check(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v; want %q", err, want)
-		}
+		assert.ErrorContains(t, m.Check(), want)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestConstantsAreComparedInTheirZone(t *testing.T) {
@@ -17,8 +18,6 @@ func TestConstantsAreComparedInTheirZone(t *testing.T) {
 	}
 	for other, wantConflict := range map[string]bool{"2026-01-01T00:00:00Z": true, "2026-01-02 08:00:00": false} {
 		err := flush.CheckMappings([]flush.Mapping{mapping("a", "2026-01-01 08:00:00"), mapping("b", other)})
-		if (err != nil) != wantConflict {
-			t.Errorf("%s: got %v, want a conflict: %t", other, err, wantConflict)
-		}
+		assert.Equal(t, err != nil, wantConflict, other, err)
 	}
 }

@@ -5,11 +5,12 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -146,9 +147,9 @@ func TestBracesInKeys(t *testing.T) {
 	w.Do("SET", "title:{a}:1", "a title")
 	w.Do("SET", "title:a:2", "of no mapping")
 	w.Do("SET", "joke:{3}", "a joke")
-	if found, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "", nil); err != nil || found.Keys != 2 {
-		t.Errorf("%+v, %v; want 2 keys", found, err)
-	}
+	found, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "", nil)
+	assert.NoError(t, err)
+	assert.Equal(t, found.Keys, 2)
 	w.WantStats(w.Pass(), flush.Stats{Keys: 2, Upserts: 2})
 	w.WantTables(map[string]string{"id || text FROM title": "1a title", "id || text FROM joke": "3a joke"})
 	for keys, want := range map[string]string{
@@ -161,9 +162,7 @@ func TestBracesInKeys(t *testing.T) {
 	} {
 		m := titles()
 		m.Keys = keys
-		if err := m.Check(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v; want %q", keys, err, want)
-		}
+		assert.ErrorContains(t, m.Check(), want, keys)
 	}
 }
 
@@ -180,9 +179,9 @@ func TestSharedRowsAreNotDeleted(t *testing.T) {
 	w.Pass()
 	w.WantRows(flushtest.SelectPlayers, "1 Ann 5")
 	w.Must(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Table: "player"}))
-	if pauses := w.ReadStatus().Pauses; len(pauses) != 2 || pauses[1].Table != "player:2" {
-		t.Errorf("got the pauses %+v", pauses)
-	}
+	pauses := w.ReadStatus().Pauses
+	require.Len(t, pauses, 2)
+	assert.Equal(t, pauses[1].Table, "player:2")
 }
 
 func TestWriteFunc(t *testing.T) {

@@ -4,12 +4,13 @@ import (
 	"context"
 	"database/sql"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -18,19 +19,14 @@ import (
 func newViewsJob(t *testing.T, conn lockkeeper.Conn, lockPrefix string) (*lockkeeper.Client, *sql.DB, flush.Config) {
 	t.Helper()
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{Prefix: lockPrefix, TTL: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = locks.Close(context.Background()) })
 	db, err := sql.Open("sqlite", "file:"+t.TempDir()+"/views.db?_pragma=synchronous(off)")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	db.SetMaxOpenConns(1)
-	if _, err := db.Exec("CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER); INSERT INTO articles VALUES (7, 1000)"); err != nil {
-		t.Fatal(err)
-	}
+	_, err = db.Exec("CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER); INSERT INTO articles VALUES (7, 1000)")
+	require.NoError(t, err)
 	return locks, db, flush.Config{Job: "views", Mappings: []flush.Mapping{{
 		Keys: "views:{id}", Source: flush.Strings, Take: true,
 		Table: "articles", Write: flush.Update,
@@ -60,17 +56,15 @@ func TestOpenChoosesThePrefix(t *testing.T) {
 				}
 			}
 			engine, err := flush.Open(ctx, locks, db, sqlfence.SQLite, cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			if err := engine.Run(ctx, locks); err != context.Canceled {
 				t.Fatalf("Run returned %v, want context.Canceled", err)
 			}
 
 			var views int
-			if err := db.QueryRow("SELECT views FROM articles").Scan(&views); err != nil || views != 1003 {
-				t.Errorf("got %d views and error %v, want 1003", views, err)
-			}
+			err = db.QueryRow("SELECT views FROM articles").Scan(&views)
+			assert.NoError(t, err)
+			assert.Equal(t, views, 1003)
 			if want := flush.KeysOf(test.want, cfg.Job).Control; !slices.Contains(server.Keys(), want) {
 				t.Errorf("got the Redis keys %q, want %q among them", server.Keys(), want)
 			}
@@ -96,9 +90,7 @@ func TestFailedOpenCreatesNoTables(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := flush.Open(test.ctx, test.locks, test.db, sqlfence.SQLite, test.cfg)
-			if err == nil || !strings.Contains(err.Error(), test.want) {
-				t.Errorf("got %v, want an error containing %q", err, test.want)
-			}
+			assert.ErrorContains(t, err, test.want)
 			var created int
 			if err := db.QueryRow("SELECT count(*) FROM sqlite_master WHERE name <> 'articles'").Scan(&created); err != nil || created != 0 {
 				t.Errorf("got %d new tables and error %v, want none", created, err)

@@ -13,7 +13,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -38,17 +40,13 @@ func TestProducerDo(t *testing.T) {
 		w.SetMarked("player:8", "name", "Hal", "points", "x")
 		_, err := w.Producer.Do(t.Context(), "player:8", "HINCRBY", "points", "1")
 		var reply *lockkeeper.ReplyError
-		if !errors.As(err, &reply) {
-			t.Errorf("HINCRBY of a text: %v", err)
-		}
+		assert.True(t, errors.As(err, &reply), "HINCRBY of a text", err)
 		for _, bad := range [][]string{{"", "DEL"}, {"player:1", ""}} {
-			if _, err := w.Producer.Do(t.Context(), bad[0], bad[1]); err == nil {
-				t.Errorf("Do(%q) was accepted", bad)
-			}
+			_, err := w.Producer.Do(t.Context(), bad[0], bad[1])
+			assert.Error(t, err, bad)
 		}
-		if err := w.Producer.Set(t.Context(), "player:1", "name"); err == nil {
-			t.Error("Set with a field and no value was accepted")
-		}
+		err = w.Producer.Set(t.Context(), "player:1", "name")
+		assert.Error(t, err, "Set with a field and no value was accepted")
 	})
 }
 
@@ -87,13 +85,9 @@ func TestMarkOperation(t *testing.T) {
 	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
 		for _, op := range []string{"", "d", "X"} {
 			err := w.Redis.Eval(t.Context(), flush.MarkScript(), w.Keys().Mark("player:1"), op, "HSET", "name", "x").Err()
-			if err == nil || !strings.Contains(err.Error(), "U or D") {
-				t.Errorf("%q: got %v", op, err)
-			}
+			assert.ErrorContains(t, err, "U or D", op)
 		}
-		if n := w.Redis.DBSize(t.Context()).Val(); n != 0 {
-			t.Errorf("%d keys are there", n)
-		}
+		assert.Equal(t, w.Redis.DBSize(t.Context()).Val(), 0)
 	})
 }
 
@@ -104,9 +98,8 @@ func TestCommandsOfSeveralKeys(t *testing.T) {
 	for _, command := range [][]string{
 		{"rename", "player:2"}, {"SMOVE", "b", "m"}, {"DEL", "player:2"}, {"SORT", "ALPHA", "store", "player:2"}, {"MSET", "v", "player:2", "v"},
 	} {
-		if _, err := w.Producer.Do(t.Context(), "player:1", command[0], command[1:]...); err == nil || !strings.Contains(err.Error(), "another key") {
-			t.Errorf("%v: %v", command, err)
-		}
+		_, err := w.Producer.Do(t.Context(), "player:1", command[0], command[1:]...)
+		assert.ErrorContains(t, err, "another key", command)
 	}
 	w.WantDirtyAndParked(0, 0)
 }
@@ -167,9 +160,7 @@ func TestRecordedDeleteStays(t *testing.T) {
 		after()
 		w.WantStats(w.Pass(), flush.Stats{Keys: 1, Deletes: 1})
 		w.WantRows(flushtest.SelectPlayers, "")
-		if t.Failed() {
-			t.Fatal(name)
-		}
+		require.False(t, t.Failed(), name)
 	}
 	// A new value after the delete counts.
 	w.DeleteMarked("player:1")
@@ -194,9 +185,9 @@ func TestOwnTransaction(t *testing.T) {
 		if n := w.Do("SCARD", k.Changed); n != int64(3) {
 			t.Fatalf("%v keys wait", n)
 		}
-		if st, err := w.NewEngine(w.Conn, nil).Status(ctx); err != nil || st.Dirty != 3 {
-			t.Errorf("%+v, %v", st, err)
-		}
+		st, err := w.NewEngine(w.Conn, nil).Status(ctx)
+		assert.NoError(t, err)
+		assert.Equal(t, st.Dirty, 3)
 		w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 3})
 		w.WantDirtyAndParked(0, 0)
 		w.DoInTransaction(func(p redis.Pipeliner) {
@@ -264,9 +255,7 @@ func TestMarksWhileTheSlotMoves(t *testing.T) {
 			return strings.Contains(from.Do(t, "INFO", "errorstats").(string)+to.Do(t, "INFO", "errorstats").(string), "TRYAGAIN")
 		})
 	})
-	if err := <-written; err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, <-written)
 	w.PassOf(s)
 	w.WantRows(flushtest.SelectPlayers, "0 n 2;3 new 3")
 }

@@ -13,7 +13,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -84,15 +86,12 @@ func TestReadme(t *testing.T) {
 		fence = f
 		return nil
 	})
-	if err != nil || !fence.Valid() {
-		t.Fatalf("fence %s, %v", fence, err)
-	}
+	require.NoError(t, err)
+	require.True(t, fence.Valid())
 
 	conn := redistest.NewConn(server.Addr())
 	t.Cleanup(conn.Close)
-	if err := errors.Join(changePlayers(ctx, conn), changeMorePlayers(ctx, conn)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(changePlayers(ctx, conn), changeMorePlayers(ctx, conn)))
 	if points := server.Do(t, "HGET", "player:7", "points"); points != "22" {
 		t.Errorf("player:7 has %v points, want 22", points)
 	}
@@ -101,30 +100,20 @@ func TestReadme(t *testing.T) {
 	}
 
 	db, _, err := store.Open(ctx, "sqlite:"+filepath.Join(t.TempDir(), "x.db"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	fences, err := sqlfence.New(db, sqlfence.SQLite)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := fences.Migrate(ctx); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
+	require.NoError(t, fences.Migrate(ctx))
 	if _, err := db.Exec("CREATE TABLE totals (n INTEGER); INSERT INTO totals VALUES (0)"); err != nil {
 		t.Fatal(err)
 	}
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = locks.Close(context.Background()) })
-	if err := countUnderClaim(ctx, db, locks); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, countUnderClaim(ctx, db, locks))
 	var n int
-	if err := db.QueryRow("SELECT n FROM totals").Scan(&n); err != nil || n != 1 {
-		t.Errorf("total %d, %v", n, err)
-	}
+	err = db.QueryRow("SELECT n FROM totals").Scan(&n)
+	assert.NoError(t, err)
+	assert.Equal(t, n, 1)
 }

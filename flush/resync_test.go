@@ -9,7 +9,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -27,9 +29,8 @@ func TestResync(t *testing.T) {
 		e := w.NewEngine(w.Conn, nil)
 		var shares []float64
 		got, err := e.Resync(t.Context(), "player", func(p flush.Progress) { shares = append(shares, p.Share) })
-		if err != nil || got != (flush.Resync{Keys: n, Marked: n - 1}) {
-			t.Errorf("%+v, %v", got, err)
-		}
+		assert.NoError(t, err)
+		assert.Equal(t, got, flush.Resync{Keys: n, Marked: n - 1})
 		if len(shares) == 0 || shares[len(shares)-1] != 1 || !slices.IsSorted(shares) {
 			t.Errorf("progress %v", shares)
 		}
@@ -37,19 +38,17 @@ func TestResync(t *testing.T) {
 		w.WantRows("SELECT count(*), sum(score) FROM player", fmt.Sprintf("%d %d", n+1, n*(n-1)/2-1+7))
 		w.WantRows("SELECT count(*) FROM tag", "0")
 
-		if got, err := e.Resync(t.Context(), "", nil); err != nil || got != (flush.Resync{Keys: 9 * n, Marked: 9 * n}) {
-			t.Errorf("%+v, %v", got, err)
-		}
+		got, err = e.Resync(t.Context(), "", nil)
+		assert.NoError(t, err)
+		assert.Equal(t, got, flush.Resync{Keys: 9 * n, Marked: 9 * n})
 		w.PassUntilFlushed(s)
 		for table, v := range w.Verify(flush.VerifyOptions{}) {
-			if v.Same != n || v.Differ > 0 {
-				t.Errorf("%s: %+v", table, v)
-			}
+			assert.Equal(t, v.Same, n, table)
+			assert.LessOrEqual(t, v.Differ, 0, table)
 		}
 		w.WantRows("SELECT count(*) FROM event", strconv.Itoa(2*n))
-		if _, err := e.Resync(t.Context(), "nothing", nil); err == nil {
-			t.Error("resync of no table")
-		}
+		_, err = e.Resync(t.Context(), "nothing", nil)
+		assert.Error(t, err, "resync of no table")
 	}, flushtest.AllSources()...)
 }
 
@@ -62,9 +61,9 @@ func TestResyncOfAStream(t *testing.T) {
 	}
 	w.Pass()
 	storetest.Exec(t, w.DB, "DELETE FROM player_stream")
-	if r, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "player_stream", nil); err != nil || r.Marked != 1 {
-		t.Fatalf("%+v, %v", r, err)
-	}
+	r, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "player_stream", nil)
+	require.NoError(t, err)
+	require.Equal(t, r.Marked, 1)
 	w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 3})
 	w.WantRows("SELECT count(*) FROM player_stream", "3")
 }
@@ -86,9 +85,8 @@ func TestResyncEndsTheHoldOfARefilledJob(t *testing.T) {
 		w.WantHalt(w.NewSession())
 		w.Do("HSET", "player:2", "name", "Bea")
 		w.DeleteMarked("player:3")
-		if result := w.Resync(); result != (flush.Resync{Keys: 2, Marked: 1, HoldEnded: true}) {
-			t.Errorf("with all keys: %+v", result)
-		}
+		result := w.Resync()
+		assert.Equal(t, result, flush.Resync{Keys: 2, Marked: 1, HoldEnded: true}, "with all keys")
 		w.Pass()
 		w.WantRows(flushtest.SelectPlayers, "1 - 1;2 Bea -")
 	}
@@ -100,9 +98,9 @@ func TestResyncKeepsTheHoldOfOtherMappings(t *testing.T) {
 	m.Columns[1].Merge = flush.Max
 	w, _ := flushtest.NewWorldWithAnn(t, m)
 	flushtest.EmptyRedisAndWrite(w)
-	if result := w.Resync(); result.HoldEnded || !strings.Contains(result.Halted, "plain mirrors") {
-		t.Errorf("%+v", result)
-	}
+	result := w.Resync()
+	assert.False(t, result.HoldEnded)
+	assert.Contains(t, result.Halted, "plain mirrors")
 	w.WantHalt(w.NewSession())
 }
 
@@ -118,9 +116,9 @@ func TestResyncAfterASnapshotNeedsTheNewValues(t *testing.T) {
 	w.PassOf(s)
 	server.Restart()
 	result, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "", nil)
-	if err != nil || result.HoldEnded || !strings.Contains(result.Halted, "older") {
-		t.Errorf("with the old value, the resync says %+v, %v", result, err)
-	}
+	assert.NoError(t, err)
+	assert.False(t, result.HoldEnded)
+	assert.Contains(t, result.Halted, "older")
 	w.WantHalt(s)
 	w.Do("HSET", "player:1", "points", "100")
 	result, err = w.NewEngine(w.Conn, nil).Resync(t.Context(), "", nil)

@@ -16,6 +16,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -24,9 +26,7 @@ import (
 func workerRights(t *testing.T) []string {
 	t.Helper()
 	text, err := os.ReadFile("../docs/operations/redis-acl.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	rule := regexp.MustCompile(`(?m)^ACL SETUSER locks (~player:.*)$`).FindSubmatch(text)
 	if rule == nil {
 		t.Fatal("docs/operations/redis-acl.md does not say what a worker needs")
@@ -41,18 +41,15 @@ var lockRights = strings.Fields("~lockkeeper:* +eval +evalsha +time +get +set +e
 func TestWorkerRights(t *testing.T) {
 	t.Parallel()
 	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
-	if err := useAs(w, slices.Concat(lockRights, workerRights(t))); err != nil {
-		t.Error(err)
-	}
+	assert.NoError(t, useAs(w, slices.Concat(lockRights, workerRights(t))))
 }
 
 // useAs does everything that workers and operators do, as a user with these rights.
 func useAs(w *flushtest.World, rights []string) error {
 	w.T.Helper()
 	w.Do("FLUSHALL")
-	if _, err := w.DB.ExecContext(w.T.Context(), "DELETE FROM lockkeeper_fence"); err != nil {
-		w.T.Fatal(err)
-	}
+	_, err := w.DB.ExecContext(w.T.Context(), "DELETE FROM lockkeeper_fence")
+	require.NoError(w.T, err)
 	setUser := []any{"ACL", "SETUSER", "worker", "reset", "on", ">pw", "-@all"}
 	for _, right := range rights {
 		setUser = append(setUser, right)
@@ -71,9 +68,8 @@ func useAs(w *flushtest.World, rights []string) error {
 		{"2:string", "SET", "text"}, {"3:set", "SADD", "a"}, {"4:zset", "ZADD", "1", "a"},
 		{"5:list", "RPUSH", "a"}, {"6:stream", "XADD", "*", "f", "v"}, {"7:set", "SET", "of another type"},
 	} {
-		if _, err := w.Producer.Do(w.T.Context(), "player:"+change[0], change[1], change[2:]...); err != nil {
-			w.T.Fatal(err)
-		}
+		_, err := w.Producer.Do(w.T.Context(), "player:"+change[0], change[1], change[2:]...)
+		require.NoError(w.T, err)
 	}
 	return useEngine(w, w.NewEngine(flushtest.PatientConn{Conn: goredisconn.New(rdb)}, nil))
 }

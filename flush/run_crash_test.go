@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -34,9 +35,7 @@ func TestServerKilled(t *testing.T) {
 				w.AwaitStatus("the workers write", func(st flush.Status) bool { return st.Dirty < 30 })
 				server.Kill()
 				app.write(100)
-				if err := server.Restart(); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, server.Restart())
 				if turn == 2 {
 					app.write(50)
 				}
@@ -99,9 +98,7 @@ func (a *application) write(times int) {
 			}
 		case 7:
 			entry, err := a.Producer.Do(a.T.Context(), fmt.Sprint("events:", id%3), "XADD", "*", "n", n)
-			if err != nil {
-				a.T.Fatal(err)
-			}
+			require.NoError(a.T, err)
 			a.events[fmt.Sprintf("%d|%s", id%3, entry)] = a.n
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/job"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
@@ -67,30 +69,22 @@ func (t *lonelyTerm) Write(ctx context.Context, _ int64, rows []Row) error {
 func runLonely(t *testing.T, conn lockkeeper.Conn, memory *lockkeepertest.Memory, sink *lonelySink, log *slog.Logger) (stop func()) {
 	t.Helper()
 	locks, err := lockkeeper.New(memory, lockkeeper.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	engine, err := New(conn, sink, Config{Job: "job", Logger: log, Mappings: []Mapping{{
 		Keys: "player:{id}", Table: "player", Scan: sink.scan,
 		Key: []Column{{Name: "id", Type: Int64}}, Columns: []Column{{Name: "name", Type: Text}},
 	}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if err := engine.Run(ctx, locks); !errors.Is(err, context.Canceled) {
-			t.Errorf("Run: %v", err)
-		}
+		assert.ErrorIs(t, engine.Run(ctx, locks), context.Canceled)
 	}()
 	return func() {
 		cancel()
 		<-done
-		if err := locks.Close(context.Background()); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, locks.Close(context.Background()))
 	}
 }
 
@@ -101,12 +95,8 @@ func TestSilentDatabase(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn, memory := lockkeepertest.NewMemory(), lockkeepertest.NewMemory()
 		players, err := NewProducer(conn, "", "job")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := players.Set(t.Context(), "player:1", "name", "Ann"); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
+		require.NoError(t, players.Set(t.Context(), "player:1", "name", "Ann"))
 		epochs := new(atomic.Int64)
 		silent, good := &lonelySink{silent: true, epochs: epochs}, &lonelySink{epochs: epochs}
 		stopSilent := runLonely(t, conn, memory, silent, nil)
@@ -127,20 +117,17 @@ func TestSilentDatabaseAndASignal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn, memory := lockkeepertest.NewMemory(), lockkeepertest.NewMemory()
 		players, err := NewProducer(conn, "", "job")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := players.Set(t.Context(), "player:1", "name", "Ann"); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
+		require.NoError(t, players.Set(t.Context(), "player:1", "name", "Ann"))
 		silent := &lonelySink{silent: true, epochs: new(atomic.Int64)}
 		stop := runLonely(t, conn, memory, silent, nil)
 		time.Sleep(time.Second)
 		began := time.Now()
 		stop()
-		if took := time.Since(began); silent.calls.Load() != 1 || took < finishTimeout || took > finishTimeout+time.Second {
-			t.Errorf("it ended after %s, with %d writes; want %s and 1", took, silent.calls.Load(), finishTimeout)
-		}
+		took := time.Since(began)
+		assert.Equal(t, silent.calls.Load(), 1)
+		assert.GreaterOrEqual(t, took, finishTimeout)
+		assert.LessOrEqual(t, took, finishTimeout+time.Second)
 	})
 }
 
@@ -166,9 +153,7 @@ func TestOutageLog(t *testing.T) {
 			"not ready to become active; trying again": 1, "\"ready to become active": 1,
 			"pass failed; trying again": 2, "passes succeed again": 1,
 		} {
-			if n := strings.Count(log.String(), text); n != want {
-				t.Errorf("%q is there %d times, want %d:\n%s", text, n, want, log)
-			}
+			assert.Equal(t, strings.Count(log.String(), text), want, text, log)
 		}
 	})
 }
@@ -188,9 +173,10 @@ func TestFailedScanLeavesTheStatusWithTheOutage(t *testing.T) {
 		time.Sleep(15 * time.Second) // the requests on their way run out of time
 		observer, _ := NewObserver(conn, "", "job")
 		status, err := observer.Status(t.Context())
-		if err != nil || len(status.Members) != 1 || len(status.Members[0].Scans) != 1 || status.Members[0].Scans[0].Trouble != "" {
-			t.Errorf("the status has %+v: %v", status.Members, err)
-		}
+		require.NoError(t, err)
+		require.Len(t, status.Members, 1)
+		require.Len(t, status.Members[0].Scans, 1)
+		assert.Equal(t, status.Members[0].Scans[0].Trouble, "")
 	})
 }
 
@@ -216,9 +202,9 @@ func TestFailedScanLeavesTheStatusDuringTheNextOne(t *testing.T) {
 			scans int
 		}{{time.Second / 2, 1}, {2 * time.Second, 0}} {
 			time.Sleep(step.after)
-			if status, err := observer.Status(t.Context()); err != nil || len(status.Members[0].Scans) != step.scans {
-				t.Errorf("the status has %+v, %v; want %d scans", status.Members, err, step.scans)
-			}
+			status, err := observer.Status(t.Context())
+			require.NoError(t, err)
+			assert.Len(t, status.Members[0].Scans, step.scans)
 		}
 	})
 }
@@ -248,12 +234,9 @@ func TestIdleWorkerPollsOnce(t *testing.T) {
 			t.Errorf("%d reads in a minute", n)
 		}
 		scans.Store(0)
-		if _, err := conn.Eval(t.Context(), "return redis.call('HSET', KEYS[1], 'scan', '1')", []string{KeysOf("", "job").Control}, nil); err != nil {
-			t.Fatal(err)
-		}
+		_, err := conn.Eval(t.Context(), "return redis.call('HSET', KEYS[1], 'scan', '1')", []string{KeysOf("", "job").Control}, nil)
+		require.NoError(t, err)
 		time.Sleep(job.ControlInterval)
-		if scans.Load() == 0 {
-			t.Error("no scan has begun within a second of the request")
-		}
+		assert.NotEqual(t, scans.Load(), 0, "no scan has begun within a second of the request")
 	})
 }

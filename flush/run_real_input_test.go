@@ -15,6 +15,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -36,23 +38,17 @@ type debian struct {
 func debianPackages(t *testing.T) []*debian {
 	t.Helper()
 	if _, err := osexec.LookPath("dpkg-query"); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
+		require.NotEqual(t, os.Getenv("CI"), "true", err)
 		t.Skip("no dpkg-query, which lists the packages of Debian")
 	}
 	const end = "\x1e"
 	out, err := osexec.Command("dpkg-query", "-W", "-f", "${binary:Package}\x1f${Version}\x1f${Architecture}\x1f${Section}\x1f${Installed-Size}\x1f"+
 		"${Essential}\x1f${Depends}\x1f${binary:Summary}\x1f${Description}"+end).Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	var list []*debian
 	for record := range strings.SplitSeq(strings.TrimSuffix(string(out), end), end) {
 		f := strings.Split(record, "\x1f")
-		if len(f) != 9 {
-			t.Fatalf("%d fields: %q", len(f), record)
-		}
+		require.Len(t, f, 9, record)
 		kib, _ := strconv.ParseInt(f[4], 10, 64) // a few have none
 		list = append(list, &debian{name: f[0], version: f[1], arch: f[2], section: f[3], size: kib * 1024,
 			essential: f[5] == "yes", depends: f[6], summary: f[7], description: f[8]})
@@ -134,9 +130,8 @@ type debianWriter struct {
 
 // try is Do for use in other goroutines.
 func (d *debianWriter) try(key, command string, args ...string) {
-	if _, err := d.Producer.Do(d.ctx, key, command, args...); err != nil {
-		d.T.Error(err)
-	}
+	_, err := d.Producer.Do(d.ctx, key, command, args...)
+	assert.NoError(d.T, err)
 }
 
 func (d *debianWriter) write(p *debian) {
@@ -194,9 +189,9 @@ func compareDebian(w *flushtest.World, list []*debian) {
 		h, err1 := w.Redis.HGetAll(ctx, "pkg:"+p.name).Result()
 		members, err2 := w.Redis.SMembers(ctx, "files/"+p.name).Result()
 		scores, err3 := w.Redis.ZRangeWithScores(ctx, "needs/"+p.name, 0, -1).Result()
-		if err1 != nil || err2 != nil || err3 != nil {
-			w.T.Fatal(err1, err2, err3)
-		}
+		require.NoError(w.T, err1)
+		require.NoError(w.T, err2)
+		require.NoError(w.T, err3)
 		if len(h) > 0 && h["version"] != "" {
 			essential := map[string]string{"true": "1", "false": "0", "": "-"}[h["essential"]]
 			raw := "-"
@@ -215,9 +210,7 @@ func compareDebian(w *flushtest.World, list []*debian) {
 	}
 	for shelf := range shelves {
 		entries, err := w.Redis.XRange(ctx, "history/"+shelf, "-", "+").Result()
-		if err != nil {
-			w.T.Fatal(err)
-		}
+		require.NoError(w.T, err)
 		for _, e := range entries {
 			history = append(history, fmt.Sprint(shelf, "|", e.ID, "|", e.Values["name"], "|", e.Values["version"]))
 		}

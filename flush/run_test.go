@@ -11,7 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -20,9 +22,7 @@ import (
 func lockHolder(w *flushtest.World, locks *lockkeeper.Client) string {
 	w.T.Helper()
 	s, err := locks.Inspect(w.T.Context(), flush.LockName(flushtest.JobName))
-	if err != nil {
-		w.T.Fatal(err)
-	}
+	require.NoError(w.T, err)
 	return s.Holder.Label
 }
 
@@ -42,9 +42,8 @@ func TestRunActiveAndStandby(t *testing.T) {
 
 		a.Stop()
 		redistest.Until(t, "b is active, long before a's lease would end", func() bool { return b.LastEpoch.Load() > 0 })
-		if a.LastEpoch.Load() != 1 || b.LastEpoch.Load() != 2 {
-			t.Errorf("epochs %d and %d", a.LastEpoch.Load(), b.LastEpoch.Load())
-		}
+		assert.Equal(t, a.LastEpoch.Load(), 1)
+		assert.Equal(t, b.LastEpoch.Load(), 2)
 		for i := range 60 {
 			w.SetMarked(fmt.Sprintf("player:%d", i), "points", "2")
 		}
@@ -213,9 +212,8 @@ func TestRunBroken(t *testing.T) {
 	<-reading
 	b := w.StartWorker("b", w.NewSink(w.Place.Open(t)), nil)
 	s, err := b.Locks.Inspect(t.Context(), flush.LockName(flushtest.JobName))
-	if err := errors.Join(err, b.Locks.Break(t.Context(), flush.LockName(flushtest.JobName), s.Holder.Fence)); err != nil {
-		t.Fatal(err)
-	}
+	err = errors.Join(err, b.Locks.Break(t.Context(), flush.LockName(flushtest.JobName), s.Holder.Fence))
+	require.NoError(t, err)
 	w.SetMarked("player:1", "points", "2")
 	w.AwaitRows(flushtest.SelectPlayers, "1 - 2")
 	goOn()
@@ -258,9 +256,7 @@ func TestRefusedWorkerGivesUp(t *testing.T) {
 	t.Parallel()
 	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
 		lease, err := w.NewLocks(lockkeeper.Config{}).Mutex("x").Try(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		conn := flushtest.NewTap(w)
 		conn.Before = func(s flushtest.Step, _ []string) error {
 			if s == flushtest.StepPage {
@@ -270,8 +266,7 @@ func TestRefusedWorkerGivesUp(t *testing.T) {
 		}
 		err = w.NewEngine(conn, nil).Lead(t.Context(), lease)
 		var reply *lockkeeper.ReplyError
-		if !errors.As(err, &reply) || reply.Code != "NOPERM" {
-			t.Errorf("got %v; want the refusal", err)
-		}
+		require.True(t, errors.As(err, &reply), err)
+		assert.Equal(t, reply.Code, "NOPERM", err)
 	})
 }

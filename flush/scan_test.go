@@ -1,11 +1,11 @@
 package flush_test
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestAwaitScans(t *testing.T) {
@@ -14,9 +14,7 @@ func TestAwaitScans(t *testing.T) {
 	e := w.NewEngine(w.Conn, nil)
 	await := func(want error) {
 		t.Helper()
-		if err := e.AwaitScans(t.Context()); !errors.Is(err, want) {
-			t.Fatalf("AwaitScans: %v, want %v", err, want)
-		}
+		require.ErrorIs(t, e.AwaitScans(t.Context()), want)
 	}
 	w.Do("HSET", "player:2", "name", "Bob")
 	await(nil) // without a worker it scans by itself, but leaves deletes to one

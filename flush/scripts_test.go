@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/memredis"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
@@ -60,17 +61,13 @@ func TestScripts(t *testing.T) {
 	t.Parallel()
 	t.Run("Memory", func(t *testing.T) {
 		memory := lockkeepertest.NewMemory()
-		if err := playScripts(t.Context(), memory, memory.Flush); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, playScripts(t.Context(), memory, memory.Flush))
 	})
 	t.Run("Redis", func(t *testing.T) {
 		server := redistest.Start(t)
 		conn := redistest.NewConn(server.Addr())
 		defer conn.Close()
-		if err := playScripts(t.Context(), conn, func() { server.Do(t, "FLUSHALL") }); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, playScripts(t.Context(), conn, func() { server.Do(t, "FLUSHALL") }))
 	})
 }
 

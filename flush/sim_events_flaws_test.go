@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -16,9 +18,7 @@ func TestSimulationOfEvents(t *testing.T) {
 	t.Parallel()
 	n, seed := fromEnv("LOCKKEEPER_SIM_SCHEDULES", 400), fromEnv("LOCKKEEPER_SIM_SEED", 1)
 	seen := make(census)
-	if w := simulate(t, newEventWorld, uint64(seed), n, "", seen); w != nil {
-		t.Fatalf("%s", w)
-	}
+	require.Equal(t, simulate(t, newEventWorld, uint64(seed), n, "", seen), nil)
 	for _, what := range slices.Concat(eventsOfTake, actsOfOperator) {
 		t.Logf("%7d %s", seen[what], what)
 		if seen[what] == 0 && n >= 400 {
@@ -34,23 +34,15 @@ func TestStalledWorkerDoesNotHaltAfterDatabaseFailover(t *testing.T) {
 	w := worldsOf("queue")(1, "")
 	g := w.admin.guard
 	stale, err := g.BindDatabase(t.Context(), g.Database)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	w.now += (3 * time.Second).Microseconds()
 	lostBatch := flushstate.StampBatch("0-LOST", "0", time.UnixMicro(w.now))
 	w.failOverDatabase()
 
 	isHalted, err := g.HandleMismatches(t.Context(), stale, []flushstate.Mismatch{{Written: "0", Dropped: lostBatch}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if isHalted {
-		t.Error("the worker mistook the failover for a restore and halted the job")
-	}
-	if w.redis.Peek(w.keys.Control).Fields["loss:entries"] == "" {
-		t.Error("the loss was not reported")
-	}
+	require.NoError(t, err)
+	assert.False(t, isHalted, "the worker mistook the failover for a restore and halted the job")
+	assert.NotEqual(t, w.redis.Peek(w.keys.Control).Fields["loss:entries"], "", "the loss was not reported")
 }
 
 var actsOfOperator = []string{"the operator accepts the loss", "the operator accepts the restore", "the operator pauses a table"}

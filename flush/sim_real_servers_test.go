@@ -14,6 +14,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -85,9 +87,7 @@ func (s *simulation) begin() {
 	tap.Before = s.before
 	tap.After = s.after
 	e, err := flush.New(tap, s.theSink, flush.Config{Job: flushtest.JobName, Mappings: s.Config.Mappings, Batch: 1 + s.dice.IntN(4)})
-	if err != nil {
-		s.T.Fatal(err)
-	}
+	require.NoError(s.T, err)
 	s.sessions = append(s.sessions, s.World.Begin(e))
 }
 
@@ -114,16 +114,12 @@ func (s *simulation) look() {
 	s.looking.Lock()
 	defer s.looking.Unlock()
 	rows, err := s.DB.QueryContext(s.T.Context(), "SELECT id, score FROM player")
-	if err != nil {
-		s.T.Fatal(err)
-	}
+	require.NoError(s.T, err)
 	defer func() { _ = rows.Close() }()
 	for rows.Next() {
 		var id string
 		var score int
-		if err := rows.Scan(&id, &score); err != nil {
-			s.T.Fatal(err)
-		}
+		require.NoError(s.T, rows.Scan(&id, &score))
 		if score < s.seen[id] {
 			s.wentBack++
 		}
@@ -279,17 +275,13 @@ func TestSimulationSeesPlants(t *testing.T) {
 	t.Parallel()
 	t.Run("acknowledge without comparing", func(t *testing.T) {
 		diverged, _ := simulate(t, flushtest.NewWorld(t, flushtest.StartRedis(t)), 1000, func(s *simulation) { s.plantAck = true })
-		if diverged == 0 {
-			t.Error("nothing diverged")
-		}
+		assert.NotEqual(t, diverged, 0, "nothing diverged")
 	})
 	t.Run("write without a fence", func(t *testing.T) {
 		_, wentBack := simulate(t, flushtest.NewWorld(t, flushtest.StartRedis(t)), 1000, func(s *simulation) {
 			s.plantSink = func(w *flushtest.World) flush.Sink { return &unfenced{Sink: w.Sink} }
 		})
-		if wentBack == 0 {
-			t.Error("no row went back")
-		}
+		assert.NotEqual(t, wentBack, 0, "no row went back")
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -179,9 +180,7 @@ func TestSimulationOfShapes(t *testing.T) {
 	t.Parallel()
 	n, seed := fromEnv("LOCKKEEPER_SIM_SCHEDULES", 45), fromEnv("LOCKKEEPER_SIM_SEED", 1)
 	seen := make(census)
-	if w := simulate(t, shapedWorldsOf(""), uint64(seed), n, "", seen); w != nil {
-		t.Fatalf("%s", w)
-	}
+	require.Equal(t, simulate(t, shapedWorldsOf(""), uint64(seed), n, "", seen), nil)
 	t.Logf("%d schedules: %v", n, seen)
 }
 

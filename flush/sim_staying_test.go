@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/memredis"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -127,9 +128,7 @@ func TestSimulationOfStayingKeys(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	n, seed := fromEnv("LOCKKEEPER_SIM_SCHEDULES", 45), fromEnv("LOCKKEEPER_SIM_SEED", 1)
-	if w := simulate(t, stayingWorldsOf(""), uint64(seed), n, "", make(census)); w != nil {
-		t.Fatalf("%s", w)
-	}
+	require.Equal(t, simulate(t, stayingWorldsOf(""), uint64(seed), n, "", make(census)), nil)
 }
 
 // Each of these takes out one safeguard.

@@ -17,6 +17,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -251,9 +252,7 @@ func TestSimulationOfTake(t *testing.T) {
 	t.Parallel()
 	n, seed := fromEnv("LOCKKEEPER_SIM_SCHEDULES", 60), fromEnv("LOCKKEEPER_SIM_SEED", 1)
 	seen, faults := make(census), 0
-	if w := simulate(t, newTakeWorld, uint64(seed), n, "", seen); w != nil {
-		t.Fatalf("%s", w)
-	}
+	require.Equal(t, simulate(t, newTakeWorld, uint64(seed), n, "", seen), nil)
 	for i, what := range slices.Concat(takeFaults, takeEvents) {
 		if t.Logf("%7d %s", seen[what], what); i < len(takeFaults) {
 			faults += seen[what]
@@ -316,16 +315,14 @@ func TestLostCopyOfParkedEntryReturns(t *testing.T) {
 		w.command("RPUSH", "queue", "x1")
 		w.settleTakes()
 		w.redis.Delete(w.keys.Parked)
-		if w.settleTakes(); w.failure != "" || w.redis.Peek(w.keys.Parked).Len() != 1 {
-			t.Fatalf("%s", w)
-		}
+		w.settleTakes()
+		require.Equal(t, w.failure, "")
+		require.Equal(t, w.redis.Peek(w.keys.Parked).Len(), 1)
 	})
 }
 
 // In this schedule, the scan for a drain fails. The next scan finds no key, because a batch has the entries, and the
 // commit of that batch is late.
 func TestDrainAfterAFailedScanWaitsForStagedBatches(t *testing.T) {
-	if w := simulate(t, newTakeWorld, 1798510039, 1, "", make(census)); w != nil {
-		t.Fatalf("%s", w)
-	}
+	require.Equal(t, simulate(t, newTakeWorld, 1798510039, 1, "", make(census)), nil)
 }

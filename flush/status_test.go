@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -38,9 +39,7 @@ func TestRenamedJobHasASuccessor(t *testing.T) {
 		old := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
 		old.Pass()
 		old.Renamed("new").Pass()
-		if got := old.ReadStatus().Successor; got != "new" {
-			t.Errorf("the successor is %q", got)
-		}
+		assert.Equal(t, old.ReadStatus().Successor, "new")
 		old.SetMarked("player:1", "points", "1")
 		if got := old.ReadStatus().Successor; got != "" {
 			t.Errorf("the application still marks for the old job, and the successor is %q", got)

@@ -1,6 +1,10 @@
 package flush
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
 
 // Existing jobs and workers of earlier releases depend on these values. Changing one needs a migration.
 func TestStoredNamesAreStable(t *testing.T) {
@@ -30,8 +34,6 @@ func TestStoredNamesAreStable(t *testing.T) {
 
 		"fbec859313a8": hashMappings(mapping),
 	} {
-		if got != want {
-			t.Errorf("%q has changed to %q", want, got)
-		}
+		assert.Equal(t, got, want)
 	}
 }

@@ -12,6 +12,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 	"github.com/lockkeeper/lockkeeper/schedule"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -25,9 +27,7 @@ func TestMemoryConformance(t *testing.T) {
 
 func check(t *testing.T, err error) {
 	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 }
 
 func newClient(t *testing.T, memory *lockkeepertest.Memory, cfg lockkeeper.Config) *lockkeeper.Client {
@@ -131,7 +131,6 @@ func TestMemoryRunsAFlush(t *testing.T) {
 func TestUnknownCommandIsNamed(t *testing.T) {
 	producer, err := flush.NewProducer(lockkeepertest.NewMemory(), "", "job")
 	check(t, err)
-	if _, err := producer.Do(t.Context(), "k", "PFADD", "a"); err == nil || !strings.Contains(err.Error(), "'PFADD': the Redis in memory does not have it") {
-		t.Errorf("got the error %v", err)
-	}
+	_, err = producer.Do(t.Context(), "k", "PFADD", "a")
+	assert.ErrorContains(t, err, "'PFADD': the Redis in memory does not have it")
 }

@@ -18,6 +18,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // The tables below have facts that a page says in words, or that the test can't try here. A key is the
@@ -111,9 +113,7 @@ var (
 func blocksOf(t *testing.T, page string) (all []block) {
 	t.Helper()
 	data, err := os.ReadFile(filepath.Join("..", page))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	text, end, section := string(data), 0, ""
 	for _, at := range fenced.FindAllStringSubmatchIndex(text, -1) {
 		b := block{page: page, language: text[at[2]:at[3]], text: text[at[4]:at[5]]}
@@ -178,9 +178,9 @@ func TestDocuments(t *testing.T) {
 			}
 		}
 	}
-	if out := r.must("lockkeeper version && go version -m $(go env GOPATH)/bin/lockkeeper"); !strings.Contains(out, "CGO_ENABLED=0") || !strings.Contains(out, ", commit ") {
-		t.Errorf("the binary says %s", out)
-	}
+	out := r.must("lockkeeper version && go version -m $(go env GOPATH)/bin/lockkeeper")
+	assert.Contains(t, out, "CGO_ENABLED=0")
+	assert.Contains(t, out, ", commit ")
 	for _, page := range pages {
 		t.Run(nameOf(page), func(t *testing.T) {
 			if slices.Contains(taskPages, page) {
@@ -217,9 +217,8 @@ func allPages(t *testing.T) []string {
 		}
 		return err
 	})
-	if err != nil || len(pages) < 15 {
-		t.Fatal(pages, err)
-	}
+	require.NoError(t, err, pages)
+	require.GreaterOrEqual(t, len(pages), 15, pages)
 	return pages
 }
 
@@ -235,20 +234,15 @@ func newReader(t *testing.T, m *machine, u used, files map[string]string, page s
 	t.Helper()
 	m.redis.Do(t, "FLUSHALL")
 	dir, env := filepath.Join(m.dir, "pages", nameOf(page)), m.env
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.MkdirAll(dir, 0o755))
 	for name, text := range files {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(m.as.Replace(text)), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(m.as.Replace(text)), 0o600))
 	}
 	for _, name := range []string{"report.sh", "deploy.sh", "publish"} {
 		m.script(filepath.Join(dir, name), "echo done")
 	}
-	if err := os.WriteFile(filepath.Join(dir, "Makefile"), []byte("release:\n\techo released\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	err := os.WriteFile(filepath.Join(dir, "Makefile"), []byte("release:\n\techo released\n"), 0o600)
+	require.NoError(t, err)
 	if !slices.Contains(setRedis, page) {
 		env = append(slices.Clip(env), m.as.Replace("LOCKKEEPER_REDIS=redis://redis.example.com:6379"))
 	}

@@ -17,8 +17,10 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
@@ -110,9 +112,7 @@ func TestFrameworks(t *testing.T) {
 		t.Parallel()
 		s := newSite(t, database, "spring", "java")
 		storetest.Exec(t, s.db, "CREATE TABLE article (id bigint PRIMARY KEY, views bigint); INSERT INTO article VALUES (7, 1000)")
-		if err := s.redis.Incr(t.Context(), "views:7").Err(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.redis.Incr(t.Context(), "views:7").Err())
 		s.work()
 		s.has("SELECT views FROM article", "1001")
 	})
@@ -208,19 +208,12 @@ func newSite(t *testing.T, database *sqltest.Server, name, language string) *sit
 	if s.file == "" || s.code == nil {
 		t.Fatalf("%s lacks %s.yaml or a block of %s", frameworksPage, name, language)
 	}
-	if err := os.CopyFS(s.dir, os.DirFS("testdata/frameworks")); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(s.dir, "count"), []byte(s.code[0].text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.CopyFS(s.dir, os.DirFS("testdata/frameworks")))
+	require.NoError(t, os.WriteFile(filepath.Join(s.dir, "count"), []byte(s.code[0].text), 0o600))
 	db, err := url.Parse(database.NewDatabase(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if s.db, _, err = storetest.OpenPatiently(t.Context(), db.String()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
+	s.db, _, err = storetest.OpenPatiently(t.Context(), db.String())
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = s.db.Close() })
 	server := redistest.Start(t)
 	s.redis = redis.NewClient(&redis.Options{Addr: server.Addr(), DB: 1, ReadTimeout: patience})
@@ -324,15 +317,11 @@ func (a *application) do(code string) (answer string, err error) {
 func (a *application) must(code string) string {
 	a.t.Helper()
 	answer, err := a.do(code)
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	require.NoError(a.t, err)
 	return answer
 }
 
 func (a *application) says(code, want string) {
 	a.t.Helper()
-	if got := a.must(code); got != want {
-		a.t.Errorf("%s is %s, want %s", code, got, want)
-	}
+	assert.Equal(a.t, a.must(code), want, code)
 }

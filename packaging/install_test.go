@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -72,9 +74,7 @@ func (u *user) run(commands string) string {
 	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", commands)
 	cmd.Dir, cmd.Env = u.dir, u.env
 	out, err := cmd.CombinedOutput()
-	if err != nil {
-		u.t.Fatalf("%s: %v\n%s", commands, err, out)
-	}
+	require.NoError(u.t, err, commands, out)
 	return string(out)
 }
 
@@ -83,9 +83,7 @@ func (u *user) run(commands string) string {
 func TestRootPackageNeedsNothingElse(t *testing.T) {
 	u := newUser(t)
 	program := "package main\n\nimport _ \"github.com/lockkeeper/lockkeeper\"\n\nfunc main() {}\n"
-	if err := os.WriteFile(filepath.Join(u.dir, "main.go"), []byte(program), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(filepath.Join(u.dir, "main.go"), []byte(program), 0o600))
 	u.env = append(u.env, "GOPROXY=off", "GOMODCACHE="+filepath.Join(u.dir, "modules"), "GOFLAGS=-modcacherw -trimpath", "CGO_ENABLED=0")
 	u.run("go mod init example.com/empty && go get github.com/lockkeeper/lockkeeper@main && go build .")
 }
@@ -120,9 +118,7 @@ require (
 // version of Go.
 func TestGoGetUpgradesNothing(t *testing.T) {
 	u := newUser(t)
-	if err := os.WriteFile(filepath.Join(u.dir, "go.mod"), []byte(oldService), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(filepath.Join(u.dir, "go.mod"), []byte(oldService), 0o600))
 	const versions = "go list -mod=mod -m -f '{{.Path}} {{.Version}}' go all 2>/dev/null"
 	before := u.run(versions)
 	u.run("go get github.com/lockkeeper/lockkeeper/adapters/{goredisconn,rueidisconn,redigoconn,gocronlock,otellockkeeper}@main")
@@ -154,26 +150,20 @@ func TestDocumentedReplaceKeepsPgx(t *testing.T) {
 	}
 	goMod := "module example.com/service\n\ngo 1.25.0\n\nrequire github.com/pashagolub/pgxmock/v4 v4.9.0\n\n" + directive + "\n"
 	for name, text := range map[string]string{"go.mod": goMod, "service.go": serviceWithPgxmock} {
-		if err := os.WriteFile(filepath.Join(u.dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(filepath.Join(u.dir, name), []byte(text), 0o600))
 	}
 	u.env = append(u.env, "CGO_ENABLED=0")
 	u.run("go get github.com/lockkeeper/lockkeeper@main && go build -mod=mod .")
 
 	out := u.run("go mod edit -dropreplace github.com/jackc/pgx/v5 && ! go build -mod=mod .")
-	if !strings.Contains(out, "does not implement pgx.") {
-		t.Errorf("without the directive, the build fails for another reason:\n%s", out)
-	}
+	assert.Contains(t, out, "does not implement pgx.", "without the directive, the build fails for another reason")
 }
 
 // pgxReplaceIn returns the replace directive for pgx that a page shows.
 func pgxReplaceIn(t *testing.T, page string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", page))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return regexp.MustCompile("replace github.com/jackc/pgx/v5 [^`\n]+").FindString(string(text))
 }
 
@@ -181,9 +171,7 @@ func pgxReplaceIn(t *testing.T, page string) string {
 func TestFormerPath(t *testing.T) {
 	u := newUser(t)
 	out := u.run("go mod init example.com/empty && go get github.com/lockkeeper/lockkeeper/goredisconn@main && CGO_ENABLED=0 go build github.com/lockkeeper/lockkeeper/goredisconn")
-	if !strings.Contains(out, "is deprecated: use github.com/lockkeeper/lockkeeper/adapters/goredisconn") {
-		t.Errorf("got\n%s", out)
-	}
+	assert.Contains(t, out, "is deprecated: use github.com/lockkeeper/lockkeeper/adapters/goredisconn")
 }
 
 // A source archive from GitHub tells the binary that is built from it its commit.

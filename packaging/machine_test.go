@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 )
 
@@ -96,14 +97,11 @@ func newMachine(t *testing.T) *machine {
 		m.script(m.as.Replace(path), "echo reported")
 	}
 	for _, folder := range []string{"/usr/local/bin", "/etc/bash_completion.d", "/etc/systemd/system"} {
-		if err := os.MkdirAll(m.as.Replace(folder), 0o755); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.MkdirAll(m.as.Replace(folder), 0o755))
 	}
 	// The README installs the program; other pages expect it in PATH.
-	if err := os.Symlink(filepath.Join(u.dir, "go", "bin", "lockkeeper"), m.as.Replace("/usr/local/bin/lockkeeper")); err != nil {
-		t.Fatal(err)
-	}
+	err := os.Symlink(filepath.Join(u.dir, "go", "bin", "lockkeeper"), m.as.Replace("/usr/local/bin/lockkeeper"))
+	require.NoError(t, err)
 	u.env = append(u.env, "PATH="+m.as.Replace("/usr/local/bin:")+bin+":"+os.Getenv("PATH"), "PGPORT="+strconv.Itoa(database.Port()))
 	return m
 }
@@ -111,12 +109,8 @@ func newMachine(t *testing.T) *machine {
 // script writes an executable script.
 func (m *machine) script(path, text string) {
 	m.t.Helper()
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		m.t.Fatal(err)
-	}
-	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+text+"\n"), 0o755); err != nil {
-		m.t.Fatal(err)
-	}
+	require.NoError(m.t, os.MkdirAll(filepath.Dir(path), 0o755))
+	require.NoError(m.t, os.WriteFile(path, []byte("#!/bin/sh\n"+text+"\n"), 0o755))
 }
 
 // A shell runs one statement after the other, like a reader who copies them from a page: variables, the
@@ -146,18 +140,12 @@ done`
 func newShell(t *testing.T, dir string, env []string) *shell {
 	t.Helper()
 	read, run, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	pipe, answer, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	cmd := exec.Command("bash", "-c", shellLoop)
 	cmd.Dir, cmd.Env, cmd.ExtraFiles = dir, env, []*os.File{read, answer}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, cmd.Start())
 	_, _ = read.Close(), answer.Close() // the shell has its own
 	s := &shell{t: t, dir: t.TempDir(), input: run, pipe: pipe, answers: bufio.NewReader(pipe)}
 	t.Cleanup(func() {
@@ -182,9 +170,7 @@ func (s *shell) start(statement, kind string) (file string, answer int) {
 	s.t.Helper()
 	s.started++
 	file = filepath.Join(s.dir, strconv.Itoa(s.started)+kind)
-	if err := os.WriteFile(file, []byte(statement), 0o600); err != nil {
-		s.t.Fatal(err)
-	}
+	require.NoError(s.t, os.WriteFile(file, []byte(statement), 0o600))
 	_ = s.pipe.SetReadDeadline(time.Now().Add(statementTimeout)) // a pipe can have a deadline
 	_, err := fmt.Fprintln(s.input, file)
 	line, err2 := s.answers.ReadString('\n')
@@ -206,9 +192,7 @@ func (s *shell) do(statement string) (out string, code int) {
 func (s *shell) must(statement string) string {
 	s.t.Helper()
 	out, code := s.do(statement)
-	if code != 0 {
-		s.t.Fatalf("%s\nexit code %d\n%s", statement, code, out)
-	}
+	require.Equal(s.t, code, 0, statement, out)
 	return out
 }
 

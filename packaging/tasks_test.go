@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 )
 
@@ -48,9 +49,7 @@ type task struct {
 func followTasks(t *testing.T, m *machine, u used, files map[string]string, blocks []block) {
 	page := blocks[0].page
 	text, err := os.ReadFile(filepath.Join("..", page))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, match := range heading.FindAllStringSubmatch(string(text), -1) {
 		name, follow := match[1], tasks[match[1]]
 		section := slices.DeleteFunc(slices.Clone(blocks), func(b block) bool { return b.heading != name })

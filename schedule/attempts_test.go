@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // failing returns a job that fails so many times, and then takes a second each time. ended returns the
@@ -52,16 +54,18 @@ func TestRetries(t *testing.T) {
 				t.Errorf("leader %t: in the pause: %+v, %v", leader, j, err)
 			}
 			time.Sleep(31*time.Second + time.Second/2)
-			if st, err = b.s.Status(t.Context()); err != nil || !st.Jobs[0].IsRepeated() || !st.Jobs[0].Retry.IsZero() || st.Jobs[0].Running == nil {
-				t.Errorf("leader %t: in the second attempt: %+v, %v", leader, st.Jobs[0], err)
-			}
+			st, err = b.s.Status(t.Context())
+			require.NoError(t, err, leader)
+			assert.True(t, st.Jobs[0].IsRepeated(), leader)
+			assert.True(t, st.Jobs[0].Retry.IsZero(), leader)
+			assert.NotEqual(t, st.Jobs[0].Running, nil, leader)
 			time.Sleep(42 * time.Second) // the third attempt has just ended, and MinHold delays the missed tick
 			if got, want := ended(), "failed after 3: attempt 3 of 3: no disk"; got != want {
 				t.Errorf("leader %t: Ended has heard %q, want %q", leader, got, want)
 			}
-			if st, err = b.s.Status(t.Context()); err != nil || st.Jobs[0].IsRepeated() {
-				t.Errorf("leader %t: at the end: %+v, %v", leader, st.Jobs[0], err)
-			}
+			st, err = b.s.Status(t.Context())
+			require.NoError(t, err, leader)
+			assert.False(t, st.Jobs[0].IsRepeated(), leader)
 			a.stop()
 			b.stop()
 			l.want(t, "a 1m0s@1m0s, a 1m0s@1m41s, a 1m0s@2m22s")
@@ -74,9 +78,8 @@ func TestRetries(t *testing.T) {
 func TestRetryPause(t *testing.T) {
 	none := func(*testing.T, *process) {}
 	request := func(t *testing.T, a *process) {
-		if _, err := a.s.Trigger(t.Context(), "report", Request{}); err != nil {
-			t.Error(err)
-		}
+		_, err := a.s.Trigger(t.Context(), "report", Request{})
+		assert.NoError(t, err)
 	}
 	for _, tt := range []struct {
 		name        string
@@ -91,14 +94,11 @@ func TestRetryPause(t *testing.T) {
 		{"a crash", func(_ *testing.T, a *process) { a.kill() }, false, "a 1m0s@1m0s", "", 1},
 		{"a crash of the leader", func(_ *testing.T, a *process) { a.kill() }, true, "a 1m0s@1m0s, b 1m0s@2m10s", "", 1},
 		{"a pause of the job", func(t *testing.T, a *process) {
-			if err := a.s.Pause(t.Context(), "report", Pause{}); err != nil {
-				t.Error(err)
-			}
+			assert.NoError(t, a.s.Pause(t.Context(), "report", Pause{}))
 		}, true, "a 1m0s@1m0s", "failed after 1: attempt 1 of 2: no disk", 1},
 		{"a pause that is over", func(t *testing.T, a *process) {
-			if err := errors.Join(a.s.Pause(t.Context(), "report", Pause{}), a.s.Resume(t.Context(), "report")); err != nil {
-				t.Error(err)
-			}
+			err := errors.Join(a.s.Pause(t.Context(), "report", Pause{}), a.s.Resume(t.Context(), "report"))
+			assert.NoError(t, err)
 		}, false, "a 1m0s@1m0s, a 1m0s@6m1s", "ok after 2: done in attempt 2 of 2", 1},
 		{"a request", request, true, "a 1m0s@1m0s, a 1m0s@2m0s, a !2m0s@2m1s", "ok after 2: done in attempt 2 of 2, ok after 1: <nil>", 1},
 		{"a request before several attempts", request, true, "a 1m0s@1m0s, a 1m0s@2m0s, a 1m0s@7m1s, a !2m0s@7m2s", "ok after 3: done in attempt 3 of 3, ok after 1: <nil>", 2},
@@ -117,9 +117,7 @@ func TestRetryPause(t *testing.T) {
 			time.Sleep(2*time.Minute - time.Second)
 			tt.at2m(t, a)
 			time.Sleep(8 * time.Minute)
-			if got := l.take(); got != tt.want {
-				t.Errorf("%s: got  %s\nwant %s", tt.name, got, tt.want)
-			}
+			assert.Equal(t, l.take(), tt.want, tt.name)
 			if got := ended(); got != tt.ended && !a.dead.Load() { // the goroutines of a dead process see a stop
 				t.Errorf("%s: Ended has heard %q, want %q", tt.name, got, tt.ended)
 			}
@@ -143,9 +141,7 @@ func TestLogOfRetries(t *testing.T) {
 		time.Sleep(90 * time.Second)
 		a.stop()
 		for _, want := range []string{`outcome=failed error="attempt 1 of 2: no disk"`, `outcome=ok note="done in attempt 2 of 2"`} {
-			if !strings.Contains(log.String(), want) {
-				t.Errorf("the log lacks %s:\n%s", want, log)
-			}
+			assert.Contains(t, log.String(), want, log)
 		}
 	})
 }
@@ -157,9 +153,8 @@ func TestRetryAfterTimeout(t *testing.T) {
 		a := startProcess(t, server, "a", 0, job)
 		time.Sleep(90 * time.Second)
 		l.want(t, "a 1m0s@1m0s, a 1m0s@1m10s")
-		if got, want := history(t, a.s, "report"), "a timeout (attempt 1 of 2: schedule: the timeout of the run has passed), a timeout (attempt 2 of 2: schedule: the timeout of the run has passed)"; got != want {
-			t.Errorf("got  %s\nwant %s", got, want)
-		}
+		got, want := history(t, a.s, "report"), "a timeout (attempt 1 of 2: schedule: the timeout of the run has passed), a timeout (attempt 2 of 2: schedule: the timeout of the run has passed)"
+		assert.Equal(t, got, want)
 		a.stop()
 	})
 }

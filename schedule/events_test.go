@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // A stage has three processes with one job, whose ticks are at 1m and 2m and whose runs take 20 s. The job itself writes
@@ -145,9 +146,7 @@ func (s *stage) takeBusy() *process {
 }
 
 func (s *stage) must(err error) {
-	if err != nil {
-		s.t.Error(err)
-	}
+	assert.NoError(s.t, err)
 }
 
 // A step is a part of an event. steps has them by their seconds.

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
@@ -177,9 +178,7 @@ func (f *fleet) check(s *Scheduler, ticks int) {
 	id := func(job string, tick int64) string { return fmt.Sprint(job, " ", tick) }
 	for _, job := range []string{"guarded", "leader"} {
 		runs, err := s.History(f.t.Context(), job, 10_000)
-		if err != nil {
-			f.t.Fatal(err)
-		}
+		require.NoError(f.t, err)
 		for _, r := range runs {
 			list := done
 			if job == "leader" && (r.Outcome == Lost || r.Outcome == Stopped) {

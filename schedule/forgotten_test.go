@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // Redis comes back empty, but live processes still know the ticks: unfinished runs are repeated, ticks
@@ -66,9 +68,9 @@ func TestRedisForgets(t *testing.T) {
 			if got := ran(235 * time.Second); strings.Count(got, " 3m0s@3m") != 1 || strings.Contains(got, ",") {
 				t.Errorf("leader %t: a tick came meanwhile: %s", leader, got)
 			}
-			if got := ran(260 * time.Second); strings.Count(got, " 4m0s@") != 1 || strings.Contains(got, ",") {
-				t.Errorf("leader %t: later: %s", leader, got)
-			}
+			got = ran(260 * time.Second)
+			assert.Equal(t, strings.Count(got, " 4m0s@"), 1, leader)
+			assert.NotContains(t, got, ",", leader)
 			for _, p := range all {
 				p.stop()
 			}
@@ -91,9 +93,9 @@ func TestReportAfterOutage(t *testing.T) {
 		p.start()
 		for _, tt := range []struct{ at, want int }{{14, 1}, {61, 0}, {64, 1}} {
 			time.Sleep(time.Duration(tt.at)*time.Second - time.Since(l.start))
-			if s, err := other.s.Status(t.Context()); err != nil || len(s.Members) != tt.want {
-				t.Errorf("after %d s: %d processes, %v, want %d", tt.at, len(s.Members), err, tt.want)
-			}
+			s, err := other.s.Status(t.Context())
+			assert.NoError(t, err, tt.at)
+			assert.Len(t, s.Members, tt.want, tt.at)
 		}
 		p.stop()
 	})
@@ -107,9 +109,8 @@ func TestRedisForgetsAFirstRun(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		server.Flush()
 		time.Sleep(40 * time.Second)
-		if got := l.take(); strings.Count(got, "a 1m0s@") != 2 {
-			t.Errorf("the run was not repeated once: %s", got)
-		}
+		got := l.take()
+		assert.Equal(t, strings.Count(got, "a 1m0s@"), 2, "the run was not repeated once", got)
 		a.stop()
 	})
 }
@@ -120,9 +121,7 @@ func TestRedisForgetsARunThatSucceeds(t *testing.T) {
 		job := Job{Name: "report", When: Every(time.Minute)}
 		job.Run = func(context.Context, Tick) error { return sleep(t.Context(), 19*time.Second) }
 		job.Ended = func(_ Tick, outcome Outcome, err error) {
-			if outcome != OK {
-				t.Errorf("%s: %v", outcome, err)
-			}
+			assert.Equal(t, outcome, OK, err)
 		}
 		a := newProcess(t, server, "a", 50*time.Millisecond, job)
 		a.conn.before = func(ctx context.Context, name string) error {

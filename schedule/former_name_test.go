@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 var (
@@ -37,9 +40,7 @@ func TestFormerNameSharesTicks(t *testing.T) {
 			a := startProcess(t, server, "a", tt.oldAhead, job)
 			time.Sleep(150 * time.Second)
 			l.want(t, tt.runs)
-			if got := history(t, b.s, "new"); got != tt.history {
-				t.Errorf("got %s", got)
-			}
+			assert.Equal(t, history(t, b.s, "new"), tt.history)
 			if got := history(t, a.s, "old"); strings.Count(got, ", ") != 1 {
 				t.Errorf("the former name has the runs %s", got)
 			}
@@ -78,15 +79,14 @@ func TestFormerNameSharesPauses(t *testing.T) {
 	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
 		a := startProcess(t, server, "a", -time.Second, l.job("a", oldJob, time.Second))
 		time.Sleep(10 * time.Second)
-		if err := a.s.Pause(t.Context(), "old", Pause{Reason: "audit"}); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, a.s.Pause(t.Context(), "old", Pause{Reason: "audit"}))
 		b := startProcess(t, server, "b", 0, l.job("b", renamedJob, time.Second))
 		time.Sleep(time.Minute)
 		l.want(t, "")
-		if s, err := b.s.Status(t.Context()); err != nil || s.Jobs[0].Paused == nil || s.Jobs[0].Paused.Reason != "audit" {
-			t.Errorf("%+v, %v", s, err)
-		}
+		s, err := b.s.Status(t.Context())
+		require.NoError(t, err)
+		require.NotEqual(t, s.Jobs[0].Paused, nil)
+		assert.Equal(t, s.Jobs[0].Paused.Reason, "audit")
 		for _, step := range []struct {
 			do   func() error
 			want string
@@ -96,9 +96,7 @@ func TestFormerNameSharesPauses(t *testing.T) {
 			{func() error { return a.s.Resume(t.Context(), "old") }, "b 4m0s@4m0s"},
 			{func() error { return a.s.Pause(t.Context(), "old", Pause{}) }, ""},
 		} {
-			if err := step.do(); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, step.do())
 			time.Sleep(time.Minute)
 			l.want(t, step.want)
 		}
@@ -112,9 +110,7 @@ func TestFormerNameGetsAnEarlierPause(t *testing.T) {
 	t.Parallel()
 	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
 		b := startProcess(t, server, "b", 0, l.job("b", renamedJob, time.Second))
-		if err := b.s.Pause(t.Context(), "new", Pause{}); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, b.s.Pause(t.Context(), "new", Pause{}))
 		time.Sleep(10 * time.Second)
 		a := startProcess(t, server, "a", 0, l.job("a", oldJob, time.Second))
 		time.Sleep(2 * time.Minute)
@@ -132,9 +128,8 @@ func TestFormerNameNeverOverlaps(t *testing.T) {
 		time.Sleep(61 * time.Second)
 		b := startProcess(t, server, "b", 0, l.job("b", renamedJob, time.Second))
 		time.Sleep(time.Second)
-		if _, err := b.s.Trigger(t.Context(), "new", Request{}); err != nil {
-			t.Fatal(err)
-		}
+		_, err := b.s.Trigger(t.Context(), "new", Request{})
+		require.NoError(t, err)
 		time.Sleep(30 * time.Second)
 		l.want(t, "a 1m0s@1m0s, b !1m2s@1m20s")
 		a.stop()
@@ -149,9 +144,7 @@ func TestUnusedFormerNameStoresNothing(t *testing.T) {
 		time.Sleep(70 * time.Second)
 		b.stop()
 		l.want(t, "b 1m0s@1m0s")
-		if keys := strings.Join(server.Keys(), " "); strings.Contains(keys, "/old") {
-			t.Errorf("Redis has %s", keys)
-		}
+		assert.NotContains(t, strings.Join(server.Keys(), " "), "/old")
 	})
 }
 
@@ -159,8 +152,6 @@ func TestBadFormerName(t *testing.T) {
 	t.Parallel()
 	for _, j := range []Job{{FormerName: "a"}, {FormerName: "b c"}} {
 		j.Name, j.When, j.Run = "a", Every(time.Hour), func(context.Context, Tick) error { return errors.ErrUnsupported }
-		if err := j.Check(); err == nil || !strings.Contains(err.Error(), "former name") {
-			t.Errorf("%+v: %v", j, err)
-		}
+		assert.ErrorContains(t, j.Check(), "former name", j)
 	}
 }

@@ -2,7 +2,6 @@ package schedule
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -11,7 +10,9 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
@@ -37,18 +38,14 @@ func manyJobs(t *testing.T, server *redistest.Server, n int, run func(context.Co
 	t.Helper()
 	conn := new(redistest.Bridge).Conn(t, server.Addr())
 	locks, err := lockkeeper.New(slowConn{conn}, lockkeeper.Config{TTL: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = locks.Close(context.Background()) })
 	jobs := make([]Job, n)
 	for i := range jobs {
 		jobs[i] = Job{Name: fmt.Sprint("job", i), When: Every(24 * time.Hour), Run: run}
 	}
 	s, err := New(locks, Config{Name: testSchedule}, jobs...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return s, conn
 }
 
@@ -79,9 +76,7 @@ func TestManyJobsNeedFewRequests(t *testing.T) {
 			{"a look at all", func() error { return s.refresh(ctx, nil, true) }, n/jobstore.MaxBatchSize + 20},
 		} {
 			before := conn.Requests()
-			if err := c.do(); err != nil {
-				t.Errorf("%s: %v", c.what, err)
-			}
+			assert.NoError(t, c.do(), c.what)
 			if got := conn.Requests() - before; got > c.most {
 				t.Errorf("%s takes %d requests for %d jobs, not %d at most", c.what, got, n, c.most)
 			}
@@ -95,17 +90,14 @@ func TestManyJobsRunAtOnce(t *testing.T) {
 		const n = 150
 		var ran atomic.Int64
 		s, conn := manyJobs(t, server, n, func(context.Context, Tick) error { ran.Add(1); return nil })
-		if err := s.joinAll(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.joinAll(t.Context()))
 		for _, r := range s.jobs() {
 			server.Do(t, "HSET", r.store.Keys(r.Name).State, "last", "1")
 			server.Do(t, "HDEL", r.store.Keys(r.Name).State, "new")
 		}
 		lease, err := s.jobs()[0].lock.Try(t.Context()) // locks travel together once the client knows the server's time
-		if err != nil || lease.Release(t.Context()) != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
+		require.NoError(t, lease.Release(t.Context()))
 		before := conn.Requests()
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
@@ -115,9 +107,7 @@ func TestManyJobsRunAtOnce(t *testing.T) {
 		})
 		got := conn.Requests() - before
 		cancel()
-		if err := <-done; !errors.Is(err, context.Canceled) {
-			t.Error(err)
-		}
+		assert.ErrorIs(t, <-done, context.Canceled)
 		if got > 2*n {
 			t.Errorf("%d runs took %d requests, and each run has seven steps", n, got)
 		}
@@ -136,12 +126,10 @@ func TestManyJobsOnACluster(t *testing.T) {
 		}
 		before := conn.Requests()
 		st, err := s.Status(t.Context())
-		if err != nil || len(st.Jobs) != n || st.Jobs[n-1].Next.IsZero() {
-			t.Errorf("%+v, %v", st, err)
-		}
-		if got := conn.Requests() - before; got < n {
-			t.Errorf("%d requests", got)
-		}
+		require.NoError(t, err)
+		require.Len(t, st.Jobs, n)
+		assert.False(t, st.Jobs[n-1].Next.IsZero())
+		assert.GreaterOrEqual(t, conn.Requests()-before, n)
 	})
 }
 
@@ -160,8 +148,6 @@ func TestBrokenJobAmongMany(t *testing.T) {
 			}
 			return nil
 		})
-		if failed.Load() != 1 {
-			t.Error("the broken job is fine")
-		}
+		assert.Equal(t, failed.Load(), 1, "the broken job is fine")
 	})
 }

@@ -3,6 +3,8 @@ package schedule
 import (
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // The host of the job "report" is down across a tick, while another host keeps running.
@@ -133,9 +135,7 @@ func TestRollbackByReloadIsNotARestart(t *testing.T) {
 		time.Sleep(time.Minute)
 		l.take()
 
-		if err := updated.s.Reload(original); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, updated.s.Reload(original))
 		time.Sleep(time.Second)
 		if got := l.take(); got != "" {
 			t.Errorf("got runs %q after the rollback, want none", got)

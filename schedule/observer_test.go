@@ -7,6 +7,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // yearly is a program's own When.
@@ -19,9 +22,7 @@ func (yearly) String() string                 { return "once a year" }
 func TestObserver(t *testing.T) {
 	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
 		berlin, err := time.LoadLocation("Europe/Berlin")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		var repaired atomic.Bool
 		broken := Job{Name: "broken", When: Every(ten), Run: func(context.Context, Tick) error {
 			if repaired.Load() {
@@ -41,17 +42,16 @@ func TestObserver(t *testing.T) {
 		a := startProcess(t, server, "a", 0, jobs...)
 		time.Sleep(1050 * time.Millisecond)
 		o, err := NewObserver(a.locks, testSchedule, "quick", "slow", "rests", "local", "leads", "own", "broken")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		overran := make(map[string]bool)
 		late := func() string {
 			t.Helper()
 			own, err1 := a.s.Status(t.Context())
 			seen, err2 := o.Status(t.Context())
-			if err1 != nil || err2 != nil || seen.Differs || len(seen.Members) != 1 {
-				t.Fatalf("%+v: %v, %v", seen, err1, err2)
-			}
+			require.NoError(t, err1)
+			require.NoError(t, err2)
+			require.False(t, seen.Differs)
+			require.Len(t, seen.Members, 1)
 			var names []string
 			for i := range own.Jobs {
 				a, b := &own.Jobs[i], &seen.Jobs[i]
@@ -78,35 +78,23 @@ func TestObserver(t *testing.T) {
 		}
 		repaired.Store(true)
 		time.Sleep(ten)
-		if got := late(); got != "" {
-			t.Errorf("late: %s", got)
-		}
-		if err := o.Pause(t.Context(), "quick", Pause{Reason: "a test"}); err != nil {
-			t.Error(err)
-		}
+		assert.Equal(t, late(), "")
+		assert.NoError(t, o.Pause(t.Context(), "quick", Pause{Reason: "a test"}))
 		time.Sleep(time.Hour)
-		if got := late(); got != "" {
-			t.Errorf("late while one is paused: %s", got)
-		}
-		if err := o.Resume(t.Context(), "quick"); err != nil {
-			t.Error(err)
-		}
+		assert.Equal(t, late(), "", "late while one is paused")
+		assert.NoError(t, o.Resume(t.Context(), "quick"))
 		time.Sleep(time.Second)
-		if got := late(); got != "" {
-			t.Errorf("late after a pause: %s", got)
-		}
+		assert.Equal(t, late(), "", "late after a pause")
 		a.stop()
 		time.Sleep(time.Minute)
 		s, err := o.Status(t.Context())
 		if err != nil || !s.Jobs[0].Late() || s.Time.Sub(s.Jobs[0].Seen).Round(ten) != time.Minute {
 			t.Errorf("after its end: %+v, %v", s.Jobs[0], err)
 		}
-		if err := o.Run(t.Context()); !errors.Is(err, errObserver) {
-			t.Error(err)
-		}
-		if _, err := NewObserver(o.locks, testSchedule, "a{b"); err == nil || strings.Contains(err.Error(), "When") {
-			t.Error(err)
-		}
+		assert.ErrorIs(t, o.Run(t.Context()), errObserver)
+		_, err = NewObserver(o.locks, testSchedule, "a{b")
+		require.Error(t, err)
+		assert.NotContains(t, err.Error(), "When")
 	})
 }
 
@@ -118,25 +106,19 @@ func TestObserverSeesJobSource(t *testing.T) {
 		first := startProcess(t, server, "b", 0, jobAt("crontab:1"))
 		defer first.stop()
 		observer, err := NewObserver(first.locks, testSchedule, "report")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		expect := func(step, want string) {
 			t.Helper()
 			time.Sleep(time.Second)
 			status, err := observer.Status(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got := status.Jobs[0].Source; got != want || status.Differs {
-				t.Errorf("%s: got source %q and Differs %t, want %q and false", step, got, status.Differs, want)
-			}
+			require.NoError(t, err)
+			got := status.Jobs[0].Source
+			assert.Equal(t, got, want, step)
+			assert.False(t, status.Differs, step)
 		}
 		expect("one scheduler", "crontab:1")
 
-		if err := first.s.Reload(jobAt("crontab:2")); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, first.s.Reload(jobAt("crontab:2")))
 		expect("a reload moves the line", "crontab:2")
 
 		defer startProcess(t, server, "c", 0, jobAt("")).stop()

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
@@ -34,9 +35,8 @@ func TestOutputFollowsARun(t *testing.T) {
 			}
 			return nil
 		}
-		if _, err := ask.Output(t.Context(), "report", "", 0); !errors.Is(err, ErrNoRun) {
-			t.Errorf("before the first run: %v", err)
-		}
+		_, err := ask.Output(t.Context(), "report", "", 0)
+		assert.ErrorIs(t, err, ErrNoRun, "before the first run")
 		a.start()
 		w, all, seen := <-writers, []byte(nil), Output{}
 		for i := range 60 {
@@ -60,9 +60,10 @@ func TestOutputFollowsARun(t *testing.T) {
 		close(finish)
 		time.Sleep(time.Millisecond)
 		all = append(all, "the end"...)
-		if got, err := ask.Output(t.Context(), "report", "", 0); err != nil || got.Run.Outcome != OK || got.Text != string(all[len(all)-MaxOutput:]) {
-			t.Errorf("at the end: %d bytes of %+v, %v", len(got.Text), got.Run, err)
-		}
+		got, err := ask.Output(t.Context(), "report", "", 0)
+		assert.NoError(t, err)
+		assert.Equal(t, got.Run.Outcome, OK)
+		assert.Equal(t, got.Text, string(all[len(all)-MaxOutput:]))
 		a.stop()
 		if err := ask.Forget(t.Context()); err != nil || strings.Contains(strings.Join(server.Keys(), " "), ":state") {
 			t.Errorf("after Forget: %q, %v", server.Keys(), err)
@@ -93,13 +94,9 @@ func TestOutputDelaysNoRun(t *testing.T) {
 		}
 		a.start()
 		time.Sleep(time.Hour + maxUploadWait + time.Millisecond)
-		if got := history(t, ask, "report"); got != "a ok" {
-			t.Errorf("the history has %q", got)
-		}
+		assert.Equal(t, history(t, ask, "report"), "a ok")
 		time.Sleep(30 * time.Minute)
-		if n := requests.Load(); n != maxUploadTries {
-			t.Errorf("%d requests, want %d", n, maxUploadTries)
-		}
+		assert.Equal(t, requests.Load(), maxUploadTries)
 		a.stop()
 	})
 }
@@ -117,9 +114,9 @@ func TestOutputIsCutBetweenCharacters(t *testing.T) {
 		{OK, euro[1:] + "b", "b", 0, 103},
 		{OK, "ab", "", 200, 200},
 	} {
-		if got := cutOutput(Run{Outcome: tt.outcome}, 100, tt.text, tt.offset); got.Text != tt.want || got.Next != tt.next {
-			t.Errorf("%+v: got %q, next %d", tt, got.Text, got.Next)
-		}
+		got := cutOutput(Run{Outcome: tt.outcome}, 100, tt.text, tt.offset)
+		assert.Equal(t, got.Text, tt.want)
+		assert.Equal(t, got.Next, tt.next)
 	}
 }
 
@@ -148,9 +145,7 @@ func TestOutputComesBeforeTheEndAfterAnOutage(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		if got := history(t, ask, "report"); got != "a ok" {
-			t.Errorf("the history has %q", got)
-		}
+		assert.Equal(t, history(t, ask, "report"), "a ok")
 		a.stop()
 	})
 }

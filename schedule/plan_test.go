@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
@@ -47,9 +48,8 @@ func TestNext(t *testing.T) {
 			t.Errorf("%s: %+v, due %t", tt.name, w, w.due(at(tt.now)))
 		}
 		tt.st.Paused = &jobstore.Pause{}
-		if w := tt.job.next(tt.st, at(tt.now)); w.Kind != "" {
-			t.Errorf("%s, but paused: %+v", tt.name, w)
-		}
+		w = tt.job.next(tt.st, at(tt.now))
+		assert.Equal(t, w.Kind, "", tt.name, w)
 		tt.st.Request = &jobstore.Request{At: at(1)}
 		if w := tt.job.next(tt.st, at(tt.now)); w.Kind != jobstore.Trigger || w.Number != at(1).UnixMicro() || !w.scheduled.Equal(at(1)) {
 			t.Errorf("%s, but triggered: %+v", tt.name, w)
@@ -73,9 +73,12 @@ func TestJitter(t *testing.T) {
 			seen[d] = true
 		}
 	}
-	if a, b := sums[0]/1000, sums[1]/1000; a < 2300*time.Millisecond || a > 2700*time.Millisecond || b < 4700*time.Millisecond || b > 5300*time.Millisecond || len(seen) < 1990 {
-		t.Errorf("on average %s and %s, %d different", a, b, len(seen))
-	}
+	a, b := sums[0]/1000, sums[1]/1000
+	assert.GreaterOrEqual(t, a, 2300*time.Millisecond)
+	assert.LessOrEqual(t, a, 2700*time.Millisecond)
+	assert.GreaterOrEqual(t, b, 4700*time.Millisecond)
+	assert.LessOrEqual(t, b, 5300*time.Millisecond)
+	assert.GreaterOrEqual(t, len(seen), 1990)
 	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
 		a := startProcess(t, server, "a", 0, l.job("x", j, 0))
 		b := startProcess(t, server, "b", 0, l.job("x", j, 0))

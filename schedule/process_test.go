@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
@@ -56,12 +58,10 @@ func newProcess(t testing.TB, server *fakeServer, name string, ahead time.Durati
 		return ctx, cancel
 	}
 	var err error
-	if p.locks, err = lockkeeper.New(p.conn, lockkeeper.Config{}); err != nil {
-		t.Fatal(err)
-	}
-	if p.s, err = New(p.locks, Config{Name: testSchedule, Label: name}, jobs...); err != nil {
-		t.Fatal(err)
-	}
+	p.locks, err = lockkeeper.New(p.conn, lockkeeper.Config{})
+	require.NoError(t, err)
+	p.s, err = New(p.locks, Config{Name: testSchedule, Label: name}, jobs...)
+	require.NoError(t, err)
 	p.s.cfg.Now = func() time.Time { return time.Now().Add(ahead) }
 	return p
 }
@@ -148,23 +148,17 @@ func (l *logbook) take() string {
 
 func (l *logbook) want(t *testing.T, want string) {
 	t.Helper()
-	if got := l.take(); got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
-	}
+	assert.Equal(t, l.take(), want)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.overlap {
-		t.Error("two runs of a job at a time")
-	}
+	assert.False(t, l.overlap, "two runs of a job at a time")
 }
 
 // history returns the outcomes of a job's runs, the oldest first.
 func history(t *testing.T, s *Scheduler, job string) string {
 	t.Helper()
 	runs, err := s.History(t.Context(), job, 1000)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	var list []string
 	for _, r := range runs {
 		text := r.Who + " " + string(r.Outcome)

@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
@@ -28,24 +30,16 @@ func realProcess(t *testing.T, addr, label string, jobs ...Job) *Scheduler {
 	conn := new(redistest.Bridge).Conn(t, addr)
 	conn.User, conn.Password = "jobs", "secret"
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{TTL: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	s, err := New(locks, Config{Name: testSchedule, Label: label}, jobs...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-done; !errors.Is(err, context.Canceled) {
-			t.Errorf("%s: Run returned %v", label, err)
-		}
-		if err := locks.Close(context.Background()); err != nil {
-			t.Error(err)
-		}
+		assert.ErrorIs(t, <-done, context.Canceled, label)
+		assert.NoError(t, locks.Close(context.Background()))
 	})
 	return s
 }
@@ -97,9 +91,12 @@ func TestRealServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		st, err := a.Status(t.Context())
-		if err != nil || len(st.Members) != 2 || st.Differs || len(st.Jobs) != 3 || st.Jobs[1].Holder == nil || st.Jobs[0].Latest == nil {
-			t.Errorf("status %+v, %v", st, err)
-		}
+		require.NoError(t, err)
+		require.Len(t, st.Members, 2)
+		assert.False(t, st.Differs)
+		require.Len(t, st.Jobs, 3)
+		require.NotEqual(t, st.Jobs[1].Holder, nil)
+		assert.NotEqual(t, st.Jobs[0].Latest, nil)
 		synctest.Wait()
 		mu.Lock()
 		defer mu.Unlock()
@@ -111,9 +108,7 @@ func TestRealServer(t *testing.T) {
 			}
 		}
 		for _, key := range server.Do(t, "KEYS", "*").([]any) {
-			if server.Do(t, "PTTL", key.(string)).(int64) < 0 {
-				t.Errorf("%s has no TTL", key)
-			}
+			assert.GreaterOrEqual(t, server.Do(t, "PTTL", key.(string)).(int64), 0, key)
 		}
 	})
 }
@@ -128,13 +123,9 @@ func TestEachRightIsNeeded(t *testing.T) {
 			conn := new(redistest.Bridge).Conn(t, server.Addr())
 			conn.User, conn.Password = "jobs", "secret"
 			locks, err := lockkeeper.New(conn, lockkeeper.Config{TTL: time.Hour})
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			s, err := New(locks, Config{Name: testSchedule}, Job{Name: "report", When: Every(ten), Leader: true, Run: func(context.Context, Tick) error { return nil }})
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			r := s.jobs()[0]
 			err = r.lock.Do(t.Context(), func(ctx context.Context, lease *lockkeeper.Lease) error {
 				_, err := r.next(ctx)

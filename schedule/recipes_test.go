@@ -2,12 +2,13 @@ package schedule_test
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
@@ -30,9 +31,7 @@ func TestOneOffJobFinishesDuringShutdown(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
-				if err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
 				defer locks.Close(context.Background())
 				var results []error
 				export := func(ctx context.Context) error {
@@ -50,19 +49,14 @@ func TestOneOffJobFinishesDuringShutdown(t *testing.T) {
 				}
 				for range 2 { // a restart must not repeat the job
 					scheduler, err := schedule.New(locks, schedule.Config{Name: "shop"}, job)
-					if err != nil {
-						t.Fatal(err)
-					}
+					require.NoError(t, err)
 					ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 					err = scheduler.Run(ctx)
 					cancel()
-					if !errors.Is(err, context.DeadlineExceeded) {
-						t.Fatal(err)
-					}
+					require.ErrorIs(t, err, context.DeadlineExceeded)
 				}
-				if len(results) != 1 || results[0] != nil {
-					t.Errorf("got results %v, want one success", results)
-				}
+				require.Len(t, results, 1)
+				assert.NoError(t, results[0])
 			})
 		})
 	}

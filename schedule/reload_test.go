@@ -6,6 +6,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestReloadRejectsInvalidJobs(t *testing.T) {
@@ -14,9 +17,7 @@ func TestReloadRejectsInvalidJobs(t *testing.T) {
 		p := startProcess(t, server, "a", 0, job)
 		defer p.stop()
 		for _, jobs := range [][]Job{{{Name: "report"}}, {job, job}} {
-			if err := p.s.Reload(jobs...); err == nil {
-				t.Errorf("Reload accepted %+v", jobs)
-			}
+			assert.Error(t, p.s.Reload(jobs...), jobs)
 		}
 		time.Sleep(61 * time.Second)
 		l.want(t, "a 1m0s@1m0s")
@@ -35,9 +36,7 @@ func TestRepeatedReloadsKeepLeadersAndLeakNoGoroutines(t *testing.T) {
 		before := runtime.NumGoroutine()
 		for i := range reloads {
 			edited := l.job("a", Job{Name: "edited", When: Every(time.Hour), Leader: i%2 == 0, Detail: fmt.Sprint(i)}, 0)
-			if err := p.s.Reload(unchanged, edited); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, p.s.Reload(unchanged, edited))
 			time.Sleep(time.Second)
 		}
 		l.want(t, "a 1m0s@1m0s")

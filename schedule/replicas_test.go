@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
@@ -30,18 +32,14 @@ func TestTickBeginsWhenTheReplicasHaveItsClaim(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		server := lateClaims{lockkeepertest.NewMemory(), time.Now().Add(50 * time.Second)}
 		locks, err := lockkeeper.New(server, lockkeeper.Config{Replicas: 1})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer locks.Close(context.Background())
 		var began []time.Time
 		s, err := New(locks, Config{Name: "s"}, Job{Name: "pay", When: Every(time.Minute), Run: func(context.Context, Tick) error {
 			began = append(began, time.Now())
 			return nil
 		}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_ = s.Run(ctx)
@@ -61,19 +59,13 @@ func TestFailoverPauseIsLoggedOnce(t *testing.T) {
 			return run()
 		})
 		locks, err := lockkeeper.New(server, lockkeeper.Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer locks.Close(context.Background())
 		s, err := New(locks, Config{Name: "s", Logger: log.logger()}, Job{Name: "pay", When: Every(10 * time.Second), Run: func(context.Context, Tick) error { return nil }})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		_ = s.Run(ctx)
-		if strings.Count(log.String(), "failover pause") != 1 {
-			t.Errorf("the log has %q", log)
-		}
+		assert.Equal(t, strings.Count(log.String(), "failover pause"), 1, log)
 	})
 }

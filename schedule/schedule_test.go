@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 const ten = 10 * time.Second
@@ -89,9 +91,8 @@ func TestLeaderFinishesWhatWasBegun(t *testing.T) {
 		if !strings.HasPrefix(got, "b 1m0s@1m") || !strings.Contains(got, ", b 2m0s@2m0s, c 2m0s@2m") || !strings.Contains(got, ", c 3m0s@3m0s, d 3m0s@3m") || !strings.HasSuffix(got, ", d 4m0s@4m0s") {
 			t.Errorf("got %s", got)
 		}
-		if got, want := history(t, d.s, "report"), "b ok, b lost, c ok, c stopped (context canceled), d ok"; got != want {
-			t.Errorf("history: got  %s\nwant %s", got, want)
-		}
+		got, want := history(t, d.s, "report"), "b ok, b lost, c ok, c stopped (context canceled), d ok"
+		assert.Equal(t, got, want)
 		d.stop()
 		a.bury()
 		b.bury()
@@ -157,9 +158,8 @@ func TestMinHold(t *testing.T) {
 		time.Sleep(50 * time.Second)
 		a.stop()
 		time.Sleep(15 * time.Second)
-		if _, err := b.s.Trigger(t.Context(), "report", Request{}); err != nil {
-			t.Fatal(err)
-		}
+		_, err := b.s.Trigger(t.Context(), "report", Request{})
+		require.NoError(t, err)
 		time.Sleep(25 * time.Second)
 		l.want(t, "a 10s@10s, a 30s@35s, a 1m0s@1m0s, a !1m5s@1m25s")
 		b.stop()
@@ -183,12 +183,9 @@ func TestMaxHold(t *testing.T) {
 			b := startProcess(t, server, "b", -time.Second, l.job("b", Job{Name: "report", When: Every(time.Minute), Leader: leader, MaxHold: 30 * time.Second}, 0))
 			time.Sleep(3*time.Minute + ten)
 			l.want(t, "b 2m0s@2m1s, b 3m0s@3m1s")
-			if err := <-cause; !errors.Is(err, errMaxHold) {
-				t.Errorf("the context ended with %v", err)
-			}
-			if got, want := history(t, b.s, "report"), "a hanging (schedule: the run does not return), b ok, b ok"; got != want {
-				t.Errorf("history: got %s, want %s", got, want)
-			}
+			assert.ErrorIs(t, <-cause, errMaxHold)
+			got, want := history(t, b.s, "report"), "a hanging (schedule: the run does not return), b ok, b ok"
+			assert.Equal(t, got, want)
 			close(release)
 			a.stop()
 			b.stop()
@@ -224,20 +221,18 @@ func TestOutcomes(t *testing.T) {
 		long := strings.Repeat("ä", 500) + " ..."
 		want := "a ok, a failed (no disk\nleft \uFFFD), a failed (panic: oh), a failed (schedule: Run has ended its goroutine), " +
 			"a timeout (context deadline exceeded), a failed (" + long + "), a stopped (context canceled)"
-		if got := history(t, ask.s, "report"); got != want {
-			t.Errorf("got  %s\nwant %s", got, want)
-		}
-		if !errors.Is(cause, errTimeout) {
-			t.Errorf("the context ended with %v", cause)
-		}
+		assert.Equal(t, history(t, ask.s, "report"), want)
+		assert.ErrorIs(t, cause, errTimeout)
 		runs, err := ask.s.History(t.Context(), "report", 1)
-		if err != nil || len(runs) != 1 {
-			t.Fatalf("got %v, %v", runs, err)
-		}
+		require.NoError(t, err)
+		require.Len(t, runs, 1)
 		r := runs[0]
-		if r.Job != "report" || r.Scheduled != l.start.Add(70*time.Second).UTC() || r.Started != r.Scheduled || r.Ended.Sub(r.Started) != time.Second || r.Fence == 0 || r.Triggered {
-			t.Errorf("the last run is %+v", r)
-		}
+		assert.Equal(t, r.Job, "report")
+		assert.Equal(t, r.Scheduled, l.start.Add(70*time.Second).UTC())
+		assert.Equal(t, r.Started, r.Scheduled)
+		assert.Equal(t, r.Ended.Sub(r.Started), time.Second)
+		assert.NotEqual(t, r.Fence, 0)
+		assert.False(t, r.Triggered)
 	})
 }
 
@@ -275,9 +270,7 @@ func TestTriggerPauseResume(t *testing.T) {
 				s := all[1].s
 				do := func(err error) {
 					t.Helper()
-					if err != nil {
-						t.Fatal(err)
-					}
+					require.NoError(t, err)
 				}
 				lag := 10 * time.Millisecond
 				if deaf {
@@ -285,9 +278,7 @@ func TestTriggerPauseResume(t *testing.T) {
 				}
 				asked, err := s.Trigger(t.Context(), "report", Request{By: "ann", Reason: "now"})
 				do(err)
-				if asked != l.start.Add(65*time.Second).UTC() {
-					t.Errorf("asked at %s", asked)
-				}
+				assert.Equal(t, asked, l.start.Add(65*time.Second).UTC())
 				time.Sleep(lag)
 				if got := l.take(); !strings.HasPrefix(got, "x !1m5s@1m") {
 					t.Errorf("triggered: %s", got)
@@ -297,9 +288,11 @@ func TestTriggerPauseResume(t *testing.T) {
 				time.Sleep(lag)
 				st, err := s.Status(t.Context())
 				do(err)
-				if p := st.Jobs[0].Paused; p == nil || p.By != "ben" || p.Reason != "migration" || !st.Jobs[0].Next.IsZero() {
-					t.Errorf("status: %+v", st.Jobs[0])
-				}
+				p := st.Jobs[0].Paused
+				require.NotEqual(t, p, nil)
+				assert.Equal(t, p.By, "ben")
+				assert.Equal(t, p.Reason, "migration")
+				assert.True(t, st.Jobs[0].Next.IsZero())
 				time.Sleep(105*time.Second - lag)
 				l.want(t, "")
 				_, err = s.Trigger(t.Context(), "report", Request{})
@@ -336,29 +329,33 @@ func TestStatus(t *testing.T) {
 		b.start()
 		time.Sleep(65 * time.Second)
 		st, err := b.s.Status(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		m := st.Members
-		if st.Schedule != testSchedule || !st.Differs || len(m) != 2 || m[0].Label != "a" || m[0].Ahead != 2*time.Second || m[1].Ahead != 0 || !m[0].Differs || m[1].Differs {
-			t.Errorf("members: %+v", st)
-		}
+		assert.Equal(t, st.Schedule, testSchedule)
+		assert.True(t, st.Differs)
+		require.Len(t, m, 2)
+		assert.Equal(t, m[0].Label, "a")
+		assert.Equal(t, m[0].Ahead, 2*time.Second)
+		assert.Equal(t, m[1].Ahead, 0)
+		assert.True(t, m[0].Differs)
+		assert.False(t, m[1].Differs)
 		report, clean := st.Jobs[0], st.Jobs[1]
-		if report.Holder == nil || report.Holder.Who != "a" || report.Running == nil || report.Running.Who != "a" || report.Interrupted != nil || report.Latest != nil {
-			t.Errorf("report: %+v", report)
-		}
-		if report.Next != l.start.Add(time.Minute).UTC() || clean.Next != l.start.Add(150*time.Minute).UTC() || clean.When != "cron 30 2 * * * UTC" || clean.Holder != nil {
-			t.Errorf("next: %+v, %+v", report, clean)
-		}
-		if !strings.Contains(logs.String(), "other schedulers have different jobs or settings") || strings.Count(logs.String(), "different jobs") != 1 {
-			t.Errorf("the log has %s", logs)
-		}
+		require.NotEqual(t, report.Holder, nil)
+		assert.Equal(t, report.Holder.Who, "a")
+		require.NotEqual(t, report.Running, nil)
+		assert.Equal(t, report.Running.Who, "a")
+		assert.Equal(t, report.Interrupted, nil)
+		assert.Equal(t, report.Latest, nil)
+		assert.Equal(t, report.Next, l.start.Add(time.Minute).UTC())
+		assert.Equal(t, clean.Next, l.start.Add(150*time.Minute).UTC())
+		assert.Equal(t, clean.When, "cron 30 2 * * * UTC")
+		assert.Equal(t, clean.Holder, nil)
+		assert.Contains(t, logs.String(), "other schedulers have different jobs or settings")
+		assert.Equal(t, strings.Count(logs.String(), "different jobs"), 1)
 		a.kill()
 		time.Sleep(6 * time.Second)
 		st, _ = b.s.Status(t.Context())
-		if len(st.Members) != 2 {
-			t.Errorf("after a crash: %+v", st)
-		}
+		assert.Len(t, st.Members, 2, "after a crash", st)
 		time.Sleep(40 * time.Second)
 		st, _ = b.s.Status(t.Context())
 		if len(st.Members) != 1 || st.Differs || st.Jobs[0].Latest == nil || st.Jobs[0].Latest.Who != "b" {
@@ -388,9 +385,9 @@ func TestMembersComeBack(t *testing.T) {
 		server.do(t, "HDEL", "lockkeeper:schedule:{nightly}:members", a.s.id)
 		(<-cuts)()
 		time.Sleep(time.Second)
-		if st, err := a.s.Status(t.Context()); err != nil || len(st.Members) != 1 {
-			t.Errorf("%+v, %v", st.Members, err)
-		}
+		st, err := a.s.Status(t.Context())
+		assert.NoError(t, err)
+		assert.Len(t, st.Members, 1)
 		a.stop()
 	})
 }
@@ -406,18 +403,18 @@ func TestInterrupted(t *testing.T) {
 		a.kill()
 		time.Sleep(15 * time.Second)
 		st, err := b.s.Status(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		j := st.Jobs[0]
-		if j.Running != nil || j.Interrupted == nil || j.Interrupted.Who != "a" || j.Holder == nil || j.Holder.Who != "b" || j.Latest != nil {
-			t.Errorf("status %+v", j)
-		}
+		assert.Equal(t, j.Running, nil)
+		require.NotEqual(t, j.Interrupted, nil)
+		assert.Equal(t, j.Interrupted.Who, "a")
+		require.NotEqual(t, j.Holder, nil)
+		assert.Equal(t, j.Holder.Who, "b")
+		assert.Equal(t, j.Latest, nil)
 		time.Sleep(time.Minute)
 		l.want(t, "a 1m0s@1m0s, b 2m0s@2m0s")
-		if got, want := history(t, b.s, "report"), "a lost, b ok"; got != want {
-			t.Errorf("history: got %s, want %s", got, want)
-		}
+		got, want := history(t, b.s, "report"), "a lost, b ok"
+		assert.Equal(t, got, want)
 		b.stop()
 		a.bury()
 	})
@@ -442,16 +439,14 @@ func TestClockFarAhead(t *testing.T) {
 		if claims > 30 {
 			t.Errorf("%d claims in ten minutes", claims)
 		}
-		if !strings.Contains(logs.String(), "clock skew") || strings.Count(logs.String(), "clock") != 1 {
-			t.Errorf("the log has %s", logs)
-		}
+		assert.Contains(t, logs.String(), "clock skew")
+		assert.Equal(t, strings.Count(logs.String(), "clock"), 1)
 		for _, line := range strings.Split(l.take(), ", ") {
 			part := strings.Split(strings.Fields(line)[1], "@")
 			scheduled, _ := time.ParseDuration(part[0])
 			at, _ := time.ParseDuration(part[1])
-			if at < scheduled-maxEarly-time.Second || at > scheduled+3*time.Second {
-				t.Errorf("run at %s for %s", at, scheduled)
-			}
+			assert.GreaterOrEqual(t, at, scheduled-maxEarly-time.Second, scheduled)
+			assert.LessOrEqual(t, at, scheduled+3*time.Second, scheduled)
 		}
 		a.stop()
 		b.stop()
@@ -489,14 +484,13 @@ func TestFenceIsRaised(t *testing.T) {
 			a := startProcess(t, server, "a", 0, report)
 			time.Sleep(20*time.Second + time.Second/2)
 			st, err := a.s.Status(t.Context())
-			if err != nil || st.Jobs[0].Running == nil || st.Jobs[0].Interrupted != nil {
-				t.Errorf("leader %t: status %+v, %v", leader, st.Jobs, err)
-			}
+			require.NoError(t, err, leader)
+			require.NotEqual(t, st.Jobs[0].Running, nil, leader)
+			assert.Equal(t, st.Jobs[0].Interrupted, nil, leader)
 			time.Sleep(14 * time.Second)
 			l.want(t, "a 10s@10s, a 20s@20s, a 30s@30s")
-			if got, want := history(t, a.s, "report"), "a ok, a ok, a ok"; got != want {
-				t.Errorf("leader %t: history %s, want %s", leader, got, want)
-			}
+			got, want := history(t, a.s, "report"), "a ok, a ok, a ok"
+			assert.Equal(t, got, want, leader)
 			a.stop()
 		})
 	}
@@ -511,9 +505,7 @@ func TestClaim(t *testing.T) {
 		claim := func(number int64) string {
 			t.Helper()
 			lease, err := r.lock.Try(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			ok, err := r.claim(t.Context(), lease, tickWork(number))
 			if err := errors.Join(err, lease.Release(t.Context())); err != nil {
 				return err.Error()
@@ -525,9 +517,7 @@ func TestClaim(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 		lease, err := r.lock.Try(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		server.Del(r.store.Keys(r.Name).Lock)
 		if ok, err := r.claim(t.Context(), lease, tickWork(40)); ok || !errors.Is(err, lockkeeper.ErrLost) {
 			t.Errorf("without the lock: %t, %v", ok, err)
@@ -594,9 +584,7 @@ func TestDeadlyTick(t *testing.T) {
 				p.stop()
 			}
 		}
-		if n != maxLostRuns {
-			t.Errorf("begun %d times", n)
-		}
+		assert.Equal(t, n, maxLostRuns)
 	})
 }
 
@@ -645,9 +633,8 @@ func TestRunEnds(t *testing.T) {
 		refused := newProcess(t, server, "a", 0, job)
 		refused.conn.before = func(context.Context, string) error { return lockkeeper.NewReplyError("NOPERM no") }
 		var reply *lockkeeper.ReplyError
-		if err := refused.s.Run(t.Context()); !errors.As(err, &reply) {
-			t.Errorf("refused: %v", err)
-		}
+		err := refused.s.Run(t.Context())
+		assert.True(t, errors.As(err, &reply), err)
 		_ = refused.locks.Close(t.Context())
 
 		led := l.job("a", Job{Name: "led", When: Every(ten), Leader: true}, 0)
@@ -660,29 +647,22 @@ func TestRunEnds(t *testing.T) {
 			}
 			return nil
 		}
-		if err := standby.s.Run(t.Context()); !errors.As(err, &reply) {
-			t.Errorf("a standby is refused: %v", err)
-		}
+		err = standby.s.Run(t.Context())
+		assert.True(t, errors.As(err, &reply), "a standby is refused", err)
 		_ = standby.locks.Close(t.Context())
 		leader.stop()
 
 		p := startProcess(t, server, "b", 0, job)
 		time.Sleep(time.Second)
-		if err := p.s.Run(t.Context()); !errors.Is(err, errRunning) {
-			t.Errorf("a second Run: %v", err)
-		}
+		assert.ErrorIs(t, p.s.Run(t.Context()), errRunning, "a second Run")
 		_ = p.locks.Close(t.Context())
-		if err := <-p.done; !errors.Is(err, lockkeeper.ErrClosed) {
-			t.Errorf("closed: %v", err)
-		}
+		assert.ErrorIs(t, <-p.done, lockkeeper.ErrClosed)
 
 		down := newProcess(t, server, "c", 0, job)
 		down.conn.before = func(context.Context, string) error { return errors.New("connection refused") }
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		if err := down.s.Run(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("down: %v", err)
-		}
+		assert.ErrorIs(t, down.s.Run(ctx), context.DeadlineExceeded)
 		_ = down.locks.Close(t.Context())
 	})
 }
@@ -694,9 +674,7 @@ func TestTwoInOneProcess(t *testing.T) {
 			report := l.job("x", Job{Name: "report", When: Every(ten), Leader: leader}, time.Second)
 			a := startProcess(t, server, "a", 0, report)
 			second, err := New(a.locks, Config{Name: testSchedule, Label: "second"}, report)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error)
 			go func() { done <- second.Run(ctx) }()
@@ -713,9 +691,7 @@ func TestTwoInOneProcess(t *testing.T) {
 func TestNewChecks(t *testing.T) {
 	server := newFakeServer()
 	locks, err := lockkeeper.New(server, lockkeeper.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer locks.Close(t.Context())
 	good := Job{Name: "report", When: Every(time.Hour), Run: func(context.Context, Tick) error { return nil }}
 	with := func(change func(*Job)) Job {
@@ -746,26 +722,19 @@ func TestNewChecks(t *testing.T) {
 		{Config{Name: "a"}, []Job{with(func(j *Job) { j.CatchUp = 7 })}, "catch up 7"},
 		{Config{Name: "a"}, []Job{good, good}, "duplicate job name"},
 	} {
-		if _, err := New(locks, tt.cfg, tt.jobs...); err == nil || !strings.Contains(err.Error(), tt.want) {
-			t.Errorf("%+v: got %v; want %q in it", tt.cfg, err, tt.want)
-		}
+		_, err := New(locks, tt.cfg, tt.jobs...)
+		assert.ErrorContains(t, err, tt.want, tt.cfg)
 	}
 	if _, err := New(nil, Config{Name: "a"}); err == nil {
 		t.Error("a nil client is accepted")
 	}
 	s, err := New(locks, Config{Name: "a"}, good)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Trigger(t.Context(), "other", Request{}); !errors.Is(err, ErrNoJob) {
-		t.Errorf("got %v", err)
-	}
-	if _, err := s.History(t.Context(), "report", 0); err == nil {
-		t.Error("a history of no runs is accepted")
-	}
-	if n := server.Requests(); n != 0 {
-		t.Errorf("%d requests", n)
-	}
+	require.NoError(t, err)
+	_, err = s.Trigger(t.Context(), "other", Request{})
+	assert.ErrorIs(t, err, ErrNoJob)
+	_, err = s.History(t.Context(), "report", 0)
+	assert.Error(t, err, "a history of no runs is accepted")
+	assert.Equal(t, server.Requests(), 0)
 }
 
 // History reads a long history in several requests, and returns all of it.
@@ -781,9 +750,8 @@ func TestLongHistory(t *testing.T) {
 		server.do(t, "PEXPIRE", key, "60000")
 		for _, n := range []int{1, historyPageSize, historyPageSize + 1, kept, 10 * kept} {
 			runs, err := p.s.History(t.Context(), "report", n)
-			if err != nil || len(runs) != min(n, kept) {
-				t.Fatalf("%d runs, %v; want %d", len(runs), err, min(n, kept))
-			}
+			require.NoError(t, err)
+			require.Len(t, runs, min(n, kept))
 			for i, run := range runs {
 				if run.Fence != lockkeeper.Fence(kept-i) {
 					t.Fatalf("run %d has the fence %d, want %d", i, run.Fence, kept-i)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
@@ -29,9 +30,8 @@ func newFakeServer() *fakeServer {
 // do runs a command like a plain client.
 func (s *fakeServer) do(t *testing.T, command, key string, args ...string) {
 	t.Helper()
-	if _, err := s.Eval(t.Context(), "return redis.call('"+command+"', KEYS[1], unpack(ARGV))", []string{key}, args); err != nil {
-		t.Fatal(err)
-	}
+	_, err := s.Eval(t.Context(), "return redis.call('"+command+"', KEYS[1], unpack(ARGV))", []string{key}, args)
+	require.NoError(t, err)
 }
 
 // checkTTLs fails the test if a key has no TTL.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // The state of each job is on the server where other processes look for it, or the schedule refuses to run.
@@ -20,18 +21,14 @@ func TestJobsBehindTwemproxy(t *testing.T) {
 		conn := redistest.NewConn(redistest.StartTwemproxy(t, byTags, a, b))
 		defer conn.Close()
 		locks, err := lockkeeper.New(patientConn{slowConn{conn}}, lockkeeper.Config{TTL: time.Hour})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer locks.Close(context.Background())
 		jobs := make([]Job, 200)
 		for i := range jobs {
 			jobs[i] = Job{Name: fmt.Sprint("job", i), When: Every(24 * time.Hour), Run: func(context.Context, Tick) error { return nil }}
 		}
 		s, err := New(locks, Config{Name: "nightly"}, jobs...)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if !byTags {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
@@ -40,9 +37,7 @@ func TestJobsBehindTwemproxy(t *testing.T) {
 			}
 			continue
 		}
-		if err := s.joinAll(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.joinAll(t.Context()))
 		for _, r := range s.jobs() {
 			if n, err := conn.Do(t.Context(), "EXISTS", r.store.Keys(r.Name).State); n != int64(1) {
 				t.Fatalf("%s: EXISTS answers %v, %v", r.store.Keys(r.Name).State, n, err)

@@ -98,12 +98,8 @@ func TestSkippedTicksAreLoggedOnce(t *testing.T) {
 			s.start()
 			s.play(tt.steps)
 			s.at(290)
-			if got := skipsIn(&s.output); got != tt.want {
-				t.Errorf("got skips %q, want %q", got, tt.want)
-			}
-			if got := strings.Count(s.String(), "run ok"); got != tt.runs {
-				t.Errorf("got %d runs, want %d", got, tt.runs)
-			}
+			assert.Equal(t, skipsIn(&s.output), tt.want)
+			assert.Equal(t, strings.Count(s.String(), "run ok"), tt.runs)
 		})
 	}
 }
@@ -120,9 +116,7 @@ func TestTickSkippedAfterRepeatedCrashesIsLogged(t *testing.T) {
 		s.start()
 		s.at(170)
 		const want = "first=02:00 last=02:00 count=1 too many schedulers in a row have crashed while running the job"
-		if got := skipsIn(&s.output); got != want {
-			t.Errorf("got skips %q, want %q", got, want)
-		}
+		assert.Equal(t, skipsIn(&s.output), want)
 	})
 }
 

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // observe returns the status as a command without the config file sees it.
@@ -42,9 +44,9 @@ func TestStatusOfReplacedRun(t *testing.T) {
 				s.play(tt.steps)
 				time.Sleep(time.Second)
 				j := s.observe().Jobs[0]
-				if got := (health{j.Replaced, j.EarlierFailure != nil, j.Late()}); got != tt.want || j.Running == nil {
-					t.Errorf("got %+v during run %+v, want %+v", got, j.Running, tt.want)
-				}
+				got := (health{j.Replaced, j.EarlierFailure != nil, j.Late()})
+				assert.Equal(t, got, tt.want)
+				assert.NotEqual(t, j.Running, nil)
 			})
 		})
 	}
@@ -107,9 +109,7 @@ func TestStatusSaysWhenEitherSchedulerMayBeStale(t *testing.T) {
 				defer s.close()
 				s.start()
 				s.play(tt.steps)
-				if got := s.observe().Ambiguous; got != tt.want {
-					t.Errorf("got Ambiguous %t, want %t", got, tt.want)
-				}
+				assert.Equal(t, s.observe().Ambiguous, tt.want)
 			})
 		})
 	}

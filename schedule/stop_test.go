@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 var annStops = Stop{By: "ann", Reason: "it hangs"}
@@ -17,18 +20,14 @@ func observer(t *testing.T, server *fakeServer) *Scheduler {
 	p := newProcess(t, server, "ask", 0)
 	t.Cleanup(func() { _ = p.locks.Close(context.Background()) })
 	s, err := NewObserver(p.locks, testSchedule, "report")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return s
 }
 
 func statusOfReport(t *testing.T, s *Scheduler) *JobStatus {
 	t.Helper()
 	st, err := s.Status(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return &st.Jobs[0]
 }
 
@@ -37,9 +36,7 @@ func statusOfReport(t *testing.T, s *Scheduler) *JobStatus {
 func TestStop(t *testing.T) {
 	none := func(*process) {}
 	london, err := time.LoadLocation("Europe/London") // a tick with a time zone has a mark
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, tt := range []struct {
 		name    string
 		fails   bool // the first attempt fails, and its retry is due at 6m1s
@@ -69,9 +66,7 @@ func TestStop(t *testing.T) {
 				b := startProcess(t, server, "b", -time.Second, l.job("b", report, time.Second))
 				time.Sleep(2*time.Minute - time.Second)
 				tt.before(a)
-				if err := ask.Stop(t.Context(), "report", statusOfReport(t, ask).Current().ID, annStops); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, ask.Stop(t.Context(), "report", statusOfReport(t, ask).Current().ID, annStops))
 				time.Sleep(time.Millisecond)
 				if !a.dead.Load() {
 					if len(ended) == 0 || !errors.Is(<-ended, ErrStopped) {
@@ -87,9 +82,8 @@ func TestStop(t *testing.T) {
 				} else {
 					a.stop()
 				}
-				if _, err := ask.Trigger(t.Context(), "report", Request{}); err != nil {
-					t.Fatal(err)
-				}
+				_, err := ask.Trigger(t.Context(), "report", Request{})
+				require.NoError(t, err)
 				time.Sleep(time.Minute)
 				if got := history(t, ask, "report"); got != tt.history+", b ok" {
 					t.Errorf("%s, leader %t:\ngot  %s\nwant %s, b ok", tt.name, leader, got, tt.history)
@@ -108,18 +102,13 @@ func TestStopEndsOnlyTheRunThatWasMeant(t *testing.T) {
 		first := statusOfReport(t, ask).Current().ID
 		time.Sleep(time.Minute)
 		for _, id := range []string{first, "", "5"} {
-			if err := ask.Stop(t.Context(), "report", id, annStops); !errors.Is(err, ErrNoRun) {
-				t.Errorf("the run %q: %v", id, err)
-			}
+			assert.ErrorIs(t, ask.Stop(t.Context(), "report", id, annStops), ErrNoRun, id)
 		}
 		time.Sleep(time.Minute)
-		if err := ask.Stop(t.Context(), "report", statusOfReport(t, ask).Current().ID, annStops); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, ask.Stop(t.Context(), "report", statusOfReport(t, ask).Current().ID, annStops))
 		time.Sleep(105 * time.Second)
-		if got, want := history(t, ask, "report"), "a ok, a ok, a stopped ("+annsNote+"), a ok"; got != want {
-			t.Errorf("got  %s\nwant %s", got, want)
-		}
+		got, want := history(t, ask, "report"), "a ok, a ok, a stopped ("+annsNote+"), a ok"
+		assert.Equal(t, got, want)
 		a.stop()
 	})
 }
@@ -137,14 +126,13 @@ func TestStopReachesALaterAttempt(t *testing.T) {
 		time.Sleep(time.Hour + ten)
 		first := statusOfReport(t, ask).Current().ID
 		time.Sleep(time.Minute)
-		if err := ask.Stop(t.Context(), "report", first, annStops); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, ask.Stop(t.Context(), "report", first, annStops))
 		time.Sleep(10 * time.Minute)
 		var cause *StopError
-		if <-causes; len(causes) != 1 || !errors.As(<-causes, &cause) || cause.By != "ann" {
-			t.Errorf("the cause is %v", cause)
-		}
+		<-causes
+		require.Equal(t, len(causes), 1)
+		require.True(t, errors.As(<-causes, &cause))
+		assert.Equal(t, cause.By, "ann")
 		if got := history(t, ask, "report"); !strings.HasSuffix(got, "a stopped (attempt 2 of 3: "+annsNote+")") {
 			t.Error(got)
 		}
@@ -172,13 +160,10 @@ func TestStopWithoutAMessage(t *testing.T) {
 			if shutsDown {
 				a.cancel()
 			}
-			if err := ask.Stop(t.Context(), "report", statusOfReport(t, ask).Current().ID, annStops); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, ask.Stop(t.Context(), "report", statusOfReport(t, ask).Current().ID, annStops))
 			time.Sleep(pollInterval + time.Second)
-			if got, want := history(t, ask, "report"), "a ok (done, although "+annsNote+")"; got != want {
-				t.Errorf("shuts down %t: got %q, want %q", shutsDown, got, want)
-			}
+			got, want := history(t, ask, "report"), "a ok (done, although "+annsNote+")"
+			assert.Equal(t, got, want, shutsDown)
 			a.stop()
 		})
 	}
@@ -191,13 +176,11 @@ func TestStopOfARunOfARelease(t *testing.T) {
 		time.Sleep(time.Hour + ten)
 		server.do(t, "HSET", a.s.jobs()[0].store.Keys(a.s.jobs()[0].Name).State, "stoppable", "1")
 		j := statusOfReport(t, ask)
-		if err := ask.Stop(t.Context(), "report", j.Current().ID, annStops); !errors.Is(err, ErrUnstoppable) || !j.Unstoppable {
-			t.Errorf("unstoppable %t, %v", j.Unstoppable, err)
-		}
+		err := ask.Stop(t.Context(), "report", j.Current().ID, annStops)
+		require.ErrorIs(t, err, ErrUnstoppable)
+		assert.True(t, j.Unstoppable)
 		time.Sleep(time.Minute)
-		if got := history(t, ask, "report"); got != "a ok" {
-			t.Error(got)
-		}
+		assert.Equal(t, history(t, ask, "report"), "a ok")
 		a.stop()
 	})
 }
@@ -210,20 +193,14 @@ func TestStopUnderAFormerName(t *testing.T) {
 		old := startProcess(t, server, "old", time.Second, l.job("old", Job{Name: "report", When: Every(time.Hour)}, time.Minute))
 		a := startProcess(t, server, "a", 0, l.job("a", Job{Name: "new", FormerName: "report", When: Every(time.Hour)}, time.Minute))
 		time.Sleep(time.Hour + ten)
-		if err := a.s.Stop(t.Context(), "new", statusOfReport(t, a.s).Current().ID, annStops); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, a.s.Stop(t.Context(), "new", statusOfReport(t, a.s).Current().ID, annStops))
 		time.Sleep(30 * time.Minute)
 		old.stop()
 		time.Sleep(30 * time.Minute)
-		if err := ask.Stop(t.Context(), "report", statusOfReport(t, ask).Current().ID, annStops); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, ask.Stop(t.Context(), "report", statusOfReport(t, ask).Current().ID, annStops))
 		time.Sleep(time.Second)
 		want := "a stopped (" + annsNote + "; it was only waiting for a run under its former name report, which goes on), a stopped (" + annsNote + ")"
-		if got := history(t, a.s, "new"); got != want {
-			t.Errorf("got  %s\nwant %s", got, want)
-		}
+		assert.Equal(t, history(t, a.s, "new"), want)
 		a.stop()
 	})
 }

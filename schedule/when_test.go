@@ -4,14 +4,15 @@ import (
 	"testing"
 	"time"
 	_ "time/tzdata" // the tests need these zones on any machine
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func zone(t testing.TB, name string) *time.Location {
 	t.Helper()
 	loc, err := time.LoadLocation(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return loc
 }
 
@@ -22,17 +23,12 @@ func TestEvery(t *testing.T) {
 		7 * time.Second:        "12:35:00.000",
 		250 * time.Millisecond: "12:34:56.250",
 	} {
-		if got := Every(d).Next(at).Format("15:04:05.000"); got != want {
-			t.Errorf("every %s: got %s, want %s", d, got, want)
-		}
+		assert.Equal(t, Every(d).Next(at).Format("15:04:05.000"), want, d)
 	}
-	if got := Every(time.Hour).Next(time.Unix(-1, 0)); got.Unix() != 0 {
-		t.Errorf("before 1970: got %s", got)
-	}
+	got := Every(time.Hour).Next(time.Unix(-1, 0))
+	assert.Equal(t, got.Unix(), 0, "before 1970", got)
 	for _, d := range []time.Duration{0, -time.Hour, time.Millisecond, time.Second + 1} {
-		if err := every(d).Check(); err == nil {
-			t.Errorf("every %s is accepted", d)
-		}
+		assert.Error(t, every(d).Check(), d)
 	}
 }
 
@@ -46,16 +42,12 @@ func TestLatest(t *testing.T) {
 		if got.IsZero() || got.After(now) || !w.Next(got).After(now) {
 			t.Errorf("%s: got %s", w, got)
 		}
-		if got := latest(counted, got, now); !got.IsZero() {
-			t.Errorf("%s: got %s after the last", w, got)
-		}
+		got = latest(counted, got, now)
+		assert.True(t, got.IsZero(), w, got)
 	}
-	if calls > 2000 {
-		t.Errorf("%d calls", calls)
-	}
-	if got := latest(stuck{}, now.Add(-time.Hour), now); !got.IsZero() {
-		t.Errorf("of a When that goes back: got %s", got)
-	}
+	assert.LessOrEqual(t, calls, 2000)
+	got := latest(stuck{}, now.Add(-time.Hour), now)
+	assert.True(t, got.IsZero(), "of a When that goes back", got)
 }
 
 type counting struct {
@@ -76,10 +68,6 @@ func (stuck) Next(after time.Time) time.Time { return after.Add(-time.Minute) }
 func (stuck) String() string { return "stuck" }
 
 func TestInWords(t *testing.T) {
-	if got := inWords(Every(90 * time.Second)); got != "every 1m30s" {
-		t.Errorf("every 90 s: %q", got)
-	}
-	if got := inWords(foreignWhen("full moon")); got != "" {
-		t.Errorf("a program's own: %q", got)
-	}
+	assert.Equal(t, inWords(Every(90*time.Second)), "every 1m30s", "every 90 s")
+	assert.Equal(t, inWords(foreignWhen("full moon")), "", "a program's own")
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/cron"
 )
@@ -135,9 +137,7 @@ func placeWith(t *testing.T, at time.Time) *time.Location {
 	}
 	data = append(data, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0x0e, 0x10, 1, 4)
 	place, err := time.LoadLocationFromTZData("Test/Town", append(data, "WIN\x00SUM\x00"...))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return place
 }
 
@@ -169,12 +169,12 @@ func TestDifferenceIsTold(t *testing.T) {
 		time.Sleep(time.Minute)
 		st, err = same[0].s.Status(t.Context())
 		want := "&[2000-01-31 01:30 UTC on a and b 2000-01-31 02:30 UTC on c an unknown time on old]"
-		if got := fmt.Sprint(st.Jobs[0].Instants); err != nil || got != want || st.Jobs[1].Instants != nil {
-			t.Errorf("got  %s, %v\nwant %s", got, err, want)
-		}
-		if strings.Count(logs.String(), "time zone databases differ") != 3 || !strings.Contains(logs.String(), "2000-01-31 02:30 UTC on c") {
-			t.Errorf("the log has %s", logs)
-		}
+		got := fmt.Sprint(st.Jobs[0].Instants)
+		require.NoError(t, err)
+		assert.Equal(t, got, want)
+		assert.Equal(t, st.Jobs[1].Instants, nil)
+		assert.Equal(t, strings.Count(logs.String(), "time zone databases differ"), 3)
+		assert.Contains(t, logs.String(), "2000-01-31 02:30 UTC on c")
 		other.stop()
 		time.Sleep(time.Minute)
 		if st, err = same[0].s.Status(t.Context()); err != nil || st.Jobs[0].Instants != nil {
@@ -256,9 +256,8 @@ func TestNoLocalTimeTwice(t *testing.T) {
 				r := p.s.jobs()[0]
 				w, err := r.next(t.Context())
 				lease, lerr := r.lock.Try(t.Context())
-				if err != nil || lerr != nil {
-					t.Fatal(err, lerr)
-				}
+				require.NoError(t, err)
+				require.NoError(t, lerr)
 				ran, err := r.claim(t.Context(), lease, &w)
 				if !ran || err != nil {
 					t.Fatalf("seed %d: %+v is not run: %v", seed, w, err)
@@ -270,9 +269,8 @@ func TestNoLocalTimeTwice(t *testing.T) {
 				}
 				last = local
 				runs++
-				if err := errors.Join(r.finish(t.Context(), &w, OK, nil, noRetry), lease.Release(t.Context())); err != nil {
-					t.Fatal(err)
-				}
+				err = errors.Join(r.finish(t.Context(), &w, OK, nil, noRetry), lease.Release(t.Context()))
+				require.NoError(t, err)
 			}
 			if runs < 10 {
 				t.Errorf("seed %d: only %d runs", seed, runs)
@@ -285,9 +283,7 @@ func TestNoLocalTimeTwice(t *testing.T) {
 func dueAt(t *testing.T, p *process) time.Time {
 	t.Helper()
 	w, err := p.s.jobs()[0].next(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return w.startAt
 }
 

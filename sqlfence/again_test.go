@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // stateError is like the errors of PostgreSQL's drivers.
@@ -28,9 +30,7 @@ func TestPassing(t *testing.T) {
 		errors.New("Error 1062 (23000): Duplicate entry 'Error 1213'"):                                      false,
 		errNoRow: true, context.Canceled: false, ErrFenced: false, &FencedError{}: false,
 	} {
-		if got := isPassing(fmt.Errorf("wrapped: %w", err)); got != want {
-			t.Errorf("%v: %v, want %v", err, got, want)
-		}
+		assert.Equal(t, isPassing(fmt.Errorf("wrapped: %w", err)), want, err)
 	}
 }
 
@@ -69,9 +69,8 @@ func TestAgain(t *testing.T) {
 		}
 		return deadlock
 	})
-	if !errors.Is(err, deadlock) || tries != 2 {
-		t.Errorf("cancelled: %v after %d tries", err, tries)
-	}
+	assert.ErrorIs(t, err, deadlock)
+	assert.Equal(t, tries, 2)
 }
 
 func TestDialects(t *testing.T) {
@@ -80,11 +79,8 @@ func TestDialects(t *testing.T) {
 		if d.String() != want {
 			t.Errorf("%d is %q, want %q", int(d), d, want)
 		}
-		if _, err := d.statements(); (err == nil) != (d > 0 && d < 5) {
-			t.Errorf("%s: %v", d, err)
-		}
+		_, err := d.statements()
+		assert.Equal(t, err == nil, d > 0 && d < 5, d, err)
 	}
-	if SQLite != 1 {
-		t.Error("the value of SQLite is part of the interface")
-	}
+	assert.Equal(t, SQLite, 1, "the value of SQLite is part of the interface")
 }

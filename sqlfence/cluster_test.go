@@ -11,6 +11,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A server is a MySQL that returns the given answers, and records the first word of each statement.
@@ -82,22 +85,16 @@ func TestTouch(t *testing.T) {
 				db := sql.OpenDB(&tt.server)
 				defer func() { _ = db.Close() }() // no connection is open
 				s, err := New(db, MySQL)
-				if err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
 				c := &Claim{store: s, resource: "r", fence: 7, owner: "me"}
 				var writes []string
 				for _, wait := range []time.Duration{0, 0, answerLasts + 1} {
 					time.Sleep(wait)
 					tt.server.asked = nil
-					if err := c.Write(t.Context(), func(context.Context, *sql.Tx) error { return nil }); err != nil {
-						t.Error(err)
-					}
+					assert.NoError(t, c.Write(t.Context(), func(context.Context, *sql.Tx) error { return nil }))
 					writes = append(writes, strings.Join(tt.server.asked, " "))
 				}
-				if got := strings.Join(writes, ", "); got != tt.want {
-					t.Errorf("%s; want %s", got, tt.want)
-				}
+				assert.Equal(t, strings.Join(writes, ", "), tt.want)
 			})
 		})
 	}

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -23,9 +25,7 @@ func TestGalera(t *testing.T) {
 	var nodes []storetest.Place
 	for _, s := range sqltest.StartGalera(t, 2) {
 		// All nodes change the schema in the same order: after this statement, the database exists.
-		if err := s.Exec(t.Context(), "", "CREATE DATABASE IF NOT EXISTS t1"); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.Exec(t.Context(), "", "CREATE DATABASE IF NOT EXISTS t1"))
 		nodes = append(nodes, storetest.Place{Kind: sqlfence.MariaDB, URL: s.URL("t1"), Patient: true})
 	}
 	t.Run("first use", func(t *testing.T) { firstUseAtNodes(t, nodes) })
@@ -44,9 +44,7 @@ func firstUseAtNodes(t *testing.T, nodes []storetest.Place) {
 			err2 := s.Migrate(ctx)
 			name, err3 := s.Identity(ctx)
 			names[i] = name
-			if err := errors.Join(err1, err2, err3); err != nil {
-				t.Error(err)
-			}
+			assert.NoError(t, errors.Join(err1, err2, err3))
 			for round := range 10 {
 				if _, err := s.Claim(ctx, fmt.Sprint("r", round), badHold()); err != nil && !errors.Is(err, sqlfence.ErrFenced) {
 					t.Error(err)
@@ -55,9 +53,8 @@ func firstUseAtNodes(t *testing.T, nodes []storetest.Place) {
 		})
 	}
 	wg.Wait()
-	if names = slices.Compact(names); len(names) != 1 {
-		t.Errorf("the database has the names %q", names)
-	}
+	names = slices.Compact(names)
+	assert.Len(t, names, 1)
 }
 
 func noLostUpdateAtNodes(t *testing.T, nodes []storetest.Place) {

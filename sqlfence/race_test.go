@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -182,9 +183,8 @@ func TestLostUpdateIsSeen(t *testing.T) {
 			succeeded := 0
 			count := func(fence lockkeeper.Fence, pause func()) {
 				n, err := add(t.Context(), db, s, storetest.NewHolder(fence), pause)
-				if succeeded += n; err != nil {
-					t.Errorf("%s: %v", name, err)
-				}
+				succeeded += n
+				assert.NoError(t, err, name)
 			}
 			count(2, func() { count(1, func() {}) })
 			if counter := storetest.One[int](t, db, "SELECT n FROM counter"); succeeded != 2 || counter != 1 {
@@ -205,9 +205,8 @@ func TestStaleWorker(t *testing.T) {
 			old := storetest.Claim(t, s, storetest.NewHolder(10))
 			before := storetest.One[int](t, db, "SELECT count(*) FROM t")
 			storetest.Claim(t, s, storetest.NewHolder(fence)) // it writes nothing: comparing at the write would accept the old worker
-			if err := old.Write(t.Context(), put("stale"+strconv.Itoa(before))); !errors.Is(err, sqlfence.ErrFenced) {
-				t.Errorf("fence %d: %v", fence, err)
-			}
+			err := old.Write(t.Context(), put("stale"+strconv.Itoa(before)))
+			assert.ErrorIs(t, err, sqlfence.ErrFenced, fence)
 			wantRows(t, db, "")
 		}
 	})

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -43,23 +45,15 @@ func put(value string) func(context.Context, *sql.Tx) error {
 func wantRows(t *testing.T, db *sql.DB, want string) {
 	t.Helper()
 	rows, err := db.QueryContext(t.Context(), "SELECT v FROM t ORDER BY id")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	var values []string
 	for rows.Next() {
 		var v string
-		if err := rows.Scan(&v); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, rows.Scan(&v))
 		values = append(values, v)
 	}
-	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
-		t.Fatal(err)
-	}
-	if got := strings.Join(values, " "); got != want {
-		t.Errorf("the table has %q, want %q", got, want)
-	}
+	require.NoError(t, errors.Join(rows.Err(), rows.Close()))
+	assert.Equal(t, strings.Join(values, " "), want)
 }
 
 func TestClaimAgainIsTheSameClaim(t *testing.T) {
@@ -75,9 +69,7 @@ func claimAgainIsTheSameClaim(t *testing.T, p storetest.Place) {
 		t.Errorf("epochs %d and %d, raised %d times; want one claim", first.Epoch(), second.Epoch(), h.Raised)
 	}
 	for _, c := range []*sqlfence.Claim{first, second, first} {
-		if err := c.Write(t.Context(), put("x")); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, c.Write(t.Context(), put("x")))
 	}
 	wantRows(t, db, "x x x")
 
@@ -92,9 +84,7 @@ func claimAgainIsTheSameClaim(t *testing.T, p storetest.Place) {
 	if err != nil || other.Epoch() != 1 {
 		t.Errorf("resources are not apart: %v", err)
 	}
-	if err := first.Write(t.Context(), put("x")); err != nil {
-		t.Errorf("resources are not apart: %v", err)
-	}
+	assert.NoError(t, first.Write(t.Context(), put("x")), "resources are not apart")
 }
 
 func TestNewerClaimFencesTheOlder(t *testing.T) {
@@ -106,49 +96,37 @@ func newerClaimFencesTheOlder(t *testing.T, p storetest.Place) {
 	db, s := p.Ledger(t)
 	a, b := storetest.NewHolder(10), storetest.NewHolder(11)
 	old := storetest.Claim(t, s, a)
-	if err := old.Write(t.Context(), put("a")); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, old.Write(t.Context(), put("a")))
 	current := storetest.Claim(t, s, b)
-	if current.Epoch() != 2 {
-		t.Errorf("epoch %d", current.Epoch())
-	}
+	assert.Equal(t, current.Epoch(), 2)
 
 	err := old.Write(t.Context(), put("stale"))
 	wantFenced(t, err, a, b)
 	wantFenced(t, old.RaiseEpoch(t.Context(), 100), a, b)
 	tx, err := db.BeginTx(t.Context(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := put("stale")(t.Context(), tx); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
+	require.NoError(t, put("stale")(t.Context(), tx))
 	wantFenced(t, old.Check(t.Context(), tx), a, b)
-	if err := tx.Rollback(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, tx.Rollback())
 
 	wantRows(t, db, "a")
 	if row, _ := s.Current(t.Context(), "r"); row.Epoch != 2 || old.Epoch() != 1 {
 		t.Errorf("a refused claim changed the epoch: %+v, its own is %d", row, old.Epoch())
 	}
-	if err := current.Write(t.Context(), put("b")); err != nil {
-		t.Error(err)
-	}
+	assert.NoError(t, current.Write(t.Context(), put("b")))
 	wantRows(t, db, "a b")
 }
 
 func wantFenced(t *testing.T, err error, ours, theirs *storetest.Holder) {
 	t.Helper()
 	var fenced *sqlfence.FencedError
-	if !errors.Is(err, sqlfence.ErrFenced) || !errors.As(err, &fenced) {
-		t.Fatalf("%v; want ErrFenced", err)
-	}
-	if fenced.Fence != ours.Fence() || fenced.Owner != ours.Owner() || fenced.Resource != "r" ||
-		fenced.Current.Fence != theirs.Fence() || fenced.Current.Owner != theirs.Owner() {
-		t.Errorf("%+v; want the refused %+v and the current %+v", fenced, ours, theirs)
-	}
+	require.ErrorIs(t, err, sqlfence.ErrFenced)
+	require.True(t, errors.As(err, &fenced))
+	assert.Equal(t, fenced.Fence, ours.Fence())
+	assert.Equal(t, fenced.Owner, ours.Owner())
+	assert.Equal(t, fenced.Resource, "r")
+	assert.Equal(t, fenced.Current.Fence, theirs.Fence())
+	assert.Equal(t, fenced.Current.Owner, theirs.Owner())
 }
 
 func TestRefusedClaim(t *testing.T) {
@@ -165,18 +143,15 @@ func refusedClaim(t *testing.T, p storetest.Place) {
 		lost := storetest.NewHolder(fence)
 		lost.Held = false
 		_, err := s.Claim(t.Context(), "r", lost)
-		if !errors.Is(err, sqlfence.ErrFenced) || !errors.Is(err, lockkeeper.ErrLost) {
-			t.Errorf("fence %d, not held: %v", fence, err)
-		}
+		assert.ErrorIs(t, err, sqlfence.ErrFenced, fence)
+		assert.ErrorIs(t, err, lockkeeper.ErrLost, fence)
 
 		held := storetest.NewHolder(fence)
 		c := storetest.Claim(t, s, held)
 		if held.Raised != 1 || c.Fence() != 11 || c.Epoch() != 2 {
 			t.Errorf("fence %d, held: raised %d times to %d, epoch %d", fence, held.Raised, c.Fence(), c.Epoch())
 		}
-		if err := c.Write(t.Context(), put("x")); err != nil {
-			t.Errorf("fence %d: %v", fence, err)
-		}
+		assert.NoError(t, c.Write(t.Context(), put("x")), fence)
 	}
 }
 
@@ -221,19 +196,16 @@ func claimRefusesBadInput(t *testing.T, p storetest.Place) {
 		"large fence": func() (*sqlfence.Claim, error) { return s.Claim(t.Context(), "r", storetest.NewHolder(1<<63)) },
 		"no owner":    func() (*sqlfence.Claim, error) { return s.Claim(t.Context(), "r", noOwner) },
 	} {
-		if _, err := try(); err == nil || errors.Is(err, sqlfence.ErrFenced) {
-			t.Errorf("%s: %v", name, err)
-		}
+		_, err := try()
+		assert.Error(t, err, name)
+		assert.NotErrorIs(t, err, sqlfence.ErrFenced, name)
 	}
-	if _, err := sqlfence.New(nil, sqlfence.SQLite); err == nil {
-		t.Error("a nil database is accepted")
-	}
-	if _, err := sqlfence.New(new(sql.DB), 0); err == nil {
-		t.Error("no dialect is accepted")
-	}
-	if err := storetest.Claim(t, s, storetest.NewHolder(1)).Write(t.Context(), nil); err == nil {
-		t.Error("a nil function is accepted")
-	}
+	_, err := sqlfence.New(nil, sqlfence.SQLite)
+	assert.Error(t, err, "a nil database is accepted")
+	_, err = sqlfence.New(new(sql.DB), 0)
+	assert.Error(t, err, "no dialect is accepted")
+	err = storetest.Claim(t, s, storetest.NewHolder(1)).Write(t.Context(), nil)
+	assert.Error(t, err, "a nil function is accepted")
 }
 
 func TestRaiseEpoch(t *testing.T) {
@@ -263,9 +235,9 @@ func TestMigrationPrintedIsApplied(t *testing.T) {
 			s := here.Fences(t, applied)
 			storetest.Exec(t, printed, s.Migration())
 			before := here.Schema(t, applied)
-			if p := there.Schema(t, printed); before != p || !strings.Contains(p, "lockkeeper_fence") {
-				t.Errorf("applied:\n%s\nprinted:\n%s", before, p)
-			}
+			p := there.Schema(t, printed)
+			assert.Equal(t, before, p)
+			assert.Contains(t, p, "lockkeeper_fence")
 			storetest.Claim(t, s, storetest.NewHolder(5))
 			here.Fences(t, applied) // again
 			storetest.Exec(t, printed, s.Migration())
@@ -286,18 +258,14 @@ func TestMigrateTogether(t *testing.T) {
 		var stores []*sqlfence.Store
 		for range 8 {
 			s, err := sqlfence.New(p.Open(t), p.Kind)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			stores = append(stores, s)
 		}
 		for range rounds(10) {
 			var wg sync.WaitGroup
 			for _, s := range stores {
 				wg.Go(func() {
-					if err := s.Migrate(context.Background()); err != nil {
-						t.Error(err)
-					}
+					assert.NoError(t, s.Migrate(context.Background()))
 				})
 			}
 			wg.Wait()
@@ -317,9 +285,9 @@ func TestNamesAreApart(t *testing.T) {
 			if err != nil || c.Epoch() != 1 || h.Raised != 0 {
 				t.Errorf("%q is not a resource of its own: raised %d times, %v", name, h.Raised, err)
 			}
-			if row, err := s.Current(t.Context(), name); err != nil || row.Owner != h.Owner() {
-				t.Errorf("%q: %+v, %v", name, row, err)
-			}
+			row, err := s.Current(t.Context(), name)
+			assert.NoError(t, err, name)
+			assert.Equal(t, row.Owner, h.Owner(), name)
 		}
 	})
 }
@@ -332,9 +300,7 @@ func TestClaimedAt(t *testing.T) {
 		before := time.Now().Truncate(time.Second)
 		storetest.Claim(t, s, storetest.NewHolder(1))
 		row, err := s.Current(t.Context(), "r")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		at, err := time.Parse(time.RFC3339Nano, row.ClaimedAt)
 		if err != nil || at.Before(before) || time.Until(at) > time.Second || !strings.HasSuffix(row.ClaimedAt, "Z") {
 			t.Errorf("claimed at %q, %v", row.ClaimedAt, err)
@@ -349,9 +315,7 @@ func TestTableIsMissing(t *testing.T) {
 
 func tableIsMissing(t *testing.T, p storetest.Place) {
 	s, err := sqlfence.New(p.Open(t), p.Kind)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	_, current := s.Current(t.Context(), "r")
 	_, claimed := s.Claim(t.Context(), "r", storetest.NewHolder(1))
 	for _, err := range []error{current, claimed} {
@@ -374,9 +338,8 @@ func writeRollsBack(t *testing.T, p storetest.Place) {
 	err := c.Write(t.Context(), func(ctx context.Context, tx *sql.Tx) error {
 		return errors.Join(put("failed")(ctx, tx), boom)
 	})
-	if !errors.Is(err, boom) || errors.Is(err, sqlfence.ErrFenced) {
-		t.Errorf("%v", err)
-	}
+	assert.ErrorIs(t, err, boom)
+	assert.NotErrorIs(t, err, sqlfence.ErrFenced)
 
 	func() {
 		defer func() {
@@ -385,9 +348,7 @@ func writeRollsBack(t *testing.T, p storetest.Place) {
 			}
 		}()
 		_ = c.Write(t.Context(), func(ctx context.Context, tx *sql.Tx) error {
-			if err := put("panicked")(ctx, tx); err != nil {
-				t.Error(err)
-			}
+			assert.NoError(t, put("panicked")(ctx, tx))
 			panic(boom)
 		})
 	}()
@@ -397,14 +358,11 @@ func writeRollsBack(t *testing.T, p storetest.Place) {
 		defer cancel()
 		return put("cancelled")(ctx, tx)
 	})
-	if !errors.Is(err, context.Canceled) || errors.Is(err, sqlfence.ErrFenced) {
-		t.Errorf("cancelled: %v", err)
-	}
+	assert.ErrorIs(t, err, context.Canceled)
+	assert.NotErrorIs(t, err, sqlfence.ErrFenced)
 
 	wantRows(t, db, "")
-	if err := c.Write(t.Context(), put("x")); err != nil {
-		t.Errorf("the write lock was left behind: %v", err)
-	}
+	assert.NoError(t, c.Write(t.Context(), put("x")), "the write lock was left behind")
 	wantRows(t, db, "x")
 }
 
@@ -415,13 +373,9 @@ func TestClaimWaitsForTheWriter(t *testing.T) {
 		db, s := p.Ledger(t)
 		old := storetest.Claim(t, s, storetest.NewHolder(1))
 		tx, err := db.BeginTx(t.Context(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer func() { _ = tx.Rollback() }() // already committed if the test passes
-		if err := errors.Join(put("a")(t.Context(), tx), old.Check(t.Context(), tx)); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, errors.Join(put("a")(t.Context(), tx), old.Check(t.Context(), tx)))
 		claimed := make(chan error, 1)
 		other := p.Fences(t, p.Open(t))
 		go func() {
@@ -434,15 +388,9 @@ func TestClaimWaitsForTheWriter(t *testing.T) {
 			t.Errorf("claimed during a write: %v", err)
 		case <-storetest.After(50):
 		}
-		if err := tx.Commit(); err != nil {
-			t.Fatal(err)
-		}
-		if err := <-claimed; err != nil {
-			t.Error(err)
-		}
-		if err := old.Write(t.Context(), put("stale")); !errors.Is(err, sqlfence.ErrFenced) {
-			t.Error(err)
-		}
+		require.NoError(t, tx.Commit())
+		assert.NoError(t, <-claimed)
+		assert.ErrorIs(t, old.Write(t.Context(), put("stale")), sqlfence.ErrFenced)
 		wantRows(t, db, "a")
 	})
 }
@@ -457,18 +405,12 @@ func TestWritesOfAClaimAreTogether(t *testing.T) {
 		var open []*sql.Tx
 		for range 2 {
 			tx, err := db.BeginTx(t.Context(), nil)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			defer func() { _ = tx.Rollback() }() // already committed if the test passes
-			if err := errors.Join(put("x")(t.Context(), tx), c.Check(t.Context(), tx)); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, errors.Join(put("x")(t.Context(), tx), c.Check(t.Context(), tx)))
 			open = append(open, tx)
 		}
-		if err := errors.Join(open[0].Commit(), open[1].Commit()); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, errors.Join(open[0].Commit(), open[1].Commit()))
 		wantRows(t, db, "x x")
 	})
 }
@@ -482,9 +424,7 @@ func TestCheckSeesWhatItHasWaitedFor(t *testing.T) {
 			storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
 			old := storetest.Claim(t, s, storetest.NewHolder(1))
 			claiming, err := db.BeginTx(t.Context(), nil)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			if _, err := claiming.ExecContext(t.Context(), "UPDATE lockkeeper_fence SET fence = 2, owner = 'new'"); err != nil {
 				t.Fatal(err)
 			}
@@ -501,9 +441,7 @@ func TestCheckSeesWhatItHasWaitedFor(t *testing.T) {
 			if commits {
 				end, want = claiming.Commit, ""
 			}
-			if err := end(); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, end())
 			err = <-written
 			var fenced *sqlfence.FencedError
 			if errors.As(err, &fenced) != commits || commits && fenced.Current.Owner != "new" || !commits && err != nil {
@@ -528,9 +466,7 @@ func TestClaimDuringAWrite(t *testing.T) {
 			storetest.Claim(t, s, storetest.NewHolder(2))
 			return nil
 		})
-		if !errors.Is(err, sqlfence.ErrFenced) {
-			t.Error(err)
-		}
+		assert.ErrorIs(t, err, sqlfence.ErrFenced)
 		wantRows(t, db, "")
 	})
 }
@@ -558,13 +494,11 @@ func TestManyClaimsAtOnce(t *testing.T) {
 				})
 			}
 			wg.Wait()
-			if row, err := stores[0].Current(t.Context(), resource); err != nil || row.Fence != lockkeeper.Fence(len(stores)) {
-				t.Errorf("%+v, %v; want the claim with the largest fence", row, err)
-			}
+			row, err := stores[0].Current(t.Context(), resource)
+			assert.NoError(t, err)
+			assert.Equal(t, row.Fence, lockkeeper.Fence(len(stores)))
 		}
-		if n := deadlocksOf(t, p) - deadlocks; n != 0 {
-			t.Errorf("%d deadlocks", n)
-		}
+		assert.Equal(t, deadlocksOf(t, p)-deadlocks, 0)
 	})
 }
 
@@ -591,13 +525,10 @@ var _ sqlfence.Holder = (*lockkeeper.Lease)(nil)
 func TestSQLiteTypes(t *testing.T) {
 	p := storetest.NewPlace(t, "SQLite")
 	db, _ := p.Ledger(t)
-	if schema := p.Schema(t, db); strings.Contains(schema, "STRICT") {
-		t.Error(schema)
-	}
+	assert.NotContains(t, p.Schema(t, db), "STRICT")
 	for _, values := range []string{"x'61', 1, 'a', 1, 'a'", "'a', 'b', 'a', 1, 'a'", "'a', 1.5, 'a', 1, 'a'", "'a', 1, x'61', 1, 'a'", "'a', 1, 'a', 'b', 'a'", "'a', 1, 'a', 1, x'61'", "NULL, 1, 'a', 1, 'a'"} {
-		if _, err := db.ExecContext(t.Context(), "INSERT INTO lockkeeper_fence VALUES ("+values+")"); err == nil {
-			t.Errorf("(%s) was accepted", values)
-		}
+		_, err := db.ExecContext(t.Context(), "INSERT INTO lockkeeper_fence VALUES ("+values+")")
+		assert.Error(t, err, values)
 	}
 }
 
@@ -607,22 +538,16 @@ func TestClaimsOfEachKindOfLock(t *testing.T) {
 		db, s := p.Ledger(t)
 		ctx := t.Context()
 		locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{TTL: time.Hour})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer locks.Close(ctx)
 		take := func(lock *lockkeeper.Lock) *lockkeeper.Lease {
 			lease, err := lock.Try(ctx)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			return lease
 		}
 		claimSlot := func(lease *lockkeeper.Lease) *sqlfence.Claim {
 			claim, err := s.Claim(ctx, fmt.Sprint("exports/", lease.Slot()), lease)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			return claim
 		}
 
@@ -632,22 +557,17 @@ func TestClaimsOfEachKindOfLock(t *testing.T) {
 		former := claimSlot(leaving)
 		ticket, _ := leaving.Pass(ctx, time.Hour)
 		adopted, err := locks.Adopt(ctx, ticket)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := errors.Join(claimSlot(adopted).Write(ctx, put("adopted")), kept.Write(ctx, put("kept"))); err != nil {
-			t.Error(err)
-		}
-		if err := former.Write(ctx, put("former")); !errors.Is(err, sqlfence.ErrFenced) {
-			t.Errorf("the former holder of the slot: %v", err)
-		}
+		require.NoError(t, err)
+		err = errors.Join(claimSlot(adopted).Write(ctx, put("adopted")), kept.Write(ctx, put("kept")))
+		assert.NoError(t, err)
+		err = former.Write(ctx, put("former"))
+		assert.ErrorIs(t, err, sqlfence.ErrFenced, "the former holder of the slot")
 		wantRows(t, db, "adopted kept")
 
 		all := take(locks.All(locks.Mutex("a"), locks.Shared("b")))
 		for lease, want := range map[*lockkeeper.Lease]string{all: "Lease.Of", all.Of("b"): "shared (read) lock", all.Of("c"): "nil lease", all.Of("a"): "<nil>"} {
-			if _, err := s.Claim(ctx, "r", lease); !strings.Contains(fmt.Sprint(err), want) {
-				t.Errorf("got %v, want %q", err, want)
-			}
+			_, err := s.Claim(ctx, "r", lease)
+			assert.Contains(t, fmt.Sprint(err), want, err)
 		}
 	})
 }

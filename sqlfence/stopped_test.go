@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -94,37 +96,28 @@ func startStopped(t *testing.T, p storetest.Place, env ...string) *stopped {
 	w.cmd.Stderr = os.Stderr
 	stdin, err1 := w.cmd.StdinPipe()
 	stdout, err2 := w.cmd.StdoutPipe()
-	if err := errors.Join(err1, err2, w.cmd.Start()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(err1, err2, w.cmd.Start()))
 	w.stdin, w.stdout = stdin, bufio.NewReader(stdout)
 	t.Cleanup(func() {
 		_ = w.cmd.Process.Kill() // it has already ended if the test passes
 		_ = w.cmd.Wait()
 	})
-	if line, err := w.stdout.ReadString('\n'); line != "ready\n" {
-		t.Fatalf("%q, %v", line, err)
-	}
+	line, err := w.stdout.ReadString('\n')
+	require.Equal(t, line, "ready\n", err)
 	// The worker does nothing before it gets a line, so it does not matter exactly when the signal stops it.
-	if err := w.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, w.cmd.Process.Signal(syscall.SIGSTOP))
 	return w
 }
 
 // finish lets the worker go on, and returns the result of its transaction.
 func (w *stopped) finish(t *testing.T) string {
 	t.Helper()
-	if err := w.cmd.Process.Signal(syscall.SIGCONT); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, w.cmd.Process.Signal(syscall.SIGCONT))
 	if _, err := io.WriteString(w.stdin, "go on\n"); err != nil {
 		t.Fatal(err)
 	}
 	line, err := w.stdout.ReadString('\n')
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return strings.TrimSpace(line)
 }
 
@@ -149,17 +142,13 @@ func TestStoppedWorker(t *testing.T) {
 				old := startStopped(t, p, stopIdle+"=1", stopChecked+"="+checked)
 
 				c := storetest.Claim(t, p.Fences(t, p.Open(t)), storetest.NewHolder(2))
-				if err := add(t.Context(), c); err != nil {
-					t.Errorf("the next worker can't write: %v", err)
-				}
+				assert.NoError(t, add(t.Context(), c), "the next worker can't write")
 				if result := old.finish(t); result == `"<nil>"` {
 					t.Error("the old worker has committed")
 				} else {
 					t.Log("the old worker: ", result)
 				}
-				if n := storetest.One[int](t, db, "SELECT n FROM counter"); n != 1 {
-					t.Errorf("the counter is %d, want 1", n)
-				}
+				assert.Equal(t, storetest.One[int](t, db, "SELECT n FROM counter"), 1)
 			})
 		}
 	})
@@ -169,18 +158,12 @@ func TestStoppedWorker(t *testing.T) {
 func impatientStore(t *testing.T, p storetest.Place) *sqlfence.Store {
 	t.Helper()
 	d, err := store.Parse(p.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	impatient, kind, err := d.WithLimits(time.Hour, time.Second).Open(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = impatient.Close() })
 	s, err := sqlfence.New(impatient, kind)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return s
 }
 
@@ -194,12 +177,9 @@ func TestStoppedWorkerWithoutLimits(t *testing.T) {
 		s := impatientStore(t, p)
 		c := storetest.Claim(t, s, storetest.NewHolder(2)) // the stopped worker has not locked the fence's row
 		want := map[sqlfence.Dialect]string{sqlfence.Postgres: "55P03", sqlfence.MariaDB: "1205", sqlfence.MySQL: "1205"}[p.Kind]
-		if err := add(t.Context(), c); store.ErrorCode(err) != want {
-			t.Errorf("the next worker's write: %v; want %s", err, want)
-		}
-		if result := old.finish(t); !strings.Contains(result, "fenced") {
-			t.Errorf("the old worker: %s", result)
-		}
+		err := add(t.Context(), c)
+		assert.Equal(t, store.ErrorCode(err), want, "the next worker's write", err)
+		assert.Contains(t, old.finish(t), "fenced", "the old worker")
 		storetest.Exec(t, db, "UPDATE counter SET n = n") // waits until the server has rolled the old worker back
 		if err := add(t.Context(), c); err != nil || storetest.One[int](t, db, "SELECT n FROM counter") != 1 {
 			t.Errorf("after that: %v", err)
@@ -215,13 +195,10 @@ func TestClaimOutlastsLockTimeouts(t *testing.T) {
 		db, s := p.Ledger(t)
 		storetest.Claim(t, s, storetest.NewHolder(1))
 		tx, err := db.BeginTx(t.Context(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer func() { _ = tx.Rollback() }() // it has already ended if the test passes
-		if _, err := tx.ExecContext(t.Context(), "UPDATE lockkeeper_fence SET epoch = epoch"); err != nil {
-			t.Fatal(err)
-		}
+		_, err = tx.ExecContext(t.Context(), "UPDATE lockkeeper_fence SET epoch = epoch")
+		require.NoError(t, err)
 		waiting := impatientStore(t, p)
 		claimed := make(chan error, 1)
 		go func() {
@@ -233,11 +210,7 @@ func TestClaimOutlastsLockTimeouts(t *testing.T) {
 			t.Fatalf("claimed while another transaction had the lock: %v", err)
 		case <-storetest.After(1500): // more than one lock timeout
 		}
-		if err := tx.Rollback(); err != nil {
-			t.Fatal(err)
-		}
-		if err := <-claimed; err != nil {
-			t.Error(err)
-		}
+		require.NoError(t, tx.Rollback())
+		assert.NoError(t, <-claimed)
 	})
 }

@@ -10,7 +10,9 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
@@ -30,9 +32,7 @@ func newCandidate(t *testing.T, locks *lockkeeper.Client) *candidate {
 		c.runs.Add(1)
 		return ctx.Err()
 	}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	c.scheduler.Start()
 	return c
 }
@@ -51,14 +51,10 @@ func TestElector(t *testing.T) {
 		if n := second.runs.Load(); n != 0 {
 			t.Errorf("the second has run %d times beside the first", n)
 		}
-		if err := first.scheduler.StopJobs(); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, first.scheduler.StopJobs())
 		first.elector.Close()
 		redistest.Until(t, "the second runs", func() bool { return second.runs.Load() > 0 })
-		if err := first.elector.IsLeader(t.Context()); err == nil {
-			t.Error("the first is elected after Close")
-		}
+		assert.Error(t, first.elector.IsLeader(t.Context()), "the first is elected after Close")
 	})
 }
 
@@ -67,9 +63,7 @@ func TestFirstTickWaitsForTheElection(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		elector := NewElector(newClient(t, server), "jobs")
 		defer elector.Close()
-		if err := elector.IsLeader(t.Context()); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, elector.IsLeader(t.Context()))
 	})
 }
 
@@ -78,9 +72,7 @@ func TestElectorThatCannotWork(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		elector := NewElector(newClient(t, server), "")
 		defer elector.Close()
-		if err := elector.IsLeader(t.Context()); !errors.Is(err, lockkeeper.ErrInvalid) {
-			t.Error(err)
-		}
+		assert.ErrorIs(t, elector.IsLeader(t.Context()), lockkeeper.ErrInvalid)
 	})
 }
 
@@ -91,13 +83,9 @@ func TestElectorOfAClosedClient(t *testing.T) {
 		elector := NewElector(locks, "jobs")
 		defer elector.Close()
 		redistest.Until(t, "it is elected", func() bool { return elector.IsLeader(t.Context()) == nil })
-		if err := locks.Close(t.Context()); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, locks.Close(t.Context()))
 		<-elector.done
-		if err := elector.IsLeader(t.Context()); !errors.Is(err, lockkeeper.ErrClosed) {
-			t.Error(err)
-		}
+		assert.ErrorIs(t, elector.IsLeader(t.Context()), lockkeeper.ErrClosed)
 	})
 }
 
@@ -116,16 +104,10 @@ func TestClientCloseWaitsForTheLeadersTask(t *testing.T) {
 			wasHeld <- isHeld
 			return nil
 		}))
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		scheduler.Start()
 		<-started
-		if err := locks.Close(t.Context()); err != nil {
-			t.Error(err)
-		}
-		if !<-wasHeld {
-			t.Error("leadership was released while the task was running")
-		}
+		assert.NoError(t, locks.Close(t.Context()))
+		assert.True(t, <-wasHeld, "leadership was released while the task was running")
 	})
 }

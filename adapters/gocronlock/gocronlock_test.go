@@ -15,7 +15,9 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
@@ -33,13 +35,9 @@ func inMemory(t *testing.T, test func(*testing.T, *lockkeepertest.Memory)) {
 func newClient(t *testing.T, conn lockkeeper.Conn) *lockkeeper.Client {
 	t.Helper()
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() {
-		if err := locks.Close(context.Background()); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, locks.Close(context.Background()))
 	})
 	return locks
 }
@@ -47,13 +45,9 @@ func newClient(t *testing.T, conn lockkeeper.Conn) *lockkeeper.Client {
 func newScheduler(t *testing.T, options ...gocron.SchedulerOption) gocron.Scheduler {
 	t.Helper()
 	s, err := gocron.NewScheduler(options...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() {
-		if err := s.Shutdown(); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, s.Shutdown())
 	})
 	return s
 }
@@ -75,9 +69,7 @@ func newMachine(t *testing.T, server lockkeeper.Conn) *machine {
 			gocron.AfterJobRuns(func(uuid.UUID, string) { m.ran <- nil }),
 			gocron.AfterLockError(func(_ uuid.UUID, _ string, err error) { m.ran <- err }),
 		))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	s.Start()
 	m.job = job
 	return m
@@ -86,9 +78,7 @@ func newMachine(t *testing.T, server lockkeeper.Conn) *machine {
 // tick makes the job due, and returns the result when the lock is free again.
 func (m *machine) tick() error {
 	m.t.Helper()
-	if err := m.job.RunNow(); err != nil {
-		m.t.Fatal(err)
-	}
+	require.NoError(m.t, m.job.RunNow())
 	err := <-m.ran
 	synctest.Wait()
 	return err
@@ -102,9 +92,7 @@ func TestLateClock(t *testing.T) {
 		const lateness = 5 * time.Second
 		time.Sleep(time.Minute)
 		for range 3 {
-			if err := withDeadlines.tick(); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, withDeadlines.tick())
 			time.Sleep(lateness)
 			if err := late.tick(); !errors.Is(err, lockkeeper.ErrHeld) || !strings.Contains(err.Error(), "started this tick 5") {
 				t.Fatalf("the late machine: %v", err)
@@ -112,9 +100,7 @@ func TestLateClock(t *testing.T) {
 			time.Sleep(time.Minute - lateness)
 		}
 		time.Sleep(lateness) // the withDeadlines machine has ended
-		if err := late.tick(); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, late.tick())
 		time.Sleep(time.Minute - lateness)
 		if err := withDeadlines.tick(); err != nil && !errors.Is(err, lockkeeper.ErrHeld) {
 			t.Error(err)
@@ -203,17 +189,13 @@ func TestTaskIsToldOfALoss(t *testing.T) {
 		s := newScheduler(t)
 		options = append(options, gocron.WithEventListeners(
 			gocron.AfterJobRunsWithError(func(_ uuid.UUID, _ string, err error) { ended <- err })))
-		if _, err := s.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), task, options...); err != nil {
-			t.Fatal(err)
-		}
+		_, err := s.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), task, options...)
+		require.NoError(t, err)
 		s.Start()
-		if fence := <-began; !fence.Valid() {
-			t.Error("no fence")
-		}
+		fence := <-began
+		assert.True(t, fence.Valid(), "no fence")
 		server.Del("lockkeeper:" + lockName("report"))
-		if err := <-ended; !errors.Is(err, lockkeeper.ErrLost) {
-			t.Errorf("the job has ended with %v", err)
-		}
+		assert.ErrorIs(t, <-ended, lockkeeper.ErrLost)
 	})
 }
 
@@ -229,13 +211,11 @@ func TestTaskWithoutItsLock(t *testing.T) {
 		ended := make(chan error, 1)
 		options = append(options, gocron.WithName("other"), gocron.WithEventListeners(
 			gocron.AfterJobRunsWithError(func(_ uuid.UUID, _ string, err error) { ended <- err })))
-		if _, err := s.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), task, options...); err != nil {
-			t.Fatal(err)
-		}
+		_, err := s.NewJob(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), task, options...)
+		require.NoError(t, err)
 		s.Start()
-		if err := <-ended; !strings.Contains(err.Error(), `"report" is running without its lock`) {
-			t.Error(err)
-		}
+		err = <-ended
+		assert.Contains(t, err.Error(), `"report" is running without its lock`, err)
 	})
 }
 
@@ -263,9 +243,9 @@ func TestLostAnswer(t *testing.T) {
 func TestLockerWithoutRedis(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		server.Fixture().Swallow()
-		if _, err := NewLocker(newClient(t, server)).Lock(t.Context(), "report"); !errors.Is(err, lockkeeper.ErrUnavailable) || errors.Is(err, lockkeeper.ErrHeld) {
-			t.Error(err)
-		}
+		_, err := NewLocker(newClient(t, server)).Lock(t.Context(), "report")
+		assert.ErrorIs(t, err, lockkeeper.ErrUnavailable)
+		assert.NotErrorIs(t, err, lockkeeper.ErrHeld)
 	})
 }
 
@@ -288,18 +268,13 @@ func TestClientCloseWaitsForAPlainJob(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		locks := newClient(t, server)
 		lock, err := NewLocker(locks).Lock(t.Context(), "report")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		closed := make(chan error, 1)
 		go func() { closed <- locks.Close(t.Context()) }()
 		time.Sleep(time.Millisecond)
-		if _, isHeld := server.Get("lockkeeper:" + lockName("report")); !isHeld {
-			t.Error("the lock was released while the job was running")
-		}
-		if err := errors.Join(lock.Unlock(t.Context()), <-closed); err != nil {
-			t.Error(err)
-		}
+		_, isHeld := server.Get("lockkeeper:" + lockName("report"))
+		assert.True(t, isHeld, "the lock was released while the job was running")
+		assert.NoError(t, errors.Join(lock.Unlock(t.Context()), <-closed))
 	})
 }
 
@@ -310,9 +285,7 @@ func TestLastRunExpiresAWeekAfterEachRun(t *testing.T) {
 		m := newMachine(t, server)
 		for _, run := range []string{"first", "second"} {
 			time.Sleep(time.Hour)
-			if err := m.tick(); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, m.tick())
 			if got := server.TTL("lockkeeper:gocron:{report}:last"); got != week {
 				t.Errorf("TTL after the %s run: got %s, want %s", run, got, week)
 			}

@@ -16,7 +16,9 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
@@ -38,9 +40,7 @@ func connect(t testing.TB, opts *redis.Options) *redis.Client {
 	t.Helper()
 	rdb := redis.NewClient(opts)
 	t.Cleanup(func() {
-		if err := rdb.Close(); err != nil {
-			t.Errorf("Close: %v", err)
-		}
+		assert.NoError(t, rdb.Close())
 	})
 	return rdb
 }
@@ -156,12 +156,9 @@ func TestHooks(t *testing.T) {
 	rdb := connect(t, &redis.Options{Addr: redistest.Start(t).Addr(), ReadTimeout: time.Hour, Protocol: 2, DisableIdentity: true})
 	rdb.AddHook(&seen)
 	conn := New(rdb)
-	if _, err := conn.Eval(t.Context(), `return 1`, []string{"key"}, []string{"a token"}); err != nil {
-		t.Fatal(err)
-	}
-	if err := rdb.Set(t.Context(), "other", 1, 0).Err(); err != nil {
-		t.Fatal(err)
-	}
+	_, err := conn.Eval(t.Context(), `return 1`, []string{"key"}, []string{"a token"})
+	require.NoError(t, err)
+	require.NoError(t, rdb.Set(t.Context(), "other", 1, 0).Err())
 	var names []any
 	for _, args := range seen.commands {
 		if args[0] == "eval" {
@@ -191,10 +188,10 @@ func TestClientStaysAsItIs(t *testing.T) {
 		before := *rdb.Options()
 		conn := New(rdb)
 		after := *rdb.Options()
-		if before.ContextTimeoutEnabled != after.ContextTimeoutEnabled || before.MaxRetries != after.MaxRetries ||
-			before.ReadTimeout != after.ReadTimeout || before.WriteTimeout != after.WriteTimeout {
-			t.Errorf("New has changed the options from %+v to %+v", before, after)
-		}
+		assert.Equal(t, before.ContextTimeoutEnabled, after.ContextTimeoutEnabled)
+		assert.Equal(t, before.MaxRetries, after.MaxRetries)
+		assert.Equal(t, before.ReadTimeout, after.ReadTimeout)
+		assert.Equal(t, before.WriteTimeout, after.WriteTimeout)
 		bridge.Swallow(server.Addr())
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
@@ -214,9 +211,7 @@ func TestClientStaysAsItIs(t *testing.T) {
 		if took := time.Since(start); err == nil || took != opts.ReadTimeout {
 			t.Errorf("Eval without a deadline: %v after %s, want the client's timeout", err, took)
 		}
-		if errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Eval without a deadline: %v", err)
-		}
+		assert.NotErrorIs(t, err, context.DeadlineExceeded, "Eval without a deadline")
 	})
 }
 
@@ -236,9 +231,7 @@ func TestSharedPool(t *testing.T) {
 		})
 		wg.Go(func() {
 			for range 200 {
-				if err := rdb.Ping(t.Context()).Err(); err != nil {
-					t.Errorf("PING: %v", err)
-				}
+				assert.NoError(t, rdb.Ping(t.Context()).Err())
 			}
 		})
 	}
@@ -292,15 +285,14 @@ func TestDialTimeoutIsNotTheContext(t *testing.T) {
 		DialTimeout:   20 * time.Millisecond,
 		DialerRetries: 1,
 	}))
-	if _, err := conn.Eval(t.Context(), `return 1`, nil, nil); err == nil || errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Eval: %v", err)
-	}
+	_, err := conn.Eval(t.Context(), `return 1`, nil, nil)
+	assert.Error(t, err)
+	assert.NotErrorIs(t, err, context.DeadlineExceeded)
 	hangs.Store(true) // so that the dial timeout can't race with the caller's deadline
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	if _, err := conn.Eval(ctx, `return 1`, nil, nil); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Eval with a deadline: %v", err)
-	}
+	_, err = conn.Eval(ctx, `return 1`, nil, nil)
+	assert.ErrorIs(t, err, context.DeadlineExceeded, "Eval with a deadline")
 }
 
 // A cluster of one node: its client works, and deadlines end its calls.
@@ -310,29 +302,21 @@ func TestCluster(t *testing.T) {
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{server.Addr()}, ReadTimeout: time.Hour})
 	t.Cleanup(func() { _ = rdb.Close() })
 	conn := newUnpinged(rdb)
-	if _, err := conn.Eval(t.Context(), `return redis.call('SET', KEYS[1], ARGV[1])`, []string{"key"}, []string{"1"}); err != nil {
-		t.Fatal(err)
-	}
+	_, err := conn.Eval(t.Context(), `return redis.call('SET', KEYS[1], ARGV[1])`, []string{"key"}, []string{"1"})
+	require.NoError(t, err)
 	var keys []string
 	for key, err := range conn.Scan(t.Context(), "*") {
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		keys = append(keys, key)
 	}
-	if !slices.Equal(keys, []string{"key"}) {
-		t.Errorf("Scan found %v", keys)
-	}
+	assert.SliceEqual(t, keys, []string{"key"})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	if err := conn.Listen(ctx, "news", cancel, func(string) {}); !errors.Is(err, context.Canceled) {
-		t.Errorf("Listen: %v", err)
-	}
+	assert.ErrorIs(t, conn.Listen(ctx, "news", cancel, func(string) {}), context.Canceled)
 	server.Pause()
 	defer server.Resume()
 	ctx, cancel = context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := conn.Eval(ctx, `return 1`, []string{"key"}, nil); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Eval on a paused server: %v", err)
-	}
+	_, err = conn.Eval(ctx, `return 1`, []string{"key"}, nil)
+	assert.ErrorIs(t, err, context.DeadlineExceeded, "Eval on a paused server")
 }

@@ -2,10 +2,10 @@ package goredisconn
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/redis/go-redis/v9"
 )
 
@@ -26,8 +26,6 @@ func TestPanicsAreErrors(t *testing.T) {
 		"Eval":   err,
 		"Listen": conn.Listen(ctx, "news", func() { t.Error("ready was called") }, func(string) {}),
 	} {
-		if err == nil || !strings.Contains(err.Error(), "the client is broken") {
-			t.Errorf("%s: %v", what, err)
-		}
+		assert.ErrorContains(t, err, "the client is broken", what)
 	}
 }

@@ -1,7 +1,6 @@
 package otellockkeeper_test
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,6 +17,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/otellockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
@@ -42,9 +43,7 @@ func (b *backend) newTrace(opts ...otellockkeeper.Option) *lockkeeper.Trace {
 func newLocks(t *testing.T, server lockkeeper.Conn, trace *lockkeeper.Trace) *lockkeeper.Client {
 	t.Helper()
 	locks, err := lockkeeper.New(server, lockkeeper.Config{Trace: trace})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = locks.Close(t.Context()) }) // the server ends with the test
 	return locks
 }
@@ -73,9 +72,7 @@ func encode(attributes ...attribute.KeyValue) string {
 func (b *backend) measured(t *testing.T) map[string]int64 {
 	t.Helper()
 	var data metricdata.ResourceMetrics
-	if err := b.metrics.Collect(t.Context(), &data); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, b.metrics.Collect(t.Context(), &data))
 	got := make(map[string]int64)
 	for _, m := range data.ScopeMetrics[0].Metrics {
 		switch d := m.Data.(type) {
@@ -98,14 +95,10 @@ func TestSpans(t *testing.T) {
 		locks := newLocks(t, server, b.newTrace())
 		ctx, parent := b.tracers.Tracer("test").Start(t.Context(), "parent")
 		lease, err := locks.Mutex("orders\xff").Acquire(ctx)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		time.Sleep(time.Millisecond) // so that the release begins later
 		fence := lease.Fence().String()
-		if err := lease.Release(ctx); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, lease.Release(ctx))
 		spans := b.wantSpans(t,
 			"lockkeeper.acquire lockkeeper.lock.fence="+fence+",lockkeeper.lock.name=orders\uFFFD Unset",
 			"lockkeeper.release lockkeeper.lock.fence="+fence+",lockkeeper.lock.name=orders\uFFFD Unset")
@@ -125,12 +118,10 @@ func TestSpansOfFailures(t *testing.T) {
 		b, server := newBackend(), lockkeepertest.NewMemory()
 		locks := newLocks(t, server, b.newTrace())
 		server.Set(lockkeeper.DefaultPrefix+"orders", "another", 0)
-		if _, err := locks.Mutex("orders").Try(t.Context()); !errors.Is(err, lockkeeper.ErrHeld) {
-			t.Fatal(err)
-		}
-		if _, err := locks.Mutex("orders", lockkeeper.WithMaxWait(200*time.Millisecond)).Acquire(t.Context()); err == nil {
-			t.Fatal("a lock that is held was obtained")
-		}
+		_, err := locks.Mutex("orders").Try(t.Context())
+		require.ErrorIs(t, err, lockkeeper.ErrHeld)
+		_, err = locks.Mutex("orders", lockkeeper.WithMaxWait(200*time.Millisecond)).Acquire(t.Context())
+		require.Error(t, err, "a lock that is held was obtained")
 		spans := b.wantSpans(t,
 			"lockkeeper.acquire error.type=held,lockkeeper.lock.name=orders Unset",
 			"lockkeeper.acquire error.type=held,lockkeeper.lock.name=orders Error")
@@ -158,21 +149,14 @@ func TestMetrics(t *testing.T) {
 				var leases []*lockkeeper.Lease
 				for i := range 3 {
 					lease, err := locks.Mutex(fmt.Sprint("order", i)).Try(t.Context())
-					if err != nil {
-						t.Fatal(err)
-					}
+					require.NoError(t, err)
 					leases = append(leases, lease)
 				}
-				if err := leases[0].Extend(t.Context(), time.Minute); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, leases[0].Extend(t.Context(), time.Minute))
 				server.Set(lockkeeper.DefaultPrefix+"order1", "another", 0)
-				if err := leases[1].Release(t.Context()); !errors.Is(err, lockkeeper.ErrLost) {
-					t.Fatal(err)
-				}
-				if _, err := locks.Mutex("order1").Try(t.Context()); !errors.Is(err, lockkeeper.ErrHeld) {
-					t.Fatal(err)
-				}
+				require.ErrorIs(t, leases[1].Release(t.Context()), lockkeeper.ErrLost)
+				_, err := locks.Mutex("order1").Try(t.Context())
+				require.ErrorIs(t, err, lockkeeper.ErrHeld)
 				got := b.measured(t)
 				held := strings.TrimSuffix("error.type=held,"+tt.kind, ",")
 				for metric, want := range map[string]int64{
@@ -183,9 +167,7 @@ func TestMetrics(t *testing.T) {
 					"lockkeeper.lease.count{" + tt.kind + "}":      2,
 					"lockkeeper.lease.losses{" + tt.kind + "}":     1,
 				} {
-					if got[metric] != want {
-						t.Errorf("%s is %d, want %d; all: %v", metric, got[metric], want, got)
-					}
+					assert.Equal(t, got[metric], want, metric, got)
 				}
 			})
 		})

@@ -13,7 +13,9 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A service is one address with a server behind it, which has a replica.
@@ -73,9 +75,8 @@ func TestConnectionsToAReplicaAreClosed(t *testing.T) {
 	pool := s.pool(5, 0)
 	conn := New(pool)
 	const write = `return redis.call('SET', KEYS[1], 1)`
-	if _, err := conn.Eval(t.Context(), write, []string{"key"}, nil); err != nil {
-		t.Fatal(err)
-	}
+	_, err := conn.Eval(t.Context(), write, []string{"key"}, nil)
+	require.NoError(t, err)
 	s.promote()
 	follow(t, s.old, s.next)
 	var reply *lockkeeper.ReplyError
@@ -83,9 +84,8 @@ func TestConnectionsToAReplicaAreClosed(t *testing.T) {
 		t.Errorf("error %v, want one that says that the server is a replica", err)
 	}
 	for range 2 * 5 {
-		if _, err := conn.Eval(t.Context(), write, []string{"key"}, nil); err != nil {
-			t.Errorf("after the refusal: %v", err)
-		}
+		_, err := conn.Eval(t.Context(), write, []string{"key"}, nil)
+		assert.NoError(t, err, "after the refusal")
 	}
 	if n := pool.ActiveCount(); n != 1 {
 		t.Errorf("the pool has %d connections, want only the new one", n)
@@ -103,9 +103,7 @@ func TestAnswersOfReplicas(t *testing.T) {
 		"ERR unknown command 'READONLY'":                                                                                  false,
 		"NOSCRIPT No matching script.":                                                                                    false,
 	} {
-		if got := isFromReplica(redis.Error(line)); got != want {
-			t.Errorf("%s: %t", line, got)
-		}
+		assert.Equal(t, isFromReplica(redis.Error(line)), want, line)
 	}
 	if isFromReplica(nil) || isFromReplica(errors.New("READONLY is not what a server says here")) {
 		t.Error("an error that no server sent counts as one of a replica")
@@ -128,16 +126,13 @@ func TestSubscriptionMoves(t *testing.T) {
 			s.next.Replace(s.old)
 			_, _ = conn.Eval(ctx, `return redis.call('SET', KEYS[1], 1)`, []string{"key"}, nil)
 		}, func(string) {})
-		if !errors.Is(err, errMoved) {
-			t.Errorf("Listen ended with %v", err)
-		}
-		if err := conn.Listen(ctx, "news", func() {
+		assert.ErrorIs(t, err, errMoved)
+		err = conn.Listen(ctx, "news", func() {
 			if n := s.next.Do(t, "PUBLISH", "news", "hello"); n != int64(1) {
 				t.Errorf("the new server has %v subscribers, want 1", n)
 			}
-		}, func(string) { cancel() }); !errors.Is(err, context.Canceled) {
-			t.Errorf("Listen: %v", err)
-		}
+		}, func(string) { cancel() })
+		assert.ErrorIs(t, err, context.Canceled)
 	})
 }
 
@@ -184,16 +179,12 @@ func survives(t *testing.T, servers []*redistest.Server, pool func() *redis.Pool
 	var locks [2]*lockkeeper.Client
 	for i := range locks {
 		client, err := lockkeeper.New(New(pool()), lockkeeper.Config{TTL: time.Hour})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer func() { _ = client.Close(ctx) }()
 		locks[i] = client
 	}
 	held, err := locks[0].Mutex("held").Acquire(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	waited := make(chan error, 1)
 	go func() {
 		_, err := locks[1].Mutex("held").Acquire(ctx)
@@ -211,9 +202,7 @@ func survives(t *testing.T, servers []*redistest.Server, pool func() *redis.Pool
 	for err = errors.New("not asked yet"); err != nil && ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
 		free, err = locks[1].Mutex("free").Try(ctx)
 	}
-	if err != nil {
-		t.Fatalf("no lock after the failover: %v", err)
-	}
+	require.NoError(t, err, "no lock after the failover")
 	t.Logf("a free lock after %s", time.Since(start).Round(time.Millisecond))
 	if err := free.Release(ctx); err != nil && !errors.Is(err, lockkeeper.ErrLost) { // the old primary may have granted it
 		t.Error(err)
@@ -232,11 +221,7 @@ func survives(t *testing.T, servers []*redistest.Server, pool func() *redis.Pool
 		return left > time.Hour.Milliseconds()
 	})
 	released := time.Now()
-	if err := held.Release(ctx); err != nil {
-		t.Errorf("the lease: %v", err)
-	}
-	if err := <-waited; err != nil {
-		t.Errorf("the waiter: %v", err)
-	}
+	assert.NoError(t, held.Release(ctx))
+	assert.NoError(t, <-waited)
 	t.Logf("a hand-off in %s", time.Since(released).Round(10*time.Microsecond))
 }

@@ -2,18 +2,16 @@ package redigoconn
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func wantText(t *testing.T, err error, want string) {
 	t.Helper()
-	if err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("error %v, want one with %q", err, want)
-	}
+	assert.ErrorContains(t, err, want)
 }
 
 // A panic in a goroutine of this package must not end the program.

@@ -2,7 +2,6 @@ package redigoconn
 
 import (
 	"context"
-	"errors"
 	"net"
 	"sync"
 	"testing"
@@ -12,7 +11,9 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
@@ -36,9 +37,7 @@ func connect(t testing.TB, to redistest.Target) *redis.Pool {
 		Dial:    func() (redis.Conn, error) { return redis.Dial("tcp", to.Addr, options(to)...) },
 	}
 	t.Cleanup(func() {
-		if err := pool.Close(); err != nil {
-			t.Errorf("Close: %v", err)
-		}
+		assert.NoError(t, pool.Close())
 	})
 	return pool
 }
@@ -120,9 +119,8 @@ func TestSharedPool(t *testing.T) {
 		wg.Go(func() {
 			for range 200 {
 				c := pool.Get()
-				if _, err := c.Do("PING"); err != nil {
-					t.Errorf("PING: %v", err)
-				}
+				_, err := c.Do("PING")
+				assert.NoError(t, err)
 				_ = c.Close()
 			}
 		})
@@ -144,9 +142,8 @@ func TestLeftDialIsGivenBack(t *testing.T) {
 		defer pool.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
-		if _, err := New(pool).Eval(ctx, `return 1`, nil, nil); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Eval: %v", err)
-		}
+		_, err := New(pool).Eval(ctx, `return 1`, nil, nil)
+		assert.ErrorIs(t, err, context.DeadlineExceeded)
 		close(dial)
 		redistest.Until(t, "the pool has the connection", func() bool { return pool.IdleCount() == 1 })
 	})
@@ -158,17 +155,15 @@ func TestLargeRequestEnds(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	conn := New(connect(t, redistest.Target{Addr: server.Addr()}))
-	if _, err := conn.Eval(t.Context(), `return 1`, nil, nil); err != nil {
-		t.Fatal(err)
-	}
+	_, err := conn.Eval(t.Context(), `return 1`, nil, nil)
+	require.NoError(t, err)
 	large := string(make([]byte, 64<<20))
 	server.Pause()
 	defer server.Resume()
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
-	if _, err := conn.Eval(ctx, `return 1`, nil, []string{large}); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Eval: %v", err)
-	}
+	_, err = conn.Eval(ctx, `return 1`, nil, []string{large})
+	assert.ErrorIs(t, err, context.DeadlineExceeded)
 }
 
 func TestTiming(t *testing.T) {
@@ -187,9 +182,7 @@ func TestListenWithoutPing(t *testing.T) {
 		late := time.AfterFunc(time.Hour, func() { server.Do(t, "PUBLISH", "news", "late") })
 		defer late.Stop()
 		err := conn.Listen(ctx, "news", func() { late.Reset(2*conn.ping + time.Second) }, func(string) { cancel() })
-		if !errors.Is(err, context.Canceled) {
-			t.Errorf("Listen: %v", err)
-		}
+		assert.ErrorIs(t, err, context.Canceled)
 	})
 }
 
@@ -203,14 +196,13 @@ func TestDialTimeoutIsNotTheContext(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}}
-		if _, err := New(pool).Eval(t.Context(), `return 1`, nil, nil); err == nil || errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Eval: %v", err)
-		}
+		_, err := New(pool).Eval(t.Context(), `return 1`, nil, nil)
+		assert.Error(t, err)
+		assert.NotErrorIs(t, err, context.DeadlineExceeded)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
-		if _, err := New(pool).Eval(ctx, `return 1`, nil, nil); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Eval with a deadline: %v", err)
-		}
+		_, err = New(pool).Eval(ctx, `return 1`, nil, nil)
+		assert.ErrorIs(t, err, context.DeadlineExceeded, "Eval with a deadline")
 		time.Sleep(time.Second) // the abandoned dial has to end inside the bubble
 	})
 }
@@ -219,9 +211,7 @@ func TestDialTimeoutIsNotTheContext(t *testing.T) {
 func TestUnusablePools(t *testing.T) {
 	t.Parallel()
 	closed := connect(t, redistest.Target{Addr: net.JoinHostPort("127.0.0.1", "1")})
-	if err := closed.Close(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, closed.Close())
 	for name, pool := range map[string]*redis.Pool{"must pass Dial": {}, "closed pool": closed} {
 		_, err := New(pool).Eval(t.Context(), `return 1`, nil, nil)
 		wantText(t, err, name)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -97,9 +98,9 @@ func TestPrimaryAddrOfMost(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				if got, err := PrimaryAddr(t.Context(), "main", c.answers, answering(t)); got != c.want || err != nil {
-					t.Errorf("got %q, %v; want %q", got, err, c.want)
-				}
+				got, err := PrimaryAddr(t.Context(), "main", c.answers, answering(t))
+				assert.Equal(t, got, c.want)
+				assert.NoError(t, err)
 			})
 		})
 	}

@@ -9,7 +9,9 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // The user in docs/operations/redis-acl.md has enough rights for a client with the documented options. Without
@@ -17,9 +19,7 @@ import (
 func TestDocumentedUser(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/operations/redis-acl.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	rule := regexp.MustCompile(`(?m)^ACL SETUSER locks on .*$`).FindString(string(page))
 	s := redistest.Start(t)
 	s.Do(t, strings.Fields(rule)...)
@@ -30,17 +30,9 @@ func TestDocumentedUser(t *testing.T) {
 	}
 	opts.DisableCache = true
 	locks, err := lockkeeper.New(New(connect(t, opts)), lockkeeper.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	lease, err := locks.Mutex("orders").Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := lease.Release(t.Context()); err != nil {
-		t.Error(err)
-	}
-	if err := locks.Close(t.Context()); err != nil {
-		t.Error(err)
-	}
+	require.NoError(t, err)
+	assert.NoError(t, lease.Release(t.Context()))
+	assert.NoError(t, locks.Close(t.Context()))
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // The Conn adds no allocation to those of rueidis. The race detector would make the counts vary, because it drops
@@ -20,14 +21,12 @@ func TestCallAllocatesNothing(t *testing.T) {
 	conn, keys := New(client), []string{"{orders}"}
 	ctx := context.Background() // with a context that can end, a pause of the machine would move the call to a goroutine
 	raw := fewestAllocs(func() {
-		if err := client.Do(ctx, client.B().Evalsha().Sha1(sha).Numkeys(1).Key(keys...).Build()).Error(); err != nil {
-			t.Fatal(err)
-		}
+		err := client.Do(ctx, client.B().Evalsha().Sha1(sha).Numkeys(1).Key(keys...).Build()).Error()
+		require.NoError(t, err)
 	})
 	adapted := fewestAllocs(func() {
-		if _, err := conn.EvalSha(ctx, sha, keys, nil); err != nil {
-			t.Fatal(err)
-		}
+		_, err := conn.EvalSha(ctx, sha, keys, nil)
+		require.NoError(t, err)
 	})
 	if adapted != raw {
 		t.Errorf("a call allocates %v times through the Conn, and %v times through rueidis", adapted, raw)

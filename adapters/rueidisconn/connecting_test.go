@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -42,9 +43,7 @@ func TestDeadlineBesideAConnectingCall(t *testing.T) {
 					defer cancel()
 					start := time.Now()
 					_, _ = conn.Eval(ctx, "return 1", []string{"key"}, nil) // only those on the first connection succeed
-					if took := time.Since(start); took > limit {
-						t.Errorf("a call with %s took %s", limit, took)
-					}
+					assert.LessOrEqual(t, time.Since(start), limit)
 				})
 			}
 			synctest.Wait()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // The count includes the allocations of the library, the Conn and rueidis.
@@ -16,19 +17,13 @@ func TestFreeMutexAllocatesLittle(t *testing.T) {
 	opts := options(redistest.Target{Addr: redistest.Start(t).Addr()})
 	opts.PipelineMultiplex = -1 // further connections would be made during the count
 	locks, err := lockkeeper.New(New(connect(t, opts)), lockkeeper.Config{TTL: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer locks.Close(context.Background())
 	mutex := locks.Mutex("orders")
 	allocs := fewestAllocs(func() {
 		lease, err := mutex.Acquire(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := lease.Release(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
+		require.NoError(t, lease.Release(t.Context()))
 	})
 	if allocs > 12 {
 		t.Errorf("taking and releasing a free mutex allocates %v times, want at most 12", allocs)

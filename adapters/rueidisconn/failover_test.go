@@ -13,7 +13,9 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // After the server was a replica for a while, requests use a connection that the application's client
@@ -23,30 +25,18 @@ func TestOwnConnectionEndsWithTheClient(t *testing.T) {
 	s := redistest.Start(t)
 	conn := New(connect(t, rueidis.ClientOption{InitAddress: []string{s.Addr()}}))
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	s.Do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(redistest.StartKilled(t).Port()))
 	if lease, err := locks.Mutex("orders").Try(t.Context()); err == nil {
 		t.Fatalf("a replica has granted %v", lease)
 	}
 	s.Do(t, "REPLICAOF", "NO", "ONE")
 	lease, err := locks.Mutex("orders").Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !conn.fallback.isOpen() {
-		t.Fatal("there is no own connection: the test can't check anything")
-	}
-	if err := lease.Release(t.Context()); err != nil {
-		t.Error(err)
-	}
-	if err := locks.Close(t.Context()); err != nil {
-		t.Error(err)
-	}
-	if conn.fallback.isOpen() {
-		t.Error("the connection is still open after Close")
-	}
+	require.NoError(t, err)
+	require.True(t, conn.fallback.isOpen(), "there is no own connection: the test can't check anything")
+	assert.NoError(t, lease.Release(t.Context()))
+	assert.NoError(t, locks.Close(t.Context()))
+	assert.False(t, conn.fallback.isOpen(), "the connection is still open after Close")
 }
 
 // Rueidis pings an idle connection. If the ping gets no reply within ConnWriteTimeout, it closes the connection and fails
@@ -79,18 +69,13 @@ func TestTryRetriesAfterKeepAliveTimeout(t *testing.T) {
 					},
 				}))
 				locks, err := lockkeeper.New(conn, lockkeeper.Config{})
-				if err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
 				oldLink.Swallow(server.Addr())
 				time.Sleep(keepAlive + writeTimeout - 50*time.Millisecond)
 
-				if _, err := locks.Mutex("orders").Try(t.Context()); err != nil {
-					t.Errorf("Try just before the timeout: got %v, want the lock", err)
-				}
-				if err := locks.Close(t.Context()); err != nil {
-					t.Error(err)
-				}
+				_, err = locks.Mutex("orders").Try(t.Context())
+				assert.NoError(t, err, "Try just before the timeout")
+				assert.NoError(t, locks.Close(t.Context()))
 			})
 		})
 	}

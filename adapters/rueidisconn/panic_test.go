@@ -2,12 +2,12 @@ package rueidisconn
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/redis/rueidis"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -30,8 +30,6 @@ func TestPanicsAreErrors(t *testing.T) {
 		"Eval":   err,
 		"Listen": conn.Listen(ctx, "news", func() { t.Error("ready was called") }, func(string) {}),
 	} {
-		if err == nil || !strings.Contains(err.Error(), "the client is broken") {
-			t.Errorf("%s: %v", what, err)
-		}
+		assert.ErrorContains(t, err, "the client is broken", what)
 	}
 }

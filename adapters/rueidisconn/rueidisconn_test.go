@@ -6,14 +6,15 @@ import (
 	"errors"
 	"net"
 	"reflect"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/redis/rueidis"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
@@ -34,9 +35,7 @@ func options(to redistest.Target) rueidis.ClientOption {
 func connect(t testing.TB, opts rueidis.ClientOption) rueidis.Client {
 	t.Helper()
 	client, err := rueidis.NewClient(opts)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(client.Close)
 	return client
 }
@@ -116,9 +115,7 @@ func TestListenGivesBack(t *testing.T) {
 	conn := New(connect(t, opts))
 	for range 5 {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		if err := conn.Listen(ctx, "news", cancel, func(string) {}); !errors.Is(err, context.Canceled) {
-			t.Fatalf("Listen: %v", err)
-		}
+		require.ErrorIs(t, conn.Listen(ctx, "news", cancel, func(string) {}), context.Canceled)
 	}
 }
 
@@ -135,9 +132,7 @@ func TestErrorWhileConnecting(t *testing.T) {
 		_, err := conn.Eval(t.Context(), `return 1`, nil, nil)
 		return errors.As(err, &reply)
 	})
-	if reply.Code != "WRONGPASS" {
-		t.Errorf("error %v, want WRONGPASS", reply)
-	}
+	assert.Equal(t, reply.Code, "WRONGPASS", reply)
 }
 
 // Types that a script can send only after redis.setresp(3) come in the form of RESP2.
@@ -177,32 +172,24 @@ func TestCluster(t *testing.T) {
 	conn := New(connect(t, options(redistest.Target{Addr: primary.Addr()})))
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	if _, err := conn.Eval(ctx, `return redis.call('SET', KEYS[1], ARGV[1])`, []string{"key"}, []string{"1"}); err != nil {
-		t.Fatal(err)
-	}
+	_, err := conn.Eval(ctx, `return redis.call('SET', KEYS[1], ARGV[1])`, []string{"key"}, []string{"1"})
+	require.NoError(t, err)
 	if n := len(conn.client.Nodes()); n != 2 {
 		t.Fatalf("the client knows %d nodes, want 2", n)
 	}
 	var keys []string
 	for key, err := range conn.Scan(ctx, "*") {
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		keys = append(keys, key)
 	}
-	if !slices.Equal(keys, []string{"key"}) {
-		t.Errorf("Scan found %v", keys)
-	}
+	assert.SliceEqual(t, keys, []string{"key"})
 	listened, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if err := conn.Listen(listened, "news", cancel, func(string) {}); !errors.Is(err, context.Canceled) {
-		t.Errorf("Listen: %v", err)
-	}
+	assert.ErrorIs(t, conn.Listen(listened, "news", cancel, func(string) {}), context.Canceled)
 	primary.Pause()
 	defer primary.Resume()
 	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()
-	if _, err := conn.Eval(short, `return 1`, []string{"key"}, nil); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Eval on a paused server: %v", err)
-	}
+	_, err = conn.Eval(short, `return 1`, []string{"key"}, nil)
+	assert.ErrorIs(t, err, context.DeadlineExceeded, "Eval on a paused server")
 }

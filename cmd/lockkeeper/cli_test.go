@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -18,9 +19,8 @@ func TestHelpDoesNotShowTheEnvironment(t *testing.T) {
 	env := []string{"LOCKKEEPER_REDIS=redis://:secret@" + clitest.ClosedAddr(), "LOCKKEEPER_REDIS_PASSWORD=secret"}
 	for _, args := range [][]string{{"--help"}, {"flush", "run", "--help"}, {"help"}, {"flush", "--redis", "redis://:secret@" + clitest.ClosedAddr()}} {
 		r := clitest.RunIn(t, env, args...)
-		if r.Code != cli.ExitOK || strings.Contains(r.Stdout+r.Stderr, "secret") {
-			t.Errorf("%q: %+v", args, r)
-		}
+		assert.Equal(t, r.Code, cli.ExitOK, args)
+		assert.NotContains(t, r.Stdout+r.Stderr, "secret", args)
 	}
 }
 
@@ -75,9 +75,7 @@ func TestUsage(t *testing.T) {
 		if r.Stdout != "" || !strings.HasPrefix(r.Stderr, "lockkeeper: ") || strings.Count(r.Stderr, "\n") != 1 {
 			t.Errorf("%q: not one line on standard error: %q, %q", tt.args, r.Stdout, r.Stderr)
 		}
-		if strings.Contains(r.Stderr, "secret") {
-			t.Errorf("%q: a password is told: %s", tt.args, r.Stderr)
-		}
+		assert.NotContains(t, r.Stderr, "secret", tt.args)
 	}
 }
 
@@ -120,16 +118,12 @@ func TestRefusedURLs(t *testing.T) {
 	} {
 		r := clitest.Run(t, "flush", "status", "-f", players, "--redis", url)
 		r.Want(t, cli.ExitUsage, "", want)
-		if strings.Contains(r.Stderr, "secret") {
-			t.Errorf("%s: the password is told: %s", url, r.Stderr)
-		}
+		assert.NotContains(t, r.Stderr, "secret", url)
 		if url == "" {
 			continue // an empty variable counts as none
 		}
 		fromEnv := clitest.RunIn(t, []string{"LOCKKEEPER_REDIS=" + url}, "flush", "status", "-f", players)
-		if fromEnv != r {
-			t.Errorf("%s from the environment: %+v", url, fromEnv)
-		}
+		assert.Equal(t, fromEnv, r, url)
 	}
 	r := clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://a", "--redis", "redis://b")
 	r.Want(t, cli.ExitUsage, "", "multiple Redis servers")
@@ -167,12 +161,10 @@ func TestUnreachable(t *testing.T) {
 	players, database := clitest.PlayersFile(t)
 	r := clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://u:secret@"+clitest.ClosedAddr()+"/3")
 	r.Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+"/3: dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running and that --redis is correct\n")
-	if strings.Contains(r.Stderr, "secret") || strings.Count(r.Stderr, "\n") != 1 {
-		t.Errorf("%q", r.Stderr)
-	}
-	if _, err := os.Stat(database); err == nil {
-		t.Error("status has made the database")
-	}
+	assert.NotContains(t, r.Stderr, "secret")
+	assert.Equal(t, strings.Count(r.Stderr, "\n"), 1)
+	_, err := os.Stat(database)
+	assert.Error(t, err, "status has made the database")
 
 	server := redistest.Start(t)
 	server.Pause()

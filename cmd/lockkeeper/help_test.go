@@ -14,6 +14,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // tree returns all commands and topics that the help shows, but for help itself.
@@ -29,9 +31,8 @@ func tree(t *testing.T) []*cobra.Command {
 			}
 		}
 	}
-	if add(commands.Command()); len(all) < 20 {
-		t.Fatalf("only %d commands", len(all))
-	}
+	add(commands.Command())
+	require.GreaterOrEqual(t, len(all), 20)
 	return all
 }
 
@@ -53,17 +54,14 @@ func TestHelp(t *testing.T) {
 		}
 	}
 	there, err := filepath.Glob("testdata/help*.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, file := range there {
 		if !slices.Contains(files, file) {
 			t.Errorf("%s is the help of no command: delete it", file)
 		}
 	}
-	if all, bare := clitest.Run(t, "--help"), clitest.Run(t); all != bare {
-		t.Errorf("without a command: %+v", bare)
-	}
+	all, bare := clitest.Run(t, "--help"), clitest.Run(t)
+	assert.Equal(t, all, bare, "without a command")
 	clitest.Run(t, "help", "flush").Want(t, cli.ExitOK, "players.yaml", "")
 	clitest.Run(t, "man", "--help").Want(t, cli.ExitOK, "to a directory\n\nUsage:", "") // a hidden command has only its short text
 }
@@ -126,9 +124,8 @@ func TestEveryCommandIsExplained(t *testing.T) {
 		if c.Short == "" || strings.HasSuffix(c.Short, ".") || len(c.Short) > 80 {
 			t.Errorf("%s: its short text is %q", name, c.Short)
 		}
-		if c.Long == "" || c.Long == c.Short {
-			t.Errorf("%s has no long text", name)
-		}
+		require.NotEqual(t, c.Long, "", name)
+		assert.NotEqual(t, c.Long, c.Short, name)
 		if c.Runnable() && !strings.Contains(c.Example, "  "+name) {
 			t.Errorf("%s has no example of itself", name)
 		}
@@ -149,9 +146,7 @@ func TestExamplesAreUnderstood(t *testing.T) {
 		}
 	}
 	for _, wrong := range []string{"flush rum", "flush run --nonsense", "flush run x", "nonsense --help", "completion"} {
-		if understand(strings.Fields(wrong)) == nil {
-			t.Errorf("lockkeeper %s is understood", wrong)
-		}
+		assert.Error(t, understand(strings.Fields(wrong)), wrong)
 	}
 }
 
@@ -239,9 +234,8 @@ func TestEnvironmentOfGlobalFlags(t *testing.T) {
 		byFlag := clitest.Run(t, append(args, "--"+name, value)...)
 		byFlag.Want(t, cli.ExitUsage, "", "lockkeeper: ")
 		env := "LOCKKEEPER_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
-		if got := clitest.Finish(t, clitest.Command(t, []string{env + "=" + value}, args...)); got != byFlag {
-			t.Errorf("%s: %+v, by the flag %+v", env, got, byFlag)
-		}
+		got := clitest.Finish(t, clitest.Command(t, []string{env + "=" + value}, args...))
+		assert.Equal(t, got, byFlag, env)
 	}
 	root := commands.Command()
 	listed := clitest.Run(t, "help", "environment").Stdout
@@ -267,9 +261,8 @@ func TestVersion(t *testing.T) {
 	t.Parallel()
 	r := clitest.Run(t, "version")
 	r.Want(t, cli.ExitOK, "lockkeeper ", "")
-	if !strings.Contains(r.Stdout, "go1.") || strings.Count(r.Stdout, "\n") != 1 {
-		t.Errorf("%q", r.Stdout)
-	}
+	assert.Contains(t, r.Stdout, "go1.")
+	assert.Equal(t, strings.Count(r.Stdout, "\n"), 1)
 	clitest.Run(t, "version", "--json").Want(t, cli.ExitOK, `"platform": "`, "")
 }
 
@@ -293,9 +286,7 @@ func TestManual(t *testing.T) {
 	clitest.Run(t, "man", dir).Want(t, cli.ExitOK, "", "")
 	for _, c := range tree(t) {
 		text, err := os.ReadFile(filepath.Join(dir, strings.ReplaceAll(c.CommandPath(), " ", "-")+".1"))
-		if err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, err)
 		if !bytes.HasPrefix(text, []byte(".TH ")) {
 			t.Errorf("%s: %q", c.CommandPath(), text)
 		}

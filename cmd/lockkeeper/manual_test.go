@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 var (
@@ -22,9 +23,8 @@ var (
 func TestCommandsInSentencesExist(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob("../../docs/*/*.md")
-	if err != nil || len(pages) == 0 {
-		t.Fatal(pages, err)
-	}
+	require.NoError(t, err, pages)
+	require.NotEqual(t, len(pages), 0, pages)
 	all := tree(t)
 	for _, page := range append(pages, "../../README.md") {
 		for _, call := range callInText.FindAllStringSubmatch(clitest.ReadFile(t, page), -1) {

@@ -18,6 +18,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 const packaging = "../../packaging"
@@ -25,9 +27,7 @@ const packaging = "../../packaging"
 func readPackaging(t *testing.T, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(packaging, name))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return string(text)
 }
 
@@ -66,9 +66,8 @@ func TestSystemdUnits(t *testing.T) {
 			t.Errorf("%s has Type=exec, and install.md does not ask for systemd 240, which introduced it", name)
 		}
 	}
-	if !strings.Contains(readPackaging(t, "systemd/lockkeeper-schedule@.service"), "\nOOMPolicy=continue\n") { // see systemd.service(5)
-		t.Error("without OOMPolicy=continue, one command that runs out of memory stops all jobs")
-	}
+	// see systemd.service(5)
+	assert.Contains(t, readPackaging(t, "systemd/lockkeeper-schedule@.service"), "\nOOMPolicy=continue\n", "without OOMPolicy=continue, one command that runs out of memory stops all jobs")
 }
 
 // checkUnit wants a unit to run a command in a way that the program understands. The tests of
@@ -86,9 +85,8 @@ func checkUnit(t *testing.T, name, command string) {
 			calls += checkCommandLine(t, name, call)
 		}
 	}
-	if calls != 1 || !strings.Contains(text, "=lockkeeper "+command+" run -f /etc/lockkeeper/%i.yaml") {
-		t.Errorf("%s starts lockkeeper %d times", name, calls)
-	}
+	assert.Equal(t, calls, 1, name)
+	assert.Contains(t, text, "=lockkeeper "+command+" run -f /etc/lockkeeper/%i.yaml", name)
 }
 
 // A manifest is as much of a Kubernetes object as is checked here.
@@ -132,17 +130,11 @@ func manifests(t *testing.T, name string) map[string]manifest {
 		if errors.Is(err, io.EOF) {
 			return all
 		}
-		if err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
+		require.NoError(t, err, name)
 		text, err := json.Marshal(object)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		var m manifest
-		if err := json.Unmarshal(text, &m); err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
+		require.NoError(t, json.Unmarshal(text, &m), name)
 		all[m.Kind] = m
 	}
 }
@@ -150,9 +142,8 @@ func manifests(t *testing.T, name string) map[string]manifest {
 func TestKubernetesManifest(t *testing.T) {
 	t.Parallel()
 	flush := checkManifest(t, "kubernetes/flush.yaml", 2)
-	if _, err := config.Parse([]byte(flush["players.yaml"]), "players.yaml"); err != nil {
-		t.Errorf("the file of the flush: %v", err)
-	}
+	_, err := config.Parse([]byte(flush["players.yaml"]), "players.yaml")
+	assert.NoError(t, err, "the file of the flush")
 	checkManifest(t, "kubernetes/schedule.yaml", 3) // packaging/dist runs its file
 }
 
@@ -162,9 +153,8 @@ func checkManifest(t *testing.T, name string, replicas int) map[string]string {
 	checkVariables(t, name, readPackaging(t, name))
 	all := manifests(t, name)
 	deployment := all["Deployment"]
-	if deployment.Spec.Replicas != replicas || len(deployment.Spec.Template.Spec.Containers) != 1 {
-		t.Fatalf("%s: %+v", name, deployment)
-	}
+	require.Equal(t, deployment.Spec.Replicas, replicas, name)
+	require.Len(t, deployment.Spec.Template.Spec.Containers, 1, name)
 	if deployment.Spec.MinReadySeconds == 0 { // https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#min-ready-seconds
 		t.Errorf("%s: without minReadySeconds, an update replaces all pods by ones that can't start", name)
 	}

@@ -10,15 +10,15 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
 func overwrite(t *testing.T, file, text string) {
 	t.Helper()
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 }
 
 // setPassword gives the user app a password, and ends its connections.
@@ -118,9 +118,9 @@ func TestPasswordFromAPipe(t *testing.T) {
 	setPassword(t, []*redistest.Server{s}, "first")
 	cmd := clitest.Command(t, nil, "doctor", "--json", "--redis", "redis://app@"+s.Addr(), "--redis-password-file", "/dev/stdin")
 	cmd.Stdin = strings.NewReader("first\n")
-	if r := clitest.Finish(t, cmd); r.Code == cli.ExitUnavailable || r.Code == cli.ExitUsage {
-		t.Errorf("%+v", r)
-	}
+	r := clitest.Finish(t, cmd)
+	assert.NotEqual(t, r.Code, cli.ExitUnavailable)
+	assert.NotEqual(t, r.Code, cli.ExitUsage)
 }
 
 func TestDatabasePasswordChanges(t *testing.T) {
@@ -138,9 +138,7 @@ func TestDatabasePasswordChanges(t *testing.T) {
 			storetest.Exec(t, db, statement)
 		}
 		address, err := url.Parse(p.URL)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		address.User = url.UserPassword("guarded", "wrong")
 		password := clitest.WriteFile(t, "password", "first\n")
 		env := []string{
@@ -178,15 +176,11 @@ mappings:
 func texts(t *testing.T, db *sql.DB, query string) (all []string) {
 	t.Helper()
 	rows, err := db.QueryContext(t.Context(), query)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer rows.Close()
 	for rows.Next() {
 		var text string
-		if err := rows.Scan(&text); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, rows.Scan(&text))
 		all = append(all, text)
 	}
 	return all

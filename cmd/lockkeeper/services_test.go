@@ -15,7 +15,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/doctor"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -76,9 +78,7 @@ var standIns = []standIn{
 func postgresWithChannelBinding(t *testing.T) (pasted, direct string) {
 	server := sqltest.Start(t, sqltest.Postgres, sqltest.TLS())
 	direct = server.NewDatabase(t)
-	if err := server.Exec(t.Context(), "", "CREATE ROLE guarded SUPERUSER LOGIN PASSWORD 'pw'"); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, server.Exec(t.Context(), "", "CREATE ROLE guarded SUPERUSER LOGIN PASSWORD 'pw'"))
 	return "postgresql://guarded:pw@" + server.Addr() + pathOf(t, direct) + "?sslmode=require&channel_binding=require", direct
 }
 
@@ -99,17 +99,14 @@ func postgresAtASocket(t *testing.T) (pasted, direct string) {
 func mysqlOnlyWithTLS(t *testing.T) (pasted, direct string) {
 	server := sqltest.Start(t, sqltest.MariaDB, sqltest.TLS())
 	plain := server.NewDatabase(t)
-	if err := server.Exec(t.Context(), "", "SET GLOBAL sql_mode = 'ANSI', GLOBAL max_allowed_packet = 1048576, GLOBAL require_secure_transport = 1"); err != nil {
-		t.Fatal(err)
-	}
+	err := server.Exec(t.Context(), "", "SET GLOBAL sql_mode = 'ANSI', GLOBAL max_allowed_packet = 1048576, GLOBAL require_secure_transport = 1")
+	require.NoError(t, err)
 	return strings.Replace(plain, "mariadb:", "mysql:", 1) + "?ssl-mode=REQUIRED", plain + "?tls=skip-verify"
 }
 
 func pathOf(t *testing.T, text string) string {
 	u, err := url.Parse(text)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return u.Path
 }
 
@@ -179,9 +176,7 @@ func (r *rental) diagnose(t *testing.T, code int, args ...string) string {
 	result := clitest.RunIn(t, r.env, append([]string{"doctor", "--json"}, args...)...)
 	result.Want(t, code, "", "")
 	var report doctor.Report
-	if err := json.Unmarshal([]byte(result.Stdout), &report); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, json.Unmarshal([]byte(result.Stdout), &report))
 	if after := r.server.Do(t, "DBSIZE"); after != before {
 		t.Errorf("the doctor has left keys: %q", r.server.Do(t, "KEYS", "*"))
 	}
@@ -200,9 +195,7 @@ const followedMapping = `  - {keys: "likes:{id}", source: string, follow: true, 
 // flushExactly runs the README's flush with one more mapping, which follows, and compares the worker with the doctor.
 func (r *rental) flushExactly(t *testing.T) {
 	db, _, err := store.Open(t.Context(), r.directDatabase)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer db.Close()
 	storetest.Exec(t, db, "CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER)")
 	storetest.Exec(t, db, "INSERT INTO articles VALUES (7, 0), (8, 1000)")
@@ -210,9 +203,7 @@ func (r *rental) flushExactly(t *testing.T) {
 	clitest.RunIn(t, r.env, "flush", "migrate", "-f", file).Want(t, cli.ExitOK, "", "")
 
 	said := r.diagnose(t, cli.ExitOK, "-f", file)
-	if strings.Contains(said, "give all clients --failover-pause") != r.isPauseSafe {
-		t.Errorf("the doctor should advise a pause: %t; it says %s", r.isPauseSafe, said)
-	}
+	assert.Equal(t, strings.Contains(said, "give all clients --failover-pause"), r.isPauseSafe, "the doctor should advise a pause", said)
 	if !r.isPauseSafe {
 		r.diagnose(t, cli.ExitFailed, "--failover-pause", "1m")
 	}
@@ -236,9 +227,7 @@ func (r *rental) flushExactly(t *testing.T) {
 	}
 	worker.Stop()
 	for query, want := range map[string]int{"views FROM articles WHERE id = 7": 50, "views FROM articles WHERE id = 8": 1050, "n FROM likes": 50} {
-		if got := storetest.One[int](t, db, "SELECT "+query); got != want {
-			t.Errorf("%s: %d, want %d", query, got, want)
-		}
+		assert.Equal(t, storetest.One[int](t, db, "SELECT "+query), want, query)
 	}
 	for _, text := range r.logs {
 		worker.Said(t, text)
@@ -249,9 +238,7 @@ func (r *rental) runSchedule(t *testing.T) {
 	cmd := clitest.Command(t, r.env, "schedule", "run", "-f", clitest.WriteFile(t, "chores.yaml", strings.Replace(readmeFile(t, "schedule"), "10s", "1s", 1)))
 	output := filepath.Join(t.TempDir(), "output")
 	file, err := os.Create(output)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer file.Close()
 	cmd.Stdout = file
 	schedule := clitest.StartCommand(t, cmd)

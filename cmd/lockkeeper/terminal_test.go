@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A command that goes on for long logs for people on a terminal, and as logfmt elsewhere.
@@ -14,9 +15,8 @@ func TestLogOnATerminal(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	file := filepath.Join(t.TempDir(), "nightly.yaml")
-	if err := os.WriteFile(file, []byte("schedule: nightly\njobs:\n  - {name: report, every: 1s, shell: exit 3}\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	err := os.WriteFile(file, []byte("schedule: nightly\njobs:\n  - {name: report, every: 1s, shell: exit 3}\n"), 0o600)
+	require.NoError(t, err)
 	w := clitest.NewTerminal(t, server)
 	w.Type("${run% run} schedule run -f " + file + "\n")
 	w.See(" started (schedule nightly, jobs 1, redis ")

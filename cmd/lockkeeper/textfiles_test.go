@@ -13,15 +13,15 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func encode(t *testing.T, e encoding.Encoding, text string) string {
 	t.Helper()
 	encoded, err := e.NewEncoder().String(text)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return encoded
 }
 
@@ -73,9 +73,7 @@ func TestFilesAsTheyAreSaved(t *testing.T) {
 			if how != "" {
 				text = savedAs(t, text)[how]
 			}
-			if err := os.WriteFile(path(name), []byte(text), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, os.WriteFile(path(name), []byte(text), 0o600))
 		}
 	}
 	read := func() (results []clitest.Result) {
@@ -99,9 +97,7 @@ func TestFilesAsTheyAreSaved(t *testing.T) {
 	for how := range savedAs(t, "") {
 		write(how)
 		for i, r := range read() {
-			if r != want[i] {
-				t.Errorf("saved %s:\n%+v\nwant\n%+v", how, r, want[i])
-			}
+			assert.Equal(t, r, want[i], how)
 		}
 	}
 }

@@ -17,7 +17,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -144,9 +146,7 @@ mappings:
 		}})
 		defer rdb.Close()
 		for id := range 20 {
-			if err := rdb.Set(t.Context(), "views:"+strconv.Itoa(id), value, 0).Err(); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, rdb.Set(t.Context(), "views:"+strconv.Itoa(id), value, 0).Err())
 		}
 	}
 	db := clitest.OpenDatabase(t, database)
@@ -224,21 +224,16 @@ func (d *deployment) everyCommand() {
 	d.overview()
 	d.run("bench", "--duration", "2s", "--leases", "20", "--goroutines", "4", "--json").Want(d.t, cli.ExitOK, `"complete": true`, "")
 	r := d.run("doctor")
-	if r.Want(d.t, cli.ExitOK, "topology: ", ""); strings.Contains(r.Stdout, "waits too long") {
-		d.t.Errorf("the timeouts of the program are too long:\n%s", r.Stdout)
-	}
-	if err := os.WriteFile(done, nil, 0o600); err != nil {
-		d.t.Fatal(err)
-	}
+	r.Want(d.t, cli.ExitOK, "topology: ", "")
+	assert.NotContains(d.t, r.Stdout, "waits too long", "the timeouts of the program are too long")
+	require.NoError(d.t, os.WriteFile(done, nil, 0o600))
 	if code := held.ExitCode(); code != cli.ExitOK {
 		d.t.Errorf("the command under the lock ended with %d", code)
 	}
 	if code := next.ExitCode(); code != cli.ExitOK {
 		d.t.Errorf("the next one ended with %d", code)
 	}
-	if code := demo.ExitCode(); code != cli.ExitOK {
-		d.t.Errorf("the demo ended with %d", code)
-	}
+	assert.Equal(d.t, demo.ExitCode(), cli.ExitOK)
 }
 
 // demo starts the demo, which goes on while other commands run, and looks at its page.
@@ -254,14 +249,10 @@ func (d *deployment) demo() *clitest.Process {
 func (d *deployment) read(printed string) string {
 	d.t.Helper()
 	answer, err := http.Get(regexp.MustCompile(`http://\S+`).FindString(printed) + "/")
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	require.NoError(d.t, err)
 	defer func() { _ = answer.Body.Close() }()
 	html, err := io.ReadAll(answer.Body)
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	require.NoError(d.t, err)
 	return string(html)
 }
 
@@ -273,9 +264,8 @@ func (d *deployment) overview() {
 	html := d.read(page.Stderr())
 	status := d.run("status").Stdout
 	for _, name := range []string{"nightly/report", "players"} {
-		if !strings.Contains(status, name) || !strings.Contains(html, name) {
-			t.Errorf("%s is missing in:\n%s\n%s", name, status, html)
-		}
+		assert.Contains(t, status, name)
+		assert.Contains(t, html, name)
 	}
 }
 
@@ -350,9 +340,7 @@ mappings:
 	app := clitest.Producer(t, d.client, "")
 	set := func(key, points string) {
 		t.Helper()
-		if err := app.Set(clitest.Context(t), key, "points", points); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, app.Set(clitest.Context(t), key, "points", points))
 	}
 	set("{players}:7", "70")
 	verb("drain --timeout 1m", "")
@@ -376,7 +364,7 @@ mappings:
 	verb("verify", "")
 	runs.Stop()
 	var points int
-	if err := clitest.OpenDatabase(t, database).QueryRow("SELECT sum(points) FROM player").Scan(&points); err != nil || points != 240 {
-		t.Errorf("the database has %d points: %v", points, err)
-	}
+	err := clitest.OpenDatabase(t, database).QueryRow("SELECT sum(points) FROM player").Scan(&points)
+	assert.NoError(t, err)
+	assert.Equal(t, points, 240)
 }

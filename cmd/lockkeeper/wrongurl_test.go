@@ -1,11 +1,11 @@
 package main
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -44,9 +44,7 @@ func TestPasswordInPlaceOfUsername(t *testing.T) {
 			for _, command := range []string{"ls", "doctor", "status"} {
 				r := clitest.RunIn(t, env, command, "--redis", "redis://"+userinfo+address)
 				r.Want(t, cli.ExitUnavailable, "", "use redis://:PASSWORD@")
-				if strings.Contains(r.Stdout+r.Stderr, password) {
-					t.Errorf("%s printed the password: %+v", command, r)
-				}
+				assert.NotContains(t, r.Stdout+r.Stderr, password, command, r)
 			}
 		}
 	}

@@ -2,12 +2,13 @@ package backoff_test
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"testing"
 	"testing/synctest"
 
 	"github.com/lockkeeper/lockkeeper/internal/backoff"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // In Go 1.26, all timers of a bubble share one context of the race detector: see unlockAndRun in runtime/time.go. A timer that
@@ -18,9 +19,7 @@ func TestManyGoroutinesSleepForNoTime(t *testing.T) {
 		for range 8 {
 			sleepers.Go(func() {
 				for range 20_000 {
-					if err := backoff.Sleep(t.Context(), 0, nil); err != nil {
-						t.Error(err)
-					}
+					assert.NoError(t, backoff.Sleep(t.Context(), 0, nil))
 				}
 			})
 		}
@@ -32,8 +31,6 @@ func TestSleepForNoTimeReportsAnEndedContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for range 100 {
-		if err := backoff.Sleep(ctx, 0, nil); !errors.Is(err, context.Canceled) {
-			t.Fatalf("Sleep returned %v", err)
-		}
+		require.ErrorIs(t, backoff.Sleep(ctx, 0, nil), context.Canceled)
 	}
 }

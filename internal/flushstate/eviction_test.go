@@ -1,6 +1,10 @@
 package flushstate
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
 
 // The fields are those of https://redis.io/docs/latest/commands/info/
 func TestHasOnlyEvicted(t *testing.T) {
@@ -17,8 +21,7 @@ func TestHasOnlyEvicted(t *testing.T) {
 		"a restart":                {"evicted_keys:0\r\n", false},
 		"the server does not tell": {"", false},
 	} {
-		if e := ParseEviction(c.info); e.HasOnlyEvicted("calls=1,usec=9") != c.want {
-			t.Errorf("%s: got %+v", what, e)
-		}
+		e := ParseEviction(c.info)
+		assert.Equal(t, e.HasOnlyEvicted("calls=1,usec=9"), c.want, what, e)
 	}
 }

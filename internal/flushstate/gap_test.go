@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // takeBatches returns the IDs of batches that follow one, at these seconds. Each has ten entries.
@@ -47,9 +49,7 @@ func TestMeasureGap(t *testing.T) {
 	} {
 		got := MeasureGap(c.mismatches, 0)
 		got.Until = time.Time{}
-		if got != c.want {
-			t.Errorf("%s: %+v, want %+v", name, got, c.want)
-		}
+		assert.Equal(t, got, c.want, name)
 	}
 	for at, want := range map[int64]bool{1e9 + 1: false, 1e9 + 3: true} {
 		if got := MeasureGap([]Mismatch{{log[0], 0, log[2]}}, at*1e6).HasFailedOver; got != want {
@@ -73,8 +73,6 @@ func TestJudgePresence(t *testing.T) {
 		{"the own tables are made again", late, "0", 0x21, PerhapsWritten},
 		{"an early release has taken the batch", "5-d", early, 0, PerhapsWritten},
 	} {
-		if got := JudgePresence(c.id, c.written, time.Unix(c.movedAt, 0)); got != c.want {
-			t.Errorf("%s: got %d, want %d", c.event, got, c.want)
-		}
+		assert.Equal(t, JudgePresence(c.id, c.written, time.Unix(c.movedAt, 0)), c.want, c.event)
 	}
 }

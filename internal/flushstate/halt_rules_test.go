@@ -3,6 +3,8 @@ package flushstate
 import (
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // The jobs of the table.
@@ -102,8 +104,6 @@ func TestJudgeLoss(t *testing.T) {
 		{"the same, with accept_restored", tolerant.hasGap(Gap{Older: OlderDatabase, Busy: time.Hour}), Report},
 		{"an earlier release has taken the batches, so the older server is unknown", counters.hasGap(Gap{}), HaltTakes},
 	} {
-		if got := JudgeLoss(c.evidence); got != c.want {
-			t.Errorf("%s: the verdict is %d, want %d", c.event, got, c.want)
-		}
+		assert.Equal(t, JudgeLoss(c.evidence), c.want, c.event)
 	}
 }

@@ -3,13 +3,13 @@ package flushstate
 import (
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestPositionRoundTrip(t *testing.T) {
 	for _, p := range []RedisPosition{{}, {Epoch: 3, At: 7}, {3, 1_800_000_000_000_000, 5, 6, "0123456789ab"}} {
-		if got := ParsePosition(p.String()); got != p {
-			t.Errorf("%q is read as %+v", p, got)
-		}
+		assert.Equal(t, ParsePosition(p.String()), p)
 	}
 }
 
@@ -47,9 +47,7 @@ func TestHasLostLastWrites(t *testing.T) {
 		"uptime_in_seconds:5\r\n":                                             false,
 		"":                                                                    true, // only the size of the loss can decide
 	} {
-		if got := ParseServer(info, now).HasLostOnlyLastWrites(found, expected); got != want {
-			t.Errorf("%q: %v, want %v", info, got, want)
-		}
+		assert.Equal(t, ParseServer(info, now).HasLostOnlyLastWrites(found, expected), want, info)
 	}
 }
 
@@ -90,9 +88,7 @@ func TestLocationsAdmit(t *testing.T) {
 		"a renamed clone":             {named, Location{Name: "staging", ID: "5", Server: "a", Instance: "a9", Address: "clone/staging"}, false},
 		"a flag that stays":           {known.WithCurrent(Location{Name: "app", Server: "a", Instance: "a2", Address: "db/app"}, true, now), home, true},
 	} {
-		if got := c.all.Admits(c.at); got != c.want {
-			t.Errorf("%s: %v, want %v", name, got, c.want)
-		}
+		assert.Equal(t, c.all.Admits(c.at), c.want, name)
 	}
 }
 
@@ -107,9 +103,7 @@ func TestIsOldCopy(t *testing.T) {
 		"a replica of an idle job": {time.Hour, 1, false},
 		"last night's clone":       {8 * time.Hour, 16, true},
 	} {
-		if got := IsOldCopy(at(-c.behind), at(0), c.lacking); got != c.want {
-			t.Errorf("%s: %v, want %v", name, got, c.want)
-		}
+		assert.Equal(t, IsOldCopy(at(-c.behind), at(0), c.lacking), c.want, name)
 	}
 }
 

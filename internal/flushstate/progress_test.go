@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestJudgeFlush(t *testing.T) {
@@ -34,9 +36,7 @@ func TestJudgeFlush(t *testing.T) {
 		{"the most urgent first", FlushFacts{Emptied: true, Loading: true, Restored: true, Lock: LockForeign, Pauses: []PauseFacts{{}}},
 			[]Obstacle{{Reason: RedisEmptied}, {Reason: Loading}, {Reason: Restored}, {Reason: ForeignLock}, {Reason: JobPaused}}},
 	} {
-		if got := JudgeFlush(tt.facts).Obstacles; !slices.Equal(got, tt.want) {
-			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
-		}
+		assert.SliceEqual(t, JudgeFlush(tt.facts).Obstacles, tt.want, tt.name)
 	}
 }
 
@@ -92,9 +92,7 @@ func TestAnswersOfProgress(t *testing.T) {
 		if obstacle := tt.ask(JudgeFlush(tt.facts)); obstacle != nil {
 			got = obstacle.Reason
 		}
-		if got != tt.want {
-			t.Errorf("%s: reason %d, want %d", tt.name, got, tt.want)
-		}
+		assert.Equal(t, got, tt.want, tt.name)
 	}
 }
 

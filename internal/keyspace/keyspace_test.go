@@ -8,6 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/keyspace"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestType(t *testing.T) {
@@ -17,9 +18,7 @@ func TestType(t *testing.T) {
 		"gocron:{report}:last": "hash", "gocron:{main.start.func1}:last": "hash", "gocron:{a}b {c}:last": "hash",
 		"orders": "", "gocron:{report}": "", "schedule:{nightly/report}": "", "flush:{players}": "", "my:flush:{players}:dirty": "",
 	} {
-		if got := keyspace.Type(name); got != want {
-			t.Errorf("%s: got %q, want %q", name, got, want)
-		}
+		assert.Equal(t, keyspace.Type(name), want, name)
 	}
 }
 

@@ -1,6 +1,10 @@
 package schedulerules
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
 
 func TestParseAttempt(t *testing.T) {
 	t.Parallel()
@@ -13,8 +17,6 @@ func TestParseAttempt(t *testing.T) {
 		"done in attempt 2 of 3":         2,
 		FormatAttempt(3, 4) + ": failed": 3,
 	} {
-		if got := ParseAttempt(stored); got != want {
-			t.Errorf("%q is of attempt %d, want %d", stored, got, want)
-		}
+		assert.Equal(t, ParseAttempt(stored), want, stored)
 	}
 }

@@ -1,6 +1,10 @@
 package setting
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
 
 func TestSimilar(t *testing.T) {
 	known := []string{"keys", "table", "columns", "job"}
@@ -8,8 +12,6 @@ func TestSimilar(t *testing.T) {
 		"collumns": "columns", "Table": "table", "tabel": "table", "key": "keys", "jobs": "job",
 		"": "", "x": "", "abc": "", "database": "", "ob": "job", "jbo": "job", "kyes": "keys",
 	} {
-		if got := Similar(word, known); got != want {
-			t.Errorf("Similar(%q) = %q, want %q", word, got, want)
-		}
+		assert.Equal(t, Similar(word, known), want, word)
 	}
 }

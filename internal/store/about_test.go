@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 )
 
@@ -27,25 +29,17 @@ func TestAbout(t *testing.T) {
 	}
 	for _, tt := range tests {
 		d, err := store.Parse(tt.url)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		db, _, err := d.Open(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer db.Close()
 		version, settings := d.Version(t.Context(), db), d.ReadSettings(t.Context(), db)
 		if !regexp.MustCompile(tt.version).MatchString(version) || settings.IdleForever != tt.idleForever || settings.Hidden != nil {
 			t.Errorf("%s: %q, %+v", d, version, settings)
 		}
 		loose := settings.Loose // the servers of the tests do not wait for the disk
-		if (len(loose) == 0) != strings.HasPrefix(tt.url, "sqlite:") {
-			t.Errorf("%s has the loose settings %v", d, loose)
-		}
-		if name := d.NetworkFileSystem(); name != "" {
-			t.Errorf("%s is on %s", d, name)
-		}
+		assert.Equal(t, len(loose) == 0, strings.HasPrefix(tt.url, "sqlite:"), d, loose)
+		assert.Equal(t, d.NetworkFileSystem(), "", d)
 	}
 }
 
@@ -61,8 +55,7 @@ func TestVerifiesLessThanJDBC(t *testing.T) {
 		"sqlite:app.db":                                        false,
 	} {
 		d, err := store.Parse(url)
-		if err != nil || d.VerifiesLessThanJDBC() != want {
-			t.Errorf("%s: want %v (%v)", url, want, err)
-		}
+		require.NoError(t, err, url)
+		assert.Equal(t, d.VerifiesLessThanJDBC(), want, url)
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -23,15 +25,11 @@ import (
 func selfSigned(t *testing.T, notAfter time.Time) []byte {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	template := &x509.Certificate{Subject: pkix.Name{CommonName: "app"}, NotBefore: time.Now().Add(-24 * time.Hour), NotAfter: notAfter}
 	certDER, certErr := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	keyDER, keyErr := x509.MarshalPKCS8PrivateKey(key)
-	if err := errors.Join(certErr, keyErr); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(certErr, keyErr))
 	return slices.Concat(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certDER}))
 }
 
@@ -39,14 +37,10 @@ func selfSigned(t *testing.T, notAfter time.Time) []byte {
 func publicFile(t *testing.T, content []byte) string {
 	t.Helper()
 	f, err := os.CreateTemp("", "lockkeeper-*.pem")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.Remove(f.Name()) })
 	_, err = f.Write(content)
-	if err := errors.Join(err, f.Chmod(0o644), f.Close()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(err, f.Chmod(0o644), f.Close()))
 	return f.Name()
 }
 
@@ -59,23 +53,13 @@ func TestNewConnectionsUseARenewedClientCertificate(t *testing.T) {
 			server := sqltest.Start(t, kind, sqltest.TLS(), sqltest.Args(trust+authority))
 			file := publicFile(t, selfSigned(t, time.Now().Add(-time.Hour)))
 			d, err := store.Parse(with(t, server.NewDatabase(t), func(u *url.URL) { u.RawQuery = "sslmode=require&sslcert=" + file + "&sslkey=" + file }))
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			db, err := d.Prepare()
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			defer db.Close()
-			if db.PingContext(t.Context()) == nil {
-				t.Fatal("the server accepts the expired certificate")
-			}
-			if err := os.WriteFile(file, renewed, 0o600); err != nil {
-				t.Fatal(err)
-			}
-			if err := db.PingContext(t.Context()); err != nil {
-				t.Errorf("after the renewal: %v", err)
-			}
+			require.Error(t, db.PingContext(t.Context()), "the server accepts the expired certificate")
+			require.NoError(t, os.WriteFile(file, renewed, 0o600))
+			assert.NoError(t, db.PingContext(t.Context()), "after the renewal")
 		})
 	}
 }

@@ -1,7 +1,6 @@
 package store_test
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"net/url"
@@ -9,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
@@ -45,9 +46,10 @@ func TestParsePasted(t *testing.T) {
 			continue
 		}
 		again, err := store.Parse(d.URLWithoutPassword())
-		if err != nil || again.Address() != address || again.URLWithoutPassword() != d.URLWithoutPassword() || strings.Contains(d.URLWithoutPassword(), "ret") {
-			t.Errorf("%q without its password is %q: %v", text, d.URLWithoutPassword(), err)
-		}
+		require.NoError(t, err, text)
+		assert.Equal(t, again.Address(), address, text)
+		assert.Equal(t, again.URLWithoutPassword(), d.URLWithoutPassword(), text)
+		assert.NotContains(t, d.URLWithoutPassword(), "ret", text)
 	}
 }
 
@@ -88,9 +90,9 @@ func TestRefusedOptions(t *testing.T) {
 		mysql + "timeout=soon":                                     "a duration such as 10s",
 	} {
 		_, err := store.Parse(text)
-		if !errors.Is(err, store.ErrURL) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
-			t.Errorf("Parse(%q): %v; want ErrURL with %q, and without the password", text, err, want)
-		}
+		require.ErrorIs(t, err, store.ErrURL, text)
+		assert.Contains(t, err.Error(), want, text)
+		assert.NotContains(t, err.Error(), "secret", text)
 	}
 }
 
@@ -98,9 +100,9 @@ func TestIgnoredVariablesAreNamed(t *testing.T) {
 	t.Setenv("PGGSSENCMODE", "disable")
 	t.Setenv("PGSSLCRL", "revoked.pem")
 	d, err := store.Parse("postgres://u@h/db")
-	if got := d.IgnoredVariables(); err != nil || fmt.Sprint(got) != "[PGSSLCRL]" {
-		t.Errorf("got %v, %v", got, err)
-	}
+	got := d.IgnoredVariables()
+	require.NoError(t, err, got)
+	assert.Equal(t, fmt.Sprint(got), "[PGSSLCRL]", got)
 }
 
 // wantAnswer opens a URL, and compares the result of a query, or else the error, with a text.
@@ -108,16 +110,13 @@ func wantAnswer(t *testing.T, text, query, want string) {
 	t.Helper()
 	db, _, err := store.Open(t.Context(), text)
 	if err != nil {
-		if !strings.Contains(err.Error(), want) || len(want) < 12 {
-			t.Errorf("%s: %v; want %q", text, err, want)
-		}
+		assert.Contains(t, err.Error(), want, text)
+		assert.GreaterOrEqual(t, len(want), 12, text)
 		return
 	}
 	defer db.Close()
 	for range 3 { // a statement that is prepared fails the second time behind a pooler
-		if got := storetest.One[string](t, db, query); got != want {
-			t.Errorf("%s: %q, want %q", text, got, want)
-		}
+		assert.Equal(t, storetest.One[string](t, db, query), want, text)
 	}
 }
 
@@ -129,9 +128,7 @@ func TestPostgresOptionsTakeEffect(t *testing.T) {
 		t.Fatal(err)
 	}
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer silent.Close()
 	otherAuthority := sqltest.Start(t, sqltest.MariaDB, sqltest.TLS()).CertFile()
 	const tls = "SELECT coalesce(version, 'none') FROM pg_stat_ssl WHERE pid = pg_backend_pid()"
@@ -164,9 +161,8 @@ func TestPostgresOptionsTakeEffect(t *testing.T) {
 func TestMySQLOptionsTakeEffect(t *testing.T) {
 	server := sqltest.Start(t, sqltest.MariaDB, sqltest.TLS())
 	base := server.NewDatabase(t)
-	if err := server.Exec(t.Context(), "", "GRANT ALL ON *.* TO lockkeeper@localhost IDENTIFIED BY 'lockkeeper'"); err != nil {
-		t.Fatal(err)
-	}
+	err := server.Exec(t.Context(), "", "GRANT ALL ON *.* TO lockkeeper@localhost IDENTIFIED BY 'lockkeeper'")
+	require.NoError(t, err)
 	otherAuthority := sqltest.Start(t, sqltest.Postgres, sqltest.TLS()).CertFile()
 	const tls = "SELECT IF(variable_value = '', 'plain', 'TLS') FROM information_schema.session_status WHERE variable_name = 'SSL_CIPHER'"
 	const untrusted = "specify its CA certificate with ssl-ca=FILE (see docs/"
@@ -211,15 +207,10 @@ func TestSettingsThatAPoolerDrops(t *testing.T) {
 
 	t.Setenv("PGOPTIONS", "-c app.tenant=42 -c work_mem=4MB")
 	d, err := store.Parse(pooled)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	db, _, err := d.Open(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer db.Close()
-	if dropped := d.ReadSettings(t.Context(), db).Dropped; fmt.Sprint(dropped) != "[app.tenant]" {
-		t.Errorf("got %q", dropped)
-	}
+	dropped := d.ReadSettings(t.Context(), db).Dropped
+	assert.Equal(t, fmt.Sprint(dropped), "[app.tenant]", dropped)
 }

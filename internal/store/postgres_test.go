@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -18,9 +20,7 @@ func TestPostgresEnvironment(t *testing.T) {
 		t.Setenv("PGTZ", "Asia/Tokyo")
 		t.Setenv("PGCHANNELBINDING", "prefer")
 		got := storetest.One[string](t, p.Open(t), "SELECT current_setting('search_path') || ' ' || current_setting('timezone')")
-		if got != "elsewhere Asia/Tokyo" {
-			t.Errorf("the session has %q", got)
-		}
+		assert.Equal(t, got, "elsewhere Asia/Tokyo")
 	})
 	// The server has neither TLS nor GSSAPI, so it meets none of these demands.
 	for variable, value := range map[string]string{
@@ -33,22 +33,19 @@ func TestPostgresEnvironment(t *testing.T) {
 				_ = db.Close()
 				t.Fatalf("connected in spite of %s=%s", variable, value)
 			}
-			if store.ErrorCode(err) != "" {
-				t.Errorf("the server got the demand as a setting of the session: %v", err)
-			}
+			assert.Equal(t, store.ErrorCode(err), "", "the server got the demand as a setting of the session", err)
 		})
 	}
 	t.Run("values are never spliced into a statement", func(t *testing.T) {
 		services := filepath.Join(t.TempDir(), "services")
-		if err := os.WriteFile(services, []byte("[app]\ndefault_query_exec_mode=simple_protocol\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		err := os.WriteFile(services, []byte("[app]\ndefault_query_exec_mode=simple_protocol\n"), 0o600)
+		require.NoError(t, err)
 		t.Setenv("PGSERVICEFILE", services)
 		t.Setenv("PGSERVICE", "app")
 		const statement = "SELECT current_query() WHERE $1::text <> ''"
 		var got string
-		if err := p.Open(t).QueryRowContext(t.Context(), statement, "value").Scan(&got); err != nil || got != statement {
-			t.Errorf("the server got %q, %v", got, err)
-		}
+		err = p.Open(t).QueryRowContext(t.Context(), statement, "value").Scan(&got)
+		assert.NoError(t, err)
+		assert.Equal(t, got, statement)
 	})
 }

@@ -6,13 +6,12 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgproto3"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestPostgres11GetsTheTimeoutsThatItSupports(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	var settings map[string]string // those of the last login
 	var server sync.WaitGroup
 	server.Go(func() {
@@ -31,9 +30,7 @@ func TestPostgres11GetsTheTimeoutsThatItSupports(t *testing.T) {
 	}
 	listener.Close()
 	server.Wait()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, name := range []string{"idle_in_transaction_session_timeout", "lock_timeout", "statement_timeout"} {
 		if settings[name] == "" {
 			t.Errorf("got the settings %v, want %s among them", settings, name)

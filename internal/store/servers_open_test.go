@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -34,9 +36,9 @@ func TestParseServers(t *testing.T) {
 	}
 	for text, tt := range good {
 		d, err := store.Parse(text)
-		if err != nil || d.Kind() != tt.kind || d.String() != tt.want {
-			t.Errorf("Parse(%q) = %s %q, %v; want %s %q", text, d.Kind(), d, err, tt.kind, tt.want)
-		}
+		require.NoError(t, err, text)
+		assert.Equal(t, d.Kind(), tt.kind, text)
+		assert.Equal(t, d.String(), tt.want, text)
 		if strings.Contains(fmt.Sprint(d, d.WithPassword("secret")), "sec") {
 			t.Errorf("Parse(%q) shows the password: %s", text, d)
 		}
@@ -69,9 +71,9 @@ func TestParseServers(t *testing.T) {
 	}
 	for text, want := range bad {
 		d, err := store.Parse(text)
-		if !errors.Is(err, store.ErrURL) || !strings.Contains(err.Error(), want) || d != (store.Database{}) {
-			t.Errorf("Parse(%q): %v; want ErrURL with %q", text, err, want)
-		}
+		require.ErrorIs(t, err, store.ErrURL, text)
+		assert.Contains(t, err.Error(), want, text)
+		assert.Equal(t, d, store.Database{}, text)
 		if err != nil && strings.Contains(err.Error(), "sec") {
 			t.Errorf("Parse(%q) repeats the password: %v", text, err)
 		}
@@ -125,9 +127,7 @@ func TestServerSettings(t *testing.T) {
 			}
 			for range 4 {
 				conn, err := db.Conn(t.Context())
-				if err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
 				defer func() { _ = conn.Close() }()
 				for expression, want := range settings {
 					var got string
@@ -165,9 +165,7 @@ func TestOpenFindsTheKind(t *testing.T) {
 func with(t *testing.T, text string, change func(u *url.URL)) string {
 	t.Helper()
 	u, err := url.Parse(text)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	change(u)
 	return u.String()
 }
@@ -175,14 +173,10 @@ func with(t *testing.T, text string, change func(u *url.URL)) string {
 // TestOpenServerFails: each error explains the cause, names the database, and shows no password.
 func TestOpenServerFails(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections, and never answers
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = l.Close() }()
 	client, err := net.Dial("tcp", l.Addr().String()) // nothing listens on its port, and no other test can take that
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = client.Close() }()
 	host := func(h string) func(*url.URL) { return func(u *url.URL) { u.Host = h } }
 	user := func(name string) func(*url.URL) {
@@ -222,9 +216,9 @@ func TestOpenServerFails(t *testing.T) {
 			}
 			d, _ := store.Parse(text)
 			message := err.Error()
-			if !strings.Contains(message, want) || !strings.Contains(message, "database "+d.String()) || store.ErrorCode(err) != code {
-				t.Errorf("%v (code %q); want %q, code %q", err, store.ErrorCode(err), want, code)
-			}
+			assert.Contains(t, message, want, err)
+			assert.Contains(t, message, "database "+d.String(), err)
+			assert.Equal(t, store.ErrorCode(err), code, err)
 			if strings.Contains(message, "secret") || strings.Contains(message, "lockkeeper:lockkeeper") || errors.Is(err, store.ErrURL) {
 				t.Errorf("%v: shows the password or matches ErrURL", err)
 			}
@@ -287,15 +281,12 @@ func TestTLS(t *testing.T) {
 				text := with(t, base, func(u *url.URL) { u.RawQuery = option })
 				db, _, err := store.Open(t.Context(), text)
 				if err != nil {
-					if want != untrusted || !strings.Contains(err.Error(), want) {
-						t.Errorf("%q: %v; want %q", option, err, want)
-					}
+					assert.Equal(t, want, untrusted, option)
+					assert.Contains(t, err.Error(), want, option)
 					return
 				}
 				defer func() { _ = db.Close() }()
-				if got := storetest.One[string](t, db, asks[kind]); got != want {
-					t.Errorf("%q: TLS %s, want %q", option, got, want)
-				}
+				assert.Equal(t, storetest.One[string](t, db, asks[kind]), want, option)
 			}
 			for option, want := range options {
 				opens(option, want)
@@ -305,9 +296,7 @@ func TestTLS(t *testing.T) {
 				opens("sslmode=verify-full", trusted)
 				return
 			}
-			if err := server.Exec(t.Context(), "", "SET GLOBAL require_secure_transport = 1"); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, server.Exec(t.Context(), "", "SET GLOBAL require_secure_transport = 1"))
 			opens("tls=skip-verify", trusted)
 			if _, _, err := store.Open(t.Context(), base); err == nil || !strings.Contains(err.Error(), "add ?tls=true") {
 				t.Errorf("without TLS, which the server demands: %v (code %s)", err, store.ErrorCode(err))
@@ -335,25 +324,16 @@ func TestPassword(t *testing.T) {
 			bare := with(t, p.URL, func(u *url.URL) { u.User = url.User("guarded") })
 			full := with(t, p.URL, func(u *url.URL) { u.User = url.UserPassword("guarded", password) })
 			d, err := store.Parse(bare)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			e, err := store.Parse(full)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			for _, way := range []store.Database{e, d.WithPassword(password)} {
 				opened, _, err := way.Open(t.Context())
-				if err != nil {
-					t.Fatal(err)
-				}
-				if err := opened.Close(); err != nil {
-					t.Error(err)
-				}
+				require.NoError(t, err)
+				assert.NoError(t, opened.Close())
 			}
-			if _, _, err := d.Open(t.Context()); err == nil {
-				t.Error("opened without a password")
-			}
+			_, _, err = d.Open(t.Context())
+			assert.Error(t, err, "opened without a password")
 		})
 	}
 }
@@ -366,15 +346,11 @@ func TestErrorCode(t *testing.T) {
 		storetest.Exec(t, db, "INSERT INTO t (id, v) VALUES (7, 'x')")
 		for statement, want := range map[string]string{"INSERT INTO t (id, v) VALUES (7, 'x')": unique, "SELEKT": syntax} {
 			_, err := db.ExecContext(t.Context(), statement)
-			if got := store.ErrorCode(fmt.Errorf("wrapped: %w", err)); got != want {
-				t.Errorf("%s: %q, want %q (%v)", statement, got, want, err)
-			}
+			assert.Equal(t, store.ErrorCode(fmt.Errorf("wrapped: %w", err)), want, statement, err)
 		}
 	})
 	for _, err := range []error{nil, errors.New("Error 1062"), context.Canceled, sql.ErrNoRows, &net.OpError{Err: errors.New("x")}} {
-		if got := store.ErrorCode(err); got != "" {
-			t.Errorf("%v has the code %q", err, got)
-		}
+		assert.Equal(t, store.ErrorCode(err), "", err)
 	}
 }
 
@@ -382,9 +358,8 @@ func TestErrorCode(t *testing.T) {
 func TestGuardIsForFiles(t *testing.T) {
 	for text, want := range map[string]bool{"sqlite:x.db": true, "postgres://u@h/d": false, "mysql://u@h/d": false} {
 		d, err := store.Parse(text)
-		if err != nil || (d.Guard(nil) != nil) != want {
-			t.Errorf("%s: %v", text, err)
-		}
+		require.NoError(t, err, text)
+		assert.Equal(t, d.Guard(nil) != nil, want, text)
 	}
 }
 
@@ -395,34 +370,23 @@ func TestServerComesBack(t *testing.T) {
 		t.Run(kind.String(), func(t *testing.T) {
 			server := sqltest.Start(t, kind)
 			db, _, err := storetest.OpenPatiently(t.Context(), server.NewDatabase(t))
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			defer func() { _ = db.Close() }()
-			if err := server.Pause(); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, server.Pause())
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
-			if _, err := db.ExecContext(ctx, "SELECT 1"); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("on a stopped server: %v", err)
-			}
-			if err := server.Continue(); err != nil {
-				t.Fatal(err)
-			}
+			_, err = db.ExecContext(ctx, "SELECT 1")
+			assert.ErrorIs(t, err, context.DeadlineExceeded, "on a stopped server")
+			require.NoError(t, server.Continue())
 			storetest.Exec(t, db, "CREATE TABLE t (n INTEGER)")
 			storetest.Exec(t, db, "INSERT INTO t VALUES (1)")
 			server.Kill()
 			if _, err := db.ExecContext(t.Context(), "INSERT INTO t VALUES (2)"); err == nil || store.ErrorCode(err) != "" && store.ErrorCode(err) != "57P01" { // PostgreSQL may still report its shutdown
 				t.Errorf("without a server: %v, code %q", err, store.ErrorCode(err))
 			}
-			if err := server.Restart(); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, server.Restart())
 			storetest.Exec(t, db, "INSERT INTO t VALUES (3)")
-			if n := storetest.One[int](t, db, "SELECT sum(n) FROM t"); n != 4 {
-				t.Errorf("the sum is %d, want 4", n)
-			}
+			assert.Equal(t, storetest.One[int](t, db, "SELECT sum(n) FROM t"), 4)
 		})
 	}
 }
@@ -431,19 +395,12 @@ func TestServerComesBack(t *testing.T) {
 func TestPrepareServerTouchesNothing(t *testing.T) {
 	for _, text := range []string{"postgres://u@127.0.0.1:1/d", "mysql://u@127.0.0.1:1/d", "mariadb://u@127.0.0.1:1/d"} {
 		d, err := store.Parse(text)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		db, err := d.Prepare()
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		s, err := sqlfence.New(db, d.Kind())
-		if err != nil || !strings.Contains(s.Migration(), "lockkeeper_fence") {
-			t.Errorf("%s: %v", text, err)
-		}
-		if err := db.Close(); err != nil {
-			t.Error(err)
-		}
+		require.NoError(t, err, text)
+		assert.Contains(t, s.Migration(), "lockkeeper_fence", text)
+		assert.NoError(t, db.Close())
 	}
 }

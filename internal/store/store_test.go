@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -26,9 +28,8 @@ func TestParse(t *testing.T) {
 	}
 	for url, want := range good {
 		d, err := store.Parse(url)
-		if err != nil || d.String() != want {
-			t.Errorf("Parse(%q) = %q, %v; want %q", url, d, err, want)
-		}
+		require.NoError(t, err, url)
+		assert.Equal(t, d.String(), want, url)
 	}
 	bad := map[string]string{
 		"":                                  "empty",
@@ -47,9 +48,8 @@ func TestParse(t *testing.T) {
 	}
 	for url, want := range bad {
 		_, err := store.Parse(url)
-		if !errors.Is(err, store.ErrURL) || !strings.Contains(err.Error(), want) {
-			t.Errorf("Parse(%q): %v; want ErrURL with %q", url, err, want)
-		}
+		require.ErrorIs(t, err, store.ErrURL, url)
+		assert.Contains(t, err.Error(), want, url)
 		if err != nil && strings.Contains(err.Error(), "sec") {
 			t.Errorf("Parse(%q) repeats the password: %v", url, err)
 		}
@@ -61,9 +61,7 @@ func TestSettings(t *testing.T) {
 	db := storetest.OpenFile(t, storetest.NewFile(t))
 	for range 4 {
 		conn, err := db.Conn(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer func() { _ = conn.Close() }()
 		for pragma, want := range map[string]string{
 			"journal_mode": "wal",
@@ -72,9 +70,9 @@ func TestSettings(t *testing.T) {
 			"foreign_keys": "1",
 		} {
 			var got string
-			if err := conn.QueryRowContext(t.Context(), "PRAGMA "+pragma).Scan(&got); err != nil || got != want {
-				t.Errorf("%s: %q, %v; want %q", pragma, got, err, want)
-			}
+			err := conn.QueryRowContext(t.Context(), "PRAGMA "+pragma).Scan(&got)
+			assert.NoError(t, err, pragma)
+			assert.Equal(t, got, want, pragma)
 		}
 	}
 }
@@ -90,15 +88,10 @@ func TestImmediate(t *testing.T) {
 	storetest.Exec(t, b, "PRAGMA busy_timeout(1)")
 
 	tx, err := a.BeginTx(t.Context(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := b.BeginTx(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "SQLITE_BUSY") {
-		t.Errorf("a second transaction began: %v", err)
-	}
-	if err := tx.Rollback(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
+	_, err = b.BeginTx(t.Context(), nil)
+	assert.ErrorContains(t, err, "SQLITE_BUSY", "a second transaction began")
+	require.NoError(t, tx.Rollback())
 }
 
 func TestOpenNamesWithSpecialCharacters(t *testing.T) {
@@ -106,9 +99,8 @@ func TestOpenNamesWithSpecialCharacters(t *testing.T) {
 	for _, name := range []string{"a b.db", "50%25.db", "a#b.db", "a&_txlock=deferred.db", "ü.db", "plain"} {
 		db := storetest.OpenFile(t, filepath.Join(folder, name))
 		storetest.Exec(t, db, "CREATE TABLE t (n INTEGER) STRICT")
-		if _, err := os.Stat(filepath.Join(folder, name)); err != nil {
-			t.Errorf("the file has another name: %v", err)
-		}
+		_, err := os.Stat(filepath.Join(folder, name))
+		assert.NoError(t, err, "the file has another name")
 	}
 }
 
@@ -116,27 +108,20 @@ func TestOpenRelative(t *testing.T) {
 	folder := t.TempDir()
 	t.Chdir(folder)
 	db, _, err := store.Open(t.Context(), "test.db")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = db.Close() }()
 	t.Chdir(t.TempDir())
 	db.SetMaxIdleConns(0) // connect again from another folder
 	storetest.Exec(t, db, "CREATE TABLE t (n INTEGER) STRICT")
-	if storetest.One[int](t, db, "SELECT count(*) FROM sqlite_schema") != 1 {
-		t.Error("the second connection has opened another file")
-	}
-	if files, _ := filepath.Glob(filepath.Join(folder, "*probe*")); len(files) > 0 {
-		t.Errorf("left behind: %v", files)
-	}
+	assert.Equal(t, storetest.One[int](t, db, "SELECT count(*) FROM sqlite_schema"), 1, "the second connection has opened another file")
+	files, _ := filepath.Glob(filepath.Join(folder, "*probe*"))
+	assert.LessOrEqual(t, len(files), 0, "left behind", files)
 }
 
 func TestOpenFails(t *testing.T) {
 	folder := t.TempDir()
 	text := filepath.Join(folder, "text.db")
-	if err := os.WriteFile(text, []byte(strings.Repeat("this is no database\n", 100)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(text, []byte(strings.Repeat("this is no database\n", 100)), 0o600))
 	tests := []struct{ path, want string }{
 		{filepath.Join(folder, "none", "x.db"), "does not exist: create it"},
 		{filepath.Join(text, "x.db"), "not a"},
@@ -149,9 +134,8 @@ func TestOpenFails(t *testing.T) {
 		if err == nil {
 			_ = db.Close()
 		}
-		if err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), "sqlite:"+tt.path) {
-			t.Errorf("Open(%s): %v; want %q with the path", tt.path, err, tt.want)
-		}
+		require.ErrorContains(t, err, tt.want, tt.path)
+		assert.Contains(t, err.Error(), "sqlite:"+tt.path, tt.path)
 		if errors.Is(err, store.ErrURL) {
 			t.Errorf("Open(%s): matches ErrURL", tt.path)
 		}
@@ -162,22 +146,14 @@ func TestOpenFails(t *testing.T) {
 func TestPrepareTouchesNothing(t *testing.T) {
 	path := storetest.NewFile(t)
 	d, err := store.Parse("sqlite:" + path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	db, err := d.Prepare()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := db.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the file is there: %v", err)
-	}
-	if _, _, err := (store.Database{}).Open(t.Context()); !errors.Is(err, store.ErrURL) {
-		t.Errorf("the zero database: %v", err)
-	}
+	require.NoError(t, err)
+	require.NoError(t, db.Close())
+	_, err = os.Stat(path)
+	assert.ErrorIs(t, err, os.ErrNotExist, "the file is there")
+	_, _, err = (store.Database{}).Open(t.Context())
+	assert.ErrorIs(t, err, store.ErrURL, "the zero database")
 }
 
 // TestOpenTogether: several connections open a new file at the same time, and all switch it to WAL mode.
@@ -192,9 +168,7 @@ func TestOpenTogether(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				if err := db.Close(); err != nil {
-					t.Error(err)
-				}
+				assert.NoError(t, db.Close())
 			})
 		}
 		wg.Wait()
@@ -205,9 +179,7 @@ func TestOpenTogether(t *testing.T) {
 func TestPathAdvice(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
-	if err := errors.Join(os.Mkdir("instance", 0o700), os.WriteFile("existing.db", nil, 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(os.Mkdir("instance", 0o700), os.WriteFile("existing.db", nil, 0o600)))
 	for url, want := range map[string]string{
 		"sqlite:///./missing.db":             "use sqlite:./missing.db",
 		"sqlite:///../data/missing.db":       "use sqlite:../data/missing.db",
@@ -222,12 +194,9 @@ func TestPathAdvice(t *testing.T) {
 		"postgres://u@host/db":               "",
 	} {
 		d, err := store.Parse(url)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		got := d.PathAdvice()
-		if !strings.Contains(got, want) || (got == "") != (want == "") {
-			t.Errorf("%s: got advice %q, want %q", url, got, want)
-		}
+		assert.Contains(t, got, want, url)
+		assert.Equal(t, got == "", want == "", url)
 	}
 }

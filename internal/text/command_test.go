@@ -4,6 +4,9 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestCommandRunsInShell(t *testing.T) {
@@ -14,9 +17,9 @@ func TestCommandRunsInShell(t *testing.T) {
 	script := `lockkeeper() { printf '%s|' "$TEST_PASSWORD" "$@"; }; ` + builder.Line("show", "--", "-it's $x")
 
 	out, err := exec.CommandContext(t.Context(), "sh", "-c", "TEST_PASSWORD='a b'; "+script).CombinedOutput()
-	if want := "a b|show|--redis|redis://db?a=1&b=2|--prefix||--|-it's $x|"; err != nil || string(out) != want {
-		t.Errorf("got %q, %v; want %q", out, err, want)
-	}
+	want := "a b|show|--redis|redis://db?a=1&b=2|--prefix||--|-it's $x|"
+	require.NoError(t, err, out)
+	assert.Equal(t, string(out), want, out)
 	out, err = exec.CommandContext(t.Context(), "sh", "-c", script).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "TEST_PASSWORD") {
 		t.Errorf("without the password: got %q, %v; want an error that names the variable", out, err)

@@ -2,9 +2,11 @@ package text
 
 import (
 	"os/exec"
-	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // Operators paste printed commands into a shell, so bash must read each word back unchanged.
@@ -20,10 +22,6 @@ func TestShellWordRoundTrip(t *testing.T) {
 	bash := exec.Command("bash", "-O", "failglob", "-c", line)
 	bash.Dir = t.TempDir()
 	out, err := bash.CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v: %q", err, out)
-	}
-	if got := strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00"); !slices.Equal(got, words) {
-		t.Errorf("bash read\n%q\nwant\n%q", got, words)
-	}
+	require.NoError(t, err, out)
+	assert.SliceEqual(t, strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00"), words)
 }

@@ -19,7 +19,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 type lockedWork = func(context.Context, *lockkeeper.Lease) error
@@ -78,9 +80,7 @@ func runSideBySide(t *testing.T, versions ...deployment) {
 			for holds := 1; int(finished.Load()) < 2*len(versions); holds++ {
 				err := version(ctx, func(context.Context, *lockkeeper.Lease) error {
 					defer working.Add(-1)
-					if working.Add(1) > 1 {
-						t.Error("two instances work at the same time")
-					}
+					assert.LessOrEqual(t, working.Add(1), 1, "two instances work at the same time")
 					time.Sleep(time.Millisecond)
 					return nil
 				})
@@ -103,9 +103,7 @@ func TestMovingWithoutAStop(t *testing.T) {
 	defer rdb.Close()
 	clientWith := func(prefix string) *lockkeeper.Client {
 		locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{Prefix: prefix, TTL: time.Hour})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		return locks
 	}
 	locks, unprefixed := clientWith(""), clientWith(lockkeeper.NoPrefix)
@@ -122,14 +120,11 @@ func TestMovingWithoutAStop(t *testing.T) {
 
 			// Only the same key excludes the old library.
 			err := old(t.Context(), func(ctx context.Context, _ *lockkeeper.Lease) error {
-				if _, err := unprefixed.Mutex("orders").Try(ctx); !errors.Is(err, lockkeeper.ErrHeld) {
-					t.Errorf("with NoPrefix: got %v, want ErrHeld", err)
-				}
+				_, err := unprefixed.Mutex("orders").Try(ctx)
+				assert.ErrorIs(t, err, lockkeeper.ErrHeld)
 				return moved(ctx, func(context.Context, *lockkeeper.Lease) error { return nil })
 			})
-			if err != nil {
-				t.Error(err)
-			}
+			assert.NoError(t, err)
 			err = unprefixed.Mutex("orders").Do(t.Context(), func(ctx context.Context, _ *lockkeeper.Lease) error {
 				ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 				defer cancel()
@@ -138,9 +133,7 @@ func TestMovingWithoutAStop(t *testing.T) {
 					return nil
 				})
 			})
-			if err == nil {
-				t.Error("the old library reports no error")
-			}
+			assert.Error(t, err, "the old library reports no error")
 		})
 	}
 	err := withBothLocks(t.Context(), redsync.New(redsyncgoredis.NewPool(rdb)), locks, func(ctx context.Context, _ *lockkeeper.Lease) error {
@@ -149,7 +142,5 @@ func TestMovingWithoutAStop(t *testing.T) {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Error(err)
-	}
+	assert.NoError(t, err)
 }

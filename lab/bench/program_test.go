@@ -11,7 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
@@ -69,19 +71,13 @@ func TestProgram(t *testing.T) {
 			t.Parallel() // S5, S6 and S7 mostly wait
 			b := &bench{clock: newClock(), unix: part.unix, progress: t.Output()}
 			r, err := measureAll(t.Context(), b, options{scenarios: list(part.run), systems: part.systems, settings: tinySettings()})
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			for _, tab := range r.Tables {
 				checkTable(t, tab)
 			}
 			var text strings.Builder
-			if err := r.markdown(&text); err != nil {
-				t.Error(err)
-			}
-			if err := r.asJSON(&strings.Builder{}); err != nil {
-				t.Error(err)
-			}
+			assert.NoError(t, r.markdown(&text))
+			assert.NoError(t, r.asJSON(&strings.Builder{}))
 			if t.Failed() {
 				t.Log(text.String())
 			}
@@ -129,9 +125,7 @@ func TestViolationsAreSeen(t *testing.T) {
 	redistest.Until(t, "entries without a lock are seen", func() bool {
 		now := c.now()
 		r, err := contend(t.Context(), c, window{now, now, now + int64(100*time.Millisecond)}, all)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		return r.Violations > 0 // unless the window has passed before the first entry
 	})
 	same, err := mapGuard(path)
@@ -156,9 +150,7 @@ func TestLockKinds(t *testing.T) {
 	server := redistest.Start(t)
 	for _, sys := range systems() {
 		s, err := sys.open(server.Addr(), time.Hour)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer s.close()
 		try := func(kind lockKind, name string, want error) {
 			t.Helper()
@@ -182,9 +174,9 @@ func TestLockKinds(t *testing.T) {
 
 func TestGuard(t *testing.T) {
 	g := &guard{}
-	if e := g.enter(1, 1); !e.alone || e.handoff {
-		t.Errorf("the first holder found %+v", e)
-	}
+	e := g.enter(1, 1)
+	assert.True(t, e.alone)
+	assert.False(t, e.handoff)
 	if e := g.enter(2, 2); e.alone || !e.handoff {
 		t.Errorf("a second holder at the same time found %+v", e)
 	}
@@ -194,9 +186,7 @@ func TestGuard(t *testing.T) {
 	if e := g.enter(3, 2); !e.alone || e.handoff || e.left != 8 {
 		t.Errorf("the next holder of the same group found %+v", e)
 	}
-	if g.count != 3 {
-		t.Errorf("counted %d", g.count)
-	}
+	assert.Equal(t, g.count, 3)
 }
 
 // TestWireCommands checks that no system sends the same commands that its scripts call. The
@@ -245,15 +235,11 @@ func useContended(t *testing.T, sys system, addr string) {
 	var mutexes []mutex
 	for range 2 {
 		s, err := sys.open(addr, time.Hour)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer s.close()
 		mutexes = append(mutexes, s.mutex("wire"))
 	}
-	if err := lockFree(ctx, mutexes[0]); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, lockFree(ctx, mutexes[0]))
 	if err := mutexes[1].try(ctx); err == nil {
 		t.Error("two clients have the lock")
 	} else if err != errHeld {
@@ -282,9 +268,7 @@ func useContended(t *testing.T, sys system, addr string) {
 func useRenewed(t *testing.T, sys system, addr string) {
 	const ttl = 900 * time.Millisecond
 	s, err := sys.open(addr, ttl)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer s.close()
 	m := s.mutex("renewed")
 	if err = m.try(t.Context()); err == nil {
@@ -298,13 +282,10 @@ func useRenewed(t *testing.T, sys system, addr string) {
 // script, and the name in lower case.
 func monitor(t *testing.T, addr string) <-chan string {
 	conn, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
-	if _, err := fmt.Fprint(conn, "MONITOR\r\n"); err != nil {
-		t.Fatal(err)
-	}
+	_, err = fmt.Fprint(conn, "MONITOR\r\n")
+	require.NoError(t, err)
 	lines := bufio.NewScanner(conn)
 	lines.Buffer(nil, 1<<20)
 	if !lines.Scan() || lines.Text() != "+OK" {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestRatios(t *testing.T) {
@@ -40,8 +42,6 @@ func TestRatios(t *testing.T) {
 		for _, c := range tab.comparisons() {
 			fmt.Fprintf(&got, "%s; %s", c.Peer, c.Limit)
 		}
-		if got.String() != test.want {
-			t.Errorf("%s: the ratios are %q, want %q", name, got.String(), test.want)
-		}
+		assert.Equal(t, got.String(), test.want, name)
 	}
 }

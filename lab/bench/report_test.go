@@ -3,6 +3,9 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestTable(t *testing.T) {
@@ -33,9 +36,7 @@ func TestTable(t *testing.T) {
 Other programs used 2 % of the cores in the median cell, 8 % in the worst.
 
 `
-	if b.String() != want {
-		t.Errorf("the table is\n%s\nwant\n%s", b.String(), want)
-	}
+	assert.Equal(t, b.String(), want)
 }
 
 func TestRequestsIncludeKeepAlives(t *testing.T) {
@@ -60,13 +61,11 @@ func TestSelected(t *testing.T) {
 		{"S1", "S1 "}, {"S2,S4", "S2-4 S2-16 S2-64 S2-512 S4 "}, {"S2-512", "S2-512 "},
 	} {
 		chosen, err := selected(all, list(test.run))
-		if err != nil || names(chosen) != test.want {
-			t.Errorf("-run %q: %s, %v, want %s", test.run, names(chosen), err, test.want)
-		}
+		require.NoError(t, err, test.run)
+		assert.Equal(t, names(chosen), test.want, test.run)
 	}
-	if _, err := selected(all, []string{"S99"}); err == nil {
-		t.Error("the unknown scenario S99 was accepted")
-	}
+	_, err := selected(all, []string{"S99"})
+	assert.Error(t, err, "the unknown scenario S99 was accepted")
 }
 
 func TestFlags(t *testing.T) {
@@ -76,7 +75,9 @@ func TestFlags(t *testing.T) {
 		}
 	}
 	o, err := parseFlags([]string{"-quick", "-reps", "5", "-hold", "60s", "-systems", "redsync,redislock", "-run", "S3"})
-	if err != nil || o.settings.reps != 5 || o.settings.hold.Seconds() != 60 || len(o.systems) != 2 || len(o.scenarios) != 1 {
-		t.Errorf("%+v, %v", o, err)
-	}
+	require.NoError(t, err)
+	assert.Equal(t, o.settings.reps, 5)
+	assert.Equal(t, o.settings.hold.Seconds(), 60)
+	assert.Len(t, o.systems, 2)
+	assert.Len(t, o.scenarios, 1)
 }

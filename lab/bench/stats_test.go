@@ -6,6 +6,9 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestJain(t *testing.T) {
@@ -46,9 +49,7 @@ func TestHistogram(t *testing.T) {
 	}
 	slices.Sort(values)
 	a.merge(&b)
-	if a != whole {
-		t.Error("two halves that are merged differ from the whole")
-	}
+	assert.Equal(t, a, whole, "two halves that are merged differ from the whole")
 	for _, q := range []float64{0, 0.01, 0.5, 0.99, 0.999, 1} {
 		want := float64(values[max(int(math.Ceil(q*float64(len(values))))-1, 0)])
 		if got := whole.quantile(q); math.Abs(got-want) > 0.005*want+0.5 {
@@ -67,9 +68,7 @@ func TestHistogramEdges(t *testing.T) {
 		t.Errorf("median of a negative value = %v", got)
 	}
 	h.add(math.MaxInt64)
-	if got := h.quantile(1); got <= 0 {
-		t.Errorf("the largest value = %v", got)
-	}
+	assert.Greater(t, h.quantile(1), 0)
 	for i := range 40 * subBuckets {
 		ns := int64(math.Round(middle(i)))
 		if got := bucket(ns); got != i {
@@ -84,15 +83,9 @@ func TestHistogramBetweenProcesses(t *testing.T) {
 		h.add(ns * ns)
 	}
 	encoded, err := json.Marshal(h.sparse())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	var s sparse
-	if err := json.Unmarshal(encoded, &s); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, json.Unmarshal(encoded, &s))
 	copied.addSparse(s)
-	if copied != h {
-		t.Error("the histogram has changed on its way")
-	}
+	assert.Equal(t, copied, h, "the histogram has changed on its way")
 }

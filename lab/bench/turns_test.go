@@ -3,6 +3,8 @@ package main
 import (
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestTurnsAddUp(t *testing.T) {
@@ -11,11 +13,7 @@ func TestTurnsAddUp(t *testing.T) {
 	total.add(cyclesResult{Cycles: 200, Violations: 1, Elapsed: 10 * time.Second, CPU: time.Millisecond, Mallocs: 500}, 200, 4*time.Millisecond)
 	got := total.sample()
 	for key, want := range map[string]float64{"rate": 55, "allocs": 4, "requests": 2, "client": 10, "redis": 30} {
-		if got.Values[key] != want {
-			t.Errorf("%s is %v, want %v", key, got.Values[key], want)
-		}
+		assert.Equal(t, got.Values[key], want, key)
 	}
-	if got.Violations != 1 {
-		t.Errorf("%d violations, want 1", got.Violations)
-	}
+	assert.Equal(t, got.Violations, 1)
 }

@@ -1,9 +1,10 @@
 package main
 
 import (
-	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestColumn(t *testing.T) {
@@ -34,9 +35,8 @@ func TestColumn(t *testing.T) {
 				}
 				return
 			}
-			if err != nil || !slices.Equal(got, tt.want) {
-				t.Errorf("got %v, %v; want %v", got, err, tt.want)
-			}
+			assert.NoError(t, err)
+			assert.SliceEqual(t, got, tt.want)
 		})
 	}
 }

@@ -14,8 +14,10 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -121,9 +123,7 @@ func TestRunInBrowser(t *testing.T) {
 	sees(t, tab, "running for")
 	press(t, tab, "Run now")
 	sees(t, tab, "report is already running")
-	if err := os.WriteFile(f.Done, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(f.Done, nil, 0o600))
 	sees(t, tab, "\ntriggered") // below its time, in the list of runs
 	if n := f.Server.Do(t, "LLEN", strings.Replace(binarytest.JobState, ":state", ":runs", 1)); n != int64(1) {
 		t.Errorf("%v runs", n)
@@ -136,9 +136,7 @@ func TestBreakInBrowser(t *testing.T) {
 	f := binarytest.NewFleet(t, redistest.Start(t))
 	take := func() string {
 		lease, err := f.Locks.Mutex("orders:7").Try(binarytest.Context(t))
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		return lease.Fence().String()
 	}
 	first := take()
@@ -176,9 +174,7 @@ func TestForeignFormInBrowser(t *testing.T) {
 		chromedp.Navigate(strings.Replace(foreign.URL, "127.0.0.1", foreignSite, 1)))
 	press(t, tab, "Win")
 	sees(t, tab, "cross-origin request")
-	if got := f.Server.Do(t, "HGET", binarytest.JobState, "trigger"); got != nil {
-		t.Errorf("the job was triggered: %v", got)
-	}
+	assert.Equal(t, f.Server.Do(t, "HGET", binarytest.JobState, "trigger"), nil, "the job was triggered")
 	do(t, tab, chromedp.Navigate(address(page, foreignSite, "/api/v1/status")))
 	sees(t, tab, "this host name is not allowed")
 }

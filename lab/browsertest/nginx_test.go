@@ -17,6 +17,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -35,9 +36,7 @@ func startNginx(t *testing.T, page *binarytest.Page) (port string) {
 	path, _ := exec.LookPath("nginx") // /usr/sbin is not in every PATH
 	program := binarytest.NeedProgram(t, cmp.Or(path, "/usr/sbin/nginx"))
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	_ = listener.Close() // it has only found a free port
 
 	dir := t.TempDir()
@@ -81,9 +80,8 @@ func TestBehindNginx(t *testing.T) {
 		is(t, tab, "the browser is still below "+path, isBelowPath)
 
 		name := "/a//../b?#%2F" + path
-		if _, err := f.Locks.Mutex(name).Try(binarytest.Context(t)); err != nil {
-			t.Fatal(err)
-		}
+		_, err := f.Locks.Mutex(name).Try(binarytest.Context(t))
+		require.NoError(t, err)
 		do(t, tab, chromedp.Navigate(root+"locks"))
 		follow(name)
 		press(t, tab, "Break...")
@@ -122,13 +120,9 @@ func TestEventsBehindNginx(t *testing.T) {
 	}
 	events := url.URL{Scheme: "http", Host: "127.0.0.1:" + port, Path: "/bare/api/v1/events"}
 	r, err := http.NewRequestWithContext(binarytest.Context(t), http.MethodGet, events.String(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	answer, err := http.DefaultClient.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = answer.Body.Close() }()
 	lines := bufio.NewScanner(answer.Body)
 	for lines.Scan() {

@@ -13,8 +13,10 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // hostile is the output of a failed command.
@@ -118,9 +120,8 @@ func TestPageInBrowser(t *testing.T) {
 	}()
 
 	scripts := func(off bool) {
-		if _, err := chromedp.Call(tab, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: off}); err != nil {
-			t.Fatal(err)
-		}
+		_, err := chromedp.Call(tab, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: off})
+		require.NoError(t, err)
 	}
 	clock := func() string {
 		text, _ := chromedp.Run(tab, chromedp.Evaluate[string](`document.getElementById("clock").innerText`))
@@ -153,9 +154,8 @@ func TestPageInBrowser(t *testing.T) {
 		}
 	}
 	dark := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: "dark"}}}
-	if _, err := chromedp.Call(tab, emulation.SetEmulatedMedia, dark); err != nil {
-		t.Fatal(err)
-	}
+	_, err := chromedp.Call(tab, emulation.SetEmulatedMedia, dark)
+	require.NoError(t, err)
 	is(t, tab, "the colours are readable in the dark", `getComputedStyle(document.body).backgroundColor !== "rgb(252, 252, 253)" && `+readable)
 	is(t, tab, "the output of the failed run is text", `document.querySelector("pre").innerText.includes("`+strings.ReplaceAll(hostile, "script>", `scr"+"ipt>`)+`")`)
 
@@ -175,9 +175,7 @@ func TestPageInBrowser(t *testing.T) {
 
 	mu.Lock()
 	defer mu.Unlock()
-	if len(messages) > 0 {
-		t.Errorf("the console has messages: %q", messages)
-	}
+	assert.LessOrEqual(t, len(messages), 0, "the console has messages", messages)
 }
 
 // While Redis does not answer, the page shows the last known state in grey, and then goes on by itself.
@@ -192,9 +190,8 @@ func TestOutageInBrowser(t *testing.T) {
 	sees(t, tab, "NO ANSWER FROM REDIS since ")
 	sees(t, tab, "every 24h")
 	for path, want := range map[string]int{"/healthz": http.StatusOK, "/readyz": http.StatusServiceUnavailable} {
-		if got, body := server.Ask(http.MethodGet, path, nil, nil); got != want {
-			t.Errorf("%s: %d %s", path, got, body)
-		}
+		got, body := server.Ask(http.MethodGet, path, nil, nil)
+		assert.Equal(t, got, want, path, body)
 	}
 	f.Server.Resume()
 	is(t, tab, "the page goes on", `document.body.className === ""`)

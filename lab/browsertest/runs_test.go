@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // The page of a job shows the output of its run as text while it grows. "Stop" ends the run that the page showed, and
@@ -32,13 +33,9 @@ func TestStopInBrowser(t *testing.T) {
 	press(t, tab, "Run now")
 	logs(hostile)
 	first, err := chromedp.Run(tab, chromedp.Evaluate[string](`document.querySelector(".log").innerText.split("\n")[0]`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	more, err := os.OpenFile(printed, os.O_APPEND|os.O_WRONLY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = more.Close() }()
 	fmt.Fprint(more, strings.Repeat("a line\n", 100)+"the last line\n")
 	logs("the last line")

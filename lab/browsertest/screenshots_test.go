@@ -18,6 +18,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestScreenshots takes the pictures for the README and the manual. They show the demo, a flush and a schedule:
@@ -31,12 +32,8 @@ func TestScreenshots(t *testing.T) {
 	server := redistest.Start(t)
 	startFlush(t, server, 3, "1s")
 	app, err := flush.NewProducer(goredisconn.New(binarytest.Redis(t, server)), "", "players")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := app.Set(t.Context(), "player:0", "points", "many"); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
+	require.NoError(t, app.Set(t.Context(), "player:0", "points", "many"))
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -66,9 +63,8 @@ jobs:
 	tab := browse(t)
 	do(t, tab, chromedp.Navigate(url))
 	sees(t, tab, "took over from")
-	if _, err := chromedp.Call(tab, emulation.SetScrollbarsHidden, emulation.SetScrollbarsHiddenParams{Hidden: true}); err != nil {
-		t.Fatal(err)
-	}
+	_, err = chromedp.Call(tab, emulation.SetScrollbarsHidden, emulation.SetScrollbarsHiddenParams{Hidden: true})
+	require.NoError(t, err)
 	for _, picture := range []struct {
 		name, path, colours string
 		width               int64
@@ -89,8 +85,6 @@ jobs:
 		if err == nil {
 			err = os.WriteFile(filepath.Join(dir, picture.name+".png"), png, 0o644)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 	}
 }

@@ -10,7 +10,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
@@ -41,9 +43,7 @@ func TestSmall(t *testing.T) {
 			if errors.Is(err, sqltest.ErrNotInstalled) && os.Getenv("CI") != "true" {
 				t.Skip("optional: ", err)
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			for _, want := range []string{
 				`\| ` + kind.String() + `( \| [1-9][0-9,]*){3} \| [0-9.]+ \+`, // the mirror
 				`\| mark script, pipelined \| [1-9][0-9,]* \|`,
@@ -72,9 +72,8 @@ func TestSlowParts(t *testing.T) {
 	}
 	redistest.Program(t) // skips or fails the test if there is none
 	var out strings.Builder
-	if err := run(t.Context(), &out, options{only: "distance,cluster,trips,search,follow,orphans", db: "sqlite", rows: 200, rounds: 1, silent: true}); err != nil {
-		t.Fatal(err)
-	}
+	err := run(t.Context(), &out, options{only: "distance,cluster,trips,search,follow,orphans", db: "sqlite", rows: 200, rounds: 1, silent: true})
+	require.NoError(t, err)
 	for _, want := range []string{
 		`without a delay( \| [0-9.]+){3} \|`,
 		`3 primaries ÷ one server, 2 ms away( \| [0-9.]+){3} \|`,
@@ -92,9 +91,7 @@ func TestSlowParts(t *testing.T) {
 
 func TestRefuses(t *testing.T) {
 	for name, o := range map[string]options{"part": {only: "nothing"}, "database": {db: "oracle"}, "layout": {layouts: "heap"}, "size": {rows: -1}} {
-		if err := run(t.Context(), &strings.Builder{}, o); err == nil {
-			t.Errorf("a wrong %s passed", name)
-		}
+		assert.Error(t, run(t.Context(), &strings.Builder{}, o), name)
 	}
 }
 
@@ -102,9 +99,7 @@ func TestRefuses(t *testing.T) {
 func TestSteadyRate(t *testing.T) {
 	for rows, want := range map[int]float64{10: 10.0 / 4, 110: 100} {
 		c := cell{result: result{Rows: rows, Took: 4 * time.Second, First: firstBatch{10, 3 * time.Second}}}
-		if got := c.steadyRate(); got != want {
-			t.Errorf("%d rows: %v/s, want %v", rows, got, want)
-		}
+		assert.Equal(t, c.steadyRate(), want, rows)
 	}
 }
 
@@ -115,26 +110,24 @@ func TestProxy(t *testing.T) {
 	n := newNetwork(delay)
 	defer n.close()
 	addr, err := n.add(redistest.Start(t).Addr(), false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	rdb := newClient([]string{addr}, nil)
 	defer rdb.Close()
 	// Pipelines may have connections of their own, so both kinds are opened before the count.
 	err = inPipelines(ctx, rdb, 2, 2, func(p redis.Pipeliner, _ int) { p.SetRange(ctx, "long", 16<<20, "x") })
-	if err = errors.Join(err, rdb.Ping(ctx).Err()); err != nil {
-		t.Fatal(err)
-	}
+	err = errors.Join(err, rdb.Ping(ctx).Err())
+	require.NoError(t, err)
 	n.takeTrips()
 	began := time.Now()
 	err = inPipelines(ctx, rdb, 2, 2, func(p redis.Pipeliner, _ int) { p.Get(ctx, "long") })
-	if took := time.Since(began); err != nil || took < delay || took > 60*delay { // the replies have at least 128 pieces
-		t.Fatal(took, err)
-	}
+	// the replies have at least 128 pieces
+	took := time.Since(began)
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, took, delay)
+	require.LessOrEqual(t, took, 60*delay)
 	rdb.Exists(ctx, "job:members")
-	if got := n.takeTrips(); got != (trips{redis: 1, allRedis: 2}) {
-		t.Fatalf("%+v", got)
-	}
+	got := n.takeTrips()
+	require.Equal(t, got, trips{redis: 1, allRedis: 2})
 }
 
 // Keys and rows have the sizes that the report names, in each edition.
@@ -146,12 +139,10 @@ func TestValues(t *testing.T) {
 		n := 0
 		for j, v := range values(i, 0) {
 			n += len(v)
-			if w := values(i, 7)[j]; len(w) != len(v) {
-				t.Fatalf("%q and %q", v, w)
-			}
+			w := values(i, 7)[j]
+			require.Equal(t, len(w), len(v), v, w)
 		}
-		if n < 140 || n > 160 {
-			t.Fatalf("row %d has %d bytes", i, n)
-		}
+		require.GreaterOrEqual(t, n, 140, i)
+		require.LessOrEqual(t, n, 160, i)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
@@ -49,9 +50,7 @@ func TestChaos(t *testing.T) {
 			if errors.Is(err, sqltest.ErrNotInstalled) && os.Getenv("CI") != "true" {
 				t.Skip("optional: ", err)
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 		})
 	}
 }
@@ -107,9 +106,7 @@ func TestChaosOfFollow(t *testing.T) {
 			var out strings.Builder
 			err := chaos(t.Context(), &out, options{db: "sqlite", follow: follow, keep: t.TempDir(), writers: 6, workers: 3})
 			t.Log(out.String())
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 		})
 	}
 }
@@ -123,9 +120,7 @@ func TestChaosRefuses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o.keep = t.TempDir()
-			if err := chaos(t.Context(), &strings.Builder{}, o); err == nil {
-				t.Fatal("no error")
-			}
+			require.Error(t, chaos(t.Context(), &strings.Builder{}, o), "no error")
 		})
 	}
 }

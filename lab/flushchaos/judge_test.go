@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // ending is the state at the end of a small run.
@@ -49,9 +51,8 @@ func (e *ending) judge() []string {
 }
 
 func TestJudge(t *testing.T) {
-	if found := wellEnded().judge(); len(found) > 0 {
-		t.Fatalf("found violations although all is well: %q", found)
-	}
+	found := wellEnded().judge()
+	require.LessOrEqual(t, len(found), 0, "found violations although all is well", found)
 	for name, tt := range map[string]struct {
 		spoil func(e *ending)
 		want  string
@@ -99,9 +100,8 @@ func TestHashesOfPicture(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := &picture{rows: make(rows), value: make(map[string]int64)}
 			why := p.hash("h:1", "row", tt.fields)
-			if tt.bad != (why != "") || p.rows["row"] != tt.row {
-				t.Fatalf("row %q, bad for %q", p.rows["row"], why)
-			}
+			require.Equal(t, tt.bad, why != "", why)
+			require.Equal(t, p.rows["row"], tt.row, why)
 		})
 	}
 }
@@ -113,9 +113,9 @@ func TestOperations(t *testing.T) {
 	kinds, bad, deletes := map[byte]int{}, 0, 0
 	for range 20_000 {
 		o, p := a.operation(), b.operation()
-		if o.key != p.key || o.command != p.command || strings.Join(o.args, "|") != strings.Join(p.args, "|") {
-			t.Fatalf("%v and %v with the same seed", o, p)
-		}
+		require.Equal(t, o.key, p.key)
+		require.Equal(t, o.command, p.command)
+		require.Equal(t, strings.Join(o.args, "|"), strings.Join(p.args, "|"))
 		kinds[o.key[0]]++
 		if o.bad {
 			bad++
@@ -124,7 +124,7 @@ func TestOperations(t *testing.T) {
 			deletes++
 		}
 	}
-	if len(kinds) != len(prefixes) || bad == 0 || deletes == 0 {
-		t.Fatalf("kinds %v, %d bad, %d deletes", kinds, bad, deletes)
-	}
+	require.Equal(t, len(kinds), len(prefixes), kinds)
+	require.NotEqual(t, bad, 0, kinds)
+	require.NotEqual(t, deletes, 0, kinds)
 }

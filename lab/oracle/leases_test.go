@@ -3,6 +3,8 @@ package oracle
 import (
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // asked is an operation on L by the one owner of a process, with a TTL of 100 ms.
@@ -123,9 +125,8 @@ func TestLeasesGood(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			v := Leases(ops, time.Millisecond)
 			expect(t, "O4", v.Violations)
-			if v.Ops != len(ops) || v.Undecided != 0 {
-				t.Errorf("verdict is %+v", v)
-			}
+			assert.Equal(t, v.Ops, len(ops))
+			assert.Equal(t, v.Undecided, 0)
 		})
 	}
 }
@@ -139,8 +140,6 @@ func TestLeasesEndInTime(t *testing.T) {
 		if found := Leases(badLeases[name].ops, time.Hour).Violations; len(found) > 0 {
 			t.Errorf("%s: with an hour of slack it is still wrong: it is no test of the window: %v", name, found)
 		}
-		if found := Leases(badLeases[name].ops, time.Millisecond).Violations; len(found) != 1 {
-			t.Errorf("%s: found %d violations", name, len(found))
-		}
+		assert.Len(t, Leases(badLeases[name].ops, time.Millisecond).Violations, 1, name)
 	}
 }

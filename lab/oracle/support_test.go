@@ -1,9 +1,10 @@
 package oracle
 
 import (
-	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // ms is a time of a hand-made history.
@@ -25,15 +26,11 @@ func expect(t *testing.T, oracle string, found []Violation, want ...broken) {
 			continue
 		}
 		w := want[i]
-		if v.Oracle != oracle || v.Lock != w.lock || v.At != w.at {
-			t.Errorf("found %s on %q at %v, want %s on %q at %v: %s", v.Oracle, v.Lock, v.At, oracle, w.lock, w.at, v.Text)
-		}
-		if !strings.Contains(v.Text, w.text) {
-			t.Errorf("text is %q, want %q in it", v.Text, w.text)
-		}
+		assert.Equal(t, v.Oracle, oracle, v.Text)
+		assert.Equal(t, v.Lock, w.lock, v.Text)
+		assert.Equal(t, v.At, w.at, v.Text)
+		assert.Contains(t, v.Text, w.text)
 		t.Log(v.Text)
 	}
-	if len(found) < len(want) {
-		t.Errorf("found %d of %d violations", len(found), len(want))
-	}
+	assert.GreaterOrEqual(t, len(found), len(want))
 }

@@ -14,6 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lab/oracle"
 )
 
@@ -25,9 +27,7 @@ func setting(t *testing.T, name string, otherwise uint64) uint64 {
 		return otherwise
 	}
 	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		t.Fatalf("%s: %v", name, err)
-	}
+	require.NoError(t, err, name)
 	return n
 }
 
@@ -158,13 +158,9 @@ func checkCoverage(t *testing.T, sum total) {
 	}
 	for _, path := range paths {
 		t.Logf("%-40s %d", path, sum.paths[path])
-		if sum.paths[path] == 0 {
-			t.Errorf("%q has never happened", path)
-		}
+		assert.NotEqual(t, sum.paths[path], 0, path)
 	}
-	if sum.taken == 0 {
-		t.Error("no process was told that it had lost a lock, so nothing has checked such answers")
-	}
+	assert.NotEqual(t, sum.taken, 0, "no process was told that it had lost a lock, so nothing has checked such answers")
 	if sum.broken*5 < sum.lossy {
 		t.Errorf("of %d histories with a broken assumption, only %d had two holders at a time", sum.lossy, sum.broken)
 	}

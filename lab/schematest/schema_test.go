@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"go.yaml.in/yaml/v4"
 )
@@ -16,17 +18,13 @@ import (
 func validate(t *testing.T, text string) error {
 	t.Helper()
 	var document map[string]any
-	if err := yaml.Unmarshal([]byte(text), &document); err != nil {
-		t.Fatalf("%v in:\n%s", err, text)
-	}
+	require.NoError(t, yaml.Unmarshal([]byte(text), &document), text)
 	kind := "flush"
 	if document["schedule"] != nil {
 		kind = "schedule"
 	}
 	schema, err := jsonschema.NewCompiler().Compile("../../packaging/schemas/" + kind + ".schema.json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return schema.Validate(document)
 }
 
@@ -48,15 +46,11 @@ func TestExamplesAreValid(t *testing.T) {
 		testdata + "schedule/good/*.yaml": wholeFile,
 	} {
 		files, err := fs.Glob(repo, glob)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		found := false
 		for _, file := range files {
 			data, err := fs.ReadFile(repo, file)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			for _, match := range example.FindAllStringSubmatch(string(data), -1) {
 				found = true
 				t.Run(path.Base(file), func(t *testing.T) {
@@ -111,12 +105,9 @@ func TestMistakesAreRejected(t *testing.T) {
 		"pause without retries":    {schedule, "retries: 1,", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if err := validate(t, tt.valid); err != nil {
-				t.Fatalf("without the mistake: %v", err)
-			}
-			if text := strings.Replace(tt.valid, tt.old, tt.mistake, 1); validate(t, text) == nil {
-				t.Errorf("got no error, want one for:\n%s", text)
-			}
+			require.NoError(t, validate(t, tt.valid), "without the mistake")
+			text := strings.Replace(tt.valid, tt.old, tt.mistake, 1)
+			assert.Error(t, validate(t, text), "got no error, want one for", text)
 		})
 	}
 }

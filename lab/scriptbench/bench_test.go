@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
@@ -15,9 +17,7 @@ const root = "../.."
 // Each script needs a case, and each case needs an existing script and existing limits.
 func TestEveryScriptHasACase(t *testing.T) {
 	scripts, cases, err := load(root)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	scripts["flush/lua/forgotten.lua"] = script.New("return 1")
 	delete(scripts, "internal/lock/lockproto/lua/renew.lua")
 	err = checkCases(scripts, cases)
@@ -27,12 +27,11 @@ func TestEveryScriptHasACase(t *testing.T) {
 		}
 	}
 	l := limits{files: os.DirFS(root)}
-	if n := l.of(sourceDir, "MaxScriptBytes"); n < 1<<10 || l.err != nil {
-		t.Errorf("maxScriptBytes is %d, %v", n, l.err)
-	}
-	if l.of("flush", "noSuchLimit"); l.err == nil {
-		t.Error("an unknown limit was accepted")
-	}
+	n := l.of(sourceDir, "MaxScriptBytes")
+	assert.GreaterOrEqual(t, n, 1<<10)
+	assert.NoError(t, l.err)
+	l.of("flush", "noSuchLimit")
+	assert.Error(t, l.err, "an unknown limit was accepted")
 }
 
 // In one run of all cases, each script returns the reply that its case wants.
@@ -48,10 +47,6 @@ func TestCases(t *testing.T) {
 		only = "^internal/lock/lockproto/lua/re"
 	}
 	var out strings.Builder
-	if err := run(t.Context(), &out, root, only, 1); err != nil {
-		t.Fatal(err)
-	}
-	if !strings.Contains(out.String(), "| internal/lock/lockproto/lua/renew.lua | 128 leases of one client | ") {
-		t.Errorf("no row of renew.lua in:\n%s", out.String())
-	}
+	require.NoError(t, run(t.Context(), &out, root, only, 1))
+	assert.Contains(t, out.String(), "| internal/lock/lockproto/lua/renew.lua | 128 leases of one client | ", "no row of renew.lua in")
 }

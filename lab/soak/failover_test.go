@@ -10,7 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
@@ -32,12 +34,8 @@ func TestSoakFailovers(t *testing.T) {
 				overtakes: mostOvertakes, linger: 70 * time.Second,
 			})
 			t.Log(out.String())
-			if err != nil {
-				t.Fatal(err)
-			}
-			if sum.acquired == 0 {
-				t.Error("no lock was taken")
-			}
+			require.NoError(t, err)
+			assert.NotEqual(t, sum.acquired, 0, "no lock was taken")
 		})
 	}
 }
@@ -67,9 +65,8 @@ func TestAnnounced(t *testing.T) {
 		s.events = append(s.events, tt.lost...)
 		found := s.history().judge()
 		i := slices.IndexFunc(found, func(v violation) bool { return v.oracle == "O1 no two holders" })
-		if i < 0 || found[i].announced != tt.want {
-			t.Errorf("%s: got %v, want two holders, announced: %t", tt.name, found, tt.want)
-		}
+		assert.GreaterOrEqual(t, i, 0, tt.name)
+		assert.Equal(t, found[i].announced, tt.want, tt.name)
 	}
 }
 
@@ -83,22 +80,18 @@ func TestLostWrites(t *testing.T) {
 		}
 		b.WriteString("*2\r\n$3\r\nDE") // the server was killed while it wrote
 		file := filepath.Join(t.TempDir(), name)
-		if err := os.WriteFile(file, []byte(b.String()), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(file, []byte(b.String()), 0o600))
 		writes, err := readWrites(file, 0)
-		if err != nil || len(writes) != len(commands) {
-			t.Fatalf("got %v, %v, want %d writes", writes, err, len(commands))
-		}
+		require.NoError(t, err)
+		require.Len(t, writes, len(commands))
 		return writes
 	}
 	const a, b = "SET lockkeeper:a lk1:w.1:7:7:label PXAT 500", "SET lockkeeper:{b}-1 lk1:w.2:8:8:label PXAT 500"
 	const places = "PEXPIREAT {lockkeeper:f}:lk-places 700" // by two servers in the same millisecond
 	old := write("old", a, b, "DEL lockkeeper:a", "PEXPIREAT lockkeeper:{b}-1 600", "ZREM {lockkeeper:c}:lk-line w.3", "SET {lockkeeper:d}:lk-fence 9", places)
 	got := lostWrites(old, write("new", a, b, "DEL lockkeeper:b", "SET lockkeeper:e lk1:w.4:9:9:label PXAT 900", places))
-	if names := slices.Sorted(maps.Keys(got)); !slices.Equal(names, []string{"a", "c", "d", "f", "{b}-1"}) {
-		t.Errorf("the lost writes are %v", got)
-	}
+	names := slices.Sorted(maps.Keys(got))
+	assert.SliceEqual(t, names, []string{"a", "c", "d", "f", "{b}-1"}, got)
 	if got := lostWrites(old, old); len(got) != 0 {
 		t.Errorf("a replica with all writes has lost %v", got)
 	}
@@ -120,8 +113,6 @@ func TestOptions(t *testing.T) {
 		"can't be negative":      {topology: onCluster, workers: -1},
 		"one server has no fail": {topology: onOneServer, failovers: 2},
 	} {
-		if err := o.complete(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%+v: got %v, want %q", o, err, want)
-		}
+		assert.ErrorContains(t, o.complete(), want, o)
 	}
 }

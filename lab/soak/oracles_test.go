@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // Times of the hand-made histories, in ms. The lock "a" has a TTL of 1000.
@@ -256,9 +258,7 @@ func TestOraclesSeeBadHistories(t *testing.T) {
 			if i < 0 {
 				t.Fatalf("got %v, want one of %q with %q", found, tt.oracle, tt.want)
 			}
-			if words := tt.story.history().lastWords("a", found[i].at, 10); !strings.Contains(words, "w") {
-				t.Errorf("the last words are %q", words)
-			}
+			assert.Contains(t, tt.story.history().lastWords("a", found[i].at, 10), "w")
 		})
 	}
 }

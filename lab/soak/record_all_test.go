@@ -2,9 +2,10 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestRecorderReadsAll(t *testing.T) {
@@ -34,8 +35,6 @@ func TestRecorderReadsAll(t *testing.T) {
 			answer.readOfAll(e.Text, i, c.reply)
 			got = append(got, fmt.Sprintf("%s %s %s: %s %d", e.Text, e.Name, e.Owner, answer.Text, answer.Fence))
 		}
-		if !slices.Equal(got, c.want) {
-			t.Errorf("reply %v: got %q, want %q", c.reply, got, c.want)
-		}
+		assert.SliceEqual(t, got, c.want, c.reply)
 	}
 }

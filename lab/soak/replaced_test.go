@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A lock is released at a primary that was killed and is back, and does not know the lock: another
@@ -32,14 +34,11 @@ func TestReplacedPrimaryAnswers(t *testing.T) {
 		}
 		var oracles []string
 		for _, v := range s.history().judge() {
-			if v.announced != tt.want {
-				t.Errorf("%s: %s, announced: %t, want %t", tt.name, v.text, v.announced, tt.want)
-			}
+			assert.Equal(t, v.announced, tt.want, tt.name, v.text)
 			oracles = append(oracles, v.oracle)
 		}
-		if got := strings.Join(oracles, ", "); got != "O4 leases in an order, O7 no loss before its time" {
-			t.Errorf("%s: these are broken: %s", tt.name, got)
-		}
+		got := strings.Join(oracles, ", ")
+		assert.Equal(t, got, "O4 leases in an order, O7 no loss before its time", tt.name)
 	}
 }
 
@@ -49,9 +48,7 @@ func TestWatchRoles(t *testing.T) {
 	old, next := redistest.StartReplicated(t)
 	path := filepath.Join(t.TempDir(), "parent.jsonl")
 	j, err := openJournal(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	g := &group{servers: []*redistest.Server{old, next}, conns: make(map[*redistest.Server]*redistest.Conn)}
 	for _, s := range g.servers {
 		g.conns[s] = redistest.NewConn(s.Addr())
@@ -69,9 +66,8 @@ func TestWatchRoles(t *testing.T) {
 			events, err = readJournal(path)
 			return err != nil || len(events) == n
 		})
-		if err != nil || events[n-1].What != replaced {
-			t.Fatalf("got %v, %v", events, err)
-		}
+		require.NoError(t, err)
+		require.Equal(t, events[n-1].What, replaced)
 		return events[n-1]
 	}
 	asked := func(s *redistest.Server) { // all servers, once more

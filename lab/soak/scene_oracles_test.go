@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // inScene begins a story of one scene from 1 s to 5.5 s, with one workload on the lock "a".
@@ -165,9 +167,7 @@ func TestDrawScenes(t *testing.T) {
 	for topology, want := range map[string]int{onOneServer: 11, onSentinel: 15, onCluster: 14} {
 		for seed := range uint64(20) {
 			scenes := drawScenes(topology, seed)
-			if len(scenes) != want {
-				t.Fatalf("%s: %d scenes, want %d", topology, len(scenes), want)
-			}
+			require.Len(t, scenes, want, topology)
 			for name, isSet := range settings {
 				for i, kind := range lockKinds {
 					for _, in := range []situation{overload, slowOverload, queue} {

@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
@@ -35,18 +37,10 @@ func TestSoak(t *testing.T) {
 		duration: 20 * time.Second, workers: 3, loops: 4, overtakes: mostOvertakes, linger: 70 * time.Second, topology: onOneServer,
 	})
 	t.Log(out.String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if sum.total() == 0 {
-		t.Error("there was no fault")
-	}
-	if min(sum.crowds[onGoRedis].Working, sum.crowds[onRueidis].Working, sum.crowds[onRedigo].Working) == 0 {
-		t.Error("a crowd has got no lock")
-	}
-	if min(sum.sharers, sum.ofAll, sum.adopted, sum.kinds[reentered], sum.kinds[ran]) == 0 {
-		t.Error("a kind of lock was not used")
-	}
+	require.NoError(t, err)
+	assert.NotEqual(t, sum.total(), 0, "there was no fault")
+	assert.NotEqual(t, min(sum.crowds[onGoRedis].Working, sum.crowds[onRueidis].Working, sum.crowds[onRedigo].Working), 0, "a crowd has got no lock")
+	assert.NotEqual(t, min(sum.sharers, sum.ofAll, sum.adopted, sum.kinds[reentered], sum.kinds[ran]), 0, "a kind of lock was not used")
 }
 
 // The scenes of each topology, with one of the settings for replicas. make soak runs all of them.
@@ -63,9 +57,7 @@ func TestScenes(t *testing.T) {
 			var out strings.Builder
 			_, err := soak(t.Context(), &out, options{seed: 1, scenes: 1, only: string(rule), topology: topology})
 			t.Log(out.String())
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 		})
 	}
 }
@@ -74,24 +66,20 @@ func TestScenes(t *testing.T) {
 func TestReadJournal(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "worker-1.1.jsonl")
 	j, err := openJournal(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	j.write(event{What: asks, Call: 7, Name: "a", Text: byTry})
 	j.write(event{What: held, Call: 7, Name: "a", Fence: 1 << 60, Until: 5})
 	if _, err := io.WriteString(j.file, `{"at":12,"what":"fr`); err != nil {
 		t.Fatal(err)
 	}
-	if err := j.close(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, j.close())
 	events, err := readJournal(path)
-	if err != nil || len(events) != 2 {
-		t.Fatalf("got %v, %v, want two events", events, err)
-	}
-	if e := events[1]; e.Who != "worker-1.1" || e.Fence != 1<<60 || e.At == 0 {
-		t.Errorf("got %+v", e)
-	}
+	require.NoError(t, err)
+	require.Len(t, events, 2)
+	e := events[1]
+	assert.Equal(t, e.Who, "worker-1.1")
+	assert.Equal(t, e.Fence, 1<<60)
+	assert.NotEqual(t, e.At, 0)
 }
 
 // The weights decide how often each fault comes. Faults that lose memory come only in lossy
@@ -118,8 +106,8 @@ func TestHasTimeFor(t *testing.T) {
 		t.Error("a run does not end in time")
 	}
 	for i, lossy := range []bool{false, true, false, true} {
-		if r := o.round(i); r.Lossy != lossy || r.Lasts >= pair {
-			t.Errorf("round %d: lossy %t, %s", i, r.Lossy, r.Lasts)
-		}
+		r := o.round(i)
+		assert.Equal(t, r.Lossy, lossy, i)
+		assert.Less(t, r.Lasts, pair, i)
 	}
 }

@@ -3,8 +3,9 @@ package main
 import (
 	"crypto/x509"
 	"os/exec"
-	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // checkImage builds the image without a network, and runs the demo and the pods of a schedule in it.
@@ -26,9 +27,7 @@ func checkImage(t *testing.T, dist string) {
 		t.Errorf("user and entry point are %s", config)
 	}
 	out := buildah("run", container, "--", "/lockkeeper", "demo", "--ttl=1s", "--seconds=8")
-	if !strings.Contains(out, "0 differences") {
-		t.Errorf("the demo says\n%s", out)
-	}
+	assert.Contains(t, out, "0 differences")
 	checkPods(t, prepare, container)
 }
 

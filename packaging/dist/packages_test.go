@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -36,9 +38,7 @@ const inClone = "git cat-file -e HEAD:packaging/nfpm.yaml"
 func run(t *testing.T, env []string, name string, args ...string) string {
 	t.Helper()
 	out, err := command(t.Context(), env, name, args...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return out
 }
 
@@ -61,9 +61,7 @@ func TestPackages(t *testing.T) {
 // checkVersions checks that the binary in an archive has the current dependencies, not the oldest.
 func checkVersions(t *testing.T, archive string) {
 	data, err := os.ReadFile(archive)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	_, binary := untar(t, data)
 	info, err := buildinfo.ReadFile(binary)
 	if err != nil || len(info.Deps) == 0 {
@@ -81,9 +79,8 @@ func checkVersions(t *testing.T, archive string) {
 func only(t *testing.T, folder, pattern string) string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(folder, pattern))
-	if err != nil || len(files) != 1 {
-		t.Fatalf("%s: %q, %v", pattern, files, err)
-	}
+	require.NoError(t, err, pattern)
+	require.Len(t, files, 1, pattern)
 	return files[0]
 }
 
@@ -91,9 +88,7 @@ func only(t *testing.T, folder, pattern string) string {
 func checkDeb(t *testing.T, deb string) {
 	need(t, "hash dpkg man systemd-analyze", "ls /usr/share/bash-completion/bash_completion")
 	root := t.TempDir()
-	if err := os.MkdirAll(filepath.Join(root, "var/lib/dpkg"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.MkdirAll(filepath.Join(root, "var/lib/dpkg"), 0o755))
 	// The settings of a small container may exclude manual pages.
 	dpkg := []string{"--root=" + root, "--path-include=/*"}
 	run(t, nil, "dpkg", append(dpkg, "--install", deb)...)
@@ -101,15 +96,13 @@ func checkDeb(t *testing.T, deb string) {
 	if out := run(t, nil, filepath.Join(root, "usr/bin/lockkeeper"), "version"); !strings.HasPrefix(out, "lockkeeper ") {
 		t.Errorf("lockkeeper version says %s", out)
 	}
-	if out := run(t, []string{"MANPAGER=cat"}, "man", "-M", filepath.Join(root, "usr/share/man"), "lockkeeper-flush-run"); !strings.Contains(out, "lockkeeper flush run") {
-		t.Errorf("man lockkeeper-flush-run:\n%s", out)
-	}
+	out := run(t, []string{"MANPAGER=cat"}, "man", "-M", filepath.Join(root, "usr/share/man"), "lockkeeper-flush-run")
+	assert.Contains(t, out, "lockkeeper flush run", "man lockkeeper-flush-run")
 	checkBashCompletion(t, root)
 	checkUnits(t, root)
 	for _, path := range []string{"share/lockkeeper/mark.lua", "share/lockkeeper/schemas/flush.schema.json", "share/doc/lockkeeper/copyright", "share/doc/lockkeeper/docs/guides/flush.md", "share/doc/lockkeeper/docs/operations/flush.md", "share/doc/lockkeeper/docs/reference/benchmarks-locks.svg", "share/doc/lockkeeper/docs/reference/benchmarks-flush.svg", "share/zsh/vendor-completions/_lockkeeper", "share/fish/vendor_completions.d/lockkeeper.fish"} {
-		if _, err := os.Stat(filepath.Join(root, "usr", path)); err != nil {
-			t.Error(err)
-		}
+		_, err := os.Stat(filepath.Join(root, "usr", path))
+		assert.NoError(t, err)
 	}
 
 	run(t, nil, "dpkg", append(dpkg, "--purge", "lockkeeper")...)
@@ -141,20 +134,14 @@ var commentedOut = regexp.MustCompile(`(?m)^#(\w)`)
 func checkUnits(t *testing.T, root string) {
 	t.Helper()
 	others := filepath.Join(root, "run/systemd")
-	if err := os.MkdirAll(others, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.MkdirAll(others, 0o755))
 	defer os.RemoveAll(filepath.Join(root, "run"))
 	run(t, nil, "cp", "-r", "/lib/systemd/system", others) // our units depend on some of them
 	for _, command := range []string{"flush", "schedule"} {
 		unit := filepath.Join(root, "usr/lib/systemd/system/lockkeeper-"+command+"@.service")
 		text, err := os.ReadFile(unit)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(unit, commentedOut.ReplaceAll(text, []byte("$1")), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(unit, commentedOut.ReplaceAll(text, []byte("$1")), 0o644))
 		out, err := exec.Command("systemd-analyze", "verify", "--man=no", "--root="+root, "lockkeeper-"+command+"@players.service").CombinedOutput()
 		if err != nil || len(out) > 0 {
 			t.Errorf("systemd-analyze verify %s: %v\n%s", unit, err, out)
@@ -168,26 +155,19 @@ func TestPasswordsForSystemd(t *testing.T) {
 	const generator = "/usr/lib/systemd/user-environment-generators/30-systemd-environment-d-generator"
 	need(t, "ls "+generator)
 	page, err := os.ReadFile("../../docs/operations/install.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	variables := regexp.MustCompile("(?s)```ini\n(LOCKKEEPER_REDIS=.*?)```").FindSubmatch(page)
 	if variables == nil {
 		t.Fatal("install.md has no file of variables")
 	}
 	folder := filepath.Join(t.TempDir(), "environment.d")
-	if err := os.Mkdir(folder, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.Mkdir(folder, 0o755))
 	text := strings.ReplaceAll(string(variables[1]), "...", `a\b"c #d;e`) + `IN_DOUBLE_QUOTES="a'b\\c\"d"` + "\n"
-	if err := os.WriteFile(filepath.Join(folder, "players.conf"), []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(filepath.Join(folder, "players.conf"), []byte(text), 0o600))
 	got := run(t, []string{"XDG_CONFIG_HOME=" + filepath.Dir(folder)}, generator)
 	for _, want := range []string{`LOCKKEEPER_REDIS_PASSWORD="a\\b\"c #d;e"`, `LOCKKEEPER_DATABASE_PASSWORD="a\\b\"c #d;e"`, `IN_DOUBLE_QUOTES="a'b\\c\"d"`} {
-		if !strings.Contains(got, want) { // the program quotes its output
-			t.Errorf("no %s in\n%s", want, got)
-		}
+		// the program quotes its output
+		assert.Contains(t, got, want)
 	}
 }
 
@@ -200,9 +180,7 @@ func checkRPM(t *testing.T, rpm string) {
 		"/usr/share/bash-completion/completions/lockkeeper", "/usr/share/zsh/site-functions/_lockkeeper", "/usr/share/licenses/lockkeeper/LICENSE",
 		"/usr/share/doc/lockkeeper/README.md", "/usr/share/doc/lockkeeper/docs/guides/flush.md",
 	} {
-		if !strings.Contains(files, want+"\n") {
-			t.Errorf("no %s in\n%s", want, files)
-		}
+		assert.Contains(t, files, want+"\n", want)
 	}
 }
 
@@ -216,9 +194,8 @@ func TestPackageVersion(t *testing.T) {
 	} {
 		versions = append(versions, packageVersion(described, date.Add(time.Duration(i)*time.Hour)))
 	}
-	if versions[0] != "0~20261221200301.gfedcba987654" || versions[3] != "0.1.0~rc.2+1.gfedcba987654" {
-		t.Errorf("%q", versions)
-	}
+	assert.Equal(t, versions[0], "0~20261221200301.gfedcba987654")
+	assert.Equal(t, versions[3], "0.1.0~rc.2+1.gfedcba987654")
 	need(t, "hash dpkg rpm")
 	for i, newer := range versions[1:] {
 		older := versions[i]

@@ -9,7 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // findAll returns the first group of each match in a file of the repository.
@@ -30,9 +32,7 @@ func checkPods(t *testing.T, buildah func(args ...string) *exec.Cmd, container s
 	const manifest, page = "packaging/kubernetes/schedule.yaml", "docs/operations/install.md"
 	config := t.TempDir()
 	file := findAll(t, manifest, `(?s)tasks\.yaml: \|\n(.*?\n)---`)[0]
-	if err := os.WriteFile(filepath.Join(config, "tasks.yaml"), []byte(file), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(filepath.Join(config, "tasks.yaml"), []byte(file), 0o644))
 	mustRun(t, buildah("copy", container, config, findAll(t, manifest, `mountPath: (.*)`)[0]))
 	server := redistest.Start(t)
 	inPod := func(words ...string) *exec.Cmd {
@@ -52,9 +52,8 @@ func checkPods(t *testing.T, buildah func(args ...string) *exec.Cmd, container s
 		history = mustRun(t, inPod(strings.Fields(line)...))
 	}
 	// The tick of the night may come meanwhile, so only triggered runs count.
-	if strings.Count(history, "trigger") != 1 || !strings.Contains(history, " ok ") {
-		t.Errorf("the history is\n%s", history)
-	}
+	assert.Equal(t, strings.Count(history, "trigger"), 1)
+	assert.Contains(t, history, " ok ")
 }
 
 // startPod runs a command until the test ends.
@@ -62,9 +61,7 @@ func startPod(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	cmd.Stderr = t.Output()
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // the test's context has ended it
 }
 
@@ -72,8 +69,6 @@ func mustRun(t *testing.T, cmd *exec.Cmd) string {
 	t.Helper()
 	cmd.Stderr = t.Output()
 	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, out)
-	}
+	require.NoError(t, err, cmd, out)
 	return strings.TrimSpace(string(out))
 }

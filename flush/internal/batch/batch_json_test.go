@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestJSONInsideField(t *testing.T) {
@@ -130,9 +131,10 @@ func TestRowForEachElement(t *testing.T) {
 		w.Do("SET", "order:5", `{"items": [{"sku": "a"}, {"sku": "b", "n": "many"}]}`)
 		w.Do("SET", "order:6", `{"n": 1, "items": [{"sku": "a"}]}`)
 		w.Do("SET", "order:7", `{"items": 7}`)
-		if p := w.FirstPlan(); p.Insert != 2 || p.Update != 1 || p.Park != 4 {
-			t.Errorf("the plan is %+v", p)
-		}
+		p := w.FirstPlan()
+		assert.Equal(t, p.Insert, 2)
+		assert.Equal(t, p.Update, 1)
+		assert.Equal(t, p.Park, 4)
 		w.Pass()
 		w.WantRows(allOrderLines, "1 a 3 2 Ann;1 b - 1 Ann")
 		w.WantParked("order:4", "it has no items")
@@ -141,9 +143,8 @@ func TestRowForEachElement(t *testing.T) {
 		w.WantParked("order:7", "not an array or map")
 		w.WantNoDifference()
 		w.Exec("UPDATE line SET n = 9 WHERE sku = 'b'")
-		if v := w.Verify(flush.VerifyOptions{})["line"]; v.Differ != 1 {
-			t.Errorf("verify has %+v", v)
-		}
+		v := w.Verify(flush.VerifyOptions{})["line"]
+		assert.Equal(t, v.Differ, 1, v)
 		w.WantText(w.Load(flush.LoadOptions{}).Tables[0].Refusal, "only the elements of items")
 	}, orderLines())
 }

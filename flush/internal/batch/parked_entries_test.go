@@ -1,6 +1,10 @@
 package batch
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
 
 func TestIsReasonWaits(t *testing.T) {
 	for reason, want := range map[string]bool{
@@ -8,8 +12,6 @@ func TestIsReasonWaits(t *testing.T) {
 		"its mapping is paused; the worker writes it when the mapping is resumed": true, // release 0.7
 		lockedRowCause.Reason: false,
 	} {
-		if got := IsReasonWaits(reason); got != want {
-			t.Errorf("IsReasonWaits(%q) = %t, want %t", reason, got, want)
-		}
+		assert.Equal(t, IsReasonWaits(reason), want, reason)
 	}
 }

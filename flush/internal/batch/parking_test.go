@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestParked(t *testing.T) {
@@ -17,9 +18,8 @@ func TestParked(t *testing.T) {
 		w.SetMarked("player:x", "name", "Xi")
 		w.SetMarked("team:1", "name", "Reds")
 		w.SetMarked("player:3", "name", "Cid")
-		if _, err := w.Producer.Do(t.Context(), "player:4", "RPUSH", "x"); err != nil {
-			t.Fatal(err)
-		}
+		_, err := w.Producer.Do(t.Context(), "player:4", "RPUSH", "x")
+		require.NoError(t, err)
 		w.WantStats(w.Pass(), flush.Stats{Keys: 6, Upserts: 1, Parked: 5})
 		w.WantRows(flushtest.SelectPlayers, "3 Cid -")
 		w.WantDirtyAndParked(0, 5)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -46,9 +48,8 @@ func TestStreamOnce(t *testing.T) {
 			}
 			return nil
 		}
-		if _, err := s.Pass(t.Context()); !errors.Is(err, broken) {
-			t.Errorf("got %v", err)
-		}
+		_, err := s.Pass(t.Context())
+		assert.ErrorIs(t, err, broken)
 		want(n + 30)
 		tap.Before = nil
 		w.PassOf(s)
@@ -87,12 +88,12 @@ func TestBadEntries(t *testing.T) {
 		for _, p := range list {
 			names = append(names, p.Name())
 		}
-		if got := strings.Join(names, ", "); got != "events:1 entry 2-107, events:1 entry 2-13, events:1 entry 2-57, events:1 entry 2-7" {
-			t.Fatalf("parked: %s", got)
-		}
-		if list[0].Entry != "2-107" || list[0].Key != "events:1" || list[0].Column != "n" || list[1].Code == "" {
-			t.Errorf("%+v", list)
-		}
+		got := strings.Join(names, ", ")
+		require.Equal(t, got, "events:1 entry 2-107, events:1 entry 2-13, events:1 entry 2-57, events:1 entry 2-7")
+		assert.Equal(t, list[0].Entry, "2-107")
+		assert.Equal(t, list[0].Key, "events:1")
+		assert.Equal(t, list[0].Column, "n")
+		assert.NotEqual(t, list[1].Code, "")
 		// The table is repaired, but the entries without a number are not.
 		if w.Place.Kind == sqlfence.SQLite {
 			storetest.Exec(t, w.DB, "ALTER TABLE event RENAME TO old")
@@ -101,15 +102,14 @@ func TestBadEntries(t *testing.T) {
 		} else {
 			storetest.Exec(t, w.DB, "ALTER TABLE event DROP CONSTRAINT good")
 		}
-		if n, err := w.NewEngine(w.Conn, nil).RetryParked(t.Context(), list...); err != nil || n < 1 {
-			t.Errorf("retried %d, %v", n, err)
-		}
+		n, err := w.NewEngine(w.Conn, nil).RetryParked(t.Context(), list...)
+		assert.NoError(t, err)
+		assert.GreaterOrEqual(t, n, 1)
 		w.PassOf(s)
 		w.WantDirtyAndParked(0, 3)
 		w.WantRows("SELECT count(*), sum(CASE WHEN n = 13 THEN 1 ELSE 0 END) FROM event", "117 1")
-		if p := w.GetParked("events:1 entry 2-7"); p.Attempts != 2 {
-			t.Errorf("%+v", p)
-		}
+		p := w.GetParked("events:1 entry 2-7")
+		assert.Equal(t, p.Attempts, 2, p)
 		add(120, 130)
 		w.WantStats(w.PassOf(s), flush.Stats{Keys: 1, Upserts: 10})
 		w.WantDirtyAndParked(0, 3)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestRemovedEntryLosesItsRow(t *testing.T) {
@@ -22,12 +23,11 @@ func TestRemovedEntryLosesItsRow(t *testing.T) {
 		w.Do("HSET", "cart:1", "cap", "bad")
 		w.Do("HDEL", "cart:2", "hat")
 		w.Do("HSET", "cart:03", "cap", 6)
-		if p := w.FirstPlan(); p.Delete != 2 {
-			t.Errorf("the plan is %+v", p)
-		}
-		if v := w.Verify(flush.VerifyOptions{})["cart"]; v.Differ != 1 || v.Orphans != 2 {
-			t.Errorf("verify has %+v", v)
-		}
+		p := w.FirstPlan()
+		assert.Equal(t, p.Delete, 2, p)
+		v := w.Verify(flush.VerifyOptions{})["cart"]
+		assert.Equal(t, v.Differ, 1)
+		assert.Equal(t, v.Orphans, 2)
 		w.PassUntilIdle(s)
 		w.WantRows(flushtest.SelectCarts, "1 cap 2;1 pin 3;3 hat 5;9 no key 1")
 		w.WantParked("cart:03", "part {owner}")
@@ -92,9 +92,7 @@ func TestEmptiedRedisDeletesNoEntries(t *testing.T) {
 	w.Do("FLUSHALL")
 	w.Do("SADD", "banned", "d")
 	w.WantHalt(s)
-	if !w.Load(flush.LoadOptions{}).HoldEnded {
-		t.Error("the load has not ended the hold")
-	}
+	assert.True(t, w.Load(flush.LoadOptions{}).HoldEnded, "the load has not ended the hold")
 	w.PassUntilIdle(w.NewSession())
 	w.WantRows(flushtest.SelectBanned, "a;b;c;d")
 }
@@ -134,9 +132,8 @@ func TestRemovedElementLosesItsRow(t *testing.T) {
 		w.Do("SET", "order:1", `{"items": []}`)
 		w.Do("SET", "order:2", `{"items": [{"sku": "b"}, {"sku": "c"}]}`)
 		w.Do("SET", "order:3", `{"items": [{"sku": "a"`)
-		if p := w.FirstPlan(); p.Delete != 5 {
-			t.Errorf("the plan is %+v", p)
-		}
+		p := w.FirstPlan()
+		assert.Equal(t, p.Delete, 5, p)
 		w.PassUntilIdle(s)
 		w.WantRows("SELECT id, sku FROM line ORDER BY id, sku", "2 b;2 c;3 a;3 b")
 	}, m)

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestWaitTimes(t *testing.T) {
@@ -26,8 +27,6 @@ func TestWaitTimes(t *testing.T) {
 	} {
 		times.AddDeferred(round.readAt, nil)
 		times.AddDeferred(round.readAt+5, round.waiting)
-		if got := times.EndRound(round.isWhole); got != round.want {
-			t.Errorf("%+v: got %d", round, got)
-		}
+		assert.Equal(t, times.EndRound(round.isWhole), round.want, round)
 	}
 }

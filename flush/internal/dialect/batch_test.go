@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -128,14 +129,11 @@ func TestArraysAreCut(t *testing.T) {
 	said = withoutQueries(said)
 	sent := 0
 	for _, c := range said {
-		if n := len(c.args[1].(string)); n > 9<<20 {
-			t.Errorf("an array of %d bytes", n)
-		}
+		assert.LessOrEqual(t, len(c.args[1].(string)), 9<<20)
 		sent += strings.Count(c.args[0].(string), ",") + 1
 	}
-	if sent != 20 || len(said) != 3 {
-		t.Errorf("%d rows in %d statements", sent, len(said))
-	}
+	assert.Equal(t, sent, 20)
+	assert.Len(t, said, 3)
 }
 
 func TestParentsAreCut(t *testing.T) {

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -27,17 +29,12 @@ func TestLossesCachesOnlyACompletePlan(t *testing.T) {
 	pool := storetest.NewPlace(t, "SQLite").Open(t)
 	storetest.Exec(t, pool, "CREATE TABLE t (id TEXT PRIMARY KEY, v TEXT)")
 	db, err := New(sqlfence.SQLite)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	text := value.Type{Kind: value.Text}
 	mirror := &Table{Name: "t", ParentWidth: 1, Key: []Column{{Name: "id", Type: text}}, Columns: []Column{{Name: "v", Type: text}}}
 	observed := observedPool{pool, func() {
-		if db.plans[mirror].exists() {
-			t.Error("the plan was cached while the catalog was still being read")
-		}
+		assert.False(t, db.plans[mirror].exists(), "the plan was cached while the catalog was still being read")
 	}}
-	if _, err := db.Losses(t.Context(), observed, mirror); err != nil {
-		t.Fatal(err)
-	}
+	_, err = db.Losses(t.Context(), observed, mirror)
+	require.NoError(t, err)
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -49,14 +50,10 @@ func TestClassify(t *testing.T) {
 			for code := range strings.SplitSeq(codes, " ") {
 				err := fmt.Errorf("wrapped: %w", errors.New("the server's words"))
 				got := r.db.Classify(err, func(asked error) string {
-					if asked != err {
-						t.Errorf("the code of another error is asked for: %v", asked)
-					}
+					assert.Equal(t, asked, err, "the code of another error is asked for")
 					return code
 				})
-				if got != want {
-					t.Errorf("%s: %s is %v, not %v", d, code, got, want)
-				}
+				assert.Equal(t, got, want, d, code)
 			}
 		}
 	}
@@ -95,9 +92,7 @@ func TestClassifyByWords(t *testing.T) {
 		{sqlfence.Postgres, "", &net.OpError{Op: "write", Err: errors.New("failed to encode args[0]")}, dialect.Transient},
 	} {
 		got := newRig(t, c.d).db.Classify(fmt.Errorf("set rows: %w", c.err), func(error) string { return c.code })
-		if got != c.want {
-			t.Errorf("%s: %v is %v, not %v", c.d, c.err, got, c.want)
-		}
+		assert.Equal(t, got, c.want, c.d, c.err)
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -156,9 +158,7 @@ var all = []sqlfence.Dialect{sqlfence.SQLite, sqlfence.Postgres, sqlfence.MySQL,
 
 func check(t *testing.T, err error) {
 	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 }
 
 func column(t *testing.T, name, typ string) dialect.Column {
@@ -188,9 +188,8 @@ func table(t *testing.T, name string, key, parent int, columns ...string) *diale
 // same compares two values and their types, as texts.
 func same(t *testing.T, what string, got, want any) {
 	t.Helper()
-	if g, w := fmt.Sprintf("%#v", got), fmt.Sprintf("%#v", want); g != w {
-		t.Errorf("%s:\n got %s\nwant %s", what, g, w)
-	}
+	g, w := fmt.Sprintf("%#v", got), fmt.Sprintf("%#v", want)
+	assert.Equal(t, g, w, what)
 }
 
 func setRows(ctx context.Context, db *dialect.DB, tx *sql.Tx, t *dialect.Table, rows, replaced [][]any, version int64) error {

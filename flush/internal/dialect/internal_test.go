@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -74,24 +75,20 @@ func TestArrays(t *testing.T) {
 			}
 		}
 		args, err := encodeArrays(columns, rows)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		texts, bytes := parse(t, args[0].(string)), parse(t, args[1].(string))
 		if len(texts) != len(rows) || len(bytes) != len(rows) {
 			t.Fatalf("%d and %d elements of %d rows: %s %s", len(texts), len(bytes), len(rows), args[0], args[1])
 		}
 		for i, row := range rows {
 			if row[0] == nil {
-				if texts[i] != nil || bytes[i] != nil {
-					t.Fatalf("NULL became %v and %v", texts[i], bytes[i])
-				}
+				require.Equal(t, texts[i], nil)
+				require.Equal(t, bytes[i], nil)
 				continue
 			}
 			want := row[0].(string)
-			if *texts[i] != want || *bytes[i] != `\x`+hex.EncodeToString([]byte(want)) {
-				t.Fatalf("%q became %q and %q", want, *texts[i], *bytes[i])
-			}
+			require.Equal(t, *texts[i], want)
+			require.Equal(t, *bytes[i], `\x`+hex.EncodeToString([]byte(want)))
 		}
 	}
 }
@@ -99,17 +96,11 @@ func TestArrays(t *testing.T) {
 // The number of cached plans and texts is limited.
 func TestKeptIsBounded(t *testing.T) {
 	db, err := New(sqlfence.MySQL)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for i := range 3 * maxPlans {
 		table := &Table{Name: fmt.Sprint("t", i), Key: []Column{{Name: "k", Type: value.Type{Kind: value.Int64}}}, ParentWidth: 1}
-		if db.CreateTable(table) == "" {
-			t.Fatal("no statement")
-		}
-		if len(db.plans) > maxPlans {
-			t.Fatalf("%d plans", len(db.plans))
-		}
+		require.NotEqual(t, db.CreateTable(table), "", "no statement")
+		require.LessOrEqual(t, len(db.plans), maxPlans)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -13,14 +14,12 @@ func TestListWritersReportsAFailedQuery(t *testing.T) {
 
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	if writers, err := db.ListWriters(canceled, db.pool, "t"); err == nil {
-		t.Errorf("canceled query: got the writers %q, want an error", writers)
-	}
+	writers, err := db.ListWriters(canceled, db.pool, "t")
+	assert.Error(t, err, "canceled query", writers)
 
 	// An error that never goes away would make orphans wait forever.
 	db.exec("REVOKE SELECT ON pg_locks FROM PUBLIC")
 	user := db.asUser()
-	if _, err := user.ListWriters(t.Context(), user.pool, "t"); err != nil {
-		t.Errorf("without access to pg_locks: got %v, want no error", err)
-	}
+	_, err = user.ListWriters(t.Context(), user.pool, "t")
+	assert.NoError(t, err, "without access to pg_locks")
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -47,9 +48,8 @@ func TestOmittedColumnIsToldFromANullValue(t *testing.T) {
 			db.must(err)
 			rejection := db.runStatements(make([][]any, 1), c.text)
 			db.expectRefusal(rejection, dialect.BadRow, "kind")
-			if err := statements.CheckOmittedColumn(t.Context(), db.pool, rejection); (err != nil) != c.isOmitted {
-				t.Errorf("%s: got %v, want an omitted column: %t", c.text, err, c.isOmitted)
-			}
+			err = statements.CheckOmittedColumn(t.Context(), db.pool, rejection)
+			assert.Equal(t, err != nil, c.isOmitted, c.text, err)
 		}
 	})
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -28,9 +30,7 @@ type liveDB struct {
 func openLive(t *testing.T, p storetest.Place) *liveDB {
 	p.Patient = true
 	db, err := dialect.New(p.Kind)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return &liveDB{db, t, p, p.Open(t)}
 }
 
@@ -45,9 +45,7 @@ func onLive(t *testing.T, f func(t *testing.T, db *liveDB)) {
 
 func (db *liveDB) must(err error) {
 	db.t.Helper()
-	if err != nil {
-		db.t.Fatal(err)
-	}
+	require.NoError(db.t, err)
 }
 
 func (db *liveDB) exec(texts ...string) {
@@ -59,9 +57,7 @@ func (db *liveDB) exec(texts ...string) {
 
 func (db *liveDB) expect(query, want string) {
 	db.t.Helper()
-	if got := storetest.One[sql.NullString](db.t, db.pool, query).String; got != want {
-		db.t.Errorf("%s returns %q, want %q", query, got, want)
-	}
+	assert.Equal(db.t, storetest.One[sql.NullString](db.t, db.pool, query).String, want, query)
 }
 
 func (db *liveDB) expectRefusal(err error, class dialect.Class, want string) {
@@ -121,9 +117,7 @@ func TestPositionsMoveOnlyFromWhereTheyAre(t *testing.T) {
 		}
 		for slot, from := range map[int]string{1: "", 2: want[0], 3: strings.ToUpper(want[3]), 16383: "a"} {
 			err := db.move("j", dialect.Move{From: want[0], To: "x"}, dialect.Move{Slot: slot, From: from, To: "x"})
-			if !errors.Is(err, dialect.ErrMoved) {
-				t.Errorf("slot %d from %q: %v", slot, from, err)
-			}
+			assert.ErrorIs(t, err, dialect.ErrMoved, slot, from)
 		}
 		if got, err := db.ReadPositions(t.Context(), db.pool, "j"); err != nil || !maps.Equal(got, want) {
 			t.Errorf("the positions are %v, %v", got, err)
@@ -168,18 +162,16 @@ func TestParkedEntriesComeBackWhole(t *testing.T) {
 		db.expect("SELECT value FROM lockkeeper_parked WHERE job = 'j' AND name = '007' AND parked_at > '2020-01-01'", "plain")
 		for _, c := range []struct{ maxBytes, done, found int }{{0, 1, 1}, {large, 1, 1}, {large + 151_000, 2, 2}, {1 << 30, 124, 123}} {
 			got, done, err := db.ReadParked(ctx, db.pool, "j", ids, c.maxBytes)
-			if err != nil || done != c.done || !slices.Equal(got, entries[:c.found]) {
-				t.Errorf("%+v: got %d entries for %d ids, %v", c, len(got), done, err)
-			}
+			assert.NoError(t, err)
+			assert.Equal(t, done, c.done)
+			assert.SliceEqual(t, got, entries[:c.found])
 		}
 		entries[1].Value, entries[2].Value = entries[1].Value[:1025], entries[2].Value[:1025]
-		if got, err := db.ListParked(ctx, db.pool, "j", 1, false, 3); err != nil || !slices.Equal(got, entries[1:4]) {
-			t.Errorf("the list of %d entries differs: %v", len(got), err)
-		}
+		got, err := db.ListParked(ctx, db.pool, "j", 1, false, 3)
+		assert.NoError(t, err)
+		assert.SliceEqual(t, got, entries[1:4])
 		unpark := func(tx *sql.Tx) error { return db.UnparkEntries(ctx, tx, "j", ids) }
-		if err := db.commit(unpark); !errors.Is(err, dialect.ErrMoved) {
-			t.Errorf("with a missing entry: %v", err)
-		}
+		assert.ErrorIs(t, db.commit(unpark), dialect.ErrMoved, "with a missing entry")
 		ids = slices.Delete(ids, 3, 4)
 		db.must(db.commit(unpark))
 		db.expect("SELECT count(*) FROM lockkeeper_parked", "1")

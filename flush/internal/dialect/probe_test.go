@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -140,8 +141,6 @@ func TestProbeCase(t *testing.T) {
 		r := newRig(t, d)
 		r.answer, r.found = c.answer, c.columns
 		err := r.db.Probe(t.Context(), r.q, table(t, "t", 2, 1, "A text", "b int64", "v text"))
-		if (err != nil) != (d == sqlfence.Postgres) {
-			t.Errorf("%s: %v", d, err)
-		}
+		assert.Equal(t, err != nil, d == sqlfence.Postgres, d, err)
 	}
 }

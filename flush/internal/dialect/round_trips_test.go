@@ -17,6 +17,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -87,13 +89,10 @@ func (db *countedDB) expectTrips(what string, want [3]int64, f func(tx *sql.Tx) 
 			fewest = min(fewest, db.trips.Load()-before-1)
 			return end
 		})
-		if !errors.Is(err, end) {
-			db.t.Fatal(err)
-		}
+		require.ErrorIs(db.t, err, end)
 	}
-	if n := want[map[sqlfence.Dialect]int{sqlfence.MariaDB: 1, sqlfence.MySQL: 2}[db.place.Kind]]; fewest != n {
-		db.t.Errorf("%s: %d round trips, want %d", what, fewest, n)
-	}
+	n := want[map[sqlfence.Dialect]int{sqlfence.MariaDB: 1, sqlfence.MySQL: 2}[db.place.Kind]]
+	assert.Equal(db.t, fewest, n, what)
 }
 
 var tripServers = []string{"PostgreSQL", "MariaDB", "MySQL"}
@@ -284,9 +283,8 @@ func TestBlockEndsWhenItsCallerHasGivenUp(t *testing.T) {
 	db.exec("CREATE TABLE t (id BIGINT PRIMARY KEY, n BIGINT)", "INSERT INTO t VALUES (1, 0)", "CREATE SEQUENCE ran")
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	if err := db.commit(db.runForBacklog(ctx, "UPDATE t SET n = NEXTVAL(ran) + SLEEP(0.01) WHERE id = 1")); err == nil {
-		t.Fatal("the statements were not given up")
-	}
+	err := db.commit(db.runForBacklog(ctx, "UPDATE t SET n = NEXTVAL(ran) + SLEEP(0.01) WHERE id = 1"))
+	require.Error(t, err, "the statements were not given up")
 	db.exec("UPDATE t SET n = 0") // it waits for the end of the block
 	db.expect("SELECT NEXTVAL(ran) <= 40", "1")
 }

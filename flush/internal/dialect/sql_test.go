@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -109,9 +111,8 @@ func TestCreateTable(t *testing.T) {
 	} {
 		r := newRig(t, d)
 		tab := table(t, "all of them", 6, 6, columns...)
-		if got := r.db.CreateTable(tab); got != backticks(want) {
-			t.Errorf("%s:\n%s\nwant\n%s", d, got, backticks(want))
-		}
+		got := r.db.CreateTable(tab)
+		assert.Equal(t, got, backticks(want), d)
 		tab = table(t, "all of them", 6, 7, columns...)
 		if got := r.db.CreateTable(tab); got != "" {
 			t.Errorf("%s: a statement for a table that Check refuses: %s", d, got)
@@ -197,9 +198,7 @@ ON CONFLICT ("k", "n") DO UPDATE SET "u" = EXCLUDED."u", "at" = EXCLUDED."at", "
 		got = slices.DeleteFunc(got, func(c call) bool {
 			return strings.Contains(c.text, "pg_policy") || strings.HasSuffix(c.text, " NOWAIT")
 		})[1:] // the first one compares the rows
-		if len(got) != 7 {
-			t.Fatalf("%s: %d statements: %v", d, len(got), got)
-		}
+		require.Len(t, got, 7, d)
 		for i, w := range want {
 			same(t, d.String()+" how", got[i].how, w.how)
 			same(t, d.String()+" text", got[i].text, backticks(w.text))
@@ -230,9 +229,7 @@ func TestNothing(t *testing.T) {
 				"no parent":   removeRows(t.Context(), r.db, tx, tab, [][]any{{}}, 1),
 				"mixed":       removeRows(t.Context(), r.db, tx, tab, [][]any{{"a"}, {"a", "b"}}, 1),
 			} {
-				if err == nil {
-					t.Errorf("%s: %s: no error", d, what)
-				}
+				assert.Error(t, err, d, what)
 			}
 			if _, err := r.db.Keys(t.Context(), tx, tab, []any{"a", "b"}, 1); err == nil {
 				t.Error(d, "long after: no error")

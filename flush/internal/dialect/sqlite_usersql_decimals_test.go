@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -36,9 +37,8 @@ func TestSQLiteComputesWithADecimalAsWithALiteral(t *testing.T) {
 			want := storetest.One[string](t, db.pool, "SELECT quote("+withLiteral+") FROM t")
 
 			db.must(db.runStatements(withDecimal(d), "UPDATE t SET result = "+expression))
-			if got := storetest.One[string](t, db.pool, "SELECT quote(result) FROM t"); got != want {
-				t.Errorf("%s for %v: got %s, want %s", expression, d, got, want)
-			}
+			got := storetest.One[string](t, db.pool, "SELECT quote(result) FROM t")
+			assert.Equal(t, got, want, expression, d)
 		}
 		for n := range expression { // an unfinished statement must not cause a panic
 			_, _ = db.probeStatements("SELECT "+expression[:n], "SELECT "+expression[n:])
@@ -74,9 +74,7 @@ func TestSQLiteStoresAllDigitsOfADecimal(t *testing.T) {
 	} {
 		db.exec("REPLACE INTO t VALUES (1, '')", "DELETE FROM t WHERE k > 1")
 		db.must(db.runStatements(withDecimal(longDecimal), text))
-		if got := storetest.One[string](t, db.pool, "SELECT v FROM t WHERE k = 1"); got != longDecimal {
-			t.Errorf("%s: got %s, want %s", text, got, longDecimal)
-		}
+		assert.Equal(t, storetest.One[string](t, db.pool, "SELECT v FROM t WHERE k = 1"), longDecimal, text)
 	}
 }
 
@@ -102,8 +100,7 @@ func TestSQLiteFindsADecimalInATextColumn(t *testing.T) {
 		"ifnull(v, 0) <> ifnull(:d, 0)":      "near,small",
 	} {
 		db.must(db.runStatements(withDecimal(longDecimal), "UPDATE t SET found = 0", "UPDATE t SET found = 1 WHERE "+condition))
-		if got := storetest.One[string](t, db.pool, "SELECT coalesce(group_concat(name), '') FROM t WHERE found"); got != want {
-			t.Errorf("%s: got the rows %q, want %q", condition, got, want)
-		}
+		got := storetest.One[string](t, db.pool, "SELECT coalesce(group_concat(name), '') FROM t WHERE found")
+		assert.Equal(t, got, want, condition)
 	}
 }

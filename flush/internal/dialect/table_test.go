@@ -6,14 +6,15 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
 func TestNew(t *testing.T) {
 	for _, d := range []sqlfence.Dialect{0, -1, 5} {
-		if db, err := dialect.New(d); err == nil || db != nil {
-			t.Errorf("%d: no error", d)
-		}
+		db, err := dialect.New(d)
+		assert.Error(t, err, d)
+		assert.Equal(t, db, nil, d)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -142,9 +143,8 @@ func TestParametersBehaveLikeLiterals(t *testing.T) {
 			db.exec("DROP TABLE IF EXISTS t", "CREATE TABLE t (k INTEGER, v "+c.column+")")
 			for _, rows := range []int{1, 20} {
 				db.exec("DELETE FROM t", "INSERT INTO t (k) VALUES (2)")
-				if err := db.runStatements(make([][]any, rows), "UPDATE t SET v = "+c.expression); err != nil {
-					t.Errorf("%s for %d rows: %v", c.expression, rows, err)
-				}
+				err := db.runStatements(make([][]any, rows), "UPDATE t SET v = "+c.expression)
+				assert.NoError(t, err, c.expression, rows)
 				db.expect(read, c.want)
 			}
 		}

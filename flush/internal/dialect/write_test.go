@@ -14,6 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -160,18 +162,15 @@ func (a *app) refuse(text, reason string) {
 
 func (a *app) wantBadRow(text string, err error, reason string) {
 	a.t.Helper()
-	if err == nil || a.db.Classify(err, store.ErrorCode) != dialect.BadRow {
-		a.t.Fatalf("%s is no bad row: %v", text, err)
-	}
+	require.Error(a.t, err, text)
+	require.Equal(a.t, a.db.Classify(err, store.ErrorCode), dialect.BadRow, text)
 	_, why := a.db.Explain(a.t.Context(), a.q, a.table, a.parse(text), err, store.ErrorCode)
 	a.wantText(err.Error()+"; "+why, reason)
 }
 
 func (a *app) wantText(got any, part string) {
 	a.t.Helper()
-	if !strings.Contains(fmt.Sprint(got), part) {
-		a.t.Errorf("got %v, want %q", got, part)
-	}
+	assert.Contains(a.t, fmt.Sprint(got), part, got)
 }
 
 // want compares columns of the table, ordered by the first, with rows as parse reads them.

@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sample"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -47,9 +48,7 @@ func databaseOf(t *testing.T, columns string) *Database {
 	}
 	place := storetest.NewPlace(t, storetest.Installed()[0])
 	tables, err := dialect.New(place.Kind)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	pool := place.Open(t)
 	storetest.Exec(t, pool, "CREATE TABLE articles ("+columns+")")
 	if strings.HasPrefix(columns, articles) {
@@ -125,9 +124,7 @@ func TestPropose(t *testing.T) {
 			db := databaseOf(t, c.table)
 			propose := func(o Options) (string, error) {
 				r, err := NewRequest(o)
-				if err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
 				return Propose(t.Context(), r, sampleOf(c.sample), db)
 			}
 			text, err := propose(Options{Keys: c.keys, Each: c.each, Table: table, Column: c.column})
@@ -138,9 +135,9 @@ func TestPropose(t *testing.T) {
 				text, err = propose(question.offers[0].Options)
 			}
 			if c.refusal != "" || err != nil {
-				if c.refusal == "" || !errors.Is(err, lockkeeper.ErrInvalid) || !strings.Contains(err.Error(), c.refusal) {
-					t.Fatalf("error %v, want %q\n%s", err, c.refusal, text)
-				}
+				require.NotEqual(t, c.refusal, "", text)
+				require.ErrorIs(t, err, lockkeeper.ErrInvalid, text)
+				require.Contains(t, err.Error(), c.refusal, text)
 				return
 			}
 			settings := strings.Join(strings.Fields(comments.ReplaceAllString(text, "")), " ")

@@ -1,11 +1,13 @@
 package draft
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
 
 func TestScalarQuotesYAMLSyntax(t *testing.T) {
 	for text, want := range map[string]string{"views": "views", "Null": `"Null"`, "a: b # c": `"a: b # c"`, "a\"\\\n": `"a\"\\\n"`} {
-		if got := scalar(text); got != want {
-			t.Errorf("%q becomes %s, want %s", text, got, want)
-		}
+		assert.Equal(t, scalar(text), want, text)
 	}
 }

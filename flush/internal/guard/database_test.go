@@ -10,7 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -26,24 +28,20 @@ func TestOtherDatabase(t *testing.T) {
 	w.Pass()
 	other := flushtest.NewWorldOn(t, storetest.NewPlace(t, "SQLite"), w.Redis)
 	other.Fence = w.Fence
-	if _, err := other.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(2)); !errors.Is(err, flush.ErrOtherDatabase) {
-		t.Errorf("%v; want ErrOtherDatabase", err)
-	}
+	_, err := other.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(2))
+	assert.ErrorIs(t, err, flush.ErrOtherDatabase)
 	// It does not stand for election either.
 	wrong := other.StartWorker("wrong", other.Sink, nil)
 	w.AwaitStatus("it says why", func(s flush.Status) bool {
 		return len(s.Members) == 1 && strings.Contains(s.Members[0].Trouble, flush.ErrOtherDatabase.Error())
 	})
-	if wrong.Terms.Load() > 0 {
-		t.Error("it was elected")
-	}
+	assert.LessOrEqual(t, wrong.Terms.Load(), 0, "it was elected")
 	wrong.Stop()
 	adopting := other.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true })
 	other.PassOf(other.Begin(adopting))
 	other.WantRows(flushtest.SelectPlayers, "1 Ann -") // it lacked what was written
-	if _, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(9)); !errors.Is(err, flush.ErrOtherDatabase) {
-		t.Errorf("the old one: %v; want ErrOtherDatabase", err)
-	}
+	_, err = w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(9))
+	assert.ErrorIs(t, err, flush.ErrOtherDatabase, "the old one")
 }
 
 // copyTo returns the job in another database, which has the same rows in lockkeeper_fence.
@@ -80,9 +78,8 @@ func TestCopyIsNotTheJobsDatabase(t *testing.T) {
 		copied := copyTo(w, storetest.NewPlace(t, w.Place.Kind.String()))
 		w.SetMarked("player:1", "name", "Ann")
 		wantOtherDatabase(copied, "a copy")
-		if _, err := copied.NewEngine(w.Conn, nil).Load(t.Context(), copied.Sink, flush.LoadOptions{}); !errors.Is(err, flush.ErrOtherDatabase) {
-			t.Errorf("a load from the copy: %v", err)
-		}
+		_, err := copied.NewEngine(w.Conn, nil).Load(t.Context(), copied.Sink, flush.LoadOptions{})
+		assert.ErrorIs(t, err, flush.ErrOtherDatabase, "a load from the copy")
 		w.Pass()
 
 		copied.Begin(copied.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true }))
@@ -109,9 +106,7 @@ func TestStandbyProvesItsDatabase(t *testing.T) {
 	})
 	active.Stop()
 	wantOtherDatabase(copied, "a copy")
-	if staging.Terms.Load() > 0 {
-		t.Error("the worker of the copy was active")
-	}
+	assert.LessOrEqual(t, staging.Terms.Load(), 0, "the worker of the copy was active")
 	staging.Stop()
 	w.Pass()
 }
@@ -152,9 +147,8 @@ func TestDroppedTablesAreNamed(t *testing.T) {
 		w.Do("RPUSH", "log", "b")
 		_, _ = s.Pass(t.Context()) // its transaction fails
 		_, err := s.Pass(t.Context())
-		if !errors.Is(err, sqlfence.ErrNoTable) || !strings.Contains(err.Error(), "(lockkeeper_fence, lockkeeper_parked) were dropped") {
-			t.Errorf("the pass returned %v", err)
-		}
+		require.ErrorIs(t, err, sqlfence.ErrNoTable)
+		assert.Contains(t, err.Error(), "(lockkeeper_fence, lockkeeper_parked) were dropped")
 		w.Must(w.Sink.Migrate(t.Context()))
 		wantOtherDatabase(w, "recreated")
 	}, flushtest.LogQueue())
@@ -166,9 +160,7 @@ func TestRenamedDatabaseNeedsNoOperator(t *testing.T) {
 	testcost.Long(t, "a server of its own")
 	server := sqltest.Start(t, sqltest.Postgres)
 	url, err := server.CreateDatabase(t.Context(), "before")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	w := flushtest.NewWorldOn(t, storetest.Place{Kind: sqlfence.Postgres, URL: url}, flushtest.StartRedis(t))
 	w.Pass()
 	w.Must(w.DB.Close())
@@ -191,9 +183,7 @@ func TestFileReplaced(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
 			database, err := store.Parse("sqlite:" + w.File)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			guard := database.Guard(w.DB)
 			w.Sink.Guard(guard)
 			s := w.NewSession()
@@ -201,41 +191,31 @@ func TestFileReplaced(t *testing.T) {
 			w.PassOf(s)
 
 			for _, suffix := range []string{"", "-wal", "-shm"} {
-				if err := os.Remove(w.File + suffix); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, os.Remove(w.File+suffix))
 			}
 			if want == store.ErrReplaced {
 				newFile(t, w.File)
 			}
 			w.SetMarked("player:2", "name", "after")
-			if _, err := s.Pass(t.Context()); !errors.Is(err, want) {
-				t.Fatalf("got %v; want %v", err, want)
-			}
+			_, err = s.Pass(t.Context())
+			require.ErrorIs(t, err, want)
 			w.WantDirtyAndParked(1, 0)
 			if want == store.ErrMissing {
-				if err := w.Sink.Migrate(t.Context()); err == nil {
-					t.Fatal("an open database makes a new file")
-				}
+				require.Error(t, w.Sink.Migrate(t.Context()), "an open database makes a new file")
 				newFile(t, w.File)
 			}
 
 			// The next use opens the new file.
-			if err := w.Sink.Migrate(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := s.Pass(t.Context()); err == nil {
-				t.Fatal("the old term goes on in a new file")
-			}
+			require.NoError(t, w.Sink.Migrate(t.Context()))
+			_, err = s.Pass(t.Context())
+			require.Error(t, err, "the old term goes on in a new file")
 			// The next worker does not take the new file for the old one.
-			if _, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(lockkeeper.Fence(w.Fence.Add(1)))); !errors.Is(err, flush.ErrOtherDatabase) {
-				t.Errorf("got %v; want ErrOtherDatabase", err)
-			}
+			_, err = w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(lockkeeper.Fence(w.Fence.Add(1))))
+			assert.ErrorIs(t, err, flush.ErrOtherDatabase)
 			_ = guard() // it reports the new file once
 			next := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true }))
-			if _, err := next.Pass(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			_, err = next.Pass(t.Context())
+			require.NoError(t, err)
 			w.WantRows(flushtest.SelectPlayers, "1 before -;2 after -")
 			w.WantDirtyAndParked(0, 0)
 		})
@@ -263,12 +243,10 @@ func TestWorkerLeavesATableToItsDump(t *testing.T) {
 		w.PassOf(s)
 		w.Exec("CREATE TABLE dump AS SELECT * FROM lockkeeper_fence", "DELETE FROM lockkeeper_fence")
 		w.Do("RPUSH", "log", "b")
-		if _, err := s.Pass(t.Context()); err == nil {
-			t.Error("a pass has succeeded without a claim")
-		}
-		if _, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(100)); !errors.Is(err, flush.ErrOtherDatabase) {
-			t.Errorf("a term has begun with %v", err)
-		}
+		_, err := s.Pass(t.Context())
+		assert.Error(t, err, "a pass has succeeded without a claim")
+		_, err = w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(100))
+		assert.ErrorIs(t, err, flush.ErrOtherDatabase)
 		w.Exec("INSERT INTO lockkeeper_fence SELECT * FROM dump")
 		w.Pass()
 		w.WantRows(flushtest.SelectLines, "a;b")

@@ -9,7 +9,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -38,9 +40,10 @@ func TestEachLossOfEntriesIsCounted(t *testing.T) {
 	w.Pass()
 	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken")
 	w.Pass()
-	if losses := w.ReadStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "up to 3 taken") || !strings.Contains(losses[0].Text, "up to 2 more") {
-		t.Errorf("the status reports the losses %+v", losses)
-	}
+	losses := w.ReadStatus().Losses
+	require.Len(t, losses, 1)
+	assert.Contains(t, losses[0].Text, "up to 3 taken")
+	assert.Contains(t, losses[0].Text, "up to 2 more")
 }
 
 // The IDs that earlier releases gave to batches do not tell how many entries are lost.
@@ -55,9 +58,9 @@ func TestLossOfUnknownSizeIsNotCountedAsNone(t *testing.T) {
 	w.WantLosses("entries")
 	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken")
 	w.Pass()
-	if losses := w.ReadStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "an unknown number more") {
-		t.Errorf("the status reports the losses %+v", losses)
-	}
+	losses := w.ReadStatus().Losses
+	require.Len(t, losses, 1)
+	assert.Contains(t, losses[0].Text, "an unknown number more")
 }
 
 func wantRestored(w *flushtest.World, want flush.Gap) {
@@ -99,9 +102,9 @@ func TestFailoverOfTheDatabaseIsReported(t *testing.T) {
 	w.Do("DEL", "log")
 	w.Pass()
 	w.Pass()
-	if losses := w.ReadStatus().Losses; len(losses) != 1 || !strings.Contains(losses[0].Text, "up to 2 taken entries") {
-		t.Errorf("the status reports the losses %+v", losses)
-	}
+	losses := w.ReadStatus().Losses
+	require.Len(t, losses, 1)
+	assert.Contains(t, losses[0].Text, "up to 2 taken entries")
 
 	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken") // that failover explains no later loss
 	if _, err := w.NewSession().Pass(t.Context()); !errors.Is(err, flush.ErrRestored) {
@@ -128,9 +131,10 @@ func TestOneIncidentShowsBothHalts(t *testing.T) {
 	t.Parallel()
 	w := rollBackBoth(t)
 	wantRestored(w, flush.Gap{Older: "redis", Entries: 1})
-	if halt := w.ReadStatus().Emptied; halt == nil || halt.LostSeconds <= 0 || halt.LostAt.IsZero() {
-		t.Errorf("the status has the halt %+v", halt)
-	}
+	halt := w.ReadStatus().Emptied
+	require.NotEqual(t, halt, nil)
+	assert.Greater(t, halt.LostSeconds, 0)
+	assert.False(t, halt.LostAt.IsZero())
 	w.AcceptEmpty()
 	w.Pass()
 	w.WantRows(flushtest.SelectPoints, "ann 10")

@@ -12,7 +12,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -41,19 +43,14 @@ func TestHoldOutlastsTermsAndResume(t *testing.T) {
 	t.Parallel()
 	w, _ := flushtest.NewWorldWithAnn(t)
 	flushtest.EmptyRedisAndWrite(w)
-	if _, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Repair: true, Deletes: 1}); !errors.Is(err, flush.ErrEmptied) {
-		t.Errorf("a repair before a worker has noticed the loss: %v", err)
-	}
+	_, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Repair: true, Deletes: 1})
+	assert.ErrorIs(t, err, flush.ErrEmptied, "a repair before a worker has noticed the loss")
 	w.WantHalt(w.NewSession())
-	if err := w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Reason: "a look"}); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Reason: "a look"}))
 	w.Resume("")
 	s := w.NewSession()
 	w.WantHalt(s)
-	if w.Do("HGET", w.Keys().Control, "pause") == nil {
-		t.Error("a worker of a released version would find no pause")
-	}
+	assert.NotEqual(t, w.Do("HGET", w.Keys().Control, "pause"), nil, "a worker of a released version would find no pause")
 	w.WantRows(flushtest.SelectPlayers, "1 Ann 1000")
 
 	w.AcceptEmpty()
@@ -91,18 +88,16 @@ func TestAcceptEmptyInTheConfig(t *testing.T) {
 // age of keys does not matter: https://redis.io/docs/latest/develop/reference/eviction/
 func fillUntilEvicted(t *testing.T, server *redis.Client, tag string, isEvicted func() bool) {
 	t.Helper()
-	if err := server.Do(t.Context(), "CONFIG", "SET", "maxmemory-policy", "allkeys-random").Err(); err != nil {
-		t.Fatal(err)
-	}
+	err := server.Do(t.Context(), "CONFIG", "SET", "maxmemory-policy", "allkeys-random").Err()
+	require.NoError(t, err)
 	server.ConfigSet(t.Context(), "maxmemory", "8mb")
 	t.Cleanup(func() {
 		server.ConfigSet(context.Background(), "maxmemory", "0")
 		server.ConfigSet(context.Background(), "maxmemory-policy", "noeviction")
 	})
 	for i := 0; !isEvicted(); i++ {
-		if err := server.Set(t.Context(), fmt.Sprint("cache:{", tag, "}:", i), strings.Repeat("x", 10_000), 0).Err(); err != nil {
-			t.Fatal(err)
-		}
+		err := server.Set(t.Context(), fmt.Sprint("cache:{", tag, "}:", i), strings.Repeat("x", 10_000), 0).Err()
+		require.NoError(t, err)
 	}
 }
 
@@ -181,9 +176,8 @@ func emptiedOnCluster(t *testing.T, c *flushtest.Cluster) {
 		w.WantRows(totals, fmt.Sprint("30 ", sum))
 	}
 	c.Nodes[(own+2)%3].Do(t, "FLUSHALL")
-	if emptied, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink); !emptied {
-		t.Errorf("IsEmptied has not noticed the loss: %v", err)
-	}
+	emptied, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink)
+	assert.True(t, emptied, "IsEmptied has not noticed the loss", err)
 	redistest.Until(t, "an idle job notices the loss", func() bool {
 		_, err := s.Pass(t.Context())
 		return errors.Is(err, flush.ErrEmptied)
@@ -195,9 +189,8 @@ func emptiedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	for i := range 30 {
 		w.Do("HSET", fmt.Sprint("player:", i), "name", "Ann", "points", 2)
 	}
-	if result := w.Resync(); !result.HoldEnded {
-		t.Errorf("resync of a refilled primary: %+v", result)
-	}
+	result := w.Resync()
+	assert.True(t, result.HoldEnded, "resync of a refilled primary", result)
 	w.Pass()
 	w.WantRows(totals, "30 60")
 }
@@ -240,9 +233,9 @@ func evictingCluster(t *testing.T, c *flushtest.Cluster) {
 		for _, key := range keys[i*30:][:30] {
 			w.Do("HSET", key, "name", "Ann")
 		}
-		if isEmptied, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink); isEmptied || err != nil {
-			t.Fatalf("with %s, IsEmptied returns %v, %v", policy, isEmptied, err)
-		}
+		isEmptied, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink)
+		require.False(t, isEmptied, policy)
+		require.NoError(t, err, policy)
 		w.WantStats(w.ScanAndPass(s), flush.Stats{Keys: 30, Upserts: 30})
 	}
 	if n := server.DBSize(t.Context()).Val(); n < 5000 {
@@ -287,7 +280,7 @@ func TestFirstWorkerIsNoLoss(t *testing.T) {
 		return nil
 	}
 	isEmptied, err := w.NewEngine(tap, nil).IsEmptied(t.Context(), w.Sink)
-	if isEmptied || err != nil || !hasBegun {
-		t.Errorf("IsEmptied returns %t and %v; the worker has begun: %t", isEmptied, err, hasBegun)
-	}
+	assert.False(t, isEmptied)
+	assert.NoError(t, err)
+	assert.True(t, hasBegun)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -43,15 +44,12 @@ func TestSnapshotTurnsNoRowBack(t *testing.T) {
 			w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
 			s := w.NewSession()
 			restartFromSnapshot(w, server, s)
-			if isEmptied, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink); !isEmptied {
-				t.Errorf("before a worker has noticed it, IsEmptied is false: %v", err)
-			}
+			isEmptied, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink)
+			assert.True(t, isEmptied, "before a worker has noticed it, IsEmptied is false", err)
 			w.WantHalt(s)
 			w.WantHalt(w.NewSession())
 			w.WantRows(flushtest.SelectPoints, "ann 100")
-			if !w.ReadStatus().Emptied.GoneBack {
-				t.Error("the status does not say that Redis has gone back")
-			}
+			assert.True(t, w.ReadStatus().Emptied.GoneBack, "the status does not say that Redis has gone back")
 			way.goOn(w)
 			w.Pass()
 			w.WantRows(flushtest.SelectPoints, way.rows)
@@ -69,9 +67,9 @@ func TestSnapshotOnEachDatabase(t *testing.T) {
 		server := redistest.Start(t)
 		w := flushtest.NewWorldOn(t, p, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
 		restartFromSnapshot(w, server, w.NewSession())
-		if result := w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase}); !result.HoldEnded { // no worker has noticed it
-			t.Errorf("the load says %+v", result)
-		}
+		// no worker has noticed it
+		result := w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
+		assert.True(t, result.HoldEnded, result)
 		w.Pass()
 		w.WantRows(flushtest.SelectPoints, "ann 100;bob 1")
 	})

@@ -1,12 +1,12 @@
 package guard_test
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -35,13 +35,11 @@ func TestRestoredDatabase(t *testing.T) {
 		w.PassOf(s)
 		w.WantRows(flushtest.SelectPlayers, "1 Amy -")
 		w.SetMarked("player:1", "name", "Aya")
-		if _, err := stale.Pass(t.Context()); !errors.Is(err, sqlfence.ErrFenced) {
-			t.Errorf("the worker from before the restore: %v", err)
-		}
+		_, err := stale.Pass(t.Context())
+		assert.ErrorIs(t, err, sqlfence.ErrFenced, "the worker from before the restore")
 		w.WantDirtyAndParked(1, 0)
-		if next := w.NewSession(); next.Epoch() != 9 {
-			t.Errorf("the next epoch is %d", next.Epoch())
-		}
+		next := w.NewSession()
+		assert.Equal(t, next.Epoch(), 9)
 	})
 }
 
@@ -89,9 +87,7 @@ func TestRestoredDatabaseGetsAllKeysAgain(t *testing.T) {
 			w.WantRows("SELECT what FROM event", "login")
 		}
 		w.WantLosses("database")
-		if w.ReadStatus().Rewriting {
-			t.Error("the status still says that keys are written again")
-		}
+		assert.False(t, w.ReadStatus().Rewriting, "the status still says that keys are written again")
 	}, flushtest.Players(), flushtest.Leaderboard(), events)
 }
 
@@ -127,9 +123,7 @@ func TestIdleWorkerNoticesRestoredEntries(t *testing.T) {
 		return len(w.ReadStatus().Losses) > 0
 	})
 	_, _ = s.Pass(t.Context())
-	if w.ReadStatus().Restored.IsZero() {
-		t.Error("the job knows that the database has gone back, and does not report the entries that it lacks")
-	}
+	assert.False(t, w.ReadStatus().Restored.IsZero(), "the job knows that the database has gone back, and does not report the entries that it lacks")
 }
 
 func TestTableThatADumpReplacesLater(t *testing.T) {

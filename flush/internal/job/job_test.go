@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestWarnOnceForEachSubjectAndMessage(t *testing.T) {
@@ -35,9 +36,7 @@ func TestWalkVisitsOnlyTheKeysOfTheWantedMappings(t *testing.T) {
 	hash, _ := rows.ShapeOf(rows.Hash)
 	for _, text := range []string{"user:admin:{id}", "totals", "absent", "user:{id*}"} {
 		pattern, err := rows.ParsePattern(text)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		mapper := &rows.Mapper{Layout: rows.Layout{Shape: hash, Keys: pattern}}
 		j.Routes = append(j.Routes, &route.Route{Name: text, OwnPrefix: "lockkeeper:", Mapper: mapper})
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestWorkerNeitherReplacesNorEndsAnOperatorsPause(t *testing.T) {
@@ -11,9 +12,9 @@ func TestWorkerNeitherReplacesNorEndsAnOperatorsPause(t *testing.T) {
 	wantReason := func(want string) ledger.Control {
 		t.Helper()
 		control, err := l.ReadControl(t.Context())
-		if got := control.Pauses()["player"].Reason; err != nil || got != want {
-			t.Fatalf("the reason of the pause is %q, %v; want %q", got, err, want)
-		}
+		got := control.Pauses()["player"].Reason
+		require.NoError(t, err)
+		require.Equal(t, got, want)
 		return control
 	}
 	automatic := ledger.Pause{Reason: "no table", Auto: true}

@@ -2,12 +2,12 @@ package ledger_test
 
 import (
 	"os"
-	"slices"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // firstEpoch is the epoch that Redis has at the start of each test.
@@ -41,9 +41,7 @@ func newLedger(t *testing.T) *testLedger {
 
 func (l *testLedger) must(err error) {
 	l.t.Helper()
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	require.NoError(l.t, err)
 }
 
 // change writes to keys and marks them, one after the other, with the script of applications.
@@ -61,8 +59,6 @@ func (l *testLedger) wantPage(keys ...string) *ledger.Page {
 	l.t.Helper()
 	page, err := l.NextPage(l.t.Context(), 0, 100)
 	l.must(err)
-	if !slices.Equal(page.Keys(), keys) {
-		l.t.Fatalf("the page has the keys %q, want %q", page.Keys(), keys)
-	}
+	require.SliceEqual(l.t, page.Keys(), keys)
 	return &page
 }

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestAckKeepsTheMarkOfAKeyThatHasChangedAgain(t *testing.T) {
@@ -19,14 +21,15 @@ func TestAckKeepsTheMarkOfAKeyThatHasChangedAgain(t *testing.T) {
 	l.change("b", "d")
 
 	counts, err := l.Acknowledge(t.Context(), firstEpoch, &ack)
-	if want := (ledger.AckCounts{Parked: 1, Changed: 2}); err != nil || counts != want {
-		t.Errorf("got %+v, %v; want %+v", counts, err, want)
-	}
+	want := (ledger.AckCounts{Parked: 1, Changed: 2})
+	assert.NoError(t, err)
+	assert.Equal(t, counts, want)
 	l.wantPage("b", "d")
 	parked, err := l.GetParked(t.Context(), page.Keys())
-	if err != nil || len(parked) != 1 || parked[0].Key != "c" || parked[0].Reason != "too long" {
-		t.Errorf("got %+v, %v; want only c parked, with its reason", parked, err)
-	}
+	require.NoError(t, err)
+	require.Len(t, parked, 1)
+	assert.Equal(t, parked[0].Key, "c")
+	assert.Equal(t, parked[0].Reason, "too long")
 }
 
 func TestOnlyTheLatestEpochAcknowledges(t *testing.T) {
@@ -39,9 +42,9 @@ func TestOnlyTheLatestEpochAcknowledges(t *testing.T) {
 	_, err := l.InstallEpoch(t.Context(), laterEpoch)
 	l.must(err)
 	for _, epoch := range []int64{laterEpoch - 1, laterEpoch} {
-		if current, err := l.InstallEpoch(t.Context(), epoch); err != nil || current != laterEpoch {
-			t.Errorf("installing the epoch %d returns %d, %v; want %d", epoch, current, err, laterEpoch)
-		}
+		current, err := l.InstallEpoch(t.Context(), epoch)
+		assert.NoError(t, err, epoch)
+		assert.Equal(t, current, laterEpoch, epoch)
 	}
 
 	if _, err := l.Acknowledge(t.Context(), firstEpoch, &ack); !errors.As(err, new(*ledger.EpochError)) {

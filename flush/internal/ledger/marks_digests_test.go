@@ -1,10 +1,10 @@
 package ledger_test
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/ledger"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // An acknowledgment stores the digest and removes the mark in separate requests, so a scan can run between them.
@@ -24,7 +24,7 @@ func TestScanDuringAnAckKeepsTheDigest(t *testing.T) {
 
 	l.wantPage()
 	got, err := l.ReadDigests(t.Context(), "player", []string{"a"})
-	if want := []string{"abc"}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("got %q, %v; want %q", got, err, want)
-	}
+	want := []string{"abc"}
+	assert.NoError(t, err)
+	assert.SliceEqual(t, got, want)
 }

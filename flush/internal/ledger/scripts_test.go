@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -100,9 +101,7 @@ func TestScriptsCompareNumbersByValue(t *testing.T) {
 				if tt.read != "" {
 					result = server.Do(t, split(tt.read)...)
 				}
-				if got := fmt.Sprint(result); got != order.want {
-					t.Errorf("got %q, want %q", got, order.want)
-				}
+				assert.Equal(t, fmt.Sprint(result), order.want)
 			})
 		}
 	}
@@ -130,9 +129,8 @@ func TestStaleRequestsChangeNothing(t *testing.T) {
 		for _, value := range []string{tt.stale, tt.current} {
 			args := strings.Fields(strings.Replace(tt.request, "?", value, 1))
 			server.Do(t, append([]string{"EVAL", loadScript(tt.script).Source()}, args...)...)
-			if changed, want := do(tt.read) != before, value == tt.current; changed != want {
-				t.Errorf("%s %v: changed is %t, want %t", tt.script, args, changed, want)
-			}
+			changed, want := do(tt.read) != before, value == tt.current
+			assert.Equal(t, changed, want, tt.script, args)
 		}
 	}
 }

@@ -2,11 +2,12 @@ package meaning_test
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestEditDoesNotEraseAColumn(t *testing.T) {
@@ -32,9 +33,9 @@ func TestEditDoesNotEraseAColumn(t *testing.T) {
 			for _, m := range []flush.Mapping{playersWith("points int64"), playersWith("name text", "points int64")} {
 				w.EditMappings(m)
 				pauses, err := w.NewEngine(w.Conn, nil).PreviewPauses(t.Context())
-				if err != nil || len(pauses) != 1 || !strings.Contains(pauses[0].Reason, "field:") {
-					t.Errorf("the preview has %+v, %v", pauses, err)
-				}
+				require.NoError(t, err)
+				require.Len(t, pauses, 1)
+				assert.Contains(t, pauses[0].Reason, "field:")
 				w.Pass()
 				w.Pass()
 				w.WantPauses("player*")
@@ -210,7 +211,7 @@ func TestPauseBeforeAFirstPassBlamesNoOtherJob(t *testing.T) {
 	w.Exec("INSERT INTO cart (owner, sku, n) VALUES (1, 'a', 1), (2, 'a', 1)")
 	w.Do("SADD", "dirty", 1, 2)
 	_, err := w.NewSession().Pass(t.Context())
-	if err == nil || strings.Contains(err.Error(), "another job") || !strings.Contains(err.Error(), "are paused: missing: delete would delete 2 of the 2 rows") {
-		t.Error(err)
-	}
+	require.Error(t, err)
+	assert.NotContains(t, err.Error(), "another job")
+	assert.Contains(t, err.Error(), "are paused: missing: delete would delete 2 of the 2 rows")
 }

@@ -5,6 +5,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestWhichParkedEntriesMayOverwrite(t *testing.T) {
@@ -34,16 +36,13 @@ func TestWhichParkedEntriesMayOverwrite(t *testing.T) {
 			w.Do("HSET", "order:1", "n", "x")
 			w.Pass()
 			parked := w.AllParked()
-			if len(parked) != 1 || parked[0].MayOverwrite != tt.want {
-				t.Fatalf("got %+v, want one entry with MayOverwrite %t", parked, tt.want)
-			}
+			require.Len(t, parked, 1)
+			require.Equal(t, parked[0].MayOverwrite, tt.want)
 			observer, err := flush.NewObserver(w.Conn, "", flushtest.JobName)
 			w.Must(err)
 			observed, err := observer.GetParked(t.Context(), parked[0].Name())
 			w.Must(err)
-			if observed[0].MayOverwrite != tt.want {
-				t.Errorf("an observer got %+v, want MayOverwrite %t", observed, tt.want)
-			}
+			assert.Equal(t, observed[0].MayOverwrite, tt.want, observed)
 		})
 	}
 }

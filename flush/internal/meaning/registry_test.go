@@ -2,13 +2,12 @@ package meaning_test
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
@@ -28,9 +27,8 @@ func TestRenamedJob(t *testing.T) {
 			if isAccepted {
 				w.Resume("post")
 				w.Pass()
-				if jobs := w.ReadStatus().StrandedJobs; !slices.Equal(jobs, []string{flushtest.JobName}) {
-					t.Errorf("the stranded jobs are %q", jobs)
-				}
+				jobs := w.ReadStatus().StrandedJobs
+				assert.SliceEqual(t, jobs, []string{flushtest.JobName})
 			}
 
 			storetest.Exec(t, w.DB, "INSERT INTO post VALUES (4, 'd', 0, 0)")
@@ -39,9 +37,8 @@ func TestRenamedJob(t *testing.T) {
 			w.Pass()
 			w.WantPauses()
 			w.WantRows(flushtest.SelectViews, "111;200;300;9")
-			if jobs := w.ReadStatus().StrandedJobs; len(jobs) > 0 {
-				t.Errorf("the stranded jobs are %q", jobs)
-			}
+			jobs := w.ReadStatus().StrandedJobs
+			assert.LessOrEqual(t, len(jobs), 0, jobs)
 		})
 	}
 }
@@ -216,9 +213,8 @@ func TestTwoJobsWithOneSetOfChanges(t *testing.T) {
 	first.AwaitStatus("the first job is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
 	s := second.NewSession()
 	_, _ = s.Pass(t.Context()) // it may find the pause at once
-	if _, err := s.Pass(t.Context()); err == nil || !strings.Contains(err.Error(), "the members stay in the set") {
-		t.Error(err)
-	}
+	_, err := s.Pass(t.Context())
+	assert.ErrorContains(t, err, "the members stay in the set")
 	second.WantPauses("bios*")
 }
 

@@ -1,11 +1,12 @@
 package meaning_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // viewsBySQL takes a string for each row, and sets the column views to an expression of it.
@@ -43,9 +44,9 @@ func TestEditThatChangesAMeaningIsPaused(t *testing.T) {
 
 			w.EditMappings(c.after)
 			announced, err := w.NewEngine(w.Conn, nil).PreviewPauses(t.Context())
-			if err != nil || len(announced) != 1 || !strings.Contains(announced[0].Reason, c.words) {
-				t.Errorf("the preview says %+v, %v; want %q", announced, err, c.words)
-			}
+			require.NoError(t, err)
+			require.Len(t, announced, 1)
+			assert.Contains(t, announced[0].Reason, c.words)
 			w.WantPauses()
 			for _, mappings := range [][]flush.Mapping{{c.after}, {flushtest.Players()}, {flushtest.Players(), c.after}} { // later edits
 				w.EditMappings(mappings...)

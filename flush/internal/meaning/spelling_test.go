@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/meaning"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestIsMisspelt(t *testing.T) {
@@ -12,8 +13,7 @@ func TestIsMisspelt(t *testing.T) {
 		{"usr.name", "user.name"}: true, {"user_id", "user_ip"}: false, {"userId", "userIp"}: false, {"user_id", "user_ids"}: false, {"sender", "gender"}: false,
 		{"rate", "date"}: false, {"x", "y"}: false, {"line1", "line2"}: false, {"count", "account"}: false, {"min_price", "max_price"}: false, {"", "note"}: false,
 	} {
-		if meaning.IsMisspelt(pair[0], pair[1]) != want || meaning.IsMisspelt(pair[1], pair[0]) != want {
-			t.Errorf("%q: want %v", pair, want)
-		}
+		assert.Equal(t, meaning.IsMisspelt(pair[0], pair[1]), want, pair)
+		assert.Equal(t, meaning.IsMisspelt(pair[1], pair[0]), want, pair)
 	}
 }

@@ -1,11 +1,11 @@
 package reconcile_test
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -26,9 +26,8 @@ func TestMappingsThatCannotBeJudgedOrLoaded(t *testing.T) {
 		w.Do("FLUSHALL")
 		result := w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
 		w.WantText(result.Tables[0].Refusal, reason)
-		if result.HoldEnded || !slices.Equal(result.Unloaded, []string{mappings[0].Name}) {
-			t.Errorf("%s: the load did %+v", reason, result)
-		}
+		assert.False(t, result.HoldEnded, reason)
+		assert.SliceEqual(t, result.Unloaded, []string{mappings[0].Name}, reason)
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestVerifyWhileWriting: with writers beside each of its requests and a worker that flushes, verify reports
@@ -34,24 +36,18 @@ func TestVerifyWhileWriting(t *testing.T) {
 		compared := 0
 		for range 4 {
 			found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			writers.Wait() // so that no list outgrows its limit
 			for _, v := range found {
 				compared += v.Same + v.Pending
-				if v.Differ+v.Orphans+v.Unreadable+v.Parked > 0 {
-					t.Errorf("%+v", v)
-				}
+				assert.LessOrEqual(t, v.Differ+v.Orphans+v.Unreadable+v.Parked, 0, v)
 			}
 		}
 		w.AwaitStatus("everything is flushed", flushtest.IsFlushed)
 		same := 0
 		for table, v := range w.Verify(flush.VerifyOptions{}) {
 			same += v.Same
-			if v.Differ+v.Orphans+v.Pending+v.Unreadable+v.Parked > 0 {
-				t.Errorf("at the end: %s: %+v", table, v)
-			}
+			assert.LessOrEqual(t, v.Differ+v.Orphans+v.Pending+v.Unreadable+v.Parked, 0, table, v)
 		}
 		if compared == 0 || same == 0 {
 			t.Error("nothing was compared")
@@ -68,9 +64,8 @@ func writeSources(w *flushtest.World, turn int64) {
 		{"queue:" + id, "RPUSH", n}, {"queue:" + id, "LTRIM", "-5", "-1"},
 		{"board:" + id, "ZADD", n, id}, {fmt.Sprint("events:", turn%3), "XADD", "*", "n", n},
 	} {
-		if _, err := w.Producer.Do(w.T.Context(), c[0], c[1], c[2:]...); err != nil {
-			w.T.Error(err)
-		}
+		_, err := w.Producer.Do(w.T.Context(), c[0], c[1], c[2:]...)
+		assert.NoError(w.T, err)
 	}
 }
 
@@ -103,12 +98,10 @@ func TestVerifyBesideAQuickWorker(t *testing.T) {
 	}
 	for _, table := range []string{"greeting", "event", "field"} {
 		found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Table: table})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if v := found[0]; v.Differ > 0 || v.Same+v.Pending == 0 {
-			t.Errorf("%+v", v)
-		}
+		require.NoError(t, err)
+		v := found[0]
+		assert.LessOrEqual(t, v.Differ, 0)
+		assert.NotEqual(t, v.Same+v.Pending, 0)
 	}
 }
 
@@ -149,21 +142,15 @@ func TestVerifyDuringAWrite(t *testing.T) {
 				}
 				list, err := e.Verify(t.Context(), w.Sink, flush.VerifyOptions{})
 				tap.Before, tap.After, worked = nil, nil, false
-				if err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
 				for _, v := range list {
-					if v.Differ+v.Orphans+v.Unreadable > 0 {
-						t.Errorf("step %d: %+v", at, v)
-					}
+					assert.LessOrEqual(t, v.Differ+v.Orphans+v.Unreadable, 0, at, v)
 				}
 				w.SetMarked("player:2", "points", "1")
 				w.DoMarked("tags:1", "SPOP")
 				w.PassOf(s)
 			}
-			if at < 10 {
-				t.Errorf("only %d steps", at)
-			}
+			assert.GreaterOrEqual(t, at, 10)
 		})
 	}
 }
@@ -179,7 +166,6 @@ func TestRepairOfADeleteOnItsWay(t *testing.T) {
 		}
 	}
 	v := w.Verify(flush.VerifyOptions{Repair: true, Deletes: 1, Progress: markAtTheEnd})["player"]
-	if v.Orphans != 0 || v.Pending != 1 {
-		t.Errorf("%+v", v)
-	}
+	assert.Equal(t, v.Orphans, 0)
+	assert.Equal(t, v.Pending, 1)
 }

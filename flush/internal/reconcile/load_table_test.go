@@ -11,6 +11,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -86,18 +88,17 @@ func TestLoadOfKeysThatDiffer(t *testing.T) {
 			w.SetMarked("player:5", "name", "Eve")
 			w.SetMarked("player:9", "name", "New")
 			found := w.WantLoad(flush.LoadOptions{Expire: time.Hour}, false, flush.Loaded{Rows: 6, Created: 1, Same: 1, Differ: 3, Skipped: 1})
-			if found[0].Key != "player:1" || found[0].Database != `"Ann"` || found[1].Redis != "deleted" {
-				t.Errorf("the differences are %+v", found)
-			}
+			assert.Equal(t, found[0].Key, "player:1")
+			assert.Equal(t, found[0].Database, `"Ann"`)
+			assert.Equal(t, found[1].Redis, "deleted")
 			if ttl := w.Do("TTL", "player:4").(int64); ttl <= 0 || ttl > 3600 {
 				t.Errorf("the loaded key has a TTL of %d s", ttl)
 			}
 			w.WantReply("1", "HGET", "player:1", "points")
 			w.WantHalt(w.NewSession())
 
-			if result := w.Load(flush.LoadOptions{Prefer: prefer}); !result.HoldEnded {
-				t.Fatalf("the job still holds: %+v", result)
-			}
+			result := w.Load(flush.LoadOptions{Prefer: prefer})
+			require.True(t, result.HoldEnded, "the job still holds", result)
 			w.WantRows(flushtest.SelectPlayers, before)
 			w.Pass()
 			w.WantRows(flushtest.SelectPlayers, want)
@@ -163,9 +164,9 @@ func loadEveryKindOfEntry(t *testing.T, rdb redis.UniversalClient) {
 	for _, m := range w.Config.Mappings {
 		w.Do("DEL", m.Keys)
 	}
-	if result := w.Load(flush.LoadOptions{Expire: time.Hour}); result.Tables[0].Created != 1200 || result.Tables[0].Skipped != 2 {
-		t.Fatalf("the load did %+v", result)
-	}
+	result := w.Load(flush.LoadOptions{Expire: time.Hour})
+	require.Equal(t, result.Tables[0].Created, 1200)
+	require.Equal(t, result.Tables[0].Skipped, 2)
 	w.WantReply("1200", "ZCARD", "board")
 	w.WantReply("-1199", "ZSCORE", "board", "p1199")
 	w.WantReply("7", "GET", "visits")

@@ -11,6 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -23,9 +25,9 @@ func TestLoadHoldsForWhatItCannotLoad(t *testing.T) {
 	w, _ := flushtest.NewWorldWithAnn(t, flushtest.Players(), queue, document)
 	storetest.Exec(t, w.DB, "INSERT INTO queue VALUES (1, 0, 'a', 0), (1, 2, 'after a gap', 0), (2, 0, 'b', 0)")
 	w.Do("FLUSHALL")
-	if result := w.Load(flush.LoadOptions{Table: "document"}); !strings.Contains(result.Tables[0].Refusal, "only parts of the JSON") || len(result.Unloaded) != 3 {
-		t.Errorf("the load did %+v", result)
-	}
+	result := w.Load(flush.LoadOptions{Table: "document"})
+	assert.Contains(t, result.Tables[0].Refusal, "only parts of the JSON")
+	assert.Len(t, result.Unloaded, 3)
 	w = w.WithMappings(flushtest.Players(), queue)
 	w.WantLoad(flush.LoadOptions{Table: "queue"}, false, flush.Loaded{Rows: 3, Created: 1, Unloadable: 1})
 	w.WantLoad(flush.LoadOptions{Table: "player"}, false, flush.Loaded{Rows: 1, Created: 1})
@@ -60,9 +62,8 @@ func TestLoadCanBeRepeated(t *testing.T) {
 		if failed = err != nil; failed {
 			w.WantHalt(w.NewSession())
 		}
-		if _, err := next.Load(t.Context(), w.Sink, flush.LoadOptions{Prefer: flush.PreferDatabase}); err != nil {
-			t.Fatal(err)
-		}
+		_, err = next.Load(t.Context(), w.Sink, flush.LoadOptions{Prefer: flush.PreferDatabase})
+		require.NoError(t, err)
 		w.WantStats(w.Pass(), flush.Stats{})
 		w.WantReply("1000", "HGET", "player:1", "points")
 		w.WantReply("[e]", "LRANGE", "queue:1", 4, -1)
@@ -80,9 +81,8 @@ func TestLoadLeavesAKeyThatIsDeletedMeanwhile(t *testing.T) {
 		}
 		return nil
 	}
-	if _, err := w.NewEngine(conn, nil).Load(t.Context(), w.Sink, flush.LoadOptions{Prefer: flush.PreferRedis}); err != nil {
-		t.Fatal(err)
-	}
+	_, err := w.NewEngine(conn, nil).Load(t.Context(), w.Sink, flush.LoadOptions{Prefer: flush.PreferRedis})
+	require.NoError(t, err)
 	w.Pass()
 	w.WantRows(flushtest.SelectPlayers, "")
 }
@@ -92,9 +92,7 @@ func TestLoadNoticesASecondLoss(t *testing.T) {
 	w, _ := flushtest.NewWorldWithAnn(t)
 	w.Do("FLUSHALL")
 	_, err := w.NewEngine(w.Conn, nil).Load(t.Context(), w.Sink, flush.LoadOptions{Progress: func(flush.Progress) { flushtest.EmptyRedisAndWrite(w) }})
-	if !errors.Is(err, flush.ErrLoadCutShort) {
-		t.Errorf("the load returned %v", err)
-	}
+	assert.ErrorIs(t, err, flush.ErrLoadCutShort)
 	w.WantHalt(w.NewSession())
 }
 
@@ -106,15 +104,13 @@ func TestLoadKeepsWorkersFromWriting(t *testing.T) {
 	s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
 		cfg.Trace.Read = func(int) { w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase}) }
 	}))
-	if _, err := s.Pass(t.Context()); !errors.Is(err, sqlfence.ErrFenced) {
-		t.Errorf("the earlier term: %v", err)
-	}
+	_, err := s.Pass(t.Context())
+	assert.ErrorIs(t, err, sqlfence.ErrFenced, "the earlier term")
 	w.SetMarked("player:1", "points", "1002")
 	w.Load(flush.LoadOptions{Progress: func(flush.Progress) {
 		s = w.NewSession()
-		if _, err := s.Pass(t.Context()); !errors.Is(err, flush.ErrPaused) {
-			t.Errorf("a term during the load: %v", err)
-		}
+		_, err := s.Pass(t.Context())
+		assert.ErrorIs(t, err, flush.ErrPaused, "a term during the load")
 	}})
 	w.WantRows(flushtest.SelectPlayers, "1 Ann 1000")
 	w.PassOf(s)
@@ -128,9 +124,8 @@ func TestLoadRefusesOtherMappingsThanTheWorkers(t *testing.T) {
 	w.StartWorker("a", w.Sink, nil)
 	w.AwaitStatus("the worker reports, and holds", func(s flush.Status) bool { return len(s.Members) == 1 && s.Emptied != nil })
 	fewer := w.WithMappings(flushtest.AllSources()[1:]...)
-	if _, err := fewer.NewEngine(w.Conn, nil).Load(t.Context(), fewer.Sink, flush.LoadOptions{}); !errors.Is(err, flush.ErrOtherMappings) {
-		t.Errorf("the load returned %v", err)
-	}
+	_, err := fewer.NewEngine(w.Conn, nil).Load(t.Context(), fewer.Sink, flush.LoadOptions{})
+	assert.ErrorIs(t, err, flush.ErrOtherMappings)
 	w.WantReply("1", "HEXISTS", w.Keys().Control, "emptied")
 }
 
@@ -145,16 +140,16 @@ func TestLoadLeavesOutWhatIsTaken(t *testing.T) {
 	for _, count := range []any{5, "many"} { // a snapshot from before the first pass is back
 		w.Do("HSET", "views", "post_1", count, "total", 5)
 		for _, isDry := range []bool{true, false} {
-			if result := w.Load(flush.LoadOptions{DryRun: isDry}); result.HoldEnded || result.Untaken != "views" {
-				t.Fatalf("with the count %v, the load did %+v", count, result)
-			}
+			result := w.Load(flush.LoadOptions{DryRun: isDry})
+			require.False(t, result.HoldEnded, count)
+			require.Equal(t, result.Untaken, "views", count)
 		}
 	}
 	w.WantHalt(w.NewSession())
 	w.Do("HDEL", "views", "post_1") // total is never taken
-	if result := w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase}); !result.HoldEnded || result.LeftOut["post"] == "" {
-		t.Errorf("the load did %+v", result)
-	}
+	result := w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
+	assert.True(t, result.HoldEnded)
+	assert.NotEqual(t, result.LeftOut["post"], "")
 	w.Do("HSET", "views", "post_1", 2)
 	w.Pass()
 	w.WantRows(flushtest.SelectViews, "107;200;300")
@@ -197,7 +192,5 @@ func TestLoadReturnsTheErrorOfItsEvictionQuery(t *testing.T) {
 		}
 	}
 	_, err := w.NewEngine(&infoFailingConn{PatientConn: w.Conn}, nil).Load(t.Context(), w.Sink, flush.LoadOptions{})
-	if !errors.Is(err, errNoInfo) {
-		t.Errorf("got %v, want %v", err, errNoInfo)
-	}
+	assert.ErrorIs(t, err, errNoInfo)
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -19,15 +21,11 @@ func dumpRedisAndDatabase(w *flushtest.World) string {
 	w.T.Helper()
 	var all []string
 	keys, err := w.Redis.Keys(w.T.Context(), "*").Result()
-	if err != nil {
-		w.T.Fatal(err)
-	}
+	require.NoError(w.T, err)
 	slices.Sort(keys)
 	for _, key := range keys {
 		text, err := w.Redis.Dump(w.T.Context(), key).Result()
-		if err != nil {
-			w.T.Fatal(err)
-		}
+		require.NoError(w.T, err)
 		all = append(all, fmt.Sprintf("%q: %x", key, text))
 	}
 	tables := []string{"lockkeeper_fence"}
@@ -63,23 +61,18 @@ func TestPlan(t *testing.T) {
 		w.DoMarked("tags:100", "SADD", "z")
 		w.DeleteMarked("queue:1")
 		w.DoMarked("events:1", "XADD", "2-1", "n", "1")
-		if err := e.Pause(t.Context(), flush.Pause{Table: "board", Reason: "x"}); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, e.Pause(t.Context(), flush.Pause{Table: "board", Reason: "x"}))
 		w.DoMarked("board:1", "ZADD", "9", "9")
 		w.Do("SADD", w.Keys().Changed, "player:6") // not in the plan
 
 		before := dumpRedisAndDatabase(w)
 		plan, err := e.Plan(t.Context(), w.Sink, flush.PlanOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if after := dumpRedisAndDatabase(w); after != before {
-			t.Errorf("before:\n%s\nafter:\n%s", before, after)
-		}
-		if plan.Keys != 13 || plan.Unmapped != 1 || len(plan.Pauses) != 1 || len(plan.Parked) != 2 {
-			t.Errorf("%+v", plan)
-		}
+		require.NoError(t, err)
+		assert.Equal(t, dumpRedisAndDatabase(w), before)
+		assert.Equal(t, plan.Keys, 13)
+		assert.Equal(t, plan.Unmapped, 1)
+		require.Len(t, plan.Pauses, 1)
+		assert.Len(t, plan.Parked, 2)
 		for _, p := range plan.Tables {
 			var want string
 			switch p.Table {
@@ -97,14 +90,15 @@ func TestPlan(t *testing.T) {
 				want = "insert 0 update 0 same 0 delete 0 missing 0 park 0 held 0"
 			}
 			got := fmt.Sprintf("insert %d update %d same %d delete %d missing %d park %d held %d", p.Insert, p.Update, p.Same, p.Delete, p.Missing, p.Park, p.Held)
-			if got != want || p.Problem != "" || p.SQL == "" || len(p.Changes) != p.Insert+p.Update+p.Delete {
-				t.Errorf("%s: %s, want %s; %+v", p.Table, got, want, p)
-			}
+			assert.Equal(t, got, want, p.Table)
+			assert.Equal(t, p.Problem, "", p.Table)
+			assert.NotEqual(t, p.SQL, "", p.Table)
+			assert.Len(t, p.Changes, p.Insert+p.Update+p.Delete, p.Table)
 		}
 		i := slices.IndexFunc(plan.Tables[0].Changes, func(c flush.Change) bool { return c.Key == "player:1" })
-		if i < 0 || plan.Tables[0].Changes[i].Do != "update" || !slices.Equal(plan.Tables[0].Changes[i].Columns, []flush.ColumnChange{{Column: "score", Old: "1", New: "100"}}) {
-			t.Errorf("%+v", plan.Tables[0].Changes)
-		}
+		assert.GreaterOrEqual(t, i, 0)
+		assert.Equal(t, plan.Tables[0].Changes[i].Do, "update")
+		assert.SliceEqual(t, plan.Tables[0].Changes[i].Columns, []flush.ColumnChange{{Column: "score", Old: "1", New: "100"}})
 		if few, err := e.Plan(t.Context(), w.Sink, flush.PlanOptions{Keys: 3, Changes: 1}); err != nil || few.Keys != 3 || len(few.Tables[0].Changes) > 1 {
 			t.Errorf("%+v, %v", few, err)
 		}
@@ -115,23 +109,18 @@ func TestPlan(t *testing.T) {
 		storetest.Exec(t, w.DB, "ALTER TABLE queue DROP COLUMN item")
 		w.DoMarked("tags:1", "SADD", "y")
 		plan, err = e.Plan(t.Context(), w.Sink, flush.PlanOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		for _, p := range plan.Tables {
 			switch p.Table {
 			case "tag":
-				if !strings.Contains(p.Problem, "no table") || !strings.Contains(p.DDL, "CREATE TABLE") || p.Insert != 1 {
-					t.Errorf("%+v", p)
-				}
+				assert.Contains(t, p.Problem, "no table")
+				assert.Contains(t, p.DDL, "CREATE TABLE")
+				assert.Equal(t, p.Insert, 1)
 			case "queue":
-				if !strings.Contains(p.Problem, "item") {
-					t.Errorf("%+v", p)
-				}
+				assert.Contains(t, p.Problem, "item", p)
 			default:
-				if p.Problem != "" || p.DDL != "" {
-					t.Errorf("%+v", p)
-				}
+				assert.Equal(t, p.Problem, "")
+				assert.Equal(t, p.DDL, "")
 			}
 		}
 	}, flushtest.AllSources()...)
@@ -301,7 +290,6 @@ func TestPlanFindsFollowedKeys(t *testing.T) {
 	w.Do("HSET", "player:1", "name", "unmarked")
 	w.SetMarked("player:2", "name", "marked")
 	plan, err := w.NewEngine(w.Conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})
-	if err != nil || plan.Tables[0].Insert != 2 {
-		t.Errorf("got %+v, %v; want 2 inserts", plan, err)
-	}
+	require.NoError(t, err)
+	assert.Equal(t, plan.Tables[0].Insert, 2)
 }

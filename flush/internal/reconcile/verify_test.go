@@ -11,6 +11,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -108,20 +110,20 @@ func TestVerify(t *testing.T) {
 			}
 		}
 		// One table, a sample, and few differences.
-		if one := w.Verify(flush.VerifyOptions{Table: "board"}); len(one) != 1 || one["board"].Differ != 1 {
-			t.Errorf("%+v", one)
-		}
-		if one := w.Verify(flush.VerifyOptions{Table: "player", Sample: 5, Differences: 1}); one["player"].Keys != 5 || one["player"].Rows != 0 || len(one["player"].Differences) > 1 {
-			t.Errorf("%+v", one)
-		}
+		one := w.Verify(flush.VerifyOptions{Table: "board"})
+		require.Equal(t, len(one), 1)
+		assert.Equal(t, one["board"].Differ, 1)
+		one = w.Verify(flush.VerifyOptions{Table: "player", Sample: 5, Differences: 1})
+		assert.Equal(t, one["player"].Keys, 5)
+		assert.Equal(t, one["player"].Rows, 0)
+		assert.LessOrEqual(t, len(one["player"].Differences), 1)
 
 		// Repair marks all keys that differ. Rows without a key stay.
 		w.PassOf(s)
 		fixed := w.Verify(flush.VerifyOptions{Repair: true})
 		for table, v := range fixed {
-			if v.Repaired != v.Differ+v.Unreadable || v.Deleted != 0 {
-				t.Errorf("%s: %+v", table, v)
-			}
+			assert.Equal(t, v.Repaired, v.Differ+v.Unreadable, table)
+			assert.Equal(t, v.Deleted, 0, table)
 		}
 		w.PassUntilFlushed(s)
 		wantVerified(w, w.Verify(flush.VerifyOptions{}), map[string]flush.Verified{
@@ -134,9 +136,9 @@ func TestVerify(t *testing.T) {
 			"event":    {Keys: n - 1, Same: n - 1},
 		})
 		// Rows without a key are deleted, unless there are too many.
-		if v := w.Verify(flush.VerifyOptions{Table: "player", Repair: true, Deletes: 0.1})["player"]; !v.TooMany || v.Deleted != 0 {
-			t.Errorf("%+v", v)
-		}
+		v := w.Verify(flush.VerifyOptions{Table: "player", Repair: true, Deletes: 0.1})["player"]
+		assert.True(t, v.TooMany)
+		assert.Equal(t, v.Deleted, 0)
 		w.PassUntilFlushed(s)
 		w.WantRows("SELECT count(*) FROM player", strconv.Itoa(n+2))
 		w.Verify(flush.VerifyOptions{Repair: true, Deletes: 0.5})
@@ -163,9 +165,8 @@ func TestVerifyFindsTheRowOfAMerge(t *testing.T) {
 	w.SetMarked("best:ann", "score", "5")
 	w.Pass()
 	w.WantRows("SELECT name, score FROM best", "Ann 5")
-	if found := w.Verify(flush.VerifyOptions{Sample: 5})["best"]; found.Same != 1 {
-		t.Errorf("%+v", found)
-	}
+	found := w.Verify(flush.VerifyOptions{Sample: 5})["best"]
+	assert.Equal(t, found.Same, 1, found)
 }
 
 // absoluteCounts sets a column of existing rows to the fields of one hash.
@@ -231,9 +232,7 @@ func TestVerifyHoldsABatch(t *testing.T) {
 	verify := func(want flush.Verified) {
 		t.Helper()
 		found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Differences: 1})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		wantVerified(w, map[string]flush.Verified{"player": found[0]}, map[string]flush.Verified{"player": want})
 	}
 	verify(flush.Verified{Keys: keys, Rows: keys, Same: keys})

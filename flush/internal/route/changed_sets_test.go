@@ -1,8 +1,9 @@
 package route_test
 
 import (
-	"slices"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestMemberOfASetOfChangesStandsForKeys(t *testing.T) {
@@ -15,8 +16,6 @@ func TestMemberOfASetOfChangesStandsForKeys(t *testing.T) {
 		"user:7":         {"app:user:7"},
 		"app:post:7":     nil,
 	} {
-		if got := all.KeysOfMember("dirty", member); !slices.Equal(got, want) {
-			t.Errorf("%s stands for %q, want %q", member, got, want)
-		}
+		assert.SliceEqual(t, all.KeysOfMember("dirty", member), want, member)
 	}
 }

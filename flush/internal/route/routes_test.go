@@ -6,6 +6,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // routesOf returns a route for each pattern of keys. The pattern is also its name.
@@ -13,9 +15,7 @@ func routesOf(t *testing.T, patterns ...string) (all route.Routes) {
 	t.Helper()
 	for _, text := range patterns {
 		pattern, err := rows.ParsePattern(text)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		all = append(all, &route.Route{Name: text, OwnPrefix: "lockkeeper:", Mapper: &rows.Mapper{Layout: rows.Layout{Keys: pattern}}})
 	}
 	return all
@@ -36,8 +36,6 @@ func TestKeyBelongsToTheFirstRouteThatFits(t *testing.T) {
 		if r, parts := all.Match(key); r != nil {
 			got = r.Name + " " + strings.Join(parts, " ")
 		}
-		if got != want {
-			t.Errorf("%s has the route and the parts %q, want %q", key, got, want)
-		}
+		assert.Equal(t, got, want, key)
 	}
 }

@@ -1,8 +1,9 @@
 package route_test
 
 import (
-	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestAdviceForASimilarKey(t *testing.T) {
@@ -13,9 +14,7 @@ func TestAdviceForASimilarKey(t *testing.T) {
 		`"views:7"`:                        "differs only by its quotes",
 		"\xac\xed\x00\x05t\x00\x07views:7": "StringRedisSerializer",
 	} {
-		if got := views.AdviseSimilar(key); !strings.Contains(got, want) {
-			t.Errorf("the advice for %q is %q, want %q", key, got, want)
-		}
+		assert.Contains(t, views.AdviseSimilar(key), want, key)
 	}
 	for _, key := range []string{"views:7", "reviews:7", "lockkeeper:views:7"} {
 		if got := views.AdviseSimilar(key); got != "" {

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestNamesTable(t *testing.T) {
@@ -15,9 +16,7 @@ func TestNamesTable(t *testing.T) {
 		"INSERT INTO orders_archive VALUES (:id)":       false,
 	} {
 		r := &Route{Table: &dialect.Table{}, SQL: []string{statement}}
-		if got := r.NamesTable("orders"); got != want {
-			t.Errorf("%s: got %t, want %t", statement, got, want)
-		}
+		assert.Equal(t, r.NamesTable("orders"), want, statement)
 	}
 }
 
@@ -33,8 +32,6 @@ func TestMayInsertInto(t *testing.T) {
 		"update orders set buyer = :buyer":            false,
 	} {
 		r := &Route{Table: &dialect.Table{}, SQL: []string{statement}}
-		if got := r.MayInsertInto("shop.orders"); got != want {
-			t.Errorf("%s: got %t, want %t", statement, got, want)
-		}
+		assert.Equal(t, r.MayInsertInto("shop.orders"), want, statement)
 	}
 }

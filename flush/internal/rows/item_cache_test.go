@@ -3,6 +3,8 @@ package rows
 import (
 	"strconv"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestItemCache(t *testing.T) {
@@ -22,9 +24,7 @@ func TestItemCache(t *testing.T) {
 		t.Errorf("a full bucket lacks the item, or has grown to %d", len(*bucket))
 	}
 	c.ForgetKey(one.Key)
-	if c.Recall(one) != IsNew {
-		t.Error("it remembers the item of a key that was gone")
-	}
+	assert.Equal(t, c.Recall(one), IsNew, "it remembers the item of a key that was gone")
 	for i := range 20_000 {
 		it := &Item{Key: "k", Name: strconv.Itoa(i % 5000), Value: strconv.Itoa(i / 5000 % 2)}
 		if c.Recall(it) != IsNew {

@@ -6,14 +6,15 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func mustParse(t *testing.T, text string) *Pattern {
 	t.Helper()
 	p, err := ParsePattern(text)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return p
 }
 
@@ -54,8 +55,6 @@ func TestHostileNames(t *testing.T) {
 		"{a*}_{b}":                strings.Repeat("_", 4<<20) + ":",
 	} {
 		_, fits := mustParse(t, text).Match(name)
-		if fits {
-			t.Errorf("%s fits", text)
-		}
+		assert.False(t, fits, text)
 	}
 }

@@ -1,6 +1,10 @@
 package rows
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
 
 func TestLongScore(t *testing.T) {
 	t.Parallel()
@@ -17,9 +21,7 @@ func TestLongScore(t *testing.T) {
 		"-Inf":                "-inf",
 		"":                    "",
 	} {
-		if got := longScore(text); got != want {
-			t.Errorf("%q: got %q, want %q", text, got, want)
-		}
+		assert.Equal(t, longScore(text), want, text)
 	}
 }
 
@@ -39,9 +41,7 @@ func TestShortScore(t *testing.T) {
 		"-inf":                   "-inf",
 		"":                       "",
 	} {
-		if got := shortScore(text); got != want {
-			t.Errorf("%q: got %q, want %q", text, got, want)
-		}
+		assert.Equal(t, shortScore(text), want, text)
 	}
 }
 
@@ -51,8 +51,7 @@ func TestSameScore(t *testing.T) {
 	shape, _ := ShapeOf(SortedSet)
 	m, _ := NewMapper(Layout{Shape: shape, Keys: &Pattern{Parts: []string{"id"}}, ExactKey: true}, []Column{{Field: "id", IsParent: true}, {Field: "member"}}, []Column{{Field: "score"}})
 	for text, differences := range map[string]int{"0.1": 0, "0.10000000000000001": 0, "0.2": 1, "": 1} {
-		if got := m.CompareRow([]any{int64(1), "a", "0.1"}, []any{int64(1), "a", text}); len(got) != differences {
-			t.Errorf("%q: %+v", text, got)
-		}
+		got := m.CompareRow([]any{int64(1), "a", "0.1"}, []any{int64(1), "a", text})
+		assert.Len(t, got, differences, text)
 	}
 }

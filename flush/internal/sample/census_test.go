@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // letters returns another word for each number.
@@ -34,7 +36,6 @@ func TestKeysAreGrouped(t *testing.T) {
 	}
 	slices.Sort(got)
 	want := []string{":1:views:* 20", "app:likes:* 20", "app:queue 1", "app:{*}:plays 20", "job_* 5", "order:* 20", "player:*:score 20", "session:* 5000", "stats:*:* 20", "token_* 5000", "user* 20"}
-	if !slices.Equal(got, want) || len(forms.branches) > 1000 {
-		t.Errorf("%q in %d branches, want %q", got, len(forms.branches), want)
-	}
+	assert.SliceEqual(t, got, want)
+	assert.LessOrEqual(t, len(forms.branches), 1000)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestChangesListedInASet(t *testing.T) {
@@ -25,9 +26,9 @@ func TestChangesListedInASet(t *testing.T) {
 	if users, bios := plan.Tables[0], plan.Tables[1]; users.Insert != 3 || bios.Insert != 1 {
 		t.Errorf("%+v", plan.Tables)
 	}
-	if v := w.Verify(flush.VerifyOptions{})["users"]; v.Pending != 3 || v.Differ != 1 {
-		t.Errorf("%+v", v)
-	}
+	v := w.Verify(flush.VerifyOptions{})["users"]
+	assert.Equal(t, v.Pending, 3)
+	assert.Equal(t, v.Differ, 1)
 	w.Pass()
 	w.WantRows(flushtest.SelectUsers, "1 n1;2 n2;3 n3")
 	w.WantRows("SELECT id, bio FROM bios", "1 b1")
@@ -48,9 +49,9 @@ func TestListedKeysWithoutThePrefixOfTheirClient(t *testing.T) {
 	w.Do("HSET", "app:user:a", "name", "Ann")
 	w.Do("HSET", "app:user:user:b", "name", "Bob")
 	w.Do("SADD", "user:dirty", "user:a", "user:b")
-	if v := w.Verify(flush.VerifyOptions{})["users"]; v.Pending != 2 || v.Differ != 0 {
-		t.Errorf("%+v, want two pending keys", v)
-	}
+	v := w.Verify(flush.VerifyOptions{})["users"]
+	assert.Equal(t, v.Pending, 2)
+	assert.Equal(t, v.Differ, 0)
 	w.Pass()
 	w.WantRows(flushtest.SelectUsers, "a Ann;user:b Bob")
 }
@@ -95,24 +96,26 @@ func TestWrongSetOfChangesIsReported(t *testing.T) {
 	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ListedUsers()[0])
 	e := w.NewEngine(w.Conn, nil)
 	w.Do("RPUSH", "user:dirty", "1")
-	if _, err := e.Scan(t.Context(), "users"); err == nil || !strings.Contains(err.Error(), "is a list, and changed needs a set") {
-		t.Error(err)
-	}
+	_, err := e.Scan(t.Context(), "users")
+	assert.ErrorContains(t, err, "is a list, and changed needs a set")
 	w.Do("DEL", "user:dirty")
 	w.Do("SADD", "user:dirty", "users:1")
-	if result, err := e.Scan(t.Context(), "users"); err != nil || !result.NothingFits || !strings.Contains(result.WhyIgnored, "users:1") {
-		t.Errorf("%+v, %v", result, err)
-	}
+	result, err := e.Scan(t.Context(), "users")
+	assert.NoError(t, err)
+	assert.True(t, result.NothingFits)
+	assert.Contains(t, result.WhyIgnored, "users:1")
 
 	w.Do("DEL", "user:dirty")
 	w.Do("HSET", "app:user:1", "name", "Ann")
 	w.Do("SADD", "user:dirty", "1")
-	if result, err := e.Scan(t.Context(), "users"); err != nil || !result.NothingFits || !strings.Contains(result.WhyIgnored, "no Redis key matches") {
-		t.Errorf("%+v, %v", result, err)
-	}
+	result, err = e.Scan(t.Context(), "users")
+	assert.NoError(t, err)
+	assert.True(t, result.NothingFits)
+	assert.Contains(t, result.WhyIgnored, "no Redis key matches")
 	w.WantReply("[1]", "SMEMBERS", "user:dirty")
 	w.Do("HSET", "user:2", "name", "Bob") // so user:1 was deleted
-	if result, err := e.Scan(t.Context(), "users"); err != nil || result.NothingFits || result.Changed != 1 {
-		t.Errorf("%+v, %v", result, err)
-	}
+	result, err = e.Scan(t.Context(), "users")
+	assert.NoError(t, err)
+	assert.False(t, result.NothingFits)
+	assert.Equal(t, result.Changed, 1)
 }

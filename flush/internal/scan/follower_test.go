@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // The repair scans of these tests are ten minutes apart. So a row that changes after awaitFollowing proves a report of
@@ -19,9 +20,7 @@ import (
 
 func redisWithNotifications(t *testing.T, classes string) *redis.Client {
 	rdb := flushtest.StartRedis(t)
-	if err := rdb.ConfigSet(t.Context(), "notify-keyspace-events", classes).Err(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, rdb.ConfigSet(t.Context(), "notify-keyspace-events", classes).Err())
 	return rdb
 }
 
@@ -185,9 +184,8 @@ func TestFollowDeletesOnlyWhatTheMappingAllows(t *testing.T) {
 			for id := range 5 {
 				w.Do("HSET", fmt.Sprint("player:", id), "points", 0)
 			}
-			if _, err := w.DB.Exec("INSERT INTO player (id, lockkeeper_version) VALUES (9, 0)"); err != nil {
-				t.Fatal(err)
-			}
+			_, err := w.DB.Exec("INSERT INTO player (id, lockkeeper_version) VALUES (9, 0)")
+			require.NoError(t, err)
 			w.StartWorker("a", w.Sink, nil)
 			awaitFollowing(w, "notifications")
 			awaitEarlierChanges(w, 1)

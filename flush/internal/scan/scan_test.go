@@ -8,6 +8,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestScan: an application that marks no change.
@@ -25,9 +27,8 @@ func TestScan(t *testing.T) {
 			t.Helper()
 			got, err := e.Scan(t.Context(), table)
 			got.At, got.Took, want.Table = time.Time{}, 0, table
-			if err != nil || got != want {
-				t.Errorf("scan of %s: %+v, %v; want %+v", table, got, err, want)
-			}
+			assert.NoError(t, err, table)
+			assert.Equal(t, got, want, table)
 		}
 		for i := range 10 {
 			w.Do("HSET", fmt.Sprintf("player:%d", i), "name", "n", "points", i)
@@ -141,9 +142,8 @@ func TestScanFindsAKeyAgain(t *testing.T) {
 		e := w.NewEngine(w.Conn, nil)
 		scan := func() {
 			t.Helper()
-			if _, err := e.Scan(t.Context(), "player"); err != nil {
-				t.Fatal(err)
-			}
+			_, err := e.Scan(t.Context(), "player")
+			require.NoError(t, err)
 		}
 		w.Do("HSET", "player:1", "name", "Ann")
 		scan()
@@ -164,16 +164,15 @@ func TestScanFindsAnotherType(t *testing.T) {
 	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
 	e := w.NewEngine(w.Conn, nil)
 	w.Do("HSET", "player:1", "name", "Ann")
-	if r, err := e.Scan(t.Context(), "player"); err != nil || r.Changed != 1 {
-		t.Fatalf("%+v, %v", r, err)
-	}
+	r, err := e.Scan(t.Context(), "player")
+	require.NoError(t, err)
+	require.Equal(t, r.Changed, 1)
 	w.Pass()
 	w.Do("DEL", "player:1")
 	w.Do("SET", "player:1", "text")
 	for range 2 {
-		if _, err := e.Scan(t.Context(), "player"); err != nil {
-			t.Fatal(err)
-		}
+		_, err := e.Scan(t.Context(), "player")
+		require.NoError(t, err)
 		w.Pass()
 		w.WantParked("player:1", "the key is a string, not a hash")
 	}
@@ -194,9 +193,10 @@ func TestFieldExpires(t *testing.T) {
 	w.Do("HSET", "player:1", "name", "n", "points", "5")
 	scan := func(changed int) {
 		t.Helper()
-		if got, err := e.Scan(t.Context(), "player"); err != nil || got.Keys != 1 || got.Changed != changed {
-			t.Errorf("%+v, %v; want one key, and %d changed", got, err, changed)
-		}
+		got, err := e.Scan(t.Context(), "player")
+		assert.NoError(t, err)
+		assert.Equal(t, got.Keys, 1)
+		assert.Equal(t, got.Changed, changed)
 		w.PassOf(s)
 	}
 	scan(1)
@@ -220,9 +220,11 @@ func TestDigestsOfGoneKeys(t *testing.T) {
 			w.Do("DEL", fmt.Sprintf("player:%d%d", generation-1, i))
 		}
 		want := flush.ScanResult{Keys: 10, Changed: 10, Gone: min(generation, 1) * 10}
-		if got, err := e.Scan(t.Context(), "player"); err != nil || got.Keys != want.Keys || got.Changed != want.Changed || got.Gone != want.Gone {
-			t.Errorf("generation %d: %+v, %v; want %+v", generation, got, err, want)
-		}
+		got, err := e.Scan(t.Context(), "player")
+		assert.NoError(t, err, generation)
+		assert.Equal(t, got.Keys, want.Keys, generation)
+		assert.Equal(t, got.Changed, want.Changed, generation)
+		assert.Equal(t, got.Gone, want.Gone, generation)
 	}
 	if n := w.Do("HLEN", w.Keys().Digests("player")); n != int64(10) {
 		t.Errorf("%v digests of 10 keys", n)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -91,9 +92,7 @@ func TestOnlyDrainsAndDeletesWaitForAResharding(t *testing.T) {
 	drain.Go(func() { drained <- operator.AwaitScans(t.Context()) })
 	writeTwice()
 	writeTwice()
-	if len(drained) > 0 {
-		t.Error("an incomplete scan has answered the drain")
-	}
+	assert.LessOrEqual(t, len(drained), 0, "an incomplete scan has answered the drain")
 
 	conn.isMoving.Store(false)
 	w.AwaitRows(flushtest.SelectScoreSum, fmt.Sprint(rounds, rounds))

@@ -15,6 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -145,12 +146,10 @@ func TestAllKindsOfScansShareAWalk(t *testing.T) {
 		for _, m := range mappings[:5] {
 			w.WantRows("SELECT id, n FROM "+m.Table, "1 5")
 		}
-		if scan := lastScan(w, "player"); scan.Changed != 1 {
-			t.Errorf("%+v, want a changed key", scan)
-		}
-		if scan := lastScan(w, "t"); !strings.Contains(scan.WhyNoKeys, `differs only by the prefix ":1:"`) {
-			t.Errorf("%+v, want the similar key", scan)
-		}
+		scan := lastScan(w, "player")
+		assert.Equal(t, scan.Changed, 1, scan)
+		scan = lastScan(w, "t")
+		assert.Contains(t, scan.WhyNoKeys, `differs only by the prefix ":1:"`, scan)
 	}
 	t.Run("one server", func(t *testing.T) { test(t, flushtest.StartRedis(t)) })
 	t.Run("a cluster", func(t *testing.T) {
@@ -169,9 +168,7 @@ func TestFollowedMappingsBeginWithOneWalk(t *testing.T) {
 		mappings[i].Follow = true
 	}
 	w := flushtest.NewWorld(t, flushtest.StartRedis(t), mappings...)
-	if walks := runCountedWorker(w, time.Hour).reset().walks; walks != 1 {
-		t.Errorf("%d walks, want 1", walks)
-	}
+	assert.Equal(t, runCountedWorker(w, time.Hour).reset().walks, 1)
 }
 
 func TestFixedKeysNeedNoWalk(t *testing.T) {
@@ -182,9 +179,7 @@ func TestFixedKeysNeedNoWalk(t *testing.T) {
 	w.Do("RPUSH", "log", "second")
 	w.AwaitScans()
 	w.WantRows(flushtest.SelectLines, "first;second")
-	if walks := counter.reset().walks; walks != 0 {
-		t.Errorf("%d walks, want none", walks)
-	}
+	assert.Equal(t, counter.reset().walks, 0)
 }
 
 // setKeys sets n keys with a prefix to 1.
@@ -255,9 +250,9 @@ func TestStepsOfAWalk(t *testing.T) {
 		{[]string{"other:{id}"}, others},
 	} {
 		w.Do("DEL", w.Keys().Dirty, w.Keys().Versions)
-		if got := walk(c.patterns...); got.steps != 10 || got.keys != c.keys {
-			t.Errorf("%q: %+v, want 10 steps and %d keys", c.patterns, got, c.keys)
-		}
+		got := walk(c.patterns...)
+		assert.Equal(t, got.steps, 10, c.patterns)
+		assert.Equal(t, got.keys, c.keys, c.patterns)
 	}
 	w.Do("FLUSHALL")
 	setKeys(w, "a:"+strings.Repeat("x", 1000), 5000)

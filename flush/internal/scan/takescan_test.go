@@ -11,6 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestGrowingQueueStaysBehind: the backlog does not vanish at the end of a sweep that has left more than it took.
@@ -45,7 +47,8 @@ func TestGrowingQueueStaysBehind(t *testing.T) {
 	w.AwaitStatus("the sweep is late", func(s flush.Status) bool { return s.Oldest >= time.Second })
 	close(goOn)
 	w.AwaitStatus("the sweep has ended", func(s flush.Status) bool { return len(s.Members[0].Scans) == 1 })
-	if s, err := e.Status(t.Context()); err != nil || s.Backlogs[0].Entries != 1000 || s.Oldest < time.Second {
-		t.Errorf("the backlogs are %+v: %v", s.Backlogs, err)
-	}
+	s, err := e.Status(t.Context())
+	require.NoError(t, err)
+	assert.Equal(t, s.Backlogs[0].Entries, 1000)
+	assert.GreaterOrEqual(t, s.Oldest, time.Second)
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -23,18 +25,14 @@ func TestSinkCheck(t *testing.T) {
 	t.Parallel()
 	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
 		check := func() error { return errors.Join(w.Sink.Check(t.Context()), w.Sink.CheckTables(t.Context())) }
-		if err := check(); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, check())
 		for _, tt := range []struct{ change, want string }{
 			{"ALTER TABLE player DROP COLUMN score", "score"},
 			{"DROP TABLE player", "player"},
 			{"DROP TABLE lockkeeper_fence", "apply the migration"},
 		} {
 			storetest.Exec(t, w.DB, tt.change)
-			if err := check(); err == nil || !strings.Contains(err.Error(), tt.want) {
-				t.Errorf("after %s: %v; want an error with %q", tt.change, err, tt.want)
-			}
+			assert.ErrorContains(t, check(), tt.want, tt.change)
 		}
 	})
 }
@@ -79,12 +77,10 @@ func TestTableDoesNotFit(t *testing.T) {
 			}
 			name, typ, _ := strings.Cut(c.column, " ")
 			sink, err := flush.NewSQL(db, p.Kind, []flush.Mapping{flushtest.OneColumnMapping("old", flush.Int64, name, flush.Type(typ))})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := sink.CheckTables(t.Context()); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
-				t.Errorf("%s: got %v", c.tables, err)
-			}
+			require.NoError(t, err)
+			err = sink.CheckTables(t.Context())
+			require.ErrorContains(t, err, c.want, c.tables)
+			assert.NotContains(t, err.Error(), "\n", c.tables)
 		})
 	}
 }
@@ -105,22 +101,16 @@ func TestTableCannotBeWritten(t *testing.T) {
 				storetest.Exec(t, admin, statement)
 			}
 			u, err := url.Parse(p.URL)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			u.User = url.UserPassword("reader", "pw")
 			p.URL = u.String()
 			sink, err := flush.NewSQL(p.Open(t), p.Kind, []flush.Mapping{flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text)})
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			sink.Codes(store.ErrorCode)
-			if err := sink.CheckTables(t.Context()); err != nil {
-				t.Error(err)
-			}
-			if err := sink.CheckWrites(t.Context()); store.ErrorCode(err) != c.code || !strings.Contains(err.Error(), `write to the table "old"`) {
-				t.Errorf("got %v, want the code %s", err, c.code)
-			}
+			assert.NoError(t, sink.CheckTables(t.Context()))
+			err = sink.CheckWrites(t.Context())
+			assert.Equal(t, store.ErrorCode(err), c.code)
+			assert.Contains(t, err.Error(), `write to the table "old"`)
 			storetest.Exec(t, admin, "DROP TABLE old") // also drops the rights
 		})
 	}
@@ -224,13 +214,13 @@ func TestKeysOfOneRow(t *testing.T) {
 func wantNoScanDeletes(w *flushtest.World, table, id, want string) {
 	w.T.Helper()
 	e := w.NewEngine(w.Conn, nil)
-	if _, err := e.Scan(w.T.Context(), table); err != nil {
-		w.T.Error(err)
-	}
+	_, err := e.Scan(w.T.Context(), table)
+	assert.NoError(w.T, err)
 	w.Do("DEL", table+":"+id)
-	if result, err := e.Scan(w.T.Context(), table); err == nil || !strings.Contains(err.Error(), want) || result.Gone != 1 || result.Deleted != 0 {
-		w.T.Errorf("scan of %s: %+v, %v; want %q", table, result, err, want)
-	}
+	result, err := e.Scan(w.T.Context(), table)
+	assert.ErrorContains(w.T, err, want, table)
+	assert.Equal(w.T, result.Gone, 1, table)
+	assert.Equal(w.T, result.Deleted, 0, table)
 	w.Pass()
 	w.WantRows("SELECT count(*) FROM "+table, "1")
 	w.Do("HSET", table+":"+id, "v", "x")
@@ -257,13 +247,10 @@ func TestLosses(t *testing.T) {
 		storetest.Exec(t, w.DB, "CREATE TABLE lossy (id BIGINT PRIMARY KEY, at "+at+", day TIMESTAMP(6), price "+price+`, ranking INTEGER, whole BIGINT, exact DECIMAL(10,2),
 			half FLOAT(20), late DATE, lengthy DOUBLE PRECISION, short FLOAT(20), born DATE, tax DECIMAL(8,3), logged TIMESTAMP(6) NULL, lockkeeper_version BIGINT NOT NULL)`)
 		list, err := w.Sink.Losses(t.Context())
-		if err != nil || len(list) != len(want) {
-			t.Fatalf("%q, %v; want %q", list, err, want)
-		}
+		require.NoError(t, err, want)
+		require.Len(t, list, len(want), want)
 		for i, part := range want {
-			if !strings.Contains(list[i], part) {
-				t.Errorf("%q; want %q", list[i], part)
-			}
+			assert.Contains(t, list[i], part)
 		}
 	}, m)
 }
@@ -272,9 +259,10 @@ func TestLossesOfSpellingOnSQLite(t *testing.T) {
 	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), flushtest.OneColumnMapping("old", flush.UUID, "v", flush.Timestamp))
 	w.Exec("CREATE TABLE old (id char(32) PRIMARY KEY, v DATETIME" + flushtest.VersionColumn)
 	losses, err := w.Sink.Losses(t.Context())
-	if err != nil || len(losses) != 2 || !strings.Contains(losses[0], "with dashes") || !strings.Contains(losses[1], "receives timestamps as text") {
-		t.Errorf("the losses are %q, %v", losses, err)
-	}
+	require.NoError(t, err)
+	require.Len(t, losses, 2)
+	assert.Contains(t, losses[0], "with dashes")
+	assert.Contains(t, losses[1], "receives timestamps as text")
 }
 
 // TestSharedTableWarnings: the checks say that whole rows are made and deleted, and leave the table's rules alone.
@@ -283,9 +271,10 @@ func TestSharedTableWarnings(t *testing.T) {
 		w.Exec("CREATE TABLE account (id VARCHAR(20) PRIMARY KEY, v BIGINT, password TEXT NOT NULL, email VARCHAR(50) UNIQUE"+flushtest.VersionColumn,
 			"CREATE TABLE post (author VARCHAR(20), FOREIGN KEY (author) REFERENCES account (id) ON DELETE CASCADE)")
 		effects, err := w.Sink.SideEffects(t.Context())
-		if err != nil || len(effects) != 2 || !strings.Contains(effects[0], "(password, email), but the flush inserts and deletes whole rows") || !strings.Contains(effects[1], `"post"`) {
-			t.Errorf("%q, %v", effects, err)
-		}
+		require.NoError(t, err)
+		require.Len(t, effects, 2)
+		assert.Contains(t, effects[0], "(password, email), but the flush inserts and deletes whole rows")
+		assert.Contains(t, effects[1], `"post"`)
 		err = w.Sink.CheckTables(t.Context())
 		if err == nil || regexp.MustCompile(`(?i)a default|drop|alter`).MatchString(err.Error()) {
 			t.Error(err)

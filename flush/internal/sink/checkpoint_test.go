@@ -1,11 +1,11 @@
 package sink_test
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestCheckpointAdvancesOnlyFromAKnownCommit(t *testing.T) {
@@ -23,9 +23,8 @@ func TestCheckpointAdvancesOnlyFromAKnownCommit(t *testing.T) {
 			{"an earlier commit arrives late", 1, dialect.Checkpoint{Commit: 2, Position: "late"}, dialect.ErrCheckpointMoved},
 			{"the database lacks a commit", 4, dialect.Checkpoint{Commit: 5, Position: "ahead"}, dialect.ErrCheckpointMoved},
 		} {
-			if err := s.AdvanceCheckpoint(t.Context(), "views", step.known, step.next); !errors.Is(err, step.want) {
-				t.Errorf("%s: got %v, want %v", step.what, err, step.want)
-			}
+			err := s.AdvanceCheckpoint(t.Context(), "views", step.known, step.next)
+			assert.ErrorIs(t, err, step.want, step.what)
 		}
 		if got, err := s.ReadCheckpoint(t.Context(), "views"); err != nil || got.Commit != 3 || got.Position != "first" {
 			t.Errorf("the checkpoint is %+v, %v; want the commit 3 and the first position", got, err)

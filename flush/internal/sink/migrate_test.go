@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -19,15 +20,13 @@ func TestSinkMigration(t *testing.T) {
 	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), flushtest.Players(), other)
 	printed := storetest.OpenFile(t, storetest.NewFile(t))
 	storetest.Exec(t, printed, w.Sink.Migration())
-	if a, p := w.Place.Schema(t, w.DB), w.Place.Schema(t, printed); a != p || !strings.Contains(a, "player") || strings.Contains(a, "elsewhere") {
-		t.Errorf("applied:\n%s\nprinted:\n%s", a, p)
-	}
-	if err := w.Sink.Migrate(t.Context()); err != nil {
-		t.Errorf("again: %v", err)
-	}
-	if err := w.Sink.CheckTables(t.Context()); err == nil || !strings.Contains(err.Error(), "elsewhere") {
-		t.Errorf("without the table that Migrate does not create: %v", err)
-	}
+	a, p := w.Place.Schema(t, w.DB), w.Place.Schema(t, printed)
+	assert.Equal(t, a, p)
+	assert.Contains(t, a, "player")
+	assert.NotContains(t, a, "elsewhere")
+	assert.NoError(t, w.Sink.Migrate(t.Context()))
+	err := w.Sink.CheckTables(t.Context())
+	assert.ErrorContains(t, err, "elsewhere", "without the table that Migrate does not create")
 }
 
 // TestMigrateAtOnce: processes that create the tables at the same time do not fail.
@@ -37,16 +36,12 @@ func TestMigrateAtOnce(t *testing.T) {
 		var all sync.WaitGroup
 		for range 8 {
 			all.Go(func() {
-				if err := w.NewSink(w.Place.Open(t)).Migrate(t.Context()); err != nil {
-					t.Error(err)
-				}
+				assert.NoError(t, w.NewSink(w.Place.Open(t)).Migrate(t.Context()))
 			})
 			_, _ = w.DB.Exec("DROP TABLE IF EXISTS player") // another process may create it at the same time
 		}
 		all.Wait()
-		if err := errors.Join(w.Sink.Migrate(t.Context()), w.Sink.CheckTables(t.Context())); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, errors.Join(w.Sink.Migrate(t.Context()), w.Sink.CheckTables(t.Context())))
 	})
 }
 
@@ -57,17 +52,14 @@ func TestSQLiteTypes(t *testing.T) {
 	m := flush.Mapping{Keys: "a:{id}", Table: "a", Create: true, Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{
 		{Name: "t", Type: flush.Text}, {Name: "b", Type: flush.Bytes}, {Name: "r", Type: flush.Float64}, {Name: "i", Type: flush.Int64}}}
 	w := flushtest.NewWorldOn(t, p, flushtest.StartMiniredis(t), m)
-	if schema := p.Schema(t, w.DB); strings.Contains(schema, "STRICT") {
-		t.Error(schema)
-	}
+	assert.NotContains(t, p.Schema(t, w.DB), "STRICT")
 	for values, good := range map[string]bool{
 		"1, 'x', x'61', 1.5, 9223372036854775807": true, "2, NULL, NULL, NULL, NULL": true, "3, '', x'', 1, -1": true, "4, 5, x'', '1', '7'": true, // numbers are converted, as in a STRICT table
 		"x'61', 'x', x'61', 1.5, 1": false, "11, x'61', x'61', 1.5, 1": false, "12, 'x', 'y', 1.5, 1": false, "13, 'x', 5, 1.5, 1": false,
 		"14, 'x', x'61', 'y', 1": false, "15, 'x', x'61', x'61', 1": false, "16, 'x', x'61', 1.5, 'y'": false, "17, 'x', x'61', 1.5, 1.5": false, "18, 'x', x'61', 1.5, x'61'": false, "19, 'x', x'61', 1.5, 1e300": false,
 	} {
-		if _, err := w.DB.ExecContext(t.Context(), "INSERT INTO a VALUES ("+values+", 0)"); (err == nil) != good {
-			t.Errorf("(%s): %v", values, err)
-		}
+		_, err := w.DB.ExecContext(t.Context(), "INSERT INTO a VALUES ("+values+", 0)")
+		assert.Equal(t, err == nil, good, values, err)
 	}
 }
 
@@ -80,9 +72,8 @@ func TestOwnTableWithoutItsKey(t *testing.T) {
 			w.Exec("CREATE TABLE dump AS SELECT * FROM "+table, "DROP TABLE "+table, "ALTER TABLE dump RENAME TO "+table)
 			if table == "lockkeeper_fence" && !w.Place.IsMySQL() {
 				w.Do("HDEL", w.Keys().Control, "commit") // so the worker has to make sure that there is a checkpoint
-				if _, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(2)); !strings.Contains(fmt.Sprint(err), "has no primary key") {
-					t.Errorf("a term has begun with %v", err)
-				}
+				_, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(2))
+				assert.Contains(t, fmt.Sprint(err), "has no primary key", err)
 			}
 			_, remedy, isNoticed := strings.Cut(fmt.Sprint(w.Sink.Migrate(t.Context())), "and run ")
 			if !isNoticed {

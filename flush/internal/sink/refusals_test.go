@@ -7,6 +7,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -89,14 +91,14 @@ func TestKeysBeyondColumn(t *testing.T) {
 			unmarked := "a:" + c.bad[:len(c.bad)-1] + "1"
 			w.Do("HSET", unmarked, "v", "x")
 			found, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Deletes: 1, Repair: true})
-			if err != nil || found[0].Same != 1 || found[0].Differ+found[0].Unreadable != 1 || found[0].Orphans != 0 {
-				t.Errorf("verify: %+v, %v", found, err)
-			}
+			require.NoError(t, err)
+			assert.Equal(t, found[0].Same, 1)
+			assert.Equal(t, found[0].Differ+found[0].Unreadable, 1)
+			assert.Equal(t, found[0].Orphans, 0)
 			w.DeleteMarked("a:" + c.bad)
 			w.DeleteMarked(unmarked)
-			if s := w.Pass(); s.Parked != 0 {
-				t.Errorf("deleted: %+v", s)
-			}
+			s := w.Pass()
+			assert.Equal(t, s.Parked, 0, s)
 			w.WantRows("SELECT count(*) FROM old", "1")
 		})
 	}
@@ -112,9 +114,7 @@ func TestDuplicate(t *testing.T) {
 			length = "(100)"
 		}
 		storetest.Exec(t, w.DB, "CREATE UNIQUE INDEX one_name ON player (name"+length+")")
-		if err := w.Sink.CheckTables(t.Context()); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, w.Sink.CheckTables(t.Context()))
 		s := w.NewSession()
 		w.SetMarked("player:1", "name", "Ann")
 		w.PassOf(s)

@@ -1,9 +1,7 @@
 package sink_test
 
 import (
-	"errors"
 	"net/url"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
@@ -11,6 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -32,38 +32,28 @@ func TestServerInAnotherLanguage(t *testing.T) {
 func serverInAnotherLanguage(t *testing.T, p storetest.Place) {
 	admin := p.Open(t)
 	u, err := url.Parse(p.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	storetest.Exec(t, admin, "CREATE USER worker IDENTIFIED BY 'pw'")
 	storetest.Exec(t, admin, "GRANT ALL ON "+u.Path[1:]+".* TO worker")
 	u.User = url.UserPassword("worker", "pw")
 	db, _, err := store.Open(t.Context(), u.String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = db.Close() }()
 	sink, err := flush.NewSQL(db, p.Kind, []flush.Mapping{flushtest.Players()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	sink.Codes(store.ErrorCode)
 
 	wantError(t, "without the table", sink.Check(t.Context()), "apply the migration")
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 1")
 	wantError(t, "a read-only server", sink.Migrate(t.Context()), "connect to a writable primary, not a replica")
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 0")
-	if err := sink.Migrate(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, sink.Migrate(t.Context()))
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 1")
 	_, err = sink.Claim(t.Context(), flushtest.JobName, storetest.NewHolder(1))
 	wantError(t, "a claim on a read-only server", err, "connect to a writable primary, not a replica")
 	wantError(t, "a check of a read-only server", sink.Check(t.Context()), "flush: the database is read-only:")
 	storetest.Exec(t, admin, "SET GLOBAL read_only = 0")
-	if err := sink.Check(t.Context()); err != nil {
-		t.Error(err)
-	}
+	assert.NoError(t, sink.Check(t.Context()))
 	storetest.Exec(t, admin, "REVOKE ALL ON "+u.Path[1:]+".* FROM worker")
 	db.SetMaxIdleConns(0) // a session keeps its rights
 	for _, right := range []string{"INSERT", "SELECT"} {
@@ -74,9 +64,7 @@ func serverInAnotherLanguage(t *testing.T, p storetest.Place) {
 
 func wantError(t *testing.T, what string, err error, want string) {
 	t.Helper()
-	if err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("%s: got %v, want %q", what, err, want)
-	}
+	assert.ErrorContains(t, err, want, what)
 	t.Log(err)
 }
 
@@ -113,9 +101,7 @@ func onEachSink(t *testing.T, test func(t *testing.T, s *sink.SQL)) {
 		p.Patient = true
 		db := p.Open(t)
 		tables, err := dialect.New(p.Kind)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		for _, statement := range tables.CreateTaken() {
 			storetest.Exec(t, db, statement)
 		}
@@ -128,14 +114,12 @@ func TestClaimIsForOneJobAndAsksTheGuardFirst(t *testing.T) {
 	onEachSink(t, func(t *testing.T, s *sink.SQL) {
 		holders := map[string]*storetest.Holder{"views": storetest.NewHolder(1), "likes": storetest.NewHolder(2)}
 		for job, holder := range holders {
-			if _, err := s.Claim(t.Context(), job, holder); err != nil {
-				t.Fatal(err)
-			}
+			_, err := s.Claim(t.Context(), job, holder)
+			require.NoError(t, err)
 		}
 		s.Guard = func() error { return store.ErrReplaced }
-		if _, err := s.Claim(t.Context(), "views", storetest.NewHolder(3)); !errors.Is(err, store.ErrReplaced) {
-			t.Errorf("got %v, want the error of the guard", err)
-		}
+		_, err := s.Claim(t.Context(), "views", storetest.NewHolder(3))
+		assert.ErrorIs(t, err, store.ErrReplaced)
 		for job, holder := range holders {
 			if row, err := s.Current(t.Context(), job); err != nil || row.Owner != holder.Owner() {
 				t.Errorf("%s has the claim %+v, %v; want that of its first holder", job, row, err)
@@ -151,11 +135,10 @@ func TestPositionsMoveTogetherOrNotAtAll(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := s.MovePositions(t.Context(), "views", []dialect.Move{{Slot: 1, From: "a", To: "b"}, {Slot: 2, From: "stale", To: "b"}})
-		if !errors.Is(err, dialect.ErrMoved) {
-			t.Errorf("got %v, want ErrMoved", err)
-		}
-		if got, err := s.ReadPositions(t.Context(), "views"); err != nil || got[1] != "a" || got[2] != "a" {
-			t.Errorf("the positions are %v, %v; want both at a", got, err)
-		}
+		assert.ErrorIs(t, err, dialect.ErrMoved)
+		got, err := s.ReadPositions(t.Context(), "views")
+		require.NoError(t, err)
+		assert.Equal(t, got[1], "a")
+		assert.Equal(t, got[2], "a")
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -197,9 +198,7 @@ func TestExistingColumns(t *testing.T) {
 				Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: fmt.Sprintf("v%d", i), Field: "v", Type: c.typ}}})
 		}
 		w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), mappings...)
-		if err := w.Sink.CheckTables(t.Context()); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, w.Sink.CheckTables(t.Context()))
 		parked := 0
 		for i, c := range list {
 			w.SetMarked(fmt.Sprintf("old%d:1", i), "v", c.good)

@@ -7,6 +7,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -86,9 +88,7 @@ func TestExistingTables(t *testing.T) {
 			storetest.On(t, []string{c.place}, func(t *testing.T, p storetest.Place) {
 				w := flushtest.NewWorldOn(t, p, flushtest.StartMiniredis(t), c.mapping)
 				w.Exec(strings.Split(c.tables, "; ")...)
-				if err := errors.Join(w.Sink.CheckTables(t.Context()), w.Sink.CheckWrites(t.Context())); err != nil {
-					t.Error(err)
-				}
+				assert.NoError(t, errors.Join(w.Sink.CheckTables(t.Context()), w.Sink.CheckWrites(t.Context())))
 				a, b := "a:"+c.ids[0], "a:"+c.ids[1]
 				w.SetMarked(a, "v", "x")
 				w.SetMarked(b, "v", "x")
@@ -97,9 +97,10 @@ func TestExistingTables(t *testing.T) {
 				w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1})
 				w.WantRows("SELECT v FROM old ORDER BY v", "x;y")
 				found, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
-				if err != nil || found[0].Same != 2 || found[0].Rows != 2 || found[0].Orphans != 0 {
-					t.Errorf("verify: %+v, %v", found, err)
-				}
+				require.NoError(t, err)
+				assert.Equal(t, found[0].Same, 2)
+				assert.Equal(t, found[0].Rows, 2)
+				assert.Equal(t, found[0].Orphans, 0)
 				if p.Kind == sqlfence.Postgres {
 					wantIndex(w, c.ids[0])
 				}
@@ -115,14 +116,10 @@ func TestExistingTables(t *testing.T) {
 func wantIndex(w *flushtest.World, id string) {
 	w.T.Helper()
 	plan, err := w.NewEngine(w.Conn, nil).Plan(w.T.Context(), w.Sink, flush.PlanOptions{})
-	if err != nil {
-		w.T.Fatal(err)
-	}
+	require.NoError(w.T, err)
 	_, remove, _ := strings.Cut(strings.TrimSuffix(plan.Tables[0].SQL, ";\n"), ";\n")
 	tx, err := w.DB.BeginTx(w.T.Context(), nil)
-	if err != nil {
-		w.T.Fatal(err)
-	}
+	require.NoError(w.T, err)
 	defer func() { _ = tx.Rollback() }()
 	if _, err := tx.ExecContext(w.T.Context(), "SET LOCAL enable_seqscan = off"); err != nil { // the table is small
 		w.T.Fatal(err)
@@ -142,9 +139,7 @@ func TestExistingTable(t *testing.T) {
 	m.Create = false
 	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), m)
 	storetest.Exec(t, w.DB, `CREATE TABLE player (id INT PRIMARY KEY, name VARCHAR(20), extra TEXT DEFAULT 'x', score NUMERIC, lockkeeper_version INT)`)
-	if err := w.Sink.CheckTables(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, w.Sink.CheckTables(t.Context()))
 	w.SetMarked("player:1", "name", "123", "points", "9007199254740993")
 	w.Pass()
 	w.WantRows("SELECT id, typeof(name), name, extra, score FROM player", "1 text 123 x 9007199254740993")

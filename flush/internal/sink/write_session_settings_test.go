@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -16,9 +17,10 @@ import (
 // wantSameKeys checks how many keys of the table "old" verify finds the same, and how many differ.
 func wantSameKeys(w *flushtest.World, same, differ int) {
 	w.T.Helper()
-	if v := w.Verify(flush.VerifyOptions{})["old"]; v.Same != same || v.Differ != differ || v.Orphans+v.Unreadable > 0 {
-		w.T.Errorf("verify: %+v", v)
-	}
+	v := w.Verify(flush.VerifyOptions{})["old"]
+	assert.Equal(w.T, v.Same, same)
+	assert.Equal(w.T, v.Differ, differ)
+	assert.LessOrEqual(w.T, v.Orphans+v.Unreadable, 0)
 }
 
 // TestPostgresDefaults: the defaults of a database change no value. A pooler refuses most settings at the start

@@ -10,6 +10,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -35,9 +37,7 @@ func TestReplacedTogether(t *testing.T) {
 				isLast = len(passed) > 0
 				w.WantRows("SELECT count(*), count(DISTINCT substr(tag, 1, 3)) FROM tag", fmt.Sprint(size, " 1"))
 			}
-			if err := <-passed; err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, <-passed)
 		}
 	}, flushtest.AllSources()[5])
 }
@@ -175,9 +175,7 @@ func TestWordsOfSQL(t *testing.T) {
 	c := flush.Mapping{Keys: "values:{key}", Table: long, Create: true, Source: flush.SortedSets,
 		Key: []flush.Column{{Name: "key", Type: flush.Int64}}, Columns: []flush.Column{{Name: "table", Field: "member", Type: flush.Text}, {Name: "Limit", Field: "score", Type: flush.Float64}}}
 	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
-		if err := w.Sink.CheckTables(t.Context()); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, w.Sink.CheckTables(t.Context()))
 		s := w.NewSession()
 		for i := range 3 {
 			w.SetMarked(fmt.Sprintf("order:%d:u", i), "select", "s", "GROUP", "1", long, "yes")
@@ -189,14 +187,14 @@ func TestWordsOfSQL(t *testing.T) {
 		w.SetMarked("order:2:u", "select", "new")
 		w.DoMarked("values:2", "ZREM", "a")
 		plan, err := w.NewEngine(w.Conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})
-		if err != nil || plan.Tables[0].Delete != 1 || plan.Tables[1].Update != 1 {
-			t.Errorf("%+v, %v", plan, err)
-		}
+		require.NoError(t, err)
+		assert.Equal(t, plan.Tables[0].Delete, 1)
+		assert.Equal(t, plan.Tables[1].Update, 1)
 		w.WantStats(w.PassOf(s), flush.Stats{Keys: 4, Upserts: 2, Deletes: 2})
 		for table, v := range w.Verify(flush.VerifyOptions{}) {
-			if v.Same != 2 || v.Rows != 2 || v.Differ+v.Orphans > 0 {
-				t.Errorf("%s: %+v", table, v)
-			}
+			assert.Equal(t, v.Same, 2, table)
+			assert.Equal(t, v.Rows, 2, table)
+			assert.LessOrEqual(t, v.Differ+v.Orphans, 0, table)
 		}
 	}, m, c)
 }

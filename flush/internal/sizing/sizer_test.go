@@ -9,6 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sizing"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // TestSizerFindsTheSize writes a backlog into a database whose transactions take a fixed time, and a time for each row.
@@ -103,8 +104,6 @@ func TestSmallRestJoinsALargeTransaction(t *testing.T) {
 	changes := slices.Repeat([]batch.Change{{Route: &route.Route{}}}, 5000)
 	z.AdjustAfterCommit(changes[:2000], 50*time.Millisecond) // so 4,000 rows take the 100 ms that the sizer aims at
 	for sent, want := range map[int]int{4500: 4500, 5000: 4000} {
-		if got := z.CountFitting(changes[:sent]); got != want {
-			t.Errorf("%d of %d rows fit, want %d", got, sent, want)
-		}
+		assert.Equal(t, z.CountFitting(changes[:sent]), want, sent)
 	}
 }

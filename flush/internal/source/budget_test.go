@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // readWithin sends a script for each of some values of these sizes, and returns how many are read. The scripts are
@@ -21,9 +22,7 @@ func readWithin(t *testing.T, budget *source.Budget, sizes []int) (read int) {
 		}
 		return replies, nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return len(slices.DeleteFunc(replies, source.IsOverShare))
 }
 

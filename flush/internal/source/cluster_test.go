@@ -19,7 +19,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -69,9 +71,9 @@ func markedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	w.WantParked("player:7", "no mapping matches")
 
 	e := w.NewEngine(w.Conn, nil)
-	if found, err := e.Resync(t.Context(), "", nil); err != nil || found != (flush.Resync{Keys: 2, Marked: 2}) {
-		t.Errorf("resync: %+v, %v", found, err)
-	}
+	found, err := e.Resync(t.Context(), "", nil)
+	assert.NoError(t, err)
+	assert.Equal(t, found, flush.Resync{Keys: 2, Marked: 2})
 	w.WantDirtyAndParked(2, 1)
 }
 
@@ -98,9 +100,8 @@ func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
 		for _, m := range ms {
 			got, err := e.Scan(t.Context(), m.Table)
 			got.At, got.Took, want.Table = time.Time{}, 0, m.Table
-			if err != nil || got != want {
-				t.Errorf("scan: %+v, %v; want %+v", got, err, want)
-			}
+			assert.NoError(t, err)
+			assert.Equal(t, got, want)
 		}
 	}
 	scan(flush.ScanResult{Keys: keys, Changed: keys})
@@ -126,9 +127,7 @@ func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	w.Do("SET", "player:8:string", "unmarked")
 	w.Do("DEL", "player:9:string")
 	found, err := e.Verify(t.Context(), w.Sink, flush.VerifyOptions{Repair: true, Deletes: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, v := range found {
 		if v.Table == "player_string" && (v.Differ != 1 || v.Repaired != 1 || v.Deleted != 1) || v.Table != "player_string" && v.Same != keys-1 {
 			t.Errorf("verify: %+v", v)
@@ -147,9 +146,7 @@ func refusedOnCluster(t *testing.T, c *flushtest.Cluster) {
 			return
 		}
 		for _, word := range words {
-			if !strings.Contains(err.Error(), word) {
-				t.Errorf("%s: %v; want %s", what, err, word)
-			}
+			assert.Contains(t, err.Error(), word, what, err)
 		}
 	}
 	remedy := []string{`"player:{id}"`, `"{{players}}:player:{id}"`, "scan"}
@@ -192,18 +189,17 @@ func manyOnCluster(t *testing.T, c *flushtest.Cluster) {
 		}
 		pipe.HSet(t.Context(), "player:"+strconv.Itoa(i), "name", strings.Repeat("x", size), "points", i)
 	}
-	if _, err := pipe.Exec(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	_, err := pipe.Exec(t.Context())
+	require.NoError(t, err)
 	e := w.NewEngine(flushtest.CheckingConn{PatientConn: w.Conn, Check: func(keys []string) error {
 		if len(keys) == 1 && strings.HasSuffix(keys[0], ":lk-witness") {
 			return lockkeeper.NewReplyError("NOPERM no permissions to access a key")
 		}
 		return nil
 	}}, nil)
-	if found, err := e.Scan(t.Context(), "player"); err != nil || found.Changed != 300 {
-		t.Fatalf("%+v, %v", found, err)
-	}
+	found, err := e.Scan(t.Context(), "player")
+	require.NoError(t, err)
+	require.Equal(t, found.Changed, 300)
 	w.WantStats(w.PassUntilIdle(w.Begin(e)), flush.Stats{Keys: 300, Upserts: 300})
 	w.WantRows("SELECT count(*), sum(score), sum(length(name)) FROM player", fmt.Sprintf("300 %d %d", 300*299/2, 30*200_000+270*10))
 }
@@ -226,9 +222,9 @@ func walkedOnCluster(t *testing.T, c *flushtest.Cluster) {
 			}
 		}
 		count(-1)
-		if found, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), table, nil); err != nil || found.Keys != 100 {
-			t.Errorf("%+v, %v", found, err)
-		}
+		found, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), table, nil)
+		assert.NoError(t, err)
+		assert.Equal(t, found.Keys, 100)
 		count(1)
 		return n
 	}
@@ -251,15 +247,9 @@ func checkedByClient(t *testing.T, c *flushtest.Cluster) {
 		t.Errorf("%v; want ErrCluster", err)
 	}
 	p, err := flush.NewProducer(conn, "", flushtest.JobName)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Delete(t.Context(), "player:7"); !errors.Is(err, flush.ErrCluster) {
-		t.Errorf("%v; want ErrCluster", err)
-	}
-	if err := p.Delete(t.Context(), flushtest.TaggedPrefix+"7"); err != nil {
-		t.Error(err)
-	}
+	require.NoError(t, err)
+	assert.ErrorIs(t, p.Delete(t.Context(), "player:7"), flush.ErrCluster)
+	assert.NoError(t, p.Delete(t.Context(), flushtest.TaggedPrefix+"7"))
 }
 
 func shapesOnCluster(t *testing.T, c *flushtest.Cluster) {
@@ -309,15 +299,14 @@ func pipelinedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = 1000 })) // on a busy machine, the worker would choose smaller ones
 	for _, points := range []int{1, 2} {                                          // the first round loads the scripts, and writes the witnesses
 		conn.trips.Store(0)
-		if _, err := c.Client.Pipelined(t.Context(), func(p redis.Pipeliner) error {
+		_, err := c.Client.Pipelined(t.Context(), func(p redis.Pipeliner) error {
 			for id := range keys {
 				p.HSet(t.Context(), fmt.Sprint("player:", id), "points", points)
 			}
 			p.Set(t.Context(), "player:-1", "a string", 0)
 			return nil
-		}); err != nil {
-			t.Fatal(err)
-		}
+		})
+		require.NoError(t, err)
 		w.PassOf(s)
 		w.WantRows(flushtest.SelectScoreSum, fmt.Sprint(keys, " ", keys*points))
 	}
@@ -363,9 +352,8 @@ func TestJobOnShards(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), flushtest.Watchdog)
 		defer cancel()
 		err := w.NewEngine(conn, nil).Run(ctx, w.NewLocks(lockkeeper.Config{}))
-		if !errors.Is(err, flush.ErrCluster) || !strings.Contains(err.Error(), "several servers") {
-			t.Errorf("Run returns %v", err)
-		}
+		require.ErrorIs(t, err, flush.ErrCluster)
+		assert.Contains(t, err.Error(), "several servers")
 	}
 	wantRefused(t, goredisconn.New(ring))
 	t.Run("twemproxy", func(t *testing.T) {
@@ -379,9 +367,8 @@ func TestKeyInSlotReachesEverySlot(t *testing.T) {
 	for _, prefix := range []string{"lockkeeper:", "{shop}:"} {
 		r := source.NewRedis(nil, source.Job{Name: "players", Prefix: prefix})
 		for slot := range uint16(script.Slots) {
-			if key := r.KeyInSlot(slot, "x"); script.Slot(key) != slot {
-				t.Fatalf("%s is in the slot %d, want %d", key, script.Slot(key), slot)
-			}
+			key := r.KeyInSlot(slot, "x")
+			require.Equal(t, script.Slot(key), slot, key)
 		}
 	}
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -56,9 +58,7 @@ func (m *meter) readsSoFar() int { return callsOf(m.t, m.rdb, "smembers|lrange")
 func callsOf(t *testing.T, rdb *redis.Client, commands string) int {
 	t.Helper()
 	stats, err := rdb.Info(t.Context(), "commandstats").Result()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	sum := 0
 	for _, match := range regexp.MustCompile(`cmdstat_(?:`+commands+`):calls=(\d+)`).FindAllStringSubmatch(stats, -1) {
 		n, _ := strconv.Atoi(match[1])
@@ -113,9 +113,10 @@ func TestLargeValues(t *testing.T) {
 	scan := func(conn lockkeeper.Conn, changed int) {
 		t.Helper()
 		for _, table := range []string{"player", "greeting", "document", "tag", "queue", "board", "event"} {
-			if r, err := w.NewEngine(conn, nil).Scan(t.Context(), table); err != nil || r.Keys != 3 || r.Changed != changed {
-				t.Errorf("scan of %s: %+v, %v; want 3 keys, and %d changed", table, r, err, changed)
-			}
+			r, err := w.NewEngine(conn, nil).Scan(t.Context(), table)
+			assert.NoError(t, err, table)
+			assert.Equal(t, r.Keys, 3, table)
+			assert.Equal(t, r.Changed, changed, table)
 		}
 	}
 	scan(scripts, 3)
@@ -123,13 +124,10 @@ func TestLargeValues(t *testing.T) {
 	w.PassUntilFlushed(w.Begin(w.NewEngine(commands, nil)))
 	for _, conn := range []lockkeeper.Conn{scripts, commands} {
 		found, err := w.NewEngine(conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		for _, v := range found {
-			if v.Same != v.Keys || v.Keys+v.Orphans > 3 {
-				t.Errorf("verify: %+v", v)
-			}
+			assert.Equal(t, v.Same, v.Keys)
+			assert.LessOrEqual(t, v.Keys+v.Orphans, 3)
 		}
 	}
 	if scripts.reads != 1 || commands.reads != 0 {
@@ -182,7 +180,9 @@ func TestReaderStopsAtItsBytesButReadsOneValue(t *testing.T) {
 		t.Errorf("got %d values, %v; want only the large one, whole", len(values), err)
 	}
 	values, err = reader.ReadValues(t.Context(), []string{"missing", "set", "small"}, 1000)
-	if err != nil || len(values) != 3 || values[0].Exists() || values[1].Type != rows.Set || values[2].Texts[0] != "a" {
-		t.Errorf("got %+v, %v; want no value, the type set, and the text a", values, err)
-	}
+	require.NoError(t, err)
+	require.Len(t, values, 3)
+	assert.False(t, values[0].Exists())
+	assert.Equal(t, values[1].Type, rows.Set)
+	assert.Equal(t, values[2].Texts[0], "a")
 }

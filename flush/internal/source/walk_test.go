@@ -14,7 +14,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -48,22 +50,18 @@ func TestOneWalk(t *testing.T) {
 	})
 	for what, do := range map[string]func(){
 		"resync": func() {
-			if found, err := all.Resync(t.Context(), "", nil); err != nil || found.Keys != mappings*keys {
-				t.Errorf("resync: %+v, %v", found, err)
-			}
+			found, err := all.Resync(t.Context(), "", nil)
+			assert.NoError(t, err)
+			assert.Equal(t, found.Keys, mappings*keys)
 		},
 		"verify": func() {
 			for table, v := range w.Verify(flush.VerifyOptions{}) {
-				if v.Keys != keys {
-					t.Errorf("verify of %s: %+v", table, v)
-				}
+				assert.Equal(t, v.Keys, keys, table, v)
 			}
 		},
 		"a sample": func() {
 			for table, v := range w.Verify(flush.VerifyOptions{Sample: 7}) {
-				if v.Keys != 7 {
-					t.Errorf("sample of %s: %+v", table, v)
-				}
+				assert.Equal(t, v.Keys, 7, table, v)
 			}
 		},
 		"the worker's scan": func() {
@@ -144,9 +142,8 @@ func TestWalkWhileSlotsMove(t *testing.T) {
 		to := other(tag)
 		conn := &disturbedConn{PatientConn: w.Conn, t: t, nodes: nodes[:2], first: to, disturb: func() { disturb(to) }}
 		p, err := w.NewEngine(conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})
-		if err != nil || p.Entries != 20 {
-			t.Errorf("%+v, %v; want 20 entries", p, err)
-		}
+		require.NoError(t, err)
+		assert.Equal(t, p.Entries, 20)
 		return conn.scans
 	}
 	t.Run("a whole slot", func(t *testing.T) {
@@ -191,9 +188,8 @@ func TestWalkWhileSlotsMove(t *testing.T) {
 		}
 		moveKeys(t, c, "{f}", nodes[2], 10)
 		found, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "", nil)
-		if err != nil || found.Marked != 20 {
-			t.Errorf("%+v, %v; want 20 marks", found, err)
-		}
+		assert.NoError(t, err)
+		assert.Equal(t, found.Marked, 20)
 	})
 }
 
@@ -220,9 +216,9 @@ func TestWalkAcrossARestart(t *testing.T) {
 		return nil
 	}
 	found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Repair: true})
-	if err != nil || !hasRestarted || found[0].Keys != keys {
-		t.Errorf("restarted: %v, %+v, %v; want %d keys", hasRestarted, found, err, keys)
-	}
+	require.NoError(t, err)
+	assert.True(t, hasRestarted)
+	assert.Equal(t, found[0].Keys, keys)
 	w.WantDirtyAndParked(keys, 0)
 }
 
@@ -236,12 +232,11 @@ func TestOwnKeysAreNoData(t *testing.T) {
 	w.Do("HSET", "lockkeeper:flush:{other}:control", "name", "no player")
 	w.Do("HSET", "{lockkeeper:lock}:lk-places", "name", "no player")
 	e := w.NewEngine(w.Conn, nil)
-	if found, err := e.Resync(t.Context(), "", nil); err != nil || found.Keys != 1 {
-		t.Errorf("%+v, %v; want one key", found, err)
-	}
-	if _, err := e.Scan(t.Context(), "player"); err != nil {
-		t.Fatal(err)
-	}
+	found, err := e.Resync(t.Context(), "", nil)
+	assert.NoError(t, err)
+	assert.Equal(t, found.Keys, 1)
+	_, err = e.Scan(t.Context(), "player")
+	require.NoError(t, err)
 	w.Pass()
 	w.WantRows("SELECT id, name FROM player", "player:1 Ann")
 	w.WantDirtyAndParked(0, 0)

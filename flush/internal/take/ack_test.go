@@ -11,6 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A renamed job looks only in Redis for the entries of its predecessor. A batch must therefore stay staged for as long
@@ -45,9 +46,8 @@ func TestBatchStaysStagedUntilItsParkedEntriesArePublished(t *testing.T) {
 			}
 			for range tc.failedWorkers {
 				engine := w.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = tc.batchSize })
-				if _, err := w.Begin(engine).Pass(t.Context()); !errors.Is(err, errPublish) {
-					t.Fatalf("Pass() = %v, want %v", err, errPublish)
-				}
+				_, err := w.Begin(engine).Pass(t.Context())
+				require.ErrorIs(t, err, errPublish)
 			}
 			w.WantRows(flushtest.SelectLines, "a;b")
 			w.WantRows("SELECT count(*) FROM lockkeeper_parked", "1")

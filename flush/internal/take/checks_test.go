@@ -1,11 +1,12 @@
 package take_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -28,9 +29,9 @@ func TestNothingIsTakenAfterAMistake(t *testing.T) {
 			w.Do("RPUSH", "log", "a")
 			spoil(w)
 			w.Pass()
-			if pauses := w.ReadStatus().Pauses; len(pauses) != 1 || !strings.Contains(pauses[0].Reason, reason) {
-				t.Errorf("got the pauses %+v", pauses)
-			}
+			pauses := w.ReadStatus().Pauses
+			require.Len(t, pauses, 1)
+			assert.Contains(t, pauses[0].Reason, reason)
 			w.WantReply("[a]", "LRANGE", "log", 0, -1)
 			w.WantReply("map[ids:0]", "HGETALL", stagingLogKey)
 		})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestTakeOfJSONInsideField(t *testing.T) {
@@ -28,9 +29,9 @@ func TestWholeHashIsTaken(t *testing.T) {
 	m.Take, m.Follow, m.Quoted = true, false, true
 	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
 	w.Do("HSET", "form:1", `"size"`, "4", "tags", `["a"]`, "plain", "text")
-	if p := w.FirstPlan(); p.Take != 1 || p.Insert != 1 {
-		t.Errorf("the plan is %+v", p)
-	}
+	p := w.FirstPlan()
+	assert.Equal(t, p.Take, 1)
+	assert.Equal(t, p.Insert, 1)
 	w.Pass()
 	w.WantRows("SELECT answers, size FROM form", `{"size":4,"plain":"text","tags":["a"]} 4`)
 	w.WantReply("0", "EXISTS", "form:1")
@@ -84,9 +85,9 @@ func TestTakeLeavesJSONThatNoColumnUses(t *testing.T) {
 			w.Do("HSET", fmt.Sprint("stats:", i), "meta", text)
 		}
 		w.Do("HSET", "stats:99", "meta", `{"views": 5}`, "meta.views", 1)
-		if p := w.FirstPlan(); p.Take != len(taken)+1 || p.Park != 0 {
-			t.Errorf("the plan is %+v", p)
-		}
+		p := w.FirstPlan()
+		assert.Equal(t, p.Take, len(taken)+1)
+		assert.Equal(t, p.Park, 0)
 		w.Pass()
 		w.WantRows("SELECT count(*), sum(coalesce(n, m)) FROM stats", "5 5")
 		for i, text := range left {
@@ -103,9 +104,8 @@ func TestTakeReportsSerializedFieldBehindPath(t *testing.T) {
 	m.Take, m.Follow = true, false
 	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
 	w.Do("HSET", "product:1", "data", `a:1:{s:3:"sku";s:3:"hat";}`, "name", "hat")
-	if p := w.FirstPlan(); p.Park != 1 {
-		t.Errorf("the plan is %+v", p)
-	}
+	p := w.FirstPlan()
+	assert.Equal(t, p.Park, 1, p)
 	w.Pass()
 	w.WantRows(flushtest.SelectProducts, "")
 	w.WantParked("product:1", "PHP's serialize")

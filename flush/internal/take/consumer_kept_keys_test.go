@@ -1,7 +1,6 @@
 package take_test
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // This file tests take of keys that stay in Redis: counters with KeepKeys, and streams.
@@ -38,9 +38,7 @@ func TestKeepKeysLeavesCountersAtZero(t *testing.T) {
 			w.WantRows(flushtest.SelectViews, "103;240;1330")
 		}
 		w.WantReply("0", "GET", "views:mon:1")
-		if ttl := w.Redis.TTL(t.Context(), "views:mon:1").Val(); ttl <= 0 {
-			t.Errorf("the TTL is %s", ttl)
-		}
+		assert.Greater(t, w.Redis.TTL(t.Context(), "views:mon:1").Val(), 0)
 		w.WantReply("\x80\x04K\x05.", "GET", "views:mon:2")
 		w.WantParked("views:mon:2", "a Python pickle, but keep_keys can only subtract from a plain number")
 		w.WantReply("map[post_1:0 post_2:0 post_3:0 total:9]", "HGETALL", "views")
@@ -68,17 +66,14 @@ func TestStayingKeysAreNoBacklog(t *testing.T) {
 
 	w.Do("SET", "views:mon:2", 1)
 	wantTaken(w, 1)
-	if err := e.AwaitScans(t.Context()); !errors.Is(err, flush.ErrScanFailed) {
-		t.Errorf("without a worker: %v", err)
-	}
+	assert.ErrorIs(t, e.AwaitScans(t.Context()), flush.ErrScanFailed, "without a worker")
 	w.StartImpatientWorker()
 	w.AwaitStatus("each mapping is scanned", func(s flush.Status) bool { return len(s.Members) == 1 && len(s.Members[0].Scans) == 3 })
 	w.Must(e.AwaitScans(t.Context()))
 	w.WantRows(flushtest.SelectViews, "100;201;300")
 	for _, scan := range w.ReadStatus().Members[0].Scans {
-		if scan.NothingFits || scan.Ignored > 0 {
-			t.Errorf("%+v", scan)
-		}
+		assert.False(t, scan.NothingFits)
+		assert.LessOrEqual(t, scan.Ignored, 0)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -112,9 +113,7 @@ func TestBacklogNeedsFewRequests(t *testing.T) {
 				t.Errorf("%d entries took %d requests for their keys, want at most %d", entries, got, c.most)
 			}
 		})
-		if err := flushAll(t.Context(), c.rdb); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, flushAll(t.Context(), c.rdb))
 	}
 }
 

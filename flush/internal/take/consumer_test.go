@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -197,9 +198,7 @@ func takenByAWorker(t *testing.T, rdb redis.UniversalClient) {
 	fill()
 	failAtGuard(w, w.NewSession(), 1)
 	e := w.NewEngine(w.Conn, func(c *flush.Config) { c.Interval = time.Hour })
-	if err := e.AwaitScans(t.Context()); !errors.Is(err, flush.ErrScanFailed) {
-		t.Errorf("without a worker: %v", err)
-	}
+	assert.ErrorIs(t, e.AwaitScans(t.Context()), flush.ErrScanFailed, "without a worker")
 	locks, err := lockkeeper.New(w.Conn, lockkeeper.Config{TTL: time.Hour})
 	w.Must(err)
 	ctx, stop := context.WithCancel(t.Context())
@@ -213,9 +212,7 @@ func takenByAWorker(t *testing.T, rdb redis.UniversalClient) {
 	w.WantRows("SELECT count(*) FROM log WHERE length(line) = (id - 1) % 600", "1200")
 
 	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken") // the database of an idle job is restored
-	if err := e.AwaitScans(t.Context()); !errors.Is(err, flush.ErrRestored) {
-		t.Errorf("after a restore: %v", err)
-	}
+	assert.ErrorIs(t, e.AwaitScans(t.Context()), flush.ErrRestored, "after a restore")
 }
 
 func TestTakenByAWorker(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -28,9 +29,7 @@ func TestManyParkedEntries(t *testing.T) {
 			w.WantDirtyAndParked(0, entries)
 			w.WantReply(fmt.Sprint(listed+1), "HLEN", w.Keys().Parked)
 		}
-		if lines := strings.Count(log.String(), "\n"); lines > 100 {
-			t.Errorf("the log has %d lines", lines)
-		}
+		assert.LessOrEqual(t, strings.Count(log.String(), "\n"), 100)
 		w.Do("EVAL", "for i = -10, -1 do redis.call('HSET', 'n', i, 1) end", 0)
 		w.Pass()
 		w.WantDirtyAndParked(0, entries+10)

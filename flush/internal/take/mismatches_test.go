@@ -1,12 +1,12 @@
 package take_test
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -36,9 +36,9 @@ func TestTakeHoldsAfterARestore(t *testing.T) {
 				w.Do("RPUSH", "log", "d")
 				w.SetMarked("player:1", "points", fmt.Sprint(round))
 				s := w.NewSession()
-				if _, err := s.Pass(t.Context()); !errors.Is(err, flush.ErrRestored) || w.ReadStatus().Restored.IsZero() {
-					t.Fatalf("got %v and %+v, want a hold", err, w.ReadStatus())
-				}
+				_, err := s.Pass(t.Context())
+				require.ErrorIs(t, err, flush.ErrRestored)
+				require.False(t, w.ReadStatus().Restored.IsZero())
 				w.WantReply("[d]", "LRANGE", "log", 0, -1)
 				w.WantRows("SELECT score FROM player", fmt.Sprint(round))
 				w.Must(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
@@ -59,9 +59,8 @@ func TestTakeGoesOnAfterAnAcceptedLoss(t *testing.T) {
 	w.Do("CONFIG", "RESETSTAT") // so it could be a restart
 	w.Do("RPUSH", "log", "b")
 	s := w.NewSession()
-	if _, err := s.Pass(t.Context()); !errors.Is(err, flush.ErrEmptied) {
-		t.Fatal(err)
-	}
+	_, err := s.Pass(t.Context())
+	require.ErrorIs(t, err, flush.ErrEmptied)
 	w.Must(w.NewEngine(w.Conn, nil).AcceptEmpty(t.Context()))
 	w.PassOf(s)
 	w.WantRows(flushtest.SelectLines, "a;b")

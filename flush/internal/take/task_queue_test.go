@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/route"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestAwaitedTaskGetsOnlyTheTurnsOfItsMapping(t *testing.T) {
@@ -16,7 +17,5 @@ func TestAwaitedTaskGetsOnlyTheTurnsOfItsMapping(t *testing.T) {
 		}
 	}
 	awaited.isInBatch = true
-	if c.nextTask() != marked {
-		t.Error("a task that is done has kept the turns")
-	}
+	assert.Equal(t, c.nextTask(), marked, "a task that is done has kept the turns")
 }

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestInserts(t *testing.T) {
@@ -16,11 +18,7 @@ func TestInserts(t *testing.T) {
 		"INSERT INTO":                                                                 "[]",
 	} {
 		statements, err := parse(usersql.Syntax{}, text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := fmt.Sprint(statements[0].Inserts()); got != want {
-			t.Errorf("%s: got %s, want %s", text, got, want)
-		}
+		require.NoError(t, err)
+		assert.Equal(t, fmt.Sprint(statements[0].Inserts()), want, text)
 	}
 }

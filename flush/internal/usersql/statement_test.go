@@ -3,10 +3,11 @@ package usersql_test
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // parse reads statements that may have the parameters :id and :n.
@@ -16,13 +17,10 @@ func parse(syntax usersql.Syntax, texts ...string) ([]*usersql.Statement, error)
 
 func TestRewriteChangesOnlyTheParameters(t *testing.T) {
 	statements, err := parse(usersql.Syntax{}, "UPDATE t SET a = :n::int,  b = ':n' /* :id */ WHERE id = :id AND a < :n;")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	got := statements[0].Rewrite(func(_ int, param usersql.Token) string { return fmt.Sprint("$", param.Param+1) })
-	if want := "UPDATE t SET a = $2::int,  b = ':n' /* :id */ WHERE id = $1 AND a < $2"; got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
-	}
+	want := "UPDATE t SET a = $2::int,  b = ':n' /* :id */ WHERE id = $1 AND a < $2"
+	assert.Equal(t, got, want)
 	if params := statements[0].Params; !slices.Equal(params, []int{1, 0, 1}) {
 		t.Errorf("the parameters take the values %v, want 1, 0 and 1", params)
 	}
@@ -38,14 +36,11 @@ func TestStatementStaysInTheWorkersTransaction(t *testing.T) {
 		"SELECT * INTO copy FROM t":            "creates a table or a file",
 		`DELETE FROM "Lockkeeper_Fence"`:       "is reserved",
 	} {
-		if _, err := parse(usersql.Syntax{CommittingCalls: true}, text); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%s: got %v, want %q", text, err, want)
-		}
+		_, err := parse(usersql.Syntax{CommittingCalls: true}, text)
+		assert.Contains(t, fmt.Sprint(err), want, text, err)
 	}
 	_, err := parse(usersql.Syntax{SafeCalls: true}, "CALL count_view(:id)", "WITH a AS (SELECT 1) INSERT INTO t SELECT '; COMMIT', 'lockkeeper_fence'")
-	if err != nil {
-		t.Errorf("harmless statements are refused: %v", err)
-	}
+	assert.NoError(t, err, "harmless statements are refused")
 }
 
 func TestParseNamesEachWrongStatement(t *testing.T) {
@@ -55,8 +50,6 @@ func TestParseNamesEachWrongStatement(t *testing.T) {
 		"statement 3 of sql: the placeholder ? is not supported",
 		"statement 4 of sql: the quote or comment at",
 	} {
-		if !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("got %v, want %q", err, want)
-		}
+		assert.Contains(t, fmt.Sprint(err), want, err)
 	}
 }

@@ -4,15 +4,15 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // In each statement, :n is a parameter unless the database has the given rule.
 func TestSyntaxDecidesWhatIsAParameter(t *testing.T) {
 	countParams := func(syntax usersql.Syntax, text string) int {
 		statements, err := parse(syntax, text)
-		if err != nil {
-			t.Fatalf("%s: %v", text, err)
-		}
+		require.NoError(t, err, text)
 		return len(statements[0].Params)
 	}
 	for text, syntax := range map[string]usersql.Syntax{
@@ -32,8 +32,6 @@ func TestSyntaxDecidesWhatIsAParameter(t *testing.T) {
 
 func TestNameRemovesDoubledQuotes(t *testing.T) {
 	for text, want := range map[string]string{`"a""b"`: `a"b`, "`a``b`": "a`b"} {
-		if got := (usersql.Token{Kind: usersql.Quoted, Text: text}).Name(); got != want {
-			t.Errorf("%s is read as %s, want %s", text, got, want)
-		}
+		assert.Equal(t, (usersql.Token{Kind: usersql.Quoted, Text: text}).Name(), want, text)
 	}
 }

@@ -7,15 +7,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 func parse(t testing.TB, name string) Type {
 	t.Helper()
 	typ, err := Parse(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return typ
 }
 
@@ -210,9 +210,8 @@ func TestReasons(t *testing.T) {
 		{"json", `"\u0000"`, `"\"\\u0000\"" has the escape \u0000 in JSON: correct it, or use the type text`},
 	} {
 		_, err := parse(t, test.typ).Convert(test.value, Rules{})
-		if err == nil || err.Error() != test.want {
-			t.Errorf("%s: %v, want %s", test.typ, err, test.want)
-		}
+		require.Error(t, err, test.typ)
+		assert.Equal(t, err.Error(), test.want, test.typ)
 	}
 }
 
@@ -230,9 +229,8 @@ func TestTextReplaces(t *testing.T) {
 	}
 	// The rule is for texts. Other broken values are still refused.
 	for _, name := range []string{"json", "uuid", "int64"} {
-		if got, err := parse(t, name).Convert("\"\xff\"", Rules{Replace: true, Round: true}); err == nil {
-			t.Errorf("%s: %v", name, got)
-		}
+		got, err := parse(t, name).Convert("\"\xff\"", Rules{Replace: true, Round: true})
+		assert.Error(t, err, name, got)
 	}
 }
 
@@ -264,9 +262,8 @@ func TestBool(t *testing.T) {
 	}
 	// In Unicode, the long s folds to s. No other letter here has such a pair.
 	for _, s := range []string{"yeſ", "falſe", "2", "-1", "0.5", "01", "true ", "true\x00", "tru", "falsee"} {
-		if v, err := (Type{Kind: Bool}).Convert(s, Rules{}); err == nil {
-			t.Errorf("%q: %v", s, v)
-		}
+		v, err := (Type{Kind: Bool}).Convert(s, Rules{})
+		assert.Error(t, err, s, v)
 	}
 }
 
@@ -282,8 +279,7 @@ func TestUUID(t *testing.T) {
 		"0123abcd89ef-4567-8901-abcdef012345", "0123abcd-89ef-4567-8901abcdef-012345", "0123abcg-89ef-4567-8901-abcdef012345",
 		"0123abcd089ef-4567-8901-abcdef01234", strings.Repeat("-", 36), strings.Repeat("é", 18), strings.Repeat("a", 33),
 		strings.Repeat("a", 36), strings.Repeat("a", 31), canonical[:35] + "\x00", strings.Repeat("a", 31) + "-"} {
-		if v, err := (Type{Kind: UUID}).Convert(s, Rules{}); err == nil {
-			t.Errorf("%q: %v", s, v)
-		}
+		v, err := (Type{Kind: UUID}).Convert(s, Rules{})
+		assert.Error(t, err, s, v)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestFromDB(t *testing.T) {
@@ -132,9 +134,9 @@ func TestFromDB(t *testing.T) {
 		}
 	}
 	for _, name := range allTypes {
-		if got, err := parse(t, name).FromDB(nil); got != nil || err != nil {
-			t.Errorf("%s from NULL: %v, %v", name, got, err)
-		}
+		got, err := parse(t, name).FromDB(nil)
+		assert.Equal(t, got, nil, name)
+		assert.NoError(t, err, name)
 	}
 }
 
@@ -180,8 +182,6 @@ func TestShow(t *testing.T) {
 		{time.Date(2006, 1, 2, 15, 4, 5, 1000, time.UTC), "2006-01-02T15:04:05.000001Z"},
 		{[]int{1}, `"[1]"`},
 	} {
-		if got := Show(test.in); got != test.want {
-			t.Errorf("Show(%#v) = %s, want %s", test.in, got, test.want)
-		}
+		assert.Equal(t, Show(test.in), test.want, test.in)
 	}
 }

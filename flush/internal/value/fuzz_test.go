@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // FuzzConvert: nothing panics. A value converts to itself again through its text. If a database returns the
@@ -76,9 +78,7 @@ func checkForm(t *testing.T, typ Type, v any) {
 	case Bool:
 		_, ok = v.(bool)
 	}
-	if !ok {
-		t.Errorf("%v has %#v", typ, v)
-	}
+	assert.True(t, ok, typ, v)
 }
 
 // checkKeySpelling checks that Key accepts only the text that PlainText returns for its value.

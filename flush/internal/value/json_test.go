@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // TestRoundedInJSON: a number is found if the nearest float, written with as many digits, differs from it.
@@ -15,9 +17,7 @@ func TestRoundedInJSON(t *testing.T) {
 		`{"a":"x","b":[1,12345678901234567890123]}`: "12345678901234567890123", `-9223372036854775809`: "-9223372036854775809",
 		`1234567890123456.7`: "1234567890123456.7", `[1e-400]`: "1e-400", strings.Repeat("1", 300): strings.Repeat("1", 300),
 	} {
-		if got := RoundedInJSON(s); got != want {
-			t.Errorf("%s: %q, want %q", s, got, want)
-		}
+		assert.Equal(t, RoundedInJSON(s), want, s)
 	}
 }
 

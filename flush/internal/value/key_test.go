@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestKey(t *testing.T) {
@@ -69,9 +71,7 @@ func TestKey(t *testing.T) {
 		if err != nil || !Equal(got, test.want) {
 			t.Errorf("%s of %q: %#v, %v; want %#v", test.typ, test.in, got, err, test.want)
 		}
-		if PlainText(got) != test.in {
-			t.Errorf("%s of %q: PlainText writes %q", test.typ, test.in, PlainText(got))
-		}
+		assert.Equal(t, PlainText(got), test.in, test.typ)
 	}
 }
 

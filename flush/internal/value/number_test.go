@@ -7,6 +7,8 @@ import (
 	"math/rand"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestDecimal(t *testing.T) {
@@ -153,9 +155,8 @@ func TestFloat64(t *testing.T) {
 		}
 	}
 	for _, s := range []string{"", "1e309", "-1e309", "2e-324", "1e-1000", "Inf", "nan", "0x1p4", "1_0", ".", "+", "1e", "1f", "1e5000"} {
-		if got, err := (Type{Kind: Float64}).Convert(s, Rules{Round: true}); err == nil {
-			t.Errorf("%q: %v", s, got)
-		}
+		got, err := (Type{Kind: Float64}).Convert(s, Rules{Round: true})
+		assert.Error(t, err, s, got)
 	}
 }
 

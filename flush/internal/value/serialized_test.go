@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // The formats are described in https://docs.ruby-lang.org/en/2.3.0/marshal_rdoc.html and in the notes of
@@ -25,9 +27,7 @@ func TestRubyAndPHPAreNamed(t *testing.T) {
 		},
 	} {
 		for _, text := range texts {
-			if got := fmt.Sprint(RefuseSerialized(text)); !strings.Contains(got, format) {
-				t.Errorf("%.40q: got %s, want %s", text, got, format)
-			}
+			assert.Contains(t, fmt.Sprint(RefuseSerialized(text)), format, text)
 		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestTimestamp(t *testing.T) {
@@ -153,8 +155,7 @@ func TestDate(t *testing.T) {
 	for _, s := range []string{"0000-00-00", "0000-01-01", "2023-02-29", "2100-02-29", "2023-00-01", "2023-01-00", "2023-13-01", "2023-04-31",
 		"2023-01-32", "10000-01-01", "2023-1-01", "2023/01/01", "20230101", "2023-01-01 ", " 2023-01-01", "2023-01-01T00:00:00Z", "-023-01-01",
 		"2023-0１-01", "", "2023-01-01\x00"} {
-		if v, err := toDate(s, time.DateOnly); err == nil {
-			t.Errorf("%q: %v", s, v)
-		}
+		v, err := toDate(s, time.DateOnly)
+		assert.Error(t, err, s, v)
 	}
 }

@@ -3,6 +3,8 @@ package value
 import (
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestParse(t *testing.T) {
@@ -37,9 +39,8 @@ func TestParse(t *testing.T) {
 		if again, err := Parse(got.String()); err != nil || again != want {
 			t.Errorf("%q writes itself as %q, which parses as %#v, %v", text, got, again, err)
 		}
-		if plain := strings.ReplaceAll(text, " ", ""); got.String() != plain {
-			t.Errorf("Parse(%q).String() = %q, want %q", text, got, plain)
-		}
+		plain := strings.ReplaceAll(text, " ", "")
+		assert.Equal(t, got.String(), plain, text, got)
 	}
 }
 
@@ -84,9 +85,7 @@ func TestParseRefuses(t *testing.T) {
 
 func TestNamesAreAllKinds(t *testing.T) {
 	for k := Text; k <= JSON; k++ {
-		if !strings.Contains(Names(), k.String()) {
-			t.Errorf("%v is not in %q", k, Names())
-		}
+		assert.Contains(t, Names(), k.String(), k)
 	}
 }
 
@@ -104,19 +103,14 @@ func TestInvalidTypes(t *testing.T) {
 		{Kind: Timestamp, Unit: -1},
 		{Kind: Timestamp, Unit: Nanos + 1},
 	} {
-		if typ.Check() == nil {
-			t.Errorf("%#v passes Check", typ)
-		}
-		if v, err := typ.Convert("1", Rules{Round: true, Replace: true}); err == nil {
-			t.Errorf("%#v converts to %v", typ, v)
-		}
-		if v, err := typ.Key("1"); err == nil {
-			t.Errorf("%#v makes a key of %v", typ, v)
-		}
+		assert.Error(t, typ.Check(), typ)
+		v, err := typ.Convert("1", Rules{Round: true, Replace: true})
+		assert.Error(t, err, typ, v)
+		v, err = typ.Key("1")
+		assert.Error(t, err, typ, v)
 		for _, v := range []any{nil, "1", []byte("1"), int64(1), uint64(1), 1.5, true} {
-			if v, err := typ.FromDB(v); err == nil {
-				t.Errorf("%#v reads %v", typ, v)
-			}
+			v, err := typ.FromDB(v)
+			assert.Error(t, err, typ, v)
 		}
 		if again, err := Parse(typ.String()); err == nil {
 			t.Errorf("%#v writes itself as %q, which parses as %v", typ, typ, again)
@@ -127,9 +121,7 @@ func TestInvalidTypes(t *testing.T) {
 		{Kind: Text, Precision: 1}, {Kind: Bool, Scale: 1}, {Kind: Date, Unit: Millis},
 		{Kind: Decimal, Precision: 1, Unit: Millis}, {Kind: Timestamp, Scale: 1},
 	} {
-		if typ.Check() == nil {
-			t.Errorf("%#v passes Check", typ)
-		}
+		assert.Error(t, typ.Check(), typ)
 	}
 	if _, err := Parse(Kind(0).String()); err == nil || Kind(0).CanBeKey() {
 		t.Error("the zero Kind is valid")

@@ -7,6 +7,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
@@ -38,9 +40,9 @@ func TestAckLost(t *testing.T) {
 			} else {
 				tap.Before = func(now flushtest.Step, _ []string) error { return fail(now) }
 			}
-			if _, err := s.Pass(t.Context()); !errors.Is(err, broken) || errors.Is(err, sqlfence.ErrFenced) {
-				t.Errorf("arrived %v: %v", arrived, err)
-			}
+			_, err := s.Pass(t.Context())
+			assert.ErrorIs(t, err, broken, arrived)
+			assert.NotErrorIs(t, err, sqlfence.ErrFenced, arrived)
 			w.WantRows(flushtest.SelectPlayers, "1 Ann -") // committed
 			tap.Before, tap.After = nil, nil
 			if arrived {
@@ -54,9 +56,8 @@ func TestAckLost(t *testing.T) {
 
 			w.SetMarked("player:3", "points", "3")
 			tap.Before = func(now flushtest.Step, _ []string) error { return fail(now) }
-			if _, err := s.Pass(t.Context()); !errors.Is(err, broken) {
-				t.Error(err)
-			}
+			_, err = s.Pass(t.Context())
+			assert.ErrorIs(t, err, broken)
 			w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1}) // the next worker
 			w.WantRows(flushtest.SelectPlayers, "1 Ann -;3 - 3")
 			w.WantDirtyAndParked(0, 0)
@@ -74,9 +75,8 @@ func TestScanAfterALateAcknowledgement(t *testing.T) {
 	conn := &lateAck{Tap: flushtest.NewTap(w)}
 	s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Trace.Read = func(int) { conn.arrive() } }))
 	w.SetMarked("player:1", "points", "1")
-	if _, err := s.Pass(t.Context()); err == nil {
-		t.Fatal("the acknowledgement was not held up")
-	}
+	_, err := s.Pass(t.Context())
+	require.Error(t, err, "the acknowledgement was not held up")
 	w.Do("HSET", "player:1", "points", 2)
 	w.PassOf(s)
 	w.Do("HSET", "player:1", "points", 1)
@@ -112,9 +112,8 @@ func TestEntryThatIsParkedLate(t *testing.T) {
 	s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Trace.Read = func(int) { conn.arrive() } }))
 	w.Exec("CREATE TRIGGER closed BEFORE INSERT ON event BEGIN SELECT RAISE(ABORT, 'closed'); END")
 	w.DoMarked("events:1", "XADD", "1-1", "what", "came")
-	if _, err := s.Pass(t.Context()); err == nil {
-		t.Fatal("the acknowledgement was not held up")
-	}
+	_, err := s.Pass(t.Context())
+	require.Error(t, err, "the acknowledgement was not held up")
 	w.Exec("DROP TRIGGER closed")
 	w.PassOf(s)
 	w.WantRows("SELECT what FROM event", "came")

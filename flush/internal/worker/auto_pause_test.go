@@ -2,11 +2,12 @@ package worker_test
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -133,20 +134,26 @@ func TestSchemaPause(t *testing.T) {
 				w.WantRows(flushtest.SelectPlayers, "1 Amy -")
 				w.WantDirtyAndParked(2, 0)
 				st, err := w.NewEngine(w.Conn, nil).Status(t.Context())
-				if err != nil || len(st.Pauses) != 1 || st.Pauses[0].Table != "queue" || !st.Pauses[0].Auto || !st.Pauses[0].Retries || st.Pauses[0].Reason == "" {
-					t.Errorf("%+v, %v", st.Pauses, err)
-				}
-				if len(st.Held) != 1 || st.Held[0].Table != "queue" || st.Held[0].Keys != 2 || st.Oldest != st.Held[0].Oldest || st.Oldest == 0 {
-					t.Errorf("%+v", st.Held)
-				}
+				require.NoError(t, err)
+				require.Len(t, st.Pauses, 1)
+				assert.Equal(t, st.Pauses[0].Table, "queue")
+				assert.True(t, st.Pauses[0].Auto)
+				assert.True(t, st.Pauses[0].Retries)
+				assert.NotEqual(t, st.Pauses[0].Reason, "")
+				require.Len(t, st.Held, 1)
+				assert.Equal(t, st.Held[0].Table, "queue")
+				assert.Equal(t, st.Held[0].Keys, 2)
+				assert.Equal(t, st.Oldest, st.Held[0].Oldest)
+				assert.NotEqual(t, st.Oldest, 0)
 				o, err := flush.NewObserver(w.Conn, "", flushtest.JobName, "queue")
-				if err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
 				seen, err := o.Status(t.Context())
-				if err != nil || seen.Dirty != st.Dirty || len(seen.Held) != 1 || seen.Held[0].Keys != 2 || len(seen.Pauses) != 1 || seen.Epoch != st.Epoch {
-					t.Errorf("an observer sees %+v, %v", seen, err)
-				}
+				require.NoError(t, err)
+				assert.Equal(t, seen.Dirty, st.Dirty)
+				require.Len(t, seen.Held, 1)
+				assert.Equal(t, seen.Held[0].Keys, 2)
+				assert.Len(t, seen.Pauses, 1)
+				assert.Equal(t, seen.Epoch, st.Epoch)
 				if _, err := o.Begin(t.Context(), nil); err == nil || o.Run(t.Context(), nil) == nil {
 					t.Error("an observer works without a database")
 				}
@@ -208,12 +215,14 @@ func TestTooManyParked(t *testing.T) {
 		fill(60, f.field, f.value)
 		w.PassOf(s)
 		st, err := w.NewEngine(w.Conn, nil).Status(t.Context())
-		if err != nil || len(st.Pauses) != 1 || !st.Pauses[0].Auto || st.Pauses[0].Retries || !strings.Contains(st.Pauses[0].Reason, "keys can't be written, such as \"player:") || !strings.Contains(st.Pauses[0].Reason, "is the mapping right?") {
-			t.Errorf("%s: %+v, %v", what, st.Pauses, err)
-		}
-		if st.Dirty == 0 || st.Parked > 20 {
-			t.Errorf("%s: %d dirty, %d parked", what, st.Dirty, st.Parked)
-		}
+		require.NoError(t, err, what)
+		require.Len(t, st.Pauses, 1, what)
+		assert.True(t, st.Pauses[0].Auto, what)
+		assert.False(t, st.Pauses[0].Retries, what)
+		assert.Contains(t, st.Pauses[0].Reason, "keys can't be written, such as \"player:", what)
+		assert.Contains(t, st.Pauses[0].Reason, "is the mapping right?", what)
+		assert.NotEqual(t, st.Dirty, 0, what)
+		assert.LessOrEqual(t, st.Parked, 20, what)
 		w.WantStats(w.PassOf(s), flush.Stats{})
 
 		fill(300, f.field, "7") // repaired
@@ -255,9 +264,9 @@ func TestMissingRowsPauseOnlyAWrongMapping(t *testing.T) {
 		w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
 		w.Do("EVAL", "for i = tonumber(ARGV[1]), 33 do redis.call('HSET', 'views', 'post_' .. i, 1) end", 0, firstID)
 		w.Pass()
-		if s := w.ReadStatus(); s.Parked != 30 || len(s.Pauses) != pauses {
-			t.Errorf("from the id %d on: got %+v", firstID, s)
-		}
+		s := w.ReadStatus()
+		assert.Equal(t, s.Parked, 30, firstID)
+		assert.Len(t, s.Pauses, pauses, firstID)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -32,9 +33,9 @@ func TestBusyRowCostsOnlyItself(t *testing.T) {
 				w.StartImpatientWorker()
 				w.AwaitRows(flushtest.SelectCounts, fmt.Sprintf("%d;0;%[1]d", way.Want))
 				w.AwaitStatus("the row counts as a backlog", func(s flush.Status) bool { return s.Busy+s.Dirty > 0 && s.Oldest > 0 })
-				if s := w.ReadStatus(); s.Parked > 0 || len(s.Pauses) > 0 {
-					t.Errorf("got %+v", s)
-				}
+				s := w.ReadStatus()
+				assert.LessOrEqual(t, s.Parked, 0)
+				assert.LessOrEqual(t, len(s.Pauses), 0)
 				_, err := app.ExecContext(t.Context(), "UPDATE counts SET note = 'held' WHERE id = 1")
 				w.Must(err)
 				w.Must(app.Commit())
@@ -111,9 +112,7 @@ func TestPassReportsBusyRows(t *testing.T) {
 			w.Must(err)
 		}
 		_, err := s.Pass(t.Context())
-		if err == nil || !strings.Contains(err.Error(), "has locked") {
-			t.Errorf("with rows that are locked: %v", err)
-		}
+		assert.ErrorContains(t, err, "has locked", "with rows that are locked")
 		for _, app := range apps {
 			w.Must(app.Commit())
 		}
@@ -147,9 +146,8 @@ func TestPassWaitsForLockedRowsUnlessTheirMappingIsPaused(t *testing.T) {
 					t.Errorf("with another mapping paused: got %v, want an error about the locked row", err)
 				}
 				w.Must(operator.Pause(t.Context(), flush.Pause{Table: "counts"}))
-				if _, err := s.Pass(t.Context()); err != nil {
-					t.Errorf("with the locked row's mapping paused: got %v, want no error", err)
-				}
+				_, err := s.Pass(t.Context())
+				assert.NoError(t, err, "with the locked row's mapping paused")
 				w.Must(app.Commit())
 				w.WantRows(flushtest.SelectCounts, "5;0;5")
 			}, flushtest.WaysToCount()[way].Mapping, flushtest.Players())
@@ -163,9 +161,8 @@ func TestLockedSQLiteFileFailsThePass(t *testing.T) {
 	w.Sink = w.NewSink(flushtest.OpenWithoutSettings(t, "sqlite", "file:"+w.File+"?_txlock=immediate&_pragma=busy_timeout(10)"))
 	s, app := w.NewSession(), w.HoldLocks("DELETE FROM player")
 	w.SetMarked("player:1", "points", "1")
-	if _, err := s.Pass(t.Context()); flush.ErrorCode(err) != "5" {
-		t.Errorf("got %v, want SQLITE_BUSY", err)
-	}
+	_, err := s.Pass(t.Context())
+	assert.Equal(t, flush.ErrorCode(err), "5", err)
 	w.Must(app.Commit())
 	w.WantStats(w.PassOf(s), flush.Stats{Keys: 1, Upserts: 1})
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestTimeInAnotherUnit: seconds in a column for milliseconds are stored unchanged, and the log says
@@ -25,9 +27,10 @@ func TestTimeInAnotherUnit(t *testing.T) {
 	}
 	w.Pass()
 	w.WantRows("SELECT DISTINCT seen, made FROM player", "1970-01-20T17:22:44.645000Z 2024-01-02T03:04:05.000000Z")
-	if said := log.String(); strings.Count(said, "likely=timestamp(s)") != 1 || !strings.Contains(said, "column=seen") || strings.Contains(said, "column=made") {
-		t.Error(said)
-	}
+	said := log.String()
+	assert.Equal(t, strings.Count(said, "likely=timestamp(s)"), 1)
+	assert.Contains(t, said, "column=seen")
+	assert.NotContains(t, said, "column=made")
 }
 
 // TestOptionalFieldWithANamesake: a plain mirror writes NULL and warns once. Other mappings park the key.
@@ -58,9 +61,8 @@ func TestOptionalFieldWithANamesake(t *testing.T) {
 		t.Errorf("%d warnings about 4 columns:\n%s", n, &log)
 	}
 	found, err := engine.Verify(t.Context(), w.Sink, flush.VerifyOptions{Table: "player"})
-	if err != nil || found[0].Same != 4 {
-		t.Errorf("verify: %+v, %v", found, err)
-	}
+	require.NoError(t, err)
+	assert.Equal(t, found[0].Same, 4)
 }
 
 func TestDropLimitCountsPartlyCommittedBatch(t *testing.T) {
@@ -82,9 +84,8 @@ func TestDropLimitCountsPartlyCommittedBatch(t *testing.T) {
 
 	w.DoMany(10, viewMissingPost)
 	w.Do("HINCRBY", "views", "post_1", 1_000_000) // violates a constraint, which splits the batch
-	if _, err := s.Pass(ctx); err == nil {
-		t.Fatal("the pass was not interrupted")
-	}
+	_, err := s.Pass(ctx)
+	require.Error(t, err, "the pass was not interrupted")
 	w.PassUntilIdle(s)
 	w.DoMany(11, viewMissingPost)
 	w.PassUntilIdle(s)

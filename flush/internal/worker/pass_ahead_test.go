@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -55,25 +56,17 @@ func (s *tapSink) Write(ctx context.Context, _ int64, rows []flush.Row) error {
 func sessionOfThree(t *testing.T, conn *lockkeepertest.Memory, sink *tapSink) *flush.Session {
 	t.Helper()
 	players, err := flush.NewProducer(conn, "", "job")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, key := range []string{"player:1", "player:2", "player:3"} {
-		if err := players.Set(t.Context(), key, "name", "Ann"); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, players.Set(t.Context(), key, "name", "Ann"))
 	}
 	engine, err := flush.New(conn, sink, flush.Config{Job: "job", Batch: 1, Mappings: []flush.Mapping{{
 		Keys: "player:{id}", Table: "player",
 		Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: "name", Type: flush.Text}},
 	}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	session, err := engine.Begin(t.Context(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return session
 }
 
@@ -96,9 +89,9 @@ func TestAcknowledgedBesideTheNext(t *testing.T) {
 			}
 		}}
 		stats, err := sessionOfThree(t, conn, sink).Pass(t.Context())
-		if err != nil || stats != (flush.Stats{Keys: 3, Upserts: 3}) || writes.Load() != 3 {
-			t.Errorf("%+v, %v after %d writes", stats, err, writes.Load())
-		}
+		require.NoError(t, err)
+		assert.Equal(t, stats, flush.Stats{Keys: 3, Upserts: 3})
+		assert.Equal(t, writes.Load(), 3)
 	})
 }
 
@@ -124,11 +117,10 @@ func TestAckFailsBesideTheNext(t *testing.T) {
 		if stats, err := session.Pass(t.Context()); !errors.Is(err, broken) || stats != (flush.Stats{Keys: 1, Upserts: 1}) {
 			t.Errorf("with a lost acknowledgement: %+v, %v", stats, err)
 		}
-		if stats, err := session.Pass(t.Context()); err != nil || stats != (flush.Stats{Keys: 2, Upserts: 2}) {
-			t.Errorf("after it: %+v, %v", stats, err)
-		}
-		if want := []string{"player:1", "player:2", "player:1", "player:3"}; !slices.Equal(written, want) {
-			t.Errorf("written: %v, want %v", written, want)
-		}
+		stats, err := session.Pass(t.Context())
+		assert.NoError(t, err)
+		assert.Equal(t, stats, flush.Stats{Keys: 2, Upserts: 2})
+		want := []string{"player:1", "player:2", "player:1", "player:3"}
+		assert.SliceEqual(t, written, want)
 	})
 }

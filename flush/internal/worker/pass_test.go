@@ -15,7 +15,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -78,9 +80,9 @@ func TestPages(t *testing.T) {
 		if transactions != batches {
 			t.Errorf("%d transactions for %d batches", transactions, batches)
 		}
-		if batches < 13 || batches > 26 { // a batch that is read while another is acknowledged can have fewer keys
-			t.Errorf("%d batches", batches)
-		}
+		// a batch that is read while another is acknowledged can have fewer keys
+		assert.GreaterOrEqual(t, batches, 13)
+		assert.LessOrEqual(t, batches, 26)
 		w.WantRows("SELECT count(*), sum(score), count(CASE WHEN name = concat('p', score) AND id = score THEN 1 END) FROM player", fmt.Sprintf("%d %d %d", n-1, n*(n-1)/2, n-1))
 		w.WantDirtyAndParked(0, 0)
 	})
@@ -234,9 +236,9 @@ func TestCancelled(t *testing.T) {
 		s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
 			cfg.Trace.Read = func(int) { cancel() }
 		}))
-		if _, err := s.Pass(ctx); !errors.Is(err, context.Canceled) || errors.Is(err, sqlfence.ErrFenced) {
-			t.Errorf("%v; want Canceled", err)
-		}
+		_, err := s.Pass(ctx)
+		assert.ErrorIs(t, err, context.Canceled)
+		assert.NotErrorIs(t, err, sqlfence.ErrFenced)
 		w.WantRows(flushtest.SelectPlayers, "")
 		w.WantDirtyAndParked(2, 0)
 		w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 2})
@@ -253,9 +255,8 @@ func TestFullRedis(t *testing.T) {
 	w.Do("SADD", w.Keys().Changed, "player:1")
 	s := w.NewSession()
 	w.Do("CONFIG", "SET", "maxmemory", "1")
-	if err := w.Producer.Set(t.Context(), "player:1", "name", "Amy"); err == nil || !strings.Contains(err.Error(), "OOM") {
-		t.Fatalf("Redis is not full: %v", err)
-	}
+	err := w.Producer.Set(t.Context(), "player:1", "name", "Amy")
+	require.ErrorContains(t, err, "OOM", "Redis is not full")
 	w.WantStats(w.PassOf(s), flush.Stats{Keys: 200, Upserts: 200})
 	w.WantDirtyAndParked(0, 0)
 }

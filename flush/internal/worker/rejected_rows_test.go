@@ -7,6 +7,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -74,9 +76,11 @@ func foreignKeys(t *testing.T, w *flushtest.World) {
 	w.DoMarked("log:2", "XADD", "2-9", "parent", "1")
 	w.PassOf(s)
 	w.WantTables(map[string]string{"id, parent FROM child ORDER BY id": "1 1;3 1", "entry, parent FROM log WHERE id = 2": "2-9 1"})
-	if st, err := w.NewEngine(w.Conn, nil).Status(t.Context()); err != nil || st.Waiting != 2 || st.Dirty != 2 || st.Parked != 0 {
-		t.Errorf("%+v, %v", st, err)
-	}
+	st, err := w.NewEngine(w.Conn, nil).Status(t.Context())
+	assert.NoError(t, err)
+	assert.Equal(t, st.Waiting, 2)
+	assert.Equal(t, st.Dirty, 2)
+	assert.Equal(t, st.Parked, 0)
 	w.SetMarked("player:2", "name", "Bob")
 	w.PassUntilFlushed(s)
 	w.WantTables(map[string]string{"id, parent FROM child ORDER BY id": "1 1;2 2;3 1", "entry, parent FROM log WHERE id = 1 ORDER BY entry": "1-1 1;2-0 1;2-1 2;2-2 1"})
@@ -125,9 +129,11 @@ func TestParentNeverComes(t *testing.T) {
 		w.WantDirtyAndParked(0, 2)
 		list := w.AllParked()
 		code := map[sqlfence.Dialect]string{sqlfence.SQLite: "19", sqlfence.Postgres: "23503", sqlfence.MariaDB: "1452", sqlfence.MySQL: "1452"}[w.Place.Kind]
-		if len(list) != 2 || list[0].Name() != "child:9" || list[1].Name() != "log:1 entry 3-0" || list[0].Code != code || list[1].Code != code {
-			t.Fatalf("parked: %+v", list)
-		}
+		require.Len(t, list, 2)
+		require.Equal(t, list[0].Name(), "child:9")
+		require.Equal(t, list[1].Name(), "log:1 entry 3-0")
+		require.Equal(t, list[0].Code, code)
+		require.Equal(t, list[1].Code, code)
 		w.WantRows("SELECT entry FROM log", "3-1")
 		w.SetMarked("player:9", "name", "Ida")
 		w.RetryParked(list...)
@@ -199,9 +205,10 @@ func TestRowsWithoutParentsDoNotHoldUpOthers(t *testing.T) {
 		s := w.NewSession()
 		w.PassOf(s)
 		w.WantRows("SELECT count(*) FROM child", "2940")
-		if status := w.ReadStatus(); status.Waiting != 1 || status.Parked > 0 || len(status.Pauses) > 0 {
-			t.Errorf("got %+v", status)
-		}
+		status := w.ReadStatus()
+		assert.Equal(t, status.Waiting, 1)
+		assert.LessOrEqual(t, status.Parked, 0)
+		assert.LessOrEqual(t, len(status.Pauses), 0)
 		storetest.Exec(t, w.DB, "INSERT INTO parent VALUES (2)")
 		w.Await("the key is flushed", func() bool {
 			w.PassOf(s)

@@ -1,13 +1,13 @@
 package worker_test
 
 import (
-	"errors"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 	"github.com/lockkeeper/lockkeeper/flush/internal/worker"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -86,9 +86,9 @@ func TestEpochKeyIsForeign(t *testing.T) {
 	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
 	w.Do("SET", w.Keys().Epoch, "x")
 	_, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(1))
-	if err == nil || errors.Is(err, sqlfence.ErrFenced) || !strings.Contains(err.Error(), w.Keys().Epoch) {
-		t.Errorf("%v; want an error with the key", err)
-	}
+	require.Error(t, err)
+	require.NotErrorIs(t, err, sqlfence.ErrFenced)
+	assert.Contains(t, err.Error(), w.Keys().Epoch)
 }
 
 // After a database has started to count again, no worker has the epoch of an earlier
@@ -97,12 +97,9 @@ func TestEpochsNeverMeet(t *testing.T) {
 	t.Parallel()
 	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
 	first := w.NewSession().Epoch()
-	if _, err := w.DB.Exec("DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'"); err != nil {
-		t.Fatal(err)
-	}
-	if second := w.NewSession().Epoch(); second <= first {
-		t.Errorf("epoch %d after %d", second, first)
-	}
+	_, err := w.DB.Exec("DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'")
+	require.NoError(t, err)
+	assert.Greater(t, w.NewSession().Epoch(), first)
 }
 
 // TestFenceTableLost: Redis and the database have lost the epoch, and the rows have a later one. The

@@ -17,7 +17,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -47,13 +49,9 @@ const (
 func newCutter(t *testing.T, text string) (*cutter, string) {
 	t.Helper()
 	u, err := url.Parse(text)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	c := &cutter{t: t, target: u.Host, listen: l}
 	c.wg.Go(c.accept)
 	t.Cleanup(func() {
@@ -184,9 +182,9 @@ func TestCutAtCommit(t *testing.T) {
 			w.DoMarked("events:1", "XADD", "*", "n", strconv.Itoa(i))
 			cut.next(how)
 			_, err := s.Pass(t.Context())
-			if err == nil || errors.Is(err, sqlfence.ErrFenced) || cut.times() != 1 {
-				t.Fatalf("%s: %v; %d commits", how, err, cut.times())
-			}
+			require.Error(t, err, how)
+			require.NotErrorIs(t, err, sqlfence.ErrFenced, how)
+			require.Equal(t, cut.times(), 1, how)
 			w.WantDirtyAndParked(5, 0)
 			want := map[string]string{cutBefore: strconv.Itoa(9 + i), cutAfter: strconv.Itoa(10 + i)}[how]
 			w.AwaitRows("SELECT score FROM player WHERE id = 1", want)
@@ -204,14 +202,11 @@ func TestUnknownCommit(t *testing.T) {
 	t.Parallel()
 	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
 	e, err := flush.New(w.Conn, &forgetful{Sink: w.Sink}, w.Config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	s := w.Begin(e)
 	w.SetMarked("player:1", "points", "1")
-	if _, err := s.Pass(t.Context()); err == nil {
-		t.Fatal("no error")
-	}
+	_, err = s.Pass(t.Context())
+	require.Error(t, err, "no error")
 	w.WantRows(flushtest.SelectPlayers, "1 - 1")
 	w.WantDirtyAndParked(1, 0)
 	w.WantStats(w.PassOf(s), flush.Stats{Keys: 1, Upserts: 1})
@@ -272,9 +267,7 @@ func TestHeldUpInTransaction(t *testing.T) {
 		w.WantStats(w.PassOf(next), flush.Stats{Keys: 2, Upserts: 2})
 		w.WantRows("SELECT id, score FROM player ORDER BY id", "1 3;2 2")
 		giveUp()
-		if err := <-passed; err == nil {
-			t.Error("the old worker has written")
-		}
+		assert.Error(t, <-passed, "the old worker has written")
 		w.SetMarked("player:1", "points", "4")
 		_, err := stale.Pass(t.Context())
 		flushtest.WantFenced(t, err, "is claimed with fence")
@@ -318,9 +311,9 @@ func TestUnclearRefusal(t *testing.T) {
 		w.WantStats(w.PassOf(s), flush.Stats{Keys: 14, Upserts: 13, Held: 1})
 		w.WantDirtyAndParked(1, 0)
 		w.PassUntilFlushed(s)
-		if p := w.GetParked("player:13"); p.Code != code || !strings.Contains(p.Reason, words) {
-			t.Errorf("%+v", p)
-		}
+		p := w.GetParked("player:13")
+		assert.Equal(t, p.Code, code)
+		assert.Contains(t, p.Reason, words)
 	})
 }
 
@@ -427,9 +420,9 @@ func TestRefusedRows(t *testing.T) {
 		w.PassOf(s)
 		drop := func(want int, list ...flush.Parked) {
 			t.Helper()
-			if n, err := w.NewEngine(w.Conn, nil).DropParked(t.Context(), list...); err != nil || n != want {
-				t.Errorf("dropped %d, %v; want %d", n, err, want)
-			}
+			n, err := w.NewEngine(w.Conn, nil).DropParked(t.Context(), list...)
+			assert.NoError(t, err)
+			assert.Equal(t, n, want)
 		}
 		drop(0, old)
 		drop(2, w.AllParked()...)

@@ -7,15 +7,14 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/admin/foreign"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestQueueDuringAnOutage(t *testing.T) {
 	conn := redistest.NewConn(redistest.StartKilled(t).Addr())
 	defer conn.Close()
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = locks.Close(t.Context()) }() // it holds no lock
 
 	if _, err := foreign.NewReader(locks).Queue(t.Context(), "orders", 0); !errors.Is(err, lockkeeper.ErrUnavailable) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -18,7 +17,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -50,9 +51,7 @@ func newLocks(t *testing.T, server *redistest.Server, prefix string) *lockkeeper
 	t.Helper()
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1, ReadTimeout: time.Minute})
 	locks, err := lockkeeper.New(&switchedConn{Conn: goredisconn.New(rdb)}, lockkeeper.Config{Prefix: prefix, TTL: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = locks.Close(context.Background()); _ = rdb.Close() })
 	return locks
 }
@@ -71,18 +70,15 @@ func newCollector(t *testing.T, locks *lockkeeper.Client) *monitor.Collector {
 func runs(t *testing.T, locks *lockkeeper.Client, name string, jobs ...schedule.Job) {
 	t.Helper()
 	s, err := schedule.New(locks, schedule.Config{Name: name, Label: "web-1"}, jobs...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- s.Run(ctx) }()
 	t.Cleanup(func() { cancel(); <-done })
 	for _, j := range jobs {
 		if j.Able == nil {
-			if _, err := s.Trigger(ctx, j.Name, schedule.Request{By: "ann"}); err != nil {
-				t.Fatal(err)
-			}
+			_, err := s.Trigger(ctx, j.Name, schedule.Request{By: "ann"})
+			require.NoError(t, err)
 		}
 	}
 }
@@ -101,18 +97,12 @@ func TestOverview(t *testing.T) {
 			locks := newLocks(t, server, prefix)
 			server.Do(t, "SET", "another program's", "x")
 			lease, err := locks.Mutex("orders").Try(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			defer func() { _ = lease.Release(context.Background()) }()
 			runs(t, locks, "nightly", job("good", nil), job("a/b", errors.New("no disk")))
 			producer, err := flush.NewProducer(locks.Conn(), map[string]string{"": lockkeeper.DefaultPrefix}[prefix]+prefix, "players")
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := producer.Set(t.Context(), "player:1", "name", "Ann"); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
+			require.NoError(t, producer.Set(t.Context(), "player:1", "name", "Ann"))
 			var o *monitor.Overview
 			redistest.Until(t, "both jobs have run", func() bool {
 				c := monitor.NewCollector(locks)
@@ -121,18 +111,24 @@ func TestOverview(t *testing.T) {
 				o = c.Overview(t.Context())
 				return len(o.Schedules) == 1 && len(o.Schedules[0].Processes) == 1 && len(o.Schedules[0].Jobs) == 2 && o.Schedules[0].Jobs[0].Latest != nil && o.Schedules[0].Jobs[1].Succeeded != nil
 			})
-			if s := o.Schedules[0]; s.Schedule != "nightly" || s.State != monitor.StateFailed || s.CheckJob("a/b").OK || !s.CheckJob("good").OK || s.Check().OK || s.Jobs[0].Next.IsZero() {
-				t.Errorf("the schedule: %+v", s)
-			}
-			if len(o.Flushes) != 1 || o.Flushes[0].Job != "players" || o.Flushes[0].Dirty != 1 || o.Flushes[0].State != monitor.StateInactive || o.Flushes[0].Check(time.Hour).OK {
-				t.Errorf("the flush: %+v", o.Flushes)
-			}
+			s := o.Schedules[0]
+			assert.Equal(t, s.Schedule, "nightly")
+			assert.Equal(t, s.State, monitor.StateFailed)
+			assert.False(t, s.CheckJob("a/b").OK)
+			assert.True(t, s.CheckJob("good").OK)
+			assert.False(t, s.Check().OK)
+			assert.False(t, s.Jobs[0].Next.IsZero())
+			require.Len(t, o.Flushes, 1)
+			assert.Equal(t, o.Flushes[0].Job, "players")
+			assert.Equal(t, o.Flushes[0].Dirty, 1)
+			assert.Equal(t, o.Flushes[0].State, monitor.StateInactive)
+			assert.False(t, o.Flushes[0].Check(time.Hour).OK)
 			if !slices.ContainsFunc(o.Locks.List, func(l monitor.Lock) bool { return l.Name == "orders" && l.Holder != nil }) || o.Locks.Held != len(o.Locks.List) {
 				t.Errorf("the locks: %+v", o.Locks)
 			}
-			if o.State != monitor.StateInactive || !o.Redis.Answers || len(o.States) != 2 {
-				t.Errorf("all: %s, %+v, %+v", o.State, o.States, o.Redis)
-			}
+			assert.Equal(t, o.State, monitor.StateInactive)
+			assert.True(t, o.Redis.Answers)
+			assert.Len(t, o.States, 2)
 		})
 	}
 }
@@ -151,13 +147,13 @@ func TestJobsThatNoProcessCanRun(t *testing.T) {
 		o = c.Overview(t.Context())
 		return o.State == monitor.StateUnable && len(o.Schedules[0].Jobs) == 2
 	})
-	if s := o.Schedules[0]; s.Jobs[0].Next.IsZero() || s.Cells(&s.Jobs[0], time.UTC)[2] != "can't run" {
-		t.Errorf("%+v", s.Jobs)
-	}
+	s := o.Schedules[0]
+	assert.False(t, s.Jobs[0].Next.IsZero())
+	assert.Equal(t, s.Cells(&s.Jobs[0], time.UTC)[2], "can't run")
 	for name, want := range map[string]string{"report": "report: no scheduler can run it: no such file", "sync": "OK: sync "} {
-		if r := c.Job(t.Context(), "nightly", name); r.Err != nil || !strings.Contains(r.Value.CheckJob(name).Text, want) {
-			t.Errorf("%s: %+v", name, r)
-		}
+		r := c.Job(t.Context(), "nightly", name)
+		require.NoError(t, r.Err, name)
+		assert.Contains(t, r.Value.CheckJob(name).Text, want, name)
 	}
 }
 
@@ -211,9 +207,8 @@ func TestOutage(t *testing.T) {
 	server := redistest.Start(t)
 	synctest.Test(t, func(t *testing.T) {
 		locks := newLocks(t, server, "")
-		if _, err := locks.Mutex("orders").Try(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		_, err := locks.Mutex("orders").Try(t.Context())
+		require.NoError(t, err)
 		c := newCollector(t, locks)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -226,9 +221,9 @@ func TestOutage(t *testing.T) {
 				return nil
 			})
 		}()
-		if e := <-events; e.Event != monitor.EventHeld || e.Name != "orders" {
-			t.Errorf("the first event is %+v", e)
-		}
+		e := <-events
+		assert.Equal(t, e.Event, monitor.EventHeld)
+		assert.Equal(t, e.Name, "orders")
 		if o := c.Overview(t.Context()); !o.Redis.Answers || o.Locks.Held != 1 {
 			t.Fatalf("%+v", o)
 		}
@@ -238,18 +233,15 @@ func TestOutage(t *testing.T) {
 		if o.State != monitor.StateUnreachable || o.Locks.Held != 1 || o.Redis.SilentSince.IsZero() || !o.Redis.Seen.Before(o.Redis.SilentSince) {
 			t.Errorf("%+v", o)
 		}
-		if e := <-events; e.Event != monitor.EventNoAnswer {
-			t.Errorf("after the silence: %+v", e)
-		}
+		e = <-events
+		assert.Equal(t, e.Event, monitor.EventNoAnswer, "after the silence", e)
 		setSilent(locks, false)
 		redistest.Until(t, "it says that Redis answers", func() bool { return c.Overview(t.Context()).Redis.Answers })
-		if e := <-events; e.Event != monitor.EventAnswers {
-			t.Errorf("after the end of the silence: %+v", e)
-		}
+		e = <-events
+		assert.Equal(t, e.Event, monitor.EventAnswers, "after the end of the silence", e)
 		c.Close()
-		if r := c.Flush(t.Context(), "players"); r.Err == nil {
-			t.Errorf("after Close: %+v", r)
-		}
+		r := c.Flush(t.Context(), "players")
+		assert.Error(t, r.Err, "after Close", r)
 	})
 }
 
@@ -271,9 +263,8 @@ func TestProcessesAfterOutage(t *testing.T) {
 		redistest.Until(t, "Redis is silent", func() bool { return c.Ping(t.Context()).Err != nil })
 		setSilent(locks, false)
 		redistest.Until(t, "Redis answers", func() bool { return c.Ping(t.Context()).Err == nil })
-		if r := c.Schedule(t.Context(), "nightly"); r.Err == nil {
-			t.Errorf("at once after the outage: %+v", r.Value)
-		}
+		r := c.Schedule(t.Context(), "nightly")
+		assert.Error(t, r.Err, "at once after the outage", r.Value)
 		runs(t, locks, "nightly", job("report", nil))
 		redistest.Until(t, "the process has reported", func() bool {
 			r := c.Schedule(t.Context(), "nightly")

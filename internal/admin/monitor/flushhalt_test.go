@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func judgeFlush(s flush.Status) *Flush {
@@ -37,9 +38,7 @@ func TestHaltInATerminal(t *testing.T) {
   For keys that have a row, this discards the application's writes since the data loss (about 1h0m0s). ` +
 		`The job then stays halted with RESTORED until you resume it, which writes up to 7 consumed entries a second time.
       lockkeeper flush load --prefer database -f f.yaml`
-	if got := strings.Join(StateLines(f.States), "\n"); got != want {
-		t.Errorf("got\n%s\nwant\n%s", got, want)
-	}
+	assert.Equal(t, strings.Join(StateLines(f.States), "\n"), want)
 	if f.StateNamed(StateRestored) == nil {
 		t.Errorf("the states for JSON lack %s: %+v", StateRestored, f.States)
 	}

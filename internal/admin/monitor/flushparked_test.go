@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestOneCommandForEntriesInDoubt(t *testing.T) {
@@ -18,8 +19,8 @@ func TestOneCommandForEntriesInDoubt(t *testing.T) {
 		for i := range parked {
 			f.parkedCauses.add(&parked[i])
 		}
-		if got := strings.Join(f.hasParked().Lines(true), "\n"); !strings.Contains(got, want) || strings.Count(got, "lockkeeper flush") != 1 {
-			t.Errorf("want only %s in\n%s", want, got)
-		}
+		got := strings.Join(f.hasParked().Lines(true), "\n")
+		assert.Contains(t, got, want)
+		assert.Equal(t, strings.Count(got, "lockkeeper flush"), 1)
 	}
 }

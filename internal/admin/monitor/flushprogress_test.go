@@ -8,6 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestEveryReasonHasWords(t *testing.T) {
@@ -66,8 +67,6 @@ func TestEngineAndMonitorReachTheSameVerdict(t *testing.T) {
 		if monitor := judgeFlush(status).Progress(); !reflect.DeepEqual(engine, monitor) {
 			t.Errorf("%s: the engine's verdict is %+v, but the monitor's is %+v", name, engine, monitor)
 		}
-		if got := engine.WritesAllMappings(); got != tt.writes {
-			t.Errorf("%s: WritesAllMappings() = %t, want %t", name, got, tt.writes)
-		}
+		assert.Equal(t, engine.WritesAllMappings(), tt.writes, name)
 	}
 }

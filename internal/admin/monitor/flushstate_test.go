@@ -65,9 +65,7 @@ func TestStatesOfFollow(t *testing.T) {
 	} {
 		member := flush.Member{Epoch: 1, Ready: true, Follow: &follow, Scans: []flush.ScanResult{{Table: "player", Keys: 1, At: now.Add(-2 * time.Second)}}}
 		f := NewFlush(FlushFile("", time.Second), "players", flush.Status{Epoch: 1, Members: []flush.Member{member}}, lockkeeper.State{Held: true}, now)
-		if got := f.States[0].Line() + "; " + f.Following(); got != want {
-			t.Errorf("got  %s\nwant %s", got, want)
-		}
+		assert.Equal(t, f.States[0].Line()+"; "+f.Following(), want)
 	}
 }
 
@@ -86,9 +84,8 @@ func TestOverviewPutsTheWorstFirst(t *testing.T) {
 	for _, state := range o.States {
 		names = append(names, state.Name)
 	}
-	if want := []string{StateRestored, StateMapping, StateFailed, StateParked}; !slices.Equal(names, want) {
-		t.Errorf("the states are %q, want %q", names, want)
-	}
+	want := []string{StateRestored, StateMapping, StateFailed, StateParked}
+	assert.SliceEqual(t, names, want)
 }
 
 func TestJobAndOverviewAgreeOnLag(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 var now = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
@@ -36,7 +37,6 @@ func TestRates(t *testing.T) {
 			t.Errorf("%d: %+v, want %+v", i, got, tt.want)
 		}
 	}
-	if got := (&Rates{In: 1234.5, Out: 2000, EmptySeconds: 90}).String(); got != "in 1,235/s, out 2,000/s, empty in 1m30s" {
-		t.Error(got)
-	}
+	got := (&Rates{In: 1234.5, Out: 2000, EmptySeconds: 90}).String()
+	assert.Equal(t, got, "in 1,235/s, out 2,000/s, empty in 1m30s")
 }

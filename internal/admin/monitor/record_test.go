@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // If an overview has only some of the locks, a new lock in it may have been held before.
@@ -33,9 +34,7 @@ func TestChangesOfManyLocks(t *testing.T) {
 		{1, []string{"c"}, 1},
 		{0, nil, 2},
 	} {
-		if got := look(tt.held, tt.names...); got != tt.want {
-			t.Errorf("%d: %d changes, want %d", i, got, tt.want)
-		}
+		assert.Equal(t, look(tt.held, tt.names...), tt.want, i)
 	}
 }
 
@@ -58,8 +57,7 @@ func TestSampleMarksUnknownValues(t *testing.T) {
 		f := judgeFlush(tt.status)
 		f.Rates = &Rates{}
 		got := newSample(f, now.Add(tt.age))
-		if got.OldestKnown != tt.oldestKnown || got.OutKnown != tt.outKnown {
-			t.Errorf("%s: got %+v, want OldestKnown %t and OutKnown %t", name, got, tt.oldestKnown, tt.outKnown)
-		}
+		assert.Equal(t, got.OldestKnown, tt.oldestKnown, name)
+		assert.Equal(t, got.OutKnown, tt.outKnown, name)
 	}
 }

@@ -3,6 +3,7 @@ package monitor
 import (
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -14,7 +15,5 @@ func TestAmbiguousConfigBlamesNoScheduler(t *testing.T) {
 	}})
 	const want = "CONFIGURATION DIFFERS: can't tell which version of the jobs is current: one on a and c, one on b; " +
 		"compare them with the config file: lockkeeper schedule ls -f FILE"
-	if got := s.States[0].Line(); got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
+	assert.Equal(t, s.States[0].Line(), want)
 }

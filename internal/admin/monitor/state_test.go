@@ -3,6 +3,7 @@ package monitor
 import (
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -15,8 +16,6 @@ func TestCommandSeparatesNamesThatLookLikeFlags(t *testing.T) {
 		{ScheduleOnRedis("-s").Command("forget"), "lockkeeper schedule forget -- -s"},
 		{FlushFile("f", 0).Command("resume --table", "-x"), "lockkeeper flush resume --table -x -f f"},
 	} {
-		if tt.got != tt.want {
-			t.Errorf("got %s, want %s", tt.got, tt.want)
-		}
+		assert.Equal(t, tt.got, tt.want)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/admin/operate"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
@@ -52,17 +53,14 @@ func requestsOf(t *testing.T, locks *lockkeeper.Client, lease *lockkeeper.Lease)
 	ctx, hints := t.Context(), operate.Hints{Command: func(verb string, _ ...string) string { return verb }}
 	scheduler, err := schedule.NewObserver(locks, "pay", "charge")
 	engine, err2 := flush.NewObserver(locks.Conn(), locks.Prefix(), "cents")
-	if err := errors.Join(err, err2); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(err, err2))
 	s := &operate.Schedule{Scheduler: scheduler, Locks: locks, Hints: hints, Look: func(context.Context) (*monitor.Schedule, error) {
 		return &monitor.Schedule{Schedule: "pay", Processes: make([]monitor.ScheduleProcess, 1),
 			Jobs: []schedule.JobStatus{{Name: "charge", Running: &schedule.Run{ID: "5"}}}}, nil
 	}}
 	state := locks.Prefix() + schedule.LockName("pay", "charge") + ":state"
-	if _, err := locks.Conn().Eval(ctx, "return redis.call('HSET', KEYS[1], 'run', '7 tick 20 5 me', 'stoppable', '7')", []string{state}, nil); err != nil {
-		t.Fatal(err)
-	}
+	_, err = locks.Conn().Eval(ctx, "return redis.call('HSET', KEYS[1], 'run', '7 tick 20 5 me', 'stoppable', '7')", []string{state}, nil)
+	require.NoError(t, err)
 	f := &operate.Flush{Engine: engine, Locks: locks, Hints: hints, Job: "cents", Look: func(context.Context) (flush.Status, lockkeeper.State, error) {
 		return flush.Status{Epoch: 1}, lockkeeper.State{Held: true}, nil
 	}}
@@ -103,9 +101,7 @@ func TestRequestCountsOnlyIfAFailoverKeepsIt(t *testing.T) {
 			defer holder.Close(t.Context())
 			lease, err := holder.Mutex("orders").Try(t.Context())
 			locks, err2 := lockkeeper.New(g, lockkeeper.Config{Sentinel: &lockkeeper.Sentinel{Name: "m", Addrs: []string{"sentinel:1"}, Dial: g.dialSentinel}})
-			if err := errors.Join(err, err2); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, errors.Join(err, err2))
 			defer locks.Close(t.Context())
 			for verb, request := range requestsOf(t, locks, lease) {
 				switch _, err := request(); {

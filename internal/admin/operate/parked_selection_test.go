@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/admin/operate"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // The worker may start on a batch before the next one is queued, and an older entry must not overwrite a newer one.
@@ -28,9 +29,8 @@ func TestConsumedEntriesAreRetriedOldestFirst(t *testing.T) {
 	}
 	_, err = selection.Retry(t.Context())
 	j.must(err)
-	if want := []int{500, 1000, 1200}; !slices.Equal(progress, want) {
-		t.Errorf("got progress %v, want %v", progress, want)
-	}
+	want := []int{500, 1000, 1200}
+	assert.SliceEqual(t, progress, want)
 }
 
 func TestDropKeepsKeysParkedAfterSelection(t *testing.T) {
@@ -42,10 +42,8 @@ func TestDropKeepsKeysParkedAfterSelection(t *testing.T) {
 
 	result, err := selection.Drop(t.Context())
 	j.must(err)
-	if want := "2 keys dropped; 1 skipped (parked again or flushed in the meantime)"; result != want {
-		t.Errorf("got %q, want %q", result, want)
-	}
-	if got, want := fmt.Sprint(j.server.Do(t, "HKEYS", j.keys.Parked)), "[v:1 v:9]"; got != want {
-		t.Errorf("got parked keys %s, want %s", got, want)
-	}
+	want := "2 keys dropped; 1 skipped (parked again or flushed in the meantime)"
+	assert.Equal(t, result, want)
+	got, want := fmt.Sprint(j.server.Do(t, "HKEYS", j.keys.Parked)), "[v:1 v:9]"
+	assert.Equal(t, got, want)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,7 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/admin/operate"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A parkedJob is a flush job without a worker, whose dead-letter queue the test fills.
@@ -53,9 +54,7 @@ func newParkedJob(t *testing.T) *parkedJob {
 
 func (j *parkedJob) must(err error) {
 	j.t.Helper()
-	if err != nil {
-		j.t.Fatal(err)
-	}
+	require.NoError(j.t, err)
 }
 
 // park stores n records, of which the ith was parked at time i. Each # in name and cause stands for i.
@@ -77,9 +76,9 @@ func TestListParkedReturnsOldest(t *testing.T) {
 	for _, p := range list {
 		names = append(names, p.Name())
 	}
-	if want := []string{"v:1", "v:2", "v:3"}; !slices.Equal(names, want) || counts.Records != 1200 {
-		t.Errorf("got %q of %d, want %q of 1200", names, counts.Records, want)
-	}
+	want := []string{"v:1", "v:2", "v:3"}
+	assert.SliceEqual(t, names, want)
+	assert.Equal(t, counts.Records, 1200)
 }
 
 func TestParkedKeysAreNotHeldInMemory(t *testing.T) {
@@ -103,9 +102,8 @@ func TestParkedKeysAreNotHeldInMemory(t *testing.T) {
 	_, err = selection.Retry(t.Context())
 	j.must(err)
 
-	if got := fmt.Sprint(j.server.Do(t, "ZCARD", j.keys.Dirty)); got != strconv.Itoa(records) {
-		t.Errorf("got %s dirty keys, want %d", got, records)
-	}
+	got := fmt.Sprint(j.server.Do(t, "ZCARD", j.keys.Dirty))
+	assert.Equal(t, got, strconv.Itoa(records), records)
 	if growth >= records*reasonBytes {
 		t.Errorf("the heap grew by %d bytes, want less than the %d bytes of all reasons", growth, records*reasonBytes)
 	}

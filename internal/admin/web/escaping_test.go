@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // markup returns text that would create an element if a page didn't escape it. The tag's name says where it came from.
@@ -83,9 +84,7 @@ func TestUnescapedResponsesAreNotHTML(t *testing.T) {
 		w := httptest.NewRecorder()
 		s.http.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost"+path, nil))
 		for header, want := range map[string]string{"Content-Type": contentType, "X-Content-Type-Options": "nosniff"} {
-			if got := w.Header().Get(header); got != want {
-				t.Errorf("%s: got %s %q, want %q", path, header, got, want)
-			}
+			assert.Equal(t, w.Header().Get(header), want, path, header)
 		}
 	}
 }

@@ -12,6 +12,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/admin/web"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 var (
@@ -82,9 +84,7 @@ func (s *site) takeSlots(name string, slots int, labels ...string) (leases []*lo
 	s.t.Helper()
 	for _, label := range labels {
 		lease, err := s.locks.Semaphore(name, slots, lockkeeper.WithLabel(label), lockkeeper.WithTTL(time.Hour)).Try(s.t.Context())
-		if err != nil {
-			s.t.Fatal(err)
-		}
+		require.NoError(s.t, err)
 		leases = append(leases, lease)
 	}
 	return leases
@@ -94,9 +94,8 @@ func TestPagesOfSeveralHolders(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)
 	leases := s.takeSlots("exports", 5, "a", "<b>", "c")
-	if _, err := leases[2].Pass(t.Context(), time.Hour); err != nil {
-		t.Fatal(err)
-	}
+	_, err := leases[2].Pass(t.Context(), time.Hour)
+	require.NoError(t, err)
 	s.takeSlots("{many}:x", 200, strings.Fields(strings.Repeat("m ", 102))...)
 	for _, path := range []string{"/", "/locks"} {
 		s.open(path).shows("&lt;b&gt; <small>slot 1 of 5</small>", "a ticket from c <small>slot 2 of 5</small> <small>(not adopted yet)</small>", "and 97 more")
@@ -106,9 +105,8 @@ func TestPagesOfSeveralHolders(t *testing.T) {
 	s.open("/check/lock/exports").shows("exports is held by 3 holders (a, <b>, a ticket from c)")
 	s.open("/api/v1/locks/exports").shows(`"holder":{"label":"a",`, `"slots":5,"slot":1}`, `"group_fence":"`)
 	s.open("/api/v1/status").shows(`"locks":{"held":2,"waiting":0,`)
-	if _, body := s.asks(http.MethodGet, "http://127.0.0.1:7575/locks/exports"); strings.Contains(body, "Break") {
-		t.Error("a user who may not act has a button")
-	}
+	_, body := s.asks(http.MethodGet, "http://127.0.0.1:7575/locks/exports")
+	assert.NotContains(t, body, "Break", "a user who may not act has a button")
 }
 
 func TestBreakButtonsOfSeveralHolders(t *testing.T) {
@@ -126,9 +124,7 @@ func TestBreakButtonsOfSeveralHolders(t *testing.T) {
 	const path = "/api/v1/locks/-/break?name=jobs%2Fx"
 	s.open(path).shows("has 4 holders.", "choose one of them")
 	q, err := s.locks.Queue(t.Context(), "jobs/x", 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for query, want := range map[string]string{
 		"&fence=" + q.Holder.Fence.String():             "refers to all holders",
 		"&all=true&fence=" + leases[0].Fence().String(): "does not refer to all holders",
@@ -155,24 +151,22 @@ func TestPagesOfForeignLocks(t *testing.T) {
 	s.open("/locks/job-lock:default:report?foreign=true").shows("ShedLock web-3", "Held for")
 	s.open("/api/v1/locks?foreign=true").shows(`"library":"Redisson"`, `"since":"2020-01-02T03:04:05.006Z"`)
 	for _, path := range []string{"/locks?match=lock:*&", "/locks/lock:job?", "/api/v1/locks?match=lock:*&", "/api/v1/locks/lock:job?"} {
-		if v := s.open(path + "foreign=true").shows("lock:job"); strings.Contains(v.body, "hunter2") {
-			t.Errorf("%s shows the value", path)
-		}
+		v := s.open(path + "foreign=true").shows("lock:job")
+		assert.NotContains(t, v.body, "hunter2", path)
 	}
 
 	// A user who may only look can't list the names of other keys.
 	w := httptest.NewRecorder()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://127.0.0.1:7575/locks?foreign=true&match=lock:*", nil)
 	s.http.ServeHTTP(w, web.WithUser(r, "bob", false))
-	if body := w.Body.String(); strings.Contains(body, "lock:job") || !strings.Contains(body, "requires the act role") {
-		t.Errorf("the page is %s", body)
-	}
+	body := w.Body.String()
+	assert.NotContains(t, body, "lock:job")
+	assert.Contains(t, body, "requires the act role")
 
 	// A button would take the key for a name.
 	s.takeSlots("exports", 3, "a", "b")
-	if v := s.open("/locks/lockkeeper:exports?foreign=true").shows("semaphore of 3"); strings.Contains(v.body, "Break") {
-		t.Error("the page of a key has a button")
-	}
+	v := s.open("/locks/lockkeeper:exports?foreign=true").shows("semaphore of 3")
+	assert.NotContains(t, v.body, "Break", "the page of a key has a button")
 	s.redis.Do(t, "SET", "lockkeeper:shared", "ADDED:2020-01-02T03:04:05.006Z@web-4")
 	s.open("/locks?match=s*").shows("ShedLock web-4")
 	s.open("/locks/shared").shows("ShedLock web-4")

@@ -1,6 +1,10 @@
 package web
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
 
 func TestLinksEscapeNames(t *testing.T) {
 	for name, want := range map[string]string{
@@ -9,8 +13,6 @@ func TestLinksEscapeNames(t *testing.T) {
 		`a\b`:     "locks/-?name=a%5Cb",
 		"..":      "locks/-?name=..",
 	} {
-		if got := newTarget("locks/{name}", name).String(); got != want {
-			t.Errorf("the link to %q is %s, want %s", name, got, want)
-		}
+		assert.Equal(t, newTarget("locks/{name}", name).String(), want, name)
 	}
 }

@@ -1,6 +1,10 @@
 package web
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+)
 
 func TestRedact(t *testing.T) {
 	for name, tt := range map[string]struct{ message, want string }{
@@ -15,8 +19,6 @@ func TestRedact(t *testing.T) {
 		"MySQL login":      {"Access denied for user 'app'@'web-1'", "Access denied for user ***"},
 		"lock name":        {"user:6379 is held by web:1 (fence 7)", "user:6379 is held by web:1 (fence 7)"},
 	} {
-		if got := redact(tt.message); got != tt.want {
-			t.Errorf("%s: got %q, want %q", name, got, tt.want)
-		}
+		assert.Equal(t, redact(tt.message), tt.want, name)
 	}
 }

@@ -20,7 +20,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 	"github.com/lockkeeper/lockkeeper/internal/admin/web"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A site is a handler with a Redis of its own.
@@ -36,9 +38,8 @@ func newSite(t *testing.T, change func(*web.Config)) *site {
 	s := &site{t: t, redis: redistest.Start(t)}
 	rdb := redis.NewClient(&redis.Options{Addr: s.redis.Addr(), MaxRetries: -1, DialerRetries: 1})
 	var err error
-	if s.locks, err = lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{Label: "web-1"}); err != nil {
-		t.Fatal(err)
-	}
+	s.locks, err = lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{Label: "web-1"})
+	require.NoError(t, err)
 	c := monitor.NewCollector(s.locks)
 	c.Wait(time.Hour)
 	t.Cleanup(func() { c.Close(); _ = s.locks.Close(t.Context()); _ = rdb.Close() })
@@ -69,9 +70,8 @@ func TestPaths(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)
 	for _, name := range []string{"orders", "a/b c"} {
-		if _, err := s.locks.Mutex(name).Try(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		_, err := s.locks.Mutex(name).Try(t.Context())
+		require.NoError(t, err)
 	}
 	s.redis.Do(t, "HSET", "lockkeeper:schedule:{nightly/report}:state", "when", "cron 30 2 * * * UTC", "new", "1")
 	s.redis.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/report}:state", "7776000000")
@@ -124,16 +124,14 @@ func TestPaths(t *testing.T) {
 		{"/metrics", 404, "not found"},
 		{"/nope", 404, "not found"},
 	} {
-		if code, body := s.asks("GET", local+tt.url); code != tt.code || !strings.Contains(body, tt.want) {
-			t.Errorf("%s: %d %s\nwant %d %s", tt.url, code, body, tt.code, tt.want)
-		}
+		code, body := s.asks("GET", local+tt.url)
+		assert.Equal(t, code, tt.code, tt.url)
+		assert.Contains(t, body, tt.want, tt.url)
 	}
-	if code, _ := s.asks("POST", local+"/api/v1/status"); code != http.StatusMethodNotAllowed {
-		t.Errorf("a POST to a page that only shows: %d", code)
-	}
-	if code, _ := s.asks("POST", local+"/api/v1/status", "Sec-Fetch-Site", "cross-site"); code != http.StatusForbidden {
-		t.Errorf("a POST of another site: %d", code)
-	}
+	code, _ := s.asks("POST", local+"/api/v1/status")
+	assert.Equal(t, code, http.StatusMethodNotAllowed, "a POST to a page that only shows")
+	code, _ = s.asks("POST", local+"/api/v1/status", "Sec-Fetch-Site", "cross-site")
+	assert.Equal(t, code, http.StatusForbidden, "a POST of another site")
 	s.redis.Kill()
 	redistest.Until(t, "the checks know that Redis is away", func() bool {
 		ready, _ := s.asks("GET", local+"/readyz")
@@ -162,9 +160,9 @@ func TestPageSaysWhatIsKnown(t *testing.T) {
 		{"/", "BE READ", " found."},
 		{"/", "BE READ", "locks are held"},
 	} {
-		if _, body := s.asks("GET", "http://localhost"+tt.path); !strings.Contains(body, tt.has) || strings.Contains(body, tt.lacks) {
-			t.Errorf("%s has no %q, or has %q:\n%s", tt.path, tt.has, tt.lacks, body)
-		}
+		_, body := s.asks("GET", "http://localhost"+tt.path)
+		assert.Contains(t, body, tt.has, tt.path)
+		assert.NotContains(t, body, tt.lacks, tt.path)
 	}
 }
 
@@ -172,9 +170,7 @@ func TestPageShowsAdvice(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)
 	holder, err := s.locks.Semaphore(flush.LockName("players"), 1, lockkeeper.WithTTL(time.Hour)).Try(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = holder.Release(t.Context()) }()
 	report := ` {"id":"a","label":"web-1","epoch":1,"ready":true,"scans":[{"table":"views","advice":"add follow: true"}]}`
 	s.redis.Do(t, "SET", "lockkeeper:flush:{players}:epoch", "1")
@@ -205,16 +201,12 @@ func TestHosts(t *testing.T) {
 		r.Host = host
 		w := httptest.NewRecorder()
 		s.http.ServeHTTP(w, r)
-		if w.Code != want {
-			t.Errorf("%q: %d, want %d", host, w.Code, want)
-		}
+		assert.Equal(t, w.Code, want, host)
 	}
-	if code, _ := s.asks("GET", "http://localhost/api/v1/locks"); code != http.StatusUnauthorized {
-		t.Errorf("without a user: %d", code)
-	}
-	if code, _ := s.asks("GET", "http://localhost/api/v1/locks", "Authorization", "x"); code != http.StatusOK {
-		t.Errorf("with a user: %d", code)
-	}
+	code, _ := s.asks("GET", "http://localhost/api/v1/locks")
+	assert.Equal(t, code, http.StatusUnauthorized, "without a user")
+	code, _ = s.asks("GET", "http://localhost/api/v1/locks", "Authorization", "x")
+	assert.Equal(t, code, http.StatusOK)
 }
 
 // Over plain HTTP, browsers send only Origin. It counts as the server's own if a proxy explains why Host differs.
@@ -246,9 +238,9 @@ func TestOrigins(t *testing.T) {
 		{"ops.test", "http://ops.test:8080", "Sec-Fetch-Site", false},
 	} {
 		_, body := s.asks("POST", "http://"+tt.host+"/api/v1/flush/f/now", "Origin", tt.origin, tt.header, "same-site")
-		if isOwn := strings.Contains(body, "actions require authentication"); isOwn != tt.isOwn || isOwn == strings.Contains(body, "cross-origin") {
-			t.Errorf("%+v: %s", tt, body)
-		}
+		isOwn := strings.Contains(body, "actions require authentication")
+		assert.Equal(t, isOwn, tt.isOwn, body)
+		assert.NotEqual(t, isOwn, strings.Contains(body, "cross-origin"), body)
 	}
 }
 
@@ -257,48 +249,36 @@ func TestEvents(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, nil)
 	lease, err := s.locks.Mutex("orders").Try(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- web.Serve(ctx, listener, s.http) }()
 	response, err := http.Get("http://" + listener.Addr().String() + "/api/v1/events")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = response.Body.Close() }()
 	lines := bufio.NewScanner(response.Body)
 	next := func() (e monitor.Event) {
 		t.Helper()
 		for lines.Scan() {
 			if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
-				if err := json.Unmarshal([]byte(data), &e); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, json.Unmarshal([]byte(data), &e))
 				return e
 			}
 		}
 		t.Fatal("the stream has ended", lines.Err())
 		return e
 	}
-	if e := next(); e.Event != monitor.EventHeld || e.Name != "orders" {
-		t.Errorf("at first: %+v", e)
-	}
-	if err := lease.Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	e := next()
+	assert.Equal(t, e.Event, monitor.EventHeld)
+	assert.Equal(t, e.Name, "orders")
+	require.NoError(t, lease.Release(t.Context()))
 	if e := next(); e.Event != monitor.EventReleased || e.Before == nil || e.Before.Label != "web-1" {
 		t.Errorf("after the release: %+v", e)
 	}
 	stop()
-	if err := <-ended; err != nil {
-		t.Error(err)
-	}
+	assert.NoError(t, <-ended)
 	_, _ = io.Copy(io.Discard, response.Body) // the stream has ended
 }
 
@@ -320,12 +300,9 @@ func TestRefusedWrites(t *testing.T) {
 	}
 	for _, path := range []string{"", "flush/players", "locks"} {
 		code, body := s.asks("GET", "http://localhost/"+path)
-		if code != http.StatusOK || !strings.Contains(body, "<title>"+monitor.StateNoWrites) {
-			t.Errorf("/%s: %d %s", path, code, body)
-		}
+		assert.Equal(t, code, http.StatusOK, path)
+		assert.Contains(t, body, "<title>"+monitor.StateNoWrites, path)
 	}
 	code, body := s.asks("GET", "http://localhost/readyz")
-	if code != http.StatusOK {
-		t.Errorf("/readyz: %d %s", code, body)
-	}
+	assert.Equal(t, code, http.StatusOK, body)
 }

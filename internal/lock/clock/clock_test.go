@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // A sleeper is a machine that can be suspended. gap is how far the clock that includes suspensions is
@@ -68,9 +69,7 @@ func TestClockAsksTheSystemRarely(t *testing.T) {
 					t.Errorf("now is %s, want %s", time.Duration(got), time.Duration(want))
 				}
 			}
-			if asked != questions {
-				t.Errorf("asked %d times, want %d", asked, questions)
-			}
+			assert.Equal(t, asked, questions)
 		}
 		time.Sleep(time.Second)
 		look(core.Instant(time.Second), 0)
@@ -103,9 +102,7 @@ func TestPauseBetweenTwoClocksIsNoSuspension(t *testing.T) {
 
 // A server in the same process is suspended together with the client.
 func TestInProcessServerNeedsNoOtherClock(t *testing.T) {
-	if New(true).bootAtOrigin != 0 {
-		t.Error("the clock reads the system's although the server is in the same process")
-	}
+	assert.Equal(t, New(true).bootAtOrigin, 0, "the clock reads the system's although the server is in the same process")
 	if boot, ok := sinceBoot(); ok && New(false).bootAtOrigin < boot {
 		t.Error("the clock does not read the system's although the server is elsewhere")
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A bytesSource has the bytes of a fuzzer that are left. They decide what happens. When they are used
@@ -89,9 +90,7 @@ func (w *keeperWorld) tick() {
 	renew, ended := w.keeper.Tick(w.now)
 	for _, l := range ended {
 		k := l.Holder.(*kept)
-		if k.end != core.NotEnded {
-			w.t.Fatal("a lease is told to have ended twice")
-		}
+		require.Equal(w.t, k.end, core.NotEnded, "a lease is told to have ended twice")
 		w.over(k, l.End())
 	}
 	for _, l := range renew {
@@ -150,9 +149,7 @@ func (w *keeperWorld) check() {
 			w.t.Fatal("a lease is forgotten")
 		}
 	}
-	if live != w.keeper.Len() {
-		w.t.Fatalf("the keeper has %d leases of %d", w.keeper.Len(), live)
-	}
+	require.Equal(w.t, live, w.keeper.Len())
 }
 
 func (w *keeperWorld) play(b *bytesSource) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A naive keeper is a list that is searched each time. It only knows what the tests have told it about
@@ -100,9 +101,7 @@ func (n *naive) renewal(x *naiveLease, sent, now core.Instant, outcome core.Outc
 // leases are over, which are renewed, and when to look next.
 func TestKeeperAgainstNaive(t *testing.T) {
 	for seed := range uint64(300) {
-		if err := compare(rand.New(rand.NewPCG(seed, 1))); err != nil {
-			t.Fatalf("seed %d: %v", seed, err)
-		}
+		require.NoError(t, compare(rand.New(rand.NewPCG(seed, 1))), seed)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // holding returns a line that has had the lock since 0, and one waiting call.
@@ -48,19 +50,17 @@ func TestDonePasses(t *testing.T) {
 				t.Fatalf("passed is %t, again is %t", next != nil, again)
 			}
 			if tt.pass {
-				if h.Fence() != 2 || h.Turns() != 1 || h.Used() != 2 || d.l.Len() != 0 {
-					t.Errorf("hold is %+v", h)
-				}
-				if _, ok := d.l.Leave(w); ok {
-					t.Error("the call that has the turn can leave")
-				}
+				assert.Equal(t, h.Fence(), 2)
+				assert.Equal(t, h.Turns(), 1)
+				assert.Equal(t, h.Used(), 2)
+				assert.Equal(t, d.l.Len(), 0)
+				_, ok := d.l.Leave(w)
+				assert.False(t, ok, "the call that has the turn can leave")
 				return
 			}
 			// The new place counts from the call's arrival, and is requested with the call's kind.
 			want := core.Request{Owner: "o2", Kind: tt.next, Sent: tt.now, Deadline: tt.now.Add(tt.next.Terms.TTL - tt.next.Terms.Margin)}
-			if q := d.ask(tt.now); q != want {
-				t.Errorf("request is %+v, want %+v", q, want)
-			}
+			assert.Equal(t, d.ask(tt.now), want)
 		})
 	}
 }
@@ -90,9 +90,8 @@ func TestDoneShared(t *testing.T) {
 		d.come(0, kind)
 	}
 	for range 12 {
-		if next, _ := d.l.Done(at(1)); next == nil {
-			t.Fatal("not passed while alone")
-		}
+		next, _ := d.l.Done(at(1))
+		require.NotEqual(t, next, nil, "not passed while alone")
 	}
 	d.l.Wanted("o1")
 	if next, again := d.l.Done(at(1)); next != nil || !again {
@@ -101,9 +100,8 @@ func TestDoneShared(t *testing.T) {
 
 	d, _ = holding(t, block(1), kind)
 	d.l.Wanted("o1")
-	if next, _ := d.l.Done(at(10)); next != nil {
-		t.Error("passed on after 10 ms though others wait")
-	}
+	next, _ := d.l.Done(at(10))
+	assert.Equal(t, next, nil, "passed on after 10 ms though others wait")
 }
 
 // Used returns the last fence that was used, but only if the server can't know it.
@@ -128,12 +126,10 @@ func TestUsedAndRaise(t *testing.T) {
 			d.come(0, kind)
 			tt.do(d)
 			h := d.l.Hold()
-			if h.Fence() != tt.fence || h.Used() != tt.used {
-				t.Errorf("fence %d, used %d; want %d, %d", h.Fence(), h.Used(), tt.fence, tt.used)
-			}
-			if next, _ := d.l.Done(0); (next != nil) != tt.pass {
-				t.Errorf("passed is %t, want %t", next != nil, tt.pass)
-			}
+			assert.Equal(t, h.Fence(), tt.fence)
+			assert.Equal(t, h.Used(), tt.used)
+			next, _ := d.l.Done(0)
+			assert.Equal(t, next != nil, tt.pass)
 		})
 	}
 }
@@ -168,15 +164,15 @@ func TestReleasedAgain(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			d, w, q := gave(t)
 			m := d.l.Released(at(20), "o1", q, tt.reply)
-			if (m.Serve == w) != tt.win || m.Ask != tt.ask || m.Fail != tt.fail {
-				t.Fatalf("move is %+v", m)
-			}
+			require.Equal(t, m.Serve == w, tt.win)
+			require.Equal(t, m.Ask, tt.ask)
+			require.Equal(t, m.Fail, tt.fail)
 			if tt.win {
 				h := d.l.Hold()
 				wantUntil(t, &h.Lease, at(910))
-				if h.Owner != "o2" || h.Fence() != 9 || h.Turns() != 0 {
-					t.Errorf("hold is %+v", h)
-				}
+				assert.Equal(t, h.Owner, "o2")
+				assert.Equal(t, h.Fence(), 9)
+				assert.Equal(t, h.Turns(), 0)
 				return
 			}
 			if d.l.Hold() != nil || d.l.IsEmpty() != tt.fail {
@@ -186,9 +182,7 @@ func TestReleasedAgain(t *testing.T) {
 				d.due(at(20 + tt.pause))
 				m, _ := d.l.Leave(w)
 				if tt.reply.NoEffect {
-					if m.Drop {
-						t.Error("an owner is undone although no request of it has run")
-					}
+					assert.False(t, m.Drop, "an owner is undone although no request of it has run")
 					return
 				}
 				d.dropped(m, "o2", tt.unanswered)
@@ -208,17 +202,15 @@ func TestReleasedToWhoCameMeanwhile(t *testing.T) {
 	b := d.come(at(2), kind)
 	d.want(d.l.Released(at(3), "o1", core.Request{}, core.Reply{Answer: core.Late}), core.Action{Ask: true})
 	q = d.ask(at(3))
-	if q.Owner != "o2" || d.l.Hold() != nil {
-		t.Errorf("request is %+v", q)
-	}
+	assert.Equal(t, q.Owner, "o2")
+	assert.Equal(t, d.l.Hold(), nil)
 	d.win(at(4), q, b, block(9))
 
 	d, w, q := gave(t)
 	d.l.Leave(w)
 	c := d.come(at(12), kind)
-	if m := d.l.Released(at(13), "o1", q, granted(block(9))); m.Serve != c {
-		t.Errorf("move is %+v", m)
-	}
+	m := d.l.Released(at(13), "o1", q, granted(block(9)))
+	assert.Equal(t, m.Serve, c, m)
 }
 
 func TestReleasedToNobody(t *testing.T) {
@@ -234,9 +226,11 @@ func TestReleasedToNobody(t *testing.T) {
 	d, w, q := gave(t)
 	d.l.Leave(w)
 	m := d.l.Released(at(13), "o1", q, granted(block(9)))
-	if !m.Drop || m.Position.Owner != "o2" || m.Serve != nil || !d.l.IsEmpty() || d.l.Hold() != nil {
-		t.Errorf("move is %+v", m)
-	}
+	assert.True(t, m.Drop)
+	assert.Equal(t, m.Position.Owner, "o2")
+	assert.Equal(t, m.Serve, nil)
+	assert.True(t, d.l.IsEmpty())
+	assert.Equal(t, d.l.Hold(), nil)
 }
 
 // The next hold comes before the answer to the last release, and stays.
@@ -248,24 +242,20 @@ func TestReleasedIsStale(t *testing.T) {
 		}
 		h := d.l.Hold()
 		wantUntil(t, &h.Lease, at(910)) // from when the release was sent
-		if h.Owner != "o2" || h.Unanswered.Count != 1 {
-			t.Errorf("hold is %+v", h)
-		}
+		assert.Equal(t, h.Owner, "o2")
+		assert.Equal(t, h.Unanswered.Count, 1)
 		d.want(d.l.Released(at(13), "o1", q, core.Reply{Answer: answer}), core.Action{})
 		if d.l.Hold() != h || d.l.IsEmpty() {
 			t.Fatal("the hold is gone")
 		}
-		if want := map[bool]int{true: 1}[answer == core.NoAnswer]; h.Unanswered.Count != want {
-			t.Errorf("%d are unanswered after %d, want %d", h.Unanswered.Count, answer, want)
-		}
+		want := map[bool]int{true: 1}[answer == core.NoAnswer]
+		assert.Equal(t, h.Unanswered.Count, want, answer)
 		if next, again := d.l.Done(at(14)); next != nil || again {
 			t.Error("the hold is passed on although no call waits")
 		}
 		// The answer to the former release does not count for the hold's own release.
 		d.want(d.l.Released(at(15), "o1", q, core.Reply{Answer: answer}), core.Action{})
-		if d.l.IsEmpty() {
-			t.Error("the line ends with a stale answer")
-		}
+		assert.False(t, d.l.IsEmpty(), "the line ends with a stale answer")
 		d.l.Released(at(16), "o2", core.Request{}, core.Reply{})
 		if !d.l.IsEmpty() || d.l.Hold() != nil {
 			t.Error("the line does not end")
@@ -277,12 +267,13 @@ func TestReleasedIsStale(t *testing.T) {
 func TestHandOffWhileGivingToNobody(t *testing.T) {
 	d, w, q := gave(t)
 	d.l.Leave(w)
-	if m, ours := d.l.Granted(at(12), "o2", block(50)); !ours || m != (core.Action{}) {
-		t.Errorf("move is %+v, %t", m, ours)
-	}
-	if m := d.l.Released(at(13), "o1", q, held(0)); !m.Drop || m.Position.Owner != "o2" || !d.l.IsEmpty() {
-		t.Errorf("move is %+v", m)
-	}
+	m, ours := d.l.Granted(at(12), "o2", block(50))
+	assert.True(t, ours)
+	assert.Equal(t, m, core.Action{})
+	m = d.l.Released(at(13), "o1", q, held(0))
+	assert.True(t, m.Drop)
+	assert.Equal(t, m.Position.Owner, "o2")
+	assert.True(t, d.l.IsEmpty())
 }
 
 func TestLost(t *testing.T) {
@@ -291,18 +282,15 @@ func TestLost(t *testing.T) {
 	d.want(d.l.Lost(at(5), nil), core.Action{})
 	d.want(d.l.Lost(at(900), h), core.Action{Ask: true})
 	q := d.ask(at(900))
-	if q.Owner != "o2" || d.l.Hold() != nil {
-		t.Errorf("request is %+v", q)
-	}
+	assert.Equal(t, q.Owner, "o2")
+	assert.Equal(t, d.l.Hold(), nil)
 	d.want(d.l.Lost(at(901), h), core.Action{}) // once
 	if m, ours := d.l.Granted(at(902), "o1", block(1)); ours || m != (core.Action{}) {
 		t.Error("a message for the lost hold is taken")
 	}
 	d.win(at(903), q, w, block(9))
 	d.want(d.l.Lost(at(904), h), core.Action{}) // the line has another hold now
-	if d.l.Hold() == nil {
-		t.Error("the next hold is lost with the former")
-	}
+	assert.NotEqual(t, d.l.Hold(), nil, "the next hold is lost with the former")
 
 	d = newDesk(t)
 	a, q := d.open(0, kind)
@@ -323,9 +311,9 @@ func TestTake(t *testing.T) {
 	h := core.NewHold("t1", kind, at(-100), core.Grant{Fence: 4, Last: 9, IsSubscribed: true})
 	d.l.Take(0, h)
 	wantUntil(t, &h.Lease, at(800))
-	if d.l.IsEmpty() || d.l.Hold() != h || h.Fence() != 4 {
-		t.Errorf("hold is %+v", h)
-	}
+	assert.False(t, d.l.IsEmpty())
+	assert.Equal(t, d.l.Hold(), h)
+	assert.Equal(t, h.Fence(), 4)
 	w := d.come(at(1), kind)
 	if next, _ := d.l.Done(at(2)); next != w || h.Fence() != 5 {
 		t.Error("the hold is not passed on")
@@ -335,12 +323,9 @@ func TestTake(t *testing.T) {
 	if next, again := d.l.Done(at(10)); next != nil || !again {
 		t.Error("the 10 ms do not count from when it was taken")
 	}
-	if q := d.ask(at(10)); q.Owner != "o1" {
-		t.Errorf("request is %+v", q)
-	}
-	if core.NewHold("t1", kind, 0, core.Grant{Fence: 4}).Used() != 0 {
-		t.Error("Used returns the fence that the key's value has")
-	}
+	q := d.ask(at(10))
+	assert.Equal(t, q.Owner, "o1", q)
+	assert.Equal(t, core.NewHold("t1", kind, 0, core.Grant{Fence: 4}).Used(), 0, "Used returns the fence that the key's value has")
 }
 
 // The limit of one turn does not shorten the next one, and the reverse.
@@ -360,9 +345,8 @@ func TestLimitIsForOneTurn(t *testing.T) {
 	if got := k.Wake(at(89)); got != at(90) {
 		t.Errorf("wakes at %s, want 90ms", time.Duration(got))
 	}
-	if _, ended := k.Tick(at(90)); len(ended) != 1 {
-		t.Error("not ended with the turn's limit")
-	}
+	_, ended := k.Tick(at(90))
+	assert.Len(t, ended, 1, "not ended with the turn's limit")
 	wantEnd(t, l.End(), core.MaxHoldReached)
 }
 
@@ -393,9 +377,8 @@ func TestUndoKnowsAHandOffFromTheLooseRequest(t *testing.T) {
 	m, _ := d.l.Leave(w)
 	u := core.NewUndo(at(301), m.Position.Unanswered, terms.TTL)
 	u.Resume(at(301))
-	if got := u.Done(at(302), true, 0); got.Do == core.Freed {
-		t.Error("the undo ends, although the request of 300ms may run until 1200ms")
-	}
+	got := u.Done(at(302), true, 0)
+	assert.NotEqual(t, got.Do, core.Freed, "the undo ends, although the request of 300ms may run until 1200ms")
 }
 
 // If a later request is refused without effect, the earlier place is still on the server and must be dropped.
@@ -446,9 +429,9 @@ func TestHintDuringARelease(t *testing.T) {
 	})
 	t.Run("handed over too late", func(t *testing.T) {
 		d, _, q := gave(t)
-		if m, ours := d.l.Granted(at(700), "o2", block(50)); !ours || m != (core.Action{}) {
-			t.Fatalf("move is %+v, %t", m, ours)
-		}
+		m, ours := d.l.Granted(at(700), "o2", block(50))
+		require.True(t, ours)
+		require.Equal(t, m, core.Action{})
 		d.want(d.l.Released(at(701), "o1", q, held(0)), core.Action{Ask: true})
 	})
 	t.Run("handed over while nobody waited", func(t *testing.T) {
@@ -503,9 +486,7 @@ func TestLooseAfterAnAnswerDuringARelease(t *testing.T) {
 		h := d.l.Hold()
 		d.l.Done(at(302))
 		d.reply(at(303), q, tt.reply)
-		if h.Unanswered != tt.want {
-			t.Errorf("after %+v and %d lost: %+v, want %+v", tt.reply, tt.lost, h.Unanswered, tt.want)
-		}
+		assert.Equal(t, h.Unanswered, tt.want, tt.reply, tt.lost)
 	}
 	u := core.NewUndo(at(304), core.Unanswered{Count: 1, Deadline: at(303), NotAfter: core.LongAgo}, time.Second)
 	u.Resume(at(304))

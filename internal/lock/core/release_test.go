@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 var actionNames = map[core.ReleaseAction]string{
@@ -67,9 +68,8 @@ func TestReleaseIsCappedByBelief(t *testing.T) {
 			t.Fatalf("at %s: %+v", time.Duration(now), s)
 		}
 	}
-	if tries != 5 { // at 0, 25, 75, 175, 375; the next would be at 775
-		t.Errorf("%d tries, want 5", tries)
-	}
+	// at 0, 25, 75, 175, 375; the next would be at 775
+	assert.Equal(t, tries, 5)
 	late := core.NewRelease(at(10))
 	late.Start(at(20))
 	assertStep(t, late.Failed(at(20), false), core.GiveUp, 0)

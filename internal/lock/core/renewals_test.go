@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 const ms = time.Millisecond
@@ -40,17 +42,15 @@ func wantUntil(t *testing.T, l *core.Lease, want core.Instant) {
 
 func wantEnd(t *testing.T, got, want core.End) {
 	t.Helper()
-	if got != want {
-		t.Errorf("end is %d, want %d", got, want)
-	}
+	assert.Equal(t, got, want)
 }
 
 func TestBeliefCountsFromSending(t *testing.T) {
 	l := lease(terms, at(100), 0)
 	wantUntil(t, &l, at(1000))
-	if l.Holder != nil || l.Terms() != terms || l.End() != core.NotEnded {
-		t.Errorf("new lease is %+v", l)
-	}
+	assert.Equal(t, l.Holder, nil)
+	assert.Equal(t, l.Terms(), terms)
+	assert.Equal(t, l.End(), core.NotEnded)
 }
 
 func TestTickRenewsAtAThirdAndEndsAtBelief(t *testing.T) {
@@ -61,12 +61,10 @@ func TestTickRenewsAtAThirdAndEndsAtBelief(t *testing.T) {
 	if renew, _ := k.Tick(at(333)); len(renew) != 1 || renew[0] != l {
 		t.Fatalf("at a third of the TTL: renew %v", renew)
 	}
-	if renew, _ := k.Tick(at(400)); len(renew) != 0 {
-		t.Error("a renewal on its way was sent again")
-	}
-	if _, ended := k.Tick(at(900) - 1); len(ended) != 0 {
-		t.Error("ended before belief did")
-	}
+	renew, _ := k.Tick(at(400))
+	assert.Len(t, renew, 0, "a renewal on its way was sent again")
+	_, ended := k.Tick(at(900) - 1)
+	assert.Len(t, ended, 0, "ended before belief did")
 	if _, ended := k.Tick(at(900)); len(ended) != 1 || ended[0] != l {
 		t.Fatal("not ended when belief did")
 	}
@@ -74,9 +72,8 @@ func TestTickRenewsAtAThirdAndEndsAtBelief(t *testing.T) {
 	if k.Len() != 0 || k.Wake(at(900)) != core.Never {
 		t.Error("the keeper still keeps the lease")
 	}
-	if _, ended := k.Tick(at(901)); len(ended) != 0 {
-		t.Error("ended twice")
-	}
+	_, ended = k.Tick(at(901))
+	assert.Len(t, ended, 0, "ended twice")
 }
 
 func TestRenewalCountsFromSending(t *testing.T) {
@@ -85,9 +82,8 @@ func TestRenewalCountsFromSending(t *testing.T) {
 	wantEnd(t, k.Renewal(l, l.Terms(), at(340), at(800), core.Renewed), core.NotEnded)
 	wantUntil(t, l, at(1240))
 	// It was due at 340 + 333; now is later, so it is due at once.
-	if renew, _ := k.Tick(at(800)); len(renew) != 1 {
-		t.Error("not renewed again at once after a slow reply")
-	}
+	renew, _ := k.Tick(at(800))
+	assert.Len(t, renew, 1, "not renewed again at once after a slow reply")
 }
 
 func TestRenewalNeverShortens(t *testing.T) {
@@ -109,9 +105,8 @@ func TestRenewalOfBeforeAChange(t *testing.T) {
 	k.Change(l, core.Terms{TTL: 10 * time.Second, Margin: time.Second})
 	wantEnd(t, k.Renewal(l, asked, at(10), at(20), core.Renewed), core.NotEnded)
 	wantUntil(t, l, at(910))
-	if renew, _ := k.Tick(at(10 + 333)); len(renew) != 1 {
-		t.Error("not renewed at a third of what the server has granted")
-	}
+	renew, _ := k.Tick(at(10 + 333))
+	assert.Len(t, renew, 1, "not renewed at a third of what the server has granted")
 }
 
 func TestChangeWaitsForARenewal(t *testing.T) {
@@ -119,17 +114,13 @@ func TestChangeWaitsForARenewal(t *testing.T) {
 	longer := core.Terms{TTL: 3 * time.Second, Margin: 300 * ms}
 	k.Change(l, longer)
 	wantUntil(t, l, at(900))
-	if l.Terms() != longer {
-		t.Errorf("terms are %+v", l.Terms())
-	}
+	assert.Equal(t, l.Terms(), longer)
 	k.Renewal(l, l.Terms(), at(10), at(20), core.Renewed)
 	wantUntil(t, l, at(2710))
-	if renew, _ := k.Tick(at(1009)); len(renew) != 0 {
-		t.Error("renewed before a third of the new TTL")
-	}
-	if renew, _ := k.Tick(at(1010)); len(renew) != 1 {
-		t.Error("not renewed at a third of the new TTL")
-	}
+	renew, _ := k.Tick(at(1009))
+	assert.Len(t, renew, 0, "renewed before a third of the new TTL")
+	renew, _ = k.Tick(at(1010))
+	assert.Len(t, renew, 1, "not renewed at a third of the new TTL")
 }
 
 func TestLateSuccessNeverRevives(t *testing.T) {
@@ -139,9 +130,7 @@ func TestLateSuccessNeverRevives(t *testing.T) {
 	wantUntil(t, l, at(900))
 	wantEnd(t, k.Renewal(l, l.Terms(), at(340), at(910), core.Renewed), core.Expired)
 	wantUntil(t, l, at(900))
-	if k.Len() != 0 {
-		t.Error("a lost lease is kept")
-	}
+	assert.Equal(t, k.Len(), 0, "a lost lease is kept")
 	if !k.Expire(l, at(1)) {
 		t.Error("a lost lease is believed again")
 	}
@@ -151,9 +140,7 @@ func TestNotOursEndsAtOnce(t *testing.T) {
 	k, l := hold(0)
 	wantEnd(t, k.Renewal(l, l.Terms(), at(340), at(350), core.NotOurs), core.Taken)
 	wantEnd(t, l.End(), core.Taken)
-	if k.Len() != 0 {
-		t.Error("a taken lease is kept")
-	}
+	assert.Equal(t, k.Len(), 0, "a taken lease is kept")
 	wantEnd(t, k.Renewal(l, l.Terms(), at(340), at(360), core.Renewed), core.Taken)
 }
 
@@ -187,9 +174,7 @@ func TestUnsureIsRetriedUntilBeliefEnds(t *testing.T) {
 	wantUntil(t, l, at(900))
 	// 20, 40, 80, a tenth of the TTL, then a quarter of the time left, down to a twentieth of the TTL.
 	want := []float64{333, 353, 393, 473, 572.9, 654.675, 716.00625, 765.95625, 815.90625, 865.85625}
-	if len(sent) != len(want) {
-		t.Fatalf("renewals at %v, want %v", sent, want)
-	}
+	require.Len(t, sent, len(want), want)
 	for i, w := range want {
 		if d := time.Duration(sent[i] - at(w)); d.Abs() > time.Microsecond {
 			t.Errorf("renewal %d at %s, want %vms", i, time.Duration(sent[i]), w)
@@ -208,9 +193,8 @@ func TestSuccessEndsTheBackoff(t *testing.T) {
 	wantUntil(t, l, at(1293))
 	k.Tick(at(726))
 	k.Renewal(l, l.Terms(), at(726), at(726), core.Unsure)
-	if renew, _ := k.Tick(at(746)); len(renew) != 1 {
-		t.Error("the backoff did not start again at 20 ms")
-	}
+	renew, _ := k.Tick(at(746))
+	assert.Len(t, renew, 1, "the backoff did not start again at 20 ms")
 }
 
 func TestShortTTLHasNoHotLoop(t *testing.T) {
@@ -240,23 +224,22 @@ func TestMaxHold(t *testing.T) {
 	k.Tick(at(333))
 	k.Renewal(l, l.Terms(), at(333), at(340), core.Renewed)
 	wantUntil(t, l, at(1200)) // not 1233
-	if renew, _ := k.Tick(at(1199)); len(renew) != 0 {
-		t.Error("renewed although that can't lengthen the lease")
-	}
+	renew, _ := k.Tick(at(1199))
+	assert.Len(t, renew, 0, "renewed although that can't lengthen the lease")
 	wantEnd(t, k.Renewal(l, l.Terms(), at(1190), at(1199), core.Renewed), core.NotEnded)
 	wantUntil(t, l, at(1200))
-	if _, ended := k.Tick(at(1200)); len(ended) != 1 {
-		t.Error("not ended at the longest hold")
-	}
+	_, ended := k.Tick(at(1200))
+	assert.Len(t, ended, 1, "not ended at the longest hold")
 	wantEnd(t, l.End(), core.MaxHoldReached)
 }
 
 func TestMaxHoldBelowBelief(t *testing.T) {
 	k, l := hold(100 * ms)
 	wantUntil(t, l, at(100))
-	if renew, ended := k.Tick(at(100)); len(renew) != 0 || len(ended) != 1 || l.End() != core.MaxHoldReached {
-		t.Errorf("renew %v, ended %v, end %d", renew, ended, l.End())
-	}
+	renew, ended := k.Tick(at(100))
+	require.Len(t, renew, 0)
+	require.Len(t, ended, 1)
+	assert.Equal(t, l.End(), core.MaxHoldReached)
 }
 
 func TestMaxHoldBeyondAllTime(t *testing.T) {
@@ -265,9 +248,7 @@ func TestMaxHoldBeyondAllTime(t *testing.T) {
 	if core.Instant(5).Add(1<<63-1) != core.Never || core.Never.Add(-1) != core.Never {
 		t.Error("Add overflows")
 	}
-	if core.Instant(5).Add(-3) != 2 {
-		t.Error("Add does not subtract")
-	}
+	assert.Equal(t, core.Instant(5).Add(-3), 2, "Add does not subtract")
 }
 
 func TestExpireAsksTheTime(t *testing.T) {
@@ -332,9 +313,8 @@ func TestTickAlone(t *testing.T) {
 	l := lease(terms, at(20), 0)
 	k.Hold(&l)
 	// No lease is due at 333, so none rides along.
-	if renew, _ := k.Tick(at(333)); len(renew) != 0 {
-		t.Error("renewed before its time without company")
-	}
+	renew, _ := k.Tick(at(333))
+	assert.Len(t, renew, 0, "renewed before its time without company")
 }
 
 // A timer stands still while the machine is suspended. So the keeper looks every half margin, by the

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestBacklogSendsOneAtATimeUntilASuccess(t *testing.T) {
@@ -19,9 +20,7 @@ func TestBacklogSendsOneAtATimeUntilASuccess(t *testing.T) {
 		}
 		return count
 	}
-	if n := sendAll(at(1)); n != 1 {
-		t.Errorf("%d requests at first", n)
-	}
+	assert.Equal(t, sendAll(at(1)), 1)
 	b.Ended(at(10), true)
 	if task, wake := b.Next(at(10)); task != nil || wake != at(35) {
 		t.Errorf("after a failure: %v, and the next at %d", task, wake)

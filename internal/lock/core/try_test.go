@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // Every answer to a request that does not wait.
@@ -33,9 +34,9 @@ func TestTryAnswers(t *testing.T) {
 	} {
 		try := core.NewTry(terms, 0, core.Never)
 		try.Asked(0)
-		if do, undo := try.Replied(at(10), tt.sent, tt.reply); do != tt.do || undo != tt.undo {
-			t.Errorf("%s: do %d, undo %t; want %d, %t", tt.name, do, undo, tt.do, tt.undo)
-		}
+		do, undo := try.Replied(at(10), tt.sent, tt.reply)
+		assert.Equal(t, do, tt.do, tt.name)
+		assert.Equal(t, undo, tt.undo, tt.name)
 	}
 }
 
@@ -85,8 +86,8 @@ func TestTryRemembersUnansweredRequests(t *testing.T) {
 		try.Asked(9)
 		do, undo := try.Replied(at(510), at(500), core.Reply{Answer: answer, NoEffect: true})
 		unanswered := core.Unanswered{Count: 1, Deadline: at(900), NotAfter: 9}
-		if do != want || undo != (do == core.Fail) || try.Unanswered() != unanswered {
-			t.Errorf("answer %d: do %d, undo %t, unanswered %+v", answer, do, undo, try.Unanswered())
-		}
+		assert.Equal(t, do, want, answer)
+		assert.Equal(t, undo, do == core.Fail, answer)
+		assert.Equal(t, try.Unanswered(), unanswered, answer)
 	}
 }

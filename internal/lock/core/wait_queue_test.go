@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // long has a hand-off that is shorter than its TTL: 4 s, with 3 s of belief.
@@ -70,9 +72,8 @@ func (d *desk) reply(now core.Instant, q core.Request, r core.Reply) core.Action
 // win answers with a grant, and w must have it.
 func (d *desk) win(now core.Instant, q core.Request, w *core.Waiter, g core.Grant) *core.Hold {
 	d.t.Helper()
-	if m := d.reply(now, q, granted(g)); m != (core.Action{Serve: w}) {
-		d.t.Fatalf("a grant makes %+v", m)
-	}
+	m := d.reply(now, q, granted(g))
+	require.Equal(d.t, m, core.Action{Serve: w})
 	return d.l.Hold()
 }
 
@@ -86,17 +87,17 @@ func (d *desk) park(k core.Kind) (*core.Waiter, core.Request) {
 
 func (d *desk) want(got, want core.Action) {
 	d.t.Helper()
-	if got != want {
-		d.t.Errorf("move is %+v, want %+v", got, want)
-	}
+	assert.Equal(d.t, got, want)
 }
 
 // dropped checks that a place is given up, with these unanswered requests.
 func (d *desk) dropped(m core.Action, owner string, unanswered int) {
 	d.t.Helper()
-	if !m.Drop || m.Position.Owner != owner || m.Position.Unanswered.Count != unanswered || m.Ask || m.Serve != nil {
-		d.t.Errorf("move is %+v, want that %s is dropped with %d unanswered requests", m, owner, unanswered)
-	}
+	assert.True(d.t, m.Drop)
+	assert.Equal(d.t, m.Position.Owner, owner)
+	assert.Equal(d.t, m.Position.Unanswered.Count, unanswered)
+	assert.False(d.t, m.Ask)
+	assert.Equal(d.t, m.Serve, nil)
 }
 
 func (d *desk) due(want core.Instant) {
@@ -144,18 +145,14 @@ func TestQuestion(t *testing.T) {
 		d.l.Join(at(3), w)
 		q := d.l.Request(at(5), core.SentByCaller)
 		want := core.Request{Owner: "o1", Kind: w.Kind, Sent: at(5), Deadline: at(5).Add(tt.direct)}
-		if q != want {
-			t.Errorf("request is %+v, want %+v", q, want)
-		}
+		assert.Equal(t, q, want)
 		if q := d.l.Request(at(5), core.SentInBackground); q.Deadline != at(5).Add(tt.bg) {
 			t.Errorf("in the background it is given up after %s, want %s", q.Deadline.Sub(at(5)), tt.bg)
 		}
 		if got := tt.terms.Handoff().TTL; got != tt.handOff {
 			t.Errorf("a hand-off of %+v gives %s, want %s", tt.terms, got, tt.handOff)
 		}
-		if got := tt.terms.Poll(); got != tt.poll {
-			t.Errorf("a poll of %+v is %s, want %s", tt.terms, got, tt.poll)
-		}
+		assert.Equal(t, tt.terms.Poll(), tt.poll, tt.terms)
 		if got := tt.terms.PositionTTL(); got != tt.placed {
 			t.Errorf("a place of %+v lives for %s, want %s", tt.terms, got, tt.placed)
 		}
@@ -196,9 +193,10 @@ func TestLineAnswers(t *testing.T) {
 			d := newDesk(t)
 			w, q := d.open(tt.sent, kind)
 			m := d.reply(at(10), q, tt.reply)
-			if (m.Serve == w) != tt.win || m.Ask != tt.ask || m.Fail != tt.fail || m.Drop != tt.drop {
-				t.Errorf("move is %+v", m)
-			}
+			assert.Equal(t, m.Serve == w, tt.win)
+			assert.Equal(t, m.Ask, tt.ask)
+			assert.Equal(t, m.Fail, tt.fail)
+			assert.Equal(t, m.Drop, tt.drop)
 			if tt.drop {
 				d.dropped(m, "o1", 0)
 			}
@@ -208,9 +206,8 @@ func TestLineAnswers(t *testing.T) {
 			} else {
 				d.due(core.Never)
 			}
-			if d.l.IsEmpty() != tt.fail || d.l.IsAsking() != (tt.ask || tt.pause > 0) {
-				t.Errorf("empty is %t, asking is %t", d.l.IsEmpty(), d.l.IsAsking())
-			}
+			assert.Equal(t, d.l.IsEmpty(), tt.fail)
+			assert.Equal(t, d.l.IsAsking(), tt.ask || tt.pause > 0)
 		})
 	}
 }
@@ -221,9 +218,12 @@ func TestGrantCountsFromSending(t *testing.T) {
 	w, q := d.open(at(100), kind)
 	h := d.win(at(900), q, w, block(7))
 	wantUntil(t, &h.Lease, at(1000))
-	if h.Owner != "o1" || h.Kind != kind || h.Fence() != 7 || h.Turns() != 0 || h.Unanswered != (core.Unanswered{}) || d.l.Len() != 0 {
-		t.Errorf("hold is %+v", h)
-	}
+	assert.Equal(t, h.Owner, "o1")
+	assert.Equal(t, h.Kind, kind)
+	assert.Equal(t, h.Fence(), 7)
+	assert.Equal(t, h.Turns(), 0)
+	assert.Equal(t, h.Unanswered, core.Unanswered{})
+	assert.Equal(t, d.l.Len(), 0)
 }
 
 func TestLineIsLateAFewTimes(t *testing.T) {
@@ -277,9 +277,10 @@ func TestPausesAreSpread(t *testing.T) {
 			lowest, highest = min(lowest, got), max(highest, got)
 		}
 	}
-	if lowest < 750*ms || highest > 1250*ms || lowest > 760*ms || highest < 1240*ms {
-		t.Errorf("polls are between %s and %s, want 750ms and 1.25s", lowest, highest)
-	}
+	assert.GreaterOrEqual(t, lowest, 750*ms)
+	assert.LessOrEqual(t, highest, 1250*ms)
+	assert.LessOrEqual(t, lowest, 760*ms)
+	assert.GreaterOrEqual(t, highest, 1240*ms)
 	if len(seen) < 900 {
 		t.Errorf("1000 polls of 50 waiters have only %d pauses", len(seen))
 	}
@@ -289,9 +290,7 @@ func TestPausesAreSpread(t *testing.T) {
 func TestPlaceKeepsOwnerAndSince(t *testing.T) {
 	d := newDesk(t)
 	_, q := d.open(at(7), kind)
-	if q.Since != 0 {
-		t.Errorf("the first request is %+v", q)
-	}
+	assert.Equal(t, q.Since, 0, q)
 	d.reply(at(8), q, core.Reply{Answer: core.NoAnswer})
 	d.l.Resume()
 	if q = d.ask(at(33)); q.Since != 0 || q.Owner != "o1" {
@@ -300,9 +299,9 @@ func TestPlaceKeepsOwnerAndSince(t *testing.T) {
 	d.reply(at(34), q, core.Reply{Answer: core.Held, Server: 77})
 	for i := range 3 {
 		d.l.Resume()
-		if q = d.ask(at(100)); q.Since != 77 || q.Owner != "o1" {
-			t.Errorf("request %d is %+v", i, q)
-		}
+		q = d.ask(at(100))
+		assert.Equal(t, q.Since, 77, i)
+		assert.Equal(t, q.Owner, "o1", i)
 		d.reply(at(100), q, core.Reply{Answer: core.Held, Server: 99, Left: time.Hour})
 	}
 }
@@ -312,9 +311,8 @@ func TestLineIsFIFO(t *testing.T) {
 	d := newDesk(t)
 	a, q := d.open(0, kind)
 	b, c, e := d.come(0, kind), d.come(0, kind), d.come(0, kind)
-	if d.l.Len() != 4 || d.l.First() != a {
-		t.Fatalf("%d wait", d.l.Len())
-	}
+	require.Equal(t, d.l.Len(), 4)
+	require.Equal(t, d.l.First(), a)
 	d.win(at(1), q, a, block(1))
 	if m, ok := d.l.Leave(c); !ok || m != (core.Action{}) {
 		t.Errorf("after a call in the middle has left: %+v, %t", m, ok)
@@ -342,9 +340,7 @@ func TestLeave(t *testing.T) {
 		if d.dropped(m, "o1", 1); !ok || !d.l.IsEmpty() {
 			t.Error("the last has not left")
 		}
-		if m.Position.Unanswered != (core.Unanswered{Count: 1, Deadline: at(900), NotAfter: micros(at(900))}) {
-			t.Errorf("unanswered is %+v", m.Position.Unanswered)
-		}
+		assert.Equal(t, m.Position.Unanswered, core.Unanswered{Count: 1, Deadline: at(900), NotAfter: micros(at(900))})
 		if m, ok := d.l.Leave(b); ok || m != (core.Action{}) {
 			t.Errorf("it leaves twice: %+v", m)
 		}
@@ -377,9 +373,8 @@ func TestLeave(t *testing.T) {
 		if m, ok := d.l.Leave(b); !ok || m != (core.Action{}) {
 			t.Errorf("a call leaves beside a hold: %+v, %t", m, ok)
 		}
-		if _, again := d.l.Done(at(3)); !again {
-			t.Fatal("no new place")
-		}
+		_, again := d.l.Done(at(3))
+		require.True(t, again, "no new place")
 		q = d.ask(at(3))
 		if m, ok := d.l.Leave(c); !ok || m != (core.Action{}) || d.l.IsEmpty() {
 			t.Errorf("a call leaves during a release: %+v, %t", m, ok)
@@ -395,9 +390,10 @@ func TestCloseDropsThePlace(t *testing.T) {
 	d := newDesk(t)
 	w, _ := d.open(0, kind)
 	d.dropped(d.l.Close(), "o1", 1)
-	if m, ok := d.l.Leave(w); !ok || m != (core.Action{}) || !d.l.IsEmpty() {
-		t.Errorf("leaves with %+v, %t", m, ok)
-	}
+	m, ok := d.l.Leave(w)
+	require.True(t, ok)
+	assert.Equal(t, m, core.Action{})
+	assert.True(t, d.l.IsEmpty())
 	d = newDesk(t)
 	d.park(kind)
 	d.dropped(d.l.Close(), "o1", 0)
@@ -407,9 +403,7 @@ func TestCloseDropsThePlace(t *testing.T) {
 	d.want(d.l.Close(), core.Action{}) // the hold is released by its turn
 	d.l.Done(at(2))
 	d.want(d.l.Released(at(3), "o1", core.Request{}, core.Reply{}), core.Action{})
-	if !d.l.IsEmpty() {
-		t.Error("the line does not end")
-	}
+	assert.True(t, d.l.IsEmpty(), "the line does not end")
 }
 
 // If a reason to ask comes while a request is out, the line asks again after the answer.
@@ -433,9 +427,9 @@ func TestStaleAnswers(t *testing.T) {
 	w, q := d.open(0, kind)
 	d.l.Leave(w)
 	for _, r := range []core.Reply{granted(block(1)), held(0), {Answer: core.NoAnswer}} {
-		if m, current := d.l.Replied(at(1), q, r); current || m != (core.Action{}) {
-			t.Errorf("%+v to an empty line: %+v, %t", r, m, current)
-		}
+		m, current := d.l.Replied(at(1), q, r)
+		assert.False(t, current, r)
+		assert.Equal(t, m, core.Action{}, r)
 	}
 	_, q2 := d.open(at(2), kind)
 	if m, current := d.l.Replied(at(3), q, granted(block(1))); current || m != (core.Action{}) {
@@ -476,9 +470,8 @@ func TestHandOffCountsFromProof(t *testing.T) {
 				d.ask(tt.held)
 			}
 			m, ours := d.l.Granted(tt.now, "o1", block(5))
-			if !ours || (m.Serve == w) != (tt.until > 0) {
-				t.Fatalf("move is %+v, %t", m, ours)
-			}
+			require.True(t, ours)
+			require.Equal(t, m.Serve == w, tt.until > 0)
 			if tt.until == 0 {
 				if d.l.Hold() != nil || !d.l.IsAsking() {
 					t.Error("the line does not ask again")
@@ -487,9 +480,9 @@ func TestHandOffCountsFromProof(t *testing.T) {
 			}
 			h := d.l.Hold()
 			wantUntil(t, &h.Lease, tt.until)
-			if h.Fence() != 5 || h.Owner != "o1" || h.Unanswered.Count != 1 {
-				t.Errorf("hold is %+v", h)
-			}
+			assert.Equal(t, h.Fence(), 5)
+			assert.Equal(t, h.Owner, "o1")
+			assert.Equal(t, h.Unanswered.Count, 1)
 		})
 	}
 }
@@ -533,9 +526,10 @@ func TestHandOffThatTheMarginUsesUp(t *testing.T) {
 	d.come(0, core.Kind{Terms: core.Terms{TTL: 10 * time.Second, Margin: time.Second}})
 	d.reply(at(1), q, held(0))
 	d.l.Leave(short)
-	if m, ours := d.l.Granted(at(20), "o1", block(5)); !ours || m.Serve != nil || !d.l.IsAsking() {
-		t.Errorf("move is %+v, %t", m, ours)
-	}
+	m, ours := d.l.Granted(at(20), "o1", block(5))
+	assert.True(t, ours)
+	assert.Equal(t, m.Serve, nil)
+	assert.True(t, d.l.IsAsking())
 }
 
 // The hand-off has the TTL of the last request, not of the first.
@@ -575,9 +569,7 @@ func TestHandOffWithAShortTTL(t *testing.T) {
 	d.park(kind)
 	d.l.Granted(at(100), "o1", block(5))
 	wantUntil(t, &d.l.Hold().Lease, at(900))
-	if d.l.Hold().Unanswered.Count != 0 {
-		t.Error("an answered request is unanswered")
-	}
+	assert.Equal(t, d.l.Hold().Unanswered.Count, 0, "an answered request is unanswered")
 }
 
 // The message, and the answer to a request that was out: whichever comes first.
@@ -587,14 +579,15 @@ func TestHandOffBesideAnAnswer(t *testing.T) {
 		w, _ := d.park(kind)
 		d.l.Resume()
 		q := d.ask(at(300))
-		if m, ours := d.l.Granted(at(301), "o1", block(5)); !ours || m.Serve != w {
-			t.Fatalf("move is %+v", m)
-		}
+		m, ours := d.l.Granted(at(301), "o1", block(5))
+		require.True(t, ours)
+		require.Equal(t, m.Serve, w)
 		h := d.l.Hold()
 		d.want(d.reply(at(302), q, r), core.Action{})
-		if want := map[bool]int{true: 1}[r.Answer == core.NoAnswer]; h.Unanswered.Count != want || d.l.Hold() != h || h.Fence() != 5 {
-			t.Errorf("after %d %d requests are unanswered, want %d", r.Answer, h.Unanswered.Count, want)
-		}
+		want := map[bool]int{true: 1}[r.Answer == core.NoAnswer]
+		assert.Equal(t, h.Unanswered.Count, want, r.Answer)
+		assert.Equal(t, d.l.Hold(), h, r.Answer)
+		assert.Equal(t, h.Fence(), 5, r.Answer)
 		if m, ours := d.l.Granted(at(303), "o1", block(5)); !ours || m != (core.Action{}) {
 			t.Errorf("the message again: %+v, %t", m, ours)
 		}
@@ -614,9 +607,9 @@ func TestLateHandOffIsNotForgotten(t *testing.T) {
 	w, _ := d.park(kind)
 	d.l.Resume()
 	q := d.ask(at(700))
-	if m, ours := d.l.Granted(at(701), "o1", block(5)); !ours || m != (core.Action{}) {
-		t.Fatalf("move is %+v", m)
-	}
+	m, ours := d.l.Granted(at(701), "o1", block(5))
+	require.True(t, ours)
+	require.Equal(t, m, core.Action{})
 	d.want(d.reply(at(702), q, held(0)), core.Action{Ask: true})
 	d.win(at(703), d.ask(at(702)), w, block(5))
 }
@@ -721,9 +714,7 @@ func TestLoose(t *testing.T) {
 	d.reply(at(170), q, core.Reply{Answer: core.NoAnswer})
 	m, _ := d.l.Leave(w)
 	d.dropped(m, "o1", 2)
-	if m.Position.Unanswered != (core.Unanswered{Count: 2, Deadline: at(1060), NotAfter: micros(at(1060))}) {
-		t.Errorf("unanswered is %+v", m.Position.Unanswered)
-	}
+	assert.Equal(t, m.Position.Unanswered, core.Unanswered{Count: 2, Deadline: at(1060), NotAfter: micros(at(1060))})
 }
 
 func TestLooseWithoutNotAfter(t *testing.T) {
@@ -739,9 +730,7 @@ func TestLooseWithoutNotAfter(t *testing.T) {
 			d.l.Resume()
 		}
 		m, _ := d.l.Leave(w)
-		if m.Position.Unanswered != (core.Unanswered{Count: 2, Deadline: at(1000)}) {
-			t.Errorf("%v make %+v", notAfters, m.Position.Unanswered)
-		}
+		assert.Equal(t, m.Position.Unanswered, core.Unanswered{Count: 2, Deadline: at(1000)}, notAfters)
 	}
 }
 
@@ -770,9 +759,9 @@ func TestRejectionDropsWhatIsLoose(t *testing.T) {
 	d.reply(at(100), q, core.Reply{Answer: core.NoAnswer})
 	d.l.Resume()
 	m := d.reply(at(140), d.ask(at(130)), core.Reply{Answer: core.Rejected, NoEffect: true})
-	if d.dropped(m, "o1", 1); !m.Fail || !d.l.IsEmpty() {
-		t.Errorf("move is %+v", m)
-	}
+	d.dropped(m, "o1", 1)
+	assert.True(t, m.Fail)
+	assert.True(t, d.l.IsEmpty())
 }
 
 // A grant that came after its belief is requested again, with the same owner.
@@ -803,9 +792,7 @@ func TestKeeperWatchesLines(t *testing.T) {
 	if got := k.Wake(0); got != at(2) {
 		t.Errorf("wakes at %s, want 2ms", time.Duration(got))
 	}
-	if k.DueQueue(at(2)-1) != nil {
-		t.Error("a line is due too early")
-	}
+	assert.Equal(t, k.DueQueue(at(2)-1), nil, "a line is due too early")
 	lines[1].l.Leave(lines[1].l.First()) // this line waits no more
 	k.Watch(&lines[1].l)
 	k.Watch(&lines[1].l)
@@ -823,9 +810,7 @@ func TestKeeperWatchesLines(t *testing.T) {
 			t.Errorf("at %vms line %d is not due", tt.now, tt.line)
 		}
 	}
-	if k.DueQueue(core.Never) != nil {
-		t.Error("a line that is not parked is due")
-	}
+	assert.Equal(t, k.DueQueue(core.Never), nil, "a line that is not parked is due")
 	if got := k.Wake(0); got != at(49.5) {
 		t.Errorf("wakes at %s, want for the lease alone", time.Duration(got))
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestExecRunsOnlyUnderAllHolds(t *testing.T) {
@@ -13,9 +14,7 @@ func TestExecRunsOnlyUnderAllHolds(t *testing.T) {
 	holds := []lockproto.Hold{s.take(mutex("a"), ann), s.take(shared("b"), annOf2)}
 	exec := func(command string, args ...string) lockproto.ExecReply {
 		request := lockproto.Exec{Holds: holds, Command: command, Key: "list", Args: args, MaxWords: 15}.Encode()
-		if words := 3 + len(request.Keys) + len(request.Args); words > 15 {
-			t.Errorf("the request has %d words", words)
-		}
+		assert.LessOrEqual(t, 3+len(request.Keys)+len(request.Args), 15)
 		return must(lockproto.ReadExec(s.send(request), len(holds)))
 	}
 	want(t, "a long command", exec("RPUSH", "1:", "", "c", "d"), lockproto.ExecReply{Result: int64(4)})

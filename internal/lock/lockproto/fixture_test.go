@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 const (
@@ -53,9 +54,7 @@ func start(t *testing.T, opts ...redistest.Option) *server {
 func (s *server) send(r lockproto.Request) any {
 	s.t.Helper()
 	reply, err := r.Script.Run(s.t.Context(), s.conn, &s.dialect, r.Keys, r.Args)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	require.NoError(s.t, err)
 	return reply
 }
 

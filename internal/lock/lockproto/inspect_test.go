@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestStateAndLineDescribeEachLock(t *testing.T) {
@@ -18,9 +19,9 @@ func TestStateAndLineDescribeEachLock(t *testing.T) {
 	since := time.Now().Add(-time.Second).UnixMicro()
 	s.acquire(lockproto.Acquire{Keys: mutex("a"), Owner: bob, TTL: hour, Label: "a:b", Position: onlyPosition, Since: since})
 	line := must(lockproto.ReadInspectQueue(s.send(lockproto.InspectQueue{LockKeys: locks, MaxWaiters: 5}.Encode()), 2))[1]
-	if line.Lock != held || line.Length != 1 || len(line.Waiters) != 1 {
-		t.Fatalf("the line is %+v", line)
-	}
+	require.Equal(t, line.Lock, held)
+	require.Equal(t, line.Length, 1)
+	require.Len(t, line.Waiters, 1)
 	want(t, "the waiter", line.Waiters[0], lockproto.Waiter{Owner: "bob.1", Label: "a:b", Since: time.UnixMicro(since), Left: line.Waiters[0].Left})
 }
 

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestRaiseNeedsTheLock(t *testing.T) {
@@ -14,8 +15,7 @@ func TestRaiseNeedsTheLock(t *testing.T) {
 		s.take(keys, owner)
 		want(t, "a held lock", must(lockproto.ReadRaise(s.send(raise.Encode(scripts)), raise)), lockproto.RaiseReply{Fence: 4e15 + 1})
 		want(t, "the stored fence", s.value(keys.Lock()).Fence, 4e15+1)
-		if _, err := lockproto.ReadRaise(int64(4e15), raise); err == nil {
-			t.Error("a fence that is not larger was accepted")
-		}
+		_, err := lockproto.ReadRaise(int64(4e15), raise)
+		assert.Error(t, err, "a fence that is not larger was accepted")
 	}
 }

@@ -14,7 +14,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
@@ -83,9 +85,8 @@ func newPair(t *testing.T, w *twin) *pair {
 	p := &pair{t: t, real: w.conn, model: lockkeepertest.NewMemory()}
 	p.told = [2]chan string{w.told, make(chan string, 10_000)}
 	p.fences = [2]map[string]string{{}, {}}
-	if _, err := w.conn.Do(t.Context(), "FLUSHALL"); err != nil {
-		t.Fatal(err)
-	}
+	_, err := w.conn.Do(t.Context(), "FLUSHALL")
+	require.NoError(t, err)
 	for _, channel := range channels {
 		ready := make(chan struct{})
 		go func() {
@@ -105,9 +106,7 @@ func (p *pair) run(name string, keys []string, args [2][]string) {
 	for i, conn := range []script.Runner{p.real, p.model} {
 		reply, err := eval(p.t.Context(), conn, name, keys, args[i])
 		if err != nil {
-			if script.ErrorText(err) == "" {
-				p.t.Fatalf("%s: %v", name, err)
-			}
+			require.NotEqual(p.t, script.ErrorText(err), "", name, err)
 			reply = "error " + script.Code(script.ErrorText(err))
 		}
 		p.learn(i, keys[0], name, reply)
@@ -175,9 +174,10 @@ func (p *pair) wantHolder(owner string, waiters int) {
 	p.t.Helper()
 	value, _ := p.model.Get(lineKeys[0])
 	holder, _ := script.ParseValue(value)
-	if line, places := len(p.model.Line(lineKeys[2])), len(p.model.Places(lineKeys[3])); holder.Owner != owner || line != waiters || places != waiters {
-		p.t.Errorf("%q has the lock, with %d in line and %d places; want %q and %d", holder.Owner, line, places, owner, waiters)
-	}
+	line, places := len(p.model.Line(lineKeys[2])), len(p.model.Places(lineKeys[3]))
+	assert.Equal(p.t, holder.Owner, owner)
+	assert.Equal(p.t, line, waiters)
+	assert.Equal(p.t, places, waiters)
 }
 
 // learn remembers the fence of a lock, for break.
@@ -205,9 +205,8 @@ func (p *pair) fail(format string, args ...any) {
 func (p *pair) do(on func(m *lockkeepertest.Memory), command ...string) {
 	p.t.Helper()
 	p.log = append(p.log, strings.Join(command, " "))
-	if _, err := p.real.Do(p.t.Context(), command...); err != nil {
-		p.t.Fatal(err)
-	}
+	_, err := p.real.Do(p.t.Context(), command...)
+	require.NoError(p.t, err)
 	on(p.model)
 }
 
@@ -245,9 +244,7 @@ func (p *pair) compare() {
 	p.t.Helper()
 	var keys []string
 	for key, err := range p.real.Scan(p.t.Context(), "*") {
-		if err != nil {
-			p.t.Fatal(err)
-		}
+		require.NoError(p.t, err)
 		if !slices.Contains(keys, key) {
 			keys = append(keys, key)
 		}
@@ -259,9 +256,7 @@ func (p *pair) compare() {
 	for _, key := range keys {
 		reply := func(command ...string) any {
 			reply, err := p.real.Do(p.t.Context(), command...)
-			if err != nil {
-				p.t.Fatal(err)
-			}
+			require.NoError(p.t, err)
 			return reply
 		}
 		if reply("TYPE", key) == "hash" {
@@ -301,9 +296,8 @@ func (p *pair) compareWakeUps() {
 		got[i] = make(map[string][]string)
 	}
 	for _, channel := range channels {
-		if _, err := p.real.Do(p.t.Context(), "PUBLISH", channel, "end"); err != nil {
-			p.t.Fatal(err)
-		}
+		_, err := p.real.Do(p.t.Context(), "PUBLISH", channel, "end")
+		require.NoError(p.t, err)
 		p.model.Publish(channel, "end")
 	}
 	for i, told := range p.told {
@@ -520,9 +514,8 @@ func TestHandOffWithoutTheRightToAsk(t *testing.T) {
 		s.Do(t, "ACL", "SETUSER", "default", right)
 		conn := s.conn
 		for _, args := range [][]string{{"lk1:h.1:", "100000", "label", "0"}, {"lk1:gone.1:", "100000", "label", "0", places[0]}} {
-			if _, err := eval(t.Context(), conn, "acquire", lineKeys, args); err != nil {
-				t.Fatal(err)
-			}
+			_, err := eval(t.Context(), conn, "acquire", lineKeys, args)
+			require.NoError(t, err)
 		}
 		if reply, err := eval(t.Context(), conn, "release", lineKeys, []string{"lk1:h.1:", ""}); err != nil || reply != int64(1) {
 			t.Errorf("%s: release answers %v, %v", right, reply, err)
@@ -541,9 +534,8 @@ func TestHandOffWithoutInfo(t *testing.T) {
 	t.Parallel()
 	s := start(t, redistest.Args("--rename-command", "INFO", ""))
 	for _, args := range [][]string{{"lk1:h.1:", "100000", "label", "0"}, {"lk1:far.1:", "100000", "label", "0", places[0]}} {
-		if _, err := eval(t.Context(), s.conn, "acquire", lineKeys, args); err != nil {
-			t.Fatal(err)
-		}
+		_, err := eval(t.Context(), s.conn, "acquire", lineKeys, args)
+		require.NoError(t, err)
 	}
 	if reply, err := eval(t.Context(), s.conn, "release", lineKeys, []string{"lk1:h.1:", ""}); err != nil || reply != int64(1) {
 		t.Errorf("release answers %v, %v", reply, err)

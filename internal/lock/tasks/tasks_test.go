@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/tasks"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestFinishWaitsForWorkBeforeItStopsGoroutines(t *testing.T) {
@@ -25,9 +27,7 @@ func TestFinishWaitsForWorkBeforeItStopsGoroutines(t *testing.T) {
 			work("goroutine")()
 		})
 		g.RunWhenIdle(work("asked for too early"))
-		if !g.BeginCall() {
-			t.Fatal("a new group refuses a call")
-		}
+		require.True(t, g.BeginCall(), "a new group refuses a call")
 		go func() {
 			defer g.EndWork()
 			work("call")()
@@ -35,16 +35,12 @@ func TestFinishWaitsForWorkBeforeItStopsGoroutines(t *testing.T) {
 			g.StartAwaited(work("work of the call"))
 		}()
 		g.RefuseCalls()
-		if g.BeginCall() {
-			t.Fatal("a call begins after RefuseCalls")
-		}
+		require.False(t, g.BeginCall(), "a call begins after RefuseCalls")
 		start := time.Now()
 		g.Finish()
 		close(ended)
 		for _, want := range []string{"call", "work of the call", "last work", "goroutine", ""} {
-			if got := <-ended; got != want {
-				t.Errorf("%q has ended, want %q", got, want)
-			}
+			assert.Equal(t, <-ended, want)
 		}
 		if took := time.Since(start); took != 4*time.Second {
 			t.Errorf("Finish took %s, want a second for each step", took)
@@ -73,7 +69,5 @@ func TestContextKeepsTheCallersValuesAndEndsWithItsGroup(t *testing.T) {
 		t.Errorf("the error is %v, and the value %v", ctx.Err(), ctx.Value(key{}))
 	}
 	g.Stop()
-	if cause := context.Cause(ctx); cause != context.Canceled {
-		t.Errorf("the cause is %v", cause)
-	}
+	assert.Equal(t, context.Cause(ctx), context.Canceled)
 }

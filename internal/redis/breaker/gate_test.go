@@ -14,6 +14,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 const (
@@ -44,9 +46,7 @@ func withServer(t *testing.T, poolSize int, test func(t *testing.T, s *server)) 
 			s.change(func() { s.pings = append(s.pings, kind) })
 			return s.answer(ctx)
 		}})
-		if err := s.send(t.Context(), "first", time.Second); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.send(t.Context(), "first", time.Second))
 		s.forget()
 		test(t, s)
 		s.calls.Wait()
@@ -175,18 +175,15 @@ func TestOrderOfPriorities(t *testing.T) {
 			synctest.Wait()
 		}
 		s.calls.Wait()
-		if order := strings.Join(s.sent, ""); order != "adcb" {
-			t.Errorf("the order is %s", order)
-		}
+		assert.Equal(t, strings.Join(s.sent, ""), "adcb")
 	})
 }
 
 func TestBusyClientGetsToItsBacklog(t *testing.T) {
 	withServer(t, 1, func(t *testing.T, s *server) {
 		s.load("new", ms, 100*ms, time.Hour)
-		if err := s.send(breaker.WithPriority(t.Context(), breaker.PriorityRetry), "undo", 20*roundTrip); err != nil {
-			t.Error(err)
-		}
+		err := s.send(breaker.WithPriority(t.Context(), breaker.PriorityRetry), "undo", 20*roundTrip)
+		assert.NoError(t, err)
 	})
 }
 
@@ -241,9 +238,9 @@ func TestShortDeadlineCostsNoConnection(t *testing.T) {
 	withServer(t, 0, func(t *testing.T, s *server) {
 		for range 10 {
 			began := time.Now()
-			if err := s.send(t.Context(), "short", ms); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != ms {
-				t.Errorf("after %s: %v", time.Since(began), err)
-			}
+			err := s.send(t.Context(), "short", ms)
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+			assert.Equal(t, time.Since(began), ms)
 			time.Sleep(roundTrip)
 		}
 		var givenUp int

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func waitRequest(timeout time.Duration) breaker.WaitRequest {
@@ -30,9 +31,7 @@ func TestHungReplicaTakesFewConnections(t *testing.T) {
 			})
 			time.Sleep(5 * ms)
 		}
-		if err := s.send(t.Context(), "no wait", 2*roundTrip); err != nil {
-			t.Errorf("a request that waits for no replica: %v", err)
-		}
+		assert.NoError(t, s.send(t.Context(), "no wait", 2*roundTrip), "a request that waits for no replica")
 		named := s.countErrors(errs, func(err error) bool { return errors.As(err, new(*breaker.FewReplicasError)) })
 		if _, _, peak := s.seen(); peak > 4 || named < 900 {
 			t.Errorf("%d requests were on their way at a time, and %d errors name the replicas", peak, named)

@@ -13,6 +13,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A frozenReplicaConn connects, through a gate, to a primary whose only replica acknowledges nothing.
@@ -68,9 +70,8 @@ func TestOnlyPrimaryDoesNotQueueBehindAFrozenReplica(t *testing.T) {
 		var calls sync.WaitGroup
 		for range 200 {
 			calls.Go(func() {
-				if _, err := r.Ensure(ctx, replication.Need{OnlyPrimary: true}, script.Probe, []string{"key"}, nil); err != nil {
-					t.Errorf("Ensure: %v", err)
-				}
+				_, err := r.Ensure(ctx, replication.Need{OnlyPrimary: true}, script.Probe, []string{"key"}, nil)
+				assert.NoError(t, err)
 			})
 		}
 		calls.Wait()
@@ -97,12 +98,9 @@ func TestCallAfterCloseLeavesNoSentinelConnection(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if _, err := r.Ensure(ctx, replication.Need{OnlyPrimary: true}, script.Probe, []string{"key"}, nil); err != nil {
-			t.Fatalf("Ensure: %v", err)
-		}
-		if len(dialed) == 0 {
-			t.Fatal("got no connection to the Sentinel, want at least one")
-		}
+		_, err := r.Ensure(ctx, replication.Need{OnlyPrimary: true}, script.Probe, []string{"key"}, nil)
+		require.NoError(t, err)
+		require.NotEqual(t, len(dialed), 0, "got no connection to the Sentinel, want at least one")
 		for _, link := range dialed {
 			if err := link.SetDeadline(time.Time{}); !errors.Is(err, io.ErrClosedPipe) {
 				t.Errorf("using a connection: got %v, want %v", err, io.ErrClosedPipe)

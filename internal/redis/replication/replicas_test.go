@@ -5,7 +5,6 @@ import (
 	"errors"
 	"regexp"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -15,6 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
@@ -60,24 +60,21 @@ func TestReplicasHaveTheWrites(t *testing.T) {
 	r := replication.NewReplicas(conn)
 	replica.Do(t, "CLIENT", "PAUSE", "400", "WRITE") // longer than WAIT waits
 	for range 2 {
-		if err := run(r); err != nil || script.Number(replica.Do(t, "HGET", "k", "n")) != runs {
-			t.Fatalf("the replica lacks write %d: %v", runs, err)
-		}
+		err := run(r)
+		require.NoError(t, err)
+		require.Equal(t, script.Number(replica.Do(t, "HGET", "k", "n")), runs)
 	}
 	for _, right := range []string{"wait", "info"} {
 		primary.Do(t, "ACL", "SETUSER", "default", "-"+right)
-		if err := run(replication.NewReplicas(conn)); !errors.Is(err, replication.ErrCantWait) || !strings.Contains(err.Error(), "+"+right) {
-			t.Errorf("without %s: %v", right, err)
-		}
+		err := run(replication.NewReplicas(conn))
+		require.ErrorIs(t, err, replication.ErrCantWait, right)
+		assert.Contains(t, err.Error(), "+"+right, right)
 		primary.Do(t, "ACL", "SETUSER", "default", "+"+right)
 	}
-	if err := run(replication.NewReplicas(struct{ script.Runner }{conn})); !errors.Is(err, replication.ErrCantWait) {
-		t.Errorf("without EvalWait: %v", err)
-	}
+	err := run(replication.NewReplicas(struct{ script.Runner }{conn}))
+	assert.ErrorIs(t, err, replication.ErrCantWait, "without EvalWait")
 	replica.Pause()
-	if err := run(r); err != nil {
-		t.Errorf("with a silent replica: %v", err)
-	}
+	assert.NoError(t, run(r), "with a silent replica")
 }
 
 // plainConn can also send commands without a script.
@@ -173,15 +170,12 @@ func TestSilentReplicaWithoutOffsets(t *testing.T) {
 	}
 	replica.Pause()
 	primary.Do(t, "CONFIG", "SET", "maxmemory", "1") // a full server refuses most writes
-	if _, err := replication.CheckReplicas(t.Context(), plainConn{conn}, "k", false); !errors.Is(err, replication.ErrCantWait) {
-		t.Errorf("the check returned %v", err)
-	}
+	_, err := replication.CheckReplicas(t.Context(), plainConn{conn}, "k", false)
+	assert.ErrorIs(t, err, replication.ErrCantWait)
 	primary.Do(t, "CONFIG", "SET", "maxmemory", "0")
 	for range 2 {
 		primary.ResetStats(t)
-		if err := run(); !errors.Is(err, replication.ErrCantWait) {
-			t.Errorf("with a silent replica: %v", err)
-		}
+		assert.ErrorIs(t, run(), replication.ErrCantWait, "with a silent replica")
 	}
 	if waits := primary.Commands(t)["wait"]; waits > 2 {
 		t.Errorf("the second run has sent WAIT %d times", waits)
@@ -205,14 +199,12 @@ func TestGrantedRightIsSoonUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn := &struct{ script.Runner }{fixedReply{"NOPERM no permissions to run the 'info' command", nil, int64(1)}}
 		r := replication.NewReplicas(conn)
-		if _, err := r.Run(t.Context(), increment, []string{"k"}, nil); !errors.Is(err, replication.ErrCantWait) {
-			t.Fatalf("without the right: %v", err)
-		}
+		_, err := r.Run(t.Context(), increment, []string{"k"}, nil)
+		require.ErrorIs(t, err, replication.ErrCantWait, "without the right")
 		conn.Runner = lockkeepertest.NewMemory()
 		time.Sleep(5 * time.Second)
-		if _, err := r.Run(t.Context(), increment, []string{"k"}, nil); err != nil {
-			t.Errorf("with the right: %v", err)
-		}
+		_, err = r.Run(t.Context(), increment, []string{"k"}, nil)
+		assert.NoError(t, err)
 	})
 }
 

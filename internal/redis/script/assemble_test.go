@@ -5,6 +5,7 @@ import (
 	"testing/fstest"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestText(t *testing.T) {
@@ -27,8 +28,6 @@ func TestText(t *testing.T) {
 			"lua/outer.lua": {Data: []byte("-- outer: a script.\n-- flags: no-writes\n-- include: inner.lua\nouter()\n")},
 			"lua/inner.lua": {Data: []byte("  inner() -- why")},
 		}
-		if got := script.Text(files, "demo"); got != tt.want {
-			t.Errorf("%s: got %q, want %q", name, got, tt.want)
-		}
+		assert.Equal(t, script.Text(files, "demo"), tt.want, name)
 	}
 }

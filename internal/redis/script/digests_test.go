@@ -3,6 +3,8 @@ package script
 import (
 	"fmt"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestDigestsAreBounded(t *testing.T) {
@@ -10,12 +12,10 @@ func TestDigestsAreBounded(t *testing.T) {
 	for i := range 3 * maxDigests {
 		src := fmt.Sprint("return ", i)
 		for _, want := range []bool{false, true} {
-			if sha, loaded := d.LoadOrStore(src); sha != newForm(src).sha || loaded != want {
-				t.Fatalf("LoadOrStore(%q) = %s, %t, want %s, %t", src, sha, loaded, newForm(src).sha, want)
-			}
+			sha, loaded := d.LoadOrStore(src)
+			require.Equal(t, sha, newForm(src).sha, src)
+			require.Equal(t, loaded, want, src)
 		}
-		if got := len(d.bySource); got > maxDigests {
-			t.Fatalf("got %d cached digests, want at most %d", got, maxDigests)
-		}
+		require.LessOrEqual(t, len(d.bySource), maxDigests)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestOfCommand(t *testing.T) {
@@ -60,14 +61,8 @@ func TestClassify(t *testing.T) {
 		{"WHATEVER", "WHATEVER comes next", script.Refused, false},
 		{"", "", script.Refused, false},
 	} {
-		if got := script.Code(tt.line); got != tt.code {
-			t.Errorf("%s: code %q, want %q", tt.line, got, tt.code)
-		}
-		if got := script.Classify(tt.code, tt.line); got != tt.class {
-			t.Errorf("%s: class %d, want %d", tt.line, got, tt.class)
-		}
-		if got := script.NoEffect(tt.code, tt.line); got != tt.noEffect {
-			t.Errorf("%s: no effect %t, want %t", tt.line, got, tt.noEffect)
-		}
+		assert.Equal(t, script.Code(tt.line), tt.code, tt.line)
+		assert.Equal(t, script.Classify(tt.code, tt.line), tt.class, tt.line)
+		assert.Equal(t, script.NoEffect(tt.code, tt.line), tt.noEffect, tt.line)
 	}
 }

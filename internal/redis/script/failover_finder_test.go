@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A subscription hears when a request is answered after the server had gone, and only then.
@@ -38,9 +40,7 @@ func TestFinderFound(t *testing.T) {
 				t.Errorf("%s: found, though the server had not gone", test.name)
 			}
 		default:
-			if test.want {
-				t.Errorf("%s: not found", test.name)
-			}
+			assert.False(t, test.want, test.name)
 		}
 	}
 }
@@ -51,13 +51,9 @@ func TestFinderWaitsForTheServerThatHasGone(t *testing.T) {
 	f := script.Finder{IsSameServer: func(a, b string) bool { return a[0] == b[0] }}
 	f.Note("a1", context.DeadlineExceeded)
 	f.Note("b1", nil)
-	if !f.Lost() {
-		t.Error("the answer of another server counts")
-	}
+	assert.True(t, f.Lost(), "the answer of another server counts")
 	f.Note("a2", nil)
-	if f.Lost() {
-		t.Error("the answer of the same server does not count")
-	}
+	assert.False(t, f.Lost(), "the answer of the same server does not count")
 }
 
 // The client looks while a request has no answer.
@@ -74,14 +70,12 @@ func TestFinderLooks(t *testing.T) {
 		}
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
-		if n := looks.Load(); n != 1 {
-			t.Fatalf("%d looks, want 1", n)
-		}
+		require.Equal(t, looks.Load(), 1)
 		stop()
 		for range 2 { // too soon for another look
-			if err := f.Find(t.Context()); err != nil || looks.Load() != 1 {
-				t.Errorf("%d looks, want 1: %v", looks.Load(), err)
-			}
+			err := f.Find(t.Context())
+			require.NoError(t, err)
+			assert.Equal(t, looks.Load(), 1)
 		}
 		time.Sleep(200 * time.Millisecond)
 		if err := f.Find(t.Context()); err != nil || looks.Load() != 2 {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // A broken client panics. If calls is set, it first calls the functions that it was given.
@@ -49,9 +50,7 @@ func wantPanic(t *testing.T, err error) {
 
 func TestPanicOfTheClientIsAnError(t *testing.T) {
 	reply, err := script.New(text).Run(t.Context(), broken{}, new(script.ShebangSupport), nil, nil)
-	if reply != nil {
-		t.Errorf("reply %v", reply)
-	}
+	assert.Equal(t, reply, nil)
 	wantPanic(t, err)
 	wantPanic(t, script.Catch(func() error { panic(errClient) }))
 	for _, b := range []broken{{}, {calls: true}} {

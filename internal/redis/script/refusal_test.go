@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // Redis Software puts ERR before CROSSSLOT: https://redis.io/docs/latest/operate/rs/databases/durability-ha/clustering/
@@ -36,9 +37,8 @@ func TestKindsOfRefusals(t *testing.T) {
 		"ERR ACL failure in script: User u has no permissions to run the 'set' command":                      {"right"},
 	} {
 		for kind, recognises := range kinds {
-			if got := recognises(line); got != slices.Contains(want, kind) {
-				t.Errorf("%q is of the kind %q: %t", line, kind, got)
-			}
+			got := recognises(line)
+			assert.Equal(t, got, slices.Contains(want, kind), line, kind)
 		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 const text = "-- answer: 42.\n-- flags:   allow-oom\n-- KEYS:    none\nreturn 42\n"
@@ -113,12 +115,10 @@ var noShebang = []string{
 func TestScriptWithoutFlags(t *testing.T) {
 	for _, text := range []string{"-- flags:\nreturn 1", "return 1"} {
 		s := new(server)
-		if _, err := script.New(text).Run(t.Context(), s, new(script.ShebangSupport), nil, nil); err != nil {
-			t.Fatal(err)
-		}
-		if want := "EVAL #!lua\n" + text; s.sent[1] != want {
-			t.Errorf("sent %q, want %q", s.sent[1], want)
-		}
+		_, err := script.New(text).Run(t.Context(), s, new(script.ShebangSupport), nil, nil)
+		require.NoError(t, err)
+		want := "EVAL #!lua\n" + text
+		assert.Equal(t, s.sent[1], want)
 	}
 }
 
@@ -131,12 +131,9 @@ func TestOtherErrors(t *testing.T) {
 		line("ERR user_script:7: '#'"),
 	} {
 		s, d := &server{failure: failure}, new(script.ShebangSupport)
-		if _, err := script.New(text).Run(t.Context(), s, d, nil, nil); err != failure {
-			t.Errorf("got %v, want %v", err, failure)
-		}
-		if len(s.sent) != 1 {
-			t.Errorf("%v: sent %q", failure, s.sent)
-		}
+		_, err := script.New(text).Run(t.Context(), s, d, nil, nil)
+		assert.Equal(t, err, failure)
+		assert.Len(t, s.sent, 1, failure)
 		s.failure = nil
 		run(t, s, d, 1, "EVALSHA "+shebangSHA, "EVAL "+shebang)
 	}

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // A distantServer answers each sample with the same name.
@@ -35,9 +37,10 @@ func TestSamplesOverlapOnlyIfTheServerIsFarAway(t *testing.T) {
 			server, began := &distantServer{roundTrip: roundTrip}, time.Now()
 			found, err := FindSpread(t.Context(), server, "p:")
 			took, overlaps := time.Since(began), server.overlaps.Load()
-			if found != OnOneServer || err != nil || took > longest || overlaps != (roundTrip > quickSample) {
-				t.Errorf("round trip %v: found %v after %v, overlaps %v: %v", roundTrip, found, took, overlaps, err)
-			}
+			assert.Equal(t, found, OnOneServer, roundTrip)
+			assert.NoError(t, err, roundTrip)
+			assert.LessOrEqual(t, took, longest, roundTrip)
+			assert.Equal(t, overlaps, roundTrip > quickSample, roundTrip)
 		})
 	}
 }

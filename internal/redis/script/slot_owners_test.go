@@ -2,10 +2,10 @@ package script_test
 
 import (
 	"errors"
-	"slices"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // TestTopologies in cmd/lockkeeper has the real case: a list of locks after a failover.
@@ -24,8 +24,6 @@ func TestSlotOwners(t *testing.T) {
 			}
 			return "large", nil
 		})
-		if !slices.Equal(got, tt.want) {
-			t.Errorf("with %q and %v: got %q, want %q", tt.last, tt.err, got, tt.want)
-		}
+		assert.SliceEqual(t, got, tt.want, tt.last, tt.err)
 	}
 }

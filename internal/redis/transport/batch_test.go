@@ -60,9 +60,8 @@ func TestEachCallerOfABatchGetsItsOwnReply(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		if got, most := server.requests.Load(), int32(manyCallers-1+maxBatchesInFlight+2); got > most {
-			t.Errorf("%d requests, want at most %d", got, most)
-		}
+		got, most := server.requests.Load(), int32(manyCallers-1+maxBatchesInFlight+2)
+		assert.LessOrEqual(t, got, most)
 	})
 }
 

@@ -7,6 +7,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 type key struct{}
@@ -29,9 +32,9 @@ func TestRequestEndsAtItsDeadline(t *testing.T) {
 			t.Error("the caller's values are lost")
 		}
 		<-r.Done()
-		if took := time.Since(start); took != time.Second || r.Err() != context.DeadlineExceeded {
-			t.Errorf("ended after %s with %v", took, r.Err())
-		}
+		took := time.Since(start)
+		assert.Equal(t, took, time.Second)
+		assert.Equal(t, r.Err(), context.DeadlineExceeded)
 	})
 }
 
@@ -80,18 +83,14 @@ func TestRequestNobodyAsksFor(t *testing.T) {
 	defer cancel()
 	r.free()
 	r.free()
-	if r.alarm != nil {
-		t.Error("an alarm was set")
-	}
+	assert.Equal(t, r.alarm, nil, "an alarm was set")
 	// A driver that still uses the request after it returned sees it end.
 	select {
 	case <-r.Done():
 	default:
 		t.Error("Done is not closed")
 	}
-	if r.Err() != context.Canceled {
-		t.Errorf("err is %v", r.Err())
-	}
+	assert.Equal(t, r.Err(), context.Canceled)
 }
 
 // Package context panics if a parent's Done is closed and its Err is nil. If a driver derives a
@@ -102,13 +101,9 @@ func TestRequestAsAParent(t *testing.T) {
 		child, cancelChild := context.WithTimeout(r, time.Minute)
 		stop := context.AfterFunc(r, func() {})
 		r.free()
-		if err := r.Err(); err == nil {
-			t.Fatal("no error though Done is closed")
-		}
+		require.Error(t, r.Err(), "no error though Done is closed")
 		<-child.Done()
-		if !errors.Is(child.Err(), context.Canceled) {
-			t.Fatalf("the child ended with %v", child.Err())
-		}
+		require.ErrorIs(t, child.Err(), context.Canceled)
 		stop()
 		cancelChild()
 		cancel()

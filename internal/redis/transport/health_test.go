@@ -9,6 +9,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A gatedServer is a Conn like those of the adapters. Its requests are for the key "a", and other keys have another gate.
@@ -40,9 +42,7 @@ func withAndWithoutGate(t *testing.T, test func(t *testing.T, s *fakeServer, tr 
 func mustSend(t *testing.T, tr *Transport, times int) {
 	t.Helper()
 	for range times {
-		if err := send(t.Context(), tr, time.Minute); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, send(t.Context(), tr, time.Minute))
 	}
 }
 
@@ -65,9 +65,7 @@ func TestHealthFollowsTheLink(t *testing.T) {
 			mustSend(t, tr, 1)
 			h := tr.health
 			got := times{h.RoundTrip("a"), h.Patience(), h.StretchDeadline(0, core.Instant(time.Second), core.Never).Sub(0)}
-			if got != step.want {
-				t.Errorf("after answer %d: got %+v, want %+v", i, got, step.want)
-			}
+			assert.Equal(t, got, step.want, i)
 		}
 	})
 }
@@ -82,13 +80,9 @@ func TestRoundTripIsThatOfTheGateWithItsQueue(t *testing.T) {
 			go mustSend(t, busy, 1)
 		}
 		synctest.Wait()
-		if got := idle.health.RoundTrip("a"); got != 40*ms {
-			t.Errorf("behind three waiting requests: %s", got)
-		}
+		assert.Equal(t, idle.health.RoundTrip("a"), 40*ms, "behind three waiting requests")
 		time.Sleep(time.Second)
-		if got := idle.health.RoundTrip("a"); got != 10*ms {
-			t.Errorf("without other requests: %s", got)
-		}
+		assert.Equal(t, idle.health.RoundTrip("a"), 10*ms, "without other requests")
 	})
 }
 
@@ -96,14 +90,10 @@ func TestQuickAnswerOfAnotherServerEndsAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newTransport(&gatedServer{fakeServer: &fakeServer{delay: 200 * ms}})
 		mustSend(t, tr, 10)
-		if got := tr.health.RoundTrip("a"); got != 200*ms {
-			t.Errorf("during the stall: %s", got)
-		}
+		assert.Equal(t, tr.health.RoundTrip("a"), 200*ms, "during the stall")
 		now := tr.clock.Now()
 		tr.health.noteAnswer(now.Add(-ms), now)
-		if got := tr.health.RoundTrip("a"); got != ms {
-			t.Errorf("after a quick answer: %s", got)
-		}
+		assert.Equal(t, tr.health.RoundTrip("a"), ms, "after a quick answer")
 	})
 }
 
@@ -124,13 +114,13 @@ func TestFailureCountsForItsServer(t *testing.T) {
 	withAndWithoutGate(t, func(t *testing.T, s *fakeServer, tr *Transport) {
 		h, hasGates := tr.health, tr.health.gates != nil
 		s.err = serverError("NOPERM no right")
-		if err := send(t.Context(), tr, time.Second); err == nil || h.FailureSince("a", 0) != nil {
-			t.Errorf("after the refusal %v, the failure is %v", err, h.FailureSince("a", 0))
-		}
+		err := send(t.Context(), tr, time.Second)
+		require.Error(t, err)
+		assert.NoError(t, h.FailureSince("a", 0))
 		s.err = io.EOF
-		if err := send(t.Context(), tr, time.Second); err == nil || h.FailureSince("a", 0) != io.EOF {
-			t.Errorf("after %v, the failure is %v", err, h.FailureSince("a", 0))
-		}
+		err = send(t.Context(), tr, time.Second)
+		require.Error(t, err)
+		assert.Equal(t, h.FailureSince("a", 0), io.EOF)
 		if err := h.FailureSince("b", 0); (err == nil) != hasGates {
 			t.Errorf("the failure of another key is %v", err)
 		}

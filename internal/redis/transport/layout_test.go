@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestLayoutLearnsFromARequestForSeveralSlots(t *testing.T) {
@@ -22,9 +23,7 @@ func TestLayoutLearnsFromARequestForSeveralSlots(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newTransport(new(fakeServer)).layout
-			if got := l.MustSplit(c.keys, c.err); got != c.isCluster {
-				t.Errorf("MustSplit is %t", got)
-			}
+			assert.Equal(t, l.MustSplit(c.keys, c.err), c.isCluster)
 			if usual, overdue := l.NeedsOneSlot(), l.MayHaveSeveralServers(); usual != c.isCluster || overdue == c.isSingle {
 				t.Errorf("NeedsOneSlot is %t, and %t for an overdue request", usual, overdue)
 			}

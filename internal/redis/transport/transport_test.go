@@ -14,6 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/lock/tasks"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 const ms = time.Millisecond
@@ -78,9 +80,9 @@ func TestErrorSaysWhoseTimeHasRunOut(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), c.caller)
 			defer cancel()
 			err := send(ctx, tr, c.request)
-			if err == nil || errors.Is(err, context.DeadlineExceeded) != c.isCallers || IsCutOff(err) != c.isCutOff {
-				t.Errorf("%s: got %T: %v", name, err, err)
-			}
+			require.Error(t, err, name)
+			assert.Equal(t, errors.Is(err, context.DeadlineExceeded), c.isCallers, name)
+			assert.Equal(t, IsCutOff(err), c.isCutOff, name)
 			if failure := tr.health.FailureSince("a", 0); (failure == nil) != c.isCutOff {
 				t.Errorf("%s: the server's failure is %v", name, failure)
 			}
@@ -92,9 +94,7 @@ func TestServerTimeFollowsTheClientsClock(t *testing.T) {
 	tr := newTransport(new(fakeServer))
 	sent := core.Instant(time.Second)
 	tr.NoteServerTime(sent, 0) // a reply without a time
-	if got := tr.ServerTime(sent); got != 0 {
-		t.Errorf("the unknown time is %d", got)
-	}
+	assert.Equal(t, tr.ServerTime(sent), 0)
 	tr.NoteServerTime(sent, 7_000_000)
 	if got := tr.ServerTime(sent.Add(ms)); got != 7_001_000 {
 		t.Errorf("a millisecond later, the time is %d", got)

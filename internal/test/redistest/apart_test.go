@@ -3,6 +3,9 @@ package redistest
 import (
 	"strconv"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A primary that is cut off gets a successor, and still answers its clients. It comes back as a
@@ -27,9 +30,7 @@ func cutOffAndBack(t *testing.T, primary func() *Server, cutOff, demote func(*Se
 	cutOff(old)
 	old.Do(t, "SET", "key", "lost")
 	next := primary()
-	if next == old {
-		t.Fatal("the primary that is cut off is still the primary")
-	}
+	require.NotEqual(t, next, old, "the primary that is cut off is still the primary")
 	next.Do(t, "SET", "key", "kept")
 	heal()
 	next = primary() // on a busy machine the servers may have elected another one since
@@ -40,8 +41,6 @@ func cutOffAndBack(t *testing.T, primary func() *Server, cutOff, demote func(*Se
 		t.Errorf("the new primary has %v", got)
 	}
 	demote(next)
-	if primary() == next {
-		t.Error("the primary that was demoted is still the primary")
-	}
+	assert.NotEqual(t, primary(), next, "the primary that was demoted is still the primary")
 	heal()
 }

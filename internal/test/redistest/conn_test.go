@@ -2,13 +2,13 @@ package redistest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func connTo(t *testing.T, addr string) *Conn {
@@ -44,9 +44,7 @@ func TestConnServerErrors(t *testing.T) {
 	if got := len(c.open); got != 1 {
 		t.Errorf("%d connections, want the one that was fine all the time", got)
 	}
-	if got := c.Requests(); got != 4 {
-		t.Errorf("Requests = %d, want 4", got)
-	}
+	assert.Equal(t, c.Requests(), 4)
 }
 
 func TestConnUser(t *testing.T) {
@@ -83,12 +81,9 @@ func TestConnContext(t *testing.T) {
 		cancel()
 	}()
 	_, err := c.Do(ctx, "PING")
-	if !errors.Is(err, context.Canceled) {
-		t.Errorf("cancel: %v", err)
-	}
-	if _, err := c.Do(ctx, "PING"); !errors.Is(err, context.Canceled) {
-		t.Errorf("a call with a context that is over: %v", err)
-	}
+	assert.ErrorIs(t, err, context.Canceled)
+	_, err = c.Do(ctx, "PING")
+	assert.ErrorIs(t, err, context.Canceled, "a call with a context that is over")
 	if len(c.open) != 0 {
 		t.Errorf("%d connections kept, want those of failed calls closed", len(c.open))
 	}
@@ -111,7 +106,6 @@ func TestConnConcurrentUseAndClose(t *testing.T) {
 	wg.Wait()
 	c.Close()
 	c.Close() // does nothing
-	if _, err := c.Do(t.Context(), "PING"); !errors.Is(err, errClosed) {
-		t.Errorf("after Close: %v", err)
-	}
+	_, err := c.Do(t.Context(), "PING")
+	assert.ErrorIs(t, err, errClosed, "after Close")
 }

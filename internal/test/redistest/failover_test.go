@@ -1,6 +1,10 @@
 package redistest
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
+)
 
 // After a failover the new primary has all data, also with a password and TLS. The tests of the
 // adapters cover failovers of a cluster.
@@ -14,9 +18,7 @@ func TestSentinelFailsOver(t *testing.T) {
 	})
 	old.Kill()
 	next := s.Primary()
-	if next == old {
-		t.Fatal("the primary that does not run is still the primary")
-	}
+	require.NotEqual(t, next, old, "the primary that does not run is still the primary")
 	if got := next.Do(t, "GET", "key"); got != "value" {
 		t.Errorf("the new primary has %v", got)
 	}

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func start(t *testing.T) (*Server, *Proxy, *Conn) {
@@ -29,9 +31,8 @@ func silent(t *testing.T, c *Conn, args ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if reply, err := c.Do(ctx, args...); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("%v = %v, %v; want no answer", args, reply, err)
-	}
+	reply, err := c.Do(ctx, args...)
+	assert.ErrorIs(t, err, context.DeadlineExceeded, args, reply)
 }
 
 func TestProxySwallow(t *testing.T) {
@@ -40,9 +41,8 @@ func TestProxySwallow(t *testing.T) {
 	p.Swallow()
 	silent(t, c, "SET", "key", "1") // on the existing connection
 	silent(t, c, "SET", "key", "1") // on a new one
-	if got := s.Do(t, "GET", "key"); got != nil {
-		t.Errorf("the server got the request: key = %v", got)
-	}
+	got := s.Do(t, "GET", "key")
+	assert.Equal(t, got, nil, "the server got the request")
 	p.Heal()
 	ping(t, c)
 }
@@ -112,9 +112,7 @@ func TestProxyCutAll(t *testing.T) {
 		err <- e
 	}()
 	p.CutAll()
-	if e := <-err; e == nil {
-		t.Error("PING was answered")
-	}
+	assert.Error(t, <-err, "PING was answered")
 	s.Resume()
 	ping(t, c)
 }
@@ -125,9 +123,8 @@ func TestProxyRefuseNew(t *testing.T) {
 	p.RefuseNew(true)
 	ping(t, c) // makes the connection
 	other := connTo(t, p.Addr())
-	if reply, err := other.Do(t.Context(), "PING"); err == nil {
-		t.Errorf("a new connection: PING = %v", reply)
-	}
+	reply, err := other.Do(t.Context(), "PING")
+	assert.Error(t, err, "a new connection", reply)
 	p.RefuseNew(false)
 	ping(t, other)
 }
@@ -148,9 +145,8 @@ func TestProxyWithoutServer(t *testing.T) {
 	t.Parallel()
 	s, p, c := start(t)
 	s.Kill()
-	if reply, err := c.Do(t.Context(), "PING"); err == nil {
-		t.Errorf("PING = %v", reply)
-	}
+	reply, err := c.Do(t.Context(), "PING")
+	assert.Error(t, err, reply)
 	if reply, err := c.Do(t.Context(), "PING"); err == nil {
 		t.Errorf("PING on a new connection = %v", reply)
 	}

@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestServerAnswers(t *testing.T) {
@@ -15,18 +17,15 @@ func TestServerAnswers(t *testing.T) {
 	if got := s.Do(t, "CONFIG", "GET", "maxmemory").([]any)[1]; got != "67108864" {
 		t.Errorf("maxmemory = %v, want 64 MiB", got)
 	}
-	if got, want := s.URL(), "redis://"+s.Addr(); got != want {
-		t.Errorf("URL = %q, want %q", got, want)
-	}
+	got, want := s.URL(), "redis://"+s.Addr()
+	assert.Equal(t, got, want)
 }
 
 func TestServersAreApart(t *testing.T) {
 	t.Parallel()
 	a, b := Start(t), Start(t)
 	a.Do(t, "SET", "key", "a")
-	if got := b.Do(t, "GET", "key"); got != nil {
-		t.Errorf("the other server has %v", got)
-	}
+	assert.Equal(t, b.Do(t, "GET", "key"), nil)
 	if a.Port() == b.Port() {
 		t.Errorf("both servers use port %d", a.Port())
 	}
@@ -126,8 +125,8 @@ func TestServerIsMissing(t *testing.T) {
 			Start(f)
 		}()
 		<-done
-		if want := ci == "true"; f.failed != want || f.skipped == want {
-			t.Errorf("CI=%q: failed %t, skipped %t", ci, f.failed, f.skipped)
-		}
+		want := ci == "true"
+		assert.Equal(t, f.failed, want, ci)
+		assert.NotEqual(t, f.skipped, want, ci)
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 const modulePath = "github.com/lockkeeper/lockkeeper"
@@ -138,9 +140,7 @@ func TestBorders(t *testing.T) {
 		}
 	}
 	mod, err := os.ReadFile("go.mod")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, violation := range checkGoMod("go.mod", string(mod)) {
 		t.Error(violation)
 	}
@@ -167,9 +167,7 @@ func parse(t *testing.T, name, text string) source {
 	t.Helper()
 	fset := token.NewFileSet()
 	file, err := parser.ParseFile(fset, name, text, parser.ParseComments|parser.SkipObjectResolution)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return source{path: name, text: text, fset: fset, file: file}
 }
 
@@ -198,9 +196,7 @@ func repository(t *testing.T) []source {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if !slices.ContainsFunc(sources, func(s source) bool { return s.path == "conn.go" }) {
 		t.Fatalf("conn.go is not among the %d files found: the test looks in the wrong place", len(sources))
 	}

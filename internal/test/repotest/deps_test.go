@@ -6,6 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestDepsWithoutApt runs scripts/deps.sh on a machine that has no apt-get and no MariaDB in PATH.
@@ -32,20 +35,14 @@ func TestDepsWithoutApt(t *testing.T) {
 			}
 			for name, target := range programs {
 				path, err := exec.LookPath(target)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if err := os.Symlink(path, filepath.Join(bin, name)); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
+				require.NoError(t, os.Symlink(path, filepath.Join(bin, name)))
 			}
 
 			cmd := exec.CommandContext(t.Context(), "bash", append([]string{"scripts/deps.sh"}, tt.args...)...)
 			cmd.Env = []string{"PATH=" + bin, "CI=" + tt.ci}
 			output, err := cmd.CombinedOutput()
-			if got := cmd.ProcessState.ExitCode(); got != tt.wantCode {
-				t.Errorf("exit code = %d (%v), want %d", got, err, tt.wantCode)
-			}
+			assert.Equal(t, cmd.ProcessState.ExitCode(), tt.wantCode, err)
 			if !strings.Contains(string(output), tt.wantOutput) {
 				t.Errorf("output = %q, want it to contain %q", output, tt.wantOutput)
 			}

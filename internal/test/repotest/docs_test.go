@@ -7,6 +7,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // readAll returns the text of all files below the root whose names fit.
@@ -27,9 +30,7 @@ func readAll(t *testing.T, fits func(name string) bool) map[string]string {
 		texts[path] = string(text)
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return texts
 }
 
@@ -115,9 +116,8 @@ func TestCodeInDocumentsIsCompiled(t *testing.T) {
 			t.Errorf("%s has code that no test file contains:\n%s", path, block)
 		}
 	}
-	if got := uncompiled("```go\nno.Such(code)\n```\n", nil); len(got) != 1 {
-		t.Error("the check itself does not see code that is nowhere")
-	}
+	got := uncompiled("```go\nno.Such(code)\n```\n", nil)
+	assert.Len(t, got, 1, "the check itself does not see code that is nowhere")
 }
 
 // The doc.go of every package has an example. If a package needs a driver or a client, a package that
@@ -128,8 +128,6 @@ func TestPackagesHaveAnExample(t *testing.T) {
 		if strings.Contains(dir, "internal") || strings.HasPrefix(dir, "lab") || strings.Contains(text, "\n// Deprecated: ") {
 			continue
 		}
-		if !strings.Contains(text, "\n//\t") {
-			t.Errorf("%s has no example", path)
-		}
+		assert.Contains(t, text, "\n//\t", path)
 	}
 }

@@ -12,6 +12,9 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 const (
@@ -60,9 +63,7 @@ func readTree(t *testing.T, root fs.FS) tree {
 		files[name] = string(text)
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return files
 }
 
@@ -197,9 +198,7 @@ func TestNoDeadLinks(t *testing.T) {
 // Whoever gets an alert needs to know where to read on.
 func TestAlertsLinkToTheManual(t *testing.T) {
 	text, err := os.ReadFile("packaging/prometheus/alerts.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, alert := range strings.Split(string(text), "- alert: ")[1:] {
 		if name, _, _ := strings.Cut(alert, "\n"); !strings.Contains(alert, "runbook_url: https://"+modulePath+"/blob/main/docs/") {
 			t.Errorf("%s has no runbook_url in the manual", name)
@@ -242,8 +241,6 @@ func TestLinksSeeViolations(t *testing.T) {
 	} {
 		root := fstest.MapFS{indexPage: {Data: []byte(index)}, "docs/guides/locks.md": {Data: []byte(locks)}}
 		root[tt.file] = &fstest.MapFile{Data: []byte(tt.text)}
-		if got := strings.Join(readTree(t, root).deadLinks(), "\n"); got != tt.want {
-			t.Errorf("%s with %q:\ngot  %q\nwant %q", tt.file, tt.text, got, tt.want)
-		}
+		assert.Equal(t, strings.Join(readTree(t, root).deadLinks(), "\n"), tt.want, tt.file, tt.text)
 	}
 }

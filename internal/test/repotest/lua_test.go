@@ -14,6 +14,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // luaGlobals are the globals that a script may read. Redis has more, but lockkeepertest must run the scripts too.
@@ -39,9 +41,7 @@ func TestScriptsUseNoUndefinedGlobals(t *testing.T) {
 			isInclude[path.Join(path.Dir(name), match[1])] = true
 		}
 	}
-	if len(luaFiles) == 0 {
-		t.Fatal("found no Lua files")
-	}
+	require.NotEqual(t, len(luaFiles), 0, "found no Lua files")
 
 	for _, name := range luaFiles {
 		isScript := !isInclude[name] || strings.Contains(files[name], "\n-- flags:") // a batch includes a whole script
@@ -78,13 +78,9 @@ func assembleVariants(file string) []string {
 func undefinedGlobals(t *testing.T, source string) []string {
 	t.Helper()
 	chunk, err := luaparse.Parse(strings.NewReader(source), "script")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	main, err := lua.Compile(chunk, "script")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 
 	const opcodeShift, constantMask = 26, 1<<18 - 1 // see gopher-lua's opcode.go
 	var names []string
@@ -120,9 +116,7 @@ func TestUndefinedGlobals(t *testing.T) {
 		"use outside the block":      {"if ARGV[1] then local n = 1 end return n", []string{"n"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := undefinedGlobals(t, tt.source); !slices.Equal(got, tt.want) {
-				t.Errorf("got %q, want %q", got, tt.want)
-			}
+			assert.SliceEqual(t, undefinedGlobals(t, tt.source), tt.want)
 		})
 	}
 }

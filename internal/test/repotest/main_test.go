@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestMain runs the tests in the root of the repository, so that they can name its files as the documents do.
@@ -19,16 +21,12 @@ func TestMain(m *testing.M) {
 // directory by its absolute path makes any edit in the repository invalidate a cached result.
 func TestCacheWatchesTheWholeRepository(t *testing.T) {
 	root, err := os.Getwd()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	err = filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if filepath.Base(path) == ".git" && entry.IsDir() {
 			return filepath.SkipDir
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 }

@@ -7,6 +7,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A rule is one row of a table whose last column names its tests.
@@ -75,17 +78,13 @@ func TestRulesNameTheirTests(t *testing.T) {
 		"internal/test/repotest/testdata/scenario_tests.md":  39,
 	} {
 		text, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		document := string(text)
 		wrong, untested := unshown(document, tests)
 		for _, what := range wrong {
 			t.Errorf("%s: %s", path, what)
 		}
-		if n := len(rulesOf(document)); n < least {
-			t.Errorf("%s has %d rules, want at least %d", path, n, least)
-		}
+		assert.GreaterOrEqual(t, len(rulesOf(document)), least, path)
 		if says := "not tested: " + strconv.Itoa(untested); untested > 0 && !strings.Contains(document, says+" ") {
 			t.Errorf("%s does not say %q", path, says)
 		}
@@ -116,7 +115,6 @@ func TestRulesSeeViolations(t *testing.T) {
 			t.Errorf("%s: %d rules count as not tested", row, untested)
 		}
 	}
-	if rules := rulesOf("| rule | why |\n|---|---|\n| a | b |\n\n" + head + "| a | b |\n| c | d |\nend\n| e | f |\n"); len(rules) != 2 {
-		t.Errorf("got the rules %v, want two", rules)
-	}
+	rules := rulesOf("| rule | why |\n|---|---|\n| a | b |\n\n" + head + "| a | b |\n| c | d |\nend\n| e | f |\n")
+	assert.Len(t, rules, 2)
 }

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -49,9 +51,7 @@ func each(t *testing.T, f func(t *testing.T, kind Kind)) {
 
 func mustExec(t *testing.T, s *Server, database, statement string) {
 	t.Helper()
-	if err := s.Exec(t.Context(), database, statement); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, s.Exec(t.Context(), database, statement))
 }
 
 // until waits for a condition that another process makes true.
@@ -88,23 +88,16 @@ func TestSharedHasDatabasesApart(t *testing.T) {
 		for i, url := range urls {
 			name := url[strings.LastIndex(url, "/")+1:]
 			name, _, _ = strings.Cut(name, "?")
-			if url != s.URL(name) || !strings.Contains(url, "127.0.0.1:"+strconv.Itoa(s.Port())) {
-				t.Errorf("URL %q", url)
-			}
+			assert.Equal(t, url, s.URL(name))
+			assert.Contains(t, url, "127.0.0.1:"+strconv.Itoa(s.Port()))
 			mustExec(t, s, name, "CREATE TABLE t (n INTEGER)") // fails if two are the same
 			if i > 0 && url == urls[0] {
 				t.Errorf("twice the same database: %s", url)
 			}
 		}
-		if err := s.Restart(); !errors.Is(err, ErrShared) {
-			t.Errorf("a shared server was restarted: %v", err)
-		}
-		if err := s.Pause(); !errors.Is(err, ErrShared) {
-			t.Errorf("a shared server was paused: %v", err)
-		}
-		if err := s.Close(); !errors.Is(err, ErrShared) {
-			t.Errorf("a shared server was closed: %v", err)
-		}
+		assert.ErrorIs(t, s.Restart(), ErrShared, "a shared server was restarted")
+		assert.ErrorIs(t, s.Pause(), ErrShared, "a shared server was paused")
+		assert.ErrorIs(t, s.Close(), ErrShared, "a shared server was closed")
 	})
 }
 
@@ -117,9 +110,8 @@ func TestDatabaseOfATestGoes(t *testing.T) {
 		name, _, _ = strings.Cut(url[strings.LastIndex(url, "/")+1:], "?")
 		mustExec(t, s, name, "SELECT 1")
 	})
-	if err := s.Exec(t.Context(), name, "SELECT 1"); err == nil || !strings.Contains(err.Error(), "does not exist") {
-		t.Errorf("the database is still there: %v", err)
-	}
+	err := s.Exec(t.Context(), name, "SELECT 1")
+	assert.ErrorContains(t, err, "does not exist", "the database is still there")
 }
 
 func TestKillAndRestart(t *testing.T) {
@@ -133,18 +125,10 @@ func TestKillAndRestart(t *testing.T) {
 			port := s.Port()
 			s.Kill()
 			s.Kill() // does nothing
-			if s.accepts() {
-				t.Error("a killed server accepts clients")
-			}
-			if err := s.Pause(); err == nil {
-				t.Error("a killed server was paused")
-			}
-			if err := s.Restart(); err != nil {
-				t.Fatal(err)
-			}
-			if s.Port() != port {
-				t.Errorf("port %d, was %d", s.Port(), port)
-			}
+			assert.False(t, s.accepts(), "a killed server accepts clients")
+			assert.Error(t, s.Pause(), "a killed server was paused")
+			require.NoError(t, s.Restart())
+			assert.Equal(t, s.Port(), port)
 			// Fails unless there are exactly the rows that were committed.
 			mustExec(t, s, "t1", fmt.Sprintf("CREATE TABLE check%d (n INTEGER NOT NULL)", n))
 			mustExec(t, s, "t1", fmt.Sprintf("INSERT INTO check%d SELECT CASE WHEN count(*) = %d THEN 1 END FROM t", n, n+1))
@@ -169,9 +153,7 @@ func TestPause(t *testing.T) {
 				return len(now) > len(before) || len(busy) > 0
 			})
 		}
-		if err := s.Pause(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.Pause())
 		asked := make(chan error, 1)
 		go func() { asked <- s.Exec(context.Background(), "t1", "SELECT 1") }()
 		select {
@@ -180,23 +162,16 @@ func TestPause(t *testing.T) {
 		case <-time.After(300 * time.Millisecond):
 		}
 		pids, err := children(s.process.Pid)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		for _, pid := range append(pids, s.process.Pid) {
 			if got := state(pid); got != "T" && got != "Z" { // Z: it has ended, and its stopped parent has not noticed
 				t.Errorf("process %d is in the state %q", pid, got)
 			}
 		}
-		if err := s.Continue(); err != nil {
-			t.Fatal(err)
-		}
-		if err := errors.Join(<-asked, <-busy); err != nil {
-			t.Errorf("after the pause: %v", err)
-		}
-		if err := s.Pause(); err != nil { // Close must work on a paused server
-			t.Fatal(err)
-		}
+		require.NoError(t, s.Continue())
+		assert.NoError(t, errors.Join(<-asked, <-busy), "after the pause")
+		// Close must work on a paused server
+		require.NoError(t, s.Pause())
 	})
 }
 
@@ -210,9 +185,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 			}
 			segment, pid := segment(s), s.process.Pid
 			before(s)
-			if err := errors.Join(s.Close(), s.Close()); err != nil {
-				t.Error(err)
-			}
+			assert.NoError(t, errors.Join(s.Close(), s.Close()))
 			if !gone(s.folder.path)() || alive(pid) {
 				t.Errorf("%s: left behind", name)
 			}
@@ -251,9 +224,7 @@ func TestDiesWithItsProcess(t *testing.T) {
 			cmd.Stderr = os.Stderr
 			stdin, err1 := cmd.StdinPipe()
 			stdout, err2 := cmd.StdoutPipe()
-			if err := errors.Join(err1, err2, cmd.Start()); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, errors.Join(err1, err2, cmd.Start()))
 			var pid int
 			var path string
 			if _, err := fmt.Fscanln(stdout, &pid, &path); err != nil {
@@ -266,9 +237,9 @@ func TestDiesWithItsProcess(t *testing.T) {
 			if pause != "" {
 				fmt.Fprintln(stdin)
 				var paused string
-				if _, err := fmt.Fscanln(stdout, &paused); err != nil || paused != "<nil>" {
-					t.Fatalf("pause: %s, %v", paused, err)
-				}
+				_, err := fmt.Fscanln(stdout, &paused)
+				require.NoError(t, err)
+				require.Equal(t, paused, "<nil>")
 			}
 			_ = cmd.Process.Kill() // fails if the process has ended by itself
 			_ = cmd.Wait()         // returns an error, because the process was killed
@@ -287,9 +258,7 @@ func TestPortTaken(t *testing.T) {
 		s := Start(t, kind)
 		s.Kill()
 		l, err := net.Listen("tcp", s.Addr())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer func() { _ = l.Close() }()
 		if err := s.Restart(); err == nil || !strings.Contains(s.tail(), s.engine.taken()) {
 			t.Errorf("restart on a port that is taken: %v; the log:\n%s", err, s.tail())
@@ -322,9 +291,10 @@ func TestTemplate(t *testing.T) {
 		t.Setenv("RUN", strconv.Itoa(i))
 		s := &Server{folder: &folder{path: t.TempDir()}}
 		err := s.initData(exec.Command("sh", "-c", `mkdir -p "$0/$RUN"`, s.data(), tt.arg))
-		if made, _ := os.ReadDir(s.data()); err != nil || len(made) != 1 || made[0].Name() != tt.madeBy {
-			t.Errorf("run %d has the data of %v, want those of run %s: %v", i, made, tt.madeBy, err)
-		}
+		made, _ := os.ReadDir(s.data())
+		require.NoError(t, err, i)
+		require.Len(t, made, 1, i)
+		assert.Equal(t, made[0].Name(), tt.madeBy, i)
 	}
 }
 
@@ -333,13 +303,11 @@ func TestNotInstalled(t *testing.T) {
 	t.Setenv("LOCKKEEPER_MARIADBD", "/nowhere/mariadbd")
 	t.Setenv("LOCKKEEPER_MYSQLD", "/nowhere/mysqld")
 	for _, kind := range []Kind{Postgres, MariaDB, MySQL} {
-		if _, err := Run(t.Context(), kind); !errors.Is(err, ErrNotInstalled) {
-			t.Errorf("%s: %v", kind, err)
-		}
+		_, err := Run(t.Context(), kind)
+		assert.ErrorIs(t, err, ErrNotInstalled, kind)
 	}
-	if _, err := Run(t.Context(), 0); err == nil {
-		t.Error("the zero kind has a server")
-	}
+	_, err := Run(t.Context(), 0)
+	assert.Error(t, err, "the zero kind has a server")
 }
 
 func TestBadArguments(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	_ "time/tzdata" // the tests need these zones on any machine
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -61,9 +62,7 @@ func TestClockChanges(t *testing.T) {
 					got = append(got, at.Format("02 15:04 -0700"))
 				}
 			}
-			if got := strings.Join(got, ", "); got != tt.want {
-				t.Errorf("got  %s\nwant %s", got, tt.want)
-			}
+			assert.Equal(t, strings.Join(got, ", "), tt.want)
 		})
 	}
 	ny := zone(t, "America/New_York")
@@ -391,23 +390,17 @@ func TestCronErrors(t *testing.T) {
 		"@every 5m":       "unknown shorthand",
 	} {
 		err := Parse(expr, time.UTC).err
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: got %v; want %q in it", expr, err, want)
-		}
+		assert.ErrorContains(t, err, want, expr)
 	}
 	for _, loc := range []*time.Location{nil, time.Local} {
-		if err := Parse("* * * * *", loc).err; err == nil || !strings.Contains(err.Error(), "zone") {
-			t.Errorf("location %v: got %v", loc, err)
-		}
+		assert.ErrorContains(t, Parse("* * * * *", loc).err, "zone", loc)
 	}
 }
 
 func zone(t testing.TB, name string) *time.Location {
 	t.Helper()
 	loc, err := time.LoadLocation(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return loc
 }
 

@@ -3,6 +3,8 @@ package cron
 import (
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestInWords(t *testing.T) {
@@ -27,8 +29,6 @@ func TestInWords(t *testing.T) {
 		"0 6 13 * FRI":          "at 06:00 on day 13 of the month and on Friday",
 		"0 6 */2 * FRI":         "at 06:00 on day 1, 3, 5, 7, 9, 11, 13, 15, 17, 19, 21, 23, 25, 27, 29 and 31 of the month if it is Friday",
 	} {
-		if got := Parse(expr, time.UTC).Words(); got != want {
-			t.Errorf("%s: got %q, want %q", expr, got, want)
-		}
+		assert.Equal(t, Parse(expr, time.UTC).Words(), want, expr)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // The zones that a process reports are enough to compute its ticks.
@@ -29,8 +31,6 @@ func TestToldZones(t *testing.T) {
 		}
 	}
 	for _, bad := range []Offsets{nil, {1}, {1, 2, 3}, {5, 0, 5, 1}, {5, 0, 4, 1}, {0, 1 << 40}, {0, -1 << 62}, {0, math.MinInt64}} {
-		if bad.IsValid() {
-			t.Errorf("%v passes", bad)
-		}
+		assert.False(t, bad.IsValid(), bad)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -252,9 +253,8 @@ func TestKeysOfAJobAreInOneSlot(t *testing.T) {
 		for _, key := range []string{k.Lock, k.State, k.Runs} {
 			slots = append(slots, server.Do(t, "CLUSTER", "KEYSLOT", key))
 		}
-		if slots[0] != slots[1] || slots[1] != slots[2] {
-			t.Errorf("%+v are in the slots %v", k, slots)
-		}
+		assert.Equal(t, slots[0], slots[1], k)
+		assert.Equal(t, slots[1], slots[2], k)
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestHistogram(t *testing.T) {
@@ -23,9 +25,8 @@ func TestHistogram(t *testing.T) {
 		t.Errorf("the longest time is in bucket %d", last)
 	}
 	for i := 1; i < 64*20; i++ {
-		if bucket(uint64(middle(i))) != i || middle(i) <= middle(i-1) {
-			t.Fatalf("bucket %d is around %d", i, middle(i))
-		}
+		require.Equal(t, bucket(uint64(middle(i))), i)
+		require.Greater(t, middle(i), middle(i-1))
 	}
 	random := rand.New(rand.NewPCG(1, 2))
 	var one, other histogram
@@ -45,12 +46,9 @@ func TestHistogram(t *testing.T) {
 			t.Errorf("%g: %s, want about %s", share, got, want)
 		}
 	}
-	if one.most != all[len(all)-1] || one.n != 20000 {
-		t.Errorf("%d times, at most %s", one.n, one.most)
-	}
-	if got := (&histogram{}).percentile(0.5); got != 0 {
-		t.Errorf("of nothing: %s", got)
-	}
+	assert.Equal(t, one.most, all[len(all)-1])
+	assert.Equal(t, one.n, 20000)
+	assert.Equal(t, (&histogram{}).percentile(0.5), 0)
 }
 
 func TestNumbers(t *testing.T) {
@@ -58,43 +56,34 @@ func TestNumbers(t *testing.T) {
 		0: "0.0 us", 0.94: "0.9 us", 9.94: "9.9 us", 9.96: "10 us", 31.4: "31 us", 999.4: "999 us", 999.6: "1.0 ms",
 		1440: "1.4 ms", 9960: "10 ms", 61000: "61 ms", 999600: "1.0 s", 2.5e6: "2.5 s",
 	} {
-		if got := duration(us); got != want {
-			t.Errorf("%g us: %q, want %q", us, got, want)
-		}
+		assert.Equal(t, duration(us), want, us)
 	}
 	for n, want := range map[float64]string{0: "0", 7: "7", 99.6: "100", 999: "999", 1000: "1,000", 123456.7: "123,457", 1e6: "1,000,000"} {
-		if got := grouped(n); got != want {
-			t.Errorf("%g: %q, want %q", n, got, want)
-		}
+		assert.Equal(t, grouped(n), want, n)
 	}
-	if got := roughly(123456) + " " + about(2340) + " " + number(0.01234) + " " + number(2) + " " + count(1, "lock", "locks") + " " + count(2000, "lock", "locks"); got !=
-		"120,000 2.3 ms 0.012 2 1 lock 2,000 locks" {
-		t.Errorf("%q", got)
-	}
+	got := roughly(123456) + " " + about(2340) + " " + number(0.01234) + " " + number(2) + " " + count(1, "lock", "locks") + " " + count(2000, "lock", "locks")
+	assert.Equal(t, got, "120,000 2.3 ms 0.012 2 1 lock 2,000 locks")
 }
 
 func TestInfo(t *testing.T) {
 	const info = "# CPU\r\nused_cpu_sys:1.5\r\nused_cpu_user:2.25\r\nused_cpu_sys_children:9\r\n\r\n# Commandstats\r\n" +
 		"cmdstat_eval:calls=3,usec=10,usec_per_call=3.33,rejected_calls=0,failed_calls=0\r\ncmdstat_evalsha:calls=1,usec=32,usec_per_call=32.00\r\n"
-	if got := serverCPU(info); got != 3.75e6 {
-		t.Errorf("CPU %g", got)
-	}
-	if got := scriptTime(info); got != 42 {
-		t.Errorf("scripts %g", got)
-	}
+	assert.Equal(t, serverCPU(info), 3.75e6)
+	assert.Equal(t, scriptTime(info), 42)
 	if cpu, scripts := serverCPU("used_cpu_user:1\r\n"), scriptTime("# Commandstats\r\n"); cpu != -1 || scripts != -1 {
 		t.Errorf("missing fields: %g, %g", cpu, scripts)
 	}
 	unknown, known := usage{process: [2]time.Duration{-1, -1}, server: -1, scripts: -1}, usage{server: 5, scripts: 5, requests: 4}
-	if c := known.cost(unknown, 2); c.ServerCPU != nil || c.ServerScripts != nil || c.ProcessCPU != nil || c.Requests != 2 {
-		t.Errorf("%+v", c)
-	}
-	if c := known.cost(usage{server: 9}, 1); c.ServerCPU != nil {
-		t.Errorf("after a restart of the server: %+v", c)
-	}
-	if c := known.cost(usage{}, 0); c.ServerCPU != nil || c.Requests != 0 {
-		t.Errorf("of nothing: %+v", c)
-	}
+	c := known.cost(unknown, 2)
+	assert.Equal(t, c.ServerCPU, nil)
+	assert.Equal(t, c.ServerScripts, nil)
+	assert.Equal(t, c.ProcessCPU, nil)
+	assert.Equal(t, c.Requests, 2)
+	c = known.cost(usage{server: 9}, 1)
+	assert.Equal(t, c.ServerCPU, nil, "after a restart of the server", c)
+	c = known.cost(usage{}, 0)
+	assert.Equal(t, c.ServerCPU, nil)
+	assert.Equal(t, c.Requests, 0)
 }
 
 func TestTerms(t *testing.T) {
@@ -110,9 +99,9 @@ func TestTerms(t *testing.T) {
 	} {
 		b := &bench{o: Options{Leases: 2000}}
 		b.out.RoundTrip = &Timing{P50: micros(tt.rtt)}
-		if leases, term := b.terms(tt.d); leases != tt.leases || term != tt.term {
-			t.Errorf("%+v: %d leases, TTL %s", tt, leases, term)
-		}
+		leases, term := b.terms(tt.d)
+		assert.Equal(t, leases, tt.leases)
+		assert.Equal(t, term, tt.term)
 	}
 }
 
@@ -153,17 +142,16 @@ func TestCrew(t *testing.T) {
 
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(20*time.Millisecond, cancel)
-		if got, err := crew(ctx, time.Minute, []worker{each}); !errors.Is(err, context.Canceled) || !got.early {
-			t.Errorf("interrupted: %v", err)
-		}
+		got, err = crew(ctx, time.Minute, []worker{each})
+		require.ErrorIs(t, err, context.Canceled)
+		assert.True(t, got.early)
 
 		lost := &troubleError{broken}
 		spoilt, spoil := context.WithCancelCause(t.Context())
 		spoil(lost)
 		begun := time.Now()
-		if _, err := crew(spoilt, time.Minute, []worker{stuck}); !errors.Is(err, lost) {
-			t.Errorf("trouble: %v", err)
-		}
+		_, err = crew(spoilt, time.Minute, []worker{stuck})
+		assert.ErrorIs(t, err, lost)
 		if took := time.Since(begun); took >= grace {
 			t.Errorf("it waited %s for a server in trouble", took)
 		}
@@ -176,9 +164,7 @@ func TestTrouble(t *testing.T) {
 		"READONLY You can't write": true, "OOM command not allowed": true, "LOADING Redis is loading": true,
 		"ERR max number of clients reached": true,
 	} {
-		if got := isTrouble(lockkeeper.NewReplyError(line)); got != want {
-			t.Errorf("%s: %t", line, got)
-		}
+		assert.Equal(t, isTrouble(lockkeeper.NewReplyError(line)), want, line)
 	}
 	if isTrouble(context.Canceled) || !isTrouble(context.DeadlineExceeded) || !isTrouble(errors.New("EOF")) {
 		t.Error("errors of the network")
@@ -220,9 +206,7 @@ func TestKeysOf(t *testing.T) {
 		"p:a":   "p:a {p:a}:lk-fence {p:a}:lk-line {p:a}:lk-places",
 		"{p}:a": "{p}:a {p}:a:lk-fence {p}:a:lk-line {p}:a:lk-places",
 	} {
-		if got := strings.Join(keysOf(key), " "); got != want {
-			t.Errorf("%s: %s", key, got)
-		}
+		assert.Equal(t, strings.Join(keysOf(key), " "), want, key)
 	}
 }
 
@@ -237,26 +221,22 @@ func TestOneGoroutine(t *testing.T) {
 		}
 		names[s.name] = true
 	}
-	if b.tell(); len(names) != 4 || !strings.Contains(told, "with up to 1 request at a time (4 for the handoff between clients) and ") {
-		t.Errorf("%d steps: %s", len(names), told)
-	}
+	b.tell()
+	assert.Equal(t, len(names), 4)
+	assert.Contains(t, told, "with up to 1 request at a time (4 for the handoff between clients) and ")
 	timing := &Timing{Complete: true, Goroutines: 1, Connections: 1, P50: 1, PerSecond: 1}
 	var out strings.Builder
-	if err := (&Result{Goroutines: 1, FreeLock: timing, FreeLockParallel: timing, Complete: true}).Print(&out); err != nil {
-		t.Fatal(err)
-	}
-	if strings.Count(out.String(), "uncontended, 1 goroutine") != 1 || strings.Contains(out.String(), "concurrent") {
-		t.Error(out.String())
-	}
+	err := (&Result{Goroutines: 1, FreeLock: timing, FreeLockParallel: timing, Complete: true}).Print(&out)
+	require.NoError(t, err)
+	assert.Equal(t, strings.Count(out.String(), "uncontended, 1 goroutine"), 1)
+	assert.NotContains(t, out.String(), "concurrent")
 }
 
 func TestPrintNothing(t *testing.T) {
 	var b strings.Builder
 	r := Result{Redis: "h:1", Error: "interrupted", Notes: []string{"a note"}}
-	if err := r.Print(&b); err != nil {
-		t.Fatal(err)
-	}
-	if got := b.String(); !strings.Contains(got, "Redis at h:1") || !strings.Contains(got, "note            a note\nINCOMPLETE      ") {
-		t.Error(got)
-	}
+	require.NoError(t, r.Print(&b))
+	got := b.String()
+	assert.Contains(t, got, "Redis at h:1")
+	assert.Contains(t, got, "note            a note\nINCOMPLETE      ")
 }

@@ -17,7 +17,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // wantNoKeys fails the test if a benchmark has left keys.
@@ -31,9 +33,7 @@ func wantNoKeys(t *testing.T, rdb *redis.Client) {
 
 func parseResult(t *testing.T, r clitest.Result) (result Result) {
 	t.Helper()
-	if err := json.Unmarshal([]byte(r.Stdout), &result); err != nil {
-		t.Fatalf("%v: %+v", err, r)
-	}
+	require.NoError(t, json.Unmarshal([]byte(r.Stdout), &result), r)
 	return result
 }
 
@@ -56,9 +56,9 @@ func TestBenchText(t *testing.T) {
 			t.Errorf("no line like %q in\n%s", row, r.Stdout)
 		}
 	}
-	if strings.Contains(r.Stdout, " \n") || strings.Contains(r.Stdout, "INCOMPLETE") || strings.Count(r.Stderr, "\n") != 1 {
-		t.Errorf("%q, %q", r.Stdout, r.Stderr)
-	}
+	assert.NotContains(t, r.Stdout, " \n", r.Stderr)
+	assert.NotContains(t, r.Stdout, "INCOMPLETE", r.Stderr)
+	assert.Equal(t, strings.Count(r.Stderr, "\n"), 1, r.Stderr)
 	wantNoKeys(t, clitest.Redis(t, server))
 	for command := range server.Commands(t) {
 		if strings.HasPrefix(command, "config") || strings.HasPrefix(command, "flush") || command == "scan" {
@@ -107,9 +107,7 @@ func TestBenchJSON(t *testing.T) {
 	wantNoneRefused(t, server, rights)
 	r.Want(t, cli.ExitOK, "", "with up to 8 requests at a time")
 	var all any
-	if err := json.Unmarshal([]byte(r.Stdout), &all); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, json.Unmarshal([]byte(r.Stdout), &all))
 	top := wantFields(t, "the result", all, benchFields)
 	for _, name := range timings {
 		wantFields(t, name, top[name], timingFields)
@@ -120,22 +118,31 @@ func TestBenchJSON(t *testing.T) {
 		"round_trip": result.RoundTrip, "free_lock": result.FreeLock, "free_lock_parallel": result.FreeLockParallel,
 		"hand_off": result.HandOff, "hand_off_in_process": result.HandOffInProcess,
 	} {
-		if timing == nil || !timing.Complete || timing.Count == 0 || timing.P50 <= 0 || timing.P50 > timing.P99 || timing.P99 > timing.Max || timing.PerSecond <= 0 {
-			t.Errorf("%s: %+v", name, timing)
-		}
+		require.NotEqual(t, timing, nil, name)
+		assert.True(t, timing.Complete, name)
+		require.NotEqual(t, timing.Count, 0, name)
+		assert.Greater(t, timing.P50, 0, name)
+		assert.LessOrEqual(t, timing.P50, timing.P99, name)
+		assert.LessOrEqual(t, timing.P99, timing.Max, name)
+		assert.Greater(t, timing.PerSecond, 0, name)
 	}
-	if got := [...]int{result.FreeLock.Goroutines, result.FreeLockParallel.Goroutines, result.HandOff.Clients, result.HandOffInProcess.Goroutines}; got != [...]int{1, 8, 4, 8} {
-		t.Errorf("goroutines and clients: %d", got)
-	}
+	got := [...]int{result.FreeLock.Goroutines, result.FreeLockParallel.Goroutines, result.HandOff.Clients, result.HandOffInProcess.Goroutines}
+	assert.Equal(t, got, [...]int{1, 8, 4, 8}, "goroutines and clients")
 	if result.RoundTrip.Max != micros(scriptTakes) || result.FreeLock.Max != micros(2*scriptTakes) || result.Seconds < 40 {
 		t.Errorf("each script takes %s, and the result is %s", scriptTakes, r.Stdout)
 	}
 	if got := result.RoundTrip.Requests; got != 1 || result.FreeLock.ServerCPU == nil {
 		t.Errorf("a round trip is %g requests, and what a free lock costs the server is %v", got, result.FreeLock.ServerCPU)
 	}
-	if n := result.Renewals; n == nil || n.Leases == 0 || n.Leases > 20 || n.Count == 0 || n.Batches == 0 || n.Connection <= 0 || *n.LeasesCore <= 0 || *n.LeasesServer <= 0 {
-		t.Errorf("renewals: %+v", n)
-	}
+	n := result.Renewals
+	require.NotEqual(t, n, nil)
+	require.NotEqual(t, n.Leases, 0)
+	assert.LessOrEqual(t, n.Leases, 20)
+	require.NotEqual(t, n.Count, 0)
+	require.NotEqual(t, n.Batches, 0)
+	assert.Greater(t, n.Connection, 0)
+	assert.Greater(t, *n.LeasesCore, 0)
+	assert.Greater(t, *n.LeasesServer, 0)
 	if !result.Complete || result.Error != "" || !strings.HasSuffix(url, "@"+result.Redis) || result.RedisVersion == nil || len(result.Notes) > 0 {
 		t.Errorf("%+v", result)
 	}
@@ -157,17 +164,15 @@ func TestBenchUsage(t *testing.T) {
 	} {
 		r := clitest.Run(t, append([]string{"bench"}, args...)...)
 		r.Want(t, cli.ExitUsage, "", want)
-		if r.Stdout != "" || strings.Count(r.Stderr, "\n") != 1 || strings.Contains(r.Stderr, "u:secret") {
-			t.Errorf("%q: %q, %q", args, r.Stdout, r.Stderr)
-		}
+		assert.Equal(t, r.Stdout, "", args)
+		assert.Equal(t, strings.Count(r.Stderr, "\n"), 1, args)
+		assert.NotContains(t, r.Stderr, "u:secret", args)
 	}
 	server := redistest.Start(t)
 	for want, prefix := range map[string]string{"at most 512": strings.Repeat("x", 600), "braces must form a hash tag": "a}b"} {
 		r := clitest.Run(t, "bench", "--redis", server.URL(), "--prefix", prefix)
 		r.Want(t, cli.ExitUsage, "", want)
-		if r.Stdout != "" {
-			t.Errorf("%q", r.Stdout)
-		}
+		assert.Equal(t, r.Stdout, "")
 	}
 	clitest.Run(t, "bench", "--help").Want(t, cli.ExitOK, "--goroutines", "")
 }
@@ -177,9 +182,9 @@ func TestBenchUnreachable(t *testing.T) {
 	for _, args := range [][]string{nil, {"--json"}} {
 		r := clitest.Run(t, append([]string{"bench", "--redis", "redis://u:secret@" + clitest.ClosedAddr() + "/3"}, args...)...)
 		r.Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+"/3: dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running and that --redis is correct\n")
-		if r.Stdout != "" || strings.Contains(r.Stderr, "secret") || strings.Count(r.Stderr, "\n") != 1 {
-			t.Errorf("%q, %q", r.Stdout, r.Stderr)
-		}
+		assert.Equal(t, r.Stdout, "")
+		assert.NotContains(t, r.Stderr, "secret")
+		assert.Equal(t, strings.Count(r.Stderr, "\n"), 1)
 	}
 	server := redistest.Start(t)
 	server.Pause()
@@ -194,9 +199,8 @@ func TestBenchReplica(t *testing.T) {
 	server.Do(t, "REPLICAOF", host, port)
 	r := clitest.Run(t, "bench", "--redis", server.URL())
 	r.Want(t, cli.ExitUnavailable, "", "this is a replica: connect to the primary")
-	if r.Stdout != "" || strings.Count(r.Stderr, "\n") != 1 {
-		t.Errorf("%q, %q", r.Stdout, r.Stderr)
-	}
+	assert.Equal(t, r.Stdout, "", r.Stderr)
+	assert.Equal(t, strings.Count(r.Stderr, "\n"), 1, r.Stderr)
 }
 
 // TestBenchInterrupted interrupts the benchmark in each of its steps. The result says that it is incomplete,
@@ -231,9 +235,7 @@ func TestBenchAsAProcess(t *testing.T) {
 	server := redistest.Start(t)
 	p := clitest.Start(t, nil, "bench", "--redis", server.URL(), "--duration=10m")
 	redistest.Until(t, "it measures", func() bool { return server.Commands(t)["evalsha"] > 100 })
-	if code := p.Signal(syscall.SIGINT); code != cli.ExitFailed {
-		t.Errorf("exit code %d", code)
-	}
+	assert.Equal(t, p.Signal(syscall.SIGINT), cli.ExitFailed)
 	p.Said(t, "benchmark interrupted")
 	wantNoKeys(t, clitest.Redis(t, server))
 }
@@ -284,8 +286,9 @@ func TestBenchFarAway(t *testing.T) {
 	far := simulation{server: server, onScript: func(string, func()) error { time.Sleep(4 * scriptTakes); return nil }}
 	r := far.run(t, fullTTL, "--goroutines=16", "--leases=2000", "--json")
 	r.Want(t, cli.ExitOK, "leases instead of 2,000", "")
-	if n := parseResult(t, r).Renewals; n == nil || n.Leases >= 2000 || n.Lost == n.Leases {
-		t.Errorf("%s", r.Stdout)
-	}
+	n := parseResult(t, r).Renewals
+	require.NotEqual(t, n, nil, r.Stdout)
+	assert.Less(t, n.Leases, 2000, r.Stdout)
+	assert.NotEqual(t, n.Lost, n.Leases, r.Stdout)
 	wantNoKeys(t, clitest.Redis(t, server))
 }

@@ -8,7 +8,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // refused returns the commands, keys and channels that the server has refused, except for the CLIENT
@@ -114,9 +116,7 @@ func TestBenchPrefix(t *testing.T) {
 		server := redistest.Start(t)
 		rdb := clitest.Redis(t, server)
 		mine := prefix + "bench:mine"
-		if err := rdb.Set(clitest.Context(t), mine, "x", 0).Err(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, rdb.Set(clitest.Context(t), mine, "x", 0).Err())
 		var rights []string
 		for _, right := range clitest.LeastRights(t) {
 			right = strings.Replace(right, "{lockkeeper:", strings.ReplaceAll("{"+prefix, "{{", "{"), 1)
@@ -127,13 +127,10 @@ func TestBenchPrefix(t *testing.T) {
 		}
 		r := simulation{server: server, url: clitest.AsUser(t, server, rights...)}.run(t, "--duration=2s", "--prefix", prefix, "--json")
 		r.Want(t, cli.ExitOK, fmt.Sprintf(`"key_pattern": "%sbench:`, prefix), "Test keys ("+prefix+"bench:")
-		if strings.Contains(r.Stdout, "lacks") {
-			t.Errorf("%q: %s", prefix, r.Stdout)
-		}
+		assert.NotContains(t, r.Stdout, "lacks", prefix)
 		wantNoneRefused(t, server, rights)
 		keys, err := rdb.Keys(clitest.Context(t), "*").Result()
-		if err != nil || !slices.Equal(keys, []string{mine}) {
-			t.Errorf("%q: the keys are %.5q, %v", prefix, keys, err)
-		}
+		assert.NoError(t, err, prefix)
+		assert.SliceEqual(t, keys, []string{mine}, prefix)
 	}
 }

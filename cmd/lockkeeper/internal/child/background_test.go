@@ -10,7 +10,9 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // Close waits for a task, also one in a group of its own, and gets the rest of its output.
@@ -23,12 +25,13 @@ func TestBackgroundWaitsForTasks(t *testing.T) {
 	command.Stderr, command.Background, command.OutputEnded = nil, background, func() { hasEnded = true }
 	command.KeepsTasks = true
 	code, err := command.Run(t.Context())
-	if err := os.WriteFile(signal, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if left := background.Close(t.Context()); code != 3 || err != nil || left != 0 || !hasEnded || out.String() != "late\n" {
-		t.Errorf("code %d, %v, %d left, output ended %t, output %q", code, err, left, hasEnded, out.String())
-	}
+	require.NoError(t, os.WriteFile(signal, nil, 0o600))
+	left := background.Close(t.Context())
+	assert.Equal(t, code, 3)
+	require.NoError(t, err)
+	assert.Equal(t, left, 0)
+	assert.True(t, hasEnded)
+	assert.Equal(t, out.String(), "late\n")
 }
 
 // A command that is told to end takes its tasks with it.

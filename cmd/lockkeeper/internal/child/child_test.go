@@ -21,7 +21,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/child"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // patient is a grace that no test waits for.
@@ -51,9 +53,7 @@ func TestExitCodes(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string, mode os.FileMode) string {
 		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(text), mode); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(path, []byte(text), mode))
 		return path
 	}
 	for _, tt := range []struct {
@@ -93,9 +93,11 @@ func TestStreams(t *testing.T) {
 		Args: []string{"sh", "-c", "cat; echo $WORD; pwd >&2"}, Env: []string{"WORD=there"}, Dir: "/",
 		Stdin: strings.NewReader("hello\n"), Stdout: &out, Stderr: &errs,
 	}
-	if code, err := command.Run(t.Context()); code != 0 || err != nil || out.String() != "hello\nthere\n" || errs.String() != "/\n" {
-		t.Errorf("%d, %v, %q, %q", code, err, out.String(), errs.String())
-	}
+	code, err := command.Run(t.Context())
+	assert.Equal(t, code, 0)
+	require.NoError(t, err)
+	assert.Equal(t, out.String(), "hello\nthere\n")
+	assert.Equal(t, errs.String(), "/\n")
 }
 
 // ready makes a named pipe, and returns its path and what waits until a script has written
@@ -103,18 +105,13 @@ func TestStreams(t *testing.T) {
 func ready(t *testing.T) (path string, pid func() int) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "ready")
-	if err := syscall.Mkfifo(path, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, syscall.Mkfifo(path, 0o600))
 	return path, func() int {
 		text, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		var n int
-		if _, err := fmt.Sscan(string(text), &n); err != nil {
-			t.Fatalf("%q: %v", text, err)
-		}
+		_, err = fmt.Sscan(string(text), &n)
+		require.NoError(t, err, text)
 		return n
 	}
 }
@@ -171,9 +168,8 @@ func TestEnd(t *testing.T) {
 				cancel()
 			}()
 			code, err := command.Run(ctx)
-			if code != tt.code || err != nil {
-				t.Errorf("code %d, want %d; error %v", code, tt.code, err)
-			}
+			assert.Equal(t, code, tt.code)
+			assert.NoError(t, err)
 			if n := <-pids; runs(n) {
 				t.Errorf("process %d runs on", n)
 			}
@@ -191,9 +187,9 @@ func TestLatest(t *testing.T) {
 		pid()
 		cancel()
 	}()
-	if code, err := command.Run(ctx); code != 128+9 || err != nil {
-		t.Errorf("code %d, %v", code, err)
-	}
+	code, err := command.Run(ctx)
+	assert.Equal(t, code, 128+9)
+	assert.NoError(t, err)
 }
 
 // TestLeftBehind: what a command has started in its group ends after it.
@@ -276,9 +272,9 @@ func TestOtherSessions(t *testing.T) {
 						signals <- sig
 					}
 				}()
-				if code, err := command.Run(ctx); code <= 128 || err != nil {
-					t.Errorf("code %d, %v", code, err)
-				}
+				code, err := command.Run(ctx)
+				assert.Greater(t, code, 128)
+				assert.NoError(t, err)
 				if n := <-pids; runs(n) {
 					_ = syscall.Kill(n, syscall.SIGKILL)
 					t.Errorf("process %d runs on", n)
@@ -300,9 +296,9 @@ func TestDaemonOutlivesAStop(t *testing.T) {
 		cancel()
 	}()
 	script := "daemon=$(setsid -f sh -c 'echo $$; exec sleep 600 >&-'); echo $daemon >" + path + "; exec sleep 600"
-	if code, err := marked(script, nil).Run(ctx); code != 128+15 || err != nil {
-		t.Errorf("code %d, %v", code, err)
-	}
+	code, err := marked(script, nil).Run(ctx)
+	assert.Equal(t, code, 128+15)
+	assert.NoError(t, err)
 	daemon := <-pids
 	if !runs(daemon) {
 		t.Fatal("the daemon has ended with the command")
@@ -315,9 +311,7 @@ func TestUnmarked(t *testing.T) {
 	needOnLinux(t, "pgrep")
 	needOnLinux(t, "timeout")
 	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	guardPath, guardPID := ready(t)
 	path, pid := ready(t)
 	script := fmt.Sprintf("until guard=$(pgrep -P $PPID -f 'read [e]nded'); do :; done; echo $guard >%s; "+
@@ -325,9 +319,7 @@ func TestUnmarked(t *testing.T) {
 	parent := exec.Command(self)
 	parent.Env = append(os.Environ(), asParent+"="+script, withoutMark+"=1")
 	parent.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // should it fail, not ours
-	if err := parent.Start(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, parent.Start())
 	guard, bystander := guardPID(), pid()
 	_ = parent.Process.Kill()
 	_ = parent.Wait() // it was killed
@@ -342,9 +334,10 @@ func TestUnmarked(t *testing.T) {
 func TestLinger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		if code, err := shell("(while kill -0 $$; do :; done 2>/dev/null; echo the last line) & exit 5", &out).Run(t.Context()); code != 5 || err != nil || out.String() != "the last line\n" {
-			t.Errorf("code %d, %v, %q", code, err, out.String())
-		}
+		code, err := shell("(while kill -0 $$; do :; done 2>/dev/null; echo the last line) & exit 5", &out).Run(t.Context())
+		assert.Equal(t, code, 5)
+		require.NoError(t, err)
+		assert.Equal(t, out.String(), "the last line\n")
 	})
 }
 
@@ -359,9 +352,9 @@ func TestSignals(t *testing.T) {
 		pid()
 		signals <- syscall.SIGHUP
 	}()
-	if code, err := command.Run(t.Context()); code != 7 || err != nil {
-		t.Errorf("code %d, %v", code, err)
-	}
+	code, err := command.Run(t.Context())
+	assert.Equal(t, code, 7)
+	assert.NoError(t, err)
 }
 
 // TestOrphans: a process that has left the group lives on, and is waited for in the end.
@@ -373,20 +366,17 @@ func TestOrphans(t *testing.T) {
 	pids := make(chan int, 1)
 	go func() { pids <- pid() }()
 	script := fmt.Sprintf("setsid sh -c 'echo >%s; echo $$ >%s; read x <%s' & read x <%s", left, path, done, left)
-	if code, err := shell(script, nil).Run(t.Context()); code != 0 || err != nil {
-		t.Fatal(code, err)
-	}
+	code, err := shell(script, nil).Run(t.Context())
+	require.Equal(t, code, 0)
+	require.NoError(t, err)
 	orphan := <-pids
 	if !runs(orphan) {
 		t.Fatal("it has ended with the command")
 	}
-	if err := os.WriteFile(done, []byte("\n"), 0); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(done, []byte("\n"), 0))
 	redistest.Until(t, "the orphan was waited for", func() bool {
-		if _, err := shell("true", nil).Run(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		_, err := shell("true", nil).Run(t.Context())
+		require.NoError(t, err)
 		return syscall.Kill(orphan, 0) == syscall.ESRCH
 	})
 }

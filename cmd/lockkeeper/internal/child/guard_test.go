@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestGuardWithoutGroup: this process may be killed before it has told the guard which group the command has.
@@ -24,9 +26,7 @@ func TestGuardWithoutGroup(t *testing.T) {
 	cmd := exec.CommandContext(ctx, "sleep", "600")
 	cmd.Env = []string{"MARK=" + mark}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, cmd.Start())
 	_ = guard.pipe.Close() // as the end of this process does
 	if _ = cmd.Wait(); cmd.ProcessState.String() != "signal: killed" {
 		t.Errorf("the command has ended with %s", cmd.ProcessState)

@@ -4,6 +4,9 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // If every command read every process, a burst of commands would take quadratic time.
@@ -14,15 +17,13 @@ func TestCandidatesExcludeOtherCommands(t *testing.T) {
 	var g group
 	for range 3 {
 		cmd := exec.CommandContext(t.Context(), "sleep", "600")
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, cmd.Start())
 		t.Cleanup(func() { _ = cmd.Wait() }) // it is killed
 		g.id = cmd.Process.Pid
 	}
-	if got := g.candidates(false); len(got) != 1 || got[0].id != g.id {
-		t.Errorf("got %+v, want only process %d", got, g.id)
-	}
+	got := g.candidates(false)
+	require.Len(t, got, 1)
+	assert.Equal(t, got[0].id, g.id)
 }
 
 // An orphan in its own process group is recognized only by its mark. If that is missed, it outlives the lock.
@@ -34,9 +35,7 @@ func TestMarkIsFoundDuringExec(t *testing.T) {
 	const execForever = `exec /bin/sh -c "$0" "$0"`
 	cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", execForever, execForever)
 	cmd.Env = []string{"MARK=" + g.mark}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // it is killed
 	for i := range 500 {
 		if !g.marked(cmd.Process.Pid) {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // asParent makes the test binary a process that runs a shell script as a child.
@@ -38,9 +39,7 @@ func TestMain(m *testing.M) {
 // command itself does not need the guard for that.
 func TestParentIsKilled(t *testing.T) {
 	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	scripts := map[string]string{"guard": "sh -c 'echo $$ >%s; exec sleep 600' & wait"}
 	if _, err := exec.LookPath("pkill"); err == nil && runtime.GOOS == "linux" {
 		scripts["system"] = "until pkill -KILL -P $PPID -f 'read [e]nded'; do :; done; echo $$ >%s; exec sleep 600"
@@ -53,13 +52,9 @@ func TestParentIsKilled(t *testing.T) {
 			path, pid := ready(t)
 			parent := exec.Command(self)
 			parent.Env = append(os.Environ(), asParent+"="+fmt.Sprintf(script, path))
-			if err := parent.Start(); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, parent.Start())
 			n := pid()
-			if err := parent.Process.Signal(syscall.SIGKILL); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, parent.Process.Signal(syscall.SIGKILL))
 			_ = parent.Wait() // it was killed
 			ended(t, n)
 		})

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestThrottledCommandCanBeCanceled(t *testing.T) {
@@ -45,9 +47,7 @@ func TestHungStartDoesNotBlockOthers(t *testing.T) {
 		defer cancel()
 		throttle := &Throttle{slots: make(chan struct{}, 1)}
 		releaseHung, err := throttle.acquire(ctx)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		began := time.Now()
 		release, err := throttle.acquire(ctx)
 		if waited := time.Since(began); err != nil || waited != slotTimeout {

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A slow client writes after the server has refused it, and gets only a reset.
@@ -18,9 +19,7 @@ func TestResetBecauseOfAMissingCertificate(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.TLS())
 	options, err := redis.ParseURL(server.URL())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	options.TLSConfig = &tls.Config{InsecureSkipVerify: true}
 	s := &Server{target: &target{server: options}}
 	for _, wantsOne := range []string{"no", "yes"} {
@@ -36,9 +35,7 @@ func TestResetBecauseOfAMissingCertificate(t *testing.T) {
 func TestSystemCAsAreLoadedBeforeTheFirstRequest(t *testing.T) {
 	t.Parallel()
 	system, err := x509.SystemCertPool()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if !system.Equal(connectTo(t, "rediss://127.0.0.1").server.TLSConfig.RootCAs) {
 		t.Error("Connect did not load the system CAs")
 	}

@@ -4,6 +4,9 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 const requirePassword = "LOCKKEEPER_REDIS_PASSWORD=${LOCKKEEPER_REDIS_PASSWORD:?} "
@@ -13,9 +16,7 @@ func appWithFlags(t *testing.T, env, flags string) *App {
 	a := NewApp(nil, io.Discard, nil, strings.Fields(env))
 	root := Program{}.rootCommand(a)
 	root.SetArgs(strings.Fields("version " + flags))
-	if err := root.Execute(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, root.Execute())
 	return a
 }
 
@@ -37,9 +38,7 @@ func TestCommandLineKeepsConnectionAndOmitsPassword(t *testing.T) {
 		{"", "--redis redis://:1#secret@db", "lockkeeper ls --redis URL"},
 		{"", "--redis redis://db?password=secret", "lockkeeper ls --redis URL"},
 	} {
-		if got := appWithFlags(t, tt.env, tt.flags).CommandLine("ls"); got != tt.want {
-			t.Errorf("%s %s: got %s, want %s", tt.env, tt.flags, got, tt.want)
-		}
+		assert.Equal(t, appWithFlags(t, tt.env, tt.flags).CommandLine("ls"), tt.want, tt.env, tt.flags)
 	}
 }
 
@@ -53,16 +52,12 @@ func TestPasswordIsInheritedOnlyForTheSameURL(t *testing.T) {
 		{"LOCKKEEPER_REDIS_PASSWORD=new", "rediss://me@db", "rediss://me@db"},
 	} {
 		a := appWithFlags(t, "LOCKKEEPER_REDIS="+inherited+" "+tt.env, "--redis "+tt.url)
-		if got := a.redis.urls[0]; got != tt.want {
-			t.Errorf("%s --redis %s: got %s, want %s", tt.env, tt.url, got, tt.want)
-		}
+		assert.Equal(t, a.redis.urls[0], tt.want, tt.env, tt.url)
 	}
 }
 
 func TestStandaloneCommandsIncludeEnvironment(t *testing.T) {
 	a := appWithFlags(t, "LOCKKEEPER_REDIS=redis://:secret@db LOCKKEEPER_PREFIX=x:", "")
 	want := requirePassword + "lockkeeper ls --redis redis://db --prefix x:"
-	if got := a.StandaloneCommands().Line("ls"); got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
+	assert.Equal(t, a.StandaloneCommands().Line("ls"), want)
 }

@@ -2,13 +2,14 @@ package cli
 
 import (
 	"io"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func connectTo(t *testing.T, url string) *Server {
@@ -16,9 +17,7 @@ func connectTo(t *testing.T, url string) *Server {
 	a := new(App)
 	a.redis.urls = redisURLs{url}
 	s, err := a.Connect()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(s.Close)
 	return s
 }
@@ -27,12 +26,8 @@ func TestProxyThatRefusesHello(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	s := connectTo(t, "redis://"+redistest.StartTwemproxy(t, true, server)+"?read_timeout=1m")
-	if err := s.Explain(s.Redis.Ping(t.Context()).Err()); err == nil || !strings.Contains(err.Error(), "proxy") {
-		t.Errorf("got %v", err)
-	}
-	if connectTo(t, server.URL()+"?read_timeout=1m").findMistake(io.EOF) != "" {
-		t.Error("a Redis server counts as a proxy")
-	}
+	assert.ErrorContains(t, s.Explain(s.Redis.Ping(t.Context()).Err()), "proxy")
+	assert.Equal(t, connectTo(t, server.URL()+"?read_timeout=1m").findMistake(io.EOF), "", "a Redis server counts as a proxy")
 }
 
 func TestReadTimeoutReachesTheSentinels(t *testing.T) {
@@ -42,10 +37,7 @@ func TestReadTimeoutReachesTheSentinels(t *testing.T) {
 	slow.Delay(sentinelTimeout + 20*time.Millisecond)
 	s := connectTo(t, "redis-sentinel://"+slow.Addr()+"/mymaster?read_timeout=1m&protocol=2")
 	// The server is no Sentinel. Its refusal shows that the client has waited for the answer.
-	if err := s.Redis.Ping(t.Context()).Err(); err == nil || !strings.Contains(err.Error(), "unknown command") {
-		t.Errorf("the client: %v", err)
-	}
-	if err := s.AskSentinel(slow.Addr(), func(c *redis.SentinelClient) error { return c.Ping(t.Context()).Err() }); err != nil {
-		t.Errorf("AskSentinel: %v", err)
-	}
+	assert.ErrorContains(t, s.Redis.Ping(t.Context()).Err(), "unknown command")
+	err := s.AskSentinel(slow.Addr(), func(c *redis.SentinelClient) error { return c.Ping(t.Context()).Err() })
+	assert.NoError(t, err)
 }

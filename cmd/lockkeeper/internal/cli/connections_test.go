@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestIdleConnectionsAreClosed: after a burst, four connections stay. The subscription is among them, and no later request
@@ -32,9 +34,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 			t.Parallel()
 			url, server := start(t)
 			s, err := (&App{redis: redisFlags{urls: redisURLs{url + "&read_timeout=1m&client_name=tested"}}}).Connect()
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			defer s.Close()
 			s.connections.spareTime = 300 * time.Millisecond
 			count := func() int { return strings.Count(server.Do(t, "CLIENT", "LIST").(string), "name=tested") }
@@ -45,9 +45,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 				var burst sync.WaitGroup
 				for range 10 {
 					burst.Go(func() {
-						if err := s.Redis.BLPop(context.Background(), time.Minute, "queue").Err(); err != nil {
-							t.Error(err)
-						}
+						assert.NoError(t, s.Redis.BLPop(context.Background(), time.Minute, "queue").Err())
 					})
 				}
 				redistest.Until(t, "all requests wait", func() bool { return strings.Contains(server.Do(t, "INFO", "clients").(string), "blocked_clients:10") })
@@ -56,9 +54,8 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 				redistest.Until(t, "four connections are left", func() bool { return count() <= keptConnections })
 			}
 			redistest.Until(t, "the subscription is there", func() bool { return server.Do(t, "PUBLISH", "news", "still here") == int64(1) })
-			if m := <-messages; m.Payload != "still here" {
-				t.Errorf("got %v", m)
-			}
+			m := <-messages
+			assert.Equal(t, m.Payload, "still here", m)
 		})
 	}
 }

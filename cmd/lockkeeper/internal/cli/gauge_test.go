@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -23,9 +24,7 @@ func newTestGauge(live bool) (g *Gauge, out *strings.Builder, pass func(time.Dur
 func TestGaugeOnTerminal(t *testing.T) {
 	g, out, pass := newTestGauge(true)
 	g.Report(1, 0.1, "")
-	if out.Len() > 0 {
-		t.Errorf("it has drawn at once: %q", out)
-	}
+	assert.LessOrEqual(t, out.Len(), 0, "it has drawn at once", out)
 	pass(time.Second)
 	g.Report(1500, 0.25, "player")
 	g.Report(1501, 0.26, "player") // too soon
@@ -35,9 +34,7 @@ func TestGaugeOnTerminal(t *testing.T) {
 	want := "\r\x1b[Kresync  [####............]   25%  1,500 keys  1,500/s  3.0s\n\x1b[J" +
 		"\x1b[1A\r\x1b[Kresync  [########........]   50%  3,000 keys  1,500/s  2.0s\n\x1b[J" +
 		"\x1b[1A\x1b[J"
-	if got := out.String(); got != want {
-		t.Errorf("got  %q\nwant %q", got, want)
-	}
+	assert.Equal(t, out.String(), want)
 }
 
 func TestGaugeElsewhere(t *testing.T) {
@@ -48,9 +45,7 @@ func TestGaugeElsewhere(t *testing.T) {
 	}
 	g.End()
 	want := "resync   25%  5,000 keys  1,000/s  15s left  player\nresync   50%  10,000 keys  1,000/s  10s left  player\n"
-	if got := out.String(); got != want {
-		t.Errorf("got  %q\nwant %q", got, want)
-	}
+	assert.Equal(t, out.String(), want)
 	quiet := &Gauge{now: time.Now}
 	quiet.Report(1, 1, "")
 	quiet.End()
@@ -63,9 +58,7 @@ func TestGaugeAtItsEnds(t *testing.T) {
 		g.Report(10, share, "")
 	}
 	want := "resync  10 keys  2/s\nresync    0%  10 keys  1/s\nresync  100%  10 keys  0/s\nresync  100%  10 keys  0/s\n"
-	if got := out.String(); got != want {
-		t.Errorf("got  %q\nwant %q", got, want)
-	}
+	assert.Equal(t, out.String(), want)
 }
 
 func TestScreenCuts(t *testing.T) {
@@ -74,16 +67,12 @@ func TestScreenCuts(t *testing.T) {
 	s.Draw([]string{strings.Repeat("ü", 40), "b", "c"})
 	s.Draw([]string{"d"})
 	want := "\r\x1b[K" + strings.Repeat("ü", 29) + "\n\r\x1b[Kb\n\x1b[J\x1b[2A\r\x1b[Kd\n\x1b[J"
-	if got := out.String(); got != want {
-		t.Errorf("got  %q\nwant %q", got, want)
-	}
+	assert.Equal(t, out.String(), want)
 }
 
 func TestGrouped(t *testing.T) {
 	for n, want := range map[int]string{0: "0", 999: "999", 1000: "1,000", 1234567: "1,234,567", -1234: "-1,234", -999: "-999"} {
-		if got := text.Thousands(n); got != want {
-			t.Errorf("%d: %s, want %s", n, got, want)
-		}
+		assert.Equal(t, text.Thousands(n), want, n)
 	}
 }
 
@@ -92,19 +81,13 @@ func TestShort(t *testing.T) {
 		0: "0.0s", 49 * time.Millisecond: "0.0s", 800 * time.Millisecond: "0.8s", 9940 * time.Millisecond: "9.9s",
 		12600 * time.Millisecond: "13s", 3*time.Hour + 4*time.Minute + 5*time.Second: "3h4m5s", 76 * time.Hour: "3d4h",
 	} {
-		if got := text.Duration(d); got != want {
-			t.Errorf("%s: %s, want %s", d, got, want)
-		}
+		assert.Equal(t, text.Duration(d), want, d)
 	}
 }
 
 func TestCutsWideCharacters(t *testing.T) {
 	for text, want := range map[string]string{"東京東京東京": "東...京", "ábcdefghi": "áb...hi", "abcdefgé": "ab...gé", "ab": "ab"} {
-		if got := CutMiddle(text, 7); got != want {
-			t.Errorf("%s is cut to %s, want %s", text, got, want)
-		}
+		assert.Equal(t, CutMiddle(text, 7), want, text)
 	}
-	if got := cutPainted(Red+"東京"+uncoloured, 3); got != Red+"東"+uncoloured {
-		t.Errorf("%q", got)
-	}
+	assert.Equal(t, cutPainted(Red+"東京"+uncoloured, 3), Red+"東"+uncoloured)
 }

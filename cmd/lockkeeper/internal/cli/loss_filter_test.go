@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
@@ -17,21 +19,15 @@ func TestLockClientDoesNotRepeatALoss(t *testing.T) {
 		server := lockkeepertest.NewMemory()
 		cfg := new(App).LockConfig(server, lockkeeper.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		locks, err := lockkeeper.New(server, cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		lease, err := locks.Mutex("orders").Try(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		server.Flush()
 		<-lease.Done()
-		if err := locks.Close(t.Context()); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, locks.Close(t.Context()))
 		cfg.Logger.Warn("another warning", "error", errors.ErrUnsupported)
-		if got := log.String(); strings.Contains(got, "orders") || !strings.Contains(got, "another warning") {
-			t.Errorf("the log is %q", got)
-		}
+		got := log.String()
+		assert.NotContains(t, got, "orders")
+		assert.Contains(t, got, "another warning")
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // TestOneOutage: in a failover of a cluster, some requests succeed and others fail. The log has one line about its
@@ -56,9 +57,9 @@ func TestOutageIsToldSeldom(t *testing.T) {
 		if n := said(30 * time.Second); n != 6 || strings.Count(log.String(), "unless told otherwise") != 1 {
 			t.Errorf("%d lines in the first half minute:\n%s", n, &log)
 		}
-		if n := said(time.Hour); n < 55 || n > 61 {
-			t.Errorf("%d lines in an hour", n)
-		}
+		n := said(time.Hour)
+		assert.GreaterOrEqual(t, n, 55)
+		assert.LessOrEqual(t, n, 61)
 		_ = conn.heard(time.Now(), nil)
 		time.Sleep(calmAfter)
 		synctest.Wait()
@@ -73,7 +74,5 @@ func TestSecondTryIsNoOutage(t *testing.T) {
 	conn := &WatchedConn{server: new(Server), log: slog.New(slog.DiscardHandler)}
 	_ = conn.heard(time.Now(), nil)
 	_ = conn.heard(time.Now(), &breaker.UnsentError{Err: context.DeadlineExceeded, Failure: breaker.ErrSilent})
-	if err := conn.Ready(); err != nil {
-		t.Error(err)
-	}
+	assert.NoError(t, conn.Ready())
 }

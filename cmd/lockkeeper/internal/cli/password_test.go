@@ -7,6 +7,9 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestPasswordFileKeepsTheLastPassword(t *testing.T) {
@@ -14,13 +17,9 @@ func TestPasswordFileKeepsTheLastPassword(t *testing.T) {
 	write := func(text string) func() error {
 		return func() error { return os.WriteFile(name, []byte(text), 0o600) }
 	}
-	if err := write("first\n")(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, write("first\n")())
 	file, err := OpenPasswordFile("--flag", name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, step := range []struct {
 		what   string
 		change func() error
@@ -33,11 +32,7 @@ func TestPasswordFileKeepsTheLastPassword(t *testing.T) {
 		{"deleted again", func() error { return os.Remove(name) }, "third"},
 		{"a pipe without a writer", func() error { return syscall.Mkfifo(name, 0o600) }, "third"},
 	} {
-		if err := step.change(); err != nil {
-			t.Fatal(err)
-		}
-		if got := file.Password(); got != step.want {
-			t.Errorf("the file is %s: got %q, want %q", step.what, got, step.want)
-		}
+		require.NoError(t, step.change())
+		assert.Equal(t, file.Password(), step.want, step.what)
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestURLs: URLs in the forms of other clients name the same servers. Sources:
@@ -47,9 +49,7 @@ func TestURLs(t *testing.T) {
 			t.Errorf("%s: %v", url, err)
 			continue
 		}
-		if got := target.String(); got != want {
-			t.Errorf("%s names %s, want %s", url, got, want)
-		}
+		assert.Equal(t, target.String(), want, url)
 		if strings.Contains(url, "me:") && (target.server.Username != "me" || !strings.HasPrefix(target.server.Password, "se")) {
 			t.Errorf("%s: user %q, password %q", url, target.server.Username, target.server.Password)
 		}
@@ -79,9 +79,7 @@ func TestUnescapedPasswordIsNotTakenForTheAddress(t *testing.T) {
 // TestSecrets: a line break at the end of a password is not part of it, wherever it comes from.
 func TestSecrets(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
-	if err := os.WriteFile(file, []byte("from a file\r\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(file, []byte("from a file\r\n"), 0o600))
 	for _, tt := range []struct{ url, file, want string }{
 		{"redis-sentinel://a/main", "", "from the environment"},
 		{"redis-sentinel://:url@a/main", "", "url"},
@@ -90,18 +88,14 @@ func TestSecrets(t *testing.T) {
 		a := NewApp(nil, nil, nil, []string{envPassword + "=from the environment\n", envSentinelPassword + "=of the Sentinels\n"})
 		a.redis.urls, a.redis.passwordFile = redisURLs{tt.url}, tt.file
 		s, err := a.Connect()
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		_, sentinelPassword := s.sentinelLogin.credentials()
-		if s.server.Password != tt.want || sentinelPassword != "of the Sentinels" {
-			t.Errorf("%+v: the password is %q, that of the Sentinels %q", tt, s.server.Password, sentinelPassword)
-		}
+		assert.Equal(t, s.server.Password, tt.want)
+		assert.Equal(t, sentinelPassword, "of the Sentinels")
 		s.Close()
 	}
-	if url := NewApp(nil, nil, nil, []string{envRedis + "=redis://:url@h\n"}).Env[envRedis]; url != "redis://:url@h" {
-		t.Errorf("the URL is %q", url)
-	}
+	url := NewApp(nil, nil, nil, []string{envRedis + "=redis://:url@h\n"}).Env[envRedis]
+	assert.Equal(t, url, "redis://:url@h")
 }
 
 // TestEnvironment: another process has the same global flags, or only the URL of another Redis.
@@ -110,9 +104,7 @@ func TestEnvironment(t *testing.T) {
 		a := NewApp(nil, io.Discard, io.Discard, environ)
 		c := &cobra.Command{Use: "lockkeeper"}
 		a.addGlobalFlags(c.PersistentFlags())
-		if err := errors.Join(c.ParseFlags(args), a.setUp(c, nil)); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, errors.Join(c.ParseFlags(args), a.setUp(c, nil)))
 		return a
 	}
 	a := read([]string{envPassword + "=secret", "LOCKKEEPER_REDIS_KEY_FILE=k", "LOCKKEEPER_REDIS_CERT_FILE=c", "HOME=/root", envLogLevel + "=wrong"},
@@ -134,9 +126,7 @@ func TestNoOptionIsLost(t *testing.T) {
 	a.redis.urls = redisURLs{"rediss-sentinel://me:secret@a/main/4?client_name=me&protocol=2&read_timeout=7s&write_timeout=8s&pool_size=5" +
 		"&pool_fifo=true&pool_timeout=9s&max_idle_conns=3&max_active_conns=6&conn_max_idle_time=10s&conn_max_lifetime=11s&conn_max_lifetime_jitter=1s"}
 	s, err := a.Connect()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer s.Close()
 	one, several := reflect.ValueOf(*s.server), reflect.ValueOf(*s.several())
 	compared := 0
@@ -170,12 +160,8 @@ func TestTimeoutAdvice(t *testing.T) {
 		a := NewApp(nil, nil, nil, nil)
 		a.redis.urls = redisURLs{tt.url}
 		s, err := a.Connect()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := s.Conn.TimeoutAdvice(tt.ttl); got != tt.want {
-			t.Errorf("%s with a TTL of %s: %q, want %q", tt.url, tt.ttl, got, tt.want)
-		}
+		require.NoError(t, err)
+		assert.Equal(t, s.Conn.TimeoutAdvice(tt.ttl), tt.want, tt.url, tt.ttl)
 		s.Close()
 	}
 }

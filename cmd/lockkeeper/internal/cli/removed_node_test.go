@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
@@ -16,14 +15,13 @@ func TestRemovedSeedNodeIsSkipped(t *testing.T) {
 	removed := redistest.Start(t, redistest.Args("--cluster-enabled", "yes"))
 	for range 20 { // go-redis asks the seed nodes in random order
 		s := connectTo(t, "redis-cluster://"+removed.Addr()+","+member.Addr()+"?read_timeout=1m")
-		if primaries, err := s.Primaries(t.Context()); err != nil || len(primaries) != 1 {
-			t.Fatalf("the primaries are %v, %v", primaries, err)
-		}
+		primaries, err := s.Primaries(t.Context())
+		require.NoError(t, err)
+		require.Len(t, primaries, 1)
 	}
 	alone := connectTo(t, "redis-cluster://"+removed.Addr()+"?read_timeout=1m")
-	if err := alone.Redis.Get(t.Context(), "key").Err(); err == nil || !strings.Contains(err.Error(), "CLUSTERDOWN") {
-		t.Errorf("without another seed node: %v", err)
-	}
+	err := alone.Redis.Get(t.Context(), "key").Err()
+	assert.ErrorContains(t, err, "CLUSTERDOWN", "without another seed node")
 }
 
 func TestRemovedNodeHookAllowsPipelines(t *testing.T) {

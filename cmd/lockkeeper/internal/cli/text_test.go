@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -15,9 +17,7 @@ func TestSeconds(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		1518999999: "1.519", 1519 * time.Millisecond: "1.519", 0: "0", 400 * time.Microsecond: "0", -1: "-1", -time.Millisecond: "-1",
 	} {
-		if got := fmt.Sprint(text.Seconds(d)); got != want {
-			t.Errorf("%d ns: %s, want %s", d, got, want)
-		}
+		assert.Equal(t, fmt.Sprint(text.Seconds(d)), want, d)
 	}
 }
 
@@ -46,9 +46,9 @@ func TestPlainLine(t *testing.T) {
 		"a\u202eb\u2066c\u200fd\u061c": `a\u202eb\u2066c\u200fd\u061c`,
 		"a\xffb\xef\ufffd":             `a\xffb\xef` + "\ufffd",
 	} {
-		if got := text.Line(line); got != want || text.Line(got) != want {
-			t.Errorf("%q becomes %q, want %q", line, got, want)
-		}
+		got := text.Line(line)
+		assert.Equal(t, got, want, line)
+		assert.Equal(t, text.Line(got), want, line)
 	}
 }
 
@@ -57,9 +57,7 @@ func TestShellWord(t *testing.T) {
 		"orders:7": "orders:7", "": "''", "a b": "'a b'", "it's": `'it'\''s'`, "{user:7}:cart": "'{user:7}:cart'", "größe": "'größe'",
 		"a\nb'\"\\": `$'a\nb\'"\\'`,
 	} {
-		if got := text.ShellWord(word); got != want {
-			t.Errorf("%q becomes %s, want %s", word, got, want)
-		}
+		assert.Equal(t, text.ShellWord(word), want, word)
 	}
 }
 
@@ -81,12 +79,8 @@ func TestCLILine(t *testing.T) {
 			a.redis.urls = redisURLs{url}
 		}
 		s, err := a.Connect()
-		if err != nil {
-			t.Fatalf("%s: %v", url, err)
-		}
-		if got := s.CLILine("DEL", "a b"); got != want {
-			t.Errorf("%s: %s, want %s", url, got, want)
-		}
+		require.NoError(t, err, url)
+		assert.Equal(t, s.CLILine("DEL", "a b"), want, url)
 		s.Close()
 	}
 }
@@ -100,9 +94,7 @@ func TestWrapRow(t *testing.T) {
 		{"    exit code 1 of a long command line", "    exit code 1 of a long command line"},
 		{"report  https://example.com/a/long/path", "report  https://example.com/a/long/path"},
 	} {
-		if got := strings.Join(wrapRow(tt.row, 25), "\n"); got != tt.want {
-			t.Errorf("%q becomes\n%s\nwant\n%s", tt.row, got, tt.want)
-		}
+		assert.Equal(t, strings.Join(wrapRow(tt.row, 25), "\n"), tt.want, tt.row)
 	}
 }
 
@@ -110,14 +102,11 @@ func TestWrapRow(t *testing.T) {
 func TestPrintJSON(t *testing.T) {
 	value := map[string]string{"a": "x\u202Ey\u200B\u009B\u007F\U000E0041<é日\n"}
 	var b strings.Builder
-	if err := PrintJSON(&b, value); err != nil {
-		t.Fatal(err)
-	}
-	if want := "{\n  \"a\": \"x\\u202ey\\u200b\\u009b\\u007f\\udb40\\udc41<é日\\n\"\n}\n"; b.String() != want {
-		t.Errorf("got %s, want %s", b.String(), want)
-	}
+	require.NoError(t, PrintJSON(&b, value))
+	want := "{\n  \"a\": \"x\\u202ey\\u200b\\u009b\\u007f\\udb40\\udc41<é日\\n\"\n}\n"
+	assert.Equal(t, b.String(), want)
 	var read map[string]string
-	if err := json.Unmarshal([]byte(b.String()), &read); err != nil || read["a"] != value["a"] {
-		t.Errorf("read %q, %v", read, err)
-	}
+	err := json.Unmarshal([]byte(b.String()), &read)
+	require.NoError(t, err)
+	assert.Equal(t, read["a"], value["a"])
 }

@@ -3,6 +3,8 @@ package cli
 import (
 	"runtime/debug"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // A binary knows its commit, whichever way it was built.
@@ -31,15 +33,12 @@ func TestBuildOf(t *testing.T) {
 		{name: "go run", module: "(devel)", archived: placeholder, want: build{Version: "devel"}},
 	} {
 		info := &debug.BuildInfo{Main: debug.Module{Version: tt.module}, Settings: tt.settings}
-		if got := buildOf(tt.stamp, info, tt.archived); got != tt.want {
-			t.Errorf("%s: got %+v, want %+v", tt.name, got, tt.want)
-		}
+		assert.Equal(t, buildOf(tt.stamp, info, tt.archived), tt.want, tt.name)
 	}
 }
 
 func TestBuildInALine(t *testing.T) {
 	b := build{Version: "v1.2.3", Commit: "0513127a9c1d75f0", Date: "2026-12-17T06:00:00Z", Changed: true, Go: "go1.26.8", Platform: "linux/arm64"}
-	if got, want := b.String(), "v1.2.3, commit 0513127a9c1d of 2026-12-17 with changes (go1.26.8 linux/arm64)"; got != want {
-		t.Errorf("%s, want %s", got, want)
-	}
+	got, want := b.String(), "v1.2.3, commit 0513127a9c1d of 2026-12-17 with changes (go1.26.8 linux/arm64)"
+	assert.Equal(t, got, want)
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -20,13 +22,9 @@ var update = flag.Bool("update", false, "write the golden files")
 
 func TestGood(t *testing.T) {
 	data, err := os.ReadFile("testdata/good/full.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	got, err := Parse(data, "full.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	text := func(s string) *string { return &s }
 	want := &File{
 		Name: "full.yaml", Job: "players", Database: "sqlite:players.db",
@@ -77,20 +75,22 @@ func TestGood(t *testing.T) {
 
 func TestDefaults(t *testing.T) {
 	data, err := os.ReadFile("testdata/good/short.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, text := range []string{string(data), strings.TrimSuffix(string(data), "\n")} {
 		f, err := Parse([]byte(text), "short.yaml")
-		if err != nil {
-			t.Fatalf("%q: %v", text, err)
-		}
-		if f.Interval != time.Second || f.TTL != lockkeeper.DefaultTTL || f.Batch != 0 || f.Database != "" || f.MaxParked != 0.05 || f.Mappings[0].Create {
-			t.Errorf("%q: defaults: %+v", text, f)
-		}
-		if c := f.Flush(); c.Job != "j" || c.Batch != 0 || c.Interval != time.Second || c.MaxParked != 0.05 || len(c.Mappings) != 1 {
-			t.Errorf("%q: Flush: %+v", text, c)
-		}
+		require.NoError(t, err, text)
+		assert.Equal(t, f.Interval, time.Second, text)
+		assert.Equal(t, f.TTL, lockkeeper.DefaultTTL, text)
+		assert.Equal(t, f.Batch, 0, text)
+		assert.Equal(t, f.Database, "", text)
+		assert.Equal(t, f.MaxParked, 0.05, text)
+		assert.False(t, f.Mappings[0].Create, text)
+		c := f.Flush()
+		assert.Equal(t, c.Job, "j", text)
+		assert.Equal(t, c.Batch, 0, text)
+		assert.Equal(t, c.Interval, time.Second, text)
+		assert.Equal(t, c.MaxParked, 0.05, text)
+		assert.Len(t, c.Mappings, 1, text)
 	}
 }
 
@@ -105,38 +105,26 @@ func TestBad(t *testing.T) {
 func testBad(t *testing.T, folder string, some int, parse func(data []byte, name string) error) {
 	t.Helper()
 	files, err := filepath.Glob(folder + "/*.yaml")
-	if err != nil || len(files) < some {
-		t.Fatalf("%d files, %v", len(files), err)
-	}
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, len(files), some)
 	for _, file := range files {
 		name := filepath.Base(file)
 		t.Run(name, func(t *testing.T) {
 			data, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			err = parse(data, name)
 			var errs *Errors
-			if !errors.As(err, &errs) || len(errs.List) == 0 {
-				t.Fatalf("%v; want *Errors", err)
-			}
+			require.True(t, errors.As(err, &errs), err)
+			require.NotEqual(t, len(errs.List), 0, err)
 			got := err.Error() + "\n"
-			if strings.Contains(got, "secret") {
-				t.Errorf("a password is told:\n%s", got)
-			}
+			assert.NotContains(t, got, "secret", "a password is told")
 			golden := strings.TrimSuffix(file, ".yaml") + ".want"
 			if *update {
-				if err := os.WriteFile(golden, []byte(got), 0o600); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, os.WriteFile(golden, []byte(got), 0o600))
 			}
 			want, err := os.ReadFile(golden)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got != string(want) {
-				t.Errorf("got:\n%s\nwant:\n%s", got, want)
-			}
+			require.NoError(t, err)
+			assert.Equal(t, got, string(want), want)
 		})
 	}
 }
@@ -163,15 +151,13 @@ func TestLargeAndDeep(t *testing.T) {
 				t.Errorf("%d bytes are told", len(err.Error()))
 			}
 			runtime.ReadMemStats(&after)
-			if mib := (after.TotalAlloc - before.TotalAlloc) >> 20; mib > 150 {
-				t.Errorf("%d MiB were taken", mib)
-			}
+			assert.LessOrEqual(t, (after.TotalAlloc-before.TotalAlloc)>>20, 150)
 		})
 	}
 	deep := func(levels int) string { return "a: " + strings.Repeat("[", levels-1) + strings.Repeat("]", levels-1) }
-	if _, err := Parse([]byte(deep(maxLevels)), "x"); err == nil || strings.Contains(err.Error(), "levels") {
-		t.Errorf("%d levels: %v", maxLevels, err)
-	}
+	_, err := Parse([]byte(deep(maxLevels)), "x")
+	require.Error(t, err, maxLevels)
+	assert.NotContains(t, err.Error(), "levels", maxLevels)
 	if _, err := Parse([]byte(deep(maxLevels+2)), "x"); err == nil || !strings.Contains(err.Error(), "x:1:") || !strings.Contains(err.Error(), "more than 20 levels") {
 		t.Errorf("%d levels: %v", maxLevels+2, err)
 	}
@@ -183,22 +169,20 @@ func TestIsSchedule(t *testing.T) {
 		"job: players\nmappings: []\n": false, "jobs: players\nmappings: []\n": false, "": false,
 		"job: players\ncolumns:\n  jobs: text\n  schedule: text\n": false,
 	} {
-		if got := IsSchedule([]byte(text)); got != want {
-			t.Errorf("%q: %t", text, got)
-		}
+		assert.Equal(t, IsSchedule([]byte(text)), want, text)
 	}
 }
 
 func TestShare(t *testing.T) {
 	for text, want := range map[string]float64{"5%": 0.05, "0%": 0, "100%": 1, "0.1%": 0.001, "2.5%": 0.025, "1e1%": 0.1} {
-		if got, err := Share(text); err != nil || got != want {
-			t.Errorf("%s: %v, %v; want %v", text, got, err, want)
-		}
+		got, err := Share(text)
+		assert.NoError(t, err, text)
+		assert.Equal(t, got, want, text)
 	}
 	for _, text := range []string{"", "5", "%", "-1%", "100.1%", "NaN%", "Inf%", "5 %", "5%%", "five%"} {
-		if got, err := Share(text); err == nil || got != 0 {
-			t.Errorf("%q is a share of %v", text, got)
-		}
+		got, err := Share(text)
+		assert.Error(t, err, text)
+		assert.Equal(t, got, 0, text)
 	}
 }
 
@@ -225,12 +209,11 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		file, err := Parse(data, "fuzz.yaml")
 		if err == nil {
-			if _, err := flush.New(stub{}, stub{}, file.Flush()); err != nil {
-				t.Errorf("accepted, but: %v", err)
-			}
-			if file.Interval <= 0 || file.Batch < 0 || file.TTL <= 0 {
-				t.Errorf("accepted: %+v", file)
-			}
+			_, err := flush.New(stub{}, stub{}, file.Flush())
+			assert.NoError(t, err, "accepted, but")
+			assert.Greater(t, file.Interval, 0)
+			assert.GreaterOrEqual(t, file.Batch, 0)
+			assert.Greater(t, file.TTL, 0)
 			return
 		}
 		checkPlaces(t, err)
@@ -241,12 +224,11 @@ func FuzzParse(f *testing.F) {
 func checkPlaces(t *testing.T, err error) {
 	t.Helper()
 	var errs *Errors
-	if !errors.As(err, &errs) || len(errs.List) == 0 {
-		t.Fatalf("%v; want *Errors", err)
-	}
+	require.True(t, errors.As(err, &errs), err)
+	require.NotEqual(t, len(errs.List), 0, err)
 	for _, e := range errs.List {
-		if e.Line < 1 || e.Column < 1 || e.Message == "" {
-			t.Errorf("%+v", e)
-		}
+		assert.GreaterOrEqual(t, e.Line, 1)
+		assert.GreaterOrEqual(t, e.Column, 1)
+		assert.NotEqual(t, e.Message, "")
 	}
 }

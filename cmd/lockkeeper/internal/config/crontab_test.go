@@ -7,6 +7,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // crontabOf reads a good crontab.
@@ -19,9 +22,7 @@ func crontabOf(t *testing.T, text string, o Crontab) *Schedule {
 		o.Location = time.UTC
 	}
 	s, err := ParseCrontab([]byte(text), "ann", o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return s
 }
 
@@ -59,12 +60,9 @@ RANDOM_DELAY=45
 	for _, j := range s.Jobs {
 		got = append(got, line{j.When.String(), strings.Join(j.Args, " "), j.Stdin, strings.Join(j.Env, "|")})
 	}
-	if !slices.Equal(got, want) {
-		t.Errorf("got  %q\nwant %q", got, want)
-	}
-	if s.Jobs[1].Jitter != 0 || s.Jobs[2].Jitter != 45*time.Minute {
-		t.Errorf("jitter %s, %s", s.Jobs[1].Jitter, s.Jobs[2].Jitter)
-	}
+	assert.SliceEqual(t, got, want)
+	assert.Equal(t, s.Jobs[1].Jitter, 0)
+	assert.Equal(t, s.Jobs[2].Jitter, 45*time.Minute)
 	if len(s.Notes) != 3 || !strings.HasPrefix(s.Notes[1], "ann:10: no mail is sent to ann@example.com; ") {
 		t.Errorf("notes %q", s.Notes)
 	}
@@ -107,9 +105,8 @@ func TestCrontabNames(t *testing.T) {
 		"/opt/" + strings.Repeat("x", 200):                                                                        strings.Repeat("x", 40),
 		"/usr/bin/сводка":                                                                                         "job",
 	} {
-		if got := names("@daily " + command)[0]; got[:len(got)-9] != want {
-			t.Errorf("%s: %s, want %s-...", command, got, want)
-		}
+		got := names("@daily " + command)[0]
+		assert.Equal(t, got[:len(got)-9], want, command, got)
 	}
 }
 
@@ -118,9 +115,10 @@ func TestCrontabNamesOfEqualLines(t *testing.T) {
 	const berlin, tokyo, secret = "CRON_TZ=Europe/Berlin\n@daily x\n", "CRON_TZ=Asia/Tokyo\n@daily x\n", "A=secret\n@daily x\n"
 	alone := crontabOf(t, tokyo, Crontab{}).Jobs[0]
 	jobs, moved := crontabOf(t, berlin+tokyo+tokyo+secret, Crontab{}).Jobs, crontabOf(t, tokyo+berlin, Crontab{}).Jobs
-	if jobs[0].Name != moved[1].Name || jobs[1].Name != moved[0].Name || jobs[2].Name != jobs[1].Name+"-2" || jobs[3].Name == jobs[1].Name {
-		t.Errorf("got %+v, and then %+v", jobs, moved)
-	}
+	assert.Equal(t, jobs[0].Name, moved[1].Name)
+	assert.Equal(t, jobs[1].Name, moved[0].Name)
+	assert.Equal(t, jobs[2].Name, jobs[1].Name+"-2")
+	assert.NotEqual(t, jobs[3].Name, jobs[1].Name)
 	for i, number := range []string{"", "-2", "-3", "-4"} {
 		if jobs[i].FormerName != alone.Name+number || strings.Contains(fmt.Sprint(*jobs[i].Line), "secret") {
 			t.Errorf("line %d: %+v, %+v", i, jobs[i], *jobs[i].Line)
@@ -132,9 +130,10 @@ func TestCrontabNamesOfEqualLines(t *testing.T) {
 func TestCrontabTrailingSpace(t *testing.T) {
 	plain := crontabOf(t, "0 3 * * * echo pay", Crontab{}).Jobs[0]
 	for _, end := range []string{" ", "\t", "  \t "} {
-		if j := crontabOf(t, "0 3 * * * echo pay"+end, Crontab{}).Jobs[0]; j.Name != plain.Name || j.Detail != plain.Detail || j.FormerName == "" {
-			t.Errorf("with %q: %+v, without: %+v", end, j, plain)
-		}
+		j := crontabOf(t, "0 3 * * * echo pay"+end, Crontab{}).Jobs[0]
+		assert.Equal(t, j.Name, plain.Name, end)
+		assert.Equal(t, j.Detail, plain.Detail, end)
+		assert.NotEqual(t, j.FormerName, "", end)
 	}
 	s := crontabOf(t, "0 3 * * * echo pay \n0 3 * * * echo pay\n0 3 * * * echo pay \n", Crontab{})
 	var names []string
@@ -154,9 +153,7 @@ func TestCrontabTrailingSpace(t *testing.T) {
 // https://github.com/cronie-crond/cronie/blob/master/src/entry.c.
 func TestCrontabTakesWhatCronTakes(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, tt := range []struct{ text, job, note string }{
 		{"*/60 */24 * * * x", "*/60 */24 * * *: x", ""},
 		{"*/90 * * * * x", "*/60 * * * *: x", `1: minute "*/90": a step does not carry over to the next field, so this means only 0`},
@@ -198,13 +195,13 @@ func TestCrontabTakesWhatCronTakes(t *testing.T) {
 		for _, j := range s.Jobs {
 			job += strings.TrimSuffix(strings.TrimPrefix(j.When.String(), "cron "), " Europe/Berlin") + ": " + j.Args[2]
 		}
-		if notes := strings.Join(s.Notes, "\n"); job != tt.job || (notes == "") != (tt.note == "") || !strings.Contains(notes, tt.note) {
-			t.Errorf("%q: %q with the notes %q, want %q and %q", tt.text, job, notes, tt.job, tt.note)
-		}
+		notes := strings.Join(s.Notes, "\n")
+		assert.Equal(t, job, tt.job, tt.text)
+		assert.Equal(t, notes == "", tt.note == "", tt.text)
+		assert.Contains(t, notes, tt.note, tt.text)
 	}
-	if env := crontabOf(t, "USER=bob\nLOGNAME=bob\n@daily x", Crontab{}).Jobs[0].Env; !slices.Equal(env, []string{"USER=bob"}) {
-		t.Errorf("the variables are %q", env)
-	}
+	env := crontabOf(t, "USER=bob\nLOGNAME=bob\n@daily x", Crontab{}).Jobs[0].Env
+	assert.SliceEqual(t, env, []string{"USER=bob"})
 }
 
 type fakeMachine struct{}
@@ -221,9 +218,7 @@ func TestCrontabRandomRange(t *testing.T) {
 	for i := range 200 {
 		line := "10~14 ~1 * * * x" + strconv.Itoa(i)
 		when := crontabOf(t, line, Crontab{}).Jobs[0].When.String()
-		if again := crontabOf(t, "@daily y\n"+line+" ", Crontab{}).Jobs[1].When.String(); again != when {
-			t.Errorf("%s: %s, and then %s", line, when, again)
-		}
+		assert.Equal(t, crontabOf(t, "@daily y\n"+line+" ", Crontab{}).Jobs[1].When.String(), when, line)
 		picked[when] = true
 	}
 	for i := range 10 {
@@ -260,12 +255,10 @@ func TestCrontabFieldCount(t *testing.T) {
 			}
 		}
 	}
-	if _, err := parse("0 24 * * * mon status", false); err == nil || !strings.Contains(err.Error(), "24 is out of range") {
-		t.Errorf("before a program that is named like a day: %v", err)
-	}
-	if _, err := parse("@daily /usr/bin/report --all", true); err == nil || !strings.Contains(err.Error(), "ann:1:8: expected a username") {
-		t.Error(err)
-	}
+	_, err := parse("0 24 * * * mon status", false)
+	assert.ErrorContains(t, err, "24 is out of range", "before a program that is named like a day")
+	_, err = parse("@daily /usr/bin/report --all", true)
+	assert.ErrorContains(t, err, "ann:1:8: expected a username")
 	if s, err := parse("@daily sun x\n@daily php artisan", true); err != nil || len(s.Notes) != 1 || !strings.HasPrefix(s.Notes[0], `ann:2: user "php" doesn't exist on this host`) {
 		t.Errorf("%+v, %v", s, err)
 	}
@@ -297,10 +290,9 @@ func TestBadCrontab(t *testing.T) {
 			t.Errorf("%q: %v, want ann:%s", tt.text, err, tt.want)
 		}
 	}
-	if _, err := ParseCrontab([]byte("@daily date"), "ann", Crontab{Name: "a b"}); err == nil ||
-		!strings.Contains(err.Error(), "set the schedule name with --name NAME") || !strings.Contains(err.Error(), "such as CRON_TZ=Europe/Berlin") {
-		t.Error(err)
-	}
+	_, err := ParseCrontab([]byte("@daily date"), "ann", Crontab{Name: "a b"})
+	require.ErrorContains(t, err, "set the schedule name with --name NAME")
+	assert.Contains(t, err.Error(), "such as CRON_TZ=Europe/Berlin")
 }
 
 // FuzzParseCrontab: no text makes it panic, and each command becomes a job that a scheduler takes.
@@ -316,8 +308,6 @@ func FuzzParseCrontab(f *testing.F) {
 			checkPlaces(t, err)
 			return
 		}
-		if err != nil {
-			t.Errorf("accepted %q: %v", text, err)
-		}
+		assert.NoError(t, err, text)
 	})
 }

@@ -1,8 +1,9 @@
 package config
 
 import (
-	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // TestMistakes: what people often write has an error with the remedy, at its place.
@@ -55,17 +56,14 @@ func TestMistakes(t *testing.T) {
 		{"job: players\nmappings: []", "1:1: this is a flush config file, not a schedule file; see lockkeeper flush --help"},
 	} {
 		_, err := ParseSchedule([]byte(tt.text), "x")
-		if err == nil || !strings.Contains(err.Error(), tt.want) {
-			t.Errorf("%s\ngot  %v\nwant %s", tt.text, err, tt.want)
-		}
+		assert.ErrorContains(t, err, tt.want, tt.text)
 	}
 	for _, text := range []string{
 		job + "    every: 5m\n    dir: \"“srv”\"", job + "    every: 5m\n    env: {A: a “b”, on: no, C: \"\\u001B\"}",
 		job + "    every: 5m\n    dir: 08", job + "    every: 5m\n    dir: 12e4",
 		"---\n" + job + "    every: 5m\n---\n", job + "    every: 5m\n    env: {FORMAT: %Y-%m, DAY: 2026-12-01, URL: http://a:80/?b=c}",
 	} {
-		if _, err := ParseSchedule([]byte(text), "x"); err != nil {
-			t.Errorf("%s\n%v", text, err)
-		}
+		_, err := ParseSchedule([]byte(text), "x")
+		assert.NoError(t, err, text)
 	}
 }

@@ -5,6 +5,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestFormsOfReleases checks that what a released version has read keeps its meaning.
@@ -42,19 +45,19 @@ func TestFormsOfReleases(t *testing.T) {
 			continue
 		}
 		job := s.Jobs[0]
-		if got := strings.TrimSuffix(strings.Join(slices.Concat(job.Args, job.Env), "|")+"|"+job.Dir, "|"); got != want {
-			t.Errorf("%q is read as %q, want %q", text, got, want)
-		}
+		got := strings.TrimSuffix(strings.Join(slices.Concat(job.Args, job.Env), "|")+"|"+job.Dir, "|")
+		assert.Equal(t, got, want, text)
 	}
 }
 
 func TestFlushWithoutSpaces(t *testing.T) {
 	f, err := Parse([]byte(`{job:j,batch:7,ttl:9s,mappings:[{keys:"p:{id}",table:p,create:true,key:{id:int64},columns:{n:{type:text,nulls:[-]}}}]}`), "x")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	m := f.Mappings[0]
-	if f.Batch != 7 || f.TTL != 9*time.Second || m.Keys != "p:{id}" || !m.Create || m.Key[0].Type != "int64" || !slices.Equal(m.Columns[0].Nulls, []string{"-"}) {
-		t.Errorf("the file is read as %+v", f)
-	}
+	assert.Equal(t, f.Batch, 7)
+	assert.Equal(t, f.TTL, 9*time.Second)
+	assert.Equal(t, m.Keys, "p:{id}")
+	assert.True(t, m.Create)
+	assert.Equal(t, m.Key[0].Type, "int64")
+	assert.SliceEqual(t, m.Columns[0].Nulls, []string{"-"})
 }

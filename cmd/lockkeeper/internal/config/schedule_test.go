@@ -5,37 +5,30 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
 func goodSchedule(t *testing.T, name string) *Schedule {
 	t.Helper()
 	data, err := os.ReadFile(filepath.Join("testdata", "schedule", "good", name))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	s, err := ParseSchedule(data, name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return s
 }
 
 func TestGoodSchedule(t *testing.T) {
 	got := goodSchedule(t, "full.yaml")
 	berlin, err := time.LoadLocation("Europe/Berlin")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	tokyo, err := time.LoadLocation("Asia/Tokyo")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	want := &Schedule{File: "full.yaml", Name: "nightly", TTL: 5 * time.Second, History: 30, Jobs: []Command{
 		{
 			Job: schedule.Job{
@@ -62,27 +55,27 @@ func TestGoodSchedule(t *testing.T) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 	short := goodSchedule(t, "short.yaml")
-	if j := short.Jobs[0]; short.TTL != lockkeeper.DefaultTTL || short.History != 100 || j.CatchUp != schedule.CatchUpOne || j.Leader || j.Timeout+j.MaxHold != 0 || j.Grace != 10*time.Second {
-		t.Errorf("defaults: %+v", short)
-	}
+	j := short.Jobs[0]
+	assert.Equal(t, short.TTL, lockkeeper.DefaultTTL)
+	assert.Equal(t, short.History, 100)
+	assert.Equal(t, j.CatchUp, schedule.CatchUpOne)
+	assert.False(t, j.Leader)
+	assert.Equal(t, j.Timeout+j.MaxHold, 0)
+	assert.Equal(t, j.Grace, 10*time.Second)
 }
 
 // What a command is belongs to what machines compare; in which order its variables stand does not.
 func TestDetail(t *testing.T) {
 	detail := func(rest string) string {
 		s, err := ParseSchedule([]byte("schedule: s\njobs: [{name: j, every: 1s, "+rest+"}]"), "x")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		return s.Jobs[0].Detail
 	}
-	if got, want := detail("run: [a, b]"), `["a" "b"] [] "" 10s`; got != want { // as the first version has it
-		t.Errorf("got %s, want %s", got, want)
-	}
+	// as the first version has it
+	got, want := detail("run: [a, b]"), `["a" "b"] [] "" 10s`
+	assert.Equal(t, got, want)
 	first := detail("run: [a, b], env: {A: 1, B: 2}")
-	if other := detail("env: {B: 2, A: 1}, run: [a, b]"); other != first {
-		t.Errorf("%s and %s differ", first, other)
-	}
+	assert.Equal(t, detail("env: {B: 2, A: 1}, run: [a, b]"), first)
 	for _, rest := range []string{"run: [a b], env: {A: 1, B: 2}", "run: [a, b], env: {A: 1}", "run: [a, b], env: {A: 1, B: 2}, dir: x", "run: [a, b], env: {A: 1, B: 2}, grace: 1s",
 		"run: [a, b], env: {A: 1, B: 2}, on_failure: [x]", "run: [a, b], env: {A: 1, B: 2}, ping: http://x"} {
 		if detail(rest) == first {
@@ -136,9 +129,7 @@ func TestCatchUpDeadline(t *testing.T) {
 			s, err := ParseSchedule([]byte("schedule: s\njobs: [{name: j, every: 24h, shell: x, catch_up: "+tt.value+"}]"), "s.yaml")
 			switch {
 			case tt.wantErr != "":
-				if err == nil || !strings.Contains(err.Error(), tt.wantErr) {
-					t.Errorf("got error %v, want %q", err, tt.wantErr)
-				}
+				assert.ErrorContains(t, err, tt.wantErr)
 			case err != nil:
 				t.Fatal(err)
 			case s.Jobs[0].CatchUpWithin != tt.want:

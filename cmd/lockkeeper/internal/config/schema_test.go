@@ -10,6 +10,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A jsonSchema has the keywords that must agree with the parser. lab/schematest runs a real validator.
@@ -26,12 +29,8 @@ type jsonSchema struct {
 func readSchema(t *testing.T, kind string) (schema jsonSchema) {
 	t.Helper()
 	data, err := os.ReadFile("../../../../packaging/schemas/" + kind + ".schema.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := json.Unmarshal(data, &schema); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
+	require.NoError(t, json.Unmarshal(data, &schema))
 	return schema
 }
 
@@ -70,9 +69,7 @@ func TestSchemasMatchParser(t *testing.T) {
 				if property.Ref != "" {
 					property = flushSchema.Definitions["column"].Properties[path.Base(property.Ref)]
 				}
-				if property.Description == "" {
-					t.Errorf("%s has no description", setting)
-				}
+				assert.NotEqual(t, property.Description, "", setting)
 				got := errorFor(setting)
 				if isBoolean := strings.Contains(got, "expected true or false"); isBoolean != (string(property.Type) == `"boolean"`) {
 					t.Errorf("%s has type %s in the schema, but the parser says: %s", setting, property.Type, got)

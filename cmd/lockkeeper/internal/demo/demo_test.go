@@ -18,7 +18,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/demo"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -52,9 +54,7 @@ func app(url string) *cli.App {
 func run(t *testing.T, a *cli.App, o demo.Options) *demo.Summary {
 	t.Helper()
 	s, err := demo.Run(t.Context(), a, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if !s.OK {
 		var b strings.Builder
 		s.Print(&b)
@@ -72,9 +72,9 @@ func checkFaults(t *testing.T, s *demo.Summary, screen string) {
 			t.Errorf("takeover %+v", takeover)
 		}
 	}
-	if got := strings.Join(causes, " "); !strings.Contains(got, "killed") || !strings.Contains(got, "stopped") {
-		t.Errorf("takeovers: %s; want killed and stopped", got)
-	}
+	got := strings.Join(causes, " ")
+	assert.Contains(t, got, "killed")
+	assert.Contains(t, got, "stopped")
 	if s.Refused < 1 || s.Compared.Keys == 0 || s.Compared.Fields == 0 || s.Compared.Keys != s.Compared.Rows {
 		t.Errorf("refused %d, compared %+v", s.Refused, s.Compared)
 	}
@@ -105,12 +105,8 @@ func TestDemo(t *testing.T) {
 	screen := &clitest.SyncBuffer{}
 	s := run(t, app(""), options(screen))
 	checkFaults(t, s, screen.String())
-	if s.Redis != "embedded" {
-		t.Errorf("redis %q", s.Redis)
-	}
-	if strings.Contains(screen.String(), "backlog") {
-		t.Errorf("the counters are printed without a terminal:\n%s", screen)
-	}
+	assert.Equal(t, s.Redis, "embedded")
+	assert.NotContains(t, screen.String(), "backlog", "the counters are printed without a terminal", screen)
 }
 
 // With --serve, a web page shows the workers while the demo runs, and how fast they flush. An interrupted demo says
@@ -141,9 +137,7 @@ func TestDemoServesUntilInterrupted(t *testing.T) {
 	})
 	s, err := demo.Run(ctx, app(""), o)
 	reader.Wait()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	wantNothingProved(t, s, "interrupted; the results were not verified")
 }
 
@@ -169,12 +163,8 @@ func TestDemoOnARealServer(t *testing.T) {
 	if n := server.Do(t, "DBSIZE"); n != int64(1) {
 		t.Errorf("%v keys are left, want the one that was there before: %v", n, server.Do(t, "KEYS", "*"))
 	}
-	if !strings.Contains(screen.String(), "\x1b[32m") {
-		t.Error("no colours on a terminal that takes them")
-	}
-	if strings.Count(screen.String(), "  backlog    ") < 2 {
-		t.Errorf("the counters are not redrawn on a terminal:\n%s", screen)
-	}
+	assert.Contains(t, screen.String(), "\x1b[32m", "no colours on a terminal that takes them")
+	assert.GreaterOrEqual(t, strings.Count(screen.String(), "  backlog    "), 2, "the counters are not redrawn on a terminal", screen)
 }
 
 func TestDemoWithInput(t *testing.T) {
@@ -189,9 +179,7 @@ func TestDemoWithInput(t *testing.T) {
 		})
 		b.Write(append(line, '\n'))
 	}
-	if err := os.WriteFile(input, []byte(b.String()), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(input, []byte(b.String()), 0o600))
 	screen := &clitest.SyncBuffer{}
 	o := options(screen)
 	o.Input, o.DB, o.Keep = input, db, true
@@ -200,9 +188,8 @@ func TestDemoWithInput(t *testing.T) {
 	if s.Compared.Keys != 100 || s.Compared.Fields != 300 {
 		t.Errorf("compared %+v; want all 100 records with 3 fields", s.Compared)
 	}
-	if _, err := os.Stat(db); err != nil {
-		t.Errorf("--keep: %v", err)
-	}
+	_, err := os.Stat(db)
+	assert.NoError(t, err)
 	var text strings.Builder
 	s.Print(&text)
 	_, logs, told := strings.Cut(text.String(), "kept        database: "+db+"; worker logs: ")
@@ -214,9 +201,8 @@ func TestDemoWithInput(t *testing.T) {
 		_ = os.RemoveAll(logs)
 	}
 	o.Input = ""
-	if _, err := demo.Run(t.Context(), app(""), o); !errors.Is(err, demo.ErrUsage) {
-		t.Errorf("a database with rows of another run: got %v; want ErrUsage", err)
-	}
+	_, err = demo.Run(t.Context(), app(""), o)
+	assert.ErrorIs(t, err, demo.ErrUsage, "a database with rows of another run")
 }
 
 // wantNothingProved fails the test unless the summary has only this failure, and no comparison.
@@ -227,9 +213,9 @@ func wantNothingProved(t *testing.T, s *demo.Summary, failure string) {
 	if s.OK || len(s.Failures) != 1 || s.Failures[0] != failure {
 		t.Errorf("OK %t, failures %q; want only %q", s.OK, s.Failures, failure)
 	}
-	if text := b.String(); !strings.Contains(text, "compared    skipped") || strings.Contains(text, "differences") {
-		t.Errorf("the summary is\n%s", text)
-	}
+	text := b.String()
+	assert.Contains(t, text, "compared    skipped")
+	assert.NotContains(t, text, "differences")
 }
 
 func TestDemoWithoutItsRedis(t *testing.T) {
@@ -249,13 +235,9 @@ func TestDemoWithoutItsRedis(t *testing.T) {
 	}()
 	s, err := demo.Run(t.Context(), app(server.URL()), o)
 	<-killed
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	wantNothingProved(t, s, "Redis at "+server.Addr()+" has not responded for 10 s; the results were not verified")
-	if !strings.Contains(screen.String(), "Redis at "+server.Addr()+" has been UNRESPONSIVE for ") {
-		t.Errorf("the screen does not say so:\n%s", screen)
-	}
+	assert.Contains(t, screen.String(), "Redis at "+server.Addr()+" has been UNRESPONSIVE for ", "the screen does not say so", screen)
 }
 
 func TestOptionsAreChecked(t *testing.T) {

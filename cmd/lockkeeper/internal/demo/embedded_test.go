@@ -9,7 +9,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A lastFenceConn makes each release name a fence, as a release does after several turns in one process.
@@ -31,15 +33,13 @@ func TestScriptsOnMiniredis(t *testing.T) {
 	conn := redistest.NewConn(server.Addr())
 	defer conn.Close()
 	locks, err := lockkeeper.New(lastFenceConn{conn}, lockkeeper.Config{TTL: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer locks.Close(context.Background())
 	err = locks.Mutex("a").Do(t.Context(), func(context.Context, *lockkeeper.Lease) error { return nil })
-	if counter, _ := server.Get("{lockkeeper:a}:lk-fence"); err != nil || counter < lastFence || script.Number(counter) == 0 {
-		t.Errorf("the counter is %q: %v", counter, err)
-	}
-	if spread, err := script.FindSpread(t.Context(), conn, "lockkeeper:"); spread != script.OnOneServer {
-		t.Errorf("spread %d, %v", spread, err)
-	}
+	counter, _ := server.Get("{lockkeeper:a}:lk-fence")
+	require.NoError(t, err)
+	assert.GreaterOrEqual(t, counter, lastFence)
+	assert.NotEqual(t, script.Number(counter), 0)
+	spread, err := script.FindSpread(t.Context(), conn, "lockkeeper:")
+	assert.Equal(t, spread, script.OnOneServer, err)
 }

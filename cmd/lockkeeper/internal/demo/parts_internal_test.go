@@ -15,6 +15,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestInputIsReadWhole(t *testing.T) {
@@ -24,9 +26,7 @@ func TestInputIsReadWhole(t *testing.T) {
 {"id":"c","n":null,"mixed":1}
 {"id":"d","mixed":"two"}
 `))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	types := make(map[string]flush.Type)
 	for _, c := range d.columns {
 		types[c.Name] = c.Type
@@ -35,19 +35,13 @@ func TestInputIsReadWhole(t *testing.T) {
 		"n": flush.Int64, "f": flush.Text, "s": flush.Text, "b": flush.Bool, "big": flush.Text, "mixed": flush.Text,
 	}
 	for name, w := range want {
-		if types[name] != w {
-			t.Errorf("column %s is %s, want %s", name, types[name], w)
-		}
+		assert.Equal(t, types[name], w, name)
 	}
-	if len(types) != len(want) {
-		t.Errorf("columns %v", types)
-	}
+	assert.Equal(t, len(types), len(want), types)
 	if got := d.records[0].fields["f"]; got != "1.50" {
 		t.Errorf("a number became %q: it must stay as it was written", got)
 	}
-	if d.records[1].id != "7" {
-		t.Errorf("id %q", d.records[1].id)
-	}
+	assert.Equal(t, d.records[1].id, "7")
 }
 
 func TestBadInputIsRefusedWithItsLine(t *testing.T) {
@@ -70,9 +64,7 @@ func TestBadInputIsRefusedWithItsLine(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := parseInput([]byte(c.text))
-			if err == nil || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("got %v; want %q", err, c.want)
-			}
+			assert.ErrorContains(t, err, c.want)
 		})
 	}
 }
@@ -84,41 +76,31 @@ func compared(t *testing.T, plant func(m *miniredis.Miniredis, db *sql.DB)) *Com
 	rdb := redis.NewClient(&redis.Options{Addr: m.Addr()})
 	t.Cleanup(func() { _ = rdb.Close() })
 	db, dialect, err := store.Open(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "x.db"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	data := &dataset{columns: []flush.Column{
 		{Name: "name", Type: flush.Text}, {Name: "n", Type: flush.Int64}, {Name: "f", Type: flush.Float64}, {Name: "b", Type: flush.Bool},
 	}}
 	mapping := data.mapping("j")
 	sink, err := flush.NewSQL(db, dialect, []flush.Mapping{mapping})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := sink.Migrate(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
+	require.NoError(t, sink.Migrate(t.Context()))
 	for _, id := range []string{"1", "2", "3"} {
 		m.HSet(dataKey("j", id), "name", "n"+id, "n", id, "f", "3.0", "b", "true")
-		if _, err := db.Exec(`INSERT INTO items (id, name, n, f, b, lockkeeper_version) VALUES (?, ?, ?, 3.0, 1, 1)`, id, "n"+id, id); err != nil {
-			t.Fatal(err)
-		}
+		_, err := db.Exec(`INSERT INTO items (id, name, n, f, b, lockkeeper_version) VALUES (?, ?, ?, 3.0, 1, 1)`, id, "n"+id, id)
+		require.NoError(t, err)
 	}
 	plant(m, db)
 	c, err := compare(t.Context(), rdb, db, "j", &mapping)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return c
 }
 
 func TestCompareFindsEveryDifference(t *testing.T) {
 	exec := func(query string) func(*miniredis.Miniredis, *sql.DB) {
 		return func(_ *miniredis.Miniredis, db *sql.DB) {
-			if _, err := db.Exec(query); err != nil {
-				t.Error(err)
-			}
+			_, err := db.Exec(query)
+			assert.NoError(t, err)
 		}
 	}
 	for _, c := range []struct {
@@ -193,12 +175,16 @@ func TestBoardMeasuresGaps(t *testing.T) {
 	b.take(report{other, at(1250), event{Kind: active, Epoch: 2}})
 	b.take(report{a, at(2000), event{Kind: refused, Epoch: 1}})
 	b.take(report{a, at(2001), event{Kind: endedTerm, Epoch: 1}}) // this worker was no longer active, so there is no outage
-	if b.refused != 1 || b.outage != nil || b.active != "b" || len(b.takeover) != 1 {
-		t.Fatalf("board %+v", b)
-	}
-	if got := b.takeover[0]; got.GapMS != 250 || got.Cause != "stopped" || got.From != "a" || got.To != "b" || got.Epoch != 2 {
-		t.Errorf("takeover %+v", got)
-	}
+	require.Equal(t, b.refused, 1)
+	require.Equal(t, b.outage, nil)
+	require.Equal(t, b.active, "b")
+	require.Len(t, b.takeover, 1)
+	got := b.takeover[0]
+	assert.Equal(t, got.GapMS, 250)
+	assert.Equal(t, got.Cause, "stopped")
+	assert.Equal(t, got.From, "a")
+	assert.Equal(t, got.To, "b")
+	assert.Equal(t, got.Epoch, 2)
 }
 
 func TestPulse(t *testing.T) {
@@ -213,9 +199,11 @@ func TestPulse(t *testing.T) {
 		p.most = 500 * time.Millisecond
 		ended := false
 		p.run(t.Context(), func() { ended = true })
-		if silent, err := p.silence(); !ended || asked < 5 || silent < p.most || err == nil {
-			t.Errorf("ended %t after %d requests, silent for %s: %v", ended, asked, silent, err)
-		}
+		silent, err := p.silence()
+		assert.True(t, ended)
+		assert.GreaterOrEqual(t, asked, 5)
+		assert.GreaterOrEqual(t, silent, p.most)
+		assert.Error(t, err)
 		p.heard(nil)
 		if silent, err := p.silence(); silent != 0 || err != nil {
 			t.Errorf("it answers again: %s, %v", silent, err)
@@ -229,9 +217,8 @@ func TestWhatIsNotKnownIsNotShown(t *testing.T) {
 	r := reading{err: errors.New("refused"), silent: 3200 * time.Millisecond, rows: 7}
 	const want = "Redis at host:1 has been UNRESPONSIVE for 3.2 s (refused)"
 	frame := strings.Join(s.lines(r), "\n")
-	if !strings.Contains(frame, "  backlog    unknown: "+want) || !strings.Contains(frame, "  database   7 rows") {
-		t.Errorf("frame:\n%s", frame)
-	}
+	assert.Contains(t, frame, "  backlog    unknown: "+want)
+	assert.Contains(t, frame, "  database   7 rows")
 }
 
 // Without a terminal, each event has one line, an outage has two, and a quiet time has none.
@@ -271,9 +258,7 @@ func TestOnlyEventsArePrintedWithoutATerminal(t *testing.T) {
 }
 
 func TestLinesAreCutToTheTerminal(t *testing.T) {
-	if got := cut("früh und spät", 4); got != "früh" {
-		t.Errorf("got %q", got)
-	}
+	assert.Equal(t, cut("früh und spät", 4), "früh")
 }
 
 // A fakeStdin is the standard input of a fake worker. It passes commands to the test.
@@ -301,18 +286,12 @@ func TestFreezeTakesTheNextWorker(t *testing.T) {
 		stopped, err := d.freeze(t.Context(), a)
 		done <- result{stopped, err}
 	}()
-	if got := <-a.stdin.(fakeStdin).told; got != cmdFreeze {
-		t.Fatalf("told %q", got)
-	}
+	require.Equal(t, <-a.stdin.(fakeStdin).told, cmdFreeze)
 	b.take(report{a, time.Now(), event{Kind: endedTerm, Epoch: 1, Error: "lost"}})
 	b.take(report{other, time.Now(), event{Kind: active, Epoch: 2}})
-	if got := <-done; got.stopped || got.err != nil {
-		t.Fatalf("%+v", got)
-	}
-	if got := <-a.stdin.(fakeStdin).told; got != cmdNeverMind {
-		t.Errorf("told %q", got)
-	}
-	if p := d.activeProcess(t.Context()); p != other {
-		t.Errorf("the next one is %v", p)
-	}
+	got := <-done
+	require.False(t, got.stopped)
+	require.NoError(t, got.err)
+	assert.Equal(t, <-a.stdin.(fakeStdin).told, cmdNeverMind)
+	assert.Equal(t, d.activeProcess(t.Context()), other)
 }

@@ -12,7 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/doctor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // diagnose runs the doctor and returns its report. Tests must ignore the findings about latency, stalls and
@@ -25,9 +27,7 @@ func diagnose(t *testing.T, code int, args ...string) *doctor.Report {
 		t.Errorf("%q: on standard error: %s", args, r.Stderr)
 	}
 	report := &doctor.Report{}
-	if err := json.Unmarshal([]byte(r.Stdout), report); err != nil {
-		t.Fatalf("%v: %s", err, r.Stdout)
-	}
+	require.NoError(t, json.Unmarshal([]byte(r.Stdout), report), r.Stdout)
 	return report
 }
 
@@ -77,9 +77,8 @@ func TestDoctor(t *testing.T) {
 	wantFinding(t, r, "subscriptions", doctor.Warning, "tcp-keepalive 0")
 	wantFinding(t, r, "subscriptions", doctor.Warning, "1000 bytes")
 	wantFinding(t, r, "scripts", doctor.Warning, "can't be killed")
-	if r.Verdict != doctor.Serious || r.Findings[0].Level != doctor.Serious {
-		t.Errorf("the verdict is %s, and the first finding %+v", r.Verdict, r.Findings[0])
-	}
+	assert.Equal(t, r.Verdict, doctor.Serious)
+	assert.Equal(t, r.Findings[0].Level, doctor.Serious)
 	if text := clitest.Run(t, "doctor", "--redis", server.URL()); text.Code != cli.ExitFailed || text.Stderr != "" || strings.Contains(text.Stdout, "\x1b") {
 		t.Errorf("as text: %+v", text)
 	}
@@ -178,9 +177,7 @@ func TestDoctorOfKeys(t *testing.T) {
 	wantFinding(t, r, "keys", doctor.Warning, "flush job old has no worker and 1 pending change")
 	wantFinding(t, r, "clock", doctor.Warning, "a stored fencing token is")
 	for _, f := range r.Findings {
-		if strings.Contains(f.What, "flush job new") {
-			t.Errorf("it has a worker: %+v", f)
-		}
+		assert.NotContains(t, f.What, "flush job new", f)
 	}
 	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", clitest.AsUser(t, server, clitest.LeastRights(t)...)), "keys", doctor.Warning, `"lockkeeper:cart"`)
 	server.Do(t, "FLUSHALL")
@@ -253,9 +250,7 @@ func TestDoctorUnreachable(t *testing.T) {
 	clitest.Run(t, "doctor", "--redis", server.URL(), "--ttl", "0").Want(t, cli.ExitUsage, "", "--ttl 0s: must be greater than 0")
 	r := diagnose(t, cli.ExitOK, "--redis", "redis://:secret@"+server.Addr())
 	wantFinding(t, r, "password", doctor.OK, "Redis requires a password")
-	if text := fmt.Sprint(r); strings.Contains(text, "secret") {
-		t.Errorf("the report has the password: %s", text)
-	}
+	assert.NotContains(t, fmt.Sprint(r), "secret", "the report has the password")
 	server.Pause()
 	defer server.Resume()
 	clitest.Run(t, "doctor", "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "the server may be overloaded or blocked by a firewall")

@@ -8,6 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/doctor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -54,7 +55,5 @@ func TestRuleForRedis60(t *testing.T) {
 	server := redistest.Start(t)
 	old := redistest.Service{Text: strings.NewReplacer("redis_version:", "redis_version:6.0.20\r\nreal_version:").Replace}
 	rule := diagnose(t, cli.ExitOK, "--redis", "redis://"+old.Start(t, server)).Rule
-	if !strings.Contains(rule, "~{lockkeeper:* -@all") {
-		t.Errorf("got the rule %s", rule)
-	}
+	assert.Contains(t, rule, "~{lockkeeper:* -@all")
 }

@@ -19,6 +19,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // healthy returns the facts of a server without a problem.
@@ -262,18 +264,16 @@ func TestHealthy(t *testing.T) {
 	var said []string
 	for _, f := range r.Findings {
 		said = append(said, f.Check)
-		if f.Level != OK || f.What == "" || f.Why != "" {
-			t.Errorf("%+v", f)
-		}
+		assert.Equal(t, f.Level, OK)
+		assert.NotEqual(t, f.What, "")
+		assert.Equal(t, f.Why, "")
 	}
 	for _, c := range checks {
 		if !slices.Contains(said, c.id) && c.id != sentinelCheck && c.id != "crontab" {
 			t.Errorf("%s says nothing", c.id)
 		}
 	}
-	if r.Verdict != OK {
-		t.Errorf("the verdict is %s", r.Verdict)
-	}
+	assert.Equal(t, r.Verdict, OK)
 }
 
 // TestSick: the right check reports each fault, and no other check does.
@@ -284,9 +284,7 @@ func TestSick(t *testing.T) {
 		f := healthy()
 		tt.make(f)
 		r := Judge(f)
-		if r.Verdict != tt.level {
-			t.Errorf("%s, %s: the verdict is %s, want %s", tt.check, tt.says, r.Verdict, tt.level)
-		}
+		assert.Equal(t, r.Verdict, tt.level, tt.check, tt.says)
 		found[tt.check] = true
 		worst := r.Findings[slices.IndexFunc(r.Findings, func(f Finding) bool { return f.Check == tt.check })]
 		text := strings.Join(append([]string{worst.What, worst.Why, worst.Fix}, worst.Commands...), "\n")
@@ -320,9 +318,7 @@ func TestNothingKnown(t *testing.T) {
 func TestDocumented(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../../../docs/operations/redis.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	_, text, _ = bytes.Cut(text, []byte("\n## Doctor\n"))
 	text, _, _ = bytes.Cut(text, []byte("\n## "))
 	var listed, ids []string
@@ -364,9 +360,8 @@ func TestManaged(t *testing.T) {
 	f := healthy()
 	f.Managed, f.Info["maxmemory_policy"] = true, "allkeys-lru"
 	worst := Judge(f).Findings[0]
-	if len(worst.Commands) > 0 || !strings.Contains(worst.Fix, "; CONFIG SET is unavailable on this server, so set maxmemory-policy noeviction in") {
-		t.Errorf("%+v", worst)
-	}
+	assert.LessOrEqual(t, len(worst.Commands), 0)
+	assert.Contains(t, worst.Fix, "; CONFIG SET is unavailable on this server, so set maxmemory-policy noeviction in")
 }
 
 func TestPrint(t *testing.T) {
@@ -384,9 +379,7 @@ func TestPrint(t *testing.T) {
 		"plain.txt": {f, 80, false}, "terminal.txt": {f, 100, true}, "well.txt": {healthy(), 80, false},
 	} {
 		var b strings.Builder
-		if err := Judge(r.facts).Print(&b, r.width, r.colour); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, Judge(r.facts).Print(&b, r.width, r.colour))
 		clitest.Golden(t, name, b.String())
 	}
 }
@@ -409,9 +402,9 @@ func TestReplicaWithoutALink(t *testing.T) {
 			}}}
 		}
 		found := checkSentinels(f)
-		if len(found) != 1 || (found[0].Level == Serious) != tt.stops || strings.Contains(found[0].What, "10.0.0.2:6379") != tt.stops {
-			t.Errorf("%+v: %+v", tt, found)
-		}
+		require.Len(t, found, 1)
+		assert.Equal(t, found[0].Level == Serious, tt.stops)
+		assert.Equal(t, strings.Contains(found[0].What, "10.0.0.2:6379"), tt.stops)
 	}
 }
 
@@ -420,8 +413,7 @@ func TestNoPromiseWithoutTheRights(t *testing.T) {
 	f := healthy()
 	underSentinels(f)
 	for _, f.LacksWait = range []bool{false, true} {
-		if why := checkTopology(f)[0].Why; strings.Contains(why, "keeps all locks") == f.LacksWait {
-			t.Errorf("the user lacks WAIT: %t; %s", f.LacksWait, why)
-		}
+		why := checkTopology(f)[0].Why
+		assert.NotEqual(t, strings.Contains(why, "keeps all locks"), f.LacksWait, "the user lacks WAIT", why)
 	}
 }

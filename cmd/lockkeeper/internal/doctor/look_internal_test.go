@@ -18,7 +18,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestCompare: the true difference is within the bounds, however long the requests take.
@@ -32,9 +34,11 @@ func TestCompare(t *testing.T) {
 					defer time.Sleep(slow.after)
 					return time.Now().Add(ahead).Truncate(time.Microsecond), nil
 				})
-				if off := (c.Ahead - ahead).Abs(); !c.Known || off > c.Error+time.Microsecond || c.Stepped != 0 || len(took) == 0 {
-					t.Errorf("%s ahead: %+v after %d answers", ahead, c, len(took))
-				}
+				off := (c.Ahead - ahead).Abs()
+				assert.True(t, c.Known, ahead)
+				assert.LessOrEqual(t, off, c.Error+time.Microsecond, ahead)
+				assert.Equal(t, c.Stepped, 0, ahead)
+				assert.NotEqual(t, len(took), 0, ahead)
 			}
 		}
 		for _, step := range []time.Duration{time.Hour, -time.Hour} {
@@ -45,9 +49,8 @@ func TestCompare(t *testing.T) {
 				}
 				return time.Now().Add(step), nil
 			})
-			if c.Stepped < time.Hour-time.Minute || c.Stepped > time.Hour {
-				t.Errorf("after a step of %s: %+v", step, c)
-			}
+			assert.GreaterOrEqual(t, c.Stepped, time.Hour-time.Minute, step)
+			assert.LessOrEqual(t, c.Stepped, time.Hour, step)
 		}
 		if c, took := compare(t.Context(), 20, func(context.Context) (time.Time, error) { return time.Time{}, errors.New("no") }); c.Known || took != nil {
 			t.Errorf("without an answer: %+v", c)
@@ -58,9 +61,7 @@ func TestCompare(t *testing.T) {
 func TestSure(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ ahead, most, want time.Duration }{{5, 2, 3}, {-5, 2, -3}, {1, 2, 0}, {-1, 2, 0}, {2, 2, 0}} {
-		if got := (Clock{Ahead: tt.ahead, Error: tt.most}).sure(); got != tt.want {
-			t.Errorf("%+v: %d", tt, got)
-		}
+		assert.Equal(t, (Clock{Ahead: tt.ahead, Error: tt.most}).sure(), tt.want, tt)
 	}
 }
 
@@ -70,9 +71,7 @@ func TestIsPublic(t *testing.T) {
 		"8.8.8.8": true, "2001:4860:4860::8888": true, "10.1.2.3": false, "192.168.1.1": false, "100.64.0.1": false, "100.128.0.1": true,
 		"127.0.0.1": false, "::1": false, "fd00::1": false, "fe80::1": false,
 	} {
-		if isPublic(net.ParseIP(text)) != want {
-			t.Errorf("%s: want %t", text, want)
-		}
+		assert.Equal(t, isPublic(net.ParseIP(text)), want, text)
 	}
 }
 
@@ -87,18 +86,20 @@ func TestLook(t *testing.T) {
 	rdb := redis.NewClient(&redis.Options{Addr: primary.Addr(), Password: "pw", MaxRetries: -1, DialerRetries: 1})
 	defer rdb.Close()
 	f, err := Look(t.Context(), Patient{Redis: rdb, Conn: goredisconn.New(rdb), Prefix: "lockkeeper:", TTL: time.Second, Use: rights.Locks("lockkeeper:")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	synctest.Test(t, func(t *testing.T) { // once more, on a clock by which the replica can't be too slow
 		_ = (&Patient{Server: &redis.Options{Password: "pw"}}).replicas(t.Context(), f)
 	})
-	if len(f.Replicas) != 1 || f.Replicas[0].Address != replica.Addr() || f.Replicas[0].State != "online" || !f.Replicas[0].Clock.Known {
-		t.Errorf("replicas: %+v", f.Replicas)
-	}
-	if !f.Clock.Known || f.Clock.sure() != 0 || f.Latency.N == 0 || f.Latency.Most < f.Latency.Median || f.Latency.Ping == 0 || f.Slowest.Took == 0 {
-		t.Errorf("clock %+v, latency %+v, slowest %+v", f.Clock, f.Latency, f.Slowest)
-	}
+	require.Len(t, f.Replicas, 1)
+	assert.Equal(t, f.Replicas[0].Address, replica.Addr())
+	assert.Equal(t, f.Replicas[0].State, "online")
+	assert.True(t, f.Replicas[0].Clock.Known)
+	assert.True(t, f.Clock.Known)
+	assert.Equal(t, f.Clock.sure(), 0)
+	require.NotEqual(t, f.Latency.N, 0)
+	assert.GreaterOrEqual(t, f.Latency.Most, f.Latency.Median)
+	require.NotEqual(t, f.Latency.Ping, 0)
+	assert.NotEqual(t, f.Slowest.Took, 0)
 	if f.Network != (Network{Local: true}) || f.User != "default" || len(f.Config) != len(settings) {
 		t.Errorf("network %+v, user %s, settings %q", f.Network, f.User, f.Config)
 	}
@@ -114,9 +115,8 @@ func TestDataKeys(t *testing.T) {
 		"player*:{{players}}:{id*}:": `player\*:{players}:*:`,
 		"{{{id}}}:{day}":             "{*}:*",
 	} {
-		if got := dataKeys([]flush.Mapping{{Keys: keys}}); got[0] != want {
-			t.Errorf("%s: %s, want %s", keys, got[0], want)
-		}
+		got := dataKeys([]flush.Mapping{{Keys: keys}})
+		assert.Equal(t, got[0], want, keys)
 	}
 }
 
@@ -145,10 +145,11 @@ func TestLookThroughAProxy(t *testing.T) {
 	f, err := Look(t.Context(), Patient{
 		Redis: rdb, Conn: keyedConn{goredisconn.New(rdb), other}, Topology: cli.OneServer, Prefix: "lockkeeper:", Use: rights.Locks("lockkeeper:"),
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if r := f.Rights; !r.Known || r.Refusal != nil || len(r.Missing)+len(r.Gone) > 0 || !f.Clock.Known || !f.IsSharded {
-		t.Errorf("rights %+v, clock %+v, sharded %t", r, f.Clock, f.IsSharded)
-	}
+	require.NoError(t, err)
+	r := f.Rights
+	assert.True(t, r.Known)
+	require.NoError(t, r.Refusal)
+	require.LessOrEqual(t, len(r.Missing)+len(r.Gone), 0)
+	assert.True(t, f.Clock.Known)
+	assert.True(t, f.IsSharded)
 }

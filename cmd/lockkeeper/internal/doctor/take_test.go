@@ -9,7 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/doctor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -34,9 +36,7 @@ func wantAllWritten(s *clitest.Stage, args ...string) {
 	t := s.T
 	t.Helper()
 	for _, command := range [][]any{{"HSET", "views", "post_1", 1}, {"SET", "likes:1", 2}, {"RPUSH", "log", `{"n":3}`}, {"SADD", "fans", 4}, {"ZADD", "board", 1, 5}} {
-		if err := s.Redis.Do(t.Context(), command...).Err(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.Redis.Do(t.Context(), command...).Err())
 	}
 	clitest.Start(t, nil, append([]string{"flush", "run"}, args...)...).Says("term began")
 	redistest.Until(t, "all entries are written", func() bool {
@@ -58,9 +58,8 @@ func TestDoctorOfTake(t *testing.T) {
 	args := []string{"--redis", url, "-f", s.Taking(pagedMappings).File}
 	printed := printedRights(t, args...)
 	further := slices.DeleteFunc(slices.Clone(printed), func(right string) bool { return slices.Contains(ofMirrors, right) })
-	if got := strings.Join(further, " "); got != "~views ~likes:* ~log ~fans ~board +ltrim +sscan +wait +zscan" {
-		t.Errorf("the further rights are %s", got)
-	}
+	got := strings.Join(further, " ")
+	assert.Equal(t, got, "~views ~likes:* ~log ~fans ~board +ltrim +sscan +wait +zscan")
 	lacks := diagnose(t, cli.ExitFailed, args...)
 	wantFinding(t, lacks, "rights", doctor.Serious, "+ltrim +sscan +zscan\n")
 	wantFinding(t, lacks, "take", doctor.Serious, "ACL SETUSER locks +wait")

@@ -11,7 +11,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -25,9 +27,7 @@ func TestConfigErrors(t *testing.T) {
 		r := clitest.Run(t, append(append([]string{"flush"}, strings.Fields(verb)...), "-f", bad)...)
 		r.Want(t, cli.ExitUsage, "", "lockkeeper: 3 errors; nothing was changed\n"+bad+":1:6: job name")
 		for _, place := range []string{":3:11: key pattern", ":4:5: unknown key \"tabel\"; did you mean \"table\"?\n"} {
-			if !strings.Contains(r.Stderr, "\n"+bad+place) {
-				t.Errorf("%s: no %q in\n%s", verb, place, r.Stderr)
-			}
+			assert.Contains(t, r.Stderr, "\n"+bad+place, verb, place)
 		}
 	}
 	cmd := clitest.Command(t, nil, "flush", "check", "-f", "-")
@@ -38,9 +38,7 @@ func TestConfigErrors(t *testing.T) {
 func TestCheck(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile(filepath.Join("..", "config", "testdata", "good", "full.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	r := clitest.Run(t, "flush", "check", "-f", clitest.WriteFile(t, "full.yaml", string(text)))
 	r.Want(t, cli.ExitOK, "", "")
 	clitest.Golden(t, "check.txt", r.Stdout)
@@ -59,18 +57,16 @@ func TestMigrate(t *testing.T) {
 	printed := clitest.Run(t, "flush", "migrate", "-f", players, "--print")
 	printed.Want(t, cli.ExitOK, "CREATE TABLE IF NOT EXISTS lockkeeper_fence", "")
 	printed.Want(t, cli.ExitOK, `CREATE TABLE IF NOT EXISTS "player"`, "")
-	if _, err := os.Stat(database); err == nil {
-		t.Error("--print has made the database")
-	}
+	_, err := os.Stat(database)
+	assert.Error(t, err, "--print has made the database")
 	for range 2 {
 		clitest.Run(t, "flush", "migrate", "-f", players).Want(t, cli.ExitOK, database+" is ready for job players\n", "")
 	}
 
 	clitest.Run(t, "flush", "check", "-f", players, "--tables").Want(t, cli.ExitOK, "the tables match their mappings", "")
 	db := clitest.OpenDatabase(t, database)
-	if _, err := db.Exec("ALTER TABLE player DROP COLUMN score"); err != nil {
-		t.Fatal(err)
-	}
+	_, err = db.Exec("ALTER TABLE player DROP COLUMN score")
+	require.NoError(t, err)
 	clitest.Run(t, "flush", "migrate", "-f", players).Want(t, cli.ExitFailed, "", "but validation failed: flush: table player does not fit its mapping")
 	clitest.Run(t, "flush", "check", "-f", players, "--tables").Want(t, cli.ExitFailed, "", "flush: table player does not fit its mapping")
 
@@ -170,9 +166,7 @@ func TestCheckDescribesAndWarns(t *testing.T) {
 	for _, warning := range warnings {
 		r.Want(t, cli.ExitOK, "", warning)
 	}
-	if strings.Count(r.Stderr, "\n") != len(warnings) {
-		t.Errorf("further warnings:\n%s", r.Stderr)
-	}
+	assert.Equal(t, strings.Count(r.Stderr, "\n"), len(warnings), "further warnings", r.Stderr)
 }
 
 func TestStatementsAndRightsAreCheckedFirst(t *testing.T) {
@@ -204,9 +198,7 @@ func TestStatementsAndRightsAreCheckedFirst(t *testing.T) {
 		worker.Says(c.cause)
 		worker.Says("paused")
 		worker.Stop()
-		if left := server.Do(t, "LLEN", "q"); left != length {
-			t.Errorf("%s: %v of %v elements are left", c.target, left, length)
-		}
+		assert.Equal(t, server.Do(t, "LLEN", "q"), length, c.target)
 	}
 }
 

@@ -1,7 +1,6 @@
 package flushcmd
 
 import (
-	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -15,7 +14,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -63,25 +64,15 @@ mappings:
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nodes[2].Addr()}})
 	defer func() { _ = rdb.Close() }()
 	client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{nodes[2].Addr()}, DisableCache: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer client.Close()
 	conn := rueidisconn.New(client)
 	producer, err := flush.NewProducer(conn, "", "players")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := producer.Set(t.Context(), "player:7", "points", "1"); !errors.Is(err, flush.ErrCluster) {
-		t.Errorf("%v; want ErrCluster", err)
-	}
+	require.NoError(t, err)
+	assert.ErrorIs(t, producer.Set(t.Context(), "player:7", "points", "1"), flush.ErrCluster)
 	for id := range 10 {
-		if err := producer.Set(t.Context(), fmt.Sprintf("player:{players}:%d", id), "points", "1"); err != nil {
-			t.Fatal(err)
-		}
-		if err := rdb.HSet(t.Context(), fmt.Sprintf("visitor:%d", id), "name", "Ann").Err(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, producer.Set(t.Context(), fmt.Sprintf("player:{players}:%d", id), "points", "1"))
+		require.NoError(t, rdb.HSet(t.Context(), fmt.Sprintf("visitor:%d", id), "name", "Ann").Err())
 	}
 	db := clitest.OpenDatabase(t, database)
 	rows := func(table string, want int) {
@@ -93,17 +84,13 @@ mappings:
 	}
 	rows("player", 10)
 	rows("visitor", 10)
-	if err := rdb.Del(t.Context(), "visitor:3").Err(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, rdb.Del(t.Context(), "visitor:3").Err())
 	rows("visitor", 9)
 
 	visitors := flush.Mapping{Keys: "visitor:{id}", Table: "visitor", Scan: time.Minute,
 		Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: "name", Type: flush.Text}}}
 	engine, err := flush.New(conn, noSink{}, flush.Config{Job: "others", Mappings: []flush.Mapping{visitors}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if found, err := engine.Scan(t.Context(), "visitor"); err != nil || found.Changed != 9 {
 		t.Errorf("a scan with rueidis: %+v, %v", found, err)
 	}

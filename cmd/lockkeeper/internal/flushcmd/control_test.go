@@ -10,7 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestVerbUsage(t *testing.T) {
@@ -78,18 +80,17 @@ func TestPauseAndResume(t *testing.T) {
 	works(s) // only now, since a pause does not end a pass that has begun
 	s.App.SetPoints(1, 1)
 	status := statusOf(s)
-	if status.State != monitor.StatePaused || len(status.Pauses) != 1 || status.Pauses[0].By != "ana" || status.Pauses[0].Reason != "a\nmigration" {
-		t.Errorf("%+v", status)
-	}
+	assert.Equal(t, status.State, monitor.StatePaused)
+	require.Len(t, status.Pauses, 1)
+	assert.Equal(t, status.Pauses[0].By, "ana")
+	assert.Equal(t, status.Pauses[0].Reason, "a\nmigration")
 	s.Flush("status").Want(t, cli.ExitOK, "PAUSED by ana ", "")
 	s.Flush("status").Want(t, cli.ExitOK, ": a migration; 1 key pending, lag ", "")
 	s.Flush("now").Want(t, cli.ExitFailed, "", "players was paused by ana ")
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "cannot drain: players is paused by ana (a migration), and 1 key is pending; to resume, run lockkeeper flush resume -f "+s.File+" --redis "+s.Server.URL()+"\n")
 
 	s.Flush("pause", "--reason", "other").Want(t, cli.ExitOK, " (previously paused by ana: a migration); ", "")
-	if by := statusOf(s).Pauses[0].By; !strings.Contains(by, "@") {
-		t.Errorf("it was paused by %q", by)
-	}
+	assert.Contains(t, statusOf(s).Pauses[0].By, "@")
 	s.Flush("pause", "--reason", "bad rows", "--table", "tag").Want(t, cli.ExitOK, "table tag of job players is paused; changes stay in Redis until you run lockkeeper flush resume --table tag -f ", "")
 	s.Flush("resume").Want(t, cli.ExitOK, "players resumed; table tag of job players is still paused by ", "")
 	total(s.App, 1, 1)
@@ -102,9 +103,7 @@ func TestPauseAndResume(t *testing.T) {
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "cannot drain: table tag is paused by ")
 	s.Flush("resume", "--table", "tag").Want(t, cli.ExitOK, "table tag of job players resumed\n", "")
 	s.Flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "players is drained: no pending changes\n", "")
-	if got := rows(t, s.App.DB, "SELECT member FROM tag"); got != "a" {
-		t.Errorf("tags %q", got)
-	}
+	assert.Equal(t, rows(t, s.App.DB, "SELECT member FROM tag"), "a")
 }
 
 func TestNow(t *testing.T) {
@@ -146,9 +145,7 @@ func TestStepDown(t *testing.T) {
 	s.Flush("step-down").Want(t, cli.ExitOK, fmt.Sprintf("/%d has stepped down; no worker is active, and there is no other standby\n", c.Cmd.Process.Pid), "")
 	c.Stop()
 
-	if err := s.Redis.Set(clitest.Context(t), lockKey, "foo", 0).Err(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, s.Redis.Set(clitest.Context(t), lockKey, "foo", 0).Err())
 	s.Flush("step-down").Want(t, cli.ExitFailed, "", "it can't step down")
 	s.Flush("status").Want(t, cli.ExitOK, "HELD BY ANOTHER PROGRAM: the job's lock key was not set by Lockkeeper; it has no TTL", "")
 	s.App.SetPoints(1, 1)
@@ -161,9 +158,9 @@ func TestTimeouts(t *testing.T) {
 	s := clitest.NewStage(t, endlessTTL).Migrated()
 	p := works(s)
 	p.Send(syscall.SIGSTOP)
-	if _, err := syscall.Wait4(p.Cmd.Process.Pid, nil, syscall.WUNTRACED, nil); err != nil { // until it has stopped
-		t.Fatal(err)
-	}
+	// until it has stopped
+	_, err := syscall.Wait4(p.Cmd.Process.Pid, nil, syscall.WUNTRACED, nil)
+	require.NoError(t, err)
 	s.App.SetPoints(1, 1)
 	s.Flush("step-down", "--timeout", "300ms").Want(t, cli.ExitTimeout, "", "did not step down within 300ms, but may still do so; see lockkeeper flush status")
 	s.Flush("drain", "--timeout", "300ms").Want(t, cli.ExitTimeout, "", "not drained within 300ms: ")
@@ -212,9 +209,9 @@ func TestDrain(t *testing.T) {
 	s.Redis.HDel(clitest.Context(t), control, "now")
 	d := clitest.Start(t, nil, s.Args("drain")...)
 	redistest.Until(t, "it waits", func() bool { return s.Redis.HExists(clitest.Context(t), control, "now").Val() })
-	if code := d.Signal(syscall.SIGINT); code != cli.ExitFailed || !strings.Contains(d.Stderr(), "lockkeeper: interrupted: 1 key pending, lag ") {
-		t.Errorf("exit code %d, %q", code, d.Stderr())
-	}
+	code := d.Signal(syscall.SIGINT)
+	assert.Equal(t, code, cli.ExitFailed)
+	assert.Contains(t, d.Stderr(), "lockkeeper: interrupted: 1 key pending, lag ")
 	s.Exec("ALTER TABLE elsewhere RENAME TO player")
 	s.Flush("resume", "--table", "player").Want(t, cli.ExitOK, "resumed", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -14,9 +15,7 @@ const postsQuery = "SELECT views || ' ' || likes FROM post ORDER BY id"
 
 func wantQuery(s *clitest.Stage, query, want string) {
 	s.T.Helper()
-	if got := rows(s.T, s.App.DB, query); got != want {
-		s.T.Errorf("%s gives %q, want %q", query, got, want)
-	}
+	assert.Equal(s.T, rows(s.T, s.App.DB, query), want, query)
 }
 
 // reports starts a worker, and waits until Redis knows of it. It may not be active yet.
@@ -99,9 +98,7 @@ func TestNothingFits(t *testing.T) {
 	s.Flush("drain").Want(t, cli.ExitFailed, "", "found 1 key but no matching data")
 	s.Flush("status", "--check").Want(t, cli.ExitFailed, "NOTHING FITS: ", "")
 	for _, scan := range statusOf(s).Scans() {
-		if scan.NothingFits != (scan.Keys > 0) {
-			t.Errorf("the scan is %+v", scan)
-		}
+		assert.Equal(t, scan.NothingFits, scan.Keys > 0, scan)
 	}
 	for _, c := range cases {
 		s.Server.Do(t, "HSET", c[0], c[2], "1")

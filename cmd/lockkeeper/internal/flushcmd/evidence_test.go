@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -68,9 +69,8 @@ func TestNamesWithColons(t *testing.T) {
 	for table, want := range map[string]string{"hits": stretched, "taken": stretched, "kept": stretched, "eu": "ann mon", "taken_eu": "ann mon", "kept_eu": "ann mon"} {
 		var got string
 		err := s.App.DB.QueryRow("SELECT group_concat(who || ' ' || day) FROM (SELECT * FROM " + table + " ORDER BY who)").Scan(&got)
-		if err != nil || got != want {
-			t.Errorf("%s has %q, %v; want %q", table, got, err, want)
-		}
+		assert.NoError(t, err, table)
+		assert.Equal(t, got, want, table)
 	}
 }
 
@@ -91,9 +91,8 @@ func TestUnmatchedKeys(t *testing.T) {
 
 	s.Server.Do(t, "DEL", "lo1:m", "lo2")
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
-	if out := s.Flush("status").Stdout; strings.Contains(out, "no mapping") {
-		t.Errorf("a requested scan has not counted again:\n%s", out)
-	}
+	out := s.Flush("status").Stdout
+	assert.NotContains(t, out, "no mapping", "a requested scan has not counted again")
 }
 
 // TestAdviceToFollow: no machine searches 20,000 keys in a ninth of five intervals of 1 ms.
@@ -111,7 +110,5 @@ func TestAdviceToFollow(t *testing.T) {
 	s.Flush("status").Want(t, cli.ExitOK, "advice  views: rows are late", "")
 	s.Flush("status", "--json").Want(t, cli.ExitOK, `add follow: true to the mapping with the keys \"views:{id}\"`, "")
 	s.Flush("status", "--check").Want(t, cli.ExitOK, "OK", "")
-	if out := s.Flush("status").Stdout; strings.Contains(out, "advice  likes") {
-		t.Errorf("a mapping with scan gets advice:\n%s", out)
-	}
+	assert.NotContains(t, s.Flush("status").Stdout, "advice  likes", "a mapping with scan gets advice")
 }

@@ -12,7 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // total waits until the rows have these sums.
@@ -30,9 +32,7 @@ const lockKey = "lockkeeper:flush:{players}"
 func lockIsFree(a *clitest.Application) bool {
 	a.T.Helper()
 	n, err := a.Redis.Exists(clitest.Context(a.T), lockKey).Result()
-	if err != nil {
-		a.T.Fatal(err)
-	}
+	require.NoError(a.T, err)
 	return n == 0
 }
 
@@ -51,16 +51,12 @@ func TestFlushRun(t *testing.T) {
 		if lockIsFree(app) {
 			t.Error("it works without the lock")
 		}
-		if code := p.Signal(sig); code != cli.ExitOK {
-			t.Errorf("%v: exit code %d", sig, code)
-		}
+		assert.Equal(t, p.Signal(sig), cli.ExitOK, sig)
 		if !lockIsFree(app) {
 			t.Errorf("%v: the lock is still held", sig)
 		}
 		for _, line := range []string{"started; stands by", "term ended", "stopped"} {
-			if !strings.Contains(p.Stderr(), line) {
-				t.Errorf("the log has no %q", line)
-			}
+			assert.Contains(t, p.Stderr(), line)
 		}
 	}
 }
@@ -151,13 +147,12 @@ func TestFlushStatus(t *testing.T) {
 		return r
 	}
 	run := "lockkeeper flush run -f " + players + " --redis " + server.URL()
-	if got, want := status().Stdout, "NO ACTIVE PROCESS: nothing pending; either this job has never run here (check --redis and --prefix) or Redis has lost its data; start a worker: "+run+"\n\noldest  nothing pending\njob     players\n"+
-		"dirty   0 keys pending\nparked  0 keys can't be flushed\nepoch   none: no worker has been active yet\nactive  none\n"; got != want {
-		t.Errorf("got:\n%s\nwant:\n%s", got, want)
-	}
+	got, want := status().Stdout, "NO ACTIVE PROCESS: nothing pending; either this job has never run here (check --redis and --prefix) or Redis has lost its data; start a worker: "+run+"\n\noldest  nothing pending\njob     players\n"+
+		"dirty   0 keys pending\nparked  0 keys can't be flushed\nepoch   none: no worker has been active yet\nactive  none\n"
+	assert.Equal(t, got, want)
 	printed := status("--json").Stdout
 	printed = printed[:max(0, strings.Index(printed, `  "at": `))]
-	if want := `{
+	want = `{
   "job": "players",
   "state": "NO ACTIVE PROCESS",
   "oldest_seconds": 0,
@@ -178,9 +173,8 @@ func TestFlushStatus(t *testing.T) {
   ],
   "pauses": [],
   "processes": [],
-`; printed != want {
-		t.Errorf("got:\n%s\nwant:\n%s", printed, want)
-	}
+`
+	assert.Equal(t, printed, want)
 	app.SetPoints(1, 1)
 	status().Want(t, cli.ExitOK, "NO ACTIVE PROCESS: 1 key pending, lag ", "")
 
@@ -188,18 +182,15 @@ func TestFlushStatus(t *testing.T) {
 	p := clitest.Start(t, nil, "flush", "run", "-f", players, "--redis", server.URL(), "--migrate")
 	p.Says("term began")
 	total(app, 1, 1)
-	if err := app.Set(clitest.Context(t), "player:2", "points", "many"); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, app.Set(clitest.Context(t), "player:2", "points", "many"))
 	p.Says("key parked")
 	redistest.Until(t, "the key is parked", func() bool { return strings.Contains(status().Stdout, "parked  1 key can't be flushed") })
 	var s jobStatus
-	if err := json.Unmarshal([]byte(status("--json").Stdout), &s); err != nil {
-		t.Fatal(err)
-	}
-	if s.Dirty != 0 || s.Parked != 1 || s.Epoch != 1 || s.Active == nil {
-		t.Fatalf("%+v", s)
-	}
+	require.NoError(t, json.Unmarshal([]byte(status("--json").Stdout), &s))
+	require.Equal(t, s.Dirty, 0)
+	require.Equal(t, s.Parked, 1)
+	require.Equal(t, s.Epoch, 1)
+	require.NotEqual(t, s.Active, nil)
 	if l := s.Active; !strings.HasSuffix(l.Label, fmt.Sprintf("/%d", p.Cmd.Process.Pid)) || l.Fence == "" ||
 		l.Since.Before(started) || l.LeaseSeconds <= 0 || l.LeaseSeconds > lockkeeper.DefaultTTL.Seconds() {
 		t.Errorf("%+v", l)
@@ -207,9 +198,7 @@ func TestFlushStatus(t *testing.T) {
 	status().Want(t, cli.ExitOK, "active  "+s.Active.Label+", for ", "")
 	p.Signal(syscall.SIGTERM)
 
-	if err := app.Redis.Set(clitest.Context(t), lockKey, "another program", 0).Err(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, app.Redis.Set(clitest.Context(t), lockKey, "another program", 0).Err())
 	status().Want(t, cli.ExitOK, "active  a holder that is not Lockkeeper, without a TTL\n", "")
 }
 
@@ -218,15 +207,11 @@ func TestForeignHolder(t *testing.T) {
 	server := redistest.Start(t)
 	players, _ := clitest.PlayersFile(t)
 	rdb := clitest.Redis(t, server)
-	if err := rdb.Set(clitest.Context(t), lockKey, "foo", 0).Err(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, rdb.Set(clitest.Context(t), lockKey, "foo", 0).Err())
 	p := clitest.Start(t, nil, "flush", "run", "-f", players, "--migrate", "--redis", server.URL())
 	p.Says("held by another program")
 	p.Says(lockKey)
-	if err := rdb.Del(clitest.Context(t), lockKey).Err(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, rdb.Del(clitest.Context(t), lockKey).Err())
 	p.Says("term began")
 	p.Signal(syscall.SIGTERM)
 }
@@ -278,9 +263,7 @@ func TestLogFormat(t *testing.T) {
 	rdb := clitest.Redis(t, server)
 	redistest.Until(t, "it works", func() bool { return rdb.Exists(clitest.Context(t), lockKey).Val() == 1 })
 	quiet.Signal(syscall.SIGTERM)
-	if quiet.Stderr() != "" {
-		t.Errorf("%q", quiet.Stderr())
-	}
+	assert.Equal(t, quiet.Stderr(), "")
 }
 
 // TestPasswords brings the password in every way there is, right and wrong, and wants
@@ -355,12 +338,8 @@ func TestSocketAndDatabaseNumber(t *testing.T) {
 	players, _ := clitest.PlayersFile(t)
 	conn := clitest.Redis(t, server).Conn()
 	defer func() { _ = conn.Close() }()
-	if err := conn.Select(clitest.Context(t), 3).Err(); err != nil {
-		t.Fatal(err)
-	}
-	if err := conn.Set(clitest.Context(t), "lockkeeper:flush:{players}:epoch", "77", 0).Err(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, conn.Select(clitest.Context(t), 3).Err())
+	require.NoError(t, conn.Set(clitest.Context(t), "lockkeeper:flush:{players}:epoch", "77", 0).Err())
 	for url, want := range map[string]string{
 		"unix://" + socket:           "epoch   none",
 		"unix://" + socket + "?db=3": "epoch   77",
@@ -400,9 +379,7 @@ func TestFlushStopped(t *testing.T) {
 	a.Says("stands by again")
 	s.App.SetPoints(1, 2)
 	total(s.App, 1, 2)
-	if n := strings.Count(a.Stderr(), "term began"); n != 1 {
-		t.Errorf("it had %d terms", n)
-	}
+	assert.Equal(t, strings.Count(a.Stderr(), "term began"), 1)
 	b.Stop()
 	s.App.SetPoints(1, 3)
 	total(s.App, 1, 3)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -49,9 +50,7 @@ func newEmptiedStage(t *testing.T, settings string) *clitest.Stage {
 
 func wantPlayers(s *clitest.Stage, want string) {
 	s.T.Helper()
-	if got := rows(s.T, s.App.DB, playersQuery); got != want {
-		s.T.Errorf("the players are %s, want %s", got, want)
-	}
+	assert.Equal(s.T, rows(s.T, s.App.DB, playersQuery), want)
 }
 
 func awaitPlayers(s *clitest.Stage, want string) {
@@ -61,9 +60,7 @@ func awaitPlayers(s *clitest.Stage, want string) {
 
 func wantReply(s *clitest.Stage, want any, command ...string) {
 	s.T.Helper()
-	if got := s.Server.Do(s.T, command...); got != want {
-		s.T.Errorf("%q answers %v, want %v", command, got, want)
-	}
+	assert.Equal(s.T, s.Server.Do(s.T, command...), want, command)
 }
 
 func waysOut(s *clitest.Stage) string {
@@ -149,9 +146,9 @@ func TestLoad(t *testing.T) {
 	s.Flush("load", "--table=tag", "--expire=1h").Want(t, cli.ExitOK, "stays halted until these tables are loaded: player\n", "")
 	wantReply(s, int64(2), "SCARD", "tags:1")
 	wantReply(s, int64(0), "EXISTS", "player:2")
-	if ttl := s.Redis.TTL(t.Context(), "tags:1").Val(); ttl <= 0 || ttl > time.Hour {
-		t.Errorf("the TTL is %s", ttl)
-	}
+	ttl := s.Redis.TTL(t.Context(), "tags:1").Val()
+	assert.Greater(t, ttl, 0)
+	assert.LessOrEqual(t, ttl, time.Hour)
 	s.Flush("load").Want(t, cli.ExitFailed, "player:1  player.", "1 key differs from its rows")
 	wantReply(s, "1", "HGET", "player:1", "points")
 	wantReply(s, "Bob", "HGET", "player:2", "name")
@@ -179,9 +176,10 @@ func TestLoadPrintsJSON(t *testing.T) {
 	wantResult := func(flag string, code int, want result) {
 		r := s.Flush("load", "--json", flag)
 		var got result
-		if err := json.Unmarshal([]byte(r.Stdout), &got); err != nil || r.Code != code || got != want {
-			t.Errorf("%s: %v in %+v, want exit code %d and %+v", flag, err, r, code, want)
-		}
+		err := json.Unmarshal([]byte(r.Stdout), &got)
+		assert.NoError(t, err, flag)
+		assert.Equal(t, r.Code, code, flag)
+		assert.Equal(t, got, want, flag)
 	}
 	tags := counts{Rows: 2, Created: 1}
 	wantResult("--dry-run", cli.ExitFailed, result{DryRun: true, Tables: [2]counts{{Rows: 2, Created: 1, Differ: 1}, tags}})

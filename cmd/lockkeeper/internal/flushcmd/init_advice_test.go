@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
@@ -165,14 +166,12 @@ func TestLoweringIsOnlyAWarning(t *testing.T) {
 			t.Errorf("the plan of\n%s\n%s%s", remedy, r.Stdout, r.Stderr)
 		}
 	}
-	if _, log := flushFile(t, u.env, fileOf("v:{id}", settings, "type: int64")); !strings.Contains(log, "in 2 of 2 rows") {
-		t.Errorf("the first run has not warned:\n%s", log)
-	}
+	_, log := flushFile(t, u.env, fileOf("v:{id}", settings, "type: int64"))
+	assert.Contains(t, log, "in 2 of 2 rows", "the first run has not warned")
 	u.wantRows("SELECT v FROM t ORDER BY id", "3, 1, 2, 2")
 	u.redis.Do(t, "MSET", "v:1", "0", "v:2", "0", "v:3", "0")
-	if _, log := flushFile(t, u.env, fileOf("v:{id}", settings, "type: int64")); strings.Contains(log, "would lower") {
-		t.Errorf("the second run has warned:\n%s", log)
-	}
+	_, log = flushFile(t, u.env, fileOf("v:{id}", settings, "type: int64"))
+	assert.NotContains(t, log, "would lower", "the second run has warned")
 }
 
 func TestPlanAndStatusNameASimilarKey(t *testing.T) {
@@ -229,9 +228,8 @@ func TestAdviceForParkedKeysWorks(t *testing.T) {
 	flushFile(t, u.env, before+fmt.Sprintf(mapping, "lone", "update", "type: text"))
 	u.wantRows("SELECT count(*) FROM lockkeeper_parked WHERE mapping = 'lone' AND reason LIKE '%set write: upsert%'", "1")
 	for i, c := range cases {
-		if reason := u.selectText(fmt.Sprintf("SELECT reason FROM lockkeeper_parked WHERE mapping = 't%d'", i)); !strings.Contains(reason, c.advice) {
-			t.Errorf("%q as %s: the reason is %q, want %q", c.value, c.column, reason, c.advice)
-		}
+		reason := u.selectText(fmt.Sprintf("SELECT reason FROM lockkeeper_parked WHERE mapping = 't%d'", i))
+		assert.Contains(t, reason, c.advice, c.value, c.column)
 	}
 	file := clitest.WriteFile(t, "f.yaml", after+fmt.Sprintf(mapping, "lone", "upsert", "type: text")+"interval: 10ms\n")
 	worker := clitest.Start(t, u.env, "flush", "run", "-f", file)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -120,9 +121,10 @@ func TestInitNeedsEvidence(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			r := application{tables: c.tables, keys: c.keys}.install(t, onSQLite(t)).runInit(strings.Fields("--keys " + c.args)...)
-			if said := r.Stdout + r.Stderr; r.Code != c.exit || !strings.Contains(said, c.has) || strings.Contains(said, c.lacks) {
-				t.Errorf("exit code %d, want %d with %q and without %q:\n%s", r.Code, c.exit, c.has, c.lacks, said)
-			}
+			said := r.Stdout + r.Stderr
+			assert.Equal(t, r.Code, c.exit)
+			assert.Contains(t, said, c.has)
+			assert.NotContains(t, said, c.lacks)
 		})
 	}
 }
@@ -153,9 +155,7 @@ func TestPlanParksAKeyWithSeveralRows(t *testing.T) {
 			"key: {owner_id: int64}, columns: {views: {type: int64, merge: add}}}\n"
 		plan := clitest.RunIn(t, u.env, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", file))
 		plan.Want(t, cli.ExitOK, "several rows have the key", "")
-		if !strings.Contains(strings.Join(strings.Fields(plan.Stdout), " "), "counters 0 1 0 0 0 2 0") {
-			t.Errorf("want one update and two parked entries:\n%s", plan.Stdout)
-		}
+		assert.Contains(t, strings.Join(strings.Fields(plan.Stdout), " "), "counters 0 1 0 0 0 2 0", "want one update and two parked entries", plan.Stdout)
 		flushFile(t, u.env, file)
 		u.wantRows("SELECT views FROM counters ORDER BY id", "100, 21, 50")
 	})

@@ -12,7 +12,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -272,9 +274,7 @@ func fillFirstOptions(file string) string {
 func (u *newUser) selectText(query string) string {
 	u.t.Helper()
 	found, err := u.db.QueryContext(u.t.Context(), query)
-	if err != nil {
-		u.t.Fatal(err)
-	}
+	require.NoError(u.t, err)
 	defer func() { _ = found.Close() }()
 	names, _ := found.Columns()
 	var lines []string
@@ -283,9 +283,7 @@ func (u *newUser) selectText(query string) string {
 		for i := range values {
 			into[i] = &values[i]
 		}
-		if err := found.Scan(into...); err != nil {
-			u.t.Fatal(err)
-		}
+		require.NoError(u.t, found.Scan(into...))
 		for i := range values {
 			texts[i] = values[i].String
 		}
@@ -296,9 +294,7 @@ func (u *newUser) selectText(query string) string {
 
 func (u *newUser) wantRows(query, want string) {
 	u.t.Helper()
-	if got := u.selectText(query); got != want {
-		u.t.Errorf("%s: %q, want %q", query, got, want)
-	}
+	assert.Equal(u.t, u.selectText(query), want, query)
 }
 
 // onEachDatabase runs a test on SQLite, and unless the tests are short, on the other databases too.
@@ -319,18 +315,14 @@ func TestInitFindsTheJob(t *testing.T) {
 			onEachDatabase(t, func(t *testing.T, p storetest.Place) {
 				u := app.install(t, p)
 				file, wasAsked := u.takeFirstOptions(u.firstCommand(app))
-				if wasAsked != app.asks {
-					t.Errorf("init has asked: %t, want %t", wasAsked, app.asks)
-				}
+				assert.Equal(t, wasAsked, app.asks, "init has asked")
 				flushFile(t, u.env, file)
 				if !regexp.MustCompile(app.note).MatchString(commentBreak.ReplaceAllString(file, " ")) {
 					t.Errorf("no comment fits %s", app.note)
 				}
 				u.wantRows(app.query, app.want)
 				if command, want, isGiven := strings.Cut(app.left, " = "); isGiven {
-					if got := fmt.Sprint(u.redis.Do(t, strings.Fields(command)...)); got != want {
-						t.Errorf("%s: %s, want %s", command, got, want)
-					}
+					assert.Equal(t, fmt.Sprint(u.redis.Do(t, strings.Fields(command)...)), want, command)
 				}
 			})
 		})

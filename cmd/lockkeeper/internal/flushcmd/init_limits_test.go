@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
@@ -26,9 +27,7 @@ func TestInitPrintsNoFileIfTheLayoutNeedsSQL(t *testing.T) {
 			r := app.install(t, onSQLite(t)).runInit(strings.Fields("--keys " + app.args)...)
 			r.Want(t, cli.ExitUsage, "", app.note)
 			r.Want(t, cli.ExitUsage, "", "This layout needs")
-			if r.Stdout != "" {
-				t.Errorf("want no file:\n%s", r.Stdout)
-			}
+			assert.Equal(t, r.Stdout, "", "want no file")
 		})
 	}
 }
@@ -92,7 +91,5 @@ func TestInitSuggestsNoTimeForAnOptionalUniqueColumn(t *testing.T) {
 	u := application{tables: table, keys: "SET wins:1 2"}.install(t, onSQLite(t))
 	r := u.runInit("--keys", "wins:{user_id}", "--table", "stats", "--as", "increments")
 	r.Want(t, cli.ExitOK, "merge: add", "")
-	if strings.Contains(r.Stdout, "updated_at:") {
-		t.Errorf("want no setting for updated_at:\n%s", r.Stdout)
-	}
+	assert.NotContains(t, r.Stdout, "updated_at:", "want no setting for updated_at")
 }

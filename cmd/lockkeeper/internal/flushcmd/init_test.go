@@ -6,13 +6,14 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -97,9 +98,7 @@ func TestInitCreatesTables(t *testing.T) {
 			server, path := redistest.Start(t), storetest.NewFile(t)
 			server.Do(t, c.command...)
 			flushDraft(t, []string{"LOCKKEEPER_REDIS=" + server.URL(), cli.EnvDatabase + "=sqlite:" + path}, "--keys", c.keys)
-			if got := rows(t, clitest.OpenDatabase(t, path), c.query); got != c.want {
-				t.Errorf("%s: %q, want %q", c.query, got, c.want)
-			}
+			assert.Equal(t, rows(t, clitest.OpenDatabase(t, path), c.query), c.want, c.query)
 		})
 	}
 }
@@ -148,12 +147,11 @@ func TestInitLeavesOutThePassword(t *testing.T) {
 		u, _ := url.Parse(plain)
 		u.User = url.UserPassword("u", "secret")
 		target, err := store.Parse(u.String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if head := headOfDraft("j", target); strings.Contains(head, "secret") || !strings.Contains(head, plain) || !strings.Contains(head, cli.EnvDatabasePassword) {
-			t.Errorf("want %s and the variable for the password:\n%s", plain, head)
-		}
+		require.NoError(t, err)
+		head := headOfDraft("j", target)
+		assert.NotContains(t, head, "secret")
+		assert.Contains(t, head, plain)
+		assert.Contains(t, head, cli.EnvDatabasePassword)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A marking is a way in which a worker learns of changes. Each call of count adds 1 to the sum of the column n.
@@ -108,9 +109,7 @@ func TestCommandsEndBesideAnApplication(t *testing.T) {
 			s.File = clitest.WriteFile(t, "players.yaml", fmt.Sprintf("job: players\nttl: 1h\ndatabase: sqlite:%s\nmappings:\n  - {table: c, create: true, %s}\n", s.Database, m.mapping))
 			s.Migrated()
 			const busyID, idleID = "1", "100"
-			if err := m.count(t.Context(), s, idleID); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, m.count(t.Context(), s, idleID))
 			reports(s)
 			counted, stop := keepCounting(s, m)
 			counted.Add(1) // for idleID

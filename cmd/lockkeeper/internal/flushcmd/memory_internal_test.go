@@ -7,6 +7,8 @@ import (
 	"runtime/debug"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // The limit is that of a whole process, so the test runs in one of its own.
@@ -15,9 +17,8 @@ func TestMemoryLimitFollowsTheLiveHeap(t *testing.T) {
 	if os.Getenv(isChild) == "" {
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=2m")
 		child.Env = append(os.Environ(), isChild+"=1", "GOGC=", "GOMEMLIMIT=")
-		if out, err := child.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
+		out, err := child.CombinedOutput()
+		require.NoError(t, err, out)
 		return
 	}
 	awaitLimit := func(fits func(limit int64) bool) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
@@ -48,9 +49,9 @@ func TestMistakesGetSafeAdvice(t *testing.T) {
 			t.Run(tt.name, func(t *testing.T) {
 				file := clitest.WriteFile(t, "f.yaml", strings.Replace(articleFile, tt.right, tt.wrong, 1))
 				r := clitest.RunIn(t, u.env, "flush", tt.command, "-f", file)
-				if got := r.Stdout + r.Stderr; !strings.Contains(got, tt.want) || strings.Contains(got, tt.unwanted) {
-					t.Errorf("got:\n%s\nwant %q, and not %q", got, tt.want, tt.unwanted)
-				}
+				got := r.Stdout + r.Stderr
+				assert.Contains(t, got, tt.want)
+				assert.NotContains(t, got, tt.unwanted)
 			})
 		}
 	})
@@ -132,9 +133,7 @@ func TestInitDoesNotReinsertRows(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			u := application{tables: tokens, keys: tt.keys}.install(t, onSQLite(t))
 			r := u.runInit("--keys", "uses:{kind}:{token}", "--table", "tokens", "--as", "increments")
-			if !strings.Contains(r.Stdout, "\n    write: "+tt.want) {
-				t.Errorf("got:\n%s%s\nwant write: %s", r.Stdout, r.Stderr, tt.want)
-			}
+			assert.Contains(t, r.Stdout, "\n    write: "+tt.want, r.Stderr, tt.want)
 		})
 	}
 	t.Run("a copied collection", func(t *testing.T) {

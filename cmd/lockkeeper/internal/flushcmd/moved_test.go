@@ -1,14 +1,14 @@
 package flushcmd
 
 import (
-	"errors"
 	"io/fs"
 	"os"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestFileMoved: while the database's file is away, a worker waits for it and makes no new one. Then it
@@ -36,21 +36,16 @@ func TestFileMoved(t *testing.T) {
 				move(t, s.Database, s.Database+".old")
 				s.App.SetPoints(3, 3)
 				p.Says(missing)
-				if _, err := os.Stat(s.Database); !errors.Is(err, fs.ErrNotExist) {
-					t.Errorf("the worker has made a new file: %v", err)
-				}
+				_, err := os.Stat(s.Database)
+				assert.ErrorIs(t, err, fs.ErrNotExist, "the worker has made a new file")
 			}
 			move(t, s.Database+tt.back, s.Database)
 			s.App.SetPoints(3, 3)
 			p.Says(tt.says)
 			s.App.DB = clitest.OpenDatabase(t, s.Database)
 			hasPlayers(s, "1,2,3") // a copy lacks a commit, so it gets all keys again
-			if got := rows(t, s.App.DB, "PRAGMA integrity_check"); got != "ok" {
-				t.Errorf("the file is damaged: %s", got)
-			}
-			if strings.Contains(p.Stderr(), "mapping paused") {
-				t.Error("the mapping was paused")
-			}
+			assert.Equal(t, rows(t, s.App.DB, "PRAGMA integrity_check"), "ok", "the file is damaged")
+			assert.NotContains(t, p.Stderr(), "mapping paused", "the mapping was paused")
 		})
 	}
 }
@@ -73,16 +68,12 @@ func TestFileComesAfterStart(t *testing.T) {
 // closeDatabase closes the test's own connections, which would keep the old file.
 func closeDatabase(s *clitest.Stage) {
 	s.T.Helper()
-	if err := s.App.DB.Close(); err != nil {
-		s.T.Fatal(err)
-	}
+	require.NoError(s.T, s.App.DB.Close())
 }
 
 func move(t *testing.T, from, to string) {
 	t.Helper()
-	if err := os.Rename(from, to); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.Rename(from, to))
 }
 
 // hasPlayers waits until the database has these players.

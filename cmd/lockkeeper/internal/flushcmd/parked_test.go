@@ -8,6 +8,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -25,9 +27,7 @@ func parked(s *clitest.Stage, more ...string) parkedJSON {
 	r := s.Flush("parked ls", append(more, "--json")...)
 	r.Want(s.T, cli.ExitOK, "", "")
 	var list parkedJSON
-	if err := json.Unmarshal([]byte(r.Stdout), &list); err != nil {
-		s.T.Fatal(err)
-	}
+	require.NoError(s.T, json.Unmarshal([]byte(r.Stdout), &list))
 	return list
 }
 
@@ -51,20 +51,20 @@ func TestParked(t *testing.T) {
 	for _, want := range []string{
 		"player:1 ", ` field "points": "more than anybody has" is not a 64-bit integer: correct it, or use the type text` + "\n", `"player:a b\n\x1b[31m\xff\"'" `, "  player  id ", "nobody's---", "---...---", "no mapping matches this key\n", "\n--json shows long names in full\n",
 	} {
-		if !strings.Contains(r.Stdout, want) {
-			t.Errorf("no %q in\n%s", want, r.Stdout)
-		}
+		assert.Contains(t, r.Stdout, want)
 	}
 	if strings.Contains(r.Stdout, "\x1b") || strings.Count(r.Stdout, "\n") != 6 {
 		t.Errorf("not fit for a terminal: %q", r.Stdout)
 	}
 	s.Flush("parked ls", "--limit", "1").Want(t, cli.ExitOK, "and 3 more; --limit 0 lists all\n", "")
-	if list := parked(s, "--limit", "2"); list.Total != 4 || len(list.Parked) != 2 {
-		t.Errorf("%+v", list)
-	}
-	if list := parked(s, "--table", "tag"); list.Total != 1 || list.Parked[0].Name != "tags:x" || list.Parked[0].Column != "id" || list.Parked[0].Attempts != 1 {
-		t.Errorf("%+v", list)
-	}
+	list := parked(s, "--limit", "2")
+	assert.Equal(t, list.Total, 4)
+	assert.Len(t, list.Parked, 2)
+	list = parked(s, "--table", "tag")
+	assert.Equal(t, list.Total, 1)
+	assert.Equal(t, list.Parked[0].Name, "tags:x")
+	assert.Equal(t, list.Parked[0].Column, "id")
+	assert.Equal(t, list.Parked[0].Attempts, 1)
 
 	// A name is taken as it is, and as it is shown.
 	shown := ""
@@ -81,9 +81,8 @@ func TestParked(t *testing.T) {
 
 	s.Flush("parked retry", "player:1").Want(t, cli.ExitOK, "1 key queued for retry; it stays parked until it is flushed\n", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "4 keys are parked", "")
-	if err := s.Redis.HSet(clitest.Context(t), "player:1", "points", "3").Err(); err != nil { // without a mark
-		t.Fatal(err)
-	}
+	// without a mark
+	require.NoError(t, s.Redis.HSet(clitest.Context(t), "player:1", "points", "3").Err())
 	s.Flush("parked retry", "--table", "player").Want(t, cli.ExitOK, "2 keys queued for retry; each stays parked until it is flushed\n", "")
 	s.Flush("drain").Want(t, cli.ExitOK, "3 keys are parked", "")
 	total(s.App, 1, 3)
@@ -142,9 +141,9 @@ func TestManyParked(t *testing.T) {
 	}
 	s.Flush("drain").Want(t, cli.ExitOK, fmt.Sprintf("%d keys are parked", n), "")
 	list := parked(s, "--limit", "0")
-	if list.Total != n || len(list.Parked) != n || list.Parked[0].Key != "player:0" {
-		t.Errorf("%d of %d, the first is %+v", len(list.Parked), list.Total, list.Parked[0])
-	}
+	assert.Equal(t, list.Total, n)
+	require.Len(t, list.Parked, n)
+	assert.Equal(t, list.Parked[0].Key, "player:0")
 	s.Flush("parked retry", "--all").Want(t, cli.ExitOK, fmt.Sprintf("%d keys queued for retry", n), "")
 	s.Flush("drain").Want(t, cli.ExitOK, "", "")
 	s.Flush("parked drop", "--all", "--yes").Want(t, cli.ExitOK, fmt.Sprintf("%d keys dropped\n", n), "")
@@ -156,9 +155,7 @@ func TestShownName(t *testing.T) {
 		"player:7": "player:7", "": `""`, "a b": `"a b"`, "a\nb": `"a\nb"`, `a"b`: `"a\"b"`, `a\b`: `"a\\b"`, "\xff": `"\xff"`, "ключ": "ключ", "\u202e": `"\u202e"`,
 	} {
 		got := text.QuoteName(name)
-		if got != want {
-			t.Errorf("%q: %s, want %s", name, got, want)
-		}
+		assert.Equal(t, got, want, name)
 		if plain, quoted := unquoted(got); quoted && plain != name {
 			t.Errorf("%s is read as %q", got, plain)
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -30,8 +31,7 @@ func TestOnlyAWorkerThatCouldTakeOverIsReady(t *testing.T) {
 		wrong := clitest.Start(t, nil, s.Args("run", append([]string{"--migrate"}, clitest.WithMetrics...)...)...)
 		wrong.Says(says)
 		wrong.Get("/check/") // Redis answers this process
-		if code, body := wrong.Get("/readyz"); code != http.StatusServiceUnavailable {
-			t.Errorf("with %s, /readyz answers %d %s", database, code, body)
-		}
+		code, body := wrong.Get("/readyz")
+		assert.Equal(t, code, http.StatusServiceUnavailable, database, body)
 	}
 }

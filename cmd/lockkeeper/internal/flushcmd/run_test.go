@@ -12,7 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
@@ -28,9 +30,7 @@ func TestEviction(t *testing.T) {
 	p.Says("Redis may evict unflushed changes; set maxmemory-policy noeviction")
 	p.Says("Redis has no append-only file")
 	p.Signal(syscall.SIGTERM)
-	if n := strings.Count(p.Stderr(), "append-only"); n != 1 {
-		t.Errorf("it complains %d times", n)
-	}
+	assert.Equal(t, strings.Count(p.Stderr(), "append-only"), 1)
 
 	for _, tt := range []struct{ policy, memory, says string }{
 		{"allkeys-lru", "0", "Redis may evict unflushed changes"},
@@ -70,15 +70,11 @@ func TestEvictionLater(t *testing.T) {
 	p := runs(s)
 	p.Says("waiting for it")
 	s.Server.Restart()
-	if code := p.ExitCode(); code != cli.ExitUnavailable || !strings.Contains(p.Stderr(), "may evict unflushed changes (maxmemory-policy allkeys-lfu)") {
-		t.Errorf("exit code %d", code)
-	}
-	if strings.Contains(p.Stderr(), "append-only") {
-		t.Error("it complains of an append-only file that is there")
-	}
-	if n := rows(t, s.App.DB, "SELECT count(*) FROM player"); n != "0" {
-		t.Errorf("it has written %s rows", n)
-	}
+	code := p.ExitCode()
+	assert.Equal(t, code, cli.ExitUnavailable)
+	assert.Contains(t, p.Stderr(), "may evict unflushed changes (maxmemory-policy allkeys-lfu)")
+	assert.NotContains(t, p.Stderr(), "append-only", "it complains of an append-only file that is there")
+	assert.Equal(t, rows(t, s.App.DB, "SELECT count(*) FROM player"), "0")
 }
 
 // TestInfoNotAllowed: who may not ask Redis for its settings works all the same, and is
@@ -126,9 +122,7 @@ func TestRunTellsWhatIsLeft(t *testing.T) {
 func TestRunStoppedWhileItConnects(t *testing.T) {
 	t.Parallel()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer listener.Close()
 	_ = listener.(*net.TCPListener).SetDeadline(time.Now().Add(time.Minute)) // it can have one
 	s := clitest.NewStage(t, "")
@@ -137,13 +131,10 @@ func TestRunStoppedWhileItConnects(t *testing.T) {
 	p := clitest.Start(t, nil, s.Args("run")...)
 	for range 2 { // with TLS, and then without
 		conn, err := listener.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer conn.Close()
-		if _, err := conn.Write([]byte("N")); err != nil {
-			t.Fatal(err)
-		}
+		_, err = conn.Write([]byte("N"))
+		require.NoError(t, err)
 	}
 	p.Stop()
 }
@@ -163,9 +154,7 @@ func TestTableDoesNotFit(t *testing.T) {
 func TestColumnThatRounds(t *testing.T) {
 	target := sqltest.Shared(t, sqltest.MariaDB).NewDatabase(t)
 	db, _, err := store.Open(t.Context(), target)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	storetest.Exec(t, db, "CREATE TABLE visit (id BIGINT PRIMARY KEY, at DATETIME, lockkeeper_version BIGINT NOT NULL)")
 	file := clitest.WriteFile(t, "visits.yaml", "job: visits\nmappings: [{keys: 'visit:{id}', table: visit, key: {id: int64}, columns: {at: timestamp(s)}}]\n")
@@ -177,13 +166,9 @@ func TestColumnThatRounds(t *testing.T) {
 // warned, since another one may write to them.
 func TestMigrateWhatIsRefused(t *testing.T) { // not parallel: it makes the shared server read-only
 	u, err := url.Parse(sqltest.Shared(t, sqltest.MariaDB).NewDatabase(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	admin, _, err := store.Open(t.Context(), u.String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = admin.Close() }()
 	defer storetest.Exec(t, admin, "SET GLOBAL read_only = 0")
 	u.User = url.UserPassword("worker", "pw")
@@ -211,9 +196,7 @@ func TestServers(t *testing.T) {
 	for _, kind := range []sqltest.Kind{sqltest.Postgres, sqltest.MariaDB, sqltest.MySQL} {
 		t.Run(fmt.Sprint(kind), func(t *testing.T) {
 			u, err := url.Parse(sqltest.Shared(t, kind).NewDatabase(t))
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			password, _ := u.User.Password()
 			whole := u.String()
 			u.User = url.User(u.User.Username())
@@ -223,9 +206,7 @@ func TestServers(t *testing.T) {
 				return clitest.RunIn(t, env, s.Args(verb, more...)...)
 			}
 			db, _, err := store.Open(t.Context(), whole)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			t.Cleanup(func() { _ = db.Close() })
 
 			flush("plan").Want(t, cli.ExitOK, "SQL for player:\n    CREATE TABLE ", "")
@@ -241,24 +222,20 @@ func TestServers(t *testing.T) {
 			flush("verify").Want(t, cli.ExitFailed, `player:7  player.name  Redis: "n7"  database: "zz"`, "differ")
 			flush("verify", "--repair").Want(t, cli.ExitOK, "all differing keys are marked", "")
 			flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "", "")
-			if name := rows(t, db, "SELECT name FROM player WHERE id = 7"); name != "n7" {
-				t.Errorf("the name is %q", name)
-			}
+			assert.Equal(t, rows(t, db, "SELECT name FROM player WHERE id = 7"), "n7")
 			storetest.Exec(t, db, "ALTER TABLE player ADD CONSTRAINT few CHECK (score < 1000)")
 			s.App = &clitest.Application{Producer: clitest.Producer(t, s.Redis, ""), T: t, Redis: s.Redis, DB: db}
 			s.App.SetPoints(7, 5000)
 			flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "1 key is parked", "")
 			code := map[sqltest.Kind]string{sqltest.Postgres: "23514", sqltest.MariaDB: "4025", sqltest.MySQL: "3819"}[kind]
-			if list := parked(s); list.Total != 1 || list.Parked[0].Code != code {
-				t.Errorf("%+v; want the code %s", list, code)
-			}
+			list := parked(s)
+			assert.Equal(t, list.Total, 1)
+			assert.Equal(t, list.Parked[0].Code, code)
 			p.Signal(syscall.SIGTERM)
 			if kind != sqltest.Postgres {
 				wrong := clitest.Finish(t, clitest.Command(t, append(env, "LOCKKEEPER_DATABASE_PASSWORD=s3cr3t"), s.Args("verify")...))
 				wrong.Want(t, cli.ExitUnavailable, "", "authentication failed")
-				if strings.Contains(wrong.Stderr, "s3cr3t") {
-					t.Errorf("the password is told: %s", wrong.Stderr)
-				}
+				assert.NotContains(t, wrong.Stderr, "s3cr3t", "the password is told")
 			}
 		})
 	}
@@ -276,8 +253,6 @@ func TestRunWaitsForItsDatabase(t *testing.T) {
 	server.Kill()
 	p := clitest.Start(t, nil, s.Args("run", "--migrate")...)
 	p.Says("waiting for the database")
-	if err := server.Restart(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, server.Restart())
 	p.Says("term began")
 }

@@ -13,7 +13,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
@@ -33,14 +35,12 @@ func TestExamples(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	files, err := filepath.Glob("../../../../examples/flush/*.yaml")
-	if err != nil || len(files) < 6 {
-		t.Fatalf("%d examples, %v", len(files), err)
-	}
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, len(files), 6)
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
-			if r := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", file); r.Stderr != "" {
-				t.Error(r.Stderr)
-			}
+			r := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", file)
+			assert.Equal(t, r.Stderr, "")
 			playOnDatabases(t, strings.Replace(clitest.ReadFile(t, file), "database: sqlite:app.db", "ttl: 1h", 1))
 		})
 	}
@@ -87,9 +87,8 @@ func playComments(t *testing.T, server *redistest.Server, place storetest.Place,
 	for _, step := range commentStep.FindAllStringSubmatch(text, -1) {
 		program, command, want, got := step[1], step[2], step[3], ""
 		if want != "" && worker == nil {
-			if r := clitest.Call(t.Context(), t, env, args("migrate")...); r.Code != cli.ExitOK {
-				t.Fatal(r.Stderr)
-			}
+			r := clitest.Call(t.Context(), t, env, args("migrate")...)
+			require.Equal(t, r.Code, cli.ExitOK, r.Stderr)
 			worker = clitest.Start(t, env, args("run")...)
 			worker.Says("term began")
 		}
@@ -123,9 +122,7 @@ func playComments(t *testing.T, server *redistest.Server, place storetest.Place,
 // selectRows returns the result of a query in the same spelling for all databases.
 func selectRows(t *testing.T, db *sql.DB, query string) string {
 	found, err := db.QueryContext(t.Context(), query)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = found.Close() }()
 	var lines []string
 	for found.Next() {
@@ -134,9 +131,7 @@ func selectRows(t *testing.T, db *sql.DB, query string) string {
 		for i := range cells {
 			cells[i] = new(sql.NullString)
 		}
-		if err := found.Scan(cells...); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, found.Scan(cells...))
 		for i := range cells {
 			cell := cells[i].(*sql.NullString)
 			if at, err := time.Parse(time.DateTime, cell.String); err == nil {
@@ -148,8 +143,6 @@ func selectRows(t *testing.T, db *sql.DB, query string) string {
 		}
 		lines = append(lines, strings.Join(words, " "))
 	}
-	if err := found.Err(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, found.Err())
 	return strings.Join(lines, "; ")
 }

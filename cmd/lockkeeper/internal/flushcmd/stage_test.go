@@ -12,6 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // runs starts a process that flushes. It may stand by.
@@ -36,9 +37,7 @@ func statusOf(s *clitest.Stage) *jobStatus {
 	r := s.Flush("status", "--json")
 	r.Want(s.T, cli.ExitOK, "", "")
 	status := &jobStatus{}
-	if err := json.Unmarshal([]byte(r.Stdout), status); err != nil {
-		s.T.Fatal(err)
-	}
+	require.NoError(s.T, json.Unmarshal([]byte(r.Stdout), status))
 	return status
 }
 
@@ -56,9 +55,8 @@ func awaitFirstPass(s *clitest.Stage) {
 // do runs a command that marks what it changes.
 func do(s *clitest.Stage, key, command string, args ...string) {
 	s.T.Helper()
-	if _, err := s.App.Do(clitest.Context(s.T), key, command, args...); err != nil {
-		s.T.Fatal(err)
-	}
+	_, err := s.App.Do(clitest.Context(s.T), key, command, args...)
+	require.NoError(s.T, err)
 }
 
 // fill makes players from 1 to n on Redis, without marks.
@@ -74,24 +72,18 @@ func fill(s *clitest.Stage, n int) {
 func rows(t *testing.T, db *sql.DB, query string) string {
 	t.Helper()
 	found, err := db.Query(query)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = found.Close() }()
 	var list []string
 	for found.Next() {
 		var v any
-		if err := found.Scan(&v); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, found.Scan(&v))
 		if b, ok := v.([]byte); ok {
 			v = string(b)
 		}
 		list = append(list, fmt.Sprint(v))
 	}
-	if err := found.Err(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, found.Err())
 	return strings.Join(list, ",")
 }
 

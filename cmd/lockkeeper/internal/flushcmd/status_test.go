@@ -14,6 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A testStatus is what a status is made of.
@@ -158,9 +160,7 @@ func TestWatch(t *testing.T) {
 	works(s)
 	cmd := clitest.Command(t, nil, s.Args("status", "--watch")...)
 	lines := clitest.ReadLines(t, cmd.StdoutPipe)
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, cmd.Start())
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
 	lines.Next("OK: nothing pending, and ")
 	lines.Next("rates   in ")
@@ -168,13 +168,9 @@ func TestWatch(t *testing.T) {
 	lines.Next("NO ANSWER FROM REDIS: no answer from Redis at ")
 	s.Server.Restart()
 	lines.Next("dirty   0 keys pending")
-	if err := cmd.Process.Signal(syscall.SIGINT); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, cmd.Process.Signal(syscall.SIGINT))
 	lines.Rest()
-	if err := cmd.Wait(); err != nil {
-		t.Error(err)
-	}
+	assert.NoError(t, cmd.Wait())
 }
 
 // TestWatchJSON: a line of JSON each time.
@@ -183,21 +179,16 @@ func TestWatchJSON(t *testing.T) {
 	s := clitest.NewStage(t, "")
 	cmd := clitest.Command(t, nil, s.Args("status", "--watch", "--json")...)
 	lines := clitest.ReadLines(t, cmd.StdoutPipe)
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, cmd.Start())
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
 	for i, want := range []string{monitor.StateInactive, monitor.StateInactive, monitor.StateUnreachable} {
 		if i == 2 {
 			s.Server.Kill()
 		}
 		var status jobStatus
-		if err := json.Unmarshal([]byte(lines.Next(`"state":"`+want+`"`)), &status); err != nil {
-			t.Fatal(err)
-		}
-		if status.Job != "players" || (status.Rates != nil) != (i == 1) {
-			t.Errorf("%d: %+v", i, status)
-		}
+		require.NoError(t, json.Unmarshal([]byte(lines.Next(`"state":"`+want+`"`)), &status))
+		assert.Equal(t, status.Job, "players", i)
+		assert.Equal(t, status.Rates != nil, i == 1, i)
 	}
 }
 

@@ -3,12 +3,12 @@ package flushcmd
 import (
 	"fmt"
 	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -41,9 +41,8 @@ func testBothVersionsTake(t *testing.T, first, second clitest.Version) {
 		} {
 			redistest.Until(t, fmt.Sprint(query, " returns ", written), func() bool { return rows(t, s.App.DB, query) == strconv.Itoa(written) })
 		}
-		if control := fmt.Sprint(s.Server.Do(t, "HGETALL", lockKey+":control")); strings.Contains(control, "loss:") {
-			t.Errorf("the job reports a loss: %s", control)
-		}
+		control := fmt.Sprint(s.Server.Do(t, "HGETALL", lockKey+":control"))
+		assert.NotContains(t, control, "loss:", "the job reports a loss")
 		write()
 		p.Signal(syscall.SIGKILL)
 		expireLock(s)

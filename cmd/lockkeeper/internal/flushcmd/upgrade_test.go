@@ -13,7 +13,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // mixedMappings has each source.
@@ -173,9 +175,8 @@ func testMixedFlush(t *testing.T, first, second clitest.Version) {
 	app := clitest.NewApplication(t, s.Redis, "", s.Database)
 	app.SetPoints(1000, 1)
 	time.Sleep(200 * time.Millisecond) // time for a worker that ignores the pause; a right one needs none
-	if got := rows(t, app.DB, "SELECT id FROM player WHERE id = 1000"); got != "" {
-		t.Error("a key is flushed during a pause")
-	}
+	got := rows(t, app.DB, "SELECT id FROM player WHERE id = 1000")
+	assert.Equal(t, got, "", "a key is flushed during a pause")
 	first.Program(t, s.Args("resume")...).Want(t, cli.ExitOK, first.Wording("players goes on", "players resumed"), "")
 	first.Program(t, s.Args("drain", "--timeout=1m")...).Want(t, cli.ExitOK, first.Wording("is drained: nothing waits\n", "is drained: no pending changes\n"), "")
 	for _, v := range []clitest.Version{first, second} {
@@ -244,9 +245,7 @@ func writes(t *testing.T, p *flush.Producer) (end func() int) {
 	return func() int {
 		t.Helper()
 		close(stop)
-		if err := <-failed; err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, <-failed)
 		return n
 	}
 }

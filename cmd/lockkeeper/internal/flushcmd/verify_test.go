@@ -20,6 +20,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -28,9 +30,8 @@ func TestVerify(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "")
 	s.Flush("verify").Want(t, cli.ExitUnavailable, "", "no such file; to create it, run lockkeeper flush migrate -f "+s.File+" --redis "+s.Server.URL()+"\n")
-	if _, err := os.Stat(s.Database); err == nil {
-		t.Error("verify has made the database")
-	}
+	_, err := os.Stat(s.Database)
+	assert.Error(t, err, "verify has made the database")
 	s.Migrated()
 	p := works(s)
 	fill(s, 40)
@@ -69,12 +70,13 @@ func TestVerify(t *testing.T) {
 		OK     bool             `json:"ok"`
 		Tables []flush.Verified `json:"tables"`
 	}
-	if err := json.Unmarshal([]byte(r.Stdout), &found); err != nil {
-		t.Fatal(err)
-	}
-	if len(found.Tables) != 2 || !found.OK || found.Tables[0].Same != 40 || found.Tables[0].Rows != 40 || found.Tables[1].Same != 1 || r.Stderr != "" {
-		t.Errorf("%+v, %q", found, r.Stderr)
-	}
+	require.NoError(t, json.Unmarshal([]byte(r.Stdout), &found))
+	require.Len(t, found.Tables, 2)
+	assert.True(t, found.OK)
+	assert.Equal(t, found.Tables[0].Same, 40)
+	assert.Equal(t, found.Tables[0].Rows, 40)
+	assert.Equal(t, found.Tables[1].Same, 1)
+	assert.Equal(t, r.Stderr, "")
 
 	s.Exec("ALTER TABLE player RENAME COLUMN name TO title")
 	s.Flush("verify").Want(t, cli.ExitUnavailable, "", "; see lockkeeper flush migrate -f ")
@@ -88,9 +90,7 @@ func TestResync(t *testing.T) {
 	s.Flush("resync").Want(t, cli.ExitOK, "700 keys in players: 700 marked as dirty; to wait for the flush, run ", "")
 	s.Flush("resync").Want(t, cli.ExitOK, "700 keys in players: 0 marked as dirty, 700 already dirty; to wait for the flush, run ", "")
 	s.Flush("resync", "--json").Want(t, cli.ExitOK, "{\n  \"keys\": 700,\n  \"marked\": 0\n}\n", "")
-	if dirty := statusOf(s).Dirty; dirty != 700 {
-		t.Errorf("%d keys wait", dirty)
-	}
+	assert.Equal(t, statusOf(s).Dirty, 700)
 	works(s)
 	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
 	total(s.App, 700, 700)
@@ -115,17 +115,15 @@ func TestInterrupted(t *testing.T) {
 			t.Errorf("%s has done nothing: %q", tt.verb, r.Stderr)
 		}
 	}
-	if dirty := statusOf(s).Dirty; dirty == 0 || dirty == keys {
-		t.Errorf("resync has marked %d keys", dirty)
-	}
+	dirty := statusOf(s).Dirty
+	assert.NotEqual(t, dirty, 0)
+	assert.NotEqual(t, dirty, keys)
 }
 
 // relayScripts returns another URL of the stage's Redis, which passes n scripts on, and calls interrupt before the next.
 func relayScripts(s *clitest.Stage, n int64, interrupt func()) (url string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		s.T.Fatal(err)
-	}
+	require.NoError(s.T, err)
 	var relays sync.WaitGroup
 	s.T.Cleanup(func() { _ = listener.Close(); relays.Wait() })
 	counter := &scriptCounter{limit: n, exceeded: interrupt}
@@ -162,16 +160,15 @@ func TestPlan(t *testing.T) {
 	s := clitest.NewStage(t, "")
 	temporary := t.TempDir()
 	r := clitest.Finish(t, clitest.Command(t, []string{"TMPDIR=" + temporary}, s.Args("plan")...))
-	if files, err := os.ReadDir(temporary); err != nil || len(files) != 0 {
-		t.Errorf("plan has left %v, %v", files, err)
-	}
+	files, err := os.ReadDir(temporary)
+	assert.NoError(t, err)
+	assert.Len(t, files, 0)
 	r.Want(t, cli.ExitOK, "0 pending keys in job players -> sqlite:"+s.Database+" (dry run)\n", "")
 	r.Want(t, cli.ExitOK, "table player\n  does not exist; flush migrate would create it\n", "")
 	r.Want(t, cli.ExitOK, "SQL for player:\n    CREATE TABLE ", "")
 	r.Want(t, cli.ExitOK, "\n    INSERT INTO \"player\"", "")
-	if files, _ := os.ReadDir(filepath.Dir(s.Database)); len(files) != 0 {
-		t.Errorf("plan has made %v", files)
-	}
+	files, _ = os.ReadDir(filepath.Dir(s.Database))
+	assert.Len(t, files, 0)
 	if n := s.Redis.DBSize(clitest.Context(t)).Val(); n != 0 {
 		t.Errorf("plan has made %d keys on Redis", n)
 	}
@@ -191,9 +188,8 @@ func TestPlan(t *testing.T) {
 	do(s, "player:11", "HSET", "points", "a\n") // no number
 	do(s, "tags:1", "SADD", "a", "b")
 	do(s, "other", "SET", "1")
-	if err := s.Redis.SAdd(clitest.Context(t), "lockkeeper:flush:{players}:changed", "player:77").Err(); err != nil {
-		t.Fatal(err)
-	}
+	err = s.Redis.SAdd(clitest.Context(t), "lockkeeper:flush:{players}:changed", "player:77").Err()
+	require.NoError(t, err)
 	before, rowsBefore := contents(s), rows(t, s.App.DB, "SELECT id || ' ' || score || ' ' || lockkeeper_version FROM player ORDER BY id")
 	r = s.Flush("plan")
 	for _, want := range []string{
@@ -206,35 +202,31 @@ func TestPlan(t *testing.T) {
 		"  insert tags:1\n    member: \"a\"\n    member: \"b\"\n",
 		`  "player:x\n"  player.id: `, `  player:11  player.score: field "points": "a\n" is not a 64-bit integer`, "  other  no mapping matches this key\n",
 	} {
-		if !strings.Contains(r.Stdout, want) {
-			t.Errorf("no %q", want)
-		}
+		assert.Contains(t, r.Stdout, want)
 	}
-	if t.Failed() || r.Code != cli.ExitOK || r.Stderr != "" {
-		t.Errorf("%+v", r)
-	}
+	assert.False(t, t.Failed())
+	assert.Equal(t, r.Code, cli.ExitOK)
+	assert.Equal(t, r.Stderr, "")
 	s.Flush("plan", "--keys", "2", "--changes", "1").Want(t, cli.ExitOK, "2 pending keys in job players -> ", "")
 	var plan flush.Plan
-	if err := json.Unmarshal([]byte(s.Flush("plan", "--json").Stdout), &plan); err != nil {
-		t.Fatal(err)
-	}
-	if plan.Keys != 8 || plan.Unmapped != 1 || len(plan.Tables) != 2 || plan.Tables[0].Update != 1 || len(plan.Tables[0].Changes) != 3 {
-		t.Errorf("%+v", plan)
-	}
+	require.NoError(t, json.Unmarshal([]byte(s.Flush("plan", "--json").Stdout), &plan))
+	assert.Equal(t, plan.Keys, 8)
+	assert.Equal(t, plan.Unmapped, 1)
+	require.Len(t, plan.Tables, 2)
+	assert.Equal(t, plan.Tables[0].Update, 1)
+	assert.Len(t, plan.Tables[0].Changes, 3)
 	if after := contents(s); !maps.Equal(before, after) {
 		t.Errorf("plan has written to Redis")
 	}
-	if after := rows(t, s.App.DB, "SELECT id || ' ' || score || ' ' || lockkeeper_version FROM player ORDER BY id"); after != rowsBefore {
-		t.Errorf("plan has written to the database: %s, before %s", after, rowsBefore)
-	}
+	after := rows(t, s.App.DB, "SELECT id || ' ' || score || ' ' || lockkeeper_version FROM player ORDER BY id")
+	assert.Equal(t, after, rowsBefore, "plan has written to the database")
 
 	s.Flush("pause", "--reason", "why", "--by", "ana", "--table", "tag").Want(t, cli.ExitOK, "", "")
 	s.Flush("plan").Want(t, cli.ExitOK, "table tag of job players is paused by ana: why\n", "")
 	s.Exec("ALTER TABLE player DROP COLUMN score")
 	s.Flush("plan").Want(t, cli.ExitOK, "\nPROBLEM: player: ", "")
-	if r := s.Flush("plan"); strings.Contains(r.Stdout, "CREATE TABLE") {
-		t.Errorf("it would make a table that is there:\n%s", r.Stdout)
-	}
+	r = s.Flush("plan")
+	assert.NotContains(t, r.Stdout, "CREATE TABLE", "it would make a table that is there")
 }
 
 // TestCommandsInMessages: commands that messages name can be run as they stand.
@@ -243,9 +235,7 @@ func TestCommandsInMessages(t *testing.T) {
 	for name, want := range map[string]string{
 		"players.yaml": "lockkeeper flush run -f players.yaml", "my file.yaml": "lockkeeper flush run -f 'my file.yaml'", "it's": `lockkeeper flush run -f 'it'\''s'`,
 	} {
-		if got := (&flushfile.Definition{File: &config.File{Name: name}}).Command("run"); got != want {
-			t.Errorf("%q: %s, want %s", name, got, want)
-		}
+		assert.Equal(t, (&flushfile.Definition{File: &config.File{Name: name}}).Command("run"), want, name)
 	}
 }
 

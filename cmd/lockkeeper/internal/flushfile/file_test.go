@@ -6,6 +6,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A password from a variable may end with a line break, as one from a secret store often does.
@@ -13,9 +15,7 @@ func TestPasswordFromTheEnvironment(t *testing.T) {
 	parse := func(password string) *Definition {
 		a := &cli.App{Env: map[string]string{cli.EnvDatabase: "postgres://u@h/d", cli.EnvDatabasePassword: password}}
 		j, err := Parse(a, "x", []byte("job: j\nmappings: [{keys: \"k:{id}\", table: t, key: {id: int64}, columns: {v: text}}]"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		return j
 	}
 	want := parse("secret").Target
@@ -38,12 +38,8 @@ func TestCommandKeepsDatabaseFromEnvironment(t *testing.T) {
 	} {
 		a := &cli.App{Prefix: lockkeeper.DefaultPrefix, Env: map[string]string{cli.EnvDatabase: tt.url}}
 		j, err := Parse(a, "f", []byte(file))
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		want := tt.assignment + "lockkeeper flush load -f f"
-		if got := j.Command("load"); got != want {
-			t.Errorf("%s: got %s, want %s", tt.url, got, want)
-		}
+		assert.Equal(t, j.Command("load"), want, tt.url)
 	}
 }

@@ -17,7 +17,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -93,9 +95,7 @@ func newForeignStage(t *testing.T, rdb redis.UniversalClient, url string) *forei
 		p.Set(ctx, "lockkeeper:flush:{players}:clock", "5", time.Hour)
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return &foreignStage{t, rdb, url}
 }
 
@@ -109,9 +109,7 @@ func startForeignStage(t *testing.T) (*foreignStage, *redistest.Server) {
 func (s *foreignStage) run(line string) clitest.Result {
 	s.t.Helper()
 	r := clitest.Run(s.t, append(strings.Fields(line), "--redis", s.url)...)
-	if strings.Contains(r.Stdout+r.Stderr, secret) {
-		s.t.Errorf("%s prints a value: %+v", line, r)
-	}
+	assert.NotContains(s.t, r.Stdout+r.Stderr, secret, line, r)
 	return r
 }
 
@@ -120,20 +118,18 @@ func (s *foreignStage) lists(args string, want ...string) {
 	s.t.Helper()
 	r := s.run("ls --json " + args)
 	var locks []monitor.Lock
-	if err := json.Unmarshal([]byte(r.Stdout), &locks); err != nil || r.Code != cli.ExitOK {
-		s.t.Fatalf("%v: %+v", err, r)
-	}
+	err := json.Unmarshal([]byte(r.Stdout), &locks)
+	require.NoError(s.t, err)
+	require.Equal(s.t, r.Code, cli.ExitOK)
 	var got []string
 	for _, l := range locks {
 		got = append(got, strings.TrimSpace(l.Name+" "+l.Holder.Label))
-		if library, _, _ := strings.Cut(l.Holder.Label, " "); !l.Holder.Foreign || l.Holder.Library != library {
-			s.t.Errorf("%s has the holder %+v", l.Name, l.Holder)
-		}
+		library, _, _ := strings.Cut(l.Holder.Label, " ")
+		assert.True(s.t, l.Holder.Foreign, l.Name)
+		assert.Equal(s.t, l.Holder.Library, library, l.Name)
 	}
 	slices.Sort(want)
-	if !slices.Equal(got, want) {
-		s.t.Errorf("ls %s lists\n%q, want\n%q", args, got, want)
-	}
+	assert.SliceEqual(s.t, got, want, args)
 }
 
 func TestForeignLocks(t *testing.T) {
@@ -211,9 +207,7 @@ func TestWaitersOfForeignLocks(t *testing.T) {
 	t.Parallel()
 	s, _ := startForeignStage(t)
 	locks, err := lockkeeper.New(goredisconn.New(s.rdb), lockkeeper.Config{Label: "web-3/9", Prefix: lockkeeper.NoPrefix})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = locks.Close(clitest.Context(t)) }()
 	go func() { _, _ = locks.Mutex("order:7").Acquire(t.Context()) }() // until Close
 	redistest.Until(t, "a process waits", func() bool { return strings.Contains(s.run("ls --foreign --json order:7").Stdout, `"waiting":1`) })
@@ -279,17 +273,13 @@ func TestHoldThroughAPipe(t *testing.T) {
 	t.Parallel()
 	_, recipe, found := strings.Cut(clitest.ReadFile(t, "../../../../docs/reference/run.md"), "\nlockkeeper run -q NAME -- sh -c '")
 	recipe, _, _ = strings.Cut(recipe, "'\n")
-	if !found {
-		t.Fatal("there is no recipe")
-	}
+	require.True(t, found, "there is no recipe")
 	s := newLockStage(t)
 	for ttl, want := range map[string]int{"1h": cli.ExitOK, "6s": cli.ExitLost} {
 		cmd := clitest.Command(t, nil, "run", "--redis", s.server.URL(), "--ttl", ttl, "-q", "NAME", "--", "sh", "-c", recipe)
 		in, _ := cmd.StdinPipe() // fails only after Start
 		out, _ := cmd.StdoutPipe()
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, cmd.Start())
 		fence, _ := bufio.NewReader(out).ReadString('\n')
 		if want == cli.ExitOK {
 			s.program("show", "NAME").Want(t, cli.ExitOK, "fence    "+fence, "")
@@ -298,9 +288,8 @@ func TestHoldThroughAPipe(t *testing.T) {
 			s.server.Do(t, "DEL", "lockkeeper:NAME")
 		}
 		_, _ = io.Copy(io.Discard, out)
-		if err := cmd.Wait(); cmd.ProcessState.ExitCode() != want {
-			t.Errorf("%v, want the exit code %d", err, want)
-		}
+		err := cmd.Wait()
+		assert.Equal(t, cmd.ProcessState.ExitCode(), want, err)
 		s.program("show", "NAME", "--check").Want(t, cli.ExitFailed, "", "")
 	}
 }

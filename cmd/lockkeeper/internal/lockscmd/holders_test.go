@@ -12,6 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // share makes a process for each label, which holds a semaphore, or with 0 slots is a reader.
@@ -24,9 +26,7 @@ func (s *lockStage) share(name string, slots int, labels ...string) (leases []*l
 			lock = c.Semaphore(name, slots, lockkeeper.WithLabel(label))
 		}
 		lease, err := lock.Try(clitest.Context(s.t))
-		if err != nil {
-			s.t.Fatal(err)
-		}
+		require.NoError(s.t, err)
 		leases = append(leases, lease)
 	}
 	return leases
@@ -36,9 +36,7 @@ func (s *lockStage) share(name string, slots int, labels ...string) (leases []*l
 func (s *lockStage) holders(name string) string {
 	s.t.Helper()
 	q, err := s.process("", time.Hour).Queue(clitest.Context(s.t), name, 0)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	require.NoError(s.t, err)
 	var labels []string
 	for _, hold := range monitor.Holds(&q) {
 		labels = append(labels, hold.Holder.Label)
@@ -68,9 +66,7 @@ func TestBreakOneOfSeveral(t *testing.T) {
 	clitest.Run(t, copied...).Want(t, cli.ExitOK, "x was revoked from 2 holders (a, c); writer (fence ", "")
 	clitest.Run(t, copied...).Want(t, cli.ExitFailed, "", "nothing was broken")
 	s.program("break", "x", "--all").Want(t, cli.ExitUsage, "", "a fencing token is required: writer has held x")
-	if got := s.holders("x"); got != "writer" {
-		t.Errorf("the holder is %q", got)
-	}
+	assert.Equal(t, s.holders("x"), "writer")
 }
 
 // The line to copy has the fence of the last holder, and not that of the group that it has left over.
@@ -78,9 +74,7 @@ func TestBreakLastOfSeveral(t *testing.T) {
 	t.Parallel()
 	s := newLockStage(t)
 	leases := s.share("x", 0, "a", "b")
-	if err := leases[0].Release(clitest.Context(t)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, leases[0].Release(clitest.Context(t)))
 	fence := leases[1].Fence().String()
 	s.program("break", "x").Want(t, cli.ExitUsage, "", "to break this lease: lockkeeper break x --fence "+fence)
 	s.program("break", "x", "--fence", fence).Want(t, cli.ExitOK, "x was revoked from b (reader, fence "+fence+"); the lock is now free", "")
@@ -89,9 +83,8 @@ func TestBreakLastOfSeveral(t *testing.T) {
 func TestTicket(t *testing.T) {
 	t.Parallel()
 	s := newLockStage(t)
-	if _, err := s.takes("web-1/12", "x").Pass(clitest.Context(t), time.Hour); err != nil {
-		t.Fatal(err)
-	}
+	_, err := s.takes("web-1/12", "x").Pass(clitest.Context(t), time.Hour)
+	require.NoError(t, err)
 	s.program("ls").Want(t, cli.ExitOK, "a ticket from web-1/12 (not adopted yet)", "")
 	s.program("show", "x").Want(t, cli.ExitOK, ticketMeaning, "")
 	s.program("show", "x", "--json").Want(t, cli.ExitOK, `"ticket": true`, "")
@@ -152,9 +145,7 @@ func TestLinesOfSeveralHolders(t *testing.T) {
 		lines = append(append(lines, ""), queueLines(&locks[i], 3)...)
 	}
 	var b strings.Builder
-	if err := cli.PrintJSON(&b, monitor.NewQueue(&exports)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, cli.PrintJSON(&b, monitor.NewQueue(&exports)))
 	clitest.Golden(t, "holders.txt", strings.Join(lines, "\n")+"\n\n"+b.String())
 }
 
@@ -162,12 +153,10 @@ func TestLinesOfSeveralHolders(t *testing.T) {
 func TestAgeOfSeveralHolders(t *testing.T) {
 	t.Parallel()
 	busy, mutex := sharedLock("busy", 5, "a", "b"), shownLocks()[2]
-	if l := monitor.NewLock(&busy); l.Holder.Label != "b" || l.Holder.HeldSeconds != 120 {
-		t.Errorf("%+v", l.Holder)
-	}
-	if compareLocks(sortAge)(mutex, busy) >= 0 {
-		t.Error("a hold of 2 minutes comes before one of 3 hours")
-	}
+	l := monitor.NewLock(&busy)
+	assert.Equal(t, l.Holder.Label, "b")
+	assert.Equal(t, l.Holder.HeldSeconds, 120)
+	assert.Less(t, compareLocks(sortAge)(mutex, busy), 0, "a hold of 2 minutes comes before one of 3 hours")
 }
 
 func TestLedgerOfSeveralHolders(t *testing.T) {
@@ -211,9 +200,7 @@ func TestLedgerOfSeveralHolders(t *testing.T) {
 				got += e.Line(monitor.HolderName) + "|"
 			}
 		}
-		if got != want {
-			t.Errorf("got  %.300q\nwant %q", got, want)
-		}
+		assert.Equal(t, got, want)
 	}
 }
 
@@ -233,9 +220,7 @@ func TestWatchScreenOfSeveralHolders(t *testing.T) {
 			screen:  &cli.Screen{Out: io.Discard, Live: true, Size: func() (int, int) { return 80, height }},
 			now:     func() time.Time { return sharedAt },
 		}
-		if err := w.took(slices.Clone(locks), nil); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, w.took(slices.Clone(locks), nil))
 		if lines := w.lines(); len(lines) >= height || !strings.HasPrefix(lines[len(lines)-1], want) {
 			t.Errorf("%d lines:\n%s", height, strings.Join(lines, "\n"))
 		}

@@ -20,7 +20,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -41,9 +43,7 @@ func newLockStage(t *testing.T, opts ...redistest.Option) *lockStage {
 func (s *lockStage) process(label string, ttl time.Duration) *lockkeeper.Client {
 	s.t.Helper()
 	c, err := lockkeeper.New(goredisconn.New(clitest.Redis(s.t, s.server)), lockkeeper.Config{Label: label, TTL: ttl})
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	require.NoError(s.t, err)
 	s.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
@@ -56,9 +56,7 @@ func (s *lockStage) process(label string, ttl time.Duration) *lockkeeper.Client 
 func (s *lockStage) takes(label, name string) *lockkeeper.Lease {
 	s.t.Helper()
 	lease, err := s.process(label, 30*time.Second).Mutex(name).Try(clitest.Context(s.t))
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	require.NoError(s.t, err)
 	return lease
 }
 
@@ -81,9 +79,7 @@ func (s *lockStage) waits(label, name string, place int) (got chan *lockkeeper.L
 
 func (s *lockStage) set(key, value string, ttl time.Duration) {
 	s.t.Helper()
-	if err := s.rdb.Set(clitest.Context(s.t), key, value, ttl).Err(); err != nil {
-		s.t.Fatal(err)
-	}
+	require.NoError(s.t, s.rdb.Set(clitest.Context(s.t), key, value, ttl).Err())
 }
 
 func (s *lockStage) program(args ...string) clitest.Result {
@@ -97,9 +93,7 @@ func (s *lockStage) names(args ...string) []string {
 	r := s.program(append([]string{"ls", "--json"}, args...)...)
 	r.Want(s.t, cli.ExitOK, "", "")
 	var locks []monitor.Lock
-	if err := json.Unmarshal([]byte(r.Stdout), &locks); err != nil {
-		s.t.Fatalf("%v in %s", err, r.Stdout)
-	}
+	require.NoError(s.t, json.Unmarshal([]byte(r.Stdout), &locks), r.Stdout)
 	names := []string{}
 	for _, lock := range locks {
 		names = append(names, lock.Name)
@@ -122,9 +116,7 @@ func TestLs(t *testing.T) {
 		s.set(key, "5", 0)
 	}
 	for _, key := range []string{"lockkeeper:schedule:{jobs/night}:state", "lockkeeper:gocron:{short}:last", "lockkeeper:table"} {
-		if err := s.rdb.HSet(clitest.Context(t), key, "a", "b").Err(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.rdb.HSet(clitest.Context(t), key, "a", "b").Err())
 	}
 
 	all := []string{"cron", "flush:{players}", "report", "table", "with blank"}
@@ -139,18 +131,15 @@ func TestLs(t *testing.T) {
 		{[]string{"--prefix", "other:"}, []string{"report"}},
 		{[]string{"--prefix", ""}, []string{"lockkeeper:flush:{players}", "lockkeeper:report", "lockkeeper:with blank"}},
 	} {
-		if got := s.names(tt.args...); !slices.Equal(got, tt.want) {
-			t.Errorf("%q lists %q, want %q", tt.args, got, tt.want)
-		}
+		assert.SliceEqual(t, s.names(tt.args...), tt.want, tt.args)
 	}
-	if got := s.names("--sort", "age"); !slices.Equal(got, []string{"cron", "table", "report", "flush:{players}", "with blank"}) {
-		t.Errorf("by age: %q", got)
-	}
+	got := s.names("--sort", "age")
+	assert.SliceEqual(t, got, []string{"cron", "table", "report", "flush:{players}", "with blank"}, "by age")
 	r := s.program("ls")
 	lines := strings.Split(strings.TrimSpace(r.Stdout), "\n")
-	if len(lines) != 1+len(all) || strings.Join(strings.Fields(lines[0]), " ") != "NAME HOLDER FENCE FOR LEFT WAITING" || strings.Contains(r.Stdout, "\x1b") {
-		t.Fatalf("%s", r.Stdout)
-	}
+	require.Len(t, lines, 1+len(all))
+	require.Equal(t, strings.Join(strings.Fields(lines[0]), " "), "NAME HOLDER FENCE FOR LEFT WAITING")
+	require.NotContains(t, r.Stdout, "\x1b")
 	for i, want := range []string{`cron another program - - no TTL -`, `flush:{players} web-1/12`, `report web-2/77`, `table another program`, `"with blank" web-1/12`} {
 		if got := strings.Join(strings.Fields(lines[i+1]), " "); !strings.HasPrefix(got, want) {
 			t.Errorf("line %q, want %q", got, want)
@@ -193,15 +182,12 @@ func TestLsManyLocks(t *testing.T) {
 			t.Fatalf("%q does not fit below %q", line, lines[0])
 		}
 	}
-	if len(lines) != 1+locks {
-		t.Errorf("%d lines", len(lines))
-	}
+	assert.Len(t, lines, 1+locks)
 	s.server.ResetStats(t)
 	cmd := clitest.Command(t, nil, "ls", "--redis", s.server.URL())
 	out, err := cmd.StdoutPipe()
-	if err != nil || cmd.Start() != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
+	require.NoError(t, cmd.Start())
 	if line, err := bufio.NewReader(out).ReadString('\n'); !strings.HasPrefix(line, "NAME") {
 		t.Errorf("%q, %v", line, err)
 	}
@@ -249,9 +235,7 @@ func sent(t *testing.T, server *redistest.Server) int {
 	_, info, _ := strings.Cut(server.Do(t, "INFO", "stats").(string), "total_net_output_bytes:")
 	digits, _, _ := strings.Cut(info, "\r")
 	n, err := strconv.Atoi(digits)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return n
 }
 
@@ -261,9 +245,8 @@ func TestNamesThatAreNoText(t *testing.T) {
 	for _, name := range []string{"a\xff", "a\xfe", "größe", "x\u202ey"} {
 		s.set("lockkeeper:"+name, "x", 0)
 	}
-	if got, want := s.names(), []string{"größe", "x\u202ey", `"a\xfe"`, `"a\xff"`}; !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
-		t.Errorf("got %q, want %q", got, want)
-	}
+	got, want := s.names(), []string{"größe", "x\u202ey", `"a\xfe"`, `"a\xff"`}
+	assert.SliceEqual(t, slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want)), got, want)
 	s.program("ls").Want(t, cli.ExitOK, `"x\u202ey"`, "")
 	s.program("ls", "--json").Want(t, cli.ExitOK, `"name":"x\u202ey"`, "")
 	for _, printed := range []string{`x\u202ey`, `"x\u202ey"`} {
@@ -280,13 +263,15 @@ func TestShow(t *testing.T) {
 	s.waits("web-3/9", "report", 1)
 	s.waits("web-4/1", "report", 2)
 	var q monitor.Queue
-	if err := json.Unmarshal([]byte(s.program("show", "report", "--json").Stdout), &q); err != nil {
-		t.Fatal(err)
-	}
-	if q.Name != "report" || q.Holder.Label != "web-2/77" || q.Holder.Fence != lease.Fence().String() || q.Holder.LeaseSeconds <= 0 ||
-		q.Waiting != 2 || len(q.Waiters) != 2 || q.Waiters[0].Label != "web-3/9" || q.Waiters[1].Label != "web-4/1" {
-		t.Errorf("%+v", q)
-	}
+	require.NoError(t, json.Unmarshal([]byte(s.program("show", "report", "--json").Stdout), &q))
+	assert.Equal(t, q.Name, "report")
+	assert.Equal(t, q.Holder.Label, "web-2/77")
+	assert.Equal(t, q.Holder.Fence, lease.Fence().String())
+	assert.Greater(t, q.Holder.LeaseSeconds, 0)
+	assert.Equal(t, q.Waiting, 2)
+	require.Len(t, q.Waiters, 2)
+	assert.Equal(t, q.Waiters[0].Label, "web-3/9")
+	assert.Equal(t, q.Waiters[1].Label, "web-4/1")
 	s.program("show", "report", "--limit", "1").Want(t, cli.ExitOK, "1     web-3/9", "")
 	clitest.Run(t, "__complete", "show", "--redis", s.server.URL(), "re").Want(t, cli.ExitOK, "report\n:4\n", "") // the tab key; --redis wins over the LOCKKEEPER_REDIS of clitest
 	clitest.Run(t, "__complete", "break", "--redis", s.server.URL(), "x").Want(t, cli.ExitOK, ":4\n", "")
@@ -296,9 +281,10 @@ func TestShow(t *testing.T) {
 	s.program("show", "nothing", "--json").Want(t, cli.ExitOK, `"holder": null,`, "")
 
 	for name, code := range map[string]int{"report": cli.ExitOK, "nothing": cli.ExitFailed, "a{": cli.ExitUsage} {
-		if r := s.program("show", name, "--check"); r.Code != code || r.Stdout != "" || (r.Stderr != "") != (code == cli.ExitUsage) {
-			t.Errorf("%s: %+v", name, r)
-		}
+		r := s.program("show", name, "--check")
+		assert.Equal(t, r.Code, code, name)
+		assert.Equal(t, r.Stdout, "", name)
+		assert.Equal(t, r.Stderr != "", code == cli.ExitUsage, name)
 	}
 	clitest.Run(t, "show", "report", "--check").Want(t, cli.ExitUnavailable, "", "connection refused")
 }
@@ -331,9 +317,7 @@ func TestBreak(t *testing.T) {
 	results[0].Want(t, cli.ExitOK, "web-2/77 will notice at its next renewal", "")
 	results[1].Want(t, cli.ExitFailed, "", "nothing was broken")
 	clitest.Run(t, copied...).Want(t, cli.ExitFailed, "", "no current holder of report has fencing token "+lease.Fence().String()+"; nothing was broken. web-3/9 (fence ")
-	if err := now.Err(); err != nil {
-		t.Error(err)
-	}
+	assert.NoError(t, now.Err())
 	s.program("break", "report", "--fence", now.Fence().String()).Want(t, cli.ExitOK, "the lock is now free", "")
 	s.program("break", "report", "--fence", now.Fence().String()).Want(t, cli.ExitFailed, "", "lockkeeper: report is free: there is nothing to break\n")
 
@@ -344,9 +328,7 @@ func TestBreak(t *testing.T) {
 	redisCLI := "redis-cli -h 127.0.0.1 -p " + strconv.Itoa(s.server.Port())
 	s.program("break", "it's", "--fence", "5").Want(t, cli.ExitFailed, "", `its key, which has no TTL and never expires. `+
 		`To identify the program: `+redisCLI+` GET 'lockkeeper:it'\''s'; if the key is not needed: `+redisCLI+` DEL 'lockkeeper:it'\''s'`)
-	if s.rdb.Get(clitest.Context(t), "lockkeeper:it's").Val() != "x" {
-		t.Error("a foreign key was deleted")
-	}
+	assert.Equal(t, s.rdb.Get(clitest.Context(t), "lockkeeper:it's").Val(), "x", "a foreign key was deleted")
 }
 
 func TestLocksUsage(t *testing.T) {
@@ -393,9 +375,7 @@ func TestLocksWithoutRedis(t *testing.T) {
 		for _, right := range strings.Fields(tt.rights) {
 			command = append(command, right)
 		}
-		if err := s.rdb.Do(clitest.Context(t), command...).Err(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.rdb.Do(clitest.Context(t), command...).Err())
 		s.set("lockkeeper:a", "x", 0)
 		for _, verb := range []string{"ls", "watch"} {
 			clitest.Run(t, verb, "--redis", url).Want(t, cli.ExitUnavailable, "", tt.want)
@@ -408,17 +388,13 @@ func TestRightsToLook(t *testing.T) {
 	t.Parallel()
 	_, rule, found := strings.Cut(clitest.ReadFile(t, "../../../../docs/operations/redis-acl.md"), "ACL SETUSER looks ")
 	rule, _, _ = strings.Cut(rule, "\n")
-	if !found {
-		t.Fatal("there is no rule")
-	}
+	require.True(t, found, "there is no rule")
 	s := newLockStage(t)
 	command := []any{"ACL", "SETUSER", "looks"}
 	for _, right := range strings.Fields(rule) {
 		command = append(command, right)
 	}
-	if err := s.rdb.Do(clitest.Context(t), command...).Err(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, s.rdb.Do(clitest.Context(t), command...).Err())
 	s.takes("web-2/77", "report")
 	s.waits("web-3/9", "report", 1)
 	s.share("exports", 3, "web-1/12", "web-2/77")
@@ -426,9 +402,7 @@ func TestRightsToLook(t *testing.T) {
 	for _, args := range [][]string{{"ls"}, {"ls", "report"}, {"show", "report"}, {"show", "exports"}} {
 		clitest.Run(t, append(args, "--redis", url)...).Want(t, cli.ExitOK, "web-2/77", "")
 	}
-	if n := len(s.rdb.Do(clitest.Context(t), "ACL", "LOG").Val().([]any)); n > 0 {
-		t.Errorf("%d requests were denied", n)
-	}
+	assert.LessOrEqual(t, len(s.rdb.Do(clitest.Context(t), "ACL", "LOG").Val().([]any)), 0)
 }
 
 // shownLocks are locks of all kinds, at a fixed time.
@@ -457,22 +431,16 @@ func TestLocksJSON(t *testing.T) {
 	var b strings.Builder
 	list := newLockList(&b, &cli.Screen{}, sortName, true, true)
 	for _, lock := range locks {
-		if err := list.add(lock); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, list.add(lock))
 	}
-	if err := list.finish(""); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, list.finish(""))
 	locks[2].Waiters = []lockkeeper.Waiter{{Owner: "o", Label: "web-3/9", Since: locks[2].At.Add(-time.Minute)}}
 	var ledger monitor.Ledger
 	locks[1].Name, locks[1].Holder.Owner = locks[2].Name, "VALUVTOAQMDLT.MSBMHBNS3DU4FZKXHVMCHULOVN"
 	ledger.Enter(locks[1:2], locks[2].At, locks[2].At, false)
 	event := ledger.Enter(locks[2:], locks[2].At, locks[2].At, false)[0]
 	for _, v := range []any{monitor.NewQueue(&locks[2]), event, monitor.Event{At: locks[2].At, Event: monitor.EventAnswers, Silence: 1.5}} {
-		if err := cli.PrintJSON(&b, v); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, cli.PrintJSON(&b, v))
 	}
 	clitest.Golden(t, "locks.json", b.String())
 }
@@ -489,9 +457,9 @@ func TestLockLines(t *testing.T) {
 			clitest.Golden(t, "locks-terminal.txt", strings.Join(lines, "\n")+"\n")
 		}
 		for _, line := range lines {
-			if bare := strings.NewReplacer(cli.Red, "", "\x1b[0m", "").Replace(line); utf8.RuneCountInString(bare) >= width || strings.Contains(bare, "\x1b") {
-				t.Errorf("%d columns: %q", width, line)
-			}
+			bare := strings.NewReplacer(cli.Red, "", "\x1b[0m", "").Replace(line)
+			assert.Less(t, utf8.RuneCountInString(bare), width, line)
+			assert.NotContains(t, bare, "\x1b", line)
 		}
 	}
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestLocksOnATerminal: a terminal gets colours unless NO_COLOR is set, watch draws in place,
@@ -26,15 +28,11 @@ func TestLocksOnATerminal(t *testing.T) {
 		}
 		defer person.Close()
 		defer tty.Close()
-		if err := pty.Setsize(person, &pty.Winsize{Rows: 24, Cols: 80}); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, pty.Setsize(person, &pty.Winsize{Rows: 24, Cols: 80}))
 		cmd := clitest.Command(t, []string{"TERM=xterm", env}, "watch", "--interval", "50ms", "--redis", s.server.URL())
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = tty, tty, tty
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, cmd.Start())
 		killed := time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() }) // a test that hangs says nothing
 		lines := bufio.NewScanner(person)
 		frames, row := 0, ""
@@ -46,18 +44,11 @@ func TestLocksOnATerminal(t *testing.T) {
 				row = lines.Text()
 			}
 		}
-		if !strings.Contains(lines.Text(), "\x1b[J\x1b[4A\r") {
-			t.Errorf("it is not drawn in place: %q", lines.Text())
-		}
-		if strings.Contains(row, cli.Red) != (env == "NO_COLOR=") {
-			t.Errorf("with %s: %q", env, row)
-		}
-		if _, err := person.WriteString("\x03"); err != nil {
-			t.Fatal(err)
-		}
-		if err := cmd.Wait(); err != nil {
-			t.Error(err)
-		}
+		assert.Contains(t, lines.Text(), "\x1b[J\x1b[4A\r", "it is not drawn in place")
+		assert.Equal(t, strings.Contains(row, cli.Red), env == "NO_COLOR=", env, row)
+		_, err = person.WriteString("\x03")
+		require.NoError(t, err)
+		assert.NoError(t, cmd.Wait())
 		killed.Stop()
 	}
 }

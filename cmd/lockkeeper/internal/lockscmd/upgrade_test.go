@@ -12,7 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestUpgradeLocks(t *testing.T) { clitest.Upgrade(t, testMixedLocks) }
@@ -36,9 +38,8 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 	// has to send the same.
 	messages := clitest.Redis(t, server).PSubscribe(t.Context(), "*")
 	defer messages.Close()
-	if _, err := messages.Receive(clitest.Context(t)); err != nil {
-		t.Fatal(err)
-	}
+	_, err := messages.Receive(clitest.Context(t))
+	require.NoError(t, err)
 	messageOf := func(holder clitest.Version) string {
 		p, q := wants(holder, "told", 0), wants(second, "told", 1)
 		// A waiter joins the queue before it subscribes. Until it has registered its channel, a handoff sends no message.
@@ -51,9 +52,7 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 		q.Signal(syscall.SIGTERM)
 		for {
 			m, err := messages.ReceiveTimeout(t.Context(), time.Minute)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			if text := fmt.Sprint(m); strings.Contains(text, " g:") { // a grant
 				return regexp.MustCompile(`[A-Z0-9]{10,}|\b\d+`).ReplaceAllString(text, "X") // without tokens and numbers
 			}
@@ -73,9 +72,8 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 		_, text, _ := strings.Cut(p.Stderr(), "HOLDS ")
 		text, _, _ = strings.Cut(text, ".")
 		fence, err := strconv.ParseUint(text, 10, 64)
-		if err != nil || fence <= last {
-			t.Errorf("the fence %q comes after %d", text, last)
-		}
+		assert.NoError(t, err, text)
+		assert.Greater(t, fence, last, text)
 		last = fence
 		for _, v := range []clitest.Version{first, second} {
 			var q monitor.Queue

@@ -15,6 +15,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
@@ -64,9 +66,7 @@ func TestLockLedger(t *testing.T) {
 				t.Errorf("%s: look %d says %q", tt.name, i, got)
 			}
 		}
-		if got != tt.want {
-			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
-		}
+		assert.Equal(t, got, tt.want, tt.name)
 	}
 }
 
@@ -80,9 +80,9 @@ func TestLockExpiresAfterASlowLook(t *testing.T) {
 	var w monitor.Watch
 	w.Took(held(9*time.Second), nil, at(0), at(1))
 	w.Took(held(time.Second), nil, at(8000), at(8100))
-	if events := w.Took(nil, nil, at(9010), at(9011)); len(events) != 1 || events[0].Event != monitor.EventLost {
-		t.Errorf("got %+v; want a lost lock", events)
-	}
+	events := w.Took(nil, nil, at(9010), at(9011))
+	require.Len(t, events, 1)
+	assert.Equal(t, events[0].Event, monitor.EventLost)
 }
 
 // TestWatchScreen: what a terminal shows, with a lock that changes hands, more locks than
@@ -99,9 +99,7 @@ func TestWatchScreen(t *testing.T) {
 	look := func(locks []lockkeeper.Queue, err error) {
 		t.Helper()
 		w.asked = now
-		if err := w.took(locks, err); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, w.took(locks, err))
 		now = now.Add(time.Second)
 		out.WriteString("\n")
 	}
@@ -134,9 +132,7 @@ func TestWatchSmallScreen(t *testing.T) {
 			now:     func() time.Time { return now },
 		}
 		for _, look := range [][]lockkeeper.Queue{nil, locks} { // every lock is newly taken, which is a change
-			if err := w.took(look, nil); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, w.took(look, nil))
 		}
 		lines := w.lines()
 		rows := 0
@@ -156,9 +152,7 @@ func (s *lockStage) watches(args ...string) (*exec.Cmd, *clitest.LineReader) {
 	s.t.Helper()
 	cmd := clitest.Command(s.t, nil, append([]string{"watch", "--interval", "50ms", "--redis", s.server.URL()}, args...)...)
 	lines := clitest.ReadLines(s.t, cmd.StdoutPipe)
-	if err := cmd.Start(); err != nil {
-		s.t.Fatal(err)
-	}
+	require.NoError(s.t, cmd.Start())
 	s.t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }) // unless it has ended
 	return cmd, lines
 }
@@ -166,13 +160,9 @@ func (s *lockStage) watches(args ...string) (*exec.Cmd, *clitest.LineReader) {
 // interrupted sends what Ctrl-C sends, and wants the exit code 0.
 func interrupted(t *testing.T, cmd *exec.Cmd, lines *clitest.LineReader) {
 	t.Helper()
-	if err := cmd.Process.Signal(syscall.SIGINT); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, cmd.Process.Signal(syscall.SIGINT))
 	lines.Rest()
-	if err := cmd.Wait(); err != nil {
-		t.Error(err)
-	}
+	assert.NoError(t, cmd.Wait())
 }
 
 // TestWatchLocks: two people see the same, one of them as JSON, through an outage.
@@ -184,46 +174,40 @@ func TestWatchLocks(t *testing.T) {
 	asJSON, objects := s.watches("--json", "rep*")
 	event := func(want string) (e monitor.Event) {
 		t.Helper()
-		if err := json.Unmarshal([]byte(objects.Next(`"event":"`+want+`"`)), &e); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, json.Unmarshal([]byte(objects.Next(`"event":"`+want+`"`)), &e))
 		return e
 	}
 	lines.Next(" report is held by web-2/77 (fence " + lease.Fence().String() + "), for ")
-	if e := event(monitor.EventHeld); e.Name != "report" || e.Holder.Label != "web-2/77" || e.Before != nil {
-		t.Errorf("%+v", e)
-	}
+	e := event(monitor.EventHeld)
+	assert.Equal(t, e.Name, "report")
+	assert.Equal(t, e.Holder.Label, "web-2/77")
+	assert.Equal(t, e.Before, nil)
 
 	next := s.waits("web-3/9", "report", 1)
-	if err := lease.Release(clitest.Context(t)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, lease.Release(clitest.Context(t)))
 	lines.Next(" report was handed off from web-2/77 to web-3/9 (fence ")
-	if e := event(monitor.EventHandedOver); e.Before.Label != "web-2/77" || e.Holder.Label != "web-3/9" {
-		t.Errorf("%+v", e)
-	}
-	if err := (<-next).Release(clitest.Context(t)); err != nil {
-		t.Fatal(err)
-	}
+	e = event(monitor.EventHandedOver)
+	assert.Equal(t, e.Before.Label, "web-2/77")
+	assert.Equal(t, e.Holder.Label, "web-3/9")
+	require.NoError(t, (<-next).Release(clitest.Context(t)))
 	lines.Next(" report was released by web-3/9")
-	if e := event(monitor.EventReleased); e.Before.Label != "web-3/9" || e.Holder != nil {
-		t.Errorf("%+v", e)
-	}
+	e = event(monitor.EventReleased)
+	assert.Equal(t, e.Before.Label, "web-3/9")
+	assert.Equal(t, e.Holder, nil)
 
 	s.set("lockkeeper:report", "somebody", 0)
 	lines.Next(" report was acquired by another program")
-	if e := event(monitor.EventTaken); !e.Holder.Foreign || e.Before != nil {
-		t.Errorf("%+v", e)
-	}
+	e = event(monitor.EventTaken)
+	assert.True(t, e.Holder.Foreign)
+	assert.Equal(t, e.Before, nil)
 
 	s.server.Kill()
 	lines.Next(" no answer from Redis at ")
 	event(monitor.EventNoAnswer)
 	s.server.Restart()
 	lines.Next(" Redis is responding again after ")
-	if e := event(monitor.EventAnswers); e.Silence <= 0 {
-		t.Errorf("%+v", e)
-	}
+	e = event(monitor.EventAnswers)
+	assert.Greater(t, e.Silence, 0, e)
 	interrupted(t, plain, lines)
 	interrupted(t, asJSON, objects)
 }

@@ -23,7 +23,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -48,15 +50,13 @@ func TestAlerts(t *testing.T) {
 func TestDashboard(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../../../packaging/prometheus/dashboard.json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
-	if err := json.Unmarshal(text, &dashboard); err != nil || len(dashboard.Panels) < 10 {
-		t.Fatalf("%d panels, %v", len(dashboard.Panels), err)
-	}
+	err = json.Unmarshal(text, &dashboard)
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, len(dashboard.Panels), 10)
 	rules := "groups: [{name: dashboard, rules: ["
 	for i, panel := range dashboard.Panels {
 		for j, target := range panel.Targets {
@@ -64,9 +64,7 @@ func TestDashboard(t *testing.T) {
 		}
 	}
 	file := filepath.Join(t.TempDir(), "rules.yaml")
-	if err := os.WriteFile(file, []byte(rules+"]}]\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(file, []byte(rules+"]}]\n"), 0o600))
 	promtool(t, "", "check", "rules", file)
 }
 
@@ -82,9 +80,8 @@ func TestDashboardShowsMissingData(t *testing.T) {
 			}
 		}
 	}
-	if err := json.Unmarshal([]byte(clitest.ReadFile(t, "../../../../packaging/prometheus/dashboard.json")), &dashboard); err != nil {
-		t.Fatal(err)
-	}
+	err := json.Unmarshal([]byte(clitest.ReadFile(t, "../../../../packaging/prometheus/dashboard.json")), &dashboard)
+	require.NoError(t, err)
 	// All is well in minute 0. Then the jobs of a can't be read, then b is gone, and at last both are.
 	tests := `tests:
 - interval: 1m
@@ -122,9 +119,7 @@ func TestQueriesUseMetricsThatExist(t *testing.T) {
 	t.Parallel()
 	there := make(map[string]bool)
 	process, err := metrics.Listen(t.Context(), slog.New(slog.DiscardHandler), "127.0.0.1:0", metrics.SilentConn{}, "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer process.Close()
 	descriptions := make(chan *prometheus.Desc, 100)
 	(&metrics.Fleet{}).Describe(descriptions)
@@ -135,9 +130,7 @@ func TestQueriesUseMetricsThatExist(t *testing.T) {
 	}
 	for _, file := range []string{"alerts.yaml", "alerts_test.yaml", "dashboard.json"} {
 		text, err := os.ReadFile("../../../../packaging/prometheus/" + file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		names := metric.FindAllString(string(text), -1)
 		if len(names) < 5 {
 			t.Errorf("%s asks only for %q", file, names)
@@ -156,19 +149,15 @@ func TestFleet(t *testing.T) {
 	server := redistest.Start(t)
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1, DialerRetries: 1})
 	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	c := monitor.NewCollector(locks)
 	c.Wait(time.Hour)
 	t.Cleanup(func() { c.Close(); _ = locks.Close(t.Context()); _ = rdb.Close() })
-	if _, err := locks.Mutex("orders").Try(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	_, err = locks.Mutex("orders").Try(t.Context())
+	require.NoError(t, err)
 	for range 3 {
-		if _, err := locks.Shared("orders:all").Try(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		_, err := locks.Shared("orders:all").Try(t.Context())
+		require.NoError(t, err)
 	}
 	server.Do(t, "HSET", "lockkeeper:schedule:{nightly/report}:state", "when", "cron 30 2 * * * UTC", "new", "1", "pause", "{}")
 	server.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/report}:state", "7776000000")
@@ -194,15 +183,12 @@ func TestFleet(t *testing.T) {
 		`lockkeeper_flush_dirty_keys{name="players"} 1`, `lockkeeper_flush_parked_keys{name="players"} 1`, `lockkeeper_flush_active{name="players"} 0`,
 		`lockkeeper_flush_refused_writes_total{name="players"} 0`, "go_goroutines ",
 	} {
-		if !strings.Contains(text, "\n"+want) {
-			t.Errorf("no %s in\n%s", want, text)
-		}
+		assert.Contains(t, text, "\n"+want, want)
 	}
 	pedantic := prometheus.NewPedanticRegistry() // it refuses a metric that Describe has left out
 	pedantic.MustRegister(&metrics.Fleet{Collector: c, Locks: "ord*"})
-	if _, err := pedantic.Gather(); err != nil {
-		t.Error(err)
-	}
+	_, err = pedantic.Gather()
+	assert.NoError(t, err)
 	server.Do(t, "ACL", "SETUSER", "default", "-scan")
 	redistest.Until(t, "it says that nothing can be read", func() bool {
 		text = get()
@@ -213,7 +199,5 @@ func TestFleet(t *testing.T) {
 	}
 	server.Kill()
 	redistest.Until(t, "it says that Redis is silent", func() bool { text = get(); return strings.Contains(text, "\nlockkeeper_redis_up 0\n") })
-	if strings.Contains(text, "lockkeeper_flush") {
-		t.Errorf("old values of a silent Redis:\n%s", text)
-	}
+	assert.NotContains(t, text, "lockkeeper_flush", "old values of a silent Redis")
 }

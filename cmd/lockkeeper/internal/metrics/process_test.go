@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A SilentConn is for clients that send no request.
@@ -20,9 +22,7 @@ func (SilentConn) Ready() error { return nil }
 func newLocks(t *testing.T) *lockkeeper.Client {
 	t.Helper()
 	locks, err := lockkeeper.New(SilentConn{}, lockkeeper.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return locks
 }
 
@@ -30,9 +30,7 @@ func newLocks(t *testing.T) *lockkeeper.Client {
 func TestProcessCloses(t *testing.T) {
 	asked, over := make(chan struct{}), make(chan struct{})
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	p := newProcess(newLocks(t))
 	p.serve(slog.New(slog.DiscardHandler), listener, func() error {
 		close(asked)
@@ -49,9 +47,7 @@ func TestProcessCloses(t *testing.T) {
 	}()
 	<-asked
 	p.Close()
-	if err := <-answered; err == nil {
-		t.Error("the client got an answer from a server that was closed before")
-	}
+	assert.Error(t, <-answered, "the client got an answer from a server that was closed before")
 	close(over)
 	(*Process)(nil).Close()
 }
@@ -63,9 +59,7 @@ func (brokenListener) Accept() (net.Conn, error) { return nil, errors.New("broke
 
 func TestProcessOutlivesItsListener(t *testing.T) {
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	var log bytes.Buffer
 	p := newProcess(newLocks(t))
 	p.serve(slog.New(slog.NewTextHandler(&log, nil)), brokenListener{listener}, nil)

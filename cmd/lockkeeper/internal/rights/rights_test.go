@@ -13,7 +13,9 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/rights"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // documented returns the text of docs/operations/redis-acl.md that matches the parentheses of a pattern.
@@ -21,9 +23,7 @@ func documented(t *testing.T, pattern string) string {
 	t.Helper()
 	const page = "docs/operations/redis-acl.md"
 	text, err := os.ReadFile("../../../../" + page)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	match := regexp.MustCompile(pattern).FindSubmatch(text)
 	if match == nil {
 		t.Fatalf("%s has nothing like %s", page, pattern)
@@ -35,16 +35,13 @@ func documented(t *testing.T, pattern string) string {
 // are needed, and that they are enough.
 func TestDocumented(t *testing.T) {
 	want := documented(t, `(?m)^ACL SETUSER locks on >password (.*)$`)
-	if got := rights.Locks("lockkeeper:").Rule("locks"); got != "ACL SETUSER locks on >PASSWORD "+want {
-		t.Errorf("got  %s\nwant %s", got, want)
-	}
+	got := rights.Locks("lockkeeper:").Rule("locks")
+	assert.Equal(t, got, "ACL SETUSER locks on >PASSWORD "+want, want)
 	commands := func(use rights.Use) string { return "+" + strings.Join(use.Commands, " +") }
-	if want := documented(t, `(?m)^ACL SETUSER locks ~player:\* \+scan (.*)$`); commands(rights.Worker()) != want {
-		t.Errorf("a worker\ngot  %s\nwant %s", commands(rights.Worker()), want)
-	}
-	if want := documented(t, `(?m)^ACL SETUSER locks (\+.*)$`); commands(rights.Schedule()) != want {
-		t.Errorf("a schedule\ngot  %s\nwant %s", commands(rights.Schedule()), want)
-	}
+	want = documented(t, `(?m)^ACL SETUSER locks ~player:\* \+scan (.*)$`)
+	assert.Equal(t, commands(rights.Worker()), want)
+	want = documented(t, `(?m)^ACL SETUSER locks (\+.*)$`)
+	assert.Equal(t, commands(rights.Schedule()), want)
 }
 
 func TestLocksOfAPrefix(t *testing.T) {
@@ -54,9 +51,8 @@ func TestLocksOfAPrefix(t *testing.T) {
 		"{app}:": "~{app}:* resetchannels &{app}:wake:*",
 		`a b*`:   `"~a b\\**" "~{a b\\**" resetchannels "&a b\\*wake:*"`,
 	} {
-		if rule := rights.Locks(prefix).Rule("u"); !strings.Contains(rule, " resetkeys "+want+" -@all ") {
-			t.Errorf("%q: %s", prefix, rule)
-		}
+		rule := rights.Locks(prefix).Rule("u")
+		assert.Contains(t, rule, " resetkeys "+want+" -@all ", prefix)
 	}
 }
 
@@ -99,9 +95,7 @@ func find(t *testing.T, server *redistest.Server, use rights.Use, have []string)
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "locks", Password: "pw", MaxRetries: -1})
 	defer rdb.Close()
 	lack, err := rights.Missing(t.Context(), goredisconn.New(rdb), use, "probe")
-	if len(lack.Gone) > 0 {
-		t.Errorf("the server has no %s", lack.Gone)
-	}
+	assert.LessOrEqual(t, len(lack.Gone), 0, lack.Gone)
 	return lack.Rights, err
 }
 
@@ -151,9 +145,7 @@ func TestRefused(t *testing.T) {
 		"READONLY You can't write":    false,
 		"WRONGPASS invalid user name": false,
 	} {
-		if got := rights.Refused(lockkeeper.NewReplyError(line)); got != want {
-			t.Errorf("%s: %t", line, got)
-		}
+		assert.Equal(t, rights.Refused(lockkeeper.NewReplyError(line)), want, line)
 	}
 	if rights.Refused(nil) {
 		t.Error("no error is a refusal")

@@ -13,6 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -20,9 +21,8 @@ func TestPauseIsNoConflict(t *testing.T) {
 	for _, quiet := range []bool{false, true} {
 		r := &lockedRun{App: &cli.App{}, lockedFlags: &lockedFlags{quiet: quiet, conflict: 0}}
 		err := r.notObtained(&lockkeeper.HeldError{Name: "x", Paused: true, Left: time.Minute})
-		if cli.ExitCode(err) != cli.ExitUnavailable || !strings.Contains(err.Error(), "no lock is granted for 1m") {
-			t.Errorf("quiet %t: code %d, %v", quiet, cli.ExitCode(err), err)
-		}
+		assert.Equal(t, cli.ExitCode(err), cli.ExitUnavailable, quiet)
+		assert.Contains(t, err.Error(), "no lock is granted for 1m", quiet)
 	}
 }
 
@@ -32,9 +32,9 @@ func TestQuietStillWarnsOfAMissingRight(t *testing.T) {
 	r.Log = slog.New(slog.NewJSONHandler(&out, nil))
 	r.clientLog().Warn("shown", "error", replication.ErrCantWait)
 	r.clientLog().Warn("hidden", "error", replication.ErrNotReplicated)
-	if log := out.String(); !strings.Contains(log, "shown") || strings.Contains(log, "hidden") {
-		t.Errorf("the log is %q", log)
-	}
+	log := out.String()
+	assert.Contains(t, log, "shown")
+	assert.NotContains(t, log, "hidden")
 }
 
 // --wait is about other holders, so the command runs although a replica has just stopped answering.

@@ -12,7 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
@@ -24,14 +26,10 @@ func TestKillDeadlinePrecedesKeyExpiry(t *testing.T) {
 			r := parseRun(t, "--ttl", ttl.String(), "x", "--", "true")
 			server := lockkeepertest.NewMemory()
 			locks, err := lockkeeper.New(server, r.leaseConfig())
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			defer locks.Close(t.Context())
 			lease, err := locks.Mutex("x").Try(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			command := r.newChild(lease)
 			if command.Latest == nil {
 				t.Fatal("the lease does not bound SIGKILL")
@@ -52,13 +50,9 @@ func parseRun(t *testing.T, args ...string) *lockedRun {
 	var flags lockedFlags
 	c := new(cobra.Command)
 	flags.addTo(c)
-	if err := c.ParseFlags(args); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, c.ParseFlags(args))
 	r, err := newLockedRun(new(cli.App), c, c.Flags().Args(), &flags)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return r
 }
 
@@ -76,7 +70,5 @@ func TestRunFrozenUntilJustBeforeExpiry(t *testing.T) {
 	if alive(t, pid) {
 		t.Error("the command outlived its lock")
 	}
-	if code := p.ExitCode(); code != cli.ExitLost {
-		t.Errorf("exit code %d, want %d", code, cli.ExitLost)
-	}
+	assert.Equal(t, p.ExitCode(), cli.ExitLost)
 }

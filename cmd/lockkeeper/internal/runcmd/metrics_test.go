@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -37,18 +38,15 @@ func TestRunMetrics(t *testing.T) {
 	first.Measures("lockkeeper_leases_lost_total 1", "lockkeeper_leases 0", `lockkeeper_leader{name="\"x\\xff\""} 0`)
 	second.Says("ready")
 	second.Measures(`lockkeeper_leader{name="\"x\\xff\""} 1`, "lockkeeper_wait_seconds_count 1")
-	if code := first.Signal(syscall.SIGHUP); code != 3 {
-		t.Errorf("exit code %d", code)
-	}
+	assert.Equal(t, first.Signal(syscall.SIGHUP), 3)
 
 	server.Kill()
 	redistest.Until(t, "it is not ready", func() bool {
 		code, body := second.Get("/readyz")
 		return code == http.StatusServiceUnavailable && strings.HasPrefix(body, "no usable answer from Redis since 2") && !strings.Contains(body, "127.0.0.1")
 	})
-	if code, _ := second.Get("/healthz"); code != http.StatusOK {
-		t.Errorf("/healthz: %d", code)
-	}
+	code, _ := second.Get("/healthz")
+	assert.Equal(t, code, http.StatusOK)
 }
 
 // TestRunMetricsAddressTaken: run reports a taken address before it touches anything.

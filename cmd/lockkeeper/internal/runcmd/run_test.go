@@ -18,7 +18,9 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -77,13 +79,14 @@ func TestRun(t *testing.T) {
 
 	r := lockkeeper("x", "--", "sh", "-c", "echo $SECRET $LOCKKEEPER_NAME $LOCKKEEPER_FENCE $LOCKKEEPER_OWNER; echo oops >&2; exit 3")
 	words := strings.Fields(r.Stdout)
-	if r.Code != 3 || r.Stderr != "oops\n" || len(words) != 4 || words[0] != "1" || words[1] != "x" {
-		t.Fatalf("%+v", r)
-	}
+	require.Equal(t, r.Code, 3)
+	require.Equal(t, r.Stderr, "oops\n")
+	require.Len(t, words, 4)
+	require.Equal(t, words[0], "1")
+	require.Equal(t, words[1], "x")
 	fence, err := strconv.ParseUint(words[2], 10, 64)
-	if err != nil || !strings.Contains(words[3], ".") {
-		t.Errorf("%q", words)
-	}
+	require.NoError(t, err)
+	assert.Contains(t, words[3], ".")
 	r = lockkeeper("--shell", "echo $((LOCKKEEPER_FENCE > "+strconv.FormatUint(fence, 10)+"))", "x")
 	r.Want(t, 0, "1\n", "")
 
@@ -150,9 +153,7 @@ func TestRunUnreachable(t *testing.T) {
 	p.Says("lockkeeper: Redis is not serving requests; waiting indefinitely (use --wait to set a limit) (redis " + proxy.Addr())
 	proxy.Heal()
 	p.Says("ran")
-	if code := p.ExitCode(); code != 5 {
-		t.Errorf("exit code %d", code)
-	}
+	assert.Equal(t, p.ExitCode(), 5)
 }
 
 func TestRunWaits(t *testing.T) {
@@ -169,9 +170,9 @@ func TestRunWaits(t *testing.T) {
 	for sig, want := range map[syscall.Signal]int{syscall.SIGTERM: 143, syscall.SIGQUIT: 131} {
 		p := waits()
 		_ = p.Cmd.Process.Signal(syscall.SIGUSR1) // this signal is for the command
-		if code := p.Signal(sig); code != want || strings.Contains(p.Stderr(), "ran") {
-			t.Errorf("%v: exit code %d", sig, code)
-		}
+		code := p.Signal(sig)
+		assert.Equal(t, code, want, sig)
+		assert.NotContains(t, p.Stderr(), "ran", sig)
 	}
 	if left := server.Do(t, "ZCARD", "{lockkeeper:x}:lk-line"); left != int64(0) {
 		t.Errorf("%v places are left in the line", left)
@@ -179,9 +180,7 @@ func TestRunWaits(t *testing.T) {
 	p := waits()
 	server.Do(t, "DEL", "lockkeeper:x")
 	p.Says("ran")
-	if code := p.ExitCode(); code != 0 {
-		t.Errorf("exit code %d", code)
-	}
+	assert.Equal(t, p.ExitCode(), 0)
 }
 
 // TestRunCircle: run refuses at once to wait for a command that waits for this run.
@@ -303,9 +302,7 @@ func TestRunLosesRedis(t *testing.T) {
 	if alive(t, pid) {
 		t.Error("the lock is free, and the command runs")
 	}
-	if code := p.ExitCode(); code != cli.ExitLost {
-		t.Errorf("exit code %d", code)
-	}
+	assert.Equal(t, p.ExitCode(), cli.ExitLost)
 	p.Said(t, "no renewal was answered in time")
 }
 
@@ -315,9 +312,8 @@ func TestRunIsKilled(t *testing.T) {
 	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "x", "--", "sh", "-c", stubborn)
 	pid := pid(p)
 	// pkill -f lockkeeper must not also hit the process that ends the command.
-	if found, err := exec.Command("pgrep", "-a", "-f", "-P", strconv.Itoa(p.Cmd.Process.Pid), "lockkeeper").Output(); err == nil {
-		t.Errorf("it has the name of the program: %s", found)
-	}
+	found, err := exec.Command("pgrep", "-a", "-f", "-P", strconv.Itoa(p.Cmd.Process.Pid), "lockkeeper").Output()
+	assert.Error(t, err, "it has the name of the program", found)
 	p.Signal(syscall.SIGKILL)
 	redistest.Until(t, "the command is dead", func() bool { return !alive(t, pid) })
 }
@@ -391,9 +387,7 @@ func TestRunHandedOver(t *testing.T) {
 	second := clitest.Start(t, env, "run", "--ttl", "10m", "x", "--", first.Cmd.Path, "run", "--wait", "0", "x", "--", "true")
 	second.Says("waiting for")
 	first.Signal(syscall.SIGHUP)
-	if code := second.ExitCode(); code != cli.ExitTimeout {
-		t.Errorf("exit code %d", code)
-	}
+	assert.Equal(t, second.ExitCode(), cli.ExitTimeout)
 	if !regexp.MustCompile(`[0-9]m[0-9]+s left unless renewed`).MatchString(second.Stderr()) {
 		t.Error("the command began with less than the TTL")
 	}
@@ -416,9 +410,8 @@ func TestRunInOrder(t *testing.T) {
 	runs := 8
 	if text := os.Getenv("LOCKKEEPER_TEST_RUNS"); text != "" {
 		var err error
-		if runs, err = strconv.Atoi(text); err != nil {
-			t.Fatal(err)
-		}
+		runs, err = strconv.Atoi(text)
+		require.NoError(t, err)
 	}
 	server := redistest.Start(t)
 	server.Do(t, "SET", "lockkeeper:x", "somebody", "PX", "3600000")
@@ -456,9 +449,7 @@ func TestRunAsInit(t *testing.T) {
 	cmd := clitest.Command(t, nil, "run", "--redis", server.URL(), "x", "--", "sh", "-c",
 		"trap 'exit 9' TERM; echo $PPID; kill -TERM 1; while :; do sleep 0.1; done")
 	path, err := exec.LookPath(unshare[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	cmd.Args = append(unshare, append([]string{cmd.Path}, cmd.Args[1:]...)...)
 	cmd.Path = path
 	clitest.Finish(t, cmd).Want(t, 9, "1\n", "")

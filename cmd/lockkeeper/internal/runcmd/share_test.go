@@ -12,7 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A shareStage is a Redis server for commands that share the lock x.
@@ -26,9 +28,7 @@ func newShareStage(t *testing.T) *shareStage {
 	t.Helper()
 	server := redistest.Start(t)
 	locks, err := lockkeeper.New(goredisconn.New(clitest.Redis(t, server)), lockkeeper.Config{Label: "service", TTL: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = locks.Close(clitest.Context(t)) }) // the server may be gone
 	return &shareStage{t, []string{"LOCKKEEPER_REDIS=" + server.URL()}, locks}
 }
@@ -55,17 +55,14 @@ func (s *shareStage) run(words string, env ...string) clitest.Result {
 func (s *shareStage) holds() []lockkeeper.Hold {
 	s.t.Helper()
 	q, err := s.locks.Queue(clitest.Context(s.t), "x", 0)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	require.NoError(s.t, err)
 	return q.Holds
 }
 
 func (s *shareStage) take(lock *lockkeeper.Lock) {
 	s.t.Helper()
-	if _, err := lock.Try(clitest.Context(s.t)); err != nil {
-		s.t.Fatal(err)
-	}
+	_, err := lock.Try(clitest.Context(s.t))
+	require.NoError(s.t, err)
 }
 
 func TestRunSlots(t *testing.T) {
@@ -77,9 +74,7 @@ func TestRunSlots(t *testing.T) {
 	s.run("--slots 2 --wait 0 x -- true").Want(t, cli.ExitTimeout, "", `"x" is held by 2 holders (service, `)
 	second := s.start("--slots 2")
 	second.Says(`waiting for "x", held by 2 holders (service, `)
-	if code := first.Signal(syscall.SIGHUP); code != 0 {
-		t.Errorf("exit code %d", code)
-	}
+	assert.Equal(t, first.Signal(syscall.SIGHUP), 0)
 	second.Says("runs in slot 1")
 	s.run("-q --slots 3 --wait 0 x -- printenv LOCKKEEPER_SLOT").Want(t, 0, "2\n", "callers disagree on the number of slots")
 }
@@ -131,12 +126,10 @@ func TestRunLosesItsSlot(t *testing.T) {
 	for _, flags := range []string{"--slots 2", "--slots 2 --min-hold 1h"} {
 		p := s.start(flags)
 		p.Says("runs in slot 1")
-		if err := s.locks.Break(clitest.Context(t), "x", s.holds()[1].Holder.Fence); err != nil {
-			t.Fatal(err)
-		}
-		if code := p.Signal(syscall.SIGHUP); code != cli.ExitLost || len(s.holds()) != 1 {
-			t.Errorf("%s: exit code %d, holds %+v", flags, code, s.holds())
-		}
+		require.NoError(t, s.locks.Break(clitest.Context(t), "x", s.holds()[1].Holder.Fence))
+		code := p.Signal(syscall.SIGHUP)
+		assert.Equal(t, code, cli.ExitLost, flags)
+		assert.Len(t, s.holds(), 1, flags)
 	}
 }
 
@@ -159,9 +152,7 @@ func TestRunCircleOfSharers(t *testing.T) {
 	outer.Says("ready")
 	writer := s.start("")
 	writer.Says("waiting for")
-	if code := outer.Signal(syscall.SIGUSR1); code != cli.ExitUsage {
-		t.Errorf("exit code %d", code)
-	}
+	assert.Equal(t, outer.Signal(syscall.SIGUSR1), cli.ExitUsage)
 	outer.Says(possible)
 	writer.Says("runs in")
 }

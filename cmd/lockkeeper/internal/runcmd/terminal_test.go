@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -24,9 +25,7 @@ func TestRunOnTerminals(t *testing.T) {
 	bob.Type(clitest.CtrlC)
 	bob.See("ready> ")
 	bob.Type("echo code=$?\n")
-	if shown := bob.See("\ncode=130"); strings.Contains(shown, "\nnor this") {
-		t.Errorf("Ctrl-C ends only a part: %s", shown)
-	}
+	assert.NotContains(t, bob.See("\ncode=130"), "\nnor this", "Ctrl-C ends only a part")
 	bob.Type("$run x -- echo it is my turn\n")
 	bob.See(`lockkeeper: waiting for "x", held by `)
 
@@ -60,9 +59,7 @@ func TestRunCtrlC(t *testing.T) {
 		w.Type(command)
 		w.See("\nnow 1\r\n")
 		w.Type(clitest.CtrlC)
-		if more := w.See("ready> "); strings.Contains(more, "now 2") {
-			t.Errorf("%q goes on: %s", command, more)
-		}
+		assert.NotContains(t, w.See("ready> "), "now 2", command)
 		redistest.Until(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
 	}
 }
@@ -96,7 +93,5 @@ func TestRunStoppedForTooLong(t *testing.T) {
 	w.See("Stopped")
 	redistest.Until(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
 	w.Type("fg\n")
-	if shown := w.See("was answered in time"); strings.Contains(shown, "\nI go on") {
-		t.Errorf("it has gone on: %s", shown)
-	}
+	assert.NotContains(t, w.See("was answered in time"), "\nI go on", "it has gone on")
 }

@@ -17,7 +17,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A pingService notes the pings that it gets, as "PATH: BODY".
@@ -91,16 +93,13 @@ func TestScheduleFailure(t *testing.T) {
 	f.writes("tried\ntried\ntried\nann: nightly/broken failed 3 3 (attempt 3 of 3: exit code 3) no disk\nat all")
 	p.Says("on_failure has failed\" schedule=nightly job=broken error=\"exit code 5\"")
 	want := []string{"POST /secret-1/start", "POST /secret-1/fail: attempt 3 of 3: exit code 3\nno\x00 disk\nat all"}
-	if got := service.of(t, "secret-1", 2); !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
+	assert.SliceEqual(t, service.of(t, "secret-1", 2), want)
 
 	f.schedule("trigger flaky", "--wait").Want(t, cli.ExitOK, "flaky succeeded", "")
 	f.schedule("history flaky").Want(t, cli.ExitOK, "    done in attempt 2 of 2\n", "")
 	f.schedule("history flaky").Want(t, cli.ExitOK, "    attempt 1 of 2: exit code 1\n", "")
-	if got, want := service.of(t, "secret-2", 2), []string{"POST /secret-2/start?create=1", "POST /secret-2?create=1"}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
+	got, want := service.of(t, "secret-2", 2), []string{"POST /secret-2/start?create=1", "POST /secret-2?create=1"}
+	assert.SliceEqual(t, got, want)
 
 	// What a stop cuts short has failed, and the process ends when all have heard of it.
 	f.schedule("trigger slow").Want(t, cli.ExitOK, "", "")
@@ -138,9 +137,10 @@ func TestScheduleShowsRetry(t *testing.T) {
 func TestPing(t *testing.T) { // not parallel: it changes the environment
 	const secret = "secret-uuid"
 	t.Setenv("HTTPS_PROXY", "http://"+clitest.ClosedAddr()) // nothing is sent there
-	if proxy, err := pinger.Proxy(&http.Request{URL: &url.URL{Scheme: "https", Host: "ping.example"}}); err != nil || proxy == nil || proxy.Host != clitest.ClosedAddr() {
-		t.Errorf("the proxy is %v, %v", proxy, err)
-	}
+	proxy, err := pinger.Proxy(&http.Request{URL: &url.URL{Scheme: "https", Host: "ping.example"}})
+	require.NoError(t, err)
+	require.NotEqual(t, proxy, nil)
+	assert.Equal(t, proxy.Host, clitest.ClosedAddr())
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch name, password, _ := r.BasicAuth(); r.URL.Path {
 		case "/" + secret + "/login":
@@ -184,9 +184,7 @@ func TestPing(t *testing.T) { // not parallel: it changes the environment
 		{"http://" + clitest.ClosedAddr(), "", true, "refused"},
 	} {
 		to, err := url.Parse(tt.base + "/" + secret + "/" + tt.path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		if tt.path == "silent" {
 			ctx, cancel = context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -239,9 +237,9 @@ ttl: 1h
 	f.server.Do(t, "DEL", "lockkeeper:schedule:{nightly/mails}")
 	f.runs()
 	f.writes("alarm")
-	if pings := service.of(t, "/mails/fail", 1); len(pings) != 1 || !strings.Contains(pings[0], "died or lost the lock") {
-		t.Errorf("the service got %q", pings)
-	}
+	pings := service.of(t, "/mails/fail", 1)
+	require.Len(t, pings, 1)
+	assert.Contains(t, pings[0], "died or lost the lock")
 }
 
 func TestOnFailureRunsWithoutTheJobsDirectory(t *testing.T) {

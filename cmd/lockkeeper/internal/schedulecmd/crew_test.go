@@ -10,18 +10,18 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestFindProgramHidesArguments(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "my app")
-	if err := errors.Join(
+	err := errors.Join(
 		os.Mkdir(dir, 0o700),
 		os.WriteFile(filepath.Join(dir, "my report"), nil, 0o700),
 		os.WriteFile(filepath.Join(dir, "my notes"), nil, 0o600),
-	); err != nil {
-		t.Fatal(err)
-	}
+	)
+	require.NoError(t, err)
 	for _, tt := range []struct {
 		name, program string
 		want          error

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -175,9 +176,8 @@ func runDebianCron(t *testing.T, crontabs []string, instants []time.Time) string
 	}
 	for name, text := range files {
 		path := filepath.Join(work, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o700)); err != nil {
-			t.Fatal(err)
-		}
+		err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o700))
+		require.NoError(t, err)
 	}
 	for _, args := range [][]string{
 		{clitest.NeedProgram(t, "gcc"), "-shared", "-fPIC", "-o", filepath.Join(work, "cronclock.so"), "testdata/cronclock.c"},

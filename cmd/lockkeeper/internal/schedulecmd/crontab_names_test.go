@@ -13,7 +13,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -65,9 +67,7 @@ func TestJobsFollowTheirLines(t *testing.T) {
 					line += " "
 				}
 				s, err := config.ParseCrontab([]byte(equalLines(line, words)), "f", config.Crontab{Name: "f"})
-				if err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
 				n := naming{jobs: s.Jobs, stored: make(map[string]bool)}
 				for _, job := range s.Jobs {
 					n.stored[job.Line.NumberedName] = start == "one of a release"
@@ -122,9 +122,7 @@ func TestJobsFollowTheirLinesThroughRandomDeploys(t *testing.T) {
 			words := randomFile(random, tasks)
 			files = append(files, words)
 			s, err := config.ParseCrontab([]byte(equalLines("@daily x", words)), "f", config.Crontab{Name: "f"})
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			started := naming{jobs: s.Jobs}
 			started.current, records = started.apply(records)
 			for i, task := range tasks {
@@ -226,9 +224,10 @@ func TestCrontabKeepsNames(t *testing.T) {
 	for _, tasks := range []string{"bc", "c", "dc"} {
 		s.start("", tasks).Stop()
 		jobs := s.status("", tasks).Jobs
-		if c := jobs[len(jobs)-1]; c.Name != names[2] || c.Succeeded == nil || jobs[0].Paused != nil {
-			t.Errorf("with the tasks %s: %+v", tasks, jobs)
-		}
+		c := jobs[len(jobs)-1]
+		assert.Equal(t, c.Name, names[2], tasks)
+		require.NotEqual(t, c.Succeeded, nil, tasks)
+		assert.Equal(t, jobs[0].Paused, nil, tasks)
 	}
 	clitest.Run(t, s.args("c", "history "+s.checkedNames("", "c")[0])...).Want(t, cli.ExitOK, " ok ", "")
 	clitest.Run(t, s.args("c", "history "+names[0])...).Want(t, cli.ExitUsage, "", "has no job")
@@ -236,9 +235,9 @@ func TestCrontabKeepsNames(t *testing.T) {
 	const key = "lockkeeper:crontab:{sync}:lk-jobs:lk-places"
 	clitest.Run(t, "schedule", "forget", "sync/"+names[0], "--yes", "--redis", s.server.URL()).Want(t, cli.ExitOK, "", "")
 	s.start("", "c").Stop()
-	if records := s.server.Do(t, "HGET", key, "jobs").(string); strings.Contains(records, names[0]) || !strings.Contains(records, names[1]) {
-		t.Errorf("after %s is forgotten, the records are %s", names[0], records)
-	}
+	records := s.server.Do(t, "HGET", key, "jobs").(string)
+	assert.NotContains(t, records, names[0])
+	assert.Contains(t, records, names[1])
 	clitest.Run(t, "schedule", "forget", "sync", "--yes", "--redis", s.server.URL()).Want(t, cli.ExitOK, "", "")
 	if s.server.Do(t, "EXISTS", key) != int64(0) {
 		t.Error("the records of a forgotten schedule are left")
@@ -261,9 +260,7 @@ func TestCrontabAfterALossOfData(t *testing.T) {
 		t.Errorf("the job %s is called %s now", name, got)
 	}
 
-	if err := os.WriteFile(s.out+".hold", nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(s.out+".hold", nil, 0o600))
 	clitest.Run(t, s.args("ab", "trigger "+name)...).Want(t, cli.ExitOK, "", "")
 	redistest.Until(t, "the command runs", func() bool { return clitest.ReadFile(t, s.out) != "" })
 	other := &taskStage{t, redistest.Start(t), s.times, s.out}
@@ -273,17 +270,13 @@ func TestCrontabAfterALossOfData(t *testing.T) {
 	redistest.Until(t, "the job has its new name", func() bool {
 		return s.server.Do(t, "EXISTS", "lockkeeper:schedule:{sync/"+s.checkedNames("", "ab")[1]+"}:state") == int64(1)
 	})
-	if err := os.Remove(s.out + ".hold"); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.Remove(s.out+".hold"))
 	var history string
 	redistest.Until(t, "the command has ended", func() bool {
 		history = clitest.Run(t, "schedule", "history", "sync/"+name, "--json", "--redis", s.server.URL()).Stdout
 		return strings.Contains(history, "outcome")
 	})
-	if !strings.Contains(history, `"ok"`) {
-		t.Errorf("the command was ended: %s", history)
-	}
+	assert.Contains(t, history, `"ok"`, "the command was ended")
 	p.Stop()
 }
 

@@ -10,15 +10,15 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A folder of the test stands for the machine.
 func TestFindInCron(t *testing.T) {
 	t.Parallel()
 	root, err := filepath.EvalSymlinks(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	var patterns []string
 	for _, pattern := range cronFiles {
 		patterns = append(patterns, root+pattern)
@@ -32,9 +32,7 @@ func TestFindInCron(t *testing.T) {
 	for link, target := range map[string]string{"/srv/link": "../etc/cron.d/b", "/etc/cron.d/link": "../../srv/d", "/srv/folder": "../etc/cron.d"} {
 		err = errors.Join(err, os.Symlink(target, root+link))
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, tt := range []struct {
 		path, want string
 		isSame     bool
@@ -82,8 +80,7 @@ mv "$1" "$3"; "$0" schedule check --crontab "$3" $4`
 		note := "note: " + tt.path + ": cron also runs " + tt.path + ", on each machine and without a lock, so jobs run twice. " +
 			"Move the file to " + tt.moved + ", and use --crontab " + tt.moved + tt.flag + tt.more + "\n"
 		r.Want(t, cli.ExitOK, note, "")
-		if before, after, _ := strings.Cut(strings.NewReplacer(note, "", "  as     ann\n", "").Replace(r.Stdout), "----\n"); before != after {
-			t.Errorf("before the move:\n%s\nafter it:\n%s", before, after)
-		}
+		before, after, _ := strings.Cut(strings.NewReplacer(note, "", "  as     ann\n", "").Replace(r.Stdout), "----\n")
+		assert.Equal(t, before, after, "before the move")
 	}
 }

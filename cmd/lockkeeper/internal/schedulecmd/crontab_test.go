@@ -12,7 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // All commands take a crontab, and its lines run as under cron.
@@ -44,13 +46,9 @@ WHO="$USER "
 	p.Says("msg=started schedule=ann jobs=1")
 	redistest.Until(t, "others see the process", func() bool { return strings.HasPrefix(run("ls").Stdout, "OK: 1 process runs 1 job") })
 	me, err := user.Current()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	run("trigger "+job, "--wait").Want(t, cli.ExitFailed, "", ": failed: exit code 3\n    $USER /bin/bash "+me.Username+" bash\n") // a variable stays as it is written
-	if got := clitest.ReadFile(t, filepath.Join(home, "there")); got != "one\ntwo 50%\n" {
-		t.Errorf("its input was %q", got)
-	}
+	assert.Equal(t, clitest.ReadFile(t, filepath.Join(home, "there")), "one\ntwo 50%\n")
 	run("history "+job).Want(t, cli.ExitOK, " failed ", "")
 	run("pause "+job, "--reason", "x").Want(t, cli.ExitOK, "is paused until you run lockkeeper schedule resume "+job+" --crontab ", "")
 	run("resume "+job).Want(t, cli.ExitOK, " resumed\n", "")
@@ -89,9 +87,8 @@ func TestPlaceOfCrontab(t *testing.T) {
 		"/home/ann/my.cron":            {Name: "my"},
 	} {
 		var got config.Crontab
-		if placeCrontab(&got, path); got != want {
-			t.Errorf("%s: %+v, want %+v", path, got, want)
-		}
+		placeCrontab(&got, path)
+		assert.Equal(t, got, want, path)
 	}
 	for tz, want := range map[string]string{"Europe/Berlin": "Europe/Berlin", ":/usr/share/zoneinfo/Asia/Tokyo": "Asia/Tokyo", "Etc/UTC": "UTC", "EST5EDT4,M3": ""} {
 		got := localZone(tz)
@@ -112,15 +109,15 @@ func TestCrontabOfOtherUser(t *testing.T) {
 		t.Error("a user who is not there can run commands")
 	}
 	if os.Getuid() != 0 {
-		if _, err := atHome(&config.Command{Line: new(config.CronLine), User: "root"}); err == nil || !strings.Contains(err.Error(), "only root can switch users") {
-			t.Error(err)
-		}
+		_, err := atHome(&config.Command{Line: new(config.CronLine), User: "root"})
+		assert.ErrorContains(t, err, "only root can switch users")
 		return
 	}
 	here, err := atHome(job)
-	if err != nil || here.Account == nil || here.Dir == "" || job.Account != nil {
-		t.Fatalf("%+v, %v", here, err)
-	}
+	require.NoError(t, err)
+	require.NotEqual(t, here.Account, nil)
+	require.NotEqual(t, here.Dir, "")
+	require.Equal(t, job.Account, nil)
 	c := &crew{App: cli.NewApp(nil, nil, nil, []string{"PATH=/bin", "SECRET=1", "HOME=/root"})}
 	if env := strings.Join(c.commonEnv(here), " "); strings.Contains(env, "SECRET") || strings.Contains(env, "/root") || !strings.HasPrefix(env, "PATH=/bin SHELL=/bin/sh HOME=") || !strings.HasSuffix(env, "USER=nobody A=b") {
 		t.Errorf("got %s", env)

@@ -13,7 +13,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -67,9 +69,7 @@ func testMixedCrontab(t *testing.T, first, second clitest.Version) {
 		p.Stop()
 	}
 	ran := slices.Sorted(strings.Lines(clitest.ReadFile(t, out)))
-	if len(slices.Compact(slices.Clone(ran))) != len(ran) {
-		t.Errorf("a tick has run twice: %q", ran)
-	}
+	assert.Len(t, slices.Compact(slices.Clone(ran)), len(ran), "a tick has run twice", ran)
 	for i := range lines {
 		if want := strconv.Itoa(i) + " " + tick.Format(time.RFC3339) + "\n"; !slices.Contains(ran, want) {
 			t.Errorf("%q has not run, but %q", want, ran)
@@ -119,9 +119,7 @@ func testMixedEqualLines(t *testing.T, first, second clitest.Version) {
 	follower.Says("to match other schedulers")
 	edited.awaitAgreement("", "bc", follower)
 	for _, s := range []*taskStage{same, different, edited} { // a tick may have come before all was ready
-		if err := os.Truncate(s.out, 0); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.Truncate(s.out, 0))
 	}
 
 	tick := time.Now().Add(time.Second).Truncate(time.Minute).Add(time.Minute).UTC()
@@ -143,8 +141,7 @@ func testMixedEqualLines(t *testing.T, first, second clitest.Version) {
 func hasFinished(t *testing.T, v clitest.Version, ls []string, tick time.Time) bool {
 	t.Helper()
 	var s status
-	if r := v.Program(t, append(ls, "--json")...); json.Unmarshal([]byte(r.Stdout), &s) != nil {
-		t.Fatalf("%+v", r)
-	}
+	r := v.Program(t, append(ls, "--json")...)
+	require.NoError(t, json.Unmarshal([]byte(r.Stdout), &s), r)
 	return !slices.ContainsFunc(s.Jobs, func(j schedule.JobStatus) bool { return j.Succeeded == nil || j.Succeeded.Scheduled.Before(tick) })
 }

@@ -2,14 +2,15 @@ package schedulecmd
 
 import (
 	"os"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -17,9 +18,7 @@ const reloadOK = `lockkeeper_schedule_reload_ok{schedule="nightly"} `
 
 func overwrite(t *testing.T, path, text string) {
 	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 }
 
 func TestReloadLetsARunFinish(t *testing.T) {
@@ -38,12 +37,10 @@ func TestReloadLetsARunFinish(t *testing.T) {
 	overwrite(t, f.out+".go", "")
 
 	p.Measures(`lockkeeper_schedule_runs_total{name="export",outcome="ok",schedule="nightly"} 2`, `lockkeeper_leader{name="schedule:{nightly/export}"} 1`)
-	if got := f.written(); !slices.Equal(got, []string{"begun", "v1", "v2"}) {
-		t.Errorf("the runs wrote %q", got)
-	}
-	if _, body := p.Get("/metrics"); strings.Contains(body, "quiet") {
-		t.Errorf("the removed job still has metrics:\n%s", body)
-	}
+	got := f.written()
+	assert.SliceEqual(t, got, []string{"begun", "v1", "v2"})
+	_, body := p.Get("/metrics")
+	assert.NotContains(t, body, "quiet", "the removed job still has metrics")
 	p.Stop()
 }
 
@@ -79,9 +76,7 @@ func TestFailedReloadKeepsTheOldJobs(t *testing.T) {
 		overwrite(t, f.file, tt.text)
 		wantRejected(tt.message)
 	}
-	if err := os.Remove(f.file); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.Remove(f.file))
 	wantRejected("no such file")
 }
 
@@ -99,7 +94,5 @@ func TestReloadNoticesAnEditedCrontab(t *testing.T) {
 
 func TestSIGHUPStopsASchedulerWithoutReload(t *testing.T) {
 	t.Parallel()
-	if code := newFleet(t, quiet).runs().Signal(syscall.SIGHUP); code != cli.ExitOK {
-		t.Errorf("exit code %d", code)
-	}
+	assert.Equal(t, newFleet(t, quiet).runs().Signal(syscall.SIGHUP), cli.ExitOK)
 }

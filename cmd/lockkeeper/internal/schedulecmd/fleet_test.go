@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
@@ -37,9 +38,7 @@ func scenarioOf(t *testing.T) scenario {
 		return scenario{jobs: 10, ticks: 1, every: 4 * time.Second, ahead: 500 * time.Millisecond, strikes: 500 * time.Millisecond, ttl: 2 * time.Second}
 	}
 	n, err := strconv.Atoi(text)
-	if err != nil {
-		t.Fatalf("%s: %v", fleetTicks, err)
-	}
+	require.NoError(t, err, fleetTicks)
 	return scenario{jobs: 100, ticks: (n + 99) / 100, every: 15 * time.Second, ahead: 3 * time.Second, strikes: 6 * time.Second, ttl: 3 * time.Second}
 }
 
@@ -108,9 +107,7 @@ func (f *fleet) judge(sc scenario, end *status, first time.Time, strikes int) {
 	begins, ends := make(map[string]int), make(map[string]int) // by job and tick
 	for _, line := range f.written() {
 		part := strings.Fields(line)
-		if len(part) != 4 {
-			f.t.Fatalf("%q", line)
-		}
+		require.Len(f.t, part, 4, line)
 		count := begins
 		if part[0] == "end" {
 			count = ends
@@ -160,9 +157,8 @@ func isFolded(j *schedule.JobStatus, at time.Time, outcomes map[int64]string) bo
 func (f *fleet) outcomes(j *schedule.JobStatus) map[int64]string {
 	f.t.Helper()
 	var runs []schedule.Run
-	if err := json.Unmarshal([]byte(f.schedule("history "+j.Name, "--json", "--runs", "100").Stdout), &runs); err != nil {
-		f.t.Fatal(err)
-	}
+	err := json.Unmarshal([]byte(f.schedule("history "+j.Name, "--json", "--runs", "100").Stdout), &runs)
+	require.NoError(f.t, err)
 	if cut := j.Interrupted; cut != nil && !slices.ContainsFunc(runs, func(r schedule.Run) bool { return r.Fence == cut.Fence }) {
 		cut.Outcome = schedule.Lost // as the next run will tell
 		runs = append(runs, *cut)

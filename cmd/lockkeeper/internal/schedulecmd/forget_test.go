@@ -10,6 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
@@ -26,9 +27,8 @@ func TestForget(t *testing.T) {
 func TestNoProcessWithoutAFile(t *testing.T) {
 	t.Parallel()
 	s := monitor.NewSchedule(monitor.ScheduleOnRedis("nightly"), schedule.Status{Schedule: "nightly"})
-	if got, want := s.States[0].Line(), "NO PROCESS: no scheduler is running nightly; start one: lockkeeper schedule run -f FILE; or delete its remaining keys: lockkeeper schedule forget nightly"; got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
-	}
+	got, want := s.States[0].Line(), "NO PROCESS: no scheduler is running nightly; start one: lockkeeper schedule run -f FILE; or delete its remaining keys: lockkeeper schedule forget nightly"
+	assert.Equal(t, got, want)
 }
 
 func testForget(t *testing.T, url string, nodes ...*redistest.Server) {
@@ -78,9 +78,9 @@ func testForget(t *testing.T, url string, nodes ...*redistest.Server) {
 	if r := forget("nightly/old", "--yes"); r.Code != cli.ExitOK || r.Stdout != "deleted nightly/old and its history\n" {
 		t.Errorf("a job that no process has: %+v", r)
 	}
-	if left := strings.Join(keys(), " "); strings.Contains(left, "old") || !strings.Contains(left, "{nightly/b/c}:state") {
-		t.Errorf("left are %s", left)
-	}
+	left := strings.Join(keys(), " ")
+	assert.NotContains(t, left, "old")
+	assert.Contains(t, left, "{nightly/b/c}:state")
 
 	p.Signal(syscall.SIGTERM)
 	forget("nightly").Want(t, cli.ExitUsage, "", "Forget nightly? This deletes the history and pause state of 3 jobs. Can't prompt without a terminal; to confirm, add --yes")

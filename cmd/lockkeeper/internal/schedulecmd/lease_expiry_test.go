@@ -7,7 +7,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
@@ -23,12 +25,8 @@ ttl: 40s
 	f.schedule("trigger stubborn").Want(t, cli.ExitOK, "", "")
 	f.writes("began")
 	pid, err := strconv.Atoi(f.written()[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	proxy.Swallow()
 	redistest.Until(t, "the lock is free", func() bool { return f.server.Do(t, "EXISTS", "lockkeeper:schedule:{nightly/stubborn}") == int64(0) })
-	if syscall.Kill(pid, 0) == nil {
-		t.Error("the command outlived its lock")
-	}
+	assert.Error(t, syscall.Kill(pid, 0), "the command outlived its lock")
 }

@@ -8,7 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/text"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
@@ -41,9 +43,7 @@ jobs:
 func nightlyTable(t *testing.T) timetable {
 	t.Helper()
 	f, err := config.ParseSchedule([]byte(nightly), "nightly.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return timetable{f}
 }
 
@@ -174,9 +174,9 @@ func TestScheduleHistoryLines(t *testing.T) {
 	}
 	table := nightlyTable(t)
 	clitest.Golden(t, "schedule-history.txt", strings.Join(table.historyLines("report", runs, clitest.Now), "\n")+"\n")
-	if got := table.historyLines("report", nil, clitest.Now); len(got) != 1 || got[0] != "report has not run yet" {
-		t.Errorf("%q", got)
-	}
+	got := table.historyLines("report", nil, clitest.Now)
+	require.Len(t, got, 1)
+	assert.Equal(t, got[0], "report has not run yet")
 	next := schedule.Run{Started: at(0), Fence: 1797487937504264, ID: "1796126400030064"}
 	for _, tt := range []struct {
 		job  schedule.JobStatus
@@ -188,9 +188,9 @@ func TestScheduleHistoryLines(t *testing.T) {
 		{schedule.JobStatus{Running: &schedule.Run{ID: runs[0].ID}}, schedule.Failed},              // it has ended since
 		{schedule.JobStatus{Running: &schedule.Run{Fence: runs[0].Fence, ID: next.ID}}, "not yet"}, // a leader has one fence for all runs
 	} {
-		if got := withUnfinished(runs, &tt.job, at(time.Minute)); got[0].Outcome != tt.want || got[len(got)-1] != runs[2] {
-			t.Errorf("%+v, want %s", got[0], tt.want)
-		}
+		got := withUnfinished(runs, &tt.job, at(time.Minute))
+		assert.Equal(t, got[0].Outcome, tt.want)
+		assert.Equal(t, got[len(got)-1], runs[2])
 	}
 }
 
@@ -232,9 +232,8 @@ func TestScheduleVerdict(t *testing.T) {
 		if v := s.CheckJob("report"); v.OK != tt.ok || !strings.HasPrefix(v.Text, tt.job) {
 			t.Errorf("report: %+v, want %q", v, tt.job)
 		}
-		if v := s.CheckJob("moon"); v.OK != (tt.s.Members != nil) {
-			t.Errorf("moon: %+v", v)
-		}
+		v := s.CheckJob("moon")
+		assert.Equal(t, v.OK, tt.s.Members != nil, v)
 	}
 	server, file := redistest.Start(t), clitest.WriteFile(t, "nightly.yaml", nightly)
 	clitest.Run(t, "schedule", "ls", "-f", file, "--redis", server.URL(), "--check").Want(t, cli.ExitFailed, "NO PROCESS: no scheduler is running nightly; start one: ", "")

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // TestMetrics: the process leads the one job, has no other lock, and counts its runs.
@@ -20,9 +21,8 @@ func TestMetrics(t *testing.T) {
 	f.sees(p)
 	clitest.Run(t, f.args("trigger", "shared", "--wait")...)
 	p.Measures(fmt.Sprintf(runs, "ok", 1), fmt.Sprintf(runs, "failed", 0))
-	if code, text := p.Get("/check/schedule/nightly/shared"); code != http.StatusOK {
-		t.Errorf("the check of a job: %d, %s", code, text)
-	}
+	code, text := p.Get("/check/schedule/nightly/shared")
+	assert.Equal(t, code, http.StatusOK, "the check of a job", text)
 	second := clitest.Start(t, nil, f.args("run", clitest.WithMetrics...)...)
 	second.Measures(`lockkeeper_leader{name="schedule:{nightly/led}"} 0`, "lockkeeper_leases 0")
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // Lines come whole, however they are written; what is too long is broken, and the end is kept.
@@ -20,9 +22,9 @@ func TestJobOutput(t *testing.T) {
 	s := newStream(a, printed, "j", stdout, last)
 	long := strings.Repeat("x", mostLine)
 	for _, piece := range []string{"on", "e\ntwo\r\n\n", "thr", "ee", "\n" + long, "\n", long + "yz\nend"} {
-		if n, err := s.Write([]byte(piece)); n != len(piece) || err != nil {
-			t.Fatal(n, err)
-		}
+		n, err := s.Write([]byte(piece))
+		require.Equal(t, n, len(piece))
+		require.NoError(t, err)
 	}
 	s.close()
 	s.close()
@@ -31,15 +33,14 @@ func TestJobOutput(t *testing.T) {
 	if out.String() != want || logs.Len() > 0 {
 		t.Errorf("got %d bytes, want %d; %q", out.Len(), len(want), logs.String())
 	}
-	if got := last.String(); got != "yz\nend" { // a long line before would be too much
-		t.Errorf("%d bytes are kept: %.20q", len(got), got)
-	}
+	// a long line before would be too much
+	assert.Equal(t, last.String(), "yz\nend")
 	for range 300 {
 		last.add([]byte("0123456789"), stdout, clitest.Now)
 	}
-	if got := last.String(); len(got) > mostTail || len(got) < mostTail-11 {
-		t.Errorf("%d bytes are kept", len(got))
-	}
+	got := last.String()
+	require.LessOrEqual(t, len(got), mostTail)
+	assert.GreaterOrEqual(t, len(got), mostTail-11)
 }
 
 // Lines of both streams that come at the same time end with the error.
@@ -52,9 +53,7 @@ func TestTailOfBothStreams(t *testing.T) {
 	}{{"warning", stderr, 0}, {"disk is full", stderr, time.Second}, {"write the file", stdout, time.Second + time.Millisecond}, {"exits", stdout, 2 * time.Second}} {
 		last.add([]byte(line.text), line.stream, clitest.Now.Add(line.after))
 	}
-	if got := last.String(); got != "warning\nwrite the file\ndisk is full\nexits" {
-		t.Errorf("%q", got)
-	}
+	assert.Equal(t, last.String(), "warning\nwrite the file\ndisk is full\nexits")
 }
 
 // Control characters of a command are for its own terminal, not for that of an operator.
@@ -66,8 +65,8 @@ func TestControlCharactersOnATerminal(t *testing.T) {
 	}{{true, "j | a\tb\\x1b[2J\\x9bc\n"}, {false, "j | a\tb\x1b[2J\x9bc\n"}} {
 		var out bytes.Buffer
 		s := &jobStream{job: "j", tail: &tail{}, to: &out, onTerminal: tt.onTerminal}
-		if _, err := s.Write([]byte("a\tb\x1b[2J\x9bc\n")); err != nil || out.String() != tt.want {
-			t.Errorf("on a terminal %t: %q, %v", tt.onTerminal, out.String(), err)
-		}
+		_, err := s.Write([]byte("a\tb\x1b[2J\x9bc\n"))
+		require.NoError(t, err, tt.onTerminal)
+		assert.Equal(t, out.String(), tt.want, tt.onTerminal)
 	}
 }

@@ -11,16 +11,16 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
 // touch creates the file for which a job waits.
 func (f *fleet) touch(suffix string) {
 	f.t.Helper()
-	if err := os.WriteFile(f.out+suffix, nil, 0o600); err != nil {
-		f.t.Fatal(err)
-	}
+	require.NoError(f.t, os.WriteFile(f.out+suffix, nil, 0o600))
 }
 
 const forever = "while :; do sleep 0.1; done"
@@ -57,9 +57,7 @@ func TestStopCommand(t *testing.T) {
 	f.schedule("logs deaf").Want(t, cli.ExitOK, "", "because it printed nothing\n")
 	f.schedule("logs fails").Want(t, cli.ExitOK, "no disk\n", "failed: attempt 1 of 2: exit code 3")
 
-	if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, p.Cmd.Process.Signal(syscall.SIGTERM))
 	f.until("the process shuts down", func(s *status) bool { return len(s.Processes) == 0 })
 	f.schedule("stop drains").Want(t, cli.ExitOK, "drains is stopped\n", "")
 	p.Says("msg=stopped")
@@ -75,9 +73,7 @@ func TestStopOfAFrozenMachine(t *testing.T) {
 	frozen := f.runs()
 	f.schedule("trigger hangs").Want(t, cli.ExitOK, "", "")
 	f.writes("begun")
-	if err := frozen.Cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, frozen.Cmd.Process.Signal(syscall.SIGSTOP))
 	defer frozen.Signal(syscall.SIGKILL)
 	result := make(chan clitest.Result, 1)
 	go func() { result <- f.schedule("stop hangs") }()
@@ -158,9 +154,8 @@ func testLogs(t *testing.T, url string) {
 	follower.Says("ok: done in attempt 2 of 2")
 	history := do("history nightly/talks").Stdout
 	ids := regexp.MustCompile(`(?m)\d{16}$`).FindAllString(history, -1)
-	if len(ids) != 2 || strings.Count(history, "  retry  ") != 1 {
-		t.Fatalf("the history is:\n%s", history)
-	}
+	require.Len(t, ids, 2, history)
+	require.Equal(t, strings.Count(history, "  retry  "), 1, history)
 	do("logs nightly/talks --follow").Want(t, cli.ExitOK, "again\n", "run "+ids[0])
 	do("logs nightly/talks --raw --run "+ids[1]).Want(t, cli.ExitOK, "\x1b[2Jbegun\n", "")
 	do("logs nightly/talks --run 5").Want(t, cli.ExitFailed, "", "run 5 not found in the recent history of talks")
@@ -168,9 +163,9 @@ func testLogs(t *testing.T, url string) {
 	do("trigger nightly/floods").Want(t, cli.ExitOK, "", "")
 	redistest.Until(t, "the flood arrives", func() bool { return strings.HasSuffix(do("logs nightly/floods").Stdout, "\n30000\n") })
 	do("stop nightly/floods").Want(t, cli.ExitOK, "floods is stopped", "")
-	if r := do("logs nightly/floods"); len(r.Stdout) != 64<<10 || !strings.Contains(r.Stderr, " bytes omitted") {
-		t.Errorf("%d bytes, and %s", len(r.Stdout), r.Stderr)
-	}
+	r := do("logs nightly/floods")
+	assert.Equal(t, len(r.Stdout), 64<<10)
+	assert.Contains(t, r.Stderr, " bytes omitted")
 	p.Stop()
 	do("forget nightly --yes").Want(t, cli.ExitOK, "", "")
 }
@@ -195,9 +190,9 @@ func TestKeepOutput(t *testing.T) {
 		if strings.Contains(latest, "hunter2") || f.server.Do(t, "EXISTS", outputKey) != int64(0) {
 			t.Errorf("%q: Redis has the output; the history has %q", args, latest)
 		}
-		if got := f.written(); len(got) != i+2 || got[i+1] != "LOCKKEEPER_OUTPUT=hunter2" {
-			t.Errorf("%q: on_failure got %q", args, got)
-		}
+		got := f.written()
+		require.Len(t, got, i+2, args)
+		assert.Equal(t, got[i+1], "LOCKKEEPER_OUTPUT=hunter2", args)
 	}
 	f.schedule("logs leaks").Want(t, cli.ExitOK, "", "No output is stored for this run because the job sets keep_output: false")
 }
@@ -242,8 +237,8 @@ func TestUpgradeStopAndLogs(t *testing.T) {
 		f.schedule("stop hangs", "--by", "ann").Want(t, cli.ExitOK, "hangs is stopped", "")
 		f.schedule("logs hangs").Want(t, cli.ExitOK, "begun\n", "")
 		second.Program(t, f.args("history hangs")...).Want(t, cli.ExitOK, "ann asked to stop it", "")
-		if r := (first + second).Program(t, "ls", "--redis", f.server.URL()); r.Code != cli.ExitOK || strings.Contains(r.Stdout, "{nightly}") {
-			t.Errorf("ls: %+v", r)
-		}
+		r := (first + second).Program(t, "ls", "--redis", f.server.URL())
+		assert.Equal(t, r.Code, cli.ExitOK)
+		assert.NotContains(t, r.Stdout, "{nightly}")
 	})
 }

@@ -19,7 +19,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
@@ -87,9 +89,7 @@ func (f *fleet) status() *status {
 	r := f.schedule("ls", "--json")
 	r.Want(f.t, cli.ExitOK, "", "")
 	s := &status{}
-	if err := json.Unmarshal([]byte(r.Stdout), s); err != nil {
-		f.t.Fatal(err)
-	}
+	require.NoError(f.t, json.Unmarshal([]byte(r.Stdout), s))
 	return s
 }
 
@@ -168,9 +168,8 @@ func TestScheduleWithoutRedis(t *testing.T) {
 	p.Says("waiting for it")
 	f.server.Restart()
 	f.writes("ran")
-	if log := p.Stderr(); strings.Count(log, "connection refused") != strings.Count(log, "waiting for it") {
-		t.Errorf("more than one line for an outage:\n%s", log)
-	}
+	log := p.Stderr()
+	assert.Equal(t, strings.Count(log, "connection refused"), strings.Count(log, "waiting for it"), "more than one line for an outage", log)
 	p.Stop()
 	p.Said(t, "msg=stopped schedule=nightly")
 
@@ -223,9 +222,7 @@ func TestScheduleCommand(t *testing.T) {
 		cmd := clitest.Command(t, nil, f.args("run", "--log-format", format)...)
 		lines := clitest.ReadLines(t, cmd.StdoutPipe)
 		logs := clitest.ReadLines(t, cmd.StderrPipe)
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, cmd.Start())
 		logs.Next("started")
 		f.sees(&clitest.Process{Cmd: cmd})
 		r := f.schedule("trigger report", "--wait", "--by", "ann")
@@ -249,14 +246,11 @@ func TestScheduleCommand(t *testing.T) {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		lines.Rest()
 		logs.Rest()
-		if err := cmd.Wait(); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, cmd.Wait())
 	}
 	var who, dir, at, name, fence, owner string
-	if _, err := fmt.Sscanf(f.written()[0], "%s in %s for %s %s %s %s", &who, &dir, &at, &name, &fence, &owner); err != nil {
-		t.Fatal(err)
-	}
+	_, err := fmt.Sscanf(f.written()[0], "%s in %s for %s %s %s %s", &who, &dir, &at, &name, &fence, &owner)
+	require.NoError(t, err)
 	if _, err := time.Parse(time.RFC3339Nano, at); err != nil || who != "ann" || dir != "/" || name != "schedule:{nightly/report}" || len(fence) != 16 || owner == "" {
 		t.Errorf("%q, %v", f.written(), err)
 	}
@@ -275,9 +269,11 @@ func TestScheduleCommand(t *testing.T) {
 	p.Signal(syscall.SIGTERM)
 	r := f.schedule("history slow", "--json")
 	var runs []schedule.Run
-	if err := json.Unmarshal([]byte(r.Stdout), &runs); err != nil || len(runs) == 0 || !runs[0].Triggered || runs[0].Fence == 0 {
-		t.Errorf("%s, %v", r.Stdout, err)
-	}
+	err = json.Unmarshal([]byte(r.Stdout), &runs)
+	require.NoError(t, err, r.Stdout)
+	require.NotEqual(t, len(runs), 0, r.Stdout)
+	assert.True(t, runs[0].Triggered, r.Stdout)
+	assert.NotEqual(t, runs[0].Fence, 0, r.Stdout)
 }
 
 // Two processes: the leader is told to stop in the middle of a run, which is given time to end,
@@ -316,9 +312,7 @@ func TestScheduleFinish(t *testing.T) {
 	}
 	f.schedule("history led").Want(t, cli.ExitOK, "  not yet  "+who+"  ", "")
 	f.schedule("history led", "--json").Want(t, cli.ExitOK, "[]\n", "")
-	if err := os.WriteFile(f.out+".go", nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(f.out+".go", nil, 0o600))
 	f.writes("began\ndone")
 	<-a.Exited
 	a.Said(t, "outcome=ok")
@@ -349,9 +343,7 @@ func TestMustEnd(t *testing.T) {
 		{"the command has ended", t.Context(), ended, open, open, 0, false},
 	} {
 		c := &crew{stopping: tt.stopping, finish: tt.finish}
-		if got := c.mustEnd(tt.ctx, tt.over, tt.lost, nil); got != tt.want {
-			t.Errorf("%s: %t", tt.name, got)
-		}
+		assert.Equal(t, c.mustEnd(tt.ctx, tt.over, tt.lost, nil), tt.want, tt.name)
 	}
 }
 
@@ -396,9 +388,9 @@ func TestTriggerReadsFewRuns(t *testing.T) {
 	f.server.Do(t, "CONFIG", "RESETSTAT")
 	f.schedule("trigger", "quiet", "--wait").Want(t, cli.ExitOK, "quiet succeeded", "")
 	stats := fmt.Sprint(f.server.Do(t, "INFO", "stats"))
-	if sent := regexp.MustCompile(`total_net_output_bytes:(\d+)`).FindStringSubmatch(stats); len(sent) != 2 || len(sent[1]) > 6 {
-		t.Errorf("the server has sent %v bytes", sent)
-	}
+	sent := regexp.MustCompile(`total_net_output_bytes:(\d+)`).FindStringSubmatch(stats)
+	require.Len(t, sent, 2)
+	assert.LessOrEqual(t, len(sent[1]), 6)
 }
 
 // TestScheduleZonesDiffer: a machine whose time zone database has another time for a job is told of,
@@ -410,14 +402,14 @@ func TestScheduleZonesDiffer(t *testing.T) {
 	// RFC 8536: no change of the clocks, and one type of time, X, five hours ahead of UTC.
 	data := "TZif" + strings.Repeat("\x00", 35) + "\x01\x00\x00\x00\x02" + "\x00\x00\x46\x50\x00\x00" + "X\x00"
 	zones := t.TempDir()
-	if err := errors.Join(os.Mkdir(filepath.Join(zones, "Europe"), 0o755), os.WriteFile(filepath.Join(zones, "Europe", "Berlin"), []byte(data), 0o644)); err != nil {
-		t.Fatal(err)
-	}
+	err := errors.Join(os.Mkdir(filepath.Join(zones, "Europe"), 0o755), os.WriteFile(filepath.Join(zones, "Europe", "Berlin"), []byte(data), 0o644))
+	require.NoError(t, err)
 	f.runs("ZONEINFO=" + zones).Says("their time zone databases differ")
 	f.schedule("ls").Want(t, cli.ExitOK, "TIME ZONES DIFFER: hosts disagree on when report is due: at ", "")
-	if s := f.status(); s.Jobs[1].Instants == nil || len(*s.Jobs[1].Instants) != 2 || s.Jobs[0].Instants != nil {
-		t.Errorf("got %+v", s.Jobs)
-	}
+	s := f.status()
+	require.NotEqual(t, s.Jobs[1].Instants, nil)
+	require.Len(t, *s.Jobs[1].Instants, 2)
+	assert.Equal(t, s.Jobs[0].Instants, nil)
 }
 
 // If nobody reads the output of a process, as after Ctrl-S on its terminal, its jobs go on, and it ends
@@ -428,9 +420,7 @@ func TestScheduleWithoutReader(t *testing.T) {
   - {name: led, every: 500ms, leader: true, shell: "echo led >> OUT; echo said"}
 `)
 	reader, writer, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer reader.Close()
 	cmd := clitest.Command(t, nil, f.args("run")...)
 	cmd.Stdout, cmd.Stderr = writer, writer
@@ -452,9 +442,8 @@ func TestScheduleLeavesJobToOthers(t *testing.T) {
 `)
 	script := func(name string) string {
 		path := filepath.Join(t.TempDir(), "backup")
-		if err := os.WriteFile(path, []byte("#!/bin/sh\necho "+name+" $LOCKKEEPER_NAME >> "+f.out+"\n"), 0o700); err != nil {
-			t.Fatal(err)
-		}
+		err := os.WriteFile(path, []byte("#!/bin/sh\necho "+name+" $LOCKKEEPER_NAME >> "+f.out+"\n"), 0o700)
+		require.NoError(t, err)
 		return path
 	}
 	first, second := script("first"), script("second")
@@ -462,9 +451,7 @@ func TestScheduleLeavesJobToOthers(t *testing.T) {
 	a := f.runs(path(first))
 	f.writes("first schedule:{nightly/led}")
 	b := f.runs(path(second))
-	if err := os.Remove(first); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.Remove(first))
 	f.writes("second schedule:{nightly/led}")
 	a.Says("leaves it to others\" schedule=nightly job=led ")
 	f.until("all can see that", func(s *status) bool {
@@ -474,12 +461,8 @@ func TestScheduleLeavesJobToOthers(t *testing.T) {
 	f.schedule("ls").Want(t, cli.ExitOK, "can't run guarded, led\n", "")
 	before := len(f.written())
 	redistest.Until(t, "the other one goes on", func() bool { return len(f.written()) > before+6 })
-	if after := strings.Join(f.written()[before:], "\n"); strings.Contains(after, "first") {
-		t.Errorf("it still runs it: %s", after)
-	}
-	if err := os.WriteFile(first, []byte("#!/bin/sh\necho again >> "+f.out+"\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	assert.NotContains(t, strings.Join(f.written()[before:], "\n"), "first", "it still runs it")
+	require.NoError(t, os.WriteFile(first, []byte("#!/bin/sh\necho again >> "+f.out+"\n"), 0o700))
 	a.Says("this host can now run a job")
 	b.Signal(syscall.SIGTERM)
 	f.writes("again")

@@ -9,7 +9,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // slowJob ignores a stop, and ends once OUT.go exists. Its lock outlasts any outage.
@@ -30,9 +32,7 @@ func (f *fleet) startWaits(stopArgs ...string) waits {
 	f.t.Helper()
 	start := func(verb string, more ...string) (*clitest.Process, func() string) {
 		stdout, err := os.Create(filepath.Join(f.t.TempDir(), "stdout"))
-		if err != nil {
-			f.t.Fatal(err)
-		}
+		require.NoError(f.t, err)
 		defer func() { _ = stdout.Close() }() // the process has its own copy
 		cmd := clitest.Command(f.t, nil, f.args(verb, more...)...)
 		cmd.Stdout = stdout
@@ -84,9 +84,7 @@ func TestWaitsGoOnThroughARestart(t *testing.T) {
 	}
 	wantEnd(t, w.stop, cli.ExitOK, "")
 	wantEnd(t, w.logs, cli.ExitOK, "the run ended after")
-	if got := w.printed(); got != "first\nlast\n" {
-		t.Errorf("logs has printed %q", got)
-	}
+	assert.Equal(t, w.printed(), "first\nlast\n")
 }
 
 func TestWaitsEndIfRedisHasLostTheRun(t *testing.T) {
@@ -160,7 +158,5 @@ func TestLogsFollowThroughAFailover(t *testing.T) {
 	logs.Says(waitsForRedis)
 	f.touch(".go")
 	wantEnd(t, logs, cli.ExitOK, "the run ended after")
-	if stdout.String() != "first\nlast\n" {
-		t.Errorf("logs has printed %q", stdout.String())
-	}
+	assert.Equal(t, stdout.String(), "first\nlast\n")
 }

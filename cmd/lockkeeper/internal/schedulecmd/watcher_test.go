@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestWatcherWaitsForChangesToSettle(t *testing.T) {
@@ -15,9 +17,7 @@ func TestWatcherWaitsForChangesToSettle(t *testing.T) {
 	in := func(name string) string { return filepath.Join(dir, name) }
 	must := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 	}
 	write := func(name, text string) { must(os.WriteFile(in(name), []byte(text), 0o600)) }
 	swapData := func(version string) { // as the kubelet updates a ConfigMap volume
@@ -44,9 +44,7 @@ func TestWatcherWaitsForChangesToSettle(t *testing.T) {
 		wantReady(settleTime, true)
 		got, err := w.load()
 		must(err)
-		if got.Name != want {
-			t.Errorf("loaded %q, want %q", got.Name, want)
-		}
+		assert.Equal(t, got.Name, want)
 		wantReady(time.Hour, false)
 	}
 
@@ -70,8 +68,7 @@ func TestWatcherWaitsForChangesToSettle(t *testing.T) {
 func TestWatcherNeedsARegularFile(t *testing.T) {
 	t.Parallel()
 	for _, path := range []string{"-", os.DevNull} {
-		if _, err := newWatcher(&source{path: path}); err == nil {
-			t.Errorf("%s was accepted", path)
-		}
+		_, err := newWatcher(&source{path: path})
+		assert.Error(t, err, path)
 	}
 }

@@ -13,8 +13,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func ann(r *http.Request) { r.SetBasicAuth("ann", binarytest.AnnPassword) }
@@ -39,26 +41,23 @@ func TestActions(t *testing.T) {
 	s := clitest.NewStage(t, "").Migrated()
 	f := binarytest.NewFleet(t, s.Server)
 	s.App.SetPoints(1, 5)
-	if err := s.App.Set(clitest.Context(t), "player:2", "points", "many"); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, s.App.Set(clitest.Context(t), "player:2", "points", "many"))
 	for range 2 {
 		clitest.Start(t, nil, s.Args("run")...)
 	}
 	redistest.Until(t, "two processes flush", func() bool { return s.Server.Do(t, "HLEN", "lockkeeper:flush:{players}:members") == int64(2) })
 	s.Flush("drain")
 	lease, err := f.Locks.Mutex("orders:7").Try(clitest.Context(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	fence := lease.Fence().String()
 
 	reads, acts := documentedRights(t)
 	readOnly := clitest.Serve(t, clitest.AsUser(t, s.Server, reads...))
 	for _, path := range []string{"/", "/schedules/nightly/report", "/flush/players", "/locks", "/locks/orders:7", "/api/v1/actions", "/metrics"} {
-		if status, body := readOnly.Ask(http.MethodGet, path, nil, nil); status != http.StatusOK || strings.Contains(body, "the ACL user lacks") || strings.Contains(body, "<button>Run now") {
-			t.Errorf("%s without the right to write: %d %s", path, status, body)
-		}
+		status, body := readOnly.Ask(http.MethodGet, path, nil, nil)
+		assert.Equal(t, status, http.StatusOK, path)
+		assert.NotContains(t, body, "the ACL user lacks", path)
+		assert.NotContains(t, body, "<button>Run now", path)
 	}
 	_ = readOnly.Process.Cmd.Process.Kill()
 	commands := slices.DeleteFunc(reads, func(right string) bool { return right[0] != '+' })
@@ -103,9 +102,9 @@ func TestActions(t *testing.T) {
 
 	_, body := page.As(bob).Ask(http.MethodGet, "/api/v1/actions?limit=2", nil, nil)
 	var list []monitor.Action
-	if err := json.Unmarshal([]byte(body), &list); err != nil || len(list) != 2 {
-		t.Fatalf("%v: %s", err, body)
-	}
+	err = json.Unmarshal([]byte(body), &list)
+	require.NoError(t, err, body)
+	require.Len(t, list, 2, body)
 	if a := list[1]; a.User != "ann" || a.Action != "break" || a.Target != "orders:7" || a.Reason != "it hangs" || !a.OK || !strings.HasPrefix(a.Result, "orders:7 was revoked from") || a.At.IsZero() {
 		t.Errorf("%+v", a)
 	}
@@ -123,9 +122,8 @@ func TestOnlyUsersAct(t *testing.T) {
 	open.Wants(http.StatusForbidden, "--users FILE", trigger, nil)
 	page := clitest.Serve(t, f.Server.URL(), "--users", f.Users)
 	page.As(bob).Wants(http.StatusForbidden, "bob has read-only access", trigger, nil)
-	if status, _ := page.Ask(http.MethodPost, "/api/v1/"+trigger, nil, nil); status != http.StatusUnauthorized {
-		t.Errorf("without a user: %d", status)
-	}
+	status, _ := page.Ask(http.MethodPost, "/api/v1/"+trigger, nil, nil)
+	assert.Equal(t, status, http.StatusUnauthorized, "without a user")
 
 	for name, of := range map[string]struct {
 		status int
@@ -135,13 +133,10 @@ func TestOnlyUsersAct(t *testing.T) {
 		"the same from an older browser": {http.StatusForbidden, func(r *http.Request) { r.Header.Set("Origin", "http://evil.example") }},
 		"another name of the server":     {http.StatusMisdirectedRequest, func(r *http.Request) { r.Host = "evil.example" }},
 	} {
-		if status, body := page.As(ann).Ask(http.MethodPost, "/api/v1/"+trigger, nil, of.change); status != of.status {
-			t.Errorf("%s: %d %s", name, status, body)
-		}
+		status, body := page.As(ann).Ask(http.MethodPost, "/api/v1/"+trigger, nil, of.change)
+		assert.Equal(t, status, of.status, name, body)
 	}
-	if got := state(); got != nil {
-		t.Errorf("the job was triggered: %v", got)
-	}
+	assert.Equal(t, state(), nil, "the job was triggered")
 	page.As(ann).Wants(http.StatusOK, "was triggered", trigger, nil)
 
 	// The port is no number, so that the command ends even if it does not check the address.

@@ -7,15 +7,15 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func wantHidden(t *testing.T, where, text string, secrets ...string) {
 	t.Helper()
 	for _, secret := range secrets {
-		if strings.Contains(text, secret) {
-			t.Errorf("%s reveals %q:\n%s", where, secret, text)
-		}
+		assert.NotContains(t, text, secret, where)
 	}
 }
 
@@ -62,9 +62,7 @@ func TestCrontabJobsShowTheirLines(t *testing.T) {
 func TestChecksOmitConnectionDetails(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStage(t, "").Migrated()
-	if err := s.App.Set(clitest.Context(t), "player:1", "points", "many"); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, s.App.Set(clitest.Context(t), "player:1", "points", "many"))
 	clitest.Start(t, nil, s.Args("run")...).Says("key parked")
 	s.Server.Do(t, "ACL", "SETUSER", "billing", "on", ">pw", "~*", "&*", "+@all")
 	url := "redis://billing@" + s.Server.Addr()

@@ -8,6 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/flush"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 )
 
@@ -59,9 +60,8 @@ func TestRenamedJobIsNotMissed(t *testing.T) {
 	clitest.Start(t, nil, s.Args("run")...).Says("term began")
 	p := clitest.Serve(t, s.Server.URL())
 	p.AwaitAnswer("/check/", http.StatusOK, "OK")
-	if metrics := p.AwaitAnswer("/metrics", http.StatusOK, `lockkeeper_flush_ok{name="players"} 1`); strings.Contains(metrics, `_active{name="players"}`) {
-		t.Error(metrics)
-	}
+	metrics := p.AwaitAnswer("/metrics", http.StatusOK, `lockkeeper_flush_ok{name="players"} 1`)
+	assert.NotContains(t, metrics, `_active{name="players"}`)
 }
 
 // The page has no file, so the worker has to tell it that a load can't restore the keys of a mapping with quoted.
@@ -75,9 +75,7 @@ mappings: [{keys: words, each: {name: "{word}"}, quoted: true, table: words, cre
 	s.Server.Do(t, "FLUSHALL")
 	worker.Says("Redis has lost the job's data")
 	page := clitest.Serve(t, s.Server.URL()).AwaitAnswer("/flush/players", http.StatusOK, "The Redis keys of 1 mapping can&#39;t be rebuilt")
-	if strings.Contains(page, "flush load") {
-		t.Error(page)
-	}
+	assert.NotContains(t, page, "flush load")
 }
 
 func TestFailingScanIsShown(t *testing.T) {

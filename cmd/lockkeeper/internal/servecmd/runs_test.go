@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
@@ -37,9 +38,10 @@ jobs:
 		Text string
 		Next int
 	}
-	if err := json.Unmarshal([]byte(page.AwaitAnswer(output, http.StatusOK, "secret")), &out); err != nil || out.Text != "<b>secret\x1b[0m\n" || out.Next != len(out.Text) {
-		t.Fatalf("%+v, %v", out, err)
-	}
+	err := json.Unmarshal([]byte(page.AwaitAnswer(output, http.StatusOK, "secret")), &out)
+	require.NoError(t, err)
+	require.Equal(t, out.Text, "<b>secret\x1b[0m\n")
+	require.Equal(t, out.Next, len(out.Text))
 	page.AwaitAnswer(output+"?offset=3", http.StatusOK, `"text":"secret`)
 	page.AwaitAnswer(output+"?offset=-1", http.StatusBadRequest, "must be a byte offset")
 	page.AwaitAnswer(output+"?run=other", http.StatusNotFound, "is not among the latest runs")
@@ -48,9 +50,8 @@ jobs:
 	page.AwaitAnswer("/api/v1/"+job+"stop?run=other", http.StatusOK, "that you selected has ended")
 
 	server.As(bob).AwaitAnswer(output, http.StatusForbidden, "--output-for-all")
-	if body := server.As(bob).AwaitAnswer(jobPage+"?run="+out.Run.ID, http.StatusOK, "requires the act role"); strings.Contains(body, "&gt;secret") {
-		t.Errorf("bob sees the output: %s", body)
-	}
+	body := server.As(bob).AwaitAnswer(jobPage+"?run="+out.Run.ID, http.StatusOK, "requires the act role")
+	assert.NotContains(t, body, "&gt;secret", "bob sees the output")
 	clitest.Serve(t, f.Server.URL(), "--users", f.Users, "--output-for-all").As(bob).AwaitAnswer(output, http.StatusOK, "<b>secret")
 	reads, _ := documentedRights(t)
 	clitest.Serve(t, clitest.AsUser(t, f.Server, reads...)).AwaitAnswer(output, http.StatusOK, "<b>secret")

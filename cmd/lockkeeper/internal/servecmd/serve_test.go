@@ -10,7 +10,9 @@ import (
 
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // TestServe: the server starts while Redis is away, gets ready when it is back, and ends with Ctrl-C.
@@ -24,9 +26,7 @@ func TestServe(t *testing.T) {
 	server.Restart()
 	p.AwaitAnswer("/readyz", http.StatusOK, "OK")
 	p.AwaitAnswer("/metrics", http.StatusOK, "lockkeeper_redis_up 1")
-	if code := p.Process.Signal(syscall.SIGINT); code != cli.ExitOK {
-		t.Errorf("after Ctrl-C: exit code %d", code)
-	}
+	assert.Equal(t, p.Process.Signal(syscall.SIGINT), cli.ExitOK, "after Ctrl-C")
 }
 
 // TestTLS: the server uses a renewed certificate without a restart, and refuses to start with a wrong one.
@@ -38,9 +38,8 @@ func TestTLS(t *testing.T) {
 	first, renewed := redistest.Start(t, redistest.TLS()), redistest.Start(t, redistest.TLS()) // each has an authority of its own
 	certificate := clitest.WriteFile(t, "page.pem", "")
 	install := func(s *redistest.Server) {
-		if err := os.WriteFile(certificate, []byte(clitest.ReadFile(t, file(s, "tls-cert-file"))+clitest.ReadFile(t, file(s, "tls-key-file"))), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		err := os.WriteFile(certificate, []byte(clitest.ReadFile(t, file(s, "tls-cert-file"))+clitest.ReadFile(t, file(s, "tls-key-file"))), 0o600)
+		require.NoError(t, err)
 	}
 	install(first)
 	args := []string{"serve", "--redis", first.URL(), "--redis-ca-file", file(first, "tls-ca-cert-file"), "--listen", "127.0.0.1:0", "--tls-cert"}
@@ -53,21 +52,13 @@ func TestTLS(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if response.StatusCode != http.StatusOK {
-			t.Errorf("status %d", response.StatusCode)
-		}
+		assert.Equal(t, response.StatusCode, http.StatusOK)
 		return response.Body.Close()
 	}
-	if err := trusts(first); err != nil {
-		t.Error(err)
-	}
+	assert.NoError(t, trusts(first))
 	install(renewed)
-	if err := trusts(renewed); err != nil {
-		t.Error(err)
-	}
-	if trusts(first) == nil {
-		t.Error("the old certificate is still used")
-	}
+	assert.NoError(t, trusts(renewed))
+	assert.Error(t, trusts(first), "the old certificate is still used")
 	clitest.Run(t, append(args, file(first, "tls-cert-file"))...).Want(t, cli.ExitUsage, "", "--tls-cert and --tls-key: ")
 	clitest.Run(t, append(args, "", "--tls-key", certificate)...).Want(t, cli.ExitUsage, "", "--tls-key requires --tls-cert")
 }

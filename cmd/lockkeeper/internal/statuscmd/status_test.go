@@ -15,7 +15,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushcmd"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/schedulecmd"
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestMain(m *testing.M) {
@@ -56,17 +58,15 @@ $`)
 	if r := status(); r.Code != cli.ExitOK || !want.MatchString(r.Stdout) {
 		t.Errorf("%d %s\n%s", r.Code, r.Stderr, r.Stdout)
 	}
-	if r := status("--check"); r.Code != cli.ExitFailed {
-		t.Errorf("--check: %+v", r)
-	}
+	r := status("--check")
+	assert.Equal(t, r.Code, cli.ExitFailed, r)
 	var o monitor.Overview
-	if err := json.Unmarshal([]byte(status("--json").Stdout), &o); err != nil || o.State != monitor.StateFailed || len(o.Flushes) != 1 {
-		t.Errorf("%v: %+v", err, o)
-	}
+	err := json.Unmarshal([]byte(status("--json").Stdout), &o)
+	assert.NoError(t, err)
+	assert.Equal(t, o.State, monitor.StateFailed)
+	assert.Len(t, o.Flushes, 1)
 
-	if err := s.App.Set(t.Context(), "player:7", "points", "many"); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, s.App.Set(t.Context(), "player:7", "points", "many"))
 	redistest.Until(t, "the parked key is shown with its reason", func() bool {
 		return strings.Contains(status().Stdout, "\n    player:7: field \"points\": \"many\" is not a 64-bit integer")
 	})
@@ -102,9 +102,8 @@ func TestRefusedWrites(t *testing.T) {
 		}
 	}
 	clitest.Run(t, "status", "--check", "--redis", url).Want(t, cli.ExitOK, "OK", "")
-	if keys := s.Server.Do(t, "KEYS", "*probe*").([]any); len(keys) > 0 {
-		t.Errorf("the check has written %v", keys)
-	}
+	keys := s.Server.Do(t, "KEYS", "*probe*").([]any)
+	assert.LessOrEqual(t, len(keys), 0, keys)
 
 	s.Server.Do(t, "CONFIG", "SET", "maxmemory", "1")
 	wantRefusal("OOM")
@@ -124,9 +123,7 @@ func TestRefusedWrites(t *testing.T) {
 	s.Server.Do(t, "REPLICAOF", "NO", "ONE")
 
 	snapshot := s.Server.Dir() + "/dump.rdb"
-	if err := errors.Join(os.RemoveAll(snapshot), os.Mkdir(snapshot, 0o700)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(os.RemoveAll(snapshot), os.Mkdir(snapshot, 0o700)))
 	s.Server.Do(t, "CONFIG", "SET", "save", "3600 1")
 	s.Server.Do(t, "BGSAVE")
 	redistest.Until(t, "the snapshot has failed", func() bool {

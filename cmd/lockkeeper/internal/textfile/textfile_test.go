@@ -6,6 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 func TestPassword(t *testing.T) {
@@ -14,20 +17,16 @@ func TestPassword(t *testing.T) {
 		"s\x00e\x00c\x00r\x00e\x00t\x00\n\x00": "secret", "\xFE\xFF\x00\xDF": "ß", "": "", "\n": "",
 		"caf\xE9\n": "caf\xE9", "a\rb\r\nc": "a\rb\r\nc", "\xFF\xFE\x00": "\xFF\xFE\x00", "\x80\x1A": "\x80\x1A", // a password can be any bytes
 	} {
-		if got := Password(text); got != want {
-			t.Errorf("%q: %q, want %q", text, got, want)
-		}
+		assert.Equal(t, Password(text), want, text)
 	}
 }
 
 func TestPEMWithOtherText(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ca.pem")
-	if err := os.WriteFile(file, []byte("\uFEFF# Autorit\xE9\r\n-----BEGIN"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if text, err := ReadAnyEncoding(file); err != nil || string(text) != "# Autorit\xE9\n-----BEGIN" {
-		t.Errorf("%q, %v", text, err)
-	}
+	require.NoError(t, os.WriteFile(file, []byte("\uFEFF# Autorit\xE9\r\n-----BEGIN"), 0o600))
+	text, err := ReadAnyEncoding(file)
+	require.NoError(t, err, text)
+	assert.Equal(t, string(text), "# Autorit\xE9\n-----BEGIN", text)
 }
 
 // endless never ends, like /dev/zero.
@@ -39,26 +38,22 @@ func (e *endless) Read(p []byte) (int, error) {
 }
 
 func TestSize(t *testing.T) {
-	if _, err := Read(strings.NewReader("12345"), 5); err != nil {
-		t.Error(err)
-	}
-	if _, err := Read(strings.NewReader("123456"), 5); err == nil || err.Error() != "file too large: the limit is 5 bytes" {
-		t.Error(err)
-	}
+	_, err := Read(strings.NewReader("12345"), 5)
+	assert.NoError(t, err)
+	_, err = Read(strings.NewReader("123456"), 5)
+	require.Error(t, err)
+	assert.Equal(t, err.Error(), "file too large: the limit is 5 bytes")
 	input := new(endless)
-	if _, err := Read(input, MaxBytes); err == nil || input.read > 4*MaxBytes {
-		t.Errorf("%v after %d bytes", err, input.read)
-	}
+	_, err = Read(input, MaxBytes)
+	require.Error(t, err)
+	assert.LessOrEqual(t, input.read, 4*MaxBytes)
 	file := filepath.Join(t.TempDir(), "large")
-	if err := os.WriteFile(file, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Truncate(file, 1<<40); err != nil { // too large for the memory
-		t.Fatal(err)
-	}
-	if _, err := ReadFile(file, MaxBytes); err == nil || err.Error() != "file too large: 1099511627776 bytes, and the limit is 1048576" {
-		t.Error(err)
-	}
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	// too large for the memory
+	require.NoError(t, os.Truncate(file, 1<<40))
+	_, err = ReadFile(file, MaxBytes)
+	require.Error(t, err)
+	assert.Equal(t, err.Error(), "file too large: 1099511627776 bytes, and the limit is 1048576")
 }
 
 func FuzzRead(f *testing.F) {

@@ -14,6 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"golang.org/x/crypto/bcrypt"
 )
 
@@ -22,17 +24,13 @@ func init() { hashCost = bcrypt.MinCost } // the race detector makes hashes slow
 func hashOf(t *testing.T, password string) string {
 	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return string(hash)
 }
 
 func write(t *testing.T, path, text string) {
 	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 }
 
 const token = "a-token-of-24-characters"
@@ -83,14 +81,13 @@ func TestHashIsNoToken(t *testing.T) {
 		"ERubVpmG$jH1ExS8Urx8NTWVywwE0T/", "a$5x9BCHFuSnhStipjdFs8n0", "*" + long + "0A0A0A0A", // openssl passwd -aixmd5, and MySQL
 	} {
 		for _, line := range []string{"ann:" + hash + " act", "ann " + hash + " look"} {
-			if _, err := parse(line); err == nil || !strings.Contains(err.Error(), "must be a bcrypt hash") || strings.Contains(err.Error(), hash) {
-				t.Errorf("%s: %v", line, err)
-			}
+			_, err := parse(line)
+			require.ErrorContains(t, err, "must be a bcrypt hash", line)
+			assert.NotContains(t, err.Error(), hash, line)
 		}
 	}
-	if _, err := parse("ann:realm:" + long + " look"); err == nil || !strings.Contains(err.Error(), "htdigest") {
-		t.Errorf("a line of htdigest: %v", err)
-	}
+	_, err := parse("ann:realm:" + long + " look")
+	assert.ErrorContains(t, err, "htdigest", "a line of htdigest")
 }
 
 // The release e4841e22bb9a takes all these tokens.
@@ -104,9 +101,9 @@ func TestTokenMayHaveAPrefix(t *testing.T) {
 		tokens = append(tokens, prefix+long)
 	}
 	for _, token := range tokens {
-		if u, err := parse("bot " + token + " look"); err != nil || u.secret != token {
-			t.Errorf("%s: %v", token, err)
-		}
+		u, err := parse("bot " + token + " look")
+		require.NoError(t, err)
+		assert.Equal(t, u.secret, token)
 	}
 }
 
@@ -132,20 +129,18 @@ func TestTokenLikeADigest(t *testing.T) {
 func TestNewLine(t *testing.T) {
 	for _, isToken := range []bool{false, true} {
 		line, secret, err := NewLine("ann", true, isToken)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		u, err := parse(line)
-		if err != nil || u.name != "ann" || !u.mayAct || u.hashed == isToken {
-			t.Errorf("%q: %+v, %v", line, u, err)
-		}
+		require.NoError(t, err, line)
+		assert.Equal(t, u.name, "ann", line)
+		assert.True(t, u.mayAct, line)
+		assert.NotEqual(t, u.hashed, isToken, line)
 		if !isToken && bcrypt.CompareHashAndPassword([]byte(u.secret), []byte(secret)) != nil {
 			t.Errorf("%q does not have the password", line)
 		}
 	}
-	if _, _, err := NewLine("a:b", false, false); err == nil {
-		t.Error("a name with a colon")
-	}
+	_, _, err := NewLine("a:b", false, false)
+	assert.Error(t, err, "a name with a colon")
 }
 
 // A gated is a gate with a page behind it.
@@ -161,9 +156,7 @@ func newGated(t *testing.T, text string, g *Gate) gated {
 		write(t, g.File, text)
 	}
 	g.Log = slog.New(slog.DiscardHandler)
-	if err := g.Open(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, g.Open())
 	return gated{g, t}
 }
 
@@ -233,26 +226,22 @@ func TestWrongPasswords(t *testing.T) {
 		for range freeTries + 1 {
 			codes = append(codes, g.from("192.0.2.1", basic("ann", "wrong")).Code)
 		}
-		if fmt.Sprint(codes) != "[401 401 401 429]" {
-			t.Error(codes)
-		}
+		assert.Equal(t, fmt.Sprint(codes), "[401 401 401 429]", codes)
 		for address, name := range map[string]string{"192.0.2.1": "bob", "192.0.2.2": "ann"} {
-			if w := g.from(address, basic(name, "right")); w.Code != 200 {
-				t.Errorf("%s from %s: %d", name, address, w.Code)
-			}
+			w := g.from(address, basic(name, "right"))
+			assert.Equal(t, w.Code, 200, name, address)
 		}
 		if w := g.from("192.0.2.1", basic("ann", "right")); w.Code != 200 {
 			t.Errorf("logged in: %d", w.Code)
 		}
 		clear(g.logins)
 		w := g.from("192.0.2.1", basic("ann", "right"))
-		if w.Code != 429 || w.Header().Get("Retry-After") != "1" {
-			t.Errorf("%d %v", w.Code, w.Header())
-		}
+		assert.Equal(t, w.Code, 429)
+		assert.Equal(t, w.Header().Get("Retry-After"), "1")
 		time.Sleep(time.Second)
-		if w := g.from("192.0.2.1", basic("ann", "right")); w.Code != 200 || g.failures["192.0.2.1 ann"] != nil {
-			t.Errorf("afterwards: %d", w.Code)
-		}
+		w = g.from("192.0.2.1", basic("ann", "right"))
+		assert.Equal(t, w.Code, 200)
+		assert.Equal(t, g.failures["192.0.2.1 ann"], nil)
 	})
 }
 
@@ -265,21 +254,15 @@ func TestChangedFile(t *testing.T) {
 		g.checked = time.Time{}
 		return g.from("192.0.2.1", basic("ann", password)).Code
 	}
-	if code := login("old"); code != 200 {
-		t.Error(code)
-	}
+	assert.Equal(t, login("old"), 200)
 	write(t, g.File, "ann oops")
-	if code := login("old"); code != 200 {
-		t.Errorf("with an error in the file: %d", code)
-	}
+	assert.Equal(t, login("old"), 200, "with an error in the file")
 	write(t, g.File, "ann "+hashOf(t, "new")+" act\n# longer\n")
 	if old, code := login("old"), login("new"); old != 401 || code != 200 {
 		t.Errorf("old password %d, new one %d", old, code)
 	}
 	log.Reset()
-	if err := os.Remove(g.File); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.Remove(g.File))
 	if first, second := login("new"), login("new"); first != 200 || second != 200 {
 		t.Errorf("without the file: %d and %d", first, second)
 	}
