@@ -74,30 +74,38 @@ func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 	if l.err != nil {
 		return nil, l.err
 	}
+
 	if l.maxWait > 0 && mode.waits {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, l.maxWait)
 		defer cancel()
 	}
+
 	if err := checkContext(ctx); err != nil {
 		return nil, unavailable("acquire", l.name, err)
 	}
+
 	if !l.c.tasks.BeginCall() {
 		return nil, ErrClosed
 	}
+
 	defer l.c.tasks.EndWork()
+
 	began := l.c.clock.NowOrEarlier()
 	lease, err := l.obtain(ctx, l, mode)
 	if err != nil {
 		err = l.attributeToOutage(ctx, err, began)
 		l.explainOwnHold(ctx, err)
 	}
+
 	if l.c.cfg.FailoverPause != 0 && (err == nil || errors.Is(err, ErrHeld)) {
 		l.c.checkFailoverPause(ctx)
 	}
+
 	if l.c.cfg.Trace != nil && l.parts == nil { // All traces each of its locks
 		l.traceAcquire(AcquireTrace{Context: ctx, Name: l.name, Wait: mode.waits, Took: l.c.clock.NowOrEarlier().Sub(began), Lease: lease, Err: err})
 	}
+
 	return lease, err
 }
 
@@ -107,16 +115,19 @@ func (l *Lock) attributeToOutage(ctx context.Context, err error, began core.Inst
 	if !transport.IsCutOff(err) || errors.Is(err, ErrUnavailable) {
 		return err
 	}
+
 	locks := l.parts
 	if locks == nil {
 		locks = []*Lock{l}
 	}
+
 	for _, lock := range locks {
 		if failure := l.c.health.FailureSince(lock.key(), began); failure != nil {
 			cause := cmp.Or(contextError(ctx), context.DeadlineExceeded) // a request can notice the deadline before ctx does
 			return acquireError(l.name, cause, nil, failure)
 		}
 	}
+
 	return err
 }
 
@@ -125,6 +136,7 @@ func obtainExclusive(ctx context.Context, l *Lock, mode acquireMode) (*Lease, er
 	if mode.waits {
 		return l.waitInQueue(ctx, mode)
 	}
+
 	return l.try(ctx, mode)
 }
 
@@ -140,6 +152,7 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 	if c.withdrawals.await(ctx, c.clock, l.key(), now.Add(machine.Until().Sub(now)/2)) {
 		now = c.clock.Now()
 	}
+
 	owner := l.newOwner()
 	var overdue *asyncRequest  // the first request, while it continues beyond its deadline
 	var hasResentReleases bool // Try has sent a release of this client that an outage had held up
@@ -157,6 +170,7 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 		default:
 			got = r.send(ctx, failIfHeld)
 		}
+
 		result := r.readResponse(got)
 		now = c.clock.Now()
 		step, needsUndo := machine.Replied(now, r.Sent, result.Reply)
@@ -165,24 +179,30 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 			mayAskAgain = c.repeatingTries.Add(1) <= maxRepeatingTries
 			defer c.repeatingTries.Add(-1)
 		}
+
 		if mayAskAgain {
 			continue
 		}
+
 		if result.Answer == core.Held && !hasResentReleases && c.resendPendingReleases(l.key(), now) {
 			c.withdrawals.await(ctx, c.clock, l.key(), now.Add(machine.Until().Sub(now)/2))
 			now = c.clock.Now()
 			hasResentReleases = true
 			continue
 		}
+
 		if step == core.Obtained {
 			return r.beginHold(ctx, mode, result.Grant, now, machine.Unanswered())
 		}
+
 		if needsUndo {
 			l.source.undoAcquire(ctx, l, owner, machine.Unanswered())
 		}
+
 		if c.isClosed() {
 			return nil, ErrClosed
 		}
+
 		return nil, acquireError(l.name, contextError(ctx), result.held, result.err)
 	}
 }
@@ -201,7 +221,9 @@ func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant 
 		l.source.undoAcquire(ctx, l, r.Owner, unanswered)
 		return nil, ErrClosed
 	}
+
 	defer c.mu.Unlock()
+
 	if _, hasQueue := c.waitQueues[l.key()]; hasQueue || l.sharing.isSharer {
 		first.hold.start(nil, l)
 	} else {
@@ -210,6 +232,7 @@ func (r *acquireRequest) beginHold(ctx context.Context, mode acquireMode, grant 
 		first.waitQueue.isContended = true // for later calls, which wait behind this one; this call itself has not waited
 		first.hold.start(&first.waitQueue, l)
 	}
+
 	first.accept(&first.hold, now, uncontended)
 	return first.lease, nil
 }
@@ -233,15 +256,18 @@ func (l *Lock) waitInQueue(ctx context.Context, mode acquireMode) (*Lease, error
 		wq.firstHold = &first.hold
 	case wq.core.Len() >= c.cfg.MaxQueue:
 		defer c.mu.Unlock()
+
 		return nil, queueFullError(l.name, wq.holder(now), wq.core.Len())
 	default:
 		a = new(call)
 		*a = l.newCall(ctx, mode)
 	}
+
 	a.waiter = core.Waiter{Call: a, Kind: l.kind}
 	if wq.core.Join(now, &a.waiter).Ask {
 		a.sendFirstRequest(ctx, wq, now)
 	}
+
 	a.waitQueue = wq
 	a.joined = now
 	return a.awaitAndUnlock(ctx, mutexQueue{a})
@@ -285,6 +311,7 @@ func (a *call) sendFirstRequest(ctx context.Context, wq *waitQueue, now core.Ins
 		wq.apply(now, core.Action{Ask: true})
 		return
 	}
+
 	deadline := c.clock.DeadlineOf(ctx)
 	r := wq.nextRequest(now, core.SentByCaller, deadline)
 	c.mu.Unlock()
@@ -306,6 +333,7 @@ func (a *call) awaitAndUnlock(ctx context.Context, queue localQueue) (*Lease, er
 		a.isTooLate = ctx.Err() == context.Canceled // accept can't tell, because ctxDone isn't set yet
 		return a.result(ctx)
 	}
+
 	a.ready = make(chan struct{}, 1)
 	a.ctxDone = ctx.Done()
 	if queue.lastAnswer(c.clock.NowOrEarlier()).err == nil { // otherwise the next answer shows whether there is a holder to wait for
@@ -320,11 +348,13 @@ func (a *call) awaitAndUnlock(ctx context.Context, queue localQueue) (*Lease, er
 		case <-a.ctxDone:
 		case <-leaveTimer:
 		}
+
 		c.mu.Lock()
 		if a.isServed() {
 			c.mu.Unlock()
 			return a.result(ctx)
 		}
+
 		now := c.clock.Now()
 		last := queue.lastAnswer(now)
 		// At leaveTimer, the call leaves only if it can name a holder as the reason. Otherwise it stays until ctx ends.
@@ -349,6 +379,7 @@ func (a *call) errorAtEnd(ctx context.Context, queue localQueue, last answer) er
 		last.err = queue.lastAnswer(c.clock.Now()).err
 		c.mu.Unlock()
 	}
+
 	return acquireError(a.lock.name, contextError(ctx), last.held, last.err)
 }
 
@@ -358,10 +389,12 @@ func (a *call) leaveTimer(ctx context.Context) <-chan time.Time {
 	if a.mode.reserve == 0 {
 		return nil
 	}
+
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return nil
 	}
+
 	left := time.Until(deadline)
 	return time.After(left - min(a.mode.reserve, left/2))
 }
@@ -383,11 +416,13 @@ func (a *call) result(ctx context.Context) (*Lease, error) {
 	if a.lease == nil || !a.isTooLate {
 		return a.lease, a.err
 	}
+
 	a.lease.abandon(ctx, 0)
 	var held *HeldError
 	if a.lease.wasContended {
 		held = &HeldError{Name: a.lock.name}
 	}
+
 	return nil, acquireError(a.lock.name, contextError(ctx), held, nil)
 }
 
@@ -406,12 +441,14 @@ func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
 	if a.mode.defersMaxHold {
 		longest = 0
 	}
+
 	if h.current == nil { // this is the first turn, so the keeper does not know the hold yet
 		h.core.Lease.Limit(now, longest)
 		c.keeper.Hold(&h.core.Lease)
 	} else {
 		c.keeper.Limit(&h.core.Lease, now, longest)
 	}
+
 	h.current = l
 	h.backgroundCtx = &a.backgroundCtx
 	c.wakeKeeperLocked(now)
@@ -450,6 +487,7 @@ func (r mutexQueue) lastAnswer(now core.Instant) answer {
 	if last.held == nil && r.waitQueue.heldUntil > r.joined { // the call has waited behind its own process, which is asking again
 		last.held = &HeldError{Name: r.lock.name}
 	}
+
 	return last
 }
 

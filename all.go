@@ -49,11 +49,13 @@ func (c *Client) All(locks ...*Lock) *Lock {
 		default:
 			all.parts = append(all.parts, l)
 		}
+
 		all.fail(l.err)
 		if l.maxWait > 0 && (all.maxWait == 0 || l.maxWait < all.maxWait) {
 			all.maxWait = l.maxWait
 		}
 	}
+
 	// Of locks with one name, the most exclusive comes first, and CompactFunc keeps that one.
 	slices.SortStableFunc(all.parts, func(a, b *Lock) int {
 		return cmp.Or(strings.Compare(a.name, b.name), a.sharing.sharingRank()-b.sharing.sharingRank())
@@ -62,10 +64,12 @@ func (c *Client) All(locks ...*Lock) *Lock {
 	if n := len(all.parts); n == 0 || n > maxAll {
 		all.fail(invalidf("All with %d locks: it takes 1 to %d", n, maxAll))
 	}
+
 	names := make([]string, len(all.parts))
 	for i, l := range all.parts {
 		names[i] = l.name
 	}
+
 	all.name = strings.Join(names, ", ")
 	return all
 }
@@ -81,13 +85,16 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 	if parts != nil {
 		return l.combineParts(parts), nil
 	}
+
 	if err != nil {
 		callOrClientEnded := ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrClosed)
 		if callOrClientEnded {
 			return nil, acquireError(l.name, contextError(ctx), nil, err)
 		}
+
 		mode.until = min(mode.until, began.Add(core.MaxTry)) // the failed request counts towards the time limit of Try
 	}
+
 	for {
 		parts, lost, err := l.acquireParts(ctx, mode, busy)
 		partWasLost := errors.Is(lost, ErrLost)
@@ -95,19 +102,24 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 			if lost == nil {
 				return l.combineParts(parts), nil
 			}
+
 			if partWasLost && mode.waits && ctx.Err() != nil { // no time is left to begin again
 				return nil, fmt.Errorf("lockkeeper: acquire %q: %w: %w", l.name, contextError(ctx), lost)
 			}
 		}
+
 		if !partWasLost || ctx.Err() != nil { // only a lost part is a reason to begin again
 			if err != nil {
 				return nil, err
 			}
+
 			return nil, lost
 		}
+
 		if !mode.waits {
 			return nil, lost
 		}
+
 		l.c.cfg.Logger.Info("lost a lock while waiting for the others; retrying", "name", l.name, "error", lost)
 		_ = l.c.clock.SleepUntil(ctx, l.c.clock.Now().Add(pauseAfterLostGrant)) // the next attempt reports the end of ctx
 	}
@@ -118,6 +130,7 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock) (parts []*Lease, lost, err error) {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
+
 	parts = make([]*Lease, 0, len(l.parts))
 	for i, lock := range l.parts {
 		began := l.c.clock.NowOrEarlier()
@@ -126,29 +139,36 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 		if later := l.parts[i+1:]; len(later) > 0 { // a free lock takes one round trip, and one that is handed over up to three
 			mode.reserve = time.Duration(len(later)) * (3*l.c.health.RoundTrip(later[0].key()) + later[0].confirmReserve())
 		}
+
 		var part *Lease
 		part, err = lock.acquire(ctx, mode)
 		if err != nil {
 			if transport.IsCutOff(err) && parent.Err() != nil { // the call as a whole has started
 				err = acquireError(lock.name, contextError(parent), nil, nil)
 			}
+
 			err = explainTimeout(parent, err, parts, busy, l.c.clock.Now().Sub(began))
 			break
 		}
+
 		parts = append(parts, part)
 		part.callAtEnd(cancel) // its loss ends the wait for the later ones
 	}
+
 	for _, part := range parts {
 		if partErr := part.Err(); lost == nil { // Err also ends a part that has expired, so call it on every part
 			lost = partErr
 		}
 	}
+
 	if lost == nil && err == nil {
 		return parts, nil, nil
 	}
+
 	if errors.Is(lost, ErrClosed) {
 		err = ErrClosed
 	}
+
 	l.c.abandonParts(parent, parts)
 	return nil, lost, err
 }
@@ -160,14 +180,17 @@ func explainTimeout(ctx context.Context, err error, earlier []*Lease, busy *Lock
 	if errors.Is(err, ErrHeld) || !ranOutOfTime(ctx, err, took) || !errors.Is(err, ctx.Err()) {
 		return err
 	}
+
 	for _, part := range slices.Backward(earlier) {
 		if part.wasContended {
 			return &HeldError{Name: part.lock.name, Err: contextError(ctx)}
 		}
 	}
+
 	if busy != nil {
 		return &HeldError{Name: busy.name, Err: contextError(ctx)}
 	}
+
 	return err
 }
 
@@ -176,12 +199,14 @@ func (c *Client) abandonParts(ctx context.Context, parts []*Lease) {
 	if len(parts) == 0 {
 		return
 	}
+
 	ctx = context.WithoutCancel(ctx)
 	until := c.clock.Now().Add(maxAbandonWait)
 	keys := make([]string, len(parts))
 	for i, part := range parts {
 		keys[i] = part.lock.key()
 	}
+
 	c.startWithdrawal(keys, func() { _ = releaseParts(ctx, parts) }) // the TTL frees a lock whose release fails
 	c.withdrawals.await(ctx, c.clock, keys[0], until)
 }
@@ -199,6 +224,7 @@ func (l *Lock) combineParts(parts []*Lease) *Lease {
 		part.startMaxHold()
 		part.callAtEnd(end)
 	}
+
 	return whole
 }
 
@@ -213,9 +239,11 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 	if len(l.parts) < 2 || c.health.IsSlowOrDown(l.parts[0].key()) || slices.ContainsFunc(l.parts, (*Lock).needsReplicas) {
 		return nil, nil, nil
 	}
+
 	if isInUse, held := l.partsInUse(); isInUse || !l.reachesAllParts(ctx) {
 		return nil, held, nil
 	}
+
 	start := time.Now()
 	now := c.clock.NowOrEarlier()
 	deadline := min(c.clock.DeadlineOf(ctx), now.Add(core.RequestFirst))
@@ -228,22 +256,27 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 	if breaker.IsUnsent(err) {
 		return nil, nil, err
 	}
+
 	reply := lockproto.ReadAcquireAll(raw, len(requests))
 	if reply.HeldIndex >= 0 {
 		return nil, l.parts[reply.HeldIndex], nil
 	}
+
 	if reply.IsRefused || noEffect(err) {
 		return nil, nil, nil
 	}
+
 	grants := validGrants(requests, reply, c.clock.Now())
 	if grants == nil { // the request may have taken the locks, but the call can't rely on them
 		var unanswered core.Unanswered
 		if err != nil && classifyError(err).Answer == core.NoAnswer {
 			unanswered = core.Unanswered{Count: 1, Deadline: deadline, NotAfter: notAfter, Only: true}
 		}
+
 		c.withdrawRequests(ctx, requests, unanswered)
 		return nil, nil, err
 	}
+
 	parts, err = l.beginHolds(ctx, mode, requests, grants, start)
 	return parts, nil, err
 }
@@ -258,8 +291,10 @@ func (l *Lock) requestsForParts(now core.Instant) []acquireRequest {
 		if i == 0 || part.sharing != l.parts[i-1].sharing {
 			owner = part.ownerWith(token)
 		}
+
 		requests[i] = acquireRequest{lock: part, Request: core.Request{Owner: owner, Kind: part.kind, Sent: now}}
 	}
+
 	return requests
 }
 
@@ -268,13 +303,16 @@ func (l *Lock) partsInUse() (isInUse bool, held *Lock) {
 	c := l.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, part := range l.parts {
 		wq := c.waitQueues[part.key()]
 		if wq != nil && wq.core.Hold() != nil {
 			return true, part
 		}
+
 		isInUse = isInUse || wq != nil || c.sharerQueues[sharerQueueKey{part.key(), part.sharing.slots}] != nil
 	}
+
 	return isInUse, nil
 }
 
@@ -288,6 +326,7 @@ func (l *Lock) reachesAllParts(ctx context.Context) bool {
 			_ = backoff.Sleep(ctx, min(maxSurveyWait, c.clock.DeadlineOf(ctx).Sub(now)/4), surveyed) // the next step notices the end of ctx
 		}
 	}
+
 	return c.layout.ReachesAll(len(l.parts), keyOf) && ctx.Err() == nil
 }
 
@@ -296,6 +335,7 @@ func validGrants(requests []acquireRequest, reply lockproto.AcquireAllReply, now
 	if !reply.IsGranted {
 		return nil
 	}
+
 	grants := make([]core.Grant, len(requests))
 	for i := range requests {
 		r := &requests[i]
@@ -304,8 +344,10 @@ func validGrants(requests []acquireRequest, reply lockproto.AcquireAllReply, now
 		if result.Answer != core.Granted || now >= r.Kind.Terms.Until(r.Sent) {
 			return nil
 		}
+
 		grants[i] = result.Grant
 	}
+
 	return grants
 }
 
@@ -313,6 +355,7 @@ func validGrants(requests []acquireRequest, reply lockproto.AcquireAllReply, now
 func (c *Client) withdrawRequests(ctx context.Context, requests []acquireRequest, unanswered core.Unanswered) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for i := range requests {
 		c.withdrawLocked(newUndo(ctx, requests[i].lock, requests[i].Owner, unanswered, 0))
 	}
@@ -330,17 +373,21 @@ func (l *Lock) beginHolds(ctx context.Context, mode acquireMode, requests []acqu
 			_ = releaseParts(ctx, parts[:i]) // the TTL frees a lock whose release fails
 			return nil, err
 		}
+
 		parts[i] = part
 	}
+
 	if mode.waits && ctx.Err() == context.Canceled { // obtainAll continues to acquireParts, which reports that
 		_ = releaseParts(ctx, parts) // the TTL frees a lock whose release fails
 		return nil, nil
 	}
+
 	if c.cfg.Trace != nil {
 		for _, part := range parts {
 			part.lock.traceAcquire(AcquireTrace{Context: ctx, Name: part.lock.name, Wait: mode.waits, Took: time.Since(start), Lease: part})
 		}
 	}
+
 	return parts, nil
 }
 
@@ -354,6 +401,7 @@ func releaseParts(ctx context.Context, parts []*Lease) error {
 			plain = append(plain, r)
 		}
 	}
+
 	sendCombinedRelease(ctx, plain)
 	errs := make([]error, 0, len(parts))
 	var unfinished []*release
@@ -364,9 +412,11 @@ func releaseParts(ctx context.Context, parts []*Lease) error {
 			errs = append(errs, r.finish(ctx))
 		}
 	}
+
 	if len(unfinished) > 0 {
 		errs = append(errs, forEach(unfinished, func(_ int, r *release) error { return r.finish(ctx) }))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -376,15 +426,18 @@ func sendCombinedRelease(ctx context.Context, releases []*release) {
 	if len(releases) < 2 {
 		return
 	}
+
 	c := releases[0].lease.lock.c
 	if !c.layout.ReachesAll(len(releases), func(i int) string { return releases[i].lease.lock.key() }) {
 		return
 	}
+
 	machine, _ := releases[0].newMachine(ctx)
 	until := machine.Until()
 	for _, r := range releases {
 		until = min(until, r.lease.hold.core.Lease.Until())
 	}
+
 	request := lockproto.ReleaseAll{Count: len(releases), Lock: func(i int) (*lockproto.Keys, string) {
 		h := releases[i].lease.hold
 		return &h.lock.keys, h.core.Owner
@@ -394,17 +447,21 @@ func sendCombinedRelease(ctx context.Context, releases []*release) {
 	if err != nil && classifyError(err).Answer != core.NoAnswer { // the script has deleted nothing
 		return
 	}
+
 	var reply lockproto.ReleaseAllReply
 	if err == nil {
 		reply, err = lockproto.ReadReleaseAll(raw, len(releases))
 	}
+
 	if err != nil {
 		for _, r := range releases {
 			r.wasCombined = true
 			r.combinedErr = err
 		}
+
 		return
 	}
+
 	for i, r := range releases {
 		if reply.IsReleased(i) {
 			r.wasCombined = true
@@ -420,6 +477,7 @@ func forEach[T any](items []T, f func(i int, item T) error) error {
 	if len(items) == 1 {
 		return f(0, items[0])
 	}
+
 	var calls sync.WaitGroup
 	errs := make([]error, len(items))
 	running := make(chan struct{}, maxParallel)
@@ -427,9 +485,11 @@ func forEach[T any](items []T, f func(i int, item T) error) error {
 		running <- struct{}{}
 		calls.Go(func() {
 			defer func() { <-running }()
+
 			errs[i] = f(i, item)
 		})
 	}
+
 	calls.Wait()
 	return errors.Join(errs...)
 }

@@ -80,6 +80,7 @@ func New(conn Conn, cfg Config) (*Client, error) {
 	if conn == nil {
 		return nil, invalidf("nil Conn")
 	}
+
 	return newClient(conn, cfg, clock.New(isInProcess(conn)))
 }
 
@@ -89,19 +90,23 @@ func newClient(conn Conn, cfg Config, clk *clock.Clock) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	replicas, err := newReplicas(conn, cfg)
 	if err != nil {
 		return nil, err
 	}
+
 	if adviser, ok := conn.(TimeoutAdviser); ok {
 		if advice := adviser.TimeoutAdvice(cfg.TTL); advice != "" {
 			cfg.Logger.Warn("leases may be lost in a failover because the Redis client's timeouts are too long", "ttl", cfg.TTL, "advice", advice)
 		}
 	}
+
 	if cfg.Sentinel == nil && usesSentinel(conn) {
 		cfg.Logger.Warn("a planned failover can give a lock to two holders, because Sentinel failover protection is off",
 			"advice", "set lockkeeper.Config.Sentinel to the primary's name and the Sentinel addresses")
 	}
+
 	group := tasks.New()
 	t := transport.New(transport.Config{
 		Conn: conn, Prefix: cfg.Prefix, Clock: clk, Tasks: group, Replicas: replicas, IsServerInProcess: isInProcess(conn),
@@ -162,6 +167,7 @@ func loadScripts(cfg *Config, hasOneAddress bool) *lockproto.Scripts {
 	if cfg.FenceTTL == DefaultFenceTTL && cfg.FailoverPause == 0 {
 		return defaultScripts
 	}
+
 	return lockproto.Load(lockproto.Settings{Prefix: cfg.Prefix, FenceTTL: cfg.FenceTTL, FailoverPause: cfg.FailoverPause, HasOneAddress: hasOneAddress})
 }
 

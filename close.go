@@ -43,15 +43,19 @@ func (c *Client) Close(ctx context.Context) error {
 		ctx, cancel = context.WithTimeoutCause(context.WithoutCancel(ctx), grace, contextError(ctx))
 		defer cancel()
 	}
+
 	leases, isFirst := c.beginClose(ctx, isHurried)
 	if !isFirst {
 		return c.awaitClose(ctx)
 	}
+
 	for _, lease := range leases {
 		lease.finish(ErrClosed)
 	}
+
 	go func() { // outlives Close only if work is still running or Redis is unresponsive
 		defer close(c.ended)
+
 		c.releaseAfterWork(ctx, leases)
 		c.tasks.Finish()
 		c.transport.Close()
@@ -75,9 +79,11 @@ func (c *Client) beginClose(ctx context.Context, isHurried bool) (leases []*Leas
 	deadline := c.clock.DeadlineOf(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		return nil, false
 	}
+
 	c.closed = true
 	c.tasks.RefuseCalls()
 	now := c.clock.Now()
@@ -90,15 +96,19 @@ func (c *Client) beginClose(ctx context.Context, isHurried bool) (leases []*Leas
 		wq.apply(now, wq.core.Close())
 		wq.rejectAll(func(*Lock) error { return ErrClosed })
 	}
+
 	for _, l := range c.keeper.Leases() {
 		c.awaitingRelease[holdOf(l)] = struct{}{}
 	}
+
 	for h := range c.pastMaxHold {
 		c.awaitingRelease[h] = struct{}{}
 	}
+
 	for h := range c.awaitingRelease {
 		leases = h.current.appendWithInnerLocked(leases)
 	}
+
 	return leases, true
 }
 
@@ -111,10 +121,12 @@ func (c *Client) releaseAfterWork(ctx context.Context, leases []*Lease) {
 		if lease.isReleasedByCall {
 			continue
 		}
+
 		if !lease.hasWorkLocked() {
 			idle = append(idle, lease)
 			continue
 		}
+
 		waits.Go(func() {
 			lease.awaitWork()
 			if !c.tasks.IsStopped() { // if Close has run out of time, only the holder releases the lock
@@ -147,6 +159,7 @@ func (l *Lease) awaitWork() {
 	if l.lock.maxHold > 0 { // Extend does not change the margin of WithMaxHold
 		margin = l.lock.kind.Terms.Margin
 	}
+
 	until := c.shutdown.WorkDeadline(&h.core.Lease, margin)
 	drainUntil := until
 	if !c.shutdown.isHurried {
@@ -158,6 +171,7 @@ func (l *Lease) awaitWork() {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	willRelease := l.isReleasedByCall || !c.tasks.IsStopped()
 	if willRelease && l.hasWorkLocked() {
 		c.cfg.Logger.Warn("releasing a lease at close although its work has not stopped", "name", l.lock.name, "margin", margin,
@@ -189,9 +203,11 @@ func (c *Client) awaitClose(ctx context.Context) error {
 func (c *Client) logRemainingLocks() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for h := range c.awaitingRelease {
 		c.logUnreleasedLocked(h.lock, nil)
 	}
+
 	for u := range c.undos.running {
 		u.logIfUnreleased()
 	}
@@ -202,16 +218,19 @@ func (c *Client) logUnreleasedLocked(l *Lock, cause error) {
 	if !c.closed || c.shutdown.logged[l.name] {
 		return
 	}
+
 	c.shutdown.logged[l.name] = true
 	attrs := []any{"name", l.name}
 	if cause != nil {
 		attrs = append(attrs, "error", cause)
 	}
+
 	c.cfg.Logger.Warn("lock not released at close; it will expire after its TTL", attrs...)
 }
 
 func (c *Client) isClosed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	return c.closed
 }

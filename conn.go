@@ -131,6 +131,7 @@ func (e *ReplyError) Error() string {
 	if advice := e.Advice(); advice != "" {
 		return message + " (" + advice + ")"
 	}
+
 	return message
 }
 
@@ -174,6 +175,7 @@ func (e *ReplyError) Advice() string {
 	case script.LacksCommand(e.Message) && strings.Contains(strings.ToLower(e.Message), "evalsha"):
 		return "a Sentinel runs no scripts: use a client for Sentinel, such as redis.NewFailoverClient; other servers must allow EVALSHA"
 	}
+
 	return advice[e.Code]
 }
 

@@ -35,16 +35,20 @@ func (l *Lock) do(ctx context.Context, mode acquireMode, fn func(ctx context.Con
 	if fn == nil {
 		return invalidf("nil function")
 	}
+
 	if !l.c.tasks.BeginCall() {
 		return ErrClosed
 	}
+
 	defer l.c.tasks.EndWork()
+
 	lease, err := l.acquire(ctx, mode)
 	if held, ok := err.(*HeldError); ok {
 		skipped := *held // Trace.Acquire may have kept the original
 		skipped.isSkipped = true
 		return &skipped
 	}
+
 	if err != nil {
 		return err
 	}
@@ -53,6 +57,7 @@ func (l *Lock) do(ctx context.Context, mode acquireMode, fn func(ctx context.Con
 	if errors.Is(err, ErrSkipped) {
 		return &startedError{err}
 	}
+
 	return err
 }
 
@@ -67,10 +72,12 @@ func (l *Lease) run(ctx context.Context, fn func(ctx context.Context, lease *Lea
 				part.awaitWork()
 			}
 		}
+
 		releaseErr := l.Release(ctx)
 		if lost == errPassed { // fn has handed the lease on, which is no loss
 			lost = nil
 		}
+
 		switch {
 		case lost == nil && errors.Is(releaseErr, ErrLost):
 			lost = releaseErr
@@ -79,8 +86,10 @@ func (l *Lease) run(ctx context.Context, fn func(ctx context.Context, lease *Lea
 		case errors.Is(releaseErr, ErrUnavailable):
 			l.lock.c.cfg.Logger.Warn("lock not released yet; retrying until it expires", "error", releaseErr)
 		}
+
 		err = joinLoss(err, lost)
 	}()
+
 	return fn(leaseCtx, l)
 }
 
@@ -89,8 +98,10 @@ func joinLoss(err, lost error) error {
 	if lost == nil || errors.Is(err, lost) {
 		return err
 	}
+
 	if err == nil {
 		return lost
 	}
+
 	return errors.Join(err, lost)
 }

@@ -25,6 +25,7 @@ func (c *Client) Election(name string, opts ...Option) *Election {
 	if strings.HasPrefix(name, core.FlushLockPrefix) {
 		lock.batchers = &c.batchers.flushWorker
 	}
+
 	return &Election{lock: lock}
 }
 
@@ -48,6 +49,7 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, lease
 	if lead == nil {
 		return invalidf("nil function")
 	}
+
 	for {
 		var term *Lease
 		err := e.lock.Do(ctx, func(ctx context.Context, lease *Lease) error {
@@ -57,16 +59,20 @@ func (e *Election) Run(ctx context.Context, lead func(ctx context.Context, lease
 		if c := e.lock.c; term == nil && errors.Is(err, ErrQueueFull) && c.clock.SleepUntil(ctx, c.clock.Now().Add(observeEvery)) == nil {
 			continue
 		}
+
 		if term == nil && ctx.Err() != nil {
 			return fmt.Errorf("lockkeeper: election %q: %w", e.lock.name, contextError(ctx))
 		}
+
 		// Check the lease, not the error: lead may return the loss of another lock.
 		if term == nil || ctx.Err() != nil || !errors.Is(term.Err(), ErrLost) {
 			return err
 		}
+
 		if e.lock.c.isClosed() {
 			return joinLoss(err, ErrClosed)
 		}
+
 		e.lock.c.cfg.Logger.Info("stands by again", "name", e.lock.name, "error", err)
 	}
 }
@@ -78,9 +84,11 @@ func (e *Election) Leader(ctx context.Context) (Holder, error) {
 	if err != nil {
 		return s.Holder, err
 	}
+
 	if !s.Held {
 		return s.Holder, fmt.Errorf("%w: no process is elected for %q", ErrNotHeld, e.lock.name)
 	}
+
 	return s.Holder, nil
 }
 
@@ -88,6 +96,7 @@ func (e *Election) state(ctx context.Context) (State, error) {
 	if e.lock.err != nil {
 		return State{}, e.lock.err
 	}
+
 	return e.lock.c.Inspect(ctx, e.lock.name)
 }
 
@@ -120,6 +129,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Holder, error] {
 					return
 				}
 			}
+
 			c := e.lock.c
 			if c.clock.SleepUntil(ctx, c.clock.Now().Add(observeEvery)) != nil {
 				return

@@ -41,19 +41,23 @@ func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (
 	if err := cmp.Or(checkExec(leases, command, key, args), l.Err()); err != nil {
 		return nil, err
 	}
+
 	if err := checkContext(ctx); err != nil {
 		return nil, unavailable(op, l.lock.name, err)
 	}
+
 	if err := l.checkOneServer(ctx, key); errors.Is(err, ErrInvalid) {
 		return nil, err
 	} else if err != nil {
 		return nil, unavailable(op, l.lock.name, err)
 	}
+
 	for {
 		holds, deadline, err := l.beginWrite()
 		if err != nil {
 			return nil, err
 		}
+
 		c := l.lock.c
 		request := lockproto.Exec{Holds: holds, Command: command, Key: key, Args: args, MaxWords: transport.MaxRequestWords}
 		raw, err := c.send(ctx, min(deadline, c.requestDeadline(ctx)), request.Encode())
@@ -65,6 +69,7 @@ func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (
 		case err != nil:
 			return nil, unavailable(op, l.lock.name, err)
 		}
+
 		reply, err := lockproto.ReadExec(raw, len(holds))
 		switch {
 		case reply.IsLost && !isCurrent: // RaiseFence has changed a fencing token meanwhile
@@ -76,6 +81,7 @@ func (l *Lease) Exec(ctx context.Context, command, key string, args ...string) (
 		case reply.IsRefused:
 			return nil, fmt.Errorf("lockkeeper: %s %q under %q: %w", command, key, l.lock.name, commandError(reply.Refusal))
 		}
+
 		return reply.Result, nil
 	}
 }
@@ -89,6 +95,7 @@ func checkExec(leases []*Lease, command, key string, args []string) error {
 	case core.IsDerived(key) || slices.ContainsFunc(leases, func(l *Lease) bool { return l.lock.key() == key }):
 		return invalidf("Exec on %q: this key belongs to a lock", key)
 	}
+
 	return nil
 }
 
@@ -101,15 +108,18 @@ func (l *Lease) checkOneServer(ctx context.Context, key string) error {
 	if other < 0 {
 		return nil
 	}
+
 	found, err := l.lock.c.layout.FindSpreadOfAllKeys(ctx)
 	var panicked *script.PanicError // rueidis panics at keys of several slots, which shows a cluster
 	if found == script.OnOneServer || (err != nil && !errors.As(err, &panicked)) {
 		return err
 	}
+
 	lock := leases[other].lock
 	if len(leases) > 1 {
 		return invalidf("Exec on %q: this key may be on another server than the lock %q; use Lease.Of for the one lock whose hash tag the key has", key, lock.name)
 	}
+
 	return invalidf("Exec on %q: this key may be on another server than the lock %q; give it the hash tag {%s}", key, lock.name, tagOf(lock.key()))
 }
 
@@ -121,11 +131,13 @@ func (l *Lease) beginWrite() (holds []lockproto.Hold, deadline core.Instant, err
 	leases := l.partsOrSelf()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, lease := range leases {
 		if lease.err != nil {
 			return nil, 0, lease.err
 		}
 	}
+
 	deadline = core.Never
 	for _, lease := range leases {
 		h := lease.hold
@@ -133,6 +145,7 @@ func (l *Lease) beginWrite() (holds []lockproto.Hold, deadline core.Instant, err
 		holds = append(holds, h.describeForWriteLocked())
 		deadline = min(deadline, h.core.Lease.Until())
 	}
+
 	return holds, deadline, nil
 }
 
@@ -142,13 +155,16 @@ func (l *Lease) endWrite(holds []lockproto.Hold, isAnswered bool) (isCurrent boo
 	c := l.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	isCurrent = true
 	for i, lease := range l.partsOrSelf() {
 		if isAnswered {
 			lease.hold.core.EndWrite()
 		}
+
 		isCurrent = isCurrent && lease.hold.describeForWriteLocked() == holds[i]
 	}
+
 	return isCurrent
 }
 
@@ -158,6 +174,7 @@ func (h *hold) describeForWriteLocked() lockproto.Hold {
 	if h.mayBeRaised {
 		return h.describe(anyFence)
 	}
+
 	return h.describe(h.core.FirstFence())
 }
 

@@ -15,9 +15,11 @@ func (c *Client) checkFailoverPause(ctx context.Context) {
 	if c.isPauseChecked.Swap(true) {
 		return
 	}
+
 	c.tasks.StartAwaited(func() {
 		ctx, cancel := context.WithTimeout(c.tasks.WithValuesOf(ctx), core.MaxTry)
 		defer cancel()
+
 		err := c.replicas.CheckIdentity(ctx, c.scripts.FirstPauseKey())
 		if errors.Is(err, replication.ErrNoIdentity) {
 			c.cfg.Logger.Warn("the failover pause can't detect failovers, so a failover can give a lock to two holders", "error", err)

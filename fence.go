@@ -36,19 +36,24 @@ func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 	if l.parts != nil {
 		return invalidf("a multi-lock lease has no fencing token: select one lock with Lease.Of")
 	}
+
 	if !seen.Valid() {
 		return invalidf("0 is not a valid fencing token")
 	}
+
 	if seen > maxRaise {
 		return invalidf("fence %s: no fence is above %s", seen, maxRaise)
 	}
+
 	if err := l.Err(); err != nil {
 		return err
 	}
+
 	const op = "raise the fence of"
 	if err := checkContext(ctx); err != nil {
 		return unavailable(op, l.lock.name, err)
 	}
+
 	c := l.lock.c
 	c.mu.Lock()
 	deadline := l.hold.core.Lease.DeadlineWithin(c.clock.Now(), core.MaxRetry)
@@ -58,16 +63,20 @@ func (l *Lease) RaiseFence(ctx context.Context, seen Fence) error {
 	if err != nil {
 		return unavailable(op, l.lock.name, err)
 	}
+
 	if reply.IsGone {
 		return l.endAsLost()
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	isStillHeld := l.err == nil
 	l.hold.core.Raise(reply.Fence, isStillHeld)
 	if !isStillHeld {
 		return l.err
 	}
+
 	l.hold.current.fence.Store(l.hold.core.Fence())
 	return nil
 }
@@ -85,5 +94,6 @@ func (h *hold) sendRaise(ctx context.Context, deadline core.Instant, seen Fence)
 	if err != nil {
 		return lockproto.RaiseReply{}, err
 	}
+
 	return lockproto.ReadRaise(raw, raise)
 }

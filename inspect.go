@@ -61,6 +61,7 @@ func (h Holder) String() string {
 	case h.Group > 1:
 		return fmt.Sprintf("%d holders", h.Group)
 	}
+
 	return quoteIfUnsafe(h.Label) + " (fence " + h.Fence.String() + ")"
 }
 
@@ -95,10 +96,12 @@ func (c *Client) Inspect(ctx context.Context, name string) (State, error) {
 	if err != nil {
 		return State{}, err
 	}
+
 	states, err := c.states(ctx, []string{keys.Lock()})
 	if err != nil {
 		return State{}, unavailable("inspect", name, err)
 	}
+
 	return states[0], nil
 }
 
@@ -121,10 +124,12 @@ func (c *Client) Queue(ctx context.Context, name string, most int) (Queue, error
 	case most < 0 || most > maxWaiters:
 		return Queue{}, invalidf("%d waiters: from 0 to %d can be read", most, maxWaiters)
 	}
+
 	queues, err := c.queues(ctx, []string{keys.Lock()}, most)
 	if err != nil {
 		return Queue{}, unavailable("inspect", name, err)
 	}
+
 	return queues[0], nil
 }
 
@@ -138,11 +143,13 @@ func (c *Client) Queues(ctx context.Context, match string) iter.Seq2[Queue, erro
 				yield(q, err)
 				return
 			}
+
 			if q.Held {
 				yield(q, nil)
 			}
 		}
 	}
+
 	read := func(page []string) ([]Queue, error) { return c.queues(ctx, page, 0) }
 	return listHeld(ctx, c, match, read, func(q *Queue) bool { return q.Held })
 }
@@ -156,8 +163,10 @@ func (c *Client) QueuesOf(ctx context.Context, names ...string) ([]Queue, error)
 		if err != nil {
 			return nil, err
 		}
+
 		locks[i] = keys.Lock()
 	}
+
 	var all []Queue
 	for page := range slices.Chunk(locks, 100) {
 		read := func(page []string) ([]Queue, error) { return c.queues(ctx, page, 0) }
@@ -165,8 +174,10 @@ func (c *Client) QueuesOf(ctx context.Context, names ...string) ([]Queue, error)
 		if err != nil {
 			return nil, unavailable("inspect", page[0], err)
 		}
+
 		all = append(all, list...)
 	}
+
 	return all, nil
 }
 
@@ -191,13 +202,16 @@ func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 	case c.isClosed():
 		return ErrClosed
 	}
+
 	if err := checkContext(ctx); err != nil {
 		return unavailable("break", name, err)
 	}
+
 	raw, err := c.send(ctx, c.requestDeadline(ctx), lockproto.Break{Keys: &keys, Fence: uint64(fence)}.Encode(c.scripts))
 	if err != nil {
 		return unavailable("break", name, err)
 	}
+
 	reply, err := lockproto.ReadBreak(raw)
 	switch {
 	case err != nil:
@@ -207,16 +221,19 @@ func (c *Client) Break(ctx context.Context, name string, fence Fence) error {
 	case !reply.Found.IsHeld:
 		return fmt.Errorf("%w: %q is free", ErrNotHeld, name)
 	}
+
 	holder := parseHolder(reply.Found.Value)
 	if holder.Group > 0 {
 		isBroken, err := c.breakHold(ctx, keys.Lock(), fence)
 		if err != nil {
 			return unavailable("break", name, err)
 		}
+
 		if isBroken {
 			return nil
 		}
 	}
+
 	return &HeldError{Name: name, Holder: holder, Left: reply.Found.Left, Err: errors.New("this is not the hold to break")}
 }
 
@@ -227,12 +244,14 @@ func (c *Client) breakHold(ctx context.Context, key string, fence Fence) (bool, 
 	if i < 0 {
 		return false, err
 	}
+
 	keys := lockproto.KeysOf(key).ForSharer()
 	request := lockproto.Release{Keys: &keys, Owner: script.ValueMark + holds[i].Holder.Owner + ":", OnlyFence: uint64(fence)}
 	raw, err := c.send(ctx, c.requestDeadline(ctx), request.Encode(c.scripts))
 	if err != nil {
 		return false, err
 	}
+
 	reply, _ := lockproto.ReadRelease(raw) // after any other reply, Break reports the group as the holder
 	return reply.IsReleased, nil
 }
@@ -242,21 +261,26 @@ func (c *Client) states(ctx context.Context, keys []string) ([]State, error) {
 	if c.isClosed() {
 		return nil, ErrClosed
 	}
+
 	if err := checkContext(ctx); err != nil {
 		return nil, err
 	}
+
 	raw, err := c.send(ctx, c.requestDeadline(ctx), lockproto.State{LockKeys: keys}.Encode())
 	if err != nil {
 		return nil, err
 	}
+
 	reply, err := lockproto.ReadState(raw, len(keys))
 	if err != nil {
 		return nil, err
 	}
+
 	states := make([]State, len(keys))
 	for i, key := range keys {
 		states[i] = c.stateOf(key, reply.Lock(i))
 	}
+
 	return states, nil
 }
 
@@ -265,6 +289,7 @@ func (c *Client) stateOf(key string, found lockproto.LockState) State {
 	if found.IsHeld {
 		s.Holder = parseHolder(found.Value)
 	}
+
 	return s
 }
 
@@ -277,17 +302,21 @@ func (c *Client) queues(ctx context.Context, locks []string, most int) ([]Queue,
 	if c.isClosed() {
 		return nil, ErrClosed
 	}
+
 	if err := checkContext(ctx); err != nil {
 		return nil, err
 	}
+
 	raw, err := c.send(ctx, c.requestDeadline(ctx), lockproto.InspectQueue{LockKeys: locks, MaxWaiters: most}.Encode())
 	if err != nil {
 		return nil, err
 	}
+
 	states, err := lockproto.ReadInspectQueue(raw, len(locks))
 	if err != nil {
 		return nil, err
 	}
+
 	queues := make([]Queue, len(locks))
 	for i, found := range states {
 		q := Queue{State: c.stateOf(locks[i], found.Lock), At: found.At, Length: found.Length}
@@ -295,11 +324,14 @@ func (c *Client) queues(ctx context.Context, locks []string, most int) ([]Queue,
 		for _, w := range found.Waiters {
 			q.Waiters = append(q.Waiters, Waiter(w))
 		}
+
 		if err := c.addHolds(ctx, &q); err != nil {
 			return nil, err
 		}
+
 		queues[i] = q
 	}
+
 	return queues, nil
 }
 
@@ -311,6 +343,7 @@ func (c *Client) addHolds(ctx context.Context, q *Queue) (err error) {
 	case q.Holder.isSharer():
 		q.Holds = []Hold{{q.Holder, q.Left}}
 	}
+
 	return err
 }
 
@@ -323,10 +356,12 @@ func (c *Client) readHolds(ctx context.Context, key string, most int) ([]Hold, e
 	if err != nil {
 		return nil, err
 	}
+
 	members, err := lockproto.ReadHolders(raw)
 	if err != nil {
 		return nil, err
 	}
+
 	var holds []Hold
 	for _, member := range members {
 		h := Hold{parseHolder(member.Value), member.Left}
@@ -335,6 +370,7 @@ func (c *Client) readHolds(ctx context.Context, key string, most int) ([]Hold, e
 			holds = append(holds, h)
 		}
 	}
+
 	slices.SortFunc(holds, func(a, b Hold) int {
 		return cmp.Or(a.Holder.Slot-b.Holder.Slot, cmp.Compare(a.Holder.Fence, b.Holder.Fence))
 	})
@@ -348,6 +384,7 @@ func quoteIfUnsafe(label string) string {
 	if strings.ContainsFunc(label, controlsTerminal) {
 		return strconv.Quote(label)
 	}
+
 	return label
 }
 
@@ -363,6 +400,7 @@ func parseHolder(value string) Holder {
 	if !ours {
 		return Holder{Foreign: true}
 	}
+
 	s := sharingOf(v.Owner)
 	h := Holder{Owner: v.Owner, Fence: Fence(v.Fence), Since: time.UnixMicro(v.Since), Label: v.Label, Reader: s.isReader(), Slots: s.slots}
 	// The owner of a group begins with "*". Its label has a digit for each slot, which is 1 if the slot is taken.
@@ -371,6 +409,7 @@ func parseHolder(value string) Holder {
 		h.Group = max(1, strings.Count(slots, "1"))
 		h.Label = groupLabel
 	}
+
 	return h
 }
 
@@ -386,11 +425,13 @@ func listHeld[T any](ctx context.Context, c *Client, match string, read func(pag
 				yield(none, err)
 				return
 			}
+
 			list, err := readPage(ctx, c, page, read, held)
 			if err != nil {
 				yield(none, unavailable("list", page[0], err))
 				return
 			}
+
 			for i := range list {
 				if held(&list[i]) && !yield(list[i], nil) {
 					return
@@ -408,15 +449,18 @@ func (c *Client) pages(ctx context.Context, match string) iter.Seq2[[]string, er
 			yield(nil, ErrClosed)
 			return
 		}
+
 		if err := checkContext(ctx); err != nil {
 			yield(nil, unavailable("list", match, err))
 			return
 		}
+
 		scanner, ok := c.conn.(Scanner)
 		if !ok {
 			yield(nil, invalidf("this Conn is not a Scanner, so it can't list"))
 			return
 		}
+
 		seen := recentKeys{seed: maphash.MakeSeed(), latest: make(map[uint64]struct{})}
 		var page []string
 		for key, err := range script.Scan(ctx, scanner, script.EscapeGlob(c.cfg.Prefix)+match) {
@@ -424,16 +468,20 @@ func (c *Client) pages(ctx context.Context, match string) iter.Seq2[[]string, er
 				yield(nil, unavailable("list", match, err))
 				return
 			}
+
 			if core.IsDerived(key) || lockproto.IsPauseKey(key) || !seen.add(key) {
 				continue
 			}
+
 			if page = append(page, key); len(page) == 100 {
 				if !yield(page, nil) {
 					return
 				}
+
 				page = page[:0]
 			}
 		}
+
 		if len(page) > 0 {
 			yield(page, nil)
 		}
@@ -456,10 +504,12 @@ func (r *recentKeys) add(key string) bool {
 	if _, isOlder := r.older[hash]; isLatest || isOlder {
 		return false
 	}
+
 	if len(r.latest) == maxRecent {
 		r.older = r.latest
 		r.latest = make(map[uint64]struct{}, maxRecent)
 	}
+
 	r.latest[hash] = struct{}{}
 	return true
 }
@@ -470,6 +520,7 @@ func readPage[T any](ctx context.Context, c *Client, keys []string, read func(ke
 	if c.layout.NeedsOneSlot() {
 		return readBySlot(keys, read)
 	}
+
 	list, err = read(keys)
 	switch {
 	case c.layout.MustSplit(keys, err):
@@ -482,6 +533,7 @@ func readPage[T any](ctx context.Context, c *Client, keys []string, read func(ke
 	case script.IsSlotMoving(err):
 		return readOneByOne(keys, read)
 	}
+
 	return list, err
 }
 
@@ -497,10 +549,12 @@ func readBySlot[T any](keys []string, read func(keys []string) ([]T, error)) ([]
 	for _, key := range keys {
 		slots[script.Slot(key)] = append(slots[script.Slot(key)], key)
 	}
+
 	list, err := readGroups(slices.Collect(maps.Values(slots)), read)
 	if script.IsSlotMoving(err) { // the keys of that slot may be on two servers
 		return readOneByOne(keys, read)
 	}
+
 	return list, err
 }
 
@@ -517,6 +571,7 @@ func readGroups[T any](groups [][]string, read func(keys []string) ([]T, error))
 	for i, keys := range groups {
 		requests.Go(func() { lists[i], errs[i] = read(keys) })
 	}
+
 	requests.Wait()
 	return slices.Concat(lists...), cmp.Or(errs...)
 }

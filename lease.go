@@ -68,10 +68,12 @@ func (l *Lease) Owner() string {
 	if l.parts != nil {
 		return ""
 	}
+
 	owner := bareOwner(l.hold.core.Owner)
 	if l.turn == 0 {
 		return owner
 	}
+
 	return owner + "." + strconv.Itoa(l.turn)
 }
 
@@ -82,6 +84,7 @@ func (l *Lease) Fence() Fence {
 	for l.outer != nil {
 		l = l.outer
 	}
+
 	return Fence(l.fence.Load())
 }
 
@@ -100,6 +103,7 @@ func (l *Lease) Slot() int {
 			chosen = part
 		}
 	}
+
 	return chosen.hold.core.Slot
 }
 
@@ -112,10 +116,12 @@ func (l *Lease) Of(name string) *Lease {
 	if l.parts == nil && l.lock.name == name {
 		return l
 	}
+
 	i, found := slices.BinarySearchFunc(l.parts, name, func(part *Lease, name string) int { return strings.Compare(part.lock.name, name) })
 	if !found {
 		return nil
 	}
+
 	return l.parts[i]
 }
 
@@ -125,10 +131,12 @@ func (l *Lease) Deadline() time.Time {
 	c := l.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	until := core.Never
 	for _, lease := range l.partsOrSelf() {
 		until = min(until, lease.hold.core.Lease.Until())
 	}
+
 	return c.clock.WallTime(until)
 }
 
@@ -137,6 +145,7 @@ func (l *Lease) Done() <-chan struct{} {
 	c := l.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	return l.doneLocked()
 }
 
@@ -147,6 +156,7 @@ func (l *Lease) Err() error {
 	if l.parts != nil {
 		return l.checkParts()
 	}
+
 	return l.errAt(l.lock.c.clock.Now())
 }
 
@@ -163,6 +173,7 @@ func (l *Lease) Bind(parent context.Context) (context.Context, context.CancelFun
 		cancel(err)
 		return b, func() {}
 	}
+
 	c := l.lock.c
 	c.mu.Lock()
 	if err := l.err; err != nil { // it ended after the call of Err
@@ -170,9 +181,11 @@ func (l *Lease) Bind(parent context.Context) (context.Context, context.CancelFun
 		cancel(err)
 		return b, func() {}
 	}
+
 	if l.boundContexts == nil {
 		l.boundContexts = make(map[*context.CancelCauseFunc]struct{})
 	}
+
 	l.boundContexts[&b.cancel] = struct{}{}
 	c.mu.Unlock()
 	return b, func() {
@@ -197,6 +210,7 @@ func (l *Lease) partsOrSelf() []*Lease {
 	if l.parts == nil {
 		return []*Lease{l}
 	}
+
 	return l.parts
 }
 
@@ -207,6 +221,7 @@ func (l *Lease) doneLocked() <-chan struct{} {
 			close(l.done)
 		}
 	}
+
 	return l.done
 }
 
@@ -217,6 +232,7 @@ func (l *Lease) checkParts() error {
 			return l.finish(err)
 		}
 	}
+
 	return nil
 }
 
@@ -231,6 +247,7 @@ func (l *Lease) errAt(now core.Instant) error {
 		c.mu.Unlock()
 		return l.finish(ErrClosed)
 	}
+
 	isActive := l.err == nil
 	isDraining := l.err == ErrClosed && end == core.NotEnded // once Close times out, no keeper notices the expiry
 	if (isActive || isDraining) && c.keeper.Expire(&h.core.Lease, now) {
@@ -238,7 +255,9 @@ func (l *Lease) errAt(now core.Instant) error {
 		h.lose(h.core.Lease.End(), now)
 		c.mu.Lock()
 	}
+
 	defer c.mu.Unlock()
+
 	return l.err
 }
 
@@ -254,6 +273,7 @@ func (l *Lease) loseWithInner(end core.End) {
 		l.finish(err)
 		return
 	}
+
 	wasActive := false
 	for _, lease := range leases {
 		if lease.finish(err) == err || lease.addLossAfterClose(err) {
@@ -261,6 +281,7 @@ func (l *Lease) loseWithInner(end core.End) {
 			lease.traceLoss(err)
 		}
 	}
+
 	if wasActive {
 		c.logLoss(l.lock.name, err)
 	}
@@ -272,9 +293,11 @@ func (l *Lease) addLossAfterClose(lost error) bool {
 	c := l.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if l.err != ErrClosed {
 		return false
 	}
+
 	l.err = errors.Join(ErrClosed, lost)
 	return true
 }
@@ -285,28 +308,35 @@ func (l *Lease) finish(err error) error {
 	c.mu.Lock()
 	if l.err != nil {
 		defer c.mu.Unlock()
+
 		return l.err
 	}
+
 	l.err = err
 	if l.done != nil {
 		close(l.done)
 	}
+
 	var cancels []context.CancelCauseFunc
 	for cancel := range l.boundContexts {
 		cancels = append(cancels, *cancel)
 	}
+
 	isGrantTraced := l.isGrantTraced
 	atEnd := l.atEnd
 	c.mu.Unlock()
 	for _, cancel := range cancels {
 		cancel(err) // outside the lock: it runs callers' code
 	}
+
 	if atEnd != nil {
 		atEnd(err)
 	}
+
 	if isGrantTraced {
 		l.traceEnd()
 	}
+
 	return err
 }
 
@@ -324,6 +354,7 @@ func (l *Lease) lostError(end core.End) error {
 			e.Reason = "Close stopped renewing it while its work was still running; give Close a deadline that covers the work"
 		}
 	}
+
 	return e
 }
 
@@ -337,6 +368,7 @@ func (l *Lease) endAsLost() error {
 	if end != core.Withdrawn { // released meanwhile
 		l.hold.lose(end, now)
 	}
+
 	return l.Err()
 }
 
@@ -352,6 +384,7 @@ func (l *Lease) changeEndToLoss() error {
 		c.logLoss(l.lock.name, err)
 		l.traceLoss(err)
 	}
+
 	return err
 }
 
@@ -396,6 +429,7 @@ func (b *boundContext) Value(key any) any {
 	if key == (boundKey{}) {
 		return b
 	}
+
 	return b.Context.Value(key)
 }
 
@@ -403,9 +437,11 @@ func (b *boundContext) Err() error {
 	if err := b.Context.Err(); err != nil {
 		return err
 	}
+
 	if err := b.lease.Err(); err != nil {
 		b.cancel(err) // the goroutine that found the loss may not have done so yet
 	}
+
 	return b.Context.Err()
 }
 
@@ -456,6 +492,7 @@ func (h *hold) lose(end core.End, now core.Instant) {
 	if end == core.MaxHoldReached {
 		h.freeAfterMarginLocked(now)
 	}
+
 	l := h.current
 	if h.waitQueue != nil {
 		h.waitQueue.dropHold(now, h)
@@ -471,20 +508,25 @@ func (l *Lease) startMaxHold() {
 	if longest == 0 {
 		return
 	}
+
 	now := c.clock.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if l.outer == nil {
 		if validity := &l.hold.core.Lease; validity.End() == core.NotEnded {
 			c.keeper.Limit(validity, now, longest)
 			c.wakeKeeperLocked(now)
 		}
+
 		return
 	}
+
 	done := l.doneLocked()
 	c.tasks.Start(func() {
 		timer := time.NewTimer(longest)
 		defer timer.Stop()
+
 		select {
 		case <-timer.C:
 			l.endAtMaxHold()
@@ -502,7 +544,9 @@ func (l *Lease) endAtMaxHold() {
 	if backoff.Sleep(c.tasks.Context(), l.lock.kind.Terms.Margin, nil) != nil || !c.tasks.BeginCall() {
 		return
 	}
+
 	defer c.tasks.EndWork()
+
 	c.mu.Lock()
 	leases := l.appendWithInnerLocked(nil)
 	ctx := l.hold.backgroundCtx
@@ -515,12 +559,14 @@ func (h *hold) freeAfterMarginLocked(now core.Instant) {
 	if h.marginTimer != nil {
 		return
 	}
+
 	c := h.lock.c
 	c.pastMaxHold[h] = struct{}{}
 	left := h.core.Lease.Until().Sub(now) + h.current.lock.kind.Terms.Margin
 	h.marginTimer = time.AfterFunc(left, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
+
 		h.startPendingReleaseLocked(h.backgroundCtx, h.core.Unanswered)
 	})
 }

@@ -49,14 +49,17 @@ func (c *Client) runListener() {
 		if c.tasks.Context().Err() != nil {
 			return
 		}
+
 		c.setSubscribed(false, err)
 		var refused *ReplyError
 		if errors.As(err, &refused) && script.Classify(refused.Code, refused.Message) == script.Refused {
 			pause = refusedListenPause
 		}
+
 		if c.clock.SleepUntil(c.tasks.Context(), c.clock.Now().Add(pause)) != nil {
 			return
 		}
+
 		pause = min(2*pause, maxListenPause)
 	}
 }
@@ -66,6 +69,7 @@ func (c *Client) runListener() {
 func (c *Client) setSubscribed(live bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	was := c.listener.isSubscribed
 	c.listener.isSubscribed = live
 	if live {
@@ -74,14 +78,17 @@ func (c *Client) setSubscribed(live bool, err error) {
 		c.listener.hasWarned = true
 		c.cfg.Logger.Warn("Pub/Sub is unavailable; waiters fall back to polling", "channel", c.channelPrefix()+c.id, "error", err)
 	}
+
 	if c.closed || live == was {
 		return
 	}
+
 	now := c.clock.Now()
 	for _, wq := range c.waitQueues {
 		if h := wq.core.Hold(); h != nil {
 			h.NoteUnsubscribed() // earlier messages may have been missed
 		}
+
 		wq.apply(now, wq.core.Resume())
 	}
 }
@@ -95,23 +102,29 @@ func (c *Client) receive(text string) {
 	if !ok || !strings.HasPrefix(owner, script.ValueMark+c.id+".") {
 		return // for another client, whose locks are not ours to release
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if message.IsWanted {
 		if wq := c.waitQueues[key]; wq != nil {
 			wq.core.Wanted(owner)
 		}
+
 		return
 	}
+
 	if c.closed {
 		return
 	}
+
 	now := c.clock.Now()
 	wq := c.waitQueues[key]
 	sharing := sharingOf(owner)
 	if sharing.isSharer {
 		wq = c.waitQueues[owner] // a reader or a caller of a semaphore has a queue for each owner
 	}
+
 	if wq != nil {
 		if action, ours := wq.core.Granted(now, owner, grant); ours {
 			wq.isContended = true // a handoff shows that the lock has had a holder
@@ -119,12 +132,15 @@ func (c *Client) receive(text string) {
 			if sharing.isSharer && grant.Others { // a writer's release serves only the first of the queue
 				c.admitSharersLocked(wq.backgroundCtx, key)
 			}
+
 			return
 		}
 	}
+
 	if c.isReleasing(lockOwner{key, owner}) {
 		return // the message is late: the owner has had the lock, and is releasing it
 	}
+
 	// No call waits for the lock any more, so release it in the background. Calls may even have used it, and lost it, before
 	// this message came. So all fencing tokens of the grant count as used.
 	c.undoLocked(c.tasks.Context(), c.lockOfKey(key, sharing), owner, core.Unanswered{}, grant.Last)

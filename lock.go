@@ -53,9 +53,11 @@ func (c *Client) newLock(name string, s sharing, opts []Option) *Lock {
 			o.apply(l)
 		}
 	}
+
 	if len(opts) > 0 || s.isSharer {
 		l.complete()
 	}
+
 	return l
 }
 
@@ -72,6 +74,7 @@ func (l *Lock) complete() {
 	if l.source == (queueSource{}) { // a ticket needs the whole TTL, to outlast an outage during Adopt
 		l.kind.Terms = l.kind.Terms.Limited(l.maxHold)
 	}
+
 	terms := l.kind.Terms
 	l.kind.Label = l.label
 	// A release hands the lock over with a short margin. That must not cut a margin on which the caller relies.
@@ -81,13 +84,16 @@ func (l *Lock) complete() {
 		l.queueTerms.newcomer = lockproto.NewQueueTerms(terms, l.c.cfg.MaxQueue, l.c.channelPrefix())
 		l.queueTerms.formerHolder = lockproto.NewQueueTerms(terms, 0, l.c.channelPrefix())
 	}
+
 	l.obtain = obtainExclusive
 	if l.sharing.isSharer {
 		l.obtain = obtainShared
 	}
+
 	if l.needsReplicas() {
 		l.obtain = withReplicas(l.obtain)
 	}
+
 	if l.isReentrant {
 		l.obtain = withReentry(l.obtain)
 	}

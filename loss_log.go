@@ -25,9 +25,11 @@ type recentLosses struct {
 func (c *Client) logLoss(name string, cause error) {
 	c.losses.mu.Lock()
 	defer c.losses.mu.Unlock()
+
 	if c.losses.count == 0 {
 		c.tasks.Start(c.summarizeLosses)
 	}
+
 	c.losses.count++
 	c.losses.last = cause
 	if c.losses.count <= maxLossWarnings {

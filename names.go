@@ -26,6 +26,7 @@ func keysOf(prefix, name string) (keys lockproto.Keys, err error) {
 	case isOnlyHashTag(key):
 		return keys, invalidf("name %q: a key that consists only of a hash tag would share its wait queue with the key %q", name, key[1:len(key)-1])
 	}
+
 	return lockproto.KeysOf(key), nil
 }
 

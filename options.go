@@ -39,6 +39,7 @@ func WithMaxWait(d time.Duration) Option {
 		if d < 0 {
 			l.fail(invalidf("max wait %s: it can't be negative", d))
 		}
+
 		l.maxWait = d
 	})
 }
@@ -56,6 +57,7 @@ func WithMaxHold(d time.Duration) Option {
 		if d < 0 {
 			l.fail(invalidf("max hold %s: it can't be negative", d))
 		}
+
 		l.maxHold = d
 	})
 }

@@ -20,12 +20,15 @@ func withReentry(obtain obtainFunc) obtainFunc {
 		if err != nil {
 			return lease, err
 		}
+
 		if lease != nil {
 			return lease, nil
 		}
+
 		if err := checkContext(ctx); err != nil { // it may have ended with the outer lease
 			return nil, unavailable("acquire", l.name, err)
 		}
+
 		return obtain(ctx, l, mode)
 	}
 }
@@ -36,20 +39,25 @@ func (l *Lock) reenter(ctx context.Context, mode acquireMode) (*Lease, error) {
 		if l.excludesMore(outer) {
 			return nil, invalidf("%q: the context shares this lock with other holders, and the call would have to exclude them: release it first", l.name)
 		}
+
 		hasTurn, err := outer.awaitTurn(ctx, l, mode.waits)
 		if err != nil {
 			return nil, err
 		}
+
 		if !hasTurn {
 			continue
 		}
+
 		if lease := outer.addInner(l, mode.isReleasedByCall); lease != nil {
 			return lease.applyOptions(ctx, mode)
 		}
+
 		if contextError(ctx) != nil || l.c.isClosed() {
 			break
 		}
 	}
+
 	return nil, nil
 }
 
@@ -63,19 +71,23 @@ func (l *Lease) awaitTurn(ctx context.Context, inner *Lock, wait bool) (bool, er
 			l.nesting.turnToken = make(chan struct{}, 1)
 		}
 	}
+
 	token := l.nesting.turnToken
 	c.mu.Unlock()
 	if token == nil {
 		return true, nil
 	}
+
 	select {
 	case token <- struct{}{}:
 		return true, nil
 	default:
 	}
+
 	if wait {
 		inner.noteWait(ctx)
 	}
+
 	for long := time.After(longTurnWait); wait; {
 		select {
 		case token <- struct{}{}:
@@ -88,8 +100,10 @@ func (l *Lease) awaitTurn(ctx context.Context, inner *Lock, wait bool) (bool, er
 			wait = false
 		}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	held := l.heldErrorLocked(c.clock.Now())
 	held.Own = true
 	held.hint = ", and another inner call has its turn: if that one is the caller, it has to pass down the context of its own lease"
@@ -104,11 +118,13 @@ func (l *Lease) addInner(lock *Lock, isReleasedByCall bool) *Lease {
 	c := l.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	hasEnded := l.err != nil || l.released || c.closed || l.hold.core.Lease.End() != core.NotEnded
 	if hasEnded {
 		l.nesting.endTurn()
 		return nil
 	}
+
 	inner := &Lease{lock: lock, hold: l.hold, outer: l, isReleasedByCall: isReleasedByCall, turn: l.turn, began: l.began}
 	l.nesting.inner[inner] = struct{}{}
 	return inner
@@ -123,9 +139,11 @@ func (l *Lease) applyOptions(ctx context.Context, mode acquireMode) (*Lease, err
 			return nil, acquireError(l.lock.name, contextError(ctx), nil, err)
 		}
 	}
+
 	if !mode.defersMaxHold {
 		l.startMaxHold()
 	}
+
 	return l, nil
 }
 
@@ -136,9 +154,11 @@ func (l *Lock) leaseIn(ctx context.Context) *Lease {
 		if b == nil {
 			return nil
 		}
+
 		if own := b.lease.Of(l.name); own != nil && own.lock.c == l.c && own.Err() == nil {
 			return own
 		}
+
 		ctx = b.Context
 	}
 }
@@ -163,6 +183,7 @@ func (l *Lease) appendWithInnerLocked(to []*Lease) []*Lease {
 			to = inner.appendWithInnerLocked(to)
 		}
 	}
+
 	return to
 }
 
@@ -175,9 +196,11 @@ func (l *Lease) markReleasedLocked() (isLast bool) {
 		if l.outer == nil {
 			return true
 		}
+
 		delete(l.outer.nesting.inner, l)
 		l.outer.nesting.endTurn()
 	}
+
 	return false
 }
 
@@ -189,13 +212,16 @@ func (l *Lock) noteWait(ctx context.Context) {
 	if trace := c.cfg.Trace; trace != nil && trace.Wait != nil {
 		trace.Wait(WaitTrace{Name: l.name})
 	}
+
 	if l.isReentrant {
 		return
 	}
+
 	own := l.leaseIn(ctx)
 	if own == nil {
 		return
 	}
+
 	c.cfg.Logger.Warn("possible deadlock: a call is waiting for a lock that its own context holds"+l.hintFor(own), "name", l.name)
 }
 
@@ -209,6 +235,7 @@ func (l *Lock) hintFor(own *Lease) string {
 	if l.excludesMore(own) {
 		return ": release the outer lease first"
 	}
+
 	return ": give the inner call the option lockkeeper.Reentrant"
 }
 
@@ -217,6 +244,7 @@ func (l *Lock) explainOwnHold(ctx context.Context, err error) {
 	if l.isReentrant || l.parts != nil {
 		return
 	}
+
 	if own := l.leaseIn(ctx); own != nil {
 		var held *HeldError
 		if errors.As(err, &held) {

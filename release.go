@@ -38,6 +38,7 @@ func (l *Lease) Release(ctx context.Context) error {
 	if l.parts != nil {
 		return releaseParts(ctx, l.parts)
 	}
+
 	r := l.beginRelease(ctx)
 	return r.finish(ctx)
 }
@@ -50,6 +51,7 @@ func releaseForHolders(ctx context.Context, leases ...*Lease) {
 		releases[i] = lease.beginRelease(ctx)
 		releases[i].isTraced = false
 	}
+
 	_ = forEach(releases, func(_ int, r release) error { return r.finish(ctx) }) // a failed release continues in the background
 }
 
@@ -79,15 +81,18 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 	if why == nil {
 		why = l.finish(errReleased)
 	}
+
 	if why != errReleased && errors.Is(why, ErrLost) { // errors.Is is slow enough to show in the profile of a free lock
 		r.err = why // for an inner lease, the lock may still be held
 	}
+
 	c.mu.Lock()
 	r.isTraced = l.isGrantTraced
 	isFirst := !l.released
 	if isFirst && c.closed {
 		c.shutdown.WorkStopped(now)
 	}
+
 	switch end := h.core.Lease.End(); {
 	case !isFirst || !l.markReleasedLocked(): // a reentrant call may still use the lock
 		r.isPassed = isFirst && r.err == nil
@@ -98,6 +103,7 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 		} else {
 			c.startUndoLocked(h.newUndoLocked(ctx, h.core.Unanswered))
 		}
+
 		r.err = why
 		if why == errReleased { // it has ended in the meantime
 			r.err = l.lostError(end)
@@ -123,19 +129,23 @@ func (r *release) endTurnLocked() {
 	if h.waitQueue != nil && !c.closed {
 		next, waitsAgain = h.waitQueue.core.Done(r.began)
 	}
+
 	if next != nil {
 		next.Call.(queueWaiter).accept(h, r.began, contended)
 		r.isPassed = true
 		return
 	}
+
 	c.keeper.Drop(&h.core.Lease)
 	if h.waitQueue != nil {
 		h.waitQueue.sent = r.began
 	}
+
 	if waitsAgain {
 		h.waitQueue.heldUntil = r.began
 		r.next = h.waitQueue.nextRequest(r.began, core.SentInBackground, h.core.Lease.Until())
 	}
+
 	r.needsServer = true
 	c.awaitingRelease[h] = struct{}{}
 	c.tasks.BeginWork() // finish ends it
@@ -147,11 +157,14 @@ func (r *release) finish(ctx context.Context) error {
 	err := r.err
 	if r.needsServer {
 		defer c.tasks.EndWork()
+
 		err = cmp.Or(r.err, r.send(ctx))
 	}
+
 	if r.isTraced && c.cfg.Trace.Release != nil {
 		c.cfg.Trace.Release(ReleaseTrace{Context: ctx, Lease: r.lease, Passed: r.isPassed, Took: c.clock.Now().Sub(r.began), Err: err})
 	}
+
 	return err
 }
 
@@ -163,12 +176,14 @@ func (r *release) newMachine(ctx context.Context) (machine core.Release, graceEn
 	if answered := c.health.LastAnswer(); answered > began && c.health.Failure(h.lock.key()) == nil {
 		began = answered // the time behind other releases of All or Close does not count while Redis answers
 	}
+
 	graceEnd = began.Add(core.ReleaseGrace + c.health.Slowness())
 	callerWaitsUntil := max(graceEnd, c.clock.DeadlineOf(ctx))
 	machine = core.NewRelease(min(h.core.Lease.Until(), began.Add(core.MaxRetry), callerWaitsUntil))
 	if ctx.Err() != nil {
 		machine.Hurry(graceEnd)
 	}
+
 	return machine, graceEnd
 }
 
@@ -178,6 +193,7 @@ func (r *release) send(ctx context.Context) error {
 	h := l.hold
 	c := l.lock.c
 	defer h.undoUnanswered(ctx)
+
 	machine, graceEnd := r.newMachine(ctx)
 	now := c.clock.NowOrEarlier()
 	step := machine.Start(now)
@@ -190,20 +206,24 @@ func (r *release) send(ctx context.Context) error {
 				step = machine.Done(deleted)
 				continue
 			}
+
 			if classifyError(err).Answer == core.Rejected {
 				c.mu.Lock()
 				c.logUnreleasedLocked(l.lock, err)
 				c.mu.Unlock()
 				return unavailable("release", l.lock.name, err)
 			}
+
 			if last == nil || !transport.IsCutOff(err) { // an earlier error says more than a request that was cut off
 				last = err
 			}
+
 			step = machine.Failed(c.clock.Now(), noEffect(err))
 		case core.Sleep:
 			if c.clock.SleepUntil(ctx, step.Until) != nil {
 				machine.Hurry(graceEnd)
 			}
+
 			now = c.clock.Now()
 			step = machine.Resume(now)
 		case core.Freed:
@@ -224,10 +244,12 @@ func (r *release) continueInBackground(ctx context.Context, cause error) {
 	c := r.lease.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.tasks.IsStopped() {
 		c.logUnreleasedLocked(h.lock, cause)
 		return
 	}
+
 	p := h.startPendingReleaseLocked(ctx, core.Unanswered{})
 	p.lastErr = cause
 	p.usedFence = r.usedFence()
@@ -246,6 +268,7 @@ func (r *release) usedFence() uint64 {
 	if c.clock.NowOrEarlier().Sub(l.began) > c.cfg.FenceTTL/2 { // the counter may be gone, and the server's clock set back
 		used = max(used, uint64(l.Fence()))
 	}
+
 	return used
 }
 
@@ -265,8 +288,10 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 			deadline = min(deadline, next.Deadline)
 			request.Next = next.describe(next.lock.ttl, next.lock.queueTerms.formerHolder)
 		}
+
 		got.reply, got.err = h.lock.sendRelease(ctx, deadline, request)
 	}
+
 	now := c.clock.Now()
 	result := acquireResult{Reply: core.Reply{Answer: core.Late}} // the request didn't rejoin the wait queue
 	switch {
@@ -276,6 +301,7 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 		if result.Answer == core.NoAnswer && deadline.Sub(r.began) < c.health.Patience() {
 			result.err = transport.CutOff(result.err) // the lease has ended too soon for an answer, so waiters must not report an outage
 		}
+
 	case isSent: // the combined request of All has succeeded
 		deleted = true
 	case waitsAgain && lockproto.AnswersNext(got.reply): // the process waits again, or has the lock again
@@ -289,15 +315,19 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 			result.Answer = core.NoAnswer
 		}
 	}
+
 	if isFirst && h.waitQueue != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
+
 		if err != nil {
 			c.releasing[h.id()] = struct{}{} // see isReleasing; undoUnanswered removes it
 		}
+
 		action := h.waitQueue.core.Released(now, h.core.Owner, next.Request, result.Reply)
 		h.waitQueue.applyAnswer(now, action, next, result)
 	}
+
 	return deleted, err
 }
 
@@ -312,6 +342,7 @@ func (h *hold) undoUnanswered(ctx context.Context) {
 	c := h.lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	delete(c.releasing, h.id())
 	delete(c.awaitingRelease, h)
 	if h.core.Unanswered.Count > 0 {
@@ -363,11 +394,13 @@ func (p *pendingRelease) remove() {
 func (c *Client) releasesPromisedUntil() (until core.Instant) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, ofKey := range c.pendingReleases {
 		for _, p := range ofKey {
 			until = max(until, p.promisedUntil)
 		}
 	}
+
 	return until
 }
 
@@ -375,6 +408,7 @@ func (c *Client) releasesPromisedUntil() (until core.Instant) {
 func (c *Client) resendPendingReleases(key string, now core.Instant) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, p := range c.pendingReleases[key] {
 		p.endWithdrawal() // wakes an earlier Try that waits for this release
 		p.endWithdrawal = c.withdrawals.begin(key, now).end
@@ -382,6 +416,7 @@ func (c *Client) resendPendingReleases(key string, now core.Instant) bool {
 			p.schedule(0) // due at once
 		}
 	}
+
 	return len(c.pendingReleases[key]) > 0
 }
 
@@ -391,6 +426,7 @@ func (h *hold) newUndoLocked(ctx context.Context, unanswered core.Unanswered) *u
 		h.marginTimer.Stop()
 		delete(h.lock.c.pastMaxHold, h)
 	}
+
 	delete(h.lock.c.awaitingRelease, h)
 	u := newUndo(ctx, h.lock, h.core.Owner, unanswered, h.core.Used())
 	u.ttl = max(u.ttl, h.core.Lease.KeyLife(h.lock.c.clock.Now()))
@@ -399,6 +435,7 @@ func (h *hold) newUndoLocked(ctx context.Context, unanswered core.Unanswered) *u
 		if reply.IsReleased {
 			h.releaseOnNewPrimary(ctx)
 		}
+
 		return reply, err
 	}
 	return u

@@ -33,6 +33,7 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	if err := l.lock.c.cfg.checkTTL(ttl); err != nil {
 		return err
 	}
+
 	c := l.lock.c
 	return l.extend(ctx, ttl, min(c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxRetry)))
 }
@@ -42,18 +43,23 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instan
 	if err := l.Err(); err != nil {
 		return err
 	}
+
 	if l.parts != nil {
 		return forEach(l.parts, func(_ int, part *Lease) error { return part.extend(ctx, ttl, limit) })
 	}
+
 	if err := checkContext(ctx); err != nil {
 		return unavailable("extend", l.lock.name, err)
 	}
+
 	c := l.lock.c
 	c.mu.Lock()
 	if l.err != nil { // the hold may be the next call's by now
 		defer c.mu.Unlock()
+
 		return l.err
 	}
+
 	h := l.hold.core
 	h.ChangeTerms(core.Terms{TTL: ttl, Margin: c.cfg.margin(ttl)})
 	c.keeper.Change(&h.Lease, h.Kind.Terms)
@@ -62,6 +68,7 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instan
 	if lost := l.Err(); lost != nil {
 		return lost
 	}
+
 	return unavailable("extend", l.lock.name, err)
 }
 
@@ -70,6 +77,7 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instan
 func (c *Client) runKeeper() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	for {
 		c.mu.Lock()
 		now := c.clock.Sync()
@@ -78,9 +86,11 @@ func (c *Client) runKeeper() {
 		if c.closed && !c.shutdown.Renews(now) {
 			renew = nil // the keeper still reports these leases when they expire
 		}
+
 		for due := c.keeper.DueQueue(now); due != nil; due = c.keeper.DueQueue(now) {
 			due.Of.(*waitQueue).apply(now, due.Resume())
 		}
+
 		wake := c.keeper.Rest(now)
 		c.keeperWakesAt = wake
 		c.mu.Unlock()
@@ -88,6 +98,7 @@ func (c *Client) runKeeper() {
 		for _, l := range ended {
 			holdOf(l).lose(l.End(), now)
 		}
+
 		c.renewAll(renew)
 		c.noteLateWakeUp(late)
 
@@ -95,6 +106,7 @@ func (c *Client) runKeeper() {
 		if wake != core.Never {
 			sleep = c.clock.Until(wake) // the steps above took time
 		}
+
 		timer.Reset(sleep)
 		select {
 		case <-timer.C:
@@ -112,9 +124,11 @@ func (c *Client) wakeKeeperLocked(now core.Instant) {
 	if !c.isKeeperStarted && wake != core.Never {
 		c.isKeeperStarted = c.tasks.Start(c.runKeeper)
 	}
+
 	if wake >= c.keeperWakesAt {
 		return
 	}
+
 	c.keeperWakesAt = min(c.keeperWakesAt, max(wake, now)) // one wake-up is enough; work that comes overdue does not make the keeper late
 	select {
 	case c.keeperWakeUp <- struct{}{}:
@@ -134,10 +148,12 @@ func (c *Client) noteLateWakeUp(by time.Duration) {
 	if by < lateFrom {
 		return
 	}
+
 	n := c.lateWakeUps.Add(1)
 	if by >= logLateFrom {
 		c.cfg.Logger.Warn("lease renewal ran late: this process is starved of CPU or was suspended", "by", by, "times", n)
 	}
+
 	if trace := c.cfg.Trace; trace != nil && trace.Late != nil {
 		trace.Late(by)
 	}
@@ -155,14 +171,17 @@ func (c *Client) renewAll(leases []*core.Lease) {
 	requests := make(map[request][]*core.Lease)
 	c.mu.Lock() // Extend may change the TTL of a lease
 	defer c.mu.Unlock()
+
 	for _, l := range leases {
 		r := request{ttl: l.Terms().TTL, isSharer: holdOf(l).lock.sharing.isSharer}
 		// An overdue renewal may have failed only because its batch went to the server of another key.
 		if c.layout.NeedsOneSlot() || l.IsOverdue() && c.layout.MayHaveSeveralServers() {
 			r.slot = script.Slot(holdOf(l).lock.key())
 		}
+
 		requests[r] = append(requests[r], l)
 	}
+
 	for _, all := range requests {
 		for batch := range slices.Chunk(all, core.Batch) {
 			c.startRenewalLocked(batch)
@@ -184,14 +203,17 @@ func (c *Client) startRenewalLocked(batch []*core.Lease) {
 		c.tasks.Start(func() { send() })
 		return
 	}
+
 	for _, l := range batch {
 		holdOf(l).renewErr = cmp.Or(holdOf(l).renewErr, failure)
 	}
+
 	entry := newRetryEntry(func(core.Instant) func() bool {
 		batch = slices.DeleteFunc(batch, func(l *core.Lease) bool { return l.End() != core.NotEnded })
 		if len(batch) == 0 {
 			return nil
 		}
+
 		return send
 	})
 	due := min(c.clock.NowOrEarlier(), batch[0].Until().Add(-batch[0].Terms().TTL)) // the oldest lease goes first
@@ -213,11 +235,13 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 		if i == 0 || asked[i] != asked[i-1] {
 			ttl = lockproto.MillisOf(asked[i].TTL)
 		}
+
 		r.Add(h.describe(anyFence), ttl)
 		own := l.Deadline(sent)
 		if limit != core.Never { // Extend does not retry, so its request gets more time
 			own = l.DeadlineWithin(sent, core.MaxRetry)
 		}
+
 		deadline = max(deadline, c.health.StretchDeadline(sent, own, l.Until()))
 	}
 	c.mu.Unlock()
@@ -228,18 +252,22 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 	if r.IsForOneSharer() && script.IsSlotMoving(err) {
 		reply, err = r.SendKeyByKey(func(step lockproto.Request) (any, error) { return c.sendRenewal(ctx, deadline, step) })
 	}
+
 	if c.layout.MustSplit(request.Keys, err) {
 		c.renewAll(batch) // which now sends a request for each slot
 		return err
 	}
+
 	var outcomes []core.Outcome
 	if err == nil {
 		outcomes, err = lockproto.ReadRenew(reply, len(batch))
 	}
+
 	c.recordRenewal(batch, asked, sent, outcomes, err)
 	if trace := c.cfg.Trace; trace != nil && trace.Renew != nil {
 		trace.Renew(RenewTrace{Leases: len(batch), Took: c.clock.Now().Sub(sent), Err: err})
 	}
+
 	return err
 }
 
@@ -250,9 +278,11 @@ func (c *Client) sendRenewal(ctx context.Context, deadline core.Instant, r lockp
 	if c.cfg.Sentinel != nil {
 		return c.sendReplicated(ctx, replication.Need{Urgent: true}, deadline, r)
 	}
+
 	if batcher := c.batchers.renew[r.Script]; batcher != nil && c.layout.NeedsOneSlot() {
 		return batcher.Run(ctx, deadline, r.Keys, r.Args)
 	}
+
 	return c.send(ctx, deadline, r)
 }
 
@@ -269,6 +299,7 @@ func (c *Client) recordRenewal(batch []*core.Lease, asked []core.Terms, sent cor
 		if outcomes != nil {
 			outcome = outcomes[i]
 		}
+
 		holdOf(l).renewErr = err
 		// The request has gone to the server of the first key, so only for that key is "not ours" certain.
 		if isMissing := outcome == core.NotOurs && i > 0; isMissing || isMoving {
@@ -276,10 +307,12 @@ func (c *Client) recordRenewal(batch []*core.Lease, asked []core.Terms, sent cor
 			c.tasks.Start(func() { c.renewAlone(ctx, l, isMissing) })
 			continue
 		}
+
 		if end := c.keeper.Renewal(l, asked[i], sent, now, outcome); end != core.NotEnded && end != core.Withdrawn {
 			lost = append(lost, l)
 		}
 	}
+
 	c.wakeKeeperLocked(now)
 	c.mu.Unlock()
 	for _, l := range lost {
@@ -292,14 +325,17 @@ func (c *Client) renewAlone(ctx context.Context, l *core.Lease, wasMissing bool)
 	isKept := func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
+
 		return l.End() == core.NotEnded
 	}
 	if !isKept() {
 		return
 	}
+
 	if err := c.renew(ctx, []*core.Lease{l}, core.Never); err != nil {
 		return
 	}
+
 	if wasMissing && isKept() {
 		c.layout.StartSurvey(ctx) // the lock exists after all, so find out whether a proxy spreads the keys over servers
 	}

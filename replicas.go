@@ -37,18 +37,22 @@ func withReplicas(obtain obtainFunc) obtainFunc {
 		unconfirmed.reserve += l.confirmReserve()
 		watch := l.c.watches.join(l.key())
 		defer l.c.watches.leave(l.key())
+
 		lease, err := l.obtainReplicated(ctx, obtain, unconfirmed, watch)
 		if held, ok := err.(*HeldError); ok && mode.waits && held.mayBeOwnGrant(l.c.id) {
 			if outage := watch.outage(l.c.clock.Now(), unconfirmed.reserve); outage != nil {
 				return nil, acquireError(l.name, contextError(ctx), nil, outage)
 			}
 		}
+
 		if err != nil {
 			return nil, err
 		}
+
 		if !mode.defersMaxHold {
 			lease.startMaxHold()
 		}
+
 		return lease, nil
 	}
 }
@@ -61,6 +65,7 @@ func (c *Client) endOfCall(ctx context.Context, mode acquireMode) core.Instant {
 	if mode.waits {
 		return c.clock.DeadlineOf(ctx)
 	}
+
 	return min(mode.until, c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxTry))
 }
 
@@ -70,6 +75,7 @@ func (l *Lock) confirmReserve() time.Duration {
 	if !l.needsReplicas() {
 		return 0
 	}
+
 	return 2 * min(longSilence, max(time.Duration(l.c.confirmTime.Load()), l.c.health.RoundTrip(l.key())))
 }
 
@@ -85,6 +91,7 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 		if hasEndedSoonAfter && (errors.Is(err, ErrUnavailable) || transport.IsCutOff(err)) {
 			return acquireError(l.name, contextError(ctx), nil, replicaErr)
 		}
+
 		return err
 	}
 	for {
@@ -92,6 +99,7 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 		if err != nil {
 			return nil, explain(err)
 		}
+
 		granted := c.clock.Now()
 		watch.begin(granted)
 		err = lease.confirmGrant(ctx, until)
@@ -101,24 +109,29 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 		if err == nil {
 			return lease, nil
 		}
+
 		lease.abandon(ctx, until)
 		again := c.clock.Now().Add(pauseAfterLostGrant)
 		if mode.waits && again >= until && errors.As(err, new(*replication.TooFewError)) {
 			<-ctx.Done() // the deadline has cut the wait for the replicas short, so it is what ends the call
 		}
+
 		// A call that does not wait asks again only if its grant has vanished, and it has time left.
 		mayAskAgain := mode.waits || (errors.Is(err, errGrantGone) && again < until)
 		hasWaitedOnlyForHolders := lease.wasContended && replicaErr == nil
 		if final := l.finalConfirmError(ctx, err, granted, mayAskAgain, hasWaitedOnlyForHolders); final != nil {
 			return nil, final
 		}
+
 		if errors.Is(err, replication.ErrNotReplicated) {
 			if replicaErr == nil {
 				c.cfg.Logger.Warn("waiting for replicas to confirm a lock", "name", l.name, "error", err)
 			}
+
 			replicaErr = err
 			replicaErrAt = c.clock.Now()
 		}
+
 		if c.clock.SleepUntil(ctx, again) != nil || ctx.Err() != nil {
 			return nil, explain(acquireError(l.name, contextError(ctx), nil, err))
 		}
@@ -135,6 +148,7 @@ func (l *Lock) finalConfirmError(ctx context.Context, err error, granted core.In
 	case !mayAskAgain || l.endsWait(err):
 		return acquireError(l.name, contextError(ctx), nil, err)
 	}
+
 	return nil
 }
 
@@ -143,6 +157,7 @@ func (l *Lock) endsWait(err error) bool {
 	if errors.As(err, new(*replication.TooFewError)) {
 		return l.failsOnTooFew
 	}
+
 	r := classifyError(err)
 	return r.Answer == core.Rejected || r.Panicked || errors.Is(err, replication.ErrSentinelRefuses)
 }
@@ -161,6 +176,7 @@ func (l *Lease) confirmGrant(ctx context.Context, until core.Instant) error {
 		// would fail in the same way. confirm has a limit of its own.
 		return l.confirm(ctx, c.clock.DeadlineOf(ctx))
 	}
+
 	return l.confirm(ctx, until)
 }
 
@@ -194,12 +210,15 @@ func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 			return err
 		}
 	}
+
 	now := c.clock.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if lease := &h.core.Lease; lease.End() != core.NotEnded || now >= lease.Until() {
 		return errGrantGone
 	}
+
 	l.isUnconfirmed = false
 	h.confirmed = true
 	h.replicas = max(h.replicas, l.lock.replicas)
@@ -211,6 +230,7 @@ func (l *Lease) expectedFenceLocked() uint64 {
 	if l.lock.c.cfg.Sentinel != nil && !l.hold.confirmed { // a new primary may have handed the lock to the same owner, with another fencing token
 		return l.hold.core.FirstFence()
 	}
+
 	return anyFence
 }
 
@@ -227,6 +247,7 @@ func (l *Lease) confirmDeadlineLocked() core.Instant {
 	if c.cfg.Sentinel != nil {
 		return latest
 	}
+
 	likeRenewal := lease.DeadlineWithin(now, maxConfirmAttempt)
 	return min(latest, c.health.StretchDeadline(now, likeRenewal, lease.Until()))
 }
@@ -237,6 +258,7 @@ func (l *Lease) renewOnReplicas(ctx context.Context, fence uint64, until core.In
 	c := l.lock.c
 	ctx, cancel := l.Bind(ctx) // ends with Close
 	defer cancel()
+
 	need := replication.Need{AtLeast: l.lock.replicas}
 	var r lockproto.Renew
 	r.Add(l.hold.describe(fence), l.hold.lock.ttl)
@@ -250,9 +272,11 @@ func (l *Lease) renewOnReplicas(ctx context.Context, fence uint64, until core.In
 			_ = l.endAsLost() // the caller never gets this lease
 		}
 	}
+
 	if l.Err() != nil && !errors.Is(err, replication.ErrNotReplicated) {
 		return errGrantGone
 	}
+
 	return err
 }
 
@@ -266,8 +290,10 @@ func (h *hold) releaseOnNewPrimary(ctx context.Context) {
 	if c.cfg.Sentinel == nil {
 		return
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	used := h.core.Used()
 	c.tasks.StartAwaited(func() {
 		ctx := breaker.WithPriority(c.tasks.WithValuesOf(ctx), h.priority)
@@ -303,14 +329,17 @@ type replicaWatches struct {
 func (ws *replicaWatches) join(key string) *replicaWatch {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
+
 	if ws.byKey == nil {
 		ws.byKey = make(map[string]*replicaWatch)
 	}
+
 	w := ws.byKey[key]
 	if w == nil {
 		w = new(replicaWatch)
 		ws.byKey[key] = w
 	}
+
 	w.calls++
 	return w
 }
@@ -318,6 +347,7 @@ func (ws *replicaWatches) join(key string) *replicaWatch {
 func (ws *replicaWatches) leave(key string) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
+
 	w := ws.byKey[key]
 	if w.calls--; w.calls == 0 {
 		delete(ws.byKey, key)
@@ -328,6 +358,7 @@ func (ws *replicaWatches) leave(key string) {
 func (w *replicaWatch) begin(now core.Instant) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.grants.Begin(now)
 }
 
@@ -336,6 +367,7 @@ func (w *replicaWatch) begin(now core.Instant) {
 func (w *replicaWatch) end(now core.Instant, err error, wasRushed, hadTime bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	switch {
 	case err == nil:
 		w.grants.Confirmed(now)
@@ -357,15 +389,18 @@ func (w *replicaWatch) end(now core.Instant, err error, wasRushed, hadTime bool)
 func (w *replicaWatch) outage(now core.Instant, reserve time.Duration) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	minWaited := longSilence        // of all failed grants together
 	maxAge := longSilence + reserve // of the last failed grant
 	if !w.grants.IsOutage(now, minWaited, maxAge) {
 		return nil
 	}
+
 	waited := w.grants.Waited(now).Round(time.Millisecond)
 	if w.replicaErr == nil {
 		return fmt.Errorf("the grants of this process have waited %s for replicas: %w", waited, replication.ErrNotReplicated)
 	}
+
 	return fmt.Errorf("the grants of this process have waited %s for replicas: %w", waited, w.replicaErr)
 }
 

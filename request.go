@@ -57,13 +57,16 @@ func (r *acquireRequest) send(ctx context.Context, mode waitMode) response {
 		ttl = lockproto.MillisOf(terms.TTL)
 		queue = lockproto.NewQueueTerms(terms, 0, l.c.channelPrefix())
 	}
+
 	if r.PollTTL != 0 {
 		ttl = lockproto.MillisOf(r.PollTTL)
 	}
+
 	acquire := r.describe(ttl, queue)
 	if mode == failIfHeld {
 		acquire.Position = ""
 	}
+
 	reply, err := l.source.sendAcquire(ctx, l, r.Deadline, acquire)
 	return response{reply, err}
 }
@@ -81,10 +84,12 @@ func (r *acquireRequest) readResponse(got response) acquireResult {
 	if got.err != nil {
 		return acquireResult{Reply: classifyError(got.err), err: got.err}
 	}
+
 	reply, err := lockproto.ReadAcquire(got.reply, &r.lock.keys)
 	if err != nil {
 		return acquireResult{Reply: core.Reply{Answer: core.Rejected}, err: err}
 	}
+
 	return r.resultOf(&reply)
 }
 
@@ -111,6 +116,7 @@ func (r *acquireRequest) resultOfGrant(reply *lockproto.AcquireReply) acquireRes
 	if reply.Fence <= 0 {
 		return acquireResult{Reply: core.Reply{Answer: core.Rejected}, err: errors.New("the server granted the lock without a fence")}
 	}
+
 	grant := core.Grant{
 		Fence: uint64(reply.Fence), Last: reply.LastFence, Server: reply.ServerTime,
 		Slot: reply.Slot, Others: reply.OthersWait, IsSubscribed: r.isSubscribed,
@@ -128,6 +134,7 @@ func (r *acquireRequest) resultOfRefusal(reply *lockproto.AcquireReply) acquireR
 		held.Err = queueFull(reply.Before)
 		return acquireResult{Reply: core.Reply{Answer: core.Rejected, NoEffect: true}, held: held}
 	}
+
 	return acquireResult{held: held, Reply: core.Reply{
 		Answer: core.Held, Left: reply.Left, Server: reply.ServerTime, Before: reply.Before,
 		Fence: uint64(held.Holder.Fence), IsUnsubscribed: !r.isSubscribed,
@@ -139,6 +146,7 @@ func classifyError(err error) core.Reply {
 	if _, isLost := err.(*LostError); isLost { // the ticket passed to Adopt no longer holds the lock
 		return core.Reply{Answer: core.Rejected, NoEffect: true}
 	}
+
 	var reply *ReplyError
 	switch hasPanicked := errors.As(err, new(*script.PanicError)); {
 	case errors.Is(err, script.ErrClientClosed):
@@ -148,10 +156,12 @@ func classifyError(err error) core.Reply {
 	case !errors.As(err, &reply):
 		return core.Reply{Answer: core.NoAnswer, Panicked: hasPanicked, Stale: script.Closed(err)}
 	}
+
 	answer := core.Rejected
 	if script.Classify(reply.Code, reply.Message) == script.Transient {
 		answer = core.Trouble
 	}
+
 	return core.Reply{Answer: answer, NoEffect: script.NoEffect(reply.Code, reply.Message), Stale: script.IsReadOnly(reply.Message)}
 }
 
@@ -165,6 +175,7 @@ func ranOutOfTime(ctx context.Context, err error, took time.Duration) bool {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < time.Millisecond {
 		<-ctx.Done() // a request can notice the deadline a moment before ctx does
 	}
+
 	return ctx.Err() != nil && took < longSilence && !transport.ShowsFailure(err)
 }
 
@@ -202,6 +213,7 @@ func (queueSource) sendAcquire(ctx context.Context, l *Lock, deadline core.Insta
 func (queueSource) undoAcquire(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered) {
 	l.c.mu.Lock()
 	defer l.c.mu.Unlock()
+
 	l.c.undoLocked(ctx, l, owner, unanswered, 0)
 }
 
@@ -224,9 +236,11 @@ func (r *acquireRequest) sendAndKeepOverdue(ctx context.Context, mode waitMode, 
 	if limit <= r.Deadline || !c.health.MayAnswerLate(r.lock.key(), r.Sent) || c.asyncRequests.Load() >= maxAsyncRequests {
 		return r.send(ctx, mode), nil
 	}
+
 	async := startAsyncRequest(ctx, *r, mode, limit)
 	timer := time.NewTimer(c.clock.Until(r.Deadline))
 	defer timer.Stop()
+
 	select {
 	case <-async.ended:
 		return async.response, nil
@@ -246,16 +260,19 @@ func (r *acquireRequest) sendWhileOverdue(ctx context.Context, overdue *asyncReq
 		if async.isAnswered() || script.Closed(async.response.err) || r.lock.c.clock.Now().Sub(r.Sent) >= transport.QuickAnswer {
 			return async.response, overdue
 		}
+
 		select { // the second request has failed at once, so the first one has the only connection
 		case <-overdue.ended:
 		case <-ctx.Done():
 			return async.response, overdue
 		}
 	}
+
 	if !overdue.isAnswered() { // the first request has failed, so only the second can bring an answer
 		<-async.ended
 		return async.response, nil
 	}
+
 	*r = overdue.request
 	return overdue.response, nil
 }
@@ -273,6 +290,7 @@ func startAsyncRequest(ctx context.Context, r acquireRequest, mode waitMode, lim
 		if async.response.err != nil {
 			return
 		}
+
 		if c.isClosed() {
 			// Close cuts the cleanup of failed calls short, so that may have ended before this request took the lock.
 			c.tasks.RunWhenIdle(func() { async.undo(ctx) })
@@ -282,6 +300,7 @@ func startAsyncRequest(ctx context.Context, r acquireRequest, mode waitMode, lim
 		async.response.err = ErrClosed
 		close(async.ended)
 	}
+
 	return async
 }
 

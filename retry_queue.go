@@ -70,6 +70,7 @@ func (c *Client) retryQueueLocked(key retryQueueKey) *retryQueue {
 	if q := c.retryQueues[key]; q != nil {
 		return q
 	}
+
 	q := &retryQueue{c: c, key: key, core: core.NewRetryQueue(1), wakeUp: make(chan struct{}, 1)}
 	c.retryQueues[key] = q
 	if key.kind == renewalRetry { // renewals go side by side, so that one dead connection does not cost all leases
@@ -77,6 +78,7 @@ func (c *Client) retryQueueLocked(key retryQueueKey) *retryQueue {
 		c.tasks.Start(q.run)
 		return q
 	}
+
 	c.tasks.StartAwaited(q.run) // Close waits, because it has to release what these requests take
 	return q
 }
@@ -103,6 +105,7 @@ func (q *retryQueue) sendDue() (pause time.Duration, isDone bool) {
 	c := q.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := c.clock.Now()
 	task, wake := q.core.Next(now)
 	for ; task != nil; task, wake = q.core.Next(now) {
@@ -111,10 +114,12 @@ func (q *retryQueue) sendDue() (pause time.Duration, isDone bool) {
 			c.tasks.Start(func() { q.noteEnd(send()) })
 		}
 	}
+
 	if q.core.IsDone(now) {
 		delete(c.retryQueues, q.key)
 		return 0, true
 	}
+
 	return wake.Sub(now), false
 }
 
@@ -122,6 +127,7 @@ func (q *retryQueue) noteEnd(hasFailed bool) {
 	c := q.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	q.core.Ended(c.clock.Now(), hasFailed)
 	q.wake()
 }

@@ -34,6 +34,7 @@ func (c *Client) Semaphore(name string, n int, opts ...Option) *Lock {
 	if n < 1 || n > MaxSlots {
 		l.fail(invalidf("semaphore %q with %d slots: it can have 1 to %d", name, n, MaxSlots))
 	}
+
 	return l
 }
 
@@ -61,6 +62,7 @@ func (s sharing) sharingRank() int {
 	if s.isReader() {
 		return MaxSlots + 1
 	}
+
 	return s.slots
 }
 
@@ -69,6 +71,7 @@ func (s sharing) ownerSuffix() string {
 	if !s.isSharer {
 		return ":"
 	}
+
 	return "~" + strconv.Itoa(s.slots) + ":"
 }
 
@@ -78,6 +81,7 @@ func sharingOf(owner string) sharing {
 	if !found {
 		return sharing{}
 	}
+
 	n, err := strconv.ParseUint(digits, 10, 31)
 	return sharing{isSharer: err == nil, slots: int(n)}
 }
@@ -87,6 +91,7 @@ func (l *Lock) warnOfOtherSlots(theirs int) {
 	if theirs == 0 || l.sharing.slots == 0 || theirs == l.sharing.slots {
 		return
 	}
+
 	c := l.c
 	now := c.clock.NowOrEarlier()
 	if next := c.nextSlotsWarning.Load(); int64(now) >= next && c.nextSlotsWarning.CompareAndSwap(next, int64(now.Add(time.Minute))) {
@@ -99,6 +104,7 @@ func obtainShared(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error
 	if !mode.waits {
 		return l.try(ctx, mode)
 	}
+
 	c := l.c
 	now := c.clock.Now()
 	c.mu.Lock()
@@ -106,16 +112,20 @@ func obtainShared(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error
 		c.mu.Unlock()
 		return nil, ErrClosed
 	}
+
 	q := c.sharerQueueOf(l)
 	if n := q.calls.Len(); n >= c.cfg.MaxQueue {
 		defer c.mu.Unlock()
+
 		return nil, queueFullError(l.name, q.lastAnswer(now).held, n)
 	}
+
 	a := &queuedCall{call: l.newCall(ctx, mode), joinedAt: now}
 	q.entries[&a.call] = q.calls.PushBack(a)
 	if len(q.positions) < q.maxPositions {
 		a.sendFirstRequest(ctx, &q.addPosition(&a.call, now).waitQueue, now)
 	}
+
 	return a.awaitAndUnlock(ctx, q)
 }
 
@@ -161,6 +171,7 @@ func (c *Client) sharerQueueOf(l *Lock) *sharerQueue {
 	if q := c.sharerQueues[key]; q != nil {
 		return q
 	}
+
 	// If all holders release at once, they are faster than the requests for new positions, and a later call of another
 	// process would be served. Spare positions prevent that. A short queue has no room for them.
 	holders := l.sharing.sharingRank()
@@ -197,17 +208,21 @@ func (q *sharerQueue) assignPositions(now core.Instant) {
 		} else {
 			q.addLatePosition(a, now)
 		}
+
 		used++
 	}
+
 	unused := q.positions[used:]
 	q.positions = slices.Clip(q.positions[:used])
 	for _, p := range unused {
 		if p.waitQueue.last.err == nil {
 			q.former = q.former.newer(p.waitQueue.last)
 		}
+
 		action, _ := p.waitQueue.core.Leave(p.waiter)
 		p.waitQueue.apply(now, action)
 	}
+
 	if used == 0 {
 		delete(q.c.sharerQueues, q.key)
 	}
@@ -220,6 +235,7 @@ func (q *sharerQueue) sortPositions() {
 	if i := slices.IndexFunc(known, func(p *sharerPosition) bool { return p.since() == 0 }); i >= 0 {
 		known = known[:i]
 	}
+
 	slices.SortStableFunc(known, func(a, b *sharerPosition) int { return cmp.Compare(a.since(), b.since()) })
 }
 
@@ -232,6 +248,7 @@ func (q *sharerQueue) addLatePosition(a *queuedCall, now core.Instant) {
 			since = max(since, earlier.since()+1) // a microsecond later keeps the order
 		}
 	}
+
 	p := q.addPosition(&a.call, now)
 	p.waitQueue.core.Backdate(since)
 	p.waitQueue.apply(now, core.Action{Ask: true})
@@ -252,13 +269,16 @@ func (q *sharerQueue) nextCall(p *sharerPosition) *call {
 		if isWaiting && a.lock.kind == p.waiter.Kind {
 			return a
 		}
+
 		if isWaiting && isBehind {
 			break
 		}
+
 		if a == p.call {
 			isBehind = true
 		}
 	}
+
 	return p.call
 }
 
@@ -271,6 +291,7 @@ func (q *sharerQueue) lastAnswer(now core.Instant) answer {
 	for _, p := range q.positions {
 		last = last.newer(p.waitQueue.lastAnswer(now))
 	}
+
 	return last.newer(q.former)
 }
 
@@ -280,6 +301,7 @@ func (p *sharerPosition) assign(a *call, now core.Instant) {
 	if a.lock.kind == p.waiter.Kind {
 		return
 	}
+
 	former := p.waiter
 	p.waiter = &core.Waiter{Call: p, Kind: a.lock.kind}
 	p.waitQueue.core.Join(now, p.waiter) // before the former one leaves, because an empty queue would give up its position
@@ -296,6 +318,7 @@ func (p *sharerPosition) nextOwner() string {
 		wq.id = wq.lock.newOwner()
 		waitQueues[wq.id] = wq
 	}
+
 	p.hasOwner = true
 	return p.waitQueue.id
 }
@@ -314,6 +337,7 @@ func (p *sharerPosition) accept(h *hold, now core.Instant, wasContended bool) {
 	if q.calls.Len() > 1 { // the other calls can name this one as the holder
 		q.former = answer{held: a.lease.heldErrorLocked(now), at: now}
 	}
+
 	q.removePosition(p)
 	q.leave(a, now)
 }
@@ -327,6 +351,7 @@ func (p *sharerPosition) reject(err error) {
 		q.leave(p.call, q.c.clock.Now())
 		return
 	}
+
 	for q.calls.Len() > 0 {
 		q.calls.Remove(q.calls.Front()).(*queuedCall).reject(err)
 	}

@@ -44,20 +44,26 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 	if err := c.cfg.checkTTL(ttl); err != nil {
 		return "", err
 	}
+
 	if err := l.Err(); err != nil {
 		_ = l.Release(ctx) // frees what a lost lease may still have; err says why there is no ticket
 		return "", err
 	}
+
 	if err := checkContext(ctx); err != nil {
 		return "", unavailable("pass", l.lock.name, err)
 	}
+
 	if err := c.beginPass(leases); err != nil {
 		return "", err
 	}
+
 	defer c.tasks.EndWork()
+
 	callDeadline := min(c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxRetry))
 	ctx, cancel := outliveLease(ctx)
 	defer cancel()
+
 	owners := make([]string, len(leases))
 	sent := make([]core.Unanswered, len(leases))
 	parts := make([]string, len(leases))
@@ -79,9 +85,11 @@ func (l *Lease) Pass(ctx context.Context, ttl time.Duration) (ticket string, err
 			c.mu.Unlock()
 		}
 	}
+
 	if err != nil {
 		return "", err
 	}
+
 	return strings.Join(parts, ","), nil
 }
 
@@ -102,17 +110,22 @@ func (c *Client) Adopt(ctx context.Context, ticket string, opts ...Option) (*Lea
 	if err != nil {
 		return nil, err
 	}
+
 	if !c.tasks.BeginCall() {
 		return nil, ErrClosed
 	}
+
 	defer c.tasks.EndWork()
+
 	parts, err := adoptParts(ctx, all.parts)
 	if err != nil {
 		return nil, err
 	}
+
 	if len(parts) > 1 {
 		return all.combineParts(parts), nil
 	}
+
 	parts[0].startMaxHold()
 	return parts[0], nil
 }
@@ -145,6 +158,7 @@ func (l *Lock) newTicketOwner(ttl time.Duration) string {
 	if end := l.c.transport.ServerTime(l.c.clock.Now().Add(ttl)); end != 0 {
 		token = strconv.FormatInt(end/1000, 10) + "_" + token
 	}
+
 	return script.ValueMark + ticketClient + "." + token + l.sharing.ownerSuffix()
 }
 
@@ -152,6 +166,7 @@ func (l *Lock) newTicketOwner(ttl time.Duration) string {
 func (c *Client) beginPass(leases []*Lease) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, l := range leases {
 		switch {
 		case c.closed:
@@ -162,10 +177,12 @@ func (c *Client) beginPass(leases []*Lease) error {
 			return invalidf("%q: a lease can't be passed on while a reentrant call shares it", l.lock.name)
 		}
 	}
+
 	for _, l := range leases {
 		l.released = true
 		c.releasing[l.hold.id()] = struct{}{}
 	}
+
 	c.tasks.BeginWork()
 	return nil
 }
@@ -179,11 +196,13 @@ func (l *Lease) detachHold(reason error) error {
 	now := c.clock.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	l.released = true
 	c.keeper.Drop(&h.core.Lease)
 	if h.waitQueue != nil {
 		h.waitQueue.dropHold(now, h)
 	}
+
 	return why
 }
 
@@ -195,6 +214,7 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, cal
 	if why := l.detachHold(errPassed); why != errPassed {
 		return unanswered, why
 	}
+
 	c.mu.Lock()
 	until := min(h.core.Lease.Until(), callDeadline)
 	used := max(h.core.Used(), h.core.Fence())
@@ -210,6 +230,7 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, cal
 		if err == nil && lockproto.IsGone(reply) {
 			return unanswered, l.changeEndToLoss()
 		}
+
 		// A transfer is answered like an acquire.
 		r := acquireRequest{lock: l.lock, Request: core.Request{Sent: now}}
 		result := r.readResponse(response{reply, err})
@@ -219,6 +240,7 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, cal
 		case core.Granted:
 			return unanswered, nil
 		}
+
 		again := c.clock.Now().Add(backoff.Delay(failures))
 		givesUp := l.lock.endsWait(result.err) || result.Answer == core.Rejected || again >= until
 		if givesUp || c.clock.SleepUntil(ctx, again) != nil {
@@ -235,6 +257,7 @@ func (l *Lock) sendPass(ctx context.Context, deadline core.Instant, transfer loc
 	if l.needsReplicas() {
 		return l.c.sendReplicated(ctx, replication.Need{AtLeast: l.replicas}, deadline, request)
 	}
+
 	return l.c.send(ctx, deadline, request)
 }
 
@@ -250,15 +273,18 @@ func (c *Client) parseTicket(ticket string, opts []Option) (*Lock, error) {
 		if match == nil || len(locks) == maxAll {
 			return nil, invalidf("ticket of %d bytes: it was not returned by Pass, or was truncated or modified", len(ticket))
 		}
+
 		key, err := base64.RawURLEncoding.DecodeString(match[1])
 		name, hasPrefix := strings.CutPrefix(string(key), c.cfg.Prefix)
 		if err != nil || !hasPrefix {
 			return nil, invalidf("ticket for the key %q: this client has the prefix %q", key, c.cfg.Prefix)
 		}
+
 		l := c.newLock(name, sharingOf(match[2]), opts)
 		l.source = ticketSource{owner: script.ValueMark + match[2] + ":"}
 		locks = append(locks, l)
 	}
+
 	all := c.All(locks...)
 	return all, all.err
 }
@@ -272,11 +298,14 @@ func adoptParts(ctx context.Context, locks []*Lock) (parts []*Lease, err error) 
 		if err != nil {
 			break
 		}
+
 		parts = append(parts, part)
 	}
+
 	if err == nil {
 		err = handToCaller(parts)
 	}
+
 	switch {
 	case err == nil:
 		return parts, nil
@@ -285,6 +314,7 @@ func adoptParts(ctx context.Context, locks []*Lock) (parts []*Lease, err error) 
 	default:
 		restoreTicket(ctx, locks, parts)
 	}
+
 	return nil, err
 }
 
@@ -295,15 +325,19 @@ func handToCaller(parts []*Lease) error {
 			return err
 		}
 	}
+
 	c := parts[0].lock.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		return ErrClosed
 	}
+
 	for _, part := range parts {
 		part.isReleasedByCall = false
 	}
+
 	return nil
 }
 
@@ -312,6 +346,7 @@ func freeTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 	for _, l := range locks[len(adopted):] {
 		queueSource{}.undoAcquire(ctx, l, l.source.(ticketSource).owner, core.Unanswered{})
 	}
+
 	locks[0].c.abandonParts(ctx, adopted)
 }
 
@@ -328,11 +363,13 @@ func restoreTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 			if len(adopted) < len(locks) { // the lock that has failed is given back already
 				c.withdrawals.await(ctx, c.clock, locks[len(adopted)].key(), core.Never)
 			}
+
 			for _, part := range slices.Backward(adopted) {
 				part.lock.source.giveBack(ctx, part)
 			}
 		})
 	}
+
 	c.withdrawals.await(ctx, c.clock, firstKey, until)
 }
 
@@ -345,9 +382,11 @@ func (s ticketSource) sendAcquire(ctx context.Context, l *Lock, deadline core.In
 	if err != nil {
 		return reply, err
 	}
+
 	if lockproto.IsGone(reply) {
 		return nil, &LostError{Name: l.name, Reason: "its ticket has expired or was adopted before, or the lock was broken"}
 	}
+
 	return reply, nil
 }
 
@@ -373,9 +412,11 @@ func (s ticketSource) startRestore(ctx context.Context, l *Lock, owner string, u
 		if err != nil {
 			return lockproto.ReleaseReply{}, err
 		}
+
 		return lockproto.ReadRelease(raw)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	return c.withdrawLocked(u)
 }

@@ -82,6 +82,7 @@ func (l *Lock) traceAcquire(result AcquireTrace) {
 	if result.Lease != nil {
 		result.Lease.traceGrant()
 	}
+
 	if trace := l.c.cfg.Trace; trace.Acquire != nil {
 		trace.Acquire(result)
 	}
@@ -98,6 +99,7 @@ func (l *Lease) traceGrant() {
 	if trace.Grant != nil {
 		trace.Grant(GrantTrace{Lease: l, Passed: l.turn > 0 || l.outer != nil})
 	}
+
 	if over { // it has ended before Grant was called
 		l.traceEnd()
 	}

@@ -84,10 +84,12 @@ func (c *Client) startUndoLocked(u *undo) {
 		c.countDroppedUndoLocked(now)
 		return
 	}
+
 	c.undos.running[u] = struct{}{}
 	if u.unanswered.Count > 0 {
 		c.undos.awaitingAnswer[u.id()] = u
 	}
+
 	u.machine = core.NewUndo(now, u.unanswered, u.ttl)
 	u.schedule(now)
 }
@@ -106,6 +108,7 @@ func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r 
 	if r.Answer == core.NoAnswer { // the request may still run, as its undo assumes
 		return
 	}
+
 	id := lockOwner{l.key(), owner}
 	u := c.undos.awaitingAnswer[id]
 	switch {
@@ -114,6 +117,7 @@ func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r 
 		if r.Answer == core.Granted {
 			u.machine.Granted()
 		}
+
 		if u.request.task.IsWaiting() {
 			u.schedule(c.clock.Now())
 		}
@@ -143,14 +147,17 @@ func (u *undo) prepare(now core.Instant) func() bool {
 		u.end()
 		return nil
 	}
+
 	var ctx context.Context = &u.backgroundCtx
 	if u.machine.IsAfterFailure() {
 		ctx = breaker.WithPriority(ctx, breaker.PriorityRetry)
 	}
+
 	deadline := c.health.StretchDeadline(now, step.Until, now.Add(min(u.ttl, core.MaxRetry)))
 	if c.closed { // the last retry must not outlive Close
 		deadline = min(deadline, c.shutdown.Deadline())
 	}
+
 	return func() bool {
 		reply, err := u.send(ctx, deadline)
 		u.handleResponse(now, reply, err)
@@ -164,16 +171,19 @@ func (u *undo) handleResponse(sent core.Instant, reply lockproto.ReleaseReply, e
 	c.transport.NoteServerTime(sent, reply.ServerTime)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := c.clock.Now()
 	u.isAnswered = err == nil
 	u.lastErr = err
 	if c.closed {
 		u.machine.Hurry()
 	}
+
 	var step core.ReleaseStep
 	if err != nil {
 		u.endWithdrawal() // a Try has to find out by itself whether Redis works
 	}
+
 	switch {
 	case err == nil:
 		step = u.machine.Done(now, reply.IsReleased, reply.ServerTime)
@@ -184,10 +194,12 @@ func (u *undo) handleResponse(sent core.Instant, reply lockproto.ReleaseReply, e
 	default:
 		step = u.machine.Failed(now)
 	}
+
 	if step.Do != core.Sleep {
 		u.end()
 		return
 	}
+
 	u.schedule(step.Until)
 }
 
@@ -218,12 +230,15 @@ func (u *undo) sendRelease(ctx context.Context, deadline core.Instant) (lockprot
 	if err != nil {
 		return lockproto.ReleaseReply{}, err
 	}
+
 	reply, err := lockproto.ReadRelease(raw)
 	if reply.HasSharers { // the readers or holders of a semaphore behind this writer may enter now
 		c.mu.Lock()
 		defer c.mu.Unlock()
+
 		c.admitSharersLocked(ctx, l.key())
 	}
+
 	return reply, err
 }
 
@@ -253,9 +268,11 @@ func (ws *withdrawals) begin(key string, now core.Instant) *withdrawal {
 	w.end = sync.OnceFunc(func() { ws.remove(key, w) })
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
+
 	if ws.byKey == nil {
 		ws.byKey = make(map[string][]*withdrawal)
 	}
+
 	ws.byKey[key] = append(ws.byKey[key], w)
 	ws.count.Add(1)
 	return w
@@ -264,6 +281,7 @@ func (ws *withdrawals) begin(key string, now core.Instant) *withdrawal {
 func (ws *withdrawals) remove(key string, w *withdrawal) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
+
 	close(w.ended)
 	ws.count.Add(-1)
 	ws.byKey[key] = slices.DeleteFunc(ws.byKey[key], func(other *withdrawal) bool { return other == w })
@@ -278,12 +296,14 @@ func (ws *withdrawals) await(ctx context.Context, clk *clock.Clock, key string, 
 	if ws.count.Load() == 0 {
 		return false
 	}
+
 	ws.mu.Lock()
 	begun := slices.Clone(ws.byKey[key])
 	ws.mu.Unlock()
 	for _, w := range begun {
 		_ = backoff.Sleep(ctx, clk.Until(min(until, w.until)), w.ended) // the caller notices the end of ctx
 	}
+
 	return len(begun) > 0
 }
 
@@ -303,6 +323,7 @@ func (c *Client) startWithdrawal(keys []string, giveBack func()) {
 	for i, key := range keys {
 		begun[i] = c.withdrawals.begin(key, now)
 	}
+
 	end := func() {
 		for _, w := range begun {
 			w.end()
@@ -310,6 +331,7 @@ func (c *Client) startWithdrawal(keys []string, giveBack func()) {
 	}
 	isStarted := c.tasks.StartAwaited(func() {
 		defer end()
+
 		giveBack()
 	})
 	if !isStarted { // Close has given up, so the TTL frees the locks

@@ -50,6 +50,7 @@ func (a answer) newer(b answer) answer {
 	if isEmpty(a) || !isEmpty(b) && prefersB {
 		return b
 	}
+
 	return a
 }
 
@@ -93,6 +94,7 @@ func (wq *waitQueue) nextRequest(now core.Instant, sender core.Sender, until cor
 	if sender == core.SentInBackground {
 		r.Deadline = c.health.StretchDeadline(now, r.Deadline, r.Kind.Terms.Until(now))
 	}
+
 	r.Deadline = min(r.Deadline, until)
 	r.notAfter = c.transport.ServerTime(r.Deadline)
 	wq.core.Asked(r.Deadline, r.notAfter)
@@ -111,9 +113,11 @@ func (wq *waitQueue) ask(now core.Instant) {
 		c.tasks.StartAwaited(func() { wq.sendRequest(ctx, &r) }) // Close has to undo what the request takes
 		return
 	}
+
 	if wq.retry == nil {
 		wq.retry = newRetryEntry(wq.prepareRetry)
 	}
+
 	wq.sent = now
 	c.scheduleLocked(wq.retry, waiterRetry, key, now)
 }
@@ -132,6 +136,7 @@ func (wq *waitQueue) sendRequest(ctx context.Context, r *acquireRequest) (hasFai
 	now := c.clock.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	wq.handleResult(now, r, result)
 	return result.Answer.IsFailure()
 }
@@ -143,6 +148,7 @@ func (wq *waitQueue) handleResult(now core.Instant, r *acquireRequest, result ac
 		wq.lock.c.handleStaleReply(wq.backgroundCtx, wq.lock, r.Owner, result.Reply)
 		return
 	}
+
 	wq.applyAnswer(now, action, r, result)
 	hasJustQueued := r.Since == 0 && result.Answer == core.Held
 	if first := wq.core.First(); hasJustQueued && first != nil {
@@ -162,10 +168,12 @@ func (wq *waitQueue) applyAnswer(now core.Instant, action core.Action, r *acquir
 			wq.last = answer{result.held, result.err, now}
 		}
 	}
+
 	wq.apply(now, action)
 	if wq.core.Len() == 0 { // no call waits any more
 		return
 	}
+
 	switch {
 	case !result.Answer.IsFailure():
 		wq.lock.c.listen()
@@ -193,6 +201,7 @@ func (wq *waitQueue) awaitLateGrant(f *asyncRequest) {
 	result := f.request.readResponse(f.response)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := c.clock.Now()
 	if action, isTaken := wq.core.RepliedLate(now, f.request.Request, result.Reply); isTaken {
 		wq.apply(now, action)
@@ -205,6 +214,7 @@ func (wq *waitQueue) apply(now core.Instant, action core.Action) {
 	if action.Ask || !wq.core.IsAsking() {
 		wq.retry.cancelLocked()
 	}
+
 	switch {
 	case action.Serve != nil:
 		wq.serve(now, action.Serve)
@@ -216,15 +226,18 @@ func (wq *waitQueue) apply(now core.Instant, action core.Action) {
 	case action.Ask && !c.closed:
 		wq.ask(now)
 	}
+
 	if action.Drop {
 		u := newUndo(wq.backgroundCtx, wq.lock, action.Position.Owner, action.Position.Unanswered, 0)
 		c.withdrawLocked(u)
 		u.machine.Withdraws(action.Position)
 	}
+
 	c.keeper.Watch(&wq.core) // the keeper, a goroutine of the client, resumes the queue when it is due
 	if wq.core.IsEmpty() && c.waitQueues[wq.id] == wq {
 		delete(c.waitQueues, wq.id)
 	}
+
 	c.wakeKeeperLocked(now)
 }
 
@@ -241,6 +254,7 @@ func (wq *waitQueue) askAsSuccessor(now core.Instant, former core.QueuePosition)
 		wq.sendRequest(&u.backgroundCtx, &r)
 		c.mu.Lock()
 		defer c.mu.Unlock()
+
 		c.startUndoLocked(u)
 	})
 }
@@ -255,12 +269,14 @@ func (wq *waitQueue) serve(now core.Instant, w *core.Waiter) {
 	if h == nil {
 		h = new(hold)
 	}
+
 	wq.firstHold = nil
 	h.core = wq.core.Hold()
 	if wq.retry != nil { // after an outage, grants come faster than replicas confirm them, so those waits get a low priority
 		h.priority = breaker.PriorityRetry
 		wq.retry = nil
 	}
+
 	h.start(wq, waiter.waitingCall().lock)
 	waiter.accept(h, now, wasContended)
 }
@@ -270,6 +286,7 @@ func (wq *waitQueue) dropHold(now core.Instant, h *hold) {
 	if h.core == wq.core.Hold() && h.core.Lease.End() != core.Expired {
 		wq.heldUntil = now
 	}
+
 	wq.apply(now, wq.core.Lost(now, h.core))
 }
 
@@ -288,6 +305,7 @@ func (wq *waitQueue) holder(now core.Instant) *HeldError {
 	if h == nil {
 		return wq.last.held
 	}
+
 	return h.Lease.Holder.(*hold).current.heldErrorLocked(now)
 }
 
@@ -301,10 +319,12 @@ func (wq *waitQueue) lastAnswer(now core.Instant) answer {
 		if failure != nil {
 			return answer{wq.holder(now), failure, now}
 		}
+
 		awaitsRetry := wq.retry != nil && wq.retry.task.IsWaiting() && wq.last.err != nil // which does not count as silence
 		if !awaitsRetry && silence >= max(longSilence, c.health.Patience()) {
 			return answer{wq.holder(now), fmt.Errorf("no answer for %s", silence), now}
 		}
 	}
+
 	return answer{wq.holder(now), wq.last.err, wq.last.at}
 }

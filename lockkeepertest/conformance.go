@@ -70,10 +70,12 @@ func wantPromptEnd(t *testing.T, result <-chan error, want error) {
 			if !errors.Is(err, want) {
 				t.Errorf("got error %v; want one that matches %v", err, want)
 			}
+
 			return
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
+
 	t.Error("the call did not return when its context ended")
 }
 
@@ -107,6 +109,7 @@ func eval(t *testing.T, f Fixture, src string, keys, args []string) (any, error)
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), hangLimit)
 	defer cancel()
+
 	return f.Conn.Eval(ctx, src, keys, args)
 }
 
@@ -128,6 +131,7 @@ func wantCode(t *testing.T, err error, code string) {
 func unknownScript(t *testing.T, f Fixture) {
 	ctx, cancel := context.WithTimeout(t.Context(), hangLimit)
 	defer cancel()
+
 	_, err := f.Conn.EvalSha(ctx, strings.Repeat("0", 40), []string{"k"}, []string{"v"})
 	wantCode(t, err, "NOSCRIPT")
 }
@@ -161,8 +165,10 @@ func command(t *testing.T, f Fixture) {
 	if !ok {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), hangLimit)
 	defer cancel()
+
 	key, value := "k\x00\r\n {}", "\xff\xfe\x00 '\""
 	f.Set(key, value, 0)
 	reply, err := c.Command(ctx, "GET", key)
@@ -184,6 +190,7 @@ func concurrentCalls(t *testing.T, f Fixture) {
 			}
 		})
 	}
+
 	wg.Wait()
 }
 
@@ -191,9 +198,11 @@ func deadlineEndsCall(t *testing.T, f Fixture) {
 	if _, err := eval(t, f, statusScript, nil, nil); err != nil { // connect first
 		t.Fatal(err)
 	}
+
 	f.Swallow()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
+
 	result := make(chan error, 1)
 	go func() {
 		_, err := f.Conn.Eval(ctx, statusScript, nil, nil)
@@ -208,6 +217,7 @@ func endedContext(t *testing.T, f Fixture) {
 	if _, err := f.Conn.Eval(ctx, statusScript, nil, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("Eval: got error %v; want context.Canceled", err)
 	}
+
 	if err := f.Conn.Listen(ctx, "c", func() {}, func(string) {}); !errors.Is(err, context.Canceled) {
 		t.Errorf("Listen: got error %v; want context.Canceled", err)
 	}
@@ -231,17 +241,20 @@ func listening(t *testing.T, f Fixture) (messages chan string, result chan error
 		cancel()
 		t.Fatal("Listen did not get ready")
 	}
+
 	return messages, result, cancel
 }
 
 func listenDelivers(t *testing.T, f Fixture) {
 	messages, _, cancel := listening(t, f)
 	defer cancel()
+
 	for i := range 50 {
 		if _, err := eval(t, f, "return redis.call('PUBLISH', KEYS[1], ARGV[1])", []string{"channel"}, []string{fmt.Sprint("m", i)}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for i := range 50 {
 		select {
 		case got := <-messages:
@@ -263,6 +276,7 @@ func listenReturnsOnCancel(t *testing.T, f Fixture) {
 func listenReturnsWhenCut(t *testing.T, f Fixture) {
 	_, result, cancel := listening(t, f)
 	defer cancel()
+
 	f.Cut()
 	select {
 	case err := <-result:

@@ -32,9 +32,11 @@ func client(t *testing.T, conn lockkeeper.Conn, ttl time.Duration) *lockkeeper.C
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
 		defer cancel()
+
 		if err := c.Close(ctx); err != nil {
 			t.Error(err)
 		}
@@ -48,6 +50,7 @@ func try(t *testing.T, c *lockkeeper.Client, name string) *lockkeeper.Lease {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return lease
 }
 
@@ -59,6 +62,7 @@ func reacquire(t *testing.T, c *lockkeeper.Client, name string) *lockkeeper.Leas
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return lease
 }
 
@@ -69,6 +73,7 @@ func wantHeld(t *testing.T, c *lockkeeper.Client, name string) *lockkeeper.HeldE
 	if !errors.As(err, &held) || !errors.Is(err, lockkeeper.ErrHeld) {
 		t.Fatalf("got error %v; want a *HeldError", err)
 	}
+
 	return held
 }
 
@@ -79,9 +84,11 @@ func lockExcludes(t *testing.T, f Fixture) {
 	if held.Holder.Owner != lease.Owner() || held.Holder.Fence != lease.Fence() || held.Left <= time.Hour/2 {
 		t.Errorf("held error %+v does not name the holder", held)
 	}
+
 	if err := lease.Release(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := reacquire(t, b, "orders").Release(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -93,6 +100,7 @@ func lockIsRenewed(t *testing.T, f Fixture) {
 	if err := lease.Extend(t.Context(), 2*time.Hour); err != nil {
 		t.Fatal(err)
 	}
+
 	if left := wantHeld(t, b, "orders").Left; left <= time.Hour {
 		t.Errorf("after a renewal for two hours, the lock has %s left", left)
 	}
@@ -106,15 +114,18 @@ func lockExpires(t *testing.T, f Fixture) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f.Swallow()
 	select {
 	case <-lease.Done():
 	case <-time.After(hangLimit):
 		t.Fatal("the lease outlived its TTL without a renewal")
 	}
+
 	if _, ok := f.Get("lockkeeper:orders"); !ok && time.Since(start) < ttl {
 		t.Error("the key expired before the lease ended")
 	}
+
 	if err := lease.Err(); !errors.Is(err, lockkeeper.ErrLost) {
 		t.Errorf("got error %v; want ErrLost", err)
 	}
@@ -129,6 +140,7 @@ func waiterIsWoken(t *testing.T, f Fixture) {
 		if err == nil {
 			err = lease.Release(t.Context())
 		}
+
 		got <- err
 	}()
 	waitFor(t, "the waiter's place in the line", func() bool {
@@ -138,6 +150,7 @@ func waiterIsWoken(t *testing.T, f Fixture) {
 	if err := lease.Release(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	select {
 	case err := <-got:
 		if err != nil {
@@ -155,6 +168,7 @@ func waitFor(t *testing.T, what string, holds func() bool) {
 		if time.Now().After(deadline) {
 			t.Fatalf("waited %s for %s", hangLimit, what)
 		}
+
 		time.Sleep(time.Millisecond)
 	}
 }
@@ -167,6 +181,7 @@ func fencesGrow(t *testing.T, f Fixture) {
 		if lease.Fence() <= last {
 			t.Fatalf("fence %s after %s", lease.Fence(), last)
 		}
+
 		last = lease.Fence()
 		if err := lease.Release(t.Context()); err != nil {
 			t.Fatal(err)
@@ -180,15 +195,18 @@ func plainClients(t *testing.T, f Fixture) {
 	if held := wantHeld(t, c, "orders"); !held.Holder.Foreign {
 		t.Errorf("holder %+v is not called foreign", held.Holder)
 	}
+
 	if value, _ := f.Get("lockkeeper:orders"); value != "somebody" {
 		t.Errorf("a foreign value became %q", value)
 	}
+
 	f.Del("lockkeeper:orders")
 	lease := try(t, c, "orders")
 	f.Set("lockkeeper:orders", "thief", time.Minute)
 	if err := lease.Release(t.Context()); !errors.Is(err, lockkeeper.ErrLost) {
 		t.Errorf("release of a stolen lock: got %v; want ErrLost", err)
 	}
+
 	if value, _ := f.Get("lockkeeper:orders"); value != "thief" {
 		t.Errorf("a release changed the value of another client to %q", value)
 	}
@@ -200,12 +218,15 @@ func breakByFence(t *testing.T, f Fixture) {
 	if err := c.Break(t.Context(), "orders", lease.Fence()+1); !errors.Is(err, lockkeeper.ErrHeld) {
 		t.Errorf("break by another fence: got %v; want ErrHeld", err)
 	}
+
 	if err := c.Break(t.Context(), "orders", lease.Fence()); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := c.Break(t.Context(), "orders", lease.Fence()); !errors.Is(err, lockkeeper.ErrNotHeld) {
 		t.Errorf("break of a free lock: got %v; want ErrNotHeld", err)
 	}
+
 	if err := lease.Extend(t.Context(), time.Hour); !errors.Is(err, lockkeeper.ErrLost) || lease.Err() == nil {
 		t.Errorf("renewal of a broken lease: got %v; want ErrLost, and the end of the lease", err)
 	}
@@ -216,13 +237,16 @@ func listLocks(t *testing.T, f Fixture) {
 	for _, name := range []string{"a:1", "a:2", "b:1"} {
 		try(t, c, name)
 	}
+
 	found := make(map[string]lockkeeper.State)
 	for s, err := range c.List(t.Context(), "a:*") {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		found[s.Name] = s
 	}
+
 	if len(found) != 2 || !found["a:1"].Held || !found["a:2"].Held {
 		t.Errorf("found %v; want a:1 and a:2", found)
 	}
@@ -237,20 +261,25 @@ func semaphoreCounts(t *testing.T, f Fixture) {
 		if err != nil || lease.Slot() != slot {
 			t.Fatalf("slot %d: got %v, %v", slot, lease, err)
 		}
+
 		leases = append(leases, lease)
 	}
+
 	if _, err := lock.Try(t.Context()); !errors.Is(err, lockkeeper.ErrHeld) {
 		t.Errorf("a fourth holder: got %v, want ErrHeld", err)
 	}
+
 	if q, err := c.Queue(t.Context(), "exports", 0); err != nil || len(q.Holds) != 3 {
 		t.Errorf("got the holds %v, %v", q.Holds, err)
 	}
+
 	for _, lease := range leases {
 		wantHeld(t, c, "exports")
 		if err := errors.Join(lease.Extend(t.Context(), 2*time.Hour), lease.Release(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	reacquire(t, c, "exports")
 }
 
@@ -260,13 +289,16 @@ func ticketIsAdopted(t *testing.T, f Fixture) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	lease, err := b.Adopt(t.Context(), ticket)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := a.Adopt(t.Context(), ticket); !errors.Is(err, lockkeeper.ErrLost) {
 		t.Errorf("a second Adopt: got %v, want ErrLost", err)
 	}
+
 	for _, want := range []any{"OK", nil} {
 		if reply, err := lease.Exec(t.Context(), "SET", "{cart}:state", "paid", "NX", "PX", "60000"); reply != want || err != nil {
 			t.Errorf("Exec: got %v, %v; want %v", reply, err, want)
@@ -279,6 +311,7 @@ func closeWaitsForWork(t *testing.T, f Fixture) {
 	try(t, leaving, "idle")
 	work, cancel := try(t, leaving, "orders").Bind(t.Context())
 	defer cancel()
+
 	closed := make(chan error, 1)
 	go func() { closed <- leaving.Close(t.Context()) }()
 	<-work.Done()
@@ -291,5 +324,6 @@ func closeWaitsForWork(t *testing.T, f Fixture) {
 	if err := <-closed; err != nil {
 		t.Fatal(err)
 	}
+
 	try(t, next, "orders")
 }

@@ -63,6 +63,7 @@ func (m *Memory) InProcess() bool { return true }
 func (m *Memory) SetHook(h Hook) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.hook = h
 }
 
@@ -70,6 +71,7 @@ func (m *Memory) SetHook(h Hook) {
 func (m *Memory) Requests() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	return m.requests
 }
 
@@ -78,6 +80,7 @@ func (m *Memory) Requests() int {
 func (m *Memory) StepClock(d time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.skew += d
 }
 
@@ -85,6 +88,7 @@ func (m *Memory) StepClock(d time.Duration) {
 func (m *Memory) Flush() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.server.DeleteAll()
 	clear(m.scripts)
 }
@@ -93,6 +97,7 @@ func (m *Memory) Flush() {
 func (m *Memory) Set(key, value string, ttl time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.server.SetString(key, value, ttl)
 }
 
@@ -100,9 +105,11 @@ func (m *Memory) Set(key, value string, ttl time.Duration) {
 func (m *Memory) SetNX(key, value string, ttl time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.server.Peek(key).Kind != memredis.None {
 		return false
 	}
+
 	m.server.SetString(key, value, ttl)
 	return true
 }
@@ -111,6 +118,7 @@ func (m *Memory) SetNX(key, value string, ttl time.Duration) bool {
 func (m *Memory) Get(key string) (value string, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	v := m.server.Peek(key)
 	return v.Text, v.Kind != memredis.None
 }
@@ -119,6 +127,7 @@ func (m *Memory) Get(key string) (value string, ok bool) {
 func (m *Memory) Line(key string) []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	return slices.Clone(m.server.Peek(key).Members)
 }
 
@@ -127,6 +136,7 @@ func (m *Memory) Line(key string) []string {
 func (m *Memory) Places(key string) map[string]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	return maps.Clone(m.server.Peek(key).Fields)
 }
 
@@ -135,10 +145,12 @@ func (m *Memory) Places(key string) map[string]string {
 func (m *Memory) TTL(key string) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	expires := m.server.Peek(key).Expires
 	if expires.IsZero() {
 		return -1
 	}
+
 	return expires.Sub(m.now())
 }
 
@@ -146,6 +158,7 @@ func (m *Memory) TTL(key string) time.Duration {
 func (m *Memory) Del(key string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.server.Delete(key)
 }
 
@@ -153,6 +166,7 @@ func (m *Memory) Del(key string) {
 func (m *Memory) Keys() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	return m.server.Keys()
 }
 
@@ -163,6 +177,7 @@ func (m *Memory) run(s *memredis.Script, keys, args []string) (any, error) {
 		m.server.SetString(keys[last], memredis.ID+":"+memredis.ID+":0", 0)
 		defer m.server.Delete(keys[last])
 	}
+
 	return m.server.Run(s, keys, args)
 }
 
@@ -172,6 +187,7 @@ func (m *Memory) Eval(ctx context.Context, src string, keys, args []string) (any
 	return m.send(ctx, Call{cmp.Or(s.Name, src), keys, args}, func() (any, error) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
+
 		m.scripts[s.SHA] = s
 		return m.run(s, keys, args)
 	})
@@ -188,10 +204,12 @@ func (m *Memory) EvalSha(ctx context.Context, sha string, keys, args []string) (
 	return m.send(ctx, Call{name, keys, args}, func() (any, error) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
+
 		s, ok := m.scripts[sha]
 		if !ok {
 			return nil, lockkeeper.NewReplyError("NOSCRIPT No matching script. Please use EVAL.")
 		}
+
 		return m.run(s, keys, args)
 	})
 }
@@ -206,6 +224,7 @@ func (m *Memory) send(ctx context.Context, call Call, run func() (any, error)) (
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+
 	m.mu.Lock()
 	m.requests++
 	hook := m.hook
@@ -213,6 +232,7 @@ func (m *Memory) send(ctx context.Context, call Call, run func() (any, error)) (
 	if hook == nil {
 		return run()
 	}
+
 	return hook(ctx, call, run)
 }
 
@@ -232,6 +252,7 @@ func (m *Memory) Listen(ctx context.Context, channel string, ready func(), messa
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	s := &subscription{channel: channel, more: make(chan struct{}, 1), broken: make(chan struct{})}
 	m.mu.Lock()
 	m.subs[s] = struct{}{}
@@ -241,6 +262,7 @@ func (m *Memory) Listen(ctx context.Context, channel string, ready func(), messa
 		delete(m.subs, s)
 		m.mu.Unlock()
 	}()
+
 	ready()
 	for {
 		select {
@@ -250,6 +272,7 @@ func (m *Memory) Listen(ctx context.Context, channel string, ready func(), messa
 			return errBroken
 		case <-s.more:
 		}
+
 		m.mu.Lock()
 		queue := s.queue
 		s.queue = nil
@@ -264,6 +287,7 @@ func (m *Memory) Listen(ctx context.Context, channel string, ready func(), messa
 func (m *Memory) BreakSubscriptions() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for s := range m.subs {
 		close(s.broken)
 		delete(m.subs, s)
@@ -274,6 +298,7 @@ func (m *Memory) BreakSubscriptions() {
 func (m *Memory) Publish(channel, payload string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.publish(channel, payload)
 }
 
@@ -282,6 +307,7 @@ func (m *Memory) publish(channel, payload string) {
 		if s.channel != channel {
 			continue
 		}
+
 		s.queue = append(s.queue, payload)
 		select {
 		case s.more <- struct{}{}:
@@ -296,6 +322,7 @@ func (m *Memory) countSubscribers(channel string) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -307,11 +334,13 @@ func (m *Memory) Scan(ctx context.Context, match string) iter.Seq2[string, error
 				yield("", err)
 				return
 			}
+
 			ok, err := memredis.Match(match, key)
 			if err != nil {
 				yield("", err)
 				return
 			}
+
 			if ok && !yield(key, nil) {
 				return
 			}

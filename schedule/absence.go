@@ -33,24 +33,30 @@ func lastDeployment(roster jobstore.Roster, lists map[string]jobstore.JobList) d
 		if roster.Now.Sub(time.UnixMicro(m.Seen)) > presumedRunning {
 			continue
 		}
+
 		list, isKnown := lists[m.Hash]
 		if !isKnown { // an older release, which may have any job
 			return deployment{}
 		}
+
 		running = append(running, list)
 	}
+
 	if len(running) > 0 {
 		return deployment{lists: running, until: roster.Now}
 	}
+
 	var last deployment
 	for _, list := range lists {
 		if until := list.Seen.Add(presumedRunning); until.After(last.until) {
 			last = deployment{lists: []jobstore.JobList{list}, until: until}
 		}
 	}
+
 	if last.until.After(roster.Now) {
 		last.until = roster.Now
 	}
+
 	return last
 }
 
@@ -67,21 +73,25 @@ func (s *Scheduler) skipAbsentTicks(ctx context.Context, set *jobSet) error {
 	if err != nil {
 		return err
 	}
+
 	lists, err := s.store.JobLists(ctx)
 	if err != nil {
 		return err
 	}
+
 	deployed := lastDeployment(roster, lists)
 	var absent []*runner
 	for _, r := range set.runners {
 		if r.joined.Load() || !deployed.lacks(&r.Job) {
 			continue
 		}
+
 		absent = append(absent, r)
 		if r.former != nil {
 			absent = append(absent, r.former)
 		}
 	}
+
 	isStartup := s.started.Load() == nil // a reload is always a deploy
 	neighbors := sync.OnceValues(func() ([]neighbor, error) { return s.readNeighbors(ctx, set, roster, lists) })
 	return s.forEach(absent, func(_ int, r *runner) error {
@@ -89,20 +99,24 @@ func (s *Scheduler) skipAbsentTicks(ctx context.Context, set *jobSet) error {
 		if err != nil {
 			return err
 		}
+
 		isNew := found.DoneUntil == 0
 		if isNew || found.DoneUntil >= deployed.until.UnixMilli() {
 			return nil
 		}
+
 		if lastSeen, ok := stoppedAlone(r.Name, roster, lists); ok && isStartup {
 			others, err := neighbors()
 			if err != nil {
 				return err
 			}
+
 			mayReplace := func(n neighbor) bool { return n.mayReplace(&r.Job, found.State, lastSeen) }
 			if !slices.ContainsFunc(others, mayReplace) {
 				return nil
 			}
 		}
+
 		// Log first: if the reply is lost, the next attempt finds nothing to skip.
 		r.logSkipped(slog.LevelWarn, r.When, r.handledUntil(found.State), deployed.until, absentReason)
 		return s.store.SkipTicks(ctx, r.Name, deployed.until)

@@ -24,21 +24,25 @@ func (r *runner) runWithRetries(ctx, leaseCtx context.Context, lease *lockkeeper
 		if outcome == Hanging {
 			return errNoProgress
 		}
+
 		isUnable := outcome == Failed && !r.isAble() // this host can't run the job, so another one should
 		mayRetry := n <= r.Retries && !isUnable && run.stop == nil
 		retry := noRetry
 		if mayRetry && outcome.isFailure() && !isLeftToFormerName(jobErr) {
 			retry = willRetry
 		}
+
 		err := r.finish(leaseCtx, &run, outcome, jobErr, retry)
 		if retry == willRetry {
 			isClaimed := false
 			if err == nil {
 				isClaimed, err = r.retry(leaseCtx, lease, &run)
 			}
+
 			if isClaimed {
 				continue
 			}
+
 			// Withdraw the retry by recording the same attempt again, this time as final.
 			if run.stop != nil { // an operator has stopped the run during the pause
 				outcome, jobErr = afterStop(run.stop, outcome, jobErr)
@@ -51,16 +55,20 @@ func (r *runner) runWithRetries(ctx, leaseCtx context.Context, lease *lockkeeper
 				}
 			}
 		}
+
 		resigns := r.conclude(leaseCtx, run, t, outcome, jobErr)
 		if err != nil {
 			return err
 		}
+
 		if isUnable {
 			return errUnable
 		}
+
 		if resigns {
 			return errFailedHere
 		}
+
 		return nil
 	}
 }
@@ -76,6 +84,7 @@ func outcomeWithoutRetry(ctx, leaseCtx context.Context, outcome Outcome, jobErr,
 	case err != nil:
 		return Lost
 	}
+
 	return outcome
 }
 
@@ -86,6 +95,7 @@ func (r *runner) conclude(leaseCtx context.Context, run plannedRun, t Tick, outc
 	if isReportedElsewhere {
 		return false
 	}
+
 	if r.Leader && outcome.isInterrupted() {
 		// The next leader repeats such a run, unless its tick counts as done, or a deploy has removed the job.
 		// Redis records the report of a removed job's run, so that a rollback doesn't report it again.
@@ -95,13 +105,16 @@ func (r *runner) conclude(leaseCtx context.Context, run plannedRun, t Tick, outc
 			jobErr = notRepeatedError{jobErr}
 		}
 	}
+
 	r.callEnded(t, outcome, jobErr)
 	if outcome == OK {
 		r.failure = failure{}
 	}
+
 	if !outcome.isFailure() {
 		return false
 	}
+
 	r.failure = failure{run.RunName, r.cfg.Now()}
 	r.updateRoster(leaseCtx)
 	return r.Leader && r.ablePeers(r.Name).exist
@@ -117,12 +130,15 @@ func (r *runner) attempt(ctx, leaseCtx context.Context, lease *lockkeeper.Lease,
 		log.Error("an abandoned run has returned", "took", time.Since(began), "error", err)
 		return outcome, err
 	}
+
 	if run.stop != nil {
 		outcome, err = afterStop(run.stop, outcome, err)
 	}
+
 	if r.Retries > 0 && (outcome != OK || t.Attempt > 1) {
 		err = withAttemptNumber(t.Attempt, r.Retries+1, err)
 	}
+
 	log = log.With("took", time.Since(began), "outcome", outcome)
 	switch {
 	case err == nil:
@@ -132,6 +148,7 @@ func (r *runner) attempt(ctx, leaseCtx context.Context, lease *lockkeeper.Lease,
 	default:
 		log.Warn("run ended", "error", err)
 	}
+
 	return outcome, err
 }
 
@@ -140,6 +157,7 @@ func withAttemptNumber(n, total int, err error) error {
 	if err == nil {
 		return fmt.Errorf("%w in %s", ErrDone, schedulerules.FormatAttempt(n, total))
 	}
+
 	return fmt.Errorf("%s: %w", schedulerules.FormatAttempt(n, total), err)
 }
 
@@ -150,30 +168,37 @@ func (r *runner) retry(leaseCtx context.Context, lease *lockkeeper.Lease, run *p
 	if err := r.awaitRetry(leaseCtx, run); err != nil {
 		return false, nil
 	}
+
 	if run.stop != nil {
 		return false, nil
 	}
+
 	run.retryOf = run.Fence
 	for failures := 0; ; failures++ {
 		err := lease.RaiseFence(leaseCtx, run.retryOf)
 		if err == nil {
 			break
 		}
+
 		if jobstore.IsPermanent(err) || errors.Is(err, lockkeeper.ErrLost) {
 			return false, err
 		}
+
 		if sleep(leaseCtx, backoff.Delay(failures)) != nil {
 			return false, nil
 		}
 	}
+
 	isClaimed, err = r.claim(leaseCtx, lease, run)
 	if isClaimed {
 		return true, nil
 	}
+
 	run.Fence = run.retryOf // Redis still knows the last attempt by its old token
 	if err != nil {
 		return false, err
 	}
+
 	run.stop = r.readStop(leaseCtx, run)
 	return false, nil
 }
@@ -182,22 +207,27 @@ func (r *runner) retry(leaseCtx context.Context, lease *lockkeeper.Lease, run *p
 // in Redis, so it is remembered to keep it from shortening later delays too.
 func (r *runner) awaitRetry(leaseCtx context.Context, run *plannedRun) error {
 	defer r.awaited.Store(nil)
+
 	for until := time.Now().Add(r.RetryPause); ; {
 		if st, err := r.join(leaseCtx); err == nil {
 			if run.stop = (*Stop)(st.StopOf(run.RunName)); run.stop != nil {
 				return nil
 			}
+
 			if st.Request != nil && st.Request.Name().Number != run.lastSeenTrigger {
 				run.lastSeenTrigger = st.Request.Name().Number
 				return nil
 			}
+
 			next := r.Job.next(st, r.cfg.Now())
 			r.awaited.Store(&next) // refresh wakes this goroutine if the plan changes
 		}
+
 		left := time.Until(until)
 		if left <= 0 {
 			return leaseCtx.Err()
 		}
+
 		if err := backoff.Sleep(leaseCtx, left, r.wake); err != nil {
 			return err
 		}

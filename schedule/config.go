@@ -50,15 +50,19 @@ func (c Config) withDefaults(locks *lockkeeper.Client) Config {
 	if c.Label == "" {
 		c.Label = script.DefaultLabel()
 	}
+
 	if c.Runs == 0 {
 		c.Runs = DefaultRuns
 	}
+
 	if c.Now == nil {
 		c.Now = time.Now
 	}
+
 	if c.Logger == nil {
 		c.Logger = logging.Fallback(locks.Logger)
 	}
+
 	return c
 }
 
@@ -73,11 +77,14 @@ func (c *Config) check() error {
 	if len(c.Label) > core.MaxLabelBytes || strings.ContainsFunc(c.Label, unicode.IsControl) {
 		errs = append(errs, fmt.Errorf("schedule: label %q: must be at most %d bytes, without control characters", c.Label, core.MaxLabelBytes))
 	}
+
 	if c.RunTTL < 0 {
 		errs = append(errs, fmt.Errorf("schedule: run TTL %s: must not be negative", c.RunTTL))
 	}
+
 	if c.Runs < 1 || c.Runs > MaxRuns {
 		errs = append(errs, fmt.Errorf("schedule: history of %d runs: must be between 1 and %d", c.Runs, MaxRuns))
 	}
+
 	return errors.Join(errs...)
 }

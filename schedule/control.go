@@ -34,6 +34,7 @@ func (s *Scheduler) Trigger(ctx context.Context, job string, r Request) (time.Ti
 	if _, err := s.findJob(job); err != nil {
 		return time.Time{}, err
 	}
+
 	return s.store.Trigger(ctx, job, jobstore.Request(r))
 }
 
@@ -44,9 +45,11 @@ func (s *Scheduler) Pause(ctx context.Context, job string, p Pause) error {
 	if _, err := s.findJob(job); err != nil {
 		return err
 	}
+
 	if p.Since.IsZero() {
 		p.Since = s.cfg.Now()
 	}
+
 	p.Since = p.Since.UTC().Truncate(time.Millisecond)
 	return s.store.Pause(ctx, job, jobstore.Pause(p))
 }
@@ -57,6 +60,7 @@ func (s *Scheduler) Resume(ctx context.Context, job string) error {
 	if _, err := s.findJob(job); err != nil {
 		return err
 	}
+
 	return s.store.Resume(ctx, job)
 }
 
@@ -83,13 +87,16 @@ func (s *Scheduler) Stop(ctx context.Context, job, run string, stop Stop) error 
 	if err != nil {
 		return err
 	}
+
 	if run == "" {
 		return fmt.Errorf("%w: Stop requires a run ID", ErrNoRun)
 	}
+
 	meant, err := r.findRun(ctx, run)
 	if err != nil {
 		return err
 	}
+
 	err = s.store.Stop(ctx, job, meant, jobstore.Stop(stop), stop.String())
 	switch {
 	case errors.Is(err, jobstore.ErrRunEnded):
@@ -97,5 +104,6 @@ func (s *Scheduler) Stop(ctx context.Context, job, run string, stop Stop) error 
 	case errors.Is(err, jobstore.ErrUnstoppable):
 		return fmt.Errorf("%w: %s", ErrUnstoppable, meant.Who)
 	}
+
 	return err
 }

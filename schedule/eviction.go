@@ -30,10 +30,12 @@ func (s *Scheduler) warnOfEviction(ctx context.Context) error {
 		if err != nil || info == "" {
 			return err
 		}
+
 		if eviction := flushstate.ParseEviction(info); eviction.MayLoseKeysWithTTL() {
 			s.cfg.Logger.Warn(flushstate.EvictionWarning, "schedule", s.cfg.Name, "policy", eviction.Policy)
 			break
 		}
 	}
+
 	return nil
 }

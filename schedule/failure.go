@@ -27,6 +27,7 @@ func (f failure) headStartLeft(j *Job, run plannedRun, st jobstore.State, now ti
 	if f.at.IsZero() || run.Kind == "" || !p.exist {
 		return 0
 	}
+
 	wait := headStart
 	waited := time.UnixMicro(st.NowMicros).Sub(run.scheduled).Abs()
 	if run.Kind == jobstore.Tick {
@@ -36,19 +37,24 @@ func (f failure) headStartLeft(j *Job, run plannedRun, st jobstore.State, now ti
 		if !run.following.IsZero() {
 			wait = min(wait, run.following.Sub(due)/2)
 		}
+
 		if deadline := j.startDeadline(); deadline > 0 {
 			wait = min(wait, deadline/2)
 		}
 	}
+
 	canDelay := j.canDelay(run, now.Add(wait))
 	if canDelay && (run.following.IsZero() || f.at.Add(wait).Before(run.following)) {
 		waited = min(waited, now.Sub(f.at)) // no peer could begin during the failed run
 	}
+
 	if left := j.minHoldLeft(st); j.MinHold > 0 && left != 0 && canDelay {
 		waited = min(waited, -left)
 	}
+
 	if st.Ended.RunName != f.run {
 		wait /= 2
 	}
+
 	return wait - waited
 }

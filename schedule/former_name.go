@@ -24,6 +24,7 @@ func (r *runner) linkFormer() {
 	if r.FormerName == "" || r.Run == nil {
 		return
 	}
+
 	r.former = newRunner(r.shared, Job{Name: r.FormerName, When: r.When, Run: r.Run, Leader: r.Leader, CatchUp: r.CatchUp, CatchUpWithin: r.CatchUpWithin, RetryPause: r.RetryPause})
 	r.Run = r.runUnderFormerName
 }
@@ -34,29 +35,36 @@ func (r *runner) followFormer(ctx context.Context) (jobstore.State, error) {
 	if r.former == nil {
 		return jobstore.State{}, nil
 	}
+
 	if err := r.store.CheckTags(ctx); err != nil {
 		return jobstore.State{}, err
 	}
+
 	former, err := r.former.inspect(ctx, 1, 0)
 	if err != nil {
 		return former.State, err
 	}
+
 	if former.DoneUntil == 0 {
 		return former.State, nil
 	}
+
 	own, err := r.inspect(ctx, 1, 0)
 	if err != nil {
 		return former.State, err
 	}
+
 	if own.DoneUntil == 0 && former.When == r.When.String() {
 		r.memory.learnTick(former.DoneUntil, former.ZonedTick) // so that a tick is caught up that fell between the old scheduler and this one
 	}
+
 	switch {
 	case former.Paused != nil && own.Paused == nil:
 		return former.State, sharePause(ctx, r.former, *former.Paused, r, own.State)
 	case former.Paused == nil && own.Paused != nil:
 		return former.State, sharePause(ctx, r, *own.Paused, r.former, former.State)
 	}
+
 	return former.State, nil
 }
 
@@ -66,6 +74,7 @@ func sharePause(ctx context.Context, paused *runner, p jobstore.Pause, other *ru
 	if wasResumedLater {
 		return paused.store.Resume(ctx, paused.Name)
 	}
+
 	return other.store.Pause(ctx, other.Name, p)
 }
 
@@ -90,24 +99,31 @@ func (r *runner) runUnderFormerName(ctx context.Context, t Tick) error {
 	if err != nil {
 		return err
 	}
+
 	if found.DoneUntil == 0 {
 		return former.Run(ctx, t)
 	}
+
 	if r.Leader {
 		return r.runWithFormerLock(ctx, r.formerLease, t)
 	}
+
 	lease, err := former.lock.Acquire(ctx)
 	if cause := context.Cause(ctx); err != nil && errors.Is(cause, ErrStopped) {
 		return fmt.Errorf("%w; it was only waiting for a run under its former name %s, which goes on", cause, former.Name)
 	}
+
 	if err != nil {
 		return former.explainWait(ctx, t, err)
 	}
+
 	defer func() { _ = lease.Release(context.WithoutCancel(ctx)) }() // after an error, its TTL frees it
 	defer r.lengthenTTL(ctx, lease, r.When.Next(t.Scheduled))()
+
 	if err := r.reportLoss(ctx, former, lease); err != nil {
 		former.warn("its last run could not be read", err)
 	}
+
 	return r.runWithFormerLock(ctx, lease, t)
 }
 
@@ -117,6 +133,7 @@ func (r *runner) explainWait(ctx context.Context, t Tick, err error) error {
 	if !t.Triggered && found.LastClaimed >= t.Scheduled.UnixMilli() {
 		return elsewhereError{fmt.Errorf("%w by another process, which has begun it under the former name %s", ErrDone, r.Name)}
 	}
+
 	return fmt.Errorf("the lock of its former name %s: %w", r.Name, err)
 }
 
@@ -125,23 +142,28 @@ func (r *runner) runWithFormerLock(ctx context.Context, lease *lockkeeper.Lease,
 	former := r.former
 	leaseCtx, cancel := lease.Bind(ctx)
 	defer cancel()
+
 	planned := former.tickAt(t.Scheduled)
 	isRetryOfOwnClaim := !r.Leader && t.Attempt > 1 && r.claimedUnderFormerName(planned.RunName) != nil
 	if t.Triggered || isRetryOfOwnClaim {
 		return former.Run(leaseCtx, t)
 	}
+
 	isClaimed, err := former.claim(leaseCtx, lease, &planned)
 	if err != nil {
 		return fmt.Errorf("the claim under its former name %s: %w", former.Name, err)
 	}
+
 	if !isClaimed {
 		return former.runIfLeftOut(leaseCtx, t)
 	}
+
 	r.formerRun.Store(&planned)
 	jobErr := former.Run(leaseCtx, t)
 	if !r.Leader { // a leader keeps the lock, and its tick may stay open, so finish records its end
 		r.finishUnderFormerName(leaseCtx, planned, outcomeOf(ctx, leaseCtx, jobErr), jobErr, noRetry)
 	}
+
 	return jobErr
 }
 
@@ -150,6 +172,7 @@ func (r *runner) claimedUnderFormerName(run jobstore.RunName) *plannedRun {
 	if planned := r.formerRun.Load(); planned != nil && planned.RunName == run {
 		return planned
 	}
+
 	return nil
 }
 
@@ -159,6 +182,7 @@ func (r *runner) finishUnderFormerName(leaseCtx context.Context, planned planned
 	if claimed == nil {
 		return
 	}
+
 	planned.Attempt = claimed.Attempt
 	planned.output = ""
 	if err := r.former.finish(leaseCtx, &planned, outcome, jobErr, retry); err != nil {
@@ -174,6 +198,7 @@ func (r *runner) runIfLeftOut(ctx context.Context, t Tick) error {
 	if err != nil {
 		return err
 	}
+
 	hasTick := func(run jobstore.Run) bool { return run.Kind == jobstore.Tick && !run.Scheduled().Before(t.Scheduled) }
 	i := slices.IndexFunc(found.Runs, hasTick)
 	switch {
@@ -187,6 +212,7 @@ func (r *runner) runIfLeftOut(ctx context.Context, t Tick) error {
 	case found.Paused == nil && !time.UnixMilli(found.Since).Before(t.Scheduled):
 		return r.Run(ctx, t)
 	}
+
 	return elsewhereError{fmt.Errorf("the tick was not run here, because it is paused or counts as done under the former name %s", r.Name)}
 }
 

@@ -41,17 +41,20 @@ func (s *Scheduler) runHeartbeats(ctx context.Context) {
 				if !roster.WasKnown {
 					needsFullRefresh = true
 				}
+
 				othersDiffer = s.checkPeerJobs(schedulers, othersDiffer)
 				isClockWrong = s.checkClock(schedulers, isClockWrong)
 				if !roster.WasKnown || wasDown {
 					refreshAt = time.Time{}
 				}
+
 				wasDown = false
 			case !jobstore.IsPermanent(err):
 				wasDown = true
 				heartbeatAt = time.Now().Add(heartbeatRetry)
 			}
 		}
+
 		if !time.Now().Before(refreshAt) {
 			needsFullRefresh = s.refresh(ctx, schedulers, needsFullRefresh) != nil
 			refreshAt = time.Now().Add(pollInterval)
@@ -59,13 +62,16 @@ func (s *Scheduler) runHeartbeats(ctx context.Context) {
 				heartbeatAt = time.Now().Add(heartbeatRetry)
 			}
 		}
+
 		next := heartbeatAt
 		if refreshAt.Before(next) {
 			next = refreshAt
 		}
+
 		if !next.After(time.Now()) {
 			continue
 		}
+
 		select {
 		case <-s.heartbeatNow: // the status has changed, or Redis may have restarted
 			heartbeatAt = time.Time{}
@@ -79,8 +85,10 @@ func (s *Scheduler) runHeartbeats(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
+
 	_ = s.store.Leave(ctx, s.id) // on error, the heartbeat expires by itself
 	s.saveJobList(ctx, s.started.Load())
 }
@@ -96,6 +104,7 @@ func (s *Scheduler) sendHeartbeat(ctx context.Context, since int64) (jobstore.Ro
 	if err != nil {
 		return roster, err
 	}
+
 	s.saveJobList(ctx, set)
 	s.store.PrepareBatching(ctx, len(set.runners))
 	return roster, nil
@@ -113,6 +122,7 @@ func (s *Scheduler) unable() map[string]string {
 			jobs[r.Name] = truncateError(errors.New(*why))
 		}
 	}
+
 	return jobs
 }
 
@@ -127,6 +137,7 @@ func (s *Scheduler) minHolds() map[string]int64 {
 			}
 		}
 	}
+
 	return minHolds
 }
 
@@ -138,6 +149,7 @@ func (s *Scheduler) zones() map[string]cron.Offsets {
 			zones[c.Location().String()] = c.OffsetsAt(s.cfg.Now())
 		}
 	}
+
 	return zones
 }
 
@@ -149,9 +161,11 @@ func (s *Scheduler) checkPeerJobs(schedulers []jobstore.SchedulerInfo, hasWarned
 			others = append(others, m.Label)
 		}
 	}
+
 	if len(others) > 0 && !hasWarned {
 		s.cfg.Logger.Warn("other schedulers have different jobs or settings", "schedule", s.cfg.Name, "processes", strings.Join(others, ", "))
 	}
+
 	return len(others) > 0
 }
 
@@ -162,6 +176,7 @@ func (s *Scheduler) checkClock(schedulers []jobstore.SchedulerInfo, hasWarned bo
 	if wrong && !hasWarned {
 		s.cfg.Logger.Warn("clock skew between this host and the Redis server", "schedule", s.cfg.Name, "ahead", schedulers[i].Ahead())
 	}
+
 	return wrong
 }
 
@@ -175,22 +190,27 @@ func (s *Scheduler) refresh(ctx context.Context, schedulers []jobstore.Scheduler
 			nudge(r.wake)
 		}
 	}
+
 	hadOutage := time.Since(s.store.LastOutage().Ended) < pollInterval
 	if all || hadOutage {
 		return s.syncJobs(ctx, schedulers, runners, s.store.Join)
 	}
+
 	n := len(runners)
 	if s.isListening.Load() {
 		limit := maxRefreshed
 		if s.store.BatchingDisabled() { // a cluster can lose some of the jobs
 			limit = max(limit, (n+1)/2)
 		}
+
 		n = min(n, limit)
 	}
+
 	jobs := make([]*runner, n)
 	for i := range jobs {
 		jobs[i] = runners[(s.refreshed+i)%len(runners)]
 	}
+
 	s.refreshed += n
 	return s.syncJobs(ctx, schedulers, jobs, s.store.NewPoll(n))
 }
@@ -201,27 +221,34 @@ func (s *Scheduler) syncJobs(ctx context.Context, schedulers []jobstore.Schedule
 		if !r.joined.Load() {
 			return nil
 		}
+
 		st, err := r.joinVia(ctx, join)
 		if err != nil {
 			nudge(r.wake) // let the runner retry, and report the error
 			if jobstore.IsPermanent(err) {
 				return nil // the error may affect only this job
 			}
+
 			return err
 		}
+
 		r.checkZones(time.UnixMicro(st.NowMicros), schedulers, st)
 		if run := r.awaited.Load(); run != nil && r.Job.next(st, s.cfg.Now()).differs(*run) {
 			nudge(r.wake)
 		}
+
 		if r.Leader && r.awaited.Load() == nil { // a leader with the former name has to get a pause too
 			_, _ = r.followFormer(ctx) // the next refresh tries again
 		}
+
 		if r.former != nil && st.Paused != nil { // a scheduler with the former name may have come since, and lack the pause
 			nudge(r.wake)
 		}
+
 		if run := st.Running; run != nil && run.Who == s.cfg.Label && st.StopOf(run.RunName) != nil {
 			nudge(r.wake)
 		}
+
 		return nil
 	})
 }

@@ -174,18 +174,23 @@ func (j Job) Check() error {
 	case *cron.Expr:
 		errs = append(errs, w.Check())
 	}
+
 	if j.Run == nil {
 		errs = append(errs, errors.New("missing Run"))
 	}
+
 	if j.CatchUp != CatchUpOne && j.CatchUp != CatchUpNone {
 		errs = append(errs, fmt.Errorf("catch up %d: must be CatchUpOne or CatchUpNone", j.CatchUp))
 	}
+
 	if j.CatchUpWithin != 0 && j.CatchUpWithin < startSlack {
 		errs = append(errs, fmt.Errorf("catch-up deadline %s: must be at least %s", j.CatchUpWithin, startSlack))
 	}
+
 	if j.CatchUpWithin != 0 && j.CatchUp == CatchUpNone {
 		errs = append(errs, errors.New("CatchUpWithin conflicts with CatchUpNone: set only one of them"))
 	}
+
 	for _, d := range []struct {
 		name string
 		d    time.Duration
@@ -194,17 +199,21 @@ func (j Job) Check() error {
 			errs = append(errs, fmt.Errorf("%s %s: must not be negative", d.name, d.d))
 		}
 	}
+
 	if j.Retries < 0 {
 		errs = append(errs, fmt.Errorf("retries %d: must not be negative", j.Retries))
 	}
+
 	if j.MaxHold > 0 && j.MaxHold < j.Timeout {
 		errs = append(errs, fmt.Errorf("max hold %s: must not be shorter than the timeout (%s)", j.MaxHold, j.Timeout))
 	}
+
 	for i, err := range errs {
 		if err != nil {
 			errs[i] = fmt.Errorf("schedule: job %q: %w", j.Name, err)
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -215,6 +224,7 @@ func (j *Job) checkFormerName() error {
 	case j.FormerName == j.Name:
 		return errors.New("former name must differ from the job name")
 	}
+
 	return checkName("former name", j.FormerName, "{}")
 }
 
@@ -225,6 +235,7 @@ func checkName(what, name, not string) error {
 	}) {
 		return fmt.Errorf("%s %q: must be 1 to 100 bytes, without whitespace or any of the characters %s", what, name, not)
 	}
+
 	return nil
 }
 
@@ -232,6 +243,7 @@ func (j *Job) maxHold() time.Duration {
 	if j.MaxHold == 0 {
 		return 2 * j.Timeout
 	}
+
 	return j.MaxHold
 }
 
@@ -240,6 +252,7 @@ func (j *Job) startDeadline() time.Duration {
 	if j.CatchUp == CatchUpNone {
 		return maxLate
 	}
+
 	return j.CatchUpWithin
 }
 
@@ -255,12 +268,15 @@ func hashOf(jobs []Job) string {
 		if j.When != nil {
 			fmt.Fprintf(h, "%q %q %t %d %d %d %d %d %q\n", j.Name, j.When.String(), j.Leader, j.CatchUp, j.Timeout, j.MinHold, j.MaxHold, j.Jitter, j.Detail)
 		}
+
 		if j.Retries > 0 { // older versions don't know Retries: without any, the hash must stay the same
 			fmt.Fprintf(h, "retries %d %d\n", j.Retries, j.RetryPause)
 		}
+
 		if j.CatchUpWithin > 0 { // likewise
 			fmt.Fprintf(h, "catch up within %d\n", j.CatchUpWithin)
 		}
 	}
+
 	return hex.EncodeToString(h.Sum(nil)[:6])
 }

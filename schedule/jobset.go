@@ -33,6 +33,7 @@ func newJobSet(jobs []Job, check func(Job) error, runnerFor func(Job) *runner) (
 		if set.byName[j.Name] != nil {
 			errs = append(errs, fmt.Errorf("schedule: job %q: duplicate job name", j.Name))
 		}
+
 		r := runnerFor(j)
 		set.runners = append(set.runners, r)
 		set.byName[j.Name] = r
@@ -40,6 +41,7 @@ func newJobSet(jobs []Job, check func(Job) error, runnerFor func(Job) *runner) (
 			set.sources[j.Name] = j.Source
 		}
 	}
+
 	errs = append(errs, set.indexFormerNames())
 	return set, errors.Join(errs...)
 }
@@ -50,11 +52,14 @@ func (set *jobSet) indexFormerNames() error {
 		if r.FormerName == "" {
 			continue
 		}
+
 		if other := set.find(r.FormerName); other != nil && other != r {
 			return fmt.Errorf("schedule: job %q: its former name is also used by job %q", r.Name, other.Name)
 		}
+
 		set.byFormerName[r.FormerName] = r
 	}
+
 	return nil
 }
 

@@ -42,6 +42,7 @@ func (r *runner) alive() jobstore.Alive {
 	if current == nil || current.lease.Err() != nil {
 		return jobstore.Alive{}
 	}
+
 	return jobstore.Alive{ID: current.id, For: time.Until(current.lease.Deadline())}
 }
 
@@ -56,6 +57,7 @@ func (r *runner) watch(ctx context.Context, run plannedRun) (time.Duration, erro
 	case run.unsettledFormer != none:
 		return r.watchLock(ctx, r.former)
 	}
+
 	return maxSleep, nil
 }
 
@@ -66,22 +68,29 @@ func (r *runner) watchLock(ctx context.Context, named *runner) (time.Duration, e
 	if err != nil {
 		return afterExpiry, err
 	}
+
 	if lock.Held {
 		return afterExpiry, nil
 	}
+
 	lease, err := named.lock.Try(ctx)
 	if errors.Is(err, lockkeeper.ErrHeld) {
 		return time.Second, nil
 	}
+
 	if err != nil {
 		return 0, err
 	}
+
 	defer r.release(ctx, lease)
+
 	leaseCtx, cancel := lease.Bind(ctx)
 	defer cancel()
+
 	if err := sleep(leaseCtx, r.reconnectLeft()); err != nil {
 		return 0, err
 	}
+
 	return alivePoll, r.reportLoss(leaseCtx, named, lease)
 }
 
@@ -91,6 +100,7 @@ func (r *runner) reconnectLeft() time.Duration {
 	if !outage.Began.IsZero() && outage.Ended.IsZero() {
 		return reconnectTime
 	}
+
 	return max(0, time.Until(outage.Ended.Add(reconnectTime)))
 }
 
@@ -102,6 +112,7 @@ func (r *runner) awaitsLateReports(run plannedRun) bool {
 	if r.reconnectLeft() == 0 || waitWouldDropTick {
 		return false
 	}
+
 	wasDueBeforeOutage := run.Kind == jobstore.Tick && now.Sub(run.startAt) > time.Since(r.store.LastOutage().Began)+lostRaceDelay
 	return wasDueBeforeOutage || run.isForgotten || run.unsettled != jobstore.Attempt{}
 }
@@ -114,33 +125,41 @@ func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeepe
 	if err != nil {
 		return err
 	}
+
 	if lost == (jobstore.Attempt{}) {
 		return nil
 	}
+
 	if end, isMissing := named.memory.missingEnd(found.State); isMissing && end.IsDone { // this scheduler knows the end that Redis lacks
 		_, err := r.store.Finish(ctx, named.Name, end)
 		return err
 	}
+
 	if found.IsRunAlive() {
 		return nil
 	}
+
 	if r.isReplaced(lost, found.State, r.cfg.Now()) && (r.isAble() || r.mayHaveStandby(ctx)) {
 		return nil
 	}
+
 	wasSettled := named.memory.isSettled(lost) // before the request, or a concurrent refresh could learn of our own report
 	if !r.isChosenToReport(ctx, named, lost) || wasSettled {
 		return nil
 	}
+
 	if named.former != nil { // the run may have begun under both names
 		former, _ := r.former.inspect(ctx, 1, 0) // after an error, two alerts are better than none
 		if isRunByAnother(former, found.Running) {
 			return nil
 		}
+
 		// The twin is the same run under the former name. It must not get a second alert from another scheduler.
 		if twin, _ := former.Unfinished(); twin.RunName == lost.RunName && !r.isChosenToReport(ctx, r.former, twin) {
 			return nil
 		}
 	}
+
 	attempts, outcome, problem := describeLoss(found, lost)
 	r.cfg.Logger.Error("a run was lost and will not be rerun", "schedule", r.cfg.Name, "job", r.Name, "scheduled", lost.Scheduled(), "error", problem)
 	t := Tick{Job: r.Name, Scheduled: lost.Scheduled(), Triggered: lost.Kind == jobstore.Trigger, Attempt: attempts, Lease: lease, Output: io.Discard}
@@ -154,6 +173,7 @@ func isRunByAnother(former jobstore.Snapshot, run *jobstore.Run) bool {
 	if twin == nil && len(former.Runs) > 0 {
 		twin = &former.Runs[0]
 	}
+
 	return run != nil && twin != nil && twin.RunName == run.RunName && twin.Who != run.Who
 }
 
@@ -171,16 +191,19 @@ func describeLoss(found jobstore.Snapshot, lost jobstore.Attempt) (attempts int,
 	for attempts < len(found.Runs) && found.Runs[attempts].RunName == lost.RunName {
 		attempts++
 	}
+
 	switch {
 	case found.Running != nil:
 		return attempts + 1, Lost, fmt.Errorf("%s died or lost the lock during the run", found.Running.Who)
 	case attempts == 0:
 		return 1, Lost, errors.New("the run was cut short")
 	}
+
 	last := found.Runs[0]
 	if outcome := Outcome(last.Outcome); outcome.isInterrupted() {
 		return attempts, outcome, fmt.Errorf("the run was cut short on %s, and is not repeated: %s", last.Who, last.Error)
 	}
+
 	return attempts, Lost, fmt.Errorf("%s ended or lost the lock before it could repeat %s", last.Who, last.Error)
 }
 
@@ -189,20 +212,24 @@ func describeLoss(found jobstore.Snapshot, lost jobstore.Attempt) (attempts int,
 func (r *runner) isRemoved(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
+
 	roster, err := r.store.Roster(ctx)
 	if err != nil {
 		return false
 	}
+
 	lists, err := r.store.JobLists(ctx)
 	if err != nil {
 		return false
 	}
+
 	own := r.set.Load()
 	isInOwnSet := own.find(r.Name) != nil
 	others := slices.DeleteFunc(roster.Schedulers, func(m jobstore.SchedulerInfo) bool { return m.ID == r.id })
 	if len(others) == 0 { // a single scheduler is presumably restarting with the same jobs
 		return !isInOwnSet
 	}
+
 	hasJob := func(m jobstore.SchedulerInfo) bool {
 		return lists[m.Hash].Names[r.Name] || isInOwnSet && m.Hash == own.hash
 	}
@@ -215,5 +242,6 @@ func (r *runner) mayHaveStandby(ctx context.Context) bool {
 	if err != nil {
 		return true
 	}
+
 	return len(queue.Waiters) > 0
 }

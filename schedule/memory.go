@@ -25,24 +25,30 @@ func (m *memory) learn(st jobstore.State) {
 	if st.DoneUntil != st.Created || st.NowMicros/1000-st.Created >= recoveryWindow.Milliseconds() { // else another scheduler may still know a later tick
 		m.learnTick(st.DoneUntil, st.ZonedTick)
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.known.Started = st.Started
 	m.reported = cmp.Or(st.Reported, m.reported)
 	m.known.Running = nil
 	if run := st.Running; run != nil && run.Kind == jobstore.Tick && run.Number <= st.DoneUntil && st.NowMicros/1000-st.Started >= watchAfter.Milliseconds() {
 		m.known.Running = run // a younger one has probably ended by the time that Redis loses it
 	}
+
 	if st.PauseChange.IsAfter(m.known.PauseChange) {
 		m.known.PauseChange = st.PauseChange
 	}
+
 	last, isUnfinished := st.Unfinished()
 	if !isUnfinished {
 		last = st.Ended
 	}
+
 	if !isUnfinished && last.Kind != "" && (last.Kind == jobstore.Trigger || last.Number <= st.DoneUntil) {
 		m.completed = jobstore.Finish{Attempt: last, Outcome: st.Outcome, IsDone: true}
 	}
+
 	m.lastClaimed = max(m.lastClaimed, st.LastClaimed)
 	if last.Kind == jobstore.Trigger {
 		m.known.ClaimedTrigger = last.Number
@@ -54,8 +60,10 @@ func (m *memory) learnTick(last int64, zonedTick cron.ZonedTick) {
 	if zonedTick.Last != last {
 		zonedTick = cron.ZonedTick{Last: last, Tick: last}
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if zonedTick.Tick > m.known.Done.Tick {
 		m.known.Done = zonedTick
 	}
@@ -65,6 +73,7 @@ func (m *memory) learnTick(last int64, zonedTick cron.ZonedTick) {
 func (m *memory) learnMissed(tick int64) int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.lastMissed = max(m.lastMissed, tick)
 	return m.lastMissed
 }
@@ -75,8 +84,10 @@ func (m *memory) learnDone(run jobstore.RunName, zonedTick cron.ZonedTick) {
 		m.learnTick(max(run.Number, zonedTick.Last), zonedTick)
 		return
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.known.ClaimedTrigger = run.Number
 }
 
@@ -85,8 +96,10 @@ func (m *memory) learnEnd(end jobstore.Finish) {
 	if end.IsDone {
 		m.learnDone(end.RunName, end.ZonedTick)
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.ownEnd = end
 	if m.known.Done.Last == 0 && end.Kind == jobstore.Tick { // an empty Redis would treat the job as new, and skip this tick
 		m.known.Done = cron.ZonedTick{Last: end.Number - 1, Tick: end.Number - 1}
@@ -96,6 +109,7 @@ func (m *memory) learnEnd(end jobstore.Finish) {
 func (m *memory) recall() jobstore.Known {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	return m.known
 }
 
@@ -103,6 +117,7 @@ func (m *memory) recall() jobstore.Known {
 func (m *memory) missingEnd(st jobstore.State) (end jobstore.Finish, isMissing bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	last, isUnfinished := st.Unfinished()
 	switch {
 	case isUnfinished && last == m.ownEnd.Attempt:
@@ -113,8 +128,10 @@ func (m *memory) missingEnd(st jobstore.State) (end jobstore.Finish, isMissing b
 		if Outcome(end.Outcome) != OK {
 			end.Error = "Redis has lost the reason; it is in the log of the process"
 		}
+
 		return end, true
 	}
+
 	return m.ownEnd, st.Running == nil && st.DoneUntil > 0 && !m.ownEnd.IsDone && m.ownEnd.Number > max(st.DoneUntil, st.LastClaimed)
 }
 
@@ -122,6 +139,7 @@ func (m *memory) missingEnd(st jobstore.State) (end jobstore.Finish, isMissing b
 func (m *memory) lacksClaimedTick(st jobstore.State) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	return m.lastClaimed > max(st.DoneUntil, st.LastClaimed)
 }
 
@@ -129,5 +147,6 @@ func (m *memory) lacksClaimedTick(st jobstore.State) bool {
 func (m *memory) isSettled(a jobstore.Attempt) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	return m.completed.RunName == a.RunName || m.reported == a
 }

@@ -27,21 +27,26 @@ func stoppedAlone(job string, roster jobstore.Roster, lists map[string]jobstore.
 			lastSeen = laterOf(lastSeen, list.Seen)
 		}
 	}
+
 	isRunning := make(map[string]bool)
 	for _, m := range roster.Schedulers {
 		if lists[m.Hash].Names[job] { // it has crashed
 			continue
 		}
+
 		if m.Loaded == 0 || !m.LoadedAt().Before(lastSeen) {
 			return lastSeen, false
 		}
+
 		isRunning[m.Hash] = true
 	}
+
 	for hash, list := range lists {
 		if list.Seen.After(lastSeen) && !isRunning[hash] {
 			return lastSeen, false
 		}
 	}
+
 	return lastSeen, roster.Now.Sub(lastSeen) <= maxRestart
 }
 
@@ -65,6 +70,7 @@ func (s *Scheduler) readNeighbors(ctx context.Context, own *jobSet, roster jobst
 	for _, m := range roster.Schedulers {
 		loaded[m.Hash] = laterOf(loaded[m.Hash], m.LoadedAt())
 	}
+
 	var neighbors []neighbor
 	for hash, at := range loaded {
 		n := neighbor{loaded: at, names: lists[hash].Names}
@@ -74,6 +80,7 @@ func (s *Scheduler) readNeighbors(ctx context.Context, own *jobSet, roster jobst
 				others = append(others, name)
 			}
 		}
+
 		n.sharesJobs = len(others) < len(n.names)
 		n.otherJobs = make([]otherJob, len(others))
 		err := s.store.ForEach(len(others), func(i int) error {
@@ -84,8 +91,10 @@ func (s *Scheduler) readNeighbors(ctx context.Context, own *jobSet, roster jobst
 		if err != nil {
 			return nil, err
 		}
+
 		neighbors = append(neighbors, n)
 	}
+
 	return neighbors, nil
 }
 
@@ -97,10 +106,12 @@ func (n neighbor) mayReplace(j *Job, st jobstore.State, lastSeen time.Time) bool
 	if n.names[j.Name] || coexistedForTwoTicks {
 		return false
 	}
+
 	isUnrelated := len(n.otherJobs) > 0 && !n.sharesJobs
 	if !isUnrelated && n.loaded.After(created) { // it may have removed the job
 		return true
 	}
+
 	// An edited job may have a new name and new times. A far more frequent job is presumably unrelated, unless it could
 	// be a crontab entry that was just deployed: editing such an entry renames it.
 	mayBeDeploy := n.loaded.After(created) && lastSeen.Sub(n.loaded) < maxOverlap
@@ -120,5 +131,6 @@ func intervalAfter(when When, after time.Time) time.Duration {
 	if next.IsZero() {
 		return 0
 	}
+
 	return max(0, when.Next(next).Sub(next))
 }

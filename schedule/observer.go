@@ -14,10 +14,12 @@ func NewObserver(locks *lockkeeper.Client, name string, jobs ...string) (*Schedu
 	for i, job := range jobs {
 		named[i].Name = job
 	}
+
 	s, err := newScheduler(locks, Config{Name: name}, named, func(j Job) error { return checkName("schedule: job name", j.Name, "{}") })
 	if err != nil {
 		return nil, err
 	}
+
 	s.observes = true
 	return s, nil
 }

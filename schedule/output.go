@@ -33,9 +33,11 @@ func absenceOf(st jobstore.State, run *jobstore.Run) Absence {
 	if absence, found := st.AbsenceOf(run.ID); found {
 		return Absence(absence)
 	}
+
 	if run.Fence > st.Stoppable { // the versions that send output are those that hear a stop
 		return OutputUnsupported
 	}
+
 	return ""
 }
 
@@ -54,24 +56,29 @@ func (s *Scheduler) Output(ctx context.Context, job, run string, offset int64) (
 	case offset < 0:
 		return Output{}, fmt.Errorf("schedule: offset %d: must not be negative", offset)
 	}
+
 	found, err := r.findRun(ctx, run) // first, because a process sends all output before it records the end
 	if err != nil {
 		return Output{}, err
 	}
+
 	from, text, err := s.store.ReadOutput(ctx, job, found.ID, offset)
 	if err != nil {
 		return Output{}, err
 	}
+
 	out := cutOutput(*runOf(job, &found), from, text, offset)
 	if offset == 0 && text == "" {
 		now, err := r.inspect(ctx, 1, 0)
 		if err != nil {
 			return Output{}, err
 		}
+
 		if out.Absence = absenceOf(now.State, &found); found.Outcome == "" && out.Absence == OutputGone { // it has ended since
 			out.Absence = ""
 		}
 	}
+
 	return out, nil
 }
 
@@ -81,20 +88,24 @@ func cutOutput(run Run, from int64, text string, offset int64) Output {
 	if offset >= end {
 		return Output{Run: run, Offset: offset, Next: offset}
 	}
+
 	start := max(offset, from, end-MaxOutput)
 	text = text[start-from:]
 	for i := 1; start > offset && i < utf8.UTFMax && text != "" && !utf8.RuneStart(text[0]); i++ {
 		start++
 		text = text[1:]
 	}
+
 	for i := len(text) - 1; run.Outcome == "" && i >= max(0, len(text)-utf8.UTFMax); i-- {
 		if utf8.RuneStart(text[i]) {
 			if !utf8.FullRuneInString(text[i:]) {
 				text = text[:i]
 			}
+
 			break
 		}
 	}
+
 	return Output{Run: run, Text: text, Offset: start, Next: start + int64(len(text))}
 }
 
@@ -103,6 +114,7 @@ func (s *Scheduler) DeleteOutput(ctx context.Context, job string) error {
 	if _, err := s.findJob(job); err != nil {
 		return err
 	}
+
 	return s.store.DeleteOutput(ctx, job)
 }
 
@@ -113,25 +125,32 @@ func (r *runner) findRun(ctx context.Context, id string) (jobstore.Run, error) {
 		if err != nil {
 			return jobstore.Run{}, err
 		}
+
 		runs := found.Runs
 		if run := found.Running; run != nil {
 			if !found.Holder.Owns(run) {
 				run.Outcome = string(Lost)
 			}
+
 			runs = slices.Insert(runs, 0, *run)
 		}
+
 		if id == "" && len(runs) > 1 && runs[0].Attempt == runs[1].Attempt {
 			runs = runs[1:] // the first one is no attempt: it records a stop during the pause after one
 		}
+
 		if i := slices.IndexFunc(runs, func(run jobstore.Run) bool { return id == "" || run.ID == id }); i >= 0 {
 			return runs[i], nil
 		}
+
 		if len(found.Runs) < n {
 			break
 		}
 	}
+
 	if id == "" {
 		return jobstore.Run{}, fmt.Errorf("%w: %q has not run yet", ErrNoRun, r.Name)
 	}
+
 	return jobstore.Run{}, fmt.Errorf("%w: %q is not among the latest runs of %q", ErrNoRun, id, r.Name)
 }

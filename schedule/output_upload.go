@@ -53,10 +53,12 @@ type outputBuffer struct {
 func (b *outputBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	n := len(p)
 	if b.flushed != nil || n == 0 {
 		return n, nil
 	}
+
 	if len(b.bytes)+n > 2*MaxOutput {
 		drop := int(firstKept(b.end()+int64(n)) - b.start)
 		old := min(drop, len(b.bytes))
@@ -64,11 +66,13 @@ func (b *outputBuffer) Write(p []byte) (int, error) {
 		b.bytes = slices.Delete(b.bytes, 0, old)
 		p = p[drop-old:]
 	}
+
 	b.bytes = append(b.bytes, p...)
 	if !b.isQueued {
 		b.isQueued = true
 		b.uploader.enqueue(b)
 	}
+
 	return n, nil
 }
 
@@ -88,6 +92,7 @@ func (b *outputBuffer) close() {
 		b.isQueued = true
 		b.uploader.enqueue(b)
 	}
+
 	flushed := make(chan struct{}, 1)
 	isQueued := b.isQueued
 	b.flushed = flushed
@@ -95,9 +100,11 @@ func (b *outputBuffer) close() {
 	if !isQueued {
 		return
 	}
+
 	nudge(b.uploader.wake)
 	timer := time.NewTimer(maxUploadWait)
 	defer timer.Stop()
+
 	select {
 	case <-flushed:
 	case <-timer.C:
@@ -108,6 +115,7 @@ func (b *outputBuffer) close() {
 func (b *outputBuffer) unsentBlocks() jobstore.Blocks {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	keep := firstKept(b.end())
 	from := max(keep, blockStart(b.sent))
 	return jobstore.Blocks{Job: b.job, Run: b.run, Keep: keep, From: from, Text: string(b.bytes[from-b.start:])}
@@ -118,18 +126,22 @@ func (b *outputBuffer) unsentBlocks() jobstore.Blocks {
 func (b *outputBuffer) recordUpload(end int64, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if err == nil {
 		b.sent = end
 	}
+
 	hasEnded := b.flushed != nil
 	if hasEnded && err != nil {
 		b.failures++
 	}
+
 	givesUp := hasEnded && (jobstore.IsPermanent(err) || b.failures >= maxUploadTries)
 	b.isQueued = b.sent < b.end() && !givesUp
 	if b.isQueued {
 		b.uploader.enqueue(b)
 	}
+
 	keepsWaiting := err == nil && b.isQueued // close waits for the rest only while uploads succeed
 	if hasEnded && !keepsWaiting {
 		nudge(b.flushed)
@@ -139,12 +151,14 @@ func (b *outputBuffer) recordUpload(end int64, err error) {
 func (b *outputBuffer) hasEnded() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	return b.flushed != nil
 }
 
 func (u *uploader) enqueue(b *outputBuffer) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	u.unsent = append(u.unsent, b)
 	nudge(u.wake)
 }
@@ -162,10 +176,12 @@ func (u *uploader) take(all bool) (due []*outputBuffer, othersWait bool) {
 		if waits {
 			later = append(later, b)
 		}
+
 		return waits
 	})
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	u.unsent = append(later, u.unsent...)
 	return due, len(later) > 0
 }
@@ -184,17 +200,21 @@ func (u *uploader) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		due, othersWait := u.take(all)
 		if othersWait && round == nil {
 			round = time.After(uploadEvery)
 		}
+
 		if len(due) == 0 {
 			continue
 		}
+
 		err := u.upload(ctx, due)
 		if jobstore.IsPermanent(err) && !isFailing {
 			u.cfg.Logger.Warn("can't store job output in Redis; runs are unaffected", "schedule", u.cfg.Name, "error", err)
 		}
+
 		isFailing = jobstore.IsPermanent(err)
 		if err != nil && !isFailing {
 			_ = sleep(ctx, uploadEvery) // the loop checks ctx
@@ -211,14 +231,18 @@ func (u *uploader) upload(ctx context.Context, buffers []*outputBuffer) (err err
 			list = append(list, blocks)
 			size += len(blocks.Text)
 		}
+
 		if err == nil {
 			err = u.store.AppendOutput(ctx, jobstore.OutputLimits{Memory: MaxOutputMemory, Runs: MaxOutputRuns}, list)
 		}
+
 		for i, blocks := range list {
 			buffers[i].recordUpload(blocks.From+int64(len(blocks.Text)), err)
 		}
+
 		buffers = buffers[len(list):]
 	}
+
 	return err
 }
 
@@ -226,11 +250,13 @@ func (u *uploader) upload(ctx context.Context, buffers []*outputBuffer) (err err
 func (j *Job) absenceOf(b *outputBuffer) Absence {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	switch {
 	case j.DiscardOutput:
 		return OutputDiscarded
 	case b.end() == 0:
 		return OutputEmpty
 	}
+
 	return OutputGone
 }

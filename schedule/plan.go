@@ -93,6 +93,7 @@ func (j *Job) next(st jobstore.State, now time.Time) plannedRun {
 	} else if run.Kind != "" {
 		following = j.tickAt(j.When.Next(run.scheduled)).startAt
 	}
+
 	run.following = following
 	serverNow := st.NowMicros / 1000 // in milliseconds
 	wait := j.minHoldLeft(st)
@@ -103,15 +104,18 @@ func (j *Job) next(st jobstore.State, now time.Time) plannedRun {
 			wait = max(wait, recoveryWindow-time.Duration(serverNow-st.Restored)*time.Millisecond)
 		}
 	}
+
 	run.postpone(now, wait)
 	run.unsettled = j.unsettled(st, now)
 	run.isRunAlive = st.IsRunAlive()
 	if age := time.Duration(serverNow-st.Started) * time.Millisecond; age >= 0 {
 		run.watchIn = watchAfter - age
 	}
+
 	if st.Started <= st.Restored && st.Restored <= serverNow { // the run was restored, and its scheduler may still report its end
 		run.watchIn = recoveryWindow - time.Duration(serverNow-st.Restored)*time.Millisecond
 	}
+
 	return run
 }
 
@@ -121,6 +125,7 @@ func (j *Job) minHoldLeft(st jobstore.State) time.Duration {
 	if age < 0 || st.Started == 0 { // the Redis clock has gone back, or there was no run
 		return 0
 	}
+
 	return j.MinHold - age
 }
 
@@ -131,9 +136,11 @@ func (j *Job) unsettled(st jobstore.State, now time.Time) jobstore.Attempt {
 	if !isUnfinished || last == st.Reported {
 		return jobstore.Attempt{}
 	}
+
 	if !hitsCrashLimit(st) && j.nextTick(st, now).RunName == last.RunName { // the run will be repeated
 		return jobstore.Attempt{}
 	}
+
 	return last
 }
 
@@ -151,6 +158,7 @@ func (j *Job) canRepeat(run plannedRun, now time.Time) bool {
 	if !j.Leader || run.Kind != jobstore.Tick || run.stop != nil {
 		return false
 	}
+
 	later := j.tickAt(latest(j.When, run.scheduled, now))
 	return j.meetsDeadline(j.tickAt(run.scheduled), now) || j.meetsDeadline(later, now)
 }
@@ -160,25 +168,31 @@ func (j *Job) nextTick(st jobstore.State, now time.Time) plannedRun {
 	if st.Paused != nil {
 		return plannedRun{}
 	}
+
 	done := laterOf(time.UnixMilli(st.LastMissed).UTC(), j.doneUntil(st))
 	last := j.tickAt(latest(j.When, done, now))
 	if last.Kind != "" && last.startAt.After(now) { // still delayed by jitter, so the previous tick may be due
 		if before := j.tickAt(latest(j.When, done, last.scheduled.Add(-1))); j.meetsDeadline(before, now) {
 			return before
 		}
+
 		return last
 	}
+
 	if last.Kind == "" && j.Leader && st.LastClaimed > max(st.DoneUntil, st.LastMissed) { // interrupted, perhaps on a host where it was due earlier
 		if last = j.tickAt(time.UnixMilli(st.LastClaimed)); last.startAt.After(now) {
 			return last
 		}
 	}
+
 	if j.meetsDeadline(last, now) {
 		return last
 	}
+
 	if now.After(done) {
 		done = now
 	}
+
 	return j.tickAt(j.When.Next(done))
 }
 
@@ -198,6 +212,7 @@ func (j *Job) tickAt(at time.Time) plannedRun {
 	if at.IsZero() {
 		return plannedRun{}
 	}
+
 	ms := at.Add(time.Millisecond - 1).UnixMilli() // round up, or When.Next would return this tick again
 	return newPlannedRun(jobstore.RunName{Kind: jobstore.Tick, Number: ms}, at.UTC(), at.Add(j.jitterOf(at)))
 }
@@ -208,9 +223,11 @@ func (j *Job) jitterOf(tick time.Time) time.Duration {
 	if next := j.When.Next(tick); limit > 0 && !next.IsZero() {
 		limit = min(limit, next.Sub(tick))
 	}
+
 	if limit <= 0 {
 		return 0
 	}
+
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%s %d", j.Name, tick.UnixMilli())
 	return time.Duration(h.Sum64() % uint64(limit))
@@ -221,6 +238,7 @@ func (j *Job) zoned() *cron.Expr {
 	if c, ok := j.When.(*cron.Expr); ok && c.Check() == nil && c.Location() != time.UTC {
 		return c
 	}
+
 	return nil
 }
 
@@ -231,6 +249,7 @@ func (j *Job) doneUntil(st jobstore.State) time.Time {
 	if c == nil || st.ZonedTick == (cron.ZonedTick{}) || st.ZonedTick.Last != st.DoneUntil {
 		return last
 	}
+
 	return c.DoneUntil(st.ZonedTick)
 }
 
@@ -240,10 +259,12 @@ func (j *Job) addZonedTick(st *jobstore.State) bool {
 	if c == nil || st.ZonedTick.Last == st.DoneUntil || st.LastClaimed != st.DoneUntil || st.When != j.When.String() {
 		return false
 	}
+
 	st.ZonedTick = c.ZonedTickAt(st.DoneUntil, st.ZonedTick)
 	if j.Leader { // the leader runs every tick, so setting Last ahead could only hide the next one
 		st.ZonedTick.Last = st.DoneUntil
 	}
+
 	st.DoneUntil = st.ZonedTick.Last
 	return !j.Leader
 }

@@ -27,17 +27,21 @@ func (s *Scheduler) Reload(jobs ...Job) error {
 	if s.observes {
 		return errObserver
 	}
+
 	s.reloading.Lock()
 	defer s.reloading.Unlock()
+
 	set, err := newJobSet(jobs, Job.Check, s.runnerAfterReload)
 	s.SetReloadError(err)
 	if err != nil {
 		return err
 	}
+
 	set.changedAt = s.cfg.Now()
 	if old := s.set.Load(); old.hash == set.hash {
 		set.changedAt = old.changedAt
 	}
+
 	s.set.Store(set)
 	nudge(s.reloaded)
 	return nil
@@ -58,6 +62,7 @@ func (s *Scheduler) runnerAfterReload(j Job) *runner {
 	if old != nil && old.hasSettingsOf(j) {
 		return old
 	}
+
 	r := newRunner(s.shared, j)
 	r.isReloaded = s.running.Load()
 	if old != nil && j.When != nil && old.When.String() == j.When.String() {
@@ -65,6 +70,7 @@ func (s *Scheduler) runnerAfterReload(j Job) *runner {
 		r.skips = old.skips
 		r.joined.Store(old.joined.Load())
 	}
+
 	return r
 }
 
@@ -73,6 +79,7 @@ func (s *Scheduler) runnerAfterReload(j Job) *runner {
 func (s *Scheduler) runJobs(ctx context.Context, fail func(error), started func()) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	active := make(map[*runner]context.CancelFunc)
 	for ctx.Err() == nil {
 		set := s.set.Load()
@@ -80,20 +87,24 @@ func (s *Scheduler) runJobs(ctx context.Context, fail func(error), started func(
 			if set.byName[r.Name] == r {
 				continue
 			}
+
 			delete(active, r)
 			wg.Go(func() {
 				r.awaitIdle(ctx)
 				cancel()
 			})
 		}
+
 		if err := s.skipAbsentTicks(ctx, set); isOutage(err) { // the runners report any other error
 			_ = backoff.Sleep(ctx, startRetry, s.reloaded) // the loop checks ctx
 			continue
 		}
+
 		for _, r := range set.runners {
 			if active[r] != nil {
 				continue
 			}
+
 			jobCtx, cancel := context.WithCancel(ctx)
 			active[r] = cancel
 			wg.Go(func() {
@@ -102,9 +113,11 @@ func (s *Scheduler) runJobs(ctx context.Context, fail func(error), started func(
 				}
 			})
 		}
+
 		if previous := s.started.Swap(set); previous != nil {
 			nudge(s.heartbeatNow) // report the new set immediately
 		}
+
 		started()
 		select {
 		case <-s.reloaded:

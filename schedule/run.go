@@ -36,6 +36,7 @@ func runOf(job string, r *jobstore.Run) *Run {
 	if r == nil {
 		return nil
 	}
+
 	return &Run{
 		Job:       job,
 		ID:        r.ID,
@@ -95,11 +96,14 @@ func afterStop(stop *Stop, outcome Outcome, err error) (Outcome, error) {
 		if err != nil {
 			return OK, fmt.Errorf("%w; %w", cause, err)
 		}
+
 		return OK, fmt.Errorf("%w, although %w", ErrDone, cause)
 	}
+
 	if errors.Is(err, ErrStopped) {
 		return Stopped, err
 	}
+
 	return Stopped, fmt.Errorf("%w: %w", cause, err)
 }
 

@@ -81,11 +81,13 @@ func (r *runner) run(ctx context.Context) error {
 	if r.Leader {
 		step = r.campaign
 	}
+
 	for failures := 0; ctx.Err() == nil && !r.isRetired(); {
 		if !r.isAble() {
 			r.idleWhileUnable(ctx)
 			continue
 		}
+
 		isStartup := !r.joined.Load() && !r.isReloaded
 		err := step(ctx)
 		switch {
@@ -109,15 +111,19 @@ func (r *runner) run(ctx context.Context) error {
 		default:
 			r.warn("scheduling failed; will retry", err)
 		}
+
 		pause := resignDelay
 		if !r.Leader {
 			pause = min(pause, backoff.Delay(failures))
 		}
+
 		if sleep(ctx, pause) != nil {
 			return nil
 		}
+
 		failures++
 	}
+
 	return nil
 }
 
@@ -126,9 +132,11 @@ func (r *runner) idleWhileUnable(ctx context.Context) {
 	if !r.joined.Load() { // so that operators see the job, and its ticks count as missed
 		_, _ = r.join(ctx)
 	}
+
 	if r.mayBeLost.Load() {
 		_, _ = r.watchLock(ctx, r) // the next call tries again
 	}
+
 	_ = sleep(ctx, pollInterval) // the caller checks ctx
 }
 
@@ -137,20 +145,24 @@ func (r *runner) isAble() bool {
 	if r.Able == nil {
 		return true
 	}
+
 	why := ""
 	if err := r.Able(); err != nil {
 		why = err.Error()
 	}
+
 	before := r.unable.Swap(&why)
 	if before == nil && why == "" || before != nil && *before == why {
 		return why == ""
 	}
+
 	log := r.cfg.Logger.With("schedule", r.cfg.Name, "job", r.Name)
 	if why == "" {
 		log.Info("this host can now run a job")
 	} else {
 		log.Warn("this host can't run a job and leaves it to others", "error", why)
 	}
+
 	nudge(r.heartbeatNow) // report it to the other schedulers
 	return why == ""
 }
@@ -165,20 +177,25 @@ func (r *runner) runGuarded(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if !run.due(r.cfg.Now()) {
 		wait, err := r.watch(ctx, run)
 		if err != nil {
 			return err
 		}
+
 		return r.sleepUntilDue(ctx, run, wait)
 	}
+
 	lease, err := r.acquireIfDue(ctx, run)
 	if err != nil {
 		return err
 	}
+
 	if lease == nil {
 		return sleep(ctx, lostRaceDelay)
 	}
+
 	leaseCtx, cancel := lease.Bind(ctx)
 	ran, err := r.runIfDue(ctx, leaseCtx, lease)
 	cancel()
@@ -186,9 +203,11 @@ func (r *runner) runGuarded(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if !ran {
 		return sleep(ctx, lostRaceDelay)
 	}
+
 	return nil
 }
 
@@ -206,23 +225,28 @@ func (r *runner) acquireIfDue(ctx context.Context, run plannedRun) (*lockkeeper.
 	if !errors.Is(err, lockkeeper.ErrHeld) {
 		return lease, err
 	}
+
 	// The holder is usually running this same tick, so check before joining the wait queue.
 	run, err = r.next(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	if !run.due(r.cfg.Now()) {
 		return nil, nil
 	}
+
 	if run.Kind == jobstore.Tick && r.startDeadline() > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, run.startAt.Add(r.startDeadline()).Sub(r.cfg.Now()))
 		defer cancel()
 	}
+
 	lease, err = r.lock.Acquire(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return nil, nil // the tick is dropped
 	}
+
 	return lease, err
 }
 
@@ -242,11 +266,13 @@ func (r *runner) campaign(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return r.election.Run(ctx, func(leaseCtx context.Context, lease *lockkeeper.Lease) error {
 		r.cfg.Logger.Info("leads a job", "schedule", r.cfg.Name, "job", r.Name, "fence", lease.Fence())
 		if r.former != nil {
 			return r.leadUnderBothNames(ctx, leaseCtx, lease)
 		}
+
 		return r.lead(ctx, leaseCtx, lease)
 	})
 }
@@ -258,20 +284,24 @@ func (r *runner) lead(ctx, leaseCtx context.Context, lease *lockkeeper.Lease) er
 		if r.isRetired() {
 			return errRetired
 		}
+
 		if err == nil {
 			failures = 0
 			continue
 		}
+
 		isLeading := leaseCtx.Err() == nil
 		mustResign := errors.Is(err, errNoProgress) || errors.Is(err, errUnrecorded) || errors.Is(err, errUnable) || errors.Is(err, errFailedHere)
 		if isLeading && (mustResign || failures+1 >= resignAfter) {
 			return fmt.Errorf("resigned as the leader: %w", err)
 		}
+
 		failures++
 		if sleep(leaseCtx, backoff.Delay(failures)) != nil {
 			break
 		}
 	}
+
 	return context.Cause(leaseCtx)
 }
 
@@ -281,11 +311,13 @@ func (r *runner) next(ctx context.Context) (plannedRun, error) {
 	if err != nil {
 		return plannedRun{}, err
 	}
+
 	r.memory.learnMissed(former.LastMissed)
 	st, err := r.join(ctx)
 	if err != nil {
 		return plannedRun{}, err
 	}
+
 	now := r.cfg.Now()
 	run := r.Job.next(st, now)
 	run.isForgotten = r.memory.lacksClaimedTick(st)
@@ -294,14 +326,17 @@ func (r *runner) next(ctx context.Context) (plannedRun, error) {
 		run.unsettledFormer = r.unsettled(former, now)
 		run.missed.after = laterOf(run.missed.after, r.handledUntil(former))
 	}
+
 	if run.missed.isFinal { // otherwise, the scheduler that claims the next tick logs the whole series
 		if err := r.skipMissed(ctx, run.missed, st); err != nil {
 			return plannedRun{}, err
 		}
 	}
+
 	if !r.Leader && run.due(now) {
 		run.postpone(now, r.failure.headStartLeft(&r.Job, run, st, now, r.ablePeers(r.Name)))
 	}
+
 	return run, nil
 }
 
@@ -310,9 +345,11 @@ func (r *runner) next(ctx context.Context) (plannedRun, error) {
 func (r *runner) sleepUntilDue(ctx context.Context, run plannedRun, d time.Duration) error {
 	r.awaited.Store(&run)
 	defer r.awaited.Store(nil)
+
 	if run.Kind != "" {
 		d = min(d, run.startAt.Sub(r.cfg.Now()))
 	}
+
 	return backoff.Sleep(ctx, d, r.wake)
 }
 
@@ -326,12 +363,15 @@ func (r *runner) joinVia(ctx context.Context, join jobstore.JoinFunc) (jobstore.
 	if needsZonedTick {
 		st, _, err = r.joinWith(ctx, join, st.ZonedTick)
 	}
+
 	if end, isMissing := r.memory.missingEnd(st); isMissing {
 		if _, err := r.store.Finish(ctx, r.Name, end); err != nil {
 			return st, err
 		}
+
 		st, _, err = r.joinWith(ctx, join, cron.ZonedTick{})
 	}
+
 	return st, err
 }
 
@@ -343,9 +383,11 @@ func (r *runner) joinWith(ctx context.Context, join jobstore.JoinFunc, zonedTick
 	if err != nil {
 		return st, false, err
 	}
+
 	if st.PauseRestored {
 		r.cfg.Logger.Warn("restored a job's pause or resume, which Redis had lost", "schedule", r.cfg.Name, "job", r.Name, "paused", st.Paused != nil)
 	}
+
 	needsZonedTick = r.addZonedTick(&st)
 	r.joined.Store(true)
 	r.memory.learn(st)

@@ -20,6 +20,7 @@ func (s *shared) lengthenTTL(ctx context.Context, lease *lockkeeper.Lease, follo
 		if following.IsZero() {
 			return math.MaxInt64
 		}
+
 		return following.Sub(s.cfg.Now()) - ttlSlack
 	}
 	long := s.cfg.RunTTL
@@ -27,6 +28,7 @@ func (s *shared) lengthenTTL(ctx context.Context, lease *lockkeeper.Lease, follo
 	if min(long, left()) <= usual {
 		return func() {}
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	extend := func(ttl time.Duration) {
 		// After other errors the next renewal asks for this TTL, or the run hears of the loss.
@@ -39,9 +41,11 @@ func (s *shared) lengthenTTL(ctx context.Context, lease *lockkeeper.Lease, follo
 		if left() > long {
 			extend(long)
 		}
+
 		for left() > long && ctx.Err() == nil {
 			_ = sleep(ctx, min(left()-long, long)) // in steps, because the wall clock may be set
 		}
+
 		extend(max(usual, min(long, left())))
 		extend(usual) // Redis keeps the time that it has granted
 	})

@@ -45,12 +45,14 @@ func newScheduler(locks *lockkeeper.Client, cfg Config, jobs []Job, check func(J
 	if locks == nil {
 		return nil, errors.New("schedule: nil Client")
 	}
+
 	cfg = cfg.withDefaults(locks)
 	s := &Scheduler{shared: newShared(locks, cfg), reloaded: make(chan struct{}, 1)}
 	set, err := newJobSet(jobs, check, func(j Job) *runner { return newRunner(s.shared, j) })
 	if err := errors.Join(cfg.check(), err); err != nil {
 		return nil, err
 	}
+
 	s.set.Store(set)
 	return s, nil
 }
@@ -71,6 +73,7 @@ func (s *Scheduler) findJob(name string) (*runner, error) {
 	if r := s.job(name); r != nil {
 		return r, nil
 	}
+
 	return nil, fmt.Errorf("%w: %q in %q", ErrNoJob, name, s.cfg.Name)
 }
 
@@ -88,12 +91,16 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	if s.observes {
 		return errObserver
 	}
+
 	if !s.running.CompareAndSwap(false, true) {
 		return errRunning
 	}
+
 	defer s.running.Store(false)
+
 	work, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	var wg sync.WaitGroup
 	startReports := sync.OnceFunc(func() {
 		wg.Go(func() {
@@ -113,6 +120,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	return context.Cause(work)
 }
 
@@ -139,6 +147,7 @@ func (s *Scheduler) listen(ctx context.Context) {
 		if jobstore.IsPermanent(err) && failures == 0 {
 			s.cfg.Logger.Warn("can't subscribe; triggers and pauses are delayed by a few seconds", "schedule", s.cfg.Name, "error", err)
 		}
+
 		if sleep(ctx, backoff.Delay(failures)) != nil {
 			return
 		}

@@ -44,6 +44,7 @@ func (s *shared) updateRoster(ctx context.Context) {
 	if now := time.Now().Unix(); s.rosterRead.Swap(now) == now {
 		return
 	}
+
 	if roster, err := s.store.Roster(ctx); err == nil {
 		s.roster.Store(&roster)
 	}
@@ -61,6 +62,7 @@ func (s *shared) ablePeers(job string) (p peers) {
 			slowest = m.Ahead()
 		}
 	}
+
 	p.behind = max(0, own-slowest)
 	return p
 }

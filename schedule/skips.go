@@ -41,20 +41,25 @@ func (j *Job) gapBefore(run plannedRun, st jobstore.State, now time.Time) gap {
 	if st.Paused != nil {
 		return gap{}
 	}
+
 	g := gap{after: j.handledUntil(st), until: now, minHoldEnd: time.UnixMilli(st.Started).Add(j.MinHold)}
 	if j.FormerName == "" { // a rename also sets Restored
 		g.restored = time.UnixMilli(st.Restored)
 	}
+
 	if run.Kind != "" { // a custom When can run out of ticks
 		g.until = run.scheduled.Add(-1)
 	}
+
 	if run.due(now) {
 		return g
 	}
+
 	// If our clock is ahead, other schedulers can still run a tick that is too late for us.
 	if serverNow := time.UnixMicro(st.NowMicros); now.Sub(serverNow) > maxAhead {
 		g.until = serverNow.Add(-j.startDeadline() - j.Jitter)
 	}
+
 	g.isFinal = j.startDeadline() > 0 && j.minHoldLeft(st) <= 0 && j.unsettled(st, now) == jobstore.Attempt{}
 	return g
 }
@@ -68,6 +73,7 @@ func laterOf(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}
+
 	return b
 }
 
@@ -75,6 +81,7 @@ func laterOf(a, b time.Time) time.Time {
 func (l *skipLog) noteBusy(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.busyUntil = now
 }
 
@@ -83,6 +90,7 @@ func (j *Job) lastTickIn(g gap) plannedRun {
 	if !g.until.After(g.after) {
 		return plannedRun{}
 	}
+
 	return j.tickAt(latest(j.When, g.after, g.until))
 }
 
@@ -93,13 +101,16 @@ func (r *runner) skipMissed(ctx context.Context, g gap, seen jobstore.State) err
 	if last.Kind == "" {
 		return nil
 	}
+
 	isRecorded, err := r.store.RecordMissed(ctx, r.Name, last.Number, seen)
 	if isRecorded {
 		r.memory.learnMissed(last.Number)
 	}
+
 	if isRecorded || err != nil { // if only the reply was lost, the next attempt finds nothing to log
 		r.logMissed(g)
 	}
+
 	return err
 }
 
@@ -109,11 +120,13 @@ func (r *runner) logMissed(g gap) {
 	if last.Kind == "" {
 		return
 	}
+
 	now := r.cfg.Now()
 	rule := "superseded by a later tick"
 	if !r.meetsDeadline(last, now) {
 		rule = fmt.Sprintf("missed the catch-up deadline of %s", r.startDeadline())
 	}
+
 	r.skips.mu.Lock()
 	busyUntil := r.skips.busyUntil
 	r.skips.mu.Unlock()
@@ -131,6 +144,7 @@ func (r *runner) logMissed(g gap) {
 	case !last.startAt.After(busyUntil):
 		cause = "the previous run had not finished"
 	}
+
 	r.logSkipped(level, r.When, g.after, g.until, rule+": "+cause)
 }
 
@@ -138,21 +152,25 @@ func (r *runner) logMissed(g gap) {
 func (r *runner) logSkipped(level slog.Level, when When, after, until time.Time, reason string) {
 	r.skips.mu.Lock()
 	defer r.skips.mu.Unlock()
+
 	after = laterOf(after, r.skips.loggedUntil)
 	last := latest(when, after, until)
 	if last.IsZero() {
 		return
 	}
+
 	r.skips.loggedUntil = last
 	first := when.Next(after)
 	count := 1
 	for tick := first; tick.Before(last) && count <= maxCounted; tick = when.Next(tick) {
 		count++
 	}
+
 	log := r.cfg.Logger.With("schedule", r.cfg.Name, "job", r.Name, "first", first.UTC(), "last", last.UTC())
 	if count <= maxCounted {
 		log = log.With("count", count)
 	}
+
 	log.Log(context.Background(), level, "ticks skipped", "reason", reason)
 }
 
@@ -161,6 +179,7 @@ func (r *runner) observeSkips(st jobstore.State) {
 	if attempt, isUnfinished := st.Unfinished(); isUnfinished && attempt != st.Reported {
 		r.skips.noteBusy(r.cfg.Now())
 	}
+
 	if before := st.BeforeJoin; before.Last > 0 && before.When != "" && before.When != st.When {
 		after := time.UnixMilli(max(before.Last, st.LastClaimed))
 		const reason = "the job's scheduled times have changed"
@@ -172,6 +191,7 @@ func (r *runner) observeSkips(st jobstore.State) {
 			r.logSkipped(slog.LevelWarn, previous, after, time.UnixMicro(st.NowMicros), reason)
 		}
 	}
+
 	if first := r.skips.takePaused(&r.Job, st); !first.IsZero() {
 		r.cfg.Logger.Info("ticks skipped", "schedule", r.cfg.Name, "job", r.Name, "first", first.UTC(), "reason", "the job was paused, which skips all ticks until it is resumed")
 	}
@@ -181,17 +201,21 @@ func (r *runner) observeSkips(st jobstore.State) {
 func (l *skipLog) takePaused(j *Job, st jobstore.State) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.lastPauseChange.IsAfter(st.PauseChange) { // a newer reply has overtaken this one
 		return time.Time{}
 	}
+
 	if st.Paused != nil && st.PauseChange != l.lastPauseChange {
 		l.firstPaused = j.When.Next(laterOf(j.handledUntil(st), l.loggedUntil))
 	}
+
 	// If this scheduler missed the whole pause, the resume has overwritten st.DoneUntil, so start from the last run.
 	missedPause := st.WasResumed() && st.PauseChange != l.lastPauseChange && !l.lastPauseChange.IsPause()
 	if lastActive := max(st.LastClaimed, st.Started, st.Created, st.Restored); missedPause && lastActive > 0 {
 		l.firstPaused = j.When.Next(laterOf(time.UnixMilli(lastActive), l.loggedUntil))
 	}
+
 	l.lastPauseChange = st.PauseChange
 	first := l.firstPaused
 	pausedUntil := time.UnixMicro(st.NowMicros)
@@ -199,9 +223,11 @@ func (l *skipLog) takePaused(j *Job, st jobstore.State) time.Time {
 		pausedUntil = time.UnixMilli(st.Since)
 		l.firstPaused = time.Time{}
 	}
+
 	if first.After(pausedUntil) {
 		return time.Time{}
 	}
+
 	l.firstPaused = time.Time{}
 	return first
 }

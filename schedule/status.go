@@ -106,6 +106,7 @@ func (j *JobStatus) Current() *Run {
 	if j.Running == nil && !j.Retry.IsZero() {
 		return j.Latest
 	}
+
 	return j.Running
 }
 
@@ -115,6 +116,7 @@ func (j *JobStatus) LastRun() *Run {
 	if j.Interrupted == nil {
 		return j.Latest
 	}
+
 	lost := *j.Interrupted
 	lost.Outcome = Lost
 	return &lost
@@ -130,6 +132,7 @@ func (j *JobStatus) IsRepeated() bool {
 	if j.Running == nil || j.Latest == nil || j.Latest.Outcome == OK {
 		return !j.Retry.IsZero()
 	}
+
 	return j.Running.Triggered == j.Latest.Triggered && j.Running.Scheduled.Equal(j.Latest.Scheduled)
 }
 
@@ -140,6 +143,7 @@ func (s *Scheduler) Status(ctx context.Context) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
+
 	status := Status{Schedule: s.cfg.Name, Time: roster.Now, Members: []Member{}}
 	for _, m := range roster.Schedulers {
 		status.Members = append(status.Members, Member{
@@ -153,6 +157,7 @@ func (s *Scheduler) Status(ctx context.Context) (Status, error) {
 			ReloadError: m.ReloadError,
 		})
 	}
+
 	set := s.set.Load()
 	hash, sources := set.hash, set.sources
 	if s.observes && len(status.Members) > 0 { // an observer has no jobs to compare
@@ -163,11 +168,13 @@ func (s *Scheduler) Status(ctx context.Context) (Status, error) {
 			maps.Copy(sources, m.Sources)
 		}
 	}
+
 	for i := range status.Members {
 		m := &status.Members[i]
 		m.Differs = len(set.runners) > 0 && m.Hash != hash
 		status.Differs = status.Differs || m.Differs
 	}
+
 	status.Ambiguous = s.observes && status.Differs && !isKnownCurrent(hash, roster.Schedulers)
 	status.Jobs = make([]JobStatus, len(set.runners))
 	err = s.forEach(set.runners, func(i int, r *runner) (err error) {
@@ -178,6 +185,7 @@ func (s *Scheduler) Status(ctx context.Context) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
+
 	return status, nil
 }
 
@@ -190,6 +198,7 @@ func isKnownCurrent(hash string, schedulers []jobstore.SchedulerInfo) bool {
 			reloaded = laterOf(reloaded, m.LoadedAt())
 		}
 	}
+
 	return !slices.ContainsFunc(schedulers, func(m jobstore.SchedulerInfo) bool {
 		return m.Hash != hash && m.ReloadError == "" && m.LoadedAt().After(reloaded)
 	})
@@ -204,24 +213,29 @@ func (s *Scheduler) History(ctx context.Context, job string, n int) ([]Run, erro
 	case n < 1:
 		return nil, fmt.Errorf("schedule: history of %d runs: must be at least 1", n)
 	}
+
 	var all []Run
 	for from := 0; len(all) < n; from += historyPageSize {
 		found, err := r.inspect(ctx, min(n, historyPageSize), from)
 		if err != nil {
 			return all, err
 		}
+
 		if len(found.Runs) == 0 {
 			break
 		}
+
 		runs := make([]Run, len(found.Runs))
 		for i := range runs {
 			runs[i] = *runOf(job, &found.Runs[i])
 		}
+
 		// A run that ends between two requests shifts the list, so some runs come twice.
 		before := all[max(0, len(all)-historyPageSize):]
 		runs = slices.DeleteFunc(runs, func(run Run) bool { return slices.Contains(before, run) })
 		all = append(all, runs[:min(len(runs), n-len(all))]...)
 	}
+
 	return all, nil
 }
 
@@ -230,11 +244,13 @@ func (r *runner) status(ctx context.Context, schedulers []jobstore.SchedulerInfo
 	if err != nil {
 		return JobStatus{}, err
 	}
+
 	st := found.State
 	holder := found.Holder
 	if r.When == nil { // an observer has only the name
 		r = r.observed(found, schedulers)
 	}
+
 	j := JobStatus{
 		Name: r.Name, When: r.When.String(), Words: inWords(r.When), Leader: r.Leader,
 		Paused: (*Pause)(st.Paused), Request: (*Request)(st.Request), Holder: (*Holder)(holder), Succeeded: runOf(r.Name, found.Succeeded), Seen: found.Seen,
@@ -242,12 +258,14 @@ func (r *runner) status(ctx context.Context, schedulers []jobstore.SchedulerInfo
 	if len(found.Runs) > 0 {
 		j.Latest = runOf(r.Name, &found.Runs[0])
 	}
+
 	if st.Running != nil && holder.Owns(st.Running) {
 		j.Running = runOf(r.Name, st.Running)
 		j.Overruns = !r.lastButOne(st.Running.Started, time.UnixMicro(st.NowMicros)).IsZero()
 	} else {
 		j.Interrupted = runOf(r.Name, st.Running)
 	}
+
 	var busySince time.Time
 	if j.Running != nil {
 		busySince = j.Running.Started
@@ -256,30 +274,37 @@ func (r *runner) status(ctx context.Context, schedulers []jobstore.SchedulerInfo
 			j.Replaced = !j.IsRepeated()
 		}
 	}
+
 	j.Due = r.due(&j, st, busySince)
 	if j.Latest != nil && j.Latest.Fence == st.Retry.Fence && holder.Owns(&found.Runs[0]) { // otherwise, its scheduler has crashed
 		j.Retry = st.Retry.At
 	}
+
 	if j.IsRepeated() || j.Replaced {
 		j.EarlierFailure = runOf(r.Name, found.Failed)
 	}
+
 	if st.Running != nil {
 		j.Stop = (*Stop)(st.StopOf(st.Running.RunName))
 	}
+
 	j.Unstoppable = j.Current() != nil && j.Current().Fence != st.Stoppable
 	ranBy := "another machine"
 	if j.Latest != nil && j.Latest.Scheduled.UnixMilli() == st.ZonedTick.Tick {
 		ranBy = j.Latest.Who
 	}
+
 	views, unseen := r.views(schedulers, st)
 	instants := r.instants(time.UnixMicro(st.NowMicros), views, unseen, st, ranBy)
 	if instants != nil {
 		j.Instants = &instants
 	}
+
 	st.Request = nil
 	if st.DoneUntil == 0 { // no scheduler has joined the job yet
 		st.DoneUntil = st.NowMicros / 1000
 	}
+
 	j.Next = r.nextTick(time.UnixMicro(st.NowMicros), views, st)
 	return j, nil
 }
@@ -320,14 +345,17 @@ func (j *Job) due(s *JobStatus, st jobstore.State, busySince time.Time) time.Tim
 	if s.Paused != nil || from == 0 {
 		return time.Time{}
 	}
+
 	since := time.UnixMilli(from)
 	if run := s.Running; run != nil && (s.Succeeded == nil || now.Sub(run.Started) < 3*s.Succeeded.Ended.Sub(s.Succeeded.Started)) {
 		now = busySince
 	}
+
 	due := j.lastButOne(since, now)
 	if due.IsZero() {
 		return due
 	}
+
 	return due.UTC()
 }
 
@@ -337,6 +365,7 @@ func (j *Job) lastButOne(since, now time.Time) time.Time {
 	if last.IsZero() {
 		return last
 	}
+
 	return latest(j.When, since, last.Add(-max(time.Millisecond, j.MinHold)))
 }
 
@@ -348,9 +377,11 @@ func (r *runner) observed(found jobstore.Snapshot, schedulers []jobstore.Schedul
 		cached = &when
 		r.observedWhen.Store(cached)
 	}
+
 	j := Job{Name: r.Name, When: *cached, Leader: found.Holder != nil && found.Running == nil && found.Retry.At.IsZero()}
 	for _, m := range schedulers {
 		j.MinHold = max(j.MinHold, time.Duration(m.MinHolds[r.Name])*time.Millisecond)
 	}
+
 	return &runner{Job: j, shared: r.shared}
 }

@@ -46,15 +46,18 @@ func (s Stop) String() string {
 	if s.Reason != "" {
 		note += " (" + s.Reason + ")"
 	}
+
 	note = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return ' '
 		}
+
 		return r
 	}, note)
 	if len(note) > maxStopNote {
 		note = strings.ToValidUTF8(note[:maxStopNote], "") + " ..."
 	}
+
 	return note
 }
 

@@ -63,35 +63,45 @@ func (r *runner) runIfDue(ctx, leaseCtx context.Context, lease *lockkeeper.Lease
 	if err != nil {
 		return false, err
 	}
+
 	if !run.due(r.cfg.Now()) {
 		if r.Leader {
 			return false, r.sleepUntilDue(leaseCtx, run, maxSleep)
 		}
+
 		return false, nil
 	}
+
 	r.isBusy.Store(true) // before the check, so that a concurrent reload either prevents the run or waits for it
 	defer r.isBusy.Store(false)
+
 	if r.isRetired() {
 		return false, errRetired
 	}
+
 	isClaimed, err := r.claim(leaseCtx, lease, &run)
 	if err != nil {
 		return false, err
 	}
+
 	if !isClaimed {
 		if run.isAbandoned {
 			r.logSkipped(slog.LevelWarn, r.When, run.missed.after, run.scheduled, "too many schedulers in a row have crashed while running the job")
 		}
+
 		if r.Leader {
 			return false, sleep(leaseCtx, lostRaceDelay)
 		}
+
 		return false, nil
 	}
+
 	r.logMissed(run.missed)
 	if !r.Leader {
 		stopLengthening := r.lengthenTTL(leaseCtx, lease, run.following)
 		defer stopLengthening()
 	}
+
 	err = r.runWithRetries(ctx, leaseCtx, lease, run)
 	r.skips.noteBusy(r.cfg.Now())
 	return true, err
@@ -103,22 +113,27 @@ func (r *runner) settle(leaseCtx context.Context, lease *lockkeeper.Lease) (plan
 	if err != nil {
 		return run, err
 	}
+
 	if r.awaitsLateReports(run) { // let the other schedulers reconnect and report what has run
 		if err := sleep(leaseCtx, r.reconnectLeft()); err != nil {
 			return run, err
 		}
+
 		if run, err = r.next(leaseCtx); err != nil {
 			return run, err
 		}
 	}
+
 	for run.isRunAlive { // Redis has lost the lock of the previous run, whose scheduler will record the outcome
 		if err := sleep(leaseCtx, alivePoll); err != nil {
 			return run, err
 		}
+
 		if run, err = r.next(leaseCtx); err != nil {
 			return run, err
 		}
 	}
+
 	// Until watchIn elapses, the previous run may still record its outcome. Leave it to watch, unless a new run is due.
 	canWait := !r.Leader && run.watchIn > 0 && !run.due(r.cfg.Now())
 	if run.unsettled != (jobstore.Attempt{}) && !canWait {
@@ -126,11 +141,13 @@ func (r *runner) settle(leaseCtx context.Context, lease *lockkeeper.Lease) (plan
 			return run, err
 		}
 	}
+
 	if run.unsettledFormer != (jobstore.Attempt{}) && r.Leader {
 		if err := r.reportLoss(leaseCtx, r.former, lease); err != nil {
 			return run, err
 		}
 	}
+
 	return run, nil
 }
 
@@ -141,6 +158,7 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, run *planne
 	if c := r.zoned(); c != nil && run.Kind == jobstore.Tick {
 		run.zonedTick = c.ZonedTickAt(run.Number, cron.ZonedTick{})
 	}
+
 	claim := jobstore.Claim{
 		Attempt: run.Attempt, Owner: lease.Owner(), Who: r.cfg.Label, Leader: r.Leader, ZonedTick: run.zonedTick, RetryOf: run.retryOf,
 		MinHold: r.MinHold, MaxEarly: maxEarly, MaxLost: maxLostRuns,
@@ -151,13 +169,16 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, run *planne
 			if run.Kind == jobstore.Trigger || !r.Leader { // done once claimed, unlike a leader job's tick
 				r.memory.learnDone(run.RunName, run.zonedTick)
 			}
+
 			run.id = id
 			run.output = ""
 			return true, nil
 		}
+
 		if !errors.Is(err, lockkeeper.ErrUnavailable) {
 			return false, err
 		}
+
 		isUnreplicated := errors.Is(err, replication.ErrNotReplicated)
 		isAnswered := errors.As(err, new(*lockkeeper.ReplyError))
 		mayBeClaimed := isUnreplicated || !isAnswered || failures > 0 // by this request, or by an earlier one
@@ -166,6 +187,7 @@ func (r *runner) claim(ctx context.Context, lease *lockkeeper.Lease, run *planne
 			// indefinitely, with a short backoff.
 			failures = 1
 		}
+
 		givesUp := jobstore.IsPermanent(err) || !mayBeClaimed || failures+1 >= maxClaimTries
 		if givesUp || sleep(ctx, backoff.Delay(failures)) != nil {
 			return false, err
@@ -179,10 +201,13 @@ func (r *runner) perform(ctx, leaseCtx context.Context, lease *lockkeeper.Lease,
 		err := context.Cause(leaseCtx)
 		return outcomeOf(ctx, leaseCtx, err), err
 	}
+
 	limited, cancel := r.limit(leaseCtx)
 	defer cancel()
+
 	runCtx, stop := context.WithCancelCause(limited)
 	defer stop(nil)
+
 	output := &outputBuffer{uploader: &r.uploader, job: r.Name, run: run.id}
 	stopped := make(chan struct{})
 	t.Output = output
@@ -190,9 +215,11 @@ func (r *runner) perform(ctx, leaseCtx context.Context, lease *lockkeeper.Lease,
 	if r.DiscardOutput {
 		t.Output = io.Discard
 	}
+
 	done := make(chan error, 1)
 	r.current.Store(&liveAttempt{id: run.id, lease: lease})
 	defer r.current.Store(nil)
+
 	go r.call(runCtx, t, done)
 	returned, err := r.awaitReturn(ctx, run, done, func() {
 		close(stopped)
@@ -205,17 +232,21 @@ func (r *runner) perform(ctx, leaseCtx context.Context, lease *lockkeeper.Lease,
 	if returned {
 		return outcome, err
 	}
+
 	// Run is hung. Release the job to other schedulers, but wait for Run so that this one never runs it concurrently.
 	if err := r.finish(leaseCtx, run, Hanging, errNoProgress, noRetry); err != nil {
 		r.warn("failed to record a run's result", err)
 	}
+
 	r.warn("a run is hung; giving up the job", errNoProgress)
 	if err := lease.Release(ctx); err != nil {
 		r.warn("lock not released; it will expire after its TTL", err)
 	}
+
 	if r.formerLease != nil {
 		r.release(ctx, r.formerLease)
 	}
+
 	r.callEnded(t, Hanging, errNoProgress)
 	return Hanging, <-done
 }
@@ -227,8 +258,10 @@ func (r *runner) awaitReturn(ctx context.Context, run *plannedRun, done <-chan e
 	if maxHold := r.maxHold(); maxHold > 0 {
 		timer := time.NewTimer(maxHold)
 		defer timer.Stop()
+
 		deadline = timer.C
 	}
+
 	for shutdown := ctx.Done(); ; {
 		select {
 		case err := <-done:
@@ -237,6 +270,7 @@ func (r *runner) awaitReturn(ctx context.Context, run *plannedRun, done <-chan e
 			if len(done) == 0 { // Run may have returned during readStop
 				return false, nil
 			}
+
 			continue
 		case <-shutdown:
 			shutdown = nil
@@ -245,6 +279,7 @@ func (r *runner) awaitReturn(ctx context.Context, run *plannedRun, done <-chan e
 		case <-r.wake:
 		case <-poll:
 		}
+
 		if run.stop == nil {
 			run.stop = r.readStop(context.WithoutCancel(ctx), run)
 			if run.stop != nil {
@@ -265,9 +300,11 @@ func (r *runner) limit(ctx context.Context) (context.Context, context.CancelFunc
 			why = errMaxHold
 		}
 	}
+
 	if limit == 0 {
 		return context.WithCancel(ctx)
 	}
+
 	return context.WithTimeoutCause(ctx, limit, why)
 }
 
@@ -280,8 +317,10 @@ func (r *runner) call(ctx context.Context, t Tick, done chan<- error) {
 			err = fmt.Errorf("panic: %v", p)
 			r.cfg.Logger.Error("a job has panicked", "schedule", r.cfg.Name, "job", r.Name, "panic", p, "stack", string(debug.Stack()))
 		}
+
 		done <- err
 	}()
+
 	err = r.Run(ctx, t)
 }
 
@@ -298,6 +337,7 @@ func outcomeOf(ctx, runCtx context.Context, err error) Outcome {
 	case ctx.Err() != nil:
 		return Stopped
 	}
+
 	return Lost
 }
 
@@ -307,6 +347,7 @@ func (r *runner) finish(leaseCtx context.Context, run *plannedRun, outcome Outco
 	if r.Leader {
 		r.finishUnderFormerName(leaseCtx, *run, outcome, jobErr, retry)
 	}
+
 	ctx := context.WithoutCancel(leaseCtx)
 	nextLeaderRepeats := outcome.isInterrupted() && r.canRepeat(*run, r.cfg.Now())
 	run.isOpen = (retry == willRetry && r.Leader) || nextLeaderRepeats // the tick does not count as done yet
@@ -318,6 +359,7 @@ func (r *runner) finish(leaseCtx context.Context, run *plannedRun, outcome Outco
 	if retry == noRetry {
 		r.memory.learnEnd(end)
 	}
+
 	deadline := time.Now().Add(finishTimeout)
 	ended := false
 	for failures := 0; ; failures++ {
@@ -327,15 +369,19 @@ func (r *runner) finish(leaseCtx context.Context, run *plannedRun, outcome Outco
 			if receipt == jobstore.Superseded {
 				r.warn("a run's result was reported too late", errSuperseded)
 			}
+
 			return nil
 		}
+
 		if leaseCtx.Err() != nil && !ended {
 			deadline = time.Now().Add(finishTimeoutAfterLoss)
 			ended = true
 		}
+
 		if jobstore.IsPermanent(err) || time.Now().After(deadline) {
 			return fmt.Errorf("%w: %w", errUnrecorded, err)
 		}
+
 		_ = sleep(ctx, min(backoff.Delay(failures), time.Second)) // ctx can't be canceled
 		if run.printed != nil {
 			run.printed.close() // readers assume that a finished run's output is complete
@@ -348,10 +394,12 @@ func truncateError(err error) string {
 	if err == nil {
 		return ""
 	}
+
 	text := strings.ToValidUTF8(err.Error(), "\uFFFD")
 	if len(text) > maxErrorBytes {
 		text = strings.ToValidUTF8(text[:maxErrorBytes], "") + " ..."
 	}
+
 	return text
 }
 
@@ -362,10 +410,12 @@ func (r *runner) readStop(ctx context.Context, run *plannedRun) *Stop {
 	if err != nil {
 		return nil
 	}
+
 	if st.StopOf(run.RunName) == nil && r.former != nil { // operators see the run under its former name too
 		if found, err := r.former.inspect(ctx, 1, 0); err == nil {
 			st = found.State
 		}
 	}
+
 	return (*Stop)(st.StopOf(run.RunName))
 }

@@ -68,6 +68,7 @@ func (e every) Next(after time.Time) time.Time {
 	if ms <= 0 {
 		return time.Time{}
 	}
+
 	return time.UnixMilli((cron.FloorDiv(after.UnixMilli(), ms) + 1) * ms).UTC()
 }
 
@@ -81,6 +82,7 @@ func (e every) Check() error {
 	case d%time.Millisecond != 0:
 		return fmt.Errorf("every %s: must be a whole number of milliseconds", d)
 	}
+
 	return nil
 }
 
@@ -94,12 +96,14 @@ func latest(w When, after, now time.Time) time.Time {
 			break
 		}
 	}
+
 	var last time.Time
 	for {
 		next := w.Next(from)
 		if next.IsZero() || next.After(now) || !next.After(from) { // the last case is a When that breaks its contract
 			return last
 		}
+
 		last = next
 		from = next
 	}
@@ -121,6 +125,7 @@ func parseWhen(text string) When {
 		if err != nil {
 			return foreignWhen(text)
 		}
+
 		if every(d).Check() == nil {
 			return Every(d)
 		}
@@ -129,14 +134,17 @@ func parseWhen(text string) When {
 		if at <= 0 {
 			return foreignWhen(text)
 		}
+
 		location, err := time.LoadLocation(rest[at+1:])
 		if err != nil {
 			return foreignWhen(text)
 		}
+
 		if c := cron.Parse(rest[:at], location); c.Check() == nil {
 			return c
 		}
 	}
+
 	return foreignWhen(text)
 }
 
@@ -150,5 +158,6 @@ func inWords(w When) string {
 			return w.Words()
 		}
 	}
+
 	return ""
 }

@@ -25,6 +25,7 @@ func (i Instant) String() string {
 	if !i.At.IsZero() {
 		at = i.At.UTC().Format("2006-01-02 15:04 UTC")
 	}
+
 	return at + " on " + strings.Join(i.Who, " and ")
 }
 
@@ -48,6 +49,7 @@ func (r *runner) instants(now time.Time, views []*view, unseen []string, st jobs
 	case unseen != nil:
 		list = append(list, Instant{Who: unseen})
 	}
+
 	return list
 }
 
@@ -58,14 +60,17 @@ func (r *runner) views(schedulers []jobstore.SchedulerInfo, st jobstore.State) (
 	if c == nil {
 		return nil, nil
 	}
+
 	for _, m := range schedulers {
 		z := m.Zones[c.Location().String()]
 		if !z.IsValid() {
 			if m.Hash == r.set.Load().hash {
 				unseen = append(unseen, m.Label)
 			}
+
 			continue
 		}
+
 		i := slices.IndexFunc(views, func(v *view) bool { return slices.Equal(v.zone, z) })
 		if i < 0 {
 			i = len(views)
@@ -74,8 +79,10 @@ func (r *runner) views(schedulers []jobstore.SchedulerInfo, st jobstore.State) (
 			job.When = there
 			views = append(views, &view{zone: z, job: &job, cron: there, done: job.doneUntil(st)})
 		}
+
 		views[i].who = append(views[i].who, m.Label)
 	}
+
 	return views, unseen
 }
 
@@ -85,9 +92,11 @@ func nextDisagreement(now time.Time, views []*view) []Instant {
 	for i := 1; i < len(views); i++ {
 		from = min(from, views[0].zone.DiffersFrom(views[i].zone, now.Unix()))
 	}
+
 	if from == math.MaxInt64 {
 		return nil
 	}
+
 	at := time.Unix(max(now.Unix(), from-2*cron.Day), 0)
 	for range maxComparedTicks {
 		var list []Instant
@@ -96,22 +105,27 @@ func nextDisagreement(now time.Time, views []*view) []Instant {
 			if v.done.After(at) {
 				after = v.done
 			}
+
 			next := v.cron.Next(after).UTC()
 			i := slices.IndexFunc(list, func(i Instant) bool { return i.At.Equal(next) })
 			if i < 0 {
 				i = len(list)
 				list = append(list, Instant{At: next})
 			}
+
 			list[i].Who = append(list[i].Who, v.who...)
 		}
+
 		slices.SortFunc(list, func(a, b Instant) int { return a.At.Compare(b.At) })
 		if at = list[0].At; at.IsZero() || at.Unix() > now.Unix()+cron.ZoneAfter-2*cron.Day {
 			return nil
 		}
+
 		if len(list) > 1 {
 			return list
 		}
 	}
+
 	return nil
 }
 
@@ -123,10 +137,12 @@ func lastDisagreement(st jobstore.State, ranBy string, views []*view) []Instant 
 		if !isOther || st.ZonedTick.Last != st.DoneUntil {
 			continue
 		}
+
 		list := []Instant{{At: time.Unix(st.ZonedTick.Tick/1000, 0).UTC(), Who: []string{ranBy}}, {At: due, Who: v.who}}
 		slices.SortFunc(list, func(a, b Instant) int { return a.At.Compare(b.At) })
 		return list
 	}
+
 	return nil
 }
 
@@ -137,14 +153,17 @@ func (r *runner) nextTick(now time.Time, views []*view, st jobstore.State) (next
 	for _, v := range views {
 		jobs = append(jobs, v.job)
 	}
+
 	if jobs == nil {
 		jobs = []*Job{&r.Job}
 	}
+
 	for _, j := range jobs {
 		if run := j.next(st, now); run.Kind != "" && (next.IsZero() || run.scheduled.Before(next)) {
 			next = run.scheduled
 		}
 	}
+
 	return next
 }
 
@@ -157,8 +176,10 @@ func (r *runner) checkZones(now time.Time, schedulers []jobstore.SchedulerInfo, 
 		for _, i := range list {
 			times = append(times, i.String())
 		}
+
 		r.cfg.Logger.Warn("hosts disagree on when a job is due because their time zone databases differ; update tzdata everywhere, or set ZONEINFO, and restart",
 			"schedule", r.cfg.Name, "job", r.Name, "times", strings.Join(times, ", "))
 	}
+
 	r.zonesDiffer = list != nil
 }

@@ -67,10 +67,12 @@ func New(db *sql.DB, d Dialect) (*Store, error) {
 	if db == nil {
 		return nil, errors.New("sqlfence: nil database")
 	}
+
 	s, err := d.statements()
 	if err != nil {
 		return nil, err
 	}
+
 	return &Store{db: db, tx: d.txOptions(), sql: s}, nil
 }
 
@@ -87,6 +89,7 @@ func (s *Store) Migrate(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("sqlfence: create the table lockkeeper_fence: %w", err)
 	}
+
 	return nil
 }
 
@@ -96,6 +99,7 @@ func (s *Store) Current(ctx context.Context, resource string) (Row, error) {
 	if err != nil && !errors.Is(err, errNoRow) {
 		return Row{}, wrap("read the claim on", resource, err)
 	}
+
 	return row, nil
 }
 
@@ -114,6 +118,7 @@ func readRow(ctx context.Context, q queryer, query, resource string) (Row, error
 	if errors.Is(err, sql.ErrNoRows) {
 		return Row{}, errNoRow
 	}
+
 	r.Fence = lockkeeper.Fence(fence)
 	return r, err
 }
@@ -136,12 +141,14 @@ func (s *Store) Claim(ctx context.Context, resource string, holder Holder) (*Cla
 	if err := checkClaim(resource, holder); err != nil {
 		return nil, err
 	}
+
 	for repaired := 0; ; repaired++ {
 		claim, err := s.claimOnce(ctx, resource, holder.Fence(), holder.Owner())
 		var fenced *FencedError
 		if !errors.As(err, &fenced) || repaired == 3 {
 			return claim, err
 		}
+
 		if err := holder.RaiseFence(ctx, fenced.Current.Fence); err != nil {
 			return nil, errors.Join(fenced, err)
 		}
@@ -168,6 +175,7 @@ func checkClaim(resource string, holder Holder) error {
 	case holder.Owner() == "":
 		return errors.New("sqlfence: the holder has no owner token")
 	}
+
 	return nil
 }
 
@@ -180,14 +188,17 @@ func (s *Store) claimOnce(ctx context.Context, resource string, fence lockkeeper
 		if !errors.Is(err, errNoRow) {
 			return err
 		}
+
 		if _, err := s.db.ExecContext(ctx, s.sql.insert, resource); err != nil {
 			return err
 		}
+
 		return errNoRow // the row exists now
 	})
 	if err != nil {
 		return nil, wrap("claim", resource, err)
 	}
+
 	return c, nil
 }
 
@@ -197,10 +208,13 @@ func (s *Store) inTx(ctx context.Context, f func(tx *sql.Tx) error) error {
 	if err != nil {
 		return err
 	}
+
 	defer func() { _ = tx.Rollback() }() // has no effect after a commit; also runs if f panics
+
 	if err := f(tx); err != nil {
 		return err
 	}
+
 	return tx.Commit()
 }
 
@@ -213,9 +227,11 @@ func wrap(op, resource string, err error) error {
 	if errors.As(err, &fenced) {
 		return err
 	}
+
 	if isMissing(err) && op != opWrite {
 		return fmt.Errorf("sqlfence: %s %q: %w %w", op, resource, ErrNoTable, err)
 	}
+
 	return fmt.Errorf("sqlfence: %s %q: %w", op, resource, err)
 }
 
@@ -249,15 +265,18 @@ func (c *Claim) install(ctx context.Context) error {
 		if _, err := tx.ExecContext(ctx, s.sql.claim, f, f, c.owner, c.resource, f, f, c.owner); err != nil {
 			return err
 		}
+
 		row, err := readRow(ctx, tx, s.sql.read, c.resource)
 		if err != nil {
 			return err
 		}
+
 		c.epoch.Store(row.Epoch)
 		err = c.stands(row)
 		if err != nil && row.Fence < c.fence {
 			return errNoRow // the row was made after the update, which would have changed it
 		}
+
 		return err
 	})
 }
@@ -268,6 +287,7 @@ func (c *Claim) stands(row Row) error {
 	if row.Fence != c.fence || row.Owner != c.owner {
 		return &FencedError{Resource: c.resource, Fence: c.fence, Owner: c.owner, Current: row}
 	}
+
 	return nil
 }
 
@@ -280,6 +300,7 @@ func (c *Claim) Check(ctx context.Context, tx *sql.Tx) error {
 	if err := c.check(ctx, tx); err != nil {
 		return wrap("check the claim on", c.resource, err)
 	}
+
 	return nil
 }
 
@@ -290,13 +311,16 @@ func (c *Claim) check(ctx context.Context, tx *sql.Tx) error {
 			return err
 		}
 	}
+
 	row, err := readRow(ctx, tx, c.store.sql.locked, c.resource)
 	if err != nil && !errors.Is(err, errNoRow) {
 		return err
 	}
+
 	if err := c.stands(row); err != nil || !touches {
 		return err
 	}
+
 	// The driver does not count changed rows, or the claim came from another server after the touch.
 	// The row is locked now, so this touch finds it.
 	_, err = c.touch(ctx, tx)
@@ -311,15 +335,18 @@ func (c *Claim) Write(ctx context.Context, f func(ctx context.Context, tx *sql.T
 	if f == nil {
 		return errors.New("sqlfence: nil function")
 	}
+
 	err := c.store.inTx(ctx, func(tx *sql.Tx) error {
 		if err := f(ctx, tx); err != nil {
 			return err
 		}
+
 		return c.Check(ctx, tx)
 	})
 	if err != nil {
 		return wrap(opWrite, c.resource, err)
 	}
+
 	return nil
 }
 
@@ -333,16 +360,19 @@ func (c *Claim) RaiseEpoch(ctx context.Context, seen int64) error {
 			if _, err := tx.ExecContext(ctx, c.store.sql.raise, seen, c.resource, int64(c.fence), c.owner); err != nil {
 				return err
 			}
+
 			raised, err = readRow(ctx, tx, c.store.sql.read, c.resource)
 			if err != nil && !errors.Is(err, errNoRow) {
 				return err
 			}
+
 			return c.stands(raised)
 		})
 	})
 	if err != nil {
 		return wrap("raise the epoch of", c.resource, err)
 	}
+
 	c.epoch.Store(raised.Epoch)
 	return nil
 }
@@ -358,6 +388,7 @@ func again(ctx context.Context, passing func(error) bool, step func() error) err
 		if err == nil || n == attempts || ctx.Err() != nil || !passing(err) {
 			return err
 		}
+
 		select {
 		case <-time.After(rand.N(time.Duration(n) * 5 * time.Millisecond)):
 		case <-ctx.Done():

@@ -35,6 +35,7 @@ func (d Dialect) statements() (statements, error) {
 	case MySQL, MariaDB:
 		return innodb(), nil
 	}
+
 	return statements{}, fmt.Errorf("sqlfence: unknown dialect %d", int(d))
 }
 
@@ -196,6 +197,7 @@ func (d Dialect) String() string {
 	case MariaDB:
 		return "MariaDB"
 	}
+
 	return "Dialect(" + strconv.Itoa(int(d)) + ")"
 }
 
@@ -206,6 +208,7 @@ func (d Dialect) txOptions() *sql.TxOptions {
 	if d == Postgres {
 		return &sql.TxOptions{Isolation: sql.LevelReadCommitted}
 	}
+
 	return nil
 }
 
@@ -218,10 +221,12 @@ func (s *Store) Identity(ctx context.Context) (string, error) {
 		if err != nil || row.Owner != "" {
 			return row.Owner, err
 		}
+
 		err = again(ctx, isPassing, func() error {
 			if _, err := s.db.ExecContext(ctx, s.sql.insert, identity); err != nil {
 				return err
 			}
+
 			_, err := s.db.ExecContext(ctx, s.sql.name, rand.Text(), identity)
 			return err
 		})
@@ -254,6 +259,7 @@ func (s *Store) touches(ctx context.Context, tx *sql.Tx) bool {
 	if s.sql.cluster == "" {
 		return s.sql.touch != ""
 	}
+
 	last := s.answer.Load()
 	if last == nil || time.Since(last.at) > answerLasts {
 		last = &answer{at: time.Now()}
@@ -262,6 +268,7 @@ func (s *Store) touches(ctx context.Context, tx *sql.Tx) bool {
 		last.alone = errors.Is(err, sql.ErrNoRows)
 		s.answer.Store(last)
 	}
+
 	return !last.alone
 }
 
@@ -271,6 +278,7 @@ func (c *Claim) touch(ctx context.Context, tx *sql.Tx) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	n, err := result.RowsAffected()
 	return n == 1 && err == nil, nil
 }

@@ -66,6 +66,7 @@ func (e *Elector) Close() {
 // stand takes part in the election until ctx or the client ends.
 func (e *Elector) stand(ctx context.Context) {
 	defer close(e.done)
+
 	for {
 		err := e.election.Run(ctx, e.lead)
 		e.mu.Lock()
@@ -74,6 +75,7 @@ func (e *Elector) stand(ctx context.Context) {
 		if errors.Is(err, lockkeeper.ErrClosed) || errors.Is(err, lockkeeper.ErrInvalid) {
 			return
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -103,6 +105,7 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 	if left := settling - time.Since(e.began); left > 0 {
 		timer := time.NewTimer(left)
 		defer timer.Stop()
+
 		select {
 		case <-e.elected:
 		case <-timer.C:
@@ -110,6 +113,7 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	}
+
 	_, err := e.term()
 	return err
 }
@@ -125,6 +129,7 @@ func (e *Elector) term() (*lockkeeper.Lease, error) {
 	case err != nil:
 		return nil, fmt.Errorf("gocronlock: election %q: %w", e.name, err)
 	}
+
 	return nil, fmt.Errorf("gocronlock: election %q: this process is not the leader: %w", e.name, lockkeeper.ErrNotHeld)
 }
 
@@ -138,6 +143,7 @@ func (e *Elector) Task(fn func(ctx context.Context, lease *lockkeeper.Lease) err
 		if err != nil { // leadership was lost since IsLeader
 			return err
 		}
+
 		return run(ctx, lease, fn)
 	})
 }

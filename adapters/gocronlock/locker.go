@@ -76,13 +76,16 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := l.begin(ctx, lease, since); err != nil {
 		_ = lease.Release(ctx) // if that fails, its TTL frees it
 		return nil, fmt.Errorf("gocronlock: job %q: %w", job, err)
 	}
+
 	_, unbind := lease.Bind(ctx) // tells Client.Close that a job is running, even if Task did not create it
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.held[job] = lease
 	return &hold{locker: l, job: job, lease: lease, unbind: unbind}, nil
 }
@@ -96,14 +99,17 @@ func millis(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(),
 func (l *Locker) due(job string, now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if now.Sub(l.swept) > memory { // names may be those of jobs that run only once
 		l.swept = now
 		maps.DeleteFunc(l.ticks, func(_ string, at time.Time) bool { return now.Sub(at) > memory })
 	}
+
 	last, ok := l.ticks[job]
 	if !ok {
 		last = l.began
 	}
+
 	l.ticks[job] = now
 	return min(now.Sub(last), memory)
 }
@@ -113,6 +119,7 @@ func (l *Locker) due(job string, now time.Time) time.Duration {
 func (l *Locker) begin(ctx context.Context, lease *lockkeeper.Lease, since time.Duration) error {
 	ctx, cancel := lease.Bind(ctx)
 	defer cancel()
+
 	keys := []string{l.locks.Prefix() + lease.Name() + ":last"}
 	args := []string{l.id, millis(since), millis(memory)}
 	for {
@@ -129,6 +136,7 @@ func (l *Locker) begin(ctx context.Context, lease *lockkeeper.Lease, since time.
 		case errors.As(err, &refused):
 			return err
 		}
+
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
@@ -140,6 +148,7 @@ func (l *Locker) begin(ctx context.Context, lease *lockkeeper.Lease, since time.
 func (l *Locker) ask(ctx context.Context, keys, args []string) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, askMost)
 	defer cancel()
+
 	return tickScript.Run(ctx, l.locks.Conn(), &l.dialect, keys, args)
 }
 
@@ -154,6 +163,7 @@ type hold struct {
 // Unlock is called by gocron when the run has ended. It ignores the error.
 func (h *hold) Unlock(ctx context.Context) error {
 	defer h.unbind()
+
 	h.locker.mu.Lock()
 	if h.locker.held[h.job] == h.lease { // otherwise it was lost, and the next run has begun
 		delete(h.locker.held, h.job)
@@ -179,6 +189,7 @@ func (l *Locker) Task(job string, fn func(ctx context.Context, lease *lockkeeper
 		if lease == nil {
 			return fmt.Errorf("gocronlock: job %q is running without its lock; check that the name matches the job's and that the scheduler does not use an elector", job)
 		}
+
 		return run(ctx, lease, fn)
 	})
 	return task, []gocron.JobOption{gocron.WithName(job), gocron.WithDistributedJobLocker(l)}
@@ -188,9 +199,11 @@ func (l *Locker) Task(job string, fn func(ctx context.Context, lease *lockkeeper
 func run(ctx context.Context, lease *lockkeeper.Lease, fn func(ctx context.Context, lease *lockkeeper.Lease) error) error {
 	ctx, cancel := lease.Bind(ctx)
 	defer cancel()
+
 	err := fn(ctx, lease)
 	if lost := lease.Err(); lost != nil && !errors.Is(err, lost) {
 		return errors.Join(err, lost)
 	}
+
 	return err
 }

@@ -16,6 +16,7 @@ func (c *Conn) Command(ctx context.Context, name, key string, args ...string) (a
 	for _, arg := range args {
 		list = append(list, arg)
 	}
+
 	return c.do(ctx, &request{Cmd: redis.NewCmd(ctx, list...), key: key})
 }
 
@@ -28,9 +29,11 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 		cmds[i].SetFirstKeyPos(int8(len(command.Head)))
 		_ = pipe.Process(ctx, cmds[i]) // it only queues the command
 	}
+
 	if cluster, ok := c.rdb.(*redis.ClusterClient); ok && cluster.Options().ReadOnly && len(commands) > 0 {
 		pipe.Eval(ctx, "return 1", []string{commands[0].Key}) // go-redis sends a pipeline that only reads to replicas
 	}
+
 	err := script.OrLeave(ctx, func() error {
 		_, _ = pipe.Exec(ctx) // each command has its error
 		return nil
@@ -39,9 +42,11 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 	for i := 0; err == nil && i < len(cmds); i++ {
 		replies[i], err = replyOrRefusal(cmds[i])
 	}
+
 	if err != nil {
 		replies, err = nil, failure(ctx, err)
 	}
+
 	c.finder.Note("", err)
 	return replies, err
 }
@@ -52,9 +57,11 @@ func replyOrRefusal(cmd *redis.Cmd) (any, error) {
 	if err == nil || err == redis.Nil {
 		return reply(cmd.Val())
 	}
+
 	if refusal := replyError(err); refusal != nil {
 		return refusal, nil
 	}
+
 	return nil, err
 }
 
@@ -64,5 +71,6 @@ func appendPointers(list []any, first string, more []string) []any {
 	for i := range more {
 		list = append(list, &more[i])
 	}
+
 	return list
 }

@@ -50,9 +50,11 @@ func (h reloadHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 		if ctx.Value(reloadKey{}) != &h.conn.finder {
 			return next(ctx, cmd)
 		}
+
 		ctx = context.WithValue(ctx, reloadKey{}, nil) // Process runs this hook again
 		ctx, cancel := context.WithTimeout(ctx, h.conn.gateOf(h.node).MaxSilence())
 		defer cancel()
+
 		return withDeadlinesIfAllowed(h.node).Process(ctx, cmd)
 	}
 }
@@ -71,6 +73,7 @@ func (c *Conn) replaced(ctx context.Context, key string, err error) bool {
 	if !ok || dial == nil || key == "" || c.finder.Find(ctx) != nil {
 		return false
 	}
+
 	primary, err := cluster.MasterForKey(ctx, key)
 	return err == nil && (dial.Addr == nil || dial.Addr.String() != primary.Options().Addr)
 }
@@ -100,6 +103,7 @@ func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 	if !ok || rdb.Options().Addr != failoverAddr {
 		return ""
 	}
+
 	dial, read := rdb.Options().DialTimeout, rdb.Options().ReadTimeout
 	isShort := read > 0 && read <= time.Second && dial <= 3*time.Second
 	switch {
@@ -108,6 +112,7 @@ func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 	case isShort:
 		return "give the locks a longer TTL"
 	}
+
 	return fmt.Sprintf("set DialTimeout to 3 s and ReadTimeout to 1 s in redis.FailoverOptions; they are %s and %s", dial, read)
 }
 
@@ -134,6 +139,7 @@ func leaveSilentSentinel(opts *redis.Options, patience time.Duration) time.Durat
 	asked, answered := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(answered)
+
 		first := sync.OnceFunc(func() { close(asked) })
 		_ = script.Catch(func() error { ask(usedContext{context.Background(), first}); return nil })
 	}()
@@ -142,6 +148,7 @@ func leaveSilentSentinel(opts *redis.Options, patience time.Duration) time.Durat
 		return sentinelPatience
 	case <-asked: // until then, go-redis may have been looking for another Sentinel
 	}
+
 	began := time.Now()
 	select {
 	case <-answered:
@@ -179,6 +186,7 @@ func (c endedContext) Done() <-chan struct{} {
 	if !c.ended() {
 		return nil
 	}
+
 	done := make(chan struct{})
 	close(done)
 	return done
@@ -188,5 +196,6 @@ func (c endedContext) Err() error {
 	if !c.ended() {
 		return nil
 	}
+
 	return errors.New("the Sentinel does not answer")
 }

@@ -26,6 +26,7 @@ func (c *Conn) Gate(key string) *breaker.Gate {
 	if server == nil || c.OneServer() {
 		return c.gate
 	}
+
 	return c.gateOf(server)
 }
 
@@ -36,6 +37,7 @@ func (c *Conn) gateOf(server *redis.Client) *breaker.Gate {
 		if _, isCluster := c.rdb.(*redis.ClusterClient); isCluster && hasMinorVersion(24) {
 			server.AddHook(reloadHook{c, server})
 		}
+
 		return c.describeServer(server)
 	})
 }
@@ -52,6 +54,7 @@ func (c *Conn) serverOf(key string) (server *redis.Client) {
 			server, _ = rdb.MasterForKey(context.Background(), key)
 		}
 	}
+
 	return server
 }
 
@@ -61,6 +64,7 @@ func (c *Conn) noteSlots() {
 	if !ok || c.knowsSlots.Load() {
 		return
 	}
+
 	spent, cancel := context.WithCancel(context.Background()) // go-redis must not ask for the slots now
 	cancel()
 	if _, err := cluster.MasterForKey(spent, ""); err == nil {
@@ -74,12 +78,14 @@ func (c *Conn) describeServer(server *redis.Client) breaker.Client {
 	if server != nil {
 		described.PoolSize = server.Options().PoolSize
 	}
+
 	if _, isCluster := c.rdb.(*redis.ClusterClient); isCluster && server != nil {
 		described.PipelineWait = c.evalWait
 		if hooksSeePipelines(c.rdb) && hooksSeePipelines(server) {
 			described.Pipeline = c.pipelineScripts
 		}
 	}
+
 	return described
 }
 
@@ -101,11 +107,13 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind
 	case !idleMayBeDead || server.PoolStats().IdleConns == 0:
 		return c.pingOnce(ctx, key)
 	}
+
 	checkIdle := func(limited context.Context) error {
 		err := c.pingAtOnce(limited, key, int(server.PoolStats().IdleConns)+1)
 		if err == nil || script.ErrorText(err) != "" {
 			return err
 		}
+
 		return c.pingOnce(ctx, key) // the dead connections may have filled the pool
 	}
 	return breaker.ProbeFirst(ctx,
@@ -122,13 +130,16 @@ func probe(ctx context.Context, o *redis.Options) error {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
 	_, err = io.WriteString(conn, "*1\r\n$4\r\nPING\r\n")
 	if err == nil {
 		_, err = conn.Read(make([]byte, 256))
 	}
+
 	if err != nil {
 		return fmt.Errorf("goredisconn: %w", err)
 	}
+
 	return nil
 }
 
@@ -138,10 +149,12 @@ func (c *Conn) pingAtOnce(ctx context.Context, key string, count int) error {
 	for i := range errs {
 		pings.Go(func() { errs[i] = script.Catch(func() error { return c.pingOnce(ctx, key) }) })
 	}
+
 	pings.Wait()
 	if slices.Contains(errs, nil) {
 		return nil
 	}
+
 	return errs[0]
 }
 
@@ -150,6 +163,7 @@ func (c *Conn) pingOnce(ctx context.Context, key string) error {
 	if key != "" {
 		keys = append(keys, key)
 	}
+
 	r := newScriptRequest(ctx, "eval", script.PingSource, keys, nil)
 	r.conn, r.isPing = c, true
 	_, err := sendRequest(ctx, r)
@@ -161,6 +175,7 @@ func (c *Conn) processPing(ctx context.Context, r *request) error {
 	if server := c.serverOf(r.key); server != nil && !c.OneServer() {
 		return withDeadlinesIfAllowed(server).Process(ctx, r)
 	}
+
 	return c.sender.Process(ctx, r)
 }
 
@@ -170,9 +185,11 @@ func (c *Conn) blamePool(key string, err error) error {
 	if server == nil || !errors.Is(err, context.DeadlineExceeded) && !breaker.IsUnsent(err) {
 		return err
 	}
+
 	stats, size := server.PoolStats(), server.Options().PoolSize
 	if int(stats.TotalConns)-int(stats.IdleConns) < size {
 		return err
 	}
+
 	return fmt.Errorf("%w; all %d connections of the client's pool are in use: raise PoolSize, or give Lockkeeper a client of its own", err, size)
 }

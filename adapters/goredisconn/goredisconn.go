@@ -67,12 +67,14 @@ func New(rdb redis.UniversalClient) *Conn {
 	if !ok {
 		return c
 	}
+
 	opts := client.Options()
 	if opts.ReadTimeout < 0 || opts.WriteTimeout < 0 {
 		// A deadline that this Conn left on a connection would also end requests of the client's other
 		// users, who never set one.
 		return c
 	}
+
 	switch {
 	case opts.ContextTimeoutEnabled: // the client keeps deadlines by itself
 	case withTimeoutKeepsHooks():
@@ -80,6 +82,7 @@ func New(rdb redis.UniversalClient) *Conn {
 	default:
 		client.AddHook(deadlineHook{withDeadlines(client)})
 	}
+
 	c.leave = false
 	return c
 }
@@ -109,6 +112,7 @@ func withDeadlinesIfAllowed(rdb *redis.Client) *redis.Client {
 	if opts := rdb.Options(); opts.ReadTimeout < 0 || opts.WriteTimeout < 0 {
 		return rdb
 	}
+
 	return withDeadlines(rdb)
 }
 
@@ -132,6 +136,7 @@ func (h deadlineHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 		if r, ok := cmd.(*request); ok {
 			return h.own.Process(ctx, r)
 		}
+
 		return next(ctx, cmd)
 	}
 }
@@ -187,16 +192,20 @@ func newScriptRequest(ctx context.Context, verb any, script string, keys, args [
 	if n := 3 + len(keys) + len(args); n > len(r.fewWords) {
 		list = make([]any, 0, n)
 	}
+
 	list = append(list, verb, &r.script, len(keys))
 	if len(keys) > 0 {
 		r.key = keys[0]
 	}
+
 	for _, key := range keys {
 		list = append(list, key)
 	}
+
 	for i := range args {
 		list = append(list, &args[i])
 	}
+
 	r.Cmd = redis.NewCmd(ctx, list...)
 	return r
 }
@@ -206,12 +215,14 @@ func (c *Conn) do(ctx context.Context, r *request) (any, error) {
 	if err := c.checkShard(r.key); err != nil {
 		return nil, &breaker.UnsentError{Err: failure(ctx, err)}
 	}
+
 	r.conn = c
 	g := c.Gate(r.key)
 	value, err := breaker.Send(ctx, g, r.key, r, sendRequest)
 	if err == nil {
 		return value, nil
 	}
+
 	return nil, c.noteFailure(g, r.key, err)
 }
 
@@ -220,6 +231,7 @@ func (c *Conn) noteFailure(g *breaker.Gate, key string, err error) error {
 	if g.Failure() != nil {
 		c.finder.Note(key, err)
 	}
+
 	return c.blamePool(key, err)
 }
 
@@ -230,28 +242,35 @@ func sendRequest(ctx context.Context, r *request) (any, error) {
 	if err == nil {
 		err = c.checkShard(r.key) // the ring may have changed its mind since
 	}
+
 	// ErrClosed can also mean that a node has left the cluster, or that a failover has closed a new connection.
 	if err == redis.ErrClosed || err != nil && c.replaced(ctx, r.key, err) {
 		err = c.process(ctx, r)
 	}
+
 	if err == redis.ErrClosed { // a wrapped one may be of the client for a Sentinel
 		return nil, &breaker.UnsentError{Err: failure(ctx, err), Failure: script.ErrClientClosed}
 	}
+
 	if err != nil {
 		err = failure(ctx, err)
 	}
+
 	c.finder.Note(r.key, err)
 	c.noteSlots()
 	if err != nil {
 		return nil, err
 	}
+
 	return reply(r.Val())
 }
 
 func (c *Conn) process(ctx context.Context, r *request) error {
 	defer c.finder.Follow()()
+
 	if r.isPing {
 		return c.processPing(ctx, r)
 	}
+
 	return c.sender.Process(ctx, r)
 }

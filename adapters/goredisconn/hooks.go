@@ -19,6 +19,7 @@ func ignoresPipelines(hook redis.Hook) bool {
 	if _, isOwn := hook.(reloadHook); isOwn {
 		return false
 	}
+
 	single := func(context.Context, redis.Cmder) error { return nil }
 	pipeline := func(context.Context, []redis.Cmder) error { return nil }
 	return wraps(hook.ProcessHook(single), single) && !wraps(hook.ProcessPipelineHook(pipeline), pipeline)
@@ -39,6 +40,7 @@ func hooksOf(client redis.UniversalClient) (hooks []redis.Hook, ok bool) {
 		if !load.IsValid() {
 			return nil, false
 		}
+
 		owner = load.Call(nil)[0]
 	}
 
@@ -46,6 +48,7 @@ func hooksOf(client redis.UniversalClient) (hooks []redis.Hook, ok bool) {
 	if !slice.IsValid() {
 		return nil, false
 	}
+
 	return reflect.TypeAssert[[]redis.Hook](slice.Elem())
 }
 
@@ -54,9 +57,11 @@ func fieldPointer(owner reflect.Value, name string) reflect.Value {
 	if owner.Kind() != reflect.Pointer || owner.Elem().Kind() != reflect.Struct {
 		return reflect.Value{}
 	}
+
 	field := owner.Elem().FieldByName(name)
 	if !field.IsValid() {
 		return field
 	}
+
 	return reflect.NewAt(field.Type(), field.Addr().UnsafePointer())
 }

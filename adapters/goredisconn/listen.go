@@ -28,9 +28,11 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	if err := ctx.Err(); err != nil {
 		return failure(ctx, err)
 	}
+
 	if ring, ok := c.rdb.(*redis.Ring); ok {
 		return c.listenToShards(ctx, ring, channel, ready, message)
 	}
+
 	found := c.finder.Found() // before connecting, because that may lead to the old server
 	// The subscription runs in a goroutine, because some calls of go-redis ignore the context: to
 	// connect, to close while connecting, and to receive.
@@ -39,6 +41,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
+
 		c.receive(subscribed, channel, events, found)
 	}()
 	defer func() {
@@ -52,6 +55,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	patience := 2 * c.ping
 	silence := time.NewTimer(patience)
 	defer silence.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -68,6 +72,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 				return failure(ctx, event)
 			}
 		}
+
 		silence.Reset(patience) // only now: handling a slow message is no silence
 	}
 }
@@ -101,12 +106,14 @@ func (c *Conn) receive(ctx context.Context, channel string, events chan<- any, f
 	var pings sync.WaitGroup
 	pings.Go(func() { c.keepAlive(ctx, spent, sub, channel, found) })
 	defer pings.Wait()
+
 	send(script.Catch(func() error {
 		for {
 			event, err := sub.Receive(spent)
 			if err != nil {
 				return err
 			}
+
 			send(event)
 		}
 	}))
@@ -119,6 +126,7 @@ func (c *Conn) subscribe(ctx context.Context, channel string) (*redis.PubSub, er
 		_ = sub.Close() // it has no connection
 		return nil, err
 	}
+
 	return sub, nil
 }
 
@@ -128,6 +136,7 @@ func (c *Conn) subscribe(ctx context.Context, channel string) (*redis.PubSub, er
 func (c *Conn) keepAlive(ctx, spent context.Context, sub *redis.PubSub, channel string, found <-chan struct{}) {
 	ticker := time.NewTicker(min(c.ping, script.FirstCheck))
 	defer ticker.Stop()
+
 	for {
 		moved := false
 		select {
@@ -139,10 +148,12 @@ func (c *Conn) keepAlive(ctx, spent context.Context, sub *redis.PubSub, channel 
 		case <-ticker.C:
 			ticker.Reset(c.ping)
 		}
+
 		if moved || c.OneServer() && c.finder.Elsewhere(func() (any, error) { return c.subscribers(ctx, channel) }) {
 			_ = script.Catch(sub.Close)
 			return
 		}
+
 		_ = script.Catch(func() error { return sub.Ping(spent) }) // Receive fails as well
 	}
 }
@@ -151,6 +162,7 @@ func (c *Conn) keepAlive(ctx, spent context.Context, sub *redis.PubSub, channel 
 func (c *Conn) subscribers(ctx context.Context, channel string) (reply any, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.ping)
 	defer cancel()
+
 	err = script.Catch(func() (err error) {
 		reply, err = c.do(ctx, &request{Cmd: redis.NewCmd(ctx, "pubsub", "numsub", channel)})
 		return err

@@ -21,6 +21,7 @@ func (c *Conn) pipelineScripts(ctx context.Context, sha string, calls []script.C
 	g := c.Gate(key)
 	replies, err := breaker.Send(ctx, g, key, calls, func(ctx context.Context, calls []script.Call) (any, error) {
 		defer c.finder.Follow()()
+
 		pipe := c.rdb.Pipeline()
 		requests := queueScripts(ctx, pipe, "evalsha", sha, calls)
 		_ = c.execPipeline(ctx, pipe, key, 0) // a request that a hook has stopped has a nil reply, and the others have their errors
@@ -28,12 +29,14 @@ func (c *Conn) pipelineScripts(ctx context.Context, sha string, calls []script.C
 		if errors.Is(err, redis.ErrClosed) || c.replaced(ctx, key, err) {
 			return make([]any, len(calls)), nil // sendRequest handles these
 		}
+
 		c.finder.Note(key, err)
 		return replies, err
 	})
 	if err != nil {
 		return nil, c.noteFailure(g, key, err)
 	}
+
 	return replies.([]any), nil
 }
 
@@ -44,6 +47,7 @@ func queueScripts(ctx context.Context, pipe redis.Pipeliner, verb any, text stri
 		requests[i] = newScriptRequest(ctx, verb, text, call.Keys, call.Args)
 		_ = pipe.Process(ctx, requests[i]) // it only queues the command
 	}
+
 	return requests
 }
 
@@ -52,6 +56,7 @@ func (r *request) result(ctx context.Context) (any, error) {
 	if err := r.Err(); err != nil {
 		return nil, failure(ctx, err)
 	}
+
 	return reply(r.Val())
 }
 
@@ -65,6 +70,7 @@ func (c *Conn) execPipeline(ctx context.Context, pipe redis.Pipeliner, key strin
 	if !os.IsTimeout(err) {
 		check.Stop()
 	}
+
 	return err
 }
 
@@ -78,9 +84,11 @@ func (c *Conn) checkPipelinePool(key string) {
 	if server == nil || idlePipelineConns(server) == 0 {
 		return
 	}
+
 	if _, isRunning := c.poolChecks.LoadOrStore(server, true); isRunning {
 		return
 	}
+
 	defer c.poolChecks.Delete(server)
 
 	pingIdle := func(ctx context.Context) error {
@@ -89,17 +97,20 @@ func (c *Conn) checkPipelinePool(key string) {
 		for range idlePipelineConns(server) {
 			pings.Go(func() {
 				defer script.Recover(new(error))
+
 				pipe := sender.Pipeline()
 				pipe.Ping(ctx)
 				_, _ = pipe.Exec(ctx) // a failure closes the connection
 			})
 		}
+
 		pings.Wait()
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), poolCheckTimeout)
 	defer cancel()
 	defer script.Recover(new(error)) // the requests report errors and panics
+
 	_ = breaker.ProbeFirst(ctx,
 		func(ctx context.Context) error { return probe(ctx, server.Options()) },
 		pingIdle,
@@ -112,5 +123,6 @@ func idlePipelineConns(server *redis.Client) int {
 	if stats.Kind() != reflect.Pointer || stats.IsNil() {
 		return 0
 	}
+
 	return int(stats.Elem().FieldByName("IdleConns").Uint())
 }

@@ -35,6 +35,7 @@ func (c *Conn) evalWait(ctx context.Context, r breaker.WaitRequest) (any, int, e
 		if !hasMoved || redirections == maxRedirections {
 			return value, have, err
 		}
+
 		if c.finder.Find(ctx) != nil || backoff.Sleep(ctx, redirectionPause, nil) != nil {
 			return nil, 0, err
 		}
@@ -46,27 +47,33 @@ func (c *Conn) evalWaitOnPrimary(ctx context.Context, r breaker.WaitRequest) (an
 	if err != nil {
 		return nil, 0, failure(ctx, err)
 	}
+
 	if most := client.Options().ReadTimeout; most > 0 {
 		r.Timeout = min(r.Timeout, most*3/4) // so that the answer to WAIT comes before this timeout
 	}
+
 	verb := any("eval")
 	if r.IsDigest {
 		verb = "evalsha"
 	}
+
 	pipe := client.Pipeline() // uses one connection
 	requests := queueScripts(ctx, pipe, verb, r.Script, r.Calls)
 	wait := pipe.Do(ctx, "WAIT", r.Replicas, r.Timeout.Milliseconds())
 	if err := c.execPipeline(ctx, pipe, r.Key(), r.Timeout); err != nil && wait.Val() == nil {
 		return nil, 0, failure(ctx, err)
 	}
+
 	value, err := r.Reply(func(i int) (any, error) { return requests[i].result(ctx) })
 	if err != nil {
 		return nil, 0, err
 	}
+
 	have, err := wait.Int()
 	if err != nil {
 		return nil, 0, failure(ctx, err)
 	}
+
 	return value, have, nil
 }
 
@@ -82,5 +89,6 @@ func (c *Conn) primary(ctx context.Context, key string) (client *redis.Client, e
 	default:
 		return nil, fmt.Errorf("%T can't wait for replicas", rdb)
 	}
+
 	return withDeadlinesIfAllowed(client), nil
 }

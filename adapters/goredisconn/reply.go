@@ -29,6 +29,7 @@ func reply(raw any) (any, error) {
 				return nil, err
 			}
 		}
+
 		return raw, nil // v itself would be allocated again
 	case error: // inside an array: the script has failed
 		return nil, replyError(v)
@@ -36,6 +37,7 @@ func reply(raw any) (any, error) {
 		if v {
 			return int64(1), nil
 		}
+
 		return int64(0), nil
 	case float64:
 		return strconv.FormatFloat(v, 'g', 17, 64), nil
@@ -46,8 +48,10 @@ func reply(raw any) (any, error) {
 		for key, value := range v {
 			flat = append(flat, key, value)
 		}
+
 		return reply(flat)
 	}
+
 	return nil, fmt.Errorf("goredisconn: reply of the unknown type %T", raw)
 }
 
@@ -57,15 +61,19 @@ func failure(ctx context.Context, err error) error {
 	if err == redis.Nil {
 		return nil
 	}
+
 	if errors.Is(err, redis.Nil) { // the client found no server to ask
 		return lockkeeper.NewReplyError("ERR no Sentinel knows a primary of this name (MasterName)")
 	}
+
 	if reply := replyError(err); reply != nil {
 		return reply
 	}
+
 	if errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted) {
 		return &breaker.UnsentError{Err: script.ContextError(ctx, "goredisconn", err)}
 	}
+
 	return script.ContextError(ctx, "goredisconn", err)
 }
 
@@ -75,11 +83,13 @@ func replyError(err error) error {
 	if !errors.As(err, &sent) {
 		return nil
 	}
+
 	line := sent.Error()
 	if strings.Contains(err.Error(), "all sentinels specified") { // no server was asked
 		code, _, _ := strings.Cut(line, " ")
 		line = cmp.Or(sentinelRefusals[code], line)
 	}
+
 	return lockkeeper.NewReplyError(line)
 }
 

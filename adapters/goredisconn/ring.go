@@ -21,11 +21,13 @@ func (c *Conn) checkShard(key string) error {
 	if !ok || key == "" || ring.Len() >= len(ring.Options().Addrs) {
 		return nil
 	}
+
 	opts := ring.Options()
 	name := opts.NewConsistentHash(slices.Collect(maps.Keys(opts.Addrs))).Get(cmp.Or(core.HashTag(key), key))
 	if shard, err := ring.GetShardClientForKey(key); err != nil || shard.Options().Addr == opts.Addrs[name] {
 		return err
 	}
+
 	return fmt.Errorf("the shard %s (%s) of the ring is down or was removed, and no other shard knows the key %q", name, opts.Addrs[name], key)
 }
 
@@ -36,13 +38,17 @@ func (c *Conn) listenToShards(ctx context.Context, ring *redis.Ring, channel str
 	if err == nil && len(shards) < max(1, len(ring.Options().Addrs)) {
 		err = errors.New("a shard of the ring is down")
 	}
+
 	if err != nil {
 		return failure(ctx, err)
 	}
+
 	var listeners sync.WaitGroup
 	defer listeners.Wait()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	subscribed, ended, payloads := make(chan struct{}, len(shards)), make(chan error, len(shards)), make(chan string)
 	for _, shard := range shards {
 		listeners.Go(func() {
@@ -54,6 +60,7 @@ func (c *Conn) listenToShards(ctx context.Context, ring *redis.Ring, channel str
 			})
 		})
 	}
+
 	for range shards {
 		select {
 		case <-subscribed:
@@ -61,6 +68,7 @@ func (c *Conn) listenToShards(ctx context.Context, ring *redis.Ring, channel str
 			return err
 		}
 	}
+
 	ready()
 	for {
 		select {

@@ -19,6 +19,7 @@ func (c *Conn) Scan(ctx context.Context, match string) iter.Seq2[string, error] 
 			yield("", failure(ctx, err))
 			return
 		}
+
 		for _, server := range servers {
 			if !server.scan(ctx, match, yield) {
 				return
@@ -38,12 +39,14 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 	default:
 		return []*Conn{c}, nil
 	}
+
 	var mu sync.Mutex
 	var nodes []*redis.Client
 	err := script.OrLeave(ctx, func() error {
 		return each(ctx, func(_ context.Context, rdb *redis.Client) error {
 			mu.Lock()
 			defer mu.Unlock()
+
 			nodes = append(nodes, rdb)
 			return nil
 		})
@@ -51,13 +54,16 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 	if err != nil {
 		return nil, err // and nodes may still grow
 	}
+
 	if cluster, ok := c.rdb.(*redis.ClusterClient); ok {
 		nodes = script.SlotOwners(nodes, func(key string) (*redis.Client, error) { return cluster.MasterForKey(ctx, key) })
 	}
+
 	servers := make([]*Conn, len(nodes))
 	for i, rdb := range nodes {
 		servers[i] = newPlainConn(rdb, c.ping)
 	}
+
 	return servers, nil
 }
 

@@ -27,16 +27,19 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 			return rdb.ForEachMaster(ctx, func(context.Context, *redis.Client) error { return nil })
 		})
 	}
+
 	primary, err := c.primary(ctx, w.Key)
 	if err != nil {
 		return failure(ctx, err)
 	}
+
 	err = watch(ctx, watchOptions(primary.Options(), w, 2), w, ready, message)
 	var refusal *lockkeeper.ReplyError
 	if w.Prefixes != nil && errors.As(err, &refusal) && refusal.Code == "ERR" {
 		// Redis Cloud and Redis Software have tracking only in RESP3, and without REDIRECT.
 		return watch(ctx, watchOptions(primary.Options(), w, 3), w, ready, message)
 	}
+
 	return err
 }
 
@@ -44,13 +47,16 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 func watch(ctx context.Context, o *redis.Options, w lockkeeper.Watch, ready func(), message func(channel, payload string)) error {
 	client := redis.NewClient(o)
 	defer client.Close()
+
 	sub := client.Subscribe(ctx)
 	defer sub.Close()
+
 	pushes := &invalidations{sub: sub, message: message}
 	var err error
 	if o.Protocol == 3 {
 		err = client.RegisterPushNotificationHandler("invalidate", pushes, false)
 	}
+
 	switch {
 	case err != nil:
 	case w.Prefixes != nil:
@@ -58,17 +64,21 @@ func watch(ctx context.Context, o *redis.Options, w lockkeeper.Watch, ready func
 	default:
 		err = sub.PSubscribe(ctx, w.Patterns...)
 	}
+
 	if err == nil {
 		// Only closing the subscription ends a call of Receive.
 		defer context.AfterFunc(ctx, func() { _ = sub.Close() })()
+
 		err = passMessages(sub, sync.OnceFunc(func() {
 			pushes.isReady = true
 			ready()
 		}), message)
 	}
+
 	if pushes.isEmptied {
 		err = script.ErrInvalidatedAll
 	}
+
 	return failure(ctx, err)
 }
 
@@ -85,13 +95,16 @@ func (h *invalidations) HandlePushNotification(_ context.Context, _ push.Notific
 	if !h.isReady || h.isEmptied || len(report) < 2 {
 		return nil
 	}
+
 	if report[1] == nil {
 		h.isEmptied = true
 		return h.sub.Close()
 	}
+
 	for _, key := range script.Texts(report[1]) {
 		h.message(script.InvalidationChannel, key)
 	}
+
 	return nil
 }
 
@@ -109,10 +122,12 @@ func watchOptions(o *redis.Options, w lockkeeper.Watch, protocol int) *redis.Opt
 					return err
 				}
 			}
+
 			// A node of a cluster that does not have the key answers MOVED.
 			if err := conn.Exists(ctx, w.Key).Err(); err != nil || w.Prefixes == nil {
 				return err
 			}
+
 			return startTracking(ctx, conn, w.Prefixes, protocol)
 		},
 	}
@@ -123,9 +138,11 @@ func startTracking(ctx context.Context, conn *redis.Conn, prefixes []string, pro
 	if protocol == 2 {
 		ownID, err = conn.ClientID(ctx).Result()
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return conn.Process(ctx, redis.NewCmd(ctx, appendPointers(nil, "CLIENT", script.TrackingArgs(prefixes, ownID))...))
 }
 
@@ -140,6 +157,7 @@ func passMessages(sub *redis.PubSub, ready func(), message func(channel, payload
 		} else if err != nil {
 			return err
 		}
+
 		ready()
 		if m, ok := event.(*redis.Message); ok && m.PayloadSlice == nil {
 			message(m.Channel, m.Payload)

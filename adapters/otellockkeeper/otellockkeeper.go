@@ -64,6 +64,7 @@ func NewTrace(opts ...Option) *lockkeeper.Trace {
 	for _, opt := range opts {
 		opt(&r.config)
 	}
+
 	r.tracer = r.tracers.Tracer(scope)
 	r.instruments()
 	return &lockkeeper.Trace{
@@ -121,10 +122,12 @@ func (r *reporter) span(ctx context.Context, call, name string, lease *lockkeepe
 	if lease != nil {
 		attributes = append(attributes, lockFence.String(lease.Fence().String()))
 	}
+
 	_, span := r.tracer.Start(ctx, call, trace.WithTimestamp(now.Add(-took)), trace.WithAttributes(attributes...))
 	if err != nil && !isAnswer {
 		span.SetStatus(codes.Error, err.Error())
 	}
+
 	span.End(trace.WithTimestamp(now))
 }
 
@@ -133,6 +136,7 @@ func (r *reporter) named(lock string) metric.MeasurementOption {
 	if r.nameOf == nil {
 		return metric.WithAttributes()
 	}
+
 	return metric.WithAttributes(nameAttribute(r.nameOf(lock)))
 }
 
@@ -147,6 +151,7 @@ func typeOf(err error) []attribute.KeyValue {
 	if err == nil {
 		return nil
 	}
+
 	for _, known := range []struct {
 		err  error
 		name string
@@ -158,5 +163,6 @@ func typeOf(err error) []attribute.KeyValue {
 			return []attribute.KeyValue{errorType.String(known.name)}
 		}
 	}
+
 	return []attribute.KeyValue{errorType.String("_OTHER")}
 }

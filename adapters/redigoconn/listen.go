@@ -32,10 +32,12 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	if err := ctx.Err(); err != nil {
 		return failure(ctx, err)
 	}
+
 	conn, err := orLeave(ctx, func() (redis.Conn, error) { return c.dial(ctx) })
 	if err != nil {
 		return failure(ctx, err)
 	}
+
 	subscribed, end := context.WithCancelCause(ctx)
 	confirmed := make(chan struct{})
 	var writer sync.WaitGroup
@@ -51,9 +53,11 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	if cause := context.Cause(subscribed); cause != nil && ctx.Err() == nil {
 		err = cause // the writer has closed the connection
 	}
+
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		err = fmt.Errorf("subscription to %s: silent for %s", channel, 2*c.ping)
 	}
+
 	return failure(ctx, err)
 }
 
@@ -65,6 +69,7 @@ func (c *Conn) dial(ctx context.Context) (redis.Conn, error) {
 	case c.pool.Dial != nil:
 		return c.pool.Dial()
 	}
+
 	return nil, errors.New("the pool has neither DialContext nor Dial: set one")
 }
 
@@ -96,8 +101,10 @@ func (c *Conn) keepAlive(ctx context.Context, conn redis.Conn, channel string, c
 	if err := sub.Subscribe(channel); err != nil {
 		return err
 	}
+
 	ticker := time.NewTicker(c.ping)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -109,6 +116,7 @@ func (c *Conn) keepAlive(ctx context.Context, conn redis.Conn, channel string, c
 				return err
 			}
 		}
+
 		if confirmed == nil && c.hasMoved(ctx, channel) {
 			return errMoved
 		}
@@ -120,9 +128,11 @@ func (c *Conn) hasMoved(ctx context.Context, channel string) bool {
 	ctx, cancel := context.WithCancel(ctx) // without a deadline, redigo notices a cancellation at once
 	defer cancel()
 	defer time.AfterFunc(c.ping/2, cancel).Stop()
+
 	moved := c.finder.Elsewhere(func() (any, error) { return c.do(ctx, "", "PUBSUB", []any{"NUMSUB", channel}) })
 	if moved {
 		c.dropIdle(ctx) // perhaps the requests are the ones that go to the old server
 	}
+
 	return moved
 }

@@ -28,12 +28,15 @@ func (c *Conn) borrow(ctx context.Context) (redis.Conn, error) {
 	if errors.Is(err, redis.ErrPoolExhausted) {
 		return nil, &breaker.UnsentError{Err: failure(ctx, err)}
 	}
+
 	if err != nil && err.Error() == "redigo: get on closed pool" { // redigo has no variable for it
 		return nil, &breaker.UnsentError{Err: failure(ctx, err), Failure: script.ErrClientClosed}
 	}
+
 	if err != nil {
 		return nil, failure(ctx, err)
 	}
+
 	return conn, nil
 }
 
@@ -44,6 +47,7 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind
 	if key == "" {
 		args = []any{script.PingSource, 0}
 	}
+
 	ping := func(ctx context.Context) error {
 		_, err := sendRequest(ctx, request{c, "EVAL", args})
 		return err
@@ -51,17 +55,20 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind
 	if c.pool.IdleCount() == 0 {
 		return ping(ctx)
 	}
+
 	checkIdle := func(limited context.Context) error {
 		err := ping(limited)
 		if err == nil || script.ErrorText(err) != "" {
 			return err
 		}
+
 		c.dropIdle(ctx)
 		return ping(ctx)
 	}
 	if kind == breaker.PatientPing {
 		return checkIdle(ctx)
 	}
+
 	return breaker.ProbeFirst(ctx, c.probe, checkIdle, ping)
 }
 
@@ -72,9 +79,11 @@ func (c *Conn) probe(ctx context.Context) error {
 		return failure(ctx, err)
 	}
 	defer conn.Close()
+
 	if _, err := redis.DoContext(conn, ctx, "PING"); err != nil && !errors.As(err, new(redis.Error)) {
 		return failure(ctx, err)
 	}
+
 	return nil
 }
 
@@ -85,6 +94,7 @@ func (c *Conn) dropIdle(ctx context.Context) {
 		if err != nil {
 			return
 		}
+
 		drop(conn)
 	}
 }
@@ -95,6 +105,7 @@ func (c *Conn) blamePool(err error) error {
 	if size == 0 || stats.ActiveCount-stats.IdleCount < size {
 		return err
 	}
+
 	return fmt.Errorf("%w; all %d connections of the pool are in use: raise MaxActive, or give Lockkeeper a pool of its own", err, size)
 }
 

@@ -68,6 +68,7 @@ func (c *Conn) script(ctx context.Context, verb, script string, keys, args []str
 	if len(keys) > 0 {
 		key = keys[0]
 	}
+
 	return c.do(ctx, key, verb, appendAll(appendAll(list, keys), args))
 }
 
@@ -89,6 +90,7 @@ func appendAll(list []any, values []string) []any {
 	for _, value := range values {
 		list = append(list, value)
 	}
+
 	return list
 }
 
@@ -105,6 +107,7 @@ func (c *Conn) do(ctx context.Context, key, command string, args []any) (any, er
 	if breaker.IsUnsent(err) {
 		err = c.blamePool(err)
 	}
+
 	return value, err
 }
 
@@ -115,14 +118,17 @@ func sendRequest(ctx context.Context, r request) (any, error) {
 		return nil, err
 	}
 	defer conn.Close() // back to the pool, unless it is broken
+
 	raw, err := ask(ctx, conn, r.command, r.args)
 	if isFromReplica(err) {
 		drop(conn)
 		r.conn.dropIdle(ctx)
 	}
+
 	if err != nil {
 		return nil, failure(ctx, err)
 	}
+
 	return reply(raw)
 }
 
@@ -133,10 +139,12 @@ func ask(ctx context.Context, conn redis.Conn, command string, args []any) (any,
 	if !ok || !isSmall(args) {
 		return redis.DoContext(conn, ctx, command, args...)
 	}
+
 	left := time.Until(deadline)
 	if left <= 0 {
 		return nil, context.DeadlineExceeded
 	}
+
 	return redis.DoWithTimeout(conn, left, command, args...)
 }
 
@@ -148,6 +156,7 @@ func isSmall(args []any) bool {
 			size += len(s)
 		}
 	}
+
 	return size <= 8<<10
 }
 

@@ -24,22 +24,27 @@ func (c *Conn) evalWait(ctx context.Context, r breaker.WaitRequest) (any, int, e
 		return nil, 0, err
 	}
 	defer conn.Close() // back to the pool, unless it is broken
+
 	command := "EVAL"
 	if r.IsDigest {
 		command = "EVALSHA"
 	}
+
 	call := r.Calls[0]
 	raw, err := ask(ctx, conn, command, appendAll(appendAll([]any{r.Script, len(call.Keys)}, call.Keys), call.Args))
 	if err != nil {
 		return nil, 0, failure(ctx, err)
 	}
+
 	value, err := reply(raw)
 	if err != nil {
 		return nil, 0, err
 	}
+
 	have, err := redis.Int(ask(ctx, conn, "WAIT", []any{r.Replicas, r.Timeout.Milliseconds()}))
 	if err != nil {
 		return nil, 0, failure(ctx, err)
 	}
+
 	return value, have, nil
 }

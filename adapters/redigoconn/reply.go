@@ -27,8 +27,10 @@ func reply(raw any) (any, error) {
 				return nil, err
 			}
 		}
+
 		return raw, nil // v itself would be allocated again
 	}
+
 	return nil, fmt.Errorf("redigoconn: reply of the unknown type %T", raw)
 }
 
@@ -38,5 +40,6 @@ func failure(ctx context.Context, err error) error {
 	if errors.As(err, &sent) {
 		return lockkeeper.NewReplyError(string(sent))
 	}
+
 	return script.ContextError(ctx, "redigoconn", err)
 }

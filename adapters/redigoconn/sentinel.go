@@ -26,8 +26,10 @@ func PrimaryAddr(ctx context.Context, name string, sentinels []string, options .
 	if len(sentinels) == 0 {
 		return "", errors.New("no Sentinel address is configured")
 	}
+
 	asked, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	type answer struct {
 		addr string
 		err  error
@@ -43,6 +45,7 @@ func PrimaryAddr(ctx context.Context, name string, sentinels []string, options .
 			answers <- a
 		}()
 	}
+
 	votes := make(map[string]int)
 	most, failures := "", []string(nil)
 	var enough <-chan time.Time
@@ -53,12 +56,15 @@ func PrimaryAddr(ctx context.Context, name string, sentinels []string, options .
 				failures = append(failures, a.err.Error())
 				continue
 			}
+
 			if votes[a.addr]++; votes[a.addr] > votes[most] {
 				most = a.addr
 			}
+
 			if votes[most] > len(sentinels)/2 {
 				return most, nil
 			}
+
 			if enough == nil {
 				enough = time.After(otherSentinels)
 			}
@@ -68,9 +74,11 @@ func PrimaryAddr(ctx context.Context, name string, sentinels []string, options .
 			return "", fmt.Errorf("no Sentinel responded in time: %w", ctx.Err())
 		}
 	}
+
 	if most == "" {
 		return "", fmt.Errorf("no Sentinel gives an address: %s", strings.Join(failures, "; "))
 	}
+
 	return most, nil
 }
 
@@ -80,6 +88,7 @@ func askSentinel(ctx context.Context, name, sentinel string, options []redis.Dia
 		return "", fmt.Errorf("the Sentinel at %s: %w", sentinel, err)
 	}
 	defer conn.Close()
+
 	addr, err := redis.Strings(redis.DoContext(conn, ctx, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name))
 	switch {
 	case errors.Is(err, redis.ErrNil):
@@ -89,5 +98,6 @@ func askSentinel(ctx context.Context, name, sentinel string, options []redis.Dia
 	case len(addr) != 2:
 		return "", fmt.Errorf("the Sentinel at %s returned %q instead of a host and port", sentinel, addr)
 	}
+
 	return net.JoinHostPort(addr[0], addr[1]), nil
 }

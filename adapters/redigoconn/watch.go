@@ -20,6 +20,7 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = script.Catch(conn.Close) })() // this ends a call of Receive
+
 	ready = sync.OnceFunc(ready)
 	for err = subscribe(conn, w); err == nil; {
 		var raw any
@@ -28,6 +29,7 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 			err = passMessage(raw, message)
 		}
 	}
+
 	return failure(ctx, err)
 }
 
@@ -37,13 +39,16 @@ func subscribe(conn redis.Conn, w lockkeeper.Watch) error {
 	if w.Prefixes == nil {
 		return sub.PSubscribe(appendAll(nil, w.Patterns)...)
 	}
+
 	id, err := redis.Int64(conn.Do("CLIENT", "ID"))
 	if err != nil {
 		return err
 	}
+
 	if _, err := conn.Do("CLIENT", appendAll(nil, script.TrackingArgs(w.Prefixes, id))...); err != nil {
 		return err
 	}
+
 	return sub.Subscribe(script.InvalidationChannel)
 }
 
@@ -61,5 +66,6 @@ func passMessage(raw any, message func(channel, payload string)) error {
 			message(script.InvalidationChannel, key)
 		}
 	}
+
 	return err
 }

@@ -20,6 +20,7 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 	for i, command := range commands {
 		cmds[i] = c.client.B().Arbitrary(command.Head...).Keys(command.Key).Args(command.Tail...).Build()
 	}
+
 	var results []rueidis.RedisResult
 	err := script.OrLeave(ctx, func() error {
 		results = c.client.DoMulti(ctx, cmds...)
@@ -28,20 +29,24 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 				return err
 			}
 		}
+
 		return nil
 	})
 	if err != nil {
 		err = failure(ctx, err)
 	}
+
 	c.finder.Note("", err)
 	if err != nil {
 		return nil, err
 	}
+
 	replies := make([]any, len(results))
 	for i, result := range results {
 		if replies[i], err = reply(result); err != nil {
 			replies[i] = err
 		}
 	}
+
 	return replies, nil
 }

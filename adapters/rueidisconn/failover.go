@@ -36,6 +36,7 @@ func (c *Conn) redirected(ctx context.Context, cmd rueidis.Completed) (result ru
 			break
 		}
 	}
+
 	return result
 }
 
@@ -50,6 +51,7 @@ func (c *failedOnce) Err() error {
 	if c.failed.Swap(true) {
 		return nil
 	}
+
 	return errors.New("look for the primary")
 }
 
@@ -70,6 +72,7 @@ func ForSentinel(option rueidis.ClientOption) rueidis.ClientOption {
 			*timeout = time.Second
 		}
 	}
+
 	return option
 }
 
@@ -83,6 +86,7 @@ func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 	if !ok || script.InTime(timeout+time.Second, ttl) {
 		return ""
 	}
+
 	return fmt.Sprintf("create the client with rueidis.NewClient(rueidisconn.ForSentinel(option)); ConnWriteTimeout is %s", timeout)
 }
 
@@ -93,12 +97,15 @@ func connWriteTimeout(client rueidis.Client) (time.Duration, bool) {
 	if client.Mode() != rueidis.ClientModeSentinel || value.Kind() != reflect.Struct {
 		return 0, false
 	}
+
 	if value = value.FieldByName("mOpt"); value.Kind() != reflect.Pointer || value.Elem().Kind() != reflect.Struct {
 		return 0, false
 	}
+
 	value = value.Elem().FieldByName("ConnWriteTimeout")
 	if !value.IsValid() || !value.CanInt() {
 		return 0, false
 	}
+
 	return time.Duration(value.Int()), true
 }

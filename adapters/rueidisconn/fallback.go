@@ -62,13 +62,16 @@ func (f *fallbackConn) do(ctx context.Context, cmd rueidis.Completed) rueidis.Re
 	if conn == nil {
 		return f.client.Do(ctx, cmd)
 	}
+
 	conn.users.Add(1)
 	defer conn.release()
+
 	conn.wasUsed.Store(true)
 	result := conn.Do(ctx, cmd)
 	if needsReconnect(result) && ctx.Err() == nil { // after a deadline, the gate decides
 		f.giveUp(conn)
 	}
+
 	return result
 }
 
@@ -79,6 +82,7 @@ func (f *fallbackConn) closeIfIdle(conn *dedicated) {
 		conn.idle.Reset(fallbackIdleTimeout)
 		return
 	}
+
 	f.giveUp(conn)
 }
 
@@ -87,6 +91,7 @@ func (c *Conn) CloseIdleConnections() {
 	if c.fallback == nil {
 		return
 	}
+
 	if conn := c.fallback.current.Swap(nil); conn != nil {
 		conn.release()
 	}

@@ -27,11 +27,13 @@ func (c *Conn) Gate(key string) *breaker.Gate {
 	if ranges == nil || key == "" {
 		return c.gate
 	}
+
 	slot := int64(script.Slot(key))
 	i, _ := slices.BinarySearchFunc(*ranges, slot, func(r script.SlotRange, slot int64) int { return cmp.Compare(r.Last, slot) })
 	if i == len(*ranges) {
 		return c.gate
 	}
+
 	return c.gates.Get((*ranges)[i].Primary, c.describeNode)
 }
 
@@ -77,16 +79,19 @@ func (c *Conn) pingOnNewConnection(ctx context.Context, key string, kind breaker
 	if kind == breaker.PatientPing { // this kind may use any connection, and a new one costs rueidis a megabyte
 		return c.pingServer(ctx, key, kind)
 	}
+
 	err := c.prepareOwnConnection(ctx, key)
 	newConnectionWorks := breaker.IsAnswer(err) && !failedToConnect(err) // WRONGPASS is an answer, but gives no connection
 	sharedOnesFail := c.gate.Failure() != nil
 	if newConnectionWorks && sharedOnesFail {
 		c.fallback.open()
 	}
+
 	c.finder.Note(key, err)
 	if failedToConnect(err) && !breaker.HasRunOut(ctx) { // a server that refuses new connections may still answer on the shared ones
 		return c.pingServer(ctx, key, kind)
 	}
+
 	return err
 }
 
@@ -122,5 +127,6 @@ func (c *Conn) pingCommand(key string) commandBuilder {
 	if key == "" {
 		return eval.Args("0")
 	}
+
 	return eval.Args("1").Keys(key)
 }

@@ -32,6 +32,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	if err := ctx.Err(); err != nil {
 		return script.ContextError(ctx, "rueidisconn", err)
 	}
+
 	found := c.finder.Found() // before connecting, because that may lead to the old server
 	subscribed, cancel := context.WithCancel(ctx)
 	s := &subscription{
@@ -41,10 +42,12 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 		failed:    make(chan error, 1),
 	}
 	defer s.end()
+
 	// It runs in a goroutine, because some calls of rueidis ignore the context: to connect, and to close.
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
+
 		if err := script.Catch(func() error { s.run(subscribed, c, channel, found); return nil }); err != nil {
 			s.fail(err)
 		}
@@ -69,6 +72,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 			if !c.OneServer() || c.fallback.isOpen() {
 				return fmt.Errorf("rueidisconn: subscription to %s: the server has changed", channel)
 			}
+
 			moved = c.finder.Found()
 		case <-confirmed:
 			confirmed = nil // a nil channel is never chosen
@@ -95,6 +99,7 @@ type subscription struct {
 func (s *subscription) getReady() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.beReady()
 }
 
@@ -109,10 +114,12 @@ func (s *subscription) beReady() {
 func (s *subscription) receive(m rueidis.PubSubMessage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.beReady()
 	if s.over {
 		return
 	}
+
 	s.calling.Store(true)
 	s.message(m.Message)
 	s.calls.Add(1)
@@ -122,6 +129,7 @@ func (s *subscription) receive(m rueidis.PubSubMessage) {
 func (s *subscription) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.over = true
 }
 
@@ -139,11 +147,13 @@ func (s *subscription) run(ctx context.Context, c *Conn, channel string, found <
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer cancel()
+
 	calls.Go(func() {
 		subscribed <- script.Catch(func() error {
 			if err := conn.Do(ctx, conn.B().Subscribe().Channel(channel).Build()).Error(); err != nil {
 				return err
 			}
+
 			close(s.confirmed)
 			return s.keepAlive(ctx, c, conn, channel, found)
 		})
@@ -162,6 +172,7 @@ func (s *subscription) fail(err error) {
 	if err == nil {
 		err = errors.New("the subscription has ended")
 	}
+
 	select {
 	case s.failed <- err:
 	default:
@@ -174,6 +185,7 @@ func (s *subscription) fail(err error) {
 func (s *subscription) keepAlive(ctx context.Context, c *Conn, conn rueidis.DedicatedClient, channel string, found <-chan struct{}) error {
 	ticker := time.NewTicker(min(c.ping, script.FirstCheck))
 	defer ticker.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -183,9 +195,11 @@ func (s *subscription) keepAlive(ctx context.Context, c *Conn, conn rueidis.Dedi
 		case <-ticker.C:
 			ticker.Reset(c.ping)
 		}
+
 		if c.OneServer() && c.finder.Elsewhere(func() (any, error) { return c.subscribers(ctx, channel) }) {
 			return errors.New("the subscription is with another server than the requests")
 		}
+
 		calls := s.calls.Load()
 		limited, cancel := context.WithTimeout(ctx, c.ping)
 		err := conn.Do(limited, conn.B().Ping().Build()).NonRedisError()
@@ -201,5 +215,6 @@ func (s *subscription) keepAlive(ctx context.Context, c *Conn, conn rueidis.Dedi
 func (c *Conn) subscribers(ctx context.Context, channel string) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.ping)
 	defer cancel()
+
 	return c.do(ctx, "", c.client.B().Arbitrary("PUBSUB", "NUMSUB", channel).Build())
 }

@@ -38,12 +38,14 @@ func (c *Conn) evalWait(ctx context.Context, r breaker.WaitRequest) (any, int, e
 		if needsReconnect(results[0]) {
 			conn.Close() // instead of giving it back to the pool
 		}
+
 		return cmp.Or(results[0].NonRedisError(), results[len(r.Calls)].NonRedisError())
 	}
 	missedPrimary := func(err error) bool {
 		if err != nil {
 			return script.DialError(err) != nil
 		}
+
 		return isMoved(results[0]) // a dedicated connection doesn't follow redirections
 	}
 	began := time.Now()
@@ -51,20 +53,25 @@ func (c *Conn) evalWait(ctx context.Context, r breaker.WaitRequest) (any, int, e
 	for !c.OneServer() && missedPrimary(err) && time.Since(began) < slotsKnown && backoff.Sleep(ctx, slotsRetry, nil) == nil {
 		err = c.client.Dedicated(send)
 	}
+
 	if err != nil {
 		return nil, 0, failure(ctx, err)
 	}
+
 	if len(r.Calls) > 1 && slices.ContainsFunc(results, isMoved) {
 		c.finder.Start() // the calls were grouped by outdated slots
 	}
+
 	value, err := r.Reply(func(i int) (any, error) { return replyOrFailure(ctx, results[i]) })
 	if err != nil {
 		return nil, 0, err
 	}
+
 	have, err := results[len(r.Calls)].AsInt64()
 	if err != nil {
 		return nil, 0, failure(ctx, err)
 	}
+
 	return value, int(have), nil
 }
 
@@ -74,6 +81,7 @@ func waitCommands(conn rueidis.DedicatedClient, r breaker.WaitRequest) []rueidis
 	if r.IsDigest {
 		verb = "EVALSHA"
 	}
+
 	commands := make([]rueidis.Completed, 0, len(r.Calls)+1)
 	for i, call := range r.Calls {
 		eval := conn.B().Arbitrary(verb, r.Script, strconv.Itoa(len(call.Keys)))
@@ -82,8 +90,10 @@ func waitCommands(conn rueidis.DedicatedClient, r breaker.WaitRequest) []rueidis
 		} else { // a dedicated client panics at keys of a second slot, so leave the check to Redis
 			eval = eval.Args(call.Keys...)
 		}
+
 		commands = append(commands, eval.Args(call.Args...).Build())
 	}
+
 	return append(commands, conn.B().Wait().Numreplicas(int64(r.Replicas)).Timeout(r.Timeout.Milliseconds()).Build())
 }
 

@@ -27,6 +27,7 @@ func replyOrFailure(ctx context.Context, result rueidis.RedisResult) (any, error
 	if err := result.NonRedisError(); err != nil {
 		return nil, failure(ctx, err)
 	}
+
 	return reply(result)
 }
 
@@ -44,18 +45,22 @@ func convert(m *rueidis.RedisMessage) (any, error) {
 		if yes, err := m.ToBool(); err != nil || !yes {
 			return int64(0), err
 		}
+
 		return int64(1), nil
 	case m.IsMap():
 		return pairs(m.AsMap())
 	}
+
 	// For an error, this returns the whole line. The text of the error itself lacks the code if that is ERR.
 	s, err := m.ToString()
 	if err != nil {
 		return nil, lockkeeper.NewReplyError(s)
 	}
+
 	if !m.IsString() && len(s) > 3 && s[3] == ':' {
 		s = s[4:] // a verbatim string starts with its format, such as txt:
 	}
+
 	return s, nil
 }
 
@@ -64,12 +69,14 @@ func array(messages []rueidis.RedisMessage, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	values := make([]any, len(messages))
 	for i := range messages {
 		if values[i], err = convert(&messages[i]); err != nil {
 			return nil, err
 		}
 	}
+
 	return values, nil
 }
 
@@ -78,6 +85,7 @@ func pairs(messages map[string]rueidis.RedisMessage, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	values := make([]any, 0, 2*len(messages))
 	for _, key := range slices.Sorted(maps.Keys(messages)) {
 		m := messages[key]
@@ -85,8 +93,10 @@ func pairs(messages map[string]rueidis.RedisMessage, err error) (any, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		values = append(values, key, value)
 	}
+
 	return values, nil
 }
 
@@ -97,13 +107,16 @@ func failure(ctx context.Context, err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) && script.DialError(err) == nil {
 		err = fmt.Errorf("%w: %w", script.ErrConnTimedOut, err)
 	}
+
 	var sent *rueidis.RedisError
 	if !errors.As(err, &sent) {
 		return script.ContextError(ctx, "rueidisconn", err)
 	}
+
 	line := sent.Error()
 	if code, _, _ := strings.Cut(line, " "); code != strings.ToUpper(code) {
 		line = "ERR " + line // rueidis removes it
 	}
+
 	return lockkeeper.NewReplyError(line)
 }

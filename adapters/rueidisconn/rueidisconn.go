@@ -69,6 +69,7 @@ func New(client rueidis.Client) *Conn {
 			return c.pingServer(ctx, "", kind) // the gate is for all nodes, so any may answer
 		}
 	}
+
 	c.gate = breaker.New(described)
 	return c
 }
@@ -90,6 +91,7 @@ func firstOf(keys []string) string {
 	if len(keys) == 0 {
 		return ""
 	}
+
 	return keys[0]
 }
 
@@ -108,6 +110,7 @@ func (c *Conn) do(ctx context.Context, key string, cmd rueidis.Completed) (any, 
 	if err != nil && g.Failure() != nil {
 		c.finder.Note(key, err)
 	}
+
 	return value, err
 }
 
@@ -115,14 +118,17 @@ func (c *Conn) do(ctx context.Context, key string, cmd rueidis.Completed) (any, 
 func sendRequest(ctx context.Context, r request) (any, error) {
 	c := r.conn
 	defer c.finder.Follow()()
+
 	result := c.doOnConnection(ctx, r.cmd)
 	if script.DialError(result.NonRedisError()) != nil && !c.OneServer() {
 		result = c.redirected(ctx, r.cmd.Pin())
 	}
+
 	value, err := replyOrFailure(ctx, result)
 	if errors.Is(err, rueidis.ErrClosing) && c.isClosed(ctx, r.key) {
 		return nil, fmt.Errorf("%w: %w", err, script.ErrClientClosed)
 	}
+
 	c.finder.Note(r.key, err)
 	return value, err
 }
@@ -138,5 +144,6 @@ func (c *Conn) doOnConnection(ctx context.Context, cmd rueidis.Completed) rueidi
 	if c.fallback.isOpen() {
 		return c.fallback.do(ctx, cmd)
 	}
+
 	return c.client.Do(ctx, cmd)
 }

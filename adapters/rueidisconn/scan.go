@@ -16,6 +16,7 @@ func (c *Conn) Scan(ctx context.Context, match string) iter.Seq2[string, error] 
 			yield("", err)
 			return
 		}
+
 		for _, server := range servers {
 			if !server.scan(ctx, match, yield) {
 				return
@@ -30,6 +31,7 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 	if len(nodes) == 1 {
 		return []*Conn{c}, nil
 	}
+
 	var servers []*Conn
 	for _, node := range nodes {
 		server := New(node)
@@ -37,10 +39,12 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		if parts, _ := role.([]any); len(parts) == 0 || parts[0] != "slave" { // a server that does not tell may have keys
 			servers = append(servers, server)
 		}
 	}
+
 	return servers, nil
 }
 

@@ -19,10 +19,12 @@ var _ lockkeeper.Watcher = (*Conn)(nil)
 func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), message func(channel, payload string)) error {
 	conn, _ := c.client.Dedicate()
 	defer conn.Close() // instead of giving it back to the pool
+
 	// The first key selects the node of a cluster.
 	if err := conn.Do(ctx, conn.B().Exists().Key(w.Key).Build()).Error(); err != nil {
 		return failure(ctx, err)
 	}
+
 	watching, end := context.WithCancelCause(ctx)
 	var calls sync.Mutex // held while ready or message runs
 	defer func() {
@@ -30,10 +32,12 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 		calls.Lock()
 		defer calls.Unlock()
 	}()
+
 	ready = sync.OnceFunc(ready)
 	pass := func(channel string, payloads ...string) {
 		calls.Lock()
 		defer calls.Unlock()
+
 		if watching.Err() == nil {
 			ready() // a message may arrive before the confirmation is noticed
 			for _, payload := range payloads {
@@ -45,15 +49,18 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 	if err != nil {
 		return failure(ctx, err)
 	}
+
 	pass("")
 	select {
 	case err = <-broken:
 	case <-watching.Done():
 		err = context.Cause(watching)
 	}
+
 	if err == nil {
 		err = errors.New("the subscription has ended")
 	}
+
 	return failure(ctx, err)
 }
 
@@ -63,10 +70,12 @@ func subscribe(ctx context.Context, conn rueidis.DedicatedClient, w lockkeeper.W
 	if w.Prefixes == nil {
 		return broken, conn.Do(ctx, conn.B().Psubscribe().Pattern(w.Patterns...).Build()).Error()
 	}
+
 	broken = conn.SetOnInvalidations(func(keys []rueidis.RedisMessage) {
 		if keys == nil {
 			invalidateAll()
 		}
+
 		for i := range keys {
 			key, _ := keys[i].ToString() // a key is a text
 			pass(script.InvalidationChannel, key)
@@ -81,5 +90,6 @@ func subscribe(ctx context.Context, conn rueidis.DedicatedClient, w lockkeeper.W
 			return nil, err
 		}
 	}
+
 	return broken, nil
 }

@@ -18,13 +18,16 @@ func Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) error {
 	if d <= 0 { // timers that are due at once can crash the race detector in testing/synctest
 		return context.Cause(ctx)
 	}
+
 	timer := time.NewTimer(d)
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 	case <-wake:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	return nil
 }

@@ -30,6 +30,7 @@ func (p Location) String() string {
 	if p.Address != "" {
 		return p.Address
 	}
+
 	return p.Name + " on " + p.Server
 }
 
@@ -83,6 +84,7 @@ func (all Locations) Admits(p Location) bool {
 	case slices.Contains(all.Current.Ancestors, p.Lineage): // a former primary is back, and has not followed the new one
 		return p.Address == all.Current.Address
 	}
+
 	// The copy of a disk can look like its original after a restart. If one is known, only the address tells them apart.
 	hasTwin := slices.ContainsFunc(all.Copies, func(known Location) bool { return known.Server == p.Server && known.hasNameOf(p) })
 	return all.hasKnown(func(known Location) bool {
@@ -102,6 +104,7 @@ func IsOldCopy(written, latest RedisPosition, missingCommits int64) bool {
 	if missingCommits <= maxIdleCommits || written.At == 0 {
 		return false
 	}
+
 	return time.Duration(latest.At-written.At)*time.Microsecond > maxFailoverGap
 }
 
@@ -122,6 +125,7 @@ func (all Locations) WithCurrent(p Location, isAdopted bool, now time.Time) Loca
 	if !all.IsEmpty() {
 		all = all.retireCurrent(p, isAdopted, now)
 	}
+
 	all.Current = p
 	all.Others = without(all.Others, p.isEqual)
 	all.Copies = without(all.Copies, p.isSame)
@@ -136,10 +140,12 @@ func (all Locations) retireCurrent(next Location, isAdopted bool, now time.Time)
 		all.Others = nil
 		return all
 	}
+
 	promoted := next.Server != former.Server && slices.Contains(next.Ancestors, former.Lineage)
 	if promoted {
 		all.FailedOverAt = now.UnixMicro()
 	}
+
 	return all.WithOther(former)
 }
 
@@ -171,6 +177,7 @@ func addLocation(list []Location, p Location) []Location {
 	if slices.ContainsFunc(list, p.isEqual) {
 		return list
 	}
+
 	p.Ancestors = nil // only those of the current location count
 	list = without(list, func(old Location) bool { return p.isSame(old) && p.Address == old.Address })
 	return append(list[max(0, len(list)+1-maxLocations):], p) // a full list loses its oldest location

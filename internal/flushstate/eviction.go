@@ -47,6 +47,7 @@ func NewEviction(policy, maxmemory string) Eviction {
 	case strings.HasPrefix(policy, "allkeys-"):
 		e.Scope = EvictsAnyKey
 	}
+
 	return e
 }
 
@@ -63,6 +64,7 @@ func ParseEviction(info string) Eviction {
 			e.FlushAllStats += calls
 		}
 	}
+
 	return e
 }
 

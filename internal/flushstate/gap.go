@@ -43,9 +43,11 @@ func (s stamp) busySince(earlier stamp) int64 {
 	if began := s.at - s.busy; earlier.at >= began-s.idle { // the earlier one is the last before the idle period, or came after it
 		return s.at - max(began, earlier.at)
 	}
+
 	if earlier.at == 0 { // it has no stamp, so only the last idle period is known
 		return s.busy + s.idle
 	}
+
 	return s.at - earlier.at
 }
 
@@ -61,6 +63,7 @@ func countFrom(id, generation string) stamp {
 	if isStamped && generationOf(id) == generation {
 		return s
 	}
+
 	sum := sha256.Sum256([]byte(generation + " " + id))
 	return stamp{series: base32.StdEncoding.EncodeToString(sum[:])[:5], at: s.at}
 }
@@ -77,6 +80,7 @@ func StampBatch(id, previous string, now time.Time) string {
 	} else {
 		s.busy += pause
 	}
+
 	return id + "." + strings.ReplaceAll(fmt.Sprintf(stampFormat, s.series, now.Unix(), s.busy, s.idle, s.entries), " ", ".")
 }
 
@@ -111,6 +115,7 @@ func JudgePresence(id, written string, movedAt time.Time) Presence {
 	case batch.series == last.series, written == noBatch, last.at > 0 && isLater:
 		return Unwritten
 	}
+
 	return PerhapsWritten
 }
 
@@ -143,11 +148,13 @@ func (m Mismatch) compare() (older string, from, to stamp) {
 		from.entries -= int64(m.Left)
 		return OlderDatabase, from, to
 	}
+
 	to, isStamped = parseStamp(m.Written)
 	from = countFrom(m.Dropped, generationOf(m.Written))
 	if isStamped && from.series == to.series {
 		return OlderRedis, from, to
 	}
+
 	return "", stamp{}, stamp{}
 }
 
@@ -161,19 +168,23 @@ func MeasureGap(mismatches []Mismatch, failedOverAt int64) Gap {
 		if older == "" || (i > 0 && older != g.Older) {
 			return Gap{}
 		}
+
 		if i == 0 || to.at < first {
 			first = to.at
 		}
+
 		olderAt = max(olderAt, from.at)
 		last = max(last, to.at)
 		g.Older = older
 		g.Entries += to.entries - from.entries
 		g.Busy = max(g.Busy, time.Duration(to.busySince(from))*time.Second)
 	}
+
 	g.Busy = max(g.Busy, time.Duration(last-first)*time.Second) // on a cluster, each slot may have had only one batch
 	if olderAt > 0 {
 		g.Lasts = max(time.Duration(last-olderAt)*time.Second, g.Busy, time.Second)
 	}
+
 	g.Until = time.Unix(last, 0).UTC()
 	g.HasFailedOver = failedOverAt >= g.Until.UnixMicro()
 	return g

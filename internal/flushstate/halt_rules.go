@@ -59,10 +59,12 @@ func (e *LossEvidence) judgeMissingKeys() Verdict {
 	if missing == nil || missing.AreEvicted {
 		return GoOn
 	}
+
 	emptied := missing.AreFlushed || missing.HasStartedEmpty // otherwise, a snapshot may have brought entries back
 	if e.OnlyTakes && emptied && missing.IsSetupKnown {
 		return Report
 	}
+
 	return HaltJob
 }
 
@@ -73,6 +75,7 @@ func (e *LossEvidence) judgeRollback() Verdict {
 	case r.Server.HasLostOnlyLastWrites(r.Found, r.Expected), !e.NeedsLoad: // nothing newer can be had, or old keys do no harm
 		return Report
 	}
+
 	return HaltJob
 }
 
@@ -83,6 +86,7 @@ func (r *Rollback) lacksOnlyAnchorKey() bool {
 	if !anchorMissing || !sameStream {
 		return false
 	}
+
 	return r.Server.MayLoseAnyKey() || !r.Server.MayHaveRestartedSince(r.Expected.At)
 }
 
@@ -91,6 +95,7 @@ func (r *Rollback) Lost() time.Duration {
 	if r.Found.At == 0 {
 		return 0
 	}
+
 	return time.Duration(max(0, r.Expected.At-r.Found.At)) * time.Microsecond
 }
 
@@ -100,11 +105,13 @@ func (e *LossEvidence) judgeGap() Verdict {
 	if e.Gap == nil {
 		return GoOn
 	}
+
 	const maxBusy = 2 * FailoverLoss // Busy can include a pause of up to FailoverLoss
 	lostInFailover := e.Gap.Older == OlderDatabase && e.Gap.HasFailedOver && e.Gap.Busy <= maxBusy
 	if e.AcceptsRestored || lostInFailover {
 		return Report
 	}
+
 	return HaltTakes
 }
 
@@ -113,6 +120,7 @@ func (e *LossEvidence) judgeCommits() Verdict {
 	if e.LacksCommits && !e.OnlyTakes {
 		return Report
 	}
+
 	return GoOn
 }
 

@@ -12,6 +12,7 @@ func ParseInfo(info string) map[string]string {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
 		fields[name] = value
 	}
+
 	return fields
 }
 

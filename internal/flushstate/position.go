@@ -63,6 +63,7 @@ func (p RedisPosition) Then(next RedisPosition) RedisPosition {
 		next.Floor = p.Floor
 		next.NextFloor = p.NextFloor
 	}
+
 	return next
 }
 
@@ -105,6 +106,7 @@ func ParseServer(info string, now int64) Server {
 		now = cmp.Or(parseInt(fields["server_time_usec"]), now)
 		s.StartedBy = (now/1e6 - parseInt(uptime) + 1) * 1e6 // the server counts whole seconds
 	}
+
 	return s
 }
 
@@ -119,6 +121,7 @@ func (s Server) HasLostOnlyLastWrites(found, expected RedisPosition) bool {
 	case hasRestartedFromDisk:
 		return s.StartedFromAOF && fitsPowerCut(found, expected)
 	}
+
 	isStreamUnknown := s.FormerStream == "" || expected.Stream == ""
 	return isStreamUnknown || s.FormerStream == expected.Stream
 }

@@ -168,18 +168,22 @@ func JudgeFlush(f FlushFacts) Progress {
 	case f.Emptied:
 		p.addObstacle(RedisEmptied, "", 0)
 	}
+
 	if f.Loading {
 		p.addObstacle(Loading, "", 0)
 	}
+
 	if f.Restored {
 		p.addObstacle(Restored, "", 0)
 	}
+
 	p.judgeMembers(f)
 	p.judgeLock(f)
 	p.judgePauses(f.Pauses)
 	if p.Worker >= 0 {
 		p.judgeScans(f.Members[p.Worker].Scans)
 	}
+
 	slices.SortStableFunc(p.Obstacles, func(a, b Obstacle) int { return cmp.Compare(a.Reason, b.Reason) })
 	return p
 }
@@ -197,6 +201,7 @@ func (m *MemberFacts) roleIn(epoch int64) Role {
 	case m.Epoch < epoch:
 		return RoleFormer
 	}
+
 	return RoleActive
 }
 
@@ -207,6 +212,7 @@ func (p *Progress) judgeMembers(f FlushFacts) {
 		if role == RoleSilent {
 			continue
 		}
+
 		p.HasReady = p.HasReady || m.IsReady
 		switch {
 		case role != RoleActive && !m.HasTrouble:
@@ -222,9 +228,11 @@ func (p *Progress) judgeLock(f FlushFacts) {
 		p.judgeFreeLock(f.Members)
 		return
 	}
+
 	if f.Lock == LockForeign {
 		p.addObstacle(ForeignLock, "", 0)
 	}
+
 	if p.Worker >= 0 && f.Members[p.Worker].HasTrouble {
 		p.addObstacle(WorkerTrouble, "", p.Worker)
 	}
@@ -236,12 +244,15 @@ func (p *Progress) judgeFreeLock(members []MemberFacts) {
 		if p.Roles[i] == RoleSilent {
 			continue
 		}
+
 		if m.HasTrouble {
 			p.addObstacle(StandbyTrouble, "", i)
 			return
 		}
+
 		reason = Takeover
 	}
+
 	p.addObstacle(reason, "", 0)
 }
 
@@ -264,9 +275,11 @@ func (p *Progress) judgeScans(scans []ScanFacts) {
 		if scan.Refused && !p.AwaitsLoad() {
 			p.addObstacle(ScanRefused, scan.Table, i)
 		}
+
 		if scan.Failed && !p.AwaitsLoad() { // no scan runs that could end it
 			p.addObstacle(ScanFailed, scan.Table, i)
 		}
+
 		if scan.NothingFits {
 			p.addObstacle(NothingFits, scan.Table, i)
 		}
@@ -278,6 +291,7 @@ func (p Progress) findFunc(matches func(Obstacle) bool) *Obstacle {
 	if i < 0 {
 		return nil
 	}
+
 	return &p.Obstacles[i]
 }
 
@@ -330,8 +344,10 @@ func (p Progress) LastingVacancy(vacantFor, ttl time.Duration) *Obstacle {
 	if p.HasReady {
 		patience += standbyMost
 	}
+
 	if vacantFor > patience || len(p.Roles) == 0 {
 		return cmp.Or(p.Find(ForeignLock), p.Vacancy())
 	}
+
 	return p.Find(ForeignLock)
 }

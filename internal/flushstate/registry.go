@@ -8,5 +8,6 @@ func RegistryKey(prefix string) string {
 	if strings.Contains(prefix, "{") {
 		return prefix + "flush:lk-registry"
 	}
+
 	return "{" + prefix + "flush}:lk-registry"
 }

@@ -23,5 +23,6 @@ func ParseMigrations(info string) Migrations {
 			m.Calls += command + " " + calls + " "
 		}
 	}
+
 	return m
 }

@@ -23,6 +23,7 @@ func IsFailure(trouble, source string) bool {
 	if trouble == "" || trouble == steppedDownTrouble {
 		return false
 	}
+
 	return !IsLegacyPause(trouble, source)
 }
 

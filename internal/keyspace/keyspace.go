@@ -38,6 +38,7 @@ func Type(name string) string {
 			return b.kind
 		}
 	}
+
 	return ""
 }
 
@@ -47,5 +48,6 @@ func Actions(prefix string) string {
 	if strings.Contains(prefix, "{") {
 		return prefix + "actions:lk-actions"
 	}
+
 	return "{" + prefix + "actions}:lk-actions"
 }

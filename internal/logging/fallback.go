@@ -33,10 +33,12 @@ func (h handler) Handle(ctx context.Context, record slog.Record) error {
 	if !ok {
 		return nil
 	}
+
 	if suppressed > 0 {
 		record = record.Clone()
 		record.AddAttrs(slog.Int("suppressed", suppressed))
 	}
+
 	return h.target().Handle(ctx, record)
 }
 
@@ -46,6 +48,7 @@ func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	for _, attr := range attrs {
 		h.subject.add(attr)
 	}
+
 	return h
 }
 

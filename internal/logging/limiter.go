@@ -49,6 +49,7 @@ func (l *limiter) admit(s subject, now time.Time) (suppressed int, ok bool) {
 	if l.quotas == nil {
 		l.quotas = make(map[subject]quota)
 	}
+
 	if _, isKnown := l.quotas[s]; !isKnown && len(l.quotas) >= maxSubjects {
 		maps.DeleteFunc(l.quotas, func(_ subject, q quota) bool { return !now.Before(q.ends) })
 		if len(l.quotas) >= maxSubjects {
@@ -61,6 +62,7 @@ func (l *limiter) admit(s subject, now time.Time) (suppressed int, ok bool) {
 		suppressed = max(0, q.records-maxRepeats)
 		q = quota{ends: now.Add(window)}
 	}
+
 	q.records++
 	l.quotas[s] = q
 	return suppressed, q.records <= maxRepeats

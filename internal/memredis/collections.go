@@ -21,6 +21,7 @@ func forEach(change func(v *Value, element string)) func(*Value, []string) any {
 		for _, element := range elements {
 			change(v, element)
 		}
+
 		return max(size-v.Len(), v.Len()-size)
 	}
 }
@@ -29,6 +30,7 @@ func (v *Value) getField(field string) any {
 	if text, found := v.Fields[field]; found {
 		return text
 	}
+
 	return nil
 }
 
@@ -37,6 +39,7 @@ func getFields(v *Value, fields []string) any {
 	for i, field := range fields {
 		texts[i] = v.getField(field)
 	}
+
 	return texts
 }
 
@@ -47,6 +50,7 @@ func (v *Value) fieldPairs(fields []string) []string {
 	for _, field := range fields {
 		pairs = append(pairs, field, v.Fields[field])
 	}
+
 	return pairs
 }
 
@@ -56,9 +60,11 @@ func setFields(v *Value, pairs []string) any {
 	if size == 0 {
 		v.Fields = make(map[string]string)
 	}
+
 	for pair := range slices.Chunk(pairs, 2) {
 		v.Fields[pair[0]] = pair[1]
 	}
+
 	return v.Len() - size
 }
 
@@ -93,6 +99,7 @@ func (v *Value) setScore(member string, score float64) {
 	if v.Scores == nil {
 		v.Scores = make(map[string]float64)
 	}
+
 	v.removeMember(member)
 	v.Scores[member] = score
 	v.addMember(member)
@@ -103,10 +110,12 @@ func setScores(v *Value, args []string) any {
 	if slices.Contains([]string{"NX", "XX", "GT", "LT"}, option) {
 		args = args[1:]
 	}
+
 	require(len(args)%2 == 0, badSyntax)
 	for pair := range slices.Chunk(args, 2) {
 		parseFloat(pair[0]) // one bad score refuses the whole command
 	}
+
 	for pair := range slices.Chunk(args, 2) {
 		score := parseFloat(pair[0])
 		switch old, found := v.Scores[pair[1]]; {
@@ -116,6 +125,7 @@ func setScores(v *Value, args []string) any {
 			v.setScore(pair[1], score)
 		}
 	}
+
 	return v.Len() - size
 }
 
@@ -128,6 +138,7 @@ func getScore(v *Value, args []string) any {
 	if score, found := v.Scores[args[0]]; found {
 		return formatFloat(score)
 	}
+
 	return nil
 }
 
@@ -135,6 +146,7 @@ func getRank(v *Value, args []string) any {
 	if i, found := v.findMember(args[0]); found {
 		return i
 	}
+
 	return nil
 }
 
@@ -143,6 +155,7 @@ func getRange(v *Value, args []string) any {
 	if len(args) == 2 {
 		return v.Members[from:to]
 	}
+
 	require(strings.EqualFold(args[2], "WITHSCORES"), badSyntax)
 	return v.scorePairs(v.Members[from:to])
 }
@@ -151,6 +164,7 @@ func (v *Value) scorePairs(members []string) (pairs []string) {
 	for _, member := range members {
 		pairs = append(pairs, member, formatFloat(v.Scores[member]))
 	}
+
 	return pairs
 }
 
@@ -168,6 +182,7 @@ func scanElements(kind Kind) func(*Server, []string) any {
 		case SortedSet:
 			names = v.scorePairs(names)
 		}
+
 		return []any{strconv.FormatInt((page+1)%pages, 10), names}
 	}
 }
@@ -197,10 +212,12 @@ func removeElements(v *Value, args []string) any {
 		slices.Reverse(v.Members)
 		defer func() { slices.Reverse(v.Members) }()
 	}
+
 	v.Members = slices.DeleteFunc(v.Members, func(element string) bool {
 		if element != args[1] || (count > 0 && removed == count) {
 			return false
 		}
+
 		removed++
 		return true
 	})
@@ -219,6 +236,7 @@ func popFirst(v *Value, args []string) any {
 	if len(args) > 0 {
 		n = parseCount(args[0], v.Len())
 	}
+
 	v.Members = members[n:]
 	switch {
 	case len(args) > 0 && (len(members) > 0 || v.Kind == Set):
@@ -226,12 +244,14 @@ func popFirst(v *Value, args []string) any {
 	case n == 0:
 		return nil
 	}
+
 	return members[0]
 }
 
 func popLast(v *Value, args []string) any {
 	slices.Reverse(v.Members)
 	defer func() { slices.Reverse(v.Members) }()
+
 	return popFirst(v, args)
 }
 
@@ -254,12 +274,14 @@ func parseID(text string, sequence uint64) EntryID {
 	case "+":
 		return EntryID{math.MaxUint64, math.MaxUint64}
 	}
+
 	id := EntryID{0, sequence}
 	for i, part := range strings.SplitN(text, "-", 2) {
 		var err error
 		id[i], err = strconv.ParseUint(part, 10, 64)
 		require(err == nil, badSyntax)
 	}
+
 	return id
 }
 
@@ -270,10 +292,12 @@ func (v *Value) findBound(text string, isEnd bool) int {
 	if isEnd {
 		id = parseID(text, math.MaxUint64)
 	}
+
 	i, found := slices.BinarySearchFunc(v.Entries, id, func(e Entry, id EntryID) int { return slices.Compare(e.ID[:], id[:]) })
 	if found && excluded != isEnd {
 		i++
 	}
+
 	return i
 }
 
@@ -283,13 +307,16 @@ func (v *Value) getEntries(start, end string, options []string, order func([]Ent
 		require(len(options) == 2 && strings.EqualFold(options[0], "COUNT"), badSyntax)
 		count = parseCount(options[1], count)
 	}
+
 	var entries []any
 	for _, e := range order(v.Entries[from:max(from, to)]) {
 		if len(entries) == count {
 			break
 		}
+
 		entries = append(entries, []any{e.ID.String(), e.Pairs})
 	}
+
 	return entries
 }
 
@@ -301,8 +328,10 @@ func addEntry(s *Server, args []string) any {
 		if args[1] == "~" || args[1] == "=" {
 			args = args[1:]
 		}
+
 		keep, args = parseCount(args[1], keep), args[2:]
 	}
+
 	require(len(args) >= 3 && len(args)%2 == 1, badSyntax)
 	id := EntryID{uint64(s.now.UnixMilli()), 0}
 	if args[0] != "*" {
@@ -310,6 +339,7 @@ func addEntry(s *Server, args []string) any {
 	} else if id[0] <= v.lastID[0] {
 		id = EntryID{v.lastID[0], v.lastID[1] + 1}
 	}
+
 	require(slices.Compare(id[:], v.lastID[:]) > 0, "ERR The ID specified in XADD is equal or smaller than the target stream top item")
 	v.Entries = append(v.Entries, Entry{id, args[1:]})
 	v.Entries, v.lastID = v.Entries[len(v.Entries)-keep:], id

@@ -135,6 +135,7 @@ func filterScan(names, args []string) []string {
 		if strings.EqualFold(option[0], "COUNT") {
 			continue
 		}
+
 		require(strings.EqualFold(option[0], "MATCH"), badSyntax)
 		names = slices.DeleteFunc(names, func(name string) bool {
 			matches, err := Match(option[1], name)
@@ -142,6 +143,7 @@ func filterScan(names, args []string) []string {
 			return !matches
 		})
 	}
+
 	return names
 }
 
@@ -157,6 +159,7 @@ func deleteKeys(s *Server, keys []string) any {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -164,6 +167,7 @@ func readKind(s *Server, args []string) any {
 	if v := s.find(args[0]); v != nil {
 		return status(v.Kind)
 	}
+
 	return status(None)
 }
 
@@ -182,6 +186,7 @@ func (s *Server) parseExpiry(ttl string, unit time.Duration) time.Time {
 	if n < int64(math.MaxInt64/unit) {
 		return s.now.Add(time.Duration(max(n, 0)) * unit)
 	}
+
 	return time.Unix(s.now.Unix()+n/perSecond, 0)
 }
 
@@ -197,6 +202,7 @@ func (s *Server) setExpiry(args []string, expires time.Time) bool {
 	if v == nil || (option != "" && v.Expires.IsZero() != (option == "NX")) {
 		return false
 	}
+
 	v.Expires = expires
 	s.find(args[0]) // deletes the key if that time has passed, so that no step back of the clock revives it
 	return true
@@ -207,6 +213,7 @@ func removeTTL(s *Server, args []string) any {
 	if v == nil || v.Expires.IsZero() {
 		return false
 	}
+
 	v.Expires = time.Time{}
 	return true
 }
@@ -226,6 +233,7 @@ func getString(s *Server, args []string) any {
 	if s.find(args[0]) == nil {
 		return nil
 	}
+
 	return s.open(args[0], String).Text
 }
 
@@ -255,15 +263,18 @@ func setString(s *Server, args []string) any {
 			if option == "EX" {
 				unit = time.Second
 			}
+
 			v.Expires = s.parseExpiry(args[i], unit)
 			require(v.Expires.After(s.now), "ERR invalid expire time in 'set' command")
 		default:
 			return badSyntax
 		}
 	}
+
 	if !writes {
 		return ifSkipped
 	}
+
 	s.values[args[0]] = v
 	return ifWritten
 }
@@ -295,6 +306,7 @@ func addFloat(step string) adder {
 			require(err == nil && !math.IsInf(parseFloat(text), 0), badFloat)
 			total.Add(total, f)
 		}
+
 		sum := strings.TrimSuffix(strings.TrimRight(total.Text('f', 17), "0"), ".")
 		return sum, sum
 	}
@@ -305,6 +317,7 @@ func (s *Server) addToString(key string, add adder) (reply any) {
 	if s.find(key) == nil {
 		v.Text = "0"
 	}
+
 	v.Text, reply = add(v.Text)
 	s.values[key] = v
 	return reply
@@ -318,5 +331,6 @@ func getStrings(s *Server, keys []string) any {
 			texts[i] = v.Text
 		}
 	}
+
 	return texts
 }

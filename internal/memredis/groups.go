@@ -34,13 +34,16 @@ func changeGroup(s *Server, args []string) any {
 		require(strings.EqualFold(args[0], "SETID"), badSyntax)
 		g = v.findGroup(name)
 	}
+
 	g.last = v.lastID
 	if args[3] != "$" {
 		g.last = parseID(args[3], 0)
 	}
+
 	if v.groups == nil {
 		v.groups = make(map[string]group)
 	}
+
 	v.groups[name] = g
 	return statusOK
 }
@@ -54,6 +57,7 @@ func describeGroups(s *Server, args []string) any {
 		g := v.groups[name]
 		list = append(list, []any{"name", name, "consumers", g.consumers, "pending", len(g.pending), "last-delivered-id", g.last.String()})
 	}
+
 	return list
 }
 
@@ -67,10 +71,12 @@ func deliverEntries(s *Server, args []string) any {
 	if entries == nil {
 		return nil
 	}
+
 	g.consumers, g.pending = 1, slices.Clone(g.pending)
 	for _, e := range v.Entries[v.findBound("("+g.last.String(), false):][:len(entries)] {
 		g.last, g.pending = e.ID, append(g.pending, e.ID)
 	}
+
 	slices.SortFunc(g.pending, func(a, b EntryID) int { return slices.Compare(a[:], b[:]) }) // SETID can move a group back
 	g.pending = slices.Compact(g.pending)
 	v.groups[name] = g
@@ -83,14 +89,17 @@ func listPending(v *Value, args []string) any {
 	if len(args) == 1 && len(ids) == 0 {
 		return []any{0, nil, nil}
 	}
+
 	if len(args) == 1 {
 		return []any{len(ids), ids[0].String(), ids[len(ids)-1].String()}
 	}
+
 	require(len(args) == 4, badSyntax)
 	var pending Value
 	for _, id := range ids {
 		pending.Entries = append(pending.Entries, Entry{ID: id})
 	}
+
 	return pending.getEntries(args[1], args[2], []string{"COUNT", args[3]}, slices.All)
 }
 
@@ -99,6 +108,7 @@ func acknowledgeEntries(v *Value, args []string) any {
 	if !exists {
 		return 0
 	}
+
 	before := len(g.pending)
 	g.pending = slices.DeleteFunc(slices.Clone(g.pending), func(id EntryID) bool { return slices.Contains(args[1:], id.String()) })
 	v.groups[args[0]] = g
@@ -110,6 +120,7 @@ func trimEntries(v *Value, args []string) any {
 	if args[1] == "~" {
 		return 0
 	}
+
 	require(len(args) == 2, badSyntax)
 	var removed int
 	if strings.EqualFold(args[0], "MINID") {
@@ -117,6 +128,7 @@ func trimEntries(v *Value, args []string) any {
 	} else {
 		removed = v.Len() - parseCount(args[1], v.Len())
 	}
+
 	v.Entries = v.Entries[removed:]
 	return removed
 }

@@ -36,19 +36,23 @@ func Compile(source string) *Script {
 	if script, found := compiled.Load(source); found {
 		return script.(*Script)
 	}
+
 	sum := sha1.Sum([]byte(source))
 	script := &Script{SHA: hex.EncodeToString(sum[:])}
 	if match := scriptName.FindStringSubmatch(source); match != nil {
 		script.Name = match[1]
 	}
+
 	text := source
 	if strings.HasPrefix(text, "#!lua") {
 		text = "--" + text
 	}
+
 	chunk, err := parse.Parse(strings.NewReader(text), "user_script")
 	if script.err = err; err == nil {
 		script.code, script.err = lua.Compile(chunk, "user_script")
 	}
+
 	compiled.Store(source, script)
 	return script
 }
@@ -58,8 +62,10 @@ func (s *Server) Run(script *Script, keys, args []string) (any, error) {
 	if script.err != nil {
 		return nil, refusal("ERR Error compiling script: " + script.err.Error()).toError()
 	}
+
 	in := takeInterpreter()
 	defer in.putBack()
+
 	in.server, s.now = s, s.clock()
 	in.G.Global.RawSetString("KEYS", toTable(in.LState, keys))
 	in.G.Global.RawSetString("ARGV", toTable(in.LState, args))
@@ -69,8 +75,10 @@ func (s *Server) Run(script *Script, keys, args []string) (any, error) {
 		if _, err := fromLua(raised.Object); err != nil {
 			return nil, err
 		}
+
 		return nil, refusal("ERR " + raised.Object.String()).toError()
 	}
+
 	return fromLua(in.Get(-1))
 }
 
@@ -117,6 +125,7 @@ func newInterpreter() *interpreter {
 		in.Push(in.NewFunction(open))
 		in.Call(0, 0)
 	}
+
 	in.SetGlobal("redis", in.SetFuncs(in.NewTable(), map[string]lua.LGFunction{
 		"call":  func(*lua.LState) int { return in.callCommand(true) },
 		"pcall": func(*lua.LState) int { return in.callCommand(false) },
@@ -137,12 +146,14 @@ func (in *interpreter) callCommand(raises bool) int {
 			words[i] = in.CheckString(i + 1)
 		}
 	}
+
 	reply := in.server.execute(words[0], words[1:])
 	in.Push(toLua(in.LState, reply))
 	if _, refused := reply.(refusal); refused && raises {
 		// LState.Error would detach all closures from their variables, also in the code that catches the error.
 		in.Panic(in.LState)
 	}
+
 	return 1
 }
 
@@ -161,6 +172,7 @@ func mendLibrary(vm *lua.LState) {
 				vm.Replace(1, lua.LNumber(f))
 			}
 		}
+
 		return original(vm)
 	})
 	// Lua converts a string where the format asks for a number.
@@ -170,6 +182,7 @@ func mendLibrary(vm *lua.LState) {
 				vm.Replace(i+2, vm.CheckNumber(i+2))
 			}
 		}
+
 		return original(vm)
 	})
 	// Without a match, Lua returns nil. The original pushes that, but says that it returns no value.
@@ -189,6 +202,7 @@ func toLua(vm *lua.LState, reply any) lua.LValue {
 		if reply {
 			return lua.LNumber(1)
 		}
+
 		return lua.LNumber(0)
 	case []string:
 		return toTable(vm, reply)
@@ -199,6 +213,7 @@ func toLua(vm *lua.LState, reply any) lua.LValue {
 	case refusal:
 		return tableWith(vm, "err", string(reply))
 	}
+
 	return lua.LFalse
 }
 
@@ -207,6 +222,7 @@ func toTable[T any](vm *lua.LState, items []T) *lua.LTable {
 	for _, item := range items {
 		table.Append(toLua(vm, item))
 	}
+
 	return table
 }
 
@@ -231,18 +247,23 @@ func fromLua(v lua.LValue) (any, error) {
 		if line, found := v.RawGetString("err").(lua.LString); found {
 			return nil, refusal(line).toError()
 		}
+
 		if line, found := v.RawGetString("ok").(lua.LString); found {
 			return string(line), nil
 		}
+
 		list := make([]any, 0, v.Len())
 		for i := 1; v.RawGetInt(i) != lua.LNil; i++ {
 			item, err := fromLua(v.RawGetInt(i))
 			if err != nil {
 				return nil, err
 			}
+
 			list = append(list, item)
 		}
+
 		return list, nil
 	}
+
 	return nil, nil
 }

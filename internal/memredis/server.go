@@ -50,6 +50,7 @@ func (s *Server) Clone() *Server {
 		v.groups = maps.Clone(v.groups)
 		clone.values[key] = &v
 	}
+
 	return &clone
 }
 
@@ -90,6 +91,7 @@ func (s *Server) Peek(key string) Value {
 	if v := s.find(key); v != nil {
 		return *v
 	}
+
 	return Value{Kind: None}
 }
 
@@ -117,6 +119,7 @@ func (s *Server) liveKeys() []string {
 	for key := range s.values {
 		s.find(key)
 	}
+
 	return slices.Sorted(maps.Keys(s.values))
 }
 
@@ -162,6 +165,7 @@ func (s *Server) execute(name string, args []string) (reply any) {
 	if !known {
 		return refusal("ERR unknown command '" + name + "': the Redis in memory does not have it, so this test needs a real server")
 	}
+
 	defer func() {
 		switch p := recover().(type) {
 		case nil:
@@ -171,6 +175,7 @@ func (s *Server) execute(name string, args []string) (reply any) {
 			panic(p)
 		}
 	}()
+
 	require(len(args) >= c.minArgs && len(args) <= c.maxArgs, badCount)
 	return c.run(s, args)
 }
@@ -182,6 +187,7 @@ func (s *Server) find(key string) *Value {
 		delete(s.values, key)
 		return nil
 	}
+
 	return v
 }
 
@@ -198,6 +204,7 @@ func on(kind Kind, run func(v *Value, args []string) any) func(*Server, []string
 		case size > 0 && v.Len() == 0 && kind != Stream:
 			delete(s.values, args[0])
 		}
+
 		return reply
 	}
 }
@@ -208,6 +215,7 @@ func (s *Server) open(key string, kind Kind) *Value {
 	if v == nil {
 		return &Value{Kind: kind}
 	}
+
 	require(v.Kind == kind, wrongType)
 	return v
 }
@@ -231,12 +239,15 @@ func parseRange(args []string, length int) (from, to int) {
 	if first < 0 {
 		first = max(first+n, 0)
 	}
+
 	if last < 0 {
 		last += n
 	}
+
 	if last = min(last, n-1); first > last {
 		return 0, 0
 	}
+
 	return int(first), int(last + 1)
 }
 
@@ -251,5 +262,6 @@ func formatFloat(f float64) string {
 	if math.IsInf(f, 0) {
 		return strings.ToLower(strings.TrimPrefix(strconv.FormatFloat(f, 'g', -1, 64), "+"))
 	}
+
 	return strconv.FormatFloat(f, 'g', 17, 64)
 }

@@ -21,6 +21,7 @@ func ParseAttempt(stored string) int {
 	if match == nil {
 		return 1
 	}
+
 	n, _ := strconv.Atoi(match[1]) // too many digits give the largest int
 	return n
 }

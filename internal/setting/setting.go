@@ -38,14 +38,17 @@ func (p Place) Wrap(err error) error {
 	if err == nil {
 		return nil
 	}
+
 	joined, isJoined := err.(interface{ Unwrap() []error })
 	if !isJoined {
 		return &Error{p, err}
 	}
+
 	var errs []error
 	for _, one := range joined.Unwrap() {
 		errs = append(errs, p.Wrap(one))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -55,6 +58,7 @@ func (p Place) Errorf(format string, args ...any) error {
 	if p.Column != "" {
 		err = fmt.Errorf("column %q: %w", p.Column, err)
 	}
+
 	return &Error{p, err}
 }
 
@@ -64,5 +68,6 @@ func PlaceOf(err error) Place {
 	if errors.As(err, &placed) {
 		return placed.Place
 	}
+
 	return Place{}
 }

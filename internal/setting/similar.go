@@ -10,6 +10,7 @@ func Similar(word string, known []string) string {
 			best, least = k, d
 		}
 	}
+
 	return best
 }
 
@@ -20,6 +21,7 @@ func distance(a, b string) int {
 	for j := range row {
 		row[j] = j
 	}
+
 	for i := range len(a) {
 		older, previous, row = previous, row, older
 		row[0] = i + 1
@@ -28,11 +30,13 @@ func distance(a, b string) int {
 			if a[i] != b[j] {
 				replaced++
 			}
+
 			row[j+1] = min(replaced, row[j]+1, previous[j+1]+1)
 			if i > 0 && j > 0 && a[i] == b[j-1] && a[i-1] == b[j] {
 				row[j+1] = min(row[j+1], older[j-1]+1)
 			}
 		}
 	}
+
 	return row[len(b)]
 }

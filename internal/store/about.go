@@ -22,14 +22,17 @@ func (d Database) Version(ctx context.Context, db *sql.DB) string {
 	case sqlfence.Postgres:
 		query, name = "SHOW server_version", "PostgreSQL "
 	}
+
 	var text string
 	if err := db.QueryRowContext(ctx, query).Scan(&text); err != nil {
 		return ""
 	}
+
 	number, rest, _ := strings.Cut(text, "-")
 	if strings.Contains(strings.ToLower(rest), "mariadb") {
 		name = "MariaDB "
 	}
+
 	number, _, _ = strings.Cut(number, " ")
 	return name + number
 }
@@ -54,6 +57,7 @@ func LimitsForRole(user string) (statements []string) {
 	for _, name := range []string{"idle_in_transaction_session_timeout", "lock_timeout", "statement_timeout"} {
 		statements = append(statements, "ALTER ROLE "+pgx.Identifier{user}.Sanitize()+" SET "+name+" = "+postgresParams(usual)[name])
 	}
+
 	return statements
 }
 
@@ -77,6 +81,7 @@ func (d Database) ReadSettings(ctx context.Context, db *sql.DB) (found Settings)
 		settings = []setting{{"innodb_flush_log_at_trx_commit", "SELECT @@innodb_flush_log_at_trx_commit", []string{"1", "3"}},
 			{"sync_binlog", "SELECT IF(@@log_bin, @@sync_binlog, 1)", []string{"1"}}}
 	}
+
 	for _, s := range settings {
 		var value string
 		switch err := db.QueryRowContext(ctx, s.query).Scan(&value); {
@@ -86,6 +91,7 @@ func (d Database) ReadSettings(ctx context.Context, db *sql.DB) (found Settings)
 			found.Loose = append(found.Loose, LooseSetting{s.name + " = " + value, s.name + " = " + s.safe[0]})
 		}
 	}
+
 	return found
 }
 
@@ -95,6 +101,7 @@ func (d Database) findDroppedVariables(ctx context.Context, db *sql.DB) (names [
 	if d.server.postgres.forDriver.get("options") != "" { // that replaces the variable
 		return nil
 	}
+
 	for _, match := range serverArgument.FindAllStringSubmatch(os.Getenv("PGOPTIONS"), -1) {
 		name, value := strings.ReplaceAll(match[1], "-", "_"), escapedByte.ReplaceAllString(match[2], "$1")
 		_, isOurs := postgresParams(usual)[name]
@@ -103,6 +110,7 @@ func (d Database) findDroppedVariables(ctx context.Context, db *sql.DB) (names [
 			names = append(names, name)
 		}
 	}
+
 	return names
 }
 
@@ -112,11 +120,13 @@ func (d Database) IgnoredVariables() (names []string) {
 	if d.kind != sqlfence.Postgres {
 		return nil
 	}
+
 	for _, name := range []string{"PGGSSENCMODE", "PGREQUIRESSL", "PGREQUIREPEER", "PGSSLCRL", "PGSSLCRLDIR", "PGSSLMINPROTOCOLVERSION", "PGSSLMAXPROTOCOLVERSION"} {
 		if !slices.Contains([]string{"", "disable", "prefer", "0", "TLSv1.2"}, os.Getenv(name)) {
 			names = append(names, name)
 		}
 	}
+
 	return names
 }
 
@@ -132,5 +142,6 @@ func (d Database) NetworkFileSystem() string {
 	if d.kind != sqlfence.SQLite {
 		return ""
 	}
+
 	return networkFileSystem(filepath.Dir(d.path))
 }

@@ -8,14 +8,17 @@ func reloadClientCertificate(config *tls.Config, load func() (tls.Certificate, e
 	if len(config.Certificates) == 0 {
 		return
 	}
+
 	config.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		certificate, err := load()
 		if err != nil {
 			certificate = config.Certificates[0]
 		}
+
 		if request.SupportsCertificate(&certificate) != nil { // send none, as crypto/tls does: a password may be enough
 			return new(tls.Certificate), nil
 		}
+
 		return &certificate, nil
 	}
 }

@@ -32,14 +32,17 @@ func (d Database) reason(err error) string {
 		if d.server.mysql.tlsMode == tlsUnset || d.server.mysql.tlsMode == tlsDisabled {
 			return login + "; if the server requires TLS, add ?tls=true"
 		}
+
 		return login + "; if the server requires a client certificate, add ssl-cert=FILE&ssl-key=FILE"
 	case "28000":
 		if strings.Contains(err.Error(), "client certificate") {
 			return "the server requires a client certificate: add sslcert=FILE&sslkey=FILE"
 		}
+
 		if mode := d.server.options.get("sslmode"); mode == "disable" {
 			return login + "; if the server requires TLS, use sslmode=require"
 		}
+
 		return login
 	case "28P01", "1698":
 		return login
@@ -54,12 +57,15 @@ func (d Database) reason(err error) string {
 	case "":
 		return d.reasonOfNetwork(err)
 	}
+
 	if reason := poolerOutage(err); reason != "" {
 		return reason
 	}
+
 	if refusesSetting(err) {
 		return "the server rejected a session setting: remove it from the URL, PGOPTIONS or service file (behind a pooler, set it with ALTER ROLE)"
 	}
+
 	return "the server rejected the connection"
 }
 
@@ -69,6 +75,7 @@ func poolerOutage(err error) string {
 	if ErrorCode(err) != "08P01" {
 		return ""
 	}
+
 	mentions := func(phrases ...string) bool {
 		return slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(err.Error(), phrase) })
 	}
@@ -79,6 +86,7 @@ func poolerOutage(err error) string {
 		"the database system is", "shutting down", "is disabled"):
 		return "the pooler can't get a connection to the database: check that the database is up"
 	}
+
 	return ""
 }
 
@@ -94,6 +102,7 @@ func IsDown(err error) bool {
 		isOfNetwork := errors.As(err, &failed) && failed.Op != "remote error" // that is a refusal of TLS
 		return isCut || isOfNetwork || errors.As(err, new(*net.DNSError)) || errors.Is(err, context.DeadlineExceeded)
 	}
+
 	return poolerOutage(err) != ""
 }
 
@@ -132,6 +141,7 @@ func (d Database) reasonOfNetwork(err error) string {
 	case errors.As(err, &ofSystem):
 		return "the server can't be reached"
 	}
+
 	return "the connection failed: check that the host and port belong to a " + d.kind.String() + " server"
 }
 
@@ -142,6 +152,7 @@ func (d Database) tlsWords() tlsWords {
 	if d.kind == sqlfence.Postgres {
 		return tlsWords{"sslrootcert=FILE", "sslmode=verify-ca", "sslcert=FILE&sslkey=FILE"}
 	}
+
 	return tlsWords{"ssl-ca=FILE", "ssl-mode=VERIFY_CA", "ssl-cert=FILE&ssl-key=FILE"}
 }
 

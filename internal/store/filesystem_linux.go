@@ -18,5 +18,6 @@ func networkFileSystem(folder string) string {
 	if err := syscall.Statfs(folder, &s); err != nil {
 		return ""
 	}
+
 	return networkFileSystems[uint32(s.Type)]
 }

@@ -40,6 +40,7 @@ func mysqlParams(kind sqlfence.Dialect, l limits) map[string]string {
 		params["max_execution_time"] = strconv.FormatInt(l.statement.Milliseconds(), 10)
 		return params
 	}
+
 	params["tx_isolation"] = "'READ-COMMITTED'"
 	params["idle_transaction_timeout"] = seconds(l.idle)
 	params["max_statement_time"] = seconds(l.statement)
@@ -55,10 +56,12 @@ func (d Database) mysqlConfig() (*mysql.Config, error) {
 	if o.socket != "" {
 		cfg.Net = "unix"
 	}
+
 	var err error
 	if cfg.TLS, err = o.tlsConfig(); err != nil {
 		return nil, fmt.Errorf("database %s: %w", d, err)
 	}
+
 	cfg.AllowFallbackToPlaintext = o.tlsMode == tlsPreferred
 	cfg.AllowCleartextPasswords = o.allowsCleartext
 	cfg.Timeout, cfg.ReadTimeout, cfg.WriteTimeout = cmp.Or(o.connectTimeout, firstConnect), o.readTimeout, o.writeTimeout
@@ -78,6 +81,7 @@ func (d Database) mysqlConfig() (*mysql.Config, error) {
 			return nil
 		}))
 	}
+
 	return cfg, nil
 }
 
@@ -86,11 +90,13 @@ func (d Database) prepareMySQL(kind sqlfence.Dialect) (*sql.DB, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cfg.Params = mysqlParams(kind, d.limits)
 	connector, err := mysql.NewConnector(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("database %s: %w", d, err)
 	}
+
 	return limitPool(sql.OpenDB(connector), d.limits.idle), nil
 }
 
@@ -99,13 +105,16 @@ func (d Database) openMySQL(ctx context.Context) (*sql.DB, sqlfence.Dialect, err
 	if err != nil {
 		return nil, 0, err
 	}
+
 	db, err := d.prepareMySQL(kind)
 	if err != nil {
 		return nil, 0, err
 	}
+
 	if err := db.PingContext(ctx); err != nil {
 		return nil, 0, errors.Join(d.explain(err), db.Close())
 	}
+
 	return db, kind, nil
 }
 
@@ -116,20 +125,25 @@ func (d Database) whichMySQL(ctx context.Context) (kind sqlfence.Dialect, err er
 	if err != nil {
 		return 0, err
 	}
+
 	connector, err := mysql.NewConnector(cfg)
 	if err != nil {
 		return 0, fmt.Errorf("database %s: %w", d, err)
 	}
+
 	db := sql.OpenDB(connector)
 	defer func() { err = errors.Join(err, db.Close()) }()
+
 	var version string
 	if err := db.QueryRowContext(ctx, "SELECT VERSION()").Scan(&version); err != nil {
 		return 0, d.explain(err)
 	}
+
 	kind, ok := mysqlVersion(version)
 	if !ok {
 		return 0, fmt.Errorf("database %s: unsupported server version %s: upgrade to at least MySQL 8.0.19 or MariaDB 10.6", d, version)
 	}
+
 	return kind, nil
 }
 
@@ -141,6 +155,7 @@ func mysqlVersion(text string) (kind sqlfence.Dialect, ok bool) {
 	for i, part := range strings.SplitN(number, ".", 3) {
 		version[i], _ = strconv.Atoi(part) // no number counts as 0
 	}
+
 	atLeast := func(major, minor, patch int) bool {
 		v := version[0]<<20 | version[1]<<10 | version[2]
 		return v >= major<<20|minor<<10|patch
@@ -148,5 +163,6 @@ func mysqlVersion(text string) (kind sqlfence.Dialect, ok bool) {
 	if strings.Contains(strings.ToLower(text), "mariadb") {
 		return sqlfence.MariaDB, atLeast(10, 6, 0)
 	}
+
 	return sqlfence.MySQL, atLeast(8, 0, 19)
 }

@@ -30,15 +30,18 @@ func readMySQL(parts urlParts) (*server, error) {
 	if err := parts.options.checkRepeats(); err != nil {
 		return nil, err
 	}
+
 	o := mysqlOptions{verifiesInJDBC: verifiesInJDBC(parts)}
 	for _, given := range parts.options {
 		if err := o.add(given); err != nil {
 			return nil, err
 		}
 	}
+
 	if err := o.completeTLS(); err != nil {
 		return nil, err
 	}
+
 	address, err := o.readAddress(parts.hosts)
 	switch {
 	case err != nil:
@@ -48,6 +51,7 @@ func readMySQL(parts urlParts) (*server, error) {
 	case parts.name == "":
 		return nil, errors.New("no database name")
 	}
+
 	return &server{
 		scheme: parts.scheme, user: parts.user, addresses: []string{address}, name: parts.name,
 		options: parts.options, connectTime: o.connectTimeout, mysql: o,
@@ -60,12 +64,15 @@ func (o *mysqlOptions) readAddress(hosts string) (string, error) {
 	if path, err := url.PathUnescape(hosts); err == nil && strings.HasPrefix(path, "/") {
 		o.socket = cmp.Or(o.socket, path)
 	}
+
 	if o.socket != "" {
 		return o.socket, nil
 	}
+
 	if inner, ok := strings.CutPrefix(hosts, "tcp("); ok { // as the Go driver writes it
 		hosts = strings.TrimSuffix(inner, ")")
 	}
+
 	u, err := url.Parse("//" + hosts)
 	switch {
 	case strings.Contains(hosts, ","):
@@ -75,10 +82,12 @@ func (o *mysqlOptions) readAddress(hosts string) (string, error) {
 	case u.Hostname() == "":
 		return "", errors.New("no host")
 	}
+
 	port, err := strconv.ParseUint(cmp.Or(u.Port(), "3306"), 10, 16)
 	if err != nil || port == 0 {
 		return "", errors.New("the port is not between 1 and 65535")
 	}
+
 	return net.JoinHostPort(u.Hostname(), strconv.Itoa(int(port))), nil
 }
 
@@ -116,6 +125,7 @@ func (o *mysqlOptions) add(given option) (err error) {
 	default:
 		return checkOtherMySQLOption(given)
 	}
+
 	return err
 }
 
@@ -128,6 +138,7 @@ func checkOtherMySQLOption(given option) error {
 	case ofMySQL, ofMariaDB, slices.Contains([]string{"collation", "clientfoundrows", "initcommand", "sessionvariables"}, given.key()):
 		return given.refuse("would override a setting that keeps values exact and row locks short: remove it")
 	}
+
 	return given.refuseUnknown()
 }
 
@@ -139,11 +150,14 @@ func parseTimeout(given option) (time.Duration, error) {
 		if strings.HasSuffix(given.name, "Timeout") {
 			value += "m"
 		}
+
 		value += "s"
 	}
+
 	d, err := time.ParseDuration(value)
 	if err != nil || d < 0 {
 		return 0, given.refuse("must be a duration such as 10s")
 	}
+
 	return d, nil
 }

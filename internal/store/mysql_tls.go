@@ -57,6 +57,7 @@ func (o *mysqlOptions) addTLSMode(given option) error {
 	default:
 		mode = modes.off
 	}
+
 	o.tlsMode = max(o.tlsMode, mode)
 	return nil
 }
@@ -73,6 +74,7 @@ func (o *mysqlOptions) completeTLS() error {
 	case o.certFile != "":
 		o.tlsMode = max(o.tlsMode, tlsRequired)
 	}
+
 	return nil
 }
 
@@ -81,31 +83,38 @@ func (o *mysqlOptions) tlsConfig() (*tls.Config, error) {
 	if o.tlsMode <= tlsDisabled {
 		return nil, nil
 	}
+
 	config := &tls.Config{InsecureSkipVerify: o.tlsMode < tlsVerifyIdentity}
 	if o.socket != "" {
 		config.ServerName = "localhost"
 	}
+
 	if o.caFile != "" {
 		text, err := os.ReadFile(o.caFile)
 		if err != nil {
 			return nil, fmt.Errorf("can't read the ssl-ca file: %w", err)
 		}
+
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(text) {
 			return nil, fmt.Errorf("ssl-ca: %s contains no PEM certificate (-----BEGIN CERTIFICATE-----)", o.caFile)
 		}
 	}
+
 	if o.certFile != "" {
 		pair, err := o.loadClientCertificate()
 		if err != nil {
 			return nil, fmt.Errorf("can't load the ssl-cert and ssl-key files: %w", err)
 		}
+
 		config.Certificates = []tls.Certificate{pair}
 		reloadClientCertificate(config, o.loadClientCertificate)
 	}
+
 	if o.tlsMode == tlsVerifyCA {
 		config.VerifyConnection = func(state tls.ConnectionState) error { return verifyAuthority(state.PeerCertificates, config.RootCAs) }
 	}
+
 	return config, nil
 }
 
@@ -128,6 +137,7 @@ func verifyAuthority(chain []*x509.Certificate, roots *x509.CertPool) error {
 	for _, certificate := range chain[1:] {
 		intermediates.AddCert(certificate)
 	}
+
 	_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates})
 	return err
 }

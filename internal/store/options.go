@@ -24,6 +24,7 @@ func (o option) isTrue() (bool, error) {
 	case "false", "0", "off", "no":
 		return false, nil
 	}
+
 	return false, o.refuse("must be one of true, false")
 }
 
@@ -34,6 +35,7 @@ func (o option) checkUTF8() error {
 			return o.refuse("must be UTF-8, which flush jobs use for all text: remove it")
 		}
 	}
+
 	return nil
 }
 
@@ -71,6 +73,7 @@ func (list options) get(name string) string {
 			return o.value
 		}
 	}
+
 	return ""
 }
 
@@ -83,6 +86,7 @@ func (list options) with(changes ...option) options {
 	for _, o := range changes {
 		list = append(list.without(o.name), o)
 	}
+
 	return list
 }
 
@@ -93,8 +97,10 @@ func (list options) checkRepeats() error {
 		if first, isRepeated := values[o.key()]; isRepeated && first != o.value {
 			return o.refuse("is set twice with different values")
 		}
+
 		values[o.key()] = o.value
 	}
+
 	return nil
 }
 
@@ -117,5 +123,6 @@ func (list options) query() string {
 		text.WriteString(separator + escape(o.name) + "=" + escape(o.value))
 		separator = "&"
 	}
+
 	return text.String()
 }

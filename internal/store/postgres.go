@@ -61,19 +61,24 @@ func (d Database) postgresConfig(via route) (*pgx.ConnConfig, error) {
 	if err != nil && o.forDriver.get("sslcert") != "" && o.forDriver.get("sslkey") == "" {
 		return nil, fmt.Errorf("database %s: %s; sslcert sets the client certificate; for a CA certificate, use sslrootcert", d, causeOf(err))
 	}
+
 	if err != nil && strings.Contains(err.Error(), "failed to parse private key") {
 		return nil, fmt.Errorf("database %s: %s; the driver can't read an ENCRYPTED PRIVATE KEY: decrypt it with openssl pkey", d, causeOf(err))
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("database %s: the driver rejected the URL: %s", d, causeOf(err))
 	}
+
 	for _, config := range tlsConfigs(cfg) {
 		reloadClientCertificate(config, o.loadClientCertificate)
 	}
+
 	cfg.Password = cmp.Or(d.password, cfg.Password)
 	if len(d.server.addresses) > 1 {
 		cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, hostTimeout)
 	}
+
 	cfg.RuntimeParams["application_name"] = cmp.Or(o.forDriver.get("application_name"), "lockkeeper")
 	cfg.RuntimeParams["client_encoding"] = "UTF8" // poolers accept this one
 	// Without this, a replica would refuse only the first write.
@@ -82,16 +87,20 @@ func (d Database) postgresConfig(via route) (*pgx.ConnConfig, error) {
 	if via.withoutPrepared || cfg.DefaultQueryExecMode == pgx.QueryExecModeSimpleProtocol {
 		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
 	}
+
 	if !via.withoutLimits {
 		maps.Copy(cfg.RuntimeParams, postgresParams(d.limits))
 		maps.Copy(cfg.RuntimeParams, o.limits)
 	}
+
 	if via.withoutUserTimeout {
 		delete(cfg.RuntimeParams, "tcp_user_timeout")
 	}
+
 	if o.searchPath != "" && !via.withoutSearchPath {
 		cfg.RuntimeParams["search_path"] = o.searchPath
 	}
+
 	return cfg, nil
 }
 
@@ -101,17 +110,20 @@ func (o *postgresOptions) parse() (*pgx.ConnConfig, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	checksNothing := cfg.TLSConfig != nil && cfg.TLSConfig.InsecureSkipVerify && cfg.TLSConfig.VerifyPeerCertificate == nil
 	if checksNothing && o.forDriver.get("sslrootcert") != "" { // with sslmode=prefer, pgx does not use the file
 		if cfg, err = pgx.ParseConfig(o.head + o.forDriver.with(option{"sslmode", "verify-ca"}).query()); err != nil {
 			return nil, err
 		}
 	}
+
 	if o.needsTLS13 {
 		for _, config := range tlsConfigs(cfg) {
 			config.MinVersion = tls.VersionTLS13
 		}
 	}
+
 	return cfg, nil
 }
 
@@ -121,6 +133,7 @@ func tlsConfigs(cfg *pgx.ConnConfig) []*tls.Config {
 	for _, fallback := range cfg.Fallbacks {
 		configs = append(configs, fallback.TLSConfig)
 	}
+
 	return slices.DeleteFunc(configs, func(config *tls.Config) bool { return config == nil })
 }
 
@@ -130,10 +143,12 @@ func (o *postgresOptions) loadClientCertificate() (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
+
 	configs := tlsConfigs(cfg)
 	if len(configs) == 0 || len(configs[0].Certificates) == 0 {
 		return tls.Certificate{}, errors.New("the client certificate was removed")
 	}
+
 	return configs[0].Certificates[0], nil
 }
 
@@ -142,16 +157,19 @@ func (d Database) preparePostgres(via route) (*sql.DB, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	setPassword := func(_ context.Context, next *pgx.ConnConfig) error {
 		if d.passwordSource != nil {
 			next.Password = d.passwordSource.Password()
 		}
+
 		return nil
 	}
 	checkSession := func(ctx context.Context, conn *pgx.Conn) error {
 		if err := d.server.postgres.checkSession(ctx, conn); err != nil {
 			return errors.Join(err, conn.Close(ctx))
 		}
+
 		return nil
 	}
 	return limitPool(stdlib.OpenDB(*cfg, stdlib.OptionBeforeConnect(setPassword), stdlib.OptionAfterConnect(checkSession)), time.Minute), nil
@@ -165,6 +183,7 @@ func (d Database) openPostgres(ctx context.Context) (*sql.DB, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		isPooled, err := isBehindPooler(ctx, db)
 		lacksUserTimeout := ErrorCode(err) == "42704" && strings.Contains(err.Error(), "tcp_user_timeout")
 		switch {
@@ -183,6 +202,7 @@ func (d Database) openPostgres(ctx context.Context) (*sql.DB, error) {
 		default:
 			return db, nil
 		}
+
 		_ = db.Close() // it has written nothing
 	}
 }
@@ -195,11 +215,13 @@ func isBehindPooler(ctx context.Context, db *sql.DB) (isPooled bool, err error) 
 		return false, err
 	}
 	defer conn.Close()
+
 	var process uint32
 	err = conn.QueryRowContext(ctx, "SELECT pg_backend_pid()", pgx.QueryExecModeExec).Scan(&process)
 	if err != nil && ErrorCode(err) != "42501" { // a server that hides the function counts as a pooler
 		return false, err
 	}
+
 	err = conn.Raw(func(driverConn any) error {
 		isPooled = process != driverConn.(*stdlib.Conn).Conn().PgConn().PID()
 		return nil
@@ -230,9 +252,11 @@ func (o *postgresOptions) checkSession(ctx context.Context, conn *pgx.Conn) erro
 			return droppedSetting(setting.name)
 		}
 	}
+
 	if o.searchPath == "" {
 		return nil
 	}
+
 	var path, schema string
 	err := conn.QueryRow(ctx, "SELECT set_config('search_path', NULL, true), coalesce(current_schema(), '')", pgx.QueryExecModeExec).Scan(&path, &schema)
 	plain := strings.NewReplacer(" ", "", `"`, "").Replace
@@ -244,5 +268,6 @@ func (o *postgresOptions) checkSession(ctx context.Context, conn *pgx.Conn) erro
 	case schema == "":
 		return sessionError("schema " + o.searchPath + " does not exist or is not accessible: correct the URL, or create the schema and grant USAGE")
 	}
+
 	return nil
 }

@@ -39,21 +39,25 @@ func readPostgres(parts urlParts) (*server, error) {
 	if err := parts.options.checkRepeats(); err != nil {
 		return nil, err
 	}
+
 	o := postgresOptions{limits: make(map[string]string)}
 	if parts.isJDBC && parts.options.get("ssl") == "true" && parts.options.get("sslmode") == "" {
 		// Unlike libpq, that driver then checks the certificate: https://jdbc.postgresql.org/documentation/ssl/
 		parts.options = parts.options.with(option{"sslmode", "verify-full"})
 	}
+
 	for _, given := range parts.options {
 		if err := o.add(given); err != nil {
 			return nil, err
 		}
 	}
+
 	o.head = "postgres://" + url.User(parts.user).String() + "@" + withDefaultPort(parts) + "/" + url.PathEscape(parts.name)
 	cfg, err := pgx.ParseConfig(o.head + o.forDriver.with(noFiles...).query())
 	if err != nil {
 		return nil, o.findMistake()
 	}
+
 	for _, given := range o.forDriver {
 		// pgx takes an option that it does not know for a setting of the session, and a pooler may ignore that.
 		_, isUnknown := cfg.RuntimeParams[given.name]
@@ -61,6 +65,7 @@ func readPostgres(parts urlParts) (*server, error) {
 			return nil, given.refuseUnknown()
 		}
 	}
+
 	s := &server{
 		scheme: parts.scheme, user: cfg.User, addresses: addressesOf(&cfg.Config), name: cmp.Or(cfg.Database, cfg.User),
 		options: parts.options.without("host", "port"), postgres: o,
@@ -78,6 +83,7 @@ func withDefaultPort(parts urlParts) string {
 	if host == "" || parts.user == "" || parts.name == "" || hasPort || isSocket || strings.Contains(host, ",") || parts.options.get("service") != "" {
 		return parts.hosts
 	}
+
 	return host + ":5432"
 }
 
@@ -86,6 +92,7 @@ func addressesOf(cfg *pgconn.Config) []string {
 	for _, next := range cfg.Fallbacks {
 		addresses = append(addresses, joinHostPort(next.Host, next.Port))
 	}
+
 	return slices.Compact(addresses) // pgx lists a host twice if it tries it with and without TLS
 }
 
@@ -93,6 +100,7 @@ func joinHostPort(host string, port uint16) string {
 	if strings.HasPrefix(host, "/") { // the folder of a socket, whose colons need no brackets
 		return host + ":" + strconv.Itoa(int(port))
 	}
+
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }
 
@@ -103,11 +111,13 @@ func (o *postgresOptions) findMistake() error {
 	if _, err := pgx.ParseConfig("postgres://" + service.with(noFiles...).query()); err != nil {
 		return errors.New("invalid service definition or environment variable such as PGSSLMODE (" + causeOf(err) + ")")
 	}
+
 	for _, given := range o.forDriver.without("host", "port", "service") {
 		if _, err := pgx.ParseConfig("postgres://" + options{given}.with(noFiles...).query()); err != nil {
 			return given.refuse("has an invalid value")
 		}
 	}
+
 	return errors.New("invalid host or port (" + escapeHint + ")")
 }
 
@@ -146,6 +156,7 @@ func (o *postgresOptions) add(given option) error {
 		if given.value == "simple_protocol" {
 			return given.refuse("would interpolate values into SQL statements: set it to exec")
 		}
+
 		o.pass(given.name, given.value)
 	case "ssl", "requiressl", "sslmode", "sslaccept", "gssencmode", "sslminprotocolversion":
 		return o.addSecurity(given)
@@ -154,8 +165,10 @@ func (o *postgresOptions) add(given option) error {
 		if err != nil || isSetting || given.isForApplication() {
 			return err
 		}
+
 		o.pass(given.name, given.value)
 	}
+
 	return nil
 }
 
@@ -163,6 +176,7 @@ func (o *postgresOptions) setSearchPath(given option, path string) error {
 	if o.searchPath != "" && strings.Trim(o.searchPath, `"`) != strings.Trim(path, `"`) {
 		return given.refuse("conflicts with the schemas in an earlier option: remove one of them")
 	}
+
 	o.searchPath = path
 	return nil
 }
@@ -200,13 +214,16 @@ func (o *postgresOptions) addSecurity(given option) error {
 		if err != nil || !isOn {
 			return err
 		}
+
 		mode = "require"
 	case !slices.Contains(sslModes, mode):
 		return given.refuse("must be one of " + strings.Join(sslModes, ", "))
 	}
+
 	if slices.Index(sslModes, mode) > slices.Index(sslModes, o.forDriver.get("sslmode")) {
 		o.pass("sslmode", mode)
 	}
+
 	return nil
 }
 
@@ -224,17 +241,20 @@ func (o *postgresOptions) addServerArguments(given option) error {
 			refusal = cmp.Or(refusal, o.add(setting))
 			return ""
 		}
+
 		isTaken, err := o.addSetting(setting)
 		refusal = cmp.Or(refusal, err)
 		if isTaken {
 			return ""
 		}
+
 		o.settings = o.settings.with(option{strings.ReplaceAll(setting.name, "-", "_"), setting.value})
 		return argument
 	})
 	if rest = strings.TrimSpace(rest); rest != "" {
 		o.pass("options", rest)
 	}
+
 	return refusal
 }
 
@@ -249,17 +269,20 @@ func (o *postgresOptions) addSetting(given option) (isTaken bool, err error) {
 		if isOn, err := given.isTrue(); err != nil || isOn {
 			return true, given.refuse("would prevent the flush job from writing: remove it")
 		}
+
 		return false, nil
 	case name == "session_replication_role", name == "replication":
 		return true, given.refuse("would disable triggers and rules, or restrict SQL statements: remove it")
 	case !isLimit:
 		return false, nil
 	}
+
 	longest := parseMilliseconds(ours)
 	if limit := parseMilliseconds(given.value); !strings.HasSuffix(name, "timeout") || limit <= 0 || limit > longest {
 		return true, given.refuse("would override a limit that keeps a stalled worker from holding row locks (Lockkeeper sets it to " + ours +
 			"): remove it")
 	}
+
 	o.limits[name] = given.value
 	return true, nil
 }
@@ -269,6 +292,7 @@ func parseMilliseconds(value string) time.Duration {
 	if _, err := strconv.Atoi(value); err == nil {
 		value += "ms"
 	}
+
 	d, _ := time.ParseDuration(strings.Replace(value, "min", "m", 1))
 	return d
 }

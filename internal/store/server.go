@@ -34,6 +34,7 @@ func (s *server) String() string {
 			hosts[i] = strings.Replace(hosts[i], ":", "%3A", max(0, strings.Count(address, ":")-1))
 		}
 	}
+
 	path := url.URL{Path: "/" + s.name}
 	return s.scheme + "://" + url.User(s.user).String() + "@" + strings.Join(hosts, ",") + path.EscapedPath()
 }
@@ -55,16 +56,20 @@ func parseServer(kind sqlfence.Dialect, text string, split func(string) (urlPart
 	if err == nil {
 		err = parts.moveLoginOutOfOptions()
 	}
+
 	if err == nil && parts.hasStrayPassword() {
 		err = errors.New("misplaced password or URL (give each option a value, and separate options with & in a URL or spaces in a NAME=VALUE list)")
 	}
+
 	if err != nil {
 		return Database{}, fmt.Errorf("%w: %w; use %s", ErrURL, err, form(kind))
 	}
+
 	read := readMySQL
 	if kind == sqlfence.Postgres {
 		read = readPostgres
 	}
+
 	s, err := read(parts)
 	var refused *optionError
 	switch {
@@ -75,6 +80,7 @@ func parseServer(kind sqlfence.Dialect, text string, split func(string) (urlPart
 	case err != nil:
 		return Database{}, fmt.Errorf("%w: %w; use %s", ErrURL, err, form(kind))
 	}
+
 	return Database{kind: kind, limits: usual, server: s, password: parts.password}, nil
 }
 
@@ -85,6 +91,7 @@ func form(kind sqlfence.Dialect) string {
 	case sqlfence.MariaDB:
 		return "mariadb://USER:PASSWORD@HOST:PORT/DATABASE"
 	}
+
 	return "mysql://USER:PASSWORD@HOST:PORT/DATABASE"
 }
 
@@ -96,6 +103,7 @@ func trimPasted(text string) string {
 			return text[1 : len(text)-1]
 		}
 	}
+
 	return text
 }
 
@@ -123,6 +131,7 @@ func kindOfScheme(text string) sqlfence.Dialect {
 	case "mariadb":
 		return sqlfence.MariaDB
 	}
+
 	return sqlfence.Postgres
 }
 
@@ -149,23 +158,28 @@ func splitURL(text string) (p urlParts, err error) {
 	case strings.Contains(text+query, "#"):
 		return p, errors.New("a # must be encoded as %23")
 	}
+
 	for pair := range strings.SplitSeq(query, "&") {
 		if name, value, _ := strings.Cut(pair, "="); pair != "" {
 			p.options = append(p.options, option{name, value})
 		}
 	}
+
 	pieces := []*string{&p.user, &p.password, &p.name}
 	for i := range p.options {
 		pieces = append(pieces, &p.options[i].name, &p.options[i].value)
 	}
+
 	for _, piece := range pieces {
 		if *piece, err = url.PathUnescape(*piece); err != nil {
 			return p, errUnreadable
 		}
 	}
+
 	if strings.ContainsRune(p.user+p.name, 0) {
 		return p, errors.New("a name contains a NUL byte")
 	}
+
 	return p, nil
 }
 
@@ -185,9 +199,11 @@ func splitKeywords(text string) (urlParts, error) {
 		if pair == nil {
 			return p, errors.New("invalid NAME=VALUE list (put values that contain spaces in single quotes)")
 		}
+
 		p.options = append(p.options, option{pair[1], escapedByte.ReplaceAllString(pair[2]+pair[3], "$1")})
 		text = text[len(pair[0]):]
 	}
+
 	return p, nil
 }
 
@@ -202,10 +218,12 @@ func (p *urlParts) moveLoginOutOfOptions() error {
 		case "dbname", "database":
 			p.name = o.value
 		}
+
 		if strings.ContainsRune(o.name+o.value, 0) {
 			return errors.New("an option contains a NUL byte")
 		}
 	}
+
 	p.options = p.options.without("user", "password", "dbname", "database")
 	return nil
 }

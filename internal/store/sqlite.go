@@ -40,8 +40,10 @@ func sqliteFile(path string) (Database, error) {
 		if !strings.HasPrefix(absolute, "/") {
 			return Database{}, fmt.Errorf("%w: sqlite:// requires an absolute path, as in sqlite:///var/lib/app.db; for a relative path, use sqlite:app.db", ErrURL)
 		}
+
 		path = absolute
 	}
+
 	switch {
 	case path == "":
 		return Database{}, fmt.Errorf("%w: no file path; use sqlite:PATH", ErrURL)
@@ -52,6 +54,7 @@ func sqliteFile(path string) (Database, error) {
 	case strings.HasSuffix(path, "/"):
 		return Database{}, fmt.Errorf("%w: %s is a directory, not a file", ErrURL, path)
 	}
+
 	return Database{kind: sqlfence.SQLite, path: path, tripleSlash: tripleSlash}, nil
 }
 
@@ -61,21 +64,26 @@ func (d Database) PathAdvice() string {
 	if exists(d.path) {
 		return ""
 	}
+
 	if strings.HasPrefix(strings.TrimPrefix(d.path, "/"), "~/") {
 		return "~ is not expanded in a database URL; use an absolute path, as in sqlite:/home/USER/app.db"
 	}
+
 	if !d.tripleSlash {
 		return ""
 	}
+
 	relative := strings.TrimPrefix(d.path, "/")
 	absolute := filepath.Clean(d.path)
 	if resolved, _ := filepath.Abs(relative); resolved == absolute { // the working directory is the root
 		return ""
 	}
+
 	looksRelative := strings.HasPrefix(relative, ".") || exists(filepath.Dir(relative))
 	if !looksRelative {
 		return ""
 	}
+
 	return fmt.Sprintf("sqlite://%s means the absolute path %s; for a relative path, use sqlite:%s", d.path, absolute, relative)
 }
 
@@ -89,6 +97,7 @@ func (d Database) prepareSQLite() (*sql.DB, error) {
 	if err != nil {
 		return nil, fmt.Errorf("database %s: %w", d, err)
 	}
+
 	name := url.URL{Scheme: "file", OmitHost: true, Path: path, RawQuery: sqliteOptions}
 	db := sql.OpenDB(&fileConnector{first: name.String(), later: name.String() + "&mode=rw"})
 	db.SetMaxOpenConns(conns)
@@ -109,10 +118,12 @@ func (c *fileConnector) Connect(context.Context) (driver.Conn, error) {
 	if c.connected.Load() {
 		return c.Driver().Open(c.later)
 	}
+
 	conn, err := c.Driver().Open(c.first)
 	if err == nil {
 		c.connected.Store(true)
 	}
+
 	return conn, err
 }
 
@@ -121,15 +132,19 @@ func (d Database) openSQLite(ctx context.Context) (*sql.DB, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := d.checkFolder(); err != nil {
 		if advice := d.PathAdvice(); advice != "" {
 			err = fmt.Errorf("database %s: can't create the file: %s", d, advice)
 		}
+
 		return nil, errors.Join(err, db.Close())
 	}
+
 	if err := d.connect(ctx, db); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
+
 	return db, nil
 }
 
@@ -146,13 +161,16 @@ func (d Database) checkFolder() error {
 	case !info.IsDir():
 		return fmt.Errorf("database %s: %s is not a directory", d, folder)
 	}
+
 	if info, err := os.Stat(d.path); err == nil && info.IsDir() {
 		return fmt.Errorf("database %s: this is a directory, not a file", d)
 	}
+
 	probe, err := os.CreateTemp(folder, ".lockkeeper-probe-*")
 	if err != nil {
 		return fmt.Errorf("database %s: the directory must be writable, because SQLite keeps its write-ahead log there: %w", d, err)
 	}
+
 	return errors.Join(probe.Close(), os.Remove(probe.Name()))
 }
 
@@ -170,6 +188,7 @@ func (d Database) connect(ctx context.Context, db *sql.DB) error {
 		case !isBusy(err):
 			return fmt.Errorf("database %s: %w", d, err)
 		}
+
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
@@ -197,29 +216,35 @@ func (d Database) Guard(db *sql.DB) func() error {
 	if d.kind != sqlfence.SQLite {
 		return nil
 	}
+
 	var mu sync.Mutex
 	opened, _ := os.Stat(d.path) // nil: connections may have another file than the path
 	return func() error {
 		mu.Lock()
 		defer mu.Unlock()
+
 		now, err := os.Stat(d.path)
 		if err == nil && opened == nil && db.Stats().OpenConnections == 0 {
 			opened = now // the file is back
 		}
+
 		if err == nil && opened != nil && os.SameFile(opened, now) {
 			return nil
 		}
+
 		switch {
 		case err == nil:
 			err = ErrReplaced
 		case errors.Is(err, fs.ErrNotExist):
 			err = ErrMissing
 		}
+
 		emptyLog(db)
 		db.SetMaxIdleConns(0)
 		if opened = now; db.Stats().InUse > 0 {
 			opened = nil // a connection to the old file will be idle again
 		}
+
 		db.SetMaxIdleConns(conns)
 		return fmt.Errorf("database %s: %w", d, err)
 	}
@@ -230,5 +255,6 @@ func (d Database) Guard(db *sql.DB) func() error {
 func emptyLog(db *sql.DB) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
+
 	_, _ = db.ExecContext(ctx, "PRAGMA wal_checkpoint(TRUNCATE)") // without an open connection, there is nothing to do
 }

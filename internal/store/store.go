@@ -66,15 +66,19 @@ func Parse(url string) (Database, error) {
 	case isFile:
 		return sqliteFile(url)
 	}
+
 	if kind := kindOfScheme(pasted); kind != 0 {
 		return parseServer(kind, pasted, splitURL)
 	}
+
 	if url == "" {
 		return Database{}, fmt.Errorf("%w: empty; use %s", ErrURL, forms)
 	}
+
 	if strings.HasPrefix(url, "$") {
 		return Database{}, fmt.Errorf("%w: got an unexpanded variable; pass its value instead (in a shell, use double quotes)", ErrURL)
 	}
+
 	// Don't repeat the text: it may contain a password.
 	return Database{}, fmt.Errorf("%w: unknown database type; use %s", ErrURL, forms)
 }
@@ -85,6 +89,7 @@ func Open(ctx context.Context, url string) (*sql.DB, sqlfence.Dialect, error) {
 	if err != nil {
 		return nil, 0, err
 	}
+
 	return d.Open(ctx)
 }
 
@@ -96,12 +101,15 @@ func (d Database) Open(ctx context.Context) (*sql.DB, sqlfence.Dialect, error) {
 	if d.server != nil {
 		patience = max(patience, d.server.connectTime)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	db, kind, err := d.open(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
+
 	return db, kind, nil
 }
 
@@ -116,6 +124,7 @@ func (d Database) open(ctx context.Context) (*sql.DB, sqlfence.Dialect, error) {
 	case sqlfence.MySQL, sqlfence.MariaDB:
 		return d.openMySQL(ctx)
 	}
+
 	return nil, 0, fmt.Errorf("%w: empty", ErrURL)
 }
 
@@ -130,6 +139,7 @@ func (d Database) Prepare() (*sql.DB, error) {
 	case sqlfence.MySQL, sqlfence.MariaDB:
 		return d.prepareMySQL(d.kind)
 	}
+
 	return nil, fmt.Errorf("%w: empty", ErrURL)
 }
 
@@ -150,6 +160,7 @@ func (d Database) WithPassword(password string) Database {
 	if d.kind != sqlfence.SQLite {
 		d.password = password
 	}
+
 	return d
 }
 
@@ -177,6 +188,7 @@ func (d Database) String() string {
 	if d.server == nil {
 		return "sqlite:" + d.path
 	}
+
 	return d.server.String()
 }
 
@@ -185,6 +197,7 @@ func (d Database) Address() string {
 	if d.server == nil {
 		return ""
 	}
+
 	return strings.Join(d.server.addresses, ",") + "/" + d.server.name
 }
 
@@ -193,6 +206,7 @@ func (d Database) User() string {
 	if d.server == nil {
 		return ""
 	}
+
 	return d.server.user
 }
 
@@ -201,6 +215,7 @@ func (d Database) URLWithoutPassword() string {
 	if d.server == nil {
 		return d.String()
 	}
+
 	return d.String() + d.server.options.without("sslpassword").query()
 }
 
@@ -229,5 +244,6 @@ func ErrorCode(err error) string {
 	case errors.As(err, &ofSQLite):
 		return strconv.Itoa(ofSQLite.Code() & 0xff)
 	}
+
 	return ""
 }

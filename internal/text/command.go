@@ -25,17 +25,21 @@ func (b CommandBuilder) Line(args ...string) string {
 	if b.RedisURL != "" {
 		flags = append([]string{"--redis", b.RedisURL}, flags...)
 	}
+
 	endOfFlags := slices.Index(args, "--")
 	if endOfFlags < 0 {
 		endOfFlags = len(args)
 	}
+
 	var line strings.Builder
 	for _, name := range b.PasswordVariables {
 		line.WriteString(requireVariable(name))
 	}
+
 	if b.DatabaseURL != "" {
 		fmt.Fprintf(&line, "LOCKKEEPER_DATABASE=%s ", ShellWord(b.DatabaseURL))
 	}
+
 	line.WriteString("lockkeeper ")
 	line.WriteString(ShellLine(slices.Concat(args[:endOfFlags], flags, args[endOfFlags:])))
 	return line.String()
@@ -48,6 +52,7 @@ func (b CommandBuilder) LineFor(subcommand, name string, flags ...string) string
 	if strings.HasPrefix(name, "-") {
 		return b.Line(slices.Concat(words, flags, []string{"--", name})...)
 	}
+
 	return b.Line(slices.Concat(words, []string{name}, flags)...)
 }
 
@@ -60,13 +65,16 @@ func (b CommandBuilder) StripConnection(message string) string {
 			parts = append(parts, " "+ShellLine(flag))
 		}
 	}
+
 	for _, name := range b.PasswordVariables {
 		parts = append(parts, requireVariable(name))
 	}
+
 	message = Line(message)
 	for _, part := range parts {
 		message = strings.ReplaceAll(message, Line(part), "")
 	}
+
 	return message
 }
 
@@ -79,5 +87,6 @@ func ShellLine(words []string) string {
 	for i, word := range words {
 		quoted[i] = ShellWord(word)
 	}
+
 	return strings.Join(quoted, " ")
 }

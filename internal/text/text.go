@@ -17,6 +17,7 @@ func Line(text string) string {
 	if !strings.ContainsFunc(text, isSpecial) {
 		return text
 	}
+
 	var b strings.Builder
 	for i, r := range text {
 		_, size := utf8.DecodeRuneInString(text[i:])
@@ -31,6 +32,7 @@ func Line(text string) string {
 			b.WriteRune(r)
 		}
 	}
+
 	return b.String()
 }
 
@@ -45,6 +47,7 @@ func JSONName(name string) string {
 	if utf8.ValidString(name) {
 		return name
 	}
+
 	return strconv.Quote(name)
 }
 
@@ -54,6 +57,7 @@ func QuoteName(name string) string {
 	if quoted == `"`+name+`"` && !strings.Contains(name, " ") && name != "" {
 		return name
 	}
+
 	return quoted
 }
 
@@ -65,6 +69,7 @@ func Duration(d time.Duration) string {
 	case d < 48*time.Hour:
 		return d.Round(time.Second).String()
 	}
+
 	hours := int(d.Round(time.Hour).Hours())
 	return fmt.Sprintf("%dd%dh", hours/24, hours%24)
 }
@@ -75,9 +80,11 @@ func Moment(t, now time.Time) string {
 	if t.Year() != now.In(t.Location()).Year() {
 		day += "2006 "
 	}
+
 	if t.Second() != 0 {
 		clock = "15:04:05 MST"
 	}
+
 	return t.Format(day + clock)
 }
 
@@ -89,6 +96,7 @@ func Count(n int, one, many string) string {
 	if n == 1 {
 		return "1 " + one
 	}
+
 	return fmt.Sprintf("%d %s", n, many)
 }
 
@@ -97,6 +105,7 @@ func Seconds(d time.Duration) float64 {
 	if d < 0 {
 		return -1
 	}
+
 	return float64(d.Round(time.Millisecond).Milliseconds()) / 1000
 }
 
@@ -111,6 +120,7 @@ func ShellWord(word string) string {
 	case Line(word) == word:
 		return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 	}
+
 	quoted := strconv.Quote(word)
 	return "$'" + strings.NewReplacer(`\"`, `"`, `'`, `\'`).Replace(quoted[1:len(quoted)-1]) + "'"
 }
@@ -124,13 +134,16 @@ func Thousands(n int) string {
 	if n < 0 {
 		return "-" + Thousands(-n)
 	}
+
 	var b strings.Builder
 	for i, d := range digits {
 		if i > 0 && (len(digits)-i)%3 == 0 {
 			b.WriteByte(',')
 		}
+
 		b.WriteRune(d)
 	}
+
 	return b.String()
 }
 
@@ -139,6 +152,7 @@ func OrDash(s string) string {
 	if s == "" {
 		return "-"
 	}
+
 	return s
 }
 
@@ -149,6 +163,7 @@ func CompareNatural(a, b string) int {
 	if errA != nil || errB != nil {
 		return strings.Compare(a, b)
 	}
+
 	return cmp.Compare(x, y)
 }
 
@@ -160,6 +175,7 @@ func FirstFree(taken []string, names ...string) string {
 	if i := slices.IndexFunc(names, isFree); i >= 0 {
 		return names[i]
 	}
+
 	for n := 2; ; n++ {
 		if name := names[len(names)-1] + "_" + strconv.Itoa(n); isFree(name) {
 			return name

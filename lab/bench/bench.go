@@ -27,12 +27,15 @@ func (b *bench) withServer(ctx context.Context, f func(s *server) error) (err er
 	if b.dir, err = os.MkdirTemp("", "lockkeeper-bench-"); err != nil {
 		return err
 	}
+
 	defer func() { err = errors.Join(err, os.RemoveAll(b.dir)) }()
+
 	s, err := startServer(b.dir, b.unix)
 	if err != nil {
 		return err
 	}
 	defer s.stop()
+
 	return f(s)
 }
 
@@ -44,29 +47,36 @@ func (b *bench) withWorkers(ctx context.Context, jobs []job, f func(workers []*p
 		for _, w := range workers {
 			w.End()
 		}
+
 		for _, w := range workers {
 			if stopErr := w.stop(); err == nil {
 				err = stopErr
 			}
 		}
 	}()
+
 	for _, j := range jobs {
 		w, err := startWorker(j)
 		if err != nil {
 			return err
 		}
+
 		workers = append(workers, w)
 	}
+
 	starting, cancel := context.WithTimeout(ctx, setUpWithin)
 	defer cancel()
+
 	for _, w := range workers {
 		if err := w.receive(starting, "ready", nil); err != nil {
 			if ctx.Err() == nil {
 				w.Quit() // it prints where its goroutines hang
 			}
+
 			return err
 		}
 	}
+
 	return f(workers)
 }
 

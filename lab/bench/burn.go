@@ -16,6 +16,7 @@ func burn(l *link) error {
 			}
 		})
 	}
+
 	wg.Wait() // the goroutines end with the process
 	return nil
 }

@@ -39,6 +39,7 @@ func newHead(ctx context.Context) head {
 	if err != nil {
 		redis = err.Error()
 	}
+
 	return head{
 		Date: time.Now().UTC().Format("2006-01-02 15:04 UTC"),
 		Go:   runtime.Version(), Redis: redis, Kernel: rig.Kernel(), CPU: rig.CPUModel(), CPUs: runtime.NumCPU(),
@@ -53,9 +54,11 @@ func versions() map[string]string {
 	if !ok {
 		return found
 	}
+
 	for _, dep := range info.Deps {
 		found[dep.Path] = dep.Version
 	}
+
 	// Lockkeeper comes from the tree that the program was built in, whatever version go.mod names.
 	found["github.com/lockkeeper/lockkeeper"] = "this tree"
 	for _, setting := range info.Settings {
@@ -63,8 +66,10 @@ func versions() map[string]string {
 			found["github.com/lockkeeper/lockkeeper"] = "this tree, " + setting.Value
 		}
 	}
+
 	if found["github.com/redis/rueidis/rueidislock"] == "" { // newer versions are part of the rueidis module
 		found["github.com/redis/rueidis/rueidislock"] = found["github.com/redis/rueidis"]
 	}
+
 	return found
 }

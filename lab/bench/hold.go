@@ -22,10 +22,12 @@ func lockFree(ctx context.Context, m mutex) (err error) {
 			_ = m.unlock(ctx) // the hold may have ended with its context
 			err = locking.Err()
 		}
+
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
+
 	return fmt.Errorf("could not take a free lock: %w", err)
 }
 
@@ -51,8 +53,10 @@ func (h *hold) take(ctx context.Context, ttl time.Duration) {
 		if err != nil {
 			h.fail(err)
 		}
+
 		return
 	}
+
 	h.keep(ctx, ttl)
 }
 
@@ -62,21 +66,26 @@ func (h *hold) keep(ctx context.Context, ttl time.Duration) {
 	if !needed {
 		return
 	}
+
 	h.renewed = make(chan struct{})
 	go func() {
 		defer close(h.renewed)
+
 		tick := time.NewTicker(ttl / 3)
 		defer tick.Stop()
+
 		for {
 			select {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
 			}
+
 			if err := r.renew(ctx); err != nil {
 				if ctx.Err() == nil {
 					h.fail(err)
 				}
+
 				return
 			}
 		}
@@ -88,8 +97,10 @@ func (h *hold) believed() error {
 	if err := h.failure.Load(); err != nil {
 		return *err
 	}
+
 	if w, ok := h.mutex.(watched); ok {
 		return w.err()
 	}
+
 	return nil
 }

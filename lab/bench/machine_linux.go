@@ -30,6 +30,7 @@ func newClock() clock {
 			narrowest, best = width, clock{ts.Nano() - width/2, before}
 		}
 	}
+
 	return best
 }
 
@@ -44,10 +45,12 @@ func residentBytes() (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	fields := strings.Fields(string(statm))
 	if len(fields) < 2 {
 		return 0, errors.New("/proc/self/statm is short")
 	}
+
 	pages, err := strconv.ParseInt(fields[1], 10, 64)
 	return pages * int64(os.Getpagesize()), err
 }
@@ -60,13 +63,16 @@ func mapGuard(path string) (*guard, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	size := int(unsafe.Sizeof(guard{}))
 	if err := f.Truncate(int64(size)); err != nil {
 		return nil, err
 	}
+
 	memory, err := unix.Mmap(int(f.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
 		return nil, fmt.Errorf("map %s: %w", path, err)
 	}
+
 	return (*guard)(unsafe.Pointer(&memory[0])), nil
 }

@@ -29,14 +29,17 @@ func main() {
 		runWorker()
 		return
 	}
+
 	o, err := parseFlags(os.Args[1:])
 	if err != nil {
 		if errors.Is(err, flag.ErrHelp) {
 			return
 		}
+
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(2)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err = runAll(ctx, o, os.Args[1:])
 	stop()
@@ -60,25 +63,31 @@ func parseFlags(args []string) (options, error) {
 	if err := flags.Parse(args); err != nil {
 		return options{}, err
 	}
+
 	if flags.NArg() > 0 {
 		return options{}, fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	}
+
 	o := options{scenarios: list(*run), systems: list(*names), settings: defaultSettings(), unix: *unix, json: *jsonFile, markdown: *markdown}
 	if *quick {
 		o.settings = quickSettings()
 	}
+
 	o.settings.ownRate = *ownRate
 	if *reps > 0 {
 		o.settings.reps = *reps
 	}
+
 	if *hold > 0 {
 		o.settings.hold = *hold
 	}
+
 	for _, name := range o.systems {
 		if _, err := systemNamed(name); err != nil {
 			return options{}, err
 		}
 	}
+
 	_, err := selected(scenarios(o.settings), o.scenarios)
 	return o, err
 }
@@ -93,20 +102,25 @@ func runAll(ctx context.Context, o options, args []string) error {
 	if !rig.Supported {
 		return errUnsupported
 	}
+
 	if _, err := rig.RedisProgram(); err != nil {
 		return err
 	}
+
 	r, err := measureAll(ctx, &bench{clock: newClock(), unix: o.unix, progress: os.Stderr}, o)
 	if err != nil {
 		return err
 	}
+
 	r.Head.Command = "make bench-peers ARGS='" + strings.Join(args, " ") + "'"
 	if err := errors.Join(writeFile(o.markdown, os.Stdout, r.markdown), writeFile(o.json, io.Discard, r.asJSON)); err != nil {
 		return err
 	}
+
 	if r.Violations > 0 || r.Failed > 0 {
 		return fmt.Errorf("%d violations of mutual exclusion, %d cells failed", r.Violations, r.Failed)
 	}
+
 	return nil
 }
 
@@ -116,6 +130,7 @@ func measureAll(ctx context.Context, b *bench, o options) (*report, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	start := time.Now()
 	r := &report{Head: newHead(ctx)}
 	for _, s := range chosen {
@@ -123,8 +138,10 @@ func measureAll(ctx context.Context, b *bench, o options) (*report, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		r.Tables = append(r.Tables, t)
 	}
+
 	r.Head.Took = time.Since(start).Round(time.Second).String()
 	r.sum()
 	return r, nil
@@ -141,10 +158,12 @@ func writeFile(name string, w io.Writer, write func(w io.Writer) error) error {
 	if name == "" {
 		return write(w)
 	}
+
 	f, err := os.Create(name)
 	if err != nil {
 		return err
 	}
+
 	return errors.Join(write(f), f.Close())
 }
 

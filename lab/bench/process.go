@@ -36,13 +36,16 @@ func (m message) open(kind string, data any) error {
 		if err := json.Unmarshal(m.Data, &text); err != nil {
 			return err
 		}
+
 		return errors.New(text)
 	default:
 		return fmt.Errorf("message %q came instead of %q", m.Kind, kind)
 	}
+
 	if data == nil {
 		return nil
 	}
+
 	return json.Unmarshal(m.Data, data)
 }
 
@@ -56,6 +59,7 @@ func startWorker(j job) (*process, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &process{child}
 	return p, p.send("job", j)
 }
@@ -66,6 +70,7 @@ func (p *process) send(kind string, data any) error {
 	if err == nil {
 		p.Tell(m)
 	}
+
 	return err
 }
 
@@ -77,10 +82,12 @@ func (p *process) receive(ctx context.Context, kind string, data any) error {
 			<-p.Exited()
 			return fmt.Errorf("worker ended before it said %q: %v", kind, p.Err())
 		}
+
 		var m message
 		if err := json.Unmarshal(line, &m); err != nil {
 			return err
 		}
+
 		return m.open(kind, data)
 	case <-ctx.Done():
 		return fmt.Errorf("worker has not said %q: %w", kind, ctx.Err())
@@ -93,6 +100,7 @@ func (p *process) stop() error {
 	if !p.AwaitExit(3 * time.Second) {
 		p.Kill()
 	}
+
 	return p.Err()
 }
 
@@ -109,5 +117,6 @@ func pause(ctx context.Context, p interface {
 		case <-time.After(100 * time.Microsecond):
 		}
 	}
+
 	return nil
 }

@@ -34,6 +34,7 @@ func (t *table) comparisons() (all []comparison) {
 	if t.moreIsBetter() {
 		figure = t.mainColumn().Title + ", more is better"
 	}
+
 	for _, own := range lockkeeperSystems() {
 		var peers, limits []string
 		for _, sys := range systems() {
@@ -47,6 +48,7 @@ func (t *table) comparisons() (all []comparison) {
 				limits = append(limits, sys.name)
 			}
 		}
+
 		c := comparison{Scenario: t.Name, Figure: figure, System: own.name}
 		c.Peer = t.ratioToBest(own.name, peers)
 		c.Limit = t.ratioToBest(own.name, limits)
@@ -54,6 +56,7 @@ func (t *table) comparisons() (all []comparison) {
 			all = append(all, c)
 		}
 	}
+
 	return all
 }
 
@@ -66,23 +69,28 @@ func (t *table) ratioToBest(name string, rivals []string) *ratio {
 	if own == nil {
 		return nil
 	}
+
 	key := t.Main
 	if _, tookTurnsWithRaw := own.Medians["raw"]; tookTurnsWithRaw {
 		key = ratioKey // unlike the time of a cycle, this does not drift with the machine's speed
 	}
+
 	var best *row
 	for _, r := range t.Rows {
 		value, measured := r.Medians[key]
 		if !measured || !slices.Contains(rivals, r.System) {
 			continue
 		}
+
 		if best == nil || (value > best.Medians[key]) == t.moreIsBetter() {
 			best = r
 		}
 	}
+
 	if best == nil {
 		return nil
 	}
+
 	var ratios []float64
 	for rep, s := range own.Samples {
 		value, measured := s.Values[key]
@@ -90,9 +98,11 @@ func (t *table) ratioToBest(name string, rivals []string) *ratio {
 			ratios = append(ratios, value/divisor)
 		}
 	}
+
 	if len(ratios) == 0 {
 		return nil
 	}
+
 	return &ratio{To: best.System, Median: rig.Median(ratios), Min: slices.Min(ratios), Max: slices.Max(ratios)}
 }
 
@@ -103,6 +113,7 @@ func (r *ratio) String() string {
 	case r.Min == r.Max:
 		return fmt.Sprintf("%.2f × %s", r.Median, r.To)
 	}
+
 	return fmt.Sprintf("%.2f (%.2f–%.2f) × %s", r.Median, r.Min, r.Max, r.To)
 }
 
@@ -115,6 +126,7 @@ func comparisonsMarkdown(b *strings.Builder, all []comparison) {
 	if len(all) == 0 {
 		return
 	}
+
 	b.WriteString("## Ratios\n\n" + aboutRatios + "\n")
 	b.WriteString(rig.TableHead("lllll", "Scenario", "Figure", "System", "To the best peer", "To the limit"))
 	for _, c := range all {

@@ -29,10 +29,12 @@ func startServer(dir string, unix bool) (*server, error) {
 		socket = filepath.Join(dir, "redis.sock")
 		args = append(args, "--unixsocket", socket)
 	}
+
 	r, err := rig.StartRedis(rig.Redis{Dir: dir, Args: args})
 	if err != nil {
 		return nil, err
 	}
+
 	admin := redis.NewClient(&redis.Options{Addr: r.Addr()})
 	return &server{r, primaries{admin}, cmp.Or(socket, r.Addr()), admin}, nil
 }
@@ -61,8 +63,10 @@ func (p primaries) usage(ctx context.Context) (usage, error) {
 		if err != nil {
 			return u, err
 		}
+
 		info += text
 	}
+
 	for line := range strings.Lines(info) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
 		switch {
@@ -71,6 +75,7 @@ func (p primaries) usage(ctx context.Context) (usage, error) {
 			if err != nil {
 				return u, fmt.Errorf("INFO: %q: %w", line, err)
 			}
+
 			u.cpu += time.Duration(seconds * float64(time.Second))
 		case strings.HasPrefix(name, "cmdstat_"):
 			calls, _, _ := strings.Cut(strings.TrimPrefix(value, "calls="), ",")
@@ -78,9 +83,11 @@ func (p primaries) usage(ctx context.Context) (usage, error) {
 			if err != nil {
 				return u, fmt.Errorf("INFO: %q: %w", line, err)
 			}
+
 			u.commands[strings.TrimPrefix(name, "cmdstat_")] += n
 		}
 	}
+
 	return u, nil
 }
 
@@ -92,6 +99,7 @@ func (u usage) requests(before usage, sys system) float64 {
 			sum += n - before.commands[name]
 		}
 	}
+
 	return float64(sum)
 }
 
@@ -117,11 +125,14 @@ func (s *server) expiry(ctx context.Context, c clock, keys []string) (int64, err
 		if err != nil {
 			return 0, err
 		}
+
 		if ms < 0 {
 			return 0, fmt.Errorf("key %q: PEXPIRETIME answered %d", key, ms)
 		}
+
 		at = append(at, c.now()+(ms*int64(time.Millisecond)-time.Now().UnixNano()))
 	}
+
 	return atMajority(at), nil
 }
 
@@ -131,6 +142,7 @@ func (s *server) addKeys(ctx context.Context, n int) error {
 		for i := range n {
 			p.Set(ctx, "other:"+strconv.Itoa(i), "x", time.Hour)
 		}
+
 		return nil
 	})
 	return err

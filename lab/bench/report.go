@@ -35,6 +35,7 @@ func (r *report) sum() {
 			}
 		}
 	}
+
 	if len(others) > 0 {
 		r.Head.OthersMedian, r.Head.OthersWorst = rig.Median(others), slices.Max(others)
 	}
@@ -50,10 +51,12 @@ func (r *report) markdown(w io.Writer) error {
 			b.WriteString(rig.TableRow(sys.name, sys.setting))
 		}
 	}
+
 	b.WriteString("\n" + howToRead + "\n")
 	for _, t := range r.Tables {
 		t.markdown(&b)
 	}
+
 	comparisonsMarkdown(&b, r.Ratios)
 	fmt.Fprintf(&b, "\nViolations of mutual exclusion: %d. Cells that failed: %d.\n", r.Violations, r.Failed)
 	_, err := io.WriteString(w, b.String())
@@ -79,6 +82,7 @@ func (h head) markdown(b *strings.Builder) {
 	for _, module := range measured() {
 		libraries = append(libraries, strings.TrimPrefix(module, "github.com/")+" "+cmp.Or(h.Versions[module], "of unknown version"))
 	}
+
 	fmt.Fprintf(b, "* %s\n", strings.Join(libraries, ", "))
 	fmt.Fprintf(b, "* %s\n\n", rig.DescribeOthers(h.OthersMedian, h.OthersWorst))
 }
@@ -88,14 +92,17 @@ func (t *table) markdown(b *strings.Builder) {
 	if slices.ContainsFunc(t.Rows, func(r *row) bool { _, ok := r.Medians[ratioKey]; return ok }) {
 		columns = append(slices.Clone(columns), column{ratioKey, "× raw", 2})
 	}
+
 	repeated := slices.ContainsFunc(t.Rows, func(r *row) bool { return len(r.Samples) > 1 })
 	titles := []string{"System"}
 	for _, c := range columns {
 		titles = append(titles, c.Title)
 	}
+
 	if repeated {
 		titles = append(titles, "min–max")
 	}
+
 	titles = append(titles, "violations")
 	fmt.Fprintf(b, "## %s: %s\n\n%s", t.Name, t.Title, rig.TableHead("l"+strings.Repeat("r", len(titles)-1), titles...))
 	for _, r := range t.Rows {
@@ -103,12 +110,15 @@ func (t *table) markdown(b *strings.Builder) {
 		for _, c := range columns {
 			cells = append(cells, figure(r.Medians, c))
 		}
+
 		if repeated {
 			cells = append(cells, r.spread(t.mainColumn()))
 		}
+
 		cells = append(cells, strconv.FormatInt(r.Violations, 10))
 		b.WriteString(rig.TableRow(cells...))
 	}
+
 	b.WriteString(t.remarks())
 }
 
@@ -121,6 +131,7 @@ func (r *row) spread(c column) string {
 	if _, ok := r.Medians[c.Key]; !ok {
 		return "–"
 	}
+
 	return rig.FormatNumber(r.Min, c.digits) + "–" + rig.FormatNumber(r.Max, c.digits)
 }
 
@@ -130,6 +141,7 @@ func figure(values map[string]float64, c column) string {
 	if !ok {
 		return "–"
 	}
+
 	return rig.FormatNumber(value, c.digits)
 }
 
@@ -144,11 +156,13 @@ func (t *table) remarks() string {
 			for _, text := range s.Notes {
 				remarks = append(remarks, fmt.Sprintf("* %s: %s\n", r.System, text))
 			}
+
 			if s.Error != "" {
 				remarks = append(remarks, fmt.Sprintf("* %s FAILED: %s\n", r.System, s.Error))
 			}
 		}
 	}
+
 	b.WriteString("\n")
 	seen := map[string]bool{}
 	for _, text := range remarks {
@@ -157,11 +171,14 @@ func (t *table) remarks() string {
 			b.WriteString(strings.ReplaceAll(strings.TrimSuffix(text, "\n"), "\n", "; ") + "\n")
 		}
 	}
+
 	if len(remarks) > 0 {
 		b.WriteString("\n")
 	}
+
 	if len(others) > 0 {
 		fmt.Fprintf(&b, "%s\n\n", rig.DescribeOthers(rig.Median(others), slices.Max(others)))
 	}
+
 	return b.String()
 }

@@ -55,6 +55,7 @@ func waitersScenario(s settings) scenario {
 			columns = append(columns, column{key(kind.Key, n), fmt.Sprintf("%s, %d wait", kind.Title, n), kind.digits})
 		}
 	}
+
 	return scenario{
 		name: "S4w", title: "one lock, many waiting clients, each with its own connections, in 4 processes; a hand-off goes to another client",
 		reps: 1, main: columns[len(s.waiters)-1].Key, columns: columns,
@@ -73,11 +74,13 @@ func waitersScenario(s settings) scenario {
 						all.Values[key(figure, n)] = value
 					}
 				}
+
 				all.Violations += got.Violations
 				for _, text := range got.Notes {
 					all.note(fmt.Sprintf("%d wait: %s", n, text))
 				}
 			}
+
 			return all, errors.Join(failures...)
 		},
 	}
@@ -100,12 +103,15 @@ func (c crowd) jobs(sys system, addr, shared string) []job {
 		case "client":
 			j.Group = int64(client + 1)
 		}
+
 		if c.processes > 1 {
 			j.Shared = shared
 		}
+
 		jobs = append(jobs, j)
 		client += clients
 	}
+
 	return jobs
 }
 
@@ -121,9 +127,11 @@ func (c crowd) measure(ctx context.Context, b *bench, sys system) (sample, error
 		if err != nil {
 			return err
 		}
+
 		return b.withWorkers(ctx, c.jobs(sys, s.addr, shared), func(workers []*process) error {
 			ctx, cancel := context.WithTimeout(ctx, c.settle+c.length+setUpWithin)
 			defer cancel()
+
 			begin := b.clock.now() + int64(beforeStart)
 			start := begin + int64(c.settle)
 			w := window{begin, start, start + int64(c.length)}
@@ -132,16 +140,19 @@ func (c crowd) measure(ctx context.Context, b *bench, sys system) (sample, error
 					return err
 				}
 			}
+
 			time.Sleep(b.clock.until(w.Start))
 			before, err := s.usage(ctx)
 			if err != nil {
 				return err
 			}
+
 			time.Sleep(b.clock.until(w.End))
 			after, err := s.usage(ctx)
 			if err != nil {
 				return err
 			}
+
 			all := contendResult{Groups: map[int64]int64{}}
 			var times histogram
 			for _, worker := range workers {
@@ -149,13 +160,16 @@ func (c crowd) measure(ctx context.Context, b *bench, sys system) (sample, error
 				if err := worker.receive(ctx, "result", &r); err != nil {
 					return err
 				}
+
 				all.add(r)
 				times.addSparse(r.Times)
 			}
+
 			got.addContention(all, &times, c.length)
 			if all.Handoffs == 0 && c.lock.Slots == 0 {
 				got.note(fmt.Sprintf("no hand-off within %s", c.length))
 			}
+
 			got.addRequests(after.requests(before, sys), after.keepAlives(before), after.cpu-before.cpu, all)
 			// Each process adds to the same counter, so a lost update shows in its sum.
 			counted := all.Counted + protected.count
@@ -171,6 +185,7 @@ func (s *sample) addContention(r contendResult, times *histogram, length time.Du
 	for _, n := range r.Groups {
 		shares = append(shares, n)
 	}
+
 	s.set("handoffs", float64(r.Handoffs)/length.Seconds())
 	s.set("acquisitions", float64(r.Entered)/length.Seconds())
 	s.set("p50", times.quantile(0.50)/1000)

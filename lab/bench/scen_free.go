@@ -35,10 +35,12 @@ func freeScenario(s settings, name, title, main string, j job) scenario {
 	if j.takesTurnsWithRaw() {
 		columns = append(columns, column{"raw", "raw p50 µs", 1}, column{"added", "added µs", 1})
 	}
+
 	var systems []string
 	if !j.Try && j.Lock == (lockKind{}) {
 		systems = append(defaultSystems(), "scripts-goredis", "scripts-rueidis")
 	}
+
 	free := scenario{
 		name: name, title: title, reps: s.reps, systems: systems, main: main, ratio: j.Goroutines > 1, columns: columns,
 		byClient: j.Lock == lockKind{},
@@ -50,6 +52,7 @@ func freeScenario(s settings, name, title, main string, j job) scenario {
 	} else {
 		free.cell = func(ctx context.Context, b *bench, sys system) (sample, error) { return b.cycles(ctx, sys, j) }
 	}
+
 	return free
 }
 
@@ -67,22 +70,27 @@ func (b *bench) cycles(ctx context.Context, sys system, j job) (sample, error) {
 		if j.Try {
 			j.TTL = tryTTL
 		}
+
 		if j.takesTurnsWithRaw() {
 			j.Beside = sys.raw
 		}
+
 		return b.withWorkers(ctx, []job{j}, func(workers []*process) error {
 			ctx, cancel := context.WithTimeout(ctx, 2*j.For+setUpWithin)
 			defer cancel()
+
 			var r cyclesResult
 			before, after, err := s.usageDuringCycles(ctx, workers[0], &r)
 			if err != nil {
 				return err
 			}
+
 			got.addCycles(r)
 			got.addServer(after.requests(before, sys), after.cpu-before.cpu, r)
 			if j.Beside == "" {
 				return nil
 			}
+
 			return got.compare(ctx, workers[0])
 		})
 	})
@@ -94,12 +102,15 @@ func (p primaries) usageDuringCycles(ctx context.Context, worker *process, r *cy
 	if before, err = p.usage(ctx); err != nil {
 		return before, after, err
 	}
+
 	if err := worker.send("go", nil); err != nil {
 		return before, after, err
 	}
+
 	if err := worker.receive(ctx, "result", r); err != nil {
 		return before, after, err
 	}
+
 	after, err = p.usage(ctx)
 	return before, after, err
 }
@@ -130,10 +141,12 @@ func (s *sample) compare(ctx context.Context, worker *process) error {
 	if err := worker.send("compare", nil); err != nil {
 		return err
 	}
+
 	var t turns
 	if err := worker.receive(ctx, "compared", &t); err != nil {
 		return err
 	}
+
 	var own, beside histogram
 	own.addSparse(t.Times)
 	beside.addSparse(t.Beside)

@@ -38,14 +38,17 @@ func (b *bench) hold(ctx context.Context, sys system, set settings, burning bool
 				return err
 			}
 			defer burner.Kill()
+
 			if err := burner.receive(ctx, "ready", nil); err != nil {
 				return err
 			}
 		}
+
 		j := job{Kind: "hold", System: sys.name, Addr: s.addr, TTL: set.holdTTL, Name: "bench", Keys: set.leases, For: set.hold}
 		return b.withWorkers(ctx, []job{j}, func(workers []*process) error {
 			ctx, cancel := context.WithTimeout(ctx, set.hold+2*setUpWithin)
 			defer cancel()
+
 			return b.watchHolder(ctx, s, sys, workers[0], set.hold, &got)
 		})
 	})
@@ -57,23 +60,29 @@ func (b *bench) watchHolder(ctx context.Context, s *server, sys system, holder *
 	if err != nil {
 		return err
 	}
+
 	if err := holder.send("go", nil); err != nil {
 		return err
 	}
+
 	if err := holder.receive(ctx, "held", nil); err != nil {
 		return err
 	}
+
 	after, err := s.usage(ctx)
 	if err != nil {
 		return err
 	}
+
 	if err := holder.send("probe", nil); err != nil {
 		return err
 	}
+
 	var r holdResult
 	if err := holder.receive(ctx, "result", &r); err != nil {
 		return err
 	}
+
 	got.set("client", r.CPU.Seconds()/length.Minutes())
 	got.set("redis", (after.cpu-before.cpu).Seconds()/length.Minutes())
 	got.set("requests", after.requests(before, sys)/length.Seconds())
@@ -107,9 +116,11 @@ func (b *bench) stall(ctx context.Context, sys system, set settings) (sample, er
 		return b.withWorkers(ctx, []job{j}, func(workers []*process) error {
 			ctx, cancel := context.WithTimeout(ctx, set.stuckAfter+setUpWithin)
 			defer cancel()
+
 			if err := pause(ctx, s); err != nil {
 				return err
 			}
+
 			err := workers[0].send("go", nil)
 			time.Sleep(set.stall)
 			resumed := b.clock.now()
@@ -117,15 +128,18 @@ func (b *bench) stall(ctx context.Context, sys system, set settings) (sample, er
 			if err != nil {
 				return err
 			}
+
 			var r stallResult
 			if err := workers[0].receive(ctx, "result", &r); err != nil {
 				return err
 			}
+
 			got.set("stuck", 1)
 			if r.LockedAt != 0 {
 				got.set("stuck", 0)
 				got.set("late", float64(r.LockedAt-resumed)/1e6)
 			}
+
 			got.Violations = r.Violations
 			got.note(r.Note)
 			return nil

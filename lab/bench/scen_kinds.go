@@ -20,6 +20,7 @@ func semaphoreScenarios(s settings) []scenario {
 			ratios = append(ratios, column{v.ratioKey(), v.name + " ÷ mutex", 2})
 		}
 	}
+
 	return []scenario{
 		{
 			name: "S9", title: "a semaphore of 5 slots that are held for 20 ms; 64 clients, each with its own connections, in 4 processes",
@@ -73,9 +74,11 @@ func (b *bench) measureFreeSlots(ctx context.Context, sys system, rounds int) (s
 				Lock: v.lock, Others: v.others, Goroutines: 1, Keys: 1, For: roundLength,
 			})
 		}
+
 		return b.withWorkers(ctx, jobs, func(workers []*process) error {
 			ctx, cancel := context.WithTimeout(ctx, setUpWithin)
 			defer cancel()
+
 			cpu, results := make([]time.Duration, len(workers)), make([]cyclesResult, len(workers))
 			for range rounds {
 				for i, worker := range workers {
@@ -83,17 +86,21 @@ func (b *bench) measureFreeSlots(ctx context.Context, sys system, rounds int) (s
 					if err != nil {
 						return err
 					}
+
 					cpu[i] += after.cpu - before.cpu
 				}
 			}
+
 			for i, v := range variants {
 				got.set(v.name, micros(cpu[i])/float64(results[i].Cycles))
 				if i > 0 {
 					got.set(v.ratioKey(), got.Values[v.name]/got.Values[variants[0].name])
 				}
+
 				got.Violations += results[i].Violations
 				got.note(results[i].Note)
 			}
+
 			return nil
 		})
 	})
@@ -118,5 +125,6 @@ func multiScenarios(s settings) []scenario {
 		all[i].systems = []string{"redislock-tuned", "lockkeeper-rueidis", "lockkeeper-goredis"}
 		all[i].capable = func(sys system) bool { return sys.hasMulti }
 	}
+
 	return all
 }

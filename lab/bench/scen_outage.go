@@ -30,6 +30,7 @@ func allOutages() (all []outage) {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -38,6 +39,7 @@ func (o outage) describe(s settings) (name, title string) {
 		if isFirst {
 			return first
 		}
+
 		return second
 	}
 	name = fmt.Sprintf("S12-%s-%s-%s-%s", pick(o.restarts, "restart", "silence"), pick(o.roundTrip > 0, "far", "near"),
@@ -65,17 +67,21 @@ func outageScenarios(s settings) (all []scenario) {
 				if rates[o.roundTrip] == 0 {
 					rates[o.roundTrip], err = b.commonRate(ctx, o.roundTrip, s, sys)
 				}
+
 				if err != nil {
 					return sample{}, err
 				}
+
 				rate := rates[o.roundTrip]
 				if s.ownRate {
 					delete(rates, o.roundTrip)
 				}
+
 				return b.outage(ctx, sys, o, rate, s)
 			},
 		})
 	}
+
 	return all
 }
 
@@ -86,6 +92,7 @@ func (b *bench) commonRate(ctx context.Context, roundTrip time.Duration, s setti
 	if s.ownRate {
 		names = []string{own.name}
 	}
+
 	slowest := math.Inf(1)
 	for _, name := range names {
 		few, errOfFew := b.capacity(ctx, name, 64, roundTrip, s)
@@ -93,8 +100,10 @@ func (b *bench) commonRate(ctx context.Context, roundTrip time.Duration, s setti
 		if err := cmp.Or(errOfFew, errOfMany); err != nil {
 			return 0, err
 		}
+
 		slowest = min(slowest, max(few, many))
 	}
+
 	return max(1, math.Round(slowest/2)), nil
 }
 
@@ -105,6 +114,7 @@ func (b *bench) capacity(ctx context.Context, system string, goroutines int, rou
 		return b.withWorkers(ctx, []job{j}, func(workers []*process) error {
 			ctx, cancel := context.WithTimeout(ctx, setUpWithin)
 			defer cancel()
+
 			return workers[0].receive(ctx, "result", &rate)
 		})
 	})
@@ -117,12 +127,15 @@ func (b *bench) withServerAt(ctx context.Context, roundTrip time.Duration, f fun
 		if roundTrip == 0 {
 			return f(s, s.addr)
 		}
+
 		host := new(rig.Host)
 		defer host.End()
+
 		var proxy *redistest.Proxy
 		if err := host.Try(func() { proxy = redistest.NewProxy(host, s.Addr()) }); err != nil {
 			return err
 		}
+
 		proxy.Delay(roundTrip / 2)
 		return f(s, proxy.Addr())
 	})
@@ -139,14 +152,17 @@ func (b *bench) outage(ctx context.Context, sys system, o outage, rate float64, 
 		return b.withWorkers(ctx, []job{j}, func(workers []*process) error {
 			ctx, cancel := context.WithTimeout(ctx, set.healthy+set.silence+set.recoverWithin+setUpWithin)
 			defer cancel()
+
 			time.Sleep(set.healthy)
 			if err := o.strike(s, workers[0], set); err != nil {
 				return err
 			}
+
 			var r outageResult
 			if err := workers[0].receive(ctx, "result", &r); err != nil {
 				return err
 			}
+
 			got.setOutage(r, rate, set)
 			return nil
 		})
@@ -159,6 +175,7 @@ func (o outage) strike(s *server, worker *process, set settings) error {
 	if err := worker.send("fails", time.Now()); err != nil {
 		return err
 	}
+
 	if o.restarts {
 		s.Kill()
 		time.Sleep(set.downtime)
@@ -170,6 +187,7 @@ func (o outage) strike(s *server, worker *process, set settings) error {
 		time.Sleep(set.silence)
 		s.Resume()
 	}
+
 	return worker.send("back", time.Now())
 }
 
@@ -177,6 +195,7 @@ func (s *sample) setOutage(r outageResult, rate float64, set settings) {
 	if !r.HasRecovered {
 		s.note(fmt.Sprintf("it had not recovered or caught up after %s, so its times are lower bounds", set.recoverWithin))
 	}
+
 	s.set("recovery", r.Recovery.Seconds())
 	s.set("catch up", r.CatchUp.Seconds())
 	s.set("commands", float64(r.FailedCommands))

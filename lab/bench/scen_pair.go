@@ -32,6 +32,7 @@ func pairScenarios(s settings) []scenario {
 			if sys.kind == ours {
 				return s.crashes
 			}
+
 			return s.crashesOf
 		}),
 		crash("S6keys", fmt.Sprintf("%s, beside %s other keys with a TTL", title, rig.Thousands(s.otherKeys)),
@@ -75,8 +76,10 @@ func (b *bench) inPairs(ctx context.Context, sys system, set settings, n, atOnce
 			pairs[i] = &pair{name: fmt.Sprintf("bench:%d", i)}
 			running.Go(func() { failures[i] = b.inPair(ctx, sys, set, i, pairs[i], s, f) })
 		}
+
 		running.Wait()
 	}
+
 	return pairs, errors.Join(failures...)
 }
 
@@ -85,27 +88,33 @@ func (b *bench) inPair(ctx context.Context, sys system, set settings, i int, p *
 	f func(ctx context.Context, i int, p *pair, holder, waiter *process) error) error {
 	ctx, cancel := context.WithTimeout(ctx, set.patience+3*set.pairTTL+setUpWithin)
 	defer cancel()
+
 	j := job{Kind: "holder", System: sys.name, Addr: s.addr, TTL: set.pairTTL, Name: p.name}
 	holder, err := startWorker(j)
 	if err != nil {
 		return err
 	}
 	defer holder.Kill()
+
 	if err := holder.receive(ctx, "held", nil); err != nil {
 		return err
 	}
+
 	j.Kind = "waiter"
 	waiter, err := startWorker(j)
 	if err != nil {
 		return err
 	}
 	defer waiter.Kill()
+
 	if err := waiter.receive(ctx, "ready", nil); err != nil {
 		return err
 	}
+
 	if err := waiter.send("go", nil); err != nil {
 		return err
 	}
+
 	time.Sleep(untilWaiting)
 	return f(ctx, i, p, holder, waiter)
 }
@@ -117,6 +126,7 @@ func (b *bench) crash(ctx context.Context, sys system, set settings, otherKeys, 
 		if err := s.addKeys(ctx, otherKeys); err != nil {
 			return err
 		}
+
 		pairs, err := b.inPairs(ctx, sys, set, n, set.atOnce, s,
 			func(ctx context.Context, i int, p *pair, holder, waiter *process) error {
 				time.Sleep(set.pairTTL / 3 * time.Duration(i) / time.Duration(n))
@@ -126,6 +136,7 @@ func (b *bench) crash(ctx context.Context, sys system, set settings, otherKeys, 
 				if p.expiry, err = s.expiry(ctx, b.clock, sys.keys(p.name)); err != nil {
 					return err
 				}
+
 				return p.await(ctx, waiter, set.patience)
 			})
 		got.addCrashes(pairs)
@@ -138,10 +149,12 @@ func (b *bench) crash(ctx context.Context, sys system, set settings, otherKeys, 
 func (p *pair) await(ctx context.Context, waiter *process, patience time.Duration) error {
 	waiting, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	err := waiter.receive(waiting, "locked", &p.locked)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		return nil
 	}
+
 	return err
 }
 
@@ -152,12 +165,14 @@ func (s *sample) addCrashes(pairs []*pair) {
 			s.note("some waiters did not get the lock in time")
 			continue
 		}
+
 		past = append(past, float64(p.locked-p.expiry)/1e6)
 		after = append(after, float64(p.locked-p.killed)/1e6)
 		if p.locked < p.killed {
 			s.Violations++
 		}
 	}
+
 	s.set("of", float64(len(pairs)))
 	s.set("taken over", float64(len(past)))
 	s.set("past", rig.Median(past))
@@ -175,26 +190,32 @@ func (b *bench) pauses(ctx context.Context, sys system, set settings) (sample, e
 				if err := holder.send("watch", nil); err != nil {
 					return err
 				}
+
 				if err := holder.receive(ctx, "watching", nil); err != nil {
 					return err
 				}
+
 				time.Sleep(untilWaiting / 3)
 				p.stopped = b.clock.now()
 				if err := pause(ctx, holder); err != nil {
 					return err
 				}
+
 				if err := p.await(ctx, waiter, 2*set.pairTTL); err != nil {
 					return err
 				}
+
 				time.Sleep(b.clock.until(p.stopped + 2*int64(set.pairTTL)))
 				p.resumed = b.clock.now()
 				holder.Resume()
 				if err := holder.receive(ctx, "result", &p.watched); err != nil || p.watched.StillHeld || p.locked == 0 {
 					return err
 				}
+
 				if err := waiter.send("ask", nil); err != nil {
 					return err
 				}
+
 				return waiter.receive(ctx, "believes", &p.two)
 			})
 		got.addPauses(pairs, sys)
@@ -211,6 +232,7 @@ func (s *sample) addPauses(pairs []*pair, sys system) {
 		if w.ToldAt > p.resumed {
 			told = append(told, float64(w.ToldAt-p.resumed)/1e6)
 		}
+
 		if p.locked != 0 {
 			takenOver = append(takenOver, float64(p.locked-p.stopped)/1e6)
 			stillHeld = append(stillHeld, truth(w.StillHeld))
@@ -218,6 +240,7 @@ func (s *sample) addPauses(pairs []*pair, sys system) {
 				s.Violations++
 			}
 		}
+
 		unlockError = append(unlockError, truth(w.UnlockError != ""))
 		for _, g := range w.Gaps {
 			if g.Until > p.resumed {
@@ -225,14 +248,17 @@ func (s *sample) addPauses(pairs []*pair, sys system) {
 			}
 		}
 	}
+
 	if sys.kind == ours {
 		s.Violations += alive // Lockkeeper promises that the context has already ended
 	}
+
 	s.noteTold(pairs)
 	s.set("told", rig.Median(told))
 	if len(pairs) > 0 && pairs[0].watched.By == contextTells {
 		s.set("alive", float64(alive))
 	}
+
 	s.set("taken over", rig.Median(takenOver))
 	s.set("unlock error", mean(unlockError))
 	s.set("still held", mean(stillHeld))
@@ -252,6 +278,7 @@ func (s *sample) noteTold(pairs []*pair) {
 			s.note("told by " + w.By)
 			s.note(w.Note)
 		}
+
 		if i == 0 && w.UnlockError != "" {
 			s.note("unlock: " + w.UnlockError)
 		}
@@ -262,5 +289,6 @@ func truth(b bool) float64 {
 	if b {
 		return 1
 	}
+
 	return 0
 }

@@ -101,6 +101,7 @@ func selected(all []scenario, names []string) ([]scenario, error) {
 	if len(names) == 0 {
 		return all, nil
 	}
+
 	var chosen []scenario
 	for _, name := range names {
 		n := len(chosen)
@@ -109,10 +110,12 @@ func selected(all []scenario, names []string) ([]scenario, error) {
 				chosen = append(chosen, s)
 			}
 		}
+
 		if len(chosen) == n {
 			return nil, fmt.Errorf("no scenario %q", name)
 		}
 	}
+
 	return chosen, nil
 }
 
@@ -122,21 +125,25 @@ func (s scenario) contestants(names []string) ([]system, error) {
 	if !explicit {
 		names = s.systems
 	}
+
 	if names == nil {
 		names = defaultSystems()
 	}
+
 	var chosen []system
 	for _, name := range names {
 		sys, err := systemNamed(name)
 		if err != nil {
 			return nil, err
 		}
+
 		isRepeated := slices.ContainsFunc(chosen, func(c system) bool { return c.name == name })
 		lacksReplicas := sys.needsReplicas && !slices.Contains(s.systems, name)
 		if !isRepeated && !lacksReplicas && (s.capable == nil || s.capable(sys)) {
 			chosen = append(chosen, sys)
 		}
 	}
+
 	return chosen, nil
 }
 
@@ -147,10 +154,12 @@ func (b *bench) run(ctx context.Context, s scenario, names []string) (*table, er
 	if err != nil {
 		return nil, err
 	}
+
 	t := &table{Name: s.name, Title: s.title, Main: s.main, Columns: s.columns, byClient: s.byClient}
 	for _, sys := range contestants {
 		t.Rows = append(t.Rows, &row{System: sys.name})
 	}
+
 	for rep := range s.reps {
 		for _, group := range s.groups(contestants, rep) {
 			start := time.Now()
@@ -158,6 +167,7 @@ func (b *bench) run(ctx context.Context, s scenario, names []string) (*table, er
 			if err := ctx.Err(); err != nil {
 				return nil, err
 			}
+
 			took := time.Since(start) / time.Duration(len(group))
 			for i, sys := range group {
 				r := t.row(sys.name)
@@ -167,9 +177,11 @@ func (b *bench) run(ctx context.Context, s scenario, names []string) (*table, er
 			}
 		}
 	}
+
 	if s.ratio {
 		t.addRatios(contestants)
 	}
+
 	t.sum()
 	return t, nil
 }
@@ -179,10 +191,12 @@ func (s scenario) groups(all []system, rep int) (groups [][]system) {
 	if s.inTurns != nil {
 		return [][]system{all}
 	}
+
 	for i := range all {
 		next := (i + rep*(len(all)/2+1)) % len(all)
 		groups = append(groups, []system{all[next]})
 	}
+
 	return groups
 }
 
@@ -191,11 +205,13 @@ func (b *bench) summary(s scenario, got sample) string {
 	if got.Error != "" {
 		return "failed: " + got.Error
 	}
+
 	i := slices.IndexFunc(s.columns, func(c column) bool { return c.Key == s.main })
 	text := figure(got.Values, s.columns[i]) + " " + s.columns[i].Title
 	if got.Violations > 0 {
 		text += fmt.Sprintf(", %d violations", got.Violations)
 	}
+
 	return text
 }
 
@@ -211,16 +227,20 @@ func (b *bench) measure(ctx context.Context, s scenario, group []system) []sampl
 	} else {
 		samples[0], err = s.cell(ctx, b, group[0])
 	}
+
 	others := load.others()
 	for i := range samples {
 		if samples[i].Values == nil {
 			samples[i] = newSample()
 		}
+
 		if err != nil {
 			samples[i].Error = err.Error()
 		}
+
 		samples[i].Others = others
 	}
+
 	return samples
 }
 
@@ -231,6 +251,7 @@ func (t *table) addRatios(contestants []system) {
 		if raw == nil {
 			continue
 		}
+
 		for rep, s := range r.Samples {
 			value, ok := s.Values[t.Main]
 			if bound, known := raw.Samples[rep].Values[t.Main]; ok && known {
@@ -250,10 +271,12 @@ func (t *table) sum() {
 				values[key] = append(values[key], value)
 			}
 		}
+
 		r.Medians = map[string]float64{}
 		for key, all := range values {
 			r.Medians[key] = rig.Median(all)
 		}
+
 		if all := values[t.Main]; len(all) > 0 {
 			r.Min, r.Max = slices.Min(all), slices.Max(all)
 		}
@@ -265,10 +288,12 @@ func (t *table) row(name string) *row {
 	if t == nil {
 		return nil
 	}
+
 	for _, r := range t.Rows {
 		if r.System == name {
 			return r
 		}
 	}
+
 	return nil
 }

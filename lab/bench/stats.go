@@ -15,6 +15,7 @@ func jain(shares []int64) float64 {
 		sum += float64(x)
 		squares += float64(x) * float64(x)
 	}
+
 	return sum * sum / (float64(len(shares)) * squares)
 }
 
@@ -24,6 +25,7 @@ func mean(values []float64) float64 {
 	for _, x := range values {
 		sum += x
 	}
+
 	return sum / float64(len(values))
 }
 
@@ -32,6 +34,7 @@ func maximum(values []float64) float64 {
 	if len(values) == 0 {
 		return math.NaN()
 	}
+
 	return slices.Max(values)
 }
 
@@ -75,6 +78,7 @@ func (h *histogram) merge(other *histogram) {
 	for i, n := range other.counts {
 		h.counts[i] += n
 	}
+
 	h.max = max(h.max, other.max)
 }
 
@@ -84,12 +88,14 @@ func (h *histogram) quantile(q float64) float64 {
 	for _, n := range h.counts {
 		total += int64(n)
 	}
+
 	rank, seen := int64(math.Ceil(q*float64(total))), int64(0)
 	for i, n := range h.counts {
 		if seen += int64(n); n > 0 && seen >= max(rank, 1) {
 			return min(middle(i), float64(h.max))
 		}
 	}
+
 	return math.NaN()
 }
 
@@ -106,6 +112,7 @@ func (h *histogram) sparse() sparse {
 			s.Counts[i] = n
 		}
 	}
+
 	return s
 }
 
@@ -115,5 +122,6 @@ func (h *histogram) addSparse(s sparse) {
 			h.counts[i] += n
 		}
 	}
+
 	h.max = max(h.max, s.Max)
 }

@@ -36,6 +36,7 @@ func lockkeeperSystems() []system {
 	for i := range all {
 		all[i].hasSemaphore, all[i].hasMulti, all[i].isShared = true, true, true
 	}
+
 	return all
 }
 
@@ -57,6 +58,7 @@ func openLockkeeperOnRueidis(options rueidis.ClientOption, config configFunc) fu
 		if err != nil {
 			return nil, err
 		}
+
 		return newLockkeeper(rueidisconn.New(client), rueidisApplication{client}, config(addr, ttl), client.Close)
 	}
 }
@@ -68,6 +70,7 @@ func newLockkeeper(conn lockkeeper.Conn, application sharedSession, cfg lockkeep
 		done()
 		return nil, err
 	}
+
 	return &lockkeeperSession{application, locks, done}, nil
 }
 
@@ -80,6 +83,7 @@ type lockkeeperSession struct {
 func (s *lockkeeperSession) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
 	defer cancel()
+
 	_ = s.locks.Close(ctx) // locks that it could not release expire
 	s.done()
 }
@@ -97,6 +101,7 @@ func (s *lockkeeperSession) multi(names []string) mutex {
 	for _, name := range names {
 		parts = append(parts, s.locks.Mutex(name))
 	}
+
 	return &lockkeeperMutex{description: s.locks.All(parts...)}
 }
 
@@ -115,6 +120,7 @@ func (m *lockkeeperMutex) try(ctx context.Context) (err error) {
 	if errors.Is(err, lockkeeper.ErrHeld) {
 		return errHeld
 	}
+
 	return err
 }
 

@@ -56,11 +56,13 @@ func at(addr string, options rueidis.ClientOption) rueidis.ClientOption {
 		options.Sentinel.MasterSet = redistest.SentinelName
 		return rueidisconn.ForSentinel(options)
 	}
+
 	if strings.HasPrefix(addr, "/") {
 		options.DialCtxFn = func(ctx context.Context, _ string, dialer *net.Dialer, _ *tls.Config) (net.Conn, error) {
 			return dialer.DialContext(ctx, "unix", addr)
 		}
 	}
+
 	return options
 }
 
@@ -75,9 +77,11 @@ func pollUntil(ctx context.Context, every time.Duration, try func(ctx context.Co
 		if err := try(ctx); !errors.Is(err, errHeld) {
 			return err
 		}
+
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+
 		time.Sleep(every)
 	}
 }
@@ -108,6 +112,7 @@ func (m *rawGoRedisMutex) try(context.Context) error {
 	if errors.Is(err, redis.Nil) {
 		return errHeld
 	}
+
 	return err
 }
 
@@ -116,6 +121,7 @@ func (m *rawGoRedisMutex) unlock(context.Context) error {
 	if err == nil && deleted == 0 {
 		return errNotHeld
 	}
+
 	return err
 }
 
@@ -131,6 +137,7 @@ func openRawRueidis(options rueidis.ClientOption) func(addr string, ttl time.Dur
 		if err != nil {
 			return nil, err
 		}
+
 		return &rawRueidis{client, rueidis.NewLuaScript(compareAndDelete), ttl}, nil
 	}
 }
@@ -153,6 +160,7 @@ func (m *rawRueidisMutex) try(context.Context) error {
 	if rueidis.IsRedisNil(err) {
 		return errHeld
 	}
+
 	return err
 }
 
@@ -161,5 +169,6 @@ func (m *rawRueidisMutex) unlock(context.Context) error {
 	if err == nil && deleted == 0 {
 		return errNotHeld
 	}
+
 	return err
 }

@@ -71,9 +71,11 @@ func (m *redislockMutex) obtain(ctx context.Context, options *redislock.Options)
 	if errors.Is(err, redislock.ErrNotObtained) {
 		return errHeld
 	}
+
 	if err == nil {
 		m.held = held
 	}
+
 	return err
 }
 

@@ -53,6 +53,7 @@ func openRedsyncOnRueidis(options ...redsync.Option) func(addr string, ttl time.
 		if err != nil {
 			return nil, err
 		}
+
 		return &redsyncSession{
 			sharedSession: rueidisApplication{client},
 			rs:            redsync.New(redsyncrueidis.NewPool(rueidiscompat.NewAdapter(client))),
@@ -95,6 +96,7 @@ func (m redsyncMutex) try(ctx context.Context) error {
 	if taken(err) {
 		return errHeld
 	}
+
 	return err
 }
 
@@ -109,6 +111,7 @@ func (m redsyncMutex) unlock(ctx context.Context) error {
 	if err == nil && !ok {
 		return errNotHeld
 	}
+
 	return err
 }
 
@@ -117,5 +120,6 @@ func (m redsyncMutex) renew(ctx context.Context) error {
 	if err == nil && !ok {
 		return errNotHeld
 	}
+
 	return err
 }

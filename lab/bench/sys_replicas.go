@@ -29,6 +29,7 @@ func replicaSystems() []system {
 	for i := range all {
 		all[i].needsReplicas = true
 	}
+
 	return all
 }
 
@@ -51,12 +52,14 @@ func openAfterPause(addr string, _ time.Duration) (session, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, name := range []string{"{a}", "{b}", "{c}"} { // one on each primary of the cluster
 		if err := s.mutex(name).try(context.Background()); !errors.Is(err, errHeld) {
 			s.close()
 			return nil, fmt.Errorf("the first lock returned %v instead of starting a pause", err)
 		}
 	}
+
 	time.Sleep(pause)
 	return s, nil
 }
@@ -90,6 +93,7 @@ func (m *rawWaitMutex) try(context.Context) (err error) {
 			return err
 		}
 	}
+
 	m.n++
 	pipe := primary.Pipeline()
 	pipe.SetArgs(ctx, m.name, token(m.n), redis.SetArgs{Mode: "NX", TTL: m.s.ttl})
@@ -102,5 +106,6 @@ func (m *rawWaitMutex) try(context.Context) (err error) {
 	case wait.Val() != int64(m.replicas):
 		return fmt.Errorf("%v of %d replicas have the lock", wait.Val(), m.replicas)
 	}
+
 	return nil
 }

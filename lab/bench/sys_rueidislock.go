@@ -39,6 +39,7 @@ func rueidislockKeys(n int) func(name string) []string {
 		for i := range n {
 			keys = append(keys, fmt.Sprintf("rueidislock:%d:%s", i, name))
 		}
+
 		return keys
 	}
 }
@@ -52,6 +53,7 @@ func openRueidislock(options rueidislock.LockerOption) func(addr string, ttl tim
 		if err != nil {
 			return nil, err
 		}
+
 		return rueidislockSession{rueidisApplication{locker.Client()}, locker}, nil
 	}
 }
@@ -83,6 +85,7 @@ func (m *rueidislockMutex) try(ctx context.Context) (err error) {
 	if errors.Is(err, rueidislock.ErrNotLocked) {
 		return errHeld
 	}
+
 	return err
 }
 

@@ -48,6 +48,7 @@ func openScriptsOnGoRedis(addr string, ttl time.Duration) (session, error) {
 		for i := range args {
 			args[i] = &r.args[i]
 		}
+
 		return rdb.EvalSha(context.Background(), r.sha, r.keys, args...).Result()
 	}
 	return &scriptSession{goredisconn.New(rdb), ttl, send, func() { _ = rdb.Close() }}, nil
@@ -58,6 +59,7 @@ func openScriptsOnRueidis(addr string, ttl time.Duration) (session, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	send := func(r scriptRequest) (any, error) {
 		command := client.B().Evalsha().Sha1(r.sha).Numkeys(int64(len(r.keys))).Key(r.keys...).Arg(r.args...).Build()
 		return client.Do(context.Background(), command).ToAny()
@@ -87,11 +89,13 @@ func (s *scriptSession) recordCycle(ctx context.Context, name string) (acquire, 
 		return acquire, release, err
 	}
 	defer locks.Close(ctx)
+
 	for range 2 { // only a client that has had an answer knows the server's time
 		if err := locks.Mutex(name).Do(ctx, func(context.Context, *lockkeeper.Lease) error { return nil }); err != nil {
 			return acquire, release, err
 		}
 	}
+
 	cycle := conn.requests[len(conn.requests)-2:]
 	const notAfter = 3 // see internal/lock/lockproto/lua/acquire.lua
 	cycle[0].args[notAfter] = strings.Repeat("9", len(cycle[0].args[notAfter]))
@@ -111,10 +115,12 @@ func (m *scriptMutex) lock(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	reply, err := m.s.send(m.acquire)
 	if _, isFence := reply.(string); err == nil && !isFence {
 		return fmt.Errorf("the lock was not free: %v", reply)
 	}
+
 	return err
 }
 
@@ -125,5 +131,6 @@ func (m *scriptMutex) unlock(context.Context) error {
 	if err == nil && reply != int64(1) {
 		return errNotHeld
 	}
+
 	return err
 }

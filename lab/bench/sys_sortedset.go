@@ -63,6 +63,7 @@ func (m *sortedSetSlot) try(context.Context) error {
 	if err == nil && added == 0 {
 		return errHeld
 	}
+
 	return err
 }
 
@@ -71,5 +72,6 @@ func (m *sortedSetSlot) unlock(context.Context) error {
 	if err == nil && removed == 0 {
 		return errNotHeld
 	}
+
 	return err
 }

@@ -91,8 +91,10 @@ func (k lockKind) newLock(s session, name string) mutex {
 		for i := range names {
 			names[i] = fmt.Sprintf("%s:%d", name, i)
 		}
+
 		return s.(multiSession).multi(names)
 	}
+
 	return s.mutex(name)
 }
 
@@ -135,6 +137,7 @@ func defaultSystems() (names []string) {
 			names = append(names, sys.name)
 		}
 	}
+
 	return names
 }
 
@@ -147,8 +150,10 @@ func systemNamed(name string) (system, error) {
 		for _, s := range all {
 			names = append(names, s.name)
 		}
+
 		return system{}, fmt.Errorf("no system %q; there are %s", name, strings.Join(names, ", "))
 	}
+
 	return all[i], nil
 }
 
@@ -161,6 +166,7 @@ func (s system) onTheWire(command string) bool {
 		"subscribe", "unsubscribe", "ssubscribe", "sunsubscribe", "psubscribe", "punsubscribe":
 		return true
 	}
+
 	return slices.Contains(s.sends, command)
 }
 

@@ -37,6 +37,7 @@ func parseAddr(addr string) (t topology, nodes []string) {
 	if !ok {
 		return singleServer, []string{addr}
 	}
+
 	return topology(name), strings.Split(list, ",")
 }
 
@@ -51,6 +52,7 @@ func newGoRedis(addr string) redis.UniversalClient {
 	case cluster:
 		return redis.NewClusterClient(&redis.ClusterOptions{Addrs: nodes})
 	}
+
 	return redis.NewClient(&redis.Options{Addr: addr})
 }
 
@@ -59,24 +61,31 @@ func (b *bench) withTopology(ctx context.Context, t topology, f func(p primaries
 	if t == singleServer {
 		return b.withServer(ctx, func(s *server) error { return f(s.primaries, s.addr) })
 	}
+
 	dir, err := os.MkdirTemp("", "lockkeeper-bench-")
 	if err != nil {
 		return err
 	}
+
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+
 	host := &rig.Host{Dir: dir}
 	defer host.End()
+
 	var servers []*redistest.Server
 	var nodes []string
 	if err := host.Try(func() { servers, nodes = t.start(host) }); err != nil {
 		return err
 	}
+
 	var admins primaries
 	for _, s := range servers {
 		admin := redis.NewClient(&redis.Options{Addr: s.Addr()})
 		defer admin.Close()
+
 		admins = append(admins, admin)
 	}
+
 	return f(admins, t.formatAddr(nodes))
 }
 
@@ -88,11 +97,14 @@ func (t topology) start(host *rig.Host) ([]*redistest.Server, []string) {
 		for _, node := range c.Servers {
 			node.Do(host, "CONFIG", "SET", "cluster-node-timeout", failureTimeout)
 		}
+
 		return c.Servers[:3], c.Addrs()
 	}
+
 	group := redistest.StartSentinel(host)
 	for _, sentinel := range group.Sentinels {
 		sentinel.Do(host, "SENTINEL", "SET", group.Name, "down-after-milliseconds", failureTimeout)
 	}
+
 	return []*redistest.Server{group.Primary()}, group.Addrs()
 }

@@ -20,9 +20,11 @@ func (b *bench) cyclesInTurns(ctx context.Context, t topology, all []system, j j
 				Goroutines: j.Goroutines, Keys: j.Keys, For: min(turnLength(j.Goroutines), j.For),
 			})
 		}
+
 		return b.withWorkersOneByOne(ctx, jobs, func(workers []*process) error {
 			ctx, cancel := context.WithTimeout(ctx, length+setUpWithin)
 			defer cancel()
+
 			totals := make([]turnTotals, len(all))
 			// A further round begins if half of it fits into the time. Its order is random, so that no system always
 			// follows the same other one.
@@ -35,13 +37,17 @@ func (b *bench) cyclesInTurns(ctx context.Context, t topology, all []system, j j
 					if err != nil {
 						return fmt.Errorf("the turn of %s: %w", all[i].name, err)
 					}
+
 					totals[i].add(r, after.requests(before, all[i]), after.cpu-before.cpu)
 				}
+
 				round = time.Since(start)
 			}
+
 			for _, total := range totals {
 				samples = append(samples, total.sample())
 			}
+
 			return nil
 		})
 	})
@@ -60,6 +66,7 @@ func (b *bench) withWorkersOneByOne(ctx context.Context, jobs []job, f func(work
 	if len(jobs) == 0 {
 		return f(nil)
 	}
+
 	return b.withWorkers(ctx, jobs[:1], func(first []*process) error {
 		return b.withWorkersOneByOne(ctx, jobs[1:], func(rest []*process) error { return f(append(first, rest...)) })
 	})

@@ -43,6 +43,7 @@ func (r *contendResult) add(o contendResult) {
 	for group, n := range o.Groups {
 		r.Groups[group] += n
 	}
+
 	r.Entered += o.Entered
 	r.Inside += o.Inside
 	r.Handoffs += o.Handoffs
@@ -65,23 +66,28 @@ func workContend(ctx context.Context, l *link, j job, sys system) error {
 			return err
 		}
 	}
+
 	c := newClock()
 	all, err := contenders(ctx, c, protected, j, sys)
 	if err != nil {
 		return err
 	}
+
 	l.say("ready", nil)
 	var w window
 	if err := l.hear(ctx, "go", &w); err != nil {
 		return err
 	}
+
 	r, err := contend(ctx, c, w, all)
 	if err != nil {
 		return err
 	}
+
 	if j.Shared == "" {
 		r.Counted = protected.count
 	}
+
 	l.say("result", r)
 	return nil
 }
@@ -95,13 +101,16 @@ func contenders(ctx context.Context, c clock, protected *guard, j job, sys syste
 		if err != nil {
 			return nil, err
 		}
+
 		own := j.Lock.newLock(s, fmt.Sprintf("%s:own:%d", j.Name, number))
 		if err := lockFree(ctx, own); err != nil {
 			return nil, fmt.Errorf("warm-up: %w", err)
 		}
+
 		if err := own.unlock(ctx); err != nil {
 			return nil, fmt.Errorf("warm-up: %w", err)
 		}
+
 		for g := range j.Goroutines {
 			group := j.Group
 			switch j.Per {
@@ -110,6 +119,7 @@ func contenders(ctx context.Context, c clock, protected *guard, j job, sys syste
 			case "client":
 				group += int64(client)
 			}
+
 			all = append(all, &contender{
 				clock: c, guard: protected, mutex: j.Lock.newLock(s, j.Name), who: number, group: group,
 				slots: int64(j.Lock.Slots), holdFor: j.HoldFor,
@@ -117,16 +127,19 @@ func contenders(ctx context.Context, c clock, protected *guard, j job, sys syste
 			number++
 		}
 	}
+
 	return all, nil
 }
 
 func contend(ctx context.Context, c clock, w window, all []*contender) (contendResult, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var running sync.WaitGroup
 	for _, con := range all {
 		running.Go(func() { con.run(ctx, w) })
 	}
+
 	time.Sleep(c.until(w.Start))
 	cpu := rig.OwnCPU()
 	time.Sleep(c.until(w.End))
@@ -145,12 +158,14 @@ func contend(ctx context.Context, c clock, w window, all []*contender) (contendR
 	case <-time.After(returnWithin):
 		return r, fmt.Errorf("some of %d goroutines still wait %s after they were cancelled", len(all), returnWithin)
 	}
+
 	var times histogram
 	for _, con := range all {
 		con.result.Groups = map[int64]int64{con.group: con.result.Entered}
 		r.add(con.result)
 		times.merge(&con.times)
 	}
+
 	r.Times = times.sparse()
 	return r, nil
 }
@@ -180,11 +195,13 @@ func (con *contender) run(ctx context.Context, w window) {
 		if asked >= w.End {
 			return
 		}
+
 		err := con.mutex.lock(ctx)
 		now := con.clock.now()
 		if now >= w.Start {
 			con.result.MaxWait = max(con.result.MaxWait, min(now, w.End)-asked)
 		}
+
 		switch {
 		case err == nil && now < w.End:
 			con.hold(now, now >= w.Start)
@@ -210,6 +227,7 @@ func (con *contender) hold(now int64, measured bool) {
 		con.holdSlot(measured)
 		return
 	}
+
 	e := con.guard.enter(con.who, con.group)
 	con.result.Inside++
 	if measured {
@@ -222,6 +240,7 @@ func (con *contender) hold(now int64, measured bool) {
 		for con.clock.now()-now < int64(workFor) {
 		}
 	}
+
 	if !con.guard.leave(con.who, con.clock.now()) || !e.alone {
 		con.result.Violations++
 	}
@@ -232,9 +251,11 @@ func (con *contender) holdSlot(measured bool) {
 	if con.guard.holders.Add(1) > con.slots {
 		con.result.Violations++
 	}
+
 	if measured {
 		con.result.Entered++
 	}
+
 	time.Sleep(con.holdFor)
 	con.guard.holders.Add(-1)
 }
@@ -243,6 +264,7 @@ func (con *contender) failed(err error) {
 	if err == nil {
 		return
 	}
+
 	con.result.Failed++
 	if con.result.Note == "" {
 		con.result.Note = err.Error()

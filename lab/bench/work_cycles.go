@@ -43,27 +43,33 @@ func workCycles(ctx context.Context, l *link, j job, sys system) error {
 		return err
 	}
 	defer done()
+
 	l.say("ready", nil)
 	if err := l.hear(ctx, "go", nil); err != nil {
 		return err
 	}
+
 	l.say("result", measureCycles(ctx, c, lanes, j.For))
 	if j.Beside == "" {
 		return nil
 	}
+
 	if err := l.hear(ctx, "compare", nil); err != nil {
 		return err
 	}
+
 	other, err := systemNamed(j.Beside)
 	if err != nil {
 		return err
 	}
+
 	j.Name += ":beside"
 	beside, done, err := openLanes(ctx, c, other, j)
 	if err != nil {
 		return err
 	}
 	defer done()
+
 	l.say("compared", takeTurns(ctx, c, lanes[0], beside[0], j.For))
 	return nil
 }
@@ -77,11 +83,13 @@ func workRounds(ctx context.Context, l *link, j job, sys system) error {
 		return err
 	}
 	defer done()
+
 	l.say("ready", nil)
 	for {
 		if err := l.hear(ctx, "go", nil); err != nil {
 			return err
 		}
+
 		l.say("result", measureCycles(ctx, c, lanes, j.For))
 	}
 }
@@ -92,20 +100,24 @@ func openLanes(ctx context.Context, c clock, sys system, j job) (lanes []*lane, 
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for i := range j.Goroutines {
 		lanes = append(lanes, newLane(ctx, s, c, fmt.Sprintf("%s:%d", j.Name, i), j))
 	}
+
 	if j.Others > 0 {
 		if err := holdAll(ctx, sys, j); err != nil {
 			return nil, nil, err
 		}
 	}
+
 	watching(ctx, c, lanes, func() { inAll(lanes, (*lane).warmUp) })
 	for _, l := range lanes {
 		if l.result.Failed > 0 {
 			return nil, nil, fmt.Errorf("warm-up: %s", l.result.Note)
 		}
 	}
+
 	runtime.GC()
 	return lanes, s.close, nil
 }
@@ -116,6 +128,7 @@ func holdAll(ctx context.Context, sys system, j job) error {
 	if err != nil {
 		return err
 	}
+
 	for i := range j.Goroutines {
 		for k := range j.Keys {
 			for range j.Others {
@@ -125,6 +138,7 @@ func holdAll(ctx context.Context, sys system, j job) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -150,6 +164,7 @@ func measureCycles(ctx context.Context, c clock, lanes []*lane, d time.Duration)
 			r.Note = l.result.Note
 		}
 	}
+
 	r.Times = times.sparse()
 	return r
 }
@@ -182,6 +197,7 @@ func inAll(lanes []*lane, f func(l *lane)) {
 	for _, l := range lanes {
 		wg.Go(func() { f(l) })
 	}
+
 	wg.Wait()
 }
 
@@ -189,12 +205,14 @@ func inAll(lanes []*lane, f func(l *lane)) {
 func cancelStuck(ctx context.Context, c clock, lanes []*lane) {
 	tick := time.NewTicker(stuckAfter / 10)
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
+
 		for _, l := range lanes {
 			if since := l.since.Load(); since != 0 && c.now()-since > int64(stuckAfter) {
 				(*l.cancel.Load())()
@@ -226,6 +244,7 @@ func newLane(ctx context.Context, s session, c clock, name string, j job) *lane 
 	for k := range j.Keys {
 		l.mutexes = append(l.mutexes, j.Lock.newLock(s, fmt.Sprintf("%s:%d", name, k)))
 	}
+
 	l.renewContext()
 	return l
 }
@@ -243,6 +262,7 @@ func (l *lane) warmUp() {
 			l.timed(k, l.clock.now())
 		}
 	}
+
 	l.times, l.result.Cycles = histogram{}, 0
 }
 
@@ -264,6 +284,7 @@ func (l *lane) timed(k int, start int64) (now int64) {
 		l.result.Cycles++
 		l.times.add(now - start)
 	}
+
 	return now
 }
 
@@ -281,15 +302,18 @@ func (l *lane) cycle(k int) bool {
 			return l.check(err)
 		}
 	}
+
 	if !l.check(m.lock(l.ctx)) {
 		return false
 	}
+
 	l.since.Store(0)
 	l.inside++
 	alone := l.guards[k].enter(1, 1).alone
 	if !l.guards[k].leave(1, 0) || !alone {
 		l.result.Violations++
 	}
+
 	return l.check(m.unlock(l.ctx))
 }
 
@@ -299,6 +323,7 @@ func (l *lane) miscounted() int64 {
 	for i := range l.guards {
 		counted += l.guards[i].count
 	}
+
 	return max(counted-l.inside, l.inside-counted)
 }
 
@@ -313,8 +338,10 @@ func (l *lane) check(err error) bool {
 	default:
 		l.result.Failed++
 	}
+
 	if l.result.Note == "" {
 		l.result.Note = err.Error()
 	}
+
 	return false
 }

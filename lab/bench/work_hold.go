@@ -37,13 +37,16 @@ func workHold(ctx context.Context, l *link, j job, sys system) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	holds := make([]*hold, j.Keys)
 	for i := range holds {
 		name := fmt.Sprintf("%s:%d", j.Name, i)
 		holds[i] = &hold{name: name, mutex: s.mutex(name)}
 	}
+
 	start := time.Now()
 	var r holdResult
 	inParallel(holds, func(h *hold) { h.take(ctx, j.TTL) })
@@ -53,6 +56,7 @@ func workHold(ctx context.Context, l *link, j job, sys system) error {
 	if err := l.hear(ctx, "go", nil); err != nil {
 		return err
 	}
+
 	cpu := rig.OwnCPU()
 	time.Sleep(j.For)
 	r.CPU = rig.OwnCPU() - cpu
@@ -61,12 +65,15 @@ func workHold(ctx context.Context, l *link, j job, sys system) error {
 	if r.Resident, err = residentBytes(); err != nil {
 		return err
 	}
+
 	if err := l.hear(ctx, "probe", nil); err != nil {
 		return err
 	}
+
 	if err := probe(ctx, sys, j, holds, &r); err != nil {
 		return err
 	}
+
 	l.say("result", r)
 	return nil
 }
@@ -77,16 +84,19 @@ func probe(ctx context.Context, sys system, j job, holds []*hold, r *holdResult)
 	if err != nil {
 		return err
 	}
+
 	var lost, violations atomic.Int64
 	inParallel(holds, func(h *hold) {
 		if h.stuck {
 			return
 		}
+
 		free := other.mutex(h.name).try(ctx) == nil
 		told := h.believed() != nil
 		if free || told {
 			lost.Add(1)
 		}
+
 		if free && !told {
 			violations.Add(1)
 		}
@@ -96,10 +106,12 @@ func probe(ctx context.Context, sys system, j job, holds []*hold, r *holdResult)
 		if h.stuck {
 			r.Stuck++
 		}
+
 		if err := h.failure.Load(); err != nil && r.Note == "" {
 			r.Note = (*err).Error()
 		}
 	}
+
 	return nil
 }
 
@@ -113,9 +125,11 @@ func inParallel(holds []*hold, f func(h *hold)) {
 			}
 		})
 	}
+
 	for _, h := range holds {
 		work <- h
 	}
+
 	close(work)
 	wg.Wait()
 }

@@ -36,16 +36,20 @@ func (j job) useOnce(ctx context.Context, s session, n int) error {
 		ctx, cancel = context.WithTimeout(ctx, j.Deadline)
 		defer cancel()
 	}
+
 	m := s.mutex(j.Name + ":" + strconv.Itoa(n))
 	if j.Try {
 		if err := m.try(ctx); err != nil {
 			return err
 		}
+
 		return m.unlock(ctx)
 	}
+
 	if d, ok := m.(doer); ok {
 		return d.do(ctx, func(context.Context) {})
 	}
+
 	for m.lock(ctx) != nil {
 		select {
 		case <-ctx.Done():
@@ -53,6 +57,7 @@ func (j job) useOnce(ctx context.Context, s session, n int) error {
 		case <-time.After(callAgainAfter):
 		}
 	}
+
 	return m.unlock(ctx)
 }
 
@@ -62,6 +67,7 @@ func workCapacity(ctx context.Context, l *link, j job, sys system) error {
 	if err != nil {
 		return err
 	}
+
 	l.say("ready", nil)
 	var names, done atomic.Int64
 	var isOver atomic.Bool
@@ -75,6 +81,7 @@ func workCapacity(ctx context.Context, l *link, j job, sys system) error {
 			}
 		})
 	}
+
 	time.Sleep(j.For) // for the connections
 	before := done.Load()
 	time.Sleep(j.For)
@@ -91,6 +98,7 @@ func workOutage(ctx context.Context, l *link, j job, sys system) error {
 	if err != nil {
 		return err
 	}
+
 	crowd := &rig.Crowd{
 		Rate: j.Rate, Command: s.(sharedSession).ownCommand,
 		Call: func(ctx context.Context, n int) error { return j.useOnce(ctx, s, n) },
@@ -101,9 +109,11 @@ func workOutage(ctx context.Context, l *link, j job, sys system) error {
 	if err := l.hear(ctx, "fails", &failed); err != nil {
 		return err
 	}
+
 	if err := l.hear(ctx, "back", &back); err != nil {
 		return err
 	}
+
 	var r outageResult
 	for catchUp := time.Duration(0); !r.HasRecovered && time.Since(back) < j.For; {
 		time.Sleep(rig.Moment)
@@ -111,10 +121,12 @@ func workOutage(ctx context.Context, l *link, j job, sys system) error {
 		if hasPendingBefore(tallies, back) {
 			catchUp = time.Since(back)
 		}
+
 		r = judgeOutage(tallies, failed, back, time.Now())
 		r.CatchUp = catchUp
 		r.HasRecovered = time.Since(back) > max(r.Recovery+rig.InTime, catchUp)+steadyFor
 	}
+
 	l.say("result", r)
 	os.Exit(0) // the goroutine that waits for the end of the input may get no CPU beside a crowd that has not recovered
 	return nil
@@ -126,6 +138,7 @@ func hasPendingBefore(tallies []rig.Tally, at time.Time) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -137,12 +150,15 @@ func judgeOutage(tallies []rig.Tally, failed, back, now time.Time) (r outageResu
 		if end.Before(failed) {
 			r.Healthy = r.Peak
 		}
+
 		if !t.From.Before(back) {
 			r.FailedCommands += t.FailedCommands
 		}
+
 		if isFinal := now.Sub(end) > rig.InTime; isFinal && !t.Works() {
 			r.Recovery = max(0, end.Sub(back))
 		}
 	}
+
 	return r
 }

@@ -38,27 +38,33 @@ func workHolder(ctx context.Context, l *link, j job, sys system) error {
 	if err != nil {
 		return err
 	}
+
 	h := &hold{name: j.Name, mutex: s.mutex(j.Name)}
 	if err := lockFree(ctx, h.mutex); err != nil {
 		return err
 	}
+
 	h.keep(ctx, j.TTL)
 	l.say("held", nil)
 	if err := l.hear(ctx, "watch", nil); err != nil {
 		return err
 	}
+
 	contexts, err := contextsOf(ctx, s, h)
 	if err != nil {
 		return err
 	}
+
 	l.say("watching", nil)
 	c := newClock()
 	r := watch(c, h, contexts)
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
+
 	if err := h.mutex.unlock(ctx); err != nil {
 		r.UnlockError = err.Error()
 	}
+
 	r.StillHeld = s.mutex(j.Name).try(ctx) == errHeld
 	l.say("result", r)
 	return nil
@@ -71,12 +77,14 @@ func contextsOf(ctx context.Context, s session, h *hold) (contexts []context.Con
 	if !ok {
 		return nil, nil
 	}
+
 	bound, _ := w.boundContext(ctx) // ends with the hold
 	contexts = append(contexts, bound)
 	d, ok := s.mutex(h.name + ":do").(doer)
 	if !ok {
 		return contexts, nil
 	}
+
 	inside, ended := make(chan context.Context, 1), make(chan error, 1)
 	go func() { // ends with the loss of the lock, or with the process
 		ended <- d.do(ctx, func(ctx context.Context) {
@@ -97,11 +105,13 @@ func watch(c clock, h *hold, contexts []context.Context) watchResult {
 	if len(contexts) > 0 {
 		return askThroughPause(c, contexts)
 	}
+
 	<-h.renewed // a renewal fails, because the lock has expired or has another holder
 	r := watchResult{ToldAt: c.now(), By: "the renewal's error"}
 	if err := h.believed(); err != nil {
 		r.Note = "renewal: " + err.Error()
 	}
+
 	return r
 }
 
@@ -120,12 +130,14 @@ func askThroughPause(c clock, contexts []context.Context) watchResult {
 		if asked-last > int64(gapFrom) {
 			pass(asked)
 		}
+
 		alive := int64(0)
 		for _, ctx := range contexts {
 			if ctx.Err() == nil {
 				alive++
 			}
 		}
+
 		last = c.now()
 		switch {
 		case alive == 0:
@@ -137,6 +149,7 @@ func askThroughPause(c clock, contexts []context.Context) watchResult {
 			r.Gaps[len(r.Gaps)-1].Alive += alive
 		}
 	}
+
 	r.Note = "the holder did not learn of the loss"
 	return r
 }
@@ -147,20 +160,24 @@ func workWaiter(ctx context.Context, l *link, j job, sys system) error {
 	if err != nil {
 		return err
 	}
+
 	c := newClock()
 	l.say("ready", nil)
 	if err := l.hear(ctx, "go", nil); err != nil {
 		return err
 	}
+
 	h := &hold{name: j.Name, mutex: s.mutex(j.Name)}
 	if err := h.mutex.lock(ctx); err != nil {
 		return err
 	}
+
 	l.say("locked", c.now())
 	h.keep(ctx, j.TTL)
 	if err := l.hear(ctx, "ask", nil); err != nil {
 		return err
 	}
+
 	l.say("believes", h.believed() == nil)
 	return nil
 }
@@ -179,28 +196,34 @@ func workStall(ctx context.Context, l *link, j job, sys system) error {
 		return err
 	}
 	defer s.close()
+
 	other, err := sys.open(j.Addr, j.TTL)
 	if err != nil {
 		return err
 	}
+
 	c := newClock()
 	warm := s.mutex(j.Name + ":warm-up")
 	for range 3 {
 		if err := lockFree(ctx, warm); err != nil {
 			return err
 		}
+
 		if err := warm.unlock(ctx); err != nil {
 			return err
 		}
 	}
+
 	if err := lockFree(ctx, other.mutex(j.Name+":other")); err != nil { // connects the other client
 		return err
 	}
+
 	m := s.mutex(j.Name)
 	l.say("ready", nil)
 	if err := l.hear(ctx, "go", nil); err != nil {
 		return err
 	}
+
 	locking, cancel := context.WithCancel(ctx)
 	late := time.AfterFunc(j.For, cancel)
 	var r stallResult
@@ -216,6 +239,7 @@ func workStall(ctx context.Context, l *link, j job, sys system) error {
 			r.Violations++
 		}
 	}
+
 	l.say("result", r)
 	return nil
 }

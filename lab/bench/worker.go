@@ -54,12 +54,14 @@ func runWorker() {
 			if decoder.Decode(&m) != nil {
 				os.Exit(0)
 			}
+
 			l.in <- m
 		}
 	}()
 	if err := l.work(context.Background()); err != nil {
 		l.say("error", err.Error())
 	}
+
 	for range l.in { // waits for the end of the input
 	}
 }
@@ -69,13 +71,16 @@ func (l *link) work(ctx context.Context) error {
 	if err := l.hear(ctx, "job", &j); err != nil {
 		return err
 	}
+
 	if j.Kind == "burn" {
 		return burn(l)
 	}
+
 	sys, err := systemNamed(j.System)
 	if err != nil {
 		return err
 	}
+
 	var work func(context.Context, *link, job, system) error
 	switch j.Kind {
 	case "cycles":
@@ -99,9 +104,11 @@ func (l *link) work(ctx context.Context) error {
 	default:
 		return fmt.Errorf("no job %q", j.Kind)
 	}
+
 	if err := work(ctx, l, j, sys); err != nil {
 		return fmt.Errorf("%s of %s: %w", j.Kind, sys.name, err)
 	}
+
 	return nil
 }
 
@@ -111,6 +118,7 @@ func (l *link) say(kind string, data any) {
 	if err != nil {
 		m, _ = newMessage("error", err.Error()) // a string can be encoded
 	}
+
 	_ = l.out.Encode(m)
 }
 

@@ -25,15 +25,18 @@ func writePlots(srcDir, dstDir string) error {
 	if err != nil {
 		return err
 	}
+
 	tables := parseTables(string(page))
 	for _, p := range plots {
 		svg, err := p.render(tables)
 		if err != nil {
 			return fmt.Errorf("%s doesn't match lab/benchplot/plots.go: %w", pageName, err)
 		}
+
 		if err := os.WriteFile(filepath.Join(dstDir, p.file), svg, 0o644); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -30,6 +30,7 @@ func (b *bench) measureApplication(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", db.Kind, err)
 		}
 	}
+
 	return nil
 }
 
@@ -39,6 +40,7 @@ func (b *bench) measureApplicationOn(ctx context.Context, db target) error {
 	if db.Kind == sqlfence.SQLite { // more sessions would keep the file locked all the time
 		app.Sessions = 1
 	}
+
 	usual := buffer{Layout: counterHash, Entries: articles, Articles: articles}
 	backlog := buffer{Layout: counterHash, Entries: 2 * b.rows / articles * articles, Articles: articles}
 	var seen [3]database.Experience
@@ -63,10 +65,12 @@ func (b *bench) measureApplicationOn(ctx context.Context, db target) error {
 		if err := errors.Join(b.one.do(ctx, "FLUSHALL"), waiting.fill(ctx, b.one), usual.createTables(ctx, db)); err != nil {
 			return err
 		}
+
 		if err := runBeside(ctx, app, db.Database, &seen[i], phases[i]); err != nil {
 			return err
 		}
 	}
+
 	alone, usually, behind := p99Of(seen[0]), p99Of(seen[1]), p99Of(seen[2])
 	b.row(db.Kind.String(), rig.FormatNumber(alone, 1), rig.FormatNumber(usually, 1), rig.FormatNumber(behind, 1), rig.Thousands(last.perSecond()),
 		strconv.Itoa(len(seen[1].Conflicts)+len(seen[2].Conflicts)))
@@ -97,13 +101,16 @@ func (b *bench) countViews(ctx context.Context, articles int) error {
 		for id := from; id < min(from+step, articles); id++ {
 			fields = append(fields, id, amountOf(id))
 		}
+
 		if err := backoff.Sleep(ctx, time.Until(began.Add(time.Duration(from)*time.Second/usualRate)), nil); err != nil {
 			return err
 		}
+
 		if err := b.one.rdb.HSet(ctx, "views", fields...).Err(); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -112,5 +119,6 @@ func p99Of(e database.Experience) float64 {
 	if len(e.Latencies) == 0 {
 		return 0
 	}
+
 	return 1000 * rig.Percentile(e.Latencies, 99).Seconds()
 }

@@ -27,9 +27,11 @@ func row(kind sqlfence.Dialect, i, edition int) []any {
 	for j := range v {
 		args = append(args, v[j])
 	}
+
 	if kind == sqlfence.MariaDB {
 		args[6] = strings.NewReplacer("T", " ", "Z", "").Replace(v[5]) // a DATETIME
 	}
+
 	return append(args, int64(0))
 }
 
@@ -38,6 +40,7 @@ func (w *worker) rows() [][]any {
 	for i := range rows {
 		rows[i] = row(w.Kind, i, w.Buffer.Edition)
 	}
+
 	return rows
 }
 
@@ -54,6 +57,7 @@ func insert(kind sqlfence.Dialect, n int) string {
 			places[i] = fmt.Sprintf("$%d", i+1)
 		}
 	}
+
 	values := strings.TrimSuffix(strings.Repeat("("+strings.Join(places, ", ")+"), ", n), ", ")
 	text := "INSERT INTO " + table + " (" + columns() + ") VALUES " + values
 	set := make([]string, 0, width)
@@ -64,9 +68,11 @@ func insert(kind sqlfence.Dialect, n int) string {
 			set = append(set, name+" = excluded."+name)
 		}
 	}
+
 	if kind == sqlfence.MariaDB {
 		return text + " ON DUPLICATE KEY UPDATE " + strings.Join(set, ", ")
 	}
+
 	return text + " ON CONFLICT (id) DO UPDATE SET " + strings.Join(set, ", ")
 }
 
@@ -76,9 +82,11 @@ func (w *worker) bulk(ctx context.Context, db *sql.DB) error {
 	if err := db.PingContext(ctx); err != nil {
 		return err
 	}
+
 	if err := w.begin(); err != nil {
 		return err
 	}
+
 	var err error
 	switch w.Kind {
 	case sqlfence.Postgres:
@@ -89,9 +97,11 @@ func (w *worker) bulk(ctx context.Context, db *sql.DB) error {
 	default:
 		err = insertPrepared(ctx, db, rows, insert(w.Kind, 1))
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return w.end(len(rows))
 }
 
@@ -101,7 +111,9 @@ func copyRows(ctx context.Context, db *sql.DB, rows [][]any) error {
 	if err != nil {
 		return err
 	}
+
 	defer func() { _ = conn.Close() }() // back to the pool
+
 	r, pipe := io.Pipe()
 	go func() { // ends with the reader
 		var b []byte
@@ -110,15 +122,19 @@ func copyRows(ctx context.Context, db *sql.DB, rows [][]any) error {
 				if i > 0 {
 					b = append(b, '\t')
 				}
+
 				b = fmt.Append(b, v)
 			}
+
 			if b = append(b, '\n'); len(b) > 60<<10 {
 				if _, err := pipe.Write(b); err != nil {
 					return
 				}
+
 				b = b[:0]
 			}
 		}
+
 		_, err := pipe.Write(b)
 		_ = pipe.CloseWithError(err) // nil means the end of the data
 	}()
@@ -136,25 +152,31 @@ func insertRows(ctx context.Context, db *sql.DB, rows [][]any, text string, each
 		if err != nil {
 			return err
 		}
+
 		for done := 0; done < inTx && len(rows) > 0; done += each {
 			n := min(each, len(rows))
 			if n < each {
 				text = insert(sqlfence.MariaDB, n)
 			}
+
 			args := make([]any, 0, n*width)
 			for _, row := range rows[:n] {
 				args = append(args, row...)
 			}
+
 			if _, err := tx.ExecContext(ctx, text, args...); err != nil {
 				_ = tx.Rollback() // the first error is the cause
 				return err
 			}
+
 			rows = rows[n:]
 		}
+
 		if err := tx.Commit(); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -164,15 +186,19 @@ func insertPrepared(ctx context.Context, db *sql.DB, rows [][]any, text string) 
 	if err != nil {
 		return err
 	}
+
 	defer func() { _ = tx.Rollback() }() // does nothing after the commit
+
 	one, err := tx.PrepareContext(ctx, text)
 	if err != nil {
 		return err
 	}
+
 	for _, row := range rows {
 		if _, err := one.ExecContext(ctx, row...); err != nil {
 			return err
 		}
 	}
+
 	return tx.Commit()
 }

@@ -63,6 +63,7 @@ func (b *bench) bufferOf(l layout) buffer {
 	case largeStream:
 		u.Entries = min(500, 1+b.rows/200)
 	}
+
 	return u
 }
 
@@ -73,6 +74,7 @@ func (b *bench) buffers(layouts ...layout) (all []buffer) {
 			all = append(all, b.bufferOf(l))
 		}
 	}
+
 	return all
 }
 
@@ -81,6 +83,7 @@ func (u buffer) mappings() []flush.Mapping {
 	if u.HasParents {
 		return u.mappingsWithParents()
 	}
+
 	id := []flush.Column{{Name: "id", Type: flush.Int64}}
 	switch u.Layout {
 	case mirror, followed:
@@ -98,10 +101,12 @@ func (u buffer) mappings() []flush.Mapping {
 		return []flush.Mapping{{Keys: "log:{id}", Source: flush.Streams, Scan: time.Hour, Table: "log", Create: true, Key: id,
 			Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "body", Type: flush.Text}}}}
 	}
+
 	name := "{id}"
 	if u.Articles < u.Entries {
 		name += ":{day}"
 	}
+
 	all := make([]flush.Mapping, max(1, u.Mappings))
 	for i := range all {
 		m := flush.Mapping{Take: true, Table: "articles", Write: flush.Update, Key: id,
@@ -111,8 +116,10 @@ func (u buffer) mappings() []flush.Mapping {
 		} else {
 			m.Keys, m.Source, m.Follow = u.counterPrefix(i)+name, flush.Strings, u.Follows
 		}
+
 		all[i] = m
 	}
+
 	return all
 }
 
@@ -121,6 +128,7 @@ func (u buffer) keyPrefix() string {
 	if u.IsTagged {
 		return "p:{" + job + "}:"
 	}
+
 	return "p:"
 }
 
@@ -129,6 +137,7 @@ func (u buffer) counterPrefix(article int) string {
 	if u.Mappings == 0 {
 		return "views:"
 	}
+
 	return "views" + strconv.Itoa(article%u.Mappings) + ":"
 }
 
@@ -142,6 +151,7 @@ func (u buffer) fill(ctx context.Context, on *servers) error {
 	if err != nil {
 		return err
 	}
+
 	var errs [2]error
 	var writers sync.WaitGroup
 	for w := range errs {
@@ -153,6 +163,7 @@ func (u buffer) fill(ctx context.Context, on *servers) error {
 			}
 		})
 	}
+
 	writers.Wait()
 	return errors.Join(errs[:]...)
 }
@@ -165,6 +176,7 @@ func (u buffer) addEntries(ctx context.Context, p redis.Pipeliner, markSHA strin
 		if u.HasOrphans && i%orphanEvery == 0 {
 			args = append(args, u.orphan(i)...)
 		}
+
 		switch {
 		case u.Layout == mirror:
 			p.EvalSha(ctx, markSHA, keys.Mark(u.keyPrefix()+strconv.Itoa(first+i)), append([]any{"U", "HSET"}, hash(i, u.Edition)...)...)
@@ -183,6 +195,7 @@ func (u buffer) addEntries(ctx context.Context, p redis.Pipeliner, markSHA strin
 			args = append(args, u.counterPrefix(i%u.Articles)+u.counterName(i), amountOf(i%u.Articles))
 		}
 	}
+
 	if args != nil {
 		command := map[layout][]any{counterHash: {"HSET", "views"}, hashWithSQL: {"HSET", "views"}, counterKeys: {"MSET"}, visitQueue: {"RPUSH", "visits"}}[u.Layout]
 		p.Do(ctx, append(command, args...)...)
@@ -195,6 +208,7 @@ func (u buffer) counterName(i int) string {
 	if u.Articles < u.Entries {
 		return strconv.Itoa(i%u.Articles) + ":" + strconv.Itoa(i/u.Articles)
 	}
+
 	return strconv.Itoa(i)
 }
 
@@ -203,13 +217,16 @@ func (u buffer) createTables(ctx context.Context, db target) error {
 	if err := db.dropTables(ctx); err != nil {
 		return err
 	}
+
 	if err := db.exec(ctx, u.tableStatements(db.Kind)...); err != nil {
 		return err
 	}
+
 	sink, err := flush.NewSQL(db.pool, db.Kind, u.mappings())
 	if err != nil {
 		return err
 	}
+
 	return errors.Join(sink.Migrate(ctx), db.settle(ctx))
 }
 
@@ -232,6 +249,7 @@ func (u buffer) tableStatements(kind sqlfence.Dialect) []string {
 		return []string{fmt.Sprintf(create, "PRIMARY KEY"),
 			fmt.Sprintf("SET STATEMENT unique_checks = 0, foreign_key_checks = 0 FOR INSERT INTO articles SELECT seq, %s FROM seq_0_to_%d", values, u.Articles-1), "ANALYZE TABLE articles"}
 	}
+
 	return []string{fmt.Sprintf(create, "PRIMARY KEY"),
 		fmt.Sprintf("WITH RECURSIVE ids(id) AS (SELECT 0 UNION ALL SELECT id + 1 FROM ids LIMIT %d) INSERT INTO articles SELECT id, %s FROM ids", u.Articles, values), "ANALYZE articles"}
 }
@@ -249,13 +267,16 @@ func (u buffer) checkWritten(ctx context.Context, db *sql.DB) error {
 	default:
 		query = fmt.Sprintf("SELECT count(*) * %d, count(CASE WHEN views = 1000 + %[1]d * (1 + id %% 97) THEN 1 END) * %[1]d FROM articles WHERE views <> 1000", u.Entries/u.Articles)
 	}
+
 	var found, right int
 	if err := db.QueryRowContext(ctx, query).Scan(&found, &right); err != nil {
 		return err
 	}
+
 	if found != u.Entries || right != u.Entries {
 		return fmt.Errorf("the table should have %d entries, but has %d, of which %d are right", u.Entries, found, right)
 	}
+
 	return nil
 }
 
@@ -264,14 +285,17 @@ func (u buffer) checkEmptied(ctx context.Context, on *servers) error {
 	if u.Layout == mirror {
 		return checkMarks(ctx, on, 0)
 	}
+
 	if u.HasOrphans {
 		return nil // the worker stops after the last valid entry
 	}
+
 	return each(len(on.primaries), func(i int) error {
 		keys, err := on.primaries[i].Keys(ctx, "vi*").Result()
 		if len(keys) > 0 {
 			return fmt.Errorf("%d keys are left in Redis, such as %s", len(keys), strings.Join(keys[:min(3, len(keys))], ", "))
 		}
+
 		return err
 	})
 }
@@ -282,5 +306,6 @@ func checkMarks(ctx context.Context, on *servers, want int) error {
 	if err == nil && int(marks) != want {
 		return fmt.Errorf("%d keys are marked, want %d", marks, want)
 	}
+
 	return err
 }

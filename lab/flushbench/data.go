@@ -61,6 +61,7 @@ func hash(i, edition int) []any {
 	for j, v := range values(i, edition) {
 		args = append(args, fields[j], v)
 	}
+
 	return args
 }
 
@@ -70,6 +71,7 @@ func markInPipelines(ctx context.Context, rdb redis.Cmdable, each, n, edition in
 	if err != nil {
 		return err
 	}
+
 	keys := flush.KeysOf("", job)
 	return inPipelines(ctx, rdb, each, n, func(p redis.Pipeliner, i int) {
 		p.EvalSha(ctx, sha, keys.Mark(key(i)), append([]any{"U", "HSET"}, hash(i, edition)...)...)
@@ -83,9 +85,11 @@ func inPipelines(ctx context.Context, rdb redis.Cmdable, each, n int, add func(p
 		for i := start; i < min(n, start+each); i++ {
 			add(p, i)
 		}
+
 		if _, err := p.Exec(ctx); err != nil {
 			return fmt.Errorf("write to Redis: %w", err)
 		}
 	}
+
 	return nil
 }

@@ -42,6 +42,7 @@ func (b *bench) measureFollow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	db := b.preferred(sqlfence.Postgres)
 	b.section("Delay with follow", "A writer changes random hashes and marks nothing. Plain SQL watches one write in %d in %s, every %s. "+
 		"The commands while nothing changes are those of the busiest server, with those inside scripts.", writesPerTick, db.Kind, writeEvery)
@@ -51,6 +52,7 @@ func (b *bench) measureFollow(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", both[i].name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -59,22 +61,26 @@ func (b *bench) followOn(ctx context.Context, db target, on *servers, n int) err
 	if err := b.prepare(ctx, trial{buffer: buffer{Layout: followed, Entries: n}, db: db, on: on}); err != nil {
 		return err
 	}
+
 	a := &application{servers: on, db: db.pool, editions: make([]int, n)}
 	for _, method := range []string{"notifications", "tracking"} {
 		b.say("%s, follow with %s", on.name, method)
 		if err := on.notify(ctx, method == "notifications"); err != nil {
 			return err
 		}
+
 		_, err := b.runWorker(ctx, trial{buffer: buffer{Layout: followed}, db: db, on: on, start: running, done: func(c cell) error {
 			if c.Method != method {
 				return fmt.Errorf("the worker follows with %q", c.Method)
 			}
+
 			return b.measureDelays(ctx, a, method)
 		}})
 		if err != nil {
 			return fmt.Errorf("%s: %w", method, err)
 		}
 	}
+
 	return nil
 }
 
@@ -107,13 +113,16 @@ func (b *bench) measureDelays(ctx context.Context, a *application, method string
 	if err = errors.Join(err, <-wrote); err != nil {
 		return err
 	}
+
 	if err := poll(ctx, 100*time.Millisecond, func() error { return checkPoints(ctx, a.db, a.editions) }); err != nil {
 		return err
 	}
+
 	idle, err := b.countIdleCommands(ctx, a.servers)
 	if err != nil {
 		return err
 	}
+
 	b.row(a.name, method, rig.Thousands(len(a.editions)), rig.Thousands(float64(len(keys))/took.Seconds()), rig.FormatNumber(rig.Percentile(delays, 50).Seconds(), 2),
 		rig.FormatNumber(rig.Percentile(delays, 99).Seconds(), 2), rig.Thousands(idle))
 	return nil
@@ -130,10 +139,12 @@ func (a *application) changeKeys(ctx context.Context, keys []int, probes chan<- 
 		if err != nil {
 			return err
 		}
+
 		probes <- probe{int64(first + some[0]), pointsOf(some[0], a.editions[some[0]]), sent}
 		due = due.Add(writeEvery)
 		time.Sleep(time.Until(due))
 	}
+
 	return nil
 }
 
@@ -147,16 +158,20 @@ func (a *application) watchRows(ctx context.Context, probes <-chan probe) (delay
 				p = <-probes
 				open[p.id] = p
 			}
+
 			if time.Since(p.sent) > patience {
 				return nil, fmt.Errorf("%d watched changes have not reached their rows", len(open))
 			}
+
 			arrived, err := a.removeArrived(ctx, open)
 			if err != nil {
 				return nil, err
 			}
+
 			delays = append(delays, arrived...)
 		}
 	}
+
 	return delays, nil
 }
 
@@ -166,21 +181,25 @@ func (a *application) removeArrived(ctx context.Context, open map[int64]probe) (
 	for id := range open {
 		ids = append(ids, strconv.FormatInt(id, 10))
 	}
+
 	found, err := a.db.QueryContext(ctx, "SELECT id, points FROM "+table+" WHERE id IN ("+strings.Join(ids, ",")+")")
 	if err != nil {
 		return nil, err
 	}
 	defer found.Close()
+
 	for found.Next() {
 		var id, points int64
 		if err := found.Scan(&id, &points); err != nil {
 			return nil, err
 		}
+
 		if p := open[id]; p.points == points {
 			ages = append(ages, time.Since(p.sent))
 			delete(open, id)
 		}
 	}
+
 	return ages, found.Err()
 }
 
@@ -190,12 +209,15 @@ func checkPoints(ctx context.Context, db *sql.DB, editions []int) error {
 	for i, edition := range editions {
 		want += pointsOf(i, edition)
 	}
+
 	if err := db.QueryRowContext(ctx, "SELECT COUNT(*), COALESCE(SUM(points), 0) FROM "+table).Scan(&rows, &got); err != nil {
 		return err
 	}
+
 	if rows != int64(len(editions)) || got != want {
 		return fmt.Errorf("the table has %d rows with %d points, want %d with %d", rows, got, len(editions), want)
 	}
+
 	return nil
 }
 
@@ -205,11 +227,13 @@ func (b *bench) countIdleCommands(ctx context.Context, on *servers) (most float6
 	if b.rows < 10_000 {
 		span = time.Second
 	}
+
 	time.Sleep(span / 3) // for the last acknowledgement
 	before, err := on.readInfo(ctx, "Stats", "total_commands_processed")
 	if err != nil {
 		return 0, err
 	}
+
 	began := time.Now()
 	time.Sleep(span)
 	after, err := on.readInfo(ctx, "Stats", "total_commands_processed")
@@ -217,5 +241,6 @@ func (b *bench) countIdleCommands(ctx context.Context, on *servers) (most float6
 		commands := after[i] - before[i] - 1 // without the first INFO
 		most = max(most, commands/time.Since(began).Seconds())
 	}
+
 	return most, err
 }

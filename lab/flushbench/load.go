@@ -23,16 +23,20 @@ func (b *bench) measureLoads(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		if err := b.one.do(ctx, "FLUSHALL"); err != nil {
 			return err
 		}
+
 		loaded, err := b.runWorker(ctx, trial{buffer: u, db: db, do: doLoad})
 		if err = errors.Join(err, b.checkLoaded(ctx, db, u.Entries)); err != nil {
 			return fmt.Errorf("%s: %w", db.Kind, err)
 		}
+
 		b.row(db.Kind.String(), rig.FormatNumber(flushed.Took.Seconds(), 1), rig.FormatNumber(loaded.Took.Seconds(), 1), rig.FormatNumber(loaded.Took.Seconds()/flushed.Took.Seconds(), 2),
 			rig.FormatNumber(loaded.totalCPU().Seconds()/flushed.totalCPU().Seconds(), 2), rig.Thousands(loaded.peakMiB()))
 	}
+
 	return nil
 }
 
@@ -43,17 +47,21 @@ func (b *bench) checkLoaded(ctx context.Context, db target, rows int) error {
 	if err != nil {
 		return err
 	}
+
 	var got, want int64
 	for _, reply := range replies {
 		points, _ := reply.Int64() // a wrong value spoils the sum
 		got += points
 	}
+
 	if err := db.pool.QueryRowContext(ctx, "SELECT SUM(points) FROM "+table).Scan(&want); err != nil {
 		return err
 	}
+
 	if got != want {
 		return fmt.Errorf("the keys have %d points, and the rows %d", got, want)
 	}
+
 	return nil
 }
 
@@ -61,23 +69,29 @@ func (b *bench) checkLoaded(ctx context.Context, db target, rows int) error {
 func (w *worker) loadRows(ctx context.Context, db *sql.DB) error {
 	rdb := newClient(w.Redis, w.Proxies)
 	defer func() { _ = rdb.Close() }() // all requests have ended
+
 	sink, err := flush.NewSQL(db, w.Kind, w.Buffer.mappings())
 	if err != nil {
 		return err
 	}
+
 	engine, err := flush.New(goredisconn.New(rdb), sink, flush.Config{Job: job, Mappings: w.Buffer.mappings()})
 	if err != nil {
 		return err
 	}
+
 	if err := errors.Join(sink.Check(ctx), w.begin()); err != nil {
 		return err
 	}
+
 	loaded, err := engine.Load(ctx, sink, flush.LoadOptions{})
 	if err != nil {
 		return err
 	}
+
 	if !loaded.HoldEnded || loaded.Tables[0].Created != w.Buffer.Entries {
 		return fmt.Errorf("the load should create %d keys and end the hold, but returned %+v", w.Buffer.Entries, loaded)
 	}
+
 	return w.end(w.Buffer.Entries)
 }

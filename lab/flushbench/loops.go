@@ -40,13 +40,16 @@ func (w *worker) runLoop(ctx context.Context, db *sql.DB) error {
 	ctx = context.WithoutCancel(ctx) // drivers are faster if they need not watch it
 	l := &loop{worker: w, rdb: newClient(w.Redis, w.Proxies), db: db, step: loopBatch(w.Batch), prepared: make(map[string]*sql.Stmt)}
 	defer func() { _ = l.rdb.Close() }() // all requests have ended
+
 	if err := errors.Join(l.rdb.Ping(ctx).Err(), db.PingContext(ctx), w.begin()); err != nil {
 		return err
 	}
+
 	drain := map[layout]func(context.Context) error{counterHash: l.drainHash, counterKeys: l.drainKeys, visitQueue: l.drainQueue}[w.Buffer.Layout]
 	if err := drain(ctx); err != nil {
 		return err
 	}
+
 	return w.end(int(w.written.Load()))
 }
 
@@ -56,10 +59,12 @@ func (l *loop) drainHash(ctx context.Context) error {
 	if err := l.rdb.Rename(ctx, "views", renamed).Err(); err != nil {
 		return err
 	}
+
 	err := inSteps(ctx, l.rdb.HScan(ctx, renamed, 0, "", int64(l.step)), 2*l.step, func(pairs []string) error { return l.writeCounters(ctx, pairs) })
 	if err != nil {
 		return err
 	}
+
 	return l.rdb.Unlink(ctx, renamed).Err()
 }
 
@@ -69,16 +74,19 @@ func (l *loop) drainKeys(ctx context.Context) error {
 		for _, key := range keys {
 			pipe.GetDel(ctx, key)
 		}
+
 		replies, err := pipe.Exec(ctx)
 		if err != nil && !errors.Is(err, redis.Nil) {
 			return err
 		}
+
 		pairs := make([]string, 0, 2*len(keys))
 		for i, reply := range replies {
 			if reply.Err() == nil { // SCAN can return a key twice
 				pairs = append(pairs, strings.TrimPrefix(keys[i], "views:"), reply.(*redis.StringCmd).Val())
 			}
 		}
+
 		return l.writeCounters(ctx, pairs)
 	})
 }
@@ -92,9 +100,11 @@ func inSteps(ctx context.Context, scan *redis.ScanCmd, n int, f func([]string) e
 			if err := f(texts); err != nil {
 				return err
 			}
+
 			texts = texts[:0]
 		}
 	}
+
 	return errors.Join(results.Err(), f(texts))
 }
 
@@ -104,10 +114,12 @@ func (l *loop) drainQueue(ctx context.Context) error {
 		if errors.Is(err, redis.Nil) {
 			return nil
 		}
+
 		visits := make([]entry, len(texts))
 		for i, text := range texts {
 			err = errors.Join(err, json.Unmarshal([]byte(text), &visits[i]))
 		}
+
 		if err = errors.Join(err, l.write(ctx, visits)); err != nil {
 			return err
 		}
@@ -123,8 +135,10 @@ func (l *loop) writeCounters(ctx context.Context, pairs []string) error {
 		if err := errors.Join(badID, badViews); err != nil {
 			return err
 		}
+
 		counters[i] = entry{Article: id, Amount: views}
 	}
+
 	slices.SortFunc(counters, func(a, b entry) int { return cmp.Compare(a.Article, b.Article) })
 	return l.write(ctx, counters)
 }
@@ -134,15 +148,18 @@ func (l *loop) write(ctx context.Context, entries []entry) (err error) {
 	if len(entries) == 0 {
 		return nil
 	}
+
 	text := l.statementFor(len(entries))
 	if l.prepared[text] == nil {
 		if l.prepared[text], err = l.db.PrepareContext(ctx, text); err != nil {
 			return err
 		}
 	}
+
 	if _, err := l.prepared[text].ExecContext(ctx, l.argumentsFor(entries)...); err != nil {
 		return err
 	}
+
 	l.countWritten(len(entries))
 	return nil
 }
@@ -166,6 +183,7 @@ func (l *loop) statementFor(n int) string {
 	case l.Kind == sqlfence.MariaDB:
 		return "UPDATE (SELECT ? AS n, ? AS id UNION ALL VALUES (?, ?)" + strings.Repeat(", (?, ?)", n-2) + ") AS d STRAIGHT_JOIN articles ON articles.id = d.id SET views = views + d.n"
 	}
+
 	return "UPDATE articles SET views = views + d.column1 FROM (VALUES (?, ?)" + strings.Repeat(", (?, ?)", n-1) + ") AS d WHERE id = d.column2"
 }
 
@@ -174,16 +192,20 @@ func (l *loop) argumentsFor(entries []entry) []any {
 	if l.Buffer.Layout == visitQueue {
 		width = 3
 	}
+
 	if l.Kind == sqlfence.Postgres && n > 1 {
 		amounts, articles, paths := make([]int64, n), make([]int64, n), make([]string, n)
 		for i, e := range entries {
 			amounts[i], articles[i], paths[i] = e.Amount, e.Article, e.Path
 		}
+
 		return []any{amounts, articles, paths}[:width]
 	}
+
 	args := make([]any, 0, n*width)
 	for _, e := range entries {
 		args = append(args, []any{e.Amount, e.Article, e.Path}[:width]...)
 	}
+
 	return args
 }

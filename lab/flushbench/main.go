@@ -71,13 +71,16 @@ const (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+
 	if os.Getenv(asWorker) != "" {
 		if err := work(ctx); err != nil {
 			fmt.Fprintln(os.Stderr, "flushbench: worker:", err)
 			os.Exit(1)
 		}
+
 		return
 	}
+
 	var o options
 	flag.BoolVar(&o.quick, "quick", false, "one round with 50,000 rows")
 	flag.StringVar(&o.only, "only", allParts, "the parts to run")
@@ -110,9 +113,11 @@ func (o options) check() error {
 	if !rig.Supported {
 		return errors.New("this needs Linux: it reads /proc")
 	}
+
 	if o.rows < 10 || o.rounds < 1 || o.backlog < 1 {
 		return errors.New("-rows must be at least 10, and -rounds and -backlog at least 1")
 	}
+
 	return errors.Join(checkList("part", o.only, allParts), checkList("database", o.db, allDatabases), checkList("layout", o.layouts, allLayouts))
 }
 
@@ -122,6 +127,7 @@ func checkList(what, list, choices string) error {
 			return fmt.Errorf("unknown %s %q: choose from %s", what, name, choices)
 		}
 	}
+
 	return nil
 }
 
@@ -131,29 +137,37 @@ func run(ctx context.Context, out io.Writer, o options) (err error) {
 	if err := b.check(); err != nil {
 		return err
 	}
+
 	if b.profile != "" {
 		if err := os.MkdirAll(b.profile, 0o755); err != nil {
 			return err
 		}
 	}
+
 	if b.host.Dir, err = os.MkdirTemp("", "flushbench-"); err != nil {
 		return err
 	}
+
 	defer func() { err = errors.Join(err, os.RemoveAll(b.host.Dir)) }()
 	defer b.host.End()
+
 	if err := b.host.Try(func() { b.one = b.connect("one server", redistest.Start(b.host)) }); err != nil {
 		return err
 	}
+
 	var dialects []sqlfence.Dialect
 	for name := range strings.SplitSeq(b.db, ",") {
 		dialects = append(dialects, kinds[name])
 	}
+
 	for name := range strings.SplitSeq(b.layouts, ",") {
 		b.selected = append(b.selected, layout(name))
 	}
+
 	if err := b.startDatabases(ctx, dialects); err != nil {
 		return err
 	}
+
 	b.printMachine(ctx)
 	return b.runParts(ctx, began)
 }
@@ -168,22 +182,27 @@ func (b *bench) runParts(ctx context.Context, began time.Time) (failures error) 
 			b.paragraph("**The part %s FAILED, so its figures are incomplete:** %v", name, err)
 			name += " (FAILED)"
 		}
+
 		if ctx.Err() != nil {
 			return failures
 		}
+
 		times = append(times, []string{name, rig.Thousands(time.Since(partBegan).Seconds())})
 		b.say("the part %s took %.0f s", name, time.Since(partBegan).Seconds())
 	}
+
 	b.printRatios()
 	b.section("Time of the run", "The whole run includes the start of the servers.")
 	b.head("lr", "part", "s")
 	for _, line := range times {
 		b.row(line...)
 	}
+
 	b.row("the whole run", rig.Thousands(time.Since(began).Seconds()))
 	if len(b.others) > 0 {
 		b.paragraph("%s", rig.DescribeOthers(rig.Median(b.others), slices.Max(b.others)))
 	}
+
 	return failures
 }
 
@@ -194,9 +213,11 @@ func (b *bench) tidy(ctx context.Context) (err error) {
 			err = errors.Join(err, on.do(ctx, "FLUSHALL"), on.notify(ctx, false))
 		}
 	}
+
 	for _, db := range b.databases {
 		err = errors.Join(err, db.dropTables(ctx))
 	}
+
 	return err
 }
 
@@ -206,10 +227,12 @@ func (b *bench) printMachine(ctx context.Context) {
 	if err != nil {
 		version = "of an unknown version"
 	}
+
 	settings := "default settings"
 	if b.batch != 0 {
 		settings = fmt.Sprint("batches of ", b.batch)
 	}
+
 	fmt.Fprintf(b.out, "* %s; %s; redis-server %s\n", rig.DescribeMachine(time.Now()), runtime.Version(), version)
 	fmt.Fprintf(b.out, "* %s; rounds: %d; plain SQL checks the tables after each measurement\n", settings, b.rounds)
 }
@@ -218,5 +241,6 @@ func (b *bench) say(format string, args ...any) {
 	if b.silent {
 		return
 	}
+
 	fmt.Fprintf(os.Stderr, "%s "+format+"\n", append([]any{time.Now().Format("15:04:05")}, args...)...)
 }

@@ -25,14 +25,18 @@ func (b *bench) measureMemory(ctx context.Context) error {
 		case mirror:
 			u.Entries = max(1, b.backlog/20)
 		}
+
 		c, err := b.measure(ctx, trial{buffer: u, db: db})
 		if err != nil {
 			return err
 		}
+
 		b.row(db.Kind.String(), string(u.Layout), rig.Thousands(u.Entries), rig.Thousands(c.peakMiB()), rig.Thousands(c.perSecond()))
 	}
+
 	if earlierName != "" {
 		b.paragraph("The highest peak of a flush in the parts above was %s MiB, in %s.", rig.Thousands(earlier.peakMiB()), earlierName)
 	}
+
 	return nil
 }

@@ -15,6 +15,7 @@ func (b *bench) measureDistance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	b.section("Distance", "%s %s", about, aboutTheClock)
 	b.headOfComparison("2 ms away", "without a delay", "database", "layout")
 	var shares []float64
@@ -24,14 +25,17 @@ func (b *bench) measureDistance(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
+
 			texts := b.compare("2 ms away ÷ the same proxies without a delay", all[0], all[1], db.Kind.String(), string(u.Layout))
 			b.row(texts...)
 			shares = append(shares, all[0].median(func(c cell) float64 { return 100 * c.proxies.Seconds() / c.Took.Seconds() }))
 		}
 	}
+
 	if len(shares) > 0 {
 		b.paragraph("With the delay, the proxies used %.0f to %.0f %% of one core.", slices.Min(shares), slices.Max(shares))
 	}
+
 	return nil
 }
 
@@ -40,16 +44,19 @@ func (b *bench) measureCluster(ctx context.Context) error {
 	if _, err := b.oneAndThree(); err != nil {
 		return err
 	}
+
 	about, err := b.describeDistance(ctx)
 	if err != nil {
 		return err
 	}
+
 	u, db := b.bufferOf(counterKeys), b.preferred(sqlfence.Postgres)
 	b.section("Cluster, 2 ms away", "The keys have no hash tag. All servers share the cores. %s %s", about, aboutTheClock)
 	all, err := b.inTurns(ctx, trial{buffer: u, db: db, path: away, on: b.three}, trial{buffer: u, db: db, path: away})
 	if err != nil {
 		return err
 	}
+
 	b.headOfComparison(b.three.name, b.one.name, "database")
 	texts := b.compare("taken keys on 3 primaries ÷ one server, 2 ms away", all[0], all[1], db.Kind.String())
 	b.row(texts...)
@@ -62,6 +69,7 @@ func (b *bench) measureTrips(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	rows := min(b.rows, 50_000)
 	b.section("Round trips for 1,000 rows", "A running job is paused, gets %s rows and is resumed, 2 ms away. A round trip begins whenever the worker writes "+
 		"to a connection after a reply. The figure for Redis is that of the busiest server. It leaves out what goes by the clock (reports, probes and the lock), "+
@@ -77,6 +85,7 @@ func (b *bench) measureTrips(ctx context.Context) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -87,9 +96,11 @@ func (b *bench) countTrips(ctx context.Context, t trial) error {
 		if err := t.fill(ctx, t.on); err != nil {
 			return err
 		}
+
 		if t.Layout == followed {
 			return poll(ctx, 20*time.Millisecond, func() error { return checkMarks(ctx, t.on, t.Entries) })
 		}
+
 		n.takeTrips()
 		return nil
 	}
@@ -97,11 +108,13 @@ func (b *bench) countTrips(ctx context.Context, t trial) error {
 	if err != nil {
 		return err
 	}
+
 	perThousand := func(trips int) string { return rig.FormatNumber(1000*float64(trips)/float64(t.Entries), 1) }
 	ofDatabase := "–"
 	if t.db.Server != nil {
 		ofDatabase = perThousand(c.trips.database)
 	}
+
 	b.row(t.on.name, t.db.Kind.String(), string(t.Layout), perThousand(c.trips.redis), ofDatabase, perThousand(c.trips.allRedis))
 	return nil
 }

@@ -22,6 +22,7 @@ func (b *bench) measureOrphans(ctx context.Context) error {
 	if b.baseline != "" {
 		titles = append(titles, "baseline, clean", "baseline, with orphans", "clean ÷ baseline", "with orphans ÷ baseline")
 	}
+
 	b.head("ll"+strings.Repeat("r", len(titles)-2), titles...)
 
 	for _, u := range b.buffers(counterHash, visitQueue, hashWithSQL) {
@@ -31,6 +32,7 @@ func (b *bench) measureOrphans(ctx context.Context) error {
 			u.Layout = visitQueue
 			u.UsesSQL = true
 		}
+
 		u.Entries = b.rows / 4
 		u.Articles = u.Entries
 		u.HasParents = true
@@ -40,9 +42,11 @@ func (b *bench) measureOrphans(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
+
 			b.row(append([]string{name, trigger, rig.Thousands(u.Entries)}, figures...)...)
 		}
 	}
+
 	return nil
 }
 
@@ -56,6 +60,7 @@ func (b *bench) compareWithOrphans(ctx context.Context, clean trial) ([]string, 
 		withOrphans.program = b.baseline
 		trials = append(trials, clean, withOrphans)
 	}
+
 	all, err := b.inTurns(ctx, trials...)
 	if err != nil {
 		return nil, err
@@ -68,6 +73,7 @@ func (b *bench) compareWithOrphans(ctx context.Context, clean trial) ([]string, 
 	if b.baseline != "" {
 		figures = append(figures, all[2].rate(), all[3].rate(), ratio(all[0], all[2]), ratio(all[1], all[3]))
 	}
+
 	return figures, nil
 }
 
@@ -87,6 +93,7 @@ func (u buffer) mappingsWithParents() []flush.Mapping {
 			SQL: []string{"INSERT INTO visits (article, path, millis) VALUES (:article, :path, :millis)"},
 		}
 	}
+
 	return []flush.Mapping{articles, child}
 }
 
@@ -96,6 +103,7 @@ func (u buffer) orphan(i int) []any {
 	if u.Layout == visitQueue {
 		return []any{fmt.Sprintf(`{"article":%d,"path":"/deleted","millis":1}`, deleted)}
 	}
+
 	return []any{deleted, 1}
 }
 
@@ -108,6 +116,7 @@ func (u buffer) tablesWithParents(kind sqlfence.Dialect) []string {
 		statements = append(statements, "CREATE TABLE visits (id "+serialTypes[kind]+" PRIMARY KEY, article INTEGER NOT NULL, "+
 			"path VARCHAR(200) NOT NULL, millis BIGINT NOT NULL, FOREIGN KEY (article) REFERENCES articles (id))")
 	}
+
 	if !u.HasTrigger {
 		return statements
 	}

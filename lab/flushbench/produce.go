@@ -43,11 +43,13 @@ var producings = []producing{
 		if err != nil {
 			return err
 		}
+
 		pairs := make([]string, 2*len(fields))
 		return each(n, func(i int) error {
 			for j, v := range values(i, edition) {
 				pairs[2*j], pairs[2*j+1] = fields[j], v
 			}
+
 			return producer.Set(ctx, key(i), pairs...)
 		})
 	}},
@@ -75,6 +77,7 @@ func each(n int, f func(i int) error) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -90,13 +93,16 @@ func (b *bench) measureProducers(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
+
 		all[i%len(producings)] = append(all[i%len(producings)], c)
 	}
+
 	b.head("lrrr", "way", "writes/s", "client's CPU, µs", "Redis's CPU, µs")
 	for i, p := range producings {
 		b.row(p.name, all[i].rate(), rig.FormatNumber(all[i].median(func(c cell) float64 { return c.perRow(c.CPU) }), 1),
 			rig.FormatNumber(all[i].median(func(c cell) float64 { return c.perRow(c.redis) }), 1))
 	}
+
 	return b.measureMarks(ctx, u)
 }
 
@@ -104,17 +110,21 @@ func (b *bench) produce(ctx context.Context, p producing, u buffer) (c cell, err
 	if !strings.HasSuffix(p.name, "pipelined") {
 		u.Entries = max(1, u.Entries/5)
 	}
+
 	if err := errors.Join(b.one.do(ctx, "FLUSHALL"), u.fill(ctx, b.one)); err != nil {
 		return c, err
 	}
+
 	before, err := b.one.cpu(ctx)
 	if err != nil {
 		return c, err
 	}
+
 	own, began := rig.OwnCPU(), time.Now()
 	if err := p.run(ctx, b, u.Entries, 1); err != nil {
 		return c, err
 	}
+
 	c.result = result{Rows: u.Entries, Took: time.Since(began), CPU: rig.OwnCPU() - own}
 	after, err := b.one.cpu(ctx)
 	c.redis = after - before
@@ -126,17 +136,21 @@ func (b *bench) measureMarks(ctx context.Context, u buffer) error {
 	if err := b.one.do(ctx, "FLUSHALL"); err != nil {
 		return err
 	}
+
 	var used []float64
 	for _, u.Layout = range []layout{followed, mirror} {
 		if err := u.fill(ctx, b.one); err != nil {
 			return err
 		}
+
 		bytes, err := b.one.readInfo(ctx, "Memory", "used_memory")
 		if err != nil {
 			return err
 		}
+
 		used = append(used, bytes[0])
 	}
+
 	b.paragraph("With %s dirty keys of %d bytes, a mark takes %.0f bytes of Redis's memory.", rig.Thousands(u.Entries), len(key(0)), (used[1]-used[0])/float64(u.Entries))
 	return nil
 }

@@ -66,20 +66,24 @@ func (n *network) add(target string, isDatabase bool) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	context.AfterFunc(n.ctx, func() { _ = listener.Close() }) // Accept sees it
 	p := &proxy{network: n, target: target, isDatabase: isDatabase}
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	n.proxies = append(n.proxies, p)
 	if isDatabase {
 		n.asked = make(map[request]bool)
 	}
+
 	n.running.Go(func() {
 		for {
 			client, err := listener.Accept()
 			if err != nil {
 				return
 			}
+
 			n.running.Go(func() { p.relay(client) })
 		}
 	})
@@ -90,6 +94,7 @@ func (n *network) add(target string, isDatabase bool) (string, error) {
 func (n *network) takeTrips() (t trips) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	for _, p := range n.proxies {
 		if p.isDatabase {
 			t.database = p.all
@@ -97,8 +102,10 @@ func (n *network) takeTrips() (t trips) {
 			t.redis = max(t.redis, p.counted)
 			t.allRedis = max(t.allRedis, p.all)
 		}
+
 		p.all, p.counted = 0, 0
 	}
+
 	clear(n.asked)
 	return t
 }
@@ -111,24 +118,30 @@ var byTheClock = regexp.MustCompile(`:members\r|lk-probe|lk1:|\nget\r\n.3\r\nids
 func (p *proxy) count(data []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.isDatabase {
 		p.all++
 		if bytes.Contains(bytes.ToLower(data[max(0, len(data)-128):]), []byte("commit")) {
 			clear(p.asked)
 		}
+
 		return
 	}
+
 	if data[0] != '*' { // the rest of a long pipeline, whose first replies have arrived
 		return
 	}
+
 	p.all++
 	r := request{to: p}
 	if len(data) >= 600 || !bytes.Contains(data, []byte("lk-witness")) { // polls of single witnesses differ in their keys
 		r = request{p, len(data), crc32.ChecksumIEEE(data)}
 	}
+
 	if !p.asked[r] && !byTheClock.Match(data[:min(len(data), 1024)]) {
 		p.counted++
 	}
+
 	if p.asked != nil {
 		p.asked[r] = true
 	}
@@ -158,12 +171,15 @@ func (p *proxy) relay(client net.Conn) {
 		_ = client.Close() // the client reports it
 		return
 	}
+
 	hangUp := func() { _ = errors.Join(client.Close(), server.Close()) } // ends all reads and writes
 	defer context.AfterFunc(p.ctx, hangUp)()
+
 	l := &link{proxy: p, client: client, server: server}
 	replies := make(chan *piece, 1024)
 	p.running.Go(func() {
 		defer hangUp()
+
 		l.passRequests()
 	})
 	p.running.Go(func() { l.readReplies(replies) })
@@ -176,14 +192,17 @@ func (p *proxy) relay(client net.Conn) {
 func (l *link) passRequests() {
 	buffer := sparePieces.Get().(*piece)
 	defer sparePieces.Put(buffer)
+
 	for {
 		size, err := l.client.Read(buffer.data[:])
 		if err != nil {
 			return
 		}
+
 		if !l.isAsking.Swap(true) {
 			l.count(buffer.data[:size])
 		}
+
 		if _, err := l.server.Write(buffer.data[:size]); err != nil {
 			return
 		}
@@ -192,12 +211,14 @@ func (l *link) passRequests() {
 
 func (l *link) readReplies(replies chan<- *piece) {
 	defer close(replies)
+
 	for {
 		reply := sparePieces.Get().(*piece)
 		size, err := l.server.Read(reply.data[:])
 		if err != nil {
 			return
 		}
+
 		reply.size = size
 		reply.due = time.Now().Add(l.delay)
 		replies <- reply
@@ -210,14 +231,17 @@ func (l *link) passReplies(replies <-chan *piece) {
 		return
 	}
 	defer alarm.Close()
+
 	for reply := range replies {
 		if alarm.SleepUntil(reply.due) != nil {
 			return
 		}
+
 		l.isAsking.Store(false)
 		if _, err := l.client.Write(reply.data[:reply.size]); err != nil {
 			return
 		}
+
 		sparePieces.Put(reply)
 	}
 }
@@ -226,20 +250,25 @@ func (l *link) passReplies(replies <-chan *piece) {
 func timePing(ctx context.Context, target string, delay time.Duration) (time.Duration, error) {
 	n := newNetwork(delay)
 	defer n.close()
+
 	addr, err := n.add(target, false)
 	if err != nil {
 		return 0, err
 	}
+
 	rdb := newClient([]string{addr}, nil)
 	defer func() { _ = rdb.Close() }() // all requests have ended
+
 	times := make([]time.Duration, 101)
 	for i := range times {
 		began := time.Now()
 		if err := rdb.Ping(ctx).Err(); err != nil {
 			return 0, err
 		}
+
 		times[i] = time.Since(began)
 	}
+
 	slices.Sort(times)
 	return times[len(times)/2], nil
 }

@@ -16,6 +16,7 @@ func (all cells) each(f func(cell) float64) []float64 {
 	for i, c := range all {
 		values[i] = f(c)
 	}
+
 	return values
 }
 
@@ -39,6 +40,7 @@ func (all cells) dividedBy(others cells, rate func(cell) float64) []float64 {
 	for i := range ratios {
 		ratios[i] /= rate(others[i])
 	}
+
 	return ratios
 }
 
@@ -64,6 +66,7 @@ func (b *bench) noteRatio(work string, ratio float64) string {
 	if b.ratios[work] == nil {
 		b.compared = append(b.compared, work)
 	}
+
 	b.ratios[work] = append(b.ratios[work], ratio)
 	return rig.FormatNumber(ratio, 2)
 }
@@ -73,6 +76,7 @@ func (b *bench) printRatios() {
 	if len(b.compared) == 0 {
 		return
 	}
+
 	b.section("Ratios", "Each line sums up the cells of a table above. The loop is the flush's peer, and the database alone is the limit of a mirror.")
 	b.head("lrrr", "rates", "median", "lowest", "highest")
 	for _, work := range b.compared {

@@ -27,9 +27,11 @@ func (b *bench) measureSearch(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		how := map[bool]string{false: "searched", true: "with `follow`"}[follows]
 		b.row("round trips, "+how, rig.Thousands(few.Others), fmt.Sprint(c.trips.redis), rig.FormatNumber(c.redis.Seconds(), 3))
 	}
+
 	few.Follows = false
 	few.Mappings = 20
 	few.Others /= 10
@@ -37,6 +39,7 @@ func (b *bench) measureSearch(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	b.row("walks through the keys for 20 mappings", rig.Thousands(few.Others), fmt.Sprint(walks), rig.FormatNumber(c.redis.Seconds(), 3))
 	return nil
 }
@@ -51,6 +54,7 @@ func (b *bench) oneLookTrial(ctx context.Context, u buffer) trial {
 				return err
 			}
 		}
+
 		n.takeTrips() // resets the count
 		return u.fill(ctx, b.one)
 	}}
@@ -62,16 +66,20 @@ func (b *bench) countWalks(ctx context.Context, t trial) (walks int, c cell, err
 	if err != nil {
 		return 0, c, err
 	}
+
 	defer func() { _ = conn.Close() }() // it was only for reading
+
 	lines := bufio.NewReader(conn)
 	fill := t.ready
 	t.ready = func(child *rig.Child, n *network) error {
 		if err := fill(child, n); err != nil {
 			return err
 		}
+
 		if _, err := conn.Write([]byte("MONITOR\r\n")); err != nil {
 			return err
 		}
+
 		_, err := lines.ReadString('\n')
 		return err
 	}
@@ -84,6 +92,7 @@ func (b *bench) countWalks(ctx context.Context, t trial) (walks int, c cell, err
 				walks++
 			}
 		}
+
 		return err
 	}
 	c, err = b.measure(ctx, t)

@@ -33,6 +33,7 @@ func newClient(addrs []string, proxies map[string]string) redis.UniversalClient 
 			return new(net.Dialer).DialContext(ctx, network, proxies[addr])
 		}
 	}
+
 	return redis.NewUniversalClient(o)
 }
 
@@ -45,6 +46,7 @@ func (b *bench) connect(name string, started ...*redistest.Server) *servers {
 		s.addrs = append(s.addrs, server.Addr())
 		s.primaries = append(s.primaries, primary)
 	}
+
 	s.rdb = redis.NewUniversalClient(&redis.UniversalOptions{Addrs: s.addrs, ReadTimeout: time.Minute})
 	b.host.Cleanup(func() { _ = s.rdb.Close() }) // likewise
 	return s
@@ -56,6 +58,7 @@ func (b *bench) oneAndThree() ([]*servers, error) {
 	if b.three == nil {
 		err = b.host.Try(func() { b.three = b.connect("3 primaries", redistest.StartCluster(b.host, 3, 0)...) })
 	}
+
 	return []*servers{b.one, b.three}, err
 }
 
@@ -79,9 +82,11 @@ func (s *servers) readInfo(ctx context.Context, section string, names ...string)
 			if err != nil {
 				return nil, errors.Join(info.Err(), err)
 			}
+
 			sums[i] += n
 		}
 	}
+
 	return sums, nil
 }
 
@@ -91,6 +96,7 @@ func (s *servers) cpu(ctx context.Context) (sum time.Duration, err error) {
 	for _, n := range seconds {
 		sum += time.Duration(n * float64(time.Second))
 	}
+
 	return sum, err
 }
 
@@ -107,14 +113,17 @@ func (b *bench) startDatabases(ctx context.Context, kinds []sqlfence.Dialect) er
 		if err != nil {
 			return err
 		}
+
 		b.host.Cleanup(func() { _ = db.Close() }) // its data is of no use any more
 		pool, err := database.Open(db.URL)
 		if err != nil {
 			return err
 		}
+
 		b.host.Cleanup(func() { _ = pool.Close() }) // likewise
 		b.databases = append(b.databases, target{db, pool})
 	}
+
 	return nil
 }
 
@@ -129,6 +138,7 @@ func (b *bench) remote() []target {
 	if len(remote) == 0 {
 		return b.databases
 	}
+
 	return remote
 }
 

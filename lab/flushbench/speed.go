@@ -22,10 +22,13 @@ func (b *bench) measureSpeeds(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
+
 			all[i%len(trials)] = append(all[i%len(trials)], c)
 		}
+
 		toLimit := b.noteRatio("new rows of a mirror ÷ the database alone", rig.Median(all[0].dividedBy(all[2], cell.perSecond)))
 		b.row(db.Kind.String(), all[0].rate(), all[1].rate(), all[2].rate(), all[0].cpuPerRow(), toLimit)
 	}
+
 	return nil
 }

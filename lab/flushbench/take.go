@@ -25,6 +25,7 @@ func (b *bench) measureFarTakes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	b.section("Counters and queues against the loop, 2 ms away", "%s %s", about, aboutTheClock)
 	return b.compareWithLoop(ctx, away, "counters and queues ÷ the loop, 2 ms away")
 }
@@ -38,10 +39,12 @@ func (b *bench) compareWithLoop(ctx context.Context, p path, work string) error 
 			if err != nil {
 				return err
 			}
+
 			texts := b.compare(work, all[0], all[1], db.Kind.String(), string(u.Layout))
 			b.row(texts...)
 		}
 	}
+
 	return nil
 }
 
@@ -51,6 +54,7 @@ func (b *bench) describeDistance(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	far, err := timePing(ctx, b.one.addrs[0], distance)
 	return fmt.Sprintf("Proxies delay the replies of Redis and the database, but not of SQLite. The median PING takes %.2f ms through them, and %.2f ms without the delay.",
 		1000*far.Seconds(), 1000*near.Seconds()), err

@@ -56,6 +56,7 @@ func (t trial) name() string {
 			name += " " + flag.word
 		}
 	}
+
 	return strings.Join(strings.Fields(strings.ToLower(name)), "-")
 }
 
@@ -73,6 +74,7 @@ func (c cell) steadyRate() float64 {
 	if c.First.Rows >= c.Rows {
 		return c.perSecond()
 	}
+
 	return float64(c.Rows-c.First.Rows) / (c.Took - c.First.Took).Seconds()
 }
 
@@ -92,13 +94,16 @@ func (b *bench) inTurns(ctx context.Context, trials ...trial) ([]cells, error) {
 			if round%2 == 1 {
 				i = len(trials) - 1 - i
 			}
+
 			c, err := b.measure(ctx, trials[i])
 			if err != nil {
 				return nil, err
 			}
+
 			all[i] = append(all[i], c)
 		}
 	}
+
 	return all, nil
 }
 
@@ -110,13 +115,16 @@ func (b *bench) measure(ctx context.Context, t trial) (cell, error) {
 	if err := b.prepare(ctx, t); err != nil {
 		return cell{}, fmt.Errorf("%s: %w", t.name(), err)
 	}
+
 	c, err := b.runWorker(ctx, t)
 	if err == nil {
 		err = errors.Join(t.checkWritten(ctx, t.db.pool), t.checkEmptied(ctx, t.on))
 	}
+
 	if err != nil {
 		return c, fmt.Errorf("%s: %w", t.name(), err)
 	}
+
 	b.say("%s: %s/s in %.2f s; %.1f s with filling and checking", t.name(), rig.Thousands(c.perSecond()), c.Took.Seconds(), time.Since(began).Seconds())
 	return c, nil
 }
@@ -131,12 +139,15 @@ func (b *bench) prepare(ctx context.Context, t trial) error {
 	} else {
 		created <- t.db.settle(ctx)
 	}
+
 	if err == nil && t.Others > 0 && t.Follows { // a worker that follows has seen them before
 		err = t.addOthers(ctx, t.on)
 	}
+
 	if err == nil && t.start == cold && t.do != doBulk {
 		err = t.fill(ctx, t.on)
 	}
+
 	return errors.Join(err, <-created)
 }
 
@@ -146,18 +157,22 @@ func (b *bench) orderFor(t trial, n *network) (o order, err error) {
 	if b.profile != "" {
 		o.Profile = filepath.Join(b.profile, t.name()+".prof")
 	}
+
 	if t.path == loopback {
 		return o, nil
 	}
+
 	o.Proxies = make(map[string]string)
 	for _, addr := range o.Redis {
 		if o.Proxies[addr], err = n.add(addr, false); err != nil {
 			return o, err
 		}
 	}
+
 	if t.db.Server == nil {
 		return o, nil
 	}
+
 	addr, err := n.add(t.db.Server.Addr(), true)
 	o.URL = strings.Replace(o.URL, t.db.Server.Addr(), addr, 1)
 	return o, err
@@ -169,39 +184,48 @@ func (b *bench) runWorker(ctx context.Context, t trial) (cell, error) {
 	t.do = cmp.Or(t.do, doFlush)
 	n := newNetwork(map[path]time.Duration{away: distance}[t.path])
 	defer n.close()
+
 	o, err := b.orderFor(t, n)
 	if err != nil {
 		return cell{}, err
 	}
+
 	child, err := rig.StartProgram(t.program, asWorker, os.Stderr)
 	if err != nil {
 		return cell{}, err
 	}
 	defer child.Kill()
+
 	child.Tell(o)
 	var ready any
 	if err := child.Hear(&ready); err != nil {
 		return cell{}, err
 	}
+
 	if ready != "ready" {
 		return cell{}, fmt.Errorf("the worker said %v instead of ready", ready)
 	}
+
 	if t.ready != nil {
 		if err := t.ready(child, n); err != nil {
 			return cell{}, err
 		}
 	}
+
 	c, err := b.timeWorker(ctx, t, child, n)
 	if err == nil && t.done != nil {
 		err = t.done(c)
 	}
+
 	if err != nil {
 		return c, err
 	}
+
 	if t.do == doFlush && c.Peak > b.highest.Peak {
 		b.highest = c
 		b.highestName = t.name()
 	}
+
 	child.End()
 	<-child.Exited()
 	return c, nil
@@ -213,6 +237,7 @@ func (b *bench) timeWorker(ctx context.Context, t trial, child *rig.Child, n *ne
 	if err != nil {
 		return c, err
 	}
+
 	databaseBefore := t.db.CPU()
 	began := time.Now()
 	ownBefore, busyBefore := rig.OwnCPU(), rig.Busy()
@@ -221,9 +246,11 @@ func (b *bench) timeWorker(ctx context.Context, t trial, child *rig.Child, n *ne
 	if err := child.Hear(&c.result); err != nil {
 		return c, err
 	}
+
 	if c.Error != "" {
 		return c, errors.New(c.Error)
 	}
+
 	c.trips = n.takeTrips()
 	c.proxies = rig.OwnCPU() - ownBefore
 	busy := rig.Busy() - busyBefore

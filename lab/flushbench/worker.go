@@ -83,20 +83,24 @@ func work(ctx context.Context) error {
 	lines := make(chan []byte)
 	go func() { // ends with the process
 		defer close(lines)
+
 		rig.ReadLines(os.Stdin, func(line []byte) { lines <- append([]byte(nil), line...) })
 	}()
 	line, ok := <-lines
 	if !ok {
 		return errUnheard
 	}
+
 	w := &worker{heard: lines, say: json.NewEncoder(os.Stdout), wrote: make(chan struct{}, 1)}
 	if err := json.Unmarshal(line, &w.order); err != nil {
 		return err
 	}
+
 	err := w.run(ctx)
 	if err != nil && !errors.Is(err, errUnheard) {
 		_ = w.say.Encode(result{Error: err.Error()}) // fails only if the coordinator has ended
 	}
+
 	return err
 }
 
@@ -119,7 +123,9 @@ func (w *worker) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	defer func() { _ = db.Close() }() // committed rows stay
+
 	switch w.Do {
 	case doFlush:
 		return w.flush(ctx, db)
@@ -130,6 +136,7 @@ func (w *worker) run(ctx context.Context) error {
 	case doBulk:
 		return w.bulk(ctx, db)
 	}
+
 	return fmt.Errorf("no work %q", w.Do)
 }
 
@@ -138,19 +145,24 @@ func (w *worker) begin() error {
 	if err := w.say.Encode("ready"); err != nil {
 		return err
 	}
+
 	if _, ok := <-w.heard; !ok {
 		return errUnheard
 	}
+
 	if w.Profile != "" {
 		f, err := os.Create(w.Profile)
 		if err != nil {
 			return err
 		}
+
 		if err := pprof.StartCPUProfile(f); err != nil {
 			return err
 		}
+
 		w.profile = f
 	}
+
 	w.started, w.cpu = time.Now(), rig.OwnCPU()
 	return nil
 }
@@ -162,17 +174,21 @@ func (w *worker) end(rows int) error {
 	if batch := w.first.Load(); batch != nil {
 		r.First = *batch
 	}
+
 	if w.profile != nil {
 		pprof.StopCPUProfile()
 		if err := w.profile.Close(); err != nil {
 			return err
 		}
 	}
+
 	if err := w.say.Encode(r); err != nil {
 		return err
 	}
+
 	for range w.heard { // waits for the end of the input
 	}
+
 	return nil
 }
 
@@ -180,26 +196,32 @@ func (w *worker) end(rows int) error {
 func (w *worker) flush(ctx context.Context, db *sql.DB) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	rdb := newClient(w.Redis, w.Proxies)
 	defer func() { _ = rdb.Close() }() // all requests have ended
+
 	conn := goredisconn.New(rdb)
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	engine, err := w.newEngine(conn, db, log)
 	if err != nil {
 		return err
 	}
+
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{Logger: log})
 	if err != nil {
 		return err
 	}
+
 	if err := errors.Join(rdb.Ping(ctx).Err(), db.PingContext(ctx)); err != nil {
 		return err
 	}
+
 	if w.Start == cold {
 		if err := w.begin(); err != nil {
 			return err
 		}
 	}
+
 	var run sync.WaitGroup
 	run.Go(func() { cancel(engine.Run(ctx, locks)) })
 	err = w.watch(ctx, engine)
@@ -214,6 +236,7 @@ func (w *worker) newEngine(conn lockkeeper.Conn, db *sql.DB, log *slog.Logger) (
 	if err != nil {
 		return nil, err
 	}
+
 	sink.Codes(store.ErrorCode)
 	trace := flush.Trace{Wrote: func(s flush.Stats) { w.countWritten(s.Upserts) }}
 	return flush.New(conn, sink, flush.Config{Job: job, Mappings: mappings, Batch: w.Batch, Label: ownLabel(), Logger: log, Trace: trace})
@@ -224,6 +247,7 @@ func (w *worker) countWritten(rows int) {
 	if w.Start == cold && rows > 0 && w.first.Load() == nil {
 		w.first.Store(&firstBatch{rows, time.Since(w.started)})
 	}
+
 	w.written.Add(int64(rows))
 	select {
 	case w.wrote <- struct{}{}:
@@ -238,6 +262,7 @@ func (w *worker) watch(ctx context.Context, engine *flush.Engine) error {
 			return err
 		}
 	}
+
 	for w.written.Load() < int64(w.Buffer.Entries) {
 		select {
 		case <-w.wrote:
@@ -247,6 +272,7 @@ func (w *worker) watch(ctx context.Context, engine *flush.Engine) error {
 			return fmt.Errorf("the flush stands still after %d of %d entries", w.written.Load(), w.Buffer.Entries)
 		}
 	}
+
 	return w.end(w.Buffer.Entries)
 }
 
@@ -255,16 +281,20 @@ func (w *worker) warmUp(ctx context.Context, engine *flush.Engine) error {
 	if err := w.awaitIdle(ctx, engine); err != nil {
 		return err
 	}
+
 	w.written.Store(0)
 	if w.Start == running {
 		return w.begin()
 	}
+
 	if err := engine.Pause(ctx, flush.Pause{Reason: "Redis is being filled"}); err != nil {
 		return err
 	}
+
 	if err := w.begin(); err != nil {
 		return err
 	}
+
 	return engine.Resume(ctx, "")
 }
 
@@ -278,6 +308,7 @@ func (w *worker) awaitIdle(ctx context.Context, engine *flush.Engine) error {
 	if w.Buffer.Layout == mirror {
 		scans = 0
 	}
+
 	return poll(ctx, 50*time.Millisecond, func() error {
 		s, err := engine.Status(ctx)
 		for _, m := range s.Members {
@@ -290,6 +321,7 @@ func (w *worker) awaitIdle(ctx context.Context, engine *flush.Engine) error {
 				return nil
 			}
 		}
+
 		return errors.Join(err, fmt.Errorf("the worker is not idle: %+v", s))
 	})
 }

@@ -15,6 +15,7 @@ func (r *takeRun) runApplication(ctx context.Context) error {
 	if r.db.Server == nil {
 		return nil
 	}
+
 	var migrations sync.WaitGroup
 	var altered int
 	var alterErr error
@@ -30,6 +31,7 @@ func (r *takeRun) runApplication(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return alterErr
 }
 
@@ -39,12 +41,15 @@ func (r *takeRun) alterTable(ctx context.Context) (count int, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	defer func() { _ = db.Close() }() // all statements have ended
+
 	for i := 0; pause(ctx, 2*time.Second) == nil; i++ {
 		change := []string{"ADD COLUMN extra int", "DROP COLUMN extra"}[i%2]
 		if _, err := db.ExecContext(context.WithoutCancel(ctx), "ALTER TABLE views "+change); err == nil { // a fault may have killed the server
 			count++
 		}
 	}
+
 	return count, nil
 }

@@ -43,22 +43,27 @@ func look(ctx context.Context, rdb *redis.Client) (*picture, error) {
 		if p.good[key] || p.bad[key] != "" || strings.HasPrefix(strings.TrimPrefix(key, "{"), lockkeeper.DefaultPrefix) {
 			continue // already seen, or a key of Lockkeeper
 		}
+
 		prefix, rest, _ := strings.Cut(key, ":")
 		table, known := prefixes[prefix+":"]
 		if !known {
 			p.bad[key] = "no mapping"
 			continue
 		}
+
 		why, err := p.read(ctx, rdb, key, table, strings.ReplaceAll(rest, ":", "|"))
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", key, err)
 		}
+
 		if why != "" {
 			p.bad[key] = why
 			continue
 		}
+
 		p.good[key] = true
 	}
+
 	return p, keys.Err()
 }
 
@@ -67,18 +72,21 @@ func (p *picture) read(ctx context.Context, rdb *redis.Client, key, table, id st
 	if _, err := strconv.ParseInt(id[strings.LastIndexByte(id, '|')+1:], 10, 64); err != nil {
 		return "the key is no number", nil
 	}
+
 	switch key[0] {
 	case 'h':
 		fields, err := rdb.HGetAll(ctx, key).Result()
 		if err != nil {
 			return "", err
 		}
+
 		return p.hash(key, rowName(table, id), fields), nil
 	case 's', 'c':
 		text, err := rdb.Get(ctx, key).Result()
 		if err != nil && strings.HasPrefix(err.Error(), "WRONGTYPE") {
 			return "no string", nil
 		}
+
 		p.rows[rowName(table, id)] = text
 		digits, _, _ := strings.Cut(text, " ")
 		p.value[key], _ = strconv.ParseInt(digits, 10, 64)
@@ -88,8 +96,10 @@ func (p *picture) read(ctx context.Context, rdb *redis.Client, key, table, id st
 		if err != nil {
 			return "", err
 		}
+
 		return p.document(key, rowName(table, id), text), nil
 	}
+
 	return p.children(ctx, rdb, key, rowName(table, id))
 }
 
@@ -98,6 +108,7 @@ func (p *picture) hash(key, name string, fields map[string]string) (why string) 
 		if text, there := fields[name]; there {
 			return text
 		}
+
 		return null
 	}
 	if points, there := fields["points"]; there {
@@ -108,21 +119,26 @@ func (p *picture) hash(key, name string, fields map[string]string) (why string) 
 			return "points are negative"
 		}
 	}
+
 	_, decimals, _ := strings.Cut(fields["price"], ".")
 	if len(decimals) > 2 {
 		return "price has three decimals"
 	}
+
 	if strings.Contains(fields["name"], "\x00") {
 		return "name has a NUL"
 	}
+
 	seen := cell("seen")
 	if ms, err := strconv.ParseInt(seen, 10, 64); err == nil {
 		seen = time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000000Z")
 	}
+
 	price := cell("price")
 	if price != null && decimals == "" {
 		price += ".00"
 	}
+
 	p.rows[name] = rowText(cell("n"), cell("points"), cell("name"), price, cell("active"), seen, cell("note"))
 	p.value[key], _ = strconv.ParseInt(fields["n"], 10, 64)
 	return ""
@@ -136,14 +152,17 @@ func (p *picture) document(key, name, text string) (why string) {
 	if err := json.Unmarshal([]byte(text), &doc); err != nil {
 		return err.Error()
 	}
+
 	n, err := doc.N.Int64()
 	if err != nil {
 		return "n is no whole number"
 	}
+
 	city := null
 	if doc.Address.City != nil {
 		city = *doc.Address.City
 	}
+
 	p.rows[name] = rowText(strconv.FormatInt(n, 10), city, text)
 	p.value[key] = n
 	return ""
@@ -157,15 +176,18 @@ func (p *picture) children(ctx context.Context, rdb *redis.Client, key, name str
 		if len(all) > setLimit {
 			return "too many members", err
 		}
+
 		for _, member := range all {
 			p.rows[rowName(name, member)] = ""
 		}
+
 		return "", err
 	case 'l':
 		all, err := rdb.LRange(ctx, key, 0, -1).Result()
 		for i, v := range all {
 			p.rows[rowName(name, strconv.Itoa(i))] = v
 		}
+
 		return "", err
 	case 'z':
 		all, err := rdb.ZRangeWithScores(ctx, key, 0, -1).Result()
@@ -173,16 +195,20 @@ func (p *picture) children(ctx context.Context, rdb *redis.Client, key, name str
 			if z.Score > 1e300 {
 				return "the score is infinite", err
 			}
+
 			p.rows[rowName(name, z.Member.(string))] = strconv.FormatFloat(z.Score, 'g', -1, 64)
 		}
+
 		return "", err
 	}
+
 	all, err := rdb.XRange(ctx, key, "-", "+").Result()
 	for _, e := range all {
 		row := rowName(name, e.ID)
 		p.rows[row] = rowText(fmt.Sprint(e.Values["n"]), fmt.Sprint(e.Values["text"]))
 		p.entry[row] = key
 	}
+
 	return "", err
 }
 
@@ -219,6 +245,7 @@ func stored(ctx context.Context, kind sqlfence.Dialect, db *sql.DB) (rows, error
 			return nil, fmt.Errorf("%s: %w", s.table, err)
 		}
 	}
+
 	return all, nil
 }
 
@@ -227,26 +254,33 @@ func (all rows) read(ctx context.Context, db *sql.DB, table string, keys int, co
 	if err != nil {
 		return err
 	}
+
 	defer func() { _ = found.Close() }() // Err returns any error
+
 	names, err := found.Columns()
 	if err != nil {
 		return err
 	}
+
 	values := make([]any, len(names))
 	places := make([]any, len(names))
 	for i := range values {
 		places[i] = &values[i]
 	}
+
 	for found.Next() {
 		if err := found.Scan(places...); err != nil {
 			return err
 		}
+
 		cells := make([]string, len(values))
 		for i, v := range values {
 			cells[i] = cell(v, names[i])
 		}
+
 		all[rowName(slices.Concat([]string{table}, cells[:keys])...)] = rowText(cells[keys:]...)
 	}
+
 	return found.Err()
 }
 
@@ -259,10 +293,12 @@ func cell(v any, column string) string {
 		if column == "score" {
 			return number(string(v))
 		}
+
 		return string(v)
 	case float64:
 		return strconv.FormatFloat(v, 'g', -1, 64)
 	}
+
 	return fmt.Sprint(v)
 }
 
@@ -271,5 +307,6 @@ func number(text string) string {
 	if err != nil {
 		return text
 	}
+
 	return strconv.FormatFloat(f, 'g', -1, 64)
 }

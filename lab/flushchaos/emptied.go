@@ -20,20 +20,25 @@ func (r *run) emptyAndLoad(ctx context.Context, prefer flush.Prefer) error {
 	if prefer == flush.PreferDatabase {
 		mode = writeLosable
 	}
+
 	held, err := r.emptyAndHold(ctx, mode)
 	if err != nil {
 		return err
 	}
+
 	kills := slices.Repeat([]func(context.Context) error{func(context.Context) error { return r.killLoad(prefer) }}, r.rng.IntN(3))
 	if err := r.writeDuring(ctx, mode, kills...); err != nil {
 		return err
 	}
+
 	if err := r.checkRowsKept(ctx, held, anyKey); err != nil {
 		return err
 	}
+
 	if err := r.writeDuring(ctx, mode, func(ctx context.Context) error { return r.loadRedis(ctx, prefer) }); err != nil {
 		return err
 	}
+
 	return r.writeAfterHold(ctx, held)
 }
 
@@ -44,12 +49,15 @@ func (r *run) emptyAndAccept(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if err := r.writeDuring(ctx, writeAll, r.engine.AcceptEmpty); err != nil {
 		return err
 	}
+
 	if err := r.writeAfterHold(ctx, held); err != nil {
 		return err
 	}
+
 	return r.loadRedis(ctx, "")
 }
 
@@ -60,32 +68,40 @@ func (r *run) emptyAndHold(ctx context.Context, mode writeMode) (rows, error) {
 	if err := errors.Join(r.writeDuring(ctx, writeAll, awaitWriteSpan), r.awaitOK(ctx)); err != nil {
 		return nil, err
 	}
+
 	if err := r.writeDuring(ctx, writeLosable, awaitWriteSpan); err != nil {
 		return nil, err
 	}
+
 	if err := r.rdb.FlushAll(ctx).Err(); err != nil {
 		return nil, err
 	}
+
 	var lastNumbers []int64
 	for _, w := range r.choir.writers {
 		lastNumbers = append(lastNumbers, w.next)
 		w.enterLoss()
 	}
+
 	if err := r.writeDuring(ctx, mode, awaitWriteSpan, func(ctx context.Context) error { return r.restartWorkers(ctx, edit{}) }); err != nil {
 		return nil, err
 	}
+
 	held, err := stored(ctx, r.db.Kind, r.sql)
 	if err != nil {
 		return nil, err
 	}
+
 	// Until the restart, a batch that was read before the loss could still change rows. After it, nothing may.
 	r.verdict.checkNoLaterWrite(held, lastNumbers)
 	if err := r.writeDuring(ctx, mode, awaitWriteSpan); err != nil {
 		return nil, err
 	}
+
 	if err := r.checkRowsKept(ctx, held, anyKey); err != nil {
 		return nil, err
 	}
+
 	return held, r.awaitState(ctx, monitor.StateEmptied)
 }
 
@@ -94,9 +110,11 @@ func (r *run) writeAfterHold(ctx context.Context, held rows) error {
 	if err := r.writeDuring(ctx, writeAll, awaitWriteSpan); err != nil {
 		return err
 	}
+
 	if err := r.awaitOK(ctx); err != nil {
 		return err
 	}
+
 	return r.checkRowsKept(ctx, held, func(key string) bool {
 		return !slices.ContainsFunc(r.choir.writers, func(w *writer) bool { return w.written[key] })
 	})
@@ -110,6 +128,7 @@ func (r *run) checkRowsKept(ctx context.Context, before rows, isChosen func(key 
 	if err != nil {
 		return err
 	}
+
 	both := maps.Clone(before)
 	maps.Copy(both, now)
 	for name := range both {
@@ -117,6 +136,7 @@ func (r *run) checkRowsKept(ctx context.Context, before rows, isChosen func(key 
 			r.verdict.wrong("harmed: row %q was %s when the job began to hold, and is %s", name, was, is)
 		}
 	}
+
 	return r.verdict.asError()
 }
 
@@ -124,6 +144,7 @@ func (all rows) describeRow(name string) string {
 	if text, there := all[name]; there {
 		return fmt.Sprintf("%q", text)
 	}
+
 	return "missing"
 }
 
@@ -146,6 +167,7 @@ func (r *run) loadRedis(ctx context.Context, prefer flush.Prefer) error {
 			r.verdict.wrong("not loaded: %+v", table)
 		}
 	}
+
 	return errors.Join(err, r.verdict.asError())
 }
 
@@ -156,12 +178,14 @@ func (r *run) killLoad(prefer flush.Prefer) error {
 		return err
 	}
 	defer child.Kill()
+
 	r.faults["load killed"]++
 	child.Tell(assignment{Name: "load", Redis: r.fleet.redis, Kind: r.db.Kind, URL: r.db.URL, Load: prefer})
 	target := mappings()[r.rng.IntN(len(prefixes))].Table
 	for e := (event{}); err == nil && e.Table != target && e.Table != counterTable; {
 		err = child.Hear(&e)
 	}
+
 	return err
 }
 
@@ -169,6 +193,7 @@ func (r *run) killLoad(prefer flush.Prefer) error {
 func (w *worker) loadUntilKilled(ctx context.Context, sink *flush.SQL) error {
 	ctx, cancel := context.WithTimeout(ctx, drainWithin)
 	defer cancel()
+
 	_, err := w.engine.Load(ctx, sink, flush.LoadOptions{Prefer: w.Load, Progress: func(p flush.Progress) {
 		w.tell(event{Kind: loading, Table: p.Table})
 		if p.Table == counterTable {

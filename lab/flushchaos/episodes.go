@@ -40,19 +40,23 @@ func (r *run) playEpisodes(ctx context.Context) error {
 		if r.episodes == nil || !r.episodes.MatchString(e.name) {
 			continue
 		}
+
 		r.say("episode %s", e.name)
 		r.faults["episode "+e.name]++
 		err := e.play(r, ctx)
 		if err == nil {
 			err = r.checkRowsWhenOK(ctx)
 		}
+
 		if errors.Is(err, errViolated) {
 			fmt.Fprintf(r.out, "the episode %s has failed\n", e.name)
 		}
+
 		if err != nil {
 			return fmt.Errorf("episode %s: %w", e.name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -60,10 +64,12 @@ func (r *run) playEpisodes(ctx context.Context) error {
 func (r *run) writeDuring(ctx context.Context, mode writeMode, steps ...func(context.Context) error) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, drainWithin)
 	defer cancel()
+
 	r.choir.start(ctx, mode)
 	for i := 0; i < len(steps) && err == nil; i++ {
 		err = steps[i](ctx)
 	}
+
 	return errors.Join(err, r.choir.finish())
 }
 
@@ -75,6 +81,7 @@ func (r *run) awaitOK(ctx context.Context) error {
 		r.verdict.wrong("not drained: %v", err)
 		return errViolated
 	}
+
 	return r.awaitState(ctx, monitor.StateOK)
 }
 
@@ -86,14 +93,17 @@ func (r *run) awaitState(ctx context.Context, want string) error {
 		if err = errors.Join(lockErr, err); err != nil {
 			return err
 		}
+
 		status := monitor.NewFlush(monitor.FlushFile("chaos.yaml", passEvery), job, s, lock, time.Now())
 		if status.State == want {
 			return nil
 		}
+
 		if time.Now().After(end) {
 			r.verdict.wrong("status: %s; want %s", strings.Join(monitor.StateLines(status.States), "; "), want)
 			return errViolated
 		}
+
 		_ = pause(ctx, passEvery) // the next request fails if ctx has ended
 	}
 }
@@ -103,9 +113,11 @@ func (r *run) checkRowsWhenOK(ctx context.Context) error {
 	if err := r.awaitOK(ctx); err != nil {
 		return err
 	}
+
 	if _, err := r.compareRows(ctx); err != nil {
 		return err
 	}
+
 	return r.verdict.asError()
 }
 
@@ -114,7 +126,9 @@ func (r *run) likeAndUnlike(ctx context.Context) error {
 	for _, s := range r.fleet.slots {
 		s.Redis.Delay(10 * time.Millisecond)
 	}
+
 	defer r.fleet.heal()
+
 	return r.writeDuring(ctx, writeLikes, r.engine.AwaitScans, awaitWriteSpan, awaitWriteSpan)
 }
 
@@ -124,19 +138,23 @@ func (r *run) restartWorkers(ctx context.Context, e edit) error {
 	for _, text := range r.fleet.endWorkers() {
 		r.verdict.wrong("worker: %s", text)
 	}
+
 	claim, err := r.sink.Current(ctx, job)
 	if err != nil {
 		return err
 	}
+
 	r.fleet.edit = e
 	for _, s := range r.fleet.slots {
 		if err := r.fleet.replace(s, false); err != nil {
 			return err
 		}
 	}
+
 	if s, _ := r.fleet.await(ctx, claim.Epoch, drainWithin); s == nil {
 		return errors.New("no worker has claimed the job after the restart")
 	}
+
 	return nil
 }
 
@@ -163,6 +181,7 @@ func (e edit) editedMappings() (edited []flush.Mapping) {
 		if e.TakesCounters && m.Table == counterTable {
 			m.Take, m.Columns[0].Merge = true, flush.Add
 		}
+
 		switch {
 		case m.Table == e.Spared:
 		case e.Mistake == wrongTable:
@@ -172,11 +191,14 @@ func (e edit) editedMappings() (edited []flush.Mapping) {
 		case e.Mistake == removedMapping:
 			continue
 		}
+
 		edited = append(edited, m)
 	}
+
 	if e.Mistake == otherOrder {
 		slices.Reverse(edited)
 	}
+
 	return edited
 }
 

@@ -61,15 +61,18 @@ func (f *fleet) start(workers int) error {
 		for _, addr := range f.redis.Servers {
 			s.AddRoute(addr, addr)
 		}
+
 		if f.db.Server != nil {
 			s.db = s.AddProxy(f.db.Server.Addr())
 			s.url = strings.Replace(f.db.URL, f.db.Server.Addr(), s.db.Addr(), 1)
 		}
+
 		f.slots = append(f.slots, s)
 		if err := f.fill(s, false); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -86,6 +89,7 @@ func (f *fleet) fill(s *slot, deaf bool) error {
 	if err != nil {
 		return err
 	}
+
 	f.workers = append(f.workers, child)
 	child.Tell(assignment{Name: child.Name, Redis: s.access, Takes: f.takes, Follows: f.follows, Kind: f.db.Kind, URL: s.url, Deaf: deaf, Plant: f.plant, Edit: f.edit})
 	go func() { // ends with the child
@@ -94,11 +98,13 @@ func (f *fleet) fill(s *slot, deaf bool) error {
 			if json.Unmarshal(line, &e) == nil { // the last line of a killed worker may be incomplete
 				f.hear(s, child, e)
 			}
+
 			select {
 			case said <- e.Kind:
 			default: // full: only says and freezeOne read it
 			}
 		}
+
 		f.hear(s, child, event{Kind: ended})
 	}()
 	return nil
@@ -108,6 +114,7 @@ func (f *fleet) fill(s *slot, deaf bool) error {
 func (f *fleet) hear(s *slot, child *rig.Worker, e event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	switch e.Kind {
 	case began:
 		f.heard.terms++
@@ -128,6 +135,7 @@ func (f *fleet) hear(s *slot, child *rig.Worker, e event) {
 			f.ended = true
 		}
 	}
+
 	close(f.changed)
 	f.changed = make(chan struct{})
 }
@@ -136,15 +144,18 @@ func (f *fleet) hear(s *slot, child *rig.Worker, e event) {
 func (f *fleet) current() (*slot, int64, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.ended {
 		return nil, f.epoch, f.changed
 	}
+
 	return f.active, f.epoch, f.changed
 }
 
 func (f *fleet) counts() heard {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	return f.heard
 }
 
@@ -152,11 +163,13 @@ func (f *fleet) counts() heard {
 func (f *fleet) awaitHeard(ctx context.Context, within time.Duration, isMet func(heard) bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
+
 	for {
 		_, _, changed := f.current()
 		if isMet(f.counts()) {
 			return true
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -175,6 +188,7 @@ func (f *fleet) awaitTaken(ctx context.Context, within time.Duration) {
 func (f *fleet) refusedBoth() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	return f.heard.refusedDB > 0 && f.heard.refusedAck > 0
 }
 
@@ -182,11 +196,13 @@ func (f *fleet) refusedBoth() bool {
 func (f *fleet) await(ctx context.Context, after int64, within time.Duration) (*slot, int64) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
+
 	for {
 		s, epoch, changed := f.current()
 		if s != nil && epoch > after {
 			return s, epoch
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -199,6 +215,7 @@ func (f *fleet) await(ctx context.Context, after int64, within time.Duration) (*
 func (s *slot) says(ctx context.Context, within time.Duration, kinds ...string) string {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
+
 	for {
 		select {
 		case kind := <-s.said:
@@ -222,6 +239,7 @@ func (f *fleet) heal() {
 	for _, s := range f.slots {
 		s.Worker.Tell(neverMind)
 	}
+
 	f.Heal()
 }
 
@@ -233,11 +251,13 @@ func (f *fleet) endWorkers() (wrong []string) {
 	for _, s := range f.slots {
 		s.Worker.End()
 	}
+
 	for _, s := range f.slots {
 		if !s.Worker.AwaitExit(endWithin) {
 			wrong = append(wrong, fmt.Sprintf("worker %d did not end within %s", s.Index+1, endWithin))
 		}
 	}
+
 	return wrong
 }
 
@@ -250,9 +270,11 @@ func (f *fleet) end() []string {
 		if err != nil {
 			wrong = append(wrong, err.Error())
 		}
+
 		if crash := worker.DescribeCrash(text, "flushchaos: worker:"); crash != "" {
 			wrong = append(wrong, crash)
 		}
 	}
+
 	return wrong
 }

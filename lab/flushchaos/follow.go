@@ -36,6 +36,7 @@ func followMappings() []flush.Mapping {
 	for i := range mappings {
 		mappings[i].Follow, mappings[i].Scan = true, time.Hour
 	}
+
 	return mappings
 }
 
@@ -67,6 +68,7 @@ func (r *takeRun) followFaults() []fault {
 			c.Heal()
 		}))
 	}
+
 	return append(faults, r.servers.faults...)
 }
 
@@ -75,9 +77,11 @@ func (r *takeRun) followFaults() []fault {
 func (r *takeRun) stormFollows(ctx context.Context) (err error) {
 	ctx, calm := context.WithCancel(ctx)
 	defer calm()
+
 	faults, n, end := r.followFaults(), r.newNemesis(0), time.Now().Add(r.duration)
 	stopWriters := r.startFollowWriters(ctx, n.rng)
 	defer func() { stopWriters() }()
+
 	r.fleet.awaitTaken(ctx, drainWithin)
 	tried, methods := 0, make(map[string]int)
 	n.rest = func(ctx context.Context, _ time.Time) {
@@ -85,10 +89,12 @@ func (r *takeRun) stormFollows(ctx context.Context) (err error) {
 		if tried++; tried > len(faults) && n.rng.IntN(4) == 0 {
 			return // the next fault may hit the scan after this one
 		}
+
 		stopWriters()
 		if err = r.awaitRightRows(ctx); err != nil || (tried >= len(faults) && time.Now().After(end) && r.countFaults() >= r.minFaults) {
 			calm()
 		}
+
 		methods[r.followState(ctx).Method]++
 		stopWriters = r.startFollowWriters(ctx, n.rng)
 		_ = pause(ctx, n.upTo(500*time.Millisecond))
@@ -107,6 +113,7 @@ func (r *takeRun) followState(ctx context.Context) flush.FollowState {
 			return *m.Follow
 		}
 	}
+
 	return flush.FollowState{}
 }
 
@@ -116,11 +123,13 @@ func (r *takeRun) judgeFollows(ctx context.Context) error {
 		if s := r.followState(ctx); s.Gap != "" || s.Method == "" || s.Method == "scan" {
 			return fmt.Errorf("the worker reports %+v", s)
 		}
+
 		return nil
 	})
 	if err != nil {
 		r.verdict.wrong("not following: %v", err)
 	}
+
 	return r.awaitRightRows(ctx)
 }
 
@@ -138,6 +147,7 @@ func (r *takeRun) startFollowWriters(ctx context.Context, seeds *rand.Rand) (sto
 			}
 		})
 	}
+
 	return func() {
 		cancel()
 		running.Wait()
@@ -159,6 +169,7 @@ func (r *takeRun) writeUnmarked(ctx context.Context, rng *rand.Rand) error {
 	case 3:
 		return r.client.HDel(ctx, "item:"+name, "n").Err() // the last field
 	}
+
 	return r.client.HSet(ctx, "item:"+name, "n", rng.IntN(3)).Err()
 }
 
@@ -171,6 +182,7 @@ func (r *takeRun) awaitRightRows(ctx context.Context) error {
 			_ = pause(ctx, 4*passEvery) // leaves the cores to the workers
 			return errViolated
 		}
+
 		return err
 	})
 	r.say("compared after %.1f s; the worker reports %v", time.Since(began).Seconds(), r.followState(ctx))
@@ -187,9 +199,11 @@ func (r *takeRun) compareFollowed(ctx context.Context) (v verdict, err error) {
 			want["items "+name], want["scores "+name] = p.HGet(ctx, "item:"+name, "n"), p.HGet(ctx, "scores:"+group, name)
 		}
 	}
+
 	for _, id := range numbered("", pages) {
 		want["hits "+id] = p.HGet(ctx, tallyOf("hits:"+id), id)
 	}
+
 	_, _ = p.Exec(ctx) // each command has its error
 	for table, key := range map[string]string{"items": "name", "scores": "name", "hits": "id"} {
 		err = errors.Join(err, r.eachPair(ctx, "SELECT "+key+", n FROM "+table, func(name string, n int64) {
@@ -198,13 +212,16 @@ func (r *takeRun) compareFollowed(ctx context.Context) (v verdict, err error) {
 			}
 		}))
 	}
+
 	for row, reply := range want {
 		if reply.Err() != nil && !errors.Is(reply.Err(), redis.Nil) {
 			return verdict{}, reply.Err()
 		}
+
 		if got[row] != reply.Val() {
 			v.wrong("different: row %s has %q, and Redis %q", row, got[row], reply.Val())
 		}
 	}
+
 	return v, err
 }

@@ -29,6 +29,7 @@ func (v *verdict) asError() error {
 	if len(v.violations) > 0 {
 		return errViolated
 	}
+
 	return nil
 }
 
@@ -38,10 +39,12 @@ func (r *run) compareRows(ctx context.Context) (*picture, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p, err := look(ctx, r.rdb)
 	if err != nil {
 		return nil, err
 	}
+
 	v := &r.verdict
 	v.keys, v.rows, v.gone, v.leftovers = len(p.good)+len(p.bad), len(all), 0, 0
 	deleted := make(map[string]bool)
@@ -49,6 +52,7 @@ func (r *run) compareRows(ctx context.Context) (*picture, error) {
 		maps.Copy(deleted, w.deleted)
 		v.ledger(w, p)
 	}
+
 	v.compare(p, all, deleted)
 	return p, nil
 }
@@ -59,6 +63,7 @@ func (r *run) judge(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var parked []string
 	if err := r.engine.EachParked(ctx, func(p flush.Parked) bool {
 		parked = append(parked, p.Name())
@@ -66,16 +71,19 @@ func (r *run) judge(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
+
 	v, planted := &r.verdict, make(map[string]bool)
 	for _, w := range r.choir.writers {
 		maps.Copy(planted, w.planted)
 	}
+
 	v.planted = len(planted)
 	v.parked(parked, planted, p)
 	if r.fleet.heard.refusedDB == 0 || r.fleet.heard.refusedAck == 0 {
 		v.wrong("refused: no stale write was refused by the database (%d), or no stale acknowledgement by Redis (%d)",
 			r.fleet.heard.refusedDB, r.fleet.heard.refusedAck)
 	}
+
 	return r.verify(ctx, v)
 }
 
@@ -86,6 +94,7 @@ func (v *verdict) ledger(w *writer, p *picture) {
 		if !a.allows(p.value[key]) {
 			v.wrong("ledger: %s has number %d on Redis, but the last confirmed write had %d, and those without an answer %v", key, p.value[key], a.certain, a.maybe)
 		}
+
 		if a.certain == 0 && p.value[key] == 0 {
 			v.gone++
 		}
@@ -102,10 +111,12 @@ func (v *verdict) compare(p *picture, all rows, deleted map[string]bool) {
 			v.wrong("different: row %q has %q, want %q", name, got, want)
 		}
 	}
+
 	for name, got := range all {
 		if _, there := p.rows[name]; there {
 			continue
 		}
+
 		key := keyOfRow(name)
 		switch {
 		case p.bad[key] != "": // the row is from before the key became bad
@@ -124,11 +135,14 @@ func keyOfRow(name string) string {
 		if table != parts[0] {
 			continue
 		}
+
 		if prefix == "e:" || prefix == "l:" {
 			return prefix + parts[1] + ":" + parts[2]
 		}
+
 		return prefix + parts[1]
 	}
+
 	return name
 }
 
@@ -139,11 +153,13 @@ func (v *verdict) parked(parked []string, planted map[string]bool, p *picture) {
 			v.wrong("parked: %s, which was not planted; on Redis it is %s", key, says(p.bad[key]))
 		}
 	}
+
 	for key := range planted {
 		if !slices.Contains(parked, key) {
 			v.wrong("not parked: %s, which was planted; on Redis it is %s", key, says(p.bad[key]))
 		}
 	}
+
 	for key, why := range p.bad {
 		if !planted[key] {
 			v.wrong("planted: %s was not, but is bad on Redis: %s", key, why)
@@ -155,6 +171,7 @@ func says(why string) string {
 	if why == "" {
 		return "good"
 	}
+
 	return "bad: " + why
 }
 
@@ -164,6 +181,7 @@ func (r *run) verify(ctx context.Context, v *verdict) error {
 	if err != nil {
 		return err
 	}
+
 	differ, unreadable, pending, keys := 0, 0, 0, 0
 	var some []string
 	for _, f := range found {
@@ -175,6 +193,7 @@ func (r *run) verify(ctx context.Context, v *verdict) error {
 			some = append(some, fmt.Sprintf("%s %s.%s: Redis %q, database %q", d.Key, d.Table, d.Column, d.Redis, d.Database))
 		}
 	}
+
 	ours := slices.ContainsFunc(v.violations, func(text string) bool {
 		return strings.HasPrefix(text, "lost:") || strings.HasPrefix(text, "different:") || strings.HasPrefix(text, "left over:")
 	})
@@ -186,6 +205,7 @@ func (r *run) verify(ctx context.Context, v *verdict) error {
 	case differ == 0 && ours:
 		v.wrong("Verify: compared %d keys and missed the differences that this program has found", keys)
 	}
+
 	return nil
 }
 
@@ -200,6 +220,7 @@ func (r *run) printMirrorFigures(line func(format string, args ...any), v *verdi
 		deletes += w.deletes
 		mended += w.mended
 	}
+
 	h := r.fleet.heard
 	line("%s, seed %d: %d writes confirmed (%d deletes), %d without an answer; %d keys and %d rows compared, %d keys gone, %d leftovers of deleted streams",
 		r.db.Kind, r.seed, confirmed, deletes, unknown, v.keys, v.rows, v.gone, v.leftovers)
@@ -212,9 +233,11 @@ func (r *run) printMirrorFigures(line func(format string, args ...any), v *verdi
 func (r *run) countFaults() (total int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for _, n := range r.faults {
 		total += n
 	}
+
 	return total
 }
 
@@ -226,16 +249,20 @@ func (r *run) print(w io.Writer, v *verdict) {
 	} else {
 		r.printMirrorFigures(line, v)
 	}
+
 	line("%d faults:", r.countFaults())
 	for _, name := range slices.Sorted(maps.Keys(r.faults)) {
 		line("  %4d %s", r.faults[name], name)
 	}
+
 	for i, text := range v.violations {
 		if i == mostViolations {
 			line("VIOLATION: and %d more", len(v.violations)-i)
 			break
 		}
+
 		line("VIOLATION: %s", text)
 	}
+
 	line("%d violations", len(v.violations))
 }

@@ -43,14 +43,17 @@ type options struct {
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+
 	redis.SetLogger(silent{}) // go-redis would log each server that a fault has killed
 	if os.Getenv(asWorker) != "" {
 		if err := work(ctx); err != nil {
 			fmt.Fprintln(os.Stderr, "flushchaos: worker:", err)
 			os.Exit(1)
 		}
+
 		return
 	}
+
 	o := options{episodes: new(regexp.Regexp)}
 	flag.DurationVar(&o.duration, "duration", 3*time.Minute, "how long the random faults last on each database")
 	flag.TextVar(o.episodes, "episodes", regexp.MustCompile("likes|emptied|snapshot|copy|edit"), "play the episodes whose names match this regular expression")
@@ -97,38 +100,47 @@ func chaos(ctx context.Context, w io.Writer, o options) error {
 	case o.follow != "" && (o.take != "" || o.follow == sentinel):
 		return errors.New("-follow needs server or cluster, and no -take")
 	}
+
 	if o.seed == 0 {
 		o.seed = rand.Uint64N(1e9) + 1
 	}
+
 	dir, err := o.folder()
 	if err != nil {
 		return err
 	}
+
 	violations := 0
 	for name := range strings.SplitSeq(o.db, ",") {
 		kind, known := kinds[name]
 		if !known {
 			return fmt.Errorf("unknown database %q: use sqlite, postgres, mariadb or mysql", name)
 		}
+
 		r := &run{options: o, out: w, dir: filepath.Join(dir, name), faults: make(map[string]int), rng: rand.New(rand.NewPCG(o.seed, 2000))}
 		fmt.Fprintf(w, "chaos on %s for %s with seed %d\n", kind, o.duration, o.seed)
 		play := r.run
 		if o.take != "" || o.follow != "" {
 			play = (&takeRun{run: r}).runTakes
 		}
+
 		if err := play(ctx, kind); err != nil && !errors.Is(err, errViolated) {
 			return fmt.Errorf("%s: %w (the logs are in %s)", kind, err, r.dir)
 		}
+
 		r.print(w, &r.verdict)
 		violations += len(r.verdict.violations)
 	}
+
 	if violations > 0 {
 		fmt.Fprintf(w, "the logs are in %s\n", dir)
 		return errViolated
 	}
+
 	if o.keep == "" {
 		return os.RemoveAll(dir)
 	}
+
 	return nil
 }
 
@@ -136,5 +148,6 @@ func (o options) folder() (string, error) {
 	if o.keep == "" {
 		return os.MkdirTemp("", "flushchaos-")
 	}
+
 	return filepath.Abs(o.keep)
 }

@@ -87,6 +87,7 @@ func (n *nemesis) run(ctx context.Context, faults []fault) error {
 		if round > 0 { // in the first round, the faults that every run needs come first
 			n.rng.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 		}
+
 		for _, f := range order {
 			start := time.Now()
 			n.say("%s", f.name)
@@ -98,6 +99,7 @@ func (n *nemesis) run(ctx context.Context, faults []fault) error {
 			case !errors.Is(err, errMissed):
 				return fmt.Errorf("%s: %w", f.name, err)
 			}
+
 			if n.rest(ctx, start); ctx.Err() != nil {
 				return nil
 			}
@@ -112,6 +114,7 @@ func (n *nemesis) anyOrActive() *slot {
 	if s, _, _ := n.fleet.current(); s != nil && n.rng.IntN(4) > 0 {
 		return s
 	}
+
 	return n.any()
 }
 
@@ -126,6 +129,7 @@ func (n *nemesis) killActive(ctx context.Context) error {
 	if s == nil {
 		s = n.any()
 	}
+
 	_ = pause(ctx, n.upTo(200*time.Millisecond)) // ctx does not end
 	return n.fleet.replace(s, n.rng.IntN(3) > 0)
 }
@@ -136,6 +140,7 @@ func (n *nemesis) stopActive(ctx context.Context) error {
 	if s == nil {
 		s = n.any()
 	}
+
 	_ = pause(ctx, n.upTo(200*time.Millisecond)) // ctx does not end
 	s.Worker.Stop()
 	_ = pause(ctx, n.span(ttl*3/2, 3*ttl))
@@ -152,6 +157,7 @@ func (n *nemesis) freeze(ctx context.Context, where, want string) error {
 			return nil
 		}
 	}
+
 	return nil
 }
 
@@ -160,16 +166,19 @@ func (n *nemesis) freezeOne(ctx context.Context, s *slot, epoch int64, where, wa
 	for len(s.said) > 0 {
 		<-s.said
 	}
+
 	s.Worker.Tell(where)
 	if s.says(ctx, 3*time.Second, freezing) == "" {
 		s.Worker.Tell(neverMind)
 		return false
 	}
+
 	s.Worker.Stop()
 	next, _ := n.fleet.await(ctx, epoch, 15*time.Second)
 	if next != nil {
 		_ = pause(ctx, n.span(200*time.Millisecond, time.Second)) // ctx does not end
 	}
+
 	s.Worker.Resume()
 	s.Worker.Tell(goOn)
 	said := s.says(ctx, 10*time.Second, refusedDB, refusedAck, wrote)
@@ -177,6 +186,7 @@ func (n *nemesis) freezeOne(ctx context.Context, s *slot, epoch int64, where, wa
 	if said == wrote && next != nil {
 		n.accepted = append(n.accepted, fmt.Sprintf("not refused: worker %d was told to %s, and completed its batch of epoch %d after another worker's claim", s.Index+1, where, epoch))
 	}
+
 	return said == want
 }
 
@@ -194,6 +204,7 @@ func (n *nemesis) deafActive(ctx context.Context) (*slot, int64) {
 			}
 		}
 	}
+
 	return nil, 0
 }
 

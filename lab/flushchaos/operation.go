@@ -53,6 +53,7 @@ func (s *source) id() int64 {
 	if s.rng.Float64() > 0.05 {
 		i = hot + s.steps/writesPerStep + s.rng.IntN(window)
 	}
+
 	return int64(s.writer)*idsPerWriter + int64(i)
 }
 
@@ -63,11 +64,13 @@ func (s *source) operation() operation {
 	if s.rng.IntN(10) == 0 {
 		return s.likeOrUnlike()
 	}
+
 	id := strconv.FormatInt(s.id(), 10)
 	p := s.rng.Float64()
 	if s.plain {
 		p *= 0.6
 	}
+
 	switch {
 	case p < 0.35:
 		return s.hash("h:" + id)
@@ -82,6 +85,7 @@ func (s *source) operation() operation {
 	case p < 0.87, s.steps%streamsEvery > streamsFor:
 		return s.zset("z:" + id)
 	}
+
 	return s.stream("x:" + id)
 }
 
@@ -104,6 +108,7 @@ func (s *source) hash(key string) operation {
 	case p < 0.25:
 		return operation{key: key, command: "HSET", n: s.next, args: []string{"n", fmt.Sprint(s.next), "points", fmt.Sprint(s.rng.IntN(1000))}}
 	}
+
 	points, bad := fmt.Sprint(s.rng.IntN(1e6)), false
 	switch p := s.rng.Float64(); {
 	case p < 0.001:
@@ -111,6 +116,7 @@ func (s *source) hash(key string) operation {
 	case p < 0.002:
 		points, bad = "-1", true
 	}
+
 	return operation{key: key, command: "HSET", n: s.next, bad: bad, args: s.fields(points)}
 }
 
@@ -130,6 +136,7 @@ func (s *source) string(key string) operation {
 	case p < 0.1:
 		return operation{key: key, command: "GETDEL", deletes: true}
 	}
+
 	return operation{key: key, command: "SET", n: s.next, args: []string{fmt.Sprintf("%d %s", s.next, s.text())}}
 }
 
@@ -140,6 +147,7 @@ func (s *source) json(key string) operation {
 	case p < 0.102:
 		return operation{key: key, command: "SET", n: s.next, bad: true, args: []string{fmt.Sprintf(`{"n": %d.5}`, s.next)}}
 	}
+
 	city := strings.NewReplacer(`\`, `\\`, "\t", `\t`).Replace(s.text())
 	return operation{key: key, command: "SET", n: s.next,
 		args: []string{fmt.Sprintf(`{"n": %d, "address": {"city": "%s"}, "tags": ["a", 1.50]}`, s.next, city)}}
@@ -154,6 +162,7 @@ func (s *source) set(key string) operation {
 	case p < 0.5:
 		return operation{key: key, command: "SREM", args: []string{s.member(), s.member(), s.member()}}
 	}
+
 	return operation{key: key, command: "SADD", args: []string{s.member(), s.member()}}
 }
 
@@ -168,6 +177,7 @@ func (s *source) list(key string) operation {
 	case p < 0.6:
 		return operation{key: key, command: "LPUSH", args: []string{s.member()}}
 	}
+
 	return operation{key: key, command: "RPUSH", args: []string{s.member(), fmt.Sprint(s.next)}}
 }
 
@@ -182,6 +192,7 @@ func (s *source) zset(key string) operation {
 	case p < 0.55:
 		return operation{key: key, command: "ZPOPMIN"}
 	}
+
 	return operation{key: key, command: "ZADD", args: []string{fmt.Sprint(s.rng.IntN(4000)), s.member()}}
 }
 
@@ -189,6 +200,7 @@ func (s *source) stream(key string) operation {
 	if s.rng.Float64() < 0.02 {
 		return operation{key: key, command: "DEL", deletes: true}
 	}
+
 	return operation{key: key, command: "XADD", args: []string{"*", "n", fmt.Sprint(s.next), "text", s.text()}}
 }
 
@@ -208,6 +220,7 @@ func (s *source) plants(round int) (list []operation) {
 		plant(key("h:"), "HSET", "points", "many", "n", "1")
 		plant(key("h:"), "HSET", "points", "-7", "n", "1") // the database refuses it
 	}
+
 	plant(key("h:"), "HSET", "name", "nul\x00", "n", "1")
 	plant(key("h:"), "HSET", "price", "1.005", "n", "1")
 	plant(key("h:")+"x", "HSET", "n", "1") // a key that is no int64
@@ -216,11 +229,13 @@ func (s *source) plants(round int) (list []operation) {
 	if s.plain {
 		return list
 	}
+
 	plant(key("s:"), "RPUSH", "a list") // instead of a string
 	many := make([]string, setLimit+1)
 	for i := range many {
 		many[i] = fmt.Sprint(i)
 	}
+
 	plant(key("e:"+s.owner()+":"), "SADD", many...)
 	plant(key("z:"), "ZADD", "inf", "a")
 	plant(key("nobody:"), "SET", "no mapping")

@@ -51,42 +51,57 @@ func (r *run) run(ctx context.Context, kind sqlfence.Dialect) (err error) {
 	if err := os.MkdirAll(r.dir, 0o700); err != nil {
 		return err
 	}
+
 	// Redis answers only after a write is on the disk, so marks and values survive a kill together.
 	if r.redis, err = rig.StartRedis(rig.Redis{Dir: r.dir, Args: []string{"--appendonly", "yes", "--appendfsync", "always"}}); err != nil {
 		return err
 	}
+
 	defer func() { r.redis.Kill() }()
+
 	if r.db, err = database.Start(ctx, kind, r.dir); err != nil {
 		return err
 	}
+
 	defer func() { err = errors.Join(err, r.db.Close()) }()
+
 	if err := r.open(ctx); err != nil {
 		return err
 	}
+
 	defer func() { _ = errors.Join(r.locks.Close(ctx), r.rdb.Close(), r.sql.Close()) }() // all requests have ended
+
 	r.fleet = &fleet{Fleet: rig.Fleet{Dir: r.dir, Variable: asWorker}, redis: access{Servers: []string{r.redis.Addr()}}, db: r.db, plant: r.plant}
 	defer r.fleet.Destroy()
+
 	if err := r.fleet.start(r.workers); err != nil {
 		return err
 	}
+
 	if r.choir, err = newChoir(r.redis.Addr(), r.writers, r.seed); err != nil {
 		return err
 	}
+
 	defer r.choir.closeClients()
+
 	if err = r.playEpisodes(ctx); err == nil {
 		err = r.storm(ctx)
 	}
+
 	if err == nil {
 		if err := r.drain(ctx); err != nil {
 			r.verdict.wrong("not drained: %v", err)
 		}
 	}
+
 	for _, text := range r.fleet.end() {
 		r.verdict.wrong("worker: %s", text)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return r.judge(ctx)
 }
 
@@ -96,16 +111,20 @@ func (r *run) open(ctx context.Context) (err error) {
 	if r.sql, err = database.Open(r.db.URL); err != nil {
 		return err
 	}
+
 	if r.sink, err = flush.NewSQL(r.sql, r.db.Kind, mappings()); err != nil {
 		return err
 	}
+
 	r.engine, err = flush.New(goredisconn.New(r.rdb), r.sink, flush.Config{Job: job, Mappings: mappings(), MaxParked: 1})
 	if err != nil {
 		return err
 	}
+
 	if r.locks, err = lockkeeper.New(goredisconn.New(r.rdb), lockkeeper.Config{}); err != nil {
 		return err
 	}
+
 	return migrate(ctx, r.db.Kind, r.sql, r.sink)
 }
 
@@ -113,18 +132,22 @@ func (r *run) open(ctx context.Context) (err error) {
 func (r *run) storm(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	for _, s := range r.fleet.slots[1:] {
 		if err := r.fleet.replace(s, true); err != nil {
 			return err
 		}
 	}
+
 	r.choir.start(ctx, writeAndPlant)
 	faulty, calm := context.WithCancel(ctx)
 	defer calm()
+
 	sorts := [][]fault{ofProcesses, ofConnections}
 	if r.db.Server != nil {
 		sorts[1] = append(append([]fault(nil), ofServers...), ofConnections...)
 	}
+
 	ends := make(chan error, len(sorts))
 	var nemeses []*nemesis
 	for i, faults := range sorts {
@@ -132,6 +155,7 @@ func (r *run) storm(ctx context.Context) error {
 		nemeses = append(nemeses, n)
 		go func() { ends <- n.run(faulty, faults) }()
 	}
+
 	err := r.wait(ctx, ends)
 	// The writers finish while faults still happen.
 	err = errors.Join(err, r.choir.finish())
@@ -139,9 +163,11 @@ func (r *run) storm(ctx context.Context) error {
 	for range sorts {
 		err = errors.Join(err, <-ends)
 	}
+
 	for _, n := range nemeses {
 		r.verdict.violations = append(r.verdict.violations, n.accepted...)
 	}
+
 	r.fleet.heal()
 	return err
 }
@@ -170,6 +196,7 @@ func (r *run) wait(ctx context.Context, ends chan error) error {
 			if r.fleet.refusedBoth() || time.Now().After(last) {
 				return nil
 			}
+
 			end = time.After(time.Second)
 		case err := <-ends:
 			ends <- err // storm reads it again
@@ -189,19 +216,23 @@ func (r *run) drain(ctx context.Context) error {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, drainWithin)
 	defer cancel()
+
 	if err := r.engine.AwaitScans(ctx); err != nil {
 		return err
 	}
+
 	for {
 		s, err := r.engine.Status(ctx)
 		if err == nil && s.Dirty == 0 {
 			r.drained = time.Since(start)
 			return nil
 		}
+
 		if ctx.Err() == nil {
 			_ = pause(ctx, 50*time.Millisecond) // the next Status fails if ctx has ended
 			continue
 		}
+
 		r.drained = time.Since(start)
 		return fmt.Errorf("after %s, %d keys are still dirty, %d of them wait, pauses %v, members %+v, error %w", drainWithin, s.Dirty, s.Waiting, s.Pauses, s.Members, err)
 	}
@@ -211,7 +242,9 @@ func (r *run) say(format string, args ...any) {
 	if !r.verbose {
 		return
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	fmt.Fprintf(r.out, "%s "+format+"\n", append([]any{time.Now().Format("15:04:05.000")}, args...)...)
 }

@@ -37,6 +37,7 @@ func (a access) newClient() redis.UniversalClient {
 	if a.Sentinels != nil {
 		o.Addrs, o.MasterName = a.Sentinels, redistest.SentinelName
 	}
+
 	return redis.NewUniversalClient(o)
 }
 
@@ -44,6 +45,7 @@ func (a access) sentinelConfig() *lockkeeper.Sentinel {
 	if a.Sentinels == nil {
 		return nil
 	}
+
 	return &lockkeeper.Sentinel{Name: redistest.SentinelName, Addrs: a.Sentinels}
 }
 
@@ -65,6 +67,7 @@ func startServers(t topology, dir string, hotKeys []string) (*servers, error) {
 	if start == nil {
 		return s, fmt.Errorf("unknown kind of Redis %q: use %s, %s or %s", t, oneServer, sentinel, cluster)
 	}
+
 	return s, s.host.Try(start)
 }
 
@@ -92,10 +95,12 @@ func (s *servers) startSentinel() {
 	for _, server := range group.Sentinels {
 		server.Do(&s.host, "SENTINEL", "SET", group.Name, "down-after-milliseconds", "2000", "failover-timeout", "5000")
 	}
+
 	s.access.Sentinels = group.Addrs()
 	for _, server := range group.Servers {
 		s.access.Servers = append(s.access.Servers, server.Addr())
 	}
+
 	s.addFault("failover: SENTINEL FAILOVER", func(*nemesis) {
 		old := group.Primary()
 		redistest.Until(&s.host, "a Sentinel has made a failover", func() bool {
@@ -121,6 +126,7 @@ func (s *servers) startCluster() {
 		for to == from {
 			to = c.Primary(fmt.Sprint(n.rng.Int()))
 		}
+
 		isFirst := func(string) bool { return n.rng.IntN(2) == 0 }
 		c.MoveSlotInTwoSteps(key, to, isFirst, func() { time.Sleep(2 * passEvery) }) // pipelines meet the half-moved slot
 	})
@@ -140,6 +146,7 @@ func (s *servers) startCluster() {
 			primary.Do(&s.host, "CLIENT", "PAUSE", "120000", "WRITE")
 			c.Heal() // waits until the replica has all writes
 		}
+
 		primary.Kill()
 		c.Primary(key) // waits for the new one
 		c.Heal()

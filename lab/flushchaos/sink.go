@@ -39,6 +39,7 @@ func (s *watched) Claim(ctx context.Context, job string, holder sqlfence.Holder)
 	if err != nil {
 		return nil, err
 	}
+
 	return &watchedTerm{term, s}, nil
 }
 
@@ -47,6 +48,7 @@ func (s *watched) Class(err error) flush.Class {
 	if s.w.Plant == plantParkAll {
 		return flush.BadRow
 	}
+
 	return s.SQL.Class(err)
 }
 
@@ -75,22 +77,27 @@ func (t *watchedTerm) Write(ctx context.Context, number int64, rows []flush.Row)
 			rows = slices.Concat(rows[:6], rows[5:])
 		}
 	}
+
 	err := t.Term.Write(ctx, number, rows)
 	if w.Plant == plantNoFence && errors.Is(err, sqlfence.ErrFenced) {
 		err = t.force(ctx, number, rows)
 	}
+
 	if err == nil && w.Plant == plantAnyVersion {
 		err = w.pop(ctx, rows)
 	}
+
 	if err == nil && w.losesCommit.Swap(false) {
 		w.tell(event{Kind: lostCommit})
 		return io.ErrUnexpectedEOF
 	}
+
 	// For streams, Redis checks the epoch once more after the acknowledgement. So only a batch without
 	// streams shows that the acknowledgement itself is refused.
 	if err == nil && !slices.ContainsFunc(rows, isStream) {
 		w.freeze(freezeAck)
 	}
+
 	return err
 }
 
@@ -104,9 +111,11 @@ func (w *worker) pop(ctx context.Context, rows []flush.Row) error {
 		if isStream(row) {
 			continue // a stream has one mark for many rows
 		}
+
 		p.ZRem(ctx, keys.Dirty, keyOf(row))
 		p.HDel(ctx, keys.Versions, keyOf(row))
 	}
+
 	_, err := p.Exec(ctx)
 	return err
 }
@@ -118,6 +127,7 @@ func keyOf(row flush.Row) string {
 	for i, part := range row.Key {
 		parts[i] = fmt.Sprint(part)
 	}
+
 	return prefix + strings.Join(parts, ":")
 }
 
@@ -127,6 +137,7 @@ func withoutDeletes(rows []flush.Row) (rest []flush.Row) {
 			rest = append(rest, row)
 		}
 	}
+
 	return rest
 }
 
@@ -137,10 +148,12 @@ func (t *watchedTerm) force(ctx context.Context, number int64, rows []flush.Row)
 	if err != nil {
 		return err
 	}
+
 	term, err := t.sink.SQL.Claim(ctx, job, thief{stands})
 	if err != nil {
 		return err
 	}
+
 	return term.Write(ctx, number, rows)
 }
 

@@ -69,20 +69,24 @@ func migrate(ctx context.Context, kind sqlfence.Dialect, db *sql.DB, sink *flush
 	if err := sink.Migrate(ctx); err != nil {
 		return err
 	}
+
 	const check = "CHECK (points >= 0)"
 	if kind != sqlfence.SQLite {
 		_, err := db.ExecContext(ctx, "ALTER TABLE chaos_hash ADD "+check)
 		return err
 	}
+
 	// SQLite can't add a CHECK, so the table is created again.
 	var text string
 	if err := db.QueryRowContext(ctx, "SELECT sql FROM sqlite_master WHERE name = 'chaos_hash'").Scan(&text); err != nil {
 		return err
 	}
+
 	with, found := strings.CutSuffix(text, ")")
 	if !found {
 		return fmt.Errorf("no place for a CHECK in: %s", text)
 	}
+
 	with += ", " + check + ")"
 	_, err := db.ExecContext(ctx, "DROP TABLE chaos_hash; "+with)
 	return err

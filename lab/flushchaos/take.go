@@ -53,39 +53,52 @@ func (r *takeRun) runTakes(ctx context.Context, kind sqlfence.Dialect) (err erro
 	if err := os.MkdirAll(r.dir, 0o700); err != nil {
 		return err
 	}
+
 	mappings, hotKeys := takeMappings(), []string{"views", "queue:0", "queue:1", "hits:0", "{" + job + "}"}
 	storm, judge := r.stormTakes, r.judgeTakes
 	if r.follow != "" {
 		mappings, hotKeys, storm, judge = followMappings(), groups(), r.stormFollows, r.judgeFollows
 	}
+
 	r.servers, err = startServers(cmp.Or(r.take, r.follow), r.dir, hotKeys)
 	defer r.servers.host.End()
+
 	if err != nil {
 		return err
 	}
+
 	if r.db, err = database.Start(ctx, kind, r.dir); err != nil {
 		return err
 	}
+
 	defer func() { err = errors.Join(err, r.db.Close()) }()
+
 	if r.sql, err = database.Open(r.db.URL); err != nil {
 		return err
 	}
+
 	r.client = r.servers.access.newClient()
 	defer func() { _ = errors.Join(r.client.Close(), r.sql.Close()) }() // all requests have ended
+
 	if err := r.createJob(ctx, mappings); err != nil {
 		return err
 	}
+
 	r.fleet = &fleet{Fleet: rig.Fleet{Dir: r.dir, Variable: asWorker}, redis: r.servers.access, db: r.db, plant: r.plant, takes: true, follows: r.follow != ""}
 	defer r.fleet.Destroy()
+
 	if err := r.fleet.start(r.workers); err != nil {
 		return err
 	}
+
 	if err = storm(ctx); err == nil {
 		err = judge(ctx)
 	}
+
 	for _, text := range r.fleet.end() {
 		r.verdict.wrong("worker: %s", text)
 	}
+
 	return err
 }
 
@@ -95,9 +108,11 @@ func (r *takeRun) createJob(ctx context.Context, mappings []flush.Mapping) (err 
 	if r.db.Kind == sqlfence.SQLite {
 		serial = "integer"
 	}
+
 	for id := 2; id < posts; id++ {
 		rows += fmt.Sprintf(", (%d, 0)", id)
 	}
+
 	for _, statement := range []string{
 		"CREATE TABLE views (id bigint PRIMARY KEY, n bigint NOT NULL, edits bigint DEFAULT 0)", "INSERT INTO views (id, n) VALUES " + rows,
 		"CREATE TABLE hits (id bigint PRIMARY KEY, n bigint NOT NULL, edits bigint DEFAULT 0)",
@@ -107,12 +122,15 @@ func (r *takeRun) createJob(ctx context.Context, mappings []flush.Mapping) (err 
 			return err
 		}
 	}
+
 	if r.sink, err = flush.NewSQL(r.sql, r.db.Kind, mappings); err != nil {
 		return err
 	}
+
 	if r.engine, err = flush.New(goredisconn.New(r.client), r.sink, flush.Config{Job: job, Mappings: mappings}); err != nil {
 		return err
 	}
+
 	return r.sink.Migrate(ctx)
 }
 
@@ -120,10 +138,12 @@ func (r *takeRun) createJob(ctx context.Context, mappings []flush.Mapping) (err 
 func (r *takeRun) stormTakes(ctx context.Context) error {
 	ctx, calm := context.WithCancel(ctx)
 	defer calm()
+
 	var running sync.WaitGroup
 	for i := range r.writers {
 		running.Go(func() { r.writeTakes(ctx, i) })
 	}
+
 	running.Go(func() { r.writeRarePages(ctx) })
 	r.fleet.awaitTaken(ctx, drainWithin)
 	sorts := r.faultSorts()
@@ -140,22 +160,26 @@ func (r *takeRun) stormTakes(ctx context.Context) error {
 			calm()
 		})
 	}
+
 	for end := time.Now().Add(r.duration); pause(ctx, time.Second) == nil; {
 		s, _ := r.engine.Status(ctx) // it fails while Redis is down
 		if !s.Restored.IsZero() || s.Emptied != nil {
 			r.verdict.wrong("hold: the job holds at %s, and nothing was restored or emptied", time.Now().Format(time.TimeOnly))
 			calm()
 		}
+
 		hasTransactions := r.db.Server == nil || r.transactions.Load() >= r.minTransactions
 		if time.Now().After(end) && r.countFaults() >= r.minFaults && r.confirmed.Load() >= r.minWrites && hasTransactions {
 			calm()
 		}
 	}
+
 	running.Wait()
 	r.fleet.heal()
 	for _, err := range r.conflicts {
 		r.verdict.wrong("application: a transaction has failed: %v", err)
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -188,11 +212,13 @@ func (r *takeRun) writeTakes(ctx context.Context, writer int) {
 		case 1:
 			key, id = fmt.Sprint("queue:", writer), writer
 		}
+
 		for i := range ids {
 			if ids[i] = id; key == "views" {
 				ids[i] = 1 + rng.IntN(posts)
 			}
 		}
+
 		n, _ := writeScript.Run(context.WithoutCancel(ctx), r.client, []string{key, tallyOf(key)}, ids...).Int64() // 0 after an error
 		r.confirmed.Add(n)
 	}
@@ -208,6 +234,7 @@ func (r *takeRun) writeRarePages(ctx context.Context) {
 			key := fmt.Sprint("hits:", id)
 			writes[i] = writeScript.Eval(ctx, pipe, []string{key, tallyOf(key)}, id)
 		}
+
 		_, _ = pipe.Exec(context.WithoutCancel(ctx)) // each write has its error
 		for _, write := range writes {
 			n, _ := write.Int64() // 0 after an error

@@ -37,6 +37,7 @@ func (r *takeRun) faultSorts() []faultSort {
 			fault{"connections to the database cut", func(n *nemesis, _ context.Context) error { n.active().db.CutAll(); return nil }},
 			fault{"replies of the database lost", func(n *nemesis, ctx context.Context) error { return n.loseBriefly(ctx, n.active().db) }})
 	}
+
 	return []faultSort{{10 * time.Second, processes}, {passEvery, connections}, {20 * time.Second, database}, {20 * time.Second, r.servers.faults}}
 }
 
@@ -44,6 +45,7 @@ func (n *nemesis) active() *slot {
 	if s, _, _ := n.fleet.current(); s != nil {
 		return s
 	}
+
 	return n.any()
 }
 
@@ -53,9 +55,11 @@ func freezeOnce(where string) func(*nemesis, context.Context) error {
 		if s, epoch := n.deafActive(ctx); s != nil {
 			n.freezeOne(ctx, s, epoch, where, "") // the totals show what a stale worker has done
 		}
+
 		if n.fleet.counts().freezes == before {
 			return errMissed
 		}
+
 		return nil
 	}
 }
@@ -70,12 +74,14 @@ func (n *nemesis) loseCommit(ctx context.Context) error {
 	if !n.fleet.awaitHeard(ctx, time.Second, func(h heard) bool { return h.lostCommits > before }) {
 		return errMissed
 	}
+
 	return nil
 }
 
 func (n *nemesis) loseBriefly(ctx context.Context, way *redistest.Proxy) error {
 	way.SwallowReplies()
 	defer way.Heal()
+
 	return pause(ctx, n.span(passEvery, 2*passEvery))
 }
 
@@ -85,7 +91,9 @@ func (r *takeRun) hideTable(ctx context.Context) error {
 		if err := insist(ctx, func(ctx context.Context) error { return r.execute(ctx, "ALTER TABLE "+names) }); err != nil {
 			return err
 		}
+
 		_ = pause(ctx, time.Second) // ctx does not end
 	}
+
 	return nil
 }

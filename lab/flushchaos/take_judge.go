@@ -16,6 +16,7 @@ func (r *takeRun) judgeTakes(ctx context.Context) error {
 	if err := r.restartWorkersIfDeaf(); err != nil {
 		return err
 	}
+
 	addRow := func(ctx context.Context) error {
 		return r.execute(ctx, fmt.Sprintf("INSERT INTO views (id, n) VALUES (%d, 0)", posts))
 	}
@@ -25,23 +26,28 @@ func (r *takeRun) judgeTakes(ctx context.Context) error {
 			return errViolated
 		}
 	}
+
 	kept := int64(0)
 	for table, keys := range map[string][]string{"views": {"views"}, "hits": numbered("hits:", pages+rarePages), "queue": numbered("queue:", r.writers)} {
 		want, err := r.readTallies(ctx, keys)
 		if err != nil {
 			return err
 		}
+
 		for _, n := range want {
 			kept += n
 		}
+
 		if err := r.compareTable(ctx, table, want); err != nil {
 			return err
 		}
 	}
+
 	confirmed := r.confirmed.Load()
 	if kept <= confirmed/2 || (r.take == oneServer && kept < confirmed) { // only a failover may lose confirmed writes
 		r.verdict.wrong("ledger: Redis has kept %d of %d confirmed writes", kept, confirmed)
 	}
+
 	fmt.Fprintf(r.out, "%s, Redis as %s, seed %d: %d increments and entries confirmed to the writers, %d kept by Redis and compared\n",
 		r.db.Kind, r.take, r.seed, confirmed, kept)
 	return nil
@@ -54,6 +60,7 @@ func (r *takeRun) restartWorkersIfDeaf() (err error) {
 			err = errors.Join(err, r.fleet.replace(s, false))
 		}
 	}
+
 	return err
 }
 
@@ -84,6 +91,7 @@ func (r *takeRun) retrySome(ctx context.Context, n int) error {
 	if err == nil {
 		_, err = r.engine.RetryParked(ctx, list...)
 	}
+
 	return err
 }
 
@@ -91,6 +99,7 @@ func numbered(prefix string, n int) (keys []string) {
 	for i := range n {
 		keys = append(keys, prefix+strconv.Itoa(i))
 	}
+
 	return keys
 }
 
@@ -102,13 +111,16 @@ func (r *takeRun) readTallies(ctx context.Context, keys []string) (map[string]in
 		if err != nil {
 			return nil, err
 		}
+
 		for id, text := range tally {
 			counts[id], _ = strconv.ParseInt(text, 10, 64) // HINCRBY has made it
 		}
+
 		if r.client.Exists(ctx, key).Val() > 0 {
 			r.verdict.wrong("left over: Redis has %s after a drain", key)
 		}
 	}
+
 	return counts, nil
 }
 
@@ -119,16 +131,19 @@ func (r *takeRun) compareTable(ctx context.Context, table string, want map[strin
 	} else {
 		err = r.eachPair(ctx, "SELECT id, n FROM "+table, func(id string, n int64) { got[id] = n })
 	}
+
 	for id, n := range want {
 		if got[id] < n {
 			r.verdict.wrong("lost: %s %s has %d, want %d", table, id, got[id], n)
 		}
 	}
+
 	for id, n := range got {
 		if n > want[id] {
 			r.verdict.wrong("doubled: %s %s has %d, want %d", table, id, n, want[id])
 		}
 	}
+
 	return err
 }
 
@@ -140,6 +155,7 @@ func (r *takeRun) countEntries(ctx context.Context, counts map[string]int64) err
 		if n != want {
 			r.verdict.wrong("order: %s has the entry %d after %d", queue, n, last[queue])
 		}
+
 		last[queue] = n
 	}
 	return errors.Join(
@@ -148,6 +164,7 @@ func (r *takeRun) countEntries(ctx context.Context, counts map[string]int64) err
 			if next%refusedEvery == 0 {
 				next++
 			}
+
 			follows("queue:"+writer, n, next)
 			counts[writer]++
 		}),
@@ -163,13 +180,16 @@ func (r *takeRun) eachPair(ctx context.Context, query string, visit func(name st
 		return err
 	}
 	defer found.Close()
+
 	for found.Next() {
 		var name string
 		var n int64
 		if err := found.Scan(&name, &n); err != nil {
 			return err
 		}
+
 		visit(name, n)
 	}
+
 	return found.Err()
 }

@@ -104,6 +104,7 @@ type worker struct {
 func (w *worker) tell(e event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	_ = w.say.Encode(e) // fails only if the parent has ended
 }
 
@@ -111,6 +112,7 @@ func (w *worker) tell(e event) {
 func work(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	w := &worker{log: slog.New(slog.NewTextHandler(os.Stderr, nil)), resume: make(chan struct{}, 1), say: json.NewEncoder(os.Stdout)}
 	w.frozen.Store("")
 	assigned := make(chan error, 1)
@@ -122,6 +124,7 @@ func work(ctx context.Context) error {
 				assigned <- json.Unmarshal(line, &w.assignment)
 				return
 			}
+
 			w.hear(line)
 		})
 		cancel()
@@ -134,6 +137,7 @@ func work(ctx context.Context) error {
 	case <-ctx.Done():
 		return errors.New("no assignment")
 	}
+
 	return w.run(ctx)
 }
 
@@ -168,10 +172,12 @@ func (w *worker) freeze(at string) {
 	if w.frozen.Load() != at {
 		return
 	}
+
 	select { // discards a command that came too late for the last freeze
 	case <-w.resume:
 	default:
 	}
+
 	w.reported.first = w.reported.open - 1
 	w.tell(event{Kind: freezing})
 	<-w.resume
@@ -182,36 +188,46 @@ func (w *worker) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	defer func() { _ = db.Close() }() // committed rows stay
+
 	w.rdb = w.Redis.newClient()
 	defer func() { _ = w.rdb.Close() }() // all requests have ended
+
 	conn := goredisconn.New(w.rdb)
 	sink, err := flush.NewSQL(db, w.Kind, w.config().Mappings)
 	if err != nil {
 		return err
 	}
+
 	sink.Codes(store.ErrorCode)
 	w.engine, err = flush.New(conn, &watched{sink, w}, w.config())
 	if err != nil {
 		return err
 	}
+
 	if w.Load != "" {
 		return w.loadUntilKilled(ctx, sink)
 	}
+
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{TTL: ttl, Label: w.Name, Logger: w.log, Sentinel: w.Redis.sentinelConfig()})
 	if err != nil {
 		return err
 	}
+
 	if w.Deaf {
 		err = w.standDeaf(ctx, locks)
 	} else {
 		err = w.engine.Run(ctx, locks)
 	}
+
 	if ctx.Err() == nil {
 		return fmt.Errorf("gave up: %w", err)
 	}
+
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
+
 	_ = locks.Close(closing) // leases that are left expire
 	return nil
 }
@@ -221,9 +237,11 @@ func (w *worker) config() flush.Config {
 	if w.Takes {
 		mappings, batch = takeMappings(), 1000
 	}
+
 	if w.Follows {
 		mappings = followMappings()
 	}
+
 	return flush.Config{
 		Job: job, Mappings: mappings, Batch: batch, Interval: passEvery, MaxParked: 1, Label: w.Name, Logger: w.log,
 		Trace: flush.Trace{
@@ -242,6 +260,7 @@ func (w *worker) wrote(s flush.Stats) {
 		w.reported.first--
 		kind = wroteFirst
 	}
+
 	w.reported.open--
 	w.tell(event{Kind: kind, Stats: s})
 }
@@ -257,38 +276,46 @@ func (w *worker) standDeaf(ctx context.Context, locks *lockkeeper.Client) error 
 			_ = pause(ctx, time.Second) // the loop checks ctx
 		}
 	}
+
 	return ctx.Err()
 }
 
 func (w *worker) leadDeaf(ctx context.Context, lease *lockkeeper.Lease) error {
 	work, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
+
 	stop := context.AfterFunc(ctx, func() {
 		if !w.isFrozen() {
 			cancel(context.Cause(ctx))
 		}
 	})
 	defer stop()
+
 	session, err := w.engine.Begin(work, lease)
 	if err != nil {
 		return err
 	}
+
 	for ctx.Err() == nil || w.isFrozen() {
 		w.reported.open, w.reported.first = 0, 0
 		if _, err = session.Pass(work); err == nil {
 			_ = pause(ctx, passEvery) // the loop checks ctx
 			continue
 		}
+
 		if errors.Is(err, sqlfence.ErrFenced) {
 			w.refused(session, err)
 			break
 		}
+
 		w.log.Warn("pass failed; trying again", "error", err)
 		if work.Err() != nil || errors.Is(err, flush.ErrSteppedDown) {
 			break
 		}
+
 		_ = pause(ctx, 100*time.Millisecond)
 	}
+
 	w.tell(event{Kind: ended, Epoch: session.Epoch()})
 	return err
 }
@@ -301,5 +328,6 @@ func (w *worker) refused(session *flush.Session, err error) {
 	if errors.As(err, &fenced) && !(beforeAck && strings.Contains(err.Error(), "Redis has epoch")) {
 		kind = refusedDB
 	}
+
 	w.tell(event{Kind: kind, Epoch: session.Epoch(), Error: err.Error()})
 }

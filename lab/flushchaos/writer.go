@@ -28,11 +28,13 @@ func (a *account) allows(n int64) bool {
 	if n == a.certain || a.losable {
 		return true
 	}
+
 	for _, m := range a.maybe {
 		if n == m {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -70,6 +72,7 @@ func newWriter(redisAddr string, number int, seed uint64) (*writer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return &writer{
 		source: source{writer: number, rng: rand.New(rand.NewPCG(seed, uint64(number))), plain: number == 0},
 		rdb:    rdb, producer: producer, keys: flush.KeysOf("", job),
@@ -85,6 +88,7 @@ func (w *writer) run(ctx context.Context, middle, stop <-chan struct{}) error {
 	if w.mode == writeLikes {
 		next = w.likeOrUnlike
 	}
+
 	for plants := 0; ; {
 		select {
 		case <-ctx.Done():
@@ -93,9 +97,11 @@ func (w *writer) run(ctx context.Context, middle, stop <-chan struct{}) error {
 			if err := w.plant(ctx, 1); err != nil {
 				return err
 			}
+
 			return w.mend(ctx)
 		default:
 		}
+
 		select {
 		case <-middle:
 			if plants++; plants == 1 {
@@ -105,6 +111,7 @@ func (w *writer) run(ctx context.Context, middle, stop <-chan struct{}) error {
 			}
 		default:
 		}
+
 		if w.write(ctx, next()) != nil {
 			pause(ctx, 20*time.Millisecond)
 		}
@@ -115,11 +122,13 @@ func (w *writer) run(ctx context.Context, middle, stop <-chan struct{}) error {
 func (w *writer) write(ctx context.Context, o operation) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+
 	err := w.send(ctx, o)
 	var reply *lockkeeper.ReplyError
 	if errors.As(err, &reply) && reply.Code == "WRONGTYPE" {
 		panic(fmt.Sprintf("flushchaos: %s %s: %v", o.command, o.key, err)) // each key has one type only
 	}
+
 	w.enter(o, err == nil)
 	return err
 }
@@ -129,18 +138,22 @@ func (w *writer) send(ctx context.Context, o operation) error {
 	if o.key[0] == 'c' {
 		return w.rdb.Set(ctx, o.key, o.args[0], 0).Err()
 	}
+
 	if !w.plain {
 		_, err := w.producer.Do(ctx, o.key, o.command, o.args...)
 		return err
 	}
+
 	args := []any{o.command, o.key}
 	for _, arg := range o.args {
 		args = append(args, arg)
 	}
+
 	marks := w.keys.Changed
 	if o.deletes {
 		marks = w.keys.Deleted
 	}
+
 	_, err := w.rdb.TxPipelined(ctx, func(p redis.Pipeliner) error {
 		p.Do(ctx, args...)
 		p.SAdd(ctx, marks, o.key)
@@ -149,6 +162,7 @@ func (w *writer) send(ctx context.Context, o operation) error {
 	if errors.Is(err, redis.Nil) { // the reply to GETDEL if the key does not exist
 		return nil
 	}
+
 	return err
 }
 
@@ -160,30 +174,36 @@ func (w *writer) enter(o operation, confirmed bool) {
 	} else {
 		w.unknown++
 	}
+
 	if o.command == "DEL" || o.command == "UNLINK" || o.command == "GETDEL" {
 		w.deletes++
 		if o.key[0] == 'x' {
 			w.deleted[o.key] = true
 		}
 	}
+
 	switch {
 	case o.bad:
 		w.broken[o.key] = true
 	case confirmed && !o.silent:
 		delete(w.broken, o.key)
 	}
+
 	if o.silent || !strings.Contains("hsjc", o.key[:1]) || w.planted[o.key] {
 		return
 	}
+
 	a := w.accounts[o.key]
 	if a == nil {
 		a = &account{}
 		w.accounts[o.key] = a
 	}
+
 	n := o.n
 	if o.deletes {
 		n = 0
 	}
+
 	if confirmed {
 		a.certain, a.losable = n, w.mode == writeLosable
 	} else {
@@ -198,6 +218,7 @@ func (w *writer) enterLoss() {
 			w.deleted[key] = true
 		}
 	}
+
 	clear(w.written)
 }
 
@@ -208,6 +229,7 @@ func (w *writer) insist(ctx context.Context, o operation) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -216,6 +238,7 @@ func (w *writer) plant(ctx context.Context, round int) error {
 	if w.mode != writeAndPlant {
 		return nil
 	}
+
 	for i, o := range w.plants(round) {
 		w.planted[o.key] = true
 		if i%2 == 0 && o.command == "HSET" {
@@ -223,14 +246,17 @@ func (w *writer) plant(ctx context.Context, round int) error {
 			if err := w.insist(ctx, good); err != nil {
 				return err
 			}
+
 			if err := pause(ctx, 100*time.Millisecond); err != nil { // by then, the good row is mostly flushed
 				return err
 			}
 		}
+
 		if err := w.insist(ctx, o); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -240,16 +266,19 @@ func (w *writer) mend(ctx context.Context) error {
 		if w.planted[key] {
 			continue
 		}
+
 		w.next++
 		w.mended++
 		o := operation{key: key, command: "HSET", n: w.next, args: w.fields("5")}
 		if key[0] == 'j' {
 			o.command, o.args = "SET", []string{fmt.Sprintf(`{"n": %d}`, w.next)}
 		}
+
 		if err := w.insist(ctx, o); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -268,8 +297,10 @@ func newChoir(redisAddr string, n int, seed uint64) (*choir, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		c.writers = append(c.writers, w)
 	}
+
 	return c, nil
 }
 
@@ -298,6 +329,7 @@ func (c *choir) closeClients() {
 func pause(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 		return nil

@@ -14,13 +14,16 @@ func Answers(answers []Answer) (found []Violation) {
 		if slices.Contains(a.Allowed, a.Said) {
 			continue
 		}
+
 		allowed := "there was nothing to say"
 		if len(a.Allowed) > 0 {
 			allowed = "it may have been " + strings.Join(a.Allowed, " or ")
 		}
+
 		found = append(found, Violation{Oracle: "O7", Lock: a.Lock, At: a.At,
 			Text: fmt.Sprintf("%s was told %q about %s at %v: %s", a.Who, a.Said, a.Lock, a.At, allowed)})
 	}
+
 	return found
 }
 
@@ -32,15 +35,19 @@ func Losses(holds []Hold) (found []Violation) {
 		if h.Early == 0 {
 			continue
 		}
+
 		text := fmt.Sprintf("%s was lost before its time: %v was told so at %v", h.Lock, h, h.Early)
 		if len(h.Proofs) > 0 {
 			carried := h.carried()
 			if h.Early >= carried {
 				continue
 			}
+
 			text += fmt.Sprintf(", %s too early", h.Early.until(carried))
 		}
+
 		found = append(found, Violation{Oracle: "O7", Lock: h.Lock, At: h.Early, Text: text})
 	}
+
 	return found
 }

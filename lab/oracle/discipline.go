@@ -17,12 +17,14 @@ func (h *Hold) carried() Time {
 	if len(h.Proofs) == 0 || h.Proofs[0].Learned > h.Proofs[0].Until {
 		return nothing
 	}
+
 	until := h.Proofs[0].Until
 	for _, p := range h.Proofs[1:] {
 		if p.Learned <= until {
 			until = max(until, p.Until)
 		}
 	}
+
 	return until
 }
 
@@ -35,6 +37,7 @@ func Discipline(holds []Hold, steps []Step) (found []Violation) {
 			found = h.unproven(found)
 		}
 	}
+
 	list := sorted(holds, byTurn)
 	for i := range steps {
 		if text := steps[i].outside(list); text != "" {
@@ -43,6 +46,7 @@ func Discipline(holds []Hold, steps []Step) (found []Violation) {
 				"%s (owner %s, fence %d) does a step under %s at %v %s", s.Who, s.Owner, s.Fence, s.Lock, s.At, text)})
 		}
 	}
+
 	return found
 }
 
@@ -57,12 +61,15 @@ func (h *Hold) unproven(found []Violation) []Violation {
 		wrong(h.From, "has no proof that was in time")
 		return found
 	}
+
 	if learned := h.Proofs[0].Learned; h.From < learned {
 		wrong(h.From, fmt.Sprintf("begins %s before its proof is there, at %v", h.From.until(learned), learned))
 	}
+
 	if h.To > carried {
 		wrong(carried, fmt.Sprintf("is carried to %v only: %s too long", carried, carried.until(h.To)))
 	}
+
 	return found
 }
 
@@ -74,6 +81,7 @@ func (s *Step) outside(holds []*Hold) (text string) {
 		if s.compare(h) != 0 {
 			break
 		}
+
 		carried := h.carried()
 		switch {
 		case carried == nothing:
@@ -88,6 +96,7 @@ func (s *Step) outside(holds []*Hold) (text string) {
 			return ""
 		}
 	}
+
 	return text
 }
 
@@ -101,6 +110,7 @@ func (s *Step) search(holds []*Hold) int {
 			high = middle
 		}
 	}
+
 	return low
 }
 
@@ -109,6 +119,7 @@ func (s *Step) compare(h *Hold) int {
 	if c := cmp.Compare(s.Fence, h.Fence); c != 0 {
 		return c
 	}
+
 	return compareNames(s.Lock, h.Lock, s.Owner, h.Owner, s.Who, h.Who)
 }
 
@@ -117,6 +128,7 @@ func byTurn(a, b *Hold) int {
 	if c := cmp.Compare(a.Fence, b.Fence); c != 0 {
 		return c
 	}
+
 	return compareNames(a.Lock, b.Lock, a.Owner, b.Owner, a.Who, b.Who)
 }
 
@@ -127,5 +139,6 @@ func compareNames(pairs ...string) int {
 			return c
 		}
 	}
+
 	return 0
 }

@@ -21,10 +21,12 @@ func Execs(execs []Exec) (found []Violation) {
 		case n == 0 && e.Outcome == Yes:
 			wrong("has not run, although its caller was told that it has")
 		}
+
 		if len(e.Ran) > 0 {
 			ran = append(ran, e)
 		}
 	}
+
 	slices.SortFunc(ran, func(a, b *Exec) int { return cmp.Compare(a.Ran[0], b.Ran[0]) })
 	tops := make(fenceTops)
 	for _, e := range ran {
@@ -32,8 +34,10 @@ func Execs(execs []Exec) (found []Violation) {
 			found = append(found, e.violation(fmt.Sprintf("has run after a write of %v", top)))
 			continue
 		}
+
 		tops.add(&e.Under)
 	}
+
 	return found
 }
 

@@ -19,6 +19,7 @@ func Fences(holds []Hold) (found []Violation) {
 		if h.To < h.From {
 			continue // the process gave it back unused
 		}
+
 		var text string
 		switch top, twin := tops.excluding(h), shared[use{h.Lock, h.Fence}]; {
 		case h.Fence == 0:
@@ -31,10 +32,13 @@ func Fences(holds []Hold) (found []Violation) {
 			if tops.add(h); h.Slots > 0 {
 				shared[use{h.Lock, h.Fence}] = h
 			}
+
 			continue
 		}
+
 		found = append(found, Violation{Oracle: "O3", Lock: h.Lock, At: h.From, Text: text})
 	}
+
 	return found
 }
 
@@ -56,6 +60,7 @@ func (t fenceTops) add(h *Hold) {
 	if h.Slots == 0 {
 		own = ofMutexes
 	}
+
 	for _, scope := range [...]fenceScope{{h.Lock, own}, {h.Lock, ofAll}} {
 		t[scope] = withLargerFence(t[scope], h)
 	}
@@ -66,6 +71,7 @@ func (t fenceTops) excluding(h *Hold) *Hold {
 	if h.Slots == 0 {
 		return t[fenceScope{h.Lock, ofAll}]
 	}
+
 	return withLargerFence(t[fenceScope{h.Lock, ofMutexes}], t[fenceScope{h.Lock, h.Slot}])
 }
 
@@ -73,6 +79,7 @@ func withLargerFence(a, b *Hold) *Hold {
 	if a == nil || (b != nil && b.Fence > a.Fence) {
 		return b
 	}
+
 	return a
 }
 
@@ -80,8 +87,10 @@ func byFromAndFence(a, b *Hold) int {
 	if c := strings.Compare(a.Lock, b.Lock); c != 0 {
 		return c
 	}
+
 	if c := cmp.Compare(a.From, b.From); c != 0 {
 		return c
 	}
+
 	return cmp.Compare(a.Fence, b.Fence)
 }

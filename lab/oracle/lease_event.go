@@ -69,20 +69,24 @@ func newEvents(ops []*Op, slack time.Duration, guess bool) []*event {
 			if r.from <= r.mine.last {
 				at(begins, r.from, r)
 			}
+
 			at(joins, max(r.from, r.mine.last+1), r)
 		default:
 			at(begins, r.from, r)
 			at(stops, r.to, r)
 		}
+
 		if r.op.Kind != Release && r.op.Outcome != No && !r.moot {
 			at(reaches, r.life.opens, r)
 			at(passes, r.life.closes, r)
 		}
 	}
+
 	events := make([]*event, len(room))
 	for i := range room {
 		events[i] = &room[i]
 	}
+
 	slices.SortFunc(events, byStart)
 	moments(events)
 	return events
@@ -94,6 +98,7 @@ func byStart(a, b *event) int {
 	if c := cmp.Compare(a.from, b.from); c != 0 {
 		return c
 	}
+
 	return cmp.Compare(a.kind, b.kind)
 }
 
@@ -107,22 +112,28 @@ func newRequests(ops []*Op, slack time.Duration, guess bool) []request {
 			o = &owner{number: int32(len(byName) + 1), last: nothing}
 			byName[op.Owner] = o
 		}
+
 		r := &requests[i]
 		*r = request{op: op, id: int32(i), owner: o.number, mine: o, from: op.Call, to: op.Return}
 		if op.Kind != Release {
 			r.life = life{op.Call.add(op.TTL - slack), op.Return.add(op.TTL + slack)}
 		}
+
 		if op.Outcome == Yes {
 			o.pending = slices.DeleteFunc(o.pending, r.replaces)
 		}
+
 		if op.Kind != Release && op.Outcome != No {
 			o.pending = append(o.pending, r)
 		}
+
 		if op.Outcome != Unknown {
 			o.last = max(o.last, op.Return)
 		}
+
 		o.leaves = o.leaves || op.Outcome == Unknown && op.Kind == Release
 	}
+
 	narrow(requests, len(byName)+1, guess)
 	return requests
 }
@@ -134,6 +145,7 @@ func (r *request) replaces(old *request) bool {
 	if old.life.opens <= r.op.Return {
 		return old.life.opens < r.op.Call // too late for this request, and for all later ones
 	}
+
 	longer := r.life.opens >= old.life.opens && r.life.closes >= old.life.closes
 	old.moot = old.op.Return < r.op.Call && (r.op.Kind == Release || longer)
 	return old.moot

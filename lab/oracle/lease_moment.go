@@ -30,6 +30,7 @@ func moments(events []*event) {
 		if e.kind == does {
 			continue
 		}
+
 		if r := e.request; r.op.Outcome == Unknown && r.to != Never {
 			switch {
 			case e.kind == begins && once < mostOnce:
@@ -39,6 +40,7 @@ func moments(events []*event) {
 				once--
 			}
 		}
+
 		room = append(room, last.after(e))
 		last = &room[len(room)-1]
 		e.moment = last
@@ -53,6 +55,7 @@ func (m *moment) after(e *event) moment {
 	if e.request.op.Outcome == No {
 		list = &next.refused
 	}
+
 	switch e.kind {
 	case begins:
 		*list = with(*list, e.request)
@@ -69,5 +72,6 @@ func (m *moment) after(e *event) moment {
 	case passes:
 		next.passed = e.from
 	}
+
 	return next
 }

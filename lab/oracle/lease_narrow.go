@@ -33,6 +33,7 @@ func narrow(requests []request, owners int, guess bool) {
 				over = max(over, s.to)
 			}
 		}
+
 		if r := stays[i].grant; over <= r.to { // else the history is impossible
 			r.from = max(r.from, over)
 		}
@@ -47,6 +48,7 @@ func staysOf(requests []request, owners int, guess bool) []stay {
 	for i := range stays {
 		stays[i].to = nothing
 	}
+
 	for i := range requests {
 		r := &requests[i]
 		s := &stays[r.owner]
@@ -60,17 +62,21 @@ func staysOf(requests []request, owners int, guess bool) []stay {
 			s.grant, s.from = r, r.to
 		}
 	}
+
 	known := stays[:0]
 	for i, s := range stays {
 		if s.grant == nil || several[i] || s.grant.op.Outcome != Yes {
 			continue
 		}
+
 		if s.to == nothing && guess {
 			s.to = s.from
 		}
+
 		if s.to != nothing {
 			known = append(known, s)
 		}
 	}
+
 	return known
 }

@@ -17,6 +17,7 @@ func check(ops []*Op, slack time.Duration) porcupine.CheckResult {
 	if order(newEvents(ops, slack, true)) == porcupine.Ok {
 		return porcupine.Ok // a right guess saves nearly all of the search
 	}
+
 	return order(newEvents(ops, slack, false))
 }
 
@@ -35,6 +36,7 @@ func order(events []*event) porcupine.CheckResult {
 				now = e.moment
 			}
 		}
+
 		single := next == i+1
 		switch {
 		case single && piece == i:
@@ -42,15 +44,19 @@ func order(events []*event) porcupine.CheckResult {
 			if !can {
 				return porcupine.Illegal
 			}
+
 			known, piece = after, next
 		case single && events[i].frees(now):
 			if result := search(known, events[piece:next]); result != porcupine.Ok {
 				return result
 			}
+
 			known, piece = now.free(), next
 		}
+
 		i = next
 	}
+
 	return search(known, events[piece:])
 }
 
@@ -61,6 +67,7 @@ func cluster(events []*event, i int) int {
 	for i++; i < len(events) && events[i].from <= to; i++ {
 		to = max(to, events[i].to)
 	}
+
 	return i
 }
 
@@ -77,10 +84,12 @@ func search(known *state, events []*event) porcupine.CheckResult {
 	if len(events) == 0 {
 		return porcupine.Ok
 	}
+
 	operations := make([]porcupine.Operation, len(events))
 	for i, e := range events {
 		operations[i] = porcupine.Operation{Input: e, Call: int64(e.from), Return: int64(e.to)}
 	}
+
 	return porcupine.CheckOperationsTimeout(porcupine.Model{
 		Init: func() any { return known },
 		Step: func(s, input, _ any) (bool, any) {
@@ -100,6 +109,7 @@ func firstWrong(ops []*Op, slack time.Duration) *Op {
 			answers = append(answers, op)
 		}
 	}
+
 	slices.SortStableFunc(answers, func(a, b *Op) int { return cmp.Compare(a.Return, b.Return) })
 	low, high := 0, len(answers)-1
 	for low < high {
@@ -110,6 +120,7 @@ func firstWrong(ops []*Op, slack time.Duration) *Op {
 			low = middle + 1
 		}
 	}
+
 	return answers[low]
 }
 
@@ -129,5 +140,6 @@ func asOf(ops []*Op, at Time) []*Op {
 			seen = append(seen, &open)
 		}
 	}
+
 	return seen
 }

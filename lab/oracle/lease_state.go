@@ -37,9 +37,11 @@ func (s *state) step(e *event) (*state, bool) {
 			return nil, false // instants come in their order
 		}
 	}
+
 	if !slices.ContainsFunc(s.may, e.can) {
 		return nil, false
 	}
+
 	next := &state{moment: now}
 	next.may = next.one[:0]
 	for _, p := range s.may {
@@ -47,6 +49,7 @@ func (s *state) step(e *event) (*state, bool) {
 			next.add(p.step(e), nil)
 		}
 	}
+
 	next.unseen()
 	return next, true
 }
@@ -59,6 +62,7 @@ func (e *event) can(p possession) bool {
 	case e.kind == stops && e.request.op.Outcome == No:
 		return !slices.Contains(p.unmet, e.request)
 	}
+
 	return true
 }
 
@@ -73,6 +77,7 @@ func (p possession) step(e *event) possession {
 	case e.kind == stops && slices.Contains(p.used, r):
 		p.used = without(p.used, r) // whether it has run makes no difference any more
 	}
+
 	return p
 }
 
@@ -82,21 +87,25 @@ func (s *state) unseen() {
 	if !slices.ContainsFunc(s.may, s.mayChange) {
 		return
 	}
+
 	for todo := slices.Clone(s.may); len(todo) > 0; {
 		p := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
 		if s.mayEnd(p) {
 			todo = s.add(p.free(), todo)
 		}
+
 		if p.owner == 0 && s.crowd != Never {
 			todo = s.add(possession{crowd, life{s.crowd, Never}, p.used, p.unmet}, todo)
 		}
+
 		for _, r := range s.open {
 			if s.mayRun(r, p) {
 				after := p.after(r)
 				if r.once {
 					after.used = with(p.used, r)
 				}
+
 				todo = s.add(after, todo)
 			}
 		}
@@ -119,12 +128,14 @@ func (s *state) add(p possession, added []possession) []possession {
 	if p.owner != 0 && p.life.closes <= s.passed {
 		p = p.free()
 	}
+
 	p.meet()
 	for i := range s.may {
 		if s.may[i].covers(&p) {
 			return added
 		}
 	}
+
 	s.may = slices.DeleteFunc(s.may, func(q possession) bool { return p.covers(&q) })
 	at, _ := slices.BinarySearchFunc(s.may, p, compare)
 	s.may = slices.Insert(s.may, at, p)
@@ -144,10 +155,12 @@ func (p *possession) after(r *request) possession {
 	if r.op.Kind == Release {
 		return p.free()
 	}
+
 	after := possession{r.owner, r.life, p.used, p.unmet}
 	if p.owner != 0 {
 		after.life = life{max(r.life.opens, p.life.opens), max(r.life.closes, p.life.closes)}
 	}
+
 	return after
 }
 
@@ -170,6 +183,7 @@ func within(some, all []*request) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -177,15 +191,19 @@ func compare(a, b possession) int {
 	if c := cmp.Compare(a.owner, b.owner); c != 0 {
 		return c
 	}
+
 	if c := cmp.Compare(a.life.opens, b.life.opens); c != 0 {
 		return c
 	}
+
 	if c := cmp.Compare(a.life.closes, b.life.closes); c != 0 {
 		return c
 	}
+
 	if c := slices.CompareFunc(a.used, b.used, byID); c != 0 {
 		return c
 	}
+
 	return slices.CompareFunc(a.unmet, b.unmet, byID)
 }
 

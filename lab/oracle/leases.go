@@ -33,9 +33,11 @@ func Leases(ops []Op, slack time.Duration) Verdict {
 		for to < len(list) && list[to].Lock == list[from].Lock {
 			to++
 		}
+
 		v.judge(list[from:to], slack)
 		from = to
 	}
+
 	return v
 }
 
@@ -43,6 +45,7 @@ func byLock(a, b *Op) int {
 	if c := strings.Compare(a.Lock, b.Lock); c != 0 {
 		return c
 	}
+
 	return cmp.Compare(a.Call, b.Call)
 }
 
@@ -58,6 +61,7 @@ func (v *Verdict) judge(ops []*Op, slack time.Duration) {
 			return
 		}
 	}
+
 	switch check(ops, slack) {
 	case porcupine.Illegal:
 		culprit := firstWrong(ops, slack)
@@ -74,6 +78,7 @@ func (op *Op) String() string {
 	if op.Kind != Release {
 		text += fmt.Sprintf("TTL %v, ", op.TTL)
 	}
+
 	switch {
 	case op.Outcome == Yes:
 		return text + "told yes at " + op.Return.String()
@@ -82,5 +87,6 @@ func (op *Op) String() string {
 	case op.Return == Never:
 		return text + "not told, may still run"
 	}
+
 	return text + "not told, may have run until " + op.Return.String()
 }

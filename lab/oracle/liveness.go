@@ -15,6 +15,7 @@ func Liveness(waits []Wait, healed Time, within time.Duration, end Time) (found 
 		if over <= latest {
 			continue
 		}
+
 		fate := "it still waits at the end"
 		if w.To <= end {
 			fate = "it was over at " + w.To.String()
@@ -22,9 +23,11 @@ func Liveness(waits []Wait, healed Time, within time.Duration, end Time) (found 
 				fate = "it was served at " + w.To.String()
 			}
 		}
+
 		found = append(found, Violation{Oracle: "O5", Lock: w.Lock, At: latest, Text: fmt.Sprintf(
 			"%s call %d waits for %s from %v on, all is well from %v on, and it should be over at %v: %s, %s too late",
 			w.Who, w.Call, w.Lock, w.From, healed, latest, fate, latest.until(over))})
 	}
+
 	return found
 }

@@ -17,10 +17,12 @@ func Order(places []Place, most int) (found []Violation) {
 		if p.Deaf || until <= p.Joined {
 			continue
 		}
+
 		after, _ := slices.BinarySearchFunc(granted, p.Joined+1, func(q *Place, at Time) int {
 			if c := strings.Compare(q.Lock, p.Lock); c != 0 {
 				return c
 			}
+
 			return cmp.Compare(q.Granted, at)
 		})
 		var first, last *Place
@@ -29,20 +31,25 @@ func Order(places []Place, most int) (found []Violation) {
 			if q.Lock != p.Lock || q.Granted >= until {
 				break
 			}
+
 			if q.Since <= p.Since {
 				continue
 			}
+
 			if passed++; passed == 1 {
 				first = q
 			}
+
 			if passed == most+1 {
 				last = q
 			}
 		}
+
 		if last != nil {
 			found = append(found, p.overtaken(passed, most, first, last))
 		}
 	}
+
 	return found
 }
 
@@ -58,5 +65,6 @@ func byGranted(a, b *Place) int {
 	if c := strings.Compare(a.Lock, b.Lock); c != 0 {
 		return c
 	}
+
 	return cmp.Compare(a.Granted, b.Granted)
 }

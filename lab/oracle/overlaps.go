@@ -17,6 +17,7 @@ func Overlaps(holds []Hold) (found []Violation) {
 	for _, c := range conflicts(holds) {
 		found = append(found, c.violation("O1"))
 	}
+
 	return found
 }
 
@@ -38,6 +39,7 @@ func conflicts(holds []Hold) (found []conflict) {
 		if h.To < h.From {
 			continue
 		}
+
 		open = slices.DeleteFunc(open, func(o *Hold) bool { return o.Lock != h.Lock || o.To <= h.From })
 		var last *Hold // of the holds that exclude h, the one that ends last
 		most := max(h.Slots, 1)
@@ -46,14 +48,17 @@ func conflicts(holds []Hold) (found []conflict) {
 				last = o
 			}
 		}
+
 		switch {
 		case last != nil:
 			found = append(found, conflict{entered: h, beside: []*Hold{last}})
 		case len(open) >= most || h.Slot >= max(h.Slots, 1):
 			found = append(found, conflict{entered: h, beside: slices.Clone(open), isFull: true})
 		}
+
 		open = append(open, h)
 	}
+
 	return found
 }
 
@@ -65,6 +70,7 @@ func (c conflict) violation(oracle string) Violation {
 	} else {
 		v.Text = fmt.Sprintf("two have %s: %v, while %v; both for %s", h.Lock, h, c.beside[0], h.From.until(min(h.To, c.beside[0].To)))
 	}
+
 	return v
 }
 
@@ -72,8 +78,10 @@ func byFrom(a, b *Hold) int {
 	if c := strings.Compare(a.Lock, b.Lock); c != 0 {
 		return c
 	}
+
 	if c := cmp.Compare(a.From, b.From); c != 0 {
 		return c
 	}
+
 	return cmp.Compare(a.To, b.To)
 }

@@ -11,6 +11,7 @@ func (t Time) String() string {
 	if t == Never {
 		return "never"
 	}
+
 	return fmt.Sprintf("%.6f s", time.Duration(t).Seconds())
 }
 
@@ -19,6 +20,7 @@ func (t Time) add(d time.Duration) Time {
 	if t > Never-Time(max(d, 0)) {
 		return Never
 	}
+
 	return t + Time(d)
 }
 
@@ -27,6 +29,7 @@ func (t Time) until(other Time) string {
 	if other == Never {
 		return "without end"
 	}
+
 	return time.Duration(other - t).String()
 }
 
@@ -36,6 +39,7 @@ func (h *Hold) String() string {
 	if h.Slots > 0 {
 		slot = fmt.Sprintf(", slot %d of %d", h.Slot, h.Slots)
 	}
+
 	return fmt.Sprintf("%s (owner %s, fence %d%s) from %v to %v", h.Who, h.Owner, h.Fence, slot, h.From, h.To)
 }
 
@@ -45,6 +49,7 @@ func sorted[T any](items []T, compare func(a, b *T) int) []*T {
 	for i := range items {
 		list[i] = &items[i]
 	}
+
 	slices.SortFunc(list, compare)
 	return list
 }

@@ -28,17 +28,21 @@ func Tickets(tickets []Ticket, holds []Hold) (found []Violation) {
 			case h.Fence <= t.Passed.Fence:
 				wrong("without a larger fence")
 			}
+
 			if j == 0 && h.To >= h.From { // the adoption proves that the ticket has lived until then
 				gap.To = h.From
 			}
 		}
+
 		all = append(all, gap)
 	}
+
 	for _, c := range conflicts(all) {
 		if isTicket(c.entered) || slices.ContainsFunc(c.beside, isTicket) {
 			found = append(found, c.violation("O9"))
 		}
 	}
+
 	return found
 }
 

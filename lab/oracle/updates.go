@@ -18,31 +18,38 @@ func Updates(writes []Write, final map[string]int64) (found []Violation) {
 		if before := last[w.Resource]; before != nil {
 			value = before.Value
 		}
+
 		if w.Base != value {
 			wrong(w.Resource, "lost update: commit %d, of %v, is computed from %d when %s was %d%s",
 				i+1, w, w.Base, w.Resource, value, by(last[w.Resource]))
 		}
+
 		last[w.Resource] = w
 		if w.Epoch == 0 {
 			continue
 		}
+
 		if top := claim[w.Resource]; top != nil && w.Epoch < top.Epoch {
 			wrong(w.Resource, "a write of an old claim: commit %d, of %v, sets %s to %d after %v did",
 				i+1, w, w.Resource, w.Value, top)
 			continue // the top stays, so that every write of the late claim is a violation
 		}
+
 		claim[w.Resource] = w
 	}
+
 	for resource, w := range last {
 		if final[resource] != w.Value {
 			wrong(resource, "%s is %d at the end, and the last commit, of %v, has set it to %d", resource, final[resource], w, w.Value)
 		}
 	}
+
 	for resource, value := range final {
 		if last[resource] == nil && value != 0 {
 			wrong(resource, "%s is %d at the end, and nobody has written to it", resource, value)
 		}
 	}
+
 	return found
 }
 
@@ -55,5 +62,6 @@ func by(w *Write) string {
 	if w == nil {
 		return ", as it began"
 	}
+
 	return fmt.Sprintf(", set by %v", w)
 }

@@ -40,6 +40,7 @@ func batchKindOf(keys, args []string) batchKind {
 				n++
 			}
 		}
+
 		return n
 	}
 	locks := count(":lk-line")
@@ -53,6 +54,7 @@ func batchKindOf(keys, args []string) batchKind {
 	case len(args) == locks:
 		return releaseBatch
 	}
+
 	return acquireBatch
 }
 
@@ -69,6 +71,7 @@ func (k batchKind) split(keys, args []string) (singles []request) {
 	if len(keys) > keysPerMutex && strings.Contains(keys[keysPerMutex], ":lk-server") {
 		keysPerMutex++ // the key of the failover pause
 	}
+
 	switch k {
 	case unbatched:
 		return []request{{keys, args}}
@@ -90,6 +93,7 @@ func (k batchKind) split(keys, args []string) (singles []request) {
 			add(lock, args[min(i, len(args)-1)], "")
 		}
 	}
+
 	return singles
 }
 
@@ -102,14 +106,18 @@ func (k batchKind) replyTo(i int, reply any) any {
 		if _, isRefusal := reply.(int64); isRefusal {
 			return skipped{}
 		}
+
 		return reply
 	}
+
 	list, isList := reply.([]any)
 	if k == unbatched || !isList {
 		return reply
 	}
+
 	if list[i] == nil || list[i] == int64(0) {
 		return skipped{}
 	}
+
 	return list[i]
 }

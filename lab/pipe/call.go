@@ -44,6 +44,7 @@ func (k *worker) begin(p *process, how, lock string) *call {
 	w := k.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.calls++
 	w.note(p.name, "calls "+how+" for", lock, "")
 	return &call{k: k, p: p, id: w.calls, how: how, lock: lock, from: w.now()}
@@ -54,6 +55,7 @@ func (c *call) serve() {
 	w := c.k.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	c.got = true
 	c.waited(true)
 	w.history.answers = append(w.history.answers, oracle.Answer{
@@ -66,6 +68,7 @@ func (c *call) waited(served bool) {
 	if c.how == byTry {
 		return
 	}
+
 	w := c.k.w
 	w.history.waits = append(w.history.waits, oracle.Wait{
 		Lock: c.lock, Who: c.p.name, Call: c.id, From: c.from, To: w.now(), Served: served,
@@ -78,12 +81,15 @@ func (c *call) fail(ctx context.Context, err error) {
 	if late := time.Duration(w.now() - c.latestReturn(ctx)); late > 22*time.Millisecond { // rueidisconn waits 20 ms for its client
 		w.odd(c.p.name, c.lock, fmt.Sprintf("returns %s after its deadline: %v", late, err))
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	c.waited(false)
 	if n := len(w.history.waits); n > 0 && c.how != byTry && w.ctx.Err() != nil {
 		w.history.waits[n-1].To = oracle.Never // the call waited until the end of the history
 	}
+
 	said := saidBy(err)
 	w.note(c.p.name, "gets none by "+c.how+" of", c.lock, err.Error())
 	w.history.answers = append(w.history.answers, oracle.Answer{
@@ -104,6 +110,7 @@ func (c *call) allowed(ctx context.Context) []string {
 			all = append(all, candidate.allowedByOwnReply(ctx)...)
 		}
 	}
+
 	return all
 }
 
@@ -113,6 +120,7 @@ func (c *call) allowedByOwnReply(ctx context.Context) (all []string) {
 	if p.closing {
 		all = append(all, "closed")
 	}
+
 	over := ctx.Err() != nil || now >= c.deadline(ctx)
 	mayLackReplica := c.countsReplicas() && w.awayFrom <= now && c.from <= w.awayTo
 	mayConnectTooLong := c.how == byTry && c.countsReplicas() && c.told == toldGranted && w.isTooFarToConfirm()
@@ -121,12 +129,15 @@ func (c *call) allowedByOwnReply(ctx context.Context) (all []string) {
 	case over && (c.countsReplicas() || w.sentinel), mayLackReplica && (c.withReplicas || c.how == byTry), mayConnectTooLong:
 		all = append(all, "unavailable")
 	}
+
 	if over && c.from < max(p.born+oracle.Time(10*w.latency), p.firstReply) { // it connects, and InProcess has told it that the server is near
 		all = append(all, "unavailable")
 	}
+
 	if w.maxQueue > 0 && (c.how == byAcquire || c.how == byDo) {
 		all = append(all, "full")
 	}
+
 	if c.how == byTry {
 		switch {
 		case c.told == toldHeld:
@@ -134,20 +145,26 @@ func (c *call) allowedByOwnReply(ctx context.Context) (all []string) {
 		case w.harmed(p.name, c.from, now):
 			all = append(all, "unavailable")
 		}
+
 		if over && c.told != toldHeld {
 			all = append(all, "ended") // before the server could answer
 		}
+
 		return all
 	}
+
 	if !over { // only a lasting error ends such a wait
 		if p.on(c.lock).refused >= c.from {
 			all = append(all, "unavailable")
 		}
+
 		return all
 	}
+
 	if c.how == byRun {
 		return append(all, "ended")
 	}
+
 	return append(all, c.allowedAtEnd(now)...)
 }
 
@@ -158,6 +175,7 @@ func (w *world) isTooFarToConfirm() bool {
 	if w.halves {
 		shortest /= 2
 	}
+
 	return core.RenewTimeout(shortest) < (breaker.TripsToConnect+1)*2*w.latency
 }
 
@@ -168,33 +186,41 @@ func (c *call) allowedAtEnd(now oracle.Time) (all []string) {
 	if c.told != toldHeld || w.mix != nil {
 		all = append(all, "ended") // before the server could answer for the place that the call had in the end
 	}
+
 	if l.told == toldHeld || l.told == toldGranted || l.told == toldLate || l.told == toldUnfreed || l.holds > 0 || l.until >= c.from || c.waitsBehindGrant() {
 		all = append(all, "held") // by another process, or by another call of this one
 	}
+
 	if l.failedSent > 0 && l.failedSent <= l.heldAt && l.heldAt <= l.failed { // two requests overlapped, and the process may have given up the one that failed
 		all = append(all, "held")
 	}
+
 	hasNewestFailed := l.failedSent > l.answeredSent && l.holds == 0 && l.until < l.failed // and no hand-off has brought the lock since
 	lacksAnswer := l.at < c.from || l.asking > 0 || l.failed > 0 && l.failed >= l.at || hasNewestFailed
 	if l.told == toldTrouble || l.told == toldLate || l.told == toldUnfreed || lacksAnswer && w.harmed(p.name, c.from, now) {
 		all = append(all, "unavailable")
 	}
+
 	if (c.countsReplicas() || w.sentinel) && l.told != toldNothing { // it may have left the line shortly before its deadline
 		all = append(all, "held")
 	}
+
 	if w.mix != nil { // a process has several places in the line, and l has only the last answer to any of them
 		if l.told != toldNothing {
 			all = append(all, "held")
 		}
+
 		if w.harmed(p.name, c.from, now) || l.ranLate >= c.from {
 			all = append(all, "unavailable")
 		}
 	}
+
 	if l.at == now || l.until == now {
 		// The process got the lock while the call was leaving, and has passed it on, to another of its
 		// calls or to none. So the lock has no other holder, and the server works.
 		all = append(all, "held", "unavailable", "ended")
 	}
+
 	return all
 }
 
@@ -214,5 +240,6 @@ func saidBy(err error) string {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return "ended"
 	}
+
 	return err.Error()
 }

@@ -106,15 +106,19 @@ func (f fault) String() string {
 	if f.Of != "" {
 		text += " (" + f.Of + ")"
 	}
+
 	if f.Lasts > 0 {
 		text += fmt.Sprintf(" for %s", f.Lasts)
 	}
+
 	if f.Line != "" {
 		text += ": " + f.Line
 	}
+
 	if f.Kind.isGlobal() {
 		return text
 	}
+
 	return fmt.Sprintf("p%d: %s", f.Who, text)
 }
 
@@ -128,15 +132,18 @@ func plan(p params, rng *rand.Rand) (faults []fault) {
 				f.Of = pick(rng, []string{"exec", "pass", "adopt"})
 			}
 		}
+
 		if p.lossy && rng.IntN(4) == 0 {
 			f.Kind = pick(rng, outOfModel)
 			if p.pause > 0 {
 				f.Kind = pick(rng, ofPause)
 			}
 		}
+
 		f.fill(p, rng)
 		faults = append(faults, f)
 	}
+
 	slices.SortStableFunc(faults, func(a, b fault) int { return int(a.At - b.At) })
 	return faults
 }
@@ -156,6 +163,7 @@ func (f *fault) fill(p params, rng *rand.Rand) {
 	case failover:
 		f.Lasts = upTo(rng, min(ttl/2, 150*time.Millisecond)) // the replica's delay
 	}
+
 	switch {
 	case f.Kind != errorReply && f.Kind != trouble:
 	case rng.IntN(10) == 0:

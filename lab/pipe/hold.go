@@ -49,6 +49,7 @@ func (k *worker) work(c *call, h *hold) {
 		if !k.step(c, h) {
 			break
 		}
+
 		switch n := k.rng.IntN(100); {
 		case n < 10 && k.w.pause > 0 && k.w.lossy: // a lease that is renewed so rarely would outlast the pause
 			if lease.Extend(context.Background(), 9*k.w.pause) == nil {
@@ -81,6 +82,7 @@ func (k *worker) length(ttl time.Duration) time.Duration {
 	case n < 95:
 		return upTo(k.rng, ttl/10)
 	}
+
 	return upTo(k.rng, ttl)
 }
 
@@ -94,9 +96,11 @@ func (k *worker) step(c *call, h *hold) bool {
 	if h.lease.Err() != nil {
 		return false
 	}
+
 	w := k.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	now := w.now()
 	w.history.steps = append(w.history.steps, oracle.Step{
 		Lock: c.lock, Who: c.p.name, Owner: h.Owner, Fence: h.Fence, At: now,
@@ -104,11 +108,13 @@ func (k *worker) step(c *call, h *hold) bool {
 	if g, ok := w.server.grants(c.lock)[h.Owner]; !w.lossy && (!ok || g.slot != h.Slot) && !c.p.closing {
 		w.oddLocked(c.p.name, c.lock, fmt.Sprintf("works in the slot %d, which the server has not given to %s", h.Slot, h.Owner))
 	}
+
 	if now >= h.owner.carried(now) { // the last instant itself is too late, because the fake clock is exact
 		w.history.odd = append(w.history.odd, oracle.Violation{
 			Oracle: "O8", Lock: c.lock, At: now, Text: c.p.name + " was told that its lease is valid, although it has ended",
 		})
 	}
+
 	return true
 }
 
@@ -120,14 +126,17 @@ func (k *worker) store(c *call, h *hold, ttl time.Duration) {
 	if c.slots > 0 {
 		resource += "/" + strconv.Itoa(h.Slot)
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), ttl)
 	defer cancel()
+
 	read := func() int64 {
 		base := w.table.read(resource)
 		think := upTo(k.rng, k.w.length)
 		if k.rng.IntN(30) == 0 {
 			think = upTo(k.rng, 2*ttl)
 		}
+
 		time.Sleep(think)
 		return base
 	}
@@ -135,15 +144,18 @@ func (k *worker) store(c *call, h *hold, ttl time.Duration) {
 	if w.flaw == claimLate {
 		base = read()
 	}
+
 	for repairs := 0; ; repairs++ {
 		claim, seen, ok := w.table.claim(resource, uint64(lease.Fence()), lease.Owner())
 		if ok {
 			if w.flaw != claimLate {
 				base = read()
 			}
+
 			w.table.write(claim, c.p.name, base, base+1)
 			return
 		}
+
 		if repairs == 3 || lease.RaiseFence(ctx, lockkeeper.Fence(seen)) != nil {
 			return
 		}
@@ -164,6 +176,7 @@ func (w *world) takes(c *call, lease *lockkeeper.Lease) *hold {
 	if h.owner.believed == 0 {
 		h.owner.believed = now
 	}
+
 	h.Hold = oracle.Hold{
 		Lock: c.lock, Who: c.p.name, Owner: h.owner.token, Fence: uint64(lease.Fence()), From: now, To: oracle.Never,
 		Slots: c.slots, Slot: lease.Slot(),
@@ -174,11 +187,13 @@ func (w *world) takes(c *call, lease *lockkeeper.Lease) *hold {
 		h.ends(now - 1) // the lease had ended before the call got it
 		h.lost = errors.Is(lease.Err(), lockkeeper.ErrLost)
 	}
+
 	if stale && c.how == byTry && !c.p.closing {
 		w.history.odd = append(w.history.odd, oracle.Violation{
 			Oracle: "O7", Lock: c.lock, At: now, Text: c.p.name + " got a lease by Try that has already ended",
 		})
 	}
+
 	w.note(c.p.name, "HAS", c.lock, lease.Owner()+" fence "+lease.Fence().String())
 	w.mu.Unlock()
 
@@ -186,12 +201,14 @@ func (w *world) takes(c *call, lease *lockkeeper.Lease) *hold {
 	noted := make(chan struct{})
 	stop := context.AfterFunc(bound, func() {
 		defer close(noted)
+
 		w.loses(c, h, context.Cause(bound))
 	})
 	h.watch = func() {
 		if !stop() {
 			<-noted
 		}
+
 		cancel()
 	}
 	return h
@@ -201,10 +218,12 @@ func (w *world) takes(c *call, lease *lockkeeper.Lease) *hold {
 func (w *world) loses(c *call, h *hold, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	now := w.now()
 	if h.over {
 		return
 	}
+
 	h.ends(now)
 	var lost *lockkeeper.LostError
 	if errors.As(err, &lost) {
@@ -213,6 +232,7 @@ func (w *world) loses(c *call, h *hold, err error) {
 			h.Early = now
 		}
 	}
+
 	w.note(c.p.name, "loses", c.lock, err.Error())
 }
 
@@ -222,9 +242,11 @@ func (h *hold) finish(w *world) {
 	h.watch()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if h.over {
 		return
 	}
+
 	h.ends(w.now())
 	h.until = h.To + oracle.Time(left)
 	h.lost = errors.Is(lost, lockkeeper.ErrLost)
@@ -246,11 +268,13 @@ func (w *world) gaveBack(c *call, h *hold, err error) {
 	c.countPairs(h)
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.given++
 	said := "released"
 	if err != nil {
 		said = saidBy(err)
 	}
+
 	a := oracle.Answer{Lock: c.lock, Who: c.p.name, At: w.now(), Said: said}
 	left := h.until - a.At
 	switch {
@@ -269,9 +293,11 @@ func (w *world) gaveBack(c *call, h *hold, err error) {
 	default:
 		a.Allowed = []string{"released"}
 	}
+
 	if c.p.closing {
 		a.Allowed = append(a.Allowed, "closed", "released")
 	}
+
 	w.history.answers = append(w.history.answers, a)
 	k := c.p.on(c.lock)
 	k.holds--

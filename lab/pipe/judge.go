@@ -17,12 +17,14 @@ func (p Played) Judge() Result {
 	for _, k := range outOfModel {
 		r.Lossy = r.Lossy || w.happens[k] > 0
 	}
+
 	holds := w.holds()
 	for _, h := range holds {
 		if h.Early > 0 {
 			r.Taken++
 		}
 	}
+
 	overlaps := oracle.Overlaps(holds)
 	r.Broken = len(overlaps) > 0
 	all := oracle.Updates(w.table.writes, w.table.final())
@@ -32,9 +34,11 @@ func (p Played) Judge() Result {
 		// If the server has lost data and its clock was set back, an old message looks new.
 		all = append(all, oracle.Discipline(holds, w.history.steps)...)
 	}
+
 	if !r.Lossy || (w.pause > 0 && w.server.back == 0) {
 		all = append(all, overlaps...)
 	}
+
 	all = append(all, oracle.Overlaps(w.history.turns)...)
 	if !r.Lossy {
 		all = append(all, oracle.Fences(holds)...)
@@ -44,11 +48,13 @@ func (p Played) Judge() Result {
 		all = append(all, oracle.Tickets(w.tickets(), holds)...)
 		all = append(all, oracle.Execs(w.execs())...)
 	}
+
 	if !r.Lossy && w.server.back == 0 && !w.halves && w.mix == nil { // otherwise, a lease has too many possible ends
 		verdict := oracle.Leases(w.operations(), w.slack())
 		all = append(all, verdict.Violations...)
 		r.Checked = verdict.Ops
 	}
+
 	r.Violations = all
 	return r
 }
@@ -62,8 +68,10 @@ func (w *world) holds() (holds []oracle.Hold) {
 				h.Proofs = append(h.Proofs, p)
 			}
 		}
+
 		holds = append(holds, h.Hold)
 	}
+
 	return holds
 }
 
@@ -74,10 +82,12 @@ func (w *world) places() (places []oracle.Place) {
 		if o.place == nil {
 			continue
 		}
+
 		p := *o.place
 		p.Deaf = p.Deaf || w.harmed(p.Who, p.Joined-before, p.Gone)
 		places = append(places, p)
 	}
+
 	return append(places, w.history.newcomers...)
 }
 
@@ -87,6 +97,7 @@ func (w *world) slack() time.Duration {
 	if w.drift == 0 {
 		return 2 * time.Millisecond
 	}
+
 	drift := time.Duration(max(w.drift, -w.drift))
 	return w.longest()*drift/(1000-drift) + 5*time.Millisecond
 }
@@ -99,9 +110,11 @@ func (w *world) operations() (ops []oracle.Op) {
 			ops = append(ops, op.Op)
 		}
 	}
+
 	for _, o := range w.order {
 		ops = append(ops, o.acquisitions()...)
 	}
+
 	return ops
 }
 
@@ -113,6 +126,7 @@ func (w *world) settle(op *operation) bool {
 	if len(times) == 0 || times[len(times)-1] < op.Call {
 		return false
 	}
+
 	op.Return = times[len(times)-1]
 	return true
 }
@@ -124,6 +138,7 @@ func (o *owner) acquisitions() (ops []oracle.Op) {
 	if o.waits {
 		ttl = min(ttl, o.grant)
 	}
+
 	op := oracle.Op{Lock: o.lock, Who: o.p.name, Owner: o.token, Kind: oracle.Acquire, TTL: ttl}
 	known := -1
 	for i, at := range o.since {
@@ -131,12 +146,15 @@ func (o *owner) acquisitions() (ops []oracle.Op) {
 			known = i
 		}
 	}
+
 	for i, at := range o.since {
 		op.Outcome, op.Call, op.Return = oracle.Unknown, o.first, at
 		if i == known {
 			op.Outcome, op.Call, op.Return = oracle.Yes, o.base, o.learned
 		}
+
 		ops = append(ops, op)
 	}
+
 	return ops
 }

@@ -43,6 +43,7 @@ func (m *mix) drawSlots(rng *rand.Rand, i int) int {
 	case rng.IntN(100) < m.others:
 		return pick(rng, allSlots)
 	}
+
 	return m.slots[i]
 }
 
@@ -56,6 +57,7 @@ func (c *call) describe(options ...lockkeeper.Option) *lockkeeper.Lock {
 	case lockkeeper.MaxSlots:
 		return c.p.client.Shared(c.name(), options...)
 	}
+
 	return c.p.client.Semaphore(c.name(), c.slots, options...)
 }
 
@@ -74,10 +76,12 @@ func (w *world) countPath(keys, args []string) {
 		w.count(string(batch))
 		return
 	}
+
 	script := map[string]string{"acquire": "share", "release": "unshare"}[scriptOf(keys, args)]
 	if script == "" || len(keys) < 6 {
 		return
 	}
+
 	memory := w.server.memory
 	value, _ := memory.Get(keys[0])
 	counter, _ := memory.Get(keys[1])
@@ -102,12 +106,14 @@ func (w *world) countPath(keys, args []string) {
 	default:
 		return
 	}
+
 	w.count(script + ": " + state)
 }
 
 func (w *world) count(path string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.paths[path]++
 }
 
@@ -122,12 +128,15 @@ func (k *worker) callAll(p *process) {
 		c.slots, c.maxHold = w.mix.drawSlots(k.rng, i), 0 // a short one would end each wait for the next lock
 		calls, locks = append(calls, c), append(locks, c.describe(append(options, lockkeeper.WithMaxHold(0))...))
 	}
+
 	ctx, stop := k.bounded(w.ctx, calls[0])
 	defer stop()
+
 	ask := p.client.All(locks...).Acquire
 	if how == byTry {
 		ask = p.client.All(locks...).Try
 	}
+
 	lease, err := ask(ctx)
 	if err != nil {
 		w.count("All: failed")
@@ -135,13 +144,16 @@ func (k *worker) callAll(p *process) {
 		if ctx.Err() != nil || slices.ContainsFunc(calls, func(c *call) bool { return w.now() >= c.deadline(ctx) }) {
 			allowed = append(allowed, "ended") // between two locks
 		}
+
 		calls[0].failWhole(err, allowed...)
 		return
 	}
+
 	w.count("All: held")
 	for _, c := range calls {
 		c.serve()
 	}
+
 	k.use(lease, calls...)
 }
 
@@ -150,10 +162,12 @@ func (c *call) failWhole(err error, allowed ...string) {
 	w := c.k.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	c.waited(false)
 	if c.p.closing {
 		allowed = append(allowed, "closed")
 	}
+
 	w.note(c.p.name, "gets none by "+c.how+" of", c.lock, err.Error())
 	w.history.answers = append(w.history.answers, oracle.Answer{Lock: c.lock, Who: c.p.name, At: w.now(), Said: saidBy(err), Allowed: allowed})
 }
@@ -169,6 +183,7 @@ func (k *worker) takeAll(lease *lockkeeper.Lease, calls []*call) (holds []*hold)
 		c.checkGrant(h)
 		holds = append(holds, h)
 	}
+
 	return holds
 }
 
@@ -179,6 +194,7 @@ func (k *worker) useHolds(lease *lockkeeper.Lease, calls []*call, holds []*hold)
 		k.checkWhole(lease, calls, holds)
 		k.exec(lease, holds...)
 	}
+
 	switch {
 	case k.rng.IntN(100) < w.mix.passes && !calls[0].isInner:
 		k.pass(lease, calls, holds)
@@ -188,6 +204,7 @@ func (k *worker) useHolds(lease *lockkeeper.Lease, calls []*call, holds []*hold)
 		for _, h := range holds {
 			h.finish(w)
 		}
+
 		_ = lease.Release(context.Background()) // the results of single leases are judged, and leftovers finds what stays
 		w.forget(calls)
 	}
@@ -200,6 +217,7 @@ func (k *worker) checkWhole(lease *lockkeeper.Lease, calls []*call, holds []*hol
 	if (before && !whole) || (whole && !after) {
 		k.w.odd(calls[0].p.name, calls[0].lock, fmt.Sprintf("has a lease of All that does not end with its parts: %v", lease.Err()))
 	}
+
 	for i, c := range calls {
 		k.step(c, holds[i])
 	}
@@ -209,6 +227,7 @@ func (k *worker) checkWhole(lease *lockkeeper.Lease, calls []*call, holds []*hol
 func (w *world) forget(calls []*call) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.given++
 	for _, c := range calls {
 		l := c.p.on(c.lock)
@@ -236,9 +255,11 @@ func (k *worker) exec(lease *lockkeeper.Lease, holds ...*hold) {
 	w.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), pick(k.rng, []time.Duration{25 * w.latency, 25 * w.latency, time.Second}))
 	defer cancel()
+
 	_, err := lease.Exec(ctx, "SET", "{"+holds[0].Lock+dataSuffix, fmt.Sprint(id), "PX", "60000")
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.note(holds[0].Who, "has sent Exec under", holds[0].Lock, fmt.Sprint(id, ": ", err))
 	switch {
 	case err == nil:
@@ -259,6 +280,7 @@ func (w *world) sawExec(args []string, reply any) {
 		w.paths["Exec: refused by the server"]++
 		return
 	}
+
 	w.paths["Exec: run"]++
 	e := w.history.execs[digits(args[len(args)-3])]
 	e.ran = append(e.ran, w.paths["Exec: run"])
@@ -275,5 +297,6 @@ func (w *world) execs() (all []oracle.Exec) {
 			all = append(all, oracle.Exec{Under: h.Hold, At: e.at, Outcome: e.outcome, Ran: e.ran})
 		}
 	}
+
 	return all
 }

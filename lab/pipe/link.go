@@ -32,17 +32,21 @@ func (l *link) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	defer context.AfterFunc(l.s.ctx, stop)()
+
 	if err := sleep(ctx, l.delay()); err != nil {
 		return nil, err
 	}
+
 	for left := l.silent(); left > 0; left = l.silent() {
 		if err := sleep(ctx, left); err != nil {
 			return nil, err
 		}
 	}
+
 	if l.is(refused) || l.s.isDown() || l.s.ctx.Err() != nil {
 		return nil, syscall.ECONNREFUSED
 	}
+
 	client, server := newWires()
 	l.s.accept(l, server)
 	return client, nil
@@ -52,10 +56,12 @@ func (l *link) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 func (l *link) delay() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	most := l.s.w.latency
 	if l.rng.IntN(50) == 0 {
 		most *= 10
 	}
+
 	return upTo(l.rng, most)
 }
 
@@ -65,9 +71,11 @@ func (l *link) is(k kind) bool { return l.left(k) > 0 }
 func (l *link) left(k kind) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if at, ok := l.until[k]; ok {
 		return time.Until(at)
 	}
+
 	return 0
 }
 
@@ -79,6 +87,7 @@ func (l *link) silent() time.Duration {
 	if dead {
 		return time.Hour
 	}
+
 	return max(l.left(hole), l.left(deadHole))
 }
 
@@ -86,12 +95,14 @@ func (l *link) silent() time.Duration {
 func (l *link) take(of string) (fault, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for i, f := range l.armed {
 		if f.Of == "" || f.Of == of {
 			l.armed = append(l.armed[:i:i], l.armed[i+1:]...)
 			return f, true
 		}
 	}
+
 	return fault{}, false
 }
 
@@ -99,6 +110,7 @@ func (l *link) take(of string) (fault, bool) {
 func (l *link) apply(f fault) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	switch f.Kind {
 	case lostRequest, lostReply, cutRequest, cutReply, lateRequest, lateReply, errorReply:
 		l.armed = append(l.armed, f)
@@ -125,6 +137,7 @@ func (l *link) apply(f fault) {
 		l.crashed = true
 		l.each(func(c *session) { c.kill() })
 	}
+
 	if f.Lasts > 0 {
 		l.until[f.Kind] = time.Now().Add(f.Lasts)
 	}
@@ -140,6 +153,7 @@ func (l *link) each(do func(*session)) {
 func (l *link) heal() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.armed = nil
 	clear(l.until)
 }
@@ -147,12 +161,14 @@ func (l *link) heal() {
 func (l *link) add(c *session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.sessions[c] = struct{}{}
 }
 
 func (l *link) remove(c *session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	delete(l.sessions, c)
 }
 
@@ -160,6 +176,7 @@ func (l *link) remove(c *session) {
 func sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 		return nil

@@ -36,18 +36,23 @@ func (p *params) drawOptions(rng *rand.Rand) {
 			p.margins[i] = pick(rng, []time.Duration{0, 1500 * time.Millisecond})
 		}
 	}
+
 	if sometimes() {
 		p.pause, p.lossy = slices.Max(p.ttls), rng.IntN(2) == 0
 	}
+
 	if sometimes() {
 		p.fenceTTL = time.Minute
 	}
+
 	if sometimes() {
 		p.maxQueue = 1 + rng.IntN(3)
 	}
+
 	if sometimes() {
 		p.replicas = 1
 	}
+
 	if sometimes() {
 		from := upTo(rng, p.until)
 		p.awayFrom, p.awayTo = oracle.Time(time.Second+from), oracle.Time(time.Second+min(p.until, from+upTo(rng, p.until)))
@@ -64,10 +69,12 @@ func (p *process) config() lockkeeper.Config {
 	} else if w.pause > 0 { // the margin fits no TTL of this history
 		cfg.TTL, cfg.FailoverPause, cfg.Margin = w.pause, w.pause, 0
 	}
+
 	cfg.Replicas = w.replicas
 	if w.sentinel {
 		cfg.Sentinel = &lockkeeper.Sentinel{Name: "pipe", Addrs: []string{address}, Dial: w.server.dialSentinel}
 	}
+
 	return cfg
 }
 
@@ -79,6 +86,7 @@ func (s *server) dialSentinel(context.Context, string, string) (net.Conn, error)
 			if _, err := readCommand(in); err != nil {
 				return
 			}
+
 			_, _ = sentinel.Write([]byte("*0\r\n")) // the next read fails too
 		}
 	})
@@ -98,13 +106,16 @@ func (k *worker) drawOptions(c *call, ttl time.Duration) []lockkeeper.Option {
 	if c.ttl = ttl; sometimes() {
 		c.maxHold = upTo(k.rng, pick(k.rng, []time.Duration{k.w.length, ttl}))
 	}
+
 	if sometimes() {
 		c.maxWait = upTo(k.rng, 500*time.Millisecond)
 	}
+
 	options := []lockkeeper.Option{lockkeeper.WithTTL(ttl), lockkeeper.WithMaxHold(c.maxHold), lockkeeper.WithMaxWait(c.maxWait)}
 	if c.withReplicas = sometimes(); c.withReplicas {
 		options = append(options, lockkeeper.WithReplicas(1))
 	}
+
 	return options
 }
 
@@ -126,19 +137,23 @@ func (t *tap) EvalWait(ctx context.Context, src string, keys, args []string, _ i
 	if err != nil {
 		return nil, 0, err
 	}
+
 	if now := w.now(); w.awayFrom <= now && now < w.awayTo {
 		if err := sleep(ctx, min(timeout, time.Duration(w.awayTo-now))); err != nil || w.now() < w.awayTo {
 			return reply, 0, err
 		}
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.owner(t.p, keys[0], args[0]).replicated = true
 	if scriptOf(keys, args) == "renew" { // it may confirm a batch of grants
 		for i, key := range renewedLocks(keys) {
 			w.owner(t.p, key, args[2*i]).replicated = true
 		}
 	}
+
 	return reply, 1, nil
 }
 
@@ -149,11 +164,13 @@ func (c *call) checkGrant(h *hold) {
 	if c.p.margin == 0 && c.maxHold == 0 {
 		margin = min(margin, time.Second) // see Config.Margin
 	}
+
 	lasts := time.Until(h.lease.Deadline())
 	left := w.server.grants(c.lock)[h.Owner].left - lasts
 	if left < margin-w.slack() && !w.lossy && h.lease.Err() == nil {
 		w.odd(c.p.name, c.lock, fmt.Sprintf("has %s left of a margin of %s", left, margin))
 	}
+
 	w.mu.Lock()
 	replicated := h.owner.replicated
 	w.mu.Unlock()
@@ -177,6 +194,7 @@ func (c *call) latestReturn(ctx context.Context) oracle.Time {
 	if c.countsReplicas() || c.k.w.sentinel {
 		return c.deadlineWith(ctx, 9*time.Second)
 	}
+
 	return c.deadline(ctx)
 }
 
@@ -185,12 +203,14 @@ func (c *call) deadlineWith(ctx context.Context, maxTry time.Duration) oracle.Ti
 	if at, ok := ctx.Deadline(); ok {
 		end = oracle.Time(at.Sub(c.k.w.zero))
 	}
+
 	switch {
 	case c.how == byTry:
 		return min(end, c.from+oracle.Time(maxTry))
 	case c.how != byRun && c.maxWait > 0:
 		return min(end, c.from+oracle.Time(c.maxWait))
 	}
+
 	return end
 }
 
@@ -205,6 +225,7 @@ func (c *call) countPairs(h *hold) {
 	w := c.k.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	passed, queued := h.lease.Owner() != h.Owner, h.owner.place != nil
 	has := []bool{
 		w.pause > 0, w.fenceTTL > 0, w.maxQueue > 0, w.replicas > 0, w.sentinel, c.p.margin > 0, c.withReplicas, c.maxHold > 0, c.maxWait > 0, h.extended, c.how == byRun,

@@ -52,6 +52,7 @@ func (w *world) owner(p *process, lock, mine string) *owner {
 		w.owners[ownerID{lock, token}] = o
 		w.order = append(w.order, o)
 	}
+
 	return o
 }
 
@@ -60,6 +61,7 @@ func baseOf(token string) string {
 	if part := strings.SplitN(token, ".", 3); len(part) == 3 {
 		return part[0] + "." + part[1]
 	}
+
 	return token
 }
 
@@ -68,15 +70,18 @@ func (o *owner) asks(sent oracle.Time, ttl, place string) {
 	if o.first == 0 {
 		o.first = sent
 	}
+
 	o.asked++
 	o.ttl = millis(ttl)
 	if place == "" {
 		return
 	}
+
 	part := strings.SplitN(place, ":", 5) // LEASE GRANT LIMIT HEARS WAKE
 	if grant := millis(part[1]); !o.waits || grant < o.grant {
 		o.grant = grant
 	}
+
 	o.waits = true
 }
 
@@ -101,9 +106,11 @@ func (o *owner) granted(now, until oracle.Time) {
 	if until <= now && o.learned == 0 {
 		return // the news came too late to prove anything
 	}
+
 	if o.learned == 0 {
 		o.learned, o.base = now, max(o.first, o.heldSent)
 	}
+
 	o.proofs = append(o.proofs, oracle.Proof{Learned: now, Until: until})
 }
 
@@ -116,5 +123,6 @@ func (o *owner) carried(at oracle.Time) (until oracle.Time) {
 			until = max(until, p.Until)
 		}
 	}
+
 	return until
 }

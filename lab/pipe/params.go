@@ -43,9 +43,11 @@ func paramsOf(seed uint64) params {
 	} else if seed%5 == 0 {
 		p.drawBursts(source(seed, 8))
 	}
+
 	if seed%4 >= 2 {
 		p.drawOptions(source(seed, 6))
 	}
+
 	return p
 }
 
@@ -68,24 +70,30 @@ func newParams(rng *rand.Rand) params {
 	if rng.IntN(5) == 0 {
 		p.faults = rng.IntN(4) // so few that the order of the line can be judged
 	}
+
 	if rng.IntN(3) == 0 {
 		p.drift = rng.IntN(2*mostDrift+1) - mostDrift
 	}
+
 	for range p.locks {
 		ttl := time.Duration(200+rng.IntN(1800)) * time.Millisecond
 		if rng.IntN(12) == 0 { // after a hand-off, such a long TTL is shorter at first
 			ttl = time.Duration(3+rng.IntN(6)) * time.Second
 		}
+
 		p.ttls = append(p.ttls, ttl)
 	}
+
 	for range p.clients {
 		margin := time.Duration(0)
 		if p.drift == 0 && rng.IntN(4) == 0 { // a margin below the default is safe only without drift
 			margin = time.Duration(10+rng.IntN(100)) * time.Millisecond
 		}
+
 		p.margins = append(p.margins, margin)
 		p.rueidis = append(p.rueidis, rng.IntN(3) == 0)
 	}
+
 	return p
 }
 
@@ -103,6 +111,7 @@ func marginOf(configured, ttl time.Duration) time.Duration {
 	if configured > 0 && configured < ttl/3 {
 		return configured
 	}
+
 	return max(ttl/10, 2*time.Millisecond)
 }
 
@@ -114,5 +123,6 @@ func source(seed uint64, part ...uint64) *rand.Rand {
 		x = (x ^ p) * 0xff51afd7ed558ccd
 		x ^= x >> 33
 	}
+
 	return rand.New(rand.NewPCG(seed, x))
 }

@@ -77,6 +77,7 @@ func (p *process) on(lock string) *knowledge {
 		k = &knowledge{batched: make(map[told]oracle.Time)}
 		p.known[lock] = k
 	}
+
 	return k
 }
 
@@ -93,6 +94,7 @@ func (p *process) tells(lock string, t told) {
 func (p *process) hears(live bool) {
 	p.w.mu.Lock()
 	defer p.w.mu.Unlock()
+
 	p.live = live
 	if live {
 		p.w.note(p.name, "listens", "", "")
@@ -113,6 +115,7 @@ type slot struct {
 func (s *slot) current() *process {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	return s.now
 }
 
@@ -131,12 +134,14 @@ func (s *slot) replace() {
 	if err != nil {
 		panic(err) // all configurations here are valid
 	}
+
 	p.client = client
 	w.mu.Lock()
 	w.all = append(w.all, p)
 	w.mu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.now = p
 }
 
@@ -164,6 +169,7 @@ func (p *process) connect(preferRueidis bool) lockkeeper.Conn {
 			return rueidisconn.New(sharedOnly{client})
 		}
 	}
+
 	rdb := redis.NewClient(&redis.Options{
 		Addr: address, Protocol: p.w.proto, Dialer: p.link.dial,
 		ReadBufferSize: small, WriteBufferSize: small,
@@ -205,11 +211,13 @@ func (s *slot) end(p *process, dead bool) {
 	w := s.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	p.closing, p.dead = true, dead
 	what := "closes"
 	if dead {
 		what = "crashes"
 	}
+
 	w.note(p.name, what, "", "")
 	now := w.now()
 	for _, o := range w.order {

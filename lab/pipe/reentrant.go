@@ -18,15 +18,19 @@ func (k *worker) outlive(c *call, outer *lockkeeper.Lease) *lockkeeper.Lease {
 	if k.rng.IntN(6) > 0 {
 		return outer
 	}
+
 	ctx, cancel := outer.Bind(context.Background())
 	defer cancel()
+
 	inner, err := c.describe(lockkeeper.Reentrant()).Try(ctx)
 	if err != nil {
 		if outer.Err() == nil && !errors.Is(err, lockkeeper.ErrClosed) {
 			k.w.odd(c.p.name, c.lock, "can't enter its own lease: "+err.Error())
 		}
+
 		return outer
 	}
+
 	k.w.count("reentrant: outlives the outer lease")
 	c.isInner = true
 	_ = outer.Release(ctx) // a loss concerns the inner lease too
@@ -37,6 +41,7 @@ func (k *worker) outlive(c *call, outer *lockkeeper.Lease) *lockkeeper.Lease {
 func (k *worker) nest(c *call, h *hold) {
 	ctx, cancel := h.lease.Bind(context.Background())
 	defer cancel()
+
 	k.w.mu.Lock()
 	k.w.nests++
 	shared := fmt.Sprintf("the lease %d of %s", k.w.nests, c.lock)
@@ -49,6 +54,7 @@ func (c *call) reenter(ctx context.Context, h *hold, shared string, rng *rand.Ra
 	w := c.k.w
 	var calls sync.WaitGroup
 	defer calls.Wait()
+
 	for i := range 1 + rng.IntN(3) {
 		rng := source(rng.Uint64())
 		calls.Go(func() {
@@ -57,16 +63,20 @@ func (c *call) reenter(ctx context.Context, h *hold, shared string, rng *rand.Ra
 				if inner.Owner() != h.lease.Owner() || inner.Slot() != h.Slot || inner.Fence() != h.lease.Fence() {
 					w.odd(c.p.name, c.lock, fmt.Sprintf("has the lease %v inside %v", inner, h.lease))
 				}
+
 				time.Sleep(upTo(rng, w.length))
 				if depth > 1 && rng.IntN(4) == 0 {
 					c.reenter(ctx, h, fmt.Sprintf("the turn %d in %s", i, shared), rng, depth-1)
 				}
+
 				w.mu.Lock()
 				defer w.mu.Unlock()
+
 				if turn.To = w.now(); !inner.IsReader() {
 					w.paths["reentrant: a turn"]++
 					w.history.turns = append(w.history.turns, turn)
 				}
+
 				return nil
 			})
 			if err != nil && ctx.Err() == nil && !errors.Is(err, lockkeeper.ErrClosed) && h.lease.Err() == nil {

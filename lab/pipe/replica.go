@@ -45,6 +45,7 @@ end`
 func (s *server) copy() replica {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	return replica{time.Now(), s.mustEval(dumpScript).([]any)}
 }
 
@@ -52,6 +53,7 @@ func (s *server) copy() replica {
 func (s *server) takeOver(r replica) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	clear(s.known)
 	s.memory.Flush()
 	age := strconv.FormatInt(time.Since(r.at).Milliseconds(), 10)
@@ -65,5 +67,6 @@ func (s *server) mustEval(source string, args ...string) any {
 	if err != nil {
 		panic(err) // the memory has no reason to refuse
 	}
+
 	return reply
 }

@@ -14,18 +14,22 @@ func readCommand(r *bufio.Reader) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	args := make([]string, n)
 	for i := range args {
 		size, err := readLength(r, '$')
 		if err != nil {
 			return nil, err
 		}
+
 		text := make([]byte, size+2)
 		if _, err := io.ReadFull(r, text); err != nil {
 			return nil, err
 		}
+
 		args[i] = string(text[:size])
 	}
+
 	return args, nil
 }
 
@@ -37,9 +41,11 @@ func readLength(r *bufio.Reader, mark byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	if len(line) < 4 || line[0] != mark {
 		return 0, fmt.Errorf("%w: %q", errProtocol, line)
 	}
+
 	return strconv.Atoi(string(line[1 : len(line)-2]))
 }
 
@@ -57,6 +63,7 @@ func appendReply(b []byte, proto int, reply any) []byte {
 		if proto == 3 {
 			return append(b, "_\r\n"...)
 		}
+
 		return append(b, "$-1\r\n"...)
 	case int64:
 		return append(strconv.AppendInt(append(b, ':'), v, 10), "\r\n"...)
@@ -72,10 +79,12 @@ func appendReply(b []byte, proto int, reply any) []byte {
 		if proto == 3 {
 			mark = '>'
 		}
+
 		return appendList(b, proto, mark, v)
 	case []any:
 		return appendList(b, proto, '*', v)
 	}
+
 	return append(b, "-ERR a reply of no known type\r\n"...)
 }
 
@@ -84,5 +93,6 @@ func appendList(b []byte, proto int, mark byte, list []any) []byte {
 	for _, v := range list {
 		b = appendReply(b, proto, v)
 	}
+
 	return b
 }

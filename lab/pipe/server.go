@@ -36,6 +36,7 @@ func newServer(w *world) *server {
 	if w.pause > 0 { // the first pause of the server is over
 		s.memory.Set("{"+prefix+"0}:lk-server", memredis.ID+":"+memredis.ID+":0", 0)
 	}
+
 	return s
 }
 
@@ -44,6 +45,7 @@ func (s *server) link(who string, rng *rand.Rand) *link {
 	l := newLink(s, who, rng)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.links = append(s.links, l)
 	return l
 }
@@ -57,9 +59,11 @@ func (s *server) accept(l *link, end *wire) {
 func (s *server) left(k kind) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if at, ok := s.until[k]; ok {
 		return time.Until(at)
 	}
+
 	return 0
 }
 
@@ -70,9 +74,11 @@ func (s *server) isDown() bool { return s.left(restarted) > 0 || s.left(emptied)
 func (s *server) lags() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if time.Until(s.until[slow]) > 0 {
 		return s.lag
 	}
+
 	return 0
 }
 
@@ -101,8 +107,10 @@ func (s *server) apply(f fault, rng *rand.Rand) {
 		s.memory.StepClock(f.Lasts)
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch f.Kind {
 	case restarted, emptied, flushed, noScripts:
 		clear(s.known)
@@ -116,6 +124,7 @@ func (s *server) apply(f fault, rng *rand.Rand) {
 		s.back += f.Lasts
 		return
 	}
+
 	if f.Lasts > 0 {
 		s.until[f.Kind] = time.Now().Add(f.Lasts)
 	}
@@ -133,6 +142,7 @@ func (s *server) killAll() {
 func (s *server) all() []*link {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	return slices.Clone(s.links)
 }
 
@@ -141,8 +151,10 @@ func (s *server) heal() {
 	for _, l := range s.all() {
 		l.heal()
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	clear(s.until)
 }
 
@@ -157,6 +169,7 @@ func (s *server) close() {
 			c.kill()
 		}
 	}
+
 	s.sessions.Wait()
 	// The Redis clients still try a few times to connect, although no call waits for that.
 	time.Sleep(2 * time.Second)
@@ -168,16 +181,20 @@ func (s *server) run(verb string, args []string) any {
 	if !ok {
 		return errorLine("ERR wrong number of arguments")
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if verb == "EVALSHA" && !s.known[script] {
 		return errorLine("NOSCRIPT No matching script. Please use EVAL.")
 	}
+
 	for i, key := range keys {
 		if i > 0 && strings.HasSuffix(key, ":lk-server") {
 			keys[i] += ":kept" // a Memory never pauses for the key's real name
 		}
 	}
+
 	s.w.countPath(keys, rest)
 	var reply any
 	var err error
@@ -187,10 +204,12 @@ func (s *server) run(verb string, args []string) any {
 	} else {
 		reply, err = s.memory.EvalSha(context.Background(), script, keys, rest)
 	}
+
 	s.w.sawScript(keys, rest, reply)
 	if err != nil {
 		return replyError(err)
 	}
+
 	return reply
 }
 
@@ -199,6 +218,7 @@ func (s *server) drift(ctx context.Context) {
 	if s.w.drift == 0 && !s.w.lossy {
 		return
 	}
+
 	const step = 5 * time.Millisecond
 	for sleep(ctx, step) == nil {
 		s.mu.Lock()

@@ -54,15 +54,18 @@ func (c *session) isSubscribed() bool { return c.subscribed.Load() > 0 }
 // serve answers requests until the connection ends.
 func (c *session) serve() {
 	defer c.l.remove(c)
+
 	for {
 		args, err := readCommand(c.in)
 		if err != nil || len(args) == 0 || !c.answer(args) {
 			break
 		}
 	}
+
 	if c.isSubscribed() {
 		c.linger()
 	}
+
 	_ = c.end.Close()
 	c.stop()
 	c.listening.Wait()
@@ -76,6 +79,7 @@ func (c *session) linger() {
 			<-c.ctx.Done()
 			return
 		}
+
 		if sleep(c.ctx, c.l.silent()) != nil {
 			return
 		}
@@ -93,11 +97,13 @@ func (c *session) answer(args []string) bool {
 			c.s.w.happened(f)
 		}
 	}
+
 	if isScript || verb == "HELLO" || verb == "PING" {
 		if !c.arrive(f) {
 			return false
 		}
 	}
+
 	switch {
 	case c.gone.Load():
 		return false
@@ -107,9 +113,11 @@ func (c *session) answer(args []string) bool {
 	case f.Kind == lostRequest:
 		c.deaden() // the client would take the next reply for the lost one
 	}
+
 	if c.dead.Load() {
 		return true // without an answer, forever
 	}
+
 	var reply any
 	switch {
 	case f.Kind == errorReply:
@@ -124,6 +132,7 @@ func (c *session) answer(args []string) bool {
 	default:
 		reply = c.other(verb, args)
 	}
+
 	return c.send(reply, f.Kind == cutReply)
 }
 
@@ -133,6 +142,7 @@ func (c *session) arrive(f fault) bool {
 	if f.Kind == lateRequest {
 		d += f.Lasts
 	}
+
 	// The request arrives even if the client has given it up.
 	time.Sleep(d)
 	for !c.gone.Load() {
@@ -140,11 +150,14 @@ func (c *session) arrive(f fault) bool {
 		if left <= 0 {
 			return true
 		}
+
 		if c.l.silent() > time.Minute { // crashed
 			return false
 		}
+
 		time.Sleep(left)
 	}
+
 	return false
 }
 
@@ -154,14 +167,17 @@ func (c *session) replies(f fault) bool {
 	if f.Kind == lateReply {
 		d += f.Lasts
 	}
+
 	time.Sleep(d)
 	if f.Kind == lostReply || c.l.is(repliesLost) {
 		c.deaden()
 		return false
 	}
+
 	for left := c.l.silent(); left > 0 && left < time.Minute && !c.gone.Load(); left = c.l.silent() {
 		time.Sleep(left)
 	}
+
 	return !c.gone.Load() && !c.dead.Load()
 }
 
@@ -169,9 +185,11 @@ func (c *session) replies(f fault) bool {
 func (c *session) send(reply any, cut bool) bool {
 	c.writing.Lock()
 	defer c.writing.Unlock()
+
 	if _, sent := reply.(sentAlready); sent {
 		return true
 	}
+
 	b := appendReply(nil, c.proto, reply)
 	if cut {
 		_, _ = c.end.Write(b[:len(b)/2])
@@ -179,6 +197,7 @@ func (c *session) send(reply any, cut bool) bool {
 		_ = c.end.Close()
 		return false
 	}
+
 	_, err := c.end.Write(b)
 	return err == nil
 }
@@ -195,16 +214,19 @@ func (c *session) other(verb string, args []string) any {
 			c.proto = 3
 			c.writing.Unlock()
 		}
+
 		return []any{"server", "redis", "version", "7.4.0", "proto", int64(c.proto)}
 	case "CLIENT":
 		if len(args) > 1 && strings.EqualFold(args[1], "SETINFO") {
 			return status("OK")
 		}
+
 		return errorLine("ERR unknown subcommand")
 	case "PING":
 		if c.proto == 2 && c.isSubscribed() {
 			return []any{"pong", ""}
 		}
+
 		return status("PONG")
 	case "UNSUBSCRIBE":
 		return push{"unsubscribe", args[len(args)-1], int64(0)} // the client closes the connection next
@@ -212,8 +234,10 @@ func (c *session) other(verb string, args []string) any {
 		for _, channel := range args[1:] {
 			c.listening.Go(func() { c.listen(channel) })
 		}
+
 		return sentAlready{}
 	}
+
 	return errorLine("ERR unknown command '" + verb + "'")
 }
 
@@ -232,17 +256,21 @@ func (c *session) deliver(channel, payload string) {
 	if late := c.l.left(messagesLate); late > 0 {
 		d += late
 	}
+
 	if sleep(c.ctx, d) != nil {
 		return
 	}
+
 	for left := max(c.l.silent(), c.s.left(stopped)); left > 0; left = max(c.l.silent(), c.s.left(stopped)) {
 		if sleep(c.ctx, left) != nil {
 			return
 		}
 	}
+
 	if c.dead.Load() || c.l.is(messagesLost) {
 		return
 	}
+
 	c.send(push{"message", channel, payload}, false)
 	if c.l.is(messageTwice) {
 		c.send(push{"message", channel, payload}, false)
@@ -259,6 +287,7 @@ func replyError(err error) errorLine {
 	if errors.As(err, &e) {
 		return errorLine(e.Line())
 	}
+
 	return errorLine("ERR " + err.Error())
 }
 
@@ -272,10 +301,12 @@ func splitScript(args []string) (script string, keys, rest []string, ok bool) {
 	if len(args) < 3 {
 		return "", nil, nil, false
 	}
+
 	n, err := strconv.Atoi(args[2])
 	if err != nil || n < 0 || len(args) < 3+n {
 		return "", nil, nil, false
 	}
+
 	return args[1], args[3 : 3+n], args[3+n:], true
 }
 
@@ -285,6 +316,7 @@ func kindOfScript(args []string) string {
 	if !ok {
 		return ""
 	}
+
 	first := batchKindOf(keys, rest).split(keys, rest)[0]
 	return scriptOf(first.keys, first.args)
 }
@@ -305,6 +337,7 @@ func scriptOf(keys, args []string) string {
 	case len(keys) >= 4 && (len(args) == 2 || len(args) == 7 || len(args) == 8):
 		return "release"
 	}
+
 	return ""
 }
 
@@ -314,6 +347,7 @@ func asRenewal(args []string) []string {
 	if len(args) >= 3 && (args[0] == "find" || args[0] == "lock") {
 		return args[1:3]
 	}
+
 	return args
 }
 
@@ -325,6 +359,7 @@ func transferOf(from, to string) string {
 	case isTicket(to):
 		return "pass"
 	}
+
 	return ""
 }
 
@@ -333,5 +368,6 @@ func renewedLocks(keys []string) []string {
 	if len(keys) > 1 && strings.HasSuffix(keys[1], ":lk-fence") {
 		return nil
 	}
+
 	return slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !isLock(key) })
 }

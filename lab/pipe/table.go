@@ -46,30 +46,37 @@ func newTable(f flaw) *table { return &table{flaw: f, rows: make(map[string]*row
 func (t *table) claim(resource string, fence uint64, owner string) (c claim, seen uint64, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	r := t.rows[resource]
 	if r == nil {
 		r = new(row)
 		t.rows[resource] = r
 	}
+
 	if t.flaw == atLeast {
 		return claim{resource, owner, fence, 0}, 0, true
 	}
+
 	if r.fence < fence {
 		r.fence, r.owner = fence, owner
 		r.epoch++
 	}
+
 	if r.fence != fence || r.owner != owner {
 		return claim{}, r.fence, false
 	}
+
 	return claim{resource, owner, fence, r.epoch}, 0, true
 }
 
 func (t *table) read(resource string) int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if r := t.rows[resource]; r != nil {
 		return r.value
 	}
+
 	return 0
 }
 
@@ -77,13 +84,16 @@ func (t *table) read(resource string) int64 {
 func (t *table) write(c claim, who string, base, value int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	r := t.rows[c.resource]
 	if t.flaw == atLeast && r.fence < c.fence {
 		r.fence, r.owner = c.fence, c.owner
 	}
+
 	if r.fence != c.fence || r.owner != c.owner {
 		return false
 	}
+
 	r.value = value
 	t.writes = append(t.writes, oracle.Write{
 		Resource: c.resource, Who: who, Fence: c.fence, Epoch: c.epoch, Base: base, Value: value,
@@ -95,9 +105,11 @@ func (t *table) write(c claim, who string, base, value int64) bool {
 func (t *table) final() map[string]int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	values := make(map[string]int64)
 	for resource, r := range t.rows {
 		values[resource] = r.value
 	}
+
 	return values
 }

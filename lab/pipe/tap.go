@@ -39,6 +39,7 @@ func (t *tap) Eval(ctx context.Context, src string, keys, args []string) (any, e
 // Listen implements lockkeeper.Conn.
 func (t *tap) Listen(ctx context.Context, channel string, ready func(), message func(string)) error {
 	defer t.p.hears(false)
+
 	return t.conn.Listen(ctx, channel, func() {
 		t.p.hears(true)
 		ready()
@@ -46,6 +47,7 @@ func (t *tap) Listen(ctx context.Context, channel string, ready func(), message 
 		for _, cancel := range t.p.w.told(t.p, payload) {
 			cancel()
 		}
+
 		message(payload)
 	})
 }
@@ -63,6 +65,7 @@ func (t *tap) script(ctx context.Context, short bool, keys, args []string, run f
 		w.noteRefusal(t.p, keys, err)
 		return reply, err
 	}
+
 	var queries []*query
 	for _, r := range singles {
 		q := w.asks(t.p, ctx, kind, r.keys, r.args)
@@ -70,6 +73,7 @@ func (t *tap) script(ctx context.Context, short bool, keys, args []string, run f
 		q.batch = batch
 		queries = append(queries, q)
 	}
+
 	reply, err := run()
 	own := innerReply(reply)
 	if _, hasMoreSteps := own.([]any); !isFirstStep || !hasMoreSteps {
@@ -77,6 +81,7 @@ func (t *tap) script(ctx context.Context, short bool, keys, args []string, run f
 			w.answered(q, batch.replyTo(i, own), err)
 		}
 	}
+
 	return reply, err
 }
 
@@ -87,8 +92,10 @@ func (w *world) noteRefusal(p *process, keys []string, err error) {
 	if len(keys) == 0 || !errors.As(err, &refused) || refused.Transient() || refused.Code == "NOSCRIPT" {
 		return
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	p.on(keys[0]).refused = w.now()
 	w.note(p.name, "is told an error:", keys[0], err.Error())
 }
@@ -98,6 +105,7 @@ func innerReply(reply any) any {
 	if list, _ := reply.([]any); len(list) == 3 && list[1] == memredis.ID {
 		return list[2]
 	}
+
 	return reply
 }
 
@@ -123,6 +131,7 @@ func (q *query) waits() bool { return q.again != nil || q.kind == "acquire" && q
 func (w *world) asks(p *process, ctx context.Context, kind string, keys, args []string) *query {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	q := &query{p: p, kind: kind, lock: keys[0], sent: w.now(), keys: keys, args: args}
 	q.call, _ = ctx.Value(callKey{}).(*call)
 	w.ops++
@@ -132,6 +141,7 @@ func (w *world) asks(p *process, ctx context.Context, kind string, keys, args []
 		if len(args) > 4 && kind == "acquire" {
 			place = args[4]
 		}
+
 		q.owner = w.owner(p, keys[0], args[0])
 		q.owner.asks(q.sent, args[1], place)
 		w.note(p.name, "asks for", keys[0], q.owner.token)
@@ -152,9 +162,11 @@ func (w *world) asks(p *process, ctx context.Context, kind string, keys, args []
 			w.note(p.name, "renews", key, tokenOf(args[2*i]))
 		}
 	}
+
 	if q.waits() {
 		p.on(q.lock).asking++
 	}
+
 	return q
 }
 
@@ -162,42 +174,52 @@ func (w *world) asks(p *process, ctx context.Context, kind string, keys, args []
 func (w *world) answered(q *query, reply any, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	now := w.now()
 	if q.waits() {
 		q.p.on(q.lock).asking--
 	}
+
 	if err == nil {
 		q.p.firstReply = min(q.p.firstReply, now)
 	}
+
 	if reply == (skipped{}) {
 		return
 	}
+
 	var refused *lockkeeper.ReplyError
 	if errors.As(err, &refused) && refused.Code == "NOSCRIPT" && q.short {
 		return
 	}
+
 	unsure := err != nil && refused == nil || refused != nil && refused.Code == "NOPERM"
 	if refused != nil && !refused.Transient() {
 		q.p.on(q.lock).refused = now
 	}
+
 	if err != nil && (q.waits() || q.kind == "release") {
 		q.p.on(q.lock).failed = now
 	}
+
 	if k := q.p.on(q.lock); q.waits() && err != nil {
 		k.failedSent = max(k.failedSent, q.sent)
 	} else if q.waits() {
 		k.answeredSent = max(k.answeredSent, q.sent)
 	}
+
 	if err != nil {
 		w.note(q.p.name, "is told an error:", q.lock, err.Error())
 		if q.p.onRueidis && refused == nil {
 			// The deadline of one call may close the connection that all calls share.
 			w.harms = append(w.harms, harm{q.p.name, q.sent, now + oracle.Time(requestFailed)})
 		}
+
 		if !q.p.onRueidis && refused == nil {
 			w.failed = now
 		}
 	}
+
 	switch q.kind {
 	case "acquire", "adopt":
 		w.repliedTo(q, q.owner, reply, err, unsure, now)
@@ -218,6 +240,7 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 	if len(list) > 0 {
 		word, _ = list[0].(string)
 	}
+
 	switch {
 	case unsure:
 		// The request may still run. If another request has got the lock for the owner by then, it extends the TTL.
@@ -242,17 +265,21 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 		if now < until {
 			told = toldGranted
 		}
+
 		o.granted(now, until)
 		if o.waits || o.asked > 1 { // the owner may already have the lock, by a hand-off or an earlier request
 			op.Kind = oracle.Renew
 			w.did(q, op)
 		}
+
 		w.note(q.p.name, "is granted", q.lock, o.token)
 	}
+
 	// The process ignores answers for an owner that it is giving up, and the failure of a request that a later one has overtaken.
 	if q.waits() && !o.leaving && ((told != toldTrouble && told != toldLate) || q.sent >= o.heldSent) {
 		q.p.tells(q.lock, told)
 	}
+
 	if q.batch == acquireBatch {
 		k := q.p.on(q.lock)
 		k.batched[told] = max(k.batched[told], q.sent)
@@ -266,21 +293,25 @@ func (w *world) repliedTo(q *query, o *owner, reply any, err error, unsure bool,
 func (w *world) told(p *process, payload string) (leave []context.CancelFunc) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	part := strings.SplitN(payload, ":", 7) // g lk1 OWNER FENCE SINCE OTHERS KEY
 	w.note(p.name, "hears", "", payload)
 	if len(part) != 7 || part[0] != "g" {
 		return nil
 	}
+
 	k := p.on(part[6])
 	leave, k.leave = k.leave, nil
 	o := w.owners[ownerID{part[6], part[2]}]
 	if o == nil || o.p != p {
 		return leave
 	}
+
 	fence, since := digits(part[3]), digits(part[4])
 	if since < o.heldAt || uint64(fence) <= o.heldFence {
 		return leave // the hand-off is older than the last answer "held"
 	}
+
 	// The hand-off came after the last request that was answered "held" had been sent.
 	margin := min(marginOf(p.margin, o.ttl), time.Second)
 	validity := oracle.Time(o.grant - margin)
@@ -289,9 +320,11 @@ func (w *world) told(p *process, payload string) (leave []context.CancelFunc) {
 	if k.told == toldTrouble && until-w.now() < validity/3 {
 		return leave // the handoff is too old to rely on, so the process still needs a request to succeed
 	}
+
 	if !o.leaving {
 		p.tells(part[6], toldGranted)
 	}
+
 	return leave
 }
 
@@ -309,20 +342,24 @@ func (w *world) released(q *query, reply any, err error, unsure bool, now oracle
 	case len(list) == 1, len(list) == 2:
 		op.Outcome = oracle.No
 	}
+
 	var refused *lockkeeper.ReplyError
 	q.owner.freed = cmp.Or(q.owner.freed, now)
 	q.owner.refused = q.owner.refused || errors.As(err, &refused) && !refused.Transient()
 	if err == nil || unsure {
 		w.did(q, op)
 	}
+
 	if q.again != nil {
 		if unsure { // if no other process waits, the next owner gets the whole TTL, and not that of a hand-off
 			op.Kind, op.Owner, op.TTL = oracle.Renew, q.again.token, q.again.ttl
 			w.did(q, op)
 		}
+
 		if err != nil && !q.again.leaving {
 			q.p.tells(q.lock, toldUnfreed)
 		}
+
 		if len(list) > 1 {
 			w.repliedTo(q, q.again, reply, nil, false, now)
 		}
@@ -351,6 +388,7 @@ func (w *world) renewed(q *query, reply any, err error, unsure bool, now oracle.
 		default:
 			w.note(q.p.name, "is told: not yours", key, o.token)
 		}
+
 		w.did(q, op)
 	}
 }
@@ -373,8 +411,10 @@ func digits(v any) int64 {
 		if err != nil {
 			return 0
 		}
+
 		return n
 	}
+
 	return 0
 }
 
@@ -390,5 +430,6 @@ func fenceOf(value string) uint64 {
 	if len(part) < 4 || part[0] != "lk1" {
 		return 0
 	}
+
 	return uint64(digits(part[2]))
 }

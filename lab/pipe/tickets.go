@@ -31,6 +31,7 @@ func (k *worker) pass(lease *lockkeeper.Lease, calls []*call, holds []*hold) {
 	for _, h := range holds {
 		h.finish(w)
 	}
+
 	ttl := min(c.ttl, (100+time.Duration(k.rng.IntN(200)))*time.Millisecond)
 	from := w.now()
 	text, err := lease.Pass(context.Background(), ttl)
@@ -40,14 +41,17 @@ func (k *worker) pass(lease *lockkeeper.Lease, calls []*call, holds []*hold) {
 		if !errors.Is(err, lockkeeper.ErrLost) && !errors.Is(err, lockkeeper.ErrUnavailable) && !errors.Is(err, lockkeeper.ErrClosed) {
 			w.odd(c.p.name, c.lock, "gets an error of no known kind from Pass: "+err.Error())
 		}
+
 		return
 	}
+
 	t := &ticket{text: text, calls: calls, holds: holds, until: from + oracle.Time(ttl-marginOf(0, ttl))}
 	w.mu.Lock()
 	w.history.tickets = append(w.history.tickets, t)
 	w.mu.Unlock()
 	var adopters sync.WaitGroup
 	defer adopters.Wait()
+
 	for range pick(k.rng, []int{0, 1, 1, 1, 1, 1, 1, 2, 2, 2}) {
 		other := &worker{w: w, slot: pick(k.rng, w.slots), rng: source(k.rng.Uint64())}
 		adopters.Go(func() {
@@ -66,6 +70,7 @@ func (k *worker) adopt(t *ticket) {
 		c.slots, c.ttl = passed.slots, t.calls[0].ttl
 		calls = append(calls, c)
 	}
+
 	w.mu.Lock()
 	t.attempts++
 	w.mu.Unlock()
@@ -75,6 +80,7 @@ func (k *worker) adopt(t *ticket) {
 		c.failWhole(err, t.refusals(c)...)
 		return
 	}
+
 	holds := k.takeAll(lease, calls)
 	w.mu.Lock()
 	w.paths["ticket: adopted"]++
@@ -88,6 +94,7 @@ func (t *ticket) refusals(c *call) (allowed []string) {
 	w := c.k.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	now := w.now()
 	isHarmed := w.harmed(c.p.name, c.from, now) || c.countsReplicas()
 	switch {
@@ -100,9 +107,11 @@ func (t *ticket) refusals(c *call) (allowed []string) {
 	case isHarmed && (len(t.calls) > 1 || c.countsReplicas() || w.sentinel): // an adopted lock was lost during the call
 		allowed = append(allowed, "lost")
 	}
+
 	if isHarmed {
 		allowed = append(allowed, "unavailable")
 	}
+
 	t.until = min(t.until, c.from) // the call may have given the locks back
 	return allowed
 }
@@ -114,8 +123,10 @@ func (w *world) tickets() (all []oracle.Ticket) {
 			for _, holds := range t.adopted {
 				one.Adopted = append(one.Adopted, holds[i].Hold)
 			}
+
 			all = append(all, one)
 		}
 	}
+
 	return all
 }

@@ -26,6 +26,7 @@ func clock(at oracle.Time) string {
 	if at == oracle.Never {
 		return "never"
 	}
+
 	return fmt.Sprintf("%.6f", time.Duration(at).Seconds()-1)
 }
 
@@ -43,12 +44,15 @@ func (r Result) Tell(out io.Writer) {
 			fmt.Fprintf(out, "  and %d more\n", len(r.Violations)-10)
 			break
 		}
+
 		fmt.Fprintf(out, "  %s  %s %s: %s\n", clock(v.At), v.Oracle, v.Lock, v.Text)
 	}
+
 	fmt.Fprintln(out, "planned faults:")
 	for _, f := range w.plan {
 		fmt.Fprintf(out, "  %10.6f  %s\n", f.At.Seconds(), f)
 	}
+
 	fmt.Fprintln(out, "events before the first violation:")
 	first := slices.MinFunc(r.Violations, func(a, b oracle.Violation) int { return int(a.At - b.At) })
 	var lines []note
@@ -57,6 +61,7 @@ func (r Result) Tell(out io.Writer) {
 			lines = append(lines, n)
 		}
 	}
+
 	for _, n := range lines[max(0, len(lines)-mostNotes):] {
 		fmt.Fprintf(out, "  %10s  %-7s %s %s %s\n", clock(n.at), n.who, n.what, n.lock, n.text)
 	}

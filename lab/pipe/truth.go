@@ -26,10 +26,12 @@ func (s *server) grants(lock string) map[string]grant {
 	if len(part) < 5 {
 		return nil
 	}
+
 	left := s.memory.TTL(lock)
 	if !strings.HasPrefix(part[1], "*") {
 		return map[string]grant{part[1]: {since: digits(part[3]), left: left}}
 	}
+
 	latest := digits(value[strings.LastIndexByte(value, ' ')+1:])
 	all := make(map[string]grant)
 	for token, text := range s.memory.Places("{" + lock + "}:lk-line:lk-places") {
@@ -39,6 +41,7 @@ func (s *server) grants(lock string) map[string]grant {
 			all[token] = g
 		}
 	}
+
 	return all
 }
 
@@ -55,10 +58,12 @@ func (w *world) runs(kind string, keys, args []string) {
 	if kind == "release" && len(args) > 2 { // it also asks for the next owner
 		note(args[2])
 	}
+
 	if kind != "renew" {
 		note(args[0])
 		return
 	}
+
 	for i := range renewedLocks(keys) {
 		note(args[2*i])
 	}
@@ -75,8 +80,10 @@ func (w *world) sawScript(keys, args []string, reply any) {
 			if released[lock] {
 				w.sawHandOffWithinBatch(lock, tokenOf(r.args[0]))
 			}
+
 			released[lock] = true
 		}
+
 		w.saw(r.keys, r.args, own)
 	}
 }
@@ -86,6 +93,7 @@ func (w *world) sawScript(keys, args []string, reply any) {
 func (w *world) sawHandOffWithinBatch(lock, token string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if o := w.owners[ownerID{lock, token}]; o.place != nil {
 		o.since = append(o.since, w.now())
 	}
@@ -98,15 +106,19 @@ func (w *world) saw(keys, args []string, reply any) {
 	if kind == "" {
 		return
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if kind == "exec" {
 		w.sawExec(args, reply)
 		return
 	}
+
 	if w.runs(kind, keys, args); kind == "renew" {
 		return
 	}
+
 	now, lock := w.now(), keys[0]
 	grants, line := w.server.grants(lock), w.server.memory.Line(keys[2])
 	for token, g := range grants {
@@ -114,17 +126,21 @@ func (w *world) saw(keys, args []string, reply any) {
 		if before, had := w.grants[lock][token]; o == nil || (had && before.since == g.since) {
 			continue
 		}
+
 		o.since = append(o.since, now)
 		if o.place != nil && o.place.Gone == oracle.Never {
 			o.place.Granted, o.place.Gone = now, now
 		}
+
 		if o.place == nil && kind == "acquire" { // it must not have passed those that wait
 			w.history.newcomers = append(w.history.newcomers, oracle.Place{
 				Lock: lock, Who: o.p.name, Owner: token, Since: sinceOf(kind, args, g.since), Joined: now, Gone: now, Granted: now,
 			})
 		}
+
 		w.note("server", "gives", lock, fmt.Sprintf("to %s, slot %d", token, g.slot))
 	}
+
 	w.grants[lock] = grants
 	w.sawRoom(lock, grants, line)
 	for _, token := range line {
@@ -142,18 +158,22 @@ func (w *world) sawRoom(lock string, grants map[string]grant, line []string) {
 	if !hadRoom {
 		since = now
 	}
+
 	if waited := time.Duration(now - since); w.roomWithin > 0 && waited > w.roomWithin {
 		w.oddLocked("the server", lock, fmt.Sprintf("has let a sharer wait beside a free slot for %s", waited))
 	}
+
 	delete(w.roomSince, lock)
 	if len(line) == 0 || len(grants) >= slotsOf(line[0]) {
 		return
 	}
+
 	for token := range grants {
 		if slotsOf(token) == 0 {
 			return
 		}
 	}
+
 	w.roomSince[lock] = since
 }
 
@@ -163,6 +183,7 @@ func slotsOf(token string) int {
 	if !isSharer {
 		return 0
 	}
+
 	return cmp.Or(int(digits(n)), lockkeeper.MaxSlots)
 }
 
@@ -171,6 +192,7 @@ func serverTimeOf(reply any) int64 {
 	if list, _ := reply.([]any); len(list) > 3 {
 		return digits(list[3])
 	}
+
 	return 0
 }
 
@@ -181,9 +203,11 @@ func sinceOf(kind string, args []string, server int64) oracle.Time {
 	if kind == "release" {
 		at = 7
 	}
+
 	if len(args) > at {
 		server = min(digits(args[at]), server)
 	}
+
 	return oracle.Time(server * 1000)
 }
 
@@ -193,6 +217,7 @@ func (o *owner) joins(now, since oracle.Time) *oracle.Place {
 	if o.leaving || o.p.closing {
 		gone = now // the request was late
 	}
+
 	return &oracle.Place{
 		Lock: o.lock, Who: o.p.name, Owner: o.token, Since: since,
 		Joined: now, Gone: gone, Granted: oracle.Never, Deaf: !o.p.live,
@@ -207,14 +232,17 @@ func (w *world) leftovers(settled bool) {
 		if w.server.memory.TTL(key) < 0 && !strings.Contains(key, ":lk-server") && w.happens[evicted] == 0 {
 			w.odd("the server", key, "keeps this key without a TTL")
 		}
+
 		for token := range w.server.grants(key) {
 			if settled || !w.excused(key, token) {
 				w.odd("the server", key, "keeps the hold of "+token)
 			}
 		}
+
 		if strings.Count(key, ":lk-") > 1 { // a group's holds that have ended stay until its keys expire
 			continue
 		}
+
 		for _, token := range w.server.memory.Line(key) {
 			if !w.excused(core.HashTag(key), token) {
 				w.odd("the server", key, "keeps the place of "+token)
@@ -227,6 +255,7 @@ func (w *world) leftovers(settled bool) {
 func (w *world) excused(lock, token string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	o := w.owners[ownerID{lock, token}]
 	return o == nil || isTicket(token) || w.harmed(o.p.name, o.first, w.now())
 }

@@ -72,9 +72,11 @@ func (s *stream) tell() {
 func (s *stream) write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.err != nil {
 		return 0, syscall.EPIPE
 	}
+
 	s.buf = append(s.buf, b...)
 	s.tell()
 	return len(b), nil
@@ -84,18 +86,22 @@ func (s *stream) write(b []byte) (int, error) {
 func (s *stream) end(err error, lose bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if lose {
 		s.buf = nil
 	}
+
 	if s.err == nil {
 		s.err = err
 	}
+
 	s.tell()
 }
 
 func (s *stream) setDeadline(t time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.deadline = t
 	s.tell()
 }
@@ -106,19 +112,23 @@ func (s *stream) read(b []byte) (int, error) {
 		if n > 0 || err != nil {
 			return n, err
 		}
+
 		if until.IsZero() {
 			<-s.news
 			continue
 		}
+
 		left := time.Until(until)
 		if left <= 0 {
 			return 0, os.ErrDeadlineExceeded
 		}
+
 		if s.timer == nil {
 			s.timer = time.NewTimer(left)
 		} else {
 			s.timer.Reset(left)
 		}
+
 		select {
 		case <-s.news:
 			s.timer.Stop()
@@ -131,12 +141,15 @@ func (s *stream) read(b []byte) (int, error) {
 func (s *stream) take(b []byte) (n int, until time.Time, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if len(s.buf) == 0 {
 		return 0, s.deadline, s.err
 	}
+
 	n = copy(b, s.buf)
 	if s.buf = s.buf[n:]; len(s.buf) == 0 {
 		s.buf = nil
 	}
+
 	return n, s.deadline, nil
 }

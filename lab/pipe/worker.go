@@ -34,6 +34,7 @@ func (k *worker) run() {
 		if time.Since(k.w.zero)-time.Second > k.w.until {
 			return
 		}
+
 		k.call()
 	}
 }
@@ -42,10 +43,12 @@ func (k *worker) untilNextCall() time.Duration {
 	if interval := k.w.burstInterval; interval > 0 {
 		return interval - time.Since(k.w.zero)%interval
 	}
+
 	think := k.w.think
 	if k.rng.IntN(10) == 0 {
 		think *= 8
 	}
+
 	return upTo(k.rng, think)
 }
 
@@ -59,6 +62,7 @@ func (k *worker) call() {
 		k.callAll(p)
 		return
 	}
+
 	i := k.rng.IntN(w.params.locks)
 	name := fmt.Sprintf("l%d", i)
 	how := byAcquire
@@ -70,36 +74,44 @@ func (k *worker) call() {
 	case n < 45:
 		how = byRun
 	}
+
 	c := k.begin(p, how, prefix+name)
 	ctx, stop := k.bounded(context.WithValue(w.ctx, callKey{}, c), c)
 	defer stop()
+
 	ttl := w.ttls[i]
 	if w.halves && k.rng.IntN(10) == 0 {
 		ttl = (ttl / 2).Truncate(time.Millisecond)
 	}
+
 	options := k.drawOptions(c, ttl)
 	if how != byRun {
 		c.slots = w.mix.drawSlots(k.rng, i)
 	}
+
 	lock := c.describe(options...)
 	if how == byDo || how == byRun {
 		k.body(ctx, c, lock, p.client.Election(name, options...))
 		return
 	}
+
 	ask := lock.Acquire
 	if how == byTry {
 		ask = lock.Try
 	}
+
 	lease, err := ask(ctx)
 	if err != nil {
 		c.fail(ctx, err)
 		return
 	}
+
 	c.serve()
 	if w.mix != nil {
 		k.use(k.outlive(c, lease), c)
 		return
 	}
+
 	k.release(c, k.hold(c, lease), lease)
 }
 
@@ -110,6 +122,7 @@ func (k *worker) bounded(ctx context.Context, c *call) (context.Context, context
 	if k.rng.IntN(3) == 0 {
 		d = upTo(k.rng, 5*time.Millisecond)
 	}
+
 	switch n := k.rng.IntN(100); {
 	case n < 25:
 		return context.WithTimeout(ctx, d)
@@ -121,10 +134,12 @@ func (k *worker) bounded(ctx context.Context, c *call) (context.Context, context
 		ctx, cancel := context.WithCancel(ctx)
 		k.w.mu.Lock()
 		defer k.w.mu.Unlock()
+
 		l := c.p.on(c.lock)
 		l.leave = append(l.leave, cancel)
 		return ctx, cancel
 	}
+
 	return ctx, func() {}
 }
 
@@ -138,28 +153,34 @@ func (k *worker) body(ctx context.Context, c *call, lock *lockkeeper.Lock, elect
 		} else { // the election leads again
 			k.w.gaveBack(c, last, last.lease.Err())
 		}
+
 		last = k.hold(c, lease)
 		last.finish(k.w)
 		if fails {
 			return errWork
 		}
+
 		return nil
 	}
 	run := lock.Do
 	if c.how == byRun {
 		run = election.Run
 	}
+
 	err := run(ctx, work)
 	if last == nil {
 		c.fail(ctx, err)
 		return
 	}
+
 	if fails && errors.Is(err, errWork) && !errors.Is(err, lockkeeper.ErrLost) {
 		err = nil
 	}
+
 	if c.how == byRun && last.lost && saidBy(err) == "ended" {
 		err = last.lease.Err() // after the loss, the election stood by until its context ended
 	}
+
 	k.w.gaveBack(c, last, err)
 }
 
@@ -167,10 +188,12 @@ func (k *worker) body(ctx context.Context, c *call, lock *lockkeeper.Lock, elect
 func (k *worker) release(c *call, h *hold, lease *lockkeeper.Lease) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+
 	if k.rng.IntN(4) == 0 {
 		cancel() // this must not stop the release
 		h.isHurried = true
 	}
+
 	h.finish(k.w)
 	k.w.gaveBack(c, h, lease.Release(ctx))
 	if k.rng.IntN(8) == 0 {

@@ -110,6 +110,7 @@ func Play(seed uint64, p params) Played {
 		s.replace()
 		w.slots = append(w.slots, s)
 	}
+
 	var work, around sync.WaitGroup
 	quiet, stop := context.WithCancel(context.Background())
 	around.Go(func() { w.server.drift(quiet) })
@@ -119,6 +120,7 @@ func Play(seed uint64, p params) Played {
 			work.Go(k.run)
 		}
 	}
+
 	w.nemesis()
 	healed := w.now() + oracle.Time(w.server.back) // keys live longer if the server's clock was set back
 	finished := make(chan struct{})
@@ -134,6 +136,7 @@ func Play(seed uint64, p params) Played {
 	if settled { // after this pause, only renewals can have kept a key alive
 		time.Sleep(w.longest() + w.server.back + time.Second)
 	}
+
 	w.closeAll()
 	w.leftovers(settled)
 	stop()
@@ -169,12 +172,14 @@ func (w *world) await(finished <-chan struct{}, healed oracle.Time) (well oracle
 		case <-finished:
 		case <-time.After(time.Duration(well-w.now()) + w.healWithin() + time.Second):
 		}
+
 		w.mu.Lock()
 		failed := min(w.failed, healed+oracle.Time(staleMost))
 		w.mu.Unlock()
 		if failed <= well {
 			return well
 		}
+
 		well = failed
 	}
 }
@@ -187,10 +192,12 @@ func (w *world) nemesis() {
 		time.Sleep(f.At - time.Since(start))
 		w.strike(f, rng)
 	}
+
 	time.Sleep(w.until - time.Since(start))
 	w.server.heal()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.note("", "everything is healed", "", "")
 }
 
@@ -199,9 +206,11 @@ func (w *world) strike(f fault, rng *rand.Rand) {
 	for _, k := range ofRequests {
 		oneRequest = oneRequest || k == f.Kind
 	}
+
 	if !oneRequest { // the others are counted when they hit a request
 		w.happened(f)
 	}
+
 	switch s := w.slots[f.Who]; {
 	case f.Kind.isGlobal():
 		w.server.apply(f, rng)
@@ -227,8 +236,10 @@ func (w *world) happened(f fault) {
 	if !f.Kind.isGlobal() {
 		who = w.slots[f.Who].current().name
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.happens[f.Kind]++
 	w.note(who, "FAULT", "", f.String())
 	now := w.now()
@@ -248,9 +259,11 @@ func (k kind) felt() time.Duration {
 	case crashed:
 		return time.Hour
 	}
+
 	if slices.Contains(outOfModel, k) {
 		return time.Hour
 	}
+
 	return 9 * time.Second
 }
 
@@ -265,6 +278,7 @@ func (w *world) harmed(who string, from, to oracle.Time) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -275,12 +289,15 @@ func (w *world) closeAll() {
 		all.Go(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
+
 			if err := p.client.Close(ctx); err != nil {
 				w.odd(p.name, "", fmt.Sprintf("Close has not ended after a minute: %v", err))
 			}
+
 			p.hangUp()
 		})
 	}
+
 	all.Wait()
 }
 
@@ -288,6 +305,7 @@ func (w *world) closeAll() {
 func (w *world) odd(who, lock, text string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.oddLocked(who, lock, text)
 }
 

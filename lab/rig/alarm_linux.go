@@ -20,6 +20,7 @@ func NewAlarm() (*Alarm, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("timerfd_create", err)
 	}
+
 	return &Alarm{fd, os.NewFile(uintptr(fd), "alarm")}, nil
 }
 
@@ -29,9 +30,11 @@ func (a *Alarm) SleepUntil(due time.Time) error {
 	if left <= 0 {
 		return nil
 	}
+
 	if err := unix.TimerfdSettime(a.fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(left.Nanoseconds())}, nil); err != nil {
 		return os.NewSyscallError("timerfd_settime", err)
 	}
+
 	var expirations [8]byte
 	_, err := a.file.Read(expirations[:])
 	return err

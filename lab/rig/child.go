@@ -38,6 +38,7 @@ func StartProgram(path, variable string, log *os.File, env ...string) (*Child, e
 	if err != nil {
 		return nil, err
 	}
+
 	heard := make(chan json.RawMessage, 1024)
 	c := &Child{Heard: heard, cmd: exec.Command(cmp.Or(path, self)), exited: make(chan struct{})}
 	// Under the race detector, a process otherwise sleeps for a second before it exits.
@@ -47,20 +48,25 @@ func StartProgram(path, variable string, log *os.File, env ...string) (*Child, e
 	if c.in, err = c.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
+
 	out, err := c.cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
+
 	if err := c.cmd.Start(); err != nil {
 		return nil, err
 	}
+
 	go func() { // Wait and Kill wait for it
 		defer close(c.exited)
+
 		lines := bufio.NewScanner(out)
 		lines.Buffer(nil, 1<<20)
 		for lines.Scan() {
 			heard <- json.RawMessage(append([]byte(nil), lines.Bytes()...))
 		}
+
 		close(heard)
 		c.err = c.cmd.Wait()
 	}()
@@ -72,10 +78,12 @@ func StartProgram(path, variable string, log *os.File, env ...string) (*Child, e
 func (c *Child) Tell(v any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	line, err := json.Marshal(v)
 	if err != nil {
 		panic(fmt.Sprintf("rig: %v", err)) // the caller's types are fixed
 	}
+
 	_, _ = c.in.Write(append(line, '\n'))
 }
 
@@ -85,6 +93,7 @@ func (c *Child) Hear(v any) error {
 	if !more {
 		return fmt.Errorf("the worker with process ID %d has ended", c.cmd.Process.Pid)
 	}
+
 	return json.Unmarshal(line, v)
 }
 

@@ -67,6 +67,7 @@ func (u Usage) Max(other Usage) Usage {
 func (c *Crowd) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
+
 	c.began = time.Now()
 	all.Go(func() { every(ctx, Moment/5, c.noteUsage) })
 	all.Go(func() { every(ctx, Moment/5, func() { c.sendCommand(ctx) }) })
@@ -93,6 +94,7 @@ func (c *Crowd) Run(ctx context.Context) {
 func (c *Crowd) Tallies() []Tally {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	return slices.Clone(c.tallies)
 }
 
@@ -100,9 +102,11 @@ func (c *Crowd) update(at time.Time, change func(*Tally)) {
 	i := int(at.Sub(c.began) / Moment)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for len(c.tallies) <= i {
 		c.tallies = append(c.tallies, Tally{From: c.began.Add(time.Duration(len(c.tallies)) * Moment)})
 	}
+
 	change(&c.tallies[i])
 }
 
@@ -110,6 +114,7 @@ func (c *Crowd) sendCommand(ctx context.Context) {
 	sent := time.Now()
 	limited, cancel := context.WithTimeout(ctx, InTime)
 	defer cancel()
+
 	hasFailed := c.Command(limited) != nil || time.Since(sent) > InTime
 	if hasFailed && ctx.Err() == nil {
 		c.update(sent, func(t *Tally) { t.FailedCommands++ })
@@ -132,6 +137,7 @@ func countSockets() (count int) {
 			count++
 		}
 	}
+
 	return count
 }
 

@@ -16,6 +16,7 @@ func Median(values []float64) float64 {
 	if len(values) == 0 {
 		return math.NaN()
 	}
+
 	sorted := slices.Sorted(slices.Values(values))
 	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
@@ -49,9 +50,11 @@ func FormatNumber(value float64, digits int) string {
 	for i := len(whole) - 3; i > 0; i -= 3 {
 		text = text[:i] + "," + text[i:]
 	}
+
 	if isNegative {
 		return "-" + text
 	}
+
 	return text
 }
 

@@ -67,11 +67,14 @@ func (s *Slot) StartWorker() error {
 	if err != nil {
 		return err
 	}
+
 	defer func() { _ = log.Close() }() // the child has its own file descriptor
+
 	child, err := StartChild(s.fleet.Variable, log)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
+
 	s.Worker = &Worker{child, name, log.Name()}
 	return nil
 }
@@ -83,6 +86,7 @@ func (f *Fleet) Heal() {
 			proxy.Delay(0)
 			proxy.Heal()
 		}
+
 		s.Worker.Resume()
 	}
 }
@@ -94,6 +98,7 @@ func (f *Fleet) Destroy() {
 			s.Worker.Kill()
 		}
 	}
+
 	f.host.End()
 }
 
@@ -105,5 +110,6 @@ func (w *Worker) DescribeCrash(log []byte, moreSigns ...string) string {
 			return fmt.Sprintf("%s has a %s%.2000s", w.Log, sign, after)
 		}
 	}
+
 	return ""
 }

@@ -28,6 +28,7 @@ func (h *Host) TempDir() string {
 	if err != nil {
 		h.Fatal(err)
 	}
+
 	return dir
 }
 
@@ -57,6 +58,7 @@ func (h *Host) Try(f func()) (err error) {
 			panic(ended)
 		}
 	}()
+
 	f()
 	return nil
 }
@@ -66,5 +68,6 @@ func (h *Host) End() {
 	for _, cleanup := range slices.Backward(h.cleanups) {
 		cleanup()
 	}
+
 	h.cleanups = nil
 }

@@ -37,11 +37,13 @@ func cpuOf(pid int) time.Duration {
 	if len(fields) < 15 {
 		return 0
 	}
+
 	var ticks int64
 	for _, field := range fields[11:15] { // utime stime cutime cstime
 		n, _ := strconv.ParseInt(field, 10, 64)
 		ticks += n
 	}
+
 	return time.Duration(ticks) * tick
 }
 
@@ -57,20 +59,24 @@ func CPUOfChild(program string, port int) (sum time.Duration) {
 		if len(fields) < 2 {
 			continue
 		}
+
 		parents[pid], _ = strconv.Atoi(fields[1])
 		if parents[pid] != os.Getpid() {
 			continue
 		}
+
 		line, _ := os.ReadFile(filepath.Join(file, "cmdline"))
 		if strings.Contains(string(line), program) && strings.Contains(string(line), "port="+strconv.Itoa(port)+"\x00") {
 			server = pid
 		}
 	}
+
 	for pid, parent := range parents {
 		if pid == server || parent == server && server != 0 {
 			sum += cpuOf(pid)
 		}
 	}
+
 	return sum
 }
 
@@ -95,6 +101,7 @@ func PeakMemory() int64 {
 			return kib << 10
 		}
 	}
+
 	return 0
 }
 
@@ -107,11 +114,13 @@ func Busy() time.Duration {
 	if len(fields) < 9 {
 		return 0
 	}
+
 	var ticks int64
 	for _, i := range []int{1, 2, 3, 6, 7, 8} {
 		n, _ := strconv.ParseInt(fields[i], 10, 64)
 		ticks += n
 	}
+
 	return time.Duration(ticks) * tick
 }
 
@@ -121,6 +130,7 @@ func Kernel() string {
 	if unix.Uname(&name) != nil {
 		return "unknown"
 	}
+
 	return unix.ByteSliceToString(name.Sysname[:]) + " " + unix.ByteSliceToString(name.Release[:])
 }
 
@@ -132,6 +142,7 @@ func CPUModel() string {
 			return strings.TrimSpace(value)
 		}
 	}
+
 	return "unknown"
 }
 

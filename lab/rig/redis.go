@@ -35,6 +35,7 @@ func RedisVersion(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	out, err := exec.CommandContext(ctx, path, "--version").Output()
 	for word := range strings.FieldsSeq(string(out)) {
 		version, found := strings.CutPrefix(word, "v=")
@@ -42,6 +43,7 @@ func RedisVersion(ctx context.Context) (string, error) {
 			return version, nil
 		}
 	}
+
 	return strings.TrimSpace(string(out)), err
 }
 
@@ -66,6 +68,7 @@ func (r *Redis) Start(more ...string) error {
 func (r *Redis) Do(ctx context.Context, args ...string) (any, error) {
 	c := redistest.NewConn(r.Addr())
 	defer c.Close()
+
 	return c.Do(ctx, args...)
 }
 
@@ -75,12 +78,14 @@ func (r *Redis) UsedMemory(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	text, _ := reply.(string)
 	for line := range strings.Lines(text) {
 		if n, found := strings.CutPrefix(line, "used_memory:"); found {
 			return strconv.ParseInt(strings.TrimSpace(n), 10, 64)
 		}
 	}
+
 	return 0, errors.New("redis-server says nothing of its memory")
 }
 

@@ -40,6 +40,7 @@ func gather(first []string, n int, f func(i int) []string) []string {
 	for i := range n {
 		all = append(all, f(i)...)
 	}
+
 	return all
 }
 
@@ -49,6 +50,7 @@ func commands(n int, f func(i int) []string) [][]string {
 	for i := range all {
 		all[i] = f(i)
 	}
+
 	return all
 }
 
@@ -105,6 +107,7 @@ func lockCases(l *limits) []benchCase {
 			busy = append(busy, command)
 		}
 	}
+
 	free := slices.DeleteFunc(slices.Clone(busy), func(command []string) bool { return command[0] == "SET" })
 	return []benchCase{
 		{script: lockDir + "/lua/acquire.lua", what: "a free lock behind " + dead, fill: deadLine, keys: keys,

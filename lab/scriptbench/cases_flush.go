@@ -36,6 +36,7 @@ func marks(n int) [][]string {
 	for _, set := range aside()[:2] {
 		all = append(all, []string{"ZADD", set, micros, "another"})
 	}
+
 	return all
 }
 
@@ -139,6 +140,7 @@ func jobCases() []benchCase {
 	if err != nil {
 		panic(err) // a Member can always be encoded
 	}
+
 	members := gather([]string{"HSET", k.Members}, processes, func(i int) []string { return []string{strconv.Itoa(i), forever + " " + string(says)} })
 	plain := [][]string{{"HGETALL", k.Members}}
 	many := fmt.Sprintf("%d processes with %d mappings", processes, mappings)

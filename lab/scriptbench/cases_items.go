@@ -42,6 +42,7 @@ func itemCases(l *limits) (cases []benchCase) {
 			benchCase{script: ledgerDir + "/lua/take.lua", what: "a parcel from " + c.what, fill: fill, huge: key == hugeHash,
 				keys: []string{"parcels", key}, args: slices.Concat([]string{"0", "1", c.kind}, limits, c.picks), wantPrefix: "[" + c.kind + " "})
 	}
+
 	return cases
 }
 

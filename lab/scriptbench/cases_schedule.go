@@ -36,6 +36,7 @@ func scheduleCases(l *limits) []benchCase {
 	for i := range unable {
 		unable[i] = fmt.Sprintf(`"job-%d":"%s"`, i, problem)
 	}
+
 	together := l.of(jobstore, "MaxBatchSize")
 	var jobs [][]string // like job, each with a full history
 	for i := range together {
@@ -44,6 +45,7 @@ func scheduleCases(l *limits) []benchCase {
 			jobs = append(jobs, append([]string{command[0], command[1] + n}, command[2:]...))
 		}
 	}
+
 	// each returns a case for several jobs with these arguments.
 	each := func(name string, keys []string, want string, args ...string) benchCase {
 		return benchCase{script: jobstore + "/lua/" + name + ".lua", what: fmt.Sprintf("%d jobs, each with %d runs that failed", together, fullHistory), fill: jobs, wantPrefix: want,
@@ -51,6 +53,7 @@ func scheduleCases(l *limits) []benchCase {
 				for _, key := range keys {
 					of = append(of, key+strconv.Itoa(i))
 				}
+
 				return of
 			}),
 			args: gather([]string{strconv.Itoa(len(keys)), strconv.Itoa(len(args))}, together, func(int) []string { return args })}
@@ -104,6 +107,7 @@ func outputCases(l *limits) []benchCase {
 			fill = append(fill, "block "+run+" "+strconv.Itoa(at), strings.Repeat("x", min(block, size-at)))
 		}
 	}
+
 	full := [][]string{append(fill, "job job", strings.Join(ids, " "))}
 	together := l.of("schedule", "maxUploadRuns")
 	each := l.of("schedule", "maxUploadBytes") / together

@@ -57,6 +57,7 @@ func allCases(l *limits) []benchCase {
 		for _, suffix := range suffixes {
 			keys = gather(keys, n, func(i int) []string { return []string{lockKey(i) + suffix} })
 		}
+
 		return keys
 	}
 	held := [][]string{gather([]string{"MSET"}, n, func(i int) []string { return []string{lockKey(i), lockValue(i)} })}

@@ -14,9 +14,11 @@ func read(l *limits, what, kind string, fill, plain [][]string, fields ...string
 	if kind == "hash" || kind == "string" {
 		args[1] = strconv.Itoa(l.of(sourceDir, "maxFieldBytes"))
 	}
+
 	if fields == nil {
 		fields = []string{strconv.Itoa(l.of("flush", "defaultLimit"))}
 	}
+
 	return benchCase{script: sourceDir + "/lua/read.lua", what: what, fill: fill, keys: perKey(nil, len(plain)), args: append(args, fields...), wantPrefix: "[", plain: plain}
 }
 
@@ -78,6 +80,7 @@ func streamCases(l *limits) []benchCase {
 	for i := range streams {
 		small = append(small, add(dataKey(i), each, "x")...)
 	}
+
 	old := commands(chunk, func(i int) []string { return []string{"XADD", dataKey(i), "1-1", "n", "x"} })
 	return []benchCase{
 		entries(rig.Thousands(streams*each)+" small entries of "+rig.Thousands(streams)+" streams", small, xrange("-", streams, each)),

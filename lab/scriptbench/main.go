@@ -30,6 +30,7 @@ func main() {
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+
 	if err := run(ctx, os.Stdout, ".", *only, *runs); err != nil {
 		fmt.Fprintln(os.Stderr, "scriptbench:", err)
 		os.Exit(1)
@@ -41,30 +42,38 @@ func run(ctx context.Context, out io.Writer, root, only string, runs int) (err e
 	if !rig.Supported {
 		return errors.New("this needs Linux: it reads /proc")
 	}
+
 	match, err := regexp.Compile(only)
 	if err != nil {
 		return err
 	}
+
 	scripts, cases, err := load(root)
 	if err != nil {
 		return err
 	}
+
 	cases = slices.DeleteFunc(cases, func(c benchCase) bool { return !match.MatchString(c.script) })
 	if len(cases) == 0 || runs < 1 {
 		return fmt.Errorf("nothing to do with -runs %d and -only %q", runs, only)
 	}
+
 	dir, err := os.MkdirTemp("", "scriptbench-")
 	if err != nil {
 		return err
 	}
+
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+
 	server, err := rig.StartRedis(rig.Redis{Dir: dir, Args: []string{"--hz", "1"}}) // periodic work then rarely falls into a measurement
 	if err != nil {
 		return err
 	}
 	defer server.Kill()
+
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), ReadTimeout: time.Minute, MaxRetries: -1})
 	defer func() { _ = rdb.Close() }() // all requests have ended
+
 	m, err := newMeter(ctx, rdb)
 	if err != nil {
 		return err
@@ -80,6 +89,7 @@ func run(ctx context.Context, out io.Writer, root, only string, runs int) (err e
 			}
 		}
 	}
+
 	busy = rig.Busy() - rig.OwnCPU() - server.CPU() - busy
 	fmt.Fprintf(out, "* %s; redis-server %s; %d runs of each case\n", rig.DescribeMachine(began), m.version, runs)
 	fmt.Fprintf(out, "* Other programs used %.0f %% of the cores.\n\n", rig.PercentOfCores(busy, time.Since(began)))
@@ -87,5 +97,6 @@ func run(ctx context.Context, out io.Writer, root, only string, runs int) (err e
 	for i := range cases {
 		fmt.Fprint(out, results[i].row(&cases[i]))
 	}
+
 	return nil
 }

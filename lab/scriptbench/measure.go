@@ -36,10 +36,12 @@ func newMeter(ctx context.Context, rdb *redis.Client) (*meter, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	found := aboutServer.FindStringSubmatch(info)
 	if found == nil {
 		return nil, errors.New("INFO of redis-server has no version or process ID")
 	}
+
 	return &meter{rdb: rdb, conn: goredisconn.New(rdb), process: found[2], version: found[1]}, nil
 }
 
@@ -53,17 +55,20 @@ func (r *result) measure(ctx context.Context, m *meter, s *script.Script, c *ben
 		r.script = append(r.script, wait)
 		return err
 	}
+
 	cost, err := m.cost(ctx, c, func() error {
 		reply, err := s.Run(ctx, m.conn, &m.dialect, c.keys, c.args)
 		if err == nil && !strings.HasPrefix(fmt.Sprint(reply), c.wantPrefix) {
 			err = fmt.Errorf("the reply is %.100s, but should begin with %s", fmt.Sprint(reply), c.wantPrefix)
 		}
+
 		return err
 	})
 	r.script = append(r.script, cost)
 	if err != nil || c.plain == nil {
 		return err
 	}
+
 	cost, err = m.cost(ctx, c, func() error { return m.send(ctx, c.plain) })
 	r.plain = append(r.plain, cost)
 	return err
@@ -81,23 +86,29 @@ func (m *meter) cost(ctx context.Context, c *benchCase, request func() error) (c
 			return 0, err
 		}
 	}
+
 	for range 2 {
 		if err := m.send(ctx, append([][]string{{"EVAL", deleteAll, "0", hugeHash}}, c.fill...)); err != nil {
 			return 0, err
 		}
+
 		before, err := m.used()
 		if err != nil {
 			return 0, err
 		}
+
 		if err := request(); err != nil {
 			return 0, err
 		}
+
 		after, err := m.used()
 		if err != nil {
 			return 0, err
 		}
+
 		cost = after - before
 	}
+
 	return cost, nil
 }
 
@@ -109,6 +120,7 @@ func (m *meter) used() (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	nanoseconds, _, _ := strings.Cut(string(text), " ")
 	n, err := strconv.ParseInt(nanoseconds, 10, 64)
 	return time.Duration(n), err
@@ -122,8 +134,10 @@ func (m *meter) send(ctx context.Context, commands [][]string) error {
 			for i := range command {
 				args[i] = command[i]
 			}
+
 			p.Do(ctx, args...)
 		}
+
 		return nil
 	})
 	return err
@@ -139,8 +153,10 @@ func (r *result) row(c *benchCase) string {
 		if len(c.plain) > 1 {
 			command += ", " + rig.Thousands(len(c.plain)) + " times"
 		}
+
 		alone := rig.Percentile(r.plain, 50)
 		plain, ratio = ms(alone), strconv.FormatFloat(float64(median)/float64(alone), 'f', 1, 64)
 	}
+
 	return rig.TableRow(c.script, c.what, ms(median), ms(worst), command, plain, ratio)
 }

@@ -28,6 +28,7 @@ func pipelineCases(l *limits) []benchCase {
 			for _, keyOf := range keysOf {
 				keys = append(keys, keyOf(i))
 			}
+
 			return keys
 		})
 	}
@@ -59,17 +60,21 @@ func (m *meter) longestWait(ctx context.Context, s *script.Script, c *benchCase)
 	if c.tells {
 		s = replication.WithServerID(s)
 	}
+
 	if _, err := s.Run(ctx, m.conn, &m.dialect, c.pipeline[0], c.args); err != nil { // it loads the script
 		return 0, err
 	}
+
 	if err := m.send(ctx, append([][]string{{"EVAL", deleteAll, "0", hugeHash}}, c.fill...)); err != nil {
 		return 0, err
 	}
+
 	requests := make([]lockkeeper.Command, len(c.pipeline))
 	for i, keys := range c.pipeline {
 		head := []string{"EVALSHA", s.SHA(&m.dialect), strconv.Itoa(len(keys))}
 		requests[i] = lockkeeper.Command{Head: head, Key: keys[0], Tail: slices.Concat(keys[1:], c.args)}
 	}
+
 	var isDone atomic.Bool
 	var pinging sync.WaitGroup
 	var pingErr error
@@ -88,5 +93,6 @@ func (m *meter) longestWait(ctx context.Context, s *script.Script, c *benchCase)
 			return 0, fmt.Errorf("a reply is %.100s, but should begin with %s", text, c.wantPrefix)
 		}
 	}
+
 	return longest, errors.Join(err, pingErr)
 }

@@ -27,6 +27,7 @@ func load(root string) (map[string]*script.Script, []benchCase, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	l := limits{files: files}
 	cases := slices.Concat(lockCases(&l), sharerCases(&l), allCases(&l), flushCases(&l), scheduleCases(&l), foreignCases(&l), pipelineCases(&l))
 	return scripts, cases, errors.Join(l.err, checkCases(scripts, cases))
@@ -42,11 +43,13 @@ func checkCases(scripts map[string]*script.Script, cases []benchCase) error {
 			errs = append(errs, fmt.Errorf("%s has a case, but is no script", c.script))
 		}
 	}
+
 	for name := range scripts {
 		if !measured[name] {
 			errs = append(errs, fmt.Errorf("%s has no case in lab/scriptbench", name))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -58,21 +61,25 @@ func readScripts(files fs.FS) (map[string]*script.Script, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		for _, name := range names {
 			dir, base, _ := strings.Cut(strings.TrimSuffix(name, ".lua"), "/lua/")
 			pkg, err := fs.Sub(files, dir)
 			if err != nil {
 				return nil, err
 			}
+
 			text := script.Text(pkg, base)
 			if dir == lockDir {
 				text = lockproto.Settings{FenceTTL: time.Minute}.Text(base) // any FenceTTL costs the same
 			}
+
 			if strings.Contains(text, "\n-- flags:") {
 				scripts[name] = script.New(text)
 			}
 		}
 	}
+
 	return scripts, nil
 }
 
@@ -91,11 +98,13 @@ func (l *limits) of(dir, name string) int {
 		if text, err = fs.ReadFile(l.files, source); err != nil {
 			break
 		}
+
 		file, _ := parser.ParseFile(token.NewFileSet(), source, text, parser.SkipObjectResolution) // the compiler reports syntax errors
 		if n := valueOf(file, name); n > 0 {
 			return n
 		}
 	}
+
 	l.err = errors.Join(l.err, err, fmt.Errorf("package %s has no constant %s, which is a limit of its scripts", dir, name))
 	return 1
 }
@@ -107,11 +116,13 @@ func valueOf(file *ast.File, name string) (n int) {
 		if !ok || len(spec.Values) != 1 || spec.Names[0].Name != name {
 			return true
 		}
+
 		value, err := types.Eval(token.NewFileSet(), nil, token.NoPos, types.ExprString(spec.Values[0]))
 		if err == nil && value.Value != nil && value.Value.Kind() == constant.Int {
 			exact, _ := constant.Int64Val(value.Value)
 			n = int(exact)
 		}
+
 		return false
 	})
 	return n

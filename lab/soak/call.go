@@ -46,6 +46,7 @@ func (w *worker) call(ctx context.Context, rng *rand.Rand) bool {
 	if spec.Slots > 0 && rng.Float64() < 0.05 {
 		return w.callAll(ctx, rng)
 	}
+
 	c := &call{w: w, id: w.calls.Add(1), spec: spec, rng: rng, how: byAcquire, slots: spec.drawSlots(rng)}
 	lock := c.describe()
 	switch p := rng.Float64(); {
@@ -54,23 +55,30 @@ func (w *worker) call(ctx context.Context, rng *rand.Rand) bool {
 	case p < 0.4:
 		c.how = byDo
 	}
+
 	inner := newWait(ctx, rng)
 	defer inner.stop()
+
 	w.waiters.add(c.spec.Name, c.id, inner)
 	defer w.waiters.remove(c.spec.Name, c.id)
+
 	c.note(event{What: asks, Text: c.how})
 	defer c.countLate(ctx) // the call is not a waiter any more by then
+
 	if c.how == byDo {
 		return c.do(inner, lock)
 	}
+
 	ask := lock.Acquire
 	if c.how == byTry {
 		ask = lock.Try
 	}
+
 	lease, err := ask(inner)
 	if err != nil {
 		return c.failed(inner, err)
 	}
+
 	w.waiters.remove(c.spec.Name, c.id) // the call is not a waiter any more
 	return c.use(ctx, lease)
 }
@@ -81,10 +89,12 @@ func (c *call) use(ctx context.Context, lease *lockkeeper.Lease) bool {
 	if c.spec.Slots > 0 && p < 0.1 {
 		lease = c.reenter(ctx, lease)
 	}
+
 	c.hold(ctx, lease)
 	if c.spec.Slots > 0 && p > 0.9 {
 		return c.pass(lease)
 	}
+
 	return c.release(lease)
 }
 
@@ -94,6 +104,7 @@ func (w *worker) pick(rng *rand.Rand) int {
 	if w.Locks[i].Slow && rng.Float64() < 0.75 {
 		return w.pick(rng)
 	}
+
 	return i
 }
 
@@ -114,15 +125,18 @@ func (c *call) do(ctx *wait, lock *lockkeeper.Lock) bool {
 		if c.rng.Float64() < 0.1 {
 			return errWork
 		}
+
 		return nil
 	})
 	if !ran {
 		return c.failed(ctx, err)
 	}
+
 	at, kind := monotonic(), kindOf(err)
 	if kind == unknown && !errors.Is(err, errWork) || kind == kindContext || kind == kindHeld {
 		c.odd("Do returned after its body: %v", err)
 	}
+
 	c.note(event{At: at, What: released, Text: string(kind), Kind: byDo})
 	return c.stillOpen(err)
 }
@@ -134,6 +148,7 @@ func (c *call) failed(ctx *wait, err error) bool {
 	if ctx.over() {
 		e.N = ctx.late()
 	}
+
 	c.note(e)
 	matchesContext := errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 	switch {
@@ -150,6 +165,7 @@ func (c *call) failed(ctx *wait, err error) bool {
 	case ctx.Err() != nil && c.how != byTry && !errors.Is(err, ctx.Err()):
 		c.odd("%s returned an error that does not match its context's (%v): %v", c.how, ctx.Err(), err)
 	}
+
 	return c.stillOpen(err)
 }
 
@@ -158,9 +174,11 @@ func (c *call) stillOpen(err error) bool {
 	if !errors.Is(err, lockkeeper.ErrClosed) {
 		return true
 	}
+
 	if !c.w.closing.Load() {
 		c.odd("%s returned ErrClosed although nobody has closed the client: %v", c.how, err)
 	}
+
 	return false
 }
 
@@ -169,31 +187,38 @@ func (c *call) stillOpen(err error) bool {
 func (c *call) release(lease *lockkeeper.Lease) bool {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+
 	if c.rng.Float64() < 0.3 {
 		cancel()
 	}
+
 	disturb := c.rng.Float64()
 	if disturb < 0.15 {
 		c.w.waiters.cancelOne(c.spec.Name)
 	}
+
 	err := lease.Release(ctx)
 	if disturb > 0.85 {
 		c.w.waiters.cancelOne(c.spec.Name)
 	}
+
 	c.note(event{At: monotonic(), What: released, Text: string(kindOf(err))})
 	switch kindOf(err) {
 	case "", kindLost, kindUnavailable:
 	default:
 		c.odd("Release: %v", err)
 	}
+
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) && ctx.Err() == nil {
 		c.odd("Release returned a context's error, but not its own context's (%v): %v", ctx.Err(), err)
 	}
+
 	if c.rng.Float64() < 0.1 {
 		if again := lease.Release(ctx); again != nil && kindOf(again) != kindLost {
 			c.odd("the second Release: %v", again)
 		}
 	}
+
 	return !errors.Is(lease.Err(), lockkeeper.ErrClosed)
 }
 
@@ -228,6 +253,7 @@ func kindOf(err error) kind {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return kindContext
 	}
+
 	return unknown
 }
 
@@ -245,6 +271,7 @@ func refusalOf(err error) string {
 	case slices.Contains(refusalCodes, reply.Code):
 		return reply.Code
 	}
+
 	return ""
 }
 
@@ -255,6 +282,7 @@ func (c *call) length() time.Duration {
 	if c.spec.Slow {
 		short, medium, long = 0.4, 0.6, 0.9
 	}
+
 	ttl := float64(c.spec.TTL)
 	switch p := c.rng.Float64(); {
 	case c.w.linger.Load():
@@ -268,5 +296,6 @@ func (c *call) length() time.Duration {
 	case p < long:
 		return time.Duration(c.rng.Float64() * 0.2 * ttl)
 	}
+
 	return time.Duration(c.rng.Float64() * 2 * ttl)
 }

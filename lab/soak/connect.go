@@ -36,6 +36,7 @@ func (a *assignment) dial(ctx context.Context, dialer *net.Dialer, addr string) 
 	if proxy := a.Routes[addr]; proxy != "" {
 		addr = proxy
 	}
+
 	return dialer.DialContext(ctx, "tcp", addr)
 }
 
@@ -47,9 +48,11 @@ func connect(ctx context.Context, a *assignment) (*link, error) {
 		command := func(ctx context.Context) error { return rdb.Exists(ctx, crowdPrefix).Err() }
 		return &link{goredisconn.New(rdb), func() { _ = rdb.Close() }, command}, nil // no request is in progress any more
 	}
+
 	if a.Adapter == onRedigo {
 		return a.redigo(), nil
 	}
+
 	options := rueidis.ClientOption{
 		InitAddress: a.Redis,
 		Username:    a.User,
@@ -65,6 +68,7 @@ func connect(ctx context.Context, a *assignment) (*link, error) {
 		options.Dialer = net.Dialer{Timeout: 2 * time.Second, KeepAlive: time.Second}
 		options.ConnWriteTimeout = 2 * time.Second // as rueidisconn advises
 	}
+
 	for ctx.Err() == nil {
 		if client, err := rueidis.NewClient(options); err == nil {
 			command := func(ctx context.Context) error {
@@ -72,8 +76,10 @@ func connect(ctx context.Context, a *assignment) (*link, error) {
 			}
 			return &link{rueidisconn.New(client), client.Close, command}, nil
 		}
+
 		pause(ctx, 50*time.Millisecond)
 	}
+
 	return nil, nil
 }
 
@@ -85,9 +91,11 @@ func (a *assignment) goRedis() redis.UniversalClient {
 	if a.Scenes {
 		pool = 200 // under overload on the slow link, the requests would wait for connections
 	}
+
 	if a.Crowd {
 		pool = crowdPool
 	}
+
 	switch a.Topology {
 	case onSentinel:
 		return redis.NewFailoverClient(&redis.FailoverOptions{
@@ -97,6 +105,7 @@ func (a *assignment) goRedis() redis.UniversalClient {
 	case onCluster:
 		return redis.NewClusterClient(&redis.ClusterOptions{Addrs: a.Redis, Dialer: dial, PoolSize: pool})
 	}
+
 	return redis.NewClient(&redis.Options{Addr: a.Routes[a.Redis[0]], Username: a.User, Password: a.Password, PoolSize: pool})
 }
 
@@ -112,9 +121,11 @@ func (a *assignment) redigo() *link {
 		if a.Topology == onSentinel {
 			addr, err = redigoconn.PrimaryAddr(ctx, redistest.SentinelName, a.Redis, route)
 		}
+
 		if err != nil {
 			return nil, err
 		}
+
 		return redigo.DialContext(ctx, "tcp", addr, route, redigo.DialUsername(a.User), redigo.DialPassword(a.Password))
 	}}
 	command := func(ctx context.Context) error {
@@ -123,6 +134,7 @@ func (a *assignment) redigo() *link {
 			return err
 		}
 		defer conn.Close()
+
 		_, err = redigo.DoContext(conn, ctx, "EXISTS", crowdPrefix)
 		return err
 	}

@@ -31,6 +31,7 @@ func crowdAdapters(topology string) []string {
 	if topology == onCluster {
 		return []string{onGoRedis, onRueidis}
 	}
+
 	return []string{onGoRedis, onRueidis, onRedigo}
 }
 
@@ -40,6 +41,7 @@ func (w *worker) serveCrowd(ctx context.Context, link *link, logger *slog.Logger
 	if err != nil {
 		return err
 	}
+
 	crowd := &rig.Crowd{Rate: crowdRate, Call: w.callInCrowd, Command: link.ownCommand}
 	var running sync.WaitGroup
 	running.Go(func() { crowd.Run(ctx) })
@@ -52,6 +54,7 @@ func (w *worker) serveCrowd(ctx context.Context, link *link, logger *slog.Logger
 			}
 		}
 	}
+
 	running.Wait()
 	w.close()
 	w.checkLibrary()
@@ -65,8 +68,10 @@ func (w *worker) callInCrowd(ctx context.Context, n int) error {
 	if n%10 == 0 { // it waits through every fault
 		return lock.Do(ctx, func(context.Context, *lockkeeper.Lease) error { return nil })
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, rig.InTime)
 	defer cancel()
+
 	take := lock.Try
 	switch n % 10 {
 	case 1:
@@ -76,10 +81,12 @@ func (w *worker) callInCrowd(ctx context.Context, n int) error {
 	case 3:
 		take = w.client.All(lock, w.client.Mutex(name+":too")).Acquire
 	}
+
 	lease, err := take(ctx)
 	if err != nil {
 		return err
 	}
+
 	return lease.Release(ctx)
 }
 
@@ -90,10 +97,12 @@ func (n *nemesis) silenceCrowds() action {
 		for _, s := range n.fleet.crowds {
 			s.Redis.Swallow()
 		}
+
 		pause(ctx, d)
 		for _, s := range n.fleet.crowds {
 			s.Redis.Heal()
 		}
+
 		return true
 	}}
 }
@@ -104,6 +113,7 @@ func slowRecoveries(h *history) (found []violation) {
 		if h.isTooBusy(q.At, q.Until) {
 			continue
 		}
+
 		from, to := q.At+int64(crowdRecovers), q.Until-int64(rig.InTime+rig.Moment)
 		hasStalls := h.stalled(q.At, q.Until) > 0 // then it is enough that the crowd has not stayed down
 		for adapter, sum := range h.sumCrowds(from, to) {
@@ -113,6 +123,7 @@ func slowRecoveries(h *history) (found []violation) {
 			}
 		}
 	}
+
 	return found
 }
 
@@ -130,6 +141,7 @@ func connectionStorms(h *history) (found []violation) {
 			found = append(found, violation{at: h.zero, text: fmt.Sprintf("the crowd on %s has had %d connections, and may have %d", adapter, sum.Connections, h.mostConnections())})
 		}
 	}
+
 	return found
 }
 
@@ -141,5 +153,6 @@ func (h *history) sumCrowds(from, to int64) map[string]rig.Tally {
 			sums[e.Text] = sums[e.Text].Add(*e.Tally)
 		}
 	}
+
 	return sums
 }

@@ -118,6 +118,7 @@ func appendTo(path string, flags int) (*journal, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return &journal{file: f}, nil
 }
 
@@ -127,12 +128,14 @@ func (j *journal) write(e event) {
 	if e.At == 0 {
 		e.At = monotonic()
 	}
+
 	line, err := json.Marshal(e)
 	if err == nil {
 		j.mu.Lock()
 		_, err = j.file.Write(append(line, '\n'))
 		j.mu.Unlock()
 	}
+
 	if err != nil {
 		panic(fmt.Sprintf("soak: the journal can't be written: %v", err))
 	}
@@ -148,6 +151,7 @@ func readJournal(path string) ([]event, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	who := strings.TrimSuffix(filepath.Base(path), journalSuffix)
 	var events []event
 	for r := bufio.NewReader(f); ; {
@@ -155,18 +159,22 @@ func readJournal(path string) ([]event, error) {
 		if errors.Is(err, io.EOF) {
 			return events, nil // also after half a line
 		}
+
 		if err != nil {
 			return nil, err
 		}
+
 		var e event
 		d := json.NewDecoder(bytes.NewReader(line))
 		d.DisallowUnknownFields()
 		if err := d.Decode(&e); err != nil {
 			return nil, fmt.Errorf("%s: %w: %q", path, err, line)
 		}
+
 		if e.Who == "" {
 			e.Who = who
 		}
+
 		events = append(events, e)
 	}
 }
@@ -180,9 +188,11 @@ func (e event) words(zero int64) string {
 	if e.Call > 0 {
 		who = fmt.Sprintf("%s call %d", who, e.Call)
 	}
+
 	if e.Scene != nil {
 		e.Text = e.Scene.title()
 	}
+
 	text := map[what]string{
 		starts:    "starts, on " + e.Text,
 		asks:      fmt.Sprintf("asks for %s (%s)", e.Name, e.Text),

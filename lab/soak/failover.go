@@ -43,6 +43,7 @@ func (n *nemesis) cutPrimary() action {
 				slot.Redis.SwallowAllBut(s.Addr())
 			}
 		}
+
 		n.group.cutOff(s)
 	}, func(*redistest.Server) {
 		for _, slot := range with {
@@ -64,11 +65,14 @@ func (n *nemesis) failOver(kind string, strike, undo func(*redistest.Server)) ac
 	if !n.serving.TryLock() {
 		return action{}
 	}
+
 	return action{kind, "back " + d.String() + " after its successor", func(ctx context.Context) bool {
 		defer n.serving.Unlock()
+
 		began := monotonic()
 		err := n.group.host.Try(func() {
 			defer undo(old)
+
 			strike(old)
 			n.awaitSuccessor(ctx, old)
 			pause(ctx, d)
@@ -79,6 +83,7 @@ func (n *nemesis) failOver(kind string, strike, undo func(*redistest.Server)) ac
 			n.fail(fmt.Errorf("%s: %w", kind, err))
 			return false
 		}
+
 		pause(ctx, n.Pause+time.Second)
 		return true
 	}}
@@ -94,15 +99,18 @@ func (n *nemesis) healGroup() error {
 func (n *nemesis) awaitSuccessor(ctx context.Context, old *redistest.Server) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 	defer cancel()
+
 	was := make(map[*redistest.Server]bool)
 	for _, p := range *n.group.primaries.Load() {
 		was[p] = true
 	}
+
 	for ctx.Err() == nil {
 		for _, s := range n.group.servers {
 			if was[s] {
 				continue
 			}
+
 			short, cancel := context.WithTimeout(ctx, time.Second)
 			of, err := n.group.primaryOf(short, s)
 			cancel()
@@ -110,8 +118,10 @@ func (n *nemesis) awaitSuccessor(ctx context.Context, old *redistest.Server) {
 				return
 			}
 		}
+
 		pause(ctx, 20*time.Millisecond)
 	}
+
 	n.group.host.Fatalf("no server has taken over from %s", old.Addr())
 }
 
@@ -123,24 +133,29 @@ func (n *nemesis) noteLost(began int64) error {
 	if err := n.group.look(); err != nil {
 		return err
 	}
+
 	for _, s := range n.group.servers {
 		next, err := n.group.successorOf(s)
 		if err != nil {
 			return err
 		}
+
 		lost, err := lostBy(s, next, marks, n.group.marks[next].file)
 		if err != nil {
 			return err
 		}
+
 		now := monotonic()
 		for name, write := range lost {
 			from := began
 			if at := n.writtenAt(name, write); at > 0 {
 				from = min(from, now-int64(time.Since(time.UnixMicro(at))))
 			}
+
 			n.journal.write(event{What: lostWrite, At: from, Until: now, Name: name, Text: strings.Join(write, " ")})
 		}
 	}
+
 	return nil
 }
 
@@ -148,12 +163,14 @@ func (n *nemesis) noteLost(began int64) error {
 func (g *group) successorOf(s *redistest.Server) (*redistest.Server, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
+
 	of, err := g.primaryOf(ctx, s)
 	for _, next := range *g.primaries.Load() {
 		if next.PeerAddr() == of {
 			return next, nil
 		}
 	}
+
 	return s, err
 }
 
@@ -164,31 +181,37 @@ func lostBy(s, next *redistest.Server, marks map[*redistest.Server]mark, present
 		if file == marks[of].file {
 			return marks[of].size
 		}
+
 		return 0
 	}
 	got, err := readWrites(present, since(present, next))
 	if err != nil {
 		return nil, err
 	}
+
 	files, err := writeFiles(s.Dir())
 	if err != nil {
 		return nil, err
 	}
+
 	lost := make(map[string][]string)
 	for _, file := range files[max(0, slices.Index(files, marks[s].file)):] {
 		if file == present {
 			continue
 		}
+
 		had, err := readWrites(file, since(file, s))
 		if err != nil {
 			return nil, err
 		}
+
 		for name, write := range lostWrites(had, got) {
 			if lost[name] == nil {
 				lost[name] = write
 			}
 		}
 	}
+
 	return lost, nil
 }
 
@@ -200,6 +223,7 @@ func (r *round) writtenAt(name string, write []string) int64 {
 	case write[0] == "PEXPIREAT":
 		return int64(digits(write[2]))*1000 - r.ttl(name).Microseconds()
 	}
+
 	return 0
 }
 
@@ -213,21 +237,25 @@ func lostWrites(had, got [][]string) map[string][]string {
 			after[strings.Join(write, " ")] = i + 1
 		}
 	}
+
 	for i, write := range slices.Backward(had) {
 		if next, isCommon := after[strings.Join(write, " ")]; isCommon {
 			had, got = had[i+1:], got[next:]
 			for len(had) > 0 && len(got) > 0 && slices.Equal(had[0], got[0]) {
 				had, got = had[1:], got[1:]
 			}
+
 			break
 		}
 	}
+
 	lost := make(map[string][]string)
 	for _, write := range slices.Backward(had) {
 		if len(write) > 1 && strings.Contains(write[1], lockkeeper.DefaultPrefix) {
 			lost[lockOfAny(write[1])] = write
 		}
 	}
+
 	return lost
 }
 
@@ -244,6 +272,7 @@ func lockOfAny(key string) string {
 	if strings.HasPrefix(key, "{") {
 		key = strings.Trim(key, "{}")
 	}
+
 	return lockOf(key)
 }
 
@@ -255,15 +284,18 @@ func readWrites(file string, from int64) (writes [][]string, err error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	if _, err := f.Seek(from, io.SeekStart); err != nil {
 		return nil, err
 	}
+
 	r := bufio.NewReader(f)
 	number := func(kind string) (n int) {
 		var line string
 		if line, err = r.ReadString('\n'); err == nil {
 			n, err = strconv.Atoi(strings.TrimSpace(strings.TrimPrefix(line, kind)))
 		}
+
 		return n
 	}
 	for {
@@ -273,14 +305,18 @@ func readWrites(file string, from int64) (writes [][]string, err error) {
 			if err == nil {
 				_, err = io.ReadFull(r, word)
 			}
+
 			write[i] = string(word[:len(word)-2])
 		}
+
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			return writes, nil
 		}
+
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
+
 		writes = append(writes, write)
 	}
 }

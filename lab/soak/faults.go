@@ -78,6 +78,7 @@ func (n *nemesis) clientPause(kind, mode string) action {
 		if done {
 			pause(ctx, d) // so that the fault lasts as long in the journal; healing ends it
 		}
+
 		return done
 	}}
 }
@@ -129,18 +130,22 @@ func (n *nemesis) slowThenBroken() action {
 	case 1:
 		strike, what = n.kill, "killed"
 	}
+
 	return n.onNetwork("delay, and then the worst", fmt.Sprintf("%s, then %s", by, what), func(ctx context.Context, s *slot) bool {
 		if !s.process.TryLock() {
 			return false
 		}
+
 		defer s.process.Unlock()
 		defer s.Redis.Delay(0)
+
 		s.Redis.Delay(by)
 		s.Worker.Tell(lingerLine)
 		if n.awaitHolder(ctx, s) {
 			pause(ctx, by+after) // the worker hears of its grant, and perhaps renews the lease
 			strike(ctx, s, d)
 		}
+
 		s.Worker.Tell(goOnLine)
 		return true
 	})
@@ -154,8 +159,10 @@ func (n *nemesis) awaitHolder(ctx context.Context, s *slot) bool {
 				return true
 			}
 		}
+
 		pause(ctx, 2*time.Millisecond)
 	}
+
 	return false
 }
 

@@ -28,10 +28,12 @@ func (n *nemesis) loseLastWrites() action {
 		if err != nil {
 			return nil, err
 		}
+
 		info, err := os.Stat(file)
 		if err != nil {
 			return nil, err
 		}
+
 		return nil, os.Truncate(file, info.Size()-min(most, info.Size()))
 	})
 }
@@ -46,6 +48,7 @@ func (n *nemesis) clockForward() action {
 	if n.server.clock == nil {
 		return action{}
 	}
+
 	by := n.ttls(0.5, 3)
 	return action{"server's clock set forward", "by " + by.String(), func(context.Context) bool { return n.server.clock.step(by) }}
 }
@@ -58,13 +61,16 @@ func (n *nemesis) onLock(kind, script string, args ...string) action {
 	return action{kind, key, func(ctx context.Context) bool {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
+
 		script := "return redis.call('EXISTS', KEYS[1]) == 1 and redis.call(" + script + ")"
 		for ctx.Err() == nil { // until a worker has the lock
 			if reply, err := n.server.do(ctx, append([]string{"EVAL", script, "1", key}, args...)...); err != nil || reply != nil {
 				return err == nil
 			}
+
 			pause(ctx, 5*time.Millisecond)
 		}
+
 		return false
 	}}
 }

@@ -31,10 +31,12 @@ func (n *nemesis) slowRestart() action {
 		if err != nil {
 			return nil, err
 		}
+
 		info, err := os.Stat(file)
 		if err != nil {
 			return nil, err
 		}
+
 		// A negative delay is the number of writes between two sleeps. With so many sleeps,
 		// loading takes about half a second.
 		const bytesOfAWrite, sleeps = 60, 6000
@@ -52,9 +54,11 @@ func (n *nemesis) restart(kind string, prepare func() (options []string, err err
 		if err == nil {
 			err = n.server.Start(options...)
 		}
+
 		if err != nil {
 			n.fail(err)
 		}
+
 		return err == nil
 	})
 }
@@ -99,6 +103,7 @@ func (n *nemesis) mend(ctx context.Context) error {
 			err = errors.Join(err, failed)
 		}
 	}
+
 	return err
 }
 
@@ -112,12 +117,15 @@ func (n *nemesis) set(kind, how string, least, most float64, settings ...setting
 				done = done && n.tell(ctx, command...)
 			}
 		}
+
 		if done {
 			pause(ctx, d)
 		}
+
 		for _, s := range settings {
 			n.insist(s.undo)
 		}
+
 		return done
 	})
 }
@@ -128,8 +136,10 @@ func (n *nemesis) onSettings(kind, how string, run func(ctx context.Context) boo
 	if !n.setting.TryLock() {
 		return action{}
 	}
+
 	return action{kind, how, func(ctx context.Context) bool {
 		defer n.setting.Unlock()
+
 		return run(ctx)
 	}}
 }
@@ -139,6 +149,7 @@ func (n *nemesis) onSettings(kind, how string, run func(ctx context.Context) boo
 func (n *nemesis) insist(commands [][]string) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
+
 	for _, command := range commands {
 		for ctx.Err() == nil && !n.tell(ctx, command...) {
 			pause(ctx, 10*time.Millisecond)
@@ -209,17 +220,21 @@ func (n *nemesis) busyScript() action {
 func (n *nemesis) floodSubscriptions() action {
 	return n.onSettings("subscriptions cut for their backlog", "", func(ctx context.Context) bool {
 		defer n.insist(noBuffer.undo)
+
 		if !n.tell(ctx, noBuffer.harm[0]...) {
 			return false
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
+
 		reply, err := n.server.do(ctx, "PUBSUB", "CHANNELS")
 		channels, _ := reply.([]any)
 		for _, channel := range channels {
 			_, failed := n.server.do(ctx, "PUBLISH", channel.(string), strings.Repeat("x", 64<<10))
 			err = errors.Join(err, failed)
 		}
+
 		return err == nil && len(channels) > 0
 	})
 }
@@ -232,14 +247,18 @@ func (n *nemesis) limitConnections() action {
 	if !n.serving.TryLock() {
 		return action{}
 	}
+
 	a := n.onSettings("no more connections", fmt.Sprintf("%s, those of worker %d cut", lasts(d), s.Index+1), func(ctx context.Context) bool {
 		patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 		defer cancel()
+
 		conn := adminConn(n.server.Addr())
 		defer conn.Close()
+
 		if _, err := conn.Do(patient, connections.harm[0]...); err != nil {
 			return false
 		}
+
 		s.Redis.CutAll()
 		pause(ctx, d)
 		_, err := conn.Do(patient, connections.undo[0]...)
@@ -247,17 +266,21 @@ func (n *nemesis) limitConnections() action {
 			pause(patient, 10*time.Millisecond)
 			_, err = conn.Do(patient, connections.undo[0]...)
 		}
+
 		if err != nil {
 			n.fail(fmt.Errorf("let connections in again: %w", err))
 		}
+
 		return true
 	})
 	if a.run == nil {
 		n.serving.Unlock()
 		return a
 	}
+
 	return action{a.kind, a.how, func(ctx context.Context) bool {
 		defer n.serving.Unlock()
+
 		return a.run(ctx)
 	}}
 }
@@ -267,6 +290,7 @@ func (n *nemesis) clockBack() action {
 	if n.server.clock == nil {
 		return action{}
 	}
+
 	by := n.ttls(0.05, 0.4)
 	return action{"server's clock set back", "by " + by.String(), func(context.Context) bool {
 		n.journal.write(event{What: back, N: int64(by)})
@@ -281,6 +305,7 @@ func (n *nemesis) counterAhead() action {
 	return action{"fence counters set ahead", "by a minute", func(ctx context.Context) bool {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
+
 		done := false
 		for _, lock := range n.Locks {
 			// If the counter is lost meanwhile, the script must not create it again without a
@@ -289,6 +314,7 @@ func (n *nemesis) counterAhead() action {
 				"1", "{"+keyOf(lock)+"}"+fenceSuffix, strconv.FormatInt(time.Minute.Microseconds(), 10))
 			done = done || err == nil && reply != nil
 		}
+
 		return done
 	}}
 }

@@ -45,6 +45,7 @@ func (f *fleet) start(workers int, servers []route) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -59,6 +60,7 @@ func (f *fleet) startCrowds(servers []route) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -68,6 +70,7 @@ func (f *fleet) addSlot(servers []route) *slot {
 	for _, r := range servers {
 		s.AddRoute(r.known, r.real)
 	}
+
 	return s
 }
 
@@ -84,6 +87,7 @@ func (f *fleet) fill(s *slot, closeFirst bool) error {
 	if err := s.StartWorker(); err != nil {
 		return err
 	}
+
 	name := s.Worker.Name
 	a := f.common
 	a.Name, a.Routes = name, s.Routes
@@ -108,6 +112,7 @@ func (f *fleet) kill(s *slot) {
 		wrong = fmt.Sprintf("had ended by itself: %v", p.Err())
 	default:
 	}
+
 	f.journal.write(event{What: killed, Who: p.Name})
 	p.Kill()
 	f.bury(p, wrong)
@@ -129,9 +134,11 @@ func (f *fleet) end(s *slot) {
 			p.Kill()
 		}
 	}
+
 	if p.Err() != nil && wrong == "" {
 		wrong = fmt.Sprintf("ended with %v", p.Err())
 	}
+
 	f.bury(p, wrong)
 }
 
@@ -146,14 +153,17 @@ func (f *fleet) bury(p *rig.Worker, wrong string) {
 	if err != nil {
 		wrong = err.Error()
 	}
+
 	if bytes.Contains(text, []byte(clientPanic)) {
 		f.journal.write(event{What: killed, Who: p.Name})
 		f.journal.write(event{What: gone, Who: p.Name})
 		return
 	}
+
 	if crash := p.DescribeCrash(text); crash != "" {
 		wrong = strings.TrimSpace(wrong + "\n" + crash)
 	}
+
 	f.journal.write(event{What: gone, Who: p.Name, Text: wrong})
 }
 

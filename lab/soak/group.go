@@ -69,12 +69,14 @@ func startGroup(dir, topology string, pause time.Duration) (*group, error) {
 	if pause > 0 && topology == onSentinel { // a cluster stops a primary that is cut off by itself
 		args = append(args[:len(args):len(args)], pauseArgs...)
 	}
+
 	err := g.host.Try(func() {
 		if topology == onOneServer {
 			primary, replica := redistest.StartReplicated(&g.host, redistest.Args(args...))
 			g.servers, g.first, g.heal = []*redistest.Server{primary, replica}, []string{primary.Addr()}, func() {}
 			return
 		}
+
 		if topology == onSentinel {
 			s := redistest.StartSentinel(&g.host, redistest.Apart(), redistest.Args(args...))
 			g.servers, g.first, g.cutOff, g.demote, g.heal = s.Servers, s.Addrs(), s.CutOff, s.Demote, s.Heal
@@ -88,8 +90,10 @@ func startGroup(dir, topology string, pause time.Duration) (*group, error) {
 				sentinel.Do(&g.host, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "1500")
 				g.known = append(g.known, route{sentinel.Addr(), sentinel.Addr()})
 			}
+
 			return
 		}
+
 		// On a busy machine, nodes with a timeout of a second keep taking each other for failed.
 		args = append(args[:len(args):len(args)], "--cluster-node-timeout", strconv.FormatInt(aloneFor[onCluster].Milliseconds(), 10))
 		c := redistest.StartFailoverCluster(&g.host, redistest.Apart(), redistest.Args(args...))
@@ -102,13 +106,16 @@ func startGroup(dir, topology string, pause time.Duration) (*group, error) {
 		g.known = append(g.known, route{s.PeerAddr(), s.Addr()})
 		g.conns[s] = redistest.NewConn(s.Addr())
 	}
+
 	if err == nil {
 		err = g.look()
 	}
+
 	if err != nil {
 		g.close()
 		return nil, err
 	}
+
 	return g, nil
 }
 
@@ -124,6 +131,7 @@ func (g *group) primaryOf(ctx context.Context, s *redistest.Server) (string, err
 		case err == nil || ctx.Err() != nil:
 			return "", err
 		}
+
 		pause(ctx, 10*time.Millisecond)
 	}
 }
@@ -132,6 +140,7 @@ func (g *group) primaryOf(ctx context.Context, s *redistest.Server) (string, err
 func (g *group) look() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
+
 	var found []*redistest.Server
 	marks := make(map[*redistest.Server]mark)
 	for _, s := range g.servers {
@@ -139,19 +148,24 @@ func (g *group) look() error {
 		if err != nil {
 			return err
 		}
+
 		if of == "" {
 			found = append(found, s)
 		}
+
 		file, err := lastWrites(s.Dir())
 		if err != nil {
 			return err
 		}
+
 		info, err := os.Stat(file)
 		if err != nil {
 			return err
 		}
+
 		marks[s] = mark{file, info.Size()}
 	}
+
 	g.primaries.Store(&found)
 	g.whole, g.marks = monotonic(), marks
 	return nil
@@ -167,6 +181,7 @@ func (g *group) do(ctx context.Context, args ...string) (reply any, err error) {
 			return reply, err
 		}
 	}
+
 	return nil, err
 }
 
@@ -177,8 +192,10 @@ func (g *group) keys(ctx context.Context) (all []string, err error) {
 		if err != nil {
 			return nil, err
 		}
+
 		all = append(all, keys...)
 	}
+
 	return all, nil
 }
 
@@ -190,5 +207,6 @@ func (g *group) close() {
 	for _, conn := range g.conns {
 		conn.Close()
 	}
+
 	g.host.End()
 }

@@ -77,27 +77,33 @@ func readHistory(ctx context.Context, dir string) (*history, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r := &round{dir: dir}
 	if err := json.Unmarshal(text, r); err != nil {
 		return nil, fmt.Errorf("%s: %w", roundFile, err)
 	}
+
 	files, err := filepath.Glob(filepath.Join(dir, "*"+journalSuffix))
 	if err != nil {
 		return nil, err
 	}
+
 	var events []event
 	for _, file := range files {
 		some, err := readJournal(file)
 		if err != nil {
 			return nil, err
 		}
+
 		events = append(events, some...)
 	}
+
 	l, err := openLedger(filepath.Join(dir, databaseFile))
 	if err != nil {
 		return nil, err
 	}
 	defer l.close()
+
 	h := newHistory(r, events)
 	h.counters, h.entries, err = l.read(ctx)
 	return h, err
@@ -134,18 +140,22 @@ func newHistory(r *round, events []event) *history {
 			closings[e.Who] = e.At
 		}
 	}
+
 	h.follow(events, deaths, closings)
 	h.events = slices.Clone(events)
 	slices.SortStableFunc(h.events, func(a, b event) int { return cmp.Compare(a.At, b.At) })
 	if len(h.events) > 0 {
 		h.zero = h.events[0].At
 	}
+
 	for _, spans := range h.holds {
 		for _, s := range spans {
 			s.to = max(s.to, s.from) // the process believed in it at its beginning
 		}
+
 		slices.SortStableFunc(spans, func(a, b *span) int { return cmp.Compare(a.from, b.from) })
 	}
+
 	return h
 }
 
@@ -162,6 +172,7 @@ func (h *history) follow(events []event, deaths, closings map[string]int64) {
 			runs[k] = append(runs[k], int(e.N))
 		}
 	}
+
 	for _, e := range events {
 		k := key{e.Who, e.Call}
 		if e.What == asks {
@@ -169,13 +180,16 @@ func (h *history) follow(events []event, deaths, closings map[string]int64) {
 			if !dead {
 				death = math.MaxInt64
 			}
+
 			calls[k] = &attempt{who: e.Who, id: e.Call, name: e.Name, how: e.Text, isWriter: e.Slots == 0, from: e.At, to: death, ran: runs[k]}
 			h.calls = append(h.calls, calls[k])
 		}
+
 		call := calls[k]
 		if call == nil {
 			continue // the event is not about a call
 		}
+
 		call.note(e)
 		if e.What == held {
 			s := &span{attempt: call, from: e.At, to: e.Until, until: e.Until, fence: e.Fence, owner: e.Owner, slots: e.Slots, slot: e.Slot}
@@ -183,9 +197,11 @@ func (h *history) follow(events []event, deaths, closings map[string]int64) {
 			if at, ok := closings[e.Who]; ok {
 				s.to = min(s.to, max(at, s.from)) // Close may have released the lock at any time since
 			}
+
 			spans[k] = s
 			h.holds[e.Name] = append(h.holds[e.Name], s)
 		}
+
 		if s := spans[k]; s != nil {
 			s.follow(e, closings[e.Who])
 		}
@@ -222,6 +238,7 @@ func (s *span) follow(e event, closing int64) {
 				s.to = min(s.to, max(closing, s.from))
 			}
 		}
+
 	case free: // the process believed in it until then
 		s.end, s.to = free, e.At
 		if closing > 0 {
@@ -230,6 +247,7 @@ func (s *span) follow(e event, closing int64) {
 	case ended:
 		s.end, s.to, s.loss = ended, min(s.to, e.At), e
 	}
+
 	// The TTL does not explain a loss before the deadline: another client has removed the key.
 	if (e.What == ended || e.What == released) && kind(e.Text) == kindLost && e.At < s.until {
 		s.early = e.At
@@ -243,10 +261,12 @@ func (h *history) lastWords(name string, until int64, most int) string {
 		if e.At > until || e.Name != "" && name != "" && e.Name != name {
 			continue
 		}
+
 		if lines = append(lines, e.words(h.zero)); len(lines) == most {
 			break
 		}
 	}
+
 	slices.Reverse(lines)
 	return strings.Join(lines, "\n")
 }

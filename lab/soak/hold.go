@@ -24,6 +24,7 @@ func (c *call) hold(ctx context.Context, lease *lockkeeper.Lease) {
 		c.note(event{At: at, What: stale, Fence: uint64(lease.Fence())})
 		return
 	}
+
 	c.begin(lease, at)
 
 	length, counts := c.length(), c.rng.Float64()
@@ -31,6 +32,7 @@ func (c *call) hold(ctx context.Context, lease *lockkeeper.Lease) {
 	if c.slots > 0 {
 		counts = 1 // the counter is for one holder at a time
 	}
+
 	switch {
 	case length >= lookEvery && counts < 0.6: // most of the hold lies between the read and the write
 		c.watched(lease, func() {
@@ -46,9 +48,11 @@ func (c *call) hold(ctx context.Context, lease *lockkeeper.Lease) {
 	default:
 		c.watched(lease, func() { c.rest(ctx, lease, until) })
 	}
+
 	if c.spec.Slots > 0 && c.rng.Float64() < 0.5 {
 		c.exec(lease)
 	}
+
 	c.finish(lease)
 }
 
@@ -65,11 +69,13 @@ func (c *call) finish(lease *lockkeeper.Lease) {
 	if c.lost {
 		return
 	}
+
 	at := monotonic()
 	if err := lease.Err(); err != nil {
 		c.noteLoss(err)
 		return
 	}
+
 	c.checkDeadline(lease, at)
 	c.note(event{At: at, What: free})
 }
@@ -83,6 +89,7 @@ func (c *call) checkDeadline(lease *lockkeeper.Lease, at int64) {
 			return
 		}
 	}
+
 	c.odd("the lease is believed %s after its deadline", time.Duration(at-monotonicAt(lease.Deadline())))
 }
 
@@ -95,6 +102,7 @@ func (c *call) noteLoss(err error) {
 func (c *call) rest(ctx context.Context, lease *lockkeeper.Lease, until int64) {
 	timer := time.NewTimer(time.Duration(until - monotonic()))
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 	case <-lease.Done():
@@ -116,6 +124,7 @@ func (c *call) watched(lease *lockkeeper.Lease, work func()) {
 func (c *call) watch(lease *lockkeeper.Lease, stop <-chan struct{}) {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
+
 	for looks := 0; ; looks++ {
 		select {
 		case <-stop:
@@ -123,15 +132,18 @@ func (c *call) watch(lease *lockkeeper.Lease, stop <-chan struct{}) {
 		case <-lease.Done():
 		case <-tick.C:
 		}
+
 		at := monotonic()
 		if err := lease.Err(); err != nil {
 			c.noteLoss(err)
 			return
 		}
+
 		c.checkDeadline(lease, at)
 		if looks%stepEvery == 0 {
 			c.note(event{At: at, What: step, Fence: c.fence, Owner: lease.Owner()})
 		}
+
 		if d := monotonicAt(lease.Deadline()); d > c.deadline+int64(2*time.Millisecond) {
 			c.deadline = d
 			c.note(event{What: renewed, Until: d})
@@ -150,23 +162,28 @@ func (c *call) count(ctx context.Context, lease *lockkeeper.Lease, think func(ct
 	} else {
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	}
+
 	defer cancel()
+
 	claim, err := c.w.ledger.claim(ctx, c.spec.Name, lease)
 	if err != nil {
 		c.refusedByDatabase(ctx, err)
 		return
 	}
+
 	c.claim = claim
 	for i := range 1 + c.rng.IntN(3) {
 		who := c.w.entry(c.id, i)
 		if at := monotonic(); bound && ctx.Err() == nil {
 			c.note(event{At: at, What: step, Fence: c.fence, Owner: lease.Owner()})
 		}
+
 		value, err := c.w.ledger.add(ctx, claim, c.spec.Name, who, func() { think(ctx) })
 		if err != nil {
 			c.refusedByDatabase(ctx, err)
 			return
 		}
+
 		c.note(event{What: wrote, Value: value, Fence: uint64(claim.Fence()), Text: who})
 	}
 }
@@ -177,14 +194,17 @@ func (c *call) countLate(ctx context.Context) {
 	if c.claim == nil || c.rng.Float64() < 0.5 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
+
 	who := c.w.entry(c.id, lateEntry)
 	value, err := c.w.ledger.add(ctx, c.claim, c.spec.Name, who, func() { pause(ctx, exponential(c.rng, 20*time.Millisecond)) })
 	if err != nil {
 		c.refusedByDatabase(ctx, err)
 		return
 	}
+
 	c.note(event{What: wrote, Value: value, Fence: uint64(c.claim.Fence()), Text: who})
 }
 

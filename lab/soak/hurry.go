@@ -36,9 +36,11 @@ func (w *worker) hurry(ctx context.Context, rng *rand.Rand) {
 			pause(ctx, 10*time.Millisecond)
 			continue
 		}
+
 		if !w.brief(ctx, rng) {
 			return
 		}
+
 		pause(ctx, exponential(rng, briefPause*w.Pace))
 	}
 }
@@ -51,13 +53,16 @@ func (w *worker) brief(ctx context.Context, rng *rand.Rand) bool {
 	if rng.Float64() < 0.1 {
 		c.how, ask = byAcquire, lock.Acquire
 	}
+
 	inner := newWait(ctx, rng)
 	defer inner.stop()
+
 	c.note(event{What: asks, Text: c.how})
 	lease, err := ask(inner)
 	if err != nil {
 		return c.failed(inner, err)
 	}
+
 	at := monotonic()
 	if lease.Err() != nil {
 		c.note(event{At: at, What: stale, Fence: uint64(lease.Fence())})
@@ -65,5 +70,6 @@ func (w *worker) brief(ctx context.Context, rng *rand.Rand) bool {
 		c.begin(lease, at)
 		c.finish(lease)
 	}
+
 	return c.release(lease)
 }

@@ -29,6 +29,7 @@ func (h *history) seen() *judged {
 	if h.judged == nil {
 		h.judged = h.see()
 	}
+
 	return h.judged
 }
 
@@ -44,33 +45,40 @@ func (h *history) see() *judged {
 			}
 		}
 	}
+
 	j.proofs = make(map[lockOwner][]oracle.Proof)
 	for id, at := range first {
 		j.proofs[id] = r.proofsOf(id, at)
 	}
+
 	for name, spans := range h.holds {
 		for _, s := range spans {
 			j.hold(name, s, j.proofs[lockOwner{name, onServer(s.owner)}])
 		}
 	}
+
 	for _, e := range h.events {
 		if e.What == step {
 			j.steps = append(j.steps, oracle.Step{Lock: e.Name, Who: e.Who, Owner: onServer(e.Owner), Fence: e.Fence, At: h.since(e.At)})
 		}
 	}
+
 	for _, op := range r.ops {
 		op.Call, op.Return = h.since(int64(op.Call)), h.since(int64(op.Return))
 		j.ops = append(j.ops, op)
 	}
+
 	for _, call := range h.calls {
 		j.answer(call)
 		if t := j.tickets[call.adopts]; t != nil && call.outcome != held && call.reason != kindLost {
 			t.Until = min(t.Until, h.since(call.from)) // the call may have taken the lock, and given it back
 		}
 	}
+
 	for _, e := range h.entries {
 		j.writes = append(j.writes, oracle.Write{Resource: e.Name, Who: e.Who, Fence: e.Fence, Epoch: e.Epoch, Base: e.Base, Value: e.Value})
 	}
+
 	return j
 }
 
@@ -79,6 +87,7 @@ func (h *history) since(at int64) oracle.Time {
 	if oracle.Time(at) == oracle.Never {
 		return oracle.Never
 	}
+
 	return oracle.Time(at - h.zero)
 }
 
@@ -92,12 +101,14 @@ func (j *judged) hold(name string, s *span, proofs []oracle.Proof) {
 	if s.early > 0 {
 		hold.Early = j.h.since(s.early)
 	}
+
 	j.holds = append(j.holds, hold)
 	j.addKinds(s, hold)
 	at := []oracle.Time{hold.From}
 	if s.end == free {
 		at = append(at, hold.To)
 	}
+
 	for _, t := range at {
 		j.steps = append(j.steps, oracle.Step{Lock: name, Who: s.who, Owner: hold.Owner, Fence: s.fence, At: t})
 	}
@@ -108,9 +119,11 @@ func (j *judged) addKinds(s *span, hold oracle.Hold) {
 	if t := j.tickets[s.adopts]; t != nil {
 		t.Adopted = append(t.Adopted, hold)
 	}
+
 	if s.passed.What != "" {
 		j.tickets[s.passed.Text] = &oracle.Ticket{Passed: hold, Until: j.h.since(s.passed.Until)}
 	}
+
 	if s.exec.What != "" {
 		outcome := map[string]oracle.Outcome{yes: oracle.Yes, no: oracle.No, dark: oracle.Unknown}[s.exec.Text]
 		j.execs = append(j.execs, oracle.Exec{Under: hold, At: j.h.since(s.exec.At), Outcome: outcome, Ran: s.ran})
@@ -126,12 +139,14 @@ func (j *judged) answer(call *attempt) {
 	if call.outcome != failed || call.refusal == "" {
 		return
 	}
+
 	a := oracle.Answer{Lock: call.name, Who: call.who, At: j.h.since(call.to), Said: call.refusal}
 	for _, f := range slices.Concat(j.h.faults, j.h.tried) {
 		if f.At <= call.to && call.from <= f.Until+int64(refusedFor) && slices.Contains(rightsFaults, f.Kind) {
 			a.Allowed = refusalCodes
 		}
 	}
+
 	j.answers = append(j.answers, a)
 }
 
@@ -145,6 +160,7 @@ func (j *judged) leases() *oracle.Verdict {
 	if j.verdict != nil {
 		return j.verdict
 	}
+
 	j.verdict = &oracle.Verdict{}
 	byLock := func(a, b oracle.Op) int { return cmp.Compare(a.Lock, b.Lock) }
 	slices.SortStableFunc(j.ops, byLock)
@@ -153,16 +169,19 @@ func (j *judged) leases() *oracle.Verdict {
 		for ; to < len(j.ops) && j.ops[to].Lock == j.ops[from].Lock; to++ {
 			begin, end = min(begin, j.ops[to].Call), max(end, j.ops[to].Call)
 		}
+
 		var v oracle.Verdict
 		if j.h.spec(j.ops[from].Lock).Slots == 0 {
 			v = oracle.Leases(j.ops[from:to], expirySlack+j.h.setBack(begin, end))
 		}
+
 		j.verdict.Violations = append(j.verdict.Violations, v.Violations...)
 		j.verdict.Checked += v.Checked
 		j.verdict.Ops += v.Ops
 		j.verdict.Undecided += v.Undecided
 		from = to
 	}
+
 	return j.verdict
 }
 
@@ -173,5 +192,6 @@ func (h *history) setBack(from, to oracle.Time) (by time.Duration) {
 			by += time.Duration(e.N)
 		}
 	}
+
 	return by
 }

@@ -27,6 +27,7 @@ func (l lockSpec) drawSlots(rng *rand.Rand) int {
 	case l.Slots < lockkeeper.MaxSlots && p < 0.2:
 		return l.Slots - 1
 	}
+
 	return l.Slots
 }
 
@@ -43,6 +44,7 @@ func (c *call) lockWith(options []lockkeeper.Option) *lockkeeper.Lock {
 	case lockkeeper.MaxSlots:
 		return c.w.client.Shared(c.spec.Name, options...)
 	}
+
 	return c.w.client.Semaphore(c.spec.Name, c.slots, options...)
 }
 
@@ -58,26 +60,33 @@ func (w *worker) callAll(ctx context.Context, rng *rand.Rand) bool {
 			calls, locks = append(calls, c), append(locks, c.describe())
 		}
 	}
+
 	inner := newWait(ctx, rng)
 	defer inner.stop()
+
 	whole, err := w.client.All(locks...).Acquire(inner)
 	if err != nil {
 		for _, c := range calls {
 			c.note(event{What: failed, Text: string(kindOf(err))})
 		}
+
 		if kindOf(err) == unknown || (!inner.over() && kindOf(err) != kindClosed && refusalOf(err) == "") {
 			calls[0].odd("All: %v", err)
 		}
+
 		return calls[0].stillOpen(err)
 	}
+
 	var holds sync.WaitGroup
 	for _, c := range calls {
 		holds.Go(func() { c.hold(ctx, whole.Of(c.spec.Name)) })
 	}
+
 	holds.Wait()
 	if slices.ContainsFunc(calls, func(c *call) bool { return c.lost }) && whole.Err() == nil {
 		calls[0].odd("the lease of All outlives one of its parts")
 	}
+
 	_ = whole.Release(ctx) // the error does not say which of the locks it is about
 	return !errors.Is(whole.Err(), lockkeeper.ErrClosed)
 }
@@ -87,6 +96,7 @@ func (w *worker) callAll(ctx context.Context, rng *rand.Rand) bool {
 func (c *call) reenter(ctx context.Context, outer *lockkeeper.Lease) *lockkeeper.Lease {
 	ctx, cancel := outer.Bind(ctx)
 	defer cancel()
+
 	lock := c.describe(lockkeeper.Reentrant())
 	var inside atomic.Int32
 	var calls sync.WaitGroup
@@ -94,22 +104,27 @@ func (c *call) reenter(ctx context.Context, outer *lockkeeper.Lease) *lockkeeper
 		calls.Go(func() {
 			_ = lock.Do(ctx, func(context.Context, *lockkeeper.Lease) error { // it fails if the lease ends
 				defer inside.Add(-1)
+
 				if inside.Add(1) > 1 && !outer.IsReader() && outer.Err() == nil {
 					c.odd("two reentrant calls have a turn at the same time")
 				}
+
 				time.Sleep(200 * time.Microsecond)
 				return nil
 			})
 		})
 	}
+
 	calls.Wait()
 	inner, err := lock.Try(ctx)
 	if err != nil {
 		if ctx.Err() == nil && kindOf(err) != kindClosed {
 			c.odd("a reentrant call under a valid lease: %v", err)
 		}
+
 		return outer
 	}
+
 	c.note(event{What: reentered})
 	_ = outer.Release(ctx) // a loss concerns the inner lease too
 	return inner
@@ -125,6 +140,7 @@ func logKeyOf(lock lockSpec) string { return "{" + keyOf(lock) + "}" + logSuffix
 func (c *call) exec(lease *lockkeeper.Lease) {
 	ctx, cancel := context.WithTimeout(context.Background(), []time.Duration{20 * time.Millisecond, time.Second}[c.rng.IntN(2)])
 	defer cancel()
+
 	c.note(event{What: execs, Text: dark})
 	switch _, err := lease.Exec(ctx, "RPUSH", logKeyOf(c.spec), c.w.Name+" "+strconv.FormatInt(c.id, 10)); kindOf(err) {
 	case "":
@@ -146,10 +162,12 @@ func (r *round) readLogs(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("read the writes of Exec: %w", err)
 		}
+
 		for i, entry := range reply.([]any) {
 			who, id, _ := strings.Cut(entry.(string), " ")
 			r.journal.write(event{What: ran, Who: who, Call: int64(digits(id)), Name: lock.Name, N: int64(i)})
 		}
 	}
+
 	return nil
 }

@@ -45,12 +45,14 @@ func openLedger(path string) (*ledger, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	db.SetMaxOpenConns(4)
 	db.SetMaxIdleConns(4)
 	fences, err := sqlfence.New(db, sqlfence.SQLite)
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
+
 	return &ledger{db, fences}, nil
 }
 
@@ -61,17 +63,21 @@ func createLedger(ctx context.Context, path string, locks []lockSpec) error {
 		return err
 	}
 	defer l.close()
+
 	if err := l.fences.Migrate(ctx); err != nil {
 		return err
 	}
+
 	if _, err := l.db.ExecContext(ctx, ledgerTables); err != nil {
 		return err
 	}
+
 	for _, lock := range locks {
 		if _, err := l.db.ExecContext(ctx, "INSERT INTO counter VALUES (?, 0)", lock.Name); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -88,11 +94,13 @@ func (l *ledger) add(ctx context.Context, claim *sqlfence.Claim, name, who strin
 	if err := l.db.QueryRowContext(ctx, "SELECT value FROM counter WHERE name = ?", name).Scan(&base); err != nil {
 		return 0, err
 	}
+
 	think()
 	return base + 1, claim.Write(ctx, func(ctx context.Context, tx *sql.Tx) error {
 		if _, err := tx.ExecContext(ctx, "UPDATE counter SET value = ? WHERE name = ?", base+1, name); err != nil {
 			return err
 		}
+
 		_, err := tx.ExecContext(ctx, "INSERT INTO log (name, base, value, fence, epoch, who) VALUES (?, ?, ?, ?, ?, ?)",
 			name, base, base+1, int64(claim.Fence()), claim.Epoch(), who)
 		return err
@@ -116,17 +124,21 @@ func (l *ledger) read(ctx context.Context) (map[string]int64, []entry, error) {
 		return nil, nil, err
 	}
 	defer rows.Close()
+
 	for rows.Next() {
 		var name string
 		var value int64
 		if err := rows.Scan(&name, &value); err != nil {
 			return nil, nil, err
 		}
+
 		counters[name] = value
 	}
+
 	if err := rows.Err(); err != nil {
 		return nil, nil, err
 	}
+
 	entries, err := l.log(ctx)
 	return counters, entries, err
 }
@@ -137,14 +149,17 @@ func (l *ledger) log(ctx context.Context) ([]entry, error) {
 		return nil, err
 	}
 	defer rows.Close()
+
 	var entries []entry
 	for rows.Next() {
 		var e entry
 		if err := rows.Scan(&e.Name, &e.Base, &e.Value, &e.Fence, &e.Epoch, &e.Who); err != nil {
 			return nil, err
 		}
+
 		entries = append(entries, e)
 	}
+
 	return entries, rows.Err()
 }
 

@@ -15,14 +15,17 @@ func (r *round) checkTTLs(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list the keys: %w", err)
 	}
+
 	for _, key := range all {
 		if strings.HasSuffix(key, serverSuffix) || strings.HasSuffix(key, logSuffix) {
 			continue
 		}
+
 		if reply, err := r.redis.do(ctx, "PTTL", key); err == nil && reply == int64(noTTL) {
 			r.journal.write(event{What: keys, Text: key + ", without a TTL"})
 		}
 	}
+
 	return nil
 }
 
@@ -41,6 +44,7 @@ func (r *round) heldBy(ctx context.Context, worker string) string {
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -68,6 +72,7 @@ return out`
 			holds = append(holds, text)
 		}
 	}
+
 	return holds
 }
 
@@ -85,14 +90,17 @@ func (r *round) checkKeys(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		took := time.Since(began)
 		if len(left) > 0 && !locked && took < settle {
 			pause(ctx, 20*time.Millisecond)
 			continue
 		}
+
 		if !locked {
 			left = slices.DeleteFunc(left, func(key string) bool { return r.expires(ctx, key) })
 		}
+
 		r.journal.write(event{What: keys, Text: strings.Join(left, " "), N: int64(took)})
 		return ctx.Err()
 	}
@@ -104,15 +112,18 @@ func (r *round) keysLeft(ctx context.Context) (left []string, locked bool, err e
 	if err != nil {
 		return nil, false, fmt.Errorf("list the keys: %w", err)
 	}
+
 	for _, key := range all {
 		if strings.HasSuffix(key, fenceSuffix) || strings.HasSuffix(key, serverSuffix) || strings.HasSuffix(key, logSuffix) {
 			continue
 		}
+
 		left = append(left, key)
 		for _, lock := range r.Locks {
 			locked = locked || (key == keyOf(lock) && len(r.liveHolds(ctx, lock)) > 0)
 		}
 	}
+
 	return left, locked, nil
 }
 
@@ -124,5 +135,6 @@ func (r *round) expires(ctx context.Context, key string) bool {
 	if isOfGroup(key) {
 		longest += 101 * time.Second // see internal/lock/lockproto/lua/lease.lua
 	}
+
 	return err == nil && ok && left != noTTL && (left == noKey || left <= longest.Milliseconds())
 }

@@ -48,6 +48,7 @@ func (h *history) idles(name string) (found []idle) {
 			waits = append(waits, call)
 		}
 	}
+
 	slices.SortStableFunc(holds, func(a, b *span) int { return cmp.Compare(a.from, b.from) })
 	for _, q := range h.quiets {
 		last := q.At // the end of the last hold
@@ -57,9 +58,11 @@ func (h *history) idles(name string) (found []idle) {
 					found = append(found, worst)
 				}
 			}
+
 			last = max(last, s.to)
 		}
 	}
+
 	return found
 }
 
@@ -71,6 +74,7 @@ func longestWait(waits []*attempt, in idle) (worst idle) {
 			worst = part
 		}
 	}
+
 	return worst
 }
 
@@ -83,11 +87,13 @@ func stranded(h *history) (found []violation) {
 			if i.length() <= allowed {
 				continue
 			}
+
 			found = append(found, violation{name: i.name, at: i.to, text: fmt.Sprintf(
 				"%s call %d waits for %s, which nobody has from %s on for %s: at most %s are allowed",
 				i.call.who, i.call.id, i.name, h.clock(i.from), time.Duration(i.length()), time.Duration(allowed))})
 		}
 	}
+
 	return found
 }
 
@@ -98,6 +104,7 @@ func (h *history) stalled(from, to int64) int64 {
 	for _, s := range h.stalls {
 		total += max(0, min(s.At+s.N, to)-max(s.At, from))
 	}
+
 	return min(total, to-from)
 }
 
@@ -132,24 +139,29 @@ func (h *history) queueings() (found []queueing) {
 		if call.how == byTry || call.how == byAll { // All joins one line after the other
 			continue
 		}
+
 		for _, q := range h.quiets {
 			w := queueing{call: call, from: max(call.from, q.At+int64(2*poll)), to: min(call.to, q.Until)}
 			if w.from >= w.to {
 				continue
 			}
+
 			spans := h.holds[call.name]
 			first := sort.Search(len(spans), func(i int) bool { return spans[i].from >= w.from })
 			for _, s := range spans[first:] {
 				if s.from >= w.to {
 					break
 				}
+
 				if s.attempt.from > call.from && s.attempt != call {
 					w.overtaken++
 				}
 			}
+
 			found = append(found, w)
 		}
 	}
+
 	return found
 }
 
@@ -159,6 +171,7 @@ func overtaken(h *history) (found []violation) {
 	if h.Overtakes == 0 {
 		return nil
 	}
+
 	for _, w := range h.queueings() {
 		if w.overtaken > h.Overtakes && !h.isStalled(w.call.who, w.from, w.to) {
 			found = append(found, violation{name: w.call.name, at: w.to, text: fmt.Sprintf(
@@ -166,6 +179,7 @@ func overtaken(h *history) (found []violation) {
 				w.call.who, w.call.id, w.call.name, h.clock(w.from), h.clock(w.to), w.overtaken, h.Overtakes)})
 		}
 	}
+
 	return found
 }
 
@@ -180,12 +194,14 @@ func lateReturns(h *history) (found []violation) {
 		if call.outcome != failed || call.how == byTry || call.late == 0 || !h.isQuiet(ended, call.to) {
 			continue
 		}
+
 		if allowed := int64(lateReturn) + h.stalled(ended, call.to); call.late > allowed {
 			found = append(found, violation{name: call.name, at: call.to, text: fmt.Sprintf(
 				"%s call %d returns %s after its context has ended: at most %s are allowed",
 				call.who, call.id, time.Duration(call.late), time.Duration(allowed))})
 		}
 	}
+
 	return found
 }
 
@@ -196,5 +212,6 @@ func (h *history) isQuiet(from, to int64) bool {
 			return true
 		}
 	}
+
 	return false
 }

@@ -113,8 +113,10 @@ func main() {
 			fmt.Fprintln(os.Stderr, "soak: worker:", err)
 			os.Exit(1)
 		}
+
 		return
 	}
+
 	var o options
 	flag.DurationVar(&o.duration, "duration", 10*time.Minute, "how long the random faults last")
 	flag.Uint64Var(&o.seed, "seed", 0, "chooses the faults, though not the moments at which they meet; 0 is chance")
@@ -154,28 +156,35 @@ func soak(ctx context.Context, w io.Writer, o options) (*summary, error) {
 	if o.check != "" {
 		return nil, recheck(ctx, w, o.check)
 	}
+
 	if !rig.Supported {
 		return nil, errors.New("this needs Linux: one clock for all processes, and children that die with their parent")
 	}
+
 	if o.planned != "" {
 		return nil, soakPlanned(ctx, w, o)
 	}
+
 	if err := o.complete(); err != nil {
 		return nil, err
 	}
+
 	if o.seed == 0 {
 		o.seed = rand.Uint64N(1e9) + 1
 	}
+
 	dir, err := o.folder()
 	if err != nil {
 		return nil, err
 	}
+
 	fmt.Fprintf(w, "soak of %s with seed %d in %s\n", o.duration, o.seed, dir)
 	if path, err := compiler(); err != nil {
 		return nil, err
 	} else if path == "" {
 		fmt.Fprintln(w, "the server's clock is not stepped: there is no C compiler (make deps-all brings one)")
 	}
+
 	sum := newSummary()
 	for i := range o.scenes {
 		r := &round{Seed: o.seed + uint64(i), Scenes: true, Only: o.only, Topology: o.topology, Workers: sceneWorkers}
@@ -183,11 +192,13 @@ func soak(ctx context.Context, w io.Writer, o options) (*summary, error) {
 			return nil, err
 		}
 	}
+
 	for began, i := time.Now(), 0; o.goesOn(time.Since(began), i, sum); i++ {
 		if err := o.runRound(ctx, w, o.round(i), dir, sum); err != nil {
 			return nil, err
 		}
 	}
+
 	sum.print(w)
 	return sum, o.finish(w, dir, sum.violations)
 }
@@ -201,14 +212,17 @@ func (o options) runRound(ctx context.Context, w io.Writer, r *round, dir string
 	} else {
 		fmt.Fprintf(w, "round %d: %s%s\n", number, r.Lasts, map[bool]string{true: ", and Redis loses its memory"}[r.Lossy])
 	}
+
 	if err := r.run(ctx); err != nil {
 		sum.print(w)
 		return fmt.Errorf("round %d: %w (what there is of it is in %s)", number, err, r.dir)
 	}
+
 	found, err := judgeRound(ctx, w, r.dir, sum)
 	if err != nil || found > 0 || o.keep != "" {
 		return err
 	}
+
 	return os.RemoveAll(r.dir) // a long run would fill the disk
 }
 
@@ -226,6 +240,7 @@ func (o *options) complete() error {
 	case o.workers == 0:
 		o.workers = 4
 	}
+
 	return nil
 }
 
@@ -237,6 +252,7 @@ func (o *options) goesOn(took time.Duration, rounds int, sum *summary) bool {
 	case o.topology != onOneServer || o.duration == 0:
 		return took < o.duration
 	}
+
 	return rounds < 2 || rounds%2 == 1 || o.hasTimeFor(took, rounds/2)
 }
 
@@ -251,6 +267,7 @@ func (o options) folder() (string, error) {
 	if o.keep == "" {
 		return os.MkdirTemp("", "soak-")
 	}
+
 	return filepath.Abs(o.keep)
 }
 
@@ -260,9 +277,11 @@ func (o options) finish(w io.Writer, dir string, violations int) error {
 		fmt.Fprintf(w, "the seed was %d; the history is in %s; check it again with: make soak ARGS='-check %s'\n", o.seed, dir, dir)
 		return errViolated
 	}
+
 	if o.keep == "" {
 		return os.RemoveAll(dir)
 	}
+
 	return nil
 }
 
@@ -281,9 +300,11 @@ func (o options) round(i int) *round {
 	if r.Lossy {
 		r.Lasts = lasts / 4
 	}
+
 	if o.topology == onOneServer {
 		return r
 	}
+
 	r.Topology, r.Lossy, r.Lasts, r.Pace = o.topology, false, min(2*pair, o.duration), 10
 	if o.pause {
 		r.Locks = longerLocks
@@ -291,6 +312,7 @@ func (o options) round(i int) *round {
 			r.Pause = max(r.Pause, lock.TTL+aloneFor[o.topology])
 		}
 	}
+
 	return r
 }
 
@@ -300,6 +322,7 @@ func judgeRound(ctx context.Context, w io.Writer, dir string, sum *summary) (int
 	if err != nil {
 		return 0, fmt.Errorf("read the history: %w", err)
 	}
+
 	all := h.judge()
 	found := slices.DeleteFunc(slices.Clone(all), func(v violation) bool { return v.announced })
 	sum.add(h, len(found))
@@ -308,9 +331,11 @@ func judgeRound(ctx context.Context, w io.Writer, dir string, sum *summary) (int
 			sum.announced[v.oracle]++
 		}
 	}
+
 	for _, v := range found {
 		fmt.Fprintf(w, "\nVIOLATION (%s, seed %d, %s): %s\nbefore that:\n%s\n\n", v.oracle, h.Seed, dir, v.text, h.lastWords(v.name, v.at, 40))
 	}
+
 	return len(found), nil
 }
 
@@ -320,9 +345,11 @@ func recheck(ctx context.Context, w io.Writer, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	if len(dirs) == 0 {
 		dirs = []string{dir}
 	}
+
 	slices.Sort(dirs)
 	sum := newSummary()
 	for _, d := range dirs {
@@ -330,9 +357,11 @@ func recheck(ctx context.Context, w io.Writer, dir string) error {
 			return err
 		}
 	}
+
 	sum.print(w)
 	if sum.violations > 0 {
 		return errViolated
 	}
+
 	return nil
 }

@@ -111,20 +111,24 @@ func (n *nemesis) pick() menace {
 	if n.group != nil {
 		menaces = groupMenaces
 	}
+
 	for _, m := range menaces {
 		if n.Lossy || !m.loses {
 			total += m.weight
 		}
 	}
+
 	at := n.rng.IntN(total)
 	for _, m := range menaces {
 		if m.loses && !n.Lossy {
 			continue
 		}
+
 		if at -= m.weight; at < 0 {
 			return m
 		}
 	}
+
 	panic("not reached: the weights add up")
 }
 
@@ -137,6 +141,7 @@ func (n *nemesis) strike(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return n.heal()
 		}
+
 		n.launch(ctx, n.pick().plan(n))
 	}
 }
@@ -158,8 +163,10 @@ func (n *nemesis) lastBlow(ctx context.Context) error {
 		if n.group != nil {
 			blow = groupBlows[n.rng.IntN(len(groupBlows))]
 		}
+
 		n.launch(ctx, blow(n))
 	}
+
 	return n.heal()
 }
 
@@ -168,11 +175,13 @@ func (n *nemesis) launch(ctx context.Context, a action) {
 	if a.run == nil {
 		return
 	}
+
 	n.faults.Go(func() {
 		from, what := monotonic(), fault
 		if !a.run(ctx) {
 			what = tried
 		}
+
 		n.journal.write(event{What: what, At: from, Until: monotonic(), Kind: a.kind, Text: a.how})
 	})
 }
@@ -183,29 +192,35 @@ func (n *nemesis) launch(ctx context.Context, a action) {
 func (n *nemesis) heal() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
+
 	n.faults.Wait()
 	n.fleet.heal()
 	if n.err != nil {
 		return n.err
 	}
+
 	if n.group != nil {
 		return n.healGroup()
 	}
+
 	for answers := 0; answers < 3; {
 		err := n.mend(ctx)
 		if err == nil {
 			answers++
 		}
+
 		if ctx.Err() != nil {
 			return fmt.Errorf("heal: %w", err)
 		}
 	}
+
 	return nil
 }
 
 func (n *nemesis) fail(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.err == nil {
 		n.err = err
 	}
@@ -225,6 +240,7 @@ func (n *nemesis) slot() *slot {
 			return s
 		}
 	}
+
 	return n.fleet.slots[n.rng.IntN(len(n.fleet.slots))]
 }
 
@@ -233,12 +249,14 @@ func (n *nemesis) slot() *slot {
 func (n *nemesis) holder(name string) *slot {
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
+
 	value := strings.Join(n.liveHolds(ctx, n.spec(name)), " ")
 	for _, s := range n.fleet.slots {
 		if strings.Contains(value, s.Label()) {
 			return s
 		}
 	}
+
 	return nil
 }
 
@@ -248,8 +266,10 @@ func (n *nemesis) onWorker(kind, how string, run func(ctx context.Context, s *sl
 	if !s.process.TryLock() {
 		return action{}
 	}
+
 	return action{kind, strings.TrimSpace(how + " of " + s.Worker.Name), func(ctx context.Context) bool {
 		defer s.process.Unlock()
+
 		return run(ctx, s)
 	}}
 }
@@ -260,8 +280,10 @@ func (n *nemesis) onNetwork(kind, how string, run func(ctx context.Context, s *s
 	if !s.network.TryLock() {
 		return action{}
 	}
+
 	return action{kind, strings.TrimSpace(how + " of worker " + strconv.Itoa(s.Index+1)), func(ctx context.Context) bool {
 		defer s.network.Unlock()
+
 		return run(ctx, s)
 	}}
 }
@@ -271,8 +293,10 @@ func (n *nemesis) onServer(kind, how string, run func(ctx context.Context) bool)
 	if !n.serving.TryLock() {
 		return action{}
 	}
+
 	return action{kind, how, func(ctx context.Context) bool {
 		defer n.serving.Unlock()
+
 		// The server is down if it did not start again, and that ends the round.
 		return n.server.IsRunning() && run(ctx)
 	}}
@@ -288,6 +312,7 @@ func (n *nemesis) command(kind string, args ...string) action {
 func (n *nemesis) tell(ctx context.Context, args ...string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+
 	_, err := n.redis.do(ctx, args...)
 	return err == nil
 }

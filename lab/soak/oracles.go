@@ -83,10 +83,12 @@ func (h *history) judge() []violation {
 	if h.Scenes {
 		further, most = scenePromises, len(h.scenes)*len(lockKinds) // each workload may have a cause of its own
 	}
+
 	for _, p := range slices.Concat(promises, further) {
 		if p.inModel && h.Lossy {
 			continue
 		}
+
 		count := 0
 		for _, v := range p.broken(h) {
 			v.oracle = p.name
@@ -95,11 +97,13 @@ func (h *history) judge() []violation {
 			if !v.announced {
 				count++
 			}
+
 			if v.announced || count <= most {
 				all = append(all, v)
 			}
 		}
 	}
+
 	return all
 }
 
@@ -114,6 +118,7 @@ func (h *history) told(found []oracle.Violation) (violations []violation) {
 	for _, v := range found {
 		violations = append(violations, violation{name: v.Lock, at: int64(v.At) + h.zero, text: v.Text})
 	}
+
 	return violations
 }
 
@@ -126,6 +131,7 @@ func tickets(h *history) []violation {
 	for _, t := range h.seen().tickets {
 		all = append(all, *t)
 	}
+
 	return h.told(oracle.Tickets(all, h.seen().holds))
 }
 
@@ -150,6 +156,7 @@ func deadlines(h *history) (found []violation) {
 						proven = max(proven, p.Until)
 					}
 				}
+
 				if over := h.since(d.until) - proven; over > 0 {
 					found = append(found, violation{name: name, at: d.at, text: fmt.Sprintf(
 						"%s call %d has %s, and may believe so until %s, which is %s longer than any answer has proven",
@@ -158,6 +165,7 @@ func deadlines(h *history) (found []violation) {
 			}
 		}
 	}
+
 	return found
 }
 
@@ -173,6 +181,7 @@ func oddities(h *history) (found []violation) {
 			found = append(found, violation{name: e.Name, at: e.At, text: fmt.Sprintf("%s call %d: %s", e.Who, e.Call, e.Text)})
 		}
 	}
+
 	return found
 }
 
@@ -202,11 +211,13 @@ func ends(h *history) (found []violation) {
 			found = append(found, violation{at: e.At, text: "keys are left on the server that should not be: " + e.Text})
 		}
 	}
+
 	for _, call := range h.calls {
 		if call.outcome == "" && state[call.who] == bye {
 			found = append(found, violation{name: call.name, at: call.to, text: fmt.Sprintf("%s call %d never returned", call.who, call.id)})
 		}
 	}
+
 	return found
 }
 
@@ -218,6 +229,7 @@ func isLeftToTTL(left event, open iter.Seq[event]) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -228,16 +240,19 @@ func lostUpdates(h *history) (found []violation) {
 	for i := range found {
 		found[i].at = h.writtenAt(found[i].name)
 	}
+
 	there := make(map[string]int64)
 	for _, e := range h.entries {
 		there[e.Who] = e.Value
 	}
+
 	for _, e := range h.events {
 		if e.What == wrote && there[e.Text] != e.Value {
 			found = append(found, violation{name: e.Name, at: e.At, text: fmt.Sprintf(
 				"%s was told that it had made the counter of %s %d, which is not in the log", e.Text, e.Name, e.Value)})
 		}
 	}
+
 	return found
 }
 
@@ -249,5 +264,6 @@ func (h *history) writtenAt(name string) int64 {
 			at = e.At
 		}
 	}
+
 	return at
 }

@@ -55,13 +55,16 @@ func soakPlanned(ctx context.Context, w io.Writer, o options) error {
 	if err != nil {
 		return err
 	}
+
 	if _, err := exec.LookPath("flock"); err != nil || o.failovers <= 0 {
 		return errors.New("-planned needs -failovers N, and the program flock")
 	}
+
 	dir, err := o.folder()
 	if err != nil {
 		return err
 	}
+
 	var sum plannedResult
 	var groups sync.WaitGroup
 	errs := make([]error, min(plannedGroups, o.failovers))
@@ -69,10 +72,12 @@ func soakPlanned(ctx context.Context, w io.Writer, o options) error {
 		g := &plannedGroup{host: rig.Host{Dir: filepath.Join(dir, strconv.Itoa(i))}, binary: binary, sum: &sum, slowSync: i%2 == 1}
 		groups.Go(func() { errs[i] = g.run(ctx, (o.failovers+i)/len(errs)) })
 	}
+
 	groups.Wait()
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("%w (the logs are in %s)", err, dir)
 	}
+
 	fmt.Fprintf(w, "planned: failovers=%d commands=%d overlaps=%d doubled_ticks=%d failed_runs=%d gap_median=%s gap_longest=%s\n",
 		sum.failovers, sum.began, sum.overlaps, sum.doubled, sum.failed.Load(), rig.Percentile(sum.gaps, 50), slices.Max(sum.gaps))
 	switch {
@@ -81,6 +86,7 @@ func soakPlanned(ctx context.Context, w io.Writer, o options) error {
 	case o.keep == "":
 		return os.RemoveAll(dir)
 	}
+
 	return nil
 }
 
@@ -101,11 +107,13 @@ func (g *plannedGroup) run(ctx context.Context, failovers int) (err error) {
 		os.WriteFile(g.path("schedule.yaml"), []byte(plannedSchedule), 0o644)); err != nil {
 		return err
 	}
+
 	if g.log, err = os.Create(g.path("log")); err != nil {
 		return err
 	}
 	defer g.log.Close()
 	defer g.host.End()
+
 	working, stop := context.WithCancel(ctx)
 	var machines sync.WaitGroup
 	err = g.host.Try(func() {
@@ -117,6 +125,7 @@ func (g *plannedGroup) run(ctx context.Context, failovers int) (err error) {
 				machines.Go(func() { g.repeat(working, url, "run "+args) })
 			}
 		}
+
 		for g.awaitWork(ctx); len(g.sent) < failovers && ctx.Err() == nil; g.awaitWork(ctx) {
 			g.failOver(ctx, s)
 		}
@@ -135,8 +144,10 @@ func (g *plannedGroup) startServers() *redistest.Sentinel {
 		if g.slowSync {
 			s.Servers[i].Do(&g.host, "CONFIG", "SET", "repl-diskless-sync-delay", "5")
 		}
+
 		sentinel.Try("SENTINEL", "DEBUG", "publish-period", "2000")
 	}
+
 	return s
 }
 
@@ -150,8 +161,10 @@ func (g *plannedGroup) failOver(ctx context.Context, s *redistest.Sentinel) {
 		if reply := leader.Try("SENTINEL", "FAILOVER", s.Name); tries == 20 {
 			g.host.Fatalf("no failover: %v", reply)
 		}
+
 		pause(ctx, 5*time.Second)
 	}
+
 	redistest.Until(&g.host, "the former primary follows the new one", func() bool {
 		time.Sleep(500 * time.Millisecond)
 		info, _ := old.Try("INFO", "replication").(string)
@@ -181,6 +194,7 @@ func (g *plannedGroup) lines(name string) (lines [][]string) {
 	for line := range strings.Lines(string(text)) {
 		lines = append(lines, strings.Fields(line))
 	}
+
 	return lines
 }
 
@@ -206,11 +220,14 @@ func (g *plannedGroup) count() {
 			if n, _ := slices.BinarySearchFunc(g.sent, at, time.Time.Compare); n > 0 {
 				gaps[n-1] = max(gaps[n-1], at.Sub(last))
 			}
+
 			last = at
 		}
 	}
+
 	g.sum.mu.Lock()
 	defer g.sum.mu.Unlock()
+
 	g.sum.failovers += len(g.sent)
 	g.sum.began += len(began)
 	g.sum.doubled += len(began) - len(seen)

@@ -90,6 +90,7 @@ func (r *recorder) record(ctx context.Context, keys, args []string, run run) (an
 		keys, args := slices.Clone(keys), slices.Clone(args)
 		r.repeats.Go(func() { r.repeat(keys, args, run) })
 	}
+
 	return reply, err
 }
 
@@ -100,6 +101,7 @@ func (r *recorder) write(sent []event) (first int64) {
 		e.Request = first + int64(i)
 		r.journal.write(e)
 	}
+
 	return first
 }
 
@@ -113,6 +115,7 @@ func (r *recorder) writeAnswers(sent []event, ofAll bool, first int64, reply any
 		} else if own, known := replyOf(i, len(sent), reply); err == nil && known {
 			answer.read(e.Text, own)
 		}
+
 		r.journal.write(answer)
 	}
 }
@@ -121,11 +124,13 @@ func (r *recorder) writeAnswers(sent []event, ofAll bool, first int64, reply any
 func (r *recorder) repeat(keys, args []string, run run) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
+
 	pause(ctx, time.Duration(rand.Int64N(int64(repeatWithin))))
 	sent := describe(keys, args)
 	for i := range sent {
 		sent[i].Kind = kindRepeat
 	}
+
 	from := monotonic()
 	first := r.write(sent)
 	reply, err := run(ctx, keys, args)
@@ -155,28 +160,34 @@ func describe(keys, args []string) (sent []event) {
 	if strings.HasSuffix(keys[len(keys)-1], logSuffix) { // Exec has events of its own
 		return nil
 	}
+
 	if isOfAll(keys) {
 		return describeAll(keys, args)
 	}
+
 	keys = slices.DeleteFunc(keys, isOfGroup) // the scripts of sharers are like the others but for these
 	e := event{What: asked, Name: lockOf(keys[0])}
 	if len(args) > 0 {
 		e.Owner = ownerOf(args[0])
 	}
+
 	switch grown := len(keys) > 1 && strings.HasSuffix(keys[1], fenceSuffix); {
 	case grown && len(keys) > 4: // several locks; their owners come last
 		text, n := toRelease, len(keys)/4
 		if len(args) > n {
 			text = toAcquire
 		}
+
 		for i := range n {
 			sent = append(sent, event{What: asked, Text: text, Name: lockOf(keys[4*i]), Owner: ownerOf(args[len(args)-n+i])})
 		}
+
 		return sent
 	case !grown && len(args) == 2*len(keys):
 		for i, key := range keys {
 			sent = append(sent, event{What: asked, Text: toRenew, Name: lockOf(key), Owner: ownerOf(args[2*i])})
 		}
+
 		return sent
 	case grown && strings.HasPrefix(e.Owner, ticketMark) && len(args) >= 6 && strings.HasPrefix(args[4], "lk1:"): // Pass, or a failed Adopt that restores its ticket
 		e.Text, e.Owner = toRelease, ownerOf(args[4])
@@ -192,6 +203,7 @@ func describe(keys, args []string) (sent []event) {
 	default:
 		return nil
 	}
+
 	return []event{e}
 }
 
@@ -219,10 +231,12 @@ func outcome(err error) string {
 	case reply.Code == "NOPERM" && !strings.Contains(reply.Message, "evalsha") && !strings.Contains(reply.Message, "'eval'"):
 		return dark // in the middle of a script
 	}
+
 	switch reply.Code {
 	case "NOSCRIPT", "LOADING", "BUSY", "READONLY", "MASTERDOWN", "MISCONF", "OOM", "NOPERM", "NOAUTH", "WRONGPASS":
 		return nothing
 	}
+
 	return dark
 }
 
@@ -231,6 +245,7 @@ func replyOf(i, n int, reply any) (own any, known bool) {
 	if list, ok := reply.([]any); ok && n > 1 {
 		return list[i], list[i] != nil
 	}
+
 	return reply, true
 }
 
@@ -253,6 +268,7 @@ func (e *event) read(script string, reply any) {
 		if reply == int64(1) || len(list) > 2 {
 			e.Text = yes
 		}
+
 		if len(list) > 2 && list[0] != "slot" {
 			grant := event{}
 			grant.readGrant(reply, list)
@@ -271,8 +287,10 @@ func (e *event) readGrant(reply any, list []any) {
 		if e.Fence = digits(fence); e.Fence == 0 { // the ticket is gone
 			e.Text = nothing
 		}
+
 		return
 	}
+
 	word, _ := list[0].(string)
 	switch {
 	case word == "late":
@@ -297,6 +315,7 @@ func fenceOf(value string) uint64 {
 	if part[0] != "lk1" || len(part) < 4 {
 		return 0
 	}
+
 	return digits(part[2])
 }
 

@@ -28,12 +28,15 @@ func describeAll(keys, args []string) (sent []event) {
 			owner := args[min(i, len(args)-1)]
 			sent = append(sent, event{What: asked, Text: toRelease, Name: lockOf(key), Owner: ownerOf(owner)})
 		}
+
 		return sent
 	}
+
 	for i, key := range keys[:len(keys)/3] {
 		owner := args[min(3*i+1, len(args)-3)]
 		sent = append(sent, event{What: asked, Text: toAcquire, Name: lockOf(key), Owner: ownerOf(owner)})
 	}
+
 	return sent
 }
 

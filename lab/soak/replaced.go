@@ -23,9 +23,11 @@ func (r *round) watchRoles(ctx context.Context, timeout time.Duration) {
 		if since > 0 {
 			r.journal.write(event{What: replaced, At: since, Until: monotonic()})
 		}
+
 		since = 0
 	}
 	defer end()
+
 	for ; ctx.Err() == nil; pause(ctx, 20*time.Millisecond) {
 		for _, s := range r.group.servers {
 			at := monotonic()
@@ -35,12 +37,14 @@ func (r *round) watchRoles(ctx context.Context, timeout time.Duration) {
 				if !primaries[s] && since == 0 {
 					since = before[s]
 				}
+
 				primaries[s] = true
 			default:
 				before[s] = at
 				delete(primaries, s)
 			}
 		}
+
 		if len(primaries) <= most {
 			end()
 		}
@@ -52,6 +56,7 @@ func (r *round) watchRoles(ctx context.Context, timeout time.Duration) {
 func (g *group) isPrimary(ctx context.Context, s *redistest.Server, timeout time.Duration) (isPrimary, known bool) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	reply, err := g.conns[s].Do(ctx, "ROLE")
 	role, _ := reply.([]any)
 	return len(role) > 0 && role[0] == "master", len(role) > 0 || errors.Is(err, syscall.ECONNREFUSED)

@@ -71,19 +71,23 @@ func (h *history) readRecord(events []event) *record {
 			r.heard = append(r.heard, e)
 		}
 	}
+
 	slices.SortStableFunc(r.requests, func(a, b *request) int { return cmp.Compare(a.to, b.to) })
 	slices.SortStableFunc(r.heard, func(a, b event) int { return cmp.Compare(a.At, b.At) })
 	r.meet()
 	for _, e := range r.heard { // before the answers, which may repeat them
 		r.hear(e)
 	}
+
 	for _, q := range r.requests {
 		r.take(q)
 	}
+
 	r.fill()
 	for _, o := range r.owners {
 		slices.SortStableFunc(o.proofs, func(a, b oracle.Proof) int { return cmp.Compare(a.Learned, b.Learned) })
 	}
+
 	return r
 }
 
@@ -95,6 +99,7 @@ func (r *record) meet() {
 			o = &ledge{first: q.At, who: q.Who, fences: make(map[uint64]bool)}
 			r.owners[lockOwner{q.Name, name}] = o
 		}
+
 		o.first = min(o.first, q.At)
 		return o
 	}
@@ -103,9 +108,11 @@ func (r *record) meet() {
 		if q.Next != "" {
 			o, told = owner(q, q.Next), q.answer.Kind
 		}
+
 		if (told == no || told == paused || told == dark) && (q.Text == toAcquire || q.Next != "") {
 			o.asks = append(o.asks, q)
 		}
+
 		if (told == no || told == paused) && (q.Text == toAcquire || q.Next != "") {
 			o.waits = append(o.waits, answer{q.At, q.to, q.answer.Fence, q.answer.Value})
 		}
@@ -117,6 +124,7 @@ func (r *record) take(q *request) {
 	if q.answer.Text == nothing {
 		return
 	}
+
 	switch q.Text {
 	case toAcquire:
 		r.acquire(q, q.Owner, q.answer.Text)
@@ -143,16 +151,19 @@ func (r *record) acquire(q *request, owner, told string) {
 	if told == nothing || told == paused {
 		return
 	}
+
 	r.op(q, oracle.Acquire, owner, told)
 	if told != yes {
 		return
 	}
+
 	r.prove(owner, q.Name, q.At, q.to)
 	o := r.owners[lockOwner{q.Name, owner}]
 	o.known = max(o.known, q.to)
 	if o.fences[q.answer.Fence] {
 		return
 	}
+
 	o.fences[q.answer.Fence] = true
 	if before := o.waitedBefore(q.At); before > 0 { // the lock was handed over meanwhile, and the message was lost
 		r.granted(owner, q.Name, before, q.to)
@@ -167,6 +178,7 @@ func (o *ledge) waitedBefore(at int64) (sent int64) {
 			sent = a.sent
 		}
 	}
+
 	return sent
 }
 
@@ -182,6 +194,7 @@ func (r *record) op(q *request, kind oracle.OpKind, owner, told string) {
 	case dark:
 		op.Outcome, op.Return = oracle.Unknown, r.h.settled(q.At)
 	}
+
 	r.ops = append(r.ops, op)
 }
 
@@ -192,6 +205,7 @@ func (h *history) settled(at int64) oracle.Time {
 			return oracle.Time(q.Until)
 		}
 	}
+
 	return oracle.Never
 }
 
@@ -211,6 +225,7 @@ func (r *record) hear(e event) {
 	if o == nil || o.fences[e.Fence] {
 		return // a repeated message, or one for another prefix
 	}
+
 	o.fences[e.Fence] = true
 	from, fresh := o.first, true
 	for _, a := range o.waits {
@@ -225,11 +240,13 @@ func (r *record) hear(e event) {
 			fresh = false
 		}
 	}
+
 	if fresh {
 		r.prove(e.Owner, e.Name, from, e.At)
 	} else {
 		from = o.first
 	}
+
 	r.granted(e.Owner, e.Name, from, e.At)
 }
 
@@ -249,10 +266,12 @@ func (r *record) fill() {
 		if mine := r.owners[lockOwner{q.Name, q.Owner}]; q.answer.Text == yes && (q.Text == toRelease || q.Text == toRenew) {
 			r.had(mine, q)
 		}
+
 		holder := r.owners[lockOwner{q.Name, q.answer.Holder}]
 		if holder == nil || holder.fences[q.answer.Fence] {
 			continue
 		}
+
 		holder.fences[q.answer.Fence] = true
 		r.granted(q.answer.Holder, q.Name, min(holder.first, q.to), q.to)
 	}
@@ -273,6 +292,7 @@ func (r *record) had(mine *ledge, q *request) {
 	case refused > mine.known:
 		r.granted(q.Owner, q.Name, refused, q.to)
 	}
+
 	if q.Text == toRelease {
 		mine.gave = q
 	}
@@ -291,11 +311,13 @@ func (r *record) proofsOf(id lockOwner, first int64) (proofs []oracle.Proof) {
 	if o == nil {
 		return nil
 	}
+
 	for _, p := range o.proofs {
 		if p.Until >= oracle.Time(first) {
 			proofs = append(proofs, oracle.Proof{Learned: r.h.since(int64(p.Learned)), Until: r.h.since(int64(p.Until))})
 		}
 	}
+
 	return proofs
 }
 
@@ -313,6 +335,7 @@ func (r *round) spec(name string) lockSpec {
 			return lock
 		}
 	}
+
 	return lockSpec{Name: name, TTL: briefTTL}
 }
 

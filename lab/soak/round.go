@@ -95,6 +95,7 @@ func (r *round) spell() (least, most time.Duration) {
 	if r.group != nil {
 		return 3 * spellLeast, 3 * spellMost
 	}
+
 	return spellLeast, spellMost
 }
 
@@ -103,6 +104,7 @@ func (r *round) peace() time.Duration {
 	for _, lock := range r.Locks {
 		longest = max(longest, r.strandedAfter(lock.TTL))
 	}
+
 	return longest + time.Second
 }
 
@@ -112,11 +114,15 @@ func (r *round) run(ctx context.Context) (err error) {
 	if err := r.prepare(ctx); err != nil {
 		return err
 	}
+
 	defer func() { err = errors.Join(err, r.journal.close()) }()
+
 	if err := r.startRedis(ctx); err != nil {
 		return err
 	}
+
 	defer r.redis.close()
+
 	if r.group != nil && !r.Scenes {
 		watching, stop := context.WithCancel(ctx)
 		var watch sync.WaitGroup
@@ -124,6 +130,7 @@ func (r *round) run(ctx context.Context) (err error) {
 		defer watch.Wait()
 		defer stop()
 	}
+
 	first, all := r.redis.routes()
 	r.fleet = &fleet{Fleet: rig.Fleet{Dir: r.dir, Variable: asWorker}, journal: r.journal, common: assignment{
 		Topology: r.Topology, Redis: first, Pause: r.Pause, Pace: r.Pace, Locks: r.Locks, Loops: r.Loops, Seed: r.Seed, Scenes: r.Scenes,
@@ -131,25 +138,32 @@ func (r *round) run(ctx context.Context) (err error) {
 	if r.server != nil {
 		r.fleet.common.User, r.fleet.common.Password = workerUser, password
 	}
+
 	defer r.fleet.Destroy()
+
 	if err := r.fleet.start(r.Workers, all); err != nil {
 		return err
 	}
+
 	if r.Scenes {
 		return r.runScenes(ctx)
 	}
+
 	if err := r.fleet.startCrowds(all); err != nil {
 		return err
 	}
+
 	pause(ctx, time.Second) // so that the crowds have their connections
 	if err := r.harm(ctx); err != nil {
 		return err
 	}
+
 	pause(ctx, time.Second) // so that the round ends while the workers are busy
 	r.stop(ctx)
 	if err := errors.Join(r.checkKeys(ctx), r.readLogs(ctx)); err != nil || r.group == nil {
 		return err
 	}
+
 	return newNemesis(r).healGroup() // there may have been a failover since the last fault, on a busy machine
 }
 
@@ -159,6 +173,7 @@ func (r *round) startRedis(ctx context.Context) (err error) {
 		r.redis = r.server
 		return err
 	}
+
 	r.group, err = startGroup(r.dir, r.Topology, r.Pause)
 	r.redis = r.group
 	return err
@@ -169,16 +184,20 @@ func (r *round) prepare(ctx context.Context) error {
 	if err := os.MkdirAll(r.dir, 0o700); err != nil {
 		return err
 	}
+
 	text, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
 		return err
 	}
+
 	if err := os.WriteFile(filepath.Join(r.dir, roundFile), text, 0o600); err != nil {
 		return err
 	}
+
 	if r.journal, err = openJournal(filepath.Join(r.dir, parentFile)); err != nil {
 		return err
 	}
+
 	return createLedger(ctx, filepath.Join(r.dir, databaseFile), r.Locks)
 }
 
@@ -193,12 +212,14 @@ func (r *round) harm(ctx context.Context) error {
 		if left < spell+r.peace()+least {
 			spell = max(left, spellLeast) // the last one
 		}
+
 		spellCtx, cancel := context.WithTimeout(ctx, spell)
 		err := n.strike(spellCtx)
 		cancel()
 		if err != nil {
 			return err
 		}
+
 		if i%2 == 1 || r.Lossy {
 			// In a lull the workers make no new calls. Later calls that get and release the lock
 			// would hide a stranded waiter.
@@ -207,12 +228,15 @@ func (r *round) harm(ctx context.Context) error {
 				return err
 			}
 		}
+
 		if err := r.rest(ctx); err != nil {
 			return err
 		}
+
 		if err := r.checkTTLs(ctx); err != nil {
 			return err
 		}
+
 		r.fleet.tell(goOnLine)
 		if time.Until(end) < least {
 			return nil
@@ -231,10 +255,12 @@ func (r *round) rest(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+
 		if now = monotonic(); err != nil || now-asked > int64(pulseLate) {
 			r.journal.write(event{At: asked, What: stall, Text: "answer from the server", N: now - asked})
 		}
 	}
+
 	r.journal.write(event{What: quiet, At: from, Until: monotonic()})
 	return nil
 }
@@ -252,5 +278,6 @@ func (r *round) stop(ctx context.Context) {
 			}
 		})
 	}
+
 	wg.Wait()
 }

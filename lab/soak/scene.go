@@ -109,17 +109,22 @@ func drawScenes(topology string, seed uint64) (scenes []*scene) {
 				in == replicasHang && rule == noReplicas {
 				continue
 			}
+
 			s := &scene{Number: len(scenes) + len(row) + 1, Situation: in, Replicas: rule, LocksMoveFirst: len(row)%2 == 0}
 			if pauses {
 				s.Pause = scenePause
 			}
+
 			row, pauses = append(row, s), !pauses
 		}
+
 		for _, kind := range lockKinds {
 			dealWorkloads(rng, row, kind)
 		}
+
 		scenes = append(scenes, row...)
 	}
+
 	return scenes
 }
 
@@ -138,6 +143,7 @@ func dealWorkloads(rng *rand.Rand, row []*scene, kind lockKind) {
 		case slotMoves:
 			load.MaxHold = 0 // the leases have to outlast the move
 		}
+
 		s.Workloads = append(s.Workloads, load)
 	}
 }
@@ -163,6 +169,7 @@ func (s *scene) drawLocks(rng *rand.Rand, kind lockKind) []lockSpec {
 			{Name: tags[rng.IntN(len(tags))] + "All-2", TTL: sceneTTL},
 		}
 	}
+
 	return []lockSpec{lock}
 }
 
@@ -190,6 +197,7 @@ func (s *scene) describe(load *workload) string {
 			text += ", " + setting.name
 		}
 	}
+
 	return text
 }
 

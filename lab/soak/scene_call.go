@@ -27,10 +27,12 @@ func (c *caller) call(ctx context.Context) {
 	hasDeadline := c.scene.isOverloaded() && (c.load.MaxWait == 0 || c.load.Kind == electionKind)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	if hasDeadline {
 		ctx, cancel = context.WithTimeout(ctx, sceneMaxWait)
 		defer cancel()
 	}
+
 	var ticket string
 	var err error
 	wasServed := false
@@ -39,6 +41,7 @@ func (c *caller) call(ctx context.Context) {
 		if hasDeadline {
 			ctx = context.WithoutCancel(ctx) // the deadline is for the wait
 		}
+
 		ticket = c.use(ctx, lease)
 		cancel() // or an election would stand by again after a loss
 		return nil
@@ -59,9 +62,11 @@ func (c *caller) call(ctx context.Context) {
 			_ = lease.Release(ctx) // a loss is in the journal
 		}
 	}
+
 	if !wasServed {
 		c.noteFailure(err)
 	}
+
 	if ticket != "" {
 		c.adopt(ticket)
 	}
@@ -72,9 +77,11 @@ func (c *caller) drawOptions() {
 	if c.scene.Replicas == withReplicas {
 		c.options = append(c.options, lockkeeper.WithReplicas(1))
 	}
+
 	if c.load.Use == reentrantUse {
 		c.options = append(c.options, lockkeeper.Reentrant())
 	}
+
 	if c.load.Varied {
 		ttl := sceneTTL + time.Duration(c.rng.IntN(3))*500*time.Millisecond
 		c.options = append(c.options, lockkeeper.WithTTL(ttl), lockkeeper.WithLabel(fmt.Sprint(c.w.Name, " job ", c.rng.IntN(3))))
@@ -87,9 +94,11 @@ func (c *caller) drawSlots() (slots []int) {
 	if c.load.Kind == readersKind && c.rng.IntN(4) == 0 || c.load.Kind == semaphoreKind && c.scene.Situation == queue && c.rng.IntN(8) == 0 {
 		return []int{0}
 	}
+
 	for _, lock := range c.load.Locks {
 		slots = append(slots, lock.Slots)
 	}
+
 	return slots
 }
 
@@ -98,6 +107,7 @@ func (c *caller) announce(how string, slots []int) {
 	if c.load.Kind == allKind && how != byTry {
 		how = byAll
 	}
+
 	c.parts = nil
 	for i, spec := range c.load.Locks {
 		part := &call{w: c.w, id: c.w.calls.Add(1), spec: spec, how: how, slots: slots[i]}
@@ -111,9 +121,11 @@ func (c *caller) lock() *lockkeeper.Lock {
 	for _, part := range c.parts {
 		locks = append(locks, part.lockWith(c.options))
 	}
+
 	if c.load.Kind == allKind {
 		return c.w.client.All(locks...)
 	}
+
 	return locks[0]
 }
 
@@ -121,6 +133,7 @@ func (c *caller) noteFailure(err error) {
 	if k := kindOf(err); k == "" || k == unknown || k == kindClosed {
 		c.parts[0].odd("a call ended without a lease: %v", err)
 	}
+
 	for _, part := range c.parts {
 		part.note(event{What: failed, Text: string(kindOf(err)), Error: refusalOf(err), Detail: inOneLine(err)})
 	}
@@ -135,9 +148,11 @@ func (c *caller) use(ctx context.Context, lease *lockkeeper.Lease) (ticket strin
 		c.hold(lease, c.drawWork())
 		return ""
 	}
+
 	if !c.hold(lease, sceneWork/2) {
 		return ""
 	}
+
 	from := monotonic()
 	ticket, err := lease.Pass(ctx, ticketTTL)
 	for _, part := range c.parts {
@@ -145,8 +160,10 @@ func (c *caller) use(ctx context.Context, lease *lockkeeper.Lease) (ticket strin
 			part.note(event{What: notPassed, At: from, Until: monotonic(), Detail: inOneLine(err)})
 			continue
 		}
+
 		part.note(event{What: passed, Text: ticketOf(part, ticket), Slots: part.slots, Until: from + int64(ticketTTL-ticketTTL/10)})
 	}
+
 	return ticket
 }
 
@@ -161,6 +178,7 @@ func (c *caller) drawWork() time.Duration {
 	case c.load.MaxHold > 0 && c.rng.IntN(4) == 0:
 		return c.load.MaxHold + sceneWork
 	}
+
 	return sceneWork
 }
 
@@ -171,21 +189,27 @@ func (c *caller) hold(lease *lockkeeper.Lease, work time.Duration) bool {
 		for _, part := range c.parts {
 			part.note(event{At: at, What: stale, Fence: uint64(lease.Of(part.spec.Name).Fence())})
 		}
+
 		return false
 	}
+
 	for _, part := range c.parts {
 		part.begin(lease.Of(part.spec.Name), at)
 	}
+
 	if c.load.Kind == allKind {
 		c.parts[0].note(event{What: slotOfAll, Slot: lease.Slot()})
 	}
+
 	if c.load.Use == reentrantUse {
 		c.reenter(lease)
 	}
+
 	c.parts[0].rest(context.Background(), lease, at+int64(work))
 	for _, part := range c.parts {
 		part.finish(lease.Of(part.spec.Name))
 	}
+
 	return lease.Err() == nil
 }
 
@@ -193,14 +217,17 @@ func (c *caller) hold(lease *lockkeeper.Lease, work time.Duration) bool {
 func (c *caller) reenter(outer *lockkeeper.Lease) {
 	ctx, cancel := outer.Bind(context.Background())
 	defer cancel()
+
 	from := monotonic()
 	inner, err := c.lock().Acquire(ctx)
 	if err != nil {
 		if outer.Err() == nil {
 			c.parts[0].note(event{What: notReentered, At: from, Until: monotonic(), Detail: inOneLine(err)})
 		}
+
 		return
 	}
+
 	c.parts[0].note(event{What: reentered})
 	_ = inner.Release(ctx) // a loss concerns the outer lease too
 }
@@ -211,15 +238,18 @@ func (c *caller) adopt(ticket string) {
 	if c.scene.Situation == replicasHang {
 		pauseUntil(context.Background(), c.scene.faultAt()+int64(100*time.Millisecond))
 	}
+
 	var slots []int
 	for _, part := range c.parts {
 		slots = append(slots, part.slots)
 	}
+
 	for {
 		c.announce(byTry, slots)
 		for _, part := range c.parts {
 			part.note(event{What: adopts, Text: ticketOf(part, ticket)})
 		}
+
 		ctx, cancel := context.WithTimeout(context.Background(), sceneMaxWait)
 		lease, err := c.w.client.Adopt(ctx, ticket, c.options...)
 		cancel()
@@ -228,10 +258,12 @@ func (c *caller) adopt(ticket string) {
 			_ = lease.Release(context.Background()) // a loss is in the journal
 			return
 		}
+
 		c.noteFailure(err)
 		if kindOf(err) != kindUnavailable || monotonic() > c.scene.Until {
 			return
 		}
+
 		time.Sleep(50 * time.Millisecond)
 	}
 }

@@ -18,8 +18,10 @@ import (
 func (w *worker) serveScenes(ctx context.Context, conn lockkeeper.Conn, logger *slog.Logger) error {
 	var pulse sync.WaitGroup
 	defer pulse.Wait()
+
 	pulsing, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
+
 	pulse.Go(func() { w.pulse(pulsing) })
 	for {
 		select {
@@ -31,6 +33,7 @@ func (w *worker) serveScenes(ctx context.Context, conn lockkeeper.Conn, logger *
 			if w.client, err = lockkeeper.New(conn, w.configFor(s, logger)); err != nil {
 				return err
 			}
+
 			w.runScene(ctx, s)
 		}
 	}
@@ -45,6 +48,7 @@ func (w *worker) configFor(s *scene, logger *slog.Logger) lockkeeper.Config {
 		dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return w.dial(ctx, new(net.Dialer), addr) }
 		cfg.Sentinel = &lockkeeper.Sentinel{Name: redistest.SentinelName, Addrs: w.Redis, Dial: dial}
 	}
+
 	return cfg
 }
 
@@ -64,18 +68,22 @@ func (w *worker) runScene(ctx context.Context, s *scene) {
 			start((*caller).flood, load)
 			continue
 		}
+
 		for range queueLength[load.Kind] {
 			start((*caller).repeat, load)
 		}
+
 		if load.Kind == allKind && s.Situation == queue { // so that All has its first lock, and waits for the last
 			start((*caller).repeat, &workload{Kind: mutexKind, Use: plainUse, Locks: []lockSpec{load.lastLock()}})
 		}
 	}
+
 	pauseUntil(ctx, s.Until)
 	cancel()
 	callers.Wait()
 	closing, stop := context.WithTimeout(context.Background(), closeWithin)
 	defer stop()
+
 	if err := w.client.Close(closing); err != nil {
 		w.odd(0, "", "Close: %v", err)
 	}
@@ -95,6 +103,7 @@ var floodEvery = map[lockKind]time.Duration{
 func (c *caller) flood(ctx context.Context) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
+
 	for ; ctx.Err() == nil; pause(ctx, floodEvery[c.load.Kind]) {
 		next := *c
 		next.rng = forkRand(c.rng)

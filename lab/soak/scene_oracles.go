@@ -39,6 +39,7 @@ func inEachWorkload(oracle func(workloadHistory) []violation) func(*history) []v
 				}
 			}
 		}
+
 		return found
 	}
 }
@@ -50,6 +51,7 @@ func (h *history) callsFor(name string) (calls []*attempt) {
 			calls = append(calls, call)
 		}
 	}
+
 	return calls
 }
 
@@ -58,6 +60,7 @@ func (w workloadHistory) allHolds() (holds []*span) {
 	for _, lock := range w.load.Locks {
 		holds = append(holds, w.holds[lock.Name]...)
 	}
+
 	return holds
 }
 
@@ -79,20 +82,25 @@ func idleSlots(w workloadHistory) []violation {
 	if !w.scene.isOverloaded() || w.stalled(w.scene.From, to) > (to-from)/5 {
 		return nil
 	}
+
 	lock, slots, busy := w.load.lastLock(), int64(1), int64(0)
 	if w.load.Kind == semaphoreKind {
 		slots = int64(lock.Slots)
 	}
+
 	if !slices.ContainsFunc(w.callsFor(lock.Name), func(call *attempt) bool { return call.from < w.scene.From+int64(sceneWork) }) {
 		return nil // the workers have begun late
 	}
+
 	for _, s := range w.holds[lock.Name] {
 		busy += max(0, min(s.to, to)-max(s.from, from))
 	}
+
 	share := float64(busy) / float64(slots*(to-from))
 	if share >= leastBusy {
 		return nil
 	}
+
 	return []violation{{name: lock.Name, at: to, text: fmt.Sprintf(
 		"from %s on, its slots are held for %.0f %% of the time: at least %.0f %% are needed", w.clock(from), 100*share, 100*leastBusy)}}
 }
@@ -107,6 +115,7 @@ func servedOutOfOrder(w workloadHistory) (found []violation) {
 	if w.load.Kind == allKind {
 		return nil
 	}
+
 	name := w.load.lastLock().Name
 	calls := w.callsFor(name)
 	for _, s := range w.holds[name] {
@@ -117,11 +126,13 @@ func servedOutOfOrder(w workloadHistory) (found []violation) {
 				overtaken = append(overtaken, fmt.Sprintf("%d, %s", early.id, early.role()))
 			}
 		}
+
 		if len(overtaken) > 0 {
 			found = append(found, blame(late, s.from, "is served as %s before %d earlier calls of its process; the first is %s",
 				late.role(), len(overtaken), overtaken[0]))
 		}
 	}
+
 	return found
 }
 
@@ -129,6 +140,7 @@ func (a *attempt) role() string {
 	if a.isWriter {
 		return "a writer"
 	}
+
 	return "a sharer"
 }
 
@@ -138,21 +150,25 @@ func starvedAlls(w workloadHistory) (found []violation) {
 	if w.load.Kind != allKind || w.scene.Situation != queue {
 		return nil
 	}
+
 	name, most := w.load.lastLock().Name, 2*sceneWorkers
 	for _, call := range w.callsFor(name) {
 		if call.how != byAll {
 			continue
 		}
+
 		turns := 0
 		for _, s := range w.holds[name] {
 			if s.how != byAll && s.how != byTry && call.from < s.attempt.from && s.from < call.to && w.isCalm(call.from, s.from) {
 				turns++
 			}
 		}
+
 		if turns > most {
 			found = append(found, blame(call, call.to, "is overtaken by %d later calls: at most %d are allowed", turns, most))
 		}
 	}
+
 	return found
 }
 
@@ -165,10 +181,12 @@ func falseOutages(w workloadHistory) (found []violation) {
 			call.to-call.from < int64(sceneMaxWait)-unnoticed || !w.isCalm(call.from, call.to) {
 			continue
 		}
+
 		if slices.ContainsFunc(holds, func(s *span) bool { return s.from < call.to && call.from < s.to }) {
 			found = append(found, blame(call, call.to, "has waited behind other holders, and is told: %s", call.detail))
 		}
 	}
+
 	return found
 }
 
@@ -188,6 +206,7 @@ func wrongMaxHolds(w workloadHistory) (found []violation) {
 			found = append(found, blame(s.attempt, s.to, "still has its lease after %s of its %s", time.Duration(s.to-s.from), w.load.MaxHold))
 		}
 	}
+
 	return found
 }
 
@@ -198,6 +217,7 @@ func wrongSlotsOfAll(w workloadHistory) (found []violation) {
 			found = append(found, blame(s.attempt, e.At, "has the slot %d, and All reports %d", s.slot, e.Slot))
 		}
 	}
+
 	return found
 }
 
@@ -208,6 +228,7 @@ func needlessFailures(w workloadHistory) (found []violation) {
 			found = append(found, blame(s.attempt, e.Until, "%s: %s", e.What, e.Detail))
 		}
 	}
+
 	return found
 }
 
@@ -216,6 +237,7 @@ func destroyedTickets(w workloadHistory) (found []violation) {
 	if w.scene.Situation == slotMoves { // a ticket can't be put back while its slot refuses scripts
 		return nil
 	}
+
 	calls := w.callsFor(w.load.lastLock().Name)
 	tickets := make(map[string]event)
 	for _, call := range calls {
@@ -223,6 +245,7 @@ func destroyedTickets(w workloadHistory) (found []violation) {
 			tickets[call.passed.Text] = call.passed
 		}
 	}
+
 	failures := make(map[string]int)
 	for _, call := range calls {
 		ticket, isOpen := tickets[call.adopts]
@@ -236,6 +259,7 @@ func destroyedTickets(w workloadHistory) (found []violation) {
 			failures[call.adopts]++
 		}
 	}
+
 	return found
 }
 
@@ -244,10 +268,12 @@ func needlessLosses(w workloadHistory) (found []violation) {
 	if w.scene.Situation == replicasHang { // with Config.Sentinel, renewals wait for replicas
 		return nil
 	}
+
 	for _, s := range w.allHolds() {
 		if s.end == ended && !s.endedByMaxHold() && w.stalled(s.loss.At-int64(2*sceneTTL), s.loss.At) < int64(sceneTTL/5) {
 			found = append(found, blame(s.attempt, s.loss.At, "loses its lease: %s", s.loss.Error))
 		}
 	}
+
 	return found
 }

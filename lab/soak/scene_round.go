@@ -22,18 +22,22 @@ func (r *round) runScenes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	scenes := slices.DeleteFunc(drawScenes(r.Topology, r.Seed), func(s *scene) bool { return !only.MatchString(s.title()) })
 	if len(scenes) == 0 {
 		return fmt.Errorf("-only %q matches no scene of -topology %s", r.Only, r.Topology)
 	}
+
 	if err := errors.Join(r.group.preventFailovers(), r.awaitPause(ctx, scenes...)); err != nil {
 		return err
 	}
+
 	for _, s := range scenes {
 		if err := r.runScene(ctx, s); err != nil {
 			return fmt.Errorf("scene %d (%s): %w", s.Number, s.title(), err)
 		}
 	}
+
 	r.stop(ctx)
 	return r.checkTTLs(ctx)
 }
@@ -42,6 +46,7 @@ func (r *round) runScene(ctx context.Context, s *scene) error {
 	if err := r.awaitPause(ctx, s); err != nil { // a slot that has moved may have begun another
 		return err
 	}
+
 	s.From = monotonic() + int64(100*time.Millisecond)
 	s.Until = s.From + int64(sceneLasts)
 	r.journal.write(event{What: sceneBegins, At: s.From, Scene: s})
@@ -49,18 +54,22 @@ func (r *round) runScene(ctx context.Context, s *scene) error {
 		if s.Situation == slowOverload {
 			slot.Redis.Delay(linkDelay)
 		}
+
 		slot.Worker.Tell(s)
 	}
+
 	defer r.fleet.Heal()
 
 	end := s.Until + int64(sceneDrain)
 	var watch sync.WaitGroup
 	watch.Go(func() { r.watchServers(ctx, s, end) })
 	defer watch.Wait()
+
 	if s.Situation != replicasHang && s.Situation != slotMoves {
 		r.journal.write(event{What: quiet, At: s.From, Until: s.Until})
 		return ctx.Err()
 	}
+
 	r.journal.write(event{What: quiet, At: s.From, Until: s.faultAt()})
 	pauseUntil(ctx, s.faultAt())
 	err := r.group.host.Try(func() {
@@ -82,29 +91,36 @@ func (r *round) awaitPause(ctx context.Context, scenes ...*scene) error {
 			names = append(names, s.hashTags()...)
 		}
 	}
+
 	if len(names) == 0 {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+
 	direct := assignment{Adapter: onGoRedis, Topology: r.Topology, Redis: r.group.first, Routes: make(map[string]string)}
 	for _, route := range r.group.known {
 		direct.Routes[route.known] = route.real
 	}
+
 	link, err := connect(ctx, &direct)
 	if err != nil {
 		return err
 	}
 	defer link.close()
+
 	client, err := lockkeeper.New(link.conn, lockkeeper.Config{TTL: scenePause, FailoverPause: scenePause})
 	if err != nil {
 		return err
 	}
+
 	var calls sync.WaitGroup
 	errs := make([]error, len(names))
 	for i, tag := range names {
 		calls.Go(func() { _, errs[i] = client.Mutex(tag + "first").Acquire(ctx) })
 	}
+
 	calls.Wait()
 	return errors.Join(errors.Join(errs...), client.Close(ctx))
 }
@@ -120,9 +136,11 @@ func (r *round) watchServers(ctx context.Context, s *scene, until int64) {
 		if !slices.ContainsFunc(r.group.replicas(), isStopped) {
 			conn := redistest.NewConn(route.real)
 			defer conn.Close()
+
 			conns = append(conns, conn)
 		}
 	}
+
 	for last := monotonic(); last < until && ctx.Err() == nil; {
 		pause(ctx, pulseEvery)
 		var err error
@@ -130,10 +148,12 @@ func (r *round) watchServers(ctx context.Context, s *scene, until int64) {
 			_, failure := conn.Do(ctx, "PING")
 			err = errors.Join(err, failure)
 		}
+
 		now := monotonic()
 		if err != nil || now-last > int64(pulseEvery+pulseLate) {
 			r.journal.write(event{At: last, What: stall, Text: "answer from the servers", N: now - last})
 		}
+
 		last = now
 	}
 }
@@ -145,9 +165,11 @@ func (g *group) preventFailovers() error {
 		for _, s := range g.servers {
 			s.Do(&g.host, "CONFIG", "SET", "cluster-node-timeout", minute)
 		}
+
 		for _, sentinel := range g.sentinels {
 			sentinel.Do(&g.host, "SENTINEL", "SET", redistest.SentinelName, "down-after-milliseconds", minute)
 		}
+
 		g.heal() // one may have begun already
 		if err := g.look(); err != nil {
 			g.host.Fatal(err)
@@ -165,6 +187,7 @@ func (g *group) hangReplicas(ctx context.Context) {
 		replica.Pause()
 		defer replica.Resume()
 	}
+
 	pause(ctx, hangLasts)
 }
 

@@ -44,24 +44,29 @@ func startServer(ctx context.Context, dir string) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// A folder has this name, so that no snapshot can be written, see failDisk.
 	if err := os.Mkdir(filepath.Join(dir, noSnapshot), 0o700); err != nil {
 		return nil, err
 	}
+
 	args := []string{"--appendonly", "yes", "--appendfsync", "no", "--auto-aof-rewrite-percentage", "0",
 		"--dbfilename", noSnapshot, "--busy-reply-threshold", "50"}
 	for _, user := range []string{workerUser, adminUser} {
 		args = append(append(args, "--user", user), allRights...)
 	}
+
 	redis, err := rig.StartRedis(rig.Redis{Dir: dir, Args: args, Env: clock.env()})
 	if err != nil {
 		return nil, err
 	}
+
 	s := &server{Redis: redis, clock: clock, admin: adminConn(redis.Addr())}
 	if err := s.checkClock(ctx); err != nil {
 		s.close()
 		return nil, err
 	}
+
 	return s, nil
 }
 
@@ -76,14 +81,17 @@ func (s *server) checkClock(ctx context.Context) error {
 	if !s.clock.step(time.Hour) {
 		return nil
 	}
+
 	reply, err := s.do(ctx, "TIME")
 	s.clock.step(-time.Hour)
 	if err != nil {
 		return err
 	}
+
 	if ahead := int64(digits(reply.([]any)[0])) - time.Now().Unix(); ahead < 3000 {
 		return errors.New("redis-server does not go by the clock that it is given: is it linked statically?")
 	}
+
 	return nil
 }
 
@@ -107,6 +115,7 @@ func writeFiles(dir string) ([]string, error) {
 	if err != nil || len(files) == 0 {
 		return nil, errors.Join(errors.New("the server has no file of its writes"), err)
 	}
+
 	slices.SortFunc(files, func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) })
 	return files, nil
 }
@@ -117,6 +126,7 @@ func lastWrites(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	return files[len(files)-1], nil
 }
 
@@ -140,11 +150,13 @@ func keysOf(ctx context.Context, conn *redistest.Conn) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var keys []string
 	for _, key := range reply.([]any) {
 		if !strings.Contains(key.(string), crowdPrefix) {
 			keys = append(keys, key.(string))
 		}
 	}
+
 	return keys, nil
 }

@@ -71,21 +71,26 @@ func (s *summary) add(h *history, violations int) {
 	if !h.Scenes {
 		s.steps += len(h.seen().steps)
 	}
+
 	for _, q := range h.quiets {
 		s.periods++
 		if h.isTooBusy(q.At, q.Until) {
 			s.busyPeriods++
 		}
 	}
+
 	for _, scene := range h.scenes {
 		s.addScene(h, scene)
 	}
+
 	for _, call := range h.calls {
 		s.addCall(h, call)
 	}
+
 	for _, e := range h.events {
 		s.addEvent(e)
 	}
+
 	for name, spans := range h.holds {
 		s.addHolds(h, spans)
 		for _, i := range h.idles(name) {
@@ -95,15 +100,18 @@ func (s *summary) add(h *history, violations int) {
 			}
 		}
 	}
+
 	for _, w := range h.queueings() {
 		s.longestPeace = max(s.longestPeace, w.to-w.from)
 		s.overtaken = max(s.overtaken, w.overtaken)
 	}
+
 	if !h.Lossy {
 		v := h.seen().leases()
 		s.histories, s.requests, s.undecided = s.histories+v.Checked, s.requests+v.Ops, s.undecided+v.Undecided
 		return
 	}
+
 	s.lossy++
 	if len(overlaps(h)) > 0 {
 		s.broken++
@@ -121,6 +129,7 @@ func (s *summary) addScene(h *history, scene *scene) {
 				s.failedAdoptions++
 			}
 		}
+
 		for _, hold := range h.holds[load.lastLock().Name] {
 			if scene.Situation == slotMoves && hold.from < scene.faultAt() && hold.to > scene.faultAt()+int64(moveLasts) {
 				s.movedLeases++
@@ -139,16 +148,20 @@ func (s *summary) addHolds(h *history, spans []*span) {
 				s.gaps = append(s.gaps, span.from-end)
 			}
 		}
+
 		end = max(end, span.to)
 		if span.slots > 0 {
 			s.sharers++
 		}
+
 		if span.how == byAll {
 			s.ofAll++
 		}
+
 		if span.adopts != "" {
 			s.adopted++
 		}
+
 		if span.end == ended {
 			s.lost++
 		}
@@ -201,6 +214,7 @@ func (s *summary) total() (n int) {
 	for _, of := range s.faults {
 		n += of
 	}
+
 	return n
 }
 
@@ -211,6 +225,7 @@ func (s *summary) failovers() (n int) {
 			n += of
 		}
 	}
+
 	return n
 }
 
@@ -228,20 +243,24 @@ func (s *summary) print(w io.Writer) {
 		line("%d scenes, stalled for %s of their %s; %d calls of Adopt failed while replicas hung, %d leases outlasted the move of their slot",
 			s.scenes, short(s.sceneStalls), short(s.sceneTime), s.failedAdoptions, s.movedLeases)
 	}
+
 	for _, adapter := range slices.Sorted(maps.Keys(s.crowds)) {
 		c := s.crowds[adapter]
 		line("the crowd on %s: %d of %d calls worked; at most %d connections, %d goroutines and %d MiB", adapter, c.Working, c.Calls, c.Connections, c.Goroutines, c.Heap>>20)
 	}
+
 	line("%d faults of %d kinds:", s.total(), len(s.faults))
 	for _, kind := range slices.Sorted(maps.Keys(s.faults)) {
 		line("  %4d %s", s.faults[kind], kind)
 	}
+
 	line("longest wait for a lock: %s, without faults %s, overtaken by %d later calls at most",
 		short(s.longestWait), short(s.longestPeace), s.overtaken)
 	if len(s.gaps) > 0 {
 		line("from one holder to the next, without faults: half within %s, 99 of 100 within %s",
 			time.Duration(rig.Percentile(s.gaps, 50)).Round(time.Microsecond), time.Duration(rig.Percentile(s.gaps, 99)).Round(time.Microsecond))
 	}
+
 	line("longest time without faults in which a lock was free and somebody waited: %s (%s)", short(s.longestIdle), s.idleWhere)
 	line("longest return of a cancelled wait, without faults: %s; longest Close: %s; nothing on the server %s after the end",
 		short(s.longestLate), short(s.longestClose), short(s.longestKeys))
@@ -251,17 +270,21 @@ func (s *summary) print(w io.Writer) {
 	if s.lossy > 0 {
 		line("where Redis loses its memory, two had a lock in %d of %d rounds: that is allowed there, and shows that the faults bite", s.broken, s.lossy)
 	}
+
 	if n := s.failovers(); n > 0 {
 		line("%d failovers", n)
 	}
+
 	if len(s.announced) > 0 {
 		line("where they have lost writes to a lock, or a replaced primary has answered, these promises did not hold, as announced:")
 		for _, promise := range slices.Sorted(maps.Keys(s.announced)) {
 			line("  %4d %s", s.announced[promise], promise)
 		}
 	}
+
 	if s.busyPeriods > 0 {
 		line("TIMING INCONCLUSIVE: the host was too busy in %d of %d fault-free periods; rerun on an idle host. All safety checks were applied.", s.busyPeriods, s.periods)
 	}
+
 	line("%d violations", s.violations)
 }

@@ -30,6 +30,7 @@ func (c *call) pass(lease *lockkeeper.Lease) bool {
 	default:
 		c.odd("Pass: %v", err)
 	}
+
 	_ = lease.Release(context.Background()) // it must leave the ticket alone
 	return c.stillOpen(err)
 }
@@ -40,14 +41,18 @@ func (w *worker) adoptTickets(ctx context.Context, rng *rand.Rand) {
 	f, err := os.Open(w.Tickets)
 	if err == nil {
 		defer f.Close()
+
 		_, err = f.Seek(0, io.SeekEnd)
 	}
+
 	if err != nil {
 		w.odd(0, "", "read the tickets: %v", err)
 		return
 	}
+
 	var adoptions sync.WaitGroup
 	defer adoptions.Wait()
+
 	for in := bufio.NewReader(f); ctx.Err() == nil && !w.closing.Load(); {
 		var e event
 		line, err := in.ReadBytes('\n')
@@ -55,6 +60,7 @@ func (w *worker) adoptTickets(ctx context.Context, rng *rand.Rand) {
 			pause(ctx, 10*time.Millisecond)
 			continue
 		}
+
 		if rng.Float64() < 0.6 {
 			spec := w.Locks[slices.IndexFunc(w.Locks, func(l lockSpec) bool { return l.Name == e.Name })]
 			c := &call{w: w, id: w.calls.Add(1), spec: spec, rng: rand.New(rand.NewPCG(rng.Uint64(), 0)), how: byTry, slots: e.Slots}
@@ -72,7 +78,9 @@ func (c *call) adopt(ctx context.Context, ticket string) {
 		if kindOf(err) == unknown {
 			c.odd("Adopt: %v", err)
 		}
+
 		return
 	}
+
 	c.use(ctx, lease)
 }

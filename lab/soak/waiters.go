@@ -31,6 +31,7 @@ func (w *wait) stop() {
 	if w.timer != nil {
 		w.timer.Stop()
 	}
+
 	w.cancel(nil)
 }
 
@@ -46,9 +47,11 @@ func (w *wait) late() int64 {
 	if deadline, ok := w.Deadline(); ok && cut == 0 {
 		cut = monotonicAt(deadline)
 	}
+
 	if cut == 0 {
 		return 0
 	}
+
 	return max(0, now-cut)
 }
 
@@ -62,15 +65,18 @@ type waiters struct {
 func (w *waiters) add(name string, call int64, waiting *wait) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.pending[name] == nil {
 		w.pending[name] = make(map[int64]*wait)
 	}
+
 	w.pending[name][call] = waiting
 }
 
 func (w *waiters) remove(name string, call int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	delete(w.pending[name], call)
 }
 
@@ -78,6 +84,7 @@ func (w *waiters) remove(name string, call int64) {
 func (w *waiters) cancelOne(name string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	for _, waiting := range w.pending[name] { // the order of a map is random enough
 		waiting.abort()
 		return
@@ -106,17 +113,20 @@ func newWait(ctx context.Context, rng *rand.Rand) *wait {
 		if p < 0.15 {
 			most = time.Duration(rng.Int64N(int64(400 * time.Millisecond)))
 		}
+
 		var stop context.CancelFunc
 		w.Context, stop = context.WithTimeout(w.Context, most)
 		cancel := w.cancel
 		w.cancel = func(cause error) { cancel(cause); stop() }
 		return w
 	}
+
 	after := exponential(rng, 150*time.Millisecond)
 	if rng.Float64() < 0.6 {
 		jitter := time.Duration(rng.Int64N(int64(3*time.Millisecond))) - 500*time.Microsecond
 		after = max(0, nextBeat(after)+jitter)
 	}
+
 	w.timer = time.AfterFunc(after, w.abort)
 	return w
 }

@@ -34,6 +34,7 @@ func compiler() (string, error) {
 	if err != nil && os.Getenv("CI") == "true" {
 		return "", fmt.Errorf("a C compiler is needed to step the server's clock: run make deps-all (%w)", err)
 	}
+
 	return path, nil
 }
 
@@ -43,19 +44,23 @@ func newWallClock(ctx context.Context, dir string) (*wallClock, error) {
 	if err != nil || compiler == "" {
 		return nil, err
 	}
+
 	text, err := clockSource.ReadFile("wallclock/clock.c")
 	if err != nil {
 		return nil, err
 	}
+
 	c := &wallClock{library: filepath.Join(dir, "clock.so"), offsets: filepath.Join(dir, "clock.offset")}
 	source := filepath.Join(dir, "clock.c")
 	if err := errors.Join(os.WriteFile(source, text, 0o600), os.WriteFile(c.offsets, make([]byte, 8), 0o600)); err != nil {
 		return nil, err
 	}
+
 	out, err := exec.CommandContext(ctx, compiler, "-shared", "-fPIC", "-O2", "-o", c.library, source).CombinedOutput()
 	if err != nil {
 		return nil, fmt.Errorf("compile the clock: %w: %s", err, out)
 	}
+
 	return c, nil
 }
 
@@ -64,6 +69,7 @@ func (c *wallClock) env() []string {
 	if c == nil {
 		return nil
 	}
+
 	return []string{"LD_PRELOAD=" + c.library, "SOAK_CLOCK_FILE=" + c.offsets}
 }
 
@@ -72,12 +78,15 @@ func (c *wallClock) step(by time.Duration) bool {
 	if c == nil {
 		return false
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	f, err := os.OpenFile(c.offsets, os.O_WRONLY, 0)
 	if err != nil {
 		return false
 	}
+
 	c.offset += int64(by)
 	// Not os.WriteFile: the file must never be empty, because the server has mapped it.
 	_, err = f.WriteAt(binary.NativeEndian.AppendUint64(nil, uint64(c.offset)), 0)

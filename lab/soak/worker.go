@@ -89,28 +89,34 @@ func work(in io.Reader) error {
 	if !lines.Scan() {
 		return errors.New("no assignment")
 	}
+
 	if err := json.Unmarshal(lines.Bytes(), &w.assignment); err != nil {
 		return fmt.Errorf("assignment: %w", err)
 	}
+
 	w.lull.Store(w.Lull)
 	j, err := openJournal(w.Journal)
 	if err != nil {
 		return err
 	}
+
 	w.journal = j
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+
 	var input sync.WaitGroup
 	input.Go(func() {
 		for lines.Scan() {
 			w.takeMessage(lines.Bytes())
 		}
+
 		cancel() // the end of the input is also a message
 	})
 	j.write(event{What: starts, Text: w.Adapter})
 	if err := w.serve(ctx); err != nil {
 		return err
 	}
+
 	input.Wait()
 	w.checkGoroutines(before)
 	j.write(event{What: bye})
@@ -123,6 +129,7 @@ func (w *worker) takeMessage(line []byte) {
 		w.scenes <- s
 		return
 	}
+
 	var told string
 	_ = json.Unmarshal(line, &told) // the parent sends nothing else
 	w.lull.Store(told == lullLine)
@@ -135,33 +142,44 @@ func (w *worker) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if link == nil {
 		return nil // the worker was told to end before it reached Redis
 	}
+
 	defer link.close()
+
 	if w.ledger, err = openLedger(w.Database); err != nil {
 		return err
 	}
+
 	defer w.ledger.close()
+
 	logger := slog.New(slog.NewTextHandler(os.Stderr, nil)) // the parent has redirected it to a file
 	if w.Scenes {
 		return w.serveScenes(ctx, link.conn, logger)
 	}
+
 	if w.Crowd {
 		return w.serveCrowd(ctx, link, logger)
 	}
+
 	conn := &recorder{Conn: link.conn, journal: w.journal}
 	defer conn.close()
+
 	w.client, err = lockkeeper.New(conn, lockkeeper.Config{
 		TTL: 500 * time.Millisecond, FailoverPause: w.Pause, Label: w.Name, Logger: logger,
 	})
 	if err != nil {
 		return err
 	}
+
 	if w.tickets, err = appendTo(w.Tickets, 0); err != nil {
 		return err
 	}
+
 	defer func() { _ = w.tickets.close() }() // each line is written at once
+
 	w.use(ctx)
 	w.checkLibrary()
 	return nil
@@ -171,15 +189,18 @@ func (w *worker) serve(ctx context.Context) error {
 func (w *worker) use(ctx context.Context) {
 	inner, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
+
 	var loops, pulse sync.WaitGroup
 	for i := range w.Loops {
 		rng := rand.New(rand.NewPCG(w.Seed, uint64(i)))
 		loops.Go(func() { w.loop(inner, rng) })
 	}
+
 	for i := range briefLoops {
 		rng := rand.New(rand.NewPCG(w.Seed, uint64(w.Loops+i)))
 		loops.Go(func() { w.hurry(inner, rng) })
 	}
+
 	loops.Go(func() { w.adoptTickets(inner, rand.New(rand.NewPCG(w.Seed, uint64(w.Loops+briefLoops)))) })
 	pulse.Go(func() { w.pulse(inner) })
 	<-ctx.Done()
@@ -187,6 +208,7 @@ func (w *worker) use(ctx context.Context) {
 		cancel()
 		loops.Wait()
 	}
+
 	w.close()
 	loops.Wait() // they end because the client is closed
 	cancel()
@@ -196,12 +218,14 @@ func (w *worker) use(ctx context.Context) {
 func (w *worker) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
 	defer cancel()
+
 	w.closing.Store(true)
 	w.journal.write(event{What: closing})
 	began := time.Now()
 	if err := w.client.Close(ctx); err != nil {
 		w.odd(0, "", "Close: %v", err)
 	}
+
 	w.journal.write(event{What: closed, N: int64(time.Since(began))})
 }
 
@@ -212,9 +236,11 @@ func (w *worker) loop(ctx context.Context, rng *rand.Rand) {
 			pause(ctx, 10*time.Millisecond)
 			continue
 		}
+
 		if !w.call(ctx, rng) {
 			return
 		}
+
 		pause(ctx, exponential(rng, 6*time.Millisecond*w.Pace))
 	}
 }
@@ -236,6 +262,7 @@ func (w *worker) pulse(ctx context.Context) {
 		if late := now - last - int64(pulseEvery); late > int64(pulseLate) {
 			w.journal.write(event{At: last, What: stall, Text: "processor", N: late})
 		}
+
 		last = now
 	}
 }
@@ -256,6 +283,7 @@ func (w *worker) checkLibrary() {
 				found = append(found, stack)
 			}
 		}
+
 		return found
 	}
 	// A goroutine that has just reported its end may still run its last instructions.
@@ -278,11 +306,13 @@ func (w *worker) forgotten() (n int) {
 	if w.Topology == "" {
 		return 0
 	}
+
 	for _, stack := range stacks() {
 		if strings.Contains(stack, "rueidis.(*pipe)._background") {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -298,8 +328,10 @@ func within(d time.Duration, cond func() bool) bool {
 		if time.Now().After(deadline) {
 			return false
 		}
+
 		time.Sleep(5 * time.Millisecond)
 	}
+
 	return true
 }
 
@@ -307,6 +339,7 @@ func within(d time.Duration, cond func() bool) bool {
 func pause(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 	case <-ctx.Done():

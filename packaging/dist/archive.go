@@ -20,6 +20,7 @@ func modeOf(name string) fs.FileMode {
 	case "tmp/": // of the image
 		return 0o1777
 	}
+
 	return 0o644
 }
 
@@ -31,6 +32,7 @@ func (r *release) tarball(folder string, files map[string][]byte) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
+
 	w := tar.NewWriter(packed)
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		err := w.WriteHeader(&tar.Header{
@@ -39,10 +41,12 @@ func (r *release) tarball(folder string, files map[string][]byte) ([]byte, error
 		if err != nil {
 			return nil, err
 		}
+
 		if _, err := w.Write(files[name]); err != nil {
 			return nil, err
 		}
 	}
+
 	err = errors.Join(w.Close(), packed.Close())
 	return out.Bytes(), err
 }
@@ -58,10 +62,12 @@ func (r *release) zip(folder string, files map[string][]byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		if _, err := io.Copy(file, bytes.NewReader(files[name])); err != nil {
 			return nil, err
 		}
 	}
+
 	err := w.Close()
 	return out.Bytes(), err
 }

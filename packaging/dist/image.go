@@ -16,6 +16,7 @@ func (r *release) image(ctx context.Context, arch string, files map[string][]byt
 	if err != nil {
 		return err
 	}
+
 	data, err := r.tarball("", map[string][]byte{
 		"lockkeeper": files["lockkeeper"], "tmp/": nil, "etc/ssl/certs/ca-certificates.crt": certificates,
 		"licenses/LICENSE": files["LICENSE"], "licenses/" + notices: files[notices],
@@ -23,6 +24,7 @@ func (r *release) image(ctx context.Context, arch string, files map[string][]byt
 	if err != nil {
 		return err
 	}
+
 	return r.write("lockkeeper-"+r.version+"-image-"+arch+".tar.gz", data)
 }
 
@@ -33,19 +35,23 @@ func rootCertificates(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	bundle, err := os.ReadFile(filepath.Join(folder, "bundle.der"))
 	if err != nil {
 		return nil, err
 	}
+
 	roots, err := x509.ParseCertificates(bundle)
 	if err != nil {
 		return nil, fmt.Errorf("bundle.der: %w", err)
 	}
+
 	var text bytes.Buffer
 	for _, root := range roots {
 		if err := pem.Encode(&text, &pem.Block{Type: "CERTIFICATE", Bytes: root.Raw}); err != nil {
 			return nil, err
 		}
 	}
+
 	return text.Bytes(), nil
 }

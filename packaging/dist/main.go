@@ -37,6 +37,7 @@ func main() {
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+
 	r := release{program: "./cmd/lockkeeper", stamp: "github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli.stamp", out: *out, platforms: strings.Split(*list, ",")}
 	if err := r.make(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "dist:", err)
@@ -66,23 +67,28 @@ func (r *release) make(ctx context.Context) error {
 	if err := r.identify(ctx); err != nil {
 		return err
 	}
+
 	work, err := os.MkdirTemp("", "lockkeeper-dist-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(work)
+
 	common, err := r.common(ctx, work)
 	if err != nil {
 		return err
 	}
+
 	if err := r.clear(); err != nil {
 		return err
 	}
+
 	for _, platform := range slices.Sorted(slices.Values(r.platforms)) {
 		if err := r.platform(ctx, platform, maps.Clone(common), work); err != nil {
 			return err
 		}
 	}
+
 	return os.WriteFile(filepath.Join(r.out, "SHA256SUMS"), []byte(r.sums.String()), 0o644)
 }
 
@@ -92,31 +98,39 @@ func (r *release) platform(ctx context.Context, platform string, files map[strin
 	if !ok {
 		return fmt.Errorf("platform %q: write OS/ARCH, as linux/amd64", platform)
 	}
+
 	program, pack, extension := "lockkeeper", r.tarball, ".tar.gz"
 	if system == "windows" {
 		program, pack, extension = "lockkeeper.exe", r.zip, ".zip"
 	}
+
 	binary, err := r.build(ctx, system, arch, work)
 	if err != nil {
 		return err
 	}
+
 	if files[program], err = os.ReadFile(binary); err != nil {
 		return err
 	}
+
 	if files[notices], err = r.licenses(ctx, system, arch); err != nil {
 		return err
 	}
+
 	name := "lockkeeper-" + r.version + "-" + system + "-" + arch
 	data, err := pack(name+"/", files)
 	if err != nil {
 		return err
 	}
+
 	if err := r.write(name+extension, data); err != nil || system != "linux" {
 		return err
 	}
+
 	if err := r.packages(ctx, name, arch, files); err != nil {
 		return err
 	}
+
 	return r.image(ctx, arch, files)
 }
 
@@ -133,11 +147,13 @@ func (r *release) clear() error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range append(old, filepath.Join(r.out, "SHA256SUMS")) {
 		if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
+
 	return os.MkdirAll(r.out, 0o755)
 }
 
@@ -147,15 +163,18 @@ func (r *release) identify(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("a release is made from a clone of the repository: %w", err)
 	}
+
 	head, err := command(ctx, nil, "git", "log", "-1", "--format=%H %ct")
 	if err != nil {
 		return err
 	}
+
 	commit, seconds, _ := strings.Cut(head, " ")
 	unix, err := strconv.ParseInt(seconds, 10, 64)
 	if err != nil {
 		return fmt.Errorf("git log: %w", err)
 	}
+
 	r.version, r.commit, r.date = version, commit, time.Unix(unix, 0).UTC()
 	return nil
 }
@@ -182,6 +201,7 @@ func (r *release) common(ctx context.Context, work string) (map[string][]byte, e
 			if err != nil || d.IsDir() {
 				return err
 			}
+
 			text, err := os.ReadFile(path)
 			rel, _ := filepath.Rel(folder, path) // path is below the folder
 			files[filepath.ToSlash(filepath.Join(in, rel))] = text
@@ -193,20 +213,25 @@ func (r *release) common(ctx context.Context, work string) (map[string][]byte, e
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err := command(ctx, nil, binary, "man", man); err != nil {
 		return nil, err
 	}
+
 	for shell, name := range completions {
 		script, err := command(ctx, nil, binary, "completion", shell)
 		if err != nil {
 			return nil, err
 		}
+
 		files["completions/"+name] = []byte(script + "\n")
 	}
+
 	err = add(man, "man/man1")
 	for _, path := range []string{"docs", "packaging/systemd", "packaging/kubernetes", "packaging/schemas", "flush/lua/mark.lua", "LICENSE", "README.md", "CONTRIBUTING.md", "SECURITY.md"} {
 		err = errors.Join(err, add(path, path))
 	}
+
 	return files, err
 }
 
@@ -219,5 +244,6 @@ func command(ctx context.Context, env []string, name string, args ...string) (st
 	if err != nil {
 		return "", fmt.Errorf("%s %s: %w", name, strings.Join(args, " "), err)
 	}
+
 	return strings.TrimSpace(string(out)), nil
 }

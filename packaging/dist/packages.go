@@ -24,22 +24,27 @@ func (r *release) packages(ctx context.Context, name, arch string, files map[str
 	if files[copyright], err = os.ReadFile(copyright); err != nil {
 		return err
 	}
+
 	folder, err := os.MkdirTemp("", "lockkeeper-package-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(folder)
+
 	if err := unpack(folder, files); err != nil {
 		return err
 	}
+
 	config, err := filepath.Abs("packaging/nfpm.yaml")
 	if err != nil {
 		return err
 	}
+
 	nfpm, err := command(ctx, nil, "go", "-C", "packaging/tools", "tool", "-n", "nfpm")
 	if err != nil {
 		return err
 	}
+
 	env := []string{
 		"ARCH=" + arch, "VERSION=" + packageVersion(r.version, r.date), "SOURCE_DATE_EPOCH=" + strconv.FormatInt(r.date.Unix(), 10),
 	}
@@ -50,14 +55,17 @@ func (r *release) packages(ctx context.Context, name, arch string, files map[str
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("nfpm: %w\n%s", err, out)
 		}
+
 		data, err := os.ReadFile(target)
 		if err != nil {
 			return err
 		}
+
 		if err := r.write(name+"."+format, data); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -72,20 +80,25 @@ func unpack(folder string, files map[string][]byte) error {
 			if err != nil {
 				return err
 			}
+
 			w.Write(text) // into memory, like Close
 			w.Close()
 			path, text = path+".gz", packed.Bytes()
 		}
+
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			return err
 		}
+
 		if err := os.WriteFile(path, text, modeOf(name)); err != nil {
 			return err
 		}
+
 		if err := os.Chmod(path, modeOf(name)); err != nil { // whatever the umask is
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -100,15 +113,18 @@ func packageVersion(described string, date time.Time) string {
 	if m := afterTag.FindStringSubmatch(described); m != nil {
 		tag, suffix = "v"+m[1], "+"+m[2]+"."+m[3]
 	}
+
 	version, tagged := strings.CutPrefix(tag, "v")
 	if tagged {
 		version = strings.ReplaceAll(strings.Replace(version, "-", "~", 1), "-", ".") // v1.0.0-rc.1 is before v1.0.0
 	} else {
 		version = "0~" + date.Format("20060102150405") + ".g" + version
 	}
+
 	if changed {
 		suffix += "+dirty"
 	}
+
 	return version + suffix
 }
 
@@ -122,6 +138,7 @@ func (r *release) licenses(ctx context.Context, system, arch string) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
+
 	var text bytes.Buffer
 	text.WriteString("The lockkeeper program contains these Go modules. It also contains the runtime and the standard\n" +
 		"library of Go, which have the license of golang.org/x/sys.\n")
@@ -130,19 +147,23 @@ func (r *release) licenses(ctx context.Context, system, arch string) ([]byte, er
 		if !ok {
 			continue // the program has no dependencies
 		}
+
 		for _, pattern := range []string{"LICEN[CS]E*", "NOTICE*", "COPYING*"} {
 			paths, err := filepath.Glob(filepath.Join(folder, pattern))
 			if err != nil {
 				return nil, err
 			}
+
 			for _, path := range paths {
 				license, err := os.ReadFile(path)
 				if err != nil {
 					return nil, err
 				}
+
 				fmt.Fprintf(&text, "\n---- %s: %s\n\n%s\n", name, filepath.Base(path), bytes.TrimSpace(license))
 			}
 		}
 	}
+
 	return text.Bytes(), nil
 }

@@ -53,6 +53,7 @@ func (d *description) queue() lockkeeper.Queue {
 	if d.exists {
 		q.Held, q.Holder, q.Left = true, d.holder(), d.left
 	}
+
 	return q
 }
 
@@ -61,18 +62,22 @@ func (r *Reader) describe(ctx context.Context, keys ...string) ([]description, e
 	if len(keys) == 0 {
 		return nil, nil
 	}
+
 	// ElastiCache Serverless refuses a script without a key. A user may have rights only to the other library's keys.
 	reply, err := r.run(ctx, permittedScript, []string{r.locks.Prefix() + "foreign"}, keys)
 	if script.Denied(script.ErrorText(err)) {
 		reply, err = r.run(ctx, permittedScript, nil, keys)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	isPermitted, ok := script.Bools(reply, len(keys))
 	if !ok {
 		return nil, errUnexpectedReply
 	}
+
 	all := make([]description, len(keys))
 	var permitted []*description
 	for i, key := range keys {
@@ -81,6 +86,7 @@ func (r *Reader) describe(ctx context.Context, keys ...string) ([]description, e
 			permitted = append(permitted, &all[i])
 		}
 	}
+
 	return all, r.fill(ctx, permitted)
 }
 
@@ -93,6 +99,7 @@ func (r *Reader) fill(ctx context.Context, page []*description) error {
 			return err
 		}
 	}
+
 	errs := make([]error, len(page))
 	var requests sync.WaitGroup
 	for i, d := range page {
@@ -103,6 +110,7 @@ func (r *Reader) fill(ctx context.Context, page []*description) error {
 			}
 		})
 	}
+
 	requests.Wait()
 	return cmp.Or(errs...)
 }
@@ -112,28 +120,34 @@ func (r *Reader) fillTogether(ctx context.Context, page []*description) error {
 	for i, d := range page {
 		keys[i] = d.key
 	}
+
 	reply, err := r.run(ctx, describeScript, keys, nil)
 	if err != nil {
 		return err
 	}
+
 	list, _ := reply.([]any)
 	if len(list) != 1+len(page) {
 		return errUnexpectedReply
 	}
+
 	for i, d := range page {
 		fields, _ := list[1+i].([]any)
 		if len(fields) != 4 {
 			return errUnexpectedReply
 		}
+
 		left, texts := script.Number(fields[0]), script.Texts(fields)
 		d.exists, d.at, d.left = left != -2, time.UnixMicro(script.Number(list[0])), time.Duration(left)*time.Millisecond
 		d.keyType, d.clue, d.count = texts[1], texts[2], int(script.Number(fields[3]))
 	}
+
 	return nil
 }
 
 func (r *Reader) run(ctx context.Context, lua *script.Script, keys, args []string) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	return lua.Run(ctx, r.locks.Conn(), &r.dialect, keys, args)
 }

@@ -22,6 +22,7 @@ func Library(h lockkeeper.Holder) string {
 	if !h.Foreign {
 		return ""
 	}
+
 	library, _, _ := strings.Cut(h.Label, " ")
 	return library
 }
@@ -38,6 +39,7 @@ func (d *description) holder() lockkeeper.Holder {
 	case d.keyType == "zset":
 		h.Label = "Symfony"
 	}
+
 	return h
 }
 
@@ -46,6 +48,7 @@ func (d *description) redissonLabel() string {
 	if match == nil {
 		return ""
 	}
+
 	mode, client, thread := match[1], match[2], match[3]
 	label := "Redisson client " + client[:8]
 	switch {
@@ -54,12 +57,14 @@ func (d *description) redissonLabel() string {
 	case d.left < 0: // two UUIDs and a count are also a row of a shopping cart
 		return ""
 	}
+
 	switch {
 	case d.count > 1:
 		return fmt.Sprintf("%s (1 of %d readers)", label, d.count)
 	case mode == "read":
 		return label + " (reader)"
 	}
+
 	return label
 }
 
@@ -69,10 +74,12 @@ func (d *description) shedLockHolder() (label string, since time.Time) {
 	if match == nil {
 		return "", time.Time{}
 	}
+
 	since, err := time.Parse(time.RFC3339, match[1])
 	if err != nil {
 		return "", time.Time{}
 	}
+
 	return "ShedLock " + match[2], since
 }
 
@@ -90,5 +97,6 @@ func (d *description) readCommand() []string {
 	case "set":
 		return []string{"SRANDMEMBER", d.key, "10"}
 	}
+
 	return []string{"TYPE", d.key}
 }

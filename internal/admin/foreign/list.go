@@ -33,10 +33,12 @@ func (s *Search) Notes() (notes []string) {
 		notes = append(notes, "this Redis user has no permission for "+text.Count(s.deniedKeys, "key that matches", "keys that match")+
 			", so locks may be missing; it needs access to the library's keys, such as ~job-lock:*")
 	}
+
 	if s.unreadHashes > 0 {
 		notes = append(notes, "this Redis user can't tell whether Redisson holds "+text.Count(s.unreadHashes, "hash", "hashes")+
 			"; it needs +hlen and +hgetall")
 	}
+
 	return notes
 }
 
@@ -50,10 +52,12 @@ func (r *Reader) List(ctx context.Context, s *Search) iter.Seq2[lockkeeper.Queue
 			if err == nil {
 				locks, err = r.readLocks(ctx, s, keys)
 			}
+
 			if err != nil {
 				yield(lockkeeper.Queue{}, unavailable("list", s.Pattern, err))
 				return
 			}
+
 			for _, q := range locks {
 				if !yield(q, nil) {
 					return
@@ -69,6 +73,7 @@ func (r *Reader) readLocks(ctx context.Context, s *Search, keys []string) (locks
 	if err != nil {
 		return nil, err
 	}
+
 	for _, d := range descriptions {
 		switch {
 		case d.isDenied:
@@ -76,12 +81,14 @@ func (r *Reader) readLocks(ctx context.Context, s *Search, keys []string) (locks
 		case d.count < 0:
 			s.unreadHashes++
 		}
+
 		q, id := d.queue(), maphash.String(s.seed, d.key)
 		if q.Held && !d.isOwnLock() && (s.AnyKey || Library(q.Holder) != "") && !s.found[id] {
 			s.found[id] = true
 			locks = append(locks, q)
 		}
 	}
+
 	return locks, r.countWaiters(ctx, locks)
 }
 
@@ -100,29 +107,36 @@ func (r *Reader) pages(ctx context.Context, pattern string) iter.Seq2[[]string, 
 			if !r.isBesideOwnLocks(pattern) {
 				yield([]string{pattern}, nil)
 			}
+
 			return
 		}
+
 		scanner, ok := r.locks.Conn().(lockkeeper.Scanner)
 		if !ok {
 			yield(nil, errors.New("this Redis client can't list keys"))
 			return
 		}
+
 		var page []string
 		for key, err := range script.Scan(ctx, scanner, pattern) {
 			if err != nil {
 				yield(nil, err)
 				return
 			}
+
 			if !r.isBesideOwnLocks(key) {
 				page = append(page, key)
 			}
+
 			if len(page) == PageKeys {
 				if !yield(page, nil) {
 					return
 				}
+
 				page = nil
 			}
 		}
+
 		yield(page, nil)
 	}
 }

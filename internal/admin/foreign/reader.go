@@ -26,22 +26,28 @@ func (r *Reader) Queue(ctx context.Context, key string, maxWaiters int) (lockkee
 	if err := r.fillTogether(ctx, []*description{&d}); err != nil {
 		return lockkeeper.Queue{}, unavailable("inspect", key, err)
 	}
+
 	queues := []lockkeeper.Queue{d.queue()}
 	if err := r.countWaiters(ctx, queues); err != nil {
 		return lockkeeper.Queue{}, unavailable("inspect", key, err)
 	}
+
 	if !d.isOwnLock() && queues[0].Length == 0 {
 		return queues[0], nil
 	}
+
 	unprefixed, err := lockkeeper.New(r.locks.Conn(), lockkeeper.Config{Prefix: lockkeeper.NoPrefix, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return lockkeeper.Queue{}, err
 	}
+
 	defer func() { _ = unprefixed.Close(ctx) }() // it holds no lock
+
 	q, err := unprefixed.Queue(ctx, key, maxWaiters)
 	if q.Holder.Foreign {
 		q.Holder = d.holder()
 	}
+
 	return q, err
 }
 
@@ -54,9 +60,11 @@ func (r *Reader) NameHolders(ctx context.Context, locks ...*lockkeeper.Queue) {
 		for i, q := range page {
 			descriptions[i] = &description{key: r.locks.Prefix() + q.Name}
 		}
+
 		if r.fill(ctx, descriptions) != nil {
 			return
 		}
+
 		for i, q := range page {
 			q.Holder = descriptions[i].holder()
 		}
@@ -68,6 +76,7 @@ func (r *Reader) FindHolder(ctx context.Context, key string) (holder lockkeeper.
 	if descriptions, err := r.describe(ctx, key); err == nil {
 		holder = descriptions[0].holder()
 	}
+
 	return holder, Library(holder) != ""
 }
 
@@ -84,15 +93,18 @@ func (r *Reader) countWaiters(ctx context.Context, locks []lockkeeper.Queue) err
 	for i := range locks {
 		keys[i] = core.LockKeys(locks[i].Name)[2]
 	}
+
 	lines, err := r.describe(ctx, keys...)
 	if err != nil {
 		return err
 	}
+
 	for i, line := range lines {
 		if line.keyType == "zset" && canBeName(locks[i].Name) {
 			locks[i].Length = line.count
 		}
 	}
+
 	return nil
 }
 

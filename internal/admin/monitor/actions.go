@@ -42,6 +42,7 @@ func (c *Collector) AddAction(ctx context.Context, a *Action) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = recordScript.Run(ctx, c.locks.Conn(), &c.dialect, []string{keyspace.Actions(c.locks.Prefix())}, []string{string(kept), strconv.Itoa(MaxActions)})
 	return err
 }
@@ -53,6 +54,7 @@ func (c *Collector) Actions(ctx context.Context, most int) Reading[[]Action] {
 		if err != nil {
 			return nil, err
 		}
+
 		list, _ := reply.([]any)
 		actions := make([]Action, 0, len(list))
 		for i := len(list) - 1; i >= 0; i-- {
@@ -64,6 +66,7 @@ func (c *Collector) Actions(ctx context.Context, most int) Reading[[]Action] {
 				actions = append(actions, a)
 			}
 		}
+
 		return actions, nil
 	})
 }

@@ -20,6 +20,7 @@ func JobColumns(schedules ...*Schedule) []string {
 			return append(columns, "SOURCE")
 		}
 	}
+
 	return columns
 }
 
@@ -32,6 +33,7 @@ func (s *Schedule) Cells(j *schedule.JobStatus, zone *time.Location) []string {
 	} else if run != nil {
 		last = fmt.Sprintf("%s, started %s ago", run.Outcome, text.Duration(s.Since(run.Started)))
 	}
+
 	return []string{next, in, s.now(j), last, cmp.Or(j.Source, "-")}
 }
 
@@ -46,10 +48,12 @@ func (s *Schedule) next(j *schedule.JobStatus, zone *time.Location) (next, in st
 	case j.Next.IsZero():
 		return "never", "-"
 	}
+
 	next = text.Moment(j.Next.In(zone), s.At)
 	if !j.Next.After(s.At) {
 		return next, "now"
 	}
+
 	return next, text.Duration(j.Next.Sub(s.At))
 }
 
@@ -82,6 +86,7 @@ func (s *Schedule) Activity(j *schedule.JobStatus) Activity {
 	case j.Leader:
 		return Leading
 	}
+
 	return Locked
 }
 
@@ -96,10 +101,12 @@ func (s *Schedule) now(j *schedule.JobStatus) string {
 		if j.Stop != nil {
 			return j.Holder.Who + " is stopping it"
 		}
+
 		again := ""
 		if j.IsRepeated() {
 			again = " again"
 		}
+
 		return fmt.Sprintf("running%s on %s for %s", again, j.Holder.Who, text.Duration(s.Since(j.Running.Started)))
 	case Retrying:
 		return fmt.Sprintf("%s will retry in %s", j.Holder.Who, text.Duration(max(0, j.Retry.Sub(s.At))))
@@ -108,6 +115,7 @@ func (s *Schedule) now(j *schedule.JobStatus) string {
 	case Locked:
 		return j.Holder.Who + " holds its lock"
 	}
+
 	return "-"
 }
 
@@ -117,6 +125,7 @@ func (s *Schedule) Zone(j *schedule.JobStatus) *time.Location {
 	if zone := zoneOf(j); zone != nil {
 		return zone
 	}
+
 	return s.zone
 }
 
@@ -125,10 +134,12 @@ func zoneOf(j *schedule.JobStatus) *time.Location {
 	if !strings.HasPrefix(j.When, "cron ") {
 		return nil
 	}
+
 	zone, err := time.LoadLocation(j.When[strings.LastIndex(j.When, " ")+1:])
 	if err != nil { // this machine does not know the time zone
 		return nil
 	}
+
 	return zone
 }
 
@@ -139,5 +150,6 @@ func IsRetry(history []schedule.Run, i int) bool {
 	if i+1 < len(history) && history[i+1].Triggered == run.Triggered && history[i+1].Scheduled.Equal(run.Scheduled) {
 		return true
 	}
+
 	return schedulerules.ParseAttempt(run.Error) > 1
 }

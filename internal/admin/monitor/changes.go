@@ -54,18 +54,22 @@ func (e *Event) Line(describe func(lockkeeper.Holder) string) string {
 		if IsTicket(e.then) {
 			lost = fmt.Sprintf("%s was lost by %s, which was not adopted in time", name, HolderLabel(e.then))
 		}
+
 		if e.Holder != nil {
 			lost += "; " + describe(e.now) + " now holds it"
 		}
+
 		return lost
 	case EventGone:
 		if IsSharer(e.then) {
 			return fmt.Sprintf("%s is no longer held by %s", name, HolderName(e.then))
 		}
+
 		return fmt.Sprintf("%s is free; last held by %s", name, HolderName(e.then))
 	case EventNoAnswer:
 		return e.Error
 	}
+
 	return fmt.Sprintf("Redis is responding again after %s", text.Duration(text.FromSeconds(e.Silence)))
 }
 
@@ -86,12 +90,15 @@ func (w *Watch) Took(locks []lockkeeper.Queue, err error, asked, now time.Time) 
 			w.outage = Event{At: now.UTC(), Event: EventNoAnswer, Error: text.Line(err.Error())}
 			events = append(events, w.outage)
 		}
+
 		return events
 	}
+
 	isBlind := !w.Silent.IsZero()
 	if isBlind {
 		events = append(events, Event{At: now.UTC(), Event: EventAnswers, Silence: text.Seconds(now.Sub(w.Silent))})
 	}
+
 	w.Silent = time.Time{}
 	return append(events, w.ledger.Enter(locks, asked, now, isBlind)...)
 }
@@ -103,10 +110,12 @@ func (w *Watch) Now(now time.Time) []Event {
 	for _, seen := range w.ledger.seen {
 		locks = append(locks, seen.lock)
 	}
+
 	events := (&Ledger{}).Enter(locks, now, now, false)
 	if !w.Silent.IsZero() {
 		events = append(events, w.outage)
 	}
+
 	return events
 }
 
@@ -140,21 +149,25 @@ func (l *Ledger) Enter(locks []lockkeeper.Queue, asked, now time.Time, blind boo
 		if known := l.seen[q.Name]; known != nil {
 			before = known.holds
 		}
+
 		lock := newSeenLock(q, asked, before)
 		seen[q.Name] = lock
 		if l.seen != nil {
 			events = append(events, compareHolds(before, lock.holds, q, now, blind)...)
 			continue
 		}
+
 		for n := range lock.holds {
 			events = append(events, newEvent(EventHeld, now, q, nil, &lock.holds[n]))
 		}
 	}
+
 	for name, before := range l.seen {
 		if seen[name] == nil {
 			events = append(events, compareHolds(before.holds, nil, &lockkeeper.Queue{State: lockkeeper.State{Name: name}}, now, blind)...)
 		}
 	}
+
 	l.seen = seen
 	slices.SortStableFunc(events, func(a, b Event) int { return cmp.Compare(a.Name, b.Name) })
 	return events
@@ -170,11 +183,14 @@ func newSeenLock(q *lockkeeper.Queue, asked time.Time, before []seenHold) *seenL
 			hold.most = 0 // it may have been renewed since
 			seen.holds = append(seen.holds, hold)
 		}
+
 		return seen
 	}
+
 	for _, hold := range Holds(q) {
 		seen.holds = append(seen.holds, seenHold{hold, &seen.lock, asked, hold.Left})
 	}
+
 	return seen
 }
 
@@ -185,6 +201,7 @@ func compareHolds(before, after []seenHold, q *lockkeeper.Queue, now time.Time, 
 	for i := range before {
 		ended[before[i].Holder.Owner] = &before[i]
 	}
+
 	var begun []*seenHold
 	for i := range after {
 		hold := &after[i]
@@ -195,11 +212,13 @@ func compareHolds(before, after []seenHold, q *lockkeeper.Queue, now time.Time, 
 			begun = append(begun, hold)
 		}
 	}
+
 	for i := range before {
 		old := &before[i]
 		if ended[old.Holder.Owner] == nil {
 			continue
 		}
+
 		event := old.end(now, blind)
 		var next *seenHold
 		if n := slices.IndexFunc(begun, old.isFollowedBy); n >= 0 {
@@ -208,11 +227,14 @@ func compareHolds(before, after []seenHold, q *lockkeeper.Queue, now time.Time, 
 				event = EventHandedOver
 			}
 		}
+
 		events = append(events, newEvent(event, now, q, old, next))
 	}
+
 	for _, hold := range begun {
 		events = append(events, newEvent(EventTaken, now, q, nil, hold))
 	}
+
 	return events
 }
 
@@ -229,6 +251,7 @@ func (h *seenHold) end(now time.Time, blind bool) string {
 	case blind || mayHaveExpired:
 		return EventGone
 	}
+
 	return EventReleased
 }
 
@@ -238,8 +261,10 @@ func newEvent(event string, at time.Time, q *lockkeeper.Queue, before, after *se
 	if before != nil {
 		e.Before, e.then = newLockHolder(before.lock, before.Hold), before.Holder
 	}
+
 	if after != nil {
 		e.Holder, e.now = newLockHolder(after.lock, after.Hold), after.Holder
 	}
+
 	return e
 }

@@ -31,6 +31,7 @@ func (s *Schedule) CheckJob(name string) Verdict {
 	if v.Text != "" || i < 0 {
 		return v
 	}
+
 	v.Text = fmt.Sprintf("%s: %s %s", StateOK, name, s.progress(&s.Jobs[i]))
 	return v
 }
@@ -45,6 +46,7 @@ func (s *Schedule) progress(j *schedule.JobStatus) string {
 	case j.Running != nil:
 		return "has been running for " + text.Duration(s.Since(j.Running.Started)) + ", and has not succeeded yet"
 	}
+
 	return "has not run yet"
 }
 
@@ -55,9 +57,11 @@ func (s *Schedule) verdict(concerns func(State) bool) Verdict {
 			first = state
 		}
 	}
+
 	if first == nil {
 		return Verdict{OK: true}
 	}
+
 	return Verdict{!first.Fails, first.Line()}
 }
 
@@ -88,14 +92,17 @@ func (s *Flush) verdict(lagLimit, scanLimit time.Duration) Verdict {
 	if state.Name == StateOK { // the lag is normal for the job, but too high for the caller
 		state = State{Name: StateBehind, Text: s.Remaining()}
 	}
+
 	limit := scanLimit
 	if isLagging {
 		limit = lagLimit
 	}
+
 	line := fmt.Sprintf("%s; the limit is %s", state.Line(), text.Duration(limit))
 	if interval := s.expectedInterval(); lagLimit < interval {
 		line += fmt.Sprintf(", which is less than the flush interval (%s): raise or omit --max-age or max_age", text.Duration(interval))
 	}
+
 	return Verdict{false, line}
 }
 
@@ -103,6 +110,7 @@ func (s *Flush) exceeds(lagLimit, scanLimit time.Duration) (isLagging, isScanLat
 	if s.IsReplaced() {
 		return false, false
 	}
+
 	_, overdue := s.overdueScan()
 	return s.oldest() > lagLimit, overdue > scanLimit
 }
@@ -113,6 +121,7 @@ func (s *Flush) failOverdueStates() {
 	if s.expectedInterval() == 0 && s.States[0].Name == StateBehind {
 		isLagging = false // the job may just be sleeping: workers before 0.8 and custom loops report no interval
 	}
+
 	failsOnlyByDelay := (isLagging || isScanLate) && !slices.ContainsFunc(s.States, State.needsOperator)
 	for i := range s.States {
 		state := &s.States[i]
@@ -133,6 +142,7 @@ func (o *Overview) Summary() []State {
 	if len(o.States) == 0 {
 		return []State{{Name: StateOK, Text: "nothing needs your attention"}}
 	}
+
 	return WithoutImplied(o.States)
 }
 
@@ -142,5 +152,6 @@ func CheckLock(q *lockkeeper.Queue, held bool) Verdict {
 	if q.Held {
 		line = fmt.Sprintf("%s is held by %s", text.QuoteName(q.Name), HoldersLine(q))
 	}
+
 	return Verdict{q.Held == held, line}
 }

@@ -63,6 +63,7 @@ func NewCollector(locks *lockkeeper.Client) *Collector {
 	if locks.Prefix() != lockkeeper.DefaultPrefix {
 		commands.Flags = []string{"--prefix", locks.Prefix()}
 	}
+
 	return &Collector{
 		Commands:  commands,
 		locks:     locks,
@@ -109,16 +110,19 @@ func (c *Collector) Schedule(ctx context.Context, name string) Reading[*Schedule
 		if x.At.IsZero() {
 			return nil, x.Err
 		}
+
 		jobs, ok := x.Value.schedules[name]
 		if !ok {
 			return nil, notFoundError{fmt.Errorf("schedule %q not found in Redis", name)}
 		}
+
 		s, err := c.readSchedule(ctx, name, jobs)
 		if err == nil {
 			c.mu.Lock()
 			c.zones[name] = s.zone
 			c.mu.Unlock()
 		}
+
 		return s, err
 	})
 }
@@ -130,11 +134,13 @@ func (c *Collector) Job(ctx context.Context, name, job string) Reading[*Schedule
 		if err == nil && len(s.Jobs) == 0 {
 			err = notFoundError{fmt.Errorf("job %q of schedule %q not found in Redis", job, name)}
 		}
+
 		if err == nil && zoneOf(&s.Jobs[0]) == nil { // as in the list of all jobs
 			c.mu.Lock()
 			s.zone = cmp.Or(c.zones[name], s.zone)
 			c.mu.Unlock()
 		}
+
 		return s, err
 	})
 }
@@ -146,6 +152,7 @@ func (c *Collector) JobNames(ctx context.Context, schedule string) Reading[[]str
 	if x.Value != nil {
 		r.Value = x.Value.schedules[schedule]
 	}
+
 	return r
 }
 
@@ -154,18 +161,21 @@ func (c *Collector) readSchedule(ctx context.Context, name string, jobs []string
 	if err != nil {
 		return nil, notFoundError{err}
 	}
+
 	s, err := settled(ctx, c.cache, o.Status, func(s schedule.Status) bool {
 		return len(s.Members) > 0 && !slices.ContainsFunc(s.Jobs, func(j schedule.JobStatus) bool { return j.Late() && !hasFailed(&j) })
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	// Processes report their jobs every few seconds, and less often if there are many. Redis
 	// still has jobs that were removed from the file.
 	most := time.Minute + time.Duration(len(jobs)/500)*10*time.Second
 	if len(s.Members) == 0 {
 		most = forgetAfter
 	}
+
 	s.Jobs = slices.DeleteFunc(s.Jobs, func(j schedule.JobStatus) bool {
 		isUnable := slices.ContainsFunc(s.Members, func(m schedule.Member) bool { return m.Unable[j.Name] != "" })
 		return !isUnable && s.Time.Sub(j.Seen) > most
@@ -189,17 +199,21 @@ func compareSources(a, b schedule.JobStatus) int {
 func (c *Collector) observer(name string, jobs []string) (*observer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if o := c.observers[name]; o != nil && slices.Equal(o.jobs, jobs) {
 		return o, nil
 	}
+
 	s, err := schedule.NewObserver(c.locks, name, jobs...)
 	if err != nil {
 		return nil, err
 	}
+
 	o := &observer{jobs, s}
 	if len(jobs) > 1 { // an observer of one job costs nothing, and callers can ask for any name
 		c.observers[name] = o
 	}
+
 	return o, nil
 }
 
@@ -210,12 +224,14 @@ func (c *Collector) Runs(ctx context.Context, name, job string, most int) Readin
 		if err != nil {
 			return nil, notFoundError{err}
 		}
+
 		runs, err := o.History(ctx, job, most)
 		if len(runs) == 0 && err == nil {
 			if known := c.Job(ctx, name, job); errors.Is(known.Err, ErrNotFound) {
 				return nil, known.Err
 			}
 		}
+
 		return append([]schedule.Run{}, runs...), err // no runs are [], and not null
 	})
 }
@@ -227,31 +243,38 @@ func (c *Collector) Flush(ctx context.Context, job string) Reading[*Flush] {
 		if x := c.index(ctx); !x.At.IsZero() {
 			tables = x.Value.flushes[job]
 		}
+
 		e, err := flush.NewObserver(c.locks.Conn(), c.prefix(), job, tables...)
 		if err != nil {
 			return nil, notFoundError{err}
 		}
+
 		lock, err := settled(ctx, c.cache, func(ctx context.Context) (lockkeeper.Queue, error) {
 			return c.locks.Queue(ctx, flush.LockName(job), 0)
 		}, func(lock lockkeeper.Queue) bool { return lock.Held })
 		if err != nil {
 			return nil, err
 		}
+
 		s, err := e.Status(ctx)
 		if err != nil {
 			return nil, err
 		}
+
 		if !lock.Held && s.Epoch == 0 && s.Dirty == 0 && len(s.Members) == 0 && s.Emptied == nil {
 			return nil, notFoundError{fmt.Errorf("flush job %q not found in Redis", job)}
 		}
+
 		f := NewFlush(FlushFile("", 0).WithCommands(c.Commands), job, s, lock.State, time.Now())
 		f.inLine = lock.Length
 		f.ReadParkedCauses(ctx, e, maxParkedCauses)
 		c.mu.Lock()
 		defer c.mu.Unlock()
+
 		if c.meters[job] == nil {
 			c.meters[job] = &Meter{}
 		}
+
 		c.meters[job].Add(f)
 		return f, nil
 	})
@@ -270,6 +293,7 @@ func (c *Collector) Parked(ctx context.Context, job string, most int) Reading[[]
 		if err != nil {
 			return nil, notFoundError{err}
 		}
+
 		list := []flush.Parked{}
 		err = e.EachParked(ctx, func(p flush.Parked) bool {
 			list = append(list, p)
@@ -301,10 +325,12 @@ func firstLocks(locks iter.Seq2[lockkeeper.Queue, error], most int) ([]Lock, err
 		if err != nil {
 			return nil, err
 		}
+
 		if list = append(list, NewLock(&q)); len(list) == most {
 			break
 		}
 	}
+
 	slices.SortFunc(list, func(a, b Lock) int { return strings.Compare(a.Name, b.Name) })
 	return list, nil
 }

@@ -31,6 +31,7 @@ func (s *State) withDecision(d Decision) *State {
 	for _, c := range d.Choices {
 		s.Ways = append(s.Ways, c.String())
 	}
+
 	return s
 }
 
@@ -39,12 +40,14 @@ func (d *Decision) lines() (lines []string) {
 	for _, detail := range d.Details {
 		lines = append(lines, "  "+text.Line(detail))
 	}
+
 	for _, c := range d.Choices {
 		lines = append(lines, "", "  "+text.Line(c.When), "  "+text.Line(c.Cost))
 		if c.Command != "" {
 			lines = append(lines, "      "+text.Line(c.Command))
 		}
 	}
+
 	return lines
 }
 

@@ -40,9 +40,12 @@ func (c *Collector) Events(ctx context.Context, tell func([]Event) error) error 
 	if err := c.subscribe(events); err != nil {
 		return err
 	}
+
 	defer c.feed.leave(events)
+
 	quiet := time.NewTicker(quietFor)
 	defer quiet.Stop()
+
 	for {
 		select {
 		case <-quiet.C:
@@ -55,6 +58,7 @@ func (c *Collector) Events(ctx context.Context, tell func([]Event) error) error 
 			if !ok {
 				return errBehind
 			}
+
 			if err := tell(list); err != nil {
 				return err
 			}
@@ -65,26 +69,32 @@ func (c *Collector) Events(ctx context.Context, tell func([]Event) error) error 
 func (c *Collector) subscribe(events chan []Event) error {
 	c.cache.mu.Lock() // no look begins after close
 	defer c.cache.mu.Unlock()
+
 	if err := c.cache.ctx.Err(); err != nil {
 		return err
 	}
+
 	f := &c.feed
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	f.subscribers[events] = true
 	if f.looked {
 		events <- f.watch.Now(time.Now())
 	}
+
 	if !f.isLooking {
 		f.isLooking = true
 		c.cache.reads.Go(func() { c.look(c.cache.ctx) })
 	}
+
 	return nil
 }
 
 func (f *feed) leave(events chan []Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	delete(f.subscribers, events)
 }
 
@@ -99,8 +109,10 @@ func (c *Collector) look(ctx context.Context) {
 				failure = err
 				break
 			}
+
 			locks = append(locks, q)
 		}
+
 		now := time.Now()
 		if !c.feed.tell(locks, failure, began, now) || backoff.Sleep(ctx, max(watchEvery, watchShare*now.Sub(began)), nil) != nil {
 			return
@@ -112,15 +124,18 @@ func (c *Collector) look(ctx context.Context) {
 func (f *feed) tell(locks []lockkeeper.Queue, err error, asked, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if len(f.subscribers) == 0 {
 		f.isLooking, f.looked, f.watch = false, false, Watch{}
 		return false
 	}
+
 	events := f.watch.Took(locks, err, asked, now)
 	f.looked = f.looked || err == nil
 	if len(events) == 0 {
 		return true
 	}
+
 	for subscriber := range f.subscribers {
 		select {
 		case subscriber <- events:
@@ -129,5 +144,6 @@ func (f *feed) tell(locks []lockkeeper.Queue, err error, asked, now time.Time) b
 			delete(f.subscribers, subscriber)
 		}
 	}
+
 	return true
 }

@@ -126,6 +126,7 @@ func NewFlush(of Origin, job string, s flush.Status, lock lockkeeper.State, now 
 	for i, role := range status.progress.Roles {
 		status.Processes[i].Role = string(role)
 	}
+
 	status.Judge()
 	return status
 }
@@ -160,20 +161,25 @@ func copyFlush(s flush.Status, lock lockkeeper.State, now time.Time) *Flush {
 	for _, b := range s.Backlogs {
 		status.Backlogs = append(status.Backlogs, FlushBacklog{b.Table, b.Entries, text.Seconds(b.Oldest)})
 	}
+
 	for _, h := range s.Held {
 		status.Held = append(status.Held, FlushHeld{h.Table, h.Keys, text.Seconds(h.Oldest)})
 	}
+
 	for _, p := range s.Pauses {
 		status.Pauses = append(status.Pauses, FlushPause{p, text.Seconds(max(0, now.Sub(p.Since)))})
 	}
+
 	for i := range s.Members {
 		m := &s.Members[i]
 		status.Refused += m.Refused
 		status.Processes = append(status.Processes, newFlushProcess(m, &s))
 	}
+
 	if lock.Held {
 		status.Active = newFlushLeader(lock)
 	}
+
 	return status
 }
 
@@ -188,6 +194,7 @@ func newFlushLeader(lock lockkeeper.State) *FlushLeader {
 	if lock.Holder.Foreign {
 		leader.Label = lock.Holder.String()
 	}
+
 	return leader
 }
 
@@ -216,6 +223,7 @@ func newFlushProcess(m *flush.Member, s *flush.Status) FlushProcess {
 	if flushstate.IsLegacyPause(m.Trouble, m.TroubleSource) {
 		p.Trouble = "" // a pause is no trouble, and is reported elsewhere
 	}
+
 	return p
 }
 
@@ -233,6 +241,7 @@ func (p *FlushProcess) Is() string {
 	case p.Ready:
 		return "standby, ready"
 	}
+
 	return "standby, NOT READY"
 }
 
@@ -251,9 +260,11 @@ func (s *Flush) Standbys() int {
 			n++
 		}
 	}
+
 	if len(s.Processes) == 0 {
 		return s.inLine
 	}
+
 	return n
 }
 
@@ -266,6 +277,7 @@ func (s *Flush) Worker() *FlushProcess {
 			latest = p
 		}
 	}
+
 	return latest
 }
 
@@ -274,6 +286,7 @@ func (s *Flush) Interval() time.Duration {
 	if worker := s.Worker(); worker != nil {
 		return text.FromSeconds(worker.IntervalSeconds).Round(time.Microsecond)
 	}
+
 	return 0
 }
 
@@ -283,6 +296,7 @@ func (s *Flush) expectedInterval() time.Duration {
 	for i := range s.Processes {
 		longest = max(longest, s.Processes[i].IntervalSeconds)
 	}
+
 	return cmp.Or(s.Interval(), text.FromSeconds(longest), s.of.interval)
 }
 
@@ -294,6 +308,7 @@ func (s *Flush) ScanIntervals() (sentences []string) {
 			sentences = append(sentences, fmt.Sprintf("%s is scanned every %s, so a change can take that long to be detected", text.Line(mapping), interval))
 		}
 	}
+
 	slices.Sort(sentences)
 	return sentences
 }

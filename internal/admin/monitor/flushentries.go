@@ -25,6 +25,7 @@ func (s *Flush) Entries() (n int) {
 	for _, b := range s.Backlogs {
 		n += b.Entries
 	}
+
 	return n
 }
 
@@ -33,6 +34,7 @@ func (s *Flush) Scans() []flush.ScanResult {
 	if w := s.Worker(); w != nil {
 		return w.Scans
 	}
+
 	return nil
 }
 
@@ -57,6 +59,7 @@ func (s *Flush) Amount() string {
 	case s.Dirty > 0:
 		return text.Count(s.Dirty, "key pending", "keys pending")
 	}
+
 	return ""
 }
 
@@ -65,9 +68,11 @@ func (s *Flush) isOldestKnown() bool {
 	if s.OldestSeconds > 0 {
 		return true
 	}
+
 	if s.Unaged > 0 {
 		return false
 	}
+
 	return s.Amount() != "" || !s.Polls || s.isPolling()
 }
 
@@ -83,6 +88,7 @@ func (s *Flush) OldestChange() string {
 	case s.isPolling():
 		return "none as of the last scan"
 	}
+
 	return "unknown"
 }
 
@@ -94,6 +100,7 @@ func (s *Flush) Remaining() string {
 	case s.Polls:
 		return "backlog unknown"
 	}
+
 	return "nothing pending"
 }
 
@@ -103,9 +110,11 @@ func (s *Flush) ParkedNoun() string {
 	if s.Polls {
 		one, many = "entry", "entries"
 	}
+
 	if s.Parked == 1 {
 		return one
 	}
+
 	return many
 }
 
@@ -115,9 +124,11 @@ func (s *Flush) IgnoredNote() string {
 	for _, scan := range s.Scans() {
 		n += scan.Ignored
 	}
+
 	if n == 0 {
 		return ""
 	}
+
 	return "; " + text.Count(n, "entry matches no mapping and remains", "entries match no mapping and remain") + " in Redis"
 }
 
@@ -126,6 +137,7 @@ func (s *Flush) StateNamed(name string) *State {
 	if i := slices.IndexFunc(s.States, func(state State) bool { return state.Name == name }); i >= 0 {
 		return &s.States[i]
 	}
+
 	return nil
 }
 
@@ -142,6 +154,7 @@ func (s *Flush) hasFoundNoKeys() bool {
 	if w == nil || len(w.Scans) == 0 || w.Total != (flush.Stats{}) || s.Amount() != "" {
 		return false
 	}
+
 	return !slices.ContainsFunc(w.Scans, func(scan flush.ScanResult) bool { return scan.Keys > 0 || scan.Trouble != "" })
 }
 
@@ -152,6 +165,7 @@ func (s *Flush) describeDrops() string {
 	if w == nil || w.Total.Dropped == 0 || w.Total.Upserts > 0 {
 		return ""
 	}
+
 	return "; the active worker has written no rows, and dropped " + text.Count(w.Total.Dropped, "value", "values") + " without a matching row"
 }
 
@@ -162,12 +176,14 @@ func (s *Flush) UnmatchedNotes() (notes []string) {
 		if scan.Unmatched > 0 {
 			notes = append(notes, DescribeUnmatched(scan.Table, scan.Unmatched, scan.UnmatchedExample))
 		}
+
 		if scan.WhyNoKeys != "" {
 			notes = append(notes, scan.Table+": "+text.Line(scan.WhyNoKeys))
 		} else if foundNoKeys {
 			notes = append(notes, scan.Table+": the last scan found no matching Redis keys; if you expect some, check the pattern and the database number in the Redis URL")
 		}
 	}
+
 	slices.Sort(notes)
 	return notes
 }
@@ -179,13 +195,16 @@ func (s *Flush) DiscardNotes() (notes []string) {
 	if w == nil {
 		return nil
 	}
+
 	for mapping, names := range w.Discarded {
 		var quoted []string
 		for _, name := range names {
 			quoted = append(quoted, strconv.Quote(name))
 		}
+
 		notes = append(notes, fmt.Sprintf("%s: take discards unmapped fields: %s; to keep a field, map it to a column", text.Line(mapping), strings.Join(quoted, ", ")))
 	}
+
 	slices.Sort(notes)
 	return notes
 }
@@ -197,11 +216,13 @@ func (s *Flush) Advice() (sentences []string) {
 			sentences = append(sentences, text.Line(mapping)+": "+flushstate.UnmarkedAdvice)
 		}
 	}
+
 	for _, scan := range s.Scans() {
 		if scan.Advice != "" {
 			sentences = append(sentences, scan.Table+": "+text.Line(scan.Advice))
 		}
 	}
+
 	slices.Sort(sentences)
 	return sentences
 }
@@ -211,5 +232,6 @@ func DescribeUnmatched(table string, keys int, example string) string {
 	if keys == 1 {
 		return fmt.Sprintf("1 key has the same prefix as mapping %s but matches no mapping: %s", table, text.QuoteName(example))
 	}
+
 	return fmt.Sprintf("%d keys have the same prefix as mapping %s but match no mapping, for example %s", keys, table, text.QuoteName(example))
 }

@@ -25,6 +25,7 @@ func SummarizeHalt(reason flushstate.Reason, job string, gap *flush.Gap) string 
 	case gap.Older == flushstate.OlderDatabase:
 		return "the database has reverted to older data, so " + job + " has halted its take mappings"
 	}
+
 	return "Redis has reverted to older data, so " + job + " has halted its take mappings"
 }
 
@@ -40,10 +41,12 @@ func (s *Flush) describeHalt(reason flushstate.Reason) *State {
 	if reason == flushstate.Restored && s.Emptied != nil {
 		return &State{Name: StateRestored, Text: d.Summary, IsImplied: true}
 	}
+
 	state := &State{Name: StateEmptied, Text: d.Summary + ". " + strings.TrimSuffix(strings.Join(d.Details, " "), "."), Do: "for recovery options: " + s.of.Command("status")}
 	if reason == flushstate.Restored {
 		state.Name = StateRestored
 	}
+
 	return state.withDecision(d)
 }
 
@@ -72,6 +75,7 @@ func (h halt) countLoaded() int {
 	if h.emptied == nil {
 		return 0
 	}
+
 	return len(h.emptied.Loaded)
 }
 
@@ -87,26 +91,33 @@ func (h halt) listDetails(reason flushstate.Reason) []string {
 			"To accept duplicate or lost entries automatically instead of halting, set accept_restored: true in the config file.",
 		}
 	}
+
 	details := []string{"Changes that had not been flushed are lost."}
 	if reason == flushstate.RedisGoneBack {
 		details[0] = "Redis probably restarted from a snapshot. Compared with the database, it is missing " + h.describeLostWrites() + "."
 	}
+
 	if reason == flushstate.RedisEmptied {
 		details = append(details, CheckRedisURL)
 	}
+
 	details = append(details, "Detected at "+h.emptied.Since.Format(time.RFC3339)+". No rows are written until you choose a recovery option.")
 	if !h.restored.IsZero() {
 		details = append(details, "The take mappings are affected too: resuming "+describeCostOfGap(h.gap)+".")
 	}
+
 	if h.countLoaded() > 0 {
 		details = append(details, "Mappings loaded so far: "+strings.Join(h.emptied.Loaded, ", ")+".")
 	}
+
 	if reason == flushstate.RedisEmptied && h.canLoad() && mayTake(h.mappings) {
 		details = append(details, "A job with take mappings may stay halted after a load. If so, load prints one last step, which discards nothing.")
 	}
+
 	if n := h.mappings.Unloadable; n > 0 {
 		details = append(details, fmt.Sprintf("The Redis keys of %s can't be rebuilt from the database, so load can't restore them.", text.Count(n, "mapping", "mappings")))
 	}
+
 	return details
 }
 
@@ -115,6 +126,7 @@ func describeTime(bound string, d time.Duration) string {
 	if d <= 0 {
 		return ""
 	}
+
 	return bound + " " + text.Duration(max(time.Second, d.Round(time.Second)))
 }
 
@@ -125,6 +137,7 @@ func describeGap(gap *flush.Gap) string {
 	case gap.Older == flushstate.OlderDatabase:
 		return "The database is missing " + describeEntries(gap) + " that Redis no longer has."
 	}
+
 	return "Redis may contain " + describeEntries(gap) + " that the database already has."
 }
 
@@ -133,6 +146,7 @@ func describeEntries(gap *flush.Gap) string {
 	if within := describeTime("at most", text.FromSeconds(gap.Seconds)); within != "" {
 		entries += " (spanning " + within + ")"
 	}
+
 	return entries
 }
 
@@ -143,6 +157,7 @@ func describeCostOfGap(gap *flush.Gap) string {
 	case gap.Older == flushstate.OlderDatabase:
 		return "permanently loses " + describeEntries(gap)
 	}
+
 	return "writes " + describeEntries(gap) + " a second time"
 }
 
@@ -150,6 +165,7 @@ func (h halt) describeLostWrites() string {
 	if h.emptied == nil || h.emptied.LostSeconds <= 0 {
 		return "the writes made after the snapshot"
 	}
+
 	return describeTime("up to", text.FromSeconds(h.emptied.LostSeconds)) + " of writes"
 }
 
@@ -163,9 +179,11 @@ func (h halt) describeNewWrites() string {
 	case !h.restored.IsZero():
 		since = describeTime("at least", h.now.Sub(h.restored))
 	}
+
 	if since != "" {
 		since = " (" + since + ")"
 	}
+
 	return "the application's writes since the data loss" + since
 }
 
@@ -178,6 +196,7 @@ func (h halt) listChoices(reason flushstate.Reason) []Choice {
 	case reason == flushstate.RedisGoneBack && h.lacksKeys():
 		return h.listChoicesAfterRollback()
 	}
+
 	return h.listChoicesAfterRestore()
 }
 
@@ -194,6 +213,7 @@ func (h halt) chooseWithoutLoad() Choice {
 	if mayTake(h.mappings) {
 		return ChooseEntries(h.command)
 	}
+
 	return Choice{"This job has no Redis keys to restore, so resume once Redis is healthy.", "This discards nothing.", h.command("resume --accept-empty")}
 }
 
@@ -208,6 +228,7 @@ func (h halt) listChoicesAfterEmptied() []Choice {
 	if !h.canLoad() {
 		return []Choice{withoutLoad}
 	}
+
 	return []Choice{
 		{"If you're unsure which keys the application has written since the data loss, start with a dry run.", changesNothing, h.command("load --dry-run")},
 		{
@@ -235,6 +256,7 @@ func (h halt) listChoicesAfterRollback() []Choice {
 	case mayTake(h.mappings):
 		nextHalt = " If the snapshot contains entries that were already flushed, the job then halts with " + StateRestored + "."
 	}
+
 	keepKeys := Choice{
 		"If the new writes outweigh those that Redis lost, keep the Redis values.",
 		"This discards " + h.describeLostWrites() + " from the database" + twice + ".",
@@ -244,6 +266,7 @@ func (h halt) listChoicesAfterRollback() []Choice {
 		keepKeys.When = "If you repaired the keys yourself or don't need the lost writes, keep the Redis values."
 		return []Choice{keepKeys}
 	}
+
 	return []Choice{
 		{"If you're unsure which side to keep, start with a dry run.", changesNothing, h.command("load --dry-run --prefer database")},
 		keepKeys,
@@ -264,6 +287,7 @@ func (h halt) listChoicesAfterRestore() []Choice {
 	default:
 		server, cost = "Redis", h.describeNewWrites()
 	}
+
 	return []Choice{
 		{"If you have no newer copy of " + server + ", wait for any restore in progress to finish, then resume.", "This " + describeCostOfGap(h.gap) + ".", h.command("resume --accept-restored")},
 		{"If you have a newer copy, restore it. The job then resumes automatically.", "This discards " + cost + ".", ""},

@@ -24,6 +24,7 @@ func (s *Flush) ReadParkedCauses(ctx context.Context, e *flush.Engine, most int)
 	if s.Parked == 0 {
 		return
 	}
+
 	causes := &s.parkedCauses
 	_ = e.EachParked(ctx, func(p flush.Parked) bool {
 		causes.add(&p)
@@ -48,6 +49,7 @@ func (c *parkedCauses) add(p *flush.Parked) {
 	if p.MayOverwrite {
 		c.overwriting++
 	}
+
 	switch {
 	case p.MayBeWritten:
 		c.inDoubt++
@@ -63,18 +65,22 @@ func (s *Flush) hasParked() *State {
 	if s.Parked == 0 {
 		return nil
 	}
+
 	causes, list := s.parkedCauses, s.of.Command("parked ls")
 	what := fmt.Sprintf("%d %s can't be written to the database", s.Parked, s.ParkedNoun())
 	if causes.noRow > 0 {
 		what += "; check the mapping's table and key, and only if the missing rows were deleted on purpose, set " + dropSetting + " to discard such values"
 	}
+
 	if causes.inDoubt == 0 {
 		return newFailure(StateParked, what, "see the reasons: "+list)
 	}
+
 	inDoubt := text.Count(causes.inDoubt, "entry was in flight", "entries were in flight")
 	if causes.read < s.Parked {
 		inDoubt = "at least " + inDoubt
 	}
+
 	d := Decision{Summary: inDoubt + " during a restore and may already have been written", Choices: []Choice{{
 		"The rows don't show whether these entries were written. Retry them, unless duplicates are worse than missing data.",
 		"This discards nothing, but any that were already written are counted twice.",
@@ -87,8 +93,10 @@ func (s *Flush) hasParked() *State {
 			s.of.Command("parked drop --in-doubt"),
 		}
 	}
+
 	if causes.inDoubt < causes.read {
 		d.Details = []string{"Other entries are also parked. In total, " + what + "."}
 	}
+
 	return newFailure(StateParked, what+"; "+d.Summary, "for the in-doubt entries: "+d.Choices[0].Command).withDecision(d)
 }

@@ -19,6 +19,7 @@ func (p *FlushPause) describeResume() string {
 	if p.ChangesMeaning {
 		return "to accept this change: "
 	}
+
 	return "to resume it: "
 }
 
@@ -29,6 +30,7 @@ func (s *Flush) describePausedMappings() *State {
 		if p.Table == "" {
 			continue
 		}
+
 		what := fmt.Sprintf("table %s was paused %s: %s", p.Table, p.describeStart(), text.Line(p.Reason))
 		if p.Retries {
 			what += " (the worker retries automatically)"
@@ -36,13 +38,16 @@ func (s *Flush) describePausedMappings() *State {
 		} else if resume == "" {
 			resume = p.describeResume() + s.of.Command("resume --table", p.Table)
 		}
+
 		list = append(list, what)
 	}
+
 	state := newState(StateMapping, strings.Join(list, "; "), cmp.Or(resume, repair))
 	first := slices.IndexFunc(s.Pauses, func(p FlushPause) bool { return p.Table != "" && p.Auto })
 	if first < 0 { // an operator knows what to do about an own pause
 		return state
 	}
+
 	p := &s.Pauses[first]
 	return state.withDecision(Decision{Summary: p.summarize(), Details: list, Choices: s.listChoicesOfPause(p)})
 }
@@ -55,6 +60,7 @@ func (p *FlushPause) summarize() string {
 	case p.Retries:
 		return "table " + p.Table + " was paused because the worker can't write to it"
 	}
+
 	return "table " + p.Table + " was paused because too many of its keys can't be written"
 }
 
@@ -72,6 +78,7 @@ func (s *Flush) listChoicesOfPause(p *FlushPause) []Choice {
 		repair, command, _ := strings.Cut(s.suggestRepair(p.Reason), ": ")
 		return []Choice{{"To fix this, " + repair + ". The worker then resumes automatically.", changesWait, command}}
 	}
+
 	return []Choice{
 		{"If the mapping is wrong, review the errors, fix the config file and restart the workers.", changesWait, s.of.Command("parked ls --table", p.Table)},
 		{"If the mapping is correct and the values are invalid, resume it.", "This discards nothing: the worker parks the invalid values.", resume},
@@ -91,5 +98,6 @@ func (s *Flush) suggestRepair(reason string) string {
 	case script.Denied(reason):
 		return grantRedisRights
 	}
+
 	return "check the tables against the config file: " + s.of.Command("migrate")
 }

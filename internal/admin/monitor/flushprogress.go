@@ -22,6 +22,7 @@ func JudgeProgress(s flush.Status, lock lockkeeper.State) flushstate.Progress {
 	default:
 		facts.Lock = flushstate.LockHeld
 	}
+
 	return flushstate.JudgeFlush(facts)
 }
 
@@ -39,6 +40,7 @@ func (s *Flush) describeObstacles() []State {
 			states = append(states, *state)
 		}
 	}
+
 	return states
 }
 
@@ -68,6 +70,7 @@ func (s *Flush) describeObstacle(o flushstate.Obstacle) *State {
 	case flushstate.NothingFits:
 		return s.describeNothingFits(s.Scans()[o.Index])
 	}
+
 	return s.describeHalt(o.Reason)
 }
 
@@ -90,6 +93,7 @@ func (s *Flush) describeWorkerTrouble(p *FlushProcess) *State {
 	if p.troubleSource != flushstate.TroubleOfDroppedTables {
 		what += "nothing is lost; "
 	}
+
 	return s.describeTrouble(p, what+s.Remaining())
 }
 
@@ -104,6 +108,7 @@ func (s *Flush) describeForeignLock() *State {
 	if s.Active.LeaseSeconds >= 0 {
 		left = fmt.Sprintf("it expires in %s", text.Duration(text.FromSeconds(s.Active.LeaseSeconds)))
 	}
+
 	return newState(StateForeign, "the job's lock key was not set by Lockkeeper; "+left, "find out which program set the key")
 }
 
@@ -114,6 +119,7 @@ func (s *Flush) describeTakeover() *State {
 			running++
 		}
 	}
+
 	what := text.Count(running, "worker is", "workers are") + " on standby, so a takeover is expected shortly; " + s.Remaining()
 	return newState(StateInactive, what, "")
 }
@@ -123,6 +129,7 @@ func (s *Flush) describeNoProcess() *State {
 	if s.Epoch == 0 {
 		what += "; either this job has never run here (check --redis and --prefix) or Redis has lost its data"
 	}
+
 	return newState(StateInactive, what, "start a worker: "+s.of.Command("run"))
 }
 
@@ -131,5 +138,6 @@ func (s *Flush) describeNothingFits(scan flush.ScanResult) *State {
 	if scan.WhyIgnored != "" {
 		what += " (" + text.Line(scan.WhyIgnored) + ")"
 	}
+
 	return newState(StateNothingFits, what, "compare its patterns and fields with the data: "+s.of.Command("plan"))
 }

@@ -48,15 +48,18 @@ func (s *Flush) Judge() {
 			s.States = append(s.States, *state)
 		}
 	}
+
 	if len(s.States) == 0 {
 		s.States = []State{{Name: StateOK, Text: s.describeGoodState() + s.describeDrops() + s.IgnoredNote() + s.describeLastLoss()}}
 		if s.hasFoundNoKeys() {
 			s.States[0].Text += "; the active worker has found no matching Redis keys yet"
 		}
 	}
+
 	if s.IsReplaced() {
 		s.States = []State{{Name: StateReplaced, Text: "job " + s.Successor + " has taken over all mappings, so this job needs no workers"}}
 	}
+
 	s.failOverdueStates()
 	s.States = PutFirst(s.refusal, s.States)
 	s.State = s.States[0].Name
@@ -74,23 +77,29 @@ func (s *Flush) describeGoodState() string {
 	if s.Amount() != "" {
 		return fmt.Sprintf("flushing; lag %s", s.Age())
 	}
+
 	if s.Polls && !s.isPolling() {
 		return "flushing; " + s.Remaining()
 	}
+
 	w := s.Worker()
 	if w != nil && len(w.unmarked) > 0 {
 		return "nothing pending, but no key of " + strings.Join(w.unmarked, " or ") + " was ever marked by the application, so you may need follow or scan"
 	}
+
 	if s.hearsAll() {
 		return "all changes reported by Redis are flushed"
 	}
+
 	if w != nil && len(w.Scans) > 0 {
 		oldest := slices.MinFunc(w.Scans, func(a, b flush.ScanResult) int { return a.At.Compare(b.At) })
 		return fmt.Sprintf("everything is flushed, as of the scan %s ago", text.Duration(max(0, s.At.Sub(oldest.At))))
 	}
+
 	if w != nil && w.Total.Keys == 0 {
 		return fmt.Sprintf("nothing pending, and %s has not reported any flushed keys yet (to flush existing keys: %s)", w.Label, s.of.Command("resync"))
 	}
+
 	return "everything is flushed"
 }
 
@@ -102,6 +111,7 @@ func (s *Flush) Age() string {
 	case s.OldestSeconds == 0:
 		return "unknown (the application's dirty set has no timestamps)"
 	}
+
 	return text.Duration(s.oldest()) + " or more"
 }
 
@@ -114,6 +124,7 @@ func (s *Flush) awaitsReport() *State {
 	if s.Active == nil || s.Worker() != nil || len(s.States) > 0 || hasOwnLoop {
 		return nil
 	}
+
 	return newState(StateInactive, fmt.Sprintf("%s holds the lock but has not reported any activity; %s", s.Active.Label, s.Remaining()), "")
 }
 
@@ -124,6 +135,7 @@ func (s *Flush) overdueScan() (table string, overdue time.Duration) {
 	if w == nil || s.Progress().AwaitsLoad() {
 		return "", 0
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(w.scanDelays)) {
 		delay := w.scanDelays[name]
 		if i := slices.IndexFunc(w.Scans, func(scan flush.ScanResult) bool { return scan.Table == name }); i >= 0 {
@@ -131,10 +143,12 @@ func (s *Flush) overdueScan() (table string, overdue time.Duration) {
 				continue
 			}
 		}
+
 		if !s.isTaking(name) && (table == "" || delay > overdue) {
 			table, overdue = name, delay
 		}
 	}
+
 	return table, overdue
 }
 
@@ -143,6 +157,7 @@ func (s *Flush) awaitsScan() *State {
 	if table == "" {
 		return nil
 	}
+
 	return newState(StateScanning, fmt.Sprintf("the scan for table %s was due %s ago and has not finished", table, text.Duration(overdue)), "")
 }
 
@@ -159,6 +174,7 @@ func (s *Flush) hasGap() *State {
 	if w == nil || w.Follow == nil || w.Follow.Gap == "" || w.Follow.Method == flush.FollowsByScan || s.Progress().AwaitsLoad() || s.awaitsScan() != nil {
 		return nil
 	}
+
 	return newState(StateScanning, "a scan is needed to find missed changes: "+text.Line(w.Follow.Gap), "")
 }
 
@@ -168,6 +184,7 @@ func (s *Flush) Following() string {
 	if w == nil || w.Follow == nil {
 		return ""
 	}
+
 	since, gap := text.Duration(max(0, s.At.Sub(w.Follow.GapSince))), text.Line(w.Follow.Gap)
 	switch {
 	case w.Follow.Method == flush.FollowsByScan:
@@ -177,6 +194,7 @@ func (s *Flush) Following() string {
 	case w.Follow.Unheard != "":
 		return "by " + w.Follow.Method + "; " + text.Line(w.Follow.Unheard)
 	}
+
 	return "by " + w.Follow.Method + ", no changes missed"
 }
 
@@ -186,6 +204,7 @@ func (s *Flush) hasStranded() *State {
 	if s.Stranded == 0 || s.of.file == "" {
 		return nil
 	}
+
 	return newFailure(StateStranded, text.Count(s.Stranded, "key was", "keys were")+" held back for a table that is not in the config file",
 		"start a worker with this version and config file; it requeues them once it is active")
 }
@@ -194,6 +213,7 @@ func (s *Flush) hasStrandedJobs() *State {
 	if len(s.StrandedJobs) == 0 {
 		return nil
 	}
+
 	job := s.StrandedJobs[0]
 	return newFailure(StateStranded, fmt.Sprintf("job %s previously consumed these keys and left unwritten or parked entries", job),
 		fmt.Sprintf("start a worker with job: %s in a copy of the config file, then resume its mappings, drain it, retry or drop its parked entries, and stop it", job))
@@ -203,6 +223,7 @@ func (s *Flush) isRewriting() *State {
 	if !s.Rewriting {
 		return nil
 	}
+
 	return newState(StateBehind, "the database has reverted to older data, so the job is rewriting all keys", "")
 }
 
@@ -210,6 +231,7 @@ func (s *Flush) describeLastLoss() string {
 	if len(s.Losses) == 0 {
 		return ""
 	}
+
 	return "; " + s.DescribeLoss(s.Losses[len(s.Losses)-1])
 }
 
@@ -219,6 +241,7 @@ func (s *Flush) DescribeLoss(loss flush.Loss) string {
 	if progress := s.Progress(); progress.Halt() != nil {
 		what = strings.Replace(what, flushstate.JobContinuesClause, "", 1)
 	}
+
 	return text.Duration(max(0, s.At.Sub(loss.At))) + " ago, " + text.Line(what)
 }
 
@@ -229,17 +252,21 @@ func (s *Flush) isBehind() *State {
 	if interval := s.expectedInterval(); interval > 0 {
 		normalLag = interval + behindAfter
 	}
+
 	if s.oldest() <= normalLag || hasOtherCause {
 		return nil
 	}
+
 	behind := s.Remaining()
 	if s.Rates != nil && s.Rates.EmptySeconds > 0 {
 		behind += "; at this rate the backlog clears in " + text.Duration(text.FromSeconds(s.Rates.EmptySeconds))
 	}
+
 	if s.Busy > 0 {
 		behind += "; " + text.Count(s.Busy, "entry is", "entries are") + " waiting for locked or missing rows"
 		return newState(StateBehind, behind, "look for a long transaction, or a stopped or paused job that inserts those rows")
 	}
+
 	return newState(StateBehind, behind, "")
 }
 
@@ -250,9 +277,11 @@ func (s *Flush) hasOtherConfig() *State {
 			list = append(list, p.Label)
 		}
 	}
+
 	if list == nil {
 		return nil
 	}
+
 	return s.of.configDiffers("mappings", list)
 }
 
@@ -260,11 +289,13 @@ func (s *Flush) hasUnreadyStandby() *State {
 	if s.Active == nil {
 		return nil
 	}
+
 	for i := range s.Processes {
 		p := &s.Processes[i]
 		if p.Role == RoleStandby && !p.Ready && p.Trouble != "" {
 			return newState(StateNotReady, fmt.Sprintf("%s would not be able to take over: %s", p.Label, text.Line(p.Trouble)), "")
 		}
 	}
+
 	return nil
 }

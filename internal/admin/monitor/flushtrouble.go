@@ -29,6 +29,7 @@ func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	default:
 		return state
 	}
+
 	return state.withDecision(d)
 }
 
@@ -51,6 +52,7 @@ func (s *Flush) listChoicesOfTables(goOn string) []Choice {
 	if s.Parked > 0 && mayTake(s.mappings) {
 		cost = fmt.Sprintf("This discards %d parked %s, so first save whatever parked show can still display.", s.Parked, s.ParkedNoun())
 	}
+
 	return []Choice{
 		{"If a restore is in progress, let it finish. Otherwise, restore the lockkeeper_* tables from a backup and exclude them from schema migrations. The job then resumes automatically.", changesWait, ""},
 		{"If no restore is in progress and you have no backup, continue with new tables. Use this command only once, for one worker.", cost + s.announceRestored("If any entries were consumed"), s.of.Command(goOn)},
@@ -62,6 +64,7 @@ func (s *Flush) announceRestored(condition string) string {
 	if !mayTake(s.mappings) {
 		return ""
 	}
+
 	return " " + condition + ", the job then halts with " + StateRestored + " until you run resume --accept-restored."
 }
 
@@ -70,12 +73,14 @@ func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
 	if source == "" {
 		source = guessTroubleSource(trouble)
 	}
+
 	switch {
 	case source == flushstate.TroubleOfOtherDatabase:
 		move := "to move the job to this database"
 		if mayTake(s.mappings) {
 			move += " (it halts with " + StateRestored + " if consumed entries are missing)"
 		}
+
 		return StateOther, "correct the database URL in the worker's config file or, " + move + ", start the worker once with " + s.of.Command("run --adopt-database")
 	case source == flushstate.TroubleOfDroppedTables:
 		return StateDatabase, s.suggestForDroppedTables("start a worker once with " + s.of.Command(remakeTables))
@@ -86,6 +91,7 @@ func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
 	case script.Denied(trouble):
 		return StateRedis, grantRedisRights
 	}
+
 	return StateRedis, ""
 }
 
@@ -94,6 +100,7 @@ func (s *Flush) suggestForDroppedTables(goOn string) string {
 	if s.Parked > 0 && s.Polls {
 		do += fmt.Sprintf("save what %s still shows of %d parked %s, and ", s.of.Command("parked ls"), s.Parked, s.ParkedNoun())
 	}
+
 	return do + goOn
 }
 
@@ -111,5 +118,6 @@ func guessTroubleSource(trouble string) string {
 	case strings.Contains(trouble, releasedRedis):
 		return flushstate.TroubleOfRedis
 	}
+
 	return flushstate.TroubleOfDatabase
 }

@@ -26,6 +26,7 @@ func Holds(q *lockkeeper.Queue) []lockkeeper.Hold {
 	if !q.Held || len(q.Holds) > 0 {
 		return q.Holds
 	}
+
 	return []lockkeeper.Hold{{Holder: q.Holder, Left: q.Left}}
 }
 
@@ -42,6 +43,7 @@ func FindHold(q *lockkeeper.Queue, fence lockkeeper.Fence) (hold lockkeeper.Hold
 			return hold, true
 		}
 	}
+
 	return hold, false
 }
 
@@ -53,6 +55,7 @@ func HeldFor(q *lockkeeper.Queue) time.Duration {
 	if !q.Held {
 		return 0
 	}
+
 	return HoldAge(q, OldestHold(q))
 }
 
@@ -80,6 +83,7 @@ func SharingOf(w lockkeeper.Waiter) Sharing {
 	if err != nil {
 		return Sharing{}
 	}
+
 	return Sharing{Reader: n == 0, Slots: int(n)}
 }
 
@@ -94,6 +98,7 @@ func (s Sharing) Kind() string {
 	case s.Slots > 0:
 		return "semaphore of " + strconv.Itoa(s.Slots)
 	}
+
 	return "exclusive"
 }
 
@@ -105,6 +110,7 @@ func (s Sharing) role(slot int) string {
 	case s.Slots > 0:
 		return fmt.Sprintf("slot %d of %d", slot, s.Slots)
 	}
+
 	return ""
 }
 
@@ -113,6 +119,7 @@ func HolderLabel(h lockkeeper.Holder) string {
 	if h.Foreign {
 		return cmp.Or(h.Label, "another program") // package foreign has made the label
 	}
+
 	return text.OrDash(text.Line(h.Label))
 }
 
@@ -124,6 +131,7 @@ func HolderLine(h lockkeeper.Holder) string {
 	if h.Foreign {
 		return HolderName(h)
 	}
+
 	return describeHolder(h, "fence "+h.Fence.String())
 }
 
@@ -132,15 +140,19 @@ func describeHolder(h lockkeeper.Holder, fence string) string {
 	if IsSharer(h) && h.Group == 0 {
 		details = append(details, Sharing{h.Reader, h.Slots}.role(h.Slot))
 	}
+
 	if IsTicket(h) {
 		details = append(details, "not adopted yet")
 	}
+
 	if fence != "" {
 		details = append(details, fence)
 	}
+
 	if len(details) == 0 {
 		return HolderLabel(h)
 	}
+
 	return HolderLabel(h) + " (" + strings.Join(details, ", ") + ")"
 }
 
@@ -151,12 +163,14 @@ func CountHolders(q *lockkeeper.Queue) string {
 	if slices.ContainsFunc(holds, func(h lockkeeper.Hold) bool { return !h.Holder.Reader }) {
 		one, many = "holder", "holders"
 	}
+
 	switch {
 	case MayHaveMoreHolds(q):
 		return "at least " + text.Count(len(holds), one, many)
 	case len(holds) == 1 && holds[0].Holder.Group > 0:
 		return "several " + many
 	}
+
 	return text.Count(len(holds), one, many)
 }
 
@@ -166,13 +180,16 @@ func HoldersLine(q *lockkeeper.Queue) string {
 	if len(holds) == 1 {
 		return HolderLine(holds[0].Holder)
 	}
+
 	var labels []string
 	for _, hold := range holds[:min(len(holds), maxNamedHolders)] {
 		labels = append(labels, HolderLabel(hold.Holder))
 	}
+
 	list := strings.Join(labels, ", ")
 	if len(holds) > len(labels) {
 		list += " and more"
 	}
+
 	return CountHolders(q) + " (" + list + ")"
 }

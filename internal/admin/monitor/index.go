@@ -38,24 +38,29 @@ func readIndex(ctx context.Context, locks *lockkeeper.Client) (*index, error) {
 	if !ok {
 		return nil, errors.New("this Redis client can't list keys")
 	}
+
 	x := &index{schedules: make(map[string][]string), flushes: make(map[string][]string)}
 	prefix := locks.Prefix()
 	for key, err := range script.Scan(ctx, scanner, "*"+script.EscapeGlob(prefix)+"*") {
 		if err != nil {
 			return nil, err
 		}
+
 		x.add(prefix, key)
 	}
+
 	for _, names := range []map[string][]string{x.schedules, x.flushes} {
 		for name := range names {
 			slices.Sort(names[name])
 			names[name] = slices.Compact(names[name])
 		}
 	}
+
 	x.rest = time.Minute // for a user without the right to ask for the number of keys
 	if n, err := locks.Conn().Eval(ctx, "return redis.call('DBSIZE')", nil, nil); err == nil {
 		x.rest = time.Duration(script.Number(n)) * restPerKey
 	}
+
 	return x, nil
 }
 
@@ -64,20 +69,25 @@ func (x *index) add(prefix, key string) {
 		if name, ok = lockOf(prefix, name); ok && !strings.HasSuffix(key, core.EndsSuffix) && len(x.waiting) < maxNamed {
 			x.waiting = append(x.waiting, name)
 		}
+
 		return
 	}
+
 	if name, ok := strings.CutSuffix(key, core.FenceSuffix); ok {
 		// Without a prefix, any key could be a lock. A lock that was held in the last hour has a
 		// fence key.
 		if name, ok = lockOf(prefix, name); ok && prefix == "" && len(x.locks) < maxNamed {
 			x.locks = append(x.locks, name)
 		}
+
 		return
 	}
+
 	name, ok := strings.CutPrefix(key, prefix)
 	if !ok {
 		return
 	}
+
 	switch kind := keyspace.Type(name); {
 	case kind == "" && prefix != "":
 		if x.held++; len(x.locks) < maxNamed {
@@ -94,6 +104,7 @@ func lockOf(prefix, key string) (name string, ok bool) {
 	if key != "" && key[0] == '{' && strings.IndexByte(key, '}') == len(key)-1 {
 		key = key[1 : len(key)-1]
 	}
+
 	return strings.CutPrefix(key, prefix)
 }
 
@@ -109,12 +120,14 @@ func (x *index) addPart(name string) {
 		if isJob {
 			jobs = append(jobs, job)
 		}
+
 		x.schedules[schedule] = jobs
 	case "flush":
 		tables := x.flushes[id]
 		if table, ok := strings.CutPrefix(part, "held:"); ok {
 			tables = append(tables, table)
 		}
+
 		x.flushes[id] = tables
 	}
 }

@@ -47,12 +47,15 @@ func NewLock(q *lockkeeper.Queue) Lock {
 	if q.Held {
 		l.Holder = newLockHolder(q, OldestHold(q))
 	}
+
 	for _, hold := range q.Holds {
 		l.Holders = append(l.Holders, *newLockHolder(q, hold))
 	}
+
 	if IsSharer(q.Holder) {
 		l.GroupFence = q.Holder.Fence.String()
 	}
+
 	return l
 }
 
@@ -63,13 +66,16 @@ func newLockHolder(q *lockkeeper.Queue, hold lockkeeper.Hold) *LockHolder {
 	if !h.Foreign {
 		shown.Fence, shown.Owner = h.Fence.String(), h.Owner
 	}
+
 	if !h.Since.IsZero() {
 		shown.Since, shown.HeldSeconds = h.Since.UTC(), text.Seconds(HoldAge(q, hold))
 	}
+
 	if IsSharer(h) && h.Group == 0 {
 		shown.Slot = new(int)
 		*shown.Slot = h.Slot
 	}
+
 	return shown
 }
 
@@ -78,6 +84,7 @@ func (h LockHolder) Role() string {
 	if h.Slot == nil {
 		return ""
 	}
+
 	return h.role(*h.Slot)
 }
 
@@ -111,6 +118,7 @@ func NewQueue(q *lockkeeper.Queue) Queue {
 	for _, w := range q.Waiters {
 		shown.Waiters = append(shown.Waiters, LockWaiter{text.JSONName(w.Label), w.Owner, w.Since.UTC(), text.Seconds(WaitsFor(q, w)), w.Left == 0, SharingOf(w)})
 	}
+
 	return shown
 }
 
@@ -143,10 +151,12 @@ func HeldLocks(ctx context.Context, locks *lockkeeper.Client, pattern string) it
 				unnamed = append(unnamed, &lock)
 				wantsMore = len(unnamed) < foreign.PageKeys || yieldNamed()
 			}
+
 			if !wantsMore {
 				return
 			}
 		}
+
 		yieldNamed()
 	}
 }
@@ -167,5 +177,6 @@ func isLock(prefix string, q *lockkeeper.Queue) bool {
 	case keyspace.Type(q.Name) != "":
 		return false
 	}
+
 	return prefix != "" || q.Length > 0
 }

@@ -23,6 +23,7 @@ func ExplainNoOutput(out schedule.Output) string {
 	case out.Run.Outcome == "":
 		return none + " yet: either it has printed nothing, or the job does not keep its output"
 	}
+
 	return none + " (reason unknown); check the log on " + out.Run.Who
 }
 
@@ -32,6 +33,7 @@ func (c *Collector) Output(ctx context.Context, name, job, run string, offset in
 	if err != nil {
 		return schedule.Output{}, notFoundError{err}
 	}
+
 	return observer.Output(ctx, job, run, offset)
 }
 
@@ -45,6 +47,7 @@ func PrintableOutput(output string) string {
 		if i < 0 {
 			return b.String() + text.Line(output)
 		}
+
 		b.WriteString(text.Line(output[:i]))
 		b.WriteByte(output[i])
 		output = output[i+1:]

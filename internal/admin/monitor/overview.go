@@ -60,32 +60,38 @@ func (c *Collector) Locks(ctx context.Context) Reading[Locks] {
 		if x.At.IsZero() {
 			return l, x.Err
 		}
+
 		names := slices.Sorted(slices.Values(x.Value.locks))
 		names = slices.Compact(names)
 		if l.Held = x.Value.held; l.Held < maxNamed {
 			l.Held = len(names) // a scan can find a key twice
 		}
+
 		names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(x.Value.waiting, name) })
 		names = append(slices.Sorted(slices.Values(x.Value.waiting)), names...)
 		list, err := c.locks.QueuesOf(ctx, names[:min(len(names), mostListed)]...)
 		if err != nil {
 			return l, err
 		}
+
 		var held []*lockkeeper.Queue
 		for i := range list {
 			if q := &list[i]; q.Held && isLock(c.locks.Prefix(), q) {
 				held = append(held, q)
 			}
 		}
+
 		c.foreign.NameHolders(ctx, held...)
 		for _, q := range held {
 			l.List = append(l.List, NewLock(q))
 			l.queues = append(l.queues, *q)
 			l.Waiting += q.Length
 		}
+
 		if len(names) <= mostListed {
 			l.Held = len(l.List)
 		}
+
 		return l, nil
 	})
 }
@@ -97,6 +103,7 @@ func (c *Collector) Schedules(ctx context.Context) Reading[[]*Schedule] {
 		if r.Value != nil && len(r.Value.Jobs)+len(r.Value.Processes) == 0 {
 			r.Value = nil
 		}
+
 		return r
 	})
 }
@@ -112,12 +119,14 @@ func all[T any](found Reading[*index], kind func(*index) map[string][]string, re
 	if found.Value == nil {
 		return r
 	}
+
 	names := slices.Sorted(maps.Keys(kind(found.Value)))
 	each := make([]Reading[*T], len(names))
 	var reads sync.WaitGroup
 	for i, name := range names {
 		reads.Go(func() { each[i] = read(name) })
 	}
+
 	reads.Wait()
 	for _, one := range each {
 		switch {
@@ -126,10 +135,12 @@ func all[T any](found Reading[*index], kind func(*index) map[string][]string, re
 		case one.Err != nil && r.Err == nil:
 			r.Err, r.Since = one.Err, one.Since
 		}
+
 		if one.Value != nil {
 			r.Value = append(r.Value, one.Value)
 		}
 	}
+
 	return r
 }
 
@@ -152,17 +163,21 @@ func (c *Collector) Overview(ctx context.Context) *Overview {
 	if o.Locks.List == nil {
 		o.Locks.List = []Lock{}
 	}
+
 	if o.Redis.Answers {
 		o.lacks("schedules", schedules.Err)
 		o.lacks("flushes", flushes.Err)
 		o.lacks("locks", locks.Err)
 	}
+
 	for _, s := range o.Schedules {
 		o.take("schedule", s.Schedule, s.States)
 	}
+
 	for _, f := range o.Flushes {
 		o.take("flush", f.Job, f.States)
 	}
+
 	o.judge(refusal)
 	o.Changes = c.record.take(o)
 	return o
@@ -176,10 +191,12 @@ func (o *Overview) lacks(what string, err error) {
 	if err == nil {
 		return
 	}
+
 	if o.Unread == nil { // the parts usually have the same cause, so one state is enough
 		o.Unread = make(map[string]string)
 		o.States = append(o.States, *newFailure(StateUnread, what+": "+text.Line(err.Error()), ""))
 	}
+
 	o.Unread[what] = text.Line(err.Error())
 }
 
@@ -190,6 +207,7 @@ func (c *Collector) Redis(ctx context.Context) Redis {
 	if ping.Err != nil {
 		r.Error = SilenceReason(ping.Err)
 	}
+
 	return r
 }
 
@@ -200,6 +218,7 @@ func SilenceReason(err error) string {
 	if errors.As(err, &silent) && silent.Err != nil {
 		err = silent.Err
 	}
+
 	return text.Line(err.Error())
 }
 
@@ -212,11 +231,13 @@ func (o *Overview) take(kind, name string, states []State) {
 			} else {
 				state.Text = text.QuoteName(name) + ": " + strings.TrimPrefix(state.Text, name+": ")
 			}
+
 			if state.Decision != nil {
 				named := *state.Decision
 				named.Summary = text.QuoteName(name) + ": " + named.Summary
 				state.Decision = &named
 			}
+
 			state.Kind, state.Of = kind, name
 			o.States = append(o.States, state)
 		}
@@ -233,6 +254,7 @@ func rankOf(s State) int {
 	case s.Fails:
 		return 2
 	}
+
 	return 3
 }
 
@@ -243,6 +265,7 @@ func (o *Overview) judge(refusal *State) {
 	if !o.Redis.Answers {
 		o.States = append([]State{*newFailure(StateUnreachable, o.Redis.Error, "")}, o.States...)
 	}
+
 	o.State = StateOK
 	if len(o.States) > 0 {
 		o.State = o.States[0].Name

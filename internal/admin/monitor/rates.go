@@ -23,6 +23,7 @@ func (r *Rates) String() string {
 	if r.EmptySeconds > 0 {
 		line += ", empty in " + text.Duration(text.FromSeconds(r.EmptySeconds))
 	}
+
 	return line
 }
 
@@ -64,15 +65,18 @@ func (m *Meter) rates(s *Flush) *Rates {
 			m.out += flushed // the process is new
 		}
 	}
+
 	m.samples = append(m.samples, sample{s.At, dirty, m.out})
 	for len(m.samples) > 2 && s.At.Sub(m.samples[1].at) >= ratesOver {
 		m.samples = m.samples[1:]
 	}
+
 	first := m.samples[0]
 	took := s.At.Sub(first.at).Seconds()
 	if took <= 0 {
 		return nil
 	}
+
 	out := max(m.out-first.out, first.dirty-dirty) // a long pass reports its keys only at its end
 	in := max(0, dirty-first.dirty+out)
 	r := &Rates{In: float64(in) / took, Out: float64(out) / took}
@@ -83,5 +87,6 @@ func (m *Meter) rates(s *Flush) *Rates {
 	default:
 		r.EmptySeconds = -1
 	}
+
 	return r
 }

@@ -91,6 +91,7 @@ func get[T any](ctx context.Context, c *cache, name string, read func(context.Co
 		v = &cached{}
 		c.values[name] = v
 	}
+
 	v.wanted = now
 	if v.done == nil && !now.Before(v.due) && c.ctx.Err() == nil {
 		v.done, v.began = make(chan struct{}), now
@@ -99,6 +100,7 @@ func get[T any](ctx context.Context, c *cache, name string, read func(context.Co
 			c.store(v, now, value, err)
 		})
 	}
+
 	done, limit := v.done, c.patience
 	if v.Err != nil && now.Sub(c.back) > settleMost {
 		limit = briefly
@@ -107,22 +109,27 @@ func get[T any](ctx context.Context, c *cache, name string, read func(context.Co
 	if done != nil {
 		timer := time.NewTimer(limit)
 		defer timer.Stop()
+
 		select {
 		case <-done:
 		case <-timer.C:
 		case <-ctx.Done():
 		}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	r := Reading[T]{At: v.At, Err: v.Err, Since: v.Since}
 	r.Value, _ = v.Value.(T)
 	if v.done != nil && v.Err == nil { // the read goes on
 		r.Err, r.Since = fmt.Errorf("no response within %s", c.patience), v.began
 	}
+
 	if r.At.IsZero() && r.Err == nil { // after close, the cache reads nothing
 		r.Err, r.Since = c.ctx.Err(), now
 	}
+
 	return r
 }
 
@@ -131,6 +138,7 @@ func (c *cache) store(v *cached, began time.Time, value any, err error) {
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	var reply *lockkeeper.ReplyError
 	switch {
 	case err == nil || errors.As(err, &reply):
@@ -140,6 +148,7 @@ func (c *cache) store(v *cached, began time.Time, value any, err error) {
 	case errors.Is(err, lockkeeper.ErrUnavailable):
 		c.isSilent = true
 	}
+
 	switch {
 	case err == nil:
 		v.Reading = Reading[any]{Value: value, At: now}
@@ -148,19 +157,24 @@ func (c *cache) store(v *cached, began time.Time, value any, err error) {
 	default:
 		v.Err = err
 	}
+
 	rest := restShare * now.Sub(began)
 	if x, ok := value.(*index); ok && err == nil {
 		rest = x.rest
 	}
+
 	if _, ok := value.(ForeignLocks); ok {
 		rest = foreignRestShare * now.Sub(began)
 	}
+
 	if v.due = began.Add(freshFor); err == nil && now.Add(rest).After(v.due) {
 		v.due = now.Add(rest)
 	}
+
 	if began.Before(c.expired) && err == nil && v != c.values[indexName] {
 		v.due = time.Time{}
 	}
+
 	close(v.done)
 	v.done = nil
 }
@@ -183,6 +197,7 @@ func settled[T any](ctx context.Context, c *cache, read func(context.Context) (T
 func (c *cache) expire() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.expired = time.Now()
 	for name, v := range c.values {
 		if name != indexName {
@@ -196,6 +211,7 @@ func (c *cache) forget(now time.Time) {
 	if len(c.values) < maxKept {
 		return
 	}
+
 	for name, v := range c.values {
 		if v.done == nil && now.Sub(v.wanted) > freshFor {
 			delete(c.values, name)

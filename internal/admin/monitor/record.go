@@ -54,12 +54,14 @@ func newSample(f *Flush, now time.Time) Sample {
 	if now.Sub(f.At) > SampleMaxAge { // reads are failing, and f is the last known state
 		return s
 	}
+
 	s.Oldest = f.oldest()
 	s.OldestKnown = f.isOldestKnown()
 	if f.HasRates() {
 		s.Out = f.Rates.Out
 		s.OutKnown = true
 	}
+
 	return s
 }
 
@@ -84,9 +86,11 @@ type subject struct{ kind, name, job string }
 func (c *Collector) Record() {
 	c.cache.mu.Lock() // no read begins after close
 	defer c.cache.mu.Unlock()
+
 	if c.cache.ctx.Err() != nil {
 		return
 	}
+
 	c.cache.reads.Go(func() {
 		for c.cache.ctx.Err() == nil {
 			c.Overview(c.cache.ctx)
@@ -99,6 +103,7 @@ func (c *Collector) Record() {
 func (c *Collector) Samples(job string) []Sample {
 	c.record.mu.Lock()
 	defer c.record.mu.Unlock()
+
 	return slices.Clone(c.record.tracks[job])
 }
 
@@ -106,6 +111,7 @@ func (c *Collector) Samples(job string) []Sample {
 func (c *Collector) Urgent() int {
 	c.record.mu.Lock()
 	defer c.record.mu.Unlock()
+
 	return c.record.urgent
 }
 
@@ -113,6 +119,7 @@ func (c *Collector) Urgent() int {
 func (r *record) take(o *Overview) []Change {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if o.At.After(r.last) {
 		isFirst := r.last.IsZero()
 		r.last, r.urgent = o.At, 0
@@ -121,12 +128,14 @@ func (r *record) take(o *Overview) []Change {
 				r.urgent++
 			}
 		}
+
 		r.takeLocks(o)
 		if o.Redis.Answers {
 			r.takeFlushes(o)
 			r.takeStates(o, isFirst)
 		}
 	}
+
 	return append([]Change{}, r.changes...)
 }
 
@@ -141,6 +150,7 @@ func (r *record) add(c Change) {
 		c.Times += r.changes[i].Times
 		r.changes = slices.Delete(r.changes, i, i+1)
 	}
+
 	r.changes = slices.Insert(r.changes, 0, c)
 	r.changes = r.changes[:min(len(r.changes), maxChanges)]
 }
@@ -154,6 +164,7 @@ func (r *record) takeLocks(o *Overview) {
 	} else if o.Locks.queues == nil {
 		return
 	}
+
 	isFirst := r.watch.ledger.seen == nil
 	isAll := o.Locks.Held == len(o.Locks.List)
 	areAll := isAll && r.wasAll
@@ -169,6 +180,7 @@ func (r *record) takeLocks(o *Overview) {
 				continue
 			}
 		}
+
 		if !isOfJob(e.Name) {
 			change.Text = strings.TrimPrefix(e.Line(HolderName), text.QuoteName(e.Name)+" ")
 			r.add(change)
@@ -184,15 +196,18 @@ func (r *record) takeFlushes(o *Overview) {
 			old := slices.IndexFunc(track, func(s Sample) bool { return o.At.Sub(s.At) <= trackFor })
 			r.tracks[f.Job] = track[old:]
 		}
+
 		if f.Active == nil || f.Active.Foreign {
 			continue
 		}
+
 		before, known := r.active[f.Job]
 		r.active[f.Job] = *f.Active
 		if known && before.Fence != f.Active.Fence {
 			r.add(Change{At: o.At, Kind: "flush", Name: f.Job, Text: takeover(before.Label, f.Active.Label), event: "takeover " + f.Active.Fence})
 		}
 	}
+
 	for job, track := range r.tracks {
 		if o.At.Sub(track[len(track)-1].At) > trackFor {
 			delete(r.tracks, job)
@@ -207,6 +222,7 @@ func takeover(before, now string) string {
 	if before == now {
 		return now + " is active again"
 	}
+
 	return now + " took over from " + before
 }
 
@@ -225,8 +241,10 @@ func (r *record) takeStates(o *Overview, isFirst bool) {
 		if state.isRoutine() {
 			state = State{Name: StateOK}
 		}
+
 		take(subject{"flush", f.Job, ""}, state.Name, f.happened(state))
 	}
+
 	for _, s := range o.Schedules {
 		state, line := s.stateOf("")
 		take(subject{"schedule", s.Schedule, ""}, state, line)
@@ -235,6 +253,7 @@ func (r *record) takeStates(o *Overview, isFirst bool) {
 			take(subject{"schedule", s.Schedule, s.Jobs[i].Name}, state, line)
 		}
 	}
+
 	r.states = states
 }
 
@@ -245,9 +264,11 @@ func (s *Flush) happened(state State) string {
 			return fmt.Sprintf("%s %s: %s", StatePaused, PausedBy(p.By, time.Time{}, 0), p.Reason)
 		}
 	}
+
 	if state.Name == StateOK {
 		return StateOK
 	}
+
 	state.Do = ""
 	return state.Line()
 }
@@ -259,6 +280,7 @@ func (s *Schedule) stateOf(job string) (name, line string) {
 	if i < 0 || s.States[i].Name == StateOK {
 		return StateOK, StateOK
 	}
+
 	state := s.States[i]
 	state.Do = ""
 	for n := range s.Jobs {
@@ -273,5 +295,6 @@ func (s *Schedule) stateOf(job string) (name, line string) {
 			state.Text = fmt.Sprintf("%s on %s: %s", j.Latest.Outcome, j.Latest.Who, first)
 		}
 	}
+
 	return state.Name, state.Line()
 }

@@ -49,6 +49,7 @@ func NewSchedule(of Origin, s schedule.Status) *Schedule {
 			break
 		}
 	}
+
 	for _, m := range s.Members {
 		status.Processes = append(status.Processes, ScheduleProcess{
 			Label:         m.Label,
@@ -62,6 +63,7 @@ func NewSchedule(of Origin, s schedule.Status) *Schedule {
 			hash:          m.Hash,
 		})
 	}
+
 	status.judge()
 	return status
 }
@@ -87,9 +89,11 @@ func (s *Schedule) judge() {
 		s.arePaused, s.areStopping, s.areLate, s.takeLong, s.haveKilledProcesses} {
 		check()
 	}
+
 	if s.States == nil {
 		s.is("", StateOK, "", "%s %s", text.Count(len(s.Processes), "process runs", "processes run"), text.Count(len(s.Jobs), "job", "jobs"))
 	}
+
 	s.State = s.States[0].Name
 }
 
@@ -116,10 +120,12 @@ func (s *Schedule) isAlone() {
 	if len(s.Processes) > 0 {
 		return
 	}
+
 	do := "start one: " + s.of.Command("run")
 	if s.of.name != "" { // the reader has no file, perhaps because the schedule is gone for good
 		do += "; or delete its remaining keys: " + s.of.Command("forget")
 	}
+
 	s.fails("", StateNoProcess, do, "no scheduler is running %s", s.Schedule)
 }
 
@@ -132,6 +138,7 @@ func (s *Schedule) haveFailedReloads() {
 			why = p.ReloadError
 		}
 	}
+
 	if who != nil {
 		s.fails("", StateReload, "see the scheduler's log", "the old jobs are still running on %s: %s", strings.Join(who, " and "), text.Line(why))
 	}
@@ -148,6 +155,7 @@ func (s *Schedule) haveOtherConfig() {
 			stale = append(stale, p.Label)
 		}
 	}
+
 	switch {
 	case stale != nil:
 		reference := s.of
@@ -158,6 +166,7 @@ func (s *Schedule) haveOtherConfig() {
 		for _, labels := range labelsByHash {
 			versions = append(versions, "one on "+strings.Join(labels, " and "))
 		}
+
 		slices.Sort(versions)
 		s.is("", StateConfig, "compare them with the config file: "+s.of.commands.Line("schedule", "ls", "-f", "FILE"),
 			"can't tell which version of the jobs is current: %s", strings.Join(versions, ", "))
@@ -185,6 +194,7 @@ func (s *Schedule) Unable(job string) (who []string, why string) {
 			who, why = append(who, s.Processes[i].Label), reason
 		}
 	}
+
 	return who, why
 }
 
@@ -215,18 +225,22 @@ func (s *Schedule) haveOtherZones() {
 			jobs = append(jobs, &s.Jobs[i])
 		}
 	}
+
 	if jobs == nil {
 		return
 	}
+
 	first := slices.MinFunc(jobs, func(a, b *schedule.JobStatus) int { return (*a.Instants)[0].At.Compare((*b.Instants)[0].At) })
 	var times []string
 	for _, i := range *first.Instants {
 		times = append(times, text.Line(i.String()))
 	}
+
 	others := ""
 	if n := len(jobs) - 1; n > 0 {
 		others = "; " + text.Count(n, "other job has", "other jobs have") + " the same problem"
 	}
+
 	s.is("", StateZones, "update tzdata or set ZONEINFO on every host, then restart the schedulers", "hosts disagree on when %s is due: at %s%s", first.Name, strings.Join(times, ", at "), others)
 }
 
@@ -254,6 +268,7 @@ func hasFailed(j *schedule.JobStatus) bool {
 	if j.Interrupted != nil {
 		return true
 	}
+
 	isFinal := !j.IsRepeated() && !j.Replaced
 	return j.Latest != nil && j.Latest.Outcome != schedule.OK && (isFinal || j.EarlierFailure != nil || j.Late())
 }
@@ -266,6 +281,7 @@ func (s *Schedule) nextAttempt(j *schedule.JobStatus) string {
 	case j.Running != nil:
 		return fmt.Sprintf("; %s has been running it again for %s", j.Running.Who, text.Duration(s.Since(j.Running.Started)))
 	}
+
 	return "; next retry in " + text.Duration(max(0, j.Retry.Sub(s.At)))
 }
 
@@ -275,15 +291,18 @@ func (s *Schedule) areLate() {
 		if !j.Late() || hasFailed(j) {
 			continue
 		}
+
 		last := "has not succeeded yet, although at least two runs were due"
 		if j.Succeeded != nil {
 			last = "last succeeded " + text.Duration(s.Since(j.Succeeded.Ended)) + " ago, although at least two runs were due since then"
 		}
+
 		do := "see " + s.of.Command("history", j.Name)
 		if j.Running != nil {
 			last += fmt.Sprintf("; %s has been running it for %s", j.Running.Who, text.Duration(s.Since(j.Running.Started)))
 			do = s.howToEnd(j)
 		}
+
 		s.fails(j.Name, StateLate, do, "%s %s", j.Name, last)
 	}
 }
@@ -296,6 +315,7 @@ func (s *Schedule) howToEnd(j *schedule.JobStatus) string {
 	case j.Unstoppable:
 		return "if it is stuck, kill it on that host, whose Lockkeeper version doesn't support stop requests"
 	}
+
 	return "if it is stuck, stop it: " + s.of.Command("stop", j.Name)
 }
 
@@ -304,6 +324,7 @@ func afterStop(j *schedule.JobStatus) string {
 	if j.Stop == nil {
 		return ""
 	}
+
 	return ", after " + text.Line(j.Stop.String())
 }
 
@@ -329,6 +350,7 @@ func (s *Schedule) haveKilledProcesses() {
 		if j.Latest == nil || j.Latest.Outcome != schedule.OK {
 			continue
 		}
+
 		if _, names, found := strings.Cut(strings.Replace(j.Latest.Error, formerLeftoversKilled, LeftoversKilled, 1), LeftoversKilled); found {
 			s.is(j.Name, StateKilled, "if they must finish, end the command with wait",
 				"%s left processes in the background, which were killed when its last run ended on %s%s", j.Name, j.Latest.Who, text.Line(names))

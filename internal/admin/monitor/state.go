@@ -56,9 +56,11 @@ func (s *State) Line() string {
 	if strings.HasPrefix(s.Text, "by ") {
 		line = s.Name + " " + s.Text
 	}
+
 	if s.Do != "" {
 		line += "; " + s.Do
 	}
+
 	return text.Line(line)
 }
 
@@ -68,9 +70,11 @@ func (s State) Lines(isFirst bool) []string {
 	if isFirst {
 		also = ""
 	}
+
 	if s.Decision == nil {
 		return []string{also + s.Line()}
 	}
+
 	s.Text, s.Do = s.Decision.Summary, ""
 	return append([]string{also + s.Line()}, s.Decision.lines()...)
 }
@@ -86,6 +90,7 @@ func StateLines(states []State) (lines []string) {
 	for i := range states {
 		lines = AppendState(lines, states, i)
 	}
+
 	return lines
 }
 
@@ -94,6 +99,7 @@ func AppendState(lines []string, states []State, i int) []string {
 	if i > 0 && states[i-1].Decision != nil {
 		lines = append(lines, "")
 	}
+
 	return append(lines, states[i].Lines(i == 0)...)
 }
 
@@ -110,6 +116,7 @@ func PausedBy(user string, since time.Time, took time.Duration) string {
 	if since.IsZero() {
 		return "by " + by
 	}
+
 	return fmt.Sprintf("by %s %s ago", by, text.Duration(max(0, took)))
 }
 
@@ -150,13 +157,16 @@ func (o Origin) Command(verb string, args ...string) string {
 			return o.commands.LineFor("schedule "+verb, o.name)
 		}
 	}
+
 	flags := o.flags
 	if flags == nil {
 		flags = []string{"-f", cmp.Or(o.file, "FILE")}
 	}
+
 	if o.group == "schedule" && len(args) == 1 { // a job name; flush commands only take flag values
 		return o.commands.LineFor("schedule "+verb, args[0], flags...)
 	}
+
 	return o.commands.Line(slices.Concat([]string{o.group}, strings.Fields(verb), args, flags)...)
 }
 

@@ -42,6 +42,7 @@ func ProbeWrites(ctx context.Context, locks *lockkeeper.Client) *State {
 func probeWrites(ctx context.Context, locks *lockkeeper.Client, dialect *script.ShebangSupport) *State {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	keys := probeKeys(ctx, locks)
 	refusals := make([]script.WriteRefusal, len(keys))
 	var probes sync.WaitGroup
@@ -53,18 +54,22 @@ func probeWrites(ctx context.Context, locks *lockkeeper.Client, dialect *script.
 			if errors.As(err, &refusal) {
 				line = refusal.Line()
 			}
+
 			refusals[i] = script.JudgeWriteRefusal(line)
 		})
 	}
+
 	probes.Wait()
 	i := slices.IndexFunc(refusals, func(r script.WriteRefusal) bool { return r != script.NoWriteRefusal })
 	if i < 0 {
 		return nil
 	}
+
 	server := "the server"
 	if len(keys) > 1 {
 		server = "the primary of slot " + strconv.Itoa(int(script.Slot(keys[i])))
 	}
+
 	words := wordsOfRefusals[refusals[i]]
 	return newFailure(StateNoWrites, server+" "+words.cause+", so locks can't be acquired on it", words.do)
 }
@@ -76,13 +81,16 @@ func probeKeys(ctx context.Context, locks *lockkeeper.Client) []string {
 	if !strings.ContainsAny(prefix, "{}") {
 		slots = script.LastSlots(readSlotRanges(ctx, locks.Conn()))
 	}
+
 	if slots == nil {
 		return []string{prefix + probeName}
 	}
+
 	keys := make([]string, len(slots))
 	for i, slot := range slots {
 		keys[i] = tagOfSlot(prefix, slot%script.Slots) + probeName
 	}
+
 	return keys
 }
 
@@ -103,6 +111,7 @@ func readSlotRanges(ctx context.Context, conn lockkeeper.Conn) []script.SlotRang
 	if !canAsk || (canTell && one.OneServer()) {
 		return nil
 	}
+
 	var reply any
 	_ = script.Catch(func() (err error) { // without an answer, there are no ranges
 		reply, err = commander.Command(ctx, "CLUSTER", "SLOTS")
@@ -121,6 +130,7 @@ func PutFirst(urgent *State, states []State) []State {
 	if urgent == nil {
 		return states
 	}
+
 	others := slices.DeleteFunc(slices.Clone(states), func(s State) bool { return s.Name == StateOK || s.Name == urgent.Name })
 	return append([]State{*urgent}, others...)
 }
@@ -147,9 +157,11 @@ func getJudged[T interface{ WithRefusal(*State) T }](ctx context.Context, c *Col
 	if r.Err != nil {
 		return r
 	}
+
 	refusal := c.WriteRefusal(ctx)
 	if refusal != nil {
 		r.Value = r.Value.WithRefusal(refusal)
 	}
+
 	return r
 }

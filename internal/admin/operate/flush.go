@@ -45,28 +45,35 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	progress := monitor.JudgeProgress(s, lock)
 	halt := progress.Halt()
 	if halt != nil && halt.Reason.StopsWholeJob() {
 		return "", f.HaltError(s, halt.Reason)
 	}
+
 	if pause := progress.Find(flushstate.JobPaused); pause != nil {
 		p := s.Pauses[pause.Index]
 		return "", refuse("%s was paused %s: nothing is flushed until %s", f.Job, monitor.PausedBy(p.By, p.Since, time.Since(p.Since)), f.untilResumed("resume"))
 	}
+
 	if progress.Vacancy() != nil {
 		return "", refuse("%s has no active worker; a new worker flushes immediately, so start one: %s", f.Job, f.Command("run"))
 	}
+
 	if err := f.sendRequest(ctx, func() error { return f.Engine.Now(ctx) }); err != nil {
 		return "", err
 	}
+
 	said := nameOf(lock) + " was asked to flush now"
 	if s.Dirty > 0 || !s.Polls {
 		said += "; " + text.Count(s.Dirty, "key is pending", "keys are pending")
 	}
+
 	if halt != nil {
 		return "", refuse("%s, but %s", said, f.HaltError(s, halt.Reason))
 	}
+
 	return said, nil
 }
 
@@ -76,6 +83,7 @@ func (f *Flush) HaltError(s flush.Status, reason flushstate.Reason) error {
 	if reason == flushstate.RedisEmptied {
 		summary += "\n  " + monitor.CheckRedisURL
 	}
+
 	return refuse("%s", monitor.WithChoices(summary, monitor.ListChoices(reason, s, f.Command)...))
 }
 
@@ -93,6 +101,7 @@ func (a Acceptance) covers(halt flushstate.Reason) bool {
 	case flushstate.Restored:
 		return a.Restored
 	}
+
 	return a.Empty || a.Restored
 }
 
@@ -103,21 +112,26 @@ func (f *Flush) Accept(ctx context.Context, accepted Acceptance) (string, error)
 	if err != nil {
 		return "", err
 	}
+
 	halt := monitor.JudgeProgress(s, lock).Halt()
 	if halt == nil && !accepted.Empty {
 		return "", refuse("%s is not halted by a restore, so there is nothing to accept (only an active worker can detect one); see %s", f.Job, f.Command("status"))
 	}
+
 	if halt != nil && !accepted.covers(halt.Reason) {
 		return "", f.HaltError(s, halt.Reason)
 	}
+
 	accept := f.AcceptEmpty // ends both halts if the job has both
 	if halt != nil && halt.Reason == flushstate.Restored {
 		accept = f.AcceptRestored
 	}
+
 	err = f.sendRequest(ctx, func() error { return errors.Join(accept(ctx), f.Engine.Resume(ctx, ""), f.Engine.Now(ctx)) })
 	if err != nil {
 		return "", err
 	}
+
 	return f.describeAccepted(s), nil
 }
 
@@ -129,6 +143,7 @@ func (f *Flush) describeAccepted(s flush.Status) string {
 	if s.Mappings.NeedLoad > 0 {
 		keys += ": keys that the application writes will overwrite their rows"
 	}
+
 	isEmptied := s.Emptied != nil
 	isRestored := !s.Restored.IsZero()
 	switch {
@@ -139,6 +154,7 @@ func (f *Flush) describeAccepted(s flush.Status) string {
 	case isRestored:
 		return f.Job + " resumed consuming: " + entries
 	}
+
 	return f.Job + " was not halted on this Redis, so there was no halt to end; any data loss that no worker has reported yet is now accepted"
 }
 
@@ -149,6 +165,7 @@ func PauseOf(s flush.Status, table string) *flush.Pause {
 			return &s.Pauses[i]
 		}
 	}
+
 	return nil
 }
 
@@ -157,6 +174,7 @@ func nameOf(lock lockkeeper.State) string {
 	if lock.Holder.Foreign || lock.Holder.Label == "" {
 		return lock.Holder.String()
 	}
+
 	return text.Line(lock.Holder.Label)
 }
 
@@ -165,6 +183,7 @@ func (f *Flush) part(table string) string {
 	if table == "" {
 		return f.Job
 	}
+
 	return fmt.Sprintf("table %s of job %s", table, f.Job)
 }
 
@@ -174,17 +193,21 @@ func (f *Flush) Pause(ctx context.Context, p flush.Pause) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	if err := f.sendRequest(ctx, func() error { return f.Engine.Pause(ctx, p) }); err != nil {
 		return "", err
 	}
+
 	resume := f.untilResumed("resume")
 	if p.Table != "" {
 		resume = f.untilResumed("resume --table", p.Table)
 	}
+
 	said := fmt.Sprintf("%s is paused", f.part(p.Table))
 	if i := slices.IndexFunc(s.Pauses, func(old flush.Pause) bool { return f.selects(p.Table, old.Table) }); i >= 0 {
 		said += wasPaused(s.Pauses[i].By, s.Pauses[i].Reason)
 	}
+
 	return said + "; changes stay in Redis until " + resume, nil
 }
 
@@ -194,23 +217,28 @@ func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	if err := f.sendRequest(ctx, func() error { return f.Engine.Resume(ctx, table) }); err != nil {
 		return "", err
 	}
+
 	if halt := monitor.JudgeProgress(s, lock).Halt(); halt != nil {
 		return "", refuse("%s is not paused now, but %s", f.part(table), f.HaltError(s, halt.Reason))
 	}
+
 	said, others := " was not paused", ""
 	for _, p := range s.Pauses {
 		if !f.selects(table, p.Table) {
 			others += fmt.Sprintf("; %s is still paused by %s: %s", f.part(p.Table), text.Line(p.By), text.Line(p.Reason))
 			continue
 		}
+
 		said = " resumed"
 		if p.ChangesMeaning {
 			others += fmt.Sprintf("; confirmed the change in how %s interprets its Redis keys", p.Table)
 		}
 	}
+
 	return f.part(table) + said + others, nil
 }
 
@@ -237,6 +265,7 @@ func (f *Flush) StepDown(ctx context.Context, fence lockkeeper.Fence) (*StepDown
 	case lock.Holder.Foreign || s.Epoch == 0:
 		return nil, refuse("%s holds the lock for %s but has not started flushing, so it can't step down", nameOf(lock), f.Job)
 	}
+
 	return &StepDown{nameOf(lock), s.Epoch, f, lock}, f.sendRequest(ctx, func() error { return f.Engine.StepDown(ctx, s.Epoch) })
 }
 
@@ -245,12 +274,14 @@ func (f *Flush) StepDown(ctx context.Context, fence lockkeeper.Fence) (*StepDown
 func (d *StepDown) Wait(ctx context.Context, interval time.Duration) (string, error) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return "", ctx.Err()
 		case <-ticker.C:
 		}
+
 		s, lock, err := d.flush.Look(ctx)
 		switch {
 		case ctx.Err() != nil:

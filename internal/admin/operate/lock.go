@@ -25,6 +25,7 @@ func Break(ctx context.Context, locks *lockkeeper.Client, name string, fence loc
 	if err != nil {
 		return "", err
 	}
+
 	hold, found := monitor.FindHold(q, fence)
 	shown := text.QuoteName(name)
 	switch {
@@ -37,15 +38,18 @@ func Break(ctx context.Context, locks *lockkeeper.Client, name string, fence loc
 	case !found: // the library finds it among all holders
 		hold.Holder = lockkeeper.Holder{Label: "a holder", Fence: fence}
 	}
+
 	holder := monitor.HolderLabel(hold.Holder)
 	now, err := sendBreak(ctx, locks, q, fence, holder)
 	if err != nil {
 		return "", err
 	}
+
 	warning := holder + " will notice at its next renewal, within a third of its TTL, and may keep working until then"
 	if monitor.IsTicket(hold.Holder) {
 		warning = "the ticket can no longer be adopted"
 	}
+
 	return fmt.Sprintf("%s was revoked from %s; %s\n%s", shown, monitor.HolderLine(hold.Holder), now, warning), nil
 }
 
@@ -56,6 +60,7 @@ func BreakAll(ctx context.Context, locks *lockkeeper.Client, name string, fence 
 	if err != nil {
 		return "", err
 	}
+
 	shown := text.QuoteName(name)
 	switch {
 	case q.Holder.Group == 0:
@@ -65,10 +70,12 @@ func BreakAll(ctx context.Context, locks *lockkeeper.Client, name string, fence 
 	case q.Holder.Fence != fence:
 		return "", refuseBreak(q, "fencing token %s does not refer to all holders of %s; nothing was broken. %s", fence, shown, whoHas(q, "it", monitor.HolderLine))
 	}
+
 	now, err := sendBreak(ctx, locks, q, fence, "every holder")
 	if err != nil {
 		return "", err
 	}
+
 	return fmt.Sprintf("%s was revoked from %s; %s\neach holder will notice at its next renewal, within a third of its TTL, and may keep working until then",
 		shown, monitor.HoldersLine(q), now), nil
 }
@@ -79,9 +86,11 @@ func readBreakable(ctx context.Context, locks *lockkeeper.Client, name string) (
 	if err != nil {
 		return nil, err
 	}
+
 	if refusal := RefuseUnbreakable(&q); refusal != nil {
 		return nil, refusal
 	}
+
 	return &q, nil
 }
 
@@ -93,6 +102,7 @@ func RefuseUnbreakable(q *lockkeeper.Queue) *Refusal {
 	case q.Holder.Foreign:
 		return refuseBreak(q, "%s holds %s, and lockkeeper never deletes its key", monitor.HolderLabel(q.Holder), name)
 	}
+
 	return nil
 }
 
@@ -111,6 +121,7 @@ func sendBreak(ctx context.Context, locks *lockkeeper.Client, q *lockkeeper.Queu
 	case err != nil:
 		return "", &UnsureError{err}
 	}
+
 	after, err := locks.Queue(ctx, q.Name, 0)
 	switch {
 	case err != nil:
@@ -120,6 +131,7 @@ func sendBreak(ctx context.Context, locks *lockkeeper.Client, q *lockkeeper.Queu
 	case len(after.Holds) > 1:
 		return monitor.HoldersLine(&after) + " now hold it", nil
 	}
+
 	return monitor.HoldersLine(&after) + " now holds it", nil
 }
 
@@ -129,5 +141,6 @@ func whoHas(q *lockkeeper.Queue, lock string, describe func(lockkeeper.Holder) s
 	if len(holds) > 1 {
 		return fmt.Sprintf("%s hold %s", monitor.HoldersLine(q), lock)
 	}
+
 	return fmt.Sprintf("%s has held %s for %s", describe(holds[0].Holder), lock, text.Duration(monitor.HeldFor(q)))
 }

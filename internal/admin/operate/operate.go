@@ -38,6 +38,7 @@ func sendConfirmed(ctx context.Context, locks *lockkeeper.Client, name string, s
 	if doubt != nil {
 		return &UnconfirmedError{doubt}
 	}
+
 	return err
 }
 
@@ -57,6 +58,7 @@ func (h *Hints) explain(err error) error {
 	if err == nil || h.Explain == nil {
 		return err
 	}
+
 	return h.Explain(err)
 }
 
@@ -65,6 +67,7 @@ func (h *Hints) untilResumed(verb string, args ...string) string {
 	if h.HasResumeButton {
 		return "it is resumed"
 	}
+
 	return "you run " + h.Command(verb, args...)
 }
 

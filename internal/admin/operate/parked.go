@@ -32,6 +32,7 @@ func (c *ParkedCounts) add(p *flush.Parked) {
 	if p.Taken {
 		c.Consumed += entries
 	}
+
 	if p.MayOverwrite {
 		c.overwriting += entries
 	}
@@ -42,6 +43,7 @@ func (c *ParkedCounts) OverwriteWarning() string {
 	if c.overwriting == 0 {
 		return ""
 	}
+
 	return text.Count(c.overwriting, "parked entry", "parked entries") + " may overwrite newer values in the database when retried"
 }
 
@@ -56,11 +58,13 @@ func (f *Flush) ListParked(ctx context.Context, filter ParkedFilter, limit int) 
 		if limit > 0 && len(oldest)/2 >= limit {
 			oldest = keepOldest(oldest, limit)
 		}
+
 		return true
 	})
 	if err != nil {
 		return nil, ParkedCounts{}, f.explain(err)
 	}
+
 	return keepOldest(oldest, cmp.Or(limit, len(oldest))), counts, nil
 }
 
@@ -93,13 +97,16 @@ func (f *Flush) scanParked(ctx context.Context, filter ParkedFilter, visit func(
 	if filter.Table != "" {
 		mappings = append(f.NamesOf(filter.Table), filter.Table)
 	}
+
 	return f.EachParked(ctx, func(p flush.Parked) bool {
 		if filter.Table != "" && !slices.Contains(mappings, p.Table) {
 			return true
 		}
+
 		if filter.InDoubt && !p.MayBeWritten {
 			return true
 		}
+
 		return visit(p)
 	})
 }
@@ -112,6 +119,7 @@ func (f *Flush) scanParkedNames(ctx context.Context, names []string, visit func(
 	if err != nil {
 		return err
 	}
+
 	visited := make(map[string]bool)
 	for _, p := range records {
 		visited[p.Name()] = true
@@ -119,6 +127,7 @@ func (f *Flush) scanParkedNames(ctx context.Context, names []string, visit func(
 			return nil
 		}
 	}
+
 	if len(records) == len(names) {
 		return nil
 	}
@@ -128,6 +137,7 @@ func (f *Flush) scanParkedNames(ctx context.Context, names []string, visit func(
 		if !isNamed || visited[p.Key] || visited[p.Name()] {
 			return true
 		}
+
 		return visit(p)
 	})
 }

@@ -50,22 +50,27 @@ func (f *Flush) selectParked(ctx context.Context, filter ParkedFilter, includeIn
 		if p.Taken || p.Field != "" {
 			s.hasEntries = true
 		}
+
 		if p.MayBeWritten && !includeInDoubt {
 			s.Skipped++
 			return true
 		}
+
 		s.add(&p)
 		if p.Taken {
 			s.consumed = append(s.consumed, p)
 		}
+
 		if p.Last.After(s.lastParked) {
 			s.lastParked = p.Last
 		}
+
 		return true
 	})
 	if err != nil {
 		return nil, f.explain(err)
 	}
+
 	s.consumed = keepOldest(s.consumed, len(s.consumed))
 	return s, nil
 }
@@ -88,10 +93,12 @@ func (s *ParkedSelection) Retry(ctx context.Context) (string, error) {
 	} else if queued < s.Records {
 		result += fmt.Sprintf("; %d already queued", s.Records-queued)
 	}
+
 	if s.Skipped > 0 {
 		result += fmt.Sprintf("; skipped %s that may have been written before a restore; see the job's status for recovery options",
 			text.Count(s.Skipped, "in-doubt entry", "in-doubt entries"))
 	}
+
 	return result, nil
 }
 
@@ -115,9 +122,11 @@ func (s *ParkedSelection) Drop(ctx context.Context) (string, error) {
 		result = fmt.Sprintf("%s; the active worker will delete the only copy of %s",
 			text.Count(s.Entries-kept, "entry dropped", "entries dropped"), text.Count(s.Consumed, "consumed value", "consumed values"))
 	}
+
 	if kept > 0 {
 		result += fmt.Sprintf("; %d skipped (parked again or flushed in the meantime)", kept)
 	}
+
 	return result, nil
 }
 
@@ -132,10 +141,12 @@ func (s *ParkedSelection) eachBatch(ctx context.Context, apply func([]flush.Park
 		if err := apply(batch); err != nil {
 			return err
 		}
+
 		processed = min(processed+len(batch), s.Records) // the second scan may find more than the first
 		if s.Progress != nil {
 			s.Progress(processed)
 		}
+
 		return nil
 	}
 
@@ -145,10 +156,12 @@ func (s *ParkedSelection) eachBatch(ctx context.Context, apply func([]flush.Park
 		if !p.Taken {
 			pending = append(pending, p)
 		}
+
 		if len(pending) == parkedBatchSize {
 			processErr = process(pending)
 			pending = pending[:0]
 		}
+
 		return processErr == nil
 	})
 	if err := cmp.Or(scanErr, processErr); err != nil {
@@ -160,5 +173,6 @@ func (s *ParkedSelection) eachBatch(ctx context.Context, apply func([]flush.Park
 			return err
 		}
 	}
+
 	return nil
 }

@@ -34,6 +34,7 @@ func (s *Schedule) Trigger(ctx context.Context, job string, r schedule.Request) 
 	if err != nil {
 		return time.Time{}, err
 	}
+
 	return s.trigger(ctx, now, job, r)
 }
 
@@ -43,6 +44,7 @@ func (s *Schedule) TriggerOnce(ctx context.Context, job string, r schedule.Reque
 	if err != nil {
 		return "", err
 	}
+
 	switch j := find(now, job); {
 	case j == nil:
 	case j.Running != nil:
@@ -50,6 +52,7 @@ func (s *Schedule) TriggerOnce(ctx context.Context, job string, r schedule.Reque
 	case j.Request != nil:
 		return "", refuse("%s was already triggered by %s %s ago", job, text.Line(j.Request.By), text.Duration(now.Since(j.Request.At)))
 	}
+
 	_, err = s.trigger(ctx, now, job, r)
 	return job + " was triggered", err
 }
@@ -58,9 +61,11 @@ func (s *Schedule) trigger(ctx context.Context, now *monitor.Schedule, job strin
 	if len(now.Processes) == 0 { // else the job would run whenever a process is started, perhaps in a week
 		return time.Time{}, refuse("no scheduler is running %s, so %s can't run; start one: %s", now.Schedule, job, s.Command("run"))
 	}
+
 	if who, why := now.Unable(job); len(who) == len(now.Processes) {
 		return time.Time{}, refuse("no host in schedule %s can run %s: %s", now.Schedule, job, text.Line(why))
 	}
+
 	var asked time.Time
 	err := s.sendRequest(ctx, now, job, func() (err error) {
 		asked, err = s.Scheduler.Trigger(ctx, job, r)
@@ -75,13 +80,16 @@ func (s *Schedule) Pause(ctx context.Context, job string, p schedule.Pause) (str
 	if err != nil {
 		return "", err
 	}
+
 	if err := s.sendRequest(ctx, now, job, func() error { return s.Scheduler.Pause(ctx, job, p) }); err != nil {
 		return "", err
 	}
+
 	said := job + " is paused"
 	if j := find(now, job); j != nil && j.Paused != nil {
 		said += wasPaused(j.Paused.By, j.Paused.Reason)
 	}
+
 	return said + " until " + s.untilResumed("resume", job), nil
 }
 
@@ -91,12 +99,15 @@ func (s *Schedule) Resume(ctx context.Context, job string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	if err := s.sendRequest(ctx, now, job, func() error { return s.Scheduler.Resume(ctx, job) }); err != nil {
 		return "", err
 	}
+
 	if j := find(now, job); j == nil || j.Paused == nil {
 		return job + " was not paused", nil
 	}
+
 	return job + " resumed", nil
 }
 
@@ -107,14 +118,17 @@ func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop
 	if err != nil {
 		return "", nil, err
 	}
+
 	j := find(now, job)
 	if j == nil || j.Current() == nil {
 		return "", nil, refuse("%s is not running, so nothing was stopped%s", job, mayStillRun(now, j))
 	}
+
 	current := j.Current()
 	if run == "" {
 		run = current.ID
 	}
+
 	who := text.Line(current.Who)
 	var refusal error
 	err = s.sendRequest(ctx, now, job, func() error {
@@ -128,18 +142,22 @@ func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop
 		default:
 			return err
 		}
+
 		return nil
 	})
 	if err := cmp.Or(refusal, err); err != nil {
 		return "", nil, err
 	}
+
 	said = fmt.Sprintf("%s was asked to stop the run of %s that started %s ago", who, job, text.Duration(now.Since(current.Started)))
 	if j.Running == nil {
 		said = fmt.Sprintf("the retry of %s on %s was canceled", job, who)
 	}
+
 	if j.Request != nil || (!j.Next.IsZero() && !j.Next.After(now.At) && !j.Next.Equal(current.Scheduled)) {
 		said += "; another run is due and will start next"
 	}
+
 	return said, current, nil
 }
 
@@ -151,6 +169,7 @@ func mayStillRun(now *monitor.Schedule, j *schedule.JobStatus) string {
 	if j == nil {
 		return ""
 	}
+
 	switch last := j.LastRun(); {
 	case last == nil, last.Outcome == schedule.OK:
 	case !last.IsEndKnown(), last.Outcome == schedule.Hanging:
@@ -159,6 +178,7 @@ func mayStillRun(now *monitor.Schedule, j *schedule.JobStatus) string {
 		return fmt.Sprintf("; its last run ended %s ago (%s). If the job has an on_failure command, stop does not affect it: %s kills it after one minute",
 			text.Duration(now.Since(last.Ended)), last.Outcome, text.Line(last.Who))
 	}
+
 	return ""
 }
 
@@ -169,5 +189,6 @@ func find(s *monitor.Schedule, job string) *schedule.JobStatus {
 			return &s.Jobs[i]
 		}
 	}
+
 	return nil
 }

@@ -72,6 +72,7 @@ func readOrder(w http.ResponseWriter, r *http.Request) (*order, error) {
 			o.target = strings.TrimPrefix(o.target+"/"+value, "/")
 		}
 	}
+
 	r.Body = http.MaxBytesReader(w, r.Body, maxOrder)
 	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind == "application/json" {
 		if err := json.NewDecoder(r.Body).Decode(o); err != nil {
@@ -81,6 +82,7 @@ func readOrder(w http.ResponseWriter, r *http.Request) (*order, error) {
 		if err := r.ParseForm(); err != nil {
 			return nil, fmt.Errorf("invalid form data: %w", err)
 		}
+
 		o.Reason, o.Fence, o.Names, o.Back = r.Form.Get("reason"), r.Form.Get("fence"), r.Form["names"], r.Form.Get("back")
 		o.Run = r.Form.Get("run")
 		var err error
@@ -88,20 +90,25 @@ func readOrder(w http.ResponseWriter, r *http.Request) (*order, error) {
 			return nil, fmt.Errorf("all=%q: must be true or false", r.Form.Get("all"))
 		}
 	}
+
 	o.Reason = strings.TrimSpace(o.Reason)
 	if len(o.Reason) > maxReason {
 		return nil, fmt.Errorf("the reason is %d bytes long; the limit is %d", len(o.Reason), maxReason)
 	}
+
 	if o.Fence != "" {
 		n, err := strconv.ParseUint(o.Fence, 10, 64)
 		if err != nil || n == 0 {
 			return nil, fmt.Errorf("fence=%q: must be the lock's numeric fencing token", o.Fence)
 		}
+
 		o.fence = lockkeeper.Fence(n)
 	}
+
 	if o.Back != "" && !isLocal(o.Back) {
 		return nil, fmt.Errorf("back=%q: must be a relative link to a dashboard page", o.Back)
 	}
+
 	return o, nil
 }
 
@@ -135,6 +142,7 @@ func (a *action) lacks(o *order) string {
 	case a.name == "break" && o.fence == 0:
 		return "the holder's fencing token is required: send it as fence=NUMBER"
 	}
+
 	return ""
 }
 
@@ -146,20 +154,25 @@ func (h *handler) act(a *action) http.HandlerFunc {
 			h.tell(w, r, http.StatusBadRequest, err.Error(), "")
 			return
 		}
+
 		if lacks := a.lacks(o); lacks != "" {
 			if wantsPage(r) {
 				h.question(a)(w, r) // its form asks for the field
 				return
 			}
+
 			h.tell(w, r, http.StatusBadRequest, lacks, "")
 			return
 		}
+
 		ctx, cancel := context.WithTimeout(r.Context(), actionMost)
 		defer cancel()
+
 		done, err := a.do(ctx, h, o)
 		if err != nil {
 			done = err.Error()
 		}
+
 		done, choices, _ := strings.Cut(done, "\n\n") // a page shows the choices of a halt already
 		done = text.Line(strings.ReplaceAll(done, "\n", ". "))
 		h.record(ctx, &monitor.Action{User: o.user, Action: a.name, Target: o.target, Reason: o.Reason, OK: err == nil, Result: done})
@@ -168,13 +181,16 @@ func (h *handler) act(a *action) http.HandlerFunc {
 			if choices != "" {
 				done += ". " + text.Line(strings.Join(strings.Fields(choices), " "))
 			}
+
 			writeJSON(w, status, result{err == nil, done})
 			return
 		}
+
 		if o.Back == "" {
 			h.tell(w, r, status, done, "")
 			return
 		}
+
 		back, _ := url.Parse(o.Back) // isLocal has parsed it before
 		query := back.Query()
 		query.Set("result", h.results.add(result{err == nil, done}))
@@ -188,6 +204,7 @@ func (h *handler) record(ctx context.Context, a *monitor.Action) {
 	h.log.Info("serve: action", "user", a.User, "action", a.Action, "target", a.Target, "reason", a.Reason, "ok", a.OK, "result", a.Result)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 	defer cancel()
+
 	if err := h.collector.AddAction(ctx, a); err != nil {
 		h.log.Warn("serve: failed to record the action in the audit log", "error", err)
 	}
@@ -202,6 +219,7 @@ func statusOfAction(err error) int {
 	case errors.As(err, &refusal):
 		return http.StatusConflict
 	}
+
 	return statusOf(err)
 }
 

@@ -31,6 +31,7 @@ func (h *handler) lock(w http.ResponseWriter, r *http.Request) {
 	if !read.At.IsZero() {
 		shown.Value = monitor.NewQueue(&read.Value)
 	}
+
 	send(w, shown)
 }
 
@@ -68,11 +69,13 @@ func limitOf(w http.ResponseWriter, r *http.Request, name string, usual, most in
 	if value == "" {
 		return usual, true
 	}
+
 	limit, err := strconv.Atoi(value)
 	if err != nil || limit < 1 || limit > most {
 		fail(w, http.StatusBadRequest, fmt.Sprintf("%s=%q: must be a number from 1 to %d", name, value, most))
 		return 0, false
 	}
+
 	return limit, true
 }
 
@@ -83,8 +86,10 @@ func send[T any](w http.ResponseWriter, r monitor.Reading[T]) {
 			fail(w, status, r.Err.Error())
 			return
 		}
+
 		w.Header().Set(silentSince, r.Since.UTC().Format(time.RFC3339))
 	}
+
 	writeJSON(w, http.StatusOK, r.Value)
 }
 

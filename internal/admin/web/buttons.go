@@ -18,6 +18,7 @@ func (p *page) Buttons() (list []button) {
 	if !p.User.MayAct {
 		return nil
 	}
+
 	switch d := p.Data.(type) {
 	case *jobPage:
 		to := func(verb string) target {
@@ -34,10 +35,12 @@ func (p *page) Buttons() (list []button) {
 		if d.Flush.CanPass() {
 			list = append(list, button{"Flush now", to("now"), false})
 		}
+
 		list = append(list, pauseButton(to, d.Flush.IsPaused()))
 		if d.Flush.Active != nil {
 			list = append(list, button{"Step down...", to("step-down"), true})
 		}
+
 		if d.Flush.Parked > 0 {
 			list = append(list, retryButton(to("retry"), d.Flush.RetryMayOverwrite()))
 		}
@@ -46,6 +49,7 @@ func (p *page) Buttons() (list []button) {
 			return lockButtons(p.Title, &d.Lock)
 		}
 	}
+
 	return list
 }
 
@@ -53,6 +57,7 @@ func pauseButton(to func(verb string) target, isPaused bool) button {
 	if isPaused {
 		return button{"Resume", to("resume"), false}
 	}
+
 	return button{"Pause...", to("pause"), true}
 }
 
@@ -60,6 +65,7 @@ func retryButton(to target, mayOverwrite bool) button {
 	if mayOverwrite {
 		return button{"Retry parked keys...", to, true}
 	}
+
 	return button{"Retry parked keys", to, false}
 }
 

@@ -40,6 +40,7 @@ func (h *handler) ready(w http.ResponseWriter, r *http.Request) {
 		h.answer(w, silent(ping.Err, ping.Since))
 		return
 	}
+
 	h.answer(w, monitor.Verdict{OK: true, Text: fmt.Sprintf("OK: Redis responded in %.1f ms", ping.Value.Seconds()*1000)})
 }
 
@@ -64,8 +65,10 @@ func (h *handler) checkFlush(w http.ResponseWriter, r *http.Request) {
 			http.Error(w, fmt.Sprintf("max_age=%q: must be a duration such as 90s or 5m", value), http.StatusBadRequest)
 			return
 		}
+
 		judge = func(f *monitor.Flush) monitor.Verdict { return f.Check(maxAge) }
 	}
+
 	check(h, w, r, h.collector.Flush(r.Context(), nameIn(r, "job")), judge)
 }
 
@@ -78,6 +81,7 @@ func (h *handler) checkLock(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+
 	check(h, w, r, h.collector.Lock(r.Context(), nameIn(r, "name")), func(q lockkeeper.Queue) monitor.Verdict { return monitor.CheckLock(&q, held) })
 }
 
@@ -87,10 +91,12 @@ func check[T any](h *handler, w http.ResponseWriter, r *http.Request, read monit
 		http.Error(w, text.Line(read.Err.Error()), statusOf(read.Err))
 		return
 	}
+
 	var refusal *monitor.State
 	if read.Err == nil || errors.As(read.Err, new(*lockkeeper.ReplyError)) { // reading a schedule counts as a write
 		refusal = h.collector.WriteRefusal(r.Context())
 	}
+
 	switch {
 	case refusal != nil:
 		h.answer(w, monitor.Verdict{Text: refusal.Line()})
@@ -112,6 +118,7 @@ func (h *handler) answer(w http.ResponseWriter, v monitor.Verdict) {
 	if !v.OK {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
+
 	_, _ = fmt.Fprintln(w, redact(h.collector.Commands.StripConnection(v.Text))) // the client may have gone
 }
 
@@ -123,5 +130,6 @@ func statusOf(err error) int {
 	case errors.Is(err, lockkeeper.ErrInvalid):
 		return http.StatusBadRequest
 	}
+
 	return http.StatusServiceUnavailable
 }

@@ -23,14 +23,17 @@ func (h *handler) events(w http.ResponseWriter, r *http.Request) {
 		if err := control.SetWriteDeadline(time.Now().Add(sendMost)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 			return err
 		}
+
 		if _, err := w.Write(message); err != nil {
 			return err
 		}
+
 		return control.Flush()
 	}
 	if send([]byte("retry: 2000\n\n")) != nil {
 		return
 	}
+
 	_ = h.collector.Events(r.Context(), func(events []monitor.Event) error {
 		var message bytes.Buffer
 		encoder := json.NewEncoder(&message)
@@ -40,11 +43,14 @@ func (h *handler) events(w http.ResponseWriter, r *http.Request) {
 			if err := encoder.Encode(&events[i]); err != nil {
 				return err
 			}
+
 			message.WriteString("\n")
 		}
+
 		if len(events) == 0 {
 			message.WriteString(":\n\n") // a comment, which proves that the connection lives
 		}
+
 		return send(message.Bytes())
 	}) // the client connects again
 }

@@ -37,6 +37,7 @@ func Handler(cfg Config) http.Handler {
 	if h.log == nil {
 		h.log = slog.New(slog.DiscardHandler)
 	}
+
 	inside := http.NewServeMux()
 	for path, serve := range map[string]http.HandlerFunc{
 		"/api/v1/status":                                 h.status,
@@ -62,6 +63,7 @@ func Handler(cfg Config) http.Handler {
 	} {
 		inside.HandleFunc("GET "+path, serve)
 	}
+
 	for i := range actions {
 		a := &actions[i]
 		inside.HandleFunc("POST "+a.path, h.act(a))
@@ -69,15 +71,18 @@ func Handler(cfg Config) http.Handler {
 			inside.HandleFunc("GET "+a.path, h.question(a))
 		}
 	}
+
 	inside.Handle("GET "+Checks, ChecksHandler(cfg.Collector))
 	inside.HandleFunc("GET /check", func(w http.ResponseWriter, _ *http.Request) { redirect(w, "check/", http.StatusTemporaryRedirect) })
 	if cfg.Metrics != nil {
 		inside.Handle("GET /metrics", cfg.Metrics)
 	}
+
 	users := rejoinNames(inside)
 	if cfg.Authenticate != nil {
 		users = cfg.Authenticate(users)
 	}
+
 	all := http.NewServeMux()
 	all.HandleFunc("GET /healthz", h.health)
 	all.HandleFunc("GET /readyz", h.ready)
@@ -107,6 +112,7 @@ func guard(own ownSites, next http.Handler) http.Handler {
 			http.Error(w, "this host name is not allowed: use localhost or an IP address, or allow it with --host NAME (Config.Hosts in Go)", http.StatusMisdirectedRequest)
 			return
 		}
+
 		next.ServeHTTP(w, r)
 	})
 }

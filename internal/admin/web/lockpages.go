@@ -37,6 +37,7 @@ func (h *handler) readLocks(r *http.Request, most int) (locks monitor.Reading[[]
 	if !asksForForeign(r) {
 		return h.collector.Match(r.Context(), pattern, most), nil
 	}
+
 	// The name of any key can be a secret, such as that of a session, just as the output of a run can.
 	search := foreign.Search{Pattern: pattern, AnyKey: foreign.HasFixedBeginning(pattern) && h.mayReadOutput(r)}
 	switch known := "only Redisson, ShedLock and Symfony locks are detected automatically; "; {
@@ -45,6 +46,7 @@ func (h *handler) readLocks(r *http.Request, most int) (locks monitor.Reading[[]
 	case !search.AnyKey:
 		notes = []string{known + "for redis-py and other libraries, search by key prefix, such as lock:*"}
 	}
+
 	read := h.collector.MatchForeign(r.Context(), search, most)
 	locks = monitor.Reading[[]monitor.Lock]{Value: read.Value.Locks, At: read.At, Err: read.Err, Since: read.Since}
 	return locks, append(notes, read.Value.Notes...)
@@ -55,6 +57,7 @@ func (h *handler) readLock(r *http.Request) monitor.Reading[lockkeeper.Queue] {
 	if asksForForeign(r) {
 		return h.collector.ForeignLock(r.Context(), nameIn(r, "name"))
 	}
+
 	return h.collector.Lock(r.Context(), nameIn(r, "name"))
 }
 
@@ -66,6 +69,7 @@ func (h *handler) locksPage(w http.ResponseWriter, r *http.Request) {
 		if len(list) == maxLocks {
 			p.States[0].Text = fmt.Sprintf("at least %d locks are held", maxLocks)
 		}
+
 		if p.IsForeign {
 			p.States[0].Text += " by other libraries"
 		}
@@ -90,6 +94,7 @@ func (p *page) linkTo(pattern string, names ...string) string {
 	if p.IsForeign {
 		to.Query.Set(foreignParameter, "true")
 	}
+
 	return to.String()
 }
 

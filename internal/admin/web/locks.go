@@ -26,6 +26,7 @@ func firstHolders(l monitor.Lock, most int) holderList {
 	case more > 0:
 		list.More = "and " + text.Thousands(more) + " more"
 	}
+
 	return list
 }
 
@@ -39,6 +40,7 @@ func lockButtons(name string, l *monitor.Lock) []button {
 	case l.Holder != nil && !l.Holder.Foreign && l.GroupFence == "":
 		return []button{{"Break...", to, true}}
 	}
+
 	return nil
 }
 
@@ -55,6 +57,7 @@ func askBreak(ctx context.Context, h *handler, o *order) (*question, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	name, holds := text.QuoteName(lock.Name), monitor.Holds(&lock)
 	switch {
 	case !lock.Held:
@@ -67,10 +70,12 @@ func askBreak(ctx context.Context, h *handler, o *order) (*question, error) {
 		if hold, found := monitor.FindHold(&lock, o.fence); found {
 			return askBreakOne(&lock, hold), nil
 		}
+
 		return &question{Title: fmt.Sprintf("The lease on %s that you selected has ended.", name), Facts: []string{"Go back to see who holds the lock now."}}, nil
 	case len(holds) > 1 || holds[0].Holder.Group > 0:
 		return &question{Title: fmt.Sprintf("%s has %s.", name, monitor.CountHolders(&lock)), Facts: []string{"Go back and choose one of them."}}, nil
 	}
+
 	return askBreakOne(&lock, holds[0]), nil
 }
 
@@ -82,6 +87,7 @@ func askBreakOne(lock *lockkeeper.Queue, hold lockkeeper.Hold) *question {
 	if monitor.IsTicket(hold.Holder) {
 		facts[1] = "This lease is being transferred with a ticket, so no process is using it. If you break it, the recipient can't adopt it and won't finish the work."
 	}
+
 	q := &question{
 		Title:  fmt.Sprintf("Revoke %s from %s?", text.QuoteName(lock.Name), monitor.HolderName(hold.Holder)),
 		Facts:  facts,
@@ -91,6 +97,7 @@ func askBreakOne(lock *lockkeeper.Queue, hold lockkeeper.Hold) *question {
 	if len(lock.Holds) > 1 {
 		q.Facts, q.Button = append(facts, "The other holders keep the lock."), "Break this lease"
 	}
+
 	return q
 }
 
@@ -111,6 +118,7 @@ func nextInLine(lock *lockkeeper.Queue) string {
 	if len(lock.Waiters) == 0 {
 		return "There are no waiters."
 	}
+
 	return fmt.Sprintf("%s is first in the wait queue.", text.OrDash(text.Line(lock.Waiters[0].Label)))
 }
 
@@ -118,5 +126,6 @@ func breakLock(ctx context.Context, h *handler, o *order) (string, error) {
 	if o.All {
 		return operate.BreakAll(ctx, h.collector.Client(), o.path("name"), o.fence)
 	}
+
 	return operate.Break(ctx, h.collector.Client(), o.path("name"), o.fence)
 }

@@ -21,9 +21,11 @@ func nameIn(r *http.Request, key string) string {
 	if name != inQuery {
 		return name
 	}
+
 	if query := r.URL.Query(); query.Has(key) {
 		return query.Get(key)
 	}
+
 	return name
 }
 
@@ -35,6 +37,7 @@ func namesInQuery(r *http.Request) url.Values {
 			names.Set(key, name)
 		}
 	}
+
 	return names
 }
 
@@ -51,6 +54,7 @@ func newTarget(pattern string, names ...string) target {
 		if !strings.HasPrefix(part, "{") {
 			continue
 		}
+
 		name := names[0]
 		names, parts[i] = names[1:], url.PathEscape(name)
 		if strings.ContainsAny(name, `/\`) || strings.Trim(name, ".") == "" { // browsers resolve dots
@@ -58,6 +62,7 @@ func newTarget(pattern string, names ...string) target {
 			query.Set(strings.Trim(part, "{}"), name)
 		}
 	}
+
 	return target{strings.Join(parts, "/"), query}
 }
 
@@ -65,6 +70,7 @@ func (t target) String() string {
 	if len(t.Query) == 0 {
 		return t.Path
 	}
+
 	return t.Path + "?" + t.Query.Encode()
 }
 
@@ -101,6 +107,7 @@ func findSplitName(mux *http.ServeMux, r *http.Request) (joined *http.Request, p
 	if _, pattern := mux.Handler(r); pattern != "" || len(parts) > maxParts || slices.Contains(parts[1:], "") {
 		return nil, "", ""
 	}
+
 	joined = r.Clone(r.Context())
 	for n := 2; n < len(parts); n++ {
 		for from := len(parts) - n; from > 1; from-- {
@@ -112,6 +119,7 @@ func findSplitName(mux *http.ServeMux, r *http.Request) (joined *http.Request, p
 			}
 		}
 	}
+
 	return nil, "", ""
 }
 
@@ -125,6 +133,7 @@ func redirectToPage(w http.ResponseWriter, r *http.Request, pattern, name string
 		to.Path = inQuery
 		to.Query.Set(key, name)
 	}
+
 	redirect(w, to.String(), http.StatusFound)
 }
 

@@ -18,6 +18,7 @@ func parseSite(host string) site {
 	if err != nil {
 		name = strings.Trim(host, "[]")
 	}
+
 	return site{strings.ToLower(strings.TrimSuffix(name, ".")), port}
 }
 
@@ -28,6 +29,7 @@ func parseSites(hosts []string) (sites ownSites) {
 	for _, host := range hosts {
 		sites = append(sites, parseSite(host))
 	}
+
 	return sites
 }
 
@@ -57,8 +59,10 @@ func (own ownSites) refuseOtherSites(next http.Handler) http.Handler {
 				next.ServeHTTP(w, r)
 				return
 			}
+
 			why += fmt.Sprintf(". If %s is your reverse proxy, allow it with --host NAME:PORT (Config.Hosts in Go)", net.JoinHostPort(origin.name, origin.port))
 		}
+
 		http.Error(w, why, http.StatusForbidden)
 	}))
 	return protection.Handler(next)
@@ -69,6 +73,7 @@ func (own ownSites) allowsOrigin(origin site, r *http.Request) bool {
 	if slices.ContainsFunc(own, func(s site) bool { return s.name == origin.name && s.port != "" }) {
 		return slices.Contains(own, origin)
 	}
+
 	host := parseSite(r.Host)
 	switch {
 	case !isProxied(r):
@@ -76,6 +81,7 @@ func (own ownSites) allowsOrigin(origin site, r *http.Request) bool {
 	case host.name == origin.name:
 		return host.port == "" || host.port == origin.port
 	}
+
 	return own.hasName(origin.name)
 }
 
@@ -86,6 +92,7 @@ func isProxied(r *http.Request) bool {
 			return true
 		}
 	}
+
 	local, isTCP := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	lostPort := isTCP && local.Port != 80 && local.Port != 443 && parseSite(r.Host).port == ""
 	return lostPort || !r.ProtoAtLeast(1, 1) // nginx speaks HTTP/1.0 by default

@@ -29,6 +29,7 @@ const outputDenied = "viewing job output requires the act role, because output c
 func (h *handler) readOutput(r *http.Request, offset int64) (schedule.Output, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), outputTimeout)
 	defer cancel()
+
 	return h.collector.Output(ctx, nameIn(r, "schedule"), nameIn(r, "job"), r.FormValue("run"), offset)
 }
 
@@ -38,6 +39,7 @@ func (h *handler) output(w http.ResponseWriter, r *http.Request) {
 		fail(w, http.StatusForbidden, outputDenied)
 		return
 	}
+
 	var offset int64
 	if value := r.FormValue("offset"); value != "" {
 		var err error
@@ -46,11 +48,13 @@ func (h *handler) output(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+
 	out, err := h.readOutput(r, offset)
 	if err != nil {
 		fail(w, statusOf(err), err.Error())
 		return
 	}
+
 	writeJSON(w, http.StatusOK, struct {
 		Run    schedule.Run `json:"run"`
 		Text   string       `json:"text"`
@@ -76,10 +80,12 @@ func (h *handler) outputOfPage(r *http.Request, redis monitor.Redis) *shownOutpu
 		shown.Unread = "Redis is not responding"
 		return shown
 	}
+
 	out, err := h.readOutput(r, 0)
 	if errors.Is(err, schedule.ErrNoRun) && !shown.IsChosen {
 		return nil
 	}
+
 	shown.Output, shown.Unread = out, unread(err)
 	shown.Text = monitor.PrintableOutput(out.Text)
 	return shown

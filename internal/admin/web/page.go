@@ -56,6 +56,7 @@ func (p *page) Intervals() []interval {
 	if p.isLive {
 		usual = interval{1, "every second"}
 	}
+
 	return []interval{usual, {10, "every 10 s"}, {60, "every minute"}, {0, "off"}}
 }
 
@@ -66,12 +67,14 @@ func (h *handler) prepare(p *page, r *http.Request) {
 	if p.IsForeign {
 		p.Here.Query.Set(foreignParameter, "true")
 	}
+
 	p.Root = "./" + strings.Repeat("../", strings.Count(p.Here.Path, "/"))
 	p.User, p.Redis, p.At = userOf(r.Context()), h.collector.Redis(r.Context()), time.Now().UTC()
 	p.Result, p.Urgent = h.results.of(r), h.collector.Urgent()
 	if p.Still {
 		return
 	}
+
 	p.Refresh = p.Intervals()[0].Seconds
 	if n, err := strconv.Atoi(r.FormValue("refresh")); err == nil && slices.ContainsFunc(p.Intervals(), func(i interval) bool { return i.Seconds == n }) {
 		p.Refresh = n
@@ -83,6 +86,7 @@ func (p *page) Elsewhere() int {
 	if p.Still || len(p.States) == 0 || p.States[0].Fails {
 		return 0
 	}
+
 	return p.Urgent
 }
 
@@ -94,6 +98,7 @@ func (p *page) TabTitle() string {
 	case len(p.States) > 0:
 		return p.States[0].Name + " - " + p.Title
 	}
+
 	return p.Title
 }
 
@@ -106,6 +111,7 @@ func (p *page) write(w http.ResponseWriter, status int) {
 		http.Error(w, "this page failed to render: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
+
 	w.WriteHeader(status)
 	_, _ = w.Write(all.Bytes()) // the client may have gone
 }
@@ -119,6 +125,7 @@ func (p *page) Part(name string) (template.HTML, error) {
 			return "", err
 		}
 	}
+
 	return template.HTML(b.String()), nil //nolint:gosec // the templates have escaped it
 }
 

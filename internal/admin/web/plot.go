@@ -40,6 +40,7 @@ func lagOf(s monitor.Sample) float64 {
 	if !s.OldestKnown {
 		return unknown
 	}
+
 	return s.Oldest.Seconds()
 }
 
@@ -47,6 +48,7 @@ func throughputOf(s monitor.Sample) float64 {
 	if !s.OutKnown {
 		return unknown
 	}
+
 	return s.Out
 }
 
@@ -55,6 +57,7 @@ func newPlot(title string, samples []monitor.Sample, now time.Time, value func(m
 	if len(samples) > 0 {
 		window = max(window, now.Sub(samples[0].At))
 	}
+
 	points := slices.Repeat([]float64{unknown}, int(1+window/plotEvery)) // the maximum of each period
 	current := unknown
 	for _, s := range samples {
@@ -62,6 +65,7 @@ func newPlot(title string, samples []monitor.Sample, now time.Time, value func(m
 		if i := len(points) - 1 - int(age/plotEvery); i >= 0 && i < len(points) {
 			points[i] = max(points[i], value(s))
 		}
+
 		if age <= monitor.SampleMaxAge {
 			current = value(s)
 		}
@@ -71,10 +75,12 @@ func newPlot(title string, samples []monitor.Sample, now time.Time, value func(m
 	if current != unknown {
 		p.Now = format(current)
 	}
+
 	peak := slices.Max(points)
 	if peak != unknown {
 		p.Summary = "peak " + format(peak)
 	}
+
 	p.Summary += " in the last " + p.Window
 
 	line, area := paths(points, max(peak, 1)) // a few milliseconds must not look like a spike
@@ -91,17 +97,20 @@ func paths(points []float64, top float64) (line, area string) {
 		if value == unknown {
 			continue
 		}
+
 		y := plotHeight - value/top*(plotHeight-plotHeadroom)
 		if x == 0 || points[x-1] == unknown {
 			fmt.Fprintf(&lines, "M%d %.1f", x, y)
 			fmt.Fprintf(&areas, "M%d %d", x, plotHeight)
 		}
+
 		fmt.Fprintf(&lines, "L%d %.1f", x, y) // a point between two gaps becomes a dot
 		fmt.Fprintf(&areas, "L%d %.1f", x, y)
 		if x == len(points)-1 || points[x+1] == unknown {
 			fmt.Fprintf(&areas, "V%dZ", plotHeight)
 		}
 	}
+
 	return lines.String(), areas.String()
 }
 
@@ -113,6 +122,7 @@ func knownDuration(run *schedule.Run) time.Duration {
 	if !run.IsEndKnown() {
 		return 0
 	}
+
 	return max(0, run.Ended.Sub(run.Started))
 }
 
@@ -126,6 +136,7 @@ func strip(runs []schedule.Run) template.HTML {
 			failed++
 		}
 	}
+
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg class="strip" viewBox="0 0 %d 100" preserveAspectRatio="none" role="img" aria-label="%d of the last %s not ok">`,
 		maxRuns, failed, text.Count(len(runs), "run was", "runs were"))
@@ -135,8 +146,10 @@ func strip(runs []schedule.Run) template.HTML {
 		if kind == "bad" {
 			fmt.Fprintf(&b, `<rect class="ground" x="%d" width=".8" height="100"/>`, x)
 		}
+
 		fmt.Fprintf(&b, `<rect class="%s" x="%d" y="%.1f" width=".8" height="%.1f"/>`, kind, x, 100-height, height)
 	}
+
 	b.WriteString("</svg>")
 	return template.HTML(b.String()) //nolint:gosec // it contains no foreign text
 }

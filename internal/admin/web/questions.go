@@ -30,11 +30,13 @@ func (h *handler) question(a *action) http.HandlerFunc {
 			h.tell(w, r, http.StatusBadRequest, err.Error(), "")
 			return
 		}
+
 		q, err := a.ask(r.Context(), h, o)
 		if err != nil {
 			h.tell(w, r, statusOfAction(err), text.Line(err.Error()), o.Back)
 			return
 		}
+
 		q.Back = o.Back
 		h.show(w, r, http.StatusOK, q)
 	})
@@ -46,6 +48,7 @@ func (h *handler) tell(w http.ResponseWriter, r *http.Request, status int, what,
 		writeJSON(w, status, result{status == http.StatusOK, what})
 		return
 	}
+
 	h.show(w, r, status, &question{Title: what, Back: back})
 }
 
@@ -61,10 +64,12 @@ func askStopRun(ctx context.Context, h *handler, o *order) (*question, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	now, err := s.Look(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	j := &now.Jobs[0] // the observer has only this job
 	run := j.Current()
 	switch {
@@ -81,6 +86,7 @@ func askStopRun(ctx context.Context, h *handler, o *order) (*question, error) {
 			fmt.Sprintf("An attempt failed %s ago on %s. Canceling skips all remaining attempts. Future runs start as scheduled.", span(now.Since(run.Ended)), run.Who),
 		}}, nil
 	}
+
 	return &question{Title: fmt.Sprintf("Stop this run of %s?", job), Button: "Stop the run", Run: run.ID, Facts: []string{
 		fmt.Sprintf("It started %s ago on %s.", span(now.Since(run.Started)), run.Who),
 		"A command receives SIGTERM, then SIGKILL after its grace period. A Go job's context is canceled. The run is not retried, and future runs start as scheduled.",
@@ -102,6 +108,7 @@ func askPauseFlush(ctx context.Context, h *handler, o *order) (*question, error)
 	if err != nil {
 		return nil, err
 	}
+
 	return &question{
 		Title:  fmt.Sprintf("Pause %s?", f.Job),
 		Facts:  []string{"Database writes stop until you resume the job. Pending changes accumulate in Redis and use its memory."},
@@ -115,14 +122,17 @@ func askRetryParked(ctx context.Context, h *handler, o *order) (*question, error
 	if err != nil {
 		return nil, err
 	}
+
 	selection, err := parkedOf(ctx, f, o)
 	if err != nil {
 		return nil, err
 	}
+
 	q := &question{Title: fmt.Sprintf("Retry the parked entries of %s?", f.Job), Button: "Retry"}
 	if warning := selection.OverwriteWarning(); warning != "" {
 		q.Facts = []string{warning + ".", "Compare the entries with their rows first, and drop outdated ones with lockkeeper flush parked drop."}
 	}
+
 	return q, nil
 }
 
@@ -131,9 +141,11 @@ func askStepDown(ctx context.Context, h *handler, o *order) (*question, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if !lock.Held {
 		return &question{Title: fmt.Sprintf("%s has no active worker to step down.", o.path("job"))}, nil
 	}
+
 	return &question{
 		Title: fmt.Sprintf("Ask %s to step down as the active worker of %s?", monitor.HolderName(lock.Holder), o.path("job")),
 		Facts: []string{

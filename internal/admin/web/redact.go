@@ -19,5 +19,6 @@ func redact(message string) string {
 	for _, pattern := range connectionDetails {
 		message = pattern.ReplaceAllString(message, "${1}***")
 	}
+
 	return message
 }

@@ -30,6 +30,7 @@ const maxResults = 200
 func (s *results) add(r result) (word string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	word = rand.Text()
 	s.list = append(s.list, keptResult{word, r})
 	s.list = s.list[max(0, len(s.list)-maxResults):]
@@ -41,11 +42,13 @@ func (s *results) of(r *http.Request) *result {
 	word := r.FormValue("result")
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for i := range s.list {
 		if s.list[i].word == word {
 			return &s.list[i].result
 		}
 	}
+
 	return nil
 }
 

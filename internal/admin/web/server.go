@@ -26,12 +26,15 @@ func Serve(ctx context.Context, listener net.Listener, handler http.Handler) err
 		return err
 	case <-ctx.Done():
 	}
+
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
+
 	err := server.Shutdown(grace)
 	if err != nil {
 		err = server.Close() // do not wait for a client that reads nothing
 	}
+
 	<-ended
 	return err
 }

@@ -65,6 +65,7 @@ func (j *jobPage) Listed() (list []listedRun) {
 			list = append(list, listedRun{run, began(j.Runs, i)})
 		}
 	}
+
 	return list
 }
 
@@ -77,9 +78,11 @@ func (h *handler) jobPage(w http.ResponseWriter, r *http.Request) {
 		if lost := data.Job.Interrupted; lost != nil && !slices.ContainsFunc(data.Runs, func(r schedule.Run) bool { return r.ID == lost.ID }) {
 			data.Runs = append([]schedule.Run{*data.Job.LastRun()}, data.Runs...) // the history has it only once the next run begins
 		}
+
 		if data.MayReadOutput {
 			data.Output = h.outputOfPage(r, p.Redis)
 		}
+
 		p.States, p.Data = s.States, data
 		if s.State == monitor.StateOK {
 			p.States = []monitor.State{{Name: s.State, Text: strings.TrimPrefix(s.CheckJob(job).Text, s.State+": ")}}
@@ -106,6 +109,7 @@ func (h *handler) flushPage(w http.ResponseWriter, r *http.Request) {
 			parked := h.collector.Parked(r.Context(), job, maxParked)
 			data.Parked, data.Unread = parked.Value, unread(parked.Err)
 		}
+
 		p.States = monitor.WithoutImplied(f.States)
 		p.Data = data
 	})
@@ -121,6 +125,7 @@ func show[T any](h *handler, w http.ResponseWriter, r *http.Request, p *page, re
 		fill(p, read.Value)
 		p.Redis.Seen = read.At.UTC()
 	}
+
 	switch {
 	case status == http.StatusNotFound:
 		p.States = []monitor.State{{Name: "NOT FOUND", Text: unread(read.Err), Fails: true}}
@@ -128,9 +133,11 @@ func show[T any](h *handler, w http.ResponseWriter, r *http.Request, p *page, re
 	case read.Err != nil && p.Redis.Answers:
 		p.States = append([]monitor.State{{Name: monitor.StateUnread, Text: unread(read.Err), Fails: true}}, p.States...)
 	}
+
 	if status != http.StatusNotFound && p.Redis.Answers {
 		p.States = monitor.PutFirst(h.collector.WriteRefusal(r.Context()), p.States)
 	}
+
 	p.write(w, status)
 }
 
@@ -138,5 +145,6 @@ func unread(err error) string {
 	if err == nil {
 		return ""
 	}
+
 	return text.Line(err.Error())
 }

@@ -25,10 +25,12 @@ func (h *handler) scheduleOf(ctx context.Context, o *order) (*operate.Schedule, 
 	if known := h.collector.Job(ctx, name, job); known.Err != nil {
 		return nil, job, known.Err
 	}
+
 	s, err := schedule.NewObserver(h.collector.Client(), name, job)
 	if err != nil {
 		return nil, job, err
 	}
+
 	origin := monitor.ScheduleOnRedis(name).WithCommands(h.collector.Commands)
 	return &operate.Schedule{Scheduler: s, Locks: h.collector.Client(), Hints: hints(origin), Look: func(ctx context.Context) (*monitor.Schedule, error) {
 		status, err := s.Status(ctx)
@@ -41,12 +43,14 @@ func trigger(ctx context.Context, h *handler, o *order) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	select { // a second click waits, and then finds the request of the first
 	case h.triggering <- struct{}{}:
 		defer func() { <-h.triggering }()
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}
+
 	return s.TriggerOnce(ctx, job, schedule.Request{Reason: o.Reason, By: o.user})
 }
 
@@ -55,6 +59,7 @@ func stopRun(ctx context.Context, h *handler, o *order) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	said, _, err := s.Stop(ctx, job, o.Run, schedule.Stop{Reason: o.Reason, By: o.user})
 	return said, err
 }
@@ -64,6 +69,7 @@ func pauseJob(ctx context.Context, h *handler, o *order) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	return s.Pause(ctx, job, schedule.Pause{Reason: o.Reason, By: o.user})
 }
 
@@ -72,6 +78,7 @@ func resumeJob(ctx context.Context, h *handler, o *order) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	return s.Resume(ctx, job)
 }
 
@@ -81,17 +88,20 @@ func (h *handler) flushOf(ctx context.Context, o *order) (*operate.Flush, error)
 	if known := h.collector.Flush(ctx, job); known.Err != nil {
 		return nil, known.Err
 	}
+
 	locks := h.collector.Client()
 	e, err := flush.NewObserver(locks.Conn(), cmp.Or(locks.Prefix(), lockkeeper.NoPrefix), job)
 	if err != nil {
 		return nil, err
 	}
+
 	origin := monitor.FlushFile("", 0).WithCommands(h.collector.Commands)
 	return &operate.Flush{Engine: e, Locks: locks, Hints: hints(origin), Job: job, Look: func(ctx context.Context) (flush.Status, lockkeeper.State, error) {
 		lock, err := locks.Inspect(ctx, flush.LockName(job))
 		if err != nil {
 			return flush.Status{}, lock, err
 		}
+
 		s, err := e.Status(ctx)
 		return s, lock, err
 	}}, nil
@@ -102,6 +112,7 @@ func flushNow(ctx context.Context, h *handler, o *order) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	return f.Now(ctx)
 }
 
@@ -110,6 +121,7 @@ func pauseFlush(ctx context.Context, h *handler, o *order) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	return f.Pause(ctx, flush.Pause{Reason: o.Reason, By: o.user})
 }
 
@@ -118,6 +130,7 @@ func resumeFlush(ctx context.Context, h *handler, o *order) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	return f.Resume(ctx, "")
 }
 
@@ -129,16 +142,20 @@ func stepDown(ctx context.Context, h *handler, o *order) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	asked, err := f.StepDown(ctx, o.fence)
 	if err != nil {
 		return "", err
 	}
+
 	waiting, cancel := context.WithTimeout(ctx, stepDownMost)
 	defer cancel()
+
 	done, err := asked.Wait(waiting, 200*time.Millisecond)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Sprintf("%s was asked to step down but did not do so within %s", asked.Who, stepDownMost), nil
 	}
+
 	return done, err
 }
 
@@ -148,9 +165,11 @@ func parkedOf(ctx context.Context, f *operate.Flush, o *order) (*operate.ParkedS
 	if err != nil {
 		return nil, err
 	}
+
 	if selection.Records == 0 && selection.Skipped == 0 {
 		return nil, &operate.Refusal{Text: f.Job + " has no matching parked keys"}
 	}
+
 	return selection, nil
 }
 
@@ -159,16 +178,20 @@ func retryParked(ctx context.Context, h *handler, o *order) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	selection, err := parkedOf(ctx, f, o)
 	if err != nil {
 		return "", err
 	}
+
 	done, err := selection.Retry(ctx)
 	if err != nil {
 		return "", err
 	}
+
 	if warning := selection.OverwriteWarning(); warning != "" {
 		done += "; warning: " + warning
 	}
+
 	return done, nil
 }

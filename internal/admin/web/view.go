@@ -41,6 +41,7 @@ func markOf(s monitor.State) string {
 	case s.Name == monitor.StateOK:
 		return "good"
 	}
+
 	return "note"
 }
 
@@ -48,6 +49,7 @@ func markOfRun(o schedule.Outcome) string {
 	if o == schedule.OK {
 		return "good"
 	}
+
 	return "bad"
 }
 
@@ -61,6 +63,7 @@ func linkOf(s monitor.State) string {
 	case s.Kind == "schedule":
 		return schedulePath(s.Of)
 	}
+
 	return ""
 }
 
@@ -69,6 +72,7 @@ func summaryOf(s monitor.State) string {
 	if s.Decision != nil {
 		return s.Decision.Summary
 	}
+
 	return s.Text
 }
 
@@ -78,6 +82,7 @@ func doOf(s monitor.State) string {
 	if strings.HasPrefix(s.Do, "see ") || linkOf(s) != "" || s.Decision != nil {
 		return ""
 	}
+
 	return s.Do
 }
 
@@ -95,12 +100,14 @@ func span(d time.Duration) string {
 		d = d.Round(time.Minute)
 		large, small, units = d/time.Hour, d%time.Hour/time.Minute, "hm"
 	}
+
 	switch {
 	case large == 0:
 		return fmt.Sprintf("%d%c", small, units[1])
 	case small == 0:
 		return fmt.Sprintf("%d%c", large, units[0])
 	}
+
 	return fmt.Sprintf("%d%c%d%c", large, units[0], small, units[1])
 }
 
@@ -109,6 +116,7 @@ func took(run schedule.Run) string {
 	if !run.IsEndKnown() {
 		return "unknown"
 	}
+
 	return span(run.Ended.Sub(run.Started))
 }
 
@@ -119,6 +127,7 @@ func rate(perSecond float64) string {
 	if perSecond > 0 && perSecond < 10 {
 		return strconv.FormatFloat(perSecond, 'f', 1, 64)
 	}
+
 	return text.Thousands(int(perSecond + 0.5))
 }
 
@@ -139,6 +148,7 @@ func inUTC(t time.Time) string {
 	case utc.Day() != t.Day():
 		return moment(utc)
 	}
+
 	return utc.Format("15:04 UTC")
 }
 
@@ -149,6 +159,7 @@ func until(t, now time.Time) string {
 	if t.Sub(now) < 50*time.Millisecond {
 		return "now"
 	}
+
 	return span(t.Sub(now))
 }
 
@@ -157,6 +168,7 @@ func nextIn(s *monitor.Schedule, j schedule.JobStatus) string {
 	if j.Current() != nil && until(j.Next, s.At) == "now" {
 		return "after the current run"
 	}
+
 	return in(j.Next, s.At)
 }
 
@@ -173,6 +185,7 @@ func in(t, now time.Time) string {
 	if left := until(t, now); left != "now" {
 		return "in " + left
 	}
+
 	return "now"
 }
 
@@ -194,12 +207,15 @@ func began(history []schedule.Run, i int) string {
 	if monitor.IsRetry(history, i) {
 		return "retry, " + span(r.Started.Sub(r.Scheduled)) + " after the scheduled time"
 	}
+
 	if r.Started.Sub(r.Scheduled).Abs() < 50*time.Millisecond {
 		return "on time"
 	}
+
 	if d := r.Started.Sub(r.Scheduled); d < 0 { // the machine's clock was ahead
 		return span(-d) + " early"
 	}
+
 	return span(r.Started.Sub(r.Scheduled)) + " late"
 }
 
@@ -211,6 +227,7 @@ func output(err string) said {
 	for i := range lines {
 		lines[i] = text.Line(lines[i])
 	}
+
 	return said{lines[0], strings.Join(lines[1:], "\n")}
 }
 

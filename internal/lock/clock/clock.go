@@ -41,6 +41,7 @@ func New(isServerInProcess bool) *Clock {
 	if isServerInProcess {
 		return &Clock{origin: time.Now()}
 	}
+
 	return NewOn(Machine{SinceBoot: sinceBoot, WallNanos: time.Time.UnixNano})
 }
 
@@ -57,10 +58,12 @@ func (c *Clock) Now() core.Instant {
 	if c.bootAtOrigin == 0 {
 		return core.Instant(time.Since(c.origin))
 	}
+
 	elapsed, wallOffset := c.readCheapClocks()
 	if moved := wallOffset - c.wallOffset.Load(); moved <= -tolerance || moved >= tolerance {
 		return c.Sync()
 	}
+
 	return core.Instant(int64(elapsed) + c.suspended.Load())
 }
 
@@ -69,8 +72,10 @@ func (c *Clock) Sync() core.Instant {
 	if c.bootAtOrigin == 0 {
 		return core.Instant(time.Since(c.origin))
 	}
+
 	c.syncing.Lock() // a goroutine that sees the new wallOffset must see the new value of suspended
 	defer c.syncing.Unlock()
+
 	_, wallOffset := c.readCheapClocks() // first, so that the next call of Now notices a suspension from here on
 	// In this order: a pause between the two reads must not look like a suspension.
 	boot, ok := c.machine.SinceBoot()
@@ -79,6 +84,7 @@ func (c *Clock) Sync() core.Instant {
 	if ok {
 		suspended = max(0, boot-c.bootAtOrigin-elapsed)
 	}
+
 	c.suspended.Store(int64(suspended))
 	c.wallOffset.Store(wallOffset)
 	return core.Instant(elapsed + suspended)
@@ -112,6 +118,7 @@ func (c *Clock) DeadlineOf(ctx context.Context) core.Instant {
 	if deadline, ok := ctx.Deadline(); ok {
 		return c.Now().Add(time.Until(deadline))
 	}
+
 	return core.Never
 }
 

@@ -35,9 +35,11 @@ func (h heap[T]) up(i int, n node[T]) {
 		if n.at >= h[parent].at {
 			break
 		}
+
 		h.put(i, h[parent])
 		i = parent
 	}
+
 	h.put(i, n)
 }
 
@@ -48,18 +50,22 @@ func (h heap[T]) down(i int, n node[T]) {
 		if first >= len(h) {
 			break
 		}
+
 		child := first
 		for other := first + 1; other < min(first+children, len(h)); other++ {
 			if h[other].at < h[child].at {
 				child = other
 			}
 		}
+
 		if h[child].at >= n.at {
 			break
 		}
+
 		h.put(i, h[child])
 		i = child
 	}
+
 	h.put(i, n)
 }
 
@@ -68,6 +74,7 @@ func (h heap[T]) fix(i int) {
 	if i < 0 {
 		return
 	}
+
 	h.settle(i, h[i].x)
 }
 
@@ -77,6 +84,7 @@ func (h heap[T]) settle(i int, x T) {
 		h.up(i, n)
 		return
 	}
+
 	h.down(i, n)
 }
 
@@ -86,11 +94,13 @@ func (h *heap[T]) remove(x T) {
 	if i < 0 {
 		return
 	}
+
 	moved := (*h)[last].x
 	(*h)[last] = node[T]{}
 	*h = (*h)[:last]
 	if i < last {
 		h.settle(i, moved)
 	}
+
 	*x.spot() = -1
 }

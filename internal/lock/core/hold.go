@@ -80,6 +80,7 @@ func (h *Hold) Used() uint64 {
 	if h.passes == 0 && h.fence == h.last {
 		return 0
 	}
+
 	return max(h.fence, h.spent)
 }
 
@@ -105,11 +106,13 @@ func (h *Hold) answered(now Instant, r Reply, isReleasing bool) {
 	if r.Answer == NoAnswer {
 		return // the request may still run, so it stays counted
 	}
+
 	mayHaveLockedAgain := isReleasing && !r.NoEffect // it may have run after the release
 	if !mayHaveLockedAgain {
 		h.Unanswered.answered()
 		return
 	}
+
 	// The request may have reacquired the lock, so it stays counted, and the client releases again. If it is the only
 	// one, nothing is in flight anymore, and that release need not wait.
 	if h.Unanswered.Count == 1 {
@@ -133,8 +136,10 @@ func (h *Hold) mayPass(now Instant, w *Waiter) bool {
 	if !hasTimeForTurn || !hasSameOptions || !hasSpareFence || isWriting {
 		return false
 	}
+
 	if h.othersWait || !h.isSubscribed {
 		return h.passes < maxContendedPasses && now.Sub(h.began) < maxContendedTime
 	}
+
 	return now.Sub(h.began) < maxUncontendedTime
 }

@@ -23,6 +23,7 @@ func LockKeys(key string) [4]string {
 	if HashTag(key) == "" {
 		open, end = "{", "}"
 	}
+
 	// The three keys share one string, which saves allocations for callers that create a lock for each use.
 	all := open + key + end + FenceSuffix + open + key + end + LineSuffix + open + key + end + PlacesSuffix
 	tag := len(open) + len(key) + len(end)
@@ -53,5 +54,6 @@ func HashTag(key string) string {
 	if !closed {
 		return ""
 	}
+
 	return tag
 }

@@ -26,10 +26,12 @@ func (p *pace) untilFree(r Reply, t Terms) time.Duration {
 	if r.IsUnsubscribed {
 		poll = min(poll, unsubscribedPoll)
 	}
+
 	poll = p.spread(poll * time.Duration(min(1+r.Before/waitersPerSlowdown, maxSlowdown)))
 	if r.Left < 0 { // the holder's key has no TTL
 		return poll
 	}
+
 	// After an expiry, waiters poll in queue order: each adds a short delay for each of the r.Before waiters ahead.
 	return min(r.Left+pastExpiry+time.Duration(r.Before)*perPosition, poll)
 }
@@ -53,5 +55,6 @@ func golden(x float64) float64 {
 	if x >= 1 {
 		x--
 	}
+
 	return x
 }

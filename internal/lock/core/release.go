@@ -60,6 +60,7 @@ func (r *Release) Resume(now Instant) ReleaseStep {
 	if r.isOver(now) {
 		return ReleaseStep{Do: GiveUp}
 	}
+
 	return r.send(now)
 }
 
@@ -74,6 +75,7 @@ func (r *Release) Done(deleted bool) ReleaseStep {
 	if deleted || r.mayHaveRun {
 		return ReleaseStep{Do: Freed}
 	}
+
 	return ReleaseStep{Do: NotHeld}
 }
 
@@ -85,5 +87,6 @@ func (r *Release) Failed(now Instant, noEffect bool) ReleaseStep {
 	if at := now.Add(pause); !r.isOver(at) {
 		return ReleaseStep{Do: Sleep, Until: at}
 	}
+
 	return ReleaseStep{Do: GiveUp}
 }

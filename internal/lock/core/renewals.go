@@ -56,10 +56,12 @@ func (l *Lease) Limit(now Instant, longest time.Duration) {
 	if l.maxHoldEnd == Never && longest == 0 {
 		return
 	}
+
 	l.maxHoldEnd = Never
 	if longest > 0 {
 		l.maxHoldEnd = now.Add(longest)
 	}
+
 	l.until = min(l.proven, l.maxHoldEnd)
 	switch {
 	case l.until == l.maxHoldEnd:
@@ -85,6 +87,7 @@ func (l *Lease) RenewalTerms(now Instant, margin time.Duration, marginOf func(tt
 	if left >= l.terms.TTL-margin {
 		return l.terms
 	}
+
 	ttl := (left + margin + time.Millisecond - 1).Truncate(time.Millisecond)
 	return Terms{TTL: ttl, Margin: max(margin, marginOf(ttl))}
 }
@@ -113,6 +116,7 @@ func (l *Lease) DeadlineWithin(now Instant, longest time.Duration) Instant {
 	if left > wait {
 		wait = min(wait, left/2)
 	}
+
 	return min(l.until, now.Add(max(wait, 5*time.Millisecond)))
 }
 
@@ -122,6 +126,7 @@ func (l *Lease) nextRenewal(asked Terms, sent Instant, early float64) Instant {
 	if l.until == l.maxHoldEnd {
 		return Never
 	}
+
 	return sent.Add(time.Duration(float64(asked.renewInterval()) * (1 - early)))
 }
 
@@ -159,6 +164,7 @@ func (k *Keeper) Leases() []*Lease {
 	for _, n := range k.leases {
 		all = append(all, n.x)
 	}
+
 	return all
 }
 
@@ -167,9 +173,11 @@ func (k *Keeper) Hold(l *Lease) {
 	if half := l.terms.Margin / 2; len(k.leases) == 0 || half < k.check {
 		k.check = half
 	}
+
 	if l.due != Never {
 		l.due = l.due.Add(-time.Duration(float64(l.interval) * earlyFirst * k.spread()))
 	}
+
 	k.leases.add(l)
 	k.hasNewLease = true
 }
@@ -204,9 +212,11 @@ func (k *Keeper) Wake(now Instant) Instant {
 	if len(k.queues) > 0 {
 		wake = k.queues[0].at
 	}
+
 	if len(k.leases) > 0 {
 		wake = min(wake, k.leases[0].at, now.Add(max(k.check, time.Millisecond)))
 	}
+
 	return wake
 }
 
@@ -219,6 +229,7 @@ func (k *Keeper) Rest(now Instant) Instant {
 	if wake := k.Wake(now); wake != Never || !hasNewLease {
 		return wake
 	}
+
 	return now.Add(max(k.check, time.Millisecond))
 }
 
@@ -226,6 +237,7 @@ func (k *Keeper) Rest(now Instant) Instant {
 // twentieth of their TTL join its batch until the request is full. A lease whose renewal failed keeps its backoff.
 func (k *Keeper) Tick(now Instant) (renew, ended []*Lease) {
 	defer k.relax()
+
 	for len(k.leases) > 0 {
 		l := k.leases[0].x
 		hasRoom := len(renew)%Batch != 0 // in a request that is sent anyway
@@ -241,6 +253,7 @@ func (k *Keeper) Tick(now Instant) (renew, ended []*Lease) {
 			return renew, ended
 		}
 	}
+
 	return renew, ended
 }
 
@@ -249,6 +262,7 @@ func (k *Keeper) DueQueue(now Instant) *WaitQueue {
 	if len(k.queues) == 0 || k.queues[0].at > now {
 		return nil
 	}
+
 	l := k.queues[0].x
 	k.queues.remove(l)
 	return l
@@ -260,6 +274,7 @@ func (k *Keeper) spread() float64 {
 	if len(k.leases) < Batch {
 		return 0
 	}
+
 	k.jitter = golden(k.jitter)
 	return k.jitter
 }
@@ -271,6 +286,7 @@ func (k *Keeper) relax() {
 	if k.ticks <= len(k.leases) || len(k.leases) == 0 {
 		return
 	}
+
 	k.ticks = 0
 	k.check = k.leases[0].x.terms.Margin / 2
 	for _, n := range k.leases {
@@ -309,6 +325,7 @@ func (k *Keeper) Renewal(l *Lease, asked Terms, sent, now Instant, outcome Outco
 		l.due = max(now.Add(min(pause, firstRenewRetry)), sent.Add(pause)) // waiting for the reply counts as backoff
 		l.failures++
 	}
+
 	k.leases.fix(l.at)
 	return NotEnded
 }
@@ -327,10 +344,12 @@ func (k *Keeper) expire(l *Lease, now Instant) bool {
 	if now < l.until {
 		return false
 	}
+
 	end := Expired
 	if l.until == l.maxHoldEnd {
 		end = MaxHoldReached
 	}
+
 	k.finish(l, end)
 	return true
 }
@@ -341,5 +360,6 @@ func (k *Keeper) finish(l *Lease, end End) End {
 		l.end = end
 		k.leases.remove(l)
 	}
+
 	return l.end
 }

@@ -68,6 +68,7 @@ func (q *RetryQueue) Next(now Instant) (t *Task, wake Instant) {
 	case now < q.tasks[0].at:
 		return nil, q.tasks[0].at
 	}
+
 	t = q.tasks[0].x
 	q.tasks.remove(t)
 	return t, now

@@ -16,6 +16,7 @@ func NewShutdown(now, deadline Instant) Shutdown {
 	if deadline == Never {
 		s.retryUntil = now.Add(MaxRetry)
 	}
+
 	return s
 }
 
@@ -31,6 +32,7 @@ func (s *Shutdown) Renews(now Instant) bool {
 	if s.deadline == Never {
 		return now <= s.began.Add(DefaultDrain)
 	}
+
 	return now < s.deadline
 }
 
@@ -46,6 +48,7 @@ func (s *Shutdown) DrainDeadline(l *Lease) Instant {
 	if s.deadline == Never || l.Until() <= s.began {
 		return s.began
 	}
+
 	return s.deadline.Add(-ReleaseGrace)
 }
 

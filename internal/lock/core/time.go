@@ -17,6 +17,7 @@ func (i Instant) Add(d time.Duration) Instant {
 	if i == Never || d > 0 && i > Never-Instant(d) {
 		return Never
 	}
+
 	return i + Instant(d)
 }
 
@@ -49,6 +50,7 @@ func (t Terms) Limited(maxHold time.Duration) Terms {
 	if maxHold > 0 && maxHold < t.TTL && t.TTL > waitTTL {
 		t.TTL = min(t.TTL, (maxHold + maxRequestTime + t.Margin).Round(time.Second))
 	}
+
 	return t
 }
 

@@ -73,6 +73,7 @@ func (t *Try) Deadline(now Instant) Instant {
 	if t.until.Sub(deadline) < minSilence {
 		return t.until
 	}
+
 	return deadline
 }
 
@@ -95,6 +96,7 @@ func (t *Try) Replied(now, sent Instant, r Reply) (do Do, undo bool) {
 	if r.Answer != NoAnswer {
 		t.unanswered.answered()
 	}
+
 	undo = t.unanswered.Count > 0
 	wasSilent := (r.Answer == NoAnswer || r.Answer == Unsent) && !r.Panicked && now.Sub(sent) >= minSilence
 	switch {
@@ -102,6 +104,7 @@ func (t *Try) Replied(now, sent Instant, r Reply) (do Do, undo bool) {
 		if t.until.Sub(now) >= minSilence {
 			return Ask, undo
 		}
+
 		return Fail, undo
 	case r.Answer == Late || r.Stale:
 		// Either the estimate of the server's clock was wrong and has just been corrected, or the connection predates a
@@ -109,17 +112,21 @@ func (t *Try) Replied(now, sent Instant, r Reply) (do Do, undo bool) {
 		if t.quickRetries++; t.quickRetries <= maxQuickRetries {
 			return Ask, undo
 		}
+
 		return Fail, undo
 	}
+
 	switch r.Answer {
 	case Granted:
 		if now < t.terms.Until(sent) {
 			return Obtained, false
 		}
+
 		// The lock was granted, but its validity may be over by now.
 		return Fail, true
 	case Held:
 		return Fail, undo
 	}
+
 	return Fail, undo || !r.NoEffect
 }

@@ -18,6 +18,7 @@ func (u *Unanswered) sent(deadline Instant, notAfter int64) {
 	default:
 		u.NotAfter = max(u.NotAfter, notAfter)
 	}
+
 	u.Count++
 	u.Deadline = max(u.Deadline, deadline)
 }

@@ -37,6 +37,7 @@ func (u *Unconfirmed) Failed(now Instant, isLack bool) {
 	if isLack {
 		u.hasLack = true
 	}
+
 	u.open--
 }
 
@@ -45,6 +46,7 @@ func (u *Unconfirmed) Waited(now Instant) time.Duration {
 	if u.open == 0 {
 		return u.waited
 	}
+
 	return u.waited + now.Sub(u.changed)
 }
 

@@ -37,6 +37,7 @@ func NewUndo(now Instant, unanswered Unanswered, ttl time.Duration) Undo {
 		// The server does not limit when the request may run, so keep releasing for a second TTL.
 		ttl *= 2
 	}
+
 	return Undo{unanswered: unanswered, expiresAt: max(now, unanswered.Deadline).Add(ttl)}
 }
 
@@ -50,20 +51,25 @@ func (u *Undo) IsOptional(now Instant) bool {
 	if p == nil || p.isGranted {
 		return false
 	}
+
 	if p.isQueued() {
 		return true
 	}
+
 	// Redis has never replied, so a request may have found the lock free and acquired it with the full TTL.
 	lost := u.unanswered
 	if lost.Count < p.Unanswered.Count { // the request that was in flight has ended without a grant
 		if lost.Count == 0 {
 			return true
 		}
+
 		lost = p.unansweredBefore
 	}
+
 	if now < p.validFrom.Add(waitTTL) {
 		return false
 	}
+
 	return lost.Count == 0 || p.longestTTL <= waitTTL || now >= lost.Deadline.Add(p.longestTTL)
 }
 
@@ -75,6 +81,7 @@ func (u *Undo) Resume(now Instant) ReleaseStep {
 	if now >= u.expiresAt {
 		return ReleaseStep{Do: GiveUp}
 	}
+
 	u.isSending = true
 	return ReleaseStep{Do: Send, Until: now.Add(releaseTimeout)}
 }
@@ -88,20 +95,25 @@ func (u *Undo) Done(now Instant, deleted bool, serverTime int64) ReleaseStep {
 	if isAnswerStale { // that request may have acquired the lock after this release, so retry immediately
 		return u.sleep(now, 0)
 	}
+
 	if u.unanswered.Count == 0 || (deleted && u.unanswered.Only) {
 		return ReleaseStep{Do: Freed} // no request is pending, or the only one has run, as the owner held the lock
 	}
+
 	if u.unanswered.NotAfter == 0 || deleted { // there is no time limit, or the reply has no time to compare it with
 		if u.isHurried || u.misses >= maxMisses {
 			return ReleaseStep{Do: GiveUp}
 		}
+
 		u.misses++
 		return u.sleep(now, backoff(u.misses, minReleasePause, maxReleasePause))
 	}
+
 	if left := time.Duration(u.unanswered.NotAfter-serverTime) * time.Microsecond; left >= 0 {
 		// Sleep in short steps, because the lost request may acquire the lock in the meantime.
 		return u.sleep(now, min(left+pastNotAfter, maxReleasePause))
 	}
+
 	return ReleaseStep{Do: Freed} // the release ran after NotAfter, so the server now rejects the owner's requests
 }
 
@@ -137,6 +149,7 @@ func (u *Undo) Refused(now Instant) ReleaseStep {
 	if u.isHurried || u.refusals >= maxRefusals {
 		return ReleaseStep{Do: GiveUp}
 	}
+
 	return u.Failed(now)
 }
 
@@ -145,5 +158,6 @@ func (u *Undo) sleep(now Instant, d time.Duration) ReleaseStep {
 	if at >= u.expiresAt {
 		return ReleaseStep{Do: GiveUp}
 	}
+
 	return ReleaseStep{Do: Sleep, Until: at}
 }

@@ -31,6 +31,7 @@ func (k Kind) shortTerms(ttl time.Duration) Terms {
 	if k.WholeMargin || ttl >= k.Terms.TTL {
 		return Terms{TTL: min(ttl, k.Terms.TTL), Margin: k.Terms.Margin}
 	}
+
 	return Terms{TTL: ttl, Margin: min(k.Terms.Margin, max(maxHandoffMargin, ttl/4))}
 }
 
@@ -135,6 +136,7 @@ func (wq *WaitQueue) Due() Instant {
 	if wq.state != sleeping {
 		return Never
 	}
+
 	return wq.due
 }
 
@@ -148,6 +150,7 @@ func (wq *WaitQueue) Join(now Instant, w *Waiter) Action {
 	if wq.state != empty {
 		return Action{}
 	}
+
 	return wq.begin(now)
 }
 
@@ -185,15 +188,18 @@ func (wq *WaitQueue) Leave(w *Waiter) (Action, bool) {
 	if !w.queued {
 		return Action{}, false
 	}
+
 	wasFirst := wq.first == w
 	wq.remove(w)
 	if wasFirst && wq.first != nil && wq.first.Kind != w.Kind {
 		return wq.Resume(), true // the position has the TTL and the label of the call that has left
 	}
+
 	waitsOnServer := wq.state == asking || wq.state == sleeping
 	if wq.first != nil || !waitsOnServer {
 		return Action{}, true
 	}
+
 	return wq.withdraw(), true
 }
 
@@ -202,6 +208,7 @@ func (wq *WaitQueue) Close() Action {
 	if wq.state != asking && wq.state != sleeping {
 		return Action{}
 	}
+
 	return wq.withdraw()
 }
 
@@ -212,6 +219,7 @@ func (wq *WaitQueue) withdraw() Action {
 	if !action.Position.isOnServer && action.Position.Unanswered.Count == 0 {
 		return Action{}
 	}
+
 	return action
 }
 
@@ -257,16 +265,19 @@ func (wq *WaitQueue) Request(now Instant, sender Sender) Request {
 			k.Terms = short
 		}
 	}
+
 	var pollTTL time.Duration
 	if wq.position.isQueued() && k.Terms.TTL > waitTTL {
 		pollTTL = waitTTL
 	}
+
 	wq.position.longestTTL = max(wq.position.longestTTL, cmp.Or(pollTTL, k.Terms.TTL))
 	wq.position.handoffTTL = min(wq.position.handoffTTL, k.Terms.Handoff().TTL)
 	timeout := k.Terms.requestLimit()
 	if sender == SentByCaller {
 		timeout = min(timeout, RequestFirst)
 	}
+
 	return Request{
 		Owner: wq.position.Owner, Kind: k, Since: wq.position.Since, Sent: now, Deadline: now.Add(timeout), PollTTL: pollTTL,
 	}
@@ -286,9 +297,11 @@ func (wq *WaitQueue) Replied(now Instant, req Request, r Reply) (Action, bool) {
 		wq.hold.answered(now, r, wq.state == releasing)
 		return Action{}, true
 	}
+
 	if wq.position.Owner != req.Owner || wq.state != asking {
 		return Action{}, false
 	}
+
 	p := &wq.position
 	isLastRequest := req.Deadline == p.Unanswered.Deadline && p.Unanswered.Count == p.unansweredBefore.Count+1
 	if r.Answer != NoAnswer { // an unanswered request may still run, so it stays counted
@@ -298,6 +311,7 @@ func (wq *WaitQueue) Replied(now Instant, req Request, r Reply) (Action, bool) {
 			p.Unanswered.answered()
 		}
 	}
+
 	return wq.replied(now, req, r), true
 }
 
@@ -307,6 +321,7 @@ func (wq *WaitQueue) RepliedLate(now Instant, req Request, r Reply) (action Acti
 	if r.Answer != Granted || wq.position.Owner != req.Owner || wq.position.isOnServer || now >= req.Kind.Terms.Until(req.Sent) {
 		return Action{}, false
 	}
+
 	wq.position.Unanswered.answered()
 	return wq.replied(now, req, r), true
 }
@@ -315,24 +330,30 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 	if r.Panicked {
 		r.Answer = Rejected
 	}
+
 	if r.Answer != Held { // a slow link may need the full TTL
 		wq.position.ttlLimit = 0
 	}
+
 	switch r.Answer {
 	case Granted:
 		wq.position.isGranted = true
 		if wq.first != nil && wq.position.longestTTL > wq.first.Kind.Terms.TTL { // after a crash, the lock would outlast the TTL of this call
 			return wq.replaceOwner(now, r.Grant)
 		}
+
 		if wq.first != nil && req.PollTTL != 0 {
 			return wq.ask()
 		}
+
 		if wq.first != nil && wq.first.Kind.Terms != req.Kind.Terms { // the terms belong to a call that has left
 			return wq.adaptGrant(now, req, r.Grant)
 		}
+
 		if until := req.Kind.Terms.Until(req.Sent); now < until {
 			return wq.deliver(now, req.Kind, NewLease(req.Kind.Terms, req.Kind.Terms, req.Sent), r.Grant)
 		}
+
 		// The lock was granted, but may have expired by now. A retry extends it.
 		wq.position.isOnServer = true
 		return wq.sleep(now, wq.pace.afterFailure())
@@ -343,6 +364,7 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 		if wq.mustAskAgain {
 			return wq.ask()
 		}
+
 		return wq.sleep(now, wq.pace.untilFree(r, req.Kind.Terms))
 	case Late:
 		// The estimate of the server's clock was wrong and has just been corrected, so retry a few times without a
@@ -351,6 +373,7 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 		if wq.pace.lateAnswers <= 3 {
 			return wq.ask()
 		}
+
 		wq.pace.lateAnswers = 0 // after a delay, a slow clock's estimate is wrong again: only immediate retries help
 		return wq.sleep(now, wq.pace.afterFailure())
 	case Trouble, NoAnswer, Unsent:
@@ -363,6 +386,7 @@ func (wq *WaitQueue) replied(now Instant, req Request, r Reply) Action {
 		if !needsUndo {
 			action.Position = QueuePosition{}
 		}
+
 		wq.state = empty
 		return action
 	}
@@ -394,6 +418,7 @@ func (wq *WaitQueue) adaptGrant(now Instant, req Request, g Grant) Action {
 		lease.due = min(lease.due, now.Add(min(firstRenewalDelay, granted.TTL/10)))
 		return wq.deliver(now, kind, lease, g)
 	}
+
 	wq.position.isOnServer = true
 	wq.position.hasAskedAgain = true
 	return wq.ask()
@@ -410,6 +435,7 @@ func (wq *WaitQueue) noteStillWaiting(req Request, r Reply) {
 	if wq.position.Unanswered.Count == 0 { // only a handoff can grant the lock now
 		wq.position.longestTTL = req.Kind.Terms.Handoff().TTL
 	}
+
 	if wq.position.Since == 0 {
 		wq.position.Since = r.Server
 	}
@@ -430,6 +456,7 @@ func (wq *WaitQueue) Resume() Action {
 	case asking, releasing:
 		wq.mustAskAgain = true
 	}
+
 	return Action{}
 }
 
@@ -450,21 +477,26 @@ func (wq *WaitQueue) Granted(now Instant, owner string, g Grant) (Action, bool) 
 	if wq.hold != nil && wq.hold.Owner == owner {
 		return Action{}, true // already known
 	}
+
 	if wq.position.Owner != owner || wq.state == empty {
 		return Action{}, false
 	}
+
 	wq.position.isGranted = true
 	if wq.first == nil { // all calls left during the release
 		return wq.Resume(), true
 	}
+
 	kind := wq.first.Kind
 	if kind.WholeMargin || wq.position.longestTTL > kind.Terms.TTL { // unsuitable margin or TTL for this call, so poll
 		return wq.Resume(), true
 	}
+
 	granted := Terms{TTL: wq.position.handoffTTL, Margin: kind.Terms.Handoff().Margin}
 	if granted.TTL < kind.Terms.Handoff().TTL && granted.validity() < granted.TTL/2 { // the margin uses up an earlier call's TTL
 		return wq.Resume(), true
 	}
+
 	lease := NewLease(kind.Terms, granted, wq.position.validFrom)
 	// Poll instead if the notification predates the last reply, or if less than a third of the validity remains.
 	isOutdated := g.Server < wq.position.heldAt || g.Fence <= wq.position.heldFence
@@ -474,11 +506,14 @@ func (wq *WaitQueue) Granted(now Instant, owner string, g Grant) (Action, bool) 
 			wq.position.missedHandoffs = 0
 			wq.position.Since = 0 // clearing Since restarts its wait
 		}
+
 		return wq.Resume(), true
 	}
+
 	if granted.TTL < kind.Terms.TTL {
 		lease.due = min(lease.due, now.Add(firstRenewalDelay))
 	}
+
 	return wq.deliver(now, kind, lease, g), true
 }
 
@@ -498,6 +533,7 @@ func (wq *WaitQueue) deliver(now Instant, kind Kind, lease Lease, g Grant) Actio
 		wq.state = empty
 		return wq.drop()
 	}
+
 	wq.hold = &Hold{
 		Lease: lease, Owner: wq.position.Owner, Kind: kind, Slot: g.Slot,
 		fence: g.Fence, last: max(g.Fence, g.Last),
@@ -523,11 +559,13 @@ func (wq *WaitQueue) Done(now Instant) (next *Waiter, again bool) {
 		wq.state = releasing
 		return nil, false
 	}
+
 	if h := wq.hold; h.mayPass(now, wq.first) {
 		h.passes++
 		h.fence++ // one of the fencing tokens that the grant has reserved
 		return wq.pop(), false
 	}
+
 	wq.newPosition(now)
 	wq.state = releasing
 	return nil, true
@@ -541,6 +579,7 @@ func (wq *WaitQueue) Released(now Instant, owner string, req Request, r Reply) A
 		action, _ := wq.Replied(now, req, r)
 		return action
 	}
+
 	wq.hold = nil
 	again := req.Owner != ""
 	switch {
@@ -549,13 +588,16 @@ func (wq *WaitQueue) Released(now Instant, owner string, req Request, r Reply) A
 		if !again {
 			return Action{}
 		}
+
 		if r.Answer != NoAnswer {
 			wq.position.Unanswered.answered()
 		}
+
 		return wq.drop()
 	case !again: // a call joined during the release
 		return wq.begin(now)
 	}
+
 	wq.state = asking
 	action, _ := wq.Replied(now, req, r)
 	return action
@@ -566,10 +608,12 @@ func (wq *WaitQueue) Lost(now Instant, h *Hold) Action {
 	if wq.hold != h || wq.state != held {
 		return Action{}
 	}
+
 	wq.hold = nil
 	wq.state = empty
 	if wq.first == nil {
 		return Action{}
 	}
+
 	return wq.begin(now)
 }

@@ -20,6 +20,7 @@ func (wq *WaitQueue) push(w *Waiter) {
 	} else {
 		wq.last.next = w
 	}
+
 	wq.last = w
 	wq.length++
 }
@@ -36,11 +37,13 @@ func (wq *WaitQueue) remove(w *Waiter) {
 	} else {
 		w.prev.next = w.next
 	}
+
 	if w.next == nil {
 		wq.last = w.prev
 	} else {
 		w.next.prev = w.prev
 	}
+
 	w.queued = false
 	w.prev = nil
 	w.next = nil

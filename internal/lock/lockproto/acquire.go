@@ -26,6 +26,7 @@ func (a Acquire) Encode(s *Scripts) Request {
 	if a.Keys.isSharer() {
 		r.Script = s.AcquireShared
 	}
+
 	return r
 }
 
@@ -48,6 +49,7 @@ func (a *Acquire) appendArgs(args []string) []string {
 	case a.Since == 0:
 		return append(args, string(a.Position))
 	}
+
 	return append(args, string(a.Position), formatInt(a.Since))
 }
 
@@ -69,6 +71,7 @@ func (p QueueTerms) For(isSubscribed bool) QueuePosition {
 	if isSubscribed {
 		return p.subscribed
 	}
+
 	return p.unsubscribed
 }
 
@@ -108,10 +111,12 @@ func ReadAcquire(reply any, keys *Keys) (AcquireReply, error) {
 	if text, ok := reply.(string); ok {
 		return readShortGrant(text), nil
 	}
+
 	v, _ := reply.([]any)
 	if len(v) < 2 {
 		return AcquireReply{}, unexpected(reply)
 	}
+
 	status, _ := v[0].(string)
 	switch {
 	case refusals[status] != 0 && (len(v) == 4 || len(v) == 5 || len(v) == 6 && keys.isSharer()):
@@ -123,6 +128,7 @@ func ReadAcquire(reply any, keys *Keys) (AcquireReply, error) {
 	case len(v) == 2 || len(v) == 4:
 		return readMutexGrant(v), nil
 	}
+
 	return AcquireReply{}, unexpected(reply)
 }
 
@@ -136,6 +142,7 @@ func readShortGrant(text string) AcquireReply {
 	if slot != "" { // parsing "" would allocate an error
 		r.Slot = int(script.Number(slot))
 	}
+
 	return r
 }
 
@@ -146,6 +153,7 @@ func readMutexGrant(v []any) AcquireReply {
 		r.LastFence = uint64(max(script.Number(v[2]), 0))
 		r.OthersWait = script.Number(v[3]) != 0
 	}
+
 	return r
 }
 
@@ -155,6 +163,7 @@ func readSlotGrant(v []any) AcquireReply {
 	if len(v) > 4 {
 		r.OtherSlots = int(script.Number(v[4]))
 	}
+
 	return r
 }
 
@@ -165,8 +174,10 @@ func readRefusal(outcome Outcome, v []any) AcquireReply {
 	if len(v) > 4 {
 		r.Before = int(script.Number(v[4]))
 	}
+
 	if len(v) > 5 {
 		r.WaitingWriter, _ = v[5].(string)
 	}
+
 	return r
 }

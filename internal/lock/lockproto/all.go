@@ -25,6 +25,7 @@ func (a AcquireAll) Encode(s *Scripts) Request {
 		keys[2*n+i] = l.Keys.all[counterKey]
 		args = append(args, l.Owner, string(l.TTL), l.Label)
 	}
+
 	return Request{s.acquireAll, s.pause.appendTo(keys), trimRepeats(args, 3)}
 }
 
@@ -47,6 +48,7 @@ func ReadAcquireAll(reply any, count int) AcquireAllReply {
 		if v < -1 && v >= -1-int64(count) {
 			r.HeldIndex = int(-v - 2)
 		}
+
 		r.IsRefused = v == 0 || r.HeldIndex >= 0
 	case string: // the server time, which is also every lock's fencing token
 		r.IsGranted = true
@@ -58,6 +60,7 @@ func ReadAcquireAll(reply any, count int) AcquireAllReply {
 			r.fences = v[1:]
 		}
 	}
+
 	return r
 }
 
@@ -67,6 +70,7 @@ func (r AcquireAllReply) Grant(i int) AcquireReply {
 	if r.fences != nil {
 		grant.Fence = script.Number(r.fences[i])
 	}
+
 	return grant
 }
 
@@ -87,6 +91,7 @@ func (r ReleaseAll) Encode() Request {
 		keys[n+i] = k.all[queueKey]
 		owners[i] = owner
 	}
+
 	return Request{releaseAllScript, keys, trimRepeats(owners, 1)}
 }
 
@@ -101,6 +106,7 @@ func ReadReleaseAll(reply any, count int) (ReleaseAllReply, error) {
 	if reply != int64(1) && len(outcomes) != count {
 		return ReleaseAllReply{}, unexpected(reply)
 	}
+
 	return ReleaseAllReply{outcomes}, nil
 }
 
@@ -116,5 +122,6 @@ func trimRepeats(args []string, size int) []string {
 	for end >= 2*size && slices.Equal(args[end-2*size:end-size], args[end-size:end]) {
 		end -= size
 	}
+
 	return args[:end]
 }

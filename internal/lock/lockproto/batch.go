@@ -18,6 +18,7 @@ func PackAcquires(requests [][]string) []string {
 	for _, r := range requests {
 		notAfter = min(notAfter, r[notAfterArg]) // as text: microseconds have 16 digits until the year 2286
 	}
+
 	common := append(make([]string, 0, 4+len(requests)), first[ttlArg], first[labelArg], notAfter, positionOf(first))
 	return appendOwners(common, requests)
 }
@@ -36,6 +37,7 @@ func positionOf(args []string) string {
 	if len(args) <= positionArg {
 		return ""
 	}
+
 	return args[positionArg]
 }
 
@@ -43,5 +45,6 @@ func appendOwners(args []string, requests [][]string) []string {
 	for _, r := range requests {
 		args = append(args, r[ownerArg])
 	}
+
 	return args
 }

@@ -23,9 +23,11 @@ func ReadBreak(reply any) (BreakReply, error) {
 	if reply == int64(1) {
 		return BreakReply{IsBroken: true}, nil
 	}
+
 	v, _ := reply.([]any)
 	if len(v) != 3 {
 		return BreakReply{}, unexpected(reply)
 	}
+
 	return BreakReply{Found: readLockState(v[0], v[1])}, nil
 }

@@ -24,6 +24,7 @@ func (e Exec) Encode() Request {
 		keys = h.Keys.appendHoldKeys(keys)
 		args = append(args, h.encode())
 	}
+
 	keys = append(keys, e.Key)
 	room := e.MaxWords - len([]string{"EVALSHA", "hash", "number of keys"}) - len(keys) - len(args)
 	return Request{execScript, keys, append(args, packCommand(e.Command, e.Args, room)...)}
@@ -36,12 +37,14 @@ func packCommand(command string, args []string, room int) []string {
 	if len(words) <= room {
 		return words
 	}
+
 	unpacked := max(0, room-2)
 	first := len(words) - unpacked
 	var packed []byte
 	for _, status := range words[:first] {
 		packed = fmt.Appendf(packed, "%d:%s", len(status), status)
 	}
+
 	return slices.Concat([]string{"", string(packed)}, words[first:])
 }
 
@@ -63,6 +66,7 @@ func ReadExec(reply any, count int) (ExecReply, error) {
 	if len(v) != 2 {
 		return ExecReply{}, unexpected(reply)
 	}
+
 	switch v[0] {
 	case "done":
 		return ExecReply{Result: v[1]}, nil
@@ -72,7 +76,9 @@ func ReadExec(reply any, count int) (ExecReply, error) {
 		if n := script.Number(v[1]); n >= 1 && n <= int64(count) {
 			return ExecReply{IsLost: true, LostIndex: int(n - 1)}, nil
 		}
+
 		return ExecReply{IsLost: true}, unexpected(reply)
 	}
+
 	return ExecReply{}, unexpected(reply)
 }

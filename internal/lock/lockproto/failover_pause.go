@@ -39,6 +39,7 @@ func pauseKeyHead(prefix string) string {
 	if strings.ContainsAny(prefix, "{}") {
 		return prefix + "{"
 	}
+
 	return "{" + prefix
 }
 
@@ -49,23 +50,28 @@ func (p *pauseKeys) appendTo(keys []string) []string {
 	if p == nil {
 		return keys
 	}
+
 	number := 0
 	if !p.oneServer && core.HashTag(p.head) == "" { // a tag in the prefix puts all keys in one slot
 		number = p.numberFor(script.Slot(keys[0]))
 	}
+
 	return append(slices.Clip(keys), p.key(number))
 }
 
 func (p *pauseKeys) numberFor(slot uint16) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.numbers == nil {
 		p.numbers = make(map[uint16]int)
 	}
+
 	for ; ; p.tried++ {
 		if number, found := p.numbers[slot]; found {
 			return number
 		}
+
 		hit := script.Slot(p.key(p.tried))
 		if _, found := p.numbers[hit]; !found {
 			p.numbers[hit] = p.tried

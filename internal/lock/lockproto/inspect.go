@@ -33,6 +33,7 @@ func ReadState(reply any, count int) (StateReply, error) {
 	if len(v) != 1+2*count {
 		return StateReply{}, unexpected(reply)
 	}
+
 	return StateReply{v[1:]}, nil
 }
 
@@ -44,6 +45,7 @@ func readLockState(value, left any) LockState {
 	if !isHeld {
 		return LockState{}
 	}
+
 	return LockState{IsHeld: true, Value: text, Left: readMillis(left)}
 }
 
@@ -60,6 +62,7 @@ func (l InspectQueue) Encode() Request {
 		k := KeysOf(key)
 		keys = append(keys, key, k.all[queueKey], k.all[waitersKey])
 	}
+
 	return Request{inspectQueueScript, keys, []string{strconv.Itoa(l.MaxWaiters)}}
 }
 
@@ -85,6 +88,7 @@ func ReadInspectQueue(reply any, count int) ([]QueueState, error) {
 	if len(v) != 1+count {
 		return nil, unexpected(reply)
 	}
+
 	nowMicros := script.Number(v[0])
 	queues := make([]QueueState, count)
 	for i := range queues {
@@ -92,12 +96,14 @@ func ReadInspectQueue(reply any, count int) ([]QueueState, error) {
 		if len(lock) < 3 || len(lock)%3 != 0 {
 			return nil, unexpected(reply)
 		}
+
 		queues[i] = QueueState{Lock: readLockState(lock[0], lock[1]), At: time.UnixMicro(nowMicros), Length: int(script.Number(lock[2]))}
 		queues[i].Waiters = make([]Waiter, 0, len(lock)/3-1)
 		for record := range slices.Chunk(lock[3:], 3) {
 			queues[i].Waiters = append(queues[i].Waiters, readWaiter(record, nowMicros))
 		}
 	}
+
 	return queues, nil
 }
 
@@ -111,9 +117,11 @@ func readWaiter(v []any, nowMicros int64) Waiter {
 	if len(part) != 4 {
 		return w
 	}
+
 	if n := script.Number(part[2]); n >= 0 && n <= int64(len(part[3])) {
 		w.Label = part[3][n:]
 	}
+
 	w.Left = max(0, time.Duration(script.Number(part[0])-nowMicros)*time.Microsecond)
 	return w
 }
@@ -143,6 +151,7 @@ func ReadHolders(reply any) ([]GroupHolder, error) {
 	if len(texts)%2 != 1 {
 		return nil, unexpected(reply)
 	}
+
 	now := time.UnixMicro(script.Number(texts[0])).Truncate(time.Millisecond)
 	holders := make([]GroupHolder, 0, len(texts)/2)
 	for pair := range slices.Chunk(texts[1:], 2) {
@@ -155,5 +164,6 @@ func ReadHolders(reply any) ([]GroupHolder, error) {
 			Left:  time.UnixMilli(script.Number(end)).Sub(now),
 		})
 	}
+
 	return holders, nil
 }

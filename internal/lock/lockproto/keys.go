@@ -45,6 +45,7 @@ func (k *Keys) list() []string {
 	if k.isSharer() {
 		return k.all[:]
 	}
+
 	return k.all[:expiriesKey]
 }
 
@@ -54,6 +55,7 @@ func (k *Keys) appendHoldKeys(keys []string) []string {
 	if k.isSharer() {
 		return append(keys, k.Lock(), k.all[expiriesKey], k.all[holdersKey])
 	}
+
 	return append(keys, k.Lock(), k.Lock(), k.Lock())
 }
 
@@ -70,6 +72,7 @@ func (h Hold) encode() string {
 	if h.Fence == 0 {
 		return h.Owner + strconv.Itoa(h.Slot) + ":"
 	}
+
 	return h.Owner + strconv.Itoa(h.Slot) + ":" + formatFence(h.Fence) + ":"
 }
 
@@ -78,5 +81,6 @@ func (h Hold) valuePrefix() string {
 	if h.Fence == 0 {
 		return h.Owner
 	}
+
 	return h.Owner + formatFence(h.Fence) + ":"
 }

@@ -29,9 +29,11 @@ func ReadMessage(text string) (Message, bool) {
 	if !ok {
 		return Message{}, false
 	}
+
 	if kind == "w" {
 		return Message{Key: rest, Owner: owner, IsWanted: true}, true
 	}
+
 	digits, rest, _ := strings.Cut(rest, ":")
 	since, rest, _ := strings.Cut(rest, ":")
 	others, key, isComplete := strings.Cut(rest, ":")
@@ -39,6 +41,7 @@ func ReadMessage(text string) (Message, bool) {
 	if kind != "g" || !isComplete || fence <= 0 {
 		return Message{}, false
 	}
+
 	grant := core.Grant{Fence: uint64(fence), Server: script.Number(since), IsSubscribed: true}
 	if slot, isSharer := strings.CutPrefix(others, "s"); isSharer {
 		slot, grant.Others = strings.CutSuffix(slot, "+")
@@ -47,6 +50,7 @@ func ReadMessage(text string) (Message, bool) {
 		grant.Others = others != "0"
 		grant.Last = grant.Fence + tokensPerGrant - 1
 	}
+
 	return Message{Key: key, Owner: owner, Grant: grant}, true
 }
 
@@ -60,6 +64,7 @@ func cutOwner(s string) (owner, rest string, ok bool) {
 	if !ok || i < 0 {
 		return "", "", false
 	}
+
 	i += len(script.ValueMark) + 1
 	return s[:i], s[i:], true
 }

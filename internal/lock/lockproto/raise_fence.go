@@ -17,6 +17,7 @@ func (r Raise) Encode(s *Scripts) Request {
 	if r.Keys.isSharer() {
 		return Transfer{Keys: r.Keys, From: r.Owner, To: r.Owner, TTL: r.TTL, AboveFence: r.AboveFence}.Encode(s)
 	}
+
 	return Request{s.raise, r.Keys.all[:counterKey+1], []string{r.Owner, formatFence(r.AboveFence)}}
 }
 
@@ -31,12 +32,15 @@ func ReadRaise(reply any, request Raise) (RaiseReply, error) {
 	if v, _ := reply.([]any); len(v) == 4 && request.Keys.isSharer() {
 		reply = v[1] // the token in {'slot', token, now, slot}
 	}
+
 	if IsGone(reply) {
 		return RaiseReply{IsGone: true}, nil
 	}
+
 	fence := script.Number(reply)
 	if fence <= 0 || uint64(fence) <= request.AboveFence {
 		return RaiseReply{}, unexpected(reply)
 	}
+
 	return RaiseReply{Fence: uint64(fence)}, nil
 }

@@ -30,10 +30,12 @@ func (r Release) Encode(s *Scripts) Request {
 	if r.UsedFence != 0 {
 		used = formatFence(r.UsedFence)
 	}
+
 	request := Request{Script: s.Release, Keys: s.pause.appendTo(r.Keys.list())}
 	if r.Keys.isSharer() {
 		request.Script = s.ReleaseShared
 	}
+
 	switch {
 	case r.Next.Owner != "":
 		own := append(make([]string, 0, minReleaseArgs+maxAcquireArgs), r.Owner, used)
@@ -43,6 +45,7 @@ func (r Release) Encode(s *Scripts) Request {
 	default:
 		request.Args = []string{r.Owner, used}
 	}
+
 	return request
 }
 
@@ -63,6 +66,7 @@ func ReadRelease(reply any) (ReleaseReply, error) {
 			return ReleaseReply{ServerTime: script.Number(v[0]), HasSharers: hasSharers}, nil
 		}
 	}
+
 	return ReleaseReply{}, unexpected(reply)
 }
 

@@ -56,6 +56,7 @@ func (r *Renew) SendKeyByKey(send func(Request) (any, error)) (any, error) {
 			}
 		}
 	}
+
 	return []any{reply}, err
 }
 
@@ -69,12 +70,15 @@ func ReadRenew(reply any, n int) ([]core.Outcome, error) {
 		for i := range outcomes {
 			outcomes[i] = core.Renewed
 		}
+
 		return outcomes, nil
 	}
+
 	v, ok := reply.([]any)
 	if !ok || len(v) != n {
 		return nil, unexpected(reply)
 	}
+
 	for i, one := range v {
 		switch one {
 		case int64(0):
@@ -85,5 +89,6 @@ func ReadRenew(reply any, n int) ([]core.Outcome, error) {
 			return nil, unexpected(reply)
 		}
 	}
+
 	return outcomes, nil
 }

@@ -68,6 +68,7 @@ func Load(settings Settings) *Scripts {
 	if settings.FailoverPause > 0 {
 		s.pause = &pauseKeys{head: pauseKeyHead(settings.Prefix), oneServer: settings.HasOneAddress}
 	}
+
 	return s
 }
 
@@ -80,15 +81,18 @@ func (s Settings) Text(name string) string {
 	if !strings.Contains(text, "FENCE_TTL_MS") { // every script that checks the pause also writes a counter
 		return text
 	}
+
 	pause := "nil, nil"
 	if s.FailoverPause > 0 {
 		var escapedPrefix []byte
 		for _, b := range []byte(pauseKeyHead(s.Prefix)) {
 			escapedPrefix = fmt.Appendf(escapedPrefix, `\%03d`, b)
 		}
+
 		pause = fmt.Sprintf("%d, '%s'", s.FailoverPause.Microseconds(), escapedPrefix)
 		text = script.WithFlag(text, "allow-cross-slot-keys")
 	}
+
 	const declaration = "local FENCE_TTL_MS, FAILOVER_PAUSE_US, PAUSE_KEY_PREFIX = '%d', %s\n"
 	return fmt.Sprintf(declaration, s.FenceTTL.Milliseconds(), pause) + text
 }

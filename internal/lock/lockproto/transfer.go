@@ -19,10 +19,12 @@ func (t Transfer) Encode(s *Scripts) Request {
 		all := keys.ForSharer()
 		keys = &all
 	}
+
 	args := append(make([]string, 0, 7), t.To, string(t.TTL), t.Label, formatInt(t.NotAfter), t.From, formatFence(t.AboveFence))
 	if t.Restore {
 		args = append(args, "restore")
 	}
+
 	return Request{s.transfer, s.pause.appendTo(keys.list()), args}
 }
 

@@ -29,9 +29,11 @@ func New() *Group {
 func (g *Group) Start(f func()) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.ctx.Err() != nil {
 		return false
 	}
+
 	g.goroutines.Go(f)
 	return true
 }
@@ -41,11 +43,13 @@ func (g *Group) StartAwaited(f func()) bool {
 	g.BeginWork()
 	isStarted := g.Start(func() {
 		defer g.EndWork()
+
 		f()
 	})
 	if !isStarted {
 		g.EndWork()
 	}
+
 	return isStarted
 }
 
@@ -53,9 +57,11 @@ func (g *Group) StartAwaited(f func()) bool {
 func (g *Group) BeginCall() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.isClosing {
 		return false
 	}
+
 	g.pending++
 	return true
 }
@@ -64,6 +70,7 @@ func (g *Group) BeginCall() bool {
 func (g *Group) BeginWork() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.pending++
 }
 
@@ -71,6 +78,7 @@ func (g *Group) BeginWork() {
 func (g *Group) EndWork() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.pending--
 	if g.pending == 0 && g.idle != nil {
 		close(g.idle)
@@ -82,6 +90,7 @@ func (g *Group) EndWork() {
 func (g *Group) RefuseCalls() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.isClosing = true
 }
 
@@ -89,6 +98,7 @@ func (g *Group) RefuseCalls() {
 func (g *Group) RunWhenIdle(f func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.isClosing {
 		g.deferred = append(g.deferred, f)
 	}
@@ -103,6 +113,7 @@ func (g *Group) Finish() {
 	for _, f := range deferred {
 		f()
 	}
+
 	g.awaitIdle()
 	g.Stop()
 	g.goroutines.Wait()
@@ -116,6 +127,7 @@ func (g *Group) awaitIdle() {
 		g.mu.Unlock()
 		return
 	}
+
 	idle := make(chan struct{})
 	g.idle = idle
 	g.mu.Unlock()
@@ -127,6 +139,7 @@ func (g *Group) awaitIdle() {
 func (g *Group) Stop() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.cancel()
 }
 
@@ -152,5 +165,6 @@ func (c *Context) Value(key any) any {
 	if own := c.Context.Value(key); own != nil { // package context finds the cause of the end in this way
 		return own
 	}
+
 	return c.caller.Value(key)
 }

@@ -15,10 +15,12 @@ func (g *Gate) startBypassLocked(ctx context.Context, key string) {
 	if g.client.Bypass == nil || g.isBypassing || g.Failure() != nil {
 		return
 	}
+
 	g.isBypassing = true
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.connectTime())
 	go func() {
 		defer cancel()
+
 		_ = script.Catch(func() error { // the requests return a panic of the client
 			g.client.Bypass(limited, key)
 			return nil
@@ -26,6 +28,7 @@ func (g *Gate) startBypassLocked(ctx context.Context, key string) {
 		<-limited.Done() // wait out the timeout, so that a failing Bypass is not called again at once
 		g.mu.Lock()
 		defer g.mu.Unlock()
+
 		g.isBypassing = false
 	}()
 }
@@ -61,6 +64,7 @@ func (r *rounds) hasOvertaken(round int, now time.Time, length time.Duration) bo
 	if round != r.number || now.Sub(r.began) < length {
 		return false
 	}
+
 	hasOlderRequest := r.previous > 0
 	*r = rounds{number: r.number + 1, began: now, previous: r.current}
 	return hasOlderRequest

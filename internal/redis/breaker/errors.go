@@ -23,6 +23,7 @@ func (e *UnsentError) Error() string {
 	if e.Failure == nil {
 		return fmt.Sprintf("%v, before the request was sent", e.Err)
 	}
+
 	return fmt.Sprintf("%v, before the request was sent: %v", e.Err, e.Failure)
 }
 
@@ -30,6 +31,7 @@ func (e *UnsentError) Unwrap() []error {
 	if e.Failure == nil {
 		return []error{e.Err}
 	}
+
 	return []error{e.Err, e.Failure}
 }
 
@@ -65,6 +67,7 @@ func judge(err error) outcome {
 	if err == nil {
 		return answered
 	}
+
 	switch line := script.ErrorText(err); {
 	case line != "" && script.RefusesAll(line):
 		return failed
@@ -77,6 +80,7 @@ func judge(err error) outcome {
 	case isOfNetwork(err):
 		return failed
 	}
+
 	return unknown // the client itself refuses this request, for example in a hook of the application
 }
 

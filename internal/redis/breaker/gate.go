@@ -88,6 +88,7 @@ func New(client Client) *Gate {
 	if client.IsInDoubt {
 		g.closeLocked(ErrSilent)
 	}
+
 	return g
 }
 
@@ -106,6 +107,7 @@ func (g *Gate) enter(ctx context.Context, key string) (pass, error) {
 	if err := ctx.Err(); err != nil {
 		return pass{}, g.unsent(ctx, nil)
 	}
+
 	deadline, _ := ctx.Deadline()
 	priority := PriorityOf(ctx)
 	now := time.Now()
@@ -113,8 +115,10 @@ func (g *Gate) enter(ctx context.Context, key string) (pass, error) {
 	g.noticeSilenceLocked(now)
 	if g.waiting.isEmpty() && g.hasRoomLocked(now, priority != PriorityRetry) {
 		defer g.mu.Unlock()
+
 		return g.issuePassLocked(now, deadline), nil
 	}
+
 	w := &waiter{ctx: ctx, key: key, came: now, deadline: deadline, decided: make(chan struct{})}
 	g.waiting.push(w, priority)
 	g.noticeBacklogLocked(now)
@@ -127,13 +131,16 @@ func (g *Gate) enter(ctx context.Context, key string) (pass, error) {
 		return w.pass, w.err
 	case <-ctx.Done():
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.waiting.remove(w)
 	if !w.pass.sent.IsZero() { // it was admitted at the last moment
 		g.returnPassLocked(w.pass)
 		g.admitLocked(time.Now())
 	}
+
 	return pass{}, g.unsent(ctx, g.fewReplicas)
 }
 
@@ -143,6 +150,7 @@ func (g *Gate) unsent(ctx context.Context, fewReplicas error) error {
 	if err.Failure == nil {
 		err.Failure = fewReplicas
 	}
+
 	return err
 }
 
@@ -151,6 +159,7 @@ func (g *Gate) leave(ctx context.Context, key string, p pass, err error) {
 	now := time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	inFlight := g.inFlight
 	g.returnPassLocked(p)
 	switch judge(err) {
@@ -161,6 +170,7 @@ func (g *Gate) leave(ctx context.Context, key string, p pass, err error) {
 		if g.client.Bypass != nil && g.rounds.hasOvertaken(p.round, now, g.maxSilence()/2) {
 			g.startBypassLocked(ctx, key)
 		}
+
 		if g.isCatchingUp(now) {
 			g.limit.catchUp(now, g.waiting.countNew(), g.roundTrip.Usual())
 		} else {
@@ -177,6 +187,7 @@ func (g *Gate) leave(ctx context.Context, key string, p pass, err error) {
 			g.startBypassLocked(ctx, key)
 		}
 	}
+
 	g.admitLocked(now)
 }
 
@@ -208,6 +219,7 @@ func (g *Gate) hasRoomLocked(now time.Time, isNew bool) bool {
 	if g.Failure() != nil || !g.limit.fitsPool(g.inFlight) {
 		return false
 	}
+
 	// A burst of new requests may exceed the limit during the first round trip, when no answer can be missing yet.
 	isCatchingUp := g.isCatchingUp(now)
 	isBurst := isNew && !isCatchingUp && now.Sub(g.busySince) < cmp.Or(g.roundTrip.Usual(), FirstGuess)
@@ -233,6 +245,7 @@ func (g *Gate) issuePassLocked(now, deadline time.Time) pass {
 		g.quietSince = now
 		g.busySince = now
 	}
+
 	g.inFlight++
 	p := pass{sent: now, epoch: g.epoch, round: g.rounds.join(), answeredAt: g.answeredAt}
 	p.endsOnTime = g.client.EndsOnTime == nil || g.client.EndsOnTime(now.Sub(g.answeredAt), g.answers)
@@ -248,6 +261,7 @@ func (g *Gate) extendedDeadlineLocked(now, deadline time.Time) time.Time {
 	if deadline.IsZero() || deadline.Sub(now) >= slowestAnswer {
 		return time.Time{}
 	}
+
 	return now.Add(max(slowestAnswer, g.connectTime()))
 }
 

@@ -14,9 +14,11 @@ func (g *Gate) Failure() error {
 	if g == nil {
 		return nil
 	}
+
 	if err := g.closedBy.Load(); err != nil {
 		return *err
 	}
+
 	return nil
 }
 
@@ -26,8 +28,10 @@ func (g *Gate) FailureSince(since time.Time, patience time.Duration) error {
 	if g == nil {
 		return nil
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	hasFallenSilent := g.inFlight > 0 && g.answers > 0 && time.Since(g.quietSince) >= patience+TripsToConnect*g.roundTrip.longest()
 	switch {
 	case g.Failure() != nil, g.reopenedAt.After(since):
@@ -35,6 +39,7 @@ func (g *Gate) FailureSince(since time.Time, patience time.Duration) error {
 	case hasFallenSilent:
 		return ErrSilent
 	}
+
 	return nil
 }
 
@@ -42,10 +47,12 @@ func (g *Gate) FailureSince(since time.Time, patience time.Duration) error {
 func (g *Gate) TimeToAnswer() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	trip := g.roundTrip.Steady()
 	if g.Failure() != nil || g.inFlight == 0 {
 		return trip
 	}
+
 	// Each round trip serves about inFlight requests. With 4 on their way and 8 waiting, a new one takes 3 round trips.
 	return trip + trip*time.Duration(g.waiting.countNew())/time.Duration(g.inFlight)
 }
@@ -97,6 +104,7 @@ func (g *Gate) maxSilence() time.Duration { return nearbySilence + TripsToConnec
 func (g *Gate) MaxSilence() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	return g.maxSilence()
 }
 
@@ -127,8 +135,10 @@ func (g *Gate) noteAnswerLocked(now time.Time) {
 		if now.Sub(g.quietSince) >= g.maxSilence() {
 			g.waiting.demoteToRetry() // after a long failure, new requests go before those that have piled up
 		}
+
 		g.prolongCatchUp(now)
 	}
+
 	g.closedBy.Store(nil)
 	g.pings.hasTimedOut = false
 	g.answers++

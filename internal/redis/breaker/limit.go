@@ -44,6 +44,7 @@ func (l *limit) follow(now time.Time, needed int) {
 		l.peak = 0
 		l.peakSince = now
 	}
+
 	l.current = max(l.current, needed+1)
 	l.peak = max(l.peak, needed)
 }
@@ -55,6 +56,7 @@ func (l *limit) catchUp(now time.Time, waiting int, roundTrip time.Duration) {
 		l.current++
 		l.grownAt = now
 	}
+
 	l.current = max(l.current, min(waiting, int(time.Duration(waiting)*roundTrip/maxDelay)))
 	l.peak = l.current - 1
 	l.peakSince = now

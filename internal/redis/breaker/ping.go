@@ -45,8 +45,10 @@ func ProbeFirst(ctx context.Context, probe, checkIdle, ping func(context.Context
 	case err != nil:
 		return ping(ctx)
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 200*time.Millisecond+TripsToConnect*min(time.Since(began), time.Second))
 	defer cancel()
+
 	return checkIdle(ctx)
 }
 
@@ -55,14 +57,17 @@ func (g *Gate) watchLocked(now time.Time) {
 	if g.isWatched || g.waiting.isEmpty() {
 		return
 	}
+
 	g.noticeSilenceLocked(now)
 	if g.Failure() != nil {
 		g.startPingsLocked(now)
 	}
+
 	g.isWatched = true
 	time.AfterFunc(watchEvery, func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
+
 		g.isWatched = false
 		g.watchLocked(time.Now())
 	})
@@ -73,10 +78,12 @@ func (g *Gate) startPingsLocked(now time.Time) {
 	if g.pings.hasTimedOut {
 		kind = RepeatedPing
 	}
+
 	if g.pings.hasTimedOut && !g.pings.hasPatient {
 		g.pings.hasPatient = true
 		go g.ping(PatientPing, g.waiting.latest(), now, maxPing)
 	}
+
 	if !g.pings.hasShort {
 		g.pings.hasShort = true
 		go g.ping(kind, g.waiting.latest(), now, g.connectTime())
@@ -88,10 +95,12 @@ func (g *Gate) startPingsLocked(now time.Time) {
 func (g *Gate) ping(kind PingKind, w *waiter, began time.Time, timeout time.Duration) {
 	ctx, cancel := context.WithDeadline(WithPriority(context.WithoutCancel(w.ctx), PriorityNormal), began.Add(timeout))
 	defer cancel()
+
 	err := script.OrLeave(ctx, func() error { return g.client.Ping(ctx, w.key, kind) }) // a client may ignore ctx while it connects
 	now := time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	hasTimedOut := kind != PatientPing && err != nil && now.Sub(began) >= timeout
 	if kind == PatientPing {
 		g.pings.hasPatient = false
@@ -99,15 +108,18 @@ func (g *Gate) ping(kind PingKind, w *waiter, began time.Time, timeout time.Dura
 		g.pings.hasShort = false
 		g.pings.hasTimedOut = hasTimedOut && g.Failure() != nil
 	}
+
 	if g.Failure() == nil { // another answer was faster
 		return
 	}
+
 	switch {
 	case IsAnswer(err):
 		if now.After(g.waitsDue) { // until then, an unresponsive replica explains the silence
 			g.epoch++ // the requests on their way no longer count, because they may be on dead connections
 			g.inFlight = 0
 		}
+
 		g.roundTrip.Note(began, now)
 		g.noteAnswerLocked(now)
 		g.admitLocked(now)
@@ -124,6 +136,7 @@ func (g *Gate) ping(kind PingKind, w *waiter, began time.Time, timeout time.Dura
 		if script.ErrorText(err) == "" { // an error of the server stays as it is
 			err = &UnsentError{Err: err}
 		}
+
 		g.waiting.rejectUpTo(began, err)
 	}
 }

@@ -22,18 +22,22 @@ func (g *Gate) CanPipeline(conn script.Runner, waits bool) bool {
 	if wrapper, ok := conn.(Wrapper); ok {
 		conn = wrapper.Adapter()
 	}
+
 	if g == nil || g.client.Conn != conn {
 		return false
 	}
+
 	if waits {
 		return g.client.PipelineWait != nil
 	}
+
 	return g.client.Pipeline != nil
 }
 
 // Pipeline calls Client.Pipeline.
 func (g *Gate) Pipeline(ctx context.Context, sha string, calls []script.Call) (replies []any, err error) {
 	defer script.Recover(&err)
+
 	return g.client.Pipeline(ctx, sha, calls)
 }
 
@@ -57,17 +61,21 @@ func CollectReplies(n int, result func(i int) (any, error)) ([]any, error) {
 			replies[i], hasReply = reply, true
 			continue
 		}
+
 		line := script.ErrorText(err)
 		mayHaveWritten := !IsUnsent(err) && !script.NoEffect(script.Code(line), line)
 		if mayHaveWritten && line == "" {
 			return nil, err
 		}
+
 		if mayHaveWritten || failure == nil {
 			failure = err
 		}
 	}
+
 	if !hasReply {
 		return nil, failure
 	}
+
 	return replies, nil
 }

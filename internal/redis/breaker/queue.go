@@ -78,6 +78,7 @@ func (q *queues) pop() *waiter {
 	case q.byPriority[PriorityNormal].Len() > 0 && !isBacklogsTurn:
 		p = PriorityNormal
 	}
+
 	queue := &q.byPriority[p]
 	return queue.Remove(queue.Front()).(*waiter)
 }

@@ -21,6 +21,7 @@ func newReplicaGate(client Client, catchUpUntil *atomic.Pointer[time.Time]) *Gat
 	if client.PoolSize > 0 {
 		maxWaits = max(1, client.PoolSize/2)
 	}
+
 	return &Gate{limit: newLimit(1, maxWaits), catchUpUntil: catchUpUntil, client: Client{
 		Name: client.Name,
 		Ping: func(ctx context.Context, key string, _ PingKind) error {
@@ -55,6 +56,7 @@ func (r WaitRequest) Reply(result func(i int) (any, error)) (any, error) {
 	if len(r.Calls) == 1 {
 		return result(0)
 	}
+
 	return CollectReplies(len(r.Calls), result)
 }
 
@@ -81,12 +83,14 @@ func (g *Gate) EvalWait(ctx context.Context, r WaitRequest, send WaitFunc) (any,
 		if err == nil && have < r.Replicas {
 			err = &FewReplicasError{have}
 		}
+
 		return result{reply, have}, err
 	})
 	got, wasSent := value.(result)
 	if wasSent && errors.As(err, new(*FewReplicasError)) {
 		return got.reply, got.have, nil
 	}
+
 	return got.reply, got.have, err
 }
 
@@ -101,6 +105,7 @@ func (g *Gate) sendByDigest(ctx context.Context, r WaitRequest, send WaitFunc) (
 			return reply, have, err
 		}
 	}
+
 	return g.sendWait(ctx, r, send)
 }
 
@@ -109,11 +114,13 @@ func (g *Gate) sendWait(ctx context.Context, r WaitRequest, send WaitFunc) (any,
 	if g.replicasLag.Load() && ctx.Value(optionalWaitKey{}) != nil {
 		r.Replicas = 0
 	}
+
 	// The request may have spent time in the queue, or in the WAIT that was pipelined behind a failed EVALSHA. A WAIT that
 	// outlasted the deadline would cost the connection, and hide that the replicas are the cause.
 	if deadline, ok := ctx.Deadline(); ok {
 		r.Timeout = min(r.Timeout, max(time.Until(deadline)/4*3, time.Millisecond))
 	}
+
 	due := time.Now().Add(r.Timeout + nearbySilence) // Redis checks timeouts only periodically
 	g.mu.Lock()
 	if due.After(g.waitsDue) {
@@ -124,5 +131,6 @@ func (g *Gate) sendWait(ctx context.Context, r WaitRequest, send WaitFunc) (any,
 	if err == nil && r.Replicas > 0 {
 		g.replicasLag.Store(have < r.Replicas)
 	}
+
 	return reply, have, err
 }

@@ -13,11 +13,14 @@ func Send[Request any](ctx context.Context, g *Gate, key string, r Request, send
 	if err != nil {
 		return nil, err
 	}
+
 	if !p.extendTo.IsZero() || !p.endsOnTime && ctx.Done() != nil {
 		return sendAside(ctx, g, key, p, r, send)
 	}
+
 	err = errPanicked
 	defer func() { g.leave(ctx, key, p, err) }()
+
 	return send(ctx, r)
 }
 
@@ -34,6 +37,7 @@ func sendAside[Request any](ctx context.Context, g *Gate, key string, p pass, r 
 			ctx, cancel = context.WithDeadline(context.WithoutCancel(ctx), p.extendTo)
 			defer cancel()
 		}
+
 		err := script.Catch(func() (err error) {
 			reply, err = send(ctx, r)
 			return err

@@ -17,5 +17,6 @@ func (s *Set) Get(server string, describe func() Client) *Gate {
 	if !isKnown {
 		g, _ = s.byServer.LoadOrStore(server, New(describe()))
 	}
+
 	return g.(*Gate)
 }

@@ -19,20 +19,26 @@ func (r *Replicas) ConfirmWrites(ctx context.Context, spareKey string, write fun
 	if r.sentinels == nil {
 		return nil, write()
 	}
+
 	keys := []string{spareKey}
 	asking, cancel := context.WithTimeout(ctx, MaxConfirm)
 	defer cancel()
+
 	_, before, doubt := r.send(asking, script.Probe, keys, nil, waitPlan{})
 	if err := write(); err != nil {
 		return nil, err
 	}
+
 	if doubt == nil {
 		waiting, cancel := context.WithTimeout(ctx, MaxConfirm)
 		defer cancel()
+
 		_, doubt = r.run(waiting, touchScript, keys, nil, Need{runID: before.RunID})
 	}
+
 	if errors.Is(doubt, ErrCantWait) || script.Denied(script.ErrorText(doubt)) {
 		return nil, nil
 	}
+
 	return doubt, nil
 }

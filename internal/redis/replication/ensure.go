@@ -31,6 +31,7 @@ func NewReplicasWith(conn script.Runner, p Policy) *Replicas {
 		r.sentinels = newSentinels(*p.Sentinel)
 		r.needsRunID = true
 	}
+
 	return r
 }
 
@@ -88,9 +89,11 @@ func (r *Replicas) Ensure(ctx context.Context, need Need, s *script.Script, keys
 	case r.sentinels == nil:
 		return s.Run(ctx, r.conn, &r.shebang, keys, args)
 	}
+
 	if need.OnlyPrimary { // a successful WAIT only saves querying the Sentinels
 		ctx = breaker.WithOptionalWait(ctx)
 	}
+
 	r.guessPlan(ctx, keys[0])
 	var failoverErr error // the last errReplaced
 	for began := time.Now(); ; {
@@ -98,21 +101,26 @@ func (r *Replicas) Ensure(ctx context.Context, need Need, s *script.Script, keys
 		if mayHaveRunDespite(err) { // if Redis rejected WAIT, the new plan omits it
 			reply, err = r.run(ctx, s, keys, args, need)
 		}
+
 		if err == nil {
 			return reply, nil
 		}
+
 		if errors.Is(err, ErrCantWait) {
 			r.warn(err)
 			return reply, nil
 		}
+
 		if errors.Is(err, errReplaced) {
 			failoverErr = err
 		}
+
 		// Retry only during a failover, and not after an error reply that may have followed the script's writes.
 		canRetry := failoverErr != nil && !mayHaveRunDespite(err)
 		if !canRetry {
 			return reply, err
 		}
+
 		if time.Since(began) > MaxConfirm || backoff.Sleep(ctx, 2*pollEvery, nil) != nil {
 			return nil, failoverErr
 		}
@@ -128,6 +136,7 @@ func (r *Replicas) guessPlan(ctx context.Context, key string) {
 	if r.guessed.Swap(true) {
 		return
 	}
+
 	if views, err := r.sentinels.query(ctx); err == nil {
 		r.keepPlan(key, waitPlan{replicas: CountUp(views[0].Replicas)})
 	}
@@ -153,6 +162,7 @@ func (r *Replicas) runCounted(ctx context.Context, want int, s *script.Script, k
 // requireReplicas calls evalWait with a timeout for WAIT, and returns a *TooFewError if it counts too few replicas.
 func requireReplicas(ctx context.Context, want int, evalWait func(time.Duration) (any, int, error)) (reply any, err error) {
 	defer script.Recover(&err)
+
 	timeout := waitTimeout(ctx, maxCountWait, 2)
 	reply, have, err := evalWait(timeout)
 	var before *breaker.FewReplicasError // from the earlier requests that this one timed out behind
@@ -162,6 +172,7 @@ func requireReplicas(ctx context.Context, want int, evalWait func(time.Duration)
 	case err == nil && have < want:
 		err = &TooFewError{have, want, timeout}
 	}
+
 	return reply, err
 }
 

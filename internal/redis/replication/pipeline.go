@@ -38,6 +38,7 @@ func (r *Replicas) AwaitAll(ctx context.Context, touch *script.Script, keys []st
 		if len(parts) != 2 {
 			return nil, fmt.Errorf("unexpected reply %v", reply)
 		}
+
 		inner[i] = parts[1]
 		id, mayHaveReplicas := parts[0].(string)
 		// Prefer the highest slot, whose plan is likely to be cached. redis-cli also migrates the lowest slots first.
@@ -45,6 +46,7 @@ func (r *Replicas) AwaitAll(ctx context.Context, touch *script.Script, keys []st
 			keyByServer[id] = keys[i]
 		}
 	}
+
 	servers := slices.Collect(maps.Keys(keyByServer))
 	failures, doubts := make([]error, len(servers)), make([]error, len(servers))
 	var waits sync.WaitGroup
@@ -61,6 +63,7 @@ func (r *Replicas) AwaitAll(ctx context.Context, touch *script.Script, keys []st
 			}
 		})
 	}
+
 	waits.Wait()
 	return inner, cmp.Or(cmp.Or(failures...), cmp.Or(doubts...))
 }

@@ -43,10 +43,12 @@ func ParsePrimary(runID, info string) Primary {
 	if p.LacksOffsets {
 		return p.withoutOffsets()
 	}
+
 	for i, r := range p.Replicas {
 		hasLoadedCopy := r.Offset > 0 || p.Offset < youngStream
 		p.Replicas[i].Online = r.Online && hasLoadedCopy
 	}
+
 	return p
 }
 
@@ -72,6 +74,7 @@ func parseReplication(info string) (p Primary) {
 			p.LacksOffsets = p.LacksOffsets || !strings.Contains(value, "offset=")
 		}
 	}
+
 	switch {
 	case len(p.Replicas) > 0:
 		p.LacksOffsets = p.LacksOffsets || !hasOffset
@@ -83,6 +86,7 @@ func parseReplication(info string) (p Primary) {
 		p.LacksOffsets = true
 		p.Replicas = slices.Repeat([]Replica{{Addr: "without an address", Online: true}}, connected)
 	}
+
 	return p
 }
 
@@ -92,6 +96,7 @@ func parseReplica(line string) Replica {
 		name, value, _ := strings.Cut(pair, "=")
 		f[name] = value
 	}
+
 	return Replica{
 		Addr: f["ip"] + ":" + f["port"], Online: IsOnline(f["state"]),
 		Offset: parseInt(f["offset"]), Lag: time.Duration(parseInt(f["lag"])) * time.Second,
@@ -107,6 +112,7 @@ func (p Primary) withoutOffsets() Primary {
 	for i := range p.Replicas {
 		p.Replicas[i].Offset, p.Replicas[i].Lag = 0, 0
 	}
+
 	return p
 }
 
@@ -126,6 +132,7 @@ func (p Primary) count(is func(Replica) bool) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -151,6 +158,7 @@ func (p Primary) After(before Primary) (marked Primary, same bool) {
 	if p.LacksOffsets {                                                                        // HasWrite was set by a WAIT after a later write
 		return p, same
 	}
+
 	return p.marked(func(r Replica) bool { return r.Online && r.Offset >= past }), same
 }
 
@@ -160,6 +168,7 @@ func (p Primary) marked(has func(Replica) bool) Primary {
 	for i, r := range p.Replicas {
 		p.Replicas[i].HasWrite = has(r)
 	}
+
 	return p
 }
 
@@ -176,5 +185,6 @@ func (p Primary) Lacking() (addrs []string) {
 			addrs = append(addrs, r.Addr)
 		}
 	}
+
 	return addrs
 }

@@ -115,26 +115,33 @@ func (r *Replicas) run(ctx context.Context, s *script.Script, keys, args []strin
 	if err != nil {
 		return nil, err
 	}
+
 	if plan.waitErr != nil {
 		reply, err := s.Run(ctx, r.conn, &r.shebang, keys, args)
 		if err != nil {
 			return nil, err
 		}
+
 		return reply, plan.waitErr
 	}
+
 	reply, primary, err := r.send(ctx, s, keys, args, plan)
 	if err != nil && script.ErrorText(err) == "" && !errors.Is(err, ErrCantWait) { // keep the plan after a network error: a new one costs two round trips
 		return nil, err
 	}
+
 	if err == nil && !need.allows(primary) {
 		return reply, errReplaced
 	}
+
 	if err == nil {
 		primary, err = r.confirm(ctx, keys[0], plan, primary, need)
 	}
+
 	if errors.Is(err, errReplaced) {
 		_, _ = leaveScript.Run(ctx, r.conn, &r.shebang, keys[:1], nil) // it always fails
 	}
+
 	confirmed := primary.Live() - len(primary.Lacking())
 	isReplicaLate := errors.Is(err, ErrNotReplicated) && !errors.Is(err, errReplaced)
 	switch {
@@ -148,6 +155,7 @@ func (r *Replicas) run(ctx context.Context, s *script.Script, keys, args []strin
 		plan.replicas = confirmed
 		r.keepPlan(keys[0], plan)
 	}
+
 	return reply, err
 }
 
@@ -155,6 +163,7 @@ func (r *Replicas) slotOf(key string) uint16 {
 	if conn, ok := r.conn.(interface{ OneServer() bool }); ok && conn.OneServer() {
 		return 0
 	}
+
 	return script.Slot(key)
 }
 
@@ -162,6 +171,7 @@ func (r *Replicas) keepPlan(key string, plan waitPlan) {
 	slot := r.slotOf(key)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.plans[slot] = plan
 }
 
@@ -169,6 +179,7 @@ func (r *Replicas) forgetPlan(key string) {
 	slot := r.slotOf(key)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	delete(r.plans, slot)
 }
 
@@ -181,10 +192,12 @@ func (r *Replicas) planFor(ctx context.Context, key string) (waitPlan, error) {
 	if known && (plan.waitErr == nil || time.Since(plan.createdAt) < probeAfter) {
 		return plan, nil
 	}
+
 	plan, err := r.makePlan(ctx, key, errors.Is(plan.waitErr, errUnconfirmed))
 	if err == nil {
 		r.keepPlan(key, plan)
 	}
+
 	return plan, err
 }
 
@@ -210,6 +223,7 @@ func (r *Replicas) CheckIdentity(ctx context.Context, key string) error {
 	case primary.RunID == "" && primary.ReplID == "":
 		return ErrNoIdentity
 	}
+
 	return nil
 }
 
@@ -228,18 +242,22 @@ func (r *Replicas) makePlan(ctx context.Context, key string, needsProof bool) (p
 			primary, err = plain, nil
 		}
 	}
+
 	if err == nil && primary.Live() > 0 {
 		err = r.tryWait(ctx, key, primary)
 	}
+
 	if err == nil && primary.Live() > 0 && primary.LacksOffsets && needsProof {
 		primary, err = r.poll(ctx, key, plan, primary)
 		if err == nil && len(primary.Lacking()) > 0 {
 			err = errUnconfirmed
 		}
 	}
+
 	if err != nil && !errors.Is(err, ErrCantWait) {
 		return plan, err
 	}
+
 	plan.replicas, plan.waitErr, plan.createdAt = primary.Live(), err, time.Now()
 	return plan, nil
 }
@@ -247,10 +265,12 @@ func (r *Replicas) makePlan(ctx context.Context, key string, needsProof bool) (p
 // tryWait checks that WAIT is allowed. If it were rejected after a real script, that script's reply would be lost.
 func (r *Replicas) tryWait(ctx context.Context, key string, p Primary) (err error) {
 	defer script.Recover(&err)
+
 	waiter, ok := r.conn.(WaitConn)
 	if !ok {
 		return fmt.Errorf("%w: %T has no method EvalWait", ErrCantWait, r.conn)
 	}
+
 	_, _, err = waiter.EvalWait(ctx, script.Probe.Source(), []string{key}, nil, 0, time.Millisecond)
 	switch answer := script.ErrorText(err); {
 	case answer == "":
@@ -260,6 +280,7 @@ func (r *Replicas) tryWait(ctx context.Context, key string, p Primary) (err erro
 	case script.Denied(answer), script.Code(answer) == "ERR" && !wasNotRun(err) && !script.IsWaitOnReplica(answer):
 		return fmt.Errorf("%w: the server refuses WAIT: %s", ErrCantWait, answer)
 	}
+
 	return nil // unrelated to WAIT, so leave it to the real script
 }
 
@@ -271,13 +292,16 @@ func wasNotRun(err error) bool {
 // runAndWait runs a script, followed by WAIT unless the plan has no replicas.
 func (r *Replicas) runAndWait(ctx context.Context, s *script.Script, keys, args []string, plan waitPlan) (reply any, have int, err error) {
 	defer script.Recover(&err)
+
 	if plan.replicas > 0 {
 		timeout := waitTimeout(ctx, cmp.Or(plan.timeout, maxWait), 4)
 		reply, have, err = r.conn.(WaitConn).EvalWait(ctx, s.Source(), keys, args, plan.replicas, timeout)
 	}
+
 	if plan.replicas == 0 || wasNotRun(err) { // unlike EvalWait, Run follows Cluster redirections
 		reply, err = s.Run(ctx, r.conn, &r.shebang, keys, args)
 	}
+
 	return reply, have, err
 }
 
@@ -288,17 +312,21 @@ func (r *Replicas) send(ctx context.Context, s *script.Script, keys, args []stri
 		if err != nil {
 			return nil, p, err
 		}
+
 		reply, have, err := r.runAndWait(ctx, s, keys, args, plan)
 		return reply, ParsePlainPrimary(info).AfterWait(have), err
 	}
+
 	reply, have, err := r.runAndWait(ctx, s.Inside(wrapper), keys, args, plan)
 	if err != nil {
 		return nil, p, err
 	}
+
 	parts, _ := reply.([]any)
 	if len(parts) != 3 {
 		return nil, p, fmt.Errorf("unexpected reply %v", reply)
 	}
+
 	info, _ := parts[0].(string)
 	runID, hasInfo := parts[1].(string)
 	switch {
@@ -307,12 +335,14 @@ func (r *Replicas) send(ctx context.Context, s *script.Script, keys, args []stri
 		if p.HidesReplicas {
 			err = errHidden
 		}
+
 		return parts[2], p, err
 	case strings.Contains(info, "section ("): // a server without this section has no replicas
 		return parts[2], p, nil
 	case script.Denied(info):
 		return parts[2], p, fmt.Errorf("%w: the Redis user needs the +info permission", ErrCantWait)
 	}
+
 	return parts[2], p, fmt.Errorf("%w: the server refuses INFO in a script: %s", ErrCantWait, info)
 }
 
@@ -321,6 +351,7 @@ func waitTimeout(ctx context.Context, longest time.Duration, parts int) time.Dur
 	if deadline, ok := ctx.Deadline(); ok {
 		return max(min(longest, time.Until(deadline)/time.Duration(parts)), time.Millisecond) // 0 would be no timeout
 	}
+
 	return longest
 }
 
@@ -333,17 +364,21 @@ func (r *Replicas) confirm(ctx context.Context, key string, plan waitPlan, writt
 		if err != nil || len(lacking) == 0 {
 			return now, err
 		}
+
 		if now.IsUnconfirmed(time.Since(began)) {
 			return now, errUnconfirmed
 		}
+
 		late := explainLacking(now, lacking[0])
 		if time.Since(began) > MaxConfirm || backoff.Sleep(ctx, pause, nil) != nil {
 			return now, late
 		}
+
 		polled, err := r.poll(ctx, key, plan, now)
 		if err != nil {
 			return now, fmt.Errorf("%w (%v)", late, err)
 		}
+
 		var same bool
 		if now, same = polled.After(written); !same {
 			return now, errReplaced
@@ -358,11 +393,13 @@ func (r *Replicas) poll(ctx context.Context, key string, plan waitPlan, last Pri
 		_, p, err = r.send(ctx, script.Probe, []string{key}, nil, waitPlan{})
 		return p, err
 	}
+
 	plan.replicas, plan.timeout = last.Live(), maxCountWait
 	_, p, err = r.send(ctx, touchScript, []string{key + ":lk-touch"}, nil, plan)
 	if script.Denied(script.ErrorText(err)) { // so the replicas stay unconfirmed
 		return last, nil
 	}
+
 	return p, err
 }
 
@@ -371,6 +408,7 @@ func explainLacking(p Primary, addr string) error {
 	if slices.ContainsFunc(p.Replicas, func(r Replica) bool { return r.Addr == addr }) {
 		return fmt.Errorf("%w: the replica %s does not have it", ErrNotReplicated, addr)
 	}
+
 	return fmt.Errorf("%w: the replica %s does not have it, and is disconnected from the primary; "+
 		"if this persists, repair the link or set replica-priority 0 on that replica", ErrNotReplicated, addr)
 }
@@ -380,6 +418,7 @@ func explainReplaced(addr string) error {
 	if addr == "" {
 		return errReplaced
 	}
+
 	return fmt.Errorf("%w: the Sentinels are promoting %s, and if that hangs, they give up only after their failover-timeout", errReplaced, addr)
 }
 
@@ -388,6 +427,7 @@ func (r *Replicas) findLacking(ctx context.Context, p Primary, need Need) ([]str
 	if r.sentinels == nil || r.sentinels.recent().AllHaveWrite(p) {
 		return p.Lacking(), nil
 	}
+
 	views, err := r.sentinels.query(ctx)
 	switch {
 	case err != nil:
@@ -397,5 +437,6 @@ func (r *Replicas) findLacking(ctx context.Context, p Primary, need Need) ([]str
 	case need.OnlyPrimary:
 		return nil, nil
 	}
+
 	return views.Lacking(p, need.Urgent), nil
 }

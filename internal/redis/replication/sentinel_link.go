@@ -46,21 +46,25 @@ func (l *sentinelLink) query(ctx context.Context) sentinelAnswer {
 	if time.Since(l.used) > maxIdle {
 		l.close()
 	}
+
 	l.used = time.Now()
 	reused := l.conn != nil
 	replies, err := l.exchange(ctx)
 	if err != nil && reused && ctx.Err() == nil {
 		replies, err = l.exchange(ctx)
 	}
+
 	if err != nil {
 		return sentinelAnswer{err: err}
 	}
+
 	for _, reply := range replies[:2] {
 		if refusal, ok := reply.(errorReply); ok {
 			l.close()
 			return sentinelAnswer{err: l.explain(string(refusal))}
 		}
 	}
+
 	return sentinelAnswer{view: View{Replicas: watchedList(replies[0]), Primary: watched(replies[1]), Peers: watchedList(replies[2])}}
 }
 
@@ -73,6 +77,7 @@ func (l *sentinelLink) explain(refusal string) error {
 	case script.Classify(script.Code(refusal), refusal) == script.Transient:
 		return errors.New(refusal)
 	}
+
 	return fmt.Errorf("%w %q: %s answers: %s; check the address, the name and the password", ErrSentinelRefuses, l.cfg.Name, l.addr, refusal)
 }
 
@@ -85,11 +90,13 @@ func (l *sentinelLink) exchange(ctx context.Context) (replies []any, err error) 
 		if err != nil {
 			return nil, err
 		}
+
 		l.conn = conn
 		username, password := l.cfg.Username, l.cfg.Password
 		if l.cfg.CredentialsProvider != nil {
 			username, password = l.cfg.CredentialsProvider()
 		}
+
 		switch { // if AUTH fails and is needed, the next replies say so
 		case username != "":
 			commands = append(commands, []string{"AUTH", username, password})
@@ -97,20 +104,25 @@ func (l *sentinelLink) exchange(ctx context.Context) (replies []any, err error) 
 			commands = append(commands, []string{"AUTH", password})
 		}
 	}
+
 	authReplies, conn := len(commands), l.conn
 	for _, what := range []string{"REPLICAS", "MASTER", "SENTINELS"} {
 		commands = append(commands, []string{"SENTINEL", what, l.cfg.Name})
 	}
+
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	if _, err = conn.Write(encodeCommands(commands)); err == nil {
 		replies, err = readReplies(bufio.NewReader(io.LimitReader(conn, maxReplyBytes)), len(commands))
 	}
+
 	if !stop() || err != nil {
 		l.close()
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	return replies[authReplies:], nil
 }
 
@@ -121,6 +133,7 @@ func encodeCommands(commands [][]string) (request []byte) {
 			request = fmt.Appendf(request, "$%d\r\n%s\r\n", len(word), word)
 		}
 	}
+
 	return request
 }
 
@@ -136,6 +149,7 @@ func readReplies(in *bufio.Reader, n int) (replies []any, err error) {
 		if err != nil {
 			return nil, err
 		}
+
 		text := strings.TrimSpace(line[1:])
 		size, _ := strconv.Atoi(text)
 		var reply any = text
@@ -152,11 +166,14 @@ func readReplies(in *bufio.Reader, n int) (replies []any, err error) {
 		default:
 			err = errors.New("the response is not valid RESP")
 		}
+
 		if err != nil {
 			return nil, err
 		}
+
 		replies = append(replies, reply)
 	}
+
 	return replies, nil
 }
 
@@ -165,6 +182,7 @@ func watched(reply any) Watched {
 	for i := 1; i < len(texts); i += 2 {
 		w[texts[i-1]] = texts[i]
 	}
+
 	return w
 }
 
@@ -173,5 +191,6 @@ func watchedList(reply any) (all []Watched) {
 	for _, item := range list {
 		all = append(all, watched(item))
 	}
+
 	return all
 }

@@ -37,6 +37,7 @@ func CountUp(servers []Watched) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -64,6 +65,7 @@ func (v View) chosen(p Primary) Watched {
 			return w
 		}
 	}
+
 	return v.Primary
 }
 
@@ -77,6 +79,7 @@ func (v View) missesHidden(p Primary) bool {
 			haveWrite++
 		}
 	}
+
 	return all > len(v.Replicas) && all > haveWrite
 }
 
@@ -100,6 +103,7 @@ func (vs Views) latest() Views {
 	for _, v := range vs {
 		epoch = max(epoch, v.Primary.number("config-epoch"))
 	}
+
 	return slices.DeleteFunc(slices.Clone(vs), func(v View) bool { return v.Primary.number("config-epoch") < epoch })
 }
 
@@ -116,6 +120,7 @@ func (vs Views) Outdated() Views {
 	for i := range vs {
 		vs[i].outdated = true
 	}
+
 	return vs
 }
 
@@ -157,6 +162,7 @@ func (vs Views) Replace(p Primary) bool {
 			mayBeReplica = true
 		}
 	}
+
 	return mayBeReplica && !isNamedPrimary
 }
 
@@ -167,6 +173,7 @@ func (vs Views) Promoted(p Primary) string {
 			return w.addr()
 		}
 	}
+
 	return ""
 }
 
@@ -177,12 +184,14 @@ func (vs Views) AllHaveWrite(p Primary) bool {
 		if v.missesHidden(p) {
 			return false
 		}
+
 		for _, w := range v.Replicas {
 			if r, _ := p.find(w); !r.HasWrite {
 				return false
 			}
 		}
 	}
+
 	return len(vs) > 0 && !vs.Replace(p) && len(p.Lacking()) == 0
 }
 
@@ -193,6 +202,7 @@ func (p Primary) find(w Watched) (r Replica, connected bool) {
 			r, connected = one, true
 		}
 	}
+
 	return r, connected
 }
 
@@ -207,6 +217,7 @@ func (vs Views) Lacking(p Primary, urgent bool) (addrs []string) {
 		addrs = append(addrs, v.lacking(p, urgent, vs.Partial())...)
 		unknown = v.unknown(unknown)
 	}
+
 	return append(addrs, unknown.Lacking()...)
 }
 
@@ -232,6 +243,7 @@ func (v View) lacking(p Primary, urgent, partial bool) (addrs []string) {
 			seen[w["runid"]] = true
 		}
 	}
+
 	for _, w := range v.Replicas {
 		r, connected := p.find(w)
 		switch { // the empty cases need no wait
@@ -248,6 +260,7 @@ func (v View) lacking(p Primary, urgent, partial bool) (addrs []string) {
 			addrs = append(addrs, w.addr())
 		}
 	}
+
 	return addrs
 }
 
@@ -265,6 +278,7 @@ func (v View) misses(p Primary, w Watched, partial bool) bool {
 	case w["master-link-status"] == "ok":
 		return true
 	}
+
 	return w.time("master-link-down-time") > 0 && !v.prefersAnother(p, w, w.number("slave-repl-offset"))
 }
 

@@ -52,11 +52,13 @@ func newSentinels(cfg SentinelConfig) *sentinels {
 	if cfg.Dial == nil {
 		cfg.Dial = new(net.Dialer).DialContext
 	}
+
 	s := &sentinels{cfg: cfg, turn: make(chan struct{}, 1)}
 	s.last.Store(new(round))
 	for _, addr := range cfg.Addrs {
 		s.addLink(addr)
 	}
+
 	return s
 }
 
@@ -76,12 +78,14 @@ func (s *sentinels) discover(views Views) bool {
 			}
 		}
 	}
+
 	return len(s.links) > known
 }
 
 func (s *sentinels) close() {
 	s.turn <- struct{}{}
 	defer s.endTurn()
+
 	s.isClosed = true
 }
 
@@ -93,6 +97,7 @@ func (s *sentinels) endTurn() {
 			l.close()
 		}
 	}
+
 	<-s.turn
 }
 
@@ -101,6 +106,7 @@ func (s *sentinels) recent() Views {
 	if last := s.last.Load(); time.Since(last.ended) < viewTTL {
 		return last.views
 	}
+
 	return nil
 }
 
@@ -114,21 +120,26 @@ func (s *sentinels) query(ctx context.Context) (Views, error) {
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: no Sentinel responded in time", ErrNotReplicated)
 	}
+
 	last := s.last.Load()
 	if last.began.After(called) {
 		return last.views, nil
 	}
+
 	limit := MaxConfirm
 	if deadline, ok := ctx.Deadline(); ok && last.views != nil {
 		limit = min(limit, time.Until(deadline)/2)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	began := time.Now()
 	views, err := s.queryAll(ctx)
 	if s.discover(views) {
 		views, err = s.queryAll(ctx)
 	}
+
 	switch {
 	case len(views) > 0:
 		views.Recall(last.views)
@@ -137,6 +148,7 @@ func (s *sentinels) query(ctx context.Context) (Views, error) {
 	case last.views != nil && !errors.Is(err, ErrCantWait):
 		return last.views.Outdated(), nil
 	}
+
 	return nil, err
 }
 
@@ -144,6 +156,7 @@ func (s *sentinels) query(ctx context.Context) (Views, error) {
 func (s *sentinels) queryAll(ctx context.Context) (views Views, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	links := slices.DeleteFunc(slices.Clone(s.links), func(l *sentinelLink) bool { return time.Since(l.failed) < skipFailedFor })
 	answers, began := make([]sentinelAnswer, len(links)), time.Now()
 	hurry := sync.OnceValue(func() *time.Timer { return time.AfterFunc(stragglerWait+time.Since(began), cancel) })
@@ -155,6 +168,7 @@ func (s *sentinels) queryAll(ctx context.Context) (views Views, err error) {
 			}
 		})
 	}
+
 	asking.Wait()
 	hurry().Stop()
 	var refusal error
@@ -166,12 +180,15 @@ func (s *sentinels) queryAll(ctx context.Context) (views Views, err error) {
 		case errors.Is(a.err, ErrCantWait), errors.Is(a.err, ErrSentinelRefuses):
 			refusal = a.err
 		}
+
 		links[i].failed, err = time.Now(), fmt.Errorf("%w: no Sentinel answers: %v", ErrNotReplicated, a.err)
 	}
+
 	if len(views) == 0 || views.Partial() {
 		for _, l := range s.links {
 			l.failed = time.Time{}
 		}
 	}
+
 	return views, cmp.Or(refusal, err)
 }

@@ -28,6 +28,7 @@ func Text(files fs.FS, name string) string {
 			writeCode(&text, files, line)
 		}
 	}
+
 	return text.String()
 }
 
@@ -41,6 +42,7 @@ func writeCode(text *strings.Builder, files fs.FS, line string) {
 		text.WriteByte('\n')
 		return
 	}
+
 	for included := range strings.Lines(readLua(files, file)) {
 		writeCode(text, files, included)
 	}
@@ -51,6 +53,7 @@ func readLua(files fs.FS, file string) string {
 	if err != nil {
 		panic(err)
 	}
+
 	return string(source)
 }
 
@@ -69,5 +72,6 @@ func stripComment(line string) string {
 			i++ // skip the escaped character
 		}
 	}
+
 	return line
 }

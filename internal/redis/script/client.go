@@ -26,12 +26,14 @@ func ContextError(ctx context.Context, adapter string, err error) error {
 	if deadline, ok := ctx.Deadline(); cause == nil && ok && !time.Now().Before(deadline) {
 		cause = context.DeadlineExceeded
 	}
+
 	switch {
 	case cause == nil:
 		return fmt.Errorf("%s: %w", adapter, HideContextError(err))
 	case errors.Is(err, cause):
 		return fmt.Errorf("%s: %w", adapter, err)
 	}
+
 	return fmt.Errorf("%s: %w: %w", adapter, cause, err)
 }
 
@@ -40,6 +42,7 @@ func HideContextError(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return &foreignError{err}
 	}
+
 	return err
 }
 
@@ -57,10 +60,12 @@ func DialError(err error) *net.OpError {
 	if err == nil {
 		return nil // every request comes here, and errors.As would allocate
 	}
+
 	var dial *net.OpError
 	if errors.As(err, &dial) && dial.Op == "dial" {
 		return dial
 	}
+
 	return nil
 }
 
@@ -71,6 +76,7 @@ func Closed(err error) bool {
 	if err == nil {
 		return false
 	}
+
 	var used *net.OpError
 	isReset := errors.As(err, &used) && used.Op != "dial" && !used.Timeout()
 	return isReset || errors.Is(err, io.EOF) || errors.Is(err, ErrConnTimedOut) || errors.As(err, new(*foreignError))
@@ -93,16 +99,19 @@ func ScanKeys(adapter string, yield func(string, error) bool, ask func(cursor, c
 			yield("", err)
 			return false
 		}
+
 		next, keys, ok := page(reply)
 		if !ok {
 			yield("", errors.New(adapter+": SCAN: unexpected reply format"))
 			return false
 		}
+
 		for _, key := range keys {
 			if key, ok := key.(string); ok && !yield(key, nil) {
 				return false
 			}
 		}
+
 		if cursor = next; cursor == "0" {
 			return true
 		}
@@ -115,10 +124,12 @@ func page(reply any) (cursor string, keys []any, ok bool) {
 	if len(parts) != 2 {
 		return "", nil, false
 	}
+
 	cursor, ok = parts[0].(string)
 	if !ok {
 		return "", nil, false
 	}
+
 	keys, ok = parts[1].([]any)
 	return cursor, keys, ok
 }
@@ -129,9 +140,11 @@ func OrLeave(ctx context.Context, f func() error) error {
 	if ctx.Done() == nil {
 		return f()
 	}
+
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	result := make(chan error, 1)
 	go func() { result <- Catch(f) }()
 	select {
@@ -155,9 +168,11 @@ func TrackingArgs(prefixes []string, ownID int64) []string {
 	if ownID != 0 {
 		args = append(args, "REDIRECT", strconv.FormatInt(ownID, 10))
 	}
+
 	for _, prefix := range prefixes {
 		args = append(args, "PREFIX", prefix)
 	}
+
 	return args
 }
 

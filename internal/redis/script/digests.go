@@ -17,12 +17,15 @@ type Digests struct {
 func (d *Digests) LoadOrStore(src string) (sha string, loaded bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if sha, ok := d.bySource[src]; ok {
 		return sha, true
 	}
+
 	if d.bySource == nil || len(d.bySource) >= maxDigests {
 		d.bySource = make(map[string]string)
 	}
+
 	sha = newForm(src).sha
 	d.bySource[src] = sha
 	return sha, false

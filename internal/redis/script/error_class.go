@@ -55,9 +55,11 @@ func Code(line string) string {
 	if _, isCode := classes[second]; isCode && code == "ERR" {
 		return second
 	}
+
 	if len(own) < len(line) && (len(code) < 2 || code != strings.ToUpper(code)) {
 		return "ERR" // a sentence without a code
 	}
+
 	return code
 }
 
@@ -66,9 +68,11 @@ func Classify(code, line string) Class {
 	if c, known := classes[code]; known {
 		return c.class
 	}
+
 	if HasTooManyClients(line) || IsWaitOnReplica(line) {
 		return Transient
 	}
+
 	return Refused
 }
 
@@ -89,6 +93,7 @@ func RefusesAll(line string) bool {
 	case "LOADING", "BUSY", "MASTERDOWN", "READONLY":
 		return true
 	}
+
 	return HasTooManyClients(line)
 }
 
@@ -121,5 +126,6 @@ func JudgeWriteRefusal(line string) WriteRefusal {
 	case "READONLY", "REDIRECT", "MASTERDOWN":
 		return IsReplica
 	}
+
 	return NoWriteRefusal
 }

@@ -46,6 +46,7 @@ func (f *Finder) Follow() (stop func() bool) {
 	if f.Look == nil {
 		return func() bool { return false }
 	}
+
 	return time.AfterFunc(lookAfter, f.Start).Stop
 }
 
@@ -62,6 +63,7 @@ func (f *Finder) Note(key string, err error) {
 	case f.lost.CompareAndSwap(lost, nil): // the server or its successor is back
 		f.mu.Lock()
 		defer f.mu.Unlock()
+
 		if f.found != nil {
 			close(f.found)
 			f.found = nil
@@ -75,6 +77,7 @@ func gone(err error) bool {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return false
 	}
+
 	answer := ErrorText(err)
 	return answer == "" || IsReadOnly(answer)
 }
@@ -84,9 +87,11 @@ func gone(err error) bool {
 func (f *Finder) Found() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.found == nil {
 		f.found = make(chan struct{})
 	}
+
 	return f.found
 }
 
@@ -100,18 +105,22 @@ func (f *Finder) Elsewhere(ask func() (any, error)) bool {
 	if f.unasked.Load() {
 		return false
 	}
+
 	reply, err := ask()
 	if answer := ErrorText(err); Denied(answer) || LacksCommand(answer) {
 		f.unasked.Store(true) // the server may log each question that a user has no right to ask
 	}
+
 	list, _ := reply.([]any)
 	if err != nil || len(list) != 2 {
 		return false
 	}
+
 	if list[1] != int64(0) {
 		f.counted.Store(true)
 		return false
 	}
+
 	return f.counted.Load()
 }
 
@@ -133,9 +142,11 @@ func (f *Finder) Find(ctx context.Context) error {
 func (f *Finder) find() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.Look == nil || time.Since(f.last) < lookAfter || f.busy == f.Most {
 		return f.looked
 	}
+
 	looked := make(chan struct{})
 	f.last, f.looked = time.Now(), looked
 	f.busy++
@@ -143,6 +154,7 @@ func (f *Finder) find() <-chan struct{} {
 		_ = Catch(func() error { f.Look(); return nil }) // the requests return the errors
 		f.mu.Lock()
 		defer f.mu.Unlock()
+
 		f.busy--
 		close(looked)
 	}()

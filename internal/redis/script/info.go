@@ -17,10 +17,12 @@ var errNoPlainInfo = errors.New("the Conn can send INFO only in a script")
 // has no key that could select a server, so conn has to have only one.
 func PlainInfo(ctx context.Context, conn Runner, section string) (info string, err error) {
 	defer Recover(&err)
+
 	server, ok := conn.(commander)
 	if !ok || !server.OneServer() {
 		return "", errNoPlainInfo
 	}
+
 	reply, err := server.Command(ctx, "INFO", section)
 	info, _ = reply.(string)
 	return info, err

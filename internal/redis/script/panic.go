@@ -24,6 +24,7 @@ func (e *PanicError) Error() string {
 // panic in a goroutine of the client.
 func Catch(f func() error) (err error) {
 	defer Recover(&err)
+
 	return f()
 }
 
@@ -44,6 +45,7 @@ type Listener interface {
 func Listen(ctx context.Context, l Listener, channel string, ready func(), message func(payload string)) (err error) {
 	var c callbacks
 	defer c.catch(&err)
+
 	return l.Listen(ctx, channel,
 		func() { c.call(ready) },
 		func(payload string) { c.call(func() { message(payload) }) })
@@ -71,6 +73,7 @@ func Scan(ctx context.Context, s Scanner, match string) iter.Seq2[string, error]
 func scan(ctx context.Context, s Scanner, match string, yield func(string, error) bool) (err error) {
 	var c callbacks
 	defer c.catch(&err)
+
 	for key, failure := range s.Scan(ctx, match) {
 		more := false
 		c.call(func() { more = yield(key, failure) })
@@ -78,6 +81,7 @@ func scan(ctx context.Context, s Scanner, match string, yield func(string, error
 			break
 		}
 	}
+
 	return nil
 }
 
@@ -92,6 +96,7 @@ func (c *callbacks) call(f func()) {
 			c.panicked.Store(true)
 		}
 	}()
+
 	f()
 	returned = true
 }
@@ -101,6 +106,7 @@ func (c *callbacks) catch(err *error) {
 	if c.panicked.Load() {
 		return // without recover the panic continues, with its stack
 	}
+
 	if v := recover(); v != nil {
 		*err = &PanicError{v, debug.Stack()}
 	}

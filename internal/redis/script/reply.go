@@ -16,6 +16,7 @@ func Number(reply any) int64 {
 			return n
 		}
 	}
+
 	return 0
 }
 
@@ -26,6 +27,7 @@ func Bools(reply any, n int) ([]bool, bool) {
 	for i := range list {
 		bools[i] = Number(list[i]) == 1
 	}
+
 	return bools, len(list) == n
 }
 
@@ -36,6 +38,7 @@ func Texts(reply any) []string {
 	for i := range list {
 		texts[i], _ = list[i].(string)
 	}
+
 	return texts
 }
 
@@ -59,6 +62,7 @@ func DefaultLabel() string {
 	if err != nil {
 		host = "unknown-host"
 	}
+
 	return host + "/" + strconv.Itoa(os.Getpid())
 }
 
@@ -69,11 +73,13 @@ func ParseValue(text string) (v Value, ours bool) {
 	if !ours || len(part) != 4 || part[0] == "" {
 		return Value{}, false
 	}
+
 	fence, okFence := decimal(part[1])
 	since, okSince := decimal(part[2])
 	if !okFence || !okSince {
 		return Value{}, false
 	}
+
 	return Value{Owner: part[0], Fence: fence, Since: since, Label: part[3]}, true
 }
 

@@ -56,9 +56,11 @@ func New(text string) *Script {
 			if flags = strings.TrimSpace(flags); flags != "" {
 				header += " flags=" + flags
 			}
+
 			break
 		}
 	}
+
 	// Servers before 7 replicate scripts as text unless told otherwise, and
 	// refuse a write after TIME. Later ones ignore the call.
 	plain := "redis.replicate_commands()\n" + text
@@ -67,6 +69,7 @@ func New(text string) *Script {
 		whenFull := newForm("redis.replicate_commands() " + allowOOM + "\n" + text)
 		s.whenFull = &whenFull
 	}
+
 	return s
 }
 
@@ -78,6 +81,7 @@ func (s *Script) Inside(wrapper string) *Script {
 		wrapped.wrapper = wrapper
 		s.wrapped.Store(wrapped)
 	}
+
 	return wrapped
 }
 
@@ -103,11 +107,13 @@ type ShebangSupport struct{ old atomic.Bool }
 // not, and two more once if it accepts no shebang. A panic of the client is returned as a *PanicError.
 func (s *Script) Run(ctx context.Context, r Runner, d *ShebangSupport, keys, args []string) (reply any, err error) {
 	defer Recover(&err)
+
 	if !d.old.Load() {
 		reply, err = s.shebang.run(ctx, r, keys, args)
 		if err == nil || !rejectsShebang(err) {
 			return reply, err
 		}
+
 		d.old.Store(true)
 	}
 
@@ -117,6 +123,7 @@ func (s *Script) Run(ctx context.Context, r Runner, d *ShebangSupport, keys, arg
 	if err != nil && s.whenFull != nil && Code(ErrorText(err)) == "OOM" {
 		return s.whenFull.run(ctx, r, keys, args)
 	}
+
 	return reply, err
 }
 
@@ -130,6 +137,7 @@ func (s *Script) form(old bool) *form {
 	if old {
 		return &s.plain
 	}
+
 	return &s.shebang
 }
 
@@ -138,6 +146,7 @@ func (f *form) run(ctx context.Context, r Runner, keys, args []string) (any, err
 	if err != nil && IsScriptUnknown(ErrorText(err)) {
 		return r.Eval(ctx, f.src, keys, args)
 	}
+
 	return reply, err
 }
 
@@ -154,5 +163,6 @@ func ErrorText(err error) string {
 	if errors.As(err, &e) {
 		return e.Line()
 	}
+
 	return ""
 }

@@ -66,50 +66,62 @@ func (s *Survey) sampleServers(ctx context.Context) (Spread, error) {
 	case first != s.server:
 		s.server, s.agreed = first, 0
 	}
+
 	// A server that is near gets the samples one by one. After requests that overlap, rueidis passes each later one
 	// through two more goroutines, and go-redis keeps a connection for each.
 	for n, allowed := 1, connectTime; s.agreed < s.samples; allowed += quickSample {
 		if time.Since(began) > allowed {
 			n = samplesAtATime
 		}
+
 		var requests sync.WaitGroup
 		keys, names, errs := make([]string, n), make([]any, n), make([]error, n)
 		for i := range names {
 			keys[i] = s.prefix + rand.Text()
 			requests.Go(func() { names[i], errs[i] = s.identify(ctx, keys[i]) })
 		}
+
 		requests.Wait()
 		if err := cmp.Or(errs...); err != nil {
 			return SpreadUnknown, err
 		}
+
 		if other := slices.IndexFunc(names, func(name any) bool { return name != first }); other >= 0 {
 			return s.confirmShards(ctx, [2]string{firstKey, keys[other]}, [2]any{first, names[other]})
 		}
+
 		s.agreed += n
 	}
+
 	return OnOneServer, nil
 }
 
 // identify returns the reply of identify.lua for a key.
 func (s *Survey) identify(ctx context.Context, key string) (name any, err error) {
 	defer Recover(&err)
+
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
+
 	offered := rand.Text()
 	name, err = s.conn.Eval(ctx, identifySource, []string{key, s.nameKey}, []string{offered})
 	if name == offered {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		s.namedBy = append(s.namedBy, key)
 	}
+
 	return name, err
 }
 
 // deleteNames deletes the names that identify has left on servers. If that fails, their TTL does.
 func (s *Survey) deleteNames(ctx context.Context) {
 	defer Recover(new(error))
+
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
+
 	s.mu.Lock()
 	keys := s.namedBy
 	s.namedBy = nil
@@ -127,6 +139,7 @@ func (s *Survey) confirmShards(ctx context.Context, keys [2]string, names [2]any
 			return SpreadUnknown, cmp.Or(err, errors.New("the server changed between two requests"))
 		}
 	}
+
 	return OnSeveralServers, nil
 }
 
@@ -155,6 +168,7 @@ func NewSurvey(conn Runner, prefix string, samples int) *Survey {
 	if in, ok := conn.(interface{ InProcess() bool }); ok && in.InProcess() { // see lockkeepertest
 		s.spread.Store(int32(OnOneServer))
 	}
+
 	return s
 }
 
@@ -166,6 +180,7 @@ func (s *Survey) Find(ctx context.Context) (Spread, error) {
 	if known := s.Known(); known != SpreadUnknown {
 		return known, nil
 	}
+
 	s.mu.Lock()
 	running := s.running
 	searches := running == nil && s.Known() == SpreadUnknown && !time.Now().Before(s.next)
@@ -178,6 +193,7 @@ func (s *Survey) Find(ctx context.Context) (Spread, error) {
 		if err == nil { // otherwise the next search continues with the same names
 			s.deleteNames(ctx)
 		}
+
 		s.finishSearch(found, err)
 	} else if running != nil {
 		select {
@@ -186,8 +202,10 @@ func (s *Survey) Find(ctx context.Context) (Spread, error) {
 			return SpreadUnknown, ctx.Err()
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	return s.Known(), s.err
 }
 
@@ -195,6 +213,7 @@ func (s *Survey) finishSearch(found Spread, err error) {
 	s.spread.CompareAndSwap(int32(SpreadUnknown), int32(found))
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	close(s.running)
 	s.running, s.err = nil, err
 	if err == nil {

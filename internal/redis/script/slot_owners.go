@@ -20,8 +20,10 @@ func SlotOwners[Node comparable](primaries []Node, ownerOf func(key string) (Nod
 			if err != nil || !slices.Contains(primaries, owner) { // the map has changed meanwhile
 				return primaries
 			}
+
 			unseen = slices.DeleteFunc(unseen, func(node Node) bool { return node == owner })
 		}
 	}
+
 	return slices.DeleteFunc(slices.Clone(primaries), func(node Node) bool { return slices.Contains(unseen, node) })
 }

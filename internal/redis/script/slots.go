@@ -16,6 +16,7 @@ func Slot(key string) uint16 {
 	if tag := core.HashTag(key); tag != "" {
 		key = tag
 	}
+
 	var crc uint16
 	for i := range len(key) {
 		crc ^= uint16(key[i]) << 8
@@ -24,6 +25,7 @@ func Slot(key string) uint16 {
 			crc = crc<<1 ^ carry*0x1021
 		}
 	}
+
 	return crc % Slots
 }
 
@@ -42,12 +44,15 @@ func ParseSlotRanges(reply any) (ranges []SlotRange) {
 		if len(fields) < 3 {
 			return nil
 		}
+
 		primary := Texts(fields[2]) // host, port and ID
 		if len(primary) < 3 {
 			return nil
 		}
+
 		ranges = append(ranges, SlotRange{Number(fields[0]), Number(fields[1]), primary[2]})
 	}
+
 	slices.SortFunc(ranges, func(a, b SlotRange) int { return cmp.Compare(a.First, b.First) })
 	return ranges
 }
@@ -62,5 +67,6 @@ func LastSlots(ranges []SlotRange) []uint16 {
 			slots = append(slots, uint16(s.Last))
 		}
 	}
+
 	return slots
 }

@@ -83,6 +83,7 @@ func (t *Transport) NewBatcher(single *script.Script, rule *BatchRule) *Batcher 
 	if !t.layout.HasOneAddress() {
 		rule = nil
 	}
+
 	return &Batcher{transport: t, single: single, rule: rule}
 }
 
@@ -112,9 +113,11 @@ func (b *Batcher) run(ctx context.Context, need replication.Need, deadline core.
 	t := b.transport
 	callers := t.batchCallers.Add(1)
 	defer t.batchCallers.Add(-1)
+
 	if callers < manyCallers {
 		return b.runScript(ctx, need, b.single, deadline, keys, args)
 	}
+
 	queue := b.queueFor(ctx, need, keys[0], args)
 	now := t.clock.NowOrEarlier()
 	// The wait for a batch may use half of the time at most. Replicated requests shorten that wait instead, because alone
@@ -123,10 +126,12 @@ func (b *Batcher) run(ctx context.Context, need replication.Need, deadline core.
 	if queue == nil || isUrgent {
 		return b.runScript(ctx, need, b.single, deadline, keys, args)
 	}
+
 	r, _ := b.idle.Get().(*batchedRequest)
 	if r == nil {
 		r = &batchedRequest{reply: make(chan batchedReply, 1)}
 	}
+
 	r.keys, r.args, r.joinedAt, r.deadline, r.priority = keys, args, now, deadline, breaker.PriorityOf(ctx)
 	r.ctx, r.need = ctx, need
 	queue.join(r)
@@ -134,16 +139,19 @@ func (b *Batcher) run(ctx context.Context, need replication.Need, deadline core.
 	if err != nil { // r can't be reused, because its batch still refers to it
 		return nil, explainEnd(ctx, t.clock.AsDeadline(deadline), err, t.health.isTooShortToJudge(now, t.clock.Now()))
 	}
+
 	r.ctx = nil
 	b.idle.Put(r)
 	if reply.sendUnbatched {
 		return b.runScript(ctx, need, b.single, deadline, keys, args)
 	}
+
 	// The batch had the earliest deadline of its requests. This one reports the timeout only at its own, a moment later.
 	if late, isLate := reply.err.(*noAnswerError); isLate && reply.hasTimedOut {
 		_ = t.clock.SleepUntil(context.Background(), deadline) // it fails only if its context ends
 		return nil, explainEnd(ctx, t.clock.AsDeadline(deadline), late.err, t.health.isTooShortToJudge(now, deadline))
 	}
+
 	return reply.value, reply.err
 }
 
@@ -154,10 +162,12 @@ func (b *Batcher) queueFor(ctx context.Context, need replication.Need, key strin
 		if !b.rule.Accepts(args) || t.layout.NeedsOneSlot() {
 			return nil
 		}
+
 		t.layout.StartSurvey(ctx)
 		if !t.layout.isOneServer() {
 			return nil
 		}
+
 		return b
 	}
 
@@ -165,10 +175,12 @@ func (b *Batcher) queueFor(ctx context.Context, need replication.Need, key strin
 	if !node.CanPipeline(t.conn, b.isReplicated) || b.isReplicated && !t.replicas.CanPipeline(need) {
 		return nil
 	}
+
 	queue, ok := b.byNode.Load(node)
 	if !ok {
 		queue, _ = b.byNode.LoadOrStore(node, &Batcher{transport: t, single: b.single, isReplicated: b.isReplicated, node: node})
 	}
+
 	return queue.(*Batcher)
 }
 
@@ -177,6 +189,7 @@ func (b *Batcher) runScript(ctx context.Context, need replication.Need, s *scrip
 	if b.isReplicated {
 		return b.transport.RunReplicated(ctx, need, s, deadline, keys, args)
 	}
+
 	return b.transport.Run(ctx, s, deadline, keys, args)
 }
 
@@ -188,16 +201,20 @@ func (b *Batcher) await(r *batchedRequest) (batchedReply, error) {
 			b.send(r.ctx, reply.batch)
 			reply = <-r.reply
 		}
+
 		return reply, nil
 	}
+
 	select {
 	case reply := <-r.reply:
 		return reply, nil
 	case <-r.ctx.Done():
 	}
+
 	if b.transport.clock.Until(r.deadline) < time.Millisecond { // the batch is ending too, and its error names the cause
 		return <-r.reply, nil
 	}
+
 	return batchedReply{}, r.ctx.Err()
 }
 
@@ -233,15 +250,18 @@ type batchedReply struct {
 func (b *Batcher) join(r *batchedRequest) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.waiting = append(b.waiting, r)
 	now := r.joinedAt
 	sendBy := now.Add(maxBatchWait)
 	if b.isReplicated {
 		sendBy = now.Add(r.slack())
 	}
+
 	if len(b.waiting) == 1 || sendBy < b.sendBy {
 		b.sendBy = sendBy
 	}
+
 	if len(b.waiting) == 1 && b.inFlight < maxBatchesInFlight && now >= b.nextYield {
 		b.yieldEnd, b.nextYield = now.Add(maxYield), core.Never // only one caller yields at a time
 		b.mu.Unlock()
@@ -253,6 +273,7 @@ func (b *Batcher) join(r *batchedRequest) {
 			b.nextYield = now.Add(yieldPause * took)
 		}
 	}
+
 	b.dispatchLocked(now, r)
 }
 
@@ -260,6 +281,7 @@ func (b *Batcher) join(r *batchedRequest) {
 func (b *Batcher) update(change func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	change()
 	b.dispatchLocked(b.transport.clock.NowOrEarlier(), nil)
 }
@@ -270,10 +292,12 @@ func (b *Batcher) dispatchLocked(now core.Instant, running *batchedRequest) {
 	if len(b.waiting) == 0 {
 		return
 	}
+
 	if now < b.sendBy && (b.inFlight >= maxBatchesInFlight || now < b.yieldEnd) {
 		b.armLocked(now)
 		return
 	}
+
 	for len(b.waiting) > 0 {
 		b.inFlight++
 		batch := b.takeBatchLocked()
@@ -281,10 +305,12 @@ func (b *Batcher) dispatchLocked(now core.Instant, running *batchedRequest) {
 			b.startLocked(batch)
 			continue
 		}
+
 		sender := batch[len(batch)-1] // not the first, whose goroutine may be yielding
 		if slices.Contains(batch, running) {
 			sender = running
 		}
+
 		sender.reply <- batchedReply{batch: batch}
 	}
 }
@@ -295,6 +321,7 @@ func (b *Batcher) startLocked(batch []*batchedRequest) {
 	if tasks.Start(func() { b.send(tasks.WithValuesOf(batch[0].ctx), batch) }) {
 		return
 	}
+
 	b.inFlight--
 	for _, r := range batch {
 		r.reply <- batchedReply{sendUnbatched: true}
@@ -311,6 +338,7 @@ func (b *Batcher) armLocked(now core.Instant) {
 	default:
 		b.timer.Reset(d)
 	}
+
 	b.firesAt = b.sendBy
 }
 
@@ -322,6 +350,7 @@ func (b *Batcher) takeBatchLocked() []*batchedRequest {
 	if b.isReplicated { // these are idempotent, so send can repeat those that the batch has cut short
 		maxGap = maxBatchWait
 	}
+
 	batch := make([]*batchedRequest, 0, min(len(b.waiting), maxBatchSize))
 	b.waiting = slices.DeleteFunc(b.waiting, func(r *batchedRequest) bool {
 		hasSameTerms := r.need == first.need && r.priority == first.priority && r.deadline.Sub(first.deadline).Abs() <= maxGap
@@ -329,6 +358,7 @@ func (b *Batcher) takeBatchLocked() []*batchedRequest {
 		if isTaken {
 			batch = append(batch, r)
 		}
+
 		return isTaken
 	})
 	return batch
@@ -342,6 +372,7 @@ func (b *Batcher) send(ctx context.Context, batch []*batchedRequest) {
 	for _, r := range batch {
 		deadline = min(deadline, r.deadline)
 	}
+
 	// The replies go out in a deferred call, so that the other callers get one even if this goroutine is ended.
 	defer func() {
 		for i, r := range batch {
@@ -349,18 +380,23 @@ func (b *Batcher) send(ctx context.Context, batch []*batchedRequest) {
 			if outcome.err == nil && len(batch) > 1 {
 				one.value, one.sendUnbatched = values[i], values[i] == nil
 			}
+
 			if outcome.err != nil && b.isReplicated && r.deadline.Sub(deadline) > 2*r.slack() {
 				one.sendUnbatched = true // it may succeed in its own time
 			}
+
 			r.reply <- one
 		}
+
 		b.update(func() { b.inFlight-- })
 	}()
+
 	if r := batch[0]; len(batch) == 1 {
 		outcome.value, outcome.err = b.runScript(ctx, r.need, b.single, r.deadline, r.keys, r.args)
 		outcome.hasTimedOut = outcome.err != nil && b.transport.clock.Until(r.deadline) < time.Millisecond
 		return
 	}
+
 	values, outcome = b.sendTogether(ctx, deadline, batch)
 }
 
@@ -374,16 +410,19 @@ func (b *Batcher) sendTogether(ctx context.Context, deadline core.Instant, batch
 	if b.node != nil {
 		run = b.runPipeline
 	}
+
 	reply, err := run(t.tasks.WithValuesOf(ctx), deadline, batch)
 	if err != nil {
 		// If one request may have caused the error, each is sent again alone, so that only that one fails.
 		mayConcernOne := errors.As(err, new(*script.PanicError)) || script.ErrorText(err) != "" && !script.RefusesAll(script.ErrorText(err))
 		return nil, batchedReply{err: err, sendUnbatched: mayConcernOne, hasTimedOut: t.clock.Until(deadline) < time.Millisecond}
 	}
+
 	values, _ := reply.([]any)
 	if len(values) != len(batch) {
 		return nil, batchedReply{err: fmt.Errorf("unexpected reply %v (%T)", reply, reply)}
 	}
+
 	return values, batchedReply{}
 }
 
@@ -395,12 +434,14 @@ func (b *Batcher) runBatchScript(ctx context.Context, deadline core.Instant, bat
 		keys = append(keys, r.keys...)
 		args = append(args, r.args)
 	}
+
 	first.argsOfBatch = args
 	reply, err := b.runScript(ctx, first.need, b.rule.Script, deadline, keys, b.rule.Pack(args))
 	b.transport.layout.MustSplit(keys, err) // after a refusal, there are no more batches
 	if err == nil && b.rule.IsForAll != nil && b.rule.IsForAll(reply) {
 		return slices.Repeat([]any{reply}, len(batch)), nil
 	}
+
 	return reply, err
 }
 
@@ -411,11 +452,13 @@ func (b *Batcher) runPipeline(ctx context.Context, deadline core.Instant, batch 
 	for i, r := range batch {
 		calls[i] = script.Call{Keys: r.keys, Args: r.args}
 	}
+
 	if b.isReplicated {
 		return t.sendReplicated(ctx, deadline, func(ctx context.Context) (any, error) {
 			return replication.EnsurePipeline(ctx, b.node, batch[0].need, b.single, calls)
 		})
 	}
+
 	return t.send(ctx, deadline, calls[0].Keys, func(ctx context.Context) (any, error) {
 		return b.node.Pipeline(ctx, b.single.SHA(&t.shebang), calls)
 	})

@@ -31,6 +31,7 @@ func (r *requestContext) Done() <-chan struct{} {
 		if r.alarm == nil {
 			r.alarm = new(alarm)
 		}
+
 		r.ended = r.alarm.set(r.deadline)
 	})
 	if r.ended == nil { // free has come first, so the request is over
@@ -38,6 +39,7 @@ func (r *requestContext) Done() <-chan struct{} {
 		close(ended)
 		return ended
 	}
+
 	return r.ended
 }
 
@@ -50,6 +52,7 @@ func (r *requestContext) Err() error {
 	case r.over.Load():
 		return context.Canceled
 	}
+
 	return nil
 }
 
@@ -58,6 +61,7 @@ func (r *requestContext) free() {
 	if r.over.Swap(true) {
 		return
 	}
+
 	r.once.Do(func() {}) // waits for a running Done, and keeps a later one from setting an alarm
 	if r.alarm != nil {
 		r.alarm.clear() // for contexts that a Redis client has derived from it
@@ -79,10 +83,12 @@ type alarm struct {
 func (a *alarm) set(deadline time.Time) <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.ended, a.deadline = make(chan struct{}), deadline
 	if a.firesAt.IsZero() || a.firesAt.After(deadline) {
 		a.startTimerLocked()
 	}
+
 	return a.ended
 }
 
@@ -92,23 +98,27 @@ func (a *alarm) startTimerLocked() {
 		a.timer = time.AfterFunc(time.Until(a.deadline), a.fire)
 		return
 	}
+
 	a.timer.Reset(time.Until(a.deadline))
 }
 
 func (a *alarm) fire() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.firesAt = time.Time{}
 	if a.ended != nil && time.Until(a.deadline) > 0 { // the timer was started for an earlier request
 		a.startTimerLocked()
 		return
 	}
+
 	a.clearLocked()
 }
 
 func (a *alarm) clear() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.clearLocked()
 }
 

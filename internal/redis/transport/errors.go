@@ -28,6 +28,7 @@ func ShowsFailure(err error) bool {
 	if errors.As(err, &unsent) {
 		return unsent.Failure != nil
 	}
+
 	dial := script.DialError(err)
 	return script.ErrorText(err) != "" || dial != nil && !dial.Timeout()
 }
@@ -45,14 +46,17 @@ func explainEnd(caller context.Context, deadline time.Time, err error, wasShort 
 			time.Sleep(min(time.Until(at), time.Millisecond))
 		}
 	}
+
 	for _, own := range []error{context.DeadlineExceeded, context.Canceled} {
 		if own != callersErr && errors.Is(err, own) {
 			return &noAnswerError{err}
 		}
 	}
+
 	if wasShort && errors.Is(err, callersErr) && !ShowsFailure(err) {
 		return CutOff(err)
 	}
+
 	return err
 }
 

@@ -61,6 +61,7 @@ func newHealth(cfg Config) *Health {
 	if !cfg.IsServerInProcess { // until the first answer, the server may be far away
 		h.lastAnswerTook.Store(int64(breaker.FirstGuess))
 	}
+
 	return h
 }
 
@@ -69,6 +70,7 @@ func (h *Health) ServerOf(key string) Server {
 	if h.gates == nil {
 		return Server{}
 	}
+
 	return Server{h.gates.Gate(key)}
 }
 
@@ -81,12 +83,15 @@ func (h *Health) FailureSince(key string, began core.Instant) error {
 	if last := h.lastFailure.Load(); last != nil && last.at >= began && last.server == server {
 		return last.err
 	}
+
 	if err := server.gate.FailureSince(h.clock.AsDeadline(began), patience); err != nil {
 		return err
 	}
+
 	if h.clock.NowOrEarlier().Sub(max(began, h.LastAnswer())) >= patience {
 		return breaker.ErrSilent
 	}
+
 	return nil
 }
 
@@ -100,8 +105,10 @@ func (h *Health) RoundTrip(key string) time.Duration {
 	if g := h.ServerOf(key).gate; g != nil {
 		return roundUp(min(g.TimeToAnswer(), h.lastTook()))
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	return roundUp(h.withoutGate.Steady())
 }
 
@@ -126,6 +133,7 @@ func (h *Health) Slowness() time.Duration {
 	if took := h.lastTook(); took > QuickAnswer {
 		return took
 	}
+
 	return 0
 }
 
@@ -146,17 +154,21 @@ func (h *Health) noteAnswer(sent, now core.Instant) {
 	if roundUp(took) != roundUp(h.lastTook()) {
 		h.lastAnswerTook.Store(int64(took))
 	}
+
 	if pause > QuickAnswer/10 { // at most one write in 10 ms
 		h.lastAnswerAt.Store(int64(now))
 	}
+
 	if took > QuickAnswer || pause > QuickAnswer {
 		h.quickAnswers.Store(0)
 	} else if h.quickAnswers.Load() < busyAfter {
 		h.quickAnswers.Add(1)
 	}
+
 	if h.gates == nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
+
 		h.withoutGate.Note(h.clock.AsDeadline(sent), h.clock.AsDeadline(now))
 	}
 }

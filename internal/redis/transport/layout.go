@@ -43,6 +43,7 @@ func newLayout(cfg Config) *Layout {
 	if core.HashTag(cfg.Prefix) != "" { // such keys are on one server, however many there are
 		l.surveyOfAll = script.NewSurvey(cfg.Conn, "", script.Samples)
 	}
+
 	return l
 }
 
@@ -69,15 +70,18 @@ func (l *Layout) MustSplit(keys []string, err error) bool {
 	if !refused && !isFirstSuccess { // nothing to learn
 		return false
 	}
+
 	first := script.Slot(keys[0])
 	if !slices.ContainsFunc(keys, func(key string) bool { return script.Slot(key) != first }) { // one slot shows nothing
 		return false
 	}
+
 	if refused {
 		l.severalSlots.Store(slotsRefused)
 	} else {
 		l.severalSlots.CompareAndSwap(slotsUntried, slotsAccepted)
 	}
+
 	return refused
 }
 
@@ -90,12 +94,14 @@ func (l *Layout) ReachesAll(n int, keyOf func(i int) string) bool {
 	if l.HasOneAddress() && l.isOneServer() && !l.NeedsOneSlot() {
 		return true
 	}
+
 	tag := core.HashTag(keyOf(0))
 	for i := range n {
 		if core.HashTag(keyOf(i)) != tag {
 			return false
 		}
 	}
+
 	return tag != "" && wordsPerLock*(n+1) <= MaxRequestWords
 }
 
@@ -105,9 +111,11 @@ func (l *Layout) StartSurvey(ctx context.Context) <-chan struct{} {
 	if l.survey.Known() != script.SpreadUnknown || l.isSurveying.Swap(true) {
 		return nil
 	}
+
 	ended := make(chan struct{})
 	l.tasks.Start(func() {
 		defer l.isSurveying.Store(false)
+
 		found, _ := l.survey.Find(breaker.WithPriority(l.tasks.WithValuesOf(ctx), breaker.PriorityUrgent)) // after an error, the spread stays unknown
 		close(ended)
 		if found == script.SpreadUnknown { // isSurveying stays set, so that a failed survey is not repeated at once
@@ -134,6 +142,7 @@ func (l *Layout) isRefusal(err error) bool {
 	if line := script.ErrorText(err); line != "" {
 		return script.IsCrossSlot(line)
 	}
+
 	var panicked *script.PanicError
 	return errors.As(err, &panicked) && l.severalSlots.Load() != slotsAccepted
 }

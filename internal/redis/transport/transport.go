@@ -72,6 +72,7 @@ func (t *Transport) Run(ctx context.Context, s *script.Script, deadline core.Ins
 func (t *Transport) send(ctx context.Context, deadline core.Instant, keys []string, request func(context.Context) (any, error)) (any, error) {
 	r := &requestContext{Context: ctx, deadline: t.clock.AsDeadline(deadline), idleAlarms: &t.idleAlarms}
 	defer r.free()
+
 	sent := t.clock.NowOrEarlier()
 	reply, err := request(r)
 	now := t.clock.NowOrEarlier()
@@ -79,6 +80,7 @@ func (t *Transport) send(ctx context.Context, deadline core.Instant, keys []stri
 		t.health.noteAnswer(sent, now)
 		return reply, nil
 	}
+
 	t.health.noteError(keys, sent, now, err)
 	return reply, explainEnd(ctx, r.deadline, err, t.health.isTooShortToJudge(sent, now))
 }
@@ -93,6 +95,7 @@ func (t *Transport) sendReplicated(ctx context.Context, deadline core.Instant, r
 	endsAt := t.clock.AsDeadline(deadline)
 	limited, cancel := context.WithDeadline(ctx, endsAt)
 	defer cancel()
+
 	sent := t.clock.NowOrEarlier()
 	reply, err := request(limited)
 	now := t.clock.NowOrEarlier()
@@ -100,6 +103,7 @@ func (t *Transport) sendReplicated(ctx context.Context, deadline core.Instant, r
 		t.health.noteReplicatedAnswer(now)
 		return reply, nil
 	}
+
 	return reply, explainEnd(ctx, endsAt, err, t.health.isTooShortToJudge(sent, now))
 }
 
@@ -116,6 +120,7 @@ func (t *Transport) ServerTime(i core.Instant) int64 {
 	if offset == 0 {
 		return 0
 	}
+
 	return offset + time.Duration(i).Microseconds()
 }
 

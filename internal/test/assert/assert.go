@@ -150,6 +150,7 @@ func message(notes []any, format string, args ...any) string {
 	for _, note := range notes {
 		lines = append(lines, fmt.Sprintf("%+v", note))
 	}
+
 	return strings.Join(lines, "\n")
 }
 
@@ -158,6 +159,7 @@ func show(value any) string {
 	if text, ok := value.(string); ok && strings.Count(text, "\n") > 1 {
 		return "`\n" + text + "`"
 	}
+
 	switch value.(type) {
 	case string, []string, error:
 		return fmt.Sprintf("%q", value)

@@ -15,6 +15,7 @@ type SyncBuffer struct {
 func (b *SyncBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	return b.text.Write(p)
 }
 
@@ -22,5 +23,6 @@ func (b *SyncBuffer) Write(p []byte) (int, error) {
 func (b *SyncBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	return b.text.String()
 }

@@ -34,12 +34,14 @@ func Command(t *testing.T, env []string, args ...string) *exec.Cmd {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.Command(cmp.Or(os.Getenv(BinaryPath), self), args...)
 	for _, line := range os.Environ() {
 		if !strings.HasPrefix(line, "LOCKKEEPER_") && !strings.HasPrefix(line, "GOGC=") {
 			cmd.Env = append(cmd.Env, line)
 		}
 	}
+
 	// By default, the race detector delays the end of every process by a second.
 	cmd.Env = append(append(cmd.Env, AsProgram+"=1", "GORACE=atexit_sleep_ms=0", "LOCKKEEPER_REDIS=redis://"+ClosedAddr()), env...)
 	return cmd
@@ -55,6 +57,7 @@ func Finish(t *testing.T, cmd *exec.Cmd) Result {
 	if err != nil && !errors.As(err, &exit) {
 		t.Fatal(err)
 	}
+
 	return Result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 }
 
@@ -73,9 +76,11 @@ var ClosedAddr = sync.OnceValue(func() string {
 		syscall.CloseOnExec(fd)
 		err = syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}})
 	}
+
 	addr, nameErr := syscall.Getsockname(fd)
 	if err := errors.Join(err, nameErr); err != nil {
 		panic(err)
 	}
+
 	return fmt.Sprint("127.0.0.1:", addr.(*syscall.SockaddrInet4).Port)
 })

@@ -19,11 +19,14 @@ func (p *Process) Get(path string) (code int, body string) {
 	if err != nil {
 		p.T.Fatal(err)
 	}
+
 	defer func() { _ = answer.Body.Close() }() // it was only read
+
 	text, err := io.ReadAll(answer.Body)
 	if err != nil {
 		p.T.Fatal(err)
 	}
+
 	return answer.StatusCode, string(text)
 }
 

@@ -31,9 +31,11 @@ func StartCommand(t *testing.T, cmd *exec.Cmd) *Process {
 	if cmd.Stderr == nil {
 		cmd.Stderr = &p.stderr
 	}
+
 	if err := p.Cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	go func() {
 		_ = p.Cmd.Wait() // ProcessState has the exit code
 		close(p.Exited)

@@ -50,22 +50,28 @@ func (p *Page) Ask(method, path string, form url.Values, change func(*http.Reque
 	if err != nil {
 		p.t.Fatal(err)
 	}
+
 	if form != nil {
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
+
 	p.authorize(r)
 	if change != nil {
 		change(r)
 	}
+
 	answer, err := http.DefaultClient.Do(r)
 	if err != nil {
 		p.t.Fatal(err)
 	}
+
 	defer func() { _ = answer.Body.Close() }()
+
 	text, err := io.ReadAll(answer.Body)
 	if err != nil {
 		p.t.Fatal(err)
 	}
+
 	return answer.StatusCode, string(text)
 }
 
@@ -87,6 +93,7 @@ func NewFleet(t *testing.T, server *redistest.Server) *Fleet {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = locks.Close(Context(t)) })
 	done := filepath.Join(t.TempDir(), "done")
 	file := WriteFile(t, "nightly.yaml", "schedule: nightly\njobs:\n  - {name: report, every: 24h, shell: 'until [ -e "+done+" ]; do sleep 0.1; done'}\n")
@@ -119,6 +126,7 @@ func (p *Page) Wants(status int, said, path string, form url.Values) {
 	if err := json.Unmarshal([]byte(body), &result); err != nil {
 		p.t.Fatalf("%s: %d %q: %v", path, got, body, err)
 	}
+
 	if got != status || result.OK != (status == http.StatusOK) || !strings.Contains(result.Text, said) {
 		p.t.Errorf("%s: %d %+v, want %d %q", path, got, result, status, said)
 	}

@@ -20,6 +20,7 @@ func WriteFile(t *testing.T, name, text string) string {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	return path
 }
 
@@ -47,6 +48,7 @@ func NeedProgram(t *testing.T, name string) string {
 	if err != nil {
 		SkipOutsideCI(t, err.Error())
 	}
+
 	return path
 }
 
@@ -56,5 +58,6 @@ func SkipOutsideCI(t *testing.T, reason string) {
 	if os.Getenv("CI") == "true" {
 		t.Fatal(reason)
 	}
+
 	t.Skip(reason)
 }

@@ -26,6 +26,7 @@ func (s *Server) apartArgs() []string {
 	if s.front == nil || s.config != "" {
 		return nil
 	}
+
 	s.front[0].Redirect(s.Addr())
 	s.front[1].Redirect("127.0.0.1:" + strconv.Itoa(s.port+busOffset))
 	port, bus := strconv.Itoa(portOf(s.front[0])), strconv.Itoa(portOf(s.front[1]))
@@ -41,6 +42,7 @@ func (s *Server) peerPort() int {
 	if s.front == nil {
 		return s.port
 	}
+
 	return portOf(s.front[0])
 }
 
@@ -54,6 +56,7 @@ func cutOff(servers []*Server, alone *Server) {
 	if alone.front == nil {
 		alone.tb.Fatal("redistest: CutOff needs the option Apart")
 	}
+
 	alone.alone = true
 	for _, s := range servers {
 		for _, proxy := range s.front {
@@ -108,6 +111,7 @@ func demote(primary *Server, ask func()) {
 			ask()
 			asked = time.Now()
 		}
+
 		time.Sleep(10 * time.Millisecond)
 		return !primary.isPrimary()
 	})

@@ -49,10 +49,12 @@ func (b *Bridge) Dial(_ context.Context, network, addr string) (net.Conn, error)
 	if err != nil {
 		return nil, err
 	}
+
 	client, pipe := net.Pipe()
 	commands, answers := make(chan []string, 64), make(chan []byte, 64) // a pipe has no buffers
 	go func() {
 		defer close(commands)
+
 		w := &wire{Conn: pipe, r: bufio.NewReader(pipe)}
 		for command, err := w.read(); err == nil; command, err = w.read() {
 			commands <- script.Texts(command)
@@ -61,10 +63,12 @@ func (b *Bridge) Dial(_ context.Context, network, addr string) (net.Conn, error)
 	go func() {
 		defer close(answers)
 		defer server.Close()
+
 		b.forward(addr, &wire{Conn: server, r: bufio.NewReader(server)}, commands, answers)
 	}()
 	go func() {
 		defer pipe.Close()
+
 		for answer := range answers {
 			_, _ = pipe.Write(answer) // the client may have gone
 		}
@@ -84,17 +88,21 @@ func (b *Bridge) forward(addr string, server *wire, commands <-chan []string, an
 			if command == nil {
 				return
 			}
+
 			if strings.EqualFold(command[0], "subscribe") {
 				poll = time.Tick(MessageDelay)
 			}
 		}
+
 		if _, silent := b.silent.Load(addr); silent {
 			continue
 		}
+
 		answer, err := server.exchange(command)
 		if answer != nil {
 			answers <- answer
 		}
+
 		if err != nil {
 			return
 		}
@@ -107,12 +115,14 @@ func (w *wire) exchange(command []string) (answer []byte, err error) {
 	if command != nil {
 		_ = w.send(command...) // on a broken connection, the read fails too
 	}
+
 	_ = w.send(endCommand)
 	for {
 		line, err := w.r.ReadBytes('\n')
 		if err != nil || bytes.Contains(line, []byte(endMark)) {
 			return answer, err
 		}
+
 		answer = append(answer, line...)
 	}
 }

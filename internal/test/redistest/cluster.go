@@ -28,21 +28,26 @@ func StartCluster(tb testing.TB, primaries, others int, opts ...Option) []*Serve
 			for slot := i * clusterSlots / primaries; slot < (i+1)*clusterSlots/primaries; slot++ {
 				slots = append(slots, strconv.Itoa(slot))
 			}
+
 			nodes[i].Do(tb, slots...)
 		}
+
 		nodes[i].Do(tb, "CLUSTER", "SET-CONFIG-EPOCH", strconv.Itoa(i+1))
 	}
+
 	for i, node := range nodes {
 		for _, other := range nodes[:i] {
 			node.Do(tb, "CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(other.port), strconv.Itoa(other.port+busOffset))
 		}
 	}
+
 	for _, node := range nodes {
 		Until(tb, "the cluster is up", func() bool {
 			return node.clusterIsUp(len(nodes)) &&
 				!strings.Contains(node.Do(tb, "CLUSTER", "NODES").(string), "handshake")
 		})
 	}
+
 	return nodes
 }
 
@@ -70,6 +75,7 @@ func StartFailoverCluster(tb testing.TB, opts ...Option) *Cluster {
 	for i, primary := range c.Servers[:3] {
 		c.Servers[3+i].Do(tb, "CLUSTER", "REPLICATE", primary.Do(tb, "CLUSTER", "MYID").(string))
 	}
+
 	c.settle()
 	return c
 }
@@ -92,10 +98,12 @@ func (c *Cluster) Primary(key string) *Server {
 		for _, node := range nodes {
 			ports[node.ownerOf(int64(script.Slot(key)))] = true
 		}
+
 		i := slices.IndexFunc(nodes, func(s *Server) bool { return ports[int64(s.peerPort())] })
 		if len(ports) != 1 || i < 0 {
 			return false
 		}
+
 		primary = nodes[i]
 		return primary.isPrimary()
 	})
@@ -110,6 +118,7 @@ func (s *Server) ownerOf(slot int64) int64 {
 			return r[2].([]any)[1].(int64)
 		}
 	}
+
 	return 0
 }
 
@@ -120,10 +129,12 @@ func (c *Cluster) Heal() {
 	for first := range 3 { // wait for failovers in progress, before an old primary comes back
 		c.Primary(c.keyOf(first))
 	}
+
 	join(c.Servers)
 	for _, node := range c.Servers {
 		node.revive()
 	}
+
 	c.settle()
 }
 
@@ -147,10 +158,12 @@ func (c *Cluster) settle() {
 			if !node.clusterIsUp(len(c.Servers)) || strings.Contains(view, "fail") || strings.Count(view, "slave") != 3 {
 				return false
 			}
+
 			if node.isPrimary() && !written.reached(node, 1) {
 				return false
 			}
 		}
+
 		return true
 	})
 }
@@ -174,12 +187,14 @@ func (c *Cluster) MoveSlotInTwoSteps(key string, to *Server, isFirst func(key st
 			move(key.(string))
 		}
 	}
+
 	between()
 	Until(c.tb, "all keys have moved", func() bool {
 		keys := from.Do(c.tb, "CLUSTER", "GETKEYSINSLOT", slot, "100").([]any)
 		for _, key := range keys {
 			move(key.(string))
 		}
+
 		return len(keys) == 0
 	})
 	to.Do(c.tb, "CLUSTER", "SETSLOT", slot, "NODE", toID)

@@ -61,10 +61,12 @@ func NewConn(addr string) *Conn {
 func (c *Conn) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.closed = true
 	for w := range c.open {
 		_ = w.Close() // the connection is given up anyway
 	}
+
 	c.idle, c.open = nil, nil
 }
 
@@ -94,6 +96,7 @@ func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, re
 		if reply, err = w.roundTrip(scriptCommand("EVAL", src, keys, args)); err != nil {
 			return nil, err
 		}
+
 		return w.roundTrip([]string{"WAIT", strconv.Itoa(replicas), strconv.FormatInt(timeout.Milliseconds(), 10)})
 	})
 	n, _ := count.(int64)
@@ -117,6 +120,7 @@ func (c *Conn) useWire(ctx context.Context, use func(*wire) (any, error)) (any, 
 	if err != nil {
 		return nil, contextError(ctx, err)
 	}
+
 	stop := w.bind(ctx)
 	c.requests.Add(1)
 	reply, err := use(w)
@@ -127,6 +131,7 @@ func (c *Conn) useWire(ctx context.Context, use func(*wire) (any, error)) (any, 
 	if isReply || err == nil {
 		return reply, err
 	}
+
 	return nil, contextError(ctx, err)
 }
 
@@ -139,12 +144,14 @@ func (c *Conn) Scan(ctx context.Context, match string) iter.Seq2[string, error] 
 				yield("", err)
 				return
 			}
+
 			page := reply.([]any)
 			for _, key := range page[1].([]any) {
 				if !yield(key.(string), nil) {
 					return
 				}
 			}
+
 			if cursor = page[0].(string); cursor == "0" {
 				return
 			}
@@ -161,6 +168,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	}
 	defer c.put(w, false)
 	defer w.bind(ctx)()
+
 	return contextError(ctx, w.listen(ctx, c.ping, channel, ready, message))
 }
 
@@ -169,6 +177,7 @@ func (c *Conn) get(ctx context.Context) (*wire, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+
 	c.mu.Lock()
 	if n := len(c.idle); n > 0 {
 		w := c.idle[n-1]
@@ -185,17 +194,21 @@ func (c *Conn) get(ctx context.Context) (*wire, error) {
 func (c *Conn) put(w *wire, sound bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		return // Close has closed w as well
 	}
+
 	if sound {
 		c.idle = append(c.idle, w)
 		return
 	}
+
 	for _, w := range append(c.idle, w) {
 		_ = w.Close() // the connection is given up anyway
 		delete(c.open, w)
 	}
+
 	c.idle = nil
 }
 
@@ -205,26 +218,32 @@ func (c *Conn) dial(ctx context.Context) (*wire, error) {
 	if c.bridge != nil {
 		dial = c.bridge.Dial
 	}
+
 	conn, err := dial(ctx, "tcp", c.addr)
 	if err != nil {
 		return nil, err
 	}
+
 	if c.TLS != nil {
 		conn = tls.Client(conn, c.TLS)
 	}
+
 	w := &wire{Conn: conn, r: bufio.NewReader(conn)}
 	if err := c.register(w); err != nil {
 		return nil, err
 	}
+
 	stop := w.bind(ctx)
 	err = c.hello(w)
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
+
 	if err != nil {
 		c.put(w, false)
 		return nil, err
 	}
+
 	return w, nil
 }
 
@@ -234,16 +253,19 @@ func (c *Conn) hello(w *wire) error {
 	if c.User != "" {
 		auth = []string{"AUTH", c.User, c.Password}
 	}
+
 	if c.Password != "" {
 		if _, err := w.roundTrip(auth); err != nil {
 			return err
 		}
 	}
+
 	if c.DB != 0 {
 		if _, err := w.roundTrip([]string{"SELECT", strconv.Itoa(c.DB)}); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -252,10 +274,12 @@ func (c *Conn) hello(w *wire) error {
 func (c *Conn) register(w *wire) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		_ = w.Close() // unused
 		return errClosed
 	}
+
 	c.open[w] = struct{}{}
 	return nil
 }
@@ -266,6 +290,7 @@ func replyCode(err error) (code string, isReply bool) {
 	if !errors.As(err, &reply) {
 		return "", false
 	}
+
 	return reply.Code, true
 }
 
@@ -276,11 +301,14 @@ func contextError(ctx context.Context, err error) error {
 	if deadline, ok := ctx.Deadline(); cause == nil && ok && !time.Now().Before(deadline) {
 		cause = context.DeadlineExceeded
 	}
+
 	if cause == nil || errors.Is(err, cause) {
 		return err
 	}
+
 	if _, isReply := replyCode(err); isReply {
 		return err
 	}
+
 	return fmt.Errorf("%w (%v)", cause, err)
 }

@@ -39,6 +39,7 @@ func Until(tb testing.TB, what string, cond func() bool) {
 		if waited > patience {
 			tb.Fatalf("redistest: %s: not after %s", what, patience)
 		}
+
 		time.Sleep(time.Millisecond + min(waited/20, 20*time.Millisecond))
 	}
 }

@@ -16,6 +16,7 @@ func GoRedisDialer(tb testing.TB, version string, dial DialFunc) DialFunc {
 	if version >= "9.23" {
 		return dial
 	}
+
 	ended, end := context.WithCancel(context.Background())
 	tb.Cleanup(end)
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -23,6 +24,7 @@ func GoRedisDialer(tb testing.TB, version string, dial DialFunc) DialFunc {
 		if err == nil {
 			context.AfterFunc(ended, func() { _ = conn.Close() })
 		}
+
 		return conn, err
 	}
 }

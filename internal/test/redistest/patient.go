@@ -21,5 +21,6 @@ func WithoutDeadline(ctx context.Context) context.Context {
 	if ctx.Err() == context.Canceled {
 		return ctx
 	}
+
 	return context.WithoutCancel(ctx)
 }

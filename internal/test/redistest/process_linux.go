@@ -23,14 +23,17 @@ func reserve(port int) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	socket := os.NewFile(uintptr(fd), "port "+strconv.Itoa(port))
 	err = syscall.Bind(fd, &syscall.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}})
 	if err == nil {
 		err = syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1)
 	}
+
 	if err != nil {
 		_ = socket.Close() // the first error counts
 		return nil, err
 	}
+
 	return socket, nil
 }

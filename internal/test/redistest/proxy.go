@@ -47,6 +47,7 @@ func listen(tb testing.TB) net.Listener {
 	if err != nil {
 		tb.Fatalf("redistest: %v", err)
 	}
+
 	return l
 }
 
@@ -71,6 +72,7 @@ func (p *Proxy) Addr() string { return p.listen.Addr().String() }
 func (p *Proxy) Redirect(target string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.target = target
 }
 
@@ -87,6 +89,7 @@ func (p *Proxy) SwallowReplies() { p.set(false, true) }
 func (p *Proxy) SwallowFrom(ip string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.apart = ip
 }
 
@@ -94,6 +97,7 @@ func (p *Proxy) SwallowFrom(ip string) {
 func (p *Proxy) SwallowAllBut(target string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.only = target
 }
 
@@ -115,6 +119,7 @@ func (p *Proxy) CutAll() { p.cut(func(*link) bool { return true }) }
 func (p *Proxy) Delay(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.delay = d
 }
 
@@ -122,18 +127,21 @@ func (p *Proxy) Delay(d time.Duration) {
 func (p *Proxy) RefuseNew(refuse bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.refuse = refuse
 }
 
 func (p *Proxy) set(loseRequests, loseReplies bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.lose[requests], p.lose[replies] = loseRequests, loseReplies
 }
 
 func (p *Proxy) cut(which func(*link) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for l := range p.streams {
 		if which(l) {
 			l.reset()
@@ -144,12 +152,14 @@ func (p *Proxy) cut(which func(*link) bool) {
 func (p *Proxy) count(which func(*link) bool) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	n := 0
 	for l := range p.streams {
 		if which(l) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -168,6 +178,7 @@ func (p *Proxy) accept(from net.Listener, target string) {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
+
 		if err == nil {
 			p.serve(client, target)
 		}
@@ -180,24 +191,29 @@ func (p *Proxy) serve(client net.Conn, target string) {
 	l.ends[requests] = client
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.closed || p.refuse {
 		l.reset()
 		return
 	}
+
 	p.streams[l] = struct{}{}
 	if l.target = target; target == "" {
 		l.target = p.target
 	}
+
 	if p.losesLocked(l, requests) {
 		// It never reaches the server, so that it can't be healed.
 		l.markLossy()
 		p.wg.Go(func() {
 			defer p.forget(l)
+
 			l.read(requests, nil)
 			l.close()
 		})
 		return
 	}
+
 	p.wg.Go(l.connect)
 }
 
@@ -206,9 +222,11 @@ func (p *Proxy) serve(client net.Conn, target string) {
 func (p *Proxy) state(l *link, direction int) (lose bool, delay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if lose = p.losesLocked(l, direction); lose {
 		l.markLossy()
 	}
+
 	return lose, p.delay
 }
 
@@ -219,6 +237,7 @@ func (p *Proxy) losesLocked(l *link, direction int) bool {
 func (p *Proxy) forget(l *link) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	delete(p.streams, l)
 }
 
@@ -245,17 +264,20 @@ type chunk struct {
 // connect dials the server and moves bytes until either side ends.
 func (l *link) connect() {
 	defer l.proxy.forget(l)
+
 	server, err := net.DialTimeout("tcp", l.target, patience)
 	if err != nil || !l.join(server) {
 		l.reset()
 		return
 	}
+
 	var wg sync.WaitGroup
 	for _, direction := range []int{requests, replies} {
 		chunks := make(chan chunk, 1024)
 		wg.Go(func() { l.read(direction, chunks) })
 		wg.Go(func() { l.write(direction, chunks) })
 	}
+
 	wg.Wait()
 	l.reset()
 }
@@ -264,10 +286,12 @@ func (l *link) connect() {
 func (l *link) join(server net.Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.over {
 		_ = server.Close() // unused
 		return false
 	}
+
 	l.ends[replies] = server
 	return true
 }
@@ -277,6 +301,7 @@ func (l *link) read(direction int, chunks chan<- chunk) {
 	if chunks != nil {
 		defer close(chunks)
 	}
+
 	from := l.ends[direction]
 	buf := make([]byte, 32<<10)
 	for {
@@ -285,6 +310,7 @@ func (l *link) read(direction int, chunks chan<- chunk) {
 		if !lose && chunks != nil && (n > 0 || err != nil) {
 			l.deliver(chunks, chunk{bytes.Clone(buf[:n]), time.Now().Add(delay)})
 		}
+
 		if err != nil {
 			return
 		}
@@ -307,10 +333,12 @@ func (l *link) write(direction int, chunks <-chan chunk) {
 		if lose, _ := l.proxy.state(l, direction); lose {
 			continue
 		}
+
 		if len(c.data) == 0 {
 			l.close()
 			return
 		}
+
 		if _, err := to.Write(c.data); err != nil {
 			l.close()
 			return
@@ -324,8 +352,10 @@ func (l *link) wait(due time.Time) {
 	if d <= 0 {
 		return
 	}
+
 	timer := time.NewTimer(d)
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 	case <-l.done:
@@ -335,12 +365,14 @@ func (l *link) wait(due time.Time) {
 func (l *link) markLossy() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.lossy = true
 }
 
 func (l *link) isLossy() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	return l.lossy
 }
 
@@ -351,18 +383,22 @@ func (l *link) close() { l.end(false) }
 func (l *link) end(reset bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.over {
 		return
 	}
+
 	l.over = true
 	close(l.done)
 	for _, conn := range l.ends {
 		if conn == nil {
 			continue
 		}
+
 		if tcp, ok := conn.(*net.TCPConn); ok && reset {
 			_ = tcp.SetLinger(0)
 		}
+
 		_ = conn.Close() // the connection is given up anyway
 	}
 }

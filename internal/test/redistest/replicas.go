@@ -26,9 +26,11 @@ func ReplicaSuite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Co
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if value, _ := replica.Do(t, "GET", "lockkeeper:both").(string); !strings.Contains(value, lease.Owner()) {
 		t.Errorf("the lock was taken while the replica had %q", value)
 	}
+
 	conn.timeout = 50 * time.Millisecond
 	tooFewReplicas(t, primary, locks.Mutex("three", lockkeeper.WithReplicas(2)), " of 2 replicas")
 	replica.Pause()
@@ -55,11 +57,13 @@ func sendsScriptOnce(t *testing.T, primary *Server, conn lockkeeper.ReplicaWaite
 		if step.flush {
 			primary.Do(t, "SCRIPT", "FLUSH")
 		}
+
 		primary.ResetStats(t)
 		reply, have, err := conn.EvalWait(t.Context(), "return redis.call('INCR', KEYS[1])", []string{"runs"}, nil, 1, patience)
 		if reply != int64(i+1) || have != 1 || err != nil {
 			t.Errorf("%s: got %v, %d, %v, want %d, 1, nil", step.name, reply, have, err, i+1)
 		}
+
 		if calls := primary.Commands(t); calls["eval"] != step.wantEval || calls["evalsha"] != step.wantEvalSha {
 			t.Errorf("%s: got %d EVAL and %d EVALSHA, want %d and %d", step.name, calls["eval"], calls["evalsha"], step.wantEval, step.wantEvalSha)
 		}
@@ -73,6 +77,7 @@ func tooFewReplicas(t *testing.T, primary *Server, lock *lockkeeper.Lock, reason
 	if lease != nil || !errors.Is(err, lockkeeper.ErrUnavailable) || !strings.Contains(err.Error(), reason) {
 		t.Errorf("got %v, %v; want %q", lease, err, reason)
 	}
+
 	Until(t, "only the lock of before is left", func() bool { return len(primary.Do(t, "KEYS", "lockkeeper:*").([]any)) == 1 })
 }
 
@@ -85,5 +90,6 @@ type fixedWait struct {
 func (c *fixedWait) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, _ time.Duration) (any, int, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*patience)
 	defer cancel()
+
 	return c.Conn.(lockkeeper.ReplicaWaiter).EvalWait(ctx, src, keys, args, replicas, c.timeout)
 }

@@ -29,14 +29,17 @@ func (r Restrictions) Service() Service {
 		if !strings.HasPrefix(strings.TrimPrefix(text, "txt:"), "# ") {
 			return text
 		}
+
 		if r.HasSlots {
 			text = strings.Replace(text, "cluster_enabled:1", "cluster_enabled:0", 1)
 		}
+
 		return hidden.ReplaceAllString(text, "")
 	}
 	if r.HasSlots {
 		s.Error = strings.NewReplacer("-CROSSSLOT ", "-ERR CROSSSLOT ").Replace
 	}
+
 	return s
 }
 
@@ -57,6 +60,7 @@ func (r Restrictions) restrictCommand(words []string, hashes *sync.Map) []string
 			words[1] = hash.(string)
 		}
 	}
+
 	return words
 }
 
@@ -71,9 +75,11 @@ func (r Restrictions) scriptHead() string {
 	for _, name := range slices.Concat(r.Refused, r.RefusedInScripts) {
 		fmt.Fprintf(&refused, "[%q] = true, ", name)
 	}
+
 	for _, field := range r.HiddenInfo {
 		fmt.Fprintf(&hidden, `reply = string.gsub(reply, "\n%s:[^\n]*", "") `, strings.ReplaceAll(field, `\d`, "%d"))
 	}
+
 	return `local redis = (function(real) local refused, own = {` + refused.String() + `}, {} ` +
 		`for name, value in pairs(real) do own[name] = value end ` +
 		`for _, f in ipairs{'call', 'pcall'} do own[f] = function(command, ...) ` +

@@ -38,9 +38,11 @@ func StartSentinel(tb testing.TB, opts ...Option) *Sentinel {
 			s.Servers[i].follow(s.Servers[0])
 		}
 	}
+
 	for range 3 {
 		s.Sentinels = append(s.Sentinels, Start(tb, append(slices.Clip(opts), watches(s.Servers[0]))...))
 	}
+
 	s.hurry()
 	s.Settle()
 	return s
@@ -101,6 +103,7 @@ func watches(primary *Server) Option {
 		if primary.password != "" {
 			lines = append(lines, "sentinel auth-pass "+SentinelName+" "+primary.password)
 		}
+
 		if err := os.WriteFile(s.config, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
 			s.tb.Fatalf("redistest: %v", err)
 		}
@@ -128,11 +131,13 @@ func (p progress) reached(s *Server, replicas int) bool {
 		digits, _, _ := strings.Cut(rest, "\r")
 		p[s], _ = strconv.Atoi(digits)
 	}
+
 	for _, match := range replicaOffset.FindAllStringSubmatch(info, -1) {
 		if offset, _ := strconv.Atoi(match[1]); offset > 0 && offset >= p[s] {
 			replicas--
 		}
 	}
+
 	return replicas == 0
 }
 
@@ -153,6 +158,7 @@ func addrs(servers []*Server) []string {
 	for _, s := range servers {
 		list = append(list, s.Addr())
 	}
+
 	return list
 }
 
@@ -168,11 +174,13 @@ func (s *Sentinel) Primary() *Server {
 			addr, _ := sentinel.Try("SENTINEL", "GET-MASTER-ADDR-BY-NAME", s.Name).([]any)
 			ports[fmt.Sprint(addr)] = true
 		}
+
 		for _, server := range running(s.Servers) {
 			if ports[fmt.Sprintf("[127.0.0.1 %d]", server.peerPort())] && server.isPrimary() {
 				primary = server
 			}
 		}
+
 		return len(ports) == 1 && primary != nil
 	})
 	return primary
@@ -190,9 +198,11 @@ func (s *Sentinel) Heal() {
 			server.follow(primary)
 		}
 	}
+
 	for _, sentinel := range s.Sentinels {
 		sentinel.revive()
 	}
+
 	s.hurry()
 	s.Settle()
 }
@@ -216,12 +226,14 @@ func (s *Sentinel) sees(sentinel, primary *Server) bool {
 	if master["port"] != strconv.Itoa(primary.peerPort()) || master["flags"] != "master" {
 		return false
 	}
+
 	for kind, flags := range map[string]string{"REPLICAS": "slave", "SENTINELS": "sentinel"} {
 		others, _ := sentinel.Try("SENTINEL", kind, s.Name).([]any)
 		if len(others) != 2 || slices.ContainsFunc(others, func(other any) bool { return pairs(other)["flags"] != flags }) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -232,6 +244,7 @@ func pairs(reply any) map[string]string {
 	for i := 0; i+1 < len(list); i += 2 {
 		m[fmt.Sprint(list[i])] = fmt.Sprint(list[i+1])
 	}
+
 	return m
 }
 
@@ -251,6 +264,7 @@ func (s *Server) revive() bool {
 	default:
 		return false
 	}
+
 	return true
 }
 

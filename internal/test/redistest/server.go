@@ -79,6 +79,7 @@ func TLS() Option {
 		if config == nil {
 			args, config = certificates(s.tb, s.dir)
 		}
+
 		s.args = append(s.args, args...)
 		s.tls = config
 	}
@@ -97,6 +98,7 @@ func Start(tb testing.TB, opts ...Option) *Server {
 	for _, opt := range opts {
 		opt(s)
 	}
+
 	s.log = filepath.Join(s.dir, "redis.log")
 	s.findPassword()
 	tb.Cleanup(s.cleanup)
@@ -107,18 +109,22 @@ func Start(tb testing.TB, opts ...Option) *Server {
 		if !chosen {
 			s.port = freePort(tb)
 		}
+
 		err := s.run()
 		if err == nil {
 			return s
 		}
+
 		if s.debug != nil && strings.Contains(s.tail(), "'enable-debug-command") {
 			s.debug = nil
 			continue
 		}
+
 		if !s.portIsTaken() {
 			tb.Fatalf("redistest: %v\n%s", err, s.tail())
 		}
 	}
+
 	tb.Fatal("redistest: found no free port")
 	return nil
 }
@@ -146,6 +152,7 @@ func Program(tb testing.TB) string {
 	if name == "" {
 		name = "redis-server"
 	}
+
 	path, err := exec.LookPath(name)
 	switch {
 	case err == nil:
@@ -155,6 +162,7 @@ func Program(tb testing.TB) string {
 	default:
 		tb.Skip("redis-server is not installed: run make deps")
 	}
+
 	return ""
 }
 
@@ -170,6 +178,7 @@ func freePort(tb testing.TB) int {
 			return port
 		}
 	}
+
 	tb.Fatal("redistest: found no free port")
 	return 0
 }
@@ -182,17 +191,21 @@ func (s *Server) run(more ...string) error {
 		return err
 	}
 	defer out.Close()
+
 	if s.logged, err = out.Seek(0, io.SeekEnd); err != nil {
 		return err
 	}
+
 	ports := []string{"--port", strconv.Itoa(s.port)}
 	if s.tls != nil {
 		ports = []string{"--port", "0", "--tls-port", strconv.Itoa(s.port)}
 	}
+
 	cmd := exec.Command(s.binary)
 	if s.config != "" {
 		cmd.Args = append(cmd.Args, s.config, "--sentinel")
 	}
+
 	cmd.Args = append(cmd.Args, ports...)
 	cmd.Args = append(cmd.Args, "--bind", "127.0.0.1", "--protected-mode", "no", "--dir", s.dir,
 		"--save", "", "--appendonly", "no")
@@ -203,6 +216,7 @@ func (s *Server) run(more ...string) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
+
 	s.process, s.exited = cmd.Process, make(chan struct{})
 	go func(exited chan struct{}) {
 		_ = cmd.Wait() // a signal ends the process, or its log has the reason
@@ -219,6 +233,7 @@ func (s *Server) ready() error {
 		if (strings.Contains(log, "Ready to accept connections") || strings.Contains(log, "Sentinel ID is")) && s.answers() {
 			return nil
 		}
+
 		select {
 		case <-s.exited:
 			s.process = nil
@@ -226,6 +241,7 @@ func (s *Server) ready() error {
 		case <-time.After(2 * time.Millisecond):
 		}
 	}
+
 	s.Kill()
 	return fmt.Errorf("redis-server was not ready after %s", patience)
 }
@@ -235,8 +251,10 @@ func (s *Server) ready() error {
 func (s *Server) answers() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
+
 	c := s.conn()
 	defer c.Close()
+
 	_, err := c.Do(ctx, "PING")
 	code, isReply := replyCode(err)
 	return err == nil || isReply && code != "LOADING"
@@ -255,10 +273,12 @@ func (s *Server) tail() string {
 	if err != nil {
 		return err.Error()
 	}
+
 	b = b[min(s.logged, int64(len(b))):]
 	if lines := bytes.SplitAfter(b, []byte("\n")); len(lines) > 100 {
 		b = bytes.Join(lines[len(lines)-100:], nil)
 	}
+
 	return string(b)
 }
 
@@ -280,6 +300,7 @@ func (s *Server) PID() int {
 	if s.process == nil {
 		return 0
 	}
+
 	return s.process.Pid
 }
 
@@ -291,6 +312,7 @@ func (s *Server) URL() string {
 	if s.tls != nil {
 		return "rediss://" + s.Addr()
 	}
+
 	return "redis://" + s.Addr()
 }
 
@@ -313,6 +335,7 @@ func (s *Server) stopped() bool {
 	if err != nil {
 		return true
 	}
+
 	// The state follows the program's name, which is in parentheses.
 	_, rest, _ := bytes.Cut(stat, []byte(") "))
 	return bytes.HasPrefix(rest, []byte("T"))
@@ -327,6 +350,7 @@ func (s *Server) signal(sig os.Signal) {
 	if s.process == nil {
 		s.tb.Fatal("redistest: the server is not running")
 	}
+
 	if err := s.process.Signal(sig); err != nil {
 		s.tb.Fatalf("redistest: %v: %v", sig, err)
 	}
@@ -338,6 +362,7 @@ func (s *Server) Kill() {
 	if s.process == nil {
 		return
 	}
+
 	_ = s.process.Kill() // the process may have ended by itself
 	<-s.exited
 	s.process = nil
@@ -364,6 +389,7 @@ func (s *Server) Do(tb testing.TB, args ...string) any {
 	if err != nil {
 		tb.Fatalf("redistest: %s: %v", strings.Join(args, " "), err)
 	}
+
 	return reply
 }
 
@@ -376,8 +402,10 @@ func (s *Server) Try(args ...string) any {
 func (s *Server) do(args []string) (any, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
+
 	c := s.conn()
 	defer c.Close()
+
 	return c.Do(ctx, args...)
 }
 
@@ -393,13 +421,16 @@ func (s *Server) Commands(tb testing.TB) map[string]int64 {
 		if !ok {
 			continue
 		}
+
 		count, _, _ := strings.Cut(rest, ",")
 		n, err := strconv.ParseInt(count, 10, 64)
 		if err != nil {
 			tb.Fatalf("redistest: INFO commandstats: %q: %v", line, err)
 		}
+
 		calls[name] = n
 	}
+
 	return calls
 }
 

@@ -35,6 +35,7 @@ func (s Service) Start(tb testing.TB, server *Server) (addr string) {
 	if s.TLS {
 		listener = tls.NewListener(listener, serverConfig(tb))
 	}
+
 	var links sync.WaitGroup
 	var open atomic.Int64
 	links.Go(func() {
@@ -43,13 +44,16 @@ func (s Service) Start(tb testing.TB, server *Server) (addr string) {
 			if err != nil {
 				return
 			}
+
 			links.Go(func() {
 				defer client.Close()
 				defer open.Add(-1)
+
 				if n := open.Add(1); s.MaxConnections > 0 && n > int64(s.MaxConnections) {
 					_, _ = io.WriteString(client, "-ERR max number of clients reached\r\n")
 					return
 				}
+
 				s.serve(client, server.Addr())
 			})
 		}
@@ -66,11 +70,14 @@ func (s Service) serve(client net.Conn, target string) {
 	if err != nil {
 		return
 	}
+
 	var replies sync.WaitGroup
 	defer replies.Wait()
 	defer server.Close()
+
 	replies.Go(func() {
 		defer client.Close()
+
 		s.passReplies(bufio.NewReader(server), client)
 	})
 	s.passCommands(&wire{Conn: client, r: bufio.NewReader(client)}, &wire{Conn: server})
@@ -82,13 +89,16 @@ func (s Service) passCommands(client, server *wire) {
 		if err != nil {
 			return
 		}
+
 		var words []string
 		for _, word := range command.([]any) {
 			words = append(words, word.(string))
 		}
+
 		if s.Command != nil {
 			words = s.Command(words)
 		}
+
 		if server.send(words...) != nil {
 			return
 		}
@@ -103,22 +113,27 @@ func (s Service) passReplies(server *bufio.Reader, conn io.Writer) {
 		if server.Buffered() == 0 && client.Flush() != nil {
 			return
 		}
+
 		line, err := server.ReadString('\n')
 		if err != nil {
 			return
 		}
+
 		size, err := strconv.Atoi(strings.TrimSpace(line[1:]))
 		if s.Text != nil && strings.Contains("$=", line[:1]) && err == nil && size >= 0 {
 			body := make([]byte, size+2)
 			if _, err := io.ReadFull(server, body); err != nil {
 				return
 			}
+
 			text := s.Text(string(body[:size]))
 			line = fmt.Sprintf("%c%d\r\n%s\r\n", line[0], len(text), text)
 		}
+
 		if s.Error != nil && line[0] == '-' {
 			line = s.Error(line)
 		}
+
 		if _, err := io.WriteString(client, line); err != nil {
 			return
 		}

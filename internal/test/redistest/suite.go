@@ -74,6 +74,7 @@ func StartFixture(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Co
 			if ttl > 0 {
 				command = append(command, "PX", fmt.Sprint(ttl.Milliseconds()))
 			}
+
 			server.Do(t, command...)
 		},
 		Get: func(key string) (string, bool) {
@@ -99,6 +100,7 @@ func (s *suite) proxied(t *testing.T) (*Server, *Proxy, lockkeeper.Conn) {
 	for range 64 {
 		mustEval(t, conn, "return 1", []string{"key"})
 	}
+
 	return server, proxy, conn
 }
 
@@ -106,11 +108,13 @@ func mustEval(t *testing.T, conn lockkeeper.Conn, src string, keysAndArgs ...[]s
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	both := append(keysAndArgs, nil, nil) // nil for missing keys or args
 	reply, err := conn.Eval(ctx, src, both[0], both[1])
 	if err != nil {
 		t.Fatalf("%s: %v", src, err)
 	}
+
 	return reply
 }
 
@@ -146,14 +150,17 @@ func (s *suite) replies(t *testing.T) {
 			t.Errorf("%s: got %#v, want %#v", script, got, want)
 		}
 	}
+
 	many := make([]string, 100)
 	for i := range many {
 		many[i] = fmt.Sprint("argument ", i)
 	}
+
 	if got := mustEval(t, conn, `return {#KEYS, #ARGV, KEYS[100], ARGV[100]}`, many, many); !reflect.DeepEqual(
 		got, []any{int64(100), int64(100), many[99], many[99]}) {
 		t.Errorf("with 100 keys and 100 arguments: got %#v", got)
 	}
+
 	if got := mustEval(t, conn, `return {#KEYS, #ARGV}`); !reflect.DeepEqual(got, []any{int64(0), int64(0)}) {
 		t.Errorf("without keys and arguments: got %#v", got)
 	}
@@ -169,6 +176,7 @@ func (s *suite) serverErrors(t *testing.T) {
 	if got, err := conn.EvalSha(t.Context(), sha, nil, nil); got != "known now" || err != nil {
 		t.Errorf("EvalSha after Eval: %v, %v", got, err)
 	}
+
 	for script, want := range map[string]*lockkeeper.ReplyError{
 		`return redis.error_reply('MINE not today')`:    {Code: "MINE", Message: "MINE not today"},
 		`return redis.error_reply('ERR in a script')`:   {Code: "ERR", Message: "ERR in a script"},
@@ -180,6 +188,7 @@ func (s *suite) serverErrors(t *testing.T) {
 			t.Errorf("%s: error %#v, want %#v", script, err, want)
 		}
 	}
+
 	mustEval(t, conn, `return redis.call('SET', KEYS[1], 'text')`, []string{"key"})
 	_, err = conn.Eval(t.Context(), `return redis.call('RPUSH', KEYS[1], 1)`, []string{"key"}, nil)
 	wantCode(t, err, "WRONGTYPE")
@@ -226,9 +235,11 @@ func (s *suite) options(t *testing.T) {
 			if got := mustEval(t, conn, script, []string{"key"}, []string{name}); got != name {
 				t.Errorf("got %v, want %v", got, name)
 			}
+
 			direct := NewConn(to.Addr)
 			direct.User, direct.Password, direct.DB, direct.TLS = to.User, to.Password, to.DB, to.TLS
 			defer direct.Close()
+
 			if got, err := direct.Do(t.Context(), "GET", "key"); got != name || err != nil {
 				t.Errorf("in database %d the key is %v, %v", to.DB, got, err)
 			}
@@ -253,5 +264,6 @@ func (s *suite) concurrent(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 }

@@ -18,6 +18,7 @@ func overrun(t *testing.T, conn lockkeeper.Conn, d time.Duration) time.Duration 
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
+
 	deadline, _ := ctx.Deadline()
 	result := make(chan error, 1)
 	go func() {
@@ -34,9 +35,11 @@ func overrun(t *testing.T, conn lockkeeper.Conn, d time.Duration) time.Duration 
 	if !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v; want an error that is context.DeadlineExceeded", err)
 	}
+
 	if over < 0 {
 		t.Errorf("a call with a deadline of %s took %s", d, d+over)
 	}
+
 	return over
 }
 
@@ -46,6 +49,7 @@ func (s *suite) deadline(t *testing.T) {
 	mustEval(t, conn, `return 1`)
 	server.Pause()
 	defer server.Resume()
+
 	for range 5 {
 		overrun(t, conn, 20*time.Millisecond)
 	}
@@ -62,8 +66,10 @@ func (s *suite) deadlineWhileConnecting(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer proxy.Heal()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
+
 	wg.Go(func() {
 		for ctx.Err() == nil { // the first calls find the old connections broken
 			_, _ = conn.Eval(ctx, `return 1`, nil, nil)
@@ -83,9 +89,11 @@ func (s *suite) lateReply(t *testing.T) {
 	server.Pause()
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
+
 	if _, err := conn.Eval(ctx, `return 'late'`, nil, nil); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("on a paused server: %v", err)
 	}
+
 	server.Resume()
 	for i := range 10 {
 		want := fmt.Sprint("reply ", i)
@@ -100,6 +108,7 @@ func evalAgain(t *testing.T, conn lockkeeper.Conn, src string) (reply any) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	Until(t, src, func() (ok bool) {
 		var err error
 		reply, err = conn.Eval(ctx, src, nil, nil)
@@ -114,12 +123,14 @@ func (s *suite) plainErrors(t *testing.T) {
 	server, proxy, conn := s.proxied(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	check := func(what string) {
 		t.Helper()
 		_, err := conn.Eval(ctx, `return 1`, nil, nil)
 		if err == nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 			t.Errorf("%s: error %v", what, err)
 		}
+
 		if _, isReply := replyCode(err); isReply {
 			t.Errorf("%s: error %v is said to be the server's", what, err)
 		}
@@ -153,6 +164,7 @@ func (s *suite) noRetry(t *testing.T) {
 	result := make(chan error)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	go func() {
 		_, err := conn.Eval(ctx, `return redis.call('INCR', KEYS[1])`, []string{"count"}, nil)
 		result <- err
@@ -163,6 +175,7 @@ func (s *suite) noRetry(t *testing.T) {
 	if err := <-result; err == nil {
 		t.Error("the call was answered")
 	}
+
 	evalAgain(t, conn, `return 1`)
 	if got := server.Do(t, "GET", "count"); got != "1" {
 		t.Errorf("the request has run %v times", got)
@@ -230,19 +243,23 @@ func (s *suite) listen(t *testing.T) {
 			if n := server.Do(t, "PUBLISH", "news", fmt.Sprint("message ", i)); n != int64(1) {
 				t.Fatalf("%v subscribers, want 1", n)
 			}
+
 			server.Do(t, "PUBLISH", "other", "not for us")
 		}
+
 		for i := range 10 {
 			if got, want := <-l.messages, fmt.Sprint("message ", i); got != want {
 				t.Fatalf("got %q, want %q", got, want)
 			}
 		}
+
 		mustEval(t, conn, `return 1`)
 		l.cancelled(t)
 		Until(t, "the subscription is gone", func() bool {
 			return server.Do(t, "PUBLISH", "news", "nobody") == int64(0)
 		})
 	}
+
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := conn.Listen(over, "news", nil, nil); !errors.Is(err, context.Canceled) {
@@ -261,8 +278,10 @@ func (s *suite) listenBroken(t *testing.T) {
 		if err := awaitError(t, "Listen", l.err); err == nil || errors.Is(err, context.Canceled) {
 			t.Errorf("Listen on a broken connection ended with %v", err)
 		}
+
 		server.Restart()
 	}
+
 	server.Kill()
 	if err := awaitError(t, "Listen", listenTo(t, conn, "news").err); err == nil || errors.Is(err, context.Canceled) {
 		t.Errorf("Listen on a server that is down ended with %v", err)
@@ -291,28 +310,35 @@ func (s *suite) scan(t *testing.T) {
 	if !ok {
 		t.Fatal("not a Scanner")
 	}
+
 	mustEval(t, conn, `for i = 1, 2000 do redis.call('SET', 'scan:' .. i, 1) end redis.call('SET', 'other', 1)`)
 	found := make(map[string]bool)
 	for key, err := range scanner.Scan(t.Context(), "scan:*") {
 		if err != nil || !strings.HasPrefix(key, "scan:") {
 			t.Fatal(key, err)
 		}
+
 		found[key] = true
 	}
+
 	if len(found) != 2000 {
 		t.Errorf("found %d keys, want 2000", len(found))
 	}
+
 	for range scanner.Scan(t.Context(), "*") {
 		break // Scan must not yield again
 	}
+
 	server.Kill()
 	errs := 0
 	for _, err := range scanner.Scan(t.Context(), "*") {
 		if err == nil {
 			t.Error("Scan of a killed server found a key")
 		}
+
 		errs++
 	}
+
 	if errs != 1 {
 		t.Errorf("Scan of a killed server yielded %d errors, want 1", errs)
 	}

@@ -52,6 +52,7 @@ func (c *cluster) await(t *testing.T, what string, cond func() bool) {
 		if tries == 0 {
 			t.Fatalf("%s: not after %s", what, patience)
 		}
+
 		c.nodes[1].Do(t, "BLPOP", lockkeeper.DefaultPrefix+c.nameOn(1, -1), "0.05") // the key does not exist
 	}
 }
@@ -63,9 +64,11 @@ func (c *cluster) client(t *testing.T, node int) *lockkeeper.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
+
 		if err := locks.Close(ctx); err != nil {
 			t.Error(err)
 		}
@@ -87,10 +90,12 @@ func acquired(t *testing.T, locks *lockkeeper.Client, name string) *lockkeeper.L
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	lease, err := locks.Mutex(name).Acquire(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return lease
 }
 
@@ -100,25 +105,31 @@ func leasesInSlots(t *testing.T, c *cluster) {
 	for i := range 12 {
 		leases = append(leases, acquired(t, locks, c.nameOn(i%3, i)))
 	}
+
 	for _, name := range []string{"{one slot}:a", "{one slot}:b"} {
 		leases = append(leases, acquired(t, locks, name))
 	}
+
 	time.Sleep(clusterTTL * 5 / 2)
 	for _, lease := range leases {
 		if err := lease.Err(); err != nil {
 			t.Error(err)
 		}
 	}
+
 	listed := 0
 	for _, err := range c.client(t, 1).List(t.Context(), "*") { // which does not know yet that this is a cluster
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		listed++
 	}
+
 	if listed != len(leases) {
 		t.Errorf("%d locks are listed, want %d", listed, len(leases))
 	}
+
 	for _, lease := range leases {
 		if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
@@ -136,6 +147,7 @@ func handOverInCluster(t *testing.T, c *cluster) {
 		go func() {
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
+
 			served <- other.Mutex(name).Do(ctx, func(context.Context, *lockkeeper.Lease) error { return nil })
 		}()
 		Until(t, "the other waits", func() bool {
@@ -145,9 +157,11 @@ func handOverInCluster(t *testing.T, c *cluster) {
 		if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
 		}
+
 		if err := <-served; err != nil {
 			t.Error(err)
 		}
+
 		one, other = other, one
 	}
 }
@@ -161,20 +175,25 @@ func allKindsInCluster(t *testing.T, c *cluster) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		leases = append(leases, lease)
 	}
+
 	time.Sleep(clusterTTL * 3 / 2)
 	ticket, err := leases[1].Pass(ctx, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if leases[1], err = other.Adopt(ctx, ticket); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, lease := range leases {
 		if _, err := lease.Of(names[1]).Exec(ctx, "DEL", "{"+lockkeeper.DefaultPrefix+names[1]+"}:data"); err != nil {
 			t.Error(err)
 		}
+
 		if err := lease.Release(ctx); err != nil {
 			t.Error(err)
 		}
@@ -190,6 +209,7 @@ func hangingPrimary(t *testing.T, c *cluster) {
 	for i := range 6 {
 		kept = append(kept, acquired(t, locks, c.nameOn(i%2, i)))
 	}
+
 	c.bridge.Swallow(c.nodes[2].Addr())
 	time.Sleep(clusterTTL * 3 / 2)
 	for _, lease := range kept {
@@ -197,6 +217,7 @@ func hangingPrimary(t *testing.T, c *cluster) {
 			t.Error(err)
 		}
 	}
+
 	if lost.Err() == nil {
 		t.Error("the lease on the primary that hangs is not lost")
 	}
@@ -215,6 +236,7 @@ func failover(t *testing.T, c *cluster) {
 	for i := range 6 {
 		leases = append(leases, acquired(t, locks, c.nameOn(i%2, i)))
 	}
+
 	idle := c.open(t, Target{Addr: c.nodes[1].Addr(), Bridge: c.bridge}).(lockkeeper.ReplicaWaiter)
 	evalWait := func() error {
 		_, _, err := idle.EvalWait(t.Context(), "return 1", []string{lockkeeper.DefaultPrefix + c.nameOn(0, 0)}, nil, 0, time.Second)
@@ -223,6 +245,7 @@ func failover(t *testing.T, c *cluster) {
 	if err := evalWait(); err != nil {
 		t.Fatal(err)
 	}
+
 	c.await(t, "the replica has all keys", func() bool { return replica.Do(t, "DBSIZE") == primary.Do(t, "DBSIZE") })
 	replica.Do(t, "CLUSTER", "FAILOVER", "TAKEOVER") // needs no election, which could time out
 	c.await(t, "the replica is the primary", func() bool {
@@ -232,11 +255,13 @@ func failover(t *testing.T, c *cluster) {
 	if err := evalWait(); err != nil {
 		t.Errorf("EvalWait after the failover: got %v, want no error", err)
 	}
+
 	time.Sleep(clusterTTL * 3 / 2)
 	for _, lease := range leases {
 		if err := lease.Err(); err != nil {
 			t.Error(err)
 		}
+
 		if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
 		}

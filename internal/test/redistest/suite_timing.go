@@ -32,6 +32,7 @@ func TimingSuite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Con
 		if len(l.err) > 0 {
 			t.Fatalf("Listen has ended with %v", <-l.err)
 		}
+
 		bridge.Swallow(addr)
 		start := time.Now()
 		err := awaitError(t, "Listen", l.err)
@@ -42,6 +43,7 @@ func TimingSuite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Con
 	overBridge(t, "a slow message is no silence", func(t *testing.T, bridge *Bridge) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
+
 		var got []string
 		publishSoon := func(m string) { time.AfterFunc(time.Second, func() { server.Try("PUBLISH", "slow", m) }) }
 		err := open(t, Target{Addr: addr, Bridge: bridge}).Listen(ctx, "slow", func() {
@@ -51,6 +53,7 @@ func TimingSuite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Con
 				cancel()
 				return
 			}
+
 			time.Sleep(7 * time.Second)
 			publishSoon("two")
 		})

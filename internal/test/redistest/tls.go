@@ -52,6 +52,7 @@ func certificates(tb testing.TB, dir string) ([]string, *tls.Config) {
 	if err != nil {
 		tb.Fatalf("redistest: %v", err)
 	}
+
 	pool.AddCert(root)
 	return []string{
 		"--tls-ca-cert-file", writePEM(tb, dir, "ca.crt", "CERTIFICATE", caDER),
@@ -70,6 +71,7 @@ func serverConfig(tb testing.TB) *tls.Config {
 	if err != nil {
 		tb.Fatalf("redistest: %v", err)
 	}
+
 	return &tls.Config{Certificates: []tls.Certificate{pair}}
 }
 
@@ -79,6 +81,7 @@ func newKey(tb testing.TB) *ecdsa.PrivateKey {
 	if err != nil {
 		tb.Fatalf("redistest: %v", err)
 	}
+
 	return key
 }
 
@@ -88,6 +91,7 @@ func sign(tb testing.TB, cert, parent *x509.Certificate, key, parentKey *ecdsa.P
 	if err != nil {
 		tb.Fatalf("redistest: %v", err)
 	}
+
 	return der
 }
 
@@ -97,5 +101,6 @@ func writePEM(tb testing.TB, dir, name, kind string, der []byte) string {
 	if err := os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
 		tb.Fatalf("redistest: %v", err)
 	}
+
 	return path
 }

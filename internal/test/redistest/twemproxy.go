@@ -21,36 +21,44 @@ func StartTwemproxy(tb testing.TB, byTags bool, servers ...*Server) (addr string
 	if err != nil {
 		program, err = exec.LookPath("/usr/sbin/nutcracker")
 	}
+
 	if testing.Short() || (err != nil && os.Getenv("CI") != "true") {
 		tb.Skip("make test-all installs twemproxy (nutcracker), and runs this test")
 	}
+
 	if err != nil {
 		tb.Fatalf("twemproxy is not installed: run make test-all (%v)", err)
 	}
+
 	addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(freePort(tb)))
 	config := "test:\n  listen: " + addr + "\n  redis: true\n  hash: md5\n"
 	if byTags {
 		config += "  hash_tag: \"{}\"\n"
 	}
+
 	config += "  servers:\n"
 	for i, server := range servers {
 		config += fmt.Sprintf("   - %s:1 server%d\n", server.Addr(), i) // with names, the ports don't decide where a key is
 	}
+
 	file := filepath.Join(tb.TempDir(), "twemproxy.yml")
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		tb.Fatal(err)
 	}
+
 	cmd := exec.Command(program, "-c", file, "-a", "127.0.0.1", "-s", strconv.Itoa(freePort(tb)))
 	DieWithParent(cmd)
 	if err := cmd.Start(); err != nil {
 		tb.Fatal(err)
 	}
+
 	tb.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait() // it was killed
 	})
 	conn := NewConn(addr)
 	defer conn.Close()
+
 	Until(tb, "twemproxy answers", func() bool {
 		_, err := conn.Do(tb.Context(), "PING")
 		return err == nil

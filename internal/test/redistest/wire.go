@@ -35,6 +35,7 @@ func (w *wire) roundTrip(args []string) (any, error) {
 	if err := w.send(args...); err != nil {
 		return nil, err
 	}
+
 	return w.read()
 }
 
@@ -44,6 +45,7 @@ func (w *wire) send(args ...string) error {
 		b = strconv.AppendInt(append(b, "\r\n$"...), int64(len(arg)), 10)
 		b = append(append(b, "\r\n"...), arg...)
 	}
+
 	b = append(b, "\r\n"...)
 	w.buf = b
 	_, err := w.Write(b)
@@ -57,9 +59,11 @@ func (w *wire) read() (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if len(line) < 3 || line[len(line)-2] != '\r' {
 		return nil, fmt.Errorf("redistest: bad reply %q", line)
 	}
+
 	body := line[1 : len(line)-2]
 	switch line[0] {
 	case '+':
@@ -67,6 +71,7 @@ func (w *wire) read() (any, error) {
 	case '-':
 		return nil, lockkeeper.NewReplyError(body)
 	}
+
 	n, err := strconv.ParseInt(body, 10, 64)
 	switch {
 	case err != nil:
@@ -82,6 +87,7 @@ func (w *wire) read() (any, error) {
 	case line[0] == '*':
 		return w.readArray(n)
 	}
+
 	return nil, fmt.Errorf("redistest: bad reply %q", line)
 }
 
@@ -93,14 +99,18 @@ func (w *wire) readArray(n int64) (any, error) {
 		if _, isReply := replyCode(err); err != nil && !isReply {
 			return nil, err
 		}
+
 		if first == nil {
 			first = err
 		}
+
 		array[i] = v
 	}
+
 	if first != nil {
 		return nil, first
 	}
+
 	return array, nil
 }
 
@@ -109,18 +119,22 @@ func (w *wire) listen(ctx context.Context, ping time.Duration, channel string, r
 	if err := w.send("SUBSCRIBE", channel); err != nil {
 		return err
 	}
+
 	for {
 		reply, err := w.receive(ctx, ping)
 		if err != nil {
 			return err
 		}
+
 		push, _ := reply.([]any)
 		if len(push) == 0 {
 			return fmt.Errorf("redistest: bad push %v", reply)
 		}
+
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+
 		switch push[0] {
 		case "subscribe":
 			ready()
@@ -138,14 +152,17 @@ func (w *wire) receive(ctx context.Context, ping time.Duration) (any, error) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err() // bind's deadline may have come before this one
 		}
+
 		_, err := w.r.Peek(1)
 		if err == nil {
 			return w.read()
 		}
+
 		var timeout net.Error
 		if pinged || !errors.As(err, &timeout) || !timeout.Timeout() {
 			return nil, err
 		}
+
 		if err := w.send("PING"); err != nil {
 			return nil, err
 		}

@@ -46,13 +46,16 @@ func (s *Server) tempDir() string {
 	if s.durable || os.Getenv("TMPDIR") != "" {
 		return os.TempDir()
 	}
+
 	var stat syscall.Statfs_t
 	if err := syscall.Statfs(memoryDir, &stat); err != nil {
 		return os.TempDir()
 	}
+
 	if uint64(stat.Bavail)*uint64(stat.Bsize) < minFree {
 		return os.TempDir()
 	}
+
 	return memoryDir
 }
 
@@ -62,6 +65,7 @@ func newFolder(parent, quit string) (*folder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("sqltest: %w", err)
 	}
+
 	f := &folder{path: path, janitor: exec.Command("sh", "-c", janitor, "sh", path, quit)}
 	f.janitor.Dir = "/"
 	// Ctrl-C ends the processes of the terminal's group: this one must outlive them.
@@ -69,9 +73,11 @@ func newFolder(parent, quit string) (*folder, error) {
 	if f.stdin, err = f.janitor.StdinPipe(); err == nil {
 		err = f.janitor.Start()
 	}
+
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("sqltest: %w", err), os.RemoveAll(path))
 	}
+
 	return f, nil
 }
 
@@ -85,6 +91,7 @@ func (f *folder) remove() error {
 	_ = f.stdin.Close() // the janitor waits for this
 	timer := time.AfterFunc(patience, func() { _ = f.janitor.Process.Kill() })
 	defer timer.Stop()
+
 	err := f.janitor.Wait()
 	return errors.Join(err, os.RemoveAll(f.path))
 }

@@ -22,9 +22,11 @@ func StartGalera(tb testing.TB, nodes int) []*Server {
 	if err != nil {
 		giveUp(tb, MariaDB, err)
 	}
+
 	for _, s := range cluster {
 		closeAfter(tb, s)
 	}
+
 	return cluster
 }
 
@@ -35,6 +37,7 @@ func runGalera(ctx context.Context, nodes int) ([]*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for attempt := 1; ; attempt++ {
 		cluster, err := runNodes(ctx, library, nodes)
 		if err == nil || attempt == 5 || !strings.Contains(err.Error(), "Address already in use") {
@@ -49,6 +52,7 @@ func findGalera() (string, error) {
 	if err != nil || len(found) == 0 {
 		return "", fmt.Errorf("%w: Galera (%s), which make deps-all installs", errors.Join(ErrNotInstalled, err), where)
 	}
+
 	return found[len(found)-1], nil
 }
 
@@ -57,12 +61,15 @@ func findGalera() (string, error) {
 func runNodes(ctx context.Context, library string, nodes int) ([]*Server, error) {
 	var ports reservations
 	defer ports.release() // the nodes listen there by then
+
 	members, err := newMembers(library, nodes, &ports)
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	cluster, errs := make([]*Server, nodes), make([]error, nodes)
 	var wg sync.WaitGroup
 	for i, member := range members {
@@ -72,20 +79,24 @@ func runNodes(ctx context.Context, library string, nodes int) ([]*Server, error)
 			}
 		})
 	}
+
 	wg.Wait()
 	for i, s := range cluster {
 		if errs[i] == nil { // a busy machine must not make a node count as dead; set earlier, this would delay the start
 			errs[i] = s.Exec(ctx, "", "SET GLOBAL wsrep_provider_options = 'evs.inactive_timeout=PT60S;evs.suspect_timeout=PT60S'")
 		}
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		for _, s := range cluster {
 			if s != nil {
 				err = errors.Join(err, s.Close())
 			}
 		}
+
 		return nil, err
 	}
+
 	return cluster, nil
 }
 
@@ -104,9 +115,11 @@ func newMembers(library string, nodes int, ports *reservations) ([]Option, error
 		if err != nil {
 			return nil, err
 		}
+
 		addresses[i] = fmt.Sprint("127.0.0.1:", port)
 		view += "member: " + id(i) + " 0\n"
 	}
+
 	name := rand.Text() // it keeps out a node of another cluster that finds a port of this one
 	members := make([]Option, nodes)
 	for i := range members {
@@ -119,5 +132,6 @@ func newMembers(library string, nodes int, ports *reservations) ([]Option, error
 				"--binlog-format=ROW", "--innodb-autoinc-lock-mode=2")
 		}
 	}
+
 	return members, nil
 }

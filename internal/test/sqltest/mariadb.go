@@ -22,11 +22,13 @@ func findMariaDB() (engine, error) {
 	if m.server == "" {
 		m.server = program("", "mariadbd", "mysqld")
 	}
+
 	m.install = program(filepath.Dir(m.server), "mariadb-install-db", "mysql_install_db")
 	m.shell = program(filepath.Dir(m.server), "mariadb", "mysql")
 	if _, err := exec.LookPath(m.server); err != nil || m.install == "" || m.shell == "" {
 		return nil, fmt.Errorf("%w: MariaDB (LOCKKEEPER_MARIADBD, or mariadbd in PATH; mariadb-install-db; mariadb), which make deps installs", ErrNotInstalled)
 	}
+
 	return m, nil
 }
 
@@ -40,6 +42,7 @@ func program(beside string, names ...string) string {
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -56,6 +59,7 @@ func asRoot() []string {
 	if os.Getuid() == 0 {
 		return []string{"--user=root"}
 	}
+
 	return nil
 }
 
@@ -74,6 +78,7 @@ func (m *mariadb) prepareWith(ctx context.Context, s *Server, program string, ar
 	if err := s.initData(m.run(ctx, program, slices.Concat(args, asRoot(), m.fastArgs())...)); err != nil {
 		return err
 	}
+
 	user := fmt.Sprintf("'%s'@'127.0.0.1'", admin)
 	return os.WriteFile(m.initFile(s), []byte(fmt.Sprintf("CREATE USER IF NOT EXISTS %s IDENTIFIED BY '%s';\n"+
 		"GRANT ALL ON *.* TO %s WITH GRANT OPTION;\n", user, admin, user)), 0o600)
@@ -98,9 +103,11 @@ func (m *mariadb) command(s *Server) *exec.Cmd {
 	if !s.durable {
 		cmd.Args = append(cmd.Args, m.fastArgs()...)
 	}
+
 	if s.tls {
 		cmd.Args = append(cmd.Args, "--ssl-cert="+s.CertFile(), "--ssl-key="+s.keyFile())
 	}
+
 	endWithParent(cmd.SysProcAttr, syscall.SIGKILL)
 	return cmd
 }

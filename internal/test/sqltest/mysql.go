@@ -18,12 +18,14 @@ func findMySQL() (engine, error) {
 		cache, _ := os.UserCacheDir() // without one, the program is not found
 		m.server = filepath.Join(cache, cacheFolder, "mysql/bin/mysqld")
 	}
+
 	m.shell = filepath.Join(filepath.Dir(m.server), "mysql")
 	for _, program := range []string{m.server, m.shell} {
 		if _, err := exec.LookPath(program); err != nil {
 			return nil, fmt.Errorf("%w: MySQL (LOCKKEEPER_MYSQLD, or %s; mysql beside it), which make deps-all installs", ErrNotInstalled, m.server)
 		}
 	}
+
 	return m, nil
 }
 

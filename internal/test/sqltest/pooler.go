@@ -28,12 +28,14 @@ func StartPooler(tb testing.TB, server *Server, settings ...string) (addr string
 	if _, err := exec.LookPath(bouncer); err != nil {
 		giveUp(tb, Postgres, fmt.Errorf("%w: pgbouncer, which make deps-all installs", ErrNotInstalled))
 	}
+
 	var ports reservations
 	tb.Cleanup(ports.release)
 	port, err := ports.reserve()
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	lines := append([]string{
 		"[databases]", fmt.Sprintf("* = host=127.0.0.1 port=%d user=%s", server.port, admin),
 		"[pgbouncer]", "listen_addr = 127.0.0.1", "listen_port = " + strconv.Itoa(port), "unix_socket_dir =", "auth_type = any",
@@ -43,12 +45,14 @@ func StartPooler(tb testing.TB, server *Server, settings ...string) (addr string
 	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
 		tb.Fatal(err)
 	}
+
 	cmd := exec.Command(bouncer, file)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: server.engine.(*postgres).as}
 	endWithParent(cmd.SysProcAttr, syscall.SIGKILL)
 	if err := cmd.Start(); err != nil {
 		tb.Fatal(err)
 	}
+
 	tb.Cleanup(func() {
 		_ = cmd.Process.Kill() // it fails if the process has ended
 		_ = cmd.Wait()
@@ -60,6 +64,7 @@ func StartPooler(tb testing.TB, server *Server, settings ...string) (addr string
 			return addr
 		}
 	}
+
 	tb.Fatalf("sqltest: pgbouncer does not listen at %s", addr)
 	return ""
 }

@@ -37,25 +37,31 @@ func findPostgres() (engine, error) {
 			break
 		}
 	}
+
 	if p.bin == "" {
 		return nil, fmt.Errorf("%w: PostgreSQL (initdb in the folder LOCKKEEPER_POSTGRES_BIN or in PATH), which make deps installs", ErrNotInstalled)
 	}
+
 	if os.Getuid() != 0 {
 		return p, nil
 	}
+
 	for _, name := range []string{"postgres", "nobody"} {
 		u, err := user.Lookup(name)
 		if err != nil {
 			continue
 		}
+
 		uid, err1 := strconv.ParseUint(u.Uid, 10, 32)
 		gid, err2 := strconv.ParseUint(u.Gid, 10, 32)
 		if err := errors.Join(err1, err2); err != nil {
 			return nil, fmt.Errorf("sqltest: user %s: %w", name, err)
 		}
+
 		p.as = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 		return p, nil
 	}
+
 	return nil, errors.New("sqltest: PostgreSQL does not run as root, and there is no user postgres or nobody")
 }
 
@@ -64,6 +70,7 @@ func postgresFolders() []string {
 	if bin := os.Getenv("LOCKKEEPER_POSTGRES_BIN"); bin != "" {
 		return []string{bin}
 	}
+
 	var folders []string
 	if path, err := exec.LookPath("initdb"); err == nil {
 		// The other programs are beside the program itself, not beside a link to it.
@@ -71,6 +78,7 @@ func postgresFolders() []string {
 			folders = append(folders, filepath.Dir(path))
 		}
 	}
+
 	installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin") // fails for a bad pattern only
 	slices.SortFunc(installed, func(a, b string) int { return cmp.Compare(major(b), major(a)) })
 	return append(folders, installed...)
@@ -95,6 +103,7 @@ func (p *postgres) giveFolder(folder string) error {
 	if p.as == nil {
 		return nil
 	}
+
 	return filepath.WalkDir(folder, func(path string, _ fs.DirEntry, err error) error {
 		return errors.Join(err, os.Lchown(path, int(p.as.Uid), int(p.as.Gid)))
 	})
@@ -104,20 +113,24 @@ func (p *postgres) prepare(ctx context.Context, s *Server) error {
 	if err := p.giveFolder(s.folder.path); err != nil {
 		return err
 	}
+
 	// With --no-sync the files may not be on the disk yet. That matters only if the power fails.
 	initdb := p.run(ctx, "initdb", "--pgdata", s.data(), "--username", admin, "--auth", "trust",
 		"--encoding", "UTF8", "--locale", "C", "--no-sync", "--no-instructions")
 	if err := s.initData(initdb); err != nil {
 		return err
 	}
+
 	if err := errors.Join(os.Chmod(s.data(), 0o700), p.giveFolder(s.data())); err != nil {
 		return err
 	}
+
 	hba := filepath.Join(s.data(), "pg_hba.conf")
 	text, err := os.ReadFile(hba)
 	if err != nil {
 		return err
 	}
+
 	return os.WriteFile(hba, append([]byte("host all "+guarded+" 127.0.0.1/32 scram-sha-256\n"), text...), 0o600)
 }
 
@@ -135,16 +148,20 @@ func (p *postgres) command(s *Server) *exec.Cmd {
 		// With the minimal level, CREATE DATABASE does not write the whole database to the log.
 		settings = append(settings, "fsync=off", "full_page_writes=off", "wal_level=minimal", "max_wal_senders=0", "wal_init_zero=off")
 	}
+
 	if s.socket {
 		settings = append(settings, "unix_socket_directories="+s.SocketFolder())
 	}
+
 	if s.tls {
 		settings = append(settings, "ssl=on", "ssl_cert_file="+s.CertFile(), "ssl_key_file="+s.keyFile())
 	}
+
 	cmd := p.run(context.Background(), "postgres", "-D", s.data())
 	for _, setting := range settings {
 		cmd.Args = append(cmd.Args, "-c", setting)
 	}
+
 	endWithParent(cmd.SysProcAttr, syscall.SIGQUIT)
 	return cmd
 }
@@ -157,6 +174,7 @@ func (p *postgres) client(ctx context.Context, s *Server, database, statement st
 	if database == "" {
 		database = "postgres"
 	}
+
 	return p.run(ctx, "psql", "--no-psqlrc", "--quiet", "--set", "ON_ERROR_STOP=1", "--host", "127.0.0.1",
 		"--port", strconv.Itoa(s.port), "--username", admin, "--dbname", database, "--command", statement)
 }

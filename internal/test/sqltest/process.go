@@ -22,16 +22,20 @@ func (s *Server) start(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("sqltest: %w", err)
 	}
+
 	defer func() { _ = out.Close() }() // the process has its own
+
 	if s.logged, err = out.Seek(0, io.SeekEnd); err != nil {
 		return fmt.Errorf("sqltest: %w", err)
 	}
+
 	cmd := s.engine.command(s)
 	cmd.Args = append(cmd.Args, s.args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = s.folder.path, out, out
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("sqltest: %w", err)
 	}
+
 	s.process, s.exited = cmd.Process, make(chan struct{})
 	s.folder.watch(s.process.Pid)
 	go func(exited chan struct{}) {
@@ -48,6 +52,7 @@ func (s *Server) waitReady(ctx context.Context) error {
 		if strings.Contains(s.tail(), s.engine.ready()) && s.accepts() {
 			return nil
 		}
+
 		select {
 		case <-s.exited:
 			s.process = nil
@@ -66,6 +71,7 @@ func (s *Server) accepts() bool {
 	if err != nil {
 		return false
 	}
+
 	_ = conn.Close() // it was only a test
 	return true
 }
@@ -76,10 +82,12 @@ func (s *Server) tail() string {
 	if err != nil {
 		return err.Error()
 	}
+
 	b = b[min(s.logged, int64(len(b))):]
 	if lines := bytes.SplitAfter(b, []byte("\n")); len(lines) > 100 {
 		b = bytes.Join(lines[len(lines)-100:], nil)
 	}
+
 	return string(b)
 }
 
@@ -89,9 +97,11 @@ func (s *Server) Kill() {
 	if s.shared {
 		panic(ErrShared)
 	}
+
 	if s.process == nil {
 		return
 	}
+
 	// A stopped process has no more children than those that are found now.
 	_ = s.process.Signal(syscall.SIGSTOP) // it may have ended by itself
 	pids, _ := children(s.process.Pid)
@@ -99,6 +109,7 @@ func (s *Server) Kill() {
 	for _, pid := range pids {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
+
 	s.gone(pids)
 }
 
@@ -108,14 +119,17 @@ func (s *Server) Quit() {
 	if s.shared {
 		panic(ErrShared)
 	}
+
 	if s.process == nil {
 		return
 	}
+
 	pids, _ := children(s.process.Pid)
 	if s.engine.quit() != "QUIT" {
 		s.Kill()
 		return
 	}
+
 	_ = s.process.Signal(syscall.SIGQUIT) // it may have ended by itself
 	_ = s.Continue()                      // a stopped one gets no signals
 	select {
@@ -135,6 +149,7 @@ func (s *Server) gone(pids []int) {
 		if !slices.ContainsFunc(pids, alive) {
 			return
 		}
+
 		time.Sleep(time.Millisecond)
 	}
 }
@@ -145,9 +160,11 @@ func (s *Server) Restart() error {
 	if s.shared {
 		return ErrShared
 	}
+
 	s.Kill()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
+
 	return s.start(ctx)
 }
 
@@ -157,19 +174,23 @@ func (s *Server) Pause() error {
 	if err := s.running(); err != nil {
 		return err
 	}
+
 	// The parent first, so that it starts no more children.
 	if err := stop(s.process.Pid); err != nil {
 		return err
 	}
+
 	pids, err := children(s.process.Pid)
 	if err != nil {
 		return err
 	}
+
 	for _, pid := range pids {
 		if err := stop(pid); err != nil && !errors.Is(err, syscall.ESRCH) {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -178,15 +199,18 @@ func (s *Server) Continue() error {
 	if err := s.running(); err != nil {
 		return err
 	}
+
 	pids, err := children(s.process.Pid)
 	if err != nil {
 		return err
 	}
+
 	for _, pid := range append(pids, s.process.Pid) {
 		if err := syscall.Kill(pid, syscall.SIGCONT); err != nil && !errors.Is(err, syscall.ESRCH) {
 			return fmt.Errorf("sqltest: continue: %w", err)
 		}
 	}
+
 	return nil
 }
 
@@ -197,6 +221,7 @@ func (s *Server) running() error {
 	case s.process == nil:
 		return errors.New("sqltest: the server is not running")
 	}
+
 	return nil
 }
 
@@ -205,12 +230,15 @@ func stop(pid int) error {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		return fmt.Errorf("sqltest: stop: %w", err)
 	}
+
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
 		if s := state(pid); s == "T" || !strings.Contains("RSD", s) {
 			return nil
 		}
+
 		time.Sleep(time.Millisecond)
 	}
+
 	return fmt.Errorf("sqltest: process %d does not stop", pid)
 }
 
@@ -223,6 +251,7 @@ func state(pid int) string {
 	if len(fields) == 0 {
 		return ""
 	}
+
 	return fields[0][:1]
 }
 
@@ -232,6 +261,7 @@ func children(parent int) ([]int, error) {
 	if len(fields) == 0 {
 		return nil, errors.New("sqltest: ps shows no processes")
 	}
+
 	var pids []int
 	for pair := range slices.Chunk(fields, 2) {
 		if len(pair) == 2 && pair[1] == strconv.Itoa(parent) {
@@ -240,6 +270,7 @@ func children(parent int) ([]int, error) {
 			}
 		}
 	}
+
 	return pids, nil
 }
 

@@ -46,6 +46,7 @@ func (k Kind) String() string {
 	case MySQL:
 		return "MySQL"
 	}
+
 	return "Kind(" + strconv.Itoa(int(k)) + ")"
 }
 
@@ -117,20 +118,25 @@ func Port(port int) Option { return func(s *Server) { s.port = port } }
 func Run(ctx context.Context, kind Kind, opts ...Option) (*Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	s := &Server{kind: kind}
 	for _, opt := range opts {
 		opt(s)
 	}
+
 	var err error
 	if s.engine, err = find(kind); err != nil {
 		return nil, err
 	}
+
 	if s.folder, err = newFolder(s.tempDir(), s.engine.quit()); err != nil {
 		return nil, err
 	}
+
 	if err := s.prepare(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("sqltest: prepare %s: %w", kind, err), s.Close())
 	}
+
 	// Another program can take a port between its choice and its use.
 	chosen := s.port != 0
 	for range 10 {
@@ -139,13 +145,16 @@ func Run(ctx context.Context, kind Kind, opts ...Option) (*Server, error) {
 				break
 			}
 		}
+
 		if err = s.start(ctx); err == nil || !strings.Contains(s.tail(), s.engine.taken()) {
 			break
 		}
 	}
+
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+
 	return s, nil
 }
 
@@ -155,14 +164,17 @@ func (s *Server) prepare(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if err := s.engine.prepare(ctx, s); err != nil {
 		return err
 	}
+
 	for name, text := range s.files {
 		if err := os.WriteFile(filepath.Join(s.data(), name), []byte(text), 0o600); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -189,6 +201,7 @@ func find(kind Kind) (engine, error) {
 	case MySQL:
 		return findMySQL()
 	}
+
 	return nil, fmt.Errorf("sqltest: unknown %s", kind)
 }
 
@@ -201,6 +214,7 @@ func Start(tb testing.TB, kind Kind, opts ...Option) *Server {
 	if err != nil {
 		giveUp(tb, kind, err)
 	}
+
 	closeAfter(tb, s)
 	return s
 }
@@ -211,6 +225,7 @@ func closeAfter(tb testing.TB, s *Server) {
 		if tb.Failed() {
 			tb.Logf("the log of %s on port %d:\n%s", s.kind, s.port, s.tail())
 		}
+
 		if err := s.Close(); err != nil {
 			tb.Error(err)
 		}
@@ -223,6 +238,7 @@ func giveUp(tb testing.TB, kind Kind, err error) {
 	if errors.Is(err, ErrNotInstalled) && (kind == MySQL || os.Getenv("CI") != "true") {
 		tb.Skip(err)
 	}
+
 	tb.Fatal(err)
 }
 
@@ -238,11 +254,13 @@ func (r *reservations) reserve() (int, error) {
 		if err != nil {
 			continue
 		}
+
 		*r = append(*r, udp)
 		if tcp, err := net.Listen("tcp", udp.LocalAddr().String()); err == nil {
 			return port, tcp.Close()
 		}
 	}
+
 	return 0, errors.New("sqltest: found no free port")
 }
 
@@ -278,15 +296,18 @@ func (s *Server) NewDatabase(tb testing.TB) (url string) {
 	if err != nil {
 		tb.Fatalf("%v\n%s", err, s.tail())
 	}
+
 	if s.shared && s.kind == Postgres { // an empty one takes 8 MB there, and almost nothing elsewhere
 		tb.Cleanup(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), patience)
 			defer cancel()
+
 			if err := s.Exec(ctx, "", "DROP DATABASE "+name+" WITH (FORCE)"); err != nil {
 				tb.Error(err)
 			}
 		})
 	}
+
 	return url
 }
 
@@ -295,6 +316,7 @@ func (s *Server) CreateDatabase(ctx context.Context, name string) (url string, e
 	if err := s.Exec(ctx, "", "CREATE DATABASE "+name); err != nil {
 		return "", err
 	}
+
 	return s.URL(name), nil
 }
 
@@ -307,6 +329,7 @@ func (s *Server) Exec(ctx context.Context, database, statement string) error {
 	if err != nil {
 		return fmt.Errorf("sqltest: %s: %s: %w: %s", s.kind, statement, err, strings.TrimSpace(string(out)))
 	}
+
 	return nil
 }
 
@@ -318,6 +341,7 @@ func (s *Server) Close() error {
 	if s.shared {
 		return ErrShared
 	}
+
 	var err error
 	s.closing.Do(func() {
 		s.Quit()

@@ -19,6 +19,7 @@ func runShared(kind Kind) (*Server, error) {
 	if err == nil {
 		s.shared = true
 	}
+
 	return s, err
 }
 
@@ -31,9 +32,11 @@ func Shared(tb testing.TB, kind Kind) *Server {
 	if !ok {
 		tb.Fatalf("sqltest: unknown %s", kind)
 	}
+
 	s, err := start()
 	if err != nil {
 		giveUp(tb, kind, err)
 	}
+
 	return s
 }

@@ -19,20 +19,25 @@ func (s *Server) initData(initialize *exec.Cmd) error {
 	template, err := s.templatePath(initialize)
 	if err == nil {
 		defer lockTemplate(template)()
+
 		if os.CopyFS(s.data(), os.DirFS(template)) == nil {
 			return nil
 		}
 	}
+
 	if err := os.RemoveAll(s.data()); err != nil {
 		return err
 	}
+
 	initialize.Dir = s.folder.path
 	if out, err := initialize.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", initialize.Path, err, out)
 	}
+
 	if err == nil {
 		saveTemplate(template, s.data())
 	}
+
 	return nil
 }
 
@@ -43,10 +48,12 @@ func (s *Server) templatePath(initialize *exec.Cmd) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	program, err := os.Stat(initialize.Path)
 	if err != nil {
 		return "", err
 	}
+
 	command := strings.ReplaceAll(initialize.String(), s.folder.path, "")
 	sum := sha256.Sum256(fmt.Appendln(nil, os.Getuid(), program.Size(), program.ModTime().Unix(), command))
 	folder := filepath.Join(cache, cacheFolder)
@@ -59,6 +66,7 @@ func lockTemplate(template string) (unlock func() error) {
 	if err == nil {
 		_ = syscall.Flock(int(file.Fd()), syscall.LOCK_EX)
 	}
+
 	return file.Close
 }
 
@@ -70,6 +78,7 @@ func saveTemplate(template, data string) {
 		return
 	}
 	defer os.RemoveAll(partial)
+
 	if os.CopyFS(partial, os.DirFS(data)) == nil {
 		_ = os.Rename(partial, template) // fails if another process has been faster
 	}

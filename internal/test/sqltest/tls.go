@@ -32,6 +32,7 @@ func (s *Server) writeCertificate() error {
 	if err != nil {
 		return fmt.Errorf("sqltest: %w", err)
 	}
+
 	cert := &x509.Certificate{
 		SerialNumber:          big.NewInt(1),
 		Subject:               pkix.Name{CommonName: "Lockkeeper test server"},
@@ -49,6 +50,7 @@ func (s *Server) writeCertificate() error {
 	if err := errors.Join(err1, err2); err != nil {
 		return fmt.Errorf("sqltest: %w", err)
 	}
+
 	return errors.Join(
 		os.WriteFile(s.CertFile(), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certDER}), 0o600),
 		os.WriteFile(s.keyFile(), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}), 0o600),

@@ -86,6 +86,7 @@ func NewPlace(t *testing.T, name string) Place {
 		p.Plain = true
 		return p
 	}
+
 	t.Fatalf("no place %q", name)
 	return Place{}
 }
@@ -107,12 +108,15 @@ func (p Place) Open(t *testing.T) *sql.DB {
 	} else {
 		db, kind, err = store.Open(t.Context(), p.URL)
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if kind != p.Kind {
 		t.Fatalf("this is %s", kind)
 	}
+
 	t.Cleanup(func() {
 		if err := db.Close(); err != nil {
 			t.Error(err)
@@ -128,20 +132,25 @@ func OpenPatiently(ctx context.Context, url string) (*sql.DB, sqlfence.Dialect, 
 	if err != nil {
 		return nil, 0, err
 	}
+
 	db, kind, err := d.WithLimits(time.Hour, time.Hour).Open(ctx)
 	if err != nil || kind != sqlfence.SQLite {
 		return db, kind, err
 	}
+
 	for range db.Stats().MaxOpenConnections { // each has its own settings
 		conn, err := db.Conn(ctx)
 		if err == nil {
 			defer conn.Close()
+
 			_, err = conn.ExecContext(ctx, "PRAGMA busy_timeout(3600000); PRAGMA synchronous(OFF)")
 		}
+
 		if err != nil {
 			return nil, 0, errors.Join(err, db.Close())
 		}
 	}
+
 	return db, kind, nil
 }
 
@@ -152,9 +161,11 @@ func (p Place) Fences(t *testing.T, db *sql.DB) *sqlfence.Store {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := s.Migrate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	return s
 }
 
@@ -172,6 +183,7 @@ func One[T any](t *testing.T, db *sql.DB, query string, args ...any) T {
 	if err := db.QueryRowContext(t.Context(), query, args...).Scan(&v); err != nil {
 		t.Fatalf("%s: %v", query, err)
 	}
+
 	return v
 }
 
@@ -194,6 +206,7 @@ func (h *Holder) RaiseFence(_ context.Context, seen lockkeeper.Fence) error {
 	if !h.Held {
 		return lockkeeper.ErrLost
 	}
+
 	h.Raised++
 	h.fence = seen + 1
 	return nil
@@ -205,6 +218,7 @@ func Claim(t *testing.T, s *sqlfence.Store, h sqlfence.Holder) *sqlfence.Claim {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return c
 }
 
@@ -231,21 +245,26 @@ func (p Place) Schema(t *testing.T, db *sql.DB) string {
 		query = `SELECT table_name, column_name, data_type, is_nullable, coalesce(collation_name, '')
 			FROM information_schema.columns WHERE table_schema = ` + current + ` ORDER BY table_name, ordinal_position`
 	}
+
 	rows, err := db.QueryContext(t.Context(), query)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var b strings.Builder
 	for rows.Next() {
 		var of [5]string
 		if err := rows.Scan(&of[0], &of[1], &of[2], &of[3], &of[4]); err != nil {
 			t.Fatal(err)
 		}
+
 		b.WriteString(strings.Join(of[:], " ") + "\n")
 	}
+
 	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	return b.String()
 }
 
@@ -261,6 +280,7 @@ func (p Place) UntilWaiting(t *testing.T, db *sql.DB) {
 		if time.Now().After(deadline) {
 			t.Fatal("no session waits for a lock")
 		}
+
 		<-After(5)
 	}
 }

@@ -15,10 +15,12 @@ func Seeds(tb testing.TB, n int) []uint64 {
 	if err != nil {
 		tb.Fatalf("LOCKKEEPER_SIM_SEED: %v", err)
 	}
+
 	tb.Logf("replay with LOCKKEEPER_SIM_SEED=%d", first)
 	seeds := make([]uint64, n)
 	for i := range seeds {
 		seeds[i] = first + uint64(i)
 	}
+
 	return seeds
 }

@@ -40,7 +40,9 @@ func (a Application) Run(ctx context.Context, d *Database, count func()) (Experi
 	if err != nil {
 		return Experience{}, err
 	}
+
 	defer func() { _ = db.Close() }() // all transactions have ended
+
 	db.SetMaxOpenConns(a.Sessions)
 	db.SetMaxIdleConns(a.Sessions)
 	var all Experience
@@ -64,6 +66,7 @@ func (a Application) Run(ctx context.Context, d *Database, count func()) (Experi
 			}
 		})
 	}
+
 	sessions.Wait()
 	return all, nil
 }
@@ -71,20 +74,25 @@ func (a Application) Run(ctx context.Context, d *Database, count func()) (Experi
 func (a Application) runTransaction(ctx context.Context, db *sql.DB, session int) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
+
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
+
 	defer func() { _ = tx.Rollback() }() // it has no effect after the commit
+
 	for step := range stepsOfTransaction {
 		if step > 0 {
 			time.Sleep(a.Pause / 10) // the application computes
 		}
+
 		id := rand.IntN(a.Rows/a.Sessions)*a.Sessions + session
 		if _, err := tx.ExecContext(ctx, fmt.Sprintf(a.Updates[rand.IntN(len(a.Updates))], id)); err != nil {
 			return err
 		}
 	}
+
 	return tx.Commit()
 }
 
@@ -94,5 +102,6 @@ func OpenPatient(url string) (*sql.DB, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return d.WithLimits(time.Minute, 50*time.Second).Prepare()
 }

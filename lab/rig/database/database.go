@@ -32,17 +32,21 @@ func Start(ctx context.Context, kind sqlfence.Dialect, dir string) (*Database, e
 	case of[kind] == 0:
 		return nil, fmt.Errorf("database: no database of kind %s", kind)
 	}
+
 	var err error
 	if d.Server, err = sqltest.Run(ctx, of[kind], sqltest.Durable()); err != nil {
 		return nil, err
 	}
+
 	if d.URL, err = d.Server.CreateDatabase(ctx, "lab"); err != nil {
 		_ = d.Server.Close() // the first error is the cause
 		return nil, err
 	}
+
 	if kind == sqlfence.MySQL { // Open does not ask the server what it is
 		d.URL = strings.Replace(d.URL, "mariadb:", "mysql:", 1)
 	}
+
 	return d, nil
 }
 
@@ -52,6 +56,7 @@ func Open(url string) (*sql.DB, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return d.Prepare()
 }
 
@@ -60,6 +65,7 @@ func (d *Database) CPU() time.Duration {
 	if d.Server == nil {
 		return 0
 	}
+
 	return rig.CPUOfChild(map[sqltest.Kind]string{sqltest.Postgres: "postgres", sqltest.MariaDB: "mariadbd", sqltest.MySQL: "mysqld"}[d.Server.Kind()], d.Server.Port())
 }
 
@@ -68,5 +74,6 @@ func (d *Database) Close() error {
 	if d.Server == nil {
 		return nil
 	}
+
 	return d.Server.Close()
 }

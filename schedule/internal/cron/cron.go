@@ -76,6 +76,7 @@ func (c *Expr) String() string {
 	if c.location == nil {
 		return "cron " + c.expr
 	}
+
 	return "cron " + c.expr + " " + c.location.String()
 }
 
@@ -89,27 +90,33 @@ func (c *Expr) parse() error {
 	case time.Local:
 		return fmt.Errorf("cron %q: the time zone Local can differ between hosts; use a named zone, such as Europe/Berlin", c.expr)
 	}
+
 	text := c.expr
 	if strings.HasPrefix(text, "@") {
 		full, ok := shorthands[strings.ToLower(text)]
 		if !ok {
 			return fmt.Errorf("cron %q: unknown shorthand; use @hourly, @daily, @weekly, @monthly or @yearly", c.expr)
 		}
+
 		text = full
 	}
+
 	part := strings.Fields(text)
 	if len(part) != len(fields) {
 		hint := ""
 		if len(part) == 6 || len(part) == 7 {
 			hint = "; remove the leading seconds field or the trailing year, or use an interval (every: 30s) to run more than once a minute"
 		}
+
 		return fmt.Errorf("cron %q: found %d fields, expected 5: minute, hour, day of the month, month, day of the week%s", c.expr, len(part), hint)
 	}
+
 	if part[2] == "?" || part[4] == "?" {
 		// Accepting it would silently move a Quartz job with a numeric weekday to the next day.
 		return fmt.Errorf(`cron %q: "?" is not supported; replace it with "*", and write weekdays as names such as MON, `+
 			"because 1 is Sunday in Quartz but Monday here", c.expr)
 	}
+
 	for i, set := range []*uint64{&c.minutes, &c.hours, &c.days, &c.months, &c.weekdays} {
 		var err error
 		*set, err = fields[i].parse(part[i])
@@ -117,12 +124,14 @@ func (c *Expr) parse() error {
 			return fmt.Errorf("cron %q: %w", c.expr, err)
 		}
 	}
+
 	c.weekdays |= c.weekdays >> 7 & 1 // 7 is Sunday, and so is 0
 	c.everyHour = part[1][0] == '*'
 	c.eitherOfTwo = part[2][0] != '*' && part[4][0] != '*'
 	if !c.possible() {
 		return fmt.Errorf("cron %q: never matches, because that day doesn't occur in any of the given months", c.expr)
 	}
+
 	return nil
 }
 
@@ -133,8 +142,10 @@ func (f *field) parse(text string) (set uint64, err error) {
 		if err != nil {
 			return 0, fmt.Errorf("%s %q: %w; valid values: %s", f.name, text, err, f.allowed())
 		}
+
 		set |= some
 	}
+
 	return set, nil
 }
 
@@ -145,9 +156,11 @@ func (f *field) allowed() string {
 	case dayOfWeek:
 		return "0-7, SUN-SAT, lists, ranges and steps, TUE#2 for the second Tuesday, and FRI#L for the last Friday"
 	}
+
 	if f.names != "" {
 		return fmt.Sprintf("%d-%d, %s-%s, lists, ranges and steps", f.min, f.max, f.names[:3], f.names[len(f.names)-3:])
 	}
+
 	return fmt.Sprintf("%d-%d, lists, ranges and steps", f.min, f.max)
 }
 
@@ -160,14 +173,17 @@ func (f *field) parseItem(text string) (set uint64, err error) {
 	case f != dayOfWeek || !hasWeek:
 		return f.parseRange(text)
 	}
+
 	day, err := f.number(name)
 	if err != nil {
 		return 0, err
 	}
+
 	week := slices.Index([]string{"1", "2", "3", "4", "5", "L"}, strings.ToUpper(weekText)) + 1
 	if week == 0 {
 		return 0, fmt.Errorf("%q after # is neither a number from 1 to %d nor L", weekText, maxWeek)
 	}
+
 	return nthWeekday(time.Weekday(day%7), week), nil
 }
 
@@ -185,36 +201,44 @@ func (f *field) parseRange(text string) (set uint64, err error) {
 		if _, err := f.number(span); err != nil {
 			return 0, err
 		}
+
 		if _, err := f.step(stepText); err != nil {
 			return 0, err
 		}
+
 		return 0, fmt.Errorf("a step requires a range, as in %s-%d/%s", span, f.max, stepText)
 	default:
 		if from, err = f.number(fromText); err != nil {
 			return 0, err
 		}
+
 		to = from
 		if isRange {
 			if to, err = f.number(toText); err != nil {
 				return 0, err
 			}
 		}
+
 		if from > to && to == 0 && f.names != "" {
 			to = 7 // FRI-SUN
 		}
 	}
+
 	if from > to {
 		return 0, fmt.Errorf("the range %s ends before it begins", span)
 	}
+
 	step := 1
 	if hasStep {
 		if step, err = f.step(stepText); err != nil {
 			return 0, err
 		}
 	}
+
 	for n := from; n <= to; n += step {
 		set |= 1 << n
 	}
+
 	return set, nil
 }
 
@@ -224,6 +248,7 @@ func (f *field) step(text string) (int, error) {
 	if size := f.max - f.min + 1; err != nil || step < 1 || step > size { // */60 is once an hour, but */90 is not every 90 minutes
 		return 0, fmt.Errorf("the step %q is not a number from 1 to %d", text, size)
 	}
+
 	return step, nil
 }
 
@@ -234,6 +259,7 @@ func (f *field) number(text string) (int, error) {
 			return at/3 + f.min, nil
 		}
 	}
+
 	n, err := strconv.Atoi(text)
 	switch {
 	case err != nil || strings.ContainsAny(text, "+-"):
@@ -241,6 +267,7 @@ func (f *field) number(text string) (int, error) {
 	case n < f.min || n > f.max:
 		return 0, fmt.Errorf("%d is out of range", n)
 	}
+
 	return n, nil
 }
 

@@ -25,15 +25,18 @@ func (c *Expr) Words() string {
 	if bits.OnesCount64(c.minutes)*bits.OnesCount64(c.hours) > maxNamedTimes {
 		return phrase(c.oftenWords(), days)
 	}
+
 	var times []string
 	for _, hour := range numbers(c.hours) {
 		for _, minute := range numbers(c.minutes) {
 			times = append(times, clock(hour, minute))
 		}
 	}
+
 	if days == "" {
 		days = "every day"
 	}
+
 	return phrase("at "+enumerate(times), days)
 }
 
@@ -55,10 +58,12 @@ func (c *Expr) oftenWords() string {
 	case isEven && (len(hours) == 1 || hourStep == 1):
 		return each(step, "minute") + span
 	}
+
 	words := "at minute " + ranges(minutes, strconv.Itoa)
 	if isAlways {
 		return words + " of every hour"
 	}
+
 	return words + " of hour " + ranges(hours, strconv.Itoa)
 }
 
@@ -68,12 +73,14 @@ func (c *Expr) dayWords() string {
 	if c.months != allMonths {
 		months = "in " + ranges(numbers(c.months), func(n int) string { return time.Month(n).String() })
 	}
+
 	switch {
 	case days == "" || weekdays == "":
 		return phrase(days+weekdays, months)
 	case c.eitherOfTwo:
 		return phrase(days+" and "+weekdays, months)
 	}
+
 	return phrase(days+" if it is "+strings.TrimPrefix(weekdays, "on "), months)
 }
 
@@ -83,11 +90,13 @@ func (c *Expr) weekdayWords() string {
 	if week == allWeekdays {
 		return ""
 	}
+
 	var parts []string
 	if week != 0 {
 		week = week&^1 | week&1<<7 // from Monday to Sunday
 		parts = append(parts, ranges(numbers(week), func(n int) string { return time.Weekday(n % 7).String() }))
 	}
+
 	for i, ordinal := range [lastWeek]string{"first", "second", "third", "fourth", "fifth", "last"} {
 		for day := range time.Saturday + 1 {
 			if c.weekdays&nthWeekday(day, i+1) != 0 {
@@ -95,6 +104,7 @@ func (c *Expr) weekdayWords() string {
 			}
 		}
 	}
+
 	return "on " + enumerate(parts)
 }
 
@@ -104,13 +114,16 @@ func (c *Expr) dateWords() string {
 	if dates == allDays {
 		return ""
 	}
+
 	var parts []string
 	if dates != 0 {
 		parts = append(parts, "day "+ranges(numbers(dates), strconv.Itoa))
 	}
+
 	if c.days&lastDay != 0 {
 		parts = append(parts, "the last day")
 	}
+
 	return "on " + enumerate(parts) + " of the month"
 }
 
@@ -121,6 +134,7 @@ func each(step int, unit string) string {
 	if step == 1 {
 		return "every " + unit
 	}
+
 	return fmt.Sprintf("every %d %ss", step, unit)
 }
 
@@ -129,6 +143,7 @@ func numbers(set uint64) (list []int) {
 	for ; set != 0; set &= set - 1 {
 		list = append(list, bits.TrailingZeros64(set))
 	}
+
 	return list
 }
 
@@ -138,8 +153,10 @@ func stepOf(list []int) (step int, ok bool) {
 		if i > 1 && list[i]-list[i-1] != step {
 			return 0, false
 		}
+
 		step = list[i] - list[i-1]
 	}
+
 	return step, step > 0
 }
 
@@ -151,13 +168,16 @@ func ranges(list []int, name func(int) string) string {
 		for end+1 < len(list) && list[end+1] == list[end]+1 {
 			end++
 		}
+
 		if end-i < 2 {
 			parts = append(parts, name(list[i]))
 			continue
 		}
+
 		parts = append(parts, name(list[i])+" to "+name(list[end]))
 		i = end
 	}
+
 	return enumerate(parts)
 }
 
@@ -166,6 +186,7 @@ func enumerate(words []string) string {
 	if last < 1 {
 		return strings.Join(words, "")
 	}
+
 	return strings.Join(words[:last], ", ") + " and " + words[last]
 }
 

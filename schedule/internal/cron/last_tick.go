@@ -19,6 +19,7 @@ func (m ZonedTick) String() string {
 	if m == (ZonedTick{}) {
 		return ""
 	}
+
 	return fmt.Sprintf("%d %d %d", m.Last, m.Tick, m.Local)
 }
 
@@ -27,6 +28,7 @@ func ParseZonedTick(text string) (m ZonedTick) {
 	if n, err := fmt.Sscanf(text, "%d %d %d", &m.Last, &m.Tick, &m.Local); n != 3 || err != nil {
 		return ZonedTick{}
 	}
+
 	return m
 }
 
@@ -48,9 +50,11 @@ func (c *Expr) ZonedTickAt(tick int64, before ZonedTick) ZonedTick {
 	if next, ok := c.fit(local+1, local+2*maxZoneShift); ok {
 		ahead = min(ahead, (next-local)/2)
 	}
+
 	if next := c.nextAfter(time.Unix(at, 0), local); !next.IsZero() {
 		ahead = min(ahead, (next.Unix()-at)/2)
 	}
+
 	return ZonedTick{Last: tick + 1000*ahead, Tick: tick, Local: local}
 }
 
@@ -69,17 +73,21 @@ func (c *Expr) localOf(at int64, before ZonedTick) int64 {
 			return local + change
 		}
 	}
+
 	if c.isTick(at) {
 		return local
 	}
+
 	for _, change := range commonZoneShifts {
 		if _, ok := c.fit(local+change, local+change+1); ok {
 			return local + change
 		}
 	}
+
 	if next := c.Next(time.Unix(at, 0)).Unix(); next > at && next <= at+maxZoneShift {
 		return c.LocalTime(next)
 	}
+
 	return local
 }
 
@@ -89,9 +97,11 @@ func (c *Expr) DoneUntil(m ZonedTick) time.Time {
 	if c.everyHour && c.isTick(m.Tick/1000) {
 		return last
 	}
+
 	if next := c.nextAfter(last, m.Local); !next.IsZero() {
 		return next.Add(-time.Second).UTC()
 	}
+
 	return last
 }
 
@@ -103,5 +113,6 @@ func (c *Expr) OtherInstant(m ZonedTick) (due time.Time, isOther bool) {
 	if at < c.zone[0] || local == m.Local || c.everyHour && c.isTick(at) {
 		return time.Time{}, false
 	}
+
 	return time.Unix(at+m.Local-local, 0).UTC(), true
 }

@@ -18,6 +18,7 @@ func (c *Expr) nextAfter(after time.Time, done int64) time.Time {
 	if c.err != nil {
 		return time.Time{}
 	}
+
 	t := after.Unix() // rounds down: a tick is in whole seconds
 	horizon := t + maxYears*366*Day
 	// reached is the latest local time before the period: earlier times are repetitions. Starting two
@@ -30,20 +31,26 @@ func (c *Expr) nextAfter(after time.Time, done int64) time.Time {
 			if first > reached && p.start > t && c.skips(reached, first, done) {
 				return c.instant(p.start)
 			}
+
 			first = max(first, reached)
 		}
+
 		end := p.end
 		if p.last {
 			end = horizon
 		}
+
 		if local, ok := c.fit(max(first, t+p.offset+1, done+1), end+p.offset); ok {
 			return c.instant(local - p.offset)
 		}
+
 		if p.last {
 			break
 		}
+
 		reached = max(reached, p.end+p.offset)
 	}
+
 	return time.Time{}
 }
 
@@ -68,8 +75,10 @@ func (c *Expr) fit(from, to int64) (local int64, ok bool) {
 				return local, local < to
 			}
 		}
+
 		from = (today + 1) * Day
 	}
+
 	return 0, false
 }
 
@@ -82,10 +91,12 @@ func (c *Expr) fitIn(today, from int64) (local int64, ok bool) {
 		if h == hour {
 			minutes = minutes >> first << first
 		}
+
 		if minutes != 0 {
 			return today*Day + (h*60+int64(bits.TrailingZeros64(minutes)))*minute, true
 		}
 	}
+
 	return 0, false
 }
 
@@ -95,17 +106,21 @@ func (c *Expr) fitsDay(today int64) bool {
 	if c.months>>date.Month()&1 == 0 {
 		return false
 	}
+
 	asDay := uint64(1) << date.Day()
 	asWeekday := 1<<date.Weekday() | nthWeekday(date.Weekday(), (date.Day()+6)/7)
 	if date.Add(24*time.Hour).Day() == 1 {
 		asDay |= lastDay
 	}
+
 	if date.Add(7*24*time.Hour).Month() != date.Month() {
 		asWeekday |= nthWeekday(date.Weekday(), lastWeek)
 	}
+
 	ofMonth, ofWeek := c.days&asDay != 0, c.weekdays&asWeekday != 0
 	if c.eitherOfTwo {
 		return ofMonth || ofWeek
 	}
+
 	return ofMonth && ofWeek
 }

@@ -26,6 +26,7 @@ func (c *Expr) OffsetsAt(now time.Time) Offsets {
 		p = c.periodAt(start)
 		z = append(z, start, p.offset)
 	}
+
 	return z
 }
 
@@ -38,6 +39,7 @@ func (z Offsets) IsValid() bool {
 			return false
 		}
 	}
+
 	return len(z) >= 2 && len(z)%2 == 0
 }
 
@@ -46,10 +48,12 @@ func (z Offsets) periodAt(at int64) period {
 	for i+2 < len(z) && z[i+2] <= at {
 		i += 2
 	}
+
 	p := period{start: min(at, z[i]), offset: z[i+1], last: i+2 == len(z)}
 	if !p.last {
 		p.end = z[i+2]
 	}
+
 	return p
 }
 
@@ -92,6 +96,7 @@ func (c *Expr) periodAt(at int64) period {
 	if c.zone != nil {
 		return c.zone.periodAt(at)
 	}
+
 	t := time.Unix(at, 0).In(c.location)
 	_, offset := t.Zone()
 	start, end := t.ZoneBounds()
@@ -99,9 +104,11 @@ func (c *Expr) periodAt(at int64) period {
 	if !start.IsZero() {
 		p.start = start.Unix()
 	}
+
 	if !end.IsZero() {
 		p.end = end.Unix()
 	}
+
 	return p
 }
 
@@ -111,6 +118,7 @@ func FloorDiv(a, b int64) int64 {
 	if a%b < 0 {
 		q--
 	}
+
 	return q
 }
 

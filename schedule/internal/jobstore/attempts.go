@@ -33,6 +33,7 @@ func (s *Store) Claim(ctx context.Context, job string, c Claim) (id string, err 
 	if c.Leader {
 		kind = "leader"
 	}
+
 	reply, err := s.claims.run(ctx, []string{k.Lock, k.State, k.Runs},
 		c.Owner, c.Fence.String(), string(c.Kind), digits(c.Number), kind,
 		millis(c.MinHold), millis(c.MaxEarly), c.Who,
@@ -41,6 +42,7 @@ func (s *Store) Claim(ctx context.Context, job string, c Claim) (id string, err 
 	if err != nil {
 		return "", err
 	}
+
 	switch v := script.Texts(reply); {
 	case len(v) == 0:
 		return "", unexpected(reply)
@@ -49,6 +51,7 @@ func (s *Store) Claim(ctx context.Context, job string, c Claim) (id string, err 
 	case v[0] == "run" && len(v) > 1:
 		return v[1], nil
 	}
+
 	return "", nil
 }
 
@@ -80,9 +83,11 @@ func (s *Store) Finish(ctx context.Context, job string, f Finish) (Receipt, erro
 	if f.IsRetried {
 		pause = millis(f.RetryPause)
 	}
+
 	if f.Absence != "" {
 		output = f.ID + " " + f.Absence
 	}
+
 	k := s.Keys(job)
 	reply, err := s.finishes.run(ctx, []string{k.State, k.Runs}, f.Fence.String(), string(f.Kind), digits(f.Number), f.Outcome, f.Error,
 		flag(f.IsDone), strconv.Itoa(s.history), millis(stateTTL), f.ZonedTick.String(), pause, output)

@@ -55,13 +55,16 @@ func (b *batcher) run(ctx context.Context, keys []string, args ...string) (any, 
 	if b.store.batchingDisabled.Load() {
 		return b.runUnbatched(ctx, keys, args...)
 	}
+
 	b.mu.Lock()
 	if b.inFlight < maxInFlight {
 		b.inFlight++
 		b.mu.Unlock()
 		defer b.releaseSlot()
+
 		return b.runUnbatched(ctx, keys, args...)
 	}
+
 	r := &batchedRequest{keys, args, make(chan batchedReply, 1)}
 	b.waiting = append(b.waiting, r)
 	b.mu.Unlock()
@@ -69,11 +72,14 @@ func (b *batcher) run(ctx context.Context, keys []string, args ...string) (any, 
 	reply := b.await(ctx, r)
 	if reply.batch != nil {
 		defer b.releaseSlot()
+
 		reply = b.send(reply.batch)
 	}
+
 	if errors.Is(reply.err, errUnbatched) {
 		return b.runUnbatched(ctx, keys, args...)
 	}
+
 	return reply.value, reply.err
 }
 
@@ -89,6 +95,7 @@ func (b *batcher) await(ctx context.Context, r *batchedRequest) batchedReply {
 		return reply
 	case <-ctx.Done():
 	}
+
 	b.mu.Lock()
 	i := slices.Index(b.waiting, r)
 	if i >= 0 {
@@ -98,6 +105,7 @@ func (b *batcher) await(ctx context.Context, r *batchedRequest) batchedReply {
 	if i < 0 {
 		return <-r.reply
 	}
+
 	return batchedReply{err: b.store.unavailable(ctx.Err())}
 }
 
@@ -105,11 +113,13 @@ func (b *batcher) await(ctx context.Context, r *batchedRequest) batchedReply {
 func (b *batcher) releaseSlot() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	n := min(len(b.waiting), MaxBatchSize)
 	if n == 0 {
 		b.inFlight--
 		return
 	}
+
 	batch := slices.Clone(b.waiting[:n])
 	b.waiting = slices.Delete(b.waiting, 0, n)
 	batch[0].reply <- batchedReply{batch: batch}
@@ -121,8 +131,10 @@ func (b *batcher) send(batch []*batchedRequest) batchedReply {
 		for _, r := range batch[1:] {
 			r.reply <- batchedReply{err: errUnbatched}
 		}
+
 		return batchedReply{err: errUnbatched}
 	}
+
 	first := batch[0]
 	var keys []string
 	args := []string{strconv.Itoa(len(first.keys)), strconv.Itoa(len(first.args))}
@@ -130,10 +142,12 @@ func (b *batcher) send(batch []*batchedRequest) batchedReply {
 		keys = append(keys, r.keys...)
 		args = append(args, r.args...)
 	}
+
 	replies, err := b.evalBatch(keys, args, len(batch))
 	for i := len(batch) - 1; i > 0; i-- {
 		batch[i].reply <- replyAt(i, replies, err)
 	}
+
 	return replyAt(0, replies, err)
 }
 
@@ -143,16 +157,20 @@ func (b *batcher) evalBatch(keys, args []string, count int) ([]any, error) {
 	if script.IsCrossSlot(script.ErrorText(err)) {
 		b.store.batchingDisabled.Store(true)
 	}
+
 	if IsPermanent(err) { // the error may affect only one job
 		return nil, errUnbatched
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	replies, _ := reply.([]any)
 	if len(replies) != count {
 		return nil, unexpected(reply)
 	}
+
 	return replies, nil
 }
 
@@ -161,9 +179,11 @@ func replyAt(i int, replies []any, err error) batchedReply {
 	if err != nil {
 		return batchedReply{err: err}
 	}
+
 	if replies[i] == nil {
 		return batchedReply{err: errUnbatched}
 	}
+
 	return batchedReply{value: replies[i]}
 }
 
@@ -173,6 +193,7 @@ func (s *Store) ForEach(jobs int, f func(i int) error) error {
 	if s.batchingDisabled.Load() {
 		concurrency = unbatchedConcurrency
 	}
+
 	var next atomic.Int64
 	var failure atomic.Pointer[error]
 	var wg sync.WaitGroup
@@ -185,9 +206,11 @@ func (s *Store) ForEach(jobs int, f func(i int) error) error {
 			}
 		})
 	}
+
 	wg.Wait()
 	if err := failure.Load(); err != nil {
 		return *err
 	}
+
 	return nil
 }

@@ -13,6 +13,7 @@ func (s *Store) Trigger(ctx context.Context, job string, r Request) (time.Time, 
 	if err != nil {
 		return time.Time{}, err
 	}
+
 	return s.control(ctx, job, "trigger", details)
 }
 
@@ -22,6 +23,7 @@ func (s *Store) Pause(ctx context.Context, job string, p Pause) error {
 	if err == nil {
 		_, err = s.control(ctx, job, "pause", details)
 	}
+
 	return err
 }
 
@@ -49,6 +51,7 @@ func (s *Store) Forget(ctx context.Context, job string) error {
 	if err := s.DeleteOutput(ctx, job); err != nil { // first: without its state, the job can't be found again
 		return err
 	}
+
 	_, err := s.control(ctx, job, "forget", nil)
 	return err
 }
@@ -60,6 +63,7 @@ func (s *Store) control(ctx context.Context, job, verb string, details []byte) (
 	if err != nil {
 		return time.Time{}, err
 	}
+
 	return time.UnixMicro(number(reply)).UTC(), nil
 }
 
@@ -82,5 +86,6 @@ func (s *Store) Stop(ctx context.Context, job string, run Run, stop Stop, note s
 	case reply == "deaf":
 		return ErrUnstoppable
 	}
+
 	return unexpected(reply)
 }

@@ -21,6 +21,7 @@ func (s *Store) JobLists(ctx context.Context) (map[string]JobList, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	lists := make(map[string]JobList)
 	fields := script.Texts(reply)
 	for i := 0; i+1 < len(fields); i += 2 {
@@ -29,8 +30,10 @@ func (s *Store) JobLists(ctx context.Context) (map[string]JobList, error) {
 		for name := range strings.FieldsSeq(names) {
 			list.Names[name] = true
 		}
+
 		lists[fields[i]] = list
 	}
+
 	return lists, nil
 }
 

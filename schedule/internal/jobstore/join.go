@@ -57,6 +57,7 @@ func (s *Store) NewPoll(jobs int) JoinFunc {
 	if s.BatchingDisabled() {
 		connections += jobs / jobsPerConnection
 	}
+
 	inFlight := make(chan struct{}, connections)
 	began := time.Now()
 	eval := func(ctx context.Context, lua *script.Script, keys []string, args ...string) (any, error) {
@@ -65,10 +66,13 @@ func (s *Store) NewPoll(jobs int) JoinFunc {
 		case <-ctx.Done():
 			return nil, s.unavailable(ctx.Err())
 		}
+
 		defer func() { <-inFlight }()
+
 		if s.LastOutage().Began.After(began) { // don't wait for one timeout after another
 			return nil, s.unavailable(errPollAborted)
 		}
+
 		return s.eval(ctx, lua, keys, args...)
 	}
 	polls := &batcher{store: s, eval: eval, one: joinScript, many: joinsScript}
@@ -79,10 +83,12 @@ func (s *Store) join(ctx context.Context, via *batcher, job string, j Join) (Sta
 	if err := s.CheckTags(ctx); err != nil {
 		return State{}, err
 	}
+
 	knownZonedTick := ""
 	if j.Known.Done.Local != 0 {
 		knownZonedTick = j.Known.Done.String()
 	}
+
 	k := s.Keys(job)
 	reply, err := via.run(ctx, []string{k.State, k.Runs},
 		j.When, flag(j.IsFirst), millis(stateTTL),
@@ -93,10 +99,12 @@ func (s *Store) join(ctx context.Context, via *batcher, job string, j Join) (Sta
 	if err != nil {
 		return State{}, err
 	}
+
 	v, ok := reply.([]any)
 	if !ok || len(v) != 5 {
 		return State{}, unexpected(reply)
 	}
+
 	st := parseState(v[0], v[1])
 	st.PauseRestored = v[2] == int64(1)
 	st.BeforeJoin.When, _ = v[3].(string)

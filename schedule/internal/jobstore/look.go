@@ -29,20 +29,24 @@ func (s *Store) Inspect(ctx context.Context, job string, limit, offset int) (fou
 	if limit > 1 { // a page of history is too large to batch
 		send = s.looks.runUnbatched
 	}
+
 	reply, err := send(ctx, keys, args...)
 	if err != nil {
 		return found, err
 	}
+
 	v, ok := reply.([]any)
 	if !ok || len(v) != 8 {
 		return found, unexpected(reply)
 	}
+
 	now, lockValue, fields, history := v[0], v[1], v[2], v[3]
 	succeeded, ttl, failed, handedOver := v[4], v[5], v[6], v[7]
 	found.State = parseState(now, fields)
 	if value, held := lockValue.(string); held {
 		found.Holder = holderOf(value)
 	}
+
 	list, _ := history.([]any)
 	for _, item := range list {
 		text, _ := item.(string)
@@ -50,17 +54,22 @@ func (s *Store) Inspect(ctx context.Context, job string, limit, offset int) (fou
 			found.Runs = append(found.Runs, *run)
 		}
 	}
+
 	if text, ok := succeeded.(string); ok {
 		found.Succeeded = parseRun(text, historyFormat)
 	}
+
 	if text, ok := failed.(string); ok {
 		found.Failed = parseRun(text, historyFormat)
 	}
+
 	if text, ok := handedOver.(string); ok {
 		found.FirstHandedOver = parseRun(text, historyFormat)
 	}
+
 	if left := number(ttl); left > 0 {
 		found.Seen = time.UnixMicro(found.NowMicros).Add(time.Duration(left)*time.Millisecond - stateTTL).UTC()
 	}
+
 	return found, nil
 }

@@ -74,10 +74,12 @@ func (s *Store) members(ctx context.Context, id, text string) (Roster, error) {
 	if err != nil {
 		return Roster{}, err
 	}
+
 	v, ok := reply.([]any)
 	if !ok || len(v) != 3 {
 		return Roster{}, unexpected(reply)
 	}
+
 	now, heartbeats, wasKnown := v[0], v[1], v[2]
 	var members []SchedulerInfo
 	list := script.Texts(heartbeats)
@@ -88,6 +90,7 @@ func (s *Store) members(ctx context.Context, id, text string) (Roster, error) {
 			members = append(members, m)
 		}
 	}
+
 	slices.SortFunc(members, func(a, b SchedulerInfo) int { return cmp.Or(cmp.Compare(a.Label, b.Label), cmp.Compare(a.ID, b.ID)) })
 	return Roster{Now: time.UnixMicro(number(now)).UTC(), Schedulers: members, WasKnown: wasKnown == int64(1)}, nil
 }

@@ -22,6 +22,7 @@ type outageLog struct {
 func (l *outageLog) noteFailure(at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.last.Began.IsZero() || !l.last.Ended.IsZero() && !at.Before(l.last.Ended) {
 		l.last = Outage{Began: at}
 	}
@@ -33,10 +34,13 @@ func (l *outageLog) noteResult(sent time.Time, err error) {
 		if !IsPermanent(err) && !errors.Is(err, context.Canceled) {
 			l.noteFailure(sent)
 		}
+
 		return
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if !l.last.Began.IsZero() && l.last.Ended.IsZero() {
 		l.last.Ended = time.Now()
 	}
@@ -46,5 +50,6 @@ func (l *outageLog) noteResult(sent time.Time, err error) {
 func (s *Store) LastOutage() Outage {
 	s.outages.mu.Lock()
 	defer s.outages.mu.Unlock()
+
 	return s.outages.last
 }

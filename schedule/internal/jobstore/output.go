@@ -32,6 +32,7 @@ func (s *Store) AppendOutput(ctx context.Context, limits OutputLimits, list []Bl
 	for _, b := range list {
 		args = append(args, b.Job, b.Run, digits(b.Keep), digits(b.From), b.Text)
 	}
+
 	_, err := s.evalOutput(ctx, appendOutputScript, args...)
 	return err
 }
@@ -42,10 +43,12 @@ func (s *Store) ReadOutput(ctx context.Context, job, run string, offset int64) (
 	if err != nil {
 		return 0, "", err
 	}
+
 	v := script.Texts(reply)
 	if len(v) != 2 {
 		return 0, "", unexpected(reply)
 	}
+
 	return number(v[0]), v[1], nil
 }
 

@@ -29,6 +29,7 @@ func (n RunName) Scheduled() time.Time {
 	if n.Kind == Trigger {
 		return time.UnixMicro(n.Number).UTC()
 	}
+
 	return time.UnixMilli(n.Number).UTC()
 }
 
@@ -44,6 +45,7 @@ func parseAttempt(text string) Attempt {
 	if len(part) < 3 {
 		return Attempt{}
 	}
+
 	return Attempt{lockkeeper.Fence(number(part[0])), RunName{Kind(part[1]), number(part[2])}}
 }
 
@@ -52,6 +54,7 @@ func (a Attempt) tick() int64 {
 	if a.Kind != Tick {
 		return 0
 	}
+
 	return a.Number
 }
 
@@ -69,6 +72,7 @@ func formatRunning(r *Run) string {
 	if r == nil {
 		return ""
 	}
+
 	return strings.Join([]string{r.Fence.String(), string(r.Kind), digits(r.Number), r.ID, r.Who}, " ")
 }
 
@@ -88,11 +92,13 @@ func parseRun(text string, format runFormat) *Run {
 	if len(part) != n {
 		return nil
 	}
+
 	run := &Run{Attempt: parseAttempt(head), ID: part[3], Started: time.UnixMicro(number(part[3])).UTC(), Who: part[n-1], Error: problem}
 	if format == historyFormat {
 		run.Ended = time.UnixMicro(number(part[4])).UTC()
 		run.Outcome = part[5]
 	}
+
 	return run
 }
 
@@ -108,6 +114,7 @@ func parsePause(text string) *Pause {
 	if json.Unmarshal([]byte(text), p) != nil {
 		p.Reason = text // an operator set it by hand
 	}
+
 	return p
 }
 
@@ -128,9 +135,11 @@ func parseRequest(text string) *Request {
 	if err := json.Unmarshal([]byte(rest), r); err != nil {
 		return nil
 	}
+
 	if number(us) == 0 {
 		return nil
 	}
+
 	r.At = time.UnixMicro(number(us)).UTC() // on the Redis clock
 	return r
 }
@@ -149,10 +158,12 @@ func parseStop(text string) (RunName, *Stop) {
 	if len(part) != 4 {
 		return RunName{}, nil
 	}
+
 	stop := &Stop{}
 	if err := json.Unmarshal([]byte(part[3]), stop); err != nil {
 		return RunName{}, nil
 	}
+
 	stop.At = time.UnixMicro(number(part[2])).UTC()
 	return RunName{Kind(part[0]), number(part[1])}, stop
 }
@@ -170,6 +181,7 @@ func holderOf(value string) *Holder {
 	if !ours {
 		return &Holder{}
 	}
+
 	return &Holder{Who: v.Label, Fence: lockkeeper.Fence(v.Fence), Since: time.UnixMicro(v.Since).UTC()}
 }
 

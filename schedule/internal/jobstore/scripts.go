@@ -52,6 +52,7 @@ func flag(isSet bool) string {
 	if isSet {
 		return "1"
 	}
+
 	return "0"
 }
 
@@ -60,5 +61,6 @@ func fenceOrNone(f lockkeeper.Fence) string {
 	if f == 0 {
 		return ""
 	}
+
 	return f.String()
 }

@@ -27,9 +27,11 @@ func (s *Store) canBatch(n int) bool {
 	if spread == script.SpreadUnknown && s.shards.missed.Add(int64(n)) >= script.Samples {
 		spread, _ = s.shards.ofAll.Find(context.Background()) // the jobs' own requests return the errors
 	}
+
 	if spread == script.OnSeveralServers || spread == script.InSlots {
 		s.batchingDisabled.Store(true)
 	}
+
 	return spread == script.OnOneServer
 }
 
@@ -46,6 +48,7 @@ func (s *Store) CheckTags(ctx context.Context) error {
 	if conn, ok := s.conn.(lockkeeper.OneServer); ok && !conn.OneServer() {
 		return nil // clients of clusters and rings go by hash tags
 	}
+
 	switch spread, err := s.shards.ofTag.Find(ctx); {
 	case err != nil:
 		s.outages.noteResult(time.Now(), err)
@@ -54,5 +57,6 @@ func (s *Store) CheckTags(ctx context.Context) error {
 		return fmt.Errorf("%w: schedule %q: a proxy spreads the keys of one job over several servers: configure it to route by hash tags "+
 			`(hash_tag: "{}" for twemproxy), or connect to one server`, lockkeeper.ErrInvalid, s.schedule)
 	}
+
 	return nil
 }

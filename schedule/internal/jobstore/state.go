@@ -84,6 +84,7 @@ func (st *State) Unfinished() (a Attempt, found bool) {
 	case st.Ended != Attempt{} && (st.Retry.Fence == st.Ended.Fence || st.interrupted == st.Ended):
 		return st.Ended, true
 	}
+
 	return Attempt{}, false
 }
 
@@ -93,6 +94,7 @@ func (st *State) IsRunAlive() bool {
 	if st.Running == nil || st.Running.ID != id {
 		return false
 	}
+
 	left := time.Duration(number(until)-st.NowMicros/1000) * time.Millisecond
 	return left > 0 && left <= maxAlive // more means that the Redis clock was set back
 }
@@ -102,6 +104,7 @@ func (st *State) StopOf(run RunName) *Stop {
 	if st.stopped != run {
 		return nil
 	}
+
 	return st.stop
 }
 
@@ -118,6 +121,7 @@ func parseState(now, fields any) State {
 		name, _ := list[i].(string)
 		m[name], _ = list[i+1].(string)
 	}
+
 	st := State{
 		NowMicros:   number(now),
 		DoneUntil:   number(m["last"]),
@@ -141,18 +145,23 @@ func parseState(now, fields any) State {
 	if outcome, ok := strings.CutPrefix(m["outcome"], m["ended"]); ok {
 		st.Outcome = outcome
 	}
+
 	st.stopped, st.stop = parseStop(m["stop"])
 	if text, ok := m["pause"]; ok {
 		st.Paused = parsePause(text)
 	}
+
 	if text, ok := m["trigger"]; ok {
 		st.Request = parseRequest(text)
 	}
+
 	if fence, at, ok := strings.Cut(m["retry"], " "); ok {
 		st.Retry = Retry{lockkeeper.Fence(number(fence)), time.UnixMilli(number(at)).UTC()}
 	}
+
 	if text, ok := m["run"]; ok {
 		st.Running = parseRun(text, runningFormat)
 	}
+
 	return st
 }

@@ -65,11 +65,13 @@ func (s *Store) Listen(ctx context.Context, ready func(), changed func(job strin
 		if wasReady.Swap(true) { // the client has resubscribed automatically
 			s.outages.noteFailure(time.Now())
 		}
+
 		ready()
 	}, changed)
 	if wasReady.Load() && ctx.Err() == nil { // this may be the only sign of a quick Redis restart
 		s.outages.noteFailure(time.Now())
 	}
+
 	return err
 }
 
@@ -82,10 +84,12 @@ func (s *Store) ReadMemoryInfo(ctx context.Context, job string) (string, error) 
 	if err != nil && !IsPermanent(err) {
 		return "", s.unavailable(err)
 	}
+
 	info, _ := reply.(string)
 	if info == "" {
 		info, _ = script.PlainInfo(ctx, s.conn, "memory")
 	}
+
 	return info, nil
 }
 
@@ -95,12 +99,14 @@ func (s *Store) channel() string { return channelOf(s.locks.Prefix(), s.schedule
 func (s *Store) eval(ctx context.Context, lua *script.Script, keys []string, args ...string) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	sent := time.Now()
 	reply, err := lua.Run(ctx, s.conn, &s.dialect, keys, args)
 	s.outages.noteResult(sent, err)
 	if err != nil {
 		return nil, s.unavailable(err)
 	}
+
 	return reply, nil
 }
 
@@ -109,10 +115,12 @@ func (s *Store) evalFor(need replication.Need) script.Eval {
 	return func(ctx context.Context, lua *script.Script, keys []string, args ...string) (any, error) {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
+
 		reply, err := s.locks.Replicas().Ensure(ctx, need, lua, keys, args)
 		if err != nil {
 			return nil, s.unavailable(err)
 		}
+
 		return reply, nil
 	}
 }

@@ -49,12 +49,15 @@ func (o *Options) Check() error {
 	if o.Duration < 2*time.Second || o.Duration > 10*time.Minute {
 		bad("--duration %s: must be from 2s to 10m", o.Duration)
 	}
+
 	if o.Goroutines < 1 || o.Goroutines > 256 {
 		bad("--goroutines %d: must be from 1 to 256", o.Goroutines)
 	}
+
 	if o.Leases < 1 || o.Leases > 20000 {
 		bad("--leases %d: must be from 1 to 20000", o.Leases)
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -69,10 +72,12 @@ func (e *RightsError) Error() string {
 	if e.Err == nil {
 		return lacks
 	}
+
 	var reply *lockkeeper.ReplyError
 	if errors.As(e.Err, &reply) {
 		return reply.Error() + "; " + lacks
 	}
+
 	return e.Err.Error() + "; " + lacks
 }
 
@@ -118,6 +123,7 @@ func (b *bench) steps() []step {
 	if b.o.Goroutines == 1 { // then the steps for many goroutines measure nothing new
 		return []step{steps[0], steps[1], steps[3], steps[5]}
 	}
+
 	return steps
 }
 
@@ -127,10 +133,12 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 	if err := o.Check(); err != nil {
 		return nil, err
 	}
+
 	b := &bench{o: o, run: strings.ToLower(rand.Text()[:10])}
 	outer := ctx
 	ctx, b.stop = context.WithCancelCause(ctx)
 	defer b.stop(nil)
+
 	b.out = Result{
 		Redis: o.Address, KeyPattern: b.keyPrefix() + b.name("") + "*",
 		Goroutines: o.Goroutines, Notes: []string{},
@@ -139,11 +147,13 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 	if err := b.why(outer, ctx, b.prepare(ctx)); err != nil {
 		return nil, err
 	}
+
 	err := b.why(outer, ctx, b.perform(ctx))
 	b.out.Complete, b.out.Seconds = err == nil, *rounded(time.Since(begun).Seconds())
 	if err != nil {
 		b.out.Error = err.Error()
 	}
+
 	return &b.out, err
 }
 
@@ -156,6 +166,7 @@ func (b *bench) why(outer, ctx context.Context, err error) error {
 	case outer.Err() != nil:
 		return ErrInterrupted
 	}
+
 	return err
 }
 
@@ -166,19 +177,23 @@ func (b *bench) perform(ctx context.Context) error {
 	for _, s := range steps {
 		sum += s.weight
 	}
+
 	for i, s := range steps {
 		d := b.o.Duration * time.Duration(s.weight) / time.Duration(sum)
 		b.now = s.name
 		if b.o.Step != nil {
 			b.o.Step(i+1, len(steps), s.name, d)
 		}
+
 		if err := s.run(ctx, d); err != nil {
 			return err
 		}
+
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 	}
+
 	return nil
 }
 
@@ -188,19 +203,24 @@ func (b *bench) prepare(ctx context.Context) error {
 	return b.with(ctx, 2, ttl, func(clients []*client) error {
 		asking, cancel := context.WithTimeout(ctx, closeWithin)
 		defer cancel()
+
 		missing, err := b.missingRights(asking, clients[0].Conn)
 		if err != nil {
 			return err
 		}
+
 		if slices.Contains(missing, "+del") { // the benchmark could not delete its keys
 			return &RightsError{Missing: missing}
 		}
+
 		if err := b.rehearse(asking, clients[0], clients[1]); err != nil {
 			if rights.Refused(err) && len(missing) > 0 {
 				return &RightsError{Missing: missing, Err: err}
 			}
+
 			return err
 		}
+
 		b.noteMissing(missing, rights.NobodyWoken)
 		b.noteMissing(missing, rights.DeadServed)
 		b.askServer(asking, clients[0].Server)
@@ -217,6 +237,7 @@ func (b *bench) noteMissing(missing []string, effect string) {
 			lacks = append(lacks, right)
 		}
 	}
+
 	if len(lacks) > 0 {
 		b.note("the Redis user lacks %s: %s", strings.Join(lacks, " "), effect)
 	}
@@ -229,12 +250,14 @@ func (b *bench) rehearse(ctx context.Context, first, second *client) error {
 	if err != nil {
 		return err
 	}
+
 	waiting := make(chan error, 1)
 	go func() {
 		lease, err := second.locks.Mutex(name).Acquire(ctx)
 		if err == nil {
 			err = lease.Release(ctx)
 		}
+
 		waiting <- err
 	}()
 	within(100*time.Millisecond, ctx.Done()) // until the second client is in line, most likely
@@ -247,10 +270,12 @@ func (b *bench) tell() {
 	if b.o.Tell == nil {
 		return
 	}
+
 	besides := ""
 	if b.o.Goroutines < handOffClients {
 		besides = fmt.Sprintf(" (%d for the handoff between clients)", handOffClients)
 	}
+
 	b.o.Tell(fmt.Sprintf("running for about %.0f s on Redis at %s, with up to %s at a time%s and up to %s. This "+
 		"can saturate one Redis core for a fifth of the run. Test keys (%s) are deleted afterward.",
 		b.o.Duration.Seconds(), b.o.Address, count(b.o.Goroutines, "request", "requests"), besides,
@@ -264,6 +289,7 @@ func (b *bench) note(format string, args ...any) {
 			return
 		}
 	}
+
 	b.out.Notes = append(b.out.Notes, text)
 }
 
@@ -271,5 +297,6 @@ func count(n int, one, many string) string {
 	if n == 1 {
 		return "1 " + one
 	}
+
 	return fmt.Sprintf("%s %s", grouped(float64(n)), many)
 }

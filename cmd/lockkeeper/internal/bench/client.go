@@ -24,20 +24,25 @@ func (b *bench) with(ctx context.Context, n int, ttl time.Duration, f func(clien
 		for _, c := range clients {
 			err = cmp.Or(err, c.giveBack(ctx))
 		}
+
 		if len(clients) > 0 {
 			err = cmp.Or(err, b.sweep(ctx, clients[0].Conn))
 		}
+
 		for _, c := range clients {
 			c.Close()
 		}
 	}()
+
 	for range n {
 		c, err := b.open(ttl)
 		if err != nil {
 			return err
 		}
+
 		clients = append(clients, c)
 	}
+
 	return f(clients)
 }
 
@@ -46,6 +51,7 @@ func (b *bench) open(ttl time.Duration) (*client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	b.cluster = server.Topology() == cli.Cluster
 	m := &meter{Conn: server.Conn, stop: b.stop}
 	locks, err := lockkeeper.New(m, lockkeeper.Config{Prefix: b.o.Prefix, TTL: ttl, Logger: b.o.Logger, Label: "lockkeeper bench"})
@@ -53,6 +59,7 @@ func (b *bench) open(ttl time.Duration) (*client, error) {
 		server.Close()
 		return nil, err
 	}
+
 	return &client{Server: server, locks: locks, meter: m}, nil
 }
 
@@ -62,9 +69,11 @@ func (c *client) giveBack(ctx context.Context) error {
 	c.meter.closing.Store(true)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*closeWithin)
 	defer cancel()
+
 	err := c.locks.Close(ctx)
 	if key := c.meter.nameKey.Load(); key != nil && err == nil {
 		_, _ = c.Conn.Eval(ctx, deleteKeys, []string{*key}, nil) // otherwise it expires in a minute
 	}
+
 	return err
 }

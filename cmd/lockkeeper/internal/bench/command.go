@@ -63,8 +63,10 @@ and with a local Redis, so throughput is lower than with clients on separate hos
 				if c.Flags().Changed("duration") {
 					return cli.Usagef("--quick and --duration can't be used together")
 				}
+
 				f.duration = quickDuration
 			}
+
 			return runCommand(c.Context(), a, &f, run)
 		},
 	}
@@ -84,6 +86,7 @@ func runCommand(ctx context.Context, a *cli.App, f *benchFlags, run func(context
 		return err
 	}
 	defer first.Close()
+
 	progress := newProgress(a)
 	result, err := run(ctx, Options{
 		Open:       a.Connect,
@@ -102,6 +105,7 @@ func runCommand(ctx context.Context, a *cli.App, f *benchFlags, run func(context
 			return printed
 		}
 	}
+
 	return explainBench(first, err)
 }
 
@@ -110,6 +114,7 @@ func benchLog(a *cli.App) *slog.Logger {
 	if a.Log.Enabled(context.Background(), slog.LevelDebug) {
 		return a.Log
 	}
+
 	return nil
 }
 
@@ -117,6 +122,7 @@ func printBench(a *cli.App, result *Result, asJSON bool) error {
 	if !asJSON {
 		return result.Print(a.Stdout)
 	}
+
 	encoder := json.NewEncoder(a.Stdout)
 	encoder.SetIndent("", "  ")
 	return encoder.Encode(result)
@@ -134,8 +140,10 @@ func explainBench(s *cli.Server, err error) error {
 		if rights.Err == nil { // otherwise, rights.Err already refers to that page
 			err = fmt.Errorf("%w; see docs/operations/redis-acl.md for the required permissions", err)
 		}
+
 		return cli.Unavailable(fmt.Errorf("the Redis server at %s rejected the request: %w", s.Address, err))
 	}
+
 	return s.Explain(err)
 }
 
@@ -151,6 +159,7 @@ func newProgress(a *cli.App) *progress {
 	if a.NewScreen(a.Stderr).Live {
 		p.app = a
 	}
+
 	return p
 }
 
@@ -160,12 +169,14 @@ func (p *progress) step(number, of int, name string, d time.Duration) {
 	if p.app == nil {
 		return
 	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	p.stop = stop
 	p.done.Go(func() {
 		begun := time.Now()
 		ticker := time.NewTicker(200 * time.Millisecond)
 		defer ticker.Stop()
+
 		for {
 			gone := min(time.Since(begun), d)
 			fmt.Fprintf(p.app.Stderr, "\r\x1b[K%d of %d  %s  %.0f s of %.0f s", number, of, name, gone.Seconds(), d.Seconds())

@@ -13,5 +13,6 @@ func processCPU() time.Duration {
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &use); err != nil {
 		return -1
 	}
+
 	return time.Duration(use.Utime.Nano() + use.Stime.Nano())
 }

@@ -54,8 +54,10 @@ const grace = time.Second
 func crew(parent context.Context, d time.Duration, workers []worker) (*tally, error) {
 	over, end := context.WithCancelCause(parent)
 	defer end(nil)
+
 	waiting, stopWaiting := context.WithCancel(context.WithoutCancel(parent))
 	defer stopWaiting()
+
 	from := time.Now().Add(d / 20)
 	until := from.Add(d - d/20)
 	logs := make([]samples, len(workers))
@@ -68,9 +70,11 @@ func crew(parent context.Context, d time.Duration, workers []worker) (*tally, er
 			}
 		})
 	}
+
 	// A timer and no deadline in the context, which would cut the last requests short.
 	timer := time.AfterFunc(d, func() { end(errTimeUp) })
 	defer timer.Stop()
+
 	ended := make(chan struct{})
 	go func() {
 		wg.Wait()
@@ -82,14 +86,17 @@ func crew(parent context.Context, d time.Duration, workers []worker) (*tally, er
 		if mayLinger(parent, context.Cause(over)) {
 			within(grace, ended)
 		}
+
 		stopWaiting()
 		<-ended
 	}
+
 	t := &tally{elapsed: min(time.Since(from), until.Sub(from)), early: time.Now().Before(until)}
 	t.add(logs)
 	if err := context.Cause(over); err != nil && !errors.Is(err, errTimeUp) {
 		return t, err
 	}
+
 	return t, nil
 }
 
@@ -104,6 +111,7 @@ func mayLinger(parent context.Context, cause error) bool {
 func within(d time.Duration, done <-chan struct{}) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
+
 	select {
 	case <-done:
 	case <-timer.C:

@@ -27,6 +27,7 @@ type baton struct {
 func (h *baton) give(worker int) <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.by, h.at, h.taken = worker, time.Now(), make(chan struct{})
 	return h.taken
 }
@@ -36,9 +37,11 @@ func (h *baton) give(worker int) <-chan struct{} {
 func (h *baton) take(worker int) (given time.Time, passed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.at.IsZero() {
 		return time.Time{}, false
 	}
+
 	close(h.taken)
 	return h.at, h.by != worker
 }
@@ -53,6 +56,7 @@ func (b *bench) handOff(ctx context.Context, d time.Duration) error {
 		for i, c := range clients {
 			workers = append(workers, passOn(c.locks.Mutex(name), &shared, i, true))
 		}
+
 		b.out.HandOff, err = b.tallied(ctx, d, clients, workers)
 		return err
 	})
@@ -67,6 +71,7 @@ func (b *bench) handOffInProcess(ctx context.Context, d time.Duration) error {
 		for i := range b.o.Goroutines {
 			workers = append(workers, passOn(lock, &shared, i, false))
 		}
+
 		b.out.HandOffInProcess, err = b.tallied(ctx, d, clients, workers)
 		return err
 	})
@@ -81,22 +86,27 @@ func passOn(lock *lockkeeper.Lock, shared *baton, number int, standBack bool) wo
 			if err != nil {
 				return unlessEnded(ctx, err)
 			}
+
 			if given, passed := shared.take(number); passed {
 				log.add(given, time.Now())
 			}
+
 			taken := shared.give(number)
 			time.Sleep(shared.delay)
 			if err := lease.Release(ctx); err != nil {
 				return err
 			}
+
 			if !standBack {
 				continue
 			}
+
 			select {
 			case <-taken:
 			case <-log.over:
 			}
 		}
+
 		return nil
 	}
 }

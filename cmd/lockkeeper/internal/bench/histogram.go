@@ -26,6 +26,7 @@ func (h *histogram) merge(other *histogram) {
 	for i, n := range other.counts {
 		h.counts[i] += n
 	}
+
 	h.n += other.n
 	h.most = max(h.most, other.most)
 }
@@ -39,6 +40,7 @@ func (h *histogram) percentile(share float64) time.Duration {
 			return min(middle(i), h.most)
 		}
 	}
+
 	return h.most
 }
 

@@ -30,6 +30,7 @@ func (b *bench) keyPrefix() string {
 	case lockkeeper.NoPrefix:
 		return ""
 	}
+
 	return b.o.Prefix
 }
 
@@ -50,6 +51,7 @@ func (b *bench) uses(kind string, n int) []string {
 	for i := range names {
 		names[i] = b.use(fmt.Sprintf("%s-%d", kind, i))
 	}
+
 	return names
 }
 
@@ -57,11 +59,13 @@ func (b *bench) uses(kind string, n int) []string {
 func (b *bench) sweep(ctx context.Context, conn lockkeeper.Conn) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeWithin)
 	defer cancel()
+
 	if err := b.onKeys(ctx, conn, deleteKeys, b.used); err != nil {
 		b.note("keys could not be deleted: %s and {%s}*; locks and wait queues expire within a minute, fencing token counters within an hour",
 			b.out.KeyPattern, b.out.KeyPattern)
 		return fmt.Errorf("delete the benchmark keys: %w", err)
 	}
+
 	b.used = b.used[:0]
 	return nil
 }
@@ -71,6 +75,7 @@ func (b *bench) perRequest(n int) int {
 	if b.cluster {
 		return 1
 	}
+
 	return n
 }
 
@@ -82,11 +87,14 @@ func (b *bench) onKeys(ctx context.Context, conn lockkeeper.Conn, source string,
 		for _, name := range names[:n] {
 			keys = append(keys, keysOf(b.keyPrefix()+name)...)
 		}
+
 		if _, err := conn.Eval(ctx, source, keys, nil); err != nil {
 			return err
 		}
+
 		names = names[n:]
 	}
+
 	return nil
 }
 

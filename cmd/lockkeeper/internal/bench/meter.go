@@ -46,6 +46,7 @@ func (m *meter) Eval(ctx context.Context, src string, keys, args []string) (any,
 		m.nameKey.Store(&keys[1])
 		return m.Conn.Eval(ctx, src, keys, args)
 	}
+
 	return m.send(ctx, m.Conn.Eval, src, keys, args)
 }
 
@@ -56,6 +57,7 @@ func (m *meter) send(ctx context.Context, f eval, source string, keys, args []st
 	if log := m.renewals.Load(); log != nil {
 		return log.send(ctx, f, source, keys, args)
 	}
+
 	reply, err := f(ctx, source, keys, args)
 	switch {
 	case err != nil && isTrouble(err):
@@ -63,6 +65,7 @@ func (m *meter) send(ctx context.Context, f eval, source string, keys, args []st
 	case m.since.Load() != 0:
 		m.since.Store(0)
 	}
+
 	return reply, err
 }
 
@@ -72,6 +75,7 @@ func (m *meter) fails(err error, now time.Time) {
 	if m.since.CompareAndSwap(0, now.UnixNano()) || m.closing.Load() {
 		return
 	}
+
 	if since := m.since.Load(); since != 0 && now.Sub(time.Unix(0, since)) >= patience {
 		m.stop(&troubleError{err})
 	}
@@ -84,6 +88,7 @@ func isTrouble(err error) bool {
 	if errors.As(err, &reply) {
 		return !script.IsScriptUnknown(reply.Message) && reply.Transient()
 	}
+
 	return !errors.Is(err, context.Canceled)
 }
 
@@ -107,7 +112,9 @@ func (l *renewalLog) send(ctx context.Context, f eval, source string, keys, args
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+
 	defer func() { <-l.turn }()
+
 	begun := time.Now()
 	reply, err := f(ctx, source, keys, args)
 	var refused *lockkeeper.ReplyError
@@ -122,6 +129,7 @@ func (l *renewalLog) send(ctx context.Context, f eval, source string, keys, args
 		l.failed++
 		l.err = err
 	}
+
 	return reply, err
 }
 
@@ -132,6 +140,8 @@ func (l *renewalLog) read(ctx context.Context) (*renewalLog, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+
 	defer func() { <-l.turn }()
+
 	return &renewalLog{took: l.took, busy: l.busy, renewed: l.renewed, failed: l.failed, err: l.err}, nil
 }

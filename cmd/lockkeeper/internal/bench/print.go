@@ -24,6 +24,7 @@ func (r *Result) Print(w io.Writer) error {
 	if r.RedisVersion != nil {
 		version = " " + *r.RedisVersion
 	}
+
 	fmt.Fprintf(&b, "Redis%s at %s, measured for %.0f s\n\n", version, r.Redis, r.Seconds)
 	r.printTable(&b)
 	b.WriteString("\n")
@@ -32,14 +33,17 @@ func (r *Result) Print(w io.Writer) error {
 			fmt.Fprintf(&b, "%-14s  %s\n", row.label, row.meaning)
 		}
 	}
+
 	r.printRenewals(&b)
 	r.printServer(&b)
 	for _, note := range r.Notes {
 		fmt.Fprintf(&b, "%-14s  %s\n", "note", note)
 	}
+
 	if !r.Complete {
 		fmt.Fprintf(&b, "%-14s  the run ended early, so these results are partial: %s\n", "INCOMPLETE", r.Error)
 	}
+
 	_, err := io.WriteString(w, b.String())
 	return err
 }
@@ -49,6 +53,7 @@ func (r *Result) printTable(b *strings.Builder) {
 	for _, row := range r.rows() {
 		names = max(names, len(row.name))
 	}
+
 	line := func(columns ...any) {
 		text := fmt.Sprintf("%-*s  %8s  %8s  %8s  %9s  %s", append([]any{names}, columns...)...)
 		b.WriteString(strings.TrimRight(text, " ") + "\n")
@@ -59,6 +64,7 @@ func (r *Result) printTable(b *strings.Builder) {
 			line(row.name, duration(t.P50), duration(t.P99), duration(t.Max), grouped(t.PerSecond), part(t.Complete))
 		}
 	}
+
 	if n := r.Renewals; n != nil {
 		batch := "batch of " + count(int(math.Round(n.PerBatch)), "renewal", "renewals")
 		line(batch, duration(n.BatchP50), duration(n.BatchP99), "", "", part(n.Complete))
@@ -85,9 +91,11 @@ func (r *Result) rows() []row {
 			rows[i].meaning = meanings[i](t)
 		}
 	}
+
 	if r.Goroutines == 1 { // then the row would repeat the one before
 		rows = slices.Delete(rows, 2, 3)
 	}
+
 	return rows
 }
 
@@ -120,10 +128,12 @@ func (r *Result) printRenewals(b *strings.Builder) {
 	if n == nil {
 		return
 	}
+
 	fmt.Fprintf(b, "%-14s  about %s renewals per second over one connection", rowRenewals, roughly(n.Connection))
 	if n.ProcessCPU != nil && n.Core != nil {
 		fmt.Fprintf(b, ", and %s per client core (%s us each)", roughly(*n.Core), number(*n.ProcessCPU))
 	}
+
 	fmt.Fprintf(b, "; %s held, %s lost\n", count(n.Leases, "lease was", "leases were"), grouped(float64(n.Lost)))
 	if n.LeasesCore != nil {
 		fmt.Fprintf(b, "%-14s  about %s leases per core at TTL 10 s (renewed every 3.3 s); about %s per connection\n",
@@ -136,16 +146,20 @@ func (r *Result) printServer(b *strings.Builder) {
 	if t := r.FreeLockParallel; t != nil && t.ServerCPU != nil {
 		parts = append(parts, fmt.Sprintf("%s us per acquire and release", number(*t.ServerCPU)))
 	}
+
 	if t := r.HandOff; t != nil && t.ServerCPU != nil {
 		parts = append(parts, fmt.Sprintf("%s us per handoff", number(*t.ServerCPU)))
 	}
+
 	if n := r.Renewals; n != nil && n.LeasesServer != nil {
 		text := fmt.Sprintf("%s us per renewal, enough for about %s leases per core at TTL 10 s", number(*n.ServerCPU), roughly(*n.LeasesServer))
 		if n.ServerScripts != nil {
 			text += fmt.Sprintf(" (each renewal spends %s us in the script)", number(*n.ServerScripts))
 		}
+
 		parts = append(parts, text)
 	}
+
 	if len(parts) > 0 {
 		fmt.Fprintf(b, "%-14s  CPU time: %s\n", "Redis", strings.Join(parts, ", "))
 	}
@@ -156,6 +170,7 @@ func part(complete bool) string {
 	if complete {
 		return ""
 	}
+
 	return "ended early"
 }
 
@@ -171,6 +186,7 @@ func duration(us float64) string {
 	case us < 999500:
 		return fmt.Sprintf("%.0f ms", us/1000)
 	}
+
 	return fmt.Sprintf("%.1f s", us/1e6)
 }
 
@@ -188,6 +204,7 @@ func significant(n float64, digits int) float64 {
 	if n == 0 {
 		return 0
 	}
+
 	scale := math.Pow(10, float64(digits-1)-math.Floor(math.Log10(math.Abs(n))))
 	return math.Round(n*scale) / scale
 }
@@ -198,5 +215,6 @@ func grouped(n float64) string {
 	for i := len(text) - 3; i > 0; i -= 3 {
 		text = text[:i] + "," + text[i:]
 	}
+
 	return text
 }

@@ -23,6 +23,7 @@ func (b *bench) terms(d time.Duration) (leases int, term time.Duration) {
 	if t := b.out.RoundTrip; t != nil {
 		rtt = time.Duration(t.P50 * 1000)
 	}
+
 	term = max(min(d/2, ttl), time.Second, 10*rtt).Truncate(time.Millisecond)
 	batches := max(1, int(term/8/(rtt+time.Millisecond)))
 	return min(b.o.Leases, batches*b.perRequest(maxBatch)), term
@@ -35,6 +36,7 @@ func (b *bench) renewals(ctx context.Context, d time.Duration) error {
 		b.note("renewing %s instead of %s: at this latency, one connection can't renew more in time",
 			count(n, "lease", "leases"), grouped(float64(b.o.Leases)))
 	}
+
 	return b.with(ctx, 1, term, func(clients []*client) error {
 		c := clients[0]
 		begun := time.Now()
@@ -43,12 +45,15 @@ func (b *bench) renewals(ctx context.Context, d time.Duration) error {
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
+
 		// The locks no longer need their fence counters. If this process dies, they should expire soon.
 		expiring, cancel := context.WithTimeout(ctx, closeWithin)
 		defer cancel()
+
 		if err := b.onKeys(expiring, c.meter, expireFences, names); err != nil {
 			return err
 		}
+
 		return b.watchRenewals(ctx, watchFor(d-time.Since(begun), term), clients, leases, term)
 	})
 }
@@ -69,15 +74,19 @@ func takeMany(ctx context.Context, locks *lockkeeper.Client, names []string, gor
 				if i >= len(names) {
 					return nil
 				}
+
 				lease, err := locks.Mutex(names[i]).Acquire(ctx)
 				if err != nil {
 					return unlessEnded(ctx, err)
 				}
+
 				leases[i] = lease
 			}
+
 			return nil
 		})
 	}
+
 	_, err := crew(ctx, within, workers)
 	return slices.DeleteFunc(leases, func(l *lockkeeper.Lease) bool { return l == nil }), err
 }
@@ -90,17 +99,21 @@ func (b *bench) watchRenewals(ctx context.Context, d time.Duration, clients []*c
 	meter.renewals.Store(log)
 	timer := time.NewTimer(d)
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 	case <-ctx.Done():
 	}
+
 	meter.renewals.Store(nil)
 	reading, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeWithin)
 	defer cancel()
+
 	seen, err := log.read(reading)
 	if err != nil {
 		return err
 	}
+
 	elapsed := time.Since(begun)
 	after := b.measure(ctx, clients)
 	r := &Renewals{
@@ -112,6 +125,7 @@ func (b *bench) watchRenewals(ctx context.Context, d time.Duration, clients []*c
 			r.Lost++
 		}
 	}
+
 	switch {
 	case seen.err != nil && !isTrouble(seen.err):
 		return seen.err
@@ -122,9 +136,11 @@ func (b *bench) watchRenewals(ctx context.Context, d time.Duration, clients []*c
 	case r.Count == 0:
 		b.note("no renewal was due within %s; increase --duration", d.Round(time.Millisecond))
 	}
+
 	if r.Count == 0 {
 		return nil
 	}
+
 	r.PerBatch = *rounded(float64(r.Count) / float64(r.Batches))
 	r.BatchP50, r.BatchP99 = micros(seen.took.percentile(0.50)), micros(seen.took.percentile(0.99))
 	r.Cost = after.cost(before, r.Count)

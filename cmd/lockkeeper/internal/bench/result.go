@@ -86,10 +86,12 @@ func newTiming(t *tally, clients []*client, workers int, cost Cost) *Timing {
 	if t.took.n == 0 || t.elapsed <= 0 {
 		return nil
 	}
+
 	connections := 0
 	for _, c := range clients {
 		connections += int(c.Redis.PoolStats().TotalConns)
 	}
+
 	return &Timing{
 		Complete: !t.early, Goroutines: workers, Clients: len(clients), Connections: connections,
 		Count: int(t.took.n), Seconds: *rounded(t.elapsed.Seconds()),
@@ -107,6 +109,7 @@ func (r *Renewals) project(busy time.Duration) {
 		if cpu == nil || *cpu <= 0 {
 			return nil, nil
 		}
+
 		n := math.Floor(1e6 / *cpu * renewEvery)
 		return rounded(1e6 / *cpu), &n
 	}

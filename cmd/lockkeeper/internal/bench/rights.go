@@ -22,5 +22,6 @@ func (b *bench) missingRights(ctx context.Context, conn lockkeeper.Conn) ([]stri
 	case err == nil && slices.Contains(lack.Gone, "+del"):
 		return nil, errors.New("the server does not provide DEL, which the benchmark needs to delete its keys")
 	}
+
 	return lack.Rights, err
 }

@@ -18,14 +18,17 @@ func (b *bench) askServer(ctx context.Context, server *cli.Server) {
 		b.note("INFO failed (%s), so the server's CPU time is unknown", err)
 		return
 	}
+
 	if version := field(texts[0], "redis_version"); version != "" {
 		b.out.RedisVersion = &version
 	}
+
 	perSecond := func(text string) float64 {
 		n, err := strconv.ParseFloat(field(text, "instantaneous_ops_per_sec"), 64)
 		if err != nil {
 			return -1
 		}
+
 		return n
 	}
 	if n := sum(ctx, server, "stats", perSecond); n >= 0 {
@@ -50,12 +53,15 @@ func (b *bench) measure(ctx context.Context, clients []*client) usage {
 	for _, c := range clients {
 		u.requests += c.meter.requests.Load()
 	}
+
 	if !b.noInfo {
 		asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
+
 		u.server = sum(asking, clients[0].Server, "cpu", serverCPU)
 		u.scripts = sum(asking, clients[0].Server, "commandstats", scriptTime)
 	}
+
 	u.process[1] = processCPU()
 	return u
 }
@@ -66,13 +72,16 @@ func sum(ctx context.Context, server *cli.Server, section string, read func(info
 	if err != nil {
 		return -1
 	}
+
 	for _, text := range texts {
 		n := read(text)
 		if n < 0 {
 			return -1
 		}
+
 		total += n
 	}
+
 	return total
 }
 
@@ -82,12 +91,14 @@ func (u usage) cost(before usage, n int) Cost {
 		if before < 0 || after < before || n == 0 {
 			return nil
 		}
+
 		return rounded((after - before) / float64(n))
 	}
 	var c Cost
 	if requests := each(float64(before.requests), float64(u.requests)); requests != nil {
 		c.Requests = *requests
 	}
+
 	c.ProcessCPU = each(micros(before.process[1]), micros(u.process[0]))
 	c.ServerCPU = each(before.server, u.server)
 	c.ServerScripts = each(before.scripts, u.scripts)
@@ -100,10 +111,12 @@ func serverCPU(info string) float64 {
 	if err != nil {
 		return -1
 	}
+
 	sys, err := strconv.ParseFloat(field(info, "used_cpu_sys"), 64)
 	if err != nil {
 		return -1
 	}
+
 	return (user + sys) * 1e6
 }
 
@@ -119,6 +132,7 @@ func scriptTime(info string) float64 {
 			}
 		}
 	}
+
 	return total
 }
 
@@ -129,5 +143,6 @@ func field(info, name string) string {
 			return strings.TrimSpace(value)
 		}
 	}
+
 	return ""
 }

@@ -19,12 +19,15 @@ func (b *bench) tallied(ctx context.Context, d time.Duration, clients []*client,
 	for _, c := range clients {
 		failed += c.meter.failed.Load()
 	}
+
 	if failed > 0 {
 		b.note("%s: the client retried %s that failed or timed out", b.now, count(int(failed), "request", "requests"))
 	}
+
 	if timing == nil && err == nil {
 		b.note("%s: no operation completed within %s", b.now, d.Round(time.Millisecond))
 	}
+
 	return timing, err
 }
 
@@ -38,12 +41,15 @@ func (b *bench) roundTrip(ctx context.Context, d time.Duration) error {
 		keys := []string{b.keyPrefix() + b.name("round trip")} // on a cluster, the key selects the node
 		loading, cancel := context.WithTimeout(ctx, closeWithin)
 		defer cancel()
+
 		if _, err := conn.Eval(loading, script, keys, nil); err != nil {
 			return err
 		}
+
 		b.out.RoundTrip, err = b.tallied(ctx, d, clients, []worker{func(ctx context.Context, log *samples) error {
 			requests, cancel := context.WithTimeout(ctx, d+closeWithin)
 			defer cancel()
+
 			for log.goesOn() {
 				began := time.Now()
 				_, err := conn.EvalSha(requests, sha, keys, nil)
@@ -56,6 +62,7 @@ func (b *bench) roundTrip(ctx context.Context, d time.Duration) error {
 					return err
 				}
 			}
+
 			return nil
 		}})
 		return err
@@ -70,6 +77,7 @@ func (b *bench) freeLock(ctx context.Context, d time.Duration) error {
 		if b.o.Goroutines == 1 { // the step with many goroutines is left out
 			b.out.FreeLockParallel = b.out.FreeLock
 		}
+
 		return err
 	})
 }
@@ -81,6 +89,7 @@ func (b *bench) freeLocks(ctx context.Context, d time.Duration) error {
 		for _, name := range b.uses("free", b.o.Goroutines) {
 			workers = append(workers, takeAndGive(clients[0].locks.Mutex(name)))
 		}
+
 		b.out.FreeLockParallel, err = b.tallied(ctx, d, clients, workers)
 		return err
 	})
@@ -94,11 +103,14 @@ func takeAndGive(lock *lockkeeper.Lock) worker {
 			if err != nil {
 				return unlessEnded(ctx, err)
 			}
+
 			if err := lease.Release(ctx); err != nil {
 				return err
 			}
+
 			log.add(began, time.Now())
 		}
+
 		return nil
 	}
 }
@@ -108,5 +120,6 @@ func unlessEnded(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
 	}
+
 	return err
 }

@@ -32,11 +32,13 @@ func (b *Background) watch(g *group, isGone bool, output *pipes, ended func()) {
 	b.tasks.Add(1)
 	b.watchers.Go(func() {
 		defer ended()
+
 		if !isGone && !b.await(g.gone) {
 			b.mu.Lock()
 			b.left++
 			b.mu.Unlock()
 		}
+
 		b.tasks.Done()
 		b.await(output.haveEnded) // a daemon in its own session may keep the pipes open forever
 		g.close(0)
@@ -58,6 +60,7 @@ func (b *Background) await(isDone func() bool) bool {
 			return isDone()
 		}
 	}
+
 	return true
 }
 
@@ -67,6 +70,7 @@ func (b *Background) await(isDone func() bool) bool {
 func (b *Background) Close(ctx context.Context) (left int) {
 	stopWaiting := sync.OnceFunc(func() { close(b.closing) })
 	defer context.AfterFunc(ctx, stopWaiting)()
+
 	b.tasks.Wait()
 	stopWaiting()
 	b.watchers.Wait()
@@ -97,6 +101,7 @@ func openPipes(stdout, stderr io.Writer) (*pipes, error) {
 		<-p.ended
 		return nil, err
 	}
+
 	return p, nil
 }
 
@@ -105,9 +110,11 @@ func (p *pipes) open(to io.Writer) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if to == nil {
 		to = io.Discard
 	}
+
 	p.readers = append(p.readers, r)
 	p.copies.Go(func() {
 		if _, err := io.Copy(to, r); !errors.Is(err, os.ErrDeadlineExceeded) { // else abandon has the pipe
@@ -139,16 +146,19 @@ func (p *pipes) abandon() {
 			_ = r.Close()
 		}
 	}
+
 	<-p.ended
 	for _, r := range p.readers {
 		if _, err := r.Stat(); err != nil {
 			continue
 		}
+
 		drain := exec.Command("cat")
 		drain.Stdin, drain.Dir, drain.Env = r, "/", []string{}
 		if drain.Start() == nil {
 			_ = drain.Process.Release()
 		}
+
 		_ = r.Close()
 	}
 }

@@ -97,21 +97,26 @@ func (c *Command) Run(ctx context.Context) (code int, err error) {
 	if len(c.Args) == 0 || c.Args[0] == "" {
 		return CodeNotFound, errors.New("no command")
 	}
+
 	releaseSlot, err := c.Throttle.acquire(ctx)
 	if err != nil {
 		return CodeCannotRun, err
 	}
+
 	// Linux kills the child when the thread ends that has started it.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+
 	if c.Background != nil {
 		return c.runWithBackground(ctx, releaseSlot)
 	}
+
 	cmd, g, err := c.start()
 	releaseSlot()
 	if err != nil {
 		return c.notRun(err)
 	}
+
 	a := attendant{Command: c, group: g}
 	code = a.attend(ctx)
 	_ = cmd.Wait() // for the output; the process has been waited for
@@ -127,6 +132,7 @@ func (c *Command) runWithBackground(ctx context.Context, releaseSlot func()) (co
 		releaseSlot()
 		return CodeCannotRun, err
 	}
+
 	piped := *c
 	piped.Stdout, piped.Stderr = output.stdout, output.stderr
 	cmd, g, err := piped.start()
@@ -136,6 +142,7 @@ func (c *Command) runWithBackground(ctx context.Context, releaseSlot func()) (co
 		<-output.ended
 		return c.notRun(err)
 	}
+
 	a := attendant{Command: c, group: g}
 	code = a.attend(ctx)
 	g.release()
@@ -146,6 +153,7 @@ func (c *Command) runWithBackground(ctx context.Context, releaseSlot func()) (co
 		case <-time.After(outputMost):
 		}
 	}
+
 	reap()
 	c.Background.watch(g, !a.leftTasks, output, func() {
 		if c.OutputEnded != nil {
@@ -163,11 +171,13 @@ func (c *Command) start() (*exec.Cmd, *group, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	g, err := start(cmd, credential, c.Mark, c.isInteractive(), c.Terminal)
 	if err != nil && isBareScript(err) {
 		cmd = c.prepare(append([]string{"/bin/sh", cmd.Path}, c.Args[1:]...))
 		g, err = start(cmd, credential, c.Mark, c.isInteractive(), c.Terminal)
 	}
+
 	return cmd, g, err
 }
 
@@ -186,14 +196,17 @@ func (c *Command) notRun(err error) (code int, _ error) {
 			return CodeCannotRun, fmt.Errorf("working directory for %s: %w", c.Args[0], derr)
 		}
 	}
+
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
 		return CodeNotFound, err
 	}
+
 	if errors.Is(err, fs.ErrPermission) {
 		if info, serr := os.Stat(c.Args[0]); serr == nil && info.Mode().IsRegular() && info.Mode()&0o111 == 0 {
 			return CodeCannotRun, fmt.Errorf("%w: make it executable with: chmod +x %s", err, c.Args[0])
 		}
 	}
+
 	return CodeCannotRun, err
 }
 
@@ -219,6 +232,7 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 	pause := time.Millisecond
 	orphans := time.NewTicker(reapEvery)
 	defer orphans.Stop()
+
 	for {
 		select {
 		case <-orphans.C:
@@ -234,6 +248,7 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 			if a.group.gone() || !a.endLeftovers() {
 				return code
 			}
+
 			continue
 		case sig := <-a.Signals:
 			a.passOn(sig)
@@ -245,6 +260,7 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 			if !a.ending { // else it is killed when the grace is over
 				a.group.stopped(sig, func() bool { return ctx.Err() != nil })
 			}
+
 			continue
 		case <-a.kill:
 			a.killed = true
@@ -255,12 +271,15 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 			a.interrupt()
 			continue
 		}
+
 		if a.group.gone() {
 			return code
 		}
+
 		if a.killed {
 			a.group.kill() // what was being started then
 		}
+
 		look = time.After(pause)
 	}
 }
@@ -284,6 +303,7 @@ func (a *attendant) passOn(sig os.Signal) {
 		a.group.noteSessions()
 		a.fatalCode = 128 + int(sig.(syscall.Signal))
 	}
+
 	a.killed = a.killed || sig == os.Kill
 	a.group.signal(sig)
 }
@@ -301,9 +321,11 @@ func (a *attendant) endLeftovers() bool {
 	if a.leftTasks = a.Background != nil && a.KeepsTasks && !a.ending; a.leftTasks {
 		return false
 	}
+
 	if a.Leftover != nil && !a.ending {
 		a.Leftover(a.group.names())
 	}
+
 	a.end(time.Now().Add(a.Grace))
 	return true
 }
@@ -314,9 +336,11 @@ func (a *attendant) deadline() time.Time {
 	if a.Latest == nil {
 		return at
 	}
+
 	if latest := a.Latest(); latest.Before(at) {
 		return latest
 	}
+
 	return at
 }
 
@@ -329,5 +353,6 @@ func (a *attendant) end(at time.Time) {
 	} else if !at.Before(a.killAt) {
 		return
 	}
+
 	a.killAt, a.kill = at, time.After(time.Until(at))
 }

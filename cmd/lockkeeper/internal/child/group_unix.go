@@ -34,18 +34,22 @@ func credentialOf(u *user.User) (*syscall.Credential, error) {
 	if u == nil {
 		return nil, nil
 	}
+
 	groups, err := u.GroupIds()
 	if err != nil {
 		return nil, err
 	}
+
 	ids := make([]uint32, 0, len(groups)+2)
 	for _, text := range append([]string{u.Uid, u.Gid}, groups...) {
 		id, err := strconv.ParseUint(text, 10, 32)
 		if err != nil {
 			return nil, err
 		}
+
 		ids = append(ids, uint32(id))
 	}
+
 	return &syscall.Credential{Uid: ids[0], Gid: ids[1], Groups: ids[2:]}, nil
 }
 
@@ -58,12 +62,14 @@ func start(cmd *exec.Cmd, as *syscall.Credential, mark string, interactive, term
 	if terminal {
 		g.terminal = openTerminal() // before: Ctrl-Z must not stop us and leave the command running
 	}
+
 	if err := cmd.Start(); err != nil {
 		g.guard.tell("") // no group
 		g.guard.dismiss()
 		g.terminal.close(0, 0)
 		return nil, err
 	}
+
 	g.id = cmd.Process.Pid
 	g.guard.tell(strconv.Itoa(g.id))
 	options := 0
@@ -75,6 +81,7 @@ func start(cmd *exec.Cmd, as *syscall.Credential, mark string, interactive, term
 			t.pass(t.ours, g.id)
 		}
 	}
+
 	go g.wait(options) // ends with the command, which attend waits for
 	return g, nil
 }
@@ -100,6 +107,7 @@ func (g *group) wait(options int) {
 		default:
 			g.exited <- status.ExitStatus()
 		}
+
 		return
 	}
 }
@@ -118,6 +126,7 @@ func (g *group) gone() bool {
 		if err == syscall.EINTR || err == nil && pid > 0 {
 			continue
 		}
+
 		return syscall.Kill(-g.id, 0) == syscall.ESRCH && len(g.others()) == 0
 	}
 }

@@ -48,10 +48,12 @@ func startGuard(mark string) *guard {
 	if err != nil {
 		return nil
 	}
+
 	if err := cmd.Start(); err != nil {
 		_ = pipe.Close()
 		return nil
 	}
+
 	return &guard{cmd, pipe}
 }
 
@@ -67,6 +69,7 @@ func (g *guard) dismiss() {
 	if g == nil {
 		return
 	}
+
 	g.tell("ended")
 	_ = g.pipe.Close()
 	_ = g.cmd.Wait()

@@ -29,6 +29,7 @@ func (g *group) names() (names []string) {
 			names = append(names, p.name)
 		}
 	}
+
 	return names
 }
 
@@ -40,12 +41,14 @@ func reap() {
 	if err != nil || serr != nil {
 		return // not a kernel that says so
 	}
+
 	for _, pid := range orphans {
 		group, gerr := unix.Getpgid(pid)
 		of, serr := unix.Getsid(pid)
 		if gerr != nil || serr != nil || group == unix.Getpgrp() || group == pid && of == session {
 			continue
 		}
+
 		_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil) // unless it runs
 	}
 }
@@ -58,6 +61,7 @@ func ourSession() int {
 	if err != nil || serr != nil || self != strconv.Itoa(os.Getpid()) {
 		return -1
 	}
+
 	return session
 }
 
@@ -81,6 +85,7 @@ func (g *group) findKin(all []process, inAllSessions bool) map[int]bool {
 		if p.session != ours {
 			return inAllSessions && (kin[p.parent] || (p.parent == self && (g.known[p.id] || sessions[p.session] || g.sessions[p.session])))
 		}
+
 		return p.group == g.id || kin[p.parent] || (p.parent == self && (g.known[p.id] || g.marked(p.id)))
 	}
 	for grown := true; grown; {
@@ -91,9 +96,11 @@ func (g *group) findKin(all []process, inAllSessions bool) map[int]bool {
 			}
 		}
 	}
+
 	if inAllSessions {
 		g.sessions = sessions
 	}
+
 	return kin
 }
 
@@ -117,6 +124,7 @@ func (g *group) others() []int {
 			_, _ = unix.Wait4(p.id, nil, unix.WNOHANG, nil)
 		}
 	}
+
 	return others
 }
 
@@ -136,14 +144,18 @@ func readEnviron(pid int) []byte {
 		if err != nil {
 			return nil
 		}
+
 		if p, ok := readProcess(pid); !ok || p.ended || p.envSize == len(env) {
 			return env
 		}
+
 		if self, _ := readProcess(os.Getpid()); self.envSize < 0 { // this kernel never reports the size
 			return env
 		}
+
 		time.Sleep(time.Millisecond)
 	}
+
 	return nil
 }
 
@@ -156,10 +168,12 @@ func (g *group) candidates(inAllSessions bool) []process {
 	if ours < 0 {
 		return nil
 	}
+
 	mayBeKin := func(orphan int) bool {
 		if session, _ := unix.Getsid(orphan); session != ours {
 			return inAllSessions
 		}
+
 		group, _ := unix.Getpgid(orphan)
 		return group == g.id || g.known[orphan] || g.marked(orphan)
 	}
@@ -170,12 +184,14 @@ func (g *group) candidates(inAllSessions bool) []process {
 		if err != nil { // the kernel was built without CONFIG_PROC_CHILDREN
 			return allProcesses()
 		}
+
 		for _, pid := range orphans {
 			if !seen[pid] && mayBeKin(pid) {
 				found = appendTree(found, pid, seen)
 			}
 		}
 	}
+
 	return found
 }
 
@@ -184,11 +200,13 @@ func appendTree(found []process, pid int, seen map[int]bool) []process {
 	if seen[pid] {
 		return found
 	}
+
 	seen[pid] = true
 	p, ok := readProcess(pid)
 	if !ok {
 		return found
 	}
+
 	found = append(found, p)
 	for _, thread := range idsIn(fmt.Sprintf("/proc/%d/task", pid)) {
 		children, _ := childrenOf(pid, thread) // none if the thread has exited
@@ -196,6 +214,7 @@ func appendTree(found []process, pid int, seen map[int]bool) []process {
 			found = appendTree(found, child, seen)
 		}
 	}
+
 	return found
 }
 
@@ -214,6 +233,7 @@ func allProcesses() (all []process) {
 			all = append(all, p)
 		}
 	}
+
 	return all
 }
 
@@ -224,6 +244,7 @@ func idsIn(path string) []int {
 		return nil
 	}
 	defer dir.Close()
+
 	names, _ := dir.Readdirnames(-1)
 	return parseIDs(names)
 }
@@ -235,6 +256,7 @@ func parseIDs(words []string) (ids []int) {
 			ids = append(ids, id)
 		}
 	}
+
 	return ids
 }
 
@@ -244,6 +266,7 @@ func readProcess(pid int) (process, bool) {
 	if err != nil {
 		return process{}, false
 	}
+
 	return parseStat(string(stat))
 }
 
@@ -256,6 +279,7 @@ func parseStat(line string) (p process, ok bool) {
 	if last < 0 || len(fields) <= threads {
 		return p, false
 	}
+
 	_, p.name, _ = strings.Cut(line[:last], "(")
 	_, err := fmt.Sscan(line, &p.id)
 	_, ferr := fmt.Sscan(strings.Join(fields[1:4], " "), &p.parent, &p.group, &p.session)
@@ -271,9 +295,11 @@ func parseEnvSize(fields []string) int {
 	if len(fields) <= envEnd || fields[startCode] == "0" { // exec sets it after the environment
 		return -1
 	}
+
 	var start, end uint64
 	if _, err := fmt.Sscan(fields[envStart]+" "+fields[envEnd], &start, &end); err != nil || end == 0 {
 		return -1
 	}
+
 	return int(end - start)
 }

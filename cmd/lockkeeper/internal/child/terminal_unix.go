@@ -28,6 +28,7 @@ func openTerminal() *terminal {
 	if err != nil {
 		return nil
 	}
+
 	t := &terminal{file: file, ours: syscall.Getpgrp(), stops: make(chan os.Signal, 1)}
 	t.modes, _ = term.GetState(int(file.Fd())) // nil: none to restore
 	signal.Notify(t.stops, syscall.SIGTSTP)
@@ -43,6 +44,7 @@ func (c *Command) isInteractive() bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -52,6 +54,7 @@ func (t *terminal) has() int {
 	if err != nil {
 		return 0
 	}
+
 	return group
 }
 
@@ -66,13 +69,16 @@ func (t *terminal) close(group, code int) {
 	if t == nil {
 		return
 	}
+
 	had := t.pass(group, t.ours)
 	if had && code > 128 && t.modes != nil {
 		_ = term.Restore(int(t.file.Fd()), t.modes)
 	}
+
 	if had && code == CodeInterrupted {
 		_ = syscall.Kill(0, syscall.SIGINT) // Ctrl-C is also for the script that has started us
 	}
+
 	signal.Stop(t.stops)
 	_ = t.file.Close()
 }
@@ -88,12 +94,14 @@ func (t *terminal) stopped(g *group, sig syscall.Signal, over func() bool) {
 		g.signal(syscall.SIGCONT)
 		return
 	}
+
 	// It was Ctrl-Z, or we are in the background. Our whole group stops, as a shell expects it:
 	// a script that has started us as well. SIGTTIN does what SIGTSTP would, if we did not
 	// listen for that.
 	for _, pid := range g.others() { // the terminal does not stop those, and we can't guard them now
 		_ = syscall.Kill(pid, syscall.SIGSTOP)
 	}
+
 	had := t.pass(g.id, t.ours)
 	_ = syscall.Kill(0, syscall.SIGTTIN)
 	time.Sleep(standstill)
@@ -102,9 +110,11 @@ func (t *terminal) stopped(g *group, sig syscall.Signal, over func() bool) {
 		g.kill() // before it does anything more
 		return
 	}
+
 	if had || asks {
 		t.pass(t.ours, g.id)
 	}
+
 	g.signal(syscall.SIGCONT)
 }
 
@@ -116,6 +126,7 @@ func Interrupt() {
 	if err != nil {
 		return
 	}
+
 	_ = file.Close()
 	signal.Reset(syscall.SIGINT)
 	_ = syscall.Kill(syscall.Getpid(), syscall.SIGINT)

@@ -27,11 +27,13 @@ func (t *Throttle) acquire(ctx context.Context) (release func(), err error) {
 	if t == nil || ctx.Err() != nil {
 		return func() {}, context.Cause(ctx)
 	}
+
 	select {
 	case t.slots <- struct{}{}:
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+
 	free := sync.OnceFunc(func() { <-t.slots })
 	timeout := time.AfterFunc(slotTimeout, free)
 	return func() {

@@ -58,9 +58,11 @@ func NewApp(stdin io.Reader, stdout, stderr io.Writer, environ []string) *App {
 			if strings.HasPrefix(name, "LOCKKEEPER_") { // a secret store may add a line break
 				value = strings.TrimRight(value, "\r\n")
 			}
+
 			a.Env[name] = value
 		}
 	}
+
 	return a
 }
 
@@ -118,12 +120,15 @@ hosts, or flush data from Redis to a SQL database (write-behind).` + "\n\n" + ex
 				return unknown
 			}
 		}
+
 		if commands, flag := commandsWithFlag(c, err); commands != nil {
 			return Usagef("%s needs a command before %s: %s", c.CommandPath(), flag, strings.Join(commands, ", "))
 		}
+
 		if similar := similarFlag(c, err); similar != "" {
 			return Usagef("%w; did you mean --%s?", err, similar)
 		}
+
 		return Usagef("%w; see %s --help", withUnits(err), c.CommandPath())
 	})
 	a.furnish(root)
@@ -132,12 +137,14 @@ hosts, or flush data from Redis to a SQL database (write-behind).` + "\n\n" + ex
 		if s.Title != "" {
 			root.AddGroup(&cobra.Group{ID: s.Title, Title: s.Title})
 		}
+
 		for _, command := range s.Commands {
 			c := command(a)
 			c.GroupID = s.Title
 			root.AddCommand(c)
 		}
 	}
+
 	root.AddCommand(a.versionCommand())
 	return root
 }
@@ -160,11 +167,13 @@ func Group(c *cobra.Command) *cobra.Command {
 		if len(args) == 0 {
 			return nil
 		}
+
 		hint := "; see " + c.CommandPath() + " --help"
 		c.SuggestionsMinimumDistance = min(2, (len(args[0])+1)/3) // with two of four letters wrong, any word would match
 		if similar := c.SuggestionsFor(args[0]); len(similar) > 0 {
 			hint = fmt.Sprintf("; did you mean %s?", strings.Join(similar, " or "))
 		}
+
 		return Usagef("unknown command %s for %s%s", QuoteArg(args[0]), c.CommandPath(), hint)
 	}
 	c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
@@ -176,10 +185,12 @@ func NoArgs(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
+
 	hint := ""
 	if f := c.Flags().Lookup(FileFlag); f != nil && !f.Changed {
 		hint = "; specify the file with -f"
 	}
+
 	return Usagef("%s takes no arguments, but got %s%s", c.CommandPath(), QuoteArg(args[0]), hint)
 }
 
@@ -188,6 +199,7 @@ func QuoteArg(arg string) string {
 	if strings.Contains(arg, "://") {
 		return "a URL"
 	}
+
 	return fmt.Sprintf("%q", arg)
 }
 
@@ -197,11 +209,13 @@ func (a *App) setUp(c *cobra.Command, _ []string) error {
 	if err := a.takeEnvironment(c); err != nil {
 		return err
 	}
+
 	a.inheritPassword()
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(a.logLevel)); err != nil || strings.ContainsAny(a.logLevel, "+-") {
 		return Usagef("invalid log level %q: use debug, info, warn or error", a.logLevel)
 	}
+
 	options := &slog.HandlerOptions{Level: level}
 	switch a.LogFormat {
 	case "text":
@@ -209,12 +223,14 @@ func (a *App) setUp(c *cobra.Command, _ []string) error {
 		if isTerminal(a.Stderr) && !c.Root().PersistentFlags().Changed("log-format") {
 			handler = a.terminalLog(handler)
 		}
+
 		a.Log = slog.New(handler)
 	case "json":
 		a.Log = slog.New(slog.NewJSONHandler(a.Logs, options))
 	default:
 		return Usagef("invalid log format %q: use text or json", a.LogFormat)
 	}
+
 	return nil
 }
 
@@ -231,6 +247,7 @@ func (a *App) KeyPrefix() string {
 	if a.Prefix == "" {
 		return lockkeeper.NoPrefix
 	}
+
 	return a.Prefix
 }
 
@@ -240,6 +257,7 @@ func (a *App) User() string {
 	if u, err := user.Current(); err == nil && u.Username != "" {
 		name = u.Username
 	}
+
 	host, err := os.Hostname()
 	switch {
 	case name == "" && err != nil:
@@ -247,5 +265,6 @@ func (a *App) User() string {
 	case err != nil:
 		return name
 	}
+
 	return name + "@" + host
 }

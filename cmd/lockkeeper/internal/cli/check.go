@@ -15,6 +15,7 @@ func AddCheckFlag(c *cobra.Command, check *bool, others ...string) {
 				return Usagef("use --check or --%s, not both", other)
 			}
 		}
+
 		return nil
 	}
 }
@@ -24,5 +25,6 @@ func (a *App) Verdict(v monitor.Verdict) error {
 	if err := a.Printf("%s\n", v.Text); err != nil || v.OK {
 		return err
 	}
+
 	return Exit(ExitFailed, nil)
 }

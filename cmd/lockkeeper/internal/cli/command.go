@@ -22,6 +22,7 @@ func (a *App) Commands() text.CommandBuilder {
 	if i >= 0 && a.Env[envPassword] == "" && a.redis.urls[0] == a.Env[envRedis] {
 		b.PasswordVariables[i] = envRedis // see inheritPassword
 	}
+
 	return b
 }
 
@@ -31,6 +32,7 @@ func (a *App) inheritPassword() {
 	if len(a.redis.urls) != 1 || a.Env[envPassword] != "" || a.redis.passwordFile != "" {
 		return
 	}
+
 	inherited := a.Env[envRedis]
 	if inherited != "" && a.redis.urls[0] == stripCredentials(inherited, true) {
 		a.redis.urls[0] = inherited
@@ -43,14 +45,17 @@ func (a *App) StandaloneCommands() text.CommandBuilder {
 	if len(a.redis.urls) > 0 {
 		b.RedisURL, b.PasswordVariables = a.printableURL()
 	}
+
 	for _, flag := range a.redis.besidesURL() {
 		if flag.value != "" {
 			b.Flags = append(b.Flags, "--"+flag.name, flag.value)
 		}
 	}
+
 	if _, isSet := a.Env[envPrefix]; isSet || a.Prefix != lockkeeper.DefaultPrefix {
 		b.Flags = append(b.Flags, "--prefix", a.Prefix)
 	}
+
 	return b
 }
 
@@ -60,14 +65,17 @@ func (a *App) printableURL() (url string, variables []string) {
 	if err != nil {
 		return urlPlaceholder, nil
 	}
+
 	hasPassword := t.server.Password != "" || a.Env[envPassword] != ""
 	hasPasswordFile := a.redis.passwordFile != ""
 	if hasPassword && !hasPasswordFile {
 		variables = append(variables, envPassword)
 	}
+
 	if t.topology == Sentinel && a.Env[envSentinelPassword] != "" && a.redis.sentinelPasswordFile == "" {
 		variables = append(variables, envSentinelPassword)
 	}
+
 	// Without a password, the user name is never sent to Redis, and may be a misplaced password.
 	return stripCredentials(a.redis.urls[0], hasPassword || hasPasswordFile), variables
 }
@@ -80,14 +88,17 @@ func stripCredentials(url string, keepUser bool) string {
 	if end := strings.IndexAny(rest, "/?#"); end >= 0 {
 		authority = rest[:end]
 	}
+
 	at := strings.LastIndexByte(authority, '@')
 	address := rest[at+1:]
 	if scheme != "unix" && strings.Contains(address, "@") { // possibly an unescaped password
 		return urlPlaceholder
 	}
+
 	user, _, _ := strings.Cut(authority[:max(at, 0)], ":")
 	if user == "" || !keepUser {
 		return scheme + "://" + address
 	}
+
 	return scheme + "://" + user + "@" + address
 }

@@ -60,6 +60,7 @@ func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 	case c.readTimeout < 0 || c.readTimeout > serverTimeout:
 		return fmt.Sprintf("lower read_timeout in the Redis URL to %s", serverTimeout)
 	}
+
 	return "give the locks a longer TTL"
 }
 
@@ -72,16 +73,19 @@ func (a *App) target() (*target, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	t.userOnly = t.server.Username != "" && t.server.Password == ""
 	password := cmp.Or(t.server.Password, textfile.Password(a.Env[envPassword]))
 	t.login, err = newLogin(t.server.Username, password, passwordFlag, a.redis.passwordFile)
 	if err != nil {
 		return nil, err
 	}
+
 	_, t.server.Password = t.login.credentials()
 	if t.login.file != nil {
 		t.server.CredentialsProvider = t.login.credentials
 	}
+
 	return t, a.redis.setTLS(t)
 }
 
@@ -97,15 +101,18 @@ func (a *App) Connect() (*Server, error) {
 	if err = cmp.Or(err, a.Locks.check()); err != nil {
 		return nil, err
 	}
+
 	if a.redis.caFile != "" && t.server.TLSConfig.InsecureSkipVerify {
 		a.Log.Warn("skip_verify in the Redis URL disables certificate verification; remove it for --" + caFlag + " to take effect")
 	}
+
 	s := &Server{target: t, Address: t.String(), flags: &a.redis}
 	sentinelPassword := textfile.Password(a.Env[envSentinelPassword])
 	s.sentinelLogin, err = newLogin(a.redis.sentinelUser, sentinelPassword, sentinelPasswordFlag, a.redis.sentinelPasswordFile)
 	if err != nil {
 		return nil, err
 	}
+
 	o := t.server
 	o.ContextTimeoutEnabled = true
 	o.DisableIdentity = true // saves each new connection a round trip
@@ -120,13 +127,16 @@ func (a *App) Connect() (*Server, error) {
 			o.DialTimeout = max(o.ReadTimeout, oneServerTimeout)
 		}
 	}
+
 	if o.ConnMaxIdleTime == 0 {
 		o.ConnMaxIdleTime = time.Minute // a firewall may drop idle connections, and each would cost a request
 	}
+
 	if t.topology != OneServer {
 		o.ReadTimeout = cmp.Or(o.ReadTimeout, serverTimeout)
 		o.WriteTimeout = cmp.Or(o.WriteTimeout, serverTimeout)
 	}
+
 	s.connections = newConnections(o.ConnMaxIdleTime)
 	switch t.topology {
 	case Cluster:
@@ -137,6 +147,7 @@ func (a *App) Connect() (*Server, error) {
 		o.Dialer = s.connections.track(redis.NewDialer(o))
 		s.Redis = redis.NewClient(o)
 	}
+
 	s.Conn = &Conn{goredisconn.New(s.Redis), o.ReadTimeout, s.sentinelConfig()}
 	return s, nil
 }
@@ -179,6 +190,7 @@ func (s *Server) newFailoverClient(o *redis.FailoverOptions) *redis.Client {
 		o.SentinelUsername, o.SentinelPassword = s.sentinelLogin.credentials()
 		return client
 	}
+
 	// go-redis has no provider of credentials for Sentinels. A name can be set only after the login.
 	o.ClientName, o.OnConnect = "", s.logInAtSentinel
 	return client
@@ -194,6 +206,7 @@ func (s *Server) logInAtSentinel(ctx context.Context, conn *redis.Conn) error {
 	case user == "":
 		return conn.Auth(ctx, password).Err()
 	}
+
 	return conn.AuthACL(ctx, user, password).Err()
 }
 
@@ -204,6 +217,7 @@ func (s *Server) dialer() dialFunc {
 	if config == nil {
 		return plain.DialContext
 	}
+
 	return (&tls.Dialer{NetDialer: plain, Config: config}).DialContext
 }
 
@@ -223,11 +237,13 @@ func (s *Server) Primaries(ctx context.Context) ([]*redis.Client, error) {
 	if !ok {
 		return []*redis.Client{s.Redis.(*redis.Client)}, nil
 	}
+
 	var mu sync.Mutex
 	var nodes []*redis.Client
 	err := cluster.ForEachMaster(ctx, func(_ context.Context, node *redis.Client) error {
 		mu.Lock()
 		defer mu.Unlock()
+
 		nodes = append(nodes, node)
 		return nil
 	})
@@ -235,6 +251,7 @@ func (s *Server) Primaries(ctx context.Context) ([]*redis.Client, error) {
 	if errors.As(err, &reply) {
 		err = lockkeeper.NewReplyError(reply.Error())
 	}
+
 	nodes = script.SlotOwners(nodes, func(key string) (*redis.Client, error) { return cluster.MasterForKey(ctx, key) })
 	slices.SortFunc(nodes, func(a, b *redis.Client) int { return cmp.Compare(a.Options().Addr, b.Options().Addr) })
 	return nodes, err
@@ -246,12 +263,14 @@ func (s *Server) Info(ctx context.Context, sections ...string) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
+
 	texts := make([]string, len(nodes))
 	for i, node := range nodes {
 		if texts[i], err = node.Info(ctx, sections...).Result(); err != nil {
 			return nil, err
 		}
 	}
+
 	return texts, nil
 }
 
@@ -262,12 +281,14 @@ func (s *Server) IsPart(ctx context.Context, prefix string) bool {
 	if s.topology != OneServer {
 		return false
 	}
+
 	for _, tag := range []string{"{a}", "{b}", "{c}"} {
 		_, err := s.Conn.Eval(ctx, "return 0", []string{prefix + tag}, nil)
 		if script.IsMoved(script.ErrorText(err)) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -275,6 +296,7 @@ func (s *Server) IsPart(ctx context.Context, prefix string) bool {
 func (s *Server) WarnOfPart(ctx context.Context, a *App) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // Redis may be away
 	defer cancel()
+
 	if s.IsPart(ctx, a.Prefix) {
 		a.Log.Warn("this server is a Redis Cluster node and holds only some of the keys: use --redis redis-cluster://" + s.Address)
 	}

@@ -40,6 +40,7 @@ func newConnections(poolIdleTime time.Duration) *connections {
 	if runtime.GOOS == "windows" { // there, go-redis has no other check
 		all.spareTime += max(poolIdleTime, 0)
 	}
+
 	return all
 }
 
@@ -51,14 +52,17 @@ func (all *connections) track(dial dialFunc) dialFunc {
 		if err != nil {
 			return nil, err
 		}
+
 		address = conn.RemoteAddr().String() // the URL and a cluster can have different names for one server
 		tracked := &trackedConn{Conn: conn, all: all, address: address, usedAt: time.Now()}
 		all.mu.Lock()
 		defer all.mu.Unlock()
+
 		all.open[address] = append(all.open[address], tracked)
 		if all.trim == nil && len(all.open[address]) > keptConnections {
 			all.trim = time.AfterFunc(all.spareTime, all.closeSpares)
 		}
+
 		return tracked, nil
 	}
 }
@@ -67,6 +71,7 @@ func (all *connections) track(dial dialFunc) dialFunc {
 func (all *connections) closeSpares() {
 	all.mu.Lock()
 	defer all.mu.Unlock()
+
 	all.trim = nil
 	for address, list := range all.open {
 		excess := len(list) - keptConnections
@@ -75,6 +80,7 @@ func (all *connections) closeSpares() {
 			if isClosed {
 				excess--
 			}
+
 			return isClosed
 		})
 		if excess > 0 && all.trim == nil {
@@ -86,6 +92,7 @@ func (all *connections) closeSpares() {
 func (all *connections) forget(conn *trackedConn) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
+
 	all.open[conn.address] = slices.DeleteFunc(all.open[conn.address], func(other *trackedConn) bool { return other == conn })
 	if len(all.open[conn.address]) == 0 {
 		delete(all.open, conn.address)
@@ -108,6 +115,7 @@ type trackedConn struct {
 func (c *trackedConn) noteUse(calls int) (isOpen bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.usedAt = time.Now()
 	c.calls += calls
 	return !c.isClosed
@@ -116,9 +124,11 @@ func (c *trackedConn) noteUse(calls int) (isOpen bool) {
 func (c *trackedConn) closeIfSpare() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.calls > 0 || time.Since(c.usedAt) < c.all.spareTime {
 		return false
 	}
+
 	c.isClosed = true
 	_ = c.Conn.Close() // nothing is on its way
 	return true
@@ -127,10 +137,12 @@ func (c *trackedConn) closeIfSpare() bool {
 func (c *trackedConn) Read(b []byte) (int, error) {
 	c.noteUse(1)
 	defer c.noteUse(-1)
+
 	n, err := c.Conn.Read(b)
 	if n > 0 && !c.all.hasAnswered.Load() && startsReply(b[0]) {
 		c.all.hasAnswered.Store(true)
 	}
+
 	return n, err
 }
 
@@ -140,6 +152,7 @@ func startsReply(first byte) bool { return strings.IndexByte("+-*%$:", first) >=
 func (c *trackedConn) Write(b []byte) (int, error) {
 	c.noteUse(1)
 	defer c.noteUse(-1)
+
 	return c.Conn.Write(b)
 }
 
@@ -153,9 +166,11 @@ func (c *trackedConn) SyscallConn() (syscall.RawConn, error) {
 	if !c.noteUse(0) {
 		return nil, net.ErrClosed
 	}
+
 	if socket, ok := c.Conn.(syscall.Conn); ok {
 		return socket.SyscallConn()
 	}
+
 	return hiddenSocket{}, nil
 }
 

@@ -26,11 +26,14 @@ func (a *App) OnConsole(ttl time.Duration, run func(*Console) error) error {
 		return err
 	}
 	defer s.Close()
+
 	locks, err := a.NewLocks(s.Conn, ttl)
 	if err != nil {
 		return err
 	}
+
 	defer func() { _ = locks.Close(context.Background()) }() // the client holds no lock
+
 	return run(&Console{App: a, Server: s, Locks: locks})
 }
 

@@ -20,8 +20,10 @@ func (s *Server) DescribeDatabases(ctx context.Context) string {
 			others = append(others, number)
 		}
 	}
+
 	if len(others) > 0 {
 		description += "; other databases with keys: " + strings.Join(others, ", ")
 	}
+
 	return description
 }

@@ -18,6 +18,7 @@ func (s *Server) WarnOfEviction(ctx context.Context, log *slog.Logger) {
 	if err != nil {
 		return
 	}
+
 	for _, info := range infos {
 		if eviction := flushstate.ParseEviction(info); eviction.MayLoseKeysWithTTL() {
 			log.Warn(flushstate.EvictionWarning, "redis", s.Address, "policy", eviction.Policy)

@@ -75,6 +75,7 @@ func (e codedError) Error() string {
 	if e.error == nil {
 		return fmt.Sprintf("exit code %d", e.code)
 	}
+
 	return e.error.Error()
 }
 
@@ -99,6 +100,7 @@ func ExitCode(err error) int {
 	case errors.As(err, &late):
 		return ExitTimeout
 	}
+
 	return ExitFailed
 }
 
@@ -106,6 +108,7 @@ func ExitCode(err error) int {
 // log.
 func (a *App) finish(err error) int {
 	defer a.Logs.Close()
+
 	var file *config.Errors
 	var coded codedError
 	inJSON := a.Log != nil && a.LogFormat == "json"
@@ -120,5 +123,6 @@ func (a *App) finish(err error) int {
 	default:
 		fmt.Fprintf(a.Logs, "lockkeeper: %s\n", plainText(strings.TrimPrefix(err.Error(), "lockkeeper: ")))
 	}
+
 	return ExitCode(err)
 }

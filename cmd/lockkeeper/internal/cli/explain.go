@@ -22,22 +22,27 @@ func (s *Server) Explain(err error) error {
 	if err == nil || errors.Is(err, lockkeeper.ErrInvalid) {
 		return err
 	}
+
 	var reply *lockkeeper.ReplyError
 	var wrong error
 	answered := false
 	if errors.As(err, &reply) && script.LacksCommand(reply.Message) || s.topology != OneServer {
 		wrong, answered = s.askHosts()
 	}
+
 	if wrong != nil {
 		return Unavailable(wrong)
 	}
+
 	if reply != nil {
 		var cause error = reply
 		if script.NeedsLogin(reply.Message) {
 			cause = bareReplyError{reply}
 		}
+
 		return Unavailable(fmt.Errorf("the Redis server at %s rejected the request: %w%s", s.Address, cause, s.remedy(reply)))
 	}
+
 	advice := cmp.Or(s.findMistake(err), s.question(err, answered))
 	return Unavailable(fmt.Errorf("no answer from Redis at %s: %w; %s", s.Address, NetworkError(err), advice))
 }
@@ -53,10 +58,12 @@ func (s *Server) NoAnswer(after time.Duration) error {
 	if advice := s.findMistake(context.DeadlineExceeded); advice != "" {
 		return Unavailable(fmt.Errorf("no answer from Redis at %s; %s", s.Address, advice))
 	}
+
 	answered := false
 	if s.topology != OneServer {
 		_, answered = s.askHosts()
 	}
+
 	return Unavailable(fmt.Errorf("no answer from Redis at %s within %s; %s", s.Address, after, s.question(context.DeadlineExceeded, answered)))
 }
 
@@ -72,6 +79,7 @@ func certificateAdvice(err error) string {
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return "the server's certificate is not trusted: specify its CA certificate with --" + caFlag + seeAlso
 	}
+
 	return ""
 }
 
@@ -98,6 +106,7 @@ func (s *Server) findMistake(err error) string {
 	case config == nil && s.connections.hasDialed.Load() && s.speaksTLS():
 		return "the server requires TLS: use rediss instead of redis in the URL"
 	}
+
 	return ""
 }
 
@@ -108,6 +117,7 @@ func (s *Server) shakeHands(config *tls.Config) error {
 	if err == nil {
 		_ = conn.Close() // an error of Close changes nothing
 	}
+
 	return err
 }
 
@@ -125,11 +135,14 @@ func (s *Server) answersPlain(command string) bool {
 	if err != nil {
 		return false
 	}
+
 	defer func() { _ = conn.Close() }() // an error of Close changes nothing
+
 	_ = conn.SetDeadline(time.Now().Add(max(s.server.ReadTimeout, serverTimeout)))
 	if _, err := fmt.Fprintf(conn, "*1\r\n$%d\r\n%s\r\n", len(command), command); err != nil {
 		return false
 	}
+
 	reply := make([]byte, 1)
 	_, err = io.ReadFull(conn, reply)
 	return err == nil && startsReply(reply[0])
@@ -145,10 +158,13 @@ func (s *Server) wantsCertificate(err error) bool {
 		if dialErr != nil {
 			return false
 		}
+
 		defer func() { _ = conn.Close() }() // an error of Close changes nothing
+
 		_ = conn.SetDeadline(time.Now().Add(serverTimeout))
 		_, err = conn.Read(make([]byte, 1))
 	}
+
 	return err != nil && strings.Contains(err.Error(), "certificate required")
 }
 
@@ -169,6 +185,7 @@ func (s *Server) question(err error, answered bool) string {
 	case late:
 		return "the server may be overloaded or blocked by a firewall"
 	}
+
 	return "check that Redis is running and that --redis is correct"
 }
 
@@ -198,6 +215,7 @@ func (s *Server) remedy(reply *lockkeeper.ReplyError) string {
 	case s.topology == Cluster && strings.Contains(reply.Message, "cluster support disabled"):
 		return "; it is not a cluster: use --redis " + s.otherURL(OneServer, s.server.Addr)
 	}
+
 	return ""
 }
 
@@ -207,5 +225,6 @@ func NetworkError(err error) error {
 	if errors.As(err, &op) {
 		return op
 	}
+
 	return err
 }

@@ -30,6 +30,7 @@ func (a *App) ReadFile(c *cobra.Command, what string) (name string, text []byte,
 	case name == "":
 		return "", nil, Usagef("no %s config file specified; use %s -f FILE", what, c.CommandPath())
 	}
+
 	text, err = a.ReadNamed("-f", name)
 	return name, text, err
 }
@@ -42,8 +43,10 @@ func (a *App) ReadNamed(flag, name string) (text []byte, err error) {
 	} else {
 		text, err = textfile.ReadAnyEncoding(name)
 	}
+
 	if err != nil {
 		return nil, Usagef("%s %s: %w", flag, name, err)
 	}
+
 	return text, nil
 }

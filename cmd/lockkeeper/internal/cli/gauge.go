@@ -33,6 +33,7 @@ func (a *App) NewGauge(what, unit string, quiet bool) *Gauge {
 	if !quiet {
 		g.screen = a.NewScreen(a.Stderr)
 	}
+
 	g.shown = g.began
 	return g
 }
@@ -43,20 +44,24 @@ func (g *Gauge) Report(done int, share float64, note string) {
 	if g.screen == nil {
 		return
 	}
+
 	now := g.now()
 	every := lineEvery
 	if g.screen.Live {
 		every = drawEvery
 	}
+
 	if now.Sub(g.shown) < every {
 		return
 	}
+
 	g.shown = now
 	line := g.line(done, share, note, now.Sub(g.began))
 	if g.screen.Live {
 		g.screen.Draw([]string{line})
 		return
 	}
+
 	_, _ = io.WriteString(g.screen.Out, line+"\n") // the work goes on without a progress line
 }
 
@@ -68,18 +73,23 @@ func (g *Gauge) line(done int, share float64, note string, took time.Duration) s
 		if g.screen.Live {
 			parts = append(parts, "["+strings.Repeat("#", full)+strings.Repeat(".", barWidth-full)+"]")
 		}
+
 		parts = append(parts, fmt.Sprintf("%3.0f%%", 100*share))
 	}
+
 	parts = append(parts, text.Thousands(done)+" "+g.unit)
 	if took > 0 {
 		parts = append(parts, text.Thousands(int(float64(done)/took.Seconds()))+"/s")
 	}
+
 	if share > 0 && share < 1 {
 		parts = append(parts, text.Duration(time.Duration(float64(took)*(1-share)/share))+" left")
 	}
+
 	if note != "" {
 		parts = append(parts, note)
 	}
+
 	return strings.Join(parts, "  ")
 }
 

@@ -42,6 +42,7 @@ func (f *LockFlags) check() error {
 	case f.FenceTTL != 0 && f.FenceTTL < time.Minute:
 		return Usagef("--%s %s: must be at least 1m", FenceTTLFlag, f.FenceTTL)
 	}
+
 	return nil
 }
 
@@ -51,13 +52,16 @@ func (a *App) LockConfig(conn lockkeeper.Conn, cfg lockkeeper.Config) lockkeeper
 	if cfg.Logger != nil {
 		cfg.Logger = WithoutLossWarnings(cfg.Logger)
 	}
+
 	cfg.Replicas, cfg.FailoverPause, cfg.FenceTTL = a.Locks.Replicas, a.Locks.FailoverPause, a.Locks.FenceTTL
 	if cfg.TTL == 0 && cfg.FailoverPause > 0 { // a TTL that the user has not chosen must not be in the way
 		cfg.TTL = min(lockkeeper.DefaultTTL, cfg.FailoverPause)
 	}
+
 	if conn, ok := conn.(interface{ sentinelConfig() *lockkeeper.Sentinel }); ok {
 		cfg.Sentinel = conn.sentinelConfig()
 	}
+
 	return cfg
 }
 

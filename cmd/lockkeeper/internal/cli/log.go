@@ -21,6 +21,7 @@ func (a *App) PlainLog(quiet bool) *slog.Logger {
 	case a.LogFormat != "text":
 		return a.Log
 	}
+
 	return slog.New(&plainHandler{level: a.Log.Handler(), mu: new(sync.Mutex), w: a.Logs})
 }
 
@@ -53,6 +54,7 @@ func (h *plainHandler) Handle(_ context.Context, r slog.Record) error {
 	for i, a := range attrs {
 		words[i] = a.Key + " " + readable(a.Value.Resolve())
 	}
+
 	prefix := "lockkeeper: "
 	if h.timed {
 		prefix = r.Time.Format("15:04:05 ")
@@ -60,12 +62,15 @@ func (h *plainHandler) Handle(_ context.Context, r slog.Record) error {
 			prefix += strings.ToLower(r.Level.String()) + ": "
 		}
 	}
+
 	line := prefix + strings.TrimPrefix(r.Message, "lockkeeper: ")
 	if len(words) > 0 {
 		line += " (" + strings.Join(words, ", ") + ")"
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	_, err := fmt.Fprintln(h.w, text.Line(line))
 	return err
 }
@@ -78,6 +83,7 @@ func readable(v slog.Value) string {
 	case slog.KindDuration:
 		return v.Duration().Round(time.Millisecond).String()
 	}
+
 	return v.String()
 }
 

@@ -19,5 +19,6 @@ func (f lossFilter) Handle(ctx context.Context, record slog.Record) error {
 			return nil
 		}
 	}
+
 	return f.Handler.Handle(ctx, record)
 }

@@ -20,9 +20,11 @@ func (a *App) manCommand() *cobra.Command {
 			if len(args) != 1 {
 				return Usagef("specify an output directory: lockkeeper man DIR")
 			}
+
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return err
 			}
+
 			return eachCommand(c.Root(), func(c *cobra.Command) error {
 				return os.WriteFile(filepath.Join(args[0], pageName(c)+".1"), []byte(page(c, thisBuild())), 0o644)
 			})
@@ -35,14 +37,17 @@ func eachCommand(c *cobra.Command, f func(*cobra.Command) error) error {
 	if err := f(c); err != nil {
 		return err
 	}
+
 	for _, sub := range c.Commands() {
 		if !sub.IsAvailableCommand() && !sub.IsAdditionalHelpTopicCommand() {
 			continue
 		}
+
 		if err := eachCommand(sub, f); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -62,16 +67,19 @@ func page(c *cobra.Command, b build) string {
 			usage = c.UseLine() + "\n" + usage
 		}
 	}
+
 	verbatim(&p, "SYNOPSIS", usage)
 	p.WriteString(".SH DESCRIPTION\n")
 	prose(&p, c.Long)
 	if c.HasExample() {
 		verbatim(&p, "EXAMPLES", c.Example)
 	}
+
 	var related []string
 	if c.HasParent() {
 		related = append(related, pageName(c.Parent()))
 	}
+
 	if c.HasAvailableSubCommands() {
 		p.WriteString(".SH COMMANDS\n")
 		for _, sub := range c.Commands() {
@@ -81,6 +89,7 @@ func page(c *cobra.Command, b build) string {
 			}
 		}
 	}
+
 	for _, flags := range []struct {
 		title string
 		set   *pflag.FlagSet
@@ -89,9 +98,11 @@ func page(c *cobra.Command, b build) string {
 			verbatim(&p, flags.title, flags.set.FlagUsagesWrapped(72))
 		}
 	}
+
 	if len(related) > 0 {
 		fmt.Fprintf(&p, ".SH SEE ALSO\n%s(1)\n", roff(strings.Join(related, "(1), ")))
 	}
+
 	return p.String()
 }
 
@@ -109,12 +120,15 @@ func prose(p *strings.Builder, text string) {
 			p.WriteString(".PP\n")
 			continue
 		}
+
 		if keep := line[0] == ' '; keep != kept {
 			kept = keep
 			p.WriteString(map[bool]string{true: ".nf\n", false: ".fi\n"}[keep])
 		}
+
 		p.WriteString(roff(line) + "\n")
 	}
+
 	if kept {
 		p.WriteString(".fi\n")
 	}
@@ -126,5 +140,6 @@ func roff(text string) string {
 	if strings.HasPrefix(text, ".") || strings.HasPrefix(text, "'") {
 		return `\&` + text
 	}
+
 	return text
 }

@@ -66,6 +66,7 @@ func (c *WatchedConn) Command(ctx context.Context, name, key string, args ...str
 func (c *WatchedConn) Does(what string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.doing = what
 }
 
@@ -74,12 +75,14 @@ func (c *WatchedConn) Does(what string) {
 func (c *WatchedConn) Ready() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case !c.since.IsZero() && c.back.IsZero():
 		return fmt.Errorf("no usable answer from Redis since %s", c.since.UTC().Format(time.RFC3339))
 	case !c.answered:
 		return errors.New("no answer from Redis yet")
 	}
+
 	return nil
 }
 
@@ -90,6 +93,7 @@ func (c *WatchedConn) refused(err error) error {
 	if c.server.topology == OneServer && errors.As(err, &reply) && script.IsMoved(reply.Message) {
 		return &lockkeeper.ReplyError{Code: "ERR", Message: reply.Message}
 	}
+
 	return err
 }
 
@@ -98,16 +102,20 @@ func (c *WatchedConn) heard(sent time.Time, err error) error {
 	if errors.Is(err, context.Canceled) {
 		return err // this program ended the request
 	}
+
 	down := err != nil
 	var reply *lockkeeper.ReplyError
 	if errors.As(err, &reply) {
 		down = serverTrouble(reply.Code)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.since.IsZero() && errors.Is(err, context.DeadlineExceeded) && errors.Is(err, breaker.ErrSilent) {
 		return err // the request before this one shows whether the link is dead or only slow
 	}
+
 	now := time.Now()
 	c.answered = c.answered || !down
 	if down {
@@ -116,6 +124,7 @@ func (c *WatchedConn) heard(sent time.Time, err error) error {
 			c.since = sent
 		}
 	}
+
 	switch {
 	case !down && !c.since.IsZero() && c.back.IsZero():
 		c.back = now
@@ -126,6 +135,7 @@ func (c *WatchedConn) heard(sent time.Time, err error) error {
 			c.since = sent
 			doing = cmp.Or(c.doing, doing)
 		}
+
 		c.told = now
 		details := []any{"redis", c.server.Address, "error", NetworkError(err)}
 		if reply == nil {
@@ -133,8 +143,10 @@ func (c *WatchedConn) heard(sent time.Time, err error) error {
 				details = append(details, "advice", advice)
 			}
 		}
+
 		c.log.Warn("Redis is not serving requests; "+doing, details...)
 	}
+
 	return err
 }
 
@@ -142,6 +154,7 @@ func (c *WatchedConn) heard(sent time.Time, err error) error {
 func (c *WatchedConn) calm(back time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.back.Equal(back) {
 		c.log.Info("Redis answers again", "redis", c.server.Address, "after", back.Sub(c.since).Round(time.Millisecond))
 		c.since, c.told, c.back = time.Time{}, time.Time{}, time.Time{}
@@ -153,6 +166,7 @@ func (c *WatchedConn) pause() time.Duration {
 	if c.told.Sub(c.since) < tellOften {
 		return tellEvery
 	}
+
 	return tellSeldom
 }
 
@@ -162,5 +176,6 @@ func serverTrouble(code string) bool {
 	case "LOADING", "MASTERDOWN", "READONLY", "BUSY", "OOM", "MISCONF", "NOREPLICAS", "CLUSTERDOWN", "MOVED":
 		return true
 	}
+
 	return false
 }

@@ -78,6 +78,7 @@ func (o *Outlet) add(p piece) bool {
 // pass passes pieces on until the outlet is closed and empty.
 func (o *Outlet) pass() {
 	defer close(o.done)
+
 	for {
 		select {
 		case p := <-o.pieces:
@@ -95,9 +96,11 @@ func (o *Outlet) show(p piece) {
 	if p.ofCommand {
 		<-o.room
 	}
+
 	if len(o.pieces) > 0 { // the dropped pieces came after the waiting ones
 		return
 	}
+
 	if n := o.dropped.Swap(0); n > 0 {
 		o.tell(n)
 	}
@@ -127,6 +130,7 @@ func (p *patient) Write(b []byte) (int, error) {
 	} else if !p.add(piece{b, true}) {
 		<-p.room
 	}
+
 	return len(b), nil
 }
 
@@ -143,11 +147,14 @@ func (p *patient) hasRoom() bool {
 		return true
 	default:
 	}
+
 	if p.left <= 0 {
 		return false
 	}
+
 	began := time.Now()
 	defer func() { p.left -= time.Since(began) }()
+
 	select {
 	case p.room <- struct{}{}:
 		return true

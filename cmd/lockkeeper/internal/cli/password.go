@@ -24,6 +24,7 @@ func OpenPasswordFile(setting, name string) (*PasswordFile, error) {
 	case password == "":
 		return nil, Usagef("%s %s: the file is empty", setting, name)
 	}
+
 	return &PasswordFile{name: name, last: password}, nil
 }
 
@@ -32,14 +33,17 @@ func OpenPasswordFile(setting, name string) (*PasswordFile, error) {
 func (f *PasswordFile) Password() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	info, err := os.Stat(f.name)
 	if err != nil || !info.Mode().IsRegular() {
 		return f.last
 	}
+
 	password, err := textfile.ReadPassword(f.name)
 	if err == nil && password != "" {
 		f.last = password
 	}
+
 	return f.last
 }
 
@@ -54,6 +58,7 @@ func newLogin(user, password, flag, file string) (login, error) {
 	if file == "" {
 		return login{user: user, password: password}, nil
 	}
+
 	opened, err := OpenPasswordFile("--"+flag, file)
 	return login{user: user, file: opened}, err
 }
@@ -63,5 +68,6 @@ func (l login) credentials() (user, password string) {
 	if l.file == nil {
 		return l.user, l.password
 	}
+
 	return l.user, l.file.Password()
 }

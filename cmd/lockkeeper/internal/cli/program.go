@@ -36,6 +36,7 @@ func (p Program) Main() int {
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP; but SIGINT counts even if a script's & has it ignored
 		ends = append(ends, syscall.SIGHUP)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), ends...)
 	// A second signal ends the process at once. But supervisors and shells send one signal twice, to the
 	// process and to its group, so it must come at least a second later.
@@ -50,6 +51,7 @@ func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout
 	if p.Clock != nil {
 		a.Clock = p.Clock
 	}
+
 	root := p.rootCommand(a)
 	root.SetArgs(args)
 	root.SetIn(stdin)

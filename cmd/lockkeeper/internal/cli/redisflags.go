@@ -74,9 +74,11 @@ func (a *App) Environment() (lines []string) {
 	for _, flag := range a.redis.besidesURL() {
 		env[variableName("lockkeeper "+flag.name)] = flag.value
 	}
+
 	for name, value := range env {
 		lines = append(lines, name+"="+value)
 	}
+
 	return lines
 }
 
@@ -96,8 +98,10 @@ func (f *redisFlags) setTLS(t *target) error {
 					flag.name, strings.Replace(forms[t.topology], "redis", "rediss", 1))
 			}
 		}
+
 		return nil
 	}
+
 	config.MinVersion = tls.VersionTLS12
 	config.ServerName = cmp.Or(f.certName, config.ServerName)
 	if f.caFile != "" {
@@ -105,6 +109,7 @@ func (f *redisFlags) setTLS(t *target) error {
 		if err != nil {
 			return Usagef("--%s %s: %w", caFlag, f.caFile, err)
 		}
+
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(text) {
 			return Usagef("--%s: %s contains no PEM certificate (-----BEGIN CERTIFICATE-----)", caFlag, f.caFile)
@@ -114,15 +119,19 @@ func (f *redisFlags) setTLS(t *target) error {
 		// it on a busy host. If loading fails, RootCAs stays nil and the handshake reports the error.
 		config.RootCAs, _ = x509.SystemCertPool()
 	}
+
 	if f.certFile == "" {
 		if f.keyFile != "" {
 			return Usagef("--%s requires --%s", keyFlag, certFlag)
 		}
+
 		return nil
 	}
+
 	if _, err := f.clientCertificate(nil); err != nil {
 		return Usagef("%w", err)
 	}
+
 	config.GetClientCertificate = f.clientCertificate // read again for each connection: a process can outlive its certificate
 	return nil
 }
@@ -139,15 +148,18 @@ func ReadCertificate(certFlag, certFile, keyFlag, keyFile string) (*tls.Certific
 	if err != nil {
 		return nil, fmt.Errorf("--%s %s: %w", certFlag, certFile, err)
 	}
+
 	key := certificate
 	if keyFile != "" {
 		if key, err = textfile.ReadAnyEncoding(keyFile); err != nil {
 			return nil, fmt.Errorf("--%s %s: %w", keyFlag, keyFile, err)
 		}
 	}
+
 	pair, err := tls.X509KeyPair(certificate, key)
 	if err != nil {
 		return nil, fmt.Errorf("--%s and --%s: %w", certFlag, keyFlag, err)
 	}
+
 	return &pair, nil
 }

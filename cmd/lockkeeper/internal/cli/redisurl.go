@@ -73,17 +73,21 @@ func (t *target) String() string {
 	if t.server.DB != 0 {
 		db = "/" + strconv.Itoa(t.server.DB)
 	}
+
 	if t.topology == OneServer {
 		return t.server.Addr + db
 	}
+
 	scheme := "redis-"
 	if t.server.TLSConfig != nil {
 		scheme = "rediss-"
 	}
+
 	text := scheme + string(t.topology) + "://" + strings.Join(t.hosts, ",")
 	if t.topology == Sentinel {
 		text += "/" + url.PathEscape(t.primary)
 	}
+
 	return text + db
 }
 
@@ -94,6 +98,7 @@ func readScheme(scheme string) (Topology, string) {
 	if name == string(Sentinel) || name == string(Cluster) {
 		name = "redis-" + name
 	}
+
 	base, kind, several := strings.Cut(name, "-")
 	switch {
 	case !several && slices.Contains([]string{"redis", "rediss", "unix"}, base):
@@ -101,6 +106,7 @@ func readScheme(scheme string) (Topology, string) {
 	case (base == "redis" || base == "rediss") && (kind == string(Sentinel) || kind == string(Cluster)):
 		return Topology(kind), base
 	}
+
 	return "", ""
 }
 
@@ -114,6 +120,7 @@ func parseRedis(urls []string) (*target, error) {
 	case len(urls) > 1:
 		return nil, errSeveral
 	}
+
 	scheme, rest, _ := strings.Cut(text, "://")
 	topology, base := readScheme(scheme)
 	switch {
@@ -128,8 +135,10 @@ func parseRedis(urls []string) (*target, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		return &target{topology: topology, hosts: []string{options.Addr}, server: options}, nil
 	}
+
 	return parseHosts(topology, base, rest)
 }
 
@@ -143,35 +152,43 @@ func parseHosts(topology Topology, base, rest string) (*target, error) {
 	if end := strings.IndexAny(rest, "/?#"); end >= 0 {
 		authority, tail = rest[:end], rest[end:]
 	}
+
 	at := strings.LastIndexByte(authority, '@') + 1
 	port := serverPort
 	if topology == Sentinel {
 		port = sentinelPort
 	}
+
 	for host := range strings.SplitSeq(authority[at:], ",") {
 		address, ok := hostPort(strings.TrimSpace(host), port)
 		if !ok {
 			return nil, unreadable(topology)
 		}
+
 		t.hosts = append(t.hosts, address)
 	}
+
 	u, err := url.Parse(base + "://" + authority[:at] + "host" + tail)
 	if err != nil || strings.Contains(u.Path, "@") || u.Fragment != "" { // the password is not escaped
 		return nil, unreadable(topology)
 	}
+
 	if topology == Sentinel {
 		if t.primary = takePrimary(u); t.primary == "" {
 			return nil, Usagef("the Sentinel URL is missing the primary's name, such as mymaster; use %s", forms[topology])
 		}
 	}
+
 	t.server, err = parseOptions(topology, u.String())
 	if err != nil {
 		return nil, err
 	}
+
 	t.server.Addr = t.hosts[0]
 	if t.server.TLSConfig != nil {
 		t.server.TLSConfig.ServerName = "" // each host has a name of its own
 	}
+
 	return t, nil
 }
 
@@ -181,6 +198,7 @@ func hostPort(host, port string) (string, bool) {
 	if err != nil || u.Host != host || u.Hostname() == "" {
 		return "", false
 	}
+
 	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)), true
 }
 
@@ -198,6 +216,7 @@ func takePrimary(u *url.URL) string {
 			return name
 		}
 	}
+
 	name, db, _ := strings.Cut(strings.TrimPrefix(u.Path, "/"), "/")
 	u.Path, u.RawPath = "/"+db, ""
 	return name
@@ -208,15 +227,18 @@ func parseOptions(topology Topology, rawURL string) (*redis.Options, error) {
 	if hasTruncatedPassword(rawURL) {
 		return nil, unreadable(topology)
 	}
+
 	options, err := redis.ParseURL(rawURL)
 	if err == nil {
 		// The oldest go-redis in go.mod doubles the brackets of an IPv6 address without a port.
 		options.Addr = strings.NewReplacer("[[", "[", "]]", "]").Replace(options.Addr)
 		return options, nil
 	}
+
 	if value := badValue.FindStringSubmatch(err.Error()); value != nil {
 		return nil, Usagef("the option %s in the Redis URL must be a %s", value[1], value[2])
 	}
+
 	_, names, unknown := strings.Cut(err.Error(), "unexpected option: ")
 	_, query, _ := strings.Cut(rawURL, "?")
 	switch {
@@ -230,6 +252,7 @@ func parseOptions(topology Topology, rawURL string) (*redis.Options, error) {
 	case unknown:
 		return nil, Usagef("the Redis URL has an unknown option after the ?: %s", text.Line(names))
 	}
+
 	return nil, unreadable(topology)
 }
 
@@ -240,6 +263,7 @@ func hasTruncatedPassword(rawURL string) bool {
 	if strings.Contains(fragment, "@") {
 		return true
 	}
+
 	_, query, _ := strings.Cut(rest, "?")
 	_, err := url.ParseQuery(query)
 	return err != nil && strings.Contains(query, "@")
@@ -260,11 +284,14 @@ func FormatURL(kind Topology, address string, config *tls.Config) string {
 	if config != nil {
 		scheme = "rediss"
 	}
+
 	if kind != OneServer {
 		scheme += "-" + string(kind)
 	}
+
 	if config != nil && config.InsecureSkipVerify {
 		return scheme + "://" + address + "?skip_verify=true"
 	}
+
 	return scheme + "://" + address
 }

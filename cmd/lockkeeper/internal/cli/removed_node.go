@@ -17,9 +17,11 @@ func (skipRemovedNode) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 		if err := next(ctx, cmd); err != nil {
 			return err
 		}
+
 		if isEmptyLayout(cmd) {
 			return noSlotsError{}
 		}
+
 		return nil
 	}
 }
@@ -33,6 +35,7 @@ func isEmptyLayout(cmd redis.Cmder) bool {
 	case *redis.ClusterShardsCmd:
 		return !slices.ContainsFunc(cmd.Val(), func(shard redis.ClusterShard) bool { return len(shard.Slots) > 0 })
 	}
+
 	return false
 }
 

@@ -36,10 +36,12 @@ func (r *Retrier) Do(ctx context.Context, read func() error) error {
 			if r.trouble != nil {
 				r.trouble, r.back = nil, time.Now()
 			}
+
 			return err
 		case !isSameOutage:
 			r.console.Remark("waiting for Redis: %v", err)
 		}
+
 		r.trouble = err
 		if err := Sleep(ctx, PollInterval); err != nil {
 			return err
@@ -62,6 +64,7 @@ func IsTransient(err error) bool {
 	if errors.As(err, &reply) {
 		return reply.Transient()
 	}
+
 	return IsUnavailable(err)
 }
 
@@ -75,5 +78,6 @@ func (s *Server) isSetUpWrong(err error) bool {
 	case errors.As(err, &ofSentinel):
 		return !lockkeeper.NewReplyError(ofSentinel.Error()).Transient()
 	}
+
 	return errors.As(err, new(*tls.CertificateVerificationError))
 }

@@ -33,6 +33,7 @@ func (a *App) NewScreen(w io.Writer) *Screen {
 	if !ok || !term.IsTerminal(int(file.Fd())) || a.Env["TERM"] == "dumb" {
 		return s
 	}
+
 	s.Live, s.Color = true, a.Env["NO_COLOR"] == ""
 	s.Size = func() (int, int) { return terminalSize(file) }
 	return s
@@ -43,6 +44,7 @@ func terminalSize(file *os.File) (width, height int) {
 	if err != nil || width <= 0 || height <= 0 {
 		return 80, 24
 	}
+
 	return width, height
 }
 
@@ -51,6 +53,7 @@ func terminalWidth(w io.Writer) int {
 	if !isTerminal(w) {
 		return 0
 	}
+
 	width, _ := terminalSize(w.(*os.File))
 	return width
 }
@@ -67,12 +70,14 @@ func (s *Screen) Draw(lines []string) {
 	if s.drawn > 0 {
 		fmt.Fprintf(&out, "\x1b[%dA", s.drawn)
 	}
+
 	width, height := s.Size()
 	width, height = max(20, width-1), max(2, height-1)
 	lines = lines[:min(len(lines), height)]
 	for _, line := range lines {
 		out.WriteString("\r\x1b[K" + cutPainted(line, width) + "\n")
 	}
+
 	out.WriteString("\x1b[J") // the last frame may have had more lines
 	s.drawn = len(lines)
 	_, _ = io.WriteString(s.Out, out.String()) // the program goes on without its terminal
@@ -83,6 +88,7 @@ func (s *Screen) Paint(color, line string) string {
 	if !s.Color || color == "" {
 		return line
 	}
+
 	return color + line + uncoloured
 }
 
@@ -93,10 +99,12 @@ func cutPainted(line string, width int) string {
 		end := strings.IndexByte(line, 'm') + 1
 		color, line = line[:end], strings.TrimSuffix(line[end:], uncoloured)
 	}
+
 	line = cutEnd(line, width)
 	if color == "" {
 		return line
 	}
+
 	return color + line + uncoloured
 }
 
@@ -140,14 +148,17 @@ func (a *App) Confirm(ctx context.Context, question, flag string) error {
 	if !ok || !term.IsTerminal(int(file.Fd())) {
 		return Usagef("%s Can't prompt without a terminal; to confirm, add %s", question, flag)
 	}
+
 	fmt.Fprintf(a.Stderr, "%s [y/N] ", question)
 	answer, err := readLine(ctx, file)
 	if err != nil && answer == "" {
 		return Usagef("no answer; nothing was changed")
 	}
+
 	switch strings.ToLower(strings.TrimSpace(answer)) {
 	case "y", "yes":
 		return nil
 	}
+
 	return fmt.Errorf("nothing was changed")
 }

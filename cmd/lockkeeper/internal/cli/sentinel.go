@@ -21,6 +21,7 @@ func (s *Server) Sentinels() (addresses []string, primary string) {
 	if s.topology != Sentinel {
 		return nil, ""
 	}
+
 	return s.hosts, s.primary
 }
 
@@ -32,6 +33,7 @@ func (s *Server) sentinelConfig() *lockkeeper.Sentinel {
 	if s.topology != Sentinel {
 		return nil
 	}
+
 	return &lockkeeper.Sentinel{
 		Name: s.primary, Addrs: s.hosts, CredentialsProvider: s.sentinelLogin.credentials, Dial: s.dialer(),
 	}
@@ -50,6 +52,7 @@ func (s *Server) ask(address string, as login, ask func(*redis.SentinelClient) e
 		DialTimeout: s.sentinelDialTimeout, ReadTimeout: s.sentinelTimeout, WriteTimeout: s.sentinelTimeout,
 	})
 	defer client.Close()
+
 	return ask(client)
 }
 
@@ -62,12 +65,14 @@ func (s *Server) primaryAddress() string {
 			if len(parts) == 2 {
 				address = net.JoinHostPort(parts[0], parts[1])
 			}
+
 			return err
 		})
 		if err == nil {
 			break
 		}
 	}
+
 	return address
 }
 
@@ -76,6 +81,7 @@ func (s *Server) WrongURL() error {
 	if s.topology == OneServer {
 		return nil
 	}
+
 	wrong, _ := s.askHosts()
 	return wrong
 }
@@ -87,11 +93,13 @@ func (s *Server) askHosts() (wrong error, answered bool) {
 	if s.topology == Sentinel {
 		ask = s.askForPrimary
 	}
+
 	for _, address := range s.hosts {
 		if wrong, answered = ask(address); answered {
 			break
 		}
 	}
+
 	return wrong, answered
 }
 
@@ -103,6 +111,7 @@ func (s *Server) askForPrimary(address string) (wrong error, answered bool) {
 		if errors.Is(err, redis.Nil) {
 			known = primariesIn(info(c, "sentinel"))
 		}
+
 		return err
 	})
 	var reply redis.Error
@@ -112,6 +121,7 @@ func (s *Server) askForPrimary(address string) (wrong error, answered bool) {
 		if len(known) > 0 {
 			what += "; it monitors " + strings.Join(known, ", ")
 		}
+
 		return errors.New(what), true
 	case errors.As(err, &reply) && script.LacksCommand(reply.Error()):
 		kind := OneServer
@@ -119,12 +129,14 @@ func (s *Server) askForPrimary(address string) (wrong error, answered bool) {
 			if strings.Contains(info(c, "cluster"), "cluster_enabled:1") {
 				kind = Cluster
 			}
+
 			return nil
 		})
 		return fmt.Errorf("%s is a Redis server, not a Sentinel: use --redis %s", address, s.otherURL(kind, address)), true
 	case errors.As(err, &reply):
 		return fmt.Errorf("the Sentinel at %s rejected the request: %w; Sentinels have their own credentials: check %s and --redis-sentinel-user", address, reply, envSentinelPassword), true
 	}
+
 	return nil, err == nil
 }
 
@@ -135,10 +147,12 @@ func (s *Server) askServer(address string) (wrong error, answered bool) {
 		if !strings.Contains(text, "sentinel_masters:") {
 			return c.Ping(context.Background()).Err()
 		}
+
 		name := "NAME"
 		if known := primariesIn(text); len(known) == 1 {
 			name = url.PathEscape(known[0])
 		}
+
 		wrong = fmt.Errorf("%s is a Sentinel: use --redis %s", address, s.otherURL(Sentinel, address+"/"+name))
 		return nil
 	})
@@ -166,5 +180,6 @@ func primariesIn(info string) (names []string) {
 			names = append(names, text.Line(name))
 		}
 	}
+
 	return names
 }

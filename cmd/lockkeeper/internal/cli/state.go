@@ -13,5 +13,6 @@ func CheckReason(reason string) error {
 	case len(reason) > maxReason:
 		return Usagef("--reason is too long: %d bytes, and the limit is %d", len(reason), maxReason)
 	}
+
 	return nil
 }

@@ -27,9 +27,11 @@ func (t *Table) Lines(rows [][]string) []string {
 			cells[i] = text.Line(cells[i])
 		}
 	}
+
 	if t.widths == nil {
 		t.widths = Widths(rows)
 	}
+
 	lines := make([]string, len(rows))
 	for i, cells := range rows {
 		var line strings.Builder
@@ -39,8 +41,10 @@ func (t *Table) Lines(rows [][]string) []string {
 			over = max(0, 1-gap)
 			line.WriteString(cell + strings.Repeat(" ", max(1, gap)))
 		}
+
 		lines[i] = strings.TrimRight(line.String(), " ")
 	}
+
 	return lines
 }
 
@@ -51,9 +55,11 @@ func Widths(rows [][]string) (widths []int) {
 			if i == len(widths) {
 				widths = append(widths, 0)
 			}
+
 			widths[i] = max(widths[i], TextWidth(cell))
 		}
 	}
+
 	return widths
 }
 
@@ -65,15 +71,18 @@ func wrapRow(row string, width int) []string {
 	if last < 0 || strings.TrimLeft(row[:last], " ") == "" {
 		return []string{row}
 	}
+
 	indent := strings.Repeat(" ", TextWidth(row[:last])+2)
 	for least := last + 2; TextWidth(row) > width; least = len(indent) {
 		end := strings.LastIndexByte(cutEnd(row, width+1), ' ')
 		if end <= least { // a word that is too long for any line
 			break
 		}
+
 		lines = append(lines, strings.TrimRight(row[:end], " "))
 		row = indent + strings.TrimLeft(row[end:], " ")
 	}
+
 	return append(lines, row)
 }
 
@@ -83,6 +92,7 @@ func TextWidth(text string) int {
 	for _, r := range text {
 		columns += columnsOf(r)
 	}
+
 	return columns
 }
 
@@ -93,10 +103,12 @@ func columnsOf(r rune) int {
 	case unicode.In(r, unicode.Mn, unicode.Me, unicode.Cf), r >= 0x1160 && r <= 0x11ff: // accents, joiners, and the rest of a Korean syllable
 		return 0
 	}
+
 	switch width.LookupRune(r).Kind() {
 	case width.EastAsianWide, width.EastAsianFullwidth:
 		return 2
 	}
+
 	return 1
 }
 
@@ -107,6 +119,7 @@ func cutEnd(text string, columns int) string {
 			return text[:i]
 		}
 	}
+
 	return text
 }
 
@@ -117,8 +130,10 @@ func cutBegin(text string, columns int) string {
 		if over <= 0 && columnsOf(r) > 0 { // an accent stays with its letter
 			return text[i:]
 		}
+
 		over -= columnsOf(r)
 	}
+
 	return ""
 }
 
@@ -128,6 +143,7 @@ func CutMiddle(text string, columns int) string {
 	if TextWidth(text) <= columns {
 		return text
 	}
+
 	head := (columns - len(gap) + 1) / 2
 	return cutEnd(text, head) + gap + cutBegin(text, columns-len(gap)-head)
 }

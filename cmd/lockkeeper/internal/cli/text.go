@@ -22,6 +22,7 @@ func Indent(output string) (lines []string) {
 	for line := range strings.Lines(output) {
 		lines = append(lines, "    "+text.Line(strings.TrimRight(line, "\n")))
 	}
+
 	return lines
 }
 
@@ -47,6 +48,7 @@ func (w plainJSON) Write(text []byte) (int, error) {
 	if _, err := w.Writer.Write(EscapeJSON(text)); err != nil {
 		return 0, err
 	}
+
 	return len(text), nil
 }
 
@@ -56,16 +58,19 @@ func EscapeJSON(text []byte) []byte {
 	if !bytes.ContainsFunc(text, isHidden) {
 		return text
 	}
+
 	var escaped []byte
 	for _, r := range string(text) {
 		if !isHidden(r) {
 			escaped = utf8.AppendRune(escaped, r)
 			continue
 		}
+
 		for _, unit := range utf16.AppendRune(nil, r) {
 			escaped = fmt.Appendf(escaped, `\u%04x`, unit)
 		}
 	}
+
 	return escaped
 }
 
@@ -77,8 +82,10 @@ func PrintLines(w io.Writer, lines []string) error {
 		for _, line := range lines {
 			fitted = append(fitted, wrapRow(line, width)...)
 		}
+
 		lines = fitted
 	}
+
 	_, err := io.WriteString(w, plainText(strings.Join(lines, "\n"))+"\n")
 	return err
 }
@@ -94,6 +101,7 @@ func FormatTime(t time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
+
 	return t.UTC().Format(time.RFC3339)
 }
 
@@ -103,6 +111,7 @@ func plainText(output string) string {
 	for i := range lines {
 		lines[i] = text.Line(lines[i])
 	}
+
 	return strings.Join(lines, "\n")
 }
 
@@ -114,34 +123,42 @@ func (s *Server) CLILine(words ...string) string {
 	if s.topology == Cluster {
 		line = append(line, "-c")
 	}
+
 	address := o.Addr
 	if s.topology == Sentinel {
 		address = s.primaryAddress()
 	}
+
 	if host, port, err := net.SplitHostPort(address); o.Network != "unix" && err == nil {
 		line = append(line, "-h", host, "-p", port)
 	} else {
 		line = append(line, "-s", address)
 	}
+
 	if o.DB != 0 {
 		line = append(line, "-n", strconv.Itoa(o.DB))
 	}
+
 	if o.TLSConfig != nil {
 		line = append(line, "--tls")
 		if o.TLSConfig.InsecureSkipVerify {
 			line = append(line, "--insecure")
 		}
+
 		for _, file := range []struct{ option, name string }{{"--cacert", s.flags.caFile}, {"--cert", s.flags.certFile}, {"--key", cmp.Or(s.flags.keyFile, s.flags.certFile)}} {
 			if file.name != "" {
 				line = append(line, file.option, file.name)
 			}
 		}
 	}
+
 	if o.Username != "" {
 		line = append(line, "--user", o.Username)
 	}
+
 	if o.Password != "" {
 		line = append(line, "--askpass")
 	}
+
 	return text.ShellLine(append(line, words...))
 }

@@ -48,9 +48,11 @@ func printHelp(c *cobra.Command, _ []string) {
 	for _, name := range rareFlags {
 		c.Root().PersistentFlags().Lookup(name).Hidden = c.HasParent()
 	}
+
 	for _, name := range []string{ReplicasFlag, FailoverPauseFlag, FenceTTLFlag} { // shown for the commands that hold locks
 		c.Root().PersistentFlags().Lookup(name).Hidden = c.HasParent() && c.Name() != "run"
 	}
+
 	purpose, details, _ := strings.Cut(cmp.Or(c.Long, c.Short), "\n\n")
 	page := struct {
 		*cobra.Command
@@ -91,9 +93,11 @@ func explainHelp(root *cobra.Command) {
 		if err == nil && found.HasSubCommands() {
 			err = found.ValidateArgs(rest)
 		}
+
 		if err != nil {
 			return err
 		}
+
 		return found.Help()
 	}
 }
@@ -105,6 +109,7 @@ func commandsWithFlag(group *cobra.Command, err error) (names []string, flag str
 	if !errors.As(err, &unknown) {
 		return nil, ""
 	}
+
 	name := unknown.GetSpecifiedName()
 	for _, c := range group.Commands() {
 		if unknown.GetSpecifiedShortnames() == "" && c.Flags().Lookup(name) != nil {
@@ -113,6 +118,7 @@ func commandsWithFlag(group *cobra.Command, err error) (names []string, flag str
 			names, flag = append(names, c.Name()), "-"+name
 		}
 	}
+
 	return names, flag
 }
 
@@ -123,6 +129,7 @@ func similarFlag(c *cobra.Command, err error) string {
 	if !errors.As(err, &unknown) {
 		return ""
 	}
+
 	name, _, _ := strings.Cut(cmp.Or(unknown.GetSpecifiedShortnames(), unknown.GetSpecifiedName()), "=")
 	var known []string
 	c.Flags().VisitAll(func(flag *pflag.Flag) {
@@ -149,6 +156,7 @@ func withUnits(err error) error {
 	if errors.As(err, &wrong) && wrong.GetFlag().Value.Type() == "duration" {
 		return fmt.Errorf("--%s %q: expected a duration such as 5s, 10m or 1h", wrong.GetFlag().Name, wrong.GetValue())
 	}
+
 	return err
 }
 
@@ -161,6 +169,7 @@ func (a *App) takeEnvironment(c *cobra.Command) (err error) {
 			if err != nil || !set || flag.Changed || value == "" && flag.Name != "prefix" {
 				return
 			}
+
 			if wrong := flags.Set(flag.Name, value); wrong != nil {
 				err = Usagef("%s: %w", Variable(of, flag), withUnits(wrong))
 			}
@@ -193,6 +202,7 @@ shell's completion directory. For bash, the bash-completion package is required.
 			if len(args) != 1 || shells[args[0]] == nil {
 				return Usagef("specify a shell: lockkeeper completion bash, zsh, fish or powershell")
 			}
+
 			return nil
 		},
 		RunE: func(c *cobra.Command, args []string) error { return shells[args[0]](c.Root()) },

@@ -48,6 +48,7 @@ func (a *App) versionCommand() *cobra.Command {
 			if asJSON {
 				return PrintJSON(a.Stdout, b)
 			}
+
 			_, err := fmt.Fprintln(a.Stdout, "lockkeeper "+b.String())
 			return err
 		},
@@ -71,15 +72,18 @@ func buildOf(stamp string, info *debug.BuildInfo, archived string) build {
 		b.Changed = strings.HasSuffix(b.Version, "-dirty")
 		return b
 	}
+
 	if info != nil {
 		b.read(info)
 	}
+
 	if facts := strings.Fields(archived); b.Version == "devel" && len(facts) >= 2 && facts[0] != "$Format:%H" {
 		b.Version, b.Commit, b.Date = facts[0][:12], facts[0], facts[1]
 		if len(facts) == 3 { // there is a tag
 			b.Version = facts[2]
 		}
 	}
+
 	return b
 }
 
@@ -89,12 +93,14 @@ func (b *build) read(info *debug.BuildInfo) {
 	if v := info.Main.Version; v != "" && v != "(devel)" {
 		b.Version = v
 	}
+
 	if match := pseudoVersion.FindStringSubmatch(b.Version); match != nil {
 		b.Commit = match[2]
 		if at, err := time.Parse("20060102150405", match[1]); err == nil {
 			b.Date = at.Format(time.RFC3339)
 		}
 	}
+
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "vcs.revision":
@@ -113,8 +119,10 @@ func (b build) String() string {
 	if b.Commit != "" {
 		text += fmt.Sprintf(", commit %.12s of %.10s", b.Commit, b.Date)
 	}
+
 	if b.Changed {
 		text += " with changes"
 	}
+
 	return fmt.Sprintf("%s (%s %s)", text, b.Go, b.Platform)
 }

@@ -15,6 +15,7 @@ const PollInterval = 200 * time.Millisecond
 func Sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 		return nil

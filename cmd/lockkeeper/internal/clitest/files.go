@@ -22,10 +22,12 @@ func Golden(t *testing.T, name, got string) {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if got != string(want) {
 		t.Errorf("got:\n%s\nwant, from %s (go test -update writes it):\n%s", got, path, want)
 	}
@@ -55,6 +57,7 @@ func ClusterURL(nodes ...*redistest.Server) string {
 	for _, node := range nodes {
 		addrs = append(addrs, node.Addr())
 	}
+
 	return "redis-cluster://" + strings.Join(addrs, ",") + "?read_timeout=1m&write_timeout=1m"
 }
 
@@ -65,6 +68,7 @@ func ReadFile(t *testing.T, path string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return string(data)
 }
 

@@ -23,6 +23,7 @@ func OpenDatabase(t *testing.T, path string) *sql.DB {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = db.Close() })
 	return db
 }
@@ -48,6 +49,7 @@ func Producer(t *testing.T, rdb redis.UniversalClient, prefix string) *flush.Pro
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return p
 }
 
@@ -74,6 +76,7 @@ func NewStage(t *testing.T, settings string, opts ...redistest.Option) *Stage {
 	if settings == "" {
 		settings = "interval: 10ms\n"
 	}
+
 	s := &Stage{T: t, Server: redistest.Start(t, opts...), Database: filepath.Join(t.TempDir(), "players.db")}
 	s.Redis = Redis(t, s.Server)
 	s.File = WriteFile(t, "players.yaml", "job: players\ndatabase: sqlite:"+s.Database+"\n"+settings+`mappings:
@@ -109,6 +112,7 @@ func (s *Stage) Flush(command string, more ...string) Result {
 	if command == "drain" && more == nil {
 		more = []string{"--timeout", "1m"} // so that a bug fails the test instead of hanging it
 	}
+
 	return Run(s.T, s.Args(command, more...)...)
 }
 

@@ -21,9 +21,11 @@ func ReadLines(t *testing.T, pipe func() (io.ReadCloser, error)) *LineReader {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r := &LineReader{t, make(chan string, 1000)}
 	go func() {
 		defer close(r.lines)
+
 		for s := bufio.NewScanner(out); s.Scan(); {
 			r.lines <- s.Text()
 		}
@@ -40,6 +42,7 @@ func (r *LineReader) Next(text string) string {
 			if !open {
 				r.t.Fatalf("it has ended, and did not print %q", text)
 			}
+
 			if strings.Contains(line, text) {
 				return line
 			}

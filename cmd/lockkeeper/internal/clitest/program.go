@@ -36,6 +36,7 @@ func Main(m *testing.M, sections ...cli.Section) {
 		if err != nil {
 			panic(err)
 		}
+
 		p.Clock = func() time.Time { return time.Now().Add(d) }
 		os.Exit(p.Main())
 	}
@@ -54,6 +55,7 @@ func RunIn(t *testing.T, env []string, args ...string) Result {
 	if slices.Contains(args, "run") || slices.Contains(args, "demo") {
 		return Finish(t, Command(t, env, args...))
 	}
+
 	return Call(t.Context(), t, env, args...)
 }
 

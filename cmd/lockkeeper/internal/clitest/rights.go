@@ -18,10 +18,12 @@ func LeastRights(t *testing.T) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	match := regexp.MustCompile(`(?m)^ACL SETUSER locks on >password (.*)$`).FindSubmatch(text)
 	if match == nil {
 		t.Fatal("docs/operations/redis-acl.md has no line ACL SETUSER locks")
 	}
+
 	return strings.Fields(string(match[1]))
 }
 

@@ -32,6 +32,7 @@ func NewTerminal(t *testing.T, server *redistest.Server) *Terminal {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w := &Terminal{t: t, file: file}
 	var reader sync.WaitGroup
 	reader.Go(func() {
@@ -41,6 +42,7 @@ func NewTerminal(t *testing.T, server *redistest.Server) *Terminal {
 			if err != nil {
 				return
 			}
+
 			w.mu.Lock()
 			w.text.Write(buffer[:n])
 			w.mu.Unlock()
@@ -50,6 +52,7 @@ func NewTerminal(t *testing.T, server *redistest.Server) *Terminal {
 		if t.Failed() {
 			t.Logf("the terminal shows, after the last text that the test has seen:\n%s", w.shown())
 		}
+
 		_ = shell.Process.Kill()
 		_ = w.file.Close() // ends the programs in the terminal (SIGHUP)
 		_ = shell.Wait()
@@ -62,6 +65,7 @@ func NewTerminal(t *testing.T, server *redistest.Server) *Terminal {
 func (w *Terminal) shown() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	return w.text.String()
 }
 
@@ -79,11 +83,13 @@ func (w *Terminal) See(text string) (before string) {
 	redistest.Until(w.t, "the terminal shows "+text, func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
+
 		shown, _, found := strings.Cut(w.text.String(), text)
 		if found {
 			before = shown
 			w.text.Next(len(shown) + len(text))
 		}
+
 		return found
 	})
 	return before

@@ -52,6 +52,7 @@ func (v Version) Wording(old, current string) string {
 	if v.IsBefore("47a89a36fcd4") {
 		return old
 	}
+
 	return current
 }
 
@@ -62,6 +63,7 @@ func released(t *testing.T, commit string) Version {
 	if err != nil {
 		cache = t.TempDir()
 	}
+
 	binary := filepath.Join(cache, "lockkeeper-tests", "lockkeeper-"+commit)
 	if err := os.MkdirAll(filepath.Dir(binary), 0o755); err != nil {
 		t.Fatal(err)
@@ -73,12 +75,15 @@ func released(t *testing.T, commit string) Version {
 		t.Fatal(err)
 	}
 	defer lock.Close()
+
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := os.Stat(binary); err != nil {
 		buildRelease(t, commit, binary)
 	}
+
 	return Version(binary)
 }
 
@@ -96,14 +101,17 @@ func buildRelease(t *testing.T, commit, binary string) {
 	if out, err := in(".", "sh", "-c", fromTheRoot, archive, commit); err != nil {
 		binarytest.SkipOutsideCI(t, fmt.Sprintf("the release %s is not in the history of this folder: git archive: %v: %s", commit, err, bytes.TrimSpace(out)))
 	}
+
 	if out, err := in(dir, "tar", "-xf", archive); err != nil {
 		t.Fatalf("tar: %v: %s", err, out)
 	}
+
 	partial := binary + ".partial" // an interrupted build must not be cached
 	// With -trimpath and without cgo, as in make build, most packages come from Go's cache, although the folder is new.
 	if out, err := in(dir, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", partial, "./cmd/lockkeeper"); err != nil {
 		t.Fatalf("go build: %v: %s", err, out)
 	}
+
 	if err := os.Rename(partial, binary); err != nil {
 		t.Fatal(err)
 	}
@@ -116,6 +124,7 @@ func (v Version) command(t *testing.T, args ...string) *exec.Cmd {
 	if v != "" {
 		cmd.Path, cmd.Args[0] = string(v), string(v)
 	}
+
 	return cmd
 }
 
@@ -131,6 +140,7 @@ func (v Version) Program(t *testing.T, args ...string) Result {
 	if v == "" {
 		return Run(t, args...)
 	}
+
 	return Finish(t, v.command(t, args...))
 }
 

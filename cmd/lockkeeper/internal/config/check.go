@@ -54,6 +54,7 @@ func (r *reader) checkAll(f *File, checks []Check) {
 			r.fail(r.keys[conflict.Index], "%s", plain(conflict))
 		}
 	}
+
 	for i := range f.Mappings {
 		for _, check := range checks {
 			for _, err := range leaves(check(f.Job, &f.Mappings[i])) {
@@ -68,15 +69,18 @@ func (p *placed) findNode(at setting.Place) *node {
 	if at.Statement > 0 {
 		return statementNodes(p.entries["sql"])[at.Statement-1]
 	}
+
 	entries, whole := p.entries, p.node
 	if details := p.details[at.Column]; details != nil {
 		entries, whole = details, details[""].key
 	}
+
 	for _, name := range at.Names {
 		if e, isGiven := entries[name]; isGiven && name != "" {
 			return e.value
 		}
 	}
+
 	return whole
 }
 
@@ -91,6 +95,7 @@ func (p *placed) isTold(err error, m *flush.Mapping) bool {
 	case at.Names[0] == "columns":
 		return p.hasGaps
 	}
+
 	return true // the reader reports that keys or table are missing
 }
 
@@ -105,5 +110,6 @@ func leaves(err error) (all []error) {
 	case err != nil:
 		all = append(all, err)
 	}
+
 	return all
 }

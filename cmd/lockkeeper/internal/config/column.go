@@ -16,10 +16,12 @@ func (r *reader) columns(e entry, p *placed, known ...string) []flush.Column {
 	if r.hasHalfDecimal(e.value, e.name) {
 		return nil
 	}
+
 	if example := exampleWithTypes(e.value); example != "" {
 		r.misfit(e.value, "%s: each name needs a type such as int64 or text, as in %s: {%s}", e.name, e.name, example)
 		return nil
 	}
+
 	var columns []flush.Column
 	for _, c := range r.entries(e.value, e.name) {
 		column := flush.Column{Name: c.name}
@@ -33,13 +35,16 @@ func (r *reader) columns(e entry, p *placed, known ...string) []flush.Column {
 		default:
 			r.fail(c.value, "column %q: expected a type such as text, got %s", c.name, f)
 		}
+
 		if column.Type == "" { // told already
 			column.Type = flush.Text
 		}
+
 		p.details[c.name] = details
 		r.checkColumn(p, column)
 		columns = append(columns, column)
 	}
+
 	return columns
 }
 
@@ -51,17 +56,21 @@ func exampleWithTypes(n *node) string {
 	if formOf(n) == isList {
 		names = n.Content
 	}
+
 	var pairs []string
 	for _, name := range names {
 		if formOf(name) != isText || !plainName.MatchString(name.Value) {
 			return ""
 		}
+
 		typ := flush.Text
 		if name.Value == "id" || strings.HasSuffix(name.Value, "_id") {
 			typ = flush.Int64
 		}
+
 		pairs = append(pairs, name.Value+": "+string(typ))
 	}
+
 	return strings.Join(pairs, ", ")
 }
 
@@ -75,6 +84,7 @@ func (r *reader) longColumn(c entry, column *flush.Column, details map[string]en
 	if r.hasHalfDecimal(c.value, fmt.Sprintf("column %q", c.name)) {
 		return
 	}
+
 	o := r.object(c.value, "column "+c.name, known...)
 	for name, e := range o {
 		details[name] = e
@@ -115,10 +125,12 @@ func (r *reader) longColumn(c entry, column *flush.Column, details map[string]en
 			column.Replace = r.choice(e, "park", "replace") == "replace"
 		}
 	}
+
 	if o["zone"].key != nil && o["timezone"].key != nil {
 		r.fail(o["timezone"].key, "timezone is an alias for zone; remove one of them")
 		column.Zone = ""
 	}
+
 	if _, ok := o["type"]; !ok {
 		r.fail(c.key, "column %q has no type", c.name)
 	}
@@ -132,11 +144,13 @@ func (r *reader) hasHalfDecimal(n *node, what string) bool {
 	if formOf(n) != isObject || n.Style&yaml.FlowStyle == 0 {
 		return false
 	}
+
 	for _, part := range n.Content {
 		if openDecimal.MatchString(part.Value) {
 			r.fail(part, "%s: a type that contains a comma must be quoted inside braces: \"%s,...)\"", what, part.Value)
 			return true
 		}
 	}
+
 	return false
 }

@@ -20,20 +20,25 @@ func (r *reader) when(c *Command, n *node, o map[string]entry) {
 	if !ok {
 		return
 	}
+
 	if !isCron {
 		if d := r.duration(e, schedulerules.MinEvery); d > 0 {
 			c.When = schedule.Every(d)
 		}
+
 		return
 	}
+
 	text, ok := r.text(e)
 	if !ok {
 		return
 	}
+
 	if c.Location == nil {
 		r.fail(e.value, "cron: no time zone is set; add a line such as \"timezone: Europe/Berlin\" or \"timezone: UTC\"")
 		return
 	}
+
 	c.When = schedule.Cron(text, c.Location)
 	r.tryJob(e, schedule.Job{When: c.When})
 }
@@ -44,11 +49,13 @@ func (r *reader) location(e entry) *time.Location {
 	if !ok {
 		return time.UTC
 	}
+
 	loc, err := time.LoadLocation(text)
 	if err != nil || loc == time.Local {
 		r.fail(e.value, "timezone: unknown time zone %q; use a name such as Europe/Berlin, America/New_York or UTC", text)
 		return time.UTC
 	}
+
 	return loc
 }
 
@@ -58,18 +65,22 @@ func (r *reader) what(c *Command, n *node, o map[string]entry) {
 	if !ok {
 		return
 	}
+
 	if !isRun {
 		text, ok := r.literal(e)
 		if ok && strings.TrimSpace(text) == "" {
 			r.fail(e.value, "shell: must not be empty")
 		}
+
 		c.Args = []string{"sh", "-c", text}
 		return
 	}
+
 	if formOf(e.value) == isText {
 		r.fail(e.value, "run: expected a list such as [/usr/bin/report, --all], got a string; for a shell command, use shell: %q", e.value.Value)
 		return
 	}
+
 	c.Args = r.command(e)
 }
 
@@ -79,6 +90,7 @@ func (r *reader) command(e entry) []string {
 	if len(args) > 0 && args[0] == "" {
 		r.fail(e.value, "%s: the program name is empty", e.name)
 	}
+
 	return args
 }
 
@@ -88,11 +100,13 @@ func (r *reader) pingURL(e entry) *url.URL {
 	if !ok {
 		return nil
 	}
+
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
 		r.fail(e.value, "ping: expected an http:// or https:// URL, such as https://hc-ping.com/UUID")
 		return nil
 	}
+
 	return u
 }
 
@@ -109,9 +123,11 @@ func (r *reader) either(n *node, o map[string]entry, first, second string) (e en
 	case hasSecond:
 		return b, false, true
 	}
+
 	if formOf(n) == isObject {
 		r.fail(n, "the job needs either %q or %q", first, second)
 	}
+
 	return e, false, false
 }
 
@@ -134,6 +150,7 @@ func (r *reader) limits(c *Command, o map[string]entry) {
 	case c.Retries > 0 && !hasPause:
 		c.RetryPause = DefaultRetryPause
 	}
+
 	switch {
 	case c.MaxHold == 0 && c.Timeout > 0:
 		c.MaxHold = c.Timeout + c.Grace + afterKill
@@ -158,6 +175,7 @@ func (r *reader) env(e entry) (env []string) {
 			env = append(env, v.name+"="+value)
 		}
 	}
+
 	return env
 }
 
@@ -169,15 +187,19 @@ func (c *Command) detail() string {
 	if c.OnFailure != nil {
 		text += fmt.Sprintf(" on_failure %q", c.OnFailure)
 	}
+
 	if c.Ping != nil {
 		text += fmt.Sprintf(" ping %q", c.Ping)
 	}
+
 	if c.DropsOutput {
 		text += " drops output"
 	}
+
 	if c.User != "" || c.Stdin != "" {
 		text += fmt.Sprintf(" user %q input %q", c.User, c.Stdin)
 	}
+
 	return text
 }
 
@@ -186,9 +208,11 @@ func runnable(j schedule.Job) schedule.Job {
 	if j.Name == "" {
 		j.Name = "trial"
 	}
+
 	if j.When == nil {
 		j.When = schedule.Every(time.Hour)
 	}
+
 	j.Run = func(context.Context, schedule.Tick) error { return nil }
 	return j
 }
@@ -199,6 +223,7 @@ func trySchedule(name string, jobs ...schedule.Job) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = schedule.New(locks, schedule.Config{Name: name}, jobs...)
 	return err
 }

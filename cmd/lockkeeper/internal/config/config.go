@@ -70,22 +70,27 @@ func Parse(text []byte, filename string, checks ...Check) (*File, error) {
 		r.fail(nil, "this is a schedule file, not a flush config file; see lockkeeper schedule --help")
 		return nil, r.err()
 	}
+
 	f := &File{Name: filename, Interval: flush.DefaultInterval, TTL: lockkeeper.DefaultTTL, MaxParked: flush.DefaultMaxParked}
 	if root := r.parse(text); root != nil {
 		r.document(f, root)
 	}
+
 	if r.err() == nil {
 		r.checkAll(f, checks)
 	}
+
 	r.explainBlanks()
 	if err := r.err(); err != nil {
 		return nil, err
 	}
+
 	// The reader should have found every mistake before this check.
 	if _, err := flush.New(stub{}, stub{}, f.Flush()); err != nil {
 		r.fail(nil, "%s", err)
 		return nil, r.err()
 	}
+
 	return f, nil
 }
 
@@ -100,6 +105,7 @@ func (r *reader) explainBlanks() {
 	if !slices.ContainsFunc(r.lines, blankName.MatchString) && (r.errors == nil || !slices.ContainsFunc(r.lines, blankOfInit.MatchString)) {
 		return
 	}
+
 	r.errors = nil
 	for i, line := range r.lines {
 		if before := blankOfInit.FindStringSubmatch(line); before != nil {
@@ -137,6 +143,7 @@ func (r *reader) document(f *File, root *node) {
 			r.mappings(f, e)
 		}
 	}
+
 	r.need(root, o, "%q is missing", "job", "mappings")
 }
 
@@ -152,10 +159,12 @@ func (r *reader) checkDatabase(e entry, url string) {
 	if err == nil {
 		return
 	}
+
 	if advice := VariableAdvice(url); advice != "" {
 		r.fail(e.value, "%s", advice)
 		return
 	}
+
 	r.fail(e.value, "%s", err)
 }
 
@@ -167,6 +176,7 @@ func VariableAdvice(url string) string {
 	if !variableInURL.MatchString(url) {
 		return ""
 	}
+
 	return "database: environment variables are not expanded in a config file; " +
 		`remove this setting and pass the URL in the environment, as in LOCKKEEPER_DATABASE="$DATABASE_URL"`
 }

@@ -38,25 +38,30 @@ func ParseCrontab(text []byte, filename string, o Crontab) (*Schedule, error) {
 	if bytes.IndexByte(text, 0) >= 0 { // cron takes all other bytes, in any encoding
 		return nil, &Errors{File: filename, List: []Error{*textfile.CheckEncoding(text)}}
 	}
+
 	s := &Schedule{File: filename, Name: o.Name, TTL: lockkeeper.DefaultTTL, RunTTL: DefaultRunTTL, History: DefaultHistory, Crontab: &o}
 	r := &crontabReader{reader: reader{file: filename}, Crontab: o, schedule: s, machineZone: o.Location}
 	for i, line := range strings.Split(string(text), "\n") {
 		r.number, r.line = i+1, line
 		r.read(strings.TrimLeft(line, " \t"))
 	}
+
 	r.nameJobs()
 	if err := trySchedule(s.Name); err != nil {
 		r.fail(nil, "%s; set the schedule name with --name NAME", strings.TrimPrefix(err.Error(), "schedule: "))
 	}
+
 	switch n := len(s.Jobs); {
 	case n == 0 && r.errors == nil && !r.hasSkipped:
 		r.fail(nil, "the crontab contains no commands")
 	case n > maxEntries:
 		r.fail(nil, "%d commands exceed the limit of %d; split the file", n, maxEntries)
 	}
+
 	if err := r.err(); err != nil {
 		return nil, err
 	}
+
 	return s, nil
 }
 
@@ -95,6 +100,7 @@ func (r *crontabReader) failField(index int, format string, args ...any) {
 	for range index {
 		_, rest = cutField(rest)
 	}
+
 	r.failAt(r.number, utf8.RuneCountInString(r.line[:len(r.line)-len(rest)])+1, fmt.Sprintf(format, args...))
 }
 
@@ -118,6 +124,7 @@ func CommandLines(text []byte) (lines []string) {
 			lines = append(lines, line)
 		}
 	}
+
 	return lines
 }
 
@@ -126,11 +133,13 @@ func (r *crontabReader) read(line string) {
 	if line == "" || line[0] == '#' {
 		return
 	}
+
 	part := variable.FindStringSubmatch(line)
 	if part == nil {
 		r.command(strings.TrimPrefix(line, "-")) // the - keeps cronie from logging the command
 		return
 	}
+
 	name, value := part[1]+part[2]+part[3], part[4]
 	if value != "" && strings.ContainsAny(value[:1], `"'`) {
 		quote := value[:1]
@@ -139,11 +148,13 @@ func (r *crontabReader) read(line string) {
 			r.failHere(value, "%s: a quoted value must end at its second %s; comments need a line of their own", name, quote)
 			return
 		}
+
 		value = inside
 		if n := len(value); strings.TrimRight(value, " \t") != value || (n > 1 && value[0] == value[n-1] && strings.ContainsAny(value[:1], `"'`)) {
 			r.note("%s keeps everything between its quotes, as in cronie; Debian's cron strips trailing whitespace and nested quotes", name)
 		}
 	}
+
 	r.set(name, value)
 }
 
@@ -168,8 +179,10 @@ func (r *crontabReader) set(name, value string) {
 			r.note("RANDOM_DELAY is ignored, because %q is not a number of minutes from 0 to 1440", value)
 			minutes = 0
 		}
+
 		r.jitter = time.Duration(minutes) * time.Minute
 	}
+
 	r.env = slices.DeleteFunc(slices.Clone(r.env), func(v string) bool { return strings.HasPrefix(v, name+"=") })
 	r.env = append(r.env, name+"="+value)
 }
@@ -181,6 +194,7 @@ func (r *crontabReader) setZone(name string) {
 		r.failHere(name, "CRON_TZ: unknown time zone %q; use a name such as Europe/Berlin, America/New_York or UTC", name)
 		location = time.UTC
 	}
+
 	r.Location = location
 	if name == "" && r.machineZone != nil && r.machineZone.String() != "UTC" {
 		r.note("an empty CRON_TZ means UTC here, but cron uses this host's time zone (%s); set the zone explicitly", r.machineZone)

@@ -15,14 +15,17 @@ func (r *crontabReader) command(line string) {
 	if strings.HasPrefix(line, "@") {
 		times = times[:1]
 	}
+
 	for i := range times {
 		times[i], line = cutField(line)
 	}
+
 	id, user := strings.Join(times, " ")+" "+line, r.User
 	nextWord, _ := cutField(line)
 	if r.HasUsers {
 		user, line = cutField(line)
 	}
+
 	switch {
 	case len(times) > 1 && gluedCommand.MatchString(times[4]):
 		r.failField(4, "day of the week %q: is a space missing before the command?", times[4])
@@ -32,6 +35,7 @@ func (r *crontabReader) command(line string) {
 		if r.HasUsers {
 			form = "five time fields, a user and a command, such as 30 2 * * * root /usr/bin/report"
 		}
+
 		r.failLine("expected NAME=value, or %s", form)
 		return
 	case times[0] == "@reboot":
@@ -41,10 +45,12 @@ func (r *crontabReader) command(line string) {
 		r.failLine("no time zone is set; add a line such as CRON_TZ=Europe/Berlin above this one")
 		return
 	}
+
 	when := r.readTimes(times, nextWord, r.Name+" "+trimEnd(id))
 	if when == nil || (r.HasUsers && !r.checkUser(user)) {
 		return
 	}
+
 	text, input := r.readCommand(line)
 	c := Command{Job: schedule.Job{When: when, Jitter: r.jitter}, Grace: DefaultGrace, Location: r.Location, User: user}
 	c.Args, c.Stdin, c.Env = []string{cmp.Or(r.shell, "/bin/sh"), "-c", text}, input, r.env
@@ -62,6 +68,7 @@ func cutField(line string) (field, rest string) {
 	if end < 0 {
 		return line, ""
 	}
+
 	return line[:end], strings.TrimLeft(line[end:], " \t")
 }
 
@@ -77,10 +84,12 @@ func (r *crontabReader) checkFieldCount(word string, exists func() bool) bool {
 	if fieldRest.MatchString(word) {
 		r.note("%q looks like part of the last time field, but cron reads it separately; remove the whitespace before it", word)
 	}
+
 	isName := strings.IndexFunc(word, unicode.IsLower) == 0 && len(word) == 3
 	if !extraField.MatchString(word) || (isName && r.Machine != nil && exists()) {
 		return true
 	}
+
 	r.failLine("too many time fields at %q: a crontab has five (minute, hour, day of the month, month, day of the week), "+
 		"with no seconds or year. If this is a program, use its path, such as ./NAME", word)
 	return false
@@ -98,6 +107,7 @@ func (r *crontabReader) checkUser(name string) bool {
 	case r.Machine != nil && !exists():
 		r.note("user %q doesn't exist on this host, so only other hosts can run this entry; is the username missing before the command?", name)
 	}
+
 	return true
 }
 
@@ -108,6 +118,7 @@ func (r *crontabReader) readCommand(line string) (command, input string) {
 		line = rest
 		first, _ = cutField(line)
 	}
+
 	isProgram := func() bool { return r.Machine.HasProgram(first, r.env) }
 	switch {
 	case first[0] == '-':
@@ -116,16 +127,20 @@ func (r *crontabReader) readCommand(line string) (command, input string) {
 	case first == "root", r.Machine != nil && r.Machine.HasUser(first) && !isProgram():
 		r.note("%s looks like a username; if this crontab has a user field, add --crontab-users", first)
 	}
+
 	command, input, hasPair := cutInput(line)
 	if strings.TrimSpace(command) == "" {
 		r.failHere("%", "%s", `the command is empty, because everything after % is standard input; use \% for a literal percent sign`)
 	}
+
 	if open := findUnclosed(command); open != "" && isCutAtPercent(line) {
 		r.note(`the command ends at the first %%, as in cron, which leaves %s open and causes a shell syntax error; use \%% for a literal percent sign`, open)
 	}
+
 	if hasPair {
 		r.note(`each \\ reaches the shell as one backslash, as in Debian's cron; to pass both, as cronie does, use \\\\`)
 	}
+
 	return command, input
 }
 
@@ -143,12 +158,15 @@ func cutInput(line string) (command, input string, hasPair bool) {
 		case rest[0] == '%':
 			return b.String(), unescapeInput(rest[1:]), hasPair
 		}
+
 		b.WriteByte(line[i])
 	}
+
 	command = b.String()
 	if trimmed := strings.TrimRight(command, " \t"); !strings.HasSuffix(trimmed, `\`) {
 		command = trimmed // the shell ignores this white space, so machines need not agree on it
 	}
+
 	return command, "", hasPair
 }
 
@@ -177,6 +195,7 @@ func findUnclosed(command string) string {
 			return "" // a comment
 		}
 	}
+
 	return open[len(open)-1]
 }
 
@@ -187,5 +206,6 @@ func unescapeInput(text string) string {
 	if last := strings.TrimRight(input, `\`); last != "" && !strings.HasSuffix(last, "\n") {
 		input += "\n"
 	}
+
 	return input
 }

@@ -59,6 +59,7 @@ func (r *crontabReader) nameJobs() {
 			hasVariants[line.BaseName] = true
 		}
 	}
+
 	count := make(nameCount)
 	for i := range jobs {
 		line := jobs[i].Line
@@ -76,6 +77,7 @@ func (r *crontabReader) describeLines() {
 	if file == "-" {
 		file = "stdin"
 	}
+
 	for i, l := range r.jobLines {
 		program := programName(l.command)
 		line := &CronLine{BaseName: program + "-" + shortHash(trimEnd(l.id)), Variables: make(map[string]string)}
@@ -83,15 +85,18 @@ func (r *crontabReader) describeLines() {
 			name, _, _ := strings.Cut(v, "=")
 			line.Variables[name] = shortHash(trimEnd(l.id) + "\n" + v)
 		}
+
 		line.VariantName = line.BaseName + "-" + shortHash(trimEnd(l.id)+"\n"+strings.Join(slices.Sorted(slices.Values(jobs[i].Env)), "\n"))
 		line.NumberedName = count.next(program + "-" + shortHash(l.id))
 		jobs[i].Line = line
 		jobs[i].Source = file + ":" + strconv.Itoa(l.number)
 	}
+
 	for i, l := range r.jobLines {
 		if trimEnd(l.id) == l.id {
 			continue
 		}
+
 		line := jobs[i].Line
 		line.UntrimmedName, line.NumberedName = line.NumberedName, count.next(line.BaseName)
 		r.number = l.number
@@ -108,6 +113,7 @@ func (c nameCount) next(name string) string {
 	if c[name] == 1 {
 		return name
 	}
+
 	return name + "-" + strconv.Itoa(c[name])
 }
 
@@ -126,11 +132,13 @@ func programName(command string) string {
 		if len(words) == 0 {
 			continue
 		}
+
 		name := strings.Trim(notInName.ReplaceAllString(path.Base(words[0]), ""), ".-")
 		program = cmp.Or(name[:min(len(name), 40)], "job")
 		if !slices.Contains(preparing, words[0]) {
 			break
 		}
 	}
+
 	return program
 }

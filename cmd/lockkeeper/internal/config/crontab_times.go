@@ -41,36 +41,44 @@ func (r *crontabReader) readTimes(written []string, nextWord, seed string) sched
 	if err == nil {
 		return r.newTicks(written)
 	}
+
 	if len(written) == 1 {
 		r.failLine("%s", strings.TrimPrefix(err.Error(), `schedule: job "trial": `))
 		return nil
 	}
+
 	times := slices.Clone(written)
 	for i, f := range timeFields {
 		if f.check(times[i]) == nil {
 			continue
 		}
+
 		var ok bool
 		if times[i], ok = r.rewriteField(f, times[i], seed); !ok {
 			exists := func() bool { return r.Machine.HasUser(nextWord) || r.Machine.HasProgram(nextWord, r.env) }
 			if !r.checkFieldCount(nextWord, exists) { // seconds come first, and put each value into the wrong field
 				return nil
 			}
+
 			_, reason, _ := strings.Cut(f.check(written[i]).Error(), f.name+" ")
 			if strings.Contains(written[i], "~") {
 				reason = fmt.Sprintf("%q: a random range must be ascending, within %d~%d, and without a step", written[i], f.min, f.max)
 			}
+
 			r.failField(i, "cron %q: %s %s", strings.Join(written, " "), f.name, reason)
 			return nil
 		}
 	}
+
 	if written[2][0] != '*' && written[4][0] != '*' && times[2]+times[4] != "" { // one of the two day fields is enough
 		times[2], times[4] = cmp.Or(times[2], "*"), cmp.Or(times[4], "*")
 	}
+
 	if checkCron(times) != nil { // a field is empty, or no month has such a day
 		r.skip("no date and time matches %q, so cron never runs this line", strings.Join(written, " "))
 		return nil
 	}
+
 	return r.newTicks(times)
 }
 
@@ -80,6 +88,7 @@ func (r *crontabReader) newTicks(times []string) schedule.When {
 		r.noteSundayRange(times[4])
 		r.noteClockChange(times)
 	}
+
 	return schedule.Cron(strings.Join(times, " "), r.Location)
 }
 
@@ -91,10 +100,12 @@ func checkCron(times []string) error {
 			return fmt.Errorf("%s %q: crontabs don't support L or #; use a schedule file for L (last day of the month) or TUE#2", timeFields[i].name, times[i])
 		}
 	}
+
 	err := runnable(schedule.Job{When: schedule.Cron(strings.Join(times, " "), time.UTC)}).Check()
 	if err == nil {
 		return nil
 	}
+
 	return errors.New(beyondCron.ReplaceAllString(err.Error(), "$1"))
 }
 
@@ -134,13 +145,16 @@ func (r *crontabReader) rewriteField(f timeField, list, seed string) (standard s
 		} else {
 			ok = false
 		}
+
 		if !ok {
 			return "", false
 		}
+
 		if item != "" {
 			items = append(items, item)
 		}
 	}
+
 	return strings.Join(items, ","), true
 }
 
@@ -150,12 +164,15 @@ func (f timeField) pickRandom(fromText, toText, seed string) (value string, ok b
 	if fromText != "" {
 		from = f.parseValue(fromText)
 	}
+
 	if toText != "" {
 		to = f.parseValue(toText)
 	}
+
 	if from < f.min || to > f.max || from > to {
 		return "", false
 	}
+
 	sum := sha256.Sum256([]byte(f.name + seed))
 	return strconv.Itoa(from + int(binary.BigEndian.Uint32(sum[:])%uint32(to-from+1))), true
 }
@@ -168,13 +185,16 @@ func (r *crontabReader) rewriteItem(f timeField, part []string, isFirst bool) (s
 	if !isStar && f.check(item) == nil {
 		return item, true
 	}
+
 	from, to, step := f.min, f.max, 1
 	if !isStar {
 		from, to = f.parseValue(part[1]), f.parseValue(part[2])
 	}
+
 	if hasStep {
 		step = timeField{}.parseValue(part[3])
 	}
+
 	switch {
 	case (!isStar && !isRange) || from < 0 || to < 0 || step < 1:
 		return "", false
@@ -182,17 +202,21 @@ func (r *crontabReader) rewriteItem(f timeField, part []string, isFirst bool) (s
 		r.note("%s %q: cron treats a descending range as empty; to wrap around, use two ranges", f.name, item)
 		return "", true
 	}
+
 	to -= (to - from) % step
 	if from < f.min || to > f.max {
 		return "", false
 	}
+
 	if size := f.max - f.min + 1; step > size {
 		r.note("%s %q: a step does not carry over to the next field, so this means only %d, as in cron", f.name, item, from)
 		step = size
 	}
+
 	if isStar && isFirst {
 		return fmt.Sprintf("*/%d", step), true
 	}
+
 	return fmt.Sprintf("%d-%d/%d", from, to, step), true
 }
 
@@ -201,9 +225,11 @@ func (f timeField) parseValue(text string) int {
 	if i := slices.Index(f.names, strings.ToLower(text)); i >= 0 {
 		return f.min + i
 	}
+
 	if n, err := strconv.ParseUint(text, 10, 31); err == nil {
 		return int(n)
 	}
+
 	return -1
 }
 
@@ -223,6 +249,7 @@ func (r *crontabReader) noteClockChange(times []string) {
 	if times[0][0] != '*' || times[1][0] == '*' {
 		return
 	}
+
 	hours := schedule.Cron("* "+times[1]+" * * *", time.UTC) // local times, written as UTC
 	at := time.Now().In(r.Location)
 	for limit := at.AddDate(1, 0, 0); ; {
@@ -230,6 +257,7 @@ func (r *crontabReader) noteClockChange(times []string) {
 		if _, at = at.ZoneBounds(); at.IsZero() || at.After(limit) {
 			return
 		}
+
 		_, after := at.Zone()
 		from, to := time.Unix(at.Unix()+int64(min(before, after)), 0), time.Unix(at.Unix()+int64(max(before, after)), 0)
 		if hours.Next(from.Add(-time.Second)).Before(to) {

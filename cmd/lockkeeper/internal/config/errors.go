@@ -28,9 +28,11 @@ func (e *Errors) Error() string {
 	for i, one := range e.List {
 		lines[i] = fmt.Sprintf("%s:%d:%d: %s", e.File, one.Line, one.Column, one.Message)
 	}
+
 	if e.More > 0 {
 		lines = append(lines, fmt.Sprintf("%s: and %d more errors; only the first %d are shown", e.File, e.More, maxErrors))
 	}
+
 	return strings.Join(lines, "\n")
 }
 
@@ -47,6 +49,7 @@ func (r *reader) failAt(line, column int, message string) {
 	if len(message) > maxMessage {
 		message = strings.ToValidUTF8(message[:maxMessage], "") + "..."
 	}
+
 	r.errors = append(r.errors, Error{Line: line, Column: column, Message: message})
 }
 
@@ -55,6 +58,7 @@ func (r *reader) err() error {
 	if len(r.errors) == 0 {
 		return nil
 	}
+
 	slices.SortStableFunc(r.errors, func(a, b Error) int {
 		return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column))
 	})

@@ -33,15 +33,18 @@ func (r *reader) mapping(n *node) (m flush.Mapping) {
 			r.readSetting(e, p, &m)
 		}
 	}
+
 	if formOf(n) != isObject {
 		return m
 	}
+
 	r.need(n, o, "the mapping is missing %q", "keys")
 	if _, hasSQL := o["sql"]; !hasSQL {
 		r.need(n, o, "the mapping is missing %q", "table")
 	} else if m.SQL == nil { // the check would take it for a mapping into a table
 		return m
 	}
+
 	p.hasGaps = len(r.errors) > errorsBefore
 	r.checkMapping(p, &m)
 	return m
@@ -123,6 +126,7 @@ func (r *reader) readEach(e entry) *flush.Each {
 	default:
 		r.fail(e.value, `each: expected true or settings such as {name: "{id}"} or {value: json}, got %s`, f)
 	}
+
 	return each
 }
 
@@ -130,6 +134,7 @@ func statementNodes(e entry) []*node {
 	if formOf(e.value) == isList {
 		return e.value.Content
 	}
+
 	return []*node{e.value}
 }
 
@@ -139,14 +144,17 @@ func (r *reader) readStatements(e entry) []string {
 	if len(nodes) == 0 {
 		r.fail(e.value, "sql: must not be empty")
 	}
+
 	var statements []string
 	for _, n := range nodes {
 		if f := formOf(n); f != isText && f != isLines {
 			r.fail(n, "sql: expected a SQL statement, got %s; put the statement in quotes", f)
 			return nil
 		}
+
 		statements = append(statements, n.Value)
 	}
+
 	return statements
 }
 
@@ -161,9 +169,11 @@ func (r *reader) scan(e entry, m *flush.Mapping) {
 			m.ScanDeletes = r.share(e, 0)
 		}
 	}
+
 	if formOf(e.value) != isObject {
 		return
 	}
+
 	if _, ok := o["every"]; !ok && !m.Follow {
 		r.fail(e.value, "scan needs an interval, such as \"every: 1m\"")
 		m.ScanDeletes = 0 // its check would say the same

@@ -64,6 +64,7 @@ func (r *reader) remedy(line int, mistakes []mistake) string {
 	if line < 1 || line > len(r.lines) {
 		return ""
 	}
+
 	text := r.lines[line-1]
 	text = text[:min(len(text), maxMessage)]
 	for _, m := range mistakes {
@@ -71,6 +72,7 @@ func (r *reader) remedy(line int, mistakes []mistake) string {
 			return string(m.line.ExpandString(nil, m.remedy, text, at))
 		}
 	}
+
 	return ""
 }
 
@@ -81,6 +83,7 @@ func (r *reader) misfit(at *node, format string, args ...any) {
 		r.fail(at, "%s", remedy)
 		return
 	}
+
 	r.fail(at, format, args...)
 }
 
@@ -91,21 +94,25 @@ func (r *reader) syntax(err error, strict *transcript) {
 		r.failAt(1, 1, "invalid YAML")
 		return
 	}
+
 	place, context := e.Mark, e.ContextMark
 	place.Line, place.Column = strict.findOrigin(place.Line, place.Column)
 	context.Line, context.Column = strict.findOrigin(context.Line, context.Column)
 	if context.Line == 0 || strings.HasPrefix(e.ContextMsg, "while parsing a block") { // that may begin far above
 		context = place
 	}
+
 	if context.Line == place.Line {
 		place = context
 	}
+
 	for _, at := range []yaml.Mark{place, context, {Line: place.Line - 1, Column: 1}} {
 		if remedy := r.remedy(at.Line, slices.Concat(misread, unreadable)); remedy != "" {
 			r.failAt(at.Line, at.Column, remedy)
 			return
 		}
 	}
+
 	message := e.Message
 	for _, known := range syntaxErrors {
 		if strings.Contains(e.Message, known.says) {
@@ -113,9 +120,11 @@ func (r *reader) syntax(err error, strict *transcript) {
 			if known.atContext {
 				place = context
 			}
+
 			break
 		}
 	}
+
 	r.failAt(max(place.Line, 1), max(place.Column, 1), message)
 }
 
@@ -132,16 +141,20 @@ func (r *reader) checkSpelling(n *node) {
 				for pair := range slices.Chunk(part.Content, 2) {
 					r.checkSpelling(pair[0])
 				}
+
 				continue
 			case (key == "run" || key == "on_failure") && part.Kind == yaml.SequenceNode && len(part.Content) > 0:
 				part = part.Content[0]
 			}
 		}
+
 		r.checkSpelling(part)
 	}
+
 	if n.Kind != yaml.ScalarNode || n.Style != 0 {
 		return
 	}
+
 	if first, _ := utf8.DecodeRuneInString(n.Value); strings.ContainsRune(curlyQuotes, first) {
 		r.fail(n, "YAML doesn't treat %c as a quote; use \" instead, or quote the whole value to keep the character", first)
 	} else if strings.Trim(n.Value, noBreakSpaces) != n.Value {

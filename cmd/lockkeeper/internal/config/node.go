@@ -37,6 +37,7 @@ func formOf(n *node) form {
 	case n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0:
 		return isLines
 	}
+
 	switch n.Tag {
 	case "!!null":
 		return isNothing
@@ -47,6 +48,7 @@ func formOf(n *node) form {
 	case "!!str", "!!timestamp", "!!merge":
 		return isText
 	}
+
 	return isOtherScalar
 }
 
@@ -55,5 +57,6 @@ func position(n *node) (line, column int) {
 	if n == nil {
 		return 1, 1
 	}
+
 	return max(n.Line, 1), max(n.Column, 1)
 }

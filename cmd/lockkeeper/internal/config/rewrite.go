@@ -32,6 +32,7 @@ func rewriteAsStrict(text string) *transcript {
 	for w.rewriteGap(); w.rest != "" && len(w.brackets) <= maxLevels; w.rewriteGap() {
 		w.rewriteToken()
 	}
+
 	w.keep(len(w.rest))
 	return &w.transcript
 }
@@ -58,9 +59,11 @@ func (w *rewriter) rewriteGap() {
 			default:
 				w.keep(len(blanks))
 			}
+
 			if hasComment {
 				w.replace(1+len(comment), "#")
 			}
+
 			w.keep(strings.Count(line, "\n"))
 		}
 	}
@@ -71,10 +74,12 @@ func (w *rewriter) beginsWithValue(s string) bool {
 	if s == "" || (w.indent == 1 && markerLength(s) > 0) || (strings.Contains("-?", s[:1]) && isBlankAt(s, 1)) {
 		return false
 	}
+
 	end := quotedLength(s)
 	if end == 0 {
 		end = w.measurePlain(s)
 	}
+
 	return s[0] == '[' || s[0] == '{' || !strings.HasPrefix(strings.TrimLeft(s[end:], " \t"), ":")
 }
 
@@ -104,6 +109,7 @@ func (w *rewriter) rewriteToken() {
 	default:
 		w.rewritePlain()
 	}
+
 	w.previous = sign
 }
 
@@ -127,13 +133,16 @@ func (w *rewriter) beginsWithSeparator() bool {
 		if len(w.brackets) > 0 {
 			isValue = endsItem(w.rest[1:])
 		}
+
 		return isBlankAt(w.rest, 1) && !isValue
 	case ':':
 		if len(w.brackets) > 0 {
 			return w.previous == 0
 		}
+
 		return isBlankAt(w.rest, 1)
 	}
+
 	return false
 }
 
@@ -150,6 +159,7 @@ func (w *rewriter) rewriteSeparator() {
 	default:
 		w.indent = w.column()
 	}
+
 	w.keep(1)
 	if !isBlankAt(w.rest, 0) {
 		w.replace(0, " ")
@@ -164,6 +174,7 @@ func (w *rewriter) rewriteLines() {
 		comment, _, _ := strings.Cut(w.rest, "\n")
 		w.replace(len(comment), "")
 	}
+
 	least, isKnown := w.indent, strings.ContainsAny(header, "123456789")
 	for strings.HasPrefix(w.rest, "\n") {
 		w.keep(1)
@@ -177,6 +188,7 @@ func (w *rewriter) rewriteLines() {
 		case !isKnown:
 			least, isKnown = spaces, true
 		}
+
 		w.keep(len(line))
 	}
 }
@@ -192,8 +204,10 @@ func (w *rewriter) rewriteQuoted() {
 				w.replace(len(pair), character)
 				continue
 			}
+
 			w.keep(1)
 		}
+
 		w.keep(1)
 	}
 }
@@ -205,6 +219,7 @@ func (w *rewriter) rewritePlain() {
 	if w.isInBraces() && (w.previous == '{' || w.previous == ',') {
 		size = measureKey(w.rest, size)
 	}
+
 	text := strings.TrimRight(w.rest[:size], " \t\n")
 	for i, c := range text {
 		if strings.ContainsRune(":]}", c) || (i == 0 && strings.ContainsRune(",%?", c)) || text == "-" {
@@ -228,6 +243,7 @@ func (w *rewriter) measurePlain(s string) int {
 			if len(w.brackets) == 0 && !continuesAt(s[i:], max(w.indent, 1)) {
 				return i
 			}
+
 			next := strings.TrimLeft(s[i:], " \t\n")
 			i = len(s) - len(next) - 1
 			// A colon in a later line shows a missing comma or a wrong indentation, unless the line continues
@@ -236,6 +252,7 @@ func (w *rewriter) measurePlain(s string) int {
 			mayHaveColons = len(w.brackets) == 0 && isOption
 		}
 	}
+
 	return len(s)
 }
 
@@ -252,9 +269,11 @@ func measureKey(s string, size int) int {
 	if colon == 0 || strings.HasPrefix(s[colon:], "://") {
 		return size
 	}
+
 	if strings.HasPrefix(s[size:], ":") && !endsItem(s[size+1:]) && s[colon+1] != '"' && s[colon+1] != '\'' {
 		return size
 	}
+
 	return colon
 }
 

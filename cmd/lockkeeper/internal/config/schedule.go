@@ -69,18 +69,22 @@ func ParseSchedule(text []byte, filename string) (*Schedule, error) {
 		r.fail(nil, "this is a flush config file, not a schedule file; see lockkeeper flush --help")
 		return nil, r.err()
 	}
+
 	s := &Schedule{File: filename, TTL: lockkeeper.DefaultTTL, RunTTL: DefaultRunTTL, History: DefaultHistory}
 	if root := r.parse(text); root != nil {
 		r.schedule(s, root)
 	}
+
 	if err := r.err(); err != nil {
 		return nil, err
 	}
+
 	// The reader should have found every mistake before this check.
 	if err := trySchedule(s.Name, s.Work(nil)...); err != nil {
 		r.fail(nil, "%s", err)
 		return nil, r.err()
 	}
+
 	return s, nil
 }
 
@@ -91,6 +95,7 @@ func (s *Schedule) Work(run func(context.Context, *Command, schedule.Tick) error
 		job.Run = func(ctx context.Context, t schedule.Tick) error { return run(ctx, &s.Jobs[i], t) }
 		jobs = append(jobs, job)
 	}
+
 	return jobs
 }
 
@@ -115,6 +120,7 @@ func (r *reader) schedule(s *Schedule, root *node) {
 			r.jobs(s, e, &defaults)
 		}
 	}
+
 	r.need(root, o, "%q is missing", "schedule", "jobs")
 }
 
@@ -123,6 +129,7 @@ func (r *reader) sharedSettings(c *Command, o map[string]entry) {
 	if e, ok := o["timezone"]; ok {
 		c.Location = r.location(e)
 	}
+
 	if e, ok := o["keep_output"]; ok {
 		c.DropsOutput = !r.boolean(e)
 	}
@@ -136,6 +143,7 @@ func (r *reader) jobs(s *Schedule, e entry, defaults *Command) {
 			r.fail(name, "duplicate job name %s, first used on line %d", c.Name, line)
 			continue
 		}
+
 		lines[c.Name], _ = position(n)
 		s.Jobs = append(s.Jobs, c)
 	}
@@ -181,10 +189,12 @@ func (r *reader) job(n *node, defaults *Command) (c Command, name *node) {
 			c.Dir, _ = r.text(e)
 		}
 	}
+
 	if e, ok := o["former_name"]; ok {
 		c.FormerName, _ = r.text(e)
 		r.tryJob(e, schedule.Job{Name: c.Name, FormerName: c.FormerName})
 	}
+
 	r.when(&c, n, o)
 	r.what(&c, n, o)
 	r.limits(&c, o)

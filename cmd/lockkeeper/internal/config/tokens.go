@@ -10,6 +10,7 @@ func lengthBefore(s, ends string) int {
 	if i := strings.IndexAny(s, ends); i >= 0 {
 		return i
 	}
+
 	return len(s)
 }
 
@@ -19,6 +20,7 @@ func gapLength(s string) int {
 	for strings.HasPrefix(rest, "#") {
 		rest = strings.TrimLeft(rest[lengthBefore(rest, "\n"):], " \t\n")
 	}
+
 	return len(s) - len(rest)
 }
 
@@ -30,6 +32,7 @@ func markerLength(s string) int {
 	case (strings.HasPrefix(s, "---") || strings.HasPrefix(s, "...")) && isBlankAt(s, 3):
 		return 3
 	}
+
 	return 0
 }
 
@@ -38,6 +41,7 @@ func quotedLength(s string) int {
 	if s == "" || (s[0] != '"' && s[0] != '\'') {
 		return 0
 	}
+
 	for i := 1; i < len(s); i++ {
 		switch {
 		case s[0] == '"' && s[i:] == `\`:
@@ -48,5 +52,6 @@ func quotedLength(s string) int {
 			return i + 1
 		}
 	}
+
 	return len(s)
 }

@@ -35,12 +35,14 @@ func (t *transcript) replace(n int, text string) {
 			t.lineStarts = append(t.lineStarts, len(t.origins))
 		}
 	}
+
 	for _, c := range t.rest[:n] {
 		t.from.column++
 		if c == '\n' {
 			t.from = place{t.from.line + 1, 1}
 		}
 	}
+
 	t.rest = t.rest[n:]
 }
 
@@ -53,6 +55,7 @@ func (t *transcript) keep(n int) {
 		if (unicode.IsControl(c) && c != 0 && c != '\t' && c != '\n') || strings.ContainsRune("\u2028\u2029\uFFFE\uFFFF", c) {
 			text = hideCharacter(c)
 		}
+
 		t.replace(size, text)
 		n -= size
 	}
@@ -72,12 +75,14 @@ func (t *transcript) findOrigin(line, column int) (int, int) {
 	if line < 1 {
 		return line, column
 	}
+
 	origin := t.from
 	if line <= len(t.lineStarts) {
 		if i := t.lineStarts[line-1] + max(column-1, 0); i < len(t.origins) {
 			origin = t.origins[i]
 		}
 	}
+
 	return int(origin.line), int(origin.column)
 }
 
@@ -89,6 +94,7 @@ func (t *transcript) restoreTree(n *node) {
 		c, size := utf8.DecodeRuneInString(parts[i])
 		parts[i] = string(c-hiddenOffset) + parts[i][size:]
 	}
+
 	n.Value = strings.Join(parts, "")
 	for _, part := range n.Content {
 		t.restoreTree(part)

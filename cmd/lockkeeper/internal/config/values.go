@@ -22,10 +22,12 @@ func (r *reader) boolean(e entry) bool {
 	if f == isBoolean {
 		return strings.EqualFold(e.value.Value, "true")
 	}
+
 	hint := ""
 	if f == isText {
 		hint = booleans[strings.ToLower(e.value.Value)]
 	}
+
 	r.fail(e.value, "%s: expected true or false, got %s%s", e.name, f, hint)
 	return false
 }
@@ -38,6 +40,7 @@ func (r *reader) integer(e entry, least, most int) int {
 			return n
 		}
 	}
+
 	r.fail(e.value, "%s: must be an integer from %d to %d", e.name, least, most)
 	return 0
 }
@@ -63,6 +66,7 @@ func (r *reader) duration(e entry, least time.Duration) time.Duration {
 	default:
 		r.fail(n, "%s: expected a duration such as 10s, got %s", e.name, formOf(n))
 	}
+
 	return 0
 }
 
@@ -75,6 +79,7 @@ func timeLike(text string) string {
 			return strconv.Itoa(n*hours) + "h"
 		}
 	}
+
 	return "500ms, 10s or 1m30s"
 }
 
@@ -84,6 +89,7 @@ func (r *reader) share(e entry, least float64) float64 {
 		r.fail(e.value, "%s: expected a percentage such as 5%%, got %s", e.name, f)
 		return 0
 	}
+
 	share, err := Share(e.value.Value)
 	switch {
 	case err != nil:
@@ -91,6 +97,7 @@ func (r *reader) share(e entry, least float64) float64 {
 	case share < least:
 		r.fail(e.value, "%s: must be at least %v%%", e.name, 100*least)
 	}
+
 	return share
 }
 
@@ -101,10 +108,12 @@ func Share(text string) (float64, error) {
 	if !ok {
 		return 0, fmt.Errorf("%q is not a percentage; include the percent sign, as in 5%%", text)
 	}
+
 	n, err := strconv.ParseFloat(digits, 64)
 	if err != nil || math.IsNaN(n) || n < 0 || n > 100 {
 		return 0, fmt.Errorf("%q is not a percentage from 0%% to 100%%", text)
 	}
+
 	return n / 100, nil
 }
 
@@ -115,6 +124,7 @@ func (r *reader) literal(e entry) (string, bool) {
 	if err != nil {
 		r.fail(e.value, "%s: %s", e.name, err)
 	}
+
 	return text, err == nil
 }
 
@@ -135,6 +145,7 @@ func (r *reader) literals(e entry, example string, once bool) []string {
 		r.fail(e.value, "%s: expected a list such as %s, got %s", e.name, example, formOf(e.value))
 		return nil
 	}
+
 	var texts []string
 	for _, n := range e.value.Content {
 		text, err := literalOf(n)
@@ -147,9 +158,11 @@ func (r *reader) literals(e entry, example string, once bool) []string {
 			texts = append(texts, text)
 		}
 	}
+
 	if len(e.value.Content) == 0 {
 		r.fail(e.value, "%s: must not be empty", e.name)
 	}
+
 	return texts
 }
 
@@ -158,6 +171,7 @@ func (r *reader) word(e entry) string {
 	if formOf(e.value) == isNothing && e.value.Value == "null" {
 		return "null"
 	}
+
 	text, _ := r.text(e)
 	return text
 }
@@ -168,6 +182,7 @@ func (r *reader) choice(e entry, a, b string) string {
 	if !ok || text == a || text == b {
 		return text
 	}
+
 	r.fail(e.value, "%s: unknown value %q; use %s or %s", e.name, text, a, b)
 	return ""
 }

@@ -36,6 +36,7 @@ func (r *reader) parse(text []byte) *node {
 		r.fail(nil, "this is a crontab, not YAML; pass it to lockkeeper schedule or lockkeeper doctor with --crontab instead of -f")
 		return nil
 	}
+
 	r.lines = strings.Split(string(text), "\n")
 	strict := rewriteAsStrict(string(text))
 	if e := textfile.CheckEncoding(strict.text); e != nil { // comments may have any encoding
@@ -43,6 +44,7 @@ func (r *reader) parse(text []byte) *node {
 		r.failAt(line, column, e.Message)
 		return nil
 	}
+
 	// Keys that are there twice are found later, with everything else.
 	loader, err := yaml.NewLoader(bytes.NewReader(strict.text), yaml.WithUniqueKeys(false),
 		yaml.WithPlugin(loaderlimits.New(loaderlimits.DepthFunc(checkLevels))))
@@ -52,6 +54,7 @@ func (r *reader) parse(text []byte) *node {
 		if err = loader.Load(&document); err != nil || len(document.Content) == 0 {
 			continue
 		}
+
 		strict.restoreTree(&document)
 		switch root := document.Content[0]; {
 		case formOf(root) == isNothing:
@@ -62,14 +65,17 @@ func (r *reader) parse(text []byte) *node {
 			body = root
 		}
 	}
+
 	if !errors.Is(err, io.EOF) {
 		r.syntax(err, strict)
 		return nil
 	}
+
 	if body == nil {
 		r.fail(nil, "the file is empty")
 		return nil
 	}
+
 	r.checkSpelling(body)
 	return body
 }
@@ -78,6 +84,7 @@ func checkLevels(levels int, _ *yaml.DepthContext) error {
 	if levels > maxLevels {
 		return fmt.Errorf("nested more than %d levels deep", maxLevels)
 	}
+
 	return nil
 }
 
@@ -95,6 +102,7 @@ func (r *reader) entries(n *node, what string) []entry {
 		r.misfit(n, "%s: expected \"key: value\" pairs, got %s", what, formOf(n))
 		return nil
 	}
+
 	var list []entry
 	first := make(map[string]int)
 	for pair := range slices.Chunk(n.Content, 2) {
@@ -103,13 +111,16 @@ func (r *reader) entries(n *node, what string) []entry {
 		if !ok {
 			continue
 		}
+
 		if line, twice := first[name]; twice {
 			r.fail(key, "duplicate key %q, first set on line %d; remove one of them", name, line)
 			continue
 		}
+
 		first[name], _ = position(key)
 		list = append(list, entry{name, key, value})
 	}
+
 	return list
 }
 
@@ -123,6 +134,7 @@ func (r *reader) key(n *node) (string, bool) {
 	default:
 		return n.Value, true
 	}
+
 	return "", false
 }
 
@@ -139,8 +151,10 @@ func (r *reader) object(n *node, what string, known ...string) map[string]entry 
 				continue
 			}
 		}
+
 		byName[e.name] = e
 	}
+
 	return byName
 }
 
@@ -150,6 +164,7 @@ func (r *reader) list(e entry, first string) []*node {
 		r.misfit(e.value, "%s: expected a list, got %s; begin each item with \"- %s:\"", e.name, formOf(e.value), first)
 		return nil
 	}
+
 	switch n := len(e.value.Content); {
 	case n == 0:
 		r.fail(e.value, "%s: must not be empty", e.name)
@@ -157,6 +172,7 @@ func (r *reader) list(e entry, first string) []*node {
 		r.fail(e.value, "%s: %d entries exceed the limit of %d; split the file", e.name, n, maxEntries)
 		return nil
 	}
+
 	return e.value.Content
 }
 
@@ -165,6 +181,7 @@ func (r *reader) need(n *node, entries map[string]entry, format string, names ..
 	if formOf(n) != isObject {
 		return // told already
 	}
+
 	for _, name := range names {
 		if _, ok := entries[name]; !ok {
 			r.fail(n, format, name)
@@ -176,6 +193,7 @@ func suggestion(name string, known []string) string {
 	if best := setting.Similar(name, known); best != "" {
 		return fmt.Sprintf("; did you mean %q?", best)
 	}
+
 	return "; valid keys: " + strings.Join(known, ", ")
 }
 
@@ -189,18 +207,22 @@ func (r *reader) text(e entry) (string, bool) {
 		if e.value.Value != "" {
 			return e.value.Value, true
 		}
+
 		r.fail(e.value, "%s: must not be empty", e.name)
 	case isNumber, isBoolean:
 		if f == isNumber && !usualNumber.MatchString(e.value.Value) {
 			return e.value.Value, true
 		}
+
 		r.fail(e.value, "%s: expected a string, got %s; put it in quotes: %q", e.name, f, e.value.Value)
 	default:
 		hint := ""
 		if f == isObject && e.value.Style&yaml.FlowStyle != 0 { // such as {id}
 			hint = "; put the value in quotes"
 		}
+
 		r.fail(e.value, "%s: expected a string, got %s%s", e.name, f, hint)
 	}
+
 	return "", false
 }

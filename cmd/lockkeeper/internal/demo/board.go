@@ -56,6 +56,7 @@ func newBoard(names []string) *board {
 	for _, name := range names {
 		b.workers[name] = &role{what: "starting", since: b.start}
 	}
+
 	return b
 }
 
@@ -63,6 +64,7 @@ func newBoard(names []string) *board {
 func (b *board) change(f func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	f()
 	close(b.changed)
 	b.changed = make(chan struct{})
@@ -72,6 +74,7 @@ func (b *board) change(f func()) {
 func (b *board) wait(ctx context.Context, most time.Duration, cond func() bool) bool {
 	timer := time.NewTimer(most)
 	defer timer.Stop()
+
 	for {
 		b.mu.Lock()
 		ok, changed := cond(), b.changed
@@ -79,6 +82,7 @@ func (b *board) wait(ctx context.Context, most time.Duration, cond func() bool) 
 		if ok {
 			return true
 		}
+
 		select {
 		case <-changed:
 		case <-timer.C:
@@ -96,6 +100,7 @@ func (b *board) take(r report) {
 		if b.emptied && (r.Kind == refused || r.Kind == endedTerm) {
 			return
 		}
+
 		switch r.Kind {
 		case standsBy:
 			w.set("standing by", r)
@@ -134,6 +139,7 @@ func (b *board) begin(w *role, r report) {
 	} else if !b.emptied {
 		b.say(r.at, "%s is active (epoch %d)", r.worker.name, r.Epoch)
 	}
+
 	b.active, b.outage = r.worker.name, nil
 }
 
@@ -143,6 +149,7 @@ func (b *board) out(cause, name string, at time.Time) bool {
 	if b.active != name {
 		return false
 	}
+
 	b.active, b.outage = "", &outage{cause, name, at}
 	return true
 }

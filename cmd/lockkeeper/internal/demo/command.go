@@ -70,6 +70,7 @@ func runCommand(a *cli.App, c *cobra.Command, f *demoFlags) error {
 	if f.json {
 		o.Screen = a.Stderr
 	}
+
 	screen := a.NewScreen(o.Screen)
 	o.Live, o.Color = screen.Live, screen.Color
 	o.Width = func() int {
@@ -86,14 +87,17 @@ func runCommand(a *cli.App, c *cobra.Command, f *demoFlags) error {
 	case err != nil:
 		return err
 	}
+
 	if f.json {
 		err = json.NewEncoder(a.Stdout).Encode(summary)
 	} else {
 		summary.Print(a.Stdout)
 	}
+
 	if err == nil && !summary.OK {
 		err = errDemo
 	}
+
 	return err
 }
 

@@ -67,6 +67,7 @@ func madeUp(n int) *dataset {
 			"note":        "",
 		}})
 	}
+
 	return d
 }
 
@@ -80,6 +81,7 @@ func change(t flush.Type, old string, n int) string {
 	case flush.Bool:
 		return strconv.FormatBool(n%2 == 0)
 	}
+
 	return old + " #" + strconv.Itoa(n)
 }
 
@@ -90,10 +92,12 @@ func loadInput(path string) (*dataset, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: --input %s: %w", ErrUsage, path, err)
 	}
+
 	d, err := parseInput(text)
 	if err != nil {
 		return nil, fmt.Errorf("%w: --input %s: %w", ErrUsage, path, err)
 	}
+
 	return d, nil
 }
 
@@ -117,25 +121,32 @@ func parseInput(text []byte) (*dataset, error) {
 		if len(text) == 0 {
 			continue
 		}
+
 		if len(text) > maxLine {
 			return nil, fmt.Errorf("line %d: too long (%d bytes; the limit is %d)", line, len(text), maxLine)
 		}
+
 		rec, err := parseLine(text, kinds)
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", line, err)
 		}
+
 		if first, twice := lines[rec.id]; twice {
 			return nil, fmt.Errorf("line %d: duplicate id %q (first used on line %d)", line, rec.id, first)
 		}
+
 		lines[rec.id] = line
 		d.records = append(d.records, rec)
 	}
+
 	if len(d.records) == 0 || len(kinds) == 0 {
 		return nil, errors.New("no objects with an id and at least one other field; " + inputForm)
 	}
+
 	for name, kind := range kinds {
 		d.columns = append(d.columns, flush.Column{Name: name, Type: kind})
 	}
+
 	sort.Slice(d.columns, func(i, j int) bool { return d.columns[i].Name < d.columns[j].Name })
 	m := d.mapping("check")
 	return d, m.Check()
@@ -149,9 +160,11 @@ func parseLine(text []byte, kinds map[string]flush.Type) (record, error) {
 	if err := decoder.Decode(&object); err != nil {
 		return record{}, notObject(text, err)
 	}
+
 	if decoder.More() {
 		return record{}, errors.New("more than one JSON value; " + inputForm)
 	}
+
 	rec := record{fields: make(map[string]string)}
 	for name, value := range object {
 		kind, v, err := scalar(value)
@@ -166,18 +179,23 @@ func parseLine(text []byte, kinds map[string]flush.Type) (record, error) {
 			rec.id = v
 			continue
 		}
+
 		rec.fields[name] = v
 		if old, seen := kinds[name]; seen && old != kind {
 			kind = flush.Text
 		}
+
 		kinds[name] = kind
 	}
+
 	if rec.id == "" {
 		return record{}, fmt.Errorf("missing id")
 	}
+
 	if len(rec.fields) == 0 {
 		return record{}, fmt.Errorf("the object with id %q has no other fields", rec.id)
 	}
+
 	return rec, nil
 }
 
@@ -193,6 +211,7 @@ func notObject(line []byte, err error) error {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("incomplete JSON object; " + inputForm + " (convert with jq -c . FILE)")
 	}
+
 	return fmt.Errorf("invalid JSON: %w", err)
 }
 
@@ -204,6 +223,7 @@ func scalar(value any) (flush.Type, string, error) {
 		if err := flush.Text.Check(v); err != nil {
 			return "", "", err
 		}
+
 		return flush.Text, v, nil
 	case bool:
 		return flush.Bool, strconv.FormatBool(v), nil
@@ -211,7 +231,9 @@ func scalar(value any) (flush.Type, string, error) {
 		if flush.Int64.Check(v.String()) == nil {
 			return flush.Int64, v.String(), nil
 		}
+
 		return flush.Text, v.String(), nil // a float could round the number
 	}
+
 	return "", "", fmt.Errorf("nested values are not supported; use a flat object")
 }

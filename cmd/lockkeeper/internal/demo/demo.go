@@ -50,16 +50,20 @@ func Run(ctx context.Context, a *cli.App, o Options) (*Summary, error) {
 	if err := o.Check(); err != nil {
 		return nil, err
 	}
+
 	if !canStop {
 		return nil, errNoStop
 	}
+
 	s, err := build(ctx, a, &o)
 	if s != nil {
 		defer s.close()
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	if o.Serve {
 		stop, err := s.serve(ctx)
 		if err != nil {
@@ -67,6 +71,7 @@ func Run(ctx context.Context, a *cli.App, o Options) (*Summary, error) {
 		}
 		defer stop()
 	}
+
 	return s.play(ctx)
 }
 
@@ -80,16 +85,20 @@ func build(ctx context.Context, a *cli.App, o *Options) (*stage, error) {
 			return nil, err
 		}
 	}
+
 	s.mapping = s.data.mapping(s.job)
 	if s.dir, err = os.MkdirTemp("", "lockkeeper-demo-"); err != nil {
 		return nil, err
 	}
+
 	if s.dbPath = o.DB; s.dbPath == "" {
 		s.dbPath = filepath.Join(s.dir, "demo.db")
 	}
+
 	if err := s.connectRedis(ctx); err != nil {
 		return s, err
 	}
+
 	return s, s.connectDB(ctx)
 }
 
@@ -98,21 +107,27 @@ func (s *stage) connectRedis(ctx context.Context) (err error) {
 		if s.embedded, err = startEmbedded(); err != nil {
 			return err
 		}
+
 		s.app.UseRedis("redis://" + s.embedded.server.Addr())
 	}
+
 	if s.server, err = s.app.Connect(); err != nil {
 		return err
 	}
+
 	if s.redis = s.server.Address; s.embedded != nil {
 		s.redis = "embedded"
 	}
+
 	asking, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+
 	err = s.ping(asking)
 	var reply redis.Error
 	if errors.As(err, &reply) {
 		err = lockkeeper.NewReplyError(reply.Error())
 	}
+
 	return s.server.Explain(err)
 }
 
@@ -126,6 +141,7 @@ func (s *stage) redisName() string {
 	if s.embedded != nil {
 		return "the embedded Redis"
 	}
+
 	return "Redis at " + s.redis
 }
 
@@ -142,21 +158,26 @@ func (s *stage) connectDB(ctx context.Context) error {
 	if err != nil {
 		return &DatabaseError{err}
 	}
+
 	s.db = db
 	mappings := []flush.Mapping{s.mapping, viewsMapping(s.job)}
 	if s.sink, err = flush.NewSQL(db, dialect, mappings); err != nil {
 		return err
 	}
+
 	if err := s.sink.Migrate(ctx); err != nil {
 		return err
 	}
+
 	if err := s.wantEmpty(ctx); err != nil {
 		return err
 	}
+
 	silent := slog.New(slog.DiscardHandler) // log lines would corrupt the screen
 	if s.engine, err = flush.New(s.server.Conn, s.sink, flush.Config{Prefix: s.app.KeyPrefix(), Job: s.job, Mappings: mappings, Logger: silent}); err != nil {
 		return err
 	}
+
 	s.locks, err = lockkeeper.New(s.server.Conn, lockkeeper.Config{Prefix: s.app.KeyPrefix(), TTL: s.options.TTL, Logger: silent})
 	return err
 }
@@ -171,6 +192,7 @@ func (s *stage) wantEmpty(ctx context.Context) error {
 			return fmt.Errorf("%w: --db %s: table %s already contains %d rows; use a new file", ErrUsage, s.dbPath, table, n)
 		}
 	}
+
 	return nil
 }
 
@@ -184,10 +206,12 @@ func (s *stage) play(ctx context.Context) (*Summary, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	fleet, err := startFleet(s.app, s.options.Workers, s.dir, assignment{DB: s.dbPath, Job: s.job, Mapping: s.mapping, TTL: s.options.TTL})
 	if err != nil {
 		return nil, err
 	}
+
 	show := &show{
 		stage:  s,
 		fleet:  fleet,
@@ -216,6 +240,7 @@ func (s *show) run(ctx context.Context) (*Summary, error) {
 	events := make(chan struct{})
 	go func() { // until fleet.stop closes the events
 		defer close(events)
+
 		for r := range s.fleet.events {
 			s.board.take(r)
 		}
@@ -226,6 +251,7 @@ func (s *show) run(ctx context.Context) (*Summary, error) {
 	parts.Go(func() { screen.run(watching) })
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
+
 	parts.Go(func() { s.pulse.run(watching, func() { end(&silenceError{s.redisName()}) }) })
 
 	sum := &Summary{Redis: s.redis, Database: s.dbPath}
@@ -233,6 +259,7 @@ func (s *show) run(ctx context.Context) (*Summary, error) {
 	if endedEarly(ctx) == nil {
 		sum.fail(s.drain(ctx, sum))
 	}
+
 	var c *Comparison
 	var err error
 	if endedEarly(ctx) == nil {
@@ -241,6 +268,7 @@ func (s *show) run(ctx context.Context) (*Summary, error) {
 		sum.Views, err = s.compareViews(ctx)
 		sum.fail(err)
 	}
+
 	if s.embedded != nil && sum.Failures == nil && c != nil && c.Rows > 0 {
 		sum.Reloaded, err = s.emptyAndLoad(ctx)
 		sum.fail(err)
@@ -248,6 +276,7 @@ func (s *show) run(ctx context.Context) (*Summary, error) {
 
 	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
 	defer cancel()
+
 	sum.fail(s.fleet.stop(stopping))
 	<-events
 
@@ -257,6 +286,7 @@ func (s *show) run(ctx context.Context) (*Summary, error) {
 	if reason != nil {
 		sum.Failures, sum.Reloaded, sum.Views, c = []string{reason.Error()}, nil, nil, nil
 	}
+
 	s.leave(ctx, sum, reason)
 	sum.finish(s, c, reason != nil)
 	return sum, nil
@@ -269,14 +299,18 @@ func (s *show) leave(ctx context.Context, sum *Summary, reason error) {
 		if s.embedded == nil {
 			sum.left("Redis keys: %s", s.keys())
 		}
+
 		return
 	}
+
 	cleaning, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
 	defer cancel()
+
 	if err := s.clean(cleaning); err != nil {
 		if reason == nil {
 			sum.fail(err)
 		}
+
 		sum.left("Redis keys: %s", s.keys())
 	}
 }
@@ -286,6 +320,7 @@ func (s *show) perform(ctx context.Context) error {
 	total := time.Duration(s.options.Seconds * float64(time.Second))
 	enough, stop := context.WithCancel(ctx)
 	defer stop()
+
 	var writer sync.WaitGroup
 	writer.Go(func() { s.writer.run(ctx, enough) })
 	writer.Go(func() { s.views.run(ctx, enough) })
@@ -295,6 +330,7 @@ func (s *show) perform(ctx context.Context) error {
 		d.at(ctx, total)
 		err = context.Cause(ctx)
 	}
+
 	stop()
 	writer.Wait()
 	if reason := endedEarly(ctx); reason != nil {
@@ -302,6 +338,7 @@ func (s *show) perform(ctx context.Context) error {
 	} else {
 		s.board.tell("the writer is done; flushing the remaining changes")
 	}
+
 	return err
 }
 
@@ -312,6 +349,7 @@ func (s *show) drain(ctx context.Context, sum *Summary) error {
 	if err == nil {
 		sum.drained, sum.DrainMS, sum.Parked = true, millis(time.Since(start)), status.Parked
 	}
+
 	return err
 }
 
@@ -322,12 +360,14 @@ func (s *show) awaitStatus(ctx context.Context, task string, isDone func(flush.S
 	const most = time.Minute
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
+
 	dirty := -1
 	for {
 		status, err := s.engine.Status(ctx)
 		if err == nil {
 			dirty = status.Dirty
 		}
+
 		switch {
 		case err == nil && isDone(status):
 			return status, nil
@@ -337,6 +377,7 @@ func (s *show) awaitStatus(ctx context.Context, task string, isDone func(flush.S
 		default:
 			return status, fmt.Errorf("the workers did not %s within %s; %d keys are still dirty", task, most, dirty)
 		}
+
 		pause(ctx, 20*time.Millisecond)
 	}
 }
@@ -346,25 +387,31 @@ func (s *show) clean(ctx context.Context) error {
 	if s.embedded != nil {
 		return nil
 	}
+
 	var all []string
 	for key, err := range s.server.Conn.Scan(ctx, s.keys()) {
 		if err != nil {
 			return fmt.Errorf("find this run's keys: %w", err)
 		}
+
 		all = append(all, key)
 	}
+
 	for some := range slices.Chunk(all, 1000) { // all keys are in one slot
 		if err := s.server.Redis.Unlink(ctx, some...).Err(); err != nil {
 			return fmt.Errorf("delete this run's keys: %w", err)
 		}
 	}
+
 	if s.locks == nil { // so no worker has run
 		return nil
 	}
+
 	err := s.server.Redis.HDel(ctx, flushstate.RegistryKey(s.locks.Prefix()), s.job).Err()
 	if err != nil && !strings.HasPrefix(err.Error(), "NOPERM") { // without the right, the workers have not written there either
 		return fmt.Errorf("remove this run from the list of jobs: %w", err)
 	}
+
 	return nil
 }
 
@@ -375,20 +422,26 @@ func (s *stage) close() {
 	if s.locks != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
+
 		_ = s.locks.Close(ctx) // this client has no lease to lose
 	}
+
 	if s.db != nil {
 		_ = s.db.Close()
 	}
+
 	if s.server != nil {
 		s.server.Close()
 	}
+
 	if s.embedded != nil {
 		s.embedded.close()
 	}
+
 	if s.options.Keep {
 		_ = os.Remove(s.dir) // fails if the folder has files, which are kept
 		return
 	}
+
 	_ = os.RemoveAll(s.dir)
 }

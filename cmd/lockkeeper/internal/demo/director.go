@@ -23,10 +23,12 @@ func (d *director) run(ctx context.Context) error {
 	if !d.someActive(ctx, "") {
 		return d.missed(ctx, "no worker became active")
 	}
+
 	d.at(ctx, d.total/3)
 	if err := d.killActive(ctx); err != nil {
 		return err
 	}
+
 	d.at(ctx, d.total*11/20)
 	return d.freezeActive(ctx)
 }
@@ -46,6 +48,7 @@ func (d *director) missed(ctx context.Context, format string, args ...any) error
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+
 	return fmt.Errorf(format, args...)
 }
 
@@ -54,13 +57,16 @@ func (d *director) activeProcess(ctx context.Context) *process {
 	if !d.someActive(ctx, "") {
 		return nil
 	}
+
 	d.board.mu.Lock()
 	defer d.board.mu.Unlock()
+
 	for _, p := range d.fleet.processes {
 		if p.name == d.board.active {
 			return p
 		}
 	}
+
 	return nil
 }
 
@@ -69,11 +75,13 @@ func (d *director) killActive(ctx context.Context) error {
 	if p == nil {
 		return d.missed(ctx, "there was no active worker to kill")
 	}
+
 	err := p.kill()
 	now := time.Now()
 	if err != nil {
 		return fmt.Errorf("kill %s: %w", p.name, err)
 	}
+
 	d.board.change(func() {
 		d.board.workers[p.name].what = "killed"
 		d.board.workers[p.name].since = now
@@ -83,6 +91,7 @@ func (d *director) killActive(ctx context.Context) error {
 	if !d.someActive(ctx, p.name) {
 		return d.missed(ctx, "no worker took over from %s, which was killed", p.name)
 	}
+
 	return nil
 }
 
@@ -98,15 +107,18 @@ func (d *director) freezeActive(ctx context.Context) error {
 		if active == nil || tries == 5 {
 			return d.missed(ctx, "no worker stayed active for long enough to be stopped")
 		}
+
 		d.board.tell("lock loss detection is now disabled on %s", active.name)
 		stopped, err := d.freeze(ctx, active)
 		if err != nil {
 			return err
 		}
+
 		if stopped {
 			p = active
 		}
 	}
+
 	return d.thaw(ctx, p)
 }
 
@@ -115,6 +127,7 @@ func (d *director) freeze(ctx context.Context, p *process) (bool, error) {
 	if err := p.tell(cmdFreeze); err != nil {
 		return false, fmt.Errorf("tell %s to stop: %w", p.name, err)
 	}
+
 	isStopped := func() bool { return d.board.workers[p.name].what == "stopped" }
 	d.board.wait(ctx, d.patience(), func() bool { return isStopped() || d.board.active != p.name })
 	var stopped bool
@@ -122,9 +135,11 @@ func (d *director) freeze(ctx context.Context, p *process) (bool, error) {
 	if !stopped {
 		return false, p.tell(cmdNeverMind)
 	}
+
 	if err := stop(p.cmd.Process); err != nil {
 		return false, fmt.Errorf("stop %s: %w", p.name, err)
 	}
+
 	return true, nil
 }
 
@@ -135,17 +150,21 @@ func (d *director) thaw(ctx context.Context, p *process) error {
 	if !d.someActive(ctx, p.name) {
 		return d.missed(ctx, "no worker took over from %s, which was stopped", p.name)
 	}
+
 	d.board.change(func() { batches, refused = d.board.batches, d.board.refused })
 	if !d.board.wait(ctx, d.patience(), func() bool { return d.board.batches > batches }) {
 		return d.missed(ctx, "the worker that took over from %s wrote nothing", p.name)
 	}
+
 	pause(ctx, time.Until(frozen.Add(d.ttl+d.ttl/4)))
 	d.board.tell("%s resumes after %.2f s and tries to write its stale batch", p.name, time.Since(frozen).Seconds())
 	if err := errors.Join(resume(p.cmd.Process), p.tell(cmdGoOn)); err != nil {
 		return fmt.Errorf("continue %s: %w", p.name, err)
 	}
+
 	if !d.board.wait(ctx, d.patience(), func() bool { return d.board.refused > refused }) {
 		return d.missed(ctx, "the stale write from %s was not refused", p.name)
 	}
+
 	return nil
 }

@@ -20,6 +20,7 @@ func startEmbedded() (*embedded, error) {
 	if err := m.StartAddr("127.0.0.1:0"); err != nil {
 		return nil, fmt.Errorf("demo: start the embedded Redis: %w", err)
 	}
+
 	e := &embedded{server: m, stop: make(chan struct{}), done: make(chan struct{})}
 	go e.tick()
 	return e, nil
@@ -28,8 +29,10 @@ func startEmbedded() (*embedded, error) {
 // tick moves the time of TTLs forward until close. A late tick makes keys live longer, never shorter.
 func (e *embedded) tick() {
 	defer close(e.done)
+
 	ticker := time.NewTicker(5 * time.Millisecond)
 	defer ticker.Stop()
+
 	last := time.Now()
 	for {
 		select {

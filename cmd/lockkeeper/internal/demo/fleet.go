@@ -48,8 +48,10 @@ func startFleet(app *cli.App, workers int, dir string, a assignment) (*fleet, er
 			f.abort()
 			return nil, fmt.Errorf("demo: start %s: %w", a.Name, err)
 		}
+
 		f.processes = append(f.processes, p)
 	}
+
 	return f, nil
 }
 
@@ -58,25 +60,31 @@ func (f *fleet) start(app *cli.App, dir string, a assignment) (*process, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	p := &process{name: a.Name, log: filepath.Join(dir, a.Name+".log")}
 	logFile, err := os.Create(p.log)
 	if err != nil {
 		return nil, err
 	}
+
 	defer func() { _ = logFile.Close() }() // the child has its own
+
 	p.cmd = exec.Command(program, workerName)
 	p.cmd.Env, p.cmd.Stderr = app.Environment(), logFile
 	dieWithParent(p.cmd)
 	if p.stdin, err = p.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
+
 	stdout, err := p.cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
+
 	if err := p.cmd.Start(); err != nil {
 		return nil, err
 	}
+
 	f.readers.Go(func() { f.read(p, stdout) })
 	return p, json.NewEncoder(p.stdin).Encode(a)
 }
@@ -96,6 +104,7 @@ func (f *fleet) names() []string {
 	for _, p := range f.processes {
 		names = append(names, p.name)
 	}
+
 	return names
 }
 
@@ -116,8 +125,10 @@ func (f *fleet) stop(ctx context.Context) error {
 		_ = p.tell(cmdNeverMind)
 		_ = p.stdin.Close()
 	}
+
 	kill := context.AfterFunc(ctx, f.killAll)
 	defer kill()
+
 	var errs []error
 	f.readers.Wait() // first, because Cmd.Wait closes the pipes
 	close(f.events)
@@ -126,6 +137,7 @@ func (f *fleet) stop(ctx context.Context) error {
 			errs = append(errs, fmt.Errorf("%s: %w (log: %s)", p.name, err, p.log))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 

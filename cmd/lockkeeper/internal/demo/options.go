@@ -36,14 +36,18 @@ func (o *Options) Check() error {
 	if o.Workers < 3 || o.Workers > 32 {
 		bad("--workers %d: must be from 3 to 32 (one to kill, one to suspend, and one to take over)", o.Workers)
 	}
+
 	if o.Rate < 1 || o.Rate > 20000 {
 		bad("--rate %d: must be from 1 to 20000 writes per second", o.Rate)
 	}
+
 	if o.TTL < 200*time.Millisecond || o.TTL > time.Minute || o.TTL%time.Millisecond != 0 {
 		bad("--ttl %s: must be from 200ms to 1m, in whole milliseconds", o.TTL)
 	}
+
 	if least := 4 * o.TTL.Seconds(); o.Seconds < least || o.Seconds > 3600 {
 		bad("--seconds %g: must be from %g (four times the TTL) to 3600", o.Seconds, least)
 	}
+
 	return errors.Join(errs...)
 }

@@ -15,6 +15,7 @@ func (s *stage) serve(ctx context.Context) (stop func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s.page = "http://" + listener.Addr().String()
 	collector := monitor.NewCollector(s.locks)
 	collector.Commands = s.app.StandaloneCommands()

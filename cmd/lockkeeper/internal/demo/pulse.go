@@ -45,10 +45,12 @@ func (p *pulse) run(ctx context.Context, silent func()) {
 		if ctx.Err() != nil {
 			return // the ping failed because ctx has ended
 		}
+
 		if p.heard(err) >= p.most {
 			silent()
 			return
 		}
+
 		pause(ctx, 200*time.Millisecond)
 	}
 }
@@ -57,10 +59,12 @@ func (p *pulse) run(ctx context.Context, silent func()) {
 func (p *pulse) heard(err error) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.err = err
 	if err == nil {
 		p.answered = time.Now()
 	}
+
 	return time.Since(p.answered)
 }
 
@@ -69,9 +73,11 @@ func (p *pulse) heard(err error) time.Duration {
 func (p *pulse) silence() (time.Duration, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.err == nil {
 		return 0, nil
 	}
+
 	return time.Since(p.answered), p.err
 }
 
@@ -84,5 +90,6 @@ func endedEarly(ctx context.Context) error {
 	case errors.As(context.Cause(ctx), &silence):
 		return silence
 	}
+
 	return errInterrupted
 }

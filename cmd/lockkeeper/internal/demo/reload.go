@@ -24,39 +24,49 @@ func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := s.causeHalt(ctx, slices.Min(slices.Collect(maps.Keys(before)))); err != nil {
 		return nil, err
 	}
+
 	if err := s.views.countOne(ctx); err != nil {
 		return nil, err
 	}
+
 	result, err := s.engine.Load(ctx, s.sink, flush.LoadOptions{Prefer: flush.PreferDatabase})
 	if err != nil {
 		return nil, fmt.Errorf("load Redis: %w", err)
 	}
+
 	// A load can't tell a new view from one that an old snapshot has brought back. The demo knows that it is new.
 	if len(result.Untaken) == 0 {
 		return nil, fmt.Errorf("the load did not report the view that was counted during the halt: %+v", result)
 	}
+
 	if err := s.engine.AcceptEmpty(ctx); err != nil {
 		return nil, fmt.Errorf("resume the halted job: %w", err)
 	}
+
 	loaded := result.Tables[0].Created + result.Tables[0].Replaced
 	s.board.tell("%d keys are LOADED from the database, and the job resumes", loaded)
 	if _, err := s.awaitStatus(ctx, "flush the changes after the load", isDrained); err != nil {
 		return nil, err
 	}
+
 	after, err := readRows(ctx, s.db, &s.mapping)
 	if err != nil {
 		return nil, err
 	}
+
 	if !maps.EqualFunc(before, after, maps.Equal) {
 		return nil, errors.New("rows changed after Redis was emptied")
 	}
+
 	c, err := compare(ctx, s.server.Redis, s.db, s.job, &s.mapping)
 	if err != nil {
 		return nil, err
 	}
+
 	views, err := s.compareViews(ctx)
 	return &Reload{loaded, *c, views}, err
 }
@@ -71,9 +81,11 @@ func (s *show) causeHalt(ctx context.Context, id string) error {
 	if err := s.writer.producer.Set(ctx, dataKey(s.job, id), column.Name, change(column.Type, "new", 1)); err != nil {
 		return fmt.Errorf("write to the emptied Redis: %w", err)
 	}
+
 	_, err := s.awaitStatus(ctx, "detect that Redis was emptied", func(status flush.Status) bool { return status.Emptied != nil })
 	if err == nil {
 		s.board.tell("the job detects the data loss and HALTS without changing any rows")
 	}
+
 	return err
 }

@@ -36,8 +36,10 @@ func (s *screen) run(ctx context.Context) {
 	if s.show.options.Live {
 		draw = s.redraw
 	}
+
 	ticker := time.NewTicker(200 * time.Millisecond)
 	defer ticker.Stop()
+
 	s.title()
 	for {
 		draw()
@@ -54,6 +56,7 @@ func (s *screen) run(ctx context.Context) {
 func (s *screen) read() reading {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
+
 	var r reading
 	r.rows, _ = s.show.countRows(ctx, s.show.mapping.Table) // first, because a silent Redis uses up the time
 	r.views, _ = s.show.storedViews(ctx)
@@ -62,9 +65,11 @@ func (s *screen) read() reading {
 	if lock, err := s.show.locks.Inspect(ctx, flush.LockName(s.show.job)); err == nil && lock.Held {
 		r.left = lock.Left
 	}
+
 	if silent, err := s.show.pulse.silence(); err != nil {
 		r.silent, r.err = silent, err
 	}
+
 	return r
 }
 
@@ -87,10 +92,12 @@ func (s *screen) printNews() {
 	case err == nil && s.silent:
 		b.tell("%s is responding again", s.show.redisName())
 	}
+
 	s.silent = err != nil
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	for ; s.told < len(b.news); s.told++ {
 		fmt.Fprintln(s.show.options.Screen, b.news[s.told])
 	}
@@ -101,6 +108,7 @@ func (s *screen) redraw() {
 	r := s.read()
 	s.show.board.mu.Lock()
 	defer s.show.board.mu.Unlock()
+
 	s.frame(r)
 }
 
@@ -109,6 +117,7 @@ func (s *screen) trouble(r reading) string {
 	if r.silent == 0 {
 		return fmt.Sprintf("%s did not report the backlog (%v)", s.show.redisName(), r.err)
 	}
+
 	return fmt.Sprintf("%s has been UNRESPONSIVE for %.1f s (%v)", s.show.redisName(), r.silent.Seconds(), r.err)
 }
 
@@ -122,10 +131,12 @@ func (s *screen) frame(r reading) {
 	if s.drawn > 0 {
 		fmt.Fprintf(&out, "\x1b[%dA", s.drawn)
 	}
+
 	width := max(20, s.show.options.Width()-1)
 	for _, line := range lines {
 		out.WriteString("\r\x1b[K" + s.paint(cut(line, width)) + "\n")
 	}
+
 	s.drawn = len(lines)
 	_, _ = s.show.options.Screen.Write([]byte(out.String())) // the demo goes on without its terminal
 }
@@ -141,11 +152,13 @@ func (s *screen) lines(r reading) []string {
 	for _, name := range b.order {
 		lines = append(lines, s.worker(name, b.workers[name], r))
 	}
+
 	writer := s.show.writer
 	backlog := fmt.Sprintf("%d dirty keys, oldest pending change %.2f s", r.dirty, r.oldest.Seconds())
 	if r.err != nil {
 		backlog = "unknown: " + s.trouble(r)
 	}
+
 	lines = append(lines, "",
 		"  backlog    "+backlog,
 		fmt.Sprintf("  writer     %d sets, %d deletes", writer.sets.Load(), writer.deletes.Load()),
@@ -160,6 +173,7 @@ func (s *screen) lines(r reading) []string {
 	for range newsShown - len(news) {
 		lines = append(lines, "")
 	}
+
 	return lines
 }
 
@@ -168,6 +182,7 @@ func (s *screen) worker(name string, w *role, r reading) string {
 	if w.what == "active" && r.err == nil {
 		line += fmt.Sprintf("   epoch %d   lease %.1f s left of %s", w.epoch, r.left.Seconds(), s.show.options.TTL)
 	}
+
 	return line
 }
 
@@ -175,10 +190,12 @@ func gaps(takeovers []Takeover) string {
 	if len(takeovers) == 0 {
 		return "none yet"
 	}
+
 	var parts []string
 	for _, t := range takeovers {
 		parts = append(parts, fmt.Sprintf("%s %.0f ms", t.Cause, t.GapMS))
 	}
+
 	return fmt.Sprintf("%d (no active worker for: %s)", len(takeovers), strings.Join(parts, ", "))
 }
 
@@ -188,6 +205,7 @@ func cut(line string, width int) string {
 	if len(runes) <= width {
 		return line
 	}
+
 	return string(runes[:width])
 }
 
@@ -204,8 +222,10 @@ func (s *screen) paint(line string) string {
 	case strings.Contains(line, "stopped"), strings.Contains(line, "HALTS"):
 		color = "\x1b[33m"
 	}
+
 	if color == "" {
 		return line
 	}
+
 	return color + line + "\x1b[0m"
 }

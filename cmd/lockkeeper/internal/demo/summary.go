@@ -61,6 +61,7 @@ func (s *Summary) finish(show *show, c *Comparison, ended bool) {
 	b := show.board
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	s.Seconds = float64(time.Since(b.start).Milliseconds()) / 1000 // three decimals
 	s.Written.Sets, s.Written.Deletes = show.writer.sets.Load(), show.writer.deletes.Load()
 	s.Written.Retries = show.writer.errors.Load()
@@ -69,6 +70,7 @@ func (s *Summary) finish(show *show, c *Comparison, ended bool) {
 	if ended {
 		return
 	}
+
 	if c != nil {
 		s.Compared, s.compared = *c, true
 		s.failf(c.Differences > 0, "%d differences between Redis and the database", c.Differences)
@@ -76,10 +78,12 @@ func (s *Summary) finish(show *show, c *Comparison, ended bool) {
 		lost := show.data.restore && c.Keys != len(show.data.records)
 		s.failf(lost, "found %d of %d input records at the end", c.Keys, len(show.data.records))
 	}
+
 	if r := s.Reloaded; r != nil {
 		s.failf(r.Compared.Differences > 0, "%d differences between Redis and the database after the load", r.Compared.Differences)
 		s.failf(r.Views.isWrong(), "views after the load: %s", r.Views)
 	}
+
 	s.failf(s.Views.isWrong(), "views: %s", s.Views)
 	s.failf(s.Parked > 0, "%d keys could not be flushed and are parked", s.Parked)
 	s.failf(len(s.Takeovers) == 0, "there was no takeover")
@@ -98,15 +102,18 @@ func (s *Summary) Print(w io.Writer) {
 	} else {
 		p("drained     no")
 	}
+
 	for _, t := range s.Takeovers {
 		p("takeover    %s to %s (%s): no worker was active for %.0f ms", t.From, t.To, t.Cause, t.GapMS)
 	}
+
 	p("refused     stale writes: %d (outdated fencing token)", s.Refused)
 	if s.compared {
 		s.Compared.print(w)
 	} else {
 		p("compared    skipped")
 	}
+
 	s.Views.print(w)
 	if r := s.Reloaded; r != nil {
 		p("emptied     Redis lost all its keys; the job halted and no rows changed")
@@ -114,12 +121,15 @@ func (s *Summary) Print(w io.Writer) {
 		r.Compared.print(w)
 		r.Views.print(w)
 	}
+
 	if s.OK {
 		p("OK          nothing was lost, and nothing stale was written")
 	}
+
 	for _, f := range s.Failures {
 		p("FAILED      %s", f)
 	}
+
 	for _, k := range s.kept {
 		p("kept        %s", k)
 	}

@@ -36,28 +36,34 @@ func compare(ctx context.Context, rdb redis.UniversalClient, db *sql.DB, job str
 	if err != nil {
 		return nil, fmt.Errorf("demo: read the rows: %w", err)
 	}
+
 	c := &Comparison{Rows: len(rows)}
 	seen := make(map[string]bool)
 	for key, err := range goredisconn.New(rdb).Scan(ctx, dataKey(job, "*")) {
 		if err != nil {
 			return nil, fmt.Errorf("demo: scan: %w", err)
 		}
+
 		if seen[key] {
 			continue
 		}
+
 		seen[key] = true
 		fields, err := rdb.HGetAll(ctx, key).Result()
 		if err != nil {
 			return nil, fmt.Errorf("demo: read %s: %w", key, err)
 		}
+
 		id := strings.TrimPrefix(key, dataKey(job, ""))
 		c.one(id, fields, rows[id], m)
 		delete(rows, id)
 	}
+
 	c.Keys = len(seen)
 	for id := range rows {
 		c.differ("row %s has no Redis key: a delete was lost", id)
 	}
+
 	return c, nil
 }
 
@@ -67,6 +73,7 @@ func (c *Comparison) one(id string, fields map[string]string, row map[string]str
 		c.differ("key %s has no row", id)
 		return
 	}
+
 	for _, column := range m.Columns {
 		c.Fields++
 		want, inRedis := fields[column.Name]
@@ -83,29 +90,36 @@ func readRows(ctx context.Context, db *sql.DB, m *flush.Mapping) (map[string]map
 	for _, c := range m.Columns {
 		names = append(names, c.Name)
 	}
+
 	rows, err := db.QueryContext(ctx, `SELECT "`+strings.Join(names, `", "`)+`" FROM "`+m.Table+`"`)
 	if err != nil {
 		return nil, err
 	}
+
 	defer func() { _ = rows.Close() }()
+
 	out := make(map[string]map[string]string)
 	values := make([]any, len(names))
 	targets := make([]any, len(names))
 	for i := range values {
 		targets[i] = &values[i]
 	}
+
 	for rows.Next() {
 		if err := rows.Scan(targets...); err != nil {
 			return nil, err
 		}
+
 		row := make(map[string]string)
 		for i, c := range m.Columns {
 			if values[i+1] != nil {
 				row[c.Name] = asText(c.Type, values[i+1])
 			}
 		}
+
 		out[asText(flush.Text, values[0])] = row
 	}
+
 	return out, rows.Err()
 }
 
@@ -116,12 +130,14 @@ func asText(t flush.Type, value any) string {
 		if t == flush.Bool {
 			return strconv.FormatBool(v != 0)
 		}
+
 		return strconv.FormatInt(v, 10)
 	case float64:
 		return strconv.FormatFloat(v, 'f', -1, 64)
 	case []byte:
 		return string(v)
 	}
+
 	return fmt.Sprint(value)
 }
 
@@ -130,12 +146,15 @@ func canonical(t flush.Type, text string) string {
 	if t == flush.Bool && (text == "0" || text == "1") {
 		return strconv.FormatBool(text == "1")
 	}
+
 	if t != flush.Float64 {
 		return text
 	}
+
 	f, err := strconv.ParseFloat(text, 64)
 	if err != nil {
 		return text
 	}
+
 	return asText(t, f)
 }

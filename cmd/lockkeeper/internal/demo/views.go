@@ -51,6 +51,7 @@ func (v *viewCounter) run(ctx, enough context.Context) {
 func (v *viewCounter) countOne(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+
 	n, key := v.counted.Load()+1, dataPrefix+"views:{"+v.job+"}"
 	for {
 		_, err := v.conn.Eval(ctx, countView, []string{key, key + ":last"}, []string{fmt.Sprint("page_", n%pages), strconv.FormatInt(n, 10)})
@@ -61,6 +62,7 @@ func (v *viewCounter) countOne(ctx context.Context) error {
 		case ctx.Err() != nil, rights.Refused(err):
 			return fmt.Errorf("count a view: %w", err)
 		}
+
 		pause(ctx, 100*time.Millisecond)
 	}
 }
@@ -79,6 +81,7 @@ func (v *Views) String() string {
 	case v.Counted != v.Stored:
 		return fmt.Sprintf("%d counted in Redis, but %d in the database", v.Counted, v.Stored)
 	}
+
 	return fmt.Sprintf("%d counted in Redis, %d in the database: none lost or duplicated", v.Counted, v.Stored)
 }
 
@@ -95,6 +98,7 @@ func (s *show) compareViews(ctx context.Context) (*Views, error) {
 	} else if err != nil {
 		return nil, err
 	}
+
 	var stored int64
 	status, err := s.awaitStatus(ctx, "write a view", func(status flush.Status) bool {
 		stored, _ = s.storedViews(ctx) // the next look tries again
@@ -103,18 +107,23 @@ func (s *show) compareViews(ctx context.Context) (*Views, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if stored == 0 {
 		return &Views{Skipped: status.Pauses[0].Reason}, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+
 	for err := s.engine.AwaitScans(ctx); err != nil; err = s.engine.AwaitScans(ctx) { // Redis or a worker may be away for a moment
 		if pause(ctx, 100*time.Millisecond); ctx.Err() != nil {
 			return nil, fmt.Errorf("the workers did not write the last views: %w", err)
 		}
 	}
+
 	if stored, err = s.storedViews(ctx); err != nil {
 		return nil, err
 	}
+
 	return &Views{Counted: s.views.counted.Load(), Stored: stored}, nil
 }

@@ -64,15 +64,19 @@ func runWorker(ctx context.Context, app *cli.App) error {
 	if !lines.Scan() {
 		return errors.New("demo worker: no assignment")
 	}
+
 	var a assignment
 	if err := json.Unmarshal(lines.Bytes(), &a); err != nil {
 		return fmt.Errorf("demo worker: assignment: %w", err)
 	}
+
 	w := &worker{assignment: a, app: app, log: app.Log, out: json.NewEncoder(app.Stdout), goOn: make(chan struct{}, 1)}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	go func() { // until the process ends, because a read of standard input can't be interrupted
 		defer cancel()
+
 		for lines.Scan() {
 			switch lines.Text() {
 			case cmdFreeze:
@@ -103,6 +107,7 @@ type worker struct {
 func (w *worker) tell(e event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	_ = w.out.Encode(e) // fails if the parent has ended; then this process soon ends too
 }
 
@@ -112,29 +117,37 @@ func (w *worker) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	defer func() { _ = db.Close() }()
+
 	server, err := w.app.Connect()
 	if err != nil {
 		return err
 	}
 	defer server.Close()
+
 	engine, err := w.engine(ctx, server.Conn, db, dialect)
 	if err != nil {
 		return err
 	}
+
 	locks, err := lockkeeper.New(server.Conn, lockkeeper.Config{Prefix: w.app.KeyPrefix(), TTL: w.TTL, Label: w.Name, Logger: cli.WithoutLossWarnings(w.log)})
 	if err != nil {
 		return err
 	}
+
 	defer func() {
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		defer cancel()
+
 		_ = locks.Close(closing) // otherwise the lock expires
 	}()
+
 	w.tell(event{Kind: standsBy})
 	if err := engine.Run(ctx, locks); ctx.Err() == nil {
 		return err
 	}
+
 	return nil
 }
 
@@ -144,6 +157,7 @@ func (w *worker) engine(ctx context.Context, conn lockkeeper.Conn, db *sql.DB, d
 	if err != nil {
 		return nil, err
 	}
+
 	return flush.New(conn, &frozenSink{sink, w}, flush.Config{
 		Prefix:   w.app.KeyPrefix(),
 		Job:      w.Job,
@@ -185,10 +199,12 @@ func (w *worker) freezeIfTold(ctx context.Context) {
 	if !w.frozen.Load() {
 		return
 	}
+
 	select { // drop a release that came before this wait
 	case <-w.goOn:
 	default:
 	}
+
 	w.tell(event{Kind: freezing})
 	select {
 	case <-w.goOn:
@@ -202,10 +218,12 @@ func (w *worker) ended(ctx context.Context, err error) {
 		w.frozen.Store(false)
 		w.tell(event{Kind: refused, Epoch: w.epoch, Error: err.Error()})
 	}
+
 	why := fmt.Sprint(err)
 	if ctx.Err() != nil { // by the signal at the end of the demo
 		why = "shutdown requested"
 	}
+
 	w.tell(event{Kind: endedTerm, Epoch: w.epoch, Error: why})
 	w.tell(event{Kind: standsBy})
 }
@@ -232,6 +250,7 @@ func (t *frozenTerm) Write(ctx context.Context, number int64, rows []flush.Row) 
 	if t.worker.frozen.Load() {
 		ctx = context.WithoutCancel(ctx)
 	}
+
 	return t.Term.Write(ctx, number, rows)
 }
 

@@ -34,17 +34,21 @@ func (w *writer) run(ctx, enough context.Context) {
 		if enough.Err() != nil {
 			break
 		}
+
 		w.create(enough, i)
 		if i%4 == 3 {
 			w.one(enough, rand.IntN(i), i)
 		}
 	}
+
 	w.churn(enough)
 	if !w.data.restore {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+
 	for i := range w.data.records {
 		w.remove(ctx, i) // because changes can have added fields
 		w.create(ctx, i)
@@ -55,12 +59,14 @@ func (w *writer) churn(ctx context.Context) {
 	start, done := time.Now(), 0
 	ticker := time.NewTicker(5 * time.Millisecond)
 	defer ticker.Stop()
+
 	for n := 0; ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
 		}
+
 		for due := int(time.Since(start).Seconds() * float64(w.rate)); done < due && ctx.Err() == nil; done++ {
 			n++
 			w.one(ctx, rand.IntN(len(w.data.records)), n)
@@ -88,6 +94,7 @@ func (w *writer) create(ctx context.Context, i int) {
 	for name, value := range rec.fields {
 		args = append(args, name, value)
 	}
+
 	if w.until(ctx, &w.sets, func() error { return w.producer.Set(ctx, w.key(i), args...) }) {
 		w.exists[i] = true
 	}
@@ -106,12 +113,14 @@ func (w *writer) until(ctx context.Context, count *atomic.Int64, write func() er
 			count.Add(1)
 			return true
 		}
+
 		w.errors.Add(1)
 		select {
 		case <-ctx.Done():
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
+
 	return false
 }
 

@@ -15,6 +15,7 @@ func checkEviction(f *Facts) []Finding {
 	if f.Info == nil {
 		return nil
 	}
+
 	e := f.Info.Eviction()
 	evicted, _ := f.Info.number("evicted_keys")
 	why := "if a lock is evicted, a second process can acquire it while the first is still working"
@@ -35,10 +36,12 @@ func checkEviction(f *Facts) []Finding {
 		return bad(Serious, "Redis can evict any key when it runs out of memory (maxmemory-policy "+e.Policy+")",
 			f.harm(why, "an evicted change never reaches the database"), "disable eviction; a cache that relies on it needs its own server", command)
 	}
+
 	level, what := Warning, "Redis evicts keys with a TTL when it runs out of memory (maxmemory-policy "+e.Policy+")"
 	if evicted > 0 {
 		level, what = Serious, what+", and has evicted "+plural(evicted, "key", "keys")
 	}
+
 	return bad(level, what, "every lock has a TTL, and "+why, "disable eviction; a cache that relies on it needs its own server", command)
 }
 
@@ -59,10 +62,12 @@ func checkMemory(f *Facts) []Finding {
 	case isCache || used < limit/10*9: // a cache is always full
 		return fine("%s of %s in use", size(used), size(limit))
 	}
+
 	level, why := Warning, "at the limit, Redis rejects new locks (OOM) but keeps those already held"
 	if used >= limit {
 		level = Serious
 	}
+
 	return bad(level, fmt.Sprintf("Redis is using %s of its %s memory limit", size(used), size(limit)), f.harm(why, "keys can't be marked as dirty either"),
 		"free memory, or raise the limit", fmt.Sprint("CONFIG SET maxmemory ", limit*2))
 }
@@ -80,6 +85,7 @@ func checkWrites(f *Facts) []Finding {
 	case f.Config["stop-writes-on-bgsave-error"] == "no" || f.savesNothing() || f.Trials.Lock.hasWorked():
 		return bad(Warning, "the last snapshot failed", "a restart would lose all writes since the last successful snapshot", "check the Redis log; the most likely cause is a full disk")
 	}
+
 	return bad(Serious, "the last snapshot failed, and Redis is rejecting all writes (MISCONF)", why, "check the Redis log; the most likely cause is a full disk", "BGSAVE")
 }
 
@@ -108,8 +114,10 @@ func checkPersistence(f *Facts) []Finding {
 		if f.Flush {
 			level = Serious
 		}
+
 		return bad(level, "persistence is disabled, so a Redis restart loses everything", lost, "", "CONFIG SET appendonly yes")
 	}
+
 	return bad(Warning, "if Redis crashes, it loses all writes since its last snapshot, which can be an hour old", lost, "", "CONFIG SET appendonly yes")
 }
 
@@ -117,10 +125,12 @@ func checkReplicas(f *Facts) []Finding {
 	if !f.Info.mayBePrimary() {
 		return nil
 	}
+
 	if !f.Info.tellsReplicas() {
 		return bad(Note, "the server does not list its replicas",
 			"a failover to a lagging replica can lose locks while their holders are still working", "monitor replication with your provider's tools")
 	}
+
 	var findings []Finding
 	online := int64(0)
 	for _, r := range f.Replicas {
@@ -129,19 +139,24 @@ func checkReplicas(f *Facts) []Finding {
 			online++
 			continue
 		}
+
 		what := fmt.Sprintf("replica %s is not up to date (%s)", r.Address, r.State)
 		if late {
 			what = fmt.Sprintf("replica %s has not responded for %d s", r.Address, r.Lag)
 		}
+
 		findings = append(findings, bad(Warning, what, "a failover to this replica can lose locks while their holders are still working", "check the replica's log")...)
 	}
+
 	if good, known := f.Info.number("min_slaves_good_slaves"); known {
 		online = good // by the same rule by which it refuses
 	}
+
 	least, known := f.setting("min-replicas-to-write")
 	if major := f.Info.major(); major > 0 && major < 7 { // before Redis 7, scripts may write in any case
 		known = false
 	}
+
 	switch {
 	case known && online < least:
 		findings = append(findings, bad(Serious, fmt.Sprintf("Redis is rejecting all writes: it requires %s but has %d (NOREPLICAS)", plural(least, "replica", "replicas"), online),
@@ -152,10 +167,12 @@ func checkReplicas(f *Facts) []Finding {
 			fix = "add a second replica first. With only one, this setting blocks all writes while the replica restarts " +
 				"and for about 11 s after each planned Sentinel failover, long enough to lose leases with a 10 s TTL. Then " + fix
 		}
+
 		findings = append(findings, bad(Warning, "a primary that is cut off from its replicas still grants locks (min-replicas-to-write 0)",
 			"once a replica is promoted, both servers can grant the same lock for as long as the old primary has clients",
 			fix, "CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-max-lag 10")...)
 	}
+
 	switch {
 	case len(findings) > 0:
 		return findings
@@ -165,6 +182,7 @@ func checkReplicas(f *Facts) []Finding {
 		return bad(Note, "the server does not report replication lag",
 			"a failover to a lagging replica can lose locks while their holders are still working", "monitor replication with the server's own tools")
 	}
+
 	return fine("%s", plural(int64(len(f.Replicas)), "replica, up to date", "replicas, up to date"))
 }
 
@@ -173,39 +191,48 @@ func checkKeys(f *Facts) []Finding {
 	if !k.Known {
 		return nil
 	}
+
 	var findings []Finding
 	if k.WrongType.N > 0 {
 		findings = append(findings, bad(Warning, "another program uses Lockkeeper's keys: "+k.WrongType.String(),
 			"the affected locks can't be acquired, or their wait queues don't work", "use a --prefix that no other program uses", "TYPE "+fmt.Sprintf("%q", k.WrongType.Names[0]))...)
 	}
+
 	if k.NoTTL.N > 0 {
 		findings = append(findings, bad(Warning, plural(int64(k.NoTTL.N), "lock has", "locks have")+" no TTL: "+k.NoTTL.String(),
 			"a lock without a TTL is never released if its holder dies; Lockkeeper does not create such locks", "look up the holder, and delete the key only if no process is using the lock",
 			"GET "+fmt.Sprintf("%q", k.NoTTL.Names[0]), "DEL "+fmt.Sprintf("%q", k.NoTTL.Names[0]))...)
 	}
+
 	for _, o := range k.UnattendedJobs {
 		if o.Since < time.Minute {
 			continue // a worker may be about to start
 		}
+
 		findings = append(findings, bad(Warning, fmt.Sprintf("flush job %s has no worker and %s (oldest: %s)", o.Job, plural(o.Changes, "pending change", "pending changes"), short(o.Since)),
 			"changes accumulate in Redis memory instead of reaching the database",
 			"start a worker with the job's config file; if the job is obsolete, delete the Redis keys that start with "+strings.TrimSuffix(f.Use.Keys[0], "*")+"flush:{"+o.Job+"}:",
 			f.CommandBuilder.Line("flush", "run", "-f", "FILE"))...)
 	}
+
 	counters := k.counters()
 	findings = append(findings, counters.check()...)
 	if len(findings) > 0 {
 		return findings
 	}
+
 	text := "no problems found in " + plural(k.Seen, "key", "keys")
 	if k.Seen < k.Total {
 		text += fmt.Sprintf(" of %d", k.Total)
 	}
+
 	if k.Locks > 0 {
 		text += ", including " + plural(int64(k.Locks), "lock", "locks")
 	}
+
 	if counters.N > 0 {
 		text += ", and " + counters.String()
 	}
+
 	return fine("%s", text)
 }

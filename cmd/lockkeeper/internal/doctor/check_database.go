@@ -27,15 +27,18 @@ func checkDatabase(f *Facts) []Finding {
 		if d.AcceptEmpty != "" {
 			fix, command = "resume with the entries that are in Redis now", d.AcceptEmpty
 		}
+
 		return bad(Serious, "the job has written to this database before, but Redis has lost its data", "the job is halted and changes no rows until you choose a recovery option",
 			"if --redis and --prefix are correct, "+fix, f.FlushOrigin.Command("status"), command)
 	case d.AcceptRestored != "":
 		return bad(Serious, "Redis or the database was restored to an older state", "the job is halted and consumes no entries until you choose a recovery option",
 			"run flush status to see how much was lost; resume only if you accept that some entries are written twice or stay lost", f.FlushOrigin.Command("status"), d.AcceptRestored)
 	}
+
 	if d.Version == "" {
 		return fine("%s is reachable", d.Name)
 	}
+
 	return fine("%s at %s", d.Version, d.Name)
 }
 
@@ -60,6 +63,7 @@ func checkTables(f *Facts) []Finding {
 	case d.Tables != nil:
 		return bad(Serious, withoutStatements(d.Tables), "the mapping is paused, and its changes stay pending in Redis", "check the names in the mapping, then run this command; it adds only the tables of mappings that ask for that, and alters none", d.Migrate)
 	}
+
 	return fine("all tables match their mappings")
 }
 
@@ -80,6 +84,7 @@ func checkSessions(f *Facts) []Finding {
 		return bad(Note, "the database does not report its idle transaction timeout",
 			"without a timeout, a worker that hangs during a transaction keeps its row locks", "check the settings of your managed service")
 	}
+
 	return fine("idle transactions time out")
 }
 
@@ -94,11 +99,13 @@ func checkCommits(f *Facts) []Finding {
 	case len(d.Settings.Loose) == 0:
 		return fine("the flush job's commits are durable")
 	}
+
 	var now, safe []string
 	for _, setting := range d.Settings.Loose {
 		now = append(now, setting.Now)
 		safe = append(safe, setting.Safe)
 	}
+
 	return bad(Warning, "the database can lose commits in a crash ("+strings.Join(now, ", ")+")",
 		"those changes are no longer pending in Redis, so rows stay stale and consumed entries are lost", "set "+strings.Join(safe, " and ")+" in the server's configuration")
 }

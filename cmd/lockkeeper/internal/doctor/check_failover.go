@@ -20,6 +20,7 @@ func (p *Patient) tryWait(ctx context.Context, f *Facts) error {
 	if !slices.Contains(p.Use.Commands, "wait") {
 		return nil
 	}
+
 	err := p.Redis.Do(ctx, "WAIT", 0, 1).Err()
 	f.LacksWait = err != nil && script.Denied(err.Error())
 	return err
@@ -32,6 +33,7 @@ func checkFailover(f *Facts) []Finding {
 		findings = append(findings, bad(Note, "Redis hides some INFO fields from scripts", "a worker can't detect "+strings.Join(f.Unseen, "; nor "),
 			"verify the tables after a Redis failover or restart", f.FlushOrigin.Command("verify"))...)
 	}
+
 	return findings
 }
 
@@ -45,10 +47,12 @@ func (f *Facts) missingFailoverRights() (findings []Finding) {
 	case f.Trials.Lock.Doubt != nil:
 		findings = bad(Warning, "a lock "+oneLine(f.Trials.Lock.Doubt), why, "use servers that allow WAIT and let scripts read the replica list from INFO")
 	}
+
 	if slices.ContainsFunc(f.Sentinels, func(v SentinelView) bool { return v.HidesReplicas }) {
 		findings = append(findings, bad(Warning, "the Sentinel user lacks permission to list replicas", why,
 			"grant access on every Sentinel", f.grantAtSentinels("+sentinel|master +sentinel|replicas"))...)
 	}
+
 	return findings
 }
 
@@ -63,23 +67,28 @@ func (f *Facts) missingFailoverFlags() []Finding {
 			"processes refuse to start with this value, because a lock that the server lost can stay in use for a full TTL",
 			fmt.Sprintf("give all clients --%s %s or more, or lower the TTL", cli.FailoverPauseFlag, f.TTL+f.timeAlone()))
 	}
+
 	if f.Locks.FailoverPause > 0 {
 		if findings := f.checkGivenPause(); findings != nil {
 			return findings
 		}
 	}
+
 	what := f.describeLossOfLocks()
 	if what == "" {
 		return nil
 	}
+
 	longest := f.TTL
 	if !f.TTLGiven {
 		longest = max(longest, cli.DefaultRunTTL)
 	}
+
 	pause := longest + f.timeAlone()
 	if f.Locks.FailoverPause >= pause && f.Trials.Pause.hasWorked() {
 		return fine("--%s %s is long enough for locks with a TTL of %s", cli.FailoverPauseFlag, f.Locks.FailoverPause, longest)
 	}
+
 	return bad(Note, what, "a second process can then acquire a lock while the first is still working", f.adviseFlags(longest, pause))
 }
 
@@ -95,6 +104,7 @@ func (f *Facts) checkGivenPause() []Finding {
 	case errors.Is(t.Doubt, replication.ErrNoIdentity):
 		return bad(Serious, flag+" can't detect a failover: "+t.Doubt.Error(), "two processes can hold the same lock despite the flag", checkTheFence)
 	}
+
 	return nil
 }
 
@@ -112,6 +122,7 @@ func (f *Facts) describeLossOfLocks() string {
 	case f.Info["aof_enabled"] != "1":
 		return "held locks can be lost if the server restarts"
 	}
+
 	return ""
 }
 
@@ -131,9 +142,11 @@ func (f *Facts) adviseFlags(longestTTL, pause time.Duration) string {
 			fix += " and after each planned failover"
 		}
 	}
+
 	if f.Trials.Replica.hasWorked() {
 		fix += fmt.Sprintf("; --%s 1 makes it rare to lose a lock or a tick's claim, but stops all work while no replica is available", cli.ReplicasFlag)
 	}
+
 	return fix
 }
 
@@ -143,15 +156,19 @@ func (f *Facts) timeAlone() time.Duration {
 	if f.Info.tellsReplicas() && len(f.Replicas) == 0 {
 		return 0
 	}
+
 	if f.Topology == cli.Cluster {
 		if ms, known := f.setting("cluster-node-timeout"); known {
 			return time.Duration(ms) * time.Millisecond
 		}
+
 		return 15 * time.Second
 	}
+
 	lag, known := f.setting("min-replicas-max-lag")
 	if !known {
 		lag = 10
 	}
+
 	return time.Duration(lag+2) * time.Second // it counts the lag in whole seconds, once a second
 }

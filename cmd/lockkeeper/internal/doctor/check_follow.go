@@ -40,12 +40,15 @@ func tryFollow(ctx context.Context, conn lockkeeper.Conn, cfg flush.Config, pref
 			writes = append(writes, followedTypes[source].command)
 		}
 	}
+
 	if f.Sources == nil {
 		return f
 	}
+
 	f.Use = rights.Follow(prefix, onCluster, writes)
 	ctx, cancel := context.WithTimeout(ctx, trialTime)
 	defer cancel()
+
 	f.State, f.Err = flush.TryFollow(ctx, conn, cfg)
 	return f
 }
@@ -65,6 +68,7 @@ func checkFollow(f *Facts) []Finding {
 	case errors.Is(w.Err, context.DeadlineExceeded):
 		return bad(Note, "could not finish testing change capture: "+oneLine(w.Err), "if Redis reports no changes, "+why, "check the job's status", f.FlushOrigin.Command("status"))
 	}
+
 	what := "change capture is unavailable, so a worker would scan: " + oneLine(w.Err)
 	switch {
 	case script.Denied(w.Err.Error()):
@@ -72,6 +76,7 @@ func checkFollow(f *Facts) []Finding {
 	case strings.Contains(w.Err.Error(), "notifications are off"):
 		return bad(Warning, what, why, "enable keyspace notifications, if the server supports them", f.enableNotifications()...)
 	}
+
 	return bad(Warning, what, why, "remove follow from the mapping, and choose a scan interval that keeps the load low")
 }
 
@@ -81,6 +86,7 @@ func (f *Facts) enableNotifications() []string {
 	if missing := f.missingClasses(classes); isKnown && missing != "" {
 		return []string{"CONFIG SET notify-keyspace-events " + classes + missing}
 	}
+
 	return nil
 }
 
@@ -89,20 +95,25 @@ func (f *Facts) missingClasses(classes string) (missing string) {
 	if !strings.ContainsAny(classes, "KE") {
 		missing = "K"
 	}
+
 	if strings.Contains(classes, "A") {
 		return missing
 	}
+
 	needed := []string{"g"}
 	for _, source := range f.Follow.Sources {
 		needed = append(needed, followedTypes[source].class)
 	}
+
 	if slices.Contains(needed, "h") && f.Info.expiresFieldsAsKeys() {
 		needed = append(needed, "x")
 	}
+
 	for _, class := range needed {
 		if !strings.Contains(classes+missing, class) {
 			missing += class
 		}
 	}
+
 	return missing
 }

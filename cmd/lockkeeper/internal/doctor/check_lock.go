@@ -49,11 +49,13 @@ func tryLocks(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config, 
 	if !all.Lock.hasWorked() {
 		return all
 	}
+
 	all.Pause = tryPause(ctx, conn, cfg)
 	if mayHaveReplicas && cfg.Replicas == 0 && cfg.Sentinel == nil {
 		cfg.Replicas = 1
 		all.Replica = tryLock(ctx, conn, cfg)
 	}
+
 	return all
 }
 
@@ -65,9 +67,11 @@ func tryLock(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config) T
 		if err != nil {
 			return "acquire", err
 		}
+
 		if err := lease.Extend(ctx, cmp.Or(cfg.TTL, lockkeeper.DefaultTTL)); err != nil {
 			return "renew", err
 		}
+
 		return "release", lease.Release(ctx)
 	})
 }
@@ -78,15 +82,18 @@ func tryPause(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config) 
 	if cfg.Prefix == lockkeeper.NoPrefix {
 		cfg.Prefix = ""
 	}
+
 	cfg.Prefix += "{" + trialName() + "}:"
 	cfg.FailoverPause = max(cfg.TTL, lockkeeper.DefaultTTL)
 	defer deleteKeys(ctx, conn, cfg.Prefix+"{0}:lk-server")
+
 	return runTrial(ctx, conn, cfg, "lock", func(ctx context.Context, lock *lockkeeper.Lock) (string, error) {
 		_, err := lock.Try(ctx)
 		var held *lockkeeper.HeldError
 		if errors.As(err, &held) && held.Paused {
 			err = nil
 		}
+
 		return "acquire", err
 	})
 }
@@ -100,12 +107,15 @@ func runTrial(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config, 
 	if err != nil { // such as a TTL that is too short, which other checks report
 		return Trial{}
 	}
+
 	trying, cancel := context.WithTimeout(ctx, trialTime)
 	defer cancel()
+
 	t := Trial{IsTried: true}
 	t.Step, t.Err = steps(trying, locks.Mutex(name))
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), askMost)
 	defer cancel()
+
 	_ = locks.Close(closing) // a TTL ends what is left
 	keys := core.LockKeys(locks.Prefix() + name)
 	deleteKeys(ctx, conn, keys[:]...)
@@ -117,6 +127,7 @@ func runTrial(ctx context.Context, conn lockkeeper.Conn, cfg lockkeeper.Config, 
 func deleteKeys(ctx context.Context, conn lockkeeper.Conn, keys ...string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askMost)
 	defer cancel()
+
 	_, _ = conn.Eval(ctx, "return redis.call('DEL', unpack(KEYS))", keys, nil) // the trial has shown any trouble
 }
 
@@ -132,18 +143,21 @@ func (l *doubtLog) Enabled(context.Context, slog.Level) bool { return true }
 func (l *doubtLog) Handle(_ context.Context, record slog.Record) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for attr := range record.Attrs {
 		err, _ := attr.Value.Any().(error)
 		if errors.Is(err, replication.ErrCantWait) || errors.Is(err, replication.ErrNoIdentity) {
 			l.doubt = cmp.Or(l.doubt, err)
 		}
 	}
+
 	return nil
 }
 
 func (l *doubtLog) first() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	return l.doubt
 }
 
@@ -166,6 +180,7 @@ func checkLock(f *Facts) []Finding {
 	case t.Err == nil:
 		return fine("acquired, renewed and released a test lock")
 	}
+
 	what := "could not " + t.Step + " a test lock: " + oneLine(t.Err)
 	const why = "your locks, schedules and flush jobs would fail in the same way"
 	switch {
@@ -178,5 +193,6 @@ func checkLock(f *Facts) []Finding {
 	case t.isRefused():
 		return bad(Serious, what, why, "resolve the error that the server reported; if it is a restriction of your managed service, Lockkeeper can't run there")
 	}
+
 	return bad(Warning, what, why+", unless the error was transient", "review the other findings, then run doctor again")
 }

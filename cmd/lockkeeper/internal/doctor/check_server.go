@@ -17,14 +17,17 @@ func checkSentinel(f *Facts) []Finding {
 	if f.Topology == cli.Sentinel {
 		return checkSentinels(f)
 	}
+
 	if !f.Info.isSentinel() {
 		return nil
 	}
+
 	var commands []string
 	for i := 0; f.Info[fmt.Sprint("master", i)] != ""; i++ {
 		name := pairs(f.Info[fmt.Sprint("master", i)])["name"]
 		commands = append(commands, f.doctorCommand(cli.Sentinel, f.Server+"/"+name))
 	}
+
 	return bad(Serious, "this address belongs to a Sentinel, not a data server",
 		"a Sentinel directs clients to the primary and can't store locks", "use a Sentinel URL that lists all your Sentinels", commands...)
 }
@@ -34,13 +37,16 @@ func (f *Facts) doctorCommand(kind cli.Topology, address string) string {
 	if f.User != "" && f.User != "default" {
 		address = url.User(f.User).String() + "@" + address
 	}
+
 	if f.DB != 0 {
 		address += fmt.Sprintf("/%d", f.DB)
 	}
+
 	var config *tls.Config
 	if f.Network.TLS {
 		config = &tls.Config{InsecureSkipVerify: f.Network.SkipsVerify}
 	}
+
 	commands := f.CommandBuilder
 	commands.RedisURL = cli.FormatURL(kind, address, config)
 	return commands.Line("doctor")
@@ -58,6 +64,7 @@ func checkRole(f *Facts) []Finding {
 		return bad(Serious, "this server is one of two active primaries (active-replica)",
 			"each server grants locks independently, so two processes can hold the same lock", "set active-replica no on both servers, and make one a replica of the other")
 	}
+
 	return fine("the server is a primary")
 }
 
@@ -72,10 +79,12 @@ func checkCluster(f *Facts) []Finding {
 	case f.Info["cluster_enabled"] != "1":
 		return fine("cluster mode is disabled")
 	}
+
 	broken := ""
 	if ok, known := f.Cluster.number("cluster_slots_ok"); known && (f.Cluster["cluster_state"] != "ok" || ok < script.Slots) {
 		broken = fmt.Sprintf("serves %d of its %d slots (state %s)", ok, script.Slots, f.Cluster["cluster_state"])
 	}
+
 	ms, known := f.setting("cluster-node-timeout")
 	timeout := time.Duration(ms) * time.Millisecond
 	switch {
@@ -87,6 +96,7 @@ func checkCluster(f *Facts) []Finding {
 		if broken != "" {
 			what += ", which " + broken
 		}
+
 		return bad(Serious, what, "requests for locks on other nodes fail (MOVED)", "use a Redis Cluster URL", f.doctorCommand(cli.Cluster, f.Server))
 	case broken != "":
 		return bad(Serious, "the cluster "+broken, "locks in the unavailable hash slots can't be acquired or renewed", "bring the nodes that own those hash slots back online", "CLUSTER NODES")
@@ -95,9 +105,11 @@ func checkCluster(f *Facts) []Finding {
 	case known && f.isSlow(clusterDetectionFactor, timeout):
 		return f.slowFailover(clusterDetectionFactor, timeout, "CONFIG SET cluster-node-timeout")
 	}
+
 	if f.Cluster["cluster_slots_ok"] == "" {
 		return nil
 	}
+
 	return fine("all hash slots are served")
 }
 
@@ -113,6 +125,7 @@ func checkVersion(f *Facts) []Finding {
 		return bad(Warning, f.Info.product()+" implements the Redis protocol, but has not been tested with Lockkeeper",
 			"its scripting, ACLs and key expiration may differ in ways that affect locks", "use Redis or Valkey")
 	}
+
 	return fine("%s", f.Info.product())
 }
 
@@ -129,6 +142,7 @@ func checkRights(f *Facts) []Finding {
 		return bad(Note, fmt.Sprintf("user %s has more permissions than Lockkeeper needs", f.User),
 			"an attacker who compromises a program that connects as this user gains the same permissions", "create a dedicated user for Lockkeeper", f.rule())
 	}
+
 	return fine("user %s has all required permissions", f.User)
 }
 
@@ -146,19 +160,23 @@ func (f *Facts) losses(missing []string) (list []loss) {
 		if without != "" {
 			l.level, l.why = Warning, "locks work, but "+without
 		}
+
 		for _, right := range missing {
 			meaning := rights.Without(right)
 			if f.Flush && meaning == rights.NoList {
 				meaning = "" // a worker of a flush needs SCAN
 			}
+
 			if meaning == without {
 				l.rights = append(l.rights, right)
 			}
 		}
+
 		if len(l.rights) > 0 {
 			list = append(list, l)
 		}
 	}
+
 	return list
 }
 
@@ -172,12 +190,15 @@ func (f *Facts) missingRights() []Finding {
 				l.why += "; other permissions can't be checked without +eval"
 			}
 		}
+
 		findings = append(findings, bad(l.level, fmt.Sprintf("user %s lacks %s", f.User, strings.Join(l.rights, " ")), l.why, "", rights.Grant(f.User, l.rights))...)
 	}
+
 	if len(findings) > 0 {
 		findings[0].Fix = "grant the missing permissions (first command), or set up the user with only those that Lockkeeper needs (second command)"
 		findings[0].Commands = append(findings[0].Commands, f.rule())
 	}
+
 	return findings
 }
 
@@ -191,9 +212,11 @@ func (f *Facts) missingCommands() []Finding {
 				l.why += "; other commands can't be checked without EVAL"
 			}
 		}
+
 		names := strings.ToUpper(strings.ReplaceAll(strings.Join(l.rights, ", "), "+", ""))
 		findings = append(findings, bad(l.level, "this server does not provide "+names+" (disabled, renamed, or not allowed in scripts)", l.why, "")...)
 	}
+
 	if len(findings) > 0 {
 		findings[0].Fix = "if you manage the server, remove the matching rename-command lines " +
 			"from redis.conf and restart Redis; use ACLs to restrict commands instead"
@@ -201,6 +224,7 @@ func (f *Facts) missingCommands() []Finding {
 			findings[0].Fix += ". Lockkeeper can't use a service that does not offer these commands"
 		}
 	}
+
 	return findings
 }
 
@@ -224,6 +248,7 @@ func checkPassword(f *Facts) []Finding {
 		if f.Network.Public {
 			level = Serious
 		}
+
 		return bad(level, "Redis accepts connections from other hosts without a password", why, "set a password on the server and in all clients", "CONFIG SET requirepass PASSWORD")
 	case f.Config["protected-mode"] == "":
 		return nil
@@ -231,6 +256,7 @@ func checkPassword(f *Facts) []Finding {
 		return bad(Warning, "Redis has no password and allows connections from other hosts (protected-mode no)", why,
 			"restrict Redis to local connections, or set a password", "CONFIG SET protected-mode yes")
 	}
+
 	return fine("no password, but only local connections are allowed")
 }
 
@@ -244,6 +270,7 @@ func checkEncryption(f *Facts) []Finding {
 	case f.Network.Local:
 		return fine("the connection is local to this host")
 	}
+
 	return bad(Note, "the connection is not encrypted", "anyone who can intercept the traffic can read the password, and read or modify the data",
 		"on an untrusted network, enable TLS on the server (tls-port) and connect with rediss://")
 }
@@ -253,18 +280,22 @@ func checkSettings(f *Facts) []Finding {
 	if f.Info == nil {
 		return bad(Note, "INFO was denied, so most checks were skipped", why, "use a Redis user with these permissions", rights.Grant(f.User, []string{"+info", "+config|get", "+slowlog|get"}))
 	}
+
 	var findings []Finding
 	if f.Config == nil {
 		findings = bad(Note, "CONFIG was denied, so the settings for persistence, required replicas, timeouts and buffers were not checked", why,
 			"use a Redis user with these permissions, or check the settings of your managed service", rights.Grant(f.User, []string{"+config|get", "+slowlog|get"}))
 	}
+
 	if hidden := f.hiddenFacts(); len(hidden) > 0 {
 		findings = append(findings, bad(Note, "the server does not report "+strings.Join(hidden, ", ")+", so the related checks were skipped",
 			"some managed services hide these values", "check the settings of your managed service")...)
 	}
+
 	if findings == nil {
 		return fine("all settings are readable")
 	}
+
 	return findings
 }
 
@@ -275,10 +306,12 @@ func (f *Facts) hiddenFacts() (names []string) {
 			names = append(names, field)
 		}
 	}
+
 	for _, name := range []string{"appendfsync", "save", "min-replicas-to-write", "timeout", "tcp-keepalive", "client-output-buffer-limit", "lua-time-limit"} {
 		if _, isTold := f.Config[name]; f.Config != nil && !isTold {
 			names = append(names, name)
 		}
 	}
+
 	return names
 }

@@ -17,10 +17,12 @@ func (p *Patient) waitAsWorker(ctx context.Context, f *Facts) error {
 	if !p.Takes {
 		return nil
 	}
+
 	waitsFor, err := replication.CheckReplicas(ctx, p.Conn, p.Prefix+trialName(), p.Topology == cli.Sentinel)
 	if err == nil && waitsFor < len(f.Replicas) && p.Topology != cli.Cluster { // on a cluster, the key may be on another node
 		err = fmt.Errorf("%w: it considers only %d of the %d replicas alive", replication.ErrCantWait, waitsFor, len(f.Replicas))
 	}
+
 	f.WaitDoubt = err
 	return err
 }
@@ -30,13 +32,16 @@ func checkTake(f *Facts) []Finding {
 	if !f.Takes {
 		return nil
 	}
+
 	if f.Info == nil {
 		return bad(Warning, "without INFO, a worker can't check the eviction policy or detect replicas",
 			"Redis could evict staged entries, and a failover can restore entries that were already written", "allow INFO")
 	}
+
 	if findings := slices.Concat(f.takeEviction(), f.takePersistence(), f.takeReplicas()); len(findings) > 0 {
 		return findings
 	}
+
 	return fine("Redis reports nothing that would lose or duplicate consumed entries")
 }
 
@@ -56,6 +61,7 @@ func (f *Facts) takeEviction() []Finding {
 		return bad(Note, "Redis can evict counters and queues that have a TTL (maxmemory-policy "+e.Policy+")",
 			"entries that are evicted before they are consumed never reach the database", "don't set a TTL on these keys, or disable eviction", command)
 	}
+
 	return nil
 }
 
@@ -71,6 +77,7 @@ func (f *Facts) takePersistence() []Finding {
 	case f.savesNothing():
 		return bad(Warning, "a Redis restart loses entries that have not been written to the database yet", "flush load can't recover them", "", "CONFIG SET appendonly yes")
 	}
+
 	return bad(Warning, "after a crash, the last snapshot restores entries that were already written to the database", holds, "", "CONFIG SET appendonly yes")
 }
 
@@ -91,11 +98,13 @@ func (f *Facts) takeReplicas() (findings []Finding) {
 	default:
 		findings = bad(Note, "a worker "+oneLine(f.WaitDoubt), "as soon as the server has a replica, "+risk, "use a server that allows WAIT and lists its replicas in INFO")
 	}
+
 	for _, r := range f.Replicas {
 		if r.State != "online" || r.Lag > 10 {
 			findings = append(findings, bad(Warning, "replica "+r.Address+" may still contain entries that were already consumed",
 				"a failover to this replica would restore entries that were already written, which halts the job", "check the replica's log")...)
 		}
 	}
+
 	return findings
 }

@@ -15,35 +15,43 @@ func checkClock(f *Facts) []Finding {
 	if !c.Known {
 		return nil
 	}
+
 	var findings []Finding
 	if c.Stepped > 0 {
 		findings = append(findings, bad(Warning, fmt.Sprintf("the clock on this host or the server jumped by %s during the check", short(c.Stepped)),
 			"if the server clock jumps forward, locks expire while their holders "+
 				"are still working; if it jumps back, locks of dead processes last longer", keep)...)
 	}
+
 	if ahead := f.Keys.FenceAhead; ahead > time.Minute {
 		findings = append(findings, bad(Warning, fmt.Sprintf("a stored fencing token is %s ahead of the server clock", short(ahead)),
 			"either the keys came from another server, or the clock was set back, which makes locks of dead processes last longer", keep)...)
 	}
+
 	if off := c.sure(); off.Abs() > time.Second && c.Stepped == 0 {
 		findings = append(findings, bad(Warning, fmt.Sprintf("the server clock is %s this host's (+/- %s)", direction(c.Ahead), short(c.Error)),
 			"one of the clocks is wrong. If a correction moves the server clock forward, locks expire early. Schedulers use their own host's clock",
 			keep, "timedatectl set-ntp true")...)
 	}
+
 	for _, r := range f.Replicas {
 		to := r.Clock.against(c)
 		if !to.Known || to.sure().Abs() <= core.DefaultMargin(f.TTL) {
 			continue
 		}
+
 		why := "after a failover to this replica, locks expire early, while their holders are still working"
 		if to.Ahead < 0 {
 			why = "after a failover to this replica, locks of dead processes last longer"
 		}
+
 		findings = append(findings, bad(Warning, fmt.Sprintf("the clock on replica %s is %s the primary's (+/- %s)", r.Address, direction(to.Ahead), short(to.Error)), why, keep)...)
 	}
+
 	if len(findings) > 0 {
 		return findings
 	}
+
 	return fine("the server clock is within %s of this host's", short(c.Ahead.Abs()+c.Error))
 }
 
@@ -51,6 +59,7 @@ func direction(ahead time.Duration) string {
 	if ahead < 0 {
 		return short(-ahead) + " behind"
 	}
+
 	return short(ahead) + " ahead of"
 }
 
@@ -61,17 +70,20 @@ func checkLatency(f *Facts) []Finding {
 	if l.N == 0 {
 		return nil
 	}
+
 	what := fmt.Sprintf("median latency is %s, and the slowest of %d requests took %s; the lock TTL is %s", short(l.Median), l.N, short(l.Most), f.TTL)
 	fix, commands := "increase the lock TTL, or investigate why Redis is slow", []string{"CONFIG SET latency-monitor-threshold 100", "LATENCY DOCTOR"}
 	if l.Ping > l.Median/2 {
 		fix, commands = "most of the latency comes from the network; increase the lock TTL or move closer to Redis", nil
 	}
+
 	switch {
 	case l.Median >= core.RenewTimeout(f.TTL):
 		return bad(Serious, what, "renewals time out, so every lock is lost", fix, commands...)
 	case l.Median >= f.TTL/20 || l.Most >= core.RenewTimeout(f.TTL):
 		return bad(Warning, what, "a renewal times out after a quarter of the TTL, and the lock is lost after a few failed renewals", fix, commands...)
 	}
+
 	return fine("%s", what)
 }
 
@@ -85,6 +97,7 @@ func checkStalls(f *Facts) []Finding {
 		if took >= core.RenewTimeout(f.TTL) {
 			return Warning
 		}
+
 		return Note
 	}
 	forked, known := f.Info.number("latest_fork_usec")
@@ -94,13 +107,16 @@ func checkStalls(f *Facts) []Finding {
 		findings = append(findings, bad(level(s.Took), fmt.Sprintf("a slow %s command took %s (%s ago)", strings.ToUpper(s.Command), short(s.Took), short(s.Ago)), why,
 			"change the program that sends it to work incrementally (SCAN instead of KEYS, UNLINK instead of DEL)", "SLOWLOG GET 10")...)
 	}
+
 	if fork >= longStall {
 		findings = append(findings, bad(level(fork), "Redis was blocked for "+short(fork)+" the last time it forked to save its data", why,
 			"store less data per server, or take snapshots on a replica")...)
 	}
+
 	if findings == nil && known {
 		return fine("no command or fork has blocked the server for long")
 	}
+
 	return findings
 }
 
@@ -110,27 +126,33 @@ func checkConnections(f *Facts) []Finding {
 	if !known {
 		most, known = f.setting("maxclients")
 	}
+
 	now, hasNow := f.Info.number("connected_clients")
 	if known && hasNow && now >= most*8/10 {
 		level := Warning
 		if now >= most*95/100 {
 			level = Serious
 		}
+
 		findings = append(findings, bad(level, fmt.Sprintf("%d of %d connections are in use", now, most),
 			"at the limit, a process that needs to reconnect can't renew its locks", "find out which program holds the connections, or raise the limit",
 			"CLIENT LIST", fmt.Sprint("CONFIG SET maxclients ", most*2))...)
 	}
+
 	idle, hasTimeout := f.setting("timeout")
 	if hasTimeout && idle > 0 && time.Duration(idle)*time.Second <= core.RenewInterval(f.TTL) {
 		findings = append(findings, bad(Warning, fmt.Sprintf("Redis closes connections that are idle for %d s (timeout)", idle),
 			fmt.Sprintf("locks are renewed every %s, so each renewal has to reconnect", short(core.RenewInterval(f.TTL))), "", "CONFIG SET timeout 0")...)
 	}
+
 	if f.Advice != "" {
 		findings = append(findings, bad(Warning, "the client waits too long for an unresponsive server", "its locks expire before it switches to another server", f.Advice)...)
 	}
+
 	if findings == nil && (known && hasNow) {
 		return fine("%d of %d connections are in use", now, most)
 	}
+
 	return findings
 }
 
@@ -144,6 +166,7 @@ func checkSubscriptions(f *Facts) []Finding {
 		findings = append(findings, bad(Warning, "Redis can't detect that a client's host is down (tcp-keepalive 0)",
 			"a lock can be handed to a dead waiter, which delays the next waiter by up to 4 s", "", "CONFIG SET tcp-keepalive 60")...)
 	}
+
 	words := strings.Fields(f.Config["client-output-buffer-limit"]) // class, hard limit, soft limit, seconds, ...
 	for i := 0; i+3 < len(words); i += 4 {
 		hard, _ := strconv.ParseInt(words[i+1], 10, 64)
@@ -152,9 +175,11 @@ func checkSubscriptions(f *Facts) []Finding {
 				"waiters then miss notifications and fall back to polling", "", `CONFIG SET client-output-buffer-limit "pubsub 33554432 8388608 60"`)...)
 		}
 	}
+
 	if findings == nil && known {
 		return fine("Redis detects dead clients after about %d s", alive)
 	}
+
 	return findings
 }
 
@@ -167,5 +192,6 @@ func checkScripts(f *Facts) []Finding {
 		return bad(Warning, "a runaway script can't be killed (lua-time-limit 0)", "it would block all clients until you kill Redis, which loses all unsaved writes",
 			"", "CONFIG SET lua-time-limit 5000")
 	}
+
 	return fine("a runaway script can be killed after %s", time.Duration(limit)*time.Millisecond)
 }

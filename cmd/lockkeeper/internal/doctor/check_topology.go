@@ -37,6 +37,7 @@ func primaryOf(views []SentinelView) string {
 			return v.Primary
 		}
 	}
+
 	return ""
 }
 
@@ -49,21 +50,25 @@ func checkTopology(f *Facts) []Finding {
 	if !f.Info.tellsReplicas() {
 		replicas = "an unknown number of replicas"
 	}
+
 	switch f.Topology {
 	case cli.Sentinel:
 		planned := "a planned failover keeps all locks, because the lockkeeper binary and Go programs that set Config.Sentinel wait for replication. "
 		if len(f.missingFailoverRights()) > 0 {
 			planned = "a planned failover can lose locks until you resolve the findings of the failover check. "
 		}
+
 		return bad(Note, fmt.Sprintf("Sentinel: a primary at %s with %s", cmp.Or(primaryOf(f.Sentinels), "an unknown address"), replicas),
 			planned+"After a crash, a replica that never received a lock can still be "+
 				"promoted, and only a fencing token check stops the first holder's writes", fix)
 	case cli.Cluster:
 		return bad(Note, "Redis Cluster: each lock is stored on one primary", why, fix)
 	}
+
 	if f.Info["role"] == "" {
 		return nil
 	}
+
 	return fine("single server with %s", replicas)
 }
 
@@ -109,9 +114,11 @@ func (f *Facts) slowFailover(detectionFactor float64, timeout time.Duration, com
 		best = timeoutStep
 		fix = fmt.Sprintf("increase the lock TTL to at least %s", (3*failoverTime(detectionFactor, best) + time.Second - 1).Truncate(time.Second))
 	}
+
 	if timeout <= best {
 		return bad(Warning, what, why, fix)
 	}
+
 	return bad(Warning, what, why, fix, fmt.Sprint(command, " ", best.Milliseconds()))
 }
 
@@ -142,29 +149,36 @@ func checkSentinels(f *Facts) []Finding {
 		case v.Others < 2:
 			add(fmt.Sprintf("the primary is monitored by only %s", plural(int64(v.Others+1), "Sentinel", "Sentinels")), "if one Sentinel fails, too few remain to perform a failover", "run three Sentinels on hosts that fail independently")
 		}
+
 		answers, others = answers+1, max(others, v.Others)
 		if v.DownAfter > slowest.DownAfter {
 			slowest = v
 		}
 	}
+
 	if reason != nil {
 		fix := "start the missing Sentinels"
 		if answers == len(f.Sentinels) && answers > others {
 			fix = "the Sentinels can't reach each other; check sentinel-pass and the network between them"
 		}
+
 		add(fmt.Sprintf("failover is not possible: %s (%s)", oneLine(reason), strings.Join(noQuorum, ", ")), "if the primary fails, locks can't be acquired or renewed until it recovers", fix)
 	}
+
 	if unlinked := f.findUnlinkedReplicas(); len(unlinked) > 0 {
 		findings = append(findings, unlinked...)
 	} else if f.Info.tellsReplicas() && len(f.Replicas) == 0 {
 		findings = append(findings, withoutReplica("the primary")...)
 	}
+
 	if answers > 0 && f.isSlow(sentinelDetectionFactor, slowest.DownAfter) {
 		findings = append(findings, f.slowFailover(sentinelDetectionFactor, slowest.DownAfter, "SENTINEL SET "+f.Primary+" down-after-milliseconds")...)
 	}
+
 	if findings == nil {
 		return fine("%s can perform a failover", plural(int64(others+1), "Sentinel", "Sentinels"))
 	}
+
 	return findings
 }
 
@@ -175,17 +189,21 @@ func (f *Facts) findUnlinkedReplicas() (findings []Finding) {
 		addr := strings.NewReplacer("[", "", "]", "").Replace(r.Address) // package replication has no brackets around IPv6
 		primary.Replicas = append(primary.Replicas, replication.Replica{Addr: addr, Online: r.State == "online", HasWrite: r.State == "online"})
 	}
+
 	var views replication.Views
 	for _, v := range f.Sentinels {
 		views = append(views, v.Watched)
 	}
+
 	if f.Info["role"] != "master" || !f.Info.tellsReplicas() || views.Replace(primary) {
 		return nil
 	}
+
 	for _, addr := range slices.Compact(slices.Sorted(slices.Values(views.Lacking(primary, false)))) {
 		findings = append(findings, bad(Serious, "the replica at "+addr+" is disconnected from the primary, but the Sentinels could still promote it",
 			"lock acquisitions and renewals wait for this replica, so all work that needs a lock stops",
 			"restore replication (the replica's log shows the cause), or set replica-priority 0 on the replica")...)
 	}
+
 	return findings
 }

@@ -56,6 +56,7 @@ func checkCrontab(f *Facts) []Finding {
 	if f.CronFile == "" {
 		return nil
 	}
+
 	return bad(Warning, "cron also runs this crontab's commands, from "+f.CronFile,
 		"cron does not use locks, so each job runs an extra time on every host where cron is active",
 		"remove the entries from cron; for instructions, run lockkeeper schedule check with the same flags")
@@ -72,6 +73,7 @@ func (f *Facts) forServer(use rights.Use) rights.Use {
 	if f.NoChannelRights {
 		use.Channels = nil
 	}
+
 	return use
 }
 
@@ -83,6 +85,7 @@ func (f *Facts) harm(locks, flush string) string {
 	if f.Flush {
 		return locks + "; " + flush
 	}
+
 	return locks
 }
 
@@ -91,10 +94,12 @@ func short(d time.Duration) string {
 	if d >= 48*time.Hour {
 		return strconv.Itoa(int(d/(24*time.Hour))) + " days"
 	}
+
 	unit := time.Duration(1)
 	for d.Abs()/unit >= 1000 {
 		unit *= 10
 	}
+
 	return d.Round(unit).String()
 }
 
@@ -107,6 +112,7 @@ func size(n int64) string {
 			return strconv.FormatFloat(float64(n)/float64(unit.bytes), 'f', 1, 64) + " " + unit.name
 		}
 	}
+
 	return plural(n, "byte", "bytes")
 }
 
@@ -114,6 +120,7 @@ func plural(n int64, one, many string) string {
 	if n == 1 {
 		return "1 " + one
 	}
+
 	return strconv.FormatInt(n, 10) + " " + many
 }
 
@@ -123,10 +130,12 @@ func (s Some) String() string {
 	for i, name := range s.Names {
 		quoted[i] = strconv.Quote(name)
 	}
+
 	text := strings.Join(quoted, ", ")
 	if more := s.N - len(s.Names); more > 0 {
 		text += " and " + strconv.Itoa(more) + " more"
 	}
+
 	return text
 }
 
@@ -141,20 +150,25 @@ func findOnAll(judge func(*Facts) []Finding, all []*Facts) []Finding {
 			if where[text] == nil {
 				found = append(found, one)
 			}
+
 			where[text] = append(where[text], f.Server)
 		}
 	}
+
 	if len(all) < 2 {
 		return found
 	}
+
 	faults := slices.DeleteFunc(slices.Clone(found), func(f Finding) bool { return f.Level == OK })
 	if len(faults) == 0 {
 		return found[:min(len(found), 1)]
 	}
+
 	for i := range faults {
 		if at := where[fmt.Sprint(faults[i])]; len(at) < len(all) {
 			faults[i].What = strings.Join(at, ", ") + ": " + faults[i].What
 		}
 	}
+
 	return faults
 }

@@ -16,11 +16,13 @@ func (p *Patient) latency(ctx context.Context, f *Facts) error {
 		if err != nil {
 			return time.Time{}, err
 		}
+
 		return readTime(reply)
 	})
 	if len(took) > 0 {
 		f.Latency = Latency{N: len(took), Median: median(took), Most: slices.Max(took), Ping: p.ping(ctx)}
 	}
+
 	return nil
 }
 
@@ -32,8 +34,10 @@ func (p *Patient) ping(ctx context.Context) time.Duration {
 		if err := p.Redis.Ping(ctx).Err(); err != nil {
 			return 0
 		}
+
 		took = append(took, time.Since(sent))
 	}
+
 	return median(took)
 }
 
@@ -49,6 +53,7 @@ func readTime(reply any) (time.Time, error) {
 			return time.Unix(sec, usec*1000), nil
 		}
 	}
+
 	return time.Time{}, fmt.Errorf("doctor: unexpected reply to TIME: %v", reply)
 }
 
@@ -68,16 +73,19 @@ func compare(ctx context.Context, times int, ask func(context.Context) (time.Tim
 		if i > 3 && sent > compareMost {
 			break
 		}
+
 		server, err := ask(ctx)
 		got := time.Since(begun)
 		if err != nil {
 			break
 		}
+
 		b.add(server.Sub(begun.Add(got)), server.Sub(begun.Add(sent)))
 		if i > 0 {
 			took = append(took, got-sent)
 		}
 	}
+
 	return b.clock(), took
 }
 
@@ -94,6 +102,7 @@ func (b *bounds) add(low, high time.Duration) {
 		*b = bounds{true, low, high}
 		return
 	}
+
 	b.low, b.high = max(b.low, low), min(b.high, high)
 }
 
@@ -105,6 +114,7 @@ func (b *bounds) clock() Clock {
 	if step := b.low - b.high; step > leastStep {
 		c.Stepped = step
 	}
+
 	return c
 }
 
@@ -117,6 +127,7 @@ func (c Clock) sure() time.Duration {
 	case -c.Ahead > c.Error:
 		return c.Ahead + c.Error
 	}
+
 	return 0
 }
 

@@ -69,16 +69,20 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 	if err != nil {
 		return err
 	}
+
 	if f.ttl <= 0 {
 		return cli.Usagef("--ttl %s: must be greater than 0", f.ttl)
 	}
+
 	s, err := a.Connect()
 	if err != nil {
 		return err
 	}
 	defer s.Close()
+
 	conn := &tidyConn{Conn: s.Conn}
 	defer conn.deleteNameKeys(c.Context())
+
 	patient := Patient{
 		Prefix: a.Prefix, TTL: f.ttl, Use: use(a, s, j, f.schedule), Flush: j != nil, Locks: a.Locks, TTLGiven: c.Flags().Changed("ttl"),
 		HasFile: f.hasFile, Conn: conn,
@@ -86,16 +90,19 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 	if j != nil {
 		patient.Takes = len(j.NamesWithTake("")) > 0
 	}
+
 	facts, err := lookAtAll(c.Context(), s, patient)
 	if err == nil {
 		addCommonFacts(c.Context(), a, s, conn, j, f, facts)
 	}
+
 	switch {
 	case c.Context().Err() != nil:
 		return errors.New("interrupted")
 	case err != nil:
 		return s.Explain(err)
 	}
+
 	return printReport(a, Judge(facts...), f.json)
 }
 
@@ -109,12 +116,14 @@ func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, conn lockkee
 		trials = tryLocks(ctx, conn, a.LockConfig(s.Conn, lockkeeper.Config{TTL: f.ttl}), mayHaveReplicas)
 		first.HasAllKeys = trials.Lock.hasWorked() && !s.IsPart(ctx, a.Prefix)
 	}
+
 	if j != nil {
 		cfg := j.Flush()
 		cfg.Prefix = a.KeyPrefix()
 		follow = tryFollow(ctx, conn, cfg, a.Prefix, s.Topology() == cli.Cluster)
 		facts[0].Database = lookAtDatabase(ctx, a, j, conn)
 	}
+
 	for _, server := range facts {
 		server.Trials, server.Follow, server.CronFile = trials, follow, f.cronFile
 		server.DB = s.Options().DB
@@ -133,15 +142,19 @@ func doctorFile(a *cli.App, c *cobra.Command, f *doctorFlags) (*flushfile.Defini
 		if err == nil {
 			f.cronFile = crontab.Crontab.CronFile
 		}
+
 		return nil, err
 	}
+
 	if !c.Flags().Changed(cli.FileFlag) {
 		return nil, nil
 	}
+
 	name, data, err := a.ReadFile(c, "flush or schedule")
 	if err != nil {
 		return nil, err
 	}
+
 	var j *flushfile.Definition
 	var ttl time.Duration
 	if config.IsSchedule(data) {
@@ -149,19 +162,24 @@ func doctorFile(a *cli.App, c *cobra.Command, f *doctorFlags) (*flushfile.Defini
 		if err != nil {
 			return nil, err
 		}
+
 		ttl, f.schedule = s.TTL, true
 	} else {
 		if j, err = flushfile.Parse(a, name, data); err != nil {
 			return nil, err
 		}
+
 		if err := j.NeedDatabase(); err != nil {
 			return nil, err
 		}
+
 		ttl = j.TTL
 	}
+
 	if f.hasFile = true; !c.Flags().Changed("ttl") {
 		f.ttl = ttl
 	}
+
 	return j, nil
 }
 
@@ -171,21 +189,26 @@ func use(a *cli.App, s *cli.Server, j *flushfile.Definition, schedule bool) righ
 	if s.Options().DB != 0 {
 		use.Commands = append(use.Commands, "select")
 	}
+
 	if s.Topology() == cli.Cluster {
 		use.Commands = append(use.Commands, "cluster|slots", "asking")
 	}
+
 	if j != nil {
 		use = use.And(rights.Worker(dataKeys(j.Mappings)...)).And(rights.Use{Commands: flush.FurtherCommands(j.Mappings)})
 		if len(j.NamesWithTake("")) > 0 && s.Topology() == cli.Cluster {
 			use = use.And(rights.TakeOnCluster(a.Prefix))
 		}
+
 		if slices.ContainsFunc(j.Mappings, func(m flush.Mapping) bool { return m.Changed != "" }) && s.Topology() == cli.Cluster {
 			use = use.And(rights.ChangedOnCluster(a.Prefix))
 		}
 	}
+
 	if schedule {
 		use = use.And(rights.Schedule())
 	}
+
 	return use
 }
 
@@ -201,14 +224,17 @@ func dataKeys(mappings []flush.Mapping) []string {
 			if part == "{{" || part == "}}" {
 				return part[:1]
 			}
+
 			return "*"
 		})
 	}
+
 	for i := range mappings {
 		if set := mappings[i].Changed; set != "" {
 			patterns = append(patterns, script.EscapeGlob(set))
 		}
 	}
+
 	return patterns
 }
 
@@ -221,9 +247,11 @@ func printReport(a *cli.App, r *Report, asJSON bool) error {
 	} else {
 		err = r.Print(a.Stdout, min(width, 100), screen.Color)
 	}
+
 	if err == nil && r.Verdict == Serious {
 		err = cli.Exit(cli.ExitFailed, nil)
 	}
+
 	return err
 }
 
@@ -231,19 +259,23 @@ func printReport(a *cli.App, r *Report, asJSON bool) error {
 func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, conn lockkeeper.Conn) *Database {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
+
 	d := &Database{Name: j.Target.String(), Migrate: j.Command("migrate"), Load: j.Command("load --dry-run"), Network: j.Target.NetworkFileSystem()}
 	if j.OnlyTakes() {
 		d.AcceptEmpty = j.Command("resume --accept-empty")
 	}
+
 	if d.Open = j.CheckFile(); d.Open != nil {
 		return d
 	}
+
 	sink, err := j.Open(ctx)
 	if err != nil {
 		d.Open = err
 		return d
 	}
 	defer sink.Close()
+
 	d.Version, d.User, d.Settings = j.Target.Version(ctx, sink.DB), j.Target.User(), j.Target.ReadSettings(ctx, sink.DB)
 	if d.Fence = sink.SQL.Check(ctx); d.Fence == nil {
 		d.Tables = sink.CheckMappings(ctx)
@@ -258,6 +290,7 @@ func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, co
 			}
 		}
 	}
+
 	return d
 }
 
@@ -270,8 +303,10 @@ func otherDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, con
 	if err != nil || known == "" {
 		return "" // the check "rights" reports a missing right
 	}
+
 	if ours, err := sink.Identity(ctx); err != nil || ours == known {
 		return ""
 	}
+
 	return known
 }

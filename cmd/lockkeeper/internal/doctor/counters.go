@@ -20,6 +20,7 @@ func (k *Keys) counters() Counters {
 	if k.Seen == 0 || k.Seen >= k.Total {
 		return k.Counters
 	}
+
 	more := float64(k.Total) / float64(k.Seen)
 	return Counters{int64(float64(k.Counters.N) * more), int64(float64(k.Counters.Bytes) * more)}
 }
@@ -33,6 +34,7 @@ func (c Counters) check() []Finding {
 	if c.Bytes < manyCounters {
 		return nil
 	}
+
 	return bad(Note, "Redis has "+c.String(), "each lock name keeps a counter for an hour after its last use (7 days with Lockkeeper 0.1)",
 		"lower Config.FenceTTL to a few minutes (--fence-ttl 5m), or use fewer lock names")
 }

@@ -135,6 +135,7 @@ func (s *Some) add(name string) {
 	if slices.Contains(s.Names, name) {
 		return
 	}
+
 	if s.N++; len(s.Names) < 3 {
 		s.Names = append(s.Names, name)
 	}

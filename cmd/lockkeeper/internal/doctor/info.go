@@ -21,6 +21,7 @@ func ParseInfo(text string) Info {
 			info[name] = value
 		}
 	}
+
 	return info
 }
 
@@ -52,15 +53,19 @@ func (i Info) replicas() []Replica {
 		if replication.IsOnline(r.State) {
 			r.State = "online"
 		}
+
 		if strings.Contains(fields["ip"], ":") {
 			r.Address = "[" + fields["ip"] + "]:" + fields["port"]
 		}
+
 		lag, err := strconv.Atoi(fields["lag"])
 		if err == nil && fields["offset"] != "" { // Dragonfly has no offsets, and its lag counts entries
 			r.Lag = lag
 		}
+
 		list = append(list, r)
 	}
+
 	return list
 }
 
@@ -71,6 +76,7 @@ func pairs(text string) map[string]string {
 		name, value, _ := strings.Cut(part, "=")
 		fields[name] = value
 	}
+
 	return fields
 }
 
@@ -80,9 +86,11 @@ func (i Info) keys() (n int64) {
 		if number, ok := strings.CutPrefix(name, "db"); !ok || strings.Trim(number, "0123456789") != "" {
 			continue
 		}
+
 		keys, _ := strconv.ParseInt(pairs(value)["keys"], 10, 64)
 		n += keys
 	}
+
 	return n
 }
 
@@ -111,6 +119,7 @@ func (i Info) kind() (name, version string) {
 	case i["mvcc_depth"] != "":
 		return "KeyDB", i["redis_version"]
 	}
+
 	return "Redis", i["redis_version"]
 }
 

@@ -29,6 +29,7 @@ func (w *walk) portions(all []string) iter.Seq[[]string] {
 	if w.cluster {
 		return slices.Chunk(all, 1)
 	}
+
 	return slices.Chunk(all, max(1, len(all)))
 }
 
@@ -44,14 +45,17 @@ func (p *Patient) keys(ctx context.Context, f *Facts) error {
 		if err != nil {
 			return err
 		}
+
 		f.Keys.Seen += page
 		if err := w.look(ctx, p.Node, keys); err != nil {
 			return err
 		}
+
 		if cursor = next; cursor == 0 || time.Since(begun) > scanMost {
 			break
 		}
 	}
+
 	f.Keys.Known = true
 	f.Keys.Seen = min(f.Keys.Seen, f.Keys.Total)
 	return w.orphans(ctx, p.Node)
@@ -69,6 +73,7 @@ func (w *walk) look(ctx context.Context, conn lockkeeper.Conn, keys []string) er
 		if err != nil {
 			return err
 		}
+
 		v, _ := reply.([]any)
 		for i := 0; i+2 < len(v) && i/3 < len(some); i += 3 {
 			kind, _ := v[i].(string)
@@ -79,6 +84,7 @@ func (w *walk) look(ctx context.Context, conn lockkeeper.Conn, keys []string) er
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -88,6 +94,7 @@ func (w *walk) owns(key string) bool {
 	if w.prefix != "" {
 		return strings.HasPrefix(key, w.prefix) || strings.HasPrefix(key, "{"+w.prefix)
 	}
+
 	return keyspace.Type(key) != ""
 }
 
@@ -97,21 +104,26 @@ func (w *walk) judge(key, kind, value string, ttl int64) {
 		if kind != want && (kind != "other" || want == "string") {
 			w.found.WrongType.add(key)
 		}
+
 		if strings.HasSuffix(key, core.FenceSuffix) {
 			w.found.Counters.add(key)
 			w.fence(value)
 		}
+
 		if rest, ok := strings.CutSuffix(key, "}:dirty"); ok && kind == want {
 			if job := rest[strings.LastIndexByte(rest, '{')+1:]; !slices.Contains(w.jobs, job) {
 				w.jobs = append(w.jobs, job)
 			}
 		}
+
 		return
 	}
+
 	if kind != "string" {
 		w.found.WrongType.add(key)
 		return
 	}
+
 	w.found.Locks++
 	if ttl == -1 {
 		w.found.NoTTL.add(key)
@@ -132,6 +144,7 @@ func (w *walk) orphans(ctx context.Context, conn lockkeeper.Conn) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -140,14 +153,17 @@ func (w *walk) findUnattendedJobs(ctx context.Context, conn lockkeeper.Conn, job
 	for _, job := range jobs {
 		keys = append(keys, w.prefix+flush.LockName(job)+":dirty", w.prefix+flush.LockName(job))
 	}
+
 	reply, err := conn.Eval(ctx, backlogsScript, keys, nil)
 	if err != nil {
 		return err
 	}
+
 	v, _ := reply.([]any)
 	if len(v) != 1+3*len(jobs) {
 		return nil
 	}
+
 	now, _ := strconv.ParseFloat(v[0].(string), 64)
 	for i, job := range jobs {
 		changes, _ := v[3*i+1].(int64)
@@ -157,5 +173,6 @@ func (w *walk) findUnattendedJobs(ctx context.Context, conn lockkeeper.Conn, job
 			w.found.UnattendedJobs = append(w.found.UnattendedJobs, UnattendedJob{job, changes, time.Duration((now - since/1e6) * 1e9).Truncate(time.Second)})
 		}
 	}
+
 	return nil
 }

@@ -64,9 +64,11 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 	if p.Server == nil {
 		p.Server = p.Redis.Options()
 	}
+
 	if p.Node == nil {
 		p.Node = p.Conn
 	}
+
 	f := &Facts{Address: p.Address, Server: p.Server.Addr, Topology: p.Topology, At: time.Now().UTC().Truncate(time.Second), TTL: p.TTL, Use: p.Use, Flush: p.Flush, Takes: p.Takes}
 	f.User, f.Locks, f.TTLGiven, f.HasFile = cmp.Or(p.Server.Username, "default"), p.Locks, p.TTLGiven, p.HasFile
 	if err := p.ask(ctx, func(ctx context.Context) (err error) {
@@ -75,18 +77,22 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 	}); isHopeless(err) {
 		return nil, err
 	}
+
 	_ = p.ask(ctx, func(ctx context.Context) error { // if the server refuses, f.Info stays nil
 		text, err := p.Redis.Info(ctx).Result()
 		if err == nil {
 			f.Info = ParseInfo(text)
 		}
+
 		return err
 	})
 	if f.Info.isSentinel() {
 		return f, nil
 	}
+
 	looking, cancel := context.WithTimeout(ctx, lookMost)
 	defer cancel()
+
 	for _, look := range []func(context.Context, *Facts) error{
 		p.network, p.config, p.cluster, p.latency, p.slowest, p.rights, p.tryAsking, p.channelRights, p.tryWait, p.keys, p.replicas,
 		p.findShards, p.unseen, p.waitAsWorker,
@@ -96,6 +102,7 @@ func Look(ctx context.Context, p Patient) (*Facts, error) {
 			return nil, ctx.Err()
 		}
 	}
+
 	return f, nil
 }
 
@@ -105,10 +112,12 @@ func (p *Patient) findScriptKeys(ctx context.Context, conn lockkeeper.Conn) (key
 	if _, err = conn.Eval(ctx, "return 1", nil, nil); err == nil {
 		return nil, nil
 	}
+
 	keys = []string{p.Prefix + "doctor"}
 	if _, withKey := conn.Eval(ctx, "return 1", keys, nil); withKey != nil {
 		return nil, err
 	}
+
 	return keys, nil
 }
 
@@ -117,6 +126,7 @@ func (p *Patient) findShards(ctx context.Context, f *Facts) error {
 	if p.Topology != cli.OneServer {
 		return nil
 	}
+
 	spread, err := script.FindSpread(ctx, p.Conn, p.Prefix)
 	f.IsSharded = spread == script.OnSeveralServers
 	return err
@@ -127,10 +137,12 @@ func (p *Patient) unseen(ctx context.Context, f *Facts) error {
 	if !p.Flush {
 		return nil
 	}
+
 	reply, err := p.Node.Eval(ctx, infoScript, p.scriptKeys, flushstate.ServerSections)
 	if text, isText := reply.(string); isText {
 		f.Unseen = flushstate.ParseServer(text, time.Now().UnixMicro()).Unseen()
 	}
+
 	return err
 }
 
@@ -138,6 +150,7 @@ func (p *Patient) unseen(ctx context.Context, f *Facts) error {
 func (p *Patient) ask(ctx context.Context, request func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, askMost)
 	defer cancel()
+
 	return request(ctx)
 }
 
@@ -147,6 +160,7 @@ func isHopeless(err error) bool {
 	if !errors.As(err, &reply) {
 		return err != nil
 	}
+
 	return slices.Contains([]string{"WRONGPASS", "DENIED", "LOADING", "BUSY"}, reply.Code) ||
 		script.NeedsLogin(reply.Message) || script.HasTooManyClients(reply.Message)
 }
@@ -159,14 +173,17 @@ func (p *Patient) network(ctx context.Context, f *Facts) error {
 	if err != nil || f.Network.Local {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, replicaMost)
 	defer cancel()
+
 	addresses, err := net.DefaultResolver.LookupIPAddr(ctx, host)
 	f.Network.Local = len(addresses) > 0
 	for _, a := range addresses {
 		f.Network.Local = f.Network.Local && a.IP.IsLoopback()
 		f.Network.Public = f.Network.Public || isPublic(a.IP)
 	}
+
 	return err
 }
 
@@ -183,6 +200,7 @@ func (p *Patient) config(ctx context.Context, f *Facts) error {
 	for _, name := range settings {
 		pipe.ConfigGet(ctx, name)
 	}
+
 	replies, err := pipe.Exec(ctx)
 	found := make(map[string]string)
 	for _, reply := range replies {
@@ -190,9 +208,11 @@ func (p *Patient) config(ctx context.Context, f *Facts) error {
 			maps.Copy(found, one.Val())
 		}
 	}
+
 	if len(found) > 0 {
 		f.Config = found
 	}
+
 	// Without arguments, CONFIG SET changes nothing. A server that has the command complains about the missing
 	// arguments or a missing right.
 	set := p.Redis.Do(ctx, "CONFIG", "SET").Err()
@@ -204,6 +224,7 @@ func (p *Patient) cluster(ctx context.Context, f *Facts) error {
 	if f.Info["cluster_enabled"] != "1" {
 		return nil
 	}
+
 	text, err := p.Redis.ClusterInfo(ctx).Result()
 	f.Cluster = ParseInfo(text)
 	return err
@@ -219,6 +240,7 @@ func (p *Patient) slowest(ctx context.Context, f *Facts) error {
 			f.Slowest = Slow{strings.ToUpper(entry.Args[0]), entry.Duration, ago} // the arguments may be secret
 		}
 	}
+
 	return err
 }
 
@@ -236,10 +258,12 @@ func (p *Patient) tryAsking(ctx context.Context, f *Facts) error {
 	if !slices.Contains(p.Use.Commands, "asking") {
 		return nil
 	}
+
 	err := p.Redis.Do(ctx, "ASKING").Err()
 	if err != nil && script.Denied(err.Error()) {
 		f.Rights.Missing = append(f.Rights.Missing, "+asking")
 	}
+
 	return err
 }
 
@@ -253,6 +277,7 @@ func (p *Patient) channelRights(ctx context.Context, f *Facts) error {
 		f.NoChannelRights = strings.HasPrefix(f.Info["redis_version"], "6.0.")
 		return nil
 	}
+
 	err := p.Redis.Do(ctx, "HELLO").Err()
 	f.NoChannelRights = err != nil && strings.Contains(err.Error(), "wrong number of arguments")
 	return err
@@ -263,8 +288,10 @@ func (p *Patient) replicas(ctx context.Context, f *Facts) error {
 	f.Replicas = f.Info.replicas()
 	ctx, cancel := context.WithTimeout(ctx, replicaMost)
 	defer cancel()
+
 	var asked sync.WaitGroup
 	defer asked.Wait()
+
 	for i := range f.Replicas[:min(len(f.Replicas), 8)] {
 		r := &f.Replicas[i]
 		asked.Go(func() {
@@ -272,9 +299,11 @@ func (p *Patient) replicas(ctx context.Context, f *Facts) error {
 			o.Addr, o.Dialer, o.PoolSize, o.MinIdleConns = r.Address, nil, 1, 0
 			rdb := redis.NewClient(&o)
 			defer rdb.Close()
+
 			r.Clock, _ = compare(ctx, 10, func(ctx context.Context) (time.Time, error) { return rdb.Time(ctx).Result() })
 		})
 	}
+
 	return nil
 }
 
@@ -285,15 +314,19 @@ func lookAtAll(ctx context.Context, s *cli.Server, p Patient) ([]*Facts, error) 
 	if p.Topology == cli.Sentinel || p.Locks.Replicas > 0 {
 		p.Use = p.Use.And(rights.Use{Commands: []string{"wait"}})
 	}
+
 	asking, cancel := context.WithTimeout(ctx, askMost)
 	defer cancel()
+
 	if _, err := p.findScriptKeys(asking, s.Conn); isHopeless(err) || (err != nil && s.WrongURL() != nil) {
 		return nil, err
 	}
+
 	nodes, err := s.Primaries(asking)
 	if err != nil {
 		return nil, err
 	}
+
 	views := askSentinels(asking, s)
 	_, primary := s.Sentinels()
 	all, errs := make([]*Facts, len(nodes)), make([]error, len(nodes))
@@ -309,20 +342,25 @@ func lookAtAll(ctx context.Context, s *cli.Server, p Patient) ([]*Facts, error) 
 		case len(views) > 0:
 			one.Server.Addr = primaryOf(views)
 		}
+
 		looks.Go(func() {
 			places <- struct{}{}
 			defer func() { <-places }()
+
 			all[i], errs[i] = Look(ctx, one)
 		})
 	}
+
 	looks.Wait()
 	for i, facts := range all {
 		if errs[i] != nil {
 			return nil, errs[i]
 		}
+
 		facts.Sentinels, facts.Primary, facts.Advice = views, primary, s.Conn.TimeoutAdvice(p.TTL)
 		facts.SentinelUser = s.SentinelUser()
 	}
+
 	return all, nil
 }
 
@@ -342,10 +380,12 @@ func askSentinels(ctx context.Context, s *cli.Server) (views []SentinelView) {
 					view.Watched.Replicas = append(view.Watched.Replicas, replica)
 				}
 			}
+
 			view.HidesReplicas = refusal != nil && script.Denied(refusal.Error())
 			if err != nil {
 				return err
 			}
+
 			others, _ := Info(state).number("num-other-sentinels")
 			quorum, _ := Info(state).number("quorum")
 			downAfter, _ := Info(state).number("down-after-milliseconds")
@@ -356,5 +396,6 @@ func askSentinels(ctx context.Context, s *cli.Server) (views []SentinelView) {
 		})
 		views = append(views, view)
 	}
+
 	return views
 }

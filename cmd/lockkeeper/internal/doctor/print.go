@@ -28,18 +28,22 @@ func (r *Report) Print(w io.Writer, width int, colour bool) error {
 			fine = append(fine, strings.TrimSpace(f.Check+" "+f.brief))
 			continue
 		}
+
 		p.finding(f)
 		changes = changes || slices.ContainsFunc(f.Commands, func(c string) bool {
 			return strings.HasPrefix(c, "CONFIG SET") || strings.HasPrefix(c, "ACL SETUSER")
 		})
 	}
+
 	p.line("", "")
 	if len(fine) > 0 {
 		p.wrap(p.paint(OK, "ok"), strings.Join(fine, ", "))
 	}
+
 	if changes {
 		p.wrap("hint", "changes made with CONFIG SET and ACL SETUSER are lost on restart; persist them with CONFIG REWRITE (or ACL SAVE)")
 	}
+
 	p.wrap(p.paint(r.Verdict, "verdict"), r.verdict())
 	_, err := io.WriteString(w, p.text.String())
 	return err
@@ -49,6 +53,7 @@ func (r *Report) title() string {
 	if r.Database == "" {
 		return r.Server + " at " + r.Redis
 	}
+
 	return r.Server + " at " + r.Redis + ", and " + r.Database
 }
 
@@ -63,6 +68,7 @@ func (r *Report) verdict() string {
 			counts = append(counts, plural(int64(n), c.one, c.many))
 		}
 	}
+
 	all := strings.Join(counts, ", ")
 	switch r.Verdict {
 	case Serious:
@@ -72,6 +78,7 @@ func (r *Report) verdict() string {
 	case Note:
 		return "no problems found; " + all
 	}
+
 	return "no problems found"
 }
 
@@ -87,16 +94,19 @@ func (p *printer) finding(f *Finding) {
 	if f.Level != Note {
 		label = strings.ToUpper(label)
 	}
+
 	p.line("", "")
 	p.wrap(p.paint(f.Level, label), f.Check+": "+f.What)
 	if f.Why != "" {
 		p.wrap("  why", f.Why)
 	}
+
 	next := "  fix"
 	if f.Fix != "" {
 		p.wrap(next, f.Fix)
 		next = ""
 	}
+
 	for _, command := range f.Commands {
 		p.line(next, command)
 		next = ""
@@ -109,6 +119,7 @@ func (p *printer) paint(l Level, label string) string {
 	if !p.colour {
 		return label
 	}
+
 	return colours[l] + label + "\x1b[0m"
 }
 
@@ -117,6 +128,7 @@ func (p *printer) line(label, value string) {
 	if value = text.Line(value); value != "" {
 		value = fmt.Sprintf("%-*s", labels, label) + value
 	}
+
 	p.text.WriteString(value + "\n")
 }
 
@@ -126,12 +138,14 @@ func (p *printer) wrap(label, value string) {
 	if label == "" {
 		indent = 0
 	}
+
 	room := p.width - indent
 	for rest := text.Line(value); rest != ""; {
 		part := rest
 		if len([]rune(part)) > room {
 			part = cut(part, room)
 		}
+
 		rest = strings.TrimPrefix(rest[len(part):], " ")
 		p.text.WriteString(fmt.Sprintf("%-*s", indent, label) + part + "\n")
 		label = ""
@@ -144,11 +158,13 @@ func cut(text string, room int) string {
 	if end < 0 {
 		return text
 	}
+
 	for {
 		next := strings.IndexByte(text[end+1:], ' ')
 		if next < 0 || len([]rune(text[:end+1+next])) > room {
 			return text[:end]
 		}
+
 		end += 1 + next
 	}
 }

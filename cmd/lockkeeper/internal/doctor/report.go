@@ -52,22 +52,27 @@ func Judge(all ...*Facts) *Report {
 	if f.Database != nil {
 		r.Database = f.Database.Name
 	}
+
 	for _, c := range checks {
 		if f.Info.isSentinel() && c.id != sentinelCheck {
 			continue // the other checks do not apply to a Sentinel
 		}
+
 		for _, finding := range findOnAll(c.judge, all) {
 			finding.Check = c.id
 			if f.Managed {
 				finding.nameSettings()
 			}
+
 			r.Findings = append(r.Findings, finding)
 		}
 	}
+
 	slices.SortStableFunc(r.Findings, func(a, b Finding) int { return cmp.Compare(a.Level.rank(), b.Level.rank()) })
 	if len(r.Findings) > 0 {
 		r.Verdict = r.Findings[0].Level
 	}
+
 	return r
 }
 
@@ -81,6 +86,7 @@ func (f *Finding) nameSettings() {
 			others = append(others, command)
 		}
 	}
+
 	if len(settings) > 0 {
 		f.Commands = others
 		f.Fix = strings.TrimPrefix(f.Fix+"; ", "; ") + "CONFIG SET is unavailable on this server, so set " + strings.Join(settings, ", ") + " in the settings of your managed service"
@@ -94,6 +100,7 @@ func (r *Report) count(l Level) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 

@@ -20,6 +20,7 @@ func (c *tidyConn) Eval(ctx context.Context, src string, keys, args []string) (a
 	if len(keys) == 2 && strings.HasSuffix(keys[1], ":lk-server") {
 		c.nameKeys.Store(keys[1], true)
 	}
+
 	return c.Conn.Eval(ctx, src, keys, args)
 }
 

@@ -37,12 +37,15 @@ would pause because they change how their Redis keys are interpreted. Nothing is
 			if err != nil {
 				return err
 			}
+
 			if !tables { // otherwise the warnings come with those about the tables
 				warnOfMappings(a, j)
 			}
+
 			if err := describe(j, a.Stdout); err != nil || !tables {
 				return err
 			}
+
 			return checkTables(c.Context(), a, j)
 		},
 	}
@@ -55,21 +58,26 @@ func checkTables(ctx context.Context, a *cli.App, j *flushfile.Definition) error
 	if err := errors.Join(j.NeedDatabase(), j.CheckFile()); err != nil {
 		return err
 	}
+
 	s, err := j.Open(ctx)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
+
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
+
 	if err := s.CheckMappings(ctx); err != nil {
 		return fmt.Errorf("%s: %w", j.Target, err)
 	}
+
 	if slices.ContainsFunc(j.Mappings, func(m flush.Mapping) bool { return m.Take }) {
 		if err := s.Check(ctx); err != nil { // flush migrate may still follow
 			a.Log.Warn("take mappings can't run until this user can write to Lockkeeper's own tables", "job", j.Job, "error", err)
 		}
 	}
+
 	warnOfMappings(a, j)
 	warnOfLosses(ctx, a, j, s)
 	_, err = fmt.Fprintln(a.Stdout, "\nthe tables match their mappings")
@@ -82,10 +90,12 @@ func checkMeanings(ctx context.Context, a *cli.App, j *flushfile.Definition, tab
 	err := onConsoleOf(a, j, tables, func(c *console) error {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
+
 		pauses, err := c.engine.PreviewPauses(ctx)
 		if err != nil || pauses == nil {
 			return c.explain(err)
 		}
+
 		return cli.PrintLines(c.Stdout, c.announcePauses(pauses))
 	})
 	if err != nil {
@@ -99,32 +109,38 @@ func describe(j *flushfile.Definition, w io.Writer) error {
 	if j.HasDatabase {
 		database = j.Target.String()
 	}
+
 	var b strings.Builder
 	fmt.Fprintf(&b, "job %s -> %s\n", j.Job, database)
 	size := "transactions of up to 250ms"
 	if j.Batch > 0 {
 		size = fmt.Sprintf("up to %d keys per transaction", j.Batch)
 	}
+
 	fmt.Fprintf(&b, "%s; flush interval %s; lock TTL %s\n", size, j.Interval, j.TTL)
 	fmt.Fprintf(&b, "a new or edited mapping is paused when more than %s of its keys can't be written\n", percent(j.MaxParked))
 	descriptions, err := flush.Describe(j.Mappings)
 	if err != nil {
 		return err
 	}
+
 	for i := range j.Mappings {
 		m, d := &j.Mappings[i], &descriptions[i]
 		target := "table " + m.Table
 		if m.SQL != nil {
 			target = "sql"
 		}
+
 		if d.Name != m.Table {
 			target += ", named " + d.Name
 		}
+
 		fmt.Fprintf(&b, "\n%s%s -> %s (%s)\n", m.Keys, sourceNote(m), target, tableNote(m, d))
 		for _, line := range slices.Concat(columnLines(m, d)[1:], effectLines(m, d), intervalLines(m, j.Interval)) {
 			b.WriteString("  " + line + "\n")
 		}
 	}
+
 	_, err = io.WriteString(w, b.String())
 	return err
 }
@@ -144,6 +160,7 @@ func intervalLines(m *flush.Mapping, interval time.Duration) []string {
 	if !m.Follow || interval == flush.DefaultInterval {
 		return nil
 	}
+
 	line := fmt.Sprintf("follow writes each change within a second, regardless of interval (%s)", interval)
 	switch {
 	case interval < flush.DefaultInterval:
@@ -152,6 +169,7 @@ func intervalLines(m *flush.Mapping, interval time.Duration) []string {
 	default:
 		line += fmt.Sprintf("; to reduce database load, replace follow with scan: {every: %s}", interval)
 	}
+
 	return []string{line}
 }
 
@@ -161,6 +179,7 @@ func columnLines(m *flush.Mapping, d *flush.Description) []string {
 		if m.SQL != nil {
 			heading = "PARAMETER"
 		}
+
 		row(heading, "TYPE", "FROM")
 		for i, c := range slices.Concat(m.Key, m.Columns, m.Values) {
 			note := rules(&c)
@@ -179,6 +198,7 @@ func columnLines(m *flush.Mapping, d *flush.Description) []string {
 			case c.Default == nil && c.Constant == nil && !c.Required && cmp.Or(c.Absent, d.Absent) == flush.AbsentKeep:
 				note += ", kept if missing"
 			}
+
 			row(c.Name, string(c.Type), d.Origins[c.Name]+note)
 		}
 	})
@@ -189,6 +209,7 @@ func effectLines(m *flush.Mapping, d *flush.Description) (lines []string) {
 	for _, statement := range m.SQL {
 		lines = append(lines, "runs: "+strings.ReplaceAll(strings.TrimSpace(statement), "\n", "\n        "))
 	}
+
 	switch {
 	case d.Write == flush.Update && m.NoRow == flush.NoRowDrop:
 		lines = append(lines, "updates existing rows; a value without a row is dropped")
@@ -197,18 +218,23 @@ func effectLines(m *flush.Mapping, d *flush.Description) (lines []string) {
 	case d.Write == flush.Insert:
 		lines = append(lines, "inserts rows, and never updates existing ones")
 	}
+
 	if d.Write != flush.Update && m.NoRow == flush.NoRowDrop {
 		lines = append(lines, "a new row is dropped if its parent row is missing")
 	}
+
 	if m.Quoted {
 		lines = append(lines, "strips JSON quotes from names and values")
 	}
+
 	if m.Group != "" {
 		lines = append(lines, fmt.Sprintf("replaces consumer group %q, skipping the entries it has acknowledged", m.Group))
 	}
+
 	if m.Changed != "" {
 		lines = append(lines, fmt.Sprintf("consumes the names of changed keys from the set %q", m.Changed))
 	}
+
 	switch {
 	case m.Take && m.Source == flush.Lists:
 		lines = append(lines, fmt.Sprintf("removes from Redis: %s, from the %s", d.Removes, cmp.Or(cmp.Or(m.Each, &flush.Each{}).Oldest, flush.Left)))
@@ -219,6 +245,7 @@ func effectLines(m *flush.Mapping, d *flush.Description) (lines []string) {
 	case d.KeepsRows:
 		lines = append(lines, "removes nothing from Redis")
 	}
+
 	return lines
 }
 
@@ -226,6 +253,7 @@ func sourceNote(m *flush.Mapping) string {
 	if m.Source == "" || m.Source == flush.Hashes {
 		return ""
 	}
+
 	return fmt.Sprintf(" (%s)", m.Source)
 }
 
@@ -235,33 +263,42 @@ func rules(c *flush.Column) string {
 	if c.Required {
 		note += ", required"
 	}
+
 	if c.Default != nil {
 		note += fmt.Sprintf(", default %q", *c.Default)
 	}
+
 	if c.Constant != nil {
 		note += fmt.Sprintf(", always %q", *c.Constant)
 	}
+
 	if c.Nulls != nil {
 		note += fmt.Sprintf(", NULL for %q", c.Nulls)
 	}
+
 	switch c.Empty {
 	case flush.EmptyNull:
 		note += ", NULL if empty"
 	case flush.EmptyPark:
 		note += ", parked if empty"
 	}
+
 	if c.Zone != "" {
 		note += ", local time in " + c.Zone
 	}
+
 	if c.StoredIn != "" {
 		note += ", stored as local time in " + c.StoredIn
 	}
+
 	if c.Round {
 		note += ", rounded"
 	}
+
 	if c.Replace {
 		note += ", invalid UTF-8 replaced"
 	}
+
 	return note
 }
 
@@ -270,6 +307,7 @@ func tableNote(m *flush.Mapping, d *flush.Description) string {
 	if m.Create {
 		note = "created if missing"
 	}
+
 	switch {
 	case m.SQL != nil && m.Take:
 		note = "runs once for each entry"
@@ -286,18 +324,22 @@ func tableNote(m *flush.Mapping, d *flush.Description) string {
 	default:
 		note += "; a missing key's row is kept"
 	}
+
 	if d.IsPolled {
 		note += "; changes detected by polling"
 	}
+
 	switch {
 	case m.Follow:
 		note += fmt.Sprintf("; changes detected by follow, with a repair scan every %s", cmp.Or(m.Scan, flush.DefaultRepairScan))
 	case m.Scan > 0:
 		note += fmt.Sprintf("; scanned every %s", m.Scan)
 	}
+
 	if m.ScanDeletes > 0 {
 		note += fmt.Sprintf(", which deletes at most %s", percent(m.ScanDeletes))
 	}
+
 	return note
 }
 
@@ -321,9 +363,11 @@ prepares any sql statements.`,
 			if err != nil {
 				return err
 			}
+
 			if printOnly {
 				return printMigration(j, a.Stdout)
 			}
+
 			return migrate(c.Context(), a, j)
 		},
 	}
@@ -335,15 +379,19 @@ func printMigration(j *flushfile.Definition, w io.Writer) error {
 	if err := j.NeedDatabase(); err != nil {
 		return err
 	}
+
 	db, err := j.Target.Prepare()
 	if err != nil {
 		return err
 	}
+
 	defer func() { _ = db.Close() }() // it was never used
+
 	s, err := flush.NewSQL(db, j.Target.Kind(), j.Mappings)
 	if err != nil {
 		return err
 	}
+
 	_, err = io.WriteString(w, s.Migration())
 	return err
 }
@@ -354,24 +402,31 @@ func migrate(ctx context.Context, a *cli.App, j *flushfile.Definition) error {
 		return err
 	}
 	defer s.Close()
+
 	if err := s.Migrate(ctx); err != nil {
 		return fmt.Errorf("%s: %w", j.Target, err)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
+
 	refused := s.Check(ctx)
 	if refused != nil && s.Class(refused) != flush.BadSchema {
 		return fmt.Errorf("migrated %s, but validation failed: %w", j.Target, refused)
 	}
+
 	if err := s.CheckTables(ctx); err != nil {
 		return fmt.Errorf("migrated %s, but validation failed: %w", j.Target, err)
 	}
+
 	if err := s.CheckZones(ctx); err != nil {
 		a.Log.Warn("a column may store times in the wrong time zone", "job", j.Job, "error", err)
 	}
+
 	if err := errors.Join(refused, s.CheckWrites(ctx)); err != nil { // flush run may have another user
 		a.Log.Warn("this user can't write to the tables", "job", j.Job, "error", err)
 	}
+
 	warnOfMappings(a, j)
 	warnOfLosses(ctx, a, j, s)
 	_, err = fmt.Fprintf(a.Stdout, "%s is ready for job %s\n", j.Target, j.Job)

@@ -33,6 +33,7 @@ func onConsole(a *cli.App, c *cobra.Command, run func(context.Context, *console)
 	if err != nil {
 		return err
 	}
+
 	return onConsoleOf(a, j, noSink{}, func(k *console) error { return run(c.Context(), k) })
 }
 
@@ -42,6 +43,7 @@ func onConsoleOf(a *cli.App, j *flushfile.Definition, tables flush.Sink, run fun
 		if err != nil {
 			return err
 		}
+
 		return run(&console{Console: k, Definition: j, engine: engine})
 	})
 }
@@ -50,10 +52,12 @@ func onConsoleOf(a *cli.App, j *flushfile.Definition, tables flush.Sink, run fun
 func (c *console) status(ctx context.Context) (flush.Status, lockkeeper.State, error) {
 	ctx, cancel := context.WithTimeout(ctx, cli.RequestTimeout)
 	defer cancel()
+
 	lock, err := c.Locks.Inspect(ctx, flush.LockName(c.Job))
 	if err != nil {
 		return flush.Status{}, lock, c.Server.Explain(err)
 	}
+
 	s, err := c.engine.Status(ctx)
 	return s, lock, c.explain(err)
 }
@@ -88,6 +92,7 @@ func (c *blamedConn) Pipeline(ctx context.Context, commands []lockkeeper.Command
 			replies[i] = blame(refusal)
 		}
 	}
+
 	return replies, blame(err)
 }
 
@@ -105,6 +110,7 @@ func blame(err error) error {
 	if err == nil {
 		return nil
 	}
+
 	return redisError{err}
 }
 
@@ -117,6 +123,7 @@ func (c *console) explain(err error) error {
 	case errors.As(err, &ofRedis):
 		return c.Server.Explain(ofRedis.error)
 	}
+
 	return cli.Unavailable(fmt.Errorf("%s: %w", c.Target, err))
 }
 
@@ -129,10 +136,12 @@ func (c *console) stopped(ctx context.Context, err error, far string) error {
 	case ctx.Err() != nil:
 		return fmt.Errorf("interrupted: %s", far)
 	}
+
 	err = c.explain(err)
 	if cli.IsUnavailable(err) {
 		return cli.Unavailable(fmt.Errorf("%w (%s)", err, far))
 	}
+
 	return err
 }
 
@@ -148,6 +157,7 @@ func guessLoss(s flush.Status) flushstate.Reason {
 	if hasKeptEpoch || (s.Emptied != nil && s.Emptied.GoneBack) {
 		return flushstate.RedisGoneBack
 	}
+
 	return flushstate.RedisEmptied
 }
 
@@ -162,9 +172,11 @@ func (c *console) openExisting(ctx context.Context) (*flushfile.Sink, error) {
 	if err := c.NeedDatabase(); err != nil {
 		return nil, err
 	}
+
 	if err := c.CheckFile(); err != nil {
 		return nil, err
 	}
+
 	return c.Open(ctx)
 }
 
@@ -174,9 +186,11 @@ func (c *console) openReady(ctx context.Context) (*flushfile.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := s.CheckTables(ctx); err != nil {
 		s.Close()
 		return nil, cli.Unavailable(fmt.Errorf("%s: %w; see %s", c.Target, err, c.Command("migrate")))
 	}
+
 	return s, nil
 }

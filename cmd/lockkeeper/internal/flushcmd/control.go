@@ -38,6 +38,7 @@ func (c *console) say(done string, err error) error {
 	if err != nil {
 		return err
 	}
+
 	return c.Printf("%s\n", done)
 }
 
@@ -67,12 +68,15 @@ func (c *console) pause(ctx context.Context, p flush.Pause) error {
 	if err := cli.CheckReason(p.Reason); err != nil {
 		return err
 	}
+
 	if err := c.CheckTable(p.Table); err != nil {
 		return err
 	}
+
 	if p.By == "" {
 		p.By = c.User()
 	}
+
 	return c.say(c.operated().Pause(ctx, p))
 }
 
@@ -119,11 +123,13 @@ func (c *console) resume(ctx context.Context, table string, accepted operate.Acc
 	case accepted.Empty || accepted.Restored:
 		return c.say(c.operated().Accept(ctx, accepted))
 	}
+
 	if unknown := c.CheckTable(table); unknown != nil { // a table can be paused, and then removed from the file
 		if s, _, err := c.status(ctx); err != nil || operate.PauseOf(s, table) == nil {
 			return unknown
 		}
 	}
+
 	return c.say(c.operated().Resume(ctx, table))
 }
 
@@ -153,15 +159,19 @@ func (c *console) stepDown(ctx context.Context, wait bool, timeout time.Duration
 	if timeout <= 0 {
 		return cli.Usagef("--timeout %s: must be positive; to skip waiting, use --wait=false", timeout)
 	}
+
 	asked, err := c.operated().StepDown(ctx, 0)
 	if err != nil {
 		return err
 	}
+
 	if !wait {
 		return c.Printf("%s was asked to step down (epoch %d)\n", asked.Who, asked.Epoch)
 	}
+
 	waiting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	done, err := asked.Wait(waiting, cli.PollInterval)
 	switch {
 	case ctx.Err() != nil:
@@ -169,5 +179,6 @@ func (c *console) stepDown(ctx context.Context, wait bool, timeout time.Duration
 	case err != nil && cli.TimedOut(waiting):
 		return cli.TooLate(fmt.Errorf("%s did not step down within %s, but may still do so; see %s", asked.Who, timeout, c.Command("status")))
 	}
+
 	return c.say(done, err)
 }

@@ -65,22 +65,27 @@ func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 	if timeout < 0 {
 		return cli.Usagef("--timeout %s: must not be negative", timeout)
 	}
+
 	unit := "keys"
 	if len(c.NamesWithTake("")) > 0 {
 		unit = "entries"
 	}
+
 	d := &drainer{console: c, bar: c.NewGauge("drain "+c.Job, unit, false), active: time.Now()}
 	waiting, cancel := ctx, context.CancelFunc(func() {})
 	if timeout > 0 {
 		waiting, cancel = context.WithTimeout(ctx, timeout)
 	}
+
 	defer cancel()
+
 	err := d.run(waiting)
 	d.bar.End()
 	left := "the scan has not finished"
 	if d.last != nil && (d.scanned || d.last.Polls) {
 		left = d.last.Remaining()
 	}
+
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("interrupted: %s", left)
@@ -89,6 +94,7 @@ func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 	case err != nil:
 		return err
 	}
+
 	return d.printResult()
 }
 
@@ -98,18 +104,22 @@ func (d *drainer) printResult() error {
 	if state := s.StateNamed(monitor.StateNothingFits); state != nil {
 		return fmt.Errorf("cannot drain: %s; %s", state.Text, state.Do)
 	}
+
 	message := d.Job + " is drained: no pending changes"
 	if s.Polls || s.Dirty > 0 {
 		message += " from before the drain"
 	}
+
 	if d.isUnserved { // no failure, because a deploy may drain the old worker with the new file
 		message += fmt.Sprintf("; however, the active worker's mappings differ from this config file, and only its own were drained: "+
 			"restart it with this file, or use a separate job name for each file; see %s", d.Command("status"))
 	}
+
 	message += s.IgnoredNote()
 	if noun := s.ParkedNoun(); s.Parked > 0 {
 		message += fmt.Sprintf("; %s parked: %s", text.Count(s.Parked, noun+" is", noun+" are"), d.Command("parked ls"))
 	}
+
 	return d.Printf("%s\n", message)
 }
 
@@ -119,15 +129,18 @@ func (d *drainer) showProgress(ctx context.Context) (flush.Status, error) {
 	if err != nil {
 		return s, err
 	}
+
 	d.last = newJobStatus(d.Definition, s, lock, time.Now())
 	left := s.Dirty + d.last.Entries()
 	if d.scanned {
 		left = d.left.Keys
 	}
+
 	if left > 0 {
 		d.most = max(d.most, left)
 		d.bar.Report(d.most-left, float64(d.most-left)/float64(d.most), drainNote(s))
 	}
+
 	return s, nil
 }
 
@@ -141,17 +154,20 @@ func (d *drainer) run(ctx context.Context) (err error) {
 	if err != nil {
 		return d.explain(err)
 	}
+
 	for {
 		s, err := d.showProgress(ctx)
 		if err != nil {
 			return err
 		}
+
 		progress := d.last.Progress()
 		halt := progress.LastingHalt(d.AcceptEmpty)
 		isUnwatched := s.Epoch == 0 || (progress.Worker < 0 && d.scanned && d.left.Keys == 0)
 		if isUnwatched && s.Emptied == nil && d.isLossUnnoticed(ctx) {
 			halt = &flushstate.Obstacle{Reason: guessLoss(s)}
 		}
+
 		switch {
 		case halt != nil:
 			return fmt.Errorf("cannot drain: %w", d.operated().HaltError(s, halt.Reason))
@@ -165,6 +181,7 @@ func (d *drainer) run(ctx context.Context) (err error) {
 		default:
 			err = d.awaitPass(ctx, s, progress)
 		}
+
 		if err != nil {
 			return err
 		}
@@ -183,20 +200,25 @@ func (d *drainer) awaitPass(ctx context.Context, s flush.Status, progress flushs
 	if progress.Vacancy() == nil {
 		d.active = time.Now()
 	}
+
 	pause := progress.LastingPause(func(table string) bool { return table == "" || d.left.Held[table] > 0 })
 	obstacle := cmp.Or(pause, progress.LastingVacancy(time.Since(d.active), d.TTL))
 	if obstacle != nil {
 		return fmt.Errorf("cannot drain: %s", d.explainObstacle(s, obstacle))
 	}
+
 	if time.Since(d.asked) >= time.Second { // the process may have a long interval
 		if err := d.explain(d.engine.Now(ctx)); err != nil {
 			return err
 		}
+
 		d.asked = time.Now()
 	}
+
 	if err := cli.Sleep(ctx, cli.PollInterval); err != nil {
 		return err
 	}
+
 	left, err := d.earlier.Remaining(ctx)
 	d.left = left
 	return d.explain(err)
@@ -210,6 +232,7 @@ func (d *drainer) isLossUnnoticed(ctx context.Context) bool {
 		return false
 	}
 	defer s.Close()
+
 	isLost, _ := d.isDataLost(ctx, s)
 	return isLost
 }
@@ -256,6 +279,7 @@ func (d *drainer) explainObstacle(s flush.Status, o *flushstate.Obstacle) string
 	case flushstate.ForeignLock:
 		return fmt.Sprintf("another program holds the lock for %s, and %s; see %s", d.Job, left, d.Command("status"))
 	}
+
 	return fmt.Sprintf("no worker is active, and %s; start one with %s", left, d.Command("run"))
 }
 
@@ -265,20 +289,25 @@ func drainNote(s flush.Status) string {
 	for _, h := range s.Held {
 		held += h.Keys
 	}
+
 	note := "oldest " + text.Duration(s.Oldest)
 	if s.Waiting > 0 {
 		note += fmt.Sprintf(", %d waiting for locked rows or parent rows", s.Waiting)
 	}
+
 	if s.Busy > 0 {
 		note += fmt.Sprintf(", %d waiting for locked or missing rows", s.Busy)
 	}
+
 	if held > 0 {
 		note += fmt.Sprintf(", %d in paused mappings", held)
 	}
+
 	for _, p := range s.Pauses {
 		if p.Retries && s.Polls {
 			note += fmt.Sprintf(", %s is paused: %s", p.Table, text.Line(p.Reason))
 		}
 	}
+
 	return note
 }

@@ -35,6 +35,7 @@ settings, run lockkeeper help flush-file.`,
 		cli.AddFileFlag(sub, "flush")
 		c.AddCommand(sub)
 	}
+
 	c.AddCommand(initCommand(a), parkedCommand(a), forgetCommand(a), scriptCommand(a))
 	return c
 }

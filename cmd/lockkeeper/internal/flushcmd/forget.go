@@ -34,6 +34,7 @@ has consumed entries which are unwritten or parked. The command asks for confirm
 			if err != nil {
 				return err
 			}
+
 			return a.OnConsole(0, func(k *cli.Console) error { return forget(c.Context(), k, job, yes) })
 		},
 	}
@@ -50,10 +51,12 @@ func jobToForget(a *cli.App, c *cobra.Command, args []string) (string, error) {
 	case len(args) > 0 || !hasFile:
 		return "", cli.Usagef("%s takes either one job name or -f FILE (lockkeeper status lists the names)", c.CommandPath())
 	}
+
 	j, err := flushfile.Load(a, c)
 	if err != nil {
 		return "", err
 	}
+
 	return j.Job, nil
 }
 
@@ -62,13 +65,16 @@ func forget(ctx context.Context, k *cli.Console, job string, yes bool) error {
 	if err != nil {
 		return cli.Usagef("%w", err)
 	}
+
 	status, err := engine.Status(ctx)
 	if err != nil {
 		return k.Server.Explain(err)
 	}
+
 	if status.Epoch == 0 && status.Dirty == 0 && len(status.Members) == 0 && status.Emptied == nil {
 		return cli.Usagef("flush job %s not found in Redis; to list all jobs, run %s", cli.QuoteArg(job), k.CommandLine("status"))
 	}
+
 	if k.Server.IsPart(ctx, k.Prefix) {
 		return cli.Usagef("%s is one node of a Redis Cluster, and the others may have unwritten entries; use a redis-cluster:// URL", k.Server.Address)
 	}
@@ -77,6 +83,7 @@ func forget(ctx context.Context, k *cli.Console, job string, yes bool) error {
 	if keys := status.Dirty + status.Parked; keys > 0 {
 		unflushed = ", leaving " + text.Count(keys, "dirty or parked key", "dirty or parked keys") + " unflushed"
 	}
+
 	if !yes {
 		if err := k.Confirm(ctx, fmt.Sprintf("Forget %s? This deletes its state from Redis%s.", job, unflushed), "--yes"); err != nil {
 			return err
@@ -87,8 +94,10 @@ func forget(ctx context.Context, k *cli.Console, job string, yes bool) error {
 	if errors.As(err, new(redisError)) || errors.Is(err, lockkeeper.ErrUnavailable) {
 		return k.Server.Explain(err)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return cli.PrintLines(k.Stdout, []string{"deleted flush job " + job + unflushed})
 }

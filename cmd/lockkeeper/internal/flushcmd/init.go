@@ -72,6 +72,7 @@ func initCommand(a *cli.App) *cobra.Command {
 		RunE: func(c *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(c.Context(), time.Minute)
 			defer cancel()
+
 			return printDraft(ctx, a, f)
 		},
 	}
@@ -91,53 +92,64 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 	if err != nil {
 		return err
 	}
+
 	if target.Kind() != 0 {
 		if f.DB, f.Dialect, err = target.OpenToInspect(ctx); err != nil {
 			return cli.Unavailable(err)
 		}
 	}
+
 	if f.DB != nil {
 		defer func() { _ = f.DB.Close() }() // nothing was written
 	} else if err := checkMissingDatabase(a, target); err != nil {
 		return err
 	}
+
 	server, err := a.Connect()
 	if err != nil {
 		return err
 	}
 	defer server.Close()
+
 	server.WarnOfPart(ctx, a)
 	f.Command = commandOfDraft(a, f, target)
 	table, mappings, err := flush.Draft(ctx, server.Conn, f.DraftOptions)
 	if errors.Is(err, lockkeeper.ErrUnavailable) {
 		return server.Explain(err)
 	}
+
 	if mappings == "" { // Draft returns text, an error, or both
 		if errors.Is(err, lockkeeper.ErrInvalid) {
 			return err
 		}
+
 		return fmt.Errorf("%s: %w", target, err)
 	}
+
 	if f.Keys == "" {
 		_, err := io.WriteString(a.Stdout, mappings)
 		return err
 	}
+
 	questions := err
 
 	job := cmp.Or(f.job, nameJob(table, f.DraftOptions))
 	if _, err := flush.NewProducer(server.Conn, "", job); err != nil {
 		return cli.Usagef("--job: %w", err)
 	}
+
 	yaml := draftInstructions(a) + headOfDraft(job, target) + draftInterval(f.As) + mappings
 	if questions != nil {
 		return printIncompleteFile(a, yaml, questions)
 	}
+
 	warnings, err := tryDraft(ctx, a, server.Conn, yaml, f)
 	yaml += commentLines("WARNING", warnings...)
 	if err != nil {
 		yaml += commentLines("FILL_IN", err.Error())
 		return printIncompleteFile(a, yaml, cli.Usagef("the generated config failed its dry run: %v", err))
 	}
+
 	return printFile(a, yaml)
 }
 
@@ -147,14 +159,17 @@ func checkMissingDatabase(a *cli.App, target store.Database) error {
 	if target.Kind() == 0 {
 		return nil
 	}
+
 	wrongForm := target.PathAdvice()
 	similarFile := flushfile.SuggestDatabase(target)
 	if wrongForm != "" && similarFile != "" {
 		return cli.Usagef("the SQLite file does not exist: %s", wrongForm)
 	}
+
 	if advice := cmp.Or(wrongForm, similarFile); advice != "" {
 		a.Log.Warn(advice)
 	}
+
 	return nil
 }
 
@@ -163,6 +178,7 @@ func printIncompleteFile(a *cli.App, yaml string, reason error) error {
 	if _, err := config.Parse([]byte(yaml), "draft"); err == nil { // it has no placeholder yet
 		yaml += "    FILL_IN: fix the mapping, then delete this line\n"
 	}
+
 	_ = printFile(a, notReady+yaml) // the reason matters more than a write error
 	return fmt.Errorf("%w\nthe config file is incomplete: replace each FILL_IN before you run it", reason)
 }
@@ -172,6 +188,7 @@ func printFile(a *cli.App, yaml string) error {
 	if warnings := warningInFile.FindAllString(yaml, -1); warnings != nil {
 		fmt.Fprintf(a.Stderr, "Review these warnings before you run the config file:\n%s", strings.Join(warnings, ""))
 	}
+
 	_, err := io.WriteString(a.Stdout, yaml)
 	return err
 }
@@ -188,6 +205,7 @@ func draftInterval(meaning string) string {
 	if meaning != "increments" {
 		return ""
 	}
+
 	return "interval: 10s                        # a longer interval means fewer row updates\n"
 }
 
@@ -205,14 +223,17 @@ func nameJob(table string, o flush.DraftOptions) string {
 	if !strings.Contains(strings.ReplaceAll(patterns, "*}", ""), "*") { // otherwise the braces are those of a hash tag
 		patterns = partInPattern.ReplaceAllString(patterns, " ")
 	}
+
 	suffix := strings.Join(wordInPattern.FindAllString(patterns, -1), "_")
 	if o.Table == "" || suffix == "" || suffix == table {
 		return name
 	}
+
 	name += "-" + suffix
 	if len(name) > longest {
 		name = fmt.Sprintf("%s-%08x", strings.ToValidUTF8(name[:longest-len("-00000000")], ""), crc32.ChecksumIEEE([]byte(name)))
 	}
+
 	return name
 }
 
@@ -226,9 +247,11 @@ func commandOfDraft(a *cli.App, f initFlags, target store.Database) string {
 			commands.PasswordVariables = append(commands.PasswordVariables, cli.EnvDatabasePassword)
 		}
 	}
+
 	if f.job != "" {
 		words = append(words, "--job", f.job)
 	}
+
 	return commands.Line(words...)
 }
 
@@ -243,10 +266,12 @@ func databaseOfDraft(a *cli.App, f initFlags) (store.Database, error) {
 	case url != cmp.Or(a.Env[cli.EnvDatabase], url):
 		a.Log.Warn(cli.EnvDatabase + " differs from --database and overrides the config file; unset it before using the file")
 	}
+
 	target, err := store.Parse(url)
 	if err != nil {
 		return store.Database{}, err
 	}
+
 	return flushfile.WithPassword(a, target)
 }
 
@@ -256,6 +281,7 @@ func draftInstructions(a *cli.App) string {
 	for _, command := range []string{"plan", "migrate", "run"} {
 		comment += "#   " + text.Line(a.Commands().Line("flush", command, "-f", "FILE")) + "\n"
 	}
+
 	return comment
 }
 
@@ -265,8 +291,10 @@ func headOfDraft(job string, target store.Database) string {
 		return head + "# Set the database here or in " + cli.EnvDatabase + ". If the table already exists, run init again with --table.\n" +
 			"# database: sqlite:PATH\n"
 	}
+
 	if target.HasPassword() {
 		head += "# The password is omitted: set " + cli.EnvDatabasePassword + " or " + cli.EnvDatabasePasswordFile + ".\n"
 	}
+
 	return head + "database: " + strconv.Quote(target.URLWithoutPassword()) + "\n"
 }

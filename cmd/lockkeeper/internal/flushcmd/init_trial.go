@@ -28,6 +28,7 @@ func commentLines(label string, messages ...string) (lines string) {
 	for _, message := range messages {
 		lines += "    # " + label + ": " + text.Line(message) + "\n"
 	}
+
 	return lines
 }
 
@@ -38,26 +39,32 @@ func tryDraft(ctx context.Context, a *cli.App, conn lockkeeper.Conn, draft strin
 	if err != nil {
 		return nil, err
 	}
+
 	if f.DB == nil {
 		return nil, nil
 	}
+
 	sink, err := flush.NewSQL(f.DB, f.Dialect, file.Mappings)
 	if err != nil {
 		return nil, err
 	}
+
 	sink.Codes(store.ErrorCode)
 	descriptions, _ := flush.Describe(file.Mappings) // the file has passed its checks
 	for _, d := range descriptions {
 		warnings = append(warnings, d.Warnings...)
 	}
+
 	if !file.Mappings[0].Create {
 		if err := sink.CheckTables(ctx); err != nil {
 			return warnings, err
 		}
+
 		losses, _ := sink.Losses(ctx) // the tables were just read
 		effects, _ := sink.SideEffects(ctx)
 		warnings = slices.Concat(warnings, effects, losses)
 	}
+
 	cfg := file.Flush()
 	cfg.Prefix = a.KeyPrefix()
 	cfg.Logger = slog.New(slog.DiscardHandler)
@@ -65,20 +72,25 @@ func tryDraft(ctx context.Context, a *cli.App, conn lockkeeper.Conn, draft strin
 	if err != nil {
 		return warnings, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, trialTime)
 	defer cancel()
+
 	plan, err := engine.Plan(ctx, sink, flush.PlanOptions{Keys: trialEntries, Changes: trialEntries})
 	if err != nil {
 		warnings = append(warnings, "the dry run didn't finish, so run flush plan before you start a worker: "+err.Error())
 	}
+
 	if plan == nil {
 		return warnings, nil
 	}
+
 	found, err := checkTrialPlan(plan)
 	warnings = append(warnings, found...)
 	if err != nil {
 		return warnings, err
 	}
+
 	return warnings, cli.PrintLines(a.Stderr, trialLines(plan))
 }
 
@@ -94,6 +106,7 @@ func trialLines(plan *flush.Plan) (lines []string) {
 			lines = append(lines, fmt.Sprintf("Preview: %s is already up to date for %s (nothing was written).", text.Line(t.Table), countEntries(t.Same)))
 		}
 	}
+
 	return lines
 }
 
@@ -104,10 +117,12 @@ func pickChanges(all []flush.Change) (picked []flush.Change) {
 		if len(picked) < trialChanges || slices.ContainsFunc(change.Columns, func(c flush.ColumnChange) bool { return !isShown[c.Column] }) {
 			picked = append(picked, change)
 		}
+
 		for _, c := range change.Columns {
 			isShown[c.Column] = true
 		}
 	}
+
 	return picked
 }
 
@@ -118,20 +133,24 @@ func checkTrialPlan(plan *flush.Plan) (warnings []string, err error) {
 		if t.Problem != "" && t.DDL == "" {
 			warnings = append(warnings, t.Problem)
 		}
+
 		if len(t.Staying) > 0 {
 			first := t.Staying[0]
 			warnings = append(warnings, fmt.Sprintf("%s would be skipped and left in Redis, such as %s: %s", countEntries(t.Stay), quoteEntry(first.Key, first.Entry), first.Reason))
 		}
+
 		all := t.Insert + t.Update + t.Same + t.Run + t.Drop + t.Park
 		parking := fmt.Sprintf("mapping %s would park %d of %d entries", t.Table, t.Park, all)
 		if i := slices.IndexFunc(plan.Parked, func(p flush.Parked) bool { return p.Table == t.Table }); i >= 0 {
 			parking += fmt.Sprintf(", such as %s: %s", quoteEntry(plan.Parked[i].Name(), plan.Parked[i].Field), plan.Parked[i].Reason)
 		}
+
 		if 2*t.Park > all {
 			err = errors.Join(err, errors.New(parking))
 		} else if t.Park > 0 {
 			warnings = append(warnings, parking)
 		}
 	}
+
 	return warnings, err
 }

@@ -66,17 +66,21 @@ func (c *console) load(ctx context.Context, o flush.LoadOptions, asJSON bool) er
 	if err := c.CheckTable(o.Table); err != nil {
 		return err
 	}
+
 	if err := o.Check(c.Mappings); err != nil {
 		return cli.Usagef("%s", strings.TrimPrefix(err.Error(), "flush: "))
 	}
+
 	s, err := c.openExisting(ctx)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
+
 	if err := s.Check(ctx); err != nil {
 		return c.explain(err)
 	}
+
 	bar := c.NewGauge("load", "rows", asJSON)
 	o.Progress = progressOfTables(bar)
 	result, err := c.engine.Load(ctx, s.SQL, o)
@@ -85,9 +89,11 @@ func (c *console) load(ctx context.Context, o flush.LoadOptions, asJSON bool) er
 	if errors.Is(err, flush.ErrLoadCutShort) || errors.Is(err, flush.ErrOtherMappings) {
 		return err
 	}
+
 	if err != nil {
 		return c.stopped(ctx, err, fmt.Sprintf("read %s so far; you can run the load again", text.Count(sum.Rows, "row", "rows")))
 	}
+
 	undecided := c.undecided(sum, result)
 	if asJSON {
 		err = cli.PrintJSON(c.Stdout, struct {
@@ -98,6 +104,7 @@ func (c *console) load(ctx context.Context, o flush.LoadOptions, asJSON bool) er
 	} else {
 		err = cli.PrintLines(c.Stdout, append(loadedLines(result), c.loadVerdict(result, o.DryRun)))
 	}
+
 	return cmp.Or(err, undecided)
 }
 
@@ -113,6 +120,7 @@ func sumOfLoaded(tables []flush.Loaded) *flush.Loaded {
 		sum.Unloadable += t.Unloadable
 		sum.Refusal = cmp.Or(sum.Refusal, t.Refusal)
 	}
+
 	return &sum
 }
 
@@ -121,36 +129,45 @@ func loadedLines(result flush.LoadResult) []string {
 	for _, name := range slices.Sorted(maps.Keys(result.LeftOut)) {
 		lines = append(lines, fmt.Sprintf("%s needs no load, because %s", name, result.LeftOut[name]))
 	}
+
 	if result.Untaken != "" {
 		lines = append(lines, fmt.Sprintf("Redis has unconsumed entries, for example in %q", result.Untaken))
 	}
+
 	tables := result.Tables
 	if len(tables) == 0 {
 		return lines
 	}
+
 	for i := range tables {
 		t := &tables[i]
 		for _, d := range t.Differences {
 			lines = append(lines, differenceLine(d))
 		}
+
 		if more := t.Differ + t.Unloadable - len(t.Differences); more > 0 {
 			lines = append(lines, fmt.Sprintf("and %d more in table %s", more, t.Table))
 		}
+
 		if result.GoneBack && t.Created > 0 {
 			lines = append(lines, fmt.Sprintf("Redis is missing %s for table %s; without a load, the next write to each overwrites its row. "+
 				"--prefer redis recreates the missing keys and keeps the existing ones", text.Count(t.Created, "key", "keys"), t.Table))
 		}
+
 		if t.Lower+t.Higher > 0 {
 			lines = append(lines, fmt.Sprintf("table %s: flushing the existing Redis keys would decrease values by %.15g in total, and increase others by %.15g", t.Table, t.Lower, t.Higher))
 		}
+
 		if t.Refusal != "" {
 			lines = append(lines, fmt.Sprintf("%s can't be loaded, because %s", t.Table, t.Refusal))
 		}
 	}
+
 	lines = append(lines, discardedLines(result)...)
 	if lines != nil {
 		lines = append(lines, "")
 	}
+
 	return append(lines, cli.TableLines(func(row func(cells ...string)) {
 		row("TABLE", "ROWS", "CREATED", "SAME", "DIFFER", "REPLACED", "KEPT", "SKIPPED", "UNLOADABLE")
 		for i := range tables {
@@ -159,6 +176,7 @@ func loadedLines(result flush.LoadResult) []string {
 			for _, n := range []int{t.Rows, t.Created, t.Same, t.Differ, t.Replaced, t.Kept, t.Skipped, t.Unloadable} {
 				cells = append(cells, strconv.Itoa(n))
 			}
+
 			row(cells...)
 		}
 	})[1:]...)
@@ -170,12 +188,14 @@ func discardedLines(result flush.LoadResult) []string {
 	if replaced == 0 {
 		return nil
 	}
+
 	lines := []string{describeDiffering(replaced, result) + "; --prefer database discards these Redis values, for example:"}
 	for i := range result.Tables {
 		for _, d := range result.Tables[i].Discarded {
 			lines = append(lines, "  "+differenceLine(d))
 		}
 	}
+
 	return lines
 }
 
@@ -187,6 +207,7 @@ func describeDiffering(n int, result flush.LoadResult) string {
 	case result.Halted:
 		return differ + " because of writes since the data loss"
 	}
+
 	return differ
 }
 
@@ -197,6 +218,7 @@ func (c *console) loadVerdict(result flush.LoadResult, dryRun bool) string {
 	if dryRun {
 		verdict = "dry run: a load would write " + keys
 	}
+
 	switch {
 	case result.HoldEnded && dryRun:
 		verdict += " and clear the data-loss halt for " + c.Job
@@ -207,6 +229,7 @@ func (c *console) loadVerdict(result flush.LoadResult, dryRun bool) string {
 	case !result.Halted:
 		verdict += "; no data loss was detected in Redis, so there was no halt for the load to end"
 	}
+
 	return verdict
 }
 
@@ -232,6 +255,7 @@ func (c *console) undecided(sum *flush.Loaded, result flush.LoadResult) error {
 	case result.Unloaded == nil:
 		return errors.New("some Redis keys can't be loaded (see above); fix their rows or the mapping")
 	}
+
 	return fmt.Errorf("some Redis keys can't be loaded (see above); fix their rows or the mapping and load again, "+
 		"or create the keys yourself and run %s", c.Command("resume --accept-empty"))
 }

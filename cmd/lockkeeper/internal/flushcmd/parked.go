@@ -38,6 +38,7 @@ special characters are printed in quotes with escapes such as \n, and are accept
 		cli.AddFileFlag(sub, "flush")
 		c.AddCommand(sub)
 	}
+
 	return c
 }
 
@@ -74,32 +75,39 @@ func (c *console) listParked(ctx context.Context, table string, limit int, asJSO
 	if limit < 0 {
 		return cli.Usagef("--limit %d: must not be negative", limit)
 	}
+
 	if err := c.CheckTable(table); err != nil {
 		return err
 	}
+
 	list, counts, err := c.operated().ListParked(ctx, operate.ParkedFilter{Table: table}, limit)
 	if err != nil {
 		return err
 	}
+
 	total := counts.Records
 	shown := make([]shownParked, len(list))
 	for i := range list {
 		shown[i] = newShownParked(&list[i])
 	}
+
 	if asJSON {
 		return cli.PrintJSON(c.Stdout, struct {
 			Total  int           `json:"total"`
 			Parked []shownParked `json:"parked"`
 		}{total, shown})
 	}
+
 	if total == 0 {
 		_, err := fmt.Fprintln(c.Stdout, "no parked keys")
 		return err
 	}
+
 	lines := parkedTable(shown, total)
 	if warning := counts.OverwriteWarning(); warning != "" {
 		lines = append(lines, "warning: "+warning)
 	}
+
 	return cli.PrintLines(c.Stdout, lines)
 }
 
@@ -112,6 +120,7 @@ func parkedTable(shown []shownParked, total int) []string {
 			if !hasValues {
 				cells = slices.Delete(cells, 1, 3)
 			}
+
 			addRow(cells...)
 		}
 		row("NAME", "FIELD", "VALUE", "TABLE", "COLUMN", "CODE", "ATTEMPTS", "LAST", "REASON")
@@ -126,9 +135,11 @@ func parkedTable(shown []shownParked, total int) []string {
 	if left := total - len(shown); left > 0 {
 		lines = append(lines, fmt.Sprintf("and %s; --limit 0 lists all", text.Count(left, "more", "more")))
 	}
+
 	if isCut {
 		lines = append(lines, "--json shows long names in full")
 	}
+
 	return lines
 }
 
@@ -145,6 +156,7 @@ of attempts. For an entry, also show the start of its value.`,
 			if len(names) == 0 {
 				return cli.Usagef("missing key name; usage: %s -f FILE NAME...", c.CommandPath())
 			}
+
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.showParked(ctx, names, asJSON) })
 		},
 	}
@@ -157,16 +169,19 @@ func (c *console) showParked(ctx context.Context, names []string, asJSON bool) e
 	if err != nil {
 		return err
 	}
+
 	const noLimit = 0
 	list, _, err := c.operated().ListParked(ctx, operate.ParkedFilter{Names: names}, noLimit)
 	if err != nil {
 		return err
 	}
+
 	// Show the records in the order of the names that select them.
 	selectedBy := func(p flush.Parked) string {
 		if slices.Contains(names, p.Key) {
 			return p.Key
 		}
+
 		return p.Name()
 	}
 	slices.SortStableFunc(list, func(a, b flush.Parked) int { return cmp.Compare(selectedBy(a), selectedBy(b)) })
@@ -174,27 +189,33 @@ func (c *console) showParked(ctx context.Context, names []string, asJSON bool) e
 	for i := range list {
 		shown[i] = newShownParked(&list[i])
 	}
+
 	if asJSON {
 		return cli.PrintJSON(c.Stdout, shown)
 	}
+
 	for i := range shown {
 		p := &shown[i]
 		if i > 0 {
 			fmt.Fprintln(c.Stdout)
 		}
+
 		_, err = fmt.Fprintf(c.Stdout, "name      %s\nkey       %s\nentry     %s\ntable     %s\ncolumn    %s\nreason    %s\ncode      %s\nversion   %s\nattempts  %d\nfirst     %s\nlast      %s\n",
 			p.Name, text.QuoteName(p.Key), text.OrDash(text.Line(p.Entry)), text.OrDash(text.Line(p.Table)), text.OrDash(text.Line(p.Column)), text.Line(p.Reason),
 			text.OrDash(text.Line(p.Code)), text.OrDash(text.Line(p.Version)), p.Attempts, cli.FormatTime(p.First), cli.FormatTime(p.Last))
 		if p.Field != "" || p.Value != "" {
 			fmt.Fprintf(c.Stdout, "field     %s\nvalue     %s\n", text.OrDash(text.Line(p.Field)), text.Line(p.Value))
 		}
+
 		if p.Taken {
 			fmt.Fprintf(c.Stdout, "taken     removed from Redis; the only copy is in table lockkeeper_parked, with id %s\n", text.Line(p.Entry))
 		}
+
 		if p.MayOverwrite {
 			fmt.Fprintln(c.Stdout, "warning   a retry may overwrite newer values in the database")
 		}
 	}
+
 	return err
 }
 
@@ -208,13 +229,16 @@ func (c *console) resolveParkedNames(ctx context.Context, args []string) ([]stri
 			names[i] = plain
 			found, err = c.operated().IsParked(ctx, plain)
 		}
+
 		if err != nil {
 			return nil, err
 		}
+
 		if !found {
 			return nil, fmt.Errorf("%s is not parked, and may have been flushed already; see %s", text.QuoteName(arg), c.Command("parked ls"))
 		}
 	}
+
 	return names, nil
 }
 
@@ -226,6 +250,7 @@ func unquoted(name string) (plain string, ok bool) {
 			return plain, true
 		}
 	}
+
 	return "", false
 }
 
@@ -251,9 +276,11 @@ func (ch *choice) check(c *cobra.Command) error {
 			ways++
 		}
 	}
+
 	if ways != 1 {
 		return cli.Usagef("%s requires exactly one of NAME..., --all, --table or --in-doubt", c.CommandPath())
 	}
+
 	return nil
 }
 
@@ -262,6 +289,7 @@ func (ch *choice) filter(ctx context.Context, c *console) (operate.ParkedFilter,
 	if err := c.CheckTable(ch.table); err != nil {
 		return operate.ParkedFilter{}, err
 	}
+
 	names, err := c.resolveParkedNames(ctx, ch.names)
 	return operate.ParkedFilter{Names: names, Table: ch.table, InDoubt: ch.inDoubt}, err
 }
@@ -288,6 +316,7 @@ With --yes or without a terminal, it prints a warning and proceeds.`,
 			if err := ch.check(c); err != nil {
 				return err
 			}
+
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.retryParked(ctx, &ch, yes) })
 		},
 	}
@@ -301,13 +330,16 @@ func (c *console) retryParked(ctx context.Context, ch *choice, yes bool) error {
 	if err != nil {
 		return err
 	}
+
 	selection, err := c.operated().SelectToRetry(ctx, filter)
 	if err != nil {
 		return err
 	}
+
 	if err := c.confirmOverwrite(ctx, selection.OverwriteWarning(), yes); err != nil {
 		return err
 	}
+
 	return c.say(c.withProgress(ctx, "retry", selection, selection.Retry))
 }
 
@@ -316,10 +348,12 @@ func (c *console) confirmOverwrite(ctx context.Context, warning string, yes bool
 	if warning == "" {
 		return nil
 	}
+
 	if yes || !c.IsInteractive() {
 		fmt.Fprintln(c.Stderr, "warning: "+warning)
 		return nil
 	}
+
 	return c.Confirm(ctx, warning+". Retry anyway?", "--yes")
 }
 
@@ -329,6 +363,7 @@ func (c *console) withProgress(
 ) (string, error) {
 	bar := c.NewGauge(verb+" "+c.Job, "keys", false)
 	defer bar.End()
+
 	processed := 0
 	selection.Progress = func(n int) {
 		processed = n
@@ -355,6 +390,7 @@ The command asks for confirmation. Without a terminal, it requires --yes.`,
 			if err := ch.check(c); err != nil {
 				return err
 			}
+
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.dropParked(ctx, &ch, yes) })
 		},
 	}
@@ -368,19 +404,23 @@ func (c *console) dropParked(ctx context.Context, ch *choice, yes bool) error {
 	if err != nil {
 		return err
 	}
+
 	selection, err := c.operated().SelectToDrop(ctx, filter)
 	if err != nil {
 		return err
 	}
+
 	if selection.Records > 0 && !yes {
 		question := fmt.Sprintf("Drop %s from %s? Their rows will not be updated.", text.Count(selection.Records, "parked key", "parked keys"), c.Job)
 		if selection.Consumed > 0 {
 			question = fmt.Sprintf("Drop %s from %s? This destroys the only copy of %s.",
 				text.Count(selection.Entries, "parked entry", "parked entries"), c.Job, text.Count(selection.Consumed, "consumed value", "consumed values"))
 		}
+
 		if err := c.Confirm(ctx, question, "--yes"); err != nil {
 			return err
 		}
 	}
+
 	return c.say(c.withProgress(ctx, "drop", selection, selection.Drop))
 }

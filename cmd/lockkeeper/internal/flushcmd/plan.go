@@ -53,6 +53,7 @@ The plan also warns about:
 			case o.Changes < 1:
 				return cli.Usagef("--changes %d: must be at least 1", o.Changes)
 			}
+
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.plan(ctx, o, asJSON) })
 		},
 	}
@@ -66,16 +67,19 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 	if err := c.NeedDatabase(); err != nil {
 		return err
 	}
+
 	warnOfMappings(c.App, c.Definition)
 	status, _, err := c.status(ctx)
 	if err != nil {
 		return err
 	}
+
 	s, done, err := c.openToRead(ctx)
 	if err != nil {
 		return err
 	}
 	defer done()
+
 	if isLost, err := c.isDataLost(ctx, s); err != nil {
 		return err
 	} else if isLost && c.OnlyTakes() {
@@ -83,6 +87,7 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 	} else if isLost {
 		fmt.Fprintf(c.Stderr, "lockkeeper: %s\nlockkeeper: this plan covers only dirty keys; to compare all rows, run %s\n", c.explainLoss(ctx), c.Command("load --dry-run"))
 	}
+
 	bar := c.NewGauge("plan", "keys", asJSON)
 	o.Progress = func(p flush.Progress) { bar.Report(p.Done, p.Share, p.Table) }
 	p, err := c.engine.Plan(ctx, s.SQL, o)
@@ -92,18 +97,23 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 		if p != nil {
 			far = fmt.Sprintf("examined %s; nothing was written", text.Count(p.Keys, "key", "keys"))
 		}
+
 		return c.stopped(ctx, err, far)
 	}
+
 	if c.MissingFile() {
 		c.blameMissingFile(p)
 	}
+
 	if asJSON {
 		return cli.PrintJSON(c.Stdout, p)
 	}
+
 	lines := append(planSummary(p), c.noteUnscanned(p)...)
 	if p.Keys+p.Entries == 0 {
 		lines = append(lines, c.Server.DescribeDatabases(ctx))
 	}
+
 	lines = append(lines, planLines(c, p, status.Dirty-p.Keys)...)
 	return cli.PrintLines(c.Stdout, lines)
 }
@@ -116,21 +126,26 @@ func (c *console) openToRead(ctx context.Context) (s *flushfile.Sink, done func(
 		if err != nil {
 			return nil, nil, err
 		}
+
 		return s, s.Close, nil
 	}
+
 	folder, err := os.MkdirTemp("", "lockkeeper-plan-")
 	if err != nil {
 		return nil, nil, err
 	}
+
 	remove := func() { _ = os.RemoveAll(folder) } // what is left in a temporary folder does no harm
 	empty := *c.Definition
 	if empty.Target, err = store.Parse("sqlite:" + filepath.Join(folder, "empty.db")); err == nil {
 		s, err = empty.Open(ctx)
 	}
+
 	if err != nil {
 		remove()
 		return nil, nil, err
 	}
+
 	return s, func() { s.Close(); remove() }, nil
 }
 
@@ -154,6 +169,7 @@ func (c *console) announcePauses(pauses []flush.Pause) (lines []string) {
 		lines = append(lines, fmt.Sprintf("a worker with this config file will pause the mapping %s before writing: %s; to confirm the change once it is paused, run %s",
 			p.Table, text.Line(p.Reason), c.Command("resume --table", p.Table)))
 	}
+
 	return lines
 }
 
@@ -173,6 +189,7 @@ func planSummary(p *flush.Plan) []string {
 		if t.Problem != "" && t.DDL == "" {
 			notices = append(notices, text.Line("PROBLEM: "+t.Table+": "+t.Problem))
 		}
+
 		for _, warning := range t.Warnings {
 			notices = append(notices, text.Line("WARNING: "+t.Table+": "+warning))
 		}
@@ -194,6 +211,7 @@ func planSummary(p *flush.Plan) []string {
 	if total.Held > 0 {
 		result += fmt.Sprintf(" (%d held back by a pause or problem)", total.Held)
 	}
+
 	return append([]string{"Plan: " + result}, notices...)
 }
 
@@ -209,6 +227,7 @@ func (c *console) noteUnscanned(p *flush.Plan) (lines []string) {
 				text.Line(t.Table), c.Command("verify")))
 		}
 	}
+
 	return lines
 }
 
@@ -220,14 +239,17 @@ func planLines(c *console, p *flush.Plan, besides int) []string {
 	} else if p.Entries > 0 {
 		seen += " and " + countEntries(p.Entries)
 	}
+
 	lines := []string{"", fmt.Sprintf("%s in job %s -> %s (dry run)", seen, c.Job, c.Target)}
 	if besides > 0 {
 		lines = append(lines, text.Count(besides, "more pending key", "more pending keys")+" not shown: over the --keys limit, deferred, or not picked up by a pass yet")
 	}
+
 	lines = append(lines, "")
 	for _, pause := range p.Pauses {
 		lines = append(lines, fmt.Sprintf("%s is paused by %s: %s", c.Part(pause.Table), text.Line(pause.By), text.Line(pause.Reason)))
 	}
+
 	lines = append(lines, c.announcePauses(p.WouldPause)...)
 	lines = append(lines, cli.TableLines(func(row func(cells ...string)) {
 		row("TABLE", "INSERT", "UPDATE", "DELETE", "SAME", "GONE", "PARK", "PAUSED")
@@ -239,12 +261,14 @@ func planLines(c *console, p *flush.Plan, besides int) []string {
 	if p.Unmapped > 0 {
 		lines = append(lines, text.Count(p.Unmapped, "key matches no mapping and would be parked", "keys match no mapping and would be parked"))
 	}
+
 	for i := range p.Tables {
 		if details := tablePlanLines(&p.Tables[i]); len(details) > 0 {
 			lines = append(lines, "", "table "+p.Tables[i].Table)
 			lines = append(lines, details...)
 		}
 	}
+
 	if len(p.Parked) > 0 {
 		lines = append(lines, "", "examples of keys that would be parked:")
 		for i := range p.Parked {
@@ -253,15 +277,18 @@ func planLines(c *console, p *flush.Plan, besides int) []string {
 			if k.Column != "" {
 				at = k.Table + "." + k.Column + ": "
 			}
+
 			lines = append(lines, fmt.Sprintf("  %s  %s", quoteEntry(k.Name(), k.Field), text.Line(at+k.Reason)))
 		}
 	}
+
 	for i := range p.Tables {
 		t := &p.Tables[i]
 		lines = append(lines, "", "SQL for "+t.Table+":")
 		lines = append(lines, indented(t.DDL)...)
 		lines = append(lines, indented(t.SQL)...)
 	}
+
 	return lines
 }
 
@@ -269,10 +296,12 @@ func tablePlanLines(t *flush.TablePlan) (lines []string) {
 	if t.DDL != "" {
 		lines = append(lines, "  does not exist; flush migrate would create it")
 	}
+
 	lines = append(lines, entryPlanLines(t)...)
 	if t.Unmatched > 0 {
 		lines = append(lines, "  "+monitor.DescribeUnmatched(t.Table, t.Unmatched, t.UnmatchedExample))
 	}
+
 	return append(lines, changeLines(t)...)
 }
 
@@ -284,14 +313,17 @@ func changeLines(t *flush.TablePlan) (lines []string) {
 		if ch.Row != "" {
 			line += " (" + text.Line(ch.Row) + ")"
 		}
+
 		lines = append(lines, line)
 		for _, col := range ch.Columns {
 			lines = append(lines, "    "+text.Line(changeText(ch.Do, col)))
 		}
 	}
+
 	if left := t.Insert + t.Update + t.Delete + t.Drop + t.Run - len(t.Changes); left > 0 {
 		lines = append(lines, fmt.Sprintf("  and %d more", left))
 	}
+
 	return lines
 }
 
@@ -302,6 +334,7 @@ func quoteEntry(key, entry string) string {
 	if entry == "" {
 		return text.QuoteName(key)
 	}
+
 	return text.QuoteName(key) + " " + text.QuoteName(entry)
 }
 
@@ -310,6 +343,7 @@ func entryPlanLines(t *flush.TablePlan) (lines []string) {
 	if t.HasMore {
 		lines = append(lines, "  the counts exclude entries over the --keys limit")
 	}
+
 	add := func(n int, fate string) {
 		if n > 0 {
 			lines = append(lines, "  "+countEntries(n)+" "+fate)
@@ -323,6 +357,7 @@ func entryPlanLines(t *flush.TablePlan) (lines []string) {
 	for _, s := range t.Staying {
 		lines = append(lines, "    "+quoteEntry(s.Key, s.Entry)+"  "+text.Line(s.Reason))
 	}
+
 	return lines
 }
 
@@ -332,9 +367,11 @@ func changeText(do string, c flush.ColumnChange) string {
 	if name == "" {
 		name = "row"
 	}
+
 	if do != "update" {
 		return fmt.Sprintf("%s: %s", name, c.New)
 	}
+
 	return fmt.Sprintf("%s: %s -> %s", name, c.Old, c.New)
 }
 
@@ -343,5 +380,6 @@ func indented(text string) []string {
 	for line := range strings.Lines(strings.TrimRight(text, "\n")) {
 		lines = append(lines, "    "+strings.TrimRight(line, "\n"))
 	}
+
 	return lines
 }

@@ -20,8 +20,10 @@ func (r *readiness) Ready() error {
 	if engine := r.engine.Load(); engine != nil && engine.IsReady() {
 		r.wasReady.Store(true)
 	}
+
 	if !r.wasReady.Load() {
 		return errors.New("this worker is not ready yet; see its log for the cause")
 	}
+
 	return r.WatchedConn.Ready()
 }

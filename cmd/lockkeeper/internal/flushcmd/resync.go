@@ -45,12 +45,15 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 	if err := c.CheckTable(table); err != nil {
 		return err
 	}
+
 	taken := c.NamesWithTake(table)
 	if len(taken) == len(c.NamesOf(table)) {
 		return cli.Usagef("resync does not apply to %s: take removes flushed entries from Redis", strings.Join(taken, ", "))
 	}
+
 	engine, closeDatabase := c.engineForResync(ctx)
 	defer closeDatabase()
+
 	bar := c.NewGauge("resync", "keys", asJSON)
 	done, err := engine.Resync(ctx, table, func(p flush.Progress) { bar.Report(p.Done, p.Share, p.Table) })
 	bar.End()
@@ -58,22 +61,28 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 		far := fmt.Sprintf("found %s so far; the %d already marked stay dirty", text.Count(done.Keys, "key", "keys"), done.Marked)
 		return c.stopped(ctx, err, far)
 	}
+
 	if done.Halted != "" {
 		_, _ = fmt.Fprintf(c.Stderr, "the job stays halted: %s; %v\n", text.Line(done.Halted), c.explainLoss(ctx)) // the result follows
 	}
+
 	if asJSON {
 		return cli.PrintJSON(c.Stdout, done)
 	}
+
 	message := fmt.Sprintf("%s in %s: %d marked as dirty", text.Count(done.Keys, "key", "keys"), c.Part(table), done.Marked)
 	if before := done.Keys - done.Marked; before > 0 {
 		message += fmt.Sprintf(", %d already dirty", before)
 	}
+
 	if done.HoldEnded {
 		message += "; every row has a Redis key again, so the job has resumed"
 	}
+
 	if len(taken) > 0 {
 		message += "; skipped take mappings: " + strings.Join(taken, ", ")
 	}
+
 	_, err = fmt.Fprintf(c.Stdout, "%s; to wait for the flush, run %s\n", message, c.Command("drain"))
 	return err
 }
@@ -85,13 +94,16 @@ func (c *console) engineForResync(ctx context.Context) (engine *flush.Engine, cl
 	if err != nil || (status.Emptied == nil && status.Epoch > 0 && !c.OnCluster()) {
 		return c.engine, func() {}
 	}
+
 	sink, err := c.openExisting(ctx)
 	if err != nil {
 		return c.engine, func() {}
 	}
+
 	engine, err = flush.New(&blamedConn{c.Server.Conn.Conn}, sink, engineConfig(c.App, c.Definition))
 	if err != nil {
 		return c.engine, sink.Close
 	}
+
 	return engine, sink.Close
 }

@@ -54,10 +54,12 @@ halt doesn't affect readiness, so a rolling deploy can still deliver a corrected
 			if err != nil {
 				return err
 			}
+
 			limitMemory()
 			if err := runFlush(c.Context(), a, j, o); c.Context().Err() == nil {
 				return err
 			}
+
 			return nil // a signal has ended it, whatever it was doing
 		},
 	}
@@ -81,6 +83,7 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 		return err
 	}
 	defer server.Close()
+
 	conn := server.WatchOutages(a.Log)
 	probe := &readiness{WatchedConn: conn}
 	own, err := metrics.Listen(ctx, a.Log, o.metrics, probe, a.KeyPrefix())
@@ -88,23 +91,28 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 		return err
 	}
 	defer own.Close()
+
 	redisCheck := &serverCheck{app: a, server: server, job: j, allow: o.allowEviction}
 	if err := redisCheck.check(ctx); err != nil {
 		return err
 	}
+
 	s, err := openDatabase(ctx, a, j, o.migrate)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
+
 	locks, err := lockkeeper.New(conn, a.LockConfig(conn, lockkeeper.Config{
 		TTL: j.TTL, Logger: a.Log, Trace: own.Trace(flush.LockName(j.Job)),
 	}))
 	if err != nil {
 		return err
 	}
+
 	ctx, refuse := context.WithCancelCause(ctx)
 	defer refuse(nil)
+
 	cfg := workerConfig(a, j, o, own)
 	cfg.Trace.Began = func(int64) {
 		if err := redisCheck.check(ctx); err != nil { // Redis did not answer before
@@ -115,6 +123,7 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 	if err != nil {
 		return err
 	}
+
 	probe.engine.Store(engine)
 	a.Log.Info("started; stands by until elected", "job", j.Job, "redis", server.Address, "database", j.Target)
 	warned := startWarnings(ctx, a, j, s)
@@ -123,9 +132,11 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 	<-warned
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
+
 	if err := locks.Close(closing); err != nil {
 		a.Log.Warn("shutdown did not complete", "error", err)
 	}
+
 	switch {
 	case cli.IsUnavailable(context.Cause(ctx)):
 		return context.Cause(ctx)
@@ -133,6 +144,7 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 		tellRest(closing, a, j, engine)
 		return nil
 	}
+
 	return server.Explain(err)
 }
 
@@ -150,10 +162,12 @@ func openDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, migr
 	if err != nil || !migrate {
 		return s, err
 	}
+
 	if err := s.Migrate(ctx); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("%s: %w", j.Target, err)
 	}
+
 	return s, nil
 }
 
@@ -165,10 +179,12 @@ func awaitDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition) (*f
 		if ctx.Err() != nil || !store.IsDown(err) {
 			return s, err
 		}
+
 		if err.Error() != logged {
 			logged = err.Error()
 			a.Log.Warn("waiting for the database", "job", j.Job, "error", err)
 		}
+
 		if err := backoff.Sleep(ctx, backoff.Delay(min(failures, 4)), nil); err != nil {
 			return nil, err
 		}
@@ -179,15 +195,18 @@ func awaitDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition) (*f
 func tellRest(ctx context.Context, a *cli.App, j *flushfile.Definition, engine *flush.Engine) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
+
 	s, err := engine.Status(ctx)
 	if err != nil {
 		a.Log.Info("stopped; can't read the remaining backlog from Redis", "job", j.Job, "error", cli.NetworkError(err))
 		return
 	}
+
 	message := "stopped"
 	if s.Polls {
 		message += "; the counts exclude mappings with take, follow or a fixed key"
 	}
+
 	a.Log.Info(message, "job", j.Job, "dirty", s.Dirty, "oldest", s.Oldest.Round(time.Millisecond), "parked", s.Parked)
 }
 
@@ -196,12 +215,14 @@ func startWarnings(ctx context.Context, a *cli.App, j *flushfile.Definition, s *
 	warned := make(chan struct{})
 	go func() {
 		defer close(warned)
+
 		warnOfTables(ctx, a, j, s)
 	}()
 	select {
 	case <-warned: // also if ctx has ended
 	case <-time.After(2 * time.Second):
 	}
+
 	return warned
 }
 
@@ -210,18 +231,22 @@ func startWarnings(ctx context.Context, a *cli.App, j *flushfile.Definition, s *
 func warnOfTables(ctx context.Context, a *cli.App, j *flushfile.Definition, s *flushfile.Sink) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
+
 	settings := j.Target.ReadSettings(ctx, s.DB)
 	if settings.Dropped != nil {
 		a.Log.Warn("PGOPTIONS settings do not reach the database, so the worker may see different tables or rows; behind a pooler, set them on the worker's role",
 			"job", j.Job, "settings", settings.Dropped)
 	}
+
 	if settings.IdleForever {
 		a.Log.Warn("a pooler drops the session timeouts, so a worker that hangs in a transaction keeps its rows locked; "+
 			"set the timeouts on a dedicated role, as shown by lockkeeper doctor -f", "job", j.Job)
 	}
+
 	if err := s.CheckMappings(ctx); err != nil && ctx.Err() == nil {
 		a.Log.Warn("a table does not match its mapping", "job", j.Job, "error", err, "see", j.Command("migrate"))
 	}
+
 	warnOfLosses(ctx, a, j, s)
 }
 
@@ -239,14 +264,17 @@ func warnOfLosses(ctx context.Context, a *cli.App, j *flushfile.Definition, s *f
 func warnOfForeign(ctx context.Context, a *cli.App, locks *lockkeeper.Client, j *flushfile.Definition) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
+
 	lock, err := locks.Inspect(ctx, flush.LockName(j.Job))
 	if err != nil || !lock.Holder.Foreign {
 		return
 	}
+
 	left := "no TTL: it stays until the key is deleted"
 	if lock.Left >= 0 {
 		left = lock.Left.String()
 	}
+
 	a.Log.Warn("the lock is held by another program; waiting for its release",
 		"job", j.Job, "key", a.Prefix+flush.LockName(j.Job), "left", left)
 }
@@ -283,26 +311,32 @@ func (m *serverCheck) check(ctx context.Context) error {
 	if m.done {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
+
 	texts, err := m.server.Info(ctx) // INFO needs no right to read the configuration
 	if err != nil {
 		if wrong := m.server.WrongURL(); wrong != nil {
 			return cli.Unavailable(wrong)
 		}
+
 		var refusal redis.Error
 		if errors.As(err, &refusal) {
 			m.done = true
 			m.warn(silentOnEviction, "error", err)
 		}
+
 		return nil
 	}
+
 	m.done = true
 	for _, text := range texts {
 		if err := m.judge(doctor.ParseInfo(text)); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -313,9 +347,11 @@ func (m *serverCheck) judge(info doctor.Info) error {
 			return cli.Usagef("the Redis server at %s is a Redis Cluster node: %w", m.server.Address, err)
 		}
 	}
+
 	if info["aof_enabled"] == "0" {
 		m.warn("Redis has no append-only file, so a crash loses unflushed changes; set appendonly yes")
 	}
+
 	switch e := info.Eviction(); {
 	case e.Policy == "":
 		m.warn(silentOnEviction)
@@ -333,5 +369,6 @@ func (m *serverCheck) judge(info doctor.Info) error {
 		return cli.Unavailable(fmt.Errorf("the Redis server at %s may evict unflushed changes (maxmemory-policy %s): "+
 			"set maxmemory-policy noeviction, or accept the risk with --allow-eviction", m.server.Address, e.Policy))
 	}
+
 	return nil
 }

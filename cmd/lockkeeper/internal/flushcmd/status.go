@@ -55,10 +55,12 @@ and otherwise appends a report every two seconds.
 				if watch {
 					return c.watchStatus(ctx, asJSON)
 				}
+
 				s, err := c.look(ctx)
 				if err != nil {
 					return err
 				}
+
 				switch {
 				case check && hasMaxAge:
 					return a.Verdict(s.Check(maxAge))
@@ -67,6 +69,7 @@ and otherwise appends a report every two seconds.
 				case asJSON:
 					return cli.PrintJSON(a.Stdout, s)
 				}
+
 				return cli.PrintLines(a.Stdout, s.lines(time.Now()))
 			})
 		},
@@ -87,6 +90,7 @@ func (c *console) look(ctx context.Context) (*jobStatus, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	status := newJobStatus(c.Definition, s, lock, time.Now())
 	status.ReadParkedCauses(ctx, c.engine, maxParkedCauses)
 	status.Flush = status.WithRefusal(monitor.ProbeWrites(ctx, c.Locks))
@@ -108,46 +112,59 @@ func (s *jobStatus) lines(now time.Time) []string {
 	if s.Dirty > 0 || !s.Polls {
 		lines = append(lines, "dirty   "+text.Count(s.Dirty, "key pending", "keys pending"))
 	}
+
 	if s.Unaged > 0 {
 		lines = append(lines, fmt.Sprintf("        %d added to a set by the application, age unknown", s.Unaged))
 	}
+
 	if s.Waiting > 0 {
 		lines = append(lines, fmt.Sprintf("        %d waiting for locked rows or parent rows", s.Waiting))
 	}
+
 	for _, h := range s.Held {
 		lines = append(lines, fmt.Sprintf("        %d for table %s, which is or was paused; oldest %s", h.Keys, h.Table, text.Duration(text.FromSeconds(h.OldestSeconds))))
 	}
+
 	for _, b := range s.Backlogs {
 		if b.Entries > 0 {
 			lines = append(lines, fmt.Sprintf("backlog at least %s for %s; oldest %s", text.Count(b.Entries, "entry", "entries"), b.Table, text.Duration(text.FromSeconds(b.OldestSeconds))))
 		}
 	}
+
 	if s.Busy > 0 {
 		lines = append(lines, fmt.Sprintf("        %d waiting for locked or missing rows", s.Busy))
 	}
+
 	if r := s.Rates; r != nil {
 		lines = append(lines, "rates   "+r.String())
 	}
+
 	lines = append(lines, fmt.Sprintf("parked  %d %s can't be flushed", s.Parked, s.ParkedNoun()))
 	if s.Refused > 0 {
 		lines = append(lines, "refused "+text.Count(s.Refused, "stale write", "stale writes"))
 	}
+
 	for _, loss := range s.Losses {
 		lines = append(lines, "lost    "+s.DescribeLoss(loss))
 	}
+
 	for _, note := range slices.Concat(s.ScanIntervals(), s.DiscardNotes(), s.UnmatchedNotes()) {
 		lines = append(lines, "note    "+note)
 	}
+
 	for _, advice := range s.Advice() {
 		lines = append(lines, "advice  "+advice)
 	}
+
 	if follow := s.Following(); follow != "" {
 		lines = append(lines, "follows "+follow)
 	}
+
 	epoch := "none: no worker has been active yet"
 	if s.Epoch > 0 {
 		epoch = fmt.Sprint(s.Epoch)
 	}
+
 	lines = append(lines, "epoch   "+epoch, "active  "+leaderLine(s.Active, now))
 	lines = append(lines, s.processLines(now)...)
 	lines = append(lines, s.pauseLines()...)
@@ -158,13 +175,16 @@ func leaderLine(l *monitor.FlushLeader, now time.Time) string {
 	if l == nil {
 		return "none"
 	}
+
 	line := l.Label
 	if !l.Since.IsZero() {
 		line += ", for " + text.Duration(max(0, now.Sub(l.Since)))
 	}
+
 	if l.LeaseSeconds < 0 {
 		return line + ", without a TTL"
 	}
+
 	return line + fmt.Sprintf("; %s left unless renewed", text.Duration(text.FromSeconds(l.LeaseSeconds)))
 }
 
@@ -172,6 +192,7 @@ func (s *jobStatus) processLines(now time.Time) []string {
 	if len(s.Processes) == 0 {
 		return nil
 	}
+
 	return cli.TableLines(func(row func(cells ...string)) {
 		row("WORKER", "ROLE", "LAST PASS", "FLUSHED", "NOTES")
 		for i := range s.Processes {
@@ -180,6 +201,7 @@ func (s *jobStatus) processLines(now time.Time) []string {
 			if !p.LastPass.IsZero() {
 				last = text.Duration(max(0, now.Sub(p.LastPass))) + " ago"
 			}
+
 			row(p.Label, p.Is(), last, text.Count(p.Total.Upserts+p.Total.Deletes, "row", "rows"), s.says(p))
 		}
 	})
@@ -191,18 +213,23 @@ func (s *jobStatus) says(p *monitor.FlushProcess) string {
 	if p.ConfigDiffers {
 		parts = append(parts, "mappings differ from the config file")
 	}
+
 	if p.Refused > 0 {
 		parts = append(parts, text.Count(p.Refused, "stale write rejected", "stale writes rejected"))
 	}
+
 	if p.Total.Missing > 0 {
 		parts = append(parts, text.Count(p.Total.Missing, "dirty key missing (row kept)", "dirty keys missing (rows kept)"))
 	}
+
 	if p.Total.Taken > 0 {
 		parts = append(parts, text.Count(p.Total.Taken, "entry", "entries")+" consumed and sent to the database")
 	}
+
 	if p.Total.Dropped > 0 {
 		parts = append(parts, text.Count(p.Total.Dropped, "value", "values")+" dropped (no matching row)")
 	}
+
 	trouble := text.Line(p.Trouble)
 	switch {
 	case trouble == "":
@@ -211,9 +238,11 @@ func (s *jobStatus) says(p *monitor.FlushProcess) string {
 	default:
 		parts = append(parts, strings.TrimPrefix(trouble, "flush: "))
 	}
+
 	if parts == nil {
 		return "-"
 	}
+
 	return strings.Join(parts, "; ")
 }
 
@@ -221,6 +250,7 @@ func (s *jobStatus) pauseLines() []string {
 	if len(s.Pauses) == 0 {
 		return nil
 	}
+
 	return cli.TableLines(func(row func(cells ...string)) {
 		row("PAUSED", "SINCE", "BY", "REASON")
 		for _, p := range s.Pauses {
@@ -228,12 +258,15 @@ func (s *jobStatus) pauseLines() []string {
 			if p.Table != "" {
 				what = "table " + p.Table
 			}
+
 			if !p.Since.IsZero() {
 				since = p.Since.UTC().Format(time.RFC3339)
 			}
+
 			if p.Auto {
 				by += ", automatically"
 			}
+
 			row(what, since, by, text.Line(p.Reason))
 		}
 	})
@@ -244,6 +277,7 @@ func (s *jobStatus) scanLines(now time.Time) []string {
 	if w == nil || len(w.Scans) == 0 {
 		return nil
 	}
+
 	return cli.TableLines(func(row func(cells ...string)) {
 		row("SCAN", "FINISHED", "KEYS", "CHANGED", "GONE", "DELETED", "NOTES")
 		for _, scan := range w.Scans {
@@ -256,6 +290,7 @@ func (s *jobStatus) scanLines(now time.Time) []string {
 			case scan.Ignored > 0:
 				says = fmt.Sprintf("%d left in Redis, such as %s", scan.Ignored, text.Line(scan.WhyIgnored))
 			}
+
 			row(scan.Table, text.Duration(max(0, now.Sub(scan.At)))+" ago", strconv.Itoa(scan.Keys), strconv.Itoa(scan.Changed),
 				strconv.Itoa(scan.Gone), strconv.Itoa(scan.Deleted), says)
 		}

@@ -55,6 +55,7 @@ interrupt it with Ctrl-C, it reports the results so far.`,
 			if err := f.check(c); err != nil {
 				return err
 			}
+
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.verify(ctx, &f) })
 		},
 	}
@@ -87,6 +88,7 @@ func (f *verifyFlags) check(c *cobra.Command) error {
 	case f.Differences < 1:
 		return cli.Usagef("--differences %d: must be at least 1", f.Differences)
 	}
+
 	f.Deletes = share
 	return nil
 }
@@ -98,18 +100,22 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 	if err := c.CheckTable(f.Table); err != nil {
 		return err
 	}
+
 	s, err := c.openReady(ctx)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
+
 	isLost, err := c.isDataLost(ctx, s)
 	if err != nil {
 		return err
 	}
+
 	if isLost && f.Repair {
 		return fmt.Errorf("refusing to repair, because the rows may be the only copy: %w", c.explainLoss(ctx))
 	}
+
 	bar := c.NewGauge("verify", "compared", f.json)
 	f.Progress = progressOfTables(bar)
 	found, err := c.engine.Verify(ctx, s.SQL, f.VerifyOptions)
@@ -117,10 +123,12 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 	if err != nil {
 		return c.stopped(ctx, err, verifiedSoFar(found))
 	}
+
 	f.streams = make(map[string]bool)
 	for i, name := range flush.Names(c.Mappings) {
 		f.streams[name] = c.Mappings[i].Source == flush.Streams
 	}
+
 	isJudged := len(notCompared(found)) < len(found)
 	isSame := isJudged && f.countUnrepaired(found) == 0 && !isLost // a sample of an empty Redis has no differences
 	if f.json {
@@ -131,6 +139,7 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 	} else {
 		err = printVerified(c.App, f, found, isSame)
 	}
+
 	switch {
 	case err != nil || isSame:
 		return err
@@ -139,6 +148,7 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 	case !isJudged:
 		return fmt.Errorf("nothing was compared; for pending and parked entries, see %s", c.Command("status"))
 	}
+
 	return errDiffers
 }
 
@@ -149,6 +159,7 @@ func notCompared(found []flush.Verified) (names []string) {
 			names = append(names, found[i].Table)
 		}
 	}
+
 	return names
 }
 
@@ -160,10 +171,12 @@ func (f *verifyFlags) countUnrepaired(found []flush.Verified) int {
 		if !f.Repair {
 			n += v.Differ + v.Unreadable
 		}
+
 		if !f.ignoreOrphans {
 			n += max(0, v.Orphans-v.Deleted)
 		}
 	}
+
 	return n
 }
 
@@ -176,6 +189,7 @@ func verifiedSoFar(found []flush.Verified) string {
 		sum.Orphans += found[i].Orphans
 		sum.Repaired += found[i].Repaired
 	}
+
 	return fmt.Sprintf("compared %s and %s so far: %d differ, %d rows have no Redis key, %d marked as dirty",
 		text.Count(sum.Keys, "key", "keys"), text.Count(sum.Rows, "row", "rows"), sum.Differ, sum.Orphans, sum.Repaired)
 }
@@ -185,6 +199,7 @@ func differenceLine(d flush.Difference) string {
 	if d.Column != "" {
 		at += "." + text.Line(d.Column)
 	}
+
 	return fmt.Sprintf("%s  %s  Redis: %s  database: %s", quoteEntry(d.Key, d.Entry), at, text.Line(d.Redis), text.Line(d.Database))
 }
 
@@ -204,13 +219,16 @@ func printVerified(a *cli.App, f *verifyFlags, found []flush.Verified, isSame bo
 		for _, d := range found[i].Differences {
 			lines = append(lines, differenceLine(d))
 		}
+
 		if shown := len(found[i].Differences); shown >= f.Differences && shown < found[i].Differ+found[i].Orphans {
 			lines = append(lines, fmt.Sprintf("and more in table %s; increase --differences to see them", found[i].Table))
 		}
 	}
+
 	if lines != nil {
 		lines = append(lines, "")
 	}
+
 	lines = append(lines, cli.TableLines(func(row func(cells ...string)) {
 		row("TABLE", "KEYS", "ROWS", "SAME", "DIFFER", "NO KEY", "UNREADABLE", "PENDING", "PARKED", "MARKED", "DELETED")
 		for i := range found {
@@ -219,12 +237,15 @@ func printVerified(a *cli.App, f *verifyFlags, found []flush.Verified, isSame bo
 			for _, n := range []int{v.Keys, v.Rows, v.Same, v.Differ, v.Orphans, v.Unreadable, v.Pending, v.Parked, v.Repaired, v.Deleted} {
 				cells = append(cells, strconv.Itoa(n))
 			}
+
 			if f.streams[v.Table] || v.KeepsRows {
 				cells[2] = "-" // rows may outlast their entries
 			}
+
 			if v.NotCompared != "" {
 				copy(cells[1:], slices.Repeat([]string{"-"}, len(cells)))
 			}
+
 			row(cells...)
 		}
 	})[1:]...)
@@ -237,14 +258,17 @@ func printVerified(a *cli.App, f *verifyFlags, found []flush.Verified, isSame bo
 		case v.TooMany:
 			lines = append(lines, fmt.Sprintf("table %s: %d of %d rows have no Redis key, which exceeds the %s limit; no rows were deleted", v.Table, v.Orphans, v.Rows, percent(f.Deletes)))
 		}
+
 		if v := &found[i]; v.NotCompared == "" && v.Keys+v.Pending+v.Parked == 0 {
 			lines = append(lines, fmt.Sprintf("table %s: no Redis keys found; if you expect some, check the pattern and the database number in the Redis URL", v.Table))
 		}
 	}
+
 	lines = append(lines, f.streamRemedies(found)...)
 	if isSame {
 		lines = append(lines, f.verdict(found))
 	}
+
 	return cli.PrintLines(a.Stdout, lines)
 }
 
@@ -258,6 +282,7 @@ func (f *verifyFlags) streamRemedies(found []flush.Verified) (lines []string) {
 				"to discard one permanently, run XDEL in Redis with the key and entry ID shown above", v.Table))
 		}
 	}
+
 	return lines
 }
 
@@ -268,6 +293,7 @@ func (f *verifyFlags) verdict(found []flush.Verified) string {
 		parked += found[i].Parked
 		pending += found[i].Pending
 	}
+
 	switch {
 	case differ > 0:
 		return "all differing keys are marked as dirty and will be flushed again"
@@ -281,5 +307,6 @@ func (f *verifyFlags) verdict(found []flush.Verified) string {
 	case slices.ContainsFunc(found, func(v flush.Verified) bool { return v.KeepsRows }):
 		return "flushing all keys again would not change any rows"
 	}
+
 	return "Redis and the database match"
 }

@@ -22,8 +22,10 @@ func (c *console) watchStatus(ctx context.Context, asJSON bool) error {
 	if s.Live && !asJSON {
 		every = watchEvery
 	}
+
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
+
 	m := &monitor.Meter{}
 	for {
 		status, err := c.look(ctx)
@@ -37,9 +39,11 @@ func (c *console) watchStatus(ctx context.Context, asJSON bool) error {
 		default:
 			m.Add(status.Flush)
 		}
+
 		if err := showStatus(c.App, s, status, asJSON); err != nil {
 			return err
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -54,14 +58,17 @@ func showStatus(a *cli.App, s *cli.Screen, status *jobStatus, asJSON bool) error
 	if asJSON {
 		return cli.NewJSONEncoder(a.Stdout).Encode(status)
 	}
+
 	lines := []string{status.States[0].Line()}
 	if status.State != monitor.StateUnreachable {
 		lines = status.lines(time.Now())
 	}
+
 	if s.Live {
 		s.Draw(lines)
 		return nil
 	}
+
 	block := status.At.Format(time.RFC3339) + "\n" + strings.Join(lines, "\n") + "\n\n"
 	_, err := io.WriteString(a.Stdout, block)
 	return err

@@ -20,6 +20,7 @@ func (j *Definition) NeedDatabase() error {
 	if !j.HasDatabase {
 		return cli.Usagef("no database configured: add a URL to %s, such as \"database: sqlite:PATH\", or set %s", j.Name, cli.EnvDatabase)
 	}
+
 	return j.passwordErr
 }
 
@@ -42,10 +43,12 @@ func (s *Sink) Check(ctx context.Context) error {
 			return cli.Unavailable(err)
 		}
 	}
+
 	err := s.SQL.Check(ctx)
 	if errors.Is(err, sqlfence.ErrNoTable) {
 		return fmt.Errorf("the table lockkeeper_fence is missing; run %s", s.migrate)
 	}
+
 	return err
 }
 
@@ -54,15 +57,18 @@ func (j *Definition) Open(ctx context.Context) (*Sink, error) {
 	if err := j.NeedDatabase(); err != nil {
 		return nil, err
 	}
+
 	db, dialect, err := j.Target.Open(ctx)
 	if err != nil {
 		return nil, cli.Unavailable(err)
 	}
+
 	s, err := flush.NewSQL(db, dialect, j.Mappings)
 	if err != nil {
 		_ = db.Close() // the first error is the one to report
 		return nil, err
 	}
+
 	guard := j.Target.Guard(db)
 	s.Guard(guard)
 	s.SetAddress(j.Target.Address())
@@ -76,6 +82,7 @@ func (j *Definition) MissingFile() bool {
 	if j.Target.Kind() != sqlfence.SQLite {
 		return false
 	}
+
 	_, err := os.Stat(strings.TrimPrefix(j.Target.String(), "sqlite:"))
 	return errors.Is(err, fs.ErrNotExist)
 }
@@ -85,8 +92,10 @@ func (j *Definition) CheckFile() error {
 	if !j.MissingFile() {
 		return nil
 	}
+
 	if advice := SuggestDatabase(j.Target); advice != "" {
 		return cli.Unavailable(fmt.Errorf("database %s If not, create it with %s", advice, j.Command("migrate")))
 	}
+
 	return cli.Unavailable(fmt.Errorf("database %s: no such file; to create it, run %s", j.Target, j.Command("migrate")))
 }

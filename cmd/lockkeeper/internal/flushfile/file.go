@@ -32,6 +32,7 @@ func (j *Definition) CheckCluster(prefix string) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -41,6 +42,7 @@ func Load(a *cli.App, c *cobra.Command) (*Definition, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return Parse(a, name, data)
 }
 
@@ -50,37 +52,46 @@ func Parse(a *cli.App, name string, data []byte) (*Definition, error) {
 	if a.OnCluster() {
 		checks = append(checks, func(job string, m *flush.Mapping) error { return flush.KeysOf(a.KeyPrefix(), job).CheckCluster(m) })
 	}
+
 	file, err := config.Parse(data, name, checks...)
 	if err != nil {
 		return nil, err
 	}
+
 	j := &Definition{File: file, commands: a.Commands()}
 	url, from := file.Database, name
 	if v := a.Env[cli.EnvDatabase]; v != "" {
 		url, from = v, cli.EnvDatabase
 	}
+
 	if url == "" {
 		return j, nil
 	}
+
 	if j.Target, err = store.Parse(url); err != nil {
 		return nil, fmt.Errorf("%s: %w", from, err)
 	}
+
 	if url != file.Database {
 		j.repeatDatabaseInCommands(url)
 	} else if advice := config.VariableAdvice(url); advice != "" {
 		a.Log.Warn("the database URL is used literally", "advice", advice)
 	}
+
 	j.Target, j.passwordErr = WithPassword(a, j.Target)
 	j.HasDatabase = true
 	if ignored := j.Target.IgnoredVariables(); ignored != nil {
 		a.Log.Warn("the PostgreSQL driver ignores these security variables; use sslmode=verify-full", "variables", ignored)
 	}
+
 	if advice := j.Target.PathAdvice(); advice != "" {
 		a.Log.Warn("the SQLite file does not exist", "advice", advice)
 	}
+
 	if j.Target.VerifiesLessThanJDBC() {
 		a.Log.Warn("unlike in MariaDB Connector/J, useSsl=true does not verify the database's certificate; add sslMode=verify-full to the URL")
 	}
+
 	return j, nil
 }
 
@@ -91,6 +102,7 @@ func (j *Definition) repeatDatabaseInCommands(url string) {
 		j.commands.PasswordVariables = append(j.commands.PasswordVariables, cli.EnvDatabase)
 		return
 	}
+
 	j.commands.DatabaseURL = j.Target.URLWithoutPassword()
 }
 
@@ -116,6 +128,7 @@ func (j *Definition) NamesOf(table string) (names []string) {
 			names = append(names, name)
 		}
 	}
+
 	return names
 }
 
@@ -130,6 +143,7 @@ func (j *Definition) CheckTable(table string) error {
 	if len(j.NamesOf(table)) > 0 {
 		return nil
 	}
+
 	return cli.Usagef("%s has no mapping for table %q; available mappings: %s", j.Name, table, strings.Join(j.NamesOf(""), ", "))
 }
 
@@ -138,5 +152,6 @@ func (j *Definition) Part(table string) string {
 	if table == "" {
 		return j.Job
 	}
+
 	return fmt.Sprintf("table %s of job %s", table, j.Job)
 }

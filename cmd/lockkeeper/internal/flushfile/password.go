@@ -18,9 +18,11 @@ func WithPassword(a *cli.App, d store.Database) (store.Database, error) {
 		if err != nil {
 			return d, err
 		}
+
 		return d.WithPasswordSource(file), nil
 	case password != "":
 		return d.WithPassword(password), nil
 	}
+
 	return d, nil
 }

@@ -19,6 +19,7 @@ func SuggestDatabase(target store.Database) string {
 	if !isFile || likely == "" || likely == filepath.Clean(path) {
 		return ""
 	}
+
 	return fmt.Sprintf("file %q does not exist; did you mean %s?", path, "sqlite:"+likely)
 }
 
@@ -27,12 +28,14 @@ func correctPath(path string) string {
 	if _, err := os.Stat(path); err == nil || filepath.Dir(path) == path {
 		return path
 	}
+
 	folder := correctPath(filepath.Dir(path))
 	entries, _ := os.ReadDir(folder) // what can't be read has no suggestion
 	var names []string
 	for _, entry := range entries {
 		names = append(names, entry.Name())
 	}
+
 	name := setting.Similar(filepath.Base(path), names)
 	for _, other := range names { // blog.sqlite3 for blog.db
 		stem := strings.TrimSuffix(filepath.Base(path), filepath.Ext(path))
@@ -40,8 +43,10 @@ func correctPath(path string) string {
 			name = other
 		}
 	}
+
 	if name == "" {
 		return ""
 	}
+
 	return filepath.Join(folder, name)
 }

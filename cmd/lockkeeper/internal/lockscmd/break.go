@@ -45,10 +45,12 @@ commands to inspect and delete the key.`,
 			if c.Flags().Changed("fence") && (err != nil || n == 0) {
 				return cli.Usagef("--fence %q: must be a fencing token, the number printed by lockkeeper show NAME", fence)
 			}
+
 			return onConsole(a, c, func(ctx context.Context, c *console) error {
 				if c.isForeign {
 					return c.refuseForeignBreak(ctx, args[0])
 				}
+
 				return c.breakLock(ctx, args[0], lockkeeper.Fence(n), all)
 			})
 		},
@@ -64,6 +66,7 @@ func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.F
 	if all {
 		breakHolds = operate.BreakAll
 	}
+
 	done, err := breakHolds(ctx, c.Locks, name, fence)
 	var refusal *operate.Refusal
 	var unsure *operate.UnsureError
@@ -77,6 +80,7 @@ func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.F
 	case errors.As(err, &unsure):
 		return fmt.Errorf("%w; the lock may have been broken anyway; check with %s", c.explain(ctx, unsure.Err), c.lockCommand("show", name))
 	}
+
 	return c.explain(ctx, err)
 }
 
@@ -88,13 +92,16 @@ func (c *console) refused(ctx context.Context, r *operate.Refusal, fence lockkee
 		if meant := c.meantLock(ctx, q); meant != "" {
 			return fmt.Errorf("%s is free, but a lock that ls displays under that name is held: %s", text.QuoteName(q.Name), c.commandFor("break", meant))
 		}
+
 		if hint := c.foreignNamesake(ctx, q); hint != "" {
 			return fmt.Errorf("%w; %s", r, hint)
 		}
+
 		return r
 	case q.Holder.Foreign:
 		return c.foreignHolder(ctx, r)
 	}
+
 	remedy := c.remedy(q, fence, all)
 	switch {
 	case !fence.Valid():
@@ -102,6 +109,7 @@ func (c *console) refused(ctx context.Context, r *operate.Refusal, fence lockkee
 	case remedy != "":
 		return fmt.Errorf("%w; %s", r, remedy)
 	}
+
 	return r
 }
 
@@ -122,5 +130,6 @@ func (c *console) remedy(q *lockkeeper.Queue, fence lockkeeper.Fence, all bool) 
 	case fence.Valid():
 		return "to break the current lease: " + c.lockCommand("break", q.Name, "--fence", holds[0].Holder.Fence.String())
 	}
+
 	return "to break this lease: " + c.lockCommand("break", q.Name, "--fence", holds[0].Holder.Fence.String())
 }

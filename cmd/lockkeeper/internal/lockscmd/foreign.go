@@ -25,6 +25,7 @@ func (c *console) commandFor(verb, name string) string {
 	if c.isForeign {
 		return c.lockCommand(verb, name, "--"+foreignFlag)
 	}
+
 	return c.lockCommand(verb, name)
 }
 
@@ -43,6 +44,7 @@ func (c *console) remarkOnSearch(s *foreign.Search, asJSON bool) {
 	for _, note := range s.Notes() {
 		c.Remark("%s", note)
 	}
+
 	if !s.AnyKey && !asJSON {
 		c.Remark("only Redisson, ShedLock and Symfony locks are detected; for other libraries, such as redis-py, specify a key prefix: %s",
 			c.CommandLine("ls", "--"+foreignFlag, "lock:*"))
@@ -55,10 +57,12 @@ func (c *console) foreignNamesake(ctx context.Context, q *lockkeeper.Queue) stri
 	if q.Held || c.isForeign || c.Prefix == "" {
 		return ""
 	}
+
 	holder, found := c.foreign.FindHolder(ctx, q.Name)
 	if !found {
 		return ""
 	}
+
 	return fmt.Sprintf("%s holds the key %s, which has no prefix: %s",
 		monitor.HolderLabel(holder), text.QuoteName(q.Name), c.lockCommand("show", q.Name, "--"+foreignFlag))
 }
@@ -69,9 +73,11 @@ func (c *console) refuseForeignBreak(ctx context.Context, key string) error {
 	if err != nil {
 		return c.explain(ctx, err)
 	}
+
 	if refusal := operate.RefuseUnbreakable(&q); refusal != nil {
 		return c.refused(ctx, refusal, 0, false)
 	}
+
 	return fmt.Errorf("nothing was broken: %s is a Lockkeeper lock; omit --%s and use the lock name without its prefix", text.QuoteName(key), foreignFlag)
 }
 
@@ -81,13 +87,16 @@ func (c *console) foreignHolder(ctx context.Context, r *operate.Refusal) error {
 	if r.Lock.Left >= 0 {
 		left = "expires in " + text.Duration(r.Lock.Left)
 	}
+
 	key, purpose := r.Lock.Name, "To identify the program"
 	if !c.isForeign {
 		key = c.Prefix + key
 	}
+
 	if foreign.Library(r.Lock.Holder) != "" {
 		purpose = "To inspect it"
 	}
+
 	return fmt.Errorf("%w, which %s. %s: %s; if the key is not needed: %s",
 		r, left, purpose, c.Server.CLILine(c.foreign.ReadCommand(ctx, key)...), c.Server.CLILine("DEL", key))
 }

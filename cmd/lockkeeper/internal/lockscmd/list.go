@@ -57,6 +57,7 @@ func (l *lockList) add(q lockkeeper.Queue) error {
 		l.locks = append(l.locks, q)
 		return nil
 	}
+
 	l.locks = append(slices.Delete(l.locks, 0, len(l.locks)), q)
 	return err
 }
@@ -66,24 +67,30 @@ func (l *lockList) finish(none string) error {
 	if !l.table.isBegun() {
 		slices.SortFunc(l.locks, l.sorter.compare)
 	}
+
 	if len(l.sorter.runs) > 0 {
 		if err := l.sorter.add(l.locks); err != nil {
 			return err
 		}
+
 		l.locks = nil
 	}
+
 	for len(l.sorter.runs) > 0 {
 		locks, err := l.sorter.take(maxSorted)
 		if err == nil {
 			err = l.print(locks)
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	if err := l.print(l.locks); err != nil {
 		return err
 	}
+
 	switch {
 	case l.asJSON && l.before == "[\n":
 		fmt.Fprintln(l.out, "[]")
@@ -92,6 +99,7 @@ func (l *lockList) finish(none string) error {
 	case !l.table.isBegun():
 		fmt.Fprintln(l.out, none)
 	}
+
 	return l.out.Flush()
 }
 
@@ -101,16 +109,20 @@ func (l *lockList) print(locks []lockkeeper.Queue) error {
 		if len(locks) > 0 {
 			l.table.print(l.out, locks)
 		}
+
 		return l.out.Flush()
 	}
+
 	for i := range locks {
 		line, err := json.Marshal(monitor.NewLock(&locks[i]))
 		if err != nil {
 			return err
 		}
+
 		fmt.Fprintf(l.out, "%s%s", l.before, cli.EscapeJSON(line))
 		l.before = ",\n"
 	}
+
 	return l.out.Flush()
 }
 
@@ -129,6 +141,7 @@ func compareLocks(order string) func(a, b lockkeeper.Queue) int {
 				return c
 			}
 		}
+
 		return cmp.Compare(a.Name, b.Name)
 	}
 }
@@ -138,6 +151,7 @@ func heldSince(q *lockkeeper.Queue) time.Time {
 	if len(q.Holds) == 0 { // a mutex needs no allocation, and there may be millions
 		return q.Holder.Since
 	}
+
 	return monitor.OldestHold(q).Holder.Since
 }
 
@@ -162,15 +176,18 @@ func (s *lockSorter) add(locks []lockkeeper.Queue) error {
 	if err != nil {
 		return err
 	}
+
 	encoder := gob.NewEncoder(z)
 	for i := range locks {
 		if err := encoder.Encode(&locks[i]); err != nil {
 			return err
 		}
 	}
+
 	if err := z.Close(); err != nil {
 		return err
 	}
+
 	run := &lockRun{rest: gob.NewDecoder(flate.NewReader(bytes.NewReader(bytes.Clone(packed.Bytes()))))}
 	s.runs = append(s.runs, run)
 	return run.next()
@@ -190,6 +207,7 @@ func (s *lockSorter) take(most int) (locks []lockkeeper.Queue, err error) {
 				i = n
 			}
 		}
+
 		locks = append(locks, s.runs[i].first)
 		if err := s.runs[i].next(); errors.Is(err, io.EOF) {
 			s.runs = slices.Delete(s.runs, i, i+1)
@@ -197,5 +215,6 @@ func (s *lockSorter) take(most int) (locks []lockkeeper.Queue, err error) {
 			return nil, err
 		}
 	}
+
 	return locks, nil
 }

@@ -35,6 +35,7 @@ func onConsole(a *cli.App, c *cobra.Command, run func(context.Context, *console)
 	return a.OnConsole(0, func(k *cli.Console) error {
 		stop := context.AfterFunc(c.Context(), k.Server.Close)
 		defer stop()
+
 		isForeign, _ := c.Flags().GetBool(foreignFlag) // not every command has it
 		return run(c.Context(), &console{k, foreign.NewReader(k.Locks), isForeign})
 	})
@@ -45,6 +46,7 @@ func (c *console) queue(ctx context.Context, name string, maxWaiters int) (lockk
 	if c.isForeign {
 		return c.foreign.Queue(ctx, name, maxWaiters)
 	}
+
 	return monitor.ReadQueue(ctx, c.Locks, name, maxWaiters)
 }
 
@@ -54,20 +56,24 @@ func completeLock(a *cli.App) func(*cobra.Command, []string, string) ([]string, 
 	return func(c *cobra.Command, args []string, begun string) (names []string, _ cobra.ShellCompDirective) {
 		ctx, cancel := context.WithTimeout(c.Context(), time.Second)
 		defer cancel()
+
 		c.SetContext(ctx)
 		pattern := begun + "*"
 		if strings.ContainsAny(begun, `*?[\`) {
 			pattern = "*"
 		}
+
 		if len(args) == 0 && a.SetUpCompletion(c) == nil {
 			_ = onConsole(a, c, func(ctx context.Context, c *console) error {
 				locks := monitor.HeldLocks(ctx, c.Locks, pattern)
 				if c.isForeign {
 					locks = c.foreign.List(ctx, newSearch(pattern))
 				}
+
 				return c.each(ctx, locks, func(q lockkeeper.Queue) error { names = append(names, q.Name); return nil })
 			})
 		}
+
 		return names, cobra.ShellCompDirectiveNoFileComp
 	}
 }
@@ -79,6 +85,7 @@ func (c *console) explain(ctx context.Context, err error) error {
 	if errors.As(err, &what) {
 		err = what.Err // the user knows the request
 	}
+
 	switch {
 	case err == nil:
 		return nil
@@ -88,8 +95,10 @@ func (c *console) explain(ctx context.Context, err error) error {
 		if c.isForeign {
 			return cli.Unavailable(fmt.Errorf("%w; grant the Redis user access to the library's keys, such as ~job-lock:*", c.Server.Explain(err)))
 		}
+
 		return cli.Unavailable(fmt.Errorf("%w; grant the Redis user ~%s* and ~{%s*", c.Server.Explain(err), c.Prefix, c.Prefix))
 	}
+
 	return c.Server.Explain(err)
 }
 
@@ -99,10 +108,12 @@ func (c *console) each(ctx context.Context, locks iter.Seq2[lockkeeper.Queue, er
 		if err != nil {
 			return c.explain(ctx, err)
 		}
+
 		if err := do(q); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -113,15 +124,18 @@ func (c *console) meantLock(ctx context.Context, q *lockkeeper.Queue) string {
 	if q.Held {
 		return ""
 	}
+
 	for _, printed := range []string{q.Name, `"` + q.Name + `"`} {
 		name, err := strconv.Unquote(printed)
 		if err != nil || name == q.Name {
 			continue
 		}
+
 		if meant, err := c.queue(ctx, name, 0); err == nil && meant.Held {
 			return name
 		}
 	}
+
 	return ""
 }
 
@@ -130,6 +144,7 @@ func onePattern(c *cobra.Command, args []string) error {
 	if len(args) > 1 {
 		return cli.Usagef("%s takes one pattern, but got %d arguments; quote the pattern, as in %s 'order*'", c.CommandPath(), len(args), c.CommandPath())
 	}
+
 	return nil
 }
 
@@ -141,6 +156,7 @@ func oneName(c *cobra.Command, args []string) error {
 	case 1:
 		return nil
 	}
+
 	return cli.Usagef("%s takes one lock name, but got %d", c.CommandPath(), len(args))
 }
 
@@ -149,5 +165,6 @@ func patternOf(args []string) string {
 	if len(args) == 0 {
 		return "*"
 	}
+
 	return args[0]
 }

@@ -53,6 +53,7 @@ during the scan. If there are more than 5000 locks, they are streamed unsorted u
 			if order != sortName && order != sortAge {
 				return cli.Usagef("--sort %q: must be %s or %s", order, sortName, sortAge)
 			}
+
 			inOrder := asJSON || c.Flags().Changed("sort")
 			return onConsole(a, c, func(ctx context.Context, c *console) error {
 				return c.list(ctx, patternOf(args), order, asJSON, inOrder)
@@ -72,15 +73,19 @@ func (c *console) list(ctx context.Context, match, order string, asJSON, inOrder
 	if c.isForeign {
 		locks, none = c.foreign.List(ctx, search), "no foreign lock was found"
 	}
+
 	if match != "*" {
 		none += fmt.Sprintf(" that matches %q", match)
 	}
+
 	if err := c.each(ctx, locks, l.add); err != nil {
 		return err
 	}
+
 	if err := l.finish(none); err != nil {
 		return err
 	}
+
 	switch {
 	case c.isForeign:
 		c.remarkOnSearch(search, asJSON)
@@ -88,6 +93,7 @@ func (c *console) list(ctx context.Context, match, order string, asJSON, inOrder
 		c.Remark("other programs' keys are not listed; to see their locks, run %s, adding a pattern such as 'lock:*' if the library is not detected",
 			c.CommandLine("ls", "--"+foreignFlag))
 	}
+
 	c.Server.WarnOfPart(ctx, c.App)
 	return nil
 }
@@ -120,13 +126,16 @@ func (t *lockTable) lines(locks []lockkeeper.Queue) []string {
 	if !t.isBegun() {
 		rows = append(rows, []string{"NAME", "HOLDER", "FENCE", "FOR", "LEFT", "WAITING"})
 	}
+
 	var withoutTTL []int
 	for i := range locks {
 		if locks[i].Left < 0 {
 			withoutTTL = append(withoutTTL, len(rows))
 		}
+
 		rows = append(rows, lockRows(&locks[i])...)
 	}
+
 	if !t.isBegun() {
 		t.lockFit = &lockFit{}
 		if t.screen.Live {
@@ -134,13 +143,16 @@ func (t *lockTable) lines(locks []lockkeeper.Queue) []string {
 			t.lockFit = fit(rows, width-1) // a redrawn line leaves the last column free
 		}
 	}
+
 	for i := range rows {
 		rows[i] = t.cut(rows[i])
 	}
+
 	lines := t.table.Lines(rows)
 	for _, i := range withoutTTL {
 		lines[i] = t.screen.Paint(cli.Red, lines[i])
 	}
+
 	return lines
 }
 
@@ -156,17 +168,22 @@ func lockRows(q *lockkeeper.Queue) (rows [][]string) {
 		if !hold.Holder.Foreign {
 			fence = hold.Holder.Fence.String()
 		}
+
 		if !hold.Holder.Since.IsZero() {
 			held = text.Duration(monitor.HoldAge(q, hold))
 		}
+
 		rows = append(rows, []string{name, monitor.HolderName(hold.Holder), fence, held, timeLeft(hold), ""})
 	}
+
 	if len(holds) > len(rows) {
 		rows = append(rows, []string{name, moreHolders(q, len(rows)) + "; see lockkeeper show", "", "", "", ""})
 	}
+
 	if rows[0][5] = "-"; q.Length > 0 {
 		rows[0][5] = strconv.Itoa(q.Length)
 	}
+
 	return rows
 }
 
@@ -174,6 +191,7 @@ func timeLeft(hold lockkeeper.Hold) string {
 	if hold.Left < 0 {
 		return "no TTL"
 	}
+
 	return text.Duration(hold.Left)
 }
 
@@ -185,6 +203,7 @@ func moreHolders(q *lockkeeper.Queue, shown int) string {
 	case more > 0:
 		return fmt.Sprintf("and at least %d more", more)
 	}
+
 	return "and perhaps more"
 }
 
@@ -203,10 +222,12 @@ func fit(rows [][]string, width int) *lockFit {
 	for _, w := range widths[2:] {
 		room -= w
 	}
+
 	f := &lockFit{hasNoFence: room < widths[0]+widths[1]}
 	if f.hasNoFence {
 		room += widths[2] + 2
 	}
+
 	room = max(20, room)
 	f.maxName, f.maxHolder = max(room/2, room-widths[1]), max(room-room/2, room-widths[0])
 	return f
@@ -216,8 +237,10 @@ func (f *lockFit) cut(cells []string) []string {
 	if f.maxName > 0 {
 		cells[0], cells[1] = cli.CutMiddle(cells[0], f.maxName), cli.CutMiddle(cells[1], f.maxHolder)
 	}
+
 	if f.hasNoFence {
 		cells = slices.Delete(cells, 2, 3)
 	}
+
 	return cells
 }

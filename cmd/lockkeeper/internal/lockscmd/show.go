@@ -41,6 +41,7 @@ Any other exit code means that the lock's state is unknown.`,
 			case check:
 				return onConsole(a, c, func(ctx context.Context, c *console) error { return c.check(ctx, args[0]) })
 			}
+
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.show(ctx, args[0], limit, asJSON) })
 		},
 	}
@@ -60,6 +61,7 @@ func (c *console) check(ctx context.Context, name string) error {
 	case !monitor.CheckLock(&q, true).OK:
 		return cli.Exit(cli.ExitFailed, nil)
 	}
+
 	return nil
 }
 
@@ -68,16 +70,20 @@ func (c *console) show(ctx context.Context, name string, limit int, asJSON bool)
 	if err != nil {
 		return c.explain(ctx, err)
 	}
+
 	if asJSON {
 		return cli.PrintJSON(c.Stdout, monitor.NewQueue(&q))
 	}
+
 	lines := queueLines(&q, limit)
 	if meant := c.meantLock(ctx, &q); meant != "" {
 		lines = append(lines, "", "a lock that ls displays under that name is held: "+c.commandFor("show", meant))
 	}
+
 	if hint := c.foreignNamesake(ctx, &q); hint != "" {
 		lines = append(lines, "", hint)
 	}
+
 	return cli.PrintLines(c.Stdout, lines)
 }
 
@@ -89,12 +95,14 @@ func queueLines(q *lockkeeper.Queue, maxHolders int) []string {
 	} else {
 		lines = append(lines, holderLines(q)...)
 	}
+
 	isShared := monitor.IsSharer(q.Holder) || slices.ContainsFunc(q.Waiters, func(w lockkeeper.Waiter) bool { return monitor.SharingOf(w).IsShared() })
 	if isShared { // a process has a place in the line for each of its calls
 		lines = append(lines, "waiting  "+text.Count(q.Length, "caller", "callers"))
 	} else {
 		lines = append(lines, "waiting  "+text.Count(q.Length, "process", "processes"))
 	}
+
 	return slices.Concat(lines, holdsTable(q, maxHolders), waitersTable(q, isShared))
 }
 
@@ -121,12 +129,14 @@ func holderLines(q *lockkeeper.Queue) (lines []string) {
 			"owner    " + text.Line(h.Owner),
 		}
 	}
+
 	switch {
 	case q.Left < 0:
 		return append(lines, "left     never expires (no TTL)")
 	case monitor.IsTicket(q.Holder):
 		return append(lines, "left     "+text.Duration(q.Left)+"; "+ticketMeaning)
 	}
+
 	return append(lines, "left     "+text.Duration(q.Left)+", unless it is renewed")
 }
 
@@ -143,6 +153,7 @@ func occupancy(q *lockkeeper.Queue) string {
 	case len(q.Holds) == 1:
 		return "1 of " + text.Count(slots, "slot", "slots") + " is taken"
 	}
+
 	return fmt.Sprintf("%d of %d slots are taken", len(q.Holds), slots)
 }
 
@@ -152,6 +163,7 @@ func holdsTable(q *lockkeeper.Queue, maxHolders int) []string {
 	if len(holds) == 0 {
 		return nil
 	}
+
 	lines := cli.TableLines(func(row func(cells ...string)) {
 		row("SLOT", "HOLDER", "KIND", "FENCE", "SINCE", "FOR", "LEFT")
 		for _, hold := range holds {
@@ -163,9 +175,11 @@ func holdsTable(q *lockkeeper.Queue, maxHolders int) []string {
 	if len(holds) < len(q.Holds) || monitor.MayHaveMoreHolds(q) {
 		lines = append(lines, moreHolders(q, len(holds))+"; --limit shows up to 1000")
 	}
+
 	if slices.ContainsFunc(holds, func(h lockkeeper.Hold) bool { return monitor.IsTicket(h.Holder) }) {
 		lines = append(lines, ticketMeaning)
 	}
+
 	return lines
 }
 
@@ -174,6 +188,7 @@ func waitersTable(q *lockkeeper.Queue, hasKinds bool) []string {
 	if len(q.Waiters) == 0 {
 		return nil
 	}
+
 	lines := cli.TableLines(func(row func(cells ...string)) {
 		add := func(next, label, kind, waited, says string) {
 			if hasKinds {
@@ -188,11 +203,13 @@ func waitersTable(q *lockkeeper.Queue, hasKinds bool) []string {
 			if w.Left == 0 {
 				says = "silent: skipped unless it polls again"
 			}
+
 			add(strconv.Itoa(i+1), text.OrDash(text.Line(w.Label)), monitor.SharingOf(w).Kind(), text.Duration(monitor.WaitsFor(q, w)), says)
 		}
 	})
 	if more := q.Length - len(q.Waiters); more > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more; --limit shows up to 1000", more))
 	}
+
 	return lines
 }

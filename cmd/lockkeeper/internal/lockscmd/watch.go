@@ -37,6 +37,7 @@ polls less often to limit the load on Redis.`,
 			if every < leastInterval {
 				return cli.Usagef("--interval %s: must be at least %s", every, leastInterval)
 			}
+
 			return onConsole(a, c, func(ctx context.Context, c *console) error {
 				w := &lockWatch{console: c, match: patternOf(args), screen: a.NewScreen(a.Stdout), asJSON: asJSON, now: time.Now}
 				return w.run(ctx, every)
@@ -90,13 +91,16 @@ func (w *lockWatch) run(ctx context.Context, every time.Duration) error {
 		if ctx.Err() != nil {
 			return nil
 		}
+
 		if err != nil {
 			return err
 		}
+
 		wait := pause(every, w.now().Sub(began))
 		if !w.changes.Silent.IsZero() {
 			wait = min(every, againAfter)
 		}
+
 		if cli.Sleep(ctx, wait) != nil {
 			return nil
 		}
@@ -114,21 +118,26 @@ func (w *lockWatch) look(ctx context.Context) error {
 	}()
 	tick := time.NewTicker(patience / 5)
 	defer tick.Stop()
+
 	for requests := requestsSent(w.Server); ; {
 		select {
 		case err := <-answered:
 			if err == nil {
 				w.asked = began // the TTLs count from here
 			}
+
 			return w.took(locks, err)
 		case <-tick.C:
 		}
+
 		if n := requestsSent(w.Server); n != requests { // with many locks there are many requests, each with its own patience
 			requests, w.asked = n, w.now()
 		}
+
 		if w.now().Sub(w.asked) < patience {
 			continue
 		}
+
 		if err := w.took(nil, cmp.Or(w.why, w.Server.NoAnswer(patience))); err != nil {
 			w.Server.Close()
 			<-answered
@@ -152,12 +161,14 @@ func (w *lockWatch) took(locks []lockkeeper.Queue, err error) error {
 	if err != nil && !cli.IsTransient(err) {
 		return err
 	}
+
 	now := w.now()
 	events := w.changes.Took(locks, err, w.asked, now)
 	if w.why = err; err == nil {
 		slices.SortFunc(locks, compareLocks(sortName))
 		w.locks, w.seen = locks, now
 	}
+
 	return w.show(events)
 }
 
@@ -168,10 +179,12 @@ func (w *lockWatch) show(events []monitor.Event) error {
 				w.news = append(w.news, e)
 			}
 		}
+
 		w.news = w.news[max(0, len(w.news)-newsShown):]
 		w.screen.Draw(w.lines())
 		return nil
 	}
+
 	encoder := cli.NewJSONEncoder(w.App.Stdout)
 	for i := range events {
 		e := &events[i]
@@ -181,10 +194,12 @@ func (w *lockWatch) show(events []monitor.Event) error {
 		} else {
 			_, err = io.WriteString(w.App.Stdout, e.At.Format(time.RFC3339)+" "+e.Line(monitor.HolderLine)+"\n")
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -205,11 +220,14 @@ func (w *lockWatch) lines() []string {
 		if (fits < len(w.locks) || rows > maxRows) && maxRows > 1 {
 			table[len(table)-1] = w.moreLine(maxRows - 1)
 		}
+
 		if room <= head {
 			table = table[head:]
 		}
+
 		lines = append(lines, table...)
 	}
+
 	return append(lines, news...)
 }
 
@@ -218,6 +236,7 @@ func countFitting(locks []lockkeeper.Queue, maxRows int) (fits, rows int) {
 	for ; fits < len(locks) && rows < maxRows; fits++ {
 		rows += len(lockRows(&locks[fits]))
 	}
+
 	return fits, rows
 }
 
@@ -230,6 +249,7 @@ func (w *lockWatch) moreLine(shown int) string {
 	case more > 0:
 		return "and more holders, and " + text.Count(more, "more lock", "more locks") + "; filter with a PATTERN"
 	}
+
 	return "and more holders; lockkeeper show NAME lists them"
 }
 
@@ -239,12 +259,15 @@ func (w *lockWatch) headline() []string {
 		if w.seen.IsZero() {
 			return lines
 		}
+
 		return append(lines, "Last known state, "+text.Duration(w.now().Sub(w.seen))+" ago:")
 	}
+
 	waiting := 0
 	for i := range w.locks {
 		waiting += w.locks[i].Length
 	}
+
 	return []string{fmt.Sprintf("%s held, %s, on Redis at %s", text.Count(len(w.locks), "lock is", "locks are"),
 		text.Count(waiting, "waiter", "waiters"), w.Server.Address)}
 }
@@ -254,13 +277,16 @@ func (w *lockWatch) newsLines(most int) []string {
 	if len(w.news) == 0 || most <= 0 {
 		return nil
 	}
+
 	lines := []string{""}
 	for _, e := range w.news[max(0, len(w.news)-most):] {
 		line := fmt.Sprintf("%8s ago  %s", text.Duration(w.now().Sub(e.At)), e.Line(monitor.HolderName))
 		if e.Event == monitor.EventLost {
 			line = w.screen.Paint(cli.Red, line)
 		}
+
 		lines = append(lines, line)
 	}
+
 	return lines
 }

@@ -110,6 +110,7 @@ func (out sender) flag(d *prometheus.Desc, is bool, labels ...string) {
 	if is {
 		value = 1
 	}
+
 	out.gauge(d, value, labels...)
 }
 
@@ -125,6 +126,7 @@ func (out sender) at(d *prometheus.Desc, t time.Time, labels ...string) {
 func (f *Fleet) Collect(ch chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), collectTimeout)
 	defer cancel()
+
 	out := sender(ch)
 	ping := f.Collector.Ping(ctx)
 	out.flag(redisUp, ping.Err == nil)
@@ -132,6 +134,7 @@ func (f *Fleet) Collect(ch chan<- prometheus.Metric) {
 	if answers {
 		out.gauge(redisRoundTrip, ping.Value.Seconds())
 	}
+
 	out.flag(readable, answers && f.collectLocks(ctx, out), "locks")
 	out.flag(readable, answers && f.collectSchedules(ctx, out), "schedules")
 	out.flag(readable, answers && f.collectFlushes(ctx, out), "flushes")
@@ -142,20 +145,24 @@ func (f *Fleet) collectLocks(ctx context.Context, out sender) (isRead bool) {
 	if scan := f.Collector.JobNames(ctx, ""); all.Err != nil || scan.Err != nil { // Locks falls back on an old scan
 		return false
 	}
+
 	out.gauge(locksHeld, float64(all.Value.Held))
 	out.gauge(locksWaiting, float64(all.Value.Waiting))
 	if f.Locks == "" {
 		return true
 	}
+
 	chosen := f.Collector.Match(ctx, f.Locks, maxLocks)
 	if chosen.Err != nil {
 		return false
 	}
+
 	for _, l := range chosen.Value {
 		out.gauge(lockHeld, l.Holder.HeldSeconds, l.Name)
 		out.gauge(lockHolders, float64(max(1, len(l.Holders))), l.Name)
 		out.gauge(lockWaiting, float64(l.Waiting), l.Name)
 	}
+
 	return true
 }
 
@@ -164,9 +171,11 @@ func (f *Fleet) collectSchedules(ctx context.Context, out sender) (isRead bool) 
 	if schedules.Err != nil {
 		return false
 	}
+
 	for _, s := range schedules.Value {
 		out.schedule(s)
 	}
+
 	return true
 }
 
@@ -175,9 +184,11 @@ func (f *Fleet) collectFlushes(ctx context.Context, out sender) (isRead bool) {
 	if flushes.Err != nil {
 		return false
 	}
+
 	for _, job := range flushes.Value {
 		f.collectFlush(out, job)
 	}
+
 	return true
 }
 
@@ -196,6 +207,7 @@ func (out sender) schedule(s *monitor.Schedule) {
 				out.gauge(jobLastDuration, max(0, run.Ended.Sub(run.Started).Seconds()), labels...)
 			}
 		}
+
 		if run := j.Succeeded; run != nil {
 			out.at(jobLastSuccess, run.Ended, labels...)
 		}
@@ -207,6 +219,7 @@ func (f *Fleet) collectFlush(out sender, s *monitor.Flush) {
 	if s.IsReplaced() { // no alert misses its process, and none takes the job for lost
 		return
 	}
+
 	out.gauge(flushOldest, s.OldestSeconds, s.Job)
 	out.gauge(flushLagLimit, s.LagLimit().Seconds(), s.Job)
 	out.gauge(flushDirty, float64(s.Dirty), s.Job)
@@ -217,10 +230,12 @@ func (f *Fleet) collectFlush(out sender, s *monitor.Flush) {
 		if p.Role == monitor.RoleStandby && p.Ready {
 			standbys++
 		}
+
 		if p.LastPass.After(lastPass) {
 			lastPass = p.LastPass
 		}
 	}
+
 	out.flag(flushPaused, s.IsPaused(), s.Job)
 	out.flag(flushEmptied, s.Emptied != nil, s.Job)
 	out.flag(flushScanFails, s.StateNamed(monitor.StateScanFailed) != nil, s.Job)
@@ -228,10 +243,12 @@ func (f *Fleet) collectFlush(out sender, s *monitor.Flush) {
 	for _, b := range s.Backlogs {
 		out.gauge(flushBacklog, float64(b.Entries), s.Job, b.Table)
 	}
+
 	for _, scan := range s.Scans() {
 		out.gauge(flushIgnored, float64(scan.Ignored), s.Job, scan.Table)
 		out.flag(flushNothingFits, scan.NothingFits, s.Job, scan.Table)
 	}
+
 	out.flag(flushActive, s.Active != nil && !s.Active.Foreign, s.Job)
 	out.gauge(flushStandbys, float64(standbys), s.Job)
 	out.at(flushLastPass, lastPass, s.Job)
@@ -248,20 +265,24 @@ type counter struct {
 func (f *Fleet) count(s *monitor.Flush) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.refused == nil {
 		f.refused = make(map[string]*counter)
 	}
+
 	c := f.refused[s.Job]
 	if c == nil {
 		c = &counter{}
 		f.refused[s.Job] = c
 	}
+
 	now := make(map[string]int, len(s.Processes))
 	for i := range s.Processes {
 		p := &s.Processes[i]
 		now[p.ID] = p.Refused
 		c.total += max(0, p.Refused-c.last[p.ID])
 	}
+
 	c.last = now
 	return c.total
 }

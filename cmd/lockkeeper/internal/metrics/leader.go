@@ -25,16 +25,19 @@ func newLeaderGauge(vec *prometheus.GaugeVec) *leaderGauge {
 func (g *leaderGauge) setNames(names []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	exported := make(map[string]prometheus.Gauge, len(names))
 	for _, name := range names {
 		exported[name] = g.vec.WithLabelValues(text.JSONName(name))
 		exported[name].Set(g.held[name])
 	}
+
 	for name := range g.exported {
 		if exported[name] == nil {
 			g.vec.DeleteLabelValues(text.JSONName(name))
 		}
 	}
+
 	g.exported = exported
 }
 
@@ -42,10 +45,12 @@ func (g *leaderGauge) setNames(names []string) {
 func (g *leaderGauge) add(name string, delta float64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.held[name] += delta
 	if g.held[name] == 0 {
 		delete(g.held, name)
 	}
+
 	if gauge := g.exported[name]; gauge != nil {
 		gauge.Add(delta)
 	}

@@ -61,16 +61,19 @@ func Listen(ctx context.Context, log *slog.Logger, address string, conn Conn, pr
 	if address == "" {
 		return nil, nil
 	}
+
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
 	if err != nil {
 		return nil, cli.Usagef("--metrics %s: %w; use a local address with a free port, such as --metrics %s",
 			cli.QuoteArg(address), reasonOf(err), exampleAddress)
 	}
+
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{Prefix: prefix, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		_ = listener.Close()
 		return nil, err
 	}
+
 	p := newProcess(locks)
 	p.serve(log, listener, conn.Ready)
 	return p, nil
@@ -104,6 +107,7 @@ func reasonOf(err error) error {
 	case errors.As(err, &op):
 		return op.Err
 	}
+
 	return err
 }
 
@@ -127,6 +131,7 @@ func (p *Process) handler(ready func() error) http.Handler {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
+
 		_, _ = fmt.Fprintln(w, "OK: Redis answers") // a client that has gone needs no answer
 	})
 	return mux
@@ -173,6 +178,7 @@ func (p *Process) Trace(names ...string) *lockkeeper.Trace {
 	if p == nil {
 		return nil
 	}
+
 	p.leaders.setNames(names)
 	count := func(lease *lockkeeper.Lease, by float64) {
 		p.leases.Add(by)
@@ -205,12 +211,14 @@ func (p *Process) Transactions(job string) func(flush.TransactionTrace) {
 	if p == nil {
 		return nil
 	}
+
 	took := p.flushTransactionSeconds.WithLabelValues(job)
 	return func(t flush.TransactionTrace) {
 		took.Observe(t.Took.Seconds())
 		if t.Err != nil {
 			return
 		}
+
 		for table, stats := range t.Tables {
 			p.flushRows.WithLabelValues(job, table, "upsert").Add(float64(stats.Upserts))
 			p.flushRows.WithLabelValues(job, table, "delete").Add(float64(stats.Deletes))

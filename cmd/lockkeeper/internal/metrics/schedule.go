@@ -22,6 +22,7 @@ func (p *Process) Schedule(name string) *Schedule {
 	if p == nil {
 		return nil
 	}
+
 	return &Schedule{process: p, name: name}
 }
 
@@ -31,9 +32,11 @@ func (s *Schedule) SetJobs(jobs, leaderLocks []string) {
 	if s == nil {
 		return
 	}
+
 	s.process.leaders.setNames(leaderLocks)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	removed := s.jobs
 	s.jobs = make(map[string]bool, len(jobs))
 	for _, job := range jobs {
@@ -43,6 +46,7 @@ func (s *Schedule) SetJobs(jobs, leaderLocks []string) {
 			s.process.runs.WithLabelValues(s.name, job, string(outcome))
 		}
 	}
+
 	for job := range removed {
 		for _, outcome := range outcomes {
 			s.process.runs.DeleteLabelValues(s.name, job, string(outcome))
@@ -55,8 +59,10 @@ func (s *Schedule) CountRun(job string, outcome schedule.Outcome) {
 	if s == nil {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.jobs[job] {
 		s.process.runs.WithLabelValues(s.name, job, string(outcome)).Inc()
 	}
@@ -67,9 +73,11 @@ func (s *Schedule) SetReloadOK(ok bool) {
 	if s == nil {
 		return
 	}
+
 	value := 0.0
 	if ok {
 		value = 1
 	}
+
 	s.process.reloadOK.WithLabelValues(s.name).Set(value)
 }

@@ -44,17 +44,21 @@ func Missing(ctx context.Context, conn lockkeeper.Conn, use Use, name string) (L
 		if match := refusedCommand.FindStringSubmatch(err.Error()); match != nil { // not always eval: a new connection may begin with SELECT
 			t.noteError(strings.ToLower(match[1]), err)
 		}
+
 		return t.lack, err
 	}
+
 	keys, refusal, err := t.keys(ctx)
 	if err != nil {
 		return Lack{}, err
 	}
+
 	if len(keys) > 0 {
 		if err := t.commands(ctx, keys[0]); err != nil {
 			return t.lack, err
 		}
 	}
+
 	_, err = conn.EvalSha(ctx, strings.Repeat("0", 40), keys[:min(1, len(keys))], nil)
 	t.noteError("evalsha", err)
 	t.noteError("subscribe", t.listen(ctx))
@@ -76,6 +80,7 @@ func addOnce(list []string, right string) []string {
 	if slices.Contains(list, right) {
 		return list
 	}
+
 	return append(list, right)
 }
 
@@ -115,6 +120,7 @@ func (t *trial) keys(ctx context.Context) (allowed []string, refusal, err error)
 			refusal = err
 		}
 	}
+
 	return allowed, refusal, nil
 }
 
@@ -128,20 +134,25 @@ func (t *trial) commands(ctx context.Context, key string) error {
 			args = append(args, strings.Replace(command, "|", " ", 1)+" "+words)
 		}
 	}
+
 	if err := t.try(ctx, key, tried, args); err != nil {
 		return err
 	}
+
 	if slices.Contains(t.lack.Rights, "+del") || slices.Contains(t.lack.Gone, "+del") {
 		return nil
 	}
+
 	for _, command := range []string{"lpush", "rpush", "sadd"} { // these always make a key, so the same script deletes it
 		if !slices.Contains(t.use.Commands, command) {
 			continue
 		}
+
 		if err := t.try(ctx, key, []string{command, "del"}, []string{"", command + " KEY x", "del KEY"}); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -151,11 +162,13 @@ func (t *trial) try(ctx context.Context, key string, commands, args []string) er
 	if err != nil {
 		return err
 	}
+
 	messages, _ := reply.([]any)
 	for i, command := range commands[:min(len(commands), len(messages))] {
 		message, _ := messages[i].(string)
 		t.noteMessage(command, message)
 	}
+
 	return nil
 }
 
@@ -163,6 +176,7 @@ func (t *trial) try(ctx context.Context, key string, commands, args []string) er
 func (t *trial) listen(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	return t.conn.Listen(ctx, example(t.use.Channels[0], t.name), cancel, func(string) {})
 }
 
@@ -183,6 +197,7 @@ func example(pattern, text string) string {
 			b.WriteByte(c)
 		}
 	}
+
 	return b.String()
 }
 

@@ -23,6 +23,7 @@ func Locks(prefix string) Use {
 	if prefix != "" && !strings.Contains(prefix, "{") { // a prefix with braces begins the other keys too
 		keys = append(keys, "{"+keys[0]) // such as {lockkeeper:orders}:lk-line
 	}
+
 	return Use{
 		Commands: strings.Fields("eval evalsha time get set del exists pttl pexpire zadd zrem zrange zcard zrank " +
 			"hset hget hdel publish subscribe pubsub|numsub info scan"),
@@ -47,6 +48,7 @@ func TakeOnCluster(prefix string) Use {
 	if strings.ContainsAny(prefix, "{}") { // otherwise the keys of Locks cover these
 		use.Keys = []string{"*:lk-parcels", "*:lk-witness"}
 	}
+
 	return use
 }
 
@@ -55,6 +57,7 @@ func ChangedOnCluster(prefix string) (use Use) {
 	if strings.ContainsAny(prefix, "{}") { // otherwise the keys of Locks cover these
 		use.Keys = []string{"*:lk-listed"}
 	}
+
 	return use
 }
 
@@ -65,6 +68,7 @@ func Follow(prefix string, onCluster bool, writes []string) Use {
 	if onCluster && strings.ContainsAny(prefix, "{}") { // otherwise the keys of Locks cover these
 		use.Keys = []string{"*:lk-probe"}
 	}
+
 	return use
 }
 
@@ -93,6 +97,7 @@ func union(a, b []string) []string {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -103,6 +108,7 @@ func (u Use) Rule(user string) string {
 	if len(u.Channels) > 0 {
 		words = slices.Concat(words, []string{"resetchannels"}, patternRights("&", u.Channels))
 	}
+
 	return Grant(user, slices.Concat(words, []string{"-@all"}, u.commandRights(), []string{"+hello", "+ping"}))
 }
 
@@ -115,6 +121,7 @@ func (u Use) commandRights() (words []string) {
 	for _, command := range u.Commands {
 		words = append(words, "+"+command)
 	}
+
 	return words
 }
 
@@ -122,9 +129,11 @@ func patternRights(sign string, patterns []string) (words []string) {
 	if slices.Contains(patterns, "*") { // the server refuses a pattern after this one
 		return []string{sign + "*"}
 	}
+
 	for _, pattern := range patterns {
 		words = append(words, sign+pattern)
 	}
+
 	return words
 }
 
@@ -134,6 +143,7 @@ func Grant(user string, missing []string) string {
 	for _, right := range missing {
 		words = append(words, quoted(right))
 	}
+
 	return strings.Join(words, " ")
 }
 
@@ -153,9 +163,11 @@ func quoted(word string) string {
 			b.WriteRune(r)
 		}
 	}
+
 	if b.String() == word && !strings.ContainsAny(word, " '") {
 		return word
 	}
+
 	return `"` + b.String() + `"`
 }
 
@@ -179,5 +191,6 @@ func Without(right string) string {
 	case right == "+scan":
 		return NoList
 	}
+
 	return ""
 }

@@ -54,6 +54,7 @@ func (r *lockedRun) run(ctx context.Context) error {
 		return err
 	}
 	defer server.Close()
+
 	r.server, r.log = server, r.PlainLog(r.quiet)
 	r.queued = make(chan struct{}, 1)
 	conn := server.WatchOutages(r.log)
@@ -64,6 +65,7 @@ func (r *lockedRun) run(ctx context.Context) error {
 		return err
 	}
 	defer own.Close()
+
 	cfg := r.leaseConfig()
 	cfg.Logger = r.clientLog()
 	cfg.Trace = cmp.Or(own.Trace(r.name), &lockkeeper.Trace{})
@@ -72,6 +74,7 @@ func (r *lockedRun) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	// These signals are for the command. Signals that end this program also end ctx, because one may have
 	// come before this line.
 	r.signals = make(chan os.Signal, 64)
@@ -83,6 +86,7 @@ func (r *lockedRun) run(ctx context.Context) error {
 		r.close()
 		return err
 	}
+
 	conn.Does("") // during an outage, renewals wait
 	return r.under(context.WithoutCancel(ctx), lease)
 }
@@ -100,6 +104,7 @@ func (r *lockedRun) patience() string {
 	case r.wait == 0:
 		return "waiting indefinitely (use --wait to set a limit)"
 	}
+
 	return "waiting for up to " + r.wait.String()
 }
 
@@ -116,11 +121,14 @@ func (r *lockedRun) close() {
 	if r.conn.Ready() != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeoutInOutage)
 		defer cancel()
+
 		_ = r.locks.Close(ctx) // the outage is already logged
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), partMost)
 	defer cancel()
+
 	if err := r.locks.Close(ctx); err != nil {
 		r.log.Warn("Redis is unresponsive; the queue position will expire after its TTL", "redis", r.server.Address)
 	}
@@ -134,11 +142,13 @@ func (r *lockedRun) under(ctx context.Context, lease *lockkeeper.Lease) error {
 		ctx, cancel = context.WithTimeoutCause(ctx, r.maxHold, errHeldMost)
 		defer cancel()
 	}
+
 	if r.onLost == onLostTerminate {
 		var cancel context.CancelFunc
 		ctx, cancel = lease.Bind(ctx)
 		defer cancel()
 	}
+
 	code, failed := r.newChild(lease).Run(ctx)
 	heldMost := errors.Is(context.Cause(ctx), errHeldMost)
 	var lost error
@@ -147,10 +157,12 @@ func (r *lockedRun) under(ctx context.Context, lease *lockkeeper.Lease) error {
 	} else {
 		lost = r.giveBack(lease)
 	}
+
 	var loss *lockkeeper.LostError
 	if errors.As(lost, &loss) && loss.Reason == script.NotOurs {
 		r.server.WarnOfEviction(context.WithoutCancel(ctx), r.PlainLog(false)) // --quiet doesn't hide the loss either
 	}
+
 	switch {
 	case errors.Is(failed, lockkeeper.ErrLost):
 		return cli.Exit(cli.ExitLost, fmt.Errorf("%w; the command was not run", failed))
@@ -159,6 +171,7 @@ func (r *lockedRun) under(ctx context.Context, lease *lockkeeper.Lease) error {
 	case failed != nil:
 		return cli.Exit(code, failed)
 	}
+
 	return r.outcome(code, heldMost, lost)
 }
 
@@ -174,12 +187,14 @@ func (r *lockedRun) outcome(code int, heldMost bool, lost error) error {
 		if code == 0 {
 			code = cli.ExitLost
 		}
+
 		return cli.Exit(code, fmt.Errorf("%w; the command kept running without the lock", lost))
 	case heldMost:
 		return cli.Exit(cli.ExitLost, fmt.Errorf("the command was terminated: %w", errHeldMost))
 	case code != 0:
 		return cli.Exit(code, nil)
 	}
+
 	return nil
 }
 
@@ -199,18 +214,22 @@ func (r *lockedRun) newChild(lease *lockkeeper.Lease) *child.Command {
 			env = append(env, name+"="+value)
 		}
 	}
+
 	slices.Sort(env)
 	env = append(env, child.EnvName+"="+r.name, child.EnvFence+"="+lease.Fence().String(), child.EnvOwner+"="+lease.Owner())
 	if r.slots > 0 {
 		env = append(env, envSlot+"="+strconv.Itoa(lease.Slot()))
 	}
+
 	if above := r.above(); len(above) > 0 {
 		env = append(env, child.EnvAbove+"="+strings.Join(above, " "))
 	}
+
 	var latest func() time.Time
 	if r.onLost == onLostTerminate {
 		latest = func() time.Time { return lease.Deadline().Add(r.grace) }
 	}
+
 	return &child.Command{
 		Args: r.command, Env: env, Mark: lease.Owner(), Stdin: r.Stdin, Stdout: r.Stdout, Stderr: r.Stderr,
 		Grace: r.grace, Latest: latest, Signals: r.signals, Terminal: true, Leftover: r.warnOfLeftovers,
@@ -223,6 +242,7 @@ func (r *lockedRun) warnOfLeftovers(names []string) {
 	if len(names) > 0 {
 		attrs = []any{"processes", strings.Join(names, ", ")}
 	}
+
 	r.PlainLog(false).Warn(monitor.LeftoversKilled+"; start a daemon with setsid to keep it running without the lock", attrs...)
 }
 
@@ -236,12 +256,14 @@ func (r *lockedRun) giveBack(lease *lockkeeper.Lease) error {
 		if errors.Is(err, lockkeeper.ErrLost) {
 			return err
 		}
+
 		if err != nil {
 			r.log.Warn("lock not released; it will expire after its TTL", "error", cli.NetworkError(err))
 		}
 	case <-time.After(partMost):
 		r.log.Warn("lock not released because Redis is unresponsive; it will expire after its TTL", "redis", r.server.Address)
 	}
+
 	return nil
 }
 
@@ -251,9 +273,11 @@ func (r *lockedRun) giveBack(lease *lockkeeper.Lease) error {
 func (r *lockedRun) leave(lease *lockkeeper.Lease, left time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), partMost)
 	defer cancel()
+
 	if r.isSharer() {
 		return r.leaveSlot(ctx, lease, left)
 	}
+
 	request := lockproto.Expire{Key: r.locks.Prefix() + r.name, Owner: lease.Owner(), TTL: left}.Encode()
 	reply, err := r.locks.Replicas().Ensure(ctx, replication.Need{Urgent: true}, request.Script, request.Keys, request.Args)
 	switch {
@@ -262,6 +286,7 @@ func (r *lockedRun) leave(lease *lockkeeper.Lease, left time.Duration) error {
 	case reply == int64(0):
 		return &lockkeeper.LostError{Name: r.name, Fence: lease.Fence(), Reason: script.NotOurs}
 	}
+
 	return nil
 }
 
@@ -275,9 +300,11 @@ func (r *lockedRun) leaveSlot(ctx context.Context, lease *lockkeeper.Lease, left
 	if errors.Is(err, lockkeeper.ErrLost) {
 		return err
 	}
+
 	if err != nil {
 		r.log.Warn("the lock may expire before --min-hold because Redis is unresponsive", "redis", r.server.Address, "error", cli.NetworkError(err))
 	}
+
 	return nil
 }
 
@@ -294,6 +321,7 @@ func (r *lockedRun) obtain(ctx context.Context) (*lockkeeper.Lease, error) {
 	case err != nil:
 		return nil, r.notObtained(err)
 	}
+
 	return lease, nil
 }
 
@@ -314,8 +342,10 @@ func (r *lockedRun) notObtained(err error) error {
 		if r.waits {
 			text += "; gave up after " + r.wait.String()
 		}
+
 		return cli.Exit(r.conflict, errors.New(text))
 	}
+
 	return r.server.Explain(cli.NetworkError(err))
 }
 
@@ -326,6 +356,7 @@ func (r *lockedRun) holdersOf(held *lockkeeper.HeldError) *lockkeeper.Queue {
 			return &q
 		}
 	}
+
 	return &lockkeeper.Queue{State: lockkeeper.State{Held: true, Holder: held.Holder, Left: held.Left}}
 }
 
@@ -348,5 +379,6 @@ func (h clientLogFilter) Handle(ctx context.Context, record slog.Record) error {
 			return h.Handler.Handle(ctx, record)
 		}
 	}
+
 	return nil
 }

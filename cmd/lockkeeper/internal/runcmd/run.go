@@ -78,10 +78,12 @@ lockkeeper exits with the command's exit code, except in these cases:
 			if err != nil {
 				return err
 			}
+
 			err = r.run(c.Context())
 			if cli.ExitCode(err) == child.CodeInterrupted {
 				child.Interrupt()
 			}
+
 			return err
 		},
 	}
@@ -89,6 +91,7 @@ lockkeeper exits with the command's exit code, except in these cases:
 		if errors.As(err, new(*pflag.InvalidValueError)) { // the flag is one of run's own
 			return c.Root().FlagErrorFunc()(c, err)
 		}
+
 		return cli.Usagef("%w; put the command and its flags after --, for example: %s", err, runExample)
 	})
 	f.addTo(c)
@@ -125,12 +128,14 @@ func newLockedRun(a *cli.App, c *cobra.Command, args []string, f *lockedFlags) (
 	if dash < 0 {
 		dash = len(args)
 	}
+
 	names, command := args[:dash], args[dash:]
 	if f.shell != "" && len(command) == 0 {
 		command = []string{"sh", "-c", f.shell}
 	} else if f.shell != "" {
 		return nil, cli.Usagef("--shell and a command after -- are mutually exclusive; %s", shellHint)
 	}
+
 	switch {
 	case len(names) == 0:
 		return nil, cli.Usagef("missing lock name before --; example: %s", runExample)
@@ -145,12 +150,15 @@ func newLockedRun(a *cli.App, c *cobra.Command, args []string, f *lockedFlags) (
 	case command[0] == "":
 		return nil, cli.Usagef("the command is empty")
 	}
+
 	if !c.Flags().Changed("grace") {
 		f.grace = f.ttl / gracePart
 	}
+
 	if err := cmp.Or(f.check(), f.checkSharing(c.Flags().Changed("slots"), a.Locks.FailoverPause)); err != nil {
 		return nil, err
 	}
+
 	r := &lockedRun{App: a, lockedFlags: f, name: names[0], command: command, waits: !c.Flags().Changed("wait") || f.wait > 0}
 	return r, nil
 }
@@ -165,6 +173,7 @@ func (f *lockedFlags) check() error {
 			return cli.Usagef("--%s %s: must not be negative", d.flag, d.time)
 		}
 	}
+
 	switch {
 	case f.wait > 0 && f.wait < shortestWait:
 		return cli.Usagef("--wait %s: must be 0 or at least %s, to give Redis time to respond", f.wait, shortestWait)
@@ -179,6 +188,7 @@ func (f *lockedFlags) check() error {
 	case f.conflict < 0 || f.conflict > 255:
 		return cli.Usagef("--conflict-exit-code %d: must be between 0 and 255", f.conflict)
 	}
+
 	return nil
 }
 
@@ -193,6 +203,7 @@ func (f *lockedFlags) checkSharing(hasSlots bool, failoverPause time.Duration) e
 		return cli.Usagef("--min-hold %s is longer than --%s %s, which is not allowed with --slots or --shared; reduce --min-hold",
 			f.minHold, cli.FailoverPauseFlag, failoverPause)
 	}
+
 	return nil
 }
 

@@ -66,6 +66,7 @@ func (r *lockedRun) lock() *lockkeeper.Lock {
 	case r.shared:
 		return r.locks.Shared(r.name)
 	}
+
 	return r.locks.Mutex(r.name)
 }
 
@@ -75,12 +76,15 @@ func (w *lockWait) acquire() (*lockkeeper.Lease, error) {
 	if w.waits && w.wait == 0 {
 		return lock.Acquire(w.ctx)
 	}
+
 	ctx := replication.WithConfirmContext(w.ctx, w.ctx)
 	if !w.waits {
 		return lock.Try(ctx)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, w.wait)
 	defer cancel()
+
 	return lock.Acquire(ctx)
 }
 
@@ -103,6 +107,7 @@ func (w *lockWait) hear(program context.Context) {
 				continue
 			}
 		}
+
 		w.signal = sig
 		w.cancel()
 		return
@@ -120,12 +125,14 @@ func (w *lockWait) tell() {
 	case <-w.over:
 		return
 	}
+
 	for {
 		w.look()
 		if w.circle != nil {
 			w.cancel()
 			return
 		}
+
 		select {
 		case <-w.over:
 			return
@@ -141,19 +148,23 @@ func (w *lockWait) look() {
 	if err != nil || !lock.Held {
 		return
 	}
+
 	if w.circle = w.checkCircle(&lock); w.circle != nil {
 		return
 	}
+
 	first, oldest := w.told.IsZero(), monitor.OldestHold(&lock).Holder.Owner
 	waited := time.Since(w.began)
 	if !first && oldest == w.oldest && waited > 2*holderEvery && time.Since(w.told) < holderToldEvery {
 		return
 	}
+
 	w.told, w.oldest = time.Now(), oldest
 	since := ""
 	if !first {
 		since = " since " + text.Duration(waited)
 	}
+
 	w.log.Info(fmt.Sprintf("waiting for %q%s, %s", w.name, since, w.heldBy(&lock)))
 }
 
@@ -161,6 +172,7 @@ func (w *lockWait) look() {
 func (r *lockedRun) readLock(ctx context.Context) (lockkeeper.Queue, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+
 	return r.locks.Queue(ctx, r.name, 1)
 }
 
@@ -172,12 +184,15 @@ func (r *lockedRun) checkCircle(q *lockkeeper.Queue) error {
 		if !slices.Contains(above, hold.Holder.Owner) {
 			continue
 		}
+
 		outlook := "waiting for it would deadlock"
 		if r.isSharer() && monitor.IsSharer(hold.Holder) {
 			outlook = "can't accept another holder right now, so waiting could deadlock"
 		}
+
 		return cli.Usagef("%q is already held by an outer lockkeeper command, and %s; remove the nested lockkeeper run", r.name, outlook)
 	}
+
 	return nil
 }
 
@@ -193,6 +208,7 @@ func (r *lockedRun) heldBy(q *lockkeeper.Queue) string {
 	if len(q.Holds) > 0 || monitor.IsTicket(q.Holder) {
 		holders = monitor.HoldersLine(q)
 	}
+
 	line := "held by " + holders
 	switch holds := monitor.Holds(q); {
 	case len(holds) > 1:
@@ -203,8 +219,10 @@ func (r *lockedRun) heldBy(q *lockkeeper.Queue) string {
 	default:
 		line += ", " + text.Duration(holds[0].Left) + " left unless renewed"
 	}
+
 	if r.isSharer() && monitor.IsSharer(q.Holder) && len(q.Waiters) > 0 && !monitor.SharingOf(q.Waiters[0]).IsShared() {
 		line += "; " + text.OrDash(text.Line(q.Waiters[0].Label)) + " is first in the line, and needs the lock alone"
 	}
+
 	return line
 }

@@ -54,6 +54,7 @@ func (c *crew) ended(job *config.Command, tick schedule.Tick, outcome schedule.O
 	case job.Leader && (outcome == schedule.Stopped || outcome == schedule.Lost) && !errors.Is(problem, schedule.ErrNotRepeated):
 		return
 	}
+
 	c.ping(job, "fail", strings.ToValidUTF8(problem.Error(), "\uFFFD")) // the service keeps no other text
 	if job.OnFailure != nil {
 		env := c.failureEnv(job, tick, outcome, problem)
@@ -73,6 +74,7 @@ func (c *crew) failureEnv(job *config.Command, tick schedule.Tick, outcome sched
 	if errors.As(problem, &command) {
 		code = strconv.Itoa(command.code)
 	}
+
 	return append(c.commonEnv(job),
 		envSchedule+"="+c.schedule,
 		envJob+"="+job.Name,
@@ -88,10 +90,12 @@ func (c *crew) failureEnv(job *config.Command, tick schedule.Tick, outcome sched
 func (c *crew) runOnFailure(ctx context.Context, job *config.Command, env []string) error {
 	ctx, cancel := context.WithTimeout(ctx, mostOnFailure)
 	defer cancel()
+
 	last := &tail{}
 	stdout, stderr := newStream(c.App, c.out, job.Name, stdout, last), newStream(c.App, c.out, job.Name, stderr, last)
 	defer stdout.close()
 	defer stderr.close()
+
 	command := child.Command{
 		Args: job.OnFailure, Env: env, Dir: onFailureDir(job), Stdout: stdout, Stderr: stderr, Grace: time.Second,
 		Throttle: c.throttle, Background: c.background, OutputEnded: closeStreams(stdout, stderr),
@@ -106,6 +110,7 @@ func (c *crew) runOnFailure(ctx context.Context, job *config.Command, env []stri
 	case code != 0:
 		return fmt.Errorf("exit code %d", code)
 	}
+
 	return nil
 }
 
@@ -115,6 +120,7 @@ func onFailureDir(job *config.Command) string {
 	if _, err := os.Stat(job.Dir + "/."); err != nil { // the dot also requires permission to enter it
 		return ""
 	}
+
 	return job.Dir
 }
 
@@ -136,15 +142,18 @@ func (c *crew) ping(job *config.Command, signal, text string) {
 	if job.Ping == nil {
 		return
 	}
+
 	to := job.Ping
 	if signal != "" {
 		to = to.JoinPath(signal)
 	}
+
 	c.pings.add(job.Name, func(ctx context.Context) {
 		again, err := ping(ctx, to, text)
 		for try := 1; again && try < pingTries && cli.Sleep(ctx, time.Duration(try)*time.Second) == nil; try++ {
 			again, err = ping(ctx, to, text)
 		}
+
 		if err != nil {
 			c.Log.Warn("failed to send a ping", "schedule", c.schedule, "job", job.Name, "host", job.Ping.Host, "error", err)
 		}
@@ -159,16 +168,19 @@ var pinger = &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives
 func ping(ctx context.Context, to *url.URL, text string) (again bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
+
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, to.String(), strings.NewReader(text))
 	if err != nil {
 		return false, errors.New("invalid ping URL")
 	}
+
 	r.Header.Set("User-Agent", "lockkeeper")
 	r.Header.Set("Content-Type", "text/plain; charset=utf-8")
 	if to.User != nil {
 		password, _ := to.User.Password()
 		r.SetBasicAuth(to.User.Username(), password)
 	}
+
 	answer, err := pinger.RoundTrip(r)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
@@ -176,6 +188,7 @@ func ping(ctx context.Context, to *url.URL, text string) (again bool, err error)
 	case err != nil:
 		return true, err
 	}
+
 	var body strings.Builder
 	_, err = io.Copy(&body, io.LimitReader(answer.Body, 1<<10))
 	_ = answer.Body.Close()
@@ -189,6 +202,7 @@ func ping(ctx context.Context, to *url.URL, text string) (again bool, err error)
 		if at, err := answer.Location(); err == nil {
 			where = at.Scheme + "://" + at.Host
 		}
+
 		return false, fmt.Errorf("the service redirects to %s; set the job's ping to the final URL", where)
 	default:
 		return code >= 500 || code == http.StatusTooManyRequests, fmt.Errorf("the service returned %d %s", code, http.StatusText(code))
@@ -207,5 +221,6 @@ func checkPingAnswer(body string) (again bool, err error) {
 	case strings.HasPrefix(body, "OK ("): // the text may repeat the URL, which is a secret
 		return false, errors.New(`the service returned "OK" with an unrecognized note, so it may have ignored the ping`)
 	}
+
 	return false, nil
 }

@@ -29,6 +29,7 @@ is 64.`,
 			if err != nil {
 				return err
 			}
+
 			return cli.PrintLines(a.Stdout, t.describe(a.Clock()))
 		},
 	}
@@ -40,6 +41,7 @@ func (t timetable) describe(now time.Time) []string {
 	for _, note := range t.Notes {
 		lines = append(lines, "note: "+text.Line(note))
 	}
+
 	for i := range t.Jobs {
 		j := &t.Jobs[i]
 		lines = append(lines, "", fmt.Sprintf("%s: %s", j.Name, j.When))
@@ -49,25 +51,32 @@ func (t timetable) describe(now time.Time) []string {
 			if err := findProgram(j.Args[0], j.Dir); errors.Is(err, errCommandLine) {
 				row("warning", err.Error())
 			}
+
 			row("where", kindOf(j))
 			if j.FormerName != "" && j.Line == nil {
 				row("former name", j.FormerName)
 			}
+
 			if j.Stdin != "" {
 				row("input", text.ShellWord(j.Stdin))
 			}
+
 			if j.User != "" {
 				row("as", j.User)
 			}
+
 			if limits := limitsOf(j); limits != "" {
 				row("limits", limits)
 			}
+
 			if j.Retries > 0 {
 				row("retries", fmt.Sprintf("up to %d, with a delay of %s before each", j.Retries, j.RetryPause))
 			}
+
 			if j.OnFailure != nil {
 				row("on failure", text.Line(text.ShellLine(j.OnFailure)))
 			}
+
 			if j.Ping != nil { // the rest of it is a secret
 				row("pings", j.Ping.Scheme+"://"+j.Ping.Host)
 			}
@@ -75,9 +84,11 @@ func (t timetable) describe(now time.Time) []string {
 			lines = append(lines, "  "+line)
 		}
 	}
+
 	if t.Crontab != nil {
 		lines = append(lines, "", editAdvice)
 	}
+
 	return lines
 }
 
@@ -91,6 +102,7 @@ func (t timetable) nextTicks(j *config.Command, now time.Time) string {
 	for at := j.When.Next(now); !at.IsZero() && len(list) < 3; at = j.When.Next(at) {
 		list = append(list, text.Moment(at.In(t.zone(j.Name)), now))
 	}
+
 	return strings.Join(list, ", ")
 }
 
@@ -99,12 +111,15 @@ func kindOf(j *config.Command) string {
 	if j.Leader {
 		kind = "on the leader; the next leader reruns an interrupted tick"
 	}
+
 	if j.CatchUp == schedule.CatchUpNone {
 		return kind + "; skips missed ticks"
 	}
+
 	if j.CatchUpWithin > 0 {
 		return kind + "; catches up on the latest missed tick within " + j.CatchUpWithin.String()
 	}
+
 	return kind + "; catches up on the latest missed tick"
 }
 
@@ -118,5 +133,6 @@ func limitsOf(j *config.Command) string {
 			list = append(list, l.what+" "+l.d.String())
 		}
 	}
+
 	return strings.Join(list, ", ")
 }

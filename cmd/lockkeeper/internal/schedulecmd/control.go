@@ -32,6 +32,7 @@ paused job manually with schedule trigger.`,
 			if err := cli.CheckReason(p.Reason); err != nil {
 				return err
 			}
+
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error { return c.pauseJob(ctx, job.Name, p) })
 		},
 	}
@@ -44,6 +45,7 @@ func (c *console) pauseJob(ctx context.Context, job string, p schedule.Pause) er
 	if p.By == "" {
 		p.By = c.User()
 	}
+
 	return c.say(c.operated().Pause(ctx, job, p))
 }
 
@@ -58,6 +60,7 @@ func (c *console) operated() *operate.Schedule {
 			if err != nil {
 				return nil, err
 			}
+
 			return s.Schedule, nil
 		},
 	}
@@ -68,6 +71,7 @@ func (c *console) say(done string, err error) error {
 	if err != nil {
 		return err
 	}
+
 	return c.Printf("%s\n", done)
 }
 
@@ -105,6 +109,7 @@ does not cancel the run.`,
 			case o.timeout > 0 && !o.wait:
 				return cli.Usagef("--timeout requires --wait")
 			}
+
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error { return c.trigger(ctx, job.Name, o) })
 		},
 	}
@@ -125,18 +130,23 @@ func (c *console) trigger(ctx context.Context, job string, o triggerOptions) err
 	if o.By == "" {
 		o.By = c.User()
 	}
+
 	asked, err := c.operated().Trigger(ctx, job, o.Request)
 	if err != nil {
 		return err
 	}
+
 	if !o.wait {
 		return c.Printf("triggered %s; see %s\n", job, c.command("ls"))
 	}
+
 	waiting, cancel := ctx, context.CancelFunc(func() {})
 	if o.timeout > 0 {
 		waiting, cancel = context.WithTimeout(ctx, o.timeout)
 	}
+
 	defer cancel()
+
 	c.beginWait()
 	run, err := c.await(waiting, job, asked)
 	switch {
@@ -147,15 +157,18 @@ func (c *console) trigger(ctx context.Context, job string, o triggerOptions) err
 	case err != nil:
 		return err
 	}
+
 	if !run.IsEndKnown() {
 		return fmt.Errorf("the run of %s is lost: %s crashed or lost the lock before reporting a result", job, text.Line(run.Who))
 	}
+
 	took := fmt.Sprintf("on %s after %s", run.Who, text.Duration(max(0, run.Ended.Sub(run.Started))))
 	if run.Outcome != schedule.OK {
 		reason, output, _ := strings.Cut(run.Error, "\n")
 		result := fmt.Sprintf("%s ended %s: %s: %s", job, took, run.Outcome, text.Line(reason))
 		return errors.New(strings.Join(append([]string{result}, cli.Indent(output)...), "\n"))
 	}
+
 	return c.Printf("%s succeeded %s\n", job, took)
 }
 
@@ -171,28 +184,34 @@ func (c *console) await(ctx context.Context, job string, asked time.Time) (*sche
 		if err != nil {
 			return nil, err
 		}
+
 		s, err := c.poll(ctx)
 		if err != nil {
 			return nil, err
 		}
+
 		j := &s.Jobs[0] // the status has only this job
 		if j.Interrupted != nil {
 			runs = append(runs, *j.LastRun())
 		}
+
 		i := slices.IndexFunc(runs, func(r schedule.Run) bool { return r.Triggered && !r.Scheduled.Before(asked) })
 		isMissing := i < 0 && j.Request == nil && j.Current() == nil && c.retrier.HasSeenOutage()
 		if isMissing && wasMissing { // once proves nothing: the run may have ended between the two reads
 			return nil, fmt.Errorf("the trigger for %s is gone from Redis, which may have lost data; check the schedulers' logs to see whether it ran", job)
 		}
+
 		wasMissing = isMissing
 		if i >= 0 {
 			if runs[i].Outcome == schedule.OK || isOver {
 				return &runs[i], nil
 			}
+
 			if isOver = !j.IsRepeated(); isOver {
 				continue // this may have been the last attempt but one
 			}
 		}
+
 		if err := cli.Sleep(ctx, cli.PollInterval); err != nil {
 			return nil, err
 		}

@@ -55,6 +55,7 @@ func (c *crew) jobs(t timetable) []schedule.Job {
 		jobs[i].Able = func() error { return findProgramOf(job) }
 		jobs[i].Ended = func(t schedule.Tick, o schedule.Outcome, err error) { c.ended(job, t, o, withPrivateOutput(err)) }
 	}
+
 	return jobs
 }
 
@@ -64,10 +65,12 @@ func (c *crew) run(ctx context.Context, job *config.Command, tick schedule.Tick)
 	if tick.Attempt == 1 {
 		c.ping(job, "start", "")
 	}
+
 	job, err := atHome(job)
 	if err != nil {
 		return err
 	}
+
 	last := &tail{}
 	stdout, stderr := newStream(c.App, c.out, job.Name, stdout, last), newStream(c.App, c.out, job.Name, stderr, last)
 	command := child.Command{
@@ -78,6 +81,7 @@ func (c *crew) run(ctx context.Context, job *config.Command, tick schedule.Tick)
 	if job.Stdin != "" {
 		command.Stdin = strings.NewReader(job.Stdin)
 	}
+
 	left := ""
 	command.Leftover = func(names []string) {
 		left = monitor.LeftoversKilled
@@ -91,9 +95,11 @@ func (c *crew) run(ctx context.Context, job *config.Command, tick schedule.Tick)
 	if err != nil {
 		return err
 	}
+
 	if wasTold {
 		err = c.whyEnded(ctx, job, tick, code)
 	}
+
 	return resultOf(err, code, left, last.String(), job.DropsOutput)
 }
 
@@ -104,12 +110,14 @@ func (c *crew) supervise(ctx context.Context, command *child.Command, tick sched
 	command.Interrupted = func() { wasTold = true }
 	work, tell := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer tell(nil)
+
 	over, end := context.WithCancel(context.Background())
 	var watch sync.WaitGroup
 	watch.Go(func() {
 		if !c.mustEnd(ctx, over, tick.Lease.Done(), tick.Stopped) {
 			return
 		}
+
 		tell(context.Cause(ctx))
 		select { // the full grace only applies while this process has the job's lock
 		case <-tick.Lease.Done():
@@ -139,12 +147,15 @@ func resultOf(told error, code int, left, said string, isPrivate bool) error {
 	default:
 		return nil
 	}
+
 	if left != "" {
 		err = fmt.Errorf("%w; %s", err, left)
 	}
+
 	if isPrivate {
 		return &commandError{error: err, code: code, privateOutput: said}
 	}
+
 	return &commandError{error: withOutput(err, said), code: code}
 }
 
@@ -153,6 +164,7 @@ func withOutput(err error, output string) error {
 	if output == "" {
 		return err
 	}
+
 	return fmt.Errorf("%w\n%s", err, output)
 }
 
@@ -162,6 +174,7 @@ func withPrivateOutput(err error) error {
 	if errors.As(err, &command) {
 		return withOutput(err, command.privateOutput)
 	}
+
 	return err
 }
 
@@ -184,17 +197,20 @@ func (c *crew) whyEnded(ctx context.Context, job *config.Command, tick schedule.
 			how = "killed with SIGKILL because it did not exit in time after SIGTERM"
 		}
 	}
+
 	select {
 	case <-tick.Stopped: // the scheduler adds the user and the reason
 		return errors.New(how)
 	default:
 	}
+
 	switch lost := tick.Lease.Err(); {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return fmt.Errorf("exceeded its timeout of %s: %s", job.Timeout, how)
 	case lost != nil:
 		return fmt.Errorf("its lock was lost: %s: %w", how, lost)
 	}
+
 	return fmt.Errorf("its scheduler was shut down: %s", how)
 }
 
@@ -212,6 +228,7 @@ func findProgramOf(job *config.Command) error {
 	if err != nil {
 		return err
 	}
+
 	return findProgram(job.Args[0], job.Dir)
 }
 
@@ -222,14 +239,17 @@ func findProgram(program, dir string) error {
 		if _, err := os.Stat(dir); err != nil {
 			return fmt.Errorf("working directory: %w", err)
 		}
+
 		if strings.Contains(program, "/") && !filepath.IsAbs(program) {
 			program = dir + "/" + program
 		}
 	}
+
 	_, err := exec.LookPath(program)
 	if err == nil {
 		return nil
 	}
+
 	var missing *fs.PathError
 	var failed *exec.Error
 	switch {
@@ -240,6 +260,7 @@ func findProgram(program, dir string) error {
 	case errors.As(err, &failed):
 		return fmt.Errorf("%s: %w", program, failed.Err)
 	}
+
 	return err
 }
 
@@ -250,17 +271,21 @@ func (c *crew) mustEnd(ctx, over context.Context, lost, stopped <-chan struct{})
 	case <-over.Done():
 		return false
 	}
+
 	select {
 	case <-c.stopping:
 	default:
 		return true
 	}
+
 	left := c.finish
 	if timeout, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(timeout))
 	}
+
 	timer := time.NewTimer(left)
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 	case <-lost:
@@ -268,6 +293,7 @@ func (c *crew) mustEnd(ctx, over context.Context, lost, stopped <-chan struct{})
 	case <-over.Done():
 		return false
 	}
+
 	return true
 }
 
@@ -280,6 +306,7 @@ func (c *crew) commonEnv(job *config.Command) []string {
 			env = append(env, name+"="+value)
 		}
 	}
+
 	slices.Sort(env)
 	return append(env, job.Env...)
 }

@@ -40,9 +40,11 @@ func LoadCrontab(a *cli.App, c *cobra.Command) (*config.Schedule, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if src == nil {
 		return nil, nil
 	}
+
 	return src.parse(src.text, src.path)
 }
 
@@ -55,17 +57,21 @@ func readCrontab(a *cli.App, c *cobra.Command) (*source, error) {
 				return nil, cli.Usagef("--%s requires --%s", flag, crontabFlag)
 			}
 		}
+
 		return nil, err
 	}
+
 	if c.Flags().Changed(cli.FileFlag) {
 		return nil, cli.Usagef("-f and --crontab are mutually exclusive")
 	}
+
 	name, _ := c.Flags().GetString(crontabNameFlag) // the flags are there
 	hasUsers, _ := c.Flags().GetBool(crontabUsersFlag)
 	text, err := a.ReadNamed("--"+crontabFlag, file)
 	if err != nil {
 		return nil, err
 	}
+
 	o := config.Crontab{Name: name, Location: localZone(a.Env["TZ"]), HasUsers: hasUsers, Machine: thisMachine{a.Env["PATH"]}}
 	parse := func(text []byte, file string) (*config.Schedule, error) { return parseCrontab(text, file, o) }
 	return &source{path: file, text: text, parse: parse}, nil
@@ -78,12 +84,14 @@ func parseCrontab(text []byte, file string, o config.Crontab) (*config.Schedule,
 		path = abs
 		placeCrontab(&o, path)
 	}
+
 	cronFile, isSame := findInCron(cronFiles, path, text)
 	o.CronFile, o.HasUsers = cronFile, o.HasUsers || (isSame && hasUserColumn(cronFile))
 	s, err := config.ParseCrontab(text, file, o)
 	if err == nil && cronFile != "" {
 		s.Notes = slices.Insert(s.Notes, 0, cronWarning(s, isSame))
 	}
+
 	return s, err
 }
 
@@ -103,6 +111,7 @@ func (m thisMachine) HasProgram(name string, env []string) bool {
 			m.path = path
 		}
 	}
+
 	return slices.ContainsFunc(filepath.SplitList(m.path), func(dir string) bool {
 		_, err := exec.LookPath(filepath.Join(dir, name))
 		return err == nil
@@ -120,18 +129,23 @@ func localZone(tz string) *time.Location {
 		} else if _, offset := time.Now().Zone(); os.IsNotExist(err) && offset == 0 { // as in containers
 			link = "UTC"
 		}
+
 		name = link
 	}
+
 	if _, after, ok := strings.Cut(name, "zoneinfo/"); ok {
 		name = after
 	}
+
 	if name == "Etc/UTC" { // machines compare the names
 		name = "UTC"
 	}
+
 	location, err := time.LoadLocation(name)
 	if err != nil || name == "" || location == time.Local {
 		return nil
 	}
+
 	return location
 }
 
@@ -141,25 +155,31 @@ func atHome(job *config.Command) (*config.Command, error) {
 	if job.Line == nil {
 		return job, nil
 	}
+
 	u, err := user.Current()
 	if err != nil { // a container may have no list of users
 		u = &user.User{}
 	}
+
 	here := *job
 	if job.User != "" && job.User != u.Username {
 		current := u
 		if u, err = user.Lookup(job.User); err != nil {
 			return nil, err
 		}
+
 		if os.Getuid() != 0 && u.Uid != strconv.Itoa(os.Getuid()) {
 			return nil, fmt.Errorf("the job must run as %s, but the scheduler runs as %s; only root can switch users", job.User, current.Username)
 		}
+
 		here.Account = u
 	}
+
 	env := []string{"SHELL=/bin/sh"}
 	if u.Username != "" {
 		env = append(env, "HOME="+u.HomeDir, "LOGNAME="+u.Username, "USER="+u.Username)
 	}
+
 	here.Env = append(env, job.Env...)
 	here.Dir = u.HomeDir
 	for _, v := range job.Env {
@@ -167,8 +187,10 @@ func atHome(job *config.Command) (*config.Command, error) {
 			here.Dir = home
 		}
 	}
+
 	if _, err := os.Stat(here.Dir); err != nil { // those of system users may not exist
 		here.Dir = "/"
 	}
+
 	return &here, nil
 }

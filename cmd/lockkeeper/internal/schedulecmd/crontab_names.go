@@ -58,11 +58,13 @@ func (n *naming) apply(before jobRecords) (ofJobs []jobRecord, after jobRecords)
 		base := n.jobs[i].Line.BaseName
 		groups[base] = append(groups[base], i)
 	}
+
 	ofJobs, after = make([]jobRecord, len(n.jobs)), make(jobRecords)
 	maps.Copy(after, before)
 	for base, jobs := range groups {
 		after[base] = n.applyToGroup(before[base], jobs, ofJobs)
 	}
+
 	return ofJobs, after
 }
 
@@ -72,6 +74,7 @@ func (n *naming) applyToGroup(before recordGroup, jobs []int, ofJobs []jobRecord
 	for i, job := range jobs {
 		lines[i] = n.jobs[job].Line
 	}
+
 	group, places := slices.Clone(before), n.match(before, jobs)
 	isStart := n.current == nil // only a start changes records, or processes with different files would do so in turns
 	if isStart {
@@ -79,6 +82,7 @@ func (n *naming) applyToGroup(before recordGroup, jobs []int, ofJobs []jobRecord
 			group[place].IsDeleted = !slices.Contains(places, place)
 		}
 	}
+
 	for i, job := range jobs {
 		switch {
 		case places[i] == noRecord:
@@ -88,20 +92,24 @@ func (n *naming) applyToGroup(before recordGroup, jobs []int, ofJobs []jobRecord
 			group[places[i]].Variables = lines[i].Variables
 		}
 	}
+
 	if n.followsRelease {
 		group.renumber(lines, places)
 	}
+
 	for i, line := range lines {
 		record := &group[places[i]]
 		isInPlace := record.Name == line.NumberedName
 		if isInPlace && line.UntrimmedName != "" && !group.hasName(line.UntrimmedName) {
 			record.FormerName = line.UntrimmedName
 		}
+
 		ofJobs[jobs[i]] = *record
 		if isInPlace && line.UntrimmedName == "" { // the white space is gone, and so is the need for the former name
 			ofJobs[jobs[i]].FormerName = ""
 		}
 	}
+
 	return slices.DeleteFunc(group, func(r jobRecord) bool { return r.Name == "" })
 }
 
@@ -116,6 +124,7 @@ func (n *naming) newRecord(job int, isFirst bool) jobRecord {
 	case n.stored[line.NumberedName], line.UntrimmedName != "": // a job can't have two former names
 		return jobRecord{line.NumberedName, line.UntrimmedName, line.Variables, false}
 	}
+
 	return jobRecord{command.Name, command.FormerName, line.Variables, false}
 }
 
@@ -124,12 +133,15 @@ func (g recordGroup) withFreeNames(r jobRecord, line *config.CronLine) jobRecord
 	if g.hasName(r.Name) {
 		r.Name = line.VariantName
 	}
+
 	for number := 2; g.hasName(r.Name); number++ {
 		r.Name = line.VariantName + "-" + strconv.Itoa(number)
 	}
+
 	if g.hasName(r.FormerName) {
 		r.FormerName = ""
 	}
+
 	return r
 }
 
@@ -144,14 +156,17 @@ func (g recordGroup) renumber(lines []*config.CronLine, places []int) {
 			wanted[i] = jobRecord{line.NumberedName, line.UntrimmedName, r.Variables, r.IsDeleted}
 		}
 	}
+
 	for i := range g {
 		if wanted.hasName(g[i].Name) {
 			g[i].Name = ""
 		}
+
 		if wanted.hasName(g[i].FormerName) {
 			g[i].FormerName = ""
 		}
 	}
+
 	for i, place := range places {
 		g[place] = wanted[i]
 	}
@@ -183,12 +198,14 @@ func (n *naming) match(g recordGroup, jobs []int) []int {
 	for _, job := range jobs {
 		file = append(file, n.jobs[job].Line.Variables)
 	}
+
 	for place, r := range g {
 		if !r.IsDeleted {
 			lastFile = append(lastFile, r.Variables)
 			lastPlaces = append(lastPlaces, place)
 		}
 	}
+
 	take(func(line, place int) bool { return maps.Equal(file[line], g[place].Variables) })
 	take(func(line, place int) bool { // a process keeps the job of a line that later files have changed and deleted
 		return n.current != nil && g[place].IsDeleted && g[place].Name == n.current[jobs[line]].Name
@@ -196,6 +213,7 @@ func (n *naming) match(g recordGroup, jobs []int) []int {
 	if !slices.Contains(places, noRecord) {
 		return places
 	}
+
 	lines, lastLines := identify(file), identify(lastFile)
 	for _, fits := range likenesses {
 		take(func(line, place int) bool {
@@ -203,6 +221,7 @@ func (n *naming) match(g recordGroup, jobs []int) []int {
 			return last >= 0 && fits.only(lines[line], lastLines[last], lastLines) && fits.only(lastLines[last], lines[line], lines)
 		})
 	}
+
 	return places
 }
 
@@ -227,9 +246,11 @@ func identify(file []variables) []identity {
 				return own[name] == other[name] || hasClash && (own[name] == "" || other[name] == "")
 			})...)
 		}
+
 		slices.Sort(telling)
 		lines[i] = identity{own, slices.Compact(telling)}
 	}
+
 	return lines
 }
 
@@ -266,5 +287,6 @@ func (t timetable) withNames(records []jobRecord) timetable {
 	for i, r := range records {
 		named.Jobs[i].Name, named.Jobs[i].FormerName = r.Name, r.FormerName
 	}
+
 	return timetable{&named}
 }

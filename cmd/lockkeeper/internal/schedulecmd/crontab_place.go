@@ -39,6 +39,7 @@ func placeCrontab(o *config.Crontab, path string) {
 	if o.Name == "" {
 		o.Name = strings.TrimSuffix(base, filepath.Ext(base))
 	}
+
 	switch dir {
 	case "/etc/cron.d":
 		o.HasUsers = true
@@ -59,11 +60,13 @@ func findInCron(patterns []string, path string, content []byte) (file string, is
 			return place, true
 		}
 	}
+
 	own, _ := os.Stat(path) // nil is the same as no file
 	lines := make(map[string]bool)
 	for _, line := range config.CommandLines(content) {
 		lines[line] = true
 	}
+
 	for _, pattern := range patterns {
 		others, _ := filepath.Glob(pattern) // the patterns are valid
 		for _, other := range others {
@@ -71,15 +74,18 @@ func findInCron(patterns []string, path string, content []byte) (file string, is
 			if err != nil || !info.Mode().IsRegular() || !isCronFile(patterns, other) {
 				continue
 			}
+
 			if os.SameFile(own, info) {
 				return other, true
 			}
+
 			theirs, _ := textfile.ReadAnyEncoding(other) // an unreadable file has no lines
 			if file == "" && slices.ContainsFunc(config.CommandLines(theirs), func(line string) bool { return lines[line] }) {
 				file = other
 			}
 		}
 	}
+
 	return file, false
 }
 
@@ -91,21 +97,26 @@ func cronWarning(s *config.Schedule, isSame bool) string {
 	if filepath.Dir(o.CronFile) == "/etc/cron.d" && strings.Contains(filepath.Base(o.CronFile), ".") {
 		warning += " (under cronie; Debian's cron skips a name with a dot)"
 	}
+
 	if !isSame {
 		return warning + ". That file has lines of this crontab: remove them there"
 	}
+
 	moved := "/etc/lockkeeper/" + s.Name + ".crontab"
 	flags := "--" + crontabFlag + " " + text.ShellWord(moved)
 	if o.HasUsers {
 		flags += " --" + crontabUsersFlag
 	}
+
 	if _, err := os.Readlink(o.CronFile); err == nil {
 		warning += fmt.Sprintf(". Remove that link, keep the file as %s, and use %s", moved, flags)
 	} else {
 		warning += fmt.Sprintf(". Move the file to %s, and use %s", moved, flags)
 	}
+
 	if !hasUserColumn(o.CronFile) {
 		warning += ". Then run lockkeeper as the user " + filepath.Base(o.CronFile) + ", since the new place names no user"
 	}
+
 	return warning
 }

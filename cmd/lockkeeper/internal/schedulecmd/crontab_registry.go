@@ -55,6 +55,7 @@ func (r *registry) lookUp(ctx context.Context) (timetable, error) {
 	if _, err := r.send(ctx, "read", r.digest, ""); err != nil {
 		return timetable{}, err
 	}
+
 	ofJobs, _, err := r.name(ctx)
 	return r.file.withNames(ofJobs), err
 }
@@ -66,14 +67,17 @@ func (r *registry) register(ctx context.Context) (named timetable, isRenamed boo
 	if _, err := r.send(ctx, "read", r.digest, life); err != nil {
 		return timetable{}, false, err
 	}
+
 	for {
 		ofJobs, records, err := r.name(ctx)
 		if err == nil && r.current == nil {
 			err = r.prune(ctx, records, ofJobs)
 		}
+
 		if err != nil {
 			return timetable{}, false, err
 		}
+
 		text, _ := json.Marshal(records) // every field can be JSON
 		sum := sha256.Sum256(text)
 		digest := hex.EncodeToString(sum[:16])
@@ -82,10 +86,12 @@ func (r *registry) register(ctx context.Context) (named timetable, isRenamed boo
 			if err != nil {
 				return timetable{}, false, err
 			}
+
 			if !isWritten { // another process was faster
 				continue
 			}
 		}
+
 		isRenamed = r.current == nil || !slices.EqualFunc(r.current, ofJobs, jobRecord.hasSameNames)
 		r.digest, r.records, r.current = digest, records, ofJobs
 		return r.file.withNames(ofJobs), isRenamed, nil
@@ -96,18 +102,22 @@ func (r *registry) register(ctx context.Context) (named timetable, isRenamed boo
 func (r *registry) send(ctx context.Context, args ...string) (isDone bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, cli.RequestTimeout)
 	defer cancel()
+
 	reply, err := recordsScript.Run(ctx, r.locks.Conn(), &r.dialect, []string{recordsKey(r.locks.Prefix(), r.file.Name)}, args)
 	if err != nil {
 		return false, err
 	}
+
 	other := script.Texts(reply)
 	if len(other) != 2 {
 		return true, nil
 	}
+
 	r.digest, r.records = other[0], nil
 	if json.Unmarshal([]byte(other[1]), &r.records) != nil { // unreadable records count as missing
 		r.records = nil
 	}
+
 	return false, nil
 }
 
@@ -121,10 +131,12 @@ func (r *registry) name(ctx context.Context) (ofJobs []jobRecord, records jobRec
 			candidates = append(candidates, job.Line.NumberedName)
 		}
 	}
+
 	n.stored, err = r.findStored(ctx, candidates)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	ofJobs, records = n.apply(r.records)
 	for i := range n.jobs {
 		if !ofJobs[i].hasName(n.jobs[i].Line.NumberedName) {
@@ -132,9 +144,11 @@ func (r *registry) name(ctx context.Context) (ofJobs []jobRecord, records jobRec
 			break
 		}
 	}
+
 	if n.followsRelease {
 		ofJobs, records = n.apply(r.records)
 	}
+
 	return ofJobs, records, err
 }
 
@@ -143,11 +157,13 @@ func (r *registry) findStored(ctx context.Context, names []string) (map[string]b
 	if len(names) == 0 {
 		return nil, nil
 	}
+
 	status, err := r.observe(ctx, names...)
 	stored := make(map[string]bool)
 	for i := range status.Jobs {
 		stored[status.Jobs[i].Name] = !status.Jobs[i].Seen.IsZero()
 	}
+
 	return stored, err
 }
 
@@ -156,12 +172,14 @@ func (r *registry) observe(ctx context.Context, jobs ...string) (schedule.Status
 	if err != nil {
 		return schedule.Status{}, err
 	}
+
 	return readStatus(ctx, observer)
 }
 
 func readStatus(ctx context.Context, scheduler *schedule.Scheduler) (schedule.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, cli.RequestTimeout)
 	defer cancel()
+
 	return scheduler.Status(ctx)
 }
 
@@ -172,6 +190,7 @@ func (r *registry) releaseRunsFile(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	isUnknown := func(m schedule.Member) bool {
 		_, isKnown := r.isOfRelease[m.Hash]
 		return !isKnown
@@ -181,18 +200,22 @@ func (r *registry) releaseRunsFile(ctx context.Context) (bool, error) {
 		for i := range jobs {
 			jobs[i].Name, jobs[i].FormerName = r.file.Jobs[i].Line.NumberedName, ""
 		}
+
 		numbered, err := schedule.New(r.locks, schedule.Config{Name: r.file.Name}, jobs...)
 		if err != nil {
 			return false, err
 		}
+
 		status, err = readStatus(ctx, numbered)
 		if err != nil {
 			return false, err
 		}
+
 		for _, m := range status.Members {
 			r.isOfRelease[m.Hash] = !m.Differs
 		}
 	}
+
 	return slices.ContainsFunc(status.Members, func(m schedule.Member) bool { return r.isOfRelease[m.Hash] }), nil
 }
 
@@ -202,6 +225,7 @@ func (r *registry) prune(ctx context.Context, records jobRecords, ofJobs []jobRe
 	for _, record := range ofJobs {
 		isInFile[record.Name] = true
 	}
+
 	var others []string
 	for _, group := range records {
 		for _, record := range group {
@@ -210,16 +234,19 @@ func (r *registry) prune(ctx context.Context, records jobRecords, ofJobs []jobRe
 			}
 		}
 	}
+
 	stored, err := r.findStored(ctx, others)
 	if err != nil {
 		return err
 	}
+
 	for base, group := range records {
 		records[base] = slices.DeleteFunc(slices.Clone(group), func(r jobRecord) bool { return !isInFile[r.Name] && !stored[r.Name] })
 		if len(records[base]) == 0 {
 			delete(records, base)
 		}
 	}
+
 	return nil
 }
 
@@ -227,6 +254,7 @@ func (r *registry) prune(ctx context.Context, records jobRecords, ofJobs []jobRe
 func forgetRecords(ctx context.Context, locks *lockkeeper.Client, schedule string) error {
 	ctx, cancel := context.WithTimeout(ctx, cli.RequestTimeout)
 	defer cancel()
+
 	keys := []string{recordsKey(locks.Prefix(), schedule), schedulerules.JobListsKey(locks.Prefix(), schedule)}
 	_, err := recordsScript.Run(ctx, locks.Conn(), new(script.ShebangSupport), keys, []string{"delete"})
 	return err

@@ -40,15 +40,18 @@ func (d *deployer) accept(t timetable) {
 	for i := range t.Jobs {
 		t.Jobs[i].DropsOutput = t.Jobs[i].DropsOutput || !d.keepsOutput
 	}
+
 	d.checkAlarms(t)
 	for _, note := range t.Notes {
 		d.Log.Warn(note)
 	}
+
 	d.file = t
 	d.isPending = true
 	if t.Crontab != nil {
 		d.names = newRegistry(d.locks, t)
 	}
+
 	d.publishReload(nil)
 }
 
@@ -56,8 +59,10 @@ func (d *deployer) accept(t timetable) {
 func (d *deployer) run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
+
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
+
 	start := sync.OnceFunc(func() {
 		running.Go(func() { fail(d.scheduler.Run(ctx)) })
 	})
@@ -78,8 +83,10 @@ func (d *deployer) run(ctx context.Context) error {
 			pause = min(pause, backoff.Delay(failures))
 			failures++
 		}
+
 		d.watch(ctx, pause)
 	}
+
 	return context.Cause(ctx)
 }
 
@@ -91,6 +98,7 @@ func isPermanent(err error) bool {
 	if errors.As(err, &reply) {
 		return !reply.Transient()
 	}
+
 	return errors.Is(err, errInvalidJobs)
 }
 
@@ -104,18 +112,22 @@ func (d *deployer) sync(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if !d.isPending && !isRenamed {
 		return nil
 	}
+
 	isStartup := d.scheduler == nil
 	if err := d.deploy(named); err != nil {
 		return fmt.Errorf("%w: %w", errInvalidJobs, err)
 	}
+
 	if !d.isPending {
 		d.Log.Warn("renamed the jobs of duplicate crontab lines to match other schedulers", "schedule", d.schedule)
 	} else if !isStartup {
 		d.Log.Info("reloaded", "schedule", d.schedule, "jobs", len(named.Jobs))
 	}
+
 	d.isPending = false
 	d.publishReload(d.rejection)
 	return nil
@@ -128,9 +140,11 @@ func (d *deployer) deploy(t timetable) (err error) {
 	} else {
 		err = d.scheduler.Reload(d.jobs(t)...)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	d.metrics.SetJobs(t.jobNames(), t.leaderLocks())
 	d.unwantedOutput = nil
 	for i := range t.Jobs {
@@ -138,6 +152,7 @@ func (d *deployer) deploy(t timetable) (err error) {
 			d.unwantedOutput = append(d.unwantedOutput, t.Jobs[i].Name)
 		}
 	}
+
 	return nil
 }
 
@@ -146,6 +161,7 @@ func (d *deployer) deleteUnwantedOutput(ctx context.Context) {
 		if err := d.scheduler.DeleteOutput(ctx, d.unwantedOutput[0]); err != nil {
 			return // the next call continues here
 		}
+
 		d.unwantedOutput = d.unwantedOutput[1:]
 	}
 }
@@ -158,6 +174,7 @@ func (d *deployer) watch(ctx context.Context, pause time.Duration) {
 		polls = d.watcher.ticker.C
 		hangups = d.watcher.hangups
 	}
+
 	timeout := time.After(pause)
 	for isReady := false; !isReady; {
 		select {
@@ -172,6 +189,7 @@ func (d *deployer) watch(ctx context.Context, pause time.Duration) {
 			isReady = true
 		}
 	}
+
 	d.rejection = d.reload()
 	if d.rejection != nil {
 		d.reportFailedReload(d.rejection)
@@ -183,9 +201,11 @@ func (d *deployer) reload() error {
 	if err != nil {
 		return err
 	}
+
 	if changed := restartSettings(d.file, t); len(changed) > 0 {
 		return fmt.Errorf("%s: changing %s requires a restart; restart the scheduler or revert the change", t.File, strings.Join(changed, " and "))
 	}
+
 	d.accept(t)
 	return nil
 }
@@ -200,11 +220,13 @@ func (d *deployer) publishReload(err error) {
 	if d.watcher == nil {
 		return
 	}
+
 	d.metrics.SetReloadOK(err == nil)
 	var invalid *config.Errors
 	if errors.As(err, &invalid) && len(invalid.List) > 0 { // its messages quote the file, which may contain secrets
 		err = fmt.Errorf("%s has an error on line %d", invalid.File, invalid.List[0].Line)
 	}
+
 	if d.scheduler != nil {
 		d.scheduler.SetReloadError(err)
 	}
@@ -215,11 +237,14 @@ func restartSettings(before, after timetable) (names []string) {
 	if before.Name != after.Name {
 		names = append(names, "'schedule'")
 	}
+
 	if before.TTL != after.TTL || before.RunTTL != after.RunTTL {
 		names = append(names, "'ttl'")
 	}
+
 	if before.History != after.History {
 		names = append(names, "'history'")
 	}
+
 	return names
 }

@@ -37,6 +37,7 @@ confirmation, and requires --yes when there is no terminal.`,
 			case 1:
 				return nil
 			}
+
 			return cli.Usagef("%s takes one schedule or job; unexpected argument %s", c.CommandPath(), cli.QuoteArg(args[1]))
 		},
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -52,36 +53,44 @@ confirmation, and requires --yes when there is no terminal.`,
 func forget(ctx context.Context, k *cli.Console, what string, yes bool) error {
 	collector := k.NewCollector()
 	defer collector.Close()
+
 	jobs, err := unusedJobs(ctx, k, collector, what)
 	if err != nil {
 		return err
 	}
+
 	if !yes {
 		question := fmt.Sprintf("Forget %s? This deletes the history and pause state of %s.", what, text.Count(len(jobs), "job", "jobs"))
 		if err := k.Confirm(ctx, question, "--yes"); err != nil {
 			return err
 		}
+
 		if jobs, err = unusedJobs(ctx, k, collector, what); err != nil { // a process may have been started meanwhile
 			return err
 		}
 	}
+
 	name, _, _ := strings.Cut(what, "/")
 	scheduler, err := schedule.NewObserver(k.Locks, name, jobs...)
 	if err != nil {
 		return err
 	}
+
 	if name == what { // first: without its jobs, the schedule can't be found again
 		if err := forgetRecords(ctx, k.Locks, name); err != nil {
 			return k.Server.Explain(err)
 		}
 	}
+
 	if err := scheduler.Forget(ctx); err != nil {
 		return k.Server.Explain(err)
 	}
+
 	lines := make([]string, len(jobs))
 	for i, job := range jobs {
 		lines[i] = fmt.Sprintf("deleted %s/%s and its history", name, job)
 	}
+
 	return cli.PrintLines(k.Stdout, lines)
 }
 
@@ -96,11 +105,13 @@ func unusedJobs(ctx context.Context, k *cli.Console, c *monitor.Collector, what 
 	case err != nil:
 		return nil, k.Server.Explain(err)
 	}
+
 	s := found.Value
 	var processes []string
 	for i := range s.Processes {
 		processes = append(processes, s.Processes[i].Label)
 	}
+
 	running := strings.Join(processes, " and ")
 	switch {
 	case running == "":
@@ -109,8 +120,10 @@ func unusedJobs(ctx context.Context, k *cli.Console, c *monitor.Collector, what 
 	case slices.ContainsFunc(s.Jobs, func(j schedule.JobStatus) bool { return j.Name == job }):
 		return nil, fmt.Errorf("%s runs %s, or did in the last few minutes; remove the job from the config file, restart the schedulers, and retry in a minute", running, what)
 	}
+
 	if isJob {
 		return []string{job}, nil
 	}
+
 	return jobs.Value, nil
 }

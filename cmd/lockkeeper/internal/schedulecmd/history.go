@@ -41,6 +41,7 @@ The ENDED column shows "not yet" for a run in progress. --json lists only finish
 			if runs < 1 {
 				return cli.Usagef("--runs %d: must be at least 1", runs)
 			}
+
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error {
 				var s *status
 				if !asJSON { // before the history, so that a run which ends now is not missing in both
@@ -49,15 +50,19 @@ The ENDED column shows "not yet" for a run in progress. --json lists only finish
 						return err
 					}
 				}
+
 				ctx, cancel := context.WithTimeout(ctx, cli.RequestTimeout)
 				defer cancel()
+
 				list, err := c.scheduler.History(ctx, job.Name, runs)
 				if err != nil {
 					return c.Server.Explain(err)
 				}
+
 				if asJSON {
 					return cli.PrintJSON(a.Stdout, append([]schedule.Run{}, list...)) // none is [], and not null
 				}
+
 				list = withUnfinished(list, &s.Jobs[0], s.At)
 				return cli.PrintLines(a.Stdout, c.historyLines(job.Name, list[:min(len(list), runs)], a.Clock()))
 			})
@@ -74,14 +79,17 @@ func withUnfinished(runs []schedule.Run, j *schedule.JobStatus, now time.Time) [
 	if run == nil {
 		run, outcome = j.Interrupted, schedule.Lost
 	}
+
 	if run == nil || slices.ContainsFunc(runs, func(r schedule.Run) bool { return r.ID == run.ID }) {
 		return runs
 	}
+
 	first := *run
 	first.Ended, first.Outcome = now, outcome
 	if j.Stop != nil {
 		first.Error = j.Stop.String()
 	}
+
 	return append([]schedule.Run{first}, runs...)
 }
 
@@ -90,6 +98,7 @@ func (t timetable) historyLines(job string, runs []schedule.Run, now time.Time) 
 	if len(runs) == 0 {
 		return []string{job + " has not run yet"}
 	}
+
 	table := cli.TableLines(func(row func(cells ...string)) {
 		row("FOR", "BEGAN", "TOOK", "ENDED", "ON", "FENCE", "RUN")
 		for i := range runs {
@@ -98,14 +107,17 @@ func (t timetable) historyLines(job string, runs []schedule.Run, now time.Time) 
 			if r.Triggered {
 				scheduled = "triggered " + scheduled
 			}
+
 			began := late(r.Started.Sub(r.Scheduled))
 			if monitor.IsRetry(runs, i) {
 				began = "retry"
 			}
+
 			took := "unknown"
 			if r.IsEndKnown() {
 				took = text.Duration(max(0, r.Ended.Sub(r.Started)))
 			}
+
 			row(scheduled, began, took, string(r.Outcome), r.Who, r.Fence.String(), r.ID)
 		}
 	})
@@ -113,6 +125,7 @@ func (t timetable) historyLines(job string, runs []schedule.Run, now time.Time) 
 	for i := range runs {
 		lines = append(append(lines, table[i+2]), cli.Indent(runs[i].Error)...)
 	}
+
 	return lines
 }
 
@@ -121,5 +134,6 @@ func late(d time.Duration) string {
 	if d < 0 { // the clock of its machine was ahead
 		return text.Duration(-d) + " early"
 	}
+
 	return fmt.Sprintf("%s late", text.Duration(d))
 }

@@ -43,13 +43,16 @@ failover. If a triggered run is waiting for a host, --follow waits for that run.
 			if err := checkRunFlag(c, o.run); err != nil {
 				return err
 			}
+
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error {
 				if job.DropsOutput {
 					return fmt.Errorf("%s has keep_output: false, so its output is only in the log of the scheduler that ran it", job.Name)
 				}
+
 				if err := c.showLogs(ctx, job.Name, o); ctx.Err() == nil || !o.follow { // Ctrl-C is the usual end of --follow
 					return err
 				}
+
 				return nil
 			})
 		},
@@ -67,6 +70,7 @@ func checkRunFlag(c *cobra.Command, id string) error {
 	if _, err := strconv.ParseUint(id, 10, 64); err != nil && c.Flags().Changed(runFlag) {
 		return cli.Usagef("--run %s: must be a run ID from the RUN column of schedule history", cli.QuoteArg(id))
 	}
+
 	return nil
 }
 
@@ -75,13 +79,16 @@ func (c *console) showLogs(ctx context.Context, job string, o logsOptions) error
 		if _, err := c.look(ctx); err != nil { // only a Redis that has answered is waited for
 			return err
 		}
+
 		c.beginWait()
 	}
+
 	if o.follow && o.run == "" {
 		if err := c.awaitTriggeredRun(ctx, job); err != nil {
 			return err
 		}
 	}
+
 	for id := o.run; ; {
 		run, err := c.printAttempt(ctx, job, id, o)
 		switch {
@@ -93,6 +100,7 @@ func (c *console) showLogs(ctx context.Context, job string, o logsOptions) error
 		case err != nil || !o.follow:
 			return err
 		}
+
 		if id, err = c.awaitNextAttempt(ctx, job, run); id == "" {
 			return err
 		}
@@ -106,6 +114,7 @@ func (c *console) readOutput(ctx context.Context, job, id string, offset int64) 
 		if errors.Is(err, schedule.ErrNoRun) {
 			return err
 		}
+
 		return c.Server.Explain(err)
 	})
 	return out, err
@@ -116,6 +125,7 @@ func explainVanished(err error, job string, run *schedule.Run) error {
 	if errors.Is(err, schedule.ErrNoRun) {
 		return fmt.Errorf("run %s of %s is gone from Redis, which may have lost data; the rest of its output is in the log of %s", run.ID, job, text.Line(run.Who))
 	}
+
 	return err
 }
 
@@ -125,6 +135,7 @@ func (c *console) printAttempt(ctx context.Context, job, id string, o logsOption
 	if err != nil {
 		return nil, err
 	}
+
 	began := text.Moment(out.Run.Started.In(c.zone(job)), c.Clock())
 	c.Remark("run %s of %s started at %s on %s", out.Run.ID, job, began, out.Run.Who)
 	isMidLine := false
@@ -132,6 +143,7 @@ func (c *console) printAttempt(ctx context.Context, job, id string, o logsOption
 		if isMidLine && !o.raw {
 			_, _ = io.WriteString(c.Stdout, "\n")
 		}
+
 		isMidLine = false
 	}
 	for offset := int64(0); ; {
@@ -139,15 +151,19 @@ func (c *console) printAttempt(ctx context.Context, job, id string, o logsOption
 			endLine()
 			c.Remark("%s bytes omitted: Redis stores only the last 64 KiB", text.Thousands(int(out.Offset-offset)))
 		}
+
 		if !o.raw {
 			out.Text = monitor.PrintableOutput(out.Text)
 		}
+
 		if _, err := io.WriteString(c.Stdout, out.Text); err != nil {
 			return nil, err
 		}
+
 		if out.Text != "" {
 			isMidLine = !strings.HasSuffix(out.Text, "\n")
 		}
+
 		offset = out.Next
 		// After an outage, the last output of a run can reach Redis later than its end.
 		if !o.follow || out.Run.Outcome != "" && !c.retrier.IsRecovering() {
@@ -155,9 +171,11 @@ func (c *console) printAttempt(ctx context.Context, job, id string, o logsOption
 			c.remarkOnEnd(&out)
 			return &out.Run, nil
 		}
+
 		if err := cli.Sleep(ctx, cli.PollInterval); err != nil {
 			return nil, err
 		}
+
 		run := out.Run
 		if out, err = c.readOutput(ctx, job, run.ID, offset); err != nil {
 			endLine()
@@ -171,6 +189,7 @@ func (c *console) remarkOnEnd(last *schedule.Output) {
 	if last.Next == 0 {
 		c.Remark("%s", monitor.ExplainNoOutput(*last))
 	}
+
 	run := &last.Run
 	switch reason, _, _ := strings.Cut(run.Error, "\n"); {
 	case run.Outcome == "":
@@ -190,10 +209,12 @@ func (c *console) awaitTriggeredRun(ctx context.Context, job string) error {
 		if err != nil {
 			return err
 		}
+
 		hasNoProcess := len(s.Processes) == 0 && !c.retrier.IsRecovering()
 		if j := &s.Jobs[0]; j.Request == nil || j.Current() != nil || hasNoProcess || s.NoneCanRun(job) {
 			return nil
 		}
+
 		if err := cli.Sleep(ctx, cli.PollInterval); err != nil {
 			return err
 		}
@@ -207,6 +228,7 @@ func (c *console) awaitNextAttempt(ctx context.Context, job string, ended *sched
 		if err != nil {
 			return "", err
 		}
+
 		latest, err := c.readOutput(ctx, job, "", math.MaxInt64)
 		switch {
 		case err != nil:
@@ -216,6 +238,7 @@ func (c *console) awaitNextAttempt(ctx context.Context, job string, ended *sched
 		case !isSameRun(s.Jobs[0].Current(), ended):
 			return "", nil
 		}
+
 		if err := cli.Sleep(ctx, cli.PollInterval); err != nil {
 			return "", err
 		}

@@ -45,6 +45,7 @@ long runs count as healthy.`,
 				if err != nil {
 					return err
 				}
+
 				s.Schedule = s.WithRefusal(monitor.ProbeWrites(ctx, c.Locks))
 				switch {
 				case check:
@@ -52,6 +53,7 @@ long runs count as healthy.`,
 				case asJSON:
 					return cli.PrintJSON(a.Stdout, s)
 				}
+
 				return cli.PrintLines(a.Stdout, s.lines())
 			})
 		},
@@ -73,6 +75,7 @@ func (c *console) look(ctx context.Context) (*status, error) {
 	if err != nil {
 		return nil, c.Server.Explain(err)
 	}
+
 	return newStatus(c.timetable, s, c.Commands()), nil
 }
 
@@ -95,6 +98,7 @@ func (s *status) lines() []string {
 	if len(s.Processes) == 0 {
 		return lines
 	}
+
 	return append(lines, cli.TableLines(func(row func(cells ...string)) {
 		row("PROCESS", "FOR", "CLOCK", "NOTES")
 		for i := range s.Processes {
@@ -110,15 +114,19 @@ func says(p *monitor.ScheduleProcess) string {
 	if p.ReloadError != "" {
 		list = append(list, "reload failed")
 	}
+
 	if p.ConfigDiffers {
 		list = append(list, "jobs differ from the config file")
 	}
+
 	if len(p.CannotRun) > 0 {
 		list = append(list, "can't run "+strings.Join(slices.Sorted(maps.Keys(p.CannotRun)), ", "))
 	}
+
 	if list == nil {
 		return "-"
 	}
+
 	return strings.Join(list, "; ")
 }
 
@@ -127,5 +135,6 @@ func (t timetable) zone(job string) *time.Location {
 	if j, err := t.job(job); err == nil && j.Location != nil {
 		return j.Location
 	}
+
 	return time.UTC
 }

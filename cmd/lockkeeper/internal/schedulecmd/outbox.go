@@ -29,10 +29,12 @@ func newOutbox() *outbox {
 func (o *outbox) add(job string, do func(context.Context)) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	list, isBusy := o.waiting[job]
 	if len(list) == mostWaiting {
 		list = list[1:]
 	}
+
 	o.waiting[job] = append(list, do)
 	if !isBusy {
 		o.work.Go(func() { o.empty(job) })
@@ -49,6 +51,7 @@ func (o *outbox) empty(job string) {
 			o.mu.Unlock()
 			return
 		}
+
 		o.waiting[job] = list[1:]
 		o.mu.Unlock()
 		list[0](o.ctx)
@@ -60,6 +63,7 @@ func (o *outbox) empty(job string) {
 func (o *outbox) close(after time.Duration) {
 	timer := time.AfterFunc(after, o.end)
 	defer timer.Stop()
+
 	o.work.Wait()
 	o.end()
 }

@@ -51,9 +51,11 @@ func newStream(a *cli.App, out *cli.Outlet, job, stream string, last *tail) *job
 		s.json = slog.NewJSONHandler(to.Patient(), nil)
 		return s
 	}
+
 	if stream == stdout {
 		to = out
 	}
+
 	s.to, s.onTerminal = to.Patient(), to.IsTerminal()
 	return s
 }
@@ -63,17 +65,20 @@ var _ io.Writer = (*jobStream)(nil)
 func (s *jobStream) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	n := len(b)
 	for len(b) > 0 {
 		piece, rest, ended := bytes.Cut(b, []byte("\n"))
 		if room := mostLine - len(s.line); len(piece) > room {
 			piece, rest, ended = b[:room], b[room:], true
 		}
+
 		s.line, b = append(s.line, piece...), rest
 		if ended {
 			s.end()
 		}
 	}
+
 	return n, nil
 }
 
@@ -93,13 +98,16 @@ func (s *jobStream) show(line []byte) {
 		_ = s.json.Handle(context.Background(), r) // whatever the level is
 		return
 	}
+
 	if s.onTerminal { // a terminal obeys control characters
 		cells := strings.Split(string(line), "\t")
 		for i := range cells {
 			cells[i] = text.Line(cells[i])
 		}
+
 		line = []byte(strings.Join(cells, "\t"))
 	}
+
 	_, _ = fmt.Fprintf(s.to, "%s | %s\n", text.Line(s.job), line)
 }
 
@@ -107,6 +115,7 @@ func (s *jobStream) show(line []byte) {
 func (s *jobStream) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if len(s.line) > 0 {
 		s.end()
 	}
@@ -140,13 +149,16 @@ const sameTime = 10 * time.Millisecond
 func (t *tail) add(line []byte, stream string, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if len(line) > mostTail {
 		line = line[len(line)-mostTail:]
 	}
+
 	i := len(t.lines)
 	for stream == stdout && i > 0 && t.lines[i-1].stream == stderr && now.Sub(t.lines[i-1].at) < sameTime {
 		i--
 	}
+
 	t.lines = slices.Insert(t.lines, i, tailLine{string(line), stream, now})
 	t.size += len(line) + 1
 	for t.size > mostTail+1 {
@@ -159,9 +171,11 @@ func (t *tail) add(line []byte, stream string, now time.Time) {
 func (t *tail) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	var all strings.Builder
 	for _, line := range t.lines {
 		all.WriteString(line.text + "\n")
 	}
+
 	return strings.TrimSpace(all.String())
 }

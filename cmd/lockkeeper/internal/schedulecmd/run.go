@@ -55,20 +55,25 @@ func runCommand(a *cli.App) *cobra.Command {
 			if o.finish < 0 {
 				return cli.Usagef("--finish %s: must not be negative", o.finish)
 			}
+
 			src, err := readSource(a, c)
 			if err != nil {
 				return err
 			}
+
 			t, err := src.load(src.text)
 			if err != nil {
 				return err
 			}
+
 			if o.reloads {
 				if o.watcher, err = newWatcher(src); err != nil {
 					return err
 				}
+
 				defer o.watcher.close()
 			}
+
 			return runSchedule(c.Context(), a, t, o)
 		},
 	}
@@ -95,12 +100,14 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 		return err
 	}
 	defer server.Close()
+
 	conn := server.WatchOutages(a.Log)
 	own, err := metrics.Listen(ctx, a.Log, o.metrics, conn, a.KeyPrefix())
 	if err != nil {
 		return err
 	}
 	defer own.Close()
+
 	locks, err := lockkeeper.New(conn, a.LockConfig(conn, lockkeeper.Config{
 		TTL:    t.TTL,
 		Margin: t.TTL * 3 / 10, // a third of it is for SIGKILL, and for clocks that run at different speeds
@@ -110,8 +117,10 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 	if err != nil {
 		return err
 	}
+
 	out := a.NewOutlet(a.Stdout)
 	defer out.Close()
+
 	crew := &crew{
 		App: a, schedule: t.Name, out: out, stopping: ctx.Done(), finish: o.finish, lostGrace: t.TTL / 5,
 		pings: newOutbox(), alarms: newOutbox(), metrics: own.Schedule(t.Name), background: child.NewBackground(), throttle: child.NewThrottle(),
@@ -122,14 +131,17 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 	err = crew.runJobs(ctx, func() error { return jobs.run(ctx) })
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
+
 	if err := locks.Close(closing); err != nil {
 		a.Log.Warn("shutdown did not complete", "error", err)
 	}
+
 	crew.pings.close(pingsAtStop)
 	if ctx.Err() != nil {
 		a.Log.Info("stopped", "schedule", t.Name)
 		return nil
 	}
+
 	return server.Explain(err)
 }
 
@@ -143,6 +155,7 @@ func (c *crew) runJobs(ctx context.Context, run func() error) error {
 		if ctx.Err() != nil {
 			_ = cli.Sleep(finishing, c.finish) // ends early when no task is left
 		}
+
 		finished()
 	})
 	err := run()
@@ -151,6 +164,7 @@ func (c *crew) runJobs(ctx context.Context, run func() error) error {
 	if left := c.background.Close(finishing); left > 0 {
 		c.Log.Warn("background tasks are still running, and their output is dropped from now on; --finish waits for them", "schedule", c.schedule, "runs", left)
 	}
+
 	finished()
 	helpers.Wait()
 	return err
@@ -166,5 +180,6 @@ func (t timetable) leaderLocks() (names []string) {
 			}
 		}
 	}
+
 	return names
 }

@@ -36,15 +36,18 @@ trigger, stop, pause and resume commands accept a full job name, such as nightly
 		sub.Args = cli.NoArgs
 		c.AddCommand(sub)
 	}
+
 	for _, sub := range []*cobra.Command{historyCommand(a), logsCommand(a), triggerCommand(a), stopCommand(a), pauseCommand(a), resumeCommand(a)} {
 		sub.Args = oneJob
 		sub.ValidArgsFunction = completeJob(a)
 		c.AddCommand(sub)
 	}
+
 	for _, sub := range c.Commands() {
 		cli.AddFileFlag(sub, "schedule")
 		AddCrontabFlags(sub)
 	}
+
 	c.AddCommand(forgetCommand(a))
 	return c
 }
@@ -56,10 +59,12 @@ func oneJob(c *cobra.Command, args []string) error {
 		if c.Flags().Lookup("follow") != nil && c.Flags().Changed(cli.FileFlag) { // -f follows in tail, docker and kubectl
 			return cli.Usagef("missing job name: -f specifies the config file; to follow a run, use %s SCHEDULE/JOB --follow", c.CommandPath())
 		}
+
 		return cli.Usagef("missing job name; usage: %s -f FILE JOB", c.CommandPath())
 	case 1:
 		return nil
 	}
+
 	return cli.Usagef("%s takes one job; unexpected argument %s", c.CommandPath(), cli.QuoteArg(args[1]))
 }
 
@@ -69,6 +74,7 @@ func completeJob(a *cli.App) func(*cobra.Command, []string, string) ([]string, c
 		if t, err := loadSchedule(a, c); err == nil && len(args) == 0 {
 			names = t.jobNames()
 		}
+
 		return names, cobra.ShellCompDirectiveNoFileComp
 	}
 }
@@ -82,6 +88,7 @@ func loadSchedule(a *cli.App, c *cobra.Command) (timetable, error) {
 	if err != nil {
 		return timetable{}, err
 	}
+
 	return src.load(src.text)
 }
 
@@ -98,13 +105,16 @@ func readSource(a *cli.App, c *cobra.Command) (*source, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if crontab != nil {
 		return crontab, nil
 	}
+
 	path, data, err := a.ReadFile(c, "schedule")
 	if err != nil {
 		return nil, err
 	}
+
 	return &source{path: path, text: data, parse: config.ParseSchedule}, nil
 }
 
@@ -119,14 +129,17 @@ func (t timetable) origin() monitor.Origin {
 	if t.File == "" {
 		return monitor.ScheduleOnRedis(t.Name)
 	}
+
 	origin := monitor.ScheduleFile(t.File)
 	if t.Crontab == nil {
 		return origin
 	}
+
 	flags := []string{"--" + crontabFlag, t.File, "--" + crontabNameFlag, t.Name}
 	if t.Crontab.HasUsers {
 		flags = append(flags, "--"+crontabUsersFlag)
 	}
+
 	return origin.WithFlags(flags...)
 }
 
@@ -137,6 +150,7 @@ func (t timetable) job(name string) (*config.Command, error) {
 			return &t.Jobs[i], nil
 		}
 	}
+
 	return nil, cli.Usagef("%s has no job %s; available jobs: %s", t.File, cli.QuoteArg(name), strings.Join(t.jobNames(), ", "))
 }
 
@@ -144,6 +158,7 @@ func (t timetable) jobNames() (names []string) {
 	for i := range t.Jobs {
 		names = append(names, t.Jobs[i].Name)
 	}
+
 	return names
 }
 
@@ -167,31 +182,38 @@ func onConsole(a *cli.App, c *cobra.Command, run func(ctx context.Context, k *co
 		if name, job, ok := strings.Cut(c.Flags().Arg(0), "/"); ok {
 			return onRedis(c.Context(), a, name, job, run)
 		}
+
 		return cli.Usagef("missing schedule; use SCHEDULE/%[1]s, or pass the config file with -f FILE %[1]s", c.Flags().Arg(0))
 	}
+
 	t, err := loadSchedule(a, c)
 	if err != nil {
 		return err
 	}
+
 	jobName := c.Flags().Arg(0)
 	if t.Crontab == nil && jobName != "" { // a wrong name is reported even if Redis is away
 		if _, err := t.job(jobName); err != nil {
 			return err
 		}
 	}
+
 	return a.OnConsole(t.TTL, func(k *cli.Console) error {
 		named, job, err := t.lookUp(c.Context(), k, c.Flags().Args())
 		if err != nil {
 			return err
 		}
+
 		asked := *named.Schedule
 		if job != nil { // then only this job is read from Redis
 			asked.Jobs = []config.Command{*job}
 		}
+
 		scheduler, err := newScheduler(a, k.Locks, timetable{&asked}, nil)
 		if err != nil {
 			return err
 		}
+
 		return run(c.Context(), &console{Console: k, timetable: named, scheduler: scheduler}, job)
 	})
 }
@@ -203,14 +225,17 @@ func (t timetable) lookUp(ctx context.Context, k *cli.Console, args []string) (n
 	if t.Crontab != nil {
 		named, err = newRegistry(k.Locks, t).lookUp(ctx)
 	}
+
 	if err != nil || len(args) == 0 {
 		return named, nil, k.Server.Explain(err)
 	}
+
 	job, err = named.job(args[0])
 	inFile := slices.Index(t.jobNames(), args[0])
 	if err != nil && inFile >= 0 {
 		return named, &named.Jobs[inFile], nil
 	}
+
 	return named, job, err
 }
 
@@ -221,6 +246,7 @@ func onRedis(ctx context.Context, a *cli.App, name, job string, run func(context
 		if err != nil {
 			return cli.Usagef("%w", err)
 		}
+
 		c := &console{Console: k, timetable: timetable{&config.Schedule{Name: name, History: config.DefaultHistory}}, scheduler: scheduler}
 		s, err := c.look(ctx)
 		switch {
@@ -229,6 +255,7 @@ func onRedis(ctx context.Context, a *cli.App, name, job string, run func(context
 		case s.Jobs[0].Seen.IsZero():
 			return cli.Usagef("job %s of schedule %s not found in Redis; to list all jobs, run %s", cli.QuoteArg(job), cli.QuoteArg(name), a.CommandLine("status"))
 		}
+
 		c.Jobs = []config.Command{{Job: schedule.Job{Name: job}, Location: s.Zone(&s.Jobs[0])}}
 		return run(ctx, c, &c.Jobs[0])
 	})
@@ -240,6 +267,7 @@ func newScheduler(a *cli.App, locks *lockkeeper.Client, t timetable, c *crew) (*
 	if pause := a.Locks.FailoverPause; pause > 0 { // no lock may outlast it
 		runTTL = min(runTTL, pause)
 	}
+
 	return schedule.New(locks, schedule.Config{Name: t.Name, Runs: t.History, RunTTL: runTTL, Now: a.Clock, Logger: a.Log}, c.jobs(t)...)
 }
 

@@ -48,9 +48,11 @@ The command waits for the run to end, even across a Redis restart or failover. E
 			case len(o.Reason)+len(o.By) > maxStopText:
 				return cli.Usagef("--reason and --by total %d bytes; the limit is %d", len(o.Reason)+len(o.By), maxStopText)
 			}
+
 			if err := checkRunFlag(c, o.run); err != nil {
 				return err
 			}
+
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error { return c.stopRun(ctx, job.Name, o) })
 		},
 	}
@@ -69,15 +71,19 @@ func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error 
 	if o.By == "" {
 		o.By = c.User()
 	}
+
 	said, run, err := c.operated().Stop(ctx, job, o.run, o.Stop)
 	if err := c.say(said, err); err != nil || !o.wait {
 		return err
 	}
+
 	waiting, cancel := ctx, context.CancelFunc(func() {})
 	if o.timeout > 0 {
 		waiting, cancel = context.WithTimeout(ctx, o.timeout)
 	}
+
 	defer cancel()
+
 	c.beginWait()
 	last, err := c.awaitStop(waiting, job, run)
 	switch {
@@ -88,12 +94,14 @@ func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error 
 	case err != nil:
 		return err
 	}
+
 	who := text.Line(run.Who)
 	reason, _, _ := strings.Cut(last.Error, "\n")
 	if !last.IsEndKnown() {
 		return fmt.Errorf("%s lost the lock of %s without confirming the stop; check that host, because the job may still be running "+
 			"if the scheduler is only frozen. The run will not be retried", who, job)
 	}
+
 	switch last.Outcome {
 	case schedule.Stopped:
 		return c.Printf("%s is stopped\n    %s\n", job, text.Line(reason))
@@ -102,6 +110,7 @@ func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error 
 	case schedule.Hanging:
 		return fmt.Errorf("the run of %s could not be terminated, and %s has released the job; kill the run on that host", job, who)
 	}
+
 	return c.Printf("%s finished on its own (%s) and will not be retried\n", job, last.Outcome)
 }
 
@@ -112,26 +121,32 @@ func (c *console) awaitStop(ctx context.Context, job string, run *schedule.Run) 
 		if err != nil {
 			return nil, err
 		}
+
 		j := &s.Jobs[0] // the status has only this job
 		if isSameRun(j.Interrupted, run) {
 			return j.LastRun(), nil
 		}
+
 		if !isSameRun(j.Current(), run) {
 			break
 		}
+
 		if err := cli.Sleep(ctx, cli.PollInterval); err != nil {
 			return nil, err
 		}
 	}
+
 	runs, err := c.pollHistory(ctx, job, mostAwaited)
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range runs {
 		if isSameRun(&runs[i], run) {
 			return &runs[i], nil
 		}
 	}
+
 	return nil, fmt.Errorf("the run of %s has ended, but its result is not in the history", job)
 }
 

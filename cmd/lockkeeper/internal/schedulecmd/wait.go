@@ -17,6 +17,7 @@ func (c *console) read(ctx context.Context, read func() error) error {
 	if c.retrier == nil {
 		return read()
 	}
+
 	return c.retrier.Do(ctx, read)
 }
 
@@ -44,5 +45,6 @@ func (c *console) tooLate(job string, timeout time.Duration, notEnded error) err
 	if trouble := c.retrier.Trouble(); trouble != nil {
 		return cli.TooLate(fmt.Errorf("timed out after %s without learning whether the run of %s has ended: %s", timeout, job, trouble.Error()))
 	}
+
 	return cli.TooLate(notEnded)
 }

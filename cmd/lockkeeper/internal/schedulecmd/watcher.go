@@ -32,13 +32,16 @@ func readSnapshot(path string) snapshot {
 	if err != nil {
 		return snapshot{err: err}
 	}
+
 	if !info.Mode().IsRegular() { // reading a pipe could block forever
 		return snapshot{err: errors.New(path + " is not a regular file")}
 	}
+
 	text, err := textfile.ReadAnyEncoding(path)
 	if err != nil {
 		return snapshot{err: fmt.Errorf("%s: %w", path, err)}
 	}
+
 	return snapshot{text: text}
 }
 
@@ -62,6 +65,7 @@ func newWatcher(src *source) (*watcher, error) {
 	if src.path == "-" || readSnapshot(src.path).err != nil {
 		return nil, cli.Usagef("--reload can't read %s a second time; save the schedule in a regular file", cli.QuoteArg(src.path))
 	}
+
 	first := snapshot{text: src.text}
 	w := &watcher{source: src, ticker: time.NewTicker(watchEvery), hangups: make(chan os.Signal, 1), loaded: first, latest: first}
 	signal.Ignore(syscall.SIGHUP) // unregisters the program's handler; with Reset, a signal in between would be fatal
@@ -80,6 +84,7 @@ func (w *watcher) poll(now time.Time) (isReady bool) {
 		w.latest = current
 		w.changedAt = now
 	}
+
 	return !w.latest.equal(w.loaded) && now.Sub(w.changedAt) >= settleTime
 }
 
@@ -89,5 +94,6 @@ func (w *watcher) load() (timetable, error) {
 	if w.loaded.err != nil {
 		return timetable{}, w.loaded.err
 	}
+
 	return w.source.load(w.loaded.text)
 }

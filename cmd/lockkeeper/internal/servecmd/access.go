@@ -45,30 +45,38 @@ func (s *access) open(log *slog.Logger, listen string) error {
 	if (s.userHeader == "") != (len(s.proxies) == 0) {
 		return cli.Usagef("--user-header and --trust-proxy must be used together, because any client other than the proxy could forge the header")
 	}
+
 	for _, proxy := range s.proxies {
 		network, err := netip.ParsePrefix(proxy)
 		if address, notAddress := netip.ParseAddr(proxy); notAddress == nil {
 			network, err = address.Prefix(address.BitLen())
 		}
+
 		if err != nil {
 			return cli.Usagef("--trust-proxy %s: must be an IP address or CIDR range, such as 10.0.0.5 or 10.0.0.0/24", cli.QuoteArg(proxy))
 		}
+
 		gate.Proxies = append(gate.Proxies, network.Masked())
 	}
+
 	if s.usersFile != "" || s.userHeader != "" {
 		if err := gate.Open(); err != nil {
 			return cli.Usagef("--users: %w", err)
 		}
+
 		s.gate = gate
 	}
+
 	if s.certFile != "" || s.keyFile != "" {
 		if s.certFile == "" {
 			return cli.Usagef("--%s requires --%s", keyFlag, certFlag)
 		}
+
 		if _, err := s.certificate(nil); err != nil {
 			return cli.Usagef("%w", err)
 		}
 	}
+
 	return s.checkListen(log, listen)
 }
 
@@ -89,6 +97,7 @@ func (s *access) checkListen(log *slog.Logger, address string) error {
 	case s.certFile == "" && s.usersFile != "":
 		log.Warn("serve: passwords and tokens are sent without encryption; use --"+certFlag+", or a proxy with TLS", "listen", address)
 	}
+
 	return nil
 }
 
@@ -97,6 +106,7 @@ func (s *access) authenticate() func(http.Handler) http.Handler {
 	if s.gate == nil {
 		return nil
 	}
+
 	return s.gate.Authenticate
 }
 
@@ -110,6 +120,7 @@ func (s *access) withTLS(listener net.Listener) (_ net.Listener, scheme string) 
 	if s.certFile == "" {
 		return listener, "http"
 	}
+
 	return tls.NewListener(listener, &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: s.certificate}), "https"
 }
 
@@ -133,6 +144,7 @@ look (read-only) or act.`,
 			if len(args) != 1 {
 				return cli.Usagef("expected one user name; usage: %s NAME", c.CommandPath())
 			}
+
 			return nil
 		},
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -140,9 +152,11 @@ look (read-only) or act.`,
 			if err != nil {
 				return cli.Usagef("%w", err)
 			}
+
 			if !token {
 				fmt.Fprintf(a.Stderr, "password for %s: %s\n", args[0], secret)
 			}
+
 			return a.Printf("%s\n", line)
 		},
 	}

@@ -75,25 +75,31 @@ func (s *server) run(ctx context.Context) error {
 	if err := s.access.open(s.Log, s.listen); err != nil {
 		return err
 	}
+
 	redis, err := s.Connect()
 	if err != nil {
 		return err
 	}
 	defer redis.Close()
+
 	locks, err := s.NewLocks(redis.WatchOutages(s.Log), 0)
 	if err != nil {
 		return err
 	}
+
 	defer func() { _ = locks.Close(context.Background()) }() // it holds no lock
+
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", s.listen)
 	if err != nil {
 		return fmt.Errorf("can't listen on %s: %w", s.listen, err)
 	}
+
 	listener, scheme := s.withTLS(listener)
 	redis.WarnOfPart(ctx, s.App)
 	collector := monitor.NewCollector(locks)
 	collector.Commands = s.StandaloneCommands()
 	defer collector.Close()
+
 	collector.Record()
 	s.Log.Info("serve: started", "url", scheme+"://"+reachable(listener.Addr()), "redis", redis.Address)
 	err = web.Serve(ctx, listener, web.Handler(web.Config{
@@ -108,6 +114,7 @@ func (s *server) run(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return nil
 	}
+
 	return err
 }
 
@@ -116,5 +123,6 @@ func reachable(address net.Addr) string {
 	if tcp, ok := address.(*net.TCPAddr); ok && tcp.IP.IsUnspecified() {
 		return net.JoinHostPort("localhost", strconv.Itoa(tcp.Port))
 	}
+
 	return address.String()
 }

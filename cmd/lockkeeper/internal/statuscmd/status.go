@@ -36,9 +36,11 @@ few replicas or is itself a replica.`,
 			return a.OnConsole(0, func(console *cli.Console) error {
 				collector := console.NewCollector()
 				defer collector.Close()
+
 				if ping := collector.Ping(c.Context()); ping.Err != nil {
 					return console.Server.Explain(ping.Err)
 				}
+
 				console.Server.WarnOfPart(c.Context(), a)
 				o := collector.Overview(c.Context())
 				switch {
@@ -49,6 +51,7 @@ few replicas or is itself a replica.`,
 				case asJSON:
 					return cli.PrintJSON(a.Stdout, o)
 				}
+
 				return cli.PrintLines(a.Stdout, append(states(c.Context(), collector, o), tables(o, a.Commands())...))
 			})
 		},
@@ -75,6 +78,7 @@ func states(ctx context.Context, c *monitor.Collector, o *monitor.Overview) (lin
 			}
 		}
 	}
+
 	return lines
 }
 
@@ -93,6 +97,7 @@ func tables(o *monitor.Overview, commands text.CommandBuilder) (lines []string) 
 			}
 		})...)
 	}
+
 	if len(o.Flushes) > 0 {
 		lines = append(lines, cli.TableLines(func(row func(cells ...string)) {
 			row("FLUSH", "ACTIVE", "STANDBYS", "OLDEST CHANGE", "PARKED")
@@ -101,15 +106,18 @@ func tables(o *monitor.Overview, commands text.CommandBuilder) (lines []string) 
 			}
 		})...)
 	}
+
 	for _, f := range o.Flushes {
 		for _, note := range slices.Concat(f.ScanIntervals(), f.DiscardNotes(), f.UnmatchedNotes(), f.Advice()) {
 			lines = append(lines, f.Job+": "+note)
 		}
 	}
+
 	locks := "no locks are held"
 	if o.Locks.Held > 0 {
 		locks = text.Count(o.Locks.Held, "lock is held", "locks are held") + ", including job locks; see " + commands.Line("ls")
 	}
+
 	return append(lines, "", locks)
 }
 
@@ -123,6 +131,7 @@ func printed(o *monitor.Overview, state *monitor.State) string {
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -131,8 +140,10 @@ func flushCells(f *monitor.Flush) []string {
 	if f.Active != nil {
 		active = f.Active.Label
 	}
+
 	if f.Parked > 0 {
 		parked = fmt.Sprintf("%d %s", f.Parked, f.ParkedNoun())
 	}
+
 	return []string{f.Job, active, text.Thousands(f.Standbys()), f.OldestChange(), parked}
 }

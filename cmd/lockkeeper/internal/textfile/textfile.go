@@ -42,8 +42,10 @@ func CheckEncoding(text []byte) *Error {
 		case c == utf8.RuneError && size == 1:
 			return errorAt(text, i, fmt.Sprintf("invalid UTF-8 byte 0x%X", text[i]))
 		}
+
 		i += size
 	}
+
 	return nil
 }
 
@@ -60,9 +62,11 @@ func ReadFile(name string, maxBytes int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if e := CheckEncoding(text); e != nil {
 		return nil, e
 	}
+
 	return text, nil
 }
 
@@ -91,7 +95,9 @@ func open(name string, read func(*os.File) ([]byte, error)) ([]byte, error) {
 	if err != nil {
 		return nil, cause(err)
 	}
+
 	defer func() { _ = f.Close() }() // it was only read
+
 	text, err := read(f)
 	return text, cause(err)
 }
@@ -102,6 +108,7 @@ func cause(err error) error {
 	if errors.As(err, &path) {
 		return path.Err
 	}
+
 	return err
 }
 
@@ -112,10 +119,12 @@ func readAll(r io.Reader, maxBytes int64) ([]byte, error) {
 			return nil, fmt.Errorf("file too large: %d bytes, and the limit is %d", info.Size(), maxBytes)
 		}
 	}
+
 	data, err := io.ReadAll(io.LimitReader(r, maxBytes+1))
 	if err == nil && int64(len(data)) > maxBytes {
 		return nil, fmt.Errorf("file too large: the limit is %d bytes", maxBytes)
 	}
+
 	return data, err
 }
 
@@ -128,10 +137,12 @@ func decode(data []byte) []byte {
 			data = text
 		}
 	}
+
 	data = bytes.TrimPrefix(data, []byte("\uFEFF"))
 	if utf8.Valid(data) {
 		data = bytes.TrimSuffix(data, []byte{ctrlZ})
 	}
+
 	return data
 }
 
@@ -144,6 +155,7 @@ func utf16Order(data []byte) (order unicode.Endianness, ok bool) {
 	if len(data) < 2 {
 		return unicode.BigEndian, false
 	}
+
 	zero := func(i int) bool { return data[i] == 0 }
 	switch {
 	case data[0] == 0xFE && data[1] == 0xFF:
@@ -157,6 +169,7 @@ func utf16Order(data []byte) (order unicode.Endianness, ok bool) {
 	case !zero(0) && zero(1) && !zero(2) && zero(3):
 		return unicode.LittleEndian, true
 	}
+
 	return unicode.BigEndian, false
 }
 

@@ -53,6 +53,7 @@ func read(file string) (map[string]*user, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
+
 	users := make(map[string]*user)
 	wrong := &config.Errors{File: file}
 	for i, line := range bytes.Split(text, []byte("\n")) {
@@ -60,22 +61,27 @@ func read(file string) (map[string]*user, error) {
 		if words == "" || words[0] == '#' {
 			continue
 		}
+
 		u, err := parse(words)
 		if err == nil && users[u.name] != nil {
 			err = fmt.Errorf("duplicate user %s; remove one of the lines", u.name)
 		}
+
 		if err != nil {
 			wrong.List = append(wrong.List, config.Error{Line: i + 1, Column: 1, Message: err.Error()})
 			continue
 		}
+
 		users[u.name] = u
 	}
+
 	switch {
 	case len(wrong.List) > 0:
 		return nil, wrong
 	case len(users) == 0:
 		return nil, fmt.Errorf("%s has no users; add one with: lockkeeper serve user NAME >> %s", file, file)
 	}
+
 	return users, nil
 }
 
@@ -85,23 +91,29 @@ func parse(line string) (*user, error) {
 	if name, secret, ok := strings.Cut(words[0], ":"); ok && secret != "" {
 		words = append([]string{name, secret}, words[1:]...)
 	}
+
 	name := words[0]
 	if !validName.MatchString(name) {
 		return nil, errors.New("invalid user name: use only letters, digits and ._@+-, up to 100 characters")
 	}
+
 	if len(words) > 1 && isUnsupportedHash(words[1]) {
 		return nil, fmt.Errorf("unsupported password hash for %s: must be a bcrypt hash; generate a new entry with htpasswd -nB %s or lockkeeper serve user %s", name, name, name)
 	}
+
 	if htdigestLine.MatchString(line) {
 		return nil, fmt.Errorf("the entry for %s is in htdigest format, but only bcrypt is supported; generate a new entry with htpasswd -nB %s "+
 			"(if the entry holds a token, replace its first colon with a space instead)", name, name)
 	}
+
 	if len(words) == 2 && isSecret(words[1]) {
 		return nil, fmt.Errorf("missing role for %s; append a space and %s or %s to the line", name, look, act)
 	}
+
 	if len(words) != 3 || words[2] != look && words[2] != act {
 		return nil, fmt.Errorf("expected a name, a hash or token, and a role (%s or %s); generate an entry with: lockkeeper serve user %s", look, act, name)
 	}
+
 	u := &user{name: name, secret: words[1], mayAct: words[2] == act}
 	cost, err := bcrypt.Cost([]byte(u.secret))
 	u.hashed = err == nil
@@ -111,6 +123,7 @@ func parse(line string) (*user, error) {
 	case !u.hashed && !isSecret(u.secret):
 		return nil, fmt.Errorf("the second field for %s must be a bcrypt hash or a token of at least %d characters; generate an entry with: lockkeeper serve user %s", name, minToken, name)
 	}
+
 	return u, nil
 }
 
@@ -155,9 +168,11 @@ func resemblesDigest(token string) string {
 	if err != nil {
 		digest, err = base64.RawStdEncoding.DecodeString(strings.TrimRight(token, "="))
 	}
+
 	if err != nil {
 		return ""
 	}
+
 	return digestsBySize[len(digest)]
 }
 
@@ -166,6 +181,7 @@ func NewLine(name string, mayAct, token bool) (line, secret string, err error) {
 	if !validName.MatchString(name) {
 		return "", "", fmt.Errorf("invalid user name %q: use only letters, digits and ._@+-, up to 100 characters", name)
 	}
+
 	secret = rand.Text()
 	stored := secret
 	if !token {
@@ -173,11 +189,14 @@ func NewLine(name string, mayAct, token bool) (line, secret string, err error) {
 		if err != nil {
 			return "", "", err
 		}
+
 		stored = string(hash)
 	}
+
 	right := look
 	if mayAct {
 		right = act
 	}
+
 	return strings.Join([]string{name, stored, right}, " "), secret, nil
 }

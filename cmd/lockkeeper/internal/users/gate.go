@@ -58,6 +58,7 @@ func versionOf(file string) fileVersion {
 	if err != nil {
 		return fileVersion{}
 	}
+
 	return fileVersion{info.ModTime(), info.Size()}
 }
 
@@ -67,8 +68,10 @@ func (g *Gate) Open() error {
 	if g.File == "" {
 		return nil
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	return g.readLocked()
 }
 
@@ -79,6 +82,7 @@ func (g *Gate) readLocked() error {
 	if err != nil {
 		return err
 	}
+
 	g.users, g.logins = users, make(map[string][sha256.Size]byte)
 	for _, name := range slices.Sorted(maps.Keys(users)) {
 		if digest := resemblesDigest(users[name].secret); digest != "" {
@@ -86,6 +90,7 @@ func (g *Gate) readLocked() error {
 				"if it is a password hash, replace the line with one from: lockkeeper serve user NAME", "user", name, "resembles", digest)
 		}
 	}
+
 	return nil
 }
 
@@ -93,6 +98,7 @@ func (g *Gate) readLocked() error {
 func (g *Gate) find(name string) *user {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.File != "" && time.Since(g.checked) > time.Second {
 		g.checked = time.Now()
 		if versionOf(g.File) != g.version {
@@ -103,6 +109,7 @@ func (g *Gate) find(name string) *user {
 			}
 		}
 	}
+
 	return g.users[name]
 }
 
@@ -114,6 +121,7 @@ func (g *Gate) Authenticate(next http.Handler) http.Handler {
 			next.ServeHTTP(w, web.WithUser(r, name, u != nil && u.mayAct))
 			return
 		}
+
 		u, wait := g.login(r)
 		switch {
 		case u != nil:
@@ -137,12 +145,14 @@ func (g *Gate) proxyUser(r *http.Request) string {
 	if g.Header == "" || len(values) != 1 || len(values[0]) > maxName {
 		return ""
 	}
+
 	from := address(r)
 	for _, proxy := range g.Proxies {
 		if proxy.Contains(from) {
 			return text.Line(values[0])
 		}
 	}
+
 	return ""
 }
 
@@ -164,21 +174,26 @@ func (g *Gate) login(r *http.Request) (u *user, wait time.Duration) {
 		if kind, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(kind, "Bearer") {
 			return g.byToken(token), 0 // a token can't be guessed, so a wrong one needs no wait
 		}
+
 		return nil, 0
 	}
+
 	if g.isKnown(u, password) {
 		return u, 0
 	}
+
 	select {
 	case g.hashing <- struct{}{}:
 		defer func() { <-g.hashing }()
 	case <-r.Context().Done():
 		return nil, 0
 	}
+
 	client := address(r).String() + " " + name
 	if wait := g.blocked(client); wait > 0 {
 		return nil, wait
 	}
+
 	u = g.check(u, password)
 	g.record(client, u != nil)
 	return u, 0
@@ -188,11 +203,13 @@ func (g *Gate) login(r *http.Request) (u *user, wait time.Duration) {
 func (g *Gate) byToken(token string) (found *user) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	for _, u := range g.users {
 		if !u.hashed && isSame(u.secret, token) {
 			found = u
 		}
 	}
+
 	return found
 }
 
@@ -206,9 +223,11 @@ func (g *Gate) isKnown(u *user, password string) bool {
 	if u == nil {
 		return false
 	}
+
 	sum := sha256.Sum256([]byte(u.secret + password))
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	known, ok := g.logins[u.name]
 	return ok && subtle.ConstantTimeCompare(known[:], sum[:]) == 1
 }
@@ -231,8 +250,10 @@ func (g *Gate) check(u *user, password string) *user {
 	case u.hashed && !g.isKnown(u, password) && bcrypt.CompareHashAndPassword([]byte(u.secret), []byte(password)) != nil:
 		return nil
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.logins[u.name] = sha256.Sum256([]byte(u.secret + password))
 	return u
 }
@@ -247,9 +268,11 @@ const (
 func (g *Gate) blocked(client string) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if f := g.failures[client]; f != nil {
 		return time.Until(f.until)
 	}
+
 	return 0
 }
 
@@ -258,10 +281,12 @@ func (g *Gate) blocked(client string) time.Duration {
 func (g *Gate) record(client string, right bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if right {
 		delete(g.failures, client)
 		return
 	}
+
 	f := g.failures[client]
 	if f == nil {
 		for old, f := range g.failures {
@@ -269,9 +294,11 @@ func (g *Gate) record(client string, right bool) {
 				delete(g.failures, old)
 			}
 		}
+
 		f = &failure{}
 		g.failures[client] = f
 	}
+
 	if f.times++; f.times >= freeTries {
 		f.until = time.Now().Add(min(maxBlock, time.Second<<min(f.times-freeTries, 10)))
 	}
