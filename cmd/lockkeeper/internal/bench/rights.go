@@ -17,11 +17,11 @@ func (b *bench) missingRights(ctx context.Context, conn lockkeeper.Conn) ([]stri
 	use.Commands = slices.DeleteFunc(use.Commands, func(command string) bool { return command == "scan" }) // the benchmark lists no locks
 	lack, err := rights.Missing(ctx, conn, use, b.name("rights"))
 	switch {
-	case err != nil && len(lack.Rights) > 0:
-		return nil, &RightsError{Missing: lack.Rights, Err: err}
-	case err == nil && slices.Contains(lack.Gone, "+del"):
+	case err != nil && len(lack.Denied) > 0:
+		return nil, &RightsError{Missing: lack.Denied, Err: err}
+	case err == nil && slices.Contains(lack.Unsupported, "+del"):
 		return nil, errors.New("the server does not provide DEL, which the benchmark needs to delete its keys")
 	}
 
-	return lack.Rights, err
+	return lack.Denied, err
 }

@@ -44,7 +44,7 @@ type App struct {
 	logLevel  string
 	LogFormat string
 
-	Logs  *Outlet          // standard error, for writers that must not wait for its reader
+	Logs  *AsyncWriter     // standard error, for writers that must not wait for its reader
 	Log   *slog.Logger     // from setUp on
 	Clock func() time.Time // the wall clock, by which jobs are due
 }
@@ -52,7 +52,7 @@ type App struct {
 // NewApp makes a run of the program. environ has entries of the form NAME=VALUE.
 func NewApp(stdin io.Reader, stdout, stderr io.Writer, environ []string) *App {
 	a := &App{Stdin: stdin, Stdout: stdout, Stderr: stderr, Env: make(map[string]string), Clock: time.Now}
-	a.Logs = a.NewOutlet(stderr)
+	a.Logs = a.NewAsyncWriter(stderr)
 	for _, line := range environ {
 		if name, value, ok := strings.Cut(line, "="); ok {
 			if strings.HasPrefix(name, "LOCKKEEPER_") { // a secret store may add a line break

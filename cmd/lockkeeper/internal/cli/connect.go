@@ -274,10 +274,10 @@ func (s *Server) Info(ctx context.Context, sections ...string) ([]string, error)
 	return texts, nil
 }
 
-// IsPart reports whether the URL names a single node of a cluster, which has only a part of the keys. It
+// IsClusterNode reports whether the URL names a single node of a cluster, which has only a part of the keys. It
 // runs a script on three keys, each in another third of the slots, because that needs no right to ask for
 // the cluster's state.
-func (s *Server) IsPart(ctx context.Context, prefix string) bool {
+func (s *Server) IsClusterNode(ctx context.Context, prefix string) bool {
 	if s.topology != OneServer {
 		return false
 	}
@@ -292,12 +292,12 @@ func (s *Server) IsPart(ctx context.Context, prefix string) bool {
 	return false
 }
 
-// WarnOfPart logs a warning if the URL names a single node of a cluster.
-func (s *Server) WarnOfPart(ctx context.Context, a *App) {
+// WarnIfClusterNode logs a warning if the URL names a single node of a cluster.
+func (s *Server) WarnIfClusterNode(ctx context.Context, a *App) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // Redis may be away
 	defer cancel()
 
-	if s.IsPart(ctx, a.Prefix) {
+	if s.IsClusterNode(ctx, a.Prefix) {
 		a.Log.Warn("this server is a Redis Cluster node and holds only some of the keys: use --redis redis-cluster://" + s.Address)
 	}
 }

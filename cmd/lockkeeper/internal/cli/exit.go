@@ -59,8 +59,8 @@ func IsUnavailable(err error) bool { return errors.As(err, new(unavailableError)
 // A timeoutError means that the time of --timeout has passed.
 type timeoutError struct{ error }
 
-// TooLate marks an error as a timeout of --timeout.
-func TooLate(err error) error { return timeoutError{err} }
+// Timeout marks an error as a timeout of --timeout.
+func Timeout(err error) error { return timeoutError{err} }
 
 // A codedError ends the program with its own exit code.
 type codedError struct {

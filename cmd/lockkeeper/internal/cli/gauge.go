@@ -16,9 +16,9 @@ const (
 	barWidth = 16
 )
 
-// A Gauge shows the progress of long work: a bar on a terminal, elsewhere a line every few seconds. A
+// A ProgressBar shows the progress of long work: a bar on a terminal, elsewhere a line every few seconds. A
 // quiet one shows nothing. Only one goroutine may use it.
-type Gauge struct {
+type ProgressBar struct {
 	screen *Screen // nil is quiet
 	what   string
 	unit   string // the unit of the count
@@ -27,9 +27,9 @@ type Gauge struct {
 	now    func() time.Time
 }
 
-// NewGauge returns a gauge on standard error. what names the work.
-func (a *App) NewGauge(what, unit string, quiet bool) *Gauge {
-	g := &Gauge{what: what, unit: unit, began: time.Now(), now: time.Now}
+// NewProgressBar returns a gauge on standard error. what names the work.
+func (a *App) NewProgressBar(what, unit string, quiet bool) *ProgressBar {
+	g := &ProgressBar{what: what, unit: unit, began: time.Now(), now: time.Now}
 	if !quiet {
 		g.screen = a.NewScreen(a.Stderr)
 	}
@@ -40,7 +40,7 @@ func (a *App) NewGauge(what, unit string, quiet bool) *Gauge {
 
 // Report updates the count, and the share of the whole that is done. A negative share is unknown. note
 // may be "".
-func (g *Gauge) Report(done int, share float64, note string) {
+func (g *ProgressBar) Report(done int, share float64, note string) {
 	if g.screen == nil {
 		return
 	}
@@ -65,7 +65,7 @@ func (g *Gauge) Report(done int, share float64, note string) {
 	_, _ = io.WriteString(g.screen.Out, line+"\n") // the work goes on without a progress line
 }
 
-func (g *Gauge) line(done int, share float64, note string, took time.Duration) string {
+func (g *ProgressBar) line(done int, share float64, note string, took time.Duration) string {
 	parts := []string{g.what}
 	if share >= 0 {
 		share = min(share, 1)
@@ -94,7 +94,7 @@ func (g *Gauge) line(done int, share float64, note string, took time.Duration) s
 }
 
 // End removes the bar. The caller prints the result.
-func (g *Gauge) End() {
+func (g *ProgressBar) End() {
 	if g.screen != nil && g.screen.Live {
 		g.screen.erase()
 	}

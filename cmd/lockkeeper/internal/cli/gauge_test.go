@@ -10,10 +10,10 @@ import (
 )
 
 // newTestGauge returns a gauge whose clock moves only by pass.
-func newTestGauge(live bool) (g *Gauge, out *strings.Builder, pass func(time.Duration)) {
+func newTestGauge(live bool) (g *ProgressBar, out *strings.Builder, pass func(time.Duration)) {
 	out = &strings.Builder{}
 	now := time.Unix(1000, 0)
-	g = &Gauge{
+	g = &ProgressBar{
 		screen: &Screen{Out: out, Live: live, Size: func() (int, int) { return 60, 3 }},
 		what:   "resync", unit: "keys", began: now, shown: now,
 		now: func() time.Time { return now },
@@ -46,7 +46,7 @@ func TestGaugeElsewhere(t *testing.T) {
 	g.End()
 	want := "resync   25%  5,000 keys  1,000/s  15s left  player\nresync   50%  10,000 keys  1,000/s  10s left  player\n"
 	assert.Equal(t, out.String(), want)
-	quiet := &Gauge{now: time.Now}
+	quiet := &ProgressBar{now: time.Now}
 	quiet.Report(1, 1, "")
 	quiet.End()
 }

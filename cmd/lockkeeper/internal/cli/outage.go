@@ -62,8 +62,8 @@ func (c *WatchedConn) Command(ctx context.Context, name, key string, args ...str
 	return reply, c.heard(sent, c.refused(err))
 }
 
-// Does sets the text for the log that says how the program reacts to an outage.
-func (c *WatchedConn) Does(what string) {
+// SetOutageAction sets the text for the log that says how the program reacts to an outage.
+func (c *WatchedConn) SetOutageAction(what string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

@@ -20,10 +20,10 @@ const (
 	outletRest = time.Second
 )
 
-// An Outlet passes its input on in a goroutine of its own: a goroutine that logs may hold locks, and must
+// An AsyncWriter passes its input on in a goroutine of its own: a goroutine that logs may hold locks, and must
 // not wait for a terminal that Ctrl-S has stopped, or for a pipe that no process reads. Pieces that do
 // not fit are dropped, and counted. Each Write is one piece.
-type Outlet struct {
+type AsyncWriter struct {
 	w    io.Writer
 	tell func(dropped int64) // called when the reader has caught up
 
@@ -40,8 +40,8 @@ type piece struct {
 	ofCommand bool
 }
 
-func newOutlet(w io.Writer, tell func(dropped int64)) *Outlet {
-	return &Outlet{
+func newOutlet(w io.Writer, tell func(dropped int64)) *AsyncWriter {
+	return &AsyncWriter{
 		w:       w,
 		tell:    tell,
 		pieces:  make(chan piece, outletMost),
@@ -51,19 +51,19 @@ func newOutlet(w io.Writer, tell func(dropped int64)) *Outlet {
 	}
 }
 
-// NewOutlet makes an outlet whose losses are logged.
-func (a *App) NewOutlet(w io.Writer) *Outlet {
+// NewAsyncWriter makes an outlet whose losses are logged.
+func (a *App) NewAsyncWriter(w io.Writer) *AsyncWriter {
 	return newOutlet(w, func(lines int64) { a.Log.Warn("output was dropped because its reader was too slow", "lines", lines) })
 }
 
 // Write never waits, and never fails.
-func (o *Outlet) Write(b []byte) (int, error) {
+func (o *AsyncWriter) Write(b []byte) (int, error) {
 	o.add(piece{text: b})
 	return len(b), nil
 }
 
 // add queues a piece, and reports whether there was room.
-func (o *Outlet) add(p piece) bool {
+func (o *AsyncWriter) add(p piece) bool {
 	o.start.Do(func() { go o.pass() })
 	p.text = bytes.Clone(p.text)
 	select {
@@ -76,7 +76,7 @@ func (o *Outlet) add(p piece) bool {
 }
 
 // pass passes pieces on until the outlet is closed and empty.
-func (o *Outlet) pass() {
+func (o *AsyncWriter) pass() {
 	defer close(o.done)
 
 	for {
@@ -91,7 +91,7 @@ func (o *Outlet) pass() {
 	}
 }
 
-func (o *Outlet) show(p piece) {
+func (o *AsyncWriter) show(p piece) {
 	_, _ = o.w.Write(p.text) // like a log, the output may fail
 	if p.ofCommand {
 		<-o.room
@@ -108,7 +108,7 @@ func (o *Outlet) show(p piece) {
 
 // Close waits for a short time until everything is passed on. If the reader is stuck, the goroutine ends
 // with the process.
-func (o *Outlet) Close() {
+func (o *AsyncWriter) Close() {
 	close(o.closing)
 	o.start.Do(func() { close(o.done) }) // nothing was written
 	select {
@@ -120,7 +120,7 @@ func (o *Outlet) Close() {
 // A patient writer is one stream of a command. A slow reader holds the command up, as a pipe would, but
 // only for a limited time: the command has a lock.
 type patient struct {
-	*Outlet
+	*AsyncWriter
 	left time.Duration
 }
 
@@ -134,11 +134,11 @@ func (p *patient) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Patient returns a writer for one stream of a command.
-func (o *Outlet) Patient() io.Writer { return &patient{o, outletPatience} }
+// CommandWriter returns a writer for one stream of a command.
+func (o *AsyncWriter) CommandWriter() io.Writer { return &patient{o, outletPatience} }
 
 // IsTerminal reports whether the output is a terminal.
-func (o *Outlet) IsTerminal() bool { return isTerminal(o.w) }
+func (o *AsyncWriter) IsTerminal() bool { return isTerminal(o.w) }
 
 // hasRoom takes room for a piece. It waits for it while there is patience left.
 func (p *patient) hasRoom() bool {

@@ -49,8 +49,8 @@ func (r *Retrier) Do(ctx context.Context, read func() error) error {
 	}
 }
 
-// Trouble returns the error of the outage during which the context of Do has ended, or nil.
-func (r *Retrier) Trouble() error { return r.trouble }
+// OutageErr returns the error of the outage during which the context of Do has ended, or nil.
+func (r *Retrier) OutageErr() error { return r.trouble }
 
 // HasSeenOutage reports whether Redis was away, and so may have lost data.
 func (r *Retrier) HasSeenOutage() bool { return !r.back.IsZero() }

@@ -76,8 +76,8 @@ func (s *Server) primaryAddress() string {
 	return address
 }
 
-// WrongURL returns the mistake in a URL with several hosts, or nil if the hosts show none.
-func (s *Server) WrongURL() error {
+// CheckURL returns the mistake in a URL with several hosts, or nil if the hosts show none.
+func (s *Server) CheckURL() error {
 	if s.topology == OneServer {
 		return nil
 	}

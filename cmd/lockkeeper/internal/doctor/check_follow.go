@@ -15,8 +15,8 @@ import (
 
 // Follow says how a worker would hear of changes.
 type Follow struct {
-	Sources []flush.Source // of the mappings with follow; nil without any
-	Use     rights.Use     // of both methods
+	Sources []flush.Source      // of the mappings with follow; nil without any
+	Use     rights.Requirements // of both methods
 
 	// The results of flush.TryFollow.
 	State flush.FollowState

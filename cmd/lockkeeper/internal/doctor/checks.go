@@ -69,7 +69,7 @@ func (f *Facts) setting(name string) (int64, bool) {
 }
 
 // forServer leaves out the rights that the server does not know.
-func (f *Facts) forServer(use rights.Use) rights.Use {
+func (f *Facts) forServer(use rights.Requirements) rights.Requirements {
 	if f.NoChannelRights {
 		use.Channels = nil
 	}

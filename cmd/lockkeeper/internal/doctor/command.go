@@ -114,7 +114,7 @@ func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, conn lockkee
 	if first := facts[0]; !first.Info.isSentinel() && first.canDelete() {
 		mayHaveReplicas := len(first.Replicas) > 0 || !first.Info.tellsReplicas()
 		trials = tryLocks(ctx, conn, a.LockConfig(s.Conn, lockkeeper.Config{TTL: f.ttl}), mayHaveReplicas)
-		first.HasAllKeys = trials.Lock.hasWorked() && !s.IsPart(ctx, a.Prefix)
+		first.HasAllKeys = trials.Lock.hasWorked() && !s.IsClusterNode(ctx, a.Prefix)
 	}
 
 	if j != nil {
@@ -184,7 +184,7 @@ func doctorFile(a *cli.App, c *cobra.Command, f *doctorFlags) (*flushfile.Defini
 }
 
 // use returns the rights that the user of Redis needs.
-func use(a *cli.App, s *cli.Server, j *flushfile.Definition, schedule bool) rights.Use {
+func use(a *cli.App, s *cli.Server, j *flushfile.Definition, schedule bool) rights.Requirements {
 	use := rights.Locks(a.Prefix)
 	if s.Options().DB != 0 {
 		use.Commands = append(use.Commands, "select")
@@ -195,7 +195,7 @@ func use(a *cli.App, s *cli.Server, j *flushfile.Definition, schedule bool) righ
 	}
 
 	if j != nil {
-		use = use.And(rights.Worker(dataKeys(j.Mappings)...)).And(rights.Use{Commands: flush.FurtherCommands(j.Mappings)})
+		use = use.And(rights.Worker(dataKeys(j.Mappings)...)).And(rights.Requirements{Commands: flush.FurtherCommands(j.Mappings)})
 		if len(j.NamesWithTake("")) > 0 && s.Topology() == cli.Cluster {
 			use = use.And(rights.TakeOnCluster(a.Prefix))
 		}

@@ -17,11 +17,11 @@ type Facts struct {
 	Address string // as the report shows it; of a cluster, several
 	Server  string // the address of this server
 	At      time.Time
-	TTL     time.Duration // of the locks
-	Flush   bool          // the server has the changes of a flush
-	Takes   bool          // the flush has mappings with take
-	Use     rights.Use    // the rights that the Redis user needs
-	User    string        // of Redis
+	TTL     time.Duration       // of the locks
+	Flush   bool                // the server has the changes of a flush
+	Takes   bool                // the flush has mappings with take
+	Use     rights.Requirements // the rights that the Redis user needs
+	User    string              // of Redis
 	Follow  Follow
 	Trials  Trials
 	Unseen  []string // see flushstate.Server.Unseen

@@ -32,7 +32,7 @@ type Patient struct {
 	Address  string        // as the report shows it
 	Prefix   string        // of Lockkeeper's keys
 	TTL      time.Duration // of the locks
-	Use      rights.Use
+	Use      rights.Requirements
 	Flush    bool
 	Takes    bool // the flush has mappings with take
 	Locks    cli.LockFlags
@@ -249,7 +249,7 @@ func (p *Patient) slowest(ctx context.Context, f *Facts) error {
 func (p *Patient) rights(ctx context.Context, f *Facts) error {
 	lack, err := rights.Missing(ctx, p.Conn, p.Use, trialName())
 	var reply *lockkeeper.ReplyError
-	f.Rights = Rights{Known: err == nil || errors.As(err, &reply) && !reply.Transient(), Missing: lack.Rights, Gone: lack.Gone, Refusal: err}
+	f.Rights = Rights{Known: err == nil || errors.As(err, &reply) && !reply.Transient(), Missing: lack.Denied, Gone: lack.Unsupported, Refusal: err}
 	return err
 }
 
@@ -312,13 +312,13 @@ func (p *Patient) replicas(ctx context.Context, f *Facts) error {
 func lookAtAll(ctx context.Context, s *cli.Server, p Patient) ([]*Facts, error) {
 	p.Address, p.Topology = s.Address, s.Topology()
 	if p.Topology == cli.Sentinel || p.Locks.Replicas > 0 {
-		p.Use = p.Use.And(rights.Use{Commands: []string{"wait"}})
+		p.Use = p.Use.And(rights.Requirements{Commands: []string{"wait"}})
 	}
 
 	asking, cancel := context.WithTimeout(ctx, askMost)
 	defer cancel()
 
-	if _, err := p.findScriptKeys(asking, s.Conn); isHopeless(err) || (err != nil && s.WrongURL() != nil) {
+	if _, err := p.findScriptKeys(asking, s.Conn); isHopeless(err) || (err != nil && s.CheckURL() != nil) {
 		return nil, err
 	}
 

@@ -177,7 +177,7 @@ func (c *console) stepDown(ctx context.Context, wait bool, timeout time.Duration
 	case ctx.Err() != nil:
 		return fmt.Errorf("interrupted: %s was asked to step down and may still do so", asked.Who)
 	case err != nil && cli.TimedOut(waiting):
-		return cli.TooLate(fmt.Errorf("%s did not step down within %s, but may still do so; see %s", asked.Who, timeout, c.Command("status")))
+		return cli.Timeout(fmt.Errorf("%s did not step down within %s, but may still do so; see %s", asked.Who, timeout, c.Command("status")))
 	}
 
 	return c.say(done, err)

@@ -51,7 +51,7 @@ type drainer struct {
 	*console
 	earlier *flush.Drain
 	left    flush.Undrained // as of the last look after the scans
-	bar     *cli.Gauge
+	bar     *cli.ProgressBar
 	most    int        // keys and entries that waited at the most
 	last    *jobStatus // nil before the first look
 	active  time.Time  // when a process was last seen to be active
@@ -71,7 +71,7 @@ func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 		unit = "entries"
 	}
 
-	d := &drainer{console: c, bar: c.NewGauge("drain "+c.Job, unit, false), active: time.Now()}
+	d := &drainer{console: c, bar: c.NewProgressBar("drain "+c.Job, unit, false), active: time.Now()}
 	waiting, cancel := ctx, context.CancelFunc(func() {})
 	if timeout > 0 {
 		waiting, cancel = context.WithTimeout(ctx, timeout)
@@ -90,7 +90,7 @@ func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 	case ctx.Err() != nil:
 		return fmt.Errorf("interrupted: %s", left)
 	case err != nil && cli.TimedOut(waiting):
-		return cli.TooLate(fmt.Errorf("not drained within %s: %s; see %s", timeout, left, c.Command("status")))
+		return cli.Timeout(fmt.Errorf("not drained within %s: %s; see %s", timeout, left, c.Command("status")))
 	case err != nil:
 		return err
 	}

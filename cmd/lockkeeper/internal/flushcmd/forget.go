@@ -75,7 +75,7 @@ func forget(ctx context.Context, k *cli.Console, job string, yes bool) error {
 		return cli.Usagef("flush job %s not found in Redis; to list all jobs, run %s", cli.QuoteArg(job), k.CommandLine("status"))
 	}
 
-	if k.Server.IsPart(ctx, k.Prefix) {
+	if k.Server.IsClusterNode(ctx, k.Prefix) {
 		return cli.Usagef("%s is one node of a Redis Cluster, and the others may have unwritten entries; use a redis-cluster:// URL", k.Server.Address)
 	}
 

@@ -111,7 +111,7 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 	}
 	defer server.Close()
 
-	server.WarnOfPart(ctx, a)
+	server.WarnIfClusterNode(ctx, a)
 	f.Command = commandOfDraft(a, f, target)
 	table, mappings, err := flush.Draft(ctx, server.Conn, f.DraftOptions)
 	if errors.Is(err, lockkeeper.ErrUnavailable) {

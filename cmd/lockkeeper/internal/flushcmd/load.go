@@ -81,7 +81,7 @@ func (c *console) load(ctx context.Context, o flush.LoadOptions, asJSON bool) er
 		return c.explain(err)
 	}
 
-	bar := c.NewGauge("load", "rows", asJSON)
+	bar := c.NewProgressBar("load", "rows", asJSON)
 	o.Progress = progressOfTables(bar)
 	result, err := c.engine.Load(ctx, s.SQL, o)
 	bar.End()

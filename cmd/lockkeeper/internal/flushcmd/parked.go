@@ -361,7 +361,7 @@ func (c *console) confirmOverwrite(ctx context.Context, warning string, yes bool
 func (c *console) withProgress(
 	ctx context.Context, verb string, selection *operate.ParkedSelection, action func(context.Context) (string, error),
 ) (string, error) {
-	bar := c.NewGauge(verb+" "+c.Job, "keys", false)
+	bar := c.NewProgressBar(verb+" "+c.Job, "keys", false)
 	defer bar.End()
 
 	processed := 0

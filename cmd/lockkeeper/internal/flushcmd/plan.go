@@ -88,7 +88,7 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 		fmt.Fprintf(c.Stderr, "lockkeeper: %s\nlockkeeper: this plan covers only dirty keys; to compare all rows, run %s\n", c.explainLoss(ctx), c.Command("load --dry-run"))
 	}
 
-	bar := c.NewGauge("plan", "keys", asJSON)
+	bar := c.NewProgressBar("plan", "keys", asJSON)
 	o.Progress = func(p flush.Progress) { bar.Report(p.Done, p.Share, p.Table) }
 	p, err := c.engine.Plan(ctx, s.SQL, o)
 	bar.End()

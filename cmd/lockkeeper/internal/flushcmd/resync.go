@@ -54,7 +54,7 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 	engine, closeDatabase := c.engineForResync(ctx)
 	defer closeDatabase()
 
-	bar := c.NewGauge("resync", "keys", asJSON)
+	bar := c.NewProgressBar("resync", "keys", asJSON)
 	done, err := engine.Resync(ctx, table, func(p flush.Progress) { bar.Report(p.Done, p.Share, p.Table) })
 	bar.End()
 	if err != nil {

@@ -317,7 +317,7 @@ func (m *serverCheck) check(ctx context.Context) error {
 
 	texts, err := m.server.Info(ctx) // INFO needs no right to read the configuration
 	if err != nil {
-		if wrong := m.server.WrongURL(); wrong != nil {
+		if wrong := m.server.CheckURL(); wrong != nil {
 			return cli.Unavailable(wrong)
 		}
 

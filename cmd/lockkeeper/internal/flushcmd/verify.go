@@ -116,7 +116,7 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 		return fmt.Errorf("refusing to repair, because the rows may be the only copy: %w", c.explainLoss(ctx))
 	}
 
-	bar := c.NewGauge("verify", "compared", f.json)
+	bar := c.NewProgressBar("verify", "compared", f.json)
 	f.Progress = progressOfTables(bar)
 	found, err := c.engine.Verify(ctx, s.SQL, f.VerifyOptions)
 	bar.End()
@@ -204,7 +204,7 @@ func differenceLine(d flush.Difference) string {
 }
 
 // progressOfTables returns a function that shows the sum of the progress of all tables.
-func progressOfTables(bar *cli.Gauge) func(flush.Progress) {
+func progressOfTables(bar *cli.ProgressBar) func(flush.Progress) {
 	sum, done := 0, make(map[string]int) // each table counts for itself
 	return func(p flush.Progress) {
 		sum += p.Done - done[p.Table]

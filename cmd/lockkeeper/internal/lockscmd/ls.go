@@ -94,7 +94,7 @@ func (c *console) list(ctx context.Context, match, order string, asJSON, inOrder
 			c.CommandLine("ls", "--"+foreignFlag))
 	}
 
-	c.Server.WarnOfPart(ctx, c.App)
+	c.Server.WarnIfClusterNode(ctx, c.App)
 	return nil
 }
 

@@ -30,15 +30,15 @@ var luaFiles embed.FS
 
 var tryCommandsScript = script.Text(luaFiles, "try_commands")
 
-// A Lack has the rights and commands that a use needs and does not have, each as a word of ACL SETUSER.
-type Lack struct {
-	Rights []string // the user does not have them
-	Gone   []string // commands that the server does not have, because they are disabled or renamed
+// A Result has the rights and commands that a use needs and does not have, each as a word of ACL SETUSER.
+type Result struct {
+	Denied      []string // the user does not have them
+	Unsupported []string // commands that the server does not have, because they are disabled or renamed
 }
 
 // Missing returns the rights and commands that a use lacks. No program may use the name: it is part of the keys
 // and the channel for the trials. If there is an error, the lack may be incomplete.
-func Missing(ctx context.Context, conn lockkeeper.Conn, use Use, name string) (Lack, error) {
+func Missing(ctx context.Context, conn lockkeeper.Conn, use Requirements, name string) (Result, error) {
 	t := &trial{conn: conn, use: use, name: name}
 	if _, err := conn.Eval(ctx, "return 1", []string{example(use.Keys[0], name)}, nil); err != nil && !script.DeniesKey(script.ErrorText(err)) {
 		if match := refusedCommand.FindStringSubmatch(err.Error()); match != nil { // not always eval: a new connection may begin with SELECT
@@ -50,7 +50,7 @@ func Missing(ctx context.Context, conn lockkeeper.Conn, use Use, name string) (L
 
 	keys, refusal, err := t.keys(ctx)
 	if err != nil {
-		return Lack{}, err
+		return Result{}, err
 	}
 
 	if len(keys) > 0 {
@@ -68,12 +68,12 @@ func Missing(ctx context.Context, conn lockkeeper.Conn, use Use, name string) (L
 // A trial is one search for missing rights and commands.
 type trial struct {
 	conn lockkeeper.Conn
-	use  Use
+	use  Requirements
 	name string
-	lack Lack
+	lack Result
 }
 
-func (t *trial) lacks(right string) { t.lack.Rights = addOnce(t.lack.Rights, right) }
+func (t *trial) lacks(right string) { t.lack.Denied = addOnce(t.lack.Denied, right) }
 
 // addOnce adds a right to a list, unless the list has it.
 func addOnce(list []string, right string) []string {
@@ -96,7 +96,7 @@ func (t *trial) noteError(command string, err error) {
 func (t *trial) noteMessage(command, text string) {
 	switch {
 	case script.LacksCommand(text):
-		t.lack.Gone = addOnce(t.lack.Gone, "+"+command)
+		t.lack.Unsupported = addOnce(t.lack.Unsupported, "+"+command)
 	case !script.Denied(text):
 	case strings.Contains(text, "channel"):
 		t.lacks("&" + t.use.Channels[0])
@@ -139,7 +139,7 @@ func (t *trial) commands(ctx context.Context, key string) error {
 		return err
 	}
 
-	if slices.Contains(t.lack.Rights, "+del") || slices.Contains(t.lack.Gone, "+del") {
+	if slices.Contains(t.lack.Denied, "+del") || slices.Contains(t.lack.Unsupported, "+del") {
 		return nil
 	}
 

@@ -10,21 +10,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A Use lists the commands, keys and channels of Redis that a part of Lockkeeper uses.
-type Use struct {
+// A Requirements lists the commands, keys and channels of Redis that a part of Lockkeeper uses.
+type Requirements struct {
 	Commands []string // in lower case, with a subcommand as pubsub|numsub
 	Keys     []string // patterns
 	Channels []string // patterns
 }
 
 // Locks returns the use of a lock client. prefix begins its keys, and can be "".
-func Locks(prefix string) Use {
+func Locks(prefix string) Requirements {
 	keys := []string{script.EscapeGlob(prefix) + "*"}
 	if prefix != "" && !strings.Contains(prefix, "{") { // a prefix with braces begins the other keys too
 		keys = append(keys, "{"+keys[0]) // such as {lockkeeper:orders}:lk-line
 	}
 
-	return Use{
+	return Requirements{
 		Commands: strings.Fields("eval evalsha time get set del exists pttl pexpire zadd zrem zrange zcard zrank " +
 			"hset hget hdel publish subscribe pubsub|numsub info scan"),
 		Keys:     keys,
@@ -33,8 +33,8 @@ func Locks(prefix string) Use {
 }
 
 // Worker returns what a flush worker uses in addition to Locks. keys are the patterns of its data keys.
-func Worker(keys ...string) Use {
-	return Use{
+func Worker(keys ...string) Requirements {
+	return Requirements{
 		Commands: strings.Fields("dbsize type zscore hmget hgetall hexists hlen hscan scard spop srem sismember smembers " +
 			"lrange llen xrange xrevrange xlen"),
 		Keys: keys,
@@ -43,8 +43,8 @@ func Worker(keys ...string) Use {
 
 // TakeOnCluster returns what mappings with take use on a cluster, in addition to Worker. They ask every slot, which
 // is slow if go-redis has to ask for COMMAND again each time.
-func TakeOnCluster(prefix string) Use {
-	use := Use{Commands: []string{"command"}}
+func TakeOnCluster(prefix string) Requirements {
+	use := Requirements{Commands: []string{"command"}}
 	if strings.ContainsAny(prefix, "{}") { // otherwise the keys of Locks cover these
 		use.Keys = []string{"*:lk-parcels", "*:lk-witness"}
 	}
@@ -53,7 +53,7 @@ func TakeOnCluster(prefix string) Use {
 }
 
 // ChangedOnCluster returns what mappings with changed use on a cluster, in addition to Worker.
-func ChangedOnCluster(prefix string) (use Use) {
+func ChangedOnCluster(prefix string) (use Requirements) {
 	if strings.ContainsAny(prefix, "{}") { // otherwise the keys of Locks cover these
 		use.Keys = []string{"*:lk-listed"}
 	}
@@ -63,8 +63,8 @@ func ChangedOnCluster(prefix string) (use Use) {
 
 // Follow returns what mappings with follow use in addition to Worker, for notifications and for tracking. writes are
 // the commands that write the types of their keys.
-func Follow(prefix string, onCluster bool, writes []string) Use {
-	use := Use{Commands: union([]string{"psubscribe", "client|id", "client|tracking"}, writes), Channels: []string{"*"}}
+func Follow(prefix string, onCluster bool, writes []string) Requirements {
+	use := Requirements{Commands: union([]string{"psubscribe", "client|id", "client|tracking"}, writes), Channels: []string{"*"}}
 	if onCluster && strings.ContainsAny(prefix, "{}") { // otherwise the keys of Locks cover these
 		use.Keys = []string{"*:lk-probe"}
 	}
@@ -73,13 +73,13 @@ func Follow(prefix string, onCluster bool, writes []string) Use {
 }
 
 // Schedule returns what a scheduler uses in addition to Locks.
-func Schedule() Use {
-	return Use{Commands: strings.Fields("hgetall hexists hincrby lpush ltrim lrange")}
+func Schedule() Requirements {
+	return Requirements{Commands: strings.Fields("hgetall hexists hincrby lpush ltrim lrange")}
 }
 
 // And returns a use with everything from both.
-func (u Use) And(other Use) Use {
-	return Use{
+func (u Requirements) And(other Requirements) Requirements {
+	return Requirements{
 		Commands: union(u.Commands, other.Commands),
 		Keys:     union(u.Keys, other.Keys),
 		Channels: union(u.Channels, other.Channels),
@@ -103,7 +103,7 @@ func union(a, b []string) []string {
 
 // Rule returns the command that makes a user with only these rights, and those to connect. It is for the prompt
 // of redis-cli. A use without channels is for Redis 6.0, which knows no rights to them.
-func (u Use) Rule(user string) string {
+func (u Requirements) Rule(user string) string {
 	words := append([]string{"on", ">PASSWORD", "resetkeys"}, patternRights("~", u.Keys)...)
 	if len(u.Channels) > 0 {
 		words = slices.Concat(words, []string{"resetchannels"}, patternRights("&", u.Channels))
@@ -113,11 +113,11 @@ func (u Use) Rule(user string) string {
 }
 
 // Rights returns the rights of the use, as words of ACL SETUSER.
-func (u Use) Rights() []string {
+func (u Requirements) Rights() []string {
 	return slices.Concat(patternRights("~", u.Keys), patternRights("&", u.Channels), u.commandRights())
 }
 
-func (u Use) commandRights() (words []string) {
+func (u Requirements) commandRights() (words []string) {
 	for _, command := range u.Commands {
 		words = append(words, "+"+command)
 	}

@@ -37,7 +37,7 @@ func TestDocumented(t *testing.T) {
 	want := documented(t, `(?m)^ACL SETUSER locks on >password (.*)$`)
 	got := rights.Locks("lockkeeper:").Rule("locks")
 	assert.Equal(t, got, "ACL SETUSER locks on >PASSWORD "+want, want)
-	commands := func(use rights.Use) string { return "+" + strings.Join(use.Commands, " +") }
+	commands := func(use rights.Requirements) string { return "+" + strings.Join(use.Commands, " +") }
 	want = documented(t, `(?m)^ACL SETUSER locks ~player:\* \+scan (.*)$`)
 	assert.Equal(t, commands(rights.Worker()), want)
 	want = documented(t, `(?m)^ACL SETUSER locks (\+.*)$`)
@@ -88,15 +88,15 @@ func TestEachRightIsMissed(t *testing.T) {
 }
 
 // find makes a user with some rights, and returns the missing ones.
-func find(t *testing.T, server *redistest.Server, use rights.Use, have []string) ([]string, error) {
+func find(t *testing.T, server *redistest.Server, use rights.Requirements, have []string) ([]string, error) {
 	t.Helper()
 	server.Do(t, "ACL", "DELUSER", "locks")
 	server.Do(t, append([]string{"ACL", "SETUSER", "locks", "on", ">pw"}, have...)...)
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "locks", Password: "pw", MaxRetries: -1})
 	defer rdb.Close()
 	lack, err := rights.Missing(t.Context(), goredisconn.New(rdb), use, "probe")
-	assert.LessOrEqual(t, len(lack.Gone), 0, lack.Gone)
-	return lack.Rights, err
+	assert.LessOrEqual(t, len(lack.Unsupported), 0, lack.Unsupported)
+	return lack.Denied, err
 }
 
 // TestUserNames: redis-cli can read any name of a user.
@@ -129,7 +129,7 @@ func TestDisabledCommands(t *testing.T) {
 		rdb := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1})
 		defer rdb.Close()
 		lack, err := rights.Missing(t.Context(), goredisconn.New(rdb), use, "probe")
-		if fmt.Sprint(lack.Gone) != tt.want || len(lack.Rights) > 0 || err != nil && tt.want != "[+eval]" {
+		if fmt.Sprint(lack.Unsupported) != tt.want || len(lack.Denied) > 0 || err != nil && tt.want != "[+eval]" {
 			t.Errorf("%q: %+v, %v", tt.disabled, lack, err)
 		}
 	}

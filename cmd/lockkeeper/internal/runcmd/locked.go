@@ -59,7 +59,7 @@ func (r *lockedRun) run(ctx context.Context) error {
 	r.queued = make(chan struct{}, 1)
 	conn := server.WatchOutages(r.log)
 	r.conn = conn
-	conn.Does(r.patience())
+	conn.SetOutageAction(r.patience())
 	own, err := metrics.Listen(ctx, r.log, r.metrics, conn, r.KeyPrefix())
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func (r *lockedRun) run(ctx context.Context) error {
 		return err
 	}
 
-	conn.Does("") // during an outage, renewals wait
+	conn.SetOutageAction("") // during an outage, renewals wait
 	return r.under(context.WithoutCancel(ctx), lease)
 }
 

@@ -28,9 +28,9 @@ const envScheduled = "LOCKKEEPER_SCHEDULED"
 // A crew runs the commands of a schedule.
 type crew struct {
 	*cli.App
-	schedule string          // its name
-	out      *cli.Outlet     // standard output
-	stopping <-chan struct{} // closed when this process must stop
+	schedule string           // its name
+	out      *cli.AsyncWriter // standard output
+	stopping <-chan struct{}  // closed when this process must stop
 
 	// finish is how long commands may go on after that, before they are told to end.
 	finish time.Duration

@@ -44,11 +44,11 @@ type jobStream struct {
 }
 
 // newStream makes a stream of a job. out has standard output.
-func newStream(a *cli.App, out *cli.Outlet, job, stream string, last *tail) *jobStream {
+func newStream(a *cli.App, out *cli.AsyncWriter, job, stream string, last *tail) *jobStream {
 	s := &jobStream{job: job, stream: stream, tail: last}
 	to := a.Logs
 	if a.LogFormat == "json" { // then standard error has nothing but JSON
-		s.json = slog.NewJSONHandler(to.Patient(), nil)
+		s.json = slog.NewJSONHandler(to.CommandWriter(), nil)
 		return s
 	}
 
@@ -56,7 +56,7 @@ func newStream(a *cli.App, out *cli.Outlet, job, stream string, last *tail) *job
 		to = out
 	}
 
-	s.to, s.onTerminal = to.Patient(), to.IsTerminal()
+	s.to, s.onTerminal = to.CommandWriter(), to.IsTerminal()
 	return s
 }
 

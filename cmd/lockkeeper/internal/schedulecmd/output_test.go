@@ -18,7 +18,7 @@ func TestJobOutput(t *testing.T) {
 	var out, logs bytes.Buffer
 	a := cli.NewApp(nil, &out, &logs, nil)
 	last := &tail{}
-	printed := a.NewOutlet(&out)
+	printed := a.NewAsyncWriter(&out)
 	s := newStream(a, printed, "j", stdout, last)
 	long := strings.Repeat("x", mostLine)
 	for _, piece := range []string{"on", "e\ntwo\r\n\n", "thr", "ee", "\n" + long, "\n", long + "yz\nend"} {

@@ -118,7 +118,7 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 		return err
 	}
 
-	out := a.NewOutlet(a.Stdout)
+	out := a.NewAsyncWriter(a.Stdout)
 	defer out.Close()
 
 	crew := &crew{

@@ -42,9 +42,9 @@ func (c *console) pollHistory(ctx context.Context, job string, most int) (runs [
 // tooLate returns the error for a wait whose time is over. During an outage the run may have ended all the same, so
 // the error says that in place of notEnded.
 func (c *console) tooLate(job string, timeout time.Duration, notEnded error) error {
-	if trouble := c.retrier.Trouble(); trouble != nil {
-		return cli.TooLate(fmt.Errorf("timed out after %s without learning whether the run of %s has ended: %s", timeout, job, trouble.Error()))
+	if trouble := c.retrier.OutageErr(); trouble != nil {
+		return cli.Timeout(fmt.Errorf("timed out after %s without learning whether the run of %s has ended: %s", timeout, job, trouble.Error()))
 	}
 
-	return cli.TooLate(notEnded)
+	return cli.Timeout(notEnded)
 }

@@ -23,7 +23,7 @@ type access struct {
 	proxies               []string
 	certFile, keyFile     string
 
-	gate *users.Gate // nil if there are no users: every client may look
+	gate *users.Authenticator // nil if there are no users: every client may look
 }
 
 const (
@@ -41,7 +41,7 @@ func (s *access) add(flags *pflag.FlagSet) {
 
 // open checks the flags and reads the files.
 func (s *access) open(log *slog.Logger, listen string) error {
-	gate := &users.Gate{File: s.usersFile, Header: s.userHeader, Log: log}
+	gate := &users.Authenticator{File: s.usersFile, Header: s.userHeader, Log: log}
 	if (s.userHeader == "") != (len(s.proxies) == 0) {
 		return cli.Usagef("--user-header and --trust-proxy must be used together, because any client other than the proxy could forge the header")
 	}

@@ -95,7 +95,7 @@ func (s *server) run(ctx context.Context) error {
 	}
 
 	listener, scheme := s.withTLS(listener)
-	redis.WarnOfPart(ctx, s.App)
+	redis.WarnIfClusterNode(ctx, s.App)
 	collector := monitor.NewCollector(locks)
 	collector.Commands = s.StandaloneCommands()
 	defer collector.Close()

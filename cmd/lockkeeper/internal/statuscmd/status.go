@@ -41,7 +41,7 @@ few replicas or is itself a replica.`,
 					return console.Server.Explain(ping.Err)
 				}
 
-				console.Server.WarnOfPart(c.Context(), a)
+				console.Server.WarnIfClusterNode(c.Context(), a)
 				o := collector.Overview(c.Context())
 				switch {
 				case c.Context().Err() != nil:

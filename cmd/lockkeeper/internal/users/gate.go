@@ -22,8 +22,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A Gate passes on only the requests of users.
-type Gate struct {
+// A Authenticator passes on only the requests of users.
+type Authenticator struct {
 	File string // path of the file with the users; "" if only a proxy lets users in
 	Log  *slog.Logger
 
@@ -63,7 +63,7 @@ func versionOf(file string) fileVersion {
 }
 
 // Open reads the file, if there is one.
-func (g *Gate) Open() error {
+func (g *Authenticator) Open() error {
 	g.failures, g.hashing = make(map[string]*failure), make(chan struct{}, 1)
 	if g.File == "" {
 		return nil
@@ -76,7 +76,7 @@ func (g *Gate) Open() error {
 }
 
 // readLocked replaces the users by those in the file. If it can't be used, they stay as they were.
-func (g *Gate) readLocked() error {
+func (g *Authenticator) readLocked() error {
 	g.version = versionOf(g.File)
 	users, err := read(g.File)
 	if err != nil {
@@ -95,7 +95,7 @@ func (g *Gate) readLocked() error {
 }
 
 // find returns the user with a name, or nil. At most once a second, it checks whether the file has changed.
-func (g *Gate) find(name string) *user {
+func (g *Authenticator) find(name string) *user {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -114,7 +114,7 @@ func (g *Gate) find(name string) *user {
 }
 
 // Authenticate passes on the requests of users, and refuses all others.
-func (g *Gate) Authenticate(next http.Handler) http.Handler {
+func (g *Authenticator) Authenticate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if name := g.proxyUser(r); name != "" {
 			u := g.find(name)
@@ -140,7 +140,7 @@ func (g *Gate) Authenticate(next http.Handler) http.Handler {
 }
 
 // proxyUser returns the name of the user that a proxy has let in, or "".
-func (g *Gate) proxyUser(r *http.Request) string {
+func (g *Authenticator) proxyUser(r *http.Request) string {
 	values := r.Header.Values(g.Header)
 	if g.Header == "" || len(values) != 1 || len(values[0]) > maxName {
 		return ""
@@ -167,7 +167,7 @@ func address(r *http.Request) netip.Addr {
 
 // login returns the user whose password or token a request has, or nil. After wrong passwords, wait is the time until
 // the next one is checked.
-func (g *Gate) login(r *http.Request) (u *user, wait time.Duration) {
+func (g *Authenticator) login(r *http.Request) (u *user, wait time.Duration) {
 	name, password, isBasic := r.BasicAuth()
 	u = g.find(name)
 	if !isBasic {
@@ -200,7 +200,7 @@ func (g *Gate) login(r *http.Request) (u *user, wait time.Duration) {
 }
 
 // byToken returns the user with a token, or nil. It compares all tokens, so that its time tells nothing about them.
-func (g *Gate) byToken(token string) (found *user) {
+func (g *Authenticator) byToken(token string) (found *user) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -219,7 +219,7 @@ func isSame(a, b string) bool {
 }
 
 // isKnown reports whether the user has logged in with this password before.
-func (g *Gate) isKnown(u *user, password string) bool {
+func (g *Authenticator) isKnown(u *user, password string) bool {
 	if u == nil {
 		return false
 	}
@@ -240,7 +240,7 @@ var dummyHash = sync.OnceValue(func() []byte {
 
 // check returns the user if the password is right, and nil if not. While it waited for its turn, another request may
 // have logged in with the same password.
-func (g *Gate) check(u *user, password string) *user {
+func (g *Authenticator) check(u *user, password string) *user {
 	switch {
 	case u == nil:
 		_ = bcrypt.CompareHashAndPassword(dummyHash(), []byte(password))
@@ -265,7 +265,7 @@ const (
 )
 
 // blocked returns how long a client has to wait until its next password is checked.
-func (g *Gate) blocked(client string) time.Duration {
+func (g *Authenticator) blocked(client string) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -278,7 +278,7 @@ func (g *Gate) blocked(client string) time.Duration {
 
 // record counts a wrong password, and forgets the wrong ones after a right one. After freeTries wrong passwords, the
 // client has to wait for a second, and each further one doubles that.
-func (g *Gate) record(client string, right bool) {
+func (g *Authenticator) record(client string, right bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 

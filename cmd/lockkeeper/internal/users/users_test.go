@@ -115,7 +115,7 @@ func TestTokenLikeADigest(t *testing.T) {
 		token: "", own: "", hashOf(t, "x"): "",
 	} {
 		var log bytes.Buffer
-		g := &Gate{File: filepath.Join(t.TempDir(), "users.txt"), Log: slog.New(slog.NewTextHandler(&log, nil))}
+		g := &Authenticator{File: filepath.Join(t.TempDir(), "users.txt"), Log: slog.New(slog.NewTextHandler(&log, nil))}
 		write(t, g.File, "bot "+secret+" look")
 		err := g.Open()
 		said := log.String()
@@ -145,11 +145,11 @@ func TestNewLine(t *testing.T) {
 
 // A gated is a gate with a page behind it.
 type gated struct {
-	*Gate
+	*Authenticator
 	t *testing.T
 }
 
-func newGated(t *testing.T, text string, g *Gate) gated {
+func newGated(t *testing.T, text string, g *Authenticator) gated {
 	t.Helper()
 	if text != "" {
 		g.File = filepath.Join(t.TempDir(), "users.txt")
@@ -180,9 +180,9 @@ func header(name string, values ...string) func(*http.Request) {
 
 func TestAuthenticate(t *testing.T) {
 	users := "ann " + hashOf(t, "right") + " act\nbot " + token + " look\n"
-	proxy := &Gate{Header: "X-Forwarded-User", Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}
+	proxy := &Authenticator{Header: "X-Forwarded-User", Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}
 	both := newGated(t, users, proxy)
-	alone := newGated(t, "", &Gate{Header: proxy.Header, Proxies: proxy.Proxies})
+	alone := newGated(t, "", &Authenticator{Header: proxy.Header, Proxies: proxy.Proxies})
 	for _, tt := range []struct {
 		name    string
 		gate    gated
@@ -218,7 +218,7 @@ func TestAuthenticate(t *testing.T) {
 // is logged in.
 func TestWrongPasswords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGated(t, "ann "+hashOf(t, "right")+" act\nbob "+hashOf(t, "right")+" act\n", &Gate{})
+		g := newGated(t, "ann "+hashOf(t, "right")+" act\nbob "+hashOf(t, "right")+" act\n", &Authenticator{})
 		if w := g.from("192.0.2.1", basic("ann", "right")); w.Code != 200 {
 			t.Fatal(w.Code)
 		}
@@ -247,7 +247,7 @@ func TestWrongPasswords(t *testing.T) {
 
 // A changed file replaces the users within a second. If it has an error or is gone, they stay, and the log says so once.
 func TestChangedFile(t *testing.T) {
-	g := newGated(t, "ann "+hashOf(t, "old")+" act\n", &Gate{})
+	g := newGated(t, "ann "+hashOf(t, "old")+" act\n", &Authenticator{})
 	var log bytes.Buffer
 	g.Log = slog.New(slog.NewTextHandler(&log, nil))
 	login := func(password string) int {
