@@ -28,8 +28,8 @@ type Conn struct {
 	ping  time.Duration
 
 	finder script.Finder
-	gate   *breaker.Gate // of the one server; of a cluster, only until its slots are known
-	gates  breaker.Set   // of the servers of a cluster or a ring
+	gate   *breaker.Breaker // of the one server; of a cluster, only until its slots are known
+	gates  breaker.Set      // of the servers of a cluster or a ring
 
 	knowsSlots atomic.Bool // go-redis has loaded the slots of the cluster
 	poolChecks sync.Map    // has the *redis.Client of each server for which checkPipelinePool is running
@@ -227,7 +227,7 @@ func (c *Conn) do(ctx context.Context, r *request) (any, error) {
 }
 
 // noteFailure looks for a new primary if the gate of a failed request is closed. It returns the error for the caller.
-func (c *Conn) noteFailure(g *breaker.Gate, key string, err error) error {
+func (c *Conn) noteFailure(g *breaker.Breaker, key string, err error) error {
 	if g.Failure() != nil {
 		c.finder.Note(key, err)
 	}

@@ -19,7 +19,7 @@ import (
 // client.
 type Conn struct {
 	pool *redis.Pool
-	gate *breaker.Gate
+	gate *breaker.Breaker
 	ping time.Duration
 
 	finder script.Finder // only for hasMoved
@@ -44,7 +44,7 @@ func New(pool *redis.Pool) *Conn {
 
 // Gate returns the circuit breaker that package lockkeeper uses to limit requests to a failing server.
 // The result is internal and not part of the stable API.
-func (c *Conn) Gate(string) *breaker.Gate {
+func (c *Conn) Gate(string) *breaker.Breaker {
 	return c.gate
 }
 

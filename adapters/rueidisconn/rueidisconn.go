@@ -28,8 +28,8 @@ type Conn struct {
 	finder   script.Finder
 	fallback *fallbackConn // nil for clients with more than one address
 
-	gate      *breaker.Gate // of the one server; of a cluster, only while its slots are unknown
-	gates     breaker.Set   // of the primaries of a cluster
+	gate      *breaker.Breaker // of the one server; of a cluster, only while its slots are unknown
+	gates     breaker.Set      // of the primaries of a cluster
 	slots     atomic.Pointer[[]script.SlotRange]
 	firstLook sync.Once // for the slots
 }

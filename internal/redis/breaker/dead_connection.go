@@ -11,7 +11,7 @@ import (
 // unanswered although later ones get answers. It then calls Client.Bypass, so that the adapter avoids that connection.
 
 // startBypassLocked calls Client.Bypass in the background, with the key and the context values of a request.
-func (g *Gate) startBypassLocked(ctx context.Context, key string) {
+func (g *Breaker) startBypassLocked(ctx context.Context, key string) {
 	if g.client.Bypass == nil || g.isBypassing || g.Failure() != nil {
 		return
 	}

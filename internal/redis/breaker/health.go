@@ -10,7 +10,7 @@ import (
 // fails or is silent for too long. The next answer opens it again.
 
 // Failure returns why the gate is closed. It returns nil if the gate is open or nil.
-func (g *Gate) Failure() error {
+func (g *Breaker) Failure() error {
 	if g == nil {
 		return nil
 	}
@@ -24,7 +24,7 @@ func (g *Gate) Failure() error {
 
 // FailureSince is Failure for any moment since a time. It also counts a silence that is too short to close the gate, if
 // that has lasted for patience and the time to connect.
-func (g *Gate) FailureSince(since time.Time, patience time.Duration) error {
+func (g *Breaker) FailureSince(since time.Time, patience time.Duration) error {
 	if g == nil {
 		return nil
 	}
@@ -44,7 +44,7 @@ func (g *Gate) FailureSince(since time.Time, patience time.Duration) error {
 }
 
 // TimeToAnswer returns how long a new request will probably take: a round trip, and the wait behind others at the gate.
-func (g *Gate) TimeToAnswer() time.Duration {
+func (g *Breaker) TimeToAnswer() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -98,10 +98,12 @@ func (r *RoundTrip) Steady() time.Duration { return r.steady }
 const nearbySilence = 300 * time.Millisecond
 
 // maxSilence returns how long the server may leave all requests unanswered. They may all be on new connections.
-func (g *Gate) maxSilence() time.Duration { return nearbySilence + TripsToConnect*g.roundTrip.Usual() }
+func (g *Breaker) maxSilence() time.Duration {
+	return nearbySilence + TripsToConnect*g.roundTrip.Usual()
+}
 
 // MaxSilence returns how long a healthy server may take to answer a request.
-func (g *Gate) MaxSilence() time.Duration {
+func (g *Breaker) MaxSilence() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -109,18 +111,18 @@ func (g *Gate) MaxSilence() time.Duration {
 }
 
 // connectTime returns the time for a request that may need a new connection.
-func (g *Gate) connectTime() time.Duration {
+func (g *Breaker) connectTime() time.Duration {
 	return 500*time.Millisecond + TripsToConnect*g.roundTrip.Usual()
 }
 
 // noticeSilenceLocked closes the gate if the requests on their way have had no answer for too long.
-func (g *Gate) noticeSilenceLocked(now time.Time) {
+func (g *Breaker) noticeSilenceLocked(now time.Time) {
 	if g.inFlight > 0 && g.Failure() == nil && now.Sub(g.quietSince) >= g.maxSilence() {
 		g.closeLocked(ErrSilent)
 	}
 }
 
-func (g *Gate) closeLocked(reason error) {
+func (g *Breaker) closeLocked(reason error) {
 	reason = script.HideContextError(reason) // other calls report it
 	g.closedBy.Store(&reason)
 	g.answers = 0
@@ -128,7 +130,7 @@ func (g *Gate) closeLocked(reason error) {
 }
 
 // noteAnswerLocked opens the gate.
-func (g *Gate) noteAnswerLocked(now time.Time) {
+func (g *Breaker) noteAnswerLocked(now time.Time) {
 	wasConnecting := g.answeredAt.IsZero() && g.Failure() == ErrSilent // on a slow link, that looks like silence
 	if g.Failure() != nil && !wasConnecting {
 		g.reopenedAt = now

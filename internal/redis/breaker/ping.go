@@ -53,7 +53,7 @@ func ProbeFirst(ctx context.Context, probe, checkIdle, ping func(context.Context
 }
 
 // watchLocked looks after the gate for as long as requests wait: it notices silence, and pings a server that has failed.
-func (g *Gate) watchLocked(now time.Time) {
+func (g *Breaker) watchLocked(now time.Time) {
 	if g.isWatched || g.waiting.isEmpty() {
 		return
 	}
@@ -73,7 +73,7 @@ func (g *Gate) watchLocked(now time.Time) {
 	})
 }
 
-func (g *Gate) startPingsLocked(now time.Time) {
+func (g *Breaker) startPingsLocked(now time.Time) {
 	kind := FirstPing
 	if g.pings.hasTimedOut {
 		kind = RepeatedPing
@@ -92,7 +92,7 @@ func (g *Gate) startPingsLocked(now time.Time) {
 
 // ping opens the gate if the server answers. Otherwise the requests that were waiting at its start get its error, as they
 // would have got it themselves. A short ping that runs out of time proves nothing. It has the key and the context values of w.
-func (g *Gate) ping(kind PingKind, w *waiter, began time.Time, timeout time.Duration) {
+func (g *Breaker) ping(kind PingKind, w *waiter, began time.Time, timeout time.Duration) {
 	ctx, cancel := context.WithDeadline(WithPriority(context.WithoutCancel(w.ctx), PriorityNormal), began.Add(timeout))
 	defer cancel()
 

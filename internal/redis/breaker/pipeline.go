@@ -18,7 +18,7 @@ type Wrapper interface{ Adapter() script.Runner }
 //
 // Pipelines bypass the methods of conn. So they are not for an application's type that embeds the adapter, and may
 // rewrite keys or trace requests.
-func (g *Gate) CanPipeline(conn script.Runner, waits bool) bool {
+func (g *Breaker) CanPipeline(conn script.Runner, waits bool) bool {
 	if wrapper, ok := conn.(Wrapper); ok {
 		conn = wrapper.Adapter()
 	}
@@ -35,14 +35,14 @@ func (g *Gate) CanPipeline(conn script.Runner, waits bool) bool {
 }
 
 // Pipeline calls Client.Pipeline.
-func (g *Gate) Pipeline(ctx context.Context, sha string, calls []script.Call) (replies []any, err error) {
+func (g *Breaker) Pipeline(ctx context.Context, sha string, calls []script.Call) (replies []any, err error) {
 	defer script.Recover(&err)
 
 	return g.client.Pipeline(ctx, sha, calls)
 }
 
 // PipelineWait is EvalWait with Client.PipelineWait.
-func (g *Gate) PipelineWait(ctx context.Context, r WaitRequest) (reply any, have int, err error) {
+func (g *Breaker) PipelineWait(ctx context.Context, r WaitRequest) (reply any, have int, err error) {
 	return g.EvalWait(ctx, r, g.client.PipelineWait)
 }
 

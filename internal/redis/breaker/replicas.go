@@ -16,13 +16,13 @@ import (
 // maxWaitsWithoutPool limits the concurrent WAIT commands of a client that has no pool size.
 const maxWaitsWithoutPool = 32
 
-func newReplicaGate(client Client, catchUpUntil *atomic.Pointer[time.Time]) *Gate {
+func newReplicaGate(client Client, catchUpUntil *atomic.Pointer[time.Time]) *Breaker {
 	maxWaits := maxWaitsWithoutPool
 	if client.PoolSize > 0 {
 		maxWaits = max(1, client.PoolSize/2)
 	}
 
-	return &Gate{limit: newLimit(1, maxWaits), catchUpUntil: catchUpUntil, client: Client{
+	return &Breaker{limit: newLimit(1, maxWaits), catchUpUntil: catchUpUntil, client: Client{
 		Name: client.Name,
 		Ping: func(ctx context.Context, key string, _ PingKind) error {
 			_, err := client.Conn.Eval(ctx, script.PingSource, []string{key}, nil)
@@ -73,7 +73,7 @@ func WithOptionalWait(ctx context.Context) context.Context {
 
 // EvalWait is Send for a WaitRequest. r.Script must be the source, which EvalWait replaces with the digest if the server
 // has cached the script.
-func (g *Gate) EvalWait(ctx context.Context, r WaitRequest, send WaitFunc) (any, int, error) {
+func (g *Breaker) EvalWait(ctx context.Context, r WaitRequest, send WaitFunc) (any, int, error) {
 	type result struct {
 		reply any
 		have  int
@@ -95,7 +95,7 @@ func (g *Gate) EvalWait(ctx context.Context, r WaitRequest, send WaitFunc) (any,
 }
 
 // sendByDigest sends the source on first use and after NOSCRIPT, and the digest otherwise.
-func (g *Gate) sendByDigest(ctx context.Context, r WaitRequest, send WaitFunc) (any, int, error) {
+func (g *Breaker) sendByDigest(ctx context.Context, r WaitRequest, send WaitFunc) (any, int, error) {
 	if sha, wasSent := g.digests.LoadOrStore(r.Script); wasSent {
 		byDigest := r
 		byDigest.Script = sha
@@ -110,7 +110,7 @@ func (g *Gate) sendByDigest(ctx context.Context, r WaitRequest, send WaitFunc) (
 }
 
 // sendWait sends r, and records when its reply is due.
-func (g *Gate) sendWait(ctx context.Context, r WaitRequest, send WaitFunc) (any, int, error) {
+func (g *Breaker) sendWait(ctx context.Context, r WaitRequest, send WaitFunc) (any, int, error) {
 	if g.replicasLag.Load() && ctx.Value(optionalWaitKey{}) != nil {
 		r.Replicas = 0
 	}

@@ -8,7 +8,7 @@ import (
 
 // Send waits until the gate admits a request for a key, and calls send with it. It returns at the deadline of ctx at
 // the latest. send may go on after that, so the caller must not change the request.
-func Send[Request any](ctx context.Context, g *Gate, key string, r Request, send func(context.Context, Request) (any, error)) (reply any, err error) {
+func Send[Request any](ctx context.Context, g *Breaker, key string, r Request, send func(context.Context, Request) (any, error)) (reply any, err error) {
 	p, err := g.enter(ctx, key)
 	if err != nil {
 		return nil, err
@@ -27,7 +27,7 @@ func Send[Request any](ctx context.Context, g *Gate, key string, r Request, send
 var errPanicked = new(script.PanicError)
 
 // sendAside sends a request in a goroutine, which keeps its place among the requests on their way until it ends.
-func sendAside[Request any](ctx context.Context, g *Gate, key string, p pass, r Request, send func(context.Context, Request) (any, error)) (any, error) {
+func sendAside[Request any](ctx context.Context, g *Breaker, key string, p pass, r Request, send func(context.Context, Request) (any, error)) (any, error) {
 	var reply any
 	ended := make(chan error, 1)
 	go func() {

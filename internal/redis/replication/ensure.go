@@ -147,7 +147,7 @@ func (r *Replicas) CanPipeline(need Need) bool { return need.AtLeast > 0 && r.se
 
 // EnsurePipeline is Ensure for several calls to one node of a cluster, which share a WAIT. The reply is a list, as from
 // breaker.CollectReplies.
-func EnsurePipeline(ctx context.Context, node *breaker.Gate, need Need, s *script.Script, calls []script.Call) (any, error) {
+func EnsurePipeline(ctx context.Context, node *breaker.Breaker, need Need, s *script.Script, calls []script.Call) (any, error) {
 	return requireReplicas(ctx, need.AtLeast, func(timeout time.Duration) (any, int, error) {
 		return node.PipelineWait(ctx, breaker.WaitRequest{Script: s.Source(), Calls: calls, Replicas: need.AtLeast, Timeout: timeout})
 	})

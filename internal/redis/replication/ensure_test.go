@@ -18,7 +18,7 @@ import (
 )
 
 // A frozenReplicaConn connects, through a gate, to a primary whose only replica acknowledges nothing.
-type frozenReplicaConn struct{ gate *breaker.Gate }
+type frozenReplicaConn struct{ gate *breaker.Breaker }
 
 func (*frozenReplicaConn) Eval(context.Context, string, []string, []string) (any, error) {
 	const info = "slave0:ip=127.0.0.1,port=1,state=online,offset=1,lag=0\nmaster_repl_offset:100"

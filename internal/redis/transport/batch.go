@@ -64,8 +64,8 @@ type Batcher struct {
 
 	isReplicated bool // it belongs to a ReplicatedBatcher
 
-	byNode sync.Map      // on a cluster, the *Batcher that queues the requests for each *breaker.Gate
-	node   *breaker.Gate // set in the batchers of byNode
+	byNode sync.Map         // on a cluster, the *Batcher that queues the requests for each *breaker.Gate
+	node   *breaker.Breaker // set in the batchers of byNode
 
 	mu        sync.Mutex
 	inFlight  int               // batches in flight

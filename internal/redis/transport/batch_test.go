@@ -73,7 +73,7 @@ type fakeCluster struct {
 	pipelines atomic.Int32
 }
 
-func (c *fakeCluster) Gate(key string) *breaker.Gate {
+func (c *fakeCluster) Gate(key string) *breaker.Breaker {
 	return c.gates.Get(key, func() breaker.Client { return breaker.Client{Conn: c, Pipeline: c.pipeline} })
 }
 

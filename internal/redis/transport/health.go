@@ -35,7 +35,7 @@ type Health struct {
 }
 
 // A Server identifies one server of a Conn. If the Conn has no gates, all its servers count as one.
-type Server struct{ gate *breaker.Gate }
+type Server struct{ gate *breaker.Breaker }
 
 // A failure is a request that a server could not serve.
 type failure struct {

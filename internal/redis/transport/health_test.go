@@ -19,7 +19,7 @@ type gatedServer struct {
 	gates breaker.Set
 }
 
-func (s *gatedServer) Gate(key string) *breaker.Gate {
+func (s *gatedServer) Gate(key string) *breaker.Breaker {
 	return s.gates.Get(key, func() breaker.Client { return breaker.Client{Name: "test", PoolSize: 1} })
 }
 

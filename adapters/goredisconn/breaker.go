@@ -21,7 +21,7 @@ import (
 
 // Gate returns the circuit breaker that package lockkeeper uses to limit requests to a failing server.
 // The result is internal and not part of the stable API.
-func (c *Conn) Gate(key string) *breaker.Gate {
+func (c *Conn) Gate(key string) *breaker.Breaker {
 	server := c.serverOf(key)
 	if server == nil || c.OneServer() {
 		return c.gate
@@ -31,7 +31,7 @@ func (c *Conn) Gate(key string) *breaker.Gate {
 }
 
 // gateOf returns the gate of a server in a cluster or a ring.
-func (c *Conn) gateOf(server *redis.Client) *breaker.Gate {
+func (c *Conn) gateOf(server *redis.Client) *breaker.Breaker {
 	return c.gates.Get(server.Options().Addr, func() breaker.Client {
 		// Before 9.24, the hook is unnecessary, and AddHook is not safe for concurrent use.
 		if _, isCluster := c.rdb.(*redis.ClusterClient); isCluster && hasMinorVersion(24) {

@@ -43,10 +43,10 @@ type Client struct {
 	IsInDoubt bool // the gate begins closed, because the client may not have found this server yet
 }
 
-// A Gate admits the requests for one server. It is safe for concurrent use.
-type Gate struct {
+// A Breaker admits the requests for one server. It is safe for concurrent use.
+type Breaker struct {
 	client      Client
-	replicaGate *Gate                 // for requests that wait for replicas, see EvalWait
+	replicaGate *Breaker              // for requests that wait for replicas, see EvalWait
 	digests     script.Digests        // of the scripts that EvalWait has sent
 	closedBy    atomic.Pointer[error] // nil while the gate is open
 
@@ -82,9 +82,9 @@ type Gate struct {
 }
 
 // New returns the gate of a server.
-func New(client Client) *Gate {
+func New(client Client) *Breaker {
 	catchUpUntil := new(atomic.Pointer[time.Time])
-	g := &Gate{client: client, replicaGate: newReplicaGate(client, catchUpUntil), limit: newLimit(client.Shared, client.PoolSize), catchUpUntil: catchUpUntil}
+	g := &Breaker{client: client, replicaGate: newReplicaGate(client, catchUpUntil), limit: newLimit(client.Shared, client.PoolSize), catchUpUntil: catchUpUntil}
 	if client.IsInDoubt {
 		g.closeLocked(ErrSilent)
 	}
@@ -103,7 +103,7 @@ type pass struct {
 }
 
 // enter waits until a request may be sent. Unless it returns an error, the caller has to call leave.
-func (g *Gate) enter(ctx context.Context, key string) (pass, error) {
+func (g *Breaker) enter(ctx context.Context, key string) (pass, error) {
 	if err := ctx.Err(); err != nil {
 		return pass{}, g.unsent(ctx, nil)
 	}
@@ -145,7 +145,7 @@ func (g *Gate) enter(ctx context.Context, key string) (pass, error) {
 }
 
 // unsent returns the error of a request whose context has ended at the gate.
-func (g *Gate) unsent(ctx context.Context, fewReplicas error) error {
+func (g *Breaker) unsent(ctx context.Context, fewReplicas error) error {
 	err := &UnsentError{Err: script.ContextError(ctx, g.client.Name, ctx.Err()), Failure: g.Failure()}
 	if err.Failure == nil {
 		err.Failure = fewReplicas
@@ -155,7 +155,7 @@ func (g *Gate) unsent(ctx context.Context, fewReplicas error) error {
 }
 
 // leave records the outcome of a request.
-func (g *Gate) leave(ctx context.Context, key string, p pass, err error) {
+func (g *Breaker) leave(ctx context.Context, key string, p pass, err error) {
 	now := time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -192,18 +192,18 @@ func (g *Gate) leave(ctx context.Context, key string, p pass, err error) {
 }
 
 // prolongCatchUp records that requests have piled up in a failure. The gate catches up until none has been seen for a while.
-func (g *Gate) prolongCatchUp(now time.Time) {
+func (g *Breaker) prolongCatchUp(now time.Time) {
 	until := now.Add(g.maxSilence())
 	g.catchUpUntil.Store(&until)
 }
 
-func (g *Gate) isCatchingUp(now time.Time) bool {
+func (g *Breaker) isCatchingUp(now time.Time) bool {
 	until := g.catchUpUntil.Load()
 	return until != nil && now.Before(*until)
 }
 
 // noticeBacklogLocked begins or prolongs the catching up. A few retries must not slow down a healthy client.
-func (g *Gate) noticeBacklogLocked(now time.Time) {
+func (g *Breaker) noticeBacklogLocked(now time.Time) {
 	hasLargeBacklog := g.waiting.byPriority[PriorityRetry].Len() > smallBacklog
 	isStillBehind := g.isCatchingUp(now) && g.waiting.countNew() > g.limit.current
 	if hasLargeBacklog || isStillBehind {
@@ -215,7 +215,7 @@ func (g *Gate) noticeBacklogLocked(now time.Time) {
 const smallBacklog = 4
 
 // hasRoomLocked reports whether one more request may be sent now. isNew means that its priority is not PriorityRetry.
-func (g *Gate) hasRoomLocked(now time.Time, isNew bool) bool {
+func (g *Breaker) hasRoomLocked(now time.Time, isNew bool) bool {
 	if g.Failure() != nil || !g.limit.fitsPool(g.inFlight) {
 		return false
 	}
@@ -227,7 +227,7 @@ func (g *Gate) hasRoomLocked(now time.Time, isNew bool) bool {
 }
 
 // admitLocked lets waiting requests go while there is room.
-func (g *Gate) admitLocked(now time.Time) {
+func (g *Breaker) admitLocked(now time.Time) {
 	for !g.waiting.isEmpty() && g.hasRoomLocked(now, g.waiting.countNew() > 0) {
 		g.noticeBacklogLocked(now)
 		w := g.waiting.pop()
@@ -240,7 +240,7 @@ func (g *Gate) admitLocked(now time.Time) {
 	}
 }
 
-func (g *Gate) issuePassLocked(now, deadline time.Time) pass {
+func (g *Breaker) issuePassLocked(now, deadline time.Time) pass {
 	if g.inFlight == 0 {
 		g.quietSince = now
 		g.busySince = now
@@ -256,7 +256,7 @@ func (g *Gate) issuePassLocked(now, deadline time.Time) pass {
 // extendedDeadlineLocked returns a later deadline for a request whose caller has little time, or else zero. A request that
 // is cut off can cost its connection, and does not show whether the server has failed. So it gets the time that a healthy
 // server may need, also for a new connection. Its caller still returns at its own deadline.
-func (g *Gate) extendedDeadlineLocked(now, deadline time.Time) time.Time {
+func (g *Breaker) extendedDeadlineLocked(now, deadline time.Time) time.Time {
 	slowestAnswer := nearbySilence + 2*g.roundTrip.longest()
 	if deadline.IsZero() || deadline.Sub(now) >= slowestAnswer {
 		return time.Time{}
@@ -265,7 +265,7 @@ func (g *Gate) extendedDeadlineLocked(now, deadline time.Time) time.Time {
 	return now.Add(max(slowestAnswer, g.connectTime()))
 }
 
-func (g *Gate) returnPassLocked(p pass) {
+func (g *Breaker) returnPassLocked(p pass) {
 	g.rounds.leave(p.round)
 	if p.epoch == g.epoch {
 		g.inFlight--

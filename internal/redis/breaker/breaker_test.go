@@ -26,7 +26,7 @@ const (
 // A server answers each request after a round trip, unless it is silent or fails.
 type server struct {
 	script.Runner
-	gate  *breaker.Gate
+	gate  *breaker.Breaker
 	calls sync.WaitGroup
 
 	mu             sync.Mutex

@@ -22,7 +22,7 @@ import (
 
 // Gate returns the circuit breaker for the server that owns key, for use by package lockkeeper. The
 // result is internal and not part of the stable API.
-func (c *Conn) Gate(key string) *breaker.Gate {
+func (c *Conn) Gate(key string) *breaker.Breaker {
 	ranges := c.slots.Load()
 	if ranges == nil || key == "" {
 		return c.gate
