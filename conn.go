@@ -127,7 +127,7 @@ func NewReplyError(line string) *ReplyError {
 
 // Error returns the server's message, followed by a suggested fix if one is known.
 func (e *ReplyError) Error() string {
-	message := script.OfCommand(e.Message)
+	message := script.TrimScriptPrefix(e.Message)
 	if advice := e.Advice(); advice != "" {
 		return message + " (" + advice + ")"
 	}

@@ -184,5 +184,5 @@ type refusedCommandError struct{ reply *ReplyError }
 
 func commandError(line string) error { return refusedCommandError{NewReplyError(line)} }
 
-func (e refusedCommandError) Error() string { return script.OfCommand(e.reply.Message) }
+func (e refusedCommandError) Error() string { return script.TrimScriptPrefix(e.reply.Message) }
 func (e refusedCommandError) Unwrap() error { return e.reply }

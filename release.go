@@ -298,7 +298,7 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 	case got.err != nil:
 		result = next.readResponse(got)
 		err = got.err
-		if result.Answer == core.NoAnswer && deadline.Sub(r.began) < c.health.Patience() {
+		if result.Answer == core.NoAnswer && deadline.Sub(r.began) < c.health.FailureTimeout() {
 			result.err = transport.CutOff(result.err) // the lease has ended too soon for an answer, so waiters must not report an outage
 		}
 

@@ -321,7 +321,7 @@ func (wq *waitQueue) lastAnswer(now core.Instant) answer {
 		}
 
 		awaitsRetry := wq.retry != nil && wq.retry.task.IsWaiting() && wq.last.err != nil // which does not count as silence
-		if !awaitsRetry && silence >= max(longSilence, c.health.Patience()) {
+		if !awaitsRetry && silence >= max(longSilence, c.health.FailureTimeout()) {
 			return answer{wq.holder(now), fmt.Errorf("no answer for %s", silence), now}
 		}
 	}

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// settling is how long the first ticks of a process wait for the result of the election.
-	settling = 2 * time.Second
+	// startupWait is how long the first ticks of a process wait for the result of the election.
+	startupWait = 2 * time.Second
 
-	// standAgain is the pause after an error that only an operator can fix.
-	standAgain = 5 * time.Second
+	// campaignRetryDelay is the pause after an error that only an operator can fix.
+	campaignRetryDelay = 5 * time.Second
 )
 
 // An Elector elects one process to run every job while the others stand by. It implements
@@ -51,7 +51,7 @@ func NewElector(locks *lockkeeper.Client, name string, options ...lockkeeper.Opt
 		done:     make(chan struct{}),
 		elected:  make(chan struct{}),
 	}
-	go e.stand(ctx)
+	go e.campaign(ctx)
 	return e
 }
 
@@ -63,8 +63,8 @@ func (e *Elector) Close() {
 	<-e.done
 }
 
-// stand takes part in the election until ctx or the client ends.
-func (e *Elector) stand(ctx context.Context) {
+// campaign takes part in the election until ctx or the client ends.
+func (e *Elector) campaign(ctx context.Context) {
 	defer close(e.done)
 
 	for {
@@ -79,7 +79,7 @@ func (e *Elector) stand(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(standAgain):
+		case <-time.After(campaignRetryDelay):
 		}
 	}
 }
@@ -102,7 +102,7 @@ func (e *Elector) lead(ctx context.Context, lease *lockkeeper.Lease) error {
 // It doesn't contact Redis, and blocks only in the first two seconds after NewElector. During that time
 // it waits for the election, so that a job due at startup isn't skipped by every process.
 func (e *Elector) IsLeader(ctx context.Context) error {
-	if left := settling - time.Since(e.began); left > 0 {
+	if left := startupWait - time.Since(e.began); left > 0 {
 		timer := time.NewTimer(left)
 		defer timer.Stop()
 

@@ -255,11 +255,11 @@ func TestOldTicksAreForgotten(t *testing.T) {
 	l := NewLocker(nil)
 	now := time.Now()
 	l.due("once", now)
-	if since := l.due("often", now.Add(memory/2)); since < memory/2 {
+	if since := l.due("often", now.Add(retention/2)); since < retention/2 {
 		t.Errorf("the first tick came after %s", since)
 	}
-	l.due("often", now.Add(memory+time.Hour))
-	if since := l.due("often", now.Add(memory+time.Hour+time.Minute)); since != time.Minute || len(l.ticks) != 1 {
+	l.due("often", now.Add(retention+time.Hour))
+	if since := l.due("often", now.Add(retention+time.Hour+time.Minute)); since != time.Minute || len(l.ticks) != 1 {
 		t.Errorf("%s since the last tick; remembered are %v", since, l.ticks)
 	}
 }

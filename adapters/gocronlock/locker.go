@@ -23,12 +23,12 @@ var luaFiles embed.FS
 var tickScript = script.New(script.Text(luaFiles, "tick"))
 
 const (
-	// memory is how long the last run of a job is remembered, here and on Redis.
-	memory = 7 * 24 * time.Hour
+	// retention is how long the last run of a job is remembered, here and on Redis.
+	retention = 7 * 24 * time.Hour
 
-	// askMost bounds one request to Redis, and askAgain is the pause after one that failed.
-	askMost  = time.Second
-	askAgain = 100 * time.Millisecond
+	// requestTimeout bounds one request to Redis, and askAgain is the pause after one that failed.
+	requestTimeout = time.Second
+	retryDelay     = 100 * time.Millisecond
 )
 
 // A Locker assigns each tick of a job to the first process that acquires the job's lock. It implements
@@ -39,7 +39,7 @@ type Locker struct {
 	options []lockkeeper.Option
 	id      string
 	began   time.Time
-	dialect script.ShebangSupport
+	shebang script.ShebangSupport
 
 	mu    sync.Mutex
 	swept time.Time
@@ -100,9 +100,9 @@ func (l *Locker) due(job string, now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if now.Sub(l.swept) > memory { // names may be those of jobs that run only once
+	if now.Sub(l.swept) > retention { // names may be those of jobs that run only once
 		l.swept = now
-		maps.DeleteFunc(l.ticks, func(_ string, at time.Time) bool { return now.Sub(at) > memory })
+		maps.DeleteFunc(l.ticks, func(_ string, at time.Time) bool { return now.Sub(at) > retention })
 	}
 
 	last, ok := l.ticks[job]
@@ -111,7 +111,7 @@ func (l *Locker) due(job string, now time.Time) time.Duration {
 	}
 
 	l.ticks[job] = now
-	return min(now.Sub(last), memory)
+	return min(now.Sub(last), retention)
 }
 
 // begin marks the beginning of a run, unless another process has run the tick. Without an answer, it
@@ -121,9 +121,9 @@ func (l *Locker) begin(ctx context.Context, lease *lockkeeper.Lease, since time.
 	defer cancel()
 
 	keys := []string{l.locks.Prefix() + lease.Name() + ":last"}
-	args := []string{l.id, millis(since), millis(memory)}
+	args := []string{l.id, millis(since), millis(retention)}
 	for {
-		reply, err := l.ask(ctx, keys, args)
+		reply, err := l.runTickScript(ctx, keys, args)
 		ago, ok := reply.(int64)
 		var refused *lockkeeper.ReplyError
 		switch {
@@ -140,16 +140,16 @@ func (l *Locker) begin(ctx context.Context, lease *lockkeeper.Lease, since time.
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
-		case <-time.After(askAgain):
+		case <-time.After(retryDelay):
 		}
 	}
 }
 
-func (l *Locker) ask(ctx context.Context, keys, args []string) (any, error) {
-	ctx, cancel := context.WithTimeout(ctx, askMost)
+func (l *Locker) runTickScript(ctx context.Context, keys, args []string) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	return tickScript.Run(ctx, l.locks.Conn(), &l.dialect, keys, args)
+	return tickScript.Run(ctx, l.locks.Conn(), &l.shebang, keys, args)
 }
 
 // A hold is the lock of one run.

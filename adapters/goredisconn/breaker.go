@@ -24,15 +24,15 @@ import (
 func (c *Conn) Gate(key string) *breaker.Breaker {
 	server := c.serverOf(key)
 	if server == nil || c.OneServer() {
-		return c.gate
+		return c.breaker
 	}
 
-	return c.gateOf(server)
+	return c.breakerOf(server)
 }
 
-// gateOf returns the gate of a server in a cluster or a ring.
-func (c *Conn) gateOf(server *redis.Client) *breaker.Breaker {
-	return c.gates.Get(server.Options().Addr, func() breaker.Client {
+// breakerOf returns the gate of a server in a cluster or a ring.
+func (c *Conn) breakerOf(server *redis.Client) *breaker.Breaker {
+	return c.breakers.Get(server.Options().Addr, func() breaker.Client {
 		// Before 9.24, the hook is unnecessary, and AddHook is not safe for concurrent use.
 		if _, isCluster := c.rdb.(*redis.ClusterClient); isCluster && hasMinorVersion(24) {
 			server.AddHook(reloadHook{c, server})
@@ -58,23 +58,23 @@ func (c *Conn) serverOf(key string) (server *redis.Client) {
 	return server
 }
 
-// noteSlots finds out after a request whether go-redis has loaded the slots of a cluster. It never forgets them.
-func (c *Conn) noteSlots() {
+// checkSlotsLoaded finds out after a request whether go-redis has loaded the slots of a cluster. It never forgets them.
+func (c *Conn) checkSlotsLoaded() {
 	cluster, ok := c.rdb.(*redis.ClusterClient)
 	if !ok || c.knowsSlots.Load() {
 		return
 	}
 
-	spent, cancel := context.WithCancel(context.Background()) // go-redis must not ask for the slots now
+	canceled, cancel := context.WithCancel(context.Background()) // go-redis must not ask for the slots now
 	cancel()
-	if _, err := cluster.MasterForKey(spent, ""); err == nil {
+	if _, err := cluster.MasterForKey(canceled, ""); err == nil {
 		c.knowsSlots.Store(true)
 	}
 }
 
 // describeServer describes the client of one server to its gate. server is nil if it is unknown.
 func (c *Conn) describeServer(server *redis.Client) breaker.Client {
-	described := breaker.Client{Name: "goredisconn", Conn: c, Ping: c.pingServer, EndsOnTime: c.endsOnTime}
+	described := breaker.Client{Name: "goredisconn", Conn: c, Ping: c.pingServer, HonorsDeadline: c.honorsDeadline}
 	if server != nil {
 		described.PoolSize = server.Options().PoolSize
 	}
@@ -89,10 +89,10 @@ func (c *Conn) describeServer(server *redis.Client) breaker.Client {
 	return described
 }
 
-// endsOnTime implements breaker.Client.EndsOnTime. While no server answers, go-redis may be connecting to one that never will.
-func (c *Conn) endsOnTime(time.Duration, int) bool {
-	isSearching := c.finder.Look != nil && c.finder.Lost()
-	return !c.leave && !isSearching // leave is set for a client that may ignore deadlines
+// honorsDeadline implements breaker.Client.EndsOnTime. While no server answers, go-redis may be connecting to one that never will.
+func (c *Conn) honorsDeadline(time.Duration, int) bool {
+	isSearching := c.finder.Lookup != nil && c.finder.Lost()
+	return !c.mayIgnoreDeadline && !isSearching // leave is set for a client that may ignore deadlines
 }
 
 // pingServer implements breaker.Client.Ping. go-redis makes a new connection only when it has no idle one, and those may all
@@ -109,7 +109,7 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind
 	}
 
 	checkIdle := func(limited context.Context) error {
-		err := c.pingAtOnce(limited, key, int(server.PoolStats().IdleConns)+1)
+		err := c.pingConcurrently(limited, key, int(server.PoolStats().IdleConns)+1)
 		if err == nil || script.ErrorText(err) != "" {
 			return err
 		}
@@ -143,7 +143,7 @@ func probe(ctx context.Context, o *redis.Options) error {
 	return nil
 }
 
-func (c *Conn) pingAtOnce(ctx context.Context, key string, count int) error {
+func (c *Conn) pingConcurrently(ctx context.Context, key string, count int) error {
 	var pings sync.WaitGroup
 	errs := make([]error, count)
 	for i := range errs {
@@ -179,8 +179,8 @@ func (c *Conn) processPing(ctx context.Context, r *request) error {
 	return c.sender.Process(ctx, r)
 }
 
-// blamePool adds to the error of a request that ran out of time that its pool has no free connection, if that is so.
-func (c *Conn) blamePool(key string, err error) error {
+// addPoolHint adds to the error of a request that ran out of time that its pool has no free connection, if that is so.
+func (c *Conn) addPoolHint(key string, err error) error {
 	server := c.serverOf(key)
 	if server == nil || !errors.Is(err, context.DeadlineExceeded) && !breaker.IsUnsent(err) {
 		return err

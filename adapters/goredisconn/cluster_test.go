@@ -65,7 +65,7 @@ func TestReloadSkipsUnresponsiveNode(t *testing.T) {
 		var slowest time.Duration
 		for range reloads {
 			start := time.Now()
-			conn.finder.Look()
+			conn.finder.Lookup()
 			slowest = max(slowest, time.Since(start))
 		}
 

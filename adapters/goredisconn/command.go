@@ -34,7 +34,7 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 		pipe.Eval(ctx, "return 1", []string{commands[0].Key}) // go-redis sends a pipeline that only reads to replicas
 	}
 
-	err := script.OrLeave(ctx, func() error {
+	err := script.RunOrAbandon(ctx, func() error {
 		_, _ = pipe.Exec(ctx) // each command has its error
 		return nil
 	})
@@ -47,7 +47,7 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 		replies, err = nil, failure(ctx, err)
 	}
 
-	c.finder.Note("", err)
+	c.finder.Record("", err)
 	return replies, err
 }
 

@@ -24,13 +24,13 @@ func setFinder(f *script.Finder, rdb redis.UniversalClient) {
 		// go-redis queries a random node, and waits for ReadTimeout if it picks the unresponsive one.
 		// Since 9.24, this needs the help of reloadHook.
 		ctx := context.WithValue(context.Background(), reloadKey{}, f)
-		f.Most, f.Look = 10, func() {
+		f.MaxLookups, f.Lookup = 10, func() {
 			_ = rdb.ForEachMaster(ctx, func(context.Context, *redis.Client) error { return nil })
 		}
 	case *redis.Client:
 		if opts := rdb.Options(); opts.Addr == failoverAddr {
-			patience := sentinelPatience
-			f.Most, f.Look = 1, func() { patience = leaveSilentSentinel(opts, patience) }
+			timeout := sentinelTimeout
+			f.MaxLookups, f.Lookup = 1, func() { timeout = dropUnresponsiveSentinel(opts, timeout) }
 		}
 	}
 }
@@ -52,7 +52,7 @@ func (h reloadHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 		}
 
 		ctx = context.WithValue(ctx, reloadKey{}, nil) // Process runs this hook again
-		ctx, cancel := context.WithTimeout(ctx, h.conn.gateOf(h.node).MaxSilence())
+		ctx, cancel := context.WithTimeout(ctx, h.conn.breakerOf(h.node).MaxSilence())
 		defer cancel()
 
 		return withDeadlinesIfAllowed(h.node).Process(ctx, cmd)
@@ -107,7 +107,7 @@ func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 	dial, read := rdb.Options().DialTimeout, rdb.Options().ReadTimeout
 	isShort := read > 0 && read <= time.Second && dial <= 3*time.Second
 	switch {
-	case read > 0 && script.InTime(max(dial, read)+time.Second, ttl), isShort && script.InTime(read+time.Second, ttl):
+	case read > 0 && script.LeasesSurvive(max(dial, read)+time.Second, ttl), isShort && script.LeasesSurvive(read+time.Second, ttl):
 		return ""
 	case isShort:
 		return "give the locks a longer TTL"
@@ -118,11 +118,11 @@ func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 
 // sentinelPatience and maxSentinelPatience are the initial and maximum timeouts for a Sentinel's reply.
 const (
-	sentinelPatience    = 300 * time.Millisecond
-	maxSentinelPatience = 8 * sentinelPatience
+	sentinelTimeout    = 300 * time.Millisecond
+	maxSentinelTimeout = 8 * sentinelTimeout
 )
 
-// leaveSilentSentinel makes go-redis query the other Sentinels if its current one does not reply within patience. On its
+// dropUnresponsiveSentinel makes go-redis query the other Sentinels if its current one does not reply within patience. On its
 // own, go-redis would keep retrying the unresponsive one, each time for longer than a request lasts. The result is the
 // timeout for the next call, which is longer on a slow network: a client that abandons one Sentinel after another never
 // reaches the primary.
@@ -130,7 +130,7 @@ const (
 // go-redis exposes its Sentinel in only one place: the dialer for the primary first queries the Sentinel for the
 // address. Here the dial then fails, because the network name is invalid. If the context is done, the dialer closes the
 // Sentinel connection, and all blocked calls immediately continue with the other Sentinels.
-func leaveSilentSentinel(opts *redis.Options, patience time.Duration) time.Duration {
+func dropUnresponsiveSentinel(opts *redis.Options, timeout time.Duration) time.Duration {
 	ask := func(ctx context.Context) {
 		if conn, err := opts.Dialer(ctx, "no network", ""); err == nil {
 			_ = conn.Close() // if the dialer accepts any network
@@ -145,25 +145,25 @@ func leaveSilentSentinel(opts *redis.Options, patience time.Duration) time.Durat
 	}()
 	select {
 	case <-answered:
-		return sentinelPatience
+		return sentinelTimeout
 	case <-asked: // until then, go-redis may have been looking for another Sentinel
 	}
 
 	began := time.Now()
 	select {
 	case <-answered:
-		return min(max(sentinelPatience, 2*time.Since(began)), maxSentinelPatience)
-	case <-time.After(patience):
+		return min(max(sentinelTimeout, 2*time.Since(began)), maxSentinelTimeout)
+	case <-time.After(timeout):
 		ask(endedContext{context.Background(), sync.OnceValue(func() bool {
 			select {
 			case <-answered: // by another Sentinel, which go-redis has found meanwhile
 				return false
-			case <-time.After(sentinelPatience / 10):
+			case <-time.After(sentinelTimeout / 10):
 				return true
 			}
 		})})
 		<-answered
-		return min(2*patience, maxSentinelPatience)
+		return min(2*timeout, maxSentinelTimeout)
 	}
 }
 

@@ -22,14 +22,14 @@ type Conn struct {
 	rdb redis.UniversalClient
 	// sender sends single requests: rdb, or a client over its pool that respects deadlines.
 	sender redis.UniversalClient
-	// leave is set for a client that may stay in a call after the context's deadline. Then the Conn
+	// mayIgnoreDeadline is set for a client that may stay in a call after the context's deadline. Then the Conn
 	// returns, and the call ends on its own.
-	leave bool
-	ping  time.Duration
+	mayIgnoreDeadline bool
+	ping              time.Duration
 
-	finder script.Finder
-	gate   *breaker.Breaker // of the one server; of a cluster, only until its slots are known
-	gates  breaker.Set      // of the servers of a cluster or a ring
+	finder   script.Finder
+	breaker  *breaker.Breaker // of the one server; of a cluster, only until its slots are known
+	breakers breaker.Set      // of the servers of a cluster or a ring
 
 	knowsSlots atomic.Bool // go-redis has loaded the slots of the cluster
 	poolChecks sync.Map    // has the *redis.Client of each server for which checkPipelinePool is running
@@ -83,15 +83,15 @@ func New(rdb redis.UniversalClient) *Conn {
 		client.AddHook(deadlineHook{withDeadlines(client)})
 	}
 
-	c.leave = false
+	c.mayIgnoreDeadline = false
 	return c
 }
 
 // newPlainConn returns a Conn that uses rdb as it is.
 func newPlainConn(rdb redis.UniversalClient, ping time.Duration) *Conn {
-	c := &Conn{rdb: rdb, sender: rdb, leave: true, ping: ping}
+	c := &Conn{rdb: rdb, sender: rdb, mayIgnoreDeadline: true, ping: ping}
 	client, _ := rdb.(*redis.Client)
-	c.gate = breaker.New(c.describeServer(client))
+	c.breaker = breaker.New(c.describeServer(client))
 	return c
 }
 
@@ -217,22 +217,22 @@ func (c *Conn) do(ctx context.Context, r *request) (any, error) {
 	}
 
 	r.conn = c
-	g := c.Gate(r.key)
-	value, err := breaker.Send(ctx, g, r.key, r, sendRequest)
+	b := c.Gate(r.key)
+	value, err := breaker.Send(ctx, b, r.key, r, sendRequest)
 	if err == nil {
 		return value, nil
 	}
 
-	return nil, c.noteFailure(g, r.key, err)
+	return nil, c.handleFailure(b, r.key, err)
 }
 
-// noteFailure looks for a new primary if the gate of a failed request is closed. It returns the error for the caller.
-func (c *Conn) noteFailure(g *breaker.Breaker, key string, err error) error {
-	if g.Failure() != nil {
-		c.finder.Note(key, err)
+// handleFailure looks for a new primary if the gate of a failed request is closed. It returns the error for the caller.
+func (c *Conn) handleFailure(b *breaker.Breaker, key string, err error) error {
+	if b.Failure() != nil {
+		c.finder.Record(key, err)
 	}
 
-	return c.blamePool(key, err)
+	return c.addPoolHint(key, err)
 }
 
 // sendRequest sends a request that its gate has admitted.
@@ -256,8 +256,8 @@ func sendRequest(ctx context.Context, r *request) (any, error) {
 		err = failure(ctx, err)
 	}
 
-	c.finder.Note(r.key, err)
-	c.noteSlots()
+	c.finder.Record(r.key, err)
+	c.checkSlotsLoaded()
 	if err != nil {
 		return nil, err
 	}
@@ -266,7 +266,7 @@ func sendRequest(ctx context.Context, r *request) (any, error) {
 }
 
 func (c *Conn) process(ctx context.Context, r *request) error {
-	defer c.finder.Follow()()
+	defer c.finder.WatchRequest()()
 
 	if r.isPing {
 		return c.processPing(ctx, r)

@@ -52,8 +52,8 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 		}
 	}()
 
-	patience := 2 * c.ping
-	silence := time.NewTimer(patience)
+	timeout := 2 * c.ping
+	silence := time.NewTimer(timeout)
 	defer silence.Stop()
 
 	for {
@@ -61,7 +61,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 		case <-ctx.Done():
 			return failure(ctx, ctx.Err())
 		case <-silence.C:
-			return fmt.Errorf("goredisconn: subscription to %s: silent for %s", channel, patience)
+			return fmt.Errorf("goredisconn: subscription to %s: silent for %s", channel, timeout)
 		case event := <-events:
 			switch event := event.(type) {
 			case *redis.Subscription:
@@ -73,7 +73,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 			}
 		}
 
-		silence.Reset(patience) // only now: handling a slow message is no silence
+		silence.Reset(timeout) // only now: handling a slow message is no silence
 	}
 }
 
@@ -101,15 +101,15 @@ func (c *Conn) receive(ctx context.Context, channel string, events chan<- any, f
 
 	// When a subscription breaks, go-redis makes a new one before it returns the error, and messages published
 	// in between are lost unnoticed. A context that has ended prevents that, and has no other effect.
-	spent, cancel := context.WithCancel(context.Background())
+	canceled, cancel := context.WithCancel(context.Background())
 	cancel()
 	var pings sync.WaitGroup
-	pings.Go(func() { c.keepAlive(ctx, spent, sub, channel, found) })
+	pings.Go(func() { c.keepAlive(ctx, canceled, sub, channel, found) })
 	defer pings.Wait()
 
 	send(script.Catch(func() error {
 		for {
-			event, err := sub.Receive(spent)
+			event, err := sub.Receive(canceled)
 			if err != nil {
 				return err
 			}
@@ -133,7 +133,7 @@ func (c *Conn) subscribe(ctx context.Context, channel string) (*redis.PubSub, er
 // keepAlive pings at every interval until ctx ends. Listen checks the answers. keepAlive closes the
 // subscription if that is with another server than the requests. It checks this at once when requests
 // are answered again after a failure.
-func (c *Conn) keepAlive(ctx, spent context.Context, sub *redis.PubSub, channel string, found <-chan struct{}) {
+func (c *Conn) keepAlive(ctx, canceled context.Context, sub *redis.PubSub, channel string, found <-chan struct{}) {
 	ticker := time.NewTicker(min(c.ping, script.FirstCheck))
 	defer ticker.Stop()
 
@@ -149,12 +149,12 @@ func (c *Conn) keepAlive(ctx, spent context.Context, sub *redis.PubSub, channel 
 			ticker.Reset(c.ping)
 		}
 
-		if moved || c.OneServer() && c.finder.Elsewhere(func() (any, error) { return c.subscribers(ctx, channel) }) {
+		if moved || c.OneServer() && c.finder.IsSubscriptionStale(func() (any, error) { return c.subscribers(ctx, channel) }) {
 			_ = script.Catch(sub.Close)
 			return
 		}
 
-		_ = script.Catch(func() error { return sub.Ping(spent) }) // Receive fails as well
+		_ = script.Catch(func() error { return sub.Ping(canceled) }) // Receive fails as well
 	}
 }
 

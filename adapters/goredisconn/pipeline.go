@@ -18,9 +18,9 @@ import (
 // and follows redirections.
 func (c *Conn) pipelineScripts(ctx context.Context, sha string, calls []script.Call) ([]any, error) {
 	key := calls[0].Keys[0]
-	g := c.Gate(key)
-	replies, err := breaker.Send(ctx, g, key, calls, func(ctx context.Context, calls []script.Call) (any, error) {
-		defer c.finder.Follow()()
+	b := c.Gate(key)
+	replies, err := breaker.Send(ctx, b, key, calls, func(ctx context.Context, calls []script.Call) (any, error) {
+		defer c.finder.WatchRequest()()
 
 		pipe := c.rdb.Pipeline()
 		requests := queueScripts(ctx, pipe, "evalsha", sha, calls)
@@ -30,11 +30,11 @@ func (c *Conn) pipelineScripts(ctx context.Context, sha string, calls []script.C
 			return make([]any, len(calls)), nil // sendRequest handles these
 		}
 
-		c.finder.Note(key, err)
+		c.finder.Record(key, err)
 		return replies, err
 	})
 	if err != nil {
-		return nil, c.noteFailure(g, key, err)
+		return nil, c.handleFailure(b, key, err)
 	}
 
 	return replies.([]any), nil

@@ -42,7 +42,7 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 
 	var mu sync.Mutex
 	var nodes []*redis.Client
-	err := script.OrLeave(ctx, func() error {
+	err := script.RunOrAbandon(ctx, func() error {
 		return each(ctx, func(_ context.Context, rdb *redis.Client) error {
 			mu.Lock()
 			defer mu.Unlock()

@@ -23,7 +23,7 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 	case *redis.Ring:
 		return errors.New("goredisconn: a ring can't be watched")
 	case *redis.ClusterClient: // this asks for the slots, and waits for the answer; the next calls report any trouble
-		_ = script.OrLeave(ctx, func() error {
+		_ = script.RunOrAbandon(ctx, func() error {
 			return rdb.ForEachMaster(ctx, func(context.Context, *redis.Client) error { return nil })
 		})
 	}
@@ -69,7 +69,7 @@ func watch(ctx context.Context, o *redis.Options, w lockkeeper.Watch, ready func
 		// Only closing the subscription ends a call of Receive.
 		defer context.AfterFunc(ctx, func() { _ = sub.Close() })()
 
-		err = passMessages(sub, sync.OnceFunc(func() {
+		err = forwardMessages(sub, sync.OnceFunc(func() {
 			pushes.isReady = true
 			ready()
 		}), message)
@@ -146,12 +146,12 @@ func startTracking(ctx context.Context, conn *redis.Conn, prefixes []string, pro
 	return conn.Process(ctx, redis.NewCmd(ctx, appendPointers(nil, "CLIENT", script.TrackingArgs(prefixes, ownID))...))
 }
 
-// passMessages passes the messages of a subscription on, until it ends.
-func passMessages(sub *redis.PubSub, ready func(), message func(channel, payload string)) error {
-	spent, cancel := context.WithCancel(context.Background())
+// forwardMessages passes the messages of a subscription on, until it ends.
+func forwardMessages(sub *redis.PubSub, ready func(), message func(channel, payload string)) error {
+	canceled, cancel := context.WithCancel(context.Background())
 	cancel() // keeps go-redis from connecting again
 	for {
-		event, err := sub.Receive(spent)
+		event, err := sub.Receive(canceled)
 		if err != nil && strings.HasSuffix(err.Error(), "payload: <nil>") {
 			return script.ErrInvalidatedAll
 		} else if err != nil {

@@ -107,8 +107,8 @@ func report(err error) {
 func (r *reporter) acquired(t lockkeeper.AcquireTrace) {
 	failure := typeOf(t.Err)
 	r.acquire.Record(t.Context, t.Took.Seconds(), metric.WithAttributes(failure...), r.named(t.Name))
-	isAnswer := !t.Wait && errors.Is(t.Err, lockkeeper.ErrHeld)
-	r.span(t.Context, "lockkeeper.acquire", t.Name, t.Lease, t.Took, t.Err, isAnswer)
+	isExpected := !t.Wait && errors.Is(t.Err, lockkeeper.ErrHeld)
+	r.span(t.Context, "lockkeeper.acquire", t.Name, t.Lease, t.Took, t.Err, isExpected)
 }
 
 func (r *reporter) released(t lockkeeper.ReleaseTrace) {
@@ -116,7 +116,7 @@ func (r *reporter) released(t lockkeeper.ReleaseTrace) {
 }
 
 // span reports a call that has ended.
-func (r *reporter) span(ctx context.Context, call, name string, lease *lockkeeper.Lease, took time.Duration, err error, isAnswer bool) {
+func (r *reporter) span(ctx context.Context, call, name string, lease *lockkeeper.Lease, took time.Duration, err error, isExpected bool) {
 	now := time.Now()
 	attributes := append(typeOf(err), nameAttribute(name))
 	if lease != nil {
@@ -124,7 +124,7 @@ func (r *reporter) span(ctx context.Context, call, name string, lease *lockkeepe
 	}
 
 	_, span := r.tracer.Start(ctx, call, trace.WithTimestamp(now.Add(-took)), trace.WithAttributes(attributes...))
-	if err != nil && !isAnswer {
+	if err != nil && !isExpected {
 		span.SetStatus(codes.Error, err.Error())
 	}
 

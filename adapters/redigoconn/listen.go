@@ -33,7 +33,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 		return failure(ctx, err)
 	}
 
-	conn, err := orLeave(ctx, func() (redis.Conn, error) { return c.dial(ctx) })
+	conn, err := dialOrAbandon(ctx, func() (redis.Conn, error) { return c.dial(ctx) })
 	if err != nil {
 		return failure(ctx, err)
 	}
@@ -129,7 +129,7 @@ func (c *Conn) hasMoved(ctx context.Context, channel string) bool {
 	defer cancel()
 	defer time.AfterFunc(c.ping/2, cancel).Stop()
 
-	moved := c.finder.Elsewhere(func() (any, error) { return c.do(ctx, "", "PUBSUB", []any{"NUMSUB", channel}) })
+	moved := c.finder.IsSubscriptionStale(func() (any, error) { return c.do(ctx, "", "PUBSUB", []any{"NUMSUB", channel}) })
 	if moved {
 		c.dropIdle(ctx) // perhaps the requests are the ones that go to the old server
 	}

@@ -12,14 +12,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// provenFor is how long an answer proves that the pool has a recently used connection.
-const provenFor = time.Second
+// recentReply is how long an answer proves that the pool has a recently used connection.
+const recentReply = time.Second
 
-// endsOnTime implements breaker.Client.EndsOnTime. The application's functions that dial or test a connection may ignore the
+// honorsDeadline implements breaker.Client.EndsOnTime. The application's functions that dial or test a connection may ignore the
 // context.
-func (c *Conn) endsOnTime(quiet time.Duration, answers int) bool {
+func (c *Conn) honorsDeadline(quiet time.Duration, answers int) bool {
 	p := c.pool
-	return answers > 0 && quiet < provenFor && p.TestOnBorrow == nil && p.TestOnBorrowContext == nil && p.MaxConnLifetime == 0 && p.IdleCount() > 0
+	return answers > 0 && quiet < recentReply && p.TestOnBorrow == nil && p.TestOnBorrowContext == nil && p.MaxConnLifetime == 0 && p.IdleCount() > 0
 }
 
 // borrow gets a connection from the pool.
@@ -65,7 +65,7 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind
 		c.dropIdle(ctx)
 		return ping(ctx)
 	}
-	if kind == breaker.PatientPing {
+	if kind == breaker.LongPing {
 		return checkIdle(ctx)
 	}
 
@@ -74,7 +74,7 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind
 
 // probe waits for any answer on a connection outside the pool.
 func (c *Conn) probe(ctx context.Context) error {
-	conn, err := orLeave(ctx, func() (redis.Conn, error) { return c.dial(ctx) })
+	conn, err := dialOrAbandon(ctx, func() (redis.Conn, error) { return c.dial(ctx) })
 	if err != nil {
 		return failure(ctx, err)
 	}
@@ -99,8 +99,8 @@ func (c *Conn) dropIdle(ctx context.Context) {
 	}
 }
 
-// blamePool adds to the error of an unsent request that the pool has no free connection, if that is so.
-func (c *Conn) blamePool(err error) error {
+// addPoolHint adds to the error of an unsent request that the pool has no free connection, if that is so.
+func (c *Conn) addPoolHint(err error) error {
 	stats, size := c.pool.Stats(), c.pool.MaxActive
 	if size == 0 || stats.ActiveCount-stats.IdleCount < size {
 		return err
@@ -116,9 +116,9 @@ func drop(conn redis.Conn) {
 	_ = conn.Close()
 }
 
-// orLeave returns the connection that open makes, or the error of ctx if that ends first. Then it
+// dialOrAbandon returns the connection that open makes, or the error of ctx if that ends first. Then it
 // closes the connection as soon as open returns it.
-func orLeave(ctx context.Context, open func() (redis.Conn, error)) (redis.Conn, error) {
+func dialOrAbandon(ctx context.Context, open func() (redis.Conn, error)) (redis.Conn, error) {
 	type result struct {
 		conn redis.Conn
 		err  error

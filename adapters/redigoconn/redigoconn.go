@@ -18,9 +18,9 @@ import (
 // A Conn doesn't need closing. The pool owns the connections; close it after closing the Lockkeeper
 // client.
 type Conn struct {
-	pool *redis.Pool
-	gate *breaker.Breaker
-	ping time.Duration
+	pool    *redis.Pool
+	breaker *breaker.Breaker
+	ping    time.Duration
 
 	finder script.Finder // only for hasMoved
 }
@@ -38,14 +38,14 @@ var (
 // connections so that the next request dials the current primary.
 func New(pool *redis.Pool) *Conn {
 	c := &Conn{pool: pool, ping: pingEvery}
-	c.gate = breaker.New(breaker.Client{Name: "redigoconn", Conn: c, Ping: c.pingServer, EndsOnTime: c.endsOnTime, PoolSize: pool.MaxActive})
+	c.breaker = breaker.New(breaker.Client{Name: "redigoconn", Conn: c, Ping: c.pingServer, HonorsDeadline: c.honorsDeadline, PoolSize: pool.MaxActive})
 	return c
 }
 
 // Gate returns the circuit breaker that package lockkeeper uses to limit requests to a failing server.
 // The result is internal and not part of the stable API.
 func (c *Conn) Gate(string) *breaker.Breaker {
-	return c.gate
+	return c.breaker
 }
 
 // OneServer implements lockkeeper.OneServer.
@@ -103,9 +103,9 @@ type request struct {
 
 // do runs one command. key is its first key, or "".
 func (c *Conn) do(ctx context.Context, key, command string, args []any) (any, error) {
-	value, err := breaker.Send(ctx, c.gate, key, request{c, command, args}, sendRequest)
+	value, err := breaker.Send(ctx, c.breaker, key, request{c, command, args}, sendRequest)
 	if breaker.IsUnsent(err) {
-		err = c.blamePool(err)
+		err = c.addPoolHint(err)
 	}
 
 	return value, err
@@ -119,7 +119,7 @@ func sendRequest(ctx context.Context, r request) (any, error) {
 	}
 	defer conn.Close() // back to the pool, unless it is broken
 
-	raw, err := ask(ctx, conn, r.command, r.args)
+	raw, err := doCommand(ctx, conn, r.command, r.args)
 	if isFromReplica(err) {
 		drop(conn)
 		r.conn.dropIdle(ctx)
@@ -132,9 +132,9 @@ func sendRequest(ctx context.Context, r request) (any, error) {
 	return reply(raw)
 }
 
-// ask sends a command and waits for its reply until the deadline of ctx. DoWithTimeout needs no
+// doCommand sends a command and waits for its reply until the deadline of ctx. DoWithTimeout needs no
 // goroutine, but limits only the reading, and notices no cancellation.
-func ask(ctx context.Context, conn redis.Conn, command string, args []any) (any, error) {
+func doCommand(ctx context.Context, conn redis.Conn, command string, args []any) (any, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok || !isSmall(args) {
 		return redis.DoContext(conn, ctx, command, args...)

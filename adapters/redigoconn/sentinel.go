@@ -13,8 +13,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// otherSentinels is how long PrimaryAddr waits for more answers after the first.
-const otherSentinels = 250 * time.Millisecond
+// stragglerWait is how long PrimaryAddr waits for more answers after the first.
+const stragglerWait = 250 * time.Millisecond
 
 // PrimaryAddr looks up the address of the named primary through Sentinel. Call it from a pool's
 // DialContext function. The options apply to the Sentinel connections.
@@ -39,7 +39,7 @@ func PrimaryAddr(ctx context.Context, name string, sentinels []string, options .
 		go func() {
 			var a answer
 			a.err = script.Catch(func() (err error) {
-				a.addr, err = askSentinel(asked, name, sentinel, options)
+				a.addr, err = querySentinel(asked, name, sentinel, options)
 				return err
 			})
 			answers <- a
@@ -66,7 +66,7 @@ func PrimaryAddr(ctx context.Context, name string, sentinels []string, options .
 			}
 
 			if enough == nil {
-				enough = time.After(otherSentinels)
+				enough = time.After(stragglerWait)
 			}
 		case <-enough:
 			return most, nil
@@ -82,7 +82,7 @@ func PrimaryAddr(ctx context.Context, name string, sentinels []string, options .
 	return most, nil
 }
 
-func askSentinel(ctx context.Context, name, sentinel string, options []redis.DialOption) (string, error) {
+func querySentinel(ctx context.Context, name, sentinel string, options []redis.DialOption) (string, error) {
 	conn, err := redis.DialContext(ctx, "tcp", sentinel, options...)
 	if err != nil {
 		return "", fmt.Errorf("the Sentinel at %s: %w", sentinel, err)

@@ -14,7 +14,7 @@ var _ lockkeeper.Watcher = (*Conn)(nil)
 
 // Watch implements lockkeeper.Watcher. Like Listen, it dials a connection outside the pool.
 func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), message func(channel, payload string)) error {
-	conn, err := orLeave(ctx, func() (redis.Conn, error) { return c.dial(ctx) })
+	conn, err := dialOrAbandon(ctx, func() (redis.Conn, error) { return c.dial(ctx) })
 	if err != nil {
 		return failure(ctx, err)
 	}
@@ -26,7 +26,7 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 		var raw any
 		if raw, err = redis.ReceiveWithTimeout(conn, 0); err == nil {
 			ready()
-			err = passMessage(raw, message)
+			err = forwardMessage(raw, message)
 		}
 	}
 
@@ -52,8 +52,8 @@ func subscribe(conn redis.Conn, w lockkeeper.Watch) error {
 	return sub.Subscribe(script.InvalidationChannel)
 }
 
-// passMessage passes on what a subscription has received. redis.PubSubConn can't read the lists of CLIENT TRACKING.
-func passMessage(raw any, message func(channel, payload string)) error {
+// forwardMessage passes on what a subscription has received. redis.PubSubConn can't read the lists of CLIENT TRACKING.
+func forwardMessage(raw any, message func(channel, payload string)) error {
 	converted, err := reply(raw)
 	switch words, _ := converted.([]any); {
 	case len(words) == 4 && words[0] == "pmessage":

@@ -25,16 +25,16 @@ import (
 func (c *Conn) Gate(key string) *breaker.Breaker {
 	ranges := c.slots.Load()
 	if ranges == nil || key == "" {
-		return c.gate
+		return c.breaker
 	}
 
 	slot := int64(script.Slot(key))
 	i, _ := slices.BinarySearchFunc(*ranges, slot, func(r script.SlotRange, slot int64) int { return cmp.Compare(r.Last, slot) })
 	if i == len(*ranges) {
-		return c.gate
+		return c.breaker
 	}
 
-	return c.gates.Get((*ranges)[i].Primary, c.describeNode)
+	return c.breakers.Get((*ranges)[i].Primary, c.describeNode)
 }
 
 // describeNode is describeServer for a primary of a cluster. Rueidis itself pipelines all requests but those with WAIT.
@@ -50,21 +50,21 @@ const sharedRequests = 256
 // describeServer returns what a gate needs. For a client with one address, New replaces its Ping by
 // pingOnNewConnection, and sets Bypass to leaveSharedConnections.
 func (c *Conn) describeServer() breaker.Client {
-	return breaker.Client{Name: "rueidisconn", Conn: c, Ping: c.pingServer, EndsOnTime: endsOnTime, Shared: sharedRequests, IsInDoubt: c.finder.Lost()}
+	return breaker.Client{Name: "rueidisconn", Conn: c, Ping: c.pingServer, HonorsDeadline: honorsDeadline, Shared: sharedRequests, StartsOpen: c.finder.Lost()}
 }
 
 const (
-	// recentAnswer is how long an answer proves that the next call will not wait for a connection.
-	recentAnswer = 10 * time.Millisecond
+	// recentReply is how long an answer proves that the next call will not wait for a connection.
+	recentReply = 10 * time.Millisecond
 
-	// answersUntilConnected is after how many answers in a row all shared connections are likely to be open. Rueidis picks one of
+	// repliesUntilConnected is after how many answers in a row all shared connections are likely to be open. Rueidis picks one of
 	// four at random, and a call that meets one while it connects waits for that, whatever its context says.
-	answersUntilConnected = 64
+	repliesUntilConnected = 64
 )
 
-// endsOnTime implements breaker.Client.EndsOnTime. Rueidis keeps a request's deadline only if its connection is open.
-func endsOnTime(quiet time.Duration, answers int) bool {
-	return quiet < recentAnswer && answers >= answersUntilConnected
+// honorsDeadline implements breaker.Client.EndsOnTime. Rueidis keeps a request's deadline only if its connection is open.
+func honorsDeadline(quiet time.Duration, answers int) bool {
+	return quiet < recentReply && answers >= repliesUntilConnected
 }
 
 // pingServer implements breaker.Client.Ping on the connections that the requests use.
@@ -76,36 +76,36 @@ func (c *Conn) pingServer(ctx context.Context, key string, _ breaker.PingKind) e
 // pingOnNewConnection implements breaker.Client.Ping for one address, which may lead to another server by now. If that
 // answers first, the requests go to the new connection.
 func (c *Conn) pingOnNewConnection(ctx context.Context, key string, kind breaker.PingKind) error {
-	if kind == breaker.PatientPing { // this kind may use any connection, and a new one costs rueidis a megabyte
+	if kind == breaker.LongPing { // this kind may use any connection, and a new one costs rueidis a megabyte
 		return c.pingServer(ctx, key, kind)
 	}
 
-	err := c.prepareOwnConnection(ctx, key)
-	newConnectionWorks := breaker.IsAnswer(err) && !failedToConnect(err) // WRONGPASS is an answer, but gives no connection
-	sharedOnesFail := c.gate.Failure() != nil
+	err := c.prepareFallback(ctx, key)
+	newConnectionWorks := breaker.IsHealthy(err) && !failedToConnect(err) // WRONGPASS is an answer, but gives no connection
+	sharedOnesFail := c.breaker.Failure() != nil
 	if newConnectionWorks && sharedOnesFail {
 		c.fallback.open()
 	}
 
-	c.finder.Note(key, err)
-	if failedToConnect(err) && !breaker.HasRunOut(ctx) { // a server that refuses new connections may still answer on the shared ones
+	c.finder.Record(key, err)
+	if failedToConnect(err) && !breaker.HasExpired(ctx) { // a server that refuses new connections may still answer on the shared ones
 		return c.pingServer(ctx, key, kind)
 	}
 
 	return err
 }
 
-// leaveSharedConnections implements breaker.Client.Bypass. Rueidis picks a shared connection at random, and keeps a dead one
+// bypassSharedConnections implements breaker.Client.Bypass. Rueidis picks a shared connection at random, and keeps a dead one
 // for ClientOption.ConnWriteTimeout.
-func (c *Conn) leaveSharedConnections(ctx context.Context, key string) {
-	if !c.fallback.isOpen() && c.prepareOwnConnection(ctx, key) == nil {
+func (c *Conn) bypassSharedConnections(ctx context.Context, key string) {
+	if !c.fallback.isOpen() && c.prepareFallback(ctx, key) == nil {
 		c.fallback.open()
 	}
 }
 
-// prepareOwnConnection sends a ping as a blocking command. For such a one, rueidis connects within the deadline, and leaves
+// prepareFallback sends a ping as a blocking command. For such a one, rueidis connects within the deadline, and leaves
 // the connection to the next Dedicate.
-func (c *Conn) prepareOwnConnection(ctx context.Context, key string) error {
+func (c *Conn) prepareFallback(ctx context.Context, key string) error {
 	_, err := replyOrFailure(ctx, c.client.Do(ctx, c.pingCommand(key).Blocking()))
 	return err
 }

@@ -22,7 +22,7 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 	}
 
 	var results []rueidis.RedisResult
-	err := script.OrLeave(ctx, func() error {
+	err := script.RunOrAbandon(ctx, func() error {
 		results = c.client.DoMulti(ctx, cmds...)
 		for _, result := range results {
 			if err := result.NonRedisError(); err != nil {
@@ -36,7 +36,7 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 		err = failure(ctx, err)
 	}
 
-	c.finder.Note("", err)
+	c.finder.Record("", err)
 	if err != nil {
 		return nil, err
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// lookForPrimaries makes rueidis ask a cluster for its slots. By itself, it does that after a redirection or a broken
+// reloadSlots makes rueidis ask a cluster for its slots. By itself, it does that after a redirection or a broken
 // connection, but not while a node is silent. Rueidis does not tell the result, so the Conn asks too, for its gates.
-func (c *Conn) lookForPrimaries() {
+func (c *Conn) reloadSlots() {
 	ctx := &failedOnce{Context: context.Background()}
 	c.client.Do(ctx, c.client.B().Arbitrary("PING").Build())
 	ofAnyPrimary := c.client.B().Arbitrary("CLUSTER", "SLOTS").Build().SetSlot(rand.Text()) // rueidis would prefer one node
@@ -83,7 +83,7 @@ func (c *Conn) UsesSentinel() bool { return c.client.Mode() == rueidis.ClientMod
 // TimeoutAdvice implements lockkeeper.TimeoutAdviser.
 func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 	timeout, ok := connWriteTimeout(c.client)
-	if !ok || script.InTime(timeout+time.Second, ttl) {
+	if !ok || script.LeasesSurvive(timeout+time.Second, ttl) {
 		return ""
 	}
 

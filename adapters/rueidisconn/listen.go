@@ -76,7 +76,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 			moved = c.finder.Found()
 		case <-confirmed:
 			confirmed = nil // a nil channel is never chosen
-			s.getReady()
+			s.notifyReady()
 		}
 	}
 }
@@ -95,15 +95,15 @@ type subscription struct {
 	message func(string)
 }
 
-// getReady calls ready, once.
-func (s *subscription) getReady() {
+// notifyReady calls ready, once.
+func (s *subscription) notifyReady() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.beReady()
+	s.notifyReadyLocked()
 }
 
-func (s *subscription) beReady() {
+func (s *subscription) notifyReadyLocked() {
 	if !s.over && !s.isReady {
 		s.isReady = true
 		s.ready()
@@ -115,7 +115,7 @@ func (s *subscription) receive(m rueidis.PubSubMessage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.beReady()
+	s.notifyReadyLocked()
 	if s.over {
 		return
 	}
@@ -196,7 +196,7 @@ func (s *subscription) keepAlive(ctx context.Context, c *Conn, conn rueidis.Dedi
 			ticker.Reset(c.ping)
 		}
 
-		if c.OneServer() && c.finder.Elsewhere(func() (any, error) { return c.subscribers(ctx, channel) }) {
+		if c.OneServer() && c.finder.IsSubscriptionStale(func() (any, error) { return c.subscribers(ctx, channel) }) {
 			return errors.New("the subscription is with another server than the requests")
 		}
 

@@ -28,10 +28,10 @@ type Conn struct {
 	finder   script.Finder
 	fallback *fallbackConn // nil for clients with more than one address
 
-	gate      *breaker.Breaker // of the one server; of a cluster, only while its slots are unknown
-	gates     breaker.Set      // of the primaries of a cluster
-	slots     atomic.Pointer[[]script.SlotRange]
-	firstLook sync.Once // for the slots
+	breaker     *breaker.Breaker // of the one server; of a cluster, only while its slots are unknown
+	breakers    breaker.Set      // of the primaries of a cluster
+	slots       atomic.Pointer[[]script.SlotRange]
+	firstLookup sync.Once // for the slots
 }
 
 var (
@@ -59,18 +59,18 @@ func New(client rueidis.Client) *Conn {
 	switch client.Mode() {
 	case rueidis.ClientModeStandalone:
 		c.fallback = &fallbackConn{client: client}
-		described.Ping, described.Bypass = c.pingOnNewConnection, c.leaveSharedConnections
+		described.Ping, described.Bypass = c.pingOnNewConnection, c.bypassSharedConnections
 	case rueidis.ClientModeCluster:
 		// Rueidis picks a random node for a look. One that connects to the silent node lasts as
 		// long as ClientOption.Dialer.Timeout, and the others must not wait for it.
-		c.finder.Most, c.finder.Look = 32, c.lookForPrimaries
+		c.finder.MaxLookups, c.finder.Lookup = 32, c.reloadSlots
 		c.finder.IsSameServer = func(a, b string) bool { return c.Gate(a) == c.Gate(b) }
 		described.Ping = func(ctx context.Context, _ string, kind breaker.PingKind) error {
 			return c.pingServer(ctx, "", kind) // the gate is for all nodes, so any may answer
 		}
 	}
 
-	c.gate = breaker.New(described)
+	c.breaker = breaker.New(described)
 	return c
 }
 
@@ -104,11 +104,11 @@ type request struct {
 
 // do runs one command. key is its first key, or "".
 func (c *Conn) do(ctx context.Context, key string, cmd rueidis.Completed) (any, error) {
-	c.firstLook.Do(c.finder.Start)
-	g := c.Gate(key)
-	value, err := breaker.Send(ctx, g, key, request{c, key, cmd}, sendRequest)
-	if err != nil && g.Failure() != nil {
-		c.finder.Note(key, err)
+	c.firstLookup.Do(c.finder.Start)
+	b := c.Gate(key)
+	value, err := breaker.Send(ctx, b, key, request{c, key, cmd}, sendRequest)
+	if err != nil && b.Failure() != nil {
+		c.finder.Record(key, err)
 	}
 
 	return value, err
@@ -117,7 +117,7 @@ func (c *Conn) do(ctx context.Context, key string, cmd rueidis.Completed) (any, 
 // sendRequest sends a request that its gate has admitted.
 func sendRequest(ctx context.Context, r request) (any, error) {
 	c := r.conn
-	defer c.finder.Follow()()
+	defer c.finder.WatchRequest()()
 
 	result := c.doOnConnection(ctx, r.cmd)
 	if script.DialError(result.NonRedisError()) != nil && !c.OneServer() {
@@ -129,7 +129,7 @@ func sendRequest(ctx context.Context, r request) (any, error) {
 		return nil, fmt.Errorf("%w: %w", err, script.ErrClientClosed)
 	}
 
-	c.finder.Note(r.key, err)
+	c.finder.Record(r.key, err)
 	return value, err
 }
 

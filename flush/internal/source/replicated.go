@@ -99,7 +99,7 @@ func (r *Redis) handleWaitError(err error) error {
 
 // MissingWaitPermission returns the permission error that kept the last EvalReplicated from waiting for replicas, or nil.
 func (r *Redis) MissingWaitPermission() error {
-	if reason := r.cantWait.Load(); reason != nil && errors.Is(*reason, replication.ErrNoWaitRight) {
+	if reason := r.cantWait.Load(); reason != nil && errors.Is(*reason, replication.ErrWaitDenied) {
 		return *reason
 	}
 	return nil

@@ -55,7 +55,7 @@ func probeWrites(ctx context.Context, locks *lockkeeper.Client, dialect *script.
 				line = refusal.Line()
 			}
 
-			refusals[i] = script.JudgeWriteRefusal(line)
+			refusals[i] = script.ClassifyWriteRefusal(line)
 		})
 	}
 

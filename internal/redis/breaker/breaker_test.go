@@ -136,7 +136,7 @@ func TestSilentServerGetsFewRequests(t *testing.T) {
 		if len(sent) > healthy+1 || unsent != 3000-len(sent) || peak > healthy+3 {
 			t.Errorf("%d requests were sent and %d unsent, %d at a time; a healthy server had %d at a time", len(sent), unsent, peak, healthy)
 		}
-		if pings[0] != breaker.FirstPing || !slices.Contains(pings, breaker.PatientPing) || len(pings) > 20 {
+		if pings[0] != breaker.FirstPing || !slices.Contains(pings, breaker.LongPing) || len(pings) > 20 {
 			t.Errorf("the pings were %v", pings)
 		}
 		s.change(func() { s.isSilent = false })

@@ -11,25 +11,25 @@ import (
 // unanswered although later ones get answers. It then calls Client.Bypass, so that the adapter avoids that connection.
 
 // startBypassLocked calls Client.Bypass in the background, with the key and the context values of a request.
-func (g *Breaker) startBypassLocked(ctx context.Context, key string) {
-	if g.client.Bypass == nil || g.isBypassing || g.Failure() != nil {
+func (b *Breaker) startBypassLocked(ctx context.Context, key string) {
+	if b.client.Bypass == nil || b.isBypassing || b.Failure() != nil {
 		return
 	}
 
-	g.isBypassing = true
-	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.connectTime())
+	b.isBypassing = true
+	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.connectTime())
 	go func() {
 		defer cancel()
 
 		_ = script.Catch(func() error { // the requests return a panic of the client
-			g.client.Bypass(limited, key)
+			b.client.Bypass(limited, key)
 			return nil
 		})
 		<-limited.Done() // wait out the timeout, so that a failing Bypass is not called again at once
-		g.mu.Lock()
-		defer g.mu.Unlock()
+		b.mu.Lock()
+		defer b.mu.Unlock()
 
-		g.isBypassing = false
+		b.isBypassing = false
 	}()
 }
 

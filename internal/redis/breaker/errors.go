@@ -10,8 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// ErrSilent is the failure of a server that leaves its requests unanswered, although none of them has ended yet.
-var ErrSilent = errors.New("the server is silent")
+// ErrUnresponsive is the failure of a server that leaves its requests unanswered, although none of them has ended yet.
+var ErrUnresponsive = errors.New("the server is silent")
 
 // An UnsentError is the error of a request that has never left the process.
 type UnsentError struct {
@@ -48,44 +48,44 @@ func (e *FewReplicasError) Error() string {
 	return fmt.Sprintf("only %d replicas have confirmed the write before it", e.Have)
 }
 
-// IsAnswer reports whether the result of a ping opens its gate.
-func IsAnswer(err error) bool { return judge(err) == answered }
+// IsHealthy reports whether the result of a ping opens its gate.
+func IsHealthy(err error) bool { return classify(err) == responded }
 
 // An outcome is what the end of a request says about its server.
 type outcome int
 
 const (
 	unknown outcome = iota
-	answered
+	responded
 	lacksReplicas
 	failed
 )
 
-// judge returns the outcome of a request with this error. Some answers count as failures: a client closes its connection
+// classify returns the outcome of a request with this error. Some answers count as failures: a client closes its connection
 // to a replica, and a server that is loading or busy would refuse all other requests too.
-func judge(err error) outcome {
+func classify(err error) outcome {
 	if err == nil {
-		return answered
+		return responded
 	}
 
 	switch line := script.ErrorText(err); {
 	case line != "" && script.RefusesAll(line):
 		return failed
 	case line != "":
-		return answered
+		return responded
 	case errors.As(err, new(*UnsentError)), errors.As(err, new(*script.PanicError)), errors.Is(err, context.Canceled):
 		return unknown
 	case errors.As(err, new(*FewReplicasError)):
 		return lacksReplicas
-	case isOfNetwork(err):
+	case isNetworkError(err):
 		return failed
 	}
 
 	return unknown // the client itself refuses this request, for example in a hook of the application
 }
 
-// isOfNetwork also covers a deadline.
-func isOfNetwork(err error) bool {
+// isNetworkError also covers a deadline.
+func isNetworkError(err error) bool {
 	isCut := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) || script.Closed(err)
 	return isCut || errors.As(err, new(net.Error))
 }

@@ -10,12 +10,12 @@ import (
 // fails or is silent for too long. The next answer opens it again.
 
 // Failure returns why the gate is closed. It returns nil if the gate is open or nil.
-func (g *Breaker) Failure() error {
-	if g == nil {
+func (b *Breaker) Failure() error {
+	if b == nil {
 		return nil
 	}
 
-	if err := g.closedBy.Load(); err != nil {
+	if err := b.trippedBy.Load(); err != nil {
 		return *err
 	}
 
@@ -24,37 +24,37 @@ func (g *Breaker) Failure() error {
 
 // FailureSince is Failure for any moment since a time. It also counts a silence that is too short to close the gate, if
 // that has lasted for patience and the time to connect.
-func (g *Breaker) FailureSince(since time.Time, patience time.Duration) error {
-	if g == nil {
+func (b *Breaker) FailureSince(since time.Time, timeout time.Duration) error {
+	if b == nil {
 		return nil
 	}
 
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
 
-	hasFallenSilent := g.inFlight > 0 && g.answers > 0 && time.Since(g.quietSince) >= patience+TripsToConnect*g.roundTrip.longest()
+	isUnresponsive := b.inFlight > 0 && b.replies > 0 && time.Since(b.quietSince) >= timeout+TripsToConnect*b.roundTrip.longest()
 	switch {
-	case g.Failure() != nil, g.reopenedAt.After(since):
-		return g.lastFailure
-	case hasFallenSilent:
-		return ErrSilent
+	case b.Failure() != nil, b.recoveredAt.After(since):
+		return b.lastFailure
+	case isUnresponsive:
+		return ErrUnresponsive
 	}
 
 	return nil
 }
 
-// TimeToAnswer returns how long a new request will probably take: a round trip, and the wait behind others at the gate.
-func (g *Breaker) TimeToAnswer() time.Duration {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// ExpectedLatency returns how long a new request will probably take: a round trip, and the wait behind others at the gate.
+func (b *Breaker) ExpectedLatency() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 
-	trip := g.roundTrip.Steady()
-	if g.Failure() != nil || g.inFlight == 0 {
+	trip := b.roundTrip.Steady()
+	if b.Failure() != nil || b.inFlight == 0 {
 		return trip
 	}
 
 	// Each round trip serves about inFlight requests. With 4 on their way and 8 waiting, a new one takes 3 round trips.
-	return trip + trip*time.Duration(g.waiting.countNew())/time.Duration(g.inFlight)
+	return trip + trip*time.Duration(b.waiting.countNew())/time.Duration(b.inFlight)
 }
 
 const (
@@ -73,8 +73,8 @@ type RoundTrip struct {
 	steady       time.Duration
 }
 
-// Note records an answer.
-func (r *RoundTrip) Note(sent, now time.Time) {
+// Record records an answer.
+func (r *RoundTrip) Record(sent, now time.Time) {
 	r.steady = min(now.Sub(sent), 2*(r.steady+time.Millisecond))
 	if !sent.Before(r.sampledAt) { // requests that were on their way together may have met the same stall
 		r.before = r.last
@@ -98,52 +98,52 @@ func (r *RoundTrip) Steady() time.Duration { return r.steady }
 const nearbySilence = 300 * time.Millisecond
 
 // maxSilence returns how long the server may leave all requests unanswered. They may all be on new connections.
-func (g *Breaker) maxSilence() time.Duration {
-	return nearbySilence + TripsToConnect*g.roundTrip.Usual()
+func (b *Breaker) maxSilence() time.Duration {
+	return nearbySilence + TripsToConnect*b.roundTrip.Usual()
 }
 
 // MaxSilence returns how long a healthy server may take to answer a request.
-func (g *Breaker) MaxSilence() time.Duration {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (b *Breaker) MaxSilence() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 
-	return g.maxSilence()
+	return b.maxSilence()
 }
 
 // connectTime returns the time for a request that may need a new connection.
-func (g *Breaker) connectTime() time.Duration {
-	return 500*time.Millisecond + TripsToConnect*g.roundTrip.Usual()
+func (b *Breaker) connectTime() time.Duration {
+	return 500*time.Millisecond + TripsToConnect*b.roundTrip.Usual()
 }
 
-// noticeSilenceLocked closes the gate if the requests on their way have had no answer for too long.
-func (g *Breaker) noticeSilenceLocked(now time.Time) {
-	if g.inFlight > 0 && g.Failure() == nil && now.Sub(g.quietSince) >= g.maxSilence() {
-		g.closeLocked(ErrSilent)
+// tripIfUnresponsiveLocked closes the gate if the requests on their way have had no answer for too long.
+func (b *Breaker) tripIfUnresponsiveLocked(now time.Time) {
+	if b.inFlight > 0 && b.Failure() == nil && now.Sub(b.quietSince) >= b.maxSilence() {
+		b.tripLocked(ErrUnresponsive)
 	}
 }
 
-func (g *Breaker) closeLocked(reason error) {
+func (b *Breaker) tripLocked(reason error) {
 	reason = script.HideContextError(reason) // other calls report it
-	g.closedBy.Store(&reason)
-	g.answers = 0
-	g.lastFailure = reason
+	b.trippedBy.Store(&reason)
+	b.replies = 0
+	b.lastFailure = reason
 }
 
-// noteAnswerLocked opens the gate.
-func (g *Breaker) noteAnswerLocked(now time.Time) {
-	wasConnecting := g.answeredAt.IsZero() && g.Failure() == ErrSilent // on a slow link, that looks like silence
-	if g.Failure() != nil && !wasConnecting {
-		g.reopenedAt = now
-		if now.Sub(g.quietSince) >= g.maxSilence() {
-			g.waiting.demoteToRetry() // after a long failure, new requests go before those that have piled up
+// recordReplyLocked opens the gate.
+func (b *Breaker) recordReplyLocked(now time.Time) {
+	wasConnecting := b.lastReplyAt.IsZero() && b.Failure() == ErrUnresponsive // on a slow link, that looks like silence
+	if b.Failure() != nil && !wasConnecting {
+		b.recoveredAt = now
+		if now.Sub(b.quietSince) >= b.maxSilence() {
+			b.waiting.demoteToRetry() // after a long failure, new requests go before those that have piled up
 		}
 
-		g.prolongCatchUp(now)
+		b.prolongCatchUp(now)
 	}
 
-	g.closedBy.Store(nil)
-	g.pings.hasTimedOut = false
-	g.answers++
-	g.answeredAt = now
-	g.quietSince = now
+	b.trippedBy.Store(nil)
+	b.pings.hasTimedOut = false
+	b.replies++
+	b.lastReplyAt = now
+	b.quietSince = now
 }

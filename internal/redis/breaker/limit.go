@@ -18,29 +18,29 @@ const (
 
 // A limit says how many requests may be on their way: as many as the callers have needed of late, and one more.
 type limit struct {
-	least, most int // most is 0 if any number will do
-	current     int
-	grownAt     time.Time
-	peak        int // of the requests on their way
-	peakSince   time.Time
+	floor, poolSize int // most is 0 if any number will do
+	current         int
+	grownAt         time.Time
+	peak            int // of the requests on their way
+	peakSince       time.Time
 }
 
-func newLimit(least, most int) limit {
-	return limit{least: max(least, 1), most: most, current: max(least, 1)}
+func newLimit(floor, poolSize int) limit {
+	return limit{floor: max(floor, 1), poolSize: poolSize, current: max(floor, 1)}
 }
 
 // fitsPool reports whether the client can send one more request.
-func (l *limit) fitsPool(inFlight int) bool { return l.most == 0 || inFlight < l.most }
+func (l *limit) fitsPool(inFlight int) bool { return l.poolSize == 0 || inFlight < l.poolSize }
 
 // allows reports whether one more request is within the limit.
 func (l *limit) allows(inFlight int, isCatchingUp bool) bool {
 	return inFlight < l.current || isCatchingUp && inFlight < l.current+catchUpExtra
 }
 
-// follow changes the limit at the answer of a healthy server, when so many requests are on their way or wait.
-func (l *limit) follow(now time.Time, needed int) {
+// trackDemand changes the limit at the answer of a healthy server, when so many requests are on their way or wait.
+func (l *limit) trackDemand(now time.Time, needed int) {
 	if now.Sub(l.peakSince) >= peakPeriod {
-		l.current = max(l.least, l.peak+1)
+		l.current = max(l.floor, l.peak+1)
 		l.peak = 0
 		l.peakSince = now
 	}

@@ -25,13 +25,13 @@ type PingKind int
 const (
 	FirstPing    PingKind = iota // it is short, and should use a new connection
 	RepeatedPing                 // the same, after a short one has had no answer
-	PatientPing                  // it has all the time that a slow link needs, and may use any connection
+	LongPing                     // it has all the time that a slow link needs, and may use any connection
 )
 
 // pings is the state of a gate's pings.
 type pings struct {
-	hasShort, hasPatient bool // on its way
-	hasTimedOut          bool // the last short one
+	hasShort, hasLong bool // on its way
+	hasTimedOut       bool // the last short one
 }
 
 // ProbeFirst is for pings that would use up the idle connections of a pool if the server were only stalled. It calls
@@ -40,7 +40,7 @@ type pings struct {
 func ProbeFirst(ctx context.Context, probe, checkIdle, ping func(context.Context) error) error {
 	began := time.Now()
 	switch err := probe(ctx); {
-	case err != nil && HasRunOut(ctx):
+	case err != nil && HasExpired(ctx):
 		return err
 	case err != nil:
 		return ping(ctx)
@@ -53,96 +53,96 @@ func ProbeFirst(ctx context.Context, probe, checkIdle, ping func(context.Context
 }
 
 // watchLocked looks after the gate for as long as requests wait: it notices silence, and pings a server that has failed.
-func (g *Breaker) watchLocked(now time.Time) {
-	if g.isWatched || g.waiting.isEmpty() {
+func (b *Breaker) watchLocked(now time.Time) {
+	if b.isWatched || b.waiting.isEmpty() {
 		return
 	}
 
-	g.noticeSilenceLocked(now)
-	if g.Failure() != nil {
-		g.startPingsLocked(now)
+	b.tripIfUnresponsiveLocked(now)
+	if b.Failure() != nil {
+		b.startPingsLocked(now)
 	}
 
-	g.isWatched = true
+	b.isWatched = true
 	time.AfterFunc(watchEvery, func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
+		b.mu.Lock()
+		defer b.mu.Unlock()
 
-		g.isWatched = false
-		g.watchLocked(time.Now())
+		b.isWatched = false
+		b.watchLocked(time.Now())
 	})
 }
 
-func (g *Breaker) startPingsLocked(now time.Time) {
+func (b *Breaker) startPingsLocked(now time.Time) {
 	kind := FirstPing
-	if g.pings.hasTimedOut {
+	if b.pings.hasTimedOut {
 		kind = RepeatedPing
 	}
 
-	if g.pings.hasTimedOut && !g.pings.hasPatient {
-		g.pings.hasPatient = true
-		go g.ping(PatientPing, g.waiting.latest(), now, maxPing)
+	if b.pings.hasTimedOut && !b.pings.hasLong {
+		b.pings.hasLong = true
+		go b.ping(LongPing, b.waiting.latest(), now, maxPing)
 	}
 
-	if !g.pings.hasShort {
-		g.pings.hasShort = true
-		go g.ping(kind, g.waiting.latest(), now, g.connectTime())
+	if !b.pings.hasShort {
+		b.pings.hasShort = true
+		go b.ping(kind, b.waiting.latest(), now, b.connectTime())
 	}
 }
 
 // ping opens the gate if the server answers. Otherwise the requests that were waiting at its start get its error, as they
 // would have got it themselves. A short ping that runs out of time proves nothing. It has the key and the context values of w.
-func (g *Breaker) ping(kind PingKind, w *waiter, began time.Time, timeout time.Duration) {
+func (b *Breaker) ping(kind PingKind, w *waiter, began time.Time, timeout time.Duration) {
 	ctx, cancel := context.WithDeadline(WithPriority(context.WithoutCancel(w.ctx), PriorityNormal), began.Add(timeout))
 	defer cancel()
 
-	err := script.OrLeave(ctx, func() error { return g.client.Ping(ctx, w.key, kind) }) // a client may ignore ctx while it connects
+	err := script.RunOrAbandon(ctx, func() error { return b.client.Ping(ctx, w.key, kind) }) // a client may ignore ctx while it connects
 	now := time.Now()
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
 
-	hasTimedOut := kind != PatientPing && err != nil && now.Sub(began) >= timeout
-	if kind == PatientPing {
-		g.pings.hasPatient = false
+	hasTimedOut := kind != LongPing && err != nil && now.Sub(began) >= timeout
+	if kind == LongPing {
+		b.pings.hasLong = false
 	} else {
-		g.pings.hasShort = false
-		g.pings.hasTimedOut = hasTimedOut && g.Failure() != nil
+		b.pings.hasShort = false
+		b.pings.hasTimedOut = hasTimedOut && b.Failure() != nil
 	}
 
-	if g.Failure() == nil { // another answer was faster
+	if b.Failure() == nil { // another answer was faster
 		return
 	}
 
 	switch {
-	case IsAnswer(err):
-		if now.After(g.waitsDue) { // until then, an unresponsive replica explains the silence
-			g.epoch++ // the requests on their way no longer count, because they may be on dead connections
-			g.inFlight = 0
+	case IsHealthy(err):
+		if now.After(b.waitsDue) { // until then, an unresponsive replica explains the silence
+			b.epoch++ // the requests on their way no longer count, because they may be on dead connections
+			b.inFlight = 0
 		}
 
-		g.roundTrip.Note(began, now)
-		g.noteAnswerLocked(now)
-		g.admitLocked(now)
-	case hasTimedOut, g.answeredAt.After(began): // this failure proves nothing, or is older than an answer
+		b.roundTrip.Record(began, now)
+		b.recordReplyLocked(now)
+		b.admitLocked(now)
+	case hasTimedOut, b.lastReplyAt.After(began): // this failure proves nothing, or is older than an answer
 		return
-	case judge(err) == unknown && !IsUnsent(err): // the client refuses pings, so the requests have to find out
-		g.closedBy.Store(nil)
-		g.inFlight = 0
-		g.epoch++
-		g.admitLocked(now)
+	case classify(err) == unknown && !IsUnsent(err): // the client refuses pings, so the requests have to find out
+		b.trippedBy.Store(nil)
+		b.inFlight = 0
+		b.epoch++
+		b.admitLocked(now)
 	default:
-		g.closeLocked(err)
-		err = g.Failure()
+		b.tripLocked(err)
+		err = b.Failure()
 		if script.ErrorText(err) == "" { // an error of the server stays as it is
 			err = &UnsentError{Err: err}
 		}
 
-		g.waiting.rejectUpTo(began, err)
+		b.waiting.rejectUpTo(began, err)
 	}
 }
 
-// HasRunOut reports whether the time of a ping is over. A connection can notice that a moment before ctx does.
-func HasRunOut(ctx context.Context) bool {
+// HasExpired reports whether the time of a ping is over. A connection can notice that a moment before ctx does.
+func HasExpired(ctx context.Context) bool {
 	deadline, hasDeadline := ctx.Deadline()
 	return ctx.Err() != nil || hasDeadline && !time.Now().Before(deadline)
 }

@@ -13,37 +13,37 @@ type PipelineFunc func(ctx context.Context, sha string, calls []script.Call) ([]
 // A Wrapper is a Conn that passes all scripts to an adapter unchanged.
 type Wrapper interface{ Adapter() script.Runner }
 
-// CanPipeline reports whether the requests of conn may use Pipeline, or PipelineWait if they wait for replicas. g may be
+// CanPipeline reports whether the requests of conn may use Pipeline, or PipelineWait if they wait for replicas. b may be
 // nil.
 //
 // Pipelines bypass the methods of conn. So they are not for an application's type that embeds the adapter, and may
 // rewrite keys or trace requests.
-func (g *Breaker) CanPipeline(conn script.Runner, waits bool) bool {
+func (b *Breaker) CanPipeline(conn script.Runner, waits bool) bool {
 	if wrapper, ok := conn.(Wrapper); ok {
 		conn = wrapper.Adapter()
 	}
 
-	if g == nil || g.client.Conn != conn {
+	if b == nil || b.client.Conn != conn {
 		return false
 	}
 
 	if waits {
-		return g.client.PipelineWait != nil
+		return b.client.PipelineWait != nil
 	}
 
-	return g.client.Pipeline != nil
+	return b.client.Pipeline != nil
 }
 
 // Pipeline calls Client.Pipeline.
-func (g *Breaker) Pipeline(ctx context.Context, sha string, calls []script.Call) (replies []any, err error) {
+func (b *Breaker) Pipeline(ctx context.Context, sha string, calls []script.Call) (replies []any, err error) {
 	defer script.Recover(&err)
 
-	return g.client.Pipeline(ctx, sha, calls)
+	return b.client.Pipeline(ctx, sha, calls)
 }
 
 // PipelineWait is EvalWait with Client.PipelineWait.
-func (g *Breaker) PipelineWait(ctx context.Context, r WaitRequest) (reply any, have int, err error) {
-	return g.EvalWait(ctx, r, g.client.PipelineWait)
+func (b *Breaker) PipelineWait(ctx context.Context, r WaitRequest) (reply any, have int, err error) {
+	return b.EvalWait(ctx, r, b.client.PipelineWait)
 }
 
 // CollectReplies combines the results of the n calls in a pipeline. A call that was refused or not sent gets a nil reply,

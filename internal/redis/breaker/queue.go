@@ -33,13 +33,13 @@ func PriorityOf(ctx context.Context) Priority {
 type waiter struct {
 	ctx      context.Context
 	key      string
-	came     time.Time
+	queuedAt time.Time
 	deadline time.Time // zero if there is none
 	queue    *list.List
 	element  *list.Element
 
 	decided chan struct{} // closed when pass or err is set
-	pass    pass
+	permit  permit
 	err     error
 }
 
@@ -91,12 +91,12 @@ func (q *queues) demoteToRetry() {
 }
 
 // rejectUpTo ends the wait of all requests that have come by a time.
-func (q *queues) rejectUpTo(came time.Time, err error) {
+func (q *queues) rejectUpTo(cutoff time.Time, err error) {
 	for p := range q.byPriority {
 		for e := q.byPriority[p].Front(); e != nil; {
 			w := e.Value.(*waiter)
 			e = e.Next()
-			if !w.came.After(came) {
+			if !w.queuedAt.After(cutoff) {
 				q.remove(w)
 				w.err = err
 				close(w.decided)

@@ -16,7 +16,7 @@ import (
 // maxWaitsWithoutPool limits the concurrent WAIT commands of a client that has no pool size.
 const maxWaitsWithoutPool = 32
 
-func newReplicaGate(client Client, catchUpUntil *atomic.Pointer[time.Time]) *Breaker {
+func newReplicaBreaker(client Client, catchUpUntil *atomic.Pointer[time.Time]) *Breaker {
 	maxWaits := maxWaitsWithoutPool
 	if client.PoolSize > 0 {
 		maxWaits = max(1, client.PoolSize/2)
@@ -29,7 +29,7 @@ func newReplicaGate(client Client, catchUpUntil *atomic.Pointer[time.Time]) *Bre
 			return err
 		},
 		// Send then uses a goroutine, so that the caller can return while WAIT still blocks.
-		EndsOnTime: func(time.Duration, int) bool { return false },
+		HonorsDeadline: func(time.Duration, int) bool { return false },
 	}}
 }
 
@@ -73,13 +73,13 @@ func WithOptionalWait(ctx context.Context) context.Context {
 
 // EvalWait is Send for a WaitRequest. r.Script must be the source, which EvalWait replaces with the digest if the server
 // has cached the script.
-func (g *Breaker) EvalWait(ctx context.Context, r WaitRequest, send WaitFunc) (any, int, error) {
+func (b *Breaker) EvalWait(ctx context.Context, r WaitRequest, send WaitFunc) (any, int, error) {
 	type result struct {
 		reply any
 		have  int
 	}
-	value, err := Send(ctx, g.replicaGate, r.Key(), r, func(ctx context.Context, r WaitRequest) (any, error) {
-		reply, have, err := g.replicaGate.sendByDigest(ctx, r, send)
+	value, err := Send(ctx, b.replicaBreaker, r.Key(), r, func(ctx context.Context, r WaitRequest) (any, error) {
+		reply, have, err := b.replicaBreaker.sendByDigest(ctx, r, send)
 		if err == nil && have < r.Replicas {
 			err = &FewReplicasError{have}
 		}
@@ -95,23 +95,23 @@ func (g *Breaker) EvalWait(ctx context.Context, r WaitRequest, send WaitFunc) (a
 }
 
 // sendByDigest sends the source on first use and after NOSCRIPT, and the digest otherwise.
-func (g *Breaker) sendByDigest(ctx context.Context, r WaitRequest, send WaitFunc) (any, int, error) {
-	if sha, wasSent := g.digests.LoadOrStore(r.Script); wasSent {
+func (b *Breaker) sendByDigest(ctx context.Context, r WaitRequest, send WaitFunc) (any, int, error) {
+	if sha, wasSent := b.digests.LoadOrStore(r.Script); wasSent {
 		byDigest := r
 		byDigest.Script = sha
 		byDigest.IsDigest = true
-		reply, have, err := g.sendWait(ctx, byDigest, send)
+		reply, have, err := b.sendWait(ctx, byDigest, send)
 		if err == nil || !script.IsScriptUnknown(script.ErrorText(err)) {
 			return reply, have, err
 		}
 	}
 
-	return g.sendWait(ctx, r, send)
+	return b.sendWait(ctx, r, send)
 }
 
 // sendWait sends r, and records when its reply is due.
-func (g *Breaker) sendWait(ctx context.Context, r WaitRequest, send WaitFunc) (any, int, error) {
-	if g.replicasLag.Load() && ctx.Value(optionalWaitKey{}) != nil {
+func (b *Breaker) sendWait(ctx context.Context, r WaitRequest, send WaitFunc) (any, int, error) {
+	if b.replicasLag.Load() && ctx.Value(optionalWaitKey{}) != nil {
 		r.Replicas = 0
 	}
 
@@ -122,14 +122,14 @@ func (g *Breaker) sendWait(ctx context.Context, r WaitRequest, send WaitFunc) (a
 	}
 
 	due := time.Now().Add(r.Timeout + nearbySilence) // Redis checks timeouts only periodically
-	g.mu.Lock()
-	if due.After(g.waitsDue) {
-		g.waitsDue = due
+	b.mu.Lock()
+	if due.After(b.waitsDue) {
+		b.waitsDue = due
 	}
-	g.mu.Unlock()
+	b.mu.Unlock()
 	reply, have, err := send(ctx, r)
 	if err == nil && r.Replicas > 0 {
-		g.replicasLag.Store(have < r.Replicas)
+		b.replicasLag.Store(have < r.Replicas)
 	}
 
 	return reply, have, err

@@ -8,26 +8,26 @@ import (
 
 // Send waits until the gate admits a request for a key, and calls send with it. It returns at the deadline of ctx at
 // the latest. send may go on after that, so the caller must not change the request.
-func Send[Request any](ctx context.Context, g *Breaker, key string, r Request, send func(context.Context, Request) (any, error)) (reply any, err error) {
-	p, err := g.enter(ctx, key)
+func Send[Request any](ctx context.Context, b *Breaker, key string, r Request, send func(context.Context, Request) (any, error)) (reply any, err error) {
+	p, err := b.acquire(ctx, key)
 	if err != nil {
 		return nil, err
 	}
 
-	if !p.extendTo.IsZero() || !p.endsOnTime && ctx.Done() != nil {
-		return sendAside(ctx, g, key, p, r, send)
+	if !p.extendTo.IsZero() || !p.honorsDeadline && ctx.Done() != nil {
+		return sendAsync(ctx, b, key, p, r, send)
 	}
 
 	err = errPanicked
-	defer func() { g.leave(ctx, key, p, err) }()
+	defer func() { b.release(ctx, key, p, err) }()
 
 	return send(ctx, r)
 }
 
 var errPanicked = new(script.PanicError)
 
-// sendAside sends a request in a goroutine, which keeps its place among the requests on their way until it ends.
-func sendAside[Request any](ctx context.Context, g *Breaker, key string, p pass, r Request, send func(context.Context, Request) (any, error)) (any, error) {
+// sendAsync sends a request in a goroutine, which keeps its place among the requests on their way until it ends.
+func sendAsync[Request any](ctx context.Context, b *Breaker, key string, p permit, r Request, send func(context.Context, Request) (any, error)) (any, error) {
 	var reply any
 	ended := make(chan error, 1)
 	go func() {
@@ -42,13 +42,13 @@ func sendAside[Request any](ctx context.Context, g *Breaker, key string, p pass,
 			reply, err = send(ctx, r)
 			return err
 		})
-		g.leave(ctx, key, p, err)
+		b.release(ctx, key, p, err)
 		ended <- err
 	}()
 	select {
 	case err := <-ended:
 		return reply, err
 	case <-ctx.Done():
-		return nil, script.ContextError(ctx, g.client.Name, ctx.Err())
+		return nil, script.ContextError(ctx, b.client.Name, ctx.Err())
 	}
 }

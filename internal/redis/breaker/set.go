@@ -13,10 +13,10 @@ type Set struct{ byServer sync.Map }
 
 // Get returns the gate of a server. The first call for a server makes the gate with describe.
 func (s *Set) Get(server string, describe func() Client) *Breaker {
-	g, isKnown := s.byServer.Load(server)
+	b, isKnown := s.byServer.Load(server)
 	if !isKnown {
-		g, _ = s.byServer.LoadOrStore(server, New(describe()))
+		b, _ = s.byServer.LoadOrStore(server, New(describe()))
 	}
 
-	return g.(*Breaker)
+	return b.(*Breaker)
 }

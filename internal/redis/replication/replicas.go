@@ -28,8 +28,8 @@ var (
 	ErrNotReplicated = errors.New("a failover could lose the write")
 )
 
-// ErrNoWaitRight is the ErrCantWait returned when only the +wait permission is missing.
-var ErrNoWaitRight = fmt.Errorf("%w: the Redis user needs the +wait permission", ErrCantWait)
+// ErrWaitDenied is the ErrCantWait returned when only the +wait permission is missing.
+var ErrWaitDenied = fmt.Errorf("%w: the Redis user needs the +wait permission", ErrCantWait)
 
 var (
 	errReplaced    = fmt.Errorf("%w: another server is taking over", ErrNotReplicated)
@@ -57,9 +57,9 @@ const (
 // wrapper adds the server's replication state to a script's reply.
 var wrapper = script.Text(luaFiles, "replicas")
 
-// leaveScript returns the READONLY error that a replaced primary would start returning only about 10 s later. This makes
+// rediscoverScript returns the READONLY error that a replaced primary would start returning only about 10 s later. This makes
 // the Redis client look up the new primary.
-var leaveScript = script.New("-- flags: allow-oom\nreturn {err = '" + Replaced + "'}")
+var rediscoverScript = script.New("-- flags: allow-oom\nreturn {err = '" + Replaced + "'}")
 
 // Replaced is the error reply of leaveScript.
 const Replaced = "READONLY The Sentinels are replacing this primary."
@@ -139,7 +139,7 @@ func (r *Replicas) run(ctx context.Context, s *script.Script, keys, args []strin
 	}
 
 	if errors.Is(err, errReplaced) {
-		_, _ = leaveScript.Run(ctx, r.conn, &r.shebang, keys[:1], nil) // it always fails
+		_, _ = rediscoverScript.Run(ctx, r.conn, &r.shebang, keys[:1], nil) // it always fails
 	}
 
 	confirmed := primary.Live() - len(primary.Lacking())
@@ -276,7 +276,7 @@ func (r *Replicas) tryWait(ctx context.Context, key string, p Primary) (err erro
 	case answer == "":
 		return err
 	case script.Denied(answer) && !p.LacksOffsets:
-		return ErrNoWaitRight
+		return ErrWaitDenied
 	case script.Denied(answer), script.Code(answer) == "ERR" && !wasNotRun(err) && !script.IsWaitOnReplica(answer):
 		return fmt.Errorf("%w: the server refuses WAIT: %s", ErrCantWait, answer)
 	}

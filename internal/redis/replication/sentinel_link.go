@@ -27,7 +27,7 @@ type sentinelLink struct {
 	failed time.Time
 }
 
-type sentinelAnswer struct {
+type sentinelResult struct {
 	view View
 	err  error
 }
@@ -42,7 +42,7 @@ func (l *sentinelLink) close() {
 	}
 }
 
-func (l *sentinelLink) query(ctx context.Context) sentinelAnswer {
+func (l *sentinelLink) query(ctx context.Context) sentinelResult {
 	if time.Since(l.used) > maxIdle {
 		l.close()
 	}
@@ -55,17 +55,17 @@ func (l *sentinelLink) query(ctx context.Context) sentinelAnswer {
 	}
 
 	if err != nil {
-		return sentinelAnswer{err: err}
+		return sentinelResult{err: err}
 	}
 
 	for _, reply := range replies[:2] {
 		if refusal, ok := reply.(errorReply); ok {
 			l.close()
-			return sentinelAnswer{err: l.explain(string(refusal))}
+			return sentinelResult{err: l.explain(string(refusal))}
 		}
 	}
 
-	return sentinelAnswer{view: View{Replicas: watchedList(replies[0]), Primary: watched(replies[1]), Peers: watchedList(replies[2])}}
+	return sentinelResult{view: View{Replicas: watchedList(replies[0]), Primary: watched(replies[1]), Peers: watchedList(replies[2])}}
 }
 
 func (l *sentinelLink) explain(refusal string) error {

@@ -229,8 +229,8 @@ func (v View) unknown(p Primary) Primary {
 	return p
 }
 
-// lateAnswer is how long a Sentinel's ping must be pending before a renewal treats the replica as unresponsive.
-const lateAnswer = 200 * time.Millisecond
+// overduePing is how long a Sentinel's ping must be pending before a renewal treats the replica as unresponsive.
+const overduePing = 200 * time.Millisecond
 
 // lacking is Views.Lacking for the replicas that one Sentinel lists. partial is Views.Partial.
 func (v View) lacking(p Primary, urgent, partial bool) (addrs []string) {
@@ -249,7 +249,7 @@ func (v View) lacking(p Primary, urgent, partial bool) (addrs []string) {
 		switch { // the empty cases need no wait
 		case r.HasWrite, !w.isCandidate(): // it has the write, or can't be promoted
 		case connected && !r.Online: // it is in a full sync, which can take many minutes
-		case connected && urgent && (w.time("last-ping-sent") > lateAnswer || v.prefersAnother(p, w, -1)): // see Lacking; -1 leaves its offset out
+		case connected && urgent && (w.time("last-ping-sent") > overduePing || v.prefersAnother(p, w, -1)): // see Lacking; -1 leaves its offset out
 		case connected && !r.isLive() && v.prefersAnother(p, w, max(r.Offset, w.number("slave-repl-offset"))): // it is unresponsive, and would not be chosen
 		case connected:
 			addrs = append(addrs, r.Addr)

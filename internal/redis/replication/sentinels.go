@@ -158,7 +158,7 @@ func (s *sentinels) queryAll(ctx context.Context) (views Views, err error) {
 	defer cancel()
 
 	links := slices.DeleteFunc(slices.Clone(s.links), func(l *sentinelLink) bool { return time.Since(l.failed) < skipFailedFor })
-	answers, began := make([]sentinelAnswer, len(links)), time.Now()
+	answers, began := make([]sentinelResult, len(links)), time.Now()
 	hurry := sync.OnceValue(func() *time.Timer { return time.AfterFunc(stragglerWait+time.Since(began), cancel) })
 	var asking sync.WaitGroup
 	for i, l := range links {

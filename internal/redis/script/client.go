@@ -91,16 +91,16 @@ const (
 
 // ScanKeys yields the keys of one server. ask sends SCAN with a cursor and a COUNT, and returns the reply.
 // ScanKeys reports whether the keys of the next server are wanted.
-func ScanKeys(adapter string, yield func(string, error) bool, ask func(cursor, count string) (any, error)) bool {
+func ScanKeys(adapter string, yield func(string, error) bool, sendScan func(cursor, count string) (any, error)) bool {
 	cursor := "0"
 	for count := firstScan; ; count = maxScan {
-		reply, err := ask(cursor, strconv.Itoa(count))
+		reply, err := sendScan(cursor, strconv.Itoa(count))
 		if err != nil {
 			yield("", err)
 			return false
 		}
 
-		next, keys, ok := page(reply)
+		next, keys, ok := parseScanReply(reply)
 		if !ok {
 			yield("", errors.New(adapter+": SCAN: unexpected reply format"))
 			return false
@@ -118,8 +118,8 @@ func ScanKeys(adapter string, yield func(string, error) bool, ask func(cursor, c
 	}
 }
 
-// page splits the reply of SCAN.
-func page(reply any) (cursor string, keys []any, ok bool) {
+// parseScanReply splits the reply of SCAN.
+func parseScanReply(reply any) (cursor string, keys []any, ok bool) {
 	parts, _ := reply.([]any)
 	if len(parts) != 2 {
 		return "", nil, false
@@ -134,9 +134,9 @@ func page(reply any) (cursor string, keys []any, ok bool) {
 	return cursor, keys, ok
 }
 
-// OrLeave runs f, which calls a Redis client, but returns the error of ctx if that ends first. Then f
+// RunOrAbandon runs f, which calls a Redis client, but returns the error of ctx if that ends first. Then f
 // ends on its own, and the caller must not use what f touches any more.
-func OrLeave(ctx context.Context, f func() error) error {
+func RunOrAbandon(ctx context.Context, f func() error) error {
 	if ctx.Done() == nil {
 		return f()
 	}

@@ -44,12 +44,12 @@ var classes = map[string]struct {
 // inScript matches the text that Redis up to 6.2 puts before the error of a command in a script.
 var inScript = regexp.MustCompile(`^(?:ERR Error running script \(call to \w+\): )?(?:@user_script: ?\d+: )+-?`)
 
-// OfCommand removes the server's words about the script from an error line.
-func OfCommand(line string) string { return line[len(inScript.FindString(line)):] }
+// TrimScriptPrefix removes the server's words about the script from an error line.
+func TrimScriptPrefix(line string) string { return line[len(inScript.FindString(line)):] }
 
 // Code returns the code of an error line. Some services put ERR before it.
 func Code(line string) string {
-	own := OfCommand(line)
+	own := TrimScriptPrefix(line)
 	code, rest, _ := strings.Cut(own, " ")
 	second, _, _ := strings.Cut(rest, " ")
 	if _, isCode := classes[second]; isCode && code == "ERR" {
@@ -114,8 +114,8 @@ const (
 	IsReplica
 )
 
-// JudgeWriteRefusal returns the cause that the error line of a write shows.
-func JudgeWriteRefusal(line string) WriteRefusal {
+// ClassifyWriteRefusal returns the cause that the error line of a write shows.
+func ClassifyWriteRefusal(line string) WriteRefusal {
 	switch Code(line) {
 	case "MISCONF":
 		return CantSave

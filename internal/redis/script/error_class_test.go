@@ -14,7 +14,7 @@ func TestOfCommand(t *testing.T) {
 		{"@user_script: 14: The user can't", "The user can't"},
 		{"", ""},
 	} {
-		if got := script.OfCommand(tt[0]); got != tt[1] {
+		if got := script.TrimScriptPrefix(tt[0]); got != tt[1] {
 			t.Errorf("%q: got %q, want %q", tt[0], got, tt[1])
 		}
 	}

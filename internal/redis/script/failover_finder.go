@@ -14,47 +14,47 @@ import (
 // client look for the new one. The fields are set before the first call; the zero value only
 // notices. It is safe for concurrent use.
 type Finder struct {
-	// Look makes the client find out which server is the primary. It may last as long as the
+	// Lookup makes the client find out which server is the primary. It may last as long as the
 	// client's timeouts, if it comes to a server that is silent.
-	Look func()
-	// Most is how many looks may be in progress.
-	Most int
+	Lookup func()
+	// MaxLookups is how many looks may be in progress.
+	MaxLookups int
 	// IsSameServer reports whether two keys are on one server now. Nil stands for always.
 	IsSameServer func(a, b string) bool
 
 	lost atomic.Pointer[string] // the key of the last request that has failed; nil once its server has answered
 
-	counted atomic.Bool // Elsewhere has seen a subscriber
-	unasked atomic.Bool // the server refuses the question of Elsewhere
+	sawSubscriber atomic.Bool // Elsewhere has seen a subscriber
+	numsubDenied  atomic.Bool // the server refuses the question of Elsewhere
 
-	mu     sync.Mutex
-	found  chan struct{} // closed when a request is answered again; nil if no subscription waits for that
-	last   time.Time     // when the latest look began
-	looked chan struct{} // closed when the latest look has ended
-	busy   int           // how many looks are in progress
+	mu         sync.Mutex
+	found      chan struct{} // closed when a request is answered again; nil if no subscription waits for that
+	last       time.Time     // when the latest look began
+	lookupDone chan struct{} // closed when the latest look has ended
+	running    int           // how many looks are in progress
 }
 
-// lookAfter is how long a request is without an answer before the client looks, and the
+// lookupDelay is how long a request is without an answer before the client looks, and the
 // least time between two looks.
-const lookAfter = 200 * time.Millisecond
+const lookupDelay = 200 * time.Millisecond
 
 // Lost reports whether a server has gone, and neither it nor its successor has answered since.
 func (f *Finder) Lost() bool { return f.lost.Load() != nil }
 
-// Follow is called before a request, and looks if that has no answer soon. The caller calls stop after the request.
-func (f *Finder) Follow() (stop func() bool) {
-	if f.Look == nil {
+// WatchRequest is called before a request, and looks if that has no answer soon. The caller calls stop after the request.
+func (f *Finder) WatchRequest() (stop func() bool) {
+	if f.Lookup == nil {
 		return func() bool { return false }
 	}
 
-	return time.AfterFunc(lookAfter, f.Start).Stop
+	return time.AfterFunc(lookupDelay, f.Start).Stop
 }
 
-// Note records the outcome of a request. key is its first key, or "" if it may have gone to any server.
-func (f *Finder) Note(key string, err error) {
+// Record records the outcome of a request. key is its first key, or "" if it may have gone to any server.
+func (f *Finder) Record(key string, err error) {
 	lost := f.lost.Load()
 	switch {
-	case gone(err):
+	case isPrimaryLost(err):
 		failed := key // so that only this case allocates
 		f.lost.Store(&failed)
 		f.find()
@@ -71,9 +71,9 @@ func (f *Finder) Note(key string, err error) {
 	}
 }
 
-// gone reports whether a request shows that its server has gone: there was no answer, or it is no
+// isPrimaryLost reports whether a request shows that its server has gone: there was no answer, or it is no
 // primary any more.
-func gone(err error) bool {
+func isPrimaryLost(err error) bool {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return false
 	}
@@ -98,17 +98,17 @@ func (f *Finder) Found() <-chan struct{} {
 // FirstCheck is how long after its start a subscription is checked by Elsewhere for the first time.
 const FirstCheck = 100 * time.Millisecond
 
-// Elsewhere reports whether a subscription is with another server than the requests: its channel
+// IsSubscriptionStale reports whether a subscription is with another server than the requests: its channel
 // had a subscriber there, and has none now. ask sends PUBSUB NUMSUB with the channel, the way that
 // requests go. A proxy may never count a subscriber, which proves nothing.
-func (f *Finder) Elsewhere(ask func() (any, error)) bool {
-	if f.unasked.Load() {
+func (f *Finder) IsSubscriptionStale(numsub func() (any, error)) bool {
+	if f.numsubDenied.Load() {
 		return false
 	}
 
-	reply, err := ask()
+	reply, err := numsub()
 	if answer := ErrorText(err); Denied(answer) || LacksCommand(answer) {
-		f.unasked.Store(true) // the server may log each question that a user has no right to ask
+		f.numsubDenied.Store(true) // the server may log each question that a user has no right to ask
 	}
 
 	list, _ := reply.([]any)
@@ -117,11 +117,11 @@ func (f *Finder) Elsewhere(ask func() (any, error)) bool {
 	}
 
 	if list[1] != int64(0) {
-		f.counted.Store(true)
+		f.sawSubscriber.Store(true)
 		return false
 	}
 
-	return f.counted.Load()
+	return f.sawSubscriber.Load()
 }
 
 // Start looks in the background, unless there was a look just now.
@@ -143,26 +143,26 @@ func (f *Finder) find() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	if f.Look == nil || time.Since(f.last) < lookAfter || f.busy == f.Most {
-		return f.looked
+	if f.Lookup == nil || time.Since(f.last) < lookupDelay || f.running == f.MaxLookups {
+		return f.lookupDone
 	}
 
-	looked := make(chan struct{})
-	f.last, f.looked = time.Now(), looked
-	f.busy++
+	done := make(chan struct{})
+	f.last, f.lookupDone = time.Now(), done
+	f.running++
 	go func() {
-		_ = Catch(func() error { f.Look(); return nil }) // the requests return the errors
+		_ = Catch(func() error { f.Lookup(); return nil }) // the requests return the errors
 		f.mu.Lock()
 		defer f.mu.Unlock()
 
-		f.busy--
-		close(looked)
+		f.running--
+		close(done)
 	}()
-	return looked
+	return done
 }
 
-// InTime reports whether a client keeps its leases if it finds the new primary within this time. The
+// LeasesSurvive reports whether a client keeps its leases if it finds the new primary within this time. The
 // last renewal may have been a whole interval ago.
-func InTime(finds, ttl time.Duration) bool {
-	return finds <= ttl-core.RenewInterval(ttl)-core.DefaultMargin(ttl)
+func LeasesSurvive(discovery, ttl time.Duration) bool {
+	return discovery <= ttl-core.RenewInterval(ttl)-core.DefaultMargin(ttl)
 }

@@ -27,13 +27,13 @@ func TestFinderFound(t *testing.T) {
 	} {
 		var f script.Finder
 		found := f.Found()
-		f.Note("a", test.err)
+		f.Record("a", test.err)
 		select {
 		case <-found:
 			t.Errorf("%s: found before a request was answered", test.name)
 		default:
 		}
-		f.Note("a", nil)
+		f.Record("a", nil)
 		select {
 		case <-found:
 			if !test.want {
@@ -49,10 +49,10 @@ func TestFinderFound(t *testing.T) {
 func TestFinderWaitsForTheServerThatHasGone(t *testing.T) {
 	t.Parallel()
 	f := script.Finder{IsSameServer: func(a, b string) bool { return a[0] == b[0] }}
-	f.Note("a1", context.DeadlineExceeded)
-	f.Note("b1", nil)
+	f.Record("a1", context.DeadlineExceeded)
+	f.Record("b1", nil)
 	assert.True(t, f.Lost(), "the answer of another server counts")
-	f.Note("a2", nil)
+	f.Record("a2", nil)
 	assert.False(t, f.Lost(), "the answer of the same server does not count")
 }
 
@@ -61,8 +61,8 @@ func TestFinderLooks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var looks atomic.Int32
-		f := script.Finder{Most: 1, Look: func() { looks.Add(1) }}
-		stop := f.Follow()
+		f := script.Finder{MaxLookups: 1, Lookup: func() { looks.Add(1) }}
+		stop := f.WatchRequest()
 		time.Sleep(199 * time.Millisecond)
 		synctest.Wait()
 		if n := looks.Load(); n != 0 {
@@ -90,14 +90,14 @@ func TestFinderElsewhere(t *testing.T) {
 		return func() (any, error) { return []any{"channel", n}, nil }
 	}
 	var f script.Finder
-	if f.Elsewhere(count(0)) {
+	if f.IsSubscriptionStale(count(0)) {
 		t.Error("a server that has never counted a subscriber proves nothing")
 	}
-	if f.Elsewhere(count(1)) || !f.Elsewhere(count(0)) {
+	if f.IsSubscriptionStale(count(1)) || !f.IsSubscriptionStale(count(0)) {
 		t.Error("a subscriber that has gone from the count is elsewhere")
 	}
-	if f.Elsewhere(func() (any, error) { return nil, line("NOPERM no permissions") }) {
+	if f.IsSubscriptionStale(func() (any, error) { return nil, line("NOPERM no permissions") }) {
 		t.Error("a refused question proves nothing")
 	}
-	f.Elsewhere(func() (any, error) { t.Error("a refused question is asked again"); return nil, nil })
+	f.IsSubscriptionStale(func() (any, error) { t.Error("a refused question is asked again"); return nil, nil })
 }

@@ -137,7 +137,7 @@ func (b *Batcher) run(ctx context.Context, need replication.Need, deadline core.
 	queue.join(r)
 	reply, err := queue.await(r)
 	if err != nil { // r can't be reused, because its batch still refers to it
-		return nil, explainEnd(ctx, t.clock.AsDeadline(deadline), err, t.health.isTooShortToJudge(now, t.clock.Now()))
+		return nil, errorForCaller(ctx, t.clock.AsDeadline(deadline), err, t.health.isTooShortToJudge(now, t.clock.Now()))
 	}
 
 	r.ctx = nil
@@ -149,7 +149,7 @@ func (b *Batcher) run(ctx context.Context, need replication.Need, deadline core.
 	// The batch had the earliest deadline of its requests. This one reports the timeout only at its own, a moment later.
 	if late, isLate := reply.err.(*noAnswerError); isLate && reply.hasTimedOut {
 		_ = t.clock.SleepUntil(context.Background(), deadline) // it fails only if its context ends
-		return nil, explainEnd(ctx, t.clock.AsDeadline(deadline), late.err, t.health.isTooShortToJudge(now, deadline))
+		return nil, errorForCaller(ctx, t.clock.AsDeadline(deadline), late.err, t.health.isTooShortToJudge(now, deadline))
 	}
 
 	return reply.value, reply.err
@@ -171,7 +171,7 @@ func (b *Batcher) queueFor(ctx context.Context, need replication.Need, key strin
 		return b
 	}
 
-	node := t.health.ServerOf(key).gate
+	node := t.health.ServerOf(key).breaker
 	if !node.CanPipeline(t.conn, b.isReplicated) || b.isReplicated && !t.replicas.CanPipeline(need) {
 		return nil
 	}

@@ -15,24 +15,24 @@ import (
 type requestContext struct {
 	context.Context // the caller's, for its values
 	deadline        time.Time
-	idleAlarms      *sync.Pool
+	idleTimers      *sync.Pool
 
 	once  sync.Once
 	over  atomic.Bool // the request has returned
 	ended <-chan struct{}
-	alarm *alarm // closes ended; nil if Done was not called before it was over
+	timer *deadlineTimer // closes ended; nil if Done was not called before it was over
 }
 
 func (r *requestContext) Deadline() (time.Time, bool) { return r.deadline, true }
 
 func (r *requestContext) Done() <-chan struct{} {
 	r.once.Do(func() {
-		r.alarm, _ = r.idleAlarms.Get().(*alarm)
-		if r.alarm == nil {
-			r.alarm = new(alarm)
+		r.timer, _ = r.idleTimers.Get().(*deadlineTimer)
+		if r.timer == nil {
+			r.timer = new(deadlineTimer)
 		}
 
-		r.ended = r.alarm.set(r.deadline)
+		r.ended = r.timer.set(r.deadline)
 	})
 	if r.ended == nil { // free has come first, so the request is over
 		ended := make(chan struct{})
@@ -63,15 +63,15 @@ func (r *requestContext) free() {
 	}
 
 	r.once.Do(func() {}) // waits for a running Done, and keeps a later one from setting an alarm
-	if r.alarm != nil {
-		r.alarm.clear() // for contexts that a Redis client has derived from it
-		r.idleAlarms.Put(r.alarm)
+	if r.timer != nil {
+		r.timer.clear() // for contexts that a Redis client has derived from it
+		r.idleTimers.Put(r.timer)
 	}
 }
 
-// An alarm closes a channel at a deadline, for one request after another. Its timer is left running between them, because
+// An deadlineTimer closes a channel at a deadline, for one request after another. Its timer is left running between them, because
 // starting a timer often wakes another thread, which costs more than the rest of a request's work in this package.
-type alarm struct {
+type deadlineTimer struct {
 	mu       sync.Mutex
 	ended    chan struct{} // nil once it is closed
 	deadline time.Time
@@ -80,7 +80,7 @@ type alarm struct {
 }
 
 // set returns a channel that is closed at the deadline, or by clear.
-func (a *alarm) set(deadline time.Time) <-chan struct{} {
+func (a *deadlineTimer) set(deadline time.Time) <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
@@ -92,7 +92,7 @@ func (a *alarm) set(deadline time.Time) <-chan struct{} {
 	return a.ended
 }
 
-func (a *alarm) startTimerLocked() {
+func (a *deadlineTimer) startTimerLocked() {
 	a.firesAt = a.deadline
 	if a.timer == nil {
 		a.timer = time.AfterFunc(time.Until(a.deadline), a.fire)
@@ -102,7 +102,7 @@ func (a *alarm) startTimerLocked() {
 	a.timer.Reset(time.Until(a.deadline))
 }
 
-func (a *alarm) fire() {
+func (a *deadlineTimer) fire() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
@@ -115,14 +115,14 @@ func (a *alarm) fire() {
 	a.clearLocked()
 }
 
-func (a *alarm) clear() {
+func (a *deadlineTimer) clear() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	a.clearLocked()
 }
 
-func (a *alarm) clearLocked() {
+func (a *deadlineTimer) clearLocked() {
 	if a.ended != nil {
 		close(a.ended)
 		a.ended = nil

@@ -16,7 +16,7 @@ type key struct{}
 
 func newRequest(d time.Duration) (*requestContext, context.CancelFunc) {
 	parent, cancel := context.WithCancel(context.WithValue(context.Background(), key{}, "value"))
-	return &requestContext{Context: parent, deadline: time.Now().Add(d), idleAlarms: new(sync.Pool)}, cancel
+	return &requestContext{Context: parent, deadline: time.Now().Add(d), idleTimers: new(sync.Pool)}, cancel
 }
 
 func TestRequestEndsAtItsDeadline(t *testing.T) {
@@ -44,9 +44,9 @@ func TestRequestAtTheCallersDeadline(t *testing.T) {
 		for early, want := range map[time.Duration]bool{0: true, 900 * time.Microsecond: true, 2 * time.Millisecond: false} {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			at, _ := ctx.Deadline()
-			r := &requestContext{Context: ctx, deadline: at.Add(-early), idleAlarms: new(sync.Pool)}
+			r := &requestContext{Context: ctx, deadline: at.Add(-early), idleTimers: new(sync.Pool)}
 			<-r.Done()
-			err := explainEnd(ctx, r.deadline, r.Err(), false)
+			err := errorForCaller(ctx, r.deadline, r.Err(), false)
 			if got := errors.Is(err, context.DeadlineExceeded); got != want || got && time.Now().Before(at) {
 				t.Errorf("%s early: %v, %s before the deadline", early, err, time.Until(at))
 			}
@@ -58,7 +58,7 @@ func TestRequestAtTheCallersDeadline(t *testing.T) {
 
 func TestAlarmServesOneRequestAfterAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var a alarm
+		var a deadlineTimer
 		for _, c := range []struct{ former, pause, next time.Duration }{
 			{former: time.Second, next: time.Minute},
 			{former: time.Minute, next: time.Second},
@@ -83,7 +83,7 @@ func TestRequestNobodyAsksFor(t *testing.T) {
 	defer cancel()
 	r.free()
 	r.free()
-	assert.Equal(t, r.alarm, nil, "an alarm was set")
+	assert.Equal(t, r.timer, nil, "an alarm was set")
 	// A driver that still uses the request after it returned sees it end.
 	select {
 	case <-r.Done():

@@ -33,10 +33,10 @@ func ShowsFailure(err error) bool {
 	return script.ErrorText(err) != "" || dial != nil && !dial.Timeout()
 }
 
-// explainEnd returns the error of a request for its caller. It hides a context error that comes from the request's own
+// errorForCaller returns the error of a request for its caller. It hides a context error that comes from the request's own
 // deadline, because callers use errors.Is to find out whether their context ended. wasShort means that the request has ended
 // too soon to show a failure of Redis.
-func explainEnd(caller context.Context, deadline time.Time, err error, wasShort bool) error {
+func errorForCaller(caller context.Context, deadline time.Time, err error, wasShort bool) error {
 	callersErr := caller.Err()
 	// If the request ends at the caller's deadline, the Redis client may notice that a moment earlier. Callers then see the
 	// error only after their deadline.

@@ -21,21 +21,21 @@ import (
 // itself only for a Conn without gates.
 type Health struct {
 	clock     *clock.Clock
-	gates     breaker.Router // nil if the Conn has none
+	breakers  breaker.Router // nil if the Conn has none
 	isFailure func(error) bool
 
 	// These fields are imprecise on purpose: a busy client seldom writes them, so its cores do not compete for them.
-	lastAnswerAt   atomic.Int64 // a core.Instant, up to 10 ms too early
-	lastAnswerTook atomic.Int64 // a time.Duration, to within a millisecond; it includes any wait at the gate
-	quickAnswers   atomic.Int32 // counts quick answers that closely follow each other, up to busyAfter
-	lastFailure    atomic.Pointer[failure]
+	lastReplyAt  atomic.Int64 // a core.Instant, up to 10 ms too early
+	lastLatency  atomic.Int64 // a time.Duration, to within a millisecond; it includes any wait at the gate
+	quickReplies atomic.Int32 // counts quick answers that closely follow each other, up to busyAfter
+	lastFailure  atomic.Pointer[failure]
 
-	mu          sync.Mutex
-	withoutGate breaker.RoundTrip // the estimate for a Conn without gates
+	mu             sync.Mutex
+	withoutBreaker breaker.RoundTrip // the estimate for a Conn without gates
 }
 
 // A Server identifies one server of a Conn. If the Conn has no gates, all its servers count as one.
-type Server struct{ gate *breaker.Breaker }
+type Server struct{ breaker *breaker.Breaker }
 
 // A failure is a request that a server could not serve.
 type failure struct {
@@ -51,15 +51,15 @@ const (
 	busyAfter = 16                    // after so many quick answers in a row, the client counts as busy
 	maxJitter = 40 * time.Millisecond // by which a busy machine may delay an answer
 
-	// maxPatience limits Patience, because a hung replica also makes answers slow.
-	maxPatience = 750 * time.Millisecond
+	// maxFailureTimeout limits Patience, because a hung replica also makes answers slow.
+	maxFailureTimeout = 750 * time.Millisecond
 )
 
 func newHealth(cfg Config) *Health {
 	h := &Health{clock: cfg.Clock, isFailure: cfg.IsFailure}
-	h.gates, _ = cfg.Conn.(breaker.Router)
+	h.breakers, _ = cfg.Conn.(breaker.Router)
 	if !cfg.IsServerInProcess { // until the first answer, the server may be far away
-		h.lastAnswerTook.Store(int64(breaker.FirstGuess))
+		h.lastLatency.Store(int64(breaker.FirstGuess))
 	}
 
 	return h
@@ -67,55 +67,55 @@ func newHealth(cfg Config) *Health {
 
 // ServerOf returns the server that has a key.
 func (h *Health) ServerOf(key string) Server {
-	if h.gates == nil {
+	if h.breakers == nil {
 		return Server{}
 	}
 
-	return Server{h.gates.Gate(key)}
+	return Server{h.breakers.Gate(key)}
 }
 
 // Failure returns why the server of a key gets no requests now, or nil. It is always nil for a Conn without gates.
-func (h *Health) Failure(key string) error { return h.ServerOf(key).gate.Failure() }
+func (h *Health) Failure(key string) error { return h.ServerOf(key).breaker.Failure() }
 
 // FailureSince returns why the server of a key has given no usable answers at some time since began, or nil.
 func (h *Health) FailureSince(key string, began core.Instant) error {
-	server, patience := h.ServerOf(key), h.Patience()
+	server, timeout := h.ServerOf(key), h.FailureTimeout()
 	if last := h.lastFailure.Load(); last != nil && last.at >= began && last.server == server {
 		return last.err
 	}
 
-	if err := server.gate.FailureSince(h.clock.AsDeadline(began), patience); err != nil {
+	if err := server.breaker.FailureSince(h.clock.AsDeadline(began), timeout); err != nil {
 		return err
 	}
 
-	if h.clock.NowOrEarlier().Sub(max(began, h.LastAnswer())) >= patience {
-		return breaker.ErrSilent
+	if h.clock.NowOrEarlier().Sub(max(began, h.LastAnswer())) >= timeout {
+		return breaker.ErrUnresponsive
 	}
 
 	return nil
 }
 
 // LastAnswer returns about when the last answer came.
-func (h *Health) LastAnswer() core.Instant { return core.Instant(h.lastAnswerAt.Load()) }
+func (h *Health) LastAnswer() core.Instant { return core.Instant(h.lastReplyAt.Load()) }
 
 // RoundTrip returns how long the next request for a key will probably take, rounded up to milliseconds. Waiters leave
 // their line earlier for a longer one, so a stall that is over must not count. An idle gate can't know that it is over,
 // so the last answer of any server limits the result.
 func (h *Health) RoundTrip(key string) time.Duration {
-	if g := h.ServerOf(key).gate; g != nil {
-		return roundUp(min(g.TimeToAnswer(), h.lastTook()))
+	if b := h.ServerOf(key).breaker; b != nil {
+		return roundUp(min(b.ExpectedLatency(), h.lastTook()))
 	}
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	return roundUp(h.withoutGate.Steady())
+	return roundUp(h.withoutBreaker.Steady())
 }
 
-// Patience returns how long a request must be unanswered to show that Redis has failed. The request may have needed a
+// FailureTimeout returns how long a request must be unanswered to show that Redis has failed. The request may have needed a
 // new connection, which takes several round trips.
-func (h *Health) Patience() time.Duration {
-	return min(maxJitter+breaker.TripsToConnect*roundUp(h.lastTook()), maxPatience)
+func (h *Health) FailureTimeout() time.Duration {
+	return min(maxJitter+breaker.TripsToConnect*roundUp(h.lastTook()), maxFailureTimeout)
 }
 
 // HadTimeToAnswer reports whether a request that was cut off after took would usually have had its answer.
@@ -124,7 +124,7 @@ func (h *Health) HadTimeToAnswer(took time.Duration) bool { return took > 2*roun
 // MayAnswerLate reports whether it is worth waiting for a request beyond its deadline. It is not if the server is known to
 // have failed, or if quick answers keep coming, because silence then means a dead connection and not a slow link.
 func (h *Health) MayAnswerLate(key string, now core.Instant) bool {
-	isBusy := h.quickAnswers.Load() >= busyAfter && now.Sub(h.LastAnswer()) <= QuickAnswer
+	isBusy := h.quickReplies.Load() >= busyAfter && now.Sub(h.LastAnswer()) <= QuickAnswer
 	return !isBusy && h.Failure(key) == nil
 }
 
@@ -148,37 +148,37 @@ func (h *Health) StretchDeadline(now, deadline, limit core.Instant) core.Instant
 	return max(deadline, min(limit, now.Add(breaker.TripsToConnect*h.Slowness())))
 }
 
-// noteAnswer records a request that has succeeded.
-func (h *Health) noteAnswer(sent, now core.Instant) {
+// recordReply records a request that has succeeded.
+func (h *Health) recordReply(sent, now core.Instant) {
 	took, pause := now.Sub(sent), now.Sub(h.LastAnswer())
 	if roundUp(took) != roundUp(h.lastTook()) {
-		h.lastAnswerTook.Store(int64(took))
+		h.lastLatency.Store(int64(took))
 	}
 
 	if pause > QuickAnswer/10 { // at most one write in 10 ms
-		h.lastAnswerAt.Store(int64(now))
+		h.lastReplyAt.Store(int64(now))
 	}
 
 	if took > QuickAnswer || pause > QuickAnswer {
-		h.quickAnswers.Store(0)
-	} else if h.quickAnswers.Load() < busyAfter {
-		h.quickAnswers.Add(1)
+		h.quickReplies.Store(0)
+	} else if h.quickReplies.Load() < busyAfter {
+		h.quickReplies.Add(1)
 	}
 
-	if h.gates == nil {
+	if h.breakers == nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 
-		h.withoutGate.Note(h.clock.AsDeadline(sent), h.clock.AsDeadline(now))
+		h.withoutBreaker.Record(h.clock.AsDeadline(sent), h.clock.AsDeadline(now))
 	}
 }
 
-// noteReplicatedAnswer records a request that has also waited for replicas, so that its duration says nothing of the link.
-func (h *Health) noteReplicatedAnswer(now core.Instant) { h.lastAnswerAt.Store(int64(now)) }
+// recordReplicatedReply records a request that has also waited for replicas, so that its duration says nothing of the link.
+func (h *Health) recordReplicatedReply(now core.Instant) { h.lastReplyAt.Store(int64(now)) }
 
-// noteError records a request that has ended with an error.
-func (h *Health) noteError(keys []string, sent, now core.Instant, err error) {
-	h.quickAnswers.Store(0)
+// recordError records a request that has ended with an error.
+func (h *Health) recordError(keys []string, sent, now core.Instant, err error) {
+	h.quickReplies.Store(0)
 	hadNoTime := h.isTooShortToJudge(sent, now) && errors.Is(err, context.DeadlineExceeded)
 	if !hadNoTime && len(keys) > 0 && h.isFailure(err) {
 		h.lastFailure.Store(&failure{err: script.HideContextError(err), at: now, server: h.ServerOf(keys[0])})
@@ -186,9 +186,11 @@ func (h *Health) noteError(keys []string, sent, now core.Instant, err error) {
 }
 
 // isTooShortToJudge reports whether a healthy server may leave a request unanswered from sent to end.
-func (h *Health) isTooShortToJudge(sent, end core.Instant) bool { return end.Sub(sent) < h.Patience() }
+func (h *Health) isTooShortToJudge(sent, end core.Instant) bool {
+	return end.Sub(sent) < h.FailureTimeout()
+}
 
-func (h *Health) lastTook() time.Duration { return time.Duration(h.lastAnswerTook.Load()) }
+func (h *Health) lastTook() time.Duration { return time.Duration(h.lastLatency.Load()) }
 
 // roundUp returns d in whole milliseconds, and at least one.
 func roundUp(d time.Duration) time.Duration {

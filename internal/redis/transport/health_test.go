@@ -57,14 +57,14 @@ func TestHealthFollowsTheLink(t *testing.T) {
 			{10 * ms, times{2 * ms, 90 * ms, time.Second}},
 			{10 * ms, times{6 * ms, 90 * ms, time.Second}},
 			{10 * ms, times{10 * ms, 90 * ms, time.Second}},
-			{400 * ms, times{22 * ms, maxPatience, 2 * time.Second}},
-			{400 * ms, times{46 * ms, maxPatience, 2 * time.Second}},
+			{400 * ms, times{22 * ms, maxFailureTimeout, 2 * time.Second}},
+			{400 * ms, times{46 * ms, maxFailureTimeout, 2 * time.Second}},
 			{ms / 10, times{ms, 45 * ms, time.Second}},
 		} {
 			s.delay = step.delay
 			mustSend(t, tr, 1)
 			h := tr.health
-			got := times{h.RoundTrip("a"), h.Patience(), h.StretchDeadline(0, core.Instant(time.Second), core.Never).Sub(0)}
+			got := times{h.RoundTrip("a"), h.FailureTimeout(), h.StretchDeadline(0, core.Instant(time.Second), core.Never).Sub(0)}
 			assert.Equal(t, got, step.want, i)
 		}
 	})
@@ -74,7 +74,7 @@ func TestRoundTripIsThatOfTheGateWithItsQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn := &gatedServer{fakeServer: &fakeServer{delay: 10 * ms}}
 		busy, idle := newTransport(conn), newTransport(conn)
-		idle.health.noteAnswer(0, core.Instant(time.Second)) // so that its last answer does not limit the estimate
+		idle.health.recordReply(0, core.Instant(time.Second)) // so that its last answer does not limit the estimate
 		mustSend(t, busy, 3)
 		for range 4 {
 			go mustSend(t, busy, 1)
@@ -92,7 +92,7 @@ func TestQuickAnswerOfAnotherServerEndsAStall(t *testing.T) {
 		mustSend(t, tr, 10)
 		assert.Equal(t, tr.health.RoundTrip("a"), 200*ms, "during the stall")
 		now := tr.clock.Now()
-		tr.health.noteAnswer(now.Add(-ms), now)
+		tr.health.recordReply(now.Add(-ms), now)
 		assert.Equal(t, tr.health.RoundTrip("a"), ms, "after a quick answer")
 	})
 }
@@ -112,7 +112,7 @@ func TestBusyClientExpectsNoLateAnswer(t *testing.T) {
 
 func TestFailureCountsForItsServer(t *testing.T) {
 	withAndWithoutGate(t, func(t *testing.T, s *fakeServer, tr *Transport) {
-		h, hasGates := tr.health, tr.health.gates != nil
+		h, hasGates := tr.health, tr.health.breakers != nil
 		s.err = serverError("NOPERM no right")
 		err := send(t.Context(), tr, time.Second)
 		require.Error(t, err)

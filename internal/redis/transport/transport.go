@@ -40,7 +40,7 @@ type Transport struct {
 	layout   *Layout
 	shebang  script.ShebangSupport
 
-	idleAlarms   sync.Pool    // of *alarm
+	idleTimers   sync.Pool    // of *alarm
 	batchCallers atomic.Int32 // concurrent calls of Batcher.Run
 
 	// serverOffset is the server's time in microseconds at the origin of our clock, or up to a round trip more; 0
@@ -70,19 +70,19 @@ func (t *Transport) Run(ctx context.Context, s *script.Script, deadline core.Ins
 
 // send calls request with the deadline, and records the outcome for the server of keys.
 func (t *Transport) send(ctx context.Context, deadline core.Instant, keys []string, request func(context.Context) (any, error)) (any, error) {
-	r := &requestContext{Context: ctx, deadline: t.clock.AsDeadline(deadline), idleAlarms: &t.idleAlarms}
+	r := &requestContext{Context: ctx, deadline: t.clock.AsDeadline(deadline), idleTimers: &t.idleTimers}
 	defer r.free()
 
 	sent := t.clock.NowOrEarlier()
 	reply, err := request(r)
 	now := t.clock.NowOrEarlier()
 	if err == nil {
-		t.health.noteAnswer(sent, now)
+		t.health.recordReply(sent, now)
 		return reply, nil
 	}
 
-	t.health.noteError(keys, sent, now, err)
-	return reply, explainEnd(ctx, r.deadline, err, t.health.isTooShortToJudge(sent, now))
+	t.health.recordError(keys, sent, now, err)
+	return reply, errorForCaller(ctx, r.deadline, err, t.health.isTooShortToJudge(sent, now))
 }
 
 // RunReplicated is like Run, but also waits for replicas. Unlike Run, it returns when ctx is canceled.
@@ -100,11 +100,11 @@ func (t *Transport) sendReplicated(ctx context.Context, deadline core.Instant, r
 	reply, err := request(limited)
 	now := t.clock.NowOrEarlier()
 	if err == nil {
-		t.health.noteReplicatedAnswer(now)
+		t.health.recordReplicatedReply(now)
 		return reply, nil
 	}
 
-	return reply, explainEnd(ctx, endsAt, err, t.health.isTooShortToJudge(sent, now))
+	return reply, errorForCaller(ctx, endsAt, err, t.health.isTooShortToJudge(sent, now))
 }
 
 // NoteServerTime records the server's time, read at some moment after sent.

@@ -112,7 +112,7 @@ func (c *WatchedConn) heard(sent time.Time, err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if c.since.IsZero() && errors.Is(err, context.DeadlineExceeded) && errors.Is(err, breaker.ErrSilent) {
+	if c.since.IsZero() && errors.Is(err, context.DeadlineExceeded) && errors.Is(err, breaker.ErrUnresponsive) {
 		return err // the request before this one shows whether the link is dead or only slow
 	}
 

@@ -73,6 +73,6 @@ func TestOutageIsToldSeldom(t *testing.T) {
 func TestSecondTryIsNoOutage(t *testing.T) {
 	conn := &WatchedConn{server: new(Server), log: slog.New(slog.DiscardHandler)}
 	_ = conn.heard(time.Now(), nil)
-	_ = conn.heard(time.Now(), &breaker.UnsentError{Err: context.DeadlineExceeded, Failure: breaker.ErrSilent})
+	_ = conn.heard(time.Now(), &breaker.UnsentError{Err: context.DeadlineExceeded, Failure: breaker.ErrUnresponsive})
 	assert.NoError(t, conn.Ready())
 }
