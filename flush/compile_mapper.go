@@ -89,7 +89,7 @@ func (m *Mapping) parsePatterns(layout *rows.Layout) error {
 	// Point each error at its setting in the config file.
 	keysSetting := setting.Named("keys")
 	if m.Keys == "" {
-		keysSetting = setting.Lacking("keys")
+		keysSetting = setting.Missing("keys")
 	}
 	eachErr := errors.Join(nameErr, valueErr)
 	return errors.Join(keysSetting.Wrap(keysErr), setting.Named("each").Wrap(eachErr))

@@ -105,7 +105,7 @@ func (m *Mapping) checkCustomTarget(errs *problems) {
 func (m *Mapping) checkTableTarget(errs *problems) {
 	table := setting.Named("table")
 	if m.Table == "" {
-		table = setting.Lacking("table")
+		table = setting.Missing("table")
 	}
 	errs.add(table.Wrap(dialect.CheckTableName(m.Table)))
 	if len(m.Values) > 0 || m.Repeatable {
@@ -117,7 +117,7 @@ func (m *Mapping) checkTableTarget(errs *problems) {
 	// "player:{id}" is not, because it only repeats the name of the Redis key.
 	needsColumns := m.hasExactKey() || len(primaryKey) == 0
 	if needsColumns && len(m.Columns) == 0 {
-		errs.addf(setting.Lacking("columns"),
+		errs.addf(setting.Missing("columns"),
 			"no columns: list them with their types, such as columns: {name: text}")
 	}
 	if len(others) == 0 && m.Write == Update {
@@ -126,7 +126,7 @@ func (m *Mapping) checkTableTarget(errs *problems) {
 
 	// Without a primary key, rows can only be appended, which requires both Insert and Take.
 	if len(primaryKey) == 0 && m.write() != Insert {
-		errs.addf(setting.Lacking("key"),
+		errs.addf(setting.Missing("key"),
 			"no key: list the columns that identify a row, or append rows with write: insert and take: true")
 	}
 	if len(primaryKey) == 0 && m.write() == Insert && !m.Take {

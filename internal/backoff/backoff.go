@@ -9,8 +9,8 @@ import (
 // Delay returns how long to wait after failures in a row before Redis is asked again: from 0.2 s,
 // doubled, to 30 s, and up to a quarter less, so that many processes do not ask at once.
 func Delay(failures int) time.Duration {
-	most := min(200*time.Millisecond<<min(failures, 16), 30*time.Second)
-	return most - rand.N(most/4)
+	ceiling := min(200*time.Millisecond<<min(failures, 16), 30*time.Second)
+	return ceiling - rand.N(ceiling/4)
 }
 
 // Sleep waits for d, or until wake gets a value; wake may be nil. If ctx ends first, Sleep returns the cause.

@@ -7,9 +7,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
-// besides are the names of all keys that are not locks, without their prefix, and the type of
+// auxiliaryKeys are the names of all keys that are not locks, without their prefix, and the type of
 // each; see docs/internals/protocol.md.
-var besides = []struct {
+var auxiliaryKeys = []struct {
 	name *regexp.Regexp
 	kind string
 }{
@@ -33,9 +33,9 @@ var besides = []struct {
 // reports it. It returns "" for any other key: a lock, or a foreign key. The name is without the
 // prefix.
 func Type(name string) string {
-	for _, b := range besides {
-		if b.name.MatchString(name) {
-			return b.kind
+	for _, key := range auxiliaryKeys {
+		if key.name.MatchString(name) {
+			return key.kind
 		}
 	}
 

@@ -10,14 +10,14 @@ type Place struct {
 	Column    string   // "" for a setting of the mapping itself
 	Names     []string // of the setting in a file; the first one that the file has counts
 	Statement int      // of sql, from 1; 0 for other settings
-	IsLacking bool     // the error says that the setting is not there
+	IsMissing bool     // the error says that the setting is not there
 }
 
 // Named returns the place of a mapping's setting.
 func Named(names ...string) Place { return Place{Names: names} }
 
-// Lacking returns the place of a setting that a mapping needs and does not have.
-func Lacking(name string) Place { return Place{Names: []string{name}, IsLacking: true} }
+// Missing returns the place of a setting that a mapping needs and does not have.
+func Missing(name string) Place { return Place{Names: []string{name}, IsMissing: true} }
 
 // OfColumn returns the place of a column's setting, or without names that of the column.
 func OfColumn(column string, names ...string) Place { return Place{Column: column, Names: names} }

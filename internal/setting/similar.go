@@ -4,18 +4,18 @@ import "strings"
 
 // Similar returns the known word that is most like one, or "".
 func Similar(word string, known []string) string {
-	best, least := "", 3
+	best, bestDistance := "", 3
 	for _, k := range known {
-		if d := distance(strings.ToLower(word), strings.ToLower(k)); d < least && 2*d < len(k) { // otherwise half of it is another word
-			best, least = k, d
+		if d := editDistance(strings.ToLower(word), strings.ToLower(k)); d < bestDistance && 2*d < len(k) { // otherwise half of it is another word
+			best, bestDistance = k, d
 		}
 	}
 
 	return best
 }
 
-// distance is how many letters have to be changed, added, removed or swapped with a neighbor to turn a into b.
-func distance(a, b string) int {
+// editDistance is how many letters have to be changed, added, removed or swapped with a neighbor to turn a into b.
+func editDistance(a, b string) int {
 	// The last three rows of the matrix of distances between prefixes.
 	older, previous, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range row {

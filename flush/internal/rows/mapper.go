@@ -169,7 +169,7 @@ func (m *Mapper) cloneWithoutClock() *Mapper {
 // checkReadsHashField returns an error if a mapping of whole hashes has no exact key, and reads none of their fields.
 func (m *Mapper) checkReadsHashField() error {
 	if m.Kind() == Hash && !m.ExactKey && len(m.Fields) == 0 {
-		return setting.Lacking("columns").Errorf(
+		return setting.Missing("columns").Errorf(
 			"no column reads a field of the hash: add one, or use each to write one row per field")
 	}
 	return nil

@@ -88,7 +88,7 @@ func (p *placed) findNode(at setting.Place) *node {
 func (p *placed) isTold(err error, m *flush.Mapping) bool {
 	at := setting.PlaceOf(err)
 	switch {
-	case !at.IsLacking:
+	case !at.IsMissing:
 		return slices.Contains(p.told, err.Error())
 	case at.Names[0] == "key":
 		return p.hasGaps && (p.entries["key"].key != nil || len(m.Columns) == 0)
