@@ -36,7 +36,7 @@ type description struct {
 
 	exists        bool
 	at            time.Time
-	left          time.Duration
+	ttl           time.Duration
 	keyType, clue string
 	count         int
 }
@@ -51,7 +51,7 @@ func (d *description) isOwnLock() bool {
 func (d *description) queue() lockkeeper.Queue {
 	q := lockkeeper.Queue{State: lockkeeper.State{Name: d.key}, At: d.at}
 	if d.exists {
-		q.Held, q.Holder, q.Left = true, d.holder(), d.left
+		q.Held, q.Holder, q.Left = true, d.holder(), d.ttl
 	}
 
 	return q
@@ -94,7 +94,7 @@ func (r *Reader) describe(ctx context.Context, keys ...string) ([]description, e
 func (r *Reader) fill(ctx context.Context, page []*description) error {
 	conn, canTell := r.locks.Conn().(lockkeeper.OneServer)
 	if canTell && conn.OneServer() && len(page) > 1 {
-		err := r.fillTogether(ctx, page)
+		err := r.fillBatch(ctx, page)
 		if !errors.As(err, new(*lockkeeper.ReplyError)) { // a refusal may be about one key, or about their slots
 			return err
 		}
@@ -104,7 +104,7 @@ func (r *Reader) fill(ctx context.Context, page []*description) error {
 	var requests sync.WaitGroup
 	for i, d := range page {
 		requests.Go(func() {
-			errs[i] = r.fillTogether(ctx, page[i:i+1])
+			errs[i] = r.fillBatch(ctx, page[i:i+1])
 			if script.DeniesKey(script.ErrorText(errs[i])) {
 				d.isDenied, errs[i] = true, nil
 			}
@@ -115,7 +115,7 @@ func (r *Reader) fill(ctx context.Context, page []*description) error {
 	return cmp.Or(errs...)
 }
 
-func (r *Reader) fillTogether(ctx context.Context, page []*description) error {
+func (r *Reader) fillBatch(ctx context.Context, page []*description) error {
 	keys := make([]string, len(page))
 	for i, d := range page {
 		keys[i] = d.key
@@ -138,7 +138,7 @@ func (r *Reader) fillTogether(ctx context.Context, page []*description) error {
 		}
 
 		left, texts := script.Number(fields[0]), script.Texts(fields)
-		d.exists, d.at, d.left = left != -2, time.UnixMicro(script.Number(list[0])), time.Duration(left)*time.Millisecond
+		d.exists, d.at, d.ttl = left != -2, time.UnixMicro(script.Number(list[0])), time.Duration(left)*time.Millisecond
 		d.keyType, d.clue, d.count = texts[1], texts[2], int(script.Number(fields[3]))
 	}
 
@@ -149,5 +149,5 @@ func (r *Reader) run(ctx context.Context, lua *script.Script, keys, args []strin
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	return lua.Run(ctx, r.locks.Conn(), &r.dialect, keys, args)
+	return lua.Run(ctx, r.locks.Conn(), &r.shebang, keys, args)
 }

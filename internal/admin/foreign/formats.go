@@ -54,7 +54,7 @@ func (d *description) redissonLabel() string {
 	switch {
 	case thread != "":
 		label += ", thread " + thread
-	case d.left < 0: // two UUIDs and a count are also a row of a shopping cart
+	case d.ttl < 0: // two UUIDs and a count are also a row of a shopping cart
 		return ""
 	}
 

@@ -14,8 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// HasFixedBeginning reports whether a pattern begins with a text, and so says which keys are locks, as a prefix does.
-func HasFixedBeginning(pattern string) bool { return strings.IndexAny(pattern, "*?[") != 0 }
+// HasLiteralPrefix reports whether a pattern begins with a text, and so says which keys are locks, as a prefix does.
+func HasLiteralPrefix(pattern string) bool { return strings.IndexAny(pattern, "*?[") != 0 }
 
 // A Search lists the locks of other libraries once, and counts the keys that it could not judge.
 type Search struct {
@@ -92,19 +92,19 @@ func (r *Reader) readLocks(ctx context.Context, s *Search, keys []string) (locks
 	return locks, r.countWaiters(ctx, locks)
 }
 
-// ownSuffix ends the keys that Lockkeeper keeps beside its locks, with any prefix.
-var ownSuffix = regexp.MustCompile(`^:lk-[a-z]+$`)
+// auxiliarySuffix ends the keys that Lockkeeper keeps beside its locks, with any prefix.
+var auxiliarySuffix = regexp.MustCompile(`^:lk-[a-z]+$`)
 
-func (r *Reader) isBesideOwnLocks(key string) bool {
+func (r *Reader) isAuxiliaryKey(key string) bool {
 	name, hasPrefix := strings.CutPrefix(key, r.locks.Prefix())
-	return ownSuffix.MatchString(key[max(0, strings.LastIndexByte(key, ':')):]) || hasPrefix && keyspace.Type(name) != ""
+	return auxiliarySuffix.MatchString(key[max(0, strings.LastIndexByte(key, ':')):]) || hasPrefix && keyspace.Type(name) != ""
 }
 
 // pages yields the keys that match, some at a time. A pattern without wildcards is a key, which needs no scan.
 func (r *Reader) pages(ctx context.Context, pattern string) iter.Seq2[[]string, error] {
 	return func(yield func([]string, error) bool) {
 		if !strings.ContainsAny(pattern, `*?[\`) {
-			if !r.isBesideOwnLocks(pattern) {
+			if !r.isAuxiliaryKey(pattern) {
 				yield([]string{pattern}, nil)
 			}
 
@@ -124,7 +124,7 @@ func (r *Reader) pages(ctx context.Context, pattern string) iter.Seq2[[]string, 
 				return
 			}
 
-			if !r.isBesideOwnLocks(key) {
+			if !r.isAuxiliaryKey(key) {
 				page = append(page, key)
 			}
 

@@ -13,7 +13,7 @@ import (
 // A Reader reads the locks of other libraries. It is safe for concurrent use.
 type Reader struct {
 	locks   *lockkeeper.Client
-	dialect script.ShebangSupport
+	shebang script.ShebangSupport
 }
 
 // NewReader returns a reader on the connection of a client.
@@ -23,7 +23,7 @@ func NewReader(locks *lockkeeper.Client) *Reader { return &Reader{locks: locks} 
 // any braces, and the user needs no right to the keys that Lockkeeper derives from it.
 func (r *Reader) Queue(ctx context.Context, key string, maxWaiters int) (lockkeeper.Queue, error) {
 	d := description{key: key}
-	if err := r.fillTogether(ctx, []*description{&d}); err != nil {
+	if err := r.fillBatch(ctx, []*description{&d}); err != nil {
 		return lockkeeper.Queue{}, unavailable("inspect", key, err)
 	}
 
@@ -83,7 +83,7 @@ func (r *Reader) FindHolder(ctx context.Context, key string) (holder lockkeeper.
 // ReadCommand returns the words of a command with which a person can look at a key.
 func (r *Reader) ReadCommand(ctx context.Context, key string) []string {
 	d := description{key: key}
-	_ = r.fillTogether(ctx, []*description{&d}) // there is a command for an unknown type too
+	_ = r.fillBatch(ctx, []*description{&d}) // there is a command for an unknown type too
 	return d.readCommand()
 }
 
@@ -94,14 +94,14 @@ func (r *Reader) countWaiters(ctx context.Context, locks []lockkeeper.Queue) err
 		keys[i] = core.LockKeys(locks[i].Name)[2]
 	}
 
-	lines, err := r.describe(ctx, keys...)
+	waitQueues, err := r.describe(ctx, keys...)
 	if err != nil {
 		return err
 	}
 
-	for i, line := range lines {
-		if line.keyType == "zset" && canBeName(locks[i].Name) {
-			locks[i].Length = line.count
+	for i, waitQueue := range waitQueues {
+		if waitQueue.keyType == "zset" && canBeName(locks[i].Name) {
+			locks[i].Length = waitQueue.count
 		}
 	}
 

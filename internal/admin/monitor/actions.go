@@ -43,14 +43,14 @@ func (c *Collector) AddAction(ctx context.Context, a *Action) error {
 		return err
 	}
 
-	_, err = recordScript.Run(ctx, c.locks.Conn(), &c.dialect, []string{keyspace.Actions(c.locks.Prefix())}, []string{string(kept), strconv.Itoa(MaxActions)})
+	_, err = recordScript.Run(ctx, c.locks.Conn(), &c.shebang, []string{keyspace.Actions(c.locks.Prefix())}, []string{string(kept), strconv.Itoa(MaxActions)})
 	return err
 }
 
 // Actions returns the last actions, the latest first.
-func (c *Collector) Actions(ctx context.Context, most int) Reading[[]Action] {
-	return get(ctx, c.cache, "actions "+strconv.Itoa(most), func(ctx context.Context) ([]Action, error) {
-		reply, err := recordedScript.Run(ctx, c.locks.Conn(), &c.dialect, []string{keyspace.Actions(c.locks.Prefix())}, []string{strconv.Itoa(most)})
+func (c *Collector) Actions(ctx context.Context, limit int) Reading[[]Action] {
+	return get(ctx, c.cache, "actions "+strconv.Itoa(limit), func(ctx context.Context) ([]Action, error) {
+		reply, err := recordedScript.Run(ctx, c.locks.Conn(), &c.shebang, []string{keyspace.Actions(c.locks.Prefix())}, []string{strconv.Itoa(limit)})
 		if err != nil {
 			return nil, err
 		}

@@ -34,7 +34,7 @@ func (s *Schedule) Cells(j *schedule.JobStatus, zone *time.Location) []string {
 		last = fmt.Sprintf("%s, started %s ago", run.Outcome, text.Duration(s.Since(run.Started)))
 	}
 
-	return []string{next, in, s.now(j), last, cmp.Or(j.Source, "-")}
+	return []string{next, in, s.describeActivity(j), last, cmp.Or(j.Source, "-")}
 }
 
 func (s *Schedule) next(j *schedule.JobStatus, zone *time.Location) (next, in string) {
@@ -90,8 +90,8 @@ func (s *Schedule) Activity(j *schedule.JobStatus) Activity {
 	return Locked
 }
 
-// now describes the activity of a job, with its process.
-func (s *Schedule) now(j *schedule.JobStatus) string {
+// describeActivity describes the activity of a job, with its process.
+func (s *Schedule) describeActivity(j *schedule.JobStatus) string {
 	switch s.Activity(j) {
 	case Stuck:
 		return "can't run"

@@ -76,17 +76,17 @@ func (e *Event) Line(describe func(lockkeeper.Holder) string) string {
 // A Watch compares each look at the locks with the last one, and returns the changes as events,
 // also after outages of Redis.
 type Watch struct {
-	Silent time.Time // the time of the first request without an answer; zero while Redis answers
+	DownSince time.Time // the time of the first request without an answer; zero while Redis answers
 
 	ledger Ledger
 	outage Event // the event that began the silence
 }
 
-// Took adds the result of a look, or its error, and returns the events. asked is when the look began.
-func (w *Watch) Took(locks []lockkeeper.Queue, err error, asked, now time.Time) (events []Event) {
+// Update adds the result of a look, or its error, and returns the events. asked is when the look began.
+func (w *Watch) Update(locks []lockkeeper.Queue, err error, started, now time.Time) (events []Event) {
 	if err != nil {
-		if w.Silent.IsZero() {
-			w.Silent = asked
+		if w.DownSince.IsZero() {
+			w.DownSince = started
 			w.outage = Event{At: now.UTC(), Event: EventNoAnswer, Error: text.Line(err.Error())}
 			events = append(events, w.outage)
 		}
@@ -94,25 +94,25 @@ func (w *Watch) Took(locks []lockkeeper.Queue, err error, asked, now time.Time) 
 		return events
 	}
 
-	isBlind := !w.Silent.IsZero()
-	if isBlind {
-		events = append(events, Event{At: now.UTC(), Event: EventAnswers, Silence: text.Seconds(now.Sub(w.Silent))})
+	afterOutage := !w.DownSince.IsZero()
+	if afterOutage {
+		events = append(events, Event{At: now.UTC(), Event: EventAnswers, Silence: text.Seconds(now.Sub(w.DownSince))})
 	}
 
-	w.Silent = time.Time{}
-	return append(events, w.ledger.Enter(locks, asked, now, isBlind)...)
+	w.DownSince = time.Time{}
+	return append(events, w.ledger.Update(locks, started, now, afterOutage)...)
 }
 
-// Now returns the events for a new subscriber: the locks that are held, and whether Redis is
+// Snapshot returns the events for a new subscriber: the locks that are held, and whether Redis is
 // silent.
-func (w *Watch) Now(now time.Time) []Event {
+func (w *Watch) Snapshot(now time.Time) []Event {
 	locks := make([]lockkeeper.Queue, 0, len(w.ledger.seen))
 	for _, seen := range w.ledger.seen {
 		locks = append(locks, seen.lock)
 	}
 
-	events := (&Ledger{}).Enter(locks, now, now, false)
-	if !w.Silent.IsZero() {
+	events := (&Ledger{}).Update(locks, now, now, false)
+	if !w.DownSince.IsZero() {
 		events = append(events, w.outage)
 	}
 
@@ -133,14 +133,14 @@ type seenLock struct {
 // A seenHold is the last known state of one hold.
 type seenHold struct {
 	lockkeeper.Hold
-	lock *lockkeeper.Queue
-	at   time.Time     // when the look began: Left may have been read as early as that
-	most time.Duration // the longest remaining TTL so far: with less than half of it left, a renewal is long overdue
+	lock   *lockkeeper.Queue
+	at     time.Time     // when the look began: Left may have been read as early as that
+	maxTTL time.Duration // the longest remaining TTL so far: with less than half of it left, a renewal is long overdue
 }
 
-// Enter compares the locks with those of the last look, and returns the changes of each hold, sorted by name.
+// Update compares the locks with those of the last look, and returns the changes of each hold, sorted by name.
 // blind means that Redis was silent in between, so it may have lost everything.
-func (l *Ledger) Enter(locks []lockkeeper.Queue, asked, now time.Time, blind bool) []Event {
+func (l *Ledger) Update(locks []lockkeeper.Queue, started, now time.Time, afterOutage bool) []Event {
 	var events []Event
 	seen := make(map[string]*seenLock, len(locks))
 	for i := range locks {
@@ -150,10 +150,10 @@ func (l *Ledger) Enter(locks []lockkeeper.Queue, asked, now time.Time, blind boo
 			before = known.holds
 		}
 
-		lock := newSeenLock(q, asked, before)
+		lock := newSeenLock(q, started, before)
 		seen[q.Name] = lock
 		if l.seen != nil {
-			events = append(events, compareHolds(before, lock.holds, q, now, blind)...)
+			events = append(events, compareHolds(before, lock.holds, q, now, afterOutage)...)
 			continue
 		}
 
@@ -164,7 +164,7 @@ func (l *Ledger) Enter(locks []lockkeeper.Queue, asked, now time.Time, blind boo
 
 	for name, before := range l.seen {
 		if seen[name] == nil {
-			events = append(events, compareHolds(before.holds, nil, &lockkeeper.Queue{State: lockkeeper.State{Name: name}}, now, blind)...)
+			events = append(events, compareHolds(before.holds, nil, &lockkeeper.Queue{State: lockkeeper.State{Name: name}}, now, afterOutage)...)
 		}
 	}
 
@@ -175,12 +175,12 @@ func (l *Ledger) Enter(locks []lockkeeper.Queue, asked, now time.Time, blind boo
 
 // newSeenLock returns the state of a lock. If the look has missed some of its holders, the holds stay those of
 // before, because a holder that is not listed may still have the lock.
-func newSeenLock(q *lockkeeper.Queue, asked time.Time, before []seenHold) *seenLock {
+func newSeenLock(q *lockkeeper.Queue, started time.Time, before []seenHold) *seenLock {
 	seen := &seenLock{lock: *q}
 	isUnlisted := q.Holder.Group > 0 && len(q.Holds) == 0
 	if isUnlisted || (MayHaveMoreHolds(q) && before != nil) {
 		for _, hold := range before {
-			hold.most = 0 // it may have been renewed since
+			hold.maxTTL = 0 // it may have been renewed since
 			seen.holds = append(seen.holds, hold)
 		}
 
@@ -188,7 +188,7 @@ func newSeenLock(q *lockkeeper.Queue, asked time.Time, before []seenHold) *seenL
 	}
 
 	for _, hold := range Holds(q) {
-		seen.holds = append(seen.holds, seenHold{hold, &seen.lock, asked, hold.Left})
+		seen.holds = append(seen.holds, seenHold{hold, &seen.lock, started, hold.Left})
 	}
 
 	return seen
@@ -196,7 +196,7 @@ func newSeenLock(q *lockkeeper.Queue, asked time.Time, before []seenHold) *seenL
 
 // compareHolds returns the changes between two looks at the holds of the lock q, and carries what is known about
 // a lasting hold over to after. A new holder in the slot of a former one is one event, unless both are readers.
-func compareHolds(before, after []seenHold, q *lockkeeper.Queue, now time.Time, blind bool) (events []Event) {
+func compareHolds(before, after []seenHold, q *lockkeeper.Queue, now time.Time, afterOutage bool) (events []Event) {
 	ended := make(map[string]*seenHold, len(before))
 	for i := range before {
 		ended[before[i].Holder.Owner] = &before[i]
@@ -206,7 +206,7 @@ func compareHolds(before, after []seenHold, q *lockkeeper.Queue, now time.Time, 
 	for i := range after {
 		hold := &after[i]
 		if same := ended[hold.Holder.Owner]; same != nil {
-			hold.most = max(hold.most, same.most)
+			hold.maxTTL = max(hold.maxTTL, same.maxTTL)
 			delete(ended, hold.Holder.Owner)
 		} else {
 			begun = append(begun, hold)
@@ -219,7 +219,7 @@ func compareHolds(before, after []seenHold, q *lockkeeper.Queue, now time.Time, 
 			continue
 		}
 
-		event := old.end(now, blind)
+		event := old.end(now, afterOutage)
 		var next *seenHold
 		if n := slices.IndexFunc(begun, old.isFollowedBy); n >= 0 {
 			next = begun[n]
@@ -243,12 +243,12 @@ func (h *seenHold) isFollowedBy(next *seenHold) bool {
 }
 
 // end returns the event for a hold that has ended.
-func (h *seenHold) end(now time.Time, blind bool) string {
+func (h *seenHold) end(now time.Time, afterOutage bool) string {
 	mayHaveExpired := h.Left >= 0 && h.Left <= now.Sub(h.at)
 	switch {
-	case mayHaveExpired && h.Left < h.most/2:
+	case mayHaveExpired && h.Left < h.maxTTL/2:
 		return EventLost
-	case blind || mayHaveExpired:
+	case afterOutage || mayHaveExpired:
 		return EventGone
 	}
 

@@ -28,7 +28,7 @@ type notFoundError struct{ error }
 func (e notFoundError) Unwrap() error      { return e.error }
 func (notFoundError) Is(target error) bool { return target == ErrNotFound }
 
-var errBehind = errors.New("the subscriber is too slow")
+var errSlowSubscriber = errors.New("the subscriber is too slow")
 
 // A Collector reads the state of everything that uses one Redis. It is safe for concurrent use.
 // Callers that ask for the same within two seconds share one answer, so many of them cost Redis
@@ -42,7 +42,7 @@ type Collector struct {
 	foreign *foreign.Reader
 	cache   *cache
 	feed    feed
-	dialect script.ShebangSupport
+	shebang script.ShebangSupport
 	record  record
 
 	mu        sync.Mutex
@@ -77,9 +77,9 @@ func NewCollector(locks *lockkeeper.Client) *Collector {
 	}
 }
 
-// Wait sets the longest time that callers wait for Redis, which is otherwise 2 seconds. Call it before
+// SetTimeout sets the longest time that callers wait for Redis, which is otherwise 2 seconds. Call it before
 // any other method.
-func (c *Collector) Wait(most time.Duration) { c.cache.patience = most }
+func (c *Collector) SetTimeout(limit time.Duration) { c.cache.timeout = limit }
 
 // Close ends all reads, and waits for them.
 func (c *Collector) Close() { c.cache.close() }
@@ -105,7 +105,7 @@ const forgetAfter = 7 * 24 * time.Hour
 
 // Schedule returns the state of a schedule, with all its jobs.
 func (c *Collector) Schedule(ctx context.Context, name string) Reading[*Schedule] {
-	return getJudged(ctx, c, "schedule "+name, func(ctx context.Context) (*Schedule, error) {
+	return getWithRefusal(ctx, c, "schedule "+name, func(ctx context.Context) (*Schedule, error) {
 		x := c.index(ctx)
 		if x.At.IsZero() {
 			return nil, x.Err
@@ -129,7 +129,7 @@ func (c *Collector) Schedule(ctx context.Context, name string) Reading[*Schedule
 
 // Job returns the state of a schedule, with this job alone.
 func (c *Collector) Job(ctx context.Context, name, job string) Reading[*Schedule] {
-	return getJudged(ctx, c, "job "+name+"/"+job, func(ctx context.Context) (*Schedule, error) {
+	return getWithRefusal(ctx, c, "job "+name+"/"+job, func(ctx context.Context) (*Schedule, error) {
 		s, err := c.readSchedule(ctx, name, []string{job})
 		if err == nil && len(s.Jobs) == 0 {
 			err = notFoundError{fmt.Errorf("job %q of schedule %q not found in Redis", job, name)}
@@ -171,14 +171,14 @@ func (c *Collector) readSchedule(ctx context.Context, name string, jobs []string
 
 	// Processes report their jobs every few seconds, and less often if there are many. Redis
 	// still has jobs that were removed from the file.
-	most := time.Minute + time.Duration(len(jobs)/500)*10*time.Second
+	limit := time.Minute + time.Duration(len(jobs)/500)*10*time.Second
 	if len(s.Members) == 0 {
-		most = forgetAfter
+		limit = forgetAfter
 	}
 
 	s.Jobs = slices.DeleteFunc(s.Jobs, func(j schedule.JobStatus) bool {
 		isUnable := slices.ContainsFunc(s.Members, func(m schedule.Member) bool { return m.Unable[j.Name] != "" })
-		return !isUnable && s.Time.Sub(j.Seen) > most
+		return !isUnable && s.Time.Sub(j.Seen) > limit
 	})
 	slices.SortStableFunc(s.Jobs, compareSources)
 	return NewSchedule(ScheduleOnRedis(name).WithCommands(c.Commands), s), nil
@@ -218,14 +218,14 @@ func (c *Collector) observer(name string, jobs []string) (*observer, error) {
 }
 
 // Runs returns the last runs of a job.
-func (c *Collector) Runs(ctx context.Context, name, job string, most int) Reading[[]schedule.Run] {
-	return get(ctx, c.cache, fmt.Sprintf("runs %d %s/%s", most, name, job), func(ctx context.Context) ([]schedule.Run, error) {
+func (c *Collector) Runs(ctx context.Context, name, job string, limit int) Reading[[]schedule.Run] {
+	return get(ctx, c.cache, fmt.Sprintf("runs %d %s/%s", limit, name, job), func(ctx context.Context) ([]schedule.Run, error) {
 		o, err := c.observer(name, []string{job})
 		if err != nil {
 			return nil, notFoundError{err}
 		}
 
-		runs, err := o.History(ctx, job, most)
+		runs, err := o.History(ctx, job, limit)
 		if len(runs) == 0 && err == nil {
 			if known := c.Job(ctx, name, job); errors.Is(known.Err, ErrNotFound) {
 				return nil, known.Err
@@ -238,7 +238,7 @@ func (c *Collector) Runs(ctx context.Context, name, job string, most int) Readin
 
 // Flush returns the state of a flush's job.
 func (c *Collector) Flush(ctx context.Context, job string) Reading[*Flush] {
-	return getJudged(ctx, c, "flush "+job, func(ctx context.Context) (*Flush, error) {
+	return getWithRefusal(ctx, c, "flush "+job, func(ctx context.Context) (*Flush, error) {
 		var tables []string
 		if x := c.index(ctx); !x.At.IsZero() {
 			tables = x.Value.flushes[job]
@@ -266,7 +266,7 @@ func (c *Collector) Flush(ctx context.Context, job string) Reading[*Flush] {
 		}
 
 		f := NewFlush(FlushFile("", 0).WithCommands(c.Commands), job, s, lock.State, time.Now())
-		f.inLine = lock.Length
+		f.lockWaiters = lock.Length
 		f.ReadParkedCauses(ctx, e, maxParkedCauses)
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -287,8 +287,8 @@ const maxParkedCauses = 1000
 func (c *Collector) prefix() string { return cmp.Or(c.locks.Prefix(), lockkeeper.NoPrefix) }
 
 // Parked returns parked keys of a flush, in any order.
-func (c *Collector) Parked(ctx context.Context, job string, most int) Reading[[]flush.Parked] {
-	return get(ctx, c.cache, fmt.Sprintf("parked %d %s", most, job), func(ctx context.Context) ([]flush.Parked, error) {
+func (c *Collector) Parked(ctx context.Context, job string, limit int) Reading[[]flush.Parked] {
+	return get(ctx, c.cache, fmt.Sprintf("parked %d %s", limit, job), func(ctx context.Context) ([]flush.Parked, error) {
 		e, err := flush.NewObserver(c.locks.Conn(), c.prefix(), job)
 		if err != nil {
 			return nil, notFoundError{err}
@@ -297,7 +297,7 @@ func (c *Collector) Parked(ctx context.Context, job string, most int) Reading[[]
 		list := []flush.Parked{}
 		err = e.EachParked(ctx, func(p flush.Parked) bool {
 			list = append(list, p)
-			return len(list) < most
+			return len(list) < limit
 		})
 		return list, err
 	})
@@ -312,21 +312,21 @@ func (c *Collector) Lock(ctx context.Context, name string) Reading[lockkeeper.Qu
 }
 
 // Match returns the held locks whose names match a pattern, sorted by name.
-func (c *Collector) Match(ctx context.Context, pattern string, most int) Reading[[]Lock] {
-	return get(ctx, c.cache, fmt.Sprintf("locks %d %s", most, pattern), func(ctx context.Context) ([]Lock, error) {
-		return firstLocks(HeldLocks(ctx, c.locks, pattern), most)
+func (c *Collector) Match(ctx context.Context, pattern string, limit int) Reading[[]Lock] {
+	return get(ctx, c.cache, fmt.Sprintf("locks %d %s", limit, pattern), func(ctx context.Context) ([]Lock, error) {
+		return firstLocks(HeldLocks(ctx, c.locks, pattern), limit)
 	})
 }
 
 // firstLocks returns the locks that are found first, sorted by name.
-func firstLocks(locks iter.Seq2[lockkeeper.Queue, error], most int) ([]Lock, error) {
+func firstLocks(locks iter.Seq2[lockkeeper.Queue, error], limit int) ([]Lock, error) {
 	list := []Lock{}
 	for q, err := range locks {
 		if err != nil {
 			return nil, err
 		}
 
-		if list = append(list, NewLock(&q)); len(list) == most {
+		if list = append(list, NewLock(&q)); len(list) == limit {
 			break
 		}
 	}

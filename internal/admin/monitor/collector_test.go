@@ -107,7 +107,7 @@ func TestOverview(t *testing.T) {
 			redistest.Until(t, "both jobs have run", func() bool {
 				c := monitor.NewCollector(locks)
 				defer c.Close()
-				c.Wait(time.Hour)
+				c.SetTimeout(time.Hour)
 				o = c.Overview(t.Context())
 				return len(o.Schedules) == 1 && len(o.Schedules[0].Processes) == 1 && len(o.Schedules[0].Jobs) == 2 && o.Schedules[0].Jobs[0].Latest != nil && o.Schedules[0].Jobs[1].Succeeded != nil
 			})
@@ -141,7 +141,7 @@ func TestJobsThatNoProcessCanRun(t *testing.T) {
 	report.Able = func() error { return errors.New("no such file") }
 	runs(t, locks, "nightly", job("sync", nil), report)
 	c := newCollector(t, locks)
-	c.Wait(time.Hour)
+	c.SetTimeout(time.Hour)
 	var o *monitor.Overview
 	redistest.Until(t, "the process has reported both jobs", func() bool {
 		o = c.Overview(t.Context())

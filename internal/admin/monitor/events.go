@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	// watchEvery is the rest between two looks at the locks. After a slow look, the rest is watchShare
+	// pollInterval is the rest between two looks at the locks. After a slow look, the rest is watchShare
 	// times as long as the look.
-	watchEvery = time.Second
-	watchShare = 9
+	pollInterval    = time.Second
+	pollDelayFactor = 9
 
-	// quietFor is the time after which a subscriber without changes gets an empty list.
-	quietFor = 15 * time.Second
+	// keepaliveInterval is the time after which a subscriber without changes gets an empty list.
+	keepaliveInterval = 15 * time.Second
 
-	// maxBehind is how many lists of changes can wait for a slow subscriber.
-	maxBehind = 16
+	// subscriberBuffer is how many lists of changes can wait for a slow subscriber.
+	subscriberBuffer = 16
 )
 
 // A feed sends changes of locks to subscribers. While there are any, one loop reads the locks for all
@@ -27,39 +27,39 @@ const (
 type feed struct {
 	mu          sync.Mutex
 	subscribers map[chan []Event]bool
-	isLooking   bool
+	isPolling   bool
 	watch       Watch
-	looked      bool // the watch has seen the locks
+	hasSnapshot bool // the watch has seen the locks
 }
 
 // Events calls tell with the held locks, and then with all changes, until ctx ends or tell returns an
 // error. Now and then it calls tell without a change, so that tell can notice a lost connection. Events
 // also ends if tell is too slow. Each look reads all locks.
-func (c *Collector) Events(ctx context.Context, tell func([]Event) error) error {
-	events := make(chan []Event, maxBehind)
+func (c *Collector) Events(ctx context.Context, notify func([]Event) error) error {
+	events := make(chan []Event, subscriberBuffer)
 	if err := c.subscribe(events); err != nil {
 		return err
 	}
 
-	defer c.feed.leave(events)
+	defer c.feed.unsubscribe(events)
 
-	quiet := time.NewTicker(quietFor)
-	defer quiet.Stop()
+	keepalive := time.NewTicker(keepaliveInterval)
+	defer keepalive.Stop()
 
 	for {
 		select {
-		case <-quiet.C:
-			if err := tell(nil); err != nil {
+		case <-keepalive.C:
+			if err := notify(nil); err != nil {
 				return err
 			}
 		case <-ctx.Done():
 			return ctx.Err()
 		case list, ok := <-events:
 			if !ok {
-				return errBehind
+				return errSlowSubscriber
 			}
 
-			if err := tell(list); err != nil {
+			if err := notify(list); err != nil {
 				return err
 			}
 		}
@@ -79,27 +79,27 @@ func (c *Collector) subscribe(events chan []Event) error {
 	defer f.mu.Unlock()
 
 	f.subscribers[events] = true
-	if f.looked {
-		events <- f.watch.Now(time.Now())
+	if f.hasSnapshot {
+		events <- f.watch.Snapshot(time.Now())
 	}
 
-	if !f.isLooking {
-		f.isLooking = true
-		c.cache.reads.Go(func() { c.look(c.cache.ctx) })
+	if !f.isPolling {
+		f.isPolling = true
+		c.cache.reads.Go(func() { c.pollLocks(c.cache.ctx) })
 	}
 
 	return nil
 }
 
-func (f *feed) leave(events chan []Event) {
+func (f *feed) unsubscribe(events chan []Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
 	delete(f.subscribers, events)
 }
 
-// look reads the locks again and again, until there is no subscriber.
-func (c *Collector) look(ctx context.Context) {
+// pollLocks reads the locks again and again, until there is no subscriber.
+func (c *Collector) pollLocks(ctx context.Context) {
 	for {
 		began := time.Now()
 		var locks []lockkeeper.Queue
@@ -114,24 +114,24 @@ func (c *Collector) look(ctx context.Context) {
 		}
 
 		now := time.Now()
-		if !c.feed.tell(locks, failure, began, now) || backoff.Sleep(ctx, max(watchEvery, watchShare*now.Sub(began)), nil) != nil {
+		if !c.feed.publish(locks, failure, began, now) || backoff.Sleep(ctx, max(pollInterval, pollDelayFactor*now.Sub(began)), nil) != nil {
 			return
 		}
 	}
 }
 
-// tell sends the changes to the subscribers. It returns false if there is no subscriber.
-func (f *feed) tell(locks []lockkeeper.Queue, err error, asked, now time.Time) bool {
+// publish sends the changes to the subscribers. It returns false if there is no subscriber.
+func (f *feed) publish(locks []lockkeeper.Queue, err error, started, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
 	if len(f.subscribers) == 0 {
-		f.isLooking, f.looked, f.watch = false, false, Watch{}
+		f.isPolling, f.hasSnapshot, f.watch = false, false, Watch{}
 		return false
 	}
 
-	events := f.watch.Took(locks, err, asked, now)
-	f.looked = f.looked || err == nil
+	events := f.watch.Update(locks, err, started, now)
+	f.hasSnapshot = f.hasSnapshot || err == nil
 	if len(events) == 0 {
 		return true
 	}

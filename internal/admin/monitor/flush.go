@@ -49,9 +49,9 @@ type Flush struct {
 
 	Mappings []flush.RecordedMapping `json:"mappings,omitempty"` // those that the job last ran with
 
-	of      Origin
-	inLine  int    // processes that wait for the lock
-	refusal *State // see WithRefusal
+	origin      Origin
+	lockWaiters int    // processes that wait for the lock
+	refusal     *State // see WithRefusal
 
 	progress     flushstate.Progress
 	mappings     flush.MappingCounts
@@ -121,7 +121,7 @@ const (
 func NewFlush(of Origin, job string, s flush.Status, lock lockkeeper.State, now time.Time) *Flush {
 	status := copyFlush(s, lock, now)
 	status.Job = job
-	status.of = of
+	status.origin = of
 	status.progress = JudgeProgress(s, lock)
 	for i, role := range status.progress.Roles {
 		status.Processes[i].Role = string(role)
@@ -227,8 +227,8 @@ func newFlushProcess(m *flush.Member, s *flush.Status) FlushProcess {
 	return p
 }
 
-// Is describes the process's role.
-func (p *FlushProcess) Is() string {
+// DescribeRole describes the process's role.
+func (p *FlushProcess) DescribeRole() string {
 	switch {
 	case p.Role == RoleSilent:
 		return "unresponsive for " + text.Duration(text.FromSeconds(p.SaidSeconds))
@@ -262,7 +262,7 @@ func (s *Flush) Standbys() int {
 	}
 
 	if len(s.Processes) == 0 {
-		return s.inLine
+		return s.lockWaiters
 	}
 
 	return n
@@ -297,7 +297,7 @@ func (s *Flush) expectedInterval() time.Duration {
 		longest = max(longest, s.Processes[i].IntervalSeconds)
 	}
 
-	return cmp.Or(s.Interval(), text.FromSeconds(longest), s.of.interval)
+	return cmp.Or(s.Interval(), text.FromSeconds(longest), s.origin.interval)
 }
 
 // ScanIntervals describes each mapping whose unmarked changes wait for a periodic scan. The reported lag doesn't
@@ -313,15 +313,15 @@ func (s *Flush) ScanIntervals() (sentences []string) {
 	return sentences
 }
 
-// NoFlush returns the state of a job while Redis does not answer.
-func NoFlush(of Origin, job string, err error) *Flush {
+// UnreachableFlush returns the state of a job while Redis does not answer.
+func UnreachableFlush(of Origin, job string, err error) *Flush {
 	return &Flush{
 		Job:    job,
 		State:  StateUnreachable,
 		States: []State{{Name: StateUnreachable, Text: text.Line(err.Error())}},
 		Held:   []FlushHeld{}, Pauses: []FlushPause{}, Processes: []FlushProcess{},
-		At: time.Now().UTC().Truncate(time.Millisecond),
-		of: of,
+		At:     time.Now().UTC().Truncate(time.Millisecond),
+		origin: of,
 
 		progress: JudgeProgress(flush.Status{}, lockkeeper.State{}),
 	}

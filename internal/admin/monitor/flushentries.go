@@ -38,8 +38,8 @@ func (s *Flush) Scans() []flush.ScanResult {
 	return nil
 }
 
-// isTaking reports whether the active process is behind with a mapping.
-func (s *Flush) isTaking(table string) bool {
+// hasBacklog reports whether the active process is behind with a mapping.
+func (s *Flush) hasBacklog(table string) bool {
 	return slices.ContainsFunc(s.Backlogs, func(b FlushBacklog) bool { return b.Table == table && b.Entries > 0 })
 }
 
@@ -83,7 +83,7 @@ func (s *Flush) OldestChange() string {
 		return s.Age()
 	case !s.Polls:
 		return "nothing pending"
-	case s.isPolling() && s.hearsAll():
+	case s.isPolling() && s.capturesAllChanges():
 		return "none reported by Redis"
 	case s.isPolling():
 		return "none as of the last scan"

@@ -36,13 +36,13 @@ func ListChoices(reason flushstate.Reason, s flush.Status, command CommandFunc) 
 }
 
 func (s *Flush) describeHalt(reason flushstate.Reason) *State {
-	h := halt{command: s.of.Command, mappings: s.mappings, emptied: s.Emptied, restored: s.Restored, gap: s.Gap, now: s.At}
+	h := halt{command: s.origin.Command, mappings: s.mappings, emptied: s.Emptied, restored: s.Restored, gap: s.Gap, now: s.At}
 	d := Decision{Summary: SummarizeHalt(reason, "the job", s.Gap), Details: h.listDetails(reason), Choices: h.listChoices(reason)}
 	if reason == flushstate.Restored && s.Emptied != nil {
 		return &State{Name: StateRestored, Text: d.Summary, IsImplied: true}
 	}
 
-	state := &State{Name: StateEmptied, Text: d.Summary + ". " + strings.TrimSuffix(strings.Join(d.Details, " "), "."), Do: "for recovery options: " + s.of.Command("status")}
+	state := &State{Name: StateEmptied, Text: d.Summary + ". " + strings.TrimSuffix(strings.Join(d.Details, " "), "."), Do: "for recovery options: " + s.origin.Command("status")}
 	if reason == flushstate.Restored {
 		state.Name = StateRestored
 	}

@@ -20,7 +20,7 @@ type parkedCauses struct {
 }
 
 // ReadParkedCauses looks at up to so many parked entries, and judges the job again. If it can't, only advice is missing.
-func (s *Flush) ReadParkedCauses(ctx context.Context, e *flush.Engine, most int) {
+func (s *Flush) ReadParkedCauses(ctx context.Context, e *flush.Engine, limit int) {
 	if s.Parked == 0 {
 		return
 	}
@@ -28,7 +28,7 @@ func (s *Flush) ReadParkedCauses(ctx context.Context, e *flush.Engine, most int)
 	causes := &s.parkedCauses
 	_ = e.EachParked(ctx, func(p flush.Parked) bool {
 		causes.add(&p)
-		return causes.read < most
+		return causes.read < limit
 	})
 	s.Judge()
 }
@@ -61,12 +61,12 @@ func (c *parkedCauses) add(p *flush.Parked) {
 	}
 }
 
-func (s *Flush) hasParked() *State {
+func (s *Flush) checkParked() *State {
 	if s.Parked == 0 {
 		return nil
 	}
 
-	causes, list := s.parkedCauses, s.of.Command("parked ls")
+	causes, list := s.parkedCauses, s.origin.Command("parked ls")
 	what := fmt.Sprintf("%d %s can't be written to the database", s.Parked, s.ParkedNoun())
 	if causes.noRow > 0 {
 		what += "; check the mapping's table and key, and only if the missing rows were deleted on purpose, set " + dropSetting + " to discard such values"
@@ -84,13 +84,13 @@ func (s *Flush) hasParked() *State {
 	d := Decision{Summary: inDoubt + " during a restore and may already have been written", Choices: []Choice{{
 		"The rows don't show whether these entries were written. Retry them, unless duplicates are worse than missing data.",
 		"This discards nothing, but any that were already written are counted twice.",
-		s.of.Command("parked retry --in-doubt"),
+		s.origin.Command("parked retry --in-doubt"),
 	}}}
 	if causes.written == causes.inDoubt {
 		d.Choices[0] = Choice{
 			"The database has later entries, so it most likely has these too. Drop them, unless missing data is worse than duplicates.",
 			"This discards their only copy.",
-			s.of.Command("parked drop --in-doubt"),
+			s.origin.Command("parked drop --in-doubt"),
 		}
 	}
 

@@ -19,7 +19,7 @@ func TestOneCommandForEntriesInDoubt(t *testing.T) {
 		for i := range parked {
 			f.parkedCauses.add(&parked[i])
 		}
-		got := strings.Join(f.hasParked().Lines(true), "\n")
+		got := strings.Join(f.checkParked().Lines(true), "\n")
 		assert.Contains(t, got, want)
 		assert.Equal(t, strings.Count(got, "lockkeeper flush"), 1)
 	}

@@ -36,7 +36,7 @@ func (s *Flush) describePausedMappings() *State {
 			what += " (the worker retries automatically)"
 			repair = s.suggestRepair(p.Reason)
 		} else if resume == "" {
-			resume = p.describeResume() + s.of.Command("resume --table", p.Table)
+			resume = p.describeResume() + s.origin.Command("resume --table", p.Table)
 		}
 
 		list = append(list, what)
@@ -67,11 +67,11 @@ func (p *FlushPause) summarize() string {
 const changesWait = "This discards nothing: pending changes stay in Redis."
 
 func (s *Flush) listChoicesOfPause(p *FlushPause) []Choice {
-	resume := s.of.Command("resume --table", p.Table)
+	resume := s.origin.Command("resume --table", p.Table)
 	switch {
 	case p.ChangesMeaning:
 		return []Choice{
-			{"If the change is a mistake, revert it, check the config file and restart the workers.", changesWait, s.of.Command("check --tables")},
+			{"If the change is a mistake, revert it, check the config file and restart the workers.", changesWait, s.origin.Command("check --tables")},
 			{"If the change is intended and you have prepared the data for it, accept it.", "The worker then writes the rows as described above. Any data that this discards is permanently lost.", resume},
 		}
 	case p.Retries:
@@ -80,24 +80,24 @@ func (s *Flush) listChoicesOfPause(p *FlushPause) []Choice {
 	}
 
 	return []Choice{
-		{"If the mapping is wrong, review the errors, fix the config file and restart the workers.", changesWait, s.of.Command("parked ls --table", p.Table)},
+		{"If the mapping is wrong, review the errors, fix the config file and restart the workers.", changesWait, s.origin.Command("parked ls --table", p.Table)},
 		{"If the mapping is correct and the values are invalid, resume it.", "This discards nothing: the worker parks the invalid values.", resume},
 	}
 }
 
-// deniedRight matches the codes of PostgreSQL, MariaDB and MySQL for a missing right. The message can be in any language.
-var deniedRight = regexp.MustCompile(`SQLSTATE 42501|Error (1142|1143|1370)\b`)
+// privilegeError matches the codes of PostgreSQL, MariaDB and MySQL for a missing right. The message can be in any language.
+var privilegeError = regexp.MustCompile(`SQLSTATE 42501|Error (1142|1143|1370)\b`)
 
-const grantRedisRights = "grant the Redis user the permissions listed in docs/operations/redis-acl.md"
+const grantRedisPermissions = "grant the Redis user the permissions listed in docs/operations/redis-acl.md"
 
 // suggestRepair returns the remedy for a mapping that the worker has paused. It goes by what the servers have said.
 func (s *Flush) suggestRepair(reason string) string {
 	switch {
-	case deniedRight.MatchString(reason):
+	case privilegeError.MatchString(reason):
 		return "grant the privilege named in the error (a trigger or function may need it on another table)"
 	case script.Denied(reason):
-		return grantRedisRights
+		return grantRedisPermissions
 	}
 
-	return "check the tables against the config file: " + s.of.Command("migrate")
+	return "check the tables against the config file: " + s.origin.Command("migrate")
 }

@@ -64,11 +64,11 @@ func (s *Flush) describeObstacle(o flushstate.Obstacle) *State {
 		return s.describePausedMappings()
 	case flushstate.ScanRefused:
 		scan := s.Scans()[o.Index]
-		return s.of.DescribeRefusedScan(scan.Table, scan.Keys, scan.Gone)
+		return s.origin.DescribeRefusedScan(scan.Table, scan.Keys, scan.Gone)
 	case flushstate.ScanFailed:
 		return s.describeFailedScan(s.Scans()[o.Index])
 	case flushstate.NothingFits:
-		return s.describeNothingFits(s.Scans()[o.Index])
+		return s.describeNoMatches(s.Scans()[o.Index])
 	}
 
 	return s.describeHalt(o.Reason)
@@ -80,7 +80,7 @@ func (s *Flush) describeLoading() *State {
 
 func (s *Flush) describeJobPause(p *FlushPause) *State {
 	what := fmt.Sprintf("%s: %s; %s", p.describeStart(), text.Line(p.Reason), s.Remaining())
-	return newState(StatePaused, what, "to resume it: "+s.of.Command("resume"))
+	return newState(StatePaused, what, "to resume it: "+s.origin.Command("resume"))
 }
 
 func (s *Flush) describeStandbyTrouble(p *FlushProcess) *State {
@@ -130,14 +130,14 @@ func (s *Flush) describeNoProcess() *State {
 		what += "; either this job has never run here (check --redis and --prefix) or Redis has lost its data"
 	}
 
-	return newState(StateInactive, what, "start a worker: "+s.of.Command("run"))
+	return newState(StateInactive, what, "start a worker: "+s.origin.Command("run"))
 }
 
-func (s *Flush) describeNothingFits(scan flush.ScanResult) *State {
+func (s *Flush) describeNoMatches(scan flush.ScanResult) *State {
 	what := fmt.Sprintf("mapping %s found %s but no matching data, so it writes nothing", scan.Table, text.Count(scan.Keys, "key", "keys"))
 	if scan.WhyIgnored != "" {
 		what += " (" + text.Line(scan.WhyIgnored) + ")"
 	}
 
-	return newState(StateNothingFits, what, "compare its patterns and fields with the data: "+s.of.Command("plan"))
+	return newState(StateNothingFits, what, "compare its patterns and fields with the data: "+s.origin.Command("plan"))
 }

@@ -31,14 +31,14 @@ func TestStateOfTrouble(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ trouble, source, state, do string }{
 		{"EOF", "redis", StateRedis, ""},
-		{"NOPERM no", "redis", StateRedis, grantRedisRights},
+		{"NOPERM no", "redis", StateRedis, grantRedisPermissions},
 		{"a trigger says: Redis: NOPERM", "database", StateDatabase, ""},
 		{"other words", "other_database", StateOther, ""},
 		{"EOF", "a source of a later version", StateDatabase, ""},
 
 		// Released workers name no source.
 		{`flush: job "players": Redis: EOF`, "", StateRedis, ""},
-		{`flush: job "players": Redis: NOPERM no`, "", StateRedis, grantRedisRights},
+		{`flush: job "players": Redis: NOPERM no`, "", StateRedis, grantRedisPermissions},
 		{"flush: this is another database than the one that the job was flushed into: that was a, this is b", "", StateOther, ""},
 		{"connection refused", "", StateDatabase, ""},
 	} {

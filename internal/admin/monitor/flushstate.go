@@ -42,7 +42,7 @@ const behindAfter = 5 * time.Second
 func (s *Flush) Judge() {
 	s.States = s.describeObstacles()
 	for _, check := range []func() *State{
-		s.hasStranded, s.hasStrandedJobs, s.hasParked, s.isRewriting, s.isBehind, s.awaitsScan, s.hasGap, s.awaitsReport, s.hasOtherConfig, s.hasUnreadyStandby,
+		s.checkStrandedKeys, s.checkStrandedJobs, s.checkParked, s.checkRewriting, s.checkLag, s.checkOverdueScan, s.checkCaptureGap, s.checkMissingReport, s.checkConfig, s.checkStandbys,
 	} {
 		if state := check(); state != nil {
 			s.States = append(s.States, *state)
@@ -87,7 +87,7 @@ func (s *Flush) describeGoodState() string {
 		return "nothing pending, but no key of " + strings.Join(w.unmarked, " or ") + " was ever marked by the application, so you may need follow or scan"
 	}
 
-	if s.hearsAll() {
+	if s.capturesAllChanges() {
 		return "all changes reported by Redis are flushed"
 	}
 
@@ -97,7 +97,7 @@ func (s *Flush) describeGoodState() string {
 	}
 
 	if w != nil && w.Total.Keys == 0 {
-		return fmt.Sprintf("nothing pending, and %s has not reported any flushed keys yet (to flush existing keys: %s)", w.Label, s.of.Command("resync"))
+		return fmt.Sprintf("nothing pending, and %s has not reported any flushed keys yet (to flush existing keys: %s)", w.Label, s.origin.Command("resync"))
 	}
 
 	return "everything is flushed"
@@ -117,9 +117,9 @@ func (s *Flush) Age() string {
 
 func (s *Flush) oldest() time.Duration { return text.FromSeconds(s.OldestSeconds) }
 
-// awaitsReport returns a state if the holder of the lock has given no evidence of its work. The processes of a
+// checkMissingReport returns a state if the holder of the lock has given no evidence of its work. The processes of a
 // program with its own loop report nothing, but they claim an epoch.
-func (s *Flush) awaitsReport() *State {
+func (s *Flush) checkMissingReport() *State {
 	hasOwnLoop := len(s.Processes) == 0 && s.Epoch > 0
 	if s.Active == nil || s.Worker() != nil || len(s.States) > 0 || hasOwnLoop {
 		return nil
@@ -144,7 +144,7 @@ func (s *Flush) overdueScan() (table string, overdue time.Duration) {
 			}
 		}
 
-		if !s.isTaking(name) && (table == "" || delay > overdue) {
+		if !s.hasBacklog(name) && (table == "" || delay > overdue) {
 			table, overdue = name, delay
 		}
 	}
@@ -152,7 +152,7 @@ func (s *Flush) overdueScan() (table string, overdue time.Duration) {
 	return table, overdue
 }
 
-func (s *Flush) awaitsScan() *State {
+func (s *Flush) checkOverdueScan() *State {
 	table, overdue := s.overdueScan()
 	if table == "" {
 		return nil
@@ -161,17 +161,17 @@ func (s *Flush) awaitsScan() *State {
 	return newState(StateScanning, fmt.Sprintf("the scan for table %s was due %s ago and has not finished", table, text.Duration(overdue)), "")
 }
 
-// hearsAll reports whether the active process follows Redis without a gap.
-func (s *Flush) hearsAll() bool {
+// capturesAllChanges reports whether the active process follows Redis without a gap.
+func (s *Flush) capturesAllChanges() bool {
 	w := s.Worker()
 	return w != nil && w.Follow != nil && w.Follow.Gap == ""
 }
 
-// hasGap returns a state until a scan has found the changes that Redis has not reported. A process that hears
+// checkCaptureGap returns a state until a scan has found the changes that Redis has not reported. A process that hears
 // nothing scans all the time, so the age of its last scan says all.
-func (s *Flush) hasGap() *State {
+func (s *Flush) checkCaptureGap() *State {
 	w := s.Worker()
-	if w == nil || w.Follow == nil || w.Follow.Gap == "" || w.Follow.Method == flush.FollowsByScan || s.Progress().AwaitsLoad() || s.awaitsScan() != nil {
+	if w == nil || w.Follow == nil || w.Follow.Gap == "" || w.Follow.Method == flush.FollowsByScan || s.Progress().AwaitsLoad() || s.checkOverdueScan() != nil {
 		return nil
 	}
 
@@ -198,10 +198,10 @@ func (s *Flush) Following() string {
 	return "by " + w.Follow.Method + ", no changes missed"
 }
 
-// hasStranded returns a state for marks that no mapping of the reader's file would flush. A reader without a
+// checkStrandedKeys returns a state for marks that no mapping of the reader's file would flush. A reader without a
 // file learns of a table only some time after its marks were put aside.
-func (s *Flush) hasStranded() *State {
-	if s.Stranded == 0 || s.of.file == "" {
+func (s *Flush) checkStrandedKeys() *State {
+	if s.Stranded == 0 || s.origin.file == "" {
 		return nil
 	}
 
@@ -209,7 +209,7 @@ func (s *Flush) hasStranded() *State {
 		"start a worker with this version and config file; it requeues them once it is active")
 }
 
-func (s *Flush) hasStrandedJobs() *State {
+func (s *Flush) checkStrandedJobs() *State {
 	if len(s.StrandedJobs) == 0 {
 		return nil
 	}
@@ -219,7 +219,7 @@ func (s *Flush) hasStrandedJobs() *State {
 		fmt.Sprintf("start a worker with job: %s in a copy of the config file, then resume its mappings, drain it, retry or drop its parked entries, and stop it", job))
 }
 
-func (s *Flush) isRewriting() *State {
+func (s *Flush) checkRewriting() *State {
 	if !s.Rewriting {
 		return nil
 	}
@@ -245,7 +245,7 @@ func (s *Flush) DescribeLoss(loss flush.Loss) string {
 	return text.Duration(max(0, s.At.Sub(loss.At))) + " ago, " + text.Line(what)
 }
 
-func (s *Flush) isBehind() *State {
+func (s *Flush) checkLag() *State {
 	progress := s.Progress()
 	hasOtherCause := progress.Vacancy() != nil || progress.AwaitsLoad() || progress.Halt() != nil || s.Rewriting
 	normalLag := DefaultMaxAge
@@ -270,7 +270,7 @@ func (s *Flush) isBehind() *State {
 	return newState(StateBehind, behind, "")
 }
 
-func (s *Flush) hasOtherConfig() *State {
+func (s *Flush) checkConfig() *State {
 	var list []string
 	for i := range s.Processes {
 		if p := &s.Processes[i]; p.ConfigDiffers && p.Role != RoleSilent {
@@ -282,10 +282,10 @@ func (s *Flush) hasOtherConfig() *State {
 		return nil
 	}
 
-	return s.of.configDiffers("mappings", list)
+	return s.origin.configDiffers("mappings", list)
 }
 
-func (s *Flush) hasUnreadyStandby() *State {
+func (s *Flush) checkStandbys() *State {
 	if s.Active == nil {
 		return nil
 	}

@@ -44,7 +44,7 @@ func TestStatesOfScansAndHolds(t *testing.T) {
 				t.Errorf("the states are %q, want only %s", StateLines(f.States), c.want)
 			}
 			o := Overview{Redis: Redis{Answers: true}}
-			o.take("flush", f.Job, f.States)
+			o.addStates("flush", f.Job, f.States)
 			o.judge(nil)
 			verdicts := []Verdict{f.Health(), o.Check()}
 			if slices.ContainsFunc(verdicts, func(v Verdict) bool { return v.OK == c.fails }) {
@@ -75,10 +75,10 @@ func TestOverviewPutsTheWorstFirst(t *testing.T) {
 		return NewFlush(Origin{}, "job", s, lockkeeper.State{Held: true}, now).States
 	}
 	o := Overview{Redis: Redis{Answers: true}}
-	o.take("schedule", "nightly", []State{{Name: StateFailed, Job: "report", Fails: true}})
-	o.take("flush", "a", judge(flush.Status{Parked: 2}))
-	o.take("flush", "b", judge(flush.Status{Pauses: []flush.Pause{{Table: "player"}}}))
-	o.take("flush", "c", judge(flush.Status{Restored: now}))
+	o.addStates("schedule", "nightly", []State{{Name: StateFailed, Job: "report", Fails: true}})
+	o.addStates("flush", "a", judge(flush.Status{Parked: 2}))
+	o.addStates("flush", "b", judge(flush.Status{Pauses: []flush.Pause{{Table: "player"}}}))
+	o.addStates("flush", "c", judge(flush.Status{Restored: now}))
 	o.judge(nil)
 	var names []string
 	for _, state := range o.States {
@@ -116,7 +116,7 @@ func TestJobAndOverviewAgreeOnLag(t *testing.T) {
 
 			job := NewFlush(FlushFile("", 0), "views", status, lockkeeper.State{Held: !tt.isTakeover}, now)
 			overview := Overview{Redis: Redis{Answers: true}}
-			overview.take("flush", job.Job, job.States)
+			overview.addStates("flush", job.Job, job.States)
 			overview.judge(nil)
 
 			assert.Equal(t, job.Health().OK, tt.wantOK)
@@ -143,7 +143,7 @@ func TestOverviewToleratesLagIfIntervalIsUnknown(t *testing.T) {
 
 	job := NewFlush(FlushFile("", 0), "views", status, lockkeeper.State{Held: true}, now)
 	overview := Overview{Redis: Redis{Answers: true}}
-	overview.take("flush", job.Job, job.States)
+	overview.addStates("flush", job.Job, job.States)
 	overview.judge(nil)
 
 	assert.True(t, overview.Check().OK)

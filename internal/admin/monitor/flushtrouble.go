@@ -23,7 +23,7 @@ func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	case flushstate.TroubleOfOtherDatabase:
 		d.Summary, d.Choices = "a worker is connected to a different database, so the job is halted", s.listChoicesOfDatabase()
 	case flushstate.TroubleOfDroppedTables:
-		d.Summary, d.Choices = "Lockkeeper's own tables were dropped, so the job can't write", s.listChoicesOfTables(remakeTables)
+		d.Summary, d.Choices = "Lockkeeper's own tables were dropped, so the job can't write", s.listChoicesOfTables(recreateTables)
 	case flushstate.TroubleOfRemadeTables:
 		d.Summary, d.Choices = "Lockkeeper's own tables were recreated, so the job is halted", s.listChoicesOfTables("run --adopt-database")
 	default:
@@ -33,21 +33,21 @@ func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	return state.withDecision(d)
 }
 
-// remakeTables does in one step what would otherwise be two halts: new tables look like another database.
-const remakeTables = "run --migrate --adopt-database"
+// recreateTables does in one step what would otherwise be two halts: new tables look like another database.
+const recreateTables = "run --migrate --adopt-database"
 
 func (s *Flush) listChoicesOfDatabase() []Choice {
 	return []Choice{
-		{"If the database URL is wrong, fix it and restart the worker.", changesWait, s.of.Command("run")},
+		{"If the database URL is wrong, fix it and restart the worker.", changesWait, s.origin.Command("run")},
 		{
 			"If you moved or restored the job's database there, or the previous URL was a mistake, adopt it. Use this flag only once, on one worker.",
 			"This discards any data that exists only in the previous database." + s.announceRestored("If the new one is missing consumed entries"),
-			s.of.Command("run --adopt-database"),
+			s.origin.Command("run --adopt-database"),
 		},
 	}
 }
 
-func (s *Flush) listChoicesOfTables(goOn string) []Choice {
+func (s *Flush) listChoicesOfTables(fallback string) []Choice {
 	cost := "This discards the previous contents of those tables."
 	if s.Parked > 0 && mayTake(s.mappings) {
 		cost = fmt.Sprintf("This discards %d parked %s, so first save whatever parked show can still display.", s.Parked, s.ParkedNoun())
@@ -55,7 +55,7 @@ func (s *Flush) listChoicesOfTables(goOn string) []Choice {
 
 	return []Choice{
 		{"If a restore is in progress, let it finish. Otherwise, restore the lockkeeper_* tables from a backup and exclude them from schema migrations. The job then resumes automatically.", changesWait, ""},
-		{"If no restore is in progress and you have no backup, continue with new tables. Use this command only once, for one worker.", cost + s.announceRestored("If any entries were consumed"), s.of.Command(goOn)},
+		{"If no restore is in progress and you have no backup, continue with new tables. Use this command only once, for one worker.", cost + s.announceRestored("If any entries were consumed"), s.origin.Command(fallback)},
 	}
 }
 
@@ -81,41 +81,41 @@ func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
 			move += " (it halts with " + StateRestored + " if consumed entries are missing)"
 		}
 
-		return StateOther, "correct the database URL in the worker's config file or, " + move + ", start the worker once with " + s.of.Command("run --adopt-database")
+		return StateOther, "correct the database URL in the worker's config file or, " + move + ", start the worker once with " + s.origin.Command("run --adopt-database")
 	case source == flushstate.TroubleOfDroppedTables:
-		return StateDatabase, s.suggestForDroppedTables("start a worker once with " + s.of.Command(remakeTables))
+		return StateDatabase, s.suggestForDroppedTables("start a worker once with " + s.origin.Command(recreateTables))
 	case source == flushstate.TroubleOfRemadeTables:
-		return StateOther, s.suggestForDroppedTables("start a worker once with " + s.of.Command("run --adopt-database"))
+		return StateOther, s.suggestForDroppedTables("start a worker once with " + s.origin.Command("run --adopt-database"))
 	case source != flushstate.TroubleOfRedis:
 		return StateDatabase, ""
 	case script.Denied(trouble):
-		return StateRedis, grantRedisRights
+		return StateRedis, grantRedisPermissions
 	}
 
 	return StateRedis, ""
 }
 
-func (s *Flush) suggestForDroppedTables(goOn string) string {
+func (s *Flush) suggestForDroppedTables(fallback string) string {
 	do := "restore the lockkeeper_* tables from a backup and exclude them from schema migrations; without a backup, "
 	if s.Parked > 0 && s.Polls {
-		do += fmt.Sprintf("save what %s still shows of %d parked %s, and ", s.of.Command("parked ls"), s.Parked, s.ParkedNoun())
+		do += fmt.Sprintf("save what %s still shows of %d parked %s, and ", s.origin.Command("parked ls"), s.Parked, s.ParkedNoun())
 	}
 
-	return do + goOn
+	return do + fallback
 }
 
 // Workers of earlier releases report their trouble without its source. These are their words, whatever the errors say today.
 const (
-	releasedOtherDatabase = "flush: this is another database than the one that the job was flushed into"
-	releasedRedis         = ": Redis: "
+	legacyOtherDatabase = "flush: this is another database than the one that the job was flushed into"
+	legacyRedis         = ": Redis: "
 )
 
 // guessTroubleSource returns the source of the trouble of such a worker.
 func guessTroubleSource(trouble string) string {
 	switch {
-	case strings.Contains(trouble, releasedOtherDatabase):
+	case strings.Contains(trouble, legacyOtherDatabase):
 		return flushstate.TroubleOfOtherDatabase
-	case strings.Contains(trouble, releasedRedis):
+	case strings.Contains(trouble, legacyRedis):
 		return flushstate.TroubleOfRedis
 	}
 

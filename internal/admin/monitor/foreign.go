@@ -14,14 +14,14 @@ type ForeignLocks struct {
 	Notes []string // why some may be missing
 }
 
-// foreignRestShare is restShare for a search of ForeignLocks, which may look into every key of the server.
-const foreignRestShare = 10
+// foreignCooldownFactor is restShare for a search of ForeignLocks, which may look into every key of the server.
+const foreignCooldownFactor = 10
 
 // MatchForeign returns the locks of other libraries that a search finds.
-func (c *Collector) MatchForeign(ctx context.Context, search foreign.Search, most int) Reading[ForeignLocks] {
-	name := fmt.Sprintf("foreign locks %d %t %s", most, search.AnyKey, search.Pattern)
+func (c *Collector) MatchForeign(ctx context.Context, search foreign.Search, limit int) Reading[ForeignLocks] {
+	name := fmt.Sprintf("foreign locks %d %t %s", limit, search.AnyKey, search.Pattern)
 	return get(ctx, c.cache, name, func(ctx context.Context) (ForeignLocks, error) {
-		locks, err := firstLocks(c.foreign.List(ctx, &search), most)
+		locks, err := firstLocks(c.foreign.List(ctx, &search), limit)
 		return ForeignLocks{locks, search.Notes()}, err
 	})
 }

@@ -22,15 +22,15 @@ type index struct {
 	locks   []string // the names of the first ones
 	waiting []string // names of locks for which processes wait
 
-	rest time.Duration // before the next scan
+	cooldown time.Duration // before the next scan
 }
 
-// maxNamed is how many names of locks are kept.
-const maxNamed = 1000
+// maxIndexedLocks is how many names of locks are kept.
+const maxIndexedLocks = 1000
 
-// restPerKey is the rest between two scans, for each key of the server. A key costs the server up
+// cooldownPerKey is the rest between two scans, for each key of the server. A key costs the server up
 // to a microsecond, so scans take a twentieth of its time at most.
-const restPerKey = 20 * time.Microsecond
+const cooldownPerKey = 20 * time.Microsecond
 
 // readIndex reads the names of all keys, in steps that do not block the server.
 func readIndex(ctx context.Context, locks *lockkeeper.Client) (*index, error) {
@@ -56,9 +56,9 @@ func readIndex(ctx context.Context, locks *lockkeeper.Client) (*index, error) {
 		}
 	}
 
-	x.rest = time.Minute // for a user without the right to ask for the number of keys
+	x.cooldown = time.Minute // for a user without the right to ask for the number of keys
 	if n, err := locks.Conn().Eval(ctx, "return redis.call('DBSIZE')", nil, nil); err == nil {
-		x.rest = time.Duration(script.Number(n)) * restPerKey
+		x.cooldown = time.Duration(script.Number(n)) * cooldownPerKey
 	}
 
 	return x, nil
@@ -66,7 +66,7 @@ func readIndex(ctx context.Context, locks *lockkeeper.Client) (*index, error) {
 
 func (x *index) add(prefix, key string) {
 	if name, ok := strings.CutSuffix(key, core.LineSuffix); ok {
-		if name, ok = lockOf(prefix, name); ok && !strings.HasSuffix(key, core.EndsSuffix) && len(x.waiting) < maxNamed {
+		if name, ok = lockOf(prefix, name); ok && !strings.HasSuffix(key, core.EndsSuffix) && len(x.waiting) < maxIndexedLocks {
 			x.waiting = append(x.waiting, name)
 		}
 
@@ -76,7 +76,7 @@ func (x *index) add(prefix, key string) {
 	if name, ok := strings.CutSuffix(key, core.FenceSuffix); ok {
 		// Without a prefix, any key could be a lock. A lock that was held in the last hour has a
 		// fence key.
-		if name, ok = lockOf(prefix, name); ok && prefix == "" && len(x.locks) < maxNamed {
+		if name, ok = lockOf(prefix, name); ok && prefix == "" && len(x.locks) < maxIndexedLocks {
 			x.locks = append(x.locks, name)
 		}
 
@@ -90,7 +90,7 @@ func (x *index) add(prefix, key string) {
 
 	switch kind := keyspace.Type(name); {
 	case kind == "" && prefix != "":
-		if x.held++; len(x.locks) < maxNamed {
+		if x.held++; len(x.locks) < maxIndexedLocks {
 			x.locks = append(x.locks, name)
 		}
 	case kind != "":

@@ -49,8 +49,8 @@ type Locks struct {
 	queues []lockkeeper.Queue // the locks in List
 }
 
-// mostListed is how many locks an Overview has. One request reads them all.
-const mostListed = 100
+// maxListedLocks is how many locks an Overview has. One request reads them all.
+const maxListedLocks = 100
 
 // Locks returns how many locks are held, and some of them.
 func (c *Collector) Locks(ctx context.Context) Reading[Locks] {
@@ -63,13 +63,13 @@ func (c *Collector) Locks(ctx context.Context) Reading[Locks] {
 
 		names := slices.Sorted(slices.Values(x.Value.locks))
 		names = slices.Compact(names)
-		if l.Held = x.Value.held; l.Held < maxNamed {
+		if l.Held = x.Value.held; l.Held < maxIndexedLocks {
 			l.Held = len(names) // a scan can find a key twice
 		}
 
 		names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(x.Value.waiting, name) })
 		names = append(slices.Sorted(slices.Values(x.Value.waiting)), names...)
-		list, err := c.locks.QueuesOf(ctx, names[:min(len(names), mostListed)]...)
+		list, err := c.locks.QueuesOf(ctx, names[:min(len(names), maxListedLocks)]...)
 		if err != nil {
 			return l, err
 		}
@@ -88,7 +88,7 @@ func (c *Collector) Locks(ctx context.Context) Reading[Locks] {
 			l.Waiting += q.Length
 		}
 
-		if len(names) <= mostListed {
+		if len(names) <= maxListedLocks {
 			l.Held = len(l.List)
 		}
 
@@ -98,7 +98,7 @@ func (c *Collector) Locks(ctx context.Context) Reading[Locks] {
 
 // Schedules returns all schedules, except those that no process has run for a week.
 func (c *Collector) Schedules(ctx context.Context) Reading[[]*Schedule] {
-	return all(c.index(ctx), func(x *index) map[string][]string { return x.schedules }, func(name string) Reading[*Schedule] {
+	return readAll(c.index(ctx), func(x *index) map[string][]string { return x.schedules }, func(name string) Reading[*Schedule] {
 		r := c.Schedule(ctx, name)
 		if r.Value != nil && len(r.Value.Jobs)+len(r.Value.Processes) == 0 {
 			r.Value = nil
@@ -110,11 +110,11 @@ func (c *Collector) Schedules(ctx context.Context) Reading[[]*Schedule] {
 
 // Flushes returns the jobs of all flushes.
 func (c *Collector) Flushes(ctx context.Context) Reading[[]*Flush] {
-	return all(c.index(ctx), func(x *index) map[string][]string { return x.flushes }, func(job string) Reading[*Flush] { return c.Flush(ctx, job) })
+	return readAll(c.index(ctx), func(x *index) map[string][]string { return x.flushes }, func(job string) Reading[*Flush] { return c.Flush(ctx, job) })
 }
 
-// all reads all schedules or all flushes at the same time, and sorts them by name.
-func all[T any](found Reading[*index], kind func(*index) map[string][]string, read func(name string) Reading[*T]) Reading[[]*T] {
+// readAll reads all schedules or all flushes at the same time, and sorts them by name.
+func readAll[T any](found Reading[*index], kind func(*index) map[string][]string, read func(name string) Reading[*T]) Reading[[]*T] {
 	r := Reading[[]*T]{At: found.At, Err: found.Err, Since: found.Since, Value: []*T{}}
 	if found.Value == nil {
 		return r
@@ -165,29 +165,29 @@ func (c *Collector) Overview(ctx context.Context) *Overview {
 	}
 
 	if o.Redis.Answers {
-		o.lacks("schedules", schedules.Err)
-		o.lacks("flushes", flushes.Err)
-		o.lacks("locks", locks.Err)
+		o.addReadError("schedules", schedules.Err)
+		o.addReadError("flushes", flushes.Err)
+		o.addReadError("locks", locks.Err)
 	}
 
 	for _, s := range o.Schedules {
-		o.take("schedule", s.Schedule, s.States)
+		o.addStates("schedule", s.Schedule, s.States)
 	}
 
 	for _, f := range o.Flushes {
-		o.take("flush", f.Job, f.States)
+		o.addStates("flush", f.Job, f.States)
 	}
 
 	o.judge(refusal)
-	o.Changes = c.record.take(o)
+	o.Changes = c.record.update(o)
 	return o
 }
 
 // StateUnread is the state when Redis answers, but a part could not be read.
 const StateUnread = "CAN'T BE READ"
 
-// lacks records that a part could not be read.
-func (o *Overview) lacks(what string, err error) {
+// addReadError records that a part could not be read.
+func (o *Overview) addReadError(what string, err error) {
 	if err == nil {
 		return
 	}
@@ -205,25 +205,25 @@ func (c *Collector) Redis(ctx context.Context) Redis {
 	ping := c.Ping(ctx)
 	r := Redis{Answers: ping.Err == nil, RoundTripSeconds: ping.Value.Round(time.Microsecond).Seconds(), Seen: ping.At.UTC(), SilentSince: ping.Since.UTC()}
 	if ping.Err != nil {
-		r.Error = SilenceReason(ping.Err)
+		r.Error = OutageReason(ping.Err)
 	}
 
 	return r
 }
 
-// SilenceReason returns the reason why Redis does not answer. It leaves out the fact itself, which the text
+// OutageReason returns the reason why Redis does not answer. It leaves out the fact itself, which the text
 // around it has.
-func SilenceReason(err error) string {
-	var silent *lockkeeper.UnavailableError
-	if errors.As(err, &silent) && silent.Err != nil {
-		err = silent.Err
+func OutageReason(err error) string {
+	var unavailable *lockkeeper.UnavailableError
+	if errors.As(err, &unavailable) && unavailable.Err != nil {
+		err = unavailable.Err
 	}
 
 	return text.Line(err.Error())
 }
 
-// take adds the states of a schedule or a flush that need attention.
-func (o *Overview) take(kind, name string, states []State) {
+// addStates adds the states of a schedule or a flush that need attention.
+func (o *Overview) addStates(kind, name string, states []State) {
 	for _, state := range states {
 		if state.Name != StateOK && !state.isRoutine() && state.Name != StateNoWrites {
 			if state.Job != "" {

@@ -8,8 +8,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// ratesOver is the time over which rates are calculated.
-const ratesOver = 10 * time.Second
+// rateWindow is the time over which rates are calculated.
+const rateWindow = 10 * time.Second
 
 // Rates say how fast keys become dirty, and how fast they are flushed. A taken entry counts as a key.
 type Rates struct {
@@ -67,7 +67,7 @@ func (m *Meter) rates(s *Flush) *Rates {
 	}
 
 	m.samples = append(m.samples, sample{s.At, dirty, m.out})
-	for len(m.samples) > 2 && s.At.Sub(m.samples[1].at) >= ratesOver {
+	for len(m.samples) > 2 && s.At.Sub(m.samples[1].at) >= rateWindow {
 		m.samples = m.samples[1:]
 	}
 

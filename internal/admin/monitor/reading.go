@@ -12,25 +12,25 @@ import (
 )
 
 const (
-	// freshFor is how long callers share a value. A page asks every two seconds, so it gets a new
+	// cacheTTL is how long callers share a value. A page asks every two seconds, so it gets a new
 	// value each time.
-	freshFor = 1900 * time.Millisecond
+	cacheTTL = 1900 * time.Millisecond
 
-	// restShare is the rest after a read, as a multiple of the time that the read took.
-	restShare = 2
+	// cooldownFactor is the rest after a read, as a multiple of the time that the read took.
+	cooldownFactor = 2
 
-	// patience is how long callers wait for Redis, and briefly how long they wait if the last read has
+	// defaultTimeout is how long callers wait for Redis, and briefly how long they wait if the last read has
 	// failed.
-	patience = 2 * time.Second
-	briefly  = 300 * time.Millisecond
+	defaultTimeout = 2 * time.Second
+	outageTimeout  = 300 * time.Millisecond
 
-	// settleMost is how long processes may need after an outage of Redis until they have reported again, and
+	// settleTimeout is how long processes may need after an outage of Redis until they have reported again, and
 	// have run the due jobs.
-	settleMost  = 5 * time.Second
-	settleEvery = 200 * time.Millisecond
+	settleTimeout  = 5 * time.Second
+	settleInterval = 200 * time.Millisecond
 
-	// maxKept is the number of values from which on the cache forgets the unused ones.
-	maxKept = 1000
+	// evictionThreshold is the number of values from which on the cache forgets the unused ones.
+	evictionThreshold = 1000
 )
 
 // A Reading is the last answer of Redis, and whether Redis still answers.
@@ -48,26 +48,26 @@ type cache struct {
 	cancel context.CancelFunc
 	reads  sync.WaitGroup
 
-	patience time.Duration
+	timeout time.Duration
 
 	mu      sync.Mutex
 	values  map[string]*cached
 	expired time.Time // values that were read before are old
 
-	isSilent bool      // Redis has not answered the last read
-	back     time.Time // when it answered again
+	isDown      bool      // Redis has not answered the last read
+	recoveredAt time.Time // when it answered again
 }
 
 type cached struct {
 	Reading[any]
-	began  time.Time     // when the last read began
-	due    time.Time     // when the value is too old
-	wanted time.Time     // when a caller last asked for it
-	done   chan struct{} // closed when the current read has ended; nil if there is none
+	began    time.Time     // when the last read began
+	due      time.Time     // when the value is too old
+	lastUsed time.Time     // when a caller last asked for it
+	done     chan struct{} // closed when the current read has ended; nil if there is none
 }
 
 func newCache() *cache {
-	c := &cache{patience: patience, values: make(map[string]*cached)}
+	c := &cache{timeout: defaultTimeout, values: make(map[string]*cached)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }
@@ -87,12 +87,12 @@ func get[T any](ctx context.Context, c *cache, name string, read func(context.Co
 	c.mu.Lock()
 	v := c.values[name]
 	if v == nil {
-		c.forget(now)
+		c.evict(now)
 		v = &cached{}
 		c.values[name] = v
 	}
 
-	v.wanted = now
+	v.lastUsed = now
 	if v.done == nil && !now.Before(v.due) && c.ctx.Err() == nil {
 		v.done, v.began = make(chan struct{}), now
 		c.reads.Go(func() {
@@ -101,9 +101,9 @@ func get[T any](ctx context.Context, c *cache, name string, read func(context.Co
 		})
 	}
 
-	done, limit := v.done, c.patience
-	if v.Err != nil && now.Sub(c.back) > settleMost {
-		limit = briefly
+	done, limit := v.done, c.timeout
+	if v.Err != nil && now.Sub(c.recoveredAt) > settleTimeout {
+		limit = outageTimeout
 	}
 	c.mu.Unlock()
 	if done != nil {
@@ -123,7 +123,7 @@ func get[T any](ctx context.Context, c *cache, name string, read func(context.Co
 	r := Reading[T]{At: v.At, Err: v.Err, Since: v.Since}
 	r.Value, _ = v.Value.(T)
 	if v.done != nil && v.Err == nil { // the read goes on
-		r.Err, r.Since = fmt.Errorf("no response within %s", c.patience), v.began
+		r.Err, r.Since = fmt.Errorf("no response within %s", c.timeout), v.began
 	}
 
 	if r.At.IsZero() && r.Err == nil { // after close, the cache reads nothing
@@ -142,11 +142,11 @@ func (c *cache) store(v *cached, began time.Time, value any, err error) {
 	var reply *lockkeeper.ReplyError
 	switch {
 	case err == nil || errors.As(err, &reply):
-		if c.isSilent {
-			c.isSilent, c.back = false, now
+		if c.isDown {
+			c.isDown, c.recoveredAt = false, now
 		}
 	case errors.Is(err, lockkeeper.ErrUnavailable):
-		c.isSilent = true
+		c.isDown = true
 	}
 
 	switch {
@@ -158,17 +158,17 @@ func (c *cache) store(v *cached, began time.Time, value any, err error) {
 		v.Err = err
 	}
 
-	rest := restShare * now.Sub(began)
+	cooldown := cooldownFactor * now.Sub(began)
 	if x, ok := value.(*index); ok && err == nil {
-		rest = x.rest
+		cooldown = x.cooldown
 	}
 
 	if _, ok := value.(ForeignLocks); ok {
-		rest = foreignRestShare * now.Sub(began)
+		cooldown = foreignCooldownFactor * now.Sub(began)
 	}
 
-	if v.due = began.Add(freshFor); err == nil && now.Add(rest).After(v.due) {
-		v.due = now.Add(rest)
+	if v.due = began.Add(cacheTTL); err == nil && now.Add(cooldown).After(v.due) {
+		v.due = now.Add(cooldown)
 	}
 
 	if began.Before(c.expired) && err == nil && v != c.values[indexName] {
@@ -181,13 +181,13 @@ func (c *cache) store(v *cached, began time.Time, value any, err error) {
 
 // settled reads a value. Shortly after an outage of Redis, it repeats the read until all is well, because
 // live processes need a moment to report again.
-func settled[T any](ctx context.Context, c *cache, read func(context.Context) (T, error), isWell func(T) bool) (T, error) {
-	for end := time.Now().Add(settleMost); ; {
+func settled[T any](ctx context.Context, c *cache, read func(context.Context) (T, error), isHealthy func(T) bool) (T, error) {
+	for end := time.Now().Add(settleTimeout); ; {
 		value, err := read(ctx)
 		c.mu.Lock()
-		settles := c.isSilent || time.Since(c.back) < settleMost
+		settles := c.isDown || time.Since(c.recoveredAt) < settleTimeout
 		c.mu.Unlock()
-		if err != nil || isWell(value) || !settles || time.Now().After(end) || backoff.Sleep(ctx, settleEvery, nil) != nil {
+		if err != nil || isHealthy(value) || !settles || time.Now().After(end) || backoff.Sleep(ctx, settleInterval, nil) != nil {
 			return value, err
 		}
 	}
@@ -206,14 +206,14 @@ func (c *cache) expire() {
 	}
 }
 
-// forget drops values that no caller has asked for recently, if there are too many.
-func (c *cache) forget(now time.Time) {
-	if len(c.values) < maxKept {
+// evict drops values that no caller has asked for recently, if there are too many.
+func (c *cache) evict(now time.Time) {
+	if len(c.values) < evictionThreshold {
 		return
 	}
 
 	for name, v := range c.values {
-		if v.done == nil && now.Sub(v.wanted) > freshFor {
+		if v.done == nil && now.Sub(v.lastUsed) > cacheTTL {
 			delete(c.values, name)
 		}
 	}

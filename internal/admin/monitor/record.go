@@ -12,17 +12,17 @@ import (
 )
 
 const (
-	// recordEvery is how often the collector looks for changes while no caller asks.
-	recordEvery = 5 * time.Second
+	// recordInterval is how often the collector looks for changes while no caller asks.
+	recordInterval = 5 * time.Second
 
 	// SampleMaxAge is how long a measurement counts as current.
-	SampleMaxAge = 3 * recordEvery
+	SampleMaxAge = 3 * recordInterval
 
 	// maxChanges is how many changes a record keeps.
 	maxChanges = 100
 
-	// trackFor is how long a record keeps the samples of a flush.
-	trackFor = time.Hour
+	// sampleRetention is how long a record keeps the samples of a flush.
+	sampleRetention = time.Hour
 )
 
 // A Change is a change of a schedule, a flush or a lock. Its JSON is part of the program's
@@ -94,7 +94,7 @@ func (c *Collector) Record() {
 	c.cache.reads.Go(func() {
 		for c.cache.ctx.Err() == nil {
 			c.Overview(c.cache.ctx)
-			_ = backoff.Sleep(c.cache.ctx, recordEvery, nil) // the loop checks the context
+			_ = backoff.Sleep(c.cache.ctx, recordInterval, nil) // the loop checks the context
 		}
 	})
 }
@@ -115,8 +115,8 @@ func (c *Collector) Urgent() int {
 	return c.record.urgent
 }
 
-// take adds the changes since the last overview, and returns the last ones.
-func (r *record) take(o *Overview) []Change {
+// update adds the changes since the last overview, and returns the last ones.
+func (r *record) update(o *Overview) []Change {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -129,10 +129,10 @@ func (r *record) take(o *Overview) []Change {
 			}
 		}
 
-		r.takeLocks(o)
+		r.updateLocks(o)
 		if o.Redis.Answers {
-			r.takeFlushes(o)
-			r.takeStates(o, isFirst)
+			r.updateFlushes(o)
+			r.updateStates(o, isFirst)
 		}
 	}
 
@@ -155,9 +155,9 @@ func (r *record) add(c Change) {
 	r.changes = r.changes[:min(len(r.changes), maxChanges)]
 }
 
-// takeLocks records changes of locks, and outages of Redis. If Redis has more locks than the overview, a
+// updateLocks records changes of locks, and outages of Redis. If Redis has more locks than the overview, a
 // lock that is missing there may still be held.
-func (r *record) takeLocks(o *Overview) {
+func (r *record) updateLocks(o *Overview) {
 	var err error
 	if !o.Redis.Answers {
 		err = fmt.Errorf("%s: %s", StateUnreachable, o.Redis.Error)
@@ -169,7 +169,7 @@ func (r *record) takeLocks(o *Overview) {
 	isAll := o.Locks.Held == len(o.Locks.List)
 	areAll := isAll && r.wasAll
 	r.wasAll = isAll
-	for _, e := range r.watch.Took(o.Locks.queues, err, o.At, o.At) {
+	for _, e := range r.watch.Update(o.Locks.queues, err, o.At, o.At) {
 		change := Change{At: e.At, Kind: "lock", Name: e.Name, event: e.Event}
 		switch e.Event {
 		case EventNoAnswer, EventAnswers:
@@ -188,12 +188,12 @@ func (r *record) takeLocks(o *Overview) {
 	}
 }
 
-// takeFlushes records takeovers, and adds a sample of each flush.
-func (r *record) takeFlushes(o *Overview) {
+// updateFlushes records takeovers, and adds a sample of each flush.
+func (r *record) updateFlushes(o *Overview) {
 	for _, f := range o.Flushes {
-		if n := len(r.tracks[f.Job]); n == 0 || o.At.Sub(r.tracks[f.Job][n-1].At) >= recordEvery*9/10 {
+		if n := len(r.tracks[f.Job]); n == 0 || o.At.Sub(r.tracks[f.Job][n-1].At) >= recordInterval*9/10 {
 			track := append(r.tracks[f.Job], newSample(f, o.At))
-			old := slices.IndexFunc(track, func(s Sample) bool { return o.At.Sub(s.At) <= trackFor })
+			old := slices.IndexFunc(track, func(s Sample) bool { return o.At.Sub(s.At) <= sampleRetention })
 			r.tracks[f.Job] = track[old:]
 		}
 
@@ -209,7 +209,7 @@ func (r *record) takeFlushes(o *Overview) {
 	}
 
 	for job, track := range r.tracks {
-		if o.At.Sub(track[len(track)-1].At) > trackFor {
+		if o.At.Sub(track[len(track)-1].At) > sampleRetention {
 			delete(r.tracks, job)
 			delete(r.active, job)
 		}
@@ -226,10 +226,10 @@ func takeover(before, now string) string {
 	return now + " took over from " + before
 }
 
-// takeStates records the states that have begun or ended.
-func (r *record) takeStates(o *Overview, isFirst bool) {
+// updateStates records the states that have begun or ended.
+func (r *record) updateStates(o *Overview, isFirst bool) {
 	states := make(map[subject]string)
-	take := func(of subject, name, line string) {
+	observe := func(of subject, name, line string) {
 		states[of] = name
 		before, known := r.states[of]
 		if known && before != name || !known && !isFirst && name != StateOK {
@@ -242,23 +242,23 @@ func (r *record) takeStates(o *Overview, isFirst bool) {
 			state = State{Name: StateOK}
 		}
 
-		take(subject{"flush", f.Job, ""}, state.Name, f.happened(state))
+		observe(subject{"flush", f.Job, ""}, state.Name, f.describeTransition(state))
 	}
 
 	for _, s := range o.Schedules {
 		state, line := s.stateOf("")
-		take(subject{"schedule", s.Schedule, ""}, state, line)
+		observe(subject{"schedule", s.Schedule, ""}, state, line)
 		for i := range s.Jobs {
 			state, line := s.stateOf(s.Jobs[i].Name)
-			take(subject{"schedule", s.Schedule, s.Jobs[i].Name}, state, line)
+			observe(subject{"schedule", s.Schedule, s.Jobs[i].Name}, state, line)
 		}
 	}
 
 	r.states = states
 }
 
-// happened describes a state that has just begun.
-func (s *Flush) happened(state State) string {
+// describeTransition describes a state that has just begun.
+func (s *Flush) describeTransition(state State) string {
 	for _, p := range s.Pauses {
 		if state.Name == StatePaused && p.Table == "" {
 			return fmt.Sprintf("%s %s: %s", StatePaused, PausedBy(p.By, time.Time{}, 0), p.Reason)

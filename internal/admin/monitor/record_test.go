@@ -20,7 +20,7 @@ func TestChangesOfManyLocks(t *testing.T) {
 			q := lockkeeper.Queue{State: lockkeeper.State{Name: name, Held: true, Holder: lockkeeper.Holder{Owner: name}, Left: time.Minute}}
 			o.Locks.queues, o.Locks.List = append(o.Locks.queues, q), append(o.Locks.List, NewLock(&q))
 		}
-		return len(r.take(o))
+		return len(r.update(o))
 	}
 	for i, tt := range []struct {
 		held  int

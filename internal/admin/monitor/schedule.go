@@ -21,8 +21,8 @@ type Schedule struct {
 	Processes []ScheduleProcess    `json:"processes"`
 	At        time.Time            `json:"at"` // by the clock of the server, like all times except next and scheduled
 
-	of   Origin
-	zone *time.Location // for jobs without their own time zone
+	origin Origin
+	zone   *time.Location // for jobs without their own time zone
 }
 
 // A ScheduleProcess is the last report of a process that runs the schedule. It sends one every ten seconds.
@@ -42,7 +42,7 @@ type ScheduleProcess struct {
 
 // NewSchedule returns the state of a schedule, with the states that apply.
 func NewSchedule(of Origin, s schedule.Status) *Schedule {
-	status := &Schedule{Schedule: s.Schedule, Jobs: s.Jobs, Processes: []ScheduleProcess{}, At: s.Time, of: of, zone: time.UTC}
+	status := &Schedule{Schedule: s.Schedule, Jobs: s.Jobs, Processes: []ScheduleProcess{}, At: s.Time, origin: of, zone: time.UTC}
 	for i := range s.Jobs {
 		if zone := zoneOf(&s.Jobs[i]); zone != nil {
 			status.zone = zone
@@ -85,51 +85,51 @@ const (
 
 // judge sets the states that apply, the most urgent first.
 func (s *Schedule) judge() {
-	for _, check := range []func(){s.areForeign, s.isAlone, s.haveFailedReloads, s.haveOtherConfig, s.areUnable, s.haveWrongClocks, s.haveOtherZones, s.haveFailed,
-		s.arePaused, s.areStopping, s.areLate, s.takeLong, s.haveKilledProcesses} {
+	for _, check := range []func(){s.checkForeignLocks, s.checkSchedulers, s.checkReloads, s.checkConfig, s.checkRunnable, s.checkClocks, s.checkTimeZones, s.checkFailed,
+		s.checkPaused, s.checkStopping, s.checkLate, s.checkLongRuns, s.checkKilledProcesses} {
 		check()
 	}
 
 	if s.States == nil {
-		s.is("", StateOK, "", "%s %s", text.Count(len(s.Processes), "process runs", "processes run"), text.Count(len(s.Jobs), "job", "jobs"))
+		s.addState("", StateOK, "", "%s %s", text.Count(len(s.Processes), "process runs", "processes run"), text.Count(len(s.Jobs), "job", "jobs"))
 	}
 
 	s.State = s.States[0].Name
 }
 
-// is adds a state that does not fail a check. job is "" if the state is about all jobs.
-func (s *Schedule) is(job, name, do, format string, args ...any) {
+// addState adds a state that does not fail a check. job is "" if the state is about all jobs.
+func (s *Schedule) addState(job, name, do, format string, args ...any) {
 	s.States = append(s.States, State{Name: name, Text: fmt.Sprintf(format, args...), Do: do, Job: job})
 }
 
-// fails adds a state for which a check fails.
-func (s *Schedule) fails(job, name, do, format string, args ...any) {
-	s.is(job, name, do, format, args...)
+// addFailure adds a state for which a check fails.
+func (s *Schedule) addFailure(job, name, do, format string, args ...any) {
+	s.addState(job, name, do, format, args...)
 	s.States[len(s.States)-1].Fails = true
 }
 
-func (s *Schedule) areForeign() {
+func (s *Schedule) checkForeignLocks() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Holder != nil && j.Holder.Fence == 0 {
-			s.fails(j.Name, StateForeign, "find out which program set the key", "%s can't run because its lock key was not set by Lockkeeper", j.Name)
+			s.addFailure(j.Name, StateForeign, "find out which program set the key", "%s can't run because its lock key was not set by Lockkeeper", j.Name)
 		}
 	}
 }
 
-func (s *Schedule) isAlone() {
+func (s *Schedule) checkSchedulers() {
 	if len(s.Processes) > 0 {
 		return
 	}
 
-	do := "start one: " + s.of.Command("run")
-	if s.of.name != "" { // the reader has no file, perhaps because the schedule is gone for good
-		do += "; or delete its remaining keys: " + s.of.Command("forget")
+	do := "start one: " + s.origin.Command("run")
+	if s.origin.name != "" { // the reader has no file, perhaps because the schedule is gone for good
+		do += "; or delete its remaining keys: " + s.origin.Command("forget")
 	}
 
-	s.fails("", StateNoProcess, do, "no scheduler is running %s", s.Schedule)
+	s.addFailure("", StateNoProcess, do, "no scheduler is running %s", s.Schedule)
 }
 
-func (s *Schedule) haveFailedReloads() {
+func (s *Schedule) checkReloads() {
 	var who []string
 	var why string
 	for i := range s.Processes {
@@ -140,11 +140,11 @@ func (s *Schedule) haveFailedReloads() {
 	}
 
 	if who != nil {
-		s.fails("", StateReload, "see the scheduler's log", "the old jobs are still running on %s: %s", strings.Join(who, " and "), text.Line(why))
+		s.addFailure("", StateReload, "see the scheduler's log", "the old jobs are still running on %s: %s", strings.Join(who, " and "), text.Line(why))
 	}
 }
 
-func (s *Schedule) haveOtherConfig() {
+func (s *Schedule) checkConfig() {
 	var stale []string
 	differs := false
 	labelsByHash := make(map[string][]string)
@@ -158,7 +158,7 @@ func (s *Schedule) haveOtherConfig() {
 
 	switch {
 	case stale != nil:
-		reference := s.of
+		reference := s.origin
 		reference.file = cmp.Or(reference.file, "the most recently updated scheduler")
 		s.States = append(s.States, *reference.configDiffers("jobs", stale))
 	case differs:
@@ -168,21 +168,21 @@ func (s *Schedule) haveOtherConfig() {
 		}
 
 		slices.Sort(versions)
-		s.is("", StateConfig, "compare them with the config file: "+s.of.commands.Line("schedule", "ls", "-f", "FILE"),
+		s.addState("", StateConfig, "compare them with the config file: "+s.origin.commands.Line("schedule", "ls", "-f", "FILE"),
 			"can't tell which version of the jobs is current: %s", strings.Join(versions, ", "))
 	}
 }
 
-func (s *Schedule) areUnable() {
+func (s *Schedule) checkRunnable() {
 	for i := range s.Jobs {
 		job := s.Jobs[i].Name
 		who, why := s.Unable(job)
 		switch {
 		case who == nil:
 		case s.NoneCanRun(job):
-			s.fails(job, StateUnable, "fix the cause; no restart is needed", "%s: no scheduler can run it: %s", job, text.Line(why))
+			s.addFailure(job, StateUnable, "fix the cause; no restart is needed", "%s: no scheduler can run it: %s", job, text.Line(why))
 		default:
-			s.is(job, StateUnable, "", "%s: %s can't run it, so it runs on other schedulers: %s", job, strings.Join(who, " and "), text.Line(why))
+			s.addState(job, StateUnable, "", "%s: %s can't run it, so it runs on other schedulers: %s", job, strings.Join(who, " and "), text.Line(why))
 		}
 	}
 }
@@ -204,21 +204,21 @@ func (s *Schedule) NoneCanRun(job string) bool {
 	return len(who) > 0 && len(who) == len(s.Processes)
 }
 
-// clockMost is the largest difference between clocks without the status CLOCK IS WRONG. Clocks with NTP
+// maxClockSkew is the largest difference between clocks without the status CLOCK IS WRONG. Clocks with NTP
 // differ by less. Each tick runs only once even if the difference is larger.
-const clockMost = 2 * time.Second
+const maxClockSkew = 2 * time.Second
 
-func (s *Schedule) haveWrongClocks() {
+func (s *Schedule) checkClocks() {
 	for i := range s.Processes {
-		if p := &s.Processes[i]; text.FromSeconds(p.AheadSeconds).Abs() > clockMost {
-			s.is("", StateClock, "synchronize the clocks", "the clock on %s is %s the Redis server's", p.Label, strings.Replace(p.Clock(), "ahead", "ahead of", 1))
+		if p := &s.Processes[i]; text.FromSeconds(p.AheadSeconds).Abs() > maxClockSkew {
+			s.addState("", StateClock, "synchronize the clocks", "the clock on %s is %s the Redis server's", p.Label, strings.Replace(p.Clock(), "ahead", "ahead of", 1))
 		}
 	}
 }
 
-// haveOtherZones reports the first tick that machines would run at different times. Other jobs usually have
+// checkTimeZones reports the first tick that machines would run at different times. Other jobs usually have
 // the same cause, so one state is enough.
-func (s *Schedule) haveOtherZones() {
+func (s *Schedule) checkTimeZones() {
 	var jobs []*schedule.JobStatus
 	for i := range s.Jobs {
 		if s.Jobs[i].Instants != nil {
@@ -241,23 +241,23 @@ func (s *Schedule) haveOtherZones() {
 		others = "; " + text.Count(n, "other job has", "other jobs have") + " the same problem"
 	}
 
-	s.is("", StateZones, "update tzdata or set ZONEINFO on every host, then restart the schedulers", "hosts disagree on when %s is due: at %s%s", first.Name, strings.Join(times, ", at "), others)
+	s.addState("", StateZones, "update tzdata or set ZONEINFO on every host, then restart the schedulers", "hosts disagree on when %s is due: at %s%s", first.Name, strings.Join(times, ", at "), others)
 }
 
-func (s *Schedule) haveFailed() {
+func (s *Schedule) checkFailed() {
 	for i := range s.Jobs {
 		j := &s.Jobs[i]
-		do := "see " + s.of.Command("history", j.Name)
+		do := "see " + s.origin.Command("history", j.Name)
 		switch {
 		case !hasFailed(j):
 		case j.Interrupted != nil: // the history has this run only after the next one begins
-			s.fails(j.Name, StateFailed, "", "%s: %s died or lost the lock during a run that started %s ago%s", j.Name, j.Interrupted.Who, text.Duration(s.Since(j.Interrupted.Started)), afterStop(j))
+			s.addFailure(j.Name, StateFailed, "", "%s: %s died or lost the lock during a run that started %s ago%s", j.Name, j.Interrupted.Who, text.Duration(s.Since(j.Interrupted.Started)), afterStop(j))
 		case j.Latest.Outcome == schedule.Lost && !j.Latest.IsEndKnown():
 			stop := strings.TrimSuffix(", after "+text.Line(j.Latest.Error), ", after ")
-			s.fails(j.Name, StateFailed, do, "%s: %s died or lost the lock during a run that started %s ago%s%s", j.Name, j.Latest.Who, text.Duration(s.Since(j.Latest.Started)), stop, s.nextAttempt(j))
+			s.addFailure(j.Name, StateFailed, do, "%s: %s died or lost the lock during a run that started %s ago%s%s", j.Name, j.Latest.Who, text.Duration(s.Since(j.Latest.Started)), stop, s.nextAttempt(j))
 		default:
 			reason, _, _ := strings.Cut(j.Latest.Error, "\n")
-			s.fails(j.Name, StateFailed, do, "%s: %s %s ago on %s: %s%s", j.Name, j.Latest.Outcome, text.Duration(s.Since(j.Latest.Ended)), j.Latest.Who, text.Line(reason), s.nextAttempt(j))
+			s.addFailure(j.Name, StateFailed, do, "%s: %s %s ago on %s: %s%s", j.Name, j.Latest.Outcome, text.Duration(s.Since(j.Latest.Ended)), j.Latest.Who, text.Line(reason), s.nextAttempt(j))
 		}
 	}
 }
@@ -285,7 +285,7 @@ func (s *Schedule) nextAttempt(j *schedule.JobStatus) string {
 	return "; next retry in " + text.Duration(max(0, j.Retry.Sub(s.At)))
 }
 
-func (s *Schedule) areLate() {
+func (s *Schedule) checkLate() {
 	for i := range s.Jobs {
 		j := &s.Jobs[i]
 		if !j.Late() || hasFailed(j) {
@@ -297,18 +297,18 @@ func (s *Schedule) areLate() {
 			last = "last succeeded " + text.Duration(s.Since(j.Succeeded.Ended)) + " ago, although at least two runs were due since then"
 		}
 
-		do := "see " + s.of.Command("history", j.Name)
+		do := "see " + s.origin.Command("history", j.Name)
 		if j.Running != nil {
 			last += fmt.Sprintf("; %s has been running it for %s", j.Running.Who, text.Duration(s.Since(j.Running.Started)))
-			do = s.howToEnd(j)
+			do = s.suggestStop(j)
 		}
 
-		s.fails(j.Name, StateLate, do, "%s %s", j.Name, last)
+		s.addFailure(j.Name, StateLate, do, "%s %s", j.Name, last)
 	}
 }
 
-// howToEnd returns the remedy for a run that may hang.
-func (s *Schedule) howToEnd(j *schedule.JobStatus) string {
+// suggestStop returns the remedy for a run that may hang.
+func (s *Schedule) suggestStop(j *schedule.JobStatus) string {
 	switch {
 	case j.Stop != nil:
 		return ""
@@ -316,7 +316,7 @@ func (s *Schedule) howToEnd(j *schedule.JobStatus) string {
 		return "if it is stuck, kill it on that host, whose Lockkeeper version doesn't support stop requests"
 	}
 
-	return "if it is stuck, stop it: " + s.of.Command("stop", j.Name)
+	return "if it is stuck, stop it: " + s.origin.Command("stop", j.Name)
 }
 
 // afterStop returns the end of a sentence about a run that a user has asked to stop, or "".
@@ -328,10 +328,10 @@ func afterStop(j *schedule.JobStatus) string {
 	return ", after " + text.Line(j.Stop.String())
 }
 
-func (s *Schedule) areStopping() {
+func (s *Schedule) checkStopping() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Stop != nil && j.Running != nil {
-			s.is(j.Name, StateStopping, "", "%s is still running on %s, %s%s", j.Name, j.Running.Who, text.Duration(s.Since(j.Stop.At)), strings.TrimPrefix(afterStop(j), ","))
+			s.addState(j.Name, StateStopping, "", "%s is still running on %s, %s%s", j.Name, j.Running.Who, text.Duration(s.Since(j.Stop.At)), strings.TrimPrefix(afterStop(j), ","))
 		}
 	}
 }
@@ -340,39 +340,39 @@ func (s *Schedule) areStopping() {
 // The releases write formerLeftoversKilled instead.
 const (
 	LeftoversKilled       = "the command left processes in the background, which were killed"
-	formerLeftoversKilled = "what it had left running was ended"
+	legacyLeftoversKilled = "what it had left running was ended"
 )
 
-// haveKilledProcesses reports successful runs whose work may not be done. A failed run has the same words in its reason.
-func (s *Schedule) haveKilledProcesses() {
+// checkKilledProcesses reports successful runs whose work may not be done. A failed run has the same words in its reason.
+func (s *Schedule) checkKilledProcesses() {
 	for i := range s.Jobs {
 		j := &s.Jobs[i]
 		if j.Latest == nil || j.Latest.Outcome != schedule.OK {
 			continue
 		}
 
-		if _, names, found := strings.Cut(strings.Replace(j.Latest.Error, formerLeftoversKilled, LeftoversKilled, 1), LeftoversKilled); found {
-			s.is(j.Name, StateKilled, "if they must finish, end the command with wait",
+		if _, names, found := strings.Cut(strings.Replace(j.Latest.Error, legacyLeftoversKilled, LeftoversKilled, 1), LeftoversKilled); found {
+			s.addState(j.Name, StateKilled, "if they must finish, end the command with wait",
 				"%s left processes in the background, which were killed when its last run ended on %s%s", j.Name, j.Latest.Who, text.Line(names))
 		}
 	}
 }
 
-// takeLong reports first runs that may hang. Later ones are late if they take much longer than the last.
-func (s *Schedule) takeLong() {
+// checkLongRuns reports first runs that may hang. Later ones are late if they take much longer than the last.
+func (s *Schedule) checkLongRuns() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Overruns && j.Succeeded == nil {
-			s.is(j.Name, StateLongRun, s.howToEnd(j), "%s has not succeeded yet, and %s has been running it for %s, longer than the interval between runs",
+			s.addState(j.Name, StateLongRun, s.suggestStop(j), "%s has not succeeded yet, and %s has been running it for %s, longer than the interval between runs",
 				j.Name, j.Running.Who, text.Duration(s.Since(j.Running.Started)))
 		}
 	}
 }
 
-func (s *Schedule) arePaused() {
+func (s *Schedule) checkPaused() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Paused != nil {
 			by := PausedBy(j.Paused.By, j.Paused.Since, s.Since(j.Paused.Since))
-			s.is(j.Name, StateJobPaused, "to resume it: "+s.of.Command("resume", j.Name), "%s was paused %s: %s", j.Name, by, text.Line(j.Paused.Reason))
+			s.addState(j.Name, StateJobPaused, "to resume it: "+s.origin.Command("resume", j.Name), "%s was paused %s: %s", j.Name, by, text.Line(j.Paused.Reason))
 		}
 	}
 }

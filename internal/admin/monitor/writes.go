@@ -25,8 +25,8 @@ const probeTimeout = 3 * time.Second
 // probeName is the end of the name of a key that does not exist.
 var probeName = rand.Text() + ":lk-probe"
 
-// wordsOfRefusals has the cause and the remedy of each refusal.
-var wordsOfRefusals = map[script.WriteRefusal]struct{ cause, do string }{
+// refusalMessages has the cause and the remedy of each refusal.
+var refusalMessages = map[script.WriteRefusal]struct{ cause, do string }{
 	script.CantSave:       {"can't save to disk (MISCONF)", "see the Redis log; the disk is probably full"},
 	script.OutOfMemory:    {"has reached maxmemory (OOM)", "raise maxmemory, or free memory"},
 	script.TooFewReplicas: {"has fewer replicas than min-replicas-to-write (NOREPLICAS)", "bring the replicas back, or lower that setting"},
@@ -39,7 +39,7 @@ func ProbeWrites(ctx context.Context, locks *lockkeeper.Client) *State {
 	return probeWrites(ctx, locks, &script.ShebangSupport{})
 }
 
-func probeWrites(ctx context.Context, locks *lockkeeper.Client, dialect *script.ShebangSupport) *State {
+func probeWrites(ctx context.Context, locks *lockkeeper.Client, shebang *script.ShebangSupport) *State {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
@@ -48,7 +48,7 @@ func probeWrites(ctx context.Context, locks *lockkeeper.Client, dialect *script.
 	var probes sync.WaitGroup
 	for i, key := range keys {
 		probes.Go(func() {
-			reply, err := writesScript.Run(ctx, locks.Conn(), dialect, []string{key}, nil)
+			reply, err := writesScript.Run(ctx, locks.Conn(), shebang, []string{key}, nil)
 			line, _ := reply.(string)
 			var refusal *lockkeeper.ReplyError
 			if errors.As(err, &refusal) {
@@ -70,7 +70,7 @@ func probeWrites(ctx context.Context, locks *lockkeeper.Client, dialect *script.
 		server = "the primary of slot " + strconv.Itoa(int(script.Slot(keys[i])))
 	}
 
-	words := wordsOfRefusals[refusals[i]]
+	words := refusalMessages[refusals[i]]
 	return newFailure(StateNoWrites, server+" "+words.cause+", so locks can't be acquired on it", words.do)
 }
 
@@ -122,7 +122,7 @@ func readSlotRanges(ctx context.Context, conn lockkeeper.Conn) []script.SlotRang
 
 // WriteRefusal is ProbeWrites for callers that share the answer.
 func (c *Collector) WriteRefusal(ctx context.Context) *State {
-	return get(ctx, c.cache, "writes", func(ctx context.Context) (*State, error) { return probeWrites(ctx, c.locks, &c.dialect), nil }).Value
+	return get(ctx, c.cache, "writes", func(ctx context.Context) (*State, error) { return probeWrites(ctx, c.locks, &c.shebang), nil }).Value
 }
 
 // PutFirst returns the states with an urgent one before them, which replaces OK. urgent may be nil.
@@ -150,9 +150,9 @@ func (s Schedule) WithRefusal(refusal *State) *Schedule {
 	return &s
 }
 
-// getJudged is get for a schedule or a flush. It adds the refusal outside of the read, which a probe that has to wait
+// getWithRefusal is get for a schedule or a flush. It adds the refusal outside of the read, which a probe that has to wait
 // would otherwise turn into an outage.
-func getJudged[T interface{ WithRefusal(*State) T }](ctx context.Context, c *Collector, name string, read func(context.Context) (T, error)) Reading[T] {
+func getWithRefusal[T interface{ WithRefusal(*State) T }](ctx context.Context, c *Collector, name string, read func(context.Context) (T, error)) Reading[T] {
 	r := get(ctx, c.cache, name, read)
 	if r.Err != nil {
 		return r

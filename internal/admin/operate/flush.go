@@ -21,9 +21,9 @@ type Flush struct {
 	Job   string
 	Locks *lockkeeper.Client // on the same Redis as the Engine
 
-	// Look returns the present state of the job, and of its lock. Its errors are explained
+	// Inspect returns the present state of the job, and of its lock. Its errors are explained
 	// already.
-	Look func(context.Context) (flush.Status, lockkeeper.State, error)
+	Inspect func(context.Context) (flush.Status, lockkeeper.State, error)
 
 	// NamesOf returns the names of the mappings of a table. Only requests about a table need it.
 	NamesOf func(table string) []string
@@ -41,7 +41,7 @@ func (f *Flush) selects(table, name string) bool {
 
 // Now asks the active process for a pass at once.
 func (f *Flush) Now(ctx context.Context) (string, error) {
-	s, lock, err := f.Look(ctx)
+	s, lock, err := f.Inspect(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -65,16 +65,16 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 		return "", err
 	}
 
-	said := nameOf(lock) + " was asked to flush now"
+	message := holderName(lock) + " was asked to flush now"
 	if s.Dirty > 0 || !s.Polls {
-		said += "; " + text.Count(s.Dirty, "key is pending", "keys are pending")
+		message += "; " + text.Count(s.Dirty, "key is pending", "keys are pending")
 	}
 
 	if halt != nil {
-		return "", refuse("%s, but %s", said, f.HaltError(s, halt.Reason))
+		return "", refuse("%s, but %s", message, f.HaltError(s, halt.Reason))
 	}
 
-	return said, nil
+	return message, nil
 }
 
 // HaltError returns the refusal for a job that has halted, with the ways to end the halt.
@@ -108,7 +108,7 @@ func (a Acceptance) covers(halt flushstate.Reason) bool {
 // Accept ends the halt after a data loss, and the pause of the job. It refuses if the job is halted for another kind of
 // loss. A restore is never accepted in advance, because that could hide one that the operator doesn't know about.
 func (f *Flush) Accept(ctx context.Context, accepted Acceptance) (string, error) {
-	s, lock, err := f.Look(ctx)
+	s, lock, err := f.Inspect(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -169,8 +169,8 @@ func PauseOf(s flush.Status, table string) *flush.Pause {
 	return nil
 }
 
-// nameOf returns the name of a lock's holder.
-func nameOf(lock lockkeeper.State) string {
+// holderName returns the name of a lock's holder.
+func holderName(lock lockkeeper.State) string {
 	if lock.Holder.Foreign || lock.Holder.Label == "" {
 		return lock.Holder.String()
 	}
@@ -178,8 +178,8 @@ func nameOf(lock lockkeeper.State) string {
 	return text.Line(lock.Holder.Label)
 }
 
-// part names the job, or the mapping of a table.
-func (f *Flush) part(table string) string {
+// describeScope names the job, or the mapping of a table.
+func (f *Flush) describeScope(table string) string {
 	if table == "" {
 		return f.Job
 	}
@@ -189,7 +189,7 @@ func (f *Flush) part(table string) string {
 
 // Pause stops the job, or the mapping of a table, until it is resumed.
 func (f *Flush) Pause(ctx context.Context, p flush.Pause) (string, error) {
-	s, _, err := f.Look(ctx)
+	s, _, err := f.Inspect(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -203,17 +203,17 @@ func (f *Flush) Pause(ctx context.Context, p flush.Pause) (string, error) {
 		resume = f.untilResumed("resume --table", p.Table)
 	}
 
-	said := fmt.Sprintf("%s is paused", f.part(p.Table))
+	message := fmt.Sprintf("%s is paused", f.describeScope(p.Table))
 	if i := slices.IndexFunc(s.Pauses, func(old flush.Pause) bool { return f.selects(p.Table, old.Table) }); i >= 0 {
-		said += wasPaused(s.Pauses[i].By, s.Pauses[i].Reason)
+		message += wasPaused(s.Pauses[i].By, s.Pauses[i].Reason)
 	}
 
-	return said + "; changes stay in Redis until " + resume, nil
+	return message + "; changes stay in Redis until " + resume, nil
 }
 
 // Resume ends the pause of the job, or of the mapping of a table.
 func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
-	s, lock, err := f.Look(ctx)
+	s, lock, err := f.Inspect(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -223,23 +223,23 @@ func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 	}
 
 	if halt := monitor.JudgeProgress(s, lock).Halt(); halt != nil {
-		return "", refuse("%s is not paused now, but %s", f.part(table), f.HaltError(s, halt.Reason))
+		return "", refuse("%s is not paused now, but %s", f.describeScope(table), f.HaltError(s, halt.Reason))
 	}
 
-	said, others := " was not paused", ""
+	message, others := " was not paused", ""
 	for _, p := range s.Pauses {
 		if !f.selects(table, p.Table) {
-			others += fmt.Sprintf("; %s is still paused by %s: %s", f.part(p.Table), text.Line(p.By), text.Line(p.Reason))
+			others += fmt.Sprintf("; %s is still paused by %s: %s", f.describeScope(p.Table), text.Line(p.By), text.Line(p.Reason))
 			continue
 		}
 
-		said = " resumed"
+		message = " resumed"
 		if p.ChangesMeaning {
 			others += fmt.Sprintf("; confirmed the change in how %s interprets its Redis keys", p.Table)
 		}
 	}
 
-	return f.part(table) + said + others, nil
+	return f.describeScope(table) + message + others, nil
 }
 
 // A StepDown is the request to an active process to hand over.
@@ -254,19 +254,19 @@ type StepDown struct {
 // StepDown asks the active process to hand over to a standby. With a fence, it only asks the
 // process whose lock has that fence.
 func (f *Flush) StepDown(ctx context.Context, fence lockkeeper.Fence) (*StepDown, error) {
-	s, lock, err := f.Look(ctx)
+	s, lock, err := f.Inspect(ctx)
 	switch {
 	case err != nil:
 		return nil, err
 	case !lock.Held:
 		return nil, refuse("%s has no active worker to step down", f.Job)
 	case fence.Valid() && lock.Holder.Fence != fence:
-		return nil, refuse("%s has since become the active worker, and was not asked to step down", nameOf(lock))
+		return nil, refuse("%s has since become the active worker, and was not asked to step down", holderName(lock))
 	case lock.Holder.Foreign || s.Epoch == 0:
-		return nil, refuse("%s holds the lock for %s but has not started flushing, so it can't step down", nameOf(lock), f.Job)
+		return nil, refuse("%s holds the lock for %s but has not started flushing, so it can't step down", holderName(lock), f.Job)
 	}
 
-	return &StepDown{nameOf(lock), s.Epoch, f, lock}, f.sendRequest(ctx, func() error { return f.Engine.StepDown(ctx, s.Epoch) })
+	return &StepDown{holderName(lock), s.Epoch, f, lock}, f.sendRequest(ctx, func() error { return f.Engine.StepDown(ctx, s.Epoch) })
 }
 
 // Wait waits until another epoch is active, or until no process is active and none stands by. It
@@ -282,14 +282,14 @@ func (d *StepDown) Wait(ctx context.Context, interval time.Duration) (string, er
 		case <-ticker.C:
 		}
 
-		s, lock, err := d.flush.Look(ctx)
+		s, lock, err := d.flush.Inspect(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return "", ctx.Err()
 		case err != nil:
 			return "", err
 		case lock.Held && lock.Holder.Fence != d.before.Holder.Fence && s.Epoch > d.Epoch:
-			return fmt.Sprintf("%s has stepped down; %s is active (epoch %d)", d.Who, nameOf(lock), s.Epoch), nil
+			return fmt.Sprintf("%s has stepped down; %s is active (epoch %d)", d.Who, holderName(lock), s.Epoch), nil
 		case !lock.Held && !hasOtherStandby(s, d.Who):
 			return d.Who + " has stepped down; no worker is active, and there is no other standby", nil
 		}

@@ -10,13 +10,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// An UnsureError says that Redis did not answer, and may have run the request all the same.
-type UnsureError struct{ Err error }
+// An UnknownOutcomeError says that Redis did not answer, and may have run the request all the same.
+type UnknownOutcomeError struct{ Err error }
 
-func (e *UnsureError) Error() string {
+func (e *UnknownOutcomeError) Error() string {
 	return e.Err.Error() + "; the request may still have taken effect"
 }
-func (e *UnsureError) Unwrap() error { return e.Err }
+func (e *UnknownOutcomeError) Unwrap() error { return e.Err }
 
 // Break ends the hold with this fence and no other, and says which processes have the lock now. If it refuses, the
 // Refusal has the state of the lock.
@@ -30,11 +30,11 @@ func Break(ctx context.Context, locks *lockkeeper.Client, name string, fence loc
 	shown := text.QuoteName(name)
 	switch {
 	case !fence.Valid():
-		return "", refuseBreak(q, "a fencing token is required: %s", whoHas(q, shown, monitor.HolderName))
+		return "", refuseBreak(q, "a fencing token is required: %s", describeHolders(q, shown, monitor.HolderName))
 	case q.Holder.Group > 0 && q.Holder.Fence == fence:
-		return "", refuseBreak(q, "fencing token %s refers to all holders of %s; nothing was broken. %s", fence, shown, whoHas(q, "it", monitor.HolderLine))
+		return "", refuseBreak(q, "fencing token %s refers to all holders of %s; nothing was broken. %s", fence, shown, describeHolders(q, "it", monitor.HolderLine))
 	case !found && !monitor.MayHaveMoreHolds(q):
-		return "", refuseBreak(q, "no current holder of %s has fencing token %s; nothing was broken. %s", shown, fence, whoHas(q, "it", monitor.HolderLine))
+		return "", refuseBreak(q, "no current holder of %s has fencing token %s; nothing was broken. %s", shown, fence, describeHolders(q, "it", monitor.HolderLine))
 	case !found: // the library finds it among all holders
 		hold.Holder = lockkeeper.Holder{Label: "a holder", Fence: fence}
 	}
@@ -66,9 +66,9 @@ func BreakAll(ctx context.Context, locks *lockkeeper.Client, name string, fence 
 	case q.Holder.Group == 0:
 		return Break(ctx, locks, name, fence)
 	case !fence.Valid():
-		return "", refuseBreak(q, "the group's fencing token is required: %s", whoHas(q, shown, monitor.HolderName))
+		return "", refuseBreak(q, "the group's fencing token is required: %s", describeHolders(q, shown, monitor.HolderName))
 	case q.Holder.Fence != fence:
-		return "", refuseBreak(q, "fencing token %s does not refer to all holders of %s; nothing was broken. %s", fence, shown, whoHas(q, "it", monitor.HolderLine))
+		return "", refuseBreak(q, "fencing token %s does not refer to all holders of %s; nothing was broken. %s", fence, shown, describeHolders(q, "it", monitor.HolderLine))
 	}
 
 	now, err := sendBreak(ctx, locks, q, fence, "every holder")
@@ -119,7 +119,7 @@ func sendBreak(ctx context.Context, locks *lockkeeper.Client, q *lockkeeper.Queu
 	case errors.As(err, new(*lockkeeper.ReplyError)), errors.As(err, new(*UnconfirmedError)):
 		return "", err
 	case err != nil:
-		return "", &UnsureError{err}
+		return "", &UnknownOutcomeError{err}
 	}
 
 	after, err := locks.Queue(ctx, q.Name, 0)
@@ -135,8 +135,8 @@ func sendBreak(ctx context.Context, locks *lockkeeper.Client, q *lockkeeper.Queu
 	return monitor.HoldersLine(&after) + " now holds it", nil
 }
 
-// whoHas names the holders of a lock in a sentence. describe names a holder that is alone.
-func whoHas(q *lockkeeper.Queue, lock string, describe func(lockkeeper.Holder) string) string {
+// describeHolders names the holders of a lock in a sentence. describe names a holder that is alone.
+func describeHolders(q *lockkeeper.Queue, lock string, describe func(lockkeeper.Holder) string) string {
 	holds := monitor.Holds(q)
 	if len(holds) > 1 {
 		return fmt.Sprintf("%s hold %s", monitor.HoldersLine(q), lock)

@@ -34,9 +34,9 @@ func (*UnconfirmedError) Is(target error) bool { return target == lockkeeper.Err
 // sendConfirmed sends a request about the lock with this name, or about its job. Behind Sentinel, the request
 // counts only when the replicas have it: a former primary goes on taking writes, and all of them are lost.
 func sendConfirmed(ctx context.Context, locks *lockkeeper.Client, name string, send func() error) error {
-	doubt, err := locks.Replicas().ConfirmWrites(ctx, locks.Prefix()+name+":lk-confirm", send)
-	if doubt != nil {
-		return &UnconfirmedError{doubt}
+	confirmErr, err := locks.Replicas().ConfirmWrites(ctx, locks.Prefix()+name+":lk-confirm", send)
+	if confirmErr != nil {
+		return &UnconfirmedError{confirmErr}
 	}
 
 	return err

@@ -54,14 +54,14 @@ func requestsOf(t *testing.T, locks *lockkeeper.Client, lease *lockkeeper.Lease)
 	scheduler, err := schedule.NewObserver(locks, "pay", "charge")
 	engine, err2 := flush.NewObserver(locks.Conn(), locks.Prefix(), "cents")
 	require.NoError(t, errors.Join(err, err2))
-	s := &operate.Schedule{Scheduler: scheduler, Locks: locks, Hints: hints, Look: func(context.Context) (*monitor.Schedule, error) {
+	s := &operate.Schedule{Scheduler: scheduler, Locks: locks, Hints: hints, Inspect: func(context.Context) (*monitor.Schedule, error) {
 		return &monitor.Schedule{Schedule: "pay", Processes: make([]monitor.ScheduleProcess, 1),
 			Jobs: []schedule.JobStatus{{Name: "charge", Running: &schedule.Run{ID: "5"}}}}, nil
 	}}
 	state := locks.Prefix() + schedule.LockName("pay", "charge") + ":state"
 	_, err = locks.Conn().Eval(ctx, "return redis.call('HSET', KEYS[1], 'run', '7 tick 20 5 me', 'stoppable', '7')", []string{state}, nil)
 	require.NoError(t, err)
-	f := &operate.Flush{Engine: engine, Locks: locks, Hints: hints, Job: "cents", Look: func(context.Context) (flush.Status, lockkeeper.State, error) {
+	f := &operate.Flush{Engine: engine, Locks: locks, Hints: hints, Job: "cents", Inspect: func(context.Context) (flush.Status, lockkeeper.State, error) {
 		return flush.Status{Epoch: 1}, lockkeeper.State{Held: true}, nil
 	}}
 	return map[string]func() (any, error){
@@ -69,8 +69,8 @@ func requestsOf(t *testing.T, locks *lockkeeper.Client, lease *lockkeeper.Lease)
 		"schedule resume":  func() (any, error) { return s.Resume(ctx, "charge") },
 		"schedule trigger": func() (any, error) { return s.Trigger(ctx, "charge", schedule.Request{}) },
 		"schedule stop": func() (any, error) {
-			said, _, err := s.Stop(ctx, "charge", "", schedule.Stop{})
-			return said, err
+			message, _, err := s.Stop(ctx, "charge", "", schedule.Stop{})
+			return message, err
 		},
 		"flush pause":     func() (any, error) { return f.Pause(ctx, flush.Pause{Reason: "audit", By: "ann"}) },
 		"flush resume":    func() (any, error) { return f.Resume(ctx, "") },

@@ -17,57 +17,57 @@ import (
 type Schedule struct {
 	*schedule.Scheduler
 	Hints
-	Look func(context.Context) (*monitor.Schedule, error) // its present state; errors are explained already
+	Inspect func(context.Context) (*monitor.Schedule, error) // its present state; errors are explained already
 
 	Locks *lockkeeper.Client // of the Scheduler
 }
 
 // sendRequest sends a request about a job, see sendConfirmed. Its errors are explained.
-func (s *Schedule) sendRequest(ctx context.Context, now *monitor.Schedule, job string, send func() error) error {
-	return sendConfirmed(ctx, s.Locks, schedule.LockName(now.Schedule, job), func() error { return s.explain(send()) })
+func (s *Schedule) sendRequest(ctx context.Context, status *monitor.Schedule, job string, send func() error) error {
+	return sendConfirmed(ctx, s.Locks, schedule.LockName(status.Schedule, job), func() error { return s.explain(send()) })
 }
 
 // Trigger asks for a run now, and returns the time of the request by the clock of Redis. If the
 // job is running, it runs once more afterwards.
 func (s *Schedule) Trigger(ctx context.Context, job string, r schedule.Request) (time.Time, error) {
-	now, err := s.Look(ctx)
+	status, err := s.Inspect(ctx)
 	if err != nil {
 		return time.Time{}, err
 	}
 
-	return s.trigger(ctx, now, job, r)
+	return s.trigger(ctx, status, job, r)
 }
 
 // TriggerOnce asks for a run now, unless the job is running or has such a request already.
 func (s *Schedule) TriggerOnce(ctx context.Context, job string, r schedule.Request) (string, error) {
-	now, err := s.Look(ctx)
+	status, err := s.Inspect(ctx)
 	if err != nil {
 		return "", err
 	}
 
-	switch j := find(now, job); {
+	switch j := findJob(status, job); {
 	case j == nil:
 	case j.Running != nil:
-		return "", refuse("%s is already running: started on %s %s ago", job, text.Line(j.Running.Who), text.Duration(now.Since(j.Running.Started)))
+		return "", refuse("%s is already running: started on %s %s ago", job, text.Line(j.Running.Who), text.Duration(status.Since(j.Running.Started)))
 	case j.Request != nil:
-		return "", refuse("%s was already triggered by %s %s ago", job, text.Line(j.Request.By), text.Duration(now.Since(j.Request.At)))
+		return "", refuse("%s was already triggered by %s %s ago", job, text.Line(j.Request.By), text.Duration(status.Since(j.Request.At)))
 	}
 
-	_, err = s.trigger(ctx, now, job, r)
+	_, err = s.trigger(ctx, status, job, r)
 	return job + " was triggered", err
 }
 
-func (s *Schedule) trigger(ctx context.Context, now *monitor.Schedule, job string, r schedule.Request) (time.Time, error) {
-	if len(now.Processes) == 0 { // else the job would run whenever a process is started, perhaps in a week
-		return time.Time{}, refuse("no scheduler is running %s, so %s can't run; start one: %s", now.Schedule, job, s.Command("run"))
+func (s *Schedule) trigger(ctx context.Context, status *monitor.Schedule, job string, r schedule.Request) (time.Time, error) {
+	if len(status.Processes) == 0 { // else the job would run whenever a process is started, perhaps in a week
+		return time.Time{}, refuse("no scheduler is running %s, so %s can't run; start one: %s", status.Schedule, job, s.Command("run"))
 	}
 
-	if who, why := now.Unable(job); len(who) == len(now.Processes) {
-		return time.Time{}, refuse("no host in schedule %s can run %s: %s", now.Schedule, job, text.Line(why))
+	if who, why := status.Unable(job); len(who) == len(status.Processes) {
+		return time.Time{}, refuse("no host in schedule %s can run %s: %s", status.Schedule, job, text.Line(why))
 	}
 
 	var asked time.Time
-	err := s.sendRequest(ctx, now, job, func() (err error) {
+	err := s.sendRequest(ctx, status, job, func() (err error) {
 		asked, err = s.Scheduler.Trigger(ctx, job, r)
 		return err
 	})
@@ -76,35 +76,35 @@ func (s *Schedule) trigger(ctx context.Context, now *monitor.Schedule, job strin
 
 // Pause stops the ticks of a job until it is resumed.
 func (s *Schedule) Pause(ctx context.Context, job string, p schedule.Pause) (string, error) {
-	now, err := s.Look(ctx)
+	status, err := s.Inspect(ctx)
 	if err != nil {
 		return "", err
 	}
 
-	if err := s.sendRequest(ctx, now, job, func() error { return s.Scheduler.Pause(ctx, job, p) }); err != nil {
+	if err := s.sendRequest(ctx, status, job, func() error { return s.Scheduler.Pause(ctx, job, p) }); err != nil {
 		return "", err
 	}
 
-	said := job + " is paused"
-	if j := find(now, job); j != nil && j.Paused != nil {
-		said += wasPaused(j.Paused.By, j.Paused.Reason)
+	message := job + " is paused"
+	if j := findJob(status, job); j != nil && j.Paused != nil {
+		message += wasPaused(j.Paused.By, j.Paused.Reason)
 	}
 
-	return said + " until " + s.untilResumed("resume", job), nil
+	return message + " until " + s.untilResumed("resume", job), nil
 }
 
 // Resume ends the pause of a job.
 func (s *Schedule) Resume(ctx context.Context, job string) (string, error) {
-	now, err := s.Look(ctx)
+	status, err := s.Inspect(ctx)
 	if err != nil {
 		return "", err
 	}
 
-	if err := s.sendRequest(ctx, now, job, func() error { return s.Scheduler.Resume(ctx, job) }); err != nil {
+	if err := s.sendRequest(ctx, status, job, func() error { return s.Scheduler.Resume(ctx, job) }); err != nil {
 		return "", err
 	}
 
-	if j := find(now, job); j == nil || j.Paused == nil {
+	if j := findJob(status, job); j == nil || j.Paused == nil {
 		return job + " was not paused", nil
 	}
 
@@ -113,15 +113,15 @@ func (s *Schedule) Resume(ctx context.Context, job string) (string, error) {
 
 // Stop asks the process that has a run to end it, and does not wait for that. run is the ID of the run that the
 // user has seen; "" is the current one. It returns the attempt that it found in progress or waiting for a retry.
-func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop) (said string, stopped *schedule.Run, err error) {
-	now, err := s.Look(ctx)
+func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop) (message string, stopped *schedule.Run, err error) {
+	status, err := s.Inspect(ctx)
 	if err != nil {
 		return "", nil, err
 	}
 
-	j := find(now, job)
+	j := findJob(status, job)
 	if j == nil || j.Current() == nil {
-		return "", nil, refuse("%s is not running, so nothing was stopped%s", job, mayStillRun(now, j))
+		return "", nil, refuse("%s is not running, so nothing was stopped%s", job, mayStillRun(status, j))
 	}
 
 	current := j.Current()
@@ -131,7 +131,7 @@ func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop
 
 	who := text.Line(current.Who)
 	var refusal error
-	err = s.sendRequest(ctx, now, job, func() error {
+	err = s.sendRequest(ctx, status, job, func() error {
 		err := s.Scheduler.Stop(ctx, job, run, stop)
 		switch {
 		case errors.Is(err, schedule.ErrNoRun):
@@ -149,23 +149,23 @@ func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop
 		return "", nil, err
 	}
 
-	said = fmt.Sprintf("%s was asked to stop the run of %s that started %s ago", who, job, text.Duration(now.Since(current.Started)))
+	message = fmt.Sprintf("%s was asked to stop the run of %s that started %s ago", who, job, text.Duration(status.Since(current.Started)))
 	if j.Running == nil {
-		said = fmt.Sprintf("the retry of %s on %s was canceled", job, who)
+		message = fmt.Sprintf("the retry of %s on %s was canceled", job, who)
 	}
 
-	if j.Request != nil || (!j.Next.IsZero() && !j.Next.After(now.At) && !j.Next.Equal(current.Scheduled)) {
-		said += "; another run is due and will start next"
+	if j.Request != nil || (!j.Next.IsZero() && !j.Next.After(status.At) && !j.Next.Equal(current.Scheduled)) {
+		message += "; another run is due and will start next"
 	}
 
-	return said, current, nil
+	return message, current, nil
 }
 
 // recentFailure is for how long after a failure its on_failure may still run, or wait for those of earlier runs.
 const recentFailure = 5 * time.Minute
 
 // mayStillRun returns the end of a sentence about processes of an idle job that a stop can't reach, or "". j may be nil.
-func mayStillRun(now *monitor.Schedule, j *schedule.JobStatus) string {
+func mayStillRun(status *monitor.Schedule, j *schedule.JobStatus) string {
 	if j == nil {
 		return ""
 	}
@@ -174,16 +174,16 @@ func mayStillRun(now *monitor.Schedule, j *schedule.JobStatus) string {
 	case last == nil, last.Outcome == schedule.OK:
 	case !last.IsEndKnown(), last.Outcome == schedule.Hanging:
 		return fmt.Sprintf("; however, %s has not reported the end of the last run, so check whether it is still running on that host", text.Line(last.Who))
-	case now.Since(last.Ended) < recentFailure:
+	case status.Since(last.Ended) < recentFailure:
 		return fmt.Sprintf("; its last run ended %s ago (%s). If the job has an on_failure command, stop does not affect it: %s kills it after one minute",
-			text.Duration(now.Since(last.Ended)), last.Outcome, text.Line(last.Who))
+			text.Duration(status.Since(last.Ended)), last.Outcome, text.Line(last.Who))
 	}
 
 	return ""
 }
 
-// find returns the state of a job, or nil.
-func find(s *monitor.Schedule, job string) *schedule.JobStatus {
+// findJob returns the state of a job, or nil.
+func findJob(s *monitor.Schedule, job string) *schedule.JobStatus {
 	for i := range s.Jobs {
 		if s.Jobs[i].Name == job {
 			return &s.Jobs[i]

@@ -23,27 +23,27 @@ import (
 type action struct {
 	path string
 	name string // the command's name
-	do   func(context.Context, *handler, *order) (string, error)
+	do   func(context.Context, *handler, *actionRequest) (string, error)
 
-	// ask returns the question before a dangerous action. A GET of the path shows it.
-	ask func(context.Context, *handler, *order) (*question, error)
+	// confirm returns the question before a dangerous action. A GET of the path shows it.
+	confirm func(context.Context, *handler, *actionRequest) (*confirmation, error)
 }
 
 var actions = []action{
 	{"/api/v1/schedules/{schedule}/jobs/{job}/trigger", "schedule trigger", trigger, nil},
-	{"/api/v1/schedules/{schedule}/jobs/{job}/stop", "schedule stop", stopRun, askStopRun},
-	{"/api/v1/schedules/{schedule}/jobs/{job}/pause", "schedule pause", pauseJob, askPauseJob},
+	{"/api/v1/schedules/{schedule}/jobs/{job}/stop", "schedule stop", stopRun, confirmStopRun},
+	{"/api/v1/schedules/{schedule}/jobs/{job}/pause", "schedule pause", pauseJob, confirmPauseJob},
 	{"/api/v1/schedules/{schedule}/jobs/{job}/resume", "schedule resume", resumeJob, nil},
 	{"/api/v1/flush/{job}/now", "flush now", flushNow, nil},
-	{"/api/v1/flush/{job}/pause", "flush pause", pauseFlush, askPauseFlush},
+	{"/api/v1/flush/{job}/pause", "flush pause", pauseFlush, confirmPauseFlush},
 	{"/api/v1/flush/{job}/resume", "flush resume", resumeFlush, nil},
-	{"/api/v1/flush/{job}/step-down", "flush step-down", stepDown, askStepDown},
-	{"/api/v1/flush/{job}/retry", "flush parked retry", retryParked, askRetryParked},
-	{"/api/v1/locks/{name}/break", "break", breakLock, askBreak},
+	{"/api/v1/flush/{job}/step-down", "flush step-down", stepDown, confirmStepDown},
+	{"/api/v1/flush/{job}/retry", "flush parked retry", retryParked, confirmRetryParked},
+	{"/api/v1/locks/{name}/break", "break", breakLock, confirmBreak},
 }
 
-// An order is the request of a user for an action, as a form or as JSON.
-type order struct {
+// An actionRequest is the request of a user for an action, as a form or as JSON.
+type actionRequest struct {
 	Reason string   `json:"reason"`
 	Fence  string   `json:"fence"` // of the hold that the user means; "" is any
 	All    bool     `json:"all"`   // the user means all holders of a lock
@@ -58,24 +58,24 @@ type order struct {
 }
 
 const (
-	maxOrder  = 1 << 20
-	maxReason = 1000
+	maxRequestBytes = 1 << 20
+	maxReason       = 1000
 
-	// actionMost is how long an action may take. It is less than the WriteTimeout of Serve.
-	actionMost = 20 * time.Second
+	// actionTimeout is how long an action may take. It is less than the WriteTimeout of Serve.
+	actionTimeout = 20 * time.Second
 )
 
-func readOrder(w http.ResponseWriter, r *http.Request) (*order, error) {
-	o := &order{user: userOf(r.Context()).Name, path: func(key string) string { return nameIn(r, key) }}
+func parseActionRequest(w http.ResponseWriter, r *http.Request) (*actionRequest, error) {
+	req := &actionRequest{user: userOf(r.Context()).Name, path: func(key string) string { return nameIn(r, key) }}
 	for _, name := range nameKeys {
 		if value := nameIn(r, name); value != "" {
-			o.target = strings.TrimPrefix(o.target+"/"+value, "/")
+			req.target = strings.TrimPrefix(req.target+"/"+value, "/")
 		}
 	}
 
-	r.Body = http.MaxBytesReader(w, r.Body, maxOrder)
+	r.Body = http.MaxBytesReader(w, r.Body, maxRequestBytes)
 	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind == "application/json" {
-		if err := json.NewDecoder(r.Body).Decode(o); err != nil {
+		if err := json.NewDecoder(r.Body).Decode(req); err != nil {
 			return nil, fmt.Errorf("invalid request body, expected JSON such as {\"reason\":\"text\"}: %w", err)
 		}
 	} else {
@@ -83,33 +83,33 @@ func readOrder(w http.ResponseWriter, r *http.Request) (*order, error) {
 			return nil, fmt.Errorf("invalid form data: %w", err)
 		}
 
-		o.Reason, o.Fence, o.Names, o.Back = r.Form.Get("reason"), r.Form.Get("fence"), r.Form["names"], r.Form.Get("back")
-		o.Run = r.Form.Get("run")
+		req.Reason, req.Fence, req.Names, req.Back = r.Form.Get("reason"), r.Form.Get("fence"), r.Form["names"], r.Form.Get("back")
+		req.Run = r.Form.Get("run")
 		var err error
-		if o.All, err = strconv.ParseBool(cmp.Or(r.Form.Get("all"), "false")); err != nil {
+		if req.All, err = strconv.ParseBool(cmp.Or(r.Form.Get("all"), "false")); err != nil {
 			return nil, fmt.Errorf("all=%q: must be true or false", r.Form.Get("all"))
 		}
 	}
 
-	o.Reason = strings.TrimSpace(o.Reason)
-	if len(o.Reason) > maxReason {
-		return nil, fmt.Errorf("the reason is %d bytes long; the limit is %d", len(o.Reason), maxReason)
+	req.Reason = strings.TrimSpace(req.Reason)
+	if len(req.Reason) > maxReason {
+		return nil, fmt.Errorf("the reason is %d bytes long; the limit is %d", len(req.Reason), maxReason)
 	}
 
-	if o.Fence != "" {
-		n, err := strconv.ParseUint(o.Fence, 10, 64)
+	if req.Fence != "" {
+		n, err := strconv.ParseUint(req.Fence, 10, 64)
 		if err != nil || n == 0 {
-			return nil, fmt.Errorf("fence=%q: must be the lock's numeric fencing token", o.Fence)
+			return nil, fmt.Errorf("fence=%q: must be the lock's numeric fencing token", req.Fence)
 		}
 
-		o.fence = lockkeeper.Fence(n)
+		req.fence = lockkeeper.Fence(n)
 	}
 
-	if o.Back != "" && !isLocal(o.Back) {
-		return nil, fmt.Errorf("back=%q: must be a relative link to a dashboard page", o.Back)
+	if req.Back != "" && !isLocal(req.Back) {
+		return nil, fmt.Errorf("back=%q: must be a relative link to a dashboard page", req.Back)
 	}
 
-	return o, nil
+	return req, nil
 }
 
 // isLocal reports whether a link leads to a page of this server.
@@ -118,28 +118,28 @@ func isLocal(link string) bool {
 	return err == nil && u.Scheme == "" && u.Host == "" && !strings.HasPrefix(link, "//") && !strings.Contains(link, `\`)
 }
 
-// mayAct refuses users who may not act.
-func (h *handler) mayAct(next http.HandlerFunc) http.HandlerFunc {
+// requireActRole refuses users who may not act.
+func (h *handler) requireActRole(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch u := userOf(r.Context()); {
 		case u.MayAct:
 			next(w, r)
 		case u.Name == "":
-			h.tell(w, r, http.StatusForbidden, "actions require authentication: start lockkeeper serve with --users FILE, or use dashboard.WithUser in Go", "")
+			h.writeMessage(w, r, http.StatusForbidden, "actions require authentication: start lockkeeper serve with --users FILE, or use dashboard.WithUser in Go", "")
 		default:
-			h.tell(w, r, http.StatusForbidden, fmt.Sprintf("%s has read-only access", u.Name), "")
+			h.writeMessage(w, r, http.StatusForbidden, fmt.Sprintf("%s has read-only access", u.Name), "")
 		}
 	}
 }
 
-// lacks says which field is missing, or returns "".
-func (a *action) lacks(o *order) string {
+// missingField says which field is missing, or returns "".
+func (a *action) missingField(req *actionRequest) string {
 	switch {
-	case strings.HasSuffix(a.name, " pause") && o.Reason == "":
+	case strings.HasSuffix(a.name, " pause") && req.Reason == "":
 		return "a pause needs a reason to show to other users: send reason=TEXT"
-	case a.name == "break" && o.fence == 0 && o.All:
+	case a.name == "break" && req.fence == 0 && req.All:
 		return "the lock's group_fence is required: send it as fence=NUMBER"
-	case a.name == "break" && o.fence == 0:
+	case a.name == "break" && req.fence == 0:
 		return "the holder's fencing token is required: send it as fence=NUMBER"
 	}
 
@@ -148,34 +148,34 @@ func (a *action) lacks(o *order) string {
 
 // act carries out an action, and keeps a record of it.
 func (h *handler) act(a *action) http.HandlerFunc {
-	return h.mayAct(func(w http.ResponseWriter, r *http.Request) {
-		o, err := readOrder(w, r)
+	return h.requireActRole(func(w http.ResponseWriter, r *http.Request) {
+		req, err := parseActionRequest(w, r)
 		if err != nil {
-			h.tell(w, r, http.StatusBadRequest, err.Error(), "")
+			h.writeMessage(w, r, http.StatusBadRequest, err.Error(), "")
 			return
 		}
 
-		if lacks := a.lacks(o); lacks != "" {
+		if missing := a.missingField(req); missing != "" {
 			if wantsPage(r) {
-				h.question(a)(w, r) // its form asks for the field
+				h.confirmationPage(a)(w, r) // its form asks for the field
 				return
 			}
 
-			h.tell(w, r, http.StatusBadRequest, lacks, "")
+			h.writeMessage(w, r, http.StatusBadRequest, missing, "")
 			return
 		}
 
-		ctx, cancel := context.WithTimeout(r.Context(), actionMost)
+		ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
 		defer cancel()
 
-		done, err := a.do(ctx, h, o)
+		done, err := a.do(ctx, h, req)
 		if err != nil {
 			done = err.Error()
 		}
 
 		done, choices, _ := strings.Cut(done, "\n\n") // a page shows the choices of a halt already
 		done = text.Line(strings.ReplaceAll(done, "\n", ". "))
-		h.record(ctx, &monitor.Action{User: o.user, Action: a.name, Target: o.target, Reason: o.Reason, OK: err == nil, Result: done})
+		h.record(ctx, &monitor.Action{User: req.user, Action: a.name, Target: req.target, Reason: req.Reason, OK: err == nil, Result: done})
 		status := statusOfAction(err)
 		if !wantsPage(r) {
 			if choices != "" {
@@ -186,12 +186,12 @@ func (h *handler) act(a *action) http.HandlerFunc {
 			return
 		}
 
-		if o.Back == "" {
-			h.tell(w, r, status, done, "")
+		if req.Back == "" {
+			h.writeMessage(w, r, status, done, "")
 			return
 		}
 
-		back, _ := url.Parse(o.Back) // isLocal has parsed it before
+		back, _ := url.Parse(req.Back) // isLocal has parsed it before
 		query := back.Query()
 		query.Set("result", h.results.add(result{err == nil, done}))
 		back.RawQuery = query.Encode()
@@ -223,9 +223,9 @@ func statusOfAction(err error) int {
 	return statusOf(err)
 }
 
-// actionsDone lists the last actions of users.
-func (h *handler) actionsDone(w http.ResponseWriter, r *http.Request) {
-	if limit, ok := limitOf(w, r, "limit", 100, monitor.MaxActions); ok {
+// auditLog lists the last actions of users.
+func (h *handler) auditLog(w http.ResponseWriter, r *http.Request) {
+	if limit, ok := parseLimit(w, r, "limit", 100, monitor.MaxActions); ok {
 		send(w, h.collector.Actions(r.Context(), limit))
 	}
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// silentSince is the header of an old answer. It says since when Redis has been silent.
-const silentSince = "Lockkeeper-Silent-Since"
+// outageHeader is the header of an old answer. It says since when Redis has been silent.
+const outageHeader = "Lockkeeper-Silent-Since"
 
 func (h *handler) status(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, h.collector.Overview(r.Context()))
 }
 
 func (h *handler) locks(w http.ResponseWriter, r *http.Request) {
-	if limit, ok := limitOf(w, r, "limit", 1000, 10_000); ok {
+	if limit, ok := parseLimit(w, r, "limit", 1000, 10_000); ok {
 		locks, _ := h.readLocks(r, limit)
 		send(w, locks)
 	}
@@ -44,7 +44,7 @@ func (h *handler) schedule(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) runs(w http.ResponseWriter, r *http.Request) {
-	if limit, ok := limitOf(w, r, "runs", 20, 1000); ok {
+	if limit, ok := parseLimit(w, r, "runs", 20, 1000); ok {
 		send(w, h.collector.Runs(r.Context(), nameIn(r, "schedule"), nameIn(r, "job"), limit))
 	}
 }
@@ -58,21 +58,21 @@ func (h *handler) flush(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) parked(w http.ResponseWriter, r *http.Request) {
-	if limit, ok := limitOf(w, r, "limit", 100, 10_000); ok {
+	if limit, ok := parseLimit(w, r, "limit", 100, 10_000); ok {
 		send(w, h.collector.Parked(r.Context(), nameIn(r, "job"), limit))
 	}
 }
 
-// limitOf reads a number from 1 to most. It refuses the request if the value is no such number.
-func limitOf(w http.ResponseWriter, r *http.Request, name string, usual, most int) (limit int, ok bool) {
+// parseLimit reads a number from 1 to most. It refuses the request if the value is no such number.
+func parseLimit(w http.ResponseWriter, r *http.Request, name string, fallback, maximum int) (limit int, ok bool) {
 	value := r.FormValue(name)
 	if value == "" {
-		return usual, true
+		return fallback, true
 	}
 
 	limit, err := strconv.Atoi(value)
-	if err != nil || limit < 1 || limit > most {
-		fail(w, http.StatusBadRequest, fmt.Sprintf("%s=%q: must be a number from 1 to %d", name, value, most))
+	if err != nil || limit < 1 || limit > maximum {
+		fail(w, http.StatusBadRequest, fmt.Sprintf("%s=%q: must be a number from 1 to %d", name, value, maximum))
 		return 0, false
 	}
 
@@ -87,7 +87,7 @@ func send[T any](w http.ResponseWriter, r monitor.Reading[T]) {
 			return
 		}
 
-		w.Header().Set(silentSince, r.Since.UTC().Format(time.RFC3339))
+		w.Header().Set(outageHeader, r.Since.UTC().Format(time.RFC3339))
 	}
 
 	writeJSON(w, http.StatusOK, r.Value)

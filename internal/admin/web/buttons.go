@@ -8,9 +8,9 @@ import (
 
 // A button starts an action.
 type button struct {
-	Name string
-	To   target
-	Asks bool // a question comes first
+	Name              string
+	To                target
+	NeedsConfirmation bool // a question comes first
 }
 
 // Buttons are the actions that the user can start on this page.

@@ -30,22 +30,22 @@ func ChecksHandler(collector *monitor.Collector) http.Handler {
 
 // health says that this process lives, whatever the state of Redis.
 func (h *handler) health(w http.ResponseWriter, _ *http.Request) {
-	h.answer(w, monitor.Verdict{OK: true, Text: "OK"})
+	h.writeVerdict(w, monitor.Verdict{OK: true, Text: "OK"})
 }
 
 // ready says whether Redis answers.
 func (h *handler) ready(w http.ResponseWriter, r *http.Request) {
 	ping := h.collector.Ping(r.Context())
 	if ping.Err != nil {
-		h.answer(w, silent(ping.Err, ping.Since))
+		h.writeVerdict(w, outageVerdict(ping.Err, ping.Since))
 		return
 	}
 
-	h.answer(w, monitor.Verdict{OK: true, Text: fmt.Sprintf("OK: Redis responded in %.1f ms", ping.Value.Seconds()*1000)})
+	h.writeVerdict(w, monitor.Verdict{OK: true, Text: fmt.Sprintf("OK: Redis responded in %.1f ms", ping.Value.Seconds()*1000)})
 }
 
 func (h *handler) checkAll(w http.ResponseWriter, r *http.Request) {
-	h.answer(w, h.collector.Overview(r.Context()).Check())
+	h.writeVerdict(w, h.collector.Overview(r.Context()).Check())
 }
 
 func (h *handler) checkSchedule(w http.ResponseWriter, r *http.Request) {
@@ -99,21 +99,21 @@ func check[T any](h *handler, w http.ResponseWriter, r *http.Request, read monit
 
 	switch {
 	case refusal != nil:
-		h.answer(w, monitor.Verdict{Text: refusal.Line()})
+		h.writeVerdict(w, monitor.Verdict{Text: refusal.Line()})
 	case read.Err != nil:
-		h.answer(w, silent(read.Err, read.Since))
+		h.writeVerdict(w, outageVerdict(read.Err, read.Since))
 	default:
-		h.answer(w, judge(read.Value))
+		h.writeVerdict(w, judge(read.Value))
 	}
 }
 
-func silent(err error, since time.Time) monitor.Verdict {
-	return monitor.Verdict{Text: fmt.Sprintf("%s since %s: %s", monitor.StateUnreachable, since.UTC().Format(time.RFC3339), monitor.SilenceReason(err))}
+func outageVerdict(err error, since time.Time) monitor.Verdict {
+	return monitor.Verdict{Text: fmt.Sprintf("%s since %s: %s", monitor.StateUnreachable, since.UTC().Format(time.RFC3339), monitor.OutageReason(err))}
 }
 
-// answer writes a verdict as a line, with 503 if the check fails. It omits connection details, because checks can be
+// writeVerdict writes a verdict as a line, with 503 if the check fails. It omits connection details, because checks can be
 // unauthenticated, and monitors forward their text.
-func (h *handler) answer(w http.ResponseWriter, v monitor.Verdict) {
+func (h *handler) writeVerdict(w http.ResponseWriter, v monitor.Verdict) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	if !v.OK {
 		w.WriteHeader(http.StatusServiceUnavailable)

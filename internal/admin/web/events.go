@@ -10,8 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 )
 
-// sendMost is the longest time for sending one message.
-const sendMost = 10 * time.Second
+// sendTimeout is the longest time for sending one message.
+const sendTimeout = 10 * time.Second
 
 // events sends the lines of watch --json as server-sent events:
 // https://html.spec.whatwg.org/multipage/server-sent-events.html
@@ -20,7 +20,7 @@ func (h *handler) events(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the events back until its buffer is full
 	control := http.NewResponseController(w)
 	send := func(message []byte) error {
-		if err := control.SetWriteDeadline(time.Now().Add(sendMost)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		if err := control.SetWriteDeadline(time.Now().Add(sendTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 			return err
 		}
 

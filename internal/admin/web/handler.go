@@ -51,9 +51,9 @@ func Handler(cfg Config) http.Handler {
 		"/api/v1/flush/{job}":                            h.flush,
 		"/api/v1/flush/{job}/parked":                     h.parked,
 		"/api/v1/events":                                 h.events,
-		"/api/v1/actions":                                h.actionsDone,
+		"/api/v1/actions":                                h.auditLog,
 
-		"/{$}":                        h.firstPage,
+		"/{$}":                        h.homePage,
 		"/schedules/{schedule}":       h.schedulePage,
 		"/schedules/{schedule}/{job}": h.jobPage,
 		"/flush/{job}":                h.flushPage,
@@ -67,8 +67,8 @@ func Handler(cfg Config) http.Handler {
 	for i := range actions {
 		a := &actions[i]
 		inside.HandleFunc("POST "+a.path, h.act(a))
-		if a.ask != nil {
-			inside.HandleFunc("GET "+a.path, h.question(a))
+		if a.confirm != nil {
+			inside.HandleFunc("GET "+a.path, h.confirmationPage(a))
 		}
 	}
 
@@ -87,7 +87,7 @@ func Handler(cfg Config) http.Handler {
 	all.HandleFunc("GET /healthz", h.health)
 	all.HandleFunc("GET /readyz", h.ready)
 	own := parseSites(cfg.Hosts)
-	all.Handle("/", own.refuseOtherSites(users))
+	all.Handle("/", own.rejectCrossOrigin(users))
 	return guard(own, all)
 }
 
@@ -101,7 +101,7 @@ type handler struct {
 }
 
 // guard refuses requests with a foreign host name, and keeps answers out of caches and frames.
-func guard(own ownSites, next http.Handler) http.Handler {
+func guard(own allowedSites, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		header := w.Header()
 		header.Set("Cache-Control", "no-store")

@@ -32,14 +32,14 @@ type locksPage struct {
 const maxLocks = 500
 
 // readLocks returns the locks that a request asks for, and why some may be missing.
-func (h *handler) readLocks(r *http.Request, most int) (locks monitor.Reading[[]monitor.Lock], notes []string) {
+func (h *handler) readLocks(r *http.Request, limit int) (locks monitor.Reading[[]monitor.Lock], notes []string) {
 	pattern := cmp.Or(r.FormValue("match"), "*")
 	if !asksForForeign(r) {
-		return h.collector.Match(r.Context(), pattern, most), nil
+		return h.collector.Match(r.Context(), pattern, limit), nil
 	}
 
 	// The name of any key can be a secret, such as that of a session, just as the output of a run can.
-	search := foreign.Search{Pattern: pattern, AnyKey: foreign.HasFixedBeginning(pattern) && h.mayReadOutput(r)}
+	search := foreign.Search{Pattern: pattern, AnyKey: foreign.HasLiteralPrefix(pattern) && h.mayReadOutput(r)}
 	switch known := "only Redisson, ShedLock and Symfony locks are detected automatically; "; {
 	case !h.mayReadOutput(r):
 		notes = []string{known + "listing other keys requires the act role, because key names can contain secrets"}
@@ -47,7 +47,7 @@ func (h *handler) readLocks(r *http.Request, most int) (locks monitor.Reading[[]
 		notes = []string{known + "for redis-py and other libraries, search by key prefix, such as lock:*"}
 	}
 
-	read := h.collector.MatchForeign(r.Context(), search, most)
+	read := h.collector.MatchForeign(r.Context(), search, limit)
 	locks = monitor.Reading[[]monitor.Lock]{Value: read.Value.Locks, At: read.At, Err: read.Err, Since: read.Since}
 	return locks, append(notes, read.Value.Notes...)
 }

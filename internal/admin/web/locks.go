@@ -18,8 +18,8 @@ type holderList struct {
 	More  string // a note about the others; "" if there are none
 }
 
-func firstHolders(l monitor.Lock, most int) holderList {
-	list := holderList{First: l.Holders[:min(len(l.Holders), most)]}
+func firstHolders(l monitor.Lock, limit int) holderList {
+	list := holderList{First: l.Holders[:min(len(l.Holders), limit)]}
 	switch more := len(l.Holders) - len(list.First); {
 	case l.MoreHolders:
 		list.More = "and at least " + text.Thousands(more) + " more"
@@ -51,9 +51,9 @@ func (p *page) BreakButton(fence string) button {
 	return button{"Break...", to, true}
 }
 
-// askBreak asks about the hold with the order's fence, about the only hold if the order has none, or about all holds.
-func askBreak(ctx context.Context, h *handler, o *order) (*question, error) {
-	lock, err := h.collector.Client().Queue(ctx, o.path("name"), 1)
+// confirmBreak asks about the hold with the order's fence, about the only hold if the order has none, or about all holds.
+func confirmBreak(ctx context.Context, h *handler, req *actionRequest) (*confirmation, error) {
+	lock, err := h.collector.Client().Queue(ctx, req.path("name"), 1)
 	if err != nil {
 		return nil, err
 	}
@@ -61,34 +61,34 @@ func askBreak(ctx context.Context, h *handler, o *order) (*question, error) {
 	name, holds := text.QuoteName(lock.Name), monitor.Holds(&lock)
 	switch {
 	case !lock.Held:
-		return &question{Title: fmt.Sprintf("%s is free: there is nothing to break.", name)}, nil
+		return &confirmation{Title: fmt.Sprintf("%s is free: there is nothing to break.", name)}, nil
 	case lock.Holder.Foreign:
-		return &question{Title: fmt.Sprintf("Another program holds %s, and Lockkeeper never deletes its key.", name)}, nil
-	case o.All && lock.Holder.Group > 0:
-		return askBreakAll(&lock), nil
-	case o.fence.Valid():
-		if hold, found := monitor.FindHold(&lock, o.fence); found {
-			return askBreakOne(&lock, hold), nil
+		return &confirmation{Title: fmt.Sprintf("Another program holds %s, and Lockkeeper never deletes its key.", name)}, nil
+	case req.All && lock.Holder.Group > 0:
+		return confirmBreakAll(&lock), nil
+	case req.fence.Valid():
+		if hold, found := monitor.FindHold(&lock, req.fence); found {
+			return confirmBreakOne(&lock, hold), nil
 		}
 
-		return &question{Title: fmt.Sprintf("The lease on %s that you selected has ended.", name), Facts: []string{"Go back to see who holds the lock now."}}, nil
+		return &confirmation{Title: fmt.Sprintf("The lease on %s that you selected has ended.", name), Facts: []string{"Go back to see who holds the lock now."}}, nil
 	case len(holds) > 1 || holds[0].Holder.Group > 0:
-		return &question{Title: fmt.Sprintf("%s has %s.", name, monitor.CountHolders(&lock)), Facts: []string{"Go back and choose one of them."}}, nil
+		return &confirmation{Title: fmt.Sprintf("%s has %s.", name, monitor.CountHolders(&lock)), Facts: []string{"Go back and choose one of them."}}, nil
 	}
 
-	return askBreakOne(&lock, holds[0]), nil
+	return confirmBreakOne(&lock, holds[0]), nil
 }
 
-func askBreakOne(lock *lockkeeper.Queue, hold lockkeeper.Hold) *question {
+func confirmBreakOne(lock *lockkeeper.Queue, hold lockkeeper.Hold) *confirmation {
 	facts := []string{
-		fmt.Sprintf("%s has held it for %s. %s", monitor.HolderLine(hold.Holder), text.Duration(monitor.HoldAge(lock, hold)), nextInLine(lock)),
+		fmt.Sprintf("%s has held it for %s. %s", monitor.HolderLine(hold.Holder), text.Duration(monitor.HoldAge(lock, hold)), describeNextWaiter(lock)),
 		"Do this only if the holder is stuck. It detects the loss within a third of its TTL. Until then, it may run concurrently with the next holder, and its writes are rejected only if the database checks fencing tokens.",
 	}
 	if monitor.IsTicket(hold.Holder) {
 		facts[1] = "This lease is being transferred with a ticket, so no process is using it. If you break it, the recipient can't adopt it and won't finish the work."
 	}
 
-	q := &question{
+	q := &confirmation{
 		Title:  fmt.Sprintf("Revoke %s from %s?", text.QuoteName(lock.Name), monitor.HolderName(hold.Holder)),
 		Facts:  facts,
 		Button: "Break the lock",
@@ -101,11 +101,11 @@ func askBreakOne(lock *lockkeeper.Queue, hold lockkeeper.Hold) *question {
 	return q
 }
 
-func askBreakAll(lock *lockkeeper.Queue) *question {
-	return &question{
+func confirmBreakAll(lock *lockkeeper.Queue) *confirmation {
+	return &confirmation{
 		Title: fmt.Sprintf("Revoke %s from all its holders?", text.QuoteName(lock.Name)),
 		Facts: []string{
-			fmt.Sprintf("It is held by %s. Any holder that joins before you confirm also loses it. %s", monitor.HoldersLine(lock), nextInLine(lock)),
+			fmt.Sprintf("It is held by %s. Any holder that joins before you confirm also loses it. %s", monitor.HoldersLine(lock), describeNextWaiter(lock)),
 			"Do this only if all holders are stuck. Each detects the loss within a third of its TTL, and may run concurrently with the next holders until then.",
 		},
 		Button: "Break all leases",
@@ -114,7 +114,7 @@ func askBreakAll(lock *lockkeeper.Queue) *question {
 	}
 }
 
-func nextInLine(lock *lockkeeper.Queue) string {
+func describeNextWaiter(lock *lockkeeper.Queue) string {
 	if len(lock.Waiters) == 0 {
 		return "There are no waiters."
 	}
@@ -122,10 +122,10 @@ func nextInLine(lock *lockkeeper.Queue) string {
 	return fmt.Sprintf("%s is first in the wait queue.", text.OrDash(text.Line(lock.Waiters[0].Label)))
 }
 
-func breakLock(ctx context.Context, h *handler, o *order) (string, error) {
-	if o.All {
-		return operate.BreakAll(ctx, h.collector.Client(), o.path("name"), o.fence)
+func breakLock(ctx context.Context, h *handler, req *actionRequest) (string, error) {
+	if req.All {
+		return operate.BreakAll(ctx, h.collector.Client(), req.path("name"), req.fence)
 	}
 
-	return operate.Break(ctx, h.collector.Client(), o.path("name"), o.fence)
+	return operate.Break(ctx, h.collector.Client(), req.path("name"), req.fence)
 }

@@ -22,10 +22,10 @@ func parseSite(host string) site {
 	return site{strings.ToLower(strings.TrimSuffix(name, ".")), port}
 }
 
-// ownSites are the sites of Config.Hosts.
-type ownSites []site
+// allowedSites are the sites of Config.Hosts.
+type allowedSites []site
 
-func parseSites(hosts []string) (sites ownSites) {
+func parseSites(hosts []string) (sites allowedSites) {
 	for _, host := range hosts {
 		sites = append(sites, parseSite(host))
 	}
@@ -33,22 +33,22 @@ func parseSites(hosts []string) (sites ownSites) {
 	return sites
 }
 
-func (own ownSites) hasName(name string) bool {
+func (own allowedSites) hasName(name string) bool {
 	return slices.ContainsFunc(own, func(s site) bool { return s.name == name })
 }
 
 // allowsHost reports whether a Host header is an IP address, localhost, or one of the names.
-func (own ownSites) allowsHost(host string) bool {
+func (own allowedSites) allowsHost(host string) bool {
 	name := parseSite(host).name
 	return net.ParseIP(name) != nil || name == "localhost" || own.hasName(name)
 }
 
-// refuseOtherSites refuses requests that change something if a page of another site has made the browser send them.
+// rejectCrossOrigin refuses requests that change something if a page of another site has made the browser send them.
 //
 // Over https, the browser says so itself, in Sec-Fetch-Site. Over http it only sends Origin, which package http
 // compares with Host. But nginx replaces Host by the address of this server, or with Debian's proxy_params removes
 // its port, so such requests get a second look.
-func (own ownSites) refuseOtherSites(next http.Handler) http.Handler {
+func (own allowedSites) rejectCrossOrigin(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		why := "cross-origin request rejected: it was sent from another site"
@@ -69,7 +69,7 @@ func (own ownSites) refuseOtherSites(next http.Handler) http.Handler {
 }
 
 // allowsOrigin reports whether an origin that differs from the Host header is this server's own, as seen through a proxy.
-func (own ownSites) allowsOrigin(origin site, r *http.Request) bool {
+func (own allowedSites) allowsOrigin(origin site, r *http.Request) bool {
 	if slices.ContainsFunc(own, func(s site) bool { return s.name == origin.name && s.port != "" }) {
 		return slices.Contains(own, origin)
 	}

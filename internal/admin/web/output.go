@@ -86,7 +86,7 @@ func (h *handler) outputOfPage(r *http.Request, redis monitor.Redis) *shownOutpu
 		return nil
 	}
 
-	shown.Output, shown.Unread = out, unread(err)
+	shown.Output, shown.Unread = out, errorText(err)
 	shown.Text = monitor.PrintableOutput(out.Text)
 	return shown
 }

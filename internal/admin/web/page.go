@@ -22,21 +22,21 @@ const pagePolicy = "default-src 'none'; style-src 'self'; script-src 'self'; img
 
 // A page is the data of the template "page".
 type page struct {
-	Title   string
-	Crumb   string // a shorter name for the navigation; defaults to Title
-	Root    string // the relative path of the first page
-	Here    target // this page
-	User    user
-	Redis   monitor.Redis
-	States  []monitor.State
-	Result  *result // of an action
-	Trail   []link  // to the pages between the first one and this one
-	At      time.Time
-	Urgent  int  // how many states need attention on all pages together
-	Refresh int  // in seconds; 0 is never
-	Still   bool // the page is never refreshed: a question is about what the user has seen
-	Body    string
-	Data    any
+	Title     string
+	Crumb     string // a shorter name for the navigation; defaults to Title
+	Root      string // the relative path of the first page
+	Here      target // this page
+	User      user
+	Redis     monitor.Redis
+	States    []monitor.State
+	Result    *result // of an action
+	Trail     []link  // to the pages between the first one and this one
+	At        time.Time
+	Urgent    int  // how many states need attention on all pages together
+	Refresh   int  // in seconds; 0 is never
+	NoRefresh bool // the page is never refreshed: a question is about what the user has seen
+	Body      string
+	Data      any
 
 	IsForeign bool // it is about the locks of other libraries
 	isLive    bool // it has the output of runs, which has to be less than two seconds old
@@ -71,7 +71,7 @@ func (h *handler) prepare(p *page, r *http.Request) {
 	p.Root = "./" + strings.Repeat("../", strings.Count(p.Here.Path, "/"))
 	p.User, p.Redis, p.At = userOf(r.Context()), h.collector.Redis(r.Context()), time.Now().UTC()
 	p.Result, p.Urgent = h.results.of(r), h.collector.Urgent()
-	if p.Still {
+	if p.NoRefresh {
 		return
 	}
 
@@ -83,7 +83,7 @@ func (h *handler) prepare(p *page, r *http.Request) {
 
 // Elsewhere returns how many states need attention, if this page says that all is well.
 func (p *page) Elsewhere() int {
-	if p.Still || len(p.States) == 0 || p.States[0].Fails {
+	if p.NoRefresh || len(p.States) == 0 || p.States[0].Fails {
 		return 0
 	}
 
@@ -135,7 +135,7 @@ type overview struct {
 	Actions []monitor.Action // of users
 }
 
-func (h *handler) firstPage(w http.ResponseWriter, r *http.Request) {
+func (h *handler) homePage(w http.ResponseWriter, r *http.Request) {
 	o := h.collector.Overview(r.Context())
 	actions := h.collector.Actions(r.Context(), maxListed)
 	p := &page{Title: "Lockkeeper", Body: "overview", Data: &overview{o, actions.Value}, States: o.Summary()}

@@ -19,10 +19,10 @@ type plot struct {
 }
 
 const (
-	plotEvery     = 15 * time.Second // the period that one point covers
-	minPlotWindow = 2 * time.Minute
-	plotHeight    = 100
-	plotHeadroom  = 4 // keeps the line at the peak from being clipped
+	plotResolution = 15 * time.Second // the period that one point covers
+	minPlotWindow  = 2 * time.Minute
+	plotHeight     = 100
+	plotHeadroom   = 4 // keeps the line at the peak from being clipped
 
 	// unknown is drawn as a gap. It is less than any measurement.
 	unknown = -1.0
@@ -58,11 +58,11 @@ func newPlot(title string, samples []monitor.Sample, now time.Time, value func(m
 		window = max(window, now.Sub(samples[0].At))
 	}
 
-	points := slices.Repeat([]float64{unknown}, int(1+window/plotEvery)) // the maximum of each period
+	points := slices.Repeat([]float64{unknown}, int(1+window/plotResolution)) // the maximum of each period
 	current := unknown
 	for _, s := range samples {
 		age := now.Sub(s.At)
-		if i := len(points) - 1 - int(age/plotEvery); i >= 0 && i < len(points) {
+		if i := len(points) - 1 - int(age/plotResolution); i >= 0 && i < len(points) {
 			points[i] = max(points[i], value(s))
 		}
 
@@ -129,9 +129,9 @@ func knownDuration(run *schedule.Run) time.Duration {
 // strip draws a bar for each run, the latest one last. A longer run has a higher bar, and a
 // failed run has a coloured background.
 func strip(runs []schedule.Run) template.HTML {
-	most, failed := time.Second, 0
+	longest, failed := time.Second, 0
 	for i := range runs {
-		most = max(most, knownDuration(&runs[i]))
+		longest = max(longest, knownDuration(&runs[i]))
 		if runs[i].Outcome != schedule.OK {
 			failed++
 		}
@@ -142,7 +142,7 @@ func strip(runs []schedule.Run) template.HTML {
 		maxRuns, failed, text.Count(len(runs), "run was", "runs were"))
 	for i, run := range slices.Backward(runs) {
 		x, kind := len(runs)-1-i, markOfRun(run.Outcome)
-		height := max(6, float64(knownDuration(&run))/float64(most)*100)
+		height := max(6, float64(knownDuration(&run))/float64(longest)*100)
 		if kind == "bad" {
 			fmt.Fprintf(&b, `<rect class="ground" x="%d" width=".8" height="100"/>`, x)
 		}

@@ -12,7 +12,7 @@ func TestPlotsLeaveGapsForUnknownValues(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	missing := func(pointsAgo int) monitor.Sample {
-		return monitor.Sample{At: now.Add(-time.Duration(pointsAgo) * plotEvery)}
+		return monitor.Sample{At: now.Add(-time.Duration(pointsAgo) * plotResolution)}
 	}
 	zero := func(pointsAgo int) monitor.Sample {
 		return monitor.Sample{At: missing(pointsAgo).At, OldestKnown: true, OutKnown: true}

@@ -10,62 +10,62 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A question comes before a dangerous action. Without a Button, it is only a message on its own page.
-type question struct {
-	Title  string
-	Facts  []string
-	Button string
-	Fence  string // of the hold that the user has seen
-	All    bool   // Fence is that of all holders of a lock
-	Run    string // the ID of the run that the user has seen
-	Why    bool   // a reason is required
-	Back   string
+// A confirmation comes before a dangerous action. Without a Button, it is only a message on its own page.
+type confirmation struct {
+	Title       string
+	Facts       []string
+	Button      string
+	Fence       string // of the hold that the user has seen
+	All         bool   // Fence is that of all holders of a lock
+	Run         string // the ID of the run that the user has seen
+	NeedsReason bool   // a reason is required
+	Back        string
 }
 
-// question shows the question before an action.
-func (h *handler) question(a *action) http.HandlerFunc {
-	return h.mayAct(func(w http.ResponseWriter, r *http.Request) {
-		o, err := readOrder(w, r)
+// confirmationPage shows the question before an action.
+func (h *handler) confirmationPage(a *action) http.HandlerFunc {
+	return h.requireActRole(func(w http.ResponseWriter, r *http.Request) {
+		req, err := parseActionRequest(w, r)
 		if err != nil {
-			h.tell(w, r, http.StatusBadRequest, err.Error(), "")
+			h.writeMessage(w, r, http.StatusBadRequest, err.Error(), "")
 			return
 		}
 
-		q, err := a.ask(r.Context(), h, o)
+		q, err := a.confirm(r.Context(), h, req)
 		if err != nil {
-			h.tell(w, r, statusOfAction(err), text.Line(err.Error()), o.Back)
+			h.writeMessage(w, r, statusOfAction(err), text.Line(err.Error()), req.Back)
 			return
 		}
 
-		q.Back = o.Back
+		q.Back = req.Back
 		h.show(w, r, http.StatusOK, q)
 	})
 }
 
-// tell answers with a sentence: browsers get a page, and programs get JSON.
-func (h *handler) tell(w http.ResponseWriter, r *http.Request, status int, what, back string) {
+// writeMessage answers with a sentence: browsers get a page, and programs get JSON.
+func (h *handler) writeMessage(w http.ResponseWriter, r *http.Request, status int, what, back string) {
 	if !wantsPage(r) {
 		writeJSON(w, status, result{status == http.StatusOK, what})
 		return
 	}
 
-	h.show(w, r, status, &question{Title: what, Back: back})
+	h.show(w, r, status, &confirmation{Title: what, Back: back})
 }
 
-func (h *handler) show(w http.ResponseWriter, r *http.Request, status int, q *question) {
-	p := &page{Title: q.Title, Crumb: "Action", Body: "question", Data: q, Still: true}
+func (h *handler) show(w http.ResponseWriter, r *http.Request, status int, q *confirmation) {
+	p := &page{Title: q.Title, Crumb: "Action", Body: "question", Data: q, NoRefresh: true}
 	h.prepare(p, r)
 	p.write(w, status)
 }
 
-// askStopRun asks about the current run, unless the page had shown another one.
-func askStopRun(ctx context.Context, h *handler, o *order) (*question, error) {
-	s, job, err := h.scheduleOf(ctx, o)
+// confirmStopRun asks about the current run, unless the page had shown another one.
+func confirmStopRun(ctx context.Context, h *handler, req *actionRequest) (*confirmation, error) {
+	s, job, err := h.scheduleOf(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 
-	now, err := s.Look(ctx)
+	now, err := s.Inspect(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -74,61 +74,61 @@ func askStopRun(ctx context.Context, h *handler, o *order) (*question, error) {
 	run := j.Current()
 	switch {
 	case run == nil:
-		return &question{Title: fmt.Sprintf("%s is not running, so there is nothing to stop.", job)}, nil
-	case o.Run != "" && o.Run != run.ID:
-		return &question{Title: fmt.Sprintf("The run of %s that you selected has ended.", job), Facts: []string{"A new run has started. Go back to see it."}}, nil
+		return &confirmation{Title: fmt.Sprintf("%s is not running, so there is nothing to stop.", job)}, nil
+	case req.Run != "" && req.Run != run.ID:
+		return &confirmation{Title: fmt.Sprintf("The run of %s that you selected has ended.", job), Facts: []string{"A new run has started. Go back to see it."}}, nil
 	case j.Unstoppable:
-		return &question{Title: fmt.Sprintf("This run of %s can't be stopped from here.", job), Facts: []string{
+		return &confirmation{Title: fmt.Sprintf("This run of %s can't be stopped from here.", job), Facts: []string{
 			fmt.Sprintf("%s runs an older version of Lockkeeper that doesn't support stop requests. Kill the job on that host.", run.Who),
 		}}, nil
 	case j.Running == nil:
-		return &question{Title: fmt.Sprintf("Cancel the retry of %s?", job), Button: "Cancel the retry", Run: run.ID, Facts: []string{
+		return &confirmation{Title: fmt.Sprintf("Cancel the retry of %s?", job), Button: "Cancel the retry", Run: run.ID, Facts: []string{
 			fmt.Sprintf("An attempt failed %s ago on %s. Canceling skips all remaining attempts. Future runs start as scheduled.", span(now.Since(run.Ended)), run.Who),
 		}}, nil
 	}
 
-	return &question{Title: fmt.Sprintf("Stop this run of %s?", job), Button: "Stop the run", Run: run.ID, Facts: []string{
+	return &confirmation{Title: fmt.Sprintf("Stop this run of %s?", job), Button: "Stop the run", Run: run.ID, Facts: []string{
 		fmt.Sprintf("It started %s ago on %s.", span(now.Since(run.Started)), run.Who),
 		"A command receives SIGTERM, then SIGKILL after its grace period. A Go job's context is canceled. The run is not retried, and future runs start as scheduled.",
 	}}, nil
 }
 
-func askPauseJob(ctx context.Context, h *handler, o *order) (*question, error) {
-	_, job, err := h.scheduleOf(ctx, o)
-	return &question{
-		Title:  fmt.Sprintf("Pause %s?", job),
-		Facts:  []string{"Scheduled runs won't start until you resume the job. A run in progress continues."},
-		Button: "Pause",
-		Why:    true,
+func confirmPauseJob(ctx context.Context, h *handler, req *actionRequest) (*confirmation, error) {
+	_, job, err := h.scheduleOf(ctx, req)
+	return &confirmation{
+		Title:       fmt.Sprintf("Pause %s?", job),
+		Facts:       []string{"Scheduled runs won't start until you resume the job. A run in progress continues."},
+		Button:      "Pause",
+		NeedsReason: true,
 	}, err
 }
 
-func askPauseFlush(ctx context.Context, h *handler, o *order) (*question, error) {
-	f, err := h.flushOf(ctx, o)
+func confirmPauseFlush(ctx context.Context, h *handler, req *actionRequest) (*confirmation, error) {
+	f, err := h.flushOf(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 
-	return &question{
-		Title:  fmt.Sprintf("Pause %s?", f.Job),
-		Facts:  []string{"Database writes stop until you resume the job. Pending changes accumulate in Redis and use its memory."},
-		Button: "Pause",
-		Why:    true,
+	return &confirmation{
+		Title:       fmt.Sprintf("Pause %s?", f.Job),
+		Facts:       []string{"Database writes stop until you resume the job. Pending changes accumulate in Redis and use its memory."},
+		Button:      "Pause",
+		NeedsReason: true,
 	}, nil
 }
 
-func askRetryParked(ctx context.Context, h *handler, o *order) (*question, error) {
-	f, err := h.flushOf(ctx, o)
+func confirmRetryParked(ctx context.Context, h *handler, req *actionRequest) (*confirmation, error) {
+	f, err := h.flushOf(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 
-	selection, err := parkedOf(ctx, f, o)
+	selection, err := parkedOf(ctx, f, req)
 	if err != nil {
 		return nil, err
 	}
 
-	q := &question{Title: fmt.Sprintf("Retry the parked entries of %s?", f.Job), Button: "Retry"}
+	q := &confirmation{Title: fmt.Sprintf("Retry the parked entries of %s?", f.Job), Button: "Retry"}
 	if warning := selection.OverwriteWarning(); warning != "" {
 		q.Facts = []string{warning + ".", "Compare the entries with their rows first, and drop outdated ones with lockkeeper flush parked drop."}
 	}
@@ -136,18 +136,18 @@ func askRetryParked(ctx context.Context, h *handler, o *order) (*question, error
 	return q, nil
 }
 
-func askStepDown(ctx context.Context, h *handler, o *order) (*question, error) {
-	lock, err := h.collector.Client().Queue(ctx, flush.LockName(o.path("job")), 0)
+func confirmStepDown(ctx context.Context, h *handler, req *actionRequest) (*confirmation, error) {
+	lock, err := h.collector.Client().Queue(ctx, flush.LockName(req.path("job")), 0)
 	if err != nil {
 		return nil, err
 	}
 
 	if !lock.Held {
-		return &question{Title: fmt.Sprintf("%s has no active worker to step down.", o.path("job"))}, nil
+		return &confirmation{Title: fmt.Sprintf("%s has no active worker to step down.", req.path("job"))}, nil
 	}
 
-	return &question{
-		Title: fmt.Sprintf("Ask %s to step down as the active worker of %s?", monitor.HolderName(lock.Holder), o.path("job")),
+	return &confirmation{
+		Title: fmt.Sprintf("Ask %s to step down as the active worker of %s?", monitor.HolderName(lock.Holder), req.path("job")),
 		Facts: []string{
 			fmt.Sprintf("%s has been active for %s.", monitor.HolderLine(lock.Holder), text.Duration(monitor.HeldFor(&lock))),
 			"The worker finishes its current batch, then a standby takes over. If there is no standby, the same worker becomes active again after a few seconds.",

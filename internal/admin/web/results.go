@@ -17,34 +17,34 @@ type result struct {
 // and not the text, so that a stranger's link can't put words on the page.
 type results struct {
 	mu   sync.Mutex
-	list []keptResult
+	list []storedResult
 }
 
-type keptResult struct {
-	word string
+type storedResult struct {
+	token string
 	result
 }
 
 const maxResults = 200
 
-func (s *results) add(r result) (word string) {
+func (s *results) add(r result) (token string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	word = rand.Text()
-	s.list = append(s.list, keptResult{word, r})
+	token = rand.Text()
+	s.list = append(s.list, storedResult{token, r})
 	s.list = s.list[max(0, len(s.list)-maxResults):]
-	return word
+	return token
 }
 
 // of returns the result whose word is in the request's link, or nil.
 func (s *results) of(r *http.Request) *result {
-	word := r.FormValue("result")
+	token := r.FormValue("result")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	for i := range s.list {
-		if s.list[i].word == word {
+		if s.list[i].token == token {
 			return &s.list[i].result
 		}
 	}

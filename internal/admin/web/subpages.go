@@ -49,9 +49,9 @@ func (j *jobPage) LinkTo(run string) string {
 // Strip draws all runs as bars.
 func (j *jobPage) Strip() any { return strip(j.Runs) }
 
-// maxOK is how many of the last runs a page always lists. It lists earlier ones only if they have
+// recentRuns is how many of the last runs a page always lists. It lists earlier ones only if they have
 // failed.
-const maxOK = 20
+const recentRuns = 20
 
 // A listedRun is a row of the table of runs.
 type listedRun struct {
@@ -61,7 +61,7 @@ type listedRun struct {
 
 func (j *jobPage) Listed() (list []listedRun) {
 	for i, run := range j.Runs {
-		if i < maxOK || run.Outcome != schedule.OK {
+		if i < recentRuns || run.Outcome != schedule.OK {
 			list = append(list, listedRun{run, began(j.Runs, i)})
 		}
 	}
@@ -74,7 +74,7 @@ func (h *handler) jobPage(w http.ResponseWriter, r *http.Request) {
 	p := &page{Title: name + "/" + job, Crumb: job, Body: "job", isLive: true, Trail: []link{{Path: schedulePath(name), Name: name}}}
 	show(h, w, r, p, h.collector.Job(r.Context(), name, job), func(p *page, s *monitor.Schedule) {
 		runs := h.collector.Runs(r.Context(), name, job, maxRuns)
-		data := &jobPage{Schedule: s, Job: s.Jobs[0], Runs: runs.Value, Unread: unread(runs.Err), MayReadOutput: h.mayReadOutput(r)}
+		data := &jobPage{Schedule: s, Job: s.Jobs[0], Runs: runs.Value, Unread: errorText(runs.Err), MayReadOutput: h.mayReadOutput(r)}
 		if lost := data.Job.Interrupted; lost != nil && !slices.ContainsFunc(data.Runs, func(r schedule.Run) bool { return r.ID == lost.ID }) {
 			data.Runs = append([]schedule.Run{*data.Job.LastRun()}, data.Runs...) // the history has it only once the next run begins
 		}
@@ -107,7 +107,7 @@ func (h *handler) flushPage(w http.ResponseWriter, r *http.Request) {
 		data := &flushPage{Flush: f, Plots: plotsOf(h.collector.Samples(job), p.At)}
 		if f.Parked > 0 {
 			parked := h.collector.Parked(r.Context(), job, maxParked)
-			data.Parked, data.Unread = parked.Value, unread(parked.Err)
+			data.Parked, data.Unread = parked.Value, errorText(parked.Err)
 		}
 
 		p.States = monitor.WithoutImplied(f.States)
@@ -120,7 +120,7 @@ func show[T any](h *handler, w http.ResponseWriter, r *http.Request, p *page, re
 	h.prepare(p, r)
 	status := http.StatusOK
 	if read.At.IsZero() && read.Err != nil {
-		status, p.Body, p.Data = statusOf(read.Err), "nothing", unread(read.Err)
+		status, p.Body, p.Data = statusOf(read.Err), "nothing", errorText(read.Err)
 	} else {
 		fill(p, read.Value)
 		p.Redis.Seen = read.At.UTC()
@@ -128,10 +128,10 @@ func show[T any](h *handler, w http.ResponseWriter, r *http.Request, p *page, re
 
 	switch {
 	case status == http.StatusNotFound:
-		p.States = []monitor.State{{Name: "NOT FOUND", Text: unread(read.Err), Fails: true}}
+		p.States = []monitor.State{{Name: "NOT FOUND", Text: errorText(read.Err), Fails: true}}
 		p.Data = "The home page lists all schedules and flush jobs found in Redis."
 	case read.Err != nil && p.Redis.Answers:
-		p.States = append([]monitor.State{{Name: monitor.StateUnread, Text: unread(read.Err), Fails: true}}, p.States...)
+		p.States = append([]monitor.State{{Name: monitor.StateUnread, Text: errorText(read.Err), Fails: true}}, p.States...)
 	}
 
 	if status != http.StatusNotFound && p.Redis.Answers {
@@ -141,7 +141,7 @@ func show[T any](h *handler, w http.ResponseWriter, r *http.Request, p *page, re
 	p.write(w, status)
 }
 
-func unread(err error) string {
+func errorText(err error) string {
 	if err == nil {
 		return ""
 	}

@@ -20,8 +20,8 @@ func hints(of monitor.Origin) operate.Hints {
 }
 
 // scheduleOf returns the schedule and the job of an order.
-func (h *handler) scheduleOf(ctx context.Context, o *order) (*operate.Schedule, string, error) {
-	name, job := o.path("schedule"), o.path("job")
+func (h *handler) scheduleOf(ctx context.Context, req *actionRequest) (*operate.Schedule, string, error) {
+	name, job := req.path("schedule"), req.path("job")
 	if known := h.collector.Job(ctx, name, job); known.Err != nil {
 		return nil, job, known.Err
 	}
@@ -32,14 +32,14 @@ func (h *handler) scheduleOf(ctx context.Context, o *order) (*operate.Schedule, 
 	}
 
 	origin := monitor.ScheduleOnRedis(name).WithCommands(h.collector.Commands)
-	return &operate.Schedule{Scheduler: s, Locks: h.collector.Client(), Hints: hints(origin), Look: func(ctx context.Context) (*monitor.Schedule, error) {
+	return &operate.Schedule{Scheduler: s, Locks: h.collector.Client(), Hints: hints(origin), Inspect: func(ctx context.Context) (*monitor.Schedule, error) {
 		status, err := s.Status(ctx)
 		return monitor.NewSchedule(origin, status), err
 	}}, job, nil
 }
 
-func trigger(ctx context.Context, h *handler, o *order) (string, error) {
-	s, job, err := h.scheduleOf(ctx, o)
+func trigger(ctx context.Context, h *handler, req *actionRequest) (string, error) {
+	s, job, err := h.scheduleOf(ctx, req)
 	if err != nil {
 		return "", err
 	}
@@ -51,30 +51,30 @@ func trigger(ctx context.Context, h *handler, o *order) (string, error) {
 		return "", ctx.Err()
 	}
 
-	return s.TriggerOnce(ctx, job, schedule.Request{Reason: o.Reason, By: o.user})
+	return s.TriggerOnce(ctx, job, schedule.Request{Reason: req.Reason, By: req.user})
 }
 
-func stopRun(ctx context.Context, h *handler, o *order) (string, error) {
-	s, job, err := h.scheduleOf(ctx, o)
+func stopRun(ctx context.Context, h *handler, req *actionRequest) (string, error) {
+	s, job, err := h.scheduleOf(ctx, req)
 	if err != nil {
 		return "", err
 	}
 
-	said, _, err := s.Stop(ctx, job, o.Run, schedule.Stop{Reason: o.Reason, By: o.user})
-	return said, err
+	message, _, err := s.Stop(ctx, job, req.Run, schedule.Stop{Reason: req.Reason, By: req.user})
+	return message, err
 }
 
-func pauseJob(ctx context.Context, h *handler, o *order) (string, error) {
-	s, job, err := h.scheduleOf(ctx, o)
+func pauseJob(ctx context.Context, h *handler, req *actionRequest) (string, error) {
+	s, job, err := h.scheduleOf(ctx, req)
 	if err != nil {
 		return "", err
 	}
 
-	return s.Pause(ctx, job, schedule.Pause{Reason: o.Reason, By: o.user})
+	return s.Pause(ctx, job, schedule.Pause{Reason: req.Reason, By: req.user})
 }
 
-func resumeJob(ctx context.Context, h *handler, o *order) (string, error) {
-	s, job, err := h.scheduleOf(ctx, o)
+func resumeJob(ctx context.Context, h *handler, req *actionRequest) (string, error) {
+	s, job, err := h.scheduleOf(ctx, req)
 	if err != nil {
 		return "", err
 	}
@@ -83,8 +83,8 @@ func resumeJob(ctx context.Context, h *handler, o *order) (string, error) {
 }
 
 // flushOf returns the flush of an order.
-func (h *handler) flushOf(ctx context.Context, o *order) (*operate.Flush, error) {
-	job := o.path("job")
+func (h *handler) flushOf(ctx context.Context, req *actionRequest) (*operate.Flush, error) {
+	job := req.path("job")
 	if known := h.collector.Flush(ctx, job); known.Err != nil {
 		return nil, known.Err
 	}
@@ -96,7 +96,7 @@ func (h *handler) flushOf(ctx context.Context, o *order) (*operate.Flush, error)
 	}
 
 	origin := monitor.FlushFile("", 0).WithCommands(h.collector.Commands)
-	return &operate.Flush{Engine: e, Locks: locks, Hints: hints(origin), Job: job, Look: func(ctx context.Context) (flush.Status, lockkeeper.State, error) {
+	return &operate.Flush{Engine: e, Locks: locks, Hints: hints(origin), Job: job, Inspect: func(ctx context.Context) (flush.Status, lockkeeper.State, error) {
 		lock, err := locks.Inspect(ctx, flush.LockName(job))
 		if err != nil {
 			return flush.Status{}, lock, err
@@ -107,8 +107,8 @@ func (h *handler) flushOf(ctx context.Context, o *order) (*operate.Flush, error)
 	}}, nil
 }
 
-func flushNow(ctx context.Context, h *handler, o *order) (string, error) {
-	f, err := h.flushOf(ctx, o)
+func flushNow(ctx context.Context, h *handler, req *actionRequest) (string, error) {
+	f, err := h.flushOf(ctx, req)
 	if err != nil {
 		return "", err
 	}
@@ -116,17 +116,17 @@ func flushNow(ctx context.Context, h *handler, o *order) (string, error) {
 	return f.Now(ctx)
 }
 
-func pauseFlush(ctx context.Context, h *handler, o *order) (string, error) {
-	f, err := h.flushOf(ctx, o)
+func pauseFlush(ctx context.Context, h *handler, req *actionRequest) (string, error) {
+	f, err := h.flushOf(ctx, req)
 	if err != nil {
 		return "", err
 	}
 
-	return f.Pause(ctx, flush.Pause{Reason: o.Reason, By: o.user})
+	return f.Pause(ctx, flush.Pause{Reason: req.Reason, By: req.user})
 }
 
-func resumeFlush(ctx context.Context, h *handler, o *order) (string, error) {
-	f, err := h.flushOf(ctx, o)
+func resumeFlush(ctx context.Context, h *handler, req *actionRequest) (string, error) {
+	f, err := h.flushOf(ctx, req)
 	if err != nil {
 		return "", err
 	}
@@ -134,34 +134,34 @@ func resumeFlush(ctx context.Context, h *handler, o *order) (string, error) {
 	return f.Resume(ctx, "")
 }
 
-// stepDownMost is how long a user waits for the name of the new active process.
-const stepDownMost = 15 * time.Second
+// stepDownTimeout is how long a user waits for the name of the new active process.
+const stepDownTimeout = 15 * time.Second
 
-func stepDown(ctx context.Context, h *handler, o *order) (string, error) {
-	f, err := h.flushOf(ctx, o)
+func stepDown(ctx context.Context, h *handler, req *actionRequest) (string, error) {
+	f, err := h.flushOf(ctx, req)
 	if err != nil {
 		return "", err
 	}
 
-	asked, err := f.StepDown(ctx, o.fence)
+	asked, err := f.StepDown(ctx, req.fence)
 	if err != nil {
 		return "", err
 	}
 
-	waiting, cancel := context.WithTimeout(ctx, stepDownMost)
+	waiting, cancel := context.WithTimeout(ctx, stepDownTimeout)
 	defer cancel()
 
 	done, err := asked.Wait(waiting, 200*time.Millisecond)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Sprintf("%s was asked to step down but did not do so within %s", asked.Who, stepDownMost), nil
+		return fmt.Sprintf("%s was asked to step down but did not do so within %s", asked.Who, stepDownTimeout), nil
 	}
 
 	return done, err
 }
 
 // parkedOf returns the parked entries that an order selects for a retry. It is an error if there are none.
-func parkedOf(ctx context.Context, f *operate.Flush, o *order) (*operate.ParkedSelection, error) {
-	selection, err := f.SelectToRetry(ctx, operate.ParkedFilter{Names: o.Names})
+func parkedOf(ctx context.Context, f *operate.Flush, req *actionRequest) (*operate.ParkedSelection, error) {
+	selection, err := f.SelectToRetry(ctx, operate.ParkedFilter{Names: req.Names})
 	if err != nil {
 		return nil, err
 	}
@@ -173,13 +173,13 @@ func parkedOf(ctx context.Context, f *operate.Flush, o *order) (*operate.ParkedS
 	return selection, nil
 }
 
-func retryParked(ctx context.Context, h *handler, o *order) (string, error) {
-	f, err := h.flushOf(ctx, o)
+func retryParked(ctx context.Context, h *handler, req *actionRequest) (string, error) {
+	f, err := h.flushOf(ctx, req)
 	if err != nil {
 		return "", err
 	}
 
-	selection, err := parkedOf(ctx, f, o)
+	selection, err := parkedOf(ctx, f, req)
 	if err != nil {
 		return "", err
 	}

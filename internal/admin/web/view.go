@@ -219,16 +219,16 @@ func began(history []schedule.Run, i int) string {
 	return span(r.Started.Sub(r.Scheduled)) + " late"
 }
 
-// A said is the reason why a run has failed, and the last output of its command.
-type said struct{ Why, Output string }
+// A runFailure is the reason why a run has failed, and the last output of its command.
+type runFailure struct{ Why, Output string }
 
-func output(err string) said {
+func output(err string) runFailure {
 	lines := strings.Split(strings.TrimRight(err, "\n"), "\n")
 	for i := range lines {
 		lines[i] = text.Line(lines[i])
 	}
 
-	return said{lines[0], strings.Join(lines[1:], "\n")}
+	return runFailure{lines[0], strings.Join(lines[1:], "\n")}
 }
 
 func rows(p monitor.FlushProcess) int { return p.Total.Upserts + p.Total.Deletes }

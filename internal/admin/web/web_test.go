@@ -41,7 +41,7 @@ func newSite(t *testing.T, change func(*web.Config)) *site {
 	s.locks, err = lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{Label: "web-1"})
 	require.NoError(t, err)
 	c := monitor.NewCollector(s.locks)
-	c.Wait(time.Hour)
+	c.SetTimeout(time.Hour)
 	t.Cleanup(func() { c.Close(); _ = s.locks.Close(t.Context()); _ = rdb.Close() })
 	cfg := web.Config{Collector: c, Hosts: []string{"locks.example.com"}}
 	if change != nil {

@@ -42,7 +42,7 @@ func (a *App) OnConsole(ttl time.Duration, run func(*Console) error) error {
 func (c *Console) NewCollector() *monitor.Collector {
 	collector := monitor.NewCollector(c.Locks)
 	collector.Commands = c.Commands()
-	collector.Wait(time.Minute)
+	collector.SetTimeout(time.Minute)
 	return collector
 }
 

@@ -29,7 +29,7 @@ second. To wait until the changes are written, use flush drain.`,
 func (c *console) operated() *operate.Flush {
 	return &operate.Flush{
 		Engine: c.engine, Locks: c.Locks, Hints: operate.Hints{Command: c.Command, Explain: c.explain},
-		Job: c.Job, Look: c.status, NamesOf: c.NamesOf,
+		Job: c.Job, Inspect: c.status, NamesOf: c.NamesOf,
 	}
 }
 

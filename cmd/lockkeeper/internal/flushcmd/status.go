@@ -202,7 +202,7 @@ func (s *jobStatus) processLines(now time.Time) []string {
 				last = text.Duration(max(0, now.Sub(p.LastPass))) + " ago"
 			}
 
-			row(p.Label, p.Is(), last, text.Count(p.Total.Upserts+p.Total.Deletes, "row", "rows"), s.says(p))
+			row(p.Label, p.DescribeRole(), last, text.Count(p.Total.Upserts+p.Total.Deletes, "row", "rows"), s.says(p))
 		}
 	})
 }

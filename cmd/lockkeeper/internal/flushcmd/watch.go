@@ -33,7 +33,7 @@ func (c *console) watchStatus(ctx context.Context, asJSON bool) error {
 		case ctx.Err() != nil:
 			return nil
 		case cli.IsUnavailable(err):
-			status = &jobStatus{monitor.NoFlush(c.Origin(), c.Job, err)}
+			status = &jobStatus{monitor.UnreachableFlush(c.Origin(), c.Job, err)}
 		case err != nil:
 			return err
 		default:

@@ -69,7 +69,7 @@ func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.F
 
 	done, err := breakHolds(ctx, c.Locks, name, fence)
 	var refusal *operate.Refusal
-	var unsure *operate.UnsureError
+	var unsure *operate.UnknownOutcomeError
 	switch {
 	case err == nil:
 		return c.Printf("%s\n", done)

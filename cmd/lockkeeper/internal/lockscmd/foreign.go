@@ -36,7 +36,7 @@ func (c *console) lockCommand(verb, name string, flags ...string) string {
 
 // newSearch returns the search of ls --foreign.
 func newSearch(pattern string) *foreign.Search {
-	return &foreign.Search{Pattern: pattern, AnyKey: foreign.HasFixedBeginning(pattern)}
+	return &foreign.Search{Pattern: pattern, AnyKey: foreign.HasLiteralPrefix(pattern)}
 }
 
 // remarkOnSearch says which locks a list of --foreign may lack.

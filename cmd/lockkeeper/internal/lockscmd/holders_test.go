@@ -196,7 +196,7 @@ func TestLedgerOfSeveralHolders(t *testing.T) {
 				got = ""
 			}
 			now := sharedAt.Add(time.Duration(i) * time.Second)
-			for _, e := range ledger.Enter([]lockkeeper.Queue{q}, now, now, false) {
+			for _, e := range ledger.Update([]lockkeeper.Queue{q}, now, now, false) {
 				got += e.Line(monitor.HolderName) + "|"
 			}
 		}

@@ -437,8 +437,8 @@ func TestLocksJSON(t *testing.T) {
 	locks[2].Waiters = []lockkeeper.Waiter{{Owner: "o", Label: "web-3/9", Since: locks[2].At.Add(-time.Minute)}}
 	var ledger monitor.Ledger
 	locks[1].Name, locks[1].Holder.Owner = locks[2].Name, "VALUVTOAQMDLT.MSBMHBNS3DU4FZKXHVMCHULOVN"
-	ledger.Enter(locks[1:2], locks[2].At, locks[2].At, false)
-	event := ledger.Enter(locks[2:], locks[2].At, locks[2].At, false)[0]
+	ledger.Update(locks[1:2], locks[2].At, locks[2].At, false)
+	event := ledger.Update(locks[2:], locks[2].At, locks[2].At, false)[0]
 	for _, v := range []any{monitor.NewQueue(&locks[2]), event, monitor.Event{At: locks[2].At, Event: monitor.EventAnswers, Silence: 1.5}} {
 		require.NoError(t, cli.PrintJSON(&b, v))
 	}

@@ -97,7 +97,7 @@ func (w *lockWatch) run(ctx context.Context, every time.Duration) error {
 		}
 
 		wait := pause(every, w.now().Sub(began))
-		if !w.changes.Silent.IsZero() {
+		if !w.changes.DownSince.IsZero() {
 			wait = min(every, againAfter)
 		}
 
@@ -163,7 +163,7 @@ func (w *lockWatch) took(locks []lockkeeper.Queue, err error) error {
 	}
 
 	now := w.now()
-	events := w.changes.Took(locks, err, w.asked, now)
+	events := w.changes.Update(locks, err, w.asked, now)
 	if w.why = err; err == nil {
 		slices.SortFunc(locks, compareLocks(sortName))
 		w.locks, w.seen = locks, now
@@ -254,7 +254,7 @@ func (w *lockWatch) moreLine(shown int) string {
 }
 
 func (w *lockWatch) headline() []string {
-	if !w.changes.Silent.IsZero() {
+	if !w.changes.DownSince.IsZero() {
 		lines := []string{w.screen.Paint(cli.Red, text.Line(w.why.Error()))}
 		if w.seen.IsZero() {
 			return lines

@@ -57,7 +57,7 @@ func TestLockLedger(t *testing.T) {
 				locks = append(locks, q)
 			}
 			now := at.Add(time.Duration(i) * s)
-			events := l.Enter(locks, now, now, tt.blind && i == len(tt.looks)-1)
+			events := l.Update(locks, now, now, tt.blind && i == len(tt.looks)-1)
 			got = ""
 			for _, e := range events {
 				got += e.Event + ": " + e.Line(monitor.HolderLine)
@@ -78,9 +78,9 @@ func TestLockExpiresAfterASlowLook(t *testing.T) {
 		return []lockkeeper.Queue{{State: lockkeeper.State{Name: "a", Held: true, Left: left}}}
 	}
 	var w monitor.Watch
-	w.Took(held(9*time.Second), nil, at(0), at(1))
-	w.Took(held(time.Second), nil, at(8000), at(8100))
-	events := w.Took(nil, nil, at(9010), at(9011))
+	w.Update(held(9*time.Second), nil, at(0), at(1))
+	w.Update(held(time.Second), nil, at(8000), at(8100))
+	events := w.Update(nil, nil, at(9010), at(9011))
 	require.Len(t, events, 1)
 	assert.Equal(t, events[0].Event, monitor.EventLost)
 }

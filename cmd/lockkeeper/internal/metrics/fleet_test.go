@@ -151,7 +151,7 @@ func TestFleet(t *testing.T) {
 	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{})
 	require.NoError(t, err)
 	c := monitor.NewCollector(locks)
-	c.Wait(time.Hour)
+	c.SetTimeout(time.Hour)
 	t.Cleanup(func() { c.Close(); _ = locks.Close(t.Context()); _ = rdb.Close() })
 	_, err = locks.Mutex("orders").Try(t.Context())
 	require.NoError(t, err)

@@ -55,7 +55,7 @@ func (c *console) operated() *operate.Schedule {
 		Scheduler: c.scheduler,
 		Locks:     c.Locks,
 		Hints:     operate.Hints{Command: c.command, Explain: c.Server.Explain},
-		Look: func(ctx context.Context) (*monitor.Schedule, error) {
+		Inspect: func(ctx context.Context) (*monitor.Schedule, error) {
 			s, err := c.look(ctx)
 			if err != nil {
 				return nil, err
