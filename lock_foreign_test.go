@@ -41,7 +41,7 @@ func TestPlainClientsExcludeAndAreExcluded(t *testing.T) {
 			t.Errorf("SET NX after the release: %v", got)
 		}
 		result := waits(t.Context(), lock)
-		redistest.Until(t, "the waiter is in the line", func() bool { return s.Do(t, "EXISTS", "{orders}:lk-line") == int64(1) })
+		redistest.WaitFor(t, "the waiter is in the line", func() bool { return s.Do(t, "EXISTS", "{orders}:lk-line") == int64(1) })
 		s.Do(t, "DEL", "orders") // by its holder, without a wake-up
 		got := soon(t, "the waiter", result)
 		require.NoError(t, got.err)

@@ -50,7 +50,7 @@ func TestGrantsShareWaitOnACluster(t *testing.T) {
 			require.NoError(t, err)
 			defer locks.Close(context.Background())
 
-			redistest.Until(t, "grants share a WAIT", func() bool {
+			redistest.WaitFor(t, "grants share a WAIT", func() bool {
 				primary.ResetStats(t)
 				assertBurstIsGranted(t, locks, "warm")
 				commands := primary.Commands(t)

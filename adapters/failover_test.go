@@ -142,7 +142,7 @@ func start(t *testing.T, name string, open func() lockkeeper.Conn) *processes {
 				p.served <- -1
 			}
 		})
-		redistest.Until(t, "it waits", func() bool {
+		redistest.WaitFor(t, "it waits", func() bool {
 			queue, err := p.locks[0].Queue(t.Context(), p.name+" turn", 1)
 			return err == nil && queue.Length == i+1
 		})
@@ -344,8 +344,8 @@ func TestSentinelFailover(t *testing.T) {
 		{"primary and Sentinel silent", func() { s.Sentinels[0].Pause(); s.Primary().Pause() }},
 		{"primary demoted", func() {
 			old := s.Primary()
-			redistest.Until(t, "a failover begins", func() bool { return s.Sentinels[1].Try("SENTINEL", "FAILOVER", s.Name) != nil })
-			redistest.Until(t, "another is the primary", func() bool { return s.Primary() != old })
+			redistest.WaitFor(t, "a failover begins", func() bool { return s.Sentinels[1].Try("SENTINEL", "FAILOVER", s.Name) != nil })
+			redistest.WaitFor(t, "another is the primary", func() bool { return s.Primary() != old })
 		}},
 	} {
 		t.Run(failure.name, func(t *testing.T) {
@@ -445,7 +445,7 @@ func TestOneAddressFailover(t *testing.T) {
 			idle := openIdle(t, open)
 			survive(t, open, func() {
 				old.Do(t, "SET", "last write", "1")
-				redistest.Until(t, "the replica has all locks", func() bool { return next.Do(t, "GET", "last write") == "1" })
+				redistest.WaitFor(t, "the replica has all locks", func() bool { return next.Do(t, "GET", "last write") == "1" })
 				failure.fail(old)
 				next.Replace(old)
 				proxy.Redirect(next.Addr())

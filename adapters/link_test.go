@@ -332,7 +332,7 @@ func TestRingOfTwoServers(t *testing.T) {
 		ring.Set(t.Context(), key, "held", 0)
 	}
 	isDown.Store(true)
-	redistest.Until(t, "the ring gives a shard up", func() bool { return ring.Len() == 1 })
+	redistest.WaitFor(t, "the ring gives a shard up", func() bool { return ring.Len() == 1 })
 	for _, key := range keys {
 		reply, err := conn.Eval(t.Context(), "return redis.call('GET', KEYS[1])", []string{key}, nil)
 		if isOnB := b.Do(t, "EXISTS", key) == int64(1); isOnB != (err != nil) || (!isOnB && reply != "held") {

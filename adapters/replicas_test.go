@@ -83,7 +83,7 @@ func (l *burstLoad) awaitBatches(t *testing.T) {
 	t.Helper()
 	for i, c := range l.clients {
 		want := c.batches.Load() + 5
-		redistest.Until(t, fmt.Sprintf("client %d has batches confirmed", i), func() bool { return c.batches.Load() >= want })
+		redistest.WaitFor(t, fmt.Sprintf("client %d has batches confirmed", i), func() bool { return c.batches.Load() >= want })
 	}
 }
 
@@ -123,7 +123,7 @@ func TestBatchedGrantsSurviveAPlannedFailover(t *testing.T) {
 	for _, sentinel := range s.Sentinels { // no unplanned failover on a busy machine
 		sentinel.Do(t, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "3600000", "failover-timeout", "30000")
 	}
-	s.Settle()
+	s.WaitForStable()
 	old := s.Primary()
 	addrs := s.Addrs()
 	load := startBurstLoad(t, lockkeeper.Config{Sentinel: &lockkeeper.Sentinel{Name: s.Name, Addrs: addrs}},
@@ -133,8 +133,8 @@ func TestBatchedGrantsSurviveAPlannedFailover(t *testing.T) {
 	load.awaitBatches(t)
 	old.Do(t, "SCRIPT", "FLUSH")
 	load.awaitBatches(t)
-	redistest.Until(t, "the failover begins", func() bool { return s.Sentinels[0].Try("SENTINEL", "FAILOVER", s.Name) == "OK" })
-	redistest.Until(t, "a replica is promoted", func() bool { return s.Primary() != old })
+	redistest.WaitFor(t, "the failover begins", func() bool { return s.Sentinels[0].Try("SENTINEL", "FAILOVER", s.Name) == "OK" })
+	redistest.WaitFor(t, "a replica is promoted", func() bool { return s.Primary() != old })
 	load.awaitBatches(t)
 	load.wantAllGrantsOn(t, s.Primary())
 }
@@ -154,7 +154,7 @@ func TestBatchedGrantsSurviveAnUnplannedFailover(t *testing.T) {
 	load.awaitBatches(t)
 	promoted.Do(t, "REPLICAOF", "NO", "ONE")
 	old.ResetStats(t)
-	redistest.Until(t, "unconfirmed grants are released", func() bool { return old.Commands(t)["del"] > 0 })
+	redistest.WaitFor(t, "unconfirmed grants are released", func() bool { return old.Commands(t)["del"] > 0 })
 	old.Kill()
 	endpoint.Redirect(promoted.Addr())
 	old.Restart()

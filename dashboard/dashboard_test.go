@@ -92,7 +92,7 @@ func TestRuns(t *testing.T) {
 	defer open.Close()
 	answers := func(page *dashboard.Page, mayAct bool, method, verb, want string) {
 		t.Helper()
-		redistest.Until(t, verb+" answers with "+want, func() bool {
+		redistest.WaitFor(t, verb+" answers with "+want, func() bool {
 			r := httptest.NewRequestWithContext(ctx, method, "http://localhost/api/v1/schedules/nightly/jobs/report/"+verb, nil)
 			w := httptest.NewRecorder()
 			page.ServeHTTP(w, dashboard.WithUser(r, "ann", mayAct))

@@ -136,8 +136,8 @@ func TestHostileValues(t *testing.T) {
 			good++
 		}
 	}
-	storetest.On(t, append(slices.Clone(storetest.Kinds), storetest.Variants[0]), func(t *testing.T, p storetest.Place) {
-		w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), mappings...)
+	storetest.ForDatabases(t, append(slices.Clone(storetest.Kinds), storetest.Variants[0]), func(t *testing.T, p storetest.Database) {
+		w := flushtest.NewEnvOn(t, p, flushtest.StartRedis(t), mappings...)
 		w.Config.MaxParked = 1
 		w.DoInTransaction(func(p redis.Pipeliner) {
 			for i := range list {
@@ -155,8 +155,8 @@ func TestHostileValues(t *testing.T) {
 			}
 		})
 		s := w.NewSession()
-		w.WantStats(passUntilFree(w, s), flush.Stats{Keys: len(list), Upserts: good, Parked: len(list) - good})
-		w.WantDirtyAndParked(0, len(list)-good)
+		w.AssertStats(passUntilFree(w, s), flush.Stats{Keys: len(list), Upserts: good, Parked: len(list) - good})
+		w.AssertDirtyAndParked(0, len(list)-good)
 		compareHostile(w, list)
 
 		// Verify reads back the values that were written.
@@ -177,14 +177,14 @@ func TestHostileValues(t *testing.T) {
 				w.DeleteMarked(list[i].key())
 			}
 		}
-		w.PassOf(s)
+		w.RunPassWith(s)
 		left := slices.DeleteFunc(slices.Clone(list), func(h hostile) bool { return !strings.HasPrefix(h.kind, "key:") || deleted[h.line] })
 		compareHostile(w, left)
 	})
 }
 
 // compareHostile compares all tables with all lines.
-func compareHostile(w *flushtest.World, list []hostile) {
+func compareHostile(w *flushtest.Env, list []hostile) {
 	w.T.Helper()
 	have := make(map[string]map[int64]string)
 	for i := range list {
@@ -213,7 +213,7 @@ func compareHostile(w *flushtest.World, list []hostile) {
 }
 
 // hostileRows reads a table, by line.
-func hostileRows(w *flushtest.World, kind string) map[int64]string {
+func hostileRows(w *flushtest.Env, kind string) map[int64]string {
 	w.T.Helper()
 	rows, err := w.DB.QueryContext(w.T.Context(), "SELECT k, v FROM "+hostileTable(kind))
 	require.NoError(w.T, err)
@@ -269,9 +269,9 @@ func plain(t *testing.T, typ string, v any) string {
 
 // passUntilFree is PassOf for large values. On a busy machine, MySQL can take so long to lock their rows that the
 // flush takes the rows for busy, and leaves them to a later pass.
-func passUntilFree(w *flushtest.World, s *flush.Session) (total flush.Stats) {
+func passUntilFree(w *flushtest.Env, s *flush.Session) (total flush.Stats) {
 	w.T.Helper()
-	redistest.Until(w.T, "no row is busy", func() bool {
+	redistest.WaitFor(w.T, "no row is busy", func() bool {
 		stats, err := s.Pass(w.T.Context())
 		if err != nil && !errors.Is(err, dialect.ErrBusy) {
 			w.T.Fatal(err)
@@ -287,17 +287,17 @@ func TestTooLarge(t *testing.T) {
 	testcost.Bulk(t)
 	testcost.Long(t, "the tests with many megabytes")
 	t.Parallel()
-	flushtest.OnDatabases(t, []string{"MariaDB", "MySQL"}, tooLarge, hostileMapping("bytes"))
+	flushtest.ForDatabases(t, []string{"MariaDB", "MySQL"}, tooLarge, hostileMapping("bytes"))
 }
 
-func tooLarge(t *testing.T, w *flushtest.World) {
+func tooLarge(t *testing.T, w *flushtest.Env) {
 	w.SetMarked("bytes=0", "v", "x")
 	w.SetMarked("bytes=2", "v", strings.Repeat("x", 17<<20))
 	s := w.NewSession()
-	w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
-	w.WantRows("SELECT k FROM v_bytes ORDER BY k", "0")
+	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
+	w.AssertRows("SELECT k FROM v_bytes ORDER BY k", "0")
 	p := w.GetParked("bytes=2")
 	assert.Contains(t, p.Reason, "max_allowed_packet")
 	assert.LessOrEqual(t, len(p.Reason), 1000)
-	w.WantDirtyAndParked(0, 1)
+	w.AssertDirtyAndParked(0, 1)
 }

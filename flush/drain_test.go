@@ -22,7 +22,7 @@ import (
 )
 
 // beginDrain begins a drain, and returns a function that compares how many keys it waits for.
-func beginDrain(w *flushtest.World) (wantRemaining func(keys int)) {
+func beginDrain(w *flushtest.Env) (wantRemaining func(keys int)) {
 	w.T.Helper()
 	d, err := w.NewEngine(w.Conn, nil).BeginDrain(w.T.Context())
 	require.NoError(w.T, err)
@@ -35,9 +35,9 @@ func beginDrain(w *flushtest.World) (wantRemaining func(keys int)) {
 }
 
 // passWhile makes a pass, and calls change after each batch is read, until that returns false. The pass then gets an error.
-func passWhile(w *flushtest.World, change func(batches int) bool) {
+func passWhile(w *flushtest.Env, change func(batches int) bool) {
 	w.T.Helper()
-	batches, conn := 0, flushtest.NewTap(w)
+	batches, conn := 0, flushtest.NewHookConn(w)
 	var isOver atomic.Bool // the worker reads ahead in another goroutine
 	conn.Before = func(s flushtest.Step, _ []string) error {
 		if s == flushtest.StepPage && isOver.Load() {
@@ -58,7 +58,7 @@ func passWhile(w *flushtest.World, change func(batches int) bool) {
 
 func TestDrainWaitsOnlyForEarlierChanges(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	w.SetMarked("player:1", "points", "1")
 	w.Do("HSET", "player:2", "points", "1")
 	w.Do("SADD", w.Keys().Changed, "player:2")
@@ -74,14 +74,14 @@ func TestDrainWaitsOnlyForEarlierChanges(t *testing.T) {
 		t.Fatalf("only %d later changes wait", s.Dirty)
 	}
 	wantRemaining(0)
-	w.WantRows("SELECT id, score FROM player ORDER BY id", "1 1;2 1")
+	w.AssertRows("SELECT id, score FROM player ORDER BY id", "1 1;2 1")
 }
 
 // The application changes a page that the worker has read, and the drain begins before the worker reads the last page.
 func TestDrainWaitsForAllPagesOfAKey(t *testing.T) {
 	t.Parallel()
 	const fields = 3000
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flush.Mapping{
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
 		Keys: "scores:{game}", Each: &flush.Each{Name: "{id}"}, Table: "score", Create: true,
 		Key:     []flush.Column{{Name: "game", Type: flush.Int64}, {Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "value", Type: flush.Int64}},
@@ -105,16 +105,16 @@ func TestDrainWaitsForAllPagesOfAKey(t *testing.T) {
 		}
 		return flushtest.QueryText(t, w.DB, "SELECT count(*) FROM score") != fmt.Sprint(fields)
 	})
-	w.WantRows("SELECT count(*), min(value) FROM score", fmt.Sprint(fields, " 1"))
+	w.AssertRows("SELECT count(*), min(value) FROM score", fmt.Sprint(fields, " 1"))
 	wantRemaining(1)
 	w.PassUntilIdle(w.NewSession())
 	wantRemaining(0)
-	w.WantRows("SELECT min(value) FROM score", "2")
+	w.AssertRows("SELECT min(value) FROM score", "2")
 }
 
 func TestDrainDoesNotWaitForTheEndOfAStream(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flush.Mapping{
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
 		Keys: "log:{id}", Source: flush.Streams, Table: "log", Create: true,
 		Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "n", Type: flush.Int64}},
 	})
@@ -132,7 +132,7 @@ func TestDrainDoesNotWaitForTheEndOfAStream(t *testing.T) {
 	wantRemaining(1)
 	add(5000)
 	passWhile(w, func(int) bool { return false })
-	w.WantDirtyAndParked(1, 0)
+	w.AssertDirtyAndParked(1, 0)
 	wantRemaining(0)
 
 	w.PassUntilIdle(w.NewSession())
@@ -147,7 +147,7 @@ func TestDrainEndsUnderOverload(t *testing.T) {
 	const earlier = 1000
 	rdb, goOn := flushtest.StartRedis(t), make(chan struct{})
 	var written atomic.Int64
-	w := flushtest.NewWorld(t, rdb, flush.Mapping{
+	w := flushtest.NewEnv(t, rdb, flush.Mapping{
 		Keys: "log", Source: flush.Lists, Take: true, Name: "log", Values: flushtest.Columns("line text"),
 		Func: func(ctx context.Context, _ *sql.Tx, entries []flush.Entry) error {
 			written.Add(int64(len(entries)))
@@ -158,14 +158,14 @@ func TestDrainEndsUnderOverload(t *testing.T) {
 			return rdb.RPush(ctx, "log", slices.Repeat([]string{"later"}, 3*len(entries))).Err()
 		},
 	})
-	w.Must(rdb.RPush(t.Context(), "log", slices.Repeat([]string{"earlier"}, earlier)).Err())
+	w.RequireNoError(rdb.RPush(t.Context(), "log", slices.Repeat([]string{"earlier"}, earlier)).Err())
 	worker := w.StartWorker("a", w.Sink, func(c *flush.Config) { c.Interval, c.Batch = time.Hour, 10 })
-	w.Await("the worker writes", func() bool { return written.Load() > 0 })
+	w.WaitFor("the worker writes", func() bool { return written.Load() > 0 })
 	drained := make(chan error, 1)
 	go func() { drained <- w.NewEngine(w.Conn, nil).AwaitScans(t.Context()) }()
-	w.Await("the worker has seen the request", func() bool { return worker.Log.Contains("restarting the scan") })
+	w.WaitFor("the worker has seen the request", func() bool { return worker.Log.Contains("restarting the scan") })
 	close(goOn)
-	w.Must(<-drained)
+	w.RequireNoError(<-drained)
 	if n := written.Load(); n < earlier || n > 2*earlier {
 		t.Errorf("the drain has waited for %d entries, of which %d came before it", n, earlier)
 	}
@@ -187,19 +187,19 @@ func TestDrainEndsWhileLaterEntriesWait(t *testing.T) {
 			t.Parallel()
 			m := kind.mapping
 			m.Keys, m.Table = "log:{id}", "log"
-			w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+			w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 			w.CreateChildren("log (id bigint, entry varchar(40), post bigint, PRIMARY KEY (id, entry)")
 			s := w.NewSession()
 			addOrphan := func(post int) {
 				command := kind.command(fmt.Sprint(post))
 				w.DoMarked("log:1", command[0], command[1:]...)
-				w.PassOf(s)
+				w.RunPassWith(s)
 			}
 			addOrphan(10)
 			addOrphan(11)
 			addOrphan(12)
 			d, err := w.NewEngine(w.Conn, nil).BeginDrain(t.Context())
-			w.Must(err)
+			w.RequireNoError(err)
 			for post := 13; post < 23; post++ {
 				w.Exec(fmt.Sprintf("INSERT INTO post VALUES (%d)", post-3))
 				addOrphan(post)
@@ -208,7 +208,7 @@ func TestDrainEndsWhileLaterEntriesWait(t *testing.T) {
 					t.Errorf("with the parents up to %d, the drain waits for %+v (%v)", post-3, left, err)
 				}
 			}
-			w.WantRows("SELECT count(*) FROM log", "10")
+			w.AssertRows("SELECT count(*) FROM log", "10")
 		})
 	}
 }
@@ -217,13 +217,13 @@ func TestDrainEndsWhileLaterEntriesWait(t *testing.T) {
 func TestDrainKeepsItsCutoffAfterAFailedRequest(t *testing.T) {
 	testcost.Long(t, "the drain of a paused job")
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
-	w.Must(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{By: "test"}))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	w.RequireNoError(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{By: "test"}))
 	w.StartWorker("a", w.Sink, nil)
-	w.AwaitStatus("the worker is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
+	w.WaitForStatus("the worker is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
 	w.SetMarked("player:1", "points", "1")
 	w.Do("EVAL", "for i = 0, 100000 do redis.call('SADD', KEYS[1], i) end return 1", "1", w.Keys().Changed)
-	conn := flushtest.NewTap(w)
+	conn := flushtest.NewHookConn(w)
 	drain, err := w.NewEngine(conn, nil).BeginDrain(t.Context())
 	require.NoError(t, err)
 	w.Do("DEL", w.Keys().Changed)

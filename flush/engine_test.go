@@ -46,7 +46,7 @@ func events() flush.Mapping {
 func TestMappingsInAnotherOrder(t *testing.T) {
 	t.Parallel()
 	rdb := flushtest.StartRedis(t)
-	w := flushtest.NewWorld(t, rdb, titles(), jokes(), teamMembers(), events())
+	w := flushtest.NewEnv(t, rdb, titles(), jokes(), teamMembers(), events())
 	e := w.NewEngine(w.Conn, func(cfg *flush.Config) {
 		cfg.Mappings = slices.Clone(cfg.Mappings)
 		slices.Reverse(cfg.Mappings)
@@ -58,7 +58,7 @@ func TestMappingsInAnotherOrder(t *testing.T) {
 	} {
 		require.NoError(t, rdb.Do(ctx, c...).Err())
 	}
-	w.PassOf(w.Begin(e))
+	w.RunPassWith(w.Begin(e))
 	for table, want := range map[string]string{"title": "a title", "joke": "a joke", "event": "an event"} {
 		var text string
 		err := w.DB.QueryRowContext(ctx, "SELECT text FROM "+table).Scan(&text)
@@ -91,7 +91,7 @@ type wrappedSink struct{ *flush.SQL }
 
 func TestMappingsThatDoNotMatch(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), titles(), teamMembers())
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), titles(), teamMembers())
 	wide := titles()
 	wide.Columns = append(slices.Clone(wide.Columns), flush.Column{Name: "again", Field: "value", Type: "text"})
 	keyed := titles()

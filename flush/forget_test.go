@@ -15,9 +15,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-func forgetJob(w *flushtest.World) error {
+func forgetJob(w *flushtest.Env) error {
 	observer, err := flush.NewObserver(w.Conn, "", w.Config.Job)
-	w.Must(err)
+	w.RequireNoError(err)
 	return observer.Forget(w.T.Context(), w.NewLocks(lockkeeper.Config{}))
 }
 
@@ -25,7 +25,7 @@ func TestForgottenJobCanRunAgain(t *testing.T) {
 	t.Parallel()
 	test := func(t *testing.T, rdb redis.UniversalClient) {
 		const applicationKey = "lockkeeper:flush:{players}:notes"
-		w := flushtest.NewWorld(t, rdb, flushtest.ViewKeys(), flushtest.ScannedPlayers()).CreatePosts()
+		w := flushtest.NewEnv(t, rdb, flushtest.ViewKeys(), flushtest.ScannedPlayers()).CreatePosts()
 		w.Do("SET", applicationKey, "mine")
 		w.Do("HSET", "player:1", "name", "Ann")
 		w.Do("INCRBY", "views:mon:1", 3)
@@ -48,9 +48,9 @@ func TestForgottenJobCanRunAgain(t *testing.T) {
 
 		w.PassUntilIdle(w.NewSession())
 
-		w.WantRows("SELECT views FROM post WHERE id = 1", "107")
-		w.WantPauses()
-		w.WantLosses()
+		w.AssertRows("SELECT views FROM post WHERE id = 1", "107")
+		w.AssertPauses()
+		w.AssertLosses()
 	}
 	t.Run("one server", func(t *testing.T) { test(t, flushtest.StartRedis(t)) })
 	t.Run("cluster", func(t *testing.T) {
@@ -61,11 +61,11 @@ func TestForgottenJobCanRunAgain(t *testing.T) {
 
 func TestForgottenEpochIsNotReusedWithNewDatabase(t *testing.T) {
 	t.Parallel()
-	old := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	old := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	stale := old.NewSession()
 	require.NoError(t, forgetJob(old))
 
-	later := flushtest.NewWorld(t, old.Redis)
+	later := flushtest.NewEnv(t, old.Redis)
 
 	assert.Greater(t, later.NewSession().Epoch(), stale.Epoch())
 }
@@ -73,53 +73,53 @@ func TestForgottenEpochIsNotReusedWithNewDatabase(t *testing.T) {
 func TestForgottenTotalsAreNotConsumedAsDeltas(t *testing.T) {
 	t.Parallel()
 	const asTotals, asDeltas = false, true
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", asTotals, asTotals)).CreatePosts()
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", asTotals, asTotals)).CreatePosts()
 	w.Do("SET", "views:1", 500)
-	w.Pass()
+	w.RunPass()
 	require.NoError(t, forgetJob(w))
 
 	w.EditMappings(flushtest.ViewTotals("views:{id}", asDeltas, asDeltas))
-	w.Pass()
+	w.RunPass()
 
-	w.WantRows("SELECT views FROM post WHERE id = 1", "500")
+	w.AssertRows("SELECT views FROM post WHERE id = 1", "500")
 }
 
 func TestForgetRefusesWhileStateIsNeeded(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name  string
-		setup func(w *flushtest.World)
+		setup func(w *flushtest.Env)
 		want  string
 	}{
-		{name: "active worker", want: "still running", setup: func(w *flushtest.World) {
-			w.Await("the worker is active", w.StartWorker("a", w.Sink, nil).IsActive.Load)
+		{name: "active worker", want: "still running", setup: func(w *flushtest.Env) {
+			w.WaitFor("the worker is active", w.StartWorker("a", w.Sink, nil).IsActive.Load)
 		}},
-		{name: "worker that isn't ready", want: "still running", setup: func(w *flushtest.World) {
+		{name: "worker that isn't ready", want: "still running", setup: func(w *flushtest.Env) {
 			w.Exec("DROP TABLE lockkeeper_fence")
 			w.StartWorker("a", w.Sink, nil)
-			w.AwaitStatus("the worker reports", func(s flush.Status) bool { return len(s.Members) > 0 })
+			w.WaitForStatus("the worker reports", func(s flush.Status) bool { return len(s.Members) > 0 })
 		}},
-		{name: "parked entry", want: "consumed entries", setup: func(w *flushtest.World) {
+		{name: "parked entry", want: "consumed entries", setup: func(w *flushtest.Env) {
 			w.Do("HSET", "views", "post_1", "many")
-			w.Pass()
+			w.RunPass()
 		}},
-		{name: "staged batch", want: "consumed entries", setup: func(w *flushtest.World) {
+		{name: "staged batch", want: "consumed entries", setup: func(w *flushtest.Env) {
 			w.Do("HSET", "lockkeeper:flush:{players}:parcels", "ids", "0 0-a", "0-a", "field -6 6 1\nviewspost_17")
 		}},
-		{name: "halt", want: "halted", setup: func(w *flushtest.World) {
+		{name: "halt", want: "halted", setup: func(w *flushtest.Env) {
 			w.Do("FLUSHALL")
-			w.WantHalt(w.NewSession())
+			w.RequireHalted(w.NewSession())
 		}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts(), flushtest.Players()).CreatePosts()
-			w.Pass()
+			w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts(), flushtest.Players()).CreatePosts()
+			w.RunPass()
 			tt.setup(w)
 
 			assert.ErrorContains(t, forgetJob(w), tt.want)
 
-			w.WantReply("1", "HEXISTS", w.Keys().Control, "database")
+			w.AssertReply("1", "HEXISTS", w.Keys().Control, "database")
 		})
 	}
 }

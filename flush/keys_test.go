@@ -12,7 +12,7 @@ import (
 
 func TestNoPrefix(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
+	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
 	p, err := flush.NewProducer(w.Conn, lockkeeper.NoPrefix, flushtest.JobName)
 	require.NoError(t, err)
 	require.NoError(t, p.Set(t.Context(), "player:1", "name", "Ann"))
@@ -22,5 +22,5 @@ func TestNoPrefix(t *testing.T) {
 		}
 	}
 	e := w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Prefix = lockkeeper.NoPrefix })
-	w.WantStats(w.PassOf(w.Begin(e)), flush.Stats{Keys: 1, Upserts: 1})
+	w.AssertStats(w.RunPassWith(w.Begin(e)), flush.Stats{Keys: 1, Upserts: 1})
 }

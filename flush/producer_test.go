@@ -21,20 +21,20 @@ import (
 
 func TestProducerDo(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		for want := int64(10); want <= 30; want += 10 {
 			got, err := w.Producer.Do(t.Context(), "player:7", "HINCRBY", "points", "10")
 			if err != nil || got != want {
 				t.Errorf("HINCRBY: %v, %v; want %d", got, err, want)
 			}
 		}
-		w.Pass()
-		w.WantRows(flushtest.SelectPlayers, "7 - 30")
+		w.RunPass()
+		w.AssertRows(flushtest.SelectPlayers, "7 - 30")
 
 		if got, err := w.Producer.Do(t.Context(), "player:7", "unlink"); err != nil || got != int64(1) {
 			t.Errorf("UNLINK: %v, %v", got, err)
 		}
-		w.WantStats(w.Pass(), flush.Stats{Keys: 1, Deletes: 1})
+		w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
 
 		// A key is marked even if the command fails. One flush too many does no harm.
 		w.SetMarked("player:8", "name", "Hal", "points", "x")
@@ -52,7 +52,7 @@ func TestProducerDo(t *testing.T) {
 
 func TestMarkScriptByHand(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		eval := func(args ...any) any {
 			keys := w.Keys().Mark("player:5")
 			head := []any{"EVAL", flush.MarkScript(), "4", keys[0], keys[1], keys[2], keys[3]}
@@ -61,18 +61,18 @@ func TestMarkScriptByHand(t *testing.T) {
 		if got := eval("U", "HSET", "name", "Eve", "points", "50"); got != int64(2) {
 			t.Errorf("HSET: %v", got)
 		}
-		w.Pass()
-		w.WantRows(flushtest.SelectPlayers, "5 Eve 50")
+		w.RunPass()
+		w.AssertRows(flushtest.SelectPlayers, "5 Eve 50")
 		if got := eval("U", "HINCRBY", "points", "1"); got != int64(51) {
 			t.Errorf("HINCRBY: %v", got)
 		}
-		w.Pass()
-		w.WantRows(flushtest.SelectPlayers, "5 Eve 51")
+		w.RunPass()
+		w.AssertRows(flushtest.SelectPlayers, "5 Eve 51")
 		if got := eval("D", "DEL"); got != int64(1) {
 			t.Errorf("DEL: %v", got)
 		}
-		w.WantStats(w.Pass(), flush.Stats{Keys: 1, Deletes: 1})
-		w.WantRows(flushtest.SelectPlayers, "")
+		w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
+		w.AssertRows(flushtest.SelectPlayers, "")
 		if want := "lockkeeper:flush:{players}:"; !strings.HasPrefix(w.Keys().Mark("player:5")[1], want) {
 			t.Errorf("keys %q do not begin with %q", w.Keys(), want)
 		}
@@ -82,7 +82,7 @@ func TestMarkScriptByHand(t *testing.T) {
 // A mark with another operation than U or D is refused, and nothing is written.
 func TestMarkOperation(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		for _, op := range []string{"", "d", "X"} {
 			err := w.Redis.Eval(t.Context(), flush.MarkScript(), w.Keys().Mark("player:1"), op, "HSET", "name", "x").Err()
 			assert.ErrorContains(t, err, "U or D", op)
@@ -94,33 +94,33 @@ func TestMarkOperation(t *testing.T) {
 // TestCommandsOfSeveralKeys: a command that would change a key without a mark is refused.
 func TestCommandsOfSeveralKeys(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	for _, command := range [][]string{
 		{"rename", "player:2"}, {"SMOVE", "b", "m"}, {"DEL", "player:2"}, {"SORT", "ALPHA", "store", "player:2"}, {"MSET", "v", "player:2", "v"},
 	} {
 		_, err := w.Producer.Do(t.Context(), "player:1", command[0], command[1:]...)
 		assert.ErrorContains(t, err, "another key", command)
 	}
-	w.WantDirtyAndParked(0, 0)
+	w.AssertDirtyAndParked(0, 0)
 }
 
 // TestWriteThatEmptiesAKey: Redis deletes a set with its last member, and the flush deletes
 // its rows.
 func TestWriteThatEmptiesAKey(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		w.DoMarked("player:1:set", "SADD", "a", "b")
 		w.DoMarked("player:1:hash", "HSET", "name", "Ann")
-		w.Pass()
-		w.WantRows("SELECT count(*) FROM player_set", "2")
+		w.RunPass()
+		w.AssertRows("SELECT count(*) FROM player_set", "2")
 		w.DoMarked("player:1:set", "SREM", "a")
-		w.Pass()
-		w.WantRows("SELECT member FROM player_set", "b")
+		w.RunPass()
+		w.AssertRows("SELECT member FROM player_set", "b")
 		w.DoMarked("player:1:set", "SREM", "b")
 		w.DoMarked("player:1:hash", "HDEL", "name")
-		w.WantStats(w.Pass(), flush.Stats{Keys: 2, Deletes: 2})
-		w.WantRows("SELECT count(*) FROM player_set", "0")
-		w.WantRows("SELECT count(*) FROM player_hash", "0")
+		w.AssertStats(w.RunPass(), flush.Stats{Keys: 2, Deletes: 2})
+		w.AssertRows("SELECT count(*) FROM player_set", "0")
+		w.AssertRows("SELECT count(*) FROM player_hash", "0")
 	}, flushtest.PlayerKeysOfEachType()...)
 }
 
@@ -128,20 +128,20 @@ func TestWriteThatEmptiesAKey(t *testing.T) {
 // key is not.
 func TestEmptied(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		s := w.NewSession()
 		w.DoMarked("tags:1", "SADD", "a")
 		w.DoMarked("queue:1", "RPUSH", "a")
 		w.DoMarked("board:1", "ZADD", "1", "1")
 		w.DoMarked("tags:2", "SADD", "a")
-		w.PassOf(s)
+		w.RunPassWith(s)
 		w.DoMarked("tags:1", "SREM", "a")
 		w.DoMarked("queue:1", "LPOP")
 		w.DoMarked("board:1", "ZREM", "1")
 		w.DoMarked("tags:2", "SADD", "b")
 		w.Do("DEL", "tags:2") // no mark, as if it had expired
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 4, Deletes: 3, Missing: 1})
-		w.WantTables(map[string]string{"id, tag FROM tag": "2 a", "id FROM queue": "", "id FROM board": ""})
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 4, Deletes: 3, Missing: 1})
+		w.AssertTables(map[string]string{"id, tag FROM tag": "2 a", "id FROM queue": "", "id FROM board": ""})
 	}, flushtest.AllSources()...)
 }
 
@@ -149,31 +149,31 @@ func TestEmptied(t *testing.T) {
 // value.
 func TestRecordedDeleteStays(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	for name, after := range map[string]func(){
 		"a command without effect": func() { w.DoMarked("player:1", "EXPIRE", "100") },
 		"a set of the application": func() { w.Do("SADD", w.Keys().Changed, "player:1") },
 	} {
 		w.SetMarked("player:1", "name", "Ann")
-		w.Pass()
+		w.RunPass()
 		w.DeleteMarked("player:1")
 		after()
-		w.WantStats(w.Pass(), flush.Stats{Keys: 1, Deletes: 1})
-		w.WantRows(flushtest.SelectPlayers, "")
+		w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
+		w.AssertRows(flushtest.SelectPlayers, "")
 		require.False(t, t.Failed(), name)
 	}
 	// A new value after the delete counts.
 	w.DeleteMarked("player:1")
 	w.SetMarked("player:1", "name", "Amy")
-	w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1})
-	w.WantRows(flushtest.SelectPlayers, "1 Amy -")
+	w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Upserts: 1})
+	w.AssertRows(flushtest.SelectPlayers, "1 Amy -")
 }
 
 // TestOwnTransaction: an application with its own transaction adds the key to a set
 // there.
 func TestOwnTransaction(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		s := w.NewSession()
 		k, ctx := w.Keys(), t.Context()
 		w.DoInTransaction(func(p redis.Pipeliner) {
@@ -188,8 +188,8 @@ func TestOwnTransaction(t *testing.T) {
 		st, err := w.NewEngine(w.Conn, nil).Status(ctx)
 		assert.NoError(t, err)
 		assert.Equal(t, st.Dirty, 3)
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 3})
-		w.WantDirtyAndParked(0, 0)
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 3})
+		w.AssertDirtyAndParked(0, 0)
 		w.DoInTransaction(func(p redis.Pipeliner) {
 			p.Del(ctx, "player:1", "queue:1")
 			p.SAdd(ctx, k.Deleted, "player:1", "queue:1")
@@ -197,9 +197,9 @@ func TestOwnTransaction(t *testing.T) {
 			p.SAdd(ctx, k.Deleted, "player:2") // in deleted, but it exists
 			p.SAdd(ctx, k.Changed, "player:3") // in changed, but it does not exist
 		})
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 4, Upserts: 1, Deletes: 2, Missing: 1})
-		w.WantRows(flushtest.SelectPlayers, "2 Bob 2")
-		w.WantRows("SELECT id FROM queue", "")
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 4, Upserts: 1, Deletes: 2, Missing: 1})
+		w.AssertRows(flushtest.SelectPlayers, "2 Bob 2")
+		w.AssertRows("SELECT id FROM queue", "")
 		// A key in both sets, in either order: what counts is whether it exists.
 		w.DoInTransaction(func(p redis.Pipeliner) {
 			p.Del(ctx, "player:2")
@@ -207,9 +207,9 @@ func TestOwnTransaction(t *testing.T) {
 			p.SAdd(ctx, k.Changed, "player:2", "player:4")
 			p.HSet(ctx, "player:4", "name", "Dan")
 		})
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
-		w.WantRows(flushtest.SelectPlayers, "4 Dan -")
-		w.WantDirtyAndParked(0, 0)
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+		w.AssertRows(flushtest.SelectPlayers, "4 Dan -")
+		w.AssertDirtyAndParked(0, 0)
 
 		// More keys than one request can take in are all flushed in one pass.
 		w.DoInTransaction(func(p redis.Pipeliner) {
@@ -219,8 +219,8 @@ func TestOwnTransaction(t *testing.T) {
 				p.SAdd(ctx, k.Changed, key)
 			}
 		})
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 1100, Upserts: 1100})
-		w.WantRows("SELECT count(*), sum(score) FROM player WHERE id >= 100", fmt.Sprintf("1100 %d", 1100*1099/2))
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 1100, Upserts: 1100})
+		w.AssertRows("SELECT count(*), sum(score) FROM player WHERE id >= 100", fmt.Sprintf("1100 %d", 1100*1099/2))
 	}, flushtest.AllSources()...)
 }
 
@@ -230,14 +230,14 @@ func TestMarksWhileTheSlotMoves(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the move of a slot")
 	c := &flushtest.Cluster{Nodes: redistest.StartCluster(t, 3, 0)}
-	c.Client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{c.Nodes[0].Addr()}, ReadTimeout: flushtest.Watchdog, DialTimeout: flushtest.Watchdog})
+	c.Client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{c.Nodes[0].Addr()}, ReadTimeout: flushtest.Timeout, DialTimeout: flushtest.Timeout})
 	defer c.Client.Close()
-	w := flushtest.NewWorld(t, c.Client, flushtest.TaggedPlayers())
+	w := flushtest.NewEnv(t, c.Client, flushtest.TaggedPlayers())
 	for i := range 3 {
 		w.SetMarked(flushtest.TaggedPrefix+strconv.Itoa(i), "name", "n", "points", "1")
 	}
 	s := w.NewSession()
-	w.PassOf(s)
+	w.RunPassWith(s)
 	w.SetMarked(flushtest.TaggedPrefix+"0", "points", "2") // now all keys of the script exist
 
 	slot := strconv.Itoa(int(script.Slot(flushtest.TaggedPrefix)))
@@ -251,11 +251,11 @@ func TestMarksWhileTheSlotMoves(t *testing.T) {
 	}()
 	c.MoveSlot(t, flushtest.TaggedPrefix, func() {
 		w.DeleteMarked(flushtest.TaggedPrefix + "2")
-		redistest.Until(t, "the new key is refused", func() bool {
+		redistest.WaitFor(t, "the new key is refused", func() bool {
 			return strings.Contains(from.Do(t, "INFO", "errorstats").(string)+to.Do(t, "INFO", "errorstats").(string), "TRYAGAIN")
 		})
 	})
 	require.NoError(t, <-written)
-	w.PassOf(s)
-	w.WantRows(flushtest.SelectPlayers, "0 n 2;3 new 3")
+	w.RunPassWith(s)
+	w.AssertRows(flushtest.SelectPlayers, "0 n 2;3 new 3")
 }

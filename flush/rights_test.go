@@ -40,12 +40,12 @@ var lockRights = strings.Fields("~lockkeeper:* +eval +evalsha +time +get +set +e
 // TestWorkerRights: the documented rights of a worker are enough.
 func TestWorkerRights(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
 	assert.NoError(t, useAs(w, slices.Concat(lockRights, workerRights(t))))
 }
 
 // useAs does everything that workers and operators do, as a user with these rights.
-func useAs(w *flushtest.World, rights []string) error {
+func useAs(w *flushtest.Env, rights []string) error {
 	w.T.Helper()
 	w.Do("FLUSHALL")
 	_, err := w.DB.ExecContext(w.T.Context(), "DELETE FROM lockkeeper_fence")
@@ -71,10 +71,10 @@ func useAs(w *flushtest.World, rights []string) error {
 		_, err := w.Producer.Do(w.T.Context(), "player:"+change[0], change[1], change[2:]...)
 		require.NoError(w.T, err)
 	}
-	return useEngine(w, w.NewEngine(flushtest.PatientConn{Conn: goredisconn.New(rdb)}, nil))
+	return useEngine(w, w.NewEngine(flushtest.NoDeadlineConn{Conn: goredisconn.New(rdb)}, nil))
 }
 
-func useEngine(w *flushtest.World, e *flush.Engine) error {
+func useEngine(w *flushtest.Env, e *flush.Engine) error {
 	ctx := w.T.Context()
 	s, err := e.Begin(ctx, storetest.NewHolder(1))
 	if err != nil {
@@ -93,7 +93,7 @@ func useEngine(w *flushtest.World, e *flush.Engine) error {
 }
 
 // operate calls the methods for operators.
-func operate(w *flushtest.World, ctx context.Context, e *flush.Engine, s *flush.Session) []error {
+func operate(w *flushtest.Env, ctx context.Context, e *flush.Engine, s *flush.Session) []error {
 	errs := []error{e.Pause(ctx, flush.Pause{Table: "player_set", Reason: "test"})}
 	_, err := w.Producer.Do(ctx, "player:3:set", "SADD", "b")
 	errs = append(errs, err)
@@ -123,7 +123,7 @@ func operate(w *flushtest.World, ctx context.Context, e *flush.Engine, s *flush.
 // TestEachWorkerRightIsNeeded: none of the documented rights can be left out.
 func TestEachWorkerRightIsNeeded(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
 	for _, right := range workerRights(t) {
 		rest := slices.DeleteFunc(slices.Concat(lockRights, workerRights(t)), func(r string) bool { return r == right })
 		err := useAs(w, rest)

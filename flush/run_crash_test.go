@@ -22,17 +22,17 @@ func TestServerKilled(t *testing.T) {
 	for _, kind := range []sqltest.Kind{sqltest.Postgres, sqltest.MariaDB} {
 		t.Run(kind.String(), func(t *testing.T) {
 			server := sqltest.Start(t, kind)
-			p := storetest.Place{Kind: map[sqltest.Kind]sqlfence.Dialect{sqltest.Postgres: sqlfence.Postgres, sqltest.MariaDB: sqlfence.MariaDB}[kind], URL: server.NewDatabase(t)}
-			w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), flushtest.AllSources()...)
+			p := storetest.Database{Kind: map[sqltest.Kind]sqlfence.Dialect{sqltest.Postgres: sqlfence.Postgres, sqltest.MariaDB: sqlfence.MariaDB}[kind], URL: server.NewDatabase(t)}
+			w := flushtest.NewEnvOn(t, p, flushtest.StartRedis(t), flushtest.AllSources()...)
 			for _, name := range []string{"a", "b"} {
-				w.StartWorker(name, w.NewSink(w.Place.Open(t)), func(cfg *flush.Config) {
+				w.StartWorker(name, w.NewSink(w.Database.Open(t)), func(cfg *flush.Config) {
 					cfg.Batch = 20
 				})
 			}
 			app := newApplication(w, 40)
 			for turn := range 3 {
 				app.write(150)
-				w.AwaitStatus("the workers write", func(st flush.Status) bool { return st.Dirty < 30 })
+				w.WaitForStatus("the workers write", func(st flush.Status) bool { return st.Dirty < 30 })
 				server.Kill()
 				app.write(100)
 				require.NoError(t, server.Restart())
@@ -40,9 +40,9 @@ func TestServerKilled(t *testing.T) {
 					app.write(50)
 				}
 			}
-			w.AwaitStatus("everything is flushed", flushtest.IsFlushed)
-			w.WantDirtyAndParked(0, 0)
-			w.DB = w.Place.Open(t) // the old connections are broken
+			w.WaitForStatus("everything is flushed", flushtest.IsFlushed)
+			w.AssertDirtyAndParked(0, 0)
+			w.DB = w.Database.Open(t) // the old connections are broken
 			app.compare()
 		})
 	}
@@ -50,7 +50,7 @@ func TestServerKilled(t *testing.T) {
 
 // An application writes to keys of all sources, and knows what the tables must have.
 type application struct {
-	*flushtest.World
+	*flushtest.Env
 	dice   *rand.Rand
 	ids    int
 	hashes map[int]int
@@ -60,8 +60,8 @@ type application struct {
 	n      int
 }
 
-func newApplication(w *flushtest.World, ids int) *application {
-	return &application{World: w, dice: rand.New(rand.NewPCG(1, uint64(ids))), ids: ids,
+func newApplication(w *flushtest.Env, ids int) *application {
+	return &application{Env: w, dice: rand.New(rand.NewPCG(1, uint64(ids))), ids: ids,
 		hashes: map[int]int{}, sets: map[int]map[int]bool{}, lists: map[int][]int{}, events: map[string]int{}}
 }
 
@@ -124,8 +124,8 @@ func (a *application) compare() {
 	for entry, n := range a.events {
 		events = append(events, fmt.Sprint(entry, "|", n))
 	}
-	wantLinesInAnyOrder(a.World, "SELECT id, score FROM player", players)
-	wantLinesInAnyOrder(a.World, "SELECT id, tag FROM tag", tags)
-	wantLinesInAnyOrder(a.World, "SELECT id, position, item FROM queue", queue)
-	wantLinesInAnyOrder(a.World, "SELECT id, entry, n FROM event", events)
+	wantLinesInAnyOrder(a.Env, "SELECT id, score FROM player", players)
+	wantLinesInAnyOrder(a.Env, "SELECT id, tag FROM tag", tags)
+	wantLinesInAnyOrder(a.Env, "SELECT id, position, item FROM queue", queue)
+	wantLinesInAnyOrder(a.Env, "SELECT id, entry, n FROM event", events)
 }

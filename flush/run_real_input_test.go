@@ -100,13 +100,13 @@ func TestRealInput(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	list := flushtest.SampleIfShort(debianPackages(t))
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
-		w.StartWorker("a", w.NewSink(w.Place.Open(t)), func(cfg *flush.Config) { cfg.Batch = 200 })
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
+		w.StartWorker("a", w.NewSink(w.Database.Open(t)), func(cfg *flush.Config) { cfg.Batch = 200 })
 		const writers = 4
 		var all sync.WaitGroup
 		for writer := range writers {
 			all.Go(func() {
-				d := &debianWriter{World: w, ctx: t.Context(), writer: writer}
+				d := &debianWriter{Env: w, ctx: t.Context(), writer: writer}
 				for i := writer; i < len(list); i += writers {
 					d.write(list[i])
 				}
@@ -116,14 +116,14 @@ func TestRealInput(t *testing.T) {
 			})
 		}
 		all.Wait()
-		w.AwaitStatus("everything is flushed", flushtest.IsFlushed)
-		w.WantDirtyAndParked(0, 0)
+		w.WaitForStatus("everything is flushed", flushtest.IsFlushed)
+		w.AssertDirtyAndParked(0, 0)
 		compareDebian(w, list)
 	}, debianMappings()...)
 }
 
 type debianWriter struct {
-	*flushtest.World
+	*flushtest.Env
 	ctx    context.Context
 	writer int
 }
@@ -173,7 +173,7 @@ func (d *debianWriter) change(p *debian, i int) {
 }
 
 // compareDebian compares all fields of all rows with the values on Redis.
-func compareDebian(w *flushtest.World, list []*debian) {
+func compareDebian(w *flushtest.Env, list []*debian) {
 	w.T.Helper()
 	var packages, files, needs, history []string
 	ctx := w.T.Context()
@@ -223,7 +223,7 @@ func compareDebian(w *flushtest.World, list []*debian) {
 }
 
 // wantLinesInAnyOrder compares rows, with a | between the columns, in any order.
-func wantLinesInAnyOrder(w *flushtest.World, query string, want []string) {
+func wantLinesInAnyOrder(w *flushtest.Env, query string, want []string) {
 	w.T.Helper()
 	got := flushtest.QueryLines(w.T, w.DB, query, "|")
 	slices.Sort(got)

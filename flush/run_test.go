@@ -19,7 +19,7 @@ import (
 )
 
 // lockHolder returns the owner of the job's lock, or "".
-func lockHolder(w *flushtest.World, locks *lockkeeper.Client) string {
+func lockHolder(w *flushtest.Env, locks *lockkeeper.Client) string {
 	w.T.Helper()
 	s, err := locks.Inspect(w.T.Context(), flush.LockName(flushtest.JobName))
 	require.NoError(w.T, err)
@@ -28,28 +28,28 @@ func lockHolder(w *flushtest.World, locks *lockkeeper.Client) string {
 
 func TestRunActiveAndStandby(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		a := w.StartWorker("a", w.Sink, nil)
-		redistest.Until(t, "a is active", func() bool { return a.LastEpoch.Load() > 0 })
-		b := w.StartWorker("b", w.NewSink(w.Place.Open(t)), nil)
+		redistest.WaitFor(t, "a is active", func() bool { return a.LastEpoch.Load() > 0 })
+		b := w.StartWorker("b", w.NewSink(w.Database.Open(t)), nil)
 		for i := range 50 {
 			w.SetMarked(fmt.Sprintf("player:%d", i), "points", "1")
 		}
-		w.AwaitRows(flushtest.SelectScoreSum, "50 50")
+		w.WaitForRows(flushtest.SelectScoreSum, "50 50")
 		if h := lockHolder(w, b.Locks); h != "a" || b.Terms.Load() != 0 {
 			t.Errorf("%q holds the lock, b had %d terms", h, b.Terms.Load())
 		}
 
 		a.Stop()
-		redistest.Until(t, "b is active, long before a's lease would end", func() bool { return b.LastEpoch.Load() > 0 })
+		redistest.WaitFor(t, "b is active, long before a's lease would end", func() bool { return b.LastEpoch.Load() > 0 })
 		assert.Equal(t, a.LastEpoch.Load(), 1)
 		assert.Equal(t, b.LastEpoch.Load(), 2)
 		for i := range 60 {
 			w.SetMarked(fmt.Sprintf("player:%d", i), "points", "2")
 		}
-		w.AwaitRows(flushtest.SelectScoreSum, "60 120")
+		w.WaitForRows(flushtest.SelectScoreSum, "60 120")
 		b.Stop()
-		w.WantDirtyAndParked(0, 0) // acknowledged as well
+		w.AssertDirtyAndParked(0, 0) // acknowledged as well
 		if h := lockHolder(w, b.Locks); h != "" {
 			t.Errorf("%q still holds the lock", h)
 		}
@@ -58,7 +58,7 @@ func TestRunActiveAndStandby(t *testing.T) {
 
 // runHeldUp starts a worker that stops between reading and writing its first batch, until goOn is
 // called.
-func runHeldUp(w *flushtest.World, name string) (wk *flushtest.Worker, reading <-chan struct{}, goOn func()) {
+func runHeldUp(w *flushtest.Env, name string) (wk *flushtest.Worker, reading <-chan struct{}, goOn func()) {
 	w.T.Helper()
 	read, free := make(chan struct{}), make(chan struct{})
 	var once, freeing sync.Once
@@ -75,7 +75,7 @@ func runHeldUp(w *flushtest.World, name string) (wk *flushtest.Worker, reading <
 // TestRunFinishesTheBatch: a worker is stopped between reading and writing.
 func TestRunFinishesTheBatch(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	w.SetMarked("player:1", "points", "1")
 	a, reading, goOn := runHeldUp(w, "a")
 	<-reading
@@ -83,8 +83,8 @@ func TestRunFinishesTheBatch(t *testing.T) {
 	<-storetest.After(50)
 	goOn()
 	a.Stop()
-	w.WantRows(flushtest.SelectPlayers, "1 - 1")
-	w.WantDirtyAndParked(0, 0)
+	w.AssertRows(flushtest.SelectPlayers, "1 - 1")
+	w.AssertDirtyAndParked(0, 0)
 	if h := lockHolder(w, a.Locks); h != "" {
 		t.Errorf("%q still holds the lock", h)
 	}
@@ -94,8 +94,8 @@ func TestRunFinishesTheBatch(t *testing.T) {
 // the interval.
 func TestRequestRightAfterAPass(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
-	conn, looking, goOn := flushtest.NewTap(w), make(chan struct{}), make(chan struct{})
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	conn, looking, goOn := flushtest.NewHookConn(w), make(chan struct{}), make(chan struct{})
 	holdUp := sync.OnceFunc(func() {
 		close(looking)
 		select {
@@ -117,24 +117,24 @@ func TestRequestRightAfterAPass(t *testing.T) {
 
 	<-looking
 	w.SetMarked("player:1", "points", "1")
-	w.Must(w.NewEngine(w.Conn, nil).Now(t.Context()))
+	w.RequireNoError(w.NewEngine(w.Conn, nil).Now(t.Context()))
 	close(goOn)
-	w.AwaitRows(flushtest.SelectPlayers, "1 - 1")
+	w.WaitForRows(flushtest.SelectPlayers, "1 - 1")
 }
 
 func TestRunDatabaseNotReady(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.SetMarked("player:1", "points", "1")
 		storetest.Exec(t, w.DB, "ALTER TABLE lockkeeper_fence RENAME TO away")
 		blind := w.StartWorker("blind", w.Sink, nil)
-		blind.AwaitLog("not ready to become active")
+		blind.WaitForLog("not ready to become active")
 		if h := lockHolder(w, blind.Locks); h != "" || blind.Terms.Load() != 0 {
 			t.Errorf("%q holds the lock without a database", h)
 		}
 		storetest.Exec(t, w.DB, "ALTER TABLE away RENAME TO lockkeeper_fence")
-		redistest.Until(t, "it stands for election", func() bool { return blind.Terms.Load() > 0 })
-		w.AwaitRows(flushtest.SelectPlayers, "1 - 1")
+		redistest.WaitFor(t, "it stands for election", func() bool { return blind.Terms.Load() > 0 })
+		w.WaitForRows(flushtest.SelectPlayers, "1 - 1")
 	})
 }
 
@@ -142,31 +142,31 @@ func TestRunDatabaseNotReady(t *testing.T) {
 // repair the table. TestSchemaPause has the errors of all databases.
 func TestRunDatabaseBreaks(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.Players(), titles())
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), titles())
 	a := w.StartWorker("a", w.Sink, nil)
-	redistest.Until(t, "a is active", func() bool { return a.LastEpoch.Load() > 0 })
+	redistest.WaitFor(t, "a is active", func() bool { return a.LastEpoch.Load() > 0 })
 	storetest.Exec(t, w.DB, "ALTER TABLE player RENAME TO away")
 	w.SetMarked("player:1", "points", "1")
 	w.DoMarked("title:1", "SET", "goes on")
-	w.AwaitRows("SELECT text FROM title", "goes on")
-	w.AwaitStatus("the mapping is paused", func(s flush.Status) bool {
+	w.WaitForRows("SELECT text FROM title", "goes on")
+	w.WaitForStatus("the mapping is paused", func(s flush.Status) bool {
 		return len(s.Pauses) == 1 && len(s.Held) == 1 && s.Dirty == 1 && s.Parked == 0
 	})
 	storetest.Exec(t, w.DB, "ALTER TABLE away RENAME TO player")
-	w.AwaitRows(flushtest.SelectPlayers, "1 - 1")
-	w.AwaitStatus("the pause is over", func(s flush.Status) bool { return len(s.Pauses) == 0 && s.Dirty == 0 })
+	w.WaitForRows(flushtest.SelectPlayers, "1 - 1")
+	w.WaitForStatus("the pause is over", func(s flush.Status) bool { return len(s.Pauses) == 0 && s.Dirty == 0 })
 }
 
 // TestRunClaimFails: a worker that can't claim the job reports it, and lets the others try.
 func TestRunClaimFails(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	w.Do("SET", w.Keys().Epoch, "no number")
 	a := w.StartWorker("a", w.Sink, nil)
-	a.AwaitLog(w.Keys().Epoch)
+	a.WaitForLog(w.Keys().Epoch)
 	w.Do("DEL", w.Keys().Epoch)
 	w.SetMarked("player:1", "points", "1")
-	w.AwaitRows(flushtest.SelectPlayers, "1 - 1")
+	w.WaitForRows(flushtest.SelectPlayers, "1 - 1")
 	a.Stop()
 }
 
@@ -174,62 +174,62 @@ func TestRunRedisComesAndGoes(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a timeout")
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
-	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()))
+	w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()))
 	server.Kill()
 	w.TTL = 3 * time.Second // it may run out at any time
 	a := w.StartWorker("a", w.Sink, nil)
-	a.AwaitLog("connection refused")
+	a.WaitForLog("connection refused")
 	server.Restart()
-	redistest.Until(t, "a is active", func() bool { return a.LastEpoch.Load() > 0 })
+	redistest.WaitFor(t, "a is active", func() bool { return a.LastEpoch.Load() > 0 })
 	w.SetMarked("player:1", "points", "1")
-	w.AwaitRows(flushtest.SelectPlayers, "1 - 1")
+	w.WaitForRows(flushtest.SelectPlayers, "1 - 1")
 	w.SetMarked("player:2", "points", "2")
 	server.Kill()
 	server.Restart()
 	until(t, func() error { return w.Producer.Set(t.Context(), "player:3", "points", "3") })
-	w.AwaitRows(flushtest.SelectPlayers, "1 - 1;2 - 2;3 - 3")
+	w.WaitForRows(flushtest.SelectPlayers, "1 - 1;2 - 2;3 - 3")
 
 	server.Kill()
-	redistest.Until(t, "the lease is lost", func() bool { return !a.IsActive.Load() })
+	redistest.WaitFor(t, "the lease is lost", func() bool { return !a.IsActive.Load() })
 	server.Restart()
 	until(t, func() error { return w.Producer.Set(t.Context(), "player:1", "points", "4") })
-	w.AwaitRows(flushtest.SelectPlayers, "1 - 4;2 - 2;3 - 3")
+	w.WaitForRows(flushtest.SelectPlayers, "1 - 4;2 - 2;3 - 3")
 }
 
 // until calls f again until it succeeds.
 func until(t *testing.T, f func() error) {
 	t.Helper()
-	redistest.Until(t, "success", func() bool { return f() == nil })
+	redistest.WaitFor(t, "success", func() bool { return f() == nil })
 }
 
 // TestRunBroken: an operator breaks the lock of a worker that is between reading and writing. Another
 // worker takes over and writes first.
 func TestRunBroken(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	w.SetMarked("player:1", "points", "1")
 	a, reading, goOn := runHeldUp(w, "a")
 	<-reading
-	b := w.StartWorker("b", w.NewSink(w.Place.Open(t)), nil)
+	b := w.StartWorker("b", w.NewSink(w.Database.Open(t)), nil)
 	s, err := b.Locks.Inspect(t.Context(), flush.LockName(flushtest.JobName))
 	err = errors.Join(err, b.Locks.Break(t.Context(), flush.LockName(flushtest.JobName), s.Holder.Fence))
 	require.NoError(t, err)
 	w.SetMarked("player:1", "points", "2")
-	w.AwaitRows(flushtest.SelectPlayers, "1 - 2")
+	w.WaitForRows(flushtest.SelectPlayers, "1 - 2")
 	goOn()
-	a.AwaitLog("term ended")
-	w.WantRows(flushtest.SelectPlayers, "1 - 2")
+	a.WaitForLog("term ended")
+	w.AssertRows(flushtest.SelectPlayers, "1 - 2")
 	if a.Terms.Load() != 1 || b.LastEpoch.Load() != 2 {
 		t.Errorf("a had %d terms, b's epoch is %d", a.Terms.Load(), b.LastEpoch.Load())
 	}
 	b.Stop()
-	redistest.Until(t, "a is active again", func() bool { return a.Terms.Load() == 2 })
+	redistest.WaitFor(t, "a is active again", func() bool { return a.Terms.Load() == 2 })
 }
 
 func TestRunRefused(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--requirepass", "secret"))
-	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()))
+	w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()))
 	err := w.NewEngine(w.Conn, nil).Run(t.Context(), w.NewLocks(lockkeeper.Config{}))
 	var reply *lockkeeper.ReplyError
 	// Redis 7 returns another error than NOAUTH if a request has many arguments.
@@ -242,22 +242,22 @@ func TestWorkerIsElectedOnAFullRedis(t *testing.T) {
 	t.Parallel()
 	counters := flushtest.ViewKeys()
 	counters.Follow = true
-	w := flushtest.NewWorld(t, flushtest.NewClient(t, redistest.Start(t).Addr()), flushtest.LogQueue(), counters).CreatePosts()
+	w := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), flushtest.LogQueue(), counters).CreatePosts()
 	w.Do("RPUSH", "log", "a")
 	w.Do("INCR", "views:monday:1")
 	w.Do("CONFIG", "SET", "maxmemory", "1")
 	w.StartWorker("a", w.Sink, nil)
-	w.AwaitRows(flushtest.SelectLines, "a")
-	w.AwaitRows(flushtest.SelectViews, "101;200;300")
+	w.WaitForRows(flushtest.SelectLines, "a")
+	w.WaitForRows(flushtest.SelectViews, "101;200;300")
 }
 
 // A worker that Redis refuses gives up the job, so that another one can take it.
 func TestRefusedWorkerGivesUp(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		lease, err := w.NewLocks(lockkeeper.Config{}).Mutex("x").Try(t.Context())
 		require.NoError(t, err)
-		conn := flushtest.NewTap(w)
+		conn := flushtest.NewHookConn(w)
 		conn.Before = func(s flushtest.Step, _ []string) error {
 			if s == flushtest.StepPage {
 				return lockkeeper.NewReplyError("NOPERM this user has no permissions to run the 'zrange' command")

@@ -10,7 +10,7 @@ import (
 
 func TestAwaitScans(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewWorldWithAnn(t, flushtest.ScannedPlayers())
+	w, _ := flushtest.NewEnvWithOnePlayer(t, flushtest.ScannedPlayers())
 	e := w.NewEngine(w.Conn, nil)
 	await := func(want error) {
 		t.Helper()
@@ -18,15 +18,15 @@ func TestAwaitScans(t *testing.T) {
 	}
 	w.Do("HSET", "player:2", "name", "Bob")
 	await(nil) // without a worker it scans by itself, but leaves deletes to one
-	w.WantDirtyAndParked(1, 0)
+	w.AssertDirtyAndParked(1, 0)
 	w.Do("DEL", "player:1")
 	await(flush.ErrScanFailed)
 
 	w.StartWorker("a", w.Sink, nil)
-	w.AwaitStatus("the worker has scanned", func(s flush.Status) bool { return len(s.Members) == 1 && len(s.Members[0].Scans) == 1 && s.Dirty == 0 })
+	w.WaitForStatus("the worker has scanned", func(s flush.Status) bool { return len(s.Members) == 1 && len(s.Members[0].Scans) == 1 && s.Dirty == 0 })
 	w.Do("RENAME", "player:2", "player:3")
 	await(nil)
-	w.AwaitRows(flushtest.SelectPlayers, "3 Bob -")
+	w.WaitForRows(flushtest.SelectPlayers, "3 Bob -")
 	w.Do("ACL", "SETUSER", "default", "-dbsize")
 	await(flush.ErrScanFailed)
 }

@@ -85,7 +85,7 @@ func (w *parentWorld) runBacklog() {
 		w.send("hits", second, 0)
 		w.runFor(time.Second)
 		due := second - int(maxHitWait.Seconds())
-		if got := storetest.One[int](w.t, w.db, "SELECT count(*) FROM hits"); got < due {
+		if got := storetest.QueryValue[int](w.t, w.db, "SELECT count(*) FROM hits"); got < due {
 			w.t.Fatalf("after %d s, got %d hits, want the %d that are older than %s", second, got, due, maxHitWait)
 		}
 	}

@@ -26,7 +26,7 @@ import (
 // it is the product's code, on a real database. Each value is larger than all before, so a row that
 // goes back shows.
 type simulation struct {
-	*flushtest.World
+	*flushtest.Env
 	turn     sync.Mutex // of the dice: a pass reads the next batch while it writes one
 	dice     *rand.Rand
 	sessions []*flush.Session
@@ -37,8 +37,8 @@ type simulation struct {
 	seen     map[string]int // by id: the largest value that a row has had
 	wentBack int
 
-	plantAck  bool                              // planted mistake: acknowledge without comparing versions
-	plantSink func(*flushtest.World) flush.Sink // planted mistake: another sink
+	plantAck  bool                            // planted mistake: acknowledge without comparing versions
+	plantSink func(*flushtest.Env) flush.Sink // planted mistake: another sink
 	theSink   flush.Sink
 }
 
@@ -51,7 +51,7 @@ var errFault = errors.New("fault by the dice")
 func (s *simulation) run(steps int) {
 	s.theSink = s.Sink
 	if s.plantSink != nil {
-		s.theSink = s.plantSink(s.World)
+		s.theSink = s.plantSink(s.Env)
 	}
 	s.theSink = tappedSink{s.theSink, s}
 	s.beginUndisturbed()
@@ -83,12 +83,12 @@ func (s *simulation) produce() {
 }
 
 func (s *simulation) begin() {
-	tap := flushtest.NewTap(s.World)
+	tap := flushtest.NewHookConn(s.Env)
 	tap.Before = s.before
 	tap.After = s.after
 	e, err := flush.New(tap, s.theSink, flush.Config{Job: flushtest.JobName, Mappings: s.Config.Mappings, Batch: 1 + s.dice.IntN(4)})
 	require.NoError(s.T, err)
-	s.sessions = append(s.sessions, s.World.Begin(e))
+	s.sessions = append(s.sessions, s.Env.Begin(e))
 }
 
 // beginUndisturbed begins a term without faults.
@@ -168,8 +168,8 @@ func (s *simulation) others() {
 // diverged flushes everything without faults, and returns how many keys and rows
 // differ.
 func (s *simulation) diverged() (n int) {
-	s.Pass()
-	s.WantDirtyAndParked(0, 0)
+	s.RunPass()
+	s.AssertDirtyAndParked(0, 0)
 	for i := range simKeys {
 		inRedis, err := s.Redis.HGet(s.T.Context(), fmt.Sprintf("player:%d", i), "points").Result()
 		if err != nil && !errors.Is(err, redis.Nil) {
@@ -184,7 +184,7 @@ func (s *simulation) diverged() (n int) {
 
 // simulate runs many simulations, and counts those that went wrong. With a planted mistake it stops at
 // the first of these.
-func simulate(t *testing.T, w *flushtest.World, runs int, plant func(*simulation)) (diverged, wentBack int) {
+func simulate(t *testing.T, w *flushtest.Env, runs int, plant func(*simulation)) (diverged, wentBack int) {
 	t.Helper()
 	refused := 0
 	for _, seed := range testcost.Seeds(t, runs) {
@@ -193,9 +193,9 @@ func simulate(t *testing.T, w *flushtest.World, runs int, plant func(*simulation
 		storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_fence")
 		w.NewSession() // binds the database, whose identity the tapped sink hides
 		s := &simulation{
-			World: w,
-			dice:  rand.New(rand.NewPCG(seed, 7)),
-			seen:  make(map[string]int),
+			Env:  w,
+			dice: rand.New(rand.NewPCG(seed, 7)),
+			seen: make(map[string]int),
 		}
 		if plant != nil {
 			plant(s)
@@ -228,7 +228,7 @@ func simulate(t *testing.T, w *flushtest.World, runs int, plant func(*simulation
 func TestSimulation(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		runs := 4
 		if testing.Short() {
 			runs = 2
@@ -274,12 +274,12 @@ func TestSimulationSeesPlants(t *testing.T) {
 	testcost.Long(t, "the planted mistakes")
 	t.Parallel()
 	t.Run("acknowledge without comparing", func(t *testing.T) {
-		diverged, _ := simulate(t, flushtest.NewWorld(t, flushtest.StartRedis(t)), 1000, func(s *simulation) { s.plantAck = true })
+		diverged, _ := simulate(t, flushtest.NewEnv(t, flushtest.StartRedis(t)), 1000, func(s *simulation) { s.plantAck = true })
 		assert.NotEqual(t, diverged, 0, "nothing diverged")
 	})
 	t.Run("write without a fence", func(t *testing.T) {
-		_, wentBack := simulate(t, flushtest.NewWorld(t, flushtest.StartRedis(t)), 1000, func(s *simulation) {
-			s.plantSink = func(w *flushtest.World) flush.Sink { return &unfenced{Sink: w.Sink} }
+		_, wentBack := simulate(t, flushtest.NewEnv(t, flushtest.StartRedis(t)), 1000, func(s *simulation) {
+			s.plantSink = func(w *flushtest.Env) flush.Sink { return &unfenced{Sink: w.Sink} }
 		})
 		assert.NotEqual(t, wentBack, 0, "no row went back")
 	})

@@ -53,19 +53,19 @@ func TestTermEditsRows(t *testing.T) {
 		}, "1 Amy -", "1-0;copy"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.Players(), events())
+			w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), events())
 			w.SetMarked("player:1", "name", "Ann")
 			w.SetMarked("player:2", "name", "Bob")
-			w.Pass()
+			w.RunPass()
 			w.SetMarked("player:1", "name", "Amy")
 			w.DeleteMarked("player:2")
 			w.DoMarked("events:1", "XADD", "1-0", "text", "hello")
 			e, err := flush.New(w.Conn, editingSink{w.Sink, c.edit}, w.Config)
-			w.Must(err)
-			w.PassOf(w.Begin(e))
-			w.WantRows(flushtest.SelectPlayers, c.players)
-			w.WantRows("SELECT entry FROM event ORDER BY entry", c.events)
-			w.WantDirtyAndParked(0, 0)
+			w.RequireNoError(err)
+			w.RunPassWith(w.Begin(e))
+			w.AssertRows(flushtest.SelectPlayers, c.players)
+			w.AssertRows("SELECT entry FROM event ORDER BY entry", c.events)
+			w.AssertDirtyAndParked(0, 0)
 		})
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 func TestMissingTableOfUpdateMappingIsNotToBeCreated(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		assertAdvice := func(want string) {
 			t.Helper()
 			err := w.Sink.CheckTables(t.Context())

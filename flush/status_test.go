@@ -12,7 +12,7 @@ import (
 
 func TestStatus(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		e := w.NewEngine(w.Conn, nil)
 		if s, err := e.Status(t.Context()); err != nil || s.Dirty != 0 || s.Oldest != 0 || s.Epoch != 0 || s.Members != nil || s.Pauses != nil {
 			t.Errorf("before anything: %+v, %v", s, err)
@@ -36,9 +36,9 @@ func TestStatus(t *testing.T) {
 func TestRenamedJobHasASuccessor(t *testing.T) {
 	t.Parallel()
 	for _, m := range []flush.Mapping{flushtest.LogQueue(), flushtest.ScannedPlayers()} {
-		old := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
-		old.Pass()
-		old.Renamed("new").Pass()
+		old := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+		old.RunPass()
+		old.WithJobName("new").RunPass()
 		assert.Equal(t, old.ReadStatus().Successor, "new")
 		old.SetMarked("player:1", "points", "1")
 		if got := old.ReadStatus().Successor; got != "" {

@@ -33,10 +33,10 @@ func TestCounterWithoutMergeIsLoggedWithoutLoggerOrKeys(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			mapping := flushtest.ViewKeys()
 			mapping.Columns = []flush.Column{tt.column}
-			w := flushtest.NewWorld(t, flushtest.StartRedis(t), mapping).CreatePosts()
+			w := flushtest.NewEnv(t, flushtest.StartRedis(t), mapping).CreatePosts()
 
 			worker := w.StartWorker("a", w.Sink, func(cfg *flush.Config) { cfg.Logger = nil })
-			w.Await("the worker is active", worker.IsActive.Load)
+			w.WaitFor("the worker is active", worker.IsActive.Load)
 			worker.Stop()
 
 			assert.Equal(t, worker.Log.Contains("a consumed counter restarts at 0"), tt.wantWarning)
@@ -47,29 +47,29 @@ func TestCounterWithoutMergeIsLoggedWithoutLoggerOrKeys(t *testing.T) {
 
 func TestMissingChangeDetectionIsReportedUntilFirstMark(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	w.Do("HSET", "player:1", "name", "Ann")
 	assert.Contains(t, fmt.Sprint(w.FirstPlan().Warnings), detectionAdvice)
 
 	worker := w.StartWorker("a", w.Sink, nil)
-	worker.AwaitLog(detectionAdvice)
-	w.AwaitStatus("the status names the mapping", func(s flush.Status) bool {
+	worker.WaitForLog(detectionAdvice)
+	w.WaitForStatus("the status names the mapping", func(s flush.Status) bool {
 		return len(s.Members) == 1 && slices.Contains(s.Members[0].Unmarked, "player")
 	})
 
 	w.Resync()
-	w.AwaitStatus("the resync is flushed", flushtest.IsFlushed)
+	w.WaitForStatus("the resync is flushed", flushtest.IsFlushed)
 	assert.Contains(t, fmt.Sprint(w.FirstPlan().Warnings), detectionAdvice, "a resync detects no later changes")
 
 	w.SetMarked("player:2", "name", "Bob")
-	w.AwaitStatus("the mark is flushed", flushtest.IsFlushed)
+	w.WaitForStatus("the mark is flushed", flushtest.IsFlushed)
 	assert.Len(t, w.FirstPlan().Warnings, 0)
 	assert.Len(t, w.ReadStatus().Members[0].Unmarked, 0)
 }
 
 func TestMarkedMappingGetsNoDetectionAdvice(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	w.Do("HSET", "player:1", "name", "Ann")
 
 	w.Do("SADD", w.Keys().Changed, "player:1")
@@ -79,20 +79,20 @@ func TestMarkedMappingGetsNoDetectionAdvice(t *testing.T) {
 	w.SetMarked("player:2", "name", "Bob")
 	assert.Len(t, w.FirstPlan().Warnings, 0, "a pending mark")
 
-	w.Pass()
+	w.RunPass()
 	assert.Len(t, w.FirstPlan().Warnings, 0, "a flushed mark")
 }
 
 // An endlessScanConn simulates a keyspace that is too large to search.
 type endlessScanConn struct {
-	flushtest.PatientConn
+	flushtest.NoDeadlineConn
 	scans       atomic.Int32
 	hasTimedOut atomic.Bool
 }
 
 func (c *endlessScanConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	if !slices.Contains(args, "player:*") {
-		return c.PatientConn.EvalSha(ctx, sha, keys, args)
+		return c.NoDeadlineConn.EvalSha(ctx, sha, keys, args)
 	}
 	<-ctx.Done()
 	c.hasTimedOut.Store(errors.Is(ctx.Err(), context.DeadlineExceeded))
@@ -104,8 +104,8 @@ func TestUnusedMappingsShareRareScansOfLargeKeyspace(t *testing.T) {
 	t.Parallel()
 	guests := flushtest.Players()
 	guests.Keys, guests.Table = "player:{id}:guest", "guest"
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.Players(), guests)
-	conn := &endlessScanConn{PatientConn: w.Conn}
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), guests)
+	conn := &endlessScanConn{NoDeadlineConn: w.Conn}
 	engine := w.NewEngine(conn, nil)
 	locks := w.NewLocks(lockkeeper.Config{})
 
@@ -114,7 +114,7 @@ func TestUnusedMappingsShareRareScansOfLargeKeyspace(t *testing.T) {
 	defer worker.Wait()
 	defer cancel()
 	worker.Go(func() { _ = engine.Run(ctx, locks) })
-	w.Await("the first scan", func() bool { return conn.scans.Load() > 0 })
+	w.WaitFor("the first scan", func() bool { return conn.scans.Load() > 0 })
 	time.Sleep(3500 * time.Millisecond) // enough for the usual delay of two seconds, and another scan
 
 	assert.Equal(t, conn.scans.Load(), 1)

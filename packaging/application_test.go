@@ -63,6 +63,6 @@ func (a *liveApplication) count() int { return int(a.confirmed.Load()) }
 func (a *liveApplication) awaitWrites() int {
 	a.t.Helper()
 	enough := a.count() + 2
-	redistest.Until(a.t, "the application writes", func() bool { return a.count() >= enough })
+	redistest.WaitFor(a.t, "the application writes", func() bool { return a.count() >= enough })
 	return a.count()
 }

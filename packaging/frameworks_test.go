@@ -173,7 +173,7 @@ func (r recipe) countDuringFlushes(s *site, apps []*application) (rounds int) {
 		defer close(stop)
 		for range 3 {
 			before := s.sql("SELECT sum(views) FROM " + r.table)
-			redistest.Until(s, "the worker writes new views", func() bool {
+			redistest.WaitFor(s, "the worker writes new views", func() bool {
 				s.flush("drain")
 				return s.Failed() || s.sql("SELECT sum(views) FROM "+r.table) != before
 			})
@@ -212,7 +212,7 @@ func newSite(t *testing.T, database *sqltest.Server, name, language string) *sit
 	require.NoError(t, os.WriteFile(filepath.Join(s.dir, "count"), []byte(s.code[0].text), 0o600))
 	db, err := url.Parse(database.NewDatabase(t))
 	require.NoError(t, err)
-	s.db, _, err = storetest.OpenPatiently(t.Context(), db.String())
+	s.db, _, err = storetest.OpenWithLongTimeouts(t.Context(), db.String())
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = s.db.Close() })
 	server := redistest.Start(t)
@@ -228,7 +228,7 @@ func newSite(t *testing.T, database *sqltest.Server, name, language string) *sit
 // flush runs a command with the page's file.
 func (s *site) flush(args ...string) string {
 	s.Helper()
-	result := binarytest.Finish(s.T, binarytest.Command(s.T, s.env, slices.Concat([]string{"flush"}, args, []string{"-f", s.file})...))
+	result := binarytest.RunCommand(s.T, binarytest.Command(s.T, s.env, slices.Concat([]string{"flush"}, args, []string{"-f", s.file})...))
 	if result.Code != 0 {
 		s.Fatalf("flush %s: %+v", args, result)
 	}
@@ -239,7 +239,7 @@ func (s *site) flush(args ...string) string {
 func (s *site) findsHeld(key string) {
 	s.Helper()
 	args := []string{"run", "--redis", "redis://" + s.redis.Options().Addr, "--prefix", "", "--wait", "0", key, "--", "true"}
-	binarytest.Finish(s.T, binarytest.Command(s.T, nil, args...)).Want(s.T, 75, "", "a holder that is not Lockkeeper")
+	binarytest.RunCommand(s.T, binarytest.Command(s.T, nil, args...)).Assert(s.T, 75, "", "a holder that is not Lockkeeper")
 }
 
 // work starts a worker, and waits until it has written what Redis has.
@@ -247,7 +247,7 @@ func (s *site) work() *binarytest.Process {
 	s.Helper()
 	s.flush("migrate")
 	worker := binarytest.Start(s.T, s.env, "flush", "run", "-f", s.file)
-	worker.Says("term began")
+	worker.WaitForLog("term began")
 	s.flush("drain")
 	return worker
 }
@@ -255,7 +255,7 @@ func (s *site) work() *binarytest.Process {
 // sql returns the one value of a query.
 func (s *site) sql(query string) string {
 	s.Helper()
-	return storetest.One[string](s.T, s.db, query)
+	return storetest.QueryValue[string](s.T, s.db, query)
 }
 
 func (s *site) has(query, want string) {

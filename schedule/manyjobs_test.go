@@ -102,7 +102,7 @@ func TestManyJobsRunAtOnce(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- s.Run(ctx) }()
-		redistest.Until(t, "all jobs have run, and wait", func() bool {
+		redistest.WaitFor(t, "all jobs have run, and wait", func() bool {
 			return ran.Load() == n && !slices.ContainsFunc(s.jobs(), func(r *runner) bool { return r.awaited.Load() == nil })
 		})
 		got := conn.Requests() - before

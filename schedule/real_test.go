@@ -74,7 +74,7 @@ func TestRealServer(t *testing.T) {
 		}
 		a := realProcess(t, server.Addr(), "a", jobs...)
 		realProcess(t, server.Addr(), "b", jobs...)
-		redistest.Until(t, "twenty ticks of each job", func() bool {
+		redistest.WaitFor(t, "twenty ticks of each job", func() bool {
 			mu.Lock()
 			defer mu.Unlock()
 			return len(count["guarded"]) >= 20 && len(count["leader"]) >= 20
@@ -82,7 +82,7 @@ func TestRealServer(t *testing.T) {
 		if _, err := a.Trigger(t.Context(), "rare", Request{By: "ann"}); err != nil {
 			t.Fatal(err)
 		}
-		redistest.Until(t, "the second attempt of the run that was triggered", func() bool {
+		redistest.WaitFor(t, "the second attempt of the run that was triggered", func() bool {
 			mu.Lock()
 			defer mu.Unlock()
 			return triggered > 0

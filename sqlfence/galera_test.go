@@ -22,18 +22,18 @@ import (
 // https://mariadb.com/docs/galera-cluster/reference/mariadb-galera-cluster-known-limitations
 func TestGalera(t *testing.T) {
 	t.Parallel()
-	var nodes []storetest.Place
+	var nodes []storetest.Database
 	for _, s := range sqltest.StartGalera(t, 2) {
 		// All nodes change the schema in the same order: after this statement, the database exists.
 		require.NoError(t, s.Exec(t.Context(), "", "CREATE DATABASE IF NOT EXISTS t1"))
-		nodes = append(nodes, storetest.Place{Kind: sqlfence.MariaDB, URL: s.URL("t1"), Patient: true})
+		nodes = append(nodes, storetest.Database{Kind: sqlfence.MariaDB, URL: s.URL("t1"), LongTimeouts: true})
 	}
 	t.Run("first use", func(t *testing.T) { firstUseAtNodes(t, nodes) })
 	t.Run("no lost update", func(t *testing.T) { noLostUpdateAtNodes(t, nodes) })
 }
 
 // firstUseAtNodes creates the table, the name of the database and rows of resources at all nodes at once.
-func firstUseAtNodes(t *testing.T, nodes []storetest.Place) {
+func firstUseAtNodes(t *testing.T, nodes []storetest.Database) {
 	names := make([]string, 8)
 	var wg sync.WaitGroup
 	for i := range names {
@@ -57,13 +57,13 @@ func firstUseAtNodes(t *testing.T, nodes []storetest.Place) {
 	assert.Len(t, names, 1)
 }
 
-func noLostUpdateAtNodes(t *testing.T, nodes []storetest.Place) {
+func noLostUpdateAtNodes(t *testing.T, nodes []storetest.Database) {
 	newCounter(t, nodes[0])
 	var accepted atomic.Int64
 	var wg sync.WaitGroup
 	for _, node := range nodes {
 		db := node.Open(t)
-		s := node.Fences(t, db)
+		s := node.NewFenceStore(t, db)
 		wg.Go(func() {
 			for accepted.Load() < 500 {
 				n, err := claimFirst(context.Background(), db, s, badHold(), pauseRandomly)
@@ -78,7 +78,7 @@ func noLostUpdateAtNodes(t *testing.T, nodes []storetest.Place) {
 	db := nodes[0].Open(t)
 	db.SetMaxOpenConns(1)
 	storetest.Exec(t, db, "SET wsrep_sync_wait = 1") // the next statement sees the commits of the other node
-	if n := storetest.One[int](t, db, "SELECT n FROM counter"); n != int(accepted.Load()) {
+	if n := storetest.QueryValue[int](t, db, "SELECT n FROM counter"); n != int(accepted.Load()) {
 		t.Errorf("%d additions succeeded, and the counter says %d", accepted.Load(), n)
 	}
 }

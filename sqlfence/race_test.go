@@ -119,10 +119,10 @@ func oneIf(err error) int {
 }
 
 // newCounter creates the fences and the counter.
-func newCounter(t *testing.T, p storetest.Place) *sql.DB {
+func newCounter(t *testing.T, p storetest.Database) *sql.DB {
 	t.Helper()
 	db := p.Open(t)
-	p.Fences(t, db)
+	p.NewFenceStore(t, db)
 	storetest.Exec(t, db, "CREATE TABLE counter (n BIGINT NOT NULL, fence BIGINT NOT NULL PRIMARY KEY)")
 	storetest.Exec(t, db, "INSERT INTO counter VALUES (0, 0)")
 	return db
@@ -130,14 +130,14 @@ func newCounter(t *testing.T, p storetest.Place) *sql.DB {
 
 // race lets workers count, each with its own connections. It returns how many additions succeeded and
 // were refused, and the value of the counter.
-func race(t *testing.T, p storetest.Place) (succeeded, refused, counter int) {
+func race(t *testing.T, p storetest.Database) (succeeded, refused, counter int) {
 	t.Helper()
 	db := newCounter(t, p)
 	var good, bad atomic.Int64
 	var wg sync.WaitGroup
 	for range 6 {
 		own := p.Open(t)
-		s := p.Fences(t, own)
+		s := p.NewFenceStore(t, own)
 		wg.Go(func() {
 			for range 25 {
 				n, err := claimFirst(context.Background(), own, s, badHold(), pauseRandomly)
@@ -152,7 +152,7 @@ func race(t *testing.T, p storetest.Place) (succeeded, refused, counter int) {
 		})
 	}
 	wg.Wait()
-	return int(good.Load()), int(bad.Load()), storetest.One[int](t, db, "SELECT n FROM counter")
+	return int(good.Load()), int(bad.Load()), storetest.QueryValue[int](t, db, "SELECT n FROM counter")
 }
 
 func TestNoLostUpdate(t *testing.T) {
@@ -160,7 +160,7 @@ func TestNoLostUpdate(t *testing.T) {
 	on(t, append(storetest.Variants, storetest.Kinds...), noLostUpdate)
 }
 
-func noLostUpdate(t *testing.T, p storetest.Place) {
+func noLostUpdate(t *testing.T, p storetest.Database) {
 	succeeded, refused, counter := race(t, p)
 	t.Logf("%d succeeded, %d refused", succeeded, refused)
 	if counter != succeeded {
@@ -175,9 +175,9 @@ func noLostUpdate(t *testing.T, p storetest.Place) {
 // the test above is able to fail.
 func TestLostUpdateIsSeen(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
+	on(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
 		db := newCounter(t, p)
-		s := p.Fences(t, db)
+		s := p.NewFenceStore(t, db)
 		for name, add := range map[string]counting{"read before the claim": claimLate, "no check": unchecked, "compare at the write": comparing} {
 			storetest.Exec(t, db, "UPDATE counter SET n = 0")
 			succeeded := 0
@@ -187,7 +187,7 @@ func TestLostUpdateIsSeen(t *testing.T) {
 				assert.NoError(t, err, name)
 			}
 			count(2, func() { count(1, func() {}) })
-			if counter := storetest.One[int](t, db, "SELECT n FROM counter"); succeeded != 2 || counter != 1 {
+			if counter := storetest.QueryValue[int](t, db, "SELECT n FROM counter"); succeeded != 2 || counter != 1 {
 				t.Errorf("%s: %d additions succeeded, and the counter says %d; want 2 and 1", name, succeeded, counter)
 			}
 		}
@@ -198,13 +198,13 @@ func TestLostUpdateIsSeen(t *testing.T) {
 // claims, and the old one wants to write.
 func TestStaleWorker(t *testing.T) {
 	t.Parallel()
-	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
-		db, s := p.Ledger(t)
+	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Database) {
+		db, s := p.CreateLedger(t)
 		for _, fence := range []lockkeeper.Fence{11, 10, 3} { // of the new worker; the old one has 10
 			storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
-			old := storetest.Claim(t, s, storetest.NewHolder(10))
-			before := storetest.One[int](t, db, "SELECT count(*) FROM t")
-			storetest.Claim(t, s, storetest.NewHolder(fence)) // it writes nothing: comparing at the write would accept the old worker
+			old := storetest.RequireClaim(t, s, storetest.NewHolder(10))
+			before := storetest.QueryValue[int](t, db, "SELECT count(*) FROM t")
+			storetest.RequireClaim(t, s, storetest.NewHolder(fence)) // it writes nothing: comparing at the write would accept the old worker
 			err := old.Write(t.Context(), put("stale"+strconv.Itoa(before)))
 			assert.ErrorIs(t, err, sqlfence.ErrFenced, fence)
 			wantRows(t, db, "")
@@ -215,7 +215,7 @@ func TestStaleWorker(t *testing.T) {
 // countInProcess is the main function of TestProcesses' processes.
 func countInProcess(url string) error {
 	ctx := context.Background()
-	db, dialect, err := storetest.OpenPatiently(ctx, url)
+	db, dialect, err := storetest.OpenWithLongTimeouts(ctx, url)
 	if err != nil {
 		return err
 	}
@@ -238,7 +238,7 @@ func countInProcess(url string) error {
 
 func TestProcesses(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
+	on(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
 		db := newCounter(t, p)
 		var total atomic.Int64
 		var wg sync.WaitGroup
@@ -257,7 +257,7 @@ func TestProcesses(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if n := storetest.One[int](t, db, "SELECT n FROM counter"); n != int(total.Load()) || n == 0 {
+		if n := storetest.QueryValue[int](t, db, "SELECT n FROM counter"); n != int(total.Load()) || n == 0 {
 			t.Errorf("the processes have added %d, the counter says %d", total.Load(), n)
 		}
 	})

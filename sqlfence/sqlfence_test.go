@@ -19,10 +19,10 @@ import (
 )
 
 // on runs a test on each of the named databases. No limit of a session runs out unless the test sets it.
-func on(t *testing.T, names []string, f func(*testing.T, storetest.Place)) {
+func on(t *testing.T, names []string, f func(*testing.T, storetest.Database)) {
 	t.Helper()
-	storetest.On(t, names, func(t *testing.T, p storetest.Place) {
-		p.Patient = true
+	storetest.ForDatabases(t, names, func(t *testing.T, p storetest.Database) {
+		p.LongTimeouts = true
 		f(t, p)
 	})
 }
@@ -61,10 +61,10 @@ func TestClaimAgainIsTheSameClaim(t *testing.T) {
 	on(t, storetest.Kinds, claimAgainIsTheSameClaim)
 }
 
-func claimAgainIsTheSameClaim(t *testing.T, p storetest.Place) {
-	db, s := p.Ledger(t)
+func claimAgainIsTheSameClaim(t *testing.T, p storetest.Database) {
+	db, s := p.CreateLedger(t)
 	h := storetest.NewHolder(10)
-	first, second := storetest.Claim(t, s, h), storetest.Claim(t, s, h)
+	first, second := storetest.RequireClaim(t, s, h), storetest.RequireClaim(t, s, h)
 	if first.Epoch() != 1 || second.Epoch() != 1 || h.Raised != 0 {
 		t.Errorf("epochs %d and %d, raised %d times; want one claim", first.Epoch(), second.Epoch(), h.Raised)
 	}
@@ -92,12 +92,12 @@ func TestNewerClaimFencesTheOlder(t *testing.T) {
 	on(t, storetest.Kinds, newerClaimFencesTheOlder)
 }
 
-func newerClaimFencesTheOlder(t *testing.T, p storetest.Place) {
-	db, s := p.Ledger(t)
+func newerClaimFencesTheOlder(t *testing.T, p storetest.Database) {
+	db, s := p.CreateLedger(t)
 	a, b := storetest.NewHolder(10), storetest.NewHolder(11)
-	old := storetest.Claim(t, s, a)
+	old := storetest.RequireClaim(t, s, a)
 	require.NoError(t, old.Write(t.Context(), put("a")))
-	current := storetest.Claim(t, s, b)
+	current := storetest.RequireClaim(t, s, b)
 	assert.Equal(t, current.Epoch(), 2)
 
 	err := old.Write(t.Context(), put("stale"))
@@ -134,11 +134,11 @@ func TestRefusedClaim(t *testing.T) {
 	on(t, storetest.Kinds, refusedClaim)
 }
 
-func refusedClaim(t *testing.T, p storetest.Place) {
-	db, s := p.Ledger(t)
+func refusedClaim(t *testing.T, p storetest.Database) {
+	db, s := p.CreateLedger(t)
 	for _, fence := range []lockkeeper.Fence{10, 7, 1} { // a duplicate, and going backwards
 		storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
-		storetest.Claim(t, s, storetest.NewHolder(10))
+		storetest.RequireClaim(t, s, storetest.NewHolder(10))
 
 		lost := storetest.NewHolder(fence)
 		lost.Held = false
@@ -147,7 +147,7 @@ func refusedClaim(t *testing.T, p storetest.Place) {
 		assert.ErrorIs(t, err, lockkeeper.ErrLost, fence)
 
 		held := storetest.NewHolder(fence)
-		c := storetest.Claim(t, s, held)
+		c := storetest.RequireClaim(t, s, held)
 		if held.Raised != 1 || c.Fence() != 11 || c.Epoch() != 2 {
 			t.Errorf("fence %d, held: raised %d times to %d, epoch %d", fence, held.Raised, c.Fence(), c.Epoch())
 		}
@@ -165,9 +165,9 @@ func TestRefusedClaimGivesUp(t *testing.T) {
 	on(t, storetest.Kinds[:1], refusedClaimGivesUp)
 }
 
-func refusedClaimGivesUp(t *testing.T, p storetest.Place) {
-	_, s := p.Ledger(t)
-	storetest.Claim(t, s, storetest.NewHolder(10))
+func refusedClaimGivesUp(t *testing.T, p storetest.Database) {
+	_, s := p.CreateLedger(t)
+	storetest.RequireClaim(t, s, storetest.NewHolder(10))
 	h := stuck{storetest.NewHolder(3)}
 	if _, err := s.Claim(t.Context(), "r", h); !errors.Is(err, sqlfence.ErrFenced) || h.Raised != 3 {
 		t.Errorf("%v after %d attempts", err, h.Raised)
@@ -183,8 +183,8 @@ type ownerless struct{ *storetest.Holder }
 
 func (ownerless) Owner() string { return "" }
 
-func claimRefusesBadInput(t *testing.T, p storetest.Place) {
-	_, s := p.Ledger(t)
+func claimRefusesBadInput(t *testing.T, p storetest.Database) {
+	_, s := p.CreateLedger(t)
 	noOwner := ownerless{storetest.NewHolder(1)}
 	for name, try := range map[string]func() (*sqlfence.Claim, error){
 		"nil holder":  func() (*sqlfence.Claim, error) { return s.Claim(t.Context(), "r", nil) },
@@ -204,7 +204,7 @@ func claimRefusesBadInput(t *testing.T, p storetest.Place) {
 	assert.Error(t, err, "a nil database is accepted")
 	_, err = sqlfence.New(new(sql.DB), 0)
 	assert.Error(t, err, "no dialect is accepted")
-	err = storetest.Claim(t, s, storetest.NewHolder(1)).Write(t.Context(), nil)
+	err = storetest.RequireClaim(t, s, storetest.NewHolder(1)).Write(t.Context(), nil)
 	assert.Error(t, err, "a nil function is accepted")
 }
 
@@ -213,15 +213,15 @@ func TestRaiseEpoch(t *testing.T) {
 	on(t, storetest.Kinds, raiseEpoch)
 }
 
-func raiseEpoch(t *testing.T, p storetest.Place) {
-	_, s := p.Ledger(t)
-	c := storetest.Claim(t, s, storetest.NewHolder(1))
+func raiseEpoch(t *testing.T, p storetest.Database) {
+	_, s := p.CreateLedger(t)
+	c := storetest.RequireClaim(t, s, storetest.NewHolder(1))
 	for _, step := range []struct{ seen, want int64 }{{41, 42}, {10, 43}, {43, 44}} {
 		if err := c.RaiseEpoch(t.Context(), step.seen); err != nil || c.Epoch() != step.want {
 			t.Errorf("above %d: %d, %v; want %d", step.seen, c.Epoch(), err, step.want)
 		}
 	}
-	if next := storetest.Claim(t, s, storetest.NewHolder(2)); next.Epoch() != 45 {
+	if next := storetest.RequireClaim(t, s, storetest.NewHolder(2)); next.Epoch() != 45 {
 		t.Errorf("the next claim has epoch %d", next.Epoch())
 	}
 }
@@ -230,16 +230,16 @@ func TestMigrationPrintedIsApplied(t *testing.T) {
 	t.Parallel()
 	for _, kind := range storetest.Kinds {
 		t.Run(kind, func(t *testing.T) {
-			here, there := storetest.NewPlace(t, kind), storetest.NewPlace(t, kind)
+			here, there := storetest.NewDatabase(t, kind), storetest.NewDatabase(t, kind)
 			applied, printed := here.Open(t), there.Open(t)
-			s := here.Fences(t, applied)
+			s := here.NewFenceStore(t, applied)
 			storetest.Exec(t, printed, s.Migration())
 			before := here.Schema(t, applied)
 			p := there.Schema(t, printed)
 			assert.Equal(t, before, p)
 			assert.Contains(t, p, "lockkeeper_fence")
-			storetest.Claim(t, s, storetest.NewHolder(5))
-			here.Fences(t, applied) // again
+			storetest.RequireClaim(t, s, storetest.NewHolder(5))
+			here.NewFenceStore(t, applied) // again
 			storetest.Exec(t, printed, s.Migration())
 			if here.Schema(t, applied) != before || there.Schema(t, printed) != before {
 				t.Error("running it again changed the schema")
@@ -254,7 +254,7 @@ func TestMigrationPrintedIsApplied(t *testing.T) {
 // TestMigrateTogether: PostgreSQL's IF NOT EXISTS fails if two processes create a table at once.
 func TestMigrateTogether(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
+	on(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
 		var stores []*sqlfence.Store
 		for range 8 {
 			s, err := sqlfence.New(p.Open(t), p.Kind)
@@ -277,8 +277,8 @@ func TestMigrateTogether(t *testing.T) {
 // TestNamesAreApart: names that are equal in some collations are different resources.
 func TestNamesAreApart(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
-		_, s := p.Ledger(t)
+	on(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
+		_, s := p.CreateLedger(t)
 		for i, name := range []string{"r", "R", "r ", " r", "ŕ", "r\t", "ß", "ss", strings.Repeat("ü", 127)} {
 			h := storetest.NewHolder(lockkeeper.Fence(100 - i)) // too small if the name were an earlier resource
 			c, err := s.Claim(t.Context(), name, h)
@@ -295,10 +295,10 @@ func TestNamesAreApart(t *testing.T) {
 // TestClaimedAt: the time comes from the database, and can be parsed.
 func TestClaimedAt(t *testing.T) {
 	t.Parallel()
-	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
-		_, s := p.Ledger(t)
+	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Database) {
+		_, s := p.CreateLedger(t)
 		before := time.Now().Truncate(time.Second)
-		storetest.Claim(t, s, storetest.NewHolder(1))
+		storetest.RequireClaim(t, s, storetest.NewHolder(1))
 		row, err := s.Current(t.Context(), "r")
 		require.NoError(t, err)
 		at, err := time.Parse(time.RFC3339Nano, row.ClaimedAt)
@@ -313,7 +313,7 @@ func TestTableIsMissing(t *testing.T) {
 	on(t, storetest.Kinds, tableIsMissing)
 }
 
-func tableIsMissing(t *testing.T, p storetest.Place) {
+func tableIsMissing(t *testing.T, p storetest.Database) {
 	s, err := sqlfence.New(p.Open(t), p.Kind)
 	require.NoError(t, err)
 	_, current := s.Current(t.Context(), "r")
@@ -330,9 +330,9 @@ func TestWriteRollsBack(t *testing.T) {
 	on(t, storetest.Kinds, writeRollsBack)
 }
 
-func writeRollsBack(t *testing.T, p storetest.Place) {
-	db, s := p.Ledger(t)
-	c := storetest.Claim(t, s, storetest.NewHolder(1))
+func writeRollsBack(t *testing.T, p storetest.Database) {
+	db, s := p.CreateLedger(t)
+	c := storetest.RequireClaim(t, s, storetest.NewHolder(1))
 	boom := errors.New("boom")
 
 	err := c.Write(t.Context(), func(ctx context.Context, tx *sql.Tx) error {
@@ -369,20 +369,20 @@ func writeRollsBack(t *testing.T, p storetest.Place) {
 // TestClaimWaitsForTheWriter: if a claim comes while a write transaction is about to commit, it waits,
 // and the written rows stay.
 func TestClaimWaitsForTheWriter(t *testing.T) {
-	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
-		db, s := p.Ledger(t)
-		old := storetest.Claim(t, s, storetest.NewHolder(1))
+	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Database) {
+		db, s := p.CreateLedger(t)
+		old := storetest.RequireClaim(t, s, storetest.NewHolder(1))
 		tx, err := db.BeginTx(t.Context(), nil)
 		require.NoError(t, err)
 		defer func() { _ = tx.Rollback() }() // already committed if the test passes
 		require.NoError(t, errors.Join(put("a")(t.Context(), tx), old.Check(t.Context(), tx)))
 		claimed := make(chan error, 1)
-		other := p.Fences(t, p.Open(t))
+		other := p.NewFenceStore(t, p.Open(t))
 		go func() {
 			_, err := other.Claim(context.Background(), "r", storetest.NewHolder(2))
 			claimed <- err
 		}()
-		p.UntilWaiting(t, db)
+		p.WaitForBlockedSession(t, db)
 		select {
 		case err := <-claimed:
 			t.Errorf("claimed during a write: %v", err)
@@ -399,9 +399,9 @@ func TestClaimWaitsForTheWriter(t *testing.T) {
 // other's commit. SQLite allows one writer at a time.
 func TestWritesOfAClaimAreTogether(t *testing.T) {
 	t.Parallel()
-	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Place) {
-		db, s := p.Ledger(t)
-		c := storetest.Claim(t, s, storetest.NewHolder(1))
+	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Database) {
+		db, s := p.CreateLedger(t)
+		c := storetest.RequireClaim(t, s, storetest.NewHolder(1))
 		var open []*sql.Tx
 		for range 2 {
 			tx, err := db.BeginTx(t.Context(), nil)
@@ -418,11 +418,11 @@ func TestWritesOfAClaimAreTogether(t *testing.T) {
 // TestCheckSeesWhatItHasWaitedFor: an old worker's check comes during the transaction of a newer claim.
 // The check has to wait, and then to see whether the claim was committed.
 func TestCheckSeesWhatItHasWaitedFor(t *testing.T) {
-	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Place) {
-		db, s := p.Ledger(t)
+	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Database) {
+		db, s := p.CreateLedger(t)
 		for _, commits := range []bool{true, false} {
 			storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
-			old := storetest.Claim(t, s, storetest.NewHolder(1))
+			old := storetest.RequireClaim(t, s, storetest.NewHolder(1))
 			claiming, err := db.BeginTx(t.Context(), nil)
 			require.NoError(t, err)
 			if _, err := claiming.ExecContext(t.Context(), "UPDATE lockkeeper_fence SET fence = 2, owner = 'new'"); err != nil {
@@ -436,7 +436,7 @@ func TestCheckSeesWhatItHasWaitedFor(t *testing.T) {
 						put("x")(ctx, tx))
 				})
 			}()
-			p.UntilWaiting(t, db)
+			p.WaitForBlockedSession(t, db)
 			end, want := claiming.Rollback, "x"
 			if commits {
 				end, want = claiming.Commit, ""
@@ -456,14 +456,14 @@ func TestCheckSeesWhatItHasWaitedFor(t *testing.T) {
 // transaction, whose check then refuses it.
 func TestClaimDuringAWrite(t *testing.T) {
 	t.Parallel()
-	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Place) {
-		db, s := p.Ledger(t)
-		old := storetest.Claim(t, s, storetest.NewHolder(1))
+	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Database) {
+		db, s := p.CreateLedger(t)
+		old := storetest.RequireClaim(t, s, storetest.NewHolder(1))
 		err := old.Write(t.Context(), func(ctx context.Context, tx *sql.Tx) error {
 			if err := put("stale")(ctx, tx); err != nil {
 				return err
 			}
-			storetest.Claim(t, s, storetest.NewHolder(2))
+			storetest.RequireClaim(t, s, storetest.NewHolder(2))
 			return nil
 		})
 		assert.ErrorIs(t, err, sqlfence.ErrFenced)
@@ -475,10 +475,10 @@ func TestClaimDuringAWrite(t *testing.T) {
 // although the row may appear between a claim's two looks at it. On InnoDB there would be deadlocks if
 // the same transaction made the row first.
 func TestManyClaimsAtOnce(t *testing.T) {
-	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
+	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Database) {
 		var stores []*sqlfence.Store
 		for range 12 {
-			stores = append(stores, p.Fences(t, p.Open(t)))
+			stores = append(stores, p.NewFenceStore(t, p.Open(t)))
 		}
 		deadlocks := deadlocksOf(t, p)
 		for round := range rounds(20) {
@@ -503,16 +503,16 @@ func TestManyClaimsAtOnce(t *testing.T) {
 }
 
 // deadlocksOf returns how many deadlocks a server has had; 0 if it does not tell.
-func deadlocksOf(t *testing.T, p storetest.Place) int {
+func deadlocksOf(t *testing.T, p storetest.Database) int {
 	t.Helper()
 	db := p.Open(t)
 	switch p.Kind {
 	case sqlfence.Postgres:
-		return storetest.One[int](t, db, "SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()")
+		return storetest.QueryValue[int](t, db, "SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()")
 	case sqlfence.MariaDB:
-		return storetest.One[int](t, db, "SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'INNODB_DEADLOCKS'")
+		return storetest.QueryValue[int](t, db, "SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'INNODB_DEADLOCKS'")
 	case sqlfence.MySQL:
-		return storetest.One[int](t, db, "SELECT count FROM information_schema.innodb_metrics WHERE name = 'lock_deadlocks'")
+		return storetest.QueryValue[int](t, db, "SELECT count FROM information_schema.innodb_metrics WHERE name = 'lock_deadlocks'")
 	}
 	return 0
 }
@@ -523,8 +523,8 @@ var _ sqlfence.Holder = (*lockkeeper.Lease)(nil)
 // TestSQLiteTypes: the table refuses values of other types without being STRICT, which SQLite supports
 // only since 3.37 (https://www.sqlite.org/releaselog/3_37_2.html).
 func TestSQLiteTypes(t *testing.T) {
-	p := storetest.NewPlace(t, "SQLite")
-	db, _ := p.Ledger(t)
+	p := storetest.NewDatabase(t, "SQLite")
+	db, _ := p.CreateLedger(t)
 	assert.NotContains(t, p.Schema(t, db), "STRICT")
 	for _, values := range []string{"x'61', 1, 'a', 1, 'a'", "'a', 'b', 'a', 1, 'a'", "'a', 1.5, 'a', 1, 'a'", "'a', 1, x'61', 1, 'a'", "'a', 1, 'a', 'b', 'a'", "'a', 1, 'a', 1, x'61'", "NULL, 1, 'a', 1, 'a'"} {
 		_, err := db.ExecContext(t.Context(), "INSERT INTO lockkeeper_fence VALUES ("+values+")")
@@ -534,8 +534,8 @@ func TestSQLiteTypes(t *testing.T) {
 
 func TestClaimsOfEachKindOfLock(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds[:1], func(t *testing.T, p storetest.Place) {
-		db, s := p.Ledger(t)
+	on(t, storetest.Kinds[:1], func(t *testing.T, p storetest.Database) {
+		db, s := p.CreateLedger(t)
 		ctx := t.Context()
 		locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{TTL: time.Hour})
 		require.NoError(t, err)

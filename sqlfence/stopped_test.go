@@ -31,7 +31,7 @@ const (
 // stopped. It prints the result of its transaction.
 func stopInProcess(url string) error {
 	ctx := context.Background()
-	db, kind, err := storetest.OpenPatiently(ctx, url)
+	db, kind, err := storetest.OpenWithLongTimeouts(ctx, url)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ type stopped struct {
 	stdout *bufio.Reader
 }
 
-func startStopped(t *testing.T, p storetest.Place, env ...string) *stopped {
+func startStopped(t *testing.T, p storetest.Database, env ...string) *stopped {
 	t.Helper()
 	w := &stopped{cmd: osexec.Command(os.Args[0])}
 	w.cmd.Env = append(append(os.Environ(), stopIn+"="+p.URL, "GORACE=atexit_sleep_ms=0"), env...)
@@ -133,7 +133,7 @@ func add(ctx context.Context, c *sqlfence.Claim) error {
 // session, and the next worker claims and writes.
 func TestStoppedWorker(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Place) {
+	on(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Database) {
 		for name, checked := range map[string]string{"before its check": "", "after its check": "1"} {
 			t.Run(name, func(t *testing.T) {
 				db := newCounter(t, p)
@@ -141,21 +141,21 @@ func TestStoppedWorker(t *testing.T) {
 				storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
 				old := startStopped(t, p, stopIdle+"=1", stopChecked+"="+checked)
 
-				c := storetest.Claim(t, p.Fences(t, p.Open(t)), storetest.NewHolder(2))
+				c := storetest.RequireClaim(t, p.NewFenceStore(t, p.Open(t)), storetest.NewHolder(2))
 				assert.NoError(t, add(t.Context(), c), "the next worker can't write")
 				if result := old.finish(t); result == `"<nil>"` {
 					t.Error("the old worker has committed")
 				} else {
 					t.Log("the old worker: ", result)
 				}
-				assert.Equal(t, storetest.One[int](t, db, "SELECT n FROM counter"), 1)
+				assert.Equal(t, storetest.QueryValue[int](t, db, "SELECT n FROM counter"), 1)
 			})
 		}
 	})
 }
 
 // impatientStore returns a store that waits one second for a lock.
-func impatientStore(t *testing.T, p storetest.Place) *sqlfence.Store {
+func impatientStore(t *testing.T, p storetest.Database) *sqlfence.Store {
 	t.Helper()
 	d, err := store.Parse(p.URL)
 	require.NoError(t, err)
@@ -171,17 +171,17 @@ func impatientStore(t *testing.T, p storetest.Place) *sqlfence.Store {
 // from writing, for as long as it is stopped.
 func TestStoppedWorkerWithoutLimits(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Place) {
+	on(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Database) {
 		db := newCounter(t, p)
 		old := startStopped(t, p)
 		s := impatientStore(t, p)
-		c := storetest.Claim(t, s, storetest.NewHolder(2)) // the stopped worker has not locked the fence's row
+		c := storetest.RequireClaim(t, s, storetest.NewHolder(2)) // the stopped worker has not locked the fence's row
 		want := map[sqlfence.Dialect]string{sqlfence.Postgres: "55P03", sqlfence.MariaDB: "1205", sqlfence.MySQL: "1205"}[p.Kind]
 		err := add(t.Context(), c)
 		assert.Equal(t, store.ErrorCode(err), want, "the next worker's write", err)
 		assert.Contains(t, old.finish(t), "fenced", "the old worker")
 		storetest.Exec(t, db, "UPDATE counter SET n = n") // waits until the server has rolled the old worker back
-		if err := add(t.Context(), c); err != nil || storetest.One[int](t, db, "SELECT n FROM counter") != 1 {
+		if err := add(t.Context(), c); err != nil || storetest.QueryValue[int](t, db, "SELECT n FROM counter") != 1 {
 			t.Errorf("after that: %v", err)
 		}
 	})
@@ -191,9 +191,9 @@ func TestStoppedWorkerWithoutLimits(t *testing.T) {
 // again until its context ends.
 func TestClaimOutlastsLockTimeouts(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Place) {
-		db, s := p.Ledger(t)
-		storetest.Claim(t, s, storetest.NewHolder(1))
+	on(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Database) {
+		db, s := p.CreateLedger(t)
+		storetest.RequireClaim(t, s, storetest.NewHolder(1))
 		tx, err := db.BeginTx(t.Context(), nil)
 		require.NoError(t, err)
 		defer func() { _ = tx.Rollback() }() // it has already ended if the test passes

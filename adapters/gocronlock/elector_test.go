@@ -41,19 +41,19 @@ func newCandidate(t *testing.T, locks *lockkeeper.Client) *candidate {
 func TestElector(t *testing.T) {
 	inMemory(t, func(t *testing.T, server *lockkeepertest.Memory) {
 		first := newCandidate(t, newClient(t, server))
-		redistest.Until(t, "the first runs", func() bool { return first.runs.Load() > 0 })
+		redistest.WaitFor(t, "the first runs", func() bool { return first.runs.Load() > 0 })
 		second := newCandidate(t, newClient(t, server))
-		redistest.Until(t, "the second stands by", func() bool {
+		redistest.WaitFor(t, "the second stands by", func() bool {
 			return errors.Is(second.elector.IsLeader(t.Context()), lockkeeper.ErrNotHeld)
 		})
 		before := first.runs.Load()
-		redistest.Until(t, "the first goes on", func() bool { return first.runs.Load() > before+10 })
+		redistest.WaitFor(t, "the first goes on", func() bool { return first.runs.Load() > before+10 })
 		if n := second.runs.Load(); n != 0 {
 			t.Errorf("the second has run %d times beside the first", n)
 		}
 		assert.NoError(t, first.scheduler.StopJobs())
 		first.elector.Close()
-		redistest.Until(t, "the second runs", func() bool { return second.runs.Load() > 0 })
+		redistest.WaitFor(t, "the second runs", func() bool { return second.runs.Load() > 0 })
 		assert.Error(t, first.elector.IsLeader(t.Context()), "the first is elected after Close")
 	})
 }
@@ -82,7 +82,7 @@ func TestElectorOfAClosedClient(t *testing.T) {
 		locks := newClient(t, server)
 		elector := NewElector(locks, "jobs")
 		defer elector.Close()
-		redistest.Until(t, "it is elected", func() bool { return elector.IsLeader(t.Context()) == nil })
+		redistest.WaitFor(t, "it is elected", func() bool { return elector.IsLeader(t.Context()) == nil })
 		assert.NoError(t, locks.Close(t.Context()))
 		<-elector.done
 		assert.ErrorIs(t, elector.IsLeader(t.Context()), lockkeeper.ErrClosed)

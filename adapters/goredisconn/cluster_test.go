@@ -61,7 +61,7 @@ func TestReloadSkipsUnresponsiveNode(t *testing.T) {
 			require.NoError(t, err)
 		}
 
-		bridge.Swallow(frozen)
+		bridge.DropTraffic(frozen)
 		var slowest time.Duration
 		for range reloads {
 			start := time.Now()

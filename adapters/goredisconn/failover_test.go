@@ -40,7 +40,7 @@ func TestSlowSentinel(t *testing.T) {
 	})
 	t.Cleanup(func() { _ = rdb.Close() })
 	conn := goredisconn.New(rdb)
-	redistest.Until(t, "all requests are answered", func() bool {
+	redistest.WaitFor(t, "all requests are answered", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second) // when it ends, go-redis leaves a healthy Sentinel
 		defer cancel()
 		var requests sync.WaitGroup

@@ -192,7 +192,7 @@ func TestClientStaysAsItIs(t *testing.T) {
 		assert.Equal(t, before.MaxRetries, after.MaxRetries)
 		assert.Equal(t, before.ReadTimeout, after.ReadTimeout)
 		assert.Equal(t, before.WriteTimeout, after.WriteTimeout)
-		bridge.Swallow(server.Addr())
+		bridge.DropTraffic(server.Addr())
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		defer cancel()
 		if _, err := conn.Eval(ctx, `return 1`, nil, nil); !errors.Is(err, context.DeadlineExceeded) {

@@ -38,7 +38,7 @@ func startService(t *testing.T) *service {
 func follow(t *testing.T, replica, primary *redistest.Server) {
 	t.Helper()
 	replica.Do(t, "REPLICAOF", "127.0.0.1", fmt.Sprint(primary.Port()))
-	redistest.Until(t, "the replica has all data", func() bool {
+	redistest.WaitFor(t, "the replica has all data", func() bool {
 		role := replica.Do(t, "ROLE").([]any)
 		return role[3] == "connected"
 	})
@@ -190,7 +190,7 @@ func survives(t *testing.T, servers []*redistest.Server, pool func() *redis.Pool
 		_, err := locks[1].Mutex("held").Acquire(ctx)
 		waited <- err
 	}()
-	redistest.Until(t, "the waiter is in the line and subscribed, and the replicas have all of it", func() bool {
+	redistest.WaitFor(t, "the waiter is in the line and subscribed, and the replicas have all of it", func() bool {
 		keys := servers[0].Do(t, "DBSIZE").(int64) // of the lock, its fence counter and its line
 		return keys > 2 && len(servers[0].Do(t, "PUBSUB", "CHANNELS").([]any)) > 0 &&
 			!slices.ContainsFunc(servers, func(s *redistest.Server) bool { return s.Do(t, "DBSIZE") != keys })
@@ -208,12 +208,12 @@ func survives(t *testing.T, servers []*redistest.Server, pool func() *redis.Pool
 		t.Error(err)
 	}
 	next := primary()
-	redistest.Until(t, "the waiter is subscribed at the new server", func() bool {
+	redistest.WaitFor(t, "the waiter is subscribed at the new server", func() bool {
 		channels, _ := next.Try("PUBSUB", "CHANNELS").([]any)
 		return len(channels) > 0
 	})
 	t.Logf("a subscription after %s", time.Since(start).Round(time.Millisecond))
-	redistest.Until(t, "the lease is renewed at the new server", func() bool {
+	redistest.WaitFor(t, "the lease is renewed at the new server", func() bool {
 		attempt, cancel := context.WithTimeout(ctx, time.Second) // an old connection may be silent
 		defer cancel()
 		_ = held.Extend(attempt, 2*time.Hour)

@@ -126,7 +126,7 @@ func TestSharedPool(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	redistest.Until(t, "all connections are given back", func() bool { return pool.ActiveCount() == pool.IdleCount() })
+	redistest.WaitFor(t, "all connections are given back", func() bool { return pool.ActiveCount() == pool.IdleCount() })
 }
 
 // If a call ends while the pool is still dialing, the pool gets the connection.
@@ -145,7 +145,7 @@ func TestLeftDialIsGivenBack(t *testing.T) {
 		_, err := New(pool).Eval(ctx, `return 1`, nil, nil)
 		assert.ErrorIs(t, err, context.DeadlineExceeded)
 		close(dial)
-		redistest.Until(t, "the pool has the connection", func() bool { return pool.IdleCount() == 1 })
+		redistest.WaitFor(t, "the pool has the connection", func() bool { return pool.IdleCount() == 1 })
 	})
 }
 

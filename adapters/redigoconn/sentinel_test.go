@@ -41,8 +41,8 @@ func TestSentinelFailover(t *testing.T) {
 			s.Sentinels[0].Pause()
 		}},
 		{"demoted", func(primary *redistest.Server) {
-			redistest.Until(t, "a failover begins", func() bool { return s.Sentinels[1].Try("SENTINEL", "FAILOVER", s.Name) != nil })
-			redistest.Until(t, "another server is the primary", func() bool { return s.Primary() != primary })
+			redistest.WaitFor(t, "a failover begins", func() bool { return s.Sentinels[1].Try("SENTINEL", "FAILOVER", s.Name) != nil })
+			redistest.WaitFor(t, "another server is the primary", func() bool { return s.Primary() != primary })
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -70,7 +70,7 @@ func TestTryRetriesAfterKeepAliveTimeout(t *testing.T) {
 				}))
 				locks, err := lockkeeper.New(conn, lockkeeper.Config{})
 				require.NoError(t, err)
-				oldLink.Swallow(server.Addr())
+				oldLink.DropTraffic(server.Addr())
 				time.Sleep(keepAlive + writeTimeout - 50*time.Millisecond)
 
 				_, err = locks.Mutex("orders").Try(t.Context())

@@ -126,9 +126,9 @@ func TestErrorWhileConnecting(t *testing.T) {
 	proxy := redistest.NewProxy(t, server.Addr())
 	conn := New(connect(t, options(redistest.Target{Addr: proxy.Addr(), User: "worker", Password: "pw"})))
 	server.Do(t, "ACL", "SETUSER", "worker", "resetpass", ">other")
-	proxy.CutAll()
+	proxy.ResetConnections()
 	var reply *lockkeeper.ReplyError
-	redistest.Until(t, "the server refuses", func() bool {
+	redistest.WaitFor(t, "the server refuses", func() bool {
 		_, err := conn.Eval(t.Context(), `return 1`, nil, nil)
 		return errors.As(err, &reply)
 	})
@@ -165,7 +165,7 @@ func TestCluster(t *testing.T) {
 	nodes := redistest.StartCluster(t, 1, 1, redistest.Args("--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1"))
 	primary, replica := nodes[0], nodes[1]
 	replica.Do(t, "CLUSTER", "REPLICATE", primary.Do(t, "CLUSTER", "MYID").(string))
-	redistest.Until(t, "the replica is known", func() bool {
+	redistest.WaitFor(t, "the replica is known", func() bool {
 		slots := primary.Do(t, "CLUSTER", "SLOTS").([]any)
 		return len(slots[0].([]any)) == 4 // from, to, primary, replica
 	})

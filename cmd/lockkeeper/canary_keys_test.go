@@ -21,7 +21,7 @@ func TestWitnessesAreNoLocks(t *testing.T) {
 mappings: [{keys: "visit:{id}", scan: {every: 1h}, table: visit, create: true, key: {id: int64}, columns: {n: int64}}]
 `)
 	clitest.Start(t, env, "flush", "run", "-f", file, "--migrate")
-	redistest.Until(t, "each slot has a key", func() bool {
+	redistest.WaitFor(t, "each slot has a key", func() bool {
 		var keys int64
 		for _, node := range nodes {
 			keys += node.Do(t, "DBSIZE").(int64)
@@ -31,7 +31,7 @@ mappings: [{keys: "visit:{id}", scan: {every: 1h}, table: visit, create: true, k
 	for command, want := range map[string]string{
 		"ls": "flush:{visits}", "ls --prefix=": "flush:{visits}", "status": "visits", "doctor --json": "no problems found in",
 	} {
-		r := clitest.RunIn(t, env, strings.Fields(command)...)
+		r := clitest.RunWithEnv(t, env, strings.Fields(command)...)
 		if r.Code != cli.ExitOK || !strings.Contains(r.Stdout, want) || strings.Contains(r.Stdout, "lk-witness") {
 			t.Errorf("%s: exit code %d, want %q and no witness in\n%.3000s%s", command, r.Code, want, r.Stdout, r.Stderr)
 		}

@@ -18,7 +18,7 @@ func TestHelpDoesNotShowTheEnvironment(t *testing.T) {
 	t.Parallel()
 	env := []string{"LOCKKEEPER_REDIS=redis://:secret@" + clitest.ClosedAddr(), "LOCKKEEPER_REDIS_PASSWORD=secret"}
 	for _, args := range [][]string{{"--help"}, {"flush", "run", "--help"}, {"help"}, {"flush", "--redis", "redis://:secret@" + clitest.ClosedAddr()}} {
-		r := clitest.RunIn(t, env, args...)
+		r := clitest.RunWithEnv(t, env, args...)
 		assert.Equal(t, r.Code, cli.ExitOK, args)
 		assert.NotContains(t, r.Stdout+r.Stderr, "secret", args)
 	}
@@ -70,8 +70,8 @@ func TestUsage(t *testing.T) {
 		{args: []string{"redis://u:secret@h"}, want: "unknown command a URL"},
 		{args: []string{"flush", "status", "-f", players, "--redis-password", "secret"}, want: "unknown flag: --redis-password"},
 	} {
-		r := clitest.RunIn(t, tt.env, tt.args...)
-		r.Want(t, cli.ExitUsage, "", tt.want)
+		r := clitest.RunWithEnv(t, tt.env, tt.args...)
+		r.Assert(t, cli.ExitUsage, "", tt.want)
 		if r.Stdout != "" || !strings.HasPrefix(r.Stderr, "lockkeeper: ") || strings.Count(r.Stderr, "\n") != 1 {
 			t.Errorf("%q: not one line on standard error: %q, %q", tt.args, r.Stdout, r.Stderr)
 		}
@@ -117,16 +117,16 @@ func TestRefusedURLs(t *testing.T) {
 		"rediss://u:secret@127.0.0.1:6379/0?db=x&secret=1": "invalid Redis URL",
 	} {
 		r := clitest.Run(t, "flush", "status", "-f", players, "--redis", url)
-		r.Want(t, cli.ExitUsage, "", want)
+		r.Assert(t, cli.ExitUsage, "", want)
 		assert.NotContains(t, r.Stderr, "secret", url)
 		if url == "" {
 			continue // an empty variable counts as none
 		}
-		fromEnv := clitest.RunIn(t, []string{"LOCKKEEPER_REDIS=" + url}, "flush", "status", "-f", players)
+		fromEnv := clitest.RunWithEnv(t, []string{"LOCKKEEPER_REDIS=" + url}, "flush", "status", "-f", players)
 		assert.Equal(t, fromEnv, r, url)
 	}
 	r := clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://a", "--redis", "redis://b")
-	r.Want(t, cli.ExitUsage, "", "multiple Redis servers")
+	r.Assert(t, cli.ExitUsage, "", "multiple Redis servers")
 }
 
 // TestErrorsInJSON: who reads the log as JSON can read how it ended.
@@ -145,7 +145,7 @@ func TestErrorsInJSON(t *testing.T) {
 		"flush check -f " + bad:               {cli.ExitUsage, "unknown key"},
 	} {
 		r := clitest.Run(t, append([]string{"--log-format", "json", "--redis", server.URL()}, strings.Fields(args)...)...)
-		r.Want(t, want.code, "", want.says)
+		r.Assert(t, want.code, "", want.says)
 		var last struct {
 			Level string
 			Code  int `json:"exit_code"`
@@ -160,7 +160,7 @@ func TestUnreachable(t *testing.T) {
 	t.Parallel()
 	players, database := clitest.PlayersFile(t)
 	r := clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://u:secret@"+clitest.ClosedAddr()+"/3")
-	r.Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+"/3: dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running and that --redis is correct\n")
+	r.Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+"/3: dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running and that --redis is correct\n")
 	assert.NotContains(t, r.Stderr, "secret")
 	assert.Equal(t, strings.Count(r.Stderr, "\n"), 1)
 	_, err := os.Stat(database)
@@ -170,5 +170,5 @@ func TestUnreachable(t *testing.T) {
 	server.Pause()
 	defer server.Resume()
 	r = clitest.Run(t, "flush", "status", "-f", players, "--redis", server.URL())
-	r.Want(t, cli.ExitUnavailable, "", "the server may be overloaded or blocked by a firewall")
+	r.Assert(t, cli.ExitUnavailable, "", "the server may be overloaded or blocked by a firewall")
 }

@@ -16,7 +16,7 @@ func TestStatusListsCrontabJobsInFileOrder(t *testing.T) {
 	clitest.Start(t, nil, "schedule", "run", "--crontab", file, "--redis", server.URL())
 
 	var status string
-	redistest.Until(t, "both jobs are listed", func() bool {
+	redistest.WaitFor(t, "both jobs are listed", func() bool {
 		status = clitest.Run(t, "status", "--redis", server.URL()).Stdout
 		return strings.Contains(status, "app.crontab:9") && strings.Contains(status, "app.crontab:10")
 	})

@@ -19,12 +19,12 @@ func TestSchedulerWarnsOfEviction(t *testing.T) {
 
 	scheduler := clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
 
-	scheduler.Says("Redis may evict keys")
+	scheduler.WaitForLog("Redis may evict keys")
 }
 
 func TestRunMentionsEvictionAfterLosingItsKey(t *testing.T) {
 	t.Parallel()
-	redisCLI := clitest.NeedProgram(t, "redis-cli")
+	redisCLI := clitest.RequireProgram(t, "redis-cli")
 	server := redistest.Start(t)
 	tests := []struct {
 		name, policy, maxmemory string
@@ -43,7 +43,7 @@ func TestRunMentionsEvictionAfterLosingItsKey(t *testing.T) {
 			run := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "1h", "deploy", "--",
 				redisCLI, "-u", server.URL(), "DEL", "lockkeeper:deploy")
 
-			assert.Equal(t, run.ExitCode(), cli.ExitLost)
+			assert.Equal(t, run.WaitForExit(), cli.ExitLost)
 			assert.Equal(t, strings.Contains(run.Stderr(), "Redis may evict keys"), tt.wantWarning, run.Stderr())
 		})
 	}

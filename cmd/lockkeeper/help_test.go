@@ -45,8 +45,8 @@ func TestHelp(t *testing.T) {
 		name := strings.Join(append([]string{"help"}, path...), "-") + ".txt"
 		files = append(files, filepath.Join("testdata", name))
 		r := clitest.Run(t, append(path, "--help")...)
-		r.Want(t, cli.ExitOK, "\n", "")
-		clitest.Golden(t, name, r.Stdout)
+		r.Assert(t, cli.ExitOK, "\n", "")
+		clitest.AssertGolden(t, name, r.Stdout)
 		for line := range strings.Lines(r.Stdout) {
 			if n := len([]rune(strings.TrimSuffix(line, "\n"))); n > 110 {
 				t.Errorf("%s: a line of %d characters: %s", c.CommandPath(), n, line)
@@ -62,8 +62,8 @@ func TestHelp(t *testing.T) {
 	}
 	all, bare := clitest.Run(t, "--help"), clitest.Run(t)
 	assert.Equal(t, all, bare, "without a command")
-	clitest.Run(t, "help", "flush").Want(t, cli.ExitOK, "players.yaml", "")
-	clitest.Run(t, "man", "--help").Want(t, cli.ExitOK, "to a directory\n\nUsage:", "") // a hidden command has only its short text
+	clitest.Run(t, "help", "flush").Assert(t, cli.ExitOK, "players.yaml", "")
+	clitest.Run(t, "man", "--help").Assert(t, cli.ExitOK, "to a directory\n\nUsage:", "") // a hidden command has only its short text
 }
 
 // The help of each command begins with its purpose, its usage, its commands and an example, and has nothing between them.
@@ -106,12 +106,12 @@ func TestHelpTopics(t *testing.T) {
 	namedTopic := regexp.MustCompile(`lockkeeper\s+help\s+([a-z-]+)`)
 	for _, c := range tree(t) {
 		if !c.Runnable() {
-			clitest.Run(t, "help", c.Name()).Want(t, cli.ExitOK, c.Long, "")
+			clitest.Run(t, "help", c.Name()).Assert(t, cli.ExitOK, c.Long, "")
 		} else if lines := strings.Count(c.Long, "\n") + 1; lines > maxLines {
 			t.Errorf("%s has %d lines of text: move its reference to a topic", c.CommandPath(), lines)
 		}
 		for _, match := range namedTopic.FindAllStringSubmatch(c.Long, -1) {
-			clitest.Run(t, "help", match[1]).Want(t, cli.ExitOK, "\n", "")
+			clitest.Run(t, "help", match[1]).Assert(t, cli.ExitOK, "\n", "")
 		}
 	}
 }
@@ -232,9 +232,9 @@ func TestEnvironmentOfGlobalFlags(t *testing.T) {
 		players, _ := clitest.PlayersFile(t)
 		args := []string{"flush", "status", "-f", players}
 		byFlag := clitest.Run(t, append(args, "--"+name, value)...)
-		byFlag.Want(t, cli.ExitUsage, "", "lockkeeper: ")
+		byFlag.Assert(t, cli.ExitUsage, "", "lockkeeper: ")
 		env := "LOCKKEEPER_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
-		got := clitest.Finish(t, clitest.Command(t, []string{env + "=" + value}, args...))
+		got := clitest.RunCommand(t, clitest.Command(t, []string{env + "=" + value}, args...))
 		assert.Equal(t, got, byFlag, env)
 	}
 	root := commands.Command()
@@ -251,39 +251,39 @@ func TestEnvironmentOfCommands(t *testing.T) {
 	t.Parallel()
 	players, _ := clitest.PlayersFile(t)
 	env := []string{"LOCKKEEPER_FLUSH_CHECK_FILE=" + players, "LOCKKEEPER_RUN_TTL=1ms", "LOCKKEEPER_RUN_WAIT=soon", "LOCKKEEPER_VERSION_JSON=true"}
-	clitest.Finish(t, clitest.Command(t, env, "flush", "check")).Want(t, cli.ExitOK, "player", "")
-	clitest.Finish(t, clitest.Command(t, env, "version")).Want(t, cli.ExitOK, `"platform"`, "")
-	clitest.Finish(t, clitest.Command(t, env, "run", "x", "--", "true")).Want(t, cli.ExitUsage, "", "LOCKKEEPER_RUN_WAIT: ")
-	clitest.Finish(t, clitest.Command(t, env, "run", "--wait", "1s", "x", "--", "true")).Want(t, cli.ExitUsage, "", "1ms")
+	clitest.RunCommand(t, clitest.Command(t, env, "flush", "check")).Assert(t, cli.ExitOK, "player", "")
+	clitest.RunCommand(t, clitest.Command(t, env, "version")).Assert(t, cli.ExitOK, `"platform"`, "")
+	clitest.RunCommand(t, clitest.Command(t, env, "run", "x", "--", "true")).Assert(t, cli.ExitUsage, "", "LOCKKEEPER_RUN_WAIT: ")
+	clitest.RunCommand(t, clitest.Command(t, env, "run", "--wait", "1s", "x", "--", "true")).Assert(t, cli.ExitUsage, "", "1ms")
 }
 
 func TestVersion(t *testing.T) {
 	t.Parallel()
 	r := clitest.Run(t, "version")
-	r.Want(t, cli.ExitOK, "lockkeeper ", "")
+	r.Assert(t, cli.ExitOK, "lockkeeper ", "")
 	assert.Contains(t, r.Stdout, "go1.")
 	assert.Equal(t, strings.Count(r.Stdout, "\n"), 1)
-	clitest.Run(t, "version", "--json").Want(t, cli.ExitOK, `"platform": "`, "")
+	clitest.Run(t, "version", "--json").Assert(t, cli.ExitOK, `"platform": "`, "")
 }
 
 func TestCompletion(t *testing.T) {
 	t.Parallel()
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
-		clitest.Run(t, "completion", shell).Want(t, cli.ExitOK, "lockkeeper", "")
+		clitest.Run(t, "completion", shell).Assert(t, cli.ExitOK, "lockkeeper", "")
 	}
 	for _, args := range [][]string{{"completion"}, {"completion", "csh"}, {"completion", "bash", "zsh"}} {
-		clitest.Run(t, args...).Want(t, cli.ExitUsage, "", "lockkeeper: specify a shell:")
+		clitest.Run(t, args...).Assert(t, cli.ExitUsage, "", "lockkeeper: specify a shell:")
 	}
-	clitest.Run(t, "__complete", "flush", "").Want(t, cli.ExitOK, "status\t", "")
-	clitest.Run(t, "__complete", "flush", "run", "-f", "").Want(t, cli.ExitOK, "yaml\n", "")
-	clitest.Run(t, "__complete", "completion", "").Want(t, cli.ExitOK, "zsh\n", "")
+	clitest.Run(t, "__complete", "flush", "").Assert(t, cli.ExitOK, "status\t", "")
+	clitest.Run(t, "__complete", "flush", "run", "-f", "").Assert(t, cli.ExitOK, "yaml\n", "")
+	clitest.Run(t, "__complete", "completion", "").Assert(t, cli.ExitOK, "zsh\n", "")
 }
 
 // Each command has its page, which keeps the layout of the help.
 func TestManual(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "man1")
-	clitest.Run(t, "man", dir).Want(t, cli.ExitOK, "", "")
+	clitest.Run(t, "man", dir).Assert(t, cli.ExitOK, "", "")
 	for _, c := range tree(t) {
 		text, err := os.ReadFile(filepath.Join(dir, strings.ReplaceAll(c.CommandPath(), " ", "-")+".1"))
 		assert.NoError(t, err)
@@ -291,5 +291,5 @@ func TestManual(t *testing.T) {
 			t.Errorf("%s: %q", c.CommandPath(), text)
 		}
 	}
-	clitest.Run(t, "man").Want(t, cli.ExitUsage, "", "specify an output directory:")
+	clitest.Run(t, "man").Assert(t, cli.ExitUsage, "", "specify an output directory:")
 }

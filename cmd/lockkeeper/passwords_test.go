@@ -79,17 +79,17 @@ func testPasswordsChange(t *testing.T, address string, servers, sentinels []*red
 mappings:
   - {keys: "player:{id}", follow: true, table: player, create: true, key: {id: int64}, columns: {points: int64}}
 `)
-	clitest.RunIn(t, env, "flush", "migrate", "-f", file).Want(t, cli.ExitOK, "", "")
+	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", file).Assert(t, cli.ExitOK, "", "")
 	workers := []*clitest.Process{clitest.Start(t, env, "flush", "run", "-f", file), clitest.Start(t, env, "flush", "run", "-f", file)}
 	awaitConnections := func() {
 		t.Helper()
-		redistest.Until(t, "a worker tracks the keys", func() bool { return countClients(t, servers[0], " flags=Pt") > 0 })
-		redistest.Until(t, "the other worker listens for the lock", func() bool { return countClients(t, servers[0], " flags=P ") > 0 })
+		redistest.WaitFor(t, "a worker tracks the keys", func() bool { return countClients(t, servers[0], " flags=Pt") > 0 })
+		redistest.WaitFor(t, "the other worker listens for the lock", func() bool { return countClients(t, servers[0], " flags=P ") > 0 })
 		if sentinels != nil {
-			redistest.Until(t, "go-redis listens to a Sentinel", func() bool {
+			redistest.WaitFor(t, "go-redis listens to a Sentinel", func() bool {
 				return slices.ContainsFunc(sentinels, func(s *redistest.Server) bool { return countClients(t, s, " flags=P ") > 0 })
 			})
-			redistest.Until(t, "the lock client asks a Sentinel", func() bool { return countClients(t, sentinels[0], " name= ") > 0 })
+			redistest.WaitFor(t, "the lock client asks a Sentinel", func() bool { return countClients(t, sentinels[0], " name= ") > 0 })
 		}
 	}
 	awaitConnections()
@@ -107,7 +107,7 @@ mappings:
 
 	if sentinels != nil {
 		overwrite(t, sentinelPassword, "wrong")
-		clitest.RunIn(t, env, "run", "x", "--", "true").Want(t, cli.ExitUnavailable, "", "WRONGPASS")
+		clitest.RunWithEnv(t, env, "run", "x", "--", "true").Assert(t, cli.ExitUnavailable, "", "WRONGPASS")
 	}
 }
 
@@ -118,14 +118,14 @@ func TestPasswordFromAPipe(t *testing.T) {
 	setPassword(t, []*redistest.Server{s}, "first")
 	cmd := clitest.Command(t, nil, "doctor", "--json", "--redis", "redis://app@"+s.Addr(), "--redis-password-file", "/dev/stdin")
 	cmd.Stdin = strings.NewReader("first\n")
-	r := clitest.Finish(t, cmd)
+	r := clitest.RunCommand(t, cmd)
 	assert.NotEqual(t, r.Code, cli.ExitUnavailable)
 	assert.NotEqual(t, r.Code, cli.ExitUsage)
 }
 
 func TestDatabasePasswordChanges(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, []string{"PostgreSQL", "MariaDB", "MySQL"}, func(t *testing.T, p storetest.Place) {
+	storetest.ForDatabases(t, []string{"PostgreSQL", "MariaDB", "MySQL"}, func(t *testing.T, p storetest.Database) {
 		db, server := p.Open(t), redistest.Start(t)
 		// The PostgreSQL of the tests asks only the user guarded for a password.
 		create := []string{"DROP ROLE IF EXISTS guarded", "CREATE ROLE guarded LOGIN SUPERUSER PASSWORD 'first'"}
@@ -150,12 +150,12 @@ interval: 10ms
 mappings:
   - {keys: "views:{id}", source: string, follow: true, table: views, create: true, key: {id: int64}, columns: {n: int64}}
 `)
-		clitest.RunIn(t, env, "flush", "migrate", "-f", file).Want(t, cli.ExitOK, "", "")
+		clitest.RunWithEnv(t, env, "flush", "migrate", "-f", file).Assert(t, cli.ExitOK, "", "")
 		worker := clitest.Start(t, env, "flush", "run", "-f", file)
 		write := func(id string) {
 			t.Helper()
 			server.Do(t, "SET", "views:"+id, "1")
-			redistest.Until(t, "the row is written", func() bool { return storetest.One[int](t, db, "SELECT count(*) FROM views WHERE id = "+id) == 1 })
+			redistest.WaitFor(t, "the row is written", func() bool { return storetest.QueryValue[int](t, db, "SELECT count(*) FROM views WHERE id = "+id) == 1 })
 		}
 		write("1")
 		overwrite(t, password, "second\n")
@@ -166,8 +166,8 @@ mappings:
 		write("2")
 
 		overwrite(t, password, "")
-		clitest.RunIn(t, env, "flush", "migrate", "-f", file).Want(t, cli.ExitUsage, "", "LOCKKEEPER_DATABASE_PASSWORD_FILE "+password+": the file is empty")
-		clitest.RunIn(t, env, "flush", "pause", "-f", file, "--reason", "it needs no database").Want(t, cli.ExitOK, "", "")
+		clitest.RunWithEnv(t, env, "flush", "migrate", "-f", file).Assert(t, cli.ExitUsage, "", "LOCKKEEPER_DATABASE_PASSWORD_FILE "+password+": the file is empty")
+		clitest.RunWithEnv(t, env, "flush", "pause", "-f", file, "--reason", "it needs no database").Assert(t, cli.ExitOK, "", "")
 		worker.Stop()
 	})
 }

@@ -163,7 +163,7 @@ func TestServices(t *testing.T) {
 				return
 			}
 			r.flushExactly(t)
-			clitest.RunIn(t, r.env, "run", "nightly-report", "--", "echo", "reporting").Want(t, cli.ExitOK, "reporting", "")
+			clitest.RunWithEnv(t, r.env, "run", "nightly-report", "--", "echo", "reporting").Assert(t, cli.ExitOK, "reporting", "")
 			r.runSchedule(t)
 		})
 	}
@@ -173,8 +173,8 @@ func TestServices(t *testing.T) {
 func (r *rental) diagnose(t *testing.T, code int, args ...string) string {
 	t.Helper()
 	before := r.server.Do(t, "DBSIZE")
-	result := clitest.RunIn(t, r.env, append([]string{"doctor", "--json"}, args...)...)
-	result.Want(t, code, "", "")
+	result := clitest.RunWithEnv(t, r.env, append([]string{"doctor", "--json"}, args...)...)
+	result.Assert(t, code, "", "")
 	var report doctor.Report
 	require.NoError(t, json.Unmarshal([]byte(result.Stdout), &report))
 	if after := r.server.Do(t, "DBSIZE"); after != before {
@@ -200,7 +200,7 @@ func (r *rental) flushExactly(t *testing.T) {
 	storetest.Exec(t, db, "CREATE TABLE articles (id INTEGER PRIMARY KEY, views INTEGER)")
 	storetest.Exec(t, db, "INSERT INTO articles VALUES (7, 0), (8, 1000)")
 	file := clitest.WriteFile(t, "counters.yaml", readmeFile(t, "job")+followedMapping)
-	clitest.RunIn(t, r.env, "flush", "migrate", "-f", file).Want(t, cli.ExitOK, "", "")
+	clitest.RunWithEnv(t, r.env, "flush", "migrate", "-f", file).Assert(t, cli.ExitOK, "", "")
 
 	said := r.diagnose(t, cli.ExitOK, "-f", file)
 	assert.Equal(t, strings.Contains(said, "give all clients --failover-pause"), r.isPauseSafe, "the doctor should advise a pause", said)
@@ -216,21 +216,21 @@ func (r *rental) flushExactly(t *testing.T) {
 	}
 
 	worker := clitest.Start(t, r.env, "flush", "run", "-f", file)
-	worker.Says(logged)
+	worker.WaitForLog(logged)
 	for range 2 {
 		for range 25 {
 			for _, key := range []string{"views:7", "views:8", "likes:7"} {
 				r.server.Do(t, "INCR", key)
 			}
 		}
-		clitest.RunIn(t, r.env, "flush", "drain", "-f", file, "--timeout", "2m").Want(t, cli.ExitOK, "", "")
+		clitest.RunWithEnv(t, r.env, "flush", "drain", "-f", file, "--timeout", "2m").Assert(t, cli.ExitOK, "", "")
 	}
 	worker.Stop()
 	for query, want := range map[string]int{"views FROM articles WHERE id = 7": 50, "views FROM articles WHERE id = 8": 1050, "n FROM likes": 50} {
-		assert.Equal(t, storetest.One[int](t, db, "SELECT "+query), want, query)
+		assert.Equal(t, storetest.QueryValue[int](t, db, "SELECT "+query), want, query)
 	}
 	for _, text := range r.logs {
-		worker.Said(t, text)
+		worker.AssertLogged(t, text)
 	}
 }
 
@@ -242,6 +242,6 @@ func (r *rental) runSchedule(t *testing.T) {
 	defer file.Close()
 	cmd.Stdout = file
 	schedule := clitest.StartCommand(t, cmd)
-	redistest.Until(t, "the job prints", func() bool { return strings.Contains(clitest.ReadFile(t, output)+schedule.Stderr(), "hello from ") })
+	redistest.WaitFor(t, "the job prints", func() bool { return strings.Contains(clitest.ReadFile(t, output)+schedule.Stderr(), "hello from ") })
 	schedule.Stop()
 }

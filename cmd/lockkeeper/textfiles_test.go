@@ -87,12 +87,12 @@ func TestFilesAsTheyAreSaved(t *testing.T) {
 		}
 		fromInput := clitest.Command(t, nil, "flush", "check", "-f", "-")
 		fromInput.Stdin = bytes.NewReader([]byte(clitest.ReadFile(t, path("players.yaml"))))
-		return append(results, clitest.Finish(t, fromInput))
+		return append(results, clitest.RunCommand(t, fromInput))
 	}
 	write("")
 	want := read()
 	for _, r := range want {
-		r.Want(t, cli.ExitOK, "", "")
+		r.Assert(t, cli.ExitOK, "", "")
 	}
 	for how := range savedAs(t, "") {
 		write(how)
@@ -109,6 +109,6 @@ func TestOtherEncodings(t *testing.T) {
 		encode(t, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), "a") + "b": ":1:1: invalid UTF-8 byte 0xFF",
 	} {
 		file := clitest.WriteFile(t, "nightly.yaml", text)
-		clitest.Run(t, "schedule", "check", "-f", file).Want(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was changed\n"+file+want)
+		clitest.Run(t, "schedule", "check", "-f", file).Assert(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was changed\n"+file+want)
 	}
 }

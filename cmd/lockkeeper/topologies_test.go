@@ -70,11 +70,11 @@ func TestTopologies(t *testing.T) {
 		d.env = append(d.env, "LOCKKEEPER_REDIS_SENTINEL_USER=locks")
 		d.everyCommand()
 		s.Primary().Kill()
-		d.run("ls").Want(t, cli.ExitUnavailable, "", "; the primary is not responding; a failover may be in progress\n")
+		d.run("ls").Assert(t, cli.ExitUnavailable, "", "; the primary is not responding; a failover may be in progress\n")
 		for _, sentinel := range s.Sentinels {
 			sentinel.Kill()
 		}
-		d.run("ls").Want(t, cli.ExitUnavailable, "", "; none of the Sentinels responded\n")
+		d.run("ls").Assert(t, cli.ExitUnavailable, "", "; none of the Sentinels responded\n")
 	})
 	t.Run("Cluster", func(t *testing.T) {
 		t.Parallel()
@@ -82,7 +82,7 @@ func TestTopologies(t *testing.T) {
 		client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs()})
 		defer client.Close()
 		d := &deployment{t: t, url: "redis-cluster://" + strings.Join(c.Addrs()[:2], ","), client: client}
-		clitest.Run(t, "ls", "--redis", "redis://"+c.Addrs()[0]).Want(t, cli.ExitOK, "", "only some of the keys")
+		clitest.Run(t, "ls", "--redis", "redis://"+c.Addrs()[0]).Assert(t, cli.ExitOK, "", "only some of the keys")
 		var killed *redistest.Server
 		var log *clitest.Process
 		setNodeTimeout := func(ms string) {
@@ -102,13 +102,13 @@ func TestTopologies(t *testing.T) {
 		d.calm = func() {
 			setNodeTimeout("60000")
 			// A failover lasts longer than the node timeout, while the other nodes answer.
-			log.Says("Redis answers again")
+			log.WaitForLog("Redis answers again")
 			_, after, _ := strings.Cut(log.Stderr(), " after=")
 			after, _, _ = strings.Cut(after, "\n")
 			if lasted, err := time.ParseDuration(after); err != nil || lasted < time.Second/2 {
 				t.Errorf("the log has a failover as several outages, the first one of %s: %v", lasted, err)
 			}
-			log.Signal(syscall.SIGTERM)
+			log.SignalAndWait(syscall.SIGTERM)
 		}
 		d.everyCommand()
 	})
@@ -122,22 +122,22 @@ func TestClusterWithADatabaseNumber(t *testing.T) {
 	withNumber := func(url, number string) string { return strings.Replace(url, "?", "/"+number+"?", 1) }
 	if len(redistest.Start(t).Do(t, "CONFIG", "GET", "cluster-databases").([]any)) == 0 {
 		url := withNumber(clitest.ClusterURL(redistest.StartCluster(t, 1, 0)...), "1")
-		clitest.Run(t, "run", "--redis", url, "x", "--", "true").Want(t, cli.ExitUnavailable, "", "this cluster supports only database 0")
+		clitest.Run(t, "run", "--redis", url, "x", "--", "true").Assert(t, cli.ExitUnavailable, "", "this cluster supports only database 0")
 		return
 	}
 	nodes := redistest.StartCluster(t, 2, 0, redistest.Args("--cluster-databases", "2"))
 	url := clitest.ClusterURL(nodes...)
-	clitest.Run(t, "run", "--redis", withNumber(url, "2"), "x", "--", "true").Want(t, cli.ExitUnavailable, "", "cluster-databases")
-	clitest.Run(t, "run", "--redis", withNumber(url, "1"), "--min-hold", "1h", "x", "--", "true").Want(t, cli.ExitOK, "", "")
-	clitest.Run(t, "run", "--redis", withNumber(url, "1"), "--wait", "0", "x", "--", "true").Want(t, cli.ExitTimeout, "", "is held by")
-	clitest.Run(t, "run", "--redis", url, "--wait", "0", "x", "--", "true").Want(t, cli.ExitOK, "", "")
+	clitest.Run(t, "run", "--redis", withNumber(url, "2"), "x", "--", "true").Assert(t, cli.ExitUnavailable, "", "cluster-databases")
+	clitest.Run(t, "run", "--redis", withNumber(url, "1"), "--min-hold", "1h", "x", "--", "true").Assert(t, cli.ExitOK, "", "")
+	clitest.Run(t, "run", "--redis", withNumber(url, "1"), "--wait", "0", "x", "--", "true").Assert(t, cli.ExitTimeout, "", "is held by")
+	clitest.Run(t, "run", "--redis", url, "--wait", "0", "x", "--", "true").Assert(t, cli.ExitOK, "", "")
 
 	database := filepath.Join(t.TempDir(), "views.db")
 	file := clitest.WriteFile(t, "views.yaml", "job: views\ndatabase: sqlite:"+database+`
 mappings:
   - {keys: "views:{id}", source: string, follow: true, table: views, create: true, key: {id: int64}, columns: {n: int64}}
 `)
-	clitest.Run(t, "flush", "migrate", "-f", file).Want(t, cli.ExitOK, "", "")
+	clitest.Run(t, "flush", "migrate", "-f", file).Assert(t, cli.ExitOK, "", "")
 	worker := clitest.Start(t, nil, "flush", "run", "-f", file, "--redis", withNumber(url, "1"))
 	for number, value := range []int{1000, 1} {
 		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nodes[0].Addr()}, NewClient: func(o *redis.Options) *redis.Client {
@@ -150,8 +150,8 @@ mappings:
 		}
 	}
 	db := clitest.OpenDatabase(t, database)
-	redistest.Until(t, "the rows have the values of database 1", func() bool {
-		return storetest.One[int](t, db, "SELECT coalesce(sum(n), 0) FROM views") == 20
+	redistest.WaitFor(t, "the rows have the values of database 1", func() bool {
+		return storetest.QueryValue[int](t, db, "SELECT coalesce(sum(n), 0) FROM views") == 20
 	})
 	worker.Stop()
 }
@@ -165,7 +165,7 @@ func setting(t *testing.T, s *redistest.Server, name string) string {
 // refusals: what the Sentinels refuse is told as theirs, with the remedy.
 func (d *deployment) refusals(server, sentinel string) {
 	d.t.Helper()
-	clitest.RunIn(d.t, d.env[:2], "--redis", d.url, "ls").Want(d.t, cli.ExitUnavailable, "", "rejected the request: NOAUTH Authentication required.; Sentinels have their own credentials: check LOCKKEEPER_REDIS_SENTINEL_PASSWORD")
+	clitest.RunWithEnv(d.t, d.env[:2], "--redis", d.url, "ls").Assert(d.t, cli.ExitUnavailable, "", "rejected the request: NOAUTH Authentication required.; Sentinels have their own credentials: check LOCKKEEPER_REDIS_SENTINEL_PASSWORD")
 	file := clitest.WriteFile(d.t, "players.yaml", "job: players\ndatabase: sqlite:"+filepath.Join(d.t.TempDir(), "players.db")+`
 mappings:
   - {keys: "{{players}}:{id}", table: player, create: true, key: {id: int64}, columns: {points: int64}}
@@ -176,8 +176,8 @@ mappings:
 		"rediss-cluster://" + sentinel:          sentinel + " is a Sentinel: use --redis rediss-sentinel://" + sentinel + "/lockkeeper\n",
 	} {
 		for _, command := range []string{"run x -- true", "ls", "doctor", "flush run --migrate -f " + file} {
-			r := clitest.RunIn(d.t, d.env, append([]string{"--redis", url}, strings.Fields(command)...)...)
-			if r.Want(d.t, cli.ExitUnavailable, "", want); strings.Count(r.Stderr, "\n") != 1 {
+			r := clitest.RunWithEnv(d.t, d.env, append([]string{"--redis", url}, strings.Fields(command)...)...)
+			if r.Assert(d.t, cli.ExitUnavailable, "", want); strings.Count(r.Stderr, "\n") != 1 {
 				d.t.Errorf("%s says more than that: %s", command, r.Stderr)
 			}
 		}
@@ -186,7 +186,7 @@ mappings:
 
 func (d *deployment) run(args ...string) clitest.Result {
 	d.t.Helper()
-	return clitest.RunIn(d.t, d.env, append([]string{"--redis", d.url}, args...)...)
+	return clitest.RunWithEnv(d.t, d.env, append([]string{"--redis", d.url}, args...)...)
 }
 
 func (d *deployment) start(args ...string) *clitest.Process {
@@ -202,7 +202,7 @@ func (d *deployment) busySchedule() *clitest.Process {
 		jobs += "  - {name: " + name + ", every: 1s, run: [\"true\"]}\n"
 	}
 	p := d.start("--prefix", "busy", "schedule", "run", "-f", clitest.WriteFile(d.t, "busy.yaml", jobs))
-	p.Says("started")
+	p.WaitForLog("started")
 	return p
 }
 
@@ -211,9 +211,9 @@ func (d *deployment) everyCommand() {
 	held := d.start("run", "report", "--", "sh", "-c", "until [ -e "+done+" ]; do sleep 0.1; done")
 	d.locks()
 	next := d.start("run", "report", "--", "true")
-	next.Says("waiting for")
+	next.WaitForLog("waiting for")
 	d.fail()
-	redistest.Until(d.t, "another server has the lock", func() bool {
+	redistest.WaitFor(d.t, "another server has the lock", func() bool {
 		time.Sleep(100 * time.Millisecond) // the servers need the CPU
 		return strings.Contains(d.run("ls").Stdout, "report")
 	})
@@ -222,26 +222,26 @@ func (d *deployment) everyCommand() {
 	d.schedule()
 	d.flush()
 	d.overview()
-	d.run("bench", "--duration", "2s", "--leases", "20", "--goroutines", "4", "--json").Want(d.t, cli.ExitOK, `"complete": true`, "")
+	d.run("bench", "--duration", "2s", "--leases", "20", "--goroutines", "4", "--json").Assert(d.t, cli.ExitOK, `"complete": true`, "")
 	r := d.run("doctor")
-	r.Want(d.t, cli.ExitOK, "topology: ", "")
+	r.Assert(d.t, cli.ExitOK, "topology: ", "")
 	assert.NotContains(d.t, r.Stdout, "waits too long", "the timeouts of the program are too long")
 	require.NoError(d.t, os.WriteFile(done, nil, 0o600))
-	if code := held.ExitCode(); code != cli.ExitOK {
+	if code := held.WaitForExit(); code != cli.ExitOK {
 		d.t.Errorf("the command under the lock ended with %d", code)
 	}
-	if code := next.ExitCode(); code != cli.ExitOK {
+	if code := next.WaitForExit(); code != cli.ExitOK {
 		d.t.Errorf("the next one ended with %d", code)
 	}
-	assert.Equal(d.t, demo.ExitCode(), cli.ExitOK)
+	assert.Equal(d.t, demo.WaitForExit(), cli.ExitOK)
 }
 
 // demo starts the demo, which goes on while other commands run, and looks at its page.
 func (d *deployment) demo() *clitest.Process {
 	d.t.Helper()
 	demo := d.start("demo", "--seconds", "8", "--rate", "50", "--serve", "--json") // with --json, the log has the progress
-	demo.Says("Dashboard: ")
-	redistest.Until(d.t, "the page shows a worker", func() bool { return strings.Contains(d.read(demo.Stderr()), "worker-") })
+	demo.WaitForLog("Dashboard: ")
+	redistest.WaitFor(d.t, "the page shows a worker", func() bool { return strings.Contains(d.read(demo.Stderr()), "worker-") })
 	return demo
 }
 
@@ -260,7 +260,7 @@ func (d *deployment) read(printed string) string {
 func (d *deployment) overview() {
 	t := d.t
 	page := d.start("serve", "--listen", "127.0.0.1:0")
-	page.Says("serve: started")
+	page.WaitForLog("serve: started")
 	html := d.read(page.Stderr())
 	status := d.run("status").Stdout
 	for _, name := range []string{"nightly/report", "players"} {
@@ -271,26 +271,26 @@ func (d *deployment) overview() {
 
 func (d *deployment) locks() {
 	t := d.t
-	redistest.Until(t, "the lock is listed", func() bool { return strings.Contains(d.run("ls").Stdout, "report") })
-	d.run("show", "report").Want(t, cli.ExitOK, "report", "")
+	redistest.WaitFor(t, "the lock is listed", func() bool { return strings.Contains(d.run("ls").Stdout, "report") })
+	d.run("show", "report").Assert(t, cli.ExitOK, "report", "")
 	watch := clitest.Command(t, d.env, "--redis", d.url, "watch")
 	lines := clitest.ReadLines(t, watch.StdoutPipe)
 	watching := clitest.StartCommand(t, watch)
-	lines.Next("report")
+	lines.WaitForLine("report")
 	stuck := d.start("run", "stuck", "--ttl", "10s", "--", "sleep", "600")
-	lines.Next("stuck")
+	lines.WaitForLine("stuck")
 	var locks []struct {
 		Holder struct{ Fence string }
 	}
 	if err := json.Unmarshal([]byte(d.run("ls", "stuck", "--json").Stdout), &locks); err != nil || len(locks) != 1 {
 		t.Fatalf("ls --json: %v, %+v", err, locks)
 	}
-	d.run("break", "stuck", "--fence", locks[0].Holder.Fence).Want(t, cli.ExitOK, "", "")
-	if code := stuck.ExitCode(); code != cli.ExitLost {
+	d.run("break", "stuck", "--fence", locks[0].Holder.Fence).Assert(t, cli.ExitOK, "", "")
+	if code := stuck.WaitForExit(); code != cli.ExitLost {
 		t.Errorf("the command whose lock was broken ended with %d", code)
 	}
-	lines.Next("stuck")
-	watching.Signal(syscall.SIGINT)
+	lines.WaitForLine("stuck")
+	watching.SignalAndWait(syscall.SIGINT)
 }
 
 func (d *deployment) schedule() {
@@ -298,7 +298,7 @@ func (d *deployment) schedule() {
 	out := filepath.Join(t.TempDir(), "out")
 	file := clitest.WriteFile(t, "nightly.yaml", "schedule: nightly\njobs:\n  - {name: report, every: 24h, shell: 'echo done >> "+out+"'}\n")
 	runs := d.start("schedule", "run", "-f", file)
-	redistest.Until(t, "the process of the schedule is known", func() bool {
+	redistest.WaitFor(t, "the process of the schedule is known", func() bool {
 		return strings.Contains(d.run("schedule", "ls", "-f", file).Stdout, "1 process")
 	})
 	for _, verb := range []string{"check", "pause", "resume", "trigger"} {
@@ -309,13 +309,13 @@ func (d *deployment) schedule() {
 		if verb == "pause" {
 			args = append(args, "--reason", "a test")
 		}
-		d.run(args...).Want(t, cli.ExitOK, "", "")
+		d.run(args...).Assert(t, cli.ExitOK, "", "")
 	}
-	redistest.Until(t, "the job has run", func() bool { _, err := os.Stat(out); return err == nil })
-	redistest.Until(t, "the run is told", func() bool {
+	redistest.WaitFor(t, "the job has run", func() bool { _, err := os.Stat(out); return err == nil })
+	redistest.WaitFor(t, "the run is told", func() bool {
 		return strings.Contains(d.run("schedule", "history", "-f", file, "report").Stdout, "ok")
 	})
-	d.run("schedule", "ls", "-f", file).Want(t, cli.ExitOK, "report", "")
+	d.run("schedule", "ls", "-f", file).Assert(t, cli.ExitOK, "report", "")
 	runs.Stop()
 }
 
@@ -331,12 +331,12 @@ mappings:
 	verb := func(words string, inStdout string) {
 		t.Helper()
 		args := append([]string{"flush"}, strings.Fields(words)...)
-		d.run(append(args, "-f", file)...).Want(t, cli.ExitOK, inStdout, "")
+		d.run(append(args, "-f", file)...).Assert(t, cli.ExitOK, inStdout, "")
 	}
 	verb("check", "player")
 	verb("migrate", "is ready")
 	runs := d.start("flush", "run", "-f", file)
-	runs.Says("term began")
+	runs.WaitForLog("term began")
 	app := clitest.Producer(t, d.client, "")
 	set := func(key, points string) {
 		t.Helper()
@@ -352,13 +352,13 @@ mappings:
 	verb("now", "")
 	set("{players}:9", "many") // is no number
 	verb("resync", "")
-	redistest.Until(t, "a key is parked", func() bool { return strings.Contains(d.run("flush", "parked", "ls", "-f", file).Stdout, "{players}:9") })
+	redistest.WaitFor(t, "a key is parked", func() bool { return strings.Contains(d.run("flush", "parked", "ls", "-f", file).Stdout, "{players}:9") })
 	verb("parked show {players}:9", "many")
 	verb("parked retry --all", "")
 	verb("parked drop --yes {players}:9", "")
 	set("{players}:9", "90")
 	verb("step-down", "")
-	redistest.Until(t, "the only process is active again, and has flushed", func() bool {
+	redistest.WaitFor(t, "the only process is active again, and has flushed", func() bool {
 		return d.run("flush", "drain", "--timeout", "1m", "-f", file).Code == cli.ExitOK
 	})
 	verb("verify", "")

@@ -19,12 +19,12 @@ func TestWrongTopology(t *testing.T) {
 		if r.Code == cli.ExitOK {
 			continue // this node has its slot
 		}
-		r.Want(t, cli.ExitUnavailable, "", "; it is a Redis Cluster node: use --redis redis-cluster://"+node.Addr())
-		clitest.Run(t, "run", name, "--redis", clitest.ClusterURL(node), "--", "true").Want(t, cli.ExitOK, "", "")
+		r.Assert(t, cli.ExitUnavailable, "", "; it is a Redis Cluster node: use --redis redis-cluster://"+node.Addr())
+		clitest.Run(t, "run", name, "--redis", clitest.ClusterURL(node), "--", "true").Assert(t, cli.ExitOK, "", "")
 		clitest.Run(t, "run", name, "--redis", "redis-cluster://"+alone.Addr(), "--", "true").
-			Want(t, cli.ExitUnavailable, "", "; it is not a cluster: use --redis redis://"+alone.Addr())
+			Assert(t, cli.ExitUnavailable, "", "; it is not a cluster: use --redis redis://"+alone.Addr())
 		alone.Kill()
-		clitest.Run(t, "ls", "--redis", "redis-cluster://"+alone.Addr()).Want(t, cli.ExitUnavailable, "", "; none of the nodes in the URL responded\n")
+		clitest.Run(t, "ls", "--redis", "redis-cluster://"+alone.Addr()).Assert(t, cli.ExitUnavailable, "", "; none of the nodes in the URL responded\n")
 		return
 	}
 	t.Error("one node of two has the slots of all names")
@@ -36,19 +36,19 @@ func TestPasswordInPlaceOfUsername(t *testing.T) {
 	const password = "Invented7"
 	server := redistest.Start(t)
 	address := "@" + server.Addr()
-	clitest.Run(t, "ls", "--redis", "redis://unused"+address).Want(t, cli.ExitOK, "", "")
+	clitest.Run(t, "ls", "--redis", "redis://unused"+address).Assert(t, cli.ExitOK, "", "")
 
 	server.Do(t, "CONFIG", "SET", "requirepass", password)
 	for _, env := range [][]string{nil, {"LOCKKEEPER_REDIS_PASSWORD=" + password}} {
 		for _, userinfo := range []string{password, password + ":"} {
 			for _, command := range []string{"ls", "doctor", "status"} {
-				r := clitest.RunIn(t, env, command, "--redis", "redis://"+userinfo+address)
-				r.Want(t, cli.ExitUnavailable, "", "use redis://:PASSWORD@")
+				r := clitest.RunWithEnv(t, env, command, "--redis", "redis://"+userinfo+address)
+				r.Assert(t, cli.ExitUnavailable, "", "use redis://:PASSWORD@")
 				assert.NotContains(t, r.Stdout+r.Stderr, password, command, r)
 			}
 		}
 	}
-	clitest.Run(t, "ls", "--redis", "redis://:"+password+address).Want(t, cli.ExitOK, "", "")
+	clitest.Run(t, "ls", "--redis", "redis://:"+password+address).Assert(t, cli.ExitOK, "", "")
 }
 
 func TestRelativeSQLitePathAfterThreeSlashes(t *testing.T) {
@@ -56,6 +56,6 @@ func TestRelativeSQLitePathAfterThreeSlashes(t *testing.T) {
 	players, _ := clitest.PlayersFile(t)
 	env := []string{"LOCKKEEPER_DATABASE=sqlite:///./missing/app.db"}
 	const advice = "for a relative path, use sqlite:./missing/app.db"
-	clitest.RunIn(t, env, "flush", "check", "-f", players).Want(t, cli.ExitOK, "player", advice)
-	clitest.RunIn(t, env, "flush", "migrate", "-f", players).Want(t, cli.ExitUnavailable, "", "can't create the file: sqlite:///./missing/app.db means")
+	clitest.RunWithEnv(t, env, "flush", "check", "-f", players).Assert(t, cli.ExitOK, "player", advice)
+	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", players).Assert(t, cli.ExitUnavailable, "", "can't create the file: sqlite:///./missing/app.db means")
 }

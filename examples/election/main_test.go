@@ -45,9 +45,9 @@ func start(t *testing.T, addr string) (out *terminal, interrupt func()) {
 func TestStandbyOfTheExampleTakesOver(t *testing.T) {
 	server := redistest.Start(t)
 	first, interrupt := start(t, server.Addr())
-	redistest.Until(t, "the first process is elected", func() bool { return first.shows("elected, with fence ") })
+	redistest.WaitFor(t, "the first process is elected", func() bool { return first.shows("elected, with fence ") })
 	second, _ := start(t, server.Addr())
-	redistest.Until(t, "the first process works while the second stands by", func() bool { return first.shows("working") && second.shows("standing by") })
+	redistest.WaitFor(t, "the first process works while the second stands by", func() bool { return first.shows("working") && second.shows("standing by") })
 	if second.shows("elected") {
 		t.Error("both processes are elected")
 	}
@@ -55,5 +55,5 @@ func TestStandbyOfTheExampleTakesOver(t *testing.T) {
 	if !first.shows("stopped: ") {
 		t.Error("the first process does not say that it has stopped")
 	}
-	redistest.Until(t, "the second process is elected", func() bool { return second.shows("elected, with fence ") })
+	redistest.WaitFor(t, "the second process is elected", func() bool { return second.shows("elected, with fence ") })
 }

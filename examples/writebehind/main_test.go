@@ -48,18 +48,18 @@ func TestStandbyContinuesTheFlush(t *testing.T) {
 	server := redistest.Start(t)
 	path := filepath.Join(t.TempDir(), "views.db")
 	first, interruptFirst := start(t, server.Addr(), path)
-	redistest.Until(t, "the first worker is active", func() bool { return first.shows("active") })
+	redistest.WaitFor(t, "the first worker is active", func() bool { return first.shows("active") })
 	second, interruptSecond := start(t, server.Addr(), path)
-	redistest.Until(t, "the second worker stands by", func() bool { return second.shows("standing by") })
+	redistest.WaitFor(t, "the second worker stands by", func() bool { return second.shows("standing by") })
 
 	server.Do(t, "INCRBY", "example:views:7", "3")
-	redistest.Until(t, "the first worker flushes", func() bool { return first.shows("counters flushed: 1") })
+	redistest.WaitFor(t, "the first worker flushes", func() bool { return first.shows("counters flushed: 1") })
 	if second.shows("active") {
 		t.Error("both workers are active")
 	}
 	interruptFirst()
 	server.Do(t, "INCRBY", "example:views:7", "4")
-	redistest.Until(t, "the second worker flushes", func() bool { return second.shows("counters flushed: 1") })
+	redistest.WaitFor(t, "the second worker flushes", func() bool { return second.shows("counters flushed: 1") })
 	interruptSecond()
 
 	db, err := sql.Open("sqlite", path)

@@ -116,7 +116,7 @@ func wantAnswer(t *testing.T, text, query, want string) {
 	}
 	defer db.Close()
 	for range 3 { // a statement that is prepared fails the second time behind a pooler
-		assert.Equal(t, storetest.One[string](t, db, query), want, text)
+		assert.Equal(t, storetest.QueryValue[string](t, db, query), want, text)
 	}
 }
 

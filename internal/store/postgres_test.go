@@ -14,12 +14,12 @@ import (
 
 // The variables of libpq count with every version of pgx: https://www.postgresql.org/docs/current/libpq-envars.html.
 func TestPostgresEnvironment(t *testing.T) {
-	p := storetest.NewPlace(t, "PostgreSQL")
+	p := storetest.NewDatabase(t, "PostgreSQL")
 	t.Run("settings of the session", func(t *testing.T) {
 		t.Setenv("PGOPTIONS", "-c search_path=elsewhere")
 		t.Setenv("PGTZ", "Asia/Tokyo")
 		t.Setenv("PGCHANNELBINDING", "prefer")
-		got := storetest.One[string](t, p.Open(t), "SELECT current_setting('search_path') || ' ' || current_setting('timezone')")
+		got := storetest.QueryValue[string](t, p.Open(t), "SELECT current_setting('search_path') || ' ' || current_setting('timezone')")
 		assert.Equal(t, got, "elsewhere Asia/Tokyo")
 	})
 	// The server has neither TLS nor GSSAPI, so it meets none of these demands.

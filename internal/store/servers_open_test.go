@@ -121,7 +121,7 @@ func TestServerSettings(t *testing.T) {
 		"MariaDB": mariadb, "MySQL": mysql, "PostgreSQL": postgres, "PostgreSQL behind a pooler": pooler,
 	} {
 		t.Run(name, func(t *testing.T) {
-			db := storetest.NewPlace(t, name).Open(t)
+			db := storetest.NewDatabase(t, name).Open(t)
 			if n := db.Stats().MaxOpenConnections; n != 4 {
 				t.Errorf("the pool has a limit of %d connections", n)
 			}
@@ -143,7 +143,7 @@ func TestServerSettings(t *testing.T) {
 
 // TestOpenFindsTheKind: Open recognises MariaDB and MySQL, whichever of them the URL names.
 func TestOpenFindsTheKind(t *testing.T) {
-	storetest.On(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p storetest.Place) {
+	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p storetest.Database) {
 		for _, scheme := range []string{"mysql", "mariadb"} {
 			p.URL = with(t, p.URL, func(u *url.URL) { u.Scheme = scheme })
 			p.Open(t) // checks the kind
@@ -195,7 +195,7 @@ func TestOpenServerFails(t *testing.T) {
 		{"user", "authentication failed: check the username", user("nobody"), "28000", "1045"},
 		{"database", "no such database", func(u *url.URL) { u.Path = "/nowhere" }, "3D000", "1049"},
 	}
-	storetest.On(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Place) {
+	storetest.ForDatabases(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Database) {
 		kind := p.Kind.String()
 		if kind == "PostgreSQL" {
 			storetest.Exec(t, p.Open(t), "DROP ROLE IF EXISTS guarded")
@@ -286,7 +286,7 @@ func TestTLS(t *testing.T) {
 					return
 				}
 				defer func() { _ = db.Close() }()
-				assert.Equal(t, storetest.One[string](t, db, asks[kind]), want, option)
+				assert.Equal(t, storetest.QueryValue[string](t, db, asks[kind]), want, option)
 			}
 			for option, want := range options {
 				opens(option, want)
@@ -316,7 +316,7 @@ func TestPassword(t *testing.T) {
 		"MySQL":      user, // with caching_sha2_password, and without TLS
 	} {
 		t.Run(kind, func(t *testing.T) {
-			p := storetest.NewPlace(t, kind)
+			p := storetest.NewDatabase(t, kind)
 			db := p.Open(t)
 			for _, statement := range statements {
 				storetest.Exec(t, db, statement)
@@ -339,8 +339,8 @@ func TestPassword(t *testing.T) {
 }
 
 func TestErrorCode(t *testing.T) {
-	storetest.On(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
-		db, _ := p.Ledger(t)
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
+		db, _ := p.CreateLedger(t)
 		unique := map[sqlfence.Dialect]string{sqlfence.SQLite: "19", sqlfence.Postgres: "23505", sqlfence.MariaDB: "1062", sqlfence.MySQL: "1062"}[p.Kind]
 		syntax := map[sqlfence.Dialect]string{sqlfence.SQLite: "1", sqlfence.Postgres: "42601", sqlfence.MariaDB: "1064", sqlfence.MySQL: "1064"}[p.Kind]
 		storetest.Exec(t, db, "INSERT INTO t (id, v) VALUES (7, 'x')")
@@ -369,7 +369,7 @@ func TestServerComesBack(t *testing.T) {
 	for _, kind := range []sqltest.Kind{sqltest.Postgres, sqltest.MariaDB, sqltest.MySQL} {
 		t.Run(kind.String(), func(t *testing.T) {
 			server := sqltest.Start(t, kind)
-			db, _, err := storetest.OpenPatiently(t.Context(), server.NewDatabase(t))
+			db, _, err := storetest.OpenWithLongTimeouts(t.Context(), server.NewDatabase(t))
 			require.NoError(t, err)
 			defer func() { _ = db.Close() }()
 			require.NoError(t, server.Pause())
@@ -386,7 +386,7 @@ func TestServerComesBack(t *testing.T) {
 			}
 			require.NoError(t, server.Restart())
 			storetest.Exec(t, db, "INSERT INTO t VALUES (3)")
-			assert.Equal(t, storetest.One[int](t, db, "SELECT sum(n) FROM t"), 4)
+			assert.Equal(t, storetest.QueryValue[int](t, db, "SELECT sum(n) FROM t"), 4)
 		})
 	}
 }

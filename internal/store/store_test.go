@@ -113,7 +113,7 @@ func TestOpenRelative(t *testing.T) {
 	t.Chdir(t.TempDir())
 	db.SetMaxIdleConns(0) // connect again from another folder
 	storetest.Exec(t, db, "CREATE TABLE t (n INTEGER) STRICT")
-	assert.Equal(t, storetest.One[int](t, db, "SELECT count(*) FROM sqlite_schema"), 1, "the second connection has opened another file")
+	assert.Equal(t, storetest.QueryValue[int](t, db, "SELECT count(*) FROM sqlite_schema"), 1, "the second connection has opened another file")
 	files, _ := filepath.Glob(filepath.Join(folder, "*probe*"))
 	assert.LessOrEqual(t, len(files), 0, "left behind", files)
 }

@@ -122,7 +122,7 @@ func TestViolationsAreSeen(t *testing.T) {
 	for i := range int64(8) {
 		all = append(all, &contender{clock: c, guard: protected, mutex: free{}, who: i + 1, group: i + 1})
 	}
-	redistest.Until(t, "entries without a lock are seen", func() bool {
+	redistest.WaitFor(t, "entries without a lock are seen", func() bool {
 		now := c.now()
 		r, err := contend(t.Context(), c, window{now, now, now + int64(100*time.Millisecond)}, all)
 		require.NoError(t, err)

@@ -33,7 +33,7 @@ func browse(t *testing.T) context.Context {
 	t.Helper()
 	testcost.Long(t, "the browser")
 	options := []chromedp.ExecAllocatorOption{
-		chromedp.ExecPath(binarytest.NeedProgram(t, "chromium")),
+		chromedp.ExecPath(binarytest.RequireProgram(t, "chromium")),
 		chromedp.UserDataDir(t.TempDir()),
 		chromedp.StartTimeout(time.Minute),
 		chromedp.Flag("host-resolver-rules", fmt.Sprintf("MAP %s 127.0.0.1, MAP %s 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", ownSite, foreignSite)),
@@ -67,11 +67,11 @@ func sees(t *testing.T, tab context.Context, text string) {
 var annLogin, bobLogin = url.UserPassword("ann", binarytest.AnnPassword), url.UserPassword("bob", binarytest.BobToken)
 
 // address returns a link to a server under another name, with ann's password.
-func address(p *binarytest.Page, host, path string) string {
+func address(p *binarytest.Dashboard, host, path string) string {
 	return addressFor(p, annLogin, host, path)
 }
 
-func addressFor(p *binarytest.Page, login *url.Userinfo, host, path string) string {
+func addressFor(p *binarytest.Dashboard, login *url.Userinfo, host, path string) string {
 	return strings.Replace(p.URL, "127.0.0.1", login.String()+"@"+host, 1) + path
 }
 
@@ -106,14 +106,14 @@ func giveReason(t *testing.T, tab context.Context, reason string) {
 // starts no other one. A user who may only look has no such button.
 func TestRunInBrowser(t *testing.T) {
 	tab := browse(t)
-	f := binarytest.NewFleet(t, redistest.Start(t))
+	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
 	page := binarytest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
 	const job = "/schedules/nightly/report"
 	do(t, tab, chromedp.Navigate(addressFor(page, bobLogin, ownSite, job)))
 	sees(t, tab, "every 24h")
 	is(t, tab, "bob has no button", `!document.querySelector(".buttons, [method=post]")`)
 	do(t, tab, chromedp.Navigate(address(page, ownSite, job)))
-	redistest.Until(t, "the tab key reaches the button", func() bool {
+	redistest.WaitFor(t, "the tab key reaches the button", func() bool {
 		do(t, tab, chromedp.KeyEvent(kb.Tab))
 		focused, _ := chromedp.Run(tab, chromedp.Evaluate[string](`document.activeElement.innerText`))
 		return focused == "Run now"
@@ -133,7 +133,7 @@ func TestRunInBrowser(t *testing.T) {
 // "Break" first shows the holder and its fence. If another hold has begun since then, nothing is broken.
 func TestBreakInBrowser(t *testing.T) {
 	tab := browse(t)
-	f := binarytest.NewFleet(t, redistest.Start(t))
+	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
 	take := func() string {
 		lease, err := f.Locks.Mutex("orders:7").Try(binarytest.Context(t))
 		require.NoError(t, err)
@@ -163,7 +163,7 @@ func TestBreakInBrowser(t *testing.T) {
 // A form of another site changes nothing, although the browser sends ann's password with it.
 func TestForeignFormInBrowser(t *testing.T) {
 	tab := browse(t)
-	f := binarytest.NewFleet(t, redistest.Start(t))
+	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
 	page := binarytest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
 	foreign := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")

@@ -31,10 +31,10 @@ var nginxSettings = map[string]string{
 }
 
 // startNginx puts nginx in front of a page, and returns its port.
-func startNginx(t *testing.T, page *binarytest.Page) (port string) {
+func startNginx(t *testing.T, page *binarytest.Dashboard) (port string) {
 	t.Helper()
 	path, _ := exec.LookPath("nginx") // /usr/sbin is not in every PATH
-	program := binarytest.NeedProgram(t, cmp.Or(path, "/usr/sbin/nginx"))
+	program := binarytest.RequireProgram(t, cmp.Or(path, "/usr/sbin/nginx"))
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	require.NoError(t, err)
 	_ = listener.Close() // it has only found a free port
@@ -49,7 +49,7 @@ func startNginx(t *testing.T, page *binarytest.Page) (port string) {
 		config += fmt.Sprintf("location %s { proxy_pass %s/; %s }\n", path, page.URL, settings)
 	}
 	cmd := exec.Command(program, "-p", dir, "-e", "stderr", "-c", binarytest.WriteFile(t, "nginx.conf", config+"}}\n"))
-	binarytest.StartCommand(t, cmd).Says("using the ") // its method for events, once it listens
+	binarytest.StartCommand(t, cmd).WaitForLog("using the ") // its method for events, once it listens
 	return strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
 }
 
@@ -57,7 +57,7 @@ func startNginx(t *testing.T, page *binarytest.Page) (port string) {
 // A form of another site changes nothing.
 func TestBehindNginx(t *testing.T) {
 	tab := browse(t)
-	f := binarytest.NewFleet(t, redistest.Start(t))
+	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
 	file := binarytest.WriteFile(t, "daily.yaml", "schedule: daily\njobs:\n  - {name: db/backup, every: 24h, shell: 'true'}\n")
 	binarytest.Start(t, nil, "schedule", "run", "-f", file, "--redis", f.Server.URL())
 	port := startNginx(t, binarytest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite))
@@ -113,7 +113,7 @@ func TestBehindNginx(t *testing.T) {
 // nginx passes each event on at once, although it buffers answers by default.
 func TestEventsBehindNginx(t *testing.T) {
 	testcost.Long(t, "nginx")
-	f := binarytest.NewFleet(t, redistest.Start(t))
+	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
 	port := startNginx(t, binarytest.Serve(t, f.Server.URL()))
 	if _, err := f.Locks.Mutex("orders").Try(binarytest.Context(t)); err != nil {
 		t.Fatal(err)

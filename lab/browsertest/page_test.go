@@ -29,18 +29,18 @@ func startFlush(t *testing.T, server *redistest.Server, processes int, interval 
 mappings:
   - {keys: "player:{id}", table: player, create: true, key: {id: int64}, columns: {name: text, score: {type: int64, field: points}}}
 `)
-	run(t, "flush", "migrate", "-f", file, "--redis", server.URL()).Want(t, 0, "is ready", "")
+	run(t, "flush", "migrate", "-f", file, "--redis", server.URL()).Assert(t, 0, "is ready", "")
 	for range processes {
 		flushes = append(flushes, binarytest.Start(t, nil, "flush", "run", "-f", file, "--redis", server.URL()))
 	}
-	redistest.Until(t, "all processes flush", func() bool { return server.Do(t, "HLEN", "lockkeeper:flush:{players}:members") == int64(processes) })
+	redistest.WaitFor(t, "all processes flush", func() bool { return server.Do(t, "HLEN", "lockkeeper:flush:{players}:members") == int64(processes) })
 	return flushes
 }
 
 // run runs the binary to its end.
 func run(t *testing.T, args ...string) binarytest.Result {
 	t.Helper()
-	return binarytest.Finish(t, binarytest.Command(t, nil, args...))
+	return binarytest.RunCommand(t, binarytest.Command(t, nil, args...))
 }
 
 // newStage starts two processes of a flush, and one of a schedule whose job report has failed.
@@ -50,7 +50,7 @@ func newStage(t *testing.T) (server *redistest.Server, flushes []*binarytest.Pro
 	file := binarytest.WriteFile(t, "nightly.yaml", "schedule: nightly\ntimezone: Asia/Tokyo\njobs:\n"+
 		"  - {name: report, cron: '30 2 * * MON-FRI', shell: \"echo '"+hostile+"'; exit 3\"}\n")
 	binarytest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
-	redistest.Until(t, "the schedule is there", func() bool {
+	redistest.WaitFor(t, "the schedule is there", func() bool {
 		return server.Do(t, "EXISTS", binarytest.JobState, "lockkeeper:schedule:{nightly}:members") == int64(2)
 	})
 	run(t, "schedule", "trigger", "-f", file, "--redis", server.URL(), "report", "--wait")
@@ -60,7 +60,7 @@ func newStage(t *testing.T) (server *redistest.Server, flushes []*binarytest.Pro
 // is waits until a script is true on the page.
 func is(t *testing.T, tab context.Context, what, script string) {
 	t.Helper()
-	redistest.Until(t, what, func() bool {
+	redistest.WaitFor(t, what, func() bool {
 		ok, _ := chromedp.Run(tab, chromedp.Evaluate[bool](script)) // it fails while the browser loads a page
 		if !ok {
 			time.Sleep(50 * time.Millisecond) // each call takes CPU time of the browser
@@ -132,7 +132,7 @@ func TestPageInBrowser(t *testing.T) {
 		do(t, tab, chromedp.Navigate(server.URL+"/?refresh=0.001")) // the page offers no such interval
 		seesOverview(t, tab)
 		before := clock()
-		redistest.Until(t, "the page is brought up to date", func() bool { now := clock(); return now != "" && now != before })
+		redistest.WaitFor(t, "the page is brought up to date", func() bool { now := clock(); return now != "" && now != before })
 	}
 
 	pages := []string{"/", "/schedules/nightly", "/flush/players", "/locks", "/locks/flush:%7Bplayers%7D", "/schedules/nightly/report"}
@@ -167,10 +167,10 @@ func TestPageInBrowser(t *testing.T) {
 	before := active()
 	for _, p := range flushes {
 		if strings.HasSuffix(before, "/"+strconv.Itoa(p.Cmd.Process.Pid)) {
-			p.Signal(syscall.SIGKILL)
+			p.SignalAndWait(syscall.SIGKILL)
 		}
 	}
-	redistest.Until(t, "the page names the new active process", func() bool { now := active(); return now != before && strings.Contains(now, "/") })
+	redistest.WaitFor(t, "the page names the new active process", func() bool { now := active(); return now != before && strings.Contains(now, "/") })
 	is(t, tab, "the page names both, and no time that Redis does not know", `[...document.querySelectorAll("#changes td")].some((td) => td.innerText.endsWith("took over from `+before+`"))`)
 
 	mu.Lock()
@@ -181,7 +181,7 @@ func TestPageInBrowser(t *testing.T) {
 // While Redis does not answer, the page shows the last known state in grey, and then goes on by itself.
 func TestOutageInBrowser(t *testing.T) {
 	tab := browse(t)
-	f := binarytest.NewFleet(t, redistest.Start(t))
+	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
 	server := binarytest.Serve(t, f.Server.URL())
 	do(t, tab, chromedp.Navigate(server.URL))
 	sees(t, tab, "every 24h")
@@ -190,7 +190,7 @@ func TestOutageInBrowser(t *testing.T) {
 	sees(t, tab, "NO ANSWER FROM REDIS since ")
 	sees(t, tab, "every 24h")
 	for path, want := range map[string]int{"/healthz": http.StatusOK, "/readyz": http.StatusServiceUnavailable} {
-		got, body := server.Ask(http.MethodGet, path, nil, nil)
+		got, body := server.Request(http.MethodGet, path, nil, nil)
 		assert.Equal(t, got, want, path, body)
 	}
 	f.Server.Resume()
@@ -203,9 +203,9 @@ func TestHaltOnAPhone(t *testing.T) {
 	tab := browse(t)
 	redis := redistest.Start(t)
 	worker := startFlush(t, redis, 1, "10ms")[0]
-	worker.Says("term began")
+	worker.WaitForLog("term began")
 	redis.Do(t, "FLUSHALL")
-	worker.Says("Redis has lost the job's data")
+	worker.WaitForLog("Redis has lost the job's data")
 	server := binarytest.Serve(t, redis.URL())
 	do(t, tab, chromedp.EmulateViewport(375, 700), chromedp.Navigate(server.URL+"/flush/players"))
 	sees(t, tab, "lockkeeper flush load --prefer database")
@@ -248,8 +248,8 @@ mappings:
   - {keys: likes, each: {name: "post_{id}"}, take: true, table: likes, create: true, key: {id: int64}, columns: {value: {type: int64, merge: add}}}
   - {keys: "rename:{id}", name: renames, repeatable: true, values: {id: int64, title: text}, sql: "UPDATE post SET title = :title || 'hunter2' WHERE id = :id"}
 `)
-	binarytest.Start(t, nil, "flush", "run", "--migrate", "-f", file, "--redis", redis.URL()).Says("term began")
-	redistest.Until(t, "both crontab jobs are listed", func() bool {
+	binarytest.Start(t, nil, "flush", "run", "--migrate", "-f", file, "--redis", redis.URL()).WaitForLog("term began")
+	redistest.WaitFor(t, "both crontab jobs are listed", func() bool {
 		return strings.Count(run(t, "status", "--redis", redis.URL()).Stdout, "app.crontab:") == 2
 	})
 	server := binarytest.Serve(t, redis.URL())

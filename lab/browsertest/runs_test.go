@@ -21,7 +21,7 @@ func TestStopInBrowser(t *testing.T) {
 	printed := binarytest.WriteFile(t, "printed", hostile+"\n")
 	file := binarytest.WriteFile(t, "nightly.yaml", "schedule: nightly\njobs:\n  - {name: report, every: 24h, retries: 3, shell: 'echo pid $$; exec tail -f "+printed+"'}\n")
 	binarytest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
-	redistest.Until(t, "the schedule is there", func() bool {
+	redistest.WaitFor(t, "the schedule is there", func() bool {
 		return server.Do(t, "EXISTS", binarytest.JobState, "lockkeeper:schedule:{nightly}:members") == int64(2)
 	})
 	page := binarytest.Serve(t, server.URL(), "--users", binarytest.WriteFile(t, "users.txt", binarytest.UsersText), "--host", ownSite)
@@ -42,10 +42,10 @@ func TestStopInBrowser(t *testing.T) {
 
 	press(t, tab, "Stop...")
 	sees(t, tab, "Stop this run of report?")
-	run(t, "schedule", "stop", "nightly/report", "--redis", server.URL()).Want(t, 0, "", "")
-	redistest.Until(t, "the first run has ended", func() bool { return server.Do(t, "LLEN", "lockkeeper:schedule:{nightly/report}:runs") == int64(1) })
-	run(t, "schedule", "trigger", "nightly/report", "--redis", server.URL()).Want(t, 0, "", "")
-	redistest.Until(t, "the second run has begun", func() bool {
+	run(t, "schedule", "stop", "nightly/report", "--redis", server.URL()).Assert(t, 0, "", "")
+	redistest.WaitFor(t, "the first run has ended", func() bool { return server.Do(t, "LLEN", "lockkeeper:schedule:{nightly/report}:runs") == int64(1) })
+	run(t, "schedule", "trigger", "nightly/report", "--redis", server.URL()).Assert(t, 0, "", "")
+	redistest.WaitFor(t, "the second run has begun", func() bool {
 		return strings.Contains(run(t, "status", "--json", "--redis", server.URL()).Stdout, `"running"`)
 	})
 	press(t, tab, "Stop the run")

@@ -54,10 +54,10 @@ jobs:
 	for range 2 {
 		binarytest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
 	}
-	redistest.Until(t, "the schedule is there", func() bool { return server.Do(t, "EXISTS", binarytest.JobState) == int64(1) })
+	redistest.WaitFor(t, "the schedule is there", func() bool { return server.Do(t, "EXISTS", binarytest.JobState) == int64(1) })
 	run(t, "schedule", "trigger", "-f", file, "--redis", server.URL(), "report", "--wait")
 	demo := binarytest.Start(t, nil, "demo", "--serve", "--json", "--seconds", "120", "--redis", server.URL())
-	demo.Says("Dashboard: ")
+	demo.WaitForLog("Dashboard: ")
 	url := regexp.MustCompile(`Dashboard: (\S+)`).FindStringSubmatch(demo.Stderr())[1]
 
 	tab := browse(t)

@@ -57,7 +57,7 @@ func (r *takeRun) followFaults() []fault {
 		kill,
 		{"active worker stopped", (*nemesis).stopActive},
 		onAllNodes("notifications off", "CONFIG", "SET", "notify-keyspace-events", ""),
-		{"connections to Redis cut", func(n *nemesis, _ context.Context) error { n.active().Redis.CutAll(); return nil }},
+		{"connections to Redis cut", func(n *nemesis, _ context.Context) error { n.active().Redis.ResetConnections(); return nil }},
 		onAllNodes("notifications on", "CONFIG", "SET", "notify-keyspace-events", "EA"),
 		{"replies of Redis lost", (*nemesis).loseRedis},
 		{"answer to a commit lost", (*nemesis).loseCommit},

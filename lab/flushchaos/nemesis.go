@@ -50,7 +50,7 @@ var ofProcesses = []fault{
 }
 
 var ofConnections = []fault{
-	{"connections to Redis cut", func(n *nemesis, _ context.Context) error { n.anyOrActive().Redis.CutAll(); return nil }},
+	{"connections to Redis cut", func(n *nemesis, _ context.Context) error { n.anyOrActive().Redis.ResetConnections(); return nil }},
 	{"replies of Redis lost", (*nemesis).loseRedis},
 	{"Redis slow", (*nemesis).slowRedis},
 	{"Redis killed", (*nemesis).restartRedis},
@@ -73,7 +73,7 @@ var ofConnections = []fault{
 // ofServers are the faults of a database server, which SQLite does not have.
 var ofServers = []fault{
 	{"database killed", (*nemesis).restartDatabase},
-	{"connections to the database cut", func(n *nemesis, _ context.Context) error { n.anyOrActive().db.CutAll(); return nil }},
+	{"connections to the database cut", func(n *nemesis, _ context.Context) error { n.anyOrActive().db.ResetConnections(); return nil }},
 	{"replies of the database lost", (*nemesis).loseDatabase},
 	{"database slow", (*nemesis).slowDatabase},
 	{"database killed", (*nemesis).restartDatabase},
@@ -224,7 +224,7 @@ func (n *nemesis) slowDatabase(ctx context.Context) error { return n.slow(ctx, n
 
 // lose makes a proxy drop all replies for some time.
 func (n *nemesis) lose(ctx context.Context, way *redistest.Proxy) error {
-	way.SwallowReplies()
+	way.DropReplies()
 	_ = pause(ctx, n.span(300*time.Millisecond, 2*time.Second)) // ctx does not end
 	way.Heal()
 	return nil

@@ -103,7 +103,7 @@ func (s *servers) startSentinel() {
 
 	s.addFault("failover: SENTINEL FAILOVER", func(*nemesis) {
 		old := group.Primary()
-		redistest.Until(&s.host, "a Sentinel has made a failover", func() bool {
+		redistest.WaitFor(&s.host, "a Sentinel has made a failover", func() bool {
 			group.Sentinels[0].Try("SENTINEL", "FAILOVER", group.Name) // it refuses while one is going on
 			time.Sleep(time.Second)
 			return group.Primary() != old

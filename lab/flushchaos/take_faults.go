@@ -22,7 +22,7 @@ func (r *takeRun) faultSorts() []faultSort {
 	}
 	connections := []fault{
 		{"answer to a commit lost", (*nemesis).loseCommit},
-		{"connections to Redis cut", func(n *nemesis, _ context.Context) error { n.active().Redis.CutAll(); return nil }},
+		{"connections to Redis cut", func(n *nemesis, _ context.Context) error { n.active().Redis.ResetConnections(); return nil }},
 		{"replies of Redis lost", func(n *nemesis, ctx context.Context) error { return n.loseBriefly(ctx, n.active().Redis) }},
 	}
 	database := []fault{
@@ -34,7 +34,7 @@ func (r *takeRun) faultSorts() []faultSort {
 	if r.db.Server != nil {
 		database = append(database, fault{"database killed", (*nemesis).restartDatabase})
 		connections = append(connections,
-			fault{"connections to the database cut", func(n *nemesis, _ context.Context) error { n.active().db.CutAll(); return nil }},
+			fault{"connections to the database cut", func(n *nemesis, _ context.Context) error { n.active().db.ResetConnections(); return nil }},
 			fault{"replies of the database lost", func(n *nemesis, ctx context.Context) error { return n.loseBriefly(ctx, n.active().db) }})
 	}
 
@@ -79,7 +79,7 @@ func (n *nemesis) loseCommit(ctx context.Context) error {
 }
 
 func (n *nemesis) loseBriefly(ctx context.Context, way *redistest.Proxy) error {
-	way.SwallowReplies()
+	way.DropReplies()
 	defer way.Heal()
 
 	return pause(ctx, n.span(passEvery, 2*passEvery))

@@ -51,7 +51,7 @@ func RedisVersion(ctx context.Context) (string, error) {
 func StartRedis(r Redis) (*Redis, error) {
 	r.host = &Host{Dir: r.Dir}
 	err := r.host.Try(func() {
-		r.server = redistest.Start(r.host, redistest.In(r.Dir), redistest.Env(r.Env...), redistest.Args(r.Args...))
+		r.server = redistest.Start(r.host, redistest.DataDir(r.Dir), redistest.Env(r.Env...), redistest.Args(r.Args...))
 	})
 	return &r, err
 }

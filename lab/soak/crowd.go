@@ -95,7 +95,7 @@ func (n *nemesis) silenceCrowds() action {
 	d := spellLeast/2 + time.Duration(n.rng.Int64N(int64(spellLeast/2))).Round(time.Millisecond)
 	return action{"silence for the crowds", lasts(d), func(ctx context.Context) bool {
 		for _, s := range n.fleet.crowds {
-			s.Redis.Swallow()
+			s.Redis.DropTraffic()
 		}
 
 		pause(ctx, d)

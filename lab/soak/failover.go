@@ -40,7 +40,7 @@ func (n *nemesis) cutPrimary() action {
 		for i := range len(slots) / 2 {
 			if slot := slots[(first+i)%len(slots)]; slot.network.TryLock() {
 				with = append(with, slot)
-				slot.Redis.SwallowAllBut(s.Addr())
+				slot.Redis.DropTrafficExcept(s.Addr())
 			}
 		}
 

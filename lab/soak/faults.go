@@ -27,7 +27,7 @@ func (n *nemesis) freeze(ctx context.Context, s *slot, d time.Duration) {
 }
 
 func (n *nemesis) swallow(ctx context.Context, s *slot, d time.Duration) {
-	s.Redis.Swallow()
+	s.Redis.DropTraffic()
 	pause(ctx, d)
 	s.Redis.Heal()
 }
@@ -85,7 +85,7 @@ func (n *nemesis) clientPause(kind, mode string) action {
 
 func (n *nemesis) cut() action {
 	return n.onNetwork("connections cut", "", func(_ context.Context, s *slot) bool {
-		s.Redis.CutAll()
+		s.Redis.ResetConnections()
 		return true
 	})
 }
@@ -101,7 +101,7 @@ func (n *nemesis) hole() action {
 func (n *nemesis) loseReplies() action {
 	d := n.ttls(0.2, 2)
 	return n.onNetwork("replies lost", lasts(d), func(ctx context.Context, s *slot) bool {
-		s.Redis.SwallowReplies()
+		s.Redis.DropReplies()
 		pause(ctx, d)
 		s.Redis.Heal()
 		return true
@@ -170,7 +170,7 @@ func (n *nemesis) refuse() action {
 	d := n.ttls(0.2, 2)
 	return n.onNetwork("connections cut and refused", lasts(d), func(ctx context.Context, s *slot) bool {
 		s.Redis.RefuseNew(true)
-		s.Redis.CutAll()
+		s.Redis.ResetConnections()
 		pause(ctx, d)
 		s.Redis.Heal()
 		return true

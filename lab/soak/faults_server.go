@@ -259,7 +259,7 @@ func (n *nemesis) limitConnections() action {
 			return false
 		}
 
-		s.Redis.CutAll()
+		s.Redis.ResetConnections()
 		pause(ctx, d)
 		_, err := conn.Do(patient, connections.undo[0]...)
 		for patient.Err() == nil && err != nil {

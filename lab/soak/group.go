@@ -78,7 +78,7 @@ func startGroup(dir, topology string, pause time.Duration) (*group, error) {
 		}
 
 		if topology == onSentinel {
-			s := redistest.StartSentinel(&g.host, redistest.Apart(), redistest.Args(args...))
+			s := redistest.StartSentinel(&g.host, redistest.Partitionable(), redistest.Args(args...))
 			g.servers, g.first, g.cutOff, g.demote, g.heal = s.Servers, s.Addrs(), s.CutOff, s.Demote, s.Heal
 			g.sentinels = s.Sentinels
 			for _, sentinel := range s.Sentinels {
@@ -96,7 +96,7 @@ func startGroup(dir, topology string, pause time.Duration) (*group, error) {
 
 		// On a busy machine, nodes with a timeout of a second keep taking each other for failed.
 		args = append(args[:len(args):len(args)], "--cluster-node-timeout", strconv.FormatInt(aloneFor[onCluster].Milliseconds(), 10))
-		c := redistest.StartFailoverCluster(&g.host, redistest.Apart(), redistest.Args(args...))
+		c := redistest.StartFailoverCluster(&g.host, redistest.Partitionable(), redistest.Args(args...))
 		g.servers, g.cutOff, g.demote, g.heal = c.Servers, c.CutOff, c.Demote, c.Heal
 		for _, node := range c.Servers {
 			g.first = append(g.first, node.PeerAddr())

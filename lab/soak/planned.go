@@ -165,12 +165,12 @@ func (g *plannedGroup) failOver(ctx context.Context, s *redistest.Sentinel) {
 		pause(ctx, 5*time.Second)
 	}
 
-	redistest.Until(&g.host, "the former primary follows the new one", func() bool {
+	redistest.WaitFor(&g.host, "the former primary follows the new one", func() bool {
 		time.Sleep(500 * time.Millisecond)
 		info, _ := old.Try("INFO", "replication").(string)
 		return ctx.Err() != nil || strings.Contains(info, "master_link_status:up")
 	})
-	s.Settle()
+	s.WaitForStable()
 }
 
 // repeat runs the binary again and again, until ctx ends.
@@ -202,7 +202,7 @@ func (g *plannedGroup) lines(name string) (lines [][]string) {
 func (g *plannedGroup) awaitWork(ctx context.Context) {
 	before := len(g.lines("began"))
 	for _, name := range []string{"pay", "short"} {
-		redistest.Until(&g.host, name+" runs", func() bool {
+		redistest.WaitFor(&g.host, name+" runs", func() bool {
 			pause(ctx, 200*time.Millisecond)
 			return ctx.Err() != nil || slices.ContainsFunc(g.lines("began")[before:], func(l []string) bool { return l[0] == name })
 		})

@@ -62,7 +62,7 @@ func TestWatchRoles(t *testing.T) {
 	defer stop()
 	ends := func(n int) event {
 		var events []event
-		redistest.Until(t, "the watcher has seen it", func() bool {
+		redistest.WaitFor(t, "the watcher has seen it", func() bool {
 			events, err = readJournal(path)
 			return err != nil || len(events) == n
 		})
@@ -72,7 +72,7 @@ func TestWatchRoles(t *testing.T) {
 	}
 	asked := func(s *redistest.Server) { // all servers, once more
 		n := g.conns[s].Requests()
-		redistest.Until(t, "the watcher has asked", func() bool { return g.conns[s].Requests() > n+2 })
+		redistest.WaitFor(t, "the watcher has asked", func() bool { return g.conns[s].Requests() > n+2 })
 	}
 
 	began := monotonic()

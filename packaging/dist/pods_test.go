@@ -44,7 +44,7 @@ func checkPods(t *testing.T, buildah func(args ...string) *exec.Cmd, container s
 	for range 3 {
 		startPod(t, inPod(strings.Split(command, ", ")...))
 	}
-	redistest.Until(t, "three pods have the schedule", func() bool {
+	redistest.WaitFor(t, "three pods have the schedule", func() bool {
 		return server.Do(t, "HLEN", "lockkeeper:schedule:{tasks}:members") == int64(3)
 	})
 	var history string

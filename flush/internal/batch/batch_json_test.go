@@ -11,7 +11,7 @@ import (
 
 func TestJSONInsideField(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		w.Do("HSET", "product:1", "data", `{"sku": "a", "sizes": [4, 5]}`, "name", "hat")
 		w.Do("HSET", "product:2", "data", `{"sku": "inner"}`, "data.sku", "very name")
 		w.Do("HSET", "product:3", "data", `{"sku": "cut`)
@@ -20,17 +20,17 @@ func TestJSONInsideField(t *testing.T) {
 		w.Do("HSET", "product:6", "data", `{"SKU": "b"}`)
 		w.Do("HSET", "product:7", "data", `a:1:{s:3:"sku";s:1:"a";}`)
 		s := w.NewSession()
-		w.PassOf(s)
-		w.WantRows(flushtest.SelectProducts, "1 a 4 hat;2 very name - -;4 - - cap;5 - - -")
-		w.WantParked("product:3", "JSON")
-		w.WantParked("product:7", "PHP's serialize")
-		w.WantParked("product:6", "SKU")
+		w.RunPassWith(s)
+		w.AssertRows(flushtest.SelectProducts, "1 a 4 hat;2 very name - -;4 - - cap;5 - - -")
+		w.AssertParked("product:3", "JSON")
+		w.AssertParked("product:7", "PHP's serialize")
+		w.AssertParked("product:6", "SKU")
 
 		w.Do("HSET", "product:1", "data", `{"sku": "c"}`)
-		w.PassOf(s)
-		w.WantRows(flushtest.SelectProducts, "1 c - hat;2 very name - -;4 - - cap;5 - - -")
-		w.WantNoDifference()
-		w.WantText(w.Load(flush.LoadOptions{}).Tables[0].Refusal, "no column stores the whole field data")
+		w.RunPassWith(s)
+		w.AssertRows(flushtest.SelectProducts, "1 c - hat;2 very name - -;4 - - cap;5 - - -")
+		w.AssertNoDifference()
+		w.AssertContains(w.Load(flush.LoadOptions{}).Tables[0].Refusal, "no column stores the whole field data")
 	}, flushtest.Products())
 }
 
@@ -39,11 +39,11 @@ func TestTextWithABracketIsNoJSON(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Products()
 	m.Columns = []flush.Column{m.Columns[0], {Name: "name", Field: "data", Type: flush.Text}}
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	w.Do("HSET", "product:1", "data", "[Draft] hat")
 	w.Do("HSET", "product:2", "data", "{name} cap")
-	w.Pass()
-	w.WantRows("SELECT sku, name FROM product ORDER BY id", "- [Draft] hat;- {name} cap")
+	w.RunPass()
+	w.AssertRows("SELECT sku, name FROM product ORDER BY id", "- [Draft] hat;- {name} cap")
 }
 
 // A name with a point keeps the digest and the load that it had before fields could have paths.
@@ -51,25 +51,25 @@ func TestFieldWithPointInItsName(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Products()
 	m.Columns = m.Columns[:1]
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	w.Do("HSET", "product:1", "data.sku", "a", "data", "{}")
-	w.Pass()
-	w.WantReply("adfba10e74dfa3600bde", "HGET", "lockkeeper:flush:{players}:digests:product", "product:1")
+	w.RunPass()
+	w.AssertReply("adfba10e74dfa3600bde", "HGET", "lockkeeper:flush:{players}:digests:product", "product:1")
 	w.Do("FLUSHALL")
 	w.Load(flush.LoadOptions{})
-	w.WantReply("a", "HGET", "product:1", "data.sku")
+	w.AssertReply("a", "HGET", "product:1", "data.sku")
 
 	w.Do("FLUSHALL")
 	w.Exec("DELETE FROM lockkeeper_fence") // no worker of this version has written the rows
 	w.Load(flush.LoadOptions{})
-	w.WantReply("a", "HGET", "product:1", "data.sku")
+	w.AssertReply("a", "HGET", "product:1", "data.sku")
 }
 
 func TestWholeHashAsJSON(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Forms()
 	m.Limit = 1500
-	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.Do("HSET", "form:1", "size", "4", "colour", `"blue" <b>`)
 		w.Do("HSET", "form:2", "photo", "\xff")
 		w.Do("SET", "form:3", "text")
@@ -81,34 +81,34 @@ func TestWholeHashAsJSON(t *testing.T) {
 			w.Do(args...)
 		}
 		s := w.NewSession()
-		w.PassOf(s)
-		w.WantRows("SELECT answers, size FROM form WHERE id < 9", `{"colour":"\"blue\" <b>","size":"4"} 4`)
-		w.WantParked("form:2", "photo")
-		w.WantParked("form:3", "not a hash")
-		w.WantParked("form:1501", "limit")
+		w.RunPassWith(s)
+		w.AssertRows("SELECT answers, size FROM form WHERE id < 9", `{"colour":"\"blue\" <b>","size":"4"} 4`)
+		w.AssertParked("form:2", "photo")
+		w.AssertParked("form:3", "not a hash")
+		w.AssertParked("form:1501", "limit")
 
 		w.Do("HSET", "form:1", "added", "")
 		w.Do("HDEL", "form:1", "colour")
-		w.PassOf(s)
-		w.WantRows("SELECT answers FROM form WHERE id < 9", `{"added":"","size":"4"}`)
-		w.WantNoDifference()
+		w.RunPassWith(s)
+		w.AssertRows("SELECT answers FROM form WHERE id < 9", `{"added":"","size":"4"}`)
+		w.AssertNoDifference()
 
 		w.Do("FLUSHALL")
 		w.Load(flush.LoadOptions{})
-		w.WantReply("[ 4]", "HMGET", "form:1", "added", "size")
-		w.WantReply("1200", "HLEN", "form:1200")
+		w.AssertReply("[ 4]", "HMGET", "form:1", "added", "size")
+		w.AssertReply("1200", "HLEN", "form:1200")
 	}, m)
 }
 
 func TestJSONOfStreamEntries(t *testing.T) {
 	t.Parallel()
 	for _, take := range []bool{false, true} {
-		w := flushtest.NewWorld(t, flushtest.StartRedis(t), flush.Mapping{
+		w := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
 			Keys: "events", Source: flush.Streams, Take: take, Table: "event", Create: true, Columns: flushtest.Columns("id text", "sku text data.sku", "fields json ."),
 		})
 		w.Do("XADD", "events", "1-1", "kind", "sale", "data", `{"sku":"a"}`)
-		w.Pass()
-		w.WantRows("SELECT id, sku, fields FROM event", `1-1 a {"data":"{\"sku\":\"a\"}","kind":"sale"}`)
+		w.RunPass()
+		w.AssertRows("SELECT id, sku, fields FROM event", `1-1 a {"data":"{\"sku\":\"a\"}","kind":"sale"}`)
 	}
 }
 
@@ -123,7 +123,7 @@ const allOrderLines = "SELECT id, sku, n, place, buyer FROM line ORDER BY id, sk
 
 func TestRowForEachElement(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.Do("SET", "order:1", `{"buyer": {"name": "Ann"}, "items": [{"sku": "a", "n": 1}, {"sku": "b"}, {"sku": "a", "n": 3}]}`)
 		w.Do("SET", "order:2", `{"items": []}`)
 		w.Do("SET", "order:3", `{"items": null}`)
@@ -135,17 +135,17 @@ func TestRowForEachElement(t *testing.T) {
 		assert.Equal(t, p.Insert, 2)
 		assert.Equal(t, p.Update, 1)
 		assert.Equal(t, p.Park, 4)
-		w.Pass()
-		w.WantRows(allOrderLines, "1 a 3 2 Ann;1 b - 1 Ann")
-		w.WantParked("order:4", "it has no items")
-		w.WantParked("order:5", `element \"1\" of items`)
-		w.WantParked("order:6", "field: $.n")
-		w.WantParked("order:7", "not an array or map")
-		w.WantNoDifference()
+		w.RunPass()
+		w.AssertRows(allOrderLines, "1 a 3 2 Ann;1 b - 1 Ann")
+		w.AssertParked("order:4", "it has no items")
+		w.AssertParked("order:5", `element \"1\" of items`)
+		w.AssertParked("order:6", "field: $.n")
+		w.AssertParked("order:7", "not an array or map")
+		w.AssertNoDifference()
 		w.Exec("UPDATE line SET n = 9 WHERE sku = 'b'")
 		v := w.Verify(flush.VerifyOptions{})["line"]
 		assert.Equal(t, v.Differ, 1, v)
-		w.WantText(w.Load(flush.LoadOptions{}).Tables[0].Refusal, "only the elements of items")
+		w.AssertContains(w.Load(flush.LoadOptions{}).Tables[0].Refusal, "only the elements of items")
 	}, orderLines())
 }
 
@@ -167,13 +167,13 @@ func TestElementsOfEachSource(t *testing.T) {
 		for _, take := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", take ", take), func(t *testing.T) {
 				columns := flushtest.Columns(c.columns...)
-				w := flushtest.NewWorld(t, rdb, flush.Mapping{Keys: "k", Source: c.source, Each: &c.each, Take: take, Table: "line", Create: true, Key: columns[:1], Columns: columns[1:]})
+				w := flushtest.NewEnv(t, rdb, flush.Mapping{Keys: "k", Source: c.source, Each: &c.each, Take: take, Table: "line", Create: true, Key: columns[:1], Columns: columns[1:]})
 				w.Do("FLUSHALL")
 				w.Do(c.write...)
-				w.Pass()
-				w.WantRows("SELECT sku, n FROM line ORDER BY sku", "a 1;b 2")
+				w.RunPass()
+				w.AssertRows("SELECT sku, n FROM line ORDER BY sku", "a 1;b 2")
 				if c.source != flush.Streams {
-					w.WantReply(map[bool]string{false: "1", true: "0"}[take], "EXISTS", "k")
+					w.AssertReply(map[bool]string{false: "1", true: "0"}[take], "EXISTS", "k")
 				}
 			})
 		}

@@ -9,7 +9,7 @@ import (
 
 func TestMissing(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		for _, tt := range []struct {
 			missing flush.Missing
 			stats   flush.Stats
@@ -27,14 +27,14 @@ func TestMissing(t *testing.T) {
 			w := w.WithMappings(m)
 			w.AcceptEmpty()
 			w.SetMarked("player:1", "name", "Ann")
-			w.Pass()
+			w.RunPass()
 			w.SetMarked("player:1", "name", "Amy")
 			w.Do("DEL", "player:1") // no mark, as if it had expired
-			w.WantStats(w.Pass(), tt.stats)
-			w.WantRows(flushtest.SelectPlayers, tt.rows)
-			w.WantDirtyAndParked(0, tt.parked)
+			w.AssertStats(w.RunPass(), tt.stats)
+			w.AssertRows(flushtest.SelectPlayers, tt.rows)
+			w.AssertDirtyAndParked(0, tt.parked)
 			if tt.parked > 0 {
-				w.WantParked("player:1", "the key is gone")
+				w.AssertParked("player:1", "the key is gone")
 			}
 		}
 	})

@@ -43,7 +43,7 @@ func TestRollbackBehindADeferredStreamEntry(t *testing.T) {
 			if tc.hasPlayers {
 				mappings = append(mappings, flushtest.Players())
 			}
-			w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), mappings...)
+			w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), mappings...)
 			w.CreateChildren(commentTable)
 			session := w.NewSession()
 			addComment := func(id string, post int) {
@@ -52,7 +52,7 @@ func TestRollbackBehindADeferredStreamEntry(t *testing.T) {
 			}
 
 			addComment("1-1", 1)
-			w.PassOf(session)
+			w.RunPassWith(session)
 			// The reread then has to get through several batches before it reaches the deferred entry.
 			w.DoMany(2*source.MaxEntries, func(i int) []any { return []any{"XADD", "comments", fmt.Sprint("1-", i+2), "post", 1} })
 			w.Do(tc.lastSave...)
@@ -63,21 +63,21 @@ func TestRollbackBehindADeferredStreamEntry(t *testing.T) {
 			server.Restart()
 			addComment("2-1", 2)
 			if tc.hasPlayers {
-				w.WantHalt(session)
+				w.RequireHalted(session)
 				w.AcceptEmpty()
 			}
 			w.Exec("INSERT INTO post VALUES (3)")
 			w.PassUntilFlushed(session)
-			w.WantRows("SELECT entry FROM comment WHERE entry NOT LIKE '1-%' ORDER BY entry", "2-1;8-1;9-1")
+			w.AssertRows("SELECT entry FROM comment WHERE entry NOT LIKE '1-%' ORDER BY entry", "2-1;8-1;9-1")
 		})
 	}
 }
 
 // startWithDeferredComment starts a Redis that keeps every write across a restart, and adds a comment without a post.
-func startWithDeferredComment(t *testing.T) (*redistest.Server, *flushtest.World, *flush.Session) {
+func startWithDeferredComment(t *testing.T) (*redistest.Server, *flushtest.Env, *flush.Session) {
 	t.Helper()
 	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
-	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), commentStream())
+	w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), commentStream())
 	w.CreateChildren(commentTable)
 	session := w.NewSession()
 	w.Do("XADD", "comments", "1-1", "post", 3) // deferred, because there is no post 3
@@ -91,8 +91,8 @@ func TestLostRecordOfAParkedStreamEntry(t *testing.T) {
 	server, w, session := startWithDeferredComment(t)
 	w.Do("XADD", "comments", "2-1", "post", "not a number")
 	w.Do("SADD", w.Keys().Changed, "comments")
-	w.PassOf(session)
-	w.WantReply("1", "HLEN", w.Keys().Parked)
+	w.RunPassWith(session)
+	w.AssertReply("1", "HLEN", w.Keys().Parked)
 
 	w.Do("DEL", w.Keys().Parked) // stands for the lost write
 	server.Restart()
@@ -100,9 +100,9 @@ func TestLostRecordOfAParkedStreamEntry(t *testing.T) {
 	w.Do("PING") // reconnects
 	w.PassUntilFlushed(session)
 
-	w.WantLosses()
-	w.WantRows("SELECT entry FROM comment", "1-1")
-	w.WantReply("[comments entry 2-1]", "HKEYS", w.Keys().Parked)
+	w.AssertLosses()
+	w.AssertRows("SELECT entry FROM comment", "1-1")
+	w.AssertReply("[comments entry 2-1]", "HKEYS", w.Keys().Parked)
 }
 
 func TestRestartWithoutLossWritesNoStreamEntryAgain(t *testing.T) {
@@ -110,13 +110,13 @@ func TestRestartWithoutLossWritesNoStreamEntryAgain(t *testing.T) {
 	server, w, session := startWithDeferredComment(t)
 	w.Do("XADD", "comments", "2-1", "post", 1)
 	w.Do("SADD", w.Keys().Changed, "comments")
-	w.PassOf(session)
-	w.WantRows("SELECT entry FROM comment", "2-1")
+	w.RunPassWith(session)
+	w.AssertRows("SELECT entry FROM comment", "2-1")
 
 	w.Exec("DELETE FROM comment", "INSERT INTO post VALUES (3)")
 	server.Restart()
 	w.Do("PING") // reconnects
 	w.PassUntilFlushed(session)
 
-	w.WantRows("SELECT entry FROM comment", "1-1")
+	w.AssertRows("SELECT entry FROM comment", "1-1")
 }

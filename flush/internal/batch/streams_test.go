@@ -21,7 +21,7 @@ import (
 func TestStreamOnce(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("connection reset by test")
-	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		const n = 1100
 		const all = "SELECT count(*), count(DISTINCT entry), min(n), max(n), sum(n) FROM event"
 		add := func(from, to int) {
@@ -32,13 +32,13 @@ func TestStreamOnce(t *testing.T) {
 				p.SAdd(t.Context(), w.Keys().Changed, "events:1")
 			})
 		}
-		want := func(n int) { w.WantRows(all, fmt.Sprintf("%[1]d %[1]d 0 %d %d", n, n-1, n*(n-1)/2)) }
+		want := func(n int) { w.AssertRows(all, fmt.Sprintf("%[1]d %[1]d 0 %d %d", n, n-1, n*(n-1)/2)) }
 		add(0, n)
-		tap := flushtest.NewTap(w)
+		tap := flushtest.NewHookConn(w)
 		s := w.Begin(w.NewEngine(tap, nil))
-		w.PassOf(s)
+		w.RunPassWith(s)
 		want(n)
-		w.WantDirtyAndParked(0, 0)
+		w.AssertDirtyAndParked(0, 0)
 
 		// The batch is committed, but the reply of the acknowledgement is lost. Then the cursor is lost too.
 		add(n, n+30)
@@ -52,13 +52,13 @@ func TestStreamOnce(t *testing.T) {
 		assert.ErrorIs(t, err, broken)
 		want(n + 30)
 		tap.Before = nil
-		w.PassOf(s)
+		w.RunPassWith(s)
 		want(n + 30)
 		w.Do("DEL", w.Keys().Cursors)
 		add(n+30, n+31)
-		w.PassOf(w.NewSession()) // it reads the whole stream again
+		w.RunPassWith(w.NewSession()) // it reads the whole stream again
 		want(n + 31)
-		w.WantDirtyAndParked(0, 0)
+		w.AssertDirtyAndParked(0, 0)
 	}, flushtest.AllSources()[8])
 }
 
@@ -67,7 +67,7 @@ func TestBadEntries(t *testing.T) {
 	t.Parallel()
 	m := flushtest.AllSources()[8]
 	m.Create = false
-	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		storetest.Exec(t, w.DB, `CREATE TABLE event (id BIGINT, entry VARCHAR(100), what VARCHAR(100), n BIGINT, lockkeeper_version BIGINT NOT NULL,
 			PRIMARY KEY (id, entry), CONSTRAINT good CHECK (n <> 13))`)
 		add := func(from, to int) {
@@ -81,8 +81,8 @@ func TestBadEntries(t *testing.T) {
 		}
 		s := w.NewSession()
 		add(0, 120)
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 1, Upserts: 116, Parked: 4})
-		w.WantRows("SELECT count(*) FROM event", "116")
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 116, Parked: 4})
+		w.AssertRows("SELECT count(*) FROM event", "116")
 		list := w.AllParked()
 		var names []string
 		for _, p := range list {
@@ -95,7 +95,7 @@ func TestBadEntries(t *testing.T) {
 		assert.Equal(t, list[0].Column, "n")
 		assert.NotEqual(t, list[1].Code, "")
 		// The table is repaired, but the entries without a number are not.
-		if w.Place.Kind == sqlfence.SQLite {
+		if w.Database.Kind == sqlfence.SQLite {
 			storetest.Exec(t, w.DB, "ALTER TABLE event RENAME TO old")
 			storetest.Exec(t, w.DB, "CREATE TABLE event (id BIGINT, entry VARCHAR(100), what VARCHAR(100), n BIGINT, lockkeeper_version BIGINT NOT NULL, PRIMARY KEY (id, entry))")
 			storetest.Exec(t, w.DB, "INSERT INTO event SELECT * FROM old")
@@ -105,13 +105,13 @@ func TestBadEntries(t *testing.T) {
 		n, err := w.NewEngine(w.Conn, nil).RetryParked(t.Context(), list...)
 		assert.NoError(t, err)
 		assert.GreaterOrEqual(t, n, 1)
-		w.PassOf(s)
-		w.WantDirtyAndParked(0, 3)
-		w.WantRows("SELECT count(*), sum(CASE WHEN n = 13 THEN 1 ELSE 0 END) FROM event", "117 1")
+		w.RunPassWith(s)
+		w.AssertDirtyAndParked(0, 3)
+		w.AssertRows("SELECT count(*), sum(CASE WHEN n = 13 THEN 1 ELSE 0 END) FROM event", "117 1")
 		p := w.GetParked("events:1 entry 2-7")
 		assert.Equal(t, p.Attempts, 2, p)
 		add(120, 130)
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 1, Upserts: 10})
-		w.WantDirtyAndParked(0, 3)
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 10})
+		w.AssertDirtyAndParked(0, 3)
 	}, m)
 }

@@ -15,9 +15,9 @@ import (
 
 func TestDefaultsReadTheLocalClock(t *testing.T) {
 	t.Run("PostgreSQL", func(t *testing.T) {
-		p := storetest.NewPlace(t, "PostgreSQL")
+		p := storetest.NewDatabase(t, "PostgreSQL")
 		q := p.Open(t)
-		storetest.Exec(t, q, "ALTER DATABASE "+storetest.One[string](t, q, "SELECT current_database()")+" SET TimeZone = 'Asia/Tokyo'")
+		storetest.Exec(t, q, "ALTER DATABASE "+storetest.QueryValue[string](t, q, "SELECT current_database()")+" SET TimeZone = 'Asia/Tokyo'")
 		readsLocalClock(openApp(t, p))
 	})
 	for kind, server := range map[sqlfence.Dialect]sqltest.Kind{sqlfence.MariaDB: sqltest.MariaDB, sqlfence.MySQL: sqltest.MySQL} {
@@ -25,7 +25,7 @@ func TestDefaultsReadTheLocalClock(t *testing.T) {
 			testcost.Long(t, "the tests that need a server of their own")
 			server := sqltest.Start(t, server, sqltest.Args("--default-time-zone=+09:00"))
 			for _, isPlain := range []bool{false, true} {
-				readsLocalClock(openApp(t, storetest.Place{Kind: kind, URL: server.NewDatabase(t), Plain: isPlain}))
+				readsLocalClock(openApp(t, storetest.Database{Kind: kind, URL: server.NewDatabase(t), Plain: isPlain}))
 			}
 		})
 	}
@@ -72,7 +72,7 @@ func readsLocalClock(a *app) {
 		a.table = table(a.t, "m", 1, 1, "k int64", "zoned timestamp")
 		return setRows(a.t.Context(), a.db, tx, a.table, a.parse("1"+early), nil, 7)
 	}))
-	same(a.t, "a mirror with versions", storetest.One[string](a.t, a.admin, "SELECT concat("+seconds+", coalesce("+isLocal("made")+", ' UTC')) FROM m"), "1767225600 UTC")
+	same(a.t, "a mirror with versions", storetest.QueryValue[string](a.t, a.admin, "SELECT concat("+seconds+", coalesce("+isLocal("made")+", ' UTC')) FROM m"), "1767225600 UTC")
 }
 
 func (a *app) mirror(text string) {

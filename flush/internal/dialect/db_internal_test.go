@@ -26,7 +26,7 @@ func (p observedPool) QueryContext(ctx context.Context, text string, args ...any
 // A worker's writes use the cached plan while Losses runs in another goroutine.
 func TestLossesCachesOnlyACompletePlan(t *testing.T) {
 	t.Parallel()
-	pool := storetest.NewPlace(t, "SQLite").Open(t)
+	pool := storetest.NewDatabase(t, "SQLite").Open(t)
 	storetest.Exec(t, pool, "CREATE TABLE t (id TEXT PRIMARY KEY, v TEXT)")
 	db, err := New(sqlfence.SQLite)
 	require.NoError(t, err)

@@ -9,7 +9,7 @@ import (
 )
 
 func TestListWritersReportsAFailedQuery(t *testing.T) {
-	db := openLive(t, storetest.NewPlace(t, "PostgreSQL"))
+	db := openLive(t, storetest.NewDatabase(t, "PostgreSQL"))
 	db.exec("CREATE TABLE t (n int)")
 
 	canceled, cancel := context.WithCancel(t.Context())

@@ -9,7 +9,7 @@ import (
 )
 
 func TestOmittedColumnIsToldFromANullValue(t *testing.T) {
-	storetest.On(t, []string{"SQLite", "PostgreSQL"}, func(t *testing.T, place storetest.Place) {
+	storetest.ForDatabases(t, []string{"SQLite", "PostgreSQL"}, func(t *testing.T, place storetest.Database) {
 		db := openLive(t, place)
 		db.exec("CREATE TABLE t (v text, kind text NOT NULL)", "INSERT INTO t VALUES ('a', 'b')",
 			`CREATE TABLE "Odd t" (v text, "Odd kind" text NOT NULL)`,

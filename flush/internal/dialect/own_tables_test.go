@@ -23,12 +23,12 @@ import (
 type liveDB struct {
 	*dialect.DB
 	t     *testing.T
-	place storetest.Place
+	place storetest.Database
 	pool  *sql.DB
 }
 
-func openLive(t *testing.T, p storetest.Place) *liveDB {
-	p.Patient = true
+func openLive(t *testing.T, p storetest.Database) *liveDB {
+	p.LongTimeouts = true
 	db, err := dialect.New(p.Kind)
 	require.NoError(t, err)
 	return &liveDB{db, t, p, p.Open(t)}
@@ -40,7 +40,7 @@ func onLive(t *testing.T, f func(t *testing.T, db *liveDB)) {
 	if !testing.Short() {
 		names = slices.Concat(names, []string{"PostgreSQL behind a pooler", "MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"})
 	}
-	storetest.On(t, names, func(t *testing.T, p storetest.Place) { f(t, openLive(t, p)) })
+	storetest.ForDatabases(t, names, func(t *testing.T, p storetest.Database) { f(t, openLive(t, p)) })
 }
 
 func (db *liveDB) must(err error) {
@@ -57,7 +57,7 @@ func (db *liveDB) exec(texts ...string) {
 
 func (db *liveDB) expect(query, want string) {
 	db.t.Helper()
-	assert.Equal(db.t, storetest.One[sql.NullString](db.t, db.pool, query).String, want, query)
+	assert.Equal(db.t, storetest.QueryValue[sql.NullString](db.t, db.pool, query).String, want, query)
 }
 
 func (db *liveDB) expectRefusal(err error, class dialect.Class, want string) {
@@ -93,7 +93,7 @@ func (db *liveDB) asUser(grants ...string) *liveDB {
 	u, err := url.Parse(db.place.URL)
 	db.must(err)
 	u.User = url.UserPassword(name, "pw")
-	return openLive(db.t, storetest.Place{Kind: db.place.Kind, URL: u.String()})
+	return openLive(db.t, storetest.Database{Kind: db.place.Kind, URL: u.String()})
 }
 
 func (db *liveDB) move(job string, moves ...dialect.Move) error {
@@ -130,7 +130,7 @@ func TestPositionsMoveOnlyFromWhereTheyAre(t *testing.T) {
 				db.must(db.MovePositions(t.Context(), tx, "race", []dialect.Move{m}))
 				db.must(db.ProbeTaken(t.Context(), db.pool, store.ErrorCode)) // it must not wait for this transaction
 				go func() { rival <- db.move("race", m) }()
-				db.place.UntilWaiting(t, db.pool)
+				db.place.WaitForBlockedSession(t, db.pool)
 				return nil
 			}))
 			if err := <-rival; !errors.Is(err, dialect.ErrMoved) {

@@ -7,7 +7,7 @@ import (
 )
 
 func TestBlockingTriggerIsToldFromARejectedRow(t *testing.T) {
-	db := openLive(t, storetest.NewPlace(t, "PostgreSQL"))
+	db := openLive(t, storetest.NewDatabase(t, "PostgreSQL"))
 	db.exec("CREATE TABLE t (n int) PARTITION BY LIST (n)", "CREATE TABLE part PARTITION OF t DEFAULT",
 		"CREATE TABLE u (n int PRIMARY KEY)", "INSERT INTO u VALUES (1)", "CREATE SCHEMA ops")
 	const write = "WITH added AS (INSERT INTO t VALUES (1)) INSERT INTO u VALUES (1) ON CONFLICT (n) DO UPDATE SET n = 1"

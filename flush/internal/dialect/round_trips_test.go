@@ -35,7 +35,7 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-func openCounted(t *testing.T, p storetest.Place) *countedDB {
+func openCounted(t *testing.T, p storetest.Database) *countedDB {
 	db := &countedDB{}
 	u, err := url.Parse(p.URL)
 	check(t, err)
@@ -146,7 +146,7 @@ func movesOf(from, to string) (moves []dialect.Move) {
 
 func TestBacklogTakesFewRoundTrips(t *testing.T) {
 	testcost.Long(t, "the tests that write a large backlog")
-	storetest.On(t, tripServers, func(t *testing.T, p storetest.Place) {
+	storetest.ForDatabases(t, tripServers, func(t *testing.T, p storetest.Database) {
 		db := openCounted(t, p)
 		db.fillBacklog()
 		db.expectTrips("counters", [3]int64{1, 1, 3}, db.apply(counters(t, "t", "id int64"), backlogOf(func(n int64) []any { return []any{n, n + 1} })))
@@ -179,7 +179,7 @@ func TestBacklogTakesFewRoundTrips(t *testing.T) {
 // The server would take twice as long to prepare one statement for all rows. These drivers prepare one for 2,400 rows,
 // and one for the rest.
 func TestPreparedInsertsAreShorter(t *testing.T) {
-	storetest.On(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p storetest.Place) {
+	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p storetest.Database) {
 		p.Plain = true
 		db := openCounted(t, p)
 		db.exec("CREATE TABLE q (id BIGINT, a TEXT)")
@@ -198,7 +198,7 @@ func (db *liveDB) runForBacklog(ctx context.Context, text string) func(tx *sql.T
 
 func TestBacklogOfStatementsTakesFewRoundTrips(t *testing.T) {
 	testcost.Long(t, "the tests that write a large backlog")
-	storetest.On(t, tripServers, func(t *testing.T, p storetest.Place) {
+	storetest.ForDatabases(t, tripServers, func(t *testing.T, p storetest.Database) {
 		db := openCounted(t, p)
 		db.exec("CREATE TABLE q (id BIGINT, s TEXT)")
 		db.expectTrips("insert", [3]int64{5, 7, 7}, db.runForBacklog(t.Context(), "INSERT INTO q VALUES (:id, :s)"))
@@ -238,7 +238,7 @@ func TestLongStatementsFitSmallPackets(t *testing.T) {
 		t.Run(kind.String(), func(t *testing.T) {
 			server := sqltest.Start(t, server, sqltest.Args("--max-allowed-packet=64K"))
 			for _, options := range []string{"", "?interpolateParams=true"} {
-				db := openLive(t, storetest.Place{Kind: kind, URL: server.NewDatabase(t)})
+				db := openLive(t, storetest.Database{Kind: kind, URL: server.NewDatabase(t)})
 				u, _ := url.Parse(db.place.URL)
 				pool, err := sql.Open("mysql", fmt.Sprintf("%s@tcp(%s)%s%s", u.User, u.Host, u.Path, options))
 				db.must(err)
@@ -263,7 +263,7 @@ func TestLongStatementsFitSmallPackets(t *testing.T) {
 
 // With many keys, a server would rather go through the whole table, and wait for the rows of others.
 func TestLongStatementsLockOnlyTheirRows(t *testing.T) {
-	storetest.On(t, []string{"MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"}, func(t *testing.T, p storetest.Place) {
+	storetest.ForDatabases(t, []string{"MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"}, func(t *testing.T, p storetest.Database) {
 		db := openLive(t, p)
 		db.fillBacklog()
 		db.exec("INSERT INTO t VALUES (-1, 'a', 0), (-2, 'b', 0)", "ANALYZE TABLE t")
@@ -279,7 +279,7 @@ func TestLongStatementsLockOnlyTheirRows(t *testing.T) {
 
 // MariaDB does not notice that the client has gone. A sequence shows how many statements have run after the rollback.
 func TestBlockEndsWhenItsCallerHasGivenUp(t *testing.T) {
-	db := openLive(t, storetest.NewPlace(t, "MariaDB"))
+	db := openLive(t, storetest.NewDatabase(t, "MariaDB"))
 	db.exec("CREATE TABLE t (id BIGINT PRIMARY KEY, n BIGINT)", "INSERT INTO t VALUES (1, 0)", "CREATE SEQUENCE ran")
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
@@ -297,7 +297,7 @@ func TestLongStatementsForceOnlyUsableIndexes(t *testing.T) {
 		"ignored": "name VARCHAR(40), UNIQUE KEY a (name) IGNORED, UNIQUE KEY `b``c` (name)",
 	} {
 		t.Run(name, func(t *testing.T) {
-			db := openLive(t, storetest.NewPlace(t, "MariaDB"))
+			db := openLive(t, storetest.NewDatabase(t, "MariaDB"))
 			db.pool.SetMaxOpenConns(1)
 			db.exec("CREATE TABLE t (id BIGINT PRIMARY KEY, total BIGINT, "+columns+")",
 				"INSERT INTO t SELECT seq, 0, concat('name ', seq) FROM seq_0_to_19999", "ANALYZE TABLE t")
@@ -314,7 +314,7 @@ func TestLongStatementsForceOnlyUsableIndexes(t *testing.T) {
 
 // MariaDB goes through the whole table for a list with unsigned keys on both sides of 2^63, whatever the hint says.
 func TestUnsignedKeysUseTheirIndex(t *testing.T) {
-	db := openLive(t, storetest.NewPlace(t, "MariaDB"))
+	db := openLive(t, storetest.NewDatabase(t, "MariaDB"))
 	db.pool.SetMaxOpenConns(1)
 	const step = math.MaxUint64 / 20000
 	db.exec("CREATE TABLE t (id BIGINT UNSIGNED PRIMARY KEY, total BIGINT)",

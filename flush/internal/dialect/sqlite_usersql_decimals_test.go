@@ -13,7 +13,7 @@ func withDecimal(d any) [][]any { return [][]any{{int64(7), "ok", d}} }
 
 // SQLite's own result for a literal is the reference.
 func TestSQLiteComputesWithADecimalAsWithALiteral(t *testing.T) {
-	db := openLive(t, storetest.NewPlace(t, "SQLite"))
+	db := openLive(t, storetest.NewDatabase(t, "SQLite"))
 	db.exec("CREATE TABLE t (result, price decimal(12,2), untyped)", "INSERT INTO t VALUES (NULL, 5, 5)")
 	for _, expression := range []string{
 		"20 - 15 = :d", "price + 0 == :d", "untyped=:d AND :n = 7", "untyped != :d", "untyped <> :d", ":d = untyped", ":d = :d",
@@ -34,10 +34,10 @@ func TestSQLiteComputesWithADecimalAsWithALiteral(t *testing.T) {
 				literal = " " + d.(string)
 			}
 			withLiteral := strings.NewReplacer(":d", literal, ":n", "7").Replace(expression)
-			want := storetest.One[string](t, db.pool, "SELECT quote("+withLiteral+") FROM t")
+			want := storetest.QueryValue[string](t, db.pool, "SELECT quote("+withLiteral+") FROM t")
 
 			db.must(db.runStatements(withDecimal(d), "UPDATE t SET result = "+expression))
-			got := storetest.One[string](t, db.pool, "SELECT quote(result) FROM t")
+			got := storetest.QueryValue[string](t, db.pool, "SELECT quote(result) FROM t")
 			assert.Equal(t, got, want, expression, d)
 		}
 		for n := range expression { // an unfinished statement must not cause a panic
@@ -49,7 +49,7 @@ func TestSQLiteComputesWithADecimalAsWithALiteral(t *testing.T) {
 const longDecimal = "12345678901234567.80"
 
 func TestSQLiteStoresAllDigitsOfADecimal(t *testing.T) {
-	db := openLive(t, storetest.NewPlace(t, "SQLite"))
+	db := openLive(t, storetest.NewDatabase(t, "SQLite"))
 	db.exec("CREATE TABLE t (k INTEGER PRIMARY KEY, v TEXT)")
 	for _, text := range []string{
 		"REPLACE INTO t VALUES (1, :d)",
@@ -74,12 +74,12 @@ func TestSQLiteStoresAllDigitsOfADecimal(t *testing.T) {
 	} {
 		db.exec("REPLACE INTO t VALUES (1, '')", "DELETE FROM t WHERE k > 1")
 		db.must(db.runStatements(withDecimal(longDecimal), text))
-		assert.Equal(t, storetest.One[string](t, db.pool, "SELECT v FROM t WHERE k = 1"), longDecimal, text)
+		assert.Equal(t, storetest.QueryValue[string](t, db.pool, "SELECT v FROM t WHERE k = 1"), longDecimal, text)
 	}
 }
 
 func TestSQLiteFindsADecimalInATextColumn(t *testing.T) {
-	db := openLive(t, storetest.NewPlace(t, "SQLite"))
+	db := openLive(t, storetest.NewDatabase(t, "SQLite"))
 	db.exec("CREATE TABLE t (name TEXT, v TEXT UNIQUE, found)",
 		"INSERT INTO t (name, v) VALUES ('equal', '"+longDecimal+"'), ('near', '12345678901234567.81'), ('small', '9.00')")
 	for condition, want := range map[string]string{
@@ -100,7 +100,7 @@ func TestSQLiteFindsADecimalInATextColumn(t *testing.T) {
 		"ifnull(v, 0) <> ifnull(:d, 0)":      "near,small",
 	} {
 		db.must(db.runStatements(withDecimal(longDecimal), "UPDATE t SET found = 0", "UPDATE t SET found = 1 WHERE "+condition))
-		got := storetest.One[string](t, db.pool, "SELECT coalesce(group_concat(name), '') FROM t WHERE found")
+		got := storetest.QueryValue[string](t, db.pool, "SELECT coalesce(group_concat(name), '') FROM t WHERE found")
 		assert.Equal(t, got, want, condition)
 	}
 }

@@ -42,7 +42,7 @@ func (keptStatement) Close() error { return nil }
 
 // behindKeepingPooler returns one session behind such a pooler, and the database itself.
 func behindKeepingPooler(t *testing.T) (pooled, direct *liveDB) {
-	direct = openLive(t, storetest.NewPlace(t, "PostgreSQL"))
+	direct = openLive(t, storetest.NewDatabase(t, "PostgreSQL"))
 	cfg, err := pgx.ParseConfig(direct.place.URL)
 	direct.must(err)
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
@@ -63,7 +63,7 @@ func TestStatementsDoNotFillThePoolersCache(t *testing.T) {
 		db.expectRefusal(db.runStatements([][]any{{int64(0)}}, insert), dialect.BadRow, "check constraint")
 	}
 	round()
-	kept := storetest.One[string](t, db.pool, count)
+	kept := storetest.QueryValue[string](t, db.pool, count)
 	round()
 	db.expect(count, kept)
 	db.expect("SELECT count(*) FROM t", "62")
@@ -89,7 +89,7 @@ func TestKeptStatementsFollowAMigration(t *testing.T) {
 	db.must(err)
 	waiting := make(chan error)
 	go func() { waiting <- run("007") }()
-	direct.place.UntilWaiting(t, direct.pool)
+	direct.place.WaitForBlockedSession(t, direct.pool)
 	db.must(migration.Commit())
 	db.expectRefusal(<-waiting, dialect.Transient, "was altered")
 	db.must(run("007"))

@@ -198,7 +198,7 @@ func TestStatementsRunRowByRowInOrder(t *testing.T) {
 
 // The server gives all statements of one request the same statement_timestamp.
 func TestPostgresRunsManyRowsInOneRequest(t *testing.T) {
-	db := openLive(t, storetest.NewPlace(t, "PostgreSQL"))
+	db := openLive(t, storetest.NewDatabase(t, "PostgreSQL"))
 	db.exec("CREATE DOMAIN letter AS varchar(1)", "CREATE TABLE t (n int, loop int, s letter, at timestamptz DEFAULT statement_timestamp())",
 		"CREATE PROCEDURE put(n int) LANGUAGE sql AS 'INSERT INTO t VALUES (n)'",
 		"CREATE PROCEDURE echo(INOUT n int) LANGUAGE sql AS 'INSERT INTO t VALUES (n) RETURNING 1'")
@@ -276,8 +276,8 @@ func TestProbeRefusesStatementsThatCannotWork(t *testing.T) {
 func TestClockIsLocalAndTimesStayInUTC(t *testing.T) {
 	rows := make([][]any, 20)
 	t.Run("PostgreSQL", func(t *testing.T) {
-		db := openLive(t, storetest.NewPlace(t, "PostgreSQL"))
-		db.exec("ALTER DATABASE "+storetest.One[string](t, db.pool, "SELECT current_database()")+" SET TimeZone = 'Asia/Tokyo'",
+		db := openLive(t, storetest.NewDatabase(t, "PostgreSQL"))
+		db.exec("ALTER DATABASE "+storetest.QueryValue[string](t, db.pool, "SELECT current_database()")+" SET TimeZone = 'Asia/Tokyo'",
 			"CREATE TABLE t (plain timestamp, zoned timestamptz, clock timestamp)")
 		db = openLive(t, db.place)
 		db.must(db.runStatements(rows, "INSERT INTO t VALUES (:at, :at, now())"))
@@ -290,7 +290,7 @@ func TestClockIsLocalAndTimesStayInUTC(t *testing.T) {
 			testcost.Long(t, "the tests that need a server of their own")
 			server := sqltest.Start(t, server, sqltest.Args("--default-time-zone=+09:00"))
 			for _, isPlain := range []bool{false, true} {
-				db := openLive(t, storetest.Place{Kind: kind, URL: server.NewDatabase(t), Plain: isPlain})
+				db := openLive(t, storetest.Database{Kind: kind, URL: server.NewDatabase(t), Plain: isPlain})
 				db.exec("CREATE TABLE t (plain DATETIME(6), zoned TIMESTAMP(6) NULL, clock DATETIME)")
 				db.must(db.runStatements(rows, "INSERT INTO t (plain, clock) VALUES (:at, NOW())", "UPDATE t SET zoned = :at"))
 				db.must(db.runStatements(rows, "INSERT INTO t VALUES (:at, :at, '2999-01-01')"))

@@ -22,7 +22,7 @@ import (
 
 // An app is a real database with an application's table t.
 type app struct {
-	storetest.Place
+	storetest.Database
 	t        *testing.T
 	admin, q *sql.DB // q is that of the flush
 	db       *dialect.DB
@@ -35,15 +35,15 @@ func onApps(t *testing.T, f func(a *app)) {
 	if !testing.Short() {
 		places = slices.Concat(places, []string{"PostgreSQL behind a pooler", "MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"})
 	}
-	storetest.On(t, places, func(t *testing.T, p storetest.Place) { f(openApp(t, p)) })
+	storetest.ForDatabases(t, places, func(t *testing.T, p storetest.Database) { f(openApp(t, p)) })
 }
 
-func openApp(t *testing.T, p storetest.Place) *app {
-	p.Patient = true
+func openApp(t *testing.T, p storetest.Database) *app {
+	p.LongTimeouts = true
 	db, err := dialect.New(p.Kind)
 	check(t, err)
 	q := p.Open(t)
-	return &app{Place: p, t: t, admin: q, q: q, db: db}
+	return &app{Database: p, t: t, admin: q, q: q, db: db}
 }
 
 func (a *app) choose(sqlite, postgres, mysql string) string {
@@ -476,7 +476,7 @@ func racesWithApplication(a *app) {
 			continue
 		}
 		go func() { done <- fmt.Sprint(a.try(rows)) }()
-		a.UntilWaiting(a.t, a.admin)
+		a.WaitForBlockedSession(a.t, a.admin)
 		check(a.t, tx.Commit())
 		same(a.t, c.change, <-done, fmt.Sprint(c.noRow, nil))
 		a.want("k, n", c.want)
@@ -504,7 +504,7 @@ func needsFewRights(a *app) {
 	user := "u" + u.Path[1:]
 	u.User = url.UserPassword(user, "pw")
 	a.exec("CREATE USER "+user+a.choose("", " PASSWORD 'pw'", " IDENTIFIED BY 'pw'"), "GRANT SELECT ON t TO "+user)
-	a.q = storetest.Place{Kind: a.Kind, URL: u.String(), Plain: a.Plain, Patient: true}.Open(a.t)
+	a.q = storetest.Database{Kind: a.Kind, URL: u.String(), Plain: a.Plain, LongTimeouts: true}.Open(a.t)
 	lacks := func(write dialect.Write, right string) {
 		a.t.Helper()
 		a.mapTable(write, 1, "k int64", "n int64 add")

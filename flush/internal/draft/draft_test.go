@@ -46,7 +46,7 @@ func databaseOf(t *testing.T, columns string) *Database {
 	if columns == "" {
 		return nil
 	}
-	place := storetest.NewPlace(t, storetest.Installed()[0])
+	place := storetest.NewDatabase(t, storetest.Installed()[0])
 	tables, err := dialect.New(place.Kind)
 	require.NoError(t, err)
 	pool := place.Open(t)

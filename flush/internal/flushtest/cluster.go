@@ -26,7 +26,7 @@ func StartCluster(t *testing.T) *Cluster {
 	for i, node := range c.Nodes {
 		addrs[i] = node.Addr()
 	}
-	c.Client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, ContextTimeoutEnabled: true, ReadTimeout: Watchdog, DialTimeout: Watchdog})
+	c.Client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, ContextTimeoutEnabled: true, ReadTimeout: Timeout, DialTimeout: Timeout})
 	t.Cleanup(func() {
 		if err := c.Client.Close(); err != nil {
 			t.Error(err)
@@ -35,8 +35,8 @@ func StartCluster(t *testing.T) *Cluster {
 	return c
 }
 
-// OnCluster runs subtests one after the other on one cluster, which it empties before each.
-func OnCluster(t *testing.T, tests map[string]func(*testing.T, *Cluster)) {
+// RunOnCluster runs subtests one after the other on one cluster, which it empties before each.
+func RunOnCluster(t *testing.T, tests map[string]func(*testing.T, *Cluster)) {
 	t.Helper()
 	c := StartCluster(t)
 	for name, test := range tests {
@@ -58,7 +58,7 @@ func (c *Cluster) RestartNode(t *testing.T, restarted *redistest.Server) {
 	t.Helper()
 	restarted.Restart()
 	for _, node := range slices.Concat([]*redistest.Server{restarted}, c.Nodes) {
-		redistest.Until(t, "the cluster works again", func() bool {
+		redistest.WaitFor(t, "the cluster works again", func() bool {
 			return strings.Contains(fmt.Sprint(node.Try("CLUSTER", "INFO")), "cluster_state:ok")
 		})
 	}
@@ -75,7 +75,7 @@ func (c *Cluster) MoveSlot(t *testing.T, key string, f func()) {
 	toID := to.Do(t, "CLUSTER", "MYID").(string)
 	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", fromID)
 	from.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", toID)
-	migrate := []string{"MIGRATE", "127.0.0.1", strconv.Itoa(to.Port()), "", "0", fmt.Sprint(Watchdog.Milliseconds()), "KEYS"}
+	migrate := []string{"MIGRATE", "127.0.0.1", strconv.Itoa(to.Port()), "", "0", fmt.Sprint(Timeout.Milliseconds()), "KEYS"}
 	for _, k := range from.Do(t, "CLUSTER", "GETKEYSINSLOT", slot, "100").([]any) {
 		migrate = append(migrate, k.(string))
 	}

@@ -8,31 +8,31 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-// A PatientConn ignores the deadlines of requests, so that a slow machine does not look like a silent Redis.
-type PatientConn struct{ *goredisconn.Conn }
+// A NoDeadlineConn ignores the deadlines of requests, so that a slow machine does not look like a silent Redis.
+type NoDeadlineConn struct{ *goredisconn.Conn }
 
 // InProcess claims that the server is in this process, so that an engine skips its check for a proxy that shards.
-func (PatientConn) InProcess() bool { return true }
+func (NoDeadlineConn) InProcess() bool { return true }
 
-func (c PatientConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+func (c NoDeadlineConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	return c.Conn.EvalSha(redistest.WithoutDeadline(ctx), sha, keys, args)
 }
 
-func (c PatientConn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
+func (c NoDeadlineConn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
 	return c.Conn.Eval(redistest.WithoutDeadline(ctx), src, keys, args)
 }
 
-func (c PatientConn) Command(ctx context.Context, name, key string, args ...string) (any, error) {
+func (c NoDeadlineConn) Command(ctx context.Context, name, key string, args ...string) (any, error) {
 	return c.Conn.Command(redistest.WithoutDeadline(ctx), name, key, args...)
 }
 
-func (c PatientConn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
+func (c NoDeadlineConn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
 	return c.Conn.Pipeline(redistest.WithoutDeadline(ctx), commands)
 }
 
 // A CheckingConn shows the keys of each request to Check, which can refuse it. Unlike a [Tap], it works on a cluster.
 type CheckingConn struct {
-	PatientConn
+	NoDeadlineConn
 	Check func(keys []string) error
 }
 
@@ -40,7 +40,7 @@ func (c CheckingConn) EvalSha(ctx context.Context, sha string, keys, args []stri
 	if err := c.Check(keys); err != nil {
 		return nil, err
 	}
-	return c.PatientConn.EvalSha(ctx, sha, keys, args)
+	return c.NoDeadlineConn.EvalSha(ctx, sha, keys, args)
 }
 
 func (c CheckingConn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
@@ -49,5 +49,5 @@ func (c CheckingConn) Pipeline(ctx context.Context, commands []lockkeeper.Comman
 			return nil, err
 		}
 	}
-	return c.PatientConn.Pipeline(ctx, commands)
+	return c.NoDeadlineConn.Pipeline(ctx, commands)
 }

@@ -41,14 +41,14 @@ func ViewTotals(keys string, takes, adds bool) flush.Mapping {
 // SelectCounts reads the table counts.
 const SelectCounts = "SELECT n FROM counts ORDER BY id"
 
-// A WayToCount is a mapping into the table counts.
-type WayToCount struct {
+// A CounterCase is a mapping into the table counts.
+type CounterCase struct {
 	flush.Mapping
 	Want int // what a row has after the values 5 and 7
 }
 
-// WaysToCount returns a mapping for each way in which the fields of the hash n can reach the table counts.
-func WaysToCount() map[string]WayToCount {
+// CounterCases returns a mapping for each way in which the fields of the hash n can reach the table counts.
+func CounterCases() map[string]CounterCase {
 	id := flush.Column{Name: "id", Type: flush.Int64}
 	n := flush.Column{Name: "n", Field: "value", Type: flush.Int64}
 	copied := flush.Mapping{Keys: "n", Each: &flush.Each{Name: "{id}"}, Table: "counts", Key: []flush.Column{id}, Columns: []flush.Column{n}, Write: flush.Update}
@@ -59,7 +59,7 @@ func WaysToCount() map[string]WayToCount {
 	added.Columns = []flush.Column{{Name: "n", Field: "value", Type: flush.Int64, Merge: flush.Add}}
 	custom := flush.Mapping{Keys: "n", Each: copied.Each, Take: true, Name: "counts", Values: []flush.Column{id, n},
 		SQL: []string{"UPDATE counts SET n = 10 * n + :n WHERE id = :id"}}
-	return map[string]WayToCount{"copied": {copied, 7}, "replaced": {replaced, 7}, "added": {added, 12}, "sql": {custom, 57}}
+	return map[string]CounterCase{"copied": {copied, 7}, "replaced": {replaced, 7}, "added": {added, 12}, "sql": {custom, 57}}
 }
 
 // Visits writes times in the zone Asia/Shanghai to the table of [World.CreateVisits].

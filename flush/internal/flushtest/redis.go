@@ -10,8 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-// Watchdog is the timeout of what never hangs in a test that passes.
-const Watchdog = time.Minute
+// Timeout is the timeout of what never hangs in a test that passes.
+const Timeout = time.Minute
 
 // StartRedis starts a real server for one test, and returns its client.
 func StartRedis(t *testing.T) *redis.Client {
@@ -28,7 +28,7 @@ func StartMiniredis(t *testing.T) *redis.Client {
 // NewClient returns a client with long timeouts, which is closed after the test.
 func NewClient(t *testing.T, addr string) *redis.Client {
 	t.Helper()
-	rdb := redis.NewClient(&redis.Options{Addr: addr, ContextTimeoutEnabled: true, ReadTimeout: Watchdog, DialTimeout: Watchdog})
+	rdb := redis.NewClient(&redis.Options{Addr: addr, ContextTimeoutEnabled: true, ReadTimeout: Timeout, DialTimeout: Timeout})
 	t.Cleanup(func() {
 		if err := rdb.Close(); err != nil {
 			t.Error(err)

@@ -7,24 +7,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
-// NewWorldWithAnn returns a World whose only row is "1 Ann 1000", and the worker that has written it.
-func NewWorldWithAnn(t *testing.T, mappings ...flush.Mapping) (*World, *flush.Session) {
+// NewEnvWithOnePlayer returns a World whose only row is "1 Ann 1000", and the worker that has written it.
+func NewEnvWithOnePlayer(t *testing.T, mappings ...flush.Mapping) (*Env, *flush.Session) {
 	t.Helper()
-	w := NewWorld(t, StartRedis(t), mappings...)
+	w := NewEnv(t, StartRedis(t), mappings...)
 	s := w.NewSession()
 	w.SetMarked("player:1", "name", "Ann", "points", "1000")
-	w.PassOf(s)
+	w.RunPassWith(s)
 	return w, s
 }
 
 // EmptyRedisAndWrite empties Redis, and adds a point to player:1, as an application that knows nothing of the loss.
-func EmptyRedisAndWrite(w *World) {
+func EmptyRedisAndWrite(w *Env) {
 	w.Do("FLUSHALL")
 	w.DoMarked("player:1", "HINCRBY", "points", "1")
 }
 
 // FlushAllSources writes n keys for each mapping of [AllSources], and flushes them.
-func FlushAllSources(w *World, n int) *flush.Session {
+func FlushAllSources(w *Env, n int) *flush.Session {
 	w.T.Helper()
 	for i := range n {
 		id := strconv.Itoa(i)

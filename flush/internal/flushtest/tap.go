@@ -9,24 +9,24 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
-// A Tap is a Conn that calls functions of a test before and after each script of an engine. These functions can change
+// A HookConn is a Conn that calls functions of a test before and after each script of an engine. These functions can change
 // Redis or the database at that moment, or make the request fail.
-type Tap struct {
+type HookConn struct {
 	lockkeeper.Conn
 	keys   flush.Keys
 	Before func(s Step, args []string) error
 	After  func(s Step) error
 }
 
-// NewTap returns a Tap on the Redis of a World. After is not called if the server answers with an error. It does so for a
+// NewHookConn returns a Tap on the Redis of a World. After is not called if the server answers with an error. It does so for a
 // script that it does not know yet, so flush once before you use the Tap.
-func NewTap(w *World) *Tap { return &Tap{Conn: w.Conn, keys: w.Keys()} }
+func NewHookConn(w *Env) *HookConn { return &HookConn{Conn: w.Conn, keys: w.Keys()} }
 
 // OneServer saves the engine the request that finds out whether this is a cluster.
-func (c *Tap) OneServer() bool { return true }
+func (c *HookConn) OneServer() bool { return true }
 
 // EvalSha runs a script between Before and After, which may be nil.
-func (c *Tap) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+func (c *HookConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	if c.Before != nil {
 		if err := c.Before(c.StepOf(keys, args), args); err != nil {
 			return nil, err
@@ -43,7 +43,7 @@ func (c *Tap) EvalSha(ctx context.Context, sha string, keys, args []string) (any
 }
 
 // StepOf tells the step of a script by its keys and arguments.
-func (c *Tap) StepOf(keys, args []string) Step {
+func (c *HookConn) StepOf(keys, args []string) Step {
 	switch {
 	case len(keys) == 1 && keys[0] == c.keys.Control && len(args) == 0:
 		return StepPoll

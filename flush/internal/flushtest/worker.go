@@ -28,10 +28,10 @@ type Worker struct {
 	ended chan error
 }
 
-// AwaitLog waits until the worker has logged a text.
-func (wk *Worker) AwaitLog(text string) {
+// WaitForLog waits until the worker has logged a text.
+func (wk *Worker) WaitForLog(text string) {
 	wk.t.Helper()
-	redistest.Until(wk.t, wk.name+" logs "+text, func() bool { return wk.Log.Contains(text) })
+	redistest.WaitFor(wk.t, wk.name+" logs "+text, func() bool { return wk.Log.Contains(text) })
 }
 
 // Stop ends the worker as a signal does. The second call does nothing.
@@ -43,7 +43,7 @@ func (wk *Worker) Stop() {
 		if open && !errors.Is(err, context.Canceled) {
 			wk.t.Errorf("%s ended with %v", wk.name, err)
 		}
-	case <-time.After(Watchdog):
+	case <-time.After(Timeout):
 		wk.t.Fatalf("%s does not end", wk.name)
 	}
 	select {

@@ -12,7 +12,7 @@ import (
 )
 
 // Exec runs SQL statements, apart from empty ones.
-func (w *World) Exec(statements ...string) {
+func (w *Env) Exec(statements ...string) {
 	w.T.Helper()
 	for _, statement := range statements {
 		if statement != "" {
@@ -22,7 +22,7 @@ func (w *World) Exec(statements ...string) {
 }
 
 // CreatePosts makes the table post, whose rows 1 to 3 have 100, 200 and 300 views.
-func (w *World) CreatePosts() *World {
+func (w *Env) CreatePosts() *Env {
 	w.T.Helper()
 	storetest.Exec(w.T, w.DB, "CREATE TABLE post (id bigint PRIMARY KEY, title text NOT NULL, views bigint NOT NULL CHECK (views < 1000000), likes bigint)")
 	storetest.Exec(w.T, w.DB, "INSERT INTO post VALUES (1, 'a', 100, 0), (2, 'b', 200, 0), (3, 'c', 300, 0)")
@@ -30,15 +30,15 @@ func (w *World) CreatePosts() *World {
 }
 
 // CreateCounts makes the table counts with the rows 1 to 3.
-func (w *World) CreateCounts() {
+func (w *Env) CreateCounts() {
 	storetest.Exec(w.T, w.DB, "CREATE TABLE counts (id bigint PRIMARY KEY, n bigint NOT NULL, note varchar(20))")
 	storetest.Exec(w.T, w.DB, "INSERT INTO counts (id, n) VALUES (1, 0), (2, 0), (3, 0)")
 }
 
 // CreateVisits makes a table with a column that has no zone, and one that has moments if the database has such a type. It
 // returns a query for the digits of the first one, and the second one in UTC.
-func (w *World) CreateVisits() (query string) {
-	switch w.Place.Kind {
+func (w *Env) CreateVisits() (query string) {
+	switch w.Database.Kind {
 	case sqlfence.Postgres:
 		w.Exec("CREATE TABLE visit (id bigint PRIMARY KEY, wall timestamp, moment timestamptz, made timestamp)")
 		return "SELECT wall::text, (moment AT TIME ZONE 'UTC')::text FROM visit ORDER BY id"
@@ -52,36 +52,36 @@ func (w *World) CreateVisits() (query string) {
 }
 
 // HoldLocks begins a transaction of the application, which keeps the locks of a statement until the test commits it.
-func (w *World) HoldLocks(statement string) *sql.Tx {
+func (w *Env) HoldLocks(statement string) *sql.Tx {
 	w.T.Helper()
 	tx, err := w.DB.BeginTx(w.T.Context(), nil)
-	w.Must(err)
+	w.RequireNoError(err)
 	w.T.Cleanup(func() { _ = tx.Rollback() }) // it has no effect after a commit
 	_, err = tx.ExecContext(w.T.Context(), statement)
-	w.Must(err)
+	w.RequireNoError(err)
 	return tx
 }
 
-// WantRows compares the result of a query, in the form of [QueryText].
-func (w *World) WantRows(query, want string) {
+// AssertRows compares the result of a query, in the form of [QueryText].
+func (w *Env) AssertRows(query, want string) {
 	w.T.Helper()
 	if got := QueryText(w.T, w.DB, query); got != want {
 		w.T.Errorf("%s:\ngot  %s\nwant %s", query, got, want)
 	}
 }
 
-// WantTables is [World.WantRows] for several queries, which lack the word SELECT.
-func (w *World) WantTables(want map[string]string) {
+// AssertTables is [World.WantRows] for several queries, which lack the word SELECT.
+func (w *Env) AssertTables(want map[string]string) {
 	w.T.Helper()
 	for query, rows := range want {
-		w.WantRows("SELECT "+query, rows)
+		w.AssertRows("SELECT "+query, rows)
 	}
 }
 
-// AwaitRows waits until a query has a result, in the form of [QueryText].
-func (w *World) AwaitRows(query, want string) {
+// WaitForRows waits until a query has a result, in the form of [QueryText].
+func (w *Env) WaitForRows(query, want string) {
 	w.T.Helper()
-	w.Await(query+" gives "+want, func() bool { return QueryText(w.T, w.DB, query) == want })
+	w.WaitFor(query+" gives "+want, func() bool { return QueryText(w.T, w.DB, query) == want })
 }
 
 // QueryText returns the result of a query in the same form for all databases: rows with ";" between them, columns with

@@ -12,7 +12,7 @@ import (
 // could not write, and has set aside with the reason.
 
 // Resume ends the pause of a mapping, or with "" that of the job.
-func (w *World) Resume(table string) {
+func (w *Env) Resume(table string) {
 	w.T.Helper()
 	if err := w.NewEngine(w.Conn, nil).Resume(w.T.Context(), table); err != nil {
 		w.T.Fatal(err)
@@ -20,7 +20,7 @@ func (w *World) Resume(table string) {
 }
 
 // AcceptEmpty lets the job go on after Redis has lost its data.
-func (w *World) AcceptEmpty() {
+func (w *Env) AcceptEmpty() {
 	w.T.Helper()
 	if err := w.NewEngine(w.Conn, nil).AcceptEmpty(w.T.Context()); err != nil {
 		w.T.Fatal(err)
@@ -28,7 +28,7 @@ func (w *World) AcceptEmpty() {
 }
 
 // RetryParked asks for another attempt at parked keys, and checks that the job has accepted all.
-func (w *World) RetryParked(list ...flush.Parked) {
+func (w *Env) RetryParked(list ...flush.Parked) {
 	w.T.Helper()
 	n, err := w.NewEngine(w.Conn, nil).RetryParked(w.T.Context(), list...)
 	if err != nil {
@@ -40,22 +40,22 @@ func (w *World) RetryParked(list ...flush.Parked) {
 }
 
 // RetryEntries asks for another attempt at each of [World.ParkedEntries].
-func (w *World) RetryEntries() {
+func (w *Env) RetryEntries() {
 	w.T.Helper()
 	for _, p := range w.ParkedEntries() {
 		_, err := w.NewEngine(w.Conn, nil).RetryParked(w.T.Context(), p)
-		w.Must(err)
+		w.RequireNoError(err)
 	}
 }
 
-// AwaitScans waits until each mapping has been scanned again.
-func (w *World) AwaitScans() {
+// WaitForScans waits until each mapping has been scanned again.
+func (w *Env) WaitForScans() {
 	w.T.Helper()
-	w.Must(w.NewEngine(w.Conn, nil).AwaitScans(w.T.Context()))
+	w.RequireNoError(w.NewEngine(w.Conn, nil).AwaitScans(w.T.Context()))
 }
 
 // Resync marks all keys of all mappings.
-func (w *World) Resync() flush.Resync {
+func (w *Env) Resync() flush.Resync {
 	w.T.Helper()
 	result, err := w.NewEngine(w.Conn, nil).Resync(w.T.Context(), "", nil)
 	if err != nil {
@@ -65,15 +65,15 @@ func (w *World) Resync() flush.Resync {
 }
 
 // FirstPlan returns the plan of the first mapping.
-func (w *World) FirstPlan() flush.TablePlan {
+func (w *Env) FirstPlan() flush.TablePlan {
 	w.T.Helper()
 	plan, err := w.NewEngine(w.Conn, nil).Plan(w.T.Context(), w.Sink, flush.PlanOptions{})
-	w.Must(err)
+	w.RequireNoError(err)
 	return plan.Tables[0]
 }
 
 // Verify compares the keys with their rows, and returns the results by the names of the mappings.
-func (w *World) Verify(o flush.VerifyOptions) map[string]flush.Verified {
+func (w *Env) Verify(o flush.VerifyOptions) map[string]flush.Verified {
 	w.T.Helper()
 	list, err := w.NewEngine(w.Conn, nil).Verify(w.T.Context(), w.Sink, o)
 	if err != nil {
@@ -86,8 +86,8 @@ func (w *World) Verify(o flush.VerifyOptions) map[string]flush.Verified {
 	return found
 }
 
-// WantNoDifference checks that verify compares all mappings, and finds their rows right.
-func (w *World) WantNoDifference() {
+// AssertNoDifference checks that verify compares all mappings, and finds their rows right.
+func (w *Env) AssertNoDifference() {
 	w.T.Helper()
 	for table, v := range w.Verify(flush.VerifyOptions{}) {
 		if v.Differ+v.Orphans+v.Unreadable > 0 || v.Same == 0 {
@@ -97,7 +97,7 @@ func (w *World) WantNoDifference() {
 }
 
 // Load fills Redis from the tables.
-func (w *World) Load(o flush.LoadOptions) flush.LoadResult {
+func (w *Env) Load(o flush.LoadOptions) flush.LoadResult {
 	w.T.Helper()
 	result, err := w.NewEngine(w.Conn, nil).Load(w.T.Context(), w.Sink, o)
 	if err != nil {
@@ -106,8 +106,8 @@ func (w *World) Load(o flush.LoadOptions) flush.LoadResult {
 	return result
 }
 
-// WantLoad compares the counts of a load of one table, and whether it ends a halt. It returns the differences.
-func (w *World) WantLoad(o flush.LoadOptions, haltEnds bool, want flush.Loaded) []flush.Difference {
+// RequireLoad compares the counts of a load of one table, and whether it ends a halt. It returns the differences.
+func (w *Env) RequireLoad(o flush.LoadOptions, haltEnds bool, want flush.Loaded) []flush.Difference {
 	w.T.Helper()
 	result := w.Load(o)
 	got := result.Tables[0]
@@ -122,8 +122,8 @@ func (w *World) WantLoad(o flush.LoadOptions, haltEnds bool, want flush.Loaded) 
 	return got.Differences
 }
 
-// LoadAndFlushAgain empties Redis, loads it, and checks that flushing all keys changes no row.
-func (w *World) LoadAndFlushAgain() {
+// AssertLoadRoundTrip empties Redis, loads it, and checks that flushing all keys changes no row.
+func (w *Env) AssertLoadRoundTrip() {
 	w.T.Helper()
 	before := w.allRows()
 	w.Do("FLUSHALL")
@@ -142,7 +142,7 @@ func (w *World) LoadAndFlushAgain() {
 }
 
 // allRows returns the rows of all tables, without their versions.
-func (w *World) allRows() []string {
+func (w *Env) allRows() []string {
 	var all []string
 	for _, m := range w.Config.Mappings {
 		for _, row := range QueryLines(w.T, w.DB, "SELECT * FROM "+m.Table, "|") {

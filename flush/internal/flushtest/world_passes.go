@@ -16,7 +16,7 @@ import (
 // a pass, it writes the keys that are marked as changed.
 
 // Begin makes an engine the active worker, with the next fence. It takes no lock.
-func (w *World) Begin(e *flush.Engine) *flush.Session {
+func (w *Env) Begin(e *flush.Engine) *flush.Session {
 	w.T.Helper()
 	s, err := e.Begin(w.T.Context(), storetest.NewHolder(lockkeeper.Fence(w.Fence.Add(1))))
 	if err != nil {
@@ -26,19 +26,19 @@ func (w *World) Begin(e *flush.Engine) *flush.Session {
 }
 
 // NewSession makes a new engine the active worker.
-func (w *World) NewSession() *flush.Session {
+func (w *Env) NewSession() *flush.Session {
 	w.T.Helper()
 	return w.Begin(w.NewEngine(w.Conn, nil))
 }
 
-// Pass makes one pass with a new worker.
-func (w *World) Pass() flush.Stats {
+// RunPass makes one pass with a new worker.
+func (w *Env) RunPass() flush.Stats {
 	w.T.Helper()
-	return w.PassOf(w.NewSession())
+	return w.RunPassWith(w.NewSession())
 }
 
-// PassOf makes one pass with a worker that has begun.
-func (w *World) PassOf(s *flush.Session) flush.Stats {
+// RunPassWith makes one pass with a worker that has begun.
+func (w *Env) RunPassWith(s *flush.Session) flush.Stats {
 	w.T.Helper()
 	stats, err := s.Pass(w.T.Context())
 	if err != nil {
@@ -48,11 +48,11 @@ func (w *World) PassOf(s *flush.Session) flush.Stats {
 }
 
 // PassUntilIdle passes until a pass finds no key, because a pass that reads many bytes leaves some keys.
-func (w *World) PassUntilIdle(s *flush.Session) flush.Stats {
+func (w *Env) PassUntilIdle(s *flush.Session) flush.Stats {
 	w.T.Helper()
 	var total flush.Stats
 	for {
-		stats := w.PassOf(s)
+		stats := w.RunPassWith(s)
 		if total.Add(stats); stats.Keys == 0 {
 			return total
 		}
@@ -60,18 +60,18 @@ func (w *World) PassUntilIdle(s *flush.Session) flush.Stats {
 }
 
 // PassUntilFlushed passes until nothing is left to flush. It retries the keys that wait without delay.
-func (w *World) PassUntilFlushed(s *flush.Session) {
+func (w *Env) PassUntilFlushed(s *flush.Session) {
 	w.T.Helper()
-	redistest.Until(w.T, "everything is flushed", func() bool {
-		w.EndWaiting()
-		w.PassOf(s)
+	redistest.WaitFor(w.T, "everything is flushed", func() bool {
+		w.SkipRetryDelay()
+		w.RunPassWith(s)
 		return IsFlushed(w.ReadStatus())
 	})
-	w.WantDirtyAndParked(0, len(w.AllParked()))
+	w.AssertDirtyAndParked(0, len(w.AllParked()))
 }
 
-// EndWaiting brings back the marks that wait for another attempt, as a pass does once a second.
-func (w *World) EndWaiting() {
+// SkipRetryDelay brings back the marks that wait for another attempt, as a pass does once a second.
+func (w *Env) SkipRetryDelay() {
 	w.T.Helper()
 	for _, mark := range w.Redis.ZPopMin(w.T.Context(), w.Keys().Waiting, 100).Val() {
 		w.Do("ZADD", w.Keys().Dirty, mark.Score, mark.Member)
@@ -79,7 +79,7 @@ func (w *World) EndWaiting() {
 }
 
 // ScanTable scans the keys of one mapping, and marks those that have changed.
-func (w *World) ScanTable(table string) flush.ScanResult {
+func (w *Env) ScanTable(table string) flush.ScanResult {
 	w.T.Helper()
 	result, err := w.NewEngine(w.Conn, nil).Scan(w.T.Context(), table)
 	if err != nil {
@@ -89,7 +89,7 @@ func (w *World) ScanTable(table string) flush.ScanResult {
 }
 
 // ScanAndPass scans all mappings, and flushes what the scans have marked.
-func (w *World) ScanAndPass(s *flush.Session) flush.Stats {
+func (w *Env) ScanAndPass(s *flush.Session) flush.Stats {
 	w.T.Helper()
 	for i := range w.Config.Mappings {
 		w.ScanTable(w.Config.Mappings[i].Table)
@@ -97,10 +97,10 @@ func (w *World) ScanAndPass(s *flush.Session) flush.Stats {
 	return w.PassUntilIdle(s)
 }
 
-// WantStats compares the counts of a pass.
-func (w *World) WantStats(got, want flush.Stats) {
+// AssertStats compares the counts of a pass.
+func (w *Env) AssertStats(got, want flush.Stats) {
 	w.T.Helper()
-	if repeated := got.Held - want.Held; repeated > 0 && w.Place.Kind != sqlfence.SQLite {
+	if repeated := got.Held - want.Held; repeated > 0 && w.Database.Kind != sqlfence.SQLite {
 		// The flush also gives way to short locks of a server's own work, such as autovacuum, and reads those keys again.
 		got.Keys -= repeated
 		got.Held -= repeated
@@ -110,8 +110,8 @@ func (w *World) WantStats(got, want flush.Stats) {
 	}
 }
 
-// WantHalt checks that a pass refuses to write, and that the status says why.
-func (w *World) WantHalt(s *flush.Session) {
+// RequireHalted checks that a pass refuses to write, and that the status says why.
+func (w *Env) RequireHalted(s *flush.Session) {
 	w.T.Helper()
 	if _, err := s.Pass(w.T.Context()); !errors.Is(err, flush.ErrEmptied) || !errors.Is(err, flush.ErrPaused) {
 		w.T.Fatalf("the pass returned %v, want ErrEmptied", err)
@@ -125,8 +125,8 @@ func (w *World) WantHalt(s *flush.Session) {
 	}
 }
 
-// WantFenced checks that err is sqlfence.ErrFenced, and that its text contains by.
-func WantFenced(t *testing.T, err error, by string) {
+// AssertFenced checks that err is sqlfence.ErrFenced, and that its text contains by.
+func AssertFenced(t *testing.T, err error, by string) {
 	t.Helper()
 	if !errors.Is(err, sqlfence.ErrFenced) || !strings.Contains(err.Error(), by) {
 		t.Errorf("%v; want ErrFenced by %s", err, by)

@@ -12,10 +12,10 @@ import (
 // These methods write to Redis as the application does. To mark a key means to tell the job that the key has changed.
 
 // Keys returns the names of the job's own keys.
-func (w *World) Keys() flush.Keys { return flush.KeysOf("", JobName) }
+func (w *Env) Keys() flush.Keys { return flush.KeysOf("", JobName) }
 
 // SetMarked sets fields of a hash, and marks the key.
-func (w *World) SetMarked(key string, fieldsAndValues ...string) {
+func (w *Env) SetMarked(key string, fieldsAndValues ...string) {
 	w.T.Helper()
 	if err := w.Producer.Set(w.T.Context(), key, fieldsAndValues...); err != nil {
 		w.T.Fatal(err)
@@ -23,7 +23,7 @@ func (w *World) SetMarked(key string, fieldsAndValues ...string) {
 }
 
 // DeleteMarked deletes a key, and marks it.
-func (w *World) DeleteMarked(key string) {
+func (w *Env) DeleteMarked(key string) {
 	w.T.Helper()
 	if err := w.Producer.Delete(w.T.Context(), key); err != nil {
 		w.T.Fatal(err)
@@ -31,7 +31,7 @@ func (w *World) DeleteMarked(key string) {
 }
 
 // DoMarked runs a command on a key, and marks the key.
-func (w *World) DoMarked(key, command string, args ...string) {
+func (w *Env) DoMarked(key, command string, args ...string) {
 	w.T.Helper()
 	if _, err := w.Producer.Do(w.T.Context(), key, command, args...); err != nil {
 		w.T.Fatal(err)
@@ -39,7 +39,7 @@ func (w *World) DoMarked(key, command string, args ...string) {
 }
 
 // Do sends a command to Redis, and returns its reply. It marks no key.
-func (w *World) Do(args ...any) any {
+func (w *Env) Do(args ...any) any {
 	w.T.Helper()
 	v, err := w.Redis.Do(w.T.Context(), args...).Result()
 	if err != nil && !errors.Is(err, redis.Nil) {
@@ -49,7 +49,7 @@ func (w *World) Do(args ...any) any {
 }
 
 // DoInTransaction sends many commands in one transaction.
-func (w *World) DoInTransaction(queue func(p redis.Pipeliner)) {
+func (w *Env) DoInTransaction(queue func(p redis.Pipeliner)) {
 	w.T.Helper()
 	if _, err := w.Redis.TxPipelined(w.T.Context(), func(p redis.Pipeliner) error { queue(p); return nil }); err != nil {
 		w.T.Fatal(err)
@@ -57,7 +57,7 @@ func (w *World) DoInTransaction(queue func(p redis.Pipeliner)) {
 }
 
 // DoMany sends n commands in a pipeline.
-func (w *World) DoMany(n int, command func(i int) []any) {
+func (w *Env) DoMany(n int, command func(i int) []any) {
 	w.T.Helper()
 	_, err := w.Redis.Pipelined(w.T.Context(), func(p redis.Pipeliner) error {
 		for i := range n {
@@ -65,11 +65,11 @@ func (w *World) DoMany(n int, command func(i int) []any) {
 		}
 		return nil
 	})
-	w.Must(err)
+	w.RequireNoError(err)
 }
 
-// WantReply compares the reply to a command.
-func (w *World) WantReply(want string, args ...any) {
+// AssertReply compares the reply to a command.
+func (w *Env) AssertReply(want string, args ...any) {
 	w.T.Helper()
 	if got := fmt.Sprint(w.Do(args...)); got != want {
 		w.T.Errorf("%v: got %q, want %q", args, got, want)

@@ -12,7 +12,7 @@ import (
 // aside with the reason.
 
 // ReadStatus returns the status of the job.
-func (w *World) ReadStatus() flush.Status {
+func (w *Env) ReadStatus() flush.Status {
 	w.T.Helper()
 	s, err := w.NewEngine(w.Conn, nil).Status(w.T.Context())
 	if err != nil {
@@ -21,17 +21,17 @@ func (w *World) ReadStatus() flush.Status {
 	return s
 }
 
-// AwaitStatus waits until running workers have brought the job into a state.
-func (w *World) AwaitStatus(what string, isReached func(s flush.Status) bool) {
+// WaitForStatus waits until running workers have brought the job into a state.
+func (w *Env) WaitForStatus(what string, isReached func(s flush.Status) bool) {
 	w.T.Helper()
-	w.Await(what, func() bool { return isReached(w.ReadStatus()) })
+	w.WaitFor(what, func() bool { return isReached(w.ReadStatus()) })
 }
 
 // IsFlushed reports whether no key waits to be written.
 func IsFlushed(s flush.Status) bool { return s.Dirty == 0 }
 
-// WantDirtyAndParked compares how many keys are dirty and parked.
-func (w *World) WantDirtyAndParked(dirty, parked int) {
+// AssertDirtyAndParked compares how many keys are dirty and parked.
+func (w *Env) AssertDirtyAndParked(dirty, parked int) {
 	w.T.Helper()
 	s := w.ReadStatus()
 	if s.Dirty != dirty || s.Parked != parked {
@@ -42,9 +42,9 @@ func (w *World) WantDirtyAndParked(dirty, parked int) {
 	}
 }
 
-// WantPauses compares the names of the paused mappings. A star after a name means that the mapping is paused
+// AssertPauses compares the names of the paused mappings. A star after a name means that the mapping is paused
 // because an edit has changed what its keys mean.
-func (w *World) WantPauses(want ...string) {
+func (w *Env) AssertPauses(want ...string) {
 	w.T.Helper()
 	var names []string
 	pauses := w.ReadStatus().Pauses
@@ -59,8 +59,8 @@ func (w *World) WantPauses(want ...string) {
 	}
 }
 
-// WantLosses compares the kinds of the losses that the status reports.
-func (w *World) WantLosses(want ...string) {
+// AssertLosses compares the kinds of the losses that the status reports.
+func (w *Env) AssertLosses(want ...string) {
 	w.T.Helper()
 	var kinds []string
 	for _, loss := range w.ReadStatus().Losses {
@@ -71,8 +71,8 @@ func (w *World) WantLosses(want ...string) {
 	}
 }
 
-// WantParked checks that a key is parked, with this text in its reason.
-func (w *World) WantParked(key, want string) {
+// AssertParked checks that a key is parked, with this text in its reason.
+func (w *Env) AssertParked(key, want string) {
 	w.T.Helper()
 	if reason, _ := w.Do("HGET", w.Keys().Parked, key).(string); !strings.Contains(reason, want) {
 		w.T.Errorf("%s is parked with %q, want %q", key, reason, want)
@@ -80,7 +80,7 @@ func (w *World) WantParked(key, want string) {
 }
 
 // GetParked returns the only parked key with this name.
-func (w *World) GetParked(name string) flush.Parked {
+func (w *Env) GetParked(name string) flush.Parked {
 	w.T.Helper()
 	list, err := w.NewEngine(w.Conn, nil).GetParked(w.T.Context(), name)
 	if err != nil {
@@ -93,7 +93,7 @@ func (w *World) GetParked(name string) flush.Parked {
 }
 
 // AllParked returns all parked keys, by name.
-func (w *World) AllParked() []flush.Parked {
+func (w *Env) AllParked() []flush.Parked {
 	w.T.Helper()
 	var list []flush.Parked
 	err := w.NewEngine(w.Conn, nil).EachParked(w.T.Context(), func(p flush.Parked) bool { list = append(list, p); return true })
@@ -105,10 +105,10 @@ func (w *World) AllParked() []flush.Parked {
 }
 
 // ParkedEntries returns the parked entries by their fields and values.
-func (w *World) ParkedEntries() map[string]flush.Parked {
+func (w *Env) ParkedEntries() map[string]flush.Parked {
 	w.T.Helper()
 	found := make(map[string]flush.Parked)
-	w.Must(w.NewEngine(w.Conn, nil).EachParked(w.T.Context(), func(p flush.Parked) bool {
+	w.RequireNoError(w.NewEngine(w.Conn, nil).EachParked(w.T.Context(), func(p flush.Parked) bool {
 		found[p.Field+"="+p.Value] = p
 		return true
 	}))

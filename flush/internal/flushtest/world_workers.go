@@ -13,7 +13,7 @@ import (
 )
 
 // StartWorker starts a worker on a sink, and stops it at the end of the test. change may edit its Config, or be nil.
-func (w *World) StartWorker(name string, sink flush.Sink, change func(*flush.Config)) *Worker {
+func (w *Env) StartWorker(name string, sink flush.Sink, change func(*flush.Config)) *Worker {
 	w.T.Helper()
 	wk := &Worker{t: w.T, name: name, ended: make(chan error, 1)}
 	log := slog.New(slog.NewTextHandler(io.MultiWriter(w.T.Output(), &wk.Log), nil)).With("worker", name)
@@ -41,18 +41,18 @@ func (w *World) StartWorker(name string, sink flush.Sink, change func(*flush.Con
 	return wk
 }
 
-// StartImpatientWorker runs a worker with a pool of its own, which waits for a lock as briefly as the binary's does on MySQL.
-func (w *World) StartImpatientWorker() *Worker {
-	d, err := store.Parse(w.Place.URL)
-	w.Must(err)
+// StartWorkerWithShortLockTimeout runs a worker with a pool of its own, which waits for a lock as briefly as the binary's does on MySQL.
+func (w *Env) StartWorkerWithShortLockTimeout() *Worker {
+	d, err := store.Parse(w.Database.URL)
+	w.RequireNoError(err)
 	db, _, err := d.WithLimits(time.Hour, time.Second).Open(w.T.Context())
-	w.Must(err)
+	w.RequireNoError(err)
 	w.T.Cleanup(func() { _ = db.Close() }) // the worker has stopped by then
 	return w.StartWorker("a", w.NewSink(db), nil)
 }
 
 // NewLocks returns a lock client whose leases outlast the test, unless the world has a TTL.
-func (w *World) NewLocks(cfg lockkeeper.Config) *lockkeeper.Client {
+func (w *Env) NewLocks(cfg lockkeeper.Config) *lockkeeper.Client {
 	w.T.Helper()
 	cfg.TTL = cmp.Or(w.TTL, time.Hour)
 	locks, err := lockkeeper.New(w.Conn, cfg)

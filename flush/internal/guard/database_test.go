@@ -23,31 +23,31 @@ import (
 // Config.AdoptDatabase allows it.
 func TestOtherDatabase(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	w.SetMarked("player:1", "name", "Ann")
-	w.Pass()
-	other := flushtest.NewWorldOn(t, storetest.NewPlace(t, "SQLite"), w.Redis)
+	w.RunPass()
+	other := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "SQLite"), w.Redis)
 	other.Fence = w.Fence
 	_, err := other.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(2))
 	assert.ErrorIs(t, err, flush.ErrOtherDatabase)
 	// It does not stand for election either.
 	wrong := other.StartWorker("wrong", other.Sink, nil)
-	w.AwaitStatus("it says why", func(s flush.Status) bool {
+	w.WaitForStatus("it says why", func(s flush.Status) bool {
 		return len(s.Members) == 1 && strings.Contains(s.Members[0].Trouble, flush.ErrOtherDatabase.Error())
 	})
 	assert.LessOrEqual(t, wrong.Terms.Load(), 0, "it was elected")
 	wrong.Stop()
 	adopting := other.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true })
-	other.PassOf(other.Begin(adopting))
-	other.WantRows(flushtest.SelectPlayers, "1 Ann -") // it lacked what was written
+	other.RunPassWith(other.Begin(adopting))
+	other.AssertRows(flushtest.SelectPlayers, "1 Ann -") // it lacked what was written
 	_, err = w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(9))
 	assert.ErrorIs(t, err, flush.ErrOtherDatabase, "the old one")
 }
 
 // copyTo returns the job in another database, which has the same rows in lockkeeper_fence.
-func copyTo(w *flushtest.World, p storetest.Place) *flushtest.World {
+func copyTo(w *flushtest.Env, p storetest.Database) *flushtest.Env {
 	w.T.Helper()
-	copied := flushtest.NewWorldOn(w.T, p, w.Redis, w.Config.Mappings...)
+	copied := flushtest.NewEnvOn(w.T, p, w.Redis, w.Config.Mappings...)
 	copied.Fence = w.Fence
 	for _, row := range flushtest.QueryLines(w.T, w.DB, "SELECT resource, fence, owner, epoch, claimed_at FROM lockkeeper_fence", "\n") {
 		values := strings.Split(row, "\n")
@@ -63,7 +63,7 @@ func copyTo(w *flushtest.World, p storetest.Place) *flushtest.World {
 	return copied
 }
 
-func wantOtherDatabase(w *flushtest.World, words string) {
+func wantOtherDatabase(w *flushtest.Env, words string) {
 	w.T.Helper()
 	_, err := w.NewEngine(w.Conn, nil).Begin(w.T.Context(), storetest.NewHolder(lockkeeper.Fence(w.Fence.Add(1))))
 	if !errors.Is(err, flush.ErrOtherDatabase) || !strings.Contains(err.Error(), words) {
@@ -73,19 +73,19 @@ func wantOtherDatabase(w *flushtest.World, words string) {
 
 func TestCopyIsNotTheJobsDatabase(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
-		w.Pass()
-		copied := copyTo(w, storetest.NewPlace(t, w.Place.Kind.String()))
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
+		w.RunPass()
+		copied := copyTo(w, storetest.NewDatabase(t, w.Database.Kind.String()))
 		w.SetMarked("player:1", "name", "Ann")
 		wantOtherDatabase(copied, "a copy")
 		_, err := copied.NewEngine(w.Conn, nil).Load(t.Context(), copied.Sink, flush.LoadOptions{})
 		assert.ErrorIs(t, err, flush.ErrOtherDatabase, "a load from the copy")
-		w.Pass()
+		w.RunPass()
 
 		copied.Begin(copied.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true }))
 		wantOtherDatabase(w, "a copy")
-		copied.Pass()
-		copied.WantRows(flushtest.SelectPlayers, "1 Ann -")
+		copied.RunPass()
+		copied.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 	})
 }
 
@@ -93,55 +93,55 @@ func TestCopyIsNotTheJobsDatabase(t *testing.T) {
 func TestStandbyProvesItsDatabase(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "a second server")
-	newPlace := func() storetest.Place {
-		return storetest.Place{Kind: sqlfence.Postgres, URL: sqltest.Start(t, sqltest.Postgres).NewDatabase(t)}
+	newPlace := func() storetest.Database {
+		return storetest.Database{Kind: sqlfence.Postgres, URL: sqltest.Start(t, sqltest.Postgres).NewDatabase(t)}
 	}
-	w := flushtest.NewWorldOn(t, newPlace(), flushtest.StartRedis(t))
+	w := flushtest.NewEnvOn(t, newPlace(), flushtest.StartRedis(t))
 	active := w.StartWorker("production", w.Sink, nil)
-	w.AwaitStatus("it is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
+	w.WaitForStatus("it is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
 	copied := copyTo(w, newPlace())
 	staging := copied.StartWorker("staging", copied.Sink, func(cfg *flush.Config) { cfg.Label = "staging" })
-	w.AwaitStatus("the standby says that it has a copy", func(s flush.Status) bool {
+	w.WaitForStatus("the standby says that it has a copy", func(s flush.Status) bool {
 		return len(s.Members) == 2 && strings.Contains(s.Members[1].Trouble, "is a copy")
 	})
 	active.Stop()
 	wantOtherDatabase(copied, "a copy")
 	assert.LessOrEqual(t, staging.Terms.Load(), 0, "the worker of the copy was active")
 	staging.Stop()
-	w.Pass()
+	w.RunPass()
 }
 
 func TestRestartedOrMovedDatabaseNeedsNoOperator(t *testing.T) {
 	t.Parallel()
 	t.Run("SQLite", func(t *testing.T) {
-		w := flushtest.NewWorld(t, flushtest.StartRedis(t))
-		w.Pass()
-		w.Must(w.DB.Close())
-		w.Must(os.Rename(w.File, w.File+".moved"))
+		w := flushtest.NewEnv(t, flushtest.StartRedis(t))
+		w.RunPass()
+		w.RequireNoError(w.DB.Close())
+		w.RequireNoError(os.Rename(w.File, w.File+".moved"))
 		w.DB = storetest.OpenFile(t, w.File+".moved")
 		w.Sink = w.NewSink(w.DB)
-		w.Pass()
+		w.RunPass()
 	})
 	t.Run("PostgreSQL", func(t *testing.T) {
 		testcost.Long(t, "the restart of a server")
 		server := sqltest.Start(t, sqltest.Postgres)
-		w := flushtest.NewWorldOn(t, storetest.Place{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, flushtest.StartRedis(t))
+		w := flushtest.NewEnvOn(t, storetest.Database{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, flushtest.StartRedis(t))
 		w.Sink.SetAddress("direct")
-		w.Pass()
+		w.RunPass()
 		server.Kill()
-		w.Must(server.Restart())
-		w.Sink = w.NewSink(w.Place.Open(t))
+		w.RequireNoError(server.Restart())
+		w.Sink = w.NewSink(w.Database.Open(t))
 		w.Sink.SetAddress("through a pooler")
-		w.Pass()
+		w.RunPass()
 	})
 }
 
 func TestDroppedTablesAreNamed(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		s := w.NewSession()
 		w.Do("RPUSH", "log", "a")
-		w.PassOf(s)
+		w.RunPassWith(s)
 		storetest.Exec(t, w.DB, "DROP TABLE lockkeeper_parked")
 		storetest.Exec(t, w.DB, "DROP TABLE lockkeeper_fence")
 		w.Do("RPUSH", "log", "b")
@@ -149,7 +149,7 @@ func TestDroppedTablesAreNamed(t *testing.T) {
 		_, err := s.Pass(t.Context())
 		require.ErrorIs(t, err, sqlfence.ErrNoTable)
 		assert.Contains(t, err.Error(), "(lockkeeper_fence, lockkeeper_parked) were dropped")
-		w.Must(w.Sink.Migrate(t.Context()))
+		w.RequireNoError(w.Sink.Migrate(t.Context()))
 		wantOtherDatabase(w, "recreated")
 	}, flushtest.LogQueue())
 }
@@ -161,15 +161,15 @@ func TestRenamedDatabaseNeedsNoOperator(t *testing.T) {
 	server := sqltest.Start(t, sqltest.Postgres)
 	url, err := server.CreateDatabase(t.Context(), "before")
 	require.NoError(t, err)
-	w := flushtest.NewWorldOn(t, storetest.Place{Kind: sqlfence.Postgres, URL: url}, flushtest.StartRedis(t))
-	w.Pass()
-	w.Must(w.DB.Close())
-	w.Must(server.Exec(t.Context(), "postgres", "ALTER DATABASE before RENAME TO after"))
-	w.DB = storetest.Place{Kind: sqlfence.Postgres, URL: server.URL("after")}.Open(t)
+	w := flushtest.NewEnvOn(t, storetest.Database{Kind: sqlfence.Postgres, URL: url}, flushtest.StartRedis(t))
+	w.RunPass()
+	w.RequireNoError(w.DB.Close())
+	w.RequireNoError(server.Exec(t.Context(), "postgres", "ALTER DATABASE before RENAME TO after"))
+	w.DB = storetest.Database{Kind: sqlfence.Postgres, URL: server.URL("after")}.Open(t)
 	w.Sink = w.NewSink(w.DB)
 	w.SetMarked("player:1", "name", "Ann")
-	w.Pass()
-	w.WantRows(flushtest.SelectPlayers, "1 Ann -")
+	w.RunPass()
+	w.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 }
 
 // If a database file is deleted or replaced while a worker uses it, no change is acknowledged that
@@ -181,14 +181,14 @@ func TestFileReplaced(t *testing.T) {
 	}
 	for name, want := range map[string]error{"deleted": store.ErrMissing, "replaced": store.ErrReplaced} {
 		t.Run(name, func(t *testing.T) {
-			w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
+			w := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
 			database, err := store.Parse("sqlite:" + w.File)
 			require.NoError(t, err)
 			guard := database.Guard(w.DB)
 			w.Sink.Guard(guard)
 			s := w.NewSession()
 			w.SetMarked("player:1", "name", "before")
-			w.PassOf(s)
+			w.RunPassWith(s)
 
 			for _, suffix := range []string{"", "-wal", "-shm"} {
 				require.NoError(t, os.Remove(w.File+suffix))
@@ -199,7 +199,7 @@ func TestFileReplaced(t *testing.T) {
 			w.SetMarked("player:2", "name", "after")
 			_, err = s.Pass(t.Context())
 			require.ErrorIs(t, err, want)
-			w.WantDirtyAndParked(1, 0)
+			w.AssertDirtyAndParked(1, 0)
 			if want == store.ErrMissing {
 				require.Error(t, w.Sink.Migrate(t.Context()), "an open database makes a new file")
 				newFile(t, w.File)
@@ -216,31 +216,31 @@ func TestFileReplaced(t *testing.T) {
 			next := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true }))
 			_, err = next.Pass(t.Context())
 			require.NoError(t, err)
-			w.WantRows(flushtest.SelectPlayers, "1 before -;2 after -")
-			w.WantDirtyAndParked(0, 0)
+			w.AssertRows(flushtest.SelectPlayers, "1 before -;2 after -")
+			w.AssertDirtyAndParked(0, 0)
 		})
 	}
 }
 
 func TestCopyDoesNotTakeTheJobAfterFlushDB(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.NewClient(t, redistest.Start(t).Addr()), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
-	w.Pass()
-	copied := copyTo(w, storetest.NewPlace(t, w.Place.Kind.String())).CreatePosts()
+	w := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
+	w.RunPass()
+	copied := copyTo(w, storetest.NewDatabase(t, w.Database.Kind.String())).CreatePosts()
 	w.Do("FLUSHDB")
 	w.Do("INCR", "views:1")
 	wantOtherDatabase(copied, "a copy")
-	w.Pass()
-	w.WantRows(flushtest.SelectViews, "101;200;300")
+	w.RunPass()
+	w.AssertRows(flushtest.SelectViews, "101;200;300")
 }
 
 // mariadb-dump makes a table, and fills it with a later statement. A row that a worker adds in between ends the restore.
 func TestWorkerLeavesATableToItsDump(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.Do("RPUSH", "log", "a")
 		s := w.NewSession()
-		w.PassOf(s)
+		w.RunPassWith(s)
 		w.Exec("CREATE TABLE dump AS SELECT * FROM lockkeeper_fence", "DELETE FROM lockkeeper_fence")
 		w.Do("RPUSH", "log", "b")
 		_, err := s.Pass(t.Context())
@@ -248,7 +248,7 @@ func TestWorkerLeavesATableToItsDump(t *testing.T) {
 		_, err = w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(100))
 		assert.ErrorIs(t, err, flush.ErrOtherDatabase)
 		w.Exec("INSERT INTO lockkeeper_fence SELECT * FROM dump")
-		w.Pass()
-		w.WantRows(flushtest.SelectLines, "a;b")
+		w.RunPass()
+		w.AssertRows(flushtest.SelectLines, "a;b")
 	}, flushtest.LogQueue())
 }

@@ -19,13 +19,13 @@ import (
 )
 
 // loseCommits writes one line, and then two that the database loses.
-func loseCommits(w *flushtest.World) {
+func loseCommits(w *flushtest.Env) {
 	w.T.Helper()
 	w.Do("RPUSH", "log", "a")
-	w.Pass()
+	w.RunPass()
 	restore := backUpTables(w, "lockkeeper_fence", "lockkeeper_taken", flushtest.LogQueue().Table)
 	w.Do("RPUSH", "log", "b", "c")
-	w.Pass()
+	w.RunPass()
 	restore()
 	w.Do("RPUSH", "log", "d")
 }
@@ -33,13 +33,13 @@ func loseCommits(w *flushtest.World) {
 // The job has accepted one loss, and has written nothing since. That must not hide the next one.
 func TestEachLossOfEntriesIsCounted(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
 	w.Config.AcceptRestored = true
 	loseCommits(w)
 	w.Do("DEL", "log")
-	w.Pass()
+	w.RunPass()
 	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken")
-	w.Pass()
+	w.RunPass()
 	losses := w.ReadStatus().Losses
 	require.Len(t, losses, 1)
 	assert.Contains(t, losses[0].Text, "up to 3 taken")
@@ -49,24 +49,24 @@ func TestEachLossOfEntriesIsCounted(t *testing.T) {
 // The IDs that earlier releases gave to batches do not tell how many entries are lost.
 func TestLossOfUnknownSizeIsNotCountedAsNone(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
 	w.Config.AcceptRestored = true
 	w.Do("RPUSH", "log", "a")
-	w.Pass()
+	w.RunPass()
 	storetest.Exec(t, w.DB, "UPDATE lockkeeper_taken SET position = '0-1'")
-	w.Pass()
-	w.WantLosses("entries")
+	w.RunPass()
+	w.AssertLosses("entries")
 	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken")
-	w.Pass()
+	w.RunPass()
 	losses := w.ReadStatus().Losses
 	require.Len(t, losses, 1)
 	assert.Contains(t, losses[0].Text, "an unknown number more")
 }
 
-func wantRestored(w *flushtest.World, want flush.Gap) {
+func wantRestored(w *flushtest.Env, want flush.Gap) {
 	w.T.Helper()
 	worker := w.StartWorker("halts", w.Sink, nil)
-	w.AwaitStatus("the mappings with take halt", func(s flush.Status) bool { return !s.Restored.IsZero() })
+	w.WaitForStatus("the mappings with take halt", func(s flush.Status) bool { return !s.Restored.IsZero() })
 	worker.Stop()
 	status := w.ReadStatus()
 	if got := status.Gap; got == nil || got.Older != want.Older || got.Entries != want.Entries || got.Seconds < 1 {
@@ -76,14 +76,14 @@ func wantRestored(w *flushtest.World, want flush.Gap) {
 
 func TestRestoredDatabaseHaltsTakes(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		loseCommits(w)
 		wantRestored(w, flush.Gap{Older: "database", Entries: 2})
-		w.WantRows(flushtest.SelectLines, "a")
+		w.AssertRows(flushtest.SelectLines, "a")
 		w.Config.AcceptRestored = true
-		w.Pass()
-		w.WantRows(flushtest.SelectLines, "a;d")
-		w.WantLosses("entries")
+		w.RunPass()
+		w.AssertRows(flushtest.SelectLines, "a;d")
+		w.AssertLosses("entries")
 	}, flushtest.LogQueue())
 }
 
@@ -92,16 +92,16 @@ func TestFailoverOfTheDatabaseIsReported(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the restart of a server")
 	server := sqltest.Start(t, sqltest.Postgres, sqltest.Durable(), sqltest.Args("-c", "restore_command=false"))
-	w := flushtest.NewWorldOn(t, storetest.Place{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, flushtest.StartRedis(t), flushtest.LogQueue())
+	w := flushtest.NewEnvOn(t, storetest.Database{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, flushtest.StartRedis(t), flushtest.LogQueue())
 	loseCommits(w)
-	w.Must(os.WriteFile(filepath.Join(storetest.One[string](t, w.DB, "SHOW data_directory"), "recovery.signal"), nil, 0o666))
+	w.RequireNoError(os.WriteFile(filepath.Join(storetest.QueryValue[string](t, w.DB, "SHOW data_directory"), "recovery.signal"), nil, 0o666))
 	server.Kill()
-	w.Must(server.Restart())
-	w.DB = w.Place.Open(t)
+	w.RequireNoError(server.Restart())
+	w.DB = w.Database.Open(t)
 	w.Sink = w.NewSink(w.DB)
 	w.Do("DEL", "log")
-	w.Pass()
-	w.Pass()
+	w.RunPass()
+	w.RunPass()
 	losses := w.ReadStatus().Losses
 	require.Len(t, losses, 1)
 	assert.Contains(t, losses[0].Text, "up to 2 taken entries")
@@ -113,16 +113,16 @@ func TestFailoverOfTheDatabaseIsReported(t *testing.T) {
 }
 
 // rollBackBoth brings back a snapshot with an older score, and with a line that is written.
-func rollBackBoth(t *testing.T) *flushtest.World {
+func rollBackBoth(t *testing.T) *flushtest.Env {
 	server := redistest.Start(t)
-	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard(), flushtest.LogQueue())
+	w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard(), flushtest.LogQueue())
 	w.Do("ZADD", "board", 10, "ann")
 	w.Do("RPUSH", "log", "a")
-	w.Pass()
+	w.RunPass()
 	w.Do("RPUSH", "log", "b")
 	w.Do("SAVE")
 	w.Do("ZADD", "board", 100, "ann")
-	w.Pass()
+	w.RunPass()
 	server.Restart()
 	return w
 }
@@ -136,9 +136,9 @@ func TestOneIncidentShowsBothHalts(t *testing.T) {
 	assert.Greater(t, halt.LostSeconds, 0)
 	assert.False(t, halt.LostAt.IsZero())
 	w.AcceptEmpty()
-	w.Pass()
-	w.WantRows(flushtest.SelectPoints, "ann 10")
-	w.WantRows(flushtest.SelectLines, "a;b;b")
+	w.RunPass()
+	w.AssertRows(flushtest.SelectPoints, "ann 10")
+	w.AssertRows(flushtest.SelectLines, "a;b;b")
 }
 
 func TestAcceptRestoredTurnsNoRowBack(t *testing.T) {
@@ -146,38 +146,38 @@ func TestAcceptRestoredTurnsNoRowBack(t *testing.T) {
 	w := rollBackBoth(t)
 	w.Config.AcceptRestored = true
 	const positions = "SELECT position FROM lockkeeper_taken"
-	written := storetest.One[string](t, w.DB, positions)
+	written := storetest.QueryValue[string](t, w.DB, positions)
 	worker := w.StartWorker("halts", w.Sink, nil)
-	w.AwaitStatus("it has accepted the entries", func(s flush.Status) bool { return len(s.Losses) > 0 })
+	w.WaitForStatus("it has accepted the entries", func(s flush.Status) bool { return len(s.Losses) > 0 })
 	worker.Stop()
-	w.WantHalt(w.NewSession())
-	w.WantRows(positions, written) // an operator may still bring back the newer Redis
+	w.RequireHalted(w.NewSession())
+	w.AssertRows(positions, written) // an operator may still bring back the newer Redis
 	w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
-	w.Pass()
-	w.WantRows(flushtest.SelectPoints, "ann 100")
-	w.WantRows(flushtest.SelectLines, "a;b;b")
-	w.WantLosses("entries")
+	w.RunPass()
+	w.AssertRows(flushtest.SelectPoints, "ann 100")
+	w.AssertRows(flushtest.SelectLines, "a;b;b")
+	w.AssertLosses("entries")
 }
 
 func TestEntriesFromAfterARestoreAreWritten(t *testing.T) {
 	t.Parallel()
 	for _, before := range []string{"", "a"} {
-		w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+		w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
 		s := w.NewSession()
 		if before != "" {
 			w.Do("RPUSH", "log", before)
 		}
-		w.PassOf(s)
+		w.RunPassWith(s)
 		restore := backUpTables(w, "lockkeeper_fence", "lockkeeper_taken", "log")
 		w.Do("RPUSH", "log", "b")
-		w.PassOf(s)
+		w.RunPassWith(s)
 		restore()
 		w.Do("RPUSH", "log", "c")
 		_, _ = s.Pass(t.Context()) // it takes the entry, and fails to write it
-		w.WantReply("0", "LLEN", "log")
-		w.Must(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
-		w.Pass()
-		w.WantRows(flushtest.SelectLines, strings.TrimPrefix(before+";c", ";"))
-		w.WantDirtyAndParked(0, 0)
+		w.AssertReply("0", "LLEN", "log")
+		w.RequireNoError(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
+		w.RunPass()
+		w.AssertRows(flushtest.SelectLines, strings.TrimPrefix(before+";c", ";"))
+		w.AssertDirtyAndParked(0, 0)
 	}
 }

@@ -22,66 +22,66 @@ import (
 // goes on.
 func TestRedisLostEverything(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		s := w.NewSession()
 		w.SetMarked("player:1", "name", "Ann")
-		w.PassOf(s)
+		w.RunPassWith(s)
 		w.Do("FLUSHALL")
 		w.SetMarked("player:2", "name", "Bob")
-		w.WantHalt(s)
-		w.WantRows(flushtest.SelectPlayers, "1 Ann -")
+		w.RequireHalted(s)
+		w.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 		w.AcceptEmpty()
 		_, err := s.Pass(t.Context())
-		flushtest.WantFenced(t, err, "Redis has epoch")
-		w.Pass()
-		w.WantRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
-		w.WantDirtyAndParked(0, 0)
+		flushtest.AssertFenced(t, err, "Redis has epoch")
+		w.RunPass()
+		w.AssertRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
+		w.AssertDirtyAndParked(0, 0)
 	})
 }
 
 func TestHoldOutlastsTermsAndResume(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewWorldWithAnn(t)
+	w, _ := flushtest.NewEnvWithOnePlayer(t)
 	flushtest.EmptyRedisAndWrite(w)
 	_, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Repair: true, Deletes: 1})
 	assert.ErrorIs(t, err, flush.ErrEmptied, "a repair before a worker has noticed the loss")
-	w.WantHalt(w.NewSession())
+	w.RequireHalted(w.NewSession())
 	require.NoError(t, w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Reason: "a look"}))
 	w.Resume("")
 	s := w.NewSession()
-	w.WantHalt(s)
+	w.RequireHalted(s)
 	assert.NotEqual(t, w.Do("HGET", w.Keys().Control, "pause"), nil, "a worker of a released version would find no pause")
-	w.WantRows(flushtest.SelectPlayers, "1 Ann 1000")
+	w.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
 
 	w.AcceptEmpty()
-	w.PassOf(s)
-	w.WantRows(flushtest.SelectPlayers, "1 - 1")
+	w.RunPassWith(s)
+	w.AssertRows(flushtest.SelectPlayers, "1 - 1")
 	flushtest.EmptyRedisAndWrite(w) // the decision was for one loss only
-	w.WantHalt(s)
+	w.RequireHalted(s)
 }
 
 func TestHoldWhenRedisIsEmptiedDuringABatch(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewWorldWithAnn(t)
+	w, _ := flushtest.NewEnvWithOnePlayer(t)
 	w.SetMarked("player:1", "points", "1001")
-	conn := flushtest.NewTap(w)
+	conn := flushtest.NewHookConn(w)
 	conn.Before = func(s flushtest.Step, _ []string) error {
 		if s == flushtest.StepRead {
 			flushtest.EmptyRedisAndWrite(w)
 		}
 		return nil
 	}
-	w.WantHalt(w.Begin(w.NewEngine(conn, nil)))
-	w.WantRows(flushtest.SelectPlayers, "1 Ann 1000")
+	w.RequireHalted(w.Begin(w.NewEngine(conn, nil)))
+	w.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
 }
 
 func TestAcceptEmptyInTheConfig(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewWorldWithAnn(t)
+	w, _ := flushtest.NewEnvWithOnePlayer(t)
 	flushtest.EmptyRedisAndWrite(w)
 	w.Config.AcceptEmpty = true
-	w.Pass()
-	w.WantRows(flushtest.SelectPlayers, "1 - 1")
+	w.RunPass()
+	w.AssertRows(flushtest.SelectPlayers, "1 - 1")
 }
 
 // fillUntilEvicted makes a server evict any key, and writes to a cache until isEvicted reports true. With allkeys-random, the
@@ -115,7 +115,7 @@ func TestEvictedControl(t *testing.T) {
 		"all keys were deleted":       {isEmpty: true, halts: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, _ := flushtest.NewWorldWithAnn(t)
+			w, _ := flushtest.NewEnvWithOnePlayer(t)
 			server, e := w.Redis.(*redis.Client), w.NewEngine(w.Conn, nil)
 			fillUntilEvicted(t, server, "a", func() bool { return !strings.Contains(server.Info(t.Context(), "stats").Val(), "evicted_keys:0") })
 			w.Do("CONFIG", "SET", "maxmemory", map[bool]string{false: "9mb", true: "100mb"}[c.isEmpty]) // nothing more is evicted
@@ -126,7 +126,7 @@ func TestEvictedControl(t *testing.T) {
 				e = w.NewEngine(w.Conn, nil)
 			}
 			if c.wasPaused {
-				w.Must(e.Pause(t.Context(), flush.Pause{Table: "player", Reason: "a migration"}))
+				w.RequireNoError(e.Pause(t.Context(), flush.Pause{Table: "player", Reason: "a migration"}))
 			}
 			w.Begin(e)
 			w.Do("DEL", w.Keys().Control)
@@ -135,11 +135,11 @@ func TestEvictedControl(t *testing.T) {
 			}
 			w.SetMarked("player:1", "name", "Bea", "points", "1001")
 			if c.halts {
-				w.WantHalt(w.Begin(e))
+				w.RequireHalted(w.Begin(e))
 				return
 			}
-			w.PassOf(w.Begin(e))
-			w.WantRows(flushtest.SelectPlayers, map[bool]string{false: "1 Bea 1001", true: "1 Ann 1000"}[c.wasPaused])
+			w.RunPassWith(w.Begin(e))
+			w.AssertRows(flushtest.SelectPlayers, map[bool]string{false: "1 Bea 1001", true: "1 Ann 1000"}[c.wasPaused])
 		})
 	}
 }
@@ -147,7 +147,7 @@ func TestEvictedControl(t *testing.T) {
 // emptiedOnCluster empties a primary without the job's own keys, and then the one with them.
 func emptiedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	testcost.Long(t, "the other tests that write a witness to each slot")
-	w := flushtest.NewWorld(t, c.Client, flushtest.ScannedPlayers())
+	w := flushtest.NewEnv(t, c.Client, flushtest.ScannedPlayers())
 	for i := range 30 {
 		w.Do("HSET", fmt.Sprint("player:", i), "name", "Ann", "points", 1000)
 	}
@@ -166,24 +166,24 @@ func emptiedOnCluster(t *testing.T, c *flushtest.Cluster) {
 				kept++
 			}
 		}
-		w.WantHalt(s)
-		w.WantRows(totals, fmt.Sprint("30 ", sum))
+		w.RequireHalted(s)
+		w.AssertRows(totals, fmt.Sprint("30 ", sum))
 
 		// The other primaries have newer values than the rows.
-		w.WantLoad(flush.LoadOptions{Prefer: flush.PreferDatabase}, true, flush.Loaded{Rows: 30, Replaced: 30 - kept, Kept: kept})
+		w.RequireLoad(flush.LoadOptions{Prefer: flush.PreferDatabase}, true, flush.Loaded{Rows: 30, Replaced: 30 - kept, Kept: kept})
 		s, sum = w.NewSession(), sum+kept
 		w.ScanAndPass(s)
-		w.WantRows(totals, fmt.Sprint("30 ", sum))
+		w.AssertRows(totals, fmt.Sprint("30 ", sum))
 	}
 	c.Nodes[(own+2)%3].Do(t, "FLUSHALL")
 	emptied, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink)
 	assert.True(t, emptied, "IsEmptied has not noticed the loss", err)
-	redistest.Until(t, "an idle job notices the loss", func() bool {
+	redistest.WaitFor(t, "an idle job notices the loss", func() bool {
 		_, err := s.Pass(t.Context())
 		return errors.Is(err, flush.ErrEmptied)
 	})
 	w.AcceptEmpty()
-	w.WantStats(w.ScanAndPass(s), flush.Stats{}) // lost keys are no deleted keys
+	w.AssertStats(w.ScanAndPass(s), flush.Stats{}) // lost keys are no deleted keys
 
 	c.Nodes[(own+1)%3].Do(t, "FLUSHALL")
 	for i := range 30 {
@@ -191,16 +191,16 @@ func emptiedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	}
 	result := w.Resync()
 	assert.True(t, result.HoldEnded, "resync of a refilled primary", result)
-	w.Pass()
-	w.WantRows(totals, "30 60")
+	w.RunPass()
+	w.AssertRows(totals, "30 60")
 }
 
 // emptiedWhilePlanting empties a primary while a load, before the job's first term, writes the witnesses.
 func emptiedWhilePlanting(t *testing.T, c *flushtest.Cluster) {
 	testcost.Long(t, "the other tests that write a witness to each slot")
-	w := flushtest.NewWorld(t, c.Client, flushtest.ScannedPlayers())
+	w := flushtest.NewEnv(t, c.Client, flushtest.ScannedPlayers())
 	var requests atomic.Int64
-	conn := flushtest.CheckingConn{PatientConn: w.Conn, Check: func([]string) error {
+	conn := flushtest.CheckingConn{NoDeadlineConn: w.Conn, Check: func([]string) error {
 		if requests.Add(1) == 8000 { // the first pipelines may write nothing, because the servers lack the script
 			c.Nodes[(c.NodeOf(w.Keys().Dirty)+1)%3].Do(t, "FLUSHALL")
 		}
@@ -215,7 +215,7 @@ func emptiedWhilePlanting(t *testing.T, c *flushtest.Cluster) {
 // that primary is really emptied.
 func evictingCluster(t *testing.T, c *flushtest.Cluster) {
 	testcost.Long(t, "the other tests that write a witness to each slot")
-	w := flushtest.NewWorld(t, c.Client, flushtest.ScannedPlayers()) // after a FLUSHALL, which is no loss for this job
+	w := flushtest.NewEnv(t, c.Client, flushtest.ScannedPlayers()) // after a FLUSHALL, which is no loss for this job
 	s := w.NewSession()
 	w.ScanAndPass(s)
 	evicting := (c.NodeOf(w.Keys().Dirty) + 1) % 3
@@ -236,14 +236,14 @@ func evictingCluster(t *testing.T, c *flushtest.Cluster) {
 		isEmptied, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink)
 		require.False(t, isEmptied, policy)
 		require.NoError(t, err, policy)
-		w.WantStats(w.ScanAndPass(s), flush.Stats{Keys: 30, Upserts: 30})
+		w.AssertStats(w.ScanAndPass(s), flush.Stats{Keys: 30, Upserts: 30})
 	}
 	if n := server.DBSize(t.Context()).Val(); n < 5000 {
 		t.Errorf("the primary has only %d keys, so it lacks witnesses", n)
 	}
 	server.FlushAll(t.Context())
 	w.Do("SADD", w.Keys().Changed, keys[0])
-	w.WantHalt(s)
+	w.RequireHalted(s)
 
 	// As after a restart, nothing shows the loss once the primary evicts again. A load still brings its keys back.
 	server.ConfigResetStat(t.Context())
@@ -251,13 +251,13 @@ func evictingCluster(t *testing.T, c *flushtest.Cluster) {
 	server.ConfigSet(t.Context(), "maxmemory", "100mb")
 	w.Do("HSET", keys[0], "name", "a stub")
 	w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
-	w.WantReply("Ann", "HGET", keys[0], "name")
+	w.AssertReply("Ann", "HGET", keys[0], "name")
 }
 
 func TestKeysOnCluster(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	flushtest.OnCluster(t, map[string]func(*testing.T, *flushtest.Cluster){
+	flushtest.RunOnCluster(t, map[string]func(*testing.T, *flushtest.Cluster){
 		"an emptied primary":   emptiedOnCluster,
 		"eviction":             evictingCluster,
 		"emptied at the start": emptiedWhilePlanting,
@@ -267,10 +267,10 @@ func TestKeysOnCluster(t *testing.T) {
 // The first worker of a job begins between a command's look at Redis and its look at the database.
 func TestFirstWorkerIsNoLoss(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	_, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink) // loads the script
-	w.Must(err)
-	tap := flushtest.NewTap(w)
+	w.RequireNoError(err)
+	tap := flushtest.NewHookConn(w)
 	hasBegun := false
 	tap.After = func(flushtest.Step) error {
 		if !hasBegun {

@@ -14,9 +14,9 @@ import (
 
 func TestRestoredDatabase(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		w.SetMarked("player:1", "name", "Ann")
-		w.Pass()
+		w.RunPass()
 		backup := w.File + ".backup"
 		storetest.Exec(t, w.DB, "VACUUM INTO ?", backup)
 		for range 5 {
@@ -32,33 +32,33 @@ func TestRestoredDatabase(t *testing.T) {
 		if s.Epoch() != 8 {
 			t.Errorf("epoch %d in the restored database, 7 on Redis", s.Epoch())
 		}
-		w.PassOf(s)
-		w.WantRows(flushtest.SelectPlayers, "1 Amy -")
+		w.RunPassWith(s)
+		w.AssertRows(flushtest.SelectPlayers, "1 Amy -")
 		w.SetMarked("player:1", "name", "Aya")
 		_, err := stale.Pass(t.Context())
 		assert.ErrorIs(t, err, sqlfence.ErrFenced, "the worker from before the restore")
-		w.WantDirtyAndParked(1, 0)
+		w.AssertDirtyAndParked(1, 0)
 		next := w.NewSession()
 		assert.Equal(t, next.Epoch(), 9)
 	})
 }
 
 // backUpTables copies tables, and returns the function that brings their rows back.
-func backUpTables(w *flushtest.World, tables ...string) (restore func()) {
+func backUpTables(w *flushtest.Env, tables ...string) (restore func()) {
 	w.T.Helper()
 	for _, table := range tables {
 		storetest.Exec(w.T, w.DB, "CREATE TABLE backup_"+table+" AS SELECT * FROM "+table)
 	}
 	return func() {
 		tx, err := w.DB.BeginTx(w.T.Context(), nil) // so that a running worker sees no half of the restore
-		w.Must(err)
+		w.RequireNoError(err)
 		for _, table := range tables {
 			for _, statement := range []string{"DELETE FROM " + table, "INSERT INTO " + table + " SELECT * FROM backup_" + table} {
 				_, err := tx.ExecContext(w.T.Context(), statement)
-				w.Must(err)
+				w.RequireNoError(err)
 			}
 		}
-		w.Must(tx.Commit())
+		w.RequireNoError(tx.Commit())
 	}
 }
 
@@ -68,57 +68,57 @@ func TestRestoredDatabaseGetsAllKeysAgain(t *testing.T) {
 		Keys: "events:{id}", Source: flush.Streams, Table: "event", Create: true, Key: []flush.Column{{Name: "stream", Field: "id", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "what", Type: flush.Text}},
 	}
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		s := w.NewSession()
 		restore := backUpTables(w, "lockkeeper_fence", "player", "board", "event")
 		w.SetMarked("player:1", "name", "Ann")
 		w.Do("ZADD", "board", 10, "ann")
 		w.DoMarked("events:1", "XADD", "1-1", "what", "login")
-		w.PassOf(s)
+		w.RunPassWith(s)
 		for _, goOn := range []func(){
 			func() { w.SetMarked("player:2", "name", "Bob"); _, _ = s.Pass(t.Context()) }, // its transaction finds it
 			func() { s = w.NewSession() },
 		} {
 			restore()
 			goOn()
-			w.PassOf(s)
-			w.WantRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
-			w.WantRows(flushtest.SelectPoints, "ann 10")
-			w.WantRows("SELECT what FROM event", "login")
+			w.RunPassWith(s)
+			w.AssertRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
+			w.AssertRows(flushtest.SelectPoints, "ann 10")
+			w.AssertRows("SELECT what FROM event", "login")
 		}
-		w.WantLosses("database")
+		w.AssertLosses("database")
 		assert.False(t, w.ReadStatus().Rewriting, "the status still says that keys are written again")
 	}, flushtest.Players(), flushtest.Leaderboard(), events)
 }
 
 func TestDrainNoticesARestoredDatabase(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	w.StartWorker("one", w.Sink, nil)
-	w.AwaitStatus("it is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
+	w.WaitForStatus("it is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
 	restore := backUpTables(w, "player", "lockkeeper_fence")
 	w.SetMarked("player:1", "name", "Ann")
-	w.AwaitStatus("it is flushed", flushtest.IsFlushed)
+	w.WaitForStatus("it is flushed", flushtest.IsFlushed)
 	restore()
-	w.Must(w.NewEngine(w.Conn, nil).AwaitScans(t.Context()))
-	w.AwaitStatus("it is flushed", flushtest.IsFlushed)
-	w.WantRows(flushtest.SelectPlayers, "1 Ann -")
+	w.RequireNoError(w.NewEngine(w.Conn, nil).AwaitScans(t.Context()))
+	w.WaitForStatus("it is flushed", flushtest.IsFlushed)
+	w.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 }
 
 func TestIdleWorkerNoticesRestoredEntries(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the wait for the worker's check")
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true), flushtest.Players()).CreatePosts()
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true), flushtest.Players()).CreatePosts()
 	w.Do("INCR", "views:1")
 	s := w.NewSession()
-	w.PassOf(s)
+	w.RunPassWith(s)
 	restore := backUpTables(w, "lockkeeper_fence", "lockkeeper_taken", "post")
 	for range 3 {
 		w.Do("INCR", "views:1")
-		w.PassOf(s)
+		w.RunPassWith(s)
 	}
 	restore()
-	w.Await("the worker notices the restore", func() bool {
+	w.WaitFor("the worker notices the restore", func() bool {
 		_, _ = s.Pass(t.Context()) // the status tells
 		return len(w.ReadStatus().Losses) > 0
 	})
@@ -128,21 +128,21 @@ func TestIdleWorkerNoticesRestoredEntries(t *testing.T) {
 
 func TestTableThatADumpReplacesLater(t *testing.T) {
 	t.Parallel()
-	flushtest.OnDatabases(t, []string{"MariaDB"}, func(t *testing.T, w *flushtest.World) {
-		w.Pass()
+	flushtest.ForDatabases(t, []string{"MariaDB"}, func(t *testing.T, w *flushtest.Env) {
+		w.RunPass()
 		restore := backUpTables(w, "lockkeeper_fence")
 		w.SetMarked("player:1", "name", "Ann")
-		w.Pass()
+		w.RunPass()
 		restore()
-		w.Must(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
+		w.RequireNoError(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
 		w.PassUntilIdle(w.NewSession())
-		w.Await("some seconds have passed since the restore", func() bool {
+		w.WaitFor("some seconds have passed since the restore", func() bool {
 			return w.Do("TIME").([]any)[0].(string) > fmt.Sprint(w.ReadStatus().Losses[0].At.Unix()+4)
 		})
 		w.Exec("DROP TABLE player, log")
-		w.Must(w.Sink.Migrate(t.Context()))
+		w.RequireNoError(w.Sink.Migrate(t.Context()))
 		w.StartWorker("next", w.Sink, nil)
-		w.AwaitRows(flushtest.SelectPlayers, "1 Ann -")
-		w.AwaitStatus("the loss of entries is reported too", func(s flush.Status) bool { return len(s.Losses) == 2 })
+		w.WaitForRows(flushtest.SelectPlayers, "1 Ann -")
+		w.WaitForStatus("the loss of entries is reported too", func(s flush.Status) bool { return len(s.Losses) == 2 })
 	}, flushtest.Players(), flushtest.LogQueue())
 }

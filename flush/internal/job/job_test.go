@@ -32,7 +32,7 @@ func TestWalkVisitsOnlyTheKeysOfTheWantedMappings(t *testing.T) {
 	server := redistest.Start(t)
 	conn := redistest.NewConn(server.Addr())
 	t.Cleanup(conn.Close)
-	j := &job.Job{Redis: source.NewRedis(redistest.PatientConn{Conn: conn}, source.Job{Name: "users", OwnKey: "lockkeeper:{users}"})}
+	j := &job.Job{Redis: source.NewRedis(redistest.NoDeadlineConn{Conn: conn}, source.Job{Name: "users", OwnKey: "lockkeeper:{users}"})}
 	hash, _ := rows.ShapeOf(rows.Hash)
 	for _, text := range []string{"user:admin:{id}", "totals", "absent", "user:{id*}"} {
 		pattern, err := rows.ParsePattern(text)

@@ -32,7 +32,7 @@ func newLedger(t *testing.T) *testLedger {
 		Digests: func(table string) string { return "digests:" + table },
 		Held:    func(table string) string { return "held:" + table },
 	}
-	redis := source.NewRedis(redistest.PatientConn{Conn: conn}, source.Job{Name: "players", OwnKey: keys.Dirty, OutsideKey: "player:1"})
+	redis := source.NewRedis(redistest.NoDeadlineConn{Conn: conn}, source.Job{Name: "players", OwnKey: keys.Dirty, OutsideKey: "player:1"})
 	l := &testLedger{Ledger: ledger.New(redis, keys, []string{"player"}), t: t, server: server, keys: keys}
 	_, err := l.InstallEpoch(t.Context(), firstEpoch)
 	l.must(err)

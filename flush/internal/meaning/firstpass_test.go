@@ -17,7 +17,7 @@ func TestEditDoesNotEraseAColumn(t *testing.T) {
 		playersWith := func(columns ...string) flush.Mapping {
 			return flush.Mapping{Keys: "player:{id}", Source: source, Follow: true, Table: "player", Key: flushtest.Columns("id int64"), Columns: flushtest.Columns(columns...)}
 		}
-		flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+		flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 			w.Exec("CREATE TABLE player (id bigint PRIMARY KEY, name text, score bigint, level bigint DEFAULT 1, note text)")
 			for id := range 3 {
 				if key := fmt.Sprint("player:", id); source == flush.Hashes {
@@ -26,9 +26,9 @@ func TestEditDoesNotEraseAColumn(t *testing.T) {
 					w.Do("SET", key, fmt.Sprintf(`{"name": "p", "score": %d}`, id))
 				}
 			}
-			w.Pass()
+			w.RunPass()
 			w.EditMappings(playersWith("points int64"))
-			w.Pass() // the file comes before the migration
+			w.RunPass() // the file comes before the migration
 			w.Exec("ALTER TABLE player RENAME COLUMN score TO points")
 			for _, m := range []flush.Mapping{playersWith("points int64"), playersWith("name text", "points int64")} {
 				w.EditMappings(m)
@@ -36,22 +36,22 @@ func TestEditDoesNotEraseAColumn(t *testing.T) {
 				require.NoError(t, err)
 				require.Len(t, pauses, 1)
 				assert.Contains(t, pauses[0].Reason, "field:")
-				w.Pass()
-				w.Pass()
-				w.WantPauses("player*")
-				w.WantRows(all, "p 0;p 1;p 2")
+				w.RunPass()
+				w.RunPass()
+				w.AssertPauses("player*")
+				w.AssertRows(all, "p 0;p 1;p 2")
 			}
 
 			w.EditMappings(playersWith("name text", "points int64 score", "level int64", "note text"))
 			w.PassUntilIdle(w.NewSession())
-			w.WantPauses()
-			w.WantRows(all, "p 0;p 1;p 2")
+			w.AssertPauses()
+			w.AssertRows(all, "p 0;p 1;p 2")
 
 			w.EditMappings(playersWith("name text", "points int64"))
-			w.Pass()
+			w.RunPass()
 			w.Resume("player")
 			w.PassUntilFlushed(w.NewSession())
-			w.WantRows(all, "p -;p -;p -")
+			w.AssertRows(all, "p -;p -;p -")
 		}, playersWith("name text", "score int64"))
 	}
 }
@@ -62,38 +62,38 @@ func TestRenamedColumnIsNoticedWithFewKeys(t *testing.T) {
 		return flush.Mapping{Keys: "player:{id}", Table: "player", Key: flushtest.Columns("id int64"), Columns: []flush.Column{{Name: "name", Type: flush.Text}, c}}
 	}
 	points := flush.Column{Name: "points", Type: flush.Int64}
-	for name, prepare := range map[string]func(w *flushtest.World){
-		"the keys have expired": func(w *flushtest.World) { w.Do("DEL", "player:1", "player:2", "player:3") },
-		"most have the new field": func(w *flushtest.World) {
+	for name, prepare := range map[string]func(w *flushtest.Env){
+		"the keys have expired": func(w *flushtest.Env) { w.Do("DEL", "player:1", "player:2", "player:3") },
+		"most have the new field": func(w *flushtest.Env) {
 			w.Do("HSET", "player:1", "points", 7)
 			w.Do("HSET", "player:2", "points", 7)
 		},
-		"absent: keep is removed too early": func(w *flushtest.World) {
+		"absent: keep is removed too early": func(w *flushtest.Env) {
 			w.EditMappings(playersWith(flush.Column{Name: "points", Type: flush.Int64, Absent: flush.AbsentKeep}))
-			w.Pass()
-			w.WantPauses()
+			w.RunPass()
+			w.AssertPauses()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := flushtest.NewWorld(t, flushtest.StartRedis(t), playersWith(flush.Column{Name: "score", Type: flush.Int64}))
+			w := flushtest.NewEnv(t, flushtest.StartRedis(t), playersWith(flush.Column{Name: "score", Type: flush.Int64}))
 			w.Exec("CREATE TABLE player (id bigint PRIMARY KEY, name text, score bigint)")
 			for _, key := range []string{"player:1", "player:2", "player:3"} {
 				w.SetMarked(key, "name", "p", "score", "7")
 			}
-			w.Pass()
+			w.RunPass()
 			w.Exec("ALTER TABLE player RENAME COLUMN score TO points")
 			prepare(w)
 			w.EditMappings(playersWith(points))
-			w.Pass()
-			w.WantPauses("player*")
+			w.RunPass()
+			w.AssertPauses("player*")
 
 			withOtherKeys := playersWith(points)
 			withOtherKeys.Keys = "p:{id}"
 			w.Do("HSET", "p:1", "name", "p", "score", 7)
 			w.EditMappings(withOtherKeys)
-			w.Pass()
-			w.Pass()
-			w.WantPauses("player*")
+			w.RunPass()
+			w.RunPass()
+			w.AssertPauses("player*")
 		})
 	}
 }
@@ -103,19 +103,19 @@ func TestFirstPassThatDeletesMostRowsPauses(t *testing.T) {
 	for remedy, want := range map[string]string{"resume": "a", "load": "a;b;c", "edit": "a;b;c", "resume without the key": ""} {
 		t.Run(remedy, func(t *testing.T) {
 			t.Parallel()
-			w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.BannedSet())
+			w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.BannedSet())
 			w.Exec("INSERT INTO banned (member) VALUES ('a'), ('b'), ('c')")
 			if want != "" {
 				w.Do("SADD", "banned", "a")
 			}
 			observer, err := flush.New(w.Conn, struct{ flush.Sink }{}, w.Config)
-			w.Must(err)
+			w.RequireNoError(err)
 			plan, err := observer.Plan(t.Context(), w.Sink, flush.PlanOptions{})
-			w.Must(err)
-			w.WantText(plan.WouldPause, "of the 3 rows of the table banned")
-			w.Pass()
-			w.WantPauses("banned*")
-			w.WantRows(flushtest.SelectBanned, "a;b;c")
+			w.RequireNoError(err)
+			w.AssertContains(plan.WouldPause, "of the 3 rows of the table banned")
+			w.RunPass()
+			w.AssertPauses("banned*")
+			w.AssertRows(flushtest.SelectBanned, "a;b;c")
 			switch remedy {
 			case "load":
 				w.Load(flush.LoadOptions{})
@@ -127,10 +127,10 @@ func TestFirstPassThatDeletesMostRowsPauses(t *testing.T) {
 				w.Resume("banned")
 			}
 			s := w.NewSession()
-			w.PassOf(s)
+			w.RunPassWith(s)
 			w.PassUntilIdle(s)
-			w.WantPauses()
-			w.WantRows(flushtest.SelectBanned, want)
+			w.AssertPauses()
+			w.AssertRows(flushtest.SelectBanned, want)
 		})
 	}
 }
@@ -139,36 +139,36 @@ func TestDeletesAreAddedToRunningMapping(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Carts()
 	m.Missing = ""
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	w.Do("HSET", "cart:1", "hat", 1, "cap", 2)
-	w.Pass()
+	w.RunPass()
 	w.Do("HDEL", "cart:1", "hat")
-	w.Pass()
+	w.RunPass()
 	w.EditMappings(flushtest.Carts())
-	w.Pass()
-	w.WantPauses()
-	w.WantRows(flushtest.SelectCarts, "1 cap 2")
+	w.RunPass()
+	w.AssertPauses()
+	w.AssertRows(flushtest.SelectCarts, "1 cap 2")
 }
 
 func TestFirstPassCountsKeysThatDoNotExist(t *testing.T) {
 	t.Parallel()
-	for name, announce := range map[string]func(w *flushtest.World){
-		"listed":         func(w *flushtest.World) { w.Do("SADD", "dirty", 1, 2) },
-		"in transaction": func(w *flushtest.World) { w.Do("SADD", w.Keys().Changed, "cart:1", "cart:2") },
-		"marked":         func(w *flushtest.World) { w.Do("ZADD", w.Keys().Dirty, 1, "cart:1", 2, "cart:2") },
+	for name, announce := range map[string]func(w *flushtest.Env){
+		"listed":         func(w *flushtest.Env) { w.Do("SADD", "dirty", 1, 2) },
+		"in transaction": func(w *flushtest.Env) { w.Do("SADD", w.Keys().Changed, "cart:1", "cart:2") },
+		"marked":         func(w *flushtest.Env) { w.Do("ZADD", w.Keys().Dirty, 1, "cart:1", 2, "cart:2") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			m := flushtest.Carts()
 			m.Follow, m.Changed = false, "dirty"
-			w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+			w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 			w.Exec("INSERT INTO cart (owner, sku, n) VALUES (1, 'a', 1), (2, 'a', 1)")
 			announce(w)
 			for range 2 { // the first pass puts the marks aside
 				_, _ = w.NewSession().Pass(t.Context()) // it reports that the members stay in their set
-				w.WantPauses("cart*")
+				w.AssertPauses("cart*")
 			}
-			w.WantRows(flushtest.SelectCarts, "1 a 1;2 a 1")
+			w.AssertRows(flushtest.SelectCarts, "1 a 1;2 a 1")
 		})
 	}
 }
@@ -177,37 +177,37 @@ func TestFirstPassCountsOnlyRowsOfItsConstants(t *testing.T) {
 	t.Parallel()
 	m, list := flushtest.BannedSet(), "ips"
 	m.Key = []flush.Column{{Name: "list", Type: flush.Text, Constant: &list}}
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	w.Exec("INSERT INTO banned (list, member) VALUES ('ips', 'a'), ('users', 'b'), ('users', 'c')")
-	w.Pass()
-	w.WantPauses("banned*")
-	w.WantRows(flushtest.SelectBanned, "a;b;c")
+	w.RunPass()
+	w.AssertPauses("banned*")
+	w.AssertRows(flushtest.SelectBanned, "a;b;c")
 }
 
 func TestMappingThatReturnsHasFirstPassAgain(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.BannedSet())
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.BannedSet())
 	w.Do("SADD", "banned", "a", "b")
-	w.Pass()
+	w.RunPass()
 	w.Do("RENAME", "banned", "banned:v2")
 	renamed := flushtest.BannedSet()
 	renamed.Keys = "banned:v2"
 	w.EditMappings(renamed)
-	w.Pass()
-	w.WantPauses()
+	w.RunPass()
+	w.AssertPauses()
 	w.EditMappings(flushtest.BannedSet())
 	for range 2 {
-		w.Pass()
-		w.WantPauses("banned*")
+		w.RunPass()
+		w.AssertPauses("banned*")
 	}
-	w.WantRows(flushtest.SelectBanned, "a;b")
+	w.AssertRows(flushtest.SelectBanned, "a;b")
 }
 
 func TestPauseBeforeAFirstPassBlamesNoOtherJob(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Carts()
 	m.Follow, m.Changed = false, "dirty"
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	w.Exec("INSERT INTO cart (owner, sku, n) VALUES (1, 'a', 1), (2, 'a', 1)")
 	w.Do("SADD", "dirty", 1, 2)
 	_, err := w.NewSession().Pass(t.Context())

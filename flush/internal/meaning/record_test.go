@@ -24,13 +24,13 @@ func TestEditTogetherWithTheUpgrade(t *testing.T) {
 		"a second mapping": {[]flush.Mapping{mirror}, []flush.Mapping{mirror, playCounter()}, []string{"player:1*"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := flushtest.NewWorld(t, flushtest.StartRedis(t), c.before...).CreatePosts()
-			w.Pass()
+			w := flushtest.NewEnv(t, flushtest.StartRedis(t), c.before...).CreatePosts()
+			w.RunPass()
 			w.Do("HDEL", w.Keys().Control, "meanings")
 			w.EditMappings(c.after...)
-			w.Pass()
-			w.Pass()
-			w.WantPauses(c.pauses...)
+			w.RunPass()
+			w.RunPass()
+			w.AssertPauses(c.pauses...)
 		})
 	}
 }
@@ -38,12 +38,12 @@ func TestEditTogetherWithTheUpgrade(t *testing.T) {
 func TestLoadRecordsTheMeanings(t *testing.T) {
 	t.Parallel()
 	totals := flushtest.ViewTotals("views:{id}", false, false)
-	w := flushtest.NewWorld(t, flushtest.NewClient(t, redistest.Start(t).Addr()), totals).CreatePosts()
-	w.Pass()
+	w := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), totals).CreatePosts()
+	w.RunPass()
 	w.Do("FLUSHALL")
 	w.Load(flush.LoadOptions{})
 	w.EditMappings(flushtest.ViewTotals("views:{id}", true, true))
-	w.Pass()
-	w.WantPauses("post*")
-	w.WantRows(flushtest.SelectViews, "100;200;300")
+	w.RunPass()
+	w.AssertPauses("post*")
+	w.AssertRows(flushtest.SelectViews, "100;200;300")
 }

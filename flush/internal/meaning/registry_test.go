@@ -16,27 +16,27 @@ func TestRenamedJob(t *testing.T) {
 	t.Parallel()
 	for _, isAccepted := range []bool{false, true} {
 		t.Run(fmt.Sprint("accepted: ", isAccepted), func(t *testing.T) {
-			old := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+			old := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
 			old.Do("HSET", "views", "post_1", 1, "post_4", 9)
-			old.Pass()
-			w := old.Renamed("views")
+			old.RunPass()
+			w := old.WithJobName("views")
 			w.Do("HSET", "views", "post_1", 10)
-			w.Pass()
-			w.WantPauses("post*")
-			w.WantRows(flushtest.SelectViews, "101;200;300")
+			w.RunPass()
+			w.AssertPauses("post*")
+			w.AssertRows(flushtest.SelectViews, "101;200;300")
 			if isAccepted {
 				w.Resume("post")
-				w.Pass()
+				w.RunPass()
 				jobs := w.ReadStatus().StrandedJobs
 				assert.SliceEqual(t, jobs, []string{flushtest.JobName})
 			}
 
 			storetest.Exec(t, w.DB, "INSERT INTO post VALUES (4, 'd', 0, 0)")
 			old.RetryEntries()
-			old.Pass()
-			w.Pass()
-			w.WantPauses()
-			w.WantRows(flushtest.SelectViews, "111;200;300;9")
+			old.RunPass()
+			w.RunPass()
+			w.AssertPauses()
+			w.AssertRows(flushtest.SelectViews, "111;200;300;9")
 			jobs := w.ReadStatus().StrandedJobs
 			assert.LessOrEqual(t, len(jobs), 0, jobs)
 		})
@@ -46,46 +46,46 @@ func TestRenamedJob(t *testing.T) {
 // A restored database can bring back the parked entries of a job that was replaced long ago.
 func TestRestartOfReplacedJobDoesNotPauseItsSuccessor(t *testing.T) {
 	t.Parallel()
-	old := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+	old := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
 	old.Do("HSET", "views", "post_1", 1, "post_4", 9)
-	old.Pass()
+	old.RunPass()
 	storetest.Exec(t, old.DB, "CREATE TABLE backup AS SELECT * FROM lockkeeper_parked; DELETE FROM lockkeeper_parked")
-	old.Pass()
-	successor := old.Renamed("views")
-	successor.Pass()
-	successor.WantPauses()
+	old.RunPass()
+	successor := old.WithJobName("views")
+	successor.RunPass()
+	successor.AssertPauses()
 
 	successor.Do("HSET", "views", "post_1", 10, "post_5", 1) // with a parked entry, it can't be replaced in turn
-	successor.Pass()
+	successor.RunPass()
 	storetest.Exec(t, old.DB, "UPDATE backup SET id = id + 100; INSERT INTO lockkeeper_parked SELECT * FROM backup")
-	old.Pass() // finds the restored entry
-	old.Pass()
-	old.WantDirtyAndParked(0, 1)
-	old.WantPauses("post*")
+	old.RunPass() // finds the restored entry
+	old.RunPass()
+	old.AssertDirtyAndParked(0, 1)
+	old.AssertPauses("post*")
 
 	successor.Do("HSET", "views", "post_1", 100)
-	successor.Pass()
-	successor.WantPauses()
-	successor.WantRows(flushtest.SelectViews, "211;200;300")
+	successor.RunPass()
+	successor.AssertPauses()
+	successor.AssertRows(flushtest.SelectViews, "211;200;300")
 }
 
 // A worker that has just been elected registers its job while its latest report is still a standby's.
 func TestJobWithReadyStandbyIsNotReplaced(t *testing.T) {
 	t.Parallel()
-	old := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
-	old.Pass()
+	old := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+	old.RunPass()
 	_, err := old.NewLocks(lockkeeper.Config{}).Mutex(flush.LockName(flushtest.JobName)).Acquire(t.Context())
-	old.Must(err)
+	old.RequireNoError(err)
 	standby := old.StartWorker("standby", old.Sink, nil)
-	old.AwaitStatus("the standby is ready", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Ready })
+	old.WaitForStatus("the standby is ready", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Ready })
 
-	successor := old.Renamed("views")
-	successor.Pass()
-	successor.WantPauses("post*")
+	successor := old.WithJobName("views")
+	successor.RunPass()
+	successor.AssertPauses("post*")
 
 	standby.Stop()
-	successor.Await("the successor takes over", func() bool {
-		successor.Pass()
+	successor.WaitFor("the successor takes over", func() bool {
+		successor.RunPass()
 		return len(successor.ReadStatus().Pauses) == 0
 	})
 }
@@ -93,23 +93,23 @@ func TestJobWithReadyStandbyIsNotReplaced(t *testing.T) {
 func TestNewNameEndsNoHalt(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	old := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
+	old := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
 	old.DoMarked("board", "ZADD", "10", "ann")
-	old.Pass()
+	old.RunPass()
 	server.Do(t, "SAVE")
 	old.DoMarked("board", "ZADD", "100", "ann")
-	old.Pass()
+	old.RunPass()
 	server.Restart()
-	old.WantHalt(old.NewSession())
+	old.RequireHalted(old.NewSession())
 
-	w := old.Renamed("points")
+	w := old.WithJobName("points")
 	w.DoMarked("board", "ZADD", "1", "bob")
-	w.Pass()
-	w.WantPauses("board*")
-	w.WantRows(flushtest.SelectPoints, "ann 100")
+	w.RunPass()
+	w.AssertPauses("board*")
+	w.AssertRows(flushtest.SelectPoints, "ann 100")
 	old.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
-	w.Pass()
-	w.WantPauses()
+	w.RunPass()
+	w.AssertPauses()
 }
 
 func TestTwoJobsForTheSameKeys(t *testing.T) {
@@ -119,9 +119,9 @@ func TestTwoJobsForTheSameKeys(t *testing.T) {
 		m.Keys, m.Each, m.Columns = "post:{id}", nil, []flush.Column{{Name: name, Type: flush.Int64, Merge: flush.Add}}
 		return m
 	}
-	first := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true), fieldOf("likes")).CreatePosts()
+	first := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true), fieldOf("likes")).CreatePosts()
 	first.StartWorker("first", first.Sink, nil)
-	first.AwaitStatus("it is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
+	first.WaitForStatus("it is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
 	for name, c := range map[string]struct {
 		mapping flush.Mapping
 		pauses  []string
@@ -131,12 +131,12 @@ func TestTwoJobsForTheSameKeys(t *testing.T) {
 		"other-keys":    {flushtest.ViewTotals("views:{id}:week", true, true), nil},
 		"another-field": {fieldOf("views"), nil},
 	} {
-		second := first.Renamed(name)
+		second := first.WithJobName(name)
 		second.EditMappings(c.mapping)
-		second.Pass()
-		second.WantPauses(c.pauses...)
+		second.RunPass()
+		second.AssertPauses(c.pauses...)
 	}
-	first.WantPauses()
+	first.AssertPauses()
 }
 
 func TestTwoJobsForOtherFieldsOfAHash(t *testing.T) {
@@ -164,12 +164,12 @@ func TestTwoJobsForOtherFieldsOfAHash(t *testing.T) {
 		"patterns overlap":          {each("a", true, "views:{day}", "day date"), each("b", false, "{name}", "name text"), []string{"b*"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			first := flushtest.NewWorld(t, flushtest.StartRedis(t), c.first)
-			first.Pass()
-			second := first.Renamed("second")
+			first := flushtest.NewEnv(t, flushtest.StartRedis(t), c.first)
+			first.RunPass()
+			second := first.WithJobName("second")
 			second.EditMappings(c.second)
-			second.Pass()
-			second.WantPauses(c.pauses...)
+			second.RunPass()
+			second.AssertPauses(c.pauses...)
 		})
 	}
 }
@@ -180,69 +180,69 @@ func TestDottedFieldOfAnotherJob(t *testing.T) {
 	daily := flush.Mapping{Keys: "post:{id}", Take: true, Table: "daily", Create: true, Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("n int64 views.today")}
 	totals := flush.Mapping{Keys: "post:{id}", Follow: true, Table: "totals", Create: true, Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("views text")}
 	for _, isJSON := range []bool{false, true} {
-		mirror := flushtest.NewWorld(t, flushtest.StartRedis(t), totals)
-		taker := mirror.Renamed("daily")
+		mirror := flushtest.NewEnv(t, flushtest.StartRedis(t), totals)
+		taker := mirror.WithJobName("daily")
 		taker.EditMappings(daily)
-		mirror.Pass()
+		mirror.RunPass()
 		s := taker.NewSession()
 		if isJSON {
 			taker.Do("HSET", "post:1", "views", `{"today":3}`)
-			taker.PassOf(s)
-			taker.WantPauses("daily*")
-			taker.WantReply(`{"today":3}`, "HGET", "post:1", "views")
+			taker.RunPassWith(s)
+			taker.AssertPauses("daily*")
+			taker.AssertReply(`{"today":3}`, "HGET", "post:1", "views")
 			continue
 		}
 		taker.Do("HSET", "post:1", "views", 100, "views.today", 3)
-		taker.PassOf(s)
-		mirror.Pass()
-		taker.WantPauses()
-		mirror.WantPauses()
-		mirror.WantRows("SELECT n, views FROM daily, totals", "3 100")
+		taker.RunPassWith(s)
+		mirror.RunPass()
+		taker.AssertPauses()
+		mirror.AssertPauses()
+		mirror.AssertRows("SELECT n, views FROM daily, totals", "3 100")
 	}
 }
 
 func TestTwoJobsWithOneSetOfChanges(t *testing.T) {
 	t.Parallel()
-	first := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ListedUsers()...)
-	second := first.WithMappings(flushtest.ListedUsers()[1]).Renamed("bios")
+	first := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()...)
+	second := first.WithMappings(flushtest.ListedUsers()[1]).WithJobName("bios")
 	first = first.WithMappings(flushtest.ListedUsers()[0])
-	first.StartImpatientWorker()
+	first.StartWorkerWithShortLockTimeout()
 	first.Do("HSET", "user:1", "name", "Ann")
 	first.Do("SADD", "user:dirty", "1")
-	first.AwaitRows(flushtest.SelectUsers, "1 Ann")
-	first.AwaitStatus("the first job is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
+	first.WaitForRows(flushtest.SelectUsers, "1 Ann")
+	first.WaitForStatus("the first job is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
 	s := second.NewSession()
 	_, _ = s.Pass(t.Context()) // it may find the pause at once
 	_, err := s.Pass(t.Context())
 	assert.ErrorContains(t, err, "the members stay in the set")
-	second.WantPauses("bios*")
+	second.AssertPauses("bios*")
 }
 
 func TestRemovedJobLeavesItsKeysToTheNext(t *testing.T) {
 	t.Parallel()
-	old := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+	old := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
 	old.Do("HSET", "views", "post_1", 1)
-	old.Pass()
-	w := flushtest.NewWorld(t, old.Redis, flushtest.ViewCounts()).CreatePosts().Renamed("next")
+	old.RunPass()
+	w := flushtest.NewEnv(t, old.Redis, flushtest.ViewCounts()).CreatePosts().WithJobName("next")
 	w.Do("HSET", "views", "post_1", 10)
-	w.Pass()
-	w.WantPauses("post*")
+	w.RunPass()
+	w.AssertPauses("post*")
 
-	w.Must(old.Redis.Del(t.Context(), old.Redis.Keys(t.Context(), "*flush:{"+flushtest.JobName+"}:*").Val()...).Err())
-	w.Pass()
-	w.WantPauses()
-	w.WantRows(flushtest.SelectViews, "110;200;300")
+	w.RequireNoError(old.Redis.Del(t.Context(), old.Redis.Keys(t.Context(), "*flush:{"+flushtest.JobName+"}:*").Val()...).Err())
+	w.RunPass()
+	w.AssertPauses()
+	w.AssertRows(flushtest.SelectViews, "110;200;300")
 }
 
 func TestRemovedJobStillProtectsItsRows(t *testing.T) {
 	t.Parallel()
-	old := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
-	old.Pass()
-	old.Must(old.Redis.Del(t.Context(), old.Redis.Keys(t.Context(), "*flush:{"+flushtest.JobName+"}:*").Val()...).Err())
-	w := old.Renamed("next")
+	old := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
+	old.RunPass()
+	old.RequireNoError(old.Redis.Del(t.Context(), old.Redis.Keys(t.Context(), "*flush:{"+flushtest.JobName+"}:*").Val()...).Err())
+	w := old.WithJobName("next")
 	w.EditMappings(flushtest.ViewTotals("views:{id}", false, false))
 	w.Do("INCR", "views:1")
-	w.Pass()
-	w.WantPauses("post*")
-	w.WantRows(flushtest.SelectViews, "100;200;300")
+	w.RunPass()
+	w.AssertPauses("post*")
+	w.AssertRows(flushtest.SelectViews, "100;200;300")
 }

@@ -36,9 +36,9 @@ func TestEditThatChangesAMeaningIsPaused(t *testing.T) {
 		"sql is removed":      {viewsBySQL("views + :n"), lastValues, "set merge: add", "5"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := flushtest.NewWorld(t, flushtest.StartRedis(t), c.before).CreatePosts()
+			w := flushtest.NewEnv(t, flushtest.StartRedis(t), c.before).CreatePosts()
 			w.Do("SET", "views:1", 5)
-			w.Pass()
+			w.RunPass()
 			before := flushtest.QueryText(t, w.DB, flushtest.SelectViews)
 			w.Do("SET", "views:1", 5)
 
@@ -47,31 +47,31 @@ func TestEditThatChangesAMeaningIsPaused(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, announced, 1)
 			assert.Contains(t, announced[0].Reason, c.words)
-			w.WantPauses()
+			w.AssertPauses()
 			for _, mappings := range [][]flush.Mapping{{c.after}, {flushtest.Players()}, {flushtest.Players(), c.after}} { // later edits
 				w.EditMappings(mappings...)
-				w.Pass()
-				w.WantRows(flushtest.SelectViews, before)
+				w.RunPass()
+				w.AssertRows(flushtest.SelectViews, before)
 			}
-			w.WantPauses("post*")
+			w.AssertPauses("post*")
 
 			s := w.NewSession()
 			w.Resume("post")
-			w.Must(func() error { _, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "post", nil); return err }())
-			w.PassOf(s)
-			w.Pass()
-			w.WantPauses()
-			w.WantRows(flushtest.SelectViews, c.accepted+";200;300")
+			w.RequireNoError(func() error { _, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "post", nil); return err }())
+			w.RunPassWith(s)
+			w.RunPass()
+			w.AssertPauses()
+			w.AssertRows(flushtest.SelectViews, c.accepted+";200;300")
 
 			if c.before.SQL != nil || c.after.SQL != nil { // a statement that begins to add is no sign of harm
 				return
 			}
 			w.EditMappings(c.before) // a worker with the old file is left
-			w.Pass()
-			w.WantPauses("post*")
+			w.RunPass()
+			w.AssertPauses("post*")
 			w.EditMappings(c.after)
-			w.Pass()
-			w.WantPauses()
+			w.RunPass()
+			w.AssertPauses()
 		})
 	}
 }
@@ -79,8 +79,8 @@ func TestEditThatChangesAMeaningIsPaused(t *testing.T) {
 func TestHarmlessEditsPauseNothing(t *testing.T) {
 	t.Parallel()
 	counter := flushtest.ViewTotals("views:{id}", true, true)
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), counter, flushtest.Players()).CreatePosts()
-	w.Pass()
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), counter, flushtest.Players()).CreatePosts()
+	w.RunPass()
 	renamed, wider, scanned := counter, counter, flushtest.Players()
 	renamed.Keys, renamed.Name, renamed.Key = "views:{n}", "counter", []flush.Column{{Name: "id", Field: "n", Type: flush.Int64}}
 	wider.Keys = "views:{id*}"
@@ -89,28 +89,28 @@ func TestHarmlessEditsPauseNothing(t *testing.T) {
 	updater.Keys, updater.Write, updater.Create = "rank:{id}", flush.Update, false
 	for _, mappings := range [][]flush.Mapping{{scanned, renamed}, {wider}, {flushtest.Players(), updater, counter, flushtest.LogQueue()}, {counter, flushtest.Players()}} {
 		w.EditMappings(mappings...)
-		w.Pass()
-		w.WantPauses()
+		w.RunPass()
+		w.AssertPauses()
 	}
 }
 
 func TestAcceptanceIsForOneChange(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
-	w.Pass()
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
+	w.RunPass()
 	w.EditMappings(flushtest.ViewTotals("views:{id}", true, false))
 	s := w.NewSession()
 	w.Do("SET", "views:1", 5)
-	w.Must(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Table: "post", Reason: "a migration"}))
+	w.RequireNoError(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Table: "post", Reason: "a migration"}))
 	w.Resume("post") // ends the operator's pause
-	w.PassOf(s)
-	w.WantPauses("post*")
+	w.RunPassWith(s)
+	w.AssertPauses("post*")
 
 	w.Resume("post")
 	w.EditMappings(flushtest.ViewTotals("views:{id}", false, false))
-	w.Pass()
-	w.WantPauses("post*")
-	w.WantRows(flushtest.SelectViews, "100;200;300")
+	w.RunPass()
+	w.AssertPauses("post*")
+	w.AssertRows(flushtest.SelectViews, "100;200;300")
 }
 
 func playCounter() flush.Mapping {
@@ -123,48 +123,48 @@ func playCounter() flush.Mapping {
 func TestSecondMappingEndsNoDeletes(t *testing.T) {
 	t.Parallel()
 	mirror := flushtest.Players()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), mirror)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), mirror)
 	w.SetMarked("player:1", "name", "Ann")
-	w.Pass()
+	w.RunPass()
 	mirror.Columns = mirror.Columns[:1]
 	w.EditMappings(mirror, playCounter())
 	w.DeleteMarked("player:1")
-	w.Pass()
-	w.WantPauses("player:1*")
+	w.RunPass()
+	w.AssertPauses("player:1*")
 
 	updater := playCounter() // as the reason advises
 	updater.Write = flush.Update
 	w.EditMappings(mirror, updater)
 	w.PassUntilIdle(w.NewSession())
-	w.WantPauses()
-	w.WantRows(flushtest.SelectPlayers, "")
+	w.AssertPauses()
+	w.AssertRows(flushtest.SelectPlayers, "")
 }
 
 func TestOperatorsPauseOutlastsEdits(t *testing.T) {
 	t.Parallel()
 	mirror, counter := flushtest.Players(), playCounter()
 	counter.Write = flush.Update
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), mirror)
-	w.Pass()
-	w.Must(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Table: "player", Reason: "a migration"}))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), mirror)
+	w.RunPass()
+	w.RequireNoError(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Table: "player", Reason: "a migration"}))
 	w.SetMarked("player:1", "name", "Ann")
 	mirror.Columns = mirror.Columns[:1]
 	w.EditMappings(mirror, counter)
-	w.Pass()
-	w.WantPauses("player:1", "player:2")
+	w.RunPass()
+	w.AssertPauses("player:1", "player:2")
 
 	w.Resume("player:2")
 	w.EditMappings(counter, mirror)
-	w.Pass()
-	w.WantPauses("player:2")
+	w.RunPass()
+	w.AssertPauses("player:2")
 	w.EditMappings(mirror)
-	w.Pass()
-	w.WantPauses("player")
-	w.WantRows(flushtest.SelectPlayers, "")
+	w.RunPass()
+	w.AssertPauses("player")
+	w.AssertRows(flushtest.SelectPlayers, "")
 	w.Resume("player")
-	w.Pass() // brings the marks back
-	w.Pass()
-	w.WantRows(flushtest.SelectPlayers, "1 Ann -")
+	w.RunPass() // brings the marks back
+	w.RunPass()
+	w.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 }
 
 func TestEditThatStartsDeletingRowsIsPaused(t *testing.T) {
@@ -172,10 +172,10 @@ func TestEditThatStartsDeletingRowsIsPaused(t *testing.T) {
 	updates := flushtest.Players()
 	updates.Write = flush.Update
 	updates.Create = false
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.Players())
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players())
 	w.EditMappings(updates)
-	w.Pass()
+	w.RunPass()
 	w.EditMappings(flushtest.Players())
-	w.Pass()
-	w.WantPauses("player*")
+	w.RunPass()
+	w.AssertPauses("player*")
 }

@@ -18,14 +18,14 @@ func TestMappingsThatCannotBeJudgedOrLoaded(t *testing.T) {
 		"its own statements":             {repeatable},
 		`also writes the column "views"`: {absoluteCounts("views", ""), flushtest.ViewCounts()},
 	} {
-		w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), append(mappings, flushtest.LogQueue())...).CreatePosts()
-		w.Pass()
+		w := flushtest.NewEnv(t, flushtest.StartMiniredis(t), append(mappings, flushtest.LogQueue())...).CreatePosts()
+		w.RunPass()
 		found := w.Verify(flush.VerifyOptions{Repair: true, Deletes: 1})
-		w.WantText(found[mappings[0].Name].NotCompared, reason)
-		w.WantText(found["log"].NotCompared, "take")
+		w.AssertContains(found[mappings[0].Name].NotCompared, reason)
+		w.AssertContains(found["log"].NotCompared, "take")
 		w.Do("FLUSHALL")
 		result := w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
-		w.WantText(result.Tables[0].Refusal, reason)
+		w.AssertContains(result.Tables[0].Refusal, reason)
 		assert.False(t, result.HoldEnded, reason)
 		assert.SliceEqual(t, result.Unloaded, []string{mappings[0].Name}, reason)
 	}
@@ -38,7 +38,7 @@ func TestExistingElements(t *testing.T) {
 	ms[0].Columns = append(ms[0].Columns, flush.Column{Name: "place", Field: "position", Type: flush.Int64})
 	ms[1].Keys, ms[1].Source = "entry:{id}", flush.Streams
 	ms[1].Columns = append(ms[1].Columns, flush.Column{Name: "place", Field: "id", Type: flush.Text})
-	flushtest.OnDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.Env) {
 		storetest.Exec(t, w.DB, "CREATE TABLE item (id BIGINT, place BIGINT, price DECIMAL(9,2), PRIMARY KEY (id, place)"+flushtest.VersionColumn)
 		storetest.Exec(t, w.DB, "CREATE TABLE entry (id BIGINT, place VARCHAR(50), price DECIMAL(9,2), PRIMARY KEY (id, place)"+flushtest.VersionColumn)
 		for _, id := range []string{"1", "2"} {
@@ -46,7 +46,7 @@ func TestExistingElements(t *testing.T) {
 			w.DoMarked("entry:"+id, "XADD", "1-1", "v", "1.005")
 			w.DoMarked("entry:"+id, "XADD", "1-2", "v", "2.0049")
 		}
-		w.Pass()
+		w.RunPass()
 		wantVerified(w, w.Verify(flush.VerifyOptions{}), nil)
 		for _, m := range ms {
 			storetest.Exec(t, w.DB, "UPDATE "+m.Table+" SET price = 2.01 WHERE id = 2 AND price = 2")

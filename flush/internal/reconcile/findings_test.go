@@ -19,16 +19,16 @@ import (
 // no difference.
 func TestVerifyWhileWriting(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
-		w.StartWorker("a", w.NewSink(w.Place.Open(t)), func(cfg *flush.Config) { cfg.Batch, cfg.Interval = 50, 5*time.Millisecond })
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
+		w.StartWorker("a", w.NewSink(w.Database.Open(t)), func(cfg *flush.Config) { cfg.Batch, cfg.Interval = 50, 5*time.Millisecond })
 		var turns atomic.Int64
 		for range 20 {
 			writeSources(w, turns.Add(1))
 		}
-		w.AwaitStatus("the first writes are flushed", flushtest.IsFlushed)
+		w.WaitForStatus("the first writes are flushed", flushtest.IsFlushed)
 		var writers sync.WaitGroup
 		defer writers.Wait()
-		tap := flushtest.NewTap(w)
+		tap := flushtest.NewHookConn(w)
 		tap.Before = func(flushtest.Step, []string) error {
 			writers.Go(func() { writeSources(w, turns.Add(1)) })
 			return nil
@@ -43,7 +43,7 @@ func TestVerifyWhileWriting(t *testing.T) {
 				assert.LessOrEqual(t, v.Differ+v.Orphans+v.Unreadable+v.Parked, 0, v)
 			}
 		}
-		w.AwaitStatus("everything is flushed", flushtest.IsFlushed)
+		w.WaitForStatus("everything is flushed", flushtest.IsFlushed)
 		same := 0
 		for table, v := range w.Verify(flush.VerifyOptions{}) {
 			same += v.Same
@@ -56,7 +56,7 @@ func TestVerifyWhileWriting(t *testing.T) {
 }
 
 // writeSources writes, deletes and empties keys of several sources. Any goroutine may call it.
-func writeSources(w *flushtest.World, turn int64) {
+func writeSources(w *flushtest.Env, turn int64) {
 	n, id, other := fmt.Sprint(turn), fmt.Sprint(turn%20), fmt.Sprint(turn*7%23)
 	for _, c := range [][]string{
 		{"player:" + id, "HSET", "name", n, "points", n}, {"player:" + other, "DEL"},
@@ -77,7 +77,7 @@ func TestVerifyBesideAQuickWorker(t *testing.T) {
 		Keys: "fields", Each: &flush.Each{}, Table: "field", Create: true,
 		Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{{Name: "value", Type: flush.Text}},
 	}
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), append(flushtest.AllSources(), fields)...)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), append(flushtest.AllSources(), fields)...)
 	s := w.NewSession()
 	turn := 0
 	change := func() {
@@ -87,7 +87,7 @@ func TestVerifyBesideAQuickWorker(t *testing.T) {
 		w.DoMarked("fields", "HSET", fmt.Sprint("field ", turn), "1")
 	}
 	change()
-	tap := flushtest.NewTap(w)
+	tap := flushtest.NewHookConn(w)
 	tap.Before = func(next flushtest.Step, _ []string) error {
 		if next == flushtest.StepRead {
 			change()
@@ -112,10 +112,10 @@ func TestVerifyDuringAWrite(t *testing.T) {
 	for _, what := range []string{"written after", "flushed before", "flushed after"} {
 		t.Run(what, func(t *testing.T) {
 			did, where, _ := strings.Cut(what, " ")
-			w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.AllSources()...)
+			w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.AllSources()...)
 			s := flushtest.FlushAllSources(w, 3)
 			w = w.WithMappings(flushtest.Players(), flushtest.AllSources()[5], flushtest.AllSources()[6], flushtest.AllSources()[8]) // those whose keys change
-			tap := flushtest.NewTap(w)
+			tap := flushtest.NewHookConn(w)
 			e := w.NewEngine(tap, nil)
 			steps, at, worked := 1, 0, false
 			for ; at < steps; at++ {
@@ -130,7 +130,7 @@ func TestVerifyDuringAWrite(t *testing.T) {
 						w.DoMarked("events:1", "XADD", "*", "n", n)
 						w.DoMarked("queue:2", "LSET", "0", n)
 						if did == "flushed" {
-							w.PassOf(s)
+							w.RunPassWith(s)
 						}
 					}
 					return nil
@@ -148,7 +148,7 @@ func TestVerifyDuringAWrite(t *testing.T) {
 				}
 				w.SetMarked("player:2", "points", "1")
 				w.DoMarked("tags:1", "SPOP")
-				w.PassOf(s)
+				w.RunPassWith(s)
 			}
 			assert.GreaterOrEqual(t, at, 10)
 		})
@@ -158,7 +158,7 @@ func TestVerifyDuringAWrite(t *testing.T) {
 // The delete gets its mark between the comparison and the repair.
 func TestRepairOfADeleteOnItsWay(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewWorldWithAnn(t)
+	w, _ := flushtest.NewEnvWithOnePlayer(t)
 	w.Do("DEL", "player:1")
 	markAtTheEnd := func(p flush.Progress) {
 		if p.Share == 1 {

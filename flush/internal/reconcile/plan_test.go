@@ -17,7 +17,7 @@ import (
 )
 
 // dumpRedisAndDatabase returns all data of Redis and of the database.
-func dumpRedisAndDatabase(w *flushtest.World) string {
+func dumpRedisAndDatabase(w *flushtest.Env) string {
 	w.T.Helper()
 	var all []string
 	keys, err := w.Redis.Keys(w.T.Context(), "*").Result()
@@ -44,7 +44,7 @@ func dumpRedisAndDatabase(w *flushtest.World) string {
 func TestPlan(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		const n = 12
 		s := flushtest.FlushAllSources(w, n)
 		e := w.NewEngine(w.Conn, nil)
@@ -103,7 +103,7 @@ func TestPlan(t *testing.T) {
 			t.Errorf("%+v, %v", few, err)
 		}
 		// The pass does what the plan says.
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 14, Upserts: 1 + 1 + 1 + 4 + 1 + 1 + 1, Deletes: 3, Parked: 2, Missing: 1, Held: 1})
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 14, Upserts: 1 + 1 + 1 + 4 + 1 + 1 + 1, Deletes: 3, Parked: 2, Missing: 1, Held: 1})
 
 		storetest.Exec(t, w.DB, "DROP TABLE tag")
 		storetest.Exec(t, w.DB, "ALTER TABLE queue DROP COLUMN item")
@@ -133,10 +133,10 @@ func ownStatement(name, statement string) flush.Mapping {
 }
 
 // wantPlan compares the numbers of each mapping, and returns the plan.
-func wantPlan(w *flushtest.World, o flush.PlanOptions, want ...flush.TablePlan) *flush.Plan {
+func wantPlan(w *flushtest.Env, o flush.PlanOptions, want ...flush.TablePlan) *flush.Plan {
 	w.T.Helper()
 	p, err := w.NewEngine(w.Conn, nil).Plan(w.T.Context(), w.Sink, o)
-	w.Must(err)
+	w.RequireNoError(err)
 	for i, got := range p.Tables {
 		got.Table, got.SQL, got.Changes, got.Staying, got.Warnings = "", "", nil, nil, nil
 		if want[i].Problem != "" && strings.Contains(got.Problem, want[i].Problem) {
@@ -155,7 +155,7 @@ func TestPlanOfTake(t *testing.T) {
 	daily.NoRow = flush.NoRowDrop
 	hashes := flushtest.ViewCounts()
 	hashes.Keys, hashes.Each = "post:{id}", nil
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.CreatePosts().Do("HSET", "views", "post_1", 3, "post_2", "many", "post_3", 0, "post_4", 7, "total", 1)
 		w.Do("MSET", "views:mon:2", 1, "views:tue:2", 2, "views:mon:9", 1, "views:mon:x", 1)
 		w.Do("HSET", "post:1", "title", "a")
@@ -171,18 +171,18 @@ func TestPlanOfTake(t *testing.T) {
 			flush.TablePlan{Insert: 2, Take: 2},
 			flush.TablePlan{Run: 1, Take: 1},
 			flush.TablePlan{Held: 1, Problem: "nowhere"})
-		w.WantText(p.Tables[0].Changes, "{views update [{views 100 103}] post_1 id = 1}")
-		w.WantText(p.Tables[0].Staying, "views total")
-		w.WantText(p.Tables[1].Changes, " 203}")
-		w.WantText(p.Tables[4].Changes, "{own run [{id  1} {n  5}]")
-		w.WantText(p.Parked, "no row with id = 4")
-		w.WantReply(fmt.Sprint(size), "DBSIZE")
-		w.WantRows("SELECT views, likes FROM post ORDER BY id", "100 0;200 0;300 0")
+		w.AssertContains(p.Tables[0].Changes, "{views update [{views 100 103}] post_1 id = 1}")
+		w.AssertContains(p.Tables[0].Staying, "views total")
+		w.AssertContains(p.Tables[1].Changes, " 203}")
+		w.AssertContains(p.Tables[4].Changes, "{own run [{id  1} {n  5}]")
+		w.AssertContains(p.Parked, "no row with id = 4")
+		w.AssertReply(fmt.Sprint(size), "DBSIZE")
+		w.AssertRows("SELECT views, likes FROM post ORDER BY id", "100 0;200 0;300 0")
 
-		w.Pass()
-		w.WantRows("SELECT views, likes FROM post ORDER BY id", "103 5;203 0;304 0")
-		w.WantRows("SELECT count(*) FROM lockkeeper_parked", "2")
-		w.WantReply("map[total:1]", "HGETALL", "views")
+		w.RunPass()
+		w.AssertRows("SELECT views, likes FROM post ORDER BY id", "103 5;203 0;304 0")
+		w.AssertRows("SELECT count(*) FROM lockkeeper_parked", "2")
+		w.AssertReply("map[total:1]", "HGETALL", "views")
 	}, flushtest.ViewCounts(), daily, hashes, flushtest.LogQueue(), ownStatement("own", "UPDATE post SET likes = :n WHERE id = :id"), ownStatement("broken", "UPDATE nowhere SET n = :n WHERE id = :id"))
 }
 
@@ -191,7 +191,7 @@ func TestPlanOfALongQueue(t *testing.T) {
 	for push, oldest := range map[string]flush.End{"RPUSH": flush.Left, "LPUSH": flush.Right} {
 		m := flushtest.LogQueue()
 		m.Each = &flush.Each{Oldest: oldest}
-		w, args := flushtest.NewWorld(t, flushtest.StartRedis(t), m), []any{push, "log", "first"}
+		w, args := flushtest.NewEnv(t, flushtest.StartRedis(t), m), []any{push, "log", "first"}
 		for i := range 2499 {
 			args = append(args, strings.Repeat("x", i))
 		}
@@ -210,17 +210,17 @@ func TestPlanOfALongQueue(t *testing.T) {
 
 func TestPlanAfterARestore(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
 	w.Do("RPUSH", "log", "a")
-	w.Pass()
+	w.RunPass()
 	w.Do("RPUSH", "log", "b")
-	w.Pass()
+	w.RunPass()
 	w.Exec("DELETE FROM lockkeeper_taken")
 	w.Do("RPUSH", "log", "c")
 	_, err := w.NewSession().Pass(t.Context())
-	w.WantText(err, flush.ErrRestored.Error())
+	w.AssertContains(err, flush.ErrRestored.Error())
 	wantPlan(w, flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "--accept-restored"})
-	w.Must(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
+	w.RequireNoError(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
 	wantPlan(w, flush.PlanOptions{}, flush.TablePlan{Insert: 1, Take: 1})
 }
 
@@ -228,28 +228,28 @@ func TestPlanMakesEachRowOnce(t *testing.T) {
 	t.Parallel()
 	m := flushtest.ViewKeys()
 	m.Write, m.Create = "", true
-	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), m)
+	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t), m)
 	w.Do("MSET", "views:mon:5000001", 1, "views:tue:5000001", 1, "views:mon:5000002", 1)
 	wantPlan(w, flush.PlanOptions{}, flush.TablePlan{Insert: 2, Update: 1, Take: 3})
 }
 
 func TestPlanFindsAMissingRight(t *testing.T) {
 	t.Parallel()
-	p := storetest.NewPlace(t, "PostgreSQL")
-	w := flushtest.NewWorldOn(t, p, flushtest.StartMiniredis(t), flushtest.ViewCounts()).CreatePosts()
+	p := storetest.NewDatabase(t, "PostgreSQL")
+	w := flushtest.NewEnvOn(t, p, flushtest.StartMiniredis(t), flushtest.ViewCounts()).CreatePosts()
 	w.Exec("DROP ROLE IF EXISTS planner", "CREATE ROLE planner LOGIN", "GRANT SELECT ON post TO planner")
 	u, err := url.Parse(p.URL)
-	w.Must(err)
+	w.RequireNoError(err)
 	u.User = url.User("planner")
 	p.URL = u.String()
 	w.Sink, err = flush.NewSQL(p.Open(t), p.Kind, w.Config.Mappings)
-	w.Must(err)
+	w.RequireNoError(err)
 	w.Do("HSET", "views", "post_1", 1)
 	wantPlan(w, flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "permission denied for table post"})
 	both, err := flush.NewSQL(p.Open(t), p.Kind, []flush.Mapping{ownStatement("own", "UPDATE post SET likes = :n WHERE id = :id"), flushtest.ViewCounts()})
-	w.Must(err)
+	w.RequireNoError(err)
 	for _, want := range []string{"mapping own: ", "requires the privileges SELECT, UPDATE"} {
-		w.WantText(both.CheckMappings(t.Context()), want)
+		w.AssertContains(both.CheckMappings(t.Context()), want)
 	}
 	w.Exec("GRANT UPDATE ON post TO planner")
 	wantPlan(w, flush.PlanOptions{}, flush.TablePlan{Held: 1, Problem: "permission denied for table lockkeeper_"})
@@ -258,15 +258,15 @@ func TestPlanFindsAMissingRight(t *testing.T) {
 
 func TestPlanChecksAMirrorsPrivilegesAndStillComparesRows(t *testing.T) {
 	t.Parallel()
-	p := storetest.NewPlace(t, "PostgreSQL")
-	w := flushtest.NewWorldOn(t, p, flushtest.StartMiniredis(t))
+	p := storetest.NewDatabase(t, "PostgreSQL")
+	w := flushtest.NewEnvOn(t, p, flushtest.StartMiniredis(t))
 	w.SetMarked("player:1", "name", "Ann")
-	w.Pass()
+	w.RunPass()
 	w.SetMarked("player:1", "name", "Amy")
 
 	w.Exec("DROP ROLE IF EXISTS previewer", "CREATE ROLE previewer LOGIN", "GRANT SELECT ON player TO previewer")
 	u, err := url.Parse(p.URL)
-	w.Must(err)
+	w.RequireNoError(err)
 	u.User = url.User("previewer")
 	p.URL = u.String()
 	w.Sink = w.NewSink(p.Open(t))
@@ -274,7 +274,7 @@ func TestPlanChecksAMirrorsPrivilegesAndStillComparesRows(t *testing.T) {
 
 	w.Exec("ALTER TABLE player DROP lockkeeper_version")
 	plan, err := w.NewEngine(w.Conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})
-	w.Must(err)
+	w.RequireNoError(err)
 	if got := plan.Tables[0].SQL; strings.Contains(got, "lockkeeper_version") {
 		t.Errorf("got %s, want only the table's own columns", got)
 	}
@@ -286,7 +286,7 @@ func TestPlanChecksAMirrorsPrivilegesAndStillComparesRows(t *testing.T) {
 
 func TestPlanFindsFollowedKeys(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.FollowedPlayers(nil))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.FollowedPlayers(nil))
 	w.Do("HSET", "player:1", "name", "unmarked")
 	w.SetMarked("player:2", "name", "marked")
 	plan, err := w.NewEngine(w.Conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})

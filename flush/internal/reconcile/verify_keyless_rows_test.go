@@ -10,9 +10,9 @@ import (
 
 func TestOrphanSearchIsSecondHalfOfProgress(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.Players())
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players())
 	w.SetMarked("player:1", "points", "1")
-	w.Pass()
+	w.RunPass()
 	w.Do("HSET", "player:2", "points", "2")
 
 	var shares []float64

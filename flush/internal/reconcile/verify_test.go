@@ -18,7 +18,7 @@ import (
 )
 
 // wantVerified compares the counts of some tables. All others must have no difference.
-func wantVerified(w *flushtest.World, found, want map[string]flush.Verified) {
+func wantVerified(w *flushtest.Env, found, want map[string]flush.Verified) {
 	w.T.Helper()
 	for table, got := range found {
 		expected, some := want[table]
@@ -36,7 +36,7 @@ func wantVerified(w *flushtest.World, found, want map[string]flush.Verified) {
 func TestVerify(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		const n = 12
 		s := flushtest.FlushAllSources(w, n)
 		wantVerified(w, w.Verify(flush.VerifyOptions{}), nil)
@@ -119,7 +119,7 @@ func TestVerify(t *testing.T) {
 		assert.LessOrEqual(t, len(one["player"].Differences), 1)
 
 		// Repair marks all keys that differ. Rows without a key stay.
-		w.PassOf(s)
+		w.RunPassWith(s)
 		fixed := w.Verify(flush.VerifyOptions{Repair: true})
 		for table, v := range fixed {
 			assert.Equal(t, v.Repaired, v.Differ+v.Unreadable, table)
@@ -140,7 +140,7 @@ func TestVerify(t *testing.T) {
 		assert.True(t, v.TooMany)
 		assert.Equal(t, v.Deleted, 0)
 		w.PassUntilFlushed(s)
-		w.WantRows("SELECT count(*) FROM player", strconv.Itoa(n+2))
+		w.AssertRows("SELECT count(*) FROM player", strconv.Itoa(n+2))
 		w.Verify(flush.VerifyOptions{Repair: true, Deletes: 0.5})
 		w.PassUntilFlushed(s)
 		wantVerified(w, w.Verify(flush.VerifyOptions{}), map[string]flush.Verified{
@@ -151,20 +151,20 @@ func TestVerify(t *testing.T) {
 			"greeting": {Keys: n, Rows: n + 1, Same: n, Orphans: 1}, // no key can have this row
 			"event":    {Keys: n - 1, Same: n - 1},
 		})
-		w.WantRows("SELECT id FROM tag WHERE id IN (9, 500)", "")
+		w.AssertRows("SELECT id FROM tag WHERE id IN (9, 500)", "")
 	}, flushtest.AllSources()...)
 }
 
 // A write with a merge lets the database compare the keys, and so does verify.
 func TestVerifyFindsTheRowOfAMerge(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flush.Mapping{Keys: "best:{name}", Table: "best", Create: true,
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{Keys: "best:{name}", Table: "best", Create: true,
 		Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{{Name: "score", Type: flush.Int64, Merge: flush.Max}}})
 	w.Exec("DROP TABLE best", "CREATE TABLE best (name TEXT COLLATE NOCASE PRIMARY KEY, score INTEGER)", "INSERT INTO best VALUES ('Ann', 1)")
 	w.Sink = w.NewSink(w.DB)
 	w.SetMarked("best:ann", "score", "5")
-	w.Pass()
-	w.WantRows("SELECT name, score FROM best", "Ann 5")
+	w.RunPass()
+	w.AssertRows("SELECT name, score FROM best", "Ann 5")
 	found := w.Verify(flush.VerifyOptions{Sample: 5})["best"]
 	assert.Equal(t, found.Same, 1, found)
 }
@@ -183,7 +183,7 @@ func TestVerifyOfEntries(t *testing.T) {
 		Key: flushtest.ViewCounts().Key, Columns: []flush.Column{{Name: "title", Type: flush.Text}}}
 	first := flush.Mapping{Keys: "first", Each: &flush.Each{Name: "{at}"}, Table: "first_seen", Create: true, Write: flush.Insert,
 		Key: []flush.Column{{Name: "at", Type: "timestamp(s)"}}, Columns: []flush.Column{{Name: "who", Type: flush.Text}}}
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.CreatePosts().Do("HSET", "counts", "views_1", 5, "views_2", "many", "views_9", 1, "likes_1", 4, "likes_2", 4, "total", 1)
 		w.Do("HSET", "first", 60, "Ann")
 		w.SetMarked("post:1", "title", "A")
@@ -202,11 +202,11 @@ func TestVerifyOfEntries(t *testing.T) {
 			"first_seen": {KeepsRows: true, Keys: 2, Differ: 1, Same: 1},
 		}
 		wantVerified(w, w.Verify(flush.VerifyOptions{}), want)
-		w.WantText(w.Verify(flush.VerifyOptions{Table: "likes"})["likes"].Differences, "[{counts likes likes 4 3 likes_1}]")
+		w.AssertContains(w.Verify(flush.VerifyOptions{Table: "likes"})["likes"].Differences, "[{counts likes likes 4 3 likes_1}]")
 		w.Verify(flush.VerifyOptions{Repair: true, Deletes: 1})
 		w.PassUntilIdle(s)
-		w.WantRows("SELECT title, views, likes FROM post ORDER BY id", "A 5 4;z 6 5;z 6 7")
-		w.WantRows("SELECT who FROM first_seen ORDER BY who", "Ann;Cy")
+		w.AssertRows("SELECT title, views, likes FROM post ORDER BY id", "A 5 4;z 6 5;z 6 7")
+		w.AssertRows("SELECT who FROM first_seen ORDER BY who", "Ann;Cy")
 	}, absoluteCounts("views", ""), absoluteCounts("likes", flush.Max), titles, first)
 }
 
@@ -215,12 +215,12 @@ func TestVerifyOfEntries(t *testing.T) {
 func TestVerifyHoldsABatch(t *testing.T) {
 	testcost.Long(t, "the tests with many megabytes")
 	const keys, size = 30, 1 << 20
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	for i := range keys {
 		w.SetMarked(fmt.Sprint("player:", i), "name", strings.Repeat("x", size))
 	}
 	w.PassUntilFlushed(w.NewSession())
-	tap := flushtest.NewTap(w)
+	tap := flushtest.NewHookConn(w)
 	live := func() int {
 		var m runtime.MemStats
 		runtime.GC()
@@ -251,13 +251,13 @@ func TestVerifyHoldsABatch(t *testing.T) {
 // That must not make the key look changed, or Verify would count its missing row as pending until the next scan.
 func TestVerifyAfterAScanDuringAnAck(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.FollowedPlayers(nil))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.FollowedPlayers(nil))
 	w.Do("HSET", "player:1", "points", 1)
 	w.StartWorker("a", w.Sink, nil)
-	w.AwaitStatus("change capture has caught up", func(s flush.Status) bool {
+	w.WaitForStatus("change capture has caught up", func(s flush.Status) bool {
 		return len(s.Members) > 0 && s.Members[0].Follow != nil && s.Members[0].Follow.Gap == ""
 	})
-	w.AwaitStatus("the key is flushed", flushtest.IsFlushed)
+	w.WaitForStatus("the key is flushed", flushtest.IsFlushed)
 
 	digests := w.Keys().Digests("player")
 	digest := w.Do("HGET", digests, "player:1").(string)

@@ -14,7 +14,7 @@ import (
 
 func TestChangesListedInASet(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ListedUsers()...)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()...)
 	for id := 1; id <= 4; id++ {
 		w.Do("HSET", fmt.Sprint("user:", id), "name", fmt.Sprint("n", id))
 	}
@@ -22,51 +22,51 @@ func TestChangesListedInASet(t *testing.T) {
 	w.Do("SET", "user:2:bio", "b2")
 	w.Do("SADD", "user:dirty", "1", "user:2", `"3"`, "order:7")
 	plan, err := w.NewEngine(w.Conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})
-	w.Must(err)
+	w.RequireNoError(err)
 	if users, bios := plan.Tables[0], plan.Tables[1]; users.Insert != 3 || bios.Insert != 1 {
 		t.Errorf("%+v", plan.Tables)
 	}
 	v := w.Verify(flush.VerifyOptions{})["users"]
 	assert.Equal(t, v.Pending, 3)
 	assert.Equal(t, v.Differ, 1)
-	w.Pass()
-	w.WantRows(flushtest.SelectUsers, "1 n1;2 n2;3 n3")
-	w.WantRows("SELECT id, bio FROM bios", "1 b1")
-	w.WantReply("[order:7]", "SMEMBERS", "user:dirty")
-	w.WantDirtyAndParked(0, 0)
+	w.RunPass()
+	w.AssertRows(flushtest.SelectUsers, "1 n1;2 n2;3 n3")
+	w.AssertRows("SELECT id, bio FROM bios", "1 b1")
+	w.AssertReply("[order:7]", "SMEMBERS", "user:dirty")
+	w.AssertDirtyAndParked(0, 0)
 
 	w.Do("DEL", "user:1")
 	w.Do("SADD", "user:dirty", "1")
-	w.Pass()
-	w.WantRows(flushtest.SelectUsers, "2 n2;3 n3")
+	w.RunPass()
+	w.AssertRows(flushtest.SelectUsers, "2 n2;3 n3")
 }
 
 func TestListedKeysWithoutThePrefixOfTheirClient(t *testing.T) {
 	t.Parallel()
 	m := flushtest.ListedUsers()[0]
 	m.Keys = "app:user:{id*}"
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	w.Do("HSET", "app:user:a", "name", "Ann")
 	w.Do("HSET", "app:user:user:b", "name", "Bob")
 	w.Do("SADD", "user:dirty", "user:a", "user:b")
 	v := w.Verify(flush.VerifyOptions{})["users"]
 	assert.Equal(t, v.Pending, 2)
 	assert.Equal(t, v.Differ, 0)
-	w.Pass()
-	w.WantRows(flushtest.SelectUsers, "a Ann;user:b Bob")
+	w.RunPass()
+	w.AssertRows(flushtest.SelectUsers, "a Ann;user:b Bob")
 }
 
 // The application changes a key and lists it before any request of a pass, and the next request fails or not.
 func TestNoListedChangeIsLost(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ListedUsers()[0])
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()[0])
 	change := func(name string) {
 		w.Do("HSET", "user:1", "name", name)
 		w.Do("SADD", "user:dirty", "1")
 	}
 	for request, isReached := 1, true; isReached; request++ {
 		for _, fails := range []bool{false, true} {
-			tap, want := flushtest.NewTap(w), fmt.Sprint(request, fails)
+			tap, want := flushtest.NewHookConn(w), fmt.Sprint(request, fails)
 			s := w.Begin(w.NewEngine(tap, nil))
 			change("old")
 			var sent atomic.Int64
@@ -83,9 +83,9 @@ func TestNoListedChangeIsLost(t *testing.T) {
 			_, _ = s.Pass(t.Context()) // it may fail
 			isReached = sent.Load() >= int64(request)
 			if isReached {
-				w.Pass()
-				w.WantRows(flushtest.SelectUsers, "1 "+want)
-				w.WantReply("0", "EXISTS", "user:dirty", strings.TrimSuffix(w.Keys().Dirty, "dirty")+"listed")
+				w.RunPass()
+				w.AssertRows(flushtest.SelectUsers, "1 "+want)
+				w.AssertReply("0", "EXISTS", "user:dirty", strings.TrimSuffix(w.Keys().Dirty, "dirty")+"listed")
 			}
 		}
 	}
@@ -93,7 +93,7 @@ func TestNoListedChangeIsLost(t *testing.T) {
 
 func TestWrongSetOfChangesIsReported(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ListedUsers()[0])
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()[0])
 	e := w.NewEngine(w.Conn, nil)
 	w.Do("RPUSH", "user:dirty", "1")
 	_, err := e.Scan(t.Context(), "users")
@@ -112,7 +112,7 @@ func TestWrongSetOfChangesIsReported(t *testing.T) {
 	assert.NoError(t, err)
 	assert.True(t, result.NothingFits)
 	assert.Contains(t, result.WhyIgnored, "no Redis key matches")
-	w.WantReply("[1]", "SMEMBERS", "user:dirty")
+	w.AssertReply("[1]", "SMEMBERS", "user:dirty")
 	w.Do("HSET", "user:2", "name", "Bob") // so user:1 was deleted
 	result, err = e.Scan(t.Context(), "users")
 	assert.NoError(t, err)

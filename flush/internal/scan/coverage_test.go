@@ -34,12 +34,12 @@ func TestSearchForParentsWithChangeCapture(t *testing.T) {
 				Table: "article", Write: flush.Update, NoRow: flush.NoRowDrop, Key: id,
 				Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
 			}
-			w := flushtest.NewWorld(t, redisWithNotifications(t, "KA"), articles, views)
+			w := flushtest.NewEnv(t, redisWithNotifications(t, "KA"), articles, views)
 			w.Exec("CREATE TABLE article (id bigint PRIMARY KEY, title text, views bigint DEFAULT 0)")
 			parent, child := w, w
 			if tc.inOtherJob {
 				parent = w.WithMappings(articles)
-				child = w.WithMappings(views).Renamed("counters")
+				child = w.WithMappings(views).WithJobName("counters")
 				child.StartWorker("child", child.Sink, nil)
 			}
 			parent.StartWorker("parent", parent.Sink, nil)
@@ -52,19 +52,19 @@ func TestSearchForParentsWithChangeCapture(t *testing.T) {
 			w.Do("HSET", "article:1", "title", "new")
 			w.Do("HSET", "views", 1, 5, 404, 1)
 
-			w.AwaitRows("SELECT id, views FROM article", "1 5")
-			w.AwaitRows("SELECT count(*) FROM lockkeeper_parked", "0")
+			w.WaitForRows("SELECT id, views FROM article", "1 5")
+			w.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "0")
 			if !tc.losesNotifications {
 				assert.Equal(t, scanCalls(w), scansBefore)
 			}
 
 			scansBefore = scanCalls(w)
-			parent.AwaitScans()
+			parent.WaitForScans()
 			assert.NotEqual(t, scanCalls(w), scansBefore, "a command still gets a full scan")
 		})
 	}
 }
 
-func scanCalls(w *flushtest.World) string {
+func scanCalls(w *flushtest.Env) string {
 	return regexp.MustCompile(`cmdstat_scan:calls=\d+`).FindString(w.Do("INFO", "commandstats").(string))
 }

@@ -25,14 +25,14 @@ func redisWithNotifications(t *testing.T, classes string) *redis.Client {
 }
 
 // awaitFollow waits until the active process reports a state.
-func awaitFollow(w *flushtest.World, what string, isReached func(f flush.FollowState) bool) {
+func awaitFollow(w *flushtest.Env, what string, isReached func(f flush.FollowState) bool) {
 	w.T.Helper()
-	w.AwaitStatus(what, func(s flush.Status) bool {
+	w.WaitForStatus(what, func(s flush.Status) bool {
 		return len(s.Members) > 0 && s.Members[0].Follow != nil && isReached(*s.Members[0].Follow)
 	})
 }
 
-func awaitFollowing(w *flushtest.World, method string) {
+func awaitFollowing(w *flushtest.Env, method string) {
 	w.T.Helper()
 	awaitFollow(w, "it follows by "+method+" without a gap", func(f flush.FollowState) bool { return f.Method == method && f.Gap == "" })
 }
@@ -42,7 +42,7 @@ func TestFollowUsesWhatTheServerOffers(t *testing.T) {
 	for classes, method := range map[string]string{"KA": "notifications", "Egh": "notifications", "": "tracking", "KEg$x": "tracking"} {
 		t.Run(classes, func(t *testing.T) {
 			t.Parallel()
-			w := flushtest.NewWorld(t, redisWithNotifications(t, classes), flushtest.FollowedPlayers(nil))
+			w := flushtest.NewEnv(t, redisWithNotifications(t, classes), flushtest.FollowedPlayers(nil))
 			if classes == "Egh" && expiresFieldsAsKeys(w) {
 				method = "tracking"
 			}
@@ -52,7 +52,7 @@ func TestFollowUsesWhatTheServerOffers(t *testing.T) {
 			awaitFollowing(w, method)
 			w.Do("HSET", "player:2", "name", "after", "points", 2)
 			w.Do("HINCRBY", "player:1", "points", 10)
-			w.AwaitRows(flushtest.SelectPlayers, "1 before 11;2 after 2")
+			w.WaitForRows(flushtest.SelectPlayers, "1 before 11;2 after 2")
 			if after := fmt.Sprint(w.Do("CONFIG", "GET", "notify-keyspace-events")); after != before {
 				t.Errorf("the server's setting was %s, and is %s", before, after)
 			}
@@ -62,11 +62,11 @@ func TestFollowUsesWhatTheServerOffers(t *testing.T) {
 
 // expiresFieldsAsKeys reports whether the server is a Valkey that has TTLs for fields. It reports them in the class x:
 // https://valkey.io/topics/notifications/
-func expiresFieldsAsKeys(w *flushtest.World) bool {
+func expiresFieldsAsKeys(w *flushtest.Env) bool {
 	return hasFieldTTLs(w) && strings.Contains(w.Do("INFO", "server").(string), "valkey_version:")
 }
 
-func hasFieldTTLs(w *flushtest.World) bool {
+func hasFieldTTLs(w *flushtest.Env) bool {
 	return w.Redis.Do(w.T.Context(), "HPEXPIRE", "none", 1, "FIELDS", 1, "none").Err() == nil
 }
 
@@ -74,36 +74,36 @@ func TestFollowHearsOfExpiredFields(t *testing.T) {
 	t.Parallel()
 	for _, classes := range []string{"Kgh", "Kghx"} {
 		t.Run(classes, func(t *testing.T) {
-			w := flushtest.NewWorld(t, redisWithNotifications(t, classes), flushtest.FollowedPlayers(nil))
+			w := flushtest.NewEnv(t, redisWithNotifications(t, classes), flushtest.FollowedPlayers(nil))
 			if !hasFieldTTLs(w) {
 				t.Skip("the server has no TTLs for fields; make test-all runs newer ones")
 			}
 			w.Do("HSET", "player:1", "name", "Ann", "points", 1)
 			w.StartWorker("a", w.Sink, nil)
 			awaitFollow(w, "it has no gap", func(f flush.FollowState) bool { return f.Gap == "" })
-			w.AwaitRows("SELECT count(name) FROM player", "1")
+			w.WaitForRows("SELECT count(name) FROM player", "1")
 			w.Do("HPEXPIRE", "player:1", 500, "FIELDS", 1, "name") // after the batch for this command has read the key
-			w.AwaitRows("SELECT count(name) FROM player", "0")
+			w.WaitForRows("SELECT count(name) FROM player", "0")
 		})
 	}
 }
 
 // awaitEarlierChanges returns when the changes before it are flushed: it changes a key, and waits for its row.
-func awaitEarlierChanges(w *flushtest.World, points int) {
+func awaitEarlierChanges(w *flushtest.Env, points int) {
 	w.T.Helper()
 	w.Do("HSET", "player:0", "points", points)
-	w.AwaitRows("SELECT score FROM player WHERE id = 0", fmt.Sprint(points))
-	w.AwaitStatus("no mark is left", flushtest.IsFlushed)
+	w.WaitForRows("SELECT score FROM player WHERE id = 0", fmt.Sprint(points))
+	w.WaitForStatus("no mark is left", flushtest.IsFlushed)
 }
 
 func TestFollowSaysThatItMissesExpiredFields(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, redisWithNotifications(t, "Kgh"), flushtest.FollowedPlayers(nil))
+	w := flushtest.NewEnv(t, redisWithNotifications(t, "Kgh"), flushtest.FollowedPlayers(nil))
 	if !expiresFieldsAsKeys(w) {
 		t.Skip("make test-all runs Valkey 9")
 	}
 	w.Do("ACL", "SETUSER", "default", "-client|tracking")
-	w.StartWorker("a", w.Sink, nil).AwaitLog("add x to notify-keyspace-events")
+	w.StartWorker("a", w.Sink, nil).WaitForLog("add x to notify-keyspace-events")
 	awaitFollow(w, "it names the expired fields", func(f flush.FollowState) bool {
 		return f.Method == "notifications" && f.Gap == "" && strings.Contains(f.Unheard, "expired hash fields")
 	})
@@ -114,7 +114,7 @@ func TestFollowSaysThatItMissesExpiredFields(t *testing.T) {
 
 func TestFollowScansWithoutTheRights(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, redisWithNotifications(t, "KA"), flushtest.FollowedPlayers(nil))
+	w := flushtest.NewEnv(t, redisWithNotifications(t, "KA"), flushtest.FollowedPlayers(nil))
 	w.Do("ACL", "SETUSER", "default", "-psubscribe", "-client|tracking")
 	w.StartWorker("a", w.Sink, nil)
 	awaitFollow(w, "it names both refusals", func(f flush.FollowState) bool {
@@ -140,16 +140,16 @@ func TestFollowScansAfterAGap(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := flushtest.NewWorld(t, redisWithNotifications(t, c.classes), flushtest.FollowedPlayers(nil))
+			w := flushtest.NewEnv(t, redisWithNotifications(t, c.classes), flushtest.FollowedPlayers(nil))
 			worker := w.StartWorker("a", w.Sink, nil)
 			awaitFollowing(w, c.before)
 			w.DoInTransaction(func(tx redis.Pipeliner) {
 				tx.Do(t.Context(), c.gap...)
 				tx.HSet(t.Context(), "player:1", "name", "unheard", "points", 1)
 			})
-			w.AwaitRows(flushtest.SelectPlayers, "1 unheard 1")
+			w.WaitForRows(flushtest.SelectPlayers, "1 unheard 1")
 			awaitFollowing(w, c.after)
-			worker.AwaitLog("change capture is unavailable")
+			worker.WaitForLog("change capture is unavailable")
 		})
 	}
 }
@@ -158,13 +158,13 @@ func TestFollowScansWhenItsBufferIsFull(t *testing.T) {
 	t.Parallel()
 	m := flushtest.FollowedPlayers(nil)
 	m.Keys = "player:{padding}:{id}"
-	w := flushtest.NewWorld(t, redisWithNotifications(t, ""), m)
+	w := flushtest.NewEnv(t, redisWithNotifications(t, ""), m)
 	w.StartWorker("a", w.Sink, nil)
 	awaitFollowing(w, "tracking")
 	// Redis reports the writes of a script in one message, so their names fill the buffer at once.
 	w.Do("EVAL", `local padding = string.rep('x', 2^20)
 		for i = 1, 12 do redis.call('HSET', 'player:' .. padding .. ':' .. i, 'points', 1) end`, 0)
-	w.AwaitRows(flushtest.SelectScoreSum, "12 12")
+	w.WaitForRows(flushtest.SelectScoreSum, "12 12")
 }
 
 func TestFollowDeletesOnlyWhatTheMappingAllows(t *testing.T) {
@@ -180,7 +180,7 @@ func TestFollowDeletesOnlyWhatTheMappingAllows(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := flushtest.NewWorld(t, redisWithNotifications(t, "KA"), flushtest.FollowedPlayers(c.change))
+			w := flushtest.NewEnv(t, redisWithNotifications(t, "KA"), flushtest.FollowedPlayers(c.change))
 			for id := range 5 {
 				w.Do("HSET", fmt.Sprint("player:", id), "points", 0)
 			}
@@ -191,13 +191,13 @@ func TestFollowDeletesOnlyWhatTheMappingAllows(t *testing.T) {
 			awaitEarlierChanges(w, 1)
 			w.Do("EVAL", "redis.call('SELECT', 1) return redis.call('HSET', 'player:9', 'points', 1)", 0) // another database
 			w.Do("PEXPIRE", "player:1", 1)
-			w.Await("the key expires", func() bool { return w.Do("EXISTS", "player:1") == int64(0) })
+			w.WaitFor("the key expires", func() bool { return w.Do("EXISTS", "player:1") == int64(0) })
 			awaitEarlierChanges(w, 2)
-			w.AwaitRows(ids, c.afterOne)
+			w.WaitForRows(ids, c.afterOne)
 			w.Do("DEL", "player:2", "player:3", "player:4")
 			awaitEarlierChanges(w, 3)
 			awaitEarlierChanges(w, 4)
-			w.AwaitRows(ids, c.afterOthers)
+			w.WaitForRows(ids, c.afterOthers)
 			if name == "a share" {
 				awaitFollow(w, "it shows the deletes that wait", func(f flush.FollowState) bool { return strings.Contains(f.Gap, "have disappeared") })
 			}
@@ -207,13 +207,13 @@ func TestFollowDeletesOnlyWhatTheMappingAllows(t *testing.T) {
 
 func TestFollowDeletesWhatDisappearedInAGap(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.FollowedPlayers(func(m *flush.Mapping) { m.Missing = flush.Delete }))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.FollowedPlayers(func(m *flush.Mapping) { m.Missing = flush.Delete }))
 	first := w.StartWorker("a", w.Sink, nil)
 	awaitEarlierChanges(w, 1)
 	first.Stop()
 	w.Do("DEL", "player:0")
 	w.StartWorker("b", w.Sink, nil)
-	w.AwaitRows(flushtest.SelectPlayers, "")
+	w.WaitForRows(flushtest.SelectPlayers, "")
 }
 
 func followedCounters() []flush.Mapping {
@@ -228,13 +228,13 @@ func followedCounters() []flush.Mapping {
 
 func TestFollowWithTakeAndEach(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), followedCounters()...)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), followedCounters()...)
 	w.StartWorker("a", w.Sink, nil)
 	awaitFollowing(w, "tracking")
 	for n := 1; n <= 3; n++ {
 		w.Do("INCRBY", "views:7", 5)
 		w.Do("ZINCRBY", "board", 2, 7)
-		w.AwaitRows("SELECT n, points FROM views, board", fmt.Sprint(5*n, " ", 2*n))
+		w.WaitForRows("SELECT n, points FROM views, board", fmt.Sprint(5*n, " ", 2*n))
 	}
 	if left := w.Do("EXISTS", "views:7"); left != int64(0) {
 		t.Error("the counter is still in Redis")
@@ -246,16 +246,16 @@ func TestFollowOnCluster(t *testing.T) {
 	t.Parallel()
 	c := flushtest.StartCluster(t)
 	c.Nodes[1].Do(t, "CONFIG", "SET", "notify-keyspace-events", "KA")
-	w := flushtest.NewWorld(t, c.Client, flushtest.FollowedPlayers(nil))
+	w := flushtest.NewEnv(t, c.Client, flushtest.FollowedPlayers(nil))
 	worker := w.StartWorker("a", w.Sink, nil)
 	awaitFollowing(w, "notifications and tracking")
 	for id := range 30 {
 		w.Do("HSET", fmt.Sprint("player:", id), "points", 1)
 	}
-	w.AwaitRows(flushtest.SelectScoreSum, "30 30")
+	w.WaitForRows(flushtest.SelectScoreSum, "30 30")
 	redistest.ClusterOf(t, c.Nodes).MoveSlot("player:1", c.Nodes[(c.NodeOf("player:1")+1)%3])
-	worker.AwaitLog("change capture is unavailable")
+	worker.WaitForLog("change capture is unavailable")
 	awaitFollowing(w, "notifications and tracking")
 	w.Do("HINCRBY", "player:1", "points", 1)
-	w.AwaitRows(flushtest.SelectScoreSum, "30 31")
+	w.WaitForRows(flushtest.SelectScoreSum, "30 31")
 }

@@ -20,7 +20,7 @@ func TestScan(t *testing.T) {
 		ms[i].Scan, ms[i].ScanDeletes = time.Hour, 0.5
 	}
 	ms[1].ScanDeletes = 0
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		s := w.NewSession()
 		e := w.NewEngine(w.Conn, nil)
 		scan := func(table string, want flush.ScanResult) {
@@ -47,9 +47,9 @@ func TestScan(t *testing.T) {
 			scan(table, flush.ScanResult{Keys: 1, Changed: 1})
 		}
 		scan("visits", flush.ScanResult{})
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 26, Upserts: 35})
-		w.WantRows("SELECT count(*), sum(score) FROM player", "10 45")
-		w.WantDirtyAndParked(0, 0)
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 26, Upserts: 35})
+		w.AssertRows("SELECT count(*), sum(score) FROM player", "10 45")
+		w.AssertDirtyAndParked(0, 0)
 
 		// Only keys that differ are marked. Fields without a column do not count.
 		w.Do("HSET", "player:3", "points", "33")
@@ -62,31 +62,31 @@ func TestScan(t *testing.T) {
 			scan(table, flush.ScanResult{Keys: 1, Changed: 1})
 		}
 		scan("tag", flush.ScanResult{Keys: 1})
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 4, Upserts: 13})
-		w.WantTables(map[string]string{"score FROM player WHERE id = 3": "33", "item FROM queue WHERE position = 0": "new",
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 4, Upserts: 13})
+		w.AssertTables(map[string]string{"score FROM player WHERE id = 3": "33", "item FROM queue WHERE position = 0": "new",
 			"score FROM board": "2", "count(*) FROM event": "2"})
 
 		// The rows of missing keys are deleted if the mapping allows it, and up to its share.
 		w.Do("DEL", "player:1", "player:2", "player:1:stats:2026-01-02")
 		scan("player", flush.ScanResult{Keys: 8, Gone: 2, Deleted: 2})
 		scan("stats", flush.ScanResult{Keys: 9, Gone: 1})
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Deletes: 2})
-		w.WantTables(map[string]string{"count(*) FROM player": "8", "count(*) FROM stats": "10"})
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Deletes: 2})
+		w.AssertTables(map[string]string{"count(*) FROM player": "8", "count(*) FROM stats": "10"})
 
 		// An emptied Redis deletes no row.
 		for i := range 10 {
 			w.Do("DEL", fmt.Sprintf("player:%d", i))
 		}
 		scan("player", flush.ScanResult{Gone: 8, Refused: true})
-		w.WantStats(w.PassOf(s), flush.Stats{})
-		w.WantRows("SELECT count(*) FROM player", "8")
+		w.AssertStats(w.RunPassWith(s), flush.Stats{})
+		w.AssertRows("SELECT count(*) FROM player", "8")
 		w.Do("FLUSHALL")
 		w.AcceptEmpty()
 		for _, m := range w.Config.Mappings {
 			scan(m.Table, flush.ScanResult{})
 		}
-		w.WantStats(w.Pass(), flush.Stats{})
-		w.WantTables(map[string]string{"count(*) FROM player": "8", "count(*) FROM stats": "10", "count(*) FROM queue": "10"})
+		w.AssertStats(w.RunPass(), flush.Stats{})
+		w.AssertTables(map[string]string{"count(*) FROM player": "8", "count(*) FROM stats": "10", "count(*) FROM queue": "10"})
 	}, ms...)
 }
 
@@ -100,7 +100,7 @@ func TestScanOfValuesThatReturn(t *testing.T) {
 		"1sp2sxsp": "", "1s[xs]p": "", "1spxs1p": "1", "1spxs[1s]p": "1", "1spxs2[xs]p": "",
 	} {
 		t.Run(steps, func(t *testing.T) {
-			w := flushtest.NewWorld(t, rdb, flushtest.ScannedPlayers())
+			w := flushtest.NewEnv(t, rdb, flushtest.ScannedPlayers())
 			w.Do("FLUSHALL")
 			var s *flush.Session
 			run := func(steps string) {
@@ -113,7 +113,7 @@ func TestScanOfValuesThatReturn(t *testing.T) {
 					case 's':
 						w.ScanTable("player")
 					case 'p':
-						w.PassOf(s)
+						w.RunPassWith(s)
 					default:
 						w.Do("HSET", "player:1", "points", string(step))
 					}
@@ -126,8 +126,8 @@ func TestScanOfValuesThatReturn(t *testing.T) {
 				during, rest, _ = strings.Cut(rest, "]")
 				run("p" + rest)
 			}
-			w.WantRows("SELECT score FROM player", want)
-			w.WantDirtyAndParked(0, 0)
+			w.AssertRows("SELECT score FROM player", want)
+			w.AssertDirtyAndParked(0, 0)
 		})
 	}
 }
@@ -138,7 +138,7 @@ func TestScanFindsAKeyAgain(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Scan, m.ScanDeletes = time.Hour, 1
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		e := w.NewEngine(w.Conn, nil)
 		scan := func() {
 			t.Helper()
@@ -147,13 +147,13 @@ func TestScanFindsAKeyAgain(t *testing.T) {
 		}
 		w.Do("HSET", "player:1", "name", "Ann")
 		scan()
-		w.Pass()
+		w.RunPass()
 		w.Do("DEL", "player:1")
 		scan()
 		w.Do("HSET", "player:1", "name", "Amy")
 		scan()
-		w.Pass()
-		w.WantRows(flushtest.SelectPlayers, "1 Amy -")
+		w.RunPass()
+		w.AssertRows(flushtest.SelectPlayers, "1 Amy -")
 	}, m)
 }
 
@@ -161,20 +161,20 @@ func TestScanFindsAKeyAgain(t *testing.T) {
 // parked.
 func TestScanFindsAnotherType(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	e := w.NewEngine(w.Conn, nil)
 	w.Do("HSET", "player:1", "name", "Ann")
 	r, err := e.Scan(t.Context(), "player")
 	require.NoError(t, err)
 	require.Equal(t, r.Changed, 1)
-	w.Pass()
+	w.RunPass()
 	w.Do("DEL", "player:1")
 	w.Do("SET", "player:1", "text")
 	for range 2 {
 		_, err := e.Scan(t.Context(), "player")
 		require.NoError(t, err)
-		w.Pass()
-		w.WantParked("player:1", "the key is a string, not a hash")
+		w.RunPass()
+		w.AssertParked("player:1", "the key is a string, not a hash")
 	}
 }
 
@@ -188,7 +188,7 @@ func TestFieldExpires(t *testing.T) {
 	}
 	m := flushtest.Players()
 	m.Scan = time.Hour
-	w := flushtest.NewWorld(t, rdb, m)
+	w := flushtest.NewEnv(t, rdb, m)
 	s, e := w.NewSession(), w.NewEngine(w.Conn, nil)
 	w.Do("HSET", "player:1", "name", "n", "points", "5")
 	scan := func(changed int) {
@@ -197,22 +197,22 @@ func TestFieldExpires(t *testing.T) {
 		assert.NoError(t, err)
 		assert.Equal(t, got.Keys, 1)
 		assert.Equal(t, got.Changed, changed)
-		w.PassOf(s)
+		w.RunPassWith(s)
 	}
 	scan(1)
 	w.Do("HPEXPIRE", "player:1", "1", "FIELDS", "1", "points")
 	time.Sleep(20 * time.Millisecond)
-	w.PassOf(s)
-	w.WantRows("SELECT score FROM player", "5")
+	w.RunPassWith(s)
+	w.AssertRows("SELECT score FROM player", "5")
 	scan(1)
-	w.WantRows("SELECT coalesce(score, -1) FROM player", "-1")
+	w.AssertRows("SELECT coalesce(score, -1) FROM player", "-1")
 	scan(0)
 }
 
 // TestDigestsOfGoneKeys: the digest of a missing key is removed, even if no row is deleted.
 func TestDigestsOfGoneKeys(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	e := w.NewEngine(w.Conn, nil)
 	for generation := range 5 {
 		for i := range 10 {
@@ -234,13 +234,13 @@ func TestDigestsOfGoneKeys(t *testing.T) {
 // The digests of a table can have keys of its former pattern. Their rows are not this scan's to delete.
 func TestScanAfterAnEditedPattern(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewWorldWithAnn(t, flushtest.ScannedPlayers())
+	w, _ := flushtest.NewEnvWithOnePlayer(t, flushtest.ScannedPlayers())
 	w.Do("RENAME", "player:1", "gamer:1")
 	m := flushtest.ScannedPlayers()
 	m.Keys = "gamer:{id}"
 	w = w.WithMappings(m)
-	w.WantStats(w.ScanAndPass(w.NewSession()), flush.Stats{Keys: 1, Upserts: 1})
-	w.WantRows(flushtest.SelectPlayers, "1 Ann 1000")
+	w.AssertStats(w.ScanAndPass(w.NewSession()), flush.Stats{Keys: 1, Upserts: 1})
+	w.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
 }
 
 // The value of the key is the same as before, so its digest alone would not bring the row up to date.
@@ -248,9 +248,9 @@ func TestScanAfterAnEditedColumn(t *testing.T) {
 	t.Parallel()
 	wrong := flushtest.ScannedPlayers()
 	wrong.Columns[0].Nulls = []string{"Ann"}
-	w, _ := flushtest.NewWorldWithAnn(t, wrong)
-	w.WantRows(flushtest.SelectPlayers, "1 - 1000")
+	w, _ := flushtest.NewEnvWithOnePlayer(t, wrong)
+	w.AssertRows(flushtest.SelectPlayers, "1 - 1000")
 	w = w.WithMappings(flushtest.ScannedPlayers())
 	w.ScanAndPass(w.NewSession())
-	w.WantRows(flushtest.SelectPlayers, "1 Ann 1000")
+	w.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
 }

@@ -29,19 +29,19 @@ type walkCounts struct {
 
 // A walkCounter is a Conn that counts walks. On a cluster it does not see their steps.
 type walkCounter struct {
-	flushtest.PatientConn
+	flushtest.NoDeadlineConn
 	mu     sync.Mutex
 	counts walkCounts
 }
 
 func (c *walkCounter) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	reply, err := c.PatientConn.EvalSha(ctx, sha, keys, args)
+	reply, err := c.NoDeadlineConn.EvalSha(ctx, sha, keys, args)
 	c.note(keys, args, reply)
 	return reply, err
 }
 
 func (c *walkCounter) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
-	reply, err := c.PatientConn.Eval(ctx, src, keys, args)
+	reply, err := c.NoDeadlineConn.Eval(ctx, src, keys, args)
 	c.note(keys, args, reply)
 	return reply, err
 }
@@ -50,7 +50,7 @@ func (c *walkCounter) Scan(ctx context.Context, match string) iter.Seq2[string, 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.counts.walks++
-	return c.PatientConn.Scan(ctx, match)
+	return c.NoDeadlineConn.Scan(ctx, match)
 }
 
 func (c *walkCounter) note(keys, args []string, reply any) {
@@ -91,15 +91,15 @@ func counterMappings(n int) (mappings []flush.Mapping) {
 }
 
 // runCountedWorker starts a worker, and waits for its first scans. With the interval of an hour, it scans only on request.
-func runCountedWorker(w *flushtest.World, interval time.Duration) *walkCounter {
+func runCountedWorker(w *flushtest.Env, interval time.Duration) *walkCounter {
 	w.T.Helper()
-	counter := &walkCounter{PatientConn: w.Conn}
+	counter := &walkCounter{NoDeadlineConn: w.Conn}
 	runWorkerOn(w, counter, interval)
 	return counter
 }
 
 // runWorkerOn is runCountedWorker for any connection.
-func runWorkerOn(w *flushtest.World, conn lockkeeper.Conn, interval time.Duration) {
+func runWorkerOn(w *flushtest.Env, conn lockkeeper.Conn, interval time.Duration) {
 	w.T.Helper()
 	engine := w.NewEngine(conn, func(cfg *flush.Config) { cfg.Interval = interval })
 	locks := w.NewLocks(lockkeeper.Config{Label: "counted"})
@@ -110,13 +110,13 @@ func runWorkerOn(w *flushtest.World, conn lockkeeper.Conn, interval time.Duratio
 		cancel()
 		running.Wait()
 	})
-	w.AwaitStatus("all mappings are scanned", func(s flush.Status) bool {
+	w.WaitForStatus("all mappings are scanned", func(s flush.Status) bool {
 		return len(s.Members) == 1 && len(s.Members[0].Scans) == len(w.Config.Mappings)
 	})
 }
 
 // lastScan returns what the worker has last reported of a mapping.
-func lastScan(w *flushtest.World, table string) flush.ScanResult {
+func lastScan(w *flushtest.Env, table string) flush.ScanResult {
 	w.T.Helper()
 	scans := w.ReadStatus().Members[0].Scans
 	return scans[slices.IndexFunc(scans, func(scan flush.ScanResult) bool { return scan.Table == table })]
@@ -129,7 +129,7 @@ func TestAllKindsOfScansShareAWalk(t *testing.T) {
 		mappings[2].Scan = time.Hour
 		mappings[3].KeepKeys = true
 		mappings[4].Changed = "changes"
-		w := flushtest.NewWorld(t, rdb, append(mappings, flushtest.ScannedPlayers())...)
+		w := flushtest.NewEnv(t, rdb, append(mappings, flushtest.ScannedPlayers())...)
 		w.Do("SET", ":1:t:7", 1)
 		counter := runCountedWorker(w, time.Hour)
 		if walks := counter.reset().walks; walks != 1 {
@@ -139,12 +139,12 @@ func TestAllKindsOfScansShareAWalk(t *testing.T) {
 		for _, m := range mappings[:5] {
 			w.Do("INCRBY", m.Table+":1", 5)
 		}
-		w.AwaitScans()
+		w.WaitForScans()
 		if walks := counter.reset().walks; walks != 1 {
 			t.Errorf("%d walks for a drain, want 1", walks)
 		}
 		for _, m := range mappings[:5] {
-			w.WantRows("SELECT id, n FROM "+m.Table, "1 5")
+			w.AssertRows("SELECT id, n FROM "+m.Table, "1 5")
 		}
 		scan := lastScan(w, "player")
 		assert.Equal(t, scan.Changed, 1, scan)
@@ -155,7 +155,7 @@ func TestAllKindsOfScansShareAWalk(t *testing.T) {
 	t.Run("a cluster", func(t *testing.T) {
 		testcost.Long(t, "the other tests that write a witness to each slot")
 		c := redistest.ClusterOf(t, redistest.StartCluster(t, 3, 0))
-		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Watchdog, DialTimeout: flushtest.Watchdog})
+		rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Timeout, DialTimeout: flushtest.Timeout})
 		t.Cleanup(func() { _ = rdb.Close() })
 		test(t, rdb)
 	})
@@ -167,23 +167,23 @@ func TestFollowedMappingsBeginWithOneWalk(t *testing.T) {
 	for i := range mappings {
 		mappings[i].Follow = true
 	}
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), mappings...)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), mappings...)
 	assert.Equal(t, runCountedWorker(w, time.Hour).reset().walks, 1)
 }
 
 func TestFixedKeysNeedNoWalk(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
 	w.Do("RPUSH", "log", "first")
 	counter := runCountedWorker(w, time.Hour)
 	w.Do("RPUSH", "log", "second")
-	w.AwaitScans()
-	w.WantRows(flushtest.SelectLines, "first;second")
+	w.WaitForScans()
+	w.AssertRows(flushtest.SelectLines, "first;second")
 	assert.Equal(t, counter.reset().walks, 0)
 }
 
 // setKeys sets n keys with a prefix to 1.
-func setKeys(w *flushtest.World, prefix string, n int) {
+func setKeys(w *flushtest.Env, prefix string, n int) {
 	w.T.Helper()
 	w.Do("EVAL", "for i = 1, ARGV[2] do redis.call('SET', ARGV[1] .. i, 1) end", 0, prefix, n)
 }
@@ -195,20 +195,20 @@ func TestPausedBacklogHoldsUpNoOtherMapping(t *testing.T) {
 	const keys = 6000
 	mappings, prefix := counterMappings(2), strings.Repeat("a", 2000)
 	mappings[0].Keys = prefix + "{id}"
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), mappings...)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), mappings...)
 	counter := runCountedWorker(w, time.Hour)
 	e := w.NewEngine(w.Conn, nil)
-	w.Must(e.Pause(t.Context(), flush.Pause{Table: "a", Reason: "a migration"}))
+	w.RequireNoError(e.Pause(t.Context(), flush.Pause{Table: "a", Reason: "a migration"}))
 	setKeys(w, prefix, keys)
 	counter.reset()
 	for look := 1; look <= 2; look++ {
 		setKeys(w, "b:", 100)
-		w.Must(e.Now(t.Context()))
-		w.AwaitRows("SELECT count(*), sum(n) FROM b", fmt.Sprint("100 ", 100*look))
+		w.RequireNoError(e.Now(t.Context()))
+		w.WaitForRows("SELECT count(*), sum(n) FROM b", fmt.Sprint("100 ", 100*look))
 	}
-	w.Must(e.Resume(t.Context(), "a"))
-	w.AwaitScans()
-	w.WantRows("SELECT count(*), sum(n) FROM a", fmt.Sprint(keys, " ", keys))
+	w.RequireNoError(e.Resume(t.Context(), "a"))
+	w.WaitForScans()
+	w.AssertRows("SELECT count(*), sum(n) FROM a", fmt.Sprint(keys, " ", keys))
 	// Whether the worker can join the scans that are due after the pause depends on when each request reaches it.
 	if walks := counter.reset().walks; walks < 4 || walks > 6 {
 		t.Errorf("%d walks, want one for each look, one for the large mapping, and up to three after the pause", walks)
@@ -219,10 +219,10 @@ func TestStepsOfAWalk(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	const others = 44_000
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), counterMappings(20)...)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), counterMappings(20)...)
 	setKeys(w, "a:", 100)
 	setKeys(w, "other:", others)
-	counter := &walkCounter{PatientConn: w.Conn}
+	counter := &walkCounter{NoDeadlineConn: w.Conn}
 	walk := func(patterns ...string) walkCounts {
 		t.Helper()
 		e := w.NewEngine(counter, func(cfg *flush.Config) {
@@ -233,7 +233,7 @@ func TestStepsOfAWalk(t *testing.T) {
 			}
 		})
 		_, err := e.Resync(t.Context(), "", nil)
-		w.Must(err)
+		w.RequireNoError(err)
 		return counter.reset()
 	}
 	var twenty []string

@@ -23,7 +23,7 @@ import (
 
 func TestSinkCheck(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		check := func() error { return errors.Join(w.Sink.Check(t.Context()), w.Sink.CheckTables(t.Context())) }
 		assert.NoError(t, check())
 		for _, tt := range []struct{ change, want string }{
@@ -70,7 +70,7 @@ func TestTableDoesNotFit(t *testing.T) {
 		{"SQLite", "CREATE TABLE base (id INTEGER PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
 	} {
 		t.Run(c.want, func(t *testing.T) {
-			p := storetest.NewPlace(t, c.place)
+			p := storetest.NewDatabase(t, c.place)
 			db := p.Open(t)
 			for statement := range strings.SplitSeq(c.tables, "; ") {
 				storetest.Exec(t, db, statement)
@@ -95,7 +95,7 @@ func TestTableCannotBeWritten(t *testing.T) {
 		{"rules", "PostgreSQL", "DROP ROLE IF EXISTS reader; CREATE ROLE reader LOGIN; GRANT ALL ON old TO reader; CREATE RULE r AS ON INSERT TO old DO ALSO SELECT 1", "0A000"},
 	} {
 		t.Run(c.place+" "+c.what, func(t *testing.T) {
-			p := storetest.NewPlace(t, c.place)
+			p := storetest.NewDatabase(t, c.place)
 			admin := p.Open(t)
 			for statement := range strings.SplitSeq(table+"; "+c.statements, "; ") {
 				storetest.Exec(t, admin, statement)
@@ -157,7 +157,7 @@ func TestKeysOfOneRow(t *testing.T) {
 		{"TEXT COLLATE NOCASE", flush.Text, [2]string{"Ann", "ann"}, "with collation NOCASE, "},
 		{"REAL", flush.Int64, [2]string{"9007199254740993", "9007199254740992"}, "has type REAL, "},
 	}}
-	storetest.On(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
 		_, place, _ := strings.Cut(t.Name(), "/")
 		db := p.Open(t)
 		if p.Kind == sqlfence.Postgres {
@@ -171,14 +171,14 @@ func TestKeysOfOneRow(t *testing.T) {
 			mappings = append(mappings, m)
 			storetest.Exec(t, db, "CREATE TABLE "+m.Table+" (id "+c.declared+" NOT NULL PRIMARY KEY, v TEXT"+flushtest.VersionColumn)
 		}
-		w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), mappings...)
+		w := flushtest.NewEnvOn(t, p, flushtest.StartRedis(t), mappings...)
 		for i, c := range columns[place] {
 			table := mappings[i].Table
 			w.SetMarked(table+":"+c.ids[0], "v", "x")
-			w.Pass()
+			w.RunPass()
 			w.SetMarked(table+":"+c.ids[1], "v", "x")
-			w.Pass()
-			w.WantRows("SELECT count(*) FROM "+table, "1")
+			w.RunPass()
+			w.AssertRows("SELECT count(*) FROM "+table, "1")
 			_, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Table: table, Repair: true, Deletes: 1})
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s as %s: verify: got %v, want %q", c.declared, c.typ, err, c.want)
@@ -203,15 +203,15 @@ func TestKeysOfOneRow(t *testing.T) {
 				if _, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, o); err != nil {
 					t.Errorf("%s as %s: after the remedy: %v", c.declared, c.typ, err)
 				}
-				w.Pass()
+				w.RunPass()
 			}
-			w.WantRows("SELECT count(*) FROM "+table, "2")
+			w.AssertRows("SELECT count(*) FROM "+table, "2")
 		}
 	})
 }
 
 // wantNoScanDeletes checks that a scan leaves the row of a missing key, because another key has the same row.
-func wantNoScanDeletes(w *flushtest.World, table, id, want string) {
+func wantNoScanDeletes(w *flushtest.Env, table, id, want string) {
 	w.T.Helper()
 	e := w.NewEngine(w.Conn, nil)
 	_, err := e.Scan(w.T.Context(), table)
@@ -221,8 +221,8 @@ func wantNoScanDeletes(w *flushtest.World, table, id, want string) {
 	assert.ErrorContains(w.T, err, want, table)
 	assert.Equal(w.T, result.Gone, 1, table)
 	assert.Equal(w.T, result.Deleted, 0, table)
-	w.Pass()
-	w.WantRows("SELECT count(*) FROM "+table, "1")
+	w.RunPass()
+	w.AssertRows("SELECT count(*) FROM "+table, "1")
 	w.Do("HSET", table+":"+id, "v", "x")
 }
 
@@ -235,9 +235,9 @@ func TestLosses(t *testing.T) {
 		m.Columns = append(m.Columns, flush.Column{Name: name, Type: typ})
 	}
 	slices.SortFunc(m.Columns, func(a, b flush.Column) int { return cmp.Compare(a.Name, b.Name) })
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		at, price, want := "DATETIME", "DECIMAL(10,2)", []string{`"at" of table "lossy" has type `, "map it as date", "stores only 6 significant digits", "drops the time of day", "stores only 15 significant digits", "map it as timestamp", "at most 2 decimal places", "rounds numbers to 0 decimal places", "at most 3 decimal places"}
-		switch w.Place.Kind {
+		switch w.Database.Kind {
 		case sqlfence.Postgres:
 			storetest.Exec(t, w.DB, "CREATE DOMAIN cents AS DECIMAL(10,2)")
 			at, price = "TIMESTAMP(0)", "cents"
@@ -256,7 +256,7 @@ func TestLosses(t *testing.T) {
 }
 
 func TestLossesOfSpellingOnSQLite(t *testing.T) {
-	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), flushtest.OneColumnMapping("old", flush.UUID, "v", flush.Timestamp))
+	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t), flushtest.OneColumnMapping("old", flush.UUID, "v", flush.Timestamp))
 	w.Exec("CREATE TABLE old (id char(32) PRIMARY KEY, v DATETIME" + flushtest.VersionColumn)
 	losses, err := w.Sink.Losses(t.Context())
 	require.NoError(t, err)
@@ -267,7 +267,7 @@ func TestLossesOfSpellingOnSQLite(t *testing.T) {
 
 // TestSharedTableWarnings: the checks say that whole rows are made and deleted, and leave the table's rules alone.
 func TestSharedTableWarnings(t *testing.T) {
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.Exec("CREATE TABLE account (id VARCHAR(20) PRIMARY KEY, v BIGINT, password TEXT NOT NULL, email VARCHAR(50) UNIQUE"+flushtest.VersionColumn,
 			"CREATE TABLE post (author VARCHAR(20), FOREIGN KEY (author) REFERENCES account (id) ON DELETE CASCADE)")
 		effects, err := w.Sink.SideEffects(t.Context())
@@ -284,10 +284,10 @@ func TestSharedTableWarnings(t *testing.T) {
 
 func TestZoneOfDatabaseIsNoticed(t *testing.T) {
 	t.Parallel()
-	flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
 		w.CreateVisits()
 		w.Exec(fmt.Sprintf(`ALTER DATABASE "%s" SET TimeZone = 'Asia/Shanghai'`, flushtest.QueryText(t, w.DB, "SELECT current_database()")))
-		w.DB = w.Place.Open(t)
+		w.DB = w.Database.Open(t)
 		for storedIn, want := range map[string]int{"Asia/Shanghai": 0, "UTC": 0, "": 3} {
 			m := flushtest.Visits()
 			m.Columns[2].Zone = "Asia/Shanghai"
@@ -296,7 +296,7 @@ func TestZoneOfDatabaseIsNoticed(t *testing.T) {
 			}
 			w.EditMappings(m)
 			losses, err := w.Sink.Losses(t.Context())
-			w.Must(err)
+			w.RequireNoError(err)
 			refusal := w.Sink.CheckZones(t.Context())
 			if strings.Count(fmt.Sprint(losses), "time zone is Asia/Shanghai") != want || (refusal != nil) != (want > 0) {
 				t.Errorf("with stored_in: %q, the losses are %q, and the zones have %v", storedIn, losses, refusal)
@@ -307,14 +307,14 @@ func TestZoneOfDatabaseIsNoticed(t *testing.T) {
 
 func TestLocalTimeForMomentInStatementIsNoticed(t *testing.T) {
 	t.Parallel()
-	flushtest.OnDatabases(t, []string{"MariaDB"}, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForDatabases(t, []string{"MariaDB"}, func(t *testing.T, w *flushtest.Env) {
 		w.CreateVisits()
 		for column, want := range map[string]int{"wall": 0, "moment": 1} {
 			w.EditMappings(flush.Mapping{
 				Keys: "new:{id}", Name: "new", Take: true, Values: flushtest.Visits().Columns[:1], SQL: []string{"UPDATE visit SET " + column + " = :wall"},
 			})
 			losses, err := w.Sink.Losses(t.Context())
-			w.Must(err)
+			w.RequireNoError(err)
 			if strings.Count(fmt.Sprint(losses), "remove its stored_in") != want {
 				t.Errorf("for the column %s, the losses are %q", column, losses)
 			}

@@ -17,10 +17,10 @@ func TestSinkMigration(t *testing.T) {
 	t.Parallel()
 	other := flushtest.Players()
 	other.Keys, other.Table, other.Create = "x:{id}", "elsewhere", false
-	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), flushtest.Players(), other)
+	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t), flushtest.Players(), other)
 	printed := storetest.OpenFile(t, storetest.NewFile(t))
 	storetest.Exec(t, printed, w.Sink.Migration())
-	a, p := w.Place.Schema(t, w.DB), w.Place.Schema(t, printed)
+	a, p := w.Database.Schema(t, w.DB), w.Database.Schema(t, printed)
 	assert.Equal(t, a, p)
 	assert.Contains(t, a, "player")
 	assert.NotContains(t, a, "elsewhere")
@@ -32,11 +32,11 @@ func TestSinkMigration(t *testing.T) {
 // TestMigrateAtOnce: processes that create the tables at the same time do not fail.
 func TestMigrateAtOnce(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		var all sync.WaitGroup
 		for range 8 {
 			all.Go(func() {
-				assert.NoError(t, w.NewSink(w.Place.Open(t)).Migrate(t.Context()))
+				assert.NoError(t, w.NewSink(w.Database.Open(t)).Migrate(t.Context()))
 			})
 			_, _ = w.DB.Exec("DROP TABLE IF EXISTS player") // another process may create it at the same time
 		}
@@ -48,10 +48,10 @@ func TestMigrateAtOnce(t *testing.T) {
 // TestSQLiteTypes: a table that Lockkeeper creates refuses values of other types. It is not STRICT, because
 // only SQLite since 3.37 has such tables (https://www.sqlite.org/releaselog/3_37_2.html).
 func TestSQLiteTypes(t *testing.T) {
-	p := storetest.NewPlace(t, "SQLite")
+	p := storetest.NewDatabase(t, "SQLite")
 	m := flush.Mapping{Keys: "a:{id}", Table: "a", Create: true, Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{
 		{Name: "t", Type: flush.Text}, {Name: "b", Type: flush.Bytes}, {Name: "r", Type: flush.Float64}, {Name: "i", Type: flush.Int64}}}
-	w := flushtest.NewWorldOn(t, p, flushtest.StartMiniredis(t), m)
+	w := flushtest.NewEnvOn(t, p, flushtest.StartMiniredis(t), m)
 	assert.NotContains(t, p.Schema(t, w.DB), "STRICT")
 	for values, good := range map[string]bool{
 		"1, 'x', x'61', 1.5, 9223372036854775807": true, "2, NULL, NULL, NULL, NULL": true, "3, '', x'', 1, -1": true, "4, 5, x'', '1', '7'": true, // numbers are converted, as in a STRICT table
@@ -66,11 +66,11 @@ func TestSQLiteTypes(t *testing.T) {
 // pg_restore adds the keys after all rows: https://www.postgresql.org/docs/current/app-pgdump.html, --section.
 func TestOwnTableWithoutItsKey(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
-		w.Pass()
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
+		w.RunPass()
 		for _, table := range []string{"lockkeeper_fence", "lockkeeper_taken", "lockkeeper_parked"} {
 			w.Exec("CREATE TABLE dump AS SELECT * FROM "+table, "DROP TABLE "+table, "ALTER TABLE dump RENAME TO "+table)
-			if table == "lockkeeper_fence" && !w.Place.IsMySQL() {
+			if table == "lockkeeper_fence" && !w.Database.IsMySQL() {
 				w.Do("HDEL", w.Keys().Control, "commit") // so the worker has to make sure that there is a checkpoint
 				_, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(2))
 				assert.Contains(t, fmt.Sprint(err), "has no primary key", err)
@@ -80,7 +80,7 @@ func TestOwnTableWithoutItsKey(t *testing.T) {
 				t.Fatalf("Migrate has not noticed that %s lacks its key", table)
 			}
 			w.Exec(remedy)
-			w.Must(w.Sink.Migrate(t.Context()))
+			w.RequireNoError(w.Sink.Migrate(t.Context()))
 		}
 	}, flushtest.LogQueue())
 }

@@ -24,12 +24,12 @@ func TestServerInAnotherLanguage(t *testing.T) {
 	for kind, dialect := range map[sqltest.Kind]sqlfence.Dialect{sqltest.MariaDB: sqlfence.MariaDB, sqltest.MySQL: sqlfence.MySQL} {
 		t.Run(kind.String(), func(t *testing.T) {
 			server := sqltest.Start(t, kind, sqltest.Args("--lc-messages=ru_RU"))
-			serverInAnotherLanguage(t, storetest.Place{Kind: dialect, URL: server.NewDatabase(t)})
+			serverInAnotherLanguage(t, storetest.Database{Kind: dialect, URL: server.NewDatabase(t)})
 		})
 	}
 }
 
-func serverInAnotherLanguage(t *testing.T, p storetest.Place) {
+func serverInAnotherLanguage(t *testing.T, p storetest.Database) {
 	admin := p.Open(t)
 	u, err := url.Parse(p.URL)
 	require.NoError(t, err)
@@ -71,12 +71,12 @@ func wantError(t *testing.T, what string, err error, want string) {
 // TestCausesOnPostgres: a database that has become read-only, and a pooler that gives a transaction
 // another session, which lacks its prepared statements.
 func TestCausesOnPostgres(t *testing.T) {
-	p := storetest.NewPlace(t, "PostgreSQL")
-	w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t))
+	p := storetest.NewDatabase(t, "PostgreSQL")
+	w := flushtest.NewEnvOn(t, p, flushtest.StartRedis(t))
 	w.DB.SetMaxOpenConns(1)
 	s := w.NewSession()
 	w.SetMarked("player:1", "points", "1")
-	w.PassOf(s)
+	w.RunPassWith(s)
 
 	storetest.Exec(t, w.DB, "SET default_transaction_read_only = on")
 	_, err := w.Sink.Claim(t.Context(), flushtest.JobName, storetest.NewHolder(9))
@@ -97,15 +97,15 @@ func TestCausesOnPostgres(t *testing.T) {
 // onEachSink runs a test on each database, with a sink that has only Lockkeeper's own tables.
 func onEachSink(t *testing.T, test func(t *testing.T, s *sink.SQL)) {
 	t.Helper()
-	storetest.On(t, storetest.Kinds, func(t *testing.T, p storetest.Place) {
-		p.Patient = true
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
+		p.LongTimeouts = true
 		db := p.Open(t)
 		tables, err := dialect.New(p.Kind)
 		require.NoError(t, err)
 		for _, statement := range tables.CreateTaken() {
 			storetest.Exec(t, db, statement)
 		}
-		test(t, &sink.SQL{DB: db, Fence: p.Fences(t, db), Tables: tables, ErrorCodeOf: store.ErrorCode})
+		test(t, &sink.SQL{DB: db, Fence: p.NewFenceStore(t, db), Tables: tables, ErrorCodeOf: store.ErrorCode})
 	})
 }
 

@@ -16,16 +16,16 @@ func TestRemovedEntryInTableThatIgnoresCase(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Carts()
 	m.Create, m.Key = false, flushtest.Columns("owner text", "sku text")
-	flushtest.OnDatabases(t, []string{"SQLite", "MariaDB"}, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForDatabases(t, []string{"SQLite", "MariaDB"}, func(t *testing.T, w *flushtest.Env) {
 		text := "varchar(20) COLLATE utf8mb4_general_ci"
-		if w.Place.Kind == sqlfence.SQLite {
+		if w.Database.Kind == sqlfence.SQLite {
 			text = "text COLLATE NOCASE"
 		}
 		w.Exec(fmt.Sprintf("CREATE TABLE cart (owner %s, sku %[1]s, n bigint, PRIMARY KEY (owner, sku))", text),
 			"INSERT INTO cart VALUES ('ann', 'HAT', 1), ('ann', 'gone', 1), ('ANN', 'of another key', 1)")
 		w.Do("HSET", "cart:ann", "hat", 2)
 		w.PassUntilIdle(w.NewSession())
-		w.WantRows(flushtest.SelectCarts, "ann HAT 2;ANN of another key 1")
+		w.AssertRows(flushtest.SelectCarts, "ann HAT 2;ANN of another key 1")
 	}, m)
 }
 
@@ -36,9 +36,9 @@ func TestPagesOfRowsWithLocalTimes(t *testing.T) {
 		Keys: "slots", Source: flush.Sets, Missing: flush.Delete, Table: "slot",
 		Key: []flush.Column{{Name: "wall", Field: "member", Type: flush.Timestamp, StoredIn: "America/New_York"}},
 	}
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		typ := "datetime"
-		if w.Place.Kind == sqlfence.Postgres {
+		if w.Database.Kind == sqlfence.Postgres {
 			typ = "timestamp"
 		}
 		w.Exec("CREATE TABLE slot (wall " + typ + " PRIMARY KEY)")

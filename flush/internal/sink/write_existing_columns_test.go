@@ -181,7 +181,7 @@ func TestExistingColumns(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	columns := map[string][]oldColumn{"PostgreSQL": oldPostgres, "PostgreSQL behind a pooler": oldPostgres, "MariaDB": oldMariaDB, "MySQL": oldMySQL, "SQLite": oldSQLite}
-	storetest.On(t, append([]string{"PostgreSQL behind a pooler"}, storetest.Kinds...), func(t *testing.T, p storetest.Place) {
+	storetest.ForDatabases(t, append([]string{"PostgreSQL behind a pooler"}, storetest.Kinds...), func(t *testing.T, p storetest.Database) {
 		_, name, _ := strings.Cut(t.Name(), "/")
 		db := p.Open(t)
 		if strings.HasPrefix(name, "PostgreSQL") {
@@ -197,7 +197,7 @@ func TestExistingColumns(t *testing.T) {
 			mappings = append(mappings, flush.Mapping{Keys: fmt.Sprintf("old%d:{id}", i), Table: fmt.Sprintf("old%d", i),
 				Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: fmt.Sprintf("v%d", i), Field: "v", Type: c.typ}}})
 		}
-		w := flushtest.NewWorldOn(t, p, flushtest.StartRedis(t), mappings...)
+		w := flushtest.NewEnvOn(t, p, flushtest.StartRedis(t), mappings...)
 		assert.NoError(t, w.Sink.CheckTables(t.Context()))
 		parked := 0
 		for i, c := range list {
@@ -209,7 +209,7 @@ func TestExistingColumns(t *testing.T) {
 				parked++
 			}
 		}
-		w.WantStats(w.Pass(), flush.Stats{Keys: 3*len(list) + parked, Upserts: 3 * len(list), Parked: parked})
+		w.AssertStats(w.RunPass(), flush.Stats{Keys: 3*len(list) + parked, Upserts: 3 * len(list), Parked: parked})
 		for i, c := range list {
 			if c.stored == "" {
 				c.stored = c.good
@@ -233,13 +233,13 @@ func TestExistingColumns(t *testing.T) {
 				loadable = append(loadable, mappings[i])
 			}
 		}
-		w.WithMappings(loadable...).LoadAndFlushAgain()
+		w.WithMappings(loadable...).AssertLoadRoundTrip()
 	})
 }
 
 // compareOld checks that verify reports no difference if a column only spells a value in its own way. It
 // reports all others: in the database, on Redis, and for a value that the column can't have.
-func compareOld(w *flushtest.World, list []oldColumn) {
+func compareOld(w *flushtest.Env, list []oldColumn) {
 	w.T.Helper()
 	verify := func(what string, differ func(c *oldColumn) int) {
 		w.T.Helper()
@@ -258,12 +258,12 @@ func compareOld(w *flushtest.World, list []oldColumn) {
 		storetest.Exec(w.T, w.DB, fmt.Sprintf("UPDATE old%d SET v%d = (SELECT v%d FROM (SELECT * FROM old%d WHERE id = 4) AS o) WHERE id = 1", i, i, i, i))
 	}
 	verify("changed in the database", one)
-	w.Pass() // without this repair, two keys would differ next
+	w.RunPass() // without this repair, two keys would differ next
 	for i, c := range list {
 		w.Do("HSET", fmt.Sprintf("old%d:4", i), "v", c.good)
 	}
 	verify("changed on Redis", one)
-	w.Pass()
+	w.RunPass()
 	verify("repaired", none)
 	for i, c := range list {
 		if c.bad != "" {

@@ -85,17 +85,17 @@ func TestExistingTables(t *testing.T) {
 			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			storetest.On(t, []string{c.place}, func(t *testing.T, p storetest.Place) {
-				w := flushtest.NewWorldOn(t, p, flushtest.StartMiniredis(t), c.mapping)
+			storetest.ForDatabases(t, []string{c.place}, func(t *testing.T, p storetest.Database) {
+				w := flushtest.NewEnvOn(t, p, flushtest.StartMiniredis(t), c.mapping)
 				w.Exec(strings.Split(c.tables, "; ")...)
 				assert.NoError(t, errors.Join(w.Sink.CheckTables(t.Context()), w.Sink.CheckWrites(t.Context())))
 				a, b := "a:"+c.ids[0], "a:"+c.ids[1]
 				w.SetMarked(a, "v", "x")
 				w.SetMarked(b, "v", "x")
-				w.WantStats(w.Pass(), flush.Stats{Keys: 2, Upserts: 2})
+				w.AssertStats(w.RunPass(), flush.Stats{Keys: 2, Upserts: 2})
 				w.SetMarked(b, "v", "y")
-				w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1})
-				w.WantRows("SELECT v FROM old ORDER BY v", "x;y")
+				w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Upserts: 1})
+				w.AssertRows("SELECT v FROM old ORDER BY v", "x;y")
 				found, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
 				require.NoError(t, err)
 				assert.Equal(t, found[0].Same, 2)
@@ -105,15 +105,15 @@ func TestExistingTables(t *testing.T) {
 					wantIndex(w, c.ids[0])
 				}
 				w.DeleteMarked(a)
-				w.WantStats(w.Pass(), flush.Stats{Keys: 1, Deletes: 1})
-				w.WantRows("SELECT v FROM old", "y")
+				w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
+				w.AssertRows("SELECT v FROM old", "y")
 			})
 		})
 	}
 }
 
 // wantIndex checks that PostgreSQL can find the rows to delete with the index of the key.
-func wantIndex(w *flushtest.World, id string) {
+func wantIndex(w *flushtest.Env, id string) {
 	w.T.Helper()
 	plan, err := w.NewEngine(w.Conn, nil).Plan(w.T.Context(), w.Sink, flush.PlanOptions{})
 	require.NoError(w.T, err)
@@ -137,12 +137,12 @@ func TestExistingTable(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Create = false
-	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t), m)
+	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t), m)
 	storetest.Exec(t, w.DB, `CREATE TABLE player (id INT PRIMARY KEY, name VARCHAR(20), extra TEXT DEFAULT 'x', score NUMERIC, lockkeeper_version INT)`)
 	require.NoError(t, w.Sink.CheckTables(t.Context()))
 	w.SetMarked("player:1", "name", "123", "points", "9007199254740993")
-	w.Pass()
-	w.WantRows("SELECT id, typeof(name), name, extra, score FROM player", "1 text 123 x 9007199254740993")
+	w.RunPass()
+	w.AssertRows("SELECT id, typeof(name), name, extra, score FROM player", "1 text 123 x 9007199254740993")
 }
 
 // TestRowFromBefore: a row has no version, because the column was added to a table with
@@ -151,15 +151,15 @@ func TestRowFromBefore(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Create = false
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		storetest.Exec(t, w.DB, `CREATE TABLE player (id BIGINT PRIMARY KEY, name VARCHAR(100), score BIGINT)`)
 		storetest.Exec(t, w.DB, `INSERT INTO player VALUES (1, 'before', 1), (2, 'before', 2)`)
 		storetest.Exec(t, w.DB, `ALTER TABLE player ADD COLUMN lockkeeper_version BIGINT`)
 		w.SetMarked("player:1", "name", "after")
 		w.DeleteMarked("player:2")
-		w.Pass()
-		w.WantRows(flushtest.SelectPlayers, "1 after -")
-		w.WantDirtyAndParked(0, 0)
+		w.RunPass()
+		w.AssertRows(flushtest.SelectPlayers, "1 after -")
+		w.AssertDirtyAndParked(0, 0)
 	}, m)
 }
 
@@ -168,12 +168,12 @@ func TestAutoIncrementZero(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Create = false
-	flushtest.OnDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, w *flushtest.Env) {
 		storetest.Exec(t, w.DB, `CREATE TABLE player (id BIGINT PRIMARY KEY AUTO_INCREMENT, name LONGTEXT, score BIGINT, lockkeeper_version BIGINT NOT NULL DEFAULT 0)`)
 		for _, name := range []string{"Ann", "Amy"} {
 			w.SetMarked("player:0", "name", name)
-			w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1})
+			w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Upserts: 1})
 		}
-		w.WantRows(flushtest.SelectPlayers, "0 Amy -")
+		w.AssertRows(flushtest.SelectPlayers, "0 Amy -")
 	}, m)
 }

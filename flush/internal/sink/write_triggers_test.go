@@ -18,9 +18,9 @@ const (
 )
 
 // newLadder runs statements, and maps the sorted sets ladder:{id} to the table that they have made.
-func newLadder(t *testing.T, place string, statements ...string) *flushtest.World {
+func newLadder(t *testing.T, place string, statements ...string) *flushtest.Env {
 	t.Helper()
-	w := flushtest.NewWorldOn(t, storetest.NewPlace(t, place), flushtest.StartMiniredis(t), flush.Mapping{Keys: "ladder:{id}", Source: flush.SortedSets, Table: "ladder",
+	w := flushtest.NewEnvOn(t, storetest.NewDatabase(t, place), flushtest.StartMiniredis(t), flush.Mapping{Keys: "ladder:{id}", Source: flush.SortedSets, Table: "ladder",
 		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "who", Field: "member", Type: flush.Text}, {Name: "score", Type: flush.Float64}}})
 	w.Exec(statements...)
@@ -69,13 +69,13 @@ func TestHarmlessTriggers(t *testing.T) {
 			}
 			w := newLadder(t, c.place, ladderTable, c.trigger, alter)
 			w.DoMarked("ladder:1", "ZADD", "1", "a", "2.123", "b", "3", "c")
-			w.Pass()
+			w.RunPass()
 			w.DoMarked("ladder:1", "ZADD", "9.1", "a", "4", "d")
-			w.Pass()
+			w.RunPass()
 			w.DoMarked("ladder:1", "ZREM", "c")
-			w.Pass()
-			w.WantRows("SELECT lower(who), round(score) FROM ladder ORDER BY 1", "a 9;b 2;d 4")
-			w.WantDirtyAndParked(0, 0)
+			w.RunPass()
+			w.AssertRows("SELECT lower(who), round(score) FROM ladder ORDER BY 1", "a 9;b 2;d 4")
+			w.AssertDirtyAndParked(0, 0)
 		})
 	}
 }
@@ -87,12 +87,12 @@ func TestTidiedMemberKeepsItsRow(t *testing.T) {
 		w := newLadder(t, "PostgreSQL", ladderTable, ladderTrigger("INSERT OR UPDATE",
 			"NEW.who = upper(NEW.who); IF TG_OP = 'UPDATE' AND NEW.score < OLD.score THEN RETURN "+keep+"; END IF"), "")
 		w.DoMarked("ladder:1", "ZADD", "9", "a", "2", "b")
-		w.Pass()
+		w.RunPass()
 		w.DoMarked("ladder:1", "ZADD", "1", "a")
 		w.DoMarked("ladder:1", "ZREM", "b")
-		w.Pass()
-		w.WantRows("SELECT who, round(score) FROM ladder", "A 9")
-		w.WantDirtyAndParked(0, 0)
+		w.RunPass()
+		w.AssertRows("SELECT who, round(score) FROM ladder", "A 9")
+		w.AssertDirtyAndParked(0, 0)
 	}
 }
 
@@ -130,9 +130,9 @@ func TestTriggersHaveTheLastWord(t *testing.T) {
 					w.DoMarked(key, words[0], words[1:]...)
 				}
 			}
-			w.Pass()
-			w.WantRows(allOfLadder, c.rows)
-			w.WantDirtyAndParked(0, 0)
+			w.RunPass()
+			w.AssertRows(allOfLadder, c.rows)
+			w.AssertDirtyAndParked(0, 0)
 		})
 	}
 }
@@ -141,28 +141,28 @@ func TestTriggersHaveTheLastWord(t *testing.T) {
 func TestRowPolicies(t *testing.T) {
 	w := newLadder(t, "PostgreSQL", ladderTable, "INSERT INTO ladder VALUES (3, 'a', 200, 0), (4, 'a', 1, 0), (5, 'a', 1, 0), (6, 'a', 1, 0)",
 		ladderTrigger("DELETE", "UPDATE ladder SET score = 0 WHERE id = 5; RETURN NULL")) // the policy keeps 4, and the trigger 5 and 6
-	u, _ := url.Parse(w.Place.URL)
+	u, _ := url.Parse(w.Database.URL)
 	role := "tenant_" + u.Path[1:]
 	w.Exec("CREATE ROLE "+role+" LOGIN", "GRANT ALL ON ladder, lockkeeper_fence TO "+role, "ALTER TABLE ladder ENABLE ROW LEVEL SECURITY",
 		"CREATE POLICY low ON ladder USING (score < 100)", "CREATE POLICY keep ON ladder AS RESTRICTIVE FOR DELETE USING (id <> 4 AND score > 0)")
 	u.User = url.User(role)
-	w.Sink = w.NewSink(storetest.Place{Kind: sqlfence.Postgres, URL: u.String()}.Open(t))
+	w.Sink = w.NewSink(storetest.Database{Kind: sqlfence.Postgres, URL: u.String()}.Open(t))
 	w.DoMarked("ladder:1", "ZADD", "1", "a")
 	w.DoMarked("ladder:2", "ZADD", "200", "a")
 	w.DoMarked("ladder:3", "ZADD", "1", "a")
 	w.DeleteMarked("ladder:4")
 	w.DeleteMarked("ladder:5")
 	w.DeleteMarked("ladder:6")
-	w.Pass()
-	w.WantRows(allOfLadder, "1 a 1;3 a 200;4 a 1;5 a 0;6 a 1")
-	w.WantDirtyAndParked(0, 3)
-	w.WantParked("ladder:2", "row-level security")
-	w.WantParked("ladder:3", "row-level security")
-	w.WantParked("ladder:4", "was not deleted")
+	w.RunPass()
+	w.AssertRows(allOfLadder, "1 a 1;3 a 200;4 a 1;5 a 0;6 a 1")
+	w.AssertDirtyAndParked(0, 3)
+	w.AssertParked("ladder:2", "row-level security")
+	w.AssertParked("ladder:3", "row-level security")
+	w.AssertParked("ladder:4", "was not deleted")
 
 	w.Exec("REVOKE UPDATE ON ladder FROM " + role)
 	w.DoMarked("ladder:1", "ZADD", "2", "a")
-	if stats := w.Pass(); stats.Parked != 0 || w.Do("EXISTS", w.Keys().Held("ladder")) != int64(1) {
+	if stats := w.RunPass(); stats.Parked != 0 || w.Do("EXISTS", w.Keys().Held("ladder")) != int64(1) {
 		t.Errorf("without a right, the mapping is not paused: %+v", stats)
 	}
 }
@@ -171,11 +171,11 @@ func TestTriggerRevivesTheRowOfAKeyThatReturns(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Create = false
-	flushtest.OnDatabases(t, []string{"SQLite", "PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForDatabases(t, []string{"SQLite", "PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
 		storetest.Exec(t, w.DB, "CREATE TABLE player (id bigint PRIMARY KEY, name text, score bigint, gone int DEFAULT 0)")
 		triggers := `CREATE TRIGGER hide BEFORE DELETE ON player BEGIN UPDATE player SET gone = 1 WHERE id = OLD.id; SELECT RAISE(IGNORE); END;
 			CREATE TRIGGER show AFTER UPDATE OF score ON player BEGIN UPDATE player SET gone = 0 WHERE id = OLD.id; END`
-		if w.Place.Kind == sqlfence.Postgres {
+		if w.Database.Kind == sqlfence.Postgres {
 			triggers = `CREATE FUNCTION hide() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN UPDATE player SET gone = 1 WHERE id = OLD.id; RETURN NULL; END';
 				CREATE FUNCTION show() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.gone = 0; RETURN NEW; END';
 				CREATE TRIGGER hide BEFORE DELETE ON player FOR EACH ROW EXECUTE FUNCTION hide();
@@ -184,11 +184,11 @@ func TestTriggerRevivesTheRowOfAKeyThatReturns(t *testing.T) {
 		storetest.Exec(t, w.DB, triggers)
 		for range 2 {
 			w.SetMarked("player:1", "points", "1")
-			w.Pass()
-			w.WantRows("SELECT gone FROM player", "0")
+			w.RunPass()
+			w.AssertRows("SELECT gone FROM player", "0")
 			w.DeleteMarked("player:1")
-			w.Pass()
-			w.WantRows("SELECT gone FROM player", "1")
+			w.RunPass()
+			w.AssertRows("SELECT gone FROM player", "1")
 		}
 	}, m)
 }

@@ -29,7 +29,7 @@ import (
 func TestKeysOnCluster(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	flushtest.OnCluster(t, map[string]func(*testing.T, *flushtest.Cluster){
+	flushtest.RunOnCluster(t, map[string]func(*testing.T, *flushtest.Cluster){
 		"marked keys":                      markedOnCluster,
 		"scanned keys":                     scannedOnCluster,
 		"refused mappings and keys":        refusedOnCluster,
@@ -42,12 +42,12 @@ func TestKeysOnCluster(t *testing.T) {
 }
 
 func markedOnCluster(t *testing.T, c *flushtest.Cluster) {
-	w := flushtest.NewWorld(t, c.Client, flushtest.TaggedPlayers())
+	w := flushtest.NewEnv(t, c.Client, flushtest.TaggedPlayers())
 	for i := range 5 {
 		w.SetMarked(flushtest.TaggedPrefix+strconv.Itoa(i), "name", "n", "points", strconv.Itoa(i))
 	}
 	s := w.NewSession()
-	w.WantStats(w.PassOf(s), flush.Stats{Keys: 5, Upserts: 5})
+	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 5, Upserts: 5})
 
 	// The application marks in its own transactions.
 	k := w.Keys()
@@ -60,21 +60,21 @@ func markedOnCluster(t *testing.T, c *flushtest.Cluster) {
 		tx.SAdd(t.Context(), k.Deleted, flushtest.TaggedPrefix+"2")
 	})
 	w.DeleteMarked(flushtest.TaggedPrefix + "3")
-	w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 2})
-	w.WantRows(flushtest.SelectPlayers, "0 n 0;1 n 11;4 n 4")
+	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 2})
+	w.AssertRows(flushtest.SelectPlayers, "0 n 0;1 n 11;4 n 4")
 
 	// A transaction can't mark a key of another slot. The mark of such a key does not hold up others.
 	w.Do("HSET", "player:7", "name", "elsewhere")
 	w.Do("SADD", k.Deleted, "player:7", flushtest.TaggedPrefix+"4")
 	w.Do("DEL", flushtest.TaggedPrefix+"4")
-	w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Deletes: 1, Parked: 1})
-	w.WantParked("player:7", "no mapping matches")
+	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Deletes: 1, Parked: 1})
+	w.AssertParked("player:7", "no mapping matches")
 
 	e := w.NewEngine(w.Conn, nil)
 	found, err := e.Resync(t.Context(), "", nil)
 	assert.NoError(t, err)
 	assert.Equal(t, found, flush.Resync{Keys: 2, Marked: 2})
-	w.WantDirtyAndParked(2, 1)
+	w.AssertDirtyAndParked(2, 1)
 }
 
 func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
@@ -82,7 +82,7 @@ func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	for i := range ms {
 		ms[i].Scan, ms[i].ScanDeletes = time.Hour, 1
 	}
-	w := flushtest.NewWorld(t, c.Client, ms...)
+	w := flushtest.NewEnv(t, c.Client, ms...)
 	e := w.NewEngine(w.Conn, nil)
 	s := w.Begin(e)
 	const keys = 40
@@ -105,7 +105,7 @@ func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
 		}
 	}
 	scan(flush.ScanResult{Keys: keys, Changed: keys})
-	w.WantStats(w.PassUntilIdle(s), flush.Stats{Keys: 6 * keys, Upserts: keys * (1 + 1 + 2 + 1 + 3 + 1)})
+	w.AssertStats(w.PassUntilIdle(s), flush.Stats{Keys: 6 * keys, Upserts: keys * (1 + 1 + 2 + 1 + 3 + 1)})
 
 	c.MoveSlot(t, "player:1:hash", func() {
 		w.Do("HSET", "player:1:hash", "name", "moved")
@@ -115,15 +115,15 @@ func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
 		w.Do("LPOP", "player:5:list")
 		w.Do("XADD", "player:6:stream", "2-1", "f", "v")
 		scan(flush.ScanResult{Keys: keys, Changed: 1})
-		w.WantStats(w.PassUntilIdle(s), flush.Stats{Keys: 6, Upserts: 1 + 1 + 1 + 2 + 2 + 1})
+		w.AssertStats(w.PassUntilIdle(s), flush.Stats{Keys: 6, Upserts: 1 + 1 + 1 + 2 + 2 + 1})
 	})
-	w.WantTables(map[string]string{"name FROM player_hash WHERE id = 1": "moved", "text FROM player_string WHERE id = 2": "new", "count(*) FROM player_stream": strconv.Itoa(keys + 1)})
+	w.AssertTables(map[string]string{"name FROM player_hash WHERE id = 1": "moved", "text FROM player_string WHERE id = 2": "new", "count(*) FROM player_stream": strconv.Itoa(keys + 1)})
 
 	for _, m := range ms {
 		w.Do("DEL", strings.Replace(m.Keys, "{id}", "7", 1))
 	}
 	scan(flush.ScanResult{Keys: keys - 1, Gone: 1, Deleted: 1})
-	w.WantStats(w.PassUntilIdle(s), flush.Stats{Keys: 6, Deletes: 5}) // the rows of a stream stay
+	w.AssertStats(w.PassUntilIdle(s), flush.Stats{Keys: 6, Deletes: 5}) // the rows of a stream stay
 	w.Do("SET", "player:8:string", "unmarked")
 	w.Do("DEL", "player:9:string")
 	found, err := e.Verify(t.Context(), w.Sink, flush.VerifyOptions{Repair: true, Deletes: 1})
@@ -133,12 +133,12 @@ func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
 			t.Errorf("verify: %+v", v)
 		}
 	}
-	w.WantStats(w.PassUntilIdle(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+	w.AssertStats(w.PassUntilIdle(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
 }
 
 // refusedOnCluster: a job that can't work on a cluster says so at the start, with the remedy.
 func refusedOnCluster(t *testing.T, c *flushtest.Cluster) {
-	w := flushtest.NewWorld(t, c.Client)
+	w := flushtest.NewEnv(t, c.Client)
 	refused := func(what string, err error, words ...string) {
 		t.Helper()
 		if !errors.Is(err, flush.ErrCluster) {
@@ -180,7 +180,7 @@ func refusedOnCluster(t *testing.T, c *flushtest.Cluster) {
 func manyOnCluster(t *testing.T, c *flushtest.Cluster) {
 	m := flushtest.Players()
 	m.Scan = time.Hour
-	w := flushtest.NewWorld(t, c.Client, m)
+	w := flushtest.NewEnv(t, c.Client, m)
 	pipe := c.Client.Pipeline()
 	for i := range 300 {
 		size := 10
@@ -191,7 +191,7 @@ func manyOnCluster(t *testing.T, c *flushtest.Cluster) {
 	}
 	_, err := pipe.Exec(t.Context())
 	require.NoError(t, err)
-	e := w.NewEngine(flushtest.CheckingConn{PatientConn: w.Conn, Check: func(keys []string) error {
+	e := w.NewEngine(flushtest.CheckingConn{NoDeadlineConn: w.Conn, Check: func(keys []string) error {
 		if len(keys) == 1 && strings.HasSuffix(keys[0], ":lk-witness") {
 			return lockkeeper.NewReplyError("NOPERM no permissions to access a key")
 		}
@@ -200,8 +200,8 @@ func manyOnCluster(t *testing.T, c *flushtest.Cluster) {
 	found, err := e.Scan(t.Context(), "player")
 	require.NoError(t, err)
 	require.Equal(t, found.Changed, 300)
-	w.WantStats(w.PassUntilIdle(w.Begin(e)), flush.Stats{Keys: 300, Upserts: 300})
-	w.WantRows("SELECT count(*), sum(score), sum(length(name)) FROM player", fmt.Sprintf("300 %d %d", 300*299/2, 30*200_000+270*10))
+	w.AssertStats(w.PassUntilIdle(w.Begin(e)), flush.Stats{Keys: 300, Upserts: 300})
+	w.AssertRows("SELECT count(*), sum(score), sum(length(name)) FROM player", fmt.Sprintf("300 %d %d", 300*299/2, 30*200_000+270*10))
 }
 
 // walkedOnCluster: one walk through the primaries finds the keys of all mappings.
@@ -210,7 +210,7 @@ func walkedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	for i := range ms {
 		ms[i].Scan = time.Hour
 	}
-	w := flushtest.NewWorld(t, c.Client, ms...)
+	w := flushtest.NewEnv(t, c.Client, ms...)
 	for i := range 100 {
 		w.Do("HSET", fmt.Sprintf("player:%d:hash", i), "name", "n")
 	}
@@ -236,8 +236,8 @@ func walkedOnCluster(t *testing.T, c *flushtest.Cluster) {
 // checkedByClient checks the keys of a request like rueidis: builder.go and cmds.go of v1.0.79,
 // https://github.com/redis/rueidis/blob/v1.0.79/internal/cmds/cmds.go
 func checkedByClient(t *testing.T, c *flushtest.Cluster) {
-	w := flushtest.NewWorld(t, c.Client)
-	conn := flushtest.CheckingConn{PatientConn: w.Conn, Check: func(keys []string) error {
+	w := flushtest.NewEnv(t, c.Client)
+	conn := flushtest.CheckingConn{NoDeadlineConn: w.Conn, Check: func(keys []string) error {
 		if slices.ContainsFunc(keys, func(key string) bool { return script.Slot(key) != script.Slot(keys[0]) }) {
 			panic("multi key command with different key slots are not allowed")
 		}
@@ -253,7 +253,7 @@ func checkedByClient(t *testing.T, c *flushtest.Cluster) {
 }
 
 func shapesOnCluster(t *testing.T, c *flushtest.Cluster) {
-	w := flushtest.NewWorld(t, c.Client, flushtest.Carts(), flushtest.Forms())
+	w := flushtest.NewEnv(t, c.Client, flushtest.Carts(), flushtest.Forms())
 	for id := range 20 {
 		w.Do("HSET", fmt.Sprint("cart:", id), "hat", 1, "cap", 2)
 		w.Do("HSET", fmt.Sprint("form:", id), "size", id)
@@ -265,36 +265,36 @@ func shapesOnCluster(t *testing.T, c *flushtest.Cluster) {
 	}
 	w.Do("DEL", "cart:19")
 	w.PassUntilIdle(s)
-	w.WantRows("SELECT count(*) FROM cart", "28")
-	w.WantRows(`SELECT count(*) FROM form WHERE answers = '{"size":"' || id || '"}'`, "20")
-	w.WantNoDifference()
+	w.AssertRows("SELECT count(*) FROM cart", "28")
+	w.AssertRows(`SELECT count(*) FROM form WHERE answers = '{"size":"' || id || '"}'`, "20")
+	w.AssertNoDifference()
 }
 
 // A roundTripCounter counts the calls of a Conn. A pipeline makes a round trip to each of three primaries.
 type roundTripCounter struct {
-	flushtest.PatientConn
+	flushtest.NoDeadlineConn
 	trips *atomic.Int64
 }
 
 func (c roundTripCounter) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	c.trips.Add(1)
-	return c.PatientConn.EvalSha(ctx, sha, keys, args)
+	return c.NoDeadlineConn.EvalSha(ctx, sha, keys, args)
 }
 
 func (c roundTripCounter) Command(ctx context.Context, name, key string, args ...string) (any, error) {
 	c.trips.Add(1)
-	return c.PatientConn.Command(ctx, name, key, args...)
+	return c.NoDeadlineConn.Command(ctx, name, key, args...)
 }
 
 func (c roundTripCounter) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
 	c.trips.Add(3)
-	return c.PatientConn.Pipeline(ctx, commands)
+	return c.NoDeadlineConn.Pipeline(ctx, commands)
 }
 
 // pipelinedOnCluster: keys in all slots cost few round trips, also if they lack a field, or have another type.
 func pipelinedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	const keys = 3000
-	w := flushtest.NewWorld(t, c.Client, flushtest.FollowedPlayers(nil))
+	w := flushtest.NewEnv(t, c.Client, flushtest.FollowedPlayers(nil))
 	conn := roundTripCounter{w.Conn, new(atomic.Int64)}
 	s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = 1000 })) // on a busy machine, the worker would choose smaller ones
 	for _, points := range []int{1, 2} {                                          // the first round loads the scripts, and writes the witnesses
@@ -307,10 +307,10 @@ func pipelinedOnCluster(t *testing.T, c *flushtest.Cluster) {
 			return nil
 		})
 		require.NoError(t, err)
-		w.PassOf(s)
-		w.WantRows(flushtest.SelectScoreSum, fmt.Sprint(keys, " ", keys*points))
+		w.RunPassWith(s)
+		w.AssertRows(flushtest.SelectScoreSum, fmt.Sprint(keys, " ", keys*points))
 	}
-	w.WantParked("player:-1", "the key is a string")
+	w.AssertParked("player:-1", "the key is a string")
 	if trips := conn.trips.Load(); trips > keys/15 {
 		t.Errorf("a scan and a flush of %d keys took %d round trips", keys, trips)
 	}
@@ -320,36 +320,36 @@ func pipelinedOnCluster(t *testing.T, c *flushtest.Cluster) {
 func TestOneAddressWithSlots(t *testing.T) {
 	testcost.Long(t, "the other tests that write a witness to each slot")
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.NewClient(t, redistest.StartCluster(t, 1, 0)[0].Addr()), flushtest.ScannedPlayers())
+	w := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.StartCluster(t, 1, 0)[0].Addr()), flushtest.ScannedPlayers())
 	for i := range 10 {
 		w.Do("HSET", fmt.Sprint("player:", i), "name", "Ann")
 	}
 	s := w.NewSession()
 	w.ScanAndPass(s)
-	w.WantRows("SELECT count(*) FROM player", "10")
+	w.AssertRows("SELECT count(*) FROM player", "10")
 
 	// The script intake gets an error when it asks whether these keys exist.
 	w.Do("DEL", "player:1")
 	w.Do("SADD", w.Keys().Deleted, "player:1", "player:2")
-	w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
-	w.WantRows("SELECT id FROM player WHERE id IN (1, 2)", "2")
+	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+	w.AssertRows("SELECT id FROM player WHERE id IN (1, 2)", "2")
 }
 
 // A worker would take the keys of other shards for deleted. Keys with the hash tag of the job are on one shard.
 func TestJobOnShards(t *testing.T) {
 	t.Parallel()
 	a, b := redistest.Start(t), redistest.Start(t)
-	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": a.Addr(), "b": b.Addr()}, ReadTimeout: flushtest.Watchdog, DialTimeout: flushtest.Watchdog})
+	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": a.Addr(), "b": b.Addr()}, ReadTimeout: flushtest.Timeout, DialTimeout: flushtest.Timeout})
 	defer ring.Close()
-	w := flushtest.NewWorld(t, ring, flushtest.TaggedPlayers())
+	w := flushtest.NewEnv(t, ring, flushtest.TaggedPlayers())
 	w.SetMarked(flushtest.TaggedPrefix+"1", "name", "n", "points", "1")
-	w.WantStats(w.PassOf(w.NewSession()), flush.Stats{Keys: 1, Upserts: 1})
+	w.AssertStats(w.RunPassWith(w.NewSession()), flush.Stats{Keys: 1, Upserts: 1})
 
 	wantRefused := func(t *testing.T, conn lockkeeper.Conn) {
 		a.Do(t, "FLUSHALL")
 		b.Do(t, "FLUSHALL")
-		w := flushtest.NewWorld(t, ring)
-		ctx, cancel := context.WithTimeout(t.Context(), flushtest.Watchdog)
+		w := flushtest.NewEnv(t, ring)
+		ctx, cancel := context.WithTimeout(t.Context(), flushtest.Timeout)
 		defer cancel()
 		err := w.NewEngine(conn, nil).Run(ctx, w.NewLocks(lockkeeper.Config{}))
 		require.ErrorIs(t, err, flush.ErrCluster)

@@ -86,7 +86,7 @@ func TestLargeValues(t *testing.T) {
 			ms[i].Limit = elements
 		}
 	}
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), ms...)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), ms...)
 	long, pad := strings.Repeat("x", size), strings.Repeat("-", 100)
 	keys := []string{"player:", "greeting:", "document:", "tags:", "queue:", "board:", "events:"}
 	w.DoInTransaction(func(p redis.Pipeliner) {
@@ -140,13 +140,13 @@ func TestLargeValues(t *testing.T) {
 
 func TestRefusedReadIsNoAnswer(t *testing.T) {
 	t.Parallel()
-	w, s := flushtest.NewWorldWithAnn(t)
+	w, s := flushtest.NewEnvWithOnePlayer(t)
 	w.Do("SADD", w.Keys().Changed, "player:2")
 	w.Do("ACL", "SETUSER", "default", "-hmget", "(+hmget ~lockkeeper:*)")
 	if stats, err := s.Pass(t.Context()); err == nil {
 		t.Errorf("the pass did %+v, want an error", stats)
 	}
-	w.WantDirtyAndParked(1, 0)
+	w.AssertDirtyAndParked(1, 0)
 }
 
 // The script joins the values of a hash with a separator, which a value can have too.
@@ -154,12 +154,12 @@ func TestValuesWithTheSeparatorOfTheScript(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Columns[0].Type = flush.Bytes
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	for id, name := range []string{"\xfe", "\x1e\xfe\x1f\xc0", "a\xfe\x1f\xc0\x1e1"} {
 		w.SetMarked(fmt.Sprint("player:", id), "name", name, "points", "7")
 	}
-	w.Pass()
-	w.WantRows(flushtest.SelectPlayers, "0 xfe 7;1 x1efe1fc0 7;2 x61fe1fc01e31 7")
+	w.RunPass()
+	w.AssertRows(flushtest.SelectPlayers, "0 xfe 7;1 x1efe1fc0 7;2 x61fe1fc01e31 7")
 }
 
 func TestReaderStopsAtItsBytesButReadsOneValue(t *testing.T) {
@@ -171,7 +171,7 @@ func TestReaderStopsAtItsBytesButReadsOneValue(t *testing.T) {
 	}
 	shape, _ := rows.ShapeOf(rows.String)
 	reader := &source.Reader{
-		Redis:  source.NewRedis(flushtest.PatientConn{Conn: goredisconn.New(rdb)}, source.Job{OwnKey: "own", OutsideKey: "small"}),
+		Redis:  source.NewRedis(flushtest.NoDeadlineConn{Conn: goredisconn.New(rdb)}, source.Job{OwnKey: "own", OutsideKey: "small"}),
 		Mapper: &rows.Mapper{Layout: rows.Layout{Shape: shape}},
 	}
 

@@ -30,7 +30,7 @@ func TestOneWalk(t *testing.T) {
 		ms = append(ms, m)
 	}
 	rdb := flushtest.StartRedis(t)
-	w := flushtest.NewWorld(t, rdb, ms...)
+	w := flushtest.NewEnv(t, rdb, ms...)
 	w.DoInTransaction(func(p redis.Pipeliner) {
 		for i := range mappings * keys {
 			p.HSet(t.Context(), fmt.Sprintf("m%d:%d", i%mappings, i), "points", 1)
@@ -66,7 +66,7 @@ func TestOneWalk(t *testing.T) {
 		},
 		"the worker's scan": func() {
 			w.StartWorker("a", w.Sink, nil)
-			w.AwaitStatus("all mappings are scanned", func(st flush.Status) bool { return len(st.Members) == 1 && len(st.Members[0].Scans) == mappings })
+			w.WaitForStatus("all mappings are scanned", func(st flush.Status) bool { return len(st.Members) == 1 && len(st.Members[0].Scans) == mappings })
 		},
 	} {
 		if got := scans(do); got == 0 || got > 2*want { // the server may have resized its table
@@ -77,7 +77,7 @@ func TestOneWalk(t *testing.T) {
 
 // A disturbedConn scans one node first in its first scan, and calls disturb before it scans the others.
 type disturbedConn struct {
-	flushtest.PatientConn
+	flushtest.NoDeadlineConn
 	t       *testing.T
 	nodes   []*redistest.Server
 	first   *redistest.Server
@@ -88,7 +88,7 @@ type disturbedConn struct {
 func (c *disturbedConn) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
 	c.scans++
 	if c.scans > 1 {
-		return c.PatientConn.Scan(ctx, match)
+		return c.NoDeadlineConn.Scan(ctx, match)
 	}
 	keys := c.first.Do(c.t, "KEYS", match).([]any)
 	c.disturb()
@@ -123,7 +123,7 @@ func TestWalkWhileSlotsMove(t *testing.T) {
 	t.Parallel()
 	nodes := redistest.StartCluster(t, 2, 1)
 	c := redistest.ClusterOf(t, nodes)
-	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Watchdog, DialTimeout: flushtest.Watchdog})
+	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Timeout, DialTimeout: flushtest.Timeout})
 	t.Cleanup(func() { _ = rdb.Close() })
 	other := func(key string) *redistest.Server {
 		if c.Primary(key) == nodes[0] {
@@ -135,12 +135,12 @@ func TestWalkWhileSlotsMove(t *testing.T) {
 	plan := func(t *testing.T, pattern, tag string, disturb func(to *redistest.Server)) int {
 		m := flushtest.Players()
 		m.Keys, m.Follow = pattern, true
-		w := flushtest.NewWorld(t, rdb, m)
+		w := flushtest.NewEnv(t, rdb, m)
 		for i := range 20 {
 			w.Do("HSET", fmt.Sprintf("%s:%s:%d", pattern[:1], tag, i), "name", "n")
 		}
 		to := other(tag)
-		conn := &disturbedConn{PatientConn: w.Conn, t: t, nodes: nodes[:2], first: to, disturb: func() { disturb(to) }}
+		conn := &disturbedConn{NoDeadlineConn: w.Conn, t: t, nodes: nodes[:2], first: to, disturb: func() { disturb(to) }}
 		p, err := w.NewEngine(conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})
 		require.NoError(t, err)
 		assert.Equal(t, p.Entries, 20)
@@ -176,13 +176,13 @@ func TestWalkWhileSlotsMove(t *testing.T) {
 			} else {
 				to.Do(t, "CLUSTER", "MIGRATION", "IMPORT", slot, slot)
 			}
-			redistest.Until(t, "the slot has moved", func() bool { return len(from.Do(t, "KEYS", "e:*").([]any)) == 0 })
+			redistest.WaitFor(t, "the slot has moved", func() bool { return len(from.Do(t, "KEYS", "e:*").([]any)) == 0 })
 		})
 	})
 	t.Run("half of a slot rests on a new node", func(t *testing.T) {
 		m := flushtest.Players()
 		m.Keys, m.Scan = "f:{{f}}:{id}", time.Hour
-		w := flushtest.NewWorld(t, rdb, m)
+		w := flushtest.NewEnv(t, rdb, m)
 		for i := range 20 {
 			w.Do("HSET", fmt.Sprint("f:{f}:", i), "name", "n")
 		}
@@ -199,14 +199,14 @@ func TestWalkAcrossARestart(t *testing.T) {
 	t.Parallel()
 	const keys = 6000
 	server := redistest.Start(t)
-	w := flushtest.NewWorld(t, flushtest.NewClient(t, server.Addr()))
+	w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()))
 	w.DoInTransaction(func(p redis.Pipeliner) {
 		for i := range keys {
 			p.HSet(t.Context(), fmt.Sprint("player:", i), "points", 1)
 		}
 	})
 	server.Do(t, "SAVE")
-	tap, hasRestarted := flushtest.NewTap(w), false
+	tap, hasRestarted := flushtest.NewHookConn(w), false
 	tap.Before = func(_ flushtest.Step, args []string) error {
 		if len(args) == 4 && args[1] == "player:*" && args[0] != "0" && !hasRestarted {
 			hasRestarted = true
@@ -219,7 +219,7 @@ func TestWalkAcrossARestart(t *testing.T) {
 	require.NoError(t, err)
 	assert.True(t, hasRestarted)
 	assert.Equal(t, found[0].Keys, keys)
-	w.WantDirtyAndParked(keys, 0)
+	w.AssertDirtyAndParked(keys, 0)
 }
 
 // TestOwnKeysAreNoData: a pattern that matches every key does not get Lockkeeper's own keys.
@@ -227,7 +227,7 @@ func TestOwnKeysAreNoData(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Keys, m.Key = "{id*}", []flush.Column{{Name: "id", Type: flush.Text}}
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	w.Do("HSET", "player:1", "name", "Ann")
 	w.Do("HSET", "lockkeeper:flush:{other}:control", "name", "no player")
 	w.Do("HSET", "{lockkeeper:lock}:lk-places", "name", "no player")
@@ -237,9 +237,9 @@ func TestOwnKeysAreNoData(t *testing.T) {
 	assert.Equal(t, found.Keys, 1)
 	_, err = e.Scan(t.Context(), "player")
 	require.NoError(t, err)
-	w.Pass()
-	w.WantRows("SELECT id, name FROM player", "player:1 Ann")
-	w.WantDirtyAndParked(0, 0)
+	w.RunPass()
+	w.AssertRows("SELECT id, name FROM player", "player:1 Ann")
+	w.AssertDirtyAndParked(0, 0)
 }
 
 func TestScanFindsKeysWithGlobCharacters(t *testing.T) {
@@ -247,7 +247,7 @@ func TestScanFindsKeysWithGlobCharacters(t *testing.T) {
 	m := flushtest.ScannedPlayers()
 	m.Keys = `App\Player[eu]:{id}`
 	for name, rdb := range map[string]redis.UniversalClient{"server": flushtest.StartRedis(t), "cluster": flushtest.StartCluster(t).Client} {
-		w := flushtest.NewWorld(t, rdb, m)
+		w := flushtest.NewEnv(t, rdb, m)
 		w.Do("HSET", `App\Player[eu]:1`, "name", "Ann")
 		if found := w.Resync(); found.Keys != 1 {
 			t.Errorf("%s: the scan found %d keys, want 1", name, found.Keys)

@@ -30,13 +30,13 @@ func TestBatchStaysStagedUntilItsParkedEntriesArePublished(t *testing.T) {
 			t.Parallel()
 			queue := flushtest.LogQueue()
 			queue.Create = false
-			w := flushtest.NewWorld(t, flushtest.StartRedis(t), queue)
+			w := flushtest.NewEnv(t, flushtest.StartRedis(t), queue)
 			w.Exec("CREATE TABLE log (id integer PRIMARY KEY, line text CONSTRAINT short_line CHECK (length(line) = 1))")
-			w.Pass()
+			w.RunPass()
 			w.Do("RPUSH", "log", "too long", "a", "b")
 
 			errPublish := errors.New("connection reset")
-			conn := flushtest.NewTap(w)
+			conn := flushtest.NewHookConn(w)
 			conn.Before = func(step flushtest.Step, args []string) error {
 				publishesEntry := step == flushtest.StepAck && strings.Contains(strings.Join(args, " "), "short_line")
 				if publishesEntry {
@@ -49,18 +49,18 @@ func TestBatchStaysStagedUntilItsParkedEntriesArePublished(t *testing.T) {
 				_, err := w.Begin(engine).Pass(t.Context())
 				require.ErrorIs(t, err, errPublish)
 			}
-			w.WantRows(flushtest.SelectLines, "a;b")
-			w.WantRows("SELECT count(*) FROM lockkeeper_parked", "1")
+			w.AssertRows(flushtest.SelectLines, "a;b")
+			w.AssertRows("SELECT count(*) FROM lockkeeper_parked", "1")
 
-			renamed := w.Renamed("renamed")
-			renamed.Pass()
-			renamed.WantPauses("log*")
+			renamed := w.WithJobName("renamed")
+			renamed.RunPass()
+			renamed.AssertPauses("log*")
 
 			// A healthy worker publishes the entry and drops the batches, without writing them again.
-			w.Pass()
-			w.WantDirtyAndParked(0, 1)
-			w.WantReply("1", "HLEN", stagingLogKey) // only the field "ids"
-			w.WantRows(flushtest.SelectLines, "a;b")
+			w.RunPass()
+			w.AssertDirtyAndParked(0, 1)
+			w.AssertReply("1", "HLEN", stagingLogKey) // only the field "ids"
+			w.AssertRows(flushtest.SelectLines, "a;b")
 		})
 	}
 }
@@ -89,7 +89,7 @@ func TestFullRedis62DropsStagedBatches(t *testing.T) {
 			t.Parallel()
 			queue := flushtest.LogQueue()
 			queue.Create = false
-			w := flushtest.NewWorld(t, flushtest.StartRedis(t), queue)
+			w := flushtest.NewEnv(t, flushtest.StartRedis(t), queue)
 			w.Exec(
 				"CREATE TABLE letters (letter text PRIMARY KEY)",
 				"INSERT INTO letters VALUES ('a'), ('b')",
@@ -100,18 +100,18 @@ func TestFullRedis62DropsStagedBatches(t *testing.T) {
 			engine := w.NewEngine(noShebangConn{w.Conn}, func(cfg *flush.Config) {
 				cfg.Trace.Read = func(int) { w.Do("CONFIG", "SET", "maxmemory", "1") }
 			})
-			w.PassOf(w.Begin(engine))
+			w.RunPassWith(w.Begin(engine))
 
-			w.WantRows(flushtest.SelectLines, "a;b")
-			w.WantRows("SELECT count(*) FROM lockkeeper_parked", "1")
-			w.WantReply("1", "HLEN", stagingLogKey) // only the field "ids"
+			w.AssertRows(flushtest.SelectLines, "a;b")
+			w.AssertRows("SELECT count(*) FROM lockkeeper_parked", "1")
+			w.AssertReply("1", "HLEN", stagingLogKey) // only the field "ids"
 		})
 	}
 }
 
 func TestWorkerStartsOnAFullRedis62(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
 	w.Do("RPUSH", "log", "a", "b")
 	w.Do("CONFIG", "SET", "maxmemory", "1")
 
@@ -121,6 +121,6 @@ func TestWorkerStartsOnAFullRedis62(t *testing.T) {
 	t.Cleanup(running.Wait)
 	running.Go(func() { assert.ErrorIs(t, engine.Run(t.Context(), locks), context.Canceled) })
 
-	w.AwaitRows(flushtest.SelectLines, "a;b")
-	w.WantReply("0", "LLEN", "log")
+	w.WaitForRows(flushtest.SelectLines, "a;b")
+	w.AssertReply("0", "LLEN", "log")
 }

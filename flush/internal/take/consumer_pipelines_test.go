@@ -24,13 +24,13 @@ import (
 
 // A newPipelineTap counts the requests that read or take keys of the application, and lets a test act inside the pipelines that take.
 type pipelineTap struct {
-	flushtest.PatientConn
+	flushtest.NoDeadlineConn
 	requests, largestReply atomic.Int64
 	inside                 func(rest []lockkeeper.Command) // is called between the halves of each wide pipeline of takes
 }
 
-func newPipelineTap(w *flushtest.World) *pipelineTap {
-	return &pipelineTap{PatientConn: flushtest.PatientConn{Conn: goredisconn.New(w.Redis)}}
+func newPipelineTap(w *flushtest.Env) *pipelineTap {
+	return &pipelineTap{NoDeadlineConn: flushtest.NoDeadlineConn{Conn: goredisconn.New(w.Redis)}}
 }
 
 func hasDataKey(words ...string) bool {
@@ -41,26 +41,26 @@ func (c *pipelineTap) EvalSha(ctx context.Context, sha string, keys, args []stri
 	if hasDataKey(keys[:min(2, len(keys))]...) { // scripts that mark keys begin with more keys of the job
 		c.requests.Add(1)
 	}
-	return c.PatientConn.EvalSha(ctx, sha, keys, args)
+	return c.NoDeadlineConn.EvalSha(ctx, sha, keys, args)
 }
 
 func (c *pipelineTap) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
 	takes := hasDataKey(commands[0].Tail...)
 	if commands[0].Head[0] != "EVALSHA" || !(takes || hasDataKey(commands[0].Key)) {
-		return c.PatientConn.Pipeline(ctx, commands)
+		return c.NoDeadlineConn.Pipeline(ctx, commands)
 	}
 	c.requests.Add(1)
 	var replies []any
 	if takes && c.inside != nil && len(commands) > 100 {
 		var err error
-		replies, err = c.PatientConn.Pipeline(ctx, commands[:len(commands)/2])
+		replies, err = c.NoDeadlineConn.Pipeline(ctx, commands[:len(commands)/2])
 		if err != nil {
 			return nil, err
 		}
 		commands = commands[len(commands)/2:]
 		c.inside(commands)
 	}
-	rest, err := c.PatientConn.Pipeline(ctx, commands)
+	rest, err := c.NoDeadlineConn.Pipeline(ctx, commands)
 	c.largestReply.Store(max(c.largestReply.Load(), int64(len(fmt.Sprint(rest)))))
 	return append(replies, rest...), err
 }
@@ -103,12 +103,12 @@ func TestBacklogNeedsFewRequests(t *testing.T) {
 		{"hashes on a cluster", three, dataFields(), tenFields, 30},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := flushtest.NewWorld(t, c.rdb, c.mapping)
+			w := flushtest.NewEnv(t, c.rdb, c.mapping)
 			conn := newPipelineTap(w)
 			s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = flush.MaxBatch }))
 			w.DoMany(entries, c.command)
 			w.PassUntilIdle(s)
-			w.WantRows(dataTotals, "5000 1 1")
+			w.AssertRows(dataTotals, "5000 1 1")
 			if got := conn.requests.Load(); got > c.most {
 				t.Errorf("%d entries took %d requests for their keys, want at most %d", entries, got, c.most)
 			}
@@ -140,7 +140,7 @@ func TestWidePipelinesKeepTheirBudget(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := flushtest.NewWorld(t, flushtest.StartCluster(t).Client, c.mapping)
+			w := flushtest.NewEnv(t, flushtest.StartCluster(t).Client, c.mapping)
 			conn := newPipelineTap(w)
 			s := w.Begin(w.NewEngine(conn, nil))
 			w.DoMany(2000, func(i int) []any { return c.command(i, "x") })
@@ -153,7 +153,7 @@ func TestWidePipelinesKeepTheirBudget(t *testing.T) {
 				return c.command(2000+i, "x")
 			})
 			w.PassUntilIdle(s)
-			w.WantRows("SELECT length(n), count(*) FROM data GROUP BY 1 ORDER BY 1", "1 4850;50000 150")
+			w.AssertRows("SELECT length(n), count(*) FROM data GROUP BY 1 ORDER BY 1", "1 4850;50000 150")
 			if got := conn.largestReply.Load(); got > 1200<<10 {
 				t.Errorf("a pipeline has returned %d bytes", got)
 			}
@@ -165,9 +165,9 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "failovers")
 	c := redistest.StartFailoverCluster(t)
-	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Watchdog})
+	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Timeout})
 	t.Cleanup(func() { _ = rdb.Close() })
-	w := flushtest.NewWorld(t, rdb, dataCounters())
+	w := flushtest.NewEnv(t, rdb, dataCounters())
 	otherPrimary := func(key string) *redistest.Server {
 		for i := 0; ; i++ {
 			if other := c.Primary(strconv.Itoa(i)); other != c.Primary(key) {
@@ -209,7 +209,7 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 		close(due)
 		passes.Wait()
 		w.PassUntilIdle(s)
-		w.WantRows(dataTotals, fmt.Sprint("3000 ", round+1, " ", round+1))
+		w.AssertRows(dataTotals, fmt.Sprint("3000 ", round+1, " ", round+1))
 	}
 }
 
@@ -218,9 +218,9 @@ func TestPipelineWaitsForReplicas(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "replicas")
 	c := redistest.StartFailoverCluster(t)
-	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Watchdog})
+	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Timeout})
 	t.Cleanup(func() { _ = rdb.Close() })
-	w := flushtest.NewWorld(t, rdb, dataCounters())
+	w := flushtest.NewEnv(t, rdb, dataCounters())
 	s := w.Begin(w.NewEngine(newPipelineTap(w), func(cfg *flush.Config) { cfg.Batch = flush.MaxBatch }))
 	w.PassUntilIdle(s)
 	w.DoMany(3000, increment)
@@ -232,7 +232,7 @@ func TestPipelineWaitsForReplicas(t *testing.T) {
 		primary.ResetStats(t)
 	}
 	w.PassUntilIdle(s)
-	w.WantRows(dataTotals, "3000 1 1")
+	w.AssertRows(dataTotals, "3000 1 1")
 	for primary := range primaries {
 		if waits := primary.Commands(t)["wait"]; waits == 0 || waits > 50 {
 			t.Errorf("%s has got %d WAITs for about 1,000 slots", primary.Addr(), waits)

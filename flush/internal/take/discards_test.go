@@ -11,12 +11,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/flushtest"
 )
 
-func newOrdersWorld(t *testing.T, m flush.Mapping) *flushtest.World {
+func newOrdersWorld(t *testing.T, m flush.Mapping) *flushtest.Env {
 	m.Take = true
 	m.Table = "orders"
 	m.Write = flush.Insert
 	m.Columns = flushtest.Columns("n int64", "amount int64 price.net")
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	w.Exec("CREATE TABLE orders (id bigint UNIQUE, n bigint, amount bigint)")
 	return w
 }
@@ -48,9 +48,9 @@ func TestDiscardedFieldsAreLoggedOnce(t *testing.T) {
 			s := w.NewSession()
 			for range 2 {
 				w.Do(tt.command...)
-				w.PassOf(s)
+				w.RunPassWith(s)
 			}
-			w.WantPauses()
+			w.AssertPauses()
 			got := ""
 			for line := range strings.Lines(log.String()) {
 				_, fields, _ := strings.Cut(line, " fields=")
@@ -72,7 +72,7 @@ func TestDiscardedNamesAreBounded(t *testing.T) {
 	}
 	w.Do("RPUSH", "orders", `{"n":1`+ids.String()+"}", `{"n":2,"total":5}`)
 	w.StartWorker("worker", w.Sink, nil)
-	w.AwaitStatus("the newest field is reported", func(s flush.Status) bool {
+	w.WaitForStatus("the newest field is reported", func(s flush.Status) bool {
 		return len(s.Members) > 0 && slices.Contains(s.Members[0].Discarded["orders"], "total")
 	})
 	if names := w.ReadStatus().Members[0].Discarded["orders"]; len(names) != 200 || len(names[0]) != 100 {

@@ -18,23 +18,23 @@ func TestManyParkedEntries(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "tests with many entries")
 	const entries, listed = 12_000, 10_000
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.CreateCounts()
 		var log strings.Builder
 		w.Config.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		w.Do("EVAL", "for i = 1, ARGV[1] + 3 do redis.call('HSET', 'n', i, 1) end", 0, entries)
 		w.Config.MaxParked = 1
 		for range 2 { // the second worker counts the entries in the database
-			w.Pass()
-			w.WantDirtyAndParked(0, entries)
-			w.WantReply(fmt.Sprint(listed+1), "HLEN", w.Keys().Parked)
+			w.RunPass()
+			w.AssertDirtyAndParked(0, entries)
+			w.AssertReply(fmt.Sprint(listed+1), "HLEN", w.Keys().Parked)
 		}
 		assert.LessOrEqual(t, strings.Count(log.String(), "\n"), 100)
 		w.Do("EVAL", "for i = -10, -1 do redis.call('HSET', 'n', i, 1) end", 0)
-		w.Pass()
-		w.WantDirtyAndParked(0, entries+10)
+		w.RunPass()
+		w.AssertDirtyAndParked(0, entries+10)
 		storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_parked WHERE substr(name, 1, 1) = '-'")
-		w.Pass()
+		w.RunPass()
 		values := "(4, 0)"
 		for id := 5; id < entries+3; id++ {
 			values += fmt.Sprintf(", (%d, 0)", id)
@@ -48,38 +48,38 @@ func TestManyParkedEntries(t *testing.T) {
 			t.Errorf("the list stands for %d entries", count)
 		}
 		_, err := w.NewEngine(w.Conn, nil).RetryParked(t.Context(), list...)
-		w.Must(err)
-		w.Pass()
-		w.Pass()
-		w.WantRows("SELECT count(*), min(n), max(n) FROM counts", fmt.Sprint(entries+2, " 1 1"))
-		w.WantDirtyAndParked(0, 1)
-	}, flushtest.WaysToCount()["added"].Mapping)
+		w.RequireNoError(err)
+		w.RunPass()
+		w.RunPass()
+		w.AssertRows("SELECT count(*), min(n), max(n) FROM counts", fmt.Sprint(entries+2, " 1 1"))
+		w.AssertDirtyAndParked(0, 1)
+	}, flushtest.CounterCases()["added"].Mapping)
 }
 
 func TestDropOfTheSummaryKeepsTheListedEntries(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.WaysToCount()["added"].Mapping)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.CounterCases()["added"].Mapping)
 	w.CreateCounts()
 	w.Do("EVAL", "for i = 1, 10503 do redis.call('HSET', 'n', i, 1) end", 0)
 	w.Config.MaxParked = 1
 	s, e := w.NewSession(), w.NewEngine(w.Conn, nil)
-	w.PassOf(s)
+	w.RunPassWith(s)
 	summary, err := e.GetParked(t.Context(), "n entry 0")
-	w.Must(err)
+	w.RequireNoError(err)
 	_, err = e.DropParked(t.Context(), summary...)
-	w.Must(err)
-	w.PassOf(s)
-	w.WantRows("SELECT count(*) FROM lockkeeper_parked", "10000")
+	w.RequireNoError(err)
+	w.RunPassWith(s)
+	w.AssertRows("SELECT count(*) FROM lockkeeper_parked", "10000")
 }
 
 func TestLostParkedEntriesAreReported(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
 	w.Do("HSET", "views", "post_77", 9)
-	w.Pass()
+	w.RunPass()
 	storetest.Exec(t, w.DB, "DROP TABLE lockkeeper_parked")
-	w.Must(w.Sink.Migrate(t.Context()))
-	w.Pass()
-	w.WantLosses("parked")
+	w.RequireNoError(w.Sink.Migrate(t.Context()))
+	w.RunPass()
+	w.AssertLosses("parked")
 }

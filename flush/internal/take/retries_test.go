@@ -10,65 +10,65 @@ import (
 
 func TestTakeParksAndRetries(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.CreatePosts().Do("HSET", "views", "post_1", 5, "post_2", "many", "post_3", 999999, "post_4", 7, "total", 1, "post_x", 2, "post_1e0", 3)
 		s := w.NewSession()
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 1, Upserts: 1, Taken: 1, Parked: 3})
-		w.WantRows(flushtest.SelectViews, "105;200;300")
-		w.WantReply("map[post_1e0:3 post_x:2 total:1]", "HGETALL", "views")
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 1, Taken: 1, Parked: 3})
+		w.AssertRows(flushtest.SelectViews, "105;200;300")
+		w.AssertReply("map[post_1e0:3 post_x:2 total:1]", "HGETALL", "views")
 		entry := w.ParkedEntries()["post_4=7"]
-		w.WantParked(entry.Name(), "no row with id = 4")
+		w.AssertParked(entry.Name(), "no row with id = 4")
 
 		w.Do("DEL", w.Keys().Parked) // the database has the entries
 		s = w.NewSession()
-		w.PassOf(s)
+		w.RunPassWith(s)
 		_, err := w.NewEngine(w.Conn, nil).DropParked(t.Context(), w.ParkedEntries()["post_2=many"])
-		w.Must(err)
+		w.RequireNoError(err)
 		storetest.Exec(t, w.DB, "INSERT INTO post VALUES (4, 'd', 400, 0)")
 		w.RetryEntries()
 		failAtGuard(w, s, 4)
-		w.PassOf(s)
-		w.WantRows(flushtest.SelectViews, "105;200;300;407")
-		w.WantDirtyAndParked(0, 1)
+		w.RunPassWith(s)
+		w.AssertRows(flushtest.SelectViews, "105;200;300;407")
+		w.AssertDirtyAndParked(0, 1)
 
 		storetest.Exec(t, w.DB, "UPDATE post SET views = 0 WHERE id = 3")
 		w.RetryEntries()
-		w.PassOf(s)
-		w.Pass()
-		w.WantRows(flushtest.SelectViews, "105;200;999999;407")
-		w.WantRows("SELECT count(*) FROM lockkeeper_parked", "0")
-		w.WantDirtyAndParked(0, 0)
+		w.RunPassWith(s)
+		w.RunPass()
+		w.AssertRows(flushtest.SelectViews, "105;200;999999;407")
+		w.AssertRows("SELECT count(*) FROM lockkeeper_parked", "0")
+		w.AssertDirtyAndParked(0, 0)
 	}, flushtest.ViewCounts())
 }
 
 // TestTakeWhileATableIsAway: other mappings go on, and the queue keeps its order.
 func TestTakeWhileATableIsAway(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.CreatePosts().Config.Batch = 2
 		s := w.NewSession()
 		w.Do("RPUSH", "log", 0)
-		w.PassOf(s)
+		w.RunPassWith(s)
 		storetest.Exec(t, w.DB, "ALTER TABLE log RENAME TO away")
 		w.Do("RPUSH", "log", 1, 2, 3, 4, 5, 6, 7, 8, 9)
-		w.PassOf(s)
+		w.RunPassWith(s)
 		w.Do("HSET", "views", "post_1", 1)
 		s = w.NewSession()
-		w.PassOf(s)
-		w.WantRows(flushtest.SelectViews, "101;200;300")
-		w.WantReply("[5 6 7 8 9]", "LRANGE", "log", -5, -1) // at most two batches were on their way
+		w.RunPassWith(s)
+		w.AssertRows(flushtest.SelectViews, "101;200;300")
+		w.AssertReply("[5 6 7 8 9]", "LRANGE", "log", -5, -1) // at most two batches were on their way
 		storetest.Exec(t, w.DB, "ALTER TABLE away RENAME TO log")
-		w.Must(w.NewEngine(w.Conn, nil).Resume(t.Context(), "log"))
+		w.RequireNoError(w.NewEngine(w.Conn, nil).Resume(t.Context(), "log"))
 		w.PassUntilIdle(s)
-		w.WantRows(flushtest.SelectLines, "0;1;2;3;4;5;6;7;8;9")
-		w.WantDirtyAndParked(0, 0)
+		w.AssertRows(flushtest.SelectLines, "0;1;2;3;4;5;6;7;8;9")
+		w.AssertDirtyAndParked(0, 0)
 	}, flushtest.LogQueue(), flushtest.ViewCounts())
 }
 
 // A parcel that was left behind does not overtake waiting entries that an operator has retried.
 func TestRetryKeepsWaitingEntriesFirst(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
 	w.Do("RPUSH", "log", 0, 1, 2, 3, 4, 5)
 	failAtGuard(w, w.NewSession(), 1)
 	w.Config.Batch = 2
@@ -78,8 +78,8 @@ func TestRetryKeepsWaitingEntriesFirst(t *testing.T) {
 		t.Fatalf("want a part of the parcel parked, and have %v", w.ParkedEntries())
 	}
 	storetest.Exec(t, w.DB, "ALTER TABLE away RENAME TO log")
-	w.Must(w.NewEngine(w.Conn, nil).Resume(t.Context(), "log"))
+	w.RequireNoError(w.NewEngine(w.Conn, nil).Resume(t.Context(), "log"))
 	w.RetryEntries()
 	w.PassUntilIdle(s)
-	w.WantRows(flushtest.SelectLines, "0;1;2;3;4;5")
+	w.AssertRows(flushtest.SelectLines, "0;1;2;3;4;5")
 }

@@ -17,14 +17,14 @@ import (
 func TestAckLost(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("connection reset by test")
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		for _, arrived := range []bool{false, true} {
-			tap := flushtest.NewTap(w)
+			tap := flushtest.NewHookConn(w)
 			e := w.NewEngine(tap, nil)
 			s := w.Begin(e)
 			w.SetMarked("player:1", "name", "warm up")
 			w.SetMarked("player:2", "name", "Bob")
-			w.PassOf(s)
+			w.RunPassWith(s)
 
 			w.SetMarked("player:1", "name", "Ann")
 			w.DeleteMarked("player:2")
@@ -43,27 +43,27 @@ func TestAckLost(t *testing.T) {
 			_, err := s.Pass(t.Context())
 			assert.ErrorIs(t, err, broken, arrived)
 			assert.NotErrorIs(t, err, sqlfence.ErrFenced, arrived)
-			w.WantRows(flushtest.SelectPlayers, "1 Ann -") // committed
+			w.AssertRows(flushtest.SelectPlayers, "1 Ann -") // committed
 			tap.Before, tap.After = nil, nil
 			if arrived {
-				w.WantDirtyAndParked(0, 1)
+				w.AssertDirtyAndParked(0, 1)
 			} else {
-				w.WantDirtyAndParked(3, 0)
-				w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 1, Parked: 1}) // the same worker
+				w.AssertDirtyAndParked(3, 0)
+				w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 1, Parked: 1}) // the same worker
 			}
-			w.WantRows(flushtest.SelectPlayers, "1 Ann -")
-			w.WantDirtyAndParked(0, 1)
+			w.AssertRows(flushtest.SelectPlayers, "1 Ann -")
+			w.AssertDirtyAndParked(0, 1)
 
 			w.SetMarked("player:3", "points", "3")
 			tap.Before = func(now flushtest.Step, _ []string) error { return fail(now) }
 			_, err = s.Pass(t.Context())
 			assert.ErrorIs(t, err, broken)
-			w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1}) // the next worker
-			w.WantRows(flushtest.SelectPlayers, "1 Ann -;3 - 3")
-			w.WantDirtyAndParked(0, 0)
+			w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Upserts: 1}) // the next worker
+			w.AssertRows(flushtest.SelectPlayers, "1 Ann -;3 - 3")
+			w.AssertDirtyAndParked(0, 0)
 			w.DeleteMarked("player:1")
 			w.DeleteMarked("player:3")
-			w.Pass()
+			w.RunPass()
 		}
 	})
 }
@@ -71,22 +71,22 @@ func TestAckLost(t *testing.T) {
 // The first acknowledgement arrives only after the next pass has read a newer value.
 func TestScanAfterALateAcknowledgement(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewWorldWithAnn(t, flushtest.ScannedPlayers())
-	conn := &lateAck{Tap: flushtest.NewTap(w)}
+	w, _ := flushtest.NewEnvWithOnePlayer(t, flushtest.ScannedPlayers())
+	conn := &lateAck{HookConn: flushtest.NewHookConn(w)}
 	s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Trace.Read = func(int) { conn.arrive() } }))
 	w.SetMarked("player:1", "points", "1")
 	_, err := s.Pass(t.Context())
 	require.Error(t, err, "the acknowledgement was not held up")
 	w.Do("HSET", "player:1", "points", 2)
-	w.PassOf(s)
+	w.RunPassWith(s)
 	w.Do("HSET", "player:1", "points", 1)
 	w.ScanAndPass(s)
-	w.WantRows(flushtest.SelectPlayers, "1 Ann 1")
+	w.AssertRows(flushtest.SelectPlayers, "1 Ann 1")
 }
 
 // A lateAck fails the first acknowledgement, and sends it when arrive is called.
 type lateAck struct {
-	*flushtest.Tap
+	*flushtest.HookConn
 	send func()
 }
 
@@ -107,15 +107,15 @@ func (c *lateAck) arrive() {
 // The acknowledgement that parks an entry arrives only while the next pass writes that entry.
 func TestEntryThatIsParkedLate(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewWorldWithAnn(t, flushtest.AllSources()...)
-	conn := &lateAck{Tap: flushtest.NewTap(w)}
+	w, _ := flushtest.NewEnvWithOnePlayer(t, flushtest.AllSources()...)
+	conn := &lateAck{HookConn: flushtest.NewHookConn(w)}
 	s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Trace.Read = func(int) { conn.arrive() } }))
 	w.Exec("CREATE TRIGGER closed BEFORE INSERT ON event BEGIN SELECT RAISE(ABORT, 'closed'); END")
 	w.DoMarked("events:1", "XADD", "1-1", "what", "came")
 	_, err := s.Pass(t.Context())
 	require.Error(t, err, "the acknowledgement was not held up")
 	w.Exec("DROP TRIGGER closed")
-	w.PassOf(s)
-	w.WantRows("SELECT what FROM event", "came")
-	w.WantDirtyAndParked(0, 0)
+	w.RunPassWith(s)
+	w.AssertRows("SELECT what FROM event", "came")
+	w.AssertDirtyAndParked(0, 0)
 }

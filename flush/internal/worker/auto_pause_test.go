@@ -15,7 +15,7 @@ import (
 // TestParkedAgain: keys that were parked before do not pause the mapping when they are tried again or
 // change, and other changes are flushed.
 func TestParkedAgain(t *testing.T) {
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	s := w.NewSession()
 	const keys, bad = 600, 25
 	set := func(points string, every int) {
@@ -25,13 +25,13 @@ func TestParkedAgain(t *testing.T) {
 	}
 	set("1", 1)
 	set("x", keys/bad)
-	w.WantStats(w.PassOf(s), flush.Stats{Keys: keys, Upserts: keys - bad, Parked: bad})
+	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: keys, Upserts: keys - bad, Parked: bad})
 	w.RetryParked(w.AllParked()...)
-	w.WantStats(w.PassOf(s), flush.Stats{Keys: bad, Parked: bad})
+	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: bad, Parked: bad})
 	set("y", keys/bad)
 	w.SetMarked("player:1", "points", "2")
-	w.WantStats(w.PassOf(s), flush.Stats{Keys: bad + 1, Upserts: 1, Parked: bad})
-	w.WantDirtyAndParked(0, bad)
+	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: bad + 1, Upserts: 1, Parked: bad})
+	w.AssertDirtyAndParked(0, bad)
 }
 
 func TestNewRequiredColumnPausesItsMapping(t *testing.T) {
@@ -48,7 +48,7 @@ func TestNewRequiredColumnPausesItsMapping(t *testing.T) {
 
 	for name, m := range map[string]flush.Mapping{"table": table, "sql": custom, "no column list": positional, "mirror": mirror} {
 		t.Run(name, func(t *testing.T) {
-			flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+			flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 				create := "CREATE TABLE log (line bigint PRIMARY KEY, note text"
 				add := func(line string) { w.SetMarked("log:"+line, "note", "a") }
 				if m.Take {
@@ -64,7 +64,7 @@ func TestNewRequiredColumnPausesItsMapping(t *testing.T) {
 				add("2")
 				w.SetMarked("player:1", "name", "Ann")
 				w.PassUntilIdle(s)
-				w.WantRows(flushtest.SelectPlayers, "1 Ann -")
+				w.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 				if pauses := w.ReadStatus().Pauses; len(pauses) != 1 || pauses[0].Table != "log" || !pauses[0].Retries {
 					t.Fatalf("got the pauses %+v, want a temporary one for log", pauses)
 				}
@@ -74,7 +74,7 @@ func TestNewRequiredColumnPausesItsMapping(t *testing.T) {
 				w.Resume("log")
 				w.PassUntilIdle(s)
 				w.PassUntilFlushed(s)
-				w.WantRows("SELECT line FROM log ORDER BY line", "2;3")
+				w.AssertRows("SELECT line FROM log ORDER BY line", "2;3")
 			}, m, flushtest.Players())
 		})
 	}
@@ -88,7 +88,7 @@ func TestTriggerThatBlocksAllWritesParksNothing(t *testing.T) {
 		{"rethrown error", "INSERT INTO gone VALUES (NEW.line); EXCEPTION WHEN OTHERS THEN RAISE USING ERRCODE = SQLSTATE"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
 				w.Exec("CREATE FUNCTION guard() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN "+c.body+"; END $$",
 					"CREATE TRIGGER guard BEFORE INSERT ON log FOR EACH ROW EXECUTE FUNCTION guard()")
 				s := w.NewSession()
@@ -106,7 +106,7 @@ func TestTriggerThatBlocksAllWritesParksNothing(t *testing.T) {
 				}
 				w.PassUntilIdle(s)
 				w.PassUntilFlushed(s)
-				w.WantRows("SELECT line FROM log ORDER BY line", "a;b")
+				w.AssertRows("SELECT line FROM log ORDER BY line", "a;b")
 			}, flushtest.LogQueue())
 		})
 	}
@@ -120,19 +120,19 @@ func TestSchemaPause(t *testing.T) {
 		"no column": {"ALTER TABLE queue RENAME COLUMN item TO away", "ALTER TABLE queue RENAME COLUMN away TO item"},
 	} {
 		t.Run(what, func(t *testing.T) {
-			flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+			flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 				s := w.NewSession()
 				w.SetMarked("player:1", "name", "Ann")
 				w.DoMarked("queue:1", "RPUSH", "a")
-				w.PassOf(s)
+				w.RunPassWith(s)
 				storetest.Exec(t, w.DB, breaks[0])
 				w.DoMarked("queue:1", "RPUSH", "b")
 				w.DoMarked("queue:2", "RPUSH", "c")
 				w.SetMarked("player:1", "name", "Amy")
 				marked := w.Do("ZSCORE", w.Keys().Dirty, "queue:1")
-				w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 1, Held: 2})
-				w.WantRows(flushtest.SelectPlayers, "1 Amy -")
-				w.WantDirtyAndParked(2, 0)
+				w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 1, Held: 2})
+				w.AssertRows(flushtest.SelectPlayers, "1 Amy -")
+				w.AssertDirtyAndParked(2, 0)
 				st, err := w.NewEngine(w.Conn, nil).Status(t.Context())
 				require.NoError(t, err)
 				require.Len(t, st.Pauses, 1)
@@ -165,14 +165,14 @@ func TestSchemaPause(t *testing.T) {
 				w.DoMarked("queue:3", "RPUSH", "d")
 				w.DeleteMarked("queue:1")
 				w.SetMarked("player:2", "name", "Bob")
-				w.WantStats(w.PassOf(next), flush.Stats{Keys: 3, Upserts: 1, Held: 2})
-				w.WantDirtyAndParked(3, 0)
+				w.AssertStats(w.RunPassWith(next), flush.Stats{Keys: 3, Upserts: 1, Held: 2})
+				w.AssertDirtyAndParked(3, 0)
 
 				storetest.Exec(t, w.DB, breaks[1])
 				w.Resume("queue")
 				w.PassUntilFlushed(next)
-				w.WantRows("SELECT id, position, item FROM queue ORDER BY id", "2 0 c;3 0 d")
-				w.WantRows(flushtest.SelectPlayers, "1 Amy -;2 Bob -")
+				w.AssertRows("SELECT id, position, item FROM queue ORDER BY id", "2 0 c;3 0 d")
+				w.AssertRows(flushtest.SelectPlayers, "1 Amy -;2 Bob -")
 			}, flushtest.Players(), flushtest.AllSources()[6])
 		})
 	}
@@ -195,7 +195,7 @@ const strictTable = `CREATE TABLE player (id BIGINT PRIMARY KEY, name VARCHAR(10
 func TestTooManyParked(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), strictPlayers())
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), strictPlayers())
 	storetest.Exec(t, w.DB, strictTable)
 	fill := func(bad int, field, value string) {
 		for i := range 300 {
@@ -209,11 +209,11 @@ func TestTooManyParked(t *testing.T) {
 		"the types refuse it": {"points", "x"}, "the database refuses it": {"points", "1000"},
 	} {
 		fill(20, f.field, f.value) // a fifteenth of the keys, and a pass may always park 20
-		w.WantStats(w.Pass(), flush.Stats{Keys: 300, Upserts: 280, Parked: 20})
+		w.AssertStats(w.RunPass(), flush.Stats{Keys: 300, Upserts: 280, Parked: 20})
 		w.Do("HDEL", w.Keys().Control, "proved:player") // as after an edit
 		s := w.NewSession()
 		fill(60, f.field, f.value)
-		w.PassOf(s)
+		w.RunPassWith(s)
 		st, err := w.NewEngine(w.Conn, nil).Status(t.Context())
 		require.NoError(t, err, what)
 		require.Len(t, st.Pauses, 1, what)
@@ -223,13 +223,13 @@ func TestTooManyParked(t *testing.T) {
 		assert.Contains(t, st.Pauses[0].Reason, "is the mapping right?", what)
 		assert.NotEqual(t, st.Dirty, 0, what)
 		assert.LessOrEqual(t, st.Parked, 20, what)
-		w.WantStats(w.PassOf(s), flush.Stats{})
+		w.AssertStats(w.RunPassWith(s), flush.Stats{})
 
 		fill(300, f.field, "7") // repaired
 		w.Resume("player")
 		w.PassUntilFlushed(s)
-		w.WantDirtyAndParked(0, 0)
-		w.WantRows("SELECT count(*), min(score), max(score) FROM player", "300 7 7")
+		w.AssertDirtyAndParked(0, 0)
+		w.AssertRows("SELECT count(*), min(score), max(score) FROM player", "300 7 7")
 		storetest.Exec(t, w.DB, "DELETE FROM player")
 		w.Do("FLUSHALL")
 		w.AcceptEmpty()
@@ -237,22 +237,22 @@ func TestTooManyParked(t *testing.T) {
 	// With MaxParked 1, all keys may be parked.
 	fill(300, "points", "x")
 	s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.MaxParked = 1 }))
-	w.WantStats(w.PassOf(s), flush.Stats{Keys: 300, Parked: 300})
-	w.WantDirtyAndParked(0, 300)
+	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 300, Parked: 300})
+	w.AssertDirtyAndParked(0, 300)
 	w.RetryParked(w.AllParked()...)
-	w.WantDirtyAndParked(300, 300)
+	w.AssertDirtyAndParked(300, 300)
 }
 
 func TestProvedMappingIsNotPaused(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
 	s := w.NewSession()
 	for range 21 {
 		w.Do("HSET", "views", "post_1", 1)
-		w.PassOf(s)
+		w.RunPassWith(s)
 	}
 	w.Do("EVAL", "for i = 4, 103 do redis.call('HSET', 'views', 'post_' .. i, 'many') end", 0)
-	w.Pass() // of another worker
+	w.RunPass() // of another worker
 	if s := w.ReadStatus(); s.Parked != 100 || len(s.Pauses) > 0 {
 		t.Errorf("got %+v", s)
 	}
@@ -261,9 +261,9 @@ func TestProvedMappingIsNotPaused(t *testing.T) {
 func TestMissingRowsPauseOnlyAWrongMapping(t *testing.T) {
 	t.Parallel()
 	for firstID, pauses := range map[int]int{3: 0, 4: 1} {
-		w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+		w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
 		w.Do("EVAL", "for i = tonumber(ARGV[1]), 33 do redis.call('HSET', 'views', 'post_' .. i, 1) end", 0, firstID)
-		w.Pass()
+		w.RunPass()
 		s := w.ReadStatus()
 		assert.Equal(t, s.Parked, 30, firstID)
 		assert.Len(t, s.Pauses, pauses, firstID)
@@ -272,12 +272,12 @@ func TestMissingRowsPauseOnlyAWrongMapping(t *testing.T) {
 
 func TestFoundRowOutlastsTheWorkerUntilAnEdit(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
 	w.Do("HSET", "views", "post_1", 1)
-	w.Pass()
+	w.RunPass()
 	for pauses := range 2 {
 		w.Do("EVAL", "for i = 4, 33 do redis.call('HSET', 'views', 'post_' .. i, 1) end", 0)
-		w.Pass() // of a new engine
+		w.RunPass() // of a new engine
 		if s := w.ReadStatus(); len(s.Pauses) != pauses {
 			t.Errorf("after %d edits: got the pauses %+v", pauses, s.Pauses)
 		}
@@ -290,34 +290,34 @@ func TestDropNeedsOneFoundRow(t *testing.T) {
 	t.Parallel()
 	m := flushtest.ViewTotals("views:{id}", true, true)
 	m.NoRow = flush.NoRowDrop
-	count := func(w *flushtest.World, from, to int) {
+	count := func(w *flushtest.Env, from, to int) {
 		for id := from; id < to; id++ {
 			w.Do("INCR", fmt.Sprint("views:", id))
 		}
 	}
 	t.Run("many at once", func(t *testing.T) {
-		w := flushtest.NewWorld(t, flushtest.StartRedis(t), m).CreatePosts()
+		w := flushtest.NewEnv(t, flushtest.StartRedis(t), m).CreatePosts()
 		count(w, 100, 200)
-		w.Pass()
-		w.WantPauses("post")
-		w.WantRows("SELECT count(*) FROM lockkeeper_parked", "100")
+		w.RunPass()
+		w.AssertPauses("post")
+		w.AssertRows("SELECT count(*) FROM lockkeeper_parked", "100")
 	})
 	t.Run("one after the other", func(t *testing.T) {
-		w := flushtest.NewWorld(t, flushtest.StartRedis(t), m).CreatePosts()
+		w := flushtest.NewEnv(t, flushtest.StartRedis(t), m).CreatePosts()
 		s := w.NewSession()
 		for id := 100; id < 125; id++ {
 			count(w, id, id+1)
-			w.PassOf(s)
+			w.RunPassWith(s)
 		}
-		w.WantRows("SELECT count(*) FROM lockkeeper_parked", "5")
+		w.AssertRows("SELECT count(*) FROM lockkeeper_parked", "5")
 	})
 	t.Run("a row comes late", func(t *testing.T) {
-		w := flushtest.NewWorld(t, flushtest.StartRedis(t), m).CreatePosts()
+		w := flushtest.NewEnv(t, flushtest.StartRedis(t), m).CreatePosts()
 		count(w, 1000, 1030)
 		count(w, 3, 4)
 		s := w.NewSession()
-		w.Await("all others are dropped", func() bool { return w.PassOf(s).Keys >= 0 && w.ReadStatus().Parked == 0 })
-		w.WantPauses()
-		w.WantRows(flushtest.SelectViews, "100;200;301")
+		w.WaitFor("all others are dropped", func() bool { return w.RunPassWith(s).Keys >= 0 && w.ReadStatus().Parked == 0 })
+		w.AssertPauses()
+		w.AssertRows(flushtest.SelectViews, "100;200;301")
 	})
 }

@@ -10,23 +10,23 @@ import (
 func TestRestartBehindAWaitingStreamEntry(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct {
-		whileStopped func(*flushtest.World)
+		whileStopped func(*flushtest.Env)
 		wantRows     string
 	}{
 		"a clean stop keeps the application's edit": {
-			whileStopped: func(*flushtest.World) {},
+			whileStopped: func(*flushtest.Env) {},
 			wantRows:     "1 shipped;2 paid",
 		},
 		"so does a second one": {
-			whileStopped: func(w *flushtest.World) { w.Pass() },
+			whileStopped: func(w *flushtest.Env) { w.RunPass() },
 			wantRows:     "1 shipped;2 paid",
 		},
 		"a resync writes every entry again": {
-			whileStopped: func(w *flushtest.World) { w.Resync() },
+			whileStopped: func(w *flushtest.Env) { w.Resync() },
 			wantRows:     "1 paid;2 paid",
 		},
 		"a crashed worker outdates the handoff": {
-			whileStopped: func(w *flushtest.World) { w.NewSession() },
+			whileStopped: func(w *flushtest.Env) { w.NewSession() },
 			wantRows:     "1 paid;2 paid",
 		},
 	}
@@ -45,14 +45,14 @@ func TestRestartBehindAWaitingStreamEntry(t *testing.T) {
 				Key:     []flush.Column{{Name: "id", Field: "order", Type: flush.Int64}},
 				Columns: []flush.Column{{Name: "state", Type: flush.Text}},
 			}
-			w := flushtest.NewWorld(t, flushtest.StartRedis(t), buyers, payments)
+			w := flushtest.NewEnv(t, flushtest.StartRedis(t), buyers, payments)
 			w.Exec("CREATE TABLE orders (id bigint PRIMARY KEY, buyer text, state text)", "INSERT INTO orders (id) VALUES (1)")
-			w.Must(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Table: "buyers"}))
+			w.RequireNoError(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Table: "buyers"}))
 			w.SetMarked("order:2", "buyer", "Ann")
 			w.Do("XADD", "payments", "*", "order", 2, "state", "paid")
 			w.Do("XADD", "payments", "*", "order", 1, "state", "paid")
 			first := w.StartWorker("first", w.Sink, nil)
-			w.AwaitRows(selectOrders, "1 paid")
+			w.WaitForRows(selectOrders, "1 paid")
 			w.Exec("UPDATE orders SET state = 'shipped'")
 
 			first.Stop()
@@ -60,8 +60,8 @@ func TestRestartBehindAWaitingStreamEntry(t *testing.T) {
 			w.StartWorker("second", w.Sink, nil)
 			w.Resume("buyers")
 
-			w.AwaitRows("SELECT state FROM orders WHERE id = 2", "paid")
-			w.WantRows(selectOrders, tc.wantRows)
+			w.WaitForRows("SELECT state FROM orders WHERE id = 2", "paid")
+			w.AssertRows(selectOrders, tc.wantRows)
 		})
 	}
 }

@@ -27,20 +27,20 @@ func postsWithSQL(statement string) flush.Mapping {
 }
 
 // startAndScan starts a worker, and waits until no scan is due for an hour.
-func startAndScan(w *flushtest.World, name string) {
+func startAndScan(w *flushtest.Env, name string) {
 	w.T.Helper()
 	w.StartWorker(name, w.Sink, nil)
-	w.AwaitStatus("the first scan has ended", func(s flush.Status) bool { return len(s.Members) > 0 && len(s.Members[0].Scans) > 0 })
-	w.AwaitScans()
+	w.WaitForStatus("the first scan has ended", func(s flush.Status) bool { return len(s.Members) > 0 && len(s.Members[0].Scans) > 0 })
+	w.WaitForScans()
 }
 
 // wantEventAfterItsPost writes a post and its event to Redis, and waits for the event's row.
-func wantEventAfterItsPost(w *flushtest.World) {
+func wantEventAfterItsPost(w *flushtest.Env) {
 	w.T.Helper()
 	startAndScan(w, "a")
 	w.Do("HSET", "post:7", "likes", 1)
 	w.Do("RPUSH", "events", `{"post":7,"n":1}`)
-	w.AwaitRows("SELECT post, n FROM event", "7 1")
+	w.WaitForRows("SELECT post, n FROM event", "7 1")
 }
 
 func TestAnotherJobInsertsTheParentIndirectly(t *testing.T) {
@@ -60,11 +60,11 @@ func TestAnotherJobInsertsTheParentIndirectly(t *testing.T) {
 	for name, posts := range map[string]flush.Mapping{"sql without a table": withSQL, "trigger": slowPosts("draft")} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+			flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 				w.CreateChildren("event (post bigint, n bigint")
 				w.Exec("CREATE TABLE draft (id bigint PRIMARY KEY, likes bigint)")
-				w.Exec(triggers[w.Place.Kind]...)
-				startAndScan(w.Renamed("posts").WithMappings(posts), "b")
+				w.Exec(triggers[w.Database.Kind]...)
+				startAndScan(w.WithJobName("posts").WithMappings(posts), "b")
 				wantEventAfterItsPost(w)
 			}, lateEvents())
 		})
@@ -83,12 +83,12 @@ func TestAnotherJobInsertsTheParentOnPostgres(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
 				w.CreateChildren("event (post bigint, n bigint")
 				w.Exec("CREATE TABLE draft (id bigint PRIMARY KEY, likes bigint)", "INSERT INTO draft VALUES (7, 0)",
 					"CREATE FUNCTION add_post() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO post VALUES (7); RETURN NEW; END'",
 					"CREATE TRIGGER add_post AFTER INSERT OR UPDATE ON draft FOR EACH ROW EXECUTE FUNCTION add_post()")
-				startAndScan(w.Renamed("posts").WithMappings(posts), "b")
+				startAndScan(w.WithJobName("posts").WithMappings(posts), "b")
 				wantEventAfterItsPost(w)
 			}, lateEvents())
 		})
@@ -99,10 +99,10 @@ func TestAnotherJobInsertsTheParentOnPostgres(t *testing.T) {
 func TestLockedTableInAnotherSchemaDoesNotHoldUpOrphans(t *testing.T) {
 	testcost.Long(t, "waits for all attempts")
 	t.Parallel()
-	flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
 		w.CreateChildren("event (post bigint, n bigint")
 		w.Exec("CREATE SCHEMA history", "CREATE TABLE history.post (id bigserial, likes bigint)")
-		w.Renamed("posts").WithMappings(postsWithSQL("INSERT INTO history.post VALUES (:id, :likes)")).Pass()
+		w.WithJobName("posts").WithMappings(postsWithSQL("INSERT INTO history.post VALUES (:id, :likes)")).RunPass()
 		w.HoldLocks("LOCK TABLE history.post")
 		w.Do("RPUSH", "events", `{"post":7,"n":1}`)
 		w.StartWorker("a", w.Sink, nil)
@@ -115,7 +115,7 @@ func TestLockedTableInAnotherSchemaDoesNotHoldUpOrphans(t *testing.T) {
 func TestParentIsWrittenToAPartition(t *testing.T) {
 	testcost.Long(t, "waits for a second attempt")
 	t.Parallel()
-	flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
 		w.Exec("CREATE TABLE post (id bigint PRIMARY KEY, likes bigint) PARTITION BY RANGE (id)",
 			"CREATE TABLE post_1 PARTITION OF post FOR VALUES FROM (0) TO (100)",
 			"CREATE TABLE event (post bigint REFERENCES post, n bigint)")
@@ -131,10 +131,10 @@ func TestUpdateWaitsForAnInsertThroughAView(t *testing.T) {
 		Keys: "views", Each: &flush.Each{Name: "{id}"}, Take: true, Table: "post", Write: flush.Update, NoRow: flush.NoRowDrop,
 		Key: flushtest.Columns("id int64"), Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
 	}
-	flushtest.OnDatabases(t, []string{"PostgreSQL", "SQLite"}, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForDatabases(t, []string{"PostgreSQL", "SQLite"}, func(t *testing.T, w *flushtest.Env) {
 		w.Exec("CREATE TABLE post (id bigint PRIMARY KEY, likes bigint, views bigint DEFAULT 0)",
 			"CREATE VIEW published AS SELECT id, likes FROM post")
-		if w.Place.Kind == sqlfence.SQLite {
+		if w.Database.Kind == sqlfence.SQLite {
 			w.Exec("CREATE TRIGGER publish INSTEAD OF INSERT ON published BEGIN INSERT INTO post (id) VALUES (NEW.id); END")
 		}
 		startAndScan(w, "a")
@@ -142,6 +142,6 @@ func TestUpdateWaitsForAnInsertThroughAView(t *testing.T) {
 		w.Do("HSET", "post:7", "likes", 1)
 		w.Do("HSET", "views", 7, 5)
 
-		w.AwaitRows("SELECT id, views FROM post", "7 5")
+		w.WaitForRows("SELECT id, views FROM post", "7 5")
 	}, postsWithSQL("INSERT INTO published VALUES (:id, :likes)"), views)
 }

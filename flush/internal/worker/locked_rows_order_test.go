@@ -18,19 +18,19 @@ func TestBusyRowRepeatsNoOtherEntry(t *testing.T) {
 		Key: []flush.Column{{Name: "id", Field: "row", Type: flush.Int64}}, Columns: []flush.Column{{Name: "n", Type: flush.Int64}}}
 	for fill, m := range map[string]flush.Mapping{
 		"for i = 1, 2500 do redis.call('XADD', 'n', '*', 'row', 1 + i % 3, 'n', i) end": stream,
-		"redis.call('HSET', 'n', 1, 2499, 2, 2500, 3, 2498)":                            flushtest.WaysToCount()["copied"].Mapping,
+		"redis.call('HSET', 'n', 1, 2499, 2, 2500, 3, 2498)":                            flushtest.CounterCases()["copied"].Mapping,
 	} {
-		flushtest.OnDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.World) {
+		flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
 			w.CreateCounts()
 			app := w.HoldLocks("UPDATE counts SET note = 'held' WHERE id = 2")
 			w.Do("EVAL", fill, 0)
-			w.StartImpatientWorker()
-			w.AwaitRows(flushtest.SelectCounts, "2499;0;2498")
-			w.AwaitStatus("the key waits", func(s flush.Status) bool { return s.Waiting == 1 })
+			w.StartWorkerWithShortLockTimeout()
+			w.WaitForRows(flushtest.SelectCounts, "2499;0;2498")
+			w.WaitForStatus("the key waits", func(s flush.Status) bool { return s.Waiting == 1 })
 			storetest.Exec(t, w.DB, "UPDATE counts SET n = -1 WHERE id <> 2")
-			w.Must(app.Commit())
-			w.AwaitStatus("everything is flushed", flushtest.IsFlushed)
-			w.WantRows(flushtest.SelectCounts, "-1;2500;-1")
+			w.RequireNoError(app.Commit())
+			w.WaitForStatus("everything is flushed", flushtest.IsFlushed)
+			w.AssertRows(flushtest.SelectCounts, "-1;2500;-1")
 		}, m)
 	}
 }
@@ -41,9 +41,9 @@ func TestChangesWaitForThoseTheyHavePassed(t *testing.T) {
 	t.Parallel()
 	orders := flush.Mapping{Keys: "orders", Source: flush.Streams, Table: "orders", Key: []flush.Column{{Name: "id", Field: "order", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "account", Type: flush.Int64}, {Name: "code", Type: flush.Int64}}}
-	views := flushtest.WaysToCount()["added"].Mapping
+	views := flushtest.CounterCases()["added"].Mapping
 	views.Table, views.NoRow = "orders", flush.NoRowDrop
-	flushtest.OnDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.Env) {
 		w.CreateCounts()
 		storetest.Exec(t, w.DB, "CREATE TABLE orders (id bigint PRIMARY KEY, account bigint, code bigint UNIQUE, n bigint DEFAULT 0, FOREIGN KEY (account) REFERENCES counts (id))")
 		storetest.Exec(t, w.DB, "INSERT INTO orders (id, account, code) VALUES (1, 1, 7)")
@@ -51,16 +51,16 @@ func TestChangesWaitForThoseTheyHavePassed(t *testing.T) {
 		for _, order := range [][]int{{1, 1, 8}, {2, 2, 9}, {3, 1, 7}, {4, 1, 4}} {
 			w.Do("XADD", "orders", "*", "order", order[0], "account", order[1], "code", order[2])
 		}
-		w.StartImpatientWorker()
-		w.AwaitRows("SELECT id FROM orders ORDER BY id", "1;4")
-		w.AwaitStatus("the stream waits", func(s flush.Status) bool { return s.Waiting == 1 })
+		w.StartWorkerWithShortLockTimeout()
+		w.WaitForRows("SELECT id FROM orders ORDER BY id", "1;4")
+		w.WaitForStatus("the stream waits", func(s flush.Status) bool { return s.Waiting == 1 })
 		w.Do("DEL", "orders")
 		w.Do("HSET", "n", 2, 5)
-		w.AwaitStatus("the increment waits", func(s flush.Status) bool { return s.Busy == 1 })
+		w.WaitForStatus("the increment waits", func(s flush.Status) bool { return s.Busy == 1 })
 		for _, app := range apps {
-			w.Must(app.Commit())
+			w.RequireNoError(app.Commit())
 		}
-		w.AwaitRows("SELECT id, code, n FROM orders ORDER BY id", "1 8 0;2 9 5;3 7 0;4 4 0")
+		w.WaitForRows("SELECT id, code, n FROM orders ORDER BY id", "1 8 0;2 9 5;3 7 0;4 4 0")
 	}, orders, views)
 }
 
@@ -70,7 +70,7 @@ func TestRowThatIsNeverFreeIsWritten(t *testing.T) {
 	for _, name := range []string{"added", "sql"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			flushtest.OnDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.World) {
+			flushtest.ForDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.Env) {
 				w.CreateCounts()
 				var apps sync.WaitGroup
 				done := make(chan struct{})
@@ -78,15 +78,15 @@ func TestRowThatIsNeverFreeIsWritten(t *testing.T) {
 				defer close(done)
 				first := w.HoldLocks("UPDATE counts SET note = 'held' WHERE id = 2")
 				for range 3 {
-					db := w.Place.Open(t)
+					db := w.Database.Open(t)
 					apps.Go(func() { holdInTurns(t, db, done) })
 				}
 				w.Do("HSET", "n", 2, 5)
-				w.StartImpatientWorker()
-				w.AwaitStatus("the entry waits", func(s flush.Status) bool { return s.Busy > 0 })
-				w.Must(first.Commit())
-				w.AwaitRows(flushtest.SelectCounts, "0;5;0")
-			}, flushtest.WaysToCount()[name].Mapping)
+				w.StartWorkerWithShortLockTimeout()
+				w.WaitForStatus("the entry waits", func(s flush.Status) bool { return s.Busy > 0 })
+				w.RequireNoError(first.Commit())
+				w.WaitForRows(flushtest.SelectCounts, "0;5;0")
+			}, flushtest.CounterCases()[name].Mapping)
 		})
 	}
 }

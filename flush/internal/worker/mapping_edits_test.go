@@ -17,25 +17,25 @@ func TestEditedMappingsStrandNoMark(t *testing.T) {
 	wide.Keys, wide.Table = "p{id*}", "wide"
 	for name, tt := range map[string]struct {
 		wrong []flush.Mapping
-		then  func(w *flushtest.World)
+		then  func(w *flushtest.Env)
 	}{
 		"table":   {wrong: []flush.Mapping{typo}},
 		"pattern": {wrong: []flush.Mapping{otherKeys}},
-		"pattern, and a write that changes nothing": {[]flush.Mapping{otherKeys}, func(w *flushtest.World) {
+		"pattern, and a write that changes nothing": {[]flush.Mapping{otherKeys}, func(w *flushtest.Env) {
 			w.DoMarked("player:1", "HDEL", "name")
-			w.WithMappings(otherKeys).Pass()
+			w.WithMappings(otherKeys).RunPass()
 			w.DoMarked("player:1", "HDEL", "name")
 		}},
 		"order":                                  {wrong: []flush.Mapping{wide, flushtest.Players()}},
-		"table, resumed with a released version": {[]flush.Mapping{typo}, func(w *flushtest.World) { w.Do("HDEL", w.Keys().Control, "mappings", "pause:playr") }},
-		"pattern, with a released version":       {[]flush.Mapping{otherKeys}, func(w *flushtest.World) { w.Do("HDEL", w.Keys().Control, "mappings") }},
-		"a deleted set of marks":                 {[]flush.Mapping{typo}, func(w *flushtest.World) { w.Do("DEL", w.Keys().Held("playr")) }},
+		"table, resumed with a released version": {[]flush.Mapping{typo}, func(w *flushtest.Env) { w.Do("HDEL", w.Keys().Control, "mappings", "pause:playr") }},
+		"pattern, with a released version":       {[]flush.Mapping{otherKeys}, func(w *flushtest.Env) { w.Do("HDEL", w.Keys().Control, "mappings") }},
+		"a deleted set of marks":                 {[]flush.Mapping{typo}, func(w *flushtest.Env) { w.Do("DEL", w.Keys().Held("playr")) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, _ := flushtest.NewWorldWithAnn(t)
+			w, _ := flushtest.NewEnvWithOnePlayer(t)
 			w.DeleteMarked("player:1")
 			w.SetMarked("player:2", "name", "Bob")
-			w.WithMappings(tt.wrong...).Pass()
+			w.WithMappings(tt.wrong...).RunPass()
 			if tt.then != nil {
 				tt.then(w)
 			}
@@ -44,10 +44,10 @@ func TestEditedMappingsStrandNoMark(t *testing.T) {
 				t.Errorf("the status is %+v, %v; want two keys that are not flushed", s, err)
 			}
 			s := w.Begin(e)
-			w.PassOf(s)
-			w.PassOf(s)
-			w.WantRows(flushtest.SelectPlayers, "2 Bob -")
-			w.WantDirtyAndParked(0, 0)
+			w.RunPassWith(s)
+			w.RunPassWith(s)
+			w.AssertRows(flushtest.SelectPlayers, "2 Bob -")
+			w.AssertDirtyAndParked(0, 0)
 			if s, err := e.Status(t.Context()); err != nil || s.Pauses != nil || w.Do("EXISTS", w.Keys().Held("playr")) != int64(0) {
 				t.Errorf("something of the wrong table is left: %+v, %v", s, err)
 			}
@@ -59,12 +59,12 @@ func TestEditReplaysNoOldValue(t *testing.T) {
 	t.Parallel()
 	m := flushtest.ViewCounts()
 	m.Columns[0].Merge = ""
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m).CreatePosts()
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m).CreatePosts()
 	w.Do("HSET", "views", "post_4", 1)
-	w.Pass()
+	w.RunPass()
 	storetest.Exec(t, w.DB, "INSERT INTO post VALUES (4, 'd', 2, 0)")
 	w.Config.Mappings[0].NoRow = flush.NoRowPark
-	w.Pass()
-	w.WantRows(flushtest.SelectViews, "100;200;300;2")
-	w.WantDirtyAndParked(0, 1)
+	w.RunPass()
+	w.AssertRows(flushtest.SelectViews, "100;200;300;2")
+	w.AssertDirtyAndParked(0, 1)
 }

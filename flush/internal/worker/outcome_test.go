@@ -19,14 +19,14 @@ import (
 func TestTimeInAnotherUnit(t *testing.T) {
 	m := flushtest.Players()
 	m.Columns = []flush.Column{{Name: "seen", Type: "timestamp(ms)"}, {Name: "made", Type: "timestamp(ms)"}}
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	var log strings.Builder
 	w.Config.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	for i := range 3 {
 		w.SetMarked(fmt.Sprint("player:", i), "seen", "1704164645", "made", "1704164645000")
 	}
-	w.Pass()
-	w.WantRows("SELECT DISTINCT seen, made FROM player", "1970-01-20T17:22:44.645000Z 2024-01-02T03:04:05.000000Z")
+	w.RunPass()
+	w.AssertRows("SELECT DISTINCT seen, made FROM player", "1970-01-20T17:22:44.645000Z 2024-01-02T03:04:05.000000Z")
 	said := log.String()
 	assert.Equal(t, strings.Count(said, "likely=timestamp(s)"), 1)
 	assert.Contains(t, said, "column=seen")
@@ -41,7 +41,7 @@ func TestOptionalFieldWithANamesake(t *testing.T) {
 	stream.Keys, stream.Table, stream.Source = "stream:{id}", "stream", flush.Streams
 	stream.Columns = append(stream.Columns, flush.Column{Name: "entry", Field: "id", Type: flush.Text})
 	named.Keys, named.Table, named.Name = "named:{id}", "named", "named"
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.Players(), document, stream, named)
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), document, stream, named)
 	var log bytes.Buffer
 	engine := w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	for _, id := range []string{"1", "2"} { // in two terms
@@ -50,13 +50,13 @@ func TestOptionalFieldWithANamesake(t *testing.T) {
 		w.DoMarked("document:"+id, "SET", `{"points": 5, "data": {"items": [{"name": "socks"}]}}`)
 		w.DoMarked("stream:"+id, "XADD", "1-1", "points", "7", "NAME", "Dan")
 		w.SetMarked("named:"+id, "name", "Bob", "Points", "1")
-		w.WantStats(w.PassOf(w.Begin(engine)), flush.Stats{Keys: 5, Upserts: 4, Parked: 1})
+		w.AssertStats(w.RunPassWith(w.Begin(engine)), flush.Stats{Keys: 5, Upserts: 4, Parked: 1})
 	}
 	w.DoMarked("document:3", "SET", `["com.example.Player", {"points": 1}]`)
-	w.WantStats(w.Pass(), flush.Stats{Keys: 1, Parked: 1})
-	w.WantRows(flushtest.SelectPlayers, "1 - 1;2 - 1;11 Bob -;12 Bob -")
-	w.WantRows("SELECT name, score FROM document UNION ALL SELECT name, score FROM stream", "- 5;- 5;- 7;- 7")
-	w.WantParked("named:1", "Points")
+	w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Parked: 1})
+	w.AssertRows(flushtest.SelectPlayers, "1 - 1;2 - 1;11 Bob -;12 Bob -")
+	w.AssertRows("SELECT name, score FROM document UNION ALL SELECT name, score FROM stream", "- 5;- 5;- 7;- 7")
+	w.AssertParked("named:1", "Points")
 	if n := strings.Count(log.String(), "similar name"); n != 4 {
 		t.Errorf("%d warnings about 4 columns:\n%s", n, &log)
 	}
@@ -69,7 +69,7 @@ func TestDropLimitCountsPartlyCommittedBatch(t *testing.T) {
 	t.Parallel()
 	m := flushtest.ViewCounts()
 	m.NoRow = flush.NoRowDrop
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), m).CreatePosts()
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m).CreatePosts()
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	dropped := 0

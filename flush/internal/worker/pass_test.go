@@ -24,41 +24,41 @@ import (
 
 func TestFlush(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.SetMarked("player:1", "name", "Ann", "points", "10")
 		w.SetMarked("player:2", "name", "Bob")
 		w.SetMarked("player:3", "name", "Cid", "points", "30", "other", "x")
-		w.WantDirtyAndParked(3, 0)
+		w.AssertDirtyAndParked(3, 0)
 		s := w.NewSession()
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 3})
-		w.WantRows(flushtest.SelectPlayers, "1 Ann 10;2 Bob -;3 Cid 30")
-		w.WantDirtyAndParked(0, 0)
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 3})
+		w.AssertRows(flushtest.SelectPlayers, "1 Ann 10;2 Bob -;3 Cid 30")
+		w.AssertDirtyAndParked(0, 0)
 
-		w.WantStats(w.PassOf(s), flush.Stats{})
+		w.AssertStats(w.RunPassWith(s), flush.Stats{})
 		w.SetMarked("player:1", "points", "11")
 		w.SetMarked("player:1", "points", "12")
 		w.DeleteMarked("player:2")
 		w.DeleteMarked("player:99") // never existed
-		w.WantDirtyAndParked(3, 0)
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 2})
-		w.WantRows(flushtest.SelectPlayers, "1 Ann 12;3 Cid 30")
+		w.AssertDirtyAndParked(3, 0)
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 2})
+		w.AssertRows(flushtest.SelectPlayers, "1 Ann 12;3 Cid 30")
 
 		// Deleted and created again, before and after a flush.
 		w.DeleteMarked("player:3")
 		w.SetMarked("player:3", "name", "Cyd")
 		w.DeleteMarked("player:1")
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
-		w.WantRows(flushtest.SelectPlayers, "3 Cyd -")
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+		w.AssertRows(flushtest.SelectPlayers, "3 Cyd -")
 		w.SetMarked("player:1", "name", "Amy")
-		w.WantStats(w.Pass(), flush.Stats{Keys: 1, Upserts: 1})
-		w.WantRows(flushtest.SelectPlayers, "1 Amy -;3 Cyd -")
-		w.WantDirtyAndParked(0, 0)
+		w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Upserts: 1})
+		w.AssertRows(flushtest.SelectPlayers, "1 Amy -;3 Cyd -")
+		w.AssertDirtyAndParked(0, 0)
 	})
 }
 
 func TestPages(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		const n = 123
 		for i := range n {
 			w.SetMarked(fmt.Sprintf("player:%d", i), "name", fmt.Sprintf("p%d", i), "points", fmt.Sprint(i))
@@ -75,23 +75,23 @@ func TestPages(t *testing.T) {
 			}
 		})
 		w.DeleteMarked("player:0")
-		w.WantStats(w.PassOf(w.Begin(e)), flush.Stats{Keys: n, Upserts: n - 1, Deletes: 1})
-		w.WantStats(told, flush.Stats{Upserts: n - 1, Deletes: 1})
+		w.AssertStats(w.RunPassWith(w.Begin(e)), flush.Stats{Keys: n, Upserts: n - 1, Deletes: 1})
+		w.AssertStats(told, flush.Stats{Upserts: n - 1, Deletes: 1})
 		if transactions != batches {
 			t.Errorf("%d transactions for %d batches", transactions, batches)
 		}
 		// a batch that is read while another is acknowledged can have fewer keys
 		assert.GreaterOrEqual(t, batches, 13)
 		assert.LessOrEqual(t, batches, 26)
-		w.WantRows("SELECT count(*), sum(score), count(CASE WHEN name = concat('p', score) AND id = score THEN 1 END) FROM player", fmt.Sprintf("%d %d %d", n-1, n*(n-1)/2, n-1))
-		w.WantDirtyAndParked(0, 0)
+		w.AssertRows("SELECT count(*), sum(score), count(CASE WHEN name = concat('p', score) AND id = score THEN 1 END) FROM player", fmt.Sprintf("%d %d %d", n-1, n*(n-1)/2, n-1))
+		w.AssertDirtyAndParked(0, 0)
 	})
 }
 
 // TestLargestBatch sends the longest requests that are possible.
 func TestLargestBatch(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		const n = 5000
 		ctx := t.Context()
 		w.DoInTransaction(func(p redis.Pipeliner) {
@@ -102,15 +102,15 @@ func TestLargestBatch(t *testing.T) {
 			}
 		})
 		e := w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Batch = n })
-		w.WantStats(w.PassOf(w.Begin(e)), flush.Stats{Keys: n, Upserts: n})
-		w.WantRows("SELECT count(*) FROM player", fmt.Sprint(n))
-		w.WantDirtyAndParked(0, 0)
+		w.AssertStats(w.RunPassWith(w.Begin(e)), flush.Stats{Keys: n, Upserts: n})
+		w.AssertRows("SELECT count(*) FROM player", fmt.Sprint(n))
+		w.AssertDirtyAndParked(0, 0)
 	})
 }
 
 func TestHotKeyStarvesNobody(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		const others = 20
 		w.SetMarked("player:0", "points", "0")
 		for i := range others {
@@ -121,7 +121,7 @@ func TestHotKeyStarvesNobody(t *testing.T) {
 		// pick that moment: a periodic check changes how writes and acknowledgments interleave.
 		lastKey := fmt.Sprintf("player:%d", others)
 		errLastKey := errors.New("the last key is written")
-		tap := flushtest.NewTap(w)
+		tap := flushtest.NewHookConn(w)
 		tap.Before = func(step flushtest.Step, args []string) error {
 			if step == flushtest.StepAck && strings.Contains(strings.Join(args, " "), lastKey) {
 				return errLastKey
@@ -148,22 +148,22 @@ func TestHotKeyStarvesNobody(t *testing.T) {
 		if steps > others+2 {
 			t.Errorf("%d steps for %d keys and one that changes all the time", steps, others)
 		}
-		w.WantRows("SELECT count(*) FROM player", fmt.Sprint(others+1))
-		w.WantDirtyAndParked(2, 0) // the hot key, and the key whose acknowledgment failed
-		w.Pass()
-		w.WantDirtyAndParked(0, 0)
-		w.WantRows("SELECT score FROM player WHERE id = 0", fmt.Sprint(steps))
+		w.AssertRows("SELECT count(*) FROM player", fmt.Sprint(others+1))
+		w.AssertDirtyAndParked(2, 0) // the hot key, and the key whose acknowledgment failed
+		w.RunPass()
+		w.AssertDirtyAndParked(0, 0)
+		w.AssertRows("SELECT score FROM player WHERE id = 0", fmt.Sprint(steps))
 	})
 }
 
 func TestChangedDuringThePass(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} { // before it
-			tap := flushtest.NewTap(w)
+			tap := flushtest.NewHookConn(w)
 			s := w.Begin(w.NewEngine(tap, nil))
 			w.SetMarked("player:1", "name", "warm up")
-			w.PassOf(s)
+			w.RunPassWith(s)
 
 			w.SetMarked("player:1", "name", "old")
 			w.SetMarked("player:2", "name", "same")
@@ -179,11 +179,11 @@ func TestChangedDuringThePass(t *testing.T) {
 			if at == flushtest.StepPage {
 				want.Changed = 0
 			}
-			w.WantStats(w.PassOf(s), want)
-			w.WantDirtyAndParked(want.Changed, 0)
-			w.Pass()
-			w.WantRows(flushtest.SelectPlayers, "1 new -;2 same -")
-			w.WantDirtyAndParked(0, 0)
+			w.AssertStats(w.RunPassWith(s), want)
+			w.AssertDirtyAndParked(want.Changed, 0)
+			w.RunPass()
+			w.AssertRows(flushtest.SelectPlayers, "1 new -;2 same -")
+			w.AssertDirtyAndParked(0, 0)
 		}
 	})
 }
@@ -191,13 +191,13 @@ func TestChangedDuringThePass(t *testing.T) {
 // TestDeletedDuringThePass: a key is deleted, or deleted and created again, between the steps.
 func TestDeletedDuringThePass(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} {
 			for _, reborn := range []bool{false, true} {
-				tap := flushtest.NewTap(w)
+				tap := flushtest.NewHookConn(w)
 				s := w.Begin(w.NewEngine(tap, nil))
 				w.SetMarked("player:1", "name", "warm up")
-				w.PassOf(s)
+				w.RunPassWith(s)
 
 				w.SetMarked("player:1", "name", "old", "points", "1")
 				done := false
@@ -211,16 +211,16 @@ func TestDeletedDuringThePass(t *testing.T) {
 					}
 					return nil
 				}
-				w.PassOf(s)
-				w.Pass()
+				w.RunPassWith(s)
+				w.RunPass()
 				want := ""
 				if reborn {
 					want = "1 new -"
 				}
-				w.WantRows(flushtest.SelectPlayers, want)
-				w.WantDirtyAndParked(0, 0)
+				w.AssertRows(flushtest.SelectPlayers, want)
+				w.AssertDirtyAndParked(0, 0)
 				w.DeleteMarked("player:1")
-				w.Pass()
+				w.RunPass()
 			}
 		}
 	})
@@ -229,7 +229,7 @@ func TestDeletedDuringThePass(t *testing.T) {
 // TestCancelled: a pass whose context ends keeps the marks, and writes no part of a batch.
 func TestCancelled(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.SetMarked("player:1", "name", "Ann")
 		w.SetMarked("player:2", "name", "Bob")
 		ctx, cancel := context.WithCancel(t.Context())
@@ -239,16 +239,16 @@ func TestCancelled(t *testing.T) {
 		_, err := s.Pass(ctx)
 		assert.ErrorIs(t, err, context.Canceled)
 		assert.NotErrorIs(t, err, sqlfence.ErrFenced)
-		w.WantRows(flushtest.SelectPlayers, "")
-		w.WantDirtyAndParked(2, 0)
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 2})
+		w.AssertRows(flushtest.SelectPlayers, "")
+		w.AssertDirtyAndParked(2, 0)
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 2})
 	})
 }
 
 // TestFullRedis: a worker goes on when Redis is full, and so frees memory.
 func TestFullRedis(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	for i := range 200 {
 		w.SetMarked("player:"+strconv.Itoa(i), "name", "Ann")
 	}
@@ -257,14 +257,14 @@ func TestFullRedis(t *testing.T) {
 	w.Do("CONFIG", "SET", "maxmemory", "1")
 	err := w.Producer.Set(t.Context(), "player:1", "name", "Amy")
 	require.ErrorContains(t, err, "OOM", "Redis is not full")
-	w.WantStats(w.PassOf(s), flush.Stats{Keys: 200, Upserts: 200})
-	w.WantDirtyAndParked(0, 0)
+	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 200, Upserts: 200})
+	w.AssertDirtyAndParked(0, 0)
 }
 
 // The keys in the set changed get their versions 1,000 at a time, which must not limit a batch.
 func TestOwnTransactionsFillABatch(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t), flushtest.Players())
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players())
 	w.DoMany(3000, func(i int) []any { return []any{"HSET", "player:" + strconv.Itoa(i), "name", "n", "points", i} })
 	w.DoMany(3000, func(i int) []any { return []any{"SADD", w.Keys().Changed, "player:" + strconv.Itoa(i)} })
 	var batches []int

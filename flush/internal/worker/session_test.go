@@ -15,12 +15,12 @@ import (
 // TestStaleSession: another worker takes over at each step of a pass.
 func TestStaleSession(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} {
-			tap := flushtest.NewTap(w)
+			tap := flushtest.NewHookConn(w)
 			stale := w.Begin(w.NewEngine(tap, nil))
 			w.SetMarked("player:1", "name", "warm up")
-			w.PassOf(stale)
+			w.RunPassWith(stale)
 
 			w.SetMarked("player:1", "name", "old")
 			var current *flush.Session
@@ -32,30 +32,30 @@ func TestStaleSession(t *testing.T) {
 			}
 			_, err := stale.Pass(t.Context())
 			if at == flushtest.StepAck {
-				flushtest.WantFenced(t, err, "Redis has epoch")
-				w.WantRows(flushtest.SelectPlayers, "1 old -") // the commit came before the new claim
+				flushtest.AssertFenced(t, err, "Redis has epoch")
+				w.AssertRows(flushtest.SelectPlayers, "1 old -") // the commit came before the new claim
 			} else {
-				flushtest.WantFenced(t, err, "is claimed with fence")
-				w.WantRows(flushtest.SelectPlayers, "1 warm up -")
+				flushtest.AssertFenced(t, err, "is claimed with fence")
+				w.AssertRows(flushtest.SelectPlayers, "1 warm up -")
 			}
-			w.WantDirtyAndParked(1, 0) // the mark is left to the new worker
+			w.AssertDirtyAndParked(1, 0) // the mark is left to the new worker
 			w.SetMarked("player:1", "name", "new")
-			w.WantStats(w.PassOf(current), flush.Stats{Keys: 1, Upserts: 1})
-			w.WantRows(flushtest.SelectPlayers, "1 new -")
+			w.AssertStats(w.RunPassWith(current), flush.Stats{Keys: 1, Upserts: 1})
+			w.AssertRows(flushtest.SelectPlayers, "1 new -")
 
 			w.SetMarked("player:1", "name", "newer")
 			_, err = stale.Pass(t.Context())
-			flushtest.WantFenced(t, err, "is claimed with fence")
+			flushtest.AssertFenced(t, err, "is claimed with fence")
 
 			// Without a row to write, and with a key to park, only Redis can refuse.
-			w.PassOf(current)
+			w.RunPassWith(current)
 			w.SetMarked("player:2", "points", "x")
 			_, err = stale.Pass(t.Context())
-			flushtest.WantFenced(t, err, "Redis has epoch")
-			w.WantDirtyAndParked(1, 0)
+			flushtest.AssertFenced(t, err, "Redis has epoch")
+			w.AssertDirtyAndParked(1, 0)
 			w.DeleteMarked("player:1")
 			w.DeleteMarked("player:2")
-			w.PassOf(current)
+			w.RunPassWith(current)
 		}
 	})
 }
@@ -64,26 +64,26 @@ func TestStaleSession(t *testing.T) {
 // deletes it.
 func TestResurrection(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.SetMarked("player:1", "name", "Ann")
-		w.Pass()
+		w.RunPass()
 		w.SetMarked("player:1", "name", "Amy")
 		stale := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
 			cfg.Trace.Read = func(int) {
 				w.DeleteMarked("player:1")
-				w.WantStats(w.Pass(), flush.Stats{Keys: 1, Deletes: 1})
+				w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
 			}
 		}))
 		_, err := stale.Pass(t.Context())
-		flushtest.WantFenced(t, err, "is claimed with fence")
-		w.WantRows(flushtest.SelectPlayers, "")
-		w.WantDirtyAndParked(0, 0)
+		flushtest.AssertFenced(t, err, "is claimed with fence")
+		w.AssertRows(flushtest.SelectPlayers, "")
+		w.AssertDirtyAndParked(0, 0)
 	})
 }
 
 func TestEpochKeyIsForeign(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
+	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
 	w.Do("SET", w.Keys().Epoch, "x")
 	_, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(1))
 	require.Error(t, err)
@@ -95,7 +95,7 @@ func TestEpochKeyIsForeign(t *testing.T) {
 // one.
 func TestEpochsNeverMeet(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartMiniredis(t))
+	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
 	first := w.NewSession().Epoch()
 	_, err := w.DB.Exec("DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'")
 	require.NoError(t, err)
@@ -107,19 +107,19 @@ func TestEpochsNeverMeet(t *testing.T) {
 // a row.
 func TestFenceTableLost(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		w.NewSession()
 		w.NewSession()
 		w.SetMarked("player:1", "name", "Ann")
 		w.SetMarked("player:2", "name", "Bob")
-		w.Pass() // epoch 3
+		w.RunPass() // epoch 3
 		storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'")
 		w.Do("DEL", w.Keys().Epoch)
 
 		w.SetMarked("player:1", "name", "Amy")
 		w.DeleteMarked("player:2")
-		w.WantStats(w.Pass(), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
-		w.WantRows(flushtest.SelectPlayers, "1 Amy -")
+		w.AssertStats(w.RunPass(), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+		w.AssertRows(flushtest.SelectPlayers, "1 Amy -")
 	})
 }
 

@@ -18,7 +18,7 @@ func TestParkedEntryGoesWithItsCause(t *testing.T) {
 		{Keys: "kept:{id}", Source: flush.Strings, Take: true, KeepKeys: true, Table: "kept", Create: true, Key: id, Columns: []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}}},
 		{Keys: "queue", Source: flush.Lists, Take: true, Table: "queue", Create: true, Columns: n},
 	}
-	flushtest.OnEachRedis(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
 		s := w.NewSession()
 		w.Do("RPUSH", "queue", "bad")
 		w.Do("SADD", w.Keys().Changed, "typo:1")
@@ -27,18 +27,18 @@ func TestParkedEntryGoesWithItsCause(t *testing.T) {
 			w.Do("HSET", "fields", 1, "bad", 2, 2)
 			w.Do("SADD", "members", "12.5 %", 1)
 			w.Do("XADD", "log:1", entryID, "n", "bad")
-			w.PassOf(s)
-			w.PassOf(s)
-			w.WantDirtyAndParked(0, 7)
+			w.RunPassWith(s)
+			w.RunPassWith(s)
+			w.AssertDirtyAndParked(0, 7)
 
 			w.Do("DEL", "whole:1")
 			w.Do("SET", "kept:1", 3)
 			w.Do("HDEL", "fields", 1)
 			w.Do("SREM", "members", "12.5 %")
 			w.Do("XDEL", "log:1", entryID)
-			w.PassOf(s)
-			w.WantDirtyAndParked(0, 2)
-			w.WantParked("typo:1", "no mapping matches")
+			w.RunPassWith(s)
+			w.AssertDirtyAndParked(0, 2)
+			w.AssertParked("typo:1", "no mapping matches")
 		}
 	}, mappings...)
 }
@@ -46,7 +46,7 @@ func TestParkedEntryGoesWithItsCause(t *testing.T) {
 func TestVanishedParkedValueIsALoss(t *testing.T) {
 	t.Parallel()
 	id, n := flushtest.Columns("id int64"), flushtest.Columns("n int64")
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t),
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t),
 		flush.Mapping{Keys: "whole:{id}", Source: flush.Strings, Table: "whole", Create: true, Key: id, Columns: n},
 		flush.Mapping{Keys: "deleted:{id}", Source: flush.Strings, Missing: flush.Delete, Table: "deleted", Create: true, Key: id, Columns: n},
 		flush.Mapping{Keys: "log:{id}", Source: flush.Streams, Table: "log", Create: true, Key: id, Columns: append(flushtest.Columns("entry text id"), n...)},
@@ -56,19 +56,19 @@ func TestVanishedParkedValueIsALoss(t *testing.T) {
 	}
 	w.DoMarked("log:1", "XADD", "1-1", "n", "bad")
 	s := w.NewSession()
-	w.PassOf(s)
+	w.RunPassWith(s)
 	w.DeleteMarked("whole:1") // these three lose nothing
 	w.DoMarked("whole:2", "SET", "2")
 	w.Do("DEL", "deleted:1")
-	w.PassOf(s)
-	w.WantDirtyAndParked(0, 3)
-	w.WantLosses()
+	w.RunPassWith(s)
+	w.AssertDirtyAndParked(0, 3)
+	w.AssertLosses()
 
 	w.Do("DEL", "whole:3", "whole:4")
 	w.Do("SADD", w.Keys().Changed, "whole:4") // as follow marks a key that expires
 	w.DoMarked("log:1", "XADD", "MAXLEN", "1", "2-1", "n", "2")
-	w.PassOf(s)
-	w.WantDirtyAndParked(0, 0)
-	w.WantLosses("unwritten")
-	w.WantText(w.ReadStatus().Losses, "3 parked keys or entries have left Redis")
+	w.RunPassWith(s)
+	w.AssertDirtyAndParked(0, 0)
+	w.AssertLosses("unwritten")
+	w.AssertContains(w.ReadStatus().Losses, "3 parked keys or entries have left Redis")
 }

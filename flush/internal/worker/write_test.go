@@ -168,12 +168,12 @@ func (c *cutter) commits(message []byte) string {
 // acknowledge the batch, and writes it again.
 func TestCutAtCommit(t *testing.T) {
 	t.Parallel()
-	flushtest.OnDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.World) {
-		cut, through := newCutter(t, w.Place.URL)
-		w.Sink = w.NewSink(storetest.Place{Kind: w.Place.Kind, URL: through, Patient: true}.Open(t))
+	flushtest.ForDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.Env) {
+		cut, through := newCutter(t, w.Database.URL)
+		w.Sink = w.NewSink(storetest.Database{Kind: w.Database.Kind, URL: through, LongTimeouts: true}.Open(t))
 		s := w.NewSession()
 		w.SetMarked("player:1", "points", "9")
-		w.PassOf(s)
+		w.RunPassWith(s)
 		for i, how := range []string{cutBefore, cutAfter, cutBefore, cutAfter} {
 			w.SetMarked("player:1", "points", strconv.Itoa(10+i))
 			w.SetMarked("player:2", "points", strconv.Itoa(20+i))
@@ -185,14 +185,14 @@ func TestCutAtCommit(t *testing.T) {
 			require.Error(t, err, how)
 			require.NotErrorIs(t, err, sqlfence.ErrFenced, how)
 			require.Equal(t, cut.times(), 1, how)
-			w.WantDirtyAndParked(5, 0)
+			w.AssertDirtyAndParked(5, 0)
 			want := map[string]string{cutBefore: strconv.Itoa(9 + i), cutAfter: strconv.Itoa(10 + i)}[how]
-			w.AwaitRows("SELECT score FROM player WHERE id = 1", want)
+			w.WaitForRows("SELECT score FROM player WHERE id = 1", want)
 			w.SetMarked("player:2", "points", strconv.Itoa(30+i)) // the application goes on
-			w.WantStats(w.PassOf(s), flush.Stats{Keys: 5, Upserts: 4 + i, Deletes: 1})
-			w.WantDirtyAndParked(0, 0)
-			w.WantRows("SELECT id, score FROM player ORDER BY id", fmt.Sprintf("1 %d;2 %d", 10+i, 30+i))
-			w.WantTables(map[string]string{"count(*) FROM tag": strconv.Itoa(i + 1), "count(*), sum(n) FROM event": fmt.Sprintf("%d %d", i+1, i*(i+1)/2)})
+			w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 5, Upserts: 4 + i, Deletes: 1})
+			w.AssertDirtyAndParked(0, 0)
+			w.AssertRows("SELECT id, score FROM player ORDER BY id", fmt.Sprintf("1 %d;2 %d", 10+i, 30+i))
+			w.AssertTables(map[string]string{"count(*) FROM tag": strconv.Itoa(i + 1), "count(*), sum(n) FROM event": fmt.Sprintf("%d %d", i+1, i*(i+1)/2)})
 		}
 	}, flushtest.AllSources()...)
 }
@@ -200,17 +200,17 @@ func TestCutAtCommit(t *testing.T) {
 // TestUnknownCommit is the same for SQLite, which has no network.
 func TestUnknownCommit(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewWorld(t, flushtest.StartRedis(t))
+	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	e, err := flush.New(w.Conn, &forgetful{Sink: w.Sink}, w.Config)
 	require.NoError(t, err)
 	s := w.Begin(e)
 	w.SetMarked("player:1", "points", "1")
 	_, err = s.Pass(t.Context())
 	require.Error(t, err, "no error")
-	w.WantRows(flushtest.SelectPlayers, "1 - 1")
-	w.WantDirtyAndParked(1, 0)
-	w.WantStats(w.PassOf(s), flush.Stats{Keys: 1, Upserts: 1})
-	w.WantDirtyAndParked(0, 0)
+	w.AssertRows(flushtest.SelectPlayers, "1 - 1")
+	w.AssertDirtyAndParked(1, 0)
+	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 1})
+	w.AssertDirtyAndParked(0, 0)
 }
 
 // forgetful is a sink that writes every batch, but returns an error for every other one.
@@ -242,13 +242,13 @@ func (t forgetfulTerm) Write(ctx context.Context, number int64, rows []flush.Row
 func TestHeldUpInTransaction(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a timeout")
 	t.Parallel()
-	flushtest.OnDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.Env) {
 		t.Parallel()
 		w.SetMarked("player:1", "points", "1")
-		w.Pass()
-		cut, through := newCutter(t, w.Place.URL)
+		w.RunPass()
+		cut, through := newCutter(t, w.Database.URL)
 		direct := w.Sink
-		w.Sink = w.NewSink(storetest.Place{Kind: w.Place.Kind, URL: through}.Open(t)) // with the timeouts of the product
+		w.Sink = w.NewSink(storetest.Database{Kind: w.Database.Kind, URL: through}.Open(t)) // with the timeouts of the product
 		stale := w.NewSession()
 		w.SetMarked("player:1", "points", "2")
 		w.SetMarked("player:2", "points", "2")
@@ -260,18 +260,18 @@ func TestHeldUpInTransaction(t *testing.T) {
 			_, err := stale.Pass(ctx)
 			passed <- err
 		}()
-		redistest.Until(t, "it stands before its commit", func() bool { return cut.times() == 1 })
+		redistest.WaitFor(t, "it stands before its commit", func() bool { return cut.times() == 1 })
 		w.SetMarked("player:1", "points", "3")
 		w.Sink = direct
 		next := w.NewSession() // waits for the fence's row
-		w.WantStats(w.PassOf(next), flush.Stats{Keys: 2, Upserts: 2})
-		w.WantRows("SELECT id, score FROM player ORDER BY id", "1 3;2 2")
+		w.AssertStats(w.RunPassWith(next), flush.Stats{Keys: 2, Upserts: 2})
+		w.AssertRows("SELECT id, score FROM player ORDER BY id", "1 3;2 2")
 		giveUp()
 		assert.Error(t, <-passed, "the old worker has written")
 		w.SetMarked("player:1", "points", "4")
 		_, err := stale.Pass(t.Context())
-		flushtest.WantFenced(t, err, "is claimed with fence")
-		w.WantRows("SELECT id, score FROM player ORDER BY id", "1 3;2 2")
+		flushtest.AssertFenced(t, err, "is claimed with fence")
+		w.AssertRows("SELECT id, score FROM player ORDER BY id", "1 3;2 2")
 	})
 }
 
@@ -280,9 +280,9 @@ func TestHeldUpInTransaction(t *testing.T) {
 func TestUnclearRefusal(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		code, words := "XX000", "not this one"
-		switch w.Place.Kind {
+		switch w.Database.Kind {
 		case sqlfence.Postgres:
 			storetest.Exec(t, w.DB, `CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS
 		$$ BEGIN IF NEW.score = 13 THEN RAISE 'not this one' USING ERRCODE = 'XX000'; END IF; RETURN NEW; END $$`)
@@ -303,13 +303,13 @@ func TestUnclearRefusal(t *testing.T) {
 				t.Fatalf("a pass without the fence: %v", err)
 			}
 		}
-		w.WantDirtyAndParked(1, 0)
+		w.AssertDirtyAndParked(1, 0)
 		storetest.Exec(t, w.DB, "ALTER TABLE away RENAME TO lockkeeper_fence")
 		for i := range 13 {
 			w.SetMarked(fmt.Sprint("player:", i), "points", fmt.Sprint(i))
 		}
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 14, Upserts: 13, Held: 1})
-		w.WantDirtyAndParked(1, 0)
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 14, Upserts: 13, Held: 1})
+		w.AssertDirtyAndParked(1, 0)
 		w.PassUntilFlushed(s)
 		p := w.GetParked("player:13")
 		assert.Equal(t, p.Code, code)
@@ -319,9 +319,9 @@ func TestUnclearRefusal(t *testing.T) {
 
 func TestRowThatATriggerRejectsDoesNotBlockTheQueue(t *testing.T) {
 	t.Parallel()
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		var rejected []string
-		switch w.Place.Kind {
+		switch w.Database.Kind {
 		case sqlfence.Postgres:
 			rejected = []string{"P0001", "0A000", "28000", "2F002", "40002", "42501", "42704", "53400", "55000", "55006", "57014"}
 			w.Exec(`CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE USING ERRCODE = NEW.line; END $$`,
@@ -342,19 +342,19 @@ func TestRowThatATriggerRejectsDoesNotBlockTheQueue(t *testing.T) {
 		}
 
 		w.PassUntilIdle(w.NewSession())
-		w.WantPauses()
-		w.WantRows("SELECT line, count(*) FROM log GROUP BY line", fmt.Sprint("ok ", 2*len(rejected)))
-		w.WantRows("SELECT count(*) FROM lockkeeper_parked", fmt.Sprint(len(rejected)))
+		w.AssertPauses()
+		w.AssertRows("SELECT line, count(*) FROM log GROUP BY line", fmt.Sprint("ok ", 2*len(rejected)))
+		w.AssertRows("SELECT count(*) FROM lockkeeper_parked", fmt.Sprint(len(rejected)))
 	}, flushtest.LogQueue())
 }
 
 // TestLongRefusal: Redis does not keep a long value that the database repeats in its error.
 func TestLongRefusal(t *testing.T) {
-	w := flushtest.NewWorldOn(t, storetest.NewPlace(t, "PostgreSQL"), flushtest.StartRedis(t))
+	w := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "PostgreSQL"), flushtest.StartRedis(t))
 	storetest.Exec(t, w.DB, `CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION $$no %$$, NEW.name; END'`)
 	storetest.Exec(t, w.DB, "CREATE TRIGGER refuse BEFORE INSERT ON player FOR EACH ROW EXECUTE FUNCTION refuse()")
 	w.SetMarked("player:1", "name", strings.Repeat("é", 10_000))
-	w.WantStats(w.Pass(), flush.Stats{Keys: 1, Parked: 1})
+	w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Parked: 1})
 	if p := w.GetParked("player:1"); !strings.Contains(p.Reason, "no éé") || len(p.Reason) > 600 || !utf8.ValidString(p.Reason) {
 		t.Errorf("%d bytes: %.700q", len(p.Reason), p.Reason)
 	}
@@ -368,7 +368,7 @@ func TestRefusedRows(t *testing.T) {
 		sqlfence.MariaDB:  {"player:17": "1048", "player:18": "4025", "player:99": "1406", "player:150": "1264"},
 		sqlfence.MySQL:    {"player:17": "1048", "player:18": "3819", "player:99": "1406", "player:150": "1264"},
 	}
-	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
 		storetest.Exec(t, w.DB, strictTable)
 		for i := range 200 {
 			w.SetMarked(fmt.Sprintf("player:%d", i), "name", "n", "points", fmt.Sprint(i))
@@ -379,10 +379,10 @@ func TestRefusedRows(t *testing.T) {
 		w.SetMarked("player:150", "level", "40000")
 		w.SetMarked("player:151", "points", "x") // refused before the database sees it
 		s, began := w.NewSession(), time.Now().Truncate(time.Second)
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 200, Upserts: 195, Parked: 5})
-		w.WantRows("SELECT count(*), count(DISTINCT id), sum(score) FROM player", fmt.Sprintf("195 195 %d", 200*199/2-17-18-99-150-151))
-		w.WantDirtyAndParked(0, 5)
-		for key, code := range codes[w.Place.Kind] {
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 200, Upserts: 195, Parked: 5})
+		w.AssertRows("SELECT count(*), count(DISTINCT id), sum(score) FROM player", fmt.Sprintf("195 195 %d", 200*199/2-17-18-99-150-151))
+		w.AssertDirtyAndParked(0, 5)
+		for key, code := range codes[w.Database.Kind] {
 			p := w.GetParked(key)
 			if p.Key != key || p.Table != "player" || p.Code != code || p.Attempts != 1 || !strings.HasPrefix(p.Reason, "the database refuses it: ") ||
 				p.First != p.Last || p.First.Before(began) {
@@ -401,9 +401,9 @@ func TestRefusedRows(t *testing.T) {
 		storetest.Exec(t, w.DB, "UPDATE player SET score = 0 WHERE id = 18") // no row
 		w.Do("HSET", "player:18", "points", "18")                            // repaired without a mark
 		w.RetryParked(before...)
-		w.WantDirtyAndParked(5, 5)
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 5, Upserts: 1, Parked: 4})
-		w.WantDirtyAndParked(0, 4)
+		w.AssertDirtyAndParked(5, 5)
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 5, Upserts: 1, Parked: 4})
+		w.AssertDirtyAndParked(0, 4)
 		p := w.GetParked("player:99")
 		if p.Attempts != 2 || !p.Last.After(p.First) || p.First != before[slices.IndexFunc(before, func(b flush.Parked) bool { return b.Key == p.Key })].First {
 			t.Errorf("after two attempts: %+v", p)
@@ -411,13 +411,13 @@ func TestRefusedRows(t *testing.T) {
 		// Changed or deleted: flushed without an operator.
 		w.SetMarked("player:17", "name", "back")
 		w.DeleteMarked("player:99")
-		w.WantStats(w.PassOf(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
-		w.WantDirtyAndParked(0, 2)
+		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+		w.AssertDirtyAndParked(0, 2)
 
 		// Dropped, unless it was parked again since.
 		old := w.GetParked("player:150")
 		w.RetryParked(old)
-		w.PassOf(s)
+		w.RunPassWith(s)
 		drop := func(want int, list ...flush.Parked) {
 			t.Helper()
 			n, err := w.NewEngine(w.Conn, nil).DropParked(t.Context(), list...)
@@ -426,8 +426,8 @@ func TestRefusedRows(t *testing.T) {
 		}
 		drop(0, old)
 		drop(2, w.AllParked()...)
-		w.WantDirtyAndParked(0, 0)
-		w.WantRows("SELECT id, name, score FROM player WHERE id IN (17, 18, 99, 150, 151) ORDER BY id", "17 back 17;18 n 18")
+		w.AssertDirtyAndParked(0, 0)
+		w.AssertRows("SELECT id, name, score FROM player WHERE id IN (17, 18, 99, 150, 151) ORDER BY id", "17 back 17;18 n 18")
 		if n, err := w.NewEngine(w.Conn, nil).DropParked(t.Context(), flush.Parked{Key: "player:1"}); err == nil || n != 0 {
 			t.Errorf("dropped a key that EachParked did not return: %d, %v", n, err)
 		}

@@ -104,7 +104,7 @@ func TestOverview(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, producer.Set(t.Context(), "player:1", "name", "Ann"))
 			var o *monitor.Overview
-			redistest.Until(t, "both jobs have run", func() bool {
+			redistest.WaitFor(t, "both jobs have run", func() bool {
 				c := monitor.NewCollector(locks)
 				defer c.Close()
 				c.SetTimeout(time.Hour)
@@ -143,7 +143,7 @@ func TestJobsThatNoProcessCanRun(t *testing.T) {
 	c := newCollector(t, locks)
 	c.SetTimeout(time.Hour)
 	var o *monitor.Overview
-	redistest.Until(t, "the process has reported both jobs", func() bool {
+	redistest.WaitFor(t, "the process has reported both jobs", func() bool {
 		o = c.Overview(t.Context())
 		return o.State == monitor.StateUnable && len(o.Schedules[0].Jobs) == 2
 	})
@@ -228,7 +228,7 @@ func TestOutage(t *testing.T) {
 			t.Fatalf("%+v", o)
 		}
 		setSilent(locks, true)
-		redistest.Until(t, "it says that Redis is silent", func() bool { return !c.Overview(t.Context()).Redis.Answers })
+		redistest.WaitFor(t, "it says that Redis is silent", func() bool { return !c.Overview(t.Context()).Redis.Answers })
 		o := c.Overview(t.Context())
 		if o.State != monitor.StateUnreachable || o.Locks.Held != 1 || o.Redis.SilentSince.IsZero() || !o.Redis.Seen.Before(o.Redis.SilentSince) {
 			t.Errorf("%+v", o)
@@ -236,7 +236,7 @@ func TestOutage(t *testing.T) {
 		e = <-events
 		assert.Equal(t, e.Event, monitor.EventNoAnswer, "after the silence", e)
 		setSilent(locks, false)
-		redistest.Until(t, "it says that Redis answers", func() bool { return c.Overview(t.Context()).Redis.Answers })
+		redistest.WaitFor(t, "it says that Redis answers", func() bool { return c.Overview(t.Context()).Redis.Answers })
 		e = <-events
 		assert.Equal(t, e.Event, monitor.EventAnswers, "after the end of the silence", e)
 		c.Close()
@@ -259,14 +259,14 @@ func TestProcessesAfterOutage(t *testing.T) {
 			t.Errorf("without an outage: %+v", r)
 		}
 		setSilent(locks, true)
-		redistest.Until(t, "the schedule can't be read", func() bool { return c.Schedule(t.Context(), "nightly").Err != nil })
-		redistest.Until(t, "Redis is silent", func() bool { return c.Ping(t.Context()).Err != nil })
+		redistest.WaitFor(t, "the schedule can't be read", func() bool { return c.Schedule(t.Context(), "nightly").Err != nil })
+		redistest.WaitFor(t, "Redis is silent", func() bool { return c.Ping(t.Context()).Err != nil })
 		setSilent(locks, false)
-		redistest.Until(t, "Redis answers", func() bool { return c.Ping(t.Context()).Err == nil })
+		redistest.WaitFor(t, "Redis answers", func() bool { return c.Ping(t.Context()).Err == nil })
 		r := c.Schedule(t.Context(), "nightly")
 		assert.Error(t, r.Err, "at once after the outage", r.Value)
 		runs(t, locks, "nightly", job("report", nil))
-		redistest.Until(t, "the process has reported", func() bool {
+		redistest.WaitFor(t, "the process has reported", func() bool {
 			r := c.Schedule(t.Context(), "nightly")
 			return r.Err == nil && len(r.Value.Processes) == 1
 		})

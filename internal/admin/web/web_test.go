@@ -133,7 +133,7 @@ func TestPaths(t *testing.T) {
 	code, _ = s.asks("POST", local+"/api/v1/status", "Sec-Fetch-Site", "cross-site")
 	assert.Equal(t, code, http.StatusForbidden, "a POST of another site")
 	s.redis.Kill()
-	redistest.Until(t, "the checks know that Redis is away", func() bool {
+	redistest.WaitFor(t, "the checks know that Redis is away", func() bool {
 		ready, _ := s.asks("GET", local+"/readyz")
 		lock, text := s.asks("GET", local+"/check/lock/orders")
 		return ready == 503 && lock == 503 && strings.HasPrefix(text, "NO ANSWER FROM REDIS since 20")

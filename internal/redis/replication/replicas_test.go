@@ -181,7 +181,7 @@ func TestSilentReplicaWithoutOffsets(t *testing.T) {
 		t.Errorf("the second run has sent WAIT %d times", waits)
 	}
 	replica.Resume()
-	redistest.Until(t, "the replica confirms again", func() bool { return run() == nil })
+	redistest.WaitFor(t, "the replica confirms again", func() bool { return run() == nil })
 }
 
 // A fixedReply answers every script in the same way.

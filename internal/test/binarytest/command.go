@@ -47,8 +47,8 @@ func Command(t *testing.T, env []string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// Finish runs a command to its end.
-func Finish(t *testing.T, cmd *exec.Cmd) Result {
+// RunCommand runs a command to its end.
+func RunCommand(t *testing.T, cmd *exec.Cmd) Result {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -61,8 +61,8 @@ func Finish(t *testing.T, cmd *exec.Cmd) Result {
 	return Result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 }
 
-// Want checks the exit code, and that the output has these texts.
-func (r Result) Want(t *testing.T, code int, inStdout, inStderr string) {
+// Assert checks the exit code, and that the output has these texts.
+func (r Result) Assert(t *testing.T, code int, inStdout, inStderr string) {
 	t.Helper()
 	if r.Code != code || !strings.Contains(r.Stdout, inStdout) || !strings.Contains(r.Stderr, inStderr) {
 		t.Errorf("exit code %d, want %d\nstdout, want %q:\n%s\nstderr, want %q:\n%s", r.Code, code, inStdout, r.Stdout, inStderr, r.Stderr)

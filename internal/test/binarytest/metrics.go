@@ -14,7 +14,7 @@ var metricsURL = regexp.MustCompile(`http://127\.0\.0\.1:[0-9]+`)
 // Get requests a path from the address of the process's metrics. The process needs --metrics and --log-level debug.
 func (p *Process) Get(path string) (code int, body string) {
 	p.T.Helper()
-	p.Says("serves metrics")
+	p.WaitForLog("serves metrics")
 	answer, err := http.Get(metricsURL.FindString(p.Stderr()) + path)
 	if err != nil {
 		p.T.Fatal(err)
@@ -30,11 +30,11 @@ func (p *Process) Get(path string) (code int, body string) {
 	return answer.StatusCode, string(text)
 }
 
-// Measures waits until the process has these metrics, each as a line.
-func (p *Process) Measures(lines ...string) {
+// WaitForMetrics waits until the process has these metrics, each as a line.
+func (p *Process) WaitForMetrics(lines ...string) {
 	p.T.Helper()
 	for _, line := range lines {
-		redistest.Until(p.T, "there is the metric "+line, func() bool {
+		redistest.WaitFor(p.T, "there is the metric "+line, func() bool {
 			_, body := p.Get("/metrics")
 			return strings.Contains("\n"+body, "\n"+line+"\n")
 		})

@@ -53,10 +53,10 @@ func StartCommand(t *testing.T, cmd *exec.Cmd) *Process {
 // Stderr returns the standard error of the process until now.
 func (p *Process) Stderr() string { return p.stderr.String() }
 
-// Says waits until the process has logged a text.
-func (p *Process) Says(text string) {
+// WaitForLog waits until the process has logged a text.
+func (p *Process) WaitForLog(text string) {
 	p.T.Helper()
-	redistest.Until(p.T, "the process says "+text, func() bool {
+	redistest.WaitFor(p.T, "the process says "+text, func() bool {
 		return p.hasExited() || strings.Contains(p.Stderr(), text)
 	})
 	if !strings.Contains(p.Stderr(), text) {
@@ -64,23 +64,23 @@ func (p *Process) Says(text string) {
 	}
 }
 
-// Said checks that the process has logged a text by now.
-func (p *Process) Said(t *testing.T, text string) {
+// AssertLogged checks that the process has logged a text by now.
+func (p *Process) AssertLogged(t *testing.T, text string) {
 	t.Helper()
 	if !strings.Contains(p.Stderr(), text) {
 		t.Errorf("the log has no %q", text)
 	}
 }
 
-// Signal sends a signal, waits for the process to end, and returns its exit code.
-func (p *Process) Signal(sig syscall.Signal) int {
+// SignalAndWait sends a signal, waits for the process to end, and returns its exit code.
+func (p *Process) SignalAndWait(sig syscall.Signal) int {
 	p.T.Helper()
-	p.Send(sig)
-	return p.ExitCode()
+	p.SendSignal(sig)
+	return p.WaitForExit()
 }
 
-// Send sends a signal, and does not wait for its effect.
-func (p *Process) Send(sig syscall.Signal) {
+// SendSignal sends a signal, and does not wait for its effect.
+func (p *Process) SendSignal(sig syscall.Signal) {
 	p.T.Helper()
 	if err := p.Cmd.Process.Signal(sig); err != nil {
 		p.T.Fatal(err)
@@ -90,15 +90,15 @@ func (p *Process) Send(sig syscall.Signal) {
 // Stop sends SIGTERM, and checks that the process ends with the exit code 0.
 func (p *Process) Stop() {
 	p.T.Helper()
-	if code := p.Signal(syscall.SIGTERM); code != 0 {
+	if code := p.SignalAndWait(syscall.SIGTERM); code != 0 {
 		p.T.Errorf("exit code %d after SIGTERM", code)
 	}
 }
 
-// ExitCode waits for the process to end and returns its exit code.
-func (p *Process) ExitCode() int {
+// WaitForExit waits for the process to end and returns its exit code.
+func (p *Process) WaitForExit() int {
 	p.T.Helper()
-	redistest.Until(p.T, "the process ends", p.hasExited)
+	redistest.WaitFor(p.T, "the process ends", p.hasExited)
 	return p.Cmd.ProcessState.ExitCode()
 }
 

@@ -22,8 +22,8 @@ const (
 	UsersText   = "ann $2a$04$rX7SotDVCVDAToniVfUwYuGsbBeIr14otC5UAi8rF9s5f4Tmc39K6 act\nbob " + BobToken + " look\n"
 )
 
-// A Page is a running server, with the login of one user.
-type Page struct {
+// A Dashboard is a running server, with the login of one user.
+type Dashboard struct {
 	t         *testing.T
 	Process   *Process
 	URL       string
@@ -31,20 +31,20 @@ type Page struct {
 }
 
 // Serve starts a server, and returns its page without a login.
-func Serve(t *testing.T, redis string, args ...string) *Page {
+func Serve(t *testing.T, redis string, args ...string) *Dashboard {
 	t.Helper()
 	p := Start(t, nil, append([]string{"serve", "--listen", "127.0.0.1:0", "--redis", redis}, args...)...)
-	p.Says("serve: started")
-	return &Page{t, p, regexp.MustCompile(`url=(\S+)`).FindStringSubmatch(p.Stderr())[1], func(*http.Request) {}}
+	p.WaitForLog("serve: started")
+	return &Dashboard{t, p, regexp.MustCompile(`url=(\S+)`).FindStringSubmatch(p.Stderr())[1], func(*http.Request) {}}
 }
 
 // As returns the page with the login of a user.
-func (p *Page) As(authorize func(*http.Request)) *Page {
-	return &Page{p.t, p.Process, p.URL, authorize}
+func (p *Dashboard) As(authorize func(*http.Request)) *Dashboard {
+	return &Dashboard{p.t, p.Process, p.URL, authorize}
 }
 
-// Ask sends a request and returns the answer.
-func (p *Page) Ask(method, path string, form url.Values, change func(*http.Request)) (status int, body string) {
+// Request sends a request and returns the answer.
+func (p *Dashboard) Request(method, path string, form url.Values, change func(*http.Request)) (status int, body string) {
 	p.t.Helper()
 	r, err := http.NewRequestWithContext(Context(p.t), method, p.URL+path, strings.NewReader(form.Encode()))
 	if err != nil {
@@ -75,8 +75,8 @@ func (p *Page) Ask(method, path string, form url.Values, change func(*http.Reque
 	return answer.StatusCode, string(text)
 }
 
-// A Fleet is a Redis server with a schedule. A run of its job report ends when the file Done exists.
-type Fleet struct {
+// A ScheduleEnv is a Redis server with a schedule. A run of its job report ends when the file Done exists.
+type ScheduleEnv struct {
 	Server *redistest.Server
 	Locks  *lockkeeper.Client
 	Users  string // path of the file with the users
@@ -86,8 +86,8 @@ type Fleet struct {
 // JobState is the key with the state of the job report.
 const JobState = "lockkeeper:schedule:{nightly/report}:state"
 
-// NewFleet starts one process of the schedule, and waits until Redis knows it.
-func NewFleet(t *testing.T, server *redistest.Server) *Fleet {
+// NewScheduleEnv starts one process of the schedule, and waits until Redis knows it.
+func NewScheduleEnv(t *testing.T, server *redistest.Server) *ScheduleEnv {
 	t.Helper()
 	locks, err := lockkeeper.New(goredisconn.New(Redis(t, server)), lockkeeper.Config{Label: "web-2/77"})
 	if err != nil {
@@ -98,27 +98,27 @@ func NewFleet(t *testing.T, server *redistest.Server) *Fleet {
 	done := filepath.Join(t.TempDir(), "done")
 	file := WriteFile(t, "nightly.yaml", "schedule: nightly\njobs:\n  - {name: report, every: 24h, shell: 'until [ -e "+done+" ]; do sleep 0.1; done'}\n")
 	Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
-	redistest.Until(t, "the schedule is there", func() bool {
+	redistest.WaitFor(t, "the schedule is there", func() bool {
 		return server.Do(t, "EXISTS", JobState, "lockkeeper:schedule:{nightly}:members") == int64(2)
 	})
-	return &Fleet{server, locks, WriteFile(t, "users.txt", UsersText), done}
+	return &ScheduleEnv{server, locks, WriteFile(t, "users.txt", UsersText), done}
 }
 
-// AwaitAnswer waits until a path answers with this status and text, and returns the whole answer.
-func (p *Page) AwaitAnswer(path string, status int, text string) (body string) {
+// WaitForResponse waits until a path answers with this status and text, and returns the whole answer.
+func (p *Dashboard) WaitForResponse(path string, status int, text string) (body string) {
 	p.t.Helper()
-	redistest.Until(p.t, path+" says "+text, func() bool {
+	redistest.WaitFor(p.t, path+" says "+text, func() bool {
 		var got int
-		got, body = p.Ask(http.MethodGet, path, nil, nil)
+		got, body = p.Request(http.MethodGet, path, nil, nil)
 		return got == status && strings.Contains(body, text)
 	})
 	return body
 }
 
-// Wants posts an action, and checks the status and the text of the answer.
-func (p *Page) Wants(status int, said, path string, form url.Values) {
+// AssertAction posts an action, and checks the status and the text of the answer.
+func (p *Dashboard) AssertAction(status int, said, path string, form url.Values) {
 	p.t.Helper()
-	got, body := p.Ask(http.MethodPost, "/api/v1/"+path, form, nil)
+	got, body := p.Request(http.MethodPost, "/api/v1/"+path, form, nil)
 	var result struct {
 		OK   bool
 		Text string

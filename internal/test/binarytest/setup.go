@@ -41,8 +41,8 @@ func Context(t *testing.T) context.Context {
 	return ctx
 }
 
-// NeedProgram returns the path of a program. Without it the test is skipped, or fails if CI=true.
-func NeedProgram(t *testing.T, name string) string {
+// RequireProgram returns the path of a program. Without it the test is skipped, or fails if CI=true.
+func RequireProgram(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	if err != nil {

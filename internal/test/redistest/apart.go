@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// Apart lets CutOff separate a server of StartSentinel or StartFailoverCluster from the others, while
+// Partitionable lets CutOff separate a server of StartSentinel or StartFailoverCluster from the others, while
 // clients still reach it at Addr. The servers know each other by the addresses of proxies,
 // which Sentinels and cluster nodes tell to clients as well: see PeerAddr. It needs Redis 7 and
 // Linux, where all of 127.0.0.0/8 can be bound.
-func Apart() Option {
+func Partitionable() Option {
 	return func(s *Server) {
 		s.front = []*Proxy{NewProxy(s.tb, ""), NewProxy(s.tb, "")}
 	}
@@ -61,9 +61,9 @@ func cutOff(servers []*Server, alone *Server) {
 	for _, s := range servers {
 		for _, proxy := range s.front {
 			if s == alone {
-				proxy.Swallow()
+				proxy.DropTraffic()
 			} else {
-				proxy.SwallowFrom(alone.source())
+				proxy.DropTrafficFrom(alone.source())
 			}
 		}
 	}
@@ -106,7 +106,7 @@ func (c *Cluster) Demote(primary *Server) {
 func demote(primary *Server, ask func()) {
 	primary.tb.Helper()
 	var asked time.Time
-	Until(primary.tb, "the primary is demoted", func() bool {
+	WaitFor(primary.tb, "the primary is demoted", func() bool {
 		if time.Since(asked) > 6*time.Second {
 			ask()
 			asked = time.Now()

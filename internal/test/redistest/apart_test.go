@@ -14,12 +14,12 @@ func TestCutOff(t *testing.T) {
 	t.Parallel()
 	t.Run("Sentinel", func(t *testing.T) {
 		t.Parallel()
-		s := StartSentinel(t, Apart())
+		s := StartSentinel(t, Partitionable())
 		cutOffAndBack(t, s.Primary, s.CutOff, s.Demote, s.Heal)
 	})
 	t.Run("Cluster", func(t *testing.T) {
 		t.Parallel()
-		c := StartFailoverCluster(t, Apart())
+		c := StartFailoverCluster(t, Partitionable())
 		cutOffAndBack(t, func() *Server { return c.Primary("key") }, c.CutOff, c.Demote, c.Heal)
 	})
 }

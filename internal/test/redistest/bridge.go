@@ -31,8 +31,8 @@ const MessageDelay = 20 * time.Millisecond
 // earlier replies have arrived. To an unknown command, Valkey 9.1 can answer NOAUTH.
 const endCommand, endMark = "AUTH", "wrong number of arguments for 'auth'"
 
-// Swallow silently drops everything from and to a server.
-func (b *Bridge) Swallow(addr string) { b.silent.Store(addr, true) }
+// DropTraffic silently drops everything from and to a server.
+func (b *Bridge) DropTraffic(addr string) { b.silent.Store(addr, true) }
 
 // Conn returns a client that uses the bridge, and closes it when the test ends.
 func (b *Bridge) Conn(tb testing.TB, addr string) *Conn {

@@ -42,7 +42,7 @@ func StartCluster(tb testing.TB, primaries, others int, opts ...Option) []*Serve
 	}
 
 	for _, node := range nodes {
-		Until(tb, "the cluster is up", func() bool {
+		WaitFor(tb, "the cluster is up", func() bool {
 			return node.clusterIsUp(len(nodes)) &&
 				!strings.Contains(node.Do(tb, "CLUSTER", "NODES").(string), "handshake")
 		})
@@ -91,7 +91,7 @@ func (c *Cluster) Addrs() []string { return addrs(c.Servers) }
 func (c *Cluster) Primary(key string) *Server {
 	c.tb.Helper()
 	var primary *Server
-	Until(c.tb, "the slot has one primary", func() bool {
+	WaitFor(c.tb, "the slot has one primary", func() bool {
 		time.Sleep(10 * time.Millisecond)
 		nodes := running(c.Servers)
 		ports := make(map[int64]bool)
@@ -151,7 +151,7 @@ func (c *Cluster) keyOf(node int) string {
 func (c *Cluster) settle() {
 	c.tb.Helper()
 	written := make(progress)
-	Until(c.tb, "each primary has a replica", func() bool {
+	WaitFor(c.tb, "each primary has a replica", func() bool {
 		time.Sleep(10 * time.Millisecond)
 		for _, node := range c.Servers {
 			view := node.Do(c.tb, "CLUSTER", "NODES").(string)
@@ -189,7 +189,7 @@ func (c *Cluster) MoveSlotInTwoSteps(key string, to *Server, isFirst func(key st
 	}
 
 	between()
-	Until(c.tb, "all keys have moved", func() bool {
+	WaitFor(c.tb, "all keys have moved", func() bool {
 		keys := from.Do(c.tb, "CLUSTER", "GETKEYSINSLOT", slot, "100").([]any)
 		for _, key := range keys {
 			move(key.(string))

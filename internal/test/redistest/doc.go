@@ -29,10 +29,10 @@ import (
 // far above what any of it takes on a loaded machine.
 const patience = 60 * time.Second
 
-// Until waits until cond holds, and ends the test when it does not within a
+// WaitFor waits until cond holds, and ends the test when it does not within a
 // minute. It asks again after a millisecond, and less often the longer it waits; what
 // names the condition in the failure. Call it from the test's own goroutine.
-func Until(tb testing.TB, what string, cond func() bool) {
+func WaitFor(tb testing.TB, what string, cond func() bool) {
 	tb.Helper()
 	for start := time.Now(); !cond(); {
 		waited := time.Since(start)

@@ -13,7 +13,7 @@ func TestSentinelFailsOver(t *testing.T) {
 	s := StartSentinel(t, Args("--requirepass", "secret"), TLS())
 	old := s.Primary()
 	old.Do(t, "SET", "key", "value")
-	Until(t, "the replicas have the key", func() bool {
+	WaitFor(t, "the replicas have the key", func() bool {
 		return s.Servers[1].Do(t, "DBSIZE") == int64(1) && s.Servers[2].Do(t, "DBSIZE") == int64(1)
 	})
 	old.Kill()

@@ -2,17 +2,17 @@ package redistest
 
 import "context"
 
-// A PatientConn runs scripts without the deadlines of their contexts, so that a slow machine does not look like a silent
+// A NoDeadlineConn runs scripts without the deadlines of their contexts, so that a slow machine does not look like a silent
 // Redis. It is for code that sets short timeouts of its own.
-type PatientConn struct{ *Conn }
+type NoDeadlineConn struct{ *Conn }
 
 // EvalSha is that of Conn, without the deadline.
-func (c PatientConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+func (c NoDeadlineConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	return c.Conn.EvalSha(WithoutDeadline(ctx), sha, keys, args)
 }
 
 // Eval is that of Conn, without the deadline.
-func (c PatientConn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
+func (c NoDeadlineConn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
 	return c.Conn.Eval(WithoutDeadline(ctx), src, keys, args)
 }
 

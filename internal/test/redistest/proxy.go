@@ -76,25 +76,25 @@ func (p *Proxy) Redirect(target string) {
 	p.target = target
 }
 
-// Swallow makes the network a silent hole: everything that either side sends is lost, while all
+// DropTraffic makes the network a silent hole: everything that either side sends is lost, while all
 // connections stay open. New connections are accepted, and their data is lost, too. If one side
 // closes its end, the other side does not notice.
-func (p *Proxy) Swallow() { p.set(true, true) }
+func (p *Proxy) DropTraffic() { p.set(true, true) }
 
-// SwallowReplies lets requests reach the server, and loses its replies, so that no client knows
+// DropReplies lets requests reach the server, and loses its replies, so that no client knows
 // whether its request has run.
-func (p *Proxy) SwallowReplies() { p.set(false, true) }
+func (p *Proxy) DropReplies() { p.set(false, true) }
 
-// SwallowFrom is Swallow for the clients at one IP address.
-func (p *Proxy) SwallowFrom(ip string) {
+// DropTrafficFrom is Swallow for the clients at one IP address.
+func (p *Proxy) DropTrafficFrom(ip string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	p.apart = ip
 }
 
-// SwallowAllBut is Swallow for all servers but one.
-func (p *Proxy) SwallowAllBut(target string) {
+// DropTrafficExcept is Swallow for all servers but one.
+func (p *Proxy) DropTrafficExcept(target string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -105,14 +105,14 @@ func (p *Proxy) SwallowAllBut(target string) {
 // connections that have lost data, since they are useless.
 func (p *Proxy) Heal() {
 	p.set(false, false)
-	p.SwallowFrom("")
-	p.SwallowAllBut("")
+	p.DropTrafficFrom("")
+	p.DropTrafficExcept("")
 	p.RefuseNew(false)
 	p.cut(func(l *link) bool { return l.isLossy() })
 }
 
-// CutAll breaks every connection at once, with a reset for both sides.
-func (p *Proxy) CutAll() { p.cut(func(*link) bool { return true }) }
+// ResetConnections breaks every connection at once, with a reset for both sides.
+func (p *Proxy) ResetConnections() { p.cut(func(*link) bool { return true }) }
 
 // Delay makes everything that is sent from now on arrive later by d, in each direction. It delays
 // bytes, not new connections.
@@ -168,7 +168,7 @@ func (p *Proxy) close() {
 	p.closed = true
 	p.mu.Unlock()
 	_ = p.listen.Close() // accept sees it
-	p.CutAll()
+	p.ResetConnections()
 	p.wg.Wait()
 }
 

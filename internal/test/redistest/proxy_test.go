@@ -38,7 +38,7 @@ func silent(t *testing.T, c *Conn, args ...string) {
 func TestProxySwallow(t *testing.T) {
 	t.Parallel()
 	s, p, c := start(t)
-	p.Swallow()
+	p.DropTraffic()
 	silent(t, c, "SET", "key", "1") // on the existing connection
 	silent(t, c, "SET", "key", "1") // on a new one
 	got := s.Do(t, "GET", "key")
@@ -50,7 +50,7 @@ func TestProxySwallow(t *testing.T) {
 func TestProxySwallowReplies(t *testing.T) {
 	t.Parallel()
 	s, p, c := start(t)
-	p.SwallowReplies()
+	p.DropReplies()
 	errs := make(chan error, 2)
 	for range 2 { // on the existing connection, and on a new one
 		go func() {
@@ -58,7 +58,7 @@ func TestProxySwallowReplies(t *testing.T) {
 			errs <- err
 		}()
 	}
-	Until(t, "both replies are lost", func() bool { return p.count((*link).isLossy) == 2 })
+	WaitFor(t, "both replies are lost", func() bool { return p.count((*link).isLossy) == 2 })
 	p.Heal()
 	if got := s.Do(t, "GET", "key"); got != "2" || <-errs == nil || <-errs == nil {
 		t.Errorf("key = %v; want that both requests arrive, and neither is answered", got)
@@ -72,13 +72,13 @@ func TestProxyHeal(t *testing.T) {
 	_, p, untouched := start(t)
 	lossy := connTo(t, p.Addr())
 	ping(t, lossy)
-	p.Swallow()
+	p.DropTraffic()
 	err := make(chan error)
 	go func() {
 		_, e := lossy.Do(t.Context(), "PING")
 		err <- e
 	}()
-	Until(t, "the request is lost", func() bool { return p.count((*link).isLossy) == 1 })
+	WaitFor(t, "the request is lost", func() bool { return p.count((*link).isLossy) == 1 })
 	p.Heal()
 	if e := <-err; e == nil || errors.Is(e, context.Canceled) {
 		t.Errorf("the request that was lost: %v", e)
@@ -94,7 +94,7 @@ func TestProxyHeal(t *testing.T) {
 func TestProxySwallowsTheEnd(t *testing.T) {
 	t.Parallel()
 	s, p, c := start(t)
-	p.Swallow()
+	p.DropTraffic()
 	s.Kill()
 	silent(t, c, "PING")
 	s.Restart()
@@ -111,7 +111,7 @@ func TestProxyCutAll(t *testing.T) {
 		_, e := c.Do(t.Context(), "PING")
 		err <- e
 	}()
-	p.CutAll()
+	p.ResetConnections()
 	assert.Error(t, <-err, "PING was answered")
 	s.Resume()
 	ping(t, c)
@@ -150,5 +150,5 @@ func TestProxyWithoutServer(t *testing.T) {
 	if reply, err := c.Do(t.Context(), "PING"); err == nil {
 		t.Errorf("PING on a new connection = %v", reply)
 	}
-	Until(t, "no connection is left", func() bool { return p.count(func(*link) bool { return true }) == 0 })
+	WaitFor(t, "no connection is left", func() bool { return p.count(func(*link) bool { return true }) == 0 })
 }

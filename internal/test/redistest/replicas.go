@@ -78,7 +78,7 @@ func tooFewReplicas(t *testing.T, primary *Server, lock *lockkeeper.Lock, reason
 		t.Errorf("got %v, %v; want %q", lease, err, reason)
 	}
 
-	Until(t, "only the lock of before is left", func() bool { return len(primary.Do(t, "KEYS", "lockkeeper:*").([]any)) == 1 })
+	WaitFor(t, "only the lock of before is left", func() bool { return len(primary.Do(t, "KEYS", "lockkeeper:*").([]any)) == 1 })
 }
 
 // A fixedWait waits for replicas as long as the test says, whatever the client asks for.

@@ -44,7 +44,7 @@ func StartSentinel(tb testing.TB, opts ...Option) *Sentinel {
 	}
 
 	s.hurry()
-	s.Settle()
+	s.WaitForStable()
 	return s
 }
 
@@ -64,7 +64,7 @@ func StartReplicated(tb testing.TB, opts ...Option) (primary, replica *Server) {
 	primary, replica = Start(tb, opts...), Start(tb, opts...)
 	replica.follow(primary)
 	written := make(progress)
-	Until(tb, "the replica has all data", func() bool {
+	WaitFor(tb, "the replica has all data", func() bool {
 		time.Sleep(10 * time.Millisecond)
 		return written.reached(primary, 1)
 	})
@@ -167,7 +167,7 @@ func addrs(servers []*Server) []string {
 func (s *Sentinel) Primary() *Server {
 	s.tb.Helper()
 	var primary *Server
-	Until(s.tb, "there is one primary", func() bool {
+	WaitFor(s.tb, "there is one primary", func() bool {
 		time.Sleep(10 * time.Millisecond)
 		ports := make(map[string]bool)
 		for _, sentinel := range running(s.Sentinels) {
@@ -204,15 +204,15 @@ func (s *Sentinel) Heal() {
 	}
 
 	s.hurry()
-	s.Settle()
+	s.WaitForStable()
 }
 
-// Settle waits until the next failover is possible. On a busy machine the Sentinels may start one
+// WaitForStable waits until the next failover is possible. On a busy machine the Sentinels may start one
 // meanwhile.
-func (s *Sentinel) Settle() {
+func (s *Sentinel) WaitForStable() {
 	s.tb.Helper()
 	written := make(progress)
-	Until(s.tb, "the replicas follow the primary, and the Sentinels know all others", func() bool {
+	WaitFor(s.tb, "the replicas follow the primary, and the Sentinels know all others", func() bool {
 		time.Sleep(10 * time.Millisecond)
 		primary := s.Primary()
 		return written.reached(primary, len(s.Servers)-1) &&

@@ -62,8 +62,8 @@ func Env(vars ...string) Option {
 	return func(s *Server) { s.env = append(s.env, vars...) }
 }
 
-// In keeps the server's files in a folder that stays.
-func In(dir string) Option {
+// DataDir keeps the server's files in a folder that stays.
+func DataDir(dir string) Option {
 	return func(s *Server) { s.dir = dir }
 }
 
@@ -325,7 +325,7 @@ func (s *Server) TLSConfig() *tls.Config { return s.tls.Clone() }
 func (s *Server) Pause() {
 	s.tb.Helper()
 	s.signal(syscall.SIGSTOP)
-	Until(s.tb, "the server has stopped", s.stopped)
+	WaitFor(s.tb, "the server has stopped", s.stopped)
 }
 
 // stopped reports whether the kernel has stopped the process, which it does a moment after the

@@ -68,7 +68,7 @@ func StartFixture(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Co
 	server := Start(t)
 	proxy := NewProxy(t, server.Addr())
 	return Fixture{
-		Conn: open(t, Target{Addr: proxy.Addr()}), Cut: proxy.CutAll, Swallow: proxy.Swallow,
+		Conn: open(t, Target{Addr: proxy.Addr()}), Cut: proxy.ResetConnections, Swallow: proxy.DropTraffic,
 		Set: func(key, value string, ttl time.Duration) {
 			command := []string{"SET", key, value}
 			if ttl > 0 {

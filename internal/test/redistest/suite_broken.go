@@ -60,8 +60,8 @@ func (s *suite) deadline(t *testing.T) {
 func (s *suite) deadlineWhileConnecting(t *testing.T) {
 	_, proxy, conn := s.proxied(t)
 	inHole := func() bool { return proxy.count((*link).isLossy) > 0 }
-	proxy.Swallow()
-	proxy.CutAll()
+	proxy.DropTraffic()
+	proxy.ResetConnections()
 	overrun(t, conn, 10*time.Millisecond) // after a failed call, the adapter knows that connecting may take long
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -75,7 +75,7 @@ func (s *suite) deadlineWhileConnecting(t *testing.T) {
 			_, _ = conn.Eval(ctx, `return 1`, nil, nil)
 		}
 	})
-	Until(t, "the long call connects", inHole)
+	WaitFor(t, "the long call connects", inHole)
 	for range 5 {
 		overrun(t, conn, 50*time.Millisecond)
 	}
@@ -109,7 +109,7 @@ func evalAgain(t *testing.T, conn lockkeeper.Conn, src string) (reply any) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 
-	Until(t, src, func() (ok bool) {
+	WaitFor(t, src, func() (ok bool) {
 		var err error
 		reply, err = conn.Eval(ctx, src, nil, nil)
 		return err == nil
@@ -142,7 +142,7 @@ func (s *suite) plainErrors(t *testing.T) {
 	evalAgain(t, conn, `return 1`)
 
 	// Other calls time out, and may close the connection.
-	proxy.Swallow()
+	proxy.DropTraffic()
 	long := make(chan error)
 	go func() {
 		_, err := conn.Eval(ctx, `return 1`, nil, nil)
@@ -160,7 +160,7 @@ func (s *suite) plainErrors(t *testing.T) {
 // recovers before the call returns.
 func (s *suite) noRetry(t *testing.T) {
 	server, proxy, conn := s.proxied(t)
-	proxy.SwallowReplies()
+	proxy.DropReplies()
 	result := make(chan error)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -169,8 +169,8 @@ func (s *suite) noRetry(t *testing.T) {
 		_, err := conn.Eval(ctx, `return redis.call('INCR', KEYS[1])`, []string{"count"}, nil)
 		result <- err
 	}()
-	Until(t, "the request has run", func() bool { return server.Do(t, "GET", "count") == "1" })
-	Until(t, "the reply is lost", func() bool { return proxy.count((*link).isLossy) > 0 })
+	WaitFor(t, "the request has run", func() bool { return server.Do(t, "GET", "count") == "1" })
+	WaitFor(t, "the reply is lost", func() bool { return proxy.count((*link).isLossy) > 0 })
 	proxy.Heal()
 	if err := <-result; err == nil {
 		t.Error("the call was answered")
@@ -255,7 +255,7 @@ func (s *suite) listen(t *testing.T) {
 
 		mustEval(t, conn, `return 1`)
 		l.cancelled(t)
-		Until(t, "the subscription is gone", func() bool {
+		WaitFor(t, "the subscription is gone", func() bool {
 			return server.Do(t, "PUBLISH", "news", "nobody") == int64(0)
 		})
 	}
@@ -269,7 +269,7 @@ func (s *suite) listen(t *testing.T) {
 
 func (s *suite) listenBroken(t *testing.T) {
 	server, proxy, conn := s.proxied(t)
-	for _, fail := range []func(){proxy.CutAll, server.Kill, func() {
+	for _, fail := range []func(){proxy.ResetConnections, server.Kill, func() {
 		server.Do(t, "CLIENT", "KILL", "TYPE", "pubsub")
 	}} {
 		l := listenTo(t, conn, "news")
@@ -293,9 +293,9 @@ func (s *suite) listenInHole(t *testing.T) {
 	_, proxy, conn := s.proxied(t)
 	l := listenTo(t, conn, "news")
 	l.mustBeReady(t)
-	proxy.Swallow()
+	proxy.DropTraffic()
 	connecting := listenTo(t, conn, "news")
-	Until(t, "both connections are in the hole", func() bool { return proxy.count((*link).isLossy) >= 1 })
+	WaitFor(t, "both connections are in the hole", func() bool { return proxy.count((*link).isLossy) >= 1 })
 	l.cancelled(t)
 	connecting.cancelled(t)
 	if len(connecting.ready) != 0 {

@@ -150,7 +150,7 @@ func handOverInCluster(t *testing.T, c *cluster) {
 
 			served <- other.Mutex(name).Do(ctx, func(context.Context, *lockkeeper.Lease) error { return nil })
 		}()
-		Until(t, "the other waits", func() bool {
+		WaitFor(t, "the other waits", func() bool {
 			queue, err := one.Queue(t.Context(), name, 1)
 			return err == nil && queue.Length == 1
 		})
@@ -210,7 +210,7 @@ func hangingPrimary(t *testing.T, c *cluster) {
 		kept = append(kept, acquired(t, locks, c.nameOn(i%2, i)))
 	}
 
-	c.bridge.Swallow(c.nodes[2].Addr())
+	c.bridge.DropTraffic(c.nodes[2].Addr())
 	time.Sleep(clusterTTL * 3 / 2)
 	for _, lease := range kept {
 		if err := lease.Err(); err != nil {

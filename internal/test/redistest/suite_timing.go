@@ -18,7 +18,7 @@ func TimingSuite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Con
 	overBridge(t, "deadline", func(t *testing.T, bridge *Bridge) {
 		conn := open(t, Target{Addr: addr, Bridge: bridge})
 		mustEval(t, conn, `return 1`)
-		bridge.Swallow(addr)
+		bridge.DropTraffic(addr)
 		for range 5 {
 			if over := overrun(t, conn, 100*time.Millisecond); over > 50*time.Millisecond {
 				t.Errorf("a call came back %s after its deadline", over)
@@ -33,7 +33,7 @@ func TimingSuite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Con
 			t.Fatalf("Listen has ended with %v", <-l.err)
 		}
 
-		bridge.Swallow(addr)
+		bridge.DropTraffic(addr)
 		start := time.Now()
 		err := awaitError(t, "Listen", l.err)
 		if took := time.Since(start); err == nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || took > 3*pingEvery {

@@ -59,7 +59,7 @@ func StartTwemproxy(tb testing.TB, byTags bool, servers ...*Server) (addr string
 	conn := NewConn(addr)
 	defer conn.Close()
 
-	Until(tb, "twemproxy answers", func() bool {
+	WaitFor(tb, "twemproxy answers", func() bool {
 		_, err := conn.Do(tb.Context(), "PING")
 		return err == nil
 	})

@@ -27,15 +27,15 @@ func NewFile(t *testing.T) string {
 // OpenFile opens a file of SQLite with the settings of the product.
 func OpenFile(t *testing.T, path string) *sql.DB {
 	t.Helper()
-	return Place{Kind: sqlfence.SQLite, URL: "sqlite:" + path}.Open(t)
+	return Database{Kind: sqlfence.SQLite, URL: "sqlite:" + path}.Open(t)
 }
 
-// A Place is a database of one test.
-type Place struct {
-	Kind    sqlfence.Dialect
-	URL     string
-	Plain   bool // not opened by package store: without its settings
-	Patient bool // opened by OpenPatiently
+// A Database is a database of one test.
+type Database struct {
+	Kind         sqlfence.Dialect
+	URL          string
+	Plain        bool // not opened by package store: without its settings
+	LongTimeouts bool // opened by OpenPatiently
 }
 
 // Every test of the fence runs on all of Kinds. The races also run on Variants, which are other ways to
@@ -51,51 +51,51 @@ func Installed() []string {
 	return slices.DeleteFunc(slices.Clone(Kinds), func(name string) bool { return name == "MySQL" && !sqltest.Installed(sqltest.MySQL) })
 }
 
-// On runs a test on each of the named databases.
-func On(t *testing.T, names []string, f func(t *testing.T, p Place)) {
+// ForDatabases runs a test on each of the named databases.
+func ForDatabases(t *testing.T, names []string, f func(t *testing.T, p Database)) {
 	t.Helper()
 	for _, name := range names {
-		t.Run(name, func(t *testing.T) { f(t, NewPlace(t, name)) })
+		t.Run(name, func(t *testing.T) { f(t, NewDatabase(t, name)) })
 	}
 }
 
-// NewPlace makes an empty database.
-func NewPlace(t *testing.T, name string) Place {
+// NewDatabase makes an empty database.
+func NewDatabase(t *testing.T, name string) Database {
 	t.Helper()
 	switch name {
 	case "SQLite":
-		return Place{Kind: sqlfence.SQLite, URL: "sqlite:" + NewFile(t)}
+		return Database{Kind: sqlfence.SQLite, URL: "sqlite:" + NewFile(t)}
 	case "PostgreSQL":
-		return Place{Kind: sqlfence.Postgres, URL: sqltest.Shared(t, sqltest.Postgres).NewDatabase(t)}
+		return Database{Kind: sqlfence.Postgres, URL: sqltest.Shared(t, sqltest.Postgres).NewDatabase(t)}
 	case "MariaDB":
-		return Place{Kind: sqlfence.MariaDB, URL: sqltest.Shared(t, sqltest.MariaDB).NewDatabase(t)}
+		return Database{Kind: sqlfence.MariaDB, URL: sqltest.Shared(t, sqltest.MariaDB).NewDatabase(t)}
 	case "MySQL":
-		return Place{Kind: sqlfence.MySQL, URL: sqltest.Shared(t, sqltest.MySQL).NewDatabase(t)}
+		return Database{Kind: sqlfence.MySQL, URL: sqltest.Shared(t, sqltest.MySQL).NewDatabase(t)}
 	case "PostgreSQL behind a pooler":
-		p := NewPlace(t, "PostgreSQL")
+		p := NewDatabase(t, "PostgreSQL")
 		p.URL += "&pooler=true"
 		return p
 	case "PostgreSQL with REPEATABLE READ":
-		p := NewPlace(t, "PostgreSQL")
+		p := NewDatabase(t, "PostgreSQL")
 		u, _ := url.Parse(p.URL)
 		Exec(t, p.Open(t), "ALTER DATABASE "+u.Path[1:]+" SET default_transaction_isolation = 'repeatable read'")
 		return p
 	case "MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ":
 		kind, _, _ := strings.Cut(name, " ")
-		p := NewPlace(t, kind)
+		p := NewDatabase(t, kind)
 		p.Plain = true
 		return p
 	}
 
 	t.Fatalf("no place %q", name)
-	return Place{}
+	return Database{}
 }
 
 // IsMySQL reports whether this is MySQL or MariaDB.
-func (p Place) IsMySQL() bool { return p.Kind == sqlfence.MySQL || p.Kind == sqlfence.MariaDB }
+func (p Database) IsMySQL() bool { return p.Kind == sqlfence.MySQL || p.Kind == sqlfence.MariaDB }
 
 // Open opens the database, each time with new connections.
-func (p Place) Open(t *testing.T) *sql.DB {
+func (p Database) Open(t *testing.T) *sql.DB {
 	t.Helper()
 	var db *sql.DB
 	var err error
@@ -103,8 +103,8 @@ func (p Place) Open(t *testing.T) *sql.DB {
 	if p.Plain {
 		u, _ := url.Parse(p.URL)
 		db, err = sql.Open("mysql", fmt.Sprintf("%s@tcp(%s)%s", u.User, u.Host, u.Path))
-	} else if p.Patient {
-		db, kind, err = OpenPatiently(t.Context(), p.URL)
+	} else if p.LongTimeouts {
+		db, kind, err = OpenWithLongTimeouts(t.Context(), p.URL)
 	} else {
 		db, kind, err = store.Open(t.Context(), p.URL)
 	}
@@ -125,9 +125,9 @@ func (p Place) Open(t *testing.T) *sql.DB {
 	return db
 }
 
-// OpenPatiently is store.Open with sessions that may be idle or wait for a lock for an hour. A slow machine can exceed
+// OpenWithLongTimeouts is store.Open with sessions that may be idle or wait for a lock for an hour. A slow machine can exceed
 // the few seconds that the product allows.
-func OpenPatiently(ctx context.Context, url string) (*sql.DB, sqlfence.Dialect, error) {
+func OpenWithLongTimeouts(ctx context.Context, url string) (*sql.DB, sqlfence.Dialect, error) {
 	d, err := store.Parse(url)
 	if err != nil {
 		return nil, 0, err
@@ -154,8 +154,8 @@ func OpenPatiently(ctx context.Context, url string) (*sql.DB, sqlfence.Dialect, 
 	return db, kind, nil
 }
 
-// Fences returns a store of fences in a database, and creates its table.
-func (p Place) Fences(t *testing.T, db *sql.DB) *sqlfence.Store {
+// NewFenceStore returns a store of fences in a database, and creates its table.
+func (p Database) NewFenceStore(t *testing.T, db *sql.DB) *sqlfence.Store {
 	t.Helper()
 	s, err := sqlfence.New(db, p.Kind)
 	if err != nil {
@@ -176,8 +176,8 @@ func Exec(t *testing.T, db *sql.DB, query string, args ...any) {
 	}
 }
 
-// One returns the single value of a query.
-func One[T any](t *testing.T, db *sql.DB, query string, args ...any) T {
+// QueryValue returns the single value of a query.
+func QueryValue[T any](t *testing.T, db *sql.DB, query string, args ...any) T {
 	t.Helper()
 	var v T
 	if err := db.QueryRowContext(t.Context(), query, args...).Scan(&v); err != nil {
@@ -212,7 +212,7 @@ func (h *Holder) RaiseFence(_ context.Context, seen lockkeeper.Fence) error {
 	return nil
 }
 
-func Claim(t *testing.T, s *sqlfence.Store, h sqlfence.Holder) *sqlfence.Claim {
+func RequireClaim(t *testing.T, s *sqlfence.Store, h sqlfence.Holder) *sqlfence.Claim {
 	t.Helper()
 	c, err := s.Claim(t.Context(), "r", h)
 	if err != nil {
@@ -222,11 +222,11 @@ func Claim(t *testing.T, s *sqlfence.Store, h sqlfence.Holder) *sqlfence.Claim {
 	return c
 }
 
-// Ledger creates the table of fences, and the table t for put.
-func (p Place) Ledger(t *testing.T) (*sql.DB, *sqlfence.Store) {
+// CreateLedger creates the table of fences, and the table t for put.
+func (p Database) CreateLedger(t *testing.T) (*sql.DB, *sqlfence.Store) {
 	t.Helper()
 	db := p.Open(t)
-	s := p.Fences(t, db)
+	s := p.NewFenceStore(t, db)
 	Exec(t, db, "CREATE TABLE t (id "+map[sqlfence.Dialect]string{
 		sqlfence.SQLite:   "INTEGER PRIMARY KEY",
 		sqlfence.Postgres: "bigserial PRIMARY KEY",
@@ -237,7 +237,7 @@ func (p Place) Ledger(t *testing.T) (*sql.DB, *sqlfence.Store) {
 }
 
 // Schema describes the tables of a database.
-func (p Place) Schema(t *testing.T, db *sql.DB) string {
+func (p Database) Schema(t *testing.T, db *sql.DB) string {
 	t.Helper()
 	query := "SELECT type, name, coalesce(sql, ''), '', '' FROM sqlite_schema ORDER BY name"
 	if p.Kind != sqlfence.SQLite {
@@ -268,15 +268,15 @@ func (p Place) Schema(t *testing.T, db *sql.DB) string {
 	return b.String()
 }
 
-// UntilWaiting waits until a session of a server waits for a lock. SQLite does not show that.
-func (p Place) UntilWaiting(t *testing.T, db *sql.DB) {
+// WaitForBlockedSession waits until a session of a server waits for a lock. SQLite does not show that.
+func (p Database) WaitForBlockedSession(t *testing.T, db *sql.DB) {
 	t.Helper()
 	query, ok := map[sqlfence.Dialect]string{
 		sqlfence.Postgres: "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()",
 		sqlfence.MariaDB:  "SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'INNODB_ROW_LOCK_CURRENT_WAITS'",
 		sqlfence.MySQL:    "SELECT variable_value FROM performance_schema.global_status WHERE variable_name = 'INNODB_ROW_LOCK_CURRENT_WAITS'",
 	}[p.Kind]
-	for deadline := time.Now().Add(time.Minute); ok && One[int](t, db, query) == 0; {
+	for deadline := time.Now().Add(time.Minute); ok && QueryValue[int](t, db, query) == 0; {
 		if time.Now().After(deadline) {
 			t.Fatal("no session waits for a lock")
 		}

@@ -43,7 +43,7 @@ const fullTTL = "--duration=40s"
 func TestBenchText(t *testing.T) {
 	server := redistest.Start(t)
 	r := simulation{server: server}.run(t, fullTTL)
-	r.Want(t, cli.ExitOK, "Redis ", "lockkeeper bench: running for about 40 s on Redis at "+server.Addr()+", with up to 4 requests at a time")
+	r.Assert(t, cli.ExitOK, "Redis ", "lockkeeper bench: running for about 40 s on Redis at "+server.Addr()+", with up to 4 requests at a time")
 	for _, row := range []string{
 		`round trip +\S+ [um]?s +\S+ [um]?s +\S+ [um]?s +[\d,]+`, `uncontended, 1 goroutine +\S+ [um]?s `, `uncontended, 4 goroutines +\S+ [um]?s `,
 		`handoff, 4 clients +\S+ [um]?s `, `handoff in one process +\S+ [um]?s `, `batch of \d+ renewals? +\S+ [um]?s `,
@@ -100,12 +100,12 @@ func wantFields(t *testing.T, what string, value any, want []string) map[string]
 func TestBenchJSON(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	rights := clitest.LeastRights(t)
-	url := clitest.AsUser(t, server, rights...)
+	rights := clitest.MinimalPermissions(t)
+	url := clitest.CreateUser(t, server, rights...)
 	r := simulation{server: server, url: url}.run(t, fullTTL, "--goroutines=8", "--json")
 	result := parseResult(t, r)
 	wantNoneRefused(t, server, rights)
-	r.Want(t, cli.ExitOK, "", "with up to 8 requests at a time")
+	r.Assert(t, cli.ExitOK, "", "with up to 8 requests at a time")
 	var all any
 	require.NoError(t, json.Unmarshal([]byte(r.Stdout), &all))
 	top := wantFields(t, "the result", all, benchFields)
@@ -163,7 +163,7 @@ func TestBenchUsage(t *testing.T) {
 		"unknown flag: --max-load":                                          {"--max-load", "3"},
 	} {
 		r := clitest.Run(t, append([]string{"bench"}, args...)...)
-		r.Want(t, cli.ExitUsage, "", want)
+		r.Assert(t, cli.ExitUsage, "", want)
 		assert.Equal(t, r.Stdout, "", args)
 		assert.Equal(t, strings.Count(r.Stderr, "\n"), 1, args)
 		assert.NotContains(t, r.Stderr, "u:secret", args)
@@ -171,17 +171,17 @@ func TestBenchUsage(t *testing.T) {
 	server := redistest.Start(t)
 	for want, prefix := range map[string]string{"at most 512": strings.Repeat("x", 600), "braces must form a hash tag": "a}b"} {
 		r := clitest.Run(t, "bench", "--redis", server.URL(), "--prefix", prefix)
-		r.Want(t, cli.ExitUsage, "", want)
+		r.Assert(t, cli.ExitUsage, "", want)
 		assert.Equal(t, r.Stdout, "")
 	}
-	clitest.Run(t, "bench", "--help").Want(t, cli.ExitOK, "--goroutines", "")
+	clitest.Run(t, "bench", "--help").Assert(t, cli.ExitOK, "--goroutines", "")
 }
 
 func TestBenchUnreachable(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{nil, {"--json"}} {
 		r := clitest.Run(t, append([]string{"bench", "--redis", "redis://u:secret@" + clitest.ClosedAddr() + "/3"}, args...)...)
-		r.Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+"/3: dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running and that --redis is correct\n")
+		r.Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+"/3: dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running and that --redis is correct\n")
 		assert.Equal(t, r.Stdout, "")
 		assert.NotContains(t, r.Stderr, "secret")
 		assert.Equal(t, strings.Count(r.Stderr, "\n"), 1)
@@ -189,7 +189,7 @@ func TestBenchUnreachable(t *testing.T) {
 	server := redistest.Start(t)
 	server.Pause()
 	defer server.Resume()
-	clitest.Run(t, "bench", "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "the server may be overloaded or blocked by a firewall")
+	clitest.Run(t, "bench", "--redis", server.URL()).Assert(t, cli.ExitUnavailable, "", "the server may be overloaded or blocked by a firewall")
 }
 
 // The smallest script works on a replica too, but locks don't.
@@ -198,7 +198,7 @@ func TestBenchReplica(t *testing.T) {
 	host, port, _ := net.SplitHostPort(clitest.ClosedAddr())
 	server.Do(t, "REPLICAOF", host, port)
 	r := clitest.Run(t, "bench", "--redis", server.URL())
-	r.Want(t, cli.ExitUnavailable, "", "this is a replica: connect to the primary")
+	r.Assert(t, cli.ExitUnavailable, "", "this is a replica: connect to the primary")
 	assert.Equal(t, r.Stdout, "", r.Stderr)
 	assert.Equal(t, strings.Count(r.Stderr, "\n"), 1, r.Stderr)
 }
@@ -215,8 +215,8 @@ func TestBenchInterrupted(t *testing.T) {
 			}
 			return nil
 		}}.run(t, "--quick", "--json")
-		r.Want(t, cli.ExitFailed, "", "about 10 s on Redis")
-		r.Want(t, cli.ExitFailed, "", "lockkeeper: benchmark interrupted; the results are incomplete\n")
+		r.Assert(t, cli.ExitFailed, "", "about 10 s on Redis")
+		r.Assert(t, cli.ExitFailed, "", "lockkeeper: benchmark interrupted; the results are incomplete\n")
 		got := parseResult(t, r)
 		if got.Complete || got.Error != "interrupted" || got.RoundTrip == nil || !got.RoundTrip.Complete {
 			t.Errorf("%s: %s", kind, r.Stdout)
@@ -234,9 +234,9 @@ func TestBenchInterrupted(t *testing.T) {
 func TestBenchAsAProcess(t *testing.T) {
 	server := redistest.Start(t)
 	p := clitest.Start(t, nil, "bench", "--redis", server.URL(), "--duration=10m")
-	redistest.Until(t, "it measures", func() bool { return server.Commands(t)["evalsha"] > 100 })
-	assert.Equal(t, p.Signal(syscall.SIGINT), cli.ExitFailed)
-	p.Said(t, "benchmark interrupted")
+	redistest.WaitFor(t, "it measures", func() bool { return server.Commands(t)["evalsha"] > 100 })
+	assert.Equal(t, p.SignalAndWait(syscall.SIGINT), cli.ExitFailed)
+	p.AssertLogged(t, "benchmark interrupted")
 	wantNoKeys(t, clitest.Redis(t, server))
 }
 
@@ -249,9 +249,9 @@ func TestBenchLosesRedis(t *testing.T) {
 		}
 		return nil
 	}}.run(t, "--quick")
-	r.Want(t, cli.ExitUnavailable, "uncontended, 4 goroutines", "no answer from Redis at "+server.Addr())
-	r.Want(t, cli.ExitUnavailable, "INCOMPLETE", "check that Redis is running and that --redis is correct")
-	r.Want(t, cli.ExitUnavailable, "keys could not be deleted: lockkeeper:bench:", "")
+	r.Assert(t, cli.ExitUnavailable, "uncontended, 4 goroutines", "no answer from Redis at "+server.Addr())
+	r.Assert(t, cli.ExitUnavailable, "INCOMPLETE", "check that Redis is running and that --redis is correct")
+	r.Assert(t, cli.ExitUnavailable, "keys could not be deleted: lockkeeper:bench:", "")
 }
 
 // TestBenchStall: the run goes on after a stall of Redis in which all leases are lost. If it were killed then, its keys
@@ -276,7 +276,7 @@ func TestBenchStall(t *testing.T) {
 		}
 		return os.ErrDeadlineExceeded
 	}}.run(t, fullTTL, "--goroutines=1")
-	r.Want(t, cli.ExitOK, "20 leases were lost: Redis was unresponsive for longer than the TTL", "")
+	r.Assert(t, cli.ExitOK, "20 leases were lost: Redis was unresponsive for longer than the TTL", "")
 	wantNoKeys(t, clitest.Redis(t, server))
 }
 
@@ -285,7 +285,7 @@ func TestBenchFarAway(t *testing.T) {
 	server := redistest.Start(t)
 	far := simulation{server: server, onScript: func(string, func()) error { time.Sleep(4 * scriptTakes); return nil }}
 	r := far.run(t, fullTTL, "--goroutines=16", "--leases=2000", "--json")
-	r.Want(t, cli.ExitOK, "leases instead of 2,000", "")
+	r.Assert(t, cli.ExitOK, "leases instead of 2,000", "")
 	n := parseResult(t, r).Renewals
 	require.NotEqual(t, n, nil, r.Stdout)
 	assert.Less(t, n.Leases, 2000, r.Stdout)

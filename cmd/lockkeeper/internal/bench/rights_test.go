@@ -41,8 +41,8 @@ func wantNoneRefused(t *testing.T, server *redistest.Server, rights []string) {
 func TestBenchWithoutInfo(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	rights := slices.DeleteFunc(clitest.LeastRights(t), func(r string) bool { return r == "+info" })
-	result := parseResult(t, simulation{server: server, url: clitest.AsUser(t, server, rights...)}.run(t, fullTTL, "--goroutines=1", "--json"))
+	rights := slices.DeleteFunc(clitest.MinimalPermissions(t), func(r string) bool { return r == "+info" })
+	result := parseResult(t, simulation{server: server, url: clitest.CreateUser(t, server, rights...)}.run(t, fullTTL, "--goroutines=1", "--json"))
 	wantNoneRefused(t, server, rights)
 	wantNoKeys(t, clitest.Redis(t, server))
 	if len(result.Notes) != 2 || !strings.Contains(result.Notes[0], "lacks +info: a dead waiter") ||
@@ -57,7 +57,7 @@ func TestBenchWithoutInfo(t *testing.T) {
 func TestBenchNamesMissingRights(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	rights := clitest.LeastRights(t)
+	rights := clitest.MinimalPermissions(t)
 	for _, right := range []string{
 		"+eval", "+evalsha", "+time", "+set", "+del", "+zadd", "~lockkeeper:*", "~{lockkeeper:*", "+publish", "+subscribe", "&lockkeeper:wake:*",
 	} {
@@ -65,15 +65,15 @@ func TestBenchNamesMissingRights(t *testing.T) {
 		if len(rest) != len(rights)-1 {
 			t.Fatalf("%s is no right that docs/operations/redis-acl.md lists", right)
 		}
-		r := simulation{server: server, url: clitest.AsUser(t, server, rest...)}.run(t, "--duration=2s")
+		r := simulation{server: server, url: clitest.CreateUser(t, server, rest...)}.run(t, "--duration=2s")
 		switch right {
 		case "+publish", "+subscribe", "&lockkeeper:wake:*":
-			r.Want(t, cli.ExitOK, "note            the Redis user lacks "+right+": waiters poll for the lock", "")
+			r.Assert(t, cli.ExitOK, "note            the Redis user lacks "+right+": waiters poll for the lock", "")
 		case "+eval", "+evalsha":
-			r.Want(t, cli.ExitUnavailable, "", "'"+right[1:]+"'")
+			r.Assert(t, cli.ExitUnavailable, "", "'"+right[1:]+"'")
 		default:
-			r.Want(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+server.Addr()+" rejected the request: ")
-			r.Want(t, cli.ExitUnavailable, "", "docs/operations/redis-acl.md")
+			r.Assert(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+server.Addr()+" rejected the request: ")
+			r.Assert(t, cli.ExitUnavailable, "", "docs/operations/redis-acl.md")
 			_, lacks, _ := strings.Cut(r.Stderr, "; this user lacks ")
 			if right == "+del" {
 				_, lacks, _ = strings.Cut(r.Stderr, "rejected the request: this user lacks ")
@@ -91,15 +91,15 @@ func TestBenchNamesMissingRights(t *testing.T) {
 func TestBenchKnowsAllRights(t *testing.T) {
 	server := redistest.Start(t)
 	var commands []string
-	for _, right := range clitest.LeastRights(t) {
+	for _, right := range clitest.MinimalPermissions(t) {
 		if strings.HasPrefix(right, "+") {
 			commands = append(commands, right)
 		}
 	}
 	known := []string{"+eval", "+evalsha", "+subscribe", "+scan", "+hello", "+ping"}
-	url := clitest.AsUser(t, server, "allkeys", "allchannels", "-@all", "+eval", "+evalsha", "+hello", "+ping", "+del")
+	url := clitest.CreateUser(t, server, "allkeys", "allchannels", "-@all", "+eval", "+evalsha", "+hello", "+ping", "+del")
 	r := clitest.Run(t, "bench", "--redis", url)
-	r.Want(t, cli.ExitUnavailable, "", "; this user lacks +")
+	r.Assert(t, cli.ExitUnavailable, "", "; this user lacks +")
 	_, lacks, _ := strings.Cut(r.Stderr, "; this user lacks ")
 	known = append(append(known, "+del"), strings.Fields(lacks)...)
 	for _, command := range commands {
@@ -118,15 +118,15 @@ func TestBenchPrefix(t *testing.T) {
 		mine := prefix + "bench:mine"
 		require.NoError(t, rdb.Set(clitest.Context(t), mine, "x", 0).Err())
 		var rights []string
-		for _, right := range clitest.LeastRights(t) {
+		for _, right := range clitest.MinimalPermissions(t) {
 			right = strings.Replace(right, "{lockkeeper:", strings.ReplaceAll("{"+prefix, "{{", "{"), 1)
 			right = strings.Replace(right, "lockkeeper:", prefix, 1)
 			if right != "~{*" { // ~* includes it
 				rights = append(rights, right)
 			}
 		}
-		r := simulation{server: server, url: clitest.AsUser(t, server, rights...)}.run(t, "--duration=2s", "--prefix", prefix, "--json")
-		r.Want(t, cli.ExitOK, fmt.Sprintf(`"key_pattern": "%sbench:`, prefix), "Test keys ("+prefix+"bench:")
+		r := simulation{server: server, url: clitest.CreateUser(t, server, rights...)}.run(t, "--duration=2s", "--prefix", prefix, "--json")
+		r.Assert(t, cli.ExitOK, fmt.Sprintf(`"key_pattern": "%sbench:`, prefix), "Test keys ("+prefix+"bench:")
 		assert.NotContains(t, r.Stdout, "lacks", prefix)
 		wantNoneRefused(t, server, rights)
 		keys, err := rdb.Keys(clitest.Context(t), "*").Result()

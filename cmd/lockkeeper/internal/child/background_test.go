@@ -46,7 +46,7 @@ func TestBackgroundGetsNoTasksOfAStoppedCommand(t *testing.T) {
 		defer close(done)
 		_, _ = command.Run(ctx)
 	}()
-	redistest.Until(t, "the task runs", func() bool { _, err := os.Stat(started); return err == nil })
+	redistest.WaitFor(t, "the task runs", func() bool { _, err := os.Stat(started); return err == nil })
 	cancel()
 	<-done
 	if left := background.Close(ctx); left != 0 {

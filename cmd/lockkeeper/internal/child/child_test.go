@@ -38,7 +38,7 @@ func needOnLinux(t *testing.T, program string) {
 	if runtime.GOOS != "linux" {
 		t.Skip("optional: needs Linux")
 	}
-	clitest.NeedProgram(t, program)
+	clitest.RequireProgram(t, program)
 }
 
 // marked is a command by whose environment its kin is known.
@@ -119,7 +119,7 @@ func ready(t *testing.T) (path string, pid func() int) {
 // ended waits until a process is gone, or is a zombie that others have to wait for.
 func ended(t *testing.T, pid int) {
 	t.Helper()
-	redistest.Until(t, fmt.Sprintf("process %d has ended", pid), func() bool { return !runs(pid) })
+	redistest.WaitFor(t, fmt.Sprintf("process %d has ended", pid), func() bool { return !runs(pid) })
 }
 
 func runs(pid int) bool {
@@ -374,7 +374,7 @@ func TestOrphans(t *testing.T) {
 		t.Fatal("it has ended with the command")
 	}
 	require.NoError(t, os.WriteFile(done, []byte("\n"), 0))
-	redistest.Until(t, "the orphan was waited for", func() bool {
+	redistest.WaitFor(t, "the orphan was waited for", func() bool {
 		_, err := shell("true", nil).Run(t.Context())
 		require.NoError(t, err)
 		return syscall.Kill(orphan, 0) == syscall.ESRCH

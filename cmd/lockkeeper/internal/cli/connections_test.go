@@ -48,12 +48,12 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 						assert.NoError(t, s.Redis.BLPop(context.Background(), time.Minute, "queue").Err())
 					})
 				}
-				redistest.Until(t, "all requests wait", func() bool { return strings.Contains(server.Do(t, "INFO", "clients").(string), "blocked_clients:10") })
+				redistest.WaitFor(t, "all requests wait", func() bool { return strings.Contains(server.Do(t, "INFO", "clients").(string), "blocked_clients:10") })
 				server.Do(t, append([]string{"RPUSH", "queue"}, strings.Split("0123456789", "")...)...)
 				burst.Wait()
-				redistest.Until(t, "four connections are left", func() bool { return count() <= keptConnections })
+				redistest.WaitFor(t, "four connections are left", func() bool { return count() <= keptConnections })
 			}
-			redistest.Until(t, "the subscription is there", func() bool { return server.Do(t, "PUBLISH", "news", "still here") == int64(1) })
+			redistest.WaitFor(t, "the subscription is there", func() bool { return server.Do(t, "PUBLISH", "news", "still here") == int64(1) })
 			m := <-messages
 			assert.Equal(t, m.Payload, "still here", m)
 		})

@@ -13,8 +13,8 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files")
 
-// Golden compares a text with a file in testdata.
-func Golden(t *testing.T, name, got string) {
+// AssertGolden compares a text with a file in testdata.
+func AssertGolden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	if *update {

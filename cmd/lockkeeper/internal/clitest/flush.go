@@ -61,8 +61,8 @@ func (a *Application) SetPoints(id, points int) {
 	}
 }
 
-// A Stage is a Redis server, and the file of the flush players, which has two mappings.
-type Stage struct {
+// A FlushEnv is a Redis server, and the file of the flush players, which has two mappings.
+type FlushEnv struct {
 	T              *testing.T
 	Server         *redistest.Server
 	Redis          *redis.Client
@@ -70,14 +70,14 @@ type Stage struct {
 	App            *Application
 }
 
-// NewStage starts a server and writes the file. settings are further lines of it; "" for an interval of 10 ms.
-func NewStage(t *testing.T, settings string, opts ...redistest.Option) *Stage {
+// NewFlushEnv starts a server and writes the file. settings are further lines of it; "" for an interval of 10 ms.
+func NewFlushEnv(t *testing.T, settings string, opts ...redistest.Option) *FlushEnv {
 	t.Helper()
 	if settings == "" {
 		settings = "interval: 10ms\n"
 	}
 
-	s := &Stage{T: t, Server: redistest.Start(t, opts...), Database: filepath.Join(t.TempDir(), "players.db")}
+	s := &FlushEnv{T: t, Server: redistest.Start(t, opts...), Database: filepath.Join(t.TempDir(), "players.db")}
 	s.Redis = Redis(t, s.Server)
 	s.File = WriteFile(t, "players.yaml", "job: players\ndatabase: sqlite:"+s.Database+"\n"+settings+`mappings:
   - keys: "player:{id}"
@@ -92,22 +92,22 @@ func NewStage(t *testing.T, settings string, opts ...redistest.Option) *Stage {
 	return s
 }
 
-// Migrated makes the tables and the application, and returns the stage.
-func (s *Stage) Migrated() *Stage {
+// Migrate makes the tables and the application, and returns the stage.
+func (s *FlushEnv) Migrate() *FlushEnv {
 	s.T.Helper()
-	s.Flush("migrate").Want(s.T, cli.ExitOK, "is ready", "")
+	s.Flush("migrate").Assert(s.T, cli.ExitOK, "is ready", "")
 	s.App = NewApplication(s.T, s.Redis, "", s.Database)
 	return s
 }
 
 // Args returns the arguments for a command of flush, such as "parked ls".
-func (s *Stage) Args(command string, more ...string) []string {
+func (s *FlushEnv) Args(command string, more ...string) []string {
 	args := append([]string{"flush"}, strings.Fields(command)...)
 	return append(append(args, "-f", s.File, "--redis", s.Server.URL()), more...)
 }
 
 // Flush runs a command of flush to its end.
-func (s *Stage) Flush(command string, more ...string) Result {
+func (s *FlushEnv) Flush(command string, more ...string) Result {
 	s.T.Helper()
 	if command == "drain" && more == nil {
 		more = []string{"--timeout", "1m"} // so that a bug fails the test instead of hanging it
@@ -117,37 +117,37 @@ func (s *Stage) Flush(command string, more ...string) Result {
 }
 
 // Exec runs a statement on the database.
-func (s *Stage) Exec(statement string) {
+func (s *FlushEnv) Exec(statement string) {
 	s.T.Helper()
 	if _, err := s.App.DB.Exec(statement); err != nil {
 		s.T.Fatal(err)
 	}
 }
 
-// TakenMappings have two counters for the table post, and a queue for a statement.
-const TakenMappings = `mappings:
+// TakeMappings have two counters for the table post, and a queue for a statement.
+const TakeMappings = `mappings:
   - {keys: views, each: {name: "post_{id}"}, take: true, table: post, write: update, key: {id: int64}, columns: {views: {type: int64, merge: add}}}
   - {keys: "likes:{id}", source: string, take: true, table: post, write: update, no_row: drop, key: {id: int64}, columns: {likes: {type: int64, merge: add}}}
   - {keys: log, source: list, each: {value: json}, take: true, name: events, values: {n: int64}, sql: ["INSERT INTO event VALUES (:n)"]}
 `
 
-// Taking gives the stage a file with TakenMappings, and their tables with one post. more are further lines of the file.
-func (s *Stage) Taking(more string) *Stage {
+// UseTakeMappings gives the stage a file with TakenMappings, and their tables with one post. more are further lines of the file.
+func (s *FlushEnv) UseTakeMappings(more string) *FlushEnv {
 	s.T.Helper()
-	s.File = WriteFile(s.T, "players.yaml", "job: players\nttl: 1h\ndatabase: sqlite:"+s.Database+"\n"+TakenMappings+more)
+	s.File = WriteFile(s.T, "players.yaml", "job: players\nttl: 1h\ndatabase: sqlite:"+s.Database+"\n"+TakeMappings+more)
 	s.App = NewApplication(s.T, s.Redis, "", s.Database)
 	s.Exec("CREATE TABLE post (id integer PRIMARY KEY, views integer, likes integer); INSERT INTO post VALUES (1, 100, 10); CREATE TABLE event (n integer)")
-	return s.Migrated()
+	return s.Migrate()
 }
 
-// CauseRestore makes the database forget what it has taken, as a restore does, and waits until the worker holds. It then
+// SimulateRestore makes the database forget what it has taken, as a restore does, and waits until the worker holds. It then
 // adds a parcel with 7 views, since chance decides whether a worker takes one before it notices a restore.
-func (s *Stage) CauseRestore() {
+func (s *FlushEnv) SimulateRestore() {
 	s.T.Helper()
 	s.Server.Do(s.T, "HINCRBY", "views", "post_1", "0")
-	s.Flush("drain").Want(s.T, cli.ExitOK, "is drained", "")
+	s.Flush("drain").Assert(s.T, cli.ExitOK, "is drained", "")
 	s.Exec("DELETE FROM lockkeeper_taken")
-	s.Flush("drain").Want(s.T, cli.ExitFailed, "", "flush resume --accept-restored -f ")
+	s.Flush("drain").Assert(s.T, cli.ExitFailed, "", "flush resume --accept-restored -f ")
 	const parcels = "lockkeeper:flush:{players}:parcels"
 	ids, _ := s.Server.Do(s.T, "HGET", parcels, "ids").(string)
 	s.Server.Do(s.T, "HSET", parcels, "ids", ids+" 0-late", "0-late", "field -6 6 1\nviews"+"post_1"+"7")

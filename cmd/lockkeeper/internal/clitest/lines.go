@@ -33,8 +33,8 @@ func ReadLines(t *testing.T, pipe func() (io.ReadCloser, error)) *LineReader {
 	return r
 }
 
-// Next reads lines until one has the text, and returns that line.
-func (r *LineReader) Next(text string) string {
+// WaitForLine reads lines until one has the text, and returns that line.
+func (r *LineReader) WaitForLine(text string) string {
 	r.t.Helper()
 	for watchdog := time.After(time.Minute); ; {
 		select {
@@ -52,8 +52,8 @@ func (r *LineReader) Next(text string) string {
 	}
 }
 
-// Rest reads the remaining output, until the process closes it.
-func (r *LineReader) Rest() {
+// Drain reads the remaining output, until the process closes it.
+func (r *LineReader) Drain() {
 	for range r.lines {
 	}
 }

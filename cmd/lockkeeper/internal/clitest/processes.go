@@ -15,16 +15,16 @@ const (
 )
 
 var (
-	Command      = binarytest.Command
-	Finish       = binarytest.Finish
-	Start        = binarytest.Start
-	StartCommand = binarytest.StartCommand
-	Serve        = binarytest.Serve
-	ClosedAddr   = binarytest.ClosedAddr
-	Context      = binarytest.Context
-	Redis        = binarytest.Redis
-	WriteFile    = binarytest.WriteFile
-	NeedProgram  = binarytest.NeedProgram
+	Command        = binarytest.Command
+	RunCommand     = binarytest.RunCommand
+	Start          = binarytest.Start
+	StartCommand   = binarytest.StartCommand
+	Serve          = binarytest.Serve
+	ClosedAddr     = binarytest.ClosedAddr
+	Context        = binarytest.Context
+	Redis          = binarytest.Redis
+	WriteFile      = binarytest.WriteFile
+	RequireProgram = binarytest.RequireProgram
 )
 
 // WithMetrics has the flags that a process needs for Get and Measures.

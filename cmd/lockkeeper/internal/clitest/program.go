@@ -45,15 +45,15 @@ func Main(m *testing.M, sections ...cli.Section) {
 // Run runs the program to its end.
 func Run(t *testing.T, args ...string) Result {
 	t.Helper()
-	return RunIn(t, nil, args...)
+	return RunWithEnv(t, nil, args...)
 }
 
-// RunIn runs the program to its end, with more variables. It calls the program as a function, which is much quicker
+// RunWithEnv runs the program to its end, with more variables. It calls the program as a function, which is much quicker
 // than a process. The commands run and demo need a process, because they start others and handle signals.
-func RunIn(t *testing.T, env []string, args ...string) Result {
+func RunWithEnv(t *testing.T, env []string, args ...string) Result {
 	t.Helper()
 	if slices.Contains(args, "run") || slices.Contains(args, "demo") {
-		return Finish(t, Command(t, env, args...))
+		return RunCommand(t, Command(t, env, args...))
 	}
 
 	return Call(t.Context(), t, env, args...)

@@ -10,9 +10,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-// LeastRights returns the rights that docs/operations/redis-acl.md lists for a lock client with the default prefix,
+// MinimalPermissions returns the rights that docs/operations/redis-acl.md lists for a lock client with the default prefix,
 // including those to connect.
-func LeastRights(t *testing.T) []string {
+func MinimalPermissions(t *testing.T) []string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "operations", "redis-acl.md"))
 	if err != nil {
@@ -27,8 +27,8 @@ func LeastRights(t *testing.T) []string {
 	return strings.Fields(string(match[1]))
 }
 
-// AsUser makes a user with these rights, and returns the URL of the server for this user.
-func AsUser(t *testing.T, server *redistest.Server, rights ...string) string {
+// CreateUser makes a user with these rights, and returns the URL of the server for this user.
+func CreateUser(t *testing.T, server *redistest.Server, rights ...string) string {
 	t.Helper()
 	server.Do(t, "ACL", "DELUSER", "locks")
 	server.Do(t, append([]string{"ACL", "SETUSER", "locks", "on", ">pw"}, rights...)...)

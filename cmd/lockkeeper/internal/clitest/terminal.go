@@ -24,7 +24,7 @@ type Terminal struct {
 // NewTerminal opens a terminal. In its shell, $run stands for lockkeeper run.
 func NewTerminal(t *testing.T, server *redistest.Server) *Terminal {
 	t.Helper()
-	bash := NeedProgram(t, "bash")
+	bash := RequireProgram(t, "bash")
 	shell := Command(t, []string{"LOCKKEEPER_REDIS=" + server.URL(), "PS1=ready> ", "TERM=dumb", "HISTFILE="})
 	shell.Env = append(shell.Env, "run="+shell.Path+" run")
 	shell.Path, shell.Args = bash, []string{"bash", "--norc", "--noprofile", "--noediting", "-i"}
@@ -58,7 +58,7 @@ func NewTerminal(t *testing.T, server *redistest.Server) *Terminal {
 		_ = shell.Wait()
 		reader.Wait()
 	})
-	w.See("ready> ")
+	w.WaitForOutput("ready> ")
 	return w
 }
 
@@ -77,10 +77,10 @@ func (w *Terminal) Type(keys string) {
 	}
 }
 
-// See waits until the terminal shows a text, and returns the output between the previous text and this one.
-func (w *Terminal) See(text string) (before string) {
+// WaitForOutput waits until the terminal shows a text, and returns the output between the previous text and this one.
+func (w *Terminal) WaitForOutput(text string) (before string) {
 	w.t.Helper()
-	redistest.Until(w.t, "the terminal shows "+text, func() bool {
+	redistest.WaitFor(w.t, "the terminal shows "+text, func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 

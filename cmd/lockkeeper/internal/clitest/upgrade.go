@@ -141,14 +141,14 @@ func (v Version) Program(t *testing.T, args ...string) Result {
 		return Run(t, args...)
 	}
 
-	return Finish(t, v.command(t, args...))
+	return RunCommand(t, v.command(t, args...))
 }
 
 // Read runs the program, and reads the JSON that it prints.
 func (v Version) Read(t *testing.T, into any, args ...string) {
 	t.Helper()
 	r := v.Program(t, append(args, "--json")...)
-	r.Want(t, cli.ExitOK, "", "")
+	r.Assert(t, cli.ExitOK, "", "")
 	if err := json.Unmarshal([]byte(r.Stdout), into); err != nil {
 		t.Fatalf("%v in %s", err, r.Stdout)
 	}

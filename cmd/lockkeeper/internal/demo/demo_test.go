@@ -120,7 +120,7 @@ func TestDemoServesUntilInterrupted(t *testing.T) {
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		defer cancel()
-		redistest.Until(t, "the page shows a worker and the rate", func() bool {
+		redistest.WaitFor(t, "the page shows a worker and the rate", func() bool {
 			_, rest, _ := strings.Cut(screen.String(), "Dashboard: ")
 			url, _, ok := strings.Cut(rest, "\n")
 			if !ok {
@@ -266,11 +266,11 @@ func TestOptionsAreChecked(t *testing.T) {
 func TestUnreachableRedis(t *testing.T) {
 	server := redistest.Start(t)
 	server.Kill()
-	clitest.Run(t, "demo", "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+server.Addr()+": dial tcp ")
+	clitest.Run(t, "demo", "--redis", server.URL()).Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+server.Addr()+": dial tcp ")
 }
 
 func TestDemoWithoutItsDatabase(t *testing.T) {
 	dir := t.TempDir()
-	clitest.Run(t, "demo", "--db", filepath.Join(dir, "none", "x.db")).Want(t, cli.ExitUnavailable, "", "does not exist")
-	clitest.Run(t, "demo", "--db", dir).Want(t, cli.ExitUnavailable, "", dir)
+	clitest.Run(t, "demo", "--db", filepath.Join(dir, "none", "x.db")).Assert(t, cli.ExitUnavailable, "", "does not exist")
+	clitest.Run(t, "demo", "--db", dir).Assert(t, cli.ExitUnavailable, "", dir)
 }

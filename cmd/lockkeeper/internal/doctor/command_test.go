@@ -22,7 +22,7 @@ import (
 func diagnose(t *testing.T, code int, args ...string) *doctor.Report {
 	t.Helper()
 	r := clitest.Run(t, append([]string{"doctor", "--json"}, args...)...)
-	r.Want(t, code, "", "")
+	r.Assert(t, code, "", "")
 	if r.Stderr != "" {
 		t.Errorf("%q: on standard error: %s", args, r.Stderr)
 	}
@@ -57,7 +57,7 @@ func TestDoctor(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
 	wantWell(t, diagnose(t, cli.ExitOK, "--redis", server.URL(), "--schedule"))
-	clitest.Run(t, "doctor", "--redis", server.URL()).Want(t, cli.ExitOK, "\nverdict  ", "")
+	clitest.Run(t, "doctor", "--redis", server.URL()).Assert(t, cli.ExitOK, "\nverdict  ", "")
 	if n := server.Do(t, "DBSIZE"); n != int64(0) {
 		t.Errorf("%d keys are left", n)
 	}
@@ -88,7 +88,7 @@ func TestDoctorOfReplicas(t *testing.T) {
 	t.Parallel()
 	primary := redistest.Start(t, redistest.Args("--appendonly", "yes", "--repl-diskless-sync-delay", "0"))
 	replica := redistest.Start(t, redistest.Args("--replicaof", "127.0.0.1 "+fmt.Sprint(primary.Port())))
-	redistest.Until(t, "the replica follows", func() bool {
+	redistest.WaitFor(t, "the replica follows", func() bool {
 		return strings.Contains(primary.Do(t, "INFO", "replication").(string), "state=online")
 	})
 	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", primary.URL()), "replicas", doctor.Warning, "CONFIG SET min-replicas-to-write 1")
@@ -130,14 +130,14 @@ func TestDoctorOfACluster(t *testing.T) {
 // For a user who lacks some, the doctor prints the commands that grant them.
 func TestDoctorOfRights(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always")).Migrated()
-	least := clitest.LeastRights(t)
-	locks := diagnose(t, cli.ExitOK, "--redis", clitest.AsUser(t, s.Server, least...))
+	s := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always")).Migrate()
+	least := clitest.MinimalPermissions(t)
+	locks := diagnose(t, cli.ExitOK, "--redis", clitest.CreateUser(t, s.Server, least...))
 	wantWell(t, locks, "settings")
 	wantFinding(t, locks, "settings", doctor.Note, "CONFIG was denied")
 	wantFinding(t, locks, "rights", doctor.OK, "has all required permissions")
 
-	url := clitest.AsUser(t, s.Server, slices.DeleteFunc(slices.Clone(least), func(r string) bool { return r == "+zadd" || r == "+info" })...)
+	url := clitest.CreateUser(t, s.Server, slices.DeleteFunc(slices.Clone(least), func(r string) bool { return r == "+zadd" || r == "+info" })...)
 	args := []string{"--redis", url, "-f", s.File, "--schedule"}
 	lacks := diagnose(t, cli.ExitFailed, args...)
 	wantFinding(t, lacks, "rights", doctor.Serious, "ACL SETUSER locks ~player:* ~tags:* +zadd +dbsize")
@@ -179,7 +179,7 @@ func TestDoctorOfKeys(t *testing.T) {
 	for _, f := range r.Findings {
 		assert.NotContains(t, f.What, "flush job new", f)
 	}
-	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", clitest.AsUser(t, server, clitest.LeastRights(t)...)), "keys", doctor.Warning, `"lockkeeper:cart"`)
+	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", clitest.CreateUser(t, server, clitest.MinimalPermissions(t)...)), "keys", doctor.Warning, `"lockkeeper:cart"`)
 	server.Do(t, "FLUSHALL")
 	server.Do(t, "HSET", "lockkeeper:gocron:{short}:last", "by", "somebody", "at", "1700000000000")
 	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", server.URL()), "keys", doctor.OK, "no problems found in 1 key")
@@ -190,19 +190,19 @@ func TestDoctorOfKeys(t *testing.T) {
 
 func TestDoctorOfADatabase(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
+	s := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
 	args := []string{"--redis", s.Server.URL(), "-f", s.File}
 	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "no such file; to create it, run lockkeeper flush migrate -f ")
-	s.Migrated()
+	s.Migrate()
 	r := diagnose(t, cli.ExitOK, args...)
 	wantWell(t, r)
 	wantFinding(t, r, "database", doctor.OK, "SQLite 3.")
 	worker := clitest.Start(t, nil, s.Args("run")...)
-	worker.Says("term began")
-	worker.Signal(syscall.SIGTERM)
+	worker.WaitForLog("term began")
+	worker.SignalAndWait(syscall.SIGTERM)
 	s.Server.Do(t, "FLUSHALL")
 	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "lockkeeper flush load --dry-run -f ")
-	s.Flush("load").Want(t, cli.ExitOK, "", "")
+	s.Flush("load").Assert(t, cli.ExitOK, "", "")
 	s.Server.Do(t, "SADD", "{lockkeeper:7}:flush:players:lk-load:ID", "the member of a key that a load builds")
 	wantWell(t, diagnose(t, cli.ExitOK, args...))
 	s.Server.Do(t, "HSET", "lockkeeper:flush:{players}:control", "database", "ANOTHER")
@@ -217,7 +217,7 @@ func TestDoctorOfADatabase(t *testing.T) {
 func TestDoctorOfADisabledCommand(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--rename-command", "EVALSHA", ""))
-	clitest.Run(t, "run", "report", "--redis", server.URL(), "--", "true").Want(t, cli.ExitUnavailable, "", "unknown command 'evalsha'")
+	clitest.Run(t, "run", "report", "--redis", server.URL(), "--", "true").Assert(t, cli.ExitUnavailable, "", "unknown command 'evalsha'")
 	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", server.URL()), "rights", doctor.Serious, "this server does not provide EVALSHA (disabled, renamed")
 }
 
@@ -225,7 +225,7 @@ func TestDoctorOfADisabledCommand(t *testing.T) {
 func TestDoctorOfASchedule(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
-	url := clitest.AsUser(t, server, clitest.LeastRights(t)...)
+	url := clitest.CreateUser(t, server, clitest.MinimalPermissions(t)...)
 	nightly := clitest.WriteFile(t, "nightly.yaml", "schedule: nightly\njobs: [{name: report, every: 1h, run: [report]}]\n")
 	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", url, "-f", nightly), "rights", doctor.Serious, "lacks +hgetall +hexists +hincrby")
 	server.Do(t, append([]string{"ACL", "SETUSER", "locks"}, strings.Fields("+hgetall +hexists +hincrby +lpush +ltrim +lrange")...)...)
@@ -235,25 +235,25 @@ func TestDoctorOfASchedule(t *testing.T) {
 	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", url, "--crontab", crontab), "rights", doctor.OK, "has all required permissions")
 	server.Do(t, "ACL", "SETUSER", "locks", "-hgetall")
 	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", url, "--crontab", crontab), "rights", doctor.Serious, "lacks +hgetall")
-	clitest.Run(t, "doctor", "-f", crontab).Want(t, cli.ExitUsage, "", "this is a crontab, not YAML; pass it to lockkeeper schedule or lockkeeper doctor with --crontab")
-	clitest.Run(t, "doctor", "--crontab", clitest.WriteFile(t, "system", "CRON_TZ=UTC\n30 2 * * *\n")).Want(t, cli.ExitUsage, "", ":2:1: expected NAME=value, or ")
+	clitest.Run(t, "doctor", "-f", crontab).Assert(t, cli.ExitUsage, "", "this is a crontab, not YAML; pass it to lockkeeper schedule or lockkeeper doctor with --crontab")
+	clitest.Run(t, "doctor", "--crontab", clitest.WriteFile(t, "system", "CRON_TZ=UTC\n30 2 * * *\n")).Assert(t, cli.ExitUsage, "", ":2:1: expected NAME=value, or ")
 
 	bad := clitest.WriteFile(t, "bad.yaml", "schedule: nightly\njobs: [{name: report, run: [report]}]\n")
-	clitest.Run(t, "doctor", "-f", bad).Want(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was changed\n"+bad+":2:")
+	clitest.Run(t, "doctor", "-f", bad).Assert(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was changed\n"+bad+":2:")
 }
 
 func TestDoctorUnreachable(t *testing.T) {
 	t.Parallel()
-	clitest.Run(t, "doctor").Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+": ")
+	clitest.Run(t, "doctor").Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+": ")
 	server := redistest.Start(t, redistest.Args("--requirepass", "secret"))
-	clitest.Run(t, "doctor", "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "NOAUTH Authentication required; set LOCKKEEPER_REDIS_PASSWORD\n")
-	clitest.Run(t, "doctor", "--redis", server.URL(), "--ttl", "0").Want(t, cli.ExitUsage, "", "--ttl 0s: must be greater than 0")
+	clitest.Run(t, "doctor", "--redis", server.URL()).Assert(t, cli.ExitUnavailable, "", "NOAUTH Authentication required; set LOCKKEEPER_REDIS_PASSWORD\n")
+	clitest.Run(t, "doctor", "--redis", server.URL(), "--ttl", "0").Assert(t, cli.ExitUsage, "", "--ttl 0s: must be greater than 0")
 	r := diagnose(t, cli.ExitOK, "--redis", "redis://:secret@"+server.Addr())
 	wantFinding(t, r, "password", doctor.OK, "Redis requires a password")
 	assert.NotContains(t, fmt.Sprint(r), "secret", "the report has the password")
 	server.Pause()
 	defer server.Resume()
-	clitest.Run(t, "doctor", "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "the server may be overloaded or blocked by a firewall")
+	clitest.Run(t, "doctor", "--redis", server.URL()).Assert(t, cli.ExitUnavailable, "", "the server may be overloaded or blocked by a firewall")
 }
 
 // TestDoctorOfTLS: the error names the mistake if only the client or only the server uses TLS.
@@ -261,9 +261,9 @@ func TestDoctorOfTLS(t *testing.T) {
 	t.Parallel()
 	secure, plain := redistest.Start(t, redistest.TLS()), redistest.Start(t)
 	_, _ = x509.SystemCertPool() // loads the certificates now: on a busy machine, that can take as long as a request may
-	clitest.Run(t, "doctor", "--redis", "redis://"+secure.Addr()).Want(t, cli.ExitUnavailable, "", "rediss")
-	clitest.Run(t, "doctor", "--redis", secure.URL()).Want(t, cli.ExitUnavailable, "", "specify its CA certificate with --redis-ca-file")
-	clitest.Run(t, "doctor", "--redis", "rediss://"+plain.Addr()).Want(t, cli.ExitUnavailable, "", "the server does not support TLS: use redis instead of rediss in the URL")
+	clitest.Run(t, "doctor", "--redis", "redis://"+secure.Addr()).Assert(t, cli.ExitUnavailable, "", "rediss")
+	clitest.Run(t, "doctor", "--redis", secure.URL()).Assert(t, cli.ExitUnavailable, "", "specify its CA certificate with --redis-ca-file")
+	clitest.Run(t, "doctor", "--redis", "rediss://"+plain.Addr()).Assert(t, cli.ExitUnavailable, "", "the server does not support TLS: use redis instead of rediss in the URL")
 }
 
 // TestWaitingCommandNamesTheWayOut: the log of a command that waits has the doctor's advice.
@@ -277,7 +277,7 @@ func TestWaitingCommandNamesTheWayOut(t *testing.T) {
 		secure.URL():                                   "with --redis-ca-file (for self-signed certificates, see docs/operations/redis.md#tls)",
 		"rediss-sentinel://" + secure.Addr() + "/main": "its CA certificate with --redis-ca-file",
 	} {
-		clitest.Start(t, nil, "run", "report", "--redis", url, "--", "true").Says(advice)
+		clitest.Start(t, nil, "run", "report", "--redis", url, "--", "true").WaitForLog(advice)
 	}
 }
 
@@ -286,7 +286,7 @@ func TestDoctorOfAReader(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	for _, lacks := range []string{"-@write", "-set", "-del"} {
-		r := diagnose(t, cli.ExitFailed, "--redis", clitest.AsUser(t, server, "~*", "&*", "+@all", lacks))
+		r := diagnose(t, cli.ExitFailed, "--redis", clitest.CreateUser(t, server, "~*", "&*", "+@all", lacks))
 		wantFinding(t, r, "lock", doctor.Note, "could not test locking or the failover pause")
 		wantFinding(t, r, "persistence", doctor.Warning, "loses everything")
 		if said := fmt.Sprint(r); strings.Contains(said, "--failover-pause") || server.Do(t, "DBSIZE") != int64(0) {
@@ -297,12 +297,12 @@ func TestDoctorOfAReader(t *testing.T) {
 
 func TestDoctorAdvisesNoLoadOfWhatIsTaken(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Taking("")
+	s := clitest.NewFlushEnv(t, "").UseTakeMappings("")
 	s.Server.Do(t, "SET", "likes:1", "5")
 	s.Server.Do(t, "SAVE") // the restart brings this entry back, and none of the job's own keys
 	worker := clitest.Start(t, nil, s.Args("run")...)
-	worker.Says("term began")
-	worker.Signal(syscall.SIGTERM)
+	worker.WaitForLog("term began")
+	worker.SignalAndWait(syscall.SIGTERM)
 	s.Server.Restart()
 	r := diagnose(t, cli.ExitFailed, "--redis", s.Server.URL(), "-f", s.File)
 	wantFinding(t, r, "database", doctor.Serious, "lockkeeper flush resume --accept-empty -f ")
@@ -311,7 +311,7 @@ func TestDoctorAdvisesNoLoadOfWhatIsTaken(t *testing.T) {
 
 func TestDoctorLeavesStatementsToMigrate(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Taking("")
+	s := clitest.NewFlushEnv(t, "").UseTakeMappings("")
 	for _, c := range [][2]string{{"post", "visible to this database user"}, {"lockkeeper_parked", "INSERT and DELETE"}} {
 		s.Exec("DROP TABLE " + c[0])
 		r := diagnose(t, cli.ExitFailed, "--redis", s.Server.URL(), "-f", s.File)

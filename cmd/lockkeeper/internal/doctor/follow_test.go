@@ -18,16 +18,16 @@ const followedMapping = `  - {keys: "fans:{id}", source: set, follow: true, tabl
 // With the printed rule a worker follows, and the rights of either method satisfy the doctor.
 func TestDoctorOfFollow(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "", redistest.Args("--appendonly", "yes", "--notify-keyspace-events", "KA")).Taking(followedMapping)
+	s := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--notify-keyspace-events", "KA")).UseTakeMappings(followedMapping)
 	rule := diagnose(t, cli.ExitOK, "--redis", s.Server.URL(), "-f", s.File).Rule
-	args := []string{"--redis", clitest.AsUser(t, s.Server, strings.Fields(rule)[5:]...), "-f", s.File}
+	args := []string{"--redis", clitest.CreateUser(t, s.Server, strings.Fields(rule)[5:]...), "-f", s.File}
 	wantFollows := func(method string) {
 		t.Helper()
 		wantFinding(t, diagnose(t, cli.ExitOK, args...), "follow", doctor.OK, "change capture would use "+method)
 		worker := clitest.Start(t, nil, append([]string{"flush", "run"}, args...)...)
-		worker.Says("method=" + method)
-		worker.Signal(syscall.SIGTERM)
-		worker.ExitCode()
+		worker.WaitForLog("method=" + method)
+		worker.SignalAndWait(syscall.SIGTERM)
+		worker.WaitForExit()
 	}
 	change := func(rights ...string) { s.Server.Do(t, append([]string{"ACL", "SETUSER", "locks"}, rights...)...) }
 	wantFollows("notifications")
@@ -43,7 +43,7 @@ func TestDoctorOfFollow(t *testing.T) {
 
 func TestRuleForFollowedJSON(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "", redistest.Args("--appendonly", "yes")).Taking(
+	s := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes")).UseTakeMappings(
 		"  - {keys: 'user:{id}', source: json, follow: true, table: users, create: true, key: {id: int64}, columns: {name: text}}\n")
 	rule := diagnose(t, cli.ExitOK, "--redis", s.Server.URL(), "-f", s.File).Rule
 	s.Server.Do(t, strings.Fields(rule)...)

@@ -380,7 +380,7 @@ func TestPrint(t *testing.T) {
 	} {
 		var b strings.Builder
 		require.NoError(t, Judge(r.facts).Print(&b, r.width, r.colour))
-		clitest.Golden(t, name, b.String())
+		clitest.AssertGolden(t, name, b.String())
 	}
 }
 

@@ -79,7 +79,7 @@ func TestLook(t *testing.T) {
 	t.Parallel()
 	primary := redistest.Start(t, redistest.Args("--repl-diskless-sync-delay", "0", "--requirepass", "pw", "--slowlog-log-slower-than", "0"))
 	replica := redistest.Start(t, redistest.Args("--replicaof", "127.0.0.1 "+fmt.Sprint(primary.Port()), "--masterauth", "pw", "--requirepass", "pw"))
-	redistest.Until(t, "the replica follows", func() bool {
+	redistest.WaitFor(t, "the replica follows", func() bool {
 		return strings.Contains(primary.Do(t, "INFO", "replication").(string), "state=online")
 	})
 	primary.Do(t, "EVAL", "for i = 1, 3000 do redis.call('SET', 'lockkeeper:' .. i, 'lk1:a.b:1:2:me', 'PX', 60000) end", "0")

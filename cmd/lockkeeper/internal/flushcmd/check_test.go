@@ -25,14 +25,14 @@ func TestConfigErrors(t *testing.T) {
 		"parked ls", "parked show k", "parked retry k", "parked drop k",
 	} {
 		r := clitest.Run(t, append(append([]string{"flush"}, strings.Fields(verb)...), "-f", bad)...)
-		r.Want(t, cli.ExitUsage, "", "lockkeeper: 3 errors; nothing was changed\n"+bad+":1:6: job name")
+		r.Assert(t, cli.ExitUsage, "", "lockkeeper: 3 errors; nothing was changed\n"+bad+":1:6: job name")
 		for _, place := range []string{":3:11: key pattern", ":4:5: unknown key \"tabel\"; did you mean \"table\"?\n"} {
 			assert.Contains(t, r.Stderr, "\n"+bad+place, verb, place)
 		}
 	}
 	cmd := clitest.Command(t, nil, "flush", "check", "-f", "-")
 	cmd.Stdin = strings.NewReader("job: x\n")
-	clitest.Finish(t, cmd).Want(t, cli.ExitUsage, "", "-:1:1: \"mappings\" is missing")
+	clitest.RunCommand(t, cmd).Assert(t, cli.ExitUsage, "", "-:1:1: \"mappings\" is missing")
 }
 
 func TestCheck(t *testing.T) {
@@ -40,45 +40,45 @@ func TestCheck(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("..", "config", "testdata", "good", "full.yaml"))
 	require.NoError(t, err)
 	r := clitest.Run(t, "flush", "check", "-f", clitest.WriteFile(t, "full.yaml", string(text)))
-	r.Want(t, cli.ExitOK, "", "")
-	clitest.Golden(t, "check.txt", r.Stdout)
+	r.Assert(t, cli.ExitOK, "", "")
+	clitest.AssertGolden(t, "check.txt", r.Stdout)
 
 	short := clitest.WriteFile(t, "short.yaml", "job: j\nmappings: [{keys: 'k:{k}', table: t, missing: park, key: {k: text}, columns: {v: text}}]\n")
-	clitest.Run(t, "flush", "check", "-f", short).Want(t, cli.ExitOK, "job j -> no database; set LOCKKEEPER_DATABASE", "")
-	r = clitest.RunIn(t, []string{"LOCKKEEPER_DATABASE=sqlite:x.db"}, "flush", "check", "-f", short)
-	r.Want(t, cli.ExitOK, "job j -> sqlite:x.db", "")
-	r.Want(t, cli.ExitOK, "a missing key is parked", "")
+	clitest.Run(t, "flush", "check", "-f", short).Assert(t, cli.ExitOK, "job j -> no database; set LOCKKEEPER_DATABASE", "")
+	r = clitest.RunWithEnv(t, []string{"LOCKKEEPER_DATABASE=sqlite:x.db"}, "flush", "check", "-f", short)
+	r.Assert(t, cli.ExitOK, "job j -> sqlite:x.db", "")
+	r.Assert(t, cli.ExitOK, "a missing key is parked", "")
 }
 
 func TestMigrate(t *testing.T) {
 	t.Parallel()
 	players, database := clitest.PlayersFile(t)
-	clitest.Run(t, "flush", "check", "-f", players, "--tables").Want(t, cli.ExitUnavailable, "", "no such file")
+	clitest.Run(t, "flush", "check", "-f", players, "--tables").Assert(t, cli.ExitUnavailable, "", "no such file")
 	printed := clitest.Run(t, "flush", "migrate", "-f", players, "--print")
-	printed.Want(t, cli.ExitOK, "CREATE TABLE IF NOT EXISTS lockkeeper_fence", "")
-	printed.Want(t, cli.ExitOK, `CREATE TABLE IF NOT EXISTS "player"`, "")
+	printed.Assert(t, cli.ExitOK, "CREATE TABLE IF NOT EXISTS lockkeeper_fence", "")
+	printed.Assert(t, cli.ExitOK, `CREATE TABLE IF NOT EXISTS "player"`, "")
 	_, err := os.Stat(database)
 	assert.Error(t, err, "--print has made the database")
 	for range 2 {
-		clitest.Run(t, "flush", "migrate", "-f", players).Want(t, cli.ExitOK, database+" is ready for job players\n", "")
+		clitest.Run(t, "flush", "migrate", "-f", players).Assert(t, cli.ExitOK, database+" is ready for job players\n", "")
 	}
 
-	clitest.Run(t, "flush", "check", "-f", players, "--tables").Want(t, cli.ExitOK, "the tables match their mappings", "")
+	clitest.Run(t, "flush", "check", "-f", players, "--tables").Assert(t, cli.ExitOK, "the tables match their mappings", "")
 	db := clitest.OpenDatabase(t, database)
 	_, err = db.Exec("ALTER TABLE player DROP COLUMN score")
 	require.NoError(t, err)
-	clitest.Run(t, "flush", "migrate", "-f", players).Want(t, cli.ExitFailed, "", "but validation failed: flush: table player does not fit its mapping")
-	clitest.Run(t, "flush", "check", "-f", players, "--tables").Want(t, cli.ExitFailed, "", "flush: table player does not fit its mapping")
+	clitest.Run(t, "flush", "migrate", "-f", players).Assert(t, cli.ExitFailed, "", "but validation failed: flush: table player does not fit its mapping")
+	clitest.Run(t, "flush", "check", "-f", players, "--tables").Assert(t, cli.ExitFailed, "", "flush: table player does not fit its mapping")
 
 	none := clitest.WriteFile(t, "none.yaml", "job: j\nmappings: [{keys: 'k:{k}', table: t, key: {k: text}, columns: {v: text}}]\n")
 	for _, args := range [][]string{{"migrate"}, {"migrate", "--print"}, {"run"}, {"plan"}, {"verify"}} {
 		clitest.Run(t, append([]string{"flush", "-f", none}[:1], append(args, "-f", none)...)...).
-			Want(t, cli.ExitUsage, "", `no database configured: add a URL to `+none+`, such as "database: sqlite:PATH", or set LOCKKEEPER_DATABASE`)
+			Assert(t, cli.ExitUsage, "", `no database configured: add a URL to `+none+`, such as "database: sqlite:PATH", or set LOCKKEEPER_DATABASE`)
 	}
 	env := []string{"LOCKKEEPER_DATABASE=sqlite:/nowhere/x.db"}
 	for _, command_ := range []string{"migrate", "run"} {
-		clitest.RunIn(t, env, "flush", command_, "-f", none).
-			Want(t, cli.ExitUnavailable, "", "lockkeeper: database sqlite:/nowhere/x.db: the directory /nowhere does not exist: create it\n")
+		clitest.RunWithEnv(t, env, "flush", command_, "-f", none).
+			Assert(t, cli.ExitUnavailable, "", "lockkeeper: database sqlite:/nowhere/x.db: the directory /nowhere does not exist: create it\n")
 	}
 }
 
@@ -93,7 +93,7 @@ func TestMigrateAcceptsTablesThatWorkersWrite(t *testing.T) {
 	} {
 		t.Run(tt.database, func(t *testing.T) {
 			t.Parallel()
-			place := storetest.NewPlace(t, tt.database)
+			place := storetest.NewDatabase(t, tt.database)
 			db := place.Open(t)
 			storetest.Exec(t, db, "CREATE TABLE totals (ip "+tt.keyType+", n BIGINT)")
 			storetest.Exec(t, db, "INSERT INTO totals VALUES ('10.0.0.1', 5)")
@@ -103,10 +103,10 @@ func TestMigrateAcceptsTablesThatWorkersWrite(t *testing.T) {
 			file := clitest.WriteFile(t, "f.yaml", `{job: j, mappings: [{keys: "total:{ip}", source: string, follow: true,
   table: totals, key: {ip: text}, columns: {n: {type: int64, merge: max}}}]}`)
 
-			clitest.RunIn(t, env, "flush", "migrate", "-f", file).Want(t, cli.ExitOK, "is ready", tt.warning)
+			clitest.RunWithEnv(t, env, "flush", "migrate", "-f", file).Assert(t, cli.ExitOK, "is ready", tt.warning)
 			worker := clitest.Start(t, env, "flush", "run", "-f", file, "--redis", server.URL())
-			worker.Says(tt.warning)
-			redistest.Until(t, "both totals are written", func() bool {
+			worker.WaitForLog(tt.warning)
+			redistest.WaitFor(t, "both totals are written", func() bool {
 				var sum int
 				return db.QueryRow("SELECT sum(n) FROM totals").Scan(&sum) == nil && sum == 10
 			})
@@ -117,7 +117,7 @@ func TestMigrateAcceptsTablesThatWorkersWrite(t *testing.T) {
 
 func TestMigrateRequiresAnExactIndexOnlyForWholeRowUpserts(t *testing.T) {
 	t.Parallel()
-	place := storetest.NewPlace(t, "MariaDB")
+	place := storetest.NewDatabase(t, "MariaDB")
 	db := place.Open(t)
 	storetest.Exec(t, db, "CREATE TABLE totals (site BIGINT, id BIGINT, n BIGINT)")
 	storetest.Exec(t, db, "INSERT INTO totals VALUES (1, 1, 5)")
@@ -126,15 +126,15 @@ func TestMigrateRequiresAnExactIndexOnlyForWholeRowUpserts(t *testing.T) {
 		return clitest.WriteFile(t, "f.yaml", `{job: j, mappings: [{keys: "total:{site}:{id}", source: string, follow: true,
   table: totals, key: {site: int64, id: int64}, columns: {n: `+column+`}}]}`)
 	}
-	clitest.RunIn(t, env, "flush", "migrate", "-f", fileWith("int64")).Want(t, cli.ExitFailed, "", "duplicate rows: add a unique index")
+	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", fileWith("int64")).Assert(t, cli.ExitFailed, "", "duplicate rows: add a unique index")
 
 	storetest.Exec(t, db, "ALTER TABLE totals ADD PRIMARY KEY (id)")
 	merging := fileWith("{type: int64, merge: max}")
-	clitest.RunIn(t, env, "flush", "migrate", "-f", merging).Want(t, cli.ExitOK, "is ready", "only part of the mapping's key")
+	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", merging).Assert(t, cli.ExitOK, "is ready", "only part of the mapping's key")
 	server := redistest.Start(t)
 	server.Do(t, "MSET", "total:1:1", "7", "total:1:2", "3")
 	worker := clitest.Start(t, env, "flush", "run", "-f", merging, "--redis", server.URL())
-	redistest.Until(t, "both totals are written", func() bool {
+	redistest.WaitFor(t, "both totals are written", func() bool {
 		var sum int
 		return db.QueryRow("SELECT sum(n) FROM totals").Scan(&sum) == nil && sum == 10
 	})
@@ -144,13 +144,13 @@ func TestMigrateRequiresAnExactIndexOnlyForWholeRowUpserts(t *testing.T) {
 func TestNowInIntegerColumnSuggestsSQL(t *testing.T) {
 	t.Parallel()
 	for _, database := range []string{"MariaDB", "PostgreSQL"} {
-		place := storetest.NewPlace(t, database)
+		place := storetest.NewDatabase(t, database)
 		storetest.Exec(t, place.Open(t), "CREATE TABLE posts (id INT PRIMARY KEY, n INT, seen INT)")
 		env := []string{cli.EnvDatabase + "=" + place.URL}
 		for typ, code := range map[string]int{"timestamp(s)": cli.ExitFailed, "int64": cli.ExitUsage} {
 			file := clitest.WriteFile(t, "f.yaml", `{job: j, mappings: [{keys: "post:{id}", table: posts, key: {id: int64},
   columns: {n: int64, seen: {type: `+typ+`, default: now}}}]}`)
-			clitest.RunIn(t, env, "flush", "migrate", "-f", file).Want(t, code, "", "compute it in a mapping with sql")
+			clitest.RunWithEnv(t, env, "flush", "migrate", "-f", file).Assert(t, code, "", "compute it in a mapping with sql")
 		}
 	}
 }
@@ -158,20 +158,20 @@ func TestNowInIntegerColumnSuggestsSQL(t *testing.T) {
 func TestCheckDescribesAndWarns(t *testing.T) {
 	t.Parallel()
 	r := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", filepath.Join("testdata", "doubtful.yaml"))
-	clitest.Golden(t, "doubtful.txt", r.Stdout)
+	clitest.AssertGolden(t, "doubtful.txt", r.Stdout)
 	warnings := []string{
 		"differ in {day} may overwrite seen of the same row", "also sets seen,", "key column user_id is looked up in the value, and {id} is unused",
 		"the field visits is missing after it is consumed", "take discards values that aren't mapped to a column", "lacks their name, and they are written in any order",
 	}
 	for _, warning := range warnings {
-		r.Want(t, cli.ExitOK, "", warning)
+		r.Assert(t, cli.ExitOK, "", warning)
 	}
 	assert.Equal(t, strings.Count(r.Stderr, "\n"), len(warnings), "further warnings", r.Stderr)
 }
 
 func TestStatementsAndRightsAreCheckedFirst(t *testing.T) {
 	t.Parallel()
-	place := storetest.NewPlace(t, "PostgreSQL")
+	place := storetest.NewDatabase(t, "PostgreSQL")
 	db, server := place.Open(t), redistest.Start(t)
 	asGuest, _ := url.Parse(place.URL)
 	guest := "guest_" + strings.ToLower(rand.Text())
@@ -179,7 +179,7 @@ func TestStatementsAndRightsAreCheckedFirst(t *testing.T) {
 	storetest.Exec(t, db, "CREATE TABLE log (line text); CREATE ROLE "+guest+" LOGIN")
 	asOwner := []string{cli.EnvDatabase + "=" + place.URL}
 	queue := clitest.WriteFile(t, "q.yaml", "job: j\nmappings: [{keys: q, source: list, take: true, table: log, columns: {line: text}}]\n")
-	clitest.Call(t.Context(), t, asOwner, "flush", "check", "--tables", "-f", queue).Want(t, cli.ExitOK, "", "take mappings can't run until")
+	clitest.Call(t.Context(), t, asOwner, "flush", "check", "--tables", "-f", queue).Assert(t, cli.ExitOK, "", "take mappings can't run until")
 	for i, c := range []struct {
 		target, cause string
 		ofMigrate     int // for the owner of the table
@@ -189,14 +189,14 @@ func TestStatementsAndRightsAreCheckedFirst(t *testing.T) {
 		{`table: log, columns: {line: text}`, "permission denied", cli.ExitOK},
 	} {
 		file := clitest.WriteFile(t, "q.yaml", fmt.Sprintf("job: j%d\nmappings: [{keys: q, source: list, take: true, %s}]\n", i, c.target))
-		clitest.Call(t.Context(), t, asOwner, "flush", "migrate", "-f", file).Want(t, c.ofMigrate, "", "")
+		clitest.Call(t.Context(), t, asOwner, "flush", "migrate", "-f", file).Assert(t, c.ofMigrate, "", "")
 		storetest.Exec(t, db, "GRANT ALL ON lockkeeper_fence, lockkeeper_taken, lockkeeper_parked TO "+guest+"; GRANT SELECT ON log TO "+guest)
 		env := []string{cli.EnvDatabase + "=" + asGuest.String()}
-		clitest.Call(t.Context(), t, env, "flush", "check", "--tables", "-f", file).Want(t, cli.ExitFailed, "", c.cause)
+		clitest.Call(t.Context(), t, env, "flush", "check", "--tables", "-f", file).Assert(t, cli.ExitFailed, "", c.cause)
 		length := server.Do(t, "RPUSH", "q", "a")
 		worker := clitest.Start(t, env, "flush", "run", "-f", file, "--redis", server.URL())
-		worker.Says(c.cause)
-		worker.Says("paused")
+		worker.WaitForLog(c.cause)
+		worker.WaitForLog("paused")
 		worker.Stop()
 		assert.Equal(t, server.Do(t, "LLEN", "q"), length, c.target)
 	}
@@ -236,9 +236,9 @@ func TestPlanAndRunWarn(t *testing.T) {
 	t.Parallel()
 	server, env := redistest.Start(t), []string{cli.EnvDatabase + "=sqlite:" + filepath.Join(t.TempDir(), "app.db")}
 	file := clitest.WriteFile(t, "j.yaml", "job: j\nmappings: [{keys: 'k:{id}', take: true, table: t, create: true, key: {id: int64}, columns: {n: int64}}]\n")
-	clitest.Call(t.Context(), t, env, "flush", "plan", "-f", file, "--redis", server.URL()).Want(t, cli.ExitOK, "", "set merge: add")
+	clitest.Call(t.Context(), t, env, "flush", "plan", "-f", file, "--redis", server.URL()).Assert(t, cli.ExitOK, "", "set merge: add")
 	worker := clitest.Start(t, env, "flush", "run", "--migrate", "-f", file, "--redis", server.URL())
-	worker.Says("set merge: add")
+	worker.WaitForLog("set merge: add")
 	worker.Stop()
 }
 
@@ -246,6 +246,6 @@ func TestCheckSaysThatFollowIgnoresTheInterval(t *testing.T) {
 	t.Parallel()
 	for settings, remedy := range map[string]string{"follow: true, take: true": "remove follow", "follow: true": "replace follow with scan: {every: 1m0s}"} {
 		file := clitest.WriteFile(t, "f.yaml", fileOf("v:{id}", settings, "type: text")+"interval: 60s\n")
-		clitest.Run(t, "flush", "check", "-f", file).Want(t, cli.ExitOK, "regardless of interval (1m0s); to reduce database load, "+remedy, "")
+		clitest.Run(t, "flush", "check", "-f", file).Assert(t, cli.ExitOK, "regardless of interval (1m0s); to reduce database load, "+remedy, "")
 	}
 }

@@ -31,7 +31,7 @@ func TestFlushOnACluster(t *testing.T) {
 	players, database := clitest.PlayersFile(t)
 	for _, command := range []string{"check", "run --migrate", "status", "resync", "verify", "parked ls"} {
 		args := append([]string{"flush"}, strings.Fields(command)...)
-		clitest.RunIn(t, env, append(args, "-f", players)...).Want(t, cli.ExitUsage, "",
+		clitest.RunWithEnv(t, env, append(args, "-f", players)...).Assert(t, cli.ExitUsage, "",
 			players+`:5:11: not possible on a Redis Cluster: mapping of "player:{id}": a change can only be marked if the key has the hash tag {players}`)
 	}
 	if found, _ := filepath.Glob(database); found != nil {
@@ -54,12 +54,12 @@ mappings:
     key: {id: int64}
     columns: {name: text}
 `)
-	clitest.RunIn(t, env, "flush", "check", "-f", file).Want(t, cli.ExitOK, "player:{{players}}:{id} -> table player", "")
+	clitest.RunWithEnv(t, env, "flush", "check", "-f", file).Assert(t, cli.ExitOK, "player:{{players}}:{id} -> table player", "")
 	untagged := clitest.WriteFile(t, "visits.yaml", "job: visits\ndatabase: sqlite:"+database+"\nmappings: [{keys: 'visit:{id}', table: visit, create: true, key: {id: int64}, columns: {n: int64}}]\n")
 	clitest.Run(t, "flush", "run", "-f", untagged, "--redis", nodes[0].URL(), "--migrate").
-		Want(t, cli.ExitUsage, "", "is a Redis Cluster node: flush: not possible on a Redis Cluster: mapping of \"visit:{id}\": a change can only be marked if the key has the hash tag {visits}")
+		Assert(t, cli.ExitUsage, "", "is a Redis Cluster node: flush: not possible on a Redis Cluster: mapping of \"visit:{id}\": a change can only be marked if the key has the hash tag {visits}")
 	p := clitest.Start(t, env, "flush", "run", "-f", file, "--migrate")
-	p.Says("term began")
+	p.WaitForLog("term began")
 
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nodes[2].Addr()}})
 	defer func() { _ = rdb.Close() }()
@@ -77,7 +77,7 @@ mappings:
 	db := clitest.OpenDatabase(t, database)
 	rows := func(table string, want int) {
 		t.Helper()
-		redistest.Until(t, fmt.Sprintf("%d rows in %s", want, table), func() bool {
+		redistest.WaitFor(t, fmt.Sprintf("%d rows in %s", want, table), func() bool {
 			n := 0
 			return db.QueryRow("SELECT count(*) FROM "+table).Scan(&n) == nil && n == want
 		})
@@ -95,13 +95,13 @@ mappings:
 		t.Errorf("a scan with rueidis: %+v, %v", found, err)
 	}
 
-	clitest.RunIn(t, env, "flush", "drain", "-f", file).Want(t, cli.ExitOK, "players is drained", "")
-	clitest.RunIn(t, env, "flush", "resync", "-f", file).Want(t, cli.ExitOK, "19 keys in players: 19 marked", "")
-	clitest.RunIn(t, env, "flush", "drain", "-f", file).Want(t, cli.ExitOK, "players is drained", "")
-	clitest.RunIn(t, env, "flush", "verify", "-f", file).Want(t, cli.ExitOK, "Redis and the database match", "")
-	redistest.Until(t, "the worker has reported its keys", func() bool {
-		return strings.Contains(clitest.RunIn(t, env, "flush", "status", "-f", file).Stdout, "everything is flushed")
+	clitest.RunWithEnv(t, env, "flush", "drain", "-f", file).Assert(t, cli.ExitOK, "players is drained", "")
+	clitest.RunWithEnv(t, env, "flush", "resync", "-f", file).Assert(t, cli.ExitOK, "19 keys in players: 19 marked", "")
+	clitest.RunWithEnv(t, env, "flush", "drain", "-f", file).Assert(t, cli.ExitOK, "players is drained", "")
+	clitest.RunWithEnv(t, env, "flush", "verify", "-f", file).Assert(t, cli.ExitOK, "Redis and the database match", "")
+	redistest.WaitFor(t, "the worker has reported its keys", func() bool {
+		return strings.Contains(clitest.RunWithEnv(t, env, "flush", "status", "-f", file).Stdout, "everything is flushed")
 	})
-	clitest.RunIn(t, env, "flush", "parked", "ls", "-f", file).Want(t, cli.ExitOK, "", "")
+	clitest.RunWithEnv(t, env, "flush", "parked", "ls", "-f", file).Assert(t, cli.ExitOK, "", "")
 	p.Stop()
 }

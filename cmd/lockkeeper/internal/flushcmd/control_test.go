@@ -17,7 +17,7 @@ import (
 
 func TestVerbUsage(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "")
+	s := clitest.NewFlushEnv(t, "")
 	for _, tt := range []struct {
 		verb string
 		args []string
@@ -50,7 +50,7 @@ func TestVerbUsage(t *testing.T) {
 		{"now", []string{"x"}, "lockkeeper flush now takes no arguments"},
 	} {
 		r := s.Flush(tt.verb, tt.args...)
-		r.Want(t, cli.ExitUsage, "", tt.want)
+		r.Assert(t, cli.ExitUsage, "", tt.want)
 		if r.Stdout != "" || !strings.HasPrefix(r.Stderr, "lockkeeper: ") || strings.Count(r.Stderr, "\n") != 1 {
 			t.Errorf("%s %q: not one line on standard error: %q, %q", tt.verb, tt.args, r.Stdout, r.Stderr)
 		}
@@ -63,20 +63,20 @@ func TestVerbUsage(t *testing.T) {
 // TestVerbsWithoutRedis: each says where Redis is not.
 func TestVerbsWithoutRedis(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	s.Server.Kill()
 	for _, verb := range []string{
 		"status", "now", "resume", "drain", "step-down", "resync", "verify", "plan",
 		"pause --reason x", "parked ls", "parked show k", "parked retry --all", "parked drop --all --yes",
 	} {
-		s.Flush(verb).Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+s.Server.Addr()+": ")
+		s.Flush(verb).Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+s.Server.Addr()+": ")
 	}
 }
 
 func TestPauseAndResume(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
-	s.Flush("pause", "--reason", "a\nmigration", "--by", "ana").Want(t, cli.ExitOK, "players is paused; changes stay in Redis until you run lockkeeper flush resume -f "+s.File+" --redis "+s.Server.URL()+"\n", "")
+	s := clitest.NewFlushEnv(t, "").Migrate()
+	s.Flush("pause", "--reason", "a\nmigration", "--by", "ana").Assert(t, cli.ExitOK, "players is paused; changes stay in Redis until you run lockkeeper flush resume -f "+s.File+" --redis "+s.Server.URL()+"\n", "")
 	works(s) // only now, since a pause does not end a pass that has begun
 	s.App.SetPoints(1, 1)
 	status := statusOf(s)
@@ -84,46 +84,46 @@ func TestPauseAndResume(t *testing.T) {
 	require.Len(t, status.Pauses, 1)
 	assert.Equal(t, status.Pauses[0].By, "ana")
 	assert.Equal(t, status.Pauses[0].Reason, "a\nmigration")
-	s.Flush("status").Want(t, cli.ExitOK, "PAUSED by ana ", "")
-	s.Flush("status").Want(t, cli.ExitOK, ": a migration; 1 key pending, lag ", "")
-	s.Flush("now").Want(t, cli.ExitFailed, "", "players was paused by ana ")
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "cannot drain: players is paused by ana (a migration), and 1 key is pending; to resume, run lockkeeper flush resume -f "+s.File+" --redis "+s.Server.URL()+"\n")
+	s.Flush("status").Assert(t, cli.ExitOK, "PAUSED by ana ", "")
+	s.Flush("status").Assert(t, cli.ExitOK, ": a migration; 1 key pending, lag ", "")
+	s.Flush("now").Assert(t, cli.ExitFailed, "", "players was paused by ana ")
+	s.Flush("drain").Assert(t, cli.ExitFailed, "", "cannot drain: players is paused by ana (a migration), and 1 key is pending; to resume, run lockkeeper flush resume -f "+s.File+" --redis "+s.Server.URL()+"\n")
 
-	s.Flush("pause", "--reason", "other").Want(t, cli.ExitOK, " (previously paused by ana: a migration); ", "")
+	s.Flush("pause", "--reason", "other").Assert(t, cli.ExitOK, " (previously paused by ana: a migration); ", "")
 	assert.Contains(t, statusOf(s).Pauses[0].By, "@")
-	s.Flush("pause", "--reason", "bad rows", "--table", "tag").Want(t, cli.ExitOK, "table tag of job players is paused; changes stay in Redis until you run lockkeeper flush resume --table tag -f ", "")
-	s.Flush("resume").Want(t, cli.ExitOK, "players resumed; table tag of job players is still paused by ", "")
+	s.Flush("pause", "--reason", "bad rows", "--table", "tag").Assert(t, cli.ExitOK, "table tag of job players is paused; changes stay in Redis until you run lockkeeper flush resume --table tag -f ", "")
+	s.Flush("resume").Assert(t, cli.ExitOK, "players resumed; table tag of job players is still paused by ", "")
 	total(s.App, 1, 1)
-	s.Flush("resume").Want(t, cli.ExitOK, "players was not paused; table tag", "")
+	s.Flush("resume").Assert(t, cli.ExitOK, "players was not paused; table tag", "")
 
 	do(s, "tags:1", "SADD", "a")
 	until(s, "the tag is held", func(j *jobStatus) bool { return len(j.Held) == 1 && j.Held[0].Table == "tag" && j.Held[0].Keys == 1 })
-	s.Flush("status").Want(t, cli.ExitOK, "MAPPING PAUSED: table tag was paused by ", "")
-	s.Flush("status").Want(t, cli.ExitOK, "        1 for table tag, which is or was paused; oldest ", "")
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "cannot drain: table tag is paused by ")
-	s.Flush("resume", "--table", "tag").Want(t, cli.ExitOK, "table tag of job players resumed\n", "")
-	s.Flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "players is drained: no pending changes\n", "")
+	s.Flush("status").Assert(t, cli.ExitOK, "MAPPING PAUSED: table tag was paused by ", "")
+	s.Flush("status").Assert(t, cli.ExitOK, "        1 for table tag, which is or was paused; oldest ", "")
+	s.Flush("drain").Assert(t, cli.ExitFailed, "", "cannot drain: table tag is paused by ")
+	s.Flush("resume", "--table", "tag").Assert(t, cli.ExitOK, "table tag of job players resumed\n", "")
+	s.Flush("drain", "--timeout", "1m").Assert(t, cli.ExitOK, "players is drained: no pending changes\n", "")
 	assert.Equal(t, rows(t, s.App.DB, "SELECT member FROM tag"), "a")
 }
 
 func TestNow(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "interval: 1h\n").Migrated()
-	s.Flush("now").Want(t, cli.ExitFailed, "", "players has no active worker; a new worker flushes immediately, so start one: lockkeeper flush run -f "+s.File+" --redis "+s.Server.URL()+"\n")
+	s := clitest.NewFlushEnv(t, "interval: 1h\n").Migrate()
+	s.Flush("now").Assert(t, cli.ExitFailed, "", "players has no active worker; a new worker flushes immediately, so start one: lockkeeper flush run -f "+s.File+" --redis "+s.Server.URL()+"\n")
 	p := works(s)
 	awaitFirstPass(s)
 	s.App.SetPoints(1, 7)
-	s.Flush("now").Want(t, cli.ExitOK, fmt.Sprintf("/%d was asked to flush now; 1 key is pending\n", p.Cmd.Process.Pid), "")
+	s.Flush("now").Assert(t, cli.ExitOK, fmt.Sprintf("/%d was asked to flush now; 1 key is pending\n", p.Cmd.Process.Pid), "")
 	total(s.App, 1, 7)
 	s.App.SetPoints(1, 8)
-	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: no pending changes\n", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "players is drained: no pending changes\n", "")
 	total(s.App, 1, 8)
 }
 
 func TestStepDown(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
-	s.Flush("step-down").Want(t, cli.ExitFailed, "", "players has no active worker to step down")
+	s := clitest.NewFlushEnv(t, "").Migrate()
+	s.Flush("step-down").Assert(t, cli.ExitFailed, "", "players has no active worker to step down")
 	awaitEpoch := func(epoch int64, processes int) {
 		t.Helper()
 		until(s, fmt.Sprint("all are ready in the epoch ", epoch), func(j *jobStatus) bool {
@@ -133,59 +133,59 @@ func TestStepDown(t *testing.T) {
 	}
 	a, b := works(s), runs(s)
 	awaitEpoch(1, 2)
-	s.Flush("step-down").Want(t, cli.ExitOK, fmt.Sprintf("/%d is active (epoch 2)\n", b.Cmd.Process.Pid), "")
-	b.Says("term began")
+	s.Flush("step-down").Assert(t, cli.ExitOK, fmt.Sprintf("/%d is active (epoch 2)\n", b.Cmd.Process.Pid), "")
+	b.WaitForLog("term began")
 	a.Stop() // it would leave the job to others for some seconds
 	c := runs(s)
 	awaitEpoch(2, 2)
-	s.Flush("step-down", "--wait=false").Want(t, cli.ExitOK, "was asked to step down (epoch 2)\n", "")
-	c.Says("term began")
+	s.Flush("step-down", "--wait=false").Assert(t, cli.ExitOK, "was asked to step down (epoch 2)\n", "")
+	c.WaitForLog("term began")
 	b.Stop()
 	awaitEpoch(3, 1)
-	s.Flush("step-down").Want(t, cli.ExitOK, fmt.Sprintf("/%d has stepped down; no worker is active, and there is no other standby\n", c.Cmd.Process.Pid), "")
+	s.Flush("step-down").Assert(t, cli.ExitOK, fmt.Sprintf("/%d has stepped down; no worker is active, and there is no other standby\n", c.Cmd.Process.Pid), "")
 	c.Stop()
 
 	require.NoError(t, s.Redis.Set(clitest.Context(t), lockKey, "foo", 0).Err())
-	s.Flush("step-down").Want(t, cli.ExitFailed, "", "it can't step down")
-	s.Flush("status").Want(t, cli.ExitOK, "HELD BY ANOTHER PROGRAM: the job's lock key was not set by Lockkeeper; it has no TTL", "")
+	s.Flush("step-down").Assert(t, cli.ExitFailed, "", "it can't step down")
+	s.Flush("status").Assert(t, cli.ExitOK, "HELD BY ANOTHER PROGRAM: the job's lock key was not set by Lockkeeper; it has no TTL", "")
 	s.App.SetPoints(1, 1)
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "another program holds the lock for players, and 1 key is pending")
+	s.Flush("drain").Assert(t, cli.ExitFailed, "", "another program holds the lock for players, and 1 key is pending")
 }
 
 // TestTimeouts: the active process is stopped, and does nothing in time.
 func TestTimeouts(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, endlessTTL).Migrated()
+	s := clitest.NewFlushEnv(t, endlessTTL).Migrate()
 	p := works(s)
-	p.Send(syscall.SIGSTOP)
+	p.SendSignal(syscall.SIGSTOP)
 	// until it has stopped
 	_, err := syscall.Wait4(p.Cmd.Process.Pid, nil, syscall.WUNTRACED, nil)
 	require.NoError(t, err)
 	s.App.SetPoints(1, 1)
-	s.Flush("step-down", "--timeout", "300ms").Want(t, cli.ExitTimeout, "", "did not step down within 300ms, but may still do so; see lockkeeper flush status")
-	s.Flush("drain", "--timeout", "300ms").Want(t, cli.ExitTimeout, "", "not drained within 300ms: ")
-	p.Send(syscall.SIGCONT)
-	s.Flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "players is drained: no pending changes\n", "")
-	p.Says("epoch=2") // it has stepped down after all, and has no standby
+	s.Flush("step-down", "--timeout", "300ms").Assert(t, cli.ExitTimeout, "", "did not step down within 300ms, but may still do so; see lockkeeper flush status")
+	s.Flush("drain", "--timeout", "300ms").Assert(t, cli.ExitTimeout, "", "not drained within 300ms: ")
+	p.SendSignal(syscall.SIGCONT)
+	s.Flush("drain", "--timeout", "1m").Assert(t, cli.ExitOK, "players is drained: no pending changes\n", "")
+	p.WaitForLog("epoch=2") // it has stepped down after all, and has no standby
 }
 
 func TestDrain(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, endlessTTL).Migrated()
-	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: no pending changes\n", "")
+	s := clitest.NewFlushEnv(t, endlessTTL).Migrate()
+	s.Flush("drain").Assert(t, cli.ExitOK, "players is drained: no pending changes\n", "")
 	s.App.SetPoints(1, 1)
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "cannot drain: no worker is active, and 1 key is pending; start one with lockkeeper flush run -f "+s.File+" --redis "+s.Server.URL()+"\n")
+	s.Flush("drain").Assert(t, cli.ExitFailed, "", "cannot drain: no worker is active, and 1 key is pending; start one with lockkeeper flush run -f "+s.File+" --redis "+s.Server.URL()+"\n")
 
 	p := works(s)
 	fill(s, 1200)
-	s.Flush("resync").Want(t, cli.ExitOK, "1200 keys in players: ", "")
+	s.Flush("resync").Assert(t, cli.ExitOK, "1200 keys in players: ", "")
 	do(s, "player:x", "HSET", "points", "1")
-	s.Flush("drain").Want(t, cli.ExitOK, "players is drained: no pending changes; 1 key is parked: lockkeeper flush parked ls -f "+s.File+" --redis "+s.Server.URL()+"\n", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "players is drained: no pending changes; 1 key is parked: lockkeeper flush parked ls -f "+s.File+" --redis "+s.Server.URL()+"\n", "")
 	total(s.App, 1200, 1200)
 
 	// A process that has died is waited for as long as its TTL.
 	awaitFirstPass(s)
-	p.Signal(syscall.SIGKILL)
+	p.SignalAndWait(syscall.SIGKILL)
 	expireLock(s)
 	for id, report := range s.Redis.HGetAll(t.Context(), lockKey+":members").Val() { // or it would count as a standby for a while
 		s.Server.Do(t, "HSET", lockKey+":members", id, strings.Replace(report, `"ready":true`, `"ready":false`, 1))
@@ -194,7 +194,7 @@ func TestDrain(t *testing.T) {
 	impatient.File = clitest.WriteFile(t, "short.yaml", strings.Replace(clitest.ReadFile(t, s.File), "ttl: 1h", "ttl: 1s", 1))
 	s.App.SetPoints(1, 2)
 	began := time.Now()
-	impatient.Flush("drain").Want(t, cli.ExitFailed, "", "no worker is active, and 1 key is pending")
+	impatient.Flush("drain").Assert(t, cli.ExitFailed, "", "no worker is active, and 1 key is pending")
 	if d := time.Since(began); d < time.Second {
 		t.Errorf("it gave up after %s; the TTL is 1 s", d)
 	}
@@ -204,32 +204,32 @@ func TestDrain(t *testing.T) {
 	total(s.App, 1200, 1201)
 	s.Exec("ALTER TABLE player RENAME TO elsewhere")
 	s.App.SetPoints(1, 3)
-	q.Says("mapping paused")
+	q.WaitForLog("mapping paused")
 	const control = "lockkeeper:flush:{players}:control"
 	s.Redis.HDel(clitest.Context(t), control, "now")
 	d := clitest.Start(t, nil, s.Args("drain")...)
-	redistest.Until(t, "it waits", func() bool { return s.Redis.HExists(clitest.Context(t), control, "now").Val() })
-	code := d.Signal(syscall.SIGINT)
+	redistest.WaitFor(t, "it waits", func() bool { return s.Redis.HExists(clitest.Context(t), control, "now").Val() })
+	code := d.SignalAndWait(syscall.SIGINT)
 	assert.Equal(t, code, cli.ExitFailed)
 	assert.Contains(t, d.Stderr(), "lockkeeper: interrupted: 1 key pending, lag ")
 	s.Exec("ALTER TABLE elsewhere RENAME TO player")
-	s.Flush("resume", "--table", "player").Want(t, cli.ExitOK, "resumed", "")
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("resume", "--table", "player").Assert(t, cli.ExitOK, "resumed", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 }
 
 // TestFileFromStandardInput: a verb that asks can't be answered then.
 func TestFileFromStandardInput(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	works(s)
 	do(s, "player:x", "HSET", "points", "1")
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	withInput := func(verb ...string) clitest.Result {
 		cmd := clitest.Command(t, nil, append(append([]string{"flush"}, verb...), "-f", "-", "--redis", s.Server.URL())...)
 		cmd.Stdin = strings.NewReader(clitest.ReadFile(t, s.File))
-		return clitest.Finish(t, cmd)
+		return clitest.RunCommand(t, cmd)
 	}
-	withInput("parked", "ls").Want(t, cli.ExitOK, "player:x", "")
-	withInput("parked", "drop", "--all").Want(t, cli.ExitUsage, "", "Drop 1 parked key from players? Their rows will not be updated. Can't prompt without a terminal; to confirm, add --yes")
-	withInput("parked", "drop", "--all", "--yes").Want(t, cli.ExitOK, "1 key dropped\n", "")
+	withInput("parked", "ls").Assert(t, cli.ExitOK, "player:x", "")
+	withInput("parked", "drop", "--all").Assert(t, cli.ExitUsage, "", "Drop 1 parked key from players? Their rows will not be updated. Can't prompt without a terminal; to confirm, add --yes")
+	withInput("parked", "drop", "--all", "--yes").Assert(t, cli.ExitOK, "1 key dropped\n", "")
 }

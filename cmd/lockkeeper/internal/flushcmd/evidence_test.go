@@ -12,15 +12,15 @@ import (
 )
 
 // stageWith returns a migrated stage with other mappings.
-func stageWith(t *testing.T, mappings string) *clitest.Stage {
-	s := clitest.NewStage(t, "")
+func stageWith(t *testing.T, mappings string) *clitest.FlushEnv {
+	s := clitest.NewFlushEnv(t, "")
 	s.File = clitest.WriteFile(t, "players.yaml", "job: players\ninterval: 10ms\ndatabase: sqlite:"+s.Database+"\nmappings:\n"+mappings)
-	return s.Migrated()
+	return s.Migrate()
 }
 
-func startActiveWorker(t *testing.T, s *clitest.Stage) {
+func startActiveWorker(t *testing.T, s *clitest.FlushEnv) {
 	clitest.Start(t, nil, s.Args("run")...)
-	redistest.Until(t, "the worker has scanned", func() bool { return strings.Contains(s.Flush("status").Stdout, "FINISHED") })
+	redistest.WaitFor(t, "the worker has scanned", func() bool { return strings.Contains(s.Flush("status").Stdout, "FINISHED") })
 }
 
 // TestDrainAfterARefusedScan: rows that a scan would not delete are changes that wait, with and without a worker.
@@ -34,17 +34,17 @@ func TestDrainAfterARefusedScan(t *testing.T) {
 		"or if they were deleted on purpose and flush verify lists only obsolete rows, delete those: " +
 		"lockkeeper flush verify --repair --deletes 100% --table n -f "
 	startActiveWorker(t, s)
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	s.Server.Do(t, "DEL", "n:1", "n:2", "n:3")
-	s.Flush("drain").Want(t, cli.ExitFailed, "", refusal)
+	s.Flush("drain").Assert(t, cli.ExitFailed, "", refusal)
 	s.Flush("verify", "--repair", "--deletes", "100%", "--table", "n")
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 
 	alone := stageWith(t, `  - {keys: "n:{id}", source: string, scan: {every: 1h, deletes: 10%}, table: n, create: true, key: {id: int64}, columns: {v: text}}`)
 	alone.Server.Do(t, "MSET", "n:0", "v", "n:1", "v", "n:2", "v", "n:3", "v")
-	alone.Flush("drain").Want(t, cli.ExitFailed, "", "no worker is active") // its scan has recorded the keys
+	alone.Flush("drain").Assert(t, cli.ExitFailed, "", "no worker is active") // its scan has recorded the keys
 	alone.Server.Do(t, "DEL", "n:1", "n:2", "n:3")
-	alone.Flush("drain").Want(t, cli.ExitFailed, "", refusal)
+	alone.Flush("drain").Assert(t, cli.ExitFailed, "", refusal)
 }
 
 // TestNamesWithColons: a part with a * takes colons, but takes no name from a later mapping that fits it directly.
@@ -64,7 +64,7 @@ func TestNamesWithColons(t *testing.T) {
 		s.Server.Do(t, "HSET", "kept", name, "1")
 	}
 	startActiveWorker(t, s)
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	const stretched = "2001:db8::1 mon,::1 mon"
 	for table, want := range map[string]string{"hits": stretched, "taken": stretched, "kept": stretched, "eu": "ann mon", "taken_eu": "ann mon", "kept_eu": "ann mon"} {
 		var got string
@@ -82,15 +82,15 @@ func TestUnmatchedKeys(t *testing.T) {
 	s.Server.Do(t, "MSET", "lo1:n", "1", "lo1:m", "1", "lo2", "1", "user:7:sessions", "1", "other", "1")
 	const note = "2 keys have the same prefix as mapping lo but match no mapping, for example lo1:m\n"
 	startActiveWorker(t, s)
-	s.Flush("plan").Want(t, cli.ExitOK, note, "")
-	s.Flush("plan").Want(t, cli.ExitOK, "1 key has the same prefix as mapping users but matches no mapping: user:7:sessions\n", "")
-	s.Flush("plan", "--json").Want(t, cli.ExitOK, `"unmatched_example": "lo1:m"`, "")
-	s.Flush("status").Want(t, cli.ExitOK, note, "")
-	s.Flush("status", "--json").Want(t, cli.ExitOK, `"unmatched": 2`, "")
-	s.Flush("status", "--check").Want(t, cli.ExitOK, "OK", "")
+	s.Flush("plan").Assert(t, cli.ExitOK, note, "")
+	s.Flush("plan").Assert(t, cli.ExitOK, "1 key has the same prefix as mapping users but matches no mapping: user:7:sessions\n", "")
+	s.Flush("plan", "--json").Assert(t, cli.ExitOK, `"unmatched_example": "lo1:m"`, "")
+	s.Flush("status").Assert(t, cli.ExitOK, note, "")
+	s.Flush("status", "--json").Assert(t, cli.ExitOK, `"unmatched": 2`, "")
+	s.Flush("status", "--check").Assert(t, cli.ExitOK, "OK", "")
 
 	s.Server.Do(t, "DEL", "lo1:m", "lo2")
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	out := s.Flush("status").Stdout
 	assert.NotContains(t, out, "no mapping", "a requested scan has not counted again")
 }
@@ -99,16 +99,16 @@ func TestUnmatchedKeys(t *testing.T) {
 func TestAdviceToFollow(t *testing.T) {
 	t.Parallel()
 	const rest = `source: string, take: true, create: true, key: {id: int64}, columns: {n: {type: int64, merge: add}}}` + "\n"
-	s := clitest.NewStage(t, "")
+	s := clitest.NewFlushEnv(t, "")
 	s.File = clitest.WriteFile(t, "players.yaml", "job: players\ninterval: 1ms\nttl: 1h\ndatabase: sqlite:"+s.Database+"\nmappings:\n"+
 		`  - {keys: "views:{id}", table: views, `+rest+`  - {keys: "likes:{id}", table: likes, scan: {every: 1h}, `+rest)
-	s.Migrated()
+	s.Migrate()
 	s.Server.Do(t, "EVAL", "for i = 1, 20000 do redis.call('SET', 'other:' .. i, 1) end", "0")
 	runs(s)
 	// Don't drain. A requested scan waits for the worker, and a long wait replaces the sleep that the advice is about.
 	until(s, "both mappings are scanned, and one gets advice", func(j *jobStatus) bool { return len(j.Scans()) == 2 && len(j.Advice()) > 0 })
-	s.Flush("status").Want(t, cli.ExitOK, "advice  views: rows are late", "")
-	s.Flush("status", "--json").Want(t, cli.ExitOK, `add follow: true to the mapping with the keys \"views:{id}\"`, "")
-	s.Flush("status", "--check").Want(t, cli.ExitOK, "OK", "")
+	s.Flush("status").Assert(t, cli.ExitOK, "advice  views: rows are late", "")
+	s.Flush("status", "--json").Assert(t, cli.ExitOK, `add follow: true to the mapping with the keys \"views:{id}\"`, "")
+	s.Flush("status", "--check").Assert(t, cli.ExitOK, "OK", "")
 	assert.NotContains(t, s.Flush("status").Stdout, "advice  likes", "a mapping with scan gets advice")
 }

@@ -20,7 +20,7 @@ import (
 // total waits until the rows have these sums.
 func total(a *clitest.Application, rows, points int) {
 	a.T.Helper()
-	redistest.Until(a.T, fmt.Sprintf("%d rows with %d points", rows, points), func() bool {
+	redistest.WaitFor(a.T, fmt.Sprintf("%d rows with %d points", rows, points), func() bool {
 		var n, sum int
 		err := a.DB.QueryRow("SELECT count(*), coalesce(sum(score), 0) FROM player").Scan(&n, &sum)
 		return err == nil && n == rows && sum == points
@@ -43,7 +43,7 @@ func TestFlushRun(t *testing.T) {
 	app := clitest.NewApplication(t, clitest.Redis(t, server), "", database)
 	for i, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP} {
 		p := clitest.Start(t, nil, "flush", "run", "-f", players, "--redis", server.URL(), "--migrate")
-		p.Says("term began")
+		p.WaitForLog("term began")
 		for id := range 100 {
 			app.SetPoints(id, i+1)
 		}
@@ -51,7 +51,7 @@ func TestFlushRun(t *testing.T) {
 		if lockIsFree(app) {
 			t.Error("it works without the lock")
 		}
-		assert.Equal(t, p.Signal(sig), cli.ExitOK, sig)
+		assert.Equal(t, p.SignalAndWait(sig), cli.ExitOK, sig)
 		if !lockIsFree(app) {
 			t.Errorf("%v: the lock is still held", sig)
 		}
@@ -65,13 +65,13 @@ func TestFlushRun(t *testing.T) {
 const endlessTTL = "interval: 10ms\nttl: 1h\n"
 
 // expireLock does what the end of the lock's TTL does.
-func expireLock(s *clitest.Stage) { s.Server.Do(s.T, "DEL", lockKey) }
+func expireLock(s *clitest.FlushEnv) { s.Server.Do(s.T, "DEL", lockKey) }
 
 // TestFlushKilled: the active process dies by SIGKILL; the other one takes over when
 // its TTL has ended, and loses nothing.
 func TestFlushKilled(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, endlessTTL).Migrated()
+	s := clitest.NewFlushEnv(t, endlessTTL).Migrate()
 	a, b := works(s), runs(s)
 	for id := range 50 {
 		s.App.SetPoints(id, 1)
@@ -80,7 +80,7 @@ func TestFlushKilled(t *testing.T) {
 	for id := range 50 {
 		s.App.SetPoints(id, 2) // on its way, some of it
 	}
-	a.Signal(syscall.SIGKILL)
+	a.SignalAndWait(syscall.SIGKILL)
 	for id := range 60 {
 		s.App.SetPoints(id, 3)
 	}
@@ -89,34 +89,34 @@ func TestFlushKilled(t *testing.T) {
 	}
 	expireLock(s)
 	total(s.App, 60, 180)
-	b.Says("epoch=2")
+	b.WaitForLog("epoch=2")
 	b.Stop()
 }
 
 // TestFlushHandover: after a clean stop, the next process does not wait for the TTL.
 func TestFlushHandover(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, endlessTTL).Migrated()
+	s := clitest.NewFlushEnv(t, endlessTTL).Migrate()
 	a, b := works(s), runs(s)
-	redistest.Until(t, "it is in line", func() bool { return s.Server.Do(t, "ZCARD", lockKey+":lk-line") == int64(1) })
+	redistest.WaitFor(t, "it is in line", func() bool { return s.Server.Do(t, "ZCARD", lockKey+":lk-line") == int64(1) })
 	a.Stop()
-	b.Says("term began")
+	b.WaitForLog("term began")
 }
 
 func TestFlushRunWaitsForRedis(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "interval: 50ms\nttl: 1500ms\n").Migrated() // at its end, it tries for a TTL to release its lock
+	s := clitest.NewFlushEnv(t, "interval: 50ms\nttl: 1500ms\n").Migrate() // at its end, it tries for a TTL to release its lock
 	s.Server.Kill()
 	p := runs(s)
 	const outage = "Redis is not serving requests"
-	p.Says(outage + "; waiting for it")
+	p.WaitForLog(outage + "; waiting for it")
 	s.Server.Restart()
-	p.Says("Redis answers again")
+	p.WaitForLog("Redis answers again")
 	s.App.SetPoints(1, 1)
 	total(s.App, 1, 1)
 	told := strings.Count(p.Stderr(), outage)
 	s.Server.Kill()
-	redistest.Until(t, "it says so again", func() bool { return strings.Count(p.Stderr(), outage) > told })
+	redistest.WaitFor(t, "it says so again", func() bool { return strings.Count(p.Stderr(), outage) > told })
 	p.Stop()
 }
 
@@ -126,13 +126,13 @@ func TestFlushRunWithoutMigration(t *testing.T) {
 	players, _ := clitest.PlayersFile(t)
 	p := clitest.Start(t, nil, "flush", "run", "-f", players, "--redis", server.URL())
 	remedy := "the table lockkeeper_fence is missing; run lockkeeper flush migrate -f " + players
-	p.Says(remedy)
-	redistest.Until(t, "the status names the command once", func() bool {
+	p.WaitForLog(remedy)
+	redistest.WaitFor(t, "the status names the command once", func() bool {
 		out := clitest.Run(t, "flush", "status", "-f", players, "--redis", server.URL()).Stdout
 		return strings.Count(out, remedy) == 1 && strings.Contains(out, "see above")
 	})
-	clitest.Run(t, "flush", "migrate", "-f", players).Want(t, cli.ExitOK, "is ready", "")
-	p.Says("term began")
+	clitest.Run(t, "flush", "migrate", "-f", players).Assert(t, cli.ExitOK, "is ready", "")
+	p.WaitForLog("term began")
 }
 
 func TestFlushStatus(t *testing.T) {
@@ -143,7 +143,7 @@ func TestFlushStatus(t *testing.T) {
 	status := func(args ...string) clitest.Result {
 		t.Helper()
 		r := clitest.Run(t, append([]string{"flush", "status", "-f", players, "--redis", server.URL()}, args...)...)
-		r.Want(t, cli.ExitOK, "", "")
+		r.Assert(t, cli.ExitOK, "", "")
 		return r
 	}
 	run := "lockkeeper flush run -f " + players + " --redis " + server.URL()
@@ -176,15 +176,15 @@ func TestFlushStatus(t *testing.T) {
 `
 	assert.Equal(t, printed, want)
 	app.SetPoints(1, 1)
-	status().Want(t, cli.ExitOK, "NO ACTIVE PROCESS: 1 key pending, lag ", "")
+	status().Assert(t, cli.ExitOK, "NO ACTIVE PROCESS: 1 key pending, lag ", "")
 
 	started := time.Now().Truncate(time.Second)
 	p := clitest.Start(t, nil, "flush", "run", "-f", players, "--redis", server.URL(), "--migrate")
-	p.Says("term began")
+	p.WaitForLog("term began")
 	total(app, 1, 1)
 	require.NoError(t, app.Set(clitest.Context(t), "player:2", "points", "many"))
-	p.Says("key parked")
-	redistest.Until(t, "the key is parked", func() bool { return strings.Contains(status().Stdout, "parked  1 key can't be flushed") })
+	p.WaitForLog("key parked")
+	redistest.WaitFor(t, "the key is parked", func() bool { return strings.Contains(status().Stdout, "parked  1 key can't be flushed") })
 	var s jobStatus
 	require.NoError(t, json.Unmarshal([]byte(status("--json").Stdout), &s))
 	require.Equal(t, s.Dirty, 0)
@@ -195,11 +195,11 @@ func TestFlushStatus(t *testing.T) {
 		l.Since.Before(started) || l.LeaseSeconds <= 0 || l.LeaseSeconds > lockkeeper.DefaultTTL.Seconds() {
 		t.Errorf("%+v", l)
 	}
-	status().Want(t, cli.ExitOK, "active  "+s.Active.Label+", for ", "")
-	p.Signal(syscall.SIGTERM)
+	status().Assert(t, cli.ExitOK, "active  "+s.Active.Label+", for ", "")
+	p.SignalAndWait(syscall.SIGTERM)
 
 	require.NoError(t, app.Redis.Set(clitest.Context(t), lockKey, "another program", 0).Err())
-	status().Want(t, cli.ExitOK, "active  a holder that is not Lockkeeper, without a TTL\n", "")
+	status().Assert(t, cli.ExitOK, "active  a holder that is not Lockkeeper, without a TTL\n", "")
 }
 
 func TestForeignHolder(t *testing.T) {
@@ -209,11 +209,11 @@ func TestForeignHolder(t *testing.T) {
 	rdb := clitest.Redis(t, server)
 	require.NoError(t, rdb.Set(clitest.Context(t), lockKey, "foo", 0).Err())
 	p := clitest.Start(t, nil, "flush", "run", "-f", players, "--migrate", "--redis", server.URL())
-	p.Says("held by another program")
-	p.Says(lockKey)
+	p.WaitForLog("held by another program")
+	p.WaitForLog(lockKey)
 	require.NoError(t, rdb.Del(clitest.Context(t), lockKey).Err())
-	p.Says("term began")
-	p.Signal(syscall.SIGTERM)
+	p.WaitForLog("term began")
+	p.SignalAndWait(syscall.SIGTERM)
 }
 
 // TestPrefix: the prefix is that of every key, and can be nothing.
@@ -242,8 +242,8 @@ func TestPrefix(t *testing.T) {
 		}
 		args[1] = "status"
 		args = append(args[:4], args[5:]...) // without --migrate
-		clitest.RunIn(t, tt.env, args...).Want(t, cli.ExitOK, "epoch   1\n", "")
-		p.Signal(syscall.SIGTERM)
+		clitest.RunWithEnv(t, tt.env, args...).Assert(t, cli.ExitOK, "epoch   1\n", "")
+		p.SignalAndWait(syscall.SIGTERM)
 	}
 }
 
@@ -252,8 +252,8 @@ func TestLogFormat(t *testing.T) {
 	server := redistest.Start(t)
 	players, _ := clitest.PlayersFile(t)
 	p := clitest.Start(t, []string{"LOCKKEEPER_LOG_FORMAT=json"}, "flush", "run", "-f", players, "--migrate", "--redis", server.URL(), "--log-level", "debug")
-	p.Says("term began")
-	p.Signal(syscall.SIGTERM)
+	p.WaitForLog("term began")
+	p.SignalAndWait(syscall.SIGTERM)
 	for line := range strings.Lines(p.Stderr()) {
 		if !json.Valid([]byte(line)) {
 			t.Errorf("not JSON: %s", line)
@@ -261,8 +261,8 @@ func TestLogFormat(t *testing.T) {
 	}
 	quiet := clitest.Start(t, []string{"LOCKKEEPER_LOG_LEVEL=error"}, "flush", "run", "-f", players, "--redis", server.URL())
 	rdb := clitest.Redis(t, server)
-	redistest.Until(t, "it works", func() bool { return rdb.Exists(clitest.Context(t), lockKey).Val() == 1 })
-	quiet.Signal(syscall.SIGTERM)
+	redistest.WaitFor(t, "it works", func() bool { return rdb.Exists(clitest.Context(t), lockKey).Val() == 1 })
+	quiet.SignalAndWait(syscall.SIGTERM)
 	assert.Equal(t, quiet.Stderr(), "")
 }
 
@@ -306,12 +306,12 @@ func TestPasswords(t *testing.T) {
 				var r clitest.Result
 				if args[1] == "run" && tt.code == cli.ExitOK {
 					p := clitest.Start(t, environ, args...)
-					p.Says("term began")
-					r = clitest.Result{Code: p.Signal(syscall.SIGTERM), Stderr: p.Stderr()}
+					p.WaitForLog("term began")
+					r = clitest.Result{Code: p.SignalAndWait(syscall.SIGTERM), Stderr: p.Stderr()}
 				} else {
-					r = clitest.RunIn(t, environ, args...)
+					r = clitest.RunWithEnv(t, environ, args...)
 				}
-				r.Want(t, tt.code, "", tt.want)
+				r.Assert(t, tt.code, "", tt.want)
 				if strings.Contains(r.Stdout+r.Stderr, "s3cr3t") {
 					t.Errorf("the password is told:\n%s%s", r.Stdout, r.Stderr)
 				}
@@ -326,9 +326,9 @@ func TestTLS(t *testing.T) {
 	players, _ := clitest.PlayersFile(t)
 	found := server.Do(t, "CONFIG", "GET", "tls-ca-cert-file").([]any)
 	trusting := []string{"SSL_CERT_FILE=" + found[1].(string), "LOCKKEEPER_REDIS=" + server.URL()}
-	clitest.Finish(t, clitest.Command(t, trusting, "flush", "status", "-f", players)).Want(t, cli.ExitOK, "active  none", "")
-	clitest.Run(t, "flush", "status", "-f", players, "--redis", server.URL()).Want(t, cli.ExitUnavailable, "", "certificate is not trusted")
-	clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://"+server.Addr()).Want(t, cli.ExitUnavailable, "", "no answer from Redis at "+server.Addr())
+	clitest.RunCommand(t, clitest.Command(t, trusting, "flush", "status", "-f", players)).Assert(t, cli.ExitOK, "active  none", "")
+	clitest.Run(t, "flush", "status", "-f", players, "--redis", server.URL()).Assert(t, cli.ExitUnavailable, "", "certificate is not trusted")
+	clitest.Run(t, "flush", "status", "-f", players, "--redis", "redis://"+server.Addr()).Assert(t, cli.ExitUnavailable, "", "no answer from Redis at "+server.Addr())
 }
 
 func TestSocketAndDatabaseNumber(t *testing.T) {
@@ -345,10 +345,10 @@ func TestSocketAndDatabaseNumber(t *testing.T) {
 		"unix://" + socket + "?db=3": "epoch   77",
 		server.URL() + "/3":          "epoch   77",
 	} {
-		clitest.Run(t, "flush", "status", "-f", players, "--redis", url).Want(t, cli.ExitOK, want, "")
+		clitest.Run(t, "flush", "status", "-f", players, "--redis", url).Assert(t, cli.ExitOK, want, "")
 	}
 	server.Kill()
-	clitest.Run(t, "flush", "status", "-f", players, "--redis", "unix://"+socket).Want(t, cli.ExitUnavailable, "", "no answer from Redis at "+socket)
+	clitest.Run(t, "flush", "status", "-f", players, "--redis", "unix://"+socket).Assert(t, cli.ExitUnavailable, "", "no answer from Redis at "+socket)
 }
 
 // TestNoRights: an ACL user without the right keys is told so, and run does not wait.
@@ -359,7 +359,7 @@ func TestNoRights(t *testing.T) {
 	url := "redis://poor:pw@" + server.Addr()
 	for _, args := range [][]string{{"status"}, {"run", "--migrate"}} {
 		args = append([]string{"flush"}, append(args, "-f", players, "--redis", url)...)
-		clitest.Run(t, args...).Want(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+server.Addr()+" rejected the request: NOPERM")
+		clitest.Run(t, args...).Assert(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+server.Addr()+" rejected the request: NOPERM")
 	}
 }
 
@@ -367,16 +367,16 @@ func TestNoRights(t *testing.T) {
 // when another has taken over. It stands by then, and ends in good order.
 func TestFlushStopped(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	a, b := works(s), runs(s)
 	awaitFirstPass(s) // now it has nothing to do, so no transaction is open
-	a.Send(syscall.SIGSTOP)
+	a.SendSignal(syscall.SIGSTOP)
 	expireLock(s)
-	b.Says("term began")
+	b.WaitForLog("term began")
 	s.App.SetPoints(1, 1)
 	total(s.App, 1, 1)
-	a.Send(syscall.SIGCONT)
-	a.Says("stands by again")
+	a.SendSignal(syscall.SIGCONT)
+	a.WaitForLog("stands by again")
 	s.App.SetPoints(1, 2)
 	total(s.App, 1, 2)
 	assert.Equal(t, strings.Count(a.Stderr(), "term began"), 1)
@@ -391,7 +391,7 @@ func TestScript(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	script := clitest.Run(t, "flush", "script")
-	script.Want(t, cli.ExitOK, "-- mark: ", "")
+	script.Assert(t, cli.ExitOK, "-- mark: ", "")
 	server.Do(t, "EVAL", script.Stdout, "4", "player:7", "dirty", "versions", "clock", "U", "HSET", "name", "Ann")
 	if name, marked := server.Do(t, "HGET", "player:7", "name"), server.Do(t, "ZRANGE", "dirty", "0", "-1"); name != "Ann" || fmt.Sprint(marked) != "[player:7]" {
 		t.Errorf("name %v, marked %v", name, marked)

@@ -22,7 +22,7 @@ const (
 )
 
 // flushPlayers writes a set and two players, and waits for their rows.
-func flushPlayers(s *clitest.Stage) {
+func flushPlayers(s *clitest.FlushEnv) {
 	s.T.Helper()
 	do(s, "tags:1", "SADD", "red", "blue")
 	do(s, "player:1", "HSET", "name", "Ann", "points", "1000")
@@ -31,39 +31,39 @@ func flushPlayers(s *clitest.Stage) {
 }
 
 // emptyRedis empties Redis, and lets the application go on.
-func emptyRedis(s *clitest.Stage) {
+func emptyRedis(s *clitest.FlushEnv) {
 	s.T.Helper()
 	s.Server.Do(s.T, "FLUSHALL")
 	do(s, "player:1", "HINCRBY", "points", "1")
 }
 
 // newEmptiedStage returns a job without a worker whose data Redis has lost.
-func newEmptiedStage(t *testing.T, settings string) *clitest.Stage {
+func newEmptiedStage(t *testing.T, settings string) *clitest.FlushEnv {
 	t.Helper()
-	s := clitest.NewStage(t, settings).Migrated()
+	s := clitest.NewFlushEnv(t, settings).Migrate()
 	p := works(s)
 	flushPlayers(s)
-	p.Signal(syscall.SIGTERM)
+	p.SignalAndWait(syscall.SIGTERM)
 	emptyRedis(s)
 	return s
 }
 
-func wantPlayers(s *clitest.Stage, want string) {
+func wantPlayers(s *clitest.FlushEnv, want string) {
 	s.T.Helper()
 	assert.Equal(s.T, rows(s.T, s.App.DB, playersQuery), want)
 }
 
-func awaitPlayers(s *clitest.Stage, want string) {
+func awaitPlayers(s *clitest.FlushEnv, want string) {
 	s.T.Helper()
-	redistest.Until(s.T, "the players are "+want, func() bool { return rows(s.T, s.App.DB, playersQuery) == want })
+	redistest.WaitFor(s.T, "the players are "+want, func() bool { return rows(s.T, s.App.DB, playersQuery) == want })
 }
 
-func wantReply(s *clitest.Stage, want any, command ...string) {
+func wantReply(s *clitest.FlushEnv, want any, command ...string) {
 	s.T.Helper()
 	assert.Equal(s.T, s.Server.Do(s.T, command...), want, command)
 }
 
-func waysOut(s *clitest.Stage) string {
+func waysOut(s *clitest.FlushEnv) string {
 	return "start with a dry run.\n  This changes nothing.\n      lockkeeper flush load --dry-run -f " + s.File + " --redis " + s.Server.URL() + "\n"
 }
 
@@ -72,58 +72,58 @@ func TestHold(t *testing.T) {
 	t.Parallel()
 	s := newEmptiedStage(t, "")
 	wantWarnings := func() {
-		s.Flush("plan").Want(t, cli.ExitOK, "1000 -> 1", waysOut(s))
-		s.Flush("drain").Want(t, cli.ExitFailed, "", waysOut(s))
-		s.Flush("verify").Want(t, cli.ExitFailed, "player:2", waysOut(s))
-		s.Flush("verify", "--sample=5", "--json").Want(t, cli.ExitFailed, `"ok": false`, waysOut(s))
-		s.Flush("verify", "--repair", "--deletes=100%").Want(t, cli.ExitFailed, "", "refusing to repair")
+		s.Flush("plan").Assert(t, cli.ExitOK, "1000 -> 1", waysOut(s))
+		s.Flush("drain").Assert(t, cli.ExitFailed, "", waysOut(s))
+		s.Flush("verify").Assert(t, cli.ExitFailed, "player:2", waysOut(s))
+		s.Flush("verify", "--sample=5", "--json").Assert(t, cli.ExitFailed, `"ok": false`, waysOut(s))
+		s.Flush("verify", "--repair", "--deletes=100%").Assert(t, cli.ExitFailed, "", "refusing to repair")
 	}
 	wantWarnings() // no worker has noticed the loss yet
-	works(s).Says(holdLog)
+	works(s).WaitForLog(holdLog)
 	wantWarnings()
 	for _, command := range []string{"now", "drain", "resume"} {
-		s.Flush(command).Want(t, cli.ExitFailed, "", waysOut(s))
+		s.Flush(command).Assert(t, cli.ExitFailed, "", waysOut(s))
 	}
-	s.Flush("resume", "--accept-empty", "--table=tag").Want(t, cli.ExitUsage, "", "applies to the whole job")
-	s.Flush("status").Want(t, cli.ExitOK, "REDIS EMPTIED: ", "")
-	s.Flush("status").Want(t, cli.ExitOK, waysOut(s), "")
-	s.Flush("status", "--check").Want(t, cli.ExitFailed, "for recovery options: lockkeeper flush status -f "+s.File, "")
+	s.Flush("resume", "--accept-empty", "--table=tag").Assert(t, cli.ExitUsage, "", "applies to the whole job")
+	s.Flush("status").Assert(t, cli.ExitOK, "REDIS EMPTIED: ", "")
+	s.Flush("status").Assert(t, cli.ExitOK, waysOut(s), "")
+	s.Flush("status", "--check").Assert(t, cli.ExitFailed, "for recovery options: lockkeeper flush status -f "+s.File, "")
 	if status := statusOf(s); status.Emptied == nil || len(status.Pauses) > 0 {
 		t.Errorf("emptied %v, pauses %v", status.Emptied, status.Pauses)
 	}
 	wantPlayers(s, goodPlayers)
 
-	s.Flush("resume", "--accept-empty").Want(t, cli.ExitOK, "players resumed with the current contents of Redis", "")
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("resume", "--accept-empty").Assert(t, cli.ExitOK, "players resumed with the current contents of Redis", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	wantPlayers(s, replacedPlayers)
 }
 
 func TestResyncAfterARefill(t *testing.T) {
 	t.Parallel()
 	s := newEmptiedStage(t, "")
-	works(s).Says(holdLog)
-	s.Flush("resync").Want(t, cli.ExitOK, "1 key in players", "Redis lacks 2 of the keys that have rows")
-	s.Flush("drain").Want(t, cli.ExitFailed, "", waysOut(s))
+	works(s).WaitForLog(holdLog)
+	s.Flush("resync").Assert(t, cli.ExitOK, "1 key in players", "Redis lacks 2 of the keys that have rows")
+	s.Flush("drain").Assert(t, cli.ExitFailed, "", waysOut(s))
 	s.Server.Do(t, "HSET", "player:2", "name", "Bob", "points", "5")
 	s.Server.Do(t, "SADD", "tags:1", "red")
-	s.Flush("resync", "--table=player").Want(t, cli.ExitOK, "so the job has resumed", "")
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("resync", "--table=player").Assert(t, cli.ExitOK, "so the job has resumed", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	wantPlayers(s, replacedPlayers)
 }
 
 func TestAcceptEmptyInTheFile(t *testing.T) {
 	t.Parallel()
 	s := newEmptiedStage(t, "interval: 10ms\naccept_empty: true\n")
-	works(s).Says("accept_empty is set")
+	works(s).WaitForLog("accept_empty is set")
 	awaitPlayers(s, replacedPlayers)
-	s.Flush("status", "--check").Want(t, cli.ExitOK, "", "")
+	s.Flush("status", "--check").Assert(t, cli.ExitOK, "", "")
 }
 
 func TestAcceptEmptyBeforeAWorkerStarts(t *testing.T) {
 	t.Parallel()
 	s := newEmptiedStage(t, "")
-	s.Flush("resume", "--accept-empty").Want(t, cli.ExitOK, "there was no halt to end", "")
-	s.Flush("verify", "--repair", "--ignore-orphans").Want(t, cli.ExitOK, "", "")
+	s.Flush("resume", "--accept-empty").Assert(t, cli.ExitOK, "there was no halt to end", "")
+	s.Flush("verify", "--repair", "--ignore-orphans").Assert(t, cli.ExitOK, "", "")
 	works(s)
 	awaitPlayers(s, replacedPlayers)
 }
@@ -133,32 +133,32 @@ func TestLoad(t *testing.T) {
 	s := newEmptiedStage(t, "")
 	before := contents(s)
 	for flag, want := range map[string]string{"--prefer=both": `not "both"`, "--expire=-1s": "the shortest TTL", "--table=none": "none"} {
-		s.Flush("load", flag).Want(t, cli.ExitUsage, "", want)
+		s.Flush("load", flag).Assert(t, cli.ExitUsage, "", want)
 	}
-	s.Flush("load", "--dry-run", "--prefer=database").Want(t, cli.ExitOK, "would write 3 keys and clear the data-loss halt for players", "")
-	s.Flush("load", "--dry-run", "--prefer=database").Want(t, cli.ExitOK, "1 key differs from its rows because of writes since the data loss; "+
+	s.Flush("load", "--dry-run", "--prefer=database").Assert(t, cli.ExitOK, "would write 3 keys and clear the data-loss halt for players", "")
+	s.Flush("load", "--dry-run", "--prefer=database").Assert(t, cli.ExitOK, "1 key differs from its rows because of writes since the data loss; "+
 		"--prefer database discards these Redis values, for example:\n  player:1  player.", "")
 	if !maps.Equal(before, contents(s)) {
 		t.Error("a dry run or a refused load has changed Redis")
 	}
 
-	works(s).Says(holdLog)
-	s.Flush("load", "--table=tag", "--expire=1h").Want(t, cli.ExitOK, "stays halted until these tables are loaded: player\n", "")
+	works(s).WaitForLog(holdLog)
+	s.Flush("load", "--table=tag", "--expire=1h").Assert(t, cli.ExitOK, "stays halted until these tables are loaded: player\n", "")
 	wantReply(s, int64(2), "SCARD", "tags:1")
 	wantReply(s, int64(0), "EXISTS", "player:2")
 	ttl := s.Redis.TTL(t.Context(), "tags:1").Val()
 	assert.Greater(t, ttl, 0)
 	assert.LessOrEqual(t, ttl, time.Hour)
-	s.Flush("load").Want(t, cli.ExitFailed, "player:1  player.", "1 key differs from its rows")
+	s.Flush("load").Assert(t, cli.ExitFailed, "player:1  player.", "1 key differs from its rows")
 	wantReply(s, "1", "HGET", "player:1", "points")
 	wantReply(s, "Bob", "HGET", "player:2", "name")
 	wantReply(s, int64(-1), "TTL", "player:2")
-	s.Flush("status", "--check").Want(t, cli.ExitFailed, "loaded so far: tag", "")
+	s.Flush("status", "--check").Assert(t, cli.ExitFailed, "loaded so far: tag", "")
 
-	s.Flush("load", "--prefer=database").Want(t, cli.ExitOK, "loaded 1 key; cleared the data-loss halt for players", "")
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("load", "--prefer=database").Assert(t, cli.ExitOK, "loaded 1 key; cleared the data-loss halt for players", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	wantPlayers(s, goodPlayers)
-	s.Flush("load").Want(t, cli.ExitOK, "loaded 0 keys; no data loss was detected in Redis, so there was no halt for the load to end\n", "")
+	s.Flush("load").Assert(t, cli.ExitOK, "loaded 0 keys; no data loss was detected in Redis, so there was no halt for the load to end\n", "")
 	do(s, "player:1", "HINCRBY", "points", "1")
 	awaitPlayers(s, "Ann 1001,Bob 5")
 }
@@ -187,62 +187,62 @@ func TestLoadPrintsJSON(t *testing.T) {
 	works(s)
 	awaitPlayers(s, replacedPlayers)
 	s.Server.Kill()
-	s.Flush("load").Want(t, cli.ExitUnavailable, "", "you can run the load again")
+	s.Flush("load").Assert(t, cli.ExitUnavailable, "", "you can run the load again")
 }
 
 // TestDrainScans: a drain covers changes without a mark, or says that it can't.
 func TestDrainScans(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	s.File = clitest.WriteFile(t, "scans.yaml", strings.Replace(clitest.ReadFile(t, s.File), "    key:", "    scan: {every: 1h}\n    key:", 1))
 	works(s)
 	until(s, "the first scan has ended", func(j *jobStatus) bool { return j.Worker() != nil && len(j.Worker().Scans) > 0 })
 	fill(s, 2)
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	wantPlayers(s, "n1 1,n2 1")
-	s.Flush("verify").Want(t, cli.ExitOK, "Redis and the database match", "")
-	s.Flush("status", "--check").Want(t, cli.ExitOK, "as of the scan", "")
+	s.Flush("verify").Assert(t, cli.ExitOK, "Redis and the database match", "")
+	s.Flush("status", "--check").Assert(t, cli.ExitOK, "as of the scan", "")
 
 	s.Server.Do(t, "ACL", "SETUSER", "default", "-scan")
-	s.Flush("drain").Want(t, cli.ExitFailed, "", "a scan has failed: table player")
-	s.Flush("status", "--check").Want(t, cli.ExitFailed, "SCAN FAILED: changes may not reach table player", "")
+	s.Flush("drain").Assert(t, cli.ExitFailed, "", "a scan has failed: table player")
+	s.Flush("status", "--check").Assert(t, cli.ExitFailed, "SCAN FAILED: changes may not reach table player", "")
 }
 
 // TestLoadEndsTheHaltBesideNewEntries: Redis has loaded no snapshot, so the application has written the entries since.
 func TestLoadEndsTheHaltBesideNewEntries(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Taking(`  - {keys: "player:{id}", table: player, create: true, key: {id: int64}, columns: {name: text}}`)
+	s := clitest.NewFlushEnv(t, "").UseTakeMappings(`  - {keys: "player:{id}", table: player, create: true, key: {id: int64}, columns: {name: text}}`)
 	worker := works(s)
 	worker.Stop()
 	s.Server.Restart()
 	s.Server.Do(t, "SET", "likes:1", "5")
-	runs(s).Says(holdLog)
-	s.Flush("load").Want(t, cli.ExitOK, "cleared the data-loss halt for players", "")
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	runs(s).WaitForLog(holdLog)
+	s.Flush("load").Assert(t, cli.ExitOK, "cleared the data-loss halt for players", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	wantQuery(s, postsQuery, "100 15")
 }
 
 // TestHoldOfTake: Redis starts from a snapshot from before the job's first run, with likes that are written.
 func TestHoldOfTake(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Taking("interval: 1h\n")
+	s := clitest.NewFlushEnv(t, "").UseTakeMappings("interval: 1h\n")
 	s.Server.Do(t, "SET", "likes:1", "5")
 	p := reports(s)
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
-	p.Signal(syscall.SIGTERM)
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
+	p.SignalAndWait(syscall.SIGTERM)
 	s.Server.Do(t, "FLUSHALL")
 	s.Server.Do(t, "SET", "likes:1", "5")
 	s.Server.Do(t, "SAVE")
 	s.Server.Restart()
 	wayOut := "the entries in that snapshot are counted twice.\n      lockkeeper flush resume --accept-empty -f " + s.File
-	s.Flush("load", "--dry-run", "--json").Want(t, cli.ExitFailed, `"ok": false`, wayOut)
-	s.Flush("load").Want(t, cli.ExitFailed, `for example in "likes:1"`, wayOut)
+	s.Flush("load", "--dry-run", "--json").Assert(t, cli.ExitFailed, `"ok": false`, wayOut)
+	s.Flush("load").Assert(t, cli.ExitFailed, `for example in "likes:1"`, wayOut)
 
-	runs(s).Says(holdLog)
-	s.Flush("status").Want(t, cli.ExitOK, wayOut, "")
-	s.Flush("drain").Want(t, cli.ExitFailed, "", wayOut)
+	runs(s).WaitForLog(holdLog)
+	s.Flush("status").Assert(t, cli.ExitOK, wayOut, "")
+	s.Flush("drain").Assert(t, cli.ExitFailed, "", wayOut)
 	s.Server.Do(t, "DEL", "likes:1")
-	s.Flush("resume", "--accept-empty").Want(t, cli.ExitOK, "resumed with the current contents of Redis\n", "")
+	s.Flush("resume", "--accept-empty").Assert(t, cli.ExitOK, "resumed with the current contents of Redis\n", "")
 	wantQuery(s, postsQuery, "100 15")
 }
 
@@ -255,11 +255,11 @@ func TestBothAcceptFlagsAfterASnapshot(t *testing.T) {
 	} {
 		t.Run(state, func(t *testing.T) {
 			t.Parallel()
-			s := clitest.NewStage(t, "").Taking(tt.mappings)
+			s := clitest.NewFlushEnv(t, "").UseTakeMappings(tt.mappings)
 			drainAndStop := func() {
 				s.Server.Do(t, "HINCRBY", "player:1", "points", "1")
 				worker := reports(s)
-				s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+				s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 				worker.Stop()
 			}
 			s.Server.Do(t, "INCR", "likes:1")
@@ -271,14 +271,14 @@ func TestBothAcceptFlagsAfterASnapshot(t *testing.T) {
 			runs(s)
 			until(s, "the job is halted", func(j *jobStatus) bool { return j.State == state && !j.Restored.IsZero() })
 			status := s.Flush("status")
-			status.Want(t, cli.ExitOK, tt.advice, "")
+			status.Assert(t, cli.ExitOK, tt.advice, "")
 			if strings.Contains(status.Stdout, "goes on") || strings.Contains(status.Stdout, "also RESTORED") {
 				t.Errorf("want one halt, and no claim that the job continues:\n%s", status.Stdout)
 			}
 			wantQuery(s, postsQuery, "100 16")
 
-			s.Flush("resume", "--accept-empty", "--accept-restored").Want(t, cli.ExitOK, "are written a second time", "")
-			s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+			s.Flush("resume", "--accept-empty", "--accept-restored").Assert(t, cli.ExitOK, "are written a second time", "")
+			s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 			wantQuery(s, postsQuery, "100 21")
 		})
 	}

@@ -15,7 +15,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-func onSQLite(t *testing.T) storetest.Place { return storetest.NewPlace(t, storetest.Installed()[0]) }
+func onSQLite(t *testing.T) storetest.Database {
+	return storetest.NewDatabase(t, storetest.Installed()[0])
+}
 
 // Each command that a refusal prints is run for a fresh copy of the application. want has the rows after each.
 func TestInitAdviceWorks(t *testing.T) {
@@ -71,7 +73,7 @@ func TestInitAdviceWorks(t *testing.T) {
 			t.Parallel()
 			u := c.install(t, onSQLite(t))
 			refusal := u.runInit(strings.Fields(c.args)...)
-			refusal.Want(t, cli.ExitUsage, "", c.says)
+			refusal.Assert(t, cli.ExitUsage, "", c.says)
 			commands, wants := commandsIn(refusal.Stderr), strings.Split(c.want, " or ")
 			if names, isListed := answers[c.name]; isListed {
 				commands = fillCommand(t, commands, names)
@@ -121,11 +123,11 @@ func TestInitSaysWhatWouldDoHarm(t *testing.T) {
 		}
 	}
 	run := func(args string) clitest.Result { return u.runInit(strings.Fields(args)...) }
-	run("--keys mails --table comments --as queue").Want(t, cli.ExitUsage, "", "belong to Celery")
-	run("--keys notes --table comments").Want(t, cli.ExitUsage, "", "--as is required")
-	run("--keys uv:* --as totals").Want(t, cli.ExitUsage, "", "is a HyperLogLog")
-	run("--keys usage:{user_id}:{other} --table usage --as increments").Want(t, cli.ExitUsage, "", "identify one row")
-	run("--keys title:* --table articles").Want(t, cli.ExitUsage, "", "PHP")
+	run("--keys mails --table comments --as queue").Assert(t, cli.ExitUsage, "", "belong to Celery")
+	run("--keys notes --table comments").Assert(t, cli.ExitUsage, "", "--as is required")
+	run("--keys uv:* --as totals").Assert(t, cli.ExitUsage, "", "is a HyperLogLog")
+	run("--keys usage:{user_id}:{other} --table usage --as increments").Assert(t, cli.ExitUsage, "", "identify one row")
+	run("--keys title:* --table articles").Assert(t, cli.ExitUsage, "", "PHP")
 }
 
 func TestTwoFilesForOneTable(t *testing.T) {
@@ -135,14 +137,14 @@ func TestTwoFilesForOneTable(t *testing.T) {
 		return u.runInit(append([]string{"--keys", keys, "--table", "articles", "--as", "increments"}, more...)...)
 	}
 	views := propose("views:*")
-	views.Want(t, cli.ExitOK, `job: "articles-views"`, "")
-	propose("likes:{id}").Want(t, cli.ExitOK, `job: "articles-likes"`, "")
+	views.Assert(t, cli.ExitOK, `job: "articles-views"`, "")
+	propose("likes:{id}").Assert(t, cli.ExitOK, `job: "articles-likes"`, "")
 
 	worker := clitest.Start(t, u.env, "flush", "run", "--migrate", "-f", clitest.WriteFile(t, "views.yaml", views.Stdout))
 	defer worker.Stop()
 	other := clitest.WriteFile(t, "likes.yaml", propose("likes:*", "--job", "articles-views").Stdout)
-	redistest.Until(t, "drain names the other mappings", func() bool {
-		r := clitest.RunIn(t, u.env, "flush", "drain", "-f", other)
+	redistest.WaitFor(t, "drain names the other mappings", func() bool {
+		r := clitest.RunWithEnv(t, u.env, "flush", "drain", "-f", other)
 		return r.Code == cli.ExitOK && strings.Contains(r.Stdout, "mappings differ from this config file")
 	})
 }
@@ -158,9 +160,9 @@ func TestLoweringIsOnlyAWarning(t *testing.T) {
 	u := app.install(t, onSQLite(t))
 	const warning, settings = `would lower the column "v" in 2 of 2 rows`, "follow: true, write: update"
 	plan := func(text string) clitest.Result {
-		return clitest.RunIn(t, u.env, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", text))
+		return clitest.RunWithEnv(t, u.env, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", text))
 	}
-	plan(fileOf("v:{id}", settings, "type: int64")).Want(t, cli.ExitOK, warning, "")
+	plan(fileOf("v:{id}", settings, "type: int64")).Assert(t, cli.ExitOK, warning, "")
 	for _, remedy := range []string{fileOf("v:{id}", settings+", take: true", "type: int64, merge: add"), fileOf("v:{id}", settings, "type: int64, merge: max"), fileOf("v:{id}", settings, "type: int64, merge: replace")} {
 		if r := plan(remedy); r.Code != cli.ExitOK || strings.Contains(r.Stdout, "WARNING") {
 			t.Errorf("the plan of\n%s\n%s%s", remedy, r.Stdout, r.Stderr)
@@ -182,14 +184,14 @@ func TestPlanAndStatusNameASimilarKey(t *testing.T) {
 			u := application{tables: "CREATE TABLE t (id SERIAL, v text)", keys: "MSET " + key + " a rev:7 b"}.install(t, onSQLite(t))
 			file := clitest.WriteFile(t, "f.yaml", fileOf("v:{id}", settings, "type: text")+"interval: 10ms\n")
 			advice := regexp.MustCompile(`write keys: (".*") in the mapping`)
-			pattern := advice.FindStringSubmatch(clitest.RunIn(t, u.env, "flush", "plan", "-f", file).Stdout)
+			pattern := advice.FindStringSubmatch(clitest.RunWithEnv(t, u.env, "flush", "plan", "-f", file).Stdout)
 			if pattern == nil {
 				t.Fatal("the plan has no advice")
 			}
 			worker := clitest.Start(t, u.env, "flush", "run", "-f", file, "--migrate")
-			redistest.Until(t, "status gives the advice", func() bool {
-				clitest.RunIn(t, u.env, "flush", "drain", "-f", file)
-				return slices.Equal(advice.FindStringSubmatch(clitest.RunIn(t, u.env, "flush", "status", "-f", file).Stdout), pattern)
+			redistest.WaitFor(t, "status gives the advice", func() bool {
+				clitest.RunWithEnv(t, u.env, "flush", "drain", "-f", file)
+				return slices.Equal(advice.FindStringSubmatch(clitest.RunWithEnv(t, u.env, "flush", "status", "-f", file).Stdout), pattern)
 			})
 			worker.Stop()
 			flushFile(t, u.env, strings.Replace(fileOf("v:{id}", settings, "type: text"), `"v:{id}"`, pattern[1], 1))
@@ -234,10 +236,10 @@ func TestAdviceForParkedKeysWorks(t *testing.T) {
 	file := clitest.WriteFile(t, "f.yaml", after+fmt.Sprintf(mapping, "lone", "upsert", "type: text")+"interval: 10ms\n")
 	worker := clitest.Start(t, u.env, "flush", "run", "-f", file)
 	defer worker.Stop()
-	worker.Says("term began")
-	redistest.Until(t, "nothing is parked", func() bool {
-		clitest.RunIn(t, u.env, "flush", "parked", "retry", "--all", "-f", file)
-		clitest.RunIn(t, u.env, "flush", "drain", "-f", file)
+	worker.WaitForLog("term began")
+	redistest.WaitFor(t, "nothing is parked", func() bool {
+		clitest.RunWithEnv(t, u.env, "flush", "parked", "retry", "--all", "-f", file)
+		clitest.RunWithEnv(t, u.env, "flush", "drain", "-f", file)
 		return u.selectText("SELECT count(*) FROM lockkeeper_parked") == "0"
 	})
 	u.wantRows("SELECT v FROM lone", "a")

@@ -33,8 +33,8 @@ func (u *newUser) fillBlanks(args, says string, replacements ...string) string {
 	u.t.Helper()
 	r := u.runInit(strings.Fields(args)...)
 	u.t.Log(r.Stdout, r.Stderr)
-	r.Want(u.t, cli.ExitUsage, "# NOT READY", says)
-	clitest.RunIn(u.t, u.env, "flush", "check", "-f", clitest.WriteFile(u.t, "start.yaml", r.Stdout)).Want(u.t, cli.ExitUsage, "", "FILL_IN")
+	r.Assert(u.t, cli.ExitUsage, "# NOT READY", says)
+	clitest.RunWithEnv(u.t, u.env, "flush", "check", "-f", clitest.WriteFile(u.t, "start.yaml", r.Stdout)).Assert(u.t, cli.ExitUsage, "", "FILL_IN")
 	return fillFirstOptions(strings.NewReplacer(replacements...).Replace(r.Stdout))
 }
 
@@ -82,7 +82,7 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			onEachDatabase(t, func(t *testing.T, p storetest.Place) {
+			onEachDatabase(t, func(t *testing.T, p storetest.Database) {
 				u := c.install(t, p)
 				flushFile(t, u.env, u.fillBlanks(c.args, c.says, c.fills...))
 				u.wantRows(c.query, c.want)
@@ -99,9 +99,9 @@ func TestInitTellsTheTruthAboutItsFile(t *testing.T) {
 		keys: "SADD likes:7 11 12; MSET calls:1:2026-03 5 views:1 15",
 	}.install(t, onSQLite(t))
 	run := func(args string) clitest.Result { return u.runInit(strings.Fields(args + " --as totals")...) }
-	run("--keys likes:* --table articles").Want(t, cli.ExitUsage, "", "can't write the size of a set")
-	run("--keys likes:{id} --table articles --column likes").Want(t, cli.ExitUsage, "", "can't write the size of a set")
-	run("--keys views:* --table posts").Want(t, cli.ExitUsage, "", "could also match")
+	run("--keys likes:* --table articles").Assert(t, cli.ExitUsage, "", "can't write the size of a set")
+	run("--keys likes:{id} --table articles --column likes").Assert(t, cli.ExitUsage, "", "can't write the size of a set")
+	run("--keys views:* --table posts").Assert(t, cli.ExitUsage, "", "could also match")
 	if r := u.runInit("--keys", "calls:{org_id}:{period}", "--table", "bills"); r.Code != cli.ExitOK || strings.Contains(r.Stdout, "WARNING") {
 		t.Errorf("want a file without a warning:\n%s%s", r.Stdout, r.Stderr)
 	}
@@ -134,15 +134,15 @@ func TestInitAndPlanNameLostFields(t *testing.T) {
 		u := application{tables: "CREATE TABLE t (id SERIAL, kind text, user_id integer)", keys: keys}.install(t, onSQLite(t))
 		want := "are lost, because take removes them from Redis and no column stores them: " + lost
 		file := u.runInit("--keys", "q", "--table", "t", "--as", "queue")
-		file.Want(t, cli.ExitOK, want, "Review these warnings")
-		clitest.RunIn(t, u.env, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", file.Stdout)).Want(t, cli.ExitOK, want, "")
+		file.Assert(t, cli.ExitOK, want, "Review these warnings")
+		clitest.RunWithEnv(t, u.env, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", file.Stdout)).Assert(t, cli.ExitOK, want, "")
 	}
 }
 
 func TestInitNamesLostFieldsInAStart(t *testing.T) {
 	t.Parallel()
 	u := application{tables: auditTrail, keys: `RPUSH q {"kind":"a","fired":1767225600,"meta":true}`}.install(t, onSQLite(t))
-	u.runInit("--keys", "q", "--table", "audit", "--as", "queue").Want(t, cli.ExitUsage, "These fields are lost", "FILL_IN")
+	u.runInit("--keys", "q", "--table", "audit", "--as", "queue").Assert(t, cli.ExitUsage, "These fields are lost", "FILL_IN")
 }
 
 func TestInitTriesItsFile(t *testing.T) {
@@ -156,13 +156,13 @@ func TestInitTriesItsFile(t *testing.T) {
 
 func TestInitWarnsOfTheTimeZone(t *testing.T) {
 	t.Parallel()
-	storetest.On(t, storetest.Installed(), func(t *testing.T, p storetest.Place) {
+	storetest.ForDatabases(t, storetest.Installed(), func(t *testing.T, p storetest.Database) {
 		if p.Kind != sqlfence.Postgres {
 			t.Skip("only PostgreSQL has a zone for each database")
 		}
 		u := application{tables: auditTrail, keys: `RPUSH audit {"kind":"a","created_at":"2026-01-01T00:00:00Z"}`}.install(t, p)
 		storetest.Exec(t, u.db, "ALTER DATABASE "+u.selectText("SELECT current_database()")+" SET timezone = 'Asia/Tokyo'")
-		u.runInit("--keys", "audit", "--table", "audit", "--as", "queue").Want(t, cli.ExitOK, "Asia/Tokyo", "Review these warnings")
+		u.runInit("--keys", "audit", "--table", "audit", "--as", "queue").Assert(t, cli.ExitOK, "Asia/Tokyo", "Review these warnings")
 	})
 }
 
@@ -194,7 +194,7 @@ func TestInitLetsTheRowsDecide(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			c.install(t, onSQLite(t)).runInit(strings.Fields(c.args)...).Want(t, c.exit, c.file, c.says)
+			c.install(t, onSQLite(t)).runInit(strings.Fields(c.args)...).Assert(t, c.exit, c.file, c.says)
 		})
 	}
 }

@@ -131,7 +131,7 @@ func TestInitNeedsEvidence(t *testing.T) {
 
 func TestInitShowsTheEffectWithoutNeedlessWarnings(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, p storetest.Place) {
+	onEachDatabase(t, func(t *testing.T, p storetest.Database) {
 		declared := "timestamp(0)"
 		if p.IsMySQL() {
 			declared = "datetime"
@@ -140,7 +140,7 @@ func TestInitShowsTheEffectWithoutNeedlessWarnings(t *testing.T) {
 		storetest.Exec(t, u.db, "CREATE TABLE posts (id integer PRIMARY KEY, views integer, last_seen "+declared+")")
 		storetest.Exec(t, u.db, "INSERT INTO posts VALUES (7, 1000, NULL)")
 		r := u.runInit("--keys", "post:*", "--table", "posts", "--as", "increments")
-		r.Want(t, cli.ExitOK, "merge: add", "views: 1000 -> 1003")
+		r.Assert(t, cli.ExitOK, "merge: add", "views: 1000 -> 1003")
 		if strings.Contains(r.Stdout, "seconds") || strings.Contains(r.Stdout, "->") {
 			t.Errorf("the file has a warning of fractions, or the effect:\n%s", r.Stdout)
 		}
@@ -149,12 +149,12 @@ func TestInitShowsTheEffectWithoutNeedlessWarnings(t *testing.T) {
 
 func TestPlanParksAKeyWithSeveralRows(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, p storetest.Place) {
+	onEachDatabase(t, func(t *testing.T, p storetest.Database) {
 		u := application{tables: counters + ", (3, 'Post', 1, 50)", keys: "MSET views:1:a 7 views:1:b 1 views:2:a 1"}.install(t, p)
 		const file = "job: f\nmax_parked: 100%\nmappings:\n  - {keys: 'views:{owner_id}:{n}', source: string, take: true, table: counters, write: update, " +
 			"key: {owner_id: int64}, columns: {views: {type: int64, merge: add}}}\n"
-		plan := clitest.RunIn(t, u.env, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", file))
-		plan.Want(t, cli.ExitOK, "several rows have the key", "")
+		plan := clitest.RunWithEnv(t, u.env, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", file))
+		plan.Assert(t, cli.ExitOK, "several rows have the key", "")
 		assert.Contains(t, strings.Join(strings.Fields(plan.Stdout), " "), "counters 0 1 0 0 0 2 0", "want one update and two parked entries", plan.Stdout)
 		flushFile(t, u.env, file)
 		u.wantRows("SELECT views FROM counters ORDER BY id", "100, 21, 50")
@@ -178,7 +178,7 @@ func TestPlanCorrectsSlips(t *testing.T) {
 		{good, "sqlite:" + folder + "x" + name, cli.ExitOK, "did you mean " + p.URL},
 		{good, "sqlite:" + folder + strings.TrimSuffix(name, ".db") + ".sqlite3", cli.ExitOK, "did you mean " + p.URL},
 	} {
-		r := clitest.RunIn(t, []string{u.env[0], cli.EnvDatabase + "=" + c.url}, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", c.file))
+		r := clitest.RunWithEnv(t, []string{u.env[0], cli.EnvDatabase + "=" + c.url}, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", c.file))
 		if said := r.Stdout + r.Stderr; r.Code != c.exit || !strings.Contains(said, c.says) || strings.Contains(said, "CREATE TABLE") {
 			t.Errorf("exit code %d, want %d with %q and without CREATE TABLE:\n%s", r.Code, c.exit, c.says, said)
 		}

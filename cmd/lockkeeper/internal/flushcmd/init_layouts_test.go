@@ -184,7 +184,7 @@ type newUser struct {
 	env   []string
 }
 
-func (app application) install(t *testing.T, p storetest.Place) *newUser {
+func (app application) install(t *testing.T, p storetest.Database) *newUser {
 	u := &newUser{t: t, redis: redistest.Start(t), db: p.Open(t)}
 	u.env = []string{"LOCKKEEPER_REDIS=" + u.redis.URL(), cli.EnvDatabase + "=" + p.URL}
 	if parsed, err := url.Parse(p.URL); err == nil && parsed.User != nil {
@@ -208,7 +208,7 @@ func (app application) install(t *testing.T, p storetest.Place) *newUser {
 }
 
 func (u *newUser) runInit(args ...string) clitest.Result {
-	return clitest.RunIn(u.t, u.env, append([]string{"flush", "init"}, args...)...)
+	return clitest.RunWithEnv(u.t, u.env, append([]string{"flush", "init"}, args...)...)
 }
 
 var (
@@ -236,7 +236,7 @@ func (u *newUser) firstCommand(app application) []string {
 		return args
 	}
 	list := u.runInit()
-	list.Want(u.t, cli.ExitOK, "lockkeeper flush init --redis "+u.redis.URL()+" --keys", "")
+	list.Assert(u.t, cli.ExitOK, "lockkeeper flush init --redis "+u.redis.URL()+" --keys", "")
 	u.t.Log(list.Stdout)
 	return append(commandsIn(list.Stdout)[0], args...)
 }
@@ -298,12 +298,12 @@ func (u *newUser) wantRows(query, want string) {
 }
 
 // onEachDatabase runs a test on SQLite, and unless the tests are short, on the other databases too.
-func onEachDatabase(t *testing.T, test func(t *testing.T, p storetest.Place)) {
+func onEachDatabase(t *testing.T, test func(t *testing.T, p storetest.Database)) {
 	kinds := storetest.Installed()
 	if testing.Short() {
 		kinds = kinds[:1]
 	}
-	storetest.On(t, kinds, test)
+	storetest.ForDatabases(t, kinds, test)
 }
 
 func TestInitFindsTheJob(t *testing.T) {
@@ -312,7 +312,7 @@ func TestInitFindsTheJob(t *testing.T) {
 	for _, app := range applications {
 		t.Run(app.name, func(t *testing.T) {
 			t.Parallel()
-			onEachDatabase(t, func(t *testing.T, p storetest.Place) {
+			onEachDatabase(t, func(t *testing.T, p storetest.Database) {
 				u := app.install(t, p)
 				file, wasAsked := u.takeFirstOptions(u.firstCommand(app))
 				assert.Equal(t, wasAsked, app.asks, "init has asked")

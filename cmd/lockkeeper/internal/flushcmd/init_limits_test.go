@@ -25,8 +25,8 @@ func TestInitPrintsNoFileIfTheLayoutNeedsSQL(t *testing.T) {
 		t.Run(app.name, func(t *testing.T) {
 			t.Parallel()
 			r := app.install(t, onSQLite(t)).runInit(strings.Fields("--keys " + app.args)...)
-			r.Want(t, cli.ExitUsage, "", app.note)
-			r.Want(t, cli.ExitUsage, "", "This layout needs")
+			r.Assert(t, cli.ExitUsage, "", app.note)
+			r.Assert(t, cli.ExitUsage, "", "This layout needs")
 			assert.Equal(t, r.Stdout, "", "want no file")
 		})
 	}
@@ -34,7 +34,7 @@ func TestInitPrintsNoFileIfTheLayoutNeedsSQL(t *testing.T) {
 
 func TestInitSQLExampleRuns(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, p storetest.Place) {
+	onEachDatabase(t, func(t *testing.T, p storetest.Database) {
 		u := application{tables: scoresByUser, keys: "SET points:bob 4"}.install(t, p)
 		r := u.runInit("--keys", "points:*", "--table", "scores", "--as", "increments")
 		example := regexp.MustCompile(`(?s) +- keys:.*:login\)\n`).FindString(r.Stderr)
@@ -55,8 +55,8 @@ func TestInitWarnsAboutItsAssumptions(t *testing.T) {
 	} {
 		t.Run(app.name, func(t *testing.T) {
 			t.Parallel()
-			onEachDatabase(t, func(t *testing.T, p storetest.Place) {
-				app.install(t, p).runInit(strings.Fields("--keys "+app.args)...).Want(t, cli.ExitOK, "WARNING", app.note)
+			onEachDatabase(t, func(t *testing.T, p storetest.Database) {
+				app.install(t, p).runInit(strings.Fields("--keys "+app.args)...).Assert(t, cli.ExitOK, "WARNING", app.note)
 			})
 		})
 	}
@@ -72,7 +72,7 @@ func TestInitNamesTheMeaningThatApplies(t *testing.T) {
 		"article:* --as queue":      "--as copy",
 		"likes:* --as totals":       "--as increments",
 	} {
-		u.runInit(strings.Fields("--table articles --keys "+args)...).Want(t, cli.ExitUsage, "", want)
+		u.runInit(strings.Fields("--table articles --keys "+args)...).Assert(t, cli.ExitUsage, "", want)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestInitSuggestsQueueForAListOfEvents(t *testing.T) {
 	const table = "CREATE TABLE events (id SERIAL, kind text, amount integer)"
 	u := application{tables: table, keys: `RPUSH texts {"kind":"a"}; RPUSH numbers {"kind":"a","amount":2}`}.install(t, onSQLite(t))
 	for _, list := range []string{"texts", "numbers"} {
-		u.runInit("--keys", list, "--table", "events", "--as", "increments").Want(t, cli.ExitUsage, "", "--as queue")
+		u.runInit("--keys", list, "--table", "events", "--as", "increments").Assert(t, cli.ExitUsage, "", "--as queue")
 	}
 }
 
@@ -90,6 +90,6 @@ func TestInitSuggestsNoTimeForAnOptionalUniqueColumn(t *testing.T) {
 	const table = "CREATE TABLE stats (user_id integer PRIMARY KEY, wins integer, updated_at timestamp UNIQUE); INSERT INTO stats VALUES (1, 50, NULL)"
 	u := application{tables: table, keys: "SET wins:1 2"}.install(t, onSQLite(t))
 	r := u.runInit("--keys", "wins:{user_id}", "--table", "stats", "--as", "increments")
-	r.Want(t, cli.ExitOK, "merge: add", "")
+	r.Assert(t, cli.ExitOK, "merge: add", "")
 	assert.NotContains(t, r.Stdout, "updated_at:", "want no setting for updated_at")
 }

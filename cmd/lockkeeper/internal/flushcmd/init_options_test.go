@@ -68,7 +68,7 @@ func TestInitFirstOptionsDoNoHarm(t *testing.T) {
 				flushFile(t, u.env, file)
 				u.wantRows(app.query, app.want)
 			} else if file != "" {
-				clitest.RunIn(t, u.env, "flush", "check", "-f", clitest.WriteFile(t, "f.yaml", file)).Want(t, cli.ExitUsage, "", "FILL_IN is a placeholder")
+				clitest.RunWithEnv(t, u.env, "flush", "check", "-f", clitest.WriteFile(t, "f.yaml", file)).Assert(t, cli.ExitUsage, "", "FILL_IN is a placeholder")
 			}
 		})
 	}
@@ -79,17 +79,17 @@ func TestInitListsWholePatternsWithoutAMeaning(t *testing.T) {
 	u := application{tables: orderEvents, keys: "MSET shop::1:post_7_likes 1 plays:7:US 1 plays:7:VN 1; RPUSH order_events a"}.install(t, onSQLite(t))
 	list := u.runInit()
 	for _, want := range []string{"'shop::1:post_*_likes'", "'plays:*:*'", "--table order_events\n"} {
-		list.Want(t, cli.ExitOK, want, "")
+		list.Assert(t, cli.ExitOK, want, "")
 	}
 }
 
 func TestInitNeedsSQLForAnArray(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, p storetest.Place) {
+	onEachDatabase(t, func(t *testing.T, p storetest.Database) {
 		if p.Kind != sqlfence.Postgres {
 			t.Skip("only PostgreSQL has arrays")
 		}
 		u := application{tables: "CREATE TABLE t (id SERIAL, tags varchar[], sizes integer[])", keys: `RPUSH q {"tags":["a","b"],"sizes":[1]} {"tags":null,"sizes":[]}`}.install(t, p)
-		u.runInit("--keys", "q", "--table", "t", "--as", "queue").Want(t, cli.ExitUsage, "", `column "tags" is an array`)
+		u.runInit("--keys", "q", "--table", "t", "--as", "queue").Assert(t, cli.ExitUsage, "", `column "tags" is an array`)
 	})
 }

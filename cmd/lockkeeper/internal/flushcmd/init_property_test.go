@@ -52,7 +52,7 @@ func chooseBystanders(app application, random *rand.Rand) (chosen []*bystander) 
 }
 
 // add gives the table the column, and each row its value. A new row gets none.
-func (b *bystander) add(u *newUser, p storetest.Place) {
+func (b *bystander) add(u *newUser, p storetest.Database) {
 	if p.IsMySQL() {
 		b.declared = strings.NewReplacer("timestamp", "datetime", "jsonb", "json").Replace(b.declared)
 	}
@@ -81,7 +81,7 @@ func TestInitLeavesOtherColumnsAlone(t *testing.T) {
 			t.Run(fmt.Sprint(app.name, "/seed ", seed), func(t *testing.T) {
 				t.Parallel()
 				kinds := storetest.Installed()
-				p := storetest.NewPlace(t, kinds[int(seed)%len(kinds)])
+				p := storetest.NewDatabase(t, kinds[int(seed)%len(kinds)])
 				u, added := app.install(t, p), chooseBystanders(app, rand.New(rand.NewPCG(seed, uint64(i))))
 				args := u.firstCommand(app)
 				for _, b := range added {
@@ -101,7 +101,7 @@ func TestInitLeavesOtherColumnsAlone(t *testing.T) {
 				}
 				t.Log(r.Stdout, r.Stderr)
 				if r.Code != cli.ExitOK {
-					r.Want(t, cli.ExitUsage, "", "")
+					r.Assert(t, cli.ExitUsage, "", "")
 				}
 				file := fillFirstOptions(r.Stdout)
 				if _, err := config.Parse([]byte(file), "draft"); err != nil && r.Code != cli.ExitOK {

@@ -21,7 +21,7 @@ import (
 // flushDraft runs init, migrate, run and drain, as a new user does. It returns the text of the file.
 func flushDraft(t *testing.T, env []string, args ...string) string {
 	t.Helper()
-	r := clitest.RunIn(t, env, append([]string{"flush", "init"}, args...)...)
+	r := clitest.RunWithEnv(t, env, append([]string{"flush", "init"}, args...)...)
 	if r.Code != cli.ExitOK {
 		t.Fatalf("init %q: exit code %d: %s", args, r.Code, r.Stderr)
 	}
@@ -36,17 +36,17 @@ var intervalLine = regexp.MustCompile(`(?m)^interval: .*\n`)
 func flushFile(t *testing.T, env []string, text string) (file, log string) {
 	t.Helper()
 	file = clitest.WriteFile(t, "job.yaml", intervalLine.ReplaceAllString(text, "")+"interval: 10ms\n")
-	clitest.RunIn(t, env, "flush", "migrate", "-f", file).Want(t, cli.ExitOK, "is ready", "")
+	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", file).Assert(t, cli.ExitOK, "is ready", "")
 	worker := clitest.Start(t, env, "flush", "run", "-f", file)
-	worker.Says("term began")
-	clitest.RunIn(t, env, "flush", "drain", "-f", file, "--timeout", "1m").Want(t, cli.ExitOK, "is drained", "")
+	worker.WaitForLog("term began")
+	clitest.RunWithEnv(t, env, "flush", "drain", "-f", file, "--timeout", "1m").Assert(t, cli.ExitOK, "is drained", "")
 	worker.Stop()
 	return file, worker.Stderr()
 }
 
 func TestInitFillsAnExistingTable(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, p storetest.Place) {
+	onEachDatabase(t, func(t *testing.T, p storetest.Database) {
 		server, db := redistest.Start(t), p.Open(t)
 		env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
 		if u, err := url.Parse(p.URL); err == nil { // the file has no password
@@ -111,22 +111,22 @@ func TestInitWritesNothing(t *testing.T) {
 	run := func(more ...string) clitest.Result {
 		return clitest.Run(t, append([]string{"flush", "init", "--redis", server.URL(), "--keys", "article:*:views"}, more...)...)
 	}
-	run().Want(t, cli.ExitOK, "table: article_views", "")
-	run("--keys", "").Want(t, cli.ExitOK, "lockkeeper flush init --redis "+server.URL()+" --keys 'article:*:views'", "")
-	run().Want(t, cli.ExitOK, "lockkeeper flush run -f FILE --redis "+server.URL(), "")
-	run("--as", "counters").Want(t, cli.ExitUsage, "", "increments, totals, queue or copy")
-	run("--table", "articles").Want(t, cli.ExitUsage, "", "pass --database")
-	run("--keys", "article:*").Want(t, cli.ExitUsage, "", `for keys such as "article:7:views", use one * per segment`)
-	run("--job", "a b").Want(t, cli.ExitUsage, "", "--job: ")
-	run("--database", "sqlite:"+filepath.Join(folder, "missing.db")).Want(t, cli.ExitOK, "create: true", "")
+	run().Assert(t, cli.ExitOK, "table: article_views", "")
+	run("--keys", "").Assert(t, cli.ExitOK, "lockkeeper flush init --redis "+server.URL()+" --keys 'article:*:views'", "")
+	run().Assert(t, cli.ExitOK, "lockkeeper flush run -f FILE --redis "+server.URL(), "")
+	run("--as", "counters").Assert(t, cli.ExitUsage, "", "increments, totals, queue or copy")
+	run("--table", "articles").Assert(t, cli.ExitUsage, "", "pass --database")
+	run("--keys", "article:*").Assert(t, cli.ExitUsage, "", `for keys such as "article:7:views", use one * per segment`)
+	run("--job", "a b").Assert(t, cli.ExitUsage, "", "--job: ")
+	run("--database", "sqlite:"+filepath.Join(folder, "missing.db")).Assert(t, cli.ExitOK, "create: true", "")
 
 	path := filepath.Join(folder, "app.db")
 	db := clitest.OpenDatabase(t, path)
 	storetest.Exec(t, db, "CREATE TABLE articles (id integer PRIMARY KEY, views integer); PRAGMA journal_mode = DELETE")
 	_ = db.Close() // so that no file of this connection is left
 	before := clitest.ReadFile(t, path)
-	run("--database", "sqlite:"+path, "--table", "articles").Want(t, cli.ExitOK, "write: upsert", "")
-	run("--database", "sqlite:"+path, "--keys", "").Want(t, cli.ExitOK, "--table articles", "")
+	run("--database", "sqlite:"+path, "--table", "articles").Assert(t, cli.ExitOK, "write: upsert", "")
+	run("--database", "sqlite:"+path, "--keys", "").Assert(t, cli.ExitOK, "--table articles", "")
 	if files, _ := os.ReadDir(folder); len(files) != 1 || clitest.ReadFile(t, path) != before {
 		t.Errorf("the folder has %v, want only app.db, unchanged", files)
 	}
@@ -138,7 +138,7 @@ func TestInitCorrectsRelativeSQLiteURL(t *testing.T) {
 	t.Chdir(filepath.Dir(clitest.WriteFile(t, "existing.db", "")))
 	for name, code := range map[string]int{"existing.db": cli.ExitUsage, "new.sqlite3": cli.ExitOK} {
 		clitest.Run(t, "flush", "init", "--redis", server.URL(), "--database", "sqlite:///./"+name).
-			Want(t, code, "", "for a relative path, use sqlite:./"+name)
+			Assert(t, code, "", "for a relative path, use sqlite:./"+name)
 	}
 }
 
@@ -165,6 +165,6 @@ func TestInitOnACluster(t *testing.T) {
 			_ = rdb.HSet(t.Context(), fmt.Sprint("player:", id), "points", id).Err() // only the node with the slot accepts it
 		}
 	}
-	clitest.Run(t, "flush", "init", "--redis", clitest.ClusterURL(nodes...), "--keys", "player:*").Want(t, cli.ExitOK, "(100 sampled)", "")
-	clitest.Run(t, "flush", "init", "--redis", clitest.ClusterURL(nodes...)).Want(t, cli.ExitOK, "player:*  hash  150", "")
+	clitest.Run(t, "flush", "init", "--redis", clitest.ClusterURL(nodes...), "--keys", "player:*").Assert(t, cli.ExitOK, "(100 sampled)", "")
+	clitest.Run(t, "flush", "init", "--redis", clitest.ClusterURL(nodes...)).Assert(t, cli.ExitOK, "player:*  hash  150", "")
 }

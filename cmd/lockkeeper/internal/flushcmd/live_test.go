@@ -22,12 +22,12 @@ import (
 // A marking is a way in which a worker learns of changes. Each call of count adds 1 to the sum of the column n.
 type marking struct {
 	mapping string
-	count   func(ctx context.Context, s *clitest.Stage, id string) error
+	count   func(ctx context.Context, s *clitest.FlushEnv, id string) error
 }
 
 // command returns the count of an application that sends one command. ID stands for the id.
-func command(words string) func(context.Context, *clitest.Stage, string) error {
-	return func(ctx context.Context, s *clitest.Stage, id string) error {
+func command(words string) func(context.Context, *clitest.FlushEnv, string) error {
+	return func(ctx context.Context, s *clitest.FlushEnv, id string) error {
 		var args []any
 		for word := range strings.FieldsSeq(strings.ReplaceAll(words, "ID", id)) {
 			args = append(args, word)
@@ -37,8 +37,8 @@ func command(words string) func(context.Context, *clitest.Stage, string) error {
 }
 
 // markedCommand is command for an application that marks its changes with the script.
-func markedCommand(words string) func(context.Context, *clitest.Stage, string) error {
-	return func(ctx context.Context, s *clitest.Stage, id string) error {
+func markedCommand(words string) func(context.Context, *clitest.FlushEnv, string) error {
+	return func(ctx context.Context, s *clitest.FlushEnv, id string) error {
 		args := strings.Fields(strings.ReplaceAll(words, "ID", id))
 		_, err := s.App.Do(ctx, args[1], args[0], args[2:]...)
 		return err
@@ -46,8 +46,8 @@ func markedCommand(words string) func(context.Context, *clitest.Stage, string) e
 }
 
 // listedIn returns the count of an application that adds each changed key to a set.
-func listedIn(set string) func(context.Context, *clitest.Stage, string) error {
-	return func(ctx context.Context, s *clitest.Stage, id string) error {
+func listedIn(set string) func(context.Context, *clitest.FlushEnv, string) error {
+	return func(ctx context.Context, s *clitest.FlushEnv, id string) error {
 		_, err := s.Redis.TxPipelined(ctx, func(p redis.Pipeliner) error {
 			p.HIncrBy(ctx, "c:"+id, "n", 1)
 			return p.SAdd(ctx, set, "c:"+id).Err()
@@ -77,7 +77,7 @@ func listMarkings() map[string]marking {
 }
 
 // keepCounting lets the application count until stop is called. counted has the writes that Redis has confirmed.
-func keepCounting(s *clitest.Stage, m marking) (counted *atomic.Int64, stop func()) {
+func keepCounting(s *clitest.FlushEnv, m marking) (counted *atomic.Int64, stop func()) {
 	counted = new(atomic.Int64)
 	var isStopped atomic.Bool
 	var application sync.WaitGroup
@@ -105,28 +105,28 @@ func TestCommandsEndBesideAnApplication(t *testing.T) {
 	for name, m := range listMarkings() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := clitest.NewStage(t, "")
+			s := clitest.NewFlushEnv(t, "")
 			s.File = clitest.WriteFile(t, "players.yaml", fmt.Sprintf("job: players\nttl: 1h\ndatabase: sqlite:%s\nmappings:\n  - {table: c, create: true, %s}\n", s.Database, m.mapping))
-			s.Migrated()
+			s.Migrate()
 			const busyID, idleID = "1", "100"
 			require.NoError(t, m.count(t.Context(), s, idleID))
 			reports(s)
 			counted, stop := keepCounting(s, m)
 			counted.Add(1) // for idleID
-			redistest.Until(t, "the application writes", func() bool { return counted.Load() > 20 })
+			redistest.WaitFor(t, "the application writes", func() bool { return counted.Load() > 20 })
 			drain := func() {
 				t.Helper()
 				earlier := counted.Load()
-				s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+				s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 				if written, _ := strconv.ParseInt(rows(t, s.App.DB, "SELECT sum(n) FROM c"), 10, 64); written < earlier {
 					t.Errorf("the rows have %d of the %d counts from before the drain", written, earlier)
 				}
 			}
 			drain()
 			if name != "take" {
-				s.Flush("verify").Want(t, cli.ExitOK, "", "")
-				s.Flush("load", "--dry-run").Want(t, cli.ExitOK, "", "")
-				s.Flush("resync").Want(t, cli.ExitOK, "", "")
+				s.Flush("verify").Assert(t, cli.ExitOK, "", "")
+				s.Flush("load", "--dry-run").Assert(t, cli.ExitOK, "", "")
+				s.Flush("resync").Assert(t, cli.ExitOK, "", "")
 			}
 			stop()
 			drain()
@@ -138,7 +138,7 @@ func TestCommandsEndBesideAnApplication(t *testing.T) {
 					deletedID = idleID
 				}
 				s.Exec("DELETE FROM c WHERE id = " + deletedID)
-				s.Flush("verify").Want(t, cli.ExitFailed, "database: no row", "")
+				s.Flush("verify").Assert(t, cli.ExitFailed, "database: no row", "")
 			}
 		})
 	}
@@ -146,22 +146,22 @@ func TestCommandsEndBesideAnApplication(t *testing.T) {
 
 func TestVerifyAcceptsDroppedOrphans(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "")
+	s := clitest.NewFlushEnv(t, "")
 	s.File = clitest.WriteFile(t, "players.yaml", "job: players\ndatabase: sqlite:"+s.Database+`
 mappings: [{keys: "c:{id}", table: c, no_row: drop, key: {id: int64}, columns: {n: int64}}]`)
 	s.App = clitest.NewApplication(t, s.Redis, "", s.Database)
 	s.Exec(`CREATE TABLE post (id integer PRIMARY KEY); INSERT INTO post VALUES (1);
 		CREATE TABLE c (id integer PRIMARY KEY REFERENCES post, n integer)`)
-	s.Flush("migrate").Want(t, cli.ExitOK, "", "")
+	s.Flush("migrate").Assert(t, cli.ExitOK, "", "")
 	s.Server.Do(t, "HSET", "c:2", "n", "1")
-	s.Flush("verify").Want(t, cli.ExitOK, "1 entry has no row, which no_row: drop allows", "")
+	s.Flush("verify").Assert(t, cli.ExitOK, "1 entry has no row, which no_row: drop allows", "")
 	s.Server.Do(t, "HSET", "c:1", "n", "1")
-	s.Flush("verify").Want(t, cli.ExitFailed, "c:1", "")
+	s.Flush("verify").Assert(t, cli.ExitFailed, "c:1", "")
 }
 
 func TestRenamedJobRaisesNoAlarm(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "")
+	s := clitest.NewFlushEnv(t, "")
 	m := listMarkings()["follow"]
 	start := func(job string) *clitest.Process {
 		s.File = clitest.WriteFile(t, "f.yaml", fmt.Sprintf("job: %s\nttl: 1h\ndatabase: sqlite:%s\nmappings: [{table: c, create: true, %s}]", job, s.Database, m.mapping))
@@ -169,33 +169,33 @@ func TestRenamedJobRaisesNoAlarm(t *testing.T) {
 	}
 	former := start("old")
 	keepCounting(s, m)
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
-	s.Flush("pause", "--reason=rename").Want(t, cli.ExitOK, "", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
+	s.Flush("pause", "--reason=rename").Assert(t, cli.ExitOK, "", "")
 	until(s, "the old job has marks that it will not flush", func(j *jobStatus) bool { return j.Dirty == 7 })
 	former.Stop()
 	oldFile := s.File
 	start("new")
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	s.File = oldFile
-	s.Flush("status", "--check", "--max-age=1ms").Want(t, cli.ExitOK, "REPLACED: job new ", "")
+	s.Flush("status", "--check", "--max-age=1ms").Assert(t, cli.ExitOK, "REPLACED: job new ", "")
 }
 
 func TestStepDownRaisesNoAlarm(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Taking("")
+	s := clitest.NewFlushEnv(t, "").UseTakeMappings("")
 	worker := works(s)
-	s.Flush("step-down").Want(t, cli.ExitOK, "has stepped down", "")
-	worker.Says("term ended")
+	s.Flush("step-down").Assert(t, cli.ExitOK, "has stepped down", "")
+	worker.WaitForLog("term ended")
 	until(s, "the worker reports that its term is over", func(j *jobStatus) bool { return len(j.Processes) == 1 && j.Processes[0].Epoch != 1 })
-	s.Flush("status", "--check").Want(t, cli.ExitOK, "", "")
+	s.Flush("status", "--check").Assert(t, cli.ExitOK, "", "")
 	s.Server.Do(t, "INCR", "likes:1")
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 }
 
 // On a quiet Redis, a change that no scan has seen is from before the start. Beside an application, it may be a later one.
 func TestChangesThatNoScanHasSeen(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	s.File = clitest.WriteFile(t, "scans.yaml", strings.Replace(clitest.ReadFile(t, s.File), "    key:", "    scan: {every: 1h, deletes: 100%}\n    key:", 1))
 	fill(s, 3)
 	runs(s)
@@ -205,10 +205,10 @@ func TestChangesThatNoScanHasSeen(t *testing.T) {
 	s.Server.Do(t, "DEL", "player:1")
 	s.Server.Do(t, "HSET", "player:2", "points", "many")
 	quiet := s.Flush("verify")
-	quiet.Want(t, cli.ExitFailed, "player:1", "")
-	quiet.Want(t, cli.ExitFailed, "player:2", "")
+	quiet.Assert(t, cli.ExitFailed, "player:1", "")
+	quiet.Assert(t, cli.ExitFailed, "player:2", "")
 	keepCounting(s, marking{count: command("HINCRBY player:10ID points 1")})
-	s.Flush("verify").Want(t, cli.ExitOK, "pending key", "")
+	s.Flush("verify").Assert(t, cli.ExitOK, "pending key", "")
 	s.Exec("UPDATE player SET score = 9 WHERE id = 3")
-	s.Flush("load", "--dry-run").Want(t, cli.ExitFailed, "player:3", "1 key differs")
+	s.Flush("load", "--dry-run").Assert(t, cli.ExitFailed, "player:3", "1 key differs")
 }

@@ -30,7 +30,7 @@ var articleApp = application{
 
 func TestMistakesGetSafeAdvice(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, p storetest.Place) {
+	onEachDatabase(t, func(t *testing.T, p storetest.Database) {
 		u := articleApp.install(t, p)
 		for _, tt := range []struct{ name, command, right, wrong, want, unwanted string }{
 			{"no mistake", "plan", "", "", "Plan: 1 to update\n", "no key matches"},
@@ -48,7 +48,7 @@ func TestMistakesGetSafeAdvice(t *testing.T) {
 		} {
 			t.Run(tt.name, func(t *testing.T) {
 				file := clitest.WriteFile(t, "f.yaml", strings.Replace(articleFile, tt.right, tt.wrong, 1))
-				r := clitest.RunIn(t, u.env, "flush", tt.command, "-f", file)
+				r := clitest.RunWithEnv(t, u.env, "flush", tt.command, "-f", file)
 				got := r.Stdout + r.Stderr
 				assert.Contains(t, got, tt.want)
 				assert.NotContains(t, got, tt.unwanted)
@@ -63,7 +63,7 @@ func TestPlanSaysThatItOmitsUnscannedKeys(t *testing.T) {
 		mirror = `{job: f, mappings: [{keys: "article:{id}", SETTING, table: articles, key: {id: int64}, columns: {title: text}}]}`
 		note   = "NOTE: articles: changes that the next scan will find are not shown"
 	)
-	u := articleApp.install(t, storetest.NewPlace(t, "SQLite"))
+	u := articleApp.install(t, storetest.NewDatabase(t, "SQLite"))
 	for name, tt := range map[string]struct{ setting, want string }{
 		"mirror":      {"scan: {every: 1m}", "Plan: nothing to write\n" + note},
 		"update":      {"scan: {every: 1m}, write: update", "Plan: 1 to update\n\n"},
@@ -71,7 +71,7 @@ func TestPlanSaysThatItOmitsUnscannedKeys(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			file := clitest.WriteFile(t, "f.yaml", strings.Replace(mirror, "SETTING", tt.setting, 1))
-			if r := clitest.RunIn(t, u.env, "flush", "plan", "-f", file); !strings.HasPrefix(r.Stdout, tt.want) {
+			if r := clitest.RunWithEnv(t, u.env, "flush", "plan", "-f", file); !strings.HasPrefix(r.Stdout, tt.want) {
 				t.Errorf("got:\n%s%s\nwant it to start with %q", r.Stdout, r.Stderr, tt.want)
 			}
 		})
@@ -86,7 +86,7 @@ func TestVariableInDatabaseURL(t *testing.T) {
 		"sqlite:${DIR}/app.db": cli.ExitOK, // a valid path, so it only gets a warning
 	} {
 		file := clitest.WriteFile(t, "f.yaml", articleFile+"database: "+url)
-		clitest.Run(t, "flush", "check", "-f", file).Want(t, code, "", "variables are not expanded")
+		clitest.Run(t, "flush", "check", "-f", file).Assert(t, code, "", "variables are not expanded")
 	}
 }
 
@@ -94,7 +94,7 @@ func TestMisspelledSQLitePath(t *testing.T) {
 	t.Parallel()
 	existing := "sqlite:" + clitest.WriteFile(t, "app.db", "")
 	file := clitest.WriteFile(t, "f.yaml", articleFile+"database: "+existing+"b")
-	clitest.Run(t, "flush", "check", "--tables", "-f", file).Want(t, cli.ExitUnavailable, "", "did you mean "+existing+"?")
+	clitest.Run(t, "flush", "check", "--tables", "-f", file).Assert(t, cli.ExitUnavailable, "", "did you mean "+existing+"?")
 }
 
 func TestWrongDatabaseNumber(t *testing.T) {
@@ -102,24 +102,24 @@ func TestWrongDatabaseNumber(t *testing.T) {
 	u := articleApp.install(t, onSQLite(t))
 	file := clitest.WriteFile(t, "f.yaml", articleFile)
 	run := func(command, database string) clitest.Result {
-		return clitest.RunIn(t, u.env, "flush", command, "-f", file, "--redis", u.redis.URL()+database)
+		return clitest.RunWithEnv(t, u.env, "flush", command, "-f", file, "--redis", u.redis.URL()+database)
 	}
 	plan := run("plan", "/1")
-	plan.Want(t, cli.ExitOK, `no key matches "article:{id}"`, "")
-	plan.Want(t, cli.ExitOK, "other databases with keys: 0\n", "")
+	plan.Assert(t, cli.ExitOK, `no key matches "article:{id}"`, "")
+	plan.Assert(t, cli.ExitOK, "other databases with keys: 0\n", "")
 
 	worker := clitest.Start(t, u.env, "flush", "run", "--migrate", "-f", file, "--redis", u.redis.URL()+"/1")
 	defer worker.Stop()
 	hasNote := func() bool { return strings.Contains(run("status", "/1").Stdout, "no matching Redis keys") }
-	redistest.Until(t, "status says that no key matches", hasNote)
+	redistest.WaitFor(t, "status says that no key matches", hasNote)
 
 	u.redis.Do(t, "MOVE", "article:7", "1")
-	run("drain", "/1").Want(t, cli.ExitOK, "", "")
+	run("drain", "/1").Assert(t, cli.ExitOK, "", "")
 	u.wantRows("SELECT views FROM articles", "103")
-	redistest.Until(t, "the note is gone", func() bool { return !hasNote() })
+	redistest.WaitFor(t, "the note is gone", func() bool { return !hasNote() })
 
 	// Now that the job has run, any other database looks emptied.
-	run("plan", "/2").Want(t, cli.ExitOK, "", "First check the Redis URL")
+	run("plan", "/2").Assert(t, cli.ExitOK, "", "First check the Redis URL")
 }
 
 func TestInitDoesNotReinsertRows(t *testing.T) {
@@ -139,7 +139,7 @@ func TestInitDoesNotReinsertRows(t *testing.T) {
 	t.Run("a copied collection", func(t *testing.T) {
 		u := application{tables: tokens, keys: "HSET uses:app x 5; HSET uses:web y 5"}.install(t, onSQLite(t))
 		r := u.runInit("--keys", "uses:{kind}", "--each", "{token}", "--table", "tokens", "--as", "copy")
-		r.Want(t, cli.ExitUsage, "\n    write: FILL_IN", "")
+		r.Assert(t, cli.ExitUsage, "\n    write: FILL_IN", "")
 	})
 }
 
@@ -157,8 +157,8 @@ func TestHaltAfterCorrectingURL(t *testing.T) {
 			runUntil := func(env []string, status string) {
 				worker := clitest.Start(t, env, "flush", "run", "--migrate", "-f", file)
 				defer worker.Stop()
-				redistest.Until(t, "status says: "+status, func() bool {
-					return strings.Contains(clitest.RunIn(t, env, "flush", "status", "-f", file).Stdout, status)
+				redistest.WaitFor(t, "status says: "+status, func() bool {
+					return strings.Contains(clitest.RunWithEnv(t, env, "flush", "status", "-f", file).Stdout, status)
 				})
 			}
 

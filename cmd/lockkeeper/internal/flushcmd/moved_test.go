@@ -23,7 +23,7 @@ func TestFileMoved(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := clitest.NewStage(t, "").Migrated()
+			s := clitest.NewFlushEnv(t, "").Migrate()
 			p := works(s)
 			s.App.SetPoints(1, 1)
 			hasPlayers(s, "1")
@@ -35,13 +35,13 @@ func TestFileMoved(t *testing.T) {
 			if tt.says == missing {
 				move(t, s.Database, s.Database+".old")
 				s.App.SetPoints(3, 3)
-				p.Says(missing)
+				p.WaitForLog(missing)
 				_, err := os.Stat(s.Database)
 				assert.ErrorIs(t, err, fs.ErrNotExist, "the worker has made a new file")
 			}
 			move(t, s.Database+tt.back, s.Database)
 			s.App.SetPoints(3, 3)
-			p.Says(tt.says)
+			p.WaitForLog(tt.says)
 			s.App.DB = clitest.OpenDatabase(t, s.Database)
 			hasPlayers(s, "1,2,3") // a copy lacks a commit, so it gets all keys again
 			assert.Equal(t, rows(t, s.App.DB, "PRAGMA integrity_check"), "ok", "the file is damaged")
@@ -53,20 +53,20 @@ func TestFileMoved(t *testing.T) {
 // TestFileComesAfterStart: a worker that was started without the file takes the one that comes.
 func TestFileComesAfterStart(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	closeDatabase(s)
 	move(t, s.Database, s.Database+".old")
 	s.App.SetPoints(1, 1)
 	p := runs(s)
-	p.Says("the table lockkeeper_fence is missing")
+	p.WaitForLog("the table lockkeeper_fence is missing")
 	move(t, s.Database+".old", s.Database)
-	p.Says("term began")
+	p.WaitForLog("term began")
 	s.App.DB = clitest.OpenDatabase(t, s.Database)
 	hasPlayers(s, "1")
 }
 
 // closeDatabase closes the test's own connections, which would keep the old file.
-func closeDatabase(s *clitest.Stage) {
+func closeDatabase(s *clitest.FlushEnv) {
 	s.T.Helper()
 	require.NoError(s.T, s.App.DB.Close())
 }
@@ -77,9 +77,9 @@ func move(t *testing.T, from, to string) {
 }
 
 // hasPlayers waits until the database has these players.
-func hasPlayers(s *clitest.Stage, ids string) {
+func hasPlayers(s *clitest.FlushEnv, ids string) {
 	s.T.Helper()
-	redistest.Until(s.T, "the players are "+ids, func() bool {
+	redistest.WaitFor(s.T, "the players are "+ids, func() bool {
 		return rows(s.T, s.App.DB, "SELECT id FROM player ORDER BY id") == ids
 	})
 }

@@ -15,9 +15,9 @@ import (
 func TestOnlyAWorkerThatCouldTakeOverIsReady(t *testing.T) {
 	t.Parallel()
 	s := newEmptiedStage(t, "")
-	works(s).Says(holdLog)
+	works(s).WaitForLog(holdLog)
 	corrected := runs(s, clitest.WithMetrics...)
-	redistest.Until(t, "a standby of the halted job is ready", func() bool {
+	redistest.WaitFor(t, "a standby of the halted job is ready", func() bool {
 		code, _ := corrected.Get("/readyz")
 		return code == http.StatusOK
 	})
@@ -29,7 +29,7 @@ func TestOnlyAWorkerThatCouldTakeOverIsReady(t *testing.T) {
 	} {
 		s.File = clitest.WriteFile(t, "wrong.yaml", strings.Replace(file, "sqlite:"+s.Database, database, 1))
 		wrong := clitest.Start(t, nil, s.Args("run", append([]string{"--migrate"}, clitest.WithMetrics...)...)...)
-		wrong.Says(says)
+		wrong.WaitForLog(says)
 		wrong.Get("/check/") // Redis answers this process
 		code, body := wrong.Get("/readyz")
 		assert.Equal(t, code, http.StatusServiceUnavailable, database, body)

@@ -23,13 +23,13 @@ import (
 // said so.
 func TestEviction(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "", redistest.Args("--maxmemory-policy", "allkeys-lru", "--maxmemory", "100mb")).Migrated()
+	s := clitest.NewFlushEnv(t, "", redistest.Args("--maxmemory-policy", "allkeys-lru", "--maxmemory", "100mb")).Migrate()
 	const refusal = " may evict unflushed changes (maxmemory-policy allkeys-lru): set maxmemory-policy noeviction, or accept the risk with --allow-eviction\n"
-	s.Flush("run").Want(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+s.Server.Addr()+refusal)
+	s.Flush("run").Assert(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+s.Server.Addr()+refusal)
 	p := works(s, "--allow-eviction")
-	p.Says("Redis may evict unflushed changes; set maxmemory-policy noeviction")
-	p.Says("Redis has no append-only file")
-	p.Signal(syscall.SIGTERM)
+	p.WaitForLog("Redis may evict unflushed changes; set maxmemory-policy noeviction")
+	p.WaitForLog("Redis has no append-only file")
+	p.SignalAndWait(syscall.SIGTERM)
 	assert.Equal(t, strings.Count(p.Stderr(), "append-only"), 1)
 
 	for _, tt := range []struct{ policy, memory, says string }{
@@ -42,11 +42,11 @@ func TestEviction(t *testing.T) {
 		s.Server.Do(t, "CONFIG", "SET", "maxmemory", tt.memory)
 		p := works(s)
 		if tt.says != "" {
-			p.Says(tt.says)
+			p.WaitForLog(tt.says)
 		} else if strings.Contains(p.Stderr(), "evict") {
 			t.Errorf("%+v: %s", tt, p.Stderr())
 		}
-		p.Signal(syscall.SIGTERM)
+		p.SignalAndWait(syscall.SIGTERM)
 	}
 }
 
@@ -54,23 +54,23 @@ func TestEviction(t *testing.T) {
 func TestUnknownEviction(t *testing.T) {
 	t.Parallel()
 	for policy, says := range map[string]string{"eviction": "an unrecognized policy", "": "can't read the Redis eviction policy"} {
-		s := clitest.NewStage(t, "").Taking("")
+		s := clitest.NewFlushEnv(t, "").UseTakeMappings("")
 		p := clitest.Start(t, nil, "flush", "run", "-f", s.File, "--redis", "redis://"+redistest.WithPolicy(policy).Start(t, s.Server))
-		p.Says(says)
-		p.Says("term began")
+		p.WaitForLog(says)
+		p.WaitForLog("term began")
 	}
 }
 
 // TestEvictionLater: Redis does not answer at first.
 func TestEvictionLater(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "", redistest.Args("--maxmemory-policy", "allkeys-lfu", "--maxmemory", "100mb", "--appendonly", "yes")).Migrated()
+	s := clitest.NewFlushEnv(t, "", redistest.Args("--maxmemory-policy", "allkeys-lfu", "--maxmemory", "100mb", "--appendonly", "yes")).Migrate()
 	s.App.SetPoints(1, 1)
 	s.Server.Kill()
 	p := runs(s)
-	p.Says("waiting for it")
+	p.WaitForLog("waiting for it")
 	s.Server.Restart()
-	code := p.ExitCode()
+	code := p.WaitForExit()
 	assert.Equal(t, code, cli.ExitUnavailable)
 	assert.Contains(t, p.Stderr(), "may evict unflushed changes (maxmemory-policy allkeys-lfu)")
 	assert.NotContains(t, p.Stderr(), "append-only", "it complains of an append-only file that is there")
@@ -81,7 +81,7 @@ func TestEvictionLater(t *testing.T) {
 // told what to look at.
 func TestInfoNotAllowed(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "", redistest.Args("--user", "worker", "on", ">pw", "~*", "&*", "+@all", "-info")).Migrated()
+	s := clitest.NewFlushEnv(t, "", redistest.Args("--user", "worker", "on", ">pw", "~*", "&*", "+@all", "-info")).Migrate()
 	args := s.Args("run", "--log-level", "debug")
 	for i := range args {
 		if args[i] == s.Server.URL() {
@@ -89,33 +89,33 @@ func TestInfoNotAllowed(t *testing.T) {
 		}
 	}
 	p := clitest.Start(t, nil, args...)
-	p.Says("can't read the Redis eviction policy")
-	p.Says("term began")
+	p.WaitForLog("can't read the Redis eviction policy")
+	p.WaitForLog("term began")
 }
 
 // TestRunTellsWhatIsLeft: the batch on its way is finished at a signal, acknowledged as
 // far as it is written, and the rest is told.
 func TestRunTellsWhatIsLeft(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "batch: 10\n").Migrated()
+	s := clitest.NewFlushEnv(t, "batch: 10\n").Migrate()
 	const n = 2000
 	fill(s, n)
-	s.Flush("pause", "--table=tag", "--reason=one key is left on the fastest machine").Want(t, cli.ExitOK, "", "")
+	s.Flush("pause", "--table=tag", "--reason=one key is left on the fastest machine").Assert(t, cli.ExitOK, "", "")
 	do(s, "tags:1", "SADD", "a")
-	s.Flush("resync").Want(t, cli.ExitOK, "", "")
+	s.Flush("resync").Assert(t, cli.ExitOK, "", "")
 	p := works(s)
-	redistest.Until(t, "some rows are there", func() bool { return rows(t, s.App.DB, "SELECT count(*) FROM player") != "0" })
+	redistest.WaitFor(t, "some rows are there", func() bool { return rows(t, s.App.DB, "SELECT count(*) FROM player") != "0" })
 	p.Stop()
 	dirty := statusOf(s).Dirty
-	p.Said(t, fmt.Sprintf("msg=stopped job=players dirty=%d oldest=", dirty))
+	p.AssertLogged(t, fmt.Sprintf("msg=stopped job=players dirty=%d oldest=", dirty))
 	if got := rows(t, s.App.DB, "SELECT count(*) FROM player"); got != fmt.Sprint(n+1-dirty) {
 		t.Errorf("%s rows are written, and %d of %d keys are left", got, dirty, n+1)
 	}
 	s.Server.Kill()
 	q := runs(s)
-	q.Says("waiting for it")
-	q.Signal(syscall.SIGTERM)
-	q.Said(t, "stopped; can't read the remaining backlog from Redis")
+	q.WaitForLog("waiting for it")
+	q.SignalAndWait(syscall.SIGTERM)
+	q.AssertLogged(t, "stopped; can't read the remaining backlog from Redis")
 }
 
 // TestRunStoppedWhileItConnects ends as any other run, though the database has only refused TLS by then.
@@ -125,7 +125,7 @@ func TestRunStoppedWhileItConnects(t *testing.T) {
 	require.NoError(t, err)
 	defer listener.Close()
 	_ = listener.(*net.TCPListener).SetDeadline(time.Now().Add(time.Minute)) // it can have one
-	s := clitest.NewStage(t, "")
+	s := clitest.NewFlushEnv(t, "")
 	s.File = clitest.WriteFile(t, "postgres.yaml", strings.Replace(clitest.ReadFile(t, s.File),
 		"sqlite:"+s.Database, fmt.Sprintf("postgres://flusher@%s/game", listener.Addr()), 1))
 	p := clitest.Start(t, nil, s.Args("run")...)
@@ -142,10 +142,10 @@ func TestRunStoppedWhileItConnects(t *testing.T) {
 // TestTableDoesNotFit is told at the start, and what goes on does.
 func TestTableDoesNotFit(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	s.Exec("DROP TABLE tag")
 	p := works(s)
-	p.Says("a table does not match its mapping")
+	p.WaitForLog("a table does not match its mapping")
 	s.App.SetPoints(1, 1)
 	total(s.App, 1, 1)
 }
@@ -158,8 +158,8 @@ func TestColumnThatRounds(t *testing.T) {
 	t.Cleanup(func() { _ = db.Close() })
 	storetest.Exec(t, db, "CREATE TABLE visit (id BIGINT PRIMARY KEY, at DATETIME, lockkeeper_version BIGINT NOT NULL)")
 	file := clitest.WriteFile(t, "visits.yaml", "job: visits\nmappings: [{keys: 'visit:{id}', table: visit, key: {id: int64}, columns: {at: timestamp(s)}}]\n")
-	clitest.RunIn(t, []string{"LOCKKEEPER_DATABASE=" + target}, "flush", "migrate", "-f", file).
-		Want(t, cli.ExitOK, " is ready for job visits\n", "rounds seconds to 0 decimal places")
+	clitest.RunWithEnv(t, []string{"LOCKKEEPER_DATABASE=" + target}, "flush", "migrate", "-f", file).
+		Assert(t, cli.ExitOK, " is ready for job visits\n", "rounds seconds to 0 decimal places")
 }
 
 // TestMigrateWhatIsRefused: a read-only server is not ready. A user that may only make the tables is
@@ -184,7 +184,7 @@ func TestMigrateWhatIsRefused(t *testing.T) { // not parallel: it makes the shar
 	} {
 		storetest.Exec(t, admin, c.statement)
 		if c.code >= 0 {
-			clitest.RunIn(t, []string{"LOCKKEEPER_DATABASE=" + u.String()}, "flush", "migrate", "-f", file).Want(t, c.code, c.out, c.err)
+			clitest.RunWithEnv(t, []string{"LOCKKEEPER_DATABASE=" + u.String()}, "flush", "migrate", "-f", file).Assert(t, c.code, c.out, c.err)
 		}
 	}
 }
@@ -200,41 +200,41 @@ func TestServers(t *testing.T) {
 			password, _ := u.User.Password()
 			whole := u.String()
 			u.User = url.User(u.User.Username())
-			s := clitest.NewStage(t, "")
+			s := clitest.NewFlushEnv(t, "")
 			env := []string{"LOCKKEEPER_DATABASE=" + u.String(), "LOCKKEEPER_DATABASE_PASSWORD=" + password}
 			flush := func(verb string, more ...string) clitest.Result {
-				return clitest.RunIn(t, env, s.Args(verb, more...)...)
+				return clitest.RunWithEnv(t, env, s.Args(verb, more...)...)
 			}
 			db, _, err := store.Open(t.Context(), whole)
 			require.NoError(t, err)
 			t.Cleanup(func() { _ = db.Close() })
 
-			flush("plan").Want(t, cli.ExitOK, "SQL for player:\n    CREATE TABLE ", "")
-			flush("migrate").Want(t, cli.ExitOK, " is ready for job players\n", "")
+			flush("plan").Assert(t, cli.ExitOK, "SQL for player:\n    CREATE TABLE ", "")
+			flush("migrate").Assert(t, cli.ExitOK, " is ready for job players\n", "")
 			fill(s, 100)
-			flush("resync").Want(t, cli.ExitOK, "100 keys in players: 100 marked", "")
-			flush("plan").Want(t, cli.ExitOK, "player  100     0 ", "")
+			flush("resync").Assert(t, cli.ExitOK, "100 keys in players: 100 marked", "")
+			flush("plan").Assert(t, cli.ExitOK, "player  100     0 ", "")
 			p := clitest.Start(t, env, s.Args("run")...)
-			p.Says("term began")
-			flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "is drained", "")
-			flush("verify").Want(t, cli.ExitOK, "database match\n", "")
+			p.WaitForLog("term began")
+			flush("drain", "--timeout", "1m").Assert(t, cli.ExitOK, "is drained", "")
+			flush("verify").Assert(t, cli.ExitOK, "database match\n", "")
 			storetest.Exec(t, db, "UPDATE player SET name = 'zz' WHERE id = 7")
-			flush("verify").Want(t, cli.ExitFailed, `player:7  player.name  Redis: "n7"  database: "zz"`, "differ")
-			flush("verify", "--repair").Want(t, cli.ExitOK, "all differing keys are marked", "")
-			flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "", "")
+			flush("verify").Assert(t, cli.ExitFailed, `player:7  player.name  Redis: "n7"  database: "zz"`, "differ")
+			flush("verify", "--repair").Assert(t, cli.ExitOK, "all differing keys are marked", "")
+			flush("drain", "--timeout", "1m").Assert(t, cli.ExitOK, "", "")
 			assert.Equal(t, rows(t, db, "SELECT name FROM player WHERE id = 7"), "n7")
 			storetest.Exec(t, db, "ALTER TABLE player ADD CONSTRAINT few CHECK (score < 1000)")
 			s.App = &clitest.Application{Producer: clitest.Producer(t, s.Redis, ""), T: t, Redis: s.Redis, DB: db}
 			s.App.SetPoints(7, 5000)
-			flush("drain", "--timeout", "1m").Want(t, cli.ExitOK, "1 key is parked", "")
+			flush("drain", "--timeout", "1m").Assert(t, cli.ExitOK, "1 key is parked", "")
 			code := map[sqltest.Kind]string{sqltest.Postgres: "23514", sqltest.MariaDB: "4025", sqltest.MySQL: "3819"}[kind]
 			list := parked(s)
 			assert.Equal(t, list.Total, 1)
 			assert.Equal(t, list.Parked[0].Code, code)
-			p.Signal(syscall.SIGTERM)
+			p.SignalAndWait(syscall.SIGTERM)
 			if kind != sqltest.Postgres {
-				wrong := clitest.Finish(t, clitest.Command(t, append(env, "LOCKKEEPER_DATABASE_PASSWORD=s3cr3t"), s.Args("verify")...))
-				wrong.Want(t, cli.ExitUnavailable, "", "authentication failed")
+				wrong := clitest.RunCommand(t, clitest.Command(t, append(env, "LOCKKEEPER_DATABASE_PASSWORD=s3cr3t"), s.Args("verify")...))
+				wrong.Assert(t, cli.ExitUnavailable, "", "authentication failed")
 				assert.NotContains(t, wrong.Stderr, "s3cr3t", "the password is told")
 			}
 		})
@@ -244,15 +244,15 @@ func TestServers(t *testing.T) {
 func TestRunWaitsForItsDatabase(t *testing.T) {
 	t.Parallel()
 	server := sqltest.Start(t, sqltest.Postgres)
-	s := clitest.NewStage(t, "")
+	s := clitest.NewFlushEnv(t, "")
 	file := clitest.ReadFile(t, s.File)
 	s.File = clitest.WriteFile(t, "wrong.yaml", strings.Replace(file, "sqlite:"+s.Database, server.URL("none"), 1))
-	s.Flush("run").Want(t, cli.ExitUnavailable, "", "no such database")
+	s.Flush("run").Assert(t, cli.ExitUnavailable, "", "no such database")
 
 	s.File = clitest.WriteFile(t, "right.yaml", strings.Replace(file, "sqlite:"+s.Database, server.NewDatabase(t), 1))
 	server.Kill()
 	p := clitest.Start(t, nil, s.Args("run", "--migrate")...)
-	p.Says("waiting for the database")
+	p.WaitForLog("waiting for the database")
 	require.NoError(t, server.Restart())
-	p.Says("term began")
+	p.WaitForLog("term began")
 }

@@ -53,14 +53,14 @@ func playOnDatabases(t *testing.T, text string) {
 		kinds = kinds[:1]
 	}
 	server := redistest.Start(t)
-	storetest.On(t, kinds, func(t *testing.T, place storetest.Place) {
+	storetest.ForDatabases(t, kinds, func(t *testing.T, place storetest.Database) {
 		server.Do(t, "FLUSHALL")
 		playComments(t, server, place, translateSQL(place, text))
 	})
 }
 
 // translateSQL rewrites the little of PostgreSQL's SQL that other databases spell differently.
-func translateSQL(place storetest.Place, text string) string {
+func translateSQL(place storetest.Database, text string) string {
 	if place.Kind == sqlfence.Postgres {
 		return text
 	}
@@ -76,7 +76,7 @@ func translateSQL(place storetest.Place, text string) string {
 var commentStep = regexp.MustCompile(`(?m)^# +(sql|redis|flush)> (.*?)(?: => (.*))?$`)
 
 // playComments runs the commands in the comments of a file. It drains the job before a command that has a result.
-func playComments(t *testing.T, server *redistest.Server, place storetest.Place, text string) {
+func playComments(t *testing.T, server *redistest.Server, place storetest.Database, text string) {
 	db, env := place.Open(t), []string{cli.EnvDatabase + "=" + place.URL}
 	file := clitest.WriteFile(t, "job.yaml", text)
 	args := func(command string) []string {
@@ -90,10 +90,10 @@ func playComments(t *testing.T, server *redistest.Server, place storetest.Place,
 			r := clitest.Call(t.Context(), t, env, args("migrate")...)
 			require.Equal(t, r.Code, cli.ExitOK, r.Stderr)
 			worker = clitest.Start(t, env, args("run")...)
-			worker.Says("term began")
+			worker.WaitForLog("term began")
 		}
 		if want != "" && !isDrained {
-			clitest.Call(t.Context(), t, env, args("drain --timeout 1m")...).Want(t, cli.ExitOK, "is drained", "")
+			clitest.Call(t.Context(), t, env, args("drain --timeout 1m")...).Assert(t, cli.ExitOK, "is drained", "")
 		}
 		switch isDrained = want != ""; {
 		case program == "redis":

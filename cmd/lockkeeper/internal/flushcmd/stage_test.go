@@ -16,51 +16,51 @@ import (
 )
 
 // runs starts a process that flushes. It may stand by.
-func runs(s *clitest.Stage, more ...string) *clitest.Process {
+func runs(s *clitest.FlushEnv, more ...string) *clitest.Process {
 	s.T.Helper()
 	p := clitest.Start(s.T, nil, s.Args("run", more...)...)
-	p.Says("started; stands by")
+	p.WaitForLog("started; stands by")
 	return p
 }
 
 // works starts a process, which is the only one, and waits until it is active.
-func works(s *clitest.Stage, more ...string) *clitest.Process {
+func works(s *clitest.FlushEnv, more ...string) *clitest.Process {
 	s.T.Helper()
 	p := runs(s, more...)
-	p.Says("term began")
+	p.WaitForLog("term began")
 	return p
 }
 
 // statusOf returns the status.
-func statusOf(s *clitest.Stage) *jobStatus {
+func statusOf(s *clitest.FlushEnv) *jobStatus {
 	s.T.Helper()
 	r := s.Flush("status", "--json")
-	r.Want(s.T, cli.ExitOK, "", "")
+	r.Assert(s.T, cli.ExitOK, "", "")
 	status := &jobStatus{}
 	require.NoError(s.T, json.Unmarshal([]byte(r.Stdout), status))
 	return status
 }
 
 // until waits for a status.
-func until(s *clitest.Stage, what string, cond func(*jobStatus) bool) {
+func until(s *clitest.FlushEnv, what string, cond func(*jobStatus) bool) {
 	s.T.Helper()
-	redistest.Until(s.T, what, func() bool { return cond(statusOf(s)) })
+	redistest.WaitFor(s.T, what, func() bool { return cond(statusOf(s)) })
 }
 
-func awaitFirstPass(s *clitest.Stage) {
+func awaitFirstPass(s *clitest.FlushEnv) {
 	s.T.Helper()
 	until(s, "the first pass is over", func(j *jobStatus) bool { w := j.Worker(); return w != nil && !w.LastPass.IsZero() })
 }
 
 // do runs a command that marks what it changes.
-func do(s *clitest.Stage, key, command string, args ...string) {
+func do(s *clitest.FlushEnv, key, command string, args ...string) {
 	s.T.Helper()
 	_, err := s.App.Do(clitest.Context(s.T), key, command, args...)
 	require.NoError(s.T, err)
 }
 
 // fill makes players from 1 to n on Redis, without marks.
-func fill(s *clitest.Stage, n int) {
+func fill(s *clitest.FlushEnv, n int) {
 	s.T.Helper()
 	const script = `for i = 1, tonumber(ARGV[1]) do redis.call('HSET', 'player:' .. i, 'name', 'n' .. i, 'points', 1) end`
 	if err := s.Redis.Eval(clitest.Context(s.T), script, nil, n).Err(); err != nil && err != redis.Nil {
@@ -88,7 +88,7 @@ func rows(t *testing.T, db *sql.DB, query string) string {
 }
 
 // contents is all that is on Redis, the databases' clocks aside.
-func contents(s *clitest.Stage) map[string]string {
+func contents(s *clitest.FlushEnv) map[string]string {
 	s.T.Helper()
 	all := make(map[string]string)
 	for _, key := range s.Redis.Keys(clitest.Context(s.T), "*").Val() {

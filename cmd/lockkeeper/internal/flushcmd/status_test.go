@@ -150,33 +150,33 @@ func TestStatusLines(t *testing.T) {
 	status := s.status()
 	status.Rates = &monitor.Rates{In: 2100.4, Out: 2180, EmptySeconds: 15}
 	status.Judge()
-	clitest.Golden(t, "status.txt", strings.Join(status.lines(clitest.Now), "\n")+"\n")
+	clitest.AssertGolden(t, "status.txt", strings.Join(status.lines(clitest.Now), "\n")+"\n")
 }
 
 // TestWatch: blocks where there is no terminal, with what Redis says and when it does not.
 func TestWatch(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	works(s)
 	cmd := clitest.Command(t, nil, s.Args("status", "--watch")...)
 	lines := clitest.ReadLines(t, cmd.StdoutPipe)
 	require.NoError(t, cmd.Start())
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
-	lines.Next("OK: nothing pending, and ")
-	lines.Next("rates   in ")
+	lines.WaitForLine("OK: nothing pending, and ")
+	lines.WaitForLine("rates   in ")
 	s.Server.Kill()
-	lines.Next("NO ANSWER FROM REDIS: no answer from Redis at ")
+	lines.WaitForLine("NO ANSWER FROM REDIS: no answer from Redis at ")
 	s.Server.Restart()
-	lines.Next("dirty   0 keys pending")
+	lines.WaitForLine("dirty   0 keys pending")
 	require.NoError(t, cmd.Process.Signal(syscall.SIGINT))
-	lines.Rest()
+	lines.Drain()
 	assert.NoError(t, cmd.Wait())
 }
 
 // TestWatchJSON: a line of JSON each time.
 func TestWatchJSON(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "")
+	s := clitest.NewFlushEnv(t, "")
 	cmd := clitest.Command(t, nil, s.Args("status", "--watch", "--json")...)
 	lines := clitest.ReadLines(t, cmd.StdoutPipe)
 	require.NoError(t, cmd.Start())
@@ -186,7 +186,7 @@ func TestWatchJSON(t *testing.T) {
 			s.Server.Kill()
 		}
 		var status jobStatus
-		require.NoError(t, json.Unmarshal([]byte(lines.Next(`"state":"`+want+`"`)), &status))
+		require.NoError(t, json.Unmarshal([]byte(lines.WaitForLine(`"state":"`+want+`"`)), &status))
 		assert.Equal(t, status.Job, "players", i)
 		assert.Equal(t, status.Rates != nil, i == 1, i)
 	}
@@ -226,7 +226,7 @@ func TestFlushVerdict(t *testing.T) {
 			t.Errorf("%+v, want %q", v, tt.want)
 		}
 	}
-	s := clitest.NewStage(t, "")
-	s.Flush("status", "--check").Want(t, cli.ExitFailed, "NO ACTIVE PROCESS: ", "")
-	s.Flush("status", "--check", "--watch").Want(t, cli.ExitUsage, "", "--check or --watch, not both")
+	s := clitest.NewFlushEnv(t, "")
+	s.Flush("status", "--check").Assert(t, cli.ExitFailed, "NO ACTIVE PROCESS: ", "")
+	s.Flush("status", "--check", "--watch").Assert(t, cli.ExitUsage, "", "--check or --watch, not both")
 }

@@ -17,11 +17,11 @@ import (
 func testBothVersionsTake(t *testing.T, first, second clitest.Version) {
 	// Only a job with a mirror mapping reports a missing checkpoint row.
 	const mirror = `  - {keys: "player:{id}", table: player, create: true, key: {id: int64}, columns: {points: int64}}`
-	s := clitest.NewStage(t, "")
-	s.File = clitest.WriteFile(t, "players.yaml", "job: players\n"+endlessTTL+"database: sqlite:"+s.Database+"\n"+clitest.TakenMappings+mirror)
+	s := clitest.NewFlushEnv(t, "")
+	s.File = clitest.WriteFile(t, "players.yaml", "job: players\n"+endlessTTL+"database: sqlite:"+s.Database+"\n"+clitest.TakeMappings+mirror)
 	s.App = clitest.NewApplication(t, s.Redis, "", s.Database)
 	s.Exec("CREATE TABLE post (id integer PRIMARY KEY, views integer, likes integer); INSERT INTO post VALUES (1, 0, 0); CREATE TABLE event (n integer)")
-	first.Program(t, s.Args("migrate")...).Want(t, cli.ExitOK, "is ready", "")
+	first.Program(t, s.Args("migrate")...).Assert(t, cli.ExitOK, "is ready", "")
 	written := 0
 	write := func() {
 		for range 20 {
@@ -35,16 +35,16 @@ func testBothVersionsTake(t *testing.T, first, second clitest.Version) {
 	for _, v := range []clitest.Version{first, second, first} {
 		write()
 		p := v.Start(t, s.Args("run")...)
-		p.Says("term began")
+		p.WaitForLog("term began")
 		for _, query := range []string{
 			"SELECT points FROM player", "SELECT views FROM post", "SELECT likes FROM post", "SELECT count(*) FROM event", "SELECT count(DISTINCT n) FROM event",
 		} {
-			redistest.Until(t, fmt.Sprint(query, " returns ", written), func() bool { return rows(t, s.App.DB, query) == strconv.Itoa(written) })
+			redistest.WaitFor(t, fmt.Sprint(query, " returns ", written), func() bool { return rows(t, s.App.DB, query) == strconv.Itoa(written) })
 		}
 		control := fmt.Sprint(s.Server.Do(t, "HGETALL", lockKey+":control"))
 		assert.NotContains(t, control, "loss:", "the job reports a loss")
 		write()
-		p.Signal(syscall.SIGKILL)
+		p.SignalAndWait(syscall.SIGKILL)
 		expireLock(s)
 	}
 }

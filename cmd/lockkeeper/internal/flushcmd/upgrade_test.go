@@ -47,21 +47,21 @@ func TestUpgradeFlush(t *testing.T) {
 // nothing while the job takes that counter, and work again when it no longer does.
 func testMixedTake(t *testing.T, released clitest.Version) {
 	const excluded, total = "need a newer version of Lockkeeper", "SELECT n FROM hit"
-	s := clitest.NewStage(t, "")
-	old := new(clitest.Stage)
+	s := clitest.NewFlushEnv(t, "")
+	old := new(clitest.FlushEnv)
 	*old = *s
 	head := "job: players\n" + endlessTTL + "database: sqlite:" + s.Database + "\nmappings:\n" +
 		`  - {keys: "hits:{id}", source: string, table: hit, create: true, key: {id: int64}, `
 	old.File = clitest.WriteFile(t, "old.yaml", head+"missing: delete, scan: {every: 1s}, columns: {n: int64}}\n")
 	s.File = clitest.WriteFile(t, "new.yaml", head+"take: true, columns: {n: {type: int64, merge: add}}}\n")
-	released.Program(t, old.Args("migrate")...).Want(t, cli.ExitOK, "is ready", "")
-	s.Migrated()
+	released.Program(t, old.Args("migrate")...).Assert(t, cli.ExitOK, "is ready", "")
+	s.Migrate()
 	awaitTotal := func(want string) {
 		t.Helper()
-		redistest.Until(t, "the total is "+want, func() bool { return rows(t, s.App.DB, total) == want })
+		redistest.WaitFor(t, "the total is "+want, func() bool { return rows(t, s.App.DB, total) == want })
 	}
 	awaitLine := func(n int64) {
-		redistest.Until(t, "it is in line", func() bool { return s.Server.Do(t, "ZCARD", lockKey+":lk-line") == n })
+		redistest.WaitFor(t, "it is in line", func() bool { return s.Server.Do(t, "ZCARD", lockKey+":lk-line") == n })
 	}
 
 	wasActive := released.Start(t, old.Args("run")...)
@@ -72,61 +72,61 @@ func testMixedTake(t *testing.T, released clitest.Version) {
 	stoodBy := released.Start(t, old.Args("run")...)
 	awaitLine(2)
 	expireLock(s) // wasActive does not notice that
-	redistest.Until(t, "a worker takes over", func() bool { return strings.Contains(taker.Stderr()+stoodBy.Stderr(), "term began") })
+	redistest.WaitFor(t, "a worker takes over", func() bool { return strings.Contains(taker.Stderr()+stoodBy.Stderr(), "term began") })
 	if strings.Contains(stoodBy.Stderr(), "term began") { // a slow process loses its place in the line
 		expireLock(s)
 	}
-	taker.Says("term began")
+	taker.WaitForLog("term began")
 	do(s, "hits:1", "INCRBY", "100")
 	awaitTotal("100")
-	taker.Signal(syscall.SIGKILL)
+	taker.SignalAndWait(syscall.SIGKILL)
 	do(s, "hits:1", "INCRBY", "5")
 	expireLock(s)
 	for _, p := range []*clitest.Process{wasActive, stoodBy, released.Start(t, old.Args("run")...)} {
-		p.Says(excluded)
+		p.WaitForLog(excluded)
 	}
 	wantQuery(s, total, "100")
 	wantReply(s, "5", "GET", "hits:1")
 	taker = works(s)
 	awaitTotal("105")
-	taker.Signal(syscall.SIGTERM)
+	taker.SignalAndWait(syscall.SIGTERM)
 
 	// One term of this version with the old file admits the releases, and pauses the mapping until the keys have their totals.
-	works(old).Signal(syscall.SIGTERM)
+	works(old).SignalAndWait(syscall.SIGTERM)
 	do(s, "hits:1", "INCRBY", "1")
 	until(old, "a released worker has put the key aside", func(j *jobStatus) bool { return len(j.Held) == 1 })
 	wantQuery(s, total, "105")
 	do(s, "hits:1", "INCRBY", "105")
-	released.Program(t, old.Args("resume", "--table=hit")...).Want(t, cli.ExitOK, "goes on", "")
+	released.Program(t, old.Args("resume", "--table=hit")...).Assert(t, cli.ExitOK, "goes on", "")
 	awaitTotal("106")
 }
 
 // testMixedHold: a job holds without a new migrate, whichever version began it, and a released worker respects that.
 func testMixedHold(t *testing.T, first, released clitest.Version) {
-	s := clitest.NewStage(t, "")
-	first.Program(t, s.Args("migrate")...).Want(t, cli.ExitOK, "is ready", "")
+	s := clitest.NewFlushEnv(t, "")
+	first.Program(t, s.Args("migrate")...).Assert(t, cli.ExitOK, "is ready", "")
 	s.App = clitest.NewApplication(t, s.Redis, "", s.Database)
 	p := first.Start(t, s.Args("run")...)
 	flushPlayers(s)
-	p.Signal(syscall.SIGTERM)
+	p.SignalAndWait(syscall.SIGTERM)
 	emptyRedis(s)
 	p = works(s)
-	p.Says(holdLog)
-	p.Signal(syscall.SIGTERM)
+	p.WaitForLog(holdLog)
+	p.SignalAndWait(syscall.SIGTERM)
 
 	p = released.Start(t, s.Args("run")...)
-	p.Says("term began")
-	s.Flush("resume").Want(t, cli.ExitFailed, "", waysOut(s))
+	p.WaitForLog("term began")
+	s.Flush("resume").Assert(t, cli.ExitFailed, "", waysOut(s))
 	halt := "REDIS EMPTIED: Redis has lost its data"
 	if released.IsBefore("82f1c142f492") {
 		halt = "Redis has lost the job's data"
 	}
-	released.Program(t, s.Args("status")...).Want(t, cli.ExitOK, halt, "")
-	s.Flush("step-down").Want(t, cli.ExitOK, "has stepped down", "") // so the worker has looked at the job
+	released.Program(t, s.Args("status")...).Assert(t, cli.ExitOK, halt, "")
+	s.Flush("step-down").Assert(t, cli.ExitOK, "has stepped down", "") // so the worker has looked at the job
 	wantPlayers(s, goodPlayers)
-	p.Signal(syscall.SIGTERM)
+	p.SignalAndWait(syscall.SIGTERM)
 
-	s.Flush("load", "--prefer=database").Want(t, cli.ExitOK, "cleared the data-loss halt for players", "")
+	s.Flush("load", "--prefer=database").Assert(t, cli.ExitOK, "cleared the data-loss halt for players", "")
 	released.Start(t, s.Args("run")...)
 	do(s, "player:1", "HINCRBY", "points", "1")
 	awaitPlayers(s, "Ann 1001,Bob 5")
@@ -134,31 +134,31 @@ func testMixedHold(t *testing.T, first, released clitest.Version) {
 
 // testMixedFlush: processes of both versions take over from each other while keys of all kinds change.
 func testMixedFlush(t *testing.T, first, second clitest.Version) {
-	s := clitest.NewStage(t, "")
+	s := clitest.NewFlushEnv(t, "")
 	s.File = clitest.WriteFile(t, "players.yaml", "job: players\n"+endlessTTL+"database: sqlite:"+s.Database+"\n"+mixedMappings)
-	first.Program(t, s.Args("migrate")...).Want(t, cli.ExitOK, "is ready", "")
+	first.Program(t, s.Args("migrate")...).Assert(t, cli.ExitOK, "is ready", "")
 	written := writes(t, clitest.Producer(t, s.Redis, ""))
 	runs := func(v clitest.Version) *clitest.Process {
 		t.Helper()
 		p := v.Start(t, s.Args("run")...)
-		p.Says("started; stands by")
-		redistest.Until(t, "it is in line, or active", func() bool {
+		p.WaitForLog("started; stands by")
+		redistest.WaitFor(t, "it is in line, or active", func() bool {
 			return s.Server.Do(t, "ZCARD", lockKey+":lk-line") == int64(1) || strings.Contains(p.Stderr(), "term began")
 		})
 		return p
 	}
 	a := runs(first)
-	a.Says("term began")
+	a.WaitForLog("term began")
 	b := runs(second)
-	a.Signal(syscall.SIGKILL)
+	a.SignalAndWait(syscall.SIGKILL)
 	expireLock(s)
-	b.Says("term began")
+	b.WaitForLog("term began")
 	c := runs(first)
 	b.Stop()
-	c.Says("term began")
+	c.WaitForLog("term began")
 	d := runs(second)
 	for _, v := range []clitest.Version{first, second} {
-		redistest.Until(t, "the status shows both processes", func() bool {
+		redistest.WaitFor(t, "the status shows both processes", func() bool {
 			var j jobStatus
 			v.Read(t, &j, s.Args("status")...)
 			roles := make(map[string]string)
@@ -168,27 +168,27 @@ func testMixedFlush(t *testing.T, first, second clitest.Version) {
 			return strings.HasSuffix(roles["active"], fmt.Sprint("/", c.Cmd.Process.Pid)) && strings.HasSuffix(roles["standby"], fmt.Sprint("/", d.Cmd.Process.Pid))
 		})
 	}
-	first.Program(t, s.Args("pause", "--reason=upgrade")...).Want(t, cli.ExitOK, "players is paused", "")
-	second.Program(t, s.Args("step-down")...).Want(t, cli.ExitOK, fmt.Sprintf("/%d is active (epoch ", d.Cmd.Process.Pid), "")
+	first.Program(t, s.Args("pause", "--reason=upgrade")...).Assert(t, cli.ExitOK, "players is paused", "")
+	second.Program(t, s.Args("step-down")...).Assert(t, cli.ExitOK, fmt.Sprintf("/%d is active (epoch ", d.Cmd.Process.Pid), "")
 	entries := written()
-	second.Program(t, s.Args("now")...).Want(t, cli.ExitFailed, "", " paused by ")
+	second.Program(t, s.Args("now")...).Assert(t, cli.ExitFailed, "", " paused by ")
 	app := clitest.NewApplication(t, s.Redis, "", s.Database)
 	app.SetPoints(1000, 1)
 	time.Sleep(200 * time.Millisecond) // time for a worker that ignores the pause; a right one needs none
 	got := rows(t, app.DB, "SELECT id FROM player WHERE id = 1000")
 	assert.Equal(t, got, "", "a key is flushed during a pause")
-	first.Program(t, s.Args("resume")...).Want(t, cli.ExitOK, first.Wording("players goes on", "players resumed"), "")
-	first.Program(t, s.Args("drain", "--timeout=1m")...).Want(t, cli.ExitOK, first.Wording("is drained: nothing waits\n", "is drained: no pending changes\n"), "")
+	first.Program(t, s.Args("resume")...).Assert(t, cli.ExitOK, first.Wording("players goes on", "players resumed"), "")
+	first.Program(t, s.Args("drain", "--timeout=1m")...).Assert(t, cli.ExitOK, first.Wording("is drained: nothing waits\n", "is drained: no pending changes\n"), "")
 	for _, v := range []clitest.Version{first, second} {
-		v.Program(t, s.Args("verify")...).Want(t, cli.ExitOK, v.Wording("are the same\n", "database match\n"), "")
+		v.Program(t, s.Args("verify")...).Assert(t, cli.ExitOK, v.Wording("are the same\n", "database match\n"), "")
 	}
 	if got := rows(t, app.DB, "SELECT count(*) FROM log"); got != fmt.Sprint(entries) {
 		t.Errorf("%s entries of streams are in the database, and %d were written", got, entries)
 	}
 
 	// Each version knows again what the other one has compared.
-	c.Signal(syscall.SIGTERM)
-	d.Signal(syscall.SIGTERM)
+	c.SignalAndWait(syscall.SIGTERM)
+	d.SignalAndWait(syscall.SIGTERM)
 	for i, v := range []clitest.Version{first, second, first} {
 		p := runs(v)
 		until(s, "it has compared the sorted sets", func(j *jobStatus) bool {
@@ -201,7 +201,7 @@ func testMixedFlush(t *testing.T, first, second clitest.Version) {
 			}
 			return true
 		})
-		p.Signal(syscall.SIGTERM)
+		p.SignalAndWait(syscall.SIGTERM)
 	}
 }
 

@@ -28,44 +28,44 @@ import (
 func TestVerify(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	s := clitest.NewStage(t, "")
-	s.Flush("verify").Want(t, cli.ExitUnavailable, "", "no such file; to create it, run lockkeeper flush migrate -f "+s.File+" --redis "+s.Server.URL()+"\n")
+	s := clitest.NewFlushEnv(t, "")
+	s.Flush("verify").Assert(t, cli.ExitUnavailable, "", "no such file; to create it, run lockkeeper flush migrate -f "+s.File+" --redis "+s.Server.URL()+"\n")
 	_, err := os.Stat(s.Database)
 	assert.Error(t, err, "verify has made the database")
-	s.Migrated()
+	s.Migrate()
 	p := works(s)
 	fill(s, 40)
 	do(s, "tags:1", "SADD", "a", "b")
-	s.Flush("resync").Want(t, cli.ExitOK, "", "")
-	s.Flush("drain").Want(t, cli.ExitOK, "", "")
+	s.Flush("resync").Assert(t, cli.ExitOK, "", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "", "")
 	for _, args := range [][]string{nil, {"--full"}, {"--table", "tag"}, {"--repair", "--deletes", "5%"}} {
-		s.Flush("verify", args...).Want(t, cli.ExitOK, "Redis and the database match\n", "")
+		s.Flush("verify", args...).Assert(t, cli.ExitOK, "Redis and the database match\n", "")
 	}
-	s.Flush("verify", "--sample", "10").Want(t, cli.ExitOK, "player  10    0     10    0 ", "")
-	s.Flush("verify", "--sample", "10").Want(t, cli.ExitOK, "no differences found in the sample\n", "")
+	s.Flush("verify", "--sample", "10").Assert(t, cli.ExitOK, "player  10    0     10    0 ", "")
+	s.Flush("verify", "--sample", "10").Assert(t, cli.ExitOK, "no differences found in the sample\n", "")
 
 	s.Exec("UPDATE player SET name = 'zz' WHERE id = 3")
 	s.Exec("DELETE FROM player WHERE id = 4")
 	s.Exec("DELETE FROM tag WHERE member = 'a'")
 	s.Exec("INSERT INTO player VALUES (500, 'x', 1, 1)")
 	r := s.Flush("verify")
-	r.Want(t, cli.ExitFailed, `player:3  player.name  Redis: "n3"  database: "zz"`+"\n", "lockkeeper: found differences between Redis and the database (see above)\n")
-	r.Want(t, cli.ExitFailed, "player:4  player  Redis: a row  database: no row\n", "")
-	r.Want(t, cli.ExitFailed, `tags:1  tag  Redis: member "a"  database: no row`+"\n", "")
-	r.Want(t, cli.ExitFailed, "player:500  player  Redis: no key  database: a row\n", "")
-	s.Flush("verify", "--differences", "1").Want(t, cli.ExitFailed, "and more in table player; increase --differences to see them\n", "")
-	s.Flush("verify", "--ignore-orphans").Want(t, cli.ExitFailed, "", "differ")
+	r.Assert(t, cli.ExitFailed, `player:3  player.name  Redis: "n3"  database: "zz"`+"\n", "lockkeeper: found differences between Redis and the database (see above)\n")
+	r.Assert(t, cli.ExitFailed, "player:4  player  Redis: a row  database: no row\n", "")
+	r.Assert(t, cli.ExitFailed, `tags:1  tag  Redis: member "a"  database: no row`+"\n", "")
+	r.Assert(t, cli.ExitFailed, "player:500  player  Redis: no key  database: a row\n", "")
+	s.Flush("verify", "--differences", "1").Assert(t, cli.ExitFailed, "and more in table player; increase --differences to see them\n", "")
+	s.Flush("verify", "--ignore-orphans").Assert(t, cli.ExitFailed, "", "differ")
 
 	p.Stop() // the repaired row must not be there before the rows are counted
-	s.Flush("verify", "--repair", "--deletes", "1%").Want(t, cli.ExitFailed, "table player: 1 of 40 rows have no Redis key, which exceeds the 1% limit; no rows were deleted\n", "")
+	s.Flush("verify", "--repair", "--deletes", "1%").Assert(t, cli.ExitFailed, "table player: 1 of 40 rows have no Redis key, which exceeds the 1% limit; no rows were deleted\n", "")
 	works(s)
-	s.Flush("drain").Want(t, cli.ExitOK, "", "")
-	s.Flush("verify", "--ignore-orphans").Want(t, cli.ExitOK, "Redis and the database match\n", "")
-	s.Flush("verify").Want(t, cli.ExitFailed, "", "differ")
-	s.Flush("verify", "--repair", "--deletes", "10%").Want(t, cli.ExitOK, "all differing keys are marked as dirty and will be flushed again\n", "")
-	s.Flush("drain").Want(t, cli.ExitOK, "", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "", "")
+	s.Flush("verify", "--ignore-orphans").Assert(t, cli.ExitOK, "Redis and the database match\n", "")
+	s.Flush("verify").Assert(t, cli.ExitFailed, "", "differ")
+	s.Flush("verify", "--repair", "--deletes", "10%").Assert(t, cli.ExitOK, "all differing keys are marked as dirty and will be flushed again\n", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "", "")
 	r = s.Flush("verify", "--json")
-	r.Want(t, cli.ExitOK, "", "")
+	r.Assert(t, cli.ExitOK, "", "")
 	var found struct {
 		OK     bool             `json:"ok"`
 		Tables []flush.Verified `json:"tables"`
@@ -79,27 +79,27 @@ func TestVerify(t *testing.T) {
 	assert.Equal(t, r.Stderr, "")
 
 	s.Exec("ALTER TABLE player RENAME COLUMN name TO title")
-	s.Flush("verify").Want(t, cli.ExitUnavailable, "", "; see lockkeeper flush migrate -f ")
+	s.Flush("verify").Assert(t, cli.ExitUnavailable, "", "; see lockkeeper flush migrate -f ")
 }
 
 func TestResync(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	fill(s, 700)
-	s.Flush("resync", "--table", "tag").Want(t, cli.ExitOK, "0 keys in table tag of job players: 0 marked as dirty; to wait for the flush, run lockkeeper flush drain", "")
-	s.Flush("resync").Want(t, cli.ExitOK, "700 keys in players: 700 marked as dirty; to wait for the flush, run ", "")
-	s.Flush("resync").Want(t, cli.ExitOK, "700 keys in players: 0 marked as dirty, 700 already dirty; to wait for the flush, run ", "")
-	s.Flush("resync", "--json").Want(t, cli.ExitOK, "{\n  \"keys\": 700,\n  \"marked\": 0\n}\n", "")
+	s.Flush("resync", "--table", "tag").Assert(t, cli.ExitOK, "0 keys in table tag of job players: 0 marked as dirty; to wait for the flush, run lockkeeper flush drain", "")
+	s.Flush("resync").Assert(t, cli.ExitOK, "700 keys in players: 700 marked as dirty; to wait for the flush, run ", "")
+	s.Flush("resync").Assert(t, cli.ExitOK, "700 keys in players: 0 marked as dirty, 700 already dirty; to wait for the flush, run ", "")
+	s.Flush("resync", "--json").Assert(t, cli.ExitOK, "{\n  \"keys\": 700,\n  \"marked\": 0\n}\n", "")
 	assert.Equal(t, statusOf(s).Dirty, 700)
 	works(s)
-	s.Flush("drain").Want(t, cli.ExitOK, "is drained", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	total(s.App, 700, 700)
 }
 
 // TestInterrupted: a signal ends long work cleanly, which says how far it came.
 func TestInterrupted(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	const keys = 10_000
 	fill(s, keys)
 	for _, tt := range []struct{ verb, want string }{
@@ -109,7 +109,7 @@ func TestInterrupted(t *testing.T) {
 	} {
 		ctx, interrupt := context.WithCancel(t.Context())
 		r := clitest.Call(ctx, t, nil, "flush", tt.verb, "-f", s.File, "--redis", relayScripts(s, 10, interrupt))
-		r.Want(t, cli.ExitFailed, "", tt.want)
+		r.Assert(t, cli.ExitFailed, "", tt.want)
 		_, summary, isInterrupted := strings.Cut(r.Stderr, "lockkeeper: interrupted: ") // a slow run prints its progress first
 		if !isInterrupted || strings.Contains(summary, " 0 keys") {
 			t.Errorf("%s has done nothing: %q", tt.verb, r.Stderr)
@@ -121,7 +121,7 @@ func TestInterrupted(t *testing.T) {
 }
 
 // relayScripts returns another URL of the stage's Redis, which passes n scripts on, and calls interrupt before the next.
-func relayScripts(s *clitest.Stage, n int64, interrupt func()) (url string) {
+func relayScripts(s *clitest.FlushEnv, n int64, interrupt func()) (url string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(s.T, err)
 	var relays sync.WaitGroup
@@ -157,29 +157,29 @@ func (c *scriptCounter) Write(requests []byte) (int, error) {
 func TestPlan(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	s := clitest.NewStage(t, "")
+	s := clitest.NewFlushEnv(t, "")
 	temporary := t.TempDir()
-	r := clitest.Finish(t, clitest.Command(t, []string{"TMPDIR=" + temporary}, s.Args("plan")...))
+	r := clitest.RunCommand(t, clitest.Command(t, []string{"TMPDIR=" + temporary}, s.Args("plan")...))
 	files, err := os.ReadDir(temporary)
 	assert.NoError(t, err)
 	assert.Len(t, files, 0)
-	r.Want(t, cli.ExitOK, "0 pending keys in job players -> sqlite:"+s.Database+" (dry run)\n", "")
-	r.Want(t, cli.ExitOK, "table player\n  does not exist; flush migrate would create it\n", "")
-	r.Want(t, cli.ExitOK, "SQL for player:\n    CREATE TABLE ", "")
-	r.Want(t, cli.ExitOK, "\n    INSERT INTO \"player\"", "")
+	r.Assert(t, cli.ExitOK, "0 pending keys in job players -> sqlite:"+s.Database+" (dry run)\n", "")
+	r.Assert(t, cli.ExitOK, "table player\n  does not exist; flush migrate would create it\n", "")
+	r.Assert(t, cli.ExitOK, "SQL for player:\n    CREATE TABLE ", "")
+	r.Assert(t, cli.ExitOK, "\n    INSERT INTO \"player\"", "")
 	files, _ = os.ReadDir(filepath.Dir(s.Database))
 	assert.Len(t, files, 0)
 	if n := s.Redis.DBSize(clitest.Context(t)).Val(); n != 0 {
 		t.Errorf("plan has made %d keys on Redis", n)
 	}
 
-	s.Migrated()
+	s.Migrate()
 	p := works(s)
 	for i := range 4 {
 		s.App.SetPoints(i, 1)
 	}
-	s.Flush("drain").Want(t, cli.ExitOK, "", "")
-	p.Signal(syscall.SIGTERM)
+	s.Flush("drain").Assert(t, cli.ExitOK, "", "")
+	p.SignalAndWait(syscall.SIGTERM)
 	s.App.SetPoints(1, 2)                       // an update
 	s.App.SetPoints(2, 1)                       // what it is already
 	s.App.SetPoints(10, 5)                      // an insert
@@ -207,7 +207,7 @@ func TestPlan(t *testing.T) {
 	assert.False(t, t.Failed())
 	assert.Equal(t, r.Code, cli.ExitOK)
 	assert.Equal(t, r.Stderr, "")
-	s.Flush("plan", "--keys", "2", "--changes", "1").Want(t, cli.ExitOK, "2 pending keys in job players -> ", "")
+	s.Flush("plan", "--keys", "2", "--changes", "1").Assert(t, cli.ExitOK, "2 pending keys in job players -> ", "")
 	var plan flush.Plan
 	require.NoError(t, json.Unmarshal([]byte(s.Flush("plan", "--json").Stdout), &plan))
 	assert.Equal(t, plan.Keys, 8)
@@ -221,10 +221,10 @@ func TestPlan(t *testing.T) {
 	after := rows(t, s.App.DB, "SELECT id || ' ' || score || ' ' || lockkeeper_version FROM player ORDER BY id")
 	assert.Equal(t, after, rowsBefore, "plan has written to the database")
 
-	s.Flush("pause", "--reason", "why", "--by", "ana", "--table", "tag").Want(t, cli.ExitOK, "", "")
-	s.Flush("plan").Want(t, cli.ExitOK, "table tag of job players is paused by ana: why\n", "")
+	s.Flush("pause", "--reason", "why", "--by", "ana", "--table", "tag").Assert(t, cli.ExitOK, "", "")
+	s.Flush("plan").Assert(t, cli.ExitOK, "table tag of job players is paused by ana: why\n", "")
 	s.Exec("ALTER TABLE player DROP COLUMN score")
-	s.Flush("plan").Want(t, cli.ExitOK, "\nPROBLEM: player: ", "")
+	s.Flush("plan").Assert(t, cli.ExitOK, "\nPROBLEM: player: ", "")
 	r = s.Flush("plan")
 	assert.NotContains(t, r.Stdout, "CREATE TABLE", "it would make a table that is there")
 }
@@ -241,7 +241,7 @@ func TestCommandsInMessages(t *testing.T) {
 
 func TestPlanVerifyAndLoadOfTake(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	s.Exec("INSERT INTO player VALUES (7, 'Ann', 1000, 0)")
 	s.File = clitest.WriteFile(t, "take.yaml", "job: players\ndatabase: sqlite:"+s.Database+`
 mappings:
@@ -251,36 +251,36 @@ mappings:
 	s.Server.Do(t, "HSET", "points", "7", "3", "8", "1", "total", "4")
 	plan := s.Flush("plan")
 	for _, want := range []string{"2 entries would be removed from Redis\n", "1 entry would be parked (no matching row)", "stay in Redis (not matched by the mapping):\n    points total ", "(id = 7)\n    score: 1000 -> 1003\n"} {
-		plan.Want(t, cli.ExitOK, want, "")
+		plan.Assert(t, cli.ExitOK, want, "")
 	}
-	s.Flush("migrate").Want(t, cli.ExitOK, "is ready", "")
-	s.Flush("load").Want(t, cli.ExitOK, "points needs no load", "")
-	s.Flush("verify").Want(t, cli.ExitOK, "not compared: points\n", "")
-	s.Flush("verify", "--table", "points", "--json").Want(t, cli.ExitFailed, `"not_compared"`, "nothing was compared")
+	s.Flush("migrate").Assert(t, cli.ExitOK, "is ready", "")
+	s.Flush("load").Assert(t, cli.ExitOK, "points needs no load", "")
+	s.Flush("verify").Assert(t, cli.ExitOK, "not compared: points\n", "")
+	s.Flush("verify", "--table", "points", "--json").Assert(t, cli.ExitFailed, `"not_compared"`, "nothing was compared")
 }
 
 func TestVerifyGivesARemedyForDroppedStreamEntries(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "")
+	s := clitest.NewFlushEnv(t, "")
 	s.File = clitest.WriteFile(t, "log.yaml", "job: players\ndatabase: sqlite:"+s.Database+`
 interval: 10ms
 mappings:
   - {name: audit, keys: "log:{user}", source: stream, table: log, create: true, key: {user: int64}, columns: {id: text, n: int64}}
 `)
-	s.Migrated()
+	s.Migrate()
 	s.Exec("CREATE TRIGGER reject BEFORE INSERT ON log WHEN new.n = 13 BEGIN SELECT RAISE(ABORT, 'rejected'); END")
 	do(s, "log:1", "XADD", "1-1", "n", "1")
 	do(s, "log:1", "XADD", "2-1", "n", "not a number")
 	do(s, "log:1", "XADD", "3-1", "n", "13")
 	works(s)
-	s.Flush("drain").Want(t, cli.ExitOK, "", "")
-	s.Flush("parked", "drop", "--all", "--yes").Want(t, cli.ExitOK, "", "")
+	s.Flush("drain").Assert(t, cli.ExitOK, "", "")
+	s.Flush("parked", "drop", "--all", "--yes").Assert(t, cli.ExitOK, "", "")
 
 	result := s.Flush("verify")
 
 	for _, want := range []string{"log:1 2-1 ", "log:1 3-1 ", "run XDEL"} {
-		result.Want(t, cli.ExitFailed, want, "")
+		result.Assert(t, cli.ExitFailed, want, "")
 	}
 	do(s, "log:1", "XDEL", "2-1", "3-1")
-	s.Flush("verify").Want(t, cli.ExitOK, "", "")
+	s.Flush("verify").Assert(t, cli.ExitOK, "", "")
 }

@@ -163,10 +163,10 @@ func testForeignLocks(s *foreignStage) {
 		if holder == "" {
 			holder = "another program"
 		}
-		s.run("show --foreign "+name).Want(t, cli.ExitOK, "holder   "+holder, "")
-		s.run("show --foreign --json "+name).Want(t, cli.ExitOK, `"foreign": true`, "")
-		s.run("break --foreign --fence 5 "+name).Want(t, cli.ExitFailed, "", holder+" holds "+name+", and lockkeeper never deletes its key")
-		s.run("show --foreign --check "+name).Want(t, cli.ExitOK, "", "")
+		s.run("show --foreign "+name).Assert(t, cli.ExitOK, "holder   "+holder, "")
+		s.run("show --foreign --json "+name).Assert(t, cli.ExitOK, `"foreign": true`, "")
+		s.run("break --foreign --fence 5 "+name).Assert(t, cli.ExitFailed, "", holder+" holds "+name+", and lockkeeper never deletes its key")
+		s.run("show --foreign --check "+name).Assert(t, cli.ExitOK, "", "")
 	}
 	s.lists("--foreign", known...)
 	s.lists("--foreign data:*", data...)
@@ -176,15 +176,15 @@ func testForeignLocks(s *foreignStage) {
 	s.lists("--foreign *ion:*")
 	s.lists("--foreign nothing")
 	s.lists("--prefix job-lock:", "default:report ShedLock web-3")
-	s.run("ls --foreign").Want(t, cli.ExitOK, "Redisson client 51355f03, thread 57", "ls --foreign 'lock:*'")
-	s.run("ls --foreign x*").Want(t, cli.ExitOK, `no foreign lock was found that matches "x*"`, "")
-	s.run("ls --prefix= order:*").Want(t, cli.ExitOK, "no lock is held", "ls --foreign")
+	s.run("ls --foreign").Assert(t, cli.ExitOK, "Redisson client 51355f03, thread 57", "ls --foreign 'lock:*'")
+	s.run("ls --foreign x*").Assert(t, cli.ExitOK, `no foreign lock was found that matches "x*"`, "")
+	s.run("ls --prefix= order:*").Assert(t, cli.ExitOK, "no lock is held", "ls --foreign")
 
-	s.run("show --prefix= order:7").Want(t, cli.ExitOK, "holder   Redisson client 51355f03, thread 57", "")
-	s.run("show --foreign job-lock:default:report").Want(t, cli.ExitOK, "since    2020-01-02T03:04:05Z by the holder's clock, for ", "")
-	s.run("show order:7").Want(t, cli.ExitOK, "thread 57 holds the key order:7, which has no prefix: lockkeeper show order:7 --foreign", "")
-	s.run("show --foreign lockkeeper:report").Want(t, cli.ExitOK, "holder   web-2/77", "")
-	s.run("show --foreign --check nothing").Want(t, cli.ExitFailed, "", "")
+	s.run("show --prefix= order:7").Assert(t, cli.ExitOK, "holder   Redisson client 51355f03, thread 57", "")
+	s.run("show --foreign job-lock:default:report").Assert(t, cli.ExitOK, "since    2020-01-02T03:04:05Z by the holder's clock, for ", "")
+	s.run("show order:7").Assert(t, cli.ExitOK, "thread 57 holds the key order:7, which has no prefix: lockkeeper show order:7 --foreign", "")
+	s.run("show --foreign lockkeeper:report").Assert(t, cli.ExitOK, "holder   web-2/77", "")
+	s.run("show --foreign --check nothing").Assert(t, cli.ExitFailed, "", "")
 
 	for line, want := range map[string]string{
 		"--prefix= order:7 --fence 5":           " HGETALL order:7; ",
@@ -196,10 +196,10 @@ func testForeignLocks(s *foreignStage) {
 		"--foreign nothing":                     "nothing is free",
 		"--foreign lockkeeper:report --fence 5": "omit --foreign",
 	} {
-		s.run("break "+line).Want(t, cli.ExitFailed, "", want)
+		s.run("break "+line).Assert(t, cli.ExitFailed, "", want)
 	}
 	s.lists("--foreign", known...)
-	s.run("show report --check").Want(t, cli.ExitOK, "", "")
+	s.run("show report --check").Assert(t, cli.ExitOK, "", "")
 }
 
 // Processes of Lockkeeper that wait for another library's lock are shown.
@@ -210,12 +210,12 @@ func TestWaitersOfForeignLocks(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { _ = locks.Close(clitest.Context(t)) }()
 	go func() { _, _ = locks.Mutex("order:7").Acquire(t.Context()) }() // until Close
-	redistest.Until(t, "a process waits", func() bool { return strings.Contains(s.run("ls --foreign --json order:7").Stdout, `"waiting":1`) })
+	redistest.WaitFor(t, "a process waits", func() bool { return strings.Contains(s.run("ls --foreign --json order:7").Stdout, `"waiting":1`) })
 	r := s.run("show --foreign order:7")
-	r.Want(t, cli.ExitOK, "1     web-3/9", "")
-	r.Want(t, cli.ExitOK, "holder   Redisson client", "")
+	r.Assert(t, cli.ExitOK, "1     web-3/9", "")
+	r.Assert(t, cli.ExitOK, "holder   Redisson client", "")
 	s.rdb.Rename(clitest.Context(t), "{order:8}", "{order:7}")
-	s.run("show --foreign {order:7}").Want(t, cli.ExitOK, "waiting  0 processes", "")
+	s.run("show --foreign {order:7}").Assert(t, cli.ExitOK, "waiting  0 processes", "")
 }
 
 // A user gets what its rights allow, and is told what it lacks.
@@ -232,26 +232,26 @@ func TestRightsToForeignLocks(t *testing.T) {
 		}
 	}
 
-	s.url = clitest.AsUser(t, server, strings.Fields(rule+" ~job-lock:* ~order:* ~invoice")...)
+	s.url = clitest.CreateUser(t, server, strings.Fields(rule+" ~job-lock:* ~order:* ~invoice")...)
 	s.lists("--foreign", "invoice Symfony", "job-lock:default:report ShedLock web-3")
 	s.lists("--foreign order:*", "order:7")
-	s.run("ls --foreign --json").Want(t, cli.ExitOK, "", "whether Redisson holds 1 hash; it needs +hlen and +hgetall")
-	s.run("ls --foreign session:*").Want(t, cli.ExitOK, "", "has no permission for 250 keys that match")
-	s.run("show --foreign order:7").Want(t, cli.ExitOK, "holder   another program", "")
-	s.run("break --foreign order:7").Want(t, cli.ExitFailed, "", " HGETALL order:7")
-	s.run("show node").Want(t, cli.ExitOK, "the lock is free", "")
+	s.run("ls --foreign --json").Assert(t, cli.ExitOK, "", "whether Redisson holds 1 hash; it needs +hlen and +hgetall")
+	s.run("ls --foreign session:*").Assert(t, cli.ExitOK, "", "has no permission for 250 keys that match")
+	s.run("show --foreign order:7").Assert(t, cli.ExitOK, "holder   another program", "")
+	s.run("break --foreign order:7").Assert(t, cli.ExitFailed, "", " HGETALL order:7")
+	s.run("show node").Assert(t, cli.ExitOK, "the lock is free", "")
 	wantNoDenial()
-	s.run("show --foreign --check node").Want(t, cli.ExitUnavailable, "", "grant the Redis user access to the library's keys")
+	s.run("show --foreign --check node").Assert(t, cli.ExitUnavailable, "", "grant the Redis user access to the library's keys")
 
-	s.url = clitest.AsUser(t, server, strings.Fields(rule+" ~order:* +hlen +hgetall")...)
+	s.url = clitest.CreateUser(t, server, strings.Fields(rule+" ~order:* +hlen +hgetall")...)
 	s.lists("--foreign", "order:7 Redisson client 51355f03, thread 57")
 	wantNoDenial()
 
-	s.url = clitest.AsUser(t, server, "~job-lock:*", "+@all") // no right to Lockkeeper's own keys
+	s.url = clitest.CreateUser(t, server, "~job-lock:*", "+@all") // no right to Lockkeeper's own keys
 	s.lists("--foreign job-lock:*", "job-lock:default:report ShedLock web-3")
 
-	s.url = clitest.AsUser(t, server, "~*", "+@all", "-get", "-getrange")
-	s.run("ls --foreign").Want(t, cli.ExitUnavailable, "", "rejected the request")
+	s.url = clitest.CreateUser(t, server, "~*", "+@all", "-get", "-getrange")
+	s.run("ls --foreign").Assert(t, cli.ExitUnavailable, "", "rejected the request")
 }
 
 // ElastiCache Serverless refuses a script without a key: https://github.com/django/channels_redis/issues/379
@@ -282,7 +282,7 @@ func TestHoldThroughAPipe(t *testing.T) {
 		require.NoError(t, cmd.Start())
 		fence, _ := bufio.NewReader(out).ReadString('\n')
 		if want == cli.ExitOK {
-			s.program("show", "NAME").Want(t, cli.ExitOK, "fence    "+fence, "")
+			s.program("show", "NAME").Assert(t, cli.ExitOK, "fence    "+fence, "")
 			_ = in.Close()
 		} else {
 			s.server.Do(t, "DEL", "lockkeeper:NAME")
@@ -290,6 +290,6 @@ func TestHoldThroughAPipe(t *testing.T) {
 		_, _ = io.Copy(io.Discard, out)
 		err := cmd.Wait()
 		assert.Equal(t, cmd.ProcessState.ExitCode(), want, err)
-		s.program("show", "NAME", "--check").Want(t, cli.ExitFailed, "", "")
+		s.program("show", "NAME", "--check").Assert(t, cli.ExitFailed, "", "")
 	}
 }

@@ -49,23 +49,23 @@ func TestBreakOneOfSeveral(t *testing.T) {
 	s := newLockStage(t)
 	leases := s.share("x", 3, "a", "b", "c")
 	ofB := leases[1].Fence().String()
-	s.program("break", "x").Want(t, cli.ExitUsage, "", "a fencing token is required: 3 holders (a, b, c) hold x; specify one holder with --fence, or use --all; to list the fencing tokens: lockkeeper show x")
+	s.program("break", "x").Assert(t, cli.ExitUsage, "", "a fencing token is required: 3 holders (a, b, c) hold x; specify one holder with --fence, or use --all; to list the fencing tokens: lockkeeper show x")
 	r := s.program("break", "x", "--all")
-	r.Want(t, cli.ExitUsage, "", "to remove all holders: lockkeeper break x --all --fence ")
+	r.Assert(t, cli.ExitUsage, "", "to remove all holders: lockkeeper break x --all --fence ")
 	_, line, _ := strings.Cut(r.Stderr, "holders: lockkeeper ")
 	copied := strings.Fields(line)
-	s.program("break", "x", "--fence", copied[4]).Want(t, cli.ExitFailed, "", "refers to all holders of x; nothing was broken")
-	s.program("break", "x", "--all", "--fence", ofB).Want(t, cli.ExitFailed, "", "does not refer to all holders of x; nothing was broken")
+	s.program("break", "x", "--fence", copied[4]).Assert(t, cli.ExitFailed, "", "refers to all holders of x; nothing was broken")
+	s.program("break", "x", "--all", "--fence", ofB).Assert(t, cli.ExitFailed, "", "does not refer to all holders of x; nothing was broken")
 	if got := s.holders("x"); got != "a b c" {
 		t.Fatalf("after the refusals, the holders are %q", got)
 	}
 
-	s.program("break", "x", "--fence", ofB).Want(t, cli.ExitOK, "x was revoked from b (slot 1 of 3, fence "+ofB+"); 2 holders (a, c) now hold it\nb will notice", "")
-	s.program("break", "x", "--fence", ofB).Want(t, cli.ExitFailed, "", "no current holder of x has fencing token "+ofB+"; nothing was broken. 2 holders (a, c) hold it")
+	s.program("break", "x", "--fence", ofB).Assert(t, cli.ExitOK, "x was revoked from b (slot 1 of 3, fence "+ofB+"); 2 holders (a, c) now hold it\nb will notice", "")
+	s.program("break", "x", "--fence", ofB).Assert(t, cli.ExitFailed, "", "no current holder of x has fencing token "+ofB+"; nothing was broken. 2 holders (a, c) hold it")
 	s.waits("writer", "x", 1)
-	clitest.Run(t, copied...).Want(t, cli.ExitOK, "x was revoked from 2 holders (a, c); writer (fence ", "")
-	clitest.Run(t, copied...).Want(t, cli.ExitFailed, "", "nothing was broken")
-	s.program("break", "x", "--all").Want(t, cli.ExitUsage, "", "a fencing token is required: writer has held x")
+	clitest.Run(t, copied...).Assert(t, cli.ExitOK, "x was revoked from 2 holders (a, c); writer (fence ", "")
+	clitest.Run(t, copied...).Assert(t, cli.ExitFailed, "", "nothing was broken")
+	s.program("break", "x", "--all").Assert(t, cli.ExitUsage, "", "a fencing token is required: writer has held x")
 	assert.Equal(t, s.holders("x"), "writer")
 }
 
@@ -76,8 +76,8 @@ func TestBreakLastOfSeveral(t *testing.T) {
 	leases := s.share("x", 0, "a", "b")
 	require.NoError(t, leases[0].Release(clitest.Context(t)))
 	fence := leases[1].Fence().String()
-	s.program("break", "x").Want(t, cli.ExitUsage, "", "to break this lease: lockkeeper break x --fence "+fence)
-	s.program("break", "x", "--fence", fence).Want(t, cli.ExitOK, "x was revoked from b (reader, fence "+fence+"); the lock is now free", "")
+	s.program("break", "x").Assert(t, cli.ExitUsage, "", "to break this lease: lockkeeper break x --fence "+fence)
+	s.program("break", "x", "--fence", fence).Assert(t, cli.ExitOK, "x was revoked from b (reader, fence "+fence+"); the lock is now free", "")
 }
 
 func TestTicket(t *testing.T) {
@@ -85,26 +85,26 @@ func TestTicket(t *testing.T) {
 	s := newLockStage(t)
 	_, err := s.takes("web-1/12", "x").Pass(clitest.Context(t), time.Hour)
 	require.NoError(t, err)
-	s.program("ls").Want(t, cli.ExitOK, "a ticket from web-1/12 (not adopted yet)", "")
-	s.program("show", "x").Want(t, cli.ExitOK, ticketMeaning, "")
-	s.program("show", "x", "--json").Want(t, cli.ExitOK, `"ticket": true`, "")
+	s.program("ls").Assert(t, cli.ExitOK, "a ticket from web-1/12 (not adopted yet)", "")
+	s.program("show", "x").Assert(t, cli.ExitOK, ticketMeaning, "")
+	s.program("show", "x", "--json").Assert(t, cli.ExitOK, `"ticket": true`, "")
 	_, line, _ := strings.Cut(s.program("break", "x").Stderr, "lease: lockkeeper ")
-	clitest.Run(t, strings.Fields(line)...).Want(t, cli.ExitOK, "the ticket can no longer be adopted", "")
+	clitest.Run(t, strings.Fields(line)...).Assert(t, cli.ExitOK, "the ticket can no longer be adopted", "")
 }
 
 func TestMoreHoldersThanListed(t *testing.T) {
 	t.Parallel()
 	s := newLockStage(t)
 	leases := s.share("x", 0, slices.Repeat([]string{"r"}, monitor.MaxHolds+1)...)
-	s.program("ls").Want(t, cli.ExitOK, "and at least 990 more; see lockkeeper show", "")
-	s.program("show", "x").Want(t, cli.ExitOK, "holders  at least 1000 readers", "")
-	s.program("show", "x", "--json").Want(t, cli.ExitOK, `"more_holders": true`, "")
+	s.program("ls").Assert(t, cli.ExitOK, "and at least 990 more; see lockkeeper show", "")
+	s.program("show", "x").Assert(t, cli.ExitOK, "holders  at least 1000 readers", "")
+	s.program("show", "x", "--json").Assert(t, cli.ExitOK, `"more_holders": true`, "")
 	listed := s.program("show", "x", "--limit", "1000").Stdout
 	unlisted := slices.DeleteFunc(leases, func(l *lockkeeper.Lease) bool { return strings.Contains(listed, l.Fence().String()) })
 	if len(unlisted) != 1 {
 		t.Fatalf("%d holders are not listed", len(unlisted))
 	}
-	s.program("break", "x", "--fence", unlisted[0].Fence().String()).Want(t, cli.ExitOK, "x was revoked from a holder (fence ", "")
+	s.program("break", "x", "--fence", unlisted[0].Fence().String()).Assert(t, cli.ExitOK, "x was revoked from a holder (fence ", "")
 }
 
 var sharedAt = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
@@ -146,7 +146,7 @@ func TestLinesOfSeveralHolders(t *testing.T) {
 	}
 	var b strings.Builder
 	require.NoError(t, cli.PrintJSON(&b, monitor.NewQueue(&exports)))
-	clitest.Golden(t, "holders.txt", strings.Join(lines, "\n")+"\n\n"+b.String())
+	clitest.AssertGolden(t, "holders.txt", strings.Join(lines, "\n")+"\n\n"+b.String())
 }
 
 // The age of a busy semaphore is that of its oldest holder, however long ago it was last free.

@@ -70,7 +70,7 @@ func (s *lockStage) waits(label, name string, place int) (got chan *lockkeeper.L
 			got <- lease
 		}
 	}()
-	redistest.Until(s.t, label+" waits", func() bool {
+	redistest.WaitFor(s.t, label+" waits", func() bool {
 		q, err := c.Queue(ctx, name, 0)
 		return err == nil && q.Length == place
 	})
@@ -91,7 +91,7 @@ func (s *lockStage) program(args ...string) clitest.Result {
 func (s *lockStage) names(args ...string) []string {
 	s.t.Helper()
 	r := s.program(append([]string{"ls", "--json"}, args...)...)
-	r.Want(s.t, cli.ExitOK, "", "")
+	r.Assert(s.t, cli.ExitOK, "", "")
 	var locks []monitor.Lock
 	require.NoError(s.t, json.Unmarshal([]byte(r.Stdout), &locks), r.Stdout)
 	names := []string{}
@@ -104,8 +104,8 @@ func (s *lockStage) names(args ...string) []string {
 func TestLs(t *testing.T) {
 	t.Parallel()
 	s := newLockStage(t)
-	s.program("ls").Want(t, cli.ExitOK, "no lock is held\n", "")
-	s.program("ls", "--json").Want(t, cli.ExitOK, "[]\n", "")
+	s.program("ls").Assert(t, cli.ExitOK, "no lock is held\n", "")
+	s.program("ls", "--json").Assert(t, cli.ExitOK, "[]\n", "")
 	s.takes("web-2/77", "report")
 	s.waits("web-3/9", "report", 1)
 	s.takes("web-1/12", "flush:{players}")
@@ -148,7 +148,7 @@ func TestLs(t *testing.T) {
 	if !strings.HasSuffix(lines[3], "  1") {
 		t.Errorf("nobody waits in %q", lines[3])
 	}
-	s.program("ls", "x*").Want(t, cli.ExitOK, `no lock is held that matches "x*"`, "")
+	s.program("ls", "x*").Assert(t, cli.ExitOK, `no lock is held that matches "x*"`, "")
 }
 
 // TestLsManyLocks: more locks than are sorted at a time are listed, each once, and without KEYS.
@@ -222,7 +222,7 @@ func TestLsLargeValues(t *testing.T) {
 	for _, user := range []string{"", "few:pw@"} {
 		before := sent(t, s.server)
 		url := strings.Replace(s.server.URL(), "redis://", "redis://"+user, 1)
-		clitest.Run(t, "ls", "--prefix", "", "--redis", url).Want(t, cli.ExitOK, "lockkeeper:report  web-2/77", "")
+		clitest.Run(t, "ls", "--prefix", "", "--redis", url).Assert(t, cli.ExitOK, "lockkeeper:report  web-2/77", "")
 		if n := sent(t, s.server) - before; n > 200_000 {
 			t.Errorf("%q: the server has sent %d bytes", user, n)
 		}
@@ -247,13 +247,13 @@ func TestNamesThatAreNoText(t *testing.T) {
 	}
 	got, want := s.names(), []string{"größe", "x\u202ey", `"a\xfe"`, `"a\xff"`}
 	assert.SliceEqual(t, slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want)), got, want)
-	s.program("ls").Want(t, cli.ExitOK, `"x\u202ey"`, "")
-	s.program("ls", "--json").Want(t, cli.ExitOK, `"name":"x\u202ey"`, "")
+	s.program("ls").Assert(t, cli.ExitOK, `"x\u202ey"`, "")
+	s.program("ls", "--json").Assert(t, cli.ExitOK, `"name":"x\u202ey"`, "")
 	for _, printed := range []string{`x\u202ey`, `"x\u202ey"`} {
-		s.program("show", printed).Want(t, cli.ExitOK, `a lock that ls displays under that name is held: lockkeeper show $'x\u202ey'`, "")
-		s.program("break", printed).Want(t, cli.ExitFailed, "", `a lock that ls displays under that name is held: lockkeeper break $'x\u202ey'`)
+		s.program("show", printed).Assert(t, cli.ExitOK, `a lock that ls displays under that name is held: lockkeeper show $'x\u202ey'`, "")
+		s.program("break", printed).Assert(t, cli.ExitFailed, "", `a lock that ls displays under that name is held: lockkeeper break $'x\u202ey'`)
 	}
-	s.program("show", "x\u202ey").Want(t, cli.ExitOK, "another program", "")
+	s.program("show", "x\u202ey").Assert(t, cli.ExitOK, "another program", "")
 }
 
 func TestShow(t *testing.T) {
@@ -272,13 +272,13 @@ func TestShow(t *testing.T) {
 	require.Len(t, q.Waiters, 2)
 	assert.Equal(t, q.Waiters[0].Label, "web-3/9")
 	assert.Equal(t, q.Waiters[1].Label, "web-4/1")
-	s.program("show", "report", "--limit", "1").Want(t, cli.ExitOK, "1     web-3/9", "")
-	clitest.Run(t, "__complete", "show", "--redis", s.server.URL(), "re").Want(t, cli.ExitOK, "report\n:4\n", "") // the tab key; --redis wins over the LOCKKEEPER_REDIS of clitest
-	clitest.Run(t, "__complete", "break", "--redis", s.server.URL(), "x").Want(t, cli.ExitOK, ":4\n", "")
-	s.program("show", "report", "--limit", "1").Want(t, cli.ExitOK, "and 1 more;", "")
+	s.program("show", "report", "--limit", "1").Assert(t, cli.ExitOK, "1     web-3/9", "")
+	clitest.Run(t, "__complete", "show", "--redis", s.server.URL(), "re").Assert(t, cli.ExitOK, "report\n:4\n", "") // the tab key; --redis wins over the LOCKKEEPER_REDIS of clitest
+	clitest.Run(t, "__complete", "break", "--redis", s.server.URL(), "x").Assert(t, cli.ExitOK, ":4\n", "")
+	s.program("show", "report", "--limit", "1").Assert(t, cli.ExitOK, "and 1 more;", "")
 	free := s.program("show", "nothing")
-	free.Want(t, cli.ExitOK, "holder   none: the lock is free\n", "")
-	s.program("show", "nothing", "--json").Want(t, cli.ExitOK, `"holder": null,`, "")
+	free.Assert(t, cli.ExitOK, "holder   none: the lock is free\n", "")
+	s.program("show", "nothing", "--json").Assert(t, cli.ExitOK, `"holder": null,`, "")
 
 	for name, code := range map[string]int{"report": cli.ExitOK, "nothing": cli.ExitFailed, "a{": cli.ExitUsage} {
 		r := s.program("show", name, "--check")
@@ -286,7 +286,7 @@ func TestShow(t *testing.T) {
 		assert.Equal(t, r.Stdout, "", name)
 		assert.Equal(t, r.Stderr != "", code == cli.ExitUsage, name)
 	}
-	clitest.Run(t, "show", "report", "--check").Want(t, cli.ExitUnavailable, "", "connection refused")
+	clitest.Run(t, "show", "report", "--check").Assert(t, cli.ExitUnavailable, "", "connection refused")
 }
 
 func TestBreak(t *testing.T) {
@@ -295,7 +295,7 @@ func TestBreak(t *testing.T) {
 	lease := s.takes("web-2/77", "report")
 	next := s.waits("web-3/9", "report", 1)
 	r := s.program("break", "report")
-	r.Want(t, cli.ExitUsage, "", "a fencing token is required: web-2/77 has held report for ")
+	r.Assert(t, cli.ExitUsage, "", "a fencing token is required: web-2/77 has held report for ")
 	_, line, _ := strings.Cut(strings.TrimSpace(r.Stderr), "lease: ")
 	copied := strings.Fields(line)[1:] // without the program's name
 	if want := []string{"break", "report", "--fence", lease.Fence().String(), "--redis", s.server.URL()}; !slices.Equal(copied, want) {
@@ -313,20 +313,20 @@ func TestBreak(t *testing.T) {
 		slices.Reverse(results)
 	}
 	now := <-next
-	results[0].Want(t, cli.ExitOK, "report was revoked from web-2/77 (fence "+lease.Fence().String()+"); web-3/9 (fence "+now.Fence().String()+") now holds it\n", "")
-	results[0].Want(t, cli.ExitOK, "web-2/77 will notice at its next renewal", "")
-	results[1].Want(t, cli.ExitFailed, "", "nothing was broken")
-	clitest.Run(t, copied...).Want(t, cli.ExitFailed, "", "no current holder of report has fencing token "+lease.Fence().String()+"; nothing was broken. web-3/9 (fence ")
+	results[0].Assert(t, cli.ExitOK, "report was revoked from web-2/77 (fence "+lease.Fence().String()+"); web-3/9 (fence "+now.Fence().String()+") now holds it\n", "")
+	results[0].Assert(t, cli.ExitOK, "web-2/77 will notice at its next renewal", "")
+	results[1].Assert(t, cli.ExitFailed, "", "nothing was broken")
+	clitest.Run(t, copied...).Assert(t, cli.ExitFailed, "", "no current holder of report has fencing token "+lease.Fence().String()+"; nothing was broken. web-3/9 (fence ")
 	assert.NoError(t, now.Err())
-	s.program("break", "report", "--fence", now.Fence().String()).Want(t, cli.ExitOK, "the lock is now free", "")
-	s.program("break", "report", "--fence", now.Fence().String()).Want(t, cli.ExitFailed, "", "lockkeeper: report is free: there is nothing to break\n")
+	s.program("break", "report", "--fence", now.Fence().String()).Assert(t, cli.ExitOK, "the lock is now free", "")
+	s.program("break", "report", "--fence", now.Fence().String()).Assert(t, cli.ExitFailed, "", "lockkeeper: report is free: there is nothing to break\n")
 
 	s.takes("web-2/77", "other")
-	s.program("break", "other", "--fence", "12").Want(t, cli.ExitFailed, "", "lockkeeper: no current holder of other has fencing token 12; nothing was broken. web-2/77 (fence ")
+	s.program("break", "other", "--fence", "12").Assert(t, cli.ExitFailed, "", "lockkeeper: no current holder of other has fencing token 12; nothing was broken. web-2/77 (fence ")
 
 	s.set("lockkeeper:it's", "x", 0)
 	redisCLI := "redis-cli -h 127.0.0.1 -p " + strconv.Itoa(s.server.Port())
-	s.program("break", "it's", "--fence", "5").Want(t, cli.ExitFailed, "", `its key, which has no TTL and never expires. `+
+	s.program("break", "it's", "--fence", "5").Assert(t, cli.ExitFailed, "", `its key, which has no TTL and never expires. `+
 		`To identify the program: `+redisCLI+` GET 'lockkeeper:it'\''s'; if the key is not needed: `+redisCLI+` DEL 'lockkeeper:it'\''s'`)
 	assert.Equal(t, s.rdb.Get(clitest.Context(t), "lockkeeper:it's").Val(), "x", "a foreign key was deleted")
 }
@@ -351,7 +351,7 @@ func TestLocksUsage(t *testing.T) {
 		{[]string{"break", "a", "--fence", ""}, `--fence ""`},
 	} {
 		r := clitest.Run(t, tt.args...)
-		r.Want(t, cli.ExitUsage, "", tt.want)
+		r.Assert(t, cli.ExitUsage, "", tt.want)
 	}
 }
 
@@ -361,7 +361,7 @@ func TestLocksWithoutRedis(t *testing.T) {
 	verbs := [][]string{{"ls"}, {"ls", "a"}, {"show", "a"}, {"break", "a", "--fence", "5"}}
 	for _, args := range verbs {
 		clitest.Run(t, args...).
-			Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+": dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running and that --redis is correct\n")
+			Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+clitest.ClosedAddr()+": dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running and that --redis is correct\n")
 	}
 	s := newLockStage(t)
 	url := strings.Replace(s.server.URL(), "redis://", "redis://few:pw@", 1)
@@ -378,7 +378,7 @@ func TestLocksWithoutRedis(t *testing.T) {
 		require.NoError(t, s.rdb.Do(clitest.Context(t), command...).Err())
 		s.set("lockkeeper:a", "x", 0)
 		for _, verb := range []string{"ls", "watch"} {
-			clitest.Run(t, verb, "--redis", url).Want(t, cli.ExitUnavailable, "", tt.want)
+			clitest.Run(t, verb, "--redis", url).Assert(t, cli.ExitUnavailable, "", tt.want)
 		}
 	}
 }
@@ -400,7 +400,7 @@ func TestRightsToLook(t *testing.T) {
 	s.share("exports", 3, "web-1/12", "web-2/77")
 	url := strings.Replace(s.server.URL(), "redis://", "redis://looks:password@", 1)
 	for _, args := range [][]string{{"ls"}, {"ls", "report"}, {"show", "report"}, {"show", "exports"}} {
-		clitest.Run(t, append(args, "--redis", url)...).Want(t, cli.ExitOK, "web-2/77", "")
+		clitest.Run(t, append(args, "--redis", url)...).Assert(t, cli.ExitOK, "web-2/77", "")
 	}
 	assert.LessOrEqual(t, len(s.rdb.Do(clitest.Context(t), "ACL", "LOG").Val().([]any)), 0)
 }
@@ -442,19 +442,19 @@ func TestLocksJSON(t *testing.T) {
 	for _, v := range []any{monitor.NewQueue(&locks[2]), event, monitor.Event{At: locks[2].At, Event: monitor.EventAnswers, Silence: 1.5}} {
 		require.NoError(t, cli.PrintJSON(&b, v))
 	}
-	clitest.Golden(t, "locks.json", b.String())
+	clitest.AssertGolden(t, "locks.json", b.String())
 }
 
 // TestLockLines: in a pipe nothing is cut, on a terminal everything fits.
 func TestLockLines(t *testing.T) {
 	t.Parallel()
 	locks := shownLocks()
-	clitest.Golden(t, "locks-plain.txt", strings.Join(lockLines(locks, &cli.Screen{}), "\n")+"\n")
+	clitest.AssertGolden(t, "locks-plain.txt", strings.Join(lockLines(locks, &cli.Screen{}), "\n")+"\n")
 	for _, width := range []int{80, 100, 300} {
 		s := &cli.Screen{Live: true, Color: true, Size: func() (int, int) { return width, 24 }}
 		lines := lockLines(locks, s)
 		if width == 80 {
-			clitest.Golden(t, "locks-terminal.txt", strings.Join(lines, "\n")+"\n")
+			clitest.AssertGolden(t, "locks-terminal.txt", strings.Join(lines, "\n")+"\n")
 		}
 		for _, line := range lines {
 			bare := strings.NewReplacer(cli.Red, "", "\x1b[0m", "").Replace(line)
@@ -472,7 +472,7 @@ func TestWideNames(t *testing.T) {
 	locks[1].Name = "cafe\u0301:😀"
 	locks[2].Name = "注文:" + strings.Repeat("東京", 20) + ":7"
 	s := &cli.Screen{Live: true, Size: func() (int, int) { return 80, 24 }}
-	clitest.Golden(t, "locks-wide.txt", strings.Join(lockLines(locks[:2], &cli.Screen{}), "\n")+"\n"+strings.Join(lockLines(locks, s), "\n")+"\n")
+	clitest.AssertGolden(t, "locks-wide.txt", strings.Join(lockLines(locks[:2], &cli.Screen{}), "\n")+"\n"+strings.Join(lockLines(locks, s), "\n")+"\n")
 }
 
 func TestQueueLines(t *testing.T) {
@@ -488,5 +488,5 @@ func TestQueueLines(t *testing.T) {
 	for _, q := range append(locks[:3], lockkeeper.Queue{State: lockkeeper.State{Name: "free"}}) {
 		fmt.Fprintln(&b, strings.Join(queueLines(&q, 100), "\n")+"\n")
 	}
-	clitest.Golden(t, "show.txt", b.String())
+	clitest.AssertGolden(t, "show.txt", b.String())
 }

@@ -28,9 +28,9 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 		t.Helper()
 		p := v.Start(t, "run", redis, "--ttl=10s", name, "--", "sh", "-c", "echo HOLDS $LOCKKEEPER_FENCE. >&2; exec sleep 600")
 		if place == 0 {
-			p.Says("HOLDS ")
+			p.WaitForLog("HOLDS ")
 		}
-		redistest.Until(t, "it is in the line", func() bool { return server.Do(t, "ZCARD", "{lockkeeper:"+name+"}:lk-line") == int64(place) })
+		redistest.WaitFor(t, "it is in the line", func() bool { return server.Do(t, "ZCARD", "{lockkeeper:"+name+"}:lk-line") == int64(place) })
 		return p
 	}
 
@@ -43,13 +43,13 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 	messageOf := func(holder clitest.Version) string {
 		p, q := wants(holder, "told", 0), wants(second, "told", 1)
 		// A waiter joins the queue before it subscribes. Until it has registered its channel, a handoff sends no message.
-		redistest.Until(t, "the waiter has registered its channel", func() bool {
+		redistest.WaitFor(t, "the waiter has registered its channel", func() bool {
 			waiters := server.Do(t, "HVALS", "{lockkeeper:told}:lk-places")
 			return strings.Contains(fmt.Sprint(waiters), "lockkeeper:wake:")
 		})
-		p.Signal(syscall.SIGTERM)
-		q.Says("HOLDS ")
-		q.Signal(syscall.SIGTERM)
+		p.SignalAndWait(syscall.SIGTERM)
+		q.WaitForLog("HOLDS ")
+		q.SignalAndWait(syscall.SIGTERM)
 		for {
 			m, err := messages.ReceiveTimeout(t.Context(), time.Minute)
 			require.NoError(t, err)
@@ -68,7 +68,7 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 	}
 	last := uint64(0)
 	for i, p := range line {
-		p.Says("HOLDS ")
+		p.WaitForLog("HOLDS ")
 		_, text, _ := strings.Cut(p.Stderr(), "HOLDS ")
 		text, _, _ = strings.Cut(text, ".")
 		fence, err := strconv.ParseUint(text, 10, 64)
@@ -83,14 +83,14 @@ func testMixedLocks(t *testing.T, first, second clitest.Version) {
 			}
 		}
 		if i%3 == 0 { // a process of the first version holds the lock
-			second.Program(t, "break", "report", "--fence", text, redis).Want(t, cli.ExitOK, second.Wording("report is taken from ", "report was revoked from "), "")
+			second.Program(t, "break", "report", "--fence", text, redis).Assert(t, cli.ExitOK, second.Wording("report is taken from ", "report was revoked from "), "")
 			broken = append(broken, p)
-		} else if code := p.Signal(syscall.SIGTERM); code != 143 {
+		} else if code := p.SignalAndWait(syscall.SIGTERM); code != 143 {
 			t.Errorf("exit code %d", code)
 		}
 	}
 	for _, p := range broken {
-		if code := p.ExitCode(); code != cli.ExitLost {
+		if code := p.WaitForExit(); code != cli.ExitLost {
 			t.Errorf("exit code %d of a process whose lock was broken", code)
 		}
 	}
@@ -104,6 +104,6 @@ func TestUpgradeOverviewOfSeveralHolders(t *testing.T) {
 		}
 		s := newLockStage(t)
 		s.share("{a}:x", 3, "a", "b")
-		first.Program(t, "status", "--check", "--redis", s.server.URL()).Want(t, cli.ExitOK, "", "")
+		first.Program(t, "status", "--check", "--redis", s.server.URL()).Assert(t, cli.ExitOK, "", "")
 	})
 }

@@ -113,7 +113,7 @@ func TestWatchScreen(t *testing.T) {
 	look(nil, down)
 	look(nil, down)
 	look(nil, nil)
-	clitest.Golden(t, "watch.txt", strings.ReplaceAll(out.String(), "\r", ""))
+	clitest.AssertGolden(t, "watch.txt", strings.ReplaceAll(out.String(), "\r", ""))
 }
 
 // TestWatchSmallScreen: some locks are always visible, however many locks and changes there are.
@@ -161,7 +161,7 @@ func (s *lockStage) watches(args ...string) (*exec.Cmd, *clitest.LineReader) {
 func interrupted(t *testing.T, cmd *exec.Cmd, lines *clitest.LineReader) {
 	t.Helper()
 	require.NoError(t, cmd.Process.Signal(syscall.SIGINT))
-	lines.Rest()
+	lines.Drain()
 	assert.NoError(t, cmd.Wait())
 }
 
@@ -174,10 +174,10 @@ func TestWatchLocks(t *testing.T) {
 	asJSON, objects := s.watches("--json", "rep*")
 	event := func(want string) (e monitor.Event) {
 		t.Helper()
-		require.NoError(t, json.Unmarshal([]byte(objects.Next(`"event":"`+want+`"`)), &e))
+		require.NoError(t, json.Unmarshal([]byte(objects.WaitForLine(`"event":"`+want+`"`)), &e))
 		return e
 	}
-	lines.Next(" report is held by web-2/77 (fence " + lease.Fence().String() + "), for ")
+	lines.WaitForLine(" report is held by web-2/77 (fence " + lease.Fence().String() + "), for ")
 	e := event(monitor.EventHeld)
 	assert.Equal(t, e.Name, "report")
 	assert.Equal(t, e.Holder.Label, "web-2/77")
@@ -185,27 +185,27 @@ func TestWatchLocks(t *testing.T) {
 
 	next := s.waits("web-3/9", "report", 1)
 	require.NoError(t, lease.Release(clitest.Context(t)))
-	lines.Next(" report was handed off from web-2/77 to web-3/9 (fence ")
+	lines.WaitForLine(" report was handed off from web-2/77 to web-3/9 (fence ")
 	e = event(monitor.EventHandedOver)
 	assert.Equal(t, e.Before.Label, "web-2/77")
 	assert.Equal(t, e.Holder.Label, "web-3/9")
 	require.NoError(t, (<-next).Release(clitest.Context(t)))
-	lines.Next(" report was released by web-3/9")
+	lines.WaitForLine(" report was released by web-3/9")
 	e = event(monitor.EventReleased)
 	assert.Equal(t, e.Before.Label, "web-3/9")
 	assert.Equal(t, e.Holder, nil)
 
 	s.set("lockkeeper:report", "somebody", 0)
-	lines.Next(" report was acquired by another program")
+	lines.WaitForLine(" report was acquired by another program")
 	e = event(monitor.EventTaken)
 	assert.True(t, e.Holder.Foreign)
 	assert.Equal(t, e.Before, nil)
 
 	s.server.Kill()
-	lines.Next(" no answer from Redis at ")
+	lines.WaitForLine(" no answer from Redis at ")
 	event(monitor.EventNoAnswer)
 	s.server.Restart()
-	lines.Next(" Redis is responding again after ")
+	lines.WaitForLine(" Redis is responding again after ")
 	e = event(monitor.EventAnswers)
 	assert.Greater(t, e.Silence, 0, e)
 	interrupted(t, plain, lines)
@@ -219,9 +219,9 @@ func TestWatchBeforeRedis(t *testing.T) {
 	s := newLockStage(t)
 	s.server.Kill()
 	cmd, lines := s.watches("report")
-	lines.Next("connection refused; check that Redis is running and that --redis is correct")
+	lines.WaitForLine("connection refused; check that Redis is running and that --redis is correct")
 	s.server.Restart()
-	lines.Next(" Redis is responding again after ")
+	lines.WaitForLine(" Redis is responding again after ")
 	s.server.Pause()
 	defer s.server.Resume()
 	interrupted(t, cmd, lines)
@@ -243,10 +243,10 @@ func TestWatchSilence(t *testing.T) {
 	} {
 		tt.begin()
 		cmd, lines := s.watches("--json", "--interval", "1h")
-		lines.Next(tt.want)
+		lines.WaitForLine(tt.want)
 		tt.end()
 		var e monitor.Event
-		if err := json.Unmarshal([]byte(lines.Next(`"event":"answers"`)), &e); err != nil || text.FromSeconds(e.Silence) < tt.least {
+		if err := json.Unmarshal([]byte(lines.WaitForLine(`"event":"answers"`)), &e); err != nil || text.FromSeconds(e.Silence) < tt.least {
 			t.Errorf("%s: %v, %+v", tt.name, err, e)
 		}
 		interrupted(t, cmd, lines)

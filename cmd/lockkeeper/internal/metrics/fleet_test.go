@@ -33,7 +33,7 @@ import (
 func promtool(t *testing.T, stdin string, args ...string) {
 	t.Helper()
 	testcost.Long(t, "promtool")
-	cmd := exec.CommandContext(t.Context(), clitest.NeedProgram(t, "promtool"), args...)
+	cmd := exec.CommandContext(t.Context(), clitest.RequireProgram(t, "promtool"), args...)
 	cmd.Dir, cmd.Stdin = "../../../../packaging/prometheus", strings.NewReader(stdin)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
@@ -190,7 +190,7 @@ func TestFleet(t *testing.T) {
 	_, err = pedantic.Gather()
 	assert.NoError(t, err)
 	server.Do(t, "ACL", "SETUSER", "default", "-scan")
-	redistest.Until(t, "it says that nothing can be read", func() bool {
+	redistest.WaitFor(t, "it says that nothing can be read", func() bool {
 		text = get()
 		return len(regexp.MustCompile(`(?m)^lockkeeper_readable\S+ 0$`).FindAllString(text, -1)) == 3
 	})
@@ -198,6 +198,6 @@ func TestFleet(t *testing.T) {
 		t.Errorf("without the right to scan:\n%s", text)
 	}
 	server.Kill()
-	redistest.Until(t, "it says that Redis is silent", func() bool { text = get(); return strings.Contains(text, "\nlockkeeper_redis_up 0\n") })
+	redistest.WaitFor(t, "it says that Redis is silent", func() bool { text = get(); return strings.Contains(text, "\nlockkeeper_redis_up 0\n") })
 	assert.NotContains(t, text, "lockkeeper_flush", "old values of a silent Redis")
 }

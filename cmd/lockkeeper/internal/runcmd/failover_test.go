@@ -45,7 +45,7 @@ func TestRunWaitsForASilentReplica(t *testing.T) {
 		sentinel.Do(t, "SENTINEL", "SET", s.Name, "down-after-milliseconds", "30000")
 	}
 	env := []string{"LOCKKEEPER_REDIS=redis-sentinel://" + strings.Join(s.Addrs(), ",") + "/" + s.Name}
-	clitest.RunIn(t, env, "run", "--min-hold", "1h", "held", "--", "true").Want(t, cli.ExitOK, "", "")
+	clitest.RunWithEnv(t, env, "run", "--min-hold", "1h", "held", "--", "true").Assert(t, cli.ExitOK, "", "")
 	primary := s.Primary()
 	for _, server := range s.Servers {
 		if server != primary {
@@ -57,9 +57,9 @@ func TestRunWaitsForASilentReplica(t *testing.T) {
 		args := slices.Concat([]string{"run"}, strings.Fields(flags), []string{strconv.Itoa(i), "--", "sh", "-c", "exit 7"})
 		runs = append(runs, clitest.Start(t, env, args...))
 	}
-	clitest.RunIn(t, env, "run", "--wait", "0", "held", "--", "true").Want(t, cli.ExitTimeout, "", "is held by")
+	clitest.RunWithEnv(t, env, "run", "--wait", "0", "held", "--", "true").Assert(t, cli.ExitTimeout, "", "is held by")
 	for i, run := range runs {
-		if code := run.ExitCode(); code != 7 {
+		if code := run.WaitForExit(); code != 7 {
 			t.Errorf("command %d has not run: exit code %d, %s", i, code, run.Stderr())
 		}
 	}

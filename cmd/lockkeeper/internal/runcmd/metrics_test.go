@@ -21,12 +21,12 @@ func TestRunMetrics(t *testing.T) {
 		return slices.Concat([]string{"run", "--redis", server.URL(), "--ttl", "10s", "--on-lost", "ignore"}, clitest.WithMetrics, more)
 	}
 	first := clitest.Start(t, nil, args("x\xff", "--", "sh", "-c", untilHUP)...)
-	first.Says("ready")
-	first.Measures(`lockkeeper_leader{name="\"x\\xff\""} 1`, "lockkeeper_leases 1", "lockkeeper_leases_lost_total 0", "lockkeeper_wait_seconds_count 1",
+	first.WaitForLog("ready")
+	first.WaitForMetrics(`lockkeeper_leader{name="\"x\\xff\""} 1`, "lockkeeper_leases 1", "lockkeeper_leases_lost_total 0", "lockkeeper_wait_seconds_count 1",
 		`lockkeeper_renewals_total{result="failed"} 0`)
 	second := clitest.Start(t, nil, args("x\xff", "--", "sh", "-c", untilHUP)...)
-	second.Says("waiting for")
-	second.Measures(`lockkeeper_leader{name="\"x\\xff\""} 0`, "lockkeeper_leases 0", "lockkeeper_wait_seconds_count 0")
+	second.WaitForLog("waiting for")
+	second.WaitForMetrics(`lockkeeper_leader{name="\"x\\xff\""} 0`, "lockkeeper_leases 0", "lockkeeper_wait_seconds_count 0")
 	for path, want := range map[string]string{"/healthz": "OK", "/readyz": "OK", "/check/lock/x%FF": `"x\xff" is held by`} {
 		if code, body := second.Get(path); code != http.StatusOK || !strings.HasPrefix(body, want) {
 			t.Errorf("%s: %d, %s", path, code, body)
@@ -35,13 +35,13 @@ func TestRunMetrics(t *testing.T) {
 
 	// The lock is lost, and the command continues.
 	server.Do(t, "DEL", "lockkeeper:x\xff")
-	first.Measures("lockkeeper_leases_lost_total 1", "lockkeeper_leases 0", `lockkeeper_leader{name="\"x\\xff\""} 0`)
-	second.Says("ready")
-	second.Measures(`lockkeeper_leader{name="\"x\\xff\""} 1`, "lockkeeper_wait_seconds_count 1")
-	assert.Equal(t, first.Signal(syscall.SIGHUP), 3)
+	first.WaitForMetrics("lockkeeper_leases_lost_total 1", "lockkeeper_leases 0", `lockkeeper_leader{name="\"x\\xff\""} 0`)
+	second.WaitForLog("ready")
+	second.WaitForMetrics(`lockkeeper_leader{name="\"x\\xff\""} 1`, "lockkeeper_wait_seconds_count 1")
+	assert.Equal(t, first.SignalAndWait(syscall.SIGHUP), 3)
 
 	server.Kill()
-	redistest.Until(t, "it is not ready", func() bool {
+	redistest.WaitFor(t, "it is not ready", func() bool {
 		code, body := second.Get("/readyz")
 		return code == http.StatusServiceUnavailable && strings.HasPrefix(body, "no usable answer from Redis since 2") && !strings.Contains(body, "127.0.0.1")
 	})
@@ -54,7 +54,7 @@ func TestRunMetricsAddressTaken(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t) // the server has the port
 	r := clitest.Run(t, "run", "--redis", server.URL(), "--metrics", server.Addr(), "x", "--", "echo", "never")
-	r.Want(t, cli.ExitUsage, "", `lockkeeper: --metrics "`+server.Addr()+`": bind: address already in use; use a local address with a free port`)
+	r.Assert(t, cli.ExitUsage, "", `lockkeeper: --metrics "`+server.Addr()+`": bind: address already in use; use a local address with a free port`)
 	if keys := server.Do(t, "DBSIZE"); r.Stdout != "" || keys != int64(0) {
 		t.Errorf("it has said %q, and Redis has %v keys", r.Stdout, keys)
 	}
@@ -66,5 +66,5 @@ func TestRunMetricsFromEnvironment(t *testing.T) {
 	server := redistest.Start(t)
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL(), "LOCKKEEPER_RUN_METRICS=127.0.0.1:0", "LOCKKEEPER_LOG_LEVEL=debug"}
 	cmd := clitest.Command(t, env, "run", "x", "--", "sh", "-c", `echo "address:$LOCKKEEPER_RUN_METRICS"`)
-	clitest.Finish(t, cmd).Want(t, 0, "address:\n", "serves metrics")
+	clitest.RunCommand(t, cmd).Assert(t, 0, "address:\n", "serves metrics")
 }

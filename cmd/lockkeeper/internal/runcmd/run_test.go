@@ -55,7 +55,7 @@ func TestRunUsage(t *testing.T) {
 		"--metrics 7576 x -- ls":              `--metrics "7576": missing port in address; use a local address with a free port, such as --metrics 127.0.0.1:7576`,
 	} {
 		r := clitest.Run(t, append([]string{"run"}, strings.Fields(args)...)...)
-		r.Want(t, cli.ExitUsage, "", want)
+		r.Assert(t, cli.ExitUsage, "", want)
 		if strings.Count(r.Stderr, "\n") != 1 {
 			t.Errorf("%q: not one line: %q", args, r.Stderr)
 		}
@@ -65,8 +65,8 @@ func TestRunUsage(t *testing.T) {
 func TestRunWarnsOfKilledBackgroundProcesses(t *testing.T) {
 	t.Parallel()
 	env := []string{"LOCKKEEPER_REDIS=" + redistest.Start(t).URL()}
-	r := clitest.Finish(t, clitest.Command(t, env, "run", "--quiet", "--shell", "nohup sleep 600 >/dev/null 2>&1 &", "deploy"))
-	r.Want(t, 0, "", "were killed; start a daemon with setsid")
+	r := clitest.RunCommand(t, clitest.Command(t, env, "run", "--quiet", "--shell", "nohup sleep 600 >/dev/null 2>&1 &", "deploy"))
+	r.Assert(t, 0, "", "were killed; start a daemon with setsid")
 }
 
 func TestRun(t *testing.T) {
@@ -74,7 +74,7 @@ func TestRun(t *testing.T) {
 	server := redistest.Start(t)
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL(), "SECRET=1"}
 	lockkeeper := func(args ...string) clitest.Result {
-		return clitest.Finish(t, clitest.Command(t, env, append([]string{"run"}, args...)...))
+		return clitest.RunCommand(t, clitest.Command(t, env, append([]string{"run"}, args...)...))
 	}
 
 	r := lockkeeper("x", "--", "sh", "-c", "echo $SECRET $LOCKKEEPER_NAME $LOCKKEEPER_FENCE $LOCKKEEPER_OWNER; echo oops >&2; exit 3")
@@ -88,17 +88,17 @@ func TestRun(t *testing.T) {
 	require.NoError(t, err)
 	assert.Contains(t, words[3], ".")
 	r = lockkeeper("--shell", "echo $((LOCKKEEPER_FENCE > "+strconv.FormatUint(fence, 10)+"))", "x")
-	r.Want(t, 0, "1\n", "")
+	r.Assert(t, 0, "1\n", "")
 
 	cmd := clitest.Command(t, env, "run", "x", "--", "cat")
 	cmd.Stdin = strings.NewReader("typed")
-	clitest.Finish(t, cmd).Want(t, 0, "typed", "")
+	clitest.RunCommand(t, cmd).Assert(t, 0, "typed", "")
 
-	lockkeeper("x", "--", "lockkeeper-has-no-such-program").Want(t, 127, "", "not found")
-	lockkeeper("x", "--", "echo a | wc").Want(t, 127, "", "use lockkeeper run --shell")
-	lockkeeper("x", "--", "./report --all").Want(t, 127, "", "use lockkeeper run --shell")
-	lockkeeper("x", "--", t.TempDir()).Want(t, 126, "", "permission denied")
-	lockkeeper("x", "--", "sh", "-c", "kill -KILL $$").Want(t, 128+9, "", "")
+	lockkeeper("x", "--", "lockkeeper-has-no-such-program").Assert(t, 127, "", "not found")
+	lockkeeper("x", "--", "echo a | wc").Assert(t, 127, "", "use lockkeeper run --shell")
+	lockkeeper("x", "--", "./report --all").Assert(t, 127, "", "use lockkeeper run --shell")
+	lockkeeper("x", "--", t.TempDir()).Assert(t, 126, "", "permission denied")
+	lockkeeper("x", "--", "sh", "-c", "kill -KILL $$").Assert(t, 128+9, "", "")
 	if held := server.Do(t, "EXISTS", "lockkeeper:x"); held != int64(0) {
 		t.Error("the lock is held after all of that")
 	}
@@ -117,7 +117,7 @@ func TestRunConflict(t *testing.T) {
 		{"--wait 0 -q --conflict-exit-code 9", "", 9},
 	} {
 		r := clitest.Run(t, append(strings.Fields("run --redis "+server.URL()+" "+tt.flags), "x", "--", "echo", "ran")...)
-		r.Want(t, tt.code, "", tt.want)
+		r.Assert(t, tt.code, "", tt.want)
 		if r.Stdout != "" || tt.want == "" && r.Stderr != "" {
 			t.Errorf("%s: %+v", tt.flags, r)
 		}
@@ -125,7 +125,7 @@ func TestRunConflict(t *testing.T) {
 	// On a slow machine, the time can be over before Redis has answered. TestGiveUp has the other case alone.
 	r := clitest.Run(t, "run", "--redis", server.URL(), "--wait", "300ms", "x", "--", "echo", "ran")
 	if r.Code != cli.ExitUnavailable {
-		r.Want(t, cli.ExitTimeout, "", "gave up after 300ms")
+		r.Assert(t, cli.ExitTimeout, "", "gave up after 300ms")
 	}
 }
 
@@ -140,20 +140,20 @@ func TestGiveUp(t *testing.T) {
 func TestRunUnreachable(t *testing.T) {
 	t.Parallel()
 	r := clitest.Run(t, "run", "--wait", "0", "--conflict-exit-code", "0", "x", "--", "echo", "ran")
-	r.Want(t, cli.ExitUnavailable, "", "lockkeeper: Redis is not serving requests; not waiting for it (redis")
-	r.Want(t, cli.ExitUnavailable, "", "dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running")
+	r.Assert(t, cli.ExitUnavailable, "", "lockkeeper: Redis is not serving requests; not waiting for it (redis")
+	r.Assert(t, cli.ExitUnavailable, "", "dial tcp "+clitest.ClosedAddr()+": connect: connection refused; check that Redis is running")
 	clitest.Run(t, "run", "-q", "--wait", "100ms", "--conflict-exit-code", "0", "x", "--", "echo", "ran").
-		Want(t, cli.ExitUnavailable, "", "no answer from Redis at "+clitest.ClosedAddr())
-	clitest.Start(t, nil, "run", "--wait", "1h", "x", "--", "true").Says("waiting for up to 1h0m0s (redis")
+		Assert(t, cli.ExitUnavailable, "", "no answer from Redis at "+clitest.ClosedAddr())
+	clitest.Start(t, nil, "run", "--wait", "1h", "x", "--", "true").WaitForLog("waiting for up to 1h0m0s (redis")
 	// Without --wait, run also waits for Redis for ever, and says so.
 	server := redistest.Start(t)
 	proxy := redistest.NewProxy(t, server.Addr())
 	proxy.RefuseNew(true)
 	p := clitest.Start(t, nil, "run", "--redis", "redis://"+proxy.Addr(), "x", "--", "sh", "-c", "echo ran >&2; exit 5")
-	p.Says("lockkeeper: Redis is not serving requests; waiting indefinitely (use --wait to set a limit) (redis " + proxy.Addr())
+	p.WaitForLog("lockkeeper: Redis is not serving requests; waiting indefinitely (use --wait to set a limit) (redis " + proxy.Addr())
 	proxy.Heal()
-	p.Says("ran")
-	assert.Equal(t, p.ExitCode(), 5)
+	p.WaitForLog("ran")
+	assert.Equal(t, p.WaitForExit(), 5)
 }
 
 func TestRunWaits(t *testing.T) {
@@ -163,14 +163,14 @@ func TestRunWaits(t *testing.T) {
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
 	waits := func() *clitest.Process {
 		p := clitest.Start(t, env, "run", "x", "--", "sh", "-c", "echo ran >&2")
-		p.Says(`lockkeeper: waiting for "x", held by web1/42 (fence 7), `)
-		p.Says(" left unless renewed")
+		p.WaitForLog(`lockkeeper: waiting for "x", held by web1/42 (fence 7), `)
+		p.WaitForLog(" left unless renewed")
 		return p
 	}
 	for sig, want := range map[syscall.Signal]int{syscall.SIGTERM: 143, syscall.SIGQUIT: 131} {
 		p := waits()
 		_ = p.Cmd.Process.Signal(syscall.SIGUSR1) // this signal is for the command
-		code := p.Signal(sig)
+		code := p.SignalAndWait(sig)
 		assert.Equal(t, code, want, sig)
 		assert.NotContains(t, p.Stderr(), "ran", sig)
 	}
@@ -179,8 +179,8 @@ func TestRunWaits(t *testing.T) {
 	}
 	p := waits()
 	server.Do(t, "DEL", "lockkeeper:x")
-	p.Says("ran")
-	assert.Equal(t, p.ExitCode(), 0)
+	p.WaitForLog("ran")
+	assert.Equal(t, p.WaitForExit(), 0)
 }
 
 // TestRunCircle: run refuses at once to wait for a command that waits for this run.
@@ -208,7 +208,7 @@ func TestRunCircle(t *testing.T) {
 			}
 		}
 		cmd.Args = append(cmd.Args, args...)
-		clitest.Finish(t, cmd).Want(t, tt.code, "", tt.says)
+		clitest.RunCommand(t, cmd).Assert(t, tt.code, "", tt.says)
 	}
 }
 
@@ -218,18 +218,18 @@ func TestRunSignals(t *testing.T) {
 	server := redistest.Start(t)
 	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--grace", "10ms", "x", "--", "sh", "-c",
 		"trap 'echo user >&2' USR1; trap 'echo term >&2' TERM; trap 'exit 7' HUP; echo ready >&2; while :; do sleep 0.1; done")
-	p.Says("ready")
+	p.WaitForLog("ready")
 	for sig, word := range map[syscall.Signal]string{syscall.SIGUSR1: "user", syscall.SIGTERM: "term"} {
-		p.Send(sig)
-		p.Says(word)
+		p.SendSignal(sig)
+		p.WaitForLog(word)
 	}
 	time.Sleep(1100 * time.Millisecond) // after a second, another signal would end any other verb
-	p.Send(syscall.SIGTERM)
-	redistest.Until(t, "the second one has come", func() bool { return strings.Count(p.Stderr(), "term") == 2 })
+	p.SendSignal(syscall.SIGTERM)
+	redistest.WaitFor(t, "the second one has come", func() bool { return strings.Count(p.Stderr(), "term") == 2 })
 	if server.Do(t, "EXISTS", "lockkeeper:x") != int64(1) {
 		t.Error("the lock is free while the command runs")
 	}
-	if code := p.Signal(syscall.SIGHUP); code != 7 || server.Do(t, "EXISTS", "lockkeeper:x") != int64(0) {
+	if code := p.SignalAndWait(syscall.SIGHUP); code != 7 || server.Do(t, "EXISTS", "lockkeeper:x") != int64(0) {
 		t.Errorf("exit code %d, or the lock is held", code)
 	}
 }
@@ -240,9 +240,9 @@ const stubborn = "trap '' TERM; sleep 600 & echo pid $! >&2; while :; do sleep 1
 // pid returns the process ID that a command has printed.
 func pid(p *clitest.Process) int {
 	p.T.Helper()
-	p.Says("pid ")
+	p.WaitForLog("pid ")
 	var n int
-	redistest.Until(p.T, "it says a process id", func() bool {
+	redistest.WaitFor(p.T, "it says a process id", func() bool {
 		_, text, _ := strings.Cut(p.Stderr(), "pid ")
 		_, err := fmt.Sscanf(text, "%d\n", &n)
 		return err == nil
@@ -270,22 +270,22 @@ func TestRunLosesItsKey(t *testing.T) {
 	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "10s", "--grace", "50ms", "x", "--", "sh", "-c", stubborn)
 	pid := pid(p)
 	server.Do(t, "DEL", "lockkeeper:x")
-	if code := p.ExitCode(); code != cli.ExitLost || alive(t, pid) {
+	if code := p.WaitForExit(); code != cli.ExitLost || alive(t, pid) {
 		t.Errorf("exit code %d, or process %d runs on", code, pid)
 	}
-	p.Said(t, `lockkeeper: lease on "x" (fence `)
-	p.Said(t, "lost: the key on the server is gone or has another owner; the command exited with code 137\n")
+	p.AssertLogged(t, `lockkeeper: lease on "x" (fence `)
+	p.AssertLogged(t, "lost: the key on the server is gone or has another owner; the command exited with code 137\n")
 
 	// With --on-lost ignore the command runs on. Its exit code counts, but never as a success.
 	for own, want := range map[int]int{0: cli.ExitLost, 4: 4} {
 		p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--on-lost", "ignore", "y", "--", "sh", "-c",
 			fmt.Sprintf("trap 'exit %d' HUP; echo ready >&2; while :; do sleep 0.1; done", own))
-		p.Says("ready")
+		p.WaitForLog("ready")
 		server.Do(t, "DEL", "lockkeeper:y")
-		if code := p.Signal(syscall.SIGHUP); code != want {
+		if code := p.SignalAndWait(syscall.SIGHUP); code != want {
 			t.Errorf("exit code %d of a command that ended with %d", code, own)
 		}
-		p.Said(t, "the command kept running without the lock")
+		p.AssertLogged(t, "the command kept running without the lock")
 	}
 }
 
@@ -297,13 +297,13 @@ func TestRunLosesRedis(t *testing.T) {
 	proxy := redistest.NewProxy(t, server.Addr())
 	p := clitest.Start(t, nil, "run", "--redis", "redis://"+proxy.Addr(), "--ttl", "30s", "x", "--", "sh", "-c", stubborn)
 	pid := pid(p)
-	proxy.Swallow()
-	redistest.Until(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
+	proxy.DropTraffic()
+	redistest.WaitFor(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
 	if alive(t, pid) {
 		t.Error("the lock is free, and the command runs")
 	}
-	assert.Equal(t, p.ExitCode(), cli.ExitLost)
-	p.Said(t, "no renewal was answered in time")
+	assert.Equal(t, p.WaitForExit(), cli.ExitLost)
+	p.AssertLogged(t, "no renewal was answered in time")
 }
 
 func TestRunIsKilled(t *testing.T) {
@@ -314,8 +314,8 @@ func TestRunIsKilled(t *testing.T) {
 	// pkill -f lockkeeper must not also hit the process that ends the command.
 	found, err := exec.Command("pgrep", "-a", "-f", "-P", strconv.Itoa(p.Cmd.Process.Pid), "lockkeeper").Output()
 	assert.Error(t, err, "it has the name of the program", found)
-	p.Signal(syscall.SIGKILL)
-	redistest.Until(t, "the command is dead", func() bool { return !alive(t, pid) })
+	p.SignalAndWait(syscall.SIGKILL)
+	redistest.WaitFor(t, "the command is dead", func() bool { return !alive(t, pid) })
 }
 
 // TestRunEndsOtherGroups: a process with its own process group, as timeout makes one, does not run
@@ -325,22 +325,22 @@ func TestRunEndsOtherGroups(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("optional: needs Linux")
 	}
-	clitest.NeedProgram(t, "timeout")
+	clitest.RequireProgram(t, "timeout")
 	server := redistest.Start(t)
 	script := "timeout 600 sh -c '" + strings.ReplaceAll(stubborn, "'", `"`) + "'; echo never >&2"
 	for how, end := range map[string]func(p *clitest.Process) int{
-		"SIGTERM": func(p *clitest.Process) int { return p.Signal(syscall.SIGTERM) },
-		"SIGKILL": func(p *clitest.Process) int { return p.Signal(syscall.SIGKILL) },
+		"SIGTERM": func(p *clitest.Process) int { return p.SignalAndWait(syscall.SIGTERM) },
+		"SIGKILL": func(p *clitest.Process) int { return p.SignalAndWait(syscall.SIGKILL) },
 		"a loss": func(p *clitest.Process) int {
 			server.Do(t, "DEL", "lockkeeper:a loss")
-			return p.ExitCode()
+			return p.WaitForExit()
 		},
 	} {
 		p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "10s", "--grace", "50ms", how, "--", "sh", "-c", script)
 		pid := pid(p)
 		end(p)
 		if how == "SIGKILL" {
-			redistest.Until(t, "the guard has killed it", func() bool { return !alive(t, pid) })
+			redistest.WaitFor(t, "the guard has killed it", func() bool { return !alive(t, pid) })
 		}
 		if alive(t, pid) || strings.Contains(p.Stderr(), "never") {
 			t.Errorf("after %s process %d runs on", how, pid)
@@ -352,26 +352,26 @@ func TestRunHolds(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	for _, hold := range []string{"20m", "3h"} { // shorter and longer than the TTL
-		clitest.Run(t, "run", "--redis", server.URL(), "--ttl", "1h", "--min-hold", hold, "x"+hold, "--", "sh", "-c", "exit 6").Want(t, 6, "", "")
+		clitest.Run(t, "run", "--redis", server.URL(), "--ttl", "1h", "--min-hold", hold, "x"+hold, "--", "sh", "-c", "exit 6").Assert(t, 6, "", "")
 		most, _ := time.ParseDuration(hold)
 		left, _ := server.Do(t, "PTTL", "lockkeeper:x"+hold).(int64)
 		if d := time.Duration(left) * time.Millisecond; d > most || d < most/2 {
 			t.Errorf("--min-hold %s leaves the lock held for %s", hold, d)
 		}
 	}
-	clitest.Run(t, "run", "--redis", server.URL(), "--min-hold", "1m", "y", "--", "lockkeeper-has-no-such-program").Want(t, 127, "", "")
+	clitest.Run(t, "run", "--redis", server.URL(), "--min-hold", "1m", "y", "--", "lockkeeper-has-no-such-program").Assert(t, 127, "", "")
 	if server.Do(t, "EXISTS", "lockkeeper:y") != int64(0) {
 		t.Error("a command that was not run holds its lock")
 	}
 	r := clitest.Run(t, "run", "--redis", server.URL(), "--max-hold", "100ms", "--grace", "10ms", "z", "--", "sh", "-c", "trap '' TERM; while :; do sleep 1; done")
-	r.Want(t, cli.ExitLost, "", "lockkeeper: the command was terminated: it exceeded --max-hold\n")
+	r.Assert(t, cli.ExitLost, "", "lockkeeper: the command was terminated: it exceeded --max-hold\n")
 	if server.Do(t, "EXISTS", "lockkeeper:z") != int64(0) {
 		t.Error("the lock is held after --max-hold")
 	}
 	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--min-hold", "1m", "l", "--", "sh", "-c", "trap 'exit 0' HUP; echo ready >&2; while :; do sleep 0.1; done")
-	p.Says("ready")
+	p.WaitForLog("ready")
 	server.Do(t, "SET", "lockkeeper:l", "another")
-	if code := p.Signal(syscall.SIGHUP); code != cli.ExitLost || server.Do(t, "PTTL", "lockkeeper:l") != int64(-1) {
+	if code := p.SignalAndWait(syscall.SIGHUP); code != cli.ExitLost || server.Do(t, "PTTL", "lockkeeper:l") != int64(-1) {
 		t.Errorf("exit code %d of a run that has lost its lock, or the lock of another has a TTL now", code)
 	}
 }
@@ -383,11 +383,11 @@ func TestRunHandedOver(t *testing.T) {
 	server := redistest.Start(t)
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
 	first := clitest.Start(t, env, "run", "x", "--", "sh", "-c", "trap 'exit 0' HUP; echo ready >&2; while :; do sleep 0.1; done")
-	first.Says("ready")
+	first.WaitForLog("ready")
 	second := clitest.Start(t, env, "run", "--ttl", "10m", "x", "--", first.Cmd.Path, "run", "--wait", "0", "x", "--", "true")
-	second.Says("waiting for")
-	first.Signal(syscall.SIGHUP)
-	assert.Equal(t, second.ExitCode(), cli.ExitTimeout)
+	second.WaitForLog("waiting for")
+	first.SignalAndWait(syscall.SIGHUP)
+	assert.Equal(t, second.WaitForExit(), cli.ExitTimeout)
 	if !regexp.MustCompile(`[0-9]m[0-9]+s left unless renewed`).MatchString(second.Stderr()) {
 		t.Error("the command began with less than the TTL")
 	}
@@ -400,7 +400,7 @@ func TestRunUnderNohup(t *testing.T) {
 	cmd := clitest.Command(t, nil, "run", "--redis", server.URL(), "x", "--", "sh", "-c", "kill -HUP $PPID; kill -HUP $$; echo still there")
 	cmd.Args = append([]string{"sh", "-c", "trap '' HUP; exec \"$0\" \"$@\"", cmd.Path}, cmd.Args[1:]...)
 	cmd.Path = "/bin/sh"
-	clitest.Finish(t, cmd).Want(t, 0, "still there\n", "")
+	clitest.RunCommand(t, cmd).Assert(t, 0, "still there\n", "")
 }
 
 // TestRunInOrder: commands run in the order of their requests, each once. LOCKKEEPER_TEST_RUNS=1000 has
@@ -420,14 +420,14 @@ func TestRunInOrder(t *testing.T) {
 	var want strings.Builder
 	for i := range runs {
 		all = append(all, clitest.Start(t, nil, "run", "-q", "--redis", server.URL(), "--shell", fmt.Sprintf("echo %d >>%s", i, path), "x"))
-		redistest.Until(t, fmt.Sprintf("%d wait", i+1), func() bool {
+		redistest.WaitFor(t, fmt.Sprintf("%d wait", i+1), func() bool {
 			return server.Do(t, "ZCARD", "{lockkeeper:x}:lk-line") == int64(i+1)
 		})
 		fmt.Fprintln(&want, i)
 	}
 	server.Do(t, "DEL", "lockkeeper:x")
 	for i, p := range all {
-		if code := p.ExitCode(); code != 0 {
+		if code := p.WaitForExit(); code != 0 {
 			t.Errorf("number %d: exit code %d", i, code)
 		}
 	}
@@ -452,5 +452,5 @@ func TestRunAsInit(t *testing.T) {
 	require.NoError(t, err)
 	cmd.Args = append(unshare, append([]string{cmd.Path}, cmd.Args[1:]...)...)
 	cmd.Path = path
-	clitest.Finish(t, cmd).Want(t, 9, "1\n", "")
+	clitest.RunCommand(t, cmd).Assert(t, 9, "1\n", "")
 }

@@ -49,7 +49,7 @@ func (s *shareStage) command(words string, env ...string) *exec.Cmd {
 
 func (s *shareStage) run(words string, env ...string) clitest.Result {
 	s.t.Helper()
-	return clitest.Finish(s.t, s.command(words, env...))
+	return clitest.RunCommand(s.t, s.command(words, env...))
 }
 
 func (s *shareStage) holds() []lockkeeper.Hold {
@@ -70,13 +70,13 @@ func TestRunSlots(t *testing.T) {
 	s := newShareStage(t)
 	s.take(s.locks.Semaphore("x", 2))
 	first := s.start("--slots 2")
-	first.Says("runs in slot 1")
-	s.run("--slots 2 --wait 0 x -- true").Want(t, cli.ExitTimeout, "", `"x" is held by 2 holders (service, `)
+	first.WaitForLog("runs in slot 1")
+	s.run("--slots 2 --wait 0 x -- true").Assert(t, cli.ExitTimeout, "", `"x" is held by 2 holders (service, `)
 	second := s.start("--slots 2")
-	second.Says(`waiting for "x", held by 2 holders (service, `)
-	assert.Equal(t, first.Signal(syscall.SIGHUP), 0)
-	second.Says("runs in slot 1")
-	s.run("-q --slots 3 --wait 0 x -- printenv LOCKKEEPER_SLOT").Want(t, 0, "2\n", "callers disagree on the number of slots")
+	second.WaitForLog(`waiting for "x", held by 2 holders (service, `)
+	assert.Equal(t, first.SignalAndWait(syscall.SIGHUP), 0)
+	second.WaitForLog("runs in slot 1")
+	s.run("-q --slots 3 --wait 0 x -- printenv LOCKKEEPER_SLOT").Assert(t, 0, "2\n", "callers disagree on the number of slots")
 }
 
 func TestRunShared(t *testing.T) {
@@ -84,39 +84,39 @@ func TestRunShared(t *testing.T) {
 	s := newShareStage(t)
 	readers := []*clitest.Process{s.start("--shared"), s.start("--shared")}
 	for _, reader := range readers {
-		reader.Says("runs in slot none")
+		reader.WaitForLog("runs in slot none")
 	}
 	writer := s.start("")
-	writer.Says(`waiting for "x", held by 2 readers (`)
+	writer.WaitForLog(`waiting for "x", held by 2 readers (`)
 	late := s.start("--shared")
-	late.Says("is first in the line, and needs the lock alone")
+	late.WaitForLog("is first in the line, and needs the lock alone")
 	for _, reader := range readers {
-		reader.Signal(syscall.SIGHUP)
+		reader.SignalAndWait(syscall.SIGHUP)
 	}
-	writer.Says("runs in")
+	writer.WaitForLog("runs in")
 	if len(s.holds()) > 0 || strings.Contains(late.Stderr(), "runs in") {
 		t.Error("a reader runs beside the writer")
 	}
-	writer.Signal(syscall.SIGHUP)
-	late.Says("runs in")
+	writer.SignalAndWait(syscall.SIGHUP)
+	late.WaitForLog("runs in")
 }
 
 // --min-hold keeps only the command's own slot, whether it is alone or not.
 func TestRunKeepsItsSlot(t *testing.T) {
 	t.Parallel()
 	s := newShareStage(t)
-	s.run("--slots 3 --min-hold 3h x -- true").Want(t, 0, "", "")
-	s.run("--wait 0 x -- true").Want(t, cli.ExitTimeout, "", "(slot 0 of 3, not adopted yet, fence ")
+	s.run("--slots 3 --min-hold 3h x -- true").Assert(t, 0, "", "")
+	s.run("--wait 0 x -- true").Assert(t, cli.ExitTimeout, "", "(slot 0 of 3, not adopted yet, fence ")
 	s.take(s.locks.Semaphore("x", 3))
-	s.run("--slots 3 --ttl 1h --min-hold 10m x -- false").Want(t, 1, "", "")
+	s.run("--slots 3 --ttl 1h --min-hold 10m x -- false").Assert(t, 1, "", "")
 	holds := s.holds()
 	for i, most := range []time.Duration{3 * time.Hour, time.Hour, 10 * time.Minute} {
 		if len(holds) != 3 || holds[i].Left > most+time.Second || holds[i].Left < most/2 {
 			t.Fatalf("slot %d is not kept for %s: %+v", i, most, holds)
 		}
 	}
-	s.run("--slots 3 --wait 0 x -- true").Want(t, cli.ExitTimeout, "", "held by 3 holders")
-	s.run("--shared --min-hold 2m --failover-pause 1m y -- true").Want(t, cli.ExitUsage, "", "--min-hold 2m0s is longer than --failover-pause 1m0s")
+	s.run("--slots 3 --wait 0 x -- true").Assert(t, cli.ExitTimeout, "", "held by 3 holders")
+	s.run("--shared --min-hold 2m --failover-pause 1m y -- true").Assert(t, cli.ExitUsage, "", "--min-hold 2m0s is longer than --failover-pause 1m0s")
 }
 
 func TestRunLosesItsSlot(t *testing.T) {
@@ -125,9 +125,9 @@ func TestRunLosesItsSlot(t *testing.T) {
 	s.take(s.locks.Semaphore("x", 2))
 	for _, flags := range []string{"--slots 2", "--slots 2 --min-hold 1h"} {
 		p := s.start(flags)
-		p.Says("runs in slot 1")
+		p.WaitForLog("runs in slot 1")
 		require.NoError(t, s.locks.Break(clitest.Context(t), "x", s.holds()[1].Holder.Fence))
-		code := p.Signal(syscall.SIGHUP)
+		code := p.SignalAndWait(syscall.SIGHUP)
 		assert.Equal(t, code, cli.ExitLost, flags)
 		assert.Len(t, s.holds(), 1, flags)
 	}
@@ -138,33 +138,33 @@ func TestRunCircleOfSharers(t *testing.T) {
 	t.Parallel()
 	s := newShareStage(t)
 	const certain, possible = "and waiting for it would deadlock", "so waiting could deadlock"
-	s.run("--slots 2 a -- LOCKKEEPER run --slots 2 a -- printenv LOCKKEEPER_SLOT").Want(t, 0, "1\n", "")
-	s.run("--shared b -- LOCKKEEPER run --shared b -- true").Want(t, 0, "", "")
-	s.run("c -- LOCKKEEPER run --shared c -- true").Want(t, cli.ExitUsage, "", certain)
+	s.run("--slots 2 a -- LOCKKEEPER run --slots 2 a -- printenv LOCKKEEPER_SLOT").Assert(t, 0, "1\n", "")
+	s.run("--shared b -- LOCKKEEPER run --shared b -- true").Assert(t, 0, "", "")
+	s.run("c -- LOCKKEEPER run --shared c -- true").Assert(t, cli.ExitUsage, "", certain)
 	s.take(s.locks.Shared("d"))
-	s.run("--shared d -- LOCKKEEPER run d -- true").Want(t, cli.ExitUsage, "", certain)
+	s.run("--shared d -- LOCKKEEPER run d -- true").Assert(t, cli.ExitUsage, "", certain)
 	s.take(s.locks.Semaphore("e", 2))
-	s.run("--slots 2 e -- LOCKKEEPER run --slots 2 e -- true").Want(t, cli.ExitUsage, "", possible)
+	s.run("--slots 2 e -- LOCKKEEPER run --slots 2 e -- true").Assert(t, cli.ExitUsage, "", possible)
 
 	// The inner reader comes after a writer, which waits for the outer one.
 	outer := clitest.Start(t, s.env, "run", "--shared", "x", "--", "sh", "-c",
 		`trap 'exec "$0" run --shared x -- true' USR1; echo ready >&2; while :; do sleep 0.1; done`, s.command("").Path)
-	outer.Says("ready")
+	outer.WaitForLog("ready")
 	writer := s.start("")
-	writer.Says("waiting for")
-	assert.Equal(t, outer.Signal(syscall.SIGUSR1), cli.ExitUsage)
-	outer.Says(possible)
-	writer.Says("runs in")
+	writer.WaitForLog("waiting for")
+	assert.Equal(t, outer.SignalAndWait(syscall.SIGUSR1), cli.ExitUsage)
+	outer.WaitForLog(possible)
+	writer.WaitForLog("runs in")
 }
 
 func TestRunEnvironmentOfSharers(t *testing.T) {
 	t.Parallel()
 	s := newShareStage(t)
 	s.take(s.locks.Semaphore("gpu", 2))
-	s.run("--slots 2 gpu -- LOCKKEEPER run --shared model -- printenv LOCKKEEPER_SLOT").Want(t, 0, "1\n", "")
+	s.run("--slots 2 gpu -- LOCKKEEPER run --shared model -- printenv LOCKKEEPER_SLOT").Assert(t, 0, "1\n", "")
 	// The variables that stand for the flags would turn the inner mutex into a shared lock.
 	for _, variable := range []string{"LOCKKEEPER_RUN_SLOTS=2", "LOCKKEEPER_RUN_SHARED=true"} {
-		s.run("--wait 0 gpu -- true", variable).Want(t, 0, "", "")
-		s.run("--wait 0 z -- LOCKKEEPER run --wait 0 z -- true", variable).Want(t, cli.ExitTimeout, "", `"z" is held by`)
+		s.run("--wait 0 gpu -- true", variable).Assert(t, 0, "", "")
+		s.run("--wait 0 z -- LOCKKEEPER run --wait 0 z -- true", variable).Assert(t, cli.ExitTimeout, "", `"z" is held by`)
 	}
 }

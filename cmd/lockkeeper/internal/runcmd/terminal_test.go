@@ -16,33 +16,33 @@ func TestRunOnTerminals(t *testing.T) {
 	server := redistest.Start(t)
 	ann, bob := clitest.NewTerminal(t, server), clitest.NewTerminal(t, server)
 	ann.Type("$run x -- sh -c 'echo your name?; read name; echo hello $name; cat'\n")
-	ann.See("your name?\r\n")
+	ann.WaitForOutput("your name?\r\n")
 	ann.Type("Ann\n")
-	ann.See("hello Ann\r\n")
+	ann.WaitForOutput("hello Ann\r\n")
 
 	bob.Type("$run x -- echo never; echo nor this\n")
-	bob.See(`lockkeeper: waiting for "x", held by `)
+	bob.WaitForOutput(`lockkeeper: waiting for "x", held by `)
 	bob.Type(clitest.CtrlC)
-	bob.See("ready> ")
+	bob.WaitForOutput("ready> ")
 	bob.Type("echo code=$?\n")
-	assert.NotContains(t, bob.See("\ncode=130"), "\nnor this", "Ctrl-C ends only a part")
+	assert.NotContains(t, bob.WaitForOutput("\ncode=130"), "\nnor this", "Ctrl-C ends only a part")
 	bob.Type("$run x -- echo it is my turn\n")
-	bob.See(`lockkeeper: waiting for "x", held by `)
+	bob.WaitForOutput(`lockkeeper: waiting for "x", held by `)
 
 	ann.Type(clitest.CtrlZ)
-	ann.See("Stopped")
-	ann.See("ready> ")
+	ann.WaitForOutput("Stopped")
+	ann.WaitForOutput("ready> ")
 	ann.Type("echo I have the shell\n")
-	ann.See("\nI have the shell\r\n")
+	ann.WaitForOutput("\nI have the shell\r\n")
 	ann.Type("fg\n")
-	ann.See("; cat'")
+	ann.WaitForOutput("; cat'")
 	ann.Type("more\n")
-	ann.See("more\r\nmore\r\n") // echoed by the terminal, and printed by cat
+	ann.WaitForOutput("more\r\nmore\r\n") // echoed by the terminal, and printed by cat
 	ann.Type(clitest.CtrlD)
-	ann.See("ready> ")
+	ann.WaitForOutput("ready> ")
 	ann.Type("echo code=$?\n")
-	ann.See("code=0")
-	bob.See("\nit is my turn\r\n")
+	ann.WaitForOutput("code=0")
+	bob.WaitForOutput("\nit is my turn\r\n")
 }
 
 // TestRunCtrlC: a loop ends with the command that Ctrl-C has ended, also if another process
@@ -57,10 +57,10 @@ func TestRunCtrlC(t *testing.T) {
 		"bash -c 'for i in 1 2; do $run x -- sh -c \"echo now \\$0; exec sleep 600\" $i; done'\n",
 	} {
 		w.Type(command)
-		w.See("\nnow 1\r\n")
+		w.WaitForOutput("\nnow 1\r\n")
 		w.Type(clitest.CtrlC)
-		assert.NotContains(t, w.See("ready> "), "now 2", command)
-		redistest.Until(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
+		assert.NotContains(t, w.WaitForOutput("ready> "), "now 2", command)
+		redistest.WaitFor(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
 	}
 }
 
@@ -69,15 +69,15 @@ func TestRunInTheBackground(t *testing.T) {
 	t.Parallel()
 	w := clitest.NewTerminal(t, redistest.Start(t))
 	w.Type("$run x -- sh -c 'read name; echo hello $name' &\n")
-	w.See("ready> ")
-	redistest.Until(t, "the shell says that it has stopped", func() bool {
+	w.WaitForOutput("ready> ")
+	redistest.WaitFor(t, "the shell says that it has stopped", func() bool {
 		w.Type("\n")
-		return strings.Contains(w.See("ready> "), "Stopped")
+		return strings.Contains(w.WaitForOutput("ready> "), "Stopped")
 	})
 	w.Type("fg\n")
-	w.See("read name")
+	w.WaitForOutput("read name")
 	w.Type("Bob\n")
-	w.See("hello Bob\r\n")
+	w.WaitForOutput("hello Bob\r\n")
 }
 
 // TestRunStoppedForTooLong: a command whose lock was lost while it was stopped does nothing
@@ -88,10 +88,10 @@ func TestRunStoppedForTooLong(t *testing.T) {
 	server := redistest.Start(t)
 	w := clitest.NewTerminal(t, server)
 	w.Type("$run --ttl 10s x -- sh -c 'trap \"echo I go on\" TERM CONT; echo begun; while :; do :; done'; echo code=$?\n")
-	w.See("begun\r\n")
+	w.WaitForOutput("begun\r\n")
 	w.Type(clitest.CtrlZ)
-	w.See("Stopped")
-	redistest.Until(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
+	w.WaitForOutput("Stopped")
+	redistest.WaitFor(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
 	w.Type("fg\n")
-	assert.NotContains(t, w.See("was answered in time"), "\nI go on", "it has gone on")
+	assert.NotContains(t, w.WaitForOutput("was answered in time"), "\nI go on", "it has gone on")
 }

@@ -44,7 +44,7 @@ func newPingService(t *testing.T) *pingService {
 // of waits for as many pings of a path, and returns them.
 func (s *pingService) of(t *testing.T, path string, n int) (pings []string) {
 	t.Helper()
-	redistest.Until(t, fmt.Sprintf("%d pings for %s arrive", n, path), func() bool {
+	redistest.WaitFor(t, fmt.Sprintf("%d pings for %s arrive", n, path), func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		pings = nil
@@ -87,22 +87,22 @@ func TestScheduleFailure(t *testing.T) {
     on_failure: [sh, SCRIPT, OUT]
 `))
 	p := f.runs()
-	p.Says("this host can't run the on_failure command\" schedule=nightly job=flaky ")
+	p.WaitForLog("this host can't run the on_failure command\" schedule=nightly job=flaky ")
 	r := f.schedule("trigger broken", "--wait")
-	r.Want(t, cli.ExitFailed, "", ": failed: attempt 3 of 3: exit code 3\n    no\\x00 disk\n    at all\n")
+	r.Assert(t, cli.ExitFailed, "", ": failed: attempt 3 of 3: exit code 3\n    no\\x00 disk\n    at all\n")
 	f.writes("tried\ntried\ntried\nann: nightly/broken failed 3 3 (attempt 3 of 3: exit code 3) no disk\nat all")
-	p.Says("on_failure has failed\" schedule=nightly job=broken error=\"exit code 5\"")
+	p.WaitForLog("on_failure has failed\" schedule=nightly job=broken error=\"exit code 5\"")
 	want := []string{"POST /secret-1/start", "POST /secret-1/fail: attempt 3 of 3: exit code 3\nno\x00 disk\nat all"}
 	assert.SliceEqual(t, service.of(t, "secret-1", 2), want)
 
-	f.schedule("trigger flaky", "--wait").Want(t, cli.ExitOK, "flaky succeeded", "")
-	f.schedule("history flaky").Want(t, cli.ExitOK, "    done in attempt 2 of 2\n", "")
-	f.schedule("history flaky").Want(t, cli.ExitOK, "    attempt 1 of 2: exit code 1\n", "")
+	f.schedule("trigger flaky", "--wait").Assert(t, cli.ExitOK, "flaky succeeded", "")
+	f.schedule("history flaky").Assert(t, cli.ExitOK, "    done in attempt 2 of 2\n", "")
+	f.schedule("history flaky").Assert(t, cli.ExitOK, "    attempt 1 of 2: exit code 1\n", "")
 	got, want := service.of(t, "secret-2", 2), []string{"POST /secret-2/start?create=1", "POST /secret-2?create=1"}
 	assert.SliceEqual(t, got, want)
 
 	// What a stop cuts short has failed, and the process ends when all have heard of it.
-	f.schedule("trigger slow").Want(t, cli.ExitOK, "", "")
+	f.schedule("trigger slow").Assert(t, cli.ExitOK, "", "")
 	f.writes("slow")
 	p.Stop()
 	f.writes(": nightly/slow stopped 1 143 (its scheduler was shut down: ended with exit code 143) ")
@@ -123,14 +123,14 @@ func TestScheduleShowsRetry(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, `  - {name: broken, every: 24h, retries: 1, retry_pause: 1h, shell: "echo tried >> OUT; exit 3"}`+"\n")
 	f.runs()
-	f.schedule("trigger broken").Want(t, cli.ExitOK, "", "")
+	f.schedule("trigger broken").Assert(t, cli.ExitOK, "", "")
 	f.until("it waits for the next attempt", func(s *status) bool { return !s.Jobs[0].Retry.IsZero() })
 	r := f.schedule("ls")
-	r.Want(t, cli.ExitOK, "OK: 1 process runs 1 job\n", "")
-	r.Want(t, cli.ExitOK, " will retry in ", "")
-	r.Want(t, cli.ExitOK, " failed ", "")
-	f.schedule("pause broken", "--reason", "a new disk").Want(t, cli.ExitOK, "", "")
-	f.schedule("trigger broken", "--wait", "--timeout", "300ms").Want(t, cli.ExitTimeout, "", "") // which has a pause of its own
+	r.Assert(t, cli.ExitOK, "OK: 1 process runs 1 job\n", "")
+	r.Assert(t, cli.ExitOK, " will retry in ", "")
+	r.Assert(t, cli.ExitOK, " failed ", "")
+	f.schedule("pause broken", "--reason", "a new disk").Assert(t, cli.ExitOK, "", "")
+	f.schedule("trigger broken", "--wait", "--timeout", "300ms").Assert(t, cli.ExitTimeout, "", "") // which has a pause of its own
 	f.writes("tried\ntried\ntried")
 }
 
@@ -230,10 +230,10 @@ func TestScheduleReportsALostRun(t *testing.T) {
 ttl: 1h
 `)
 	first := f.runs()
-	f.schedule("trigger", "mails").Want(t, 0, "", "")
+	f.schedule("trigger", "mails").Assert(t, 0, "", "")
 	f.writes("begun")
 	service.of(t, "/mails/start", 1)
-	first.Signal(syscall.SIGKILL)
+	first.SignalAndWait(syscall.SIGKILL)
 	f.server.Do(t, "DEL", "lockkeeper:schedule:{nightly/mails}")
 	f.runs()
 	f.writes("alarm")
@@ -247,6 +247,6 @@ func TestOnFailureRunsWithoutTheJobsDirectory(t *testing.T) {
 	dir := t.TempDir()
 	f := newFleet(t, "  - {name: export, every: 100000h, dir: "+dir+", shell: 'rmdir "+dir+"; false', on_failure: [sh, -c, 'echo alert >> OUT']}\n")
 	f.runs()
-	f.schedule("trigger", "export").Want(t, 0, "", "")
+	f.schedule("trigger", "export").Assert(t, 0, "", "")
 	f.writes("alert")
 }

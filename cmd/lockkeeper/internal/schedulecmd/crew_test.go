@@ -45,5 +45,5 @@ func TestFindProgramHidesArguments(t *testing.T) {
 func TestCheckWarnsOfMissingCommas(t *testing.T) {
 	t.Parallel()
 	file := clitest.WriteFile(t, "s.yaml", "schedule: s\njobs: [{name: a, every: 1h, run: [echo hello]}]")
-	clitest.Run(t, "schedule", "check", "-f", file).Want(t, cli.ExitOK, "separate the arguments with commas", "")
+	clitest.Run(t, "schedule", "check", "-f", file).Assert(t, cli.ExitOK, "separate the arguments with commas", "")
 }

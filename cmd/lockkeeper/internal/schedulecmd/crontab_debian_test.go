@@ -161,7 +161,7 @@ func runDebianCron(t *testing.T, crontabs []string, instants []time.Time) string
 		cache, _ := os.UserCacheDir() // without one, NeedProgram finds nothing
 		root = filepath.Join(cache, "lockkeeper-tests/cron")
 	}
-	clitest.NeedProgram(t, filepath.Join(root, "usr/sbin/cron"))
+	clitest.RequireProgram(t, filepath.Join(root, "usr/sbin/cron"))
 	unshare := []string{"--mount", "--pid", "--fork", "--kill-child", "--net"}
 	if out, err := exec.Command("unshare", append(unshare, "true")...).CombinedOutput(); err != nil {
 		t.Skipf("cron needs namespaces of its own, and root to make them: %v: %s", err, out)
@@ -180,7 +180,7 @@ func runDebianCron(t *testing.T, crontabs []string, instants []time.Time) string
 		require.NoError(t, err)
 	}
 	for _, args := range [][]string{
-		{clitest.NeedProgram(t, "gcc"), "-shared", "-fPIC", "-o", filepath.Join(work, "cronclock.so"), "testdata/cronclock.c"},
+		{clitest.RequireProgram(t, "gcc"), "-shared", "-fPIC", "-o", filepath.Join(work, "cronclock.so"), "testdata/cronclock.c"},
 		slices.Concat([]string{"unshare"}, unshare, []string{"env", "TZ=UTC", "sh", "testdata/debiancron.sh", root, work}),
 	} {
 		if out, err := exec.CommandContext(clitest.Context(t), args[0], args[1:]...).CombinedOutput(); err != nil {

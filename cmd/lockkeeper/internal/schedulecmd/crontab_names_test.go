@@ -193,7 +193,7 @@ func (s *taskStage) start(v clitest.Version, tasks string) *clitest.Process {
 // awaitAgreement waits until a process has the names that schedule ls has for its file.
 func (s *taskStage) awaitAgreement(v clitest.Version, tasks string, p *clitest.Process) {
 	s.t.Helper()
-	redistest.Until(s.t, "the process has the jobs of its file", func() bool {
+	redistest.WaitFor(s.t, "the process has the jobs of its file", func() bool {
 		found, agrees := s.status(v, tasks), false
 		for _, process := range found.Processes {
 			if strings.HasSuffix(process.Label, fmt.Sprint("/", p.Cmd.Process.Pid)) {
@@ -218,8 +218,8 @@ func TestCrontabKeepsNames(t *testing.T) {
 	s := newTaskStage(t, "0 0 1 1 *")
 	names := s.checkedNames("", "abc")
 	p := s.start("", "abc")
-	clitest.Run(t, s.args("abc", "pause --reason retired "+names[0])...).Want(t, cli.ExitOK, "", "")
-	clitest.Run(t, s.args("abc", "trigger --wait "+names[2])...).Want(t, cli.ExitOK, "", "")
+	clitest.Run(t, s.args("abc", "pause --reason retired "+names[0])...).Assert(t, cli.ExitOK, "", "")
+	clitest.Run(t, s.args("abc", "trigger --wait "+names[2])...).Assert(t, cli.ExitOK, "", "")
 	p.Stop()
 	for _, tasks := range []string{"bc", "c", "dc"} {
 		s.start("", tasks).Stop()
@@ -229,16 +229,16 @@ func TestCrontabKeepsNames(t *testing.T) {
 		require.NotEqual(t, c.Succeeded, nil, tasks)
 		assert.Equal(t, jobs[0].Paused, nil, tasks)
 	}
-	clitest.Run(t, s.args("c", "history "+s.checkedNames("", "c")[0])...).Want(t, cli.ExitOK, " ok ", "")
-	clitest.Run(t, s.args("c", "history "+names[0])...).Want(t, cli.ExitUsage, "", "has no job")
+	clitest.Run(t, s.args("c", "history "+s.checkedNames("", "c")[0])...).Assert(t, cli.ExitOK, " ok ", "")
+	clitest.Run(t, s.args("c", "history "+names[0])...).Assert(t, cli.ExitUsage, "", "has no job")
 
 	const key = "lockkeeper:crontab:{sync}:lk-jobs:lk-places"
-	clitest.Run(t, "schedule", "forget", "sync/"+names[0], "--yes", "--redis", s.server.URL()).Want(t, cli.ExitOK, "", "")
+	clitest.Run(t, "schedule", "forget", "sync/"+names[0], "--yes", "--redis", s.server.URL()).Assert(t, cli.ExitOK, "", "")
 	s.start("", "c").Stop()
 	records := s.server.Do(t, "HGET", key, "jobs").(string)
 	assert.NotContains(t, records, names[0])
 	assert.Contains(t, records, names[1])
-	clitest.Run(t, "schedule", "forget", "sync", "--yes", "--redis", s.server.URL()).Want(t, cli.ExitOK, "", "")
+	clitest.Run(t, "schedule", "forget", "sync", "--yes", "--redis", s.server.URL()).Assert(t, cli.ExitOK, "", "")
 	if s.server.Do(t, "EXISTS", key) != int64(0) {
 		t.Error("the records of a forgotten schedule are left")
 	}
@@ -255,24 +255,24 @@ func TestCrontabAfterALossOfData(t *testing.T) {
 	name := s.status("", "b").Jobs[0].Name
 	p := s.start("", "ab")
 	s.server.Do(t, "DEL", key)
-	redistest.Until(t, "the records are back", func() bool { return s.server.Do(t, "EXISTS", key) == int64(1) })
+	redistest.WaitFor(t, "the records are back", func() bool { return s.server.Do(t, "EXISTS", key) == int64(1) })
 	if got := s.status("", "ab").Jobs[1].Name; got != name {
 		t.Errorf("the job %s is called %s now", name, got)
 	}
 
 	require.NoError(t, os.WriteFile(s.out+".hold", nil, 0o600))
-	clitest.Run(t, s.args("ab", "trigger "+name)...).Want(t, cli.ExitOK, "", "")
-	redistest.Until(t, "the command runs", func() bool { return clitest.ReadFile(t, s.out) != "" })
+	clitest.Run(t, s.args("ab", "trigger "+name)...).Assert(t, cli.ExitOK, "", "")
+	redistest.WaitFor(t, "the command runs", func() bool { return clitest.ReadFile(t, s.out) != "" })
 	other := &taskStage{t, redistest.Start(t), s.times, s.out}
 	other.start("", "ab").Stop()
 	s.server.Do(t, "HSET", key, "digest", other.server.Do(t, "HGET", key, "digest").(string), "jobs", other.server.Do(t, "HGET", key, "jobs").(string))
-	p.Says("to match other schedulers")
-	redistest.Until(t, "the job has its new name", func() bool {
+	p.WaitForLog("to match other schedulers")
+	redistest.WaitFor(t, "the job has its new name", func() bool {
 		return s.server.Do(t, "EXISTS", "lockkeeper:schedule:{sync/"+s.checkedNames("", "ab")[1]+"}:state") == int64(1)
 	})
 	require.NoError(t, os.Remove(s.out+".hold"))
 	var history string
-	redistest.Until(t, "the command has ended", func() bool {
+	redistest.WaitFor(t, "the command has ended", func() bool {
 		history = clitest.Run(t, "schedule", "history", "sync/"+name, "--json", "--redis", s.server.URL()).Stdout
 		return strings.Contains(history, "outcome")
 	})

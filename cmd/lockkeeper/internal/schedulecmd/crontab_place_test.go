@@ -76,10 +76,10 @@ mv "$1" "$3"; "$0" schedule check --crontab "$3" $4`
 		program := clitest.Command(t, []string{"TZ=UTC"})
 		cmd := exec.Command("unshare", "--mount", "sh", "-c", script, program.Path, tt.path, tt.line, tt.moved, tt.flag)
 		cmd.Env = program.Env
-		r := clitest.Finish(t, cmd)
+		r := clitest.RunCommand(t, cmd)
 		note := "note: " + tt.path + ": cron also runs " + tt.path + ", on each machine and without a lock, so jobs run twice. " +
 			"Move the file to " + tt.moved + ", and use --crontab " + tt.moved + tt.flag + tt.more + "\n"
-		r.Want(t, cli.ExitOK, note, "")
+		r.Assert(t, cli.ExitOK, note, "")
 		before, after, _ := strings.Cut(strings.NewReplacer(note, "", "  as     ann\n", "").Replace(r.Stdout), "----\n")
 		assert.Equal(t, before, after, "before the move")
 	}

@@ -20,7 +20,7 @@ import (
 // All commands take a crontab, and its lines run as under cron.
 func TestScheduleCrontab(t *testing.T) {
 	t.Parallel()
-	clitest.NeedProgram(t, "/bin/bash")
+	clitest.RequireProgram(t, "/bin/bash")
 	server, home := redistest.Start(t), t.TempDir()
 	file := clitest.WriteFile(t, "ann.cron", `MAILTO=ann
 CRON_TZ=Europe/Berlin
@@ -34,25 +34,25 @@ WHO="$USER "
 		return clitest.Run(t, append(append([]string{"schedule"}, strings.Fields(verb)...), append([]string{"--crontab", file, "--redis", server.URL()}, more...)...)...)
 	}
 	r := run("check")
-	r.Want(t, cli.ExitOK, "schedule ann: ", "")
-	r.Want(t, cli.ExitOK, "note: "+file+":1: no mail is sent to ann; ", "")
+	r.Assert(t, cli.ExitOK, "schedule ann: ", "")
+	r.Assert(t, cli.ExitOK, "note: "+file+":1: no mail is sent to ann; ", "")
 	_, job, _ := strings.Cut(r.Stdout, "\n\n")
 	job, _, _ = strings.Cut(job, ":")
 	if !strings.HasPrefix(job, "cat-") {
 		t.Fatalf("the job is %q", job)
 	}
-	run("trigger "+job).Want(t, cli.ExitFailed, "", "start one: lockkeeper schedule run --crontab "+file+" --name ann --redis "+server.URL()+"\n")
+	run("trigger "+job).Assert(t, cli.ExitFailed, "", "start one: lockkeeper schedule run --crontab "+file+" --name ann --redis "+server.URL()+"\n")
 	p := clitest.Start(t, nil, "schedule", "run", "--crontab", file, "--redis", server.URL())
-	p.Says("msg=started schedule=ann jobs=1")
-	redistest.Until(t, "others see the process", func() bool { return strings.HasPrefix(run("ls").Stdout, "OK: 1 process runs 1 job") })
+	p.WaitForLog("msg=started schedule=ann jobs=1")
+	redistest.WaitFor(t, "others see the process", func() bool { return strings.HasPrefix(run("ls").Stdout, "OK: 1 process runs 1 job") })
 	me, err := user.Current()
 	require.NoError(t, err)
-	run("trigger "+job, "--wait").Want(t, cli.ExitFailed, "", ": failed: exit code 3\n    $USER /bin/bash "+me.Username+" bash\n") // a variable stays as it is written
+	run("trigger "+job, "--wait").Assert(t, cli.ExitFailed, "", ": failed: exit code 3\n    $USER /bin/bash "+me.Username+" bash\n") // a variable stays as it is written
 	assert.Equal(t, clitest.ReadFile(t, filepath.Join(home, "there")), "one\ntwo 50%\n")
-	run("history "+job).Want(t, cli.ExitOK, " failed ", "")
-	run("pause "+job, "--reason", "x").Want(t, cli.ExitOK, "is paused until you run lockkeeper schedule resume "+job+" --crontab ", "")
-	run("resume "+job).Want(t, cli.ExitOK, " resumed\n", "")
-	clitest.Run(t, "__complete", "schedule", "trigger", "--crontab", file, "").Want(t, cli.ExitOK, job+"\n", "")
+	run("history "+job).Assert(t, cli.ExitOK, " failed ", "")
+	run("pause "+job, "--reason", "x").Assert(t, cli.ExitOK, "is paused until you run lockkeeper schedule resume "+job+" --crontab ", "")
+	run("resume "+job).Assert(t, cli.ExitOK, " resumed\n", "")
+	clitest.Run(t, "__complete", "schedule", "trigger", "--crontab", file, "").Assert(t, cli.ExitOK, job+"\n", "")
 	p.Stop()
 }
 
@@ -62,17 +62,17 @@ func TestCrontabUsage(t *testing.T) {
 	check := func(args ...string) clitest.Result {
 		return clitest.Run(t, append([]string{"schedule", "check"}, args...)...)
 	}
-	check("--crontab", file).Want(t, cli.ExitUsage, "", `name "a b": must be 1 to 100 bytes, without whitespace or any of the characters {}/; set the schedule name with --name NAME`)
-	check("--crontab", file, "--name", "a").Want(t, cli.ExitOK, "schedule a: ", "")
-	check("--crontab", file, "-f", file).Want(t, cli.ExitUsage, "", "-f and --crontab are mutually exclusive")
-	check("-f", file, "--name", "a").Want(t, cli.ExitUsage, "", "--name requires --crontab")
-	check("--crontab", file+"x").Want(t, cli.ExitUsage, "", "--crontab "+file+"x: no such file or directory")
+	check("--crontab", file).Assert(t, cli.ExitUsage, "", `name "a b": must be 1 to 100 bytes, without whitespace or any of the characters {}/; set the schedule name with --name NAME`)
+	check("--crontab", file, "--name", "a").Assert(t, cli.ExitOK, "schedule a: ", "")
+	check("--crontab", file, "-f", file).Assert(t, cli.ExitUsage, "", "-f and --crontab are mutually exclusive")
+	check("-f", file, "--name", "a").Assert(t, cli.ExitUsage, "", "--name requires --crontab")
+	check("--crontab", file+"x").Assert(t, cli.ExitUsage, "", "--crontab "+file+"x: no such file or directory")
 
 	wide := "\uFEFF"
 	for _, c := range utf16.Encode([]rune("\uFEFFCRON_TZ=UTC\r\n@daily date\r\n")) {
 		wide += string([]byte{byte(c), byte(c >> 8)})
 	}
-	check("--crontab", clitest.WriteFile(t, "windows", strings.TrimPrefix(wide, "\uFEFF"))).Want(t, cli.ExitOK, "runs   /bin/sh -c date\n", "")
+	check("--crontab", clitest.WriteFile(t, "windows", strings.TrimPrefix(wide, "\uFEFF"))).Assert(t, cli.ExitOK, "runs   /bin/sh -c date\n", "")
 }
 
 // The place of a crontab says what cron would make of it.
@@ -126,12 +126,12 @@ func TestCrontabOfOtherUser(t *testing.T) {
 	file := clitest.WriteFile(t, "system", "CRON_TZ=UTC\n@yearly nobody id -un; id -G; exit 3\n")
 	args := []string{"--crontab", file, "--crontab-users", "--redis", server.URL()}
 	p := clitest.Start(t, nil, append([]string{"schedule", "run"}, args...)...)
-	p.Says("started")
+	p.WaitForLog("started")
 	name := strings.Split(clitest.Run(t, append([]string{"schedule", "check"}, args...)...).Stdout, "\n")[2]
 	name, _, _ = strings.Cut(name, ":")
-	redistest.Until(t, "others see the process", func() bool {
+	redistest.WaitFor(t, "others see the process", func() bool {
 		return strings.HasPrefix(clitest.Run(t, append([]string{"schedule", "ls"}, args...)...).Stdout, "OK: ")
 	})
 	r := clitest.Run(t, append([]string{"schedule", "trigger", name, "--wait"}, args...)...)
-	r.Want(t, cli.ExitFailed, "", "exit code 3\n    nobody\n    "+here.Account.Gid+"\n")
+	r.Assert(t, cli.ExitFailed, "", "exit code 3\n    nobody\n    "+here.Account.Gid+"\n")
 }

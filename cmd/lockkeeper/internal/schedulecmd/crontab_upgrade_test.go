@@ -46,22 +46,22 @@ func testMixedCrontab(t *testing.T, first, second clitest.Version) {
 	}
 	for i, name := range names {
 		if i%4 == 0 || !hashesSpace {
-			check.Want(t, cli.ExitOK, "\n"+name+": ", "")
+			check.Assert(t, cli.ExitOK, "\n"+name+": ", "")
 		} else {
-			check.Want(t, cli.ExitOK, "older versions name its job "+name+";", "")
+			check.Assert(t, cli.ExitOK, "older versions name its job "+name+";", "")
 		}
 	}
 
 	rdb := clitest.Redis(t, server)
 	processes := []*clitest.Process{first.Start(t, args("run")...), second.Start(t, args("run")...)}
-	redistest.Until(t, "Redis knows all jobs under all their names", func() bool {
+	redistest.WaitFor(t, "Redis knows all jobs under all their names", func() bool {
 		keys, _ := rdb.Keys(t.Context(), "*:state").Result()
 		return len(keys) == allNames
 	})
 	tick := time.Now().Truncate(time.Minute).Add(time.Minute).UTC()
 	time.Sleep(time.Until(tick))
 	for _, v := range []clitest.Version{first, second} {
-		redistest.Until(t, "both versions have finished the tick", func() bool {
+		redistest.WaitFor(t, "both versions have finished the tick", func() bool {
 			return hasFinished(t, v, args("ls"), tick)
 		})
 	}
@@ -101,10 +101,10 @@ func testMixedEqualLines(t *testing.T, first, second clitest.Version) {
 	// Both versions have the same file.
 	processes := []*clitest.Process{same.start(first, "abc")}
 	names := same.checkedNames(first, "abc")
-	first.Program(t, same.args("abc", "pause --reason retired "+names[0])...).Want(t, cli.ExitOK, "", "")
-	first.Program(t, same.args("abc", "trigger --wait "+names[1])...).Want(t, cli.ExitOK, "", "")
+	first.Program(t, same.args("abc", "pause --reason retired "+names[0])...).Assert(t, cli.ExitOK, "", "")
+	first.Program(t, same.args("abc", "trigger --wait "+names[1])...).Assert(t, cli.ExitOK, "", "")
 	processes = append(processes, same.start(second, "abc"))
-	redistest.Until(t, "both versions have the pause", func() bool { return same.status(second, "abc").Jobs[0].Paused != nil })
+	redistest.WaitFor(t, "both versions have the pause", func() bool { return same.status(second, "abc").Jobs[0].Paused != nil })
 	if jobs := same.status("", "abc").Jobs; jobs[1].Name != names[1] || jobs[1].Succeeded == nil {
 		t.Errorf("the job %s has lost its name or its history: %+v", names[1], jobs[1])
 	}
@@ -116,7 +116,7 @@ func testMixedEqualLines(t *testing.T, first, second clitest.Version) {
 	processes = append(processes, different.start(release, "abc"), different.start("", "bc"))
 	follower := edited.start("", "bc")
 	processes = append(processes, follower, edited.start(release, "bc"))
-	follower.Says("to match other schedulers")
+	follower.WaitForLog("to match other schedulers")
 	edited.awaitAgreement("", "bc", follower)
 	for _, s := range []*taskStage{same, different, edited} { // a tick may have come before all was ready
 		require.NoError(t, os.Truncate(s.out, 0))
@@ -124,7 +124,7 @@ func testMixedEqualLines(t *testing.T, first, second clitest.Version) {
 
 	tick := time.Now().Add(time.Second).Truncate(time.Minute).Add(time.Minute).UTC()
 	time.Sleep(time.Until(tick))
-	redistest.Until(t, "all have finished the tick", func() bool {
+	redistest.WaitFor(t, "all have finished the tick", func() bool {
 		return hasFinished(t, "", same.args("bc", "ls"), tick) &&
 			hasFinished(t, "", different.args("bc", "ls"), tick) && hasFinished(t, release, different.args("abc", "ls"), tick) &&
 			hasFinished(t, "", edited.args("bc", "ls"), tick) && hasFinished(t, release, edited.args("bc", "ls"), tick)

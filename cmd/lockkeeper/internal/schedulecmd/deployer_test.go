@@ -26,17 +26,17 @@ func TestReloadLetsARunFinish(t *testing.T) {
 	f := newFleet(t, quiet+"  - {name: export, every: 100000h, shell: 'echo begun >> OUT; until [ -e OUT.go ]; do sleep 0.05; done; echo v1 >> OUT'}\n")
 	p := clitest.Start(t, nil, f.args("run --reload", clitest.WithMetrics...)...)
 	f.sees(p)
-	f.schedule("trigger", "export").Want(t, cli.ExitOK, "", "")
+	f.schedule("trigger", "export").Assert(t, cli.ExitOK, "", "")
 	f.writes("begun")
 
 	overwrite(t, f.file, clitest.ReadFile(t, f.with("  - {name: export, every: 100000h, leader: true, shell: 'echo v2 >> OUT'}\n")))
-	p.Send(syscall.SIGHUP)
-	p.Says("msg=reloaded schedule=nightly jobs=1")
+	p.SendSignal(syscall.SIGHUP)
+	p.WaitForLog("msg=reloaded schedule=nightly jobs=1")
 	f.until("one scheduler has the new file", func(s *status) bool { return len(s.Processes) == 1 && !s.Processes[0].ConfigDiffers })
-	f.schedule("trigger", "export").Want(t, cli.ExitOK, "", "")
+	f.schedule("trigger", "export").Assert(t, cli.ExitOK, "", "")
 	overwrite(t, f.out+".go", "")
 
-	p.Measures(`lockkeeper_schedule_runs_total{name="export",outcome="ok",schedule="nightly"} 2`, `lockkeeper_leader{name="schedule:{nightly/export}"} 1`)
+	p.WaitForMetrics(`lockkeeper_schedule_runs_total{name="export",outcome="ok",schedule="nightly"} 2`, `lockkeeper_leader{name="schedule:{nightly/export}"} 1`)
 	got := f.written()
 	assert.SliceEqual(t, got, []string{"begun", "v1", "v2"})
 	_, body := p.Get("/metrics")
@@ -51,20 +51,20 @@ func TestFailedReloadKeepsTheOldJobs(t *testing.T) {
 	validCopy := clitest.WriteFile(t, "copy.yaml", valid)
 	p := clitest.Start(t, nil, f.args("run --reload", clitest.WithMetrics...)...)
 	f.sees(p)
-	p.Measures(reloadOK + "1")
+	p.WaitForMetrics(reloadOK + "1")
 	wantRejected := func(message string) {
 		t.Helper()
-		p.Send(syscall.SIGHUP)
-		p.Says(message)
-		p.Measures(reloadOK + "0")
-		clitest.Run(t, "schedule", "trigger", "nightly/quiet", "--wait", "--redis", f.server.URL()).Want(t, cli.ExitOK, "", "")
-		redistest.Until(t, "the check reports the failed reload", func() bool {
+		p.SendSignal(syscall.SIGHUP)
+		p.WaitForLog(message)
+		p.WaitForMetrics(reloadOK + "0")
+		clitest.Run(t, "schedule", "trigger", "nightly/quiet", "--wait", "--redis", f.server.URL()).Assert(t, cli.ExitOK, "", "")
+		redistest.WaitFor(t, "the check reports the failed reload", func() bool {
 			check := clitest.Run(t, "schedule", "ls", "-f", validCopy, "--check", "--redis", f.server.URL())
 			return check.Code == 1 && strings.Contains(check.Stdout, "RELOAD FAILED: the old jobs are still running on ")
 		})
 		overwrite(t, f.file, valid)
-		p.Send(syscall.SIGHUP)
-		p.Measures(reloadOK + "1")
+		p.SendSignal(syscall.SIGHUP)
+		p.WaitForMetrics(reloadOK + "1")
 		f.until("the status recovers", func(s *status) bool { return s.State == "OK" })
 	}
 	for _, tt := range []struct{ text, message string }{
@@ -88,11 +88,11 @@ func TestReloadNoticesAnEditedCrontab(t *testing.T) {
 	p := clitest.Start(t, nil, "schedule", "run", "--reload", "--crontab", crontab, "--redis", f.server.URL())
 	f.sees(p)
 	overwrite(t, crontab, "CRON_TZ=UTC\n@yearly true\n@yearly echo added\n")
-	p.Says("msg=reloaded schedule=nightly jobs=2")
+	p.WaitForLog("msg=reloaded schedule=nightly jobs=2")
 	p.Stop()
 }
 
 func TestSIGHUPStopsASchedulerWithoutReload(t *testing.T) {
 	t.Parallel()
-	assert.Equal(t, newFleet(t, quiet).runs().Signal(syscall.SIGHUP), cli.ExitOK)
+	assert.Equal(t, newFleet(t, quiet).runs().SignalAndWait(syscall.SIGHUP), cli.ExitOK)
 }

@@ -13,5 +13,5 @@ func TestFileInHelp(t *testing.T) {
 	t.Parallel()
 	_, file, _ := strings.Cut(FileHelp, "For example, nightly.yaml:\n\n")
 	file, _, _ = strings.Cut(file, "\n\n")
-	clitest.Run(t, "schedule", "check", "-f", clitest.WriteFile(t, "nightly.yaml", file)).Want(t, cli.ExitOK, "schedule nightly: ", "")
+	clitest.Run(t, "schedule", "check", "-f", clitest.WriteFile(t, "nightly.yaml", file)).Assert(t, cli.ExitOK, "schedule nightly: ", "")
 }

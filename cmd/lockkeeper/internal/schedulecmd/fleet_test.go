@@ -76,7 +76,7 @@ func TestScheduleFleet(t *testing.T) {
 		if at := f.lastToWrite(fleet[:]); at >= 0 && strikes%3 > 0 { // it may be in the middle of something
 			i = at
 		}
-		fleet[i].Signal([]syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}[rnd.IntN(2)])
+		fleet[i].SignalAndWait([]syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}[rnd.IntN(2)])
 		fleet[i] = begin()
 		strikes++
 	}

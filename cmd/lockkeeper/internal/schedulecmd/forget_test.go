@@ -34,7 +34,7 @@ func TestNoProcessWithoutAFile(t *testing.T) {
 func testForget(t *testing.T, url string, nodes ...*redistest.Server) {
 	env := []string{"LOCKKEEPER_REDIS=" + url}
 	forget := func(args ...string) clitest.Result {
-		return clitest.RunIn(t, env, append([]string{"schedule", "forget"}, args...)...)
+		return clitest.RunWithEnv(t, env, append([]string{"schedule", "forget"}, args...)...)
 	}
 	file := func(jobs ...string) string {
 		text := "schedule: nightly\njobs:\n"
@@ -54,22 +54,22 @@ func testForget(t *testing.T, url string, nodes ...*redistest.Server) {
 		return list
 	}
 	do := func(args ...string) clitest.Result {
-		return clitest.RunIn(t, env, append([]string{"schedule"}, args...)...)
+		return clitest.RunWithEnv(t, env, append([]string{"schedule"}, args...)...)
 	}
-	forget("nightly", "--yes").Want(t, cli.ExitUsage, "", `"nightly" not found in Redis`)
+	forget("nightly", "--yes").Assert(t, cli.ExitUsage, "", `"nightly" not found in Redis`)
 
 	all := file("a", "b/c", "d", "old")
 	p := clitest.Start(t, env, "schedule", "run", "-f", all)
-	redistest.Until(t, "the schedule runs", func() bool { return strings.Contains(do("ls", "-f", all).Stdout, "OK: 1 process runs") })
-	do("trigger", "-f", all, "old", "--wait").Want(t, cli.ExitOK, "", "")
-	forget("nightly", "--yes").Want(t, cli.ExitFailed, "", "nightly is still running on ")
-	forget("nightly/old", "--yes").Want(t, cli.ExitFailed, "", " runs nightly/old, or did in the last few minutes")
+	redistest.WaitFor(t, "the schedule runs", func() bool { return strings.Contains(do("ls", "-f", all).Stdout, "OK: 1 process runs") })
+	do("trigger", "-f", all, "old", "--wait").Assert(t, cli.ExitOK, "", "")
+	forget("nightly", "--yes").Assert(t, cli.ExitFailed, "", "nightly is still running on ")
+	forget("nightly/old", "--yes").Assert(t, cli.ExitFailed, "", " runs nightly/old, or did in the last few minutes")
 
 	// Another process runs a file without the job, and has not reported it for ten minutes.
-	p.Signal(syscall.SIGTERM)
+	p.SignalAndWait(syscall.SIGTERM)
 	few := file("a", "b/c", "d")
 	p = clitest.Start(t, env, "schedule", "run", "-f", few)
-	redistest.Until(t, "the schedule runs again", func() bool { return strings.Contains(do("ls", "-f", few).Stdout, "OK: 1 process runs") })
+	redistest.WaitFor(t, "the schedule runs again", func() bool { return strings.Contains(do("ls", "-f", few).Stdout, "OK: 1 process runs") })
 	for _, node := range nodes {
 		if len(node.Do(t, "KEYS", "*{nightly/old}:state").([]any)) > 0 {
 			node.Do(t, "PEXPIRE", "lockkeeper:schedule:{nightly/old}:state", fmt.Sprint((90*24*time.Hour - 10*time.Minute).Milliseconds()))
@@ -82,8 +82,8 @@ func testForget(t *testing.T, url string, nodes ...*redistest.Server) {
 	assert.NotContains(t, left, "old")
 	assert.Contains(t, left, "{nightly/b/c}:state")
 
-	p.Signal(syscall.SIGTERM)
-	forget("nightly").Want(t, cli.ExitUsage, "", "Forget nightly? This deletes the history and pause state of 3 jobs. Can't prompt without a terminal; to confirm, add --yes")
+	p.SignalAndWait(syscall.SIGTERM)
+	forget("nightly").Assert(t, cli.ExitUsage, "", "Forget nightly? This deletes the history and pause state of 3 jobs. Can't prompt without a terminal; to confirm, add --yes")
 	if r := forget("nightly", "--yes"); r.Code != cli.ExitOK || r.Stdout != "deleted nightly/a and its history\ndeleted nightly/b/c and its history\ndeleted nightly/d and its history\n" {
 		t.Errorf("a schedule that no process runs: %+v", r)
 	}

@@ -161,7 +161,7 @@ func TestScheduleLines(t *testing.T) {
 	s.Jobs[1].Latest = &schedule.Run{Who: "web-2/77", Outcome: schedule.Failed, Error: "attempt 1 of 4: exit code 1", Ended: clitest.Now.Add(-15 * time.Second)}
 	s.Jobs[1].Retry = clitest.Now.Add(45 * time.Second)
 	s.Members[1].Differs = true
-	clitest.Golden(t, "schedule-ls.txt", strings.Join(newStatus(nightlyTable(t), s, text.CommandBuilder{}).lines(), "\n")+"\n")
+	clitest.AssertGolden(t, "schedule-ls.txt", strings.Join(newStatus(nightlyTable(t), s, text.CommandBuilder{}).lines(), "\n")+"\n")
 }
 
 func TestScheduleHistoryLines(t *testing.T) {
@@ -173,7 +173,7 @@ func TestScheduleHistoryLines(t *testing.T) {
 		{Scheduled: at(-34*time.Hour - 30*time.Minute), Started: at(-30 * time.Hour), Ended: at(-29 * time.Hour), Outcome: schedule.Lost, Who: "web-2/77", Fence: 1797487937504261, ID: "1796126400030061"},
 	}
 	table := nightlyTable(t)
-	clitest.Golden(t, "schedule-history.txt", strings.Join(table.historyLines("report", runs, clitest.Now), "\n")+"\n")
+	clitest.AssertGolden(t, "schedule-history.txt", strings.Join(table.historyLines("report", runs, clitest.Now), "\n")+"\n")
 	got := table.historyLines("report", nil, clitest.Now)
 	require.Len(t, got, 1)
 	assert.Equal(t, got[0], "report has not run yet")
@@ -196,10 +196,10 @@ func TestScheduleHistoryLines(t *testing.T) {
 
 func TestScheduleCheck(t *testing.T) {
 	t.Parallel()
-	clitest.Golden(t, "schedule-check.txt", strings.Join(nightlyTable(t).describe(clitest.Now), "\n")+"\n")
-	clitest.Run(t, "schedule", "check", "-f", clitest.WriteFile(t, "nightly.yaml", nightly)).Want(t, cli.ExitOK, "report: cron 30 2 * * MON-FRI Europe/Berlin", "")
+	clitest.AssertGolden(t, "schedule-check.txt", strings.Join(nightlyTable(t).describe(clitest.Now), "\n")+"\n")
+	clitest.Run(t, "schedule", "check", "-f", clitest.WriteFile(t, "nightly.yaml", nightly)).Assert(t, cli.ExitOK, "report: cron 30 2 * * MON-FRI Europe/Berlin", "")
 	rare := strings.Replace(nightly, "0 9 * * *", "0 0 29 2 *", 1)
-	clitest.Run(t, "schedule", "check", "-f", clitest.WriteFile(t, "rare.yaml", rare)).Want(t, cli.ExitOK, " 29 Feb 20", "")
+	clitest.Run(t, "schedule", "check", "-f", clitest.WriteFile(t, "rare.yaml", rare)).Assert(t, cli.ExitOK, " 29 Feb 20", "")
 }
 
 // TestScheduleVerdict: one line, and the exit code that goes with it.
@@ -236,8 +236,8 @@ func TestScheduleVerdict(t *testing.T) {
 		assert.Equal(t, v.OK, tt.s.Members != nil, v)
 	}
 	server, file := redistest.Start(t), clitest.WriteFile(t, "nightly.yaml", nightly)
-	clitest.Run(t, "schedule", "ls", "-f", file, "--redis", server.URL(), "--check").Want(t, cli.ExitFailed, "NO PROCESS: no scheduler is running nightly; start one: ", "")
-	clitest.Run(t, "schedule", "ls", "-f", file, "--redis", server.URL(), "--check", "--json").Want(t, cli.ExitUsage, "", "--check or --json, not both")
+	clitest.Run(t, "schedule", "ls", "-f", file, "--redis", server.URL(), "--check").Assert(t, cli.ExitFailed, "NO PROCESS: no scheduler is running nightly; start one: ", "")
+	clitest.Run(t, "schedule", "ls", "-f", file, "--redis", server.URL(), "--check", "--json").Assert(t, cli.ExitUsage, "", "--check or --json, not both")
 }
 
 // TestJobsWithoutAFile: the commands for one job need only its name and that of the schedule.
@@ -249,14 +249,14 @@ func TestJobsWithoutAFile(t *testing.T) {
 	do := func(verb, job string, more ...string) clitest.Result {
 		return clitest.Run(t, append([]string{"schedule", verb, job, "--redis", f.server.URL()}, more...)...)
 	}
-	do("history", "nightly/report").Want(t, cli.ExitOK, "report has not run yet\n", "")
-	do("trigger", "nightly/report", "--wait").Want(t, cli.ExitFailed, "", "failed: exit code 3\n    No space left\n")
-	do("history", "nightly/report").Want(t, cli.ExitOK, " JST  ", "")
-	do("pause", "nightly/report", "--reason", "test").Want(t, cli.ExitOK, "report is paused until you run lockkeeper schedule resume nightly/report --redis "+f.server.URL()+"\n", "")
-	f.schedule("ls").Want(t, cli.ExitOK, "also JOB PAUSED: report was paused by ", "")
-	do("resume", "nightly/report").Want(t, cli.ExitOK, "report resumed\n", "")
+	do("history", "nightly/report").Assert(t, cli.ExitOK, "report has not run yet\n", "")
+	do("trigger", "nightly/report", "--wait").Assert(t, cli.ExitFailed, "", "failed: exit code 3\n    No space left\n")
+	do("history", "nightly/report").Assert(t, cli.ExitOK, " JST  ", "")
+	do("pause", "nightly/report", "--reason", "test").Assert(t, cli.ExitOK, "report is paused until you run lockkeeper schedule resume nightly/report --redis "+f.server.URL()+"\n", "")
+	f.schedule("ls").Assert(t, cli.ExitOK, "also JOB PAUSED: report was paused by ", "")
+	do("resume", "nightly/report").Assert(t, cli.ExitOK, "report resumed\n", "")
 
-	do("history", "report").Want(t, cli.ExitUsage, "", "missing schedule; use SCHEDULE/report, or pass the config file with -f FILE report")
-	do("history", "nightly/reprt").Want(t, cli.ExitUsage, "", `job "reprt" of schedule "nightly" not found in Redis`)
-	do("history", "a{b/c").Want(t, cli.ExitUsage, "", "schedule: name")
+	do("history", "report").Assert(t, cli.ExitUsage, "", "missing schedule; use SCHEDULE/report, or pass the config file with -f FILE report")
+	do("history", "nightly/reprt").Assert(t, cli.ExitUsage, "", `job "reprt" of schedule "nightly" not found in Redis`)
+	do("history", "a{b/c").Assert(t, cli.ExitUsage, "", "schedule: name")
 }

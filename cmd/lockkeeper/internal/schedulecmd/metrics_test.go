@@ -17,12 +17,12 @@ func TestMetrics(t *testing.T) {
 `)
 	p := clitest.Start(t, nil, f.args("run", clitest.WithMetrics...)...)
 	const runs = `lockkeeper_schedule_runs_total{name="shared",outcome="%s",schedule="nightly"} %d`
-	p.Measures(`lockkeeper_leader{name="schedule:{nightly/led}"} 1`, "lockkeeper_leases 1", fmt.Sprintf(runs, "ok", 0))
+	p.WaitForMetrics(`lockkeeper_leader{name="schedule:{nightly/led}"} 1`, "lockkeeper_leases 1", fmt.Sprintf(runs, "ok", 0))
 	f.sees(p)
 	clitest.Run(t, f.args("trigger", "shared", "--wait")...)
-	p.Measures(fmt.Sprintf(runs, "ok", 1), fmt.Sprintf(runs, "failed", 0))
+	p.WaitForMetrics(fmt.Sprintf(runs, "ok", 1), fmt.Sprintf(runs, "failed", 0))
 	code, text := p.Get("/check/schedule/nightly/shared")
 	assert.Equal(t, code, http.StatusOK, "the check of a job", text)
 	second := clitest.Start(t, nil, f.args("run", clitest.WithMetrics...)...)
-	second.Measures(`lockkeeper_leader{name="schedule:{nightly/led}"} 0`, "lockkeeper_leases 0")
+	second.WaitForMetrics(`lockkeeper_leader{name="schedule:{nightly/led}"} 0`, "lockkeeper_leases 0")
 }

@@ -34,33 +34,33 @@ func TestStopCommand(t *testing.T) {
 `)
 	p := clitest.Start(t, nil, f.args("run", "--finish", "1h")...)
 	f.sees(p)
-	f.schedule("stop polite").Want(t, cli.ExitFailed, "", "polite is not running, so nothing was stopped")
-	f.schedule("stop polite", "--run", "").Want(t, cli.ExitUsage, "", "must be a run ID")
+	f.schedule("stop polite").Assert(t, cli.ExitFailed, "", "polite is not running, so nothing was stopped")
+	f.schedule("stop polite", "--run", "").Assert(t, cli.ExitUsage, "", "must be a run ID")
 	for _, job := range []string{"polite", "deaf", "drains", "fails"} {
-		f.schedule("trigger "+job).Want(t, cli.ExitOK, "", "")
+		f.schedule("trigger "+job).Assert(t, cli.ExitOK, "", "")
 		if job != "fails" {
 			f.writes(job)
 		}
 	}
-	f.schedule("stop polite", "--run", "5").Want(t, cli.ExitFailed, "", "run 5 of polite is not in progress, so nothing was stopped")
-	clitest.Run(t, "schedule", "stop", "nightly/polite", "--by", "ann", "--reason", "it\nhangs", "--redis", f.server.URL()).Want(t, cli.ExitOK, "polite is stopped\n", "")
-	f.schedule("history polite").Want(t, cli.ExitOK, "    attempt 1 of 4: ann asked to stop it (it hangs): ended with exit code 0\n", "")
-	f.schedule("ls", "--check").Want(t, cli.ExitFailed, "ann asked to stop it (it hangs)", "")
+	f.schedule("stop polite", "--run", "5").Assert(t, cli.ExitFailed, "", "run 5 of polite is not in progress, so nothing was stopped")
+	clitest.Run(t, "schedule", "stop", "nightly/polite", "--by", "ann", "--reason", "it\nhangs", "--redis", f.server.URL()).Assert(t, cli.ExitOK, "polite is stopped\n", "")
+	f.schedule("history polite").Assert(t, cli.ExitOK, "    attempt 1 of 4: ann asked to stop it (it hangs): ended with exit code 0\n", "")
+	f.schedule("ls", "--check").Assert(t, cli.ExitFailed, "ann asked to stop it (it hangs)", "")
 
-	f.schedule("stop deaf").Want(t, cli.ExitOK, "deaf is stopped\n", "")
-	f.schedule("history deaf").Want(t, cli.ExitOK, " asked to stop it: killed with SIGKILL after its grace period of 100ms\n", "")
+	f.schedule("stop deaf").Assert(t, cli.ExitOK, "deaf is stopped\n", "")
+	f.schedule("history deaf").Assert(t, cli.ExitOK, " asked to stop it: killed with SIGKILL after its grace period of 100ms\n", "")
 
 	f.until("a retry is planned", func(s *status) bool { return !s.Jobs[2].Retry.IsZero() })
-	f.schedule("stop fails", "--by", "bob").Want(t, cli.ExitOK, "the retry of fails on ", "")
-	f.schedule("history fails").Want(t, cli.ExitOK, "    bob asked to stop it before attempt 2 of 2\n", "")
-	f.schedule("stop fails").Want(t, cli.ExitFailed, "", "If the job has an on_failure command, stop does not affect it")
-	f.schedule("logs deaf").Want(t, cli.ExitOK, "", "because it printed nothing\n")
-	f.schedule("logs fails").Want(t, cli.ExitOK, "no disk\n", "failed: attempt 1 of 2: exit code 3")
+	f.schedule("stop fails", "--by", "bob").Assert(t, cli.ExitOK, "the retry of fails on ", "")
+	f.schedule("history fails").Assert(t, cli.ExitOK, "    bob asked to stop it before attempt 2 of 2\n", "")
+	f.schedule("stop fails").Assert(t, cli.ExitFailed, "", "If the job has an on_failure command, stop does not affect it")
+	f.schedule("logs deaf").Assert(t, cli.ExitOK, "", "because it printed nothing\n")
+	f.schedule("logs fails").Assert(t, cli.ExitOK, "no disk\n", "failed: attempt 1 of 2: exit code 3")
 
 	require.NoError(t, p.Cmd.Process.Signal(syscall.SIGTERM))
 	f.until("the process shuts down", func(s *status) bool { return len(s.Processes) == 0 })
-	f.schedule("stop drains").Want(t, cli.ExitOK, "drains is stopped\n", "")
-	p.Says("msg=stopped")
+	f.schedule("stop drains").Assert(t, cli.ExitOK, "drains is stopped\n", "")
+	p.WaitForLog("msg=stopped")
 	if got := strings.Join(f.written(), " "); got != "polite deaf drains told" {
 		t.Errorf("the jobs have written %q", got)
 	}
@@ -71,23 +71,23 @@ func TestStopOfAFrozenMachine(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, `  - {name: hangs, every: 24h, shell: "[ -e OUT.good ] && exit; echo begun >> OUT; `+forever+`"}`+"\nttl: 1h\n")
 	frozen := f.runs()
-	f.schedule("trigger hangs").Want(t, cli.ExitOK, "", "")
+	f.schedule("trigger hangs").Assert(t, cli.ExitOK, "", "")
 	f.writes("begun")
 	require.NoError(t, frozen.Cmd.Process.Signal(syscall.SIGSTOP))
-	defer frozen.Signal(syscall.SIGKILL)
+	defer frozen.SignalAndWait(syscall.SIGKILL)
 	result := make(chan clitest.Result, 1)
 	go func() { result <- f.schedule("stop hangs") }()
 	f.until("Redis has the request", func(s *status) bool { return s.Jobs[0].Stop != nil })
 	f.server.Do(t, "DEL", "lockkeeper:schedule:{nightly/hangs}")
-	(<-result).Want(t, cli.ExitFailed, "", "without confirming the stop")
-	f.schedule("stop hangs").Want(t, cli.ExitFailed, "", "has not reported the end of the last run")
-	f.schedule("ls").Want(t, cli.ExitOK, "lost, started ", "")
-	f.schedule("history hangs").Want(t, cli.ExitOK, "  unknown  lost  ", "")
+	(<-result).Assert(t, cli.ExitFailed, "", "without confirming the stop")
+	f.schedule("stop hangs").Assert(t, cli.ExitFailed, "", "has not reported the end of the last run")
+	f.schedule("ls").Assert(t, cli.ExitOK, "lost, started ", "")
+	f.schedule("history hangs").Assert(t, cli.ExitOK, "  unknown  lost  ", "")
 
 	f.touch(".good")
 	f.runs()
-	f.schedule("trigger hangs", "--wait").Want(t, cli.ExitOK, "", "")
-	f.schedule("history hangs").Want(t, cli.ExitOK, "  unknown  lost  ", "")
+	f.schedule("trigger hangs", "--wait").Assert(t, cli.ExitOK, "", "")
+	f.schedule("history hangs").Assert(t, cli.ExitOK, "  unknown  lost  ", "")
 }
 
 // A retry keeps a job well only if it was well before. After a run that has not succeeded, only a success does.
@@ -96,17 +96,17 @@ func TestCheckFailsUntilASuccess(t *testing.T) {
 	f := newFleet(t, `  - {name: redo, every: 24h, retries: 1, retry_pause: 1h, shell: "test -e OUT.good"}`+"\n")
 	f.runs()
 	failOnce := func() {
-		f.schedule("trigger redo").Want(t, cli.ExitOK, "", "")
+		f.schedule("trigger redo").Assert(t, cli.ExitOK, "", "")
 		f.until("a retry is planned", func(s *status) bool { return !s.Jobs[0].Retry.IsZero() })
 	}
 	failOnce()
-	f.schedule("ls", "--check").Want(t, cli.ExitOK, "OK: ", "")
-	f.schedule("stop redo").Want(t, cli.ExitOK, "", "")
+	f.schedule("ls", "--check").Assert(t, cli.ExitOK, "OK: ", "")
+	f.schedule("stop redo").Assert(t, cli.ExitOK, "", "")
 	failOnce()
-	f.schedule("ls", "--check").Want(t, cli.ExitFailed, "attempt 1 of 2: exit code 1; next retry in ", "")
+	f.schedule("ls", "--check").Assert(t, cli.ExitFailed, "attempt 1 of 2: exit code 1; next retry in ", "")
 	f.touch(".good")
-	f.schedule("trigger redo", "--wait").Want(t, cli.ExitOK, "", "")
-	f.schedule("ls", "--check").Want(t, cli.ExitOK, "OK: ", "")
+	f.schedule("trigger redo", "--wait").Assert(t, cli.ExitOK, "", "")
+	f.schedule("ls", "--check").Assert(t, cli.ExitOK, "OK: ", "")
 }
 
 // The output arrives while the job runs, also without a line break. The test uses the rights that the manual
@@ -115,8 +115,8 @@ func TestLogs(t *testing.T) {
 	t.Parallel()
 	t.Run("rights", func(t *testing.T) {
 		t.Parallel()
-		rights := append(clitest.LeastRights(t), strings.Fields("+hgetall +hexists +hincrby +lpush +ltrim +lrange")...)
-		testLogs(t, clitest.AsUser(t, redistest.Start(t), rights...))
+		rights := append(clitest.MinimalPermissions(t), strings.Fields("+hgetall +hexists +hincrby +lpush +ltrim +lrange")...)
+		testLogs(t, clitest.CreateUser(t, redistest.Start(t), rights...))
 	})
 	t.Run("cluster", func(t *testing.T) {
 		testcost.Long(t, "the tests on a cluster")
@@ -138,36 +138,36 @@ func testLogs(t *testing.T, url string) {
 `)
 	env := []string{"LOCKKEEPER_REDIS=" + url}
 	do := func(args string) clitest.Result {
-		return clitest.RunIn(t, env, append([]string{"schedule"}, strings.Fields(args)...)...)
+		return clitest.RunWithEnv(t, env, append([]string{"schedule"}, strings.Fields(args)...)...)
 	}
 	p := clitest.Start(t, env, "schedule", "run", "-f", file)
-	redistest.Until(t, "the schedule runs", func() bool {
+	redistest.WaitFor(t, "the schedule runs", func() bool {
 		return strings.Contains(do("ls -f "+file).Stdout, "OK: 1 process runs") && do("logs nightly/talks").Code+do("logs nightly/floods").Code == 0
 	})
-	do("logs nightly/talks").Want(t, cli.ExitOK, "", "talks has not run yet")
-	do("trigger nightly/talks").Want(t, cli.ExitOK, "", "")
+	do("logs nightly/talks").Assert(t, cli.ExitOK, "", "talks has not run yet")
+	do("trigger nightly/talks").Assert(t, cli.ExitOK, "", "")
 	follower := clitest.Start(t, env, "schedule", "logs", "nightly/talks", "--follow")
-	follower.Says("started at")
-	redistest.Until(t, "the output arrives", func() bool { return do("logs nightly/talks").Stdout == `\x1b[2Jbegun`+"\n" })
+	follower.WaitForLog("started at")
+	redistest.WaitFor(t, "the output arrives", func() bool { return do("logs nightly/talks").Stdout == `\x1b[2Jbegun`+"\n" })
 	f.touch(".go")
-	follower.Says("the run ended after")
-	follower.Says("ok: done in attempt 2 of 2")
+	follower.WaitForLog("the run ended after")
+	follower.WaitForLog("ok: done in attempt 2 of 2")
 	history := do("history nightly/talks").Stdout
 	ids := regexp.MustCompile(`(?m)\d{16}$`).FindAllString(history, -1)
 	require.Len(t, ids, 2, history)
 	require.Equal(t, strings.Count(history, "  retry  "), 1, history)
-	do("logs nightly/talks --follow").Want(t, cli.ExitOK, "again\n", "run "+ids[0])
-	do("logs nightly/talks --raw --run "+ids[1]).Want(t, cli.ExitOK, "\x1b[2Jbegun\n", "")
-	do("logs nightly/talks --run 5").Want(t, cli.ExitFailed, "", "run 5 not found in the recent history of talks")
+	do("logs nightly/talks --follow").Assert(t, cli.ExitOK, "again\n", "run "+ids[0])
+	do("logs nightly/talks --raw --run "+ids[1]).Assert(t, cli.ExitOK, "\x1b[2Jbegun\n", "")
+	do("logs nightly/talks --run 5").Assert(t, cli.ExitFailed, "", "run 5 not found in the recent history of talks")
 
-	do("trigger nightly/floods").Want(t, cli.ExitOK, "", "")
-	redistest.Until(t, "the flood arrives", func() bool { return strings.HasSuffix(do("logs nightly/floods").Stdout, "\n30000\n") })
-	do("stop nightly/floods").Want(t, cli.ExitOK, "floods is stopped", "")
+	do("trigger nightly/floods").Assert(t, cli.ExitOK, "", "")
+	redistest.WaitFor(t, "the flood arrives", func() bool { return strings.HasSuffix(do("logs nightly/floods").Stdout, "\n30000\n") })
+	do("stop nightly/floods").Assert(t, cli.ExitOK, "floods is stopped", "")
 	r := do("logs nightly/floods")
 	assert.Equal(t, len(r.Stdout), 64<<10)
 	assert.Contains(t, r.Stderr, " bytes omitted")
 	p.Stop()
-	do("forget nightly --yes").Want(t, cli.ExitOK, "", "")
+	do("forget nightly --yes").Assert(t, cli.ExitOK, "", "")
 }
 
 // With keep_output: false Redis gets no output and loses what it had, and on_failure still gets it.
@@ -177,14 +177,14 @@ func TestKeepOutput(t *testing.T) {
 	const outputKey = "lockkeeper:schedule:{nightly}:state"
 	f := newFleet(t, job)
 	p := f.runs()
-	f.schedule("trigger leaks", "--wait").Want(t, cli.ExitFailed, "", "hunter2")
-	f.schedule("logs leaks").Want(t, cli.ExitOK, "hunter2\n", "")
+	f.schedule("trigger leaks", "--wait").Assert(t, cli.ExitFailed, "", "hunter2")
+	f.schedule("logs leaks").Assert(t, cli.ExitOK, "hunter2\n", "")
 	p.Stop()
 	for i, args := range [][]string{f.args("run", "--keep-output=false"), {"schedule", "run", "--redis", f.server.URL(), "-f", f.with(job + "keep_output: false\n")}} {
 		p = clitest.Start(t, nil, args...)
 		f.sees(p)
-		redistest.Until(t, "the earlier output is deleted", func() bool { return f.server.Do(t, "EXISTS", outputKey) == int64(0) })
-		f.schedule("trigger leaks", "--wait").Want(t, cli.ExitFailed, "", "exit code 1")
+		redistest.WaitFor(t, "the earlier output is deleted", func() bool { return f.server.Do(t, "EXISTS", outputKey) == int64(0) })
+		f.schedule("trigger leaks", "--wait").Assert(t, cli.ExitFailed, "", "exit code 1")
 		p.Stop()
 		latest := fmt.Sprint(f.server.Do(t, "LINDEX", "lockkeeper:schedule:{nightly/leaks}:runs", "0"))
 		if strings.Contains(latest, "hunter2") || f.server.Do(t, "EXISTS", outputKey) != int64(0) {
@@ -194,7 +194,7 @@ func TestKeepOutput(t *testing.T) {
 		require.Len(t, got, i+2, args)
 		assert.Equal(t, got[i+1], "LOCKKEEPER_OUTPUT=hunter2", args)
 	}
-	f.schedule("logs leaks").Want(t, cli.ExitOK, "", "No output is stored for this run because the job sets keep_output: false")
+	f.schedule("logs leaks").Assert(t, cli.ExitOK, "", "No output is stored for this run because the job sets keep_output: false")
 }
 
 // The tasks of a crontab's line outlive its run, the next run and the process, and can go on printing.
@@ -209,13 +209,13 @@ func TestBackgroundTasksOfACrontab(t *testing.T) {
 	}
 	job := regexp.MustCompile(`(?m)^(\S+): cron `).FindStringSubmatch(clitest.Run(t, args("check")...).Stdout)[1]
 	p := clitest.Start(t, nil, args("run", "--log-format", "json")...)
-	redistest.Until(t, "the schedule runs", func() bool { return strings.Contains(clitest.Run(t, args("ls")...).Stdout, "OK: 1 process runs") })
+	redistest.WaitFor(t, "the schedule runs", func() bool { return strings.Contains(clitest.Run(t, args("ls")...).Stdout, "OK: 1 process runs") })
 	for range 2 {
-		clitest.Run(t, args("trigger", job, "--wait")...).Want(t, cli.ExitOK, "succeeded", "")
+		clitest.Run(t, args("trigger", job, "--wait")...).Assert(t, cli.ExitOK, "succeeded", "")
 	}
-	clitest.Run(t, args("ls")...).Want(t, cli.ExitOK, "OK: 1 process runs", "")
+	clitest.Run(t, args("ls")...).Assert(t, cli.ExitOK, "OK: 1 process runs", "")
 	f.touch(".1")
-	p.Says(`"msg":"late"`)
+	p.WaitForLog(`"msg":"late"`)
 	p.Stop()
 	f.touch(".2")
 	f.writes("finished\nfinished")
@@ -227,16 +227,16 @@ func TestUpgradeStopAndLogs(t *testing.T) {
 		f := newFleet(t, `  - {name: hangs, every: 24h, shell: "echo begun; echo begun >> OUT; `+forever+`"}`+"\n")
 		p := first.Start(t, f.args("run")...)
 		f.sees(p)
-		second.Program(t, f.args("trigger hangs")...).Want(t, cli.ExitOK, "", "")
+		second.Program(t, f.args("trigger hangs")...).Assert(t, cli.ExitOK, "", "")
 		f.writes("begun")
 		if f.status().Jobs[0].Unstoppable {
-			f.schedule("stop hangs").Want(t, cli.ExitFailed, "", "doesn't support stop requests, so nothing was stopped")
-			f.schedule("logs hangs").Want(t, cli.ExitOK, "", "runs an older version of Lockkeeper")
+			f.schedule("stop hangs").Assert(t, cli.ExitFailed, "", "doesn't support stop requests, so nothing was stopped")
+			f.schedule("logs hangs").Assert(t, cli.ExitOK, "", "runs an older version of Lockkeeper")
 			return
 		}
-		f.schedule("stop hangs", "--by", "ann").Want(t, cli.ExitOK, "hangs is stopped", "")
-		f.schedule("logs hangs").Want(t, cli.ExitOK, "begun\n", "")
-		second.Program(t, f.args("history hangs")...).Want(t, cli.ExitOK, "ann asked to stop it", "")
+		f.schedule("stop hangs", "--by", "ann").Assert(t, cli.ExitOK, "hangs is stopped", "")
+		f.schedule("logs hangs").Assert(t, cli.ExitOK, "begun\n", "")
+		second.Program(t, f.args("history hangs")...).Assert(t, cli.ExitOK, "ann asked to stop it", "")
 		r := (first + second).Program(t, "ls", "--redis", f.server.URL())
 		assert.Equal(t, r.Code, cli.ExitOK)
 		assert.NotContains(t, r.Stdout, "{nightly}")

@@ -61,7 +61,7 @@ func (f *fleet) schedule(verb string, more ...string) clitest.Result {
 func (f *fleet) starts(env ...string) *clitest.Process {
 	f.t.Helper()
 	p := clitest.Start(f.t, env, f.args("run")...)
-	p.Says("msg=started schedule=nightly")
+	p.WaitForLog("msg=started schedule=nightly")
 	return p
 }
 
@@ -87,7 +87,7 @@ func (f *fleet) sees(p *clitest.Process) {
 func (f *fleet) status() *status {
 	f.t.Helper()
 	r := f.schedule("ls", "--json")
-	r.Want(f.t, cli.ExitOK, "", "")
+	r.Assert(f.t, cli.ExitOK, "", "")
 	s := &status{}
 	require.NoError(f.t, json.Unmarshal([]byte(r.Stdout), s))
 	return s
@@ -96,7 +96,7 @@ func (f *fleet) status() *status {
 // until waits for a status.
 func (f *fleet) until(what string, cond func(*status) bool) {
 	f.t.Helper()
-	redistest.Until(f.t, what, func() bool { return cond(f.status()) })
+	redistest.WaitFor(f.t, what, func() bool { return cond(f.status()) })
 }
 
 // written returns the lines that the jobs have written.
@@ -112,7 +112,7 @@ func (f *fleet) written() []string {
 // writes waits until jobs have written a line that has a text.
 func (f *fleet) writes(text string) {
 	f.t.Helper()
-	redistest.Until(f.t, "a job writes "+text, func() bool { return strings.Contains(strings.Join(f.written(), "\n"), text) })
+	redistest.WaitFor(f.t, "a job writes "+text, func() bool { return strings.Contains(strings.Join(f.written(), "\n"), text) })
 }
 
 const quiet = "  - {name: quiet, every: 24h, run: [\"true\"]}\n"
@@ -139,21 +139,21 @@ func TestScheduleUsage(t *testing.T) {
 		{"lst", `unknown command "lst" for lockkeeper schedule; did you mean ls?`},
 	} {
 		r := f.schedule(tt.args)
-		r.Want(t, cli.ExitUsage, "", tt.want)
+		r.Assert(t, cli.ExitUsage, "", tt.want)
 		if r.Stdout != "" || !strings.HasPrefix(r.Stderr, "lockkeeper: ") || strings.Count(r.Stderr, "\n") != 1 {
 			t.Errorf("%s: not one line on standard error: %q, %q", tt.args, r.Stdout, r.Stderr)
 		}
 	}
-	clitest.Run(t, "schedule", "run").Want(t, cli.ExitUsage, "", "no schedule config file specified; use lockkeeper schedule run -f FILE")
+	clitest.Run(t, "schedule", "run").Assert(t, cli.ExitUsage, "", "no schedule config file specified; use lockkeeper schedule run -f FILE")
 	bad := clitest.WriteFile(t, "bad.yaml", "schedule: s\njobs:\n  - {name: a, evry: 1s, run: [x]}\n")
 	for _, verb := range []string{"run", "check", "ls", "history a", "trigger a", "pause a --reason x", "resume a"} {
 		r := clitest.Run(t, append(append([]string{"schedule"}, strings.Fields(verb)...), "-f", bad)...)
-		r.Want(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was changed\n"+bad+":3:15: unknown key \"evry\"; did you mean \"every\"?\n")
+		r.Assert(t, cli.ExitUsage, "", "lockkeeper: 1 error; nothing was changed\n"+bad+":3:15: unknown key \"evry\"; did you mean \"every\"?\n")
 	}
 	if keys := f.server.Do(t, "DBSIZE"); keys != int64(0) {
 		t.Errorf("they have left %v keys", keys)
 	}
-	clitest.Run(t, "__complete", "schedule", "trigger", "-f", f.file, "").Want(t, cli.ExitOK, "quiet\n", "")
+	clitest.Run(t, "__complete", "schedule", "trigger", "-f", f.file, "").Assert(t, cli.ExitOK, "quiet\n", "")
 }
 
 // Each verb reports an unreachable Redis; only schedule run waits for it.
@@ -162,20 +162,20 @@ func TestScheduleWithoutRedis(t *testing.T) {
 	f := newFleet(t, "  - {name: often, every: 100ms, shell: echo ran >> OUT}\n")
 	f.server.Kill()
 	for _, verb := range []string{"ls", "history often", "trigger often", "pause often --reason x", "resume often"} {
-		f.schedule(verb).Want(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+f.server.Addr()+": ")
+		f.schedule(verb).Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+f.server.Addr()+": ")
 	}
 	p := f.starts()
-	p.Says("waiting for it")
+	p.WaitForLog("waiting for it")
 	f.server.Restart()
 	f.writes("ran")
 	log := p.Stderr()
 	assert.Equal(t, strings.Count(log, "connection refused"), strings.Count(log, "waiting for it"), "more than one line for an outage", log)
 	p.Stop()
-	p.Said(t, "msg=stopped schedule=nightly")
+	p.AssertLogged(t, "msg=stopped schedule=nightly")
 
 	f.server.Do(t, "ACL", "SETUSER", "poor", "on", ">pw", "~*", "&*", "+@all", "-hgetall")
 	poor := clitest.Run(t, "schedule", "run", "-f", f.file, "--redis", "redis://poor:pw@"+f.server.Addr())
-	poor.Want(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+f.server.Addr()+" rejected the request: ")
+	poor.Assert(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+f.server.Addr()+" rejected the request: ")
 }
 
 // When Redis is lost, a running command ends before another process can get its lock. Everything
@@ -188,16 +188,16 @@ func TestScheduleLosesRedis(t *testing.T) {
 ttl: 20s
 `)
 	p := f.runs()
-	f.schedule("trigger deaf").Want(t, cli.ExitOK, "", "")
+	f.schedule("trigger deaf").Assert(t, cli.ExitOK, "", "")
 	f.writes("deaf")
-	f.schedule("trigger long").Want(t, cli.ExitOK, "triggered long; see lockkeeper schedule ls -f "+f.file+" --redis "+f.server.URL()+"\n", "")
+	f.schedule("trigger long").Assert(t, cli.ExitOK, "triggered long; see lockkeeper schedule ls -f "+f.file+" --redis "+f.server.URL()+"\n", "")
 	f.writes("began")
 	f.server.Kill()
 	f.writes("told")
-	p.Says("outcome=lost error=\"its lock was lost: killed with SIGKILL because it did not exit in time after SIGTERM: ") // long before its grace is over
+	p.WaitForLog("outcome=lost error=\"its lock was lost: killed with SIGKILL because it did not exit in time after SIGTERM: ") // long before its grace is over
 	f.server.Restart()
 	f.until("it leads again", func(s *status) bool { return s.Jobs[0].Holder != nil && len(s.Processes) == 1 })
-	f.schedule("trigger long").Want(t, cli.ExitOK, "", "")
+	f.schedule("trigger long").Assert(t, cli.ExitOK, "", "")
 	f.writes("began\ntold\nbegan")
 }
 
@@ -223,29 +223,29 @@ func TestScheduleCommand(t *testing.T) {
 		lines := clitest.ReadLines(t, cmd.StdoutPipe)
 		logs := clitest.ReadLines(t, cmd.StderrPipe)
 		require.NoError(t, cmd.Start())
-		logs.Next("started")
+		logs.WaitForLine("started")
 		f.sees(&clitest.Process{Cmd: cmd})
 		r := f.schedule("trigger report", "--wait", "--by", "ann")
-		r.Want(t, cli.ExitFailed, "", "lockkeeper: report ended on ")
-		r.Want(t, cli.ExitFailed, "", ": failed: exit code 3\n    ")
+		r.Assert(t, cli.ExitFailed, "", "lockkeeper: report ended on ")
+		r.Assert(t, cli.ExitFailed, "", ": failed: exit code 3\n    ")
 		for _, line := range []string{"to out", "no end", "to err"} { // the two streams come in any order
-			r.Want(t, cli.ExitFailed, "", "\n    "+line+"\n")
+			r.Assert(t, cli.ExitFailed, "", "\n    "+line+"\n")
 		}
 		if format == "text" {
-			lines.Next("report | to out")
-			lines.Next("report | no end")
-			logs.Next("report | to err")
+			lines.WaitForLine("report | to out")
+			lines.WaitForLine("report | no end")
+			logs.WaitForLine("report | to err")
 		} else {
 			for _, want := range []string{`"msg":"to err"`, `"msg":"run ended"`} {
 				var record map[string]any
-				if err := json.Unmarshal([]byte(logs.Next(want)), &record); err != nil || record["job"] != "report" {
+				if err := json.Unmarshal([]byte(logs.WaitForLine(want)), &record); err != nil || record["job"] != "report" {
 					t.Errorf("%v, %v", record, err)
 				}
 			}
 		}
 		_ = cmd.Process.Signal(syscall.SIGTERM)
-		lines.Rest()
-		logs.Rest()
+		lines.Drain()
+		logs.Drain()
 		assert.NoError(t, cmd.Wait())
 	}
 	var who, dir, at, name, fence, owner string
@@ -254,19 +254,19 @@ func TestScheduleCommand(t *testing.T) {
 	if _, err := time.Parse(time.RFC3339Nano, at); err != nil || who != "ann" || dir != "/" || name != "schedule:{nightly/report}" || len(fence) != 16 || owner == "" {
 		t.Errorf("%q, %v", f.written(), err)
 	}
-	f.schedule("history report").Want(t, cli.ExitOK, "exit code 3\n", "")
-	f.schedule("history report").Want(t, cli.ExitOK, "    no end\n", "")
+	f.schedule("history report").Assert(t, cli.ExitOK, "exit code 3\n", "")
+	f.schedule("history report").Assert(t, cli.ExitOK, "    no end\n", "")
 
 	p := f.runs()
-	p.Says("this host can't run a job and leaves it to others\" schedule=nightly job=none ")
+	p.WaitForLog("this host can't run a job and leaves it to others\" schedule=nightly job=none ")
 	f.until("all can see that", func(s *status) bool { return s.State == monitor.StateUnable })
-	f.schedule("trigger none", "--wait").Want(t, cli.ExitFailed, "", "no host in schedule nightly can run none: ")
-	f.schedule("trigger slow", "--wait").Want(t, cli.ExitFailed, "", ": timeout: exceeded its timeout of 300ms")
-	f.schedule("trigger behind", "--wait").Want(t, cli.ExitOK, "behind succeeded ", "")
-	f.schedule("history behind").Want(t, cli.ExitOK, "    done, but the command left processes in the background, which were killed: sleep\n", "")
-	f.schedule("ls").Want(t, cli.ExitOK, "PROCESSES KILLED: behind left processes in the background, which were killed when its last run ended on ", "")
-	f.schedule("trigger endless", "--wait", "--timeout", "10ms").Want(t, cli.ExitTimeout, "", "endless did not finish within 10ms, and the run has not been canceled")
-	p.Signal(syscall.SIGTERM)
+	f.schedule("trigger none", "--wait").Assert(t, cli.ExitFailed, "", "no host in schedule nightly can run none: ")
+	f.schedule("trigger slow", "--wait").Assert(t, cli.ExitFailed, "", ": timeout: exceeded its timeout of 300ms")
+	f.schedule("trigger behind", "--wait").Assert(t, cli.ExitOK, "behind succeeded ", "")
+	f.schedule("history behind").Assert(t, cli.ExitOK, "    done, but the command left processes in the background, which were killed: sleep\n", "")
+	f.schedule("ls").Assert(t, cli.ExitOK, "PROCESSES KILLED: behind left processes in the background, which were killed when its last run ended on ", "")
+	f.schedule("trigger endless", "--wait", "--timeout", "10ms").Assert(t, cli.ExitTimeout, "", "endless did not finish within 10ms, and the run has not been canceled")
+	p.SignalAndWait(syscall.SIGTERM)
 	r := f.schedule("history slow", "--json")
 	var runs []schedule.Run
 	err = json.Unmarshal([]byte(r.Stdout), &runs)
@@ -286,7 +286,7 @@ func TestScheduleTakeover(t *testing.T) {
 	b := f.runs()
 	a.Stop()
 	f.writes(fmt.Sprintf("told %d\nbegan %d", a.Cmd.Process.Pid, b.Cmd.Process.Pid))
-	f.schedule("history led").Want(t, cli.ExitOK, "  stopped  ", "")
+	f.schedule("history led").Assert(t, cli.ExitOK, "  stopped  ", "")
 }
 
 // With --finish a command goes on after the signal, and keeps its job.
@@ -296,13 +296,13 @@ func TestScheduleFinish(t *testing.T) {
 `)
 	a := clitest.Start(t, nil, f.args("run", "--finish", "1h")...)
 	f.sees(a)
-	f.schedule("trigger led").Want(t, cli.ExitOK, "", "")
+	f.schedule("trigger led").Assert(t, cli.ExitOK, "", "")
 	f.writes("began")
 	f.runs()
-	a.Send(syscall.SIGTERM)
+	a.SendSignal(syscall.SIGTERM)
 	who := f.status().Jobs[0].Holder.Who
 	left := int64(math.MaxInt64)
-	redistest.Until(t, "the lock is renewed", func() bool {
+	redistest.WaitFor(t, "the lock is renewed", func() bool {
 		before := left
 		left = f.server.Do(t, "PTTL", "lockkeeper:schedule:{nightly/led}").(int64)
 		return left > before
@@ -310,12 +310,12 @@ func TestScheduleFinish(t *testing.T) {
 	if s := f.status(); s.Jobs[0].Running == nil || s.Jobs[0].Holder.Who != who {
 		t.Errorf("the run has lost its job: %+v", s.Jobs[0])
 	}
-	f.schedule("history led").Want(t, cli.ExitOK, "  not yet  "+who+"  ", "")
-	f.schedule("history led", "--json").Want(t, cli.ExitOK, "[]\n", "")
+	f.schedule("history led").Assert(t, cli.ExitOK, "  not yet  "+who+"  ", "")
+	f.schedule("history led", "--json").Assert(t, cli.ExitOK, "[]\n", "")
 	require.NoError(t, os.WriteFile(f.out+".go", nil, 0o600))
 	f.writes("began\ndone")
 	<-a.Exited
-	a.Said(t, "outcome=ok")
+	a.AssertLogged(t, "outcome=ok")
 }
 
 // A command that may go on is told to end all the same when its time is over, or its lock lost.
@@ -350,16 +350,16 @@ func TestMustEnd(t *testing.T) {
 func TestSchedulePauseAndResume(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, quiet)
-	f.schedule("trigger quiet").Want(t, cli.ExitFailed, "", "no scheduler is running nightly, so quiet can't run; start one: lockkeeper schedule run -f "+f.file)
-	f.schedule("ls").Want(t, cli.ExitOK, "NO PROCESS: no scheduler is running nightly", "")
-	f.schedule("history quiet").Want(t, cli.ExitOK, "quiet has not run yet\n", "")
+	f.schedule("trigger quiet").Assert(t, cli.ExitFailed, "", "no scheduler is running nightly, so quiet can't run; start one: lockkeeper schedule run -f "+f.file)
+	f.schedule("ls").Assert(t, cli.ExitOK, "NO PROCESS: no scheduler is running nightly", "")
+	f.schedule("history quiet").Assert(t, cli.ExitOK, "quiet has not run yet\n", "")
 	f.runs()
-	f.schedule("pause quiet", "--reason", "a\nmigration", "--by", "ann").Want(t, cli.ExitOK, "quiet is paused until you run lockkeeper schedule resume quiet -f "+f.file+" --redis "+f.server.URL()+"\n", "")
-	f.schedule("ls").Want(t, cli.ExitOK, "JOB PAUSED: quiet was paused by ann ", "")
-	f.schedule("pause quiet", "--reason", "other").Want(t, cli.ExitOK, " (previously paused by ann: a migration) until ", "")
-	f.schedule("trigger quiet", "--wait").Want(t, cli.ExitOK, "quiet succeeded on ", "")
-	f.schedule("resume quiet").Want(t, cli.ExitOK, "quiet resumed\n", "")
-	f.schedule("resume quiet").Want(t, cli.ExitOK, "quiet was not paused\n", "")
+	f.schedule("pause quiet", "--reason", "a\nmigration", "--by", "ann").Assert(t, cli.ExitOK, "quiet is paused until you run lockkeeper schedule resume quiet -f "+f.file+" --redis "+f.server.URL()+"\n", "")
+	f.schedule("ls").Assert(t, cli.ExitOK, "JOB PAUSED: quiet was paused by ann ", "")
+	f.schedule("pause quiet", "--reason", "other").Assert(t, cli.ExitOK, " (previously paused by ann: a migration) until ", "")
+	f.schedule("trigger quiet", "--wait").Assert(t, cli.ExitOK, "quiet succeeded on ", "")
+	f.schedule("resume quiet").Assert(t, cli.ExitOK, "quiet resumed\n", "")
+	f.schedule("resume quiet").Assert(t, cli.ExitOK, "quiet was not paused\n", "")
 }
 
 // A process with another file, and one whose clock is wrong, are told.
@@ -370,12 +370,12 @@ func TestScheduleDiffers(t *testing.T) {
 	other := *f
 	other.file = f.with(strings.ReplaceAll(quiet, "true", "false"))
 	b := other.runs()
-	b.Says("other schedulers have different jobs or settings")
+	b.WaitForLog("other schedulers have different jobs or settings")
 	r := f.schedule("ls")
-	r.Want(t, cli.ExitOK, "CONFIGURATION DIFFERS: the jobs of ", "")
-	r.Want(t, cli.ExitOK, "also CLOCK IS WRONG: the clock on ", "")
-	r.Want(t, cli.ExitOK, "s ahead", "")
-	r.Want(t, cli.ExitOK, "jobs differ from the config file\n", "")
+	r.Assert(t, cli.ExitOK, "CONFIGURATION DIFFERS: the jobs of ", "")
+	r.Assert(t, cli.ExitOK, "also CLOCK IS WRONG: the clock on ", "")
+	r.Assert(t, cli.ExitOK, "s ahead", "")
+	r.Assert(t, cli.ExitOK, "jobs differ from the config file\n", "")
 }
 
 // TestTriggerReadsFewRuns: waiting for a run does not read the whole of a long history again and again.
@@ -386,7 +386,7 @@ func TestTriggerReadsFewRuns(t *testing.T) {
 	f.server.Do(t, "EVAL", "for i = 1, 2000 do redis.call('RPUSH', KEYS[1], ARGV[1]) end", "1", "lockkeeper:schedule:{nightly/quiet}:runs", "7 tick 1000 5 6 failed host/1\n"+strings.Repeat("x", 1000))
 	f.file = clitest.WriteFile(t, "nightly.yaml", "history: 2000\nschedule: nightly\ntimezone: UTC\njobs:\n"+quiet)
 	f.server.Do(t, "CONFIG", "RESETSTAT")
-	f.schedule("trigger", "quiet", "--wait").Want(t, cli.ExitOK, "quiet succeeded", "")
+	f.schedule("trigger", "quiet", "--wait").Assert(t, cli.ExitOK, "quiet succeeded", "")
 	stats := fmt.Sprint(f.server.Do(t, "INFO", "stats"))
 	sent := regexp.MustCompile(`total_net_output_bytes:(\d+)`).FindStringSubmatch(stats)
 	require.Len(t, sent, 2)
@@ -404,8 +404,8 @@ func TestScheduleZonesDiffer(t *testing.T) {
 	zones := t.TempDir()
 	err := errors.Join(os.Mkdir(filepath.Join(zones, "Europe"), 0o755), os.WriteFile(filepath.Join(zones, "Europe", "Berlin"), []byte(data), 0o644))
 	require.NoError(t, err)
-	f.runs("ZONEINFO=" + zones).Says("their time zone databases differ")
-	f.schedule("ls").Want(t, cli.ExitOK, "TIME ZONES DIFFER: hosts disagree on when report is due: at ", "")
+	f.runs("ZONEINFO=" + zones).WaitForLog("their time zone databases differ")
+	f.schedule("ls").Assert(t, cli.ExitOK, "TIME ZONES DIFFER: hosts disagree on when report is due: at ", "")
 	s := f.status()
 	require.NotEqual(t, s.Jobs[1].Instants, nil)
 	require.Len(t, *s.Jobs[1].Instants, 2)
@@ -426,7 +426,7 @@ func TestScheduleWithoutReader(t *testing.T) {
 	cmd.Stdout, cmd.Stderr = writer, writer
 	p := clitest.StartCommand(t, cmd)
 	_ = writer.Close()
-	redistest.Until(t, "both jobs go on", func() bool {
+	redistest.WaitFor(t, "both jobs go on", func() bool {
 		ran := strings.Join(f.written(), "\n")
 		return strings.Count(ran, "loud") > 2 && strings.Count(ran, "led") > 4
 	})
@@ -453,18 +453,18 @@ func TestScheduleLeavesJobToOthers(t *testing.T) {
 	b := f.runs(path(second))
 	require.NoError(t, os.Remove(first))
 	f.writes("second schedule:{nightly/led}")
-	a.Says("leaves it to others\" schedule=nightly job=led ")
+	a.WaitForLog("leaves it to others\" schedule=nightly job=led ")
 	f.until("all can see that", func(s *status) bool {
 		return len(s.Processes) == 2 && len(s.Processes[0].CannotRun)+len(s.Processes[1].CannotRun) == 2
 	})
-	f.schedule("ls").Want(t, cli.ExitOK, "JOB CAN'T RUN: led: ", "")
-	f.schedule("ls").Want(t, cli.ExitOK, "can't run guarded, led\n", "")
+	f.schedule("ls").Assert(t, cli.ExitOK, "JOB CAN'T RUN: led: ", "")
+	f.schedule("ls").Assert(t, cli.ExitOK, "can't run guarded, led\n", "")
 	before := len(f.written())
-	redistest.Until(t, "the other one goes on", func() bool { return len(f.written()) > before+6 })
+	redistest.WaitFor(t, "the other one goes on", func() bool { return len(f.written()) > before+6 })
 	assert.NotContains(t, strings.Join(f.written()[before:], "\n"), "first", "it still runs it")
 	require.NoError(t, os.WriteFile(first, []byte("#!/bin/sh\necho again >> "+f.out+"\n"), 0o700))
-	a.Says("this host can now run a job")
-	b.Signal(syscall.SIGTERM)
+	a.WaitForLog("this host can now run a job")
+	b.SignalAndWait(syscall.SIGTERM)
 	f.writes("again")
 }
 
@@ -480,8 +480,8 @@ func TestScheduleKeepsADetachedTask(t *testing.T) {
   - {name: go, every: 100000h, shell: touch OUT.go}
 `)
 	f.runs()
-	f.schedule("trigger", "export", "--wait").Want(t, 0, "", "")
-	f.schedule("trigger", "go").Want(t, 0, "", "")
+	f.schedule("trigger", "export", "--wait").Assert(t, 0, "", "")
+	f.schedule("trigger", "go").Assert(t, 0, "", "")
 	f.writes("done")
 }
 
@@ -496,7 +496,7 @@ func TestFinishDoesNotWaitForADaemon(t *testing.T) {
     shell: setsid sh -c 'echo begun >> OUT; while [ -e OUT ]; do sleep 0.2; done' & until [ -s OUT ]; do sleep 0.1; done
 `)
 	p := f.runs("LOCKKEEPER_SCHEDULE_RUN_FINISH=1h")
-	f.schedule("trigger", "tunnel", "--wait").Want(t, 0, "", "")
+	f.schedule("trigger", "tunnel", "--wait").Assert(t, 0, "", "")
 	p.Stop()
 }
 
@@ -519,8 +519,8 @@ func TestShutdownDoesNotFailACommandThatHasExited(t *testing.T) {
       until [ -s OUT ]; do sleep 0.1; done
 `)
 	p := f.runs()
-	f.schedule("trigger", "tunnel").Want(t, 0, "", "")
+	f.schedule("trigger", "tunnel").Assert(t, 0, "", "")
 	f.writes("exited")
 	p.Stop()
-	f.schedule("history", "tunnel").Want(t, 0, " ok ", "")
+	f.schedule("history", "tunnel").Assert(t, 0, " ok ", "")
 }

@@ -37,11 +37,11 @@ func testMixedSchedule(t *testing.T, first, second clitest.Version) {
 	from := time.Now()
 	for i, v := range both {
 		other := both[1-i]
-		v.Program(t, f.args("ls")...).Want(t, cli.ExitOK, "OK: 2 processes run 12 jobs\n", "")
-		v.Program(t, f.args("pause quiet", "--reason=upgrade")...).Want(t, cli.ExitOK, "quiet is paused until ", "")
-		other.Program(t, f.args("ls")...).Want(t, cli.ExitOK, "JOB PAUSED: quiet ", "")
-		v.Program(t, f.args("trigger quiet", "--wait")...).Want(t, cli.ExitOK, v.Wording("quiet has ended well on ", "quiet succeeded on "), "")
-		other.Program(t, f.args("resume quiet")...).Want(t, cli.ExitOK, other.Wording("quiet goes on", "quiet resumed"), "")
+		v.Program(t, f.args("ls")...).Assert(t, cli.ExitOK, "OK: 2 processes run 12 jobs\n", "")
+		v.Program(t, f.args("pause quiet", "--reason=upgrade")...).Assert(t, cli.ExitOK, "quiet is paused until ", "")
+		other.Program(t, f.args("ls")...).Assert(t, cli.ExitOK, "JOB PAUSED: quiet ", "")
+		v.Program(t, f.args("trigger quiet", "--wait")...).Assert(t, cli.ExitOK, v.Wording("quiet has ended well on ", "quiet succeeded on "), "")
+		other.Program(t, f.args("resume quiet")...).Assert(t, cli.ExitOK, other.Wording("quiet goes on", "quiet resumed"), "")
 	}
 	shared := f.runsAll(every, from)
 	stopping := time.Now()
@@ -53,7 +53,7 @@ func testMixedSchedule(t *testing.T, first, second clitest.Version) {
 		var ran []string
 		var forfeited time.Time // the tick of a guarded job that was claimed during the shutdown, and so never runs
 		for _, v := range both {
-			redistest.Until(t, "the history of "+j.Name+" has what was run", func() bool {
+			redistest.WaitFor(t, "the history of "+j.Name+" has what was run", func() bool {
 				var history []schedule.Run
 				v.Read(t, &history, f.args("history "+j.Name)...)
 				var told []string

@@ -45,7 +45,7 @@ func (f *fleet) startWaits(stopArgs ...string) waits {
 	f.until("the job runs", func(s *status) bool { return s.Jobs[0].Running != nil })
 	w.logs, w.printed = start("logs slow --follow")
 	w.stop, said = start("stop slow", stopArgs...)
-	redistest.Until(f.t, "the commands wait", func() bool { return w.printed() == "first\n" && said() != "" })
+	redistest.WaitFor(f.t, "the commands wait", func() bool { return w.printed() == "first\n" && said() != "" })
 	return w
 }
 
@@ -53,13 +53,13 @@ func (w waits) all() []*clitest.Process { return []*clitest.Process{w.trigger, w
 
 func (w waits) noticeOutage() {
 	for _, p := range w.all() {
-		p.Says(waitsForRedis)
+		p.WaitForLog(waitsForRedis)
 	}
 }
 
 func wantEnd(t *testing.T, p *clitest.Process, code int, said string) {
 	t.Helper()
-	if got := p.ExitCode(); got != code || !strings.Contains(p.Stderr(), said) {
+	if got := p.WaitForExit(); got != code || !strings.Contains(p.Stderr(), said) {
 		t.Errorf("%q: exit code %d, want %d and %q:\n%s", p.Cmd.Args, got, code, said, p.Stderr())
 	}
 }
@@ -78,7 +78,7 @@ func TestWaitsGoOnThroughARestart(t *testing.T) {
 	f.writes("ended")
 	f.server.Restart("--key-load-delay", "10000", "--loading-process-events-interval-bytes", "1024")
 	for _, p := range w.all() {
-		if code := p.ExitCode(); code == cli.ExitUnavailable || strings.Count(p.Stderr(), waitsForRedis) != 1 {
+		if code := p.WaitForExit(); code == cli.ExitUnavailable || strings.Count(p.Stderr(), waitsForRedis) != 1 {
 			t.Errorf("%q: exit code %d:\n%s", p.Cmd.Args, code, p.Stderr())
 		}
 	}
@@ -116,13 +116,13 @@ func TestWaitsEndAtASignal(t *testing.T) {
 	f.server.Kill()
 	w.noticeOutage()
 	for _, p := range w.all() {
-		p.Send(syscall.SIGINT)
+		p.SendSignal(syscall.SIGINT)
 	}
 	wantEnd(t, w.trigger, cli.ExitFailed, "interrupted")
 	wantEnd(t, w.logs, cli.ExitOK, "")
 	wantEnd(t, w.stop, cli.ExitFailed, "interrupted")
 	for _, verb := range []string{"logs slow --follow", "logs slow --follow --run 5", "stop slow", "trigger slow --wait"} {
-		f.schedule(verb).Want(t, cli.ExitUnavailable, "", "no answer from Redis")
+		f.schedule(verb).Assert(t, cli.ExitUnavailable, "", "no answer from Redis")
 	}
 }
 
@@ -132,7 +132,7 @@ func TestWaitEndsAtItsTimeLimit(t *testing.T) {
 	w := f.startWaits("--timeout", "3s")
 	f.server.Kill()
 	said := "did not finish within 3s" // if the machine is so busy that the time is over already
-	w.stop.ExitCode()                  // waits for the end of the process
+	w.stop.WaitForExit()               // waits for the end of the process
 	if strings.Contains(w.stop.Stderr(), waitsForRedis) {
 		said = "timed out after 3s without learning whether the run of slow has ended"
 	}
@@ -146,16 +146,18 @@ func TestLogsFollowThroughAFailover(t *testing.T) {
 	file := f.with(slowJob)
 	env := []string{"LOCKKEEPER_REDIS=redis-sentinel://" + strings.Join(sentinel.Addrs(), ",") + "/" + redistest.SentinelName}
 	clitest.Start(t, env, "schedule", "run", "-f", file)
-	redistest.Until(t, "the job is triggered", func() bool { return clitest.RunIn(t, env, "schedule", "trigger", "nightly/slow").Code == cli.ExitOK })
+	redistest.WaitFor(t, "the job is triggered", func() bool {
+		return clitest.RunWithEnv(t, env, "schedule", "trigger", "nightly/slow").Code == cli.ExitOK
+	})
 	var stdout strings.Builder
 	cmd := clitest.Command(t, env, "schedule", "logs", "nightly/slow", "--follow")
 	cmd.Stdout = &stdout
 	logs := clitest.StartCommand(t, cmd)
-	logs.Says("started at")
-	redistest.Until(t, "the output arrives", func() bool { return clitest.RunIn(t, env, "schedule", "logs", "nightly/slow").Stdout == "first\n" })
-	sentinel.Settle()
+	logs.WaitForLog("started at")
+	redistest.WaitFor(t, "the output arrives", func() bool { return clitest.RunWithEnv(t, env, "schedule", "logs", "nightly/slow").Stdout == "first\n" })
+	sentinel.WaitForStable()
 	sentinel.Primary().Kill()
-	logs.Says(waitsForRedis)
+	logs.WaitForLog(waitsForRedis)
 	f.touch(".go")
 	wantEnd(t, logs, cli.ExitOK, "the run ended after")
 	assert.Equal(t, stdout.String(), "first\nlast\n")

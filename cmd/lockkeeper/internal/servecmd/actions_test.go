@@ -38,23 +38,23 @@ func documentedRights(t *testing.T) (reads, acts []string) {
 // Every action does the same as the command of its name, answers with the result, and is recorded.
 func TestActions(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
-	f := binarytest.NewFleet(t, s.Server)
+	s := clitest.NewFlushEnv(t, "").Migrate()
+	f := binarytest.NewScheduleEnv(t, s.Server)
 	s.App.SetPoints(1, 5)
 	require.NoError(t, s.App.Set(clitest.Context(t), "player:2", "points", "many"))
 	for range 2 {
 		clitest.Start(t, nil, s.Args("run")...)
 	}
-	redistest.Until(t, "two processes flush", func() bool { return s.Server.Do(t, "HLEN", "lockkeeper:flush:{players}:members") == int64(2) })
+	redistest.WaitFor(t, "two processes flush", func() bool { return s.Server.Do(t, "HLEN", "lockkeeper:flush:{players}:members") == int64(2) })
 	s.Flush("drain")
 	lease, err := f.Locks.Mutex("orders:7").Try(clitest.Context(t))
 	require.NoError(t, err)
 	fence := lease.Fence().String()
 
 	reads, acts := documentedRights(t)
-	readOnly := clitest.Serve(t, clitest.AsUser(t, s.Server, reads...))
+	readOnly := clitest.Serve(t, clitest.CreateUser(t, s.Server, reads...))
 	for _, path := range []string{"/", "/schedules/nightly/report", "/flush/players", "/locks", "/locks/orders:7", "/api/v1/actions", "/metrics"} {
-		status, body := readOnly.Ask(http.MethodGet, path, nil, nil)
+		status, body := readOnly.Request(http.MethodGet, path, nil, nil)
 		assert.Equal(t, status, http.StatusOK, path)
 		assert.NotContains(t, body, "the ACL user lacks", path)
 		assert.NotContains(t, body, "<button>Run now", path)
@@ -62,7 +62,7 @@ func TestActions(t *testing.T) {
 	_ = readOnly.Process.Cmd.Process.Kill()
 	commands := slices.DeleteFunc(reads, func(right string) bool { return right[0] != '+' })
 
-	page := clitest.Serve(t, clitest.AsUser(t, s.Server, slices.Concat(clitest.LeastRights(t), commands, acts)...), "--users", f.Users).As(ann)
+	page := clitest.Serve(t, clitest.CreateUser(t, s.Server, slices.Concat(clitest.MinimalPermissions(t), commands, acts)...), "--users", f.Users).As(ann)
 	const job, players, orders = "schedules/nightly/jobs/report/", "flush/players/", "locks/orders:7/break"
 	why := url.Values{"reason": {"a <test>"}}
 	for _, step := range []struct {
@@ -97,10 +97,10 @@ func TestActions(t *testing.T) {
 		{400, "the limit is 1000", orders, url.Values{"reason": {strings.Repeat("a", 1001)}}},
 		{400, "must be a relative link to a dashboard page", orders, url.Values{"back": {"//example.com"}}},
 	} {
-		page.Wants(step.status, step.said, step.path, step.form)
+		page.AssertAction(step.status, step.said, step.path, step.form)
 	}
 
-	_, body := page.As(bob).Ask(http.MethodGet, "/api/v1/actions?limit=2", nil, nil)
+	_, body := page.As(bob).Request(http.MethodGet, "/api/v1/actions?limit=2", nil, nil)
 	var list []monitor.Action
 	err = json.Unmarshal([]byte(body), &list)
 	require.NoError(t, err, body)
@@ -108,21 +108,21 @@ func TestActions(t *testing.T) {
 	if a := list[1]; a.User != "ann" || a.Action != "break" || a.Target != "orders:7" || a.Reason != "it hangs" || !a.OK || !strings.HasPrefix(a.Result, "orders:7 was revoked from") || a.At.IsZero() {
 		t.Errorf("%+v", a)
 	}
-	page.Process.Says(`msg="serve: action" user=ann action="schedule pause" target=nightly/report reason="a <test>" ok=true`)
+	page.Process.WaitForLog(`msg="serve: action" user=ann action="schedule pause" target=nightly/report reason="a <test>" ok=true`)
 }
 
 // A request without the right to act changes nothing, and neither does a request from another site.
 func TestOnlyUsersAct(t *testing.T) {
 	t.Parallel()
-	f := binarytest.NewFleet(t, redistest.Start(t))
+	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
 	state := func() any { return f.Server.Do(t, "HGET", binarytest.JobState, "trigger") }
 	const trigger = "schedules/nightly/jobs/report/trigger"
 
 	open := clitest.Serve(t, f.Server.URL())
-	open.Wants(http.StatusForbidden, "--users FILE", trigger, nil)
+	open.AssertAction(http.StatusForbidden, "--users FILE", trigger, nil)
 	page := clitest.Serve(t, f.Server.URL(), "--users", f.Users)
-	page.As(bob).Wants(http.StatusForbidden, "bob has read-only access", trigger, nil)
-	status, _ := page.Ask(http.MethodPost, "/api/v1/"+trigger, nil, nil)
+	page.As(bob).AssertAction(http.StatusForbidden, "bob has read-only access", trigger, nil)
+	status, _ := page.Request(http.MethodPost, "/api/v1/"+trigger, nil, nil)
 	assert.Equal(t, status, http.StatusUnauthorized, "without a user")
 
 	for name, of := range map[string]struct {
@@ -133,13 +133,13 @@ func TestOnlyUsersAct(t *testing.T) {
 		"the same from an older browser": {http.StatusForbidden, func(r *http.Request) { r.Header.Set("Origin", "http://evil.example") }},
 		"another name of the server":     {http.StatusMisdirectedRequest, func(r *http.Request) { r.Host = "evil.example" }},
 	} {
-		status, body := page.As(ann).Ask(http.MethodPost, "/api/v1/"+trigger, nil, of.change)
+		status, body := page.As(ann).Request(http.MethodPost, "/api/v1/"+trigger, nil, of.change)
 		assert.Equal(t, status, of.status, name, body)
 	}
 	assert.Equal(t, state(), nil, "the job was triggered")
-	page.As(ann).Wants(http.StatusOK, "was triggered", trigger, nil)
+	page.As(ann).AssertAction(http.StatusOK, "was triggered", trigger, nil)
 
 	// The port is no number, so that the command ends even if it does not check the address.
 	clitest.Run(t, "serve", "--listen", "0.0.0.0:none", "--redis", f.Server.URL()).
-		Want(t, cli.ExitUsage, "", "lockkeeper serve user NAME >> users.txt\n  lockkeeper serve --listen 0.0.0.0:none --users users.txt\n")
+		Assert(t, cli.ExitUsage, "", "lockkeeper serve user NAME >> users.txt\n  lockkeeper serve --listen 0.0.0.0:none --users users.txt\n")
 }

@@ -21,18 +21,18 @@ func wantHidden(t *testing.T, where, text string, secrets ...string) {
 
 func TestReadOnlyUserSeesMappings(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	worker := clitest.Start(t, nil, s.Args("run")...)
-	worker.Says("term began")
+	worker.WaitForLog("term began")
 	reads, _ := documentedRights(t)
-	url := clitest.AsUser(t, s.Server, reads...)
+	url := clitest.CreateUser(t, s.Server, reads...)
 	page := clitest.Serve(t, url)
-	page.AwaitAnswer("/flush/players", http.StatusOK, "<dt>Interval</dt>")
-	page.AwaitAnswer("/api/v1/flush/players", http.StatusOK, `"mappings":[{"name":"player","keys":"player:{id}","type":"hash","table":"player"}`)
+	page.WaitForResponse("/flush/players", http.StatusOK, "<dt>Interval</dt>")
+	page.WaitForResponse("/api/v1/flush/players", http.StatusOK, `"mappings":[{"name":"player","keys":"player:{id}","type":"hash","table":"player"}`)
 
 	// The mappings outlive the worker. A new server has nothing cached.
 	worker.Stop()
-	clitest.Serve(t, url).AwaitAnswer("/", http.StatusOK, "player:{id} → player")
+	clitest.Serve(t, url).WaitForResponse("/", http.StatusOK, "player:{id} → player")
 }
 
 func TestCrontabJobsShowTheirLines(t *testing.T) {
@@ -41,29 +41,29 @@ func TestCrontabJobsShowTheirLines(t *testing.T) {
 	crontab := clitest.WriteFile(t, "app.crontab", "CRON_TZ=UTC\n0 0 29 2 * true hunter2 a\n# hunter2\n0 0 29 2 * true hunter2 b\n")
 	clitest.Start(t, nil, "schedule", "run", "--crontab", crontab, "--redis", server.URL())
 	reads, _ := documentedRights(t)
-	url := clitest.AsUser(t, server, reads...)
+	url := clitest.CreateUser(t, server, reads...)
 
 	var status string
-	redistest.Until(t, "status shows both lines", func() bool {
+	redistest.WaitFor(t, "status shows both lines", func() bool {
 		status = clitest.Run(t, "status", "--redis", url).Stdout
 		return strings.Contains(status, " app.crontab:2\n") && strings.Contains(status, " app.crontab:4\n")
 	})
 	wantHidden(t, "status", status, "hunter2")
 
 	ls := clitest.Run(t, "schedule", "ls", "--crontab", crontab, "--redis", server.URL())
-	ls.Want(t, cli.ExitOK, " SOURCE\n", "")
-	ls.Want(t, cli.ExitOK, " app.crontab:4\n", "")
+	ls.Assert(t, cli.ExitOK, " SOURCE\n", "")
+	ls.Assert(t, cli.ExitOK, " app.crontab:4\n", "")
 	wantHidden(t, "schedule ls", ls.Stdout, "hunter2")
 
-	body := clitest.Serve(t, url).AwaitAnswer("/", http.StatusOK, "<small>app.crontab:4</small>")
+	body := clitest.Serve(t, url).WaitForResponse("/", http.StatusOK, "<small>app.crontab:4</small>")
 	wantHidden(t, "the dashboard", body, "hunter2")
 }
 
 func TestChecksOmitConnectionDetails(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	require.NoError(t, s.App.Set(clitest.Context(t), "player:1", "points", "many"))
-	clitest.Start(t, nil, s.Args("run")...).Says("key parked")
+	clitest.Start(t, nil, s.Args("run")...).WaitForLog("key parked")
 	s.Server.Do(t, "ACL", "SETUSER", "billing", "on", ">pw", "~*", "&*", "+@all")
 	url := "redis://billing@" + s.Server.Addr()
 	passwordFile := clitest.WriteFile(t, "it's hunter2", "pw")
@@ -74,8 +74,8 @@ func TestChecksOmitConnectionDetails(t *testing.T) {
 	process := clitest.Start(t, nil, args...)
 	const remedy = "lockkeeper flush parked"
 	for _, path := range []string{"/check/", "/check/flush/players"} {
-		wantHidden(t, "serve's "+path, page.AwaitAnswer(path, http.StatusServiceUnavailable, remedy), secrets...)
-		redistest.Until(t, "the metrics port suggests a command", func() bool {
+		wantHidden(t, "serve's "+path, page.WaitForResponse(path, http.StatusServiceUnavailable, remedy), secrets...)
+		redistest.WaitFor(t, "the metrics port suggests a command", func() bool {
 			_, body := process.Get(path)
 			wantHidden(t, "the metrics port's "+path, body, secrets...)
 			return strings.Contains(body, remedy)
@@ -86,6 +86,6 @@ func TestChecksOmitConnectionDetails(t *testing.T) {
 	s.Server.Kill()
 	page = clitest.Serve(t, url, "--redis-password-file", passwordFile)
 	for _, path := range []string{"/readyz", "/check/"} {
-		wantHidden(t, path+" during an outage", page.AwaitAnswer(path, http.StatusServiceUnavailable, "NO ANSWER"), secrets...)
+		wantHidden(t, path+" during an outage", page.WaitForResponse(path, http.StatusServiceUnavailable, "NO ANSWER"), secrets...)
 	}
 }

@@ -12,46 +12,46 @@ import (
 // TestEntriesAreShown: without the file, the page, the checks and the metrics know of counters and queues.
 func TestEntriesAreShown(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Taking("")
+	s := clitest.NewFlushEnv(t, "").UseTakeMappings("")
 	s.Server.Do(t, "RPUSH", "log", "<b>no JSON</b>")
 	s.Server.Do(t, "HSET", "views", "post_1", "1", "total", "1")
 	worker := clitest.Start(t, nil, s.Args("run")...)
-	worker.Says("key parked")
+	worker.WaitForLog("key parked")
 	p := clitest.Serve(t, s.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
-	p.AwaitAnswer("/flush/players", http.StatusOK, "entries don't match the mapping<small>")
-	s.CauseRestore()
+	p.WaitForResponse("/flush/players", http.StatusOK, "entries don't match the mapping<small>")
+	s.SimulateRestore()
 	s.Server.Do(t, "RPUSH", "log", "1", "2", "3")
 
-	p.Wants(http.StatusConflict, "flush resume --accept-restored", "flush/players/resume", nil)
-	p.AwaitAnswer("/", http.StatusOK, "flush resume --accept-restored")
-	p.AwaitAnswer("/check/", http.StatusServiceUnavailable, "RESTORED")
-	p.AwaitAnswer("/check/flush/players", http.StatusServiceUnavailable, "RESTORED")
-	p.AwaitAnswer("/flush/players", http.StatusOK, "<pre>&lt;b&gt;no JSON&lt;/b&gt;</pre>")
-	p.AwaitAnswer("/flush/players", http.StatusOK, `events</th><td data-label="Entries">at least 3<`)
+	p.AssertAction(http.StatusConflict, "flush resume --accept-restored", "flush/players/resume", nil)
+	p.WaitForResponse("/", http.StatusOK, "flush resume --accept-restored")
+	p.WaitForResponse("/check/", http.StatusServiceUnavailable, "RESTORED")
+	p.WaitForResponse("/check/flush/players", http.StatusServiceUnavailable, "RESTORED")
+	p.WaitForResponse("/flush/players", http.StatusOK, "<pre>&lt;b&gt;no JSON&lt;/b&gt;</pre>")
+	p.WaitForResponse("/flush/players", http.StatusOK, `events</th><td data-label="Entries">at least 3<`)
 	for _, line := range []string{
 		`restored{name="players"} 1`, `backlog_entries{name="players",table="events"} 3`,
 		`ignored_entries{name="players",table="post:1"} 1`, `nothing_fits{name="players",table="post:1"} 0`,
 	} {
-		p.AwaitAnswer("/metrics", http.StatusOK, "lockkeeper_flush_"+line)
+		p.WaitForResponse("/metrics", http.StatusOK, "lockkeeper_flush_"+line)
 	}
 	worker.Stop()
-	p.AwaitAnswer("/", http.StatusOK, `"Oldest change">unknown<`)
-	clitest.Run(t, "status", "--redis", s.Server.URL()).Want(t, cli.ExitOK, "backlog unknown", "")
+	p.WaitForResponse("/", http.StatusOK, `"Oldest change">unknown<`)
+	clitest.Run(t, "status", "--redis", s.Server.URL()).Assert(t, cli.ExitOK, "backlog unknown", "")
 }
 
 func TestDashboardReportsDiscardsAndOverwrites(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Taking(`  - {keys: orders, source: list, each: {value: json}, take: true, table: orders, create: true, key: {id: int64}, columns: {step: int64}}`)
+	s := clitest.NewFlushEnv(t, "").UseTakeMappings(`  - {keys: orders, source: list, each: {value: json}, take: true, table: orders, create: true, key: {id: int64}, columns: {step: int64}}`)
 	s.Server.Do(t, "RPUSH", "log", `{"n":1,"<b>":2}`)
 	s.Server.Do(t, "HSET", "views", "post_2", "1")
-	clitest.Start(t, nil, s.Args("run")...).Says("key parked")
+	clitest.Start(t, nil, s.Args("run")...).WaitForLog("key parked")
 	p := clitest.Serve(t, s.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
-	p.AwaitAnswer("/flush/players", http.StatusOK, "take discards unmapped fields: &#34;&lt;b&gt;&#34;")
-	p.AwaitAnswer("/flush/players", http.StatusOK, "<button>Retry parked keys</button>") // a delta overwrites nothing
+	p.WaitForResponse("/flush/players", http.StatusOK, "take discards unmapped fields: &#34;&lt;b&gt;&#34;")
+	p.WaitForResponse("/flush/players", http.StatusOK, "<button>Retry parked keys</button>") // a delta overwrites nothing
 
 	const warning = "1 parked entry may overwrite newer values"
 	s.Server.Do(t, "RPUSH", "orders", `{"id":1,"step":"x"}`)
-	p.AwaitAnswer("/flush/players", http.StatusOK, "<button>Retry parked keys...</button>")
-	p.AwaitAnswer("/api/v1/flush/players/retry", http.StatusOK, warning)
-	p.Wants(http.StatusOK, warning, "flush/players/retry", nil)
+	p.WaitForResponse("/flush/players", http.StatusOK, "<button>Retry parked keys...</button>")
+	p.WaitForResponse("/api/v1/flush/players/retry", http.StatusOK, warning)
+	p.AssertAction(http.StatusOK, warning, "flush/players/retry", nil)
 }

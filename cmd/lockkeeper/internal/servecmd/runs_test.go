@@ -18,7 +18,7 @@ import (
 // Programs follow the output of a run and stop it. Users who may only look see the output only with --output-for-all.
 func TestOutputAndStop(t *testing.T) {
 	t.Parallel()
-	f := binarytest.NewFleet(t, redistest.Start(t))
+	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
 	file := clitest.WriteFile(t, "daily.yaml", `schedule: daily
 jobs:
   - {name: sync, every: 24h, shell: 'printf "<b>secret\033[0m\n"; exec sleep 1000'}
@@ -28,38 +28,38 @@ jobs:
 	const output = "/api/v1/" + job + "output"
 	server := clitest.Serve(t, f.Server.URL(), "--users", f.Users)
 	page := server.As(ann)
-	page.AwaitAnswer("/check/schedule/daily/sync", http.StatusOK, "OK")
-	page.AwaitAnswer(output, http.StatusNotFound, "has not run yet")
-	page.Wants(http.StatusConflict, "is not running", job+"stop", nil)
-	page.Wants(http.StatusOK, "was triggered", job+"trigger", nil)
+	page.WaitForResponse("/check/schedule/daily/sync", http.StatusOK, "OK")
+	page.WaitForResponse(output, http.StatusNotFound, "has not run yet")
+	page.AssertAction(http.StatusConflict, "is not running", job+"stop", nil)
+	page.AssertAction(http.StatusOK, "was triggered", job+"trigger", nil)
 
 	var out struct {
 		Run  schedule.Run
 		Text string
 		Next int
 	}
-	err := json.Unmarshal([]byte(page.AwaitAnswer(output, http.StatusOK, "secret")), &out)
+	err := json.Unmarshal([]byte(page.WaitForResponse(output, http.StatusOK, "secret")), &out)
 	require.NoError(t, err)
 	require.Equal(t, out.Text, "<b>secret\x1b[0m\n")
 	require.Equal(t, out.Next, len(out.Text))
-	page.AwaitAnswer(output+"?offset=3", http.StatusOK, `"text":"secret`)
-	page.AwaitAnswer(output+"?offset=-1", http.StatusBadRequest, "must be a byte offset")
-	page.AwaitAnswer(output+"?run=other", http.StatusNotFound, "is not among the latest runs")
-	page.AwaitAnswer(jobPage, http.StatusOK, `<pre>&lt;b&gt;secret\x1b[0m`)
-	page.AwaitAnswer(jobPage, http.StatusOK, fmt.Sprintf(`name="run" value="%s"`, out.Run.ID))
-	page.AwaitAnswer("/api/v1/"+job+"stop?run=other", http.StatusOK, "that you selected has ended")
+	page.WaitForResponse(output+"?offset=3", http.StatusOK, `"text":"secret`)
+	page.WaitForResponse(output+"?offset=-1", http.StatusBadRequest, "must be a byte offset")
+	page.WaitForResponse(output+"?run=other", http.StatusNotFound, "is not among the latest runs")
+	page.WaitForResponse(jobPage, http.StatusOK, `<pre>&lt;b&gt;secret\x1b[0m`)
+	page.WaitForResponse(jobPage, http.StatusOK, fmt.Sprintf(`name="run" value="%s"`, out.Run.ID))
+	page.WaitForResponse("/api/v1/"+job+"stop?run=other", http.StatusOK, "that you selected has ended")
 
-	server.As(bob).AwaitAnswer(output, http.StatusForbidden, "--output-for-all")
-	body := server.As(bob).AwaitAnswer(jobPage+"?run="+out.Run.ID, http.StatusOK, "requires the act role")
+	server.As(bob).WaitForResponse(output, http.StatusForbidden, "--output-for-all")
+	body := server.As(bob).WaitForResponse(jobPage+"?run="+out.Run.ID, http.StatusOK, "requires the act role")
 	assert.NotContains(t, body, "&gt;secret", "bob sees the output")
-	clitest.Serve(t, f.Server.URL(), "--users", f.Users, "--output-for-all").As(bob).AwaitAnswer(output, http.StatusOK, "<b>secret")
+	clitest.Serve(t, f.Server.URL(), "--users", f.Users, "--output-for-all").As(bob).WaitForResponse(output, http.StatusOK, "<b>secret")
 	reads, _ := documentedRights(t)
-	clitest.Serve(t, clitest.AsUser(t, f.Server, reads...)).AwaitAnswer(output, http.StatusOK, "<b>secret")
+	clitest.Serve(t, clitest.CreateUser(t, f.Server, reads...)).WaitForResponse(output, http.StatusOK, "<b>secret")
 
-	server.As(bob).Wants(http.StatusForbidden, "bob has read-only access", job+"stop", nil)
-	page.Wants(http.StatusConflict, "nothing was stopped", job+"stop", url.Values{"run": {"other"}})
-	page.Wants(http.StatusOK, "was asked to stop", job+"stop", url.Values{"run": {out.Run.ID}, "reason": {"it hangs"}})
-	page.AwaitAnswer(output, http.StatusOK, `"outcome":"stopped","error":"ann asked to stop it (it hangs)`)
+	server.As(bob).AssertAction(http.StatusForbidden, "bob has read-only access", job+"stop", nil)
+	page.AssertAction(http.StatusConflict, "nothing was stopped", job+"stop", url.Values{"run": {"other"}})
+	page.AssertAction(http.StatusOK, "was asked to stop", job+"stop", url.Values{"run": {out.Run.ID}, "reason": {"it hangs"}})
+	page.WaitForResponse(output, http.StatusOK, `"outcome":"stopped","error":"ann asked to stop it (it hangs)`)
 }
 
 // The pages show a run whose machine has died as lost, without a duration.
@@ -69,11 +69,11 @@ func TestLostRunOnThePages(t *testing.T) {
 	file := clitest.WriteFile(t, "daily.yaml", "schedule: daily\njobs:\n  - {name: sync, every: 24h, shell: 'echo begun; exec sleep 1000'}\n")
 	machine := clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
 	page := clitest.Serve(t, server.URL())
-	page.AwaitAnswer("/check/schedule/daily/sync", http.StatusOK, "OK")
-	clitest.Run(t, "schedule", "trigger", "-f", file, "sync", "--redis", server.URL()).Want(t, 0, "", "")
-	page.AwaitAnswer("/schedules/daily/sync", http.StatusOK, "<pre>begun")
+	page.WaitForResponse("/check/schedule/daily/sync", http.StatusOK, "OK")
+	clitest.Run(t, "schedule", "trigger", "-f", file, "sync", "--redis", server.URL()).Assert(t, 0, "", "")
+	page.WaitForResponse("/schedules/daily/sync", http.StatusOK, "<pre>begun")
 	_ = machine.Cmd.Process.Kill()
-	redistest.Until(t, "the lock is gone", func() bool { return server.Do(t, "DEL", "lockkeeper:schedule:{daily/sync}") == int64(0) })
-	page.AwaitAnswer("/", http.StatusOK, "lost<small>started ")
-	page.AwaitAnswer("/schedules/daily/sync", http.StatusOK, `<td data-label="Duration">unknown</td>`)
+	redistest.WaitFor(t, "the lock is gone", func() bool { return server.Do(t, "DEL", "lockkeeper:schedule:{daily/sync}") == int64(0) })
+	page.WaitForResponse("/", http.StatusOK, "lost<small>started ")
+	page.WaitForResponse("/schedules/daily/sync", http.StatusOK, `<td data-label="Duration">unknown</td>`)
 }

@@ -21,12 +21,12 @@ func TestServe(t *testing.T) {
 	server := redistest.Start(t)
 	server.Kill()
 	p := clitest.Serve(t, server.URL(), "--host", "locks.example.com")
-	p.AwaitAnswer("/healthz", http.StatusOK, "OK")
-	p.AwaitAnswer("/readyz", http.StatusServiceUnavailable, "connection refused")
+	p.WaitForResponse("/healthz", http.StatusOK, "OK")
+	p.WaitForResponse("/readyz", http.StatusServiceUnavailable, "connection refused")
 	server.Restart()
-	p.AwaitAnswer("/readyz", http.StatusOK, "OK")
-	p.AwaitAnswer("/metrics", http.StatusOK, "lockkeeper_redis_up 1")
-	assert.Equal(t, p.Process.Signal(syscall.SIGINT), cli.ExitOK, "after Ctrl-C")
+	p.WaitForResponse("/readyz", http.StatusOK, "OK")
+	p.WaitForResponse("/metrics", http.StatusOK, "lockkeeper_redis_up 1")
+	assert.Equal(t, p.Process.SignalAndWait(syscall.SIGINT), cli.ExitOK, "after Ctrl-C")
 }
 
 // TestTLS: the server uses a renewed certificate without a restart, and refuses to start with a wrong one.
@@ -44,7 +44,7 @@ func TestTLS(t *testing.T) {
 	install(first)
 	args := []string{"serve", "--redis", first.URL(), "--redis-ca-file", file(first, "tls-ca-cert-file"), "--listen", "127.0.0.1:0", "--tls-cert"}
 	p := clitest.Start(t, nil, append(args, certificate)...)
-	p.Says("serve: started")
+	p.WaitForLog("serve: started")
 	url := regexp.MustCompile(`https://\S+`).FindString(p.Stderr())
 	trusts := func(s *redistest.Server) error {
 		client := http.Client{Transport: &http.Transport{TLSClientConfig: s.TLSConfig(), DisableKeepAlives: true}}
@@ -59,8 +59,8 @@ func TestTLS(t *testing.T) {
 	install(renewed)
 	assert.NoError(t, trusts(renewed))
 	assert.Error(t, trusts(first), "the old certificate is still used")
-	clitest.Run(t, append(args, file(first, "tls-cert-file"))...).Want(t, cli.ExitUsage, "", "--tls-cert and --tls-key: ")
-	clitest.Run(t, append(args, "", "--tls-key", certificate)...).Want(t, cli.ExitUsage, "", "--tls-key requires --tls-cert")
+	clitest.Run(t, append(args, file(first, "tls-cert-file"))...).Assert(t, cli.ExitUsage, "", "--tls-cert and --tls-key: ")
+	clitest.Run(t, append(args, "", "--tls-key", certificate)...).Assert(t, cli.ExitUsage, "", "--tls-key requires --tls-cert")
 }
 
 // TestListen: without users, no other machine may reach the server.

@@ -27,22 +27,22 @@ func TestMain(m *testing.M) {
 // TestStatus: without a file, the command shows what needs attention, with the output of a failed job.
 func TestStatus(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	status := func(more ...string) clitest.Result {
 		return clitest.Run(t, append([]string{"status", "--redis", s.Server.URL()}, more...)...)
 	}
-	status().Want(t, cli.ExitOK, "OK: nothing needs your attention\n\nno locks are held\n", "")
-	status("--check").Want(t, cli.ExitOK, "OK: nothing needs your attention\n", "")
+	status().Assert(t, cli.ExitOK, "OK: nothing needs your attention\n\nno locks are held\n", "")
+	status("--check").Assert(t, cli.ExitOK, "OK: nothing needs your attention\n", "")
 
 	file := clitest.WriteFile(t, "nightly.yaml", "schedule: nightly\ntimezone: UTC\njobs:\n  - {name: report, cron: '30 2 * * *', shell: 'echo No space left; exit 3'}\n")
 	clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", s.Server.URL())
 	clitest.Start(t, nil, s.Args("run")...)
-	redistest.Until(t, "the schedule has a process, and the flush an active one", func() bool {
+	redistest.WaitFor(t, "the schedule has a process, and the flush an active one", func() bool {
 		flushes := fmt.Sprint(s.Server.Do(t, "HVALS", "lockkeeper:flush:{players}:members"))
 		return s.Server.Do(t, "EXISTS", "lockkeeper:schedule:{nightly}:members") == int64(1) && strings.Contains(flushes, `"epoch":1`)
 	})
 	clitest.Run(t, "schedule", "trigger", "-f", file, "--redis", s.Server.URL(), "report", "--wait")
-	redistest.Until(t, "the job's lock is free", func() bool { return s.Server.Do(t, "EXISTS", "lockkeeper:schedule:{nightly/report}") == int64(0) })
+	redistest.WaitFor(t, "the job's lock is free", func() bool { return s.Server.Do(t, "EXISTS", "lockkeeper:schedule:{nightly/report}") == int64(0) })
 
 	want := regexp.MustCompile(`^RUN FAILED: nightly/report: failed \S+ ago on \S+: exit code 3; see lockkeeper schedule history nightly/report --redis redis://\S+
     No space left
@@ -67,11 +67,11 @@ $`)
 	assert.Len(t, o.Flushes, 1)
 
 	require.NoError(t, s.App.Set(t.Context(), "player:7", "points", "many"))
-	redistest.Until(t, "the parked key is shown with its reason", func() bool {
+	redistest.WaitFor(t, "the parked key is shown with its reason", func() bool {
 		return strings.Contains(status().Stdout, "\n    player:7: field \"points\": \"many\" is not a 64-bit integer")
 	})
 	s.Server.Kill()
-	status("--check").Want(t, cli.ExitUnavailable, "", "connection refused")
+	status("--check").Assert(t, cli.ExitUnavailable, "", "connection refused")
 }
 
 // readRights are those of the user page in docs/operations/redis-acl.md.
@@ -80,9 +80,9 @@ var readRights = strings.Fields("~lockkeeper:* ~{lockkeeper:* -@all +eval +evals
 // TestRefusedWrites: no check passes while Redis refuses writes, and the views still work.
 func TestRefusedWrites(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewStage(t, "").Migrated()
+	s := clitest.NewFlushEnv(t, "").Migrate()
 	file := clitest.WriteFile(t, "nightly.yaml", "schedule: nightly\ntimezone: UTC\njobs:\n  - {name: report, cron: '30 2 * * *', shell: 'true'}\n")
-	url := clitest.AsUser(t, s.Server, readRights...)
+	url := clitest.CreateUser(t, s.Server, readRights...)
 	isOld := strings.Contains(s.Server.Do(t, "INFO", "server").(string), "redis_version:6.")
 	if isOld {
 		url = s.Server.URL()
@@ -101,7 +101,7 @@ func TestRefusedWrites(t *testing.T) {
 			}
 		}
 	}
-	clitest.Run(t, "status", "--check", "--redis", url).Want(t, cli.ExitOK, "OK", "")
+	clitest.Run(t, "status", "--check", "--redis", url).Assert(t, cli.ExitOK, "OK", "")
 	keys := s.Server.Do(t, "KEYS", "*probe*").([]any)
 	assert.LessOrEqual(t, len(keys), 0, keys)
 
@@ -116,7 +116,7 @@ func TestRefusedWrites(t *testing.T) {
 	s.Server.Do(t, "CONFIG", "SET", "min-replicas-to-write", "0")
 
 	s.Server.Do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(redistest.Start(t, redistest.Args("--repl-diskless-sync-delay", "0")).Port()))
-	redistest.Until(t, "the replica has its data", func() bool {
+	redistest.WaitFor(t, "the replica has its data", func() bool {
 		return strings.Contains(fmt.Sprint(s.Server.Try("INFO", "replication")), "master_link_status:up")
 	})
 	wantRefusal("READONLY")
@@ -126,7 +126,7 @@ func TestRefusedWrites(t *testing.T) {
 	require.NoError(t, errors.Join(os.RemoveAll(snapshot), os.Mkdir(snapshot, 0o700)))
 	s.Server.Do(t, "CONFIG", "SET", "save", "3600 1")
 	s.Server.Do(t, "BGSAVE")
-	redistest.Until(t, "the snapshot has failed", func() bool {
+	redistest.WaitFor(t, "the snapshot has failed", func() bool {
 		return strings.Contains(s.Server.Do(t, "INFO", "persistence").(string), "rdb_last_bgsave_status:err")
 	})
 	wantRefusal("MISCONF")
@@ -138,9 +138,9 @@ func TestRefusedWritesOnCluster(t *testing.T) {
 	nodes := redistest.StartCluster(t, 2, 0)
 	url := "redis-cluster://" + nodes[0].Addr()
 	for i, node := range nodes {
-		clitest.Run(t, "status", "--check", "--redis", url).Want(t, cli.ExitOK, "OK", "")
+		clitest.Run(t, "status", "--check", "--redis", url).Assert(t, cli.ExitOK, "OK", "")
 		node.Do(t, "CONFIG", "SET", "maxmemory", "1")
-		clitest.Run(t, "status", "--check", "--redis", url).Want(t, cli.ExitFailed, fmt.Sprintf("the primary of slot %d has reached maxmemory", (i+1)*8192-1), "")
+		clitest.Run(t, "status", "--check", "--redis", url).Assert(t, cli.ExitFailed, fmt.Sprintf("the primary of slot %d has reached maxmemory", (i+1)*8192-1), "")
 		node.Do(t, "CONFIG", "SET", "maxmemory", "0")
 	}
 }
