@@ -2,10 +2,14 @@ package dialect
 
 import (
 	"context"
+	"database/sql"
+	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
@@ -226,4 +230,203 @@ func (info *tableInfo) usesApplicationFormat(inKey bool) bool {
 		return !mayBeVersionedMirror
 	}
 	return info.followsApplication()
+}
+
+// An indexInfo describes a unique index.
+type indexInfo struct {
+	name    string
+	columns []string
+}
+
+// readIndexes loads the table's unique indexes, and any problems that make it unusable. Only the first call queries
+// the database.
+func (info *tableInfo) readIndexes(ctx context.Context, q Queryer) error {
+	if info.indexesRead {
+		return nil
+	}
+	info.indexesRead = true
+	return info.server.readIndexes(ctx, q, info)
+}
+
+// scanIndexColumn scans a row of (index name, column, is primary key).
+func (info *tableInfo) scanIndexColumn(rows *sql.Rows) error {
+	var index, column string
+	var primary bool
+	if err := rows.Scan(&index, &column, &primary); err != nil {
+		return err
+	}
+	info.addIndexColumn(index, column, primary)
+	return nil
+}
+
+// addIndexColumn records one column of a unique index. The columns come index by index, in order.
+func (info *tableInfo) addIndexColumn(index, column string, primary bool) {
+	if primary {
+		info.primary = append(info.primary, column)
+		return
+	}
+	if n := len(info.unique); n == 0 || info.unique[n-1].name != index {
+		info.unique = append(info.unique, indexInfo{name: index})
+	}
+	last := &info.unique[len(info.unique)-1]
+	last.columns = append(last.columns, column)
+}
+
+// keyIndexColumns returns the columns of the longest unique index that has only columns of the key, or nil.
+func (info *tableInfo) keyIndexColumns() []string {
+	var longest []string
+	if len(info.primary) > 0 && info.hasInKey(info.primary...) {
+		longest = info.primary
+	}
+	for _, index := range info.unique {
+		if len(index.columns) > len(longest) && info.hasInKey(index.columns...) {
+			longest = index.columns
+		}
+	}
+	return longest
+}
+
+// hasKeyIndex reports whether a unique index consists only of key columns.
+func (info *tableInfo) hasKeyIndex() bool { return info.keyIndexColumns() != nil }
+
+// A trait is a property of a table that affects writes, such as a trigger. Each occurrence comes with a string of
+// details, such as the trigger's source, which tableInfo.traits collects.
+type trait string
+
+// The traits, as the catalog queries name them. The comments describe the detail that is selected with each.
+const (
+	idColumn             trait = "id"       // the name of an auto-increment column
+	inaccessibleID       trait = "closed"   // the name of such a column that this user may not read or insert
+	updateTrigger        trait = "update"   // the source of a trigger that can change an update
+	idTrigger            trait = "nextval"  // the name of a BEFORE INSERT trigger that calls nextval
+	rowPolicy            trait = "policy"   // no detail: policies limit the rows of this user
+	otherTrigger         trait = "trigger"  // any detail: another trigger or a rule can skip or change a write
+	deleteTrigger        trait = "deletes"  // the source of a trigger or rule that can take the place of a delete
+	writeTrigger         trait = "writes"   // the source of a trigger for inserts or updates; on MySQL, no detail
+	afterTrigger         trait = "after"    // no detail: MariaDB has an AFTER INSERT or AFTER UPDATE trigger
+	hiddenTriggers       trait = "hidden"   // no detail: MySQL hides any triggers from this user
+	childTables          trait = "children" // no detail: other tables inherit from this one, but not its unique indexes
+	inaccessibleSequence trait = "sequence" // the name of a column whose sequence this user may not use
+)
+
+func (info *tableInfo) readTraits(ctx context.Context, q Queryer) error {
+	info.traits = make(map[trait][]string)
+	text, args := info.server.traitsQuery(info)
+	return query(ctx, q, info.scanTrait, text, args...)
+}
+
+// scanTrait adds a row of (trait, detail) to info.traits.
+func (info *tableInfo) scanTrait(rows *sql.Rows) error {
+	var name trait
+	var detail string
+	if err := rows.Scan(&name, &detail); err != nil {
+		return err
+	}
+	info.traits[name] = append(info.traits[name], detail)
+	return nil
+}
+
+func (info *tableInfo) hasTrait(name trait) bool { return len(info.traits[name]) > 0 }
+
+// isAutoIncrement reports whether each insert consumes a generated value for the column.
+func (info *tableInfo) isAutoIncrement(c columnInfo) bool {
+	return slices.Contains(info.traits[idColumn], c.name) ||
+		slices.Contains(info.traits[inaccessibleID], c.name)
+}
+
+// hasTriggers reports whether a trigger or a rule can skip or change a write.
+func (info *tableInfo) hasTriggers() bool {
+	return info.hasTrait(updateTrigger) || info.hasTrait(otherTrigger)
+}
+
+// mayReviveRows reports whether triggers appear to implement soft deletes: a delete trigger and a write trigger
+// mention the same unmapped column, such as deleted_at. Rewriting an unchanged row may then undelete it.
+func (info *tableInfo) mayReviveRows() bool {
+	deleteSource := strings.Join(info.traits[deleteTrigger], ";")
+	writeSource := strings.Join(info.traits[writeTrigger], ";")
+	if deleteSource == "" {
+		return false
+	}
+
+	for _, column := range info.unmappedColumns() {
+		nameAsWord := regexp.MustCompile(`(?i)(^|\W)` + regexp.QuoteMeta(column.name) + `(\W|$)`)
+		if nameAsWord.MatchString(deleteSource) && nameAsWord.MatchString(writeSource) {
+			return true
+		}
+	}
+	return false
+}
+
+// MayHaveTrigger reports whether a trigger or rule may run when a row is inserted or updated. It returns true unless
+// the catalog rules that out.
+func (db *DB) MayHaveTrigger(ctx context.Context, q Queryer, t *Table) bool {
+	p, err := db.currentPlan(ctx, q, t)
+	if err != nil || p.hasTriggers() || p.hasTrait(hiddenTriggers) || p.hasTrait(afterTrigger) {
+		return true
+	}
+	for _, source := range p.traits[writeTrigger] {
+		// PostgreSQL enforces foreign keys with built-in triggers, whose functions are named RI_FKey_*.
+		isBuiltIn := strings.HasPrefix(source, "RI_FKey_")
+		if !isBuiltIn {
+			return true
+		}
+	}
+	return false
+}
+
+// An Outline describes an existing table that has no mapping yet.
+type Outline struct {
+	Columns []OutlineColumn
+	Primary []string   // the columns of the primary key
+	Unique  [][]string // the columns of each of the other unique indexes
+}
+
+// An OutlineColumn is a column of an Outline.
+type OutlineColumn struct {
+	Name       string
+	Declared   string     // the type, as the database writes it
+	Type       value.Type // the closest mapping type, or the zero Type if the column accepts any
+	IsComputed bool       // it is a generated column, or GENERATED ALWAYS AS IDENTITY
+	IsRequired bool       // each new row has to set it
+	HasDefault bool       // the database fills it in a new row
+}
+
+// ListTables returns the names of the tables, without views.
+func (db *DB) ListTables(ctx context.Context, q Queryer) ([]string, error) {
+	names, err := queryColumn[string](ctx, q, db.server.facts().tablesQuery)
+	return names, wrapError("list the tables", err)
+}
+
+// ReadOutline reads the catalog. It returns nil if there is no such table.
+func (db *DB) ReadOutline(ctx context.Context, q Queryer, name string) (*Outline, error) {
+	info := newTableInfo(db.server, &Table{Name: name})
+	if err := db.server.readColumns(ctx, q, info); err != nil {
+		return nil, fmt.Errorf("inspect table %q: %w", name, err)
+	}
+	if !info.exists() {
+		if similar := db.server.findSimilarTable(ctx, q, name); similar != "" {
+			return nil, fmt.Errorf("there is no table %q: did you mean %q? Names are case-sensitive", name, similar)
+		}
+		return nil, nil
+	}
+	if err := info.readIndexes(ctx, q); err != nil {
+		return nil, fmt.Errorf("inspect table %q: %w", name, err)
+	}
+	return newOutline(info), nil
+}
+
+func newOutline(info *tableInfo) *Outline {
+	outline := &Outline{Primary: info.primary}
+	outline.Unique = lists.Map(info.unique, func(index indexInfo) []string { return index.columns })
+	for _, c := range info.dbColumns {
+		outline.Columns = append(outline.Columns, OutlineColumn{
+			Name:       c.name,
+			Declared:   c.typ,
+			Type:       c.nearest,
+			IsComputed: c.isComputed || c.isIdentity,
+			IsRequired: c.isNotNull && !c.hasDefault,
+			HasDefault: c.hasDefault,
+		})
+	}
+	return outline
 }

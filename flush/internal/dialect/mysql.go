@@ -1,6 +1,13 @@
 package dialect
 
 import (
+	"cmp"
+	"context"
+	"database/sql"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -134,4 +141,230 @@ func (mysql) encodeArgument(v any) any {
 		return v.raw
 	}
 	return v
+}
+
+// strictMode makes MySQL and MariaDB reject values instead of altering them, and store a 0 in an AUTO_INCREMENT
+// column as is. The modes are in the order in which the servers report them.
+const strictMode = "NO_AUTO_VALUE_ON_ZERO,STRICT_ALL_TABLES,NO_ZERO_IN_DATE,NO_ZERO_DATE," +
+	"ERROR_FOR_DIVISION_BY_ZERO,NO_ENGINE_SUBSTITUTION"
+
+// A mysqlSession records how a session differs from the settings that a flush needs: strictMode, UTC, utf8mb4 and no
+// row limit. MySQL and MariaDB have no per-transaction settings, so each statement overrides the differences (see
+// mysql_prefix.go).
+type mysqlSession struct {
+	modeOverride  string // the sql_mode that statements need, or "" if the session has it
+	nonUTCZone    bool   // time_zone is not +00:00
+	limitsRows    bool   // sql_select_limit is set
+	narrowCharset bool   // results are not in utf8mb4
+	maxPacket     int    // max_allowed_packet, or 0 if it is not known
+	prepares      bool   // the driver uses prepared statements instead of interpolating arguments
+	version       string
+}
+
+// needsMode reports whether statements must override the session's sql_mode.
+func (s mysqlSession) needsMode() bool { return s.modeOverride != "" }
+
+// mariaDBBeforeSkipLocked matches the versions 10.0 to 10.5. MariaDB added SKIP LOCKED in 10.6.
+var mariaDBBeforeSkipLocked = regexp.MustCompile(`^10\.[0-5]\.`)
+
+// capacity returns limits that keep a statement within max_allowed_packet, even if the driver interpolates
+// arguments.
+func (s mysqlSession) capacity() capacity {
+	const (
+		assumedPacket    = 1 << 20
+		bytesPerArgument = 128     // well above the 40 bytes that an interpolated argument and its keywords can take
+		escapingMargin   = 4       // values get a quarter of the packet, because escaping can double them
+		maxArguments     = 65000   // the servers accept 65,535
+		maxBytes         = 1 << 20 // larger statements cost memory and save little time
+	)
+	packet := cmp.Or(s.maxPacket, assumedPacket)
+	return capacity{
+		arguments: min(packet/bytesPerArgument, maxArguments),
+		bytes:     min(packet/escapingMargin, maxBytes),
+	}
+}
+
+// readSession replaces info.server with a copy of s that knows the session's settings.
+func (s mysql) readSession(ctx context.Context, q Queryer, info *tableInfo) (err error) {
+	s.session, err = readMySQLSession(ctx, q)
+	if err != nil {
+		return err
+	}
+	info.server = s
+	info.lacksSkipLocked = mariaDBBeforeSkipLocked.MatchString(s.session.version)
+	return nil
+}
+
+// readMySQLSession reads the session's settings. It fails if one is harmful and can't be overridden per statement.
+func readMySQLSession(ctx context.Context, q Queryer) (mysqlSession, error) {
+	// The placeholder and its argument 0 are only there for wasSentPrepared.
+	const text = "SELECT ?, @@version, @@sql_mode, @@time_zone, @@sql_select_limit, @@max_allowed_packet, " +
+		"@@character_set_client, @@character_set_connection, @@character_set_results LIMIT 1"
+
+	var session mysqlSession
+	err := query(ctx, q, session.scanSettings, text, 0)
+	return session, err
+}
+
+// scanSettings fills s from the row that readMySQLSession selects.
+func (s *mysqlSession) scanSettings(rows *sql.Rows) error {
+	var (
+		ignored     any
+		mode, zone  sql.NullString
+		selectLimit uint64
+
+		clientCharset, connectionCharset, resultsCharset sql.NullString
+	)
+	err := rows.Scan(&ignored, &s.version, &mode, &zone, &selectLimit, &s.maxPacket,
+		&clientCharset, &connectionCharset, &resultsCharset)
+	if err != nil {
+		return err
+	}
+
+	s.prepares = wasSentPrepared(rows)
+	s.nonUTCZone = zone.String != "+00:00"
+	s.limitsRows = selectLimit != math.MaxUint64
+	s.narrowCharset = resultsCharset.String != "utf8mb4"
+
+	// The override must preserve NO_BACKSLASH_ESCAPES, because the driver escapes strings according to the mode of
+	// the previous statement.
+	if strings.Contains(mode.String, "NO_BACKSLASH_ESCAPES") {
+		s.modeOverride = strictMode + ",NO_BACKSLASH_ESCAPES"
+	} else if mode.String != strictMode {
+		s.modeOverride = strictMode
+	}
+
+	return checkTextSettings(mode.String, clientCharset, connectionCharset, resultsCharset)
+}
+
+// wasSentPrepared reports whether the driver sent "SELECT ?" as a prepared statement. The server names the column
+// after the text that it received: "?" in a prepared statement, or "0" if the driver interpolated the argument 0.
+func wasSentPrepared(rows *sql.Rows) bool {
+	names, _ := rows.Columns() // can't fail while rows is open
+	return slices.Contains(names, "?")
+}
+
+// checkTextSettings rejects an sql_mode or character set that would alter strings.
+func checkTextSettings(mode string, charsets ...sql.NullString) error {
+	for _, set := range charsets {
+		if set.Valid && !strings.HasPrefix(set.String, "utf8") {
+			return fmt.Errorf("the connection uses character set %s, which would corrupt text: "+
+				"connect with charset=utf8mb4", set.String)
+		}
+	}
+	if strings.Contains(mode, "EMPTY_STRING_IS_NULL") {
+		return fmt.Errorf("the connection uses sql_mode EMPTY_STRING_IS_NULL, which would store empty strings as NULL: "+
+			"connect with sql_mode='%s'", strictMode)
+	}
+	return nil
+}
+
+// statementPrefix returns the start of a write, or of a SELECT that locks nothing.
+//
+// MySQL and MariaDB have no per-transaction settings, and session settings would leak into the connection pool. Every
+// statement therefore starts with the settings that it needs. See formatSettings for examples.
+func (s mysql) statementPrefix(p *plan, verb string) string {
+	if verb == "SELECT" {
+		return s.prefixWithLock(p, verb, noLock)
+	}
+	return s.prefixWithLock(p, verb, updateLock)
+}
+
+// prefixWithLock returns the start of a statement: its verb, the given settings, those that the session lacks, and
+// the timeouts for the lock that the statement takes.
+func (s mysql) prefixWithLock(p *plan, verb string, lock rowLock, settings ...string) string {
+	settings = s.appendSessionOverrides(settings, p, verb)
+
+	// DB.Describe may display statements before the table was found in the catalog. They get no timeouts or lock hints.
+	var hints []string
+	foundInCatalog := !p.readAt.IsZero()
+	if lock != noLock && foundInCatalog {
+		settings = s.appendTimeouts(settings, p.limits, lock)
+		hints = s.lockHints(p, verb)
+	}
+
+	prefix, hint := s.formatSettings(settings, hints...)
+	return prefix + verb + hint + " "
+}
+
+// appendSessionOverrides appends the settings that the statement needs and the session lacks.
+func (s mysql) appendSessionOverrides(settings []string, p *plan, verb string) []string {
+	// Among other things, this mode makes the server reject invalid values instead of adjusting them.
+	if s.session.needsMode() {
+		settings = append(settings, "sql_mode = '"+s.session.modeOverride+"'")
+	}
+
+	isWrite := verb != "SELECT"
+	switch {
+	case isWrite && !p.zone.isUTC():
+		// Writes run in the application's time zone, so that defaults and triggers see its clock.
+		settings = append(settings, "time_zone = '"+p.zone.name+"'")
+	case s.session.nonUTCZone && p.hasZonedColumn():
+		// Otherwise, the zone only matters for TIMESTAMP columns, whose values are exchanged in UTC.
+		settings = append(settings, "time_zone = '+00:00'")
+	}
+
+	// A sql_select_limit in the session would silently truncate results.
+	if s.session.limitsRows {
+		settings = append(settings, "sql_select_limit = 9223372036854775807")
+	}
+	return settings
+}
+
+// appendTimeouts appends the settings that limit how long a locking statement waits and runs.
+func (s mysql) appendTimeouts(settings []string, limits statementLimits, lock rowLock) []string {
+	if lock == skipLockedRows {
+		// MariaDB fails with error 1180 if SKIP LOCKED is combined with a row lock timeout of 0, so limit only the
+		// wait for table locks.
+		settings = append(settings, s.tableWaitSetting())
+	} else {
+		settings = append(settings, s.waitSettings(limits.lockWait)...)
+	}
+	if s.isMariaDB && limits.maxTime > 0 {
+		settings = append(settings, fmt.Sprint("max_statement_time = ", limits.maxTime.Seconds()))
+	}
+	return settings
+}
+
+// lockHints returns MySQL's optimizer hints for a statement that locks rows.
+func (s mysql) lockHints(p *plan, verb string) (hints []string) {
+	if verb == "SELECT" && p.limits.lockWait > 0 {
+		// MySQL has no per-statement timeout for row locks, so limit the duration of the whole SELECT instead.
+		hints = append(hints, maxExecutionTime(p.limits.lockWait))
+	}
+	if verb != "INSERT" {
+		// Without an index hint, the server may scan a small table and block on unrelated rows. The hint names only
+		// the table, which lets the server choose among its indexes.
+		hints = append(hints, "INDEX("+s.quote(withoutSchema(p.table.Name))+")")
+	}
+	return hints
+}
+
+// formatSettings applies settings to one statement. MariaDB takes them as a prefix, and MySQL as an optimizer hint
+// after the verb. The extra hints are only used on MySQL.
+//
+//	MariaDB: SET STATEMENT time_zone = '+00:00' FOR UPDATE ...
+//	MySQL:   UPDATE /*+ SET_VAR(time_zone = '+00:00') */ ...
+func (s mysql) formatSettings(settings []string, hints ...string) (prefix, hint string) {
+	if s.isMariaDB {
+		return setStatementPrefix(settings), ""
+	}
+	return "", optimizerComment(settings, hints)
+}
+
+func setStatementPrefix(settings []string) string {
+	if len(settings) == 0 {
+		return ""
+	}
+	return "SET STATEMENT " + commaList(settings) + " FOR "
+}
+
+func optimizerComment(settings, hints []string) string {
+	for _, setting := range settings {
+		hints = append(hints, "SET_VAR("+setting+")")
+	}
+	if len(hints) == 0 {
+		return ""
+	}
+	return " /*+ " + strings.Join(hints, " ") + " */"
 }

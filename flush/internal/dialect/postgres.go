@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/hex"
+	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -139,4 +140,276 @@ func (postgres) encodeArgument(v any) any {
 		return strconv.FormatBool(typed)
 	}
 	return value.PlainText(v)
+}
+
+// PostgreSQL statements receive their rows as one array parameter per column, and turn them back into rows with
+// unnest. This file builds the parts of SQL that those statements share.
+
+// whereParents returns the WHERE clause that matches rows by their first width key columns:
+//
+//	width 1:  WHERE t.id = ANY ($1::bigint[])
+//	width 2:  WHERE t.id = u.id AND t.name = u.name  (the caller must add u, with sentParents)
+//
+// excludesVersion adds a condition on the next parameter, such as AND t.lockkeeper_version <> $2::bigint.
+func (s postgres) whereParents(p *plan, width int, excludesVersion bool) string {
+	exceptVersion := p.exceptVersion(excludesVersion, bigintParameterAfter(width))
+	if width == 1 {
+		return " WHERE " + p.qualifiedColumn(0) + " = ANY (" + s.keyArray(p, 0) + ")" + exceptVersion
+	}
+
+	terms := make([]string, width)
+	for i := range terms {
+		terms[i] = p.qualifiedColumn(i) + " = u." + p.quotedColumns[i]
+	}
+	return " WHERE " + strings.Join(terms, " AND ") + exceptVersion
+}
+
+// sentParents returns a FROM item for the first width key columns:
+//
+//	unnest($1::bigint[], $2::text[]) AS u(id, name)
+func (s postgres) sentParents(p *plan, width int) string {
+	return "unnest(" + commaList(s.keyArrays(p, width)) + ") AS u(" + commaList(p.quotedColumns[:width]) + ")"
+}
+
+// sentRows returns a FROM item for the first width columns, which must include the whole key. n numbers the rows
+// from 1:
+//
+//	unnest($1::bigint[], $2::text[]) WITH ORDINALITY AS lockkeeper_new(c0, c1, n)
+func (s postgres) sentRows(p *plan, width int) string {
+	keyWidth := len(p.table.Key)
+	arrays := s.keyArrays(p, keyWidth)
+	for i := keyWidth; i < width; i++ {
+		arrays = append(arrays, s.parameter(p, i)+"[]")
+	}
+
+	// A unique key has an index, but the planner would scan the whole table if it saw many keys. A subquery hides
+	// the array's length from it.
+	if p.isUnique {
+		for i := range arrays {
+			arrays[i] = "(SELECT " + arrays[i] + ")"
+		}
+	}
+
+	names := make([]string, width)
+	for i := range names {
+		names[i] = s.sentColumnName(i)
+	}
+	return "unnest(" + commaList(arrays) + ") WITH ORDINALITY AS lockkeeper_new(" + commaList(names) + ", n)"
+}
+
+// matchSentKeys returns the condition that joins sentRows to the table, such as t.id = lockkeeper_new.c0.
+func (s postgres) matchSentKeys(p *plan) string {
+	terms := make([]string, len(p.table.Key))
+	for i := range terms {
+		// If the column stores times without a zone, dropZone converts the sent time to UTC.
+		sent := s.codecOf(p, i).dropZone("lockkeeper_new." + s.sentColumnName(i))
+		terms[i] = p.qualifiedColumn(i) + " = " + sent
+	}
+	return strings.Join(terms, " AND ")
+}
+
+// sentColumnName returns the name that column i has in sentRows.
+func (postgres) sentColumnName(i int) string { return "c" + strconv.Itoa(i) }
+
+// keyArrays returns the array parameters for the first width key columns.
+func (s postgres) keyArrays(p *plan, width int) []string {
+	arrays := make([]string, width)
+	for i := range arrays {
+		arrays[i] = s.keyArray(p, i)
+	}
+	return arrays
+}
+
+// keyArray returns the array parameter for key column i, with the cast that the column needs.
+func (s postgres) keyArray(p *plan, i int) string {
+	array := s.parameter(p, i) + "[]"
+	codec := s.codecOf(p, i)
+
+	// Casting an invalid key, such as a label that an enum lacks, would fail the whole statement. Instead, that key
+	// becomes NULL and matches nothing. validKeySQL is a condition that refers to the key as v.
+	if codec.validKeySQL != "" {
+		keyOrNull := "CASE WHEN " + codec.validKeySQL + " THEN v::" + codec.cast + " END"
+		return "ARRAY(SELECT " + keyOrNull + " FROM unnest(" + array + ") WITH ORDINALITY AS a(v, n) ORDER BY n)"
+	}
+	if codec.cast != "" {
+		return array + "::" + codec.cast + "[]"
+	}
+	return array
+}
+
+// parameter returns the typed placeholder for column i, such as $1::bigint.
+func (s postgres) parameter(p *plan, i int) string {
+	return "$" + strconv.Itoa(i+1) + "::" + s.sentType(p, i)
+}
+
+// bigintParameterAfter returns the placeholder that follows count others, such as $3::bigint after two.
+func bigintParameterAfter(count int) string { return "$" + strconv.Itoa(count+1) + "::bigint" }
+
+// selectedColumns returns the expressions that read the first width columns.
+func (s postgres) selectedColumns(p *plan, width int) []string {
+	columns := make([]string, width)
+	for i := range columns {
+		columns[i] = p.qualifiedColumn(i)
+		if s.codecOf(p, i).isMoney {
+			columns[i] += "::numeric"
+		}
+		if s.codecOf(p, i).readAsText {
+			columns[i] += "::text"
+		}
+	}
+	return columns
+}
+
+// maxArrayBytes limits the bytes of the values in one statement. PostgreSQL accepts a gigabyte,
+// but the worker and the server each hold several copies.
+const maxArrayBytes = 8 << 20
+
+// execArrays runs a statement that takes an array for each of columns, and then the arguments of tail.
+func execArrays(
+	ctx context.Context, tx *sql.Tx, text string, columns []Column, rows [][]any, tail []any,
+) (int64, error) {
+	return sumGroups(rows, len(rows), maxArrayBytes, func(rows [][]any) (sql.Result, error) {
+		args, err := encodeArrays(columns, rows)
+		if err != nil {
+			return nil, err
+		}
+		return tx.ExecContext(ctx, text, append(args, tail...)...)
+	})
+}
+
+// queryArrays runs a query whose arguments are an array for each of columns, followed by tail. Unlike execArrays, it
+// never splits the rows over several statements.
+func queryArrays(
+	ctx context.Context, q Queryer, scan func(*sql.Rows) error, text string, columns []Column, rows [][]any, tail ...any,
+) error {
+	args, err := encodeArrays(columns, rows)
+	if err != nil {
+		return err
+	}
+	return query(ctx, q, scan, text, append(args, tail...)...)
+}
+
+// encodeArrays transposes rows into one PostgreSQL array literal per column. For example, the rows (1, "a") and (2,
+// nil) become {1,2} and {"a",NULL}.
+func encodeArrays(columns []Column, rows [][]any) ([]any, error) {
+	const estimatedElementBytes = 64
+	buffer := make([]byte, 0, estimatedElementBytes*len(rows))
+
+	// Leave room for one more argument, which callers may append.
+	args := make([]any, len(columns), len(columns)+1)
+	for i := range columns {
+		var err error
+		buffer, err = appendColumnArray(buffer[:0], &columns[i], rows, i)
+		if err != nil {
+			return nil, fmt.Errorf("column %q: %w", columns[i].Name, err)
+		}
+		args[i] = string(buffer)
+	}
+	return args, nil
+}
+
+// appendColumnArray appends an array literal with value i of each row.
+func appendColumnArray(b []byte, column *Column, rows [][]any, i int) ([]byte, error) {
+	b = append(b, '{')
+	for n, row := range rows {
+		if n > 0 {
+			b = append(b, ',')
+		}
+		// If the column stores local times without a zone, StoredIn names that zone. Other values are unchanged.
+		element := value.ToWallClock(row[i], column.StoredIn)
+		var err error
+		b, err = appendElement(b, column.Type.Kind, element)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return append(b, '}'), nil
+}
+
+// appendElement appends a value as an element of an array literal. Strings, bytes and times are quoted.
+func appendElement(b []byte, kind value.Kind, v any) ([]byte, error) {
+	switch v := v.(type) {
+	case nil:
+		return append(b, "NULL"...), nil
+	case Unreadable:
+		// The value came from the table but is invalid for the mapping's type, so it is sent back as it was read.
+		return appendQuoted(b, fmt.Sprint(v.raw)), nil
+	case string:
+		if isStringKind(kind) {
+			return appendQuoted(b, v), nil
+		}
+	case []byte, time.Time:
+		b = append(b, '"')
+		if kind == value.Bytes {
+			// appendBare writes bytes as \x01ff. Inside quotes, that backslash must be doubled.
+			b = append(b, '\\')
+		}
+		b, err := appendBare(b, kind, v)
+		return append(b, '"'), err
+	}
+
+	// Numbers and booleans need no quotes. appendBare also rejects a string in a column of another kind.
+	return appendBare(b, kind, v)
+}
+
+// isStringKind reports whether values of the kind are strings.
+func isStringKind(kind value.Kind) bool {
+	switch kind {
+	case value.Text, value.Decimal, value.Date, value.UUID, value.JSON:
+		return true
+	}
+	return false
+}
+
+// appendQuoted appends s in double quotes, within which only quotes and backslashes need escaping.
+func appendQuoted(b []byte, s string) []byte {
+	b = append(b, '"')
+	for {
+		i := strings.IndexAny(s, `"\`)
+		if i < 0 {
+			b = append(b, s...)
+			return append(b, '"')
+		}
+		b = append(b, s[:i]...)
+		b = append(b, '\\', s[i])
+		s = s[i+1:]
+	}
+}
+
+// appendBare appends a value in PostgreSQL's notation for a value outside of an array. It fails if the Go type of v
+// doesn't match kind, which means that the caller didn't convert the value.
+func appendBare(b []byte, kind value.Kind, v any) ([]byte, error) {
+	switch v := v.(type) {
+	case string:
+		if isStringKind(kind) {
+			return append(b, v...), nil
+		}
+	case Unreadable:
+		return fmt.Append(b, v.raw), nil
+	case []byte:
+		if kind == value.Bytes {
+			return hex.AppendEncode(append(b, `\x`...), v), nil
+		}
+	case int64:
+		if kind == value.Int64 {
+			return strconv.AppendInt(b, v, 10), nil
+		}
+	case uint64:
+		if kind == value.Uint64 {
+			return strconv.AppendUint(b, v, 10), nil
+		}
+	case float64:
+		if kind == value.Float64 {
+			return strconv.AppendFloat(b, v, 'g', -1, 64), nil
+		}
+	case bool:
+		if kind == value.Bool {
+			return strconv.AppendBool(b, v), nil
+		}
+	case time.Time:
+		if kind == value.Timestamp {
+			return v.UTC().AppendFormat(b, "2006-01-02 15:04:05.999999Z"), nil
+		}
+	}
+	return b, fmt.Errorf("%w: %T for %s", errValue, v, kind)
 }

@@ -178,3 +178,177 @@ func (postgres) checkPrivileges(ctx context.Context, q Queryer, text string) err
 	nulls := make([]any, parameters)
 	return query(ctx, q, ignoreRow, "EXPLAIN "+text, nulls...)
 }
+
+// traitsQuery finds the properties of table $1 that affect writes. Each row is a trait from catalog_traits.go and its
+// detail, such as ('id', 'order_no') for a serial column order_no.
+func (postgres) traitsQuery(info *tableInfo) (string, []any) {
+	queries := []string{
+		postgresIDTraits,
+		postgresTriggerTraits,
+		postgresRuleTraits,
+		postgresDeleteRuleTraits,
+		postgresInheritanceTraits,
+		postgresSequenceTraits,
+		postgresPolicyTraits,
+	}
+	return strings.Join(queries, "\nUNION ") + " ORDER BY 1, 2", []any{info.quotedName}
+}
+
+// postgresIDTraits lists each auto-increment column: as 'id' if this user may read and insert it, or else as 'closed'.
+const postgresIDTraits = "SELECT CASE WHEN has_column_privilege(a.attrelid, a.attnum, 'SELECT') " +
+	"AND has_column_privilege(a.attrelid, a.attnum, 'INSERT')\n" +
+	"  THEN 'id' ELSE 'closed' END AS trait, a.attname::text\n" +
+	"FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid " +
+	"LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum\n" +
+	"WHERE a.attrelid = to_regclass($1::text) AND a.attgenerated = '' " +
+	// The column is an identity, or its default calls nextval.
+	"AND (a.attidentity <> '' OR coalesce(pg_get_expr(d.adbin, d.adrelid), t.typdefault) LIKE '%nextval(%'\n" +
+	// A default that calls a volatile user-defined function is also assumed to consume a sequence value, unless the
+	// function is written in C (probin).
+	"  OR EXISTS (SELECT FROM pg_depend n JOIN pg_proc f ON f.oid = n.refobjid\n" +
+	"    WHERE n.classid = 'pg_attrdef'::regclass AND n.objid = d.oid AND n.refclassid = 'pg_proc'::regclass " +
+	"AND f.provolatile = 'v' AND f.probin IS NULL))"
+
+// postgresTriggerTraits selects, for each trigger, the (trait, detail, condition) rows whose condition holds.
+// prosrc is the source of the trigger's function, and tgtype is a bit mask:
+//
+//	1 ROW, 2 BEFORE, 4 INSERT, 8 DELETE, 16 UPDATE
+const postgresTriggerTraits = "SELECT k.trait, k.text FROM pg_trigger g JOIN pg_proc f ON f.oid = g.tgfoid,\n" +
+	"  LATERAL (VALUES ('update', f.prosrc, g.tgtype & 19 = 19), -- BEFORE UPDATE, FOR EACH ROW\n" +
+	"    ('deletes', f.prosrc, g.tgtype & 11 = 11), -- BEFORE DELETE, FOR EACH ROW\n" +
+	"    ('writes', f.prosrc, g.tgtype & 20 <> 0), -- INSERT or UPDATE\n" +
+	"    ('trigger', '', g.tgtype & 3 = 3), -- BEFORE, FOR EACH ROW\n" +
+	"    ('nextval', g.tgname::text, g.tgtype & 7 = 7 AND f.prosrc ILIKE '%nextval%')) " +
+	"AS k(trait, text, holds) -- BEFORE INSERT\n" +
+	// Keep the enabled triggers on the table and its partitions.
+	"WHERE k.holds AND g.tgenabled <> 'D' AND g.tgrelid IN " +
+	"(SELECT to_regclass($1::text) UNION SELECT relid FROM pg_partition_tree(to_regclass($1::text)))"
+
+// postgresRuleTraits finds any rule, since a rule can change a write as a trigger can.
+const postgresRuleTraits = "SELECT 'trigger', '' FROM pg_rewrite WHERE ev_class = to_regclass($1::text)"
+
+// postgresDeleteRuleTraits finds the rules on DELETE (ev_type 4).
+const postgresDeleteRuleTraits = "SELECT 'deletes', pg_get_ruledef(oid) FROM pg_rewrite " +
+	"WHERE ev_class = to_regclass($1::text) AND ev_type = '4'"
+
+// postgresInheritanceTraits has a row if other tables inherit from this one.
+const postgresInheritanceTraits = "SELECT 'children', '' FROM pg_class " +
+	"WHERE oid = to_regclass($1::text) AND relkind = 'r' AND relhassubclass"
+
+// postgresSequenceTraits finds the columns whose default depends on a sequence s that this user may not use.
+const postgresSequenceTraits = "SELECT 'sequence', a.attname::text " +
+	"FROM pg_attrdef d JOIN pg_attribute a ON a.attrelid = d.adrelid AND a.attnum = d.adnum\n" +
+	"  JOIN pg_depend n ON n.classid = 'pg_attrdef'::regclass AND n.objid = d.oid " +
+	"AND n.refclassid = 'pg_class'::regclass " +
+	"JOIN pg_class s ON s.oid = n.refobjid\n" +
+	"WHERE d.adrelid = to_regclass($1::text) " +
+	"AND CASE WHEN s.relkind = 'S' THEN NOT has_sequence_privilege(s.oid, 'USAGE, UPDATE') END"
+
+// postgresPolicyTraits has a row if row-level security applies to this user.
+const postgresPolicyTraits = "SELECT 'policy', '' WHERE row_security_active(to_regclass($1::text))"
+
+// writeTargetsQuery ignores the case of the name, because PostgreSQL folds it unless a statement quotes it.
+func (postgres) writeTargetsQuery(info *tableInfo) (string, []any) {
+	const text = `WITH written AS (
+  SELECT c.oid, c.relkind FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+  WHERE c.relname IN ($2::name, lower($2::text)::name)
+    AND CASE WHEN $1::text = '' THEN pg_table_is_visible(c.oid) ELSE lower(n.nspname) = lower($1::text) END)
+SELECT 'schema', unnest(current_schemas(false))::text
+UNION SELECT 'table', n.nspname || '.' || c.relname FROM written w, pg_partition_ancestors(w.oid) a
+  JOIN pg_class c ON c.oid = a.relid JOIN pg_namespace n ON n.oid = c.relnamespace
+UNION SELECT 'view', '' FROM written WHERE relkind = 'v'
+UNION SELECT 'trigger', f.prosrc FROM written w JOIN pg_trigger g ON g.tgrelid = w.oid JOIN pg_proc f ON f.oid = g.tgfoid
+  WHERE g.tgenabled <> 'D' AND g.tgtype & 20 <> 0`
+	name := withoutSchema(info.table.Name)
+	schema := strings.TrimSuffix(strings.TrimSuffix(info.table.Name, name), ".")
+	return text, []any{schema, name}
+}
+
+// readLocation identifies the database and its server, so that the worker can tell a failover from a different
+// database.
+//
+// The best identity for a server is its system identifier and timeline. A replica shares the identifier, and starts a
+// new timeline when promoted: https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES
+// If those can't be read, the server is identified by its start time and port.
+func (postgres) readLocation(ctx context.Context, q Queryer, _ string) (Location, error) {
+	var (
+		location                   Location
+		port, startTime            string
+		canReadID, canReadTimeline bool
+	)
+	scan := scanInto(&location.Name, &canReadID, &port, &startTime, &location.Schema, &canReadTimeline)
+	if err := query(ctx, q, scan, postgresLocationQuery); err != nil {
+		return location, err
+	}
+
+	// The ID survives a rename of the database. A shared server may hide it, and a renamed database then counts as
+	// a different one.
+	if canReadID {
+		const text = "SELECT oid::text FROM pg_catalog.pg_database WHERE datname = current_database()"
+		if err := query(ctx, q, scanInto(&location.ID), text); err != nil {
+			return location, err
+		}
+	}
+
+	location.Instance = startTime + ":" + port
+	location.Server = location.Instance
+	if !canReadTimeline {
+		return location, nil
+	}
+
+	timeline, err := readWALTimeline(ctx, q)
+	if err != nil {
+		// The timeline is optional, so only cancellation is an error.
+		return location, ctx.Err()
+	}
+	location.Lineage = timeline.name()
+	location.Ancestors = timeline.ancestorNames()
+	location.Server = location.Lineage + ":" + port
+	return location, nil
+}
+
+// postgresLocationQuery selects the facts that need no privileges, and tests which others can be read.
+const postgresLocationQuery = "SELECT current_database(), " +
+	"has_table_privilege('pg_catalog.pg_database', 'SELECT'),\n" + // canReadID
+	"  current_setting('port'), extract(epoch FROM pg_postmaster_start_time())::text,\n" +
+	// The schema is the one that contains lockkeeper_fence.
+	"  coalesce((SELECT relnamespace::regnamespace::text FROM pg_class " +
+	"WHERE oid = to_regclass('lockkeeper_fence')), ''),\n" +
+	// canReadTimeline is false if the user may not call both of these functions, as on some managed services.
+	// It is also false during recovery, and on Aurora.
+	"  (SELECT count(*) = 2 FROM pg_proc WHERE proname IN ('pg_control_system', 'pg_current_wal_lsn') " +
+	"AND has_function_privilege(oid, 'EXECUTE'))\n" +
+	"    AND NOT pg_is_in_recovery() AND to_regproc('aurora_version') IS NULL"
+
+// A walTimeline is the part of a PostgreSQL system's history that lies between two promotions.
+type walTimeline struct {
+	systemID string
+	number   int64 // starts at 1
+}
+
+func readWALTimeline(ctx context.Context, q Queryer) (walTimeline, error) {
+	const text = "SELECT system_identifier::text, pg_walfile_name(pg_current_wal_lsn()) FROM pg_control_system()"
+	var systemID, walFile string
+	if err := query(ctx, q, scanInto(&systemID, &walFile), text); err != nil {
+		return walTimeline{}, err
+	}
+
+	// A WAL file's name starts with its timeline in hexadecimal: 00000002000000000000001A is on timeline 2.
+	const timelineDigits = 8
+	digits := walFile[:min(timelineDigits, len(walFile))]
+	number, _ := strconv.ParseInt(digits, 16, 64)
+	return walTimeline{systemID: systemID, number: number}, nil
+}
+
+func (t walTimeline) name() string { return fmt.Sprint(t.systemID, "/", t.number) }
+
+// ancestorNames names the most recent timelines that precede t.
+func (t walTimeline) ancestorNames() []string {
+	const longestChain = 16 // each promotion starts a timeline, so this covers the last 16 failovers
+	var names []string
+	for number := max(1, t.number-longestChain); number < t.number; number++ {
+		ancestor := walTimeline{systemID: t.systemID, number: number}
+		names = append(names, ancestor.name())
+	}
+	return names
+}

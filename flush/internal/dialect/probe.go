@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
@@ -174,4 +175,219 @@ func probeRead(ctx context.Context, q Queryer, p *plan) error {
 	text := "SELECT count(*) FROM (SELECT " + commaList(names) + " FROM " + p.quotedName + " LIMIT 0) AS probe"
 	err := query(ctx, q, ignoreRow, text)
 	return wrapError(fmt.Sprintf("read the table %q", p.table.Name), err)
+}
+
+// checkTableSchema compares the mapping with an existing table, and returns all problems that prevent writes. It
+// runs no queries.
+func checkTableSchema(p *plan) error {
+	errs := checkMissingColumns(p)
+	hasAllColumns := len(errs) == 0
+	for _, err := range checkColumnTypes(p, len(p.columns)) {
+		// An ambiguous key doesn't prevent writes, so DB.Losses reports it instead.
+		if !isAmbiguousKey(err) {
+			errs = append(errs, err)
+		}
+	}
+	errs = append(errs, p.problems...) // found in the catalog, such as a storage engine without transactions
+	if hasAllColumns {
+		// Otherwise, a required column may only be misspelled, and the advice to give it a constant would be harmful.
+		errs = append(errs, checkRequiredColumns(p)...)
+	}
+	errs = append(errs, p.checkConversions()...)
+	errs = append(errs, checkVersion(p), checkIndexes(p))
+	return errors.Join(errs...)
+}
+
+// checkMissingColumns returns an error for each column that the table lacks.
+func checkMissingColumns(p *plan) (errs []error) {
+	for i := range p.columns {
+		if p.codecs[i].column == nil {
+			errs = append(errs, explainMissingColumn(p, i))
+		}
+	}
+	return errs
+}
+
+func explainMissingColumn(p *plan, i int) error {
+	column := p.columns[i]
+	for _, dbColumn := range p.dbColumns {
+		if strings.EqualFold(dbColumn.name, column.Name) {
+			return fmt.Errorf("table %q has no column %q: did you mean %q? Names are case-sensitive",
+				p.table.Name, column.Name, dbColumn.name)
+		}
+	}
+
+	// Adding a misspelled column would hide the mistake: it would get NULLs, while take discards the intended field.
+	unmapped := lists.Map(p.unmappedColumns(), func(c columnInfo) string { return c.name })
+	if similar := setting.Similar(column.Name, unmapped); similar != "" {
+		return fmt.Errorf("table %q has no column %q: did you mean %q?", p.table.Name, column.Name, similar)
+	}
+	if p.isKeyColumn(i) {
+		return fmt.Errorf("table %q has no column %q, which is in the mapping's key", p.table.Name, column.Name)
+	}
+
+	// The suggested column must allow NULL, because the table may already have rows.
+	column.NotNull = false
+	advice := "check its name"
+	if len(unmapped) > 0 {
+		advice += " (unmapped columns: " + commaList(unmapped) + ")"
+	}
+	return fmt.Errorf("table %q has no column %q: %s; if it is new, add it with ALTER TABLE %s ADD COLUMN %s",
+		p.table.Name, column.Name, advice, p.quotedName, defineColumn(p.server, column, false))
+}
+
+// An ambiguousKey reports a key column that can treat different keys as equal. Probe doesn't reject such a column,
+// because earlier releases write to it, and an upgrade would stop a working job.
+type ambiguousKey struct{ error }
+
+func isAmbiguousKey(err error) bool { return errors.As(err, &ambiguousKey{}) }
+
+// checkColumnTypes returns errors about the first width columns: those that can't be written, or not with the
+// mapping's type, and key columns that can treat different keys as equal.
+func checkColumnTypes(p *plan, width int) (errs []error) {
+	for i := range width {
+		if p.codecs[i].column == nil {
+			continue
+		}
+		if err := checkColumnType(p, i); err != nil {
+			errs = append(errs, err)
+		}
+	}
+	return errs
+}
+
+// checkColumnType returns the first problem with column i, which must exist in the table.
+func checkColumnType(p *plan, i int) error {
+	dbColumn := p.codecs[i].column
+	if dbColumn.isComputed {
+		return fmt.Errorf("column %q of table %q is a generated column and can't be written: "+
+			"remove it from the mapping", dbColumn.name, p.table.Name)
+	}
+
+	isUpdated := !p.isKeyColumn(i) && p.table.Write != Insert
+	if dbColumn.isIdentity && isUpdated {
+		return fmt.Errorf("column %q of table %q is GENERATED ALWAYS AS IDENTITY and can't be updated: "+
+			"remove it from the mapping", dbColumn.name, p.table.Name)
+	}
+
+	if rejectsType := p.codecs[i].suggestedType != ""; rejectsType {
+		return explainRejectedType(p, i)
+	}
+
+	// Two Redis keys that share a row are only a problem if one of them can delete it.
+	if p.isKeyColumn(i) && !p.table.KeepsRows {
+		if a := p.findAmbiguity(i); a.exists() {
+			return explainAmbiguity(p, dbColumn, a)
+		}
+	}
+	return nil
+}
+
+// explainRejectedType returns the error for a column that doesn't accept the type that the mapping declares.
+func explainRejectedType(p *plan, i int) error {
+	mapped := &p.columns[i]
+	dbColumn := p.codecs[i].column
+	suggestedType := p.codecs[i].suggestedType
+
+	// A mapping with "default: now" wants to store the current time, so another type alone may not help it.
+	defaultsToTime := mapped.HasDefault && mapped.Type.Kind == value.Timestamp
+	storesDates := parseType(p.server.facts().types, dbColumn.typ).hasDate()
+	if defaultsToTime && !storesDates {
+		return fmt.Errorf("column %q of table %q has type %s, which can't store a timestamp: "+
+			"to copy a value from Redis, map it as %s; to store the current time, compute it in a mapping with sql",
+			dbColumn.name, p.table.Name, dbColumn.typ, suggestedType)
+	}
+
+	return fmt.Errorf("column %q of table %q has type %s, which does not accept the mapping's type %s: map it as %s",
+		dbColumn.name, p.table.Name, dbColumn.typ, mapped.Type, suggestedType)
+}
+
+// explainAmbiguity returns the error for an ambiguous key column. It only suggests altering the column if all of the
+// table's columns are mapped. Otherwise the application may rely on it, for example to keep Ann and ann from being
+// two users.
+func explainAmbiguity(p *plan, dbColumn *columnInfo, a ambiguity) error {
+	hint := dedicatedTableHint
+	if len(p.unmappedColumns()) == 0 {
+		hint += ", or change the column if only the flush writes to this table: " + a.change
+	}
+	return ambiguousKey{fmt.Errorf("key column %q of table %q %s: %s", dbColumn.name, p.table.Name, a.reason, hint)}
+}
+
+// checkVersion checks that VersionColumn, if the table has it, holds 64-bit integers. Versions don't count from 1, and
+// even the first one needs more than 32 bits.
+func checkVersion(p *plan) error {
+	c := p.findColumn(VersionColumn)
+	wideTypes := p.server.facts().versionTypes
+	allTypesAreWide := wideTypes == nil
+	if c == nil || allTypesAreWide {
+		return nil
+	}
+
+	for _, prefix := range wideTypes {
+		if strings.HasPrefix(strings.ToLower(c.typ), prefix) {
+			return nil
+		}
+	}
+	return fmt.Errorf("column %q of table %q has type %s, but must be BIGINT", c.name, p.table.Name, c.typ)
+}
+
+// checkRequiredColumns returns an error for each column that every new row has to set, but that is not mapped.
+func checkRequiredColumns(p *plan) (errs []error) {
+	for _, c := range p.unmappedRequiredColumns() {
+		errs = append(errs, fmt.Errorf("column %q of table %q is NOT NULL, has no default and is not mapped, "+
+			"so inserts would fail: set write: update if the application inserts the rows; "+
+			"otherwise %s, or compute it with sql",
+			c.name, p.table.Name, hintColumn(p, &c)))
+	}
+	return errs
+}
+
+// hintColumn says how to map a column that every new row needs. If the mapping also updates rows, it suggests
+// "merge: first", which leaves their existing values alone.
+func hintColumn(p *plan, c *columnInfo) string {
+	const advice = "map the column to a value in Redis"
+	typ := parseType(p.server.facts().types, c.typ)
+	onlyInserts := p.table.Write == Insert
+
+	if typ.hasDate() {
+		hint := advice + " or to the current time with {type: " + typ.kind.String()
+		if onlyInserts {
+			return hint + ", default: now}"
+		}
+		return hint + ", default: now, merge: first} (omit merge to update it on every write)"
+	}
+
+	// Inside YAML braces, the comma in decimal(10,2) would end an unquoted value.
+	typeName := typ.nearestType().String()
+	if strings.Contains(typeName, ",") {
+		typeName = strconv.Quote(typeName)
+	}
+
+	hint := advice + " or to a constant with {type: " + typeName
+	if onlyInserts {
+		return hint + ", constant: VALUE}"
+	}
+	return hint + ", constant: VALUE, merge: first}"
+}
+
+// checkIndexes checks that a mirror has a unique index with exactly the key's columns. Without one, its upsert fails,
+// or inserts a duplicate on MySQL and MariaDB. Other mappings look up their rows, so they only get a warning.
+func checkIndexes(p *plan) error {
+	t := p.table
+	key := columnNames(p.table.Key)
+
+	// keyIndexColumns returns a unique index that has only key columns, so equal lengths mean an exact match.
+	if !t.IsMirror() || len(p.keyIndexColumns()) == len(key) {
+		return nil
+	}
+
+	primary := "no primary key"
+	if len(p.primary) > 0 {
+		primary = "the primary key (" + strings.Join(p.primary, ", ") + ")"
+	}
+	return fmt.Errorf("table %q has %s, "+
+		"but the mapping's key (%s) must match the primary key or a unique index exactly, "+
+		"or updates can fail or insert duplicate rows: "+
+		"add a unique index on the key, or set write: update if the application owns the rows",
+		t.Name, primary, strings.Join(key, ", "))
 }

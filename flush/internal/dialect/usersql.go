@@ -2,13 +2,17 @@ package dialect
 
 import (
 	"context"
+	"crypto/rand"
 	"database/sql"
 	"fmt"
+	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
 	"github.com/lockkeeper/lockkeeper/flush/internal/usersql"
 )
 
@@ -192,4 +196,169 @@ func (s *Statements) bindEach(rewrite func(i int, stmt *usersql.Statement) (stri
 		texts = append(texts, text)
 	}
 	return texts, nil
+}
+
+// minCombinedRows is the number of rows from which their statements are combined into one request, such as a PL/pgSQL
+// loop, instead of being sent one by one. A round trip costs several times as much as a simple statement.
+const minCombinedRows = 20
+
+// A tag is a SQL comment that controls statement caches, which identify a statement by its text:
+//
+//	UPDATE posts SET views = views + $1 /* tag */
+//
+// With a hash of the schema as its tag, a statement is reused until one of its tables is altered.
+type tag string
+
+// randomTag, the zero value, stands for a new random comment each time. It avoids name collisions: some drivers name
+// a prepared statement after its text, and behind a connection pooler, a canceled transaction can leave that name in
+// use on the server connection.
+const randomTag tag = ""
+
+func (t tag) appendTo(text string) string {
+	comment := string(t)
+	if t == randomTag {
+		comment = rand.Text()
+	}
+	return text + " /* " + comment + " */"
+}
+
+// A statementRun holds the state of one call of Run. Each call prepares the statements again, because a statement
+// from the driver's cache would keep its old parameter types after a column is altered.
+type statementRun struct {
+	*Statements
+	tx       *sql.Tx
+	tag      tag
+	encode   func(v any) any // returns a value encoded for the driver
+	prepared []*sql.Stmt
+	sent     []string // the SQL of each prepared statement, including its tag
+}
+
+// withPrepared prepares texts, calls run, and closes the prepared statements.
+func (r *statementRun) withPrepared(ctx context.Context, texts []string, run func() error) error {
+	defer r.closePrepared()
+	for i, text := range texts {
+		if err := r.prepare(ctx, text); err != nil {
+			return usersql.InStatement(i, err)
+		}
+	}
+	return run()
+}
+
+func (r *statementRun) prepare(ctx context.Context, text string) error {
+	text = r.tag.appendTo(text)
+	prepared, err := r.tx.PrepareContext(ctx, text)
+	if err != nil {
+		return err
+	}
+	r.prepared = append(r.prepared, prepared)
+	r.sent = append(r.sent, text)
+	return nil
+}
+
+func (r *statementRun) closePrepared() {
+	for _, prepared := range r.prepared {
+		_ = prepared.Close() // the transaction's end closes it too
+	}
+	r.prepared = nil
+	r.sent = nil
+}
+
+// A rowExecutor runs statement i for one row. args are the row's values for the statement's placeholders, and must
+// not be retained.
+type rowExecutor func(ctx context.Context, i int, row, args []any) error
+
+// runRowByRow runs all statements for the first row, then for the second, and so on.
+func (r *statementRun) runRowByRow(ctx context.Context, rows [][]any, exec rowExecutor) error {
+	var args []any
+	for _, row := range rows {
+		for i, stmt := range r.parsed {
+			args = r.appendArguments(args[:0], stmt, row)
+			if err := exec(ctx, i, row, args); err != nil {
+				return usersql.InStatement(i, err)
+			}
+		}
+	}
+	return nil
+}
+
+// execStatement is the rowExecutor that simply runs the prepared statement.
+func (r *statementRun) execStatement(ctx context.Context, i int, _, args []any) error {
+	_, err := r.prepared[i].ExecContext(ctx, args...)
+	return err
+}
+
+// appendArguments appends the row's value for each placeholder in the statement, encoded for the driver.
+func (r *statementRun) appendArguments(args []any, stmt *usersql.Statement, row []any) []any {
+	for _, param := range stmt.Params {
+		v := row[param]
+		if n, ok := v.(uint64); ok && n <= math.MaxInt64 {
+			// A uint64 might be sent as text. It can also make the arithmetic unsigned, so that stock - :n fails if
+			// the result is negative.
+			v = int64(n)
+		}
+		args = append(args, r.encode(v))
+	}
+	return args
+}
+
+var (
+	// insertTarget matches the table in INSERT INTO t, REPLACE INTO t and MERGE INTO t. Its parts may be quoted.
+	insertTarget = regexp.MustCompile(`(?i)\bINTO\b\s*((?:[\pL\d_$.]|"[^"]+"|\x60[^\x60]+\x60|\[[^\]]+\])+)`)
+	unquoter     = strings.NewReplacer(`"`, "", "`", "", "[", "", "]", "")
+)
+
+// InsertTargets returns the tables into which SQL text appears to insert. It doesn't look inside called functions.
+func InsertTargets(text string) (tables []string) {
+	for _, match := range insertTarget.FindAllStringSubmatch(text, -1) {
+		tables = append(tables, unquoter.Replace(match[1]))
+	}
+	return tables
+}
+
+// WriteTargets describes where the writes to a table end up. A name has no schema if it is found without one.
+type WriteTargets struct {
+	Tables    []string // the table itself, and the partitioned tables that contain it
+	Triggered []string // the tables into which its visible triggers appear to insert
+	IsView    bool     // the writes go to unknown tables
+}
+
+// ReadWriteTargets reads the targets of any table, whose name may be spelled as in a statement. It takes no lock on
+// that table, so it doesn't wait for a migration.
+func (db *DB) ReadWriteTargets(ctx context.Context, q Queryer, table string) (WriteTargets, error) {
+	var defaultSchemas, triggered []string
+	tables := []string{table}
+	isView := false
+	scan := func(rows *sql.Rows) error {
+		var kind, detail string
+		if err := rows.Scan(&kind, &detail); err != nil {
+			return err
+		}
+		switch kind {
+		case "schema":
+			defaultSchemas = append(defaultSchemas, strings.ToLower(detail))
+		case "table":
+			tables = append(tables, detail)
+		case "view":
+			isView = true
+		case "trigger":
+			triggered = append(triggered, InsertTargets(detail)...)
+		}
+		return nil
+	}
+	text, args := db.server.writeTargetsQuery(newTableInfo(db.server, &Table{Name: table}))
+	if err := query(ctx, q, scan, text, args...); err != nil {
+		return WriteTargets{Tables: []string{withoutSchema(table)}}, db.ignoreIfPermanent(err)
+	}
+
+	trimDefaultSchema := func(name string) string {
+		if schema, _, _ := strings.Cut(name, "."); slices.Contains(defaultSchemas, strings.ToLower(schema)) {
+			return withoutSchema(name)
+		}
+		return name
+	}
+	return WriteTargets{
+		Tables:    lists.Map(tables, trimDefaultSchema),
+		Triggered: lists.Map(triggered, trimDefaultSchema),
+		IsView:    isView,
+	}, nil
 }

@@ -3,9 +3,113 @@ package dialect
 import (
 	"context"
 	"database/sql"
+	"math"
+	"slices"
 	"strings"
 	"time"
 )
+
+// This file builds the SQL fragments that several databases share.
+
+// keyColumns returns the quoted names of the first width key columns.
+func (p *plan) keyColumns(width int) []string { return p.quotedColumns[:width] }
+
+// qualifiedColumn returns the name of column i, with its table.
+func (p *plan) qualifiedColumn(i int) string { return p.quotedName + "." + p.quotedColumns[i] }
+
+// insertedNames returns the quoted column list of an INSERT: the plan's columns, and VersionColumn if the table has
+// it.
+func (p *plan) insertedNames() []string {
+	if p.isVersioned {
+		return append(slices.Clip(p.quotedColumns), p.server.quote(VersionColumn))
+	}
+	return p.quotedColumns
+}
+
+// versionArgs returns the version for a write to store, as an argument list, or nil if the table has no VersionColumn.
+func (p *plan) versionArgs(version int64) []any {
+	if p.isVersioned {
+		return []any{version}
+	}
+	return nil
+}
+
+// assignments returns a SET list, such as "score" = ?, "lockkeeper_version" = ?. valueSQL(i) is the expression
+// for mapped column i, and versionSQL is the one for VersionColumn. Key columns are not assigned.
+func (p *plan) assignments(versionSQL string, valueSQL func(i int) string) string {
+	keyWidth := len(p.table.Key)
+	mappedWidth := keyWidth + len(p.table.Columns) // excludes any unmapped auto-increment columns at the plan's end
+	if len(p.columns) < mappedWidth {
+		mappedWidth = len(p.columns) // the plan omits columns whose values are absent
+	}
+
+	var terms []string
+	for i := keyWidth; i < mappedWidth; i++ {
+		terms = append(terms, p.quotedColumns[i]+" = "+valueSQL(i))
+	}
+	if p.isVersioned {
+		terms = append(terms, p.server.quote(VersionColumn)+" = "+versionSQL)
+	}
+	return commaList(terms)
+}
+
+// conflictSQL returns an ON CONFLICT clause that skips or updates an existing row. excluded is the prefix for the
+// columns of the proposed row, including the dot, such as "EXCLUDED.".
+func (p *plan) conflictSQL(action onConflict, excluded string) string {
+	key := p.keyColumns(len(p.table.Key))
+	prefix := "ON CONFLICT (" + commaList(key) + ") DO "
+
+	proposedVersion := excluded + p.server.quote(VersionColumn)
+	mergedValue := func(i int) string {
+		return p.server.mergeSQL(p, i, excluded+p.quotedColumns[i])
+	}
+	set := p.assignments(proposedVersion, mergedValue)
+
+	if action == skipOnConflict || set == "" {
+		return prefix + "NOTHING"
+	}
+	return prefix + "UPDATE SET " + set
+}
+
+// whereParentNotNull excludes rows with NULL in the key, which a unique index allows. They correspond to no Redis key, and
+// would break keyset pagination.
+func (p *plan) whereParentNotNull() string {
+	parentColumns := p.keyColumns(p.table.ParentWidth)
+	return " WHERE " + strings.Join(parentColumns, " IS NOT NULL AND ") + " IS NOT NULL"
+}
+
+// A write to a versioned table always stores a version, but a read or delete chooses whether to exclude one:
+//
+//	excludedVersion  SQL from exceptVersion          Argument from appendVersion
+//	noVersion        none                            none
+//	42               AND t.lockkeeper_version <> ?   42
+
+// noVersion makes a read or delete cover all rows.
+const noVersion = 0
+
+// exceptVersion returns the condition that protects the rows that the transaction has just written, or "".
+func (p *plan) exceptVersion(excludesVersion bool, parameter string) string {
+	if !excludesVersion {
+		return ""
+	}
+	return " AND " + p.quotedName + "." + p.server.quote(VersionColumn) + " <> " + parameter
+}
+
+// appendVersion appends the argument for the condition that exceptVersion returns, if any.
+func appendVersion(args []any, excludedVersion int64) []any {
+	if excludedVersion == noVersion {
+		return args
+	}
+	return append(args, excludedVersion)
+}
+
+// commaList joins names with commas.
+func commaList(names []string) string { return strings.Join(names, ", ") }
+
+// repeated returns "item, item, ..., item".
+func repeated(item string, n int) string {
+	return strings.TrimSuffix(strings.Repeat(item+", ", n), ", ")
+}
 
 // valueLists is embedded by mysql and sqlite, which use multi-row VALUES lists, with one parameter per value.
 type valueLists struct{ defaults }
@@ -204,4 +308,110 @@ func (s *groupedStatement) closePrepared() {
 	if s.prepared != nil {
 		_ = s.prepared.Close() // the transaction's end closes it too
 	}
+}
+
+// maxStatementBytes limits the total size of a statement's arguments. Servers accept 16 MiB by default, and escaping
+// can double an argument that the driver interpolates. A single row may exceed this limit.
+const maxStatementBytes = 4 << 20
+
+// A capacity limits the size of one multi-row statement.
+type capacity struct {
+	arguments int
+	bytes     int // as sizeOf counts them
+}
+
+// rows returns how many rows fit into a statement, given the arguments per row. The result is at least 1.
+func (c capacity) rows(arguments int) int { return max(1, c.arguments/max(1, arguments)) }
+
+// forEachGroup calls f with groups of the items, in order. A group has at most maxItems items and
+// maxBytes bytes, or a single item that is larger.
+func forEachGroup(items [][]any, maxItems, maxBytes int, f func(group [][]any) error) error {
+	if len(items) == 0 {
+		return nil
+	}
+
+	// MariaDB uses no index for a list with keys on both sides of 2^63. Items are sorted by key, so starting a new
+	// group at the first such large key keeps the two sides apart.
+	firstLarge := slices.IndexFunc(items, startsAboveBigint)
+
+	start := 0
+	groupBytes := 0
+	for i, item := range items {
+		group := items[start:i]
+		itemBytes := sizeOf(item)
+		fits := len(group) < maxItems && groupBytes+itemBytes <= maxBytes
+		startsNewGroup := !fits || i == firstLarge
+		if startsNewGroup && len(group) > 0 {
+			if err := f(group); err != nil {
+				return err
+			}
+			start = i
+			groupBytes = 0
+		}
+		groupBytes += itemBytes
+	}
+	return f(items[start:])
+}
+
+// sumGroups splits items into groups like forEachGroup, calls exec for each, and returns the total number of affected
+// rows.
+func sumGroups(
+	items [][]any, maxItems, maxBytes int, exec func(group [][]any) (sql.Result, error),
+) (count int64, err error) {
+	err = forEachGroup(items, maxItems, maxBytes, func(group [][]any) error {
+		result, err := exec(group)
+		if err != nil {
+			return err
+		}
+		// If the driver can't count the rows, n is 0, and callers treat the write as unconfirmed.
+		n, _ := result.RowsAffected()
+		count += n
+		return nil
+	})
+	return count, err
+}
+
+// ReadHalves reads the two halves of items separately, and joins the results.
+func ReadHalves(items [][]any, read func(half [][]any) ([][]any, error)) ([][]any, error) {
+	first, err := read(items[:len(items)/2])
+	if err != nil {
+		return nil, err
+	}
+	second, err := read(items[len(items)/2:])
+	return append(first, second...), err
+}
+
+// sizeOf estimates the size of the values on the wire, in bytes.
+func sizeOf(values []any) int {
+	const (
+		headerBytes = 4
+		scalarBytes = 8
+	)
+	n := 0
+	for _, v := range values {
+		switch v := v.(type) {
+		case string:
+			n += headerBytes + len(v)
+		case []byte:
+			n += headerBytes + len(v)
+		case Unreadable:
+			n += sizeOf([]any{v.raw})
+		default:
+			n += headerBytes + scalarBytes
+		}
+	}
+	return n
+}
+
+// startsAboveBigint reports whether an item's first value is too large for a signed BIGINT.
+func startsAboveBigint(item []any) bool { return len(item) > 0 && exceedsBigint(item[:1]) }
+
+// exceedsBigint reports whether any of the values is too large for a signed BIGINT.
+func exceedsBigint(values []any) bool {
+	for _, v := range values {
+		if n, ok := v.(uint64); ok && n > math.MaxInt64 {
+			return true
+		}
+	}
+	return false
 }
