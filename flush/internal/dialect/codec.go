@@ -37,7 +37,7 @@ type columnCodec struct {
 	needsUTC       bool           // instants only: write in UTC, as the application's time zone would alter values
 	storedIn       *time.Location // wall-clock times only: their time zone, or nil
 
-	// The database would silently alter values outside these limits, so codec_limits.go rejects them.
+	// The database would silently alter values outside these limits, so plan.checkValues rejects them.
 	maxChars    int                               // trailing spaces beyond this length are truncated
 	minBytes    int                               // shorter keys are padded
 	trimsSpaces bool                              // keys lose their trailing spaces
@@ -108,7 +108,7 @@ func (c *columnCodec) encodeValue(v any) any {
 }
 
 // A database alters some values without reporting an error: a column with two decimal places stores 1.005 as
-// 1.01, for example. plan.checkValues uses the checks in this file to reject such values before they are sent.
+// 1.01, for example. plan.checkValues uses the checks below to reject such values before they are sent.
 
 // valueChecks each return why a column would change a value without an error, or "".
 var valueChecks = []func(codec *columnCodec, column string, v any) string{

@@ -57,7 +57,7 @@ func (w *writer) deleteRows(ctx context.Context, parents [][]any, maxRows int) e
 	return nil
 }
 
-// This file deletes the rows of entries that were removed from a Redis key. Suppose that the set tags:7 changes from
+// The code below deletes the rows of entries that were removed from a Redis key. Suppose that the set tags:7 changes from
 // {a, b} to {a, c}. A versioned table is written first, here with version 5, and then looks like this:
 //
 //	primary key  version  wanted (in Redis)  untouched (not just written)

@@ -150,7 +150,7 @@ const strictMode = "NO_AUTO_VALUE_ON_ZERO,STRICT_ALL_TABLES,NO_ZERO_IN_DATE,NO_Z
 
 // A mysqlSession records how a session differs from the settings that a flush needs: strictMode, UTC, utf8mb4 and no
 // row limit. MySQL and MariaDB have no per-transaction settings, so each statement overrides the differences (see
-// mysql_prefix.go).
+// statementPrefix).
 type mysqlSession struct {
 	modeOverride  string // the sql_mode that statements need, or "" if the session has it
 	nonUTCZone    bool   // time_zone is not +00:00

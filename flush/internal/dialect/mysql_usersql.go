@@ -379,7 +379,7 @@ func (b *mysqlBinding) buildCompoundStatement(ctx context.Context, rows int) str
 	return setStatementPrefix(settings) + "BEGIN NOT ATOMIC " + strings.Repeat(rowSQL, rows) + "END"
 }
 
-// This file recognizes a few shapes of user SQL from its tokens, without a full parser:
+// The code below recognizes a few shapes of user SQL from its tokens, without a full parser:
 //
 //   - Token.Depth is the number of parentheses around a token. In (a), a has depth 1, and both parentheses have 0.
 //   - Statement.Verb is the index of the main keyword, such as INSERT. It is 0 unless a WITH clause comes first.

@@ -13,7 +13,7 @@ import (
 )
 
 // Lockkeeper has three tables of its own. lockkeeper_fence holds the fencing claims of package sqlfence. Take mappings
-// also need lockkeeper_taken for their checkpoints (positions.go), and lockkeeper_parked as their dead-letter queue
+// also need lockkeeper_taken for their checkpoints (checkpoint.go), and lockkeeper_parked as their dead-letter queue
 // (parked.go).
 
 // maxIDsPerStatement limits the IDs of parked entries in one statement. It is also the number of checkpoints that fit

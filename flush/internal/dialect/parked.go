@@ -121,7 +121,7 @@ func fromParked(s server, job string, ids []int64) (text string, args []any) {
 	return " FROM lockkeeper_parked WHERE job = ? AND id BETWEEN ? AND ? AND id IN (" + repeated("?", len(ids)) + ")", args
 }
 
-// This file reads lockkeeper_parked. A large entry is split over several rows, called parts (see parked.go), so
+// The code below reads lockkeeper_parked. A large entry is split over several rows, called parts, so
 // queries use part = 0 to see each entry once. An entry is waiting (waits = 1) if it is there for an automatic retry.
 //
 // The suffixes highRowLimit and unlimited are LIMIT clauses. They override a session's row limit, such as MySQL's

@@ -143,7 +143,7 @@ func (postgres) encodeArgument(v any) any {
 }
 
 // PostgreSQL statements receive their rows as one array parameter per column, and turn them back into rows with
-// unnest. This file builds the parts of SQL that those statements share.
+// unnest. The code below builds the parts of SQL that those statements share.
 
 // whereParents returns the WHERE clause that matches rows by their first width key columns:
 //

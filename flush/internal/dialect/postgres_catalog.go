@@ -179,7 +179,7 @@ func (postgres) checkPrivileges(ctx context.Context, q Queryer, text string) err
 	return query(ctx, q, ignoreRow, "EXPLAIN "+text, nulls...)
 }
 
-// traitsQuery finds the properties of table $1 that affect writes. Each row is a trait from catalog_traits.go and its
+// traitsQuery finds the properties of table $1 that affect writes. Each row is a trait from catalog.go and its
 // detail, such as ('id', 'order_no') for a serial column order_no.
 func (postgres) traitsQuery(info *tableInfo) (string, []any) {
 	queries := []string{

@@ -10,7 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/value"
 )
 
-// This file reads rows by parent, and returns their keys as stored. With a case-insensitive column, asking for Ann may
+// The code below reads rows by parent, and returns their keys as stored. With a case-insensitive column, asking for Ann may
 // return ann. To learn which requested key each row matched, use a lookup (matchRows) instead.
 
 // Read returns the rows of the given parents, which must be distinct and of equal length. The rows are sorted by

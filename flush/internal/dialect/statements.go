@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// This file builds the SQL fragments that several databases share.
+// The code below builds the SQL fragments that several databases share.
 
 // keyColumns returns the quoted names of the first width key columns.
 func (p *plan) keyColumns(width int) []string { return p.quotedColumns[:width] }

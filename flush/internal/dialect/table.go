@@ -62,7 +62,7 @@ type Column struct {
 	// StoredIn is the time zone in which times are stored if the column's type has none. nil means UTC.
 	StoredIn *time.Location
 
-	// These fields describe the mapping's time zone settings, for the checks in zone_warnings.go.
+	// These fields describe the mapping's time zone settings, for the checks in warnings.go.
 	NamesStoredZone bool // the mapping sets stored_in, even if to UTC
 	AssumesUTC      bool // its times in Redis may lack a zone, and the mapping names none
 

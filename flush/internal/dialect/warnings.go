@@ -217,7 +217,7 @@ func (p *plan) hasAnyInKey(columns []string) bool {
 	return slices.ContainsFunc(columns, func(name string) bool { return p.hasInKey(name) })
 }
 
-// This file finds columns that may receive times in the wrong zone. Two settings matter, and both default to UTC:
+// The code below finds columns that may receive times in the wrong zone. Two settings matter, and both default to UTC:
 //
 //	zone       how to read a time from Redis that has no offset, such as "2026-01-02 09:30:00"
 //	stored_in  how to write a time to a column whose type has no zone, such as DATETIME
