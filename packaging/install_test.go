@@ -1,5 +1,4 @@
-// Package packaging_test follows the documents like a user: it installs Lockkeeper and runs everything
-// that they show.
+// Package packaging_test tests the documentation by installing Lockkeeper and running the examples as a user would.
 package packaging_test
 
 import (

@@ -1,9 +1,9 @@
-// Command election keeps one of several processes active. Start it in two terminals:
+// Command election demonstrates leader election. Start it in two terminals:
 //
 //	go run ./examples/election -redis localhost:6379
 //
-// One process works, and the other stands by. Stop the active one with Ctrl-C, and the other takes over at once.
-// If you kill it instead, the other takes over when the TTL of 10 s has ended.
+// One process becomes the leader, and the other is a standby. Stop the leader with Ctrl-C, and the standby takes over
+// immediately. If you kill it instead, the standby takes over when the 10 s TTL expires.
 package main
 
 import (

@@ -1,9 +1,9 @@
-// Command fencedwrite shows how a database refuses the write of a worker that has lost its lock:
+// Command fencedwrite shows how fencing tokens let a database reject a write from a worker that has lost its lock:
 //
 //	go run ./examples/fencedwrite -redis localhost:6379
 //
-// Ann reads a balance, and loses her lock before she writes. Bob gets the lock and makes a deposit. Ann's late
-// write would erase that deposit, so the database refuses it. The database is SQLite, in memory.
+// Ann reads a balance, and loses her lock before she writes. Bob acquires the lock and makes a deposit. Ann's stale
+// write would erase that deposit, so it is rejected. The example uses an in-memory SQLite database.
 package main
 
 import (

@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// Delay returns how long to wait after failures in a row before Redis is asked again: from 0.2 s,
-// doubled, to 30 s, and up to a quarter less, so that many processes do not ask at once.
+// Delay returns the retry delay after a number of consecutive failures. It starts at 200 ms and doubles up to 30 s.
+// Jitter subtracts up to 25%, so that processes don't retry in lockstep.
 func Delay(failures int) time.Duration {
 	ceiling := min(200*time.Millisecond<<min(failures, 16), 30*time.Second)
 	return ceiling - rand.N(ceiling/4)
 }
 
-// Sleep waits for d, or until wake gets a value; wake may be nil. If ctx ends first, Sleep returns the cause.
+// Sleep waits for d or for a signal on wake, which may be nil. If ctx is done first, it returns the context's cause.
 func Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) error {
-	if d <= 0 { // timers that are due at once can crash the race detector in testing/synctest
+	if d <= 0 { // a timer that fires immediately can crash the race detector in testing/synctest
 		return context.Cause(ctx)
 	}
 

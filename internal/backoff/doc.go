@@ -1,2 +1,2 @@
-// Package backoff has the pauses between attempts: [Delay] says how long they are, and [Sleep] waits.
+// Package backoff computes retry delays, and provides an interruptible sleep.
 package backoff

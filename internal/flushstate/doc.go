@@ -1,12 +1,12 @@
-// Package flushstate has the pure verdicts on a flush job. Its callers read the facts from Redis and the database, and
-// it says what they mean:
+// Package flushstate evaluates the health of a flush job, from state that its callers have read from Redis and the
+// database:
 //
-//   - [JudgeFlush]: whether the job can make progress, and what stops it;
-//   - [JudgeLoss]: whether Redis has lost data, and whether the job has to halt for that;
-//   - [MeasureGap]: how far Redis and the database disagree on the last batch;
-//   - [Position]: how far a Redis server has come in its writes;
-//   - [Locations]: the databases in which the job has been seen;
-//   - [Eviction] and [Migrations]: whether keys may have been evicted, or moved between nodes.
+//   - [JudgeFlush] decides whether the job can make progress, and what is blocking it.
+//   - [JudgeLoss] decides whether Redis has lost data, and whether the job must halt.
+//   - [MeasureGap] measures how far Redis and the database disagree about the last batch.
+//   - [Position] identifies a point in a Redis server's write history.
+//   - [Locations] lists the databases in which the job has been seen.
+//   - [Eviction] and [Migrations] show whether Redis keys may have been evicted or moved between nodes.
 //
-// Like package core, it starts no goroutine, reads no clock and does no I/O.
+// Like package core, it uses no goroutines, clock or I/O.
 package flushstate

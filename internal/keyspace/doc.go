@@ -1,3 +1,3 @@
-// Package keyspace knows the keys that Lockkeeper keeps on Redis beside its locks: for the locks
-// themselves, for flushes, for schedules and for the jobs of gocron.
+// Package keyspace identifies Lockkeeper's auxiliary Redis keys: lock metadata, and the state of flush jobs, schedules
+// and gocron jobs.
 package keyspace

@@ -7,8 +7,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
-// auxiliaryKeys are the names of all keys that are not locks, without their prefix, and the type of
-// each; see docs/internals/protocol.md.
+// auxiliaryKeys lists the name pattern, without the prefix, and the Redis type of every key that isn't a lock. See
+// docs/internals/protocol.md.
 var auxiliaryKeys = []struct {
 	name *regexp.Regexp
 	kind string
@@ -24,14 +24,13 @@ var auxiliaryKeys = []struct {
 	{regexp.MustCompile(`:lk-(parcels|listed)$`), "hash"},
 	{regexp.MustCompile(`^flush:\{[^{}]+\}:(changed|deleted)$`), "set"},
 	{regexp.MustCompile(`^flush:\{[^{}]+\}:(clock|epoch)$`), "string"},
-	{regexp.MustCompile(`^schedule:\{[^{}]+\}:(state|members)$`), "hash"}, // the state of a whole schedule is its output
+	{regexp.MustCompile(`^schedule:\{[^{}]+\}:(state|members)$`), "hash"}, // a schedule's own state key holds run output
 	{regexp.MustCompile(`^schedule:\{[^{}]+\}:runs$`), "list"},
 	{regexp.MustCompile(`(?s)^gocron:\{.+\}:last$`), "hash"}, // gocron allows any name for a job
 }
 
-// Type returns the type of a key that Lockkeeper keeps beside its locks, as the command TYPE
-// reports it. It returns "" for any other key: a lock, or a foreign key. The name is without the
-// prefix.
+// Type returns the Redis type of an auxiliary key, as TYPE reports it, or "" for a lock or a foreign key. The name must
+// not include the prefix.
 func Type(name string) string {
 	for _, key := range auxiliaryKeys {
 		if key.name.MatchString(name) {
@@ -42,8 +41,8 @@ func Type(name string) string {
 	return ""
 }
 
-// Actions returns the key with the actions of the web page's users. It begins with a brace, like
-// the keys that derive from a lock's key, so no list of locks contains it.
+// Actions returns the Redis key that records the actions of dashboard users. Like a lock's derived keys, it starts with
+// a brace, which keeps it out of lock listings.
 func Actions(prefix string) string {
 	if strings.Contains(prefix, "{") {
 		return prefix + "actions:lk-actions"

@@ -1,3 +1,3 @@
-// Package schedulerules has the rules of package schedule that the binary needs too, and that are not part of the
-// public API.
+// Package schedulerules contains the rules that package schedule shares with the lockkeeper command, without adding
+// them to the public API.
 package schedulerules

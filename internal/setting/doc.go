@@ -1,3 +1,3 @@
-// Package setting lets an error say which setting of a mapping it is about, so that the reader of a flush file can
-// give it a line.
+// Package setting annotates an error with the mapping setting that caused it, so that the config parser can report its
+// line in the flush config file.
 package setting

@@ -5,24 +5,24 @@ import (
 	"fmt"
 )
 
-// A Place is a setting of a mapping, or of one of its columns. The zero Place is the mapping as a whole.
+// A Place identifies a setting of a mapping or of one of its columns. The zero value refers to the whole mapping.
 type Place struct {
 	Column    string   // "" for a setting of the mapping itself
-	Names     []string // of the setting in a file; the first one that the file has counts
-	Statement int      // of sql, from 1; 0 for other settings
-	IsMissing bool     // the error says that the setting is not there
+	Names     []string // candidate config keys; the first one present in the file is used
+	Statement int      // 1-based index into the sql setting; 0 for other settings
+	IsMissing bool     // the error is about the setting's absence
 }
 
 // Named returns the place of a mapping's setting.
 func Named(names ...string) Place { return Place{Names: names} }
 
-// Missing returns the place of a setting that a mapping needs and does not have.
+// Missing returns the place of a required setting that a mapping omits.
 func Missing(name string) Place { return Place{Names: []string{name}, IsMissing: true} }
 
-// OfColumn returns the place of a column's setting, or without names that of the column.
+// OfColumn returns the place of a column's setting, or of the column itself if names is empty.
 func OfColumn(column string, names ...string) Place { return Place{Column: column, Names: names} }
 
-// An Error is an error with its place. The place does not change its text.
+// An Error annotates an error with a Place, without changing its message.
 type Error struct {
 	Place
 	Err error
@@ -30,10 +30,10 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Err.Error() }
 
-// Unwrap returns the error without its place.
+// Unwrap returns the underlying error.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Wrap gives the place to an error, or to each of several joined ones. It returns nil for nil.
+// Wrap annotates err with p. Joined errors are annotated individually. It returns nil if err is nil.
 func (p Place) Wrap(err error) error {
 	if err == nil {
 		return nil
@@ -52,7 +52,7 @@ func (p Place) Wrap(err error) error {
 	return errors.Join(errs...)
 }
 
-// Errorf returns a new error at the place. The text of an error about a column begins with the column.
+// Errorf formats an error and annotates it with p. If p has a column, its name prefixes the message.
 func (p Place) Errorf(format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
 	if p.Column != "" {

@@ -2,11 +2,11 @@ package setting
 
 import "strings"
 
-// Similar returns the known word that is most like one, or "".
+// Similar returns the known word closest to a misspelled one, or "" if none is close enough.
 func Similar(word string, known []string) string {
 	best, bestDistance := "", 3
 	for _, k := range known {
-		if d := editDistance(strings.ToLower(word), strings.ToLower(k)); d < bestDistance && 2*d < len(k) { // otherwise half of it is another word
+		if d := editDistance(strings.ToLower(word), strings.ToLower(k)); d < bestDistance && 2*d < len(k) { // less than half may differ
 			best, bestDistance = k, d
 		}
 	}
@@ -14,7 +14,7 @@ func Similar(word string, known []string) string {
 	return best
 }
 
-// editDistance is how many letters have to be changed, added, removed or swapped with a neighbor to turn a into b.
+// editDistance counts the substitutions, insertions, deletions and adjacent transpositions that turn a into b.
 func editDistance(a, b string) int {
 	// The last three rows of the matrix of distances between prefixes.
 	older, previous, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)

@@ -1,22 +1,21 @@
-// Package store opens the database that a URL names, with the settings that package sqlfence needs. The
-// binary's SQL drivers are imported here.
+// Package store opens a database from its URL, with the settings that package sqlfence requires. It imports the
+// binary's SQL drivers.
 //
 //	db, dialect, err := store.Open(ctx, "sqlite:players.db")
 //	db, dialect, err := store.Open(ctx, "postgres://app:secret@db.example.com/game?sslmode=verify-full")
 //	db, dialect, err := store.Open(ctx, "mysql://app:secret@db.example.com:3306/game?tls=true")
 //
-// SQLite takes sqlite:PATH, sqlite:///absolute/path, or a bare path that ends in .db or .sqlite. Only
-// one machine can use the file: SQLite's write-ahead log does not work on a network file system.
+// For SQLite, use sqlite:PATH, sqlite:///absolute/path, or a bare path that ends in .db or .sqlite. Only one host can
+// use the file, because SQLite's write-ahead log doesn't work on a network file system.
 //
-// PostgreSQL takes what psql takes, and pgx interprets it. Open notices a pooler such as PgBouncer, and then
-// does without prepared statements and without the settings of a session that the pooler refuses.
+// PostgreSQL connection strings are the same as for psql, and are parsed by pgx. If Open detects a pooler such as
+// PgBouncer, it disables prepared statements and omits the session settings that the pooler rejects.
 //
-// MySQL and MariaDB take mysql:// or mariadb://, which mean the same, because the package asks the
-// server.
+// The schemes mysql:// and mariadb:// are equivalent, because the server type is detected on connecting.
 //
-// Both also take what frameworks add to a URL. docs/reference/databases.md#connect lists the options. Any
-// other option is refused by name, so that none for security is ignored.
+// PostgreSQL and MySQL URLs may include the framework options listed in docs/reference/databases.md#connect. Any other
+// option is rejected by name, so that a security option is never silently ignored.
 //
-// A URL can contain a password, so no error repeats one. Errors name the kind of database, the path of
-// a file, or the user, host and database.
+// Errors never include the URL, which may contain a password. They identify the database by its type, its file path, or
+// its user, host and name.
 package store

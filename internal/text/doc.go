@@ -1,3 +1,3 @@
-// Package text formats numbers, times and names in the same way wherever people read them: in the
-// output of commands, in messages, and over HTTP. It also orders texts and finds free names.
+// Package text formats numbers, times and names consistently across command output, messages and HTTP responses. It
+// also compares strings and picks unused names.
 package text

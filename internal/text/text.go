@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// Line makes foreign text safe to print: on one line, with escapes for characters that a terminal
-// would obey.
+// Line sanitizes untrusted text for printing on one line. It replaces whitespace with spaces, and escapes control
+// characters and invalid UTF-8.
 func Line(text string) string {
 	if !strings.ContainsFunc(text, isSpecial) {
 		return text
@@ -36,13 +36,13 @@ func Line(text string) string {
 	return b.String()
 }
 
-// isSpecial reports whether a character can't be shown as it is: white space except for blanks,
-// control characters, marks that change the direction of a text, and bytes that are not UTF-8.
+// isSpecial reports whether r is unsafe to print: whitespace other than a space, a control character, a bidirectional
+// control, or invalid UTF-8.
 func isSpecial(r rune) bool {
 	return r != ' ' && unicode.IsSpace(r) || unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) || r == utf8.RuneError
 }
 
-// JSONName returns a name for JSON: as it is, or quoted if it is not UTF-8, which JSON requires.
+// JSONName returns name unchanged if it is valid UTF-8, as JSON requires, and quoted otherwise.
 func JSONName(name string) string {
 	if utf8.ValidString(name) {
 		return name
@@ -51,7 +51,7 @@ func JSONName(name string) string {
 	return strconv.Quote(name)
 }
 
-// QuoteName returns the name of a key for people: as it is if it is plain, and otherwise quoted.
+// QuoteName formats a key name for display, quoting it if it is empty, contains a space or needs escaping.
 func QuoteName(name string) string {
 	quoted := strconv.Quote(name)
 	if quoted == `"`+name+`"` && !strings.Contains(name, " ") && name != "" {
@@ -61,7 +61,7 @@ func QuoteName(name string) string {
 	return quoted
 }
 
-// Duration formats a time, without digits that do not matter.
+// Duration formats d for display, with less precision for longer durations.
 func Duration(d time.Duration) string {
 	switch {
 	case d < 10*time.Second:
@@ -74,7 +74,7 @@ func Duration(d time.Duration) string {
 	return fmt.Sprintf("%dd%dh", hours/24, hours%24)
 }
 
-// Moment formats a time in its own time zone, with the year if it is not that of now.
+// Moment formats t in its own time zone, omitting the year if it is the current one.
 func Moment(t, now time.Time) string {
 	day, clock := "Mon 2 Jan ", "15:04 MST"
 	if t.Year() != now.In(t.Location()).Year() {
@@ -88,10 +88,10 @@ func Moment(t, now time.Time) string {
 	return t.Format(day + clock)
 }
 
-// FromSeconds is the reverse of Seconds.
+// FromSeconds converts seconds to a duration.
 func FromSeconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-// Count returns a number with its noun, which is one or many.
+// Count formats n with the singular or plural form of a noun.
 func Count(n int, one, many string) string {
 	if n == 1 {
 		return "1 " + one
@@ -100,7 +100,7 @@ func Count(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// Seconds returns a time in seconds with three decimals; any negative one is -1.
+// Seconds converts d to seconds, rounded to milliseconds. It returns -1 if d is negative.
 func Seconds(d time.Duration) float64 {
 	if d < 0 {
 		return -1
@@ -109,7 +109,7 @@ func Seconds(d time.Duration) float64 {
 	return float64(d.Round(time.Millisecond).Milliseconds()) / 1000
 }
 
-// ShellWord quotes a word for a shell where that is needed.
+// ShellWord quotes a word for the shell, if necessary.
 func ShellWord(word string) string {
 	special := func(r rune) bool {
 		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("-_./:@%+,=", r)
@@ -125,10 +125,10 @@ func ShellWord(word string) string {
 	return "$'" + strings.NewReplacer(`\"`, `"`, `'`, `\'`).Replace(quoted[1:len(quoted)-1]) + "'"
 }
 
-// UnknownUser stands for a user without a name.
+// UnknownUser is displayed in place of a missing user name.
 const UnknownUser = "an unknown user"
 
-// Thousands writes a number with commas between its thousands.
+// Thousands formats n with commas as thousands separators.
 func Thousands(n int) string {
 	digits := strconv.Itoa(n)
 	if n < 0 {
@@ -147,7 +147,7 @@ func Thousands(n int) string {
 	return b.String()
 }
 
-// OrDash returns a text for a table, with a dash for an empty one.
+// OrDash returns s, or "-" for an empty table cell.
 func OrDash(s string) string {
 	if s == "" {
 		return "-"
@@ -156,7 +156,7 @@ func OrDash(s string) string {
 	return s
 }
 
-// CompareNatural orders two numbers, or else two texts.
+// CompareNatural compares a and b numerically if both are numbers, and lexically otherwise.
 func CompareNatural(a, b string) int {
 	x, errA := strconv.ParseFloat(a, 64)
 	y, errB := strconv.ParseFloat(b, 64)
@@ -167,7 +167,8 @@ func CompareNatural(a, b string) int {
 	return cmp.Compare(x, y)
 }
 
-// FirstFree returns the first of the names that is not taken, or else the last one with a number.
+// FirstFree returns the first name that isn't in taken, ignoring case. If all are taken, it adds a numeric suffix to
+// the last one.
 func FirstFree(taken []string, names ...string) string {
 	isFree := func(name string) bool {
 		return !slices.ContainsFunc(taken, func(other string) bool { return strings.EqualFold(name, other) })

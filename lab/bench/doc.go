@@ -1,37 +1,36 @@
-// Command bench measures Lockkeeper beside other lock libraries on Redis, and beside
-// the raw commands of the same clients. From the root of the repository:
+// Command bench compares Lockkeeper with other Redis lock libraries, and with raw commands sent through the same
+// clients. Run it from the repository root:
 //
 //	make bench-peers ARGS='[-quick] [-unix] [-run S1,S3] [-systems A,B] [-reps N] [-own-rate] [-json FILE] [-md FILE]'
 //
-// The systems take turns in each scenario. Each measurement has its own redis-server on a
-// free port, and its own client processes, so that nothing is left over from the one before.
-// The server counts the requests. Each lock protects a counter: if it is wrong at the end,
-// the exit code is 1. The report ends with Lockkeeper's ratios to the best of the other
-// libraries, and to the limit that its bare scripts set. A run takes about thirty minutes, of
-// which S12 takes seventeen.
+// The systems alternate within each scenario. For isolation, each measurement gets new client processes and its own
+// redis-server on a free port, which counts the requests. Each lock protects a counter, and the exit code is 1 if its
+// final value is wrong.
 //
-//	S1      a free lock, one goroutine
-//	S1try   a try of a held lock, one goroutine
-//	S2      free locks, 4, 16, 64 and 512 goroutines; all systems in short turns on one server
+// The report ends with Lockkeeper's results relative to the best other library, and to the upper bound set by its bare
+// scripts. A run takes about 30 minutes, including 17 for S12.
+//
+//	S1      an uncontended lock, one goroutine
+//	S1try   Try on a held lock, one goroutine
+//	S2      uncontended locks, 4, 16, 64 and 512 goroutines; all systems interleaved on one server
 //	S3      one lock, 64 goroutines of a process
 //	S4      one lock, 8 processes of 4 goroutines
 //	S4w     one lock, 8, 50 and 200 waiting clients
 //	S5      10,000 locks held for 30 s; S5busy: on a busy machine
-//	S6      the holder is killed; S6keys: beside 10,000 other keys
-//	S7      the holder is stopped for twice the TTL, and continued
-//	S8      Redis is paused while a client asks for a free lock
+//	S6      the holder is killed; S6keys: with 10,000 other keys
+//	S7      the holder is suspended for twice the TTL, and resumed
+//	S8      Redis is paused while a client acquires a free lock
 //	S9      a semaphore of 5 slots, 64 clients
-//	S10     what a free slot of a semaphore costs Redis, alone and beside other holders
-//	S11     a free lock of 2 names, and of 8; S11w: 2 names that 8 processes want
-//	S12     an outage under load: calls arrive at a fixed rate while Redis is silent, or restarts
+//	S10     Redis cost of acquiring a free semaphore slot, with and without other holders
+//	S11     an uncontended multi-lock of 2 or 8 names; S11w: 8 processes contend for 2 names
+//	S12     an outage under load: calls arrive at a fixed rate while Redis is unresponsive or restarts
 //	S13     free locks behind Sentinel with each failover setting; 1, 16 and 128 goroutines
 //	S14     free locks on Redis Cluster with replicas; 128 goroutines
 //
-// Each file sys_*.go has one library, scen_*.go the coordinator's part of the scenarios, and
-// work_*.go the workers' part. Workers are processes of the same program. It needs Linux.
+// Each sys_*.go file adapts one library. The scenarios are split between the coordinator (scen_*.go) and the workers
+// (work_*.go), which are child processes of the same program. The command requires Linux.
 //
-// BenchmarkUncontended compares a free lock with the raw commands as a Go benchmark, for
-// contributors who change the library:
+// For contributors, the Go benchmark BenchmarkUncontended compares an uncontended lock with raw commands:
 //
 //	make bench
 package main

@@ -1,3 +1,3 @@
-// Package browsertest tests the web page of the binary in Chromium. It is in lab so that users' modules do not depend on
-// the browser's client.
+// Package browsertest tests the dashboard in Chromium. It is in lab so that the browser driver doesn't become a
+// dependency of the library.
 package browsertest

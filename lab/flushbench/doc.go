@@ -1,38 +1,39 @@
-// Command flushbench measures the cost of bringing rows from Redis into a database. It starts its
-// own servers. From the root of the repository:
+// Command flushbench benchmarks flushing from Redis to a database. It starts its own servers. Run it from the
+// repository root:
 //
 //	make bench-flush ARGS='[-quick] [-only PARTS] [-db LIST] [-layouts LIST] [-rows N] [-backlog N] [-rounds N] [-batch N] [-profile DIR]'
 //
 // The parts are:
 //
-//	speed        rows per second of a mirror, beside the same rows written to the database in bulk
-//	produce      the cost of a write with a mark and without
-//	take         counters and a queue, beside a loop that does the same job without protection against crashes
-//	far          the same with Redis and the database 2 ms away
+//	speed        a mirror's rows per second, compared with a bulk write of the same rows
+//	produce      the cost of a write with and without marking its key as dirty
+//	take         counters and a queue, compared with an equivalent loop that isn't crash-safe
+//	far          the same, with 2 ms of latency to Redis and the database
 //	orphans      counters and queues with 1% orphans, compared with clean data and with -baseline
-//	distance     2 ms away, beside the same proxies without a delay
-//	cluster      taken keys on three primaries beside one server, 2 ms away
+//	distance     2 ms of latency, compared with the same proxies without it
+//	cluster      consuming keys from three primaries, compared with one server, at 2 ms of latency
 //	trips        round trips for 1,000 rows with each layout, on one server and on three primaries
-//	search       one look for 100 counters among many other keys, and the walks for 20 mappings
-//	follow       the time from a change without a mark to its row, and the commands while nothing changes
-//	application  the latency of an application that edits the rows to which the flush adds
-//	load         the time and the memory to fill an emptied Redis, beside the time of the flush
-//	memory       the worker's peak under backlogs of up to 10,000,000 entries
+//	search       one scan for 100 counters among many other keys, and the keyspace walks for 20 mappings
+//	follow       change capture latency, and the commands sent while idle
+//	application  the latency of an application that updates the rows that the flush increments
+//	load         the time and memory to repopulate an empty Redis, compared with the flush time
+//	memory       the worker's peak memory with backlogs of up to 10,000,000 entries
 //
 // The layouts are:
 //
 //	mirror  marked hashes
 //	follow  the same hashes without marks
-//	keys    a string for each counter, taken
-//	hash    a field of one hash for each counter, taken
-//	queue   a list of JSON, taken
-//	sql     as hash, with a statement for each entry
+//	keys    one string per counter, consumed
+//	hash    one field per counter in a single hash, consumed
+//	queue   a list of JSON entries, consumed
+//	sql     like hash, with one statement per entry
 //	stream  large entries of a stream
 //
-// The parts orphans, cluster, search, follow and memory use one database: PostgreSQL if -db has it, or else the first. The
-// queue of memory prefers SQLite. The parts distance and trips use SQLite only if -db has nothing else.
+// The orphans, cluster, search, follow and memory parts use one database: PostgreSQL if -db lists it, and otherwise the
+// first. The memory part prefers SQLite for its queue. The distance and trips parts use SQLite only if -db lists
+// nothing else.
 //
-// This measures one cell, and writes the CPU profiles of its flush and its loop:
+// To measure one table cell, with CPU profiles of the flush and the reference loop:
 //
 //	make bench-flush ARGS='-only take -db mariadb -layouts hash -rounds 1 -profile /tmp/profiles'
 //
@@ -42,6 +43,6 @@
 //	go build -C ../old/lab -o ../flushbench ./flushbench
 //	make bench-flush ARGS='-only orphans -baseline ../old/flushbench'
 //
-// It prints tables in Markdown to standard output, and its progress to standard error. The last tables sum up the
-// ratios and the times. A wrong row makes it fail.
+// The command prints Markdown tables to standard output, ending with a summary of ratios and times. Progress goes to
+// standard error. It fails if any row is incorrect.
 package main

@@ -1,15 +1,13 @@
-// Package pipe runs whole clients under a fake clock: the library with the real go-redis or
-// rueidis, and connections in memory to a server in memory. The server speaks RESP and runs
-// scripts with lockkeepertest.Memory. A history runs in a bubble of testing/synctest, where
-// several seconds take some milliseconds.
+// Package pipe tests the full client stack on a fake clock: the library and the real go-redis or rueidis, over
+// in-memory connections. The server speaks RESP and runs scripts with lockkeepertest.Memory. Each history runs in a
+// testing/synctest bubble, which simulates seconds in milliseconds.
 //
-// A seed decides a history: the number of clients, calls and locks, the speeds, the work of the
-// calls, and the faults and their times. The package records what the clients believed, did and
-// were told. Package oracle judges the record.
+// A seed determines the number of clients, calls and locks, their speeds, the workload and the fault schedule. The
+// package records each client's view, actions and results, and package oracle checks that history.
 //
-// Half of the histories also draw the options of their clients and calls, and check their promises.
-// A third use all kinds of locks: semaphores and readers beside the mutex, All, reentrant calls,
-// tickets and Exec. A fifth of the others call in bursts, so that the clients batch their requests.
+// Half of the histories also randomize client and call options, and check their guarantees. A third use all lock
+// features: mutexes, semaphores, read locks, All, reentrant calls, tickets and Exec. A fifth of the rest make calls in
+// bursts, to exercise request batching.
 //
 // Some histories deliberately violate the lock's assumptions, to check that the database loses no
 // update even when a lock has two holders. At least a fifth of those must actually produce two holders.
@@ -17,7 +15,6 @@
 // while a slot is free (TestSlotsWithoutFaults). TestMistakesAreSeen verifies that the oracles reject
 // corrupted histories.
 //
-// A bubble fakes the time, but not the scheduling of goroutines. So a seed repeats the faults and
-// the work, but not the order of goroutines within an instant. A failing seed may need several
-// runs to fail again.
+// A bubble controls time but not goroutine scheduling. A seed therefore reproduces the faults and the workload, but not
+// the order of goroutines within an instant, and a failure may take several runs to reproduce.
 package pipe

@@ -1,3 +1,3 @@
-// Package rig serves the programs in lab. It starts Redis servers and child processes
-// outside of tests, measures their CPU time and memory, and writes figures and tables. It needs Linux.
+// Package rig is the shared harness for the programs in lab. It starts Redis servers and child processes outside of
+// tests, measures their CPU time and memory, and formats numbers and tables. It requires Linux.
 package rig

@@ -1,10 +1,10 @@
-// Command scriptbench measures how long each Lua script keeps a real Redis busy at the limits that
-// the Go code sets. While a script runs, Redis answers no other client. From the root of the repository:
+// Command scriptbench measures how long each Lua script blocks a real Redis server, with the largest input that the Go
+// code allows. Run it from the repository root:
 //
 //	make bench-scripts ARGS='[-runs N] [-only RE]'
 //
-// It prints a table in Markdown. A script without a case is an error. Redis answers other clients between the parts of a
-// pipeline. So for the pipelines that a flush sends to a cluster, the table has the longest wait of another client.
+// It prints a Markdown table, and fails if a script has no benchmark case. Redis serves other clients between the parts
+// of a pipeline, so for a flush's cluster pipelines, the table shows the longest delay that another client saw.
 package main
 
 import (

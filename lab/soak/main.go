@@ -1,5 +1,5 @@
-// Command soak uses the lock from many processes and under faults for a given time, and checks
-// what the processes saw. From the root of the repository:
+// Command soak stress-tests the lock from many processes while injecting faults, and checks the recorded history. Run
+// it from the repository root:
 //
 //	make soak ARGS='[-duration 10m] [-seed N] [-keep DIR] [-workers N] [-loops N] [-overtakes N]'
 //	make soak ARGS='-topology sentinel|cluster [-pause] [-failovers N] [...]'
@@ -7,34 +7,35 @@
 //	make soak ARGS='-planned bin/lockkeeper -failovers N [-keep DIR]'
 //	make soak ARGS='-check DIR'
 //
-// It starts a redis-server of its own, which keeps its data over a restart, and worker processes
-// with a proxy each. The workers ask for a few locks, wait, give up at random moments, hold,
-// count in a SQLite database under package sqlfence, and write down when they believed that they
-// held a lock, all on one clock. Two of the locks are a semaphore and a lock of readers, each with
-// some writers. Under these the workers also use All, reentrant calls, tickets and Exec.
+// It starts a persistent redis-server, and worker processes that each connect through a proxy. The workers contend for
+// a few locks, cancel waits at random, and increment SQLite counters under package sqlfence. They record when they
+// believed that they held each lock, on a common clock. The locks include a semaphore and a read lock, each with some
+// writers. With these two, the workers also use All, reentrant calls, tickets and Exec.
 //
-// Meanwhile workers are killed and stopped, connections cut,
-// requests and replies lost and delayed. The server is stopped, restarted, kept busy, filled up,
-// made a replica, and denied its disk, and its rights and its clock are changed. Now and then the
-// faults pause for some seconds: then no waiter may be stranded. In a quarter of the time the
-// server loses its memory as well, and the counters in the database must still be right.
+// The faults are:
 //
-// Beside the workers, a crowd on each adapter asks for free locks at a fixed rate, see crowd.go. It must work
-// again soon after the faults, and must not open a connection for each call that fails. There is no
-// redigo crowd on Redis Cluster.
+//   - Workers are killed or suspended.
+//   - Connections are dropped, and requests and replies are lost or delayed.
+//   - Redis is suspended, restarted, blocked, filled up, demoted to a replica or denied disk access, or its permissions
+//     or clock are changed.
+//   - For a quarter of the run, Redis also loses its data. The counters in the database must remain correct.
 //
-// With another topology, six servers replace each other: a primary is killed, stopped, demoted,
-// or cut off together with some workers. docs/operations/redis-failover.md announces what a failover may do to a
-// lock. Such a case is counted, and is no violation, if the servers' files show that the failover
-// has lost writes to that lock, or if a replaced primary answered before it knew of its
-// successor. With -pause, two holders are a violation even then.
+// The faults occasionally pause for a few seconds, during which no waiter may remain stuck.
 //
-// With -planned, a binary runs commands and guarded ticks instead, while an operator sends SENTINEL
-// FAILOVER. No two commands under one lock may overlap, and no tick may begin twice.
+// A load generator for each adapter, called a crowd (crowd.go), acquires uncontended locks at a fixed rate. It must
+// recover soon after the faults, and must not open a connection per failed call. There is no redigo crowd on Redis
+// Cluster.
 //
-// After each round the oracles of package oracle, and those in liveness.go, judge its history. If
-// one finds a violation, soak prints the events before it, keeps the folder with the history, and
-// ends with exit code 1. -check judges the folder again.
+// The Sentinel and cluster topologies use six servers. A primary is killed, suspended, demoted, or partitioned together
+// with some workers. The anomalies documented in docs/operations/redis-failover.md are counted but tolerated if the
+// servers' files show that the failover lost writes to that lock, or if a former primary responded before learning of
+// its successor. With -pause, two concurrent holders are a violation even then.
+//
+// With -planned, the given binary runs commands and guarded jobs instead, during SENTINEL FAILOVER. Commands under the
+// same lock must not overlap, and no tick may start twice.
+//
+// After each round, package oracle and liveness.go check the history. On a violation, soak prints the preceding events,
+// keeps the history directory and exits with code 1. Use -check to recheck that directory.
 //
 // # Scenes
 //

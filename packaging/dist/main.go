@@ -1,10 +1,10 @@
-// Command dist builds the files of a release: for each platform an archive with the static binary, its
-// manual, completions, documents, examples of how to run it, and the licenses; for Linux also a deb, an
-// rpm and the files of the image; and SHA256SUMS. From the root of the repository:
+// Command dist builds the release artifacts and their SHA256SUMS. Each platform gets an archive with the static binary,
+// manual, shell completions, documentation, deployment examples and licenses. Linux also gets a deb, an rpm and the
+// container image's files. Run it from the repository root:
 //
 //	go run ./packaging/dist [-o dist] [-platforms linux/amd64,darwin/arm64]
 //
-// The same commit and the same Go make the same bytes, on any machine.
+// Builds are reproducible: the same commit and Go version produce identical bytes on any host.
 package main
 
 import (

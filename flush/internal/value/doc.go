@@ -1,7 +1,6 @@
-// Package value checks and converts the values of columns. A value comes from Redis as a
-// string of bytes. This package, and not the database, converts it to the column's type, so
-// that SQLite, PostgreSQL, MariaDB and MySQL store the same row, or none of them does. A value
-// that a database would round, cut or change is rejected with a reason.
+// Package value validates Redis strings and converts them to column types. Converting in Go ensures that SQLite,
+// PostgreSQL, MariaDB and MySQL either all store the same row or all reject it. A value that a database would round,
+// truncate or otherwise alter is rejected with a reason.
 //
 //	t, err := value.Parse("decimal(12,2)")
 //	v, err := t.Convert("12.5", value.Rules{})   // "12.50"
@@ -13,8 +12,7 @@
 // Only the type float64 is parsed with floating-point arithmetic, so other numbers keep all their digits. The caller
 // handles missing values. To this package, "" and "null" are ordinary strings.
 //
-// [Type.FromDB] converts the values that the databases' drivers return, so that they can be
-// compared with those of Convert.
+// [Type.FromDB] normalizes the values that SQL drivers return, for comparison with the results of Convert.
 //
-// The package has no state, no clock and no I/O, and never panics, whatever the value.
+// The package is stateless, uses no clock or I/O, and doesn't panic on any value.
 package value

@@ -10,33 +10,33 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
-// A Clock tells the time since it was made. It is safe for concurrent use.
+// A Clock measures the time since its creation. It is safe for concurrent use.
 //
-// Only a system call tells for how long the machine was suspended, and that takes a microsecond on some machines. But a
-// suspension also moves the wall clock away from Go's monotonic clock, and those two are cheap to read. So Now makes
-// the system call only when they have moved apart, which also happens when somebody sets the time.
+// Measuring suspended time requires a system call, which takes a microsecond on some hosts. However, a suspend also
+// shifts the wall clock relative to Go's monotonic clock, and both are cheap to read. Now therefore makes the system
+// call only when they diverge, which also happens when the system time is set.
 type Clock struct {
 	machine      Machine
 	origin       time.Time
-	bootAtOrigin time.Duration // Machine.SinceBoot at origin; 0 if only Go's clock counts
+	bootAtOrigin time.Duration // Machine.SinceBoot at origin; 0 to use only Go's clock
 
 	syncing    sync.Mutex
 	suspended  atomic.Int64 // how far this clock was ahead of Go's at the last Sync, in ns
 	wallOffset atomic.Int64 // the wall clock minus Go's clock at the last Sync, in ns
 }
 
-// A Machine has the two clocks that go on during a suspension. Tests simulate one.
+// A Machine provides the two clocks that keep running while the host is suspended. Tests use a fake one.
 type Machine struct {
 	SinceBoot func() (elapsed time.Duration, isKnown bool)
 	WallNanos func(now time.Time) int64
 }
 
-// tolerance is how far the wall clock and Go's clock may move apart without a Sync. Small steps do not add up unseen,
-// since each is compared with the last Sync.
+// tolerance is how far the wall clock and Go's clock may diverge without a Sync. It is measured from the last Sync, so
+// small steps can't accumulate undetected.
 const tolerance = int64(100 * time.Microsecond)
 
-// New starts a clock. A server inside this process (see lockkeepertest) is suspended together with it, so then only
-// Go's clock counts.
+// New starts a clock. For an in-process server (see lockkeepertest), it uses only Go's clock, because the server is
+// suspended along with the client.
 func New(isServerInProcess bool) *Clock {
 	if isServerInProcess {
 		return &Clock{origin: time.Now()}
@@ -45,7 +45,7 @@ func New(isServerInProcess bool) *Clock {
 	return NewOn(Machine{SinceBoot: sinceBoot, WallNanos: time.Time.UnixNano})
 }
 
-// NewOn starts a clock that counts the suspensions of a machine.
+// NewOn starts a clock that uses machine to measure suspended time.
 func NewOn(machine Machine) *Clock {
 	c := &Clock{machine: machine, origin: time.Now()}
 	c.wallOffset.Store(machine.WallNanos(c.origin))
@@ -53,7 +53,7 @@ func NewOn(machine Machine) *Clock {
 	return c
 }
 
-// Now returns the time, including all suspensions so far.
+// Now returns the current time, including time spent suspended.
 func (c *Clock) Now() core.Instant {
 	if c.bootAtOrigin == 0 {
 		return core.Instant(time.Since(c.origin))
@@ -67,7 +67,7 @@ func (c *Clock) Now() core.Instant {
 	return core.Instant(int64(elapsed) + c.suspended.Load())
 }
 
-// Sync returns the same as Now, but always asks the system.
+// Sync is like Now, but doesn't use the cached suspended time.
 func (c *Clock) Sync() core.Instant {
 	if c.bootAtOrigin == 0 {
 		return core.Instant(time.Since(c.origin))
@@ -76,10 +76,12 @@ func (c *Clock) Sync() core.Instant {
 	c.syncing.Lock() // a goroutine that sees the new wallOffset must see the new value of suspended
 	defer c.syncing.Unlock()
 
-	_, wallOffset := c.readCheapClocks() // first, so that the next call of Now notices a suspension from here on
-	// In this order: a pause between the two reads must not look like a suspension.
+	_, wallOffset := c.readCheapClocks() // read first, so that the next Now detects any later suspend
+
+	// The order matters: a pause between these two reads must not be mistaken for a suspend.
 	boot, ok := c.machine.SinceBoot()
 	elapsed := time.Since(c.origin)
+
 	suspended := time.Duration(0)
 	if ok {
 		suspended = max(0, boot-c.bootAtOrigin-elapsed)
@@ -90,17 +92,17 @@ func (c *Clock) Sync() core.Instant {
 	return core.Instant(elapsed + suspended)
 }
 
-// NowOrEarlier returns the time without asking the system. After a suspension it is too early until Now is called.
-// That is right for times that may be too early but not too late, such as when a request was sent.
+// NowOrEarlier returns a lower bound on the current time, without checking for a suspend. After one, it lags until Now
+// is called. Use it where an early time is safe, such as for a request's send time.
 func (c *Clock) NowOrEarlier() core.Instant {
 	return core.Instant(time.Since(c.origin)) + core.Instant(c.suspended.Load())
 }
 
-// Until returns how long a timer for i has to run.
+// Until returns the duration until i.
 func (c *Clock) Until(i core.Instant) time.Duration { return i.Sub(c.Now()) }
 
-// AsDeadline returns i as a deadline for a request. It reads no clock, so after a suspension it is late
-// until Now is called. A request may end late; a lease may not.
+// AsDeadline converts i to a request deadline. It reads no clock, so after a suspend the result is late until Now is
+// called. That is acceptable for a request, but not for a lease.
 func (c *Clock) AsDeadline(i core.Instant) time.Time {
 	return c.origin.Add(time.Duration(int64(i) - c.suspended.Load()))
 }
@@ -110,10 +112,10 @@ func (c *Clock) SleepUntil(ctx context.Context, i core.Instant) error {
 	return backoff.Sleep(ctx, c.Until(i), nil)
 }
 
-// WallTime returns i as wall-clock time, for people.
+// WallTime converts i to wall-clock time, for display.
 func (c *Clock) WallTime(i core.Instant) time.Time { return time.Now().Add(c.Until(i)) }
 
-// DeadlineOf returns the deadline of a context on this clock.
+// DeadlineOf returns ctx's deadline on this clock, or core.Never if it has none.
 func (c *Clock) DeadlineOf(ctx context.Context) core.Instant {
 	if deadline, ok := ctx.Deadline(); ok {
 		return c.Now().Add(time.Until(deadline))
@@ -122,7 +124,7 @@ func (c *Clock) DeadlineOf(ctx context.Context) core.Instant {
 	return core.Never
 }
 
-// readCheapClocks returns the time since the origin by Go's clock, and how far the wall clock is from that.
+// readCheapClocks returns the monotonic time since the origin, and the wall clock's offset from it.
 func (c *Clock) readCheapClocks() (elapsed time.Duration, wallOffset int64) {
 	t := time.Now()
 	elapsed = t.Sub(c.origin)

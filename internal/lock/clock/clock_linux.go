@@ -6,8 +6,7 @@ import (
 	"unsafe"
 )
 
-// sinceBoot returns the time since the machine started. It includes suspensions, during which Go's
-// monotonic clock stands still.
+// sinceBoot reads CLOCK_BOOTTIME, which unlike Go's monotonic clock includes time spent suspended.
 func sinceBoot() (time.Duration, bool) {
 	const clockBoottime = 7
 	var ts syscall.Timespec

@@ -4,6 +4,6 @@ package clock
 
 import "time"
 
-// sinceBoot is unknown on this system, so a lease does not age while the machine is suspended. See
+// sinceBoot is unsupported on this platform, so time spent suspended doesn't count against a lease. See
 // docs/reference/guarantees.md.
 func sinceBoot() (time.Duration, bool) { return 0, false }

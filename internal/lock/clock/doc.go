@@ -1,3 +1,3 @@
-// Package clock measures for how long a lease is valid. Unlike Go's monotonic clock, it counts the time for which the
-// machine was suspended, if the system tells, because the lock's key on the server ages in that time too.
+// Package clock provides the clock that times leases. Unlike Go's monotonic clock, it includes the time that the host
+// spends suspended, where the operating system reports it, because a lock's TTL keeps running in Redis.
 package clock

@@ -1,5 +1,5 @@
-// Package tasks keeps track of the calls and goroutines of a client, so that Client.Close leaves none behind.
+// Package tasks tracks a client's in-flight calls and goroutines, so that Client.Close doesn't leak any.
 //
-// Close first calls [Group.RefuseCalls], and then [Group.Finish]. If its context ends before that has returned, it calls
+// Close calls [Group.RefuseCalls] and then [Group.Finish]. If its context is done before Finish returns, it calls
 // [Group.Stop].
 package tasks

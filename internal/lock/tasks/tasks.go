@@ -5,20 +5,20 @@ import (
 	"sync"
 )
 
-// A Group has the goroutines of a client, and counts the work that Finish waits for. It is safe for concurrent use.
+// A Group tracks a client's goroutines and pending work. It is safe for concurrent use.
 type Group struct {
-	ctx        context.Context // ends with Stop
+	ctx        context.Context // canceled by Stop
 	cancel     context.CancelFunc
 	goroutines sync.WaitGroup
 
 	mu        sync.Mutex
 	isClosing bool
-	pending   int           // how many calls of BeginWork and BeginCall still lack their EndWork
-	idle      chan struct{} // closed when nothing is pending; nil unless Finish waits for that
+	pending   int           // BeginWork and BeginCall calls without a matching EndWork
+	idle      chan struct{} // closed when pending reaches 0; nil unless Finish is waiting
 	deferred  []func()      // see RunWhenIdle
 }
 
-// New returns a group without any work.
+// New returns an empty group.
 func New() *Group {
 	g := new(Group)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
@@ -38,7 +38,7 @@ func (g *Group) Start(f func()) bool {
 	return true
 }
 
-// StartAwaited is Start for a function that Finish lets finish before it stops the other goroutines.
+// StartAwaited is like Start, but Finish waits for f to return before stopping the other goroutines.
 func (g *Group) StartAwaited(f func()) bool {
 	g.BeginWork()
 	isStarted := g.Start(func() {
@@ -53,7 +53,7 @@ func (g *Group) StartAwaited(f func()) bool {
 	return isStarted
 }
 
-// BeginCall is BeginWork for a new call. It returns false after RefuseCalls.
+// BeginCall is like BeginWork, but does nothing and returns false after RefuseCalls.
 func (g *Group) BeginCall() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -74,7 +74,7 @@ func (g *Group) BeginWork() {
 	g.pending++
 }
 
-// EndWork ends what BeginWork or BeginCall has begun.
+// EndWork marks the work of one BeginWork or BeginCall as complete.
 func (g *Group) EndWork() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -94,7 +94,7 @@ func (g *Group) RefuseCalls() {
 	g.isClosing = true
 }
 
-// RunWhenIdle has f called by Finish, when all calls have ended. Before RefuseCalls, it does nothing.
+// RunWhenIdle registers f for Finish to run once all calls have returned. It does nothing before RefuseCalls.
 func (g *Group) RunWhenIdle(f func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -107,9 +107,11 @@ func (g *Group) RunWhenIdle(f func()) {
 // Finish waits for all pending work, and then stops and joins the goroutines. It may be called only once.
 func (g *Group) Finish() {
 	g.awaitIdle()
+
 	g.mu.Lock()
 	deferred := g.deferred
 	g.mu.Unlock()
+
 	for _, f := range deferred {
 		f()
 	}
@@ -119,8 +121,8 @@ func (g *Group) Finish() {
 	g.goroutines.Wait()
 }
 
-// awaitIdle waits until nothing is pending. A WaitGroup would not do, because work may begin during the wait, such as
-// the release of a lock that a late request has taken.
+// awaitIdle blocks until no work is pending. It can't use a WaitGroup, because work may be added during the wait, such
+// as releasing a lock that a delayed request acquired.
 func (g *Group) awaitIdle() {
 	g.mu.Lock()
 	if g.pending == 0 {
@@ -131,11 +133,12 @@ func (g *Group) awaitIdle() {
 	idle := make(chan struct{})
 	g.idle = idle
 	g.mu.Unlock()
+
 	<-idle
 }
 
-// Stop tells the goroutines to end. It takes the mutex, as Start does, so that no goroutine is added while Finish waits
-// for the last one.
+// Stop cancels the group's context. It holds the mutex, so that Start can't add a goroutine while Finish is waiting for
+// the last one.
 func (g *Group) Stop() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -146,15 +149,15 @@ func (g *Group) Stop() {
 // IsStopped reports whether the group has stopped.
 func (g *Group) IsStopped() bool { return g.ctx.Err() != nil }
 
-// Context returns the context of the goroutines, which Stop ends.
+// Context returns the group's context, which Stop cancels.
 func (g *Group) Context() context.Context { return g.ctx }
 
-// WithValuesOf returns the context for requests that the client sends for a call in the background.
+// WithValuesOf returns a context for background requests made on behalf of a caller.
 func (g *Group) WithValuesOf(caller context.Context) *Context {
 	return &Context{Context: g.ctx, caller: caller}
 }
 
-// A Context ends when its group stops, and has the values of a caller's context, for the hooks of the Redis client.
+// A Context is canceled when its group stops, but carries a caller's values for the Redis client's hooks.
 type Context struct {
 	context.Context
 	caller context.Context
@@ -162,7 +165,7 @@ type Context struct {
 
 // Value returns the caller's value for a key.
 func (c *Context) Value(key any) any {
-	if own := c.Context.Value(key); own != nil { // package context finds the cause of the end in this way
+	if own := c.Context.Value(key); own != nil { // context.Cause relies on this lookup
 		return own
 	}
 

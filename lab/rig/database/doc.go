@@ -1,3 +1,2 @@
-// Package database starts databases outside of tests, and connects to them as lockkeeper
-// flush run does.
+// Package database starts database servers outside of tests, and connects to them as "lockkeeper flush run" does.
 package database

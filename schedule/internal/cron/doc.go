@@ -1,3 +1,3 @@
-// Package cron reads cron expressions, and computes their ticks, also by the time zone database of another host.
-// It has no clock and does no I/O.
+// Package cron parses cron expressions and computes their scheduled times, optionally with another host's time zone
+// data. It uses no clock or I/O.
 package cron

@@ -1,4 +1,4 @@
-// Command program stands for lockkeeper in the tests of dist: it builds in a second.
+// Command program is a stand-in for lockkeeper that builds in a second, for the tests of dist.
 package main
 
 import (
