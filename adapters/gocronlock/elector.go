@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// startupWait is how long the first ticks of a process wait for the result of the election.
+	// startupWait is how long a process's first ticks wait for the election result.
 	startupWait = 2 * time.Second
 
-	// campaignRetryDelay is the pause after an error that only an operator can fix.
+	// campaignRetryDelay is the delay after an error that only an operator can fix.
 	campaignRetryDelay = 5 * time.Second
 )
 
@@ -27,10 +27,10 @@ type Elector struct {
 	name     string
 	began    time.Time
 	cancel   context.CancelFunc
-	done     chan struct{} // closed when its goroutine has ended
+	done     chan struct{} // closed when campaign returns
 
 	first   sync.Once
-	elected chan struct{} // closed in the first term
+	elected chan struct{} // closed when this process first becomes the leader
 
 	mu    sync.Mutex
 	lease *lockkeeper.Lease // of the current term, or nil
@@ -51,6 +51,7 @@ func NewElector(locks *lockkeeper.Client, name string, options ...lockkeeper.Opt
 		done:     make(chan struct{}),
 		elected:  make(chan struct{}),
 	}
+
 	go e.campaign(ctx)
 	return e
 }
@@ -63,7 +64,7 @@ func (e *Elector) Close() {
 	<-e.done
 }
 
-// campaign takes part in the election until ctx or the client ends.
+// campaign runs for election until ctx is canceled or the client is closed.
 func (e *Elector) campaign(ctx context.Context) {
 	defer close(e.done)
 
@@ -84,16 +85,18 @@ func (e *Elector) campaign(ctx context.Context) {
 	}
 }
 
-// lead is one term.
+// lead publishes the lease for the duration of one term as leader.
 func (e *Elector) lead(ctx context.Context, lease *lockkeeper.Lease) error {
 	e.mu.Lock()
 	e.lease, e.err = lease, nil
 	e.mu.Unlock()
+
 	e.first.Do(func() { close(e.elected) })
 	<-ctx.Done()
 	e.mu.Lock()
 	e.lease = nil
 	e.mu.Unlock()
+
 	return context.Cause(ctx)
 }
 
@@ -123,6 +126,7 @@ func (e *Elector) term() (*lockkeeper.Lease, error) {
 	e.mu.Lock()
 	lease, err := e.lease, e.err
 	e.mu.Unlock()
+
 	switch {
 	case lease != nil:
 		return lease, lease.Err()

@@ -23,10 +23,10 @@ var luaFiles embed.FS
 var tickScript = script.New(script.Text(luaFiles, "tick"))
 
 const (
-	// retention is how long the last run of a job is remembered, here and on Redis.
+	// retention is how long a job's last run is kept, both locally and in Redis.
 	retention = 7 * 24 * time.Hour
 
-	// requestTimeout bounds one request to Redis, and askAgain is the pause after one that failed.
+	// requestTimeout limits each Redis request, and retryDelay is the delay after a failed one.
 	requestTimeout = time.Second
 	retryDelay     = 100 * time.Millisecond
 )
@@ -43,8 +43,8 @@ type Locker struct {
 
 	mu    sync.Mutex
 	swept time.Time
-	ticks map[string]time.Time         // when a job was last due here
-	held  map[string]*lockkeeper.Lease // the leases of the jobs that run here
+	ticks map[string]time.Time         // when each job was last due in this process
+	held  map[string]*lockkeeper.Lease // leases of the jobs running in this process
 }
 
 var _ gocron.Locker = (*Locker)(nil)
@@ -78,11 +78,12 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	}
 
 	if err := l.begin(ctx, lease, since); err != nil {
-		_ = lease.Release(ctx) // if that fails, its TTL frees it
+		_ = lease.Release(ctx) // if this fails, the lock expires
 		return nil, fmt.Errorf("gocronlock: job %q: %w", job, err)
 	}
 
 	_, unbind := lease.Bind(ctx) // tells Client.Close that a job is running, even if Task did not create it
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -94,13 +95,13 @@ func lockName(job string) string { return "gocron:{" + job + "}" }
 
 func millis(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
 
-// due notes that a job is due now, and returns the time since it was due before. The first time, that
-// is the age of the Locker. Times beyond memory make no difference.
+// due records that a job is due, and returns the time since it was last due, capped at retention. For a job's first
+// tick, it measures from the creation of the Locker.
 func (l *Locker) due(job string, now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if now.Sub(l.swept) > retention { // names may be those of jobs that run only once
+	if now.Sub(l.swept) > retention { // evict old entries, or one-time jobs would leak
 		l.swept = now
 		maps.DeleteFunc(l.ticks, func(_ string, at time.Time) bool { return now.Sub(at) > retention })
 	}
@@ -114,8 +115,8 @@ func (l *Locker) due(job string, now time.Time) time.Duration {
 	return min(now.Sub(last), retention)
 }
 
-// begin marks the beginning of a run, unless another process has run the tick. Without an answer, it
-// asks again while this process has the lock, so that the tick is not lost.
+// begin records the start of a run, unless another process has already run the tick. If Redis doesn't respond, it
+// retries for as long as it holds the lock, so that the tick isn't lost.
 func (l *Locker) begin(ctx context.Context, lease *lockkeeper.Lease, since time.Duration) error {
 	ctx, cancel := lease.Bind(ctx)
 	defer cancel()
@@ -152,7 +153,7 @@ func (l *Locker) runTickScript(ctx context.Context, keys, args []string) (any, e
 	return tickScript.Run(ctx, l.locks.Conn(), &l.shebang, keys, args)
 }
 
-// A hold is the lock of one run.
+// A hold implements gocron.Lock for one run.
 type hold struct {
 	locker *Locker
 	job    string
@@ -160,7 +161,7 @@ type hold struct {
 	unbind context.CancelFunc
 }
 
-// Unlock is called by gocron when the run has ended. It ignores the error.
+// Unlock releases the lock. gocron calls it after the run, and ignores the error.
 func (h *hold) Unlock(ctx context.Context) error {
 	defer h.unbind()
 
@@ -192,10 +193,11 @@ func (l *Locker) Task(job string, fn func(ctx context.Context, lease *lockkeeper
 
 		return run(ctx, lease, fn)
 	})
+
 	return task, []gocron.JobOption{gocron.WithName(job), gocron.WithDistributedJobLocker(l)}
 }
 
-// run runs fn while the lease lasts.
+// run calls fn with a context that is canceled when the lease ends.
 func run(ctx context.Context, lease *lockkeeper.Lease, fn func(ctx context.Context, lease *lockkeeper.Lease) error) error {
 	ctx, cancel := lease.Bind(ctx)
 	defer cancel()

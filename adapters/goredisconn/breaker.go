@@ -15,9 +15,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// Each server has a gate, which holds requests back while the server fails, and pings it until it is back. This file
-// gives the gates what they need from go-redis. Conn.finder notices a failover from the errors of requests, and looks
-// for the new primary.
+// This file connects go-redis to the per-server circuit breakers, which queue requests during an outage and ping the
+// server until it recovers. Separately, Conn.finder detects a failover from request errors and looks up the new
+// primary.
 
 // Gate returns the circuit breaker that package lockkeeper uses to limit requests to a failing server.
 // The result is internal and not part of the stable API.
@@ -30,7 +30,7 @@ func (c *Conn) Gate(key string) *breaker.Breaker {
 	return c.breakerOf(server)
 }
 
-// breakerOf returns the gate of a server in a cluster or a ring.
+// breakerOf returns the breaker of a server in a cluster or a ring.
 func (c *Conn) breakerOf(server *redis.Client) *breaker.Breaker {
 	return c.breakers.Get(server.Options().Addr, func() breaker.Client {
 		// Before 9.24, the hook is unnecessary, and AddHook is not safe for concurrent use.
@@ -42,7 +42,7 @@ func (c *Conn) breakerOf(server *redis.Client) *breaker.Breaker {
 	})
 }
 
-// serverOf returns the client of the server that has a key, or nil if that is unknown. It sends nothing.
+// serverOf returns the client for the server that owns key, or nil if that is unknown. It does not contact Redis.
 func (c *Conn) serverOf(key string) (server *redis.Client) {
 	switch rdb := c.rdb.(type) {
 	case *redis.Client:
@@ -58,21 +58,21 @@ func (c *Conn) serverOf(key string) (server *redis.Client) {
 	return server
 }
 
-// checkSlotsLoaded finds out after a request whether go-redis has loaded the slots of a cluster. It never forgets them.
+// checkSlotsLoaded sets knowsSlots once go-redis has loaded the cluster's slot map, which it never discards.
 func (c *Conn) checkSlotsLoaded() {
 	cluster, ok := c.rdb.(*redis.ClusterClient)
 	if !ok || c.knowsSlots.Load() {
 		return
 	}
 
-	canceled, cancel := context.WithCancel(context.Background()) // go-redis must not ask for the slots now
+	canceled, cancel := context.WithCancel(context.Background()) // prevents go-redis from fetching the slot map
 	cancel()
 	if _, err := cluster.MasterForKey(canceled, ""); err == nil {
 		c.knowsSlots.Store(true)
 	}
 }
 
-// describeServer describes the client of one server to its gate. server is nil if it is unknown.
+// describeServer returns the breaker configuration for server, which is nil if unknown.
 func (c *Conn) describeServer(server *redis.Client) breaker.Client {
 	described := breaker.Client{Name: "goredisconn", Conn: c, Ping: c.pingServer, HonorsDeadline: c.honorsDeadline}
 	if server != nil {
@@ -89,21 +89,23 @@ func (c *Conn) describeServer(server *redis.Client) breaker.Client {
 	return described
 }
 
-// honorsDeadline implements breaker.Client.EndsOnTime. While no server answers, go-redis may be connecting to one that never will.
+// honorsDeadline implements breaker.Client.HonorsDeadline. While the primary is lost, go-redis may be stuck connecting
+// to a dead server.
 func (c *Conn) honorsDeadline(time.Duration, int) bool {
 	isSearching := c.finder.Lookup != nil && c.finder.Lost()
-	return !c.mayIgnoreDeadline && !isSearching // leave is set for a client that may ignore deadlines
+	return !c.mayIgnoreDeadline && !isSearching
 }
 
-// pingServer implements breaker.Client.Ping. go-redis makes a new connection only when it has no idle one, and those may all
-// be dead. So after one has failed, a short ping tries them all at once, as soon as the server answers on another one.
+// pingServer implements breaker.Client.Ping. go-redis dials only when it has no idle connections, and those may all be
+// dead. After one has failed, a short ping therefore tests them all concurrently, as soon as the server responds on a
+// new connection.
 func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind) error {
 	server, reason := c.serverOf(key), c.Gate(key).Failure()
-	wasUnanswered := script.ErrorText(reason) == "" && !breaker.IsUnsent(reason) // the request that has closed the gate
+	wasUnanswered := script.ErrorText(reason) == "" && !breaker.IsUnsent(reason) // the request that tripped the breaker
 	idleMayBeDead := kind == breaker.RepeatedPing || (kind == breaker.FirstPing && wasUnanswered)
 	switch {
 	case server == nil:
-		return c.pingOnce(ctx, "") // the gate is for all servers, so any may answer
+		return c.pingOnce(ctx, "") // this breaker covers all servers, so any of them will do
 	case !idleMayBeDead || server.PoolStats().IdleConns == 0:
 		return c.pingOnce(ctx, key)
 	}
@@ -116,13 +118,15 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind
 
 		return c.pingOnce(ctx, key) // the dead connections may have filled the pool
 	}
+
 	return breaker.ProbeFirst(ctx,
 		func(ctx context.Context) error { return probe(ctx, server.Options()) },
 		checkIdle,
 		func(ctx context.Context) error { return c.pingOnce(ctx, key) })
 }
 
-// probe waits for any answer on a connection outside the pool. It does not log in, since a refusal is an answer too.
+// probe waits for any reply on a connection outside the pool. It doesn't authenticate, since an error reply also shows
+// that the server is up.
 func probe(ctx context.Context, o *redis.Options) error {
 	conn, err := o.Dialer(ctx, o.Network, o.Addr)
 	if err != nil {
@@ -149,8 +153,8 @@ func (c *Conn) pingConcurrently(ctx context.Context, key string, count int) erro
 	for i := range errs {
 		pings.Go(func() { errs[i] = script.Catch(func() error { return c.pingOnce(ctx, key) }) })
 	}
-
 	pings.Wait()
+
 	if slices.Contains(errs, nil) {
 		return nil
 	}
@@ -170,7 +174,7 @@ func (c *Conn) pingOnce(ctx context.Context, key string) error {
 	return err
 }
 
-// processPing sends a ping to its server directly, because the clients of clusters and rings ignore its deadline.
+// processPing sends a ping directly to its server, because cluster and ring clients ignore the deadline.
 func (c *Conn) processPing(ctx context.Context, r *request) error {
 	if server := c.serverOf(r.key); server != nil && !c.OneServer() {
 		return withDeadlinesIfAllowed(server).Process(ctx, r)
@@ -179,7 +183,7 @@ func (c *Conn) processPing(ctx context.Context, r *request) error {
 	return c.sender.Process(ctx, r)
 }
 
-// addPoolHint adds to the error of a request that ran out of time that its pool has no free connection, if that is so.
+// addPoolHint adds advice to the error of a timed-out or unsent request if the pool is exhausted.
 func (c *Conn) addPoolHint(key string, err error) error {
 	server := c.serverOf(key)
 	if server == nil || !errors.Is(err, context.DeadlineExceeded) && !breaker.IsUnsent(err) {

@@ -31,13 +31,14 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 	}
 
 	if cluster, ok := c.rdb.(*redis.ClusterClient); ok && cluster.Options().ReadOnly && len(commands) > 0 {
-		pipe.Eval(ctx, "return 1", []string{commands[0].Key}) // go-redis sends a pipeline that only reads to replicas
+		pipe.Eval(ctx, "return 1", []string{commands[0].Key}) // otherwise go-redis sends a read-only pipeline to replicas
 	}
 
 	err := script.RunOrAbandon(ctx, func() error {
-		_, _ = pipe.Exec(ctx) // each command has its error
+		_, _ = pipe.Exec(ctx) // errors are checked per command
 		return nil
 	})
+
 	replies := make([]any, len(cmds))
 	for i := 0; err == nil && i < len(cmds); i++ {
 		replies[i], err = replyOrRefusal(cmds[i])
@@ -51,7 +52,7 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 	return replies, err
 }
 
-// replyOrRefusal returns the reply to a command of a pipeline. An error of the server counts as a reply.
+// replyOrRefusal returns a pipelined command's reply. An error reply is returned as a value.
 func replyOrRefusal(cmd *redis.Cmd) (any, error) {
 	err := cmd.Err()
 	if err == nil || err == redis.Nil {
@@ -65,7 +66,7 @@ func replyOrRefusal(cmd *redis.Cmd) (any, error) {
 	return nil, err
 }
 
-// appendPointers appends a word, and then pointers to more words, which saves an allocation for each of them.
+// appendPointers appends first, followed by pointers to the elements of more, which saves one allocation each.
 func appendPointers(list []any, first string, more []string) []any {
 	list = append(list, first)
 	for i := range more {

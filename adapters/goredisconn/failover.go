@@ -116,16 +116,16 @@ func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 	return fmt.Sprintf("set DialTimeout to 3 s and ReadTimeout to 1 s in redis.FailoverOptions; they are %s and %s", dial, read)
 }
 
-// sentinelPatience and maxSentinelPatience are the initial and maximum timeouts for a Sentinel's reply.
+// sentinelTimeout and maxSentinelTimeout are the initial and maximum timeouts for a Sentinel's reply.
 const (
 	sentinelTimeout    = 300 * time.Millisecond
 	maxSentinelTimeout = 8 * sentinelTimeout
 )
 
-// dropUnresponsiveSentinel makes go-redis query the other Sentinels if its current one does not reply within patience. On its
-// own, go-redis would keep retrying the unresponsive one, each time for longer than a request lasts. The result is the
-// timeout for the next call, which is longer on a slow network: a client that abandons one Sentinel after another never
-// reaches the primary.
+// dropUnresponsiveSentinel makes go-redis query the other Sentinels if its current one does not reply within timeout.
+// On its own, go-redis would keep retrying the unresponsive one, each time for longer than a request lasts. The result
+// is the timeout for the next call, which is longer on a slow network: a client that abandons one Sentinel after
+// another never reaches the primary.
 //
 // go-redis exposes its Sentinel in only one place: the dialer for the primary first queries the Sentinel for the
 // address. Here the dial then fails, because the network name is invalid. If the context is done, the dialer closes the
@@ -136,6 +136,7 @@ func dropUnresponsiveSentinel(opts *redis.Options, timeout time.Duration) time.D
 			_ = conn.Close() // if the dialer accepts any network
 		}
 	}
+
 	asked, answered := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(answered)
@@ -143,6 +144,7 @@ func dropUnresponsiveSentinel(opts *redis.Options, timeout time.Duration) time.D
 		first := sync.OnceFunc(func() { close(asked) })
 		_ = script.Catch(func() error { ask(usedContext{context.Background(), first}); return nil })
 	}()
+
 	select {
 	case <-answered:
 		return sentinelTimeout

@@ -20,19 +20,19 @@ import (
 // Lockkeeper client.
 type Conn struct {
 	rdb redis.UniversalClient
-	// sender sends single requests: rdb, or a client over its pool that respects deadlines.
+	// sender sends individual requests. It is rdb, or a client that shares its pool and honors deadlines.
 	sender redis.UniversalClient
-	// mayIgnoreDeadline is set for a client that may stay in a call after the context's deadline. Then the Conn
-	// returns, and the call ends on its own.
+	// mayIgnoreDeadline is set if the client may block past the context's deadline. The Conn then returns on time, and
+	// lets the request finish in the background.
 	mayIgnoreDeadline bool
 	ping              time.Duration
 
 	finder   script.Finder
-	breaker  *breaker.Breaker // of the one server; of a cluster, only until its slots are known
-	breakers breaker.Set      // of the servers of a cluster or a ring
+	breaker  *breaker.Breaker // for a single server, or a cluster whose slots are not yet known
+	breakers breaker.Set      // one per server of a cluster or ring
 
-	knowsSlots atomic.Bool // go-redis has loaded the slots of the cluster
-	poolChecks sync.Map    // has the *redis.Client of each server for which checkPipelinePool is running
+	knowsSlots atomic.Bool // go-redis has loaded the cluster's slot map
+	poolChecks sync.Map    // set of the *redis.Client for which checkPipelinePool is running
 }
 
 var (
@@ -70,13 +70,12 @@ func New(rdb redis.UniversalClient) *Conn {
 
 	opts := client.Options()
 	if opts.ReadTimeout < 0 || opts.WriteTimeout < 0 {
-		// A deadline that this Conn left on a connection would also end requests of the client's other
-		// users, who never set one.
+		// A deadline left on a pooled connection would abort requests from the client's other users, who never set one.
 		return c
 	}
 
 	switch {
-	case opts.ContextTimeoutEnabled: // the client keeps deadlines by itself
+	case opts.ContextTimeoutEnabled: // the client already honors deadlines
 	case withTimeoutKeepsHooks():
 		c.sender = withDeadlines(client)
 	default:
@@ -95,9 +94,9 @@ func newPlainConn(rdb redis.UniversalClient, ping time.Duration) *Conn {
 	return c
 }
 
-// withDeadlines returns a client over the same pool that respects the deadlines of contexts. Only
-// WithTimeout makes a client with its own options on the pool of another. go-redis reads the options at
-// each call, so they can be changed before the first one. TestSuite fails if that changes.
+// withDeadlines returns a client that shares rdb's pool and honors context deadlines. WithTimeout is the only way to
+// get separate options on a shared pool. go-redis reads the options on every call, so they can be modified before first
+// use. TestSuite fails if that changes.
 func withDeadlines(rdb *redis.Client) *redis.Client {
 	own := rdb.WithTimeout(rdb.Options().ReadTimeout)
 	opts := own.Options()
@@ -127,8 +126,8 @@ func hasMinorVersion(least int) bool {
 	return err != nil || minor >= least
 }
 
-// A deadlineHook sends requests of this package through another client, which an older go-redis has made
-// without the hooks of the original one. This way, those run first.
+// A deadlineHook redirects this package's requests to the client from withDeadlines. Older go-redis versions create
+// that client without the original's hooks, so redirecting from a hook lets them run first.
 type deadlineHook struct{ own *redis.Client }
 
 func (h deadlineHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
@@ -151,16 +150,16 @@ func (deadlineHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pr
 type request struct {
 	*redis.Cmd
 	conn   *Conn
-	key    string // the first one, or ""
+	key    string // the first key, or ""
 	isPing bool
 	script string
 
-	// They back the arguments if there are few.
+	// Inline storage for short argument lists.
 	fewWords [16]any
 	fewArgs  [6]string
 }
 
-// NoRetry is called by go-redis before it sends a command again, whatever Options.MaxRetries is.
+// NoRetry prevents go-redis from resending the command, regardless of Options.MaxRetries.
 func (*request) NoRetry() bool { return true }
 
 // Clone keeps go-redis from turning a request into a plain command.
@@ -184,7 +183,8 @@ func (c *Conn) Eval(ctx context.Context, src string, keys, args []string) (any, 
 	return c.do(ctx, newScriptRequest(ctx, "eval", src, keys, args))
 }
 
-// newScriptRequest returns the request for a script. verb is an any, because converting a constant to any costs nothing.
+// newScriptRequest returns an EVAL or EVALSHA request. verb has type any because converting a constant doesn't
+// allocate.
 func newScriptRequest(ctx context.Context, verb any, script string, keys, args []string) *request {
 	r := &request{script: script}
 	args = append(r.fewArgs[:0], args...) // go-redis may still read them after this call has returned
@@ -226,7 +226,7 @@ func (c *Conn) do(ctx context.Context, r *request) (any, error) {
 	return nil, c.handleFailure(b, r.key, err)
 }
 
-// handleFailure looks for a new primary if the gate of a failed request is closed. It returns the error for the caller.
+// handleFailure looks up the new primary if a failed request's breaker is open. It returns the error for the caller.
 func (c *Conn) handleFailure(b *breaker.Breaker, key string, err error) error {
 	if b.Failure() != nil {
 		c.finder.Record(key, err)
@@ -235,12 +235,12 @@ func (c *Conn) handleFailure(b *breaker.Breaker, key string, err error) error {
 	return c.addPoolHint(key, err)
 }
 
-// sendRequest sends a request that its gate has admitted.
+// sendRequest sends a request that its breaker has admitted.
 func sendRequest(ctx context.Context, r *request) (any, error) {
 	c := r.conn
 	err := c.process(ctx, r)
 	if err == nil {
-		err = c.checkShard(r.key) // the ring may have changed its mind since
+		err = c.checkShard(r.key) // the ring may have rerouted the key in the meantime
 	}
 
 	// ErrClosed can also mean that a node has left the cluster, or that a failover has closed a new connection.
@@ -248,7 +248,7 @@ func sendRequest(ctx context.Context, r *request) (any, error) {
 		err = c.process(ctx, r)
 	}
 
-	if err == redis.ErrClosed { // a wrapped one may be of the client for a Sentinel
+	if err == redis.ErrClosed { // a wrapped ErrClosed may come from a Sentinel client
 		return nil, &breaker.UnsentError{Err: failure(ctx, err), Failure: script.ErrClientClosed}
 	}
 

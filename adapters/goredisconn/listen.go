@@ -11,8 +11,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// pingEvery is how often a subscription is pinged. After two such intervals without any message or
-// answer, it counts as dead.
+// pingEvery is the interval between a subscription's pings. It is considered dead after two intervals without a message
+// or reply.
 const pingEvery = 3 * time.Second
 
 // linger is how long Listen waits for go-redis to end a subscription.
@@ -33,9 +33,10 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 		return c.listenToShards(ctx, ring, channel, ready, message)
 	}
 
-	found := c.finder.Found() // before connecting, because that may lead to the old server
-	// The subscription runs in a goroutine, because some calls of go-redis ignore the context: to
-	// connect, to close while connecting, and to receive.
+	found := c.finder.Found() // before connecting, which may reach the old server
+
+	// Run the subscription in a goroutine, because go-redis can ignore the context when connecting, closing during a
+	// connect, and receiving.
 	subscribed, cancel := context.WithCancel(ctx)
 	events := make(chan any)
 	ended := make(chan struct{})
@@ -73,12 +74,12 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 			}
 		}
 
-		silence.Reset(timeout) // only now: handling a slow message is no silence
+		silence.Reset(timeout) // after the callback, whose duration must not count
 	}
 }
 
-// receive sends all events of a subscription to events, and finally the error that ended it. It returns
-// after ctx has ended, or after that error was taken.
+// receive forwards a subscription's events, followed by the error that ended it. It returns after ctx is canceled or
+// that error has been received.
 func (c *Conn) receive(ctx context.Context, channel string, events chan<- any, found <-chan struct{}) {
 	send := func(event any) {
 		select {
@@ -86,21 +87,23 @@ func (c *Conn) receive(ctx context.Context, channel string, events chan<- any, f
 		case <-ctx.Done():
 		}
 	}
+
 	var sub *redis.PubSub
 	err := script.Catch(func() (err error) {
 		sub, err = c.subscribe(ctx, channel)
 		return err
 	})
+
 	if err != nil {
 		send(err)
 		return
 	}
 	defer script.Catch(sub.Close)
-	// Only closing the subscription ends a call of Receive.
+	// Closing the subscription is the only way to unblock Receive.
 	defer context.AfterFunc(ctx, func() { _ = script.Catch(sub.Close) })()
 
-	// When a subscription breaks, go-redis makes a new one before it returns the error, and messages published
-	// in between are lost unnoticed. A context that has ended prevents that, and has no other effect.
+	// When a subscription breaks, go-redis resubscribes before returning the error, and silently loses the messages
+	// published in between. A canceled context prevents this, and has no other effect.
 	canceled, cancel := context.WithCancel(context.Background())
 	cancel()
 	var pings sync.WaitGroup
@@ -119,7 +122,7 @@ func (c *Conn) receive(ctx context.Context, channel string, events chan<- any, f
 	}))
 }
 
-// subscribe connects and sends the subscription; the server's answer comes later.
+// subscribe connects and sends SUBSCRIBE, without waiting for the confirmation.
 func (c *Conn) subscribe(ctx context.Context, channel string) (*redis.PubSub, error) {
 	sub := c.rdb.Subscribe(ctx)
 	if err := sub.Subscribe(ctx, channel); err != nil {
@@ -130,9 +133,8 @@ func (c *Conn) subscribe(ctx context.Context, channel string) (*redis.PubSub, er
 	return sub, nil
 }
 
-// keepAlive pings at every interval until ctx ends. Listen checks the answers. keepAlive closes the
-// subscription if that is with another server than the requests. It checks this at once when requests
-// are answered again after a failure.
+// keepAlive pings periodically until ctx is canceled; Listen checks the replies. It closes the subscription if requests
+// now go to a different server, and checks for that immediately when requests recover from a failure.
 func (c *Conn) keepAlive(ctx, canceled context.Context, sub *redis.PubSub, channel string, found <-chan struct{}) {
 	ticker := time.NewTicker(min(c.ping, script.FirstCheck))
 	defer ticker.Stop()
@@ -144,7 +146,7 @@ func (c *Conn) keepAlive(ctx, canceled context.Context, sub *redis.PubSub, chann
 			return
 		case <-found:
 			found = c.finder.Found()
-			moved = !c.OneServer() // nodes of a cluster can't tell
+			moved = !c.OneServer() // cluster nodes can't confirm a move, so assume one
 		case <-ticker.C:
 			ticker.Reset(c.ping)
 		}
@@ -158,7 +160,7 @@ func (c *Conn) keepAlive(ctx, canceled context.Context, sub *redis.PubSub, chann
 	}
 }
 
-// subscribers asks how many subscribers a channel has.
+// subscribers sends PUBSUB NUMSUB for channel.
 func (c *Conn) subscribers(ctx context.Context, channel string) (reply any, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.ping)
 	defer cancel()
@@ -167,5 +169,6 @@ func (c *Conn) subscribers(ctx context.Context, channel string) (reply any, err 
 		reply, err = c.do(ctx, &request{Cmd: redis.NewCmd(ctx, "pubsub", "numsub", channel)})
 		return err
 	})
+
 	return reply, err
 }

@@ -33,6 +33,7 @@ func (c *Conn) pipelineScripts(ctx context.Context, sha string, calls []script.C
 		c.finder.Record(key, err)
 		return replies, err
 	})
+
 	if err != nil {
 		return nil, c.handleFailure(b, key, err)
 	}
@@ -88,7 +89,6 @@ func (c *Conn) checkPipelinePool(key string) {
 	if _, isRunning := c.poolChecks.LoadOrStore(server, true); isRunning {
 		return
 	}
-
 	defer c.poolChecks.Delete(server)
 
 	pingIdle := func(ctx context.Context) error {
@@ -103,10 +103,11 @@ func (c *Conn) checkPipelinePool(key string) {
 				_, _ = pipe.Exec(ctx) // a failure closes the connection
 			})
 		}
-
 		pings.Wait()
+
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), poolCheckTimeout)
 	defer cancel()
 	defer script.Recover(new(error)) // the requests report errors and panics

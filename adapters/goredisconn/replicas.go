@@ -49,7 +49,7 @@ func (c *Conn) evalWaitOnPrimary(ctx context.Context, r breaker.WaitRequest) (an
 	}
 
 	if most := client.Options().ReadTimeout; most > 0 {
-		r.Timeout = min(r.Timeout, most*3/4) // so that the answer to WAIT comes before this timeout
+		r.Timeout = min(r.Timeout, most*3/4) // WAIT must return before the read times out
 	}
 
 	verb := any("eval")
@@ -77,7 +77,7 @@ func (c *Conn) evalWaitOnPrimary(ctx context.Context, r breaker.WaitRequest) (an
 	return value, have, nil
 }
 
-// primary returns a client of the server that has a key.
+// primary returns a client for the primary that owns key.
 func (c *Conn) primary(ctx context.Context, key string) (client *redis.Client, err error) {
 	switch rdb := c.rdb.(type) {
 	case *redis.Client:

@@ -16,8 +16,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// reply converts a reply to the form of RESP2: nil, int64, string or []any of these. A script's reply
-// already has that form, also in RESP3, unless the script has called redis.setresp(3).
+// reply converts a reply to RESP2 types: nil, int64, string or a []any of these. A script's reply already uses them,
+// even over RESP3, unless the script calls redis.setresp(3).
 func reply(raw any) (any, error) {
 	switch v := raw.(type) {
 	case nil, int64, string:
@@ -30,7 +30,7 @@ func reply(raw any) (any, error) {
 			}
 		}
 
-		return raw, nil // v itself would be allocated again
+		return raw, nil // returning v would allocate
 	case error: // inside an array: the script has failed
 		return nil, replyError(v)
 	case bool:
@@ -55,14 +55,13 @@ func reply(raw any) (any, error) {
 	return nil, fmt.Errorf("goredisconn: reply of the unknown type %T", raw)
 }
 
-// failure converts an error of go-redis for a lockkeeper.Conn. A nil reply, which is an error in
-// go-redis, is none here.
+// failure converts a go-redis error to a lockkeeper.Conn error. redis.Nil, which is only a nil reply, becomes nil.
 func failure(ctx context.Context, err error) error {
 	if err == redis.Nil {
 		return nil
 	}
 
-	if errors.Is(err, redis.Nil) { // the client found no server to ask
+	if errors.Is(err, redis.Nil) { // the client found no primary
 		return lockkeeper.NewReplyError("ERR no Sentinel knows a primary of this name (MasterName)")
 	}
 
@@ -77,7 +76,7 @@ func failure(ctx context.Context, err error) error {
 	return script.ContextError(ctx, "goredisconn", err)
 }
 
-// replyError returns the server's own error if err contains one.
+// replyError returns the Redis error reply in err's chain, or nil.
 func replyError(err error) error {
 	var sent redis.Error
 	if !errors.As(err, &sent) {
@@ -85,7 +84,7 @@ func replyError(err error) error {
 	}
 
 	line := sent.Error()
-	if strings.Contains(err.Error(), "all sentinels specified") { // no server was asked
+	if strings.Contains(err.Error(), "all sentinels specified") { // the error came from a Sentinel
 		code, _, _ := strings.Cut(line, " ")
 		line = cmp.Or(sentinelRefusals[code], line)
 	}
@@ -93,7 +92,7 @@ func replyError(err error) error {
 	return lockkeeper.NewReplyError(line)
 }
 
-// sentinelRefusals say what to set if no Sentinel lets the client in, by code.
+// sentinelRefusals maps a Sentinel's authentication error codes to messages that name the option to set.
 var sentinelRefusals = map[string]string{
 	"NOAUTH":    "ERR a Sentinel requires a password: set SentinelPassword",
 	"WRONGPASS": "ERR a Sentinel refuses the user or the password: see SentinelUsername and SentinelPassword",

@@ -14,8 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
-// checkShard returns an error if a ring counts the shard of a key as down. The ring then gives the key
-// to another shard, where a lock is free although it has a holder.
+// checkShard returns an error if a ring considers key's shard down. The ring would route the key to another shard,
+// where a held lock appears free.
 func (c *Conn) checkShard(key string) error {
 	ring, ok := c.rdb.(*redis.Ring)
 	if !ok || key == "" || ring.Len() >= len(ring.Options().Addrs) {
@@ -31,8 +31,8 @@ func (c *Conn) checkShard(key string) error {
 	return fmt.Errorf("the shard %s (%s) of the ring is down or was removed, and no other shard knows the key %q", name, opts.Addrs[name], key)
 }
 
-// listenToShards subscribes on every shard of a ring, because a script publishes on the shard of its keys. It ends
-// with the first of the subscriptions.
+// listenToShards subscribes on every shard of a ring, because a script publishes on the shard that owns its keys. It
+// returns when any subscription ends.
 func (c *Conn) listenToShards(ctx context.Context, ring *redis.Ring, channel string, ready func(), message func(string)) error {
 	shards, err := c.servers(ctx)
 	if err == nil && len(shards) < max(1, len(ring.Options().Addrs)) {

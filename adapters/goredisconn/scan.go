@@ -28,7 +28,7 @@ func (c *Conn) Scan(ctx context.Context, match string) iter.Seq2[string, error] 
 	}
 }
 
-// servers returns a Conn for each server that has keys of its own.
+// servers returns a Conn for each primary or shard that owns keys.
 func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 	var each func(context.Context, func(context.Context, *redis.Client) error) error
 	switch rdb := c.rdb.(type) {
@@ -51,8 +51,9 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 			return nil
 		})
 	})
+
 	if err != nil {
-		return nil, err // and nodes may still grow
+		return nil, err // nodes may still be modified concurrently
 	}
 
 	if cluster, ok := c.rdb.(*redis.ClusterClient); ok {
@@ -67,7 +68,7 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 	return servers, nil
 }
 
-// scan yields the keys of one server. It returns false if the caller wants no more keys.
+// scan yields the keys of one server, and reports whether iteration should continue.
 func (c *Conn) scan(ctx context.Context, match string, yield func(string, error) bool) bool {
 	return script.ScanKeys("goredisconn", yield, func(cursor, count string) (any, error) {
 		return c.do(ctx, &request{Cmd: redis.NewCmd(ctx, "scan", cursor, "match", match, "count", count)})

@@ -22,7 +22,7 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 	switch rdb := c.rdb.(type) {
 	case *redis.Ring:
 		return errors.New("goredisconn: a ring can't be watched")
-	case *redis.ClusterClient: // this asks for the slots, and waits for the answer; the next calls report any trouble
+	case *redis.ClusterClient: // reload the slot map synchronously; the calls below report any error
 		_ = script.RunOrAbandon(ctx, func() error {
 			return rdb.ForEachMaster(ctx, func(context.Context, *redis.Client) error { return nil })
 		})
@@ -36,14 +36,14 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 	err = watch(ctx, watchOptions(primary.Options(), w, 2), w, ready, message)
 	var refusal *lockkeeper.ReplyError
 	if w.Prefixes != nil && errors.As(err, &refusal) && refusal.Code == "ERR" {
-		// Redis Cloud and Redis Software have tracking only in RESP3, and without REDIRECT.
+		// Redis Cloud and Redis Software support tracking only over RESP3, and without REDIRECT.
 		return watch(ctx, watchOptions(primary.Options(), w, 3), w, ready, message)
 	}
 
 	return err
 }
 
-// watch subscribes with a client of its own.
+// watch subscribes using a dedicated client.
 func watch(ctx context.Context, o *redis.Options, w lockkeeper.Watch, ready func(), message func(channel, payload string)) error {
 	client := redis.NewClient(o)
 	defer client.Close()
@@ -66,7 +66,7 @@ func watch(ctx context.Context, o *redis.Options, w lockkeeper.Watch, ready func
 	}
 
 	if err == nil {
-		// Only closing the subscription ends a call of Receive.
+		// Closing the subscription is the only way to unblock Receive.
 		defer context.AfterFunc(ctx, func() { _ = sub.Close() })()
 
 		err = forwardMessages(sub, sync.OnceFunc(func() {
@@ -82,8 +82,8 @@ func watch(ctx context.Context, o *redis.Options, w lockkeeper.Watch, ready func
 	return failure(ctx, err)
 }
 
-// invalidations gets the reports of CLIENT TRACKING in RESP3, which go-redis does not pass on to a subscription. It
-// calls the handler in the goroutine that reads the connection.
+// invalidations handles RESP3 CLIENT TRACKING notifications, which go-redis doesn't deliver to a subscription. It runs
+// on the goroutine that reads the connection.
 type invalidations struct {
 	sub       *redis.PubSub
 	message   func(channel, payload string)
@@ -108,7 +108,7 @@ func (h *invalidations) HandlePushNotification(_ context.Context, _ push.Notific
 	return nil
 }
 
-// watchOptions returns the options of a client whose only connection is ready for the subscription.
+// watchOptions returns the options for a dedicated client that sets up its connection for w.
 func watchOptions(o *redis.Options, w lockkeeper.Watch, protocol int) *redis.Options {
 	return &redis.Options{
 		Network: o.Network, Addr: o.Addr, Dialer: o.Dialer, ClientName: o.ClientName, DB: o.DB, Protocol: protocol,
@@ -123,7 +123,7 @@ func watchOptions(o *redis.Options, w lockkeeper.Watch, protocol int) *redis.Opt
 				}
 			}
 
-			// A node of a cluster that does not have the key answers MOVED.
+			// A cluster node that doesn't own the key replies with MOVED.
 			if err := conn.Exists(ctx, w.Key).Err(); err != nil || w.Prefixes == nil {
 				return err
 			}
@@ -146,10 +146,10 @@ func startTracking(ctx context.Context, conn *redis.Conn, prefixes []string, pro
 	return conn.Process(ctx, redis.NewCmd(ctx, appendPointers(nil, "CLIENT", script.TrackingArgs(prefixes, ownID))...))
 }
 
-// forwardMessages passes the messages of a subscription on, until it ends.
+// forwardMessages delivers a subscription's messages until it ends.
 func forwardMessages(sub *redis.PubSub, ready func(), message func(channel, payload string)) error {
 	canceled, cancel := context.WithCancel(context.Background())
-	cancel() // keeps go-redis from connecting again
+	cancel() // prevents go-redis from reconnecting
 	for {
 		event, err := sub.Receive(canceled)
 		if err != nil && strings.HasSuffix(err.Error(), "payload: <nil>") {

@@ -88,6 +88,7 @@ func (r *reporter) instruments() {
 		report(err)
 		return h
 	}
+
 	r.acquire = seconds("lockkeeper.acquire.duration", "Duration of lock acquisition calls, whether or not they succeeded.")
 	r.renewal = seconds("lockkeeper.renewal.duration", "Duration of lease renewal requests.")
 	r.delay = seconds("lockkeeper.wakeup.delay", "Delay with which the client woke up to renew or check its leases.")
@@ -115,7 +116,7 @@ func (r *reporter) released(t lockkeeper.ReleaseTrace) {
 	r.span(t.Context, "lockkeeper.release", t.Lease.Name(), t.Lease, t.Took, t.Err, false)
 }
 
-// span reports a call that has ended.
+// span records a span for a completed call.
 func (r *reporter) span(ctx context.Context, call, name string, lease *lockkeeper.Lease, took time.Duration, err error, isExpected bool) {
 	now := time.Now()
 	attributes := append(typeOf(err), nameAttribute(name))
@@ -131,7 +132,7 @@ func (r *reporter) span(ctx context.Context, call, name string, lease *lockkeepe
 	span.End(trace.WithTimestamp(now))
 }
 
-// named returns the attributes of a metric about a lock.
+// named returns a lock's metric attributes.
 func (r *reporter) named(lock string) metric.MeasurementOption {
 	if r.nameOf == nil {
 		return metric.WithAttributes()
@@ -140,8 +141,8 @@ func (r *reporter) named(lock string) metric.MeasurementOption {
 	return metric.WithAttributes(nameAttribute(r.nameOf(lock)))
 }
 
-// nameAttribute returns the attribute for a name, always in UTF-8: exporters drop everything for
-// one text that is not.
+// nameAttribute returns the lock name attribute as valid UTF-8, because one invalid string makes exporters drop the
+// whole export.
 func nameAttribute(name string) attribute.KeyValue {
 	return lockName.String(strings.ToValidUTF8(name, "\uFFFD"))
 }

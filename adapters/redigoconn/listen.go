@@ -13,8 +13,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// pingEvery is how often a subscription is pinged. After two such intervals without any message or
-// answer, it counts as dead.
+// pingEvery is the interval between a subscription's pings. It is considered dead after two intervals without a message
+// or reply.
 const pingEvery = 3 * time.Second
 
 var errMoved = errors.New("requests go to another server than the subscription")
@@ -43,7 +43,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	var writer sync.WaitGroup
 	writer.Go(func() {
 		end(script.Catch(func() error { return c.keepAlive(subscribed, conn, channel, confirmed) }))
-		// This ends a call of Receive; redigo's own ReceiveContext also closes a connection that is being read.
+		// Unblock Receive. Redigo's own ReceiveContext also closes a connection during a read.
 		_ = script.Catch(conn.Close)
 	})
 	defer writer.Wait()
@@ -61,7 +61,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	return failure(ctx, err)
 }
 
-// dial makes a connection beside the pool.
+// dial opens a connection outside the pool.
 func (c *Conn) dial(ctx context.Context) (redis.Conn, error) {
 	switch {
 	case c.pool.DialContext != nil:
@@ -73,7 +73,7 @@ func (c *Conn) dial(ctx context.Context) (redis.Conn, error) {
 	return nil, errors.New("the pool has neither DialContext nor Dial: set one")
 }
 
-// receive passes messages on until the connection fails.
+// receive delivers messages until the connection fails.
 func (c *Conn) receive(sub redis.PubSubConn, ready func(), message func(payload string)) error {
 	isReady := false
 	for {
@@ -88,14 +88,14 @@ func (c *Conn) receive(sub redis.PubSubConn, ready func(), message func(payload 
 		case redis.Error:
 			if !isReady {
 				return event
-			} // otherwise the user may not ping: that is an answer as well
+			} // otherwise PING was denied, which still shows that the server is up
 		case error:
 			return event
 		}
 	}
 }
 
-// keepAlive subscribes, and then checks the subscription until ctx ends or a new one is needed.
+// keepAlive subscribes, and then monitors the subscription until ctx is canceled or it needs replacing.
 func (c *Conn) keepAlive(ctx context.Context, conn redis.Conn, channel string, confirmed <-chan struct{}) error {
 	sub := redis.PubSubConn{Conn: conn}
 	if err := sub.Subscribe(channel); err != nil {
@@ -110,7 +110,7 @@ func (c *Conn) keepAlive(ctx context.Context, conn redis.Conn, channel string, c
 		case <-ctx.Done():
 			return nil
 		case <-confirmed:
-			confirmed = nil // a nil channel is never chosen
+			confirmed = nil // disable this case
 		case <-ticker.C:
 			if err := sub.Ping(""); err != nil {
 				return err
@@ -123,15 +123,15 @@ func (c *Conn) keepAlive(ctx context.Context, conn redis.Conn, channel string, c
 	}
 }
 
-// hasMoved reports whether the server that answers requests has no subscription to a channel.
+// hasMoved reports whether the server that handles requests no longer has a subscriber on channel.
 func (c *Conn) hasMoved(ctx context.Context, channel string) bool {
-	ctx, cancel := context.WithCancel(ctx) // without a deadline, redigo notices a cancellation at once
+	ctx, cancel := context.WithCancel(ctx) // without a deadline, redigo detects cancellation immediately
 	defer cancel()
 	defer time.AfterFunc(c.ping/2, cancel).Stop()
 
 	moved := c.finder.IsSubscriptionStale(func() (any, error) { return c.do(ctx, "", "PUBSUB", []any{"NUMSUB", channel}) })
 	if moved {
-		c.dropIdle(ctx) // perhaps the requests are the ones that go to the old server
+		c.dropIdle(ctx) // it may be the pool that still points to the old server
 	}
 
 	return moved

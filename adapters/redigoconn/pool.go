@@ -12,14 +12,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// recentReply is how long an answer proves that the pool has a recently used connection.
+// recentReply is how long after a reply the pool is assumed to have a recently used connection.
 const recentReply = time.Second
 
-// honorsDeadline implements breaker.Client.EndsOnTime. The application's functions that dial or test a connection may ignore the
-// context.
-func (c *Conn) honorsDeadline(quiet time.Duration, answers int) bool {
+// honorsDeadline implements breaker.Client.HonorsDeadline. The application's dial and connection test functions may
+// ignore the context.
+func (c *Conn) honorsDeadline(quiet time.Duration, replies int) bool {
 	p := c.pool
-	return answers > 0 && quiet < recentReply && p.TestOnBorrow == nil && p.TestOnBorrowContext == nil && p.MaxConnLifetime == 0 && p.IdleCount() > 0
+	return replies > 0 && quiet < recentReply && p.TestOnBorrow == nil && p.TestOnBorrowContext == nil && p.MaxConnLifetime == 0 && p.IdleCount() > 0
 }
 
 // borrow gets a connection from the pool.
@@ -29,7 +29,7 @@ func (c *Conn) borrow(ctx context.Context) (redis.Conn, error) {
 		return nil, &breaker.UnsentError{Err: failure(ctx, err)}
 	}
 
-	if err != nil && err.Error() == "redigo: get on closed pool" { // redigo has no variable for it
+	if err != nil && err.Error() == "redigo: get on closed pool" { // redigo doesn't export this error
 		return nil, &breaker.UnsentError{Err: failure(ctx, err), Failure: script.ErrClientClosed}
 	}
 
@@ -40,8 +40,8 @@ func (c *Conn) borrow(ctx context.Context) (redis.Conn, error) {
 	return conn, nil
 }
 
-// pingServer implements breaker.Client.Ping. It closes the idle connections only if one of them gives no answer, although the server
-// does on a new one, or although the ping is patient.
+// pingServer implements breaker.Client.Ping. It closes the idle connections only if one of them doesn't respond, and
+// either a new connection works or the ping is a LongPing.
 func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind) error {
 	args := []any{script.PingSource, 1, key}
 	if key == "" {
@@ -52,6 +52,7 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind
 		_, err := sendRequest(ctx, request{c, "EVAL", args})
 		return err
 	}
+
 	if c.pool.IdleCount() == 0 {
 		return ping(ctx)
 	}
@@ -65,6 +66,7 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind
 		c.dropIdle(ctx)
 		return ping(ctx)
 	}
+
 	if kind == breaker.LongPing {
 		return checkIdle(ctx)
 	}
@@ -72,7 +74,7 @@ func (c *Conn) pingServer(ctx context.Context, key string, kind breaker.PingKind
 	return breaker.ProbeFirst(ctx, c.probe, checkIdle, ping)
 }
 
-// probe waits for any answer on a connection outside the pool.
+// probe waits for any reply on a connection outside the pool.
 func (c *Conn) probe(ctx context.Context) error {
 	conn, err := dialOrAbandon(ctx, func() (redis.Conn, error) { return c.dial(ctx) })
 	if err != nil {
@@ -87,7 +89,7 @@ func (c *Conn) probe(ctx context.Context) error {
 	return nil
 }
 
-// dropIdle closes the idle connections of the pool, which may lead to a server that has gone or has become a replica.
+// dropIdle closes the pool's idle connections, which may point to a dead or demoted server.
 func (c *Conn) dropIdle(ctx context.Context) {
 	for range c.pool.IdleCount() {
 		conn, err := c.pool.GetContext(ctx)
@@ -99,7 +101,7 @@ func (c *Conn) dropIdle(ctx context.Context) {
 	}
 }
 
-// addPoolHint adds to the error of an unsent request that the pool has no free connection, if that is so.
+// addPoolHint adds advice to an unsent request's error if the pool is exhausted.
 func (c *Conn) addPoolHint(err error) error {
 	stats, size := c.pool.Stats(), c.pool.MaxActive
 	if size == 0 || stats.ActiveCount-stats.IdleCount < size {
@@ -109,20 +111,21 @@ func (c *Conn) addPoolHint(err error) error {
 	return fmt.Errorf("%w; all %d connections of the pool are in use: raise MaxActive, or give Lockkeeper a pool of its own", err, size)
 }
 
-// drop closes a connection of the pool. The pool takes back every connection that is not broken, so
-// drop breaks it first, with a read that times out at once.
+// drop closes a pooled connection. The pool reuses any connection that isn't broken, so drop first breaks it with a
+// read that times out immediately.
 func drop(conn redis.Conn) {
 	_, _ = redis.ReceiveWithTimeout(conn, -1)
 	_ = conn.Close()
 }
 
-// dialOrAbandon returns the connection that open makes, or the error of ctx if that ends first. Then it
-// closes the connection as soon as open returns it.
+// dialOrAbandon returns the result of open. If ctx is done first, it returns ctx's error, and closes the connection
+// once open returns.
 func dialOrAbandon(ctx context.Context, open func() (redis.Conn, error)) (redis.Conn, error) {
 	type result struct {
 		conn redis.Conn
 		err  error
 	}
+
 	opened := make(chan result)
 	go func() {
 		var r result
@@ -138,6 +141,7 @@ func dialOrAbandon(ctx context.Context, open func() (redis.Conn, error)) (redis.
 			}
 		}
 	}()
+
 	select {
 	case r := <-opened:
 		return r.conn, r.err

@@ -111,7 +111,7 @@ func (c *Conn) do(ctx context.Context, key, command string, args []any) (any, er
 	return value, err
 }
 
-// sendRequest sends a request that the gate has admitted.
+// sendRequest sends a request that the breaker has admitted.
 func sendRequest(ctx context.Context, r request) (any, error) {
 	conn, err := r.conn.borrow(ctx)
 	if err != nil {
@@ -132,8 +132,8 @@ func sendRequest(ctx context.Context, r request) (any, error) {
 	return reply(raw)
 }
 
-// doCommand sends a command and waits for its reply until the deadline of ctx. DoWithTimeout needs no
-// goroutine, but limits only the reading, and notices no cancellation.
+// doCommand sends a command and waits for the reply until ctx's deadline. DoWithTimeout avoids a goroutine, but limits
+// only the read and ignores cancellation.
 func doCommand(ctx context.Context, conn redis.Conn, command string, args []any) (any, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok || !isSmall(args) {
@@ -148,7 +148,8 @@ func doCommand(ctx context.Context, conn redis.Conn, command string, args []any)
 	return redis.DoWithTimeout(conn, left, command, args...)
 }
 
-// isSmall reports whether the operating system accepts a request at once, even if the server reads nothing.
+// isSmall reports whether a request fits in the socket buffer, so that writing it doesn't block even if the server
+// isn't reading.
 func isSmall(args []any) bool {
 	size := 0
 	for _, arg := range args {
@@ -160,7 +161,7 @@ func isSmall(args []any) bool {
 	return size <= 8<<10
 }
 
-// isFromReplica reports whether the server gave an answer that a primary never gives.
+// isFromReplica reports whether err is a reply from a server that isn't serving as the primary.
 func isFromReplica(err error) bool {
 	var sent redis.Error
 	return errors.As(err, &sent) && script.IsNoPrimary(string(sent))

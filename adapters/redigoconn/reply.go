@@ -28,13 +28,13 @@ func reply(raw any) (any, error) {
 			}
 		}
 
-		return raw, nil // v itself would be allocated again
+		return raw, nil // returning v would allocate
 	}
 
 	return nil, fmt.Errorf("redigoconn: reply of the unknown type %T", raw)
 }
 
-// failure converts an error of redigo for a lockkeeper.Conn.
+// failure converts a redigo error to a lockkeeper.Conn error.
 func failure(ctx context.Context, err error) error {
 	var sent redis.Error
 	if errors.As(err, &sent) {

@@ -13,7 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// stragglerWait is how long PrimaryAddr waits for more answers after the first.
+// stragglerWait is how long PrimaryAddr waits for the other Sentinels after the first address arrives.
 const stragglerWait = 250 * time.Millisecond
 
 // PrimaryAddr looks up the address of the named primary through Sentinel. Call it from a pool's
@@ -34,6 +34,7 @@ func PrimaryAddr(ctx context.Context, name string, sentinels []string, options .
 		addr string
 		err  error
 	}
+
 	answers := make(chan answer, len(sentinels))
 	for _, sentinel := range sentinels {
 		go func() {

@@ -19,7 +19,7 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 		return failure(ctx, err)
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = script.Catch(conn.Close) })() // this ends a call of Receive
+	defer context.AfterFunc(ctx, func() { _ = script.Catch(conn.Close) })() // unblocks Receive
 
 	ready = sync.OnceFunc(ready)
 	for err = subscribe(conn, w); err == nil; {
@@ -33,7 +33,7 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 	return failure(ctx, err)
 }
 
-// subscribe sends the subscription of a watch. The server's answer comes later.
+// subscribe sends the subscription for w, without waiting for the confirmation.
 func subscribe(conn redis.Conn, w lockkeeper.Watch) error {
 	sub := redis.PubSubConn{Conn: conn}
 	if w.Prefixes == nil {
@@ -52,7 +52,7 @@ func subscribe(conn redis.Conn, w lockkeeper.Watch) error {
 	return sub.Subscribe(script.InvalidationChannel)
 }
 
-// forwardMessage passes on what a subscription has received. redis.PubSubConn can't read the lists of CLIENT TRACKING.
+// forwardMessage parses and delivers a Pub/Sub message. redis.PubSubConn can't parse CLIENT TRACKING's array payloads.
 func forwardMessage(raw any, message func(channel, payload string)) error {
 	converted, err := reply(raw)
 	switch words, _ := converted.([]any); {

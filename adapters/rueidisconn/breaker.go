@@ -13,12 +13,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// Each server has a gate, which holds requests back while the server fails, and pings it until it is back. This file
-// gives the gates what they need from rueidis.
+// This file connects rueidis to the per-server circuit breakers, which queue requests during an outage and ping the
+// server until it recovers.
 //
-// Rueidis shares a few connections among all requests, and is slow to replace a dead one. The adapter then uses its own
-// connection: a dedicated one, outside those that rueidis shares (fallback.go). Conn.finder notices a failover from the errors
-// of requests, and looks for the new primary.
+// Rueidis multiplexes all requests over a few shared connections, and is slow to replace a dead one. The adapter then
+// switches to a dedicated connection (see fallback.go). Separately, Conn.finder detects a failover from request errors
+// and looks up the new primary.
 
 // Gate returns the circuit breaker for the server that owns key, for use by package lockkeeper. The
 // result is internal and not part of the stable API.
@@ -44,27 +44,27 @@ func (c *Conn) describeNode() breaker.Client {
 	return described
 }
 
-// sharedRequests is a quarter of the queue that a connection of rueidis has by default.
+// sharedRequests is a quarter of a rueidis connection's default queue size.
 const sharedRequests = 256
 
-// describeServer returns what a gate needs. For a client with one address, New replaces its Ping by
-// pingOnNewConnection, and sets Bypass to leaveSharedConnections.
+// describeServer returns the breaker configuration. For a standalone client, New sets Ping to pingOnNewConnection and
+// Bypass to bypassSharedConnections.
 func (c *Conn) describeServer() breaker.Client {
 	return breaker.Client{Name: "rueidisconn", Conn: c, Ping: c.pingServer, HonorsDeadline: honorsDeadline, Shared: sharedRequests, StartsOpen: c.finder.Lost()}
 }
 
 const (
-	// recentReply is how long an answer proves that the next call will not wait for a connection.
+	// recentReply is how long after a reply the next call is assumed not to wait for a connection.
 	recentReply = 10 * time.Millisecond
 
-	// repliesUntilConnected is after how many answers in a row all shared connections are likely to be open. Rueidis picks one of
-	// four at random, and a call that meets one while it connects waits for that, whatever its context says.
+	// repliesUntilConnected is the number of consecutive replies after which all shared connections are probably open.
+	// Rueidis picks one of four at random. If that one is still connecting, the call blocks regardless of its context.
 	repliesUntilConnected = 64
 )
 
-// honorsDeadline implements breaker.Client.EndsOnTime. Rueidis keeps a request's deadline only if its connection is open.
-func honorsDeadline(quiet time.Duration, answers int) bool {
-	return quiet < recentReply && answers >= repliesUntilConnected
+// honorsDeadline implements breaker.Client.HonorsDeadline. Rueidis honors deadlines only on established connections.
+func honorsDeadline(quiet time.Duration, replies int) bool {
+	return quiet < recentReply && replies >= repliesUntilConnected
 }
 
 // pingServer implements breaker.Client.Ping on the connections that the requests use.
@@ -73,50 +73,50 @@ func (c *Conn) pingServer(ctx context.Context, key string, _ breaker.PingKind) e
 	return err
 }
 
-// pingOnNewConnection implements breaker.Client.Ping for one address, which may lead to another server by now. If that
-// answers first, the requests go to the new connection.
+// pingOnNewConnection implements breaker.Client.Ping for a single address, which may now point to a different server.
+// If the new connection responds before the shared ones, requests switch to it.
 func (c *Conn) pingOnNewConnection(ctx context.Context, key string, kind breaker.PingKind) error {
 	if kind == breaker.LongPing { // this kind may use any connection, and a new one costs rueidis a megabyte
 		return c.pingServer(ctx, key, kind)
 	}
 
 	err := c.prepareFallback(ctx, key)
-	newConnectionWorks := breaker.IsHealthy(err) && !failedToConnect(err) // WRONGPASS is an answer, but gives no connection
+	newConnectionWorks := breaker.IsHealthy(err) && !failedToConnect(err) // WRONGPASS is a reply, but the connection is unusable
 	sharedOnesFail := c.breaker.Failure() != nil
 	if newConnectionWorks && sharedOnesFail {
 		c.fallback.open()
 	}
 
 	c.finder.Record(key, err)
-	if failedToConnect(err) && !breaker.HasExpired(ctx) { // a server that refuses new connections may still answer on the shared ones
+	if failedToConnect(err) && !breaker.HasExpired(ctx) { // a server that rejects new connections may still respond on the shared ones
 		return c.pingServer(ctx, key, kind)
 	}
 
 	return err
 }
 
-// bypassSharedConnections implements breaker.Client.Bypass. Rueidis picks a shared connection at random, and keeps a dead one
-// for ClientOption.ConnWriteTimeout.
+// bypassSharedConnections implements breaker.Client.Bypass. Rueidis picks a shared connection at random, and keeps a
+// dead one for ClientOption.ConnWriteTimeout.
 func (c *Conn) bypassSharedConnections(ctx context.Context, key string) {
 	if !c.fallback.isOpen() && c.prepareFallback(ctx, key) == nil {
 		c.fallback.open()
 	}
 }
 
-// prepareFallback sends a ping as a blocking command. For such a one, rueidis connects within the deadline, and leaves
-// the connection to the next Dedicate.
+// prepareFallback sends a ping as a blocking command. This makes rueidis connect within the deadline, and pool the
+// connection for the next Dedicate.
 func (c *Conn) prepareFallback(ctx context.Context, key string) error {
 	_, err := replyOrFailure(ctx, c.client.Do(ctx, c.pingCommand(key).Blocking()))
 	return err
 }
 
-// failedToConnect reports whether a ping has got no connection. Those that the client has may still work.
+// failedToConnect reports whether a ping couldn't open a connection. Existing connections may still work.
 func failedToConnect(err error) bool {
 	line := script.ErrorText(err)
 	return err != nil && (line == "" || strings.Contains(line, "max number of clients") || strings.HasPrefix(line, "WRONGPASS"))
 }
 
-// A commandBuilder is a command of rueidis that has all its words.
+// A commandBuilder is a rueidis command that is ready to build.
 type commandBuilder interface {
 	Build() rueidis.Completed
 	Blocking() rueidis.Completed

@@ -32,6 +32,7 @@ func (c *Conn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]a
 
 		return nil
 	})
+
 	if err != nil {
 		err = failure(ctx, err)
 	}

@@ -15,8 +15,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// reloadSlots makes rueidis ask a cluster for its slots. By itself, it does that after a redirection or a broken
-// connection, but not while a node is silent. Rueidis does not tell the result, so the Conn asks too, for its gates.
+// reloadSlots makes rueidis reload the cluster's slot map. On its own, it does so after a redirection or a broken
+// connection, but not for an unresponsive node. Rueidis doesn't expose the map, so the Conn fetches its own copy to
+// select breakers.
 func (c *Conn) reloadSlots() {
 	ctx := &failedOnce{Context: context.Background()}
 	c.client.Do(ctx, c.client.B().Arbitrary("PING").Build())
@@ -27,8 +28,8 @@ func (c *Conn) reloadSlots() {
 	}
 }
 
-// redirected sends a request whose primary can't be reached to other nodes of the cluster. The first one that
-// can be reached redirects rueidis to the new primary. By itself, rueidis asks for the slots up to a second later.
+// redirected retries a request on other cluster nodes when its primary is unreachable. The first reachable node
+// redirects rueidis to the new primary. On its own, rueidis takes up to a second to reload the slot map.
 func (c *Conn) redirected(ctx context.Context, cmd rueidis.Completed) (result rueidis.RedisResult) {
 	for i := range 10 {
 		result = c.client.Do(ctx, cmd.SetSlot(strconv.Itoa(i))) // as if the request had this key
@@ -40,8 +41,8 @@ func (c *Conn) redirected(ctx context.Context, cmd rueidis.Completed) (result ru
 	return result
 }
 
-// failedOnce is the context of a request that fails before it is sent, although the context continues.
-// Then rueidis asks the nodes of a cluster for their slots.
+// failedOnce is a context that reports an error only once. The request fails before it is sent while its context
+// appears live, which makes rueidis reload the slot map.
 type failedOnce struct {
 	context.Context
 	failed atomic.Bool
@@ -66,7 +67,7 @@ func (c *failedOnce) Err() error {
 func ForSentinel(option rueidis.ClientOption) rueidis.ClientOption {
 	for _, timeout := range []*time.Duration{
 		&option.ConnWriteTimeout, &option.Dialer.Timeout, &option.Sentinel.Dialer.Timeout, &option.Sentinel.TopologyRefreshInterval,
-		&option.Sentinel.Dialer.KeepAlive, // without it, rueidis does not check whether a Sentinel still answers
+		&option.Sentinel.Dialer.KeepAlive, // enables rueidis's health checks of the Sentinel
 	} {
 		if *timeout == 0 {
 			*timeout = time.Second
@@ -90,8 +91,8 @@ func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 	return fmt.Sprintf("create the client with rueidis.NewClient(rueidisconn.ForSentinel(option)); ConnWriteTimeout is %s", timeout)
 }
 
-// connWriteTimeout reads the option of a client behind Sentinel. Rueidis has no method for that. So the
-// option is unknown if another package has wrapped the client, or if the field has another name.
+// connWriteTimeout returns a Sentinel client's ConnWriteTimeout. It uses reflection because rueidis has no accessor,
+// and returns false if the client is wrapped or the field has been renamed.
 func connWriteTimeout(client rueidis.Client) (time.Duration, bool) {
 	value := reflect.Indirect(reflect.ValueOf(client))
 	if client.Mode() != rueidis.ClientModeSentinel || value.Kind() != reflect.Struct {

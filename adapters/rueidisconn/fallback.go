@@ -68,7 +68,7 @@ func (f *fallbackConn) do(ctx context.Context, cmd rueidis.Completed) rueidis.Re
 
 	conn.wasUsed.Store(true)
 	result := conn.Do(ctx, cmd)
-	if needsReconnect(result) && ctx.Err() == nil { // after a deadline, the gate decides
+	if needsReconnect(result) && ctx.Err() == nil { // timeouts are left to the breaker
 		f.giveUp(conn)
 	}
 

@@ -13,7 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// pingEvery is how often a subscription is pinged, and how long the answer may take.
+// pingEvery is both the interval and the timeout of a subscription's pings.
 const pingEvery = 3 * time.Second
 
 // linger is how long Listen waits for rueidis to end a subscription.
@@ -33,7 +33,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 		return script.ContextError(ctx, "rueidisconn", err)
 	}
 
-	found := c.finder.Found() // before connecting, because that may lead to the old server
+	found := c.finder.Found() // before connecting, which may reach the old server
 	subscribed, cancel := context.WithCancel(ctx)
 	s := &subscription{
 		ready:     ready,
@@ -43,7 +43,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 	}
 	defer s.end()
 
-	// It runs in a goroutine, because some calls of rueidis ignore the context: to connect, and to close.
+	// Run the subscription in a goroutine, because rueidis can ignore the context when connecting and closing.
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -68,34 +68,34 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 		case err := <-s.failed:
 			return failure(ctx, err)
 		case <-moved:
-			// Nodes of a cluster can't tell; behind one address, the other connections have shown it.
+			// Cluster nodes can't confirm a move, so assume one. With a single address, an open fallback indicates it.
 			if !c.OneServer() || c.fallback.isOpen() {
 				return fmt.Errorf("rueidisconn: subscription to %s: the server has changed", channel)
 			}
 
 			moved = c.finder.Found()
 		case <-confirmed:
-			confirmed = nil // a nil channel is never chosen
+			confirmed = nil // disable this case
 			s.notifyReady()
 		}
 	}
 }
 
-// A subscription is the work behind Listen.
+// A subscription is the state of one Listen call.
 type subscription struct {
 	confirmed chan struct{} // closed when the server has confirmed it
 	failed    chan error    // the error that ended it, unless ctx did
 
-	mu      sync.Mutex // held while a function is called
-	over    bool       // Listen is returning: no function is called any more
+	mu      sync.Mutex // held while a callback runs
+	over    bool       // Listen is returning, so no more callbacks may run
 	isReady bool
 	calling atomic.Bool   // message is running, so the connection is not being read
-	calls   atomic.Uint64 // calls of message that have ended
+	calls   atomic.Uint64 // completed calls of message
 	ready   func()
 	message func(string)
 }
 
-// notifyReady calls ready, once.
+// notifyReady calls ready at most once.
 func (s *subscription) notifyReady() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,7 +110,7 @@ func (s *subscription) notifyReadyLocked() {
 	}
 }
 
-// receive calls message. A message may arrive before the confirmation was noticed.
+// receive delivers a message, which may arrive before Listen has processed the confirmation.
 func (s *subscription) receive(m rueidis.PubSubMessage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,13 +133,15 @@ func (s *subscription) end() {
 	s.over = true
 }
 
-// run subscribes and passes messages on until the connection fails or ctx ends.
+// run subscribes and delivers messages until the connection fails or ctx is canceled.
 func (s *subscription) run(ctx context.Context, c *Conn, channel string, found <-chan struct{}) {
 	conn, _ := c.client.Dedicate()
-	// Don't give it back to the pool, which would first wait for the end of the subscription.
+
+	// Don't return the connection to the pool, which would wait for the subscription to end.
 	defer conn.Close()
 
 	ctx, cancel := context.WithCancel(ctx)
+
 	// Receive would do the same in one call, but with RESP2 it doesn't end when its connection breaks,
 	// and retries forever.
 	broken := conn.SetPubSubHooks(rueidis.PubSubHooks{OnMessage: s.receive})
@@ -158,6 +160,7 @@ func (s *subscription) run(ctx context.Context, c *Conn, channel string, found <
 			return s.keepAlive(ctx, c, conn, channel, found)
 		})
 	})
+
 	select {
 	case err := <-broken:
 		s.fail(err)
@@ -167,7 +170,7 @@ func (s *subscription) run(ctx context.Context, c *Conn, channel string, found <
 	}
 }
 
-// fail tells Listen why the subscription has ended. Only the first error counts.
+// fail reports to Listen why the subscription ended. Only the first error is kept.
 func (s *subscription) fail(err error) {
 	if err == nil {
 		err = errors.New("the subscription has ended")
@@ -179,9 +182,9 @@ func (s *subscription) fail(err error) {
 	}
 }
 
-// keepAlive pings at every interval until ctx ends, or until no answer comes although the connection is being
-// read. An error of the server is an answer. keepAlive also ends if the subscription is with another server
-// than the requests. It checks this at once when requests are answered again after a failure.
+// keepAlive pings periodically until ctx is canceled, or a ping gets no reply while the connection is being read. An
+// error reply counts as a reply. It also returns if requests now go to a different server, and checks for that
+// immediately when requests recover from a failure.
 func (s *subscription) keepAlive(ctx context.Context, c *Conn, conn rueidis.DedicatedClient, channel string, found <-chan struct{}) error {
 	ticker := time.NewTicker(min(c.ping, script.FirstCheck))
 	defer ticker.Stop()
@@ -211,7 +214,7 @@ func (s *subscription) keepAlive(ctx context.Context, c *Conn, conn rueidis.Dedi
 	}
 }
 
-// subscribers asks how many subscribers a channel has.
+// subscribers sends PUBSUB NUMSUB for channel.
 func (c *Conn) subscribers(ctx context.Context, channel string) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.ping)
 	defer cancel()

@@ -36,11 +36,12 @@ func (c *Conn) evalWait(ctx context.Context, r breaker.WaitRequest) (any, int, e
 	send := func(conn rueidis.DedicatedClient) error {
 		results = conn.DoMulti(ctx, waitCommands(conn, r)...)
 		if needsReconnect(results[0]) {
-			conn.Close() // instead of giving it back to the pool
+			conn.Close() // instead of returning it to the pool
 		}
 
 		return cmp.Or(results[0].NonRedisError(), results[len(r.Calls)].NonRedisError())
 	}
+
 	missedPrimary := func(err error) bool {
 		if err != nil {
 			return script.DialError(err) != nil
@@ -48,6 +49,7 @@ func (c *Conn) evalWait(ctx context.Context, r breaker.WaitRequest) (any, int, e
 
 		return isMoved(results[0]) // a dedicated connection doesn't follow redirections
 	}
+
 	began := time.Now()
 	err := c.client.Dedicated(send)
 	for !c.OneServer() && missedPrimary(err) && time.Since(began) < slotsKnown && backoff.Sleep(ctx, slotsRetry, nil) == nil {

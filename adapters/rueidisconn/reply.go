@@ -15,14 +15,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// reply returns the server's answer as nil, int64, string or []any of these, or its error as a
-// *lockkeeper.ReplyError.
+// reply converts a reply to nil, int64, string or a []any of these, and an error reply to a *lockkeeper.ReplyError.
 func reply(result rueidis.RedisResult) (any, error) {
-	m, _ := result.ToMessage() // the error, if the message is one, is made below
+	m, _ := result.ToMessage() // convert handles error replies
 	return convert(&m)
 }
 
-// replyOrFailure is reply for a request that may have had no answer.
+// replyOrFailure is like reply, but also handles a request that got no reply.
 func replyOrFailure(ctx context.Context, result rueidis.RedisResult) (any, error) {
 	if err := result.NonRedisError(); err != nil {
 		return nil, failure(ctx, err)
@@ -31,8 +30,8 @@ func replyOrFailure(ctx context.Context, result rueidis.RedisResult) (any, error
 	return reply(result)
 }
 
-// convert converts a message to the form of RESP2. A script's reply already has that form, also in
-// RESP3, unless the script has called redis.setresp(3).
+// convert converts a message to RESP2 types. A script's reply already uses them, even over RESP3, unless the script
+// calls redis.setresp(3).
 func convert(m *rueidis.RedisMessage) (any, error) {
 	switch {
 	case m.IsNil():
@@ -51,7 +50,7 @@ func convert(m *rueidis.RedisMessage) (any, error) {
 		return pairs(m.AsMap())
 	}
 
-	// For an error, this returns the whole line. The text of the error itself lacks the code if that is ERR.
+	// For an error reply, s is the full text, whereas err omits a leading ERR.
 	s, err := m.ToString()
 	if err != nil {
 		return nil, lockkeeper.NewReplyError(s)
@@ -64,7 +63,7 @@ func convert(m *rueidis.RedisMessage) (any, error) {
 	return s, nil
 }
 
-// array converts the elements of an array. An error in it becomes the error of all.
+// array converts an array reply. It fails if any element is an error.
 func array(messages []rueidis.RedisMessage, err error) (any, error) {
 	if err != nil {
 		return nil, err
@@ -80,7 +79,7 @@ func array(messages []rueidis.RedisMessage, err error) (any, error) {
 	return values, nil
 }
 
-// pairs converts a map to a list of keys and values in turn.
+// pairs flattens a map into alternating keys and values.
 func pairs(messages map[string]rueidis.RedisMessage, err error) (any, error) {
 	if err != nil {
 		return nil, err
@@ -100,8 +99,8 @@ func pairs(messages map[string]rueidis.RedisMessage, err error) (any, error) {
 	return values, nil
 }
 
-// failure converts the error of a call without a reply for a lockkeeper.Conn. It may be an error that
-// the server sent while rueidis connected.
+// failure converts the error of a request without a reply to a lockkeeper.Conn error. The cause may be an error reply
+// that rueidis received while connecting.
 func failure(ctx context.Context, err error) error {
 	// Rueidis reports ConnWriteTimeout as os.ErrDeadlineExceeded, and a request's deadline as context.DeadlineExceeded.
 	if errors.Is(err, os.ErrDeadlineExceeded) && script.DialError(err) == nil {

@@ -28,10 +28,10 @@ type Conn struct {
 	finder   script.Finder
 	fallback *fallbackConn // nil for clients with more than one address
 
-	breaker     *breaker.Breaker // of the one server; of a cluster, only while its slots are unknown
-	breakers    breaker.Set      // of the primaries of a cluster
+	breaker     *breaker.Breaker // for a single server, or a cluster whose slots are not yet known
+	breakers    breaker.Set      // one per cluster primary
 	slots       atomic.Pointer[[]script.SlotRange]
-	firstLookup sync.Once // for the slots
+	firstLookup sync.Once // loads the slot map
 }
 
 var (
@@ -61,12 +61,12 @@ func New(client rueidis.Client) *Conn {
 		c.fallback = &fallbackConn{client: client}
 		described.Ping, described.Bypass = c.pingOnNewConnection, c.bypassSharedConnections
 	case rueidis.ClientModeCluster:
-		// Rueidis picks a random node for a look. One that connects to the silent node lasts as
-		// long as ClientOption.Dialer.Timeout, and the others must not wait for it.
+		// Each lookup goes to a random node. One that picks the unresponsive node blocks for ClientOption.Dialer.Timeout, and
+		// must not delay the others.
 		c.finder.MaxLookups, c.finder.Lookup = 32, c.reloadSlots
 		c.finder.IsSameServer = func(a, b string) bool { return c.Gate(a) == c.Gate(b) }
 		described.Ping = func(ctx context.Context, _ string, kind breaker.PingKind) error {
-			return c.pingServer(ctx, "", kind) // the gate is for all nodes, so any may answer
+			return c.pingServer(ctx, "", kind) // this breaker covers all servers, so any of them will do
 		}
 	}
 
@@ -98,7 +98,7 @@ func firstOf(keys []string) string {
 // A request is a command with the Conn that sends it.
 type request struct {
 	conn *Conn
-	key  string // the first one, or ""
+	key  string // the first key, or ""
 	cmd  rueidis.Completed
 }
 
@@ -114,7 +114,7 @@ func (c *Conn) do(ctx context.Context, key string, cmd rueidis.Completed) (any, 
 	return value, err
 }
 
-// sendRequest sends a request that its gate has admitted.
+// sendRequest sends a request that its breaker has admitted.
 func sendRequest(ctx context.Context, r request) (any, error) {
 	c := r.conn
 	defer c.finder.WatchRequest()()
@@ -133,13 +133,13 @@ func sendRequest(ctx context.Context, r request) (any, error) {
 	return value, err
 }
 
-// isClosed reports whether the client is closed. Rueidis has the same error for a single connection that is closed, as in
-// a failover, but the next request gets another one then.
+// isClosed reports whether the client is closed. Rueidis returns the same error when a single connection closes, as in
+// a failover, but in that case the next request gets a new connection.
 func (c *Conn) isClosed(ctx context.Context, key string) bool {
 	return errors.Is(c.client.Do(ctx, c.pingCommand(key).Build()).NonRedisError(), rueidis.ErrClosing)
 }
 
-// doOnConnection runs a command on the client's shared connections or, after a failure, on the Conn's own.
+// doOnConnection runs a command on the fallback connection if it is open, and on a shared one otherwise.
 func (c *Conn) doOnConnection(ctx context.Context, cmd rueidis.Completed) rueidis.RedisResult {
 	if c.fallback.isOpen() {
 		return c.fallback.do(ctx, cmd)

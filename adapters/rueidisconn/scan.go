@@ -40,7 +40,7 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 			return nil, err
 		}
 
-		if parts, _ := role.([]any); len(parts) == 0 || parts[0] != "slave" { // a server that does not tell may have keys
+		if parts, _ := role.([]any); len(parts) == 0 || parts[0] != "slave" { // a server with an unknown role may have keys
 			servers = append(servers, server)
 		}
 	}
@@ -48,7 +48,7 @@ func (c *Conn) servers(ctx context.Context) ([]*Conn, error) {
 	return servers, nil
 }
 
-// scan yields the keys of one server. It returns false if the caller wants no more keys.
+// scan yields the keys of one server, and reports whether iteration should continue.
 func (c *Conn) scan(ctx context.Context, match string, yield func(string, error) bool) bool {
 	return script.ScanKeys("rueidisconn", yield, func(cursor, count string) (any, error) {
 		// The builder's own Scan is marked as read-only, and would be retried.

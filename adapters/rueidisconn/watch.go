@@ -18,7 +18,7 @@ var _ lockkeeper.Watcher = (*Conn)(nil)
 // expire.
 func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), message func(channel, payload string)) error {
 	conn, _ := c.client.Dedicate()
-	defer conn.Close() // instead of giving it back to the pool
+	defer conn.Close() // instead of returning it to the pool
 
 	// The first key selects the node of a cluster.
 	if err := conn.Do(ctx, conn.B().Exists().Key(w.Key).Build()).Error(); err != nil {
@@ -45,6 +45,7 @@ func (c *Conn) Watch(ctx context.Context, w lockkeeper.Watch, ready func(), mess
 			}
 		}
 	}
+
 	broken, err := subscribe(ctx, conn, w, pass, func() { end(script.ErrInvalidatedAll) })
 	if err != nil {
 		return failure(ctx, err)
@@ -77,12 +78,13 @@ func subscribe(ctx context.Context, conn rueidis.DedicatedClient, w lockkeeper.W
 		}
 
 		for i := range keys {
-			key, _ := keys[i].ToString() // a key is a text
+			key, _ := keys[i].ToString() // keys are always strings
 			pass(script.InvalidationChannel, key)
 		}
 	})
+
 	for _, cmd := range []rueidis.Completed{
-		conn.B().Arbitrary("CLIENT", "TRACKING", "OFF").Build(), // rueidis tracks for its cache, in another mode
+		conn.B().Arbitrary("CLIENT", "TRACKING", "OFF").Build(), // rueidis's cache uses a different tracking mode
 		conn.B().Subscribe().Channel(script.InvalidationChannel).Build(),
 		conn.B().Arbitrary("CLIENT").Args(script.TrackingArgs(w.Prefixes, 0)...).Build(),
 	} {

@@ -10,78 +10,78 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// Each request of an adapter calls enter before it is sent, and leave afterwards. An open gate limits how many requests
-// are on their way, and that limit follows the demand. When the server fails, the gate closes: requests wait unsent, and
-// pings find out when the server is back. The gate then catches up, which means that it works off the waiting requests
+// An adapter's requests call acquire before they are sent, and release afterwards. While the breaker is closed, it
+// enforces a concurrency limit that tracks demand. When the server fails, the breaker opens: requests queue without
+// being sent, and pings detect when the server recovers. The breaker then closes and catches up, draining the queue
 // while its limit grows only slowly.
 
-// A Client is what a gate has to know about a Redis client.
+// A Client describes a Redis client to a Breaker.
 type Client struct {
-	Name string        // of the adapter, for errors
+	Name string        // the adapter's name, used in errors
 	Conn script.Runner // the adapter
 
-	// Ping runs script.PingSource on the server of a key, past the gate. The key is "" if the request that waits has
-	// none.
+	// Ping runs script.PingSource on the server that owns key, bypassing the breaker. key is "" if the queued request has
+	// no key.
 	Ping func(ctx context.Context, key string, kind PingKind) error
 
-	// Bypass keeps later requests off a dead connection that the client would go on using. The gate calls it, one call at a
-	// time, if a request has no answer although later ones have. It may be nil.
+	// Bypass routes later requests around a dead connection that the client would otherwise keep using. The breaker calls
+	// it when a request gets no reply but later ones do. Calls never overlap. It may be nil.
 	Bypass func(ctx context.Context, key string)
 
-	// HonorsDeadline reports whether the client would end a request at its deadline. quiet is the time since the server's
-	// last answer, and answers is their number since its last failure. Nil stands for always.
-	HonorsDeadline func(quiet time.Duration, answers int) bool
+	// HonorsDeadline reports whether the client would abort a request at its deadline. quiet is the time since the
+	// server's last reply, and replies is the number of replies since its last failure. If nil, the client always does.
+	HonorsDeadline func(quiet time.Duration, replies int) bool
 
-	// Pipeline and PipelineWait send several calls of a script in one round trip. They are only for a node of a cluster,
-	// where no script can reach the keys of several slots, and may be nil.
+	// Pipeline and PipelineWait send several calls of a script in one round trip. They may be nil, and are used only for
+	// cluster nodes, where a single script can't access keys in different slots.
 	Pipeline     PipelineFunc
 	PipelineWait WaitFunc
 
-	Shared   int // how many requests fit on the connections that the client has from its start
-	PoolSize int // how many requests can be on their way at most; 0 is any number
+	Shared   int // number of requests that the client's initial connections can carry
+	PoolSize int // maximum number of in-flight requests; 0 means unlimited
 
-	StartsOpen bool // the gate begins closed, because the client may not have found this server yet
+	StartsOpen bool // start tripped, because the client may not have discovered this server yet
 }
 
-// A Breaker admits the requests for one server. It is safe for concurrent use.
+// A Breaker is the circuit breaker and concurrency limiter for one server. It is safe for concurrent use.
 type Breaker struct {
 	client         Client
 	replicaBreaker *Breaker              // for requests that wait for replicas, see EvalWait
 	digests        script.Digests        // of the scripts that EvalWait has sent
-	trippedBy      atomic.Pointer[error] // nil while the gate is open
+	trippedBy      atomic.Pointer[error] // nil while the breaker is closed
 
 	replicasLag atomic.Bool // the last WAIT that could block timed out, see WithOptionalWait
 
-	// catchUpUntil is until when the gate works off requests that have piled up in a failure, or nil. Meanwhile its
-	// limit grows only slowly. replicaGate shares it.
+	// catchUpUntil is the end of the catch-up period, or nil. During that period, the breaker drains the backlog from an
+	// outage, and its limit grows only slowly. It is shared with replicaBreaker.
 	catchUpUntil *atomic.Pointer[time.Time]
 
 	mu       sync.Mutex
 	limit    limit
 	inFlight int
-	epoch    int // grows when inFlight is reset after a failure, so that older requests do not count
+	epoch    int // incremented when inFlight is reset after a failure, to exclude older requests
 	waiting  queues
 
-	fewReplicas error     // the error of the last answer, if its WAIT has counted too few replicas
+	fewReplicas error     // set if the last reply's WAIT counted too few replicas
 	waitsDue    time.Time // when every WAIT sent so far should have returned
 
 	replies     int       // since the last failure
-	lastReplyAt time.Time // zero before the first answer
-	quietSince  time.Time // when the last answer came, or busySince if that is later
-	busySince   time.Time // when inFlight has last risen from 0
+	lastReplyAt time.Time // zero before the first reply
+	quietSince  time.Time // the later of lastReplyAt and busySince
+	busySince   time.Time // when inFlight last rose from 0
 	roundTrip   RoundTrip
 
-	lastFailure error // why the gate was last closed
+	lastFailure error // why the breaker last tripped
 	recoveredAt time.Time
 
-	rounds      rounds // finds a request that later ones have overtaken
-	isBypassing bool   // a call of Client.Bypass is going on
+	rounds      rounds // detects requests that were overtaken by later ones
+	isBypassing bool   // Client.Bypass is in progress
 
-	isWatched bool // watchLocked looks after the waiting requests
+	isWatched bool // watchLocked's timer is running
 	pings     pings
 }
 
-// New returns the gate of a server.
+// New returns a Breaker for one server.
 func New(client Client) *Breaker {
 	catchUpUntil := new(atomic.Pointer[time.Time])
 	b := &Breaker{client: client, replicaBreaker: newReplicaBreaker(client, catchUpUntil), limit: newLimit(client.Shared, client.PoolSize), catchUpUntil: catchUpUntil}
@@ -92,17 +92,17 @@ func New(client Client) *Breaker {
 	return b
 }
 
-// A permit lets one request be sent.
+// A permit allows one request to be sent.
 type permit struct {
 	sent           time.Time
-	epoch          int       // see Gate.epoch
+	epoch          int       // see Breaker.epoch
 	round          int       // see rounds
-	lastReplyAt    time.Time // Gate.answeredAt at the time when the request was sent
-	extendTo       time.Time // the request's deadline if that of its caller is too soon; otherwise zero
-	honorsDeadline bool      // see Client.EndsOnTime
+	lastReplyAt    time.Time // Breaker.lastReplyAt when the request was sent
+	extendTo       time.Time // replaces a caller's deadline that is too close; otherwise zero
+	honorsDeadline bool      // see Client.HonorsDeadline
 }
 
-// acquire waits until a request may be sent. Unless it returns an error, the caller has to call leave.
+// acquire blocks until a request may be sent. If it succeeds, the caller must call release.
 func (b *Breaker) acquire(ctx context.Context, key string) (permit, error) {
 	if err := ctx.Err(); err != nil {
 		return permit{}, b.unsent(ctx, nil)
@@ -111,6 +111,7 @@ func (b *Breaker) acquire(ctx context.Context, key string) (permit, error) {
 	deadline, _ := ctx.Deadline()
 	priority := PriorityOf(ctx)
 	now := time.Now()
+
 	b.mu.Lock()
 	b.tripIfUnresponsiveLocked(now)
 	if b.waiting.isEmpty() && b.hasRoomLocked(now, priority != PriorityRetry) {
@@ -144,7 +145,7 @@ func (b *Breaker) acquire(ctx context.Context, key string) (permit, error) {
 	return permit{}, b.unsent(ctx, b.fewReplicas)
 }
 
-// unsent returns the error of a request whose context has ended at the gate.
+// unsent returns the error for a request whose context was done before it could be sent.
 func (b *Breaker) unsent(ctx context.Context, fewReplicas error) error {
 	err := &UnsentError{Err: script.ContextError(ctx, b.client.Name, ctx.Err()), Failure: b.Failure()}
 	if err.Failure == nil {
@@ -154,9 +155,10 @@ func (b *Breaker) unsent(ctx context.Context, fewReplicas error) error {
 	return err
 }
 
-// release records the outcome of a request.
+// release returns a request's permit and records its outcome.
 func (b *Breaker) release(ctx context.Context, key string, p permit, err error) {
 	now := time.Now()
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -181,7 +183,7 @@ func (b *Breaker) release(ctx context.Context, key string, p permit, err error) 
 		b.fewReplicas = err
 		b.prolongCatchUp(now)
 	case failed:
-		if p.lastReplyAt.Equal(b.lastReplyAt) { // no other request has had an answer either
+		if p.lastReplyAt.Equal(b.lastReplyAt) { // no other request got a reply either
 			b.tripLocked(err)
 		} else if now.Sub(p.sent) >= b.maxSilence() { // only its own connection has failed
 			b.startBypassLocked(ctx, key)
@@ -191,7 +193,7 @@ func (b *Breaker) release(ctx context.Context, key string, p permit, err error) 
 	b.admitLocked(now)
 }
 
-// prolongCatchUp records that requests have piled up in a failure. The gate catches up until none has been seen for a while.
+// prolongCatchUp starts or extends the catch-up period, which ends once no backlog has been seen for maxSilence.
 func (b *Breaker) prolongCatchUp(now time.Time) {
 	until := now.Add(b.maxSilence())
 	b.catchUpUntil.Store(&until)
@@ -202,7 +204,8 @@ func (b *Breaker) isCatchingUp(now time.Time) bool {
 	return until != nil && now.Before(*until)
 }
 
-// checkBacklogLocked begins or prolongs the catching up. A few retries must not slow down a healthy client.
+// checkBacklogLocked starts or extends the catch-up period if there is a backlog. It ignores a few retries, which must
+// not slow down a healthy client.
 func (b *Breaker) checkBacklogLocked(now time.Time) {
 	hasLargeBacklog := b.waiting.byPriority[PriorityRetry].Len() > smallBacklog
 	isStillBehind := b.isCatchingUp(now) && b.waiting.countNew() > b.limit.current
@@ -211,7 +214,7 @@ func (b *Breaker) checkBacklogLocked(now time.Time) {
 	}
 }
 
-// smallBacklog is how many requests with PriorityRetry may wait without a sign that requests have piled up.
+// smallBacklog is the number of queued PriorityRetry requests that doesn't yet trigger catch-up.
 const smallBacklog = 4
 
 // hasRoomLocked reports whether one more request may be sent now. isNew means that its priority is not PriorityRetry.
@@ -220,19 +223,19 @@ func (b *Breaker) hasRoomLocked(now time.Time, isNew bool) bool {
 		return false
 	}
 
-	// A burst of new requests may exceed the limit during the first round trip, when no answer can be missing yet.
+	// A burst of new requests may exceed the limit during the first round trip, when no reply can be overdue yet.
 	isCatchingUp := b.isCatchingUp(now)
 	isBurst := isNew && !isCatchingUp && now.Sub(b.busySince) < cmp.Or(b.roundTrip.Usual(), FirstGuess)
 	return isBurst || b.limit.allows(b.inFlight, isCatchingUp)
 }
 
-// admitLocked lets waiting requests go while there is room.
+// admitLocked admits queued requests while there is room.
 func (b *Breaker) admitLocked(now time.Time) {
 	for !b.waiting.isEmpty() && b.hasRoomLocked(now, b.waiting.countNew() > 0) {
 		b.checkBacklogLocked(now)
 		w := b.waiting.pop()
-		// A request whose answer would come after its deadline is not sent: under overload, every request would be such a
-		// one. It stays undecided, and enter returns when its context ends, within a round trip.
+		// Drop a request whose reply would arrive after its deadline. Otherwise, every reply would be late under overload.
+		// The waiter isn't notified: its context expires within a round trip, and acquire returns then.
 		if isTooLate := !w.deadline.IsZero() && w.deadline.Sub(now) <= b.roundTrip.Usual(); !isTooLate {
 			w.permit = b.issuePermitLocked(now, w.deadline)
 			close(w.decided)
@@ -253,16 +256,16 @@ func (b *Breaker) issuePermitLocked(now, deadline time.Time) permit {
 	return p
 }
 
-// extendedDeadlineLocked returns a later deadline for a request whose caller has little time, or else zero. A request that
-// is cut off can cost its connection, and does not show whether the server has failed. So it gets the time that a healthy
-// server may need, also for a new connection. Its caller still returns at its own deadline.
+// extendedDeadlineLocked returns a later deadline if the caller's is too close, and the zero time otherwise. Aborting a
+// request can close its connection, and reveals nothing about the server's health. The request therefore gets as long
+// as a healthy server may need, including the time to connect. The caller still returns at its own deadline.
 func (b *Breaker) extendedDeadlineLocked(now, deadline time.Time) time.Time {
-	slowestAnswer := nearbySilence + 2*b.roundTrip.longest()
-	if deadline.IsZero() || deadline.Sub(now) >= slowestAnswer {
+	slowestReply := nearbySilence + 2*b.roundTrip.longest()
+	if deadline.IsZero() || deadline.Sub(now) >= slowestReply {
 		return time.Time{}
 	}
 
-	return now.Add(max(slowestAnswer, b.connectTime()))
+	return now.Add(max(slowestReply, b.connectTime()))
 }
 
 func (b *Breaker) returnPermitLocked(p permit) {

@@ -7,8 +7,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A Redis client may go on using one dead connection while its others work. The gate notices that when a request stays
-// unanswered although later ones get answers. It then calls Client.Bypass, so that the adapter avoids that connection.
+// A Redis client may keep using a dead connection while its other connections work. The breaker detects this when a
+// request gets no reply but later ones do, and calls Client.Bypass so that the adapter avoids that connection.
 
 // startBypassLocked calls Client.Bypass in the background, with the key and the context values of a request.
 func (b *Breaker) startBypassLocked(ctx context.Context, key string) {
@@ -21,11 +21,11 @@ func (b *Breaker) startBypassLocked(ctx context.Context, key string) {
 	go func() {
 		defer cancel()
 
-		_ = script.Catch(func() error { // the requests return a panic of the client
+		_ = script.Catch(func() error { // regular requests report the client's panics
 			b.client.Bypass(limited, key)
 			return nil
 		})
-		<-limited.Done() // wait out the timeout, so that a failing Bypass is not called again at once
+		<-limited.Done() // wait out the timeout, so that a failing Bypass is not retried immediately
 		b.mu.Lock()
 		defer b.mu.Unlock()
 
@@ -33,12 +33,12 @@ func (b *Breaker) startBypassLocked(ctx context.Context, key string) {
 	}()
 }
 
-// rounds finds requests that later ones have overtaken, without a timer or a list. It divides time into rounds, and counts
-// the requests of the last two that are still on their way.
+// rounds detects requests that were overtaken by later ones, without a timer or a list. It divides time into rounds,
+// and counts the in-flight requests of the last two.
 type rounds struct {
 	number            int
 	began             time.Time
-	current, previous int // the unanswered requests of this round, and of the one before
+	current, previous int // in-flight requests by round
 }
 
 // join records a request, and returns its round.
@@ -57,9 +57,8 @@ func (r *rounds) leave(round int) {
 	}
 }
 
-// hasOvertaken is called for an answer to a request of the given round. If that is the current round, and it has lasted
-// for length, hasOvertaken begins the next round, and reports whether a request of the previous round is still
-// unanswered.
+// hasOvertaken handles the reply to a request from the given round. If that round is current and has lasted for length,
+// it starts a new one, and reports whether a request from the previous round is still in flight.
 func (r *rounds) hasOvertaken(round int, now time.Time, length time.Duration) bool {
 	if round != r.number || now.Sub(r.began) < length {
 		return false

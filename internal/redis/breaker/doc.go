@@ -1,11 +1,13 @@
-// Package breaker decides when the adapters send a request, so that a failure costs a Redis client no more connections and
-// no more requests than a healthy server does. Each server has a [Gate].
+// Package breaker implements the adapters' circuit breaker, which keeps a Redis client from using more connections or
+// sending more requests during an outage than it does normally. Each server has a [Breaker].
 //
-//   - An open gate lets as many requests be on their way as the callers have needed before, and one more. That limit
-//     grows with answers. Before the first one is due, it does not apply, so a burst of calls goes at once.
-//   - The gate closes when the server fails or is silent. Requests then wait unsent, so their callers have nothing to
-//     undo, and a ping finds out when the server is back.
-//   - Requests that have waited through a failure are a backlog. They go after new ones, and do not raise the limit.
-//   - A request that is sent gets time for its answer, even if its caller leaves sooner, because a Redis client closes
-//     the connection of a request that it gives up.
+//   - While the server is healthy, the breaker is closed and limits in-flight requests to the recent peak demand plus
+//     one. The limit grows as replies arrive. It doesn't apply until the first reply is due, so a burst is sent
+//     immediately.
+//   - The breaker opens (trips) when the server fails or becomes unresponsive. Requests then queue without being sent,
+//     so their callers have nothing to undo. Pings detect when the server recovers.
+//   - Requests that were queued through an outage form a backlog. They have lower priority than new requests, and don't
+//     raise the limit.
+//   - Once sent, a request is given time to complete even if its caller returns earlier, because Redis clients close
+//     the connection of an aborted request.
 package breaker

@@ -10,13 +10,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// ErrUnresponsive is the failure of a server that leaves its requests unanswered, although none of them has ended yet.
+// ErrUnresponsive means that the server isn't replying to in-flight requests, although none of them has failed yet.
 var ErrUnresponsive = errors.New("the server is silent")
 
-// An UnsentError is the error of a request that has never left the process.
+// An UnsentError reports that a request failed before it was sent.
 type UnsentError struct {
-	Err     error // why the request has ended
-	Failure error // why it had to wait, or nil if the server has not failed
+	Err     error // why the request failed
+	Failure error // why it was queued, or nil if the server is healthy
 }
 
 func (e *UnsentError) Error() string {
@@ -35,23 +35,23 @@ func (e *UnsentError) Unwrap() []error {
 	return []error{e.Err, e.Failure}
 }
 
-// IsUnsent reports whether an error proves that its request has never left the process.
+// IsUnsent reports whether err proves that the request was never sent.
 func IsUnsent(err error) bool {
 	return err != nil && (errors.As(err, new(*UnsentError)) || script.DialError(err) != nil)
 }
 
-// A FewReplicasError says that WAIT has counted too few replicas. It is the Failure of requests that have had to wait
-// behind such ones.
+// A FewReplicasError reports that WAIT counted too few replicas. It becomes the UnsentError.Failure of requests that
+// were queued behind that WAIT.
 type FewReplicasError struct{ Have int }
 
 func (e *FewReplicasError) Error() string {
 	return fmt.Sprintf("only %d replicas have confirmed the write before it", e.Have)
 }
 
-// IsHealthy reports whether the result of a ping opens its gate.
+// IsHealthy reports whether a ping that returned err shows a healthy server, and so closes the breaker.
 func IsHealthy(err error) bool { return classify(err) == responded }
 
-// An outcome is what the end of a request says about its server.
+// An outcome is what a request's result reveals about the server's health.
 type outcome int
 
 const (
@@ -61,8 +61,8 @@ const (
 	failed
 )
 
-// classify returns the outcome of a request with this error. Some answers count as failures: a client closes its connection
-// to a replica, and a server that is loading or busy would refuse all other requests too.
+// classify returns the outcome of a request that returned err. Some error replies count as failures: clients close
+// their connection to a replica, and a loading or busy server would reject all other requests too.
 func classify(err error) outcome {
 	if err == nil {
 		return responded
@@ -81,10 +81,10 @@ func classify(err error) outcome {
 		return failed
 	}
 
-	return unknown // the client itself refuses this request, for example in a hook of the application
+	return unknown // rejected by the client itself, for example in an application's hook
 }
 
-// isNetworkError also covers a deadline.
+// isNetworkError reports whether err is a connection error or a timeout.
 func isNetworkError(err error) bool {
 	isCut := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) || script.Closed(err)
 	return isCut || errors.As(err, new(net.Error))

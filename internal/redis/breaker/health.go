@@ -6,10 +6,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// This file has what a gate knows of its server's health. The gate closes, and so holds requests back, when the server
-// fails or is silent for too long. The next answer opens it again.
+// This file tracks the server's health. The breaker opens when the server fails or is unresponsive for too long, and
+// closes on the next reply.
 
-// Failure returns why the gate is closed. It returns nil if the gate is open or nil.
+// Failure returns the error that tripped the breaker. It returns nil if b is closed or nil.
 func (b *Breaker) Failure() error {
 	if b == nil {
 		return nil
@@ -22,8 +22,8 @@ func (b *Breaker) Failure() error {
 	return nil
 }
 
-// FailureSince is Failure for any moment since a time. It also counts a silence that is too short to close the gate, if
-// that has lasted for patience and the time to connect.
+// FailureSince is like Failure, but covers the whole period from since until now. It also reports a stall that is too
+// short to trip the breaker, once it has lasted for timeout plus the time to connect.
 func (b *Breaker) FailureSince(since time.Time, timeout time.Duration) error {
 	if b == nil {
 		return nil
@@ -43,7 +43,7 @@ func (b *Breaker) FailureSince(since time.Time, timeout time.Duration) error {
 	return nil
 }
 
-// ExpectedLatency returns how long a new request will probably take: a round trip, and the wait behind others at the gate.
+// ExpectedLatency estimates how long a new request will take, including its time in the queue.
 func (b *Breaker) ExpectedLatency() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -53,56 +53,57 @@ func (b *Breaker) ExpectedLatency() time.Duration {
 		return trip
 	}
 
-	// Each round trip serves about inFlight requests. With 4 on their way and 8 waiting, a new one takes 3 round trips.
+	// Each round trip serves about inFlight requests. With 4 in flight and 8 queued, a new one takes 3 round trips.
 	return trip + trip*time.Duration(b.waiting.countNew())/time.Duration(b.inFlight)
 }
 
 const (
-	// FirstGuess stands for the round trip before the first answers.
+	// FirstGuess is the round-trip time that is assumed until it has been measured.
 	FirstGuess = 20 * time.Millisecond
 
-	// TripsToConnect is how many round trips a request takes at most on a new connection of go-redis.
+	// TripsToConnect is the maximum number of round trips for a request on a new go-redis connection.
 	TripsToConnect = 5
 )
 
-// A RoundTrip estimates how long an answer takes. It samples one request of each round trip and goes by the shorter
-// of the last two samples, so that one stall changes nothing.
+// A RoundTrip estimates the round-trip time. It takes one sample per round trip and uses the lower of the last two, so
+// that a single stall has no effect.
 type RoundTrip struct {
 	last, before time.Duration
 	sampledAt    time.Time
 	steady       time.Duration
 }
 
-// Record records an answer.
+// Record updates the estimate when a reply arrives.
 func (r *RoundTrip) Record(sent, now time.Time) {
 	r.steady = min(now.Sub(sent), 2*(r.steady+time.Millisecond))
-	if !sent.Before(r.sampledAt) { // requests that were on their way together may have met the same stall
+	if !sent.Before(r.sampledAt) { // overlapping requests may have hit the same stall
 		r.before = r.last
 		r.last = now.Sub(sent)
 		r.sampledAt = now
 	}
 }
 
-// longest returns how long an answer takes if the link has just become slow.
+// longest returns the higher of the last two samples, in case the network has just slowed down.
 func (r *RoundTrip) longest() time.Duration { return max(r.last, r.before) }
 
 // Usual returns the estimate. It is 0 until there are two samples.
 func (r *RoundTrip) Usual() time.Duration { return min(r.last, r.before) }
 
-// Steady returns an estimate that falls at once, but only about doubles with each slow answer. It is for callers to whom
-// one that is too long does more harm than one that is too short.
+// Steady returns an estimate that drops immediately, but only about doubles with each slow reply. Use it where
+// overestimating is worse than underestimating.
 func (r *RoundTrip) Steady() time.Duration { return r.steady }
 
-// nearbySilence is how long a nearby server may leave all requests unanswered before its gate closes. Up to a round trip of
-// 40 ms, it closes within core.RequestFirst, so that a call's second request does not follow the first onto a dead connection.
+// nearbySilence is how long a nearby server can be unresponsive before its breaker trips. For round trips of up to 40
+// ms, it trips within core.RequestFirst, so a call's retry doesn't follow the first attempt onto a dead connection.
 const nearbySilence = 300 * time.Millisecond
 
-// maxSilence returns how long the server may leave all requests unanswered. They may all be on new connections.
+// maxSilence returns how long the server can be unresponsive before the breaker trips. It allows for every request
+// needing a new connection.
 func (b *Breaker) maxSilence() time.Duration {
 	return nearbySilence + TripsToConnect*b.roundTrip.Usual()
 }
 
-// MaxSilence returns how long a healthy server may take to answer a request.
+// MaxSilence returns how long a healthy server may take to respond.
 func (b *Breaker) MaxSilence() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -110,12 +111,12 @@ func (b *Breaker) MaxSilence() time.Duration {
 	return b.maxSilence()
 }
 
-// connectTime returns the time for a request that may need a new connection.
+// connectTime returns the timeout for a request that may need a new connection.
 func (b *Breaker) connectTime() time.Duration {
 	return 500*time.Millisecond + TripsToConnect*b.roundTrip.Usual()
 }
 
-// tripIfUnresponsiveLocked closes the gate if the requests on their way have had no answer for too long.
+// tripIfUnresponsiveLocked opens the breaker if requests are in flight and no reply has arrived for too long.
 func (b *Breaker) tripIfUnresponsiveLocked(now time.Time) {
 	if b.inFlight > 0 && b.Failure() == nil && now.Sub(b.quietSince) >= b.maxSilence() {
 		b.tripLocked(ErrUnresponsive)
@@ -123,19 +124,19 @@ func (b *Breaker) tripIfUnresponsiveLocked(now time.Time) {
 }
 
 func (b *Breaker) tripLocked(reason error) {
-	reason = script.HideContextError(reason) // other calls report it
+	reason = script.HideContextError(reason) // it is returned to callers with other contexts
 	b.trippedBy.Store(&reason)
 	b.replies = 0
 	b.lastFailure = reason
 }
 
-// recordReplyLocked opens the gate.
+// recordReplyLocked records a reply and closes the breaker.
 func (b *Breaker) recordReplyLocked(now time.Time) {
-	wasConnecting := b.lastReplyAt.IsZero() && b.Failure() == ErrUnresponsive // on a slow link, that looks like silence
+	wasConnecting := b.lastReplyAt.IsZero() && b.Failure() == ErrUnresponsive // a slow first connection can trip the breaker
 	if b.Failure() != nil && !wasConnecting {
 		b.recoveredAt = now
 		if now.Sub(b.quietSince) >= b.maxSilence() {
-			b.waiting.demoteToRetry() // after a long failure, new requests go before those that have piled up
+			b.waiting.demoteToRetry() // after a long outage, new requests take priority over the backlog
 		}
 
 		b.prolongCatchUp(now)

@@ -3,25 +3,25 @@ package breaker
 import "time"
 
 const (
-	// peakPeriod is for how long a limit remembers the most requests that were on their way.
+	// peakPeriod is the window over which a limit measures peak demand.
 	peakPeriod = 10 * time.Second
 
-	// While a gate catches up, catchUpExtra requests may exceed its limit, and the limit grows once in catchUpGrowth,
-	// unless maxDelay needs more.
+	// During catch-up, the limit may be exceeded by catchUpExtra requests. It grows by one per catchUpGrowth, or faster if
+	// that is needed to meet maxDelay.
 	catchUpExtra  = 2
 	catchUpGrowth = 50 * time.Millisecond
 
-	// maxDelay is how long the renewals and new calls that wait after a failure may take to be sent. A lost lease or a failed
-	// call costs more than a connection.
+	// maxDelay is the acceptable queueing delay for renewals and new calls after an outage. Losing a lease or failing a
+	// call is worse than opening another connection.
 	maxDelay = 100 * time.Millisecond
 )
 
-// A limit says how many requests may be on their way: as many as the callers have needed of late, and one more.
+// A limit is an adaptive concurrency limit: the recent peak demand plus one.
 type limit struct {
-	floor, poolSize int // most is 0 if any number will do
+	floor, poolSize int // poolSize is 0 if unlimited
 	current         int
 	grownAt         time.Time
-	peak            int // of the requests on their way
+	peak            int // highest demand since peakSince
 	peakSince       time.Time
 }
 
@@ -37,7 +37,7 @@ func (l *limit) allows(inFlight int, isCatchingUp bool) bool {
 	return inFlight < l.current || isCatchingUp && inFlight < l.current+catchUpExtra
 }
 
-// trackDemand changes the limit at the answer of a healthy server, when so many requests are on their way or wait.
+// trackDemand adjusts the limit after a reply from a healthy server. needed counts in-flight and queued requests.
 func (l *limit) trackDemand(now time.Time, needed int) {
 	if now.Sub(l.peakSince) >= peakPeriod {
 		l.current = max(l.floor, l.peak+1)
@@ -49,8 +49,8 @@ func (l *limit) trackDemand(now time.Time, needed int) {
 	l.peak = max(l.peak, needed)
 }
 
-// catchUp changes the limit at an answer after a failure, when so many new requests wait. Each call of a backlog
-// brings a new request, its release. So only more new requests than that show a need.
+// catchUp adjusts the limit after a reply during catch-up. waiting is the number of queued new requests. Each call in
+// the backlog generates one new request, its release, so only requests beyond those indicate demand.
 func (l *limit) catchUp(now time.Time, waiting int, roundTrip time.Duration) {
 	if waiting > 2*l.current && now.Sub(l.grownAt) >= catchUpGrowth {
 		l.current++

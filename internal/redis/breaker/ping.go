@@ -7,36 +7,37 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A gate closes when its server fails, and then holds requests back. This file pings the server while requests wait,
-// and opens the gate at the first answer.
+// While the breaker is open and requests are queued, it pings the server. The first healthy reply closes it.
 
 const (
-	// watchEvery is how often a gate with waiters checks for silence, and so the least time between two pings.
+	// watchEvery is how often a breaker with queued requests checks for an unresponsive server. It is also the minimum
+	// interval between pings.
 	watchEvery = 50 * time.Millisecond
 
-	// maxPing is the time for a ping that has to connect over a very slow link.
+	// maxPing is the timeout of a LongPing, which may have to connect over a very slow network.
 	maxPing = 15 * time.Second
 )
 
-// A PingKind says which of the pings of a closed gate one is. Silence can mean a dead link or a slow one, so two pings can
-// be on their way: a short one that soon finds a new server, and a patient one.
+// A PingKind distinguishes the pings of an open breaker. An unresponsive connection may be dead or just slow, so two
+// pings can be in flight: one with a short timeout, to find a new server quickly, and one with a long timeout.
 type PingKind int
 
 const (
-	FirstPing    PingKind = iota // it is short, and should use a new connection
-	RepeatedPing                 // the same, after a short one has had no answer
-	LongPing                     // it has all the time that a slow link needs, and may use any connection
+	FirstPing    PingKind = iota // short timeout; should use a new connection
+	RepeatedPing                 // like FirstPing, after a short ping has timed out
+	LongPing                     // long enough for a slow network; may use any connection
 )
 
-// pings is the state of a gate's pings.
+// pings is the state of a breaker's pings.
 type pings struct {
-	hasShort, hasLong bool // on its way
-	hasTimedOut       bool // the last short one
+	hasShort, hasLong bool // which pings are in flight
+	hasTimedOut       bool // the last short ping timed out
 }
 
-// ProbeFirst is for pings that would use up the idle connections of a pool if the server were only stalled. It calls
-// probe, which has to use a connection of its own. Once that has had an answer, checkIdle gets the time that living
-// connections need. A server that refuses new connections may still answer on the others, so then ping tries one.
+// ProbeFirst keeps pings from using up a pool's idle connections when the server is merely stalled. It first calls
+// probe, which must use its own connection. If that succeeds, it calls checkIdle with enough time for live connections
+// to respond. If probe fails before the deadline, it calls ping, because a server that rejects new connections may
+// still respond on existing ones.
 func ProbeFirst(ctx context.Context, probe, checkIdle, ping func(context.Context) error) error {
 	began := time.Now()
 	switch err := probe(ctx); {
@@ -52,7 +53,8 @@ func ProbeFirst(ctx context.Context, probe, checkIdle, ping func(context.Context
 	return checkIdle(ctx)
 }
 
-// watchLocked looks after the gate for as long as requests wait: it notices silence, and pings a server that has failed.
+// watchLocked runs periodically while requests are queued. It trips the breaker if the server is unresponsive, and
+// sends pings while the breaker is open.
 func (b *Breaker) watchLocked(now time.Time) {
 	if b.isWatched || b.waiting.isEmpty() {
 		return
@@ -90,14 +92,16 @@ func (b *Breaker) startPingsLocked(now time.Time) {
 	}
 }
 
-// ping opens the gate if the server answers. Otherwise the requests that were waiting at its start get its error, as they
-// would have got it themselves. A short ping that runs out of time proves nothing. It has the key and the context values of w.
+// ping pings the server with w's key and context values, and closes the breaker if it responds. Otherwise, requests
+// that were queued when the ping started fail with its error, as they would have if sent. A short ping that times out
+// is inconclusive.
 func (b *Breaker) ping(kind PingKind, w *waiter, began time.Time, timeout time.Duration) {
 	ctx, cancel := context.WithDeadline(WithPriority(context.WithoutCancel(w.ctx), PriorityNormal), began.Add(timeout))
 	defer cancel()
 
 	err := script.RunOrAbandon(ctx, func() error { return b.client.Ping(ctx, w.key, kind) }) // a client may ignore ctx while it connects
 	now := time.Now()
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -109,23 +113,23 @@ func (b *Breaker) ping(kind PingKind, w *waiter, began time.Time, timeout time.D
 		b.pings.hasTimedOut = hasTimedOut && b.Failure() != nil
 	}
 
-	if b.Failure() == nil { // another answer was faster
+	if b.Failure() == nil { // another reply already closed the breaker
 		return
 	}
 
 	switch {
 	case IsHealthy(err):
-		if now.After(b.waitsDue) { // until then, an unresponsive replica explains the silence
-			b.epoch++ // the requests on their way no longer count, because they may be on dead connections
+		if now.After(b.waitsDue) { // until then, an unresponsive replica explains the delay
+			b.epoch++ // stop counting the in-flight requests, which may be on dead connections
 			b.inFlight = 0
 		}
 
 		b.roundTrip.Record(began, now)
 		b.recordReplyLocked(now)
 		b.admitLocked(now)
-	case hasTimedOut, b.lastReplyAt.After(began): // this failure proves nothing, or is older than an answer
+	case hasTimedOut, b.lastReplyAt.After(began): // inconclusive, or superseded by a later reply
 		return
-	case classify(err) == unknown && !IsUnsent(err): // the client refuses pings, so the requests have to find out
+	case classify(err) == unknown && !IsUnsent(err): // the client rejects pings, so let real requests test the server
 		b.trippedBy.Store(nil)
 		b.inFlight = 0
 		b.epoch++
@@ -133,7 +137,7 @@ func (b *Breaker) ping(kind PingKind, w *waiter, began time.Time, timeout time.D
 	default:
 		b.tripLocked(err)
 		err = b.Failure()
-		if script.ErrorText(err) == "" { // an error of the server stays as it is
+		if script.ErrorText(err) == "" { // error replies are returned unchanged
 			err = &UnsentError{Err: err}
 		}
 
@@ -141,7 +145,7 @@ func (b *Breaker) ping(kind PingKind, w *waiter, began time.Time, timeout time.D
 	}
 }
 
-// HasExpired reports whether the time of a ping is over. A connection can notice that a moment before ctx does.
+// HasExpired reports whether ctx is done or past its deadline. A connection can time out just before ctx does.
 func HasExpired(ctx context.Context) bool {
 	deadline, hasDeadline := ctx.Deadline()
 	return ctx.Err() != nil || hasDeadline && !time.Now().Before(deadline)

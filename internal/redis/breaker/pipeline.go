@@ -6,17 +6,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A PipelineFunc runs a cached script at most once for each call. Like any request of an adapter, it passes the server's
-// gate. Its results are those of CollectReplies.
+// A PipelineFunc runs a cached script at most once per call. Like all adapter requests, it goes through the server's
+// breaker. It returns the results of CollectReplies.
 type PipelineFunc func(ctx context.Context, sha string, calls []script.Call) ([]any, error)
 
 // A Wrapper is a Conn that passes all scripts to an adapter unchanged.
 type Wrapper interface{ Adapter() script.Runner }
 
-// CanPipeline reports whether the requests of conn may use Pipeline, or PipelineWait if they wait for replicas. b may be
+// CanPipeline reports whether conn's requests may use Pipeline, or PipelineWait if they wait for replicas. b may be
 // nil.
 //
-// Pipelines bypass the methods of conn. So they are not for an application's type that embeds the adapter, and may
+// Pipelines bypass conn's methods, so they are disabled for an application's type that embeds the adapter, which may
 // rewrite keys or trace requests.
 func (b *Breaker) CanPipeline(conn script.Runner, waits bool) bool {
 	if wrapper, ok := conn.(Wrapper); ok {

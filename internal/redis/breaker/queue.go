@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// A Priority says which requests a gate admits first.
+// A Priority determines the order in which queued requests are admitted.
 type Priority int
 
 const (
 	PriorityNormal Priority = iota
-	PriorityUrgent          // renews a lease, or lets other requests travel together
-	PriorityRetry           // repeats or undoes a request that has failed, or has waited through a failure
+	PriorityUrgent          // renews a lease, or enables batching of other requests
+	PriorityRetry           // retries or undoes a failed request, or was queued through an outage
 )
 
 type priorityKey struct{}
@@ -29,7 +29,7 @@ func PriorityOf(ctx context.Context) Priority {
 	return p
 }
 
-// A waiter is a request that the gate has not admitted yet.
+// A waiter is a queued request.
 type waiter struct {
 	ctx      context.Context
 	key      string
@@ -38,16 +38,15 @@ type waiter struct {
 	queue    *list.List
 	element  *list.Element
 
-	decided chan struct{} // closed when pass or err is set
+	decided chan struct{} // closed when permit or err is set
 	permit  permit
 	err     error
 }
 
-// backlogTurn is how many requests are admitted for each one of a backlog, at most. Without such turns, a client that is
-// always busy would never get to its backlog.
+// One in every backlogTurn admissions prefers the backlog to normal requests, so that a busy client doesn't starve it.
 const backlogTurn = 16
 
-// queues has the waiters of a gate, in their order.
+// queues holds one FIFO queue of waiters per priority.
 type queues struct {
 	byPriority [PriorityRetry + 1]list.List
 	popped     int
@@ -64,10 +63,10 @@ func (q *queues) push(w *waiter, p Priority) {
 	w.element = w.queue.PushBack(w)
 }
 
-// remove removes a waiter, unless it has been removed before.
+// remove dequeues w if it is still queued.
 func (q *queues) remove(w *waiter) { w.queue.Remove(w.element) }
 
-// pop removes the waiter whose turn it is. There must be one.
+// pop dequeues the next waiter. q must not be empty.
 func (q *queues) pop() *waiter {
 	q.popped++
 	isBacklogsTurn := q.popped%backlogTurn == 0 && q.byPriority[PriorityRetry].Len() > 0
@@ -90,7 +89,7 @@ func (q *queues) demoteToRetry() {
 	}
 }
 
-// rejectUpTo ends the wait of all requests that have come by a time.
+// rejectUpTo fails all requests that were queued at or before cutoff.
 func (q *queues) rejectUpTo(cutoff time.Time, err error) {
 	for p := range q.byPriority {
 		for e := q.byPriority[p].Front(); e != nil; {

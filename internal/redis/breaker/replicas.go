@@ -10,8 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// WAIT blocks its connection for as long as a replica is unresponsive. Scripts followed by WAIT therefore pass through a
-// second gate, whose limit grows only while the replicas respond, and leaves half of the pool to other requests.
+// WAIT blocks its connection for as long as a replica is unresponsive. Scripts followed by WAIT therefore pass through
+// a second breaker, whose limit grows only while the replicas respond, and leaves half of the pool to other requests.
 
 // maxWaitsWithoutPool limits the concurrent WAIT commands of a client that has no pool size.
 const maxWaitsWithoutPool = 32
@@ -78,6 +78,7 @@ func (b *Breaker) EvalWait(ctx context.Context, r WaitRequest, send WaitFunc) (a
 		reply any
 		have  int
 	}
+
 	value, err := Send(ctx, b.replicaBreaker, r.Key(), r, func(ctx context.Context, r WaitRequest) (any, error) {
 		reply, have, err := b.replicaBreaker.sendByDigest(ctx, r, send)
 		if err == nil && have < r.Replicas {
@@ -86,6 +87,7 @@ func (b *Breaker) EvalWait(ctx context.Context, r WaitRequest, send WaitFunc) (a
 
 		return result{reply, have}, err
 	})
+
 	got, wasSent := value.(result)
 	if wasSent && errors.As(err, new(*FewReplicasError)) {
 		return got.reply, got.have, nil
@@ -122,11 +124,13 @@ func (b *Breaker) sendWait(ctx context.Context, r WaitRequest, send WaitFunc) (a
 	}
 
 	due := time.Now().Add(r.Timeout + nearbySilence) // Redis checks timeouts only periodically
+
 	b.mu.Lock()
 	if due.After(b.waitsDue) {
 		b.waitsDue = due
 	}
 	b.mu.Unlock()
+
 	reply, have, err := send(ctx, r)
 	if err == nil && r.Replicas > 0 {
 		b.replicasLag.Store(have < r.Replicas)

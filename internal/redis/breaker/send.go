@@ -6,8 +6,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// Send waits until the gate admits a request for a key, and calls send with it. It returns at the deadline of ctx at
-// the latest. send may go on after that, so the caller must not change the request.
+// Send waits until b admits the request, and then calls send. It returns by ctx's deadline. send may still be running
+// at that point, so the caller must not modify r.
 func Send[Request any](ctx context.Context, b *Breaker, key string, r Request, send func(context.Context, Request) (any, error)) (reply any, err error) {
 	p, err := b.acquire(ctx, key)
 	if err != nil {
@@ -26,7 +26,8 @@ func Send[Request any](ctx context.Context, b *Breaker, key string, r Request, s
 
 var errPanicked = new(script.PanicError)
 
-// sendAsync sends a request in a goroutine, which keeps its place among the requests on their way until it ends.
+// sendAsync sends a request from a new goroutine. The request counts as in flight until send returns, even if the
+// caller returns earlier.
 func sendAsync[Request any](ctx context.Context, b *Breaker, key string, p permit, r Request, send func(context.Context, Request) (any, error)) (any, error) {
 	var reply any
 	ended := make(chan error, 1)
@@ -45,6 +46,7 @@ func sendAsync[Request any](ctx context.Context, b *Breaker, key string, p permi
 		b.release(ctx, key, p, err)
 		ended <- err
 	}()
+
 	select {
 	case err := <-ended:
 		return reply, err

@@ -2,16 +2,16 @@ package breaker
 
 import "sync"
 
-// A Router is a lockkeeper.Conn whose requests pass gates.
+// A Router is a lockkeeper.Conn that has a circuit breaker for each server.
 type Router interface {
-	// Gate returns the gate of the server that has a key. It sends nothing.
+	// Gate returns the breaker of the server that owns key. It does not contact Redis.
 	Gate(key string) *Breaker
 }
 
-// A Set has the gates of a cluster or a ring. The zero value is ready, and is safe for concurrent use.
+// A Set holds the breakers of a cluster or ring. The zero value is ready to use, and is safe for concurrent use.
 type Set struct{ byServer sync.Map }
 
-// Get returns the gate of a server. The first call for a server makes the gate with describe.
+// Get returns a server's breaker, creating it from describe on first use.
 func (s *Set) Get(server string, describe func() Client) *Breaker {
 	b, isKnown := s.byServer.Load(server)
 	if !isKnown {

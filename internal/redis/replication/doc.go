@@ -1,3 +1,3 @@
-// Package replication runs a script and waits until its writes would survive a failover. [Replicas] asks the primary and
-// its Sentinels which replicas could be promoted, and waits for those.
+// Package replication runs scripts and waits until their writes would survive a failover. [Replicas] queries the
+// primary and its Sentinels for the replicas that could be promoted, and waits for their acknowledgments.
 package replication

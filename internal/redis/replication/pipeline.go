@@ -63,8 +63,8 @@ func (r *Replicas) AwaitAll(ctx context.Context, touch *script.Script, keys []st
 			}
 		})
 	}
-
 	waits.Wait()
+
 	return inner, cmp.Or(cmp.Or(failures...), cmp.Or(doubts...))
 }
 

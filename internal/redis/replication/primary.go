@@ -153,7 +153,7 @@ const selectBytes = 32
 // started. A replica applies a script's writes atomically, so it has all of them once its offset is past their start. same
 // is false if p is a different server, or may have a different data set.
 func (p Primary) After(before Primary) (marked Primary, same bool) {
-	past := min(before.Offset+selectBytes, p.Offset)                                           // an offset beyond that beginning, or the end of the stream
+	past := min(before.Offset+selectBytes, p.Offset)                                           // past the start of the writes, or the end of the stream
 	same = p.RunID == before.RunID && (p.ReplID == before.ReplID || len(before.Replicas) == 0) // a first replica changes the ReplID too
 	if p.LacksOffsets {                                                                        // HasWrite was set by a WAIT after a later write
 		return p, same

@@ -61,7 +61,7 @@ var wrapper = script.Text(luaFiles, "replicas")
 // the Redis client look up the new primary.
 var rediscoverScript = script.New("-- flags: allow-oom\nreturn {err = '" + Replaced + "'}")
 
-// Replaced is the error reply of leaveScript.
+// Replaced is the error reply of rediscoverScript.
 const Replaced = "READONLY The Sentinels are replacing this primary."
 
 // Replicas runs scripts and waits until the replicas have their writes. It is safe for concurrent use.
@@ -169,6 +169,7 @@ func (r *Replicas) slotOf(key string) uint16 {
 
 func (r *Replicas) keepPlan(key string, plan waitPlan) {
 	slot := r.slotOf(key)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -177,6 +178,7 @@ func (r *Replicas) keepPlan(key string, plan waitPlan) {
 
 func (r *Replicas) forgetPlan(key string) {
 	slot := r.slotOf(key)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -186,9 +188,11 @@ func (r *Replicas) forgetPlan(key string) {
 // planFor returns the cached plan for the server of key, or creates one.
 func (r *Replicas) planFor(ctx context.Context, key string) (waitPlan, error) {
 	slot := r.slotOf(key)
+
 	r.mu.Lock()
 	plan, known := r.plans[slot]
 	r.mu.Unlock()
+
 	if known && (plan.waitErr == nil || time.Since(plan.createdAt) < probeAfter) {
 		return plan, nil
 	}

@@ -81,8 +81,8 @@ func (l *sentinelLink) explain(refusal string) error {
 	return fmt.Errorf("%w %q: %s answers: %s; check the address, the name and the password", ErrSentinelRefuses, l.cfg.Name, l.addr, refusal)
 }
 
-// exchange returns the replies to SENTINEL REPLICAS, MASTER and SENTINELS. In this order, a failover
-// that ends in between shows in one of the first two.
+// exchange returns the replies to SENTINEL REPLICAS, MASTER and SENTINELS. This order ensures that a failover that
+// completes between the commands is visible in one of the first two replies.
 func (l *sentinelLink) exchange(ctx context.Context) (replies []any, err error) {
 	var commands [][]string
 	if l.conn == nil {

@@ -69,9 +69,9 @@ func (v View) chosen(p Primary) Watched {
 	return v.Primary
 }
 
-// missesHidden reports whether a replica that the Sentinel does not list may lack the write of p. It leaves out those
-// with "replica-announced no", but counts them, and can promote them:
-// https://github.com/redis/redis/blob/7.2/redis.conf, "replica-announced"
+// missesHidden reports whether an unlisted replica may lack p's write. Sentinel doesn't list replicas that have
+// "replica-announced no", but it counts them and can promote them: https://github.com/redis/redis/blob/7.2/redis.conf,
+// "replica-announced"
 func (v View) missesHidden(p Primary) bool {
 	all, haveWrite := int(v.Primary.number("num-slaves")), 0
 	for _, r := range p.Replicas {
@@ -226,6 +226,7 @@ func (v View) unknown(p Primary) Primary {
 	p.Replicas = slices.DeleteFunc(slices.Clone(p.Replicas), func(r Replica) bool {
 		return slices.ContainsFunc(v.Replicas, func(w Watched) bool { return w.addr() == r.Addr })
 	})
+
 	return p
 }
 

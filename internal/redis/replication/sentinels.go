@@ -168,8 +168,8 @@ func (s *sentinels) queryAll(ctx context.Context) (views Views, err error) {
 			}
 		})
 	}
-
 	asking.Wait()
+
 	hurry().Stop()
 	var refusal error
 	for i, a := range answers {

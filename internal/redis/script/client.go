@@ -11,16 +11,15 @@ import (
 	"time"
 )
 
-// ErrClientClosed is in the error of a request whose Redis client the application has closed. Asking again can't help.
+// ErrClientClosed means that the application has closed the Redis client. Retrying doesn't help.
 var ErrClientClosed = errors.New("close the Lockkeeper client before the Redis client")
 
 // ErrConnTimedOut means that a shared connection timed out, possibly while waiting for the reply to an earlier request.
 var ErrConnTimedOut = errors.New("the connection was closed because it stopped responding")
 
-// ContextError makes the error of a Redis client match that of ctx when, and only when, ctx is over.
-// A client can notice the deadline a moment before ctx does. It can also fail with the error of
-// another context: that of its own limit for a dial, or of another call on the same connection.
-// adapter is the name of the package that has called the client.
+// ContextError wraps a Redis client's error so that it matches ctx's error if and only if ctx is done or past its
+// deadline. A client can time out just before ctx does. It can also return another context's error, from its own dial
+// timeout or from another call on the same connection. adapter is the package name that prefixes the message.
 func ContextError(ctx context.Context, adapter string, err error) error {
 	cause := ctx.Err()
 	if deadline, ok := ctx.Deadline(); cause == nil && ok && !time.Now().Before(deadline) {
@@ -37,7 +36,7 @@ func ContextError(ctx context.Context, adapter string, err error) error {
 	return fmt.Errorf("%s: %w: %w", adapter, cause, err)
 }
 
-// HideContextError keeps an error from matching that of a context. It is for a call that has not caused the error.
+// HideContextError prevents err from matching the context errors. Use it when the caller's context didn't cause err.
 func HideContextError(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return &foreignError{err}
@@ -46,19 +45,19 @@ func HideContextError(err error) error {
 	return err
 }
 
-// A foreignError is the error of another context than the caller's.
+// A foreignError wraps an error from a context other than the caller's.
 type foreignError struct{ err error }
 
 func (e *foreignError) Error() string { return e.err.Error() }
 
-// As still finds the errors of the network in it.
+// As keeps wrapped network errors accessible.
 func (e *foreignError) As(target any) bool { return errors.As(e.err, target) }
 
-// DialError returns the error of connecting if a request has failed with that, and nil otherwise. Such a request
-// was never sent, so it is safe to repeat.
+// DialError returns the dial error in err's chain, or nil. A request that failed to dial was never sent, so it is safe
+// to retry.
 func DialError(err error) *net.OpError {
 	if err == nil {
-		return nil // every request comes here, and errors.As would allocate
+		return nil // avoid the allocation of errors.As on the hot path
 	}
 
 	var dial *net.OpError
@@ -69,9 +68,8 @@ func DialError(err error) *net.OpError {
 	return nil
 }
 
-// Closed reports whether a request has failed because its connection was closed. That may have happened long
-// before, while the client was idle. Rueidis also closes a connection if another request had no answer in time, and
-// returns that error for all requests on it.
+// Closed reports whether a request failed because its connection was closed, possibly much earlier, while the client
+// was idle. Rueidis also closes a connection when one request times out, and returns that error for all requests on it.
 func Closed(err error) bool {
 	if err == nil {
 		return false
@@ -82,15 +80,15 @@ func Closed(err error) bool {
 	return isReset || errors.Is(err, io.EOF) || errors.Is(err, ErrConnTimedOut) || errors.As(err, new(*foreignError))
 }
 
-// firstScan and maxScan are how many keys the server looks at in one request: few at first, for a caller that
-// wants few. maxScan takes it a millisecond or two, in which it answers no other client.
+// firstScan and maxScan are the COUNT arguments of SCAN. The first page is small, for callers that need few keys. A
+// page of maxScan keys blocks the server for a millisecond or two.
 const (
 	firstScan = 2048
 	maxScan   = 8192
 )
 
-// ScanKeys yields the keys of one server. ask sends SCAN with a cursor and a COUNT, and returns the reply.
-// ScanKeys reports whether the keys of the next server are wanted.
+// ScanKeys yields the keys of one server, and reports whether to continue with the next server. sendScan sends SCAN
+// with the given cursor and COUNT.
 func ScanKeys(adapter string, yield func(string, error) bool, sendScan func(cursor, count string) (any, error)) bool {
 	cursor := "0"
 	for count := firstScan; ; count = maxScan {
@@ -118,7 +116,7 @@ func ScanKeys(adapter string, yield func(string, error) bool, sendScan func(curs
 	}
 }
 
-// parseScanReply splits the reply of SCAN.
+// parseScanReply splits a SCAN reply into its cursor and keys.
 func parseScanReply(reply any) (cursor string, keys []any, ok bool) {
 	parts, _ := reply.([]any)
 	if len(parts) != 2 {
@@ -134,8 +132,8 @@ func parseScanReply(reply any) (cursor string, keys []any, ok bool) {
 	return cursor, keys, ok
 }
 
-// RunOrAbandon runs f, which calls a Redis client, but returns the error of ctx if that ends first. Then f
-// ends on its own, and the caller must not use what f touches any more.
+// RunOrAbandon runs f, which calls a Redis client. If ctx is done first, it returns ctx's error and leaves f running in
+// the background. The caller must then stop using any data that f accesses.
 func RunOrAbandon(ctx context.Context, f func() error) error {
 	if ctx.Done() == nil {
 		return f()
@@ -155,14 +153,14 @@ func RunOrAbandon(ctx context.Context, f func() error) error {
 	}
 }
 
-// InvalidationChannel is the channel on which CLIENT TRACKING reports keys to a connection that speaks RESP2.
+// InvalidationChannel is the channel on which RESP2 connections receive CLIENT TRACKING invalidations.
 const InvalidationChannel = "__redis__:invalidate"
 
-// ErrInvalidatedAll ends a watch by CLIENT TRACKING after FLUSHALL or FLUSHDB.
+// ErrInvalidatedAll terminates a CLIENT TRACKING watch after FLUSHALL or FLUSHDB.
 var ErrInvalidatedAll = errors.New("a Redis database was emptied by FLUSHDB or FLUSHALL")
 
-// TrackingArgs returns the arguments of CLIENT that turn tracking on for all keys with these prefixes. A connection
-// that speaks RESP2 passes its own ID, because it gets the reports only as redirected messages. Others pass 0.
+// TrackingArgs returns the CLIENT arguments that enable tracking for the given key prefixes. A RESP2 connection passes
+// its own ID, because it can receive invalidations only through REDIRECT. Other connections pass 0.
 func TrackingArgs(prefixes []string, ownID int64) []string {
 	args := []string{"TRACKING", "ON", "BCAST"}
 	if ownID != 0 {
@@ -176,7 +174,7 @@ func TrackingArgs(prefixes []string, ownID int64) []string {
 	return args
 }
 
-// EscapeGlob makes a pattern for SCAN that matches s and nothing else.
+// EscapeGlob returns a SCAN pattern that matches s literally.
 func EscapeGlob(s string) string {
 	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`).Replace(s)
 }

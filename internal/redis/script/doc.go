@@ -1,13 +1,12 @@
-// Package script assembles Lua scripts and runs them by their SHA-1. If the server does not know a script,
-// after a restart, a failover or SCRIPT FLUSH, it gets the source.
+// Package script assembles Lua scripts and runs them with EVALSHA. It falls back to EVAL if the script isn't cached, as
+// after a restart, a failover or SCRIPT FLUSH.
 //
-// A script's file states its flags in a comment line "-- flags:". Servers from Redis 7 on get them in a
-// shebang line. Then a replica refuses the script before it runs, instead of running a part that only
-// reads and answering "not yours", and a release runs when memory is full. Redis 6.2 and the embedded
-// server reject a shebang, and get the script without it. The first request finds that out.
+// A script declares its flags in a "-- flags:" comment, which becomes a shebang line for Redis 7 and later. This lets a
+// release run when the server is out of memory. It also makes a replica reject the script up front, instead of running
+// its read-only part and reporting that the caller doesn't own the lock. Redis 6.2 and the embedded server reject
+// shebangs. The first request detects this, and scripts are then sent without one.
 //
-// It also keeps a panic of a Redis client from ending the program: [Script.Run],
-// [Listen] and [Scan] return it as an error. The adapters of the clients share
-// [ContextError] and [ScanKeys]. Packages with scripts of their own share [Number] and [ParseValue],
-// which read replies.
+// [Script.Run], [Listen] and [Scan] return a Redis client's panic as an error, so that it doesn't crash the program.
+// The package also has helpers for adapters, such as [ContextError] and [ScanKeys], and reply parsers, such as [Number]
+// and [ParseValue].
 package script

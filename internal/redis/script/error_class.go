@@ -5,34 +5,34 @@ import (
 	"strings"
 )
 
-// A Class says whether a request may succeed after an error reply of the server.
+// A Class indicates whether a request is worth retrying after an error reply.
 type Class uint8
 
 const (
-	// Refused: it will not work until an operator changes something; report it.
+	// Refused errors persist until an operator intervenes, and should be reported.
 	Refused Class = iota
-	// Transient: the server can't do it now; ask again.
+	// Transient errors are temporary, and should be retried.
 	Transient
 )
 
-// classes has the codes that are more than refusals, and those that the server sends before a script
-// has run, so that there is nothing to undo.
+// classes lists the error codes that are transient, or that are returned before the script runs and so leave nothing to
+// undo.
 var classes = map[string]struct {
 	class    Class
 	noEffect bool
 }{
-	"LOADING":     {Transient, true}, // reading its data set after a start
-	"BUSY":        {Transient, true}, // another script runs for too long
+	"LOADING":     {Transient, true}, // loading its data set at startup
+	"BUSY":        {Transient, true}, // blocked by a long-running script
 	"READONLY":    {Transient, true}, // a replica, or a primary that was demoted
-	"MASTERDOWN":  {Transient, true}, // a replica without its primary
+	"MASTERDOWN":  {Transient, true}, // a replica that is disconnected from its primary
 	"NOREPLICAS":  {Transient, true}, // min-replicas-to-write is not met
-	"MISCONF":     {Transient, true}, // snapshots fail, writes are stopped
+	"MISCONF":     {Transient, true}, // writes are disabled because snapshots fail
 	"OOM":         {Transient, true}, // maxmemory is reached
 	"CLUSTERDOWN": {Transient, true},
 	"TRYAGAIN":    {Transient, true}, // the slot is being migrated
 	"MOVED":       {Transient, true},
 	"ASK":         {Transient, true},
-	"REDIRECT":    {Transient, true},  // as READONLY, of Valkey 8 for a client that can follow
+	"REDIRECT":    {Transient, true},  // Valkey 8's READONLY for clients that support redirects
 	"NOSCRIPT":    {Transient, true},  // flushed between two calls
 	"UNBLOCKED":   {Transient, false}, // a demotion or CLIENT UNBLOCK interrupted the WAIT after the script
 	"NOAUTH":      {Refused, true},
@@ -41,13 +41,13 @@ var classes = map[string]struct {
 	"CROSSSLOT":   {Refused, true},
 }
 
-// inScript matches the text that Redis up to 6.2 puts before the error of a command in a script.
+// inScript matches the prefix that Redis 6.2 and earlier add to the error of a command called from a script.
 var inScript = regexp.MustCompile(`^(?:ERR Error running script \(call to \w+\): )?(?:@user_script: ?\d+: )+-?`)
 
-// TrimScriptPrefix removes the server's words about the script from an error line.
+// TrimScriptPrefix removes the server's description of the script from an error reply.
 func TrimScriptPrefix(line string) string { return line[len(inScript.FindString(line)):] }
 
-// Code returns the code of an error line. Some services put ERR before it.
+// Code returns an error reply's code, skipping the ERR that some managed services prepend.
 func Code(line string) string {
 	own := TrimScriptPrefix(line)
 	code, rest, _ := strings.Cut(own, " ")
@@ -57,13 +57,13 @@ func Code(line string) string {
 	}
 
 	if len(own) < len(line) && (len(code) < 2 || code != strings.ToUpper(code)) {
-		return "ERR" // a sentence without a code
+		return "ERR" // the message has no code
 	}
 
 	return code
 }
 
-// Classify returns the class of an error reply by its code and its whole line.
+// Classify returns the class of an error reply, given its code and full text.
 func Classify(code, line string) Class {
 	if c, known := classes[code]; known {
 		return c.class
@@ -82,12 +82,13 @@ func NoEffect(code, line string) bool {
 	return classes[code].noEffect || HasTooManyClients(line) || NeedsLogin(line)
 }
 
-// NeedsLogin reports whether the server wants a password. For a request with more than ten words, that has no code.
+// NeedsLogin reports whether the server requires authentication. If the request has more than ten arguments, the reply
+// lacks the NOAUTH code.
 func NeedsLogin(line string) bool {
 	return Code(line) == "NOAUTH" || strings.Contains(line, "unauthenticated")
 }
 
-// RefusesAll reports whether an error reply says that the server would refuse every request for a lock now.
+// RefusesAll reports whether an error reply means that the server is currently rejecting all lock requests.
 func RefusesAll(line string) bool {
 	switch Code(line) {
 	case "LOADING", "BUSY", "MASTERDOWN", "READONLY":
@@ -97,15 +98,15 @@ func RefusesAll(line string) bool {
 	return HasTooManyClients(line)
 }
 
-// HasTooManyClients recognises the refusal of a new connection, which has no code.
+// HasTooManyClients reports whether the server has reached maxclients. This error has no code of its own.
 func HasTooManyClients(line string) bool {
 	return strings.Contains(line, "max number of clients reached")
 }
 
-// A WriteRefusal is why a server refuses all writes, although it answers reads.
+// A WriteRefusal is the reason why a server rejects all writes while still serving reads.
 type WriteRefusal int
 
-// The causes. The first one stands for any other reply.
+// Reasons for rejecting writes. NoWriteRefusal covers all other replies.
 const (
 	NoWriteRefusal WriteRefusal = iota
 	CantSave
@@ -114,7 +115,7 @@ const (
 	IsReplica
 )
 
-// ClassifyWriteRefusal returns the cause that the error line of a write shows.
+// ClassifyWriteRefusal returns the WriteRefusal for a write's error reply.
 func ClassifyWriteRefusal(line string) WriteRefusal {
 	switch Code(line) {
 	case "MISCONF":

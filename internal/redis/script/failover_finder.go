@@ -10,38 +10,37 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
-// A Finder notices that the server has gone, from the requests of a Redis client, and makes the
-// client look for the new one. The fields are set before the first call; the zero value only
-// notices. It is safe for concurrent use.
+// A Finder detects a lost primary from the results of requests, and makes the Redis client look up the new one. Set its
+// fields before first use. The zero value only detects the loss. It is safe for concurrent use.
 type Finder struct {
-	// Lookup makes the client find out which server is the primary. It may last as long as the
-	// client's timeouts, if it comes to a server that is silent.
+	// Lookup makes the client discover the current primary. If it queries an unresponsive server, it may block until the
+	// client times out.
 	Lookup func()
-	// MaxLookups is how many looks may be in progress.
+	// MaxLookups limits the number of concurrent lookups.
 	MaxLookups int
-	// IsSameServer reports whether two keys are on one server now. Nil stands for always.
+	// IsSameServer reports whether two keys are currently on the same server. If nil, all keys are.
 	IsSameServer func(a, b string) bool
 
-	lost atomic.Pointer[string] // the key of the last request that has failed; nil once its server has answered
+	lost atomic.Pointer[string] // key of the last failed request; nil once its server responds
 
-	sawSubscriber atomic.Bool // Elsewhere has seen a subscriber
-	numsubDenied  atomic.Bool // the server refuses the question of Elsewhere
+	sawSubscriber atomic.Bool // PUBSUB NUMSUB has counted a subscriber before
+	numsubDenied  atomic.Bool // the server rejects PUBSUB NUMSUB
 
 	mu         sync.Mutex
-	found      chan struct{} // closed when a request is answered again; nil if no subscription waits for that
-	last       time.Time     // when the latest look began
-	lookupDone chan struct{} // closed when the latest look has ended
-	running    int           // how many looks are in progress
+	found      chan struct{} // closed on recovery; nil if no subscription is waiting
+	last       time.Time     // when the latest lookup started
+	lookupDone chan struct{} // closed when the latest lookup finishes
+	running    int           // lookups in progress
 }
 
-// lookupDelay is how long a request is without an answer before the client looks, and the
-// least time between two looks.
+// lookupDelay is how long a request must be pending to trigger a lookup. It is also the minimum interval between
+// lookups.
 const lookupDelay = 200 * time.Millisecond
 
-// Lost reports whether a server has gone, and neither it nor its successor has answered since.
+// Lost reports whether a primary was lost, and neither it nor its replacement has responded since.
 func (f *Finder) Lost() bool { return f.lost.Load() != nil }
 
-// WatchRequest is called before a request, and looks if that has no answer soon. The caller calls stop after the request.
+// WatchRequest starts a lookup unless stop is called within lookupDelay. Call it before a request, and stop afterwards.
 func (f *Finder) WatchRequest() (stop func() bool) {
 	if f.Lookup == nil {
 		return func() bool { return false }
@@ -50,7 +49,7 @@ func (f *Finder) WatchRequest() (stop func() bool) {
 	return time.AfterFunc(lookupDelay, f.Start).Stop
 }
 
-// Record records the outcome of a request. key is its first key, or "" if it may have gone to any server.
+// Record processes the result of a request. key is its first key, or "" if it may have gone to any server.
 func (f *Finder) Record(key string, err error) {
 	lost := f.lost.Load()
 	switch {
@@ -58,9 +57,9 @@ func (f *Finder) Record(key string, err error) {
 		failed := key // so that only this case allocates
 		f.lost.Store(&failed)
 		f.find()
-	case err != nil, lost == nil: // no success, or no server is missed
-	case key != "" && *lost != "" && f.IsSameServer != nil && !f.IsSameServer(key, *lost): // another server has answered
-	case f.lost.CompareAndSwap(lost, nil): // the server or its successor is back
+	case err != nil, lost == nil: // the request failed, or no server was lost
+	case key != "" && *lost != "" && f.IsSameServer != nil && !f.IsSameServer(key, *lost): // a different server responded
+	case f.lost.CompareAndSwap(lost, nil): // the server has recovered or been replaced
 		f.mu.Lock()
 		defer f.mu.Unlock()
 
@@ -71,8 +70,7 @@ func (f *Finder) Record(key string, err error) {
 	}
 }
 
-// isPrimaryLost reports whether a request shows that its server has gone: there was no answer, or it is no
-// primary any more.
+// isPrimaryLost reports whether err shows that the server didn't respond or is no longer the primary.
 func isPrimaryLost(err error) bool {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return false
@@ -82,8 +80,8 @@ func isPrimaryLost(err error) bool {
 	return answer == "" || IsReadOnly(answer)
 }
 
-// Found returns a channel that is closed when a request is answered after the server had gone. A
-// subscription may still be with the old server then.
+// Found returns a channel that is closed when a request succeeds after the primary was lost. At that point, a
+// subscription may still be connected to the old server.
 func (f *Finder) Found() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -95,12 +93,12 @@ func (f *Finder) Found() <-chan struct{} {
 	return f.found
 }
 
-// FirstCheck is how long after its start a subscription is checked by Elsewhere for the first time.
+// FirstCheck is the delay before a new subscription's first IsSubscriptionStale check.
 const FirstCheck = 100 * time.Millisecond
 
-// IsSubscriptionStale reports whether a subscription is with another server than the requests: its channel
-// had a subscriber there, and has none now. ask sends PUBSUB NUMSUB with the channel, the way that
-// requests go. A proxy may never count a subscriber, which proves nothing.
+// IsSubscriptionStale reports whether a subscription is on a different server than the one that handles requests.
+// numsub must send PUBSUB NUMSUB for the channel as an ordinary request. A count of zero is conclusive only after a
+// nonzero one, because some proxies never count subscribers.
 func (f *Finder) IsSubscriptionStale(numsub func() (any, error)) bool {
 	if f.numsubDenied.Load() {
 		return false
@@ -108,7 +106,7 @@ func (f *Finder) IsSubscriptionStale(numsub func() (any, error)) bool {
 
 	reply, err := numsub()
 	if answer := ErrorText(err); Denied(answer) || LacksCommand(answer) {
-		f.numsubDenied.Store(true) // the server may log each question that a user has no right to ask
+		f.numsubDenied.Store(true) // the server may log every denied command
 	}
 
 	list, _ := reply.([]any)
@@ -124,10 +122,10 @@ func (f *Finder) IsSubscriptionStale(numsub func() (any, error)) bool {
 	return f.sawSubscriber.Load()
 }
 
-// Start looks in the background, unless there was a look just now.
+// Start starts a lookup in the background, unless one was started recently.
 func (f *Finder) Start() { f.find() }
 
-// Find looks, unless there was a look just now, and waits until the latest one has ended. It needs the field Look.
+// Find is like Start, but waits for the latest lookup to finish. Lookup must not be nil.
 func (f *Finder) Find(ctx context.Context) error {
 	select {
 	case <-f.find():
@@ -137,8 +135,7 @@ func (f *Finder) Find(ctx context.Context) error {
 	}
 }
 
-// find starts a look, unless there was one just now. It returns a channel that is closed when the latest
-// look has ended.
+// find implements Start. It returns a channel that is closed when the latest lookup finishes.
 func (f *Finder) find() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -151,18 +148,19 @@ func (f *Finder) find() <-chan struct{} {
 	f.last, f.lookupDone = time.Now(), done
 	f.running++
 	go func() {
-		_ = Catch(func() error { f.Lookup(); return nil }) // the requests return the errors
+		_ = Catch(func() error { f.Lookup(); return nil }) // regular requests report the errors
 		f.mu.Lock()
 		defer f.mu.Unlock()
 
 		f.running--
 		close(done)
 	}()
+
 	return done
 }
 
-// LeasesSurvive reports whether a client keeps its leases if it finds the new primary within this time. The
-// last renewal may have been a whole interval ago.
+// LeasesSurvive reports whether a client keeps its leases if it takes discovery to find the new primary. It allows for
+// the last renewal being a full interval old.
 func LeasesSurvive(discovery, ttl time.Duration) bool {
 	return discovery <= ttl-core.RenewInterval(ttl)-core.DefaultMargin(ttl)
 }

@@ -13,8 +13,8 @@ type commander interface {
 
 var errNoPlainInfo = errors.New("the Conn can send INFO only in a script")
 
-// PlainInfo returns a section of INFO without a script, because Redis Cloud and Redis Software refuse it there. INFO
-// has no key that could select a server, so conn has to have only one.
+// PlainInfo sends INFO as a standalone command, because Redis Cloud and Redis Software reject it in scripts. INFO has
+// no key to route by, so conn must have a single server.
 func PlainInfo(ctx context.Context, conn Runner, section string) (info string, err error) {
 	defer Recover(&err)
 

@@ -8,9 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// A PanicError is a panic of a Redis client, as the error of the call that it has ended.
-// Whether the server has run the request is unknown. It does not unwrap to the panic's
-// value: that may be an error, but it is no answer of the server.
+// A PanicError is a recovered panic from a Redis client. The server may or may not have run the request. It doesn't
+// unwrap to the panic value, which could be mistaken for the server's reply.
 type PanicError struct {
 	Value any
 	Stack []byte
@@ -28,20 +27,19 @@ func Catch(f func() error) (err error) {
 	return f()
 }
 
-// Recover is Catch for a function that defers it.
+// Recover stores a panic in *err as a *PanicError. It must be deferred directly.
 func Recover(err *error) {
 	if v := recover(); v != nil {
 		*err = &PanicError{v, debug.Stack()}
 	}
 }
 
-// A Listener is the part of a connection that hears messages.
+// A Listener is a connection that can subscribe to a Pub/Sub channel.
 type Listener interface {
 	Listen(ctx context.Context, channel string, ready func(), message func(payload string)) error
 }
 
-// Listen subscribes through l, and returns a panic of the client as a *PanicError. A panic
-// of ready or message continues.
+// Listen calls l.Listen, and returns the client's panic as a *PanicError. Panics in ready and message propagate.
 func Listen(ctx context.Context, l Listener, channel string, ready func(), message func(payload string)) (err error) {
 	var c callbacks
 	defer c.catch(&err)
@@ -51,13 +49,12 @@ func Listen(ctx context.Context, l Listener, channel string, ready func(), messa
 		func(payload string) { c.call(func() { message(payload) }) })
 }
 
-// A Scanner is the part of a connection that finds keys.
+// A Scanner is a connection that can iterate over keys.
 type Scanner interface {
 	Scan(ctx context.Context, match string) iter.Seq2[string, error]
 }
 
-// Scan yields what s finds, and a panic of the client as a *PanicError. A panic of the
-// loop's body continues.
+// Scan calls s.Scan, and yields the client's panic as a *PanicError. Panics in the loop body propagate.
 func Scan(ctx context.Context, s Scanner, match string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		more := true
@@ -85,8 +82,7 @@ func scan(ctx context.Context, s Scanner, match string, yield func(string, error
 	return nil
 }
 
-// callbacks are functions that a Redis client calls. Their panics pass through the client, and are not
-// the client's.
+// callbacks distinguishes a Redis client's own panics from those of the callbacks that it invokes.
 type callbacks struct{ panicked atomic.Bool }
 
 func (c *callbacks) call(f func()) {
@@ -101,10 +97,10 @@ func (c *callbacks) call(f func()) {
 	returned = true
 }
 
-// catch is like the function catch, for a client that calls callbacks.
+// catch is like Recover, but lets a callback's panic propagate.
 func (c *callbacks) catch(err *error) {
 	if c.panicked.Load() {
-		return // without recover the panic continues, with its stack
+		return // not recovering preserves the original stack
 	}
 
 	if v := recover(); v != nil {

@@ -5,18 +5,17 @@ import (
 	"strings"
 )
 
-// Each kind of error that a server answers is recognised by one function of this file or of error_class.go.
-// Servers and services differ in
-// their words, so no other code looks at them. The functions get the error's line, which is "" for any other error.
+// Error messages vary between servers and managed services, so the code that matches them belongs in this file or in
+// error_class.go. The functions take the text of an error reply, which is "" for other errors.
 
 // IsCrossSlot reports whether the keys of a request are in several hash slots.
 func IsCrossSlot(line string) bool { return Code(line) == "CROSSSLOT" }
 
-// IsMoved reports whether the server is a node of a cluster, and another node has the key.
+// IsMoved reports whether another cluster node owns the key.
 func IsMoved(line string) bool { return Code(line) == "MOVED" }
 
-// IsSlotMoving reports whether a cluster has refused a request, without running it, because its slot is being moved
-// and one node does not have all of its keys. A request with a single key still works.
+// IsSlotMoving reports whether a cluster rejected a request without running it, because its slot is migrating and no
+// single node has all of its keys. Single-key requests still work.
 func IsSlotMoving(err error) bool {
 	code := Code(ErrorText(err))
 	return code == "TRYAGAIN" || code == "ASK"
@@ -37,12 +36,11 @@ func IsWaitOnReplica(line string) bool {
 	return strings.Contains(line, "WAIT cannot be used with replica")
 }
 
-// IsScriptUnknown reports whether the server has no script with the hash of EVALSHA.
+// IsScriptUnknown reports whether EVALSHA failed because the script isn't cached.
 func IsScriptUnknown(line string) bool { return Code(line) == "NOSCRIPT" }
 
-// Denied reports whether the words of a server say that the user lacks a right. Of a command
-// in a script it does not say NOPERM: Redis up to 7.0 has the first of these texts, from 7.2
-// on, as Valkey, the second.
+// Denied reports whether text is an ACL permission error. Commands in scripts don't fail with NOPERM: Redis 7.0 and
+// earlier use the first of the other two messages, and Redis 7.2 and later and Valkey use the second.
 func Denied(text string) bool {
 	return strings.Contains(text, "NOPERM") ||
 		strings.Contains(text, "user executing the script") || strings.Contains(text, "ACL failure in script")
@@ -53,9 +51,9 @@ func DeniesKey(line string) bool {
 	return Code(line) == "NOPERM" && strings.Contains(line, "permissions to access") && strings.Contains(line, " key")
 }
 
-// unknownCommand matches the words of Redis, also those for a script and for a subcommand, and those with which services
-// refuse a command to all users.
+// unknownCommand matches Redis's errors for an unknown command or subcommand, including in scripts, and the errors of
+// managed services for commands that are disabled for all users.
 var unknownCommand = regexp.MustCompile(`(?i)\bunknown (\w+ )?(sub)?command\b|\bunsupported command\b|\bcommand (\S+ )?is not (allowed|available|supported)\b`)
 
-// LacksCommand reports whether the server does not offer a command, whatever the user's rights are.
+// LacksCommand reports whether a command is unavailable regardless of the user's permissions.
 func LacksCommand(line string) bool { return unknownCommand.MatchString(line) }

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Number reads an integer of a reply, which comes as an integer or in digits. Anything else is 0.
+// Number converts an integer or decimal string reply. It returns 0 for anything else.
 func Number(reply any) int64 {
 	switch v := reply.(type) {
 	case int64:
@@ -20,7 +20,7 @@ func Number(reply any) int64 {
 	return 0
 }
 
-// Bools reads a list of n numbers that are 1 or 0. It returns false for a reply of another length.
+// Bools converts an array reply of ones and zeros, and reports whether it has n elements.
 func Bools(reply any, n int) ([]bool, bool) {
 	list, _ := reply.([]any)
 	bools := make([]bool, len(list))
@@ -31,7 +31,7 @@ func Bools(reply any, n int) ([]bool, bool) {
 	return bools, len(list) == n
 }
 
-// Texts reads a list of texts. Any other element is "".
+// Texts converts an array reply to strings. Elements of other types become "".
 func Texts(reply any) []string {
 	list, _ := reply.([]any)
 	texts := make([]string, len(list))
@@ -42,21 +42,21 @@ func Texts(reply any) []string {
 	return texts
 }
 
-// ValueMark begins the value of every lock that Lockkeeper holds: its name and version.
+// ValueMark is the prefix of every Lockkeeper lock value. It identifies the format and its version.
 const ValueMark = "lk1:"
 
-// NotOurs is the reason for the loss of a lease if the lock's key is gone or has another value.
+// NotOurs is the reason given for a lost lease whose Redis key is missing or has a different value.
 const NotOurs = "the key on the server is gone or has another owner"
 
 // A Value is the value of a held lock: lk1:OWNER:FENCE:SINCE:LABEL.
 type Value struct {
 	Owner string
 	Fence int64
-	Since int64 // in us, by the server's clock
+	Since int64 // in microseconds, by the server's clock
 	Label string
 }
 
-// DefaultLabel returns the label of a process that has chosen none: host/pid.
+// DefaultLabel returns the default process label, host/pid.
 func DefaultLabel() string {
 	host, err := os.Hostname()
 	if err != nil {
@@ -66,7 +66,7 @@ func DefaultLabel() string {
 	return host + "/" + strconv.Itoa(os.Getpid())
 }
 
-// ParseValue reads the value of a lock. It returns false for the value of another program.
+// ParseValue parses a lock's value. It returns false if another program wrote it.
 func ParseValue(text string) (v Value, ours bool) {
 	rest, ours := strings.CutPrefix(text, ValueMark)
 	part := strings.SplitN(rest, ":", 4)
@@ -83,7 +83,7 @@ func ParseValue(text string) (v Value, ours bool) {
 	return Value{Owner: part[0], Fence: fence, Since: since, Label: part[3]}, true
 }
 
-// decimal reads a positive number, but only in the form that the scripts write.
+// decimal parses a positive integer in the canonical form that the scripts write.
 func decimal(s string) (int64, bool) {
 	n, err := strconv.ParseInt(s, 10, 64)
 	return n, err == nil && n > 0 && s == strconv.FormatInt(n, 10)

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 )
 
-// A Runner is the part of a connection that scripts need.
+// A Runner is a connection that can run scripts.
 type Runner interface {
 	EvalSha(ctx context.Context, sha string, keys, args []string) (any, error)
 	Eval(ctx context.Context, src string, keys, args []string) (any, error)
@@ -21,7 +21,7 @@ type Call struct{ Keys, Args []string }
 // An Eval runs a script on a connection that the caller has chosen.
 type Eval func(ctx context.Context, s *Script, keys []string, args ...string) (any, error)
 
-// An ErrorLine is an error of the server, as one line that begins with its code.
+// An ErrorLine is a Redis error reply. Line returns its text, starting with the error code.
 type ErrorLine interface {
 	error
 	Line() string
@@ -34,7 +34,7 @@ type Script struct {
 	whenFull       *form // plain with allowOOM, or nil unless the script has the flag allow-oom
 
 	wrapped atomic.Pointer[Script] // the last result of Inside
-	wrapper string                 // that this script was made with
+	wrapper string                 // the argument of Inside that created this script
 }
 
 type form struct{ src, sha string }
@@ -44,11 +44,11 @@ func newForm(src string) form {
 	return form{src: src, sha: hex.EncodeToString(sum[:])}
 }
 
-// allowOOM stands in for the flag allow-oom before Redis 7. A full server checks only a script's first write, and accepts
-// one that can't use memory. No hash in the first key has this field, and the error for another type is harmless.
+// allowOOM emulates the allow-oom flag before Redis 7. A server that is out of memory checks only a script's first
+// write, and accepts one that can't allocate. KEYS[1] never has this hash field, and a WRONGTYPE error is harmless.
 const allowOOM = "redis.pcall('HDEL', KEYS[1], '')"
 
-// New makes a script from the text of its file.
+// New returns a Script for the given Lua source.
 func New(text string) *Script {
 	header := "#!lua"
 	for line := range strings.Lines(text) {
@@ -61,8 +61,8 @@ func New(text string) *Script {
 		}
 	}
 
-	// Servers before 7 replicate scripts as text unless told otherwise, and
-	// refuse a write after TIME. Later ones ignore the call.
+	// Before Redis 7, a server may replicate scripts verbatim, and then rejects writes after TIME. This call enables
+	// effects replication. Later versions ignore it.
 	plain := "redis.replicate_commands()\n" + text
 	s := &Script{text: text, shebang: newForm(header + "\n" + text), plain: newForm(plain)}
 	if strings.Contains(header, "allow-oom") {
@@ -73,7 +73,7 @@ func New(text string) *Script {
 	return s
 }
 
-// Inside returns a script that runs wrapper, which may call s as the function body. It has the flags of s.
+// Inside returns a script that runs wrapper, with s available as the Lua function body(). It inherits the flags of s.
 func (s *Script) Inside(wrapper string) *Script {
 	wrapped := s.wrapped.Load()
 	if wrapped == nil || wrapped.wrapper != wrapper {
@@ -85,11 +85,11 @@ func (s *Script) Inside(wrapper string) *Script {
 	return wrapped
 }
 
-// Probe does nothing, and also runs when the server's memory is full.
+// Probe is a no-op script that runs even when the server is out of memory.
 var Probe = New("-- flags: allow-oom\nreturn 1")
 
-// PingSource does nothing. A server treats it as the scripts of locks, unlike PING: a proxy forwards it by its key, and
-// CLIENT PAUSE WRITE holds it up.
+// PingSource is a no-op script. Unlike PING, it is handled like the lock scripts: proxies route it by key, and CLIENT
+// PAUSE WRITE blocks it.
 const PingSource = "return 1"
 
 // WithFlag adds a flag to the line "-- flags:" of a script's text.
@@ -103,8 +103,8 @@ func WithFlag(text, flag string) string {
 // it is safe for concurrent use.
 type ShebangSupport struct{ old atomic.Bool }
 
-// Run runs the script through r. It sends one request if the server knows the script, two if it does
-// not, and two more once if it accepts no shebang. A panic of the client is returned as a *PanicError.
+// Run runs the script on r. It takes one request if the script is cached, and two otherwise. Detecting that a server
+// rejects shebangs takes two more, once. A panic in the client is returned as a *PanicError.
 func (s *Script) Run(ctx context.Context, r Runner, d *ShebangSupport, keys, args []string) (reply any, err error) {
 	defer Recover(&err)
 
@@ -130,7 +130,7 @@ func (s *Script) Run(ctx context.Context, r Runner, d *ShebangSupport, keys, arg
 // Source returns the script in the form that every server accepts.
 func (s *Script) Source() string { return s.plain.src }
 
-// SHA returns the hash under which a server of this dialect knows the script after Run.
+// SHA returns the digest under which the server described by d caches the script after Run.
 func (s *Script) SHA(d *ShebangSupport) string { return s.form(d.old.Load()).sha }
 
 func (s *Script) form(old bool) *form {
@@ -150,8 +150,7 @@ func (f *form) run(ctx context.Context, r Runner, keys, args []string) (any, err
 	return reply, err
 }
 
-// rejectsShebang recognises the error of a server that takes the first line for Lua, or does not know
-// its flags.
+// rejectsShebang reports whether the server tried to parse the shebang as Lua, or doesn't support its flags.
 func rejectsShebang(err error) bool {
 	l := ErrorText(err)
 	return strings.Contains(l, "near '#'") || strings.Contains(l, "Invalid flag: ")

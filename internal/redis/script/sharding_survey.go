@@ -18,19 +18,20 @@ var luaFiles embed.FS
 
 var identifySource = Text(luaFiles, "identify")
 
-// A Spread says on how many servers some keys are. One address does not prove one server: a proxy such as
-// twemproxy runs a script on the server of its first key, without an error, wherever the other keys belong.
+// A Spread describes how keys are distributed across servers. A single address doesn't imply a single server: a proxy
+// such as twemproxy silently runs a script on the server of its first key, wherever the other keys belong.
 type Spread int32
 
 const (
 	SpreadUnknown Spread = iota
 	OnOneServer
-	OnSeveralServers // and a script with keys of several servers is not refused
-	InSlots          // a script with keys of several slots is refused
+	OnSeveralServers // sharded, and scripts that span servers are not rejected
+	InSlots          // scripts that span hash slots are rejected
 )
 
 const (
-	// Samples is how many keys FindSpread tries. They miss a server with a tenth of the keys once in 700,000 times.
+	// Samples is the number of keys that FindSpread tries. The chance of missing a server that has a tenth of the keys is
+	// 1 in 700,000.
 	Samples = 128
 
 	// confirmations is how many requests have to agree that two keys are on different servers.
@@ -38,18 +39,18 @@ const (
 
 	samplesAtATime = 8
 	quickSample    = 300 * time.Microsecond
-	connectTime    = 10 * time.Millisecond // that the first samples may take longer
+	connectTime    = 10 * time.Millisecond // extra time allowed for the first samples
 	sampleTimeout  = 5 * time.Second
 )
 
-// FindSpread finds out where the keys with a prefix are, by asking which server gets each of many random keys. It
-// returns SpreadUnknown without an error if the server does not let it find out. For a user who can neither
-// tell nor write, and so can do no harm, one address counts as one server.
+// FindSpread determines the Spread of the keys under prefix by checking which server receives each of many random keys.
+// It returns SpreadUnknown and no error if the server doesn't allow the check. If the user can neither identify the
+// server nor write, and so can do no harm, a single address counts as a single server.
 func FindSpread(ctx context.Context, r Runner, prefix string) (Spread, error) {
 	return NewSurvey(r, prefix, Samples).Find(ctx)
 }
 
-// sampleServers continues where an interrupted search has ended, so that short contexts suffice on a slow link.
+// sampleServers runs the survey. It resumes an interrupted one, so that short timeouts suffice on a slow network.
 func (s *Survey) sampleServers(ctx context.Context) (Spread, error) {
 	began, firstKey := time.Now(), s.prefix+rand.Text()
 	reply, err := s.identify(ctx, firstKey)
@@ -67,8 +68,8 @@ func (s *Survey) sampleServers(ctx context.Context) (Spread, error) {
 		s.server, s.agreed = first, 0
 	}
 
-	// A server that is near gets the samples one by one. After requests that overlap, rueidis passes each later one
-	// through two more goroutines, and go-redis keeps a connection for each.
+	// Sample a nearby server sequentially, because concurrent requests have a lasting cost: rueidis routes all later
+	// requests through two more goroutines, and go-redis keeps a connection for each.
 	for n, allowed := 1, connectTime; s.agreed < s.samples; allowed += quickSample {
 		if time.Since(began) > allowed {
 			n = samplesAtATime
@@ -80,8 +81,8 @@ func (s *Survey) sampleServers(ctx context.Context) (Spread, error) {
 			keys[i] = s.prefix + rand.Text()
 			requests.Go(func() { names[i], errs[i] = s.identify(ctx, keys[i]) })
 		}
-
 		requests.Wait()
+
 		if err := cmp.Or(errs...); err != nil {
 			return SpreadUnknown, err
 		}
@@ -115,7 +116,7 @@ func (s *Survey) identify(ctx context.Context, key string) (name any, err error)
 	return name, err
 }
 
-// deleteNames deletes the names that identify has left on servers. If that fails, their TTL does.
+// deleteNames deletes the server IDs that identify stored. If that fails, they expire.
 func (s *Survey) deleteNames(ctx context.Context) {
 	defer Recover(new(error))
 
@@ -126,13 +127,15 @@ func (s *Survey) deleteNames(ctx context.Context) {
 	keys := s.namedBy
 	s.namedBy = nil
 	s.mu.Unlock()
+
 	for _, key := range keys {
 		_, _ = s.conn.Eval(ctx, identifySource, []string{key, s.nameKey}, []string{""})
 	}
 }
 
-// confirmShards checks that it is the key that has led two samples to different servers. During a failover it is the
-// connection: old ones still lead to the former primary. The order is random, since a pool may use its connections in turn.
+// confirmShards verifies that two samples reached different servers because of their keys. During a failover, the cause
+// may be the connection instead, since old ones still point to the former primary. The order is random because a pool
+// may use its connections round-robin.
 func (s *Survey) confirmShards(ctx context.Context, keys [2]string, names [2]any) (Spread, error) {
 	for _, n := range mathrand.Perm(confirmations) {
 		if name, err := s.identify(ctx, keys[n%2]); name != names[n%2] {
@@ -143,7 +146,7 @@ func (s *Survey) confirmShards(ctx context.Context, keys [2]string, names [2]any
 	return OnSeveralServers, nil
 }
 
-// A Survey remembers the result of FindSpread. It is safe for concurrent use.
+// A Survey caches the result of FindSpread. It is safe for concurrent use.
 type Survey struct {
 	conn    Runner
 	prefix  string
@@ -151,18 +154,18 @@ type Survey struct {
 	samples int
 	spread  atomic.Int32
 
-	// For the search in progress: the name of the first server, and how many samples have reached it.
+	// Progress of the current search: the first server's ID, and the number of samples that reached it.
 	server string
 	agreed int
 
 	mu      sync.Mutex
-	namedBy []string      // a key for each server that has got its name from this survey
-	running chan struct{} // closed at the end of the search in progress; nil without one
+	namedBy []string      // one key for each server on which this survey stored an ID
+	running chan struct{} // closed when the current search finishes; nil if there is none
 	err     error         // of the last search
-	next    time.Time     // a search that found nothing out is not repeated before
+	next    time.Time     // earliest time to repeat an inconclusive search
 }
 
-// NewSurvey returns the survey of the keys with a prefix. It sends nothing.
+// NewSurvey returns a Survey of the keys under prefix. It does not contact Redis.
 func NewSurvey(conn Runner, prefix string, samples int) *Survey {
 	s := &Survey{conn: conn, prefix: prefix, nameKey: prefix + rand.Text() + ":lk-server", samples: samples}
 	if in, ok := conn.(interface{ InProcess() bool }); ok && in.InProcess() { // see lockkeepertest
@@ -172,10 +175,10 @@ func NewSurvey(conn Runner, prefix string, samples int) *Survey {
 	return s
 }
 
-// Known returns what is known without a request.
+// Known returns the cached result, or SpreadUnknown.
 func (s *Survey) Known() Spread { return Spread(s.spread.Load()) }
 
-// Find searches as FindSpread does, unless the result is known. Concurrent callers share one search.
+// Find is like FindSpread, but caches the result. Concurrent callers share one search.
 func (s *Survey) Find(ctx context.Context) (Spread, error) {
 	if known := s.Known(); known != SpreadUnknown {
 		return known, nil
@@ -188,9 +191,10 @@ func (s *Survey) Find(ctx context.Context) (Spread, error) {
 		s.running = make(chan struct{})
 	}
 	s.mu.Unlock()
+
 	if searches {
 		found, err := s.sampleServers(ctx)
-		if err == nil { // otherwise the next search continues with the same names
+		if err == nil { // otherwise the next search reuses the IDs
 			s.deleteNames(ctx)
 		}
 

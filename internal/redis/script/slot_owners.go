@@ -5,9 +5,9 @@ import (
 	"strconv"
 )
 
-// SlotOwners returns those primaries of a cluster that have slots. From v9.24 on, go-redis lists the others too, and a
-// dead primary that a replica has replaced is one of them. ownerOf looks a key up in the client's map of the slots. If it
-// fails, all primaries stay, so that the caller leaves none out unnoticed.
+// SlotOwners returns the cluster primaries that own slots. Since v9.24, go-redis also lists those that own none,
+// including dead primaries that have been replaced. ownerOf looks up a key in the client's slot map. If it fails, all
+// primaries are returned, so that none is silently skipped.
 func SlotOwners[Node comparable](primaries []Node, ownerOf func(key string) (Node, error)) []Node {
 	unseen := slices.Clone(primaries)
 	var isAsked [Slots]bool

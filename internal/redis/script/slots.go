@@ -10,8 +10,8 @@ import (
 // Slots is the number of hash slots of a Redis Cluster.
 const Slots = 16384
 
-// Slot returns the hash slot of a key in a Redis Cluster, where the keys of one request
-// must have the same: the CRC16 (XMODEM) of the key or its hash tag, modulo Slots.
+// Slot returns a key's Redis Cluster hash slot: the CRC16 (XMODEM) of the key or its hash tag, modulo Slots. All keys
+// in a cluster request must share a slot.
 func Slot(key string) uint16 {
 	if tag := core.HashTag(key); tag != "" {
 		key = tag
@@ -32,10 +32,10 @@ func Slot(key string) uint16 {
 // A SlotRange is a range of slots with its primary.
 type SlotRange struct {
 	First, Last int64
-	Primary     string // its ID
+	Primary     string // node ID
 }
 
-// ParseSlotRanges reads the reply of CLUSTER SLOTS, and returns the ranges in their order, or nil for another reply:
+// ParseSlotRanges parses a CLUSTER SLOTS reply into sorted ranges. It returns nil for a malformed reply. See
 // https://redis.io/docs/latest/commands/cluster-slots/
 func ParseSlotRanges(reply any) (ranges []SlotRange) {
 	list, _ := reply.([]any)
@@ -57,7 +57,7 @@ func ParseSlotRanges(reply any) (ranges []SlotRange) {
 	return ranges
 }
 
-// LastSlots returns the last slot of each primary. A rebalancing moves the first ones first.
+// LastSlots returns each primary's highest slot. Rebalancing migrates the lowest slots first.
 func LastSlots(ranges []SlotRange) []uint16 {
 	var slots []uint16
 	isSeen := make(map[string]bool)

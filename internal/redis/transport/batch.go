@@ -29,7 +29,7 @@ import (
 const (
 	manyCallers        = 8 // fewer gain nothing, because their threads then only wait for each other
 	maxBatchesInFlight = 4
-	maxBatchSize       = 64 // if the locks are free, they take the server a quarter of a millisecond
+	maxBatchSize       = 64 // about 0.25 ms of server time if the locks are free
 
 	// maxBatchWait limits how long a request waits for in-flight batches, which may be stuck on dead connections.
 	maxBatchWait = 100 * time.Millisecond
@@ -37,8 +37,9 @@ const (
 	// Batching may cost a request its timeout divided by deadlineShare. See batchedRequest.slack.
 	deadlineShare = 20
 
-	// A caller yields its core so that others can join. If that takes longer than maxYield, the cores are busy with
-	// other work. Then later callers do not wait for it, and nobody yields for yieldPause times as long.
+	// A caller yields the processor so that others can join its batch. A yield that takes longer than maxYield means that
+	// the CPUs are busy with other work. Later callers then stop waiting for it, and yielding is suspended for yieldPause
+	// times its duration.
 	maxYield   = 5 * time.Millisecond
 	yieldPause = 50
 )
@@ -48,9 +49,9 @@ type BatchRule struct {
 	// Script receives the keys of all requests. It returns one reply per request, with nil for any that it skipped.
 	Script *script.Script
 
-	Accepts func(args []string) bool       // Script can do the work of a request with these arguments
-	Fits    func(a, b []string) bool       // requests with these arguments may be in one batch
-	Pack    func(args [][]string) []string // makes the arguments of Script from those of the requests
+	Accepts func(args []string) bool       // reports whether Script supports these arguments
+	Fits    func(a, b []string) bool       // reports whether two requests can share a batch
+	Pack    func(args [][]string) []string // combines the requests' arguments for Script
 
 	// IsForAll reports whether Script returned one reply for all requests instead of a list. It may be nil.
 	IsForAll func(reply any) bool
@@ -64,13 +65,13 @@ type Batcher struct {
 
 	isReplicated bool // it belongs to a ReplicatedBatcher
 
-	byNode sync.Map         // on a cluster, the *Batcher that queues the requests for each *breaker.Gate
+	byNode sync.Map         // on a cluster, maps each node's *breaker.Breaker to its *Batcher
 	node   *breaker.Breaker // set in the batchers of byNode
 
 	mu        sync.Mutex
 	inFlight  int               // batches in flight
-	waiting   []*batchedRequest // in the order of their calls
-	yieldEnd  core.Instant      // until when the requests wait for a caller that has yielded
+	waiting   []*batchedRequest // in arrival order
+	yieldEnd  core.Instant      // when requests stop waiting for a caller that has yielded
 	nextYield core.Instant      // no caller yields before then
 	sendBy    core.Instant      // when the waiting requests are sent, however many batches are in flight
 	timer     *time.Timer       // enforces sendBy
@@ -120,6 +121,7 @@ func (b *Batcher) run(ctx context.Context, need replication.Need, deadline core.
 
 	queue := b.queueFor(ctx, need, keys[0], args)
 	now := t.clock.NowOrEarlier()
+
 	// The wait for a batch may use half of the time at most. Replicated requests shorten that wait instead, because alone
 	// they would queue for the few connections that WAIT may use.
 	isUrgent := !b.isReplicated && deadline < now.Add(2*maxBatchWait)
@@ -146,9 +148,9 @@ func (b *Batcher) run(ctx context.Context, need replication.Need, deadline core.
 		return b.runScript(ctx, need, b.single, deadline, keys, args)
 	}
 
-	// The batch had the earliest deadline of its requests. This one reports the timeout only at its own, a moment later.
+	// The batch timed out at the earliest deadline of its requests. Don't report a timeout before this request's own.
 	if late, isLate := reply.err.(*noAnswerError); isLate && reply.hasTimedOut {
-		_ = t.clock.SleepUntil(context.Background(), deadline) // it fails only if its context ends
+		_ = t.clock.SleepUntil(context.Background(), deadline) // the context can't be canceled
 		return nil, errorForCaller(ctx, t.clock.AsDeadline(deadline), late.err, t.health.isTooShortToJudge(now, deadline))
 	}
 
@@ -218,7 +220,7 @@ func (b *Batcher) await(r *batchedRequest) (batchedReply, error) {
 	return batchedReply{}, r.ctx.Err()
 }
 
-// A batchedRequest waits until it is sent, and then for its own reply.
+// A batchedRequest is one caller's part of a batch.
 type batchedRequest struct {
 	ctx        context.Context
 	need       replication.Need
@@ -228,7 +230,7 @@ type batchedRequest struct {
 	priority   breaker.Priority
 	reply      chan batchedReply
 
-	argsOfBatch [][]string // a buffer for BatchRule.Pack, which is used again with the request
+	argsOfBatch [][]string // buffer for BatchRule.Pack, reused along with the request
 }
 
 // slack returns how much of its time a request can spare for batching.
@@ -236,7 +238,7 @@ func (r *batchedRequest) slack() time.Duration {
 	return min(maxBatchWait, max(0, r.deadline.Sub(r.joinedAt))/deadlineShare)
 }
 
-// A batchedReply gives a caller its result, or tells it to send something.
+// A batchedReply is a caller's result, or an instruction to send a request or batch.
 type batchedReply struct {
 	value         any
 	err           error
@@ -245,8 +247,8 @@ type batchedReply struct {
 	batch         []*batchedRequest // the caller has to send it first, and then gets another reply
 }
 
-// join adds a request to the waiting ones. If the request could be sent at once, its caller first yields the processor,
-// so that the other callers whom the last reply has woken can join the batch.
+// join queues a request. If it could be sent immediately, the caller first yields the processor, so that other callers
+// woken by the last reply can join the batch.
 func (b *Batcher) join(r *batchedRequest) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -361,6 +363,7 @@ func (b *Batcher) takeBatchLocked() []*batchedRequest {
 
 		return isTaken
 	})
+
 	return batch
 }
 
@@ -373,7 +376,7 @@ func (b *Batcher) send(ctx context.Context, batch []*batchedRequest) {
 		deadline = min(deadline, r.deadline)
 	}
 
-	// The replies go out in a deferred call, so that the other callers get one even if this goroutine is ended.
+	// Deliver the replies in a deferred call, so that the other callers are unblocked even if this goroutine exits.
 	defer func() {
 		for i, r := range batch {
 			one := outcome
@@ -382,7 +385,7 @@ func (b *Batcher) send(ctx context.Context, batch []*batchedRequest) {
 			}
 
 			if outcome.err != nil && b.isReplicated && r.deadline.Sub(deadline) > 2*r.slack() {
-				one.sendUnbatched = true // it may succeed in its own time
+				one.sendUnbatched = true // it may still succeed before its own deadline
 			}
 
 			r.reply <- one
@@ -437,7 +440,7 @@ func (b *Batcher) runBatchScript(ctx context.Context, deadline core.Instant, bat
 
 	first.argsOfBatch = args
 	reply, err := b.runScript(ctx, first.need, b.rule.Script, deadline, keys, b.rule.Pack(args))
-	b.transport.layout.MustSplit(keys, err) // after a refusal, there are no more batches
+	b.transport.layout.MustSplit(keys, err) // a cross-slot error disables batching
 	if err == nil && b.rule.IsForAll != nil && b.rule.IsForAll(reply) {
 		return slices.Repeat([]any{reply}, len(batch)), nil
 	}

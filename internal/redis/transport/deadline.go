@@ -7,11 +7,10 @@ import (
 	"time"
 )
 
-// This file is a cheaper context.WithDeadline for requests. It starts no timer unless the Redis client calls Done, and it
-// reuses timers. Unlike a usual context, it does not end when the caller's context is cancelled.
+// This file implements a cheaper context.WithDeadline for requests. It reuses timers, and starts one only if the Redis
+// client calls Done. Unlike a standard context, it isn't canceled along with its parent.
 
-// A requestContext is the context of one request: the caller's values, and a deadline. It sets an alarm only
-// if the Redis client calls Done.
+// A requestContext carries the caller's values and one request's deadline.
 type requestContext struct {
 	context.Context // the caller's, for its values
 	deadline        time.Time
@@ -20,7 +19,7 @@ type requestContext struct {
 	once  sync.Once
 	over  atomic.Bool // the request has returned
 	ended <-chan struct{}
-	timer *deadlineTimer // closes ended; nil if Done was not called before it was over
+	timer *deadlineTimer // closes ended; nil unless Done was called before free
 }
 
 func (r *requestContext) Deadline() (time.Time, bool) { return r.deadline, true }
@@ -34,7 +33,8 @@ func (r *requestContext) Done() <-chan struct{} {
 
 		r.ended = r.timer.set(r.deadline)
 	})
-	if r.ended == nil { // free has come first, so the request is over
+
+	if r.ended == nil { // free was called first
 		ended := make(chan struct{})
 		close(ended)
 		return ended
@@ -43,8 +43,8 @@ func (r *requestContext) Done() <-chan struct{} {
 	return r.ended
 }
 
-// Err is never nil once Done is closed: package context panics at a parent that
-// ends without an error, and its goroutines may look after the request is over.
+// Err is never nil once Done is closed. Package context panics if a parent is done without an error, and its goroutines
+// may check this after the request has returned.
 func (r *requestContext) Err() error {
 	switch {
 	case time.Until(r.deadline) <= 0:
@@ -56,21 +56,22 @@ func (r *requestContext) Err() error {
 	return nil
 }
 
-// free ends the request.
+// free cancels the context and recycles its timer.
 func (r *requestContext) free() {
 	if r.over.Swap(true) {
 		return
 	}
 
-	r.once.Do(func() {}) // waits for a running Done, and keeps a later one from setting an alarm
+	r.once.Do(func() {}) // waits for a concurrent Done, and prevents later ones from starting a timer
 	if r.timer != nil {
-		r.timer.clear() // for contexts that a Redis client has derived from it
+		r.timer.clear() // cancels any contexts that the Redis client derived from r
 		r.idleTimers.Put(r.timer)
 	}
 }
 
-// An deadlineTimer closes a channel at a deadline, for one request after another. Its timer is left running between them, because
-// starting a timer often wakes another thread, which costs more than the rest of a request's work in this package.
+// A deadlineTimer closes a channel at a deadline, and is reused by successive requests. The timer keeps running between
+// them, because starting one often wakes another thread, which costs more than all of this package's other work on a
+// request.
 type deadlineTimer struct {
 	mu       sync.Mutex
 	ended    chan struct{} // nil once it is closed

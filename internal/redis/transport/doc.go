@@ -1,9 +1,9 @@
-// Package transport sends the requests of one client to Redis. It knows nothing of locks, leases, or what a script means.
+// Package transport sends a client's requests to Redis. It is independent of locks, leases and the scripts' semantics.
 //
-//   - A [Transport] runs a script until its deadline.
-//   - A [Batcher] sends the requests of many callers as one.
-//   - [Health] says how a server is doing: whether it has failed, and how long its answers take.
-//   - [Layout] says which keys one request can reach.
+//   - [Transport] runs a script with a deadline.
+//   - [Batcher] combines concurrent requests.
+//   - [Health] tracks server failures and latency.
+//   - [Layout] tracks which keys can share a request.
 //
 // All of them are safe for concurrent use.
 package transport

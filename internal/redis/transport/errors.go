@@ -9,20 +9,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A request can time out in two ways. If it reaches its own deadline, Redis has given no answer (ErrNoAnswer). If the
-// caller's context ends too soon for any answer, the request is cut off (CutOff), which says nothing about Redis.
+// A request can time out in two ways. If it reaches its own deadline, Redis failed to respond (ErrNoAnswer). If the
+// caller's context is done before a reply could have arrived, the request is cut off (CutOff), which implies nothing
+// about Redis.
 
 // ErrNoAnswer is the error for a request that is still in flight at its deadline.
 var ErrNoAnswer error = &noAnswerError{context.DeadlineExceeded}
 
-// CutOff marks the error of a caller whose context has ended before Redis could answer. It says nothing about Redis.
+// CutOff marks err as caused by a context that was done before Redis had time to respond.
 func CutOff(err error) error { return &cutOffError{err} }
 
-// IsCutOff reports whether err has the mark of CutOff.
+// IsCutOff reports whether err was marked by CutOff.
 func IsCutOff(err error) bool { return errors.Is(err, errCutOff) }
 
-// ShowsFailure reports whether an error shows more than a timeout: an error reply, a failed dial, or a known outage
-// because of which the adapter has not sent the request.
+// ShowsFailure reports whether err is stronger evidence of a failure than a timeout: an error reply, a failed dial, or
+// a known outage that kept the adapter from sending the request.
 func ShowsFailure(err error) bool {
 	var unsent *breaker.UnsentError
 	if errors.As(err, &unsent) {
@@ -33,13 +34,14 @@ func ShowsFailure(err error) bool {
 	return script.ErrorText(err) != "" || dial != nil && !dial.Timeout()
 }
 
-// errorForCaller returns the error of a request for its caller. It hides a context error that comes from the request's own
-// deadline, because callers use errors.Is to find out whether their context ended. wasShort means that the request has ended
-// too soon to show a failure of Redis.
+// errorForCaller converts a request's error for its caller. It hides context errors caused by the request's own
+// deadline, because callers use errors.Is to check for their context's error. wasShort means that the request ended too
+// early to indicate a Redis failure.
 func errorForCaller(caller context.Context, deadline time.Time, err error, wasShort bool) error {
 	callersErr := caller.Err()
-	// If the request ends at the caller's deadline, the Redis client may notice that a moment earlier. Callers then see the
-	// error only after their deadline.
+
+	// If the request shares the caller's deadline, the Redis client may time out slightly early. Sleep, so that the caller
+	// doesn't see the error before its deadline.
 	if at, ok := caller.Deadline(); callersErr == nil && ok && !deadline.Before(at.Add(-time.Millisecond)) {
 		callersErr = context.DeadlineExceeded
 		if errors.Is(err, callersErr) {
@@ -60,8 +62,8 @@ func errorForCaller(caller context.Context, deadline time.Time, err error, wasSh
 	return err
 }
 
-// A noAnswerError means that a request has reached its deadline. It is a timeout for package net, and hides
-// the context error behind it.
+// A noAnswerError reports that a request reached its deadline. It is a net.Error timeout, and hides the underlying
+// context error.
 type noAnswerError struct{ err error }
 
 func (e *noAnswerError) Error() string { return "no answer in time (" + e.err.Error() + ")" }
@@ -70,7 +72,7 @@ func (*noAnswerError) Timeout() bool { return true }
 
 func (*noAnswerError) Temporary() bool { return true }
 
-// As still finds the reason why a request was not sent.
+// As exposes only a wrapped *breaker.UnsentError.
 func (e *noAnswerError) As(target any) bool {
 	_, wantsUnsent := target.(**breaker.UnsentError)
 	return wantsUnsent && errors.As(e.err, target)

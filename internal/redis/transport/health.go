@@ -13,28 +13,28 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// Health says how the servers of a client are doing. With it, requests get more time on a slow link, and a call reports
-// an outage only if it has waited for longer than an answer takes.
+// Health tracks the latency and failures of a client's servers. It is used to extend timeouts on a slow network, and to
+// report an outage only after a call has waited longer than a reply normally takes.
 //
-// Our adapters have a gate for each server, which measures the round trip, and holds requests back while the server
-// fails. Health asks that gate, and adds the last answer and the last failure of this client. It measures the round trip
-// itself only for a Conn without gates.
+// The bundled adapters have a circuit breaker per server, which measures the round-trip time and queues requests during
+// an outage. Health combines that state with this client's last reply and last failure. It measures the round-trip time
+// itself only if the Conn has no breakers.
 type Health struct {
 	clock     *clock.Clock
 	breakers  breaker.Router // nil if the Conn has none
 	isFailure func(error) bool
 
-	// These fields are imprecise on purpose: a busy client seldom writes them, so its cores do not compete for them.
+	// These fields are deliberately approximate, so that a busy client rarely writes them and its cores don't contend.
 	lastReplyAt  atomic.Int64 // a core.Instant, up to 10 ms too early
-	lastLatency  atomic.Int64 // a time.Duration, to within a millisecond; it includes any wait at the gate
-	quickReplies atomic.Int32 // counts quick answers that closely follow each other, up to busyAfter
+	lastLatency  atomic.Int64 // a time.Duration, to within 1 ms; includes time queued in the breaker
+	quickReplies atomic.Int32 // quick replies in close succession, capped at busyAfter
 	lastFailure  atomic.Pointer[failure]
 
 	mu             sync.Mutex
-	withoutBreaker breaker.RoundTrip // the estimate for a Conn without gates
+	withoutBreaker breaker.RoundTrip // the estimate for a Conn without breakers
 }
 
-// A Server identifies one server of a Conn. If the Conn has no gates, all its servers count as one.
+// A Server identifies one of a Conn's servers. If the Conn has no breakers, all its servers count as one.
 type Server struct{ breaker *breaker.Breaker }
 
 // A failure is a request that a server could not serve.
@@ -45,27 +45,27 @@ type failure struct {
 }
 
 const (
-	// QuickAnswer is the longest time that an answer takes unless the link or the server is slow.
+	// QuickAnswer is the latency above which the network or the server is considered slow.
 	QuickAnswer = 100 * time.Millisecond
 
-	busyAfter = 16                    // after so many quick answers in a row, the client counts as busy
-	maxJitter = 40 * time.Millisecond // by which a busy machine may delay an answer
+	busyAfter = 16                    // consecutive quick replies after which the client counts as busy
+	maxJitter = 40 * time.Millisecond // allowance for delays on a busy host
 
-	// maxFailureTimeout limits Patience, because a hung replica also makes answers slow.
+	// maxFailureTimeout caps FailureTimeout, because a hung replica also increases latency.
 	maxFailureTimeout = 750 * time.Millisecond
 )
 
 func newHealth(cfg Config) *Health {
 	h := &Health{clock: cfg.Clock, isFailure: cfg.IsFailure}
 	h.breakers, _ = cfg.Conn.(breaker.Router)
-	if !cfg.IsServerInProcess { // until the first answer, the server may be far away
+	if !cfg.IsServerInProcess { // assume a remote server until the first reply
 		h.lastLatency.Store(int64(breaker.FirstGuess))
 	}
 
 	return h
 }
 
-// ServerOf returns the server that has a key.
+// ServerOf returns the server that owns key.
 func (h *Health) ServerOf(key string) Server {
 	if h.breakers == nil {
 		return Server{}
@@ -74,10 +74,11 @@ func (h *Health) ServerOf(key string) Server {
 	return Server{h.breakers.Gate(key)}
 }
 
-// Failure returns why the server of a key gets no requests now, or nil. It is always nil for a Conn without gates.
+// Failure returns the error that tripped the breaker for key. It returns nil if that breaker is closed, or if the Conn
+// has none.
 func (h *Health) Failure(key string) error { return h.ServerOf(key).breaker.Failure() }
 
-// FailureSince returns why the server of a key has given no usable answers at some time since began, or nil.
+// FailureSince returns an error if the server that owns key has failed or been unresponsive at any time since began.
 func (h *Health) FailureSince(key string, began core.Instant) error {
 	server, timeout := h.ServerOf(key), h.FailureTimeout()
 	if last := h.lastFailure.Load(); last != nil && last.at >= began && last.server == server {
@@ -95,12 +96,12 @@ func (h *Health) FailureSince(key string, began core.Instant) error {
 	return nil
 }
 
-// LastAnswer returns about when the last answer came.
+// LastAnswer returns the approximate time of the last reply.
 func (h *Health) LastAnswer() core.Instant { return core.Instant(h.lastReplyAt.Load()) }
 
-// RoundTrip returns how long the next request for a key will probably take, rounded up to milliseconds. Waiters leave
-// their line earlier for a longer one, so a stall that is over must not count. An idle gate can't know that it is over,
-// so the last answer of any server limits the result.
+// RoundTrip estimates the latency of the next request for key, rounded up to milliseconds. A higher estimate makes
+// waiters leave the wait queue earlier, so it must not reflect a stall that has ended. An idle breaker can't detect
+// that, so the result is capped at the latency of the last reply from any server.
 func (h *Health) RoundTrip(key string) time.Duration {
 	if b := h.ServerOf(key).breaker; b != nil {
 		return roundUp(min(b.ExpectedLatency(), h.lastTook()))
@@ -112,23 +113,23 @@ func (h *Health) RoundTrip(key string) time.Duration {
 	return roundUp(h.withoutBreaker.Steady())
 }
 
-// FailureTimeout returns how long a request must be unanswered to show that Redis has failed. The request may have needed a
-// new connection, which takes several round trips.
+// FailureTimeout returns how long a request must be pending to indicate a Redis failure. It allows for a new
+// connection, which takes several round trips.
 func (h *Health) FailureTimeout() time.Duration {
 	return min(maxJitter+breaker.TripsToConnect*roundUp(h.lastTook()), maxFailureTimeout)
 }
 
-// HadTimeToAnswer reports whether a request that was cut off after took would usually have had its answer.
+// HadTimeToAnswer reports whether a reply would normally have arrived within took.
 func (h *Health) HadTimeToAnswer(took time.Duration) bool { return took > 2*roundUp(h.lastTook()) }
 
-// MayAnswerLate reports whether it is worth waiting for a request beyond its deadline. It is not if the server is known to
-// have failed, or if quick answers keep coming, because silence then means a dead connection and not a slow link.
+// MayAnswerLate reports whether a request is worth waiting for past its deadline. It isn't if the server is known to be
+// down, or if other replies keep arriving quickly, which indicates a dead connection rather than a slow network.
 func (h *Health) MayAnswerLate(key string, now core.Instant) bool {
 	isBusy := h.quickReplies.Load() >= busyAfter && now.Sub(h.LastAnswer()) <= QuickAnswer
 	return !isBusy && h.Failure(key) == nil
 }
 
-// Slowness returns how long the last answer took if that was more than QuickAnswer, and otherwise 0.
+// Slowness returns the last reply's latency if it exceeded QuickAnswer, and 0 otherwise.
 func (h *Health) Slowness() time.Duration {
 	if took := h.lastTook(); took > QuickAnswer {
 		return took
@@ -137,18 +138,18 @@ func (h *Health) Slowness() time.Duration {
 	return 0
 }
 
-// IsSlow reports whether the last answer took half of the time that the first request of a call has.
+// IsSlow reports whether the last reply took more than half the timeout of a call's first request.
 func (h *Health) IsSlow() bool { return h.Slowness() > core.RequestFirst/2 }
 
-// IsSlowOrDown reports whether a request for a key is unlikely to be answered within core.RequestFirst.
+// IsSlowOrDown reports whether a request for key is unlikely to complete within core.RequestFirst.
 func (h *Health) IsSlowOrDown(key string) bool { return h.IsSlow() || h.Failure(key) != nil }
 
-// StretchDeadline gives a request that is sent now the time that it needs on a slow link, but not beyond limit.
+// StretchDeadline extends the deadline of a request sent at now to allow for a slow network, up to limit.
 func (h *Health) StretchDeadline(now, deadline, limit core.Instant) core.Instant {
 	return max(deadline, min(limit, now.Add(breaker.TripsToConnect*h.Slowness())))
 }
 
-// recordReply records a request that has succeeded.
+// recordReply records a successful request.
 func (h *Health) recordReply(sent, now core.Instant) {
 	took, pause := now.Sub(sent), now.Sub(h.LastAnswer())
 	if roundUp(took) != roundUp(h.lastTook()) {
@@ -173,10 +174,10 @@ func (h *Health) recordReply(sent, now core.Instant) {
 	}
 }
 
-// recordReplicatedReply records a request that has also waited for replicas, so that its duration says nothing of the link.
+// recordReplicatedReply records a request that waited for replicas. Its duration doesn't reflect network latency.
 func (h *Health) recordReplicatedReply(now core.Instant) { h.lastReplyAt.Store(int64(now)) }
 
-// recordError records a request that has ended with an error.
+// recordError records a failed request.
 func (h *Health) recordError(keys []string, sent, now core.Instant, err error) {
 	h.quickReplies.Store(0)
 	hadNoTime := h.isTooShortToJudge(sent, now) && errors.Is(err, context.DeadlineExceeded)
@@ -185,7 +186,7 @@ func (h *Health) recordError(keys []string, sent, now core.Instant, err error) {
 	}
 }
 
-// isTooShortToJudge reports whether a healthy server may leave a request unanswered from sent to end.
+// isTooShortToJudge reports whether even a healthy server might not have responded between sent and end.
 func (h *Health) isTooShortToJudge(sent, end core.Instant) bool {
 	return end.Sub(sent) < h.FailureTimeout()
 }

@@ -14,12 +14,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A Layout is what a client has learned about where its keys are. There are three cases:
+// A Layout tracks how a client's keys are distributed. There are three cases:
 //
-//   - A single server takes any keys in one request.
-//   - A Redis Cluster refuses a request whose keys are in several hash slots. The first such request shows that.
-//   - A proxy that shards takes any keys, but runs the script on the server of the first one. Only a survey, which asks
-//     many random keys for their server, tells it from a single server.
+//   - A single server accepts any combination of keys in a request.
+//   - Redis Cluster rejects cross-slot requests, so the first such request reveals it.
+//   - A sharding proxy accepts any keys, but runs the script on the first key's server. Distinguishing it from a single
+//     server takes a survey, which checks where many random keys are routed.
 type Layout struct {
 	conn  script.Runner
 	tasks *tasks.Group
@@ -30,7 +30,7 @@ type Layout struct {
 	isSurveying  atomic.Bool    // a survey runs in the background
 }
 
-// What the server has done with a request for keys of several slots.
+// The server's observed handling of cross-slot requests.
 const (
 	slotsUntried int32 = iota
 	slotsAccepted
@@ -40,30 +40,29 @@ const (
 func newLayout(cfg Config) *Layout {
 	survey := script.NewSurvey(cfg.Conn, cfg.Prefix, script.Samples)
 	l := &Layout{conn: cfg.Conn, tasks: cfg.Tasks, survey: survey, surveyOfAll: survey}
-	if core.HashTag(cfg.Prefix) != "" { // such keys are on one server, however many there are
+	if core.HashTag(cfg.Prefix) != "" { // a hash tag puts all prefixed keys on one server
 		l.surveyOfAll = script.NewSurvey(cfg.Conn, "", script.Samples)
 	}
 
 	return l
 }
 
-// HasOneAddress reports whether the Conn sends all keys to one address. A proxy that shards may be there.
+// HasOneAddress reports whether the Conn sends all requests to one address, which may be a sharding proxy.
 func (l *Layout) HasOneAddress() bool {
 	conn, ok := l.conn.(interface{ OneServer() bool })
 	return ok && conn.OneServer()
 }
 
-// NeedsOneSlot reports whether the server has refused a request with keys of several slots.
+// NeedsOneSlot reports whether the server has rejected a cross-slot request.
 func (l *Layout) NeedsOneSlot() bool { return l.severalSlots.Load() == slotsRefused }
 
-// MayHaveSeveralServers reports whether a request with keys of several slots may have failed because it went to the
-// server of another key. Its retry should then have the keys of one slot only.
+// MayHaveSeveralServers reports whether a cross-slot request may have failed because it was routed to another key's
+// server. If so, it should be retried one slot at a time.
 func (l *Layout) MayHaveSeveralServers() bool {
 	return l.severalSlots.Load() != slotsAccepted || l.survey.Known() == script.OnSeveralServers
 }
 
-// MustSplit learns from the outcome of a request for these keys. It reports whether the request has to be
-// repeated slot by slot.
+// MustSplit records the result of a request for keys, and reports whether it must be retried one slot at a time.
 func (l *Layout) MustSplit(keys []string, err error) bool {
 	refused := l.isRefusal(err)
 	isFirstSuccess := err == nil && l.severalSlots.Load() == slotsUntried
@@ -72,7 +71,7 @@ func (l *Layout) MustSplit(keys []string, err error) bool {
 	}
 
 	first := script.Slot(keys[0])
-	if !slices.ContainsFunc(keys, func(key string) bool { return script.Slot(key) != first }) { // one slot shows nothing
+	if !slices.ContainsFunc(keys, func(key string) bool { return script.Slot(key) != first }) { // not a cross-slot request
 		return false
 	}
 
@@ -85,11 +84,12 @@ func (l *Layout) MustSplit(keys []string, err error) bool {
 	return refused
 }
 
-// wordsPerLock is how many keys and arguments a request for several locks has for each, at most.
+// wordsPerLock is the maximum number of keys and arguments per lock in a multi-lock request.
 const wordsPerLock = 6
 
-// ReachesAll reports whether one script is known to reach n locks, whose keys keyOf returns. It does on a single server.
-// Elsewhere, the keys need the same hash tag, such as {a} in {a}:1 and {a}:2, and the request must not be too large.
+// ReachesAll reports whether one script is known to be able to access n locks, whose keys keyOf returns. That is true
+// on a single server. Otherwise, the keys must share a hash tag, as {a}:1 and {a}:2 do, and the request must fit in
+// MaxRequestWords.
 func (l *Layout) ReachesAll(n int, keyOf func(i int) string) bool {
 	if l.HasOneAddress() && l.isOneServer() && !l.NeedsOneSlot() {
 		return true
@@ -105,8 +105,8 @@ func (l *Layout) ReachesAll(n int, keyOf func(i int) string) bool {
 	return tag != "" && wordsPerLock*(n+1) <= MaxRequestWords
 }
 
-// StartSurvey finds out in the background whether all locks are on one server, unless that is known. It returns a
-// channel that is closed when the survey has ended, or nil if it has started none.
+// StartSurvey checks in the background whether all locks are on one server, unless that is already known. It returns a
+// channel that is closed when the survey finishes, or nil if it didn't start one.
 func (l *Layout) StartSurvey(ctx context.Context) <-chan struct{} {
 	if l.survey.Known() != script.SpreadUnknown || l.isSurveying.Swap(true) {
 		return nil
@@ -118,14 +118,15 @@ func (l *Layout) StartSurvey(ctx context.Context) <-chan struct{} {
 
 		found, _ := l.survey.Find(breaker.WithPriority(l.tasks.WithValuesOf(ctx), breaker.PriorityUrgent)) // after an error, the spread stays unknown
 		close(ended)
-		if found == script.SpreadUnknown { // isSurveying stays set, so that a failed survey is not repeated at once
+		if found == script.SpreadUnknown { // keep isSurveying set, to delay the retry
 			_ = backoff.Sleep(l.tasks.Context(), time.Second, nil)
 		}
 	})
+
 	return ended
 }
 
-// FindSpread returns on how many servers the keys with the client's prefix are. It waits for a survey if that is unknown.
+// FindSpread returns the distribution of the keys under the client's prefix, waiting for a survey if necessary.
 func (l *Layout) FindSpread(ctx context.Context) (script.Spread, error) { return l.survey.Find(ctx) }
 
 // FindSpreadOfAllKeys is FindSpread for keys with any prefix.
@@ -136,8 +137,8 @@ func (l *Layout) FindSpreadOfAllKeys(ctx context.Context) (script.Spread, error)
 // isOneServer reports whether a survey has found all keys with the client's prefix on one server.
 func (l *Layout) isOneServer() bool { return l.survey.Known() == script.OnOneServer }
 
-// isRefusal reports whether err may mean that the keys of a request are in several slots: a CROSSSLOT
-// error of the server, or a panic of rueidis or valkey-go. Once such a request has worked, a panic has another cause.
+// isRefusal reports whether err may be the rejection of a cross-slot request: a CROSSSLOT reply, or a panic in rueidis
+// or valkey-go. Once a cross-slot request has succeeded, a panic must have another cause.
 func (l *Layout) isRefusal(err error) bool {
 	if line := script.ErrorText(err); line != "" {
 		return script.IsCrossSlot(line)

@@ -13,10 +13,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// MaxRequestWords is how many arguments ElastiCache Serverless allows in one request, here with the command's name.
+// MaxRequestWords is ElastiCache Serverless's limit on arguments per request. Here it includes the command name.
 const MaxRequestWords = 3999
 
-// Config has what a Transport needs from its client.
+// Config configures a Transport.
 type Config struct {
 	Conn     script.Runner
 	Prefix   string // of the client's keys
@@ -24,9 +24,9 @@ type Config struct {
 	Tasks    *tasks.Group
 	Replicas *replication.Replicas
 
-	IsServerInProcess bool // the server runs in this process, so no network delays the first answer
+	IsServerInProcess bool // the server is embedded, so there is no network latency
 
-	// IsFailure reports whether an error means that the server can't serve now, and not that it refuses one request.
+	// IsFailure reports whether an error means that the server is unavailable, as opposed to rejecting one request.
 	IsFailure func(error) bool
 }
 
@@ -40,7 +40,7 @@ type Transport struct {
 	layout   *Layout
 	shebang  script.ShebangSupport
 
-	idleTimers   sync.Pool    // of *alarm
+	idleTimers   sync.Pool    // of *deadlineTimer
 	batchCallers atomic.Int32 // concurrent calls of Batcher.Run
 
 	// serverOffset is the server's time in microseconds at the origin of our clock, or up to a round trip more; 0
@@ -48,7 +48,7 @@ type Transport struct {
 	serverOffset atomic.Int64
 }
 
-// New returns a transport. It sends nothing yet.
+// New returns a Transport. It does not contact Redis.
 func New(cfg Config) *Transport {
 	return &Transport{
 		conn: cfg.Conn, clock: cfg.Clock, tasks: cfg.Tasks, replicas: cfg.Replicas,
@@ -124,7 +124,7 @@ func (t *Transport) ServerTime(i core.Instant) int64 {
 	return offset + time.Duration(i).Microseconds()
 }
 
-// Close frees the connections that the client has made for itself.
+// Close closes the connections that the client opened for its own use.
 func (t *Transport) Close() {
 	t.replicas.Close()
 	if conn, ok := t.conn.(interface{ CloseIdleConnections() }); ok {
