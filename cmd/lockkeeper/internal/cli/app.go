@@ -16,7 +16,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// Environment variables that replace flags. A flag on the command line wins.
+// Environment variables that supply settings. Command-line flags take precedence.
 const (
 	envRedis        = "LOCKKEEPER_REDIS"
 	envPassword     = "LOCKKEEPER_REDIS_PASSWORD"
@@ -31,7 +31,7 @@ const (
 	envSentinelPassword     = "LOCKKEEPER_REDIS_SENTINEL_PASSWORD"
 )
 
-// An App is one run of the program: where it reads and writes, and its global flags.
+// An App holds the standard streams, environment and global flags of one invocation of the program.
 type App struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
@@ -44,12 +44,12 @@ type App struct {
 	logLevel  string
 	LogFormat string
 
-	Logs  *AsyncWriter     // standard error, for writers that must not wait for its reader
-	Log   *slog.Logger     // from setUp on
-	Clock func() time.Time // the wall clock, by which jobs are due
+	Logs  *AsyncWriter     // non-blocking standard error
+	Log   *slog.Logger     // set by setUp
+	Clock func() time.Time // wall clock for scheduling jobs
 }
 
-// NewApp makes a run of the program. environ has entries of the form NAME=VALUE.
+// NewApp returns an App that uses the given streams. environ holds entries of the form NAME=VALUE.
 func NewApp(stdin io.Reader, stdout, stderr io.Writer, environ []string) *App {
 	a := &App{Stdin: stdin, Stdout: stdout, Stderr: stderr, Env: make(map[string]string), Clock: time.Now}
 	a.Logs = a.NewAsyncWriter(stderr)
@@ -66,7 +66,7 @@ func NewApp(stdin io.Reader, stdout, stderr io.Writer, environ []string) *App {
 	return a
 }
 
-// EnvironmentHelp explains the URL of Redis and the variables.
+// EnvironmentHelp is the help topic for Redis URLs and environment variables.
 const EnvironmentHelp = `Redis URL formats (replace redis with rediss for TLS):
   ` + formOneServer + `
   ` + formSentinel + `
@@ -96,7 +96,7 @@ Environment variables (flags take precedence):
   ` + EnvDatabasePasswordFile + `        file containing the database password; overrides both
   LOCKKEEPER_RUN_TTL                       run --ttl; all other command flags follow this pattern`
 
-// rootCommand makes the tree of commands.
+// rootCommand builds the command tree.
 func (p Program) rootCommand(a *App) *cobra.Command {
 	root := Group(&cobra.Command{
 		Use:   "lockkeeper",
@@ -113,8 +113,9 @@ hosts, or flush data from Redis to a SQL database (write-behind).` + "\n\n" + ex
 		SilenceUsage:      true,
 		PersistentPreRunE: a.setUp,
 	})
+
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		// The flags of a misspelt command are unknown too: report the cause.
+		// A misspelled command makes its flags unknown too, so report the command first.
 		if args := c.Flags().Args(); len(args) > 0 && c.HasSubCommands() {
 			if unknown := c.ValidateArgs(args); unknown != nil {
 				return unknown
@@ -129,10 +130,12 @@ hosts, or flush data from Redis to a SQL database (write-behind).` + "\n\n" + ex
 			return Usagef("%w; did you mean --%s?", err, similar)
 		}
 
-		return Usagef("%w; see %s --help", withUnits(err), c.CommandPath())
+		return Usagef("%w; see %s --help", withDurationHint(err), c.CommandPath())
 	})
-	a.furnish(root)
+
+	a.addStandardCommands(root)
 	a.addGlobalFlags(root.PersistentFlags())
+
 	for _, s := range p.Sections {
 		if s.Title != "" {
 			root.AddGroup(&cobra.Group{ID: s.Title, Title: s.Title})
@@ -161,7 +164,7 @@ func (a *App) addGlobalFlags(flags *pflag.FlagSet) {
 // Runs is the annotation of a command that has subcommands and can also be run itself.
 const Runs = "runs"
 
-// Group makes a command that only has subcommands.
+// Group configures c as a command that only groups subcommands.
 func Group(c *cobra.Command) *cobra.Command {
 	c.Args = func(c *cobra.Command, args []string) error {
 		if len(args) == 0 {
@@ -176,11 +179,12 @@ func Group(c *cobra.Command) *cobra.Command {
 
 		return Usagef("unknown command %s for %s%s", QuoteArg(args[0]), c.CommandPath(), hint)
 	}
+
 	c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
 	return c
 }
 
-// NoArgs is cobra.NoArgs with the exit code for wrong usage.
+// NoArgs is like cobra.NoArgs, but returns a usage error.
 func NoArgs(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -194,7 +198,7 @@ func NoArgs(c *cobra.Command, args []string) error {
 	return Usagef("%s takes no arguments, but got %s%s", c.CommandPath(), QuoteArg(args[0]), hint)
 }
 
-// QuoteArg quotes an argument. It hides a URL in the wrong place, which may have a password.
+// QuoteArg quotes an argument for an error message. It redacts URLs, which may contain a password.
 func QuoteArg(arg string) string {
 	if strings.Contains(arg, "://") {
 		return "a URL"
@@ -203,14 +207,15 @@ func QuoteArg(arg string) string {
 	return fmt.Sprintf("%q", arg)
 }
 
-// setUp reads the environment and starts the log.
+// setUp applies the environment variables and creates the logger.
 func (a *App) setUp(c *cobra.Command, _ []string) error {
 	a.RedisFlag = c.Root().PersistentFlags().Changed("redis")
-	if err := a.takeEnvironment(c); err != nil {
+	if err := a.applyEnvironment(c); err != nil {
 		return err
 	}
 
 	a.inheritPassword()
+
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(a.logLevel)); err != nil || strings.ContainsAny(a.logLevel, "+-") {
 		return Usagef("invalid log level %q: use debug, info, warn or error", a.logLevel)
@@ -234,15 +239,15 @@ func (a *App) setUp(c *cobra.Command, _ []string) error {
 	return nil
 }
 
-// SetUpCompletion does the work of setUp for a shell that completes a word.
+// SetUpCompletion initializes the App for shell completion.
 func (a *App) SetUpCompletion(c *cobra.Command) error {
 	err := a.setUp(c, nil)
-	// When cobra completes, it reads the flags twice, and only after the environment was read.
+	// During completion, cobra parses the flags twice, after the environment has been read. Keep the last URL.
 	a.redis.urls = a.redis.urls[max(0, len(a.redis.urls)-1):]
 	return err
 }
 
-// KeyPrefix returns the prefix in the form that the library takes.
+// KeyPrefix returns --prefix as a value for lockkeeper.Config.Prefix.
 func (a *App) KeyPrefix() string {
 	if a.Prefix == "" {
 		return lockkeeper.NoPrefix
@@ -251,7 +256,7 @@ func (a *App) KeyPrefix() string {
 	return a.Prefix
 }
 
-// User returns the name of the user that runs this program, as other users see it in a status.
+// User identifies the current user in status output, normally as user@host.
 func (a *App) User() string {
 	name := a.Env["USER"]
 	if u, err := user.Current(); err == nil && u.Username != "" {

@@ -24,7 +24,7 @@ func TestResetBecauseOfAMissingCertificate(t *testing.T) {
 	s := &Server{target: &target{server: options}}
 	for _, wantsOne := range []string{"no", "yes"} {
 		server.Do(t, "CONFIG", "SET", "tls-auth-clients", wantsOne)
-		hint := s.findMistake(&net.OpError{Op: "write", Err: syscall.ECONNRESET})
+		hint := s.diagnose(&net.OpError{Op: "write", Err: syscall.ECONNRESET})
 		if strings.Contains(hint, certFlag) != (wantsOne == "yes") {
 			t.Errorf("with tls-auth-clients %s: %s", wantsOne, hint)
 		}

@@ -6,7 +6,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 )
 
-// AddCheckFlag gives a command the flag --check, for monitors. It excludes the flags in others.
+// AddCheckFlag adds the --check flag for health checks. It is mutually exclusive with the flags named in others.
 func AddCheckFlag(c *cobra.Command, check *bool, others ...string) {
 	c.Flags().BoolVar(check, "check", false, "print a one-line health summary, and exit with 1 if unhealthy")
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
@@ -20,7 +20,7 @@ func AddCheckFlag(c *cobra.Command, check *bool, others ...string) {
 	}
 }
 
-// Verdict prints the line of a verdict, and returns the exit code for it.
+// Verdict prints the result of a health check. If the check failed, it returns an error that exits with ExitFailed.
 func (a *App) Verdict(v monitor.Verdict) error {
 	if err := a.Printf("%s\n", v.Text); err != nil || v.OK {
 		return err

@@ -46,7 +46,7 @@ func (a *App) StandaloneCommands() text.CommandBuilder {
 		b.RedisURL, b.PasswordVariables = a.printableURL()
 	}
 
-	for _, flag := range a.redis.besidesURL() {
+	for _, flag := range a.redis.exceptURL() {
 		if flag.value != "" {
 			b.Flags = append(b.Flags, "--"+flag.name, flag.value)
 		}

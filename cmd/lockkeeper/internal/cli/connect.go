@@ -19,37 +19,36 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// Timeouts are short if another server can answer instead: each request to a silent server costs the
-// whole timeout.
+// Every request to an unresponsive server waits for the full timeout, so timeouts are shorter when there is another
+// server to try.
 const (
 	oneServerTimeout = 3 * time.Second
 	serverTimeout    = time.Second
 	sentinelTimeout  = 300 * time.Millisecond
 )
 
-// A Server is a connection to Redis: to one server, to the primary that Sentinels name, or to the
-// primaries of a cluster.
+// A Server is a client for a standalone Redis server, a Sentinel-managed primary or a Redis Cluster.
 type Server struct {
 	Redis   redis.UniversalClient
 	Conn    *Conn
-	Address string // for people, without a password
+	Address string // for display, without a password
 
 	*target
 	flags               *redisFlags
 	connections         *connections
 	sentinelLogin       login
-	sentinelTimeout     time.Duration // for an answer of a Sentinel
+	sentinelTimeout     time.Duration // read and write timeout for Sentinels
 	sentinelDialTimeout time.Duration
 }
 
-// A Conn is a connection that gives its advice in terms of the URL of Redis.
+// A Conn wraps the go-redis adapter so that its advice refers to the Redis URL rather than to Go options.
 type Conn struct {
 	*goredisconn.Conn
 	readTimeout time.Duration
 	sentinel    *lockkeeper.Sentinel // nil unless the URL names Sentinels
 }
 
-// Adapter implements gate.Wrapper.
+// Adapter implements breaker.Wrapper.
 func (c *Conn) Adapter() script.Runner { return c.Conn }
 
 // TimeoutAdvice implements lockkeeper.TimeoutAdviser.
@@ -66,8 +65,8 @@ func (c *Conn) TimeoutAdvice(ttl time.Duration) string {
 
 func (s *Server) Close() { _ = s.Redis.Close() } // no request is in flight any more
 
-// target reads the flags and the environment. A password file wins over the URL, and the URL over the
-// environment.
+// target resolves the connection settings from the flags and the environment. The password comes from the password
+// file, the URL or the environment, in that order of precedence.
 func (a *App) target() (*target, error) {
 	t, err := parseRedis(a.redis.urls)
 	if err != nil {
@@ -89,13 +88,13 @@ func (a *App) target() (*target, error) {
 	return t, a.redis.setTLS(t)
 }
 
-// OnCluster reports whether the URL of Redis names a cluster.
+// OnCluster reports whether the Redis URL is a cluster URL.
 func (a *App) OnCluster() bool {
 	t, err := parseRedis(a.redis.urls)
 	return err == nil && t.topology == Cluster
 }
 
-// Connect makes a client from the flags. It sends nothing.
+// Connect creates a client from the flags, without sending any request.
 func (a *App) Connect() (*Server, error) {
 	t, err := a.target()
 	if err = cmp.Or(err, a.Locks.check()); err != nil {
@@ -118,7 +117,8 @@ func (a *App) Connect() (*Server, error) {
 	o.DisableIdentity = true // saves each new connection a round trip
 	o.MaxRetries = -1        // the caller decides about retries
 	o.DialerRetries = 1      // likewise
-	// Timeouts in the URL are for a slow network, where connecting takes several round trips.
+	// Timeouts in the URL suggest a slow network. Scale the dial timeout too, since connecting takes several round
+	// trips.
 	s.sentinelTimeout = max(o.ReadTimeout, sentinelTimeout)
 	s.sentinelDialTimeout = max(o.DialTimeout, s.sentinelTimeout)
 	if o.DialTimeout <= 0 {
@@ -140,9 +140,9 @@ func (a *App) Connect() (*Server, error) {
 	s.connections = newConnections(o.ConnMaxIdleTime)
 	switch t.topology {
 	case Cluster:
-		s.Redis = s.newClusterClient(s.several().Cluster())
+		s.Redis = s.newClusterClient(s.universalOptions().Cluster())
 	case Sentinel:
-		s.Redis = s.newFailoverClient(s.several().Failover())
+		s.Redis = s.newFailoverClient(s.universalOptions().Failover())
 	default:
 		o.Dialer = s.connections.track(redis.NewDialer(o))
 		s.Redis = redis.NewClient(o)
@@ -152,8 +152,8 @@ func (a *App) Connect() (*Server, error) {
 	return s, nil
 }
 
-// several returns the options of a client for several servers.
-func (s *Server) several() *redis.UniversalOptions {
+// universalOptions returns the options for a Sentinel or cluster client.
+func (s *Server) universalOptions() *redis.UniversalOptions {
 	o := s.server
 	return &redis.UniversalOptions{
 		Addrs: s.hosts, MasterName: s.primary,
@@ -166,8 +166,8 @@ func (s *Server) several() *redis.UniversalOptions {
 	}
 }
 
-// newClusterClient makes a client for a cluster. go-redis has no option for the numbered databases of Valkey 9, so
-// the client of each node selects the database.
+// newClusterClient creates a Redis Cluster client. go-redis has no cluster option for Valkey 9's numbered databases, so
+// the database is set on each node's client.
 func (s *Server) newClusterClient(o *redis.ClusterOptions) *redis.ClusterClient {
 	o.Dialer = s.connections.track(redis.NewDialer(s.server))
 	o.NewClient = func(node *redis.Options) *redis.Client {
@@ -179,24 +179,26 @@ func (s *Server) newClusterClient(o *redis.ClusterOptions) *redis.ClusterClient 
 	return redis.NewClusterClient(o)
 }
 
-// newFailoverClient makes a client that asks Sentinels for the primary.
+// newFailoverClient creates a client that discovers the primary through Sentinel.
 func (s *Server) newFailoverClient(o *redis.FailoverOptions) *redis.Client {
 	o.Dialer = s.connections.track(s.dialer())
 	client := redis.NewFailoverClient(o)
-	// The client has one set of timeouts for servers and Sentinels. By now it has copied them for the
-	// servers; it reads them again for each connection to a Sentinel.
+	// go-redis uses the same timeout options for servers and Sentinels. It has already copied them for the servers, but
+	// rereads them for each Sentinel connection, so this change affects only Sentinels.
 	o.DialTimeout, o.ReadTimeout, o.WriteTimeout = s.sentinelDialTimeout, s.sentinelTimeout, s.sentinelTimeout
+
 	if s.sentinelLogin.file == nil {
 		o.SentinelUsername, o.SentinelPassword = s.sentinelLogin.credentials()
 		return client
 	}
 
-	// go-redis has no provider of credentials for Sentinels. A name can be set only after the login.
+	// go-redis has no credentials provider for Sentinels, so authenticate in OnConnect. The client name can't be set
+	// before that.
 	o.ClientName, o.OnConnect = "", s.logInAtSentinel
 	return client
 }
 
-// logInAtSentinel logs a new connection in, as go-redis does with a fixed password.
+// logInAtSentinel authenticates a new Sentinel connection the way go-redis does with a static password.
 func (s *Server) logInAtSentinel(ctx context.Context, conn *redis.Conn) error {
 	user, password := s.sentinelLogin.credentials()
 	err := conn.Hello(ctx, 3, user, password, s.server.ClientName).Err()
@@ -210,8 +212,7 @@ func (s *Server) logInAtSentinel(ctx context.Context, conn *redis.Conn) error {
 	return conn.AuthACL(ctx, user, password).Err()
 }
 
-// dialer returns the function that connects to a server or a Sentinel. A context with less time ends it
-// sooner.
+// dialer returns the dial function for servers and Sentinels. An earlier context deadline overrides its timeout.
 func (s *Server) dialer() dialFunc {
 	plain, config := &net.Dialer{Timeout: max(s.sentinelDialTimeout, serverTimeout)}, s.server.TLSConfig
 	if config == nil {
@@ -221,17 +222,17 @@ func (s *Server) dialer() dialFunc {
 	return (&tls.Dialer{NetDialer: plain, Config: config}).DialContext
 }
 
-// Topology returns the kind of Redis that the URL names.
+// Topology returns the deployment type specified by the URL.
 func (s *Server) Topology() Topology { return s.topology }
 
-// Options returns the options for every server. Their address is the URL's.
+// Options returns a copy of the options shared by all servers, with the address from the URL.
 func (s *Server) Options() *redis.Options {
 	o := *s.server
-	o.Dialer = nil // another client has connections of its own
+	o.Dialer = nil // don't track another client's connections
 	return &o
 }
 
-// Primaries returns a client for each server that has keys. Closing s closes them.
+// Primaries returns a client for each primary that serves keys. Closing s closes them.
 func (s *Server) Primaries(ctx context.Context) ([]*redis.Client, error) {
 	cluster, ok := s.Redis.(*redis.ClusterClient)
 	if !ok {
@@ -257,7 +258,7 @@ func (s *Server) Primaries(ctx context.Context) ([]*redis.Client, error) {
 	return nodes, err
 }
 
-// Info returns the reply to INFO of each server that has keys.
+// Info returns the INFO reply of each primary that serves keys.
 func (s *Server) Info(ctx context.Context, sections ...string) ([]string, error) {
 	nodes, err := s.Primaries(ctx)
 	if err != nil {
@@ -274,9 +275,9 @@ func (s *Server) Info(ctx context.Context, sections ...string) ([]string, error)
 	return texts, nil
 }
 
-// IsClusterNode reports whether the URL names a single node of a cluster, which has only a part of the keys. It
-// runs a script on three keys, each in another third of the slots, because that needs no right to ask for
-// the cluster's state.
+// IsClusterNode reports whether a standalone URL points to a cluster node, which holds only some of the keys. To avoid
+// needing permission for CLUSTER commands, it runs a script on one key from each third of the hash slots and checks for
+// a redirect.
 func (s *Server) IsClusterNode(ctx context.Context, prefix string) bool {
 	if s.topology != OneServer {
 		return false
@@ -292,9 +293,9 @@ func (s *Server) IsClusterNode(ctx context.Context, prefix string) bool {
 	return false
 }
 
-// WarnIfClusterNode logs a warning if the URL names a single node of a cluster.
+// WarnIfClusterNode logs a warning if a standalone URL points to a cluster node.
 func (s *Server) WarnIfClusterNode(ctx context.Context, a *App) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // Redis may be away
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // Redis may be down
 	defer cancel()
 
 	if s.IsClusterNode(ctx, a.Prefix) {
@@ -302,7 +303,7 @@ func (s *Server) WarnIfClusterNode(ctx context.Context, a *App) {
 	}
 }
 
-// NewLocks makes a lock client on a connection to the server.
+// NewLocks creates a lock client on conn, configured from the global flags.
 func (a *App) NewLocks(conn lockkeeper.Conn, ttl time.Duration) (*lockkeeper.Client, error) {
 	return lockkeeper.New(conn, a.LockConfig(conn, lockkeeper.Config{TTL: ttl, Logger: a.Log}))
 }

@@ -27,7 +27,7 @@ func TestProxyThatRefusesHello(t *testing.T) {
 	server := redistest.Start(t)
 	s := connectTo(t, "redis://"+redistest.StartTwemproxy(t, true, server)+"?read_timeout=1m")
 	assert.ErrorContains(t, s.Explain(s.Redis.Ping(t.Context()).Err()), "proxy")
-	assert.Equal(t, connectTo(t, server.URL()+"?read_timeout=1m").findMistake(io.EOF), "", "a Redis server counts as a proxy")
+	assert.Equal(t, connectTo(t, server.URL()+"?read_timeout=1m").diagnose(io.EOF), "", "a Redis server counts as a proxy")
 }
 
 func TestReadTimeoutReachesTheSentinels(t *testing.T) {

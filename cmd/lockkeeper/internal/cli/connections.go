@@ -12,39 +12,40 @@ import (
 	"time"
 )
 
-// The smallest plans of services allow 20 connections, which the application needs too. go-redis closes an idle connection
-// only when it takes it from its pool, and an idle process takes the same one again and again. So the binary closes the
-// others itself. The pool checks each connection before it uses it, and drops a closed one.
+// The smallest managed Redis plans allow 20 connections, which we share with the application. go-redis closes an idle
+// connection only on checkout, and a quiet process keeps reusing the same one, so we close the spare connections
+// ourselves. The pool checks each connection before use and discards closed ones.
 const (
-	keptConnections = 4               // to each server, subscriptions included
-	spareTime       = 3 * time.Second // for which any further one has to be unused
+	keptConnections = 4               // per server, including subscriptions
+	spareTime       = 3 * time.Second // idle time before an extra connection is closed
 )
 
-// A dialFunc makes a connection.
+// A dialFunc opens a network connection.
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// connections are those of one Redis client.
+// connections tracks the open connections of one Redis client.
 type connections struct {
-	spareTime   time.Duration
-	hasDialed   atomic.Bool // the client has tried to connect; bench has clients of its own instead
-	hasAnswered atomic.Bool // a server has sent a reply, so the settings for TLS suit it
+	spareTime    time.Duration
+	hasDialed    atomic.Bool // false in bench, which connects with its own clients
+	hasResponded atomic.Bool // a server has replied, so the TLS settings are correct
 
 	mu   sync.Mutex
 	open map[string][]*trackedConn // by address
 	trim *time.Timer               // nil unless some server has too many
 }
 
-// newConnections returns an empty set. poolIdleTime is the time after which go-redis drops an idle connection unchecked.
+// newConnections returns an empty set. poolIdleTime is the idle time after which go-redis discards a connection without
+// checking it.
 func newConnections(poolIdleTime time.Duration) *connections {
 	all := &connections{spareTime: spareTime, open: make(map[string][]*trackedConn)}
-	if runtime.GOOS == "windows" { // there, go-redis has no other check
+	if runtime.GOOS == "windows" { // go-redis relies on the idle timeout alone on Windows
 		all.spareTime += max(poolIdleTime, 0)
 	}
 
 	return all
 }
 
-// track returns a function that adds the connections of dial to the set.
+// track wraps dial so that new connections are added to the set.
 func (all *connections) track(dial dialFunc) dialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		all.hasDialed.Store(true)
@@ -67,7 +68,8 @@ func (all *connections) track(dial dialFunc) dialFunc {
 	}
 }
 
-// closeSpares closes unused connections to the servers that have too many, and plans the next look if that is not enough.
+// closeSpares closes idle connections to servers that have more than keptConnections. It reschedules itself while any
+// server is still over that limit.
 func (all *connections) closeSpares() {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -99,7 +101,7 @@ func (all *connections) forget(conn *trackedConn) {
 	}
 }
 
-// A trackedConn knows whether it is in use.
+// A trackedConn is a connection that records when it is in use.
 type trackedConn struct {
 	net.Conn
 	all     *connections
@@ -111,7 +113,8 @@ type trackedConn struct {
 	isClosed bool
 }
 
-// noteUse counts a call that begins or ends, and reports whether the connection is open.
+// noteUse adjusts the number of calls in progress, updates the time of last use, and reports whether the connection is
+// open.
 func (c *trackedConn) noteUse(calls int) (isOpen bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,7 +133,7 @@ func (c *trackedConn) closeIfSpare() bool {
 	}
 
 	c.isClosed = true
-	_ = c.Conn.Close() // nothing is on its way
+	_ = c.Conn.Close() // no request is in flight
 	return true
 }
 
@@ -139,14 +142,14 @@ func (c *trackedConn) Read(b []byte) (int, error) {
 	defer c.noteUse(-1)
 
 	n, err := c.Conn.Read(b)
-	if n > 0 && !c.all.hasAnswered.Load() && startsReply(b[0]) {
-		c.all.hasAnswered.Store(true)
+	if n > 0 && !c.all.hasResponded.Load() && startsReply(b[0]) {
+		c.all.hasResponded.Store(true)
 	}
 
 	return n, err
 }
 
-// startsReply tells the first byte of a reply of Redis from that of an alert of TLS.
+// startsReply reports whether first begins a Redis reply, as opposed to a TLS alert.
 func startsReply(first byte) bool { return strings.IndexByte("+-*%$:", first) >= 0 }
 
 func (c *trackedConn) Write(b []byte) (int, error) {
@@ -161,7 +164,8 @@ func (c *trackedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// SyscallConn is the pool's check before a request. It counts as a use, so that the connection stays open for that request.
+// SyscallConn is called by the pool's health check before a request. It counts as a use, so that the connection stays
+// open for that request.
 func (c *trackedConn) SyscallConn() (syscall.RawConn, error) {
 	if !c.noteUse(0) {
 		return nil, net.ErrClosed
@@ -174,7 +178,8 @@ func (c *trackedConn) SyscallConn() (syscall.RawConn, error) {
 	return hiddenSocket{}, nil
 }
 
-// A hiddenSocket is that of a connection with TLS, whose bytes would tell the pool nothing.
+// A hiddenSocket is a no-op syscall.RawConn for TLS connections, whose raw bytes are meaningless to the pool's health
+// check.
 type hiddenSocket struct{}
 
 func (hiddenSocket) Control(func(uintptr)) error    { return nil }

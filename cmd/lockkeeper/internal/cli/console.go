@@ -10,16 +10,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A Console has the connections for a command that reads from Redis, or changes a setting there, and then
-// ends. Commands that hold a lock connect by themselves.
+// A Console holds the clients for a short-lived command that reads from Redis or changes a setting there. Commands that
+// hold a lock create their own clients.
 type Console struct {
 	*App
 	Server *Server
 	Locks  *lockkeeper.Client
 }
 
-// OnConsole connects to Redis, calls run, and closes the connection. ttl is the TTL of the locks; 0 is
-// the default.
+// OnConsole connects to Redis, calls run, and closes the connection. ttl is the lock TTL, or 0 for the default.
 func (a *App) OnConsole(ttl time.Duration, run func(*Console) error) error {
 	s, err := a.Connect()
 	if err != nil {
@@ -31,14 +30,13 @@ func (a *App) OnConsole(ttl time.Duration, run func(*Console) error) error {
 	if err != nil {
 		return err
 	}
-
 	defer func() { _ = locks.Close(context.Background()) }() // the client holds no lock
 
 	return run(&Console{App: a, Server: s, Locks: locks})
 }
 
-// NewCollector returns a reader of everything on this Redis, for a command that reads it once. It waits for up
-// to a minute: to read the names of ten million keys takes some seconds. The caller closes it.
+// NewCollector returns a collector for a one-time snapshot of Lockkeeper's state in Redis. It waits for up to a minute,
+// because scanning ten million keys takes several seconds. The caller must close it.
 func (c *Console) NewCollector() *monitor.Collector {
 	collector := monitor.NewCollector(c.Locks)
 	collector.Commands = c.Commands()

@@ -1,6 +1,5 @@
-// Package cli has the parts that all commands of lockkeeper share: the program with its global flags and
-// its help, the connection to Redis, exit codes, logs, and tables and progress on a terminal.
+// Package cli provides the infrastructure shared by all lockkeeper commands: global flags, help, Redis connections,
+// exit codes, logging, and terminal output such as tables and progress bars.
 //
-// Each family of commands has its own package. Its functions take the App, which is one run of the
-// program, and return a command.
+// Each group of commands lives in its own package, whose constructors take an [App] and return a cobra command.
 package cli

@@ -12,8 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// The exit codes of every command. Those from 64 on are from sysexits.h, except 76. A command that runs
-// another one also has that one's codes, and 126 and 127 if it can't start it.
+// Exit codes shared by all commands. Codes from 64 up follow sysexits.h, except for 76. A command that runs a child
+// process also passes its exit code through, or exits with 126 or 127 if the child can't be started.
 const (
 	ExitOK          = 0
 	ExitFailed      = 1
@@ -37,38 +37,38 @@ func exitHelp() string {
 		ExitOK, ExitFailed, ExitUsage, ExitUnavailable, ExitTimeout, ExitLost, child.CodeCannotRun, child.CodeNotFound)
 }
 
-// A usageError is a mistake in the command line, the environment or a file.
+// A usageError reports an invalid command line, environment variable or file.
 type usageError struct{ error }
 
 func (e usageError) Unwrap() error { return e.error }
 
-// Usagef returns an error about a mistake in the command line, the environment or a file.
+// Usagef formats an error about an invalid command line, environment variable or file.
 func Usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
 
-// An unavailableError means that Redis or a database can't be reached, or refuses a request.
+// An unavailableError means that Redis or the database is unreachable or rejected a request.
 type unavailableError struct{ error }
 
 func (e unavailableError) Unwrap() error { return e.error }
 
-// Unavailable marks an error as an error of Redis or of a database.
+// Unavailable marks err as a Redis or database failure, which exits with ExitUnavailable.
 func Unavailable(err error) error { return unavailableError{err} }
 
-// IsUnavailable reports whether Unavailable has marked an error.
+// IsUnavailable reports whether err was marked by Unavailable.
 func IsUnavailable(err error) bool { return errors.As(err, new(unavailableError)) }
 
-// A timeoutError means that the time of --timeout has passed.
+// A timeoutError means that --timeout expired.
 type timeoutError struct{ error }
 
-// Timeout marks an error as a timeout of --timeout.
+// Timeout marks err as an expired --timeout, which exits with ExitTimeout.
 func Timeout(err error) error { return timeoutError{err} }
 
-// A codedError ends the program with its own exit code.
+// A codedError carries an explicit exit code.
 type codedError struct {
 	code  int
 	error // nil if there is no message
 }
 
-// Exit returns an error that ends the program with a code. err is nil if there is no message.
+// Exit returns an error that makes the program exit with code. If err is nil, no message is printed.
 func Exit(code int, err error) error { return codedError{code, err} }
 
 func (e codedError) Error() string {
@@ -85,7 +85,7 @@ func (e codedError) Unwrap() error { return e.error }
 func ExitCode(err error) int {
 	var usage usageError
 	var file *config.Errors
-	var late timeoutError
+	var timeout timeoutError
 	var coded codedError
 	switch {
 	case err == nil:
@@ -97,15 +97,14 @@ func ExitCode(err error) int {
 		return ExitUsage
 	case IsUnavailable(err), errors.Is(err, lockkeeper.ErrUnavailable):
 		return ExitUnavailable
-	case errors.As(err, &late):
+	case errors.As(err, &timeout):
 		return ExitTimeout
 	}
 
 	return ExitFailed
 }
 
-// finish prints the error and returns the exit code. With --log-format json the error is a record of the
-// log.
+// finish prints err and returns the exit code. With --log-format json, it writes the error as a log record.
 func (a *App) finish(err error) int {
 	defer a.Logs.Close()
 
@@ -118,7 +117,7 @@ func (a *App) finish(err error) int {
 		a.Log.Error("nothing was touched", "errors", strings.Split(file.Error(), "\n"), "exit_code", ExitCode(err))
 	case inJSON:
 		a.Log.Error(strings.TrimPrefix(err.Error(), "lockkeeper: "), "exit_code", ExitCode(err))
-	case errors.As(err, &file): // each line begins with its place, which editors can jump to
+	case errors.As(err, &file): // each line starts with a position that editors can jump to
 		fmt.Fprintf(a.Logs, "lockkeeper: %s; nothing was changed\n%s\n", text.Count(len(file.List)+file.More, "error", "errors"), plainText(file.Error()))
 	default:
 		fmt.Fprintf(a.Logs, "lockkeeper: %s\n", plainText(strings.TrimPrefix(err.Error(), "lockkeeper: ")))

@@ -17,21 +17,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// Explain returns an error that says in one sentence what Redis did, where it is, and how to fix it.
+// Explain turns a Redis error into a one-sentence message with the server's address, the failure and the likely fix.
 func (s *Server) Explain(err error) error {
 	if err == nil || errors.Is(err, lockkeeper.ErrInvalid) {
 		return err
 	}
 
 	var reply *lockkeeper.ReplyError
-	var wrong error
-	answered := false
+	var urlErr error
+	responded := false
 	if errors.As(err, &reply) && script.LacksCommand(reply.Message) || s.topology != OneServer {
-		wrong, answered = s.askHosts()
+		urlErr, responded = s.probeHosts()
 	}
 
-	if wrong != nil {
-		return Unavailable(wrong)
+	if urlErr != nil {
+		return Unavailable(urlErr)
 	}
 
 	if reply != nil {
@@ -40,10 +40,10 @@ func (s *Server) Explain(err error) error {
 			cause = bareReplyError{reply}
 		}
 
-		return Unavailable(fmt.Errorf("the Redis server at %s rejected the request: %w%s", s.Address, cause, s.remedy(reply)))
+		return Unavailable(fmt.Errorf("the Redis server at %s rejected the request: %w%s", s.Address, cause, s.replyAdvice(reply)))
 	}
 
-	advice := cmp.Or(s.findMistake(err), s.question(err, answered))
+	advice := cmp.Or(s.diagnose(err), s.likelyCause(err, responded))
 	return Unavailable(fmt.Errorf("no answer from Redis at %s: %w; %s", s.Address, NetworkError(err), advice))
 }
 
@@ -53,18 +53,18 @@ type bareReplyError struct{ reply *lockkeeper.ReplyError }
 func (e bareReplyError) Error() string { return strings.TrimSuffix(e.reply.Message, ".") }
 func (e bareReplyError) Unwrap() error { return e.reply }
 
-// NoAnswer returns the error for a request without an answer so far.
+// NoAnswer returns the error for a request that still has no response after the given time.
 func (s *Server) NoAnswer(after time.Duration) error {
-	if advice := s.findMistake(context.DeadlineExceeded); advice != "" {
+	if advice := s.diagnose(context.DeadlineExceeded); advice != "" {
 		return Unavailable(fmt.Errorf("no answer from Redis at %s; %s", s.Address, advice))
 	}
 
-	answered := false
+	responded := false
 	if s.topology != OneServer {
-		_, answered = s.askHosts()
+		_, responded = s.probeHosts()
 	}
 
-	return Unavailable(fmt.Errorf("no answer from Redis at %s within %s; %s", s.Address, after, s.question(context.DeadlineExceeded, answered)))
+	return Unavailable(fmt.Errorf("no answer from Redis at %s within %s; %s", s.Address, after, s.likelyCause(context.DeadlineExceeded, responded)))
 }
 
 // certificateAdvice returns the fix for a server certificate that failed verification, or "" for any other error.
@@ -83,24 +83,25 @@ func certificateAdvice(err error) string {
 	return ""
 }
 
-// findMistake returns the setting that keeps a request without an answer from the server, with the way out, or "". The
-// errors of the client seldom tell, so it tries other ways to connect, until a server has answered once. These send no
-// password, and take a few seconds at most.
-func (s *Server) findMistake(err error) string {
+// diagnose returns advice if a misconfiguration explains why a request got no response, or "" otherwise.
+//
+// Client errors rarely reveal the cause, so until a server has responded once, it probes other ways of connecting. The
+// probes send no password and take a few seconds at most.
+func (s *Server) diagnose(err error) string {
 	config := s.server.TLSConfig
 	isHungUp := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 	switch {
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return certificateAdvice(err)
-	case config != nil && s.wantsCertificate(err):
+	case config != nil && s.requiresClientCert(err):
 		return "the server requires a client certificate: specify it with --" + certFlag
-	case s.connections == nil || s.connections.hasAnswered.Load():
-	case config != nil && s.answersPlain("PING"): // a server without TLS never answers a client that starts TLS
+	case s.connections == nil || s.connections.hasResponded.Load():
+	case config != nil && s.respondsWithoutTLS("PING"): // a plaintext server never responds to a TLS handshake
 		return "the server does not support TLS: use redis instead of rediss in the URL"
 	case config != nil && s.topology != OneServer:
-		return certificateAdvice(s.shakeHands(config))
-	case config == nil && isHungUp && s.answersPlain("PING"):
-		if !s.answersPlain("HELLO") { // go-redis begins each connection with it
+		return certificateAdvice(s.tlsHandshake(config))
+	case config == nil && isHungUp && s.respondsWithoutTLS("PING"):
+		if !s.respondsWithoutTLS("HELLO") { // go-redis begins each connection with it
 			return "this looks like a proxy such as twemproxy, because it accepts PING but disconnects on HELLO: point --redis at a Redis server"
 		}
 	case config == nil && s.connections.hasDialed.Load() && s.speaksTLS():
@@ -110,33 +111,32 @@ func (s *Server) findMistake(err error) string {
 	return ""
 }
 
-// shakeHands begins TLS with the first host of the URL, and hangs up.
-func (s *Server) shakeHands(config *tls.Config) error {
+// tlsHandshake performs a TLS handshake with the URL's first host, then disconnects.
+func (s *Server) tlsHandshake(config *tls.Config) error {
 	dialer := &net.Dialer{Timeout: min(max(s.server.ReadTimeout, serverTimeout), oneServerTimeout)}
 	conn, err := tls.DialWithDialer(dialer, cmp.Or(s.server.Network, "tcp"), s.server.Addr, config)
 	if err == nil {
-		_ = conn.Close() // an error of Close changes nothing
+		_ = conn.Close() // the connection was only a probe
 	}
 
 	return err
 }
 
-// speaksTLS reports whether the first host of the URL answers with a certificate, trusted or not.
+// speaksTLS reports whether the URL's first host presents a certificate, trusted or not.
 func (s *Server) speaksTLS() bool {
 	errSeen := errors.New("the server has sent a certificate")
 	host, _, _ := net.SplitHostPort(s.server.Addr)
-	err := s.shakeHands(&tls.Config{ServerName: host, InsecureSkipVerify: true, VerifyConnection: func(tls.ConnectionState) error { return errSeen }})
+	err := s.tlsHandshake(&tls.Config{ServerName: host, InsecureSkipVerify: true, VerifyConnection: func(tls.ConnectionState) error { return errSeen }})
 	return errors.Is(err, errSeen)
 }
 
-// answersPlain reports whether a command gets any reply on a new connection without TLS.
-func (s *Server) answersPlain(command string) bool {
+// respondsWithoutTLS reports whether a command gets any reply on a new connection without TLS.
+func (s *Server) respondsWithoutTLS(command string) bool {
 	conn, err := net.DialTimeout(cmp.Or(s.server.Network, "tcp"), s.server.Addr, serverTimeout)
 	if err != nil {
 		return false
 	}
-
-	defer func() { _ = conn.Close() }() // an error of Close changes nothing
+	defer func() { _ = conn.Close() }() // the connection was only a probe
 
 	_ = conn.SetDeadline(time.Now().Add(max(s.server.ReadTimeout, serverTimeout)))
 	if _, err := fmt.Fprintf(conn, "*1\r\n$%d\r\n%s\r\n", len(command), command); err != nil {
@@ -148,18 +148,18 @@ func (s *Server) answersPlain(command string) bool {
 	return err == nil && startsReply(reply[0])
 }
 
-// wantsCertificate reports whether a request has failed because the server wants a certificate of the client. With
-// TLS 1.3 the server says so after the client's handshake, and closes the connection. If the client's first write
-// comes later than that, it fails without the reason, so a second connection only reads.
-func (s *Server) wantsCertificate(err error) bool {
+// requiresClientCert reports whether a request failed because the server requires a client certificate.
+//
+// With TLS 1.3, the server sends that alert after the client has finished its handshake, and then disconnects. A later
+// write fails without revealing the alert, so in that case we reconnect and only read.
+func (s *Server) requiresClientCert(err error) bool {
 	var failed *net.OpError
 	if errors.As(err, &failed) && failed.Op == "write" && !failed.Timeout() {
 		conn, dialErr := s.dialer()(context.Background(), "tcp", s.server.Addr)
 		if dialErr != nil {
 			return false
 		}
-
-		defer func() { _ = conn.Close() }() // an error of Close changes nothing
+		defer func() { _ = conn.Close() }() // the connection was only a probe
 
 		_ = conn.SetDeadline(time.Now().Add(serverTimeout))
 		_, err = conn.Read(make([]byte, 1))
@@ -168,13 +168,13 @@ func (s *Server) wantsCertificate(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "certificate required")
 }
 
-// question suggests a reason for an error of the network. answered is whether one of several hosts in the
-// URL has answered since.
-func (s *Server) question(err error, answered bool) string {
+// likelyCause suggests a reason for a network error. responded reports whether any host of a Sentinel or cluster URL
+// has responded since the error.
+func (s *Server) likelyCause(err error, responded bool) string {
 	var timeout net.Error
 	late := strings.Contains(err.Error(), context.DeadlineExceeded.Error()) || errors.As(err, &timeout) && timeout.Timeout()
 	switch {
-	case answered:
+	case responded:
 		return "the primary is not responding; a failover may be in progress"
 	case errors.Is(err, io.EOF) && s.server.TLSConfig == nil:
 		return "the server closed the connection; it may have shut down, or require TLS (rediss://)"
@@ -189,8 +189,8 @@ func (s *Server) question(err error, answered bool) string {
 	return "check that Redis is running and that --redis is correct"
 }
 
-// remedy returns the flags or variables that fix an error of the server.
-func (s *Server) remedy(reply *lockkeeper.ReplyError) string {
+// replyAdvice returns a message suffix that suggests how to fix an error reply, or "".
+func (s *Server) replyAdvice(reply *lockkeeper.ReplyError) string {
 	// redis-cli reads redis://WORD@host as a password, so the username must not be shown.
 	missingColon := "; the text before @ in the URL is read as a username: if it is the password, use " + s.otherURL(s.topology, ":PASSWORD@...")
 	switch {

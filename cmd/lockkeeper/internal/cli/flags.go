@@ -6,22 +6,22 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
 )
 
-// FileFlag is the flag -f of the commands below flush and schedule.
+// FileFlag is the long name of the -f flag of the flush and schedule subcommands.
 const FileFlag = "file"
 
-// AddFileFlag gives a command the flag -f. what is flush or schedule.
+// AddFileFlag adds the -f flag to c. what is "flush" or "schedule".
 func AddFileFlag(c *cobra.Command, what string) {
 	c.Flags().SortFlags = false
 	c.Flags().StringP(FileFlag, "f", "", what+" config `file`, or - for standard input")
 	_ = c.MarkFlagFilename(FileFlag, "yaml", "yml") // it only fails for an unknown flag
 }
 
-// AddJSONFlag gives a command the flag --json.
+// AddJSONFlag adds the --json flag to c.
 func AddJSONFlag(c *cobra.Command, asJSON *bool) {
 	c.Flags().BoolVar(asJSON, "json", false, "print JSON")
 }
 
-// ReadFile returns the name and the text of the file that -f names. what is flush or schedule.
+// ReadFile returns the name and contents of the file given by -f. what is "flush" or "schedule".
 func (a *App) ReadFile(c *cobra.Command, what string) (name string, text []byte, err error) {
 	name, err = c.Flags().GetString(FileFlag)
 	switch {
@@ -35,8 +35,8 @@ func (a *App) ReadFile(c *cobra.Command, what string) (name string, text []byte,
 	return name, text, err
 }
 
-// ReadNamed returns the text of the file that a flag names; - is standard input. The parser of the text
-// checks its encoding.
+// ReadNamed reads the file given by a flag, or standard input if name is "-". Validating the encoding is left to the
+// parser.
 func (a *App) ReadNamed(flag, name string) (text []byte, err error) {
 	if name == "-" {
 		text, err = textfile.Read(a.Stdin, textfile.MaxBytes)

@@ -16,68 +16,67 @@ const (
 	barWidth = 16
 )
 
-// A ProgressBar shows the progress of long work: a bar on a terminal, elsewhere a line every few seconds. A
-// quiet one shows nothing. Only one goroutine may use it.
+// A ProgressBar shows the progress of a long operation. It draws a bar on a terminal, and otherwise prints a line every
+// few seconds. It is not safe for concurrent use.
 type ProgressBar struct {
-	screen *Screen // nil is quiet
-	what   string
-	unit   string // the unit of the count
-	began  time.Time
-	shown  time.Time
-	now    func() time.Time
+	screen    *Screen // nil in quiet mode
+	label     string
+	unit      string // the unit of the count
+	startedAt time.Time
+	shownAt   time.Time
+	now       func() time.Time
 }
 
-// NewProgressBar returns a gauge on standard error. what names the work.
+// NewProgressBar returns a progress bar on standard error, labeled with what. If quiet is set, it prints nothing.
 func (a *App) NewProgressBar(what, unit string, quiet bool) *ProgressBar {
-	g := &ProgressBar{what: what, unit: unit, began: time.Now(), now: time.Now}
+	b := &ProgressBar{label: what, unit: unit, startedAt: time.Now(), now: time.Now}
 	if !quiet {
-		g.screen = a.NewScreen(a.Stderr)
+		b.screen = a.NewScreen(a.Stderr)
 	}
 
-	g.shown = g.began
-	return g
+	b.shownAt = b.startedAt
+	return b
 }
 
-// Report updates the count, and the share of the whole that is done. A negative share is unknown. note
-// may be "".
-func (g *ProgressBar) Report(done int, share float64, note string) {
-	if g.screen == nil {
+// Report updates the count and the completed fraction, which is negative if unknown. The note is optional.
+func (b *ProgressBar) Report(done int, share float64, note string) {
+	if b.screen == nil {
 		return
 	}
 
-	now := g.now()
+	now := b.now()
 	every := lineEvery
-	if g.screen.Live {
+	if b.screen.Live {
 		every = drawEvery
 	}
 
-	if now.Sub(g.shown) < every {
+	if now.Sub(b.shownAt) < every {
 		return
 	}
 
-	g.shown = now
-	line := g.line(done, share, note, now.Sub(g.began))
-	if g.screen.Live {
-		g.screen.Draw([]string{line})
+	b.shownAt = now
+	line := b.line(done, share, note, now.Sub(b.startedAt))
+	if b.screen.Live {
+		b.screen.Draw([]string{line})
 		return
 	}
 
-	_, _ = io.WriteString(g.screen.Out, line+"\n") // the work goes on without a progress line
+	_, _ = io.WriteString(b.screen.Out, line+"\n") // progress output is best effort
 }
 
-func (g *ProgressBar) line(done int, share float64, note string, took time.Duration) string {
-	parts := []string{g.what}
+func (b *ProgressBar) line(done int, share float64, note string, took time.Duration) string {
+	parts := []string{b.label}
 	if share >= 0 {
 		share = min(share, 1)
 		full := int(share * barWidth)
-		if g.screen.Live {
+		if b.screen.Live {
 			parts = append(parts, "["+strings.Repeat("#", full)+strings.Repeat(".", barWidth-full)+"]")
 		}
 
 		parts = append(parts, fmt.Sprintf("%3.0f%%", 100*share))
 	}
 
-	parts = append(parts, text.Thousands(done)+" "+g.unit)
+	parts = append(parts, text.Thousands(done)+" "+b.unit)
 	if took > 0 {
 		parts = append(parts, text.Thousands(int(float64(done)/took.Seconds()))+"/s")
 	}
@@ -94,8 +93,8 @@ func (g *ProgressBar) line(done int, share float64, note string, took time.Durat
 }
 
 // End removes the bar. The caller prints the result.
-func (g *ProgressBar) End() {
-	if g.screen != nil && g.screen.Live {
-		g.screen.erase()
+func (b *ProgressBar) End() {
+	if b.screen != nil && b.screen.Live {
+		b.screen.erase()
 	}
 }

@@ -15,7 +15,7 @@ func newTestGauge(live bool) (g *ProgressBar, out *strings.Builder, pass func(ti
 	now := time.Unix(1000, 0)
 	g = &ProgressBar{
 		screen: &Screen{Out: out, Live: live, Size: func() (int, int) { return 60, 3 }},
-		what:   "resync", unit: "keys", began: now, shown: now,
+		label:  "resync", unit: "keys", startedAt: now, shownAt: now,
 		now: func() time.Time { return now },
 	}
 	return g, out, func(d time.Duration) { now = now.Add(d) }
@@ -89,5 +89,5 @@ func TestCutsWideCharacters(t *testing.T) {
 	for text, want := range map[string]string{"東京東京東京": "東...京", "ábcdefghi": "áb...hi", "abcdefgé": "ab...gé", "ab": "ab"} {
 		assert.Equal(t, CutMiddle(text, 7), want, text)
 	}
-	assert.Equal(t, cutPainted(Red+"東京"+uncoloured, 3), Red+"東"+uncoloured)
+	assert.Equal(t, cutPainted(Red+"東京"+resetColor, 3), Red+"東"+resetColor)
 }

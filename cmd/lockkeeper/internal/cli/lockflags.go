@@ -9,17 +9,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 )
 
-// The flags for the settings that all clients of a lock should share.
+// Names of the flags that all clients of a lock should agree on.
 const (
 	ReplicasFlag      = "replicas"
 	FailoverPauseFlag = "failover-pause"
 	FenceTTLFlag      = "fence-ttl"
 )
 
-// DefaultRunTTL is the TTL of lockkeeper run, and the longest default.
+// DefaultRunTTL is the default TTL of lockkeeper run. No other command has a longer default.
 const DefaultRunTTL = config.DefaultRunTTL
 
-// LockFlags are the values of these flags.
+// LockFlags holds the values of the global lock flags.
 type LockFlags struct {
 	Replicas      int
 	FailoverPause time.Duration
@@ -32,7 +32,7 @@ func (f *LockFlags) add(flags *pflag.FlagSet) {
 	flags.DurationVar(&f.FenceTTL, FenceTTLFlag, lockkeeper.DefaultFenceTTL, "how long Redis keeps an unused lock's last fencing token")
 }
 
-// check refuses the values that are wrong with every TTL.
+// check rejects values that are invalid regardless of the TTL.
 func (f *LockFlags) check() error {
 	switch {
 	case f.Replicas < 0:
@@ -46,7 +46,7 @@ func (f *LockFlags) check() error {
 	return nil
 }
 
-// LockConfig completes the settings of a lock client from the flags and the URL of Redis.
+// LockConfig fills in cfg from the global flags and the Redis URL.
 func (a *App) LockConfig(conn lockkeeper.Conn, cfg lockkeeper.Config) lockkeeper.Config {
 	cfg.Prefix = a.KeyPrefix()
 	if cfg.Logger != nil {
@@ -54,7 +54,7 @@ func (a *App) LockConfig(conn lockkeeper.Conn, cfg lockkeeper.Config) lockkeeper
 	}
 
 	cfg.Replicas, cfg.FailoverPause, cfg.FenceTTL = a.Locks.Replicas, a.Locks.FailoverPause, a.Locks.FenceTTL
-	if cfg.TTL == 0 && cfg.FailoverPause > 0 { // a TTL that the user has not chosen must not be in the way
+	if cfg.TTL == 0 && cfg.FailoverPause > 0 { // the default TTL must not exceed the failover pause
 		cfg.TTL = min(lockkeeper.DefaultTTL, cfg.FailoverPause)
 	}
 

@@ -12,8 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// PlainLog returns the log of a command that people type. Its lines look like the command's errors,
-// unless the user has asked for JSON. A quiet log is empty.
+// PlainLog returns the logger for an interactive command. It formats records like the command's error messages, unless
+// the log format is JSON. If quiet is set, it discards them.
 func (a *App) PlainLog(quiet bool) *slog.Logger {
 	switch {
 	case quiet:
@@ -25,7 +25,7 @@ func (a *App) PlainLog(quiet bool) *slog.Logger {
 	return slog.New(&plainHandler{level: a.Log.Handler(), mu: new(sync.Mutex), w: a.Logs})
 }
 
-// terminalLog returns the log of a long-running command, for a reader at a terminal.
+// terminalLog returns the log handler for a long-running command on a terminal.
 func (a *App) terminalLog(level slog.Handler) slog.Handler {
 	return &plainHandler{level: level, mu: new(sync.Mutex), w: a.Logs, timed: true}
 }
@@ -50,6 +50,7 @@ func (h *plainHandler) Handle(_ context.Context, r slog.Record) error {
 		attrs = append(attrs, a)
 		return true
 	})
+
 	words := make([]string, len(attrs))
 	for i, a := range attrs {
 		words[i] = a.Key + " " + readable(a.Value.Resolve())
@@ -75,7 +76,7 @@ func (h *plainHandler) Handle(_ context.Context, r slog.Record) error {
 	return err
 }
 
-// readable returns a value for one line, without digits of a time that nobody needs.
+// readable formats a log value, with times in whole seconds and durations rounded to milliseconds.
 func readable(v slog.Value) string {
 	switch v.Kind() {
 	case slog.KindTime:

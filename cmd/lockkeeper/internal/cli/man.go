@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// manCommand writes the manual. It is hidden: packages have its pages already.
+// manCommand returns the command that generates the man pages. It is hidden, because the release packages already
+// include them.
 func (a *App) manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "man DIR",
@@ -32,7 +33,7 @@ func (a *App) manCommand() *cobra.Command {
 	}
 }
 
-// eachCommand calls f for a command and for all commands and topics below it that the help shows.
+// eachCommand calls f for c and, recursively, for its visible subcommands and help topics.
 func eachCommand(c *cobra.Command, f func(*cobra.Command) error) error {
 	if err := f(c); err != nil {
 		return err
@@ -51,15 +52,15 @@ func eachCommand(c *cobra.Command, f func(*cobra.Command) error) error {
 	return nil
 }
 
-// pageName returns the name of a command's page.
+// pageName returns the name of a command's man page.
 func pageName(c *cobra.Command) string { return strings.ReplaceAll(c.CommandPath(), " ", "-") }
 
-// page returns the manual page of a command, from the text of --help. The texts are laid out for a
-// terminal, and cobra's own pages would undo that.
+// page renders a command's help as a man page. Cobra's own generator would lose the help text's terminal layout.
 func page(c *cobra.Command, b build) string {
 	var p strings.Builder
 	fmt.Fprintf(&p, ".TH %s 1 \"%.10s\" \"lockkeeper %s\" \"Lockkeeper\"\n", strings.ToUpper(roff(pageName(c))), b.Date, roff(b.Version))
 	fmt.Fprintf(&p, ".SH NAME\n%s \\- %s\n", roff(pageName(c)), roff(c.Short))
+
 	usage := c.UseLine()
 	if c.HasAvailableSubCommands() {
 		usage = c.CommandPath() + " COMMAND"
@@ -106,12 +107,12 @@ func page(c *cobra.Command, b build) string {
 	return p.String()
 }
 
-// verbatim writes a section with unchanged lines.
+// verbatim writes a preformatted section.
 func verbatim(p *strings.Builder, title, text string) {
 	fmt.Fprintf(p, ".SH %s\n.nf\n%s\n.fi\n", title, roff(strings.Trim(text, "\n")))
 }
 
-// prose writes text that keeps its indented lines unchanged.
+// prose writes paragraphs, treating indented lines as preformatted.
 func prose(p *strings.Builder, text string) {
 	kept := false
 	for line := range strings.Lines(text) {

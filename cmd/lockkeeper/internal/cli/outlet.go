@@ -9,156 +9,159 @@ import (
 )
 
 const (
-	// outletMost is how many pieces an outlet keeps for a slow reader. Commands can fill three quarters
-	// of that, which leaves room for the log.
-	outletMost = 1024
+	// maxQueuedChunks is how many writes an AsyncWriter buffers for a slow reader. Command output may use three
+	// quarters of the queue, which leaves room for log records.
+	maxQueuedChunks = 1024
 
-	// outletPatience is how long, in total, a slow reader can hold up one stream of a command.
-	outletPatience = time.Second
+	// maxBlockTime is the total time for which a slow reader may block one output stream of a command.
+	maxBlockTime = time.Second
 
-	// outletRest is how long the program waits at its end for the reader to take the rest.
-	outletRest = time.Second
+	// drainTimeout is how long Close waits for the queue to drain.
+	drainTimeout = time.Second
 )
 
-// An AsyncWriter passes its input on in a goroutine of its own: a goroutine that logs may hold locks, and must
-// not wait for a terminal that Ctrl-S has stopped, or for a pipe that no process reads. Pieces that do
-// not fit are dropped, and counted. Each Write is one piece.
+// An AsyncWriter queues writes and forwards them from a background goroutine. A goroutine that logs may hold locks, so
+// it must not block on a terminal suspended with Ctrl-S or on a pipe that nobody reads.
+//
+// Each Write queues one chunk. When the queue is full, chunks are dropped and counted.
 type AsyncWriter struct {
-	w    io.Writer
-	tell func(dropped int64) // called when the reader has caught up
+	out       io.Writer
+	onDropped func(dropped int64) // called when the reader has caught up
 
-	start   sync.Once
-	pieces  chan piece
-	room    chan struct{} // has one value for each piece of a command
-	dropped atomic.Int64
-	closing chan struct{}
-	done    chan struct{}
+	start        sync.Once
+	chunks       chan chunk
+	commandSlots chan struct{} // semaphore that limits queued command output
+	dropped      atomic.Int64
+	closing      chan struct{}
+	done         chan struct{}
 }
 
-type piece struct {
-	text      []byte
-	ofCommand bool
+type chunk struct {
+	text        []byte
+	fromCommand bool
 }
 
-func newOutlet(w io.Writer, tell func(dropped int64)) *AsyncWriter {
+func newAsyncWriter(w io.Writer, onDropped func(dropped int64)) *AsyncWriter {
 	return &AsyncWriter{
-		w:       w,
-		tell:    tell,
-		pieces:  make(chan piece, outletMost),
-		room:    make(chan struct{}, outletMost*3/4),
-		closing: make(chan struct{}),
-		done:    make(chan struct{}),
+		out:          w,
+		onDropped:    onDropped,
+		chunks:       make(chan chunk, maxQueuedChunks),
+		commandSlots: make(chan struct{}, maxQueuedChunks*3/4),
+		closing:      make(chan struct{}),
+		done:         make(chan struct{}),
 	}
 }
 
-// NewAsyncWriter makes an outlet whose losses are logged.
+// NewAsyncWriter returns an AsyncWriter that logs a warning about dropped output.
 func (a *App) NewAsyncWriter(w io.Writer) *AsyncWriter {
-	return newOutlet(w, func(lines int64) { a.Log.Warn("output was dropped because its reader was too slow", "lines", lines) })
+	return newAsyncWriter(w, func(lines int64) { a.Log.Warn("output was dropped because its reader was too slow", "lines", lines) })
 }
 
-// Write never waits, and never fails.
-func (o *AsyncWriter) Write(b []byte) (int, error) {
-	o.add(piece{text: b})
+// Write never blocks or fails.
+func (w *AsyncWriter) Write(b []byte) (int, error) {
+	w.enqueue(chunk{text: b})
 	return len(b), nil
 }
 
-// add queues a piece, and reports whether there was room.
-func (o *AsyncWriter) add(p piece) bool {
-	o.start.Do(func() { go o.pass() })
-	p.text = bytes.Clone(p.text)
+// enqueue queues a copy of the chunk, and reports whether there was room.
+func (w *AsyncWriter) enqueue(c chunk) bool {
+	w.start.Do(func() { go w.run() })
+	c.text = bytes.Clone(c.text)
 	select {
-	case o.pieces <- p:
+	case w.chunks <- c:
 		return true
 	default:
-		o.dropped.Add(1)
+		w.dropped.Add(1)
 		return false
 	}
 }
 
-// pass passes pieces on until the outlet is closed and empty.
-func (o *AsyncWriter) pass() {
-	defer close(o.done)
+// run forwards chunks until the writer is closed and the queue is empty.
+func (w *AsyncWriter) run() {
+	defer close(w.done)
 
 	for {
 		select {
-		case p := <-o.pieces:
-			o.show(p)
-		case <-o.closing:
-			if len(o.pieces) == 0 {
+		case c := <-w.chunks:
+			w.writeChunk(c)
+		case <-w.closing:
+			if len(w.chunks) == 0 {
 				return
 			}
 		}
 	}
 }
 
-func (o *AsyncWriter) show(p piece) {
-	_, _ = o.w.Write(p.text) // like a log, the output may fail
-	if p.ofCommand {
-		<-o.room
+func (w *AsyncWriter) writeChunk(c chunk) {
+	_, _ = w.out.Write(c.text) // output is best effort
+	if c.fromCommand {
+		<-w.commandSlots
 	}
 
-	if len(o.pieces) > 0 { // the dropped pieces came after the waiting ones
+	if len(w.chunks) > 0 { // report drops only after the chunks that preceded them
 		return
 	}
 
-	if n := o.dropped.Swap(0); n > 0 {
-		o.tell(n)
+	if n := w.dropped.Swap(0); n > 0 {
+		w.onDropped(n)
 	}
 }
 
-// Close waits for a short time until everything is passed on. If the reader is stuck, the goroutine ends
-// with the process.
-func (o *AsyncWriter) Close() {
-	close(o.closing)
-	o.start.Do(func() { close(o.done) }) // nothing was written
+// Close waits up to drainTimeout for queued output to be written. If the reader is stuck, the background goroutine
+// remains until the process exits.
+func (w *AsyncWriter) Close() {
+	close(w.closing)
+	w.start.Do(func() { close(w.done) }) // nothing was written
 	select {
-	case <-o.done:
-	case <-time.After(outletRest):
+	case <-w.done:
+	case <-time.After(drainTimeout):
 	}
 }
 
-// A patient writer is one stream of a command. A slow reader holds the command up, as a pipe would, but
-// only for a limited time: the command has a lock.
-type patient struct {
+// A commandWriter carries one output stream of a child process. It applies backpressure like a pipe, but only for a
+// limited time, because the command holds a lock.
+type commandWriter struct {
 	*AsyncWriter
-	left time.Duration
+	waitBudget time.Duration
 }
 
-func (p *patient) Write(b []byte) (int, error) {
-	if !p.hasRoom() {
-		p.dropped.Add(1)
-	} else if !p.add(piece{b, true}) {
-		<-p.room
+func (c *commandWriter) Write(b []byte) (int, error) {
+	if !c.acquireSlot() {
+		c.dropped.Add(1)
+	} else if !c.enqueue(chunk{b, true}) {
+		<-c.commandSlots
 	}
 
 	return len(b), nil
 }
 
-// CommandWriter returns a writer for one stream of a command.
-func (o *AsyncWriter) CommandWriter() io.Writer { return &patient{o, outletPatience} }
+// CommandWriter returns a writer for one output stream of a child process. It blocks for up to maxBlockTime in total
+// before it drops output.
+func (w *AsyncWriter) CommandWriter() io.Writer { return &commandWriter{w, maxBlockTime} }
 
 // IsTerminal reports whether the output is a terminal.
-func (o *AsyncWriter) IsTerminal() bool { return isTerminal(o.w) }
+func (w *AsyncWriter) IsTerminal() bool { return isTerminal(w.out) }
 
-// hasRoom takes room for a piece. It waits for it while there is patience left.
-func (p *patient) hasRoom() bool {
+// acquireSlot reserves queue space for one chunk, waiting no longer than the remaining budget. It reports whether it
+// succeeded.
+func (c *commandWriter) acquireSlot() bool {
 	select {
-	case p.room <- struct{}{}:
+	case c.commandSlots <- struct{}{}:
 		return true
 	default:
 	}
 
-	if p.left <= 0 {
+	if c.waitBudget <= 0 {
 		return false
 	}
 
 	began := time.Now()
-	defer func() { p.left -= time.Since(began) }()
+	defer func() { c.waitBudget -= time.Since(began) }()
 
 	select {
-	case p.room <- struct{}{}:
+	case c.commandSlots <- struct{}{}:
 		return true
-	case <-time.After(p.left):
+	case <-time.After(c.waitBudget):
 		return false
 	}
 }

@@ -25,9 +25,9 @@ func TestOutletWithoutReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader := &stuckReader{goOn: make(chan struct{})}
 		var dropped int64
-		o := newOutlet(reader, func(lines int64) { dropped += lines })
-		command := &patient{o, 10 * time.Millisecond}
-		const lines = 3 * outletMost
+		o := newAsyncWriter(reader, func(lines int64) { dropped += lines })
+		command := &commandWriter{o, 10 * time.Millisecond}
+		const lines = 3 * maxQueuedChunks
 		for range lines {
 			_, _ = command.Write([]byte("command\n"))
 		}
@@ -35,7 +35,7 @@ func TestOutletWithoutReader(t *testing.T) {
 		close(reader.goOn)
 		o.Close()
 		shown := int64(strings.Count(reader.String(), "command\n"))
-		if !strings.HasSuffix(reader.String(), "log\n") || shown < outletMost/2 || shown+dropped != lines {
+		if !strings.HasSuffix(reader.String(), "log\n") || shown < maxQueuedChunks/2 || shown+dropped != lines {
 			t.Errorf("%d lines were shown, %d dropped, of %d; the end is %q", shown, dropped, lines, reader.String()[max(0, reader.Len()-20):])
 		}
 	})

@@ -7,7 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
 )
 
-// A PasswordFile has a password that may change, as those of cloud services do every few minutes.
+// A PasswordFile supplies a password that may be rotated, as cloud services do every few minutes.
 type PasswordFile struct {
 	name string
 
@@ -28,8 +28,8 @@ func OpenPasswordFile(setting, name string) (*PasswordFile, error) {
 	return &PasswordFile{name: name, last: password}, nil
 }
 
-// Password reads the file again. The last password stands while the file is missing, unreadable or empty. It also
-// stands for a pipe or a terminal, where a second read could block, or take the input of a command.
+// Password rereads the file. It returns the previous password if the file is missing, unreadable or empty. Pipes and
+// terminals are never reread, because that could block or consume a child process's input.
 func (f *PasswordFile) Password() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -47,13 +47,14 @@ func (f *PasswordFile) Password() string {
 	return f.last
 }
 
-// A login is a user of Redis or of the Sentinels.
+// A login holds the credentials for Redis or Sentinel.
 type login struct {
 	user, password string
-	file           *PasswordFile // replaces the password; nil is none
+	file           *PasswordFile // overrides password if not nil
 }
 
-// newLogin returns a login with the password of the file that a flag names, or else with the given one.
+// newLogin returns a login that reads its password from file, or uses password if file is "". flag is for error
+// messages.
 func newLogin(user, password, flag, file string) (login, error) {
 	if file == "" {
 		return login{user: user, password: password}, nil

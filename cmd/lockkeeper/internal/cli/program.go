@@ -12,34 +12,34 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// A Program is a command line program with its own commands, and with the standard ones such as help.
+// A Program is a command-line program. Standard commands such as help are added automatically.
 type Program struct {
 	Sections []Section
-	Clock    func() time.Time // the wall clock, by which jobs are due; nil is time.Now
+	Clock    func() time.Time // wall clock for scheduling jobs; defaults to time.Now
 }
 
-// A Section is a title of the help, and the commands below it. Hidden commands need no title.
+// A Section groups commands under a heading in the help. Hidden commands need no title.
 type Section struct {
 	Title    string
 	Commands []Command
 }
 
-// A Command makes a cobra command for one run of the program.
+// A Command builds a cobra command for an App.
 type Command func(*App) *cobra.Command
 
-// Main runs the program as this process, and returns the exit code.
+// Main runs the program with the process's arguments, streams and environment, and returns the exit code.
 func (p Program) Main() int {
-	// go-redis prints messages of its own. This program reports the same errors better.
+	// Silence the go-redis logger. We report the same errors with more context.
 	logging.Disable()
 
-	ends := []os.Signal{os.Interrupt, syscall.SIGTERM}
-	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP; but SIGINT counts even if a script's & has it ignored
-		ends = append(ends, syscall.SIGHUP)
+	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
+	if !signal.Ignored(syscall.SIGHUP) { // respect nohup; SIGINT is handled even in a script's background job
+		signals = append(signals, syscall.SIGHUP)
 	}
 
-	ctx, stop := signal.NotifyContext(context.Background(), ends...)
-	// A second signal ends the process at once. But supervisors and shells send one signal twice, to the
-	// process and to its group, so it must come at least a second later.
+	ctx, stop := signal.NotifyContext(context.Background(), signals...)
+	// A second signal terminates the process immediately. Ignore repeats within the first second, because supervisors
+	// and shells signal both the process and its group.
 	context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stop) })
 	return p.Run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Environ())
 }
@@ -60,5 +60,5 @@ func (p Program) Run(ctx context.Context, args []string, stdin io.Reader, stdout
 	return a.finish(root.ExecuteContext(ctx))
 }
 
-// Command returns the tree of commands, for reading only.
+// Command returns the command tree for inspection. It must not be executed.
 func (p Program) Command() *cobra.Command { return p.rootCommand(NewApp(nil, nil, nil, nil)) }

@@ -14,7 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
 )
 
-// redisFlags are the flags for the address of Redis, its passwords and its certificates.
+// redisFlags holds the Redis address, authentication and TLS flags.
 type redisFlags struct {
 	urls         redisURLs
 	passwordFile string
@@ -23,7 +23,7 @@ type redisFlags struct {
 	caFile, certFile, keyFile, certName string
 }
 
-// Flags that name files, and the name in a certificate.
+// Names of the password file and TLS flags.
 const (
 	passwordFlag         = "redis-password-file"
 	sentinelPasswordFlag = "redis-sentinel-password-file"
@@ -34,8 +34,7 @@ const (
 	certNameFlag = "redis-server-name"
 )
 
-// rareFlags are explained only in lockkeeper --help. With them, the help of each command would be twice
-// as long.
+// rareFlags are listed only in lockkeeper --help, because they would double the length of each command's help.
 var rareFlags = []string{caFlag, certFlag, keyFlag, certNameFlag, "redis-sentinel-user", sentinelPasswordFlag}
 
 func (f *redisFlags) add(flags *pflag.FlagSet) {
@@ -52,8 +51,8 @@ func (f *redisFlags) add(flags *pflag.FlagSet) {
 
 type flagValue struct{ name, value string }
 
-// besidesURL returns all flags except --redis. None of them has a password.
-func (f *redisFlags) besidesURL() []flagValue {
+// exceptURL returns all Redis flags except --redis. None of their values contains a password.
+func (f *redisFlags) exceptURL() []flagValue {
 	return []flagValue{
 		{passwordFlag, f.passwordFile},
 		{caFlag, f.caFile},
@@ -65,13 +64,13 @@ func (f *redisFlags) besidesURL() []flagValue {
 	}
 }
 
-// Environment returns the environment that gives another process of this program the same global flags, so
-// that no password is on its command line.
+// Environment returns the environment for a child lockkeeper process. It passes global flags as variables, which keeps
+// passwords off the child's command line.
 func (a *App) Environment() (lines []string) {
 	env := maps.Clone(a.Env)
-	env[envRedis] = strings.Join(a.redis.urls, "") // Connect refuses several
+	env[envRedis] = strings.Join(a.redis.urls, "") // Connect rejects multiple URLs
 	env[envPrefix], env[envLogLevel], env[envLogFormat] = a.Prefix, a.logLevel, a.LogFormat
-	for _, flag := range a.redis.besidesURL() {
+	for _, flag := range a.redis.exceptURL() {
 		env[variableName("lockkeeper "+flag.name)] = flag.value
 	}
 
@@ -82,13 +81,13 @@ func (a *App) Environment() (lines []string) {
 	return lines
 }
 
-// UseRedis makes a URL the only setting for Redis: other flags and the environment no longer count.
+// UseRedis points the App at url, discards all other Redis flags and environment variables, and resets the prefix.
 func (a *App) UseRedis(url string) {
 	a.redis, a.RedisFlag, a.Prefix = redisFlags{urls: redisURLs{url}}, true, lockkeeper.DefaultPrefix
 	maps.DeleteFunc(a.Env, func(name, _ string) bool { return strings.HasPrefix(name, envRedis) })
 }
 
-// setTLS adds the flags for TLS to the options from the URL.
+// setTLS applies the TLS flags to the options parsed from the URL.
 func (f *redisFlags) setTLS(t *target) error {
 	config := t.server.TLSConfig
 	if config == nil {
@@ -104,6 +103,7 @@ func (f *redisFlags) setTLS(t *target) error {
 
 	config.MinVersion = tls.VersionTLS12
 	config.ServerName = cmp.Or(f.certName, config.ServerName)
+
 	if f.caFile != "" {
 		text, err := textfile.ReadAnyEncoding(f.caFile)
 		if err != nil {
@@ -136,13 +136,13 @@ func (f *redisFlags) setTLS(t *target) error {
 	return nil
 }
 
-// clientCertificate reads the certificate of this client.
+// clientCertificate loads the client certificate for mutual TLS.
 func (f *redisFlags) clientCertificate(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	return ReadCertificate(certFlag, f.certFile, keyFlag, f.keyFile)
 }
 
-// ReadCertificate reads a certificate and its key from the files that two flags name. Without a key file,
-// the first file has both.
+// ReadCertificate loads a certificate and its private key. If keyFile is "", certFile must contain both. The flag names
+// are for error messages.
 func ReadCertificate(certFlag, certFile, keyFlag, keyFile string) (*tls.Certificate, error) {
 	certificate, err := textfile.ReadAnyEncoding(certFile)
 	if err != nil {

@@ -15,13 +15,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A Topology is an arrangement of Redis servers.
+// A Topology is a type of Redis deployment.
 type Topology string
 
 const (
-	OneServer Topology = "server"   // one address, whatever is behind it
-	Sentinel  Topology = "sentinel" // a primary whose address Sentinels know
-	Cluster   Topology = "cluster"  // several primaries, each with a part of the keys
+	OneServer Topology = "server"   // a single endpoint, which may be a proxy
+	Sentinel  Topology = "sentinel" // a primary discovered through Sentinel
+	Cluster   Topology = "cluster"  // keys sharded across several primaries
 )
 
 const (
@@ -31,7 +31,7 @@ const (
 	sentinelPort = "26379"
 )
 
-// The form of the URL for each topology.
+// The URL syntax for each topology.
 const (
 	formOneServer = "redis://[user[:password]@]host[:port][/db]"
 	formSentinel  = "redis-sentinel://[user[:password]@]host[:port],host[:port]/NAME[/db]"
@@ -40,11 +40,11 @@ const (
 
 var forms = map[Topology]string{OneServer: formOneServer, Sentinel: formSentinel, Cluster: formCluster}
 
-// redisURLs is the value of --redis. It accepts several URLs, so that the error can explain that one URL
-// can have several hosts.
+// redisURLs is the value of --redis. It collects repeated flags, so that the error can suggest listing several hosts in
+// one URL.
 type redisURLs []string
 
-// String returns the default and never the value, which can have a password.
+// String always returns the default, because the actual value may contain a password.
 func (u *redisURLs) String() string { return defaultRedis }
 
 // Set adds a URL.
@@ -56,18 +56,17 @@ func (u *redisURLs) Set(text string) error {
 // Type returns the name of the value in the help.
 func (u *redisURLs) Type() string { return "URL" }
 
-// A target is the content of a URL of Redis.
+// A target is a parsed Redis URL.
 type target struct {
 	topology Topology
 	hosts    []string       // addresses of the server, the Sentinels, or some nodes of the cluster
 	primary  string         // the Sentinels' name for the primary
 	server   *redis.Options // options for each server
-	login    login          // at each server; App.target sets it
+	login    login          // credentials for all servers; App.target sets it
 	userOnly bool           // the URL has a username but no password; App.target sets it
 }
 
-// String returns the address for people, without a password. For one server that is host:port, and
-// otherwise a URL.
+// String returns the address for display, without a password: host:port for a standalone server, and otherwise a URL.
 func (t *target) String() string {
 	db := ""
 	if t.server.DB != 0 {
@@ -91,9 +90,9 @@ func (t *target) String() string {
 	return text + db
 }
 
-// readScheme returns the topology that the scheme of a URL names, and go-redis's scheme for a single
-// server. It accepts the schemes of other clients too: redis+sentinel, sentinel or valkey.
-func readScheme(scheme string) (Topology, string) {
+// parseScheme returns the topology for a URL scheme, and the corresponding go-redis scheme for a single server. It also
+// accepts other clients' schemes, such as redis+sentinel, sentinel and valkey.
+func parseScheme(scheme string) (Topology, string) {
 	name := strings.NewReplacer("+", "-", "valkey", "redis").Replace(strings.ToLower(scheme))
 	if name == string(Sentinel) || name == string(Cluster) {
 		name = "redis-" + name
@@ -110,26 +109,26 @@ func readScheme(scheme string) (Topology, string) {
 	return "", ""
 }
 
-// parseRedis reads the URL. Its errors repeat only the names of options, and no text of the URL parsers:
-// any part of a wrong URL can be a piece of a password.
+// parseRedis parses the Redis URL. Any part of a malformed URL could belong to a password, so errors quote only option
+// names, and never the underlying parsers' messages.
 func parseRedis(urls []string) (*target, error) {
 	text := defaultRedis
 	switch {
 	case len(urls) == 1:
 		text = urls[0]
 	case len(urls) > 1:
-		return nil, errSeveral
+		return nil, errMultipleURLs
 	}
 
 	scheme, rest, _ := strings.Cut(text, "://")
-	topology, base := readScheme(scheme)
+	topology, base := parseScheme(scheme)
 	switch {
 	case strings.HasPrefix(text, "$"):
 		return nil, Usagef("the Redis URL is an unexpanded variable; pass its value instead (in a shell, use double quotes)")
 	case topology == "":
 		return nil, Usagef("the Redis URL must begin with redis://, rediss:// (TLS), unix://, redis-sentinel:// or redis-cluster://, as in %s", defaultRedis)
 	case strings.Contains(rest, "://"), topology == OneServer && strings.Contains(rest[strings.LastIndexByte(rest, '@')+1:], ","):
-		return nil, errSeveral
+		return nil, errMultipleURLs
 	case topology == OneServer:
 		options, err := parseOptions(topology, base+"://"+rest)
 		if err != nil {
@@ -142,10 +141,10 @@ func parseRedis(urls []string) (*target, error) {
 	return parseHosts(topology, base, rest)
 }
 
-var errSeveral = Usagef("multiple Redis servers must share one URL: redis-cluster://host,host for Redis Cluster, or " +
+var errMultipleURLs = Usagef("multiple Redis servers must share one URL: redis-cluster://host,host for Redis Cluster, or " +
 	"redis-sentinel://host,host/NAME for Sentinel")
 
-// parseHosts reads the URL of several hosts, after its scheme.
+// parseHosts parses a Sentinel or cluster URL. rest is the text after "://".
 func parseHosts(topology Topology, base, rest string) (*target, error) {
 	t := &target{topology: topology}
 	authority, tail := rest, ""
@@ -162,7 +161,7 @@ func parseHosts(topology Topology, base, rest string) (*target, error) {
 	for host := range strings.SplitSeq(authority[at:], ",") {
 		address, ok := hostPort(strings.TrimSpace(host), port)
 		if !ok {
-			return nil, unreadable(topology)
+			return nil, invalidURLError(topology)
 		}
 
 		t.hosts = append(t.hosts, address)
@@ -170,11 +169,11 @@ func parseHosts(topology Topology, base, rest string) (*target, error) {
 
 	u, err := url.Parse(base + "://" + authority[:at] + "host" + tail)
 	if err != nil || strings.Contains(u.Path, "@") || u.Fragment != "" { // the password is not escaped
-		return nil, unreadable(topology)
+		return nil, invalidURLError(topology)
 	}
 
 	if topology == Sentinel {
-		if t.primary = takePrimary(u); t.primary == "" {
+		if t.primary = extractPrimary(u); t.primary == "" {
 			return nil, Usagef("the Sentinel URL is missing the primary's name, such as mymaster; use %s", forms[topology])
 		}
 	}
@@ -186,13 +185,13 @@ func parseHosts(topology Topology, base, rest string) (*target, error) {
 
 	t.server.Addr = t.hosts[0]
 	if t.server.TLSConfig != nil {
-		t.server.TLSConfig.ServerName = "" // each host has a name of its own
+		t.server.TLSConfig.ServerName = "" // verify each host against its own name
 	}
 
 	return t, nil
 }
 
-// hostPort returns the address in a part of a URL, and false if the part is not a host.
+// hostPort returns host as host:port, using port as the default. It reports false if the host is invalid.
 func hostPort(host, port string) (string, bool) {
 	u, err := url.Parse("redis://" + host)
 	if err != nil || u.Host != host || u.Hostname() == "" {
@@ -202,12 +201,11 @@ func hostPort(host, port string) (string, bool) {
 	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)), true
 }
 
-// primaryOptions are the options with which other clients name the primary after the ?: Lettuce,
-// go-redis, and redis_sentinel_url for Python.
+// primaryOptions are the query parameters that name the primary in Lettuce, go-redis and Python's redis_sentinel_url.
 var primaryOptions = []string{"sentinelMasterId", "master_name", "service_name"}
 
-// takePrimary removes the name of the primary from a URL, and returns it.
-func takePrimary(u *url.URL) string {
+// extractPrimary removes the name of the primary from a URL, and returns it.
+func extractPrimary(u *url.URL) string {
 	query := u.Query()
 	for _, option := range primaryOptions {
 		if name := query.Get(option); name != "" {
@@ -222,10 +220,10 @@ func takePrimary(u *url.URL) string {
 	return name
 }
 
-// parseOptions reads the URL of one server.
+// parseOptions parses a single-server URL into go-redis options.
 func parseOptions(topology Topology, rawURL string) (*redis.Options, error) {
 	if hasTruncatedPassword(rawURL) {
-		return nil, unreadable(topology)
+		return nil, invalidURLError(topology)
 	}
 
 	options, err := redis.ParseURL(rawURL)
@@ -253,7 +251,7 @@ func parseOptions(topology Topology, rawURL string) (*redis.Options, error) {
 		return nil, Usagef("the Redis URL has an unknown option after the ?: %s", text.Line(names))
 	}
 
-	return nil, unreadable(topology)
+	return nil, invalidURLError(topology)
 }
 
 // hasTruncatedPassword reports whether a URL has an @ in a part that go-redis ignores: the fragment or a malformed query.
@@ -269,16 +267,16 @@ func hasTruncatedPassword(rawURL string) bool {
 	return err != nil && strings.Contains(query, "@")
 }
 
-// badValue matches go-redis's error for an option with a wrong value. The option names in it are
-// go-redis's, not the user's text.
+// badValue matches go-redis's error for an invalid option value. The captured name is safe to print, because it comes
+// from go-redis rather than from the user.
 var badValue = regexp.MustCompile(`^redis: invalid ([a-z]+_[a-z_]+) (number|duration|boolean)`)
 
-func unreadable(topology Topology) error {
+func invalidURLError(topology Topology) error {
 	return Usagef("invalid Redis URL; use %s. "+
 		"Percent-encode the password (%%2F for /, %%23 for #, %%3F for ?, %%40 for @), or set "+envPassword+" instead", forms[topology])
 }
 
-// FormatURL returns the URL of a server that is reached with these settings for TLS.
+// FormatURL returns the Redis URL for a topology, address and TLS configuration.
 func FormatURL(kind Topology, address string, config *tls.Config) string {
 	scheme := "redis"
 	if config != nil {

@@ -128,7 +128,7 @@ func TestNoOptionIsLost(t *testing.T) {
 	s, err := a.Connect()
 	require.NoError(t, err)
 	defer s.Close()
-	one, several := reflect.ValueOf(*s.server), reflect.ValueOf(*s.several())
+	one, several := reflect.ValueOf(*s.server), reflect.ValueOf(*s.universalOptions())
 	compared := 0
 	for _, field := range reflect.VisibleFields(one.Type()) {
 		if value := one.FieldByIndex(field.Index); !value.IsZero() && several.FieldByName(field.Name).IsValid() {

@@ -12,29 +12,29 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A Retrier carries the reads of a waiting command through outages of Redis. Use it once Redis has answered the
-// command, so that a wrong URL ends the command at once.
+// A Retrier retries a waiting command's reads during Redis outages. Use it only after Redis has responded once, so that
+// a wrong URL fails immediately.
 type Retrier struct {
-	console *Console
-	trouble error     // of the last read; nil if Redis has answered it
-	back    time.Time // when Redis answered after the last outage; zero if there was none
+	console     *Console
+	outageErr   error     // error from the last read; nil if Redis responded
+	recoveredAt time.Time // when the last outage ended; zero if there was none
 }
 
 // NewRetrier returns a Retrier that has seen no outage.
 func (c *Console) NewRetrier() *Retrier { return &Retrier{console: c} }
 
-// Do calls read until it succeeds, fails in a way that waiting can't mend, or ctx ends. read returns errors of Redis
-// as Server.Explain does. Do reports each outage once on standard error.
+// Do calls read until it succeeds, fails permanently, or ctx is done. read must pass Redis errors through
+// Server.Explain. Do reports each outage once on standard error.
 func (r *Retrier) Do(ctx context.Context, read func() error) error {
 	for {
-		isSameOutage := r.trouble != nil || r.IsRecovering()
+		isSameOutage := r.outageErr != nil || r.IsRecovering()
 		err := read()
 		switch {
 		case err != nil && (ctx.Err() != nil || TimedOut(ctx)):
 			return err
-		case !IsTransient(err) || r.console.Server.isSetUpWrong(err):
-			if r.trouble != nil {
-				r.trouble, r.back = nil, time.Now()
+		case !IsTransient(err) || r.console.Server.isMisconfigured(err):
+			if r.outageErr != nil {
+				r.outageErr, r.recoveredAt = nil, time.Now()
 			}
 
 			return err
@@ -42,23 +42,25 @@ func (r *Retrier) Do(ctx context.Context, read func() error) error {
 			r.console.Remark("waiting for Redis: %v", err)
 		}
 
-		r.trouble = err
+		r.outageErr = err
 		if err := Sleep(ctx, PollInterval); err != nil {
 			return err
 		}
 	}
 }
 
-// OutageErr returns the error of the outage during which the context of Do has ended, or nil.
-func (r *Retrier) OutageErr() error { return r.trouble }
+// OutageErr returns the last Redis error if Do's context was canceled or expired during an outage, or nil.
+func (r *Retrier) OutageErr() error { return r.outageErr }
 
-// HasSeenOutage reports whether Redis was away, and so may have lost data.
-func (r *Retrier) HasSeenOutage() bool { return !r.back.IsZero() }
+// HasSeenOutage reports whether Redis has recovered from an outage, in which it may have lost data.
+func (r *Retrier) HasSeenOutage() bool { return !r.recoveredAt.IsZero() }
 
-// IsRecovering reports whether Redis has come back so recently that other processes may not have noticed yet.
-func (r *Retrier) IsRecovering() bool { return r.HasSeenOutage() && time.Since(r.back) < calmAfter }
+// IsRecovering reports whether Redis recovered so recently that other processes may not have noticed yet.
+func (r *Retrier) IsRecovering() bool {
+	return r.HasSeenOutage() && time.Since(r.recoveredAt) < recoveryPeriod
+}
 
-// IsTransient reports whether an error from Server.Explain can end by itself.
+// IsTransient reports whether an error from Server.Explain may resolve without intervention.
 func IsTransient(err error) bool {
 	var reply *lockkeeper.ReplyError
 	if errors.As(err, &reply) {
@@ -68,15 +70,15 @@ func IsTransient(err error) bool {
 	return IsUnavailable(err)
 }
 
-// isSetUpWrong reports whether an error that looks like an outage lasts until a person changes a setting.
-func (s *Server) isSetUpWrong(err error) bool {
+// isMisconfigured reports whether an apparent outage is a configuration error that retrying won't fix.
+func (s *Server) isMisconfigured(err error) bool {
 	var reply *lockkeeper.ReplyError
-	var ofSentinel redis.Error
+	var sentinelErr redis.Error
 	switch {
 	case errors.As(err, &reply):
 		return s.topology == OneServer && script.IsMoved(reply.Message)
-	case errors.As(err, &ofSentinel):
-		return !lockkeeper.NewReplyError(ofSentinel.Error()).Transient()
+	case errors.As(err, &sentinelErr):
+		return !lockkeeper.NewReplyError(sentinelErr.Error()).Transient()
 	}
 
 	return errors.As(err, new(*tls.CertificateVerificationError))

@@ -11,13 +11,13 @@ import (
 	"golang.org/x/term"
 )
 
-// Colours for a whole line.
+// ANSI color codes, applied to whole lines.
 const (
 	Red        = "\x1b[31m"
-	uncoloured = "\x1b[0m"
+	resetColor = "\x1b[0m"
 )
 
-// A Screen shows something that changes.
+// A Screen displays output that is updated in place.
 type Screen struct {
 	Out   io.Writer
 	Live  bool // a terminal, on which lines can be redrawn
@@ -26,7 +26,7 @@ type Screen struct {
 	drawn int // lines of the last frame
 }
 
-// NewScreen returns a screen with the abilities of an output.
+// NewScreen returns a Screen for w, detecting whether it supports redrawing and color.
 func (a *App) NewScreen(w io.Writer) *Screen {
 	s := &Screen{Out: w, Size: func() (int, int) { return 80, 24 }}
 	file, ok := w.(*os.File)
@@ -64,7 +64,8 @@ func isTerminal(w io.Writer) bool {
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
-// Draw replaces the last lines. It cuts lines that do not fit, which would break the drawing.
+// Draw replaces the previous frame. It truncates the frame to the terminal's size, because wrapping would break the
+// next redraw.
 func (s *Screen) Draw(lines []string) {
 	var out strings.Builder
 	if s.drawn > 0 {
@@ -80,24 +81,24 @@ func (s *Screen) Draw(lines []string) {
 
 	out.WriteString("\x1b[J") // the last frame may have had more lines
 	s.drawn = len(lines)
-	_, _ = io.WriteString(s.Out, out.String()) // the program goes on without its terminal
+	_, _ = io.WriteString(s.Out, out.String()) // drawing is best effort
 }
 
-// Paint colours a line, if the output has colours.
+// Paint colors a line if color is enabled.
 func (s *Screen) Paint(color, line string) string {
 	if !s.Color || color == "" {
 		return line
 	}
 
-	return color + line + uncoloured
+	return color + line + resetColor
 }
 
-// cutPainted cuts a line that may have been painted.
+// cutPainted truncates a line to width, preserving any color added by Paint.
 func cutPainted(line string, width int) string {
 	color := ""
 	if strings.HasPrefix(line, "\x1b[") {
 		end := strings.IndexByte(line, 'm') + 1
-		color, line = line[:end], strings.TrimSuffix(line[end:], uncoloured)
+		color, line = line[:end], strings.TrimSuffix(line[end:], resetColor)
 	}
 
 	line = cutEnd(line, width)
@@ -105,28 +106,30 @@ func cutPainted(line string, width int) string {
 		return line
 	}
 
-	return color + line + uncoloured
+	return color + line + resetColor
 }
 
-// erase removes the last lines.
+// erase clears the previous frame.
 func (s *Screen) erase() {
 	if s.drawn > 0 {
 		s.Draw(nil)
 	}
 }
 
-// readLine reads one line, or returns when ctx ends. The read itself can't be interrupted: then its
-// goroutine ends with the process.
+// readLine reads one line, or returns early when ctx is done. The read itself can't be interrupted, so its goroutine
+// may remain until the process exits.
 func readLine(ctx context.Context, file *os.File) (string, error) {
 	type line struct {
 		text string
 		err  error
 	}
+
 	lines := make(chan line, 1)
 	go func() {
 		text, err := bufio.NewReader(file).ReadString('\n')
 		lines <- line{text, err}
 	}()
+
 	select {
 	case l := <-lines:
 		return l.text, l.err
@@ -135,14 +138,14 @@ func readLine(ctx context.Context, file *os.File) (string, error) {
 	}
 }
 
-// IsInteractive reports whether a user can see and answer the question of Confirm.
+// IsInteractive reports whether a user can see and answer a Confirm prompt.
 func (a *App) IsInteractive() bool {
 	stdin, ok := a.Stdin.(*os.File)
 	return ok && isTerminal(stdin) && isTerminal(a.Stderr)
 }
 
-// Confirm asks a question on the terminal. If standard input is no terminal, the flag must have
-// answered it.
+// Confirm prompts for confirmation, and returns nil if the user agrees. If standard input is not a terminal, it returns
+// a usage error that suggests flag.
 func (a *App) Confirm(ctx context.Context, question, flag string) error {
 	file, ok := a.Stdin.(*os.File)
 	if !ok || !term.IsTerminal(int(file.Fd())) {

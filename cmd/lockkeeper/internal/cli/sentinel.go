@@ -15,8 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// Sentinels returns the addresses of the Sentinels in the URL, and their name for the primary. Without
-// Sentinels it returns nothing.
+// Sentinels returns the Sentinel addresses and the primary's name from the URL, or zero values for other topologies.
 func (s *Server) Sentinels() (addresses []string, primary string) {
 	if s.topology != Sentinel {
 		return nil, ""
@@ -25,10 +24,10 @@ func (s *Server) Sentinels() (addresses []string, primary string) {
 	return s.hosts, s.primary
 }
 
-// SentinelUser returns the name of the user at the Sentinels, or "".
+// SentinelUser returns the Sentinel username, or "".
 func (s *Server) SentinelUser() string { return s.flags.sentinelUser }
 
-// sentinelConfig returns the setting of a lock client for the Sentinels in the URL, or nil.
+// sentinelConfig returns the lock client's Sentinel configuration, or nil for other topologies.
 func (s *Server) sentinelConfig() *lockkeeper.Sentinel {
 	if s.topology != Sentinel {
 		return nil
@@ -56,7 +55,7 @@ func (s *Server) ask(address string, as login, ask func(*redis.SentinelClient) e
 	return ask(client)
 }
 
-// primaryAddress returns the primary's address from the first Sentinel that answers, or "HOST:PORT".
+// primaryAddress returns the primary's address from the first Sentinel that responds, or "HOST:PORT".
 func (s *Server) primaryAddress() string {
 	address := "HOST:PORT"
 	for _, sentinel := range s.hosts {
@@ -76,35 +75,36 @@ func (s *Server) primaryAddress() string {
 	return address
 }
 
-// CheckURL returns the mistake in a URL with several hosts, or nil if the hosts show none.
+// CheckURL probes the hosts of a Sentinel or cluster URL, and returns an error if a response shows that the URL is
+// wrong.
 func (s *Server) CheckURL() error {
 	if s.topology == OneServer {
 		return nil
 	}
 
-	wrong, _ := s.askHosts()
-	return wrong
+	urlErr, _ := s.probeHosts()
+	return urlErr
 }
 
-// askHosts asks the hosts in the URL until one answers. wrong is the reason why that host can't lead to
-// the locks, or nil.
-func (s *Server) askHosts() (wrong error, answered bool) {
-	ask := s.askServer
+// probeHosts tries the URL's hosts until one responds. urlErr explains why that host can't be used as configured, or is
+// nil.
+func (s *Server) probeHosts() (urlErr error, responded bool) {
+	ask := s.probeServer
 	if s.topology == Sentinel {
-		ask = s.askForPrimary
+		ask = s.probeSentinel
 	}
 
 	for _, address := range s.hosts {
-		if wrong, answered = ask(address); answered {
+		if urlErr, responded = ask(address); responded {
 			break
 		}
 	}
 
-	return wrong, answered
+	return urlErr, responded
 }
 
-// askForPrimary returns the reason why a Sentinel names no primary, and whether it has answered.
-func (s *Server) askForPrimary(address string) (wrong error, answered bool) {
+// probeSentinel asks a Sentinel for the primary. If the host responds without an address, urlErr explains why.
+func (s *Server) probeSentinel(address string) (urlErr error, responded bool) {
 	var known []string
 	err := s.AskSentinel(address, func(c *redis.SentinelClient) error {
 		err := c.GetMasterAddrByName(context.Background(), s.primary).Err()
@@ -140,8 +140,8 @@ func (s *Server) askForPrimary(address string) (wrong error, answered bool) {
 	return nil, err == nil
 }
 
-// askServer returns an error if a server is a Sentinel, and whether it has answered.
-func (s *Server) askServer(address string) (wrong error, answered bool) {
+// probeServer reports whether a server responds, and returns an error if it turns out to be a Sentinel.
+func (s *Server) probeServer(address string) (urlErr error, responded bool) {
 	err := s.ask(address, s.login, func(c *redis.SentinelClient) error {
 		text := info(c, "sentinel")
 		if !strings.Contains(text, "sentinel_masters:") {
@@ -153,11 +153,11 @@ func (s *Server) askServer(address string) (wrong error, answered bool) {
 			name = url.PathEscape(known[0])
 		}
 
-		wrong = fmt.Errorf("%s is a Sentinel: use --redis %s", address, s.otherURL(Sentinel, address+"/"+name))
+		urlErr = fmt.Errorf("%s is a Sentinel: use --redis %s", address, s.otherURL(Sentinel, address+"/"+name))
 		return nil
 	})
 	var reply redis.Error
-	return wrong, err == nil || errors.As(err, &reply)
+	return urlErr, err == nil || errors.As(err, &reply)
 }
 
 // otherURL returns the URL of an address for another topology.
@@ -165,14 +165,14 @@ func (s *Server) otherURL(kind Topology, address string) string {
 	return text.ShellWord(FormatURL(kind, address, s.server.TLSConfig))
 }
 
-// info returns a section of INFO, or "" if the user may not ask for it.
+// info returns a section of INFO, or "" if the command fails or is denied.
 func info(c *redis.SentinelClient, section string) string {
 	reply := redis.NewStringCmd(context.Background(), "info", section)
 	_ = c.Process(context.Background(), reply)
 	return reply.Val()
 }
 
-// primariesIn returns a Sentinel's names for its primaries.
+// primariesIn returns the names of the primaries in a Sentinel's INFO reply.
 func primariesIn(info string) (names []string) {
 	for line := range strings.Lines(info) { // master0:name=mymaster,status=ok,...
 		if _, fields, ok := strings.Cut(line, ":name="); ok {

@@ -2,7 +2,7 @@ package cli
 
 import "strings"
 
-// maxReason is the longest reason of a pause in bytes. Every status reads and shows it.
+// maxReason limits the length of a pause reason in bytes, because every status request reads and displays it.
 const maxReason = 10_000
 
 // CheckReason returns an error if a pause has no reason, or one that is too long.

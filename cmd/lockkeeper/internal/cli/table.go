@@ -10,17 +10,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// TableLines returns an empty line and the lines of a table.
+// TableLines formats the rows added by fill as a table, preceded by an empty line.
 func TableLines(fill func(row func(cells ...string))) []string {
 	var rows [][]string
 	fill(func(cells ...string) { rows = append(rows, slices.Clone(cells)) })
 	return append([]string{""}, new(Table).Lines(rows)...)
 }
 
-// A Table aligns cells. The first rows set the widths of its columns.
+// A Table aligns cells in columns. The first batch of rows determines the column widths.
 type Table struct{ widths []int }
 
-// Lines returns further rows as lines.
+// Lines formats the next batch of rows.
 func (t *Table) Lines(rows [][]string) []string {
 	for _, cells := range rows {
 		for i := range cells {
@@ -35,7 +35,7 @@ func (t *Table) Lines(rows [][]string) []string {
 	lines := make([]string, len(rows))
 	for i, cells := range rows {
 		var line strings.Builder
-		over := 0 // how many columns the cells so far are too wide
+		over := 0 // accumulated overflow, in terminal columns
 		for j, cell := range cells {
 			gap := t.widths[j] + 2 - TextWidth(cell) - over
 			over = max(0, 1-gap)
@@ -48,7 +48,7 @@ func (t *Table) Lines(rows [][]string) []string {
 	return lines
 }
 
-// Widths returns the widths of columns.
+// Widths returns the width of the widest cell in each column.
 func Widths(rows [][]string) (widths []int) {
 	for _, cells := range rows {
 		for i, cell := range cells {
@@ -63,8 +63,8 @@ func Widths(rows [][]string) (widths []int) {
 	return widths
 }
 
-// wrapRow breaks a table row that is wider than a terminal. The rest continues below the last column that
-// begins in the first two thirds. Any other line stays as it is.
+// wrapRow wraps a table row that is wider than the terminal. Continuation lines are aligned with the last column that
+// starts within the first two thirds of the width. Other lines are returned unchanged.
 func wrapRow(row string, width int) []string {
 	var lines []string
 	last := strings.LastIndex(cutEnd(row, 2*width/3), "  ")
@@ -90,13 +90,13 @@ func wrapRow(row string, width int) []string {
 func TextWidth(text string) int {
 	columns := 0
 	for _, r := range text {
-		columns += columnsOf(r)
+		columns += runeWidth(r)
 	}
 
 	return columns
 }
 
-func columnsOf(r rune) int {
+func runeWidth(r rune) int {
 	switch {
 	case r < 0x300:
 		return 1
@@ -112,10 +112,10 @@ func columnsOf(r rune) int {
 	return 1
 }
 
-// cutEnd returns as much of the beginning of a text as fits.
+// cutEnd returns the longest prefix of text that fits in the given number of columns.
 func cutEnd(text string, columns int) string {
 	for i, r := range text {
-		if columns -= columnsOf(r); columns < 0 {
+		if columns -= runeWidth(r); columns < 0 {
 			return text[:i]
 		}
 	}
@@ -123,21 +123,21 @@ func cutEnd(text string, columns int) string {
 	return text
 }
 
-// cutBegin returns as much of the end of a text as fits.
+// cutBegin returns the longest suffix of text that fits in the given number of columns.
 func cutBegin(text string, columns int) string {
 	over := TextWidth(text) - columns
 	for i, r := range text {
-		if over <= 0 && columnsOf(r) > 0 { // an accent stays with its letter
+		if over <= 0 && runeWidth(r) > 0 { // an accent stays with its letter
 			return text[i:]
 		}
 
-		over -= columnsOf(r)
+		over -= runeWidth(r)
 	}
 
 	return ""
 }
 
-// CutMiddle shortens a text in the middle until it fits: names often differ at their ends.
+// CutMiddle shortens text to the given width by eliding its middle, because names often differ at the end.
 func CutMiddle(text string, columns int) string {
 	const gap = "..."
 	if TextWidth(text) <= columns {

@@ -26,22 +26,22 @@ func Indent(output string) (lines []string) {
 	return lines
 }
 
-// PrintJSON prints one value over several lines.
+// PrintJSON prints v as indented JSON.
 func PrintJSON(w io.Writer, v any) error {
 	encoder := NewJSONEncoder(w)
 	encoder.SetIndent("", "  ")
 	return encoder.Encode(v)
 }
 
-// NewJSONEncoder returns an encoder for output that may go to a terminal: characters that a terminal
-// obeys or hides become escapes with the same value.
+// NewJSONEncoder returns an encoder whose output is safe for a terminal. It escapes control and invisible characters,
+// which doesn't change the decoded value.
 func NewJSONEncoder(w io.Writer) *json.Encoder {
 	encoder := json.NewEncoder(plainJSON{w})
 	encoder.SetEscapeHTML(false)
 	return encoder
 }
 
-// A plainJSON gets one whole JSON value in each call of Write, because json.Encoder writes them so.
+// A plainJSON applies EscapeJSON to its input. It relies on json.Encoder passing a complete value to each Write.
 type plainJSON struct{ io.Writer }
 
 func (w plainJSON) Write(text []byte) (int, error) {
@@ -52,7 +52,7 @@ func (w plainJSON) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// EscapeJSON replaces the characters of JSON that a terminal obeys or hides by escapes.
+// EscapeJSON replaces control and invisible characters in encoded JSON with \u escapes.
 func EscapeJSON(text []byte) []byte {
 	isHidden := func(r rune) bool { return r != '\n' && unicode.IsControl(r) || unicode.Is(unicode.Cf, r) }
 	if !bytes.ContainsFunc(text, isHidden) {
@@ -74,8 +74,8 @@ func EscapeJSON(text []byte) []byte {
 	return escaped
 }
 
-// PrintLines prints lines for people. On a terminal, a table row that is too long continues below its
-// last column. The terminal wraps sentences, so that a command in them can be copied.
+// PrintLines prints human-readable output. On a terminal, it wraps long table rows. It leaves sentences for the
+// terminal to wrap, so that commands in them can be copied intact.
 func PrintLines(w io.Writer, lines []string) error {
 	if width := terminalWidth(w); width > 0 {
 		var fitted []string
@@ -90,7 +90,7 @@ func PrintLines(w io.Writer, lines []string) error {
 	return err
 }
 
-// Printf prints text for people. The text may include text of other users.
+// Printf prints to standard output. It sanitizes the text, which may include input from other users.
 func (a *App) Printf(format string, args ...any) error {
 	_, err := io.WriteString(a.Stdout, plainText(fmt.Sprintf(format, args...)))
 	return err
@@ -105,7 +105,7 @@ func FormatTime(t time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-// plainText does the same as text.Line for several lines.
+// plainText applies text.Line to each line of output.
 func plainText(output string) string {
 	lines := strings.Split(output, "\n")
 	for i := range lines {
@@ -115,8 +115,8 @@ func plainText(output string) string {
 	return strings.Join(lines, "\n")
 }
 
-// CLILine returns a command of redis-cli for people to copy. It names the server, because redis-cli would
-// use the one on this machine, and asks for the password if there is one.
+// CLILine returns a redis-cli command line for the user to copy. It includes the server's address, since redis-cli
+// defaults to localhost, and prompts for the password if there is one.
 func (s *Server) CLILine(words ...string) string {
 	o := s.server
 	line := []string{"redis-cli"}

@@ -15,8 +15,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/setting"
 )
 
-// helpTemplate lays out a page of help. What a reader needs first comes first: the purpose, which is the first paragraph
-// of a command's Long, its commands and its examples. The other paragraphs follow. A topic is only its text.
+// helpTemplate lays out a help page with the essentials first: the opening paragraph of Long, the subcommands and the
+// examples. The remaining paragraphs follow. A help topic shows only its text.
 const helpTemplate = `{{if not .Runnable}}{{.Long}}{{else}}{{.Purpose}}
 
 Usage:
@@ -64,23 +64,22 @@ func printHelp(c *cobra.Command, _ []string) {
 	}
 }
 
-// Topic makes a page of help that belongs to no command, for a reference that is too long for one.
+// Topic returns a standalone help page, for reference material that is too long for a command's help.
 func Topic(name, short, text string) Command {
 	return func(*App) *cobra.Command { return &cobra.Command{Use: name, Short: short, Long: text} }
 }
 
-// furnish adds the standard parts of a program: help, --version, completion, a manual.
-func (a *App) furnish(root *cobra.Command) {
+// addStandardCommands adds help, --version, shell completion and man page generation.
+func (a *App) addStandardCommands(root *cobra.Command) {
 	root.SetHelpFunc(printHelp)
 	root.SetVersionTemplate("lockkeeper {{.Version}}\n")
 	root.Version = thisBuild().String()
 	root.AddCommand(a.completionCommand(), a.manCommand())
-	explainHelp(root)
+	customizeHelpCommand(root)
 }
 
-// explainHelp replaces the texts of cobra's command help, and makes it return an error for an unknown
-// command.
-func explainHelp(root *cobra.Command) {
+// customizeHelpCommand rewords cobra's help command, and makes it return an error for an unknown command.
+func customizeHelpCommand(root *cobra.Command) {
 	root.InitDefaultHelpCmd()              // only adds it if there are other commands
 	c, _, _ := root.Find([]string{"help"}) // it was just added
 	c.Use = "help [COMMAND | TOPIC]"
@@ -102,8 +101,8 @@ func explainHelp(root *cobra.Command) {
 	}
 }
 
-// commandsWithFlag returns the flag as written, and the commands below a group that have it, if the error
-// is that the group itself lacks that flag.
+// commandsWithFlag returns the subcommands of group that accept the flag that err reports as unknown, and the flag as
+// it was written.
 func commandsWithFlag(group *cobra.Command, err error) (names []string, flag string) {
 	var unknown *pflag.NotExistError
 	if !errors.As(err, &unknown) {
@@ -122,8 +121,8 @@ func commandsWithFlag(group *cobra.Command, err error) (names []string, flag str
 	return names, flag
 }
 
-// similarFlag returns the flag that the user most likely meant if the error is an unknown flag, or "".
-// pflag reads a long name after a single dash as many short ones.
+// similarFlag suggests a replacement if err reports an unknown flag, or returns "". It also handles a long name after a
+// single dash, which pflag parses as a series of shorthands.
 func similarFlag(c *cobra.Command, err error) string {
 	var unknown *pflag.NotExistError
 	if !errors.As(err, &unknown) {
@@ -140,8 +139,8 @@ func similarFlag(c *cobra.Command, err error) string {
 	return setting.Similar(name, known)
 }
 
-// Variable returns the environment variable that replaces a flag: LOCKKEEPER_REDIS for the global
-// --redis, LOCKKEEPER_RUN_TTL for --ttl of lockkeeper run.
+// Variable returns the environment variable for a flag, such as LOCKKEEPER_REDIS for the global --redis, or
+// LOCKKEEPER_RUN_TTL for lockkeeper run --ttl.
 func Variable(of *cobra.Command, flag *pflag.Flag) string {
 	return variableName(of.CommandPath() + " " + flag.Name)
 }
@@ -150,33 +149,33 @@ func variableName(words string) string {
 	return strings.ToUpper(strings.NewReplacer(" ", "_", "-", "_").Replace(words))
 }
 
-// withUnits explains the form of a time if the error is a flag's wrong time.
-func withUnits(err error) error {
-	var wrong *pflag.InvalidValueError
-	if errors.As(err, &wrong) && wrong.GetFlag().Value.Type() == "duration" {
-		return fmt.Errorf("--%s %q: expected a duration such as 5s, 10m or 1h", wrong.GetFlag().Name, wrong.GetValue())
+// withDurationHint replaces an error about an invalid duration flag with one that shows the expected format.
+func withDurationHint(err error) error {
+	var invalid *pflag.InvalidValueError
+	if errors.As(err, &invalid) && invalid.GetFlag().Value.Type() == "duration" {
+		return fmt.Errorf("--%s %q: expected a duration such as 5s, 10m or 1h", invalid.GetFlag().Name, invalid.GetValue())
 	}
 
 	return err
 }
 
-// takeEnvironment sets the flags that are not on the command line from the environment.
-func (a *App) takeEnvironment(c *cobra.Command) (err error) {
-	take := func(of *cobra.Command, flags *pflag.FlagSet) {
+// applyEnvironment sets flags from environment variables, unless they were given on the command line.
+func (a *App) applyEnvironment(c *cobra.Command) (err error) {
+	apply := func(of *cobra.Command, flags *pflag.FlagSet) {
 		flags.VisitAll(func(flag *pflag.Flag) {
 			value, set := a.Env[Variable(of, flag)]
-			// An empty variable is an unset one, but a prefix can be empty.
+			// Treat an empty variable as unset, except for the prefix, which may be empty.
 			if err != nil || !set || flag.Changed || value == "" && flag.Name != "prefix" {
 				return
 			}
 
-			if wrong := flags.Set(flag.Name, value); wrong != nil {
-				err = Usagef("%s: %w", Variable(of, flag), withUnits(wrong))
+			if setErr := flags.Set(flag.Name, value); setErr != nil {
+				err = Usagef("%s: %w", Variable(of, flag), withDurationHint(setErr))
 			}
 		})
 	}
-	take(c.Root(), c.Root().PersistentFlags())
-	take(c, c.LocalNonPersistentFlags())
+	apply(c.Root(), c.Root().PersistentFlags())
+	apply(c, c.LocalNonPersistentFlags())
 	return err
 }
 

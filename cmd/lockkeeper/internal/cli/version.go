@@ -53,11 +53,12 @@ func (a *App) versionCommand() *cobra.Command {
 			return err
 		},
 	}
+
 	AddJSONFlag(c, &asJSON)
 	return c
 }
 
-// thisBuild returns the build that the linker, Go or git archive has recorded.
+// thisBuild returns the build information recorded by the linker, the Go toolchain or git archive.
 func thisBuild() build {
 	info, _ := debug.ReadBuildInfo()
 	b := buildOf(stamp, info, archived)
@@ -87,8 +88,7 @@ func buildOf(stamp string, info *debug.BuildInfo, archived string) build {
 	return b
 }
 
-// read reads Go's record: the commit of the clone that was built, or the version of the downloaded
-// module.
+// read fills in b from Go's build information, which has the commit of a clone or the version of a downloaded module.
 func (b *build) read(info *debug.BuildInfo) {
 	if v := info.Main.Version; v != "" && v != "(devel)" {
 		b.Version = v

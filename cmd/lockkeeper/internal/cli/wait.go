@@ -8,10 +8,10 @@ import (
 // RequestTimeout bounds one request to Redis.
 const RequestTimeout = 5 * time.Second
 
-// PollInterval is how often a waiting command asks Redis.
+// PollInterval is how often a waiting command polls Redis.
 const PollInterval = 200 * time.Millisecond
 
-// Sleep sleeps, or returns ctx's error.
+// Sleep waits for d. It returns ctx.Err() if ctx is done first.
 func Sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -10,15 +10,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
-// columns reads columns, in the order of the file: either "name: type", or "name:" and
-// what is known in braces.
-func (r *reader) columns(e entry, p *placed, known ...string) []flush.Column {
-	if r.hasHalfDecimal(e.value, e.name) {
+// columns reads column definitions in file order. Each is either "name: type" or "name: {settings}", where known lists
+// the allowed settings.
+func (r *reader) columns(e entry, p *mappingNodes, known ...string) []flush.Column {
+	if r.hasUnquotedDecimal(e.value, e.name) {
 		return nil
 	}
 
 	if example := exampleWithTypes(e.value); example != "" {
-		r.misfit(e.value, "%s: each name needs a type such as int64 or text, as in %s: {%s}", e.name, e.name, example)
+		r.failWithHint(e.value, "%s: each name needs a type such as int64 or text, as in %s: {%s}", e.name, e.name, example)
 		return nil
 	}
 
@@ -36,7 +36,7 @@ func (r *reader) columns(e entry, p *placed, known ...string) []flush.Column {
 			r.fail(c.value, "column %q: expected a type such as text, got %s", c.name, f)
 		}
 
-		if column.Type == "" { // told already
+		if column.Type == "" { // already reported
 			column.Type = flush.Text
 		}
 
@@ -79,9 +79,9 @@ func (r *reader) columnType(e entry) flush.Type {
 	return flush.Type(text)
 }
 
-// longColumn reads the form in braces. Where each setting is comes into details.
+// longColumn reads a column in the "name: {settings}" form, and records each setting's entry in details.
 func (r *reader) longColumn(c entry, column *flush.Column, details map[string]entry, known []string) {
-	if r.hasHalfDecimal(c.value, fmt.Sprintf("column %q", c.name)) {
+	if r.hasUnquotedDecimal(c.value, fmt.Sprintf("column %q", c.name)) {
 		return
 	}
 
@@ -138,9 +138,9 @@ func (r *reader) longColumn(c entry, column *flush.Column, details map[string]en
 
 var openDecimal = regexp.MustCompile(`^decimal\([0-9 ]*$`)
 
-// hasHalfDecimal records a type such as decimal(9,2) in braces and without quotes, of which YAML makes two
-// values. what names the node in errors.
-func (r *reader) hasHalfDecimal(n *node, what string) bool {
+// hasUnquotedDecimal records an error and returns true if a flow mapping contains an unquoted type such as
+// decimal(9,2), which YAML splits at the comma. what names the node in errors.
+func (r *reader) hasUnquotedDecimal(n *node, what string) bool {
 	if formOf(n) != isObject || n.Style&yaml.FlowStyle == 0 {
 		return false
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// when reads the times of a job.
-func (r *reader) when(c *Command, n *node, o map[string]entry) {
+// jobTimes reads a job's cron or every setting.
+func (r *reader) jobTimes(c *Command, n *node, o map[string]entry) {
 	e, isCron, ok := r.either(n, o, "cron", "every")
 	if !ok {
 		return
@@ -43,7 +43,7 @@ func (r *reader) when(c *Command, n *node, o map[string]entry) {
 	r.tryJob(e, schedule.Job{When: c.When})
 }
 
-// location reads a time zone. One that is wrong is UTC, with which the rest can be checked.
+// location reads a time zone. On error it returns UTC, so that validation can continue.
 func (r *reader) location(e entry) *time.Location {
 	text, ok := r.text(e)
 	if !ok {
@@ -59,8 +59,8 @@ func (r *reader) location(e entry) *time.Location {
 	return loc
 }
 
-// what reads the command of a job.
-func (r *reader) what(c *Command, n *node, o map[string]entry) {
+// jobCommand reads a job's run or shell setting.
+func (r *reader) jobCommand(c *Command, n *node, o map[string]entry) {
 	e, isRun, ok := r.either(n, o, "run", "shell")
 	if !ok {
 		return
@@ -94,7 +94,7 @@ func (r *reader) command(e entry) []string {
 	return args
 }
 
-// pingURL reads the address of a service. No error repeats it, since it is a secret.
+// pingURL reads the URL of a monitoring service. The URL is a secret, so errors never include it.
 func (r *reader) pingURL(e entry) *url.URL {
 	text, ok := r.text(e)
 	if !ok {
@@ -110,7 +110,7 @@ func (r *reader) pingURL(e entry) *url.URL {
 	return u
 }
 
-// either returns the one of two entries that is there, and whether it is the first.
+// either returns whichever of two mutually exclusive settings is present. It records an error unless exactly one is.
 func (r *reader) either(n *node, o map[string]entry, first, second string) (e entry, isFirst, ok bool) {
 	a, hasFirst := o[first]
 	b, hasSecond := o[second]
@@ -132,15 +132,16 @@ func (r *reader) either(n *node, o map[string]entry, first, second string) (e en
 }
 
 const (
-	// afterKill is how long a killed command may keep its job: a command that waits for a dead disk does
-	// not end, and another machine should have its turn.
-	afterKill = 30 * time.Second
+	// killTimeout is how long a killed command may keep holding its job. A process that is blocked on a failed disk
+	// doesn't exit, and another host should be able to take over.
+	killTimeout = 30 * time.Second
 
-	// beforeMax is the shortest time between the end of a command and the end of its hold.
-	beforeMax = time.Second
+	// holdMargin is the minimum time between the end of a command's grace period and max_hold.
+	holdMargin = time.Second
 )
 
-// limits ensures that a command has its grace, and has ended before the job can run elsewhere.
+// limits validates the retry and time limits and fills in their defaults, so that a command gets its full grace period
+// before the job can run on another host.
 func (r *reader) limits(c *Command, o map[string]entry) {
 	_, hasRetries := o["retries"]
 	pause, hasPause := o["retry_pause"]
@@ -153,16 +154,16 @@ func (r *reader) limits(c *Command, o map[string]entry) {
 
 	switch {
 	case c.MaxHold == 0 && c.Timeout > 0:
-		c.MaxHold = c.Timeout + c.Grace + afterKill
+		c.MaxHold = c.Timeout + c.Grace + killTimeout
 	case c.MaxHold == 0: // the command has no limit
-	case c.MaxHold < c.Timeout+c.Grace+beforeMax:
-		r.fail(o["max_hold"].value, "max_hold: must be at least %s (timeout + grace + 1s)", c.Timeout+c.Grace+beforeMax)
+	case c.MaxHold < c.Timeout+c.Grace+holdMargin:
+		r.fail(o["max_hold"].value, "max_hold: must be at least %s (timeout + grace + 1s)", c.Timeout+c.Grace+holdMargin)
 	case c.Timeout == 0:
-		c.Timeout = c.MaxHold - c.Grace - beforeMax
+		c.Timeout = c.MaxHold - c.Grace - holdMargin
 	}
 }
 
-// env reads variables, in the order of the file.
+// env reads environment variables in file order.
 func (r *reader) env(e entry) (env []string) {
 	for _, v := range r.entries(e.value, "env") {
 		value, ok := r.literal(v)
@@ -179,9 +180,8 @@ func (r *reader) env(e entry) (env []string) {
 	return env
 }
 
-// detail returns the settings that must be the same on all machines, besides those of schedule.Job.
-// Settings that earlier versions do not know are left out while they are empty: all versions must return
-// the same for the same file.
+// detail encodes the settings that must match on all hosts, in addition to those in schedule.Job. Newer settings are
+// omitted when empty, because every version must produce the same string for the same file.
 func (c *Command) detail() string {
 	text := fmt.Sprintf("%q %q %q %s", c.Args, slices.Sorted(slices.Values(c.Env)), c.Dir, c.Grace)
 	if c.OnFailure != nil {
@@ -203,7 +203,7 @@ func (c *Command) detail() string {
 	return text
 }
 
-// runnable fills in valid values, so that only the values set in j can be wrong.
+// runnable fills in the required fields of j with dummy values, so that only the caller's fields can fail validation.
 func runnable(j schedule.Job) schedule.Job {
 	if j.Name == "" {
 		j.Name = "trial"
@@ -217,7 +217,7 @@ func runnable(j schedule.Job) schedule.Job {
 	return j
 }
 
-// trySchedule lets package schedule check a name and jobs.
+// trySchedule validates a schedule name and jobs with package schedule.
 func trySchedule(name string, jobs ...schedule.Job) error {
 	locks, err := lockkeeper.New(stub{}, lockkeeper.Config{})
 	if err != nil {
@@ -228,10 +228,10 @@ func trySchedule(name string, jobs ...schedule.Job) error {
 	return err
 }
 
-// tryJob records the errors of package schedule for a job in which only this value is set.
+// tryJob validates a partial job with package schedule, and records any errors at e.
 func (r *reader) tryJob(e entry, j schedule.Job) {
 	j = runnable(j)
-	for _, err := range leaves(j.Check()) {
+	for _, err := range flattenErrors(j.Check()) {
 		r.fail(e.value, "%s", errors.Unwrap(err)) // without the name of the job
 	}
 }

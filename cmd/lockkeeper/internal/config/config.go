@@ -12,14 +12,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
-// The limits of a file.
+// Minimum values of job settings.
 const (
-	leastInterval = time.Millisecond
-	leastTTL      = 100 * time.Millisecond
-	leastParked   = 1e-6
+	minInterval = time.Millisecond
+	minTTL      = 100 * time.Millisecond
+	minParked   = 1e-6
 )
 
-// A File is the content of a flush's file.
+// A File is a parsed flush config file.
 type File struct {
 	Name     string // of the file
 	Job      string
@@ -28,7 +28,7 @@ type File struct {
 	TTL      time.Duration
 	Batch    int // 0 if the file has none
 
-	// MaxParked, AcceptEmpty and AcceptRestored are those of flush.Config.
+	// See flush.Config for MaxParked, AcceptEmpty and AcceptRestored.
 	MaxParked      float64
 	AcceptEmpty    bool
 	AcceptRestored bool
@@ -36,7 +36,7 @@ type File struct {
 	Mappings []flush.Mapping
 }
 
-// Flush returns the file as the config of an engine.
+// Flush converts the file to a flush.Config.
 func (f *File) Flush() flush.Config {
 	return flush.Config{
 		Job: f.Job, Mappings: f.Mappings, Batch: f.Batch, Interval: f.Interval, MaxParked: f.MaxParked,
@@ -44,26 +44,26 @@ func (f *File) Flush() flush.Config {
 	}
 }
 
-// Lines with which the outermost parts of files begin.
+// These patterns identify a file's type by its top-level keys.
 var (
-	ofSchedule = regexp.MustCompile(`(?m)^["']?(schedule|jobs)["']?\s*:`)
-	ofFlush    = regexp.MustCompile(`(?m)^["']?mappings["']?\s*:`)
+	scheduleKeyLine = regexp.MustCompile(`(?m)^["']?(schedule|jobs)["']?\s*:`)
+	flushKeyLine    = regexp.MustCompile(`(?m)^["']?mappings["']?\s*:`)
 )
 
-// ofCrontab fits a line of a crontab that runs a command. YAML has none at the beginning of a line.
-var ofCrontab = regexp.MustCompile(`(?m)^-?(?:@[a-z]+|(?:[\d*/,-]+[ \t]+){2}(?:[\w*/,?-]+[ \t]+){2}[\w*/,?-]+)[ \t]+\S`)
+// crontabEntryLine matches a crontab entry. In a YAML config, such text doesn't appear at the start of a line.
+var crontabEntryLine = regexp.MustCompile(`(?m)^-?(?:@[a-z]+|(?:[\d*/,-]+[ \t]+){2}(?:[\w*/,?-]+[ \t]+){2}[\w*/,?-]+)[ \t]+\S`)
 
-// IsSchedule reports whether a file is meant to describe a schedule, even if it has mistakes.
-func IsSchedule(text []byte) bool { return ofSchedule.Match(text) && !ofFlush.Match(text) }
+// IsSchedule reports whether text looks like a schedule file, valid or not.
+func IsSchedule(text []byte) bool { return scheduleKeyLine.Match(text) && !flushKeyLine.Match(text) }
 
-// isFlush reports whether a file is meant to describe a flush.
-func isFlush(text []byte) bool { return ofFlush.Match(text) && !ofSchedule.Match(text) }
+// isFlush reports whether text looks like a flush config file, valid or not.
+func isFlush(text []byte) bool { return flushKeyLine.Match(text) && !scheduleKeyLine.Match(text) }
 
-// A Check returns the mistake in a mapping of a job, or nil.
+// A Check is an additional validation of one of a job's mappings.
 type Check func(job string, m *flush.Mapping) error
 
-// Parse reads the text of a file, and touches nothing else. The error is an *Errors. If the file has no
-// other mistake, Parse also makes the checks.
+// Parse parses and validates a flush config file without connecting to anything. It runs checks only if the file is
+// otherwise valid. Any error is an *Errors.
 func Parse(text []byte, filename string, checks ...Check) (*File, error) {
 	r := &reader{file: filename}
 	if IsSchedule(text) {
@@ -80,12 +80,12 @@ func Parse(text []byte, filename string, checks ...Check) (*File, error) {
 		r.checkAll(f, checks)
 	}
 
-	r.explainBlanks()
+	r.reportPlaceholders()
 	if err := r.err(); err != nil {
 		return nil, err
 	}
 
-	// The reader should have found every mistake before this check.
+	// This is a safety net: the reader should already have caught every error.
 	if _, err := flush.New(stub{}, stub{}, f.Flush()); err != nil {
 		r.fail(nil, "%s", err)
 		return nil, r.err()
@@ -94,27 +94,28 @@ func Parse(text []byte, filename string, checks ...Check) (*File, error) {
 	return f, nil
 }
 
-// These fit a line with a place that flush init has left to the user. Only the second could pass for a setting.
+// These patterns match the FILL_IN placeholders that flush init generates. Only those matched by placeholderName could
+// otherwise pass validation.
 var (
-	blankOfInit = regexp.MustCompile(`^((?:[^#]*[\s:{\[])?)FILL_IN`)
-	blankName   = regexp.MustCompile(`^[^#]*((field|constant): FILL_IN[,}]|FILL_IN: \{type)`)
+	placeholderLine = regexp.MustCompile(`^((?:[^#]*[\s:{\[])?)FILL_IN`)
+	placeholderName = regexp.MustCompile(`^[^#]*((field|constant): FILL_IN[,}]|FILL_IN: \{type)`)
 )
 
-// explainBlanks reports the open questions of flush init, in place of the mistakes that follow from them.
-func (r *reader) explainBlanks() {
-	if !slices.ContainsFunc(r.lines, blankName.MatchString) && (r.errors == nil || !slices.ContainsFunc(r.lines, blankOfInit.MatchString)) {
+// reportPlaceholders reports leftover FILL_IN placeholders instead of the errors that they cause.
+func (r *reader) reportPlaceholders() {
+	if !slices.ContainsFunc(r.lines, placeholderName.MatchString) && (r.errors == nil || !slices.ContainsFunc(r.lines, placeholderLine.MatchString)) {
 		return
 	}
 
 	r.errors = nil
 	for i, line := range r.lines {
-		if before := blankOfInit.FindStringSubmatch(line); before != nil {
+		if before := placeholderLine.FindStringSubmatch(line); before != nil {
 			r.failAt(i+1, utf8.RuneCountInString(before[1])+1, "FILL_IN is a placeholder from flush init; replace it as described in the nearby comments")
 		}
 	}
 }
 
-// document reads the outermost level.
+// document reads the top-level settings of a flush config file.
 func (r *reader) document(f *File, root *node) {
 	o := r.object(root, "the file", "job", "database", "interval", "batch", "ttl", "max_parked", "accept_empty", "accept_restored", "mappings")
 	for name, e := range o {
@@ -128,13 +129,13 @@ func (r *reader) document(f *File, root *node) {
 				r.checkDatabase(e, f.Database)
 			}
 		case "interval":
-			f.Interval = r.duration(e, leastInterval)
+			f.Interval = r.duration(e, minInterval)
 		case "ttl":
-			f.TTL = r.duration(e, leastTTL)
+			f.TTL = r.duration(e, minTTL)
 		case "batch":
 			f.Batch = r.integer(e, 1, flush.MaxBatch)
 		case "max_parked":
-			f.MaxParked = r.share(e, leastParked)
+			f.MaxParked = r.share(e, minParked)
 		case "accept_empty":
 			f.AcceptEmpty = r.boolean(e)
 		case "accept_restored":
@@ -144,7 +145,7 @@ func (r *reader) document(f *File, root *node) {
 		}
 	}
 
-	r.need(root, o, "%q is missing", "job", "mappings")
+	r.requireKeys(root, o, "%q is missing", "job", "mappings")
 }
 
 func (r *reader) checkJob(e entry, job string) {
@@ -153,7 +154,7 @@ func (r *reader) checkJob(e entry, job string) {
 	}
 }
 
-// checkDatabase does not repeat the URL, which may have a password.
+// checkDatabase validates the database URL. Errors omit the URL, which may contain a password.
 func (r *reader) checkDatabase(e entry, url string) {
 	_, err := store.Parse(url)
 	if err == nil {
@@ -184,7 +185,7 @@ func VariableAdvice(url string) string {
 // plain removes the package's name from an error.
 func plain(err error) string { return strings.TrimPrefix(err.Error(), "flush: ") }
 
-// A stub stands for the connection and the database in checks that use neither.
+// A stub stands in for Redis and the database during validation, which calls neither.
 type stub struct {
 	lockkeeper.Conn
 	flush.Sink

@@ -155,11 +155,11 @@ func TestLargeAndDeep(t *testing.T) {
 		})
 	}
 	deep := func(levels int) string { return "a: " + strings.Repeat("[", levels-1) + strings.Repeat("]", levels-1) }
-	_, err := Parse([]byte(deep(maxLevels)), "x")
-	require.Error(t, err, maxLevels)
-	assert.NotContains(t, err.Error(), "levels", maxLevels)
-	if _, err := Parse([]byte(deep(maxLevels+2)), "x"); err == nil || !strings.Contains(err.Error(), "x:1:") || !strings.Contains(err.Error(), "more than 20 levels") {
-		t.Errorf("%d levels: %v", maxLevels+2, err)
+	_, err := Parse([]byte(deep(maxDepth)), "x")
+	require.Error(t, err, maxDepth)
+	assert.NotContains(t, err.Error(), "levels", maxDepth)
+	if _, err := Parse([]byte(deep(maxDepth+2)), "x"); err == nil || !strings.Contains(err.Error(), "x:1:") || !strings.Contains(err.Error(), "more than 20 levels") {
+		t.Errorf("%d levels: %v", maxDepth+2, err)
 	}
 }
 

@@ -14,33 +14,34 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
 )
 
-// A Crontab has the settings that the text of a crontab lacks.
+// A Crontab holds the settings that a crontab file can't express itself.
 type Crontab struct {
-	Name     string         // of the schedule
-	Location *time.Location // of times without CRON_TZ; nil is unknown
-	HasUsers bool           // a user stands before each command, as in /etc/crontab
+	Name     string         // schedule name
+	Location *time.Location // default time zone when CRON_TZ is unset; nil if unknown
+	HasUsers bool           // entries have a user field, as in /etc/crontab
 	User     string         // the crontab's owner if HasUsers is false; "" is the user of the process
-	Machine  Machine        // nil is unknown
+	Machine  Machine        // nil if unknown
 
-	// CronFile is a file from which the cron of this machine would run the same commands, or "".
+	// CronFile is a file from which this host's cron would run the same commands, or "".
 	CronFile string
 }
 
-// A Machine tells a program from a user or a day of the week, where a word of a line could be either.
+// A Machine looks up users and programs on the host, to resolve words that could be a program, a username or a day of
+// the week.
 type Machine interface {
 	HasUser(name string) bool
-	HasProgram(name string, env []string) bool // env has the variables of the crontab
+	HasProgram(name string, env []string) bool // env holds the crontab's variables
 }
 
-// ParseCrontab reads a crontab as Debian's cron and cronie do. Each command becomes a job, and a line gets
-// a note where its job differs from either. The error is an *Errors.
+// ParseCrontab parses a crontab the way Debian's cron and cronie do. Each entry becomes a job, with a note if it
+// behaves differently from either implementation. Any error is an *Errors.
 func ParseCrontab(text []byte, filename string, o Crontab) (*Schedule, error) {
-	if bytes.IndexByte(text, 0) >= 0 { // cron takes all other bytes, in any encoding
+	if bytes.IndexByte(text, 0) >= 0 { // cron accepts any other byte, in any encoding
 		return nil, &Errors{File: filename, List: []Error{*textfile.CheckEncoding(text)}}
 	}
 
 	s := &Schedule{File: filename, Name: o.Name, TTL: lockkeeper.DefaultTTL, RunTTL: DefaultRunTTL, History: DefaultHistory, Crontab: &o}
-	r := &crontabReader{reader: reader{file: filename}, Crontab: o, schedule: s, machineZone: o.Location}
+	r := &crontabReader{reader: reader{file: filename}, Crontab: o, schedule: s, hostZone: o.Location}
 	for i, line := range strings.Split(string(text), "\n") {
 		r.number, r.line = i+1, line
 		r.read(strings.TrimLeft(line, " \t"))
@@ -65,15 +66,15 @@ func ParseCrontab(text []byte, filename string, o Crontab) (*Schedule, error) {
 	return s, nil
 }
 
-// A crontabReader reads one line after the other. Variables hold for the lines below them.
+// A crontabReader parses a crontab line by line. A variable applies to the lines that follow it.
 type crontabReader struct {
 	reader
 	Crontab
 	schedule *Schedule
-	jobLines []jobLine // of the jobs of the schedule
+	jobLines []jobLine // parallel to schedule.Jobs
 
-	machineZone *time.Location // nil is unknown
-	hasSkipped  bool           // a line has a command, but no job
+	hostZone   *time.Location // nil if unknown
+	hasSkipped bool           // at least one entry was skipped
 
 	number int
 	line   string
@@ -83,18 +84,18 @@ type crontabReader struct {
 	jitter time.Duration
 }
 
-// failHere records what is wrong with a part of the line.
+// failHere records an error at the first occurrence of part in the current line.
 func (r *crontabReader) failHere(part, format string, args ...any) {
 	before, _, _ := strings.Cut(r.line, part)
 	r.failAt(r.number, utf8.RuneCountInString(before)+1, fmt.Sprintf(format, args...))
 }
 
-// failLine records what is wrong with the whole line.
+// failLine records an error for the whole current line.
 func (r *crontabReader) failLine(format string, args ...any) {
 	r.failHere(strings.TrimLeft(r.line, " \t"), format, args...)
 }
 
-// failField records what is wrong with a field of the line's time, counted from 0.
+// failField records an error at the time field with the given zero-based index.
 func (r *crontabReader) failField(index int, format string, args ...any) {
 	rest := strings.TrimPrefix(strings.TrimLeft(r.line, " \t"), "-")
 	for range index {
@@ -104,7 +105,7 @@ func (r *crontabReader) failField(index int, format string, args ...any) {
 	r.failAt(r.number, utf8.RuneCountInString(r.line[:len(r.line)-len(rest)])+1, fmt.Sprintf(format, args...))
 }
 
-// skip notes why a line that cron takes does not become a job.
+// skip adds a note that explains why a line that cron accepts doesn't become a job.
 func (r *crontabReader) skip(format string, args ...any) {
 	r.hasSkipped = true
 	r.note("this line is skipped: "+format, args...)
@@ -114,10 +115,10 @@ func (r *crontabReader) note(format string, args ...any) {
 	r.schedule.Notes = append(r.schedule.Notes, fmt.Sprintf("%s:%d: ", r.file, r.number)+fmt.Sprintf(format, args...))
 }
 
-// variable fits NAME = VALUE, where either may be in quotes.
+// variable matches NAME = VALUE, where either side may be quoted.
 var variable = regexp.MustCompile(`^(?:"([^"=]+)"|'([^'=]+)'|([^\s"'=][^\s=]*))\s*=\s*(.*?)\s*$`)
 
-// CommandLines returns the lines of a crontab that are neither comments nor variables, with single spaces.
+// CommandLines returns a crontab's entries with their whitespace normalized, omitting comments and variables.
 func CommandLines(text []byte) (lines []string) {
 	for line := range strings.Lines(string(text)) {
 		if line = strings.Join(strings.Fields(line), " "); line != "" && line[0] != '#' && !variable.MatchString(line) {
@@ -128,7 +129,7 @@ func CommandLines(text []byte) (lines []string) {
 	return lines
 }
 
-// read reads a line without the white space before it.
+// read parses one line, whose leading whitespace has been removed.
 func (r *crontabReader) read(line string) {
 	if line == "" || line[0] == '#' {
 		return
@@ -158,7 +159,7 @@ func (r *crontabReader) read(line string) {
 	r.set(name, value)
 }
 
-// set sets a variable, of which some are for cron itself.
+// set assigns a variable, and handles those that have a special meaning to cron.
 func (r *crontabReader) set(name, value string) {
 	switch name {
 	case "LOGNAME": // no crontab can change it
@@ -196,7 +197,7 @@ func (r *crontabReader) setZone(name string) {
 	}
 
 	r.Location = location
-	if name == "" && r.machineZone != nil && r.machineZone.String() != "UTC" {
-		r.note("an empty CRON_TZ means UTC here, but cron uses this host's time zone (%s); set the zone explicitly", r.machineZone)
+	if name == "" && r.hostZone != nil && r.hostZone.String() != "UTC" {
+		r.note("an empty CRON_TZ means UTC here, but cron uses this host's time zone (%s); set the zone explicitly", r.hostZone)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// command reads a line with a time and a command.
+// command parses a crontab entry.
 func (r *crontabReader) command(line string) {
 	times := make([]string, len(timeFields))
 	if strings.HasPrefix(line, "@") {
@@ -55,11 +55,12 @@ func (r *crontabReader) command(line string) {
 	c := Command{Job: schedule.Job{When: when, Jitter: r.jitter}, Grace: DefaultGrace, Location: r.Location, User: user}
 	c.Args, c.Stdin, c.Env = []string{cmp.Or(r.shell, "/bin/sh"), "-c", text}, input, r.env
 	c.Detail = c.detail()
+
 	r.schedule.Jobs = append(r.schedule.Jobs, c)
 	r.jobLines = append(r.jobLines, jobLine{r.number, id, text})
 }
 
-// gluedCommand fits a day of the week with a path in place of a step, which no cron takes.
+// gluedCommand matches a day-of-week field that runs into a path, as in "*/usr/bin/report". No cron accepts this.
 var gluedCommand = regexp.MustCompile(`^[[:alnum:]*,-]+/(?:[[:alpha:]_.][^/]*/|[[:alpha:]_.]{4})`)
 
 // cutField returns the first field of a line, and the rest without the white space between them.
@@ -72,14 +73,14 @@ func cutField(line string) (field, rest string) {
 	return line[:end], strings.TrimLeft(line[end:], " \t")
 }
 
-// extraField fits the last field of an expression with seconds or a year, as Quartz and Spring write them.
+// extraField matches the last field of a Quartz or Spring expression, which includes seconds or a year.
 var extraField = regexp.MustCompile(`^(?:\*.*|\?|L|(?i:\d+L?|sun|mon|tue|wed|thu|fri|sat)(?:[-,/#~](?i:\d+|sun|mon|tue|wed|thu|fri|sat))*)$`)
 
-// fieldRest fits the rest of a list, range or step that white space has parted from its field, as in "1 ,5".
+// fieldRest matches the tail of a list, range or step that is separated from its field by whitespace, as in "1 ,5".
 var fieldRest = regexp.MustCompile(`^(?:,|(?:[,/](?i:\d+|sun|mon|tue|wed|thu|fri|sat))(?:[-,/](?i:\d+|sun|mon|tue|wed|thu|fri|sat))*,?)$`)
 
-// checkFieldCount records a mistake if the word after the time is one more field of it. A name such as mon
-// may also be a user or a program, which exists says.
+// checkFieldCount records an error and returns false if word, which follows the time fields, looks like another time
+// field. A name such as "mon" is allowed if exists reports that it is a user or program.
 func (r *crontabReader) checkFieldCount(word string, exists func() bool) bool {
 	if fieldRest.MatchString(word) {
 		r.note("%q looks like part of the last time field, but cron reads it separately; remove the whitespace before it", word)
@@ -95,7 +96,7 @@ func (r *crontabReader) checkFieldCount(word string, exists func() bool) bool {
 	return false
 }
 
-// checkUser reports whether the word after the time can be a user, and records a mistake otherwise.
+// checkUser reports whether name is a plausible username, and records an error if not.
 func (r *crontabReader) checkUser(name string) bool {
 	exists := func() bool { return r.Machine.HasUser(name) }
 	switch {
@@ -111,7 +112,7 @@ func (r *crontabReader) checkUser(name string) bool {
 	return true
 }
 
-// readCommand returns the text for the shell, and its standard input.
+// readCommand returns an entry's shell command and standard input.
 func (r *crontabReader) readCommand(line string) (command, input string) {
 	first, rest := cutField(line)
 	if first == "-n" && rest != "" { // cronie then mails the output only after a failure
@@ -144,8 +145,8 @@ func (r *crontabReader) readCommand(line string) (command, input string) {
 	return command, input
 }
 
-// cutInput returns the command of a line, which ends at the first %, and its standard input. In the command,
-// \% is a %, and \\ a backslash; hasPair reports the latter.
+// cutInput splits a line at the first unescaped % into the command and its standard input. In the command, it unescapes
+// \% and \\. hasPair reports whether it found the latter.
 func cutInput(line string) (command, input string, hasPair bool) {
 	var b strings.Builder
 	for i := 0; i < len(line); i++ {
@@ -164,13 +165,13 @@ func cutInput(line string) (command, input string, hasPair bool) {
 
 	command = b.String()
 	if trimmed := strings.TrimRight(command, " \t"); !strings.HasSuffix(trimmed, `\`) {
-		command = trimmed // the shell ignores this white space, so machines need not agree on it
+		command = trimmed // the shell ignores trailing whitespace, so hosts need not agree on it
 	}
 
 	return command, "", hasPair
 }
 
-// isCutAtPercent reports whether the command of a line ends at a %.
+// isCutAtPercent reports whether line contains an unescaped %.
 func isCutAtPercent(line string) bool {
 	return strings.Contains(strings.NewReplacer(`\\`, "", `\%`, "").Replace(line), "%")
 }
@@ -199,8 +200,8 @@ func findUnclosed(command string) string {
 	return open[len(open)-1]
 }
 
-// unescapeInput returns the standard input for the text after the first %. There, each % is a line break,
-// and \% is a % even after another backslash. The last line is ended, unless it has only backslashes.
+// unescapeInput converts the text after the first % to standard input. Each % becomes a newline, and \% becomes % even
+// after another backslash. A final newline is added unless the last line is empty or all backslashes.
 func unescapeInput(text string) string {
 	input := strings.NewReplacer(`\%`, "%", "%", "\n").Replace(text)
 	if last := strings.TrimRight(input, `\`); last != "" && !strings.HasSuffix(last, "\n") {

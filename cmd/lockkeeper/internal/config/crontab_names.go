@@ -19,38 +19,38 @@ var (
 	notInName       = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
 )
 
-// preparing are commands that only prepare the real one of a line, if another command follows.
-var preparing = []string{"cd", "test", "[", "sleep", "export"}
+// setupCommands are ignored when naming a job, provided that another command follows them.
+var setupCommands = []string{"cd", "test", "[", "sleep", "export"}
 
-// A jobLine is where a job comes from.
+// A jobLine is the crontab line that defines a job.
 type jobLine struct {
 	number  int
-	id      string // the line, with single spaces between the fields of time
+	id      string // the line, with single spaces between the time fields
 	command string // without its input
 }
 
-// A CronLine has what tells the job of a crontab's line from those of equal lines. None of it reveals the arguments
-// of the command, or the values of variables.
+// A CronLine identifies a crontab entry's job and distinguishes it from those of identical lines. It contains neither
+// the command's arguments nor the values of variables.
 type CronLine struct {
-	BaseName  string            // the program, and a hash of the line without white space at its end
-	Variables map[string]string // that hold for the line: hashes of their values, by their names
+	BaseName  string            // program name plus a hash of the line without trailing whitespace
+	Variables map[string]string // hashed values of the variables in effect, by name
 
 	// VariantName is BaseName with a hash of the variables.
 	VariantName string
 
-	// NumberedName is the job's name in the release 7211ad763472, which numbers equal lines by their position.
-	// UntrimmedName is its name in e4841e22bb9a if the line ends with white space, and otherwise "".
+	// NumberedName is the job's name in release 7211ad763472, which numbers identical lines by position. UntrimmedName
+	// is its name in release e4841e22bb9a if the line has trailing whitespace, and otherwise "".
 	NumberedName, UntrimmedName string
 }
 
-// nameJobs names each job after its program and a hash of its line, so the name stays when the line moves. Equal
-// lines under different variables also get a hash of these. Lines that are equal in that too are numbered.
+// nameJobs names each job after its program and a hash of its line, so that moving the line doesn't rename the job.
+// Identical lines with different variables also get a hash of the variables. Any remaining duplicates are numbered.
 //
-// These are the names of jobs that are new to Redis. A job that Redis knows keeps its name; package schedulecmd
-// sees to that.
+// These names apply to new jobs. Package schedulecmd preserves the names of jobs that already exist in Redis.
 func (r *crontabReader) nameJobs() {
 	jobs := r.schedule.Jobs
 	r.describeLines()
+
 	firstVariant, hasVariants := make(map[string]string), make(map[string]bool)
 	for i := range jobs {
 		line := jobs[i].Line
@@ -70,7 +70,8 @@ func (r *crontabReader) nameJobs() {
 	}
 }
 
-// describeLines sets Line and Source in each job. The releases number the lines with white space at their end last.
+// describeLines sets each job's Line and Source. As in released versions, lines with trailing whitespace are numbered
+// last.
 func (r *crontabReader) describeLines() {
 	jobs, count := r.schedule.Jobs, make(nameCount)
 	file := filepath.Base(r.file)
@@ -104,10 +105,10 @@ func (r *crontabReader) describeLines() {
 	}
 }
 
-// A nameCount has how often each name was given.
+// A nameCount counts the uses of each name.
 type nameCount map[string]int
 
-// next returns a name, with a number from its second use on.
+// next returns name, with a numeric suffix if it has been used before.
 func (c nameCount) next(name string) string {
 	c[name]++
 	if c[name] == 1 {
@@ -124,7 +125,7 @@ func shortHash(text string) string {
 
 func trimEnd(line string) string { return strings.TrimRightFunc(line, unicode.IsSpace) }
 
-// programName returns the main program of a command, as a part of a name.
+// programName returns a command's main program, sanitized for use in a job name.
 func programName(command string) string {
 	program := "job"
 	for _, part := range betweenCommands.Split(command, -1) {
@@ -135,7 +136,7 @@ func programName(command string) string {
 
 		name := strings.Trim(notInName.ReplaceAllString(path.Base(words[0]), ""), ".-")
 		program = cmp.Or(name[:min(len(name), 40)], "job")
-		if !slices.Contains(preparing, words[0]) {
+		if !slices.Contains(setupCommands, words[0]) {
 			break
 		}
 	}

@@ -15,15 +15,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// Cron takes more than schedule.Cron does, including much that is probably a mistake. This file rewrites
-// such times as an expression with the same meaning, and adds a note where that meaning is surprising.
+// Cron accepts more expressions than schedule.Cron does, including many that are probably mistakes. This file rewrites
+// them as equivalent standard expressions, and adds a note where the meaning is surprising.
 
-// A timeField is one of the five fields of a line.
+// A timeField describes one of the five fields of a cron expression.
 type timeField struct {
 	index    int
 	name     string
 	min, max int
-	names    []string // of min and the numbers after it
+	names    []string // symbolic values, starting at min
 }
 
 var timeFields = [5]timeField{
@@ -34,8 +34,8 @@ var timeFields = [5]timeField{
 	{4, "day of the week", 0, 7, strings.Fields("sun mon tue wed thu fri sat")},
 }
 
-// readTimes returns the ticks of a line, or nil if it has none. nextWord follows the time, and seed decides the values
-// of random ranges.
+// readTimes parses an entry's time fields. It returns nil if they are invalid or never match. nextWord is the word
+// after the fields, and seed determines the values picked from random ranges.
 func (r *crontabReader) readTimes(written []string, nextWord, seed string) schedule.When {
 	err := checkCron(written)
 	if err == nil {
@@ -56,7 +56,7 @@ func (r *crontabReader) readTimes(written []string, nextWord, seed string) sched
 		var ok bool
 		if times[i], ok = r.rewriteField(f, times[i], seed); !ok {
 			exists := func() bool { return r.Machine.HasUser(nextWord) || r.Machine.HasProgram(nextWord, r.env) }
-			if !r.checkFieldCount(nextWord, exists) { // seconds come first, and put each value into the wrong field
+			if !r.checkFieldCount(nextWord, exists) { // a leading seconds field shifts all the others
 				return nil
 			}
 
@@ -70,7 +70,7 @@ func (r *crontabReader) readTimes(written []string, nextWord, seed string) sched
 		}
 	}
 
-	if written[2][0] != '*' && written[4][0] != '*' && times[2]+times[4] != "" { // one of the two day fields is enough
+	if written[2][0] != '*' && written[4][0] != '*' && times[2]+times[4] != "" { // either day field may match
 		times[2], times[4] = cmp.Or(times[2], "*"), cmp.Or(times[4], "*")
 	}
 
@@ -82,7 +82,7 @@ func (r *crontabReader) readTimes(written []string, nextWord, seed string) sched
 	return r.newTicks(times)
 }
 
-// newTicks returns the ticks of a valid expression, and notes where they differ from those of cron.
+// newTicks returns the scheduled times of a valid expression, and adds notes where they differ from cron's.
 func (r *crontabReader) newTicks(times []string) schedule.When {
 	if len(times) == len(timeFields) {
 		r.noteSundayRange(times[4])
@@ -92,10 +92,10 @@ func (r *crontabReader) newTicks(times []string) schedule.When {
 	return schedule.Cron(strings.Join(times, " "), r.Location)
 }
 
-// checkCron returns the error of schedule.Cron for an expression, or nil. It also refuses L and #, which cron does not
-// know, and does not offer them.
+// checkCron validates an expression with schedule.Cron. Cron doesn't support L and #, so it also rejects those and
+// removes them from the suggestions in error messages.
 func checkCron(times []string) error {
-	for i := 2; i < len(times); i += 2 { // the fields of days
+	for i := 2; i < len(times); i += 2 { // day of the month and day of the week
 		if strings.ContainsAny(times[i], "Ll#") {
 			return fmt.Errorf("%s %q: crontabs don't support L or #; use a schedule file for L (last day of the month) or TUE#2", timeFields[i].name, times[i])
 		}
@@ -109,10 +109,10 @@ func checkCron(times []string) error {
 	return errors.New(beyondCron.ReplaceAllString(err.Error(), "$1"))
 }
 
-// beyondCron fits the end of a list of allowed values.
+// beyondCron matches the part of an error message that suggests syntax that crontabs don't support.
 var beyondCron = regexp.MustCompile(`(ranges and steps),.*`)
 
-// check returns the error of schedule.Cron for a text as this field, or nil.
+// check validates text as the value of this field.
 func (f timeField) check(text string) error {
 	times := []string{"*", "*", "*", "*", "*"}
 	times[f.index] = text
@@ -120,15 +120,15 @@ func (f timeField) check(text string) error {
 }
 
 var (
-	// randomItem fits a random range of cronie at the beginning of a list.
+	// randomItem matches one of cronie's random ranges at the start of a list.
 	randomItem = regexp.MustCompile(`^([[:alnum:]]*)~([[:alnum:]]*)(?:,|$)`)
 
-	// plainItem fits the beginning of a list: *, a value or a range, and a step.
+	// plainItem matches the first item of a list: *, a value or a range, with an optional step.
 	plainItem = regexp.MustCompile(`^(?:\*|([[:alnum:]]+)(?:-([[:alnum:]]*))?)(?:/([[:alnum:]]*))?`)
 )
 
-// rewriteField returns a list as schedule.Cron takes it, which is "" if it has no value. ok is false if
-// cron refuses the list.
+// rewriteField converts a list to schedule.Cron syntax, or to "" if it matches no value. ok is false if cron rejects
+// the list.
 func (r *crontabReader) rewriteField(f timeField, list, seed string) (standard string, ok bool) {
 	var items []string
 	for rest, hasMore := list, true; hasMore; {
@@ -158,7 +158,7 @@ func (r *crontabReader) rewriteField(f timeField, list, seed string) (standard s
 	return strings.Join(items, ","), true
 }
 
-// pickRandom returns a value of a range, whose ends may be left out. All machines pick the same one.
+// pickRandom picks a value from a range whose bounds are optional. The choice is deterministic, so all hosts agree.
 func (f timeField) pickRandom(fromText, toText, seed string) (value string, ok bool) {
 	from, to := f.min, f.max
 	if fromText != "" {
@@ -177,8 +177,8 @@ func (f timeField) pickRandom(fromText, toText, seed string) (value string, ok b
 	return strconv.Itoa(from + int(binary.BigEndian.Uint32(sum[:])%uint32(to-from+1))), true
 }
 
-// rewriteItem returns a match of plainItem as schedule.Cron takes it, or "" if it has no value. Only a * at
-// the beginning of a field has a meaning for the days and for changes of the clock, so only that one stays.
+// rewriteItem converts a plainItem match to schedule.Cron syntax, or to "" if it matches no value. A * is preserved
+// only at the start of a field, where it affects day matching and daylight saving time. Elsewhere it becomes a range.
 func (r *crontabReader) rewriteItem(f timeField, part []string, isFirst bool) (standard string, ok bool) {
 	item, isStar := part[0], part[1] == ""
 	isRange, hasStep := strings.Contains(item, "-"), strings.Contains(item, "/")
@@ -220,7 +220,7 @@ func (r *crontabReader) rewriteItem(f timeField, part []string, isFirst bool) (s
 	return fmt.Sprintf("%d-%d/%d", from, to, step), true
 }
 
-// parseValue returns the number of digits or of a name, or -1.
+// parseValue parses a number, month name or day name. It returns -1 if text is invalid.
 func (f timeField) parseValue(text string) int {
 	if i := slices.Index(f.names, strings.ToLower(text)); i >= 0 {
 		return f.min + i
@@ -233,7 +233,7 @@ func (f timeField) parseValue(text string) int {
 	return -1
 }
 
-// noteSundayRange notes a range such as FRI-SUN, which the two crons read differently.
+// noteSundayRange adds a note for a range such as FRI-SUN, which Debian's cron and cronie interpret differently.
 func (r *crontabReader) noteSundayRange(weekdays string) {
 	f := timeFields[4]
 	for item := range strings.SplitSeq(weekdays, ",") {
@@ -243,8 +243,9 @@ func (r *crontabReader) noteSundayRange(weekdays string) {
 	}
 }
 
-// noteClockChange notes a line such as "*/5 2 * * *", if its hour is skipped or repeated within a year. Cron
-// follows real time if the minute or the hour begins with *, and schedule.Cron only if the hour does.
+// noteClockChange adds a note for an entry such as "*/5 2 * * *" if a clock change skips or repeats its hour within the
+// next year. Cron follows elapsed time if either the minute or the hour begins with *, whereas schedule.Cron considers
+// only the hour.
 func (r *crontabReader) noteClockChange(times []string) {
 	if times[0][0] != '*' || times[1][0] == '*' {
 		return

@@ -1,43 +1,44 @@
-// Package config reads the files that describe a flush and a schedule. That of a schedule is in
-// docs/reference/schedule.md; this is that of a flush:
+// Package config parses and validates flush config files, schedule files and crontabs.
 //
-//	job: players                  # names the job; all its processes use the same
-//	database: sqlite:players.db   # or LOCKKEEPER_DATABASE in the environment
-//	interval: 1s                  # how long to rest when nothing is left to flush
-//	batch: 500                    # keys in a transaction
-//	ttl: 10s                      # how long a dead process's work waits for the next one
-//	max_parked: 5%                # if more of a mapping's keys can't be written, it is paused
+// A flush config file looks like this:
+//
+//	job: players                  # the same for all of the job's workers
+//	database: sqlite:players.db   # or set LOCKKEEPER_DATABASE
+//	interval: 1s                  # how long the worker sleeps when nothing is pending
+//	batch: 500                    # maximum number of Redis keys per transaction
+//	ttl: 10s                      # lock TTL: the failover delay after a crash
+//	max_parked: 5%                # share of keys that a new or edited mapping may park before pausing
 //	mappings:
 //	  - keys: "player:{id}"
 //	    source: hash              # or string, json, set, list, zset, stream
 //	    table: player
-//	    create: true              # make the table if it is not there
-//	    missing: keep             # a key that is gone: keep, park or delete its row
-//	    limit: 10000              # elements of a set, list or sorted set
-//	    follow: true              # hear of changes from Redis, if the application marks none
-//	    scan:                     # compare all keys, for what changes without a mark
+//	    create: true              # create the table if it doesn't exist
+//	    missing: keep             # when a Redis key vanishes: keep, park or delete
+//	    limit: 10000              # maximum number of elements in a set, list or sorted set
+//	    follow: true              # capture changes that the application doesn't mark as dirty
+//	    scan:                     # periodically compare all keys to detect unmarked changes
 //	      every: 1m
-//	      deletes: 5%             # the largest share of rows that a scan may delete; none without
+//	      deletes: 5%             # maximum share of rows that a scan may delete (default: none)
 //	    key:
-//	      id: int64               # a part of the key: its column and type
+//	      id: int64               # column and type for a placeholder in the pattern
 //	    columns:
-//	      name: text              # a field of the hash: its column and type
+//	      name: text              # column and type for a hash field
 //	      score: {type: int64, field: points, required: true}
 //	      price:
-//	        type: decimal(12,2)   # in braces it must be quoted, for its comma
-//	        default: 0.00         # of a field that is not there; otherwise it is NULL
-//	        nulls: ["-", "n/a"]   # texts that mean NULL
-//	        empty: null           # an empty text: value, null or park
-//	        scale: round          # too many digits after the point: error or round
-//	      note: {type: text, invalid: replace} # what is not UTF-8: park or replace
+//	        type: decimal(12,2)   # must be quoted inside braces, because of the comma
+//	        default: 0.00         # used instead of NULL when the field is missing
+//	        nulls: ["-", "n/a"]   # strings to treat as NULL
+//	        empty: null           # for an empty string: value, null or park
+//	        scale: round          # for too many fractional digits: error or round
+//	      note: {type: text, invalid: replace} # for invalid UTF-8: park or replace
 //
-// docs/reference/flush-file.md has the further settings, for counters, queues and existing tables.
+// See docs/reference/flush-file.md for counters, queues and existing tables, and docs/reference/schedule.md for
+// schedule files.
 //
-// The types are those of package flush. Defaults and the texts in nulls count as they are written,
-// whatever YAML would make of them: 007 is not 7.
+// Column types are defined by package flush. The values of default and nulls are used exactly as written, without
+// YAML's type conversion, so 007 is not the same as 7.
 //
-// The reader is strict: unknown keys and duplicate keys are errors. It reports all errors of a file at
-// once, each with its line and column; only a syntax error stands alone. It does not read the
-// environment: a password in DATABASE belongs in LOCKKEEPER_DATABASE or LOCKKEEPER_DATABASE_PASSWORD, not
-// in a file.
+// Parsing is strict: unknown and duplicate keys are errors. Errors are reported together, each with its line and
+// column, except that a syntax error stops the parser. Environment variables are not expanded. Database passwords
+// belong in LOCKKEEPER_DATABASE or LOCKKEEPER_DATABASE_PASSWORD rather than in the file.
 package config

@@ -9,20 +9,20 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
 )
 
-// maxErrors is how many errors of a file are reported at once.
+// maxErrors is the maximum number of errors reported for one file.
 const maxErrors = 100
 
-// An Error is one mistake in a file.
+// An Error describes a problem at one position in a file.
 type Error = textfile.Error
 
-// Errors are the mistakes in a file, in the order of its lines.
+// Errors lists the errors in a file, sorted by position.
 type Errors struct {
 	File string
 	List []Error
-	More int // errors besides those in the list
+	More int // number of errors omitted from List
 }
 
-// Error returns a line for each of them, as file:line:column: message.
+// Error formats each error on its own line, as file:line:column: message.
 func (e *Errors) Error() string {
 	lines := make([]string, len(e.List), len(e.List)+1)
 	for i, one := range e.List {
@@ -36,13 +36,13 @@ func (e *Errors) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// fail records a mistake at a node.
+// fail records an error at a node.
 func (r *reader) fail(at *node, format string, args ...any) {
 	line, column := position(at)
 	r.failAt(line, column, fmt.Sprintf(format, args...))
 }
 
-// maxMessage is the longest message in bytes. A longer one repeats a long value.
+// maxMessage limits the length of a message in bytes, since it may quote a long value.
 const maxMessage = 1000
 
 func (r *reader) failAt(line, column int, message string) {
@@ -53,7 +53,7 @@ func (r *reader) failAt(line, column int, message string) {
 	r.errors = append(r.errors, Error{Line: line, Column: column, Message: message})
 }
 
-// err returns the recorded mistakes, or nil.
+// err returns the recorded errors, or nil.
 func (r *reader) err() error {
 	if len(r.errors) == 0 {
 		return nil
@@ -62,6 +62,7 @@ func (r *reader) err() error {
 	slices.SortStableFunc(r.errors, func(a, b Error) int {
 		return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column))
 	})
+
 	shown := min(len(r.errors), maxErrors)
 	return &Errors{File: r.file, List: r.errors[:shown], More: len(r.errors) - shown}
 }

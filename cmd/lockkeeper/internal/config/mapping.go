@@ -12,6 +12,7 @@ var (
 		"keys", "source", "each", "quoted", "take", "keep_keys", "group", "follow", "changed", "table", "name", "write", "no_row", "absent", "create", "missing", "limit", "scan",
 		"key", "columns", "values", "sql", "repeatable",
 	}
+
 	keySettings    = []string{"type", "field", "default", "constant", "zone", "timezone", "stored_in", "serialized"}
 	valueSettings  = slices.Concat(keySettings, []string{"required", "nulls", "empty", "scale", "invalid"})
 	columnSettings = slices.Concat(valueSettings, []string{"merge", "absent"})
@@ -27,8 +28,8 @@ func (r *reader) mapping(n *node) (m flush.Mapping) {
 	errorsBefore := len(r.errors)
 	o := r.object(n, "a mapping", mappingSettings...)
 	r.keys = append(r.keys, o["keys"].value)
-	p := &placed{node: n, entries: o, details: make(map[string]map[string]entry)}
-	for _, name := range mappingSettings { // in this order, since what is known of a column is that of the last with its name
+	p := &mappingNodes{node: n, entries: o, details: make(map[string]map[string]entry)}
+	for _, name := range mappingSettings { // fixed order, because the last column with a given name wins in p.details
 		if e, given := o[name]; given {
 			r.readSetting(e, p, &m)
 		}
@@ -38,10 +39,10 @@ func (r *reader) mapping(n *node) (m flush.Mapping) {
 		return m
 	}
 
-	r.need(n, o, "the mapping is missing %q", "keys")
+	r.requireKeys(n, o, "the mapping is missing %q", "keys")
 	if _, hasSQL := o["sql"]; !hasSQL {
-		r.need(n, o, "the mapping is missing %q", "table")
-	} else if m.SQL == nil { // the check would take it for a mapping into a table
+		r.requireKeys(n, o, "the mapping is missing %q", "table")
+	} else if m.SQL == nil { // validation would mistake it for a table mapping
 		return m
 	}
 
@@ -50,8 +51,8 @@ func (r *reader) mapping(n *node) (m flush.Mapping) {
 	return m
 }
 
-// readSetting reads one setting of a mapping. Package flush checks what it means.
-func (r *reader) readSetting(e entry, p *placed, m *flush.Mapping) {
+// readSetting reads one setting of a mapping. Semantic validation is left to package flush.
+func (r *reader) readSetting(e entry, p *mappingNodes, m *flush.Mapping) {
 	switch e.name {
 	case "keys":
 		m.Keys, _ = r.text(e)
@@ -102,7 +103,7 @@ func (r *reader) readSetting(e entry, p *placed, m *flush.Mapping) {
 	}
 }
 
-// readEach reads true, false, or the settings of each.
+// readEach reads the each setting, which is a boolean or an object.
 func (r *reader) readEach(e entry) *flush.Each {
 	each := &flush.Each{}
 	switch f := formOf(e.value); f {
@@ -158,7 +159,7 @@ func (r *reader) readStatements(e entry) []string {
 	return statements
 }
 
-// scan reads how often keys are compared, and how many rows that may delete.
+// scan reads the scan interval and the limit on deleted rows.
 func (r *reader) scan(e entry, m *flush.Mapping) {
 	o := r.object(e.value, "scan", "every", "deletes")
 	for name, e := range o {
@@ -176,6 +177,6 @@ func (r *reader) scan(e entry, m *flush.Mapping) {
 
 	if _, ok := o["every"]; !ok && !m.Follow {
 		r.fail(e.value, "scan needs an interval, such as \"every: 1m\"")
-		m.ScanDeletes = 0 // its check would say the same
+		m.ScanDeletes = 0 // avoid a duplicate error
 	}
 }

@@ -10,13 +10,13 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// A mistake is a kind of line that people write and YAML reads in another way.
+// A mistake pairs the pattern of a common YAML error with a hint for fixing it.
 type mistake struct {
-	line   *regexp.Regexp
-	remedy string // $1 is a part of the line. Values are not repeated: they may be passwords
+	line *regexp.Regexp
+	hint string // may refer to submatches such as $1; must not echo values that could be passwords
 }
 
-// Lines that YAML reads without an error, so that something else is missing or unknown there.
+// misread lists mistakes that are valid YAML, and therefore surface as missing or unknown settings.
 var misread = []mistake{
 	{regexp.MustCompile(`^"[-\s]*\w+:.*""|^\s*\w+:[,;\t]+$|^\w+;.*;$`), "this line looks like a CSV export; remove the extra quotes and commas in a text editor"},
 	{regexp.MustCompile(`^\s*([–—−])\s`), "$1 is a typographic dash; use - instead"},
@@ -25,7 +25,7 @@ var misread = []mistake{
 	{regexp.MustCompile(`^[-\s{]*[` + curlyQuotes + `]`), "unexpected curly quote; use \" instead"},
 }
 
-// Lines that YAML can't read.
+// unreadable lists mistakes that cause YAML syntax errors.
 var unreadable = []mistake{
 	{regexp.MustCompile("^```"), "unexpected Markdown code fence; remove this line"},
 	{regexp.MustCompile(`^ *\t`), "YAML can't be indented with tabs; use spaces"},
@@ -36,10 +36,10 @@ var unreadable = []mistake{
 	{regexp.MustCompile(`^[-\s]*(\w+):\s+[^\s"'#\[{|>].*:(\s|$)`), "$1: a value with a colon and a space must be quoted"},
 }
 
-// syntaxErrors replace the messages of the parser by clearer ones.
+// syntaxErrors maps the parser's messages to clearer ones.
 var syntaxErrors = []struct {
 	says, message string
-	atContext     bool // it is about the place where the parser began to look for something
+	atContext     bool // report the position where the enclosing construct begins
 }{
 	{"unknown escape character", `invalid escape sequence in double quotes; use \\ for a backslash`, false},
 	{"hex", `invalid escape sequence in double quotes; use \\ for a backslash`, false},
@@ -53,14 +53,14 @@ var syntaxErrors = []struct {
 
 const misplaced = "unexpected content; check the indentation of this line"
 
-// Characters that YAML takes for letters.
+// Characters that look like spaces or quotes, but are ordinary text in YAML.
 const (
 	noBreakSpaces = "\u00A0\u2007\u202F\u3000\u200B\uFEFF"
 	curlyQuotes   = "“”„‘’‚"
 )
 
-// remedy returns the remedy of the first mistake that fits a line, or "".
-func (r *reader) remedy(line int, mistakes []mistake) string {
+// findHint returns the hint for the first mistake that matches the given line, or "".
+func (r *reader) findHint(line int, mistakes []mistake) string {
 	if line < 1 || line > len(r.lines) {
 		return ""
 	}
@@ -69,25 +69,26 @@ func (r *reader) remedy(line int, mistakes []mistake) string {
 	text = text[:min(len(text), maxMessage)]
 	for _, m := range mistakes {
 		if at := m.line.FindStringSubmatchIndex(text); at != nil {
-			return string(m.line.ExpandString(nil, m.remedy, text, at))
+			return string(m.line.ExpandString(nil, m.hint, text, at))
 		}
 	}
 
 	return ""
 }
 
-// misfit records a value of the wrong form, or the mistake in its line that explains it.
-func (r *reader) misfit(at *node, format string, args ...any) {
+// failWithHint records an error at a node. If a known mistake on that line explains the error, its hint replaces the
+// message.
+func (r *reader) failWithHint(at *node, format string, args ...any) {
 	line, _ := position(at)
-	if remedy := r.remedy(line, misread); remedy != "" {
-		r.fail(at, "%s", remedy)
+	if hint := r.findHint(line, misread); hint != "" {
+		r.fail(at, "%s", hint)
 		return
 	}
 
 	r.fail(at, format, args...)
 }
 
-// syntax records an error of the parser.
+// syntax records a YAML syntax error.
 func (r *reader) syntax(err error, strict *transcript) {
 	var e *yaml.LoadError
 	if !errors.As(err, &e) {
@@ -98,7 +99,7 @@ func (r *reader) syntax(err error, strict *transcript) {
 	place, context := e.Mark, e.ContextMark
 	place.Line, place.Column = strict.findOrigin(place.Line, place.Column)
 	context.Line, context.Column = strict.findOrigin(context.Line, context.Column)
-	if context.Line == 0 || strings.HasPrefix(e.ContextMsg, "while parsing a block") { // that may begin far above
+	if context.Line == 0 || strings.HasPrefix(e.ContextMsg, "while parsing a block") { // the block may start much earlier
 		context = place
 	}
 
@@ -107,8 +108,8 @@ func (r *reader) syntax(err error, strict *transcript) {
 	}
 
 	for _, at := range []yaml.Mark{place, context, {Line: place.Line - 1, Column: 1}} {
-		if remedy := r.remedy(at.Line, slices.Concat(misread, unreadable)); remedy != "" {
-			r.failAt(at.Line, at.Column, remedy)
+		if hint := r.findHint(at.Line, slices.Concat(misread, unreadable)); hint != "" {
+			r.failAt(at.Line, at.Column, hint)
 			return
 		}
 	}
@@ -128,10 +129,10 @@ func (r *reader) syntax(err error, strict *transcript) {
 	r.failAt(max(place.Line, 1), max(place.Column, 1), message)
 }
 
-// checkSpelling records values without quotes that begin with a curly quote, or begin or end with a
-// no-break space. YAML takes these for letters of the value, which may be meant in free text: arguments, variables,
-// defaults and nulls.
-func (r *reader) checkSpelling(n *node) {
+// checkTypography rejects unquoted values that begin with a curly quote, or that begin or end with a non-breaking
+// space. YAML treats these characters as part of the value. That may be intended in free text, so arguments, variable
+// values, defaults, constants and nulls are exempt.
+func (r *reader) checkTypography(n *node) {
 	for i, part := range n.Content {
 		if n.Kind == yaml.MappingNode && i%2 == 1 {
 			switch key := n.Content[i-1].Value; {
@@ -139,7 +140,7 @@ func (r *reader) checkSpelling(n *node) {
 				continue
 			case key == "env" && part.Kind == yaml.MappingNode:
 				for pair := range slices.Chunk(part.Content, 2) {
-					r.checkSpelling(pair[0])
+					r.checkTypography(pair[0])
 				}
 
 				continue
@@ -148,7 +149,7 @@ func (r *reader) checkSpelling(n *node) {
 			}
 		}
 
-		r.checkSpelling(part)
+		r.checkTypography(part)
 	}
 
 	if n.Kind != yaml.ScalarNode || n.Style != 0 {

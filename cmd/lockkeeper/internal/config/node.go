@@ -2,10 +2,10 @@ package config
 
 import "go.yaml.in/yaml/v4"
 
-// A node is a place in the syntax tree of a file. It is nil where the file has nothing.
+// A node is a node of the YAML syntax tree. A nil *node represents an absent value.
 type node = yaml.Node
 
-// A form is how a value is written in a file.
+// A form is the kind of a YAML value, worded for use in error messages.
 type form string
 
 const (
@@ -21,7 +21,7 @@ const (
 	isOtherScalar form = "a value of an unknown type"
 )
 
-// formOf says how a node is written.
+// formOf classifies a node.
 func formOf(n *node) form {
 	switch {
 	case n == nil:

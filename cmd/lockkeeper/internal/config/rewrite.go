@@ -8,28 +8,28 @@ import (
 	"strings"
 )
 
-// A rewriter turns a file into the strict YAML that the parser wants, in one pass. Files may have forms that the
-// parser refuses although their meaning is clear, such as [tar, -cf, -] and {id:int64}. What the parser reads
-// keeps its meaning, and mistakes are left for the parser to find.
+// A rewriter converts a file to strict YAML in a single pass. This lets config files use unambiguous syntax that the
+// parser rejects, such as [tar, -cf, -] and {id:int64}. Input that the parser accepts keeps its meaning, and errors are
+// left for the parser to report.
 type rewriter struct {
 	transcript
 	brackets   []byte // the [ and { that are open
 	previous   byte   // the last of - ? : , [ { if nothing has followed it yet, or 0
 	indent     int    // the column of the last key or dash outside brackets
-	lastColumn int    // where the last text began, which may turn out to be a key
+	lastColumn int    // start of the last scalar, which may turn out to be a key
 }
 
 var (
 	headerToken = regexp.MustCompile(`^[|>][-+\d]*[ \t]*`)
 
-	// surrogatePair fits a character above U+FFFF as JSON escapes it.
+	// surrogatePair matches the JSON escape for a character above U+FFFF.
 	surrogatePair = regexp.MustCompile(`^\\u[dD][89abAB][[:xdigit:]]{2}\\u[dD][c-fC-F][[:xdigit:]]{2}`)
 )
 
-// rewriteAsStrict returns the text for the parser.
+// rewriteAsStrict converts text to strict YAML.
 func rewriteAsStrict(text string) *transcript {
 	w := &rewriter{transcript: newTranscript(text)}
-	for w.rewriteGap(); w.rest != "" && len(w.brackets) <= maxLevels; w.rewriteGap() {
+	for w.rewriteGap(); w.rest != "" && len(w.brackets) <= maxDepth; w.rewriteGap() {
 		w.rewriteToken()
 	}
 
@@ -37,7 +37,7 @@ func rewriteAsStrict(text string) *transcript {
 	return &w.transcript
 }
 
-// rewriteGap takes the white space and the comments before a token. It leaves out the text of comments.
+// rewriteGap consumes the whitespace and comments before a token, and drops the comments' text.
 func (w *rewriter) rewriteGap() {
 	gap := w.rest[:gapLength(w.rest)]
 	lastLine := strings.LastIndexByte(gap, '\n') + 1
@@ -69,7 +69,7 @@ func (w *rewriter) rewriteGap() {
 	}
 }
 
-// beginsWithValue reports whether a line has neither a key nor an item of a list.
+// beginsWithValue reports whether s starts with a value rather than a key or a list item.
 func (w *rewriter) beginsWithValue(s string) bool {
 	if s == "" || (w.indent == 1 && markerLength(s) > 0) || (strings.Contains("-?", s[:1]) && isBlankAt(s, 1)) {
 		return false
@@ -83,7 +83,7 @@ func (w *rewriter) beginsWithValue(s string) bool {
 	return s[0] == '[' || s[0] == '{' || !strings.HasPrefix(strings.TrimLeft(s[end:], " \t"), ":")
 }
 
-// rewriteToken takes one sign of YAML, or one text.
+// rewriteToken consumes one YAML indicator or scalar.
 func (w *rewriter) rewriteToken() {
 	c, sign := w.rest[0], byte(0)
 	switch {
@@ -103,7 +103,7 @@ func (w *rewriter) rewriteToken() {
 		w.keep(lengthBefore(w.rest, " \t\n\f\r,[]{}"))
 		sign = w.previous
 	case (c == '|' || c == '>') && len(w.brackets) == 0:
-		w.rewriteLines()
+		w.rewriteBlockScalar()
 	case c == '"' || c == '\'':
 		w.rewriteQuoted()
 	default:
@@ -113,7 +113,7 @@ func (w *rewriter) rewriteToken() {
 	w.previous = sign
 }
 
-// closesBracket reports whether c is ] or }, and a bracket of its kind is open. Otherwise they are letters.
+// closesBracket reports whether c is a ] or } with a matching open bracket. An unmatched one is ordinary text.
 func (w *rewriter) closesBracket(c byte) bool {
 	return (c == ']' && slices.Contains(w.brackets, '[')) || (c == '}' && slices.Contains(w.brackets, '{'))
 }
@@ -121,7 +121,8 @@ func (w *rewriter) closesBracket(c byte) bool {
 // isInBraces reports whether the innermost bracket is {.
 func (w *rewriter) isInBraces() bool { return bytes.HasSuffix(w.brackets, []byte("{")) }
 
-// beginsWithSeparator reports whether the rest begins with one of - ? : , that is not a part of a text.
+// beginsWithSeparator reports whether the next character is one of - ? : , and acts as an indicator rather than as part
+// of a scalar.
 func (w *rewriter) beginsWithSeparator() bool {
 	switch w.rest[0] {
 	case ',':
@@ -146,7 +147,7 @@ func (w *rewriter) beginsWithSeparator() bool {
 	return false
 }
 
-// rewriteSeparator takes one of - ? : , and notes the indentation that it sets.
+// rewriteSeparator consumes one of - ? : , and records the indentation that it establishes.
 func (w *rewriter) rewriteSeparator() {
 	c := w.rest[0]
 	switch {
@@ -166,8 +167,8 @@ func (w *rewriter) rewriteSeparator() {
 	}
 }
 
-// rewriteLines takes | or >, and the lines below it.
-func (w *rewriter) rewriteLines() {
+// rewriteBlockScalar consumes a | or > header and the block that follows it.
+func (w *rewriter) rewriteBlockScalar() {
 	header := headerToken.FindString(w.rest)
 	w.keep(len(header))
 	if strings.HasPrefix(w.rest, "#") {
@@ -175,25 +176,25 @@ func (w *rewriter) rewriteLines() {
 		w.replace(len(comment), "")
 	}
 
-	least, isKnown := w.indent, strings.ContainsAny(header, "123456789")
+	minIndent, isKnown := w.indent, strings.ContainsAny(header, "123456789")
 	for strings.HasPrefix(w.rest, "\n") {
 		w.keep(1)
 		line, _, _ := strings.Cut(w.rest, "\n")
 		switch spaces := countSpaces(line); {
-		case spaces == len(line) && !isKnown, spaces < least && strings.Trim(line, " \t") == "":
+		case spaces == len(line) && !isKnown, spaces < minIndent && strings.Trim(line, " \t") == "":
 			w.replace(len(line), "")
 			continue
-		case spaces < least:
+		case spaces < minIndent:
 			return
 		case !isKnown:
-			least, isKnown = spaces, true
+			minIndent, isKnown = spaces, true
 		}
 
 		w.keep(len(line))
 	}
 }
 
-// rewriteQuoted takes a text in quotes.
+// rewriteQuoted consumes a quoted scalar.
 func (w *rewriter) rewriteQuoted() {
 	w.lastColumn = w.column()
 	hasEscapes := w.rest[0] == '"'
@@ -212,7 +213,7 @@ func (w *rewriter) rewriteQuoted() {
 	}
 }
 
-// rewritePlain takes a text without quotes, and hides what the parser would take for signs.
+// rewritePlain consumes an unquoted scalar, and hides characters that the parser would treat as indicators.
 func (w *rewriter) rewritePlain() {
 	w.lastColumn = w.column()
 	size := w.measurePlain(w.rest)
@@ -230,7 +231,7 @@ func (w *rewriter) rewritePlain() {
 	}
 }
 
-// measurePlain returns the length of the text without quotes that s begins with.
+// measurePlain returns the length of the unquoted scalar at the start of s.
 func (w *rewriter) measurePlain(s string) int {
 	mayHaveColons := w.isInBraces() && w.previous == ':'
 	for i := 1; i < len(s); i++ {
@@ -246,8 +247,8 @@ func (w *rewriter) measurePlain(s string) int {
 
 			next := strings.TrimLeft(s[i:], " \t\n")
 			i = len(s) - len(next) - 1
-			// A colon in a later line shows a missing comma or a wrong indentation, unless the line continues
-			// a command with options, such as -H "Accept: text/csv".
+			// A colon on a continuation line indicates a missing comma or bad indentation, unless the line holds
+			// command options such as -H "Accept: text/csv".
 			isOption := strings.HasPrefix(next, "-") && !isBlankAt(next, 1)
 			mayHaveColons = len(w.brackets) == 0 && isOption
 		}
@@ -256,14 +257,14 @@ func (w *rewriter) measurePlain(s string) int {
 	return len(s)
 }
 
-// continuesAt reports whether the next line that is not empty is indented by at least that many spaces.
+// continuesAt reports whether the next nonblank line is indented by at least indent spaces.
 func continuesAt(s string, indent int) bool {
 	gap := s[:len(s)-len(strings.TrimLeft(s, " \t\n"))]
 	return gap != s && countSpaces(gap[strings.LastIndexByte(gap, '\n')+1:]) >= indent
 }
 
-// measureKey returns the length of the key in braces that s[:size] begins with. The key ends at its first colon,
-// as in {id:int64}, unless a value follows a later one, as in {user:name: text}.
+// measureKey returns the length of the flow mapping key at the start of s[:size]. The key ends at its first colon, as
+// in {id:int64}, unless a value follows a later colon, as in {user:name: text}.
 func measureKey(s string, size int) int {
 	colon := strings.IndexByte(s[1:size], ':') + 1
 	if colon == 0 || strings.HasPrefix(s[colon:], "://") {

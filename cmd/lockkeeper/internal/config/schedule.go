@@ -12,57 +12,56 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// Defaults and limits of the file of a schedule.
+// Defaults and limits for schedule files.
 const (
 	DefaultHistory = schedule.DefaultRuns
 	DefaultGrace   = 10 * time.Second
 
-	DefaultRunTTL = 30 * time.Second // of the lock of a command, also under lockkeeper run
+	DefaultRunTTL = 30 * time.Second // TTL of a command's lock; also used by lockkeeper run
 
 	DefaultRetryPause = time.Minute
 	maxRetries        = 100
 
-	MinCommandTTL = time.Second            // it takes time to end a command
-	leastTime     = 100 * time.Millisecond // of what is counted for a run
+	MinCommandTTL  = time.Second            // leaves time to stop the command
+	minRunDuration = 100 * time.Millisecond // for timeout, min_hold, max_hold and jitter
 )
 
-// A Schedule is the content of a schedule's file.
+// A Schedule is a parsed schedule file or crontab.
 type Schedule struct {
-	File    string // its name
+	File    string // file name
 	Name    string
 	TTL     time.Duration
-	RunTTL  time.Duration // of guarded runs, see schedule.Config; 0 if the file sets a TTL
-	History int           // runs that are kept of each job
+	RunTTL  time.Duration // lock TTL for guarded runs (see schedule.Config); 0 if the file sets ttl
+	History int           // number of runs retained per job
 	Jobs    []Command
 
 	Crontab *Crontab // the settings with which a crontab was read; nil for YAML
-	Notes   []string // surprising settings that are not mistakes
+	Notes   []string // notes about valid but surprising settings
 }
 
-// A Command is a job that is a command. Its Run is not set.
+// A Command is a job that runs an external command. Job.Run is left unset.
 type Command struct {
 	schedule.Job
 	Args     []string // the program first
-	Env      []string // NAME=VALUE, besides what the process has
-	Dir      string   // "" is that of the process
+	Env      []string // NAME=VALUE pairs added to the process's environment
+	Dir      string   // working directory; "" inherits the process's
 	Grace    time.Duration
-	Location *time.Location // in which its times are shown
+	Location *time.Location // time zone for displaying the job's times
 
-	OnFailure []string // the command that runs when a run has failed; nil is none
-	Ping      *url.URL // of the service that gets the outcomes of runs; nil is none. It is a secret
+	OnFailure []string // optional command to run after a failure
+	Ping      *url.URL // optional URL to notify of run outcomes; a secret
 
-	DropsOutput bool // keep_output: false; nothing that it prints goes to Redis
+	DropsOutput bool // keep_output: false; no output is stored in Redis
 
-	Line  *CronLine // nil unless it is a line of a crontab, which runs in the home of its user
-	User  string    // the user that runs it; "" is the user of this process
+	Line  *CronLine // set only for crontab entries, which run in the user's home directory
+	User  string    // user to run as; "" means the current user
 	Stdin string
 
-	// Account is the User on this machine, if that is not the one of this process. No file has it.
+	// Account is User's account on this host, if it differs from the process's. The parser never sets it.
 	Account *user.User
 }
 
-// ParseSchedule reads the text of a schedule's file, and touches nothing else. The error is
-// an *Errors.
+// ParseSchedule parses and validates a schedule file without connecting to anything. Any error is an *Errors.
 func ParseSchedule(text []byte, filename string) (*Schedule, error) {
 	r := &reader{file: filename}
 	if isFlush(text) {
@@ -79,7 +78,7 @@ func ParseSchedule(text []byte, filename string) (*Schedule, error) {
 		return nil, err
 	}
 
-	// The reader should have found every mistake before this check.
+	// This is a safety net: the reader should already have caught every error.
 	if err := trySchedule(s.Name, s.Work(nil)...); err != nil {
 		r.fail(nil, "%s", err)
 		return nil, r.err()
@@ -88,7 +87,7 @@ func ParseSchedule(text []byte, filename string) (*Schedule, error) {
 	return s, nil
 }
 
-// Work returns the jobs. run runs their commands; it may be nil if none will run.
+// Work returns the jobs, each set up to execute its command with run. run may be nil if the jobs will never execute.
 func (s *Schedule) Work(run func(context.Context, *Command, schedule.Tick) error) (jobs []schedule.Job) {
 	for i := range s.Jobs {
 		job := s.Jobs[i].Job
@@ -99,7 +98,7 @@ func (s *Schedule) Work(run func(context.Context, *Command, schedule.Tick) error
 	return jobs
 }
 
-// schedule reads the outermost level.
+// schedule reads the top-level settings of a schedule file.
 func (r *reader) schedule(s *Schedule, root *node) {
 	o := r.object(root, "the file", "schedule", "timezone", "ttl", "history", "keep_output", "jobs")
 	defaults := Command{Grace: DefaultGrace}
@@ -121,10 +120,10 @@ func (r *reader) schedule(s *Schedule, root *node) {
 		}
 	}
 
-	r.need(root, o, "%q is missing", "schedule", "jobs")
+	r.requireKeys(root, o, "%q is missing", "schedule", "jobs")
 }
 
-// sharedSettings reads the settings that the file can have for all jobs, and a job for itself.
+// sharedSettings reads the settings that are allowed both at the top level and in a job.
 func (r *reader) sharedSettings(c *Command, o map[string]entry) {
 	if e, ok := o["timezone"]; ok {
 		c.Location = r.location(e)
@@ -149,12 +148,13 @@ func (r *reader) jobs(s *Schedule, e entry, defaults *Command) {
 	}
 }
 
-// job reads one job, and returns it with the place of its name.
+// job reads one job, and also returns the node of its name.
 func (r *reader) job(n *node, defaults *Command) (c Command, name *node) {
 	o := r.object(n, "a job", "name", "former_name", "cron", "every", "timezone", "run", "shell", "leader", "catch_up",
 		"timeout", "grace", "min_hold", "max_hold", "jitter", "env", "dir", "retries", "retry_pause", "on_failure", "ping", "keep_output")
 	c = *defaults
 	r.sharedSettings(&c, o)
+
 	for key, e := range o {
 		switch key {
 		case "name":
@@ -166,15 +166,15 @@ func (r *reader) job(n *node, defaults *Command) (c Command, name *node) {
 		case "catch_up":
 			r.catchUp(&c, e)
 		case "timeout":
-			c.Timeout = r.duration(e, leastTime)
+			c.Timeout = r.duration(e, minRunDuration)
 		case "grace":
 			c.Grace = r.duration(e, 0)
 		case "min_hold":
-			c.MinHold = r.duration(e, leastTime)
+			c.MinHold = r.duration(e, minRunDuration)
 		case "max_hold":
-			c.MaxHold = r.duration(e, leastTime)
+			c.MaxHold = r.duration(e, minRunDuration)
 		case "jitter":
-			c.Jitter = r.duration(e, leastTime)
+			c.Jitter = r.duration(e, minRunDuration)
 		case "retries":
 			c.Retries = r.integer(e, 0, maxRetries)
 		case "retry_pause":
@@ -195,11 +195,11 @@ func (r *reader) job(n *node, defaults *Command) (c Command, name *node) {
 		r.tryJob(e, schedule.Job{Name: c.Name, FormerName: c.FormerName})
 	}
 
-	r.when(&c, n, o)
-	r.what(&c, n, o)
+	r.jobTimes(&c, n, o)
+	r.jobCommand(&c, n, o)
 	r.limits(&c, o)
 	c.Detail = c.detail()
-	r.need(n, o, "the job is missing %q", "name")
+	r.requireKeys(n, o, "the job is missing %q", "name")
 	return c, o["name"].value
 }
 
@@ -208,7 +208,7 @@ func (r *reader) catchUp(c *Command, e entry) {
 	const hint = "use one, none or a deadline such as 2h"
 	n := e.value
 	_, durationErr := time.ParseDuration(n.Value)
-	isDaysOrWeeks := strings.HasSuffix(timeLike(n.Value), "h") // r.duration suggests the equivalent in hours
+	isDaysOrWeeks := strings.HasSuffix(suggestDuration(n.Value), "h") // r.duration suggests the equivalent in hours
 	switch {
 	case formOf(n) == isNumber:
 		r.fail(n, "%s: a deadline needs a unit; %s", e.name, hint)

@@ -2,10 +2,10 @@ package config
 
 import "strings"
 
-// These functions return the length of the token of YAML with which a text begins, or 0. They allocate
-// nothing, because a file can have a million tokens.
+// These functions return the length of the YAML token at the start of a string, or 0 if there is none. They don't
+// allocate, because a file can contain a million tokens.
 
-// lengthBefore returns the length of the text before the first of some characters.
+// lengthBefore returns the index of the first character of s that is in ends, or len(s).
 func lengthBefore(s, ends string) int {
 	if i := strings.IndexAny(s, ends); i >= 0 {
 		return i
@@ -14,7 +14,7 @@ func lengthBefore(s, ends string) int {
 	return len(s)
 }
 
-// gapLength is for white space and comments.
+// gapLength measures whitespace and comments.
 func gapLength(s string) int {
 	rest := strings.TrimLeft(s, " \t\n")
 	for strings.HasPrefix(rest, "#") {
@@ -24,7 +24,7 @@ func gapLength(s string) int {
 	return len(s) - len(rest)
 }
 
-// markerLength is for a directive, and for the beginning or end of a document.
+// markerLength measures a directive, or a document start or end marker.
 func markerLength(s string) int {
 	switch {
 	case strings.HasPrefix(s, "%"):
@@ -36,7 +36,7 @@ func markerLength(s string) int {
 	return 0
 }
 
-// quotedLength is for a text in quotes, which may lack the closing one.
+// quotedLength measures a quoted scalar, which may be unterminated.
 func quotedLength(s string) int {
 	if s == "" || (s[0] != '"' && s[0] != '\'') {
 		return 0

@@ -6,16 +6,15 @@ import (
 	"unicode/utf8"
 )
 
-// A place is a line and a column of a file, from 1.
+// A place is a 1-based line and column.
 type place struct{ line, column int32 }
 
-// A transcript is a changed copy of a file. It knows where each of its characters comes from, so that errors
-// name the place in the file.
+// A transcript is a rewritten copy of a file with a source map, so that errors can report positions in the original.
 type transcript struct {
 	rest       string // the part of the file that is not copied yet
 	from       place  // where rest begins
 	text       []byte
-	origins    []place // of each character of text
+	origins    []place // original position of each character in text
 	lineStarts []int   // the index in origins of each line of text
 }
 
@@ -23,7 +22,7 @@ func newTranscript(file string) transcript {
 	return transcript{rest: file, from: place{1, 1}, origins: make([]place, 0, len(file)), lineStarts: []int{0}}
 }
 
-// column returns the column that the next character gets in the copy.
+// column returns the output column of the next character.
 func (t *transcript) column() int { return len(t.origins) - t.lineStarts[len(t.lineStarts)-1] + 1 }
 
 // replace writes text in place of the next n bytes.
@@ -46,8 +45,8 @@ func (t *transcript) replace(n int, text string) {
 	t.rest = t.rest[n:]
 }
 
-// keep copies the characters that begin in the next n bytes. It hides those that the parser refuses, or takes
-// for the end of a line where editors show none.
+// keep copies the characters that start in the next n bytes. It hides those that the parser rejects, and those that the
+// parser treats as line breaks but editors don't.
 func (t *transcript) keep(n int) {
 	for n > 0 {
 		c, size := utf8.DecodeRuneInString(t.rest)
@@ -61,8 +60,8 @@ func (t *transcript) keep(n int) {
 	}
 }
 
-// A hidden character is hiddenMark, followed by the character moved up by hiddenOffset. The parser takes both
-// for letters. Unicode reserves the mark for the internal use of programs.
+// To hide a character from the parser, we write hiddenMark followed by its code point plus hiddenOffset. The parser
+// treats both as ordinary text. The mark is a Unicode noncharacter, reserved for internal use.
 const (
 	hiddenMark   = "\U0010FFFE"
 	hiddenOffset = 0xF0000
@@ -70,7 +69,7 @@ const (
 
 func hideCharacter(c rune) string { return hiddenMark + string(c+hiddenOffset) }
 
-// findOrigin returns the line and column in the file for those in the copy.
+// findOrigin maps a position in the copy to the original file.
 func (t *transcript) findOrigin(line, column int) (int, int) {
 	if line < 1 {
 		return line, column
@@ -86,7 +85,7 @@ func (t *transcript) findOrigin(line, column int) (int, int) {
 	return int(origin.line), int(origin.column)
 }
 
-// restoreTree gives the nodes their places in the file, and their hidden characters.
+// restoreTree recursively restores the nodes' original positions and hidden characters.
 func (t *transcript) restoreTree(n *node) {
 	n.Line, n.Column = t.findOrigin(n.Line, n.Column)
 	parts := strings.Split(n.Value, hiddenMark)

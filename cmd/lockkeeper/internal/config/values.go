@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// booleans are other words for true and false, which YAML has taken for text since version 1.2.
+// booleans holds hints for words that are no longer booleans as of YAML 1.2.
 var booleans = map[string]string{
 	"yes": "; use true", "on": "; use true", "y": "; use true",
 	"no": "; use false", "off": "; use false", "n": "; use false",
 }
 
-// boolean returns true or false.
+// boolean reads true or false.
 func (r *reader) boolean(e entry) bool {
 	f := formOf(e.value)
 	if f == isBoolean {
@@ -32,21 +32,21 @@ func (r *reader) boolean(e entry) bool {
 	return false
 }
 
-// integer returns a whole number between two bounds.
-func (r *reader) integer(e entry, least, most int) int {
+// integer reads an integer within the given inclusive bounds.
+func (r *reader) integer(e entry, minimum, maximum int) int {
 	if formOf(e.value) == isNumber {
 		n, err := strconv.Atoi(e.value.Value)
-		if err == nil && n >= least && n <= most {
+		if err == nil && n >= minimum && n <= maximum {
 			return n
 		}
 	}
 
-	r.fail(e.value, "%s: must be an integer from %d to %d", e.name, least, most)
+	r.fail(e.value, "%s: must be an integer from %d to %d", e.name, minimum, maximum)
 	return 0
 }
 
-// duration returns a time of at least that, in whole milliseconds.
-func (r *reader) duration(e entry, least time.Duration) time.Duration {
+// duration reads a duration, which must be at least minimum and a whole number of milliseconds.
+func (r *reader) duration(e entry, minimum time.Duration) time.Duration {
 	switch n := e.value; formOf(n) {
 	case isNumber:
 		r.fail(n, "%s: a duration needs a unit, such as %ss or %sms", e.name, n.Value, n.Value)
@@ -55,9 +55,9 @@ func (r *reader) duration(e entry, least time.Duration) time.Duration {
 		d, err := time.ParseDuration(n.Value)
 		switch {
 		case err != nil:
-			r.fail(n, "%s: invalid duration %q; use a value such as %s", e.name, n.Value, timeLike(n.Value))
-		case d < least:
-			r.fail(n, "%s: must be at least %s", e.name, least)
+			r.fail(n, "%s: invalid duration %q; use a value such as %s", e.name, n.Value, suggestDuration(n.Value))
+		case d < minimum:
+			r.fail(n, "%s: must be at least %s", e.name, minimum)
 		case d%time.Millisecond != 0:
 			r.fail(n, "%s: must be a whole number of milliseconds", e.name)
 		default:
@@ -70,8 +70,9 @@ func (r *reader) duration(e entry, least time.Duration) time.Duration {
 	return 0
 }
 
-// timeLike returns a time of days or weeks in hours, or other examples.
-func timeLike(text string) string {
+// suggestDuration converts a number of days or weeks, such as "2d", to hours. For other input, it returns generic
+// examples.
+func suggestDuration(text string) string {
 	if len(text) > 1 {
 		n, err := strconv.Atoi(text[:len(text)-1])
 		hours := map[byte]int{'d': 24, 'w': 7 * 24}[text[len(text)-1]]
@@ -83,8 +84,8 @@ func timeLike(text string) string {
 	return "500ms, 10s or 1m30s"
 }
 
-// share returns a percentage of at least that, as a share from 0 to 1.
-func (r *reader) share(e entry, least float64) float64 {
+// share reads a percentage as a fraction, which must be between minimum and 1.
+func (r *reader) share(e entry, minimum float64) float64 {
 	if f := formOf(e.value); f != isText && f != isNumber {
 		r.fail(e.value, "%s: expected a percentage such as 5%%, got %s", e.name, f)
 		return 0
@@ -94,15 +95,14 @@ func (r *reader) share(e entry, least float64) float64 {
 	switch {
 	case err != nil:
 		r.fail(e.value, "%s: %s", e.name, err)
-	case share < least:
-		r.fail(e.value, "%s: must be at least %v%%", e.name, 100*least)
+	case share < minimum:
+		r.fail(e.value, "%s: must be at least %v%%", e.name, 100*minimum)
 	}
 
 	return share
 }
 
-// Share reads a percentage such as 5% or 0.1%, from 0% to 100%, and returns it as a share
-// from 0 to 1.
+// Share parses a percentage between 0% and 100%, such as 5% or 0.1%, into a fraction between 0 and 1.
 func Share(text string) (float64, error) {
 	digits, ok := strings.CutSuffix(text, "%")
 	if !ok {
@@ -117,8 +117,8 @@ func Share(text string) (float64, error) {
 	return n / 100, nil
 }
 
-// literal returns a text, a number, true or false as it is written in the file: what it
-// means is up to the column's type.
+// literal returns a string, number or boolean exactly as written, leaving its interpretation to the caller or the
+// column's type.
 func (r *reader) literal(e entry) (string, bool) {
 	text, err := literalOf(e.value)
 	if err != nil {
@@ -139,7 +139,8 @@ func literalOf(n *node) (string, error) {
 	}
 }
 
-// literals returns a list of them, such as the example, each once or as often as it is there.
+// literals reads a nonempty list of literals. If once is set, duplicates are errors. example is shown in error
+// messages.
 func (r *reader) literals(e entry, example string, once bool) []string {
 	if formOf(e.value) != isList {
 		r.fail(e.value, "%s: expected a list such as %s, got %s", e.name, example, formOf(e.value))
@@ -166,7 +167,7 @@ func (r *reader) literals(e entry, example string, once bool) []string {
 	return texts
 }
 
-// word returns one word of a few, of which one is null, which YAML takes for nothing.
+// word reads an enum value. Unlike text, it accepts an unquoted null as the word "null".
 func (r *reader) word(e entry) string {
 	if formOf(e.value) == isNothing && e.value.Value == "null" {
 		return "null"
@@ -176,7 +177,7 @@ func (r *reader) word(e entry) string {
 	return text
 }
 
-// choice returns one of two words, or "".
+// choice reads a value that must be a or b. It returns "" on error.
 func (r *reader) choice(e entry, a, b string) string {
 	text, ok := r.text(e)
 	if !ok || text == a || text == b {

@@ -19,10 +19,10 @@ import (
 // maxEntries is how many jobs or mappings a file can have.
 const maxEntries = 2000
 
-// maxLevels is how deep the lists and "key: value" lines of a file can be inside each other.
-const maxLevels = 20
+// maxDepth is the maximum nesting depth of YAML collections.
+const maxDepth = 20
 
-// A reader takes a syntax tree apart and records what is wrong with it.
+// A reader decodes a syntax tree and collects errors.
 type reader struct {
 	file   string
 	lines  []string // of the file
@@ -30,9 +30,9 @@ type reader struct {
 	keys   []*node // the setting "keys" of each mapping
 }
 
-// parse returns the one document of a file, or nil.
+// parse returns the root of the file's only YAML document, or nil after recording an error.
 func (r *reader) parse(text []byte) *node {
-	if ofCrontab.Match(text) && !ofSchedule.Match(text) && !ofFlush.Match(text) {
+	if crontabEntryLine.Match(text) && !scheduleKeyLine.Match(text) && !flushKeyLine.Match(text) {
 		r.fail(nil, "this is a crontab, not YAML; pass it to lockkeeper schedule or lockkeeper doctor with --crontab instead of -f")
 		return nil
 	}
@@ -45,9 +45,10 @@ func (r *reader) parse(text []byte) *node {
 		return nil
 	}
 
-	// Keys that are there twice are found later, with everything else.
+	// Allow duplicate keys here, so that they are reported later along with the other errors.
 	loader, err := yaml.NewLoader(bytes.NewReader(strict.text), yaml.WithUniqueKeys(false),
-		yaml.WithPlugin(loaderlimits.New(loaderlimits.DepthFunc(checkLevels))))
+		yaml.WithPlugin(loaderlimits.New(loaderlimits.DepthFunc(checkDepth))))
+
 	var body *node
 	for err == nil {
 		var document node
@@ -76,30 +77,29 @@ func (r *reader) parse(text []byte) *node {
 		return nil
 	}
 
-	r.checkSpelling(body)
+	r.checkTypography(body)
 	return body
 }
 
-func checkLevels(levels int, _ *yaml.DepthContext) error {
-	if levels > maxLevels {
-		return fmt.Errorf("nested more than %d levels deep", maxLevels)
+func checkDepth(levels int, _ *yaml.DepthContext) error {
+	if levels > maxDepth {
+		return fmt.Errorf("nested more than %d levels deep", maxDepth)
 	}
 
 	return nil
 }
 
-// An entry is one key of a mapping, with its value.
+// An entry is a key-value pair of a YAML mapping.
 type entry struct {
 	name  string
 	key   *node
 	value *node
 }
 
-// entries returns what a node has, in the order of the file, each name once. what names
-// the node in errors.
+// entries returns a node's key-value pairs in file order, rejecting duplicate keys. what names the node in errors.
 func (r *reader) entries(n *node, what string) []entry {
 	if formOf(n) != isObject {
-		r.misfit(n, "%s: expected \"key: value\" pairs, got %s", what, formOf(n))
+		r.failWithHint(n, "%s: expected \"key: value\" pairs, got %s", what, formOf(n))
 		return nil
 	}
 
@@ -138,12 +138,12 @@ func (r *reader) key(n *node) (string, bool) {
 	return "", false
 }
 
-// object returns the entries by name, and records names that are not among the known.
+// object returns a node's entries by name, and records an error for each key that isn't in known.
 func (r *reader) object(n *node, what string, known ...string) map[string]entry {
 	byName := make(map[string]entry)
 	for _, e := range r.entries(n, what) {
 		if !slices.Contains(known, e.name) {
-			r.misfit(e.key, "unknown key %q%s", e.name, suggestion(e.name, known))
+			r.failWithHint(e.key, "unknown key %q%s", e.name, suggestion(e.name, known))
 			// Read a misspelled key as the intended one. Otherwise, later checks would suggest ways to do without that
 			// setting, some of which lose data.
 			e.name = setting.Similar(e.name, known)
@@ -158,10 +158,10 @@ func (r *reader) object(n *node, what string, known ...string) map[string]entry 
 	return byName
 }
 
-// list returns the nodes of a list of mappings, of which first is a key to begin with.
+// list returns the items of a list of objects. Error messages suggest first as each item's first key.
 func (r *reader) list(e entry, first string) []*node {
 	if formOf(e.value) != isList {
-		r.misfit(e.value, "%s: expected a list, got %s; begin each item with \"- %s:\"", e.name, formOf(e.value), first)
+		r.failWithHint(e.value, "%s: expected a list, got %s; begin each item with \"- %s:\"", e.name, formOf(e.value), first)
 		return nil
 	}
 
@@ -176,10 +176,10 @@ func (r *reader) list(e entry, first string) []*node {
 	return e.value.Content
 }
 
-// need records names that are missing in a node, whose entries these are.
-func (r *reader) need(n *node, entries map[string]entry, format string, names ...string) {
+// requireKeys records an error at n for each name that is missing from its entries.
+func (r *reader) requireKeys(n *node, entries map[string]entry, format string, names ...string) {
 	if formOf(n) != isObject {
-		return // told already
+		return // already reported
 	}
 
 	for _, name := range names {
@@ -197,7 +197,8 @@ func suggestion(name string, known []string) string {
 	return "; valid keys: " + strings.Join(known, ", ")
 }
 
-// usualNumber fits the numbers that are refused where text belongs. Others, such as 08 and 12e4, are names.
+// usualNumber matches the numbers that are rejected where a string is expected. Others, such as 08 and 12e4, are
+// accepted as names.
 var usualNumber = regexp.MustCompile(`^-?(0|[1-9]\d{0,17})(\.\d+)?$`)
 
 // text returns a string value.

@@ -38,7 +38,7 @@ would pause because they change how their Redis keys are interpreted. Nothing is
 				return err
 			}
 
-			if !tables { // otherwise the warnings come with those about the tables
+			if !tables { // otherwise checkTables logs these warnings
 				warnOfMappings(a, j)
 			}
 
@@ -49,11 +49,12 @@ would pause because they change how their Redis keys are interpreted. Nothing is
 			return checkTables(c.Context(), a, j)
 		},
 	}
+
 	c.Flags().BoolVar(&tables, "tables", false, "also check the mappings against the database schema")
 	return c
 }
 
-// checkTables checks the tables. It does not create the file of an SQLite database.
+// checkTables validates the mappings against the database schema. It never creates a SQLite file.
 func checkTables(ctx context.Context, a *cli.App, j *flushfile.Definition) error {
 	if err := errors.Join(j.NeedDatabase(), j.CheckFile()); err != nil {
 		return err
@@ -81,12 +82,13 @@ func checkTables(ctx context.Context, a *cli.App, j *flushfile.Definition) error
 	warnOfMappings(a, j)
 	warnOfLosses(ctx, a, j, s)
 	_, err = fmt.Fprintln(a.Stdout, "\nthe tables match their mappings")
-	checkMeanings(ctx, a, j, s)
+	previewPauses(ctx, a, j, s)
 	return err
 }
 
-// checkMeanings announces the pauses that the file would cause. A check needs no Redis, so it only warns if it can't ask.
-func checkMeanings(ctx context.Context, a *cli.App, j *flushfile.Definition, tables flush.Sink) {
+// previewPauses prints the mappings that a worker would pause under this config file. flush check doesn't require
+// Redis, so a failure is only a warning.
+func previewPauses(ctx context.Context, a *cli.App, j *flushfile.Definition, tables flush.Sink) {
 	err := onConsoleOf(a, j, tables, func(c *console) error {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
@@ -103,7 +105,7 @@ func checkMeanings(ctx context.Context, a *cli.App, j *flushfile.Definition, tab
 	}
 }
 
-// describe shows what a flush does.
+// describe prints a summary of the job and its mappings.
 func describe(j *flushfile.Definition, w io.Writer) error {
 	database := "no database; set " + cli.EnvDatabase
 	if j.HasDatabase {
@@ -119,6 +121,7 @@ func describe(j *flushfile.Definition, w io.Writer) error {
 
 	fmt.Fprintf(&b, "%s; flush interval %s; lock TTL %s\n", size, j.Interval, j.TTL)
 	fmt.Fprintf(&b, "a new or edited mapping is paused when more than %s of its keys can't be written\n", percent(j.MaxParked))
+
 	descriptions, err := flush.Describe(j.Mappings)
 	if err != nil {
 		return err
@@ -145,9 +148,9 @@ func describe(j *flushfile.Definition, w io.Writer) error {
 	return err
 }
 
-// warnOfMappings logs the settings that are probably not meant.
+// warnOfMappings logs a warning for each setting that is probably unintended.
 func warnOfMappings(a *cli.App, j *flushfile.Definition) {
-	descriptions, _ := flush.Describe(j.Mappings) // the file has passed its checks
+	descriptions, _ := flush.Describe(j.Mappings) // the file is already validated
 	for _, d := range descriptions {
 		for _, warning := range d.Warnings {
 			a.Log.Warn(warning, "job", j.Job, "mapping", d.Name)
@@ -155,7 +158,7 @@ func warnOfMappings(a *cli.App, j *flushfile.Definition) {
 	}
 }
 
-// intervalLines says that follow does not wait for an interval that the file sets.
+// intervalLines returns a note if the job sets a custom interval, which a mapping with follow ignores.
 func intervalLines(m *flush.Mapping, interval time.Duration) []string {
 	if !m.Follow || interval == flush.DefaultInterval {
 		return nil
@@ -371,6 +374,7 @@ prepares any sql statements.`,
 			return migrate(c.Context(), a, j)
 		},
 	}
+
 	c.Flags().BoolVar(&printOnly, "print", false, "print the SQL instead of running it")
 	return c
 }
@@ -384,7 +388,6 @@ func printMigration(j *flushfile.Definition, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-
 	defer func() { _ = db.Close() }() // it was never used
 
 	s, err := flush.NewSQL(db, j.Target.Kind(), j.Mappings)
@@ -423,7 +426,7 @@ func migrate(ctx context.Context, a *cli.App, j *flushfile.Definition) error {
 		a.Log.Warn("a column may store times in the wrong time zone", "job", j.Job, "error", err)
 	}
 
-	if err := errors.Join(refused, s.CheckWrites(ctx)); err != nil { // flush run may have another user
+	if err := errors.Join(refused, s.CheckWrites(ctx)); err != nil { // flush run may connect as a different user
 		a.Log.Warn("this user can't write to the tables", "job", j.Job, "error", err)
 	}
 

@@ -16,18 +16,18 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 )
 
-// A console is for commands that read the state of one job on Redis, or control it. Commands that need
-// the database open it themselves.
+// A console holds the clients for commands that inspect or control one flush job through Redis. Commands that need the
+// database open it themselves.
 type console struct {
 	*cli.Console
 	*flushfile.Definition
 	engine *flush.Engine
 }
 
-// noSink replaces the database, which most commands do not need.
+// noSink stands in for the database, which most commands don't need.
 type noSink struct{ flush.Sink }
 
-// onConsole reads the file that a command names, connects to Redis, and calls run.
+// onConsole loads the command's config file, connects to Redis, and calls run.
 func onConsole(a *cli.App, c *cobra.Command, run func(context.Context, *console) error) error {
 	j, err := flushfile.Load(a, c)
 	if err != nil {
@@ -39,7 +39,7 @@ func onConsole(a *cli.App, c *cobra.Command, run func(context.Context, *console)
 
 func onConsoleOf(a *cli.App, j *flushfile.Definition, tables flush.Sink, run func(*console) error) error {
 	return a.OnConsole(j.TTL, func(k *cli.Console) error {
-		engine, err := flush.New(&blamedConn{k.Server.Conn.Conn}, tables, engineConfig(a, j))
+		engine, err := flush.New(&taggedConn{k.Server.Conn.Conn}, tables, engineConfig(a, j))
 		if err != nil {
 			return err
 		}
@@ -62,51 +62,51 @@ func (c *console) status(ctx context.Context) (flush.Status, lockkeeper.State, e
 	return s, lock, c.explain(err)
 }
 
-// A redisError marks an error as Redis's, where the database could also be the cause.
+// A redisError marks an error as coming from Redis rather than from the database.
 type redisError struct{ error }
 
 func (e redisError) Unwrap() error { return e.error }
 
-// A blamedConn marks the errors of Redis as redisErrors.
-type blamedConn struct{ *goredisconn.Conn }
+// A taggedConn wraps Redis errors in redisError.
+type taggedConn struct{ *goredisconn.Conn }
 
-func (c *blamedConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+func (c *taggedConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	reply, err := c.Conn.EvalSha(ctx, sha, keys, args)
-	return reply, blame(err)
+	return reply, tagRedisError(err)
 }
 
-func (c *blamedConn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
+func (c *taggedConn) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
 	reply, err := c.Conn.Eval(ctx, src, keys, args)
-	return reply, blame(err)
+	return reply, tagRedisError(err)
 }
 
-func (c *blamedConn) Command(ctx context.Context, name, key string, args ...string) (any, error) {
+func (c *taggedConn) Command(ctx context.Context, name, key string, args ...string) (any, error) {
 	reply, err := c.Conn.Command(ctx, name, key, args...)
-	return reply, blame(err)
+	return reply, tagRedisError(err)
 }
 
-func (c *blamedConn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
+func (c *taggedConn) Pipeline(ctx context.Context, commands []lockkeeper.Command) ([]any, error) {
 	replies, err := c.Conn.Pipeline(ctx, commands)
 	for i, reply := range replies {
 		if refusal, ok := reply.(error); ok {
-			replies[i] = blame(refusal)
+			replies[i] = tagRedisError(refusal)
 		}
 	}
 
-	return replies, blame(err)
+	return replies, tagRedisError(err)
 }
 
-func (c *blamedConn) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
+func (c *taggedConn) Scan(ctx context.Context, match string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for key, err := range c.Conn.Scan(ctx, match) {
-			if !yield(key, blame(err)) {
+			if !yield(key, tagRedisError(err)) {
 				return
 			}
 		}
 	}
 }
 
-func blame(err error) error {
+func tagRedisError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -114,32 +114,32 @@ func blame(err error) error {
 	return redisError{err}
 }
 
-// explain returns the error with its source, Redis or the database, and the remedy.
+// explain attributes err to Redis or the database, and adds advice to Redis errors.
 func (c *console) explain(err error) error {
-	var ofRedis redisError
+	var redisErr redisError
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &ofRedis):
-		return c.Server.Explain(ofRedis.error)
+	case errors.As(err, &redisErr):
+		return c.Server.Explain(redisErr.error)
 	}
 
 	return cli.Unavailable(fmt.Errorf("%s: %w", c.Target, err))
 }
 
-// stopped returns the error for work that a signal or an error has ended, with its progress. Finished
-// work is not undone.
-func (c *console) stopped(ctx context.Context, err error, far string) error {
+// stopped returns the error for an operation that was interrupted or failed, including its progress so far. Completed
+// work is not rolled back.
+func (c *console) stopped(ctx context.Context, err error, progress string) error {
 	switch {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return fmt.Errorf("interrupted: %s", far)
+		return fmt.Errorf("interrupted: %s", progress)
 	}
 
 	err = c.explain(err)
 	if cli.IsUnavailable(err) {
-		return cli.Unavailable(fmt.Errorf("%w (%s)", err, far))
+		return cli.Unavailable(fmt.Errorf("%w (%s)", err, progress))
 	}
 
 	return err
@@ -151,7 +151,8 @@ func (c *console) isDataLost(ctx context.Context, s *flushfile.Sink) (bool, erro
 	return isLost, c.explain(err)
 }
 
-// guessLoss tells an emptied Redis from one that has gone back in time, also before a worker has noticed either.
+// guessLoss infers whether Redis was emptied or restored from an older snapshot, even before a worker has detected the
+// loss.
 func guessLoss(s flush.Status) flushstate.Reason {
 	hasKeptEpoch := s.Emptied == nil && s.Epoch > 0 // an emptied Redis would have none
 	if hasKeptEpoch || (s.Emptied != nil && s.Emptied.GoneBack) {
@@ -161,13 +162,13 @@ func guessLoss(s flush.Status) flushstate.Reason {
 	return flushstate.RedisEmptied
 }
 
-// explainLoss returns the refusal for a job whose data Redis has lost, with the operator's choices.
+// explainLoss returns an error that describes the Redis data loss and lists the recovery options.
 func (c *console) explainLoss(ctx context.Context) error {
-	s, _, _ := c.status(ctx) // without it, the advice is that for an emptied Redis
-	return c.operated().HaltError(s, guessLoss(s))
+	s, _, _ := c.status(ctx) // on error, assume that Redis was emptied
+	return c.operations().HaltError(s, guessLoss(s))
 }
 
-// openExisting opens the database, and never makes a file.
+// openExisting opens the database, but fails instead of creating a missing SQLite file.
 func (c *console) openExisting(ctx context.Context) (*flushfile.Sink, error) {
 	if err := c.NeedDatabase(); err != nil {
 		return nil, err

@@ -20,21 +20,21 @@ func nowCommand(a *cli.App) *cobra.Command {
 second. To wait until the changes are written, use flush drain.`,
 		Example: `  lockkeeper flush now -f players.yaml`,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.say(c.operated().Now(ctx)) })
+			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.printOutcome(c.operations().Now(ctx)) })
 		},
 	}
 }
 
-// operated returns the operations that this command shares with the web page.
-func (c *console) operated() *operate.Flush {
+// operations returns the flush operations that the CLI shares with the dashboard.
+func (c *console) operations() *operate.Flush {
 	return &operate.Flush{
 		Engine: c.engine, Locks: c.Locks, Hints: operate.Hints{Command: c.Command, Explain: c.explain},
 		Job: c.Job, Inspect: c.status, NamesOf: c.NamesOf,
 	}
 }
 
-// say prints the result of a request.
-func (c *console) say(done string, err error) error {
+// printOutcome prints an operation's result message, or returns its error.
+func (c *console) printOutcome(done string, err error) error {
 	if err != nil {
 		return err
 	}
@@ -58,6 +58,7 @@ the job and why.`,
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.pause(ctx, p) })
 		},
 	}
+
 	c.Flags().StringVar(&p.Reason, "reason", "", "`text` explaining the pause (required)")
 	addTableFlag(c, &p.Table, "pause only the mappings with this name or `table`")
 	c.Flags().StringVar(&p.By, "by", "", "`name` of the person pausing the job (default user@host)")
@@ -77,7 +78,7 @@ func (c *console) pause(ctx context.Context, p flush.Pause) error {
 		p.By = c.User()
 	}
 
-	return c.say(c.operated().Pause(ctx, p))
+	return c.printOutcome(c.operations().Pause(ctx, p))
 }
 
 func resumeCommand(a *cli.App) *cobra.Command {
@@ -108,6 +109,7 @@ A restart from a snapshot can cause both halts. You can pass both flags together
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.resume(ctx, table, accepted) })
 		},
 	}
+
 	addTableFlag(c, &table, "resume only the mappings with this name or `table`")
 	c.Flags().BoolVar(&accepted.Empty, "accept-empty", false, "resume after Redis lost data, letting new keys overwrite their rows")
 	c.Flags().BoolVar(&accepted.Restored, "accept-restored", false, "resume after a restore, accepting duplicate or lost entries")
@@ -121,7 +123,7 @@ func (c *console) resume(ctx context.Context, table string, accepted operate.Acc
 	case accepted.Empty && table != "":
 		return cli.Usagef("--accept-empty applies to the whole job; remove --table, after loading any tables you need with %s", c.Command("load --table TABLE"))
 	case accepted.Empty || accepted.Restored:
-		return c.say(c.operated().Accept(ctx, accepted))
+		return c.printOutcome(c.operations().Accept(ctx, accepted))
 	}
 
 	if unknown := c.CheckTable(table); unknown != nil { // a table can be paused, and then removed from the file
@@ -130,7 +132,7 @@ func (c *console) resume(ctx context.Context, table string, accepted operate.Acc
 		}
 	}
 
-	return c.say(c.operated().Resume(ctx, table))
+	return c.printOutcome(c.operations().Resume(ctx, table))
 }
 
 func stepDownCommand(a *cli.App) *cobra.Command {
@@ -150,6 +152,7 @@ Exits with 75 if --timeout expires. The worker may still step down afterward.`,
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.stepDown(ctx, wait, timeout) })
 		},
 	}
+
 	c.Flags().BoolVar(&wait, "wait", true, "wait until a standby takes over, if there is one")
 	c.Flags().DurationVar(&timeout, "timeout", 30*time.Second, "maximum time to wait")
 	return c
@@ -160,7 +163,7 @@ func (c *console) stepDown(ctx context.Context, wait bool, timeout time.Duration
 		return cli.Usagef("--timeout %s: must be positive; to skip waiting, use --wait=false", timeout)
 	}
 
-	asked, err := c.operated().StepDown(ctx, 0)
+	asked, err := c.operations().StepDown(ctx, 0)
 	if err != nil {
 		return err
 	}
@@ -180,5 +183,5 @@ func (c *console) stepDown(ctx context.Context, wait bool, timeout time.Duration
 		return cli.Timeout(fmt.Errorf("%s did not step down within %s, but may still do so; see %s", asked.Who, timeout, c.Command("status")))
 	}
 
-	return c.say(done, err)
+	return c.printOutcome(done, err)
 }

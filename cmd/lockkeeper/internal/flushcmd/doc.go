@@ -1,3 +1,3 @@
-// Package flushcmd has the commands below flush: they bring changes in Redis into a SQL database, and
-// show, check and control that.
+// Package flushcmd implements the lockkeeper flush subcommands, which configure, run, inspect and control write-behind
+// jobs from Redis to a SQL database.
 package flushcmd

@@ -42,20 +42,21 @@ if waiting wouldn't help:
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.drain(ctx, timeout) })
 		},
 	}
+
 	c.Flags().DurationVar(&timeout, "timeout", 0, "maximum time to wait; 0 means no limit")
 	return c
 }
 
-// A drainer waits until the changes from before its start are flushed.
+// A drainer waits until the changes made before it started are flushed.
 type drainer struct {
 	*console
-	earlier *flush.Drain
-	left    flush.Undrained // as of the last look after the scans
-	bar     *cli.ProgressBar
-	most    int        // keys and entries that waited at the most
-	last    *jobStatus // nil before the first look
-	active  time.Time  // when a process was last seen to be active
-	asked   time.Time  // when the active process was last asked for a pass
+	earlier     *flush.Drain
+	left        flush.Undrained // as of the last poll after the scans
+	bar         *cli.ProgressBar
+	peak        int        // highest number of pending keys and entries
+	last        *jobStatus // nil before the first poll
+	active      time.Time  // when an active worker was last seen
+	requestedAt time.Time  // when a pass was last requested
 
 	scanned    bool // the scans have marked all earlier changes
 	isUnserved bool // see hasOtherWorker
@@ -72,15 +73,16 @@ func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 	}
 
 	d := &drainer{console: c, bar: c.NewProgressBar("drain "+c.Job, unit, false), active: time.Now()}
+
 	waiting, cancel := ctx, context.CancelFunc(func() {})
 	if timeout > 0 {
 		waiting, cancel = context.WithTimeout(ctx, timeout)
 	}
-
 	defer cancel()
 
 	err := d.run(waiting)
 	d.bar.End()
+
 	left := "the scan has not finished"
 	if d.last != nil && (d.scanned || d.last.Polls) {
 		left = d.last.Remaining()
@@ -98,7 +100,7 @@ func (c *console) drain(ctx context.Context, timeout time.Duration) error {
 	return d.printResult()
 }
 
-// printResult says what has not reached the tables although nothing is left to wait for.
+// printResult reports the end of the drain, including any data that wasn't written, such as parked keys.
 func (d *drainer) printResult() error {
 	s := d.last
 	if state := s.StateNamed(monitor.StateNothingFits); state != nil {
@@ -110,7 +112,7 @@ func (d *drainer) printResult() error {
 		message += " from before the drain"
 	}
 
-	if d.isUnserved { // no failure, because a deploy may drain the old worker with the new file
+	if d.isUnserved { // not an error, because a deploy may drain the old worker with the new file
 		message += fmt.Sprintf("; however, the active worker's mappings differ from this config file, and only its own were drained: "+
 			"restart it with this file, or use a separate job name for each file; see %s", d.Command("status"))
 	}
@@ -123,7 +125,7 @@ func (d *drainer) printResult() error {
 	return d.Printf("%s\n", message)
 }
 
-// showProgress reads the status, and updates the gauge.
+// showProgress reads the status and updates the progress bar.
 func (d *drainer) showProgress(ctx context.Context) (flush.Status, error) {
 	s, lock, err := d.status(ctx)
 	if err != nil {
@@ -137,17 +139,17 @@ func (d *drainer) showProgress(ctx context.Context) (flush.Status, error) {
 	}
 
 	if left > 0 {
-		d.most = max(d.most, left)
-		d.bar.Report(d.most-left, float64(d.most-left)/float64(d.most), drainNote(s))
+		d.peak = max(d.peak, left)
+		d.bar.Report(d.peak-left, float64(d.peak-left)/float64(d.peak), drainNote(s))
 	}
 
 	return s, nil
 }
 
-// startMost is how long a drain waits for the first report of a worker that was started just before it.
-const startMost = 2 * time.Second
+// startupGrace is how long a drain waits for the first report of a worker that was started just before it.
+const startupGrace = 2 * time.Second
 
-// run returns nil once no earlier change waits.
+// run returns nil once no change from before the drain is pending.
 func (d *drainer) run(ctx context.Context) (err error) {
 	began := time.Now()
 	d.earlier, err = d.engine.BeginDrain(ctx)
@@ -170,8 +172,8 @@ func (d *drainer) run(ctx context.Context) (err error) {
 
 		switch {
 		case halt != nil:
-			return fmt.Errorf("cannot drain: %w", d.operated().HaltError(s, halt.Reason))
-		case s.Polls && !progress.HasReady && time.Since(began) < startMost:
+			return fmt.Errorf("cannot drain: %w", d.operations().HaltError(s, halt.Reason))
+		case s.Polls && !progress.HasReady && time.Since(began) < startupGrace:
 			err = cli.Sleep(ctx, cli.PollInterval)
 		case !d.scanned:
 			err = d.awaitScans(ctx)
@@ -188,14 +190,14 @@ func (d *drainer) run(ctx context.Context) (err error) {
 	}
 }
 
-// hasOtherWorker reports whether the file has mappings whose changes only the active process sees, and that process has
-// other ones. Its scans would then say nothing about the file's keys.
+// hasOtherWorker reports whether the config file relies on the active worker to detect changes, but that worker runs
+// different mappings. Its scans then prove nothing about this file's Redis keys.
 func (d *drainer) hasOtherWorker(s flush.Status, progress flushstate.Progress) bool {
 	needsWorker := slices.ContainsFunc(d.Mappings, func(m flush.Mapping) bool { return m.Take || m.Follow || !strings.Contains(m.Keys, "{") })
 	return needsWorker && progress.Worker >= 0 && s.Members[progress.Worker].Config != s.Config
 }
 
-// awaitPass gives the active process a moment for the marked keys, and counts them again.
+// awaitPass gives the active worker one poll interval to flush dirty keys, then recounts them.
 func (d *drainer) awaitPass(ctx context.Context, s flush.Status, progress flushstate.Progress) error {
 	if progress.Vacancy() == nil {
 		d.active = time.Now()
@@ -207,12 +209,12 @@ func (d *drainer) awaitPass(ctx context.Context, s flush.Status, progress flushs
 		return fmt.Errorf("cannot drain: %s", d.explainObstacle(s, obstacle))
 	}
 
-	if time.Since(d.asked) >= time.Second { // the process may have a long interval
+	if time.Since(d.requestedAt) >= time.Second { // the worker may have a long interval
 		if err := d.explain(d.engine.Now(ctx)); err != nil {
 			return err
 		}
 
-		d.asked = time.Now()
+		d.requestedAt = time.Now()
 	}
 
 	if err := cli.Sleep(ctx, cli.PollInterval); err != nil {
@@ -224,8 +226,8 @@ func (d *drainer) awaitPass(ctx context.Context, s flush.Status, progress flushs
 	return d.explain(err)
 }
 
-// isLossUnnoticed asks the database whether it knows more of the job than Redis does. A drain does not need the
-// database otherwise, so it goes on if it can't ask.
+// isLossUnnoticed compares the job's state in the database and in Redis to detect a loss that no worker has reported. A
+// drain doesn't otherwise need the database, so errors are ignored.
 func (d *drainer) isLossUnnoticed(ctx context.Context) bool {
 	s, err := d.openExisting(ctx)
 	if err != nil {
@@ -237,19 +239,21 @@ func (d *drainer) isLossUnnoticed(ctx context.Context) bool {
 	return isLost
 }
 
-// awaitScans waits for a scan of each mapping that has one. If a halt or a load prevents that, the caller
-// looks at the status again.
+// awaitScans waits for each scanned mapping to complete a scan. If a halt or a load prevents that, it returns nil
+// without setting d.scanned, and the caller rechecks the status.
 func (d *drainer) awaitScans(ctx context.Context) error {
 	scanning, endScan := context.WithCancel(ctx)
 	var progress sync.WaitGroup
 	progress.Go(func() {
 		for cli.Sleep(scanning, time.Second/2) == nil {
-			_, _ = d.showProgress(scanning) // Remaining reports trouble with Redis
+			_, _ = d.showProgress(scanning) // Remaining reports Redis errors
 		}
 	})
+
 	left, err := d.earlier.Remaining(ctx)
 	endScan()
 	progress.Wait()
+
 	var refused *flush.ScanRefusedError
 	switch {
 	case errors.As(err, &refused):
@@ -265,7 +269,7 @@ func (d *drainer) awaitScans(ctx context.Context) error {
 	}
 }
 
-// explainObstacle says why keys will wait until an operator acts.
+// explainObstacle describes why keys will stay pending until an operator intervenes.
 func (d *drainer) explainObstacle(s flush.Status, o *flushstate.Obstacle) string {
 	left := text.Count(d.left.Keys, "key is pending", "keys are pending")
 	switch o.Reason {
@@ -283,7 +287,7 @@ func (d *drainer) explainObstacle(s flush.Status, o *flushstate.Obstacle) string
 	return fmt.Sprintf("no worker is active, and %s; start one with %s", left, d.Command("run"))
 }
 
-// drainNote names the reason that may keep the count from zero.
+// drainNote returns the progress bar's note on what may be delaying the drain.
 func drainNote(s flush.Status) string {
 	held := 0
 	for _, h := range s.Held {

@@ -9,7 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
-// Command returns the command flush, with those below it.
+// Command returns the flush command and its subcommands.
 func Command(a *cli.App) *cobra.Command {
 	c := cli.Group(&cobra.Command{
 		Use:   "flush",
@@ -26,6 +26,7 @@ settings, run lockkeeper help flush-file.`,
   lockkeeper flush run     -f players.yaml     # start a worker on each host
   lockkeeper flush status  -f players.yaml     # check the job's health`,
 	})
+
 	for _, sub := range []*cobra.Command{
 		runCommand(a), checkCommand(a), migrateCommand(a), planCommand(a),
 		statusCommand(a), nowCommand(a), pauseCommand(a), resumeCommand(a),
@@ -56,7 +57,7 @@ contain the job's hash tag, as in player:{players}:7.`,
 	}
 }
 
-// addTableFlag gives a command the flag --table.
+// addTableFlag adds the --table flag to c.
 func addTableFlag(c *cobra.Command, table *string, what string) {
 	c.Flags().StringVar(table, "table", "", what)
 }

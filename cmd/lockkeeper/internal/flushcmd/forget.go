@@ -61,7 +61,7 @@ func jobToForget(a *cli.App, c *cobra.Command, args []string) (string, error) {
 }
 
 func forget(ctx context.Context, k *cli.Console, job string, yes bool) error {
-	engine, err := flush.NewObserver(&blamedConn{k.Server.Conn.Conn}, k.KeyPrefix(), job)
+	engine, err := flush.NewObserver(&taggedConn{k.Server.Conn.Conn}, k.KeyPrefix(), job)
 	if err != nil {
 		return cli.Usagef("%w", err)
 	}

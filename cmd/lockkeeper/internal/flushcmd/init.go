@@ -76,6 +76,7 @@ func initCommand(a *cli.App) *cobra.Command {
 			return printDraft(ctx, a, f)
 		},
 	}
+
 	c.Flags().StringVar(&f.Keys, "keys", "", "Redis key, or `PATTERN` with a * for each ID; omit to list the patterns")
 	c.Flags().StringVar(&f.As, "as", "", "`MEANING` of the data: increments, totals, queue or copy")
 	c.Flags().StringVar(&f.Table, "table", "", "table `NAME` (default: a new table named after the Redis keys)")
@@ -88,7 +89,7 @@ func initCommand(a *cli.App) *cobra.Command {
 }
 
 func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
-	target, err := databaseOfDraft(a, f)
+	target, err := draftDatabase(a, f)
 	if err != nil {
 		return err
 	}
@@ -112,7 +113,8 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 	defer server.Close()
 
 	server.WarnIfClusterNode(ctx, a)
-	f.Command = commandOfDraft(a, f, target)
+
+	f.Command = draftCommand(a, f, target)
 	table, mappings, err := flush.Draft(ctx, server.Conn, f.DraftOptions)
 	if errors.Is(err, lockkeeper.ErrUnavailable) {
 		return server.Explain(err)
@@ -138,7 +140,7 @@ func printDraft(ctx context.Context, a *cli.App, f initFlags) error {
 		return cli.Usagef("--job: %w", err)
 	}
 
-	yaml := draftInstructions(a) + headOfDraft(job, target) + draftInterval(f.As) + mappings
+	yaml := draftInstructions(a) + draftHeader(job, target) + draftInterval(f.As) + mappings
 	if questions != nil {
 		return printIncompleteFile(a, yaml, questions)
 	}
@@ -237,8 +239,8 @@ func nameJob(table string, o flush.DraftOptions) string {
 	return name
 }
 
-// commandOfDraft returns the beginning of a command for the same Redis, database and job. It has no password.
-func commandOfDraft(a *cli.App, f initFlags, target store.Database) string {
+// draftCommand returns the start of a flush init command line for the same Redis, database and job, without passwords.
+func draftCommand(a *cli.App, f initFlags, target store.Database) string {
 	words := []string{"flush", "init"}
 	commands := a.Commands()
 	if f.database != "" {
@@ -255,8 +257,8 @@ func commandOfDraft(a *cli.App, f initFlags, target store.Database) string {
 	return commands.Line(words...)
 }
 
-// databaseOfDraft returns the database of the flag or the environment, or the zero value.
-func databaseOfDraft(a *cli.App, f initFlags) (store.Database, error) {
+// draftDatabase returns the database given by --database or the environment, or the zero value if there is none.
+func draftDatabase(a *cli.App, f initFlags) (store.Database, error) {
 	url := cmp.Or(f.database, a.Env[cli.EnvDatabase])
 	switch {
 	case url == "" && f.Table != "":
@@ -285,7 +287,7 @@ func draftInstructions(a *cli.App) string {
 	return comment
 }
 
-func headOfDraft(job string, target store.Database) string {
+func draftHeader(job string, target store.Database) string {
 	head := "job: " + strconv.Quote(job) + "\n"
 	if target.Kind() == 0 {
 		return head + "# Set the database here or in " + cli.EnvDatabase + ". If the table already exists, run init again with --table.\n" +

@@ -148,7 +148,7 @@ func TestInitLeavesOutThePassword(t *testing.T) {
 		u.User = url.UserPassword("u", "secret")
 		target, err := store.Parse(u.String())
 		require.NoError(t, err)
-		head := headOfDraft("j", target)
+		head := draftHeader("j", target)
 		assert.NotContains(t, head, "secret")
 		assert.Contains(t, head, plain)
 		assert.Contains(t, head, cli.EnvDatabasePassword)

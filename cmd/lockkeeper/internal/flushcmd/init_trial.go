@@ -18,9 +18,9 @@ import (
 
 // The limits of the dry run.
 const (
-	trialEntries = 2000 // as many as a sample has
+	trialEntries = 2000 // same as the sample size
 	trialTime    = 10 * time.Second
-	trialChanges = 3 // of each mapping, which init shows
+	trialChanges = 3 // changes previewed per mapping
 )
 
 // commentLines formats messages as labeled comments for the end of a mapping.
@@ -50,7 +50,8 @@ func tryDraft(ctx context.Context, a *cli.App, conn lockkeeper.Conn, draft strin
 	}
 
 	sink.Codes(store.ErrorCode)
-	descriptions, _ := flush.Describe(file.Mappings) // the file has passed its checks
+
+	descriptions, _ := flush.Describe(file.Mappings) // the file is already validated
 	for _, d := range descriptions {
 		warnings = append(warnings, d.Warnings...)
 	}
@@ -110,7 +111,7 @@ func trialLines(plan *flush.Plan) (lines []string) {
 	return lines
 }
 
-// pickChanges returns the first changes, and the first one of each other column.
+// pickChanges returns the first trialChanges changes, plus each later one that touches a column not shown yet.
 func pickChanges(all []flush.Change) (picked []flush.Change) {
 	isShown := make(map[string]bool)
 	for _, change := range all {

@@ -54,6 +54,7 @@ keep the job halted.`,
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.load(ctx, o, asJSON) })
 		},
 	}
+
 	addTableFlag(c, &o.Table, "load only the mapping for this `table`")
 	c.Flags().StringVar((*string)(&o.Prefer), "prefer", "", "`side` that wins a conflict: database or redis")
 	c.Flags().DurationVar(&o.Expire, "expire", 0, "TTL to set on the loaded Redis keys")
@@ -108,7 +109,7 @@ func (c *console) load(ctx context.Context, o flush.LoadOptions, asJSON bool) er
 	return cmp.Or(err, undecided)
 }
 
-// sumOfLoaded adds up the numbers that the messages of a load need.
+// sumOfLoaded totals the per-table counts that the load's messages use.
 func sumOfLoaded(tables []flush.Loaded) *flush.Loaded {
 	var sum flush.Loaded
 	for i := range tables {
@@ -182,7 +183,7 @@ func loadedLines(result flush.LoadResult) []string {
 	})[1:]...)
 }
 
-// discardedLines says what --prefer database costs.
+// discardedLines describes the Redis values that --prefer database discards.
 func discardedLines(result flush.LoadResult) []string {
 	replaced := sumOfLoaded(result.Tables).Replaced
 	if replaced == 0 {
@@ -233,7 +234,7 @@ func (c *console) loadVerdict(result flush.LoadResult, dryRun bool) string {
 	return verdict
 }
 
-// undecided returns what the operator still has to decide, or nil.
+// undecided returns an error if the load leaves conflicts or other problems for the operator to resolve.
 func (c *console) undecided(sum *flush.Loaded, result flush.LoadResult) error {
 	switch {
 	case sum.Differ > 0:

@@ -8,15 +8,16 @@ import (
 )
 
 const (
-	// usualMemory is what Go's runtime may use in a worker. The program's code adds about 28 MiB of resident memory.
-	usualMemory = 54 << 20
+	// baseMemoryLimit is a worker's normal soft memory limit for the Go runtime. The executable adds about 28 MiB of
+	// resident memory.
+	baseMemoryLimit = 54 << 20
 
-	// runtimeMemory is what the runtime needs beside the heap.
+	// runtimeMemory is the runtime's overhead outside the heap.
 	runtimeMemory = 10 << 20
 )
 
-// limitMemory keeps the heap from doubling under a backlog, unless the user has tuned Go's collector. It affects the whole
-// process, so the library does not do it.
+// limitMemory keeps the heap from doubling under a backlog, unless the user has tuned the garbage collector. The limit
+// is process-wide, so the library doesn't set it.
 func limitMemory() {
 	if os.Getenv("GOMEMLIMIT") == "" && os.Getenv("GOGC") == "" {
 		adjustMemoryLimit()
@@ -31,7 +32,8 @@ func adjustMemoryLimit() {
 	runtime.AddCleanup(new([32]byte), func(struct{}) { adjustMemoryLimit() }, struct{}{})
 }
 
-// memoryLimitFor leaves room for garbage also if large values need more than usual. Otherwise the collector would run all the time.
+// memoryLimitFor returns a limit with headroom above the live heap. With a fixed limit, large values would make the
+// garbage collector run continuously.
 func memoryLimitFor(liveBytes int64) int64 {
-	return max(usualMemory, liveBytes+liveBytes/3+runtimeMemory)
+	return max(baseMemoryLimit, liveBytes+liveBytes/3+runtimeMemory)
 }

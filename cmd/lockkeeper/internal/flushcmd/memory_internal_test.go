@@ -28,9 +28,9 @@ func TestMemoryLimitFollowsTheLiveHeap(t *testing.T) {
 		}
 	}
 	limitMemory()
-	awaitLimit(func(limit int64) bool { return limit == usualMemory })
+	awaitLimit(func(limit int64) bool { return limit == baseMemoryLimit })
 	large := make([]byte, 120<<20)
 	awaitLimit(func(limit int64) bool { return limit > 160<<20 })
 	runtime.KeepAlive(large)
-	awaitLimit(func(limit int64) bool { return limit == usualMemory })
+	awaitLimit(func(limit int64) bool { return limit == baseMemoryLimit })
 }

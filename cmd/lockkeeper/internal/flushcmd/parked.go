@@ -34,6 +34,7 @@ special characters are printed in quotes with escapes such as \n, and are accept
   lockkeeper flush parked retry -f players.yaml --table player
   lockkeeper flush parked drop  -f players.yaml player:7 --yes`,
 	})
+
 	for _, sub := range []*cobra.Command{parkedListCommand(a), parkedShowCommand(a), parkedRetryCommand(a), parkedDropCommand(a)} {
 		cli.AddFileFlag(sub, "flush")
 		c.AddCommand(sub)
@@ -42,7 +43,7 @@ special characters are printed in quotes with escapes such as \n, and are accept
 	return c
 }
 
-// A shownParked is a parked key with the name that retry and drop take.
+// A shownParked is a parked key together with the name that retry and drop accept.
 type shownParked struct {
 	Name string `json:"name"`
 	flush.Parked
@@ -65,6 +66,7 @@ func parkedListCommand(a *cli.App) *cobra.Command {
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.listParked(ctx, table, limit, asJSON) })
 		},
 	}
+
 	addTableFlag(c, &table, "list only the mappings with this name or `table`")
 	c.Flags().IntVar(&limit, "limit", 100, "maximum number of keys to list; 0 lists all")
 	cli.AddJSONFlag(c, &asJSON)
@@ -80,7 +82,7 @@ func (c *console) listParked(ctx context.Context, table string, limit int, asJSO
 		return err
 	}
 
-	list, counts, err := c.operated().ListParked(ctx, operate.ParkedFilter{Table: table}, limit)
+	list, counts, err := c.operations().ListParked(ctx, operate.ParkedFilter{Table: table}, limit)
 	if err != nil {
 		return err
 	}
@@ -132,6 +134,7 @@ func parkedTable(shown []shownParked, total int) []string {
 				text.OrDash(text.Line(p.Table)), text.OrDash(text.Line(p.Column)), text.OrDash(text.Line(p.Code)), strconv.Itoa(p.Attempts), cli.FormatTime(p.Last), text.Line(p.Reason))
 		}
 	})[1:]
+
 	if left := total - len(shown); left > 0 {
 		lines = append(lines, fmt.Sprintf("and %s; --limit 0 lists all", text.Count(left, "more", "more")))
 	}
@@ -160,6 +163,7 @@ of attempts. For an entry, also show the start of its value.`,
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.showParked(ctx, names, asJSON) })
 		},
 	}
+
 	cli.AddJSONFlag(c, &asJSON)
 	return c
 }
@@ -171,7 +175,7 @@ func (c *console) showParked(ctx context.Context, names []string, asJSON bool) e
 	}
 
 	const noLimit = 0
-	list, _, err := c.operated().ListParked(ctx, operate.ParkedFilter{Names: names}, noLimit)
+	list, _, err := c.operations().ListParked(ctx, operate.ParkedFilter{Names: names}, noLimit)
 	if err != nil {
 		return err
 	}
@@ -184,6 +188,7 @@ func (c *console) showParked(ctx context.Context, names []string, asJSON bool) e
 
 		return p.Name()
 	}
+
 	slices.SortStableFunc(list, func(a, b flush.Parked) int { return cmp.Compare(selectedBy(a), selectedBy(b)) })
 	shown := make([]shownParked, len(list))
 	for i := range list {
@@ -224,10 +229,10 @@ func (c *console) showParked(ctx context.Context, names []string, asJSON bool) e
 func (c *console) resolveParkedNames(ctx context.Context, args []string) ([]string, error) {
 	names := slices.Clone(args)
 	for i, arg := range args {
-		found, err := c.operated().IsParked(ctx, arg)
+		found, err := c.operations().IsParked(ctx, arg)
 		if plain, quoted := unquoted(arg); err == nil && !found && quoted {
 			names[i] = plain
-			found, err = c.operated().IsParked(ctx, plain)
+			found, err = c.operations().IsParked(ctx, plain)
 		}
 
 		if err != nil {
@@ -242,8 +247,7 @@ func (c *console) resolveParkedNames(ctx context.Context, args []string) ([]stri
 	return names, nil
 }
 
-// unquoted reads a name in the form in which names are shown, with its quotes or, as a
-// shell has taken them off, without.
+// unquoted decodes a name printed by text.QuoteName. The quotes are optional, because the shell may have removed them.
 func unquoted(name string) (plain string, ok bool) {
 	for _, text := range []string{name, `"` + name + `"`} {
 		if plain, err := strconv.Unquote(text); err == nil && text[0] == '"' && plain != name {
@@ -254,22 +258,22 @@ func unquoted(name string) (plain string, ok bool) {
 	return "", false
 }
 
-// A choice has the flags and names that select parked keys.
-type choice struct {
+// A parkedSelector holds the flags and arguments that select parked keys.
+type parkedSelector struct {
 	names   []string
 	all     bool
 	table   string
 	inDoubt bool
 }
 
-func (ch *choice) flags(c *cobra.Command) {
+func (ch *parkedSelector) flags(c *cobra.Command) {
 	c.Flags().BoolVar(&ch.all, "all", false, "select all parked keys")
 	addTableFlag(c, &ch.table, "select the parked keys of mappings with this name or `table`")
 	c.Flags().BoolVar(&ch.inDoubt, "in-doubt", false, "select entries that were in flight during a restore and may already be written")
 }
 
 // check returns an error unless there is exactly one kind of selection.
-func (ch *choice) check(c *cobra.Command) error {
+func (ch *parkedSelector) check(c *cobra.Command) error {
 	ways := 0
 	for _, way := range []bool{len(ch.names) > 0, ch.all, ch.table != "", ch.inDoubt} {
 		if way {
@@ -285,7 +289,7 @@ func (ch *choice) check(c *cobra.Command) error {
 }
 
 // filter validates the chosen table or names, and returns the filter for them.
-func (ch *choice) filter(ctx context.Context, c *console) (operate.ParkedFilter, error) {
+func (ch *parkedSelector) filter(ctx context.Context, c *console) (operate.ParkedFilter, error) {
 	if err := c.CheckTable(ch.table); err != nil {
 		return operate.ParkedFilter{}, err
 	}
@@ -295,7 +299,7 @@ func (ch *choice) filter(ctx context.Context, c *console) (operate.ParkedFilter,
 }
 
 func parkedRetryCommand(a *cli.App) *cobra.Command {
-	var ch choice
+	var ch parkedSelector
 	var yes bool
 	c := &cobra.Command{
 		Use:   "retry -f FILE NAME... | --all | --table TABLE | --in-doubt",
@@ -320,18 +324,19 @@ With --yes or without a terminal, it prints a warning and proceeds.`,
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.retryParked(ctx, &ch, yes) })
 		},
 	}
+
 	ch.flags(c)
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return c
 }
 
-func (c *console) retryParked(ctx context.Context, ch *choice, yes bool) error {
+func (c *console) retryParked(ctx context.Context, ch *parkedSelector, yes bool) error {
 	filter, err := ch.filter(ctx, c)
 	if err != nil {
 		return err
 	}
 
-	selection, err := c.operated().SelectToRetry(ctx, filter)
+	selection, err := c.operations().SelectToRetry(ctx, filter)
 	if err != nil {
 		return err
 	}
@@ -340,7 +345,7 @@ func (c *console) retryParked(ctx context.Context, ch *choice, yes bool) error {
 		return err
 	}
 
-	return c.say(c.withProgress(ctx, "retry", selection, selection.Retry))
+	return c.printOutcome(c.withProgress(ctx, "retry", selection, selection.Retry))
 }
 
 // confirmOverwrite warns if a retry may overwrite newer values. It asks only on a terminal, so scripts keep running.
@@ -369,12 +374,13 @@ func (c *console) withProgress(
 		processed = n
 		bar.Report(n, float64(n)/float64(selection.Records), "")
 	}
+
 	result, err := action(ctx)
 	return result, c.stopped(ctx, err, fmt.Sprintf("processed %d of %s", processed, text.Count(selection.Records, "key", "keys")))
 }
 
 func parkedDropCommand(a *cli.App) *cobra.Command {
-	var ch choice
+	var ch parkedSelector
 	var yes bool
 	c := &cobra.Command{
 		Use:   "drop -f FILE NAME... | --all | --table TABLE | --in-doubt",
@@ -394,18 +400,19 @@ The command asks for confirmation. Without a terminal, it requires --yes.`,
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.dropParked(ctx, &ch, yes) })
 		},
 	}
+
 	ch.flags(c)
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return c
 }
 
-func (c *console) dropParked(ctx context.Context, ch *choice, yes bool) error {
+func (c *console) dropParked(ctx context.Context, ch *parkedSelector, yes bool) error {
 	filter, err := ch.filter(ctx, c)
 	if err != nil {
 		return err
 	}
 
-	selection, err := c.operated().SelectToDrop(ctx, filter)
+	selection, err := c.operations().SelectToDrop(ctx, filter)
 	if err != nil {
 		return err
 	}
@@ -422,5 +429,5 @@ func (c *console) dropParked(ctx context.Context, ch *choice, yes bool) error {
 		}
 	}
 
-	return c.say(c.withProgress(ctx, "drop", selection, selection.Drop))
+	return c.printOutcome(c.withProgress(ctx, "drop", selection, selection.Drop))
 }

@@ -57,6 +57,7 @@ The plan also warns about:
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.plan(ctx, o, asJSON) })
 		},
 	}
+
 	c.Flags().IntVar(&o.Keys, "keys", 0, "maximum number of dirty keys, and of entries per mapping, to read; 0 reads all")
 	c.Flags().IntVar(&o.Changes, "changes", 10, "number of sample changes to show per table")
 	cli.AddJSONFlag(c, &asJSON)
@@ -69,6 +70,7 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 	}
 
 	warnOfMappings(c.App, c.Definition)
+
 	status, _, err := c.status(ctx)
 	if err != nil {
 		return err
@@ -93,16 +95,16 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 	p, err := c.engine.Plan(ctx, s.SQL, o)
 	bar.End()
 	if err != nil {
-		far := "nothing was written"
+		progress := "nothing was written"
 		if p != nil {
-			far = fmt.Sprintf("examined %s; nothing was written", text.Count(p.Keys, "key", "keys"))
+			progress = fmt.Sprintf("examined %s; nothing was written", text.Count(p.Keys, "key", "keys"))
 		}
 
-		return c.stopped(ctx, err, far)
+		return c.stopped(ctx, err, progress)
 	}
 
 	if c.MissingFile() {
-		c.blameMissingFile(p)
+		c.reportMissingFile(p)
 	}
 
 	if asJSON {
@@ -118,8 +120,8 @@ func (c *console) plan(ctx context.Context, o flush.PlanOptions, asJSON bool) er
 	return cli.PrintLines(c.Stdout, lines)
 }
 
-// openToRead opens the database without making it. For a file that is not there, an empty
-// one elsewhere stands in.
+// openToRead opens the database without creating it. If a SQLite file is missing, it opens an empty temporary database
+// instead.
 func (c *console) openToRead(ctx context.Context) (s *flushfile.Sink, done func(), err error) {
 	if !c.MissingFile() {
 		s, err := c.Open(ctx)
@@ -135,7 +137,8 @@ func (c *console) openToRead(ctx context.Context) (s *flushfile.Sink, done func(
 		return nil, nil, err
 	}
 
-	remove := func() { _ = os.RemoveAll(folder) } // what is left in a temporary folder does no harm
+	remove := func() { _ = os.RemoveAll(folder) } // leftover temporary files are harmless
+
 	empty := *c.Definition
 	if empty.Target, err = store.Parse("sqlite:" + filepath.Join(folder, "empty.db")); err == nil {
 		s, err = empty.Open(ctx)
@@ -149,9 +152,9 @@ func (c *console) openToRead(ctx context.Context) (s *flushfile.Sink, done func(
 	return s, func() { s.Close(); remove() }, nil
 }
 
-// blameMissingFile tells for each table that the file of the database is missing, unless the mapping makes its table
-// and no other file seems meant.
-func (c *console) blameMissingFile(p *flush.Plan) {
+// reportMissingFile reports the missing SQLite file as a problem for each table. A table that its mapping would create
+// gets only a warning, and only if the path looks like a typo.
+func (c *console) reportMissingFile(p *flush.Plan) {
 	advice := flushfile.SuggestDatabase(c.Target)
 	for i := range p.Tables {
 		switch t := &p.Tables[i]; {
@@ -163,7 +166,7 @@ func (c *console) blameMissingFile(p *flush.Plan) {
 	}
 }
 
-// announcePauses returns a line for each mapping that would change what its keys mean.
+// announcePauses returns a line for each mapping that would be paused for changing how its Redis keys are interpreted.
 func (c *console) announcePauses(pauses []flush.Pause) (lines []string) {
 	for _, p := range pauses {
 		lines = append(lines, fmt.Sprintf("a worker with this config file will pause the mapping %s before writing: %s; to confirm the change once it is paused, run %s",
@@ -207,6 +210,7 @@ func planSummary(p *flush.Plan) []string {
 	add(total.Run, "to pass to custom SQL")
 	add(total.Drop, "to drop")
 	add(total.Park, "to park")
+
 	result := cmp.Or(strings.Join(counts, ", "), "nothing to write")
 	if total.Held > 0 {
 		result += fmt.Sprintf(" (%d held back by a pause or problem)", total.Held)
@@ -231,8 +235,9 @@ func (c *console) noteUnscanned(p *flush.Plan) (lines []string) {
 	return lines
 }
 
-// planLines shows the details of a plan, with the SQL last. besides is how many keys wait that were not looked at.
-func planLines(c *console, p *flush.Plan, besides int) []string {
+// planLines formats the details of a plan, with the SQL last. unexamined is the number of pending keys that the plan
+// doesn't cover.
+func planLines(c *console, p *flush.Plan, unexamined int) []string {
 	seen := text.Count(p.Keys, "pending key", "pending keys")
 	if p.Entries > 0 && p.Keys == 0 {
 		seen = countEntries(p.Entries)
@@ -241,8 +246,8 @@ func planLines(c *console, p *flush.Plan, besides int) []string {
 	}
 
 	lines := []string{"", fmt.Sprintf("%s in job %s -> %s (dry run)", seen, c.Job, c.Target)}
-	if besides > 0 {
-		lines = append(lines, text.Count(besides, "more pending key", "more pending keys")+" not shown: over the --keys limit, deferred, or not picked up by a pass yet")
+	if unexamined > 0 {
+		lines = append(lines, text.Count(unexamined, "more pending key", "more pending keys")+" not shown: over the --keys limit, deferred, or not picked up by a pass yet")
 	}
 
 	lines = append(lines, "")
@@ -258,6 +263,7 @@ func planLines(c *console, p *flush.Plan, besides int) []string {
 			row(t.Table, fmt.Sprint(t.Insert), fmt.Sprint(t.Update), fmt.Sprint(t.Delete), fmt.Sprint(t.Same), fmt.Sprint(t.Missing), fmt.Sprint(t.Park), fmt.Sprint(t.Held))
 		}
 	})[1:]...)
+
 	if p.Unmapped > 0 {
 		lines = append(lines, text.Count(p.Unmapped, "key matches no mapping and would be parked", "keys match no mapping and would be parked"))
 	}
@@ -305,7 +311,7 @@ func tablePlanLines(t *flush.TablePlan) (lines []string) {
 	return append(lines, changeLines(t)...)
 }
 
-// changeLines shows some changes of a table with their old and new values.
+// changeLines formats a table's sample changes with their old and new values.
 func changeLines(t *flush.TablePlan) (lines []string) {
 	for i := range t.Changes {
 		ch := &t.Changes[i]
@@ -338,7 +344,7 @@ func quoteEntry(key, entry string) string {
 	return text.QuoteName(key) + " " + text.QuoteName(entry)
 }
 
-// entryPlanLines says what would become of the entries of a mapping, beyond the changes of rows.
+// entryPlanLines describes what would happen to a mapping's entries, apart from row changes.
 func entryPlanLines(t *flush.TablePlan) (lines []string) {
 	if t.HasMore {
 		lines = append(lines, "  the counts exclude entries over the --keys limit")
@@ -361,7 +367,7 @@ func entryPlanLines(t *flush.TablePlan) (lines []string) {
 	return lines
 }
 
-// changeText shows a value before and after.
+// changeText formats a column's new value, preceded by the old one for an update.
 func changeText(do string, c flush.ColumnChange) string {
 	name := c.Column
 	if name == "" {

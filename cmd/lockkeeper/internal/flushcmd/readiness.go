@@ -8,14 +8,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
-// A readiness answers /readyz for a worker. A rollout replaces a working process only with one that could take over.
+// A readiness implements a worker's /readyz probe, so that a rolling deploy replaces a healthy worker only with one
+// that could take over.
 type readiness struct {
 	*cli.WatchedConn
-	engine   atomic.Pointer[flush.Engine] // nil while the process waits for its database
-	wasReady atomic.Bool                  // a later outage of the database says nothing about this process's settings
+	engine   atomic.Pointer[flush.Engine] // nil while the worker waits for its database
+	wasReady atomic.Bool                  // never reset: a later database outage doesn't mean that this worker is misconfigured
 }
 
-// Ready returns nil if Redis answers, and the process has been able to work.
+// Ready returns nil if Redis is responding and the engine has been ready at least once.
 func (r *readiness) Ready() error {
 	if engine := r.engine.Load(); engine != nil && engine.IsReady() {
 		r.wasReady.Store(true)

@@ -36,6 +36,7 @@ marked so far stay dirty.`,
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.resync(ctx, table, asJSON) })
 		},
 	}
+
 	addTableFlag(c, &table, "resync only the mapping for this `table`")
 	cli.AddJSONFlag(c, &asJSON)
 	return c
@@ -58,8 +59,8 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 	done, err := engine.Resync(ctx, table, func(p flush.Progress) { bar.Report(p.Done, p.Share, p.Table) })
 	bar.End()
 	if err != nil {
-		far := fmt.Sprintf("found %s so far; the %d already marked stay dirty", text.Count(done.Keys, "key", "keys"), done.Marked)
-		return c.stopped(ctx, err, far)
+		progress := fmt.Sprintf("found %s so far; the %d already marked stay dirty", text.Count(done.Keys, "key", "keys"), done.Marked)
+		return c.stopped(ctx, err, progress)
 	}
 
 	if done.Halted != "" {
@@ -87,8 +88,8 @@ func (c *console) resync(ctx context.Context, table string, asJSON bool) error {
 	return err
 }
 
-// engineForResync returns an engine that can read the rows if Redis may have lost the job's data. A resync needs no
-// database otherwise, so it goes on without one.
+// engineForResync returns an engine with database access if Redis may have lost the job's data. A resync doesn't
+// otherwise need the database, so on error it falls back to the Redis-only engine.
 func (c *console) engineForResync(ctx context.Context) (engine *flush.Engine, closeDatabase func()) {
 	status, _, err := c.status(ctx)
 	if err != nil || (status.Emptied == nil && status.Epoch > 0 && !c.OnCluster()) {
@@ -100,7 +101,7 @@ func (c *console) engineForResync(ctx context.Context) (engine *flush.Engine, cl
 		return c.engine, func() {}
 	}
 
-	engine, err = flush.New(&blamedConn{c.Server.Conn.Conn}, sink, engineConfig(c.App, c.Definition))
+	engine, err = flush.New(&taggedConn{c.Server.Conn.Conn}, sink, engineConfig(c.App, c.Definition))
 	if err != nil {
 		return c.engine, sink.Close
 	}

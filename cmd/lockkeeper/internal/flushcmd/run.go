@@ -60,9 +60,10 @@ halt doesn't affect readiness, so a rolling deploy can still deliver a corrected
 				return err
 			}
 
-			return nil // a signal has ended it, whatever it was doing
+			return nil // stopping on a signal is a clean exit at any stage
 		},
 	}
+
 	c.Flags().BoolVar(&o.migrate, "migrate", false, "create missing tables first, like flush migrate")
 	c.Flags().BoolVar(&o.allowEviction, "allow-eviction", false, "run even if Redis may evict unflushed changes")
 	c.Flags().BoolVar(&o.adopt, "adopt-database", false, "move the job to this database from the one it used before")
@@ -73,10 +74,10 @@ halt doesn't affect readiness, so a rolling deploy can still deliver a corrected
 type runOptions struct {
 	migrate, allowEviction, adopt bool
 
-	metrics string // the address
+	metrics string // listen address
 }
 
-// runFlush works or stands by until ctx ends.
+// runFlush runs a worker, active or standby, until ctx is canceled.
 func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOptions) error {
 	server, err := a.Connect()
 	if err != nil {
@@ -86,11 +87,11 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 
 	conn := server.WatchOutages(a.Log)
 	probe := &readiness{WatchedConn: conn}
-	own, err := metrics.Listen(ctx, a.Log, o.metrics, probe, a.KeyPrefix())
+	exporter, err := metrics.Listen(ctx, a.Log, o.metrics, probe, a.KeyPrefix())
 	if err != nil {
 		return err
 	}
-	defer own.Close()
+	defer exporter.Close()
 
 	redisCheck := &serverCheck{app: a, server: server, job: j, allow: o.allowEviction}
 	if err := redisCheck.check(ctx); err != nil {
@@ -104,7 +105,7 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 	defer s.Close()
 
 	locks, err := lockkeeper.New(conn, a.LockConfig(conn, lockkeeper.Config{
-		TTL: j.TTL, Logger: a.Log, Trace: own.Trace(flush.LockName(j.Job)),
+		TTL: j.TTL, Logger: a.Log, Trace: exporter.Trace(flush.LockName(j.Job)),
 	}))
 	if err != nil {
 		return err
@@ -113,12 +114,13 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 	ctx, refuse := context.WithCancelCause(ctx)
 	defer refuse(nil)
 
-	cfg := workerConfig(a, j, o, own)
+	cfg := workerConfig(a, j, o, exporter)
 	cfg.Trace.Began = func(int64) {
-		if err := redisCheck.check(ctx); err != nil { // Redis did not answer before
+		if err := redisCheck.check(ctx); err != nil { // in case Redis was down at startup
 			refuse(err)
 		}
 	}
+
 	engine, err := flush.New(conn, s, cfg)
 	if err != nil {
 		return err
@@ -126,10 +128,13 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 
 	probe.engine.Store(engine)
 	a.Log.Info("started; stands by until elected", "job", j.Job, "redis", server.Address, "database", j.Target)
+
 	warned := startWarnings(ctx, a, j, s)
 	warnOfForeign(ctx, a, locks, j)
+
 	err = engine.Run(ctx, locks)
 	<-warned
+
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 
@@ -141,22 +146,22 @@ func runFlush(ctx context.Context, a *cli.App, j *flushfile.Definition, o runOpt
 	case cli.IsUnavailable(context.Cause(ctx)):
 		return context.Cause(ctx)
 	case ctx.Err() != nil:
-		tellRest(closing, a, j, engine)
+		logBacklog(closing, a, j, engine)
 		return nil
 	}
 
 	return server.Explain(err)
 }
 
-// workerConfig returns the settings of the engine of a worker.
-func workerConfig(a *cli.App, j *flushfile.Definition, o runOptions, own *metrics.Process) flush.Config {
+// workerConfig returns the engine configuration for a worker.
+func workerConfig(a *cli.App, j *flushfile.Definition, o runOptions, exporter *metrics.Process) flush.Config {
 	cfg := engineConfig(a, j)
 	cfg.AdoptDatabase = o.adopt
-	cfg.Trace.Transaction = own.Transactions(j.Job)
+	cfg.Trace.Transaction = exporter.Transactions(j.Job)
 	return cfg
 }
 
-// openDatabase opens the database of a flush, and makes its tables if asked to.
+// openDatabase opens the job's database, and creates missing tables if migrate is set.
 func openDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, migrate bool) (*flushfile.Sink, error) {
 	s, err := awaitDatabase(ctx, a, j)
 	if err != nil || !migrate {
@@ -171,7 +176,8 @@ func openDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, migr
 	return s, nil
 }
 
-// awaitDatabase opens the database as soon as it is up. A wrong password or name is an error at once.
+// awaitDatabase opens the database, retrying while it is down. Other errors, such as a wrong password or database name,
+// are returned immediately.
 func awaitDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition) (*flushfile.Sink, error) {
 	logged := ""
 	for failures := 0; ; failures++ {
@@ -191,8 +197,8 @@ func awaitDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition) (*f
 	}
 }
 
-// tellRest logs the changes that are left to flush, for an operator who stops the last process of a job.
-func tellRest(ctx context.Context, a *cli.App, j *flushfile.Definition, engine *flush.Engine) {
+// logBacklog logs the remaining backlog at shutdown, in case the operator has stopped the job's last worker.
+func logBacklog(ctx context.Context, a *cli.App, j *flushfile.Definition, engine *flush.Engine) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 
@@ -210,7 +216,8 @@ func tellRest(ctx context.Context, a *cli.App, j *flushfile.Definition, engine *
 	a.Log.Info(message, "job", j.Job, "dirty", s.Dirty, "oldest", s.Oldest.Round(time.Millisecond), "parked", s.Parked)
 }
 
-// startWarnings calls warnOfTables, and waits only a moment for it, because a table may be locked. It closes the channel at its end.
+// startWarnings runs warnOfTables in the background. It waits only briefly, because a table may be locked. The returned
+// channel is closed when the checks finish.
 func startWarnings(ctx context.Context, a *cli.App, j *flushfile.Definition, s *flushfile.Sink) <-chan struct{} {
 	warned := make(chan struct{})
 	go func() {
@@ -218,16 +225,17 @@ func startWarnings(ctx context.Context, a *cli.App, j *flushfile.Definition, s *
 
 		warnOfTables(ctx, a, j, s)
 	}()
+
 	select {
-	case <-warned: // also if ctx has ended
+	case <-warned: // also closed if ctx is canceled
 	case <-time.After(2 * time.Second):
 	}
 
 	return warned
 }
 
-// warnOfTables logs tables that do not fit their mappings. The flush pauses such a mapping when it
-// reaches it; the others go on.
+// warnOfTables warns about tables that don't match their mappings. The worker pauses such a mapping when it reaches it,
+// and continues with the others.
 func warnOfTables(ctx context.Context, a *cli.App, j *flushfile.Definition, s *flushfile.Sink) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -250,17 +258,17 @@ func warnOfTables(ctx context.Context, a *cli.App, j *flushfile.Definition, s *f
 	warnOfLosses(ctx, a, j, s)
 }
 
-// warnOfLosses logs columns that would change values without an error, and what the flush does to other data.
+// warnOfLosses warns about columns that would silently alter values, and about the flush's side effects on other data.
 func warnOfLosses(ctx context.Context, a *cli.App, j *flushfile.Definition, s *flushfile.Sink) {
-	losses, _ := s.Losses(ctx) // a table that can't be looked at has been reported
+	losses, _ := s.Losses(ctx) // failures to inspect a table were already reported
 	effects, _ := s.SideEffects(ctx)
 	for _, warning := range append(effects, losses...) {
 		a.Log.Warn(warning, "job", j.Job)
 	}
 }
 
-// warnOfForeign logs that another program has the lock, which may never give it back. The connection
-// logs it if Redis does not answer.
+// warnOfForeign warns if another program holds the job's lock, since it may never release it. Redis outages are logged
+// by the connection instead.
 func warnOfForeign(ctx context.Context, a *cli.App, locks *lockkeeper.Client, j *flushfile.Definition) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -286,27 +294,27 @@ func engineConfig(a *cli.App, j *flushfile.Definition) flush.Config {
 	return cfg
 }
 
-// A serverCheck checks once whether a Redis server keeps its data, and can mark the keys of the job.
+// A serverCheck verifies once that Redis is configured to retain data, and that the job's keys can be marked as dirty.
 type serverCheck struct {
 	app    *cli.App
 	server *cli.Server
 	job    *flushfile.Definition
 	allow  bool // the user accepts that the server evicts keys
 	done   bool
-	said   []string // each warning once, whatever the number of servers
+	warned []string // deduplicates warnings across servers
 }
 
 func (m *serverCheck) warn(text string, args ...any) {
-	if !slices.Contains(m.said, text) {
-		m.said = append(m.said, text)
+	if !slices.Contains(m.warned, text) {
+		m.warned = append(m.warned, text)
 		m.app.Log.Warn(text, append([]any{"redis", m.server.Address}, args...)...)
 	}
 }
 
-const silentOnEviction = "can't read the Redis eviction policy; make sure that maxmemory-policy is noeviction"
+const unknownPolicyWarning = "can't read the Redis eviction policy; make sure that maxmemory-policy is noeviction"
 
-// check returns an error if the server may evict changes that are not flushed, or can't mark them. If the
-// server does not answer, the next call asks again. If it refuses to say, it is trusted.
+// check returns an error if Redis may evict unflushed changes, or if keys can't be marked as dirty. If Redis is
+// unresponsive, the next call retries. If it rejects INFO, the check passes with a warning.
 func (m *serverCheck) check(ctx context.Context) error {
 	if m.done {
 		return nil
@@ -315,16 +323,16 @@ func (m *serverCheck) check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 
-	texts, err := m.server.Info(ctx) // INFO needs no right to read the configuration
+	texts, err := m.server.Info(ctx) // INFO works without permission to run CONFIG
 	if err != nil {
-		if wrong := m.server.CheckURL(); wrong != nil {
-			return cli.Unavailable(wrong)
+		if urlErr := m.server.CheckURL(); urlErr != nil {
+			return cli.Unavailable(urlErr)
 		}
 
 		var refusal redis.Error
 		if errors.As(err, &refusal) {
 			m.done = true
-			m.warn(silentOnEviction, "error", err)
+			m.warn(unknownPolicyWarning, "error", err)
 		}
 
 		return nil
@@ -332,7 +340,7 @@ func (m *serverCheck) check(ctx context.Context) error {
 
 	m.done = true
 	for _, text := range texts {
-		if err := m.judge(doctor.ParseInfo(text)); err != nil {
+		if err := m.checkInfo(doctor.ParseInfo(text)); err != nil {
 			return err
 		}
 	}
@@ -340,8 +348,8 @@ func (m *serverCheck) check(ctx context.Context) error {
 	return nil
 }
 
-// judge returns an error if a server may evict changes or can't mark them, by its reply to INFO.
-func (m *serverCheck) judge(info doctor.Info) error {
+// checkInfo applies the checks to one server's INFO reply.
+func (m *serverCheck) checkInfo(info doctor.Info) error {
 	if info["cluster_enabled"] == "1" {
 		if err := m.job.CheckCluster(m.app.KeyPrefix()); err != nil {
 			return cli.Usagef("the Redis server at %s is a Redis Cluster node: %w", m.server.Address, err)
@@ -354,8 +362,8 @@ func (m *serverCheck) judge(info doctor.Info) error {
 
 	switch e := info.Eviction(); {
 	case e.Policy == "":
-		m.warn(silentOnEviction)
-	case e.Scope == flushstate.EvictsUnknown: // no refusal, because jobs of earlier releases run on such servers
+		m.warn(unknownPolicyWarning)
+	case e.Scope == flushstate.EvictsUnknown: // only a warning, because earlier releases run jobs on such servers
 		m.warn("Redis may evict unflushed changes under an unrecognized policy; disable eviction", "policy", e.Policy)
 	case e.Scope == flushstate.EvictsKeysWithTTL && e.Limited:
 		m.warn(flushstate.EvictionWarning, "policy", e.Policy)

@@ -56,7 +56,7 @@ and otherwise appends a report every two seconds.
 					return c.watchStatus(ctx, asJSON)
 				}
 
-				s, err := c.look(ctx)
+				s, err := c.snapshot(ctx)
 				if err != nil {
 					return err
 				}
@@ -74,6 +74,7 @@ and otherwise appends a report every two seconds.
 			})
 		},
 	}
+
 	c.Flags().BoolVar(&watch, "watch", false, "refresh until Ctrl-C, and show rates")
 	cli.AddJSONFlag(c, &asJSON)
 	cli.AddCheckFlag(c, &check, "json", "watch")
@@ -81,11 +82,12 @@ and otherwise appends a report every two seconds.
 	return c
 }
 
-// maxParkedCauses is how many parked entries status reads for its advice. Redis lists no more taken ones.
+// maxParkedCauses limits how many parked entries flush status reads for its advice. Redis lists at most this many
+// consumed entries.
 const maxParkedCauses = 10_000
 
-// look asks Redis for the status.
-func (c *console) look(ctx context.Context) (*jobStatus, error) {
+// snapshot reads the job's current status from Redis.
+func (c *console) snapshot(ctx context.Context) (*jobStatus, error) {
 	s, lock, err := c.status(ctx)
 	if err != nil {
 		return nil, err
@@ -97,15 +99,14 @@ func (c *console) look(ctx context.Context) (*jobStatus, error) {
 	return status, nil
 }
 
-// A jobStatus is the status of a job, as a command shows it.
+// A jobStatus formats a job's status for the command line.
 type jobStatus struct{ *monitor.Flush }
 
 func newJobStatus(j *flushfile.Definition, s flush.Status, lock lockkeeper.State, now time.Time) *jobStatus {
 	return &jobStatus{monitor.NewFlush(j.Origin(), j.Job, s, lock, now)}
 }
 
-// lines describes a status for people: first the state of the job, and then the age of the oldest change
-// that is not flushed.
+// lines formats the status, starting with the job's state and the age of its oldest pending change.
 func (s *jobStatus) lines(now time.Time) []string {
 	lines := monitor.StateLines(s.States)
 	lines = append(lines, "", "oldest  "+s.OldestChange(), "job     "+s.Job)
@@ -202,13 +203,13 @@ func (s *jobStatus) processLines(now time.Time) []string {
 				last = text.Duration(max(0, now.Sub(p.LastPass))) + " ago"
 			}
 
-			row(p.Label, p.DescribeRole(), last, text.Count(p.Total.Upserts+p.Total.Deletes, "row", "rows"), s.says(p))
+			row(p.Label, p.DescribeRole(), last, text.Count(p.Total.Upserts+p.Total.Deletes, "row", "rows"), s.workerNotes(p))
 		}
 	})
 }
 
-// says returns the remarks about a process. The states above the table already include its trouble.
-func (s *jobStatus) says(p *monitor.FlushProcess) string {
+// workerNotes returns the NOTES cell for a worker. It doesn't repeat an error that is already shown above the table.
+func (s *jobStatus) workerNotes(p *monitor.FlushProcess) string {
 	var parts []string
 	if p.ConfigDiffers {
 		parts = append(parts, "mappings differ from the config file")
@@ -281,18 +282,18 @@ func (s *jobStatus) scanLines(now time.Time) []string {
 	return cli.TableLines(func(row func(cells ...string)) {
 		row("SCAN", "FINISHED", "KEYS", "CHANGED", "GONE", "DELETED", "NOTES")
 		for _, scan := range w.Scans {
-			says := "-"
+			notes := "-"
 			switch {
 			case scan.Trouble != "":
-				says = text.Line(scan.Trouble)
+				notes = text.Line(scan.Trouble)
 			case scan.Refused:
-				says = "too many missing keys; no rows deleted"
+				notes = "too many missing keys; no rows deleted"
 			case scan.Ignored > 0:
-				says = fmt.Sprintf("%d left in Redis, such as %s", scan.Ignored, text.Line(scan.WhyIgnored))
+				notes = fmt.Sprintf("%d left in Redis, such as %s", scan.Ignored, text.Line(scan.WhyIgnored))
 			}
 
 			row(scan.Table, text.Duration(max(0, now.Sub(scan.At)))+" ago", strconv.Itoa(scan.Keys), strconv.Itoa(scan.Changed),
-				strconv.Itoa(scan.Gone), strconv.Itoa(scan.Deleted), says)
+				strconv.Itoa(scan.Gone), strconv.Itoa(scan.Deleted), notes)
 		}
 	})
 }

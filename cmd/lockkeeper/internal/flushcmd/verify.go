@@ -19,7 +19,7 @@ import (
 type verifyFlags struct {
 	flush.VerifyOptions
 	full, ignoreOrphans, json bool
-	streams                   map[string]bool // tables whose rows are not looked at one by one
+	streams                   map[string]bool // tables fed by streams, whose rows aren't checked individually
 	deletes                   string
 }
 
@@ -59,6 +59,7 @@ interrupt it with Ctrl-C, it reports the results so far.`,
 			return onConsole(a, c, func(ctx context.Context, c *console) error { return c.verify(ctx, &f) })
 		},
 	}
+
 	flags := c.Flags()
 	flags.BoolVar(&f.full, "full", false, "compare all Redis keys and rows (the default)")
 	flags.IntVar(&f.Sample, "sample", 0, "number of random Redis keys to compare per mapping")
@@ -71,7 +72,7 @@ interrupt it with Ctrl-C, it reports the results so far.`,
 	return c
 }
 
-// check looks at the flags.
+// check validates the flags and sets f.Deletes.
 func (f *verifyFlags) check(c *cobra.Command) error {
 	share, err := config.Share(f.deletes)
 	switch {
@@ -93,7 +94,7 @@ func (f *verifyFlags) check(c *cobra.Command) error {
 	return nil
 }
 
-// errDiffers ends a comparison that found differences. The summary lists them.
+// errDiffers is returned after verify has printed the differences that it found.
 var errDiffers = errors.New("found differences between Redis and the database (see above)")
 
 func (c *console) verify(ctx context.Context, f *verifyFlags) error {
@@ -129,8 +130,9 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 		f.streams[name] = c.Mappings[i].Source == flush.Streams
 	}
 
-	isJudged := len(notCompared(found)) < len(found)
-	isSame := isJudged && f.countUnrepaired(found) == 0 && !isLost // a sample of an empty Redis has no differences
+	anyCompared := len(notCompared(found)) < len(found)
+	isSame := anyCompared && f.countUnrepaired(found) == 0 && !isLost // a sample of an empty Redis has no differences
+
 	if f.json {
 		err = cli.PrintJSON(c.Stdout, struct {
 			OK     bool             `json:"ok"`
@@ -145,14 +147,14 @@ func (c *console) verify(ctx context.Context, f *verifyFlags) error {
 		return err
 	case isLost:
 		return c.explainLoss(ctx)
-	case !isJudged:
+	case !anyCompared:
 		return fmt.Errorf("nothing was compared; for pending and parked entries, see %s", c.Command("status"))
 	}
 
 	return errDiffers
 }
 
-// notCompared returns the names of the mappings that verify can't judge.
+// notCompared returns the names of the mappings that verify can't check.
 func notCompared(found []flush.Verified) (names []string) {
 	for i := range found {
 		if found[i].NotCompared != "" {
@@ -203,9 +205,9 @@ func differenceLine(d flush.Difference) string {
 	return fmt.Sprintf("%s  %s  Redis: %s  database: %s", quoteEntry(d.Key, d.Entry), at, text.Line(d.Redis), text.Line(d.Database))
 }
 
-// progressOfTables returns a function that shows the sum of the progress of all tables.
+// progressOfTables returns a callback that reports the combined progress of all tables.
 func progressOfTables(bar *cli.ProgressBar) func(flush.Progress) {
-	sum, done := 0, make(map[string]int) // each table counts for itself
+	sum, done := 0, make(map[string]int) // progress is reported per table
 	return func(p flush.Progress) {
 		sum += p.Done - done[p.Table]
 		done[p.Table] = p.Done
@@ -249,6 +251,7 @@ func printVerified(a *cli.App, f *verifyFlags, found []flush.Verified, isSame bo
 			row(cells...)
 		}
 	})[1:]...)
+
 	for i := range found {
 		switch v := &found[i]; {
 		case v.NotCompared != "":

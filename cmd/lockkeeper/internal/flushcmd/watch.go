@@ -15,7 +15,7 @@ const (
 	blockEvery = 2 * time.Second // elsewhere
 )
 
-// watchStatus shows the status until ctx ends. A Redis that does not answer is shown, too.
+// watchStatus refreshes the status until ctx is canceled. A Redis outage is displayed rather than returned as an error.
 func (c *console) watchStatus(ctx context.Context, asJSON bool) error {
 	s := c.NewScreen(c.Stdout)
 	every := blockEvery
@@ -28,7 +28,7 @@ func (c *console) watchStatus(ctx context.Context, asJSON bool) error {
 
 	m := &monitor.Meter{}
 	for {
-		status, err := c.look(ctx)
+		status, err := c.snapshot(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -52,8 +52,8 @@ func (c *console) watchStatus(ctx context.Context, asJSON bool) error {
 	}
 }
 
-// showStatus shows one status: in the place of the last one on a terminal, and elsewhere
-// as a block, or as a line of JSON.
+// showStatus displays one status update. It prints a line of JSON if asJSON is set, redraws in place on a terminal, and
+// otherwise appends a block of text.
 func showStatus(a *cli.App, s *cli.Screen, status *jobStatus, asJSON bool) error {
 	if asJSON {
 		return cli.NewJSONEncoder(a.Stdout).Encode(status)

@@ -15,7 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// NeedDatabase returns an error if the job has no database, or if the file of its password can't be read.
+// NeedDatabase returns an error if no database is configured or its password file is unreadable.
 func (j *Definition) NeedDatabase() error {
 	if !j.HasDatabase {
 		return cli.Usagef("no database configured: add a URL to %s, such as \"database: sqlite:PATH\", or set %s", j.Name, cli.EnvDatabase)
@@ -29,14 +29,13 @@ type Sink struct {
 	*flush.SQL
 	DB *sql.DB
 
-	migrate string       // the command that makes the tables
+	migrate string       // command line that creates the tables
 	guard   func() error // see store.Database.Guard; nil for a server
 }
 
-func (s *Sink) Close() { _ = s.DB.Close() } // committed rows stay
+func (s *Sink) Close() { _ = s.DB.Close() } // an error can't affect committed rows
 
-// Check does the same as flush.SQL.Check. If tables are missing, its error names the command that makes
-// them.
+// Check wraps flush.SQL.Check. If lockkeeper_fence is missing, the error suggests the command that creates it.
 func (s *Sink) Check(ctx context.Context) error {
 	if s.guard != nil {
 		if err := s.guard(); err != nil && !errors.Is(err, store.ErrReplaced) { // a new file is checked here
@@ -52,7 +51,7 @@ func (s *Sink) Check(ctx context.Context) error {
 	return err
 }
 
-// Open opens the job's database. It makes the file of an SQLite database.
+// Open opens the job's database, creating the SQLite file if necessary.
 func (j *Definition) Open(ctx context.Context) (*Sink, error) {
 	if err := j.NeedDatabase(); err != nil {
 		return nil, err
@@ -76,8 +75,7 @@ func (j *Definition) Open(ctx context.Context) (*Sink, error) {
 	return &Sink{SQL: s, DB: db, migrate: j.Command("migrate"), guard: guard}, nil
 }
 
-// MissingFile reports whether the database is a file that is not there. Opening it would
-// make it.
+// MissingFile reports whether the database is a SQLite file that doesn't exist, and that Open would therefore create.
 func (j *Definition) MissingFile() bool {
 	if j.Target.Kind() != sqlfence.SQLite {
 		return false

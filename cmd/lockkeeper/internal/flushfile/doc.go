@@ -1,3 +1,3 @@
-// Package flushfile reads the file of a flush and opens the database that it names, for all commands
-// that take such a file.
+// Package flushfile loads a flush config file and opens its database. It is shared by all commands that accept such a
+// file.
 package flushfile

@@ -15,7 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A Definition is a flush file, with the database that the flush writes to.
+// A Definition is a parsed flush config file with its resolved database.
 type Definition struct {
 	*config.File
 	Target      store.Database
@@ -25,7 +25,7 @@ type Definition struct {
 	passwordErr error // stops only the commands that need the database
 }
 
-// CheckCluster returns nil if the flush works on a Redis Cluster, with this prefix.
+// CheckCluster returns an error if the job can't run on Redis Cluster with the given prefix.
 func (j *Definition) CheckCluster(prefix string) error {
 	for i := range j.Mappings {
 		if err := flush.KeysOf(prefix, j.Job).CheckCluster(&j.Mappings[i]); err != nil {
@@ -36,7 +36,7 @@ func (j *Definition) CheckCluster(prefix string) error {
 	return nil
 }
 
-// Load reads the file that -f names, and that of the password. It touches nothing else.
+// Load reads the config file given by -f and any database password file. It opens no connections.
 func Load(a *cli.App, c *cobra.Command) (*Definition, error) {
 	name, data, err := a.ReadFile(c, "flush")
 	if err != nil {
@@ -46,7 +46,7 @@ func Load(a *cli.App, c *cobra.Command) (*Definition, error) {
 	return Parse(a, name, data)
 }
 
-// Parse reads a flush file, and where its database is.
+// Parse parses a flush config file, and resolves its database from the file and the environment.
 func Parse(a *cli.App, name string, data []byte) (*Definition, error) {
 	var checks []config.Check
 	if a.OnCluster() {
@@ -59,6 +59,7 @@ func Parse(a *cli.App, name string, data []byte) (*Definition, error) {
 	}
 
 	j := &Definition{File: file, commands: a.Commands()}
+
 	url, from := file.Database, name
 	if v := a.Env[cli.EnvDatabase]; v != "" {
 		url, from = v, cli.EnvDatabase
@@ -80,6 +81,7 @@ func Parse(a *cli.App, name string, data []byte) (*Definition, error) {
 
 	j.Target, j.passwordErr = WithPassword(a, j.Target)
 	j.HasDatabase = true
+
 	if ignored := j.Target.IgnoredVariables(); ignored != nil {
 		a.Log.Warn("the PostgreSQL driver ignores these security variables; use sslmode=verify-full", "variables", ignored)
 	}
@@ -111,7 +113,7 @@ func (j *Definition) Origin() monitor.Origin {
 	return monitor.FlushFile(j.Name, j.Interval).WithCommands(j.commands)
 }
 
-// OnlyTakes reports whether all mappings have take.
+// OnlyTakes reports whether every mapping is a take mapping.
 func (j *Definition) OnlyTakes() bool {
 	return !slices.ContainsFunc(j.Mappings, func(m flush.Mapping) bool { return !m.Take })
 }
@@ -132,7 +134,7 @@ func (j *Definition) NamesOf(table string) (names []string) {
 	return names
 }
 
-// NamesWithTake returns those of NamesOf whose mappings have take.
+// NamesWithTake is like NamesOf, but returns only take mappings.
 func (j *Definition) NamesWithTake(table string) []string {
 	all := flush.Names(j.Mappings)
 	return slices.DeleteFunc(j.NamesOf(table), func(name string) bool { return !j.Mappings[slices.Index(all, name)].Take })
@@ -147,7 +149,7 @@ func (j *Definition) CheckTable(table string) error {
 	return cli.Usagef("%s has no mapping for table %q; available mappings: %s", j.Name, table, strings.Join(j.NamesOf(""), ", "))
 }
 
-// Part names the job, or the mapping of a table.
+// Part describes a table's mapping for use in messages, or the whole job if table is "".
 func (j *Definition) Part(table string) string {
 	if table == "" {
 		return j.Job

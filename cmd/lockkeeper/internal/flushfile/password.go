@@ -7,8 +7,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// WithPassword returns a database with the password that the environment has for it. A file wins over a password in a
-// variable, and that over the URL's.
+// WithPassword applies the database password from the environment to d. A password file overrides the password
+// variable, which overrides the URL.
 func WithPassword(a *cli.App, d store.Database) (store.Database, error) {
 	password, name := textfile.Password(a.Env[cli.EnvDatabasePassword]), a.Env[cli.EnvDatabasePasswordFile]
 	switch {

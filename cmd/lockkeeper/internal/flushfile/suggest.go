@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
-// SuggestDatabase names the SQLite file that the path of a missing one probably means, or returns "".
+// SuggestDatabase returns a "did you mean" hint if a SQLite file is missing but a similar path exists, or "" otherwise.
 func SuggestDatabase(target store.Database) string {
 	path, isFile := strings.CutPrefix(target.String(), "sqlite:")
 	likely := cmp.Or(correctPath(filepath.Clean(path)), correctPath(filepath.Base(path)))
@@ -23,14 +23,14 @@ func SuggestDatabase(target store.Database) string {
 	return fmt.Sprintf("file %q does not exist; did you mean %s?", path, "sqlite:"+likely)
 }
 
-// correctPath returns the path if it exists, or else one with similar names that does, or "".
+// correctPath returns path if it exists, or else a similar path that does, or "".
 func correctPath(path string) string {
 	if _, err := os.Stat(path); err == nil || filepath.Dir(path) == path {
 		return path
 	}
 
 	folder := correctPath(filepath.Dir(path))
-	entries, _ := os.ReadDir(folder) // what can't be read has no suggestion
+	entries, _ := os.ReadDir(folder) // an unreadable directory yields no suggestions
 	var names []string
 	for _, entry := range entries {
 		names = append(names, entry.Name())

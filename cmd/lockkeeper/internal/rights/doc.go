@@ -1,8 +1,7 @@
-// Package rights lists the rights on Redis that the parts of Lockkeeper need, and finds out which of them a
-// user lacks.
+// Package rights defines the Redis ACL permissions that each Lockkeeper feature requires, and detects missing ones.
 //
 //	missing, err := rights.Missing(ctx, conn, rights.Locks("lockkeeper:"), "probe-7f3a")
 //
-// [Missing] tries every command on a key that no program uses, so that it changes nothing. This needs neither
-// the right to read ACLs, which a user with the least rights lacks, nor ACL DRYRUN, which some servers lack.
+// [Missing] probes commands on an unused key, so it changes no data. It needs neither permission to read ACLs, which
+// a least-privilege user lacks, nor ACL DRYRUN, which some servers don't support.
 package rights

@@ -12,10 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// trials has arguments for commands. With them, a command changes nothing if the key does not exist: it has
-// nothing to do, or the server refuses the arguments after it has checked the user's rights. Missing tries the
-// commands that are not listed here in other ways.
-var trials = map[string]string{
+// probeArgs holds arguments that make each command harmless on a nonexistent key: either the command changes nothing,
+// or the server rejects the arguments after its ACL check. Commands that aren't listed need other probes.
+var probeArgs = map[string]string{
 	"time": "", "get": "KEY", "set": "KEY x XX PX 1000", "del": "KEY", "exists": "KEY", "pttl": "KEY", "pexpire": "KEY 1000",
 	"zadd": "KEY XX 1 x", "zrem": "KEY x", "zrange": "KEY 0 1", "zcard": "KEY", "zrank": "KEY x", "zscore": "KEY x",
 	"hset": "KEY x x x", "hget": "KEY x", "hdel": "KEY x", "hmget": "KEY x", "hgetall": "KEY", "hexists": "KEY x", "hlen": "KEY",
@@ -30,93 +29,94 @@ var luaFiles embed.FS
 
 var tryCommandsScript = script.Text(luaFiles, "try_commands")
 
-// A Result has the rights and commands that a use needs and does not have, each as a word of ACL SETUSER.
+// A Result lists the unmet requirements, each as an ACL SETUSER rule.
 type Result struct {
-	Denied      []string // the user does not have them
-	Unsupported []string // commands that the server does not have, because they are disabled or renamed
+	Denied      []string // permissions that the user lacks
+	Unsupported []string // commands that are disabled or renamed on the server
 }
 
-// Missing returns the rights and commands that a use lacks. No program may use the name: it is part of the keys
-// and the channel for the trials. If there is an error, the lack may be incomplete.
-func Missing(ctx context.Context, conn lockkeeper.Conn, use Requirements, name string) (Result, error) {
-	t := &trial{conn: conn, use: use, name: name}
-	if _, err := conn.Eval(ctx, "return 1", []string{example(use.Keys[0], name)}, nil); err != nil && !script.DeniesKey(script.ErrorText(err)) {
+// Missing probes Redis for the required permissions and commands, and returns those that are unavailable. The probe
+// keys and channel are derived from name, which no application may use. On error, the result may be incomplete.
+func Missing(ctx context.Context, conn lockkeeper.Conn, required Requirements, name string) (Result, error) {
+	p := &prober{conn: conn, required: required, name: name}
+	if _, err := conn.Eval(ctx, "return 1", []string{example(required.Keys[0], name)}, nil); err != nil && !script.DeniesKey(script.ErrorText(err)) {
 		if match := refusedCommand.FindStringSubmatch(err.Error()); match != nil { // not always eval: a new connection may begin with SELECT
-			t.noteError(strings.ToLower(match[1]), err)
+			p.noteError(strings.ToLower(match[1]), err)
 		}
 
-		return t.lack, err
+		return p.result, err
 	}
 
-	keys, refusal, err := t.keys(ctx)
+	keys, refusal, err := p.keys(ctx)
 	if err != nil {
 		return Result{}, err
 	}
 
 	if len(keys) > 0 {
-		if err := t.commands(ctx, keys[0]); err != nil {
-			return t.lack, err
+		if err := p.commands(ctx, keys[0]); err != nil {
+			return p.result, err
 		}
 	}
 
 	_, err = conn.EvalSha(ctx, strings.Repeat("0", 40), keys[:min(1, len(keys))], nil)
-	t.noteError("evalsha", err)
-	t.noteError("subscribe", t.listen(ctx))
-	return t.lack, refusal
+	p.noteError("evalsha", err)
+	p.noteError("subscribe", p.listen(ctx))
+	return p.result, refusal
 }
 
-// A trial is one search for missing rights and commands.
-type trial struct {
-	conn lockkeeper.Conn
-	use  Requirements
-	name string
-	lack Result
+// A prober holds the state of one call to Missing.
+type prober struct {
+	conn     lockkeeper.Conn
+	required Requirements
+	name     string
+	result   Result
 }
 
-func (t *trial) lacks(right string) { t.lack.Denied = addOnce(t.lack.Denied, right) }
+func (p *prober) addDenied(permission string) { p.result.Denied = addOnce(p.result.Denied, permission) }
 
-// addOnce adds a right to a list, unless the list has it.
-func addOnce(list []string, right string) []string {
-	if slices.Contains(list, right) {
+// addOnce appends a permission to list unless it is already present.
+func addOnce(list []string, permission string) []string {
+	if slices.Contains(list, permission) {
 		return list
 	}
 
-	return append(list, right)
+	return append(list, permission)
 }
 
-// noteError adds to the lack if an error says that a command is refused or unknown.
-func (t *trial) noteError(command string, err error) {
+// noteError updates the result if err shows that a command is denied or unsupported.
+func (p *prober) noteError(command string, err error) {
 	var reply *lockkeeper.ReplyError
 	if errors.As(err, &reply) {
-		t.noteMessage(command, reply.Message)
+		p.noteMessage(command, reply.Message)
 	}
 }
 
-// noteMessage does so with the message of an error, or "".
-func (t *trial) noteMessage(command, text string) {
+// noteMessage is like noteError, but takes the error's text, which is "" on success.
+func (p *prober) noteMessage(command, text string) {
 	switch {
 	case script.LacksCommand(text):
-		t.lack.Unsupported = addOnce(t.lack.Unsupported, "+"+command)
+		p.result.Unsupported = addOnce(p.result.Unsupported, "+"+command)
 	case !script.Denied(text):
 	case strings.Contains(text, "channel"):
-		t.lacks("&" + t.use.Channels[0])
+		p.addDenied("&" + p.required.Channels[0])
 	default:
-		t.lacks("+" + command)
+		p.addDenied("+" + command)
 	}
 }
 
-// keys returns a key for each pattern that the user may access. refusal is the error for another pattern, or nil.
-func (t *trial) keys(ctx context.Context) (allowed []string, refusal, err error) {
-	for _, pattern := range t.use.Keys {
-		key := example(pattern, t.name)
-		switch _, err := t.conn.Eval(ctx, "return 1", []string{key}, nil); {
-		case err == nil && !strings.Contains(key, t.name): // a fixed name: the trials would delete the application's data
+// keys returns a probe key for each pattern that the user may access. refusal is the error for the last denied pattern,
+// if any.
+func (p *prober) keys(ctx context.Context) (allowed []string, refusal, err error) {
+	for _, pattern := range p.required.Keys {
+		key := example(pattern, p.name)
+		switch _, err := p.conn.Eval(ctx, "return 1", []string{key}, nil); {
+		case err == nil && !strings.Contains(key, p.name): // a fixed key: probing it would delete application data
 		case err == nil:
 			allowed = append(allowed, key)
 		case !Refused(err):
 			return nil, nil, err
 		default:
-			t.lacks("~" + pattern)
+			p.addDenied("~" + pattern)
 			refusal = err
 		}
 	}
@@ -124,31 +124,31 @@ func (t *trial) keys(ctx context.Context) (allowed []string, refusal, err error)
 	return allowed, refusal, nil
 }
 
-// commands tries all commands of the use on a key.
-func (t *trial) commands(ctx context.Context, key string) error {
-	args := []string{example(t.use.Channels[0], t.name)}
+// commands probes the required commands on key.
+func (p *prober) commands(ctx context.Context, key string) error {
+	args := []string{example(p.required.Channels[0], p.name)}
 	var tried []string
-	for _, command := range t.use.Commands {
-		if words, ok := trials[command]; ok {
+	for _, command := range p.required.Commands {
+		if words, ok := probeArgs[command]; ok {
 			tried = append(tried, command)
 			args = append(args, strings.Replace(command, "|", " ", 1)+" "+words)
 		}
 	}
 
-	if err := t.try(ctx, key, tried, args); err != nil {
+	if err := p.try(ctx, key, tried, args); err != nil {
 		return err
 	}
 
-	if slices.Contains(t.lack.Denied, "+del") || slices.Contains(t.lack.Unsupported, "+del") {
+	if slices.Contains(p.result.Denied, "+del") || slices.Contains(p.result.Unsupported, "+del") {
 		return nil
 	}
 
-	for _, command := range []string{"lpush", "rpush", "sadd"} { // these always make a key, so the same script deletes it
-		if !slices.Contains(t.use.Commands, command) {
+	for _, command := range []string{"lpush", "rpush", "sadd"} { // these always create the key, so the same script deletes it
+		if !slices.Contains(p.required.Commands, command) {
 			continue
 		}
 
-		if err := t.try(ctx, key, []string{command, "del"}, []string{"", command + " KEY x", "del KEY"}); err != nil {
+		if err := p.try(ctx, key, []string{command, "del"}, []string{"", command + " KEY x", "del KEY"}); err != nil {
 			return err
 		}
 	}
@@ -156,9 +156,9 @@ func (t *trial) commands(ctx context.Context, key string) error {
 	return nil
 }
 
-// try runs lua/try_commands.lua. args are its ARGV, and commands their names as ACL SETUSER takes them.
-func (t *trial) try(ctx context.Context, key string, commands, args []string) error {
-	reply, err := t.conn.Eval(ctx, tryCommandsScript, []string{key}, args)
+// try runs lua/try_commands.lua with args as ARGV. commands holds the corresponding ACL command names.
+func (p *prober) try(ctx context.Context, key string, commands, args []string) error {
+	reply, err := p.conn.Eval(ctx, tryCommandsScript, []string{key}, args)
 	if err != nil {
 		return err
 	}
@@ -166,21 +166,21 @@ func (t *trial) try(ctx context.Context, key string, commands, args []string) er
 	messages, _ := reply.([]any)
 	for i, command := range commands[:min(len(commands), len(messages))] {
 		message, _ := messages[i].(string)
-		t.noteMessage(command, message)
+		p.noteMessage(command, message)
 	}
 
 	return nil
 }
 
-// listen subscribes, ends the subscription at once, and returns its error.
-func (t *trial) listen(ctx context.Context) error {
+// listen probes SUBSCRIBE by subscribing and immediately canceling.
+func (p *prober) listen(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	return t.conn.Listen(ctx, example(t.use.Channels[0], t.name), cancel, func(string) {})
+	return p.conn.Listen(ctx, example(p.required.Channels[0], p.name), cancel, func(string) {})
 }
 
-// example returns a name that matches a pattern, with a text in place of each *.
+// example returns a name that matches pattern, by substituting text for each *.
 func example(pattern, text string) string {
 	var b strings.Builder
 	escaped := false
@@ -201,11 +201,11 @@ func example(pattern, text string) string {
 	return b.String()
 }
 
-// Refused reports whether the server refused a request because the user lacks a right.
+// Refused reports whether err is a Redis permission error.
 func Refused(err error) bool {
 	var reply *lockkeeper.ReplyError
 	return errors.As(err, &reply) && script.Denied(reply.Message)
 }
 
-// refusedCommand finds the name of a command that the server lacks or refuses, in an error outside of scripts.
+// refusedCommand extracts the name of a denied or unknown command from an error raised outside a script.
 var refusedCommand = regexp.MustCompile("(?i)(?:the|unknown command) ['`]([^'`]+)['`]")

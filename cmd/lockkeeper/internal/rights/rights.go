@@ -10,17 +10,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A Requirements lists the commands, keys and channels of Redis that a part of Lockkeeper uses.
+// Requirements lists the Redis commands, keys and channels that a Lockkeeper feature needs.
 type Requirements struct {
 	Commands []string // in lower case, with a subcommand as pubsub|numsub
 	Keys     []string // patterns
 	Channels []string // patterns
 }
 
-// Locks returns the use of a lock client. prefix begins its keys, and can be "".
+// Locks returns the requirements of a lock client with the given key prefix, which may be empty.
 func Locks(prefix string) Requirements {
 	keys := []string{script.EscapeGlob(prefix) + "*"}
-	if prefix != "" && !strings.Contains(prefix, "{") { // a prefix with braces begins the other keys too
+	if prefix != "" && !strings.Contains(prefix, "{") { // with a hash tag, auxiliary keys start with the prefix too
 		keys = append(keys, "{"+keys[0]) // such as {lockkeeper:orders}:lk-line
 	}
 
@@ -32,7 +32,7 @@ func Locks(prefix string) Requirements {
 	}
 }
 
-// Worker returns what a flush worker uses in addition to Locks. keys are the patterns of its data keys.
+// Worker returns a flush worker's requirements in addition to Locks. keys holds the patterns of its data keys.
 func Worker(keys ...string) Requirements {
 	return Requirements{
 		Commands: strings.Fields("dbsize type zscore hmget hgetall hexists hlen hscan scard spop srem sismember smembers " +
@@ -41,48 +41,48 @@ func Worker(keys ...string) Requirements {
 	}
 }
 
-// TakeOnCluster returns what mappings with take use on a cluster, in addition to Worker. They ask every slot, which
-// is slow if go-redis has to ask for COMMAND again each time.
+// TakeOnCluster returns the requirements of take mappings on a cluster, in addition to Worker. They query every hash
+// slot, which is slow if go-redis has to retry a denied COMMAND each time.
 func TakeOnCluster(prefix string) Requirements {
-	use := Requirements{Commands: []string{"command"}}
+	required := Requirements{Commands: []string{"command"}}
 	if strings.ContainsAny(prefix, "{}") { // otherwise the keys of Locks cover these
-		use.Keys = []string{"*:lk-parcels", "*:lk-witness"}
+		required.Keys = []string{"*:lk-parcels", "*:lk-witness"}
 	}
 
-	return use
+	return required
 }
 
-// ChangedOnCluster returns what mappings with changed use on a cluster, in addition to Worker.
-func ChangedOnCluster(prefix string) (use Requirements) {
+// ChangedOnCluster returns the requirements of the changed setting on a cluster, in addition to Worker.
+func ChangedOnCluster(prefix string) (required Requirements) {
 	if strings.ContainsAny(prefix, "{}") { // otherwise the keys of Locks cover these
-		use.Keys = []string{"*:lk-listed"}
+		required.Keys = []string{"*:lk-listed"}
 	}
 
-	return use
+	return required
 }
 
-// Follow returns what mappings with follow use in addition to Worker, for notifications and for tracking. writes are
-// the commands that write the types of their keys.
+// Follow returns the requirements of change capture, by keyspace notifications or client tracking, in addition to
+// Worker. writes lists the write commands for the mapped data types.
 func Follow(prefix string, onCluster bool, writes []string) Requirements {
-	use := Requirements{Commands: union([]string{"psubscribe", "client|id", "client|tracking"}, writes), Channels: []string{"*"}}
+	required := Requirements{Commands: union([]string{"psubscribe", "client|id", "client|tracking"}, writes), Channels: []string{"*"}}
 	if onCluster && strings.ContainsAny(prefix, "{}") { // otherwise the keys of Locks cover these
-		use.Keys = []string{"*:lk-probe"}
+		required.Keys = []string{"*:lk-probe"}
 	}
 
-	return use
+	return required
 }
 
-// Schedule returns what a scheduler uses in addition to Locks.
+// Schedule returns a scheduler's requirements in addition to Locks.
 func Schedule() Requirements {
 	return Requirements{Commands: strings.Fields("hgetall hexists hincrby lpush ltrim lrange")}
 }
 
-// And returns a use with everything from both.
-func (u Requirements) And(other Requirements) Requirements {
+// And returns the union of both sets of requirements.
+func (r Requirements) And(other Requirements) Requirements {
 	return Requirements{
-		Commands: union(u.Commands, other.Commands),
-		Keys:     union(u.Keys, other.Keys),
-		Channels: union(u.Channels, other.Channels),
+		Commands: union(r.Commands, other.Commands),
+		Keys:     union(r.Keys, other.Keys),
+		Channels: union(r.Channels, other.Channels),
 	}
 }
 
@@ -101,24 +101,24 @@ func union(a, b []string) []string {
 	return all
 }
 
-// Rule returns the command that makes a user with only these rights, and those to connect. It is for the prompt
-// of redis-cli. A use without channels is for Redis 6.0, which knows no rights to them.
-func (u Requirements) Rule(user string) string {
-	words := append([]string{"on", ">PASSWORD", "resetkeys"}, patternRights("~", u.Keys)...)
-	if len(u.Channels) > 0 {
-		words = slices.Concat(words, []string{"resetchannels"}, patternRights("&", u.Channels))
+// Rule returns an ACL SETUSER command, quoted for the redis-cli prompt, that creates a user with only these permissions
+// and those needed to connect. Leave Channels empty for Redis 6.0, which has no channel permissions.
+func (r Requirements) Rule(user string) string {
+	words := append([]string{"on", ">PASSWORD", "resetkeys"}, patternRights("~", r.Keys)...)
+	if len(r.Channels) > 0 {
+		words = slices.Concat(words, []string{"resetchannels"}, patternRights("&", r.Channels))
 	}
 
-	return Grant(user, slices.Concat(words, []string{"-@all"}, u.commandRights(), []string{"+hello", "+ping"}))
+	return Grant(user, slices.Concat(words, []string{"-@all"}, r.commandRights(), []string{"+hello", "+ping"}))
 }
 
-// Rights returns the rights of the use, as words of ACL SETUSER.
-func (u Requirements) Rights() []string {
-	return slices.Concat(patternRights("~", u.Keys), patternRights("&", u.Channels), u.commandRights())
+// Rights returns the requirements as ACL SETUSER rules.
+func (r Requirements) Rights() []string {
+	return slices.Concat(patternRights("~", r.Keys), patternRights("&", r.Channels), r.commandRights())
 }
 
-func (u Requirements) commandRights() (words []string) {
-	for _, command := range u.Commands {
+func (r Requirements) commandRights() (words []string) {
+	for _, command := range r.Commands {
 		words = append(words, "+"+command)
 	}
 
@@ -126,7 +126,7 @@ func (u Requirements) commandRights() (words []string) {
 }
 
 func patternRights(sign string, patterns []string) (words []string) {
-	if slices.Contains(patterns, "*") { // the server refuses a pattern after this one
+	if slices.Contains(patterns, "*") { // Redis rejects further patterns after *
 		return []string{sign + "*"}
 	}
 
@@ -137,17 +137,17 @@ func patternRights(sign string, patterns []string) (words []string) {
 	return words
 }
 
-// Grant returns the command that gives a user the missing rights.
+// Grant returns the command that grants a user the missing permissions.
 func Grant(user string, missing []string) string {
 	words := []string{"ACL SETUSER", quoted(user)}
-	for _, right := range missing {
-		words = append(words, quoted(right))
+	for _, permission := range missing {
+		words = append(words, quoted(permission))
 	}
 
 	return strings.Join(words, " ")
 }
 
-// quoted returns a word for redis-cli, which knows escapes of bytes (\x0a), but not of characters (\u202e).
+// quoted quotes an argument for redis-cli, which supports byte escapes (\x0a) but not Unicode escapes (\u202e).
 func quoted(word string) string {
 	var b strings.Builder
 	for i, r := range word {
@@ -171,7 +171,7 @@ func quoted(word string) string {
 	return `"` + b.String() + `"`
 }
 
-// How locks work without some of the rights. Without the other rights, they do not work.
+// How locks degrade without an optional permission. All other permissions are mandatory.
 const (
 	NobodyWoken = "waiters poll for the lock instead of being notified"
 	DeadServed  = "a dead waiter is handed the lock once, which blocks it for a few seconds"
@@ -179,16 +179,16 @@ const (
 	NoList      = "locks can't be listed"
 )
 
-// Without returns the effect of a missing right if locks still work, or "".
-func Without(right string) string {
+// Without describes the effect of lacking an optional permission. It returns "" for a mandatory one.
+func Without(permission string) string {
 	switch {
-	case right == "+publish", right == "+subscribe", strings.HasPrefix(right, "&"):
+	case permission == "+publish", permission == "+subscribe", strings.HasPrefix(permission, "&"):
 		return NobodyWoken
-	case right == "+pubsub|numsub", right == "+info":
+	case permission == "+pubsub|numsub", permission == "+info":
 		return DeadServed
-	case right == "+asking":
+	case permission == "+asking":
 		return NoMigration
-	case right == "+scan":
+	case permission == "+scan":
 		return NoList
 	}
 

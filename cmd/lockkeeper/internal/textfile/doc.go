@@ -1,4 +1,3 @@
-// Package textfile reads the files that users name. Editors, shells and Windows save the same text in
-// several ways: with a byte order mark, as UTF-16, with other line ends, with Ctrl-Z at the end. All of
-// them mean the same here.
+// Package textfile reads user-supplied text files. It normalizes the differences between editors, shells and operating
+// systems: byte order marks, UTF-16, line endings and a trailing Ctrl-Z.
 package textfile

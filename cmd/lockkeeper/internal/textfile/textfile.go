@@ -12,12 +12,12 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-// MaxBytes is the size of the largest file that has a configuration, a password or certificates.
+// MaxBytes is the size limit for config, password and certificate files.
 const MaxBytes = 1 << 20
 
-// An Error is a place where a file is not text.
+// An Error describes a problem, such as invalid encoding, at a position in a file.
 type Error struct {
-	Line, Column int // from 1
+	Line, Column int // 1-based
 	Message      string
 }
 
@@ -25,14 +25,14 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("line %d, column %d: %s", e.Line, e.Column, e.Message)
 }
 
-// Read returns the text of a file, with a line feed at the end of each line. The file has at most
-// maxBytes. UTF-16 becomes UTF-8, and other encodings stay as they are: see CheckEncoding.
+// Read reads a file of at most maxBytes, converting UTF-16 to UTF-8 and line endings to LF. Other encodings are left
+// unchanged; use CheckEncoding to reject them.
 func Read(r io.Reader, maxBytes int64) ([]byte, error) {
 	data, err := readAll(r, maxBytes)
-	return lineFeeds(decode(data)), err
+	return normalizeNewlines(decode(data)), err
 }
 
-// CheckEncoding returns the first place where a text is not UTF-8, or nil.
+// CheckEncoding returns an error for the first NUL or invalid UTF-8 byte in text, or nil.
 func CheckEncoding(text []byte) *Error {
 	for i := 0; i < len(text); {
 		c, size := utf8.DecodeRune(text[i:])
@@ -70,21 +70,20 @@ func ReadFile(name string, maxBytes int64) ([]byte, error) {
 	return text, nil
 }
 
-// ReadAnyEncoding reads a file of which parts may have any encoding, such as comments or the text between
-// certificates.
+// ReadAnyEncoding reads a file without validating its encoding, for formats that allow arbitrary bytes in places such
+// as comments or between certificates.
 func ReadAnyEncoding(name string) ([]byte, error) {
 	return open(name, func(f *os.File) ([]byte, error) { return Read(f, MaxBytes) })
 }
 
-// ReadPassword reads a file that has only a password.
+// ReadPassword reads a file that contains only a password.
 func ReadPassword(name string) (string, error) {
 	data, err := open(name, func(f *os.File) ([]byte, error) { return readAll(f, MaxBytes) })
 	return Password(string(data)), err
 }
 
-// Password returns the password in the text of a file or a variable. Line breaks at its end are not
-// part of it, since editors and secret stores add one. A password can be any bytes, so those that are
-// not UTF-8 stay as they are.
+// Password extracts a password from the contents of a file or environment variable. It trims trailing newlines, which
+// editors and secret stores add. Invalid UTF-8 is preserved, because a password may contain any bytes.
 func Password(text string) string {
 	return string(bytes.TrimRight(decode([]byte(text)), "\r\n"))
 }
@@ -95,14 +94,13 @@ func open(name string, read func(*os.File) ([]byte, error)) ([]byte, error) {
 	if err != nil {
 		return nil, cause(err)
 	}
-
 	defer func() { _ = f.Close() }() // it was only read
 
 	text, err := read(f)
 	return text, cause(err)
 }
 
-// cause removes the name of the file from an error, since callers add it with the flag.
+// cause strips the file name from an error, because callers add it along with the flag name.
 func cause(err error) error {
 	var path *fs.PathError
 	if errors.As(err, &path) {
@@ -112,7 +110,7 @@ func cause(err error) error {
 	return err
 }
 
-// readAll reads at most maxBytes. It refuses a larger file before it reads any of it.
+// readAll reads all of r, and fails if it exceeds maxBytes. An oversized regular file is rejected without being read.
 func readAll(r io.Reader, maxBytes int64) ([]byte, error) {
 	if f, ok := r.(*os.File); ok {
 		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Size() > maxBytes {
@@ -128,8 +126,8 @@ func readAll(r io.Reader, maxBytes int64) ([]byte, error) {
 	return data, err
 }
 
-// decode returns UTF-16 as UTF-8, and leaves out a byte order mark and a final Ctrl-Z. It returns other
-// encodings as they are.
+// decode converts UTF-16 to UTF-8, and strips a byte order mark and a trailing Ctrl-Z. Other encodings are left
+// unchanged.
 func decode(data []byte) []byte {
 	if order, ok := utf16Order(data); ok && len(data)%2 == 0 {
 		text, err := unicode.UTF16(order, unicode.UseBOM).NewDecoder().Bytes(data)
@@ -146,10 +144,10 @@ func decode(data []byte) []byte {
 	return data
 }
 
-// ctrlZ ends a text file of DOS, and some Windows programs still write it.
+// ctrlZ is the DOS end-of-file marker, which some Windows programs still write.
 const ctrlZ = 0x1A
 
-// utf16Order returns the byte order of UTF-16. Without a mark, the text has to begin with two ASCII
+// utf16Order detects UTF-16 and returns its byte order. Without a byte order mark, the text must begin with two ASCII
 // characters.
 func utf16Order(data []byte) (order unicode.Endianness, ok bool) {
 	if len(data) < 2 {
@@ -173,8 +171,8 @@ func utf16Order(data []byte) (order unicode.Endianness, ok bool) {
 	return unicode.BigEndian, false
 }
 
-// lineFeeds replaces the line ends of Windows and of old Macs.
-func lineFeeds(text []byte) []byte {
+// normalizeNewlines converts CRLF and CR line endings to LF.
+func normalizeNewlines(text []byte) []byte {
 	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
 	return bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 }

@@ -1,3 +1,3 @@
-// Package users decides which people and programs may use the web page: the users in a file, and those that a
-// proxy has let in. [Gate] checks each request.
+// Package users authenticates dashboard requests against a users file, or by a header from a trusted proxy.
+// [Authenticator] provides the HTTP middleware.
 package users

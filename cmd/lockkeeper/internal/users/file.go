@@ -16,13 +16,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
 )
 
-// The rights of a user, as the file has them.
+// The roles in a users file.
 const (
-	look = "look"
-	act  = "act"
+	roleLook = "look"
+	roleAct  = "act"
 )
 
-// A user is one line of the file.
+// A user is one entry in the users file.
 type user struct {
 	name   string
 	secret string // a bcrypt hash or a token
@@ -30,32 +30,33 @@ type user struct {
 	mayAct bool
 }
 
-// minToken is the length of the shortest token. A random one of this length can't be guessed.
+// minToken is the minimum token length, at which a random token is infeasible to guess.
 const minToken = 24
 
-// hashCost is the cost of new hashes. Tests lower it.
+// hashCost is the bcrypt cost of new hashes. Tests lower it.
 var hashCost = bcrypt.DefaultCost
 
-// maxCost is the highest cost of a hash. A login then takes about a second, and each further step doubles that.
+// maxCost is the highest accepted bcrypt cost. A login takes about a second at this cost, and each increment doubles
+// that.
 const maxCost = 14
 
-// validName allows only names that the page and the logs can show as they are. A colon would end the name in basic
-// authentication.
+// validName matches names that need no escaping in the dashboard or logs. It excludes the colon, which terminates the
+// name in basic authentication.
 var validName = regexp.MustCompile(`^[\pL\pN._@+-]{1,100}$`)
 
-// read returns the users in a file, by their names.
+// read parses a users file and returns its users by name.
 func read(file string) (map[string]*user, error) {
 	text, err := textfile.ReadFile(file, textfile.MaxBytes)
-	var place *textfile.Error
+	var encodingErr *textfile.Error
 	switch {
-	case errors.As(err, &place):
-		return nil, &config.Errors{File: file, List: []config.Error{*place}}
+	case errors.As(err, &encodingErr):
+		return nil, &config.Errors{File: file, List: []config.Error{*encodingErr}}
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 
 	users := make(map[string]*user)
-	wrong := &config.Errors{File: file}
+	fileErrs := &config.Errors{File: file}
 	for i, line := range bytes.Split(text, []byte("\n")) {
 		words := strings.TrimSpace(string(line))
 		if words == "" || words[0] == '#' {
@@ -68,7 +69,7 @@ func read(file string) (map[string]*user, error) {
 		}
 
 		if err != nil {
-			wrong.List = append(wrong.List, config.Error{Line: i + 1, Column: 1, Message: err.Error()})
+			fileErrs.List = append(fileErrs.List, config.Error{Line: i + 1, Column: 1, Message: err.Error()})
 			continue
 		}
 
@@ -76,8 +77,8 @@ func read(file string) (map[string]*user, error) {
 	}
 
 	switch {
-	case len(wrong.List) > 0:
-		return nil, wrong
+	case len(fileErrs.List) > 0:
+		return nil, fileErrs
 	case len(users) == 0:
 		return nil, fmt.Errorf("%s has no users; add one with: lockkeeper serve user NAME >> %s", file, file)
 	}
@@ -85,7 +86,7 @@ func read(file string) (map[string]*user, error) {
 	return users, nil
 }
 
-// parse reads a line. The name may end with a colon, as htpasswd writes it. Errors don't repeat the secret.
+// parse parses one entry. The name may be followed by a colon, as in htpasswd output. Errors don't include the secret.
 func parse(line string) (*user, error) {
 	words := strings.Fields(line)
 	if name, secret, ok := strings.Cut(words[0], ":"); ok && secret != "" {
@@ -107,14 +108,14 @@ func parse(line string) (*user, error) {
 	}
 
 	if len(words) == 2 && isSecret(words[1]) {
-		return nil, fmt.Errorf("missing role for %s; append a space and %s or %s to the line", name, look, act)
+		return nil, fmt.Errorf("missing role for %s; append a space and %s or %s to the line", name, roleLook, roleAct)
 	}
 
-	if len(words) != 3 || words[2] != look && words[2] != act {
-		return nil, fmt.Errorf("expected a name, a hash or token, and a role (%s or %s); generate an entry with: lockkeeper serve user %s", look, act, name)
+	if len(words) != 3 || words[2] != roleLook && words[2] != roleAct {
+		return nil, fmt.Errorf("expected a name, a hash or token, and a role (%s or %s); generate an entry with: lockkeeper serve user %s", roleLook, roleAct, name)
 	}
 
-	u := &user{name: name, secret: words[1], mayAct: words[2] == act}
+	u := &user{name: name, secret: words[1], mayAct: words[2] == roleAct}
 	cost, err := bcrypt.Cost([]byte(u.secret))
 	u.hashed = err == nil
 	switch {
@@ -136,8 +137,8 @@ var hashSchemes = strings.Join([]string{
 	`(scram|pbkdf2)[_-]sha-?\d+`, `pbkdf2`, `pkcs5s2`, `nt(lm)?`, `lanman`, `ldap`, `sasl`, `plain(-trunc)?`, `clear(text)?`, `noop`,
 }, "|")
 
-// hashFormat matches the hashes of password files. If one passed as a token, whoever has seen it could log in with it.
-// Operators give their tokens prefixes too, so a prefix alone counts only if it is the name of a scheme in braces.
+// hashFormat matches common password hash formats. If a hash were accepted as a token, anyone who had seen it could log
+// in. Tokens can have prefixes too, so a prefix alone matches only if it is a scheme name in braces.
 var hashFormat = regexp.MustCompile(`(?i)^(` + strings.Join([]string{
 	`\$`,                       // crypt(3), Apache and PHC: $apr1$, $1$, $5$, $6$, $y$, $argon2id$
 	`[!*]+\$[\w,=-]+\$[^$]*\$`, // the same for a locked account
@@ -151,17 +152,17 @@ var hashFormat = regexp.MustCompile(`(?i)^(` + strings.Join([]string{
 // htdigestLine matches NAME:REALM:MD5. After a name and a space, the same text is a token with a prefix.
 var htdigestLine = regexp.MustCompile(`^[^\s:]+:[^\s:]+:[0-9a-f]{32}(\s|$)`)
 
-// isUnsupportedHash reports whether a secret is a hash, but not one of bcrypt.
+// isUnsupportedHash reports whether secret is a password hash other than bcrypt.
 func isUnsupportedHash(secret string) bool {
 	_, notBcrypt := bcrypt.Cost([]byte(secret))
 	return notBcrypt != nil && hashFormat.MatchString(secret)
 }
 
-// digestsBySize names the hashes that tools print without a prefix, by their number of bytes.
+// digestsBySize maps digest sizes in bytes to the algorithms that tools print without a prefix.
 var digestsBySize = map[int]string{16: "MD5", 20: "SHA-1", 28: "SHA-224", 32: "SHA-256", 48: "SHA-384", 64: "SHA-512"}
 
-// resemblesDigest returns the hash whose hex or base64 form a token has after its last colon, or "". Random tokens can
-// have the same form.
+// resemblesDigest returns an algorithm's name if the text after the token's last colon looks like its hex or base64
+// digest, or "" otherwise. Random tokens can match too.
 func resemblesDigest(token string) string {
 	token = token[strings.LastIndexByte(token, ':')+1:]
 	digest, err := hex.DecodeString(token)
@@ -176,7 +177,7 @@ func resemblesDigest(token string) string {
 	return digestsBySize[len(digest)]
 }
 
-// NewLine returns a line for the file, and the new password or token of the user.
+// NewLine generates a password or token, and returns it with the corresponding users file entry.
 func NewLine(name string, mayAct, token bool) (line, secret string, err error) {
 	if !validName.MatchString(name) {
 		return "", "", fmt.Errorf("invalid user name %q: use only letters, digits and ._@+-, up to 100 characters", name)
@@ -193,10 +194,10 @@ func NewLine(name string, mayAct, token bool) (line, secret string, err error) {
 		stored = string(hash)
 	}
 
-	right := look
+	role := roleLook
 	if mayAct {
-		right = act
+		role = roleAct
 	}
 
-	return strings.Join([]string{name, stored, right}, " "), secret, nil
+	return strings.Join([]string{name, stored, role}, " "), secret, nil
 }

@@ -22,32 +22,32 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A Authenticator passes on only the requests of users.
+// An Authenticator is HTTP middleware that rejects unauthenticated requests.
 type Authenticator struct {
-	File string // path of the file with the users; "" if only a proxy lets users in
+	File string // path of the users file; "" for proxy authentication only
 	Log  *slog.Logger
 
-	// Header is the header in which a proxy names the user that it has let in. It counts only if the request comes
-	// from one of Proxies. Such a user may look, or has the rights in the file.
+	// Header names the header in which a proxy passes the authenticated username. It is trusted only in requests from
+	// Proxies. Such users are read-only unless the users file gives them the act role.
 	Header  string
 	Proxies []netip.Prefix
 
 	mu       sync.Mutex
 	users    map[string]*user
-	logins   map[string][sha256.Size]byte // hashes of the last right password and the secret, by user: quicker to check than bcrypt
+	logins   map[string][sha256.Size]byte // hash of each user's secret and last valid password; avoids repeating bcrypt
 	version  fileVersion                  // of the file when it was last read
 	checked  time.Time                    // when the file was last checked for changes
-	failures map[string]*failure          // by client: address and name
-	hashing  chan struct{}                // full while a password is checked, since a bcrypt hash takes a lot of CPU time
+	failures map[string]*failure          // keyed by IP address and username
+	hashing  chan struct{}                // limits CPU use to one bcrypt check at a time
 }
 
-// A failure counts the wrong passwords of a client in a row.
+// A failure tracks a client's consecutive failed logins.
 type failure struct {
-	times int
-	until time.Time // no password is checked before
+	count int
+	until time.Time // password checks are blocked until this time
 }
 
-// A fileVersion changes with the file. It is zero if there is no file.
+// A fileVersion is used to detect changes to a file. It is zero if the file is missing.
 type fileVersion struct {
 	modified time.Time
 	size     int64
@@ -62,31 +62,32 @@ func versionOf(file string) fileVersion {
 	return fileVersion{info.ModTime(), info.Size()}
 }
 
-// Open reads the file, if there is one.
-func (g *Authenticator) Open() error {
-	g.failures, g.hashing = make(map[string]*failure), make(chan struct{}, 1)
-	if g.File == "" {
+// Open initializes the Authenticator and loads the users file, if one is configured.
+func (a *Authenticator) Open() error {
+	a.failures, a.hashing = make(map[string]*failure), make(chan struct{}, 1)
+	if a.File == "" {
 		return nil
 	}
 
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
 
-	return g.readLocked()
+	return a.readLocked()
 }
 
-// readLocked replaces the users by those in the file. If it can't be used, they stay as they were.
-func (g *Authenticator) readLocked() error {
-	g.version = versionOf(g.File)
-	users, err := read(g.File)
+// readLocked reloads the users file. On error, it keeps the previous users.
+func (a *Authenticator) readLocked() error {
+	a.version = versionOf(a.File)
+	users, err := read(a.File)
 	if err != nil {
 		return err
 	}
 
-	g.users, g.logins = users, make(map[string][sha256.Size]byte)
+	a.users, a.logins = users, make(map[string][sha256.Size]byte)
+
 	for _, name := range slices.Sorted(maps.Keys(users)) {
 		if digest := resemblesDigest(users[name].secret); digest != "" {
-			g.Log.Warn("serve: a user's secret looks like a hash, but is treated as a plaintext token; "+
+			a.Log.Warn("serve: a user's secret looks like a hash, but is treated as a plaintext token; "+
 				"if it is a password hash, replace the line with one from: lockkeeper serve user NAME", "user", name, "resembles", digest)
 		}
 	}
@@ -94,35 +95,35 @@ func (g *Authenticator) readLocked() error {
 	return nil
 }
 
-// find returns the user with a name, or nil. At most once a second, it checks whether the file has changed.
-func (g *Authenticator) find(name string) *user {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// find returns the named user, or nil. It checks the file for changes at most once per second.
+func (a *Authenticator) find(name string) *user {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 
-	if g.File != "" && time.Since(g.checked) > time.Second {
-		g.checked = time.Now()
-		if versionOf(g.File) != g.version {
-			if err := g.readLocked(); err != nil {
-				g.Log.Error("serve: can't reload the users file; keeping the previous users", "error", err)
+	if a.File != "" && time.Since(a.checked) > time.Second {
+		a.checked = time.Now()
+		if versionOf(a.File) != a.version {
+			if err := a.readLocked(); err != nil {
+				a.Log.Error("serve: can't reload the users file; keeping the previous users", "error", err)
 			} else {
-				g.Log.Info("serve: reloaded the users file", "users", len(g.users))
+				a.Log.Info("serve: reloaded the users file", "users", len(a.users))
 			}
 		}
 	}
 
-	return g.users[name]
+	return a.users[name]
 }
 
-// Authenticate passes on the requests of users, and refuses all others.
-func (g *Authenticator) Authenticate(next http.Handler) http.Handler {
+// Authenticate returns a handler that passes authenticated requests to next and rejects all others.
+func (a *Authenticator) Authenticate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if name := g.proxyUser(r); name != "" {
-			u := g.find(name)
+		if name := a.proxyUser(r); name != "" {
+			u := a.find(name)
 			next.ServeHTTP(w, web.WithUser(r, name, u != nil && u.mayAct))
 			return
 		}
 
-		u, wait := g.login(r)
+		u, wait := a.login(r)
 		switch {
 		case u != nil:
 			next.ServeHTTP(w, web.WithUser(r, u.name, u.mayAct))
@@ -130,7 +131,7 @@ func (g *Authenticator) Authenticate(next http.Handler) http.Handler {
 			seconds := math.Ceil(wait.Seconds())
 			w.Header().Set("Retry-After", fmt.Sprint(seconds))
 			http.Error(w, fmt.Sprintf("too many failed logins; try again in %.0f s", seconds), http.StatusTooManyRequests)
-		case g.File == "":
+		case a.File == "":
 			http.Error(w, "authentication required: open the dashboard through the proxy", http.StatusForbidden)
 		default:
 			w.Header().Set("WWW-Authenticate", `Basic realm="Lockkeeper", charset="UTF-8"`)
@@ -139,15 +140,15 @@ func (g *Authenticator) Authenticate(next http.Handler) http.Handler {
 	})
 }
 
-// proxyUser returns the name of the user that a proxy has let in, or "".
-func (g *Authenticator) proxyUser(r *http.Request) string {
-	values := r.Header.Values(g.Header)
-	if g.Header == "" || len(values) != 1 || len(values[0]) > maxName {
+// proxyUser returns the username supplied by a trusted proxy, or "".
+func (a *Authenticator) proxyUser(r *http.Request) string {
+	values := r.Header.Values(a.Header)
+	if a.Header == "" || len(values) != 1 || len(values[0]) > maxName {
 		return ""
 	}
 
 	from := address(r)
-	for _, proxy := range g.Proxies {
+	for _, proxy := range a.Proxies {
 		if proxy.Contains(from) {
 			return text.Line(values[0])
 		}
@@ -156,7 +157,7 @@ func (g *Authenticator) proxyUser(r *http.Request) string {
 	return ""
 }
 
-// maxName is the length of the longest name that a proxy may give a user.
+// maxName is the maximum length of a username supplied by a proxy.
 const maxName = 200
 
 // address returns the IP address that a request comes from.
@@ -165,47 +166,47 @@ func address(r *http.Request) netip.Addr {
 	return from.Addr().Unmap()
 }
 
-// login returns the user whose password or token a request has, or nil. After wrong passwords, wait is the time until
-// the next one is checked.
-func (g *Authenticator) login(r *http.Request) (u *user, wait time.Duration) {
+// login returns the user identified by the request's password or token, or nil. If the client is throttled after failed
+// logins, wait is the time until it may try again.
+func (a *Authenticator) login(r *http.Request) (u *user, wait time.Duration) {
 	name, password, isBasic := r.BasicAuth()
-	u = g.find(name)
+	u = a.find(name)
 	if !isBasic {
 		if kind, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(kind, "Bearer") {
-			return g.byToken(token), 0 // a token can't be guessed, so a wrong one needs no wait
+			return a.byToken(token), 0 // tokens are infeasible to guess, so they aren't throttled
 		}
 
 		return nil, 0
 	}
 
-	if g.isKnown(u, password) {
+	if a.isKnown(u, password) {
 		return u, 0
 	}
 
 	select {
-	case g.hashing <- struct{}{}:
-		defer func() { <-g.hashing }()
+	case a.hashing <- struct{}{}:
+		defer func() { <-a.hashing }()
 	case <-r.Context().Done():
 		return nil, 0
 	}
 
 	client := address(r).String() + " " + name
-	if wait := g.blocked(client); wait > 0 {
+	if wait := a.blocked(client); wait > 0 {
 		return nil, wait
 	}
 
-	u = g.check(u, password)
-	g.record(client, u != nil)
+	u = a.check(u, password)
+	a.record(client, u != nil)
 	return u, 0
 }
 
-// byToken returns the user with a token, or nil. It compares all tokens, so that its time tells nothing about them.
-func (g *Authenticator) byToken(token string) (found *user) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// byToken returns the user that owns token, or nil. It always compares every token, to avoid a timing side channel.
+func (a *Authenticator) byToken(token string) (found *user) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 
-	for _, u := range g.users {
-		if !u.hashed && isSame(u.secret, token) {
+	for _, u := range a.users {
+		if !u.hashed && constantTimeEqual(u.secret, token) {
 			found = u
 		}
 	}
@@ -213,93 +214,93 @@ func (g *Authenticator) byToken(token string) (found *user) {
 	return found
 }
 
-func isSame(a, b string) bool {
+func constantTimeEqual(a, b string) bool {
 	x, y := sha256.Sum256([]byte(a)), sha256.Sum256([]byte(b))
 	return subtle.ConstantTimeCompare(x[:], y[:]) == 1
 }
 
 // isKnown reports whether the user has logged in with this password before.
-func (g *Authenticator) isKnown(u *user, password string) bool {
+func (a *Authenticator) isKnown(u *user, password string) bool {
 	if u == nil {
 		return false
 	}
 
 	sum := sha256.Sum256([]byte(u.secret + password))
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
 
-	known, ok := g.logins[u.name]
+	known, ok := a.logins[u.name]
 	return ok && subtle.ConstantTimeCompare(known[:], sum[:]) == 1
 }
 
-// dummyHash is checked if no user has the name, so that the refusal takes as long as for a wrong password.
+// dummyHash is checked for unknown usernames, so that rejecting them takes as long as rejecting a wrong password.
 var dummyHash = sync.OnceValue(func() []byte {
 	hash, _ := bcrypt.GenerateFromPassword([]byte(rand.Text()), hashCost) // only a long password is an error
 	return hash
 })
 
-// check returns the user if the password is right, and nil if not. While it waited for its turn, another request may
-// have logged in with the same password.
-func (g *Authenticator) check(u *user, password string) *user {
+// check returns u if the password is correct, or nil. It rechecks the login cache, because another request may have
+// verified the same password while this one was waiting.
+func (a *Authenticator) check(u *user, password string) *user {
 	switch {
 	case u == nil:
 		_ = bcrypt.CompareHashAndPassword(dummyHash(), []byte(password))
 		return nil
-	case !u.hashed && !isSame(u.secret, password):
+	case !u.hashed && !constantTimeEqual(u.secret, password):
 		return nil
-	case u.hashed && !g.isKnown(u, password) && bcrypt.CompareHashAndPassword([]byte(u.secret), []byte(password)) != nil:
+	case u.hashed && !a.isKnown(u, password) && bcrypt.CompareHashAndPassword([]byte(u.secret), []byte(password)) != nil:
 		return nil
 	}
 
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
 
-	g.logins[u.name] = sha256.Sum256([]byte(u.secret + password))
+	a.logins[u.name] = sha256.Sum256([]byte(u.secret + password))
 	return u
 }
 
 const (
-	freeTries   = 3           // wrong passwords before a client has to wait
+	freeTries   = 3           // failed logins before a client is throttled
 	maxBlock    = time.Minute // longest wait
-	maxFailures = 10_000      // clients from which on old failures are forgotten
+	maxFailures = 10_000      // number of tracked clients at which old entries are evicted
 )
 
 // blocked returns how long a client has to wait until its next password is checked.
-func (g *Authenticator) blocked(client string) time.Duration {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (a *Authenticator) blocked(client string) time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 
-	if f := g.failures[client]; f != nil {
+	if f := a.failures[client]; f != nil {
 		return time.Until(f.until)
 	}
 
 	return 0
 }
 
-// record counts a wrong password, and forgets the wrong ones after a right one. After freeTries wrong passwords, the
-// client has to wait for a second, and each further one doubles that.
-func (g *Authenticator) record(client string, right bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// record counts a failed login, or resets the count after a successful one. After freeTries failures, the client is
+// blocked for one second. Each further failure doubles that, up to maxBlock.
+func (a *Authenticator) record(client string, succeeded bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 
-	if right {
-		delete(g.failures, client)
+	if succeeded {
+		delete(a.failures, client)
 		return
 	}
 
-	f := g.failures[client]
+	f := a.failures[client]
 	if f == nil {
-		for old, f := range g.failures {
-			if len(g.failures) >= maxFailures && time.Since(f.until) > maxBlock {
-				delete(g.failures, old)
+		for old, f := range a.failures {
+			if len(a.failures) >= maxFailures && time.Since(f.until) > maxBlock {
+				delete(a.failures, old)
 			}
 		}
 
 		f = &failure{}
-		g.failures[client] = f
+		a.failures[client] = f
 	}
 
-	if f.times++; f.times >= freeTries {
-		f.until = time.Now().Add(min(maxBlock, time.Second<<min(f.times-freeTries, 10)))
+	if f.count++; f.count >= freeTries {
+		f.until = time.Now().Add(min(maxBlock, time.Second<<min(f.count-freeTries, 10)))
 	}
 }
