@@ -136,10 +136,10 @@ func TestHostileValues(t *testing.T) {
 			good++
 		}
 	}
-	storetest.ForDatabases(t, append(slices.Clone(storetest.Kinds), storetest.Variants[0]), func(t *testing.T, p storetest.Database) {
-		w := flushtest.NewEnvOn(t, p, flushtest.StartRedis(t), mappings...)
-		w.Config.MaxParked = 1
-		w.DoInTransaction(func(p redis.Pipeliner) {
+	storetest.ForDatabases(t, append(slices.Clone(storetest.Kinds), storetest.Variants[0]), func(t *testing.T, database storetest.Database) {
+		env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), mappings...)
+		env.Config.MaxParked = 1
+		env.DoInTransaction(func(p redis.Pipeliner) {
 			for i := range list {
 				h := &list[i]
 				key := h.key()
@@ -151,16 +151,16 @@ func TestHostileValues(t *testing.T) {
 				default:
 					p.HSet(t.Context(), key, "v", h.value)
 				}
-				p.SAdd(t.Context(), w.Keys().Changed, key)
+				p.SAdd(t.Context(), env.Keys().Changed, key)
 			}
 		})
-		s := w.NewSession()
-		w.AssertStats(passUntilFree(w, s), flush.Stats{Keys: len(list), Upserts: good, Parked: len(list) - good})
-		w.AssertDirtyAndParked(0, len(list)-good)
-		compareHostile(w, list)
+		s := env.NewSession()
+		env.AssertStats(passUntilFree(env, s), flush.Stats{Keys: len(list), Upserts: good, Parked: len(list) - good})
+		env.AssertDirtyAndParked(0, len(list)-good)
+		compareHostile(env, list)
 
 		// Verify reads back the values that were written.
-		found, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
+		found, err := env.NewEngine(env.Conn, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{})
 		require.NoError(t, err)
 		same := 0
 		for _, v := range found {
@@ -174,62 +174,62 @@ func TestHostileValues(t *testing.T) {
 		for i := 0; i < len(list); i += 2 {
 			if strings.HasPrefix(list[i].kind, "key:") && list[i].parked == "" {
 				deleted[list[i].line] = true
-				w.DeleteMarked(list[i].key())
+				env.DeleteMarked(list[i].key())
 			}
 		}
-		w.RunPassWith(s)
+		env.RunPassWith(s)
 		left := slices.DeleteFunc(slices.Clone(list), func(h hostile) bool { return !strings.HasPrefix(h.kind, "key:") || deleted[h.line] })
-		compareHostile(w, left)
+		compareHostile(env, left)
 	})
 }
 
 // compareHostile compares all tables with all lines.
-func compareHostile(w *flushtest.Env, list []hostile) {
-	w.T.Helper()
+func compareHostile(env *flushtest.Env, list []hostile) {
+	env.T.Helper()
 	have := make(map[string]map[int64]string)
 	for i := range list {
 		h := &list[i]
 		if have[h.kind] == nil {
-			have[h.kind] = hostileRows(w, h.kind)
+			have[h.kind] = hostileRows(env, h.kind)
 		}
 		rows := have[h.kind]
 		got, there := rows[int64(h.line)]
 		delete(rows, int64(h.line))
 		switch {
 		case h.parked != "":
-			p := w.GetParked(h.key())
+			p := env.GetParked(h.key())
 			if there || !strings.Contains(p.Reason, h.parked) || p.Column != "v" || p.Table != hostileTable(h.kind) || p.Attempts != 1 {
-				w.T.Errorf("line %d: %.100q: is in the database: %v; parked as %+v; want %q", h.line, h.value, there, p, h.parked)
+				env.T.Errorf("line %d: %.100q: is in the database: %v; parked as %+v; want %q", h.line, h.value, there, p, h.parked)
 			}
 		case !there || got != h.want:
-			w.T.Errorf("line %d: %.100q: is in the database: %v, as %.100q; want %.100q", h.line, h.value, there, got, h.want)
+			env.T.Errorf("line %d: %.100q: is in the database: %v, as %.100q; want %.100q", h.line, h.value, there, got, h.want)
 		}
 	}
 	for kind, rows := range have {
 		for line := range rows {
-			w.T.Errorf("%s: line %d has a row, and should have none", kind, line)
+			env.T.Errorf("%s: line %d has a row, and should have none", kind, line)
 		}
 	}
 }
 
 // hostileRows reads a table, by line.
-func hostileRows(w *flushtest.Env, kind string) map[int64]string {
-	w.T.Helper()
-	rows, err := w.DB.QueryContext(w.T.Context(), "SELECT k, v FROM "+hostileTable(kind))
-	require.NoError(w.T, err)
+func hostileRows(env *flushtest.Env, kind string) map[int64]string {
+	env.T.Helper()
+	rows, err := env.DB.QueryContext(env.T.Context(), "SELECT k, v FROM "+hostileTable(kind))
+	require.NoError(env.T, err)
 	defer func() { _ = rows.Close() }()
 	_, typ, _ := strings.Cut(":"+strings.TrimPrefix(strings.TrimPrefix(kind, "key:"), "member:"), ":")
 	found := make(map[int64]string)
 	for rows.Next() {
 		var k int64
 		var v any
-		require.NoError(w.T, rows.Scan(&k, &v))
+		require.NoError(env.T, rows.Scan(&k, &v))
 		if _, twice := found[k]; twice {
-			w.T.Errorf("%s: line %d is there twice", kind, k)
+			env.T.Errorf("%s: line %d is there twice", kind, k)
 		}
-		found[k] = plain(w.T, typ, v)
+		found[k] = plain(env.T, typ, v)
 	}
-	require.NoError(w.T, rows.Err())
+	require.NoError(env.T, rows.Err())
 	return found
 }
 
@@ -269,12 +269,12 @@ func plain(t *testing.T, typ string, v any) string {
 
 // passUntilFree is PassOf for large values. On a busy machine, MySQL can take so long to lock their rows that the
 // flush takes the rows for busy, and leaves them to a later pass.
-func passUntilFree(w *flushtest.Env, s *flush.Session) (total flush.Stats) {
-	w.T.Helper()
-	redistest.WaitFor(w.T, "no row is busy", func() bool {
-		stats, err := s.Pass(w.T.Context())
+func passUntilFree(env *flushtest.Env, s *flush.Session) (total flush.Stats) {
+	env.T.Helper()
+	redistest.WaitFor(env.T, "no row is busy", func() bool {
+		stats, err := s.Pass(env.T.Context())
 		if err != nil && !errors.Is(err, dialect.ErrBusy) {
-			w.T.Fatal(err)
+			env.T.Fatal(err)
 		}
 		total.Add(stats)
 		return err == nil
@@ -290,14 +290,14 @@ func TestTooLarge(t *testing.T) {
 	flushtest.ForDatabases(t, []string{"MariaDB", "MySQL"}, tooLarge, hostileMapping("bytes"))
 }
 
-func tooLarge(t *testing.T, w *flushtest.Env) {
-	w.SetMarked("bytes=0", "v", "x")
-	w.SetMarked("bytes=2", "v", strings.Repeat("x", 17<<20))
-	s := w.NewSession()
-	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
-	w.AssertRows("SELECT k FROM v_bytes ORDER BY k", "0")
-	p := w.GetParked("bytes=2")
+func tooLarge(t *testing.T, env *flushtest.Env) {
+	env.SetMarked("bytes=0", "v", "x")
+	env.SetMarked("bytes=2", "v", strings.Repeat("x", 17<<20))
+	s := env.NewSession()
+	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
+	env.AssertRows("SELECT k FROM v_bytes ORDER BY k", "0")
+	p := env.GetParked("bytes=2")
 	assert.Contains(t, p.Reason, "max_allowed_packet")
 	assert.LessOrEqual(t, len(p.Reason), 1000)
-	w.AssertDirtyAndParked(0, 1)
+	env.AssertDirtyAndParked(0, 1)
 }

@@ -40,22 +40,22 @@ func TestTypes(t *testing.T) {
 		{"o", "", "bool"}, {"o", "2", "bool"}, {"o", "onn", "bool"},
 		{"j", "", "JSON"}, {"j", "{", "JSON"}, {"j", "{'a':1}", "JSON"}, {"j", "\"\xff\"", "UTF-8"}, {"j", "1 2", "JSON"},
 	}
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
-		w.Config.MaxParked = 1
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
+		env.Config.MaxParked = 1
 		for i, g := range good {
-			w.SetMarked(fmt.Sprintf("v:good-%d", i), g.column, g.value)
+			env.SetMarked(fmt.Sprintf("v:good-%d", i), g.column, g.value)
 		}
 		for i, b := range bad {
-			w.SetMarked(fmt.Sprintf("v:bad-%d", i), b.column, b.value)
+			env.SetMarked(fmt.Sprintf("v:bad-%d", i), b.column, b.value)
 		}
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: len(good) + len(bad), Upserts: len(good), Parked: len(bad)})
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: len(good) + len(bad), Upserts: len(good), Parked: len(bad)})
 		for i, g := range good {
 			query := fmt.Sprintf("SELECT typeof(%[1]s), %[1]s FROM v WHERE k = 'good-%[2]d'", g.column, i)
-			w.AssertRows(query, g.want)
+			env.AssertRows(query, g.want)
 		}
 		for i, b := range bad {
-			w.AssertParked(fmt.Sprintf("v:bad-%d", i), b.reason)
-			w.AssertParked(fmt.Sprintf("v:bad-%d", i), `"column":"`+b.column+`"`)
+			env.AssertParked(fmt.Sprintf("v:bad-%d", i), b.reason)
+			env.AssertParked(fmt.Sprintf("v:bad-%d", i), `"column":"`+b.column+`"`)
 		}
 	}, m)
 }
@@ -116,26 +116,26 @@ func TestRules(t *testing.T) {
 		{`{"required": "x"`, "", ""},
 		{``, "", ""},
 	}
-	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		parked := 0
 		for i, h := range hashes {
-			w.SetMarked(fmt.Sprint("r:", i), append(slices.Clone(good), h.set...)...)
+			env.SetMarked(fmt.Sprint("r:", i), append(slices.Clone(good), h.set...)...)
 			parked += len(h.column) / max(1, len(h.column))
 		}
-		w.SetMarked("r:100", "other", "x", "required_null", "7") // without the required field
+		env.SetMarked("r:100", "other", "x", "required_null", "7") // without the required field
 		for i, d := range documents {
-			w.DoMarked(fmt.Sprint("j:", i), "SET", d.text)
+			env.DoMarked(fmt.Sprint("j:", i), "SET", d.text)
 			if d.row == "" {
 				parked++
 			}
 		}
 		all := len(hashes) + len(documents) + 1
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: all, Upserts: all - parked - 1, Parked: parked + 1})
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: all, Upserts: all - parked - 1, Parked: parked + 1})
 		look := func(table string, i int, row, column string) {
 			t.Helper()
-			w.AssertRows(fmt.Sprintf("SELECT plain, required, defaulted, nulls, empty_null, empty_park, rounded, replaced, required_null FROM %s WHERE id = %d", table, i), row)
+			env.AssertRows(fmt.Sprintf("SELECT plain, required, defaulted, nulls, empty_null, empty_park, rounded, replaced, required_null FROM %s WHERE id = %d", table, i), row)
 			if row == "" {
-				if p := w.GetParked(fmt.Sprint(table, ":", i)); p.Column != column {
+				if p := env.GetParked(fmt.Sprint(table, ":", i)); p.Column != column {
 					t.Errorf("%s:%d is parked for %q (%s), want %q", table, i, p.Column, p.Reason, column)
 				}
 			}
@@ -154,18 +154,18 @@ func TestValuesOfRubyAndPHP(t *testing.T) {
 	t.Parallel()
 	m := flush.Mapping{Keys: "theme:{id}", Follow: true, Table: "theme", Create: true, Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("name text", "raw bytes", "kept text", "n int64")}
 	m.Columns[2].KeepSerialized = true
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
-	w.Do("HSET", "theme:1", "name", `s:4:"dark";`)
-	w.Do("HSET", "theme:2", "name", "\x04\x08I\"\x09dark\x06:\x06ET")
-	w.Do("HSET", "theme:3", "n", "i:5;")
-	w.Do("HSET", "theme:4", "name", `s:5:"dark";`, "raw", "N;", "kept", "b:1;")
-	w.Do("HSET", "theme:5", "name", "a:1:{i:0;N;}")
-	w.Do("HSET", "theme:6", "name", `O:3:"Box":0:{}`)
-	w.RunPass()
-	w.AssertRows("SELECT id, name, raw, kept FROM theme", `4 s:5:"dark"; x4e3b b:1;;5 a:1:{i:0;N;} - -;6 O:3:"Box":0:{} - -`)
-	w.AssertParked("theme:1", "PHP's serialize")
-	w.AssertParked("theme:2", "Ruby's Marshal")
-	w.AssertParked("theme:3", "PHP's serialize")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+	env.Do("HSET", "theme:1", "name", `s:4:"dark";`)
+	env.Do("HSET", "theme:2", "name", "\x04\x08I\"\x09dark\x06:\x06ET")
+	env.Do("HSET", "theme:3", "n", "i:5;")
+	env.Do("HSET", "theme:4", "name", `s:5:"dark";`, "raw", "N;", "kept", "b:1;")
+	env.Do("HSET", "theme:5", "name", "a:1:{i:0;N;}")
+	env.Do("HSET", "theme:6", "name", `O:3:"Box":0:{}`)
+	env.RunPass()
+	env.AssertRows("SELECT id, name, raw, kept FROM theme", `4 s:5:"dark"; x4e3b b:1;;5 a:1:{i:0;N;} - -;6 O:3:"Box":0:{} - -`)
+	env.AssertParked("theme:1", "PHP's serialize")
+	env.AssertParked("theme:2", "Ruby's Marshal")
+	env.AssertParked("theme:3", "PHP's serialize")
 }
 
 // The advice for a null in a NOT NULL column works, although the mapping has a default already.
@@ -174,45 +174,45 @@ func TestRequiredDefaultReplacesNull(t *testing.T) {
 	zero := "0"
 	m := flush.Mapping{Keys: "try:{id}", Source: flush.Documents, Follow: true, Table: "try", Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("n int64")}
 	m.Columns[0].Default = &zero
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
-	w.Exec("CREATE TABLE try (id integer PRIMARY KEY, n integer NOT NULL)")
-	w.Do("SET", "try:1", `{"n": null}`)
-	w.RunPass()
-	w.AssertParked("try:1", "add required: true")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+	env.Exec("CREATE TABLE try (id integer PRIMARY KEY, n integer NOT NULL)")
+	env.Do("SET", "try:1", `{"n": null}`)
+	env.RunPass()
+	env.AssertParked("try:1", "add required: true")
 	m.Columns[0].Required = true
-	w.EditMappings(m)
-	w.RunPass()
-	w.AssertRows("SELECT id, n FROM try", "1 0")
+	env.EditMappings(m)
+	env.RunPass()
+	env.AssertRows("SELECT id, n FROM try", "1 0")
 }
 
 func TestStoredIn(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		query := w.CreateVisits()
-		w.Do("HSET", "visit:1", "wall", "2026-03-02T00:00:00Z", "moment", "2026-03-02T00:00:00Z")
-		w.Do("HSET", "visit:2", "wall", "2026-03-02 09:00:00", "moment", "2026-03-02 09:00:00")
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		query := env.CreateVisits()
+		env.Do("HSET", "visit:1", "wall", "2026-03-02T00:00:00Z", "moment", "2026-03-02T00:00:00Z")
+		env.Do("HSET", "visit:2", "wall", "2026-03-02 09:00:00", "moment", "2026-03-02 09:00:00")
 		const want = "2026-03-02 08:00:00 2026-03-02 00:00:00;2026-03-02 09:00:00 2026-03-02 01:00:00"
-		w.RunPass()
-		w.AssertRows(query, want)
-		ahead := map[sqlfence.Dialect]string{sqlfence.Postgres: "now() AT TIME ZONE 'UTC' + interval '7 hours'", sqlfence.SQLite: "datetime('now', '+7 hours')"}[w.Database.Kind]
+		env.RunPass()
+		env.AssertRows(query, want)
+		ahead := map[sqlfence.Dialect]string{sqlfence.Postgres: "now() AT TIME ZONE 'UTC' + interval '7 hours'", sqlfence.SQLite: "datetime('now', '+7 hours')"}[env.Database.Kind]
 		if ahead == "" {
 			ahead = "UTC_TIMESTAMP() + INTERVAL 7 HOUR"
 		}
-		w.AssertRows("SELECT count(*) FROM visit WHERE made > "+ahead, "2")
-		w.AssertNoDifference()
+		env.AssertRows("SELECT count(*) FROM visit WHERE made > "+ahead, "2")
+		env.AssertNoDifference()
 
-		w.Do("FLUSHALL")
-		w.Load(flush.LoadOptions{})
-		w.AssertReply("2026-03-02T08:00:00+08:00", "HGET", "visit:1", "wall")
+		env.Do("FLUSHALL")
+		env.Load(flush.LoadOptions{})
+		env.AssertReply("2026-03-02T08:00:00+08:00", "HGET", "visit:1", "wall")
 
 		m := flushtest.Visits()
 		m.Keys, m.Table, m.Name, m.Take, m.Follow = "new:{id}", "", "new", true, false
 		m.Values, m.Columns = m.Columns[:1], nil
 		m.SQL = []string{"UPDATE visit SET wall = :wall WHERE id = :id"}
-		w.EditMappings(m)
-		w.Do("HSET", "new:1", "wall", "2026-03-02T03:00:00Z")
-		w.RunPass()
-		w.AssertRows(query, strings.Replace(want, "08:00", "11:00", 1))
+		env.EditMappings(m)
+		env.Do("HSET", "new:1", "wall", "2026-03-02T03:00:00Z")
+		env.RunPass()
+		env.AssertRows(query, strings.Replace(want, "08:00", "11:00", 1))
 	}, flushtest.Visits())
 }
 
@@ -224,18 +224,18 @@ func TestStoredInRepeatedHour(t *testing.T) {
 		Key:     []flush.Column{{Name: "wall", Type: "timestamp(s)", StoredIn: "Europe/Berlin"}},
 		Columns: []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}},
 	}
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		typ := "datetime"
-		if w.Database.Kind == sqlfence.Postgres {
+		if env.Database.Kind == sqlfence.Postgres {
 			typ = "timestamp"
 		}
-		w.Exec("CREATE TABLE hits (wall " + typ + " PRIMARY KEY, n bigint)")
+		env.Exec("CREATE TABLE hits (wall " + typ + " PRIMARY KEY, n bigint)")
 		const midnight = 1792886400 // 2026-10-25T00:00:00Z
 		for range 2 {
-			w.Do("HSET", "hits", midnight, 1, midnight+3600, 10, midnight+7200, 100)
-			w.RunPass()
+			env.Do("HSET", "hits", midnight, 1, midnight+3600, 10, midnight+7200, 100)
+			env.RunPass()
 		}
-		w.AssertRows("SELECT n FROM hits WHERE wall = '2026-10-25 02:00:00'", "22")
-		w.AssertRows("SELECT n FROM hits WHERE wall = '2026-10-25 03:00:00'", "200")
+		env.AssertRows("SELECT n FROM hits WHERE wall = '2026-10-25 02:00:00'", "22")
+		env.AssertRows("SELECT n FROM hits WHERE wall = '2026-10-25 03:00:00'", "200")
 	}, m)
 }

@@ -22,22 +22,22 @@ import (
 )
 
 // beginDrain begins a drain, and returns a function that compares how many keys it waits for.
-func beginDrain(w *flushtest.Env) (wantRemaining func(keys int)) {
-	w.T.Helper()
-	d, err := w.NewEngine(w.Conn, nil).BeginDrain(w.T.Context())
-	require.NoError(w.T, err)
+func beginDrain(env *flushtest.Env) (wantRemaining func(keys int)) {
+	env.T.Helper()
+	d, err := env.NewEngine(env.Conn, nil).BeginDrain(env.T.Context())
+	require.NoError(env.T, err)
 	return func(keys int) {
-		w.T.Helper()
-		if left, err := d.Remaining(w.T.Context()); err != nil || left.Keys != keys {
-			w.T.Fatalf("the drain waits for %+v (%v), want %d keys", left, err, keys)
+		env.T.Helper()
+		if left, err := d.Remaining(env.T.Context()); err != nil || left.Keys != keys {
+			env.T.Fatalf("the drain waits for %+v (%v), want %d keys", left, err, keys)
 		}
 	}
 }
 
 // passWhile makes a pass, and calls change after each batch is read, until that returns false. The pass then gets an error.
-func passWhile(w *flushtest.Env, change func(batches int) bool) {
-	w.T.Helper()
-	batches, conn := 0, flushtest.NewHookConn(w)
+func passWhile(env *flushtest.Env, change func(batches int) bool) {
+	env.T.Helper()
+	batches, conn := 0, flushtest.NewHookConn(env)
 	var isOver atomic.Bool // the worker reads ahead in another goroutine
 	conn.Before = func(s flushtest.Step, _ []string) error {
 		if s == flushtest.StepPage && isOver.Load() {
@@ -45,7 +45,7 @@ func passWhile(w *flushtest.Env, change func(batches int) bool) {
 		}
 		return nil
 	}
-	session := w.Begin(w.NewEngine(conn, func(c *flush.Config) {
+	session := env.Begin(env.NewEngine(conn, func(c *flush.Config) {
 		c.Trace.Read = func(int) {
 			batches++
 			if !isOver.Load() && !change(batches) {
@@ -53,92 +53,92 @@ func passWhile(w *flushtest.Env, change func(batches int) bool) {
 			}
 		}
 	}))
-	_, _ = session.Pass(w.T.Context()) // the caller looks at what is left
+	_, _ = session.Pass(env.T.Context()) // the caller looks at what is left
 }
 
 func TestDrainWaitsOnlyForEarlierChanges(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
-	w.SetMarked("player:1", "points", "1")
-	w.Do("HSET", "player:2", "points", "1")
-	w.Do("SADD", w.Keys().Changed, "player:2")
-	wantRemaining := beginDrain(w)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	env.SetMarked("player:1", "points", "1")
+	env.Do("HSET", "player:2", "points", "1")
+	env.Do("SADD", env.Keys().Changed, "player:2")
+	wantRemaining := beginDrain(env)
 	wantRemaining(2)
-	passWhile(w, func(batches int) bool {
-		w.SetMarked("player:1", "points", "2")
-		w.SetMarked(fmt.Sprint("player:", 10+batches), "points", "2")
+	passWhile(env, func(batches int) bool {
+		env.SetMarked("player:1", "points", "2")
+		env.SetMarked(fmt.Sprint("player:", 10+batches), "points", "2")
 		return false
 	})
-	w.Do("SADD", w.Keys().Changed, "player:2")
-	if s := w.ReadStatus(); s.Dirty < 3 {
+	env.Do("SADD", env.Keys().Changed, "player:2")
+	if s := env.ReadStatus(); s.Dirty < 3 {
 		t.Fatalf("only %d later changes wait", s.Dirty)
 	}
 	wantRemaining(0)
-	w.AssertRows("SELECT id, score FROM player ORDER BY id", "1 1;2 1")
+	env.AssertRows("SELECT id, score FROM player ORDER BY id", "1 1;2 1")
 }
 
 // The application changes a page that the worker has read, and the drain begins before the worker reads the last page.
 func TestDrainWaitsForAllPagesOfAKey(t *testing.T) {
 	t.Parallel()
 	const fields = 3000
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
 		Keys: "scores:{game}", Each: &flush.Each{Name: "{id}"}, Table: "score", Create: true,
 		Key:     []flush.Column{{Name: "game", Type: flush.Int64}, {Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "value", Type: flush.Int64}},
 	})
-	w.Config.Batch = 500
+	env.Config.Batch = 500
 	setAll := func(value int) {
-		w.DoInTransaction(func(p redis.Pipeliner) {
+		env.DoInTransaction(func(p redis.Pipeliner) {
 			for id := range fields {
 				p.HSet(t.Context(), "scores:1", id, value)
 			}
 		})
-		w.SetMarked("scores:1", "0", fmt.Sprint(value))
+		env.SetMarked("scores:1", "0", fmt.Sprint(value))
 	}
 	setAll(1)
 	var wantRemaining func(int)
-	passWhile(w, func(batches int) bool {
+	passWhile(env, func(batches int) bool {
 		if batches == 1 {
 			setAll(2)
-			wantRemaining = beginDrain(w)
+			wantRemaining = beginDrain(env)
 			wantRemaining(1)
 		}
-		return flushtest.QueryText(t, w.DB, "SELECT count(*) FROM score") != fmt.Sprint(fields)
+		return flushtest.QueryText(t, env.DB, "SELECT count(*) FROM score") != fmt.Sprint(fields)
 	})
-	w.AssertRows("SELECT count(*), min(value) FROM score", fmt.Sprint(fields, " 1"))
+	env.AssertRows("SELECT count(*), min(value) FROM score", fmt.Sprint(fields, " 1"))
 	wantRemaining(1)
-	w.PassUntilIdle(w.NewSession())
+	env.PassUntilIdle(env.NewSession())
 	wantRemaining(0)
-	w.AssertRows("SELECT min(value) FROM score", "2")
+	env.AssertRows("SELECT min(value) FROM score", "2")
 }
 
 func TestDrainDoesNotWaitForTheEndOfAStream(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
 		Keys: "log:{id}", Source: flush.Streams, Table: "log", Create: true,
 		Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: "entry", Field: "id", Type: flush.Text}, {Name: "n", Type: flush.Int64}},
 	})
 	add := func(entries int) {
-		w.DoInTransaction(func(p redis.Pipeliner) {
+		env.DoInTransaction(func(p redis.Pipeliner) {
 			for range entries - 1 {
 				p.XAdd(t.Context(), &redis.XAddArgs{Stream: "log:1", Values: []string{"n", "1"}})
 			}
 		})
-		_, err := w.Producer.Do(t.Context(), "log:1", "XADD", "*", "n", "1")
+		_, err := env.Producer.Do(t.Context(), "log:1", "XADD", "*", "n", "1")
 		require.NoError(t, err)
 	}
 	add(10)
-	wantRemaining := beginDrain(w)
+	wantRemaining := beginDrain(env)
 	wantRemaining(1)
 	add(5000)
-	passWhile(w, func(int) bool { return false })
-	w.AssertDirtyAndParked(1, 0)
+	passWhile(env, func(int) bool { return false })
+	env.AssertDirtyAndParked(1, 0)
 	wantRemaining(0)
 
-	w.PassUntilIdle(w.NewSession())
-	_, err := w.Producer.Do(t.Context(), "log:1", "XDEL", "0-1")
+	env.PassUntilIdle(env.NewSession())
+	_, err := env.Producer.Do(t.Context(), "log:1", "XDEL", "0-1")
 	require.NoError(t, err)
-	beginDrain(w)(1) // without later entries, a drain leaves no mark
+	beginDrain(env)(1) // without later entries, a drain leaves no mark
 }
 
 // The application pushes three entries for each one that the worker writes.
@@ -147,7 +147,7 @@ func TestDrainEndsUnderOverload(t *testing.T) {
 	const earlier = 1000
 	rdb, goOn := flushtest.StartRedis(t), make(chan struct{})
 	var written atomic.Int64
-	w := flushtest.NewEnv(t, rdb, flush.Mapping{
+	env := flushtest.NewEnv(t, rdb, flush.Mapping{
 		Keys: "log", Source: flush.Lists, Take: true, Name: "log", Values: flushtest.Columns("line text"),
 		Func: func(ctx context.Context, _ *sql.Tx, entries []flush.Entry) error {
 			written.Add(int64(len(entries)))
@@ -158,14 +158,14 @@ func TestDrainEndsUnderOverload(t *testing.T) {
 			return rdb.RPush(ctx, "log", slices.Repeat([]string{"later"}, 3*len(entries))).Err()
 		},
 	})
-	w.RequireNoError(rdb.RPush(t.Context(), "log", slices.Repeat([]string{"earlier"}, earlier)).Err())
-	worker := w.StartWorker("a", w.Sink, func(c *flush.Config) { c.Interval, c.Batch = time.Hour, 10 })
-	w.WaitFor("the worker writes", func() bool { return written.Load() > 0 })
+	env.RequireNoError(rdb.RPush(t.Context(), "log", slices.Repeat([]string{"earlier"}, earlier)).Err())
+	worker := env.StartWorker("a", env.Sink, func(c *flush.Config) { c.Interval, c.Batch = time.Hour, 10 })
+	env.WaitFor("the worker writes", func() bool { return written.Load() > 0 })
 	drained := make(chan error, 1)
-	go func() { drained <- w.NewEngine(w.Conn, nil).AwaitScans(t.Context()) }()
-	w.WaitFor("the worker has seen the request", func() bool { return worker.Log.Contains("restarting the scan") })
+	go func() { drained <- env.NewEngine(env.Conn, nil).AwaitScans(t.Context()) }()
+	env.WaitFor("the worker has seen the request", func() bool { return worker.Log.Contains("restarting the scan") })
 	close(goOn)
-	w.RequireNoError(<-drained)
+	env.RequireNoError(<-drained)
 	if n := written.Load(); n < earlier || n > 2*earlier {
 		t.Errorf("the drain has waited for %d entries, of which %d came before it", n, earlier)
 	}
@@ -187,28 +187,28 @@ func TestDrainEndsWhileLaterEntriesWait(t *testing.T) {
 			t.Parallel()
 			m := kind.mapping
 			m.Keys, m.Table = "log:{id}", "log"
-			w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
-			w.CreateChildren("log (id bigint, entry varchar(40), post bigint, PRIMARY KEY (id, entry)")
-			s := w.NewSession()
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+			env.CreateChildren("log (id bigint, entry varchar(40), post bigint, PRIMARY KEY (id, entry)")
+			s := env.NewSession()
 			addOrphan := func(post int) {
 				command := kind.command(fmt.Sprint(post))
-				w.DoMarked("log:1", command[0], command[1:]...)
-				w.RunPassWith(s)
+				env.DoMarked("log:1", command[0], command[1:]...)
+				env.RunPassWith(s)
 			}
 			addOrphan(10)
 			addOrphan(11)
 			addOrphan(12)
-			d, err := w.NewEngine(w.Conn, nil).BeginDrain(t.Context())
-			w.RequireNoError(err)
+			d, err := env.NewEngine(env.Conn, nil).BeginDrain(t.Context())
+			env.RequireNoError(err)
 			for post := 13; post < 23; post++ {
-				w.Exec(fmt.Sprintf("INSERT INTO post VALUES (%d)", post-3))
+				env.Exec(fmt.Sprintf("INSERT INTO post VALUES (%d)", post-3))
 				addOrphan(post)
 				left, err := d.Remaining(t.Context())
 				if err != nil || (post < 15 && left.Keys == 0) || (post == 22 && left.Keys > 0) {
 					t.Errorf("with the parents up to %d, the drain waits for %+v (%v)", post-3, left, err)
 				}
 			}
-			w.AssertRows("SELECT count(*) FROM log", "10")
+			env.AssertRows("SELECT count(*) FROM log", "10")
 		})
 	}
 }
@@ -217,16 +217,16 @@ func TestDrainEndsWhileLaterEntriesWait(t *testing.T) {
 func TestDrainKeepsItsCutoffAfterAFailedRequest(t *testing.T) {
 	testcost.Long(t, "the drain of a paused job")
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
-	w.RequireNoError(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{By: "test"}))
-	w.StartWorker("a", w.Sink, nil)
-	w.WaitForStatus("the worker is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
-	w.SetMarked("player:1", "points", "1")
-	w.Do("EVAL", "for i = 0, 100000 do redis.call('SADD', KEYS[1], i) end return 1", "1", w.Keys().Changed)
-	conn := flushtest.NewHookConn(w)
-	drain, err := w.NewEngine(conn, nil).BeginDrain(t.Context())
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{By: "test"}))
+	env.StartWorker("a", env.Sink, nil)
+	env.WaitForStatus("the worker is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
+	env.SetMarked("player:1", "points", "1")
+	env.Do("EVAL", "for i = 0, 100000 do redis.call('SADD', KEYS[1], i) end return 1", "1", env.Keys().Changed)
+	conn := flushtest.NewHookConn(env)
+	drain, err := env.NewEngine(conn, nil).BeginDrain(t.Context())
 	require.NoError(t, err)
-	w.Do("DEL", w.Keys().Changed)
+	env.Do("DEL", env.Keys().Changed)
 
 	cutoffRequest := []string{"0", strconv.Itoa(source.MaxBulkKeys)}
 	conn.Before = func(_ flushtest.Step, args []string) error {

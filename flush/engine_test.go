@@ -46,28 +46,28 @@ func events() flush.Mapping {
 func TestMappingsInAnotherOrder(t *testing.T) {
 	t.Parallel()
 	rdb := flushtest.StartRedis(t)
-	w := flushtest.NewEnv(t, rdb, titles(), jokes(), teamMembers(), events())
-	e := w.NewEngine(w.Conn, func(cfg *flush.Config) {
+	env := flushtest.NewEnv(t, rdb, titles(), jokes(), teamMembers(), events())
+	e := env.NewEngine(env.Conn, func(cfg *flush.Config) {
 		cfg.Mappings = slices.Clone(cfg.Mappings)
 		slices.Reverse(cfg.Mappings)
 	})
 	ctx := t.Context()
 	for _, c := range [][]any{
 		{"SET", "title:1", "a title"}, {"SET", "joke:1", "a joke"}, {"SADD", "team:1", "ada"}, {"XADD", "events:1", "1-1", "text", "an event"},
-		{"SADD", w.Keys().Changed, "title:1", "joke:1", "team:1", "events:1"},
+		{"SADD", env.Keys().Changed, "title:1", "joke:1", "team:1", "events:1"},
 	} {
 		require.NoError(t, rdb.Do(ctx, c...).Err())
 	}
-	w.RunPassWith(w.Begin(e))
+	env.RunPassWith(env.Begin(e))
 	for table, want := range map[string]string{"title": "a title", "joke": "a joke", "event": "an event"} {
 		var text string
-		err := w.DB.QueryRowContext(ctx, "SELECT text FROM "+table).Scan(&text)
+		err := env.DB.QueryRowContext(ctx, "SELECT text FROM "+table).Scan(&text)
 		assert.NoError(t, err, table)
 		assert.Equal(t, text, want, table)
 	}
 	// its row is then an orphan
 	require.NoError(t, rdb.Del(ctx, "joke:1").Err())
-	all, err := e.Verify(ctx, w.Sink, flush.VerifyOptions{})
+	all, err := e.Verify(ctx, env.Sink, flush.VerifyOptions{})
 	require.NoError(t, err)
 	for _, v := range all {
 		orphans := 0
@@ -77,7 +77,7 @@ func TestMappingsInAnotherOrder(t *testing.T) {
 		assert.Equal(t, v.Differ, 0)
 		assert.Equal(t, v.Orphans, orphans)
 	}
-	plan, err := e.Plan(ctx, w.Sink, flush.PlanOptions{})
+	plan, err := e.Plan(ctx, env.Sink, flush.PlanOptions{})
 	require.NoError(t, err)
 	for _, table := range plan.Tables {
 		if !strings.Contains(table.SQL, `"`+table.Table+`"`) {
@@ -91,7 +91,7 @@ type wrappedSink struct{ *flush.SQL }
 
 func TestMappingsThatDoNotMatch(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), titles(), teamMembers())
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), titles(), teamMembers())
 	wide := titles()
 	wide.Columns = append(slices.Clone(wide.Columns), flush.Column{Name: "again", Field: "value", Type: "text"})
 	keyed := titles()
@@ -110,10 +110,10 @@ func TestMappingsThatDoNotMatch(t *testing.T) {
 		"the other mappings": {[]flush.Mapping{events()}, "no mapping into the table event"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg := w.Config
+			cfg := env.Config
 			cfg.Mappings = c.mappings
-			for _, sink := range []flush.Sink{w.Sink, wrappedSink{w.Sink}} {
-				_, err := flush.New(w.Conn, sink, cfg)
+			for _, sink := range []flush.Sink{env.Sink, wrappedSink{env.Sink}} {
+				_, err := flush.New(env.Conn, sink, cfg)
 				if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 					t.Errorf("New with a %T: %v; want an error with %q", sink, err, c.want)
 				}

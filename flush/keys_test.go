@@ -12,15 +12,15 @@ import (
 
 func TestNoPrefix(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
-	p, err := flush.NewProducer(w.Conn, lockkeeper.NoPrefix, flushtest.JobName)
+	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
+	p, err := flush.NewProducer(env.Conn, lockkeeper.NoPrefix, flushtest.JobName)
 	require.NoError(t, err)
 	require.NoError(t, p.Set(t.Context(), "player:1", "name", "Ann"))
-	for _, key := range w.Do("KEYS", "*").([]any) {
+	for _, key := range env.Do("KEYS", "*").([]any) {
 		if key != "player:1" && !strings.HasPrefix(key.(string), "flush:{players}:") {
 			t.Errorf("the producer made the key %q", key)
 		}
 	}
-	e := w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Prefix = lockkeeper.NoPrefix })
-	w.AssertStats(w.RunPassWith(w.Begin(e)), flush.Stats{Keys: 1, Upserts: 1})
+	e := env.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.Prefix = lockkeeper.NoPrefix })
+	env.AssertStats(env.RunPassWith(env.Begin(e)), flush.Stats{Keys: 1, Upserts: 1})
 }

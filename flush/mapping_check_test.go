@@ -39,26 +39,26 @@ func TestOneTableTwice(t *testing.T) {
 	t.Parallel()
 	other := flushtest.Players()
 	other.Keys, other.Table = "gamer:{id}", "Player"
-	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
+	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
 	mappings := []flush.Mapping{flushtest.Players(), other}
-	_, err := flush.New(w.Conn, w.Sink, flush.Config{Job: flushtest.JobName, Mappings: mappings})
+	_, err := flush.New(env.Conn, env.Sink, flush.Config{Job: flushtest.JobName, Mappings: mappings})
 	assert.ErrorContains(t, err, "Player", "flush.New")
 }
 
 // TestMappingThatCoversAnother: a mapping that can never get a key is refused.
 func TestMappingThatCoversAnother(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
+	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
 	for _, pair := range [][2]string{{"p:{id}", "p:{x}"}, {"p:{id*}", "p:{id}"}} {
 		a, b := flushtest.Players(), flushtest.Players()
 		a.Keys, b.Keys, b.Table = pair[0], pair[1], "other"
 		b.Key = []flush.Column{{Name: "id", Field: strings.Trim(pair[1], "p:{}"), Type: flush.Int64}}
 		a.Key = []flush.Column{{Name: "id", Type: flush.Int64}}
-		sink, err := flush.NewSQL(w.DB, w.Database.Kind, []flush.Mapping{a, b})
+		sink, err := flush.NewSQL(env.DB, env.Database.Kind, []flush.Mapping{a, b})
 		require.NoError(t, err)
-		_, err = flush.New(w.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{a, b}})
+		_, err = flush.New(env.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{a, b}})
 		assert.ErrorContains(t, err, "it is unreachable", pair)
-		if _, err := flush.New(w.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{b, a}}); pair[0] != "p:{id}" && err != nil {
+		if _, err := flush.New(env.Conn, sink, flush.Config{Job: flushtest.JobName, Mappings: []flush.Mapping{b, a}}); pair[0] != "p:{id}" && err != nil {
 			t.Errorf("%v the other way round: %v", pair, err)
 		}
 	}

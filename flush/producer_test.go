@@ -21,60 +21,60 @@ import (
 
 func TestProducerDo(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		for want := int64(10); want <= 30; want += 10 {
-			got, err := w.Producer.Do(t.Context(), "player:7", "HINCRBY", "points", "10")
+			got, err := env.Producer.Do(t.Context(), "player:7", "HINCRBY", "points", "10")
 			if err != nil || got != want {
 				t.Errorf("HINCRBY: %v, %v; want %d", got, err, want)
 			}
 		}
-		w.RunPass()
-		w.AssertRows(flushtest.SelectPlayers, "7 - 30")
+		env.RunPass()
+		env.AssertRows(flushtest.SelectPlayers, "7 - 30")
 
-		if got, err := w.Producer.Do(t.Context(), "player:7", "unlink"); err != nil || got != int64(1) {
+		if got, err := env.Producer.Do(t.Context(), "player:7", "unlink"); err != nil || got != int64(1) {
 			t.Errorf("UNLINK: %v, %v", got, err)
 		}
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
 
 		// A key is marked even if the command fails. One flush too many does no harm.
-		w.SetMarked("player:8", "name", "Hal", "points", "x")
-		_, err := w.Producer.Do(t.Context(), "player:8", "HINCRBY", "points", "1")
+		env.SetMarked("player:8", "name", "Hal", "points", "x")
+		_, err := env.Producer.Do(t.Context(), "player:8", "HINCRBY", "points", "1")
 		var reply *lockkeeper.ReplyError
 		assert.True(t, errors.As(err, &reply), "HINCRBY of a text", err)
 		for _, bad := range [][]string{{"", "DEL"}, {"player:1", ""}} {
-			_, err := w.Producer.Do(t.Context(), bad[0], bad[1])
+			_, err := env.Producer.Do(t.Context(), bad[0], bad[1])
 			assert.Error(t, err, bad)
 		}
-		err = w.Producer.Set(t.Context(), "player:1", "name")
+		err = env.Producer.Set(t.Context(), "player:1", "name")
 		assert.Error(t, err, "Set with a field and no value was accepted")
 	})
 }
 
 func TestMarkScriptByHand(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		eval := func(args ...any) any {
-			keys := w.Keys().Mark("player:5")
+			keys := env.Keys().Mark("player:5")
 			head := []any{"EVAL", flush.MarkScript(), "4", keys[0], keys[1], keys[2], keys[3]}
-			return w.Do(append(head, args...)...)
+			return env.Do(append(head, args...)...)
 		}
 		if got := eval("U", "HSET", "name", "Eve", "points", "50"); got != int64(2) {
 			t.Errorf("HSET: %v", got)
 		}
-		w.RunPass()
-		w.AssertRows(flushtest.SelectPlayers, "5 Eve 50")
+		env.RunPass()
+		env.AssertRows(flushtest.SelectPlayers, "5 Eve 50")
 		if got := eval("U", "HINCRBY", "points", "1"); got != int64(51) {
 			t.Errorf("HINCRBY: %v", got)
 		}
-		w.RunPass()
-		w.AssertRows(flushtest.SelectPlayers, "5 Eve 51")
+		env.RunPass()
+		env.AssertRows(flushtest.SelectPlayers, "5 Eve 51")
 		if got := eval("D", "DEL"); got != int64(1) {
 			t.Errorf("DEL: %v", got)
 		}
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
-		w.AssertRows(flushtest.SelectPlayers, "")
-		if want := "lockkeeper:flush:{players}:"; !strings.HasPrefix(w.Keys().Mark("player:5")[1], want) {
-			t.Errorf("keys %q do not begin with %q", w.Keys(), want)
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
+		env.AssertRows(flushtest.SelectPlayers, "")
+		if want := "lockkeeper:flush:{players}:"; !strings.HasPrefix(env.Keys().Mark("player:5")[1], want) {
+			t.Errorf("keys %q do not begin with %q", env.Keys(), want)
 		}
 	})
 }
@@ -82,45 +82,45 @@ func TestMarkScriptByHand(t *testing.T) {
 // A mark with another operation than U or D is refused, and nothing is written.
 func TestMarkOperation(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		for _, op := range []string{"", "d", "X"} {
-			err := w.Redis.Eval(t.Context(), flush.MarkScript(), w.Keys().Mark("player:1"), op, "HSET", "name", "x").Err()
+			err := env.Redis.Eval(t.Context(), flush.MarkScript(), env.Keys().Mark("player:1"), op, "HSET", "name", "x").Err()
 			assert.ErrorContains(t, err, "U or D", op)
 		}
-		assert.Equal(t, w.Redis.DBSize(t.Context()).Val(), 0)
+		assert.Equal(t, env.Redis.DBSize(t.Context()).Val(), 0)
 	})
 }
 
 // TestCommandsOfSeveralKeys: a command that would change a key without a mark is refused.
 func TestCommandsOfSeveralKeys(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	for _, command := range [][]string{
 		{"rename", "player:2"}, {"SMOVE", "b", "m"}, {"DEL", "player:2"}, {"SORT", "ALPHA", "store", "player:2"}, {"MSET", "v", "player:2", "v"},
 	} {
-		_, err := w.Producer.Do(t.Context(), "player:1", command[0], command[1:]...)
+		_, err := env.Producer.Do(t.Context(), "player:1", command[0], command[1:]...)
 		assert.ErrorContains(t, err, "another key", command)
 	}
-	w.AssertDirtyAndParked(0, 0)
+	env.AssertDirtyAndParked(0, 0)
 }
 
 // TestWriteThatEmptiesAKey: Redis deletes a set with its last member, and the flush deletes
 // its rows.
 func TestWriteThatEmptiesAKey(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
-		w.DoMarked("player:1:set", "SADD", "a", "b")
-		w.DoMarked("player:1:hash", "HSET", "name", "Ann")
-		w.RunPass()
-		w.AssertRows("SELECT count(*) FROM player_set", "2")
-		w.DoMarked("player:1:set", "SREM", "a")
-		w.RunPass()
-		w.AssertRows("SELECT member FROM player_set", "b")
-		w.DoMarked("player:1:set", "SREM", "b")
-		w.DoMarked("player:1:hash", "HDEL", "name")
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: 2, Deletes: 2})
-		w.AssertRows("SELECT count(*) FROM player_set", "0")
-		w.AssertRows("SELECT count(*) FROM player_hash", "0")
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
+		env.DoMarked("player:1:set", "SADD", "a", "b")
+		env.DoMarked("player:1:hash", "HSET", "name", "Ann")
+		env.RunPass()
+		env.AssertRows("SELECT count(*) FROM player_set", "2")
+		env.DoMarked("player:1:set", "SREM", "a")
+		env.RunPass()
+		env.AssertRows("SELECT member FROM player_set", "b")
+		env.DoMarked("player:1:set", "SREM", "b")
+		env.DoMarked("player:1:hash", "HDEL", "name")
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: 2, Deletes: 2})
+		env.AssertRows("SELECT count(*) FROM player_set", "0")
+		env.AssertRows("SELECT count(*) FROM player_hash", "0")
 	}, flushtest.PlayerKeysOfEachType()...)
 }
 
@@ -128,20 +128,20 @@ func TestWriteThatEmptiesAKey(t *testing.T) {
 // key is not.
 func TestEmptied(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
-		s := w.NewSession()
-		w.DoMarked("tags:1", "SADD", "a")
-		w.DoMarked("queue:1", "RPUSH", "a")
-		w.DoMarked("board:1", "ZADD", "1", "1")
-		w.DoMarked("tags:2", "SADD", "a")
-		w.RunPassWith(s)
-		w.DoMarked("tags:1", "SREM", "a")
-		w.DoMarked("queue:1", "LPOP")
-		w.DoMarked("board:1", "ZREM", "1")
-		w.DoMarked("tags:2", "SADD", "b")
-		w.Do("DEL", "tags:2") // no mark, as if it had expired
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 4, Deletes: 3, Missing: 1})
-		w.AssertTables(map[string]string{"id, tag FROM tag": "2 a", "id FROM queue": "", "id FROM board": ""})
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
+		s := env.NewSession()
+		env.DoMarked("tags:1", "SADD", "a")
+		env.DoMarked("queue:1", "RPUSH", "a")
+		env.DoMarked("board:1", "ZADD", "1", "1")
+		env.DoMarked("tags:2", "SADD", "a")
+		env.RunPassWith(s)
+		env.DoMarked("tags:1", "SREM", "a")
+		env.DoMarked("queue:1", "LPOP")
+		env.DoMarked("board:1", "ZREM", "1")
+		env.DoMarked("tags:2", "SADD", "b")
+		env.Do("DEL", "tags:2") // no mark, as if it had expired
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 4, Deletes: 3, Missing: 1})
+		env.AssertTables(map[string]string{"id, tag FROM tag": "2 a", "id FROM queue": "", "id FROM board": ""})
 	}, flushtest.AllSources()...)
 }
 
@@ -149,78 +149,78 @@ func TestEmptied(t *testing.T) {
 // value.
 func TestRecordedDeleteStays(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	for name, after := range map[string]func(){
-		"a command without effect": func() { w.DoMarked("player:1", "EXPIRE", "100") },
-		"a set of the application": func() { w.Do("SADD", w.Keys().Changed, "player:1") },
+		"a command without effect": func() { env.DoMarked("player:1", "EXPIRE", "100") },
+		"a set of the application": func() { env.Do("SADD", env.Keys().Changed, "player:1") },
 	} {
-		w.SetMarked("player:1", "name", "Ann")
-		w.RunPass()
-		w.DeleteMarked("player:1")
+		env.SetMarked("player:1", "name", "Ann")
+		env.RunPass()
+		env.DeleteMarked("player:1")
 		after()
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
-		w.AssertRows(flushtest.SelectPlayers, "")
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
+		env.AssertRows(flushtest.SelectPlayers, "")
 		require.False(t, t.Failed(), name)
 	}
 	// A new value after the delete counts.
-	w.DeleteMarked("player:1")
-	w.SetMarked("player:1", "name", "Amy")
-	w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Upserts: 1})
-	w.AssertRows(flushtest.SelectPlayers, "1 Amy -")
+	env.DeleteMarked("player:1")
+	env.SetMarked("player:1", "name", "Amy")
+	env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Upserts: 1})
+	env.AssertRows(flushtest.SelectPlayers, "1 Amy -")
 }
 
 // TestOwnTransaction: an application with its own transaction adds the key to a set
 // there.
 func TestOwnTransaction(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
-		s := w.NewSession()
-		k, ctx := w.Keys(), t.Context()
-		w.DoInTransaction(func(p redis.Pipeliner) {
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
+		s := env.NewSession()
+		k, ctx := env.Keys(), t.Context()
+		env.DoInTransaction(func(p redis.Pipeliner) {
 			p.HSet(ctx, "player:1", "name", "Ann")
 			p.HSet(ctx, "player:2", "name", "Bob")
 			p.RPush(ctx, "queue:1", "x")
 			p.SAdd(ctx, k.Changed, "player:1", "player:2", "queue:1")
 		})
-		if n := w.Do("SCARD", k.Changed); n != int64(3) {
+		if n := env.Do("SCARD", k.Changed); n != int64(3) {
 			t.Fatalf("%v keys wait", n)
 		}
-		st, err := w.NewEngine(w.Conn, nil).Status(ctx)
+		st, err := env.NewEngine(env.Conn, nil).Status(ctx)
 		assert.NoError(t, err)
 		assert.Equal(t, st.Dirty, 3)
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 3})
-		w.AssertDirtyAndParked(0, 0)
-		w.DoInTransaction(func(p redis.Pipeliner) {
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 3})
+		env.AssertDirtyAndParked(0, 0)
+		env.DoInTransaction(func(p redis.Pipeliner) {
 			p.Del(ctx, "player:1", "queue:1")
 			p.SAdd(ctx, k.Deleted, "player:1", "queue:1")
 			p.HSet(ctx, "player:2", "points", "2")
 			p.SAdd(ctx, k.Deleted, "player:2") // in deleted, but it exists
 			p.SAdd(ctx, k.Changed, "player:3") // in changed, but it does not exist
 		})
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 4, Upserts: 1, Deletes: 2, Missing: 1})
-		w.AssertRows(flushtest.SelectPlayers, "2 Bob 2")
-		w.AssertRows("SELECT id FROM queue", "")
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 4, Upserts: 1, Deletes: 2, Missing: 1})
+		env.AssertRows(flushtest.SelectPlayers, "2 Bob 2")
+		env.AssertRows("SELECT id FROM queue", "")
 		// A key in both sets, in either order: what counts is whether it exists.
-		w.DoInTransaction(func(p redis.Pipeliner) {
+		env.DoInTransaction(func(p redis.Pipeliner) {
 			p.Del(ctx, "player:2")
 			p.SAdd(ctx, k.Deleted, "player:2", "player:4")
 			p.SAdd(ctx, k.Changed, "player:2", "player:4")
 			p.HSet(ctx, "player:4", "name", "Dan")
 		})
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
-		w.AssertRows(flushtest.SelectPlayers, "4 Dan -")
-		w.AssertDirtyAndParked(0, 0)
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+		env.AssertRows(flushtest.SelectPlayers, "4 Dan -")
+		env.AssertDirtyAndParked(0, 0)
 
 		// More keys than one request can take in are all flushed in one pass.
-		w.DoInTransaction(func(p redis.Pipeliner) {
+		env.DoInTransaction(func(p redis.Pipeliner) {
 			for i := range 1100 {
 				key := fmt.Sprintf("player:%d", 100+i)
 				p.HSet(ctx, key, "points", i)
 				p.SAdd(ctx, k.Changed, key)
 			}
 		})
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 1100, Upserts: 1100})
-		w.AssertRows("SELECT count(*), sum(score) FROM player WHERE id >= 100", fmt.Sprintf("1100 %d", 1100*1099/2))
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 1100, Upserts: 1100})
+		env.AssertRows("SELECT count(*), sum(score) FROM player WHERE id >= 100", fmt.Sprintf("1100 %d", 1100*1099/2))
 	}, flushtest.AllSources()...)
 }
 
@@ -232,30 +232,30 @@ func TestMarksWhileTheSlotMoves(t *testing.T) {
 	c := &flushtest.Cluster{Nodes: redistest.StartCluster(t, 3, 0)}
 	c.Client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{c.Nodes[0].Addr()}, ReadTimeout: flushtest.Timeout, DialTimeout: flushtest.Timeout})
 	defer c.Client.Close()
-	w := flushtest.NewEnv(t, c.Client, flushtest.TaggedPlayers())
+	env := flushtest.NewEnv(t, c.Client, flushtest.TaggedPlayers())
 	for i := range 3 {
-		w.SetMarked(flushtest.TaggedPrefix+strconv.Itoa(i), "name", "n", "points", "1")
+		env.SetMarked(flushtest.TaggedPrefix+strconv.Itoa(i), "name", "n", "points", "1")
 	}
-	s := w.NewSession()
-	w.RunPassWith(s)
-	w.SetMarked(flushtest.TaggedPrefix+"0", "points", "2") // now all keys of the script exist
+	s := env.NewSession()
+	env.RunPassWith(s)
+	env.SetMarked(flushtest.TaggedPrefix+"0", "points", "2") // now all keys of the script exist
 
 	slot := strconv.Itoa(int(script.Slot(flushtest.TaggedPrefix)))
 	from, to := c.Nodes[c.NodeOf(flushtest.TaggedPrefix)], c.Nodes[(c.NodeOf(flushtest.TaggedPrefix)+1)%3]
 	to.Do(t, "CLUSTER", "SETSLOT", slot, "IMPORTING", from.Do(t, "CLUSTER", "MYID").(string))
 	from.Do(t, "CLUSTER", "SETSLOT", slot, "MIGRATING", to.Do(t, "CLUSTER", "MYID").(string))
-	w.DeleteMarked(flushtest.TaggedPrefix + "1")
+	env.DeleteMarked(flushtest.TaggedPrefix + "1")
 	written := make(chan error, 1)
 	go func() {
-		written <- w.Producer.Set(t.Context(), flushtest.TaggedPrefix+"3", "name", "new", "points", "3")
+		written <- env.Producer.Set(t.Context(), flushtest.TaggedPrefix+"3", "name", "new", "points", "3")
 	}()
 	c.MoveSlot(t, flushtest.TaggedPrefix, func() {
-		w.DeleteMarked(flushtest.TaggedPrefix + "2")
+		env.DeleteMarked(flushtest.TaggedPrefix + "2")
 		redistest.WaitFor(t, "the new key is refused", func() bool {
 			return strings.Contains(from.Do(t, "INFO", "errorstats").(string)+to.Do(t, "INFO", "errorstats").(string), "TRYAGAIN")
 		})
 	})
 	require.NoError(t, <-written)
-	w.RunPassWith(s)
-	w.AssertRows(flushtest.SelectPlayers, "0 n 2;3 new 3")
+	env.RunPassWith(s)
+	env.AssertRows(flushtest.SelectPlayers, "0 n 2;3 new 3")
 }

@@ -40,42 +40,42 @@ var lockRights = strings.Fields("~lockkeeper:* +eval +evalsha +time +get +set +e
 // TestWorkerRights: the documented rights of a worker are enough.
 func TestWorkerRights(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
-	assert.NoError(t, useAs(w, slices.Concat(lockRights, workerRights(t))))
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
+	assert.NoError(t, useAs(env, slices.Concat(lockRights, workerRights(t))))
 }
 
 // useAs does everything that workers and operators do, as a user with these rights.
-func useAs(w *flushtest.Env, rights []string) error {
-	w.T.Helper()
-	w.Do("FLUSHALL")
-	_, err := w.DB.ExecContext(w.T.Context(), "DELETE FROM lockkeeper_fence")
-	require.NoError(w.T, err)
+func useAs(env *flushtest.Env, rights []string) error {
+	env.T.Helper()
+	env.Do("FLUSHALL")
+	_, err := env.DB.ExecContext(env.T.Context(), "DELETE FROM lockkeeper_fence")
+	require.NoError(env.T, err)
 	setUser := []any{"ACL", "SETUSER", "worker", "reset", "on", ">pw", "-@all"}
 	for _, right := range rights {
 		setUser = append(setUser, right)
 	}
-	w.Do(setUser...)
-	options := *w.Redis.(*redis.Client).Options()
+	env.Do(setUser...)
+	options := *env.Redis.(*redis.Client).Options()
 	options.Username, options.Password = "worker", "pw"
 	rdb := redis.NewClient(&options)
 	defer rdb.Close()
 
-	w.Do("HSET", "player:1:hash", "name", "Ann")
-	w.Do("SADD", w.Keys().Changed, "player:1:hash")
-	w.Do("SADD", w.Keys().Deleted, "player:9:hash")
-	w.Do("HSET", w.Keys().Digests("player_hash"), "player:8:hash", "digest")
+	env.Do("HSET", "player:1:hash", "name", "Ann")
+	env.Do("SADD", env.Keys().Changed, "player:1:hash")
+	env.Do("SADD", env.Keys().Deleted, "player:9:hash")
+	env.Do("HSET", env.Keys().Digests("player_hash"), "player:8:hash", "digest")
 	for _, change := range [][]string{
 		{"2:string", "SET", "text"}, {"3:set", "SADD", "a"}, {"4:zset", "ZADD", "1", "a"},
 		{"5:list", "RPUSH", "a"}, {"6:stream", "XADD", "*", "f", "v"}, {"7:set", "SET", "of another type"},
 	} {
-		_, err := w.Producer.Do(w.T.Context(), "player:"+change[0], change[1], change[2:]...)
-		require.NoError(w.T, err)
+		_, err := env.Producer.Do(env.T.Context(), "player:"+change[0], change[1], change[2:]...)
+		require.NoError(env.T, err)
 	}
-	return useEngine(w, w.NewEngine(flushtest.NoDeadlineConn{Conn: goredisconn.New(rdb)}, nil))
+	return useEngine(env, env.NewEngine(flushtest.NoDeadlineConn{Conn: goredisconn.New(rdb)}, nil))
 }
 
-func useEngine(w *flushtest.Env, e *flush.Engine) error {
-	ctx := w.T.Context()
+func useEngine(env *flushtest.Env, e *flush.Engine) error {
+	ctx := env.T.Context()
 	s, err := e.Begin(ctx, storetest.NewHolder(1))
 	if err != nil {
 		return err
@@ -89,13 +89,13 @@ func useEngine(w *flushtest.Env, e *flush.Engine) error {
 		_, err := e.Scan(ctx, m.Table)
 		errs = append(errs, err)
 	}
-	return errors.Join(append(errs, operate(w, ctx, e, s)...)...)
+	return errors.Join(append(errs, operate(env, ctx, e, s)...)...)
 }
 
 // operate calls the methods for operators.
-func operate(w *flushtest.Env, ctx context.Context, e *flush.Engine, s *flush.Session) []error {
+func operate(env *flushtest.Env, ctx context.Context, e *flush.Engine, s *flush.Session) []error {
 	errs := []error{e.Pause(ctx, flush.Pause{Table: "player_set", Reason: "test"})}
-	_, err := w.Producer.Do(ctx, "player:3:set", "SADD", "b")
+	_, err := env.Producer.Do(ctx, "player:3:set", "SADD", "b")
 	errs = append(errs, err)
 	_, err = s.Pass(ctx) // puts the mark aside
 	errs = append(errs, err, e.Resume(ctx, "player_set"))
@@ -107,7 +107,7 @@ func operate(w *flushtest.Env, ctx context.Context, e *flush.Engine, s *flush.Se
 	errs = append(errs, err)
 	_, err = s.Pass(ctx)
 	errs = append(errs, err)
-	_, err = e.Verify(ctx, w.Sink, flush.VerifyOptions{})
+	_, err = e.Verify(ctx, env.Sink, flush.VerifyOptions{})
 	errs = append(errs, err)
 	list, err := e.GetParked(ctx, "player:7:set")
 	if err == nil && len(list) != 1 {
@@ -123,10 +123,10 @@ func operate(w *flushtest.Env, ctx context.Context, e *flush.Engine, s *flush.Se
 // TestEachWorkerRightIsNeeded: none of the documented rights can be left out.
 func TestEachWorkerRightIsNeeded(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.PlayerKeysOfEachType()...)
 	for _, right := range workerRights(t) {
 		rest := slices.DeleteFunc(slices.Concat(lockRights, workerRights(t)), func(r string) bool { return r == right })
-		err := useAs(w, rest)
+		err := useAs(env, rest)
 		if err == nil || !script.Denied(err.Error()) && !strings.Contains(err.Error(), "could not be read") {
 			t.Errorf("without %s: %v; want a refusal", right, err)
 		}

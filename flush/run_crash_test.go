@@ -22,17 +22,17 @@ func TestServerKilled(t *testing.T) {
 	for _, kind := range []sqltest.Kind{sqltest.Postgres, sqltest.MariaDB} {
 		t.Run(kind.String(), func(t *testing.T) {
 			server := sqltest.Start(t, kind)
-			p := storetest.Database{Kind: map[sqltest.Kind]sqlfence.Dialect{sqltest.Postgres: sqlfence.Postgres, sqltest.MariaDB: sqlfence.MariaDB}[kind], URL: server.NewDatabase(t)}
-			w := flushtest.NewEnvOn(t, p, flushtest.StartRedis(t), flushtest.AllSources()...)
+			database := storetest.Database{Kind: map[sqltest.Kind]sqlfence.Dialect{sqltest.Postgres: sqlfence.Postgres, sqltest.MariaDB: sqlfence.MariaDB}[kind], URL: server.NewDatabase(t)}
+			env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), flushtest.AllSources()...)
 			for _, name := range []string{"a", "b"} {
-				w.StartWorker(name, w.NewSink(w.Database.Open(t)), func(cfg *flush.Config) {
+				env.StartWorker(name, env.NewSink(env.Database.Open(t)), func(cfg *flush.Config) {
 					cfg.Batch = 20
 				})
 			}
-			app := newApplication(w, 40)
+			app := newApplication(env, 40)
 			for turn := range 3 {
 				app.write(150)
-				w.WaitForStatus("the workers write", func(st flush.Status) bool { return st.Dirty < 30 })
+				env.WaitForStatus("the workers write", func(st flush.Status) bool { return st.Dirty < 30 })
 				server.Kill()
 				app.write(100)
 				require.NoError(t, server.Restart())
@@ -40,9 +40,9 @@ func TestServerKilled(t *testing.T) {
 					app.write(50)
 				}
 			}
-			w.WaitForStatus("everything is flushed", flushtest.IsFlushed)
-			w.AssertDirtyAndParked(0, 0)
-			w.DB = w.Database.Open(t) // the old connections are broken
+			env.WaitForStatus("everything is flushed", flushtest.IsFlushed)
+			env.AssertDirtyAndParked(0, 0)
+			env.DB = env.Database.Open(t) // the old connections are broken
 			app.compare()
 		})
 	}
@@ -60,8 +60,8 @@ type application struct {
 	n      int
 }
 
-func newApplication(w *flushtest.Env, ids int) *application {
-	return &application{Env: w, dice: rand.New(rand.NewPCG(1, uint64(ids))), ids: ids,
+func newApplication(env *flushtest.Env, ids int) *application {
+	return &application{Env: env, dice: rand.New(rand.NewPCG(1, uint64(ids))), ids: ids,
 		hashes: map[int]int{}, sets: map[int]map[int]bool{}, lists: map[int][]int{}, events: map[string]int{}}
 }
 

@@ -100,13 +100,13 @@ func TestRealInput(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	list := flushtest.SampleIfShort(debianPackages(t))
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.StartWorker("a", w.NewSink(w.Database.Open(t)), func(cfg *flush.Config) { cfg.Batch = 200 })
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.StartWorker("a", env.NewSink(env.Database.Open(t)), func(cfg *flush.Config) { cfg.Batch = 200 })
 		const writers = 4
 		var all sync.WaitGroup
 		for writer := range writers {
 			all.Go(func() {
-				d := &debianWriter{Env: w, ctx: t.Context(), writer: writer}
+				d := &debianWriter{Env: env, ctx: t.Context(), writer: writer}
 				for i := writer; i < len(list); i += writers {
 					d.write(list[i])
 				}
@@ -116,9 +116,9 @@ func TestRealInput(t *testing.T) {
 			})
 		}
 		all.Wait()
-		w.WaitForStatus("everything is flushed", flushtest.IsFlushed)
-		w.AssertDirtyAndParked(0, 0)
-		compareDebian(w, list)
+		env.WaitForStatus("everything is flushed", flushtest.IsFlushed)
+		env.AssertDirtyAndParked(0, 0)
+		compareDebian(env, list)
 	}, debianMappings()...)
 }
 
@@ -173,10 +173,10 @@ func (d *debianWriter) change(p *debian, i int) {
 }
 
 // compareDebian compares all fields of all rows with the values on Redis.
-func compareDebian(w *flushtest.Env, list []*debian) {
-	w.T.Helper()
+func compareDebian(env *flushtest.Env, list []*debian) {
+	env.T.Helper()
 	var packages, files, needs, history []string
-	ctx := w.T.Context()
+	ctx := env.T.Context()
 	field := func(h map[string]string, name string) string {
 		if v, there := h[name]; there && (v != "" || name != "section") {
 			return v
@@ -186,12 +186,12 @@ func compareDebian(w *flushtest.Env, list []*debian) {
 	shelves := make(map[string]bool)
 	for _, p := range list {
 		shelves[p.name[:1]] = true
-		h, err1 := w.Redis.HGetAll(ctx, "pkg:"+p.name).Result()
-		members, err2 := w.Redis.SMembers(ctx, "files/"+p.name).Result()
-		scores, err3 := w.Redis.ZRangeWithScores(ctx, "needs/"+p.name, 0, -1).Result()
-		require.NoError(w.T, err1)
-		require.NoError(w.T, err2)
-		require.NoError(w.T, err3)
+		h, err1 := env.Redis.HGetAll(ctx, "pkg:"+p.name).Result()
+		members, err2 := env.Redis.SMembers(ctx, "files/"+p.name).Result()
+		scores, err3 := env.Redis.ZRangeWithScores(ctx, "needs/"+p.name, 0, -1).Result()
+		require.NoError(env.T, err1)
+		require.NoError(env.T, err2)
+		require.NoError(env.T, err3)
 		if len(h) > 0 && h["version"] != "" {
 			essential := map[string]string{"true": "1", "false": "0", "": "-"}[h["essential"]]
 			raw := "-"
@@ -209,31 +209,31 @@ func compareDebian(w *flushtest.Env, list []*debian) {
 		}
 	}
 	for shelf := range shelves {
-		entries, err := w.Redis.XRange(ctx, "history/"+shelf, "-", "+").Result()
-		require.NoError(w.T, err)
+		entries, err := env.Redis.XRange(ctx, "history/"+shelf, "-", "+").Result()
+		require.NoError(env.T, err)
 		for _, e := range entries {
 			history = append(history, fmt.Sprint(shelf, "|", e.ID, "|", e.Values["name"], "|", e.Values["version"]))
 		}
 	}
-	w.T.Logf("%d packages, %d files, %d needs, %d entries", len(packages), len(files), len(needs), len(history))
-	wantLinesInAnyOrder(w, "SELECT name, version, arch, section, bytes, essential, depends, summary, description, raw FROM package", packages)
-	wantLinesInAnyOrder(w, "SELECT name, path FROM file", files)
-	wantLinesInAnyOrder(w, "SELECT name, what, place FROM needs", needs)
-	wantLinesInAnyOrder(w, "SELECT shelf, entry, name, version FROM history", history)
+	env.T.Logf("%d packages, %d files, %d needs, %d entries", len(packages), len(files), len(needs), len(history))
+	wantLinesInAnyOrder(env, "SELECT name, version, arch, section, bytes, essential, depends, summary, description, raw FROM package", packages)
+	wantLinesInAnyOrder(env, "SELECT name, path FROM file", files)
+	wantLinesInAnyOrder(env, "SELECT name, what, place FROM needs", needs)
+	wantLinesInAnyOrder(env, "SELECT shelf, entry, name, version FROM history", history)
 }
 
 // wantLinesInAnyOrder compares rows, with a | between the columns, in any order.
-func wantLinesInAnyOrder(w *flushtest.Env, query string, want []string) {
-	w.T.Helper()
-	got := flushtest.QueryLines(w.T, w.DB, query, "|")
+func wantLinesInAnyOrder(env *flushtest.Env, query string, want []string) {
+	env.T.Helper()
+	got := flushtest.QueryLines(env.T, env.DB, query, "|")
 	slices.Sort(got)
 	slices.Sort(want)
 	if len(want) == 0 {
-		w.T.Errorf("%s: nothing is left to compare", query)
+		env.T.Errorf("%s: nothing is left to compare", query)
 	}
 	for i := range max(len(got), len(want)) {
 		if i >= len(got) || i >= len(want) || got[i] != want[i] {
-			w.T.Errorf("%s: %d rows, want %d; the first that differs, %d:\ngot  %.500q\nwant %.500q", query, len(got), len(want), i,
+			env.T.Errorf("%s: %d rows, want %d; the first that differs, %d:\ngot  %.500q\nwant %.500q", query, len(got), len(want), i,
 				got[min(i, len(got)):min(i+1, len(got))], want[min(i, len(want)):min(i+1, len(want))])
 			return
 		}

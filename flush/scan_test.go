@@ -10,23 +10,23 @@ import (
 
 func TestAwaitScans(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewEnvWithOnePlayer(t, flushtest.ScannedPlayers())
-	e := w.NewEngine(w.Conn, nil)
+	env, _ := flushtest.NewEnvWithOnePlayer(t, flushtest.ScannedPlayers())
+	e := env.NewEngine(env.Conn, nil)
 	await := func(want error) {
 		t.Helper()
 		require.ErrorIs(t, e.AwaitScans(t.Context()), want)
 	}
-	w.Do("HSET", "player:2", "name", "Bob")
+	env.Do("HSET", "player:2", "name", "Bob")
 	await(nil) // without a worker it scans by itself, but leaves deletes to one
-	w.AssertDirtyAndParked(1, 0)
-	w.Do("DEL", "player:1")
+	env.AssertDirtyAndParked(1, 0)
+	env.Do("DEL", "player:1")
 	await(flush.ErrScanFailed)
 
-	w.StartWorker("a", w.Sink, nil)
-	w.WaitForStatus("the worker has scanned", func(s flush.Status) bool { return len(s.Members) == 1 && len(s.Members[0].Scans) == 1 && s.Dirty == 0 })
-	w.Do("RENAME", "player:2", "player:3")
+	env.StartWorker("a", env.Sink, nil)
+	env.WaitForStatus("the worker has scanned", func(s flush.Status) bool { return len(s.Members) == 1 && len(s.Members[0].Scans) == 1 && s.Dirty == 0 })
+	env.Do("RENAME", "player:2", "player:3")
 	await(nil)
-	w.WaitForRows(flushtest.SelectPlayers, "3 Bob -")
-	w.Do("ACL", "SETUSER", "default", "-dbsize")
+	env.WaitForRows(flushtest.SelectPlayers, "3 Bob -")
+	env.Do("ACL", "SETUSER", "default", "-dbsize")
 	await(flush.ErrScanFailed)
 }

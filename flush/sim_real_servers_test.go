@@ -184,16 +184,16 @@ func (s *simulation) diverged() (n int) {
 
 // simulate runs many simulations, and counts those that went wrong. With a planted mistake it stops at
 // the first of these.
-func simulate(t *testing.T, w *flushtest.Env, runs int, plant func(*simulation)) (diverged, wentBack int) {
+func simulate(t *testing.T, env *flushtest.Env, runs int, plant func(*simulation)) (diverged, wentBack int) {
 	t.Helper()
 	refused := 0
 	for _, seed := range testcost.Seeds(t, runs) {
-		w.Do("FLUSHALL")
-		storetest.Exec(t, w.DB, "DELETE FROM player")
-		storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_fence")
-		w.NewSession() // binds the database, whose identity the tapped sink hides
+		env.Do("FLUSHALL")
+		storetest.Exec(t, env.DB, "DELETE FROM player")
+		storetest.Exec(t, env.DB, "DELETE FROM lockkeeper_fence")
+		env.NewSession() // binds the database, whose identity the tapped sink hides
 		s := &simulation{
-			Env:  w,
+			Env:  env,
 			dice: rand.New(rand.NewPCG(seed, 7)),
 			seen: make(map[string]int),
 		}
@@ -228,7 +228,7 @@ func simulate(t *testing.T, w *flushtest.Env, runs int, plant func(*simulation))
 func TestSimulation(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		runs := 4
 		if testing.Short() {
 			runs = 2
@@ -236,7 +236,7 @@ func TestSimulation(t *testing.T) {
 		if strings.HasSuffix(t.Name(), "/redis") { // the others are slower
 			runs *= 3
 		}
-		simulate(t, w, runs, nil)
+		simulate(t, env, runs, nil)
 	})
 }
 
@@ -279,7 +279,7 @@ func TestSimulationSeesPlants(t *testing.T) {
 	})
 	t.Run("write without a fence", func(t *testing.T) {
 		_, wentBack := simulate(t, flushtest.NewEnv(t, flushtest.StartRedis(t)), 1000, func(s *simulation) {
-			s.plantSink = func(w *flushtest.Env) flush.Sink { return &unfenced{Sink: w.Sink} }
+			s.plantSink = func(env *flushtest.Env) flush.Sink { return &unfenced{Sink: env.Sink} }
 		})
 		assert.NotEqual(t, wentBack, 0, "no row went back")
 	})

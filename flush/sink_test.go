@@ -53,19 +53,19 @@ func TestTermEditsRows(t *testing.T) {
 		}, "1 Amy -", "1-0;copy"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), events())
-			w.SetMarked("player:1", "name", "Ann")
-			w.SetMarked("player:2", "name", "Bob")
-			w.RunPass()
-			w.SetMarked("player:1", "name", "Amy")
-			w.DeleteMarked("player:2")
-			w.DoMarked("events:1", "XADD", "1-0", "text", "hello")
-			e, err := flush.New(w.Conn, editingSink{w.Sink, c.edit}, w.Config)
-			w.RequireNoError(err)
-			w.RunPassWith(w.Begin(e))
-			w.AssertRows(flushtest.SelectPlayers, c.players)
-			w.AssertRows("SELECT entry FROM event ORDER BY entry", c.events)
-			w.AssertDirtyAndParked(0, 0)
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), events())
+			env.SetMarked("player:1", "name", "Ann")
+			env.SetMarked("player:2", "name", "Bob")
+			env.RunPass()
+			env.SetMarked("player:1", "name", "Amy")
+			env.DeleteMarked("player:2")
+			env.DoMarked("events:1", "XADD", "1-0", "text", "hello")
+			e, err := flush.New(env.Conn, editingSink{env.Sink, c.edit}, env.Config)
+			env.RequireNoError(err)
+			env.RunPassWith(env.Begin(e))
+			env.AssertRows(flushtest.SelectPlayers, c.players)
+			env.AssertRows("SELECT entry FROM event ORDER BY entry", c.events)
+			env.AssertDirtyAndParked(0, 0)
 		})
 	}
 }

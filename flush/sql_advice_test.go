@@ -11,20 +11,20 @@ import (
 
 func TestMissingTableOfUpdateMappingIsNotToBeCreated(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		assertAdvice := func(want string) {
 			t.Helper()
-			err := w.Sink.CheckTables(t.Context())
+			err := env.Sink.CheckTables(t.Context())
 			require.ErrorContains(t, err, want)
 			assert.NotContains(t, strings.ToLower(err.Error()), "create")
 		}
 
 		assertAdvice("check its name")
 
-		w.Exec("CREATE TABLE posts (id bigint)")
+		env.Exec("CREATE TABLE posts (id bigint)")
 		assertAdvice(`if you meant "posts"`)
 
-		w.Exec("CREATE TABLE blog_post (id bigint)")
+		env.Exec("CREATE TABLE blog_post (id bigint)")
 		assertAdvice(`if you meant "blog_post"`)
 	}, flushtest.ViewCounts())
 }

@@ -12,21 +12,21 @@ import (
 
 func TestStatus(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
-		e := w.NewEngine(w.Conn, nil)
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
+		e := env.NewEngine(env.Conn, nil)
 		if s, err := e.Status(t.Context()); err != nil || s.Dirty != 0 || s.Oldest != 0 || s.Epoch != 0 || s.Members != nil || s.Pauses != nil {
 			t.Errorf("before anything: %+v, %v", s, err)
 		}
 		began := time.Now().Truncate(time.Second)
-		w.SetMarked("player:1", "name", "Ann")
+		env.SetMarked("player:1", "name", "Ann")
 		<-storetest.After(60)
-		w.SetMarked("player:1", "name", "Amy")
+		env.SetMarked("player:1", "name", "Amy")
 		s, err := e.Status(t.Context())
 		if err != nil || s.Dirty != 1 || s.Oldest < 50e6 || s.Oldest > time.Since(began) || s.Epoch != 0 {
 			t.Errorf("with an old change: %+v, %v", s, err)
 		}
-		w.NewSession()
-		w.NewSession()
+		env.NewSession()
+		env.NewSession()
 		if s, err := e.Status(t.Context()); err != nil || s.Epoch != 2 {
 			t.Errorf("after two terms: %+v, %v", s, err)
 		}

@@ -33,10 +33,10 @@ func TestCounterWithoutMergeIsLoggedWithoutLoggerOrKeys(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			mapping := flushtest.ViewKeys()
 			mapping.Columns = []flush.Column{tt.column}
-			w := flushtest.NewEnv(t, flushtest.StartRedis(t), mapping).CreatePosts()
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), mapping).CreatePosts()
 
-			worker := w.StartWorker("a", w.Sink, func(cfg *flush.Config) { cfg.Logger = nil })
-			w.WaitFor("the worker is active", worker.IsActive.Load)
+			worker := env.StartWorker("a", env.Sink, func(cfg *flush.Config) { cfg.Logger = nil })
+			env.WaitFor("the worker is active", worker.IsActive.Load)
 			worker.Stop()
 
 			assert.Equal(t, worker.Log.Contains("a consumed counter restarts at 0"), tt.wantWarning)
@@ -47,40 +47,40 @@ func TestCounterWithoutMergeIsLoggedWithoutLoggerOrKeys(t *testing.T) {
 
 func TestMissingChangeDetectionIsReportedUntilFirstMark(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
-	w.Do("HSET", "player:1", "name", "Ann")
-	assert.Contains(t, fmt.Sprint(w.FirstPlan().Warnings), detectionAdvice)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	env.Do("HSET", "player:1", "name", "Ann")
+	assert.Contains(t, fmt.Sprint(env.FirstPlan().Warnings), detectionAdvice)
 
-	worker := w.StartWorker("a", w.Sink, nil)
+	worker := env.StartWorker("a", env.Sink, nil)
 	worker.WaitForLog(detectionAdvice)
-	w.WaitForStatus("the status names the mapping", func(s flush.Status) bool {
+	env.WaitForStatus("the status names the mapping", func(s flush.Status) bool {
 		return len(s.Members) == 1 && slices.Contains(s.Members[0].Unmarked, "player")
 	})
 
-	w.Resync()
-	w.WaitForStatus("the resync is flushed", flushtest.IsFlushed)
-	assert.Contains(t, fmt.Sprint(w.FirstPlan().Warnings), detectionAdvice, "a resync detects no later changes")
+	env.Resync()
+	env.WaitForStatus("the resync is flushed", flushtest.IsFlushed)
+	assert.Contains(t, fmt.Sprint(env.FirstPlan().Warnings), detectionAdvice, "a resync detects no later changes")
 
-	w.SetMarked("player:2", "name", "Bob")
-	w.WaitForStatus("the mark is flushed", flushtest.IsFlushed)
-	assert.Len(t, w.FirstPlan().Warnings, 0)
-	assert.Len(t, w.ReadStatus().Members[0].Unmarked, 0)
+	env.SetMarked("player:2", "name", "Bob")
+	env.WaitForStatus("the mark is flushed", flushtest.IsFlushed)
+	assert.Len(t, env.FirstPlan().Warnings, 0)
+	assert.Len(t, env.ReadStatus().Members[0].Unmarked, 0)
 }
 
 func TestMarkedMappingGetsNoDetectionAdvice(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
-	w.Do("HSET", "player:1", "name", "Ann")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	env.Do("HSET", "player:1", "name", "Ann")
 
-	w.Do("SADD", w.Keys().Changed, "player:1")
-	assert.Len(t, w.FirstPlan().Warnings, 0, "a mark in a transaction")
+	env.Do("SADD", env.Keys().Changed, "player:1")
+	assert.Len(t, env.FirstPlan().Warnings, 0, "a mark in a transaction")
 
-	w.Do("DEL", w.Keys().Changed)
-	w.SetMarked("player:2", "name", "Bob")
-	assert.Len(t, w.FirstPlan().Warnings, 0, "a pending mark")
+	env.Do("DEL", env.Keys().Changed)
+	env.SetMarked("player:2", "name", "Bob")
+	assert.Len(t, env.FirstPlan().Warnings, 0, "a pending mark")
 
-	w.RunPass()
-	assert.Len(t, w.FirstPlan().Warnings, 0, "a flushed mark")
+	env.RunPass()
+	assert.Len(t, env.FirstPlan().Warnings, 0, "a flushed mark")
 }
 
 // An endlessScanConn simulates a keyspace that is too large to search.
@@ -104,17 +104,17 @@ func TestUnusedMappingsShareRareScansOfLargeKeyspace(t *testing.T) {
 	t.Parallel()
 	guests := flushtest.Players()
 	guests.Keys, guests.Table = "player:{id}:guest", "guest"
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), guests)
-	conn := &endlessScanConn{NoDeadlineConn: w.Conn}
-	engine := w.NewEngine(conn, nil)
-	locks := w.NewLocks(lockkeeper.Config{})
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), guests)
+	conn := &endlessScanConn{NoDeadlineConn: env.Conn}
+	engine := env.NewEngine(conn, nil)
+	locks := env.NewLocks(lockkeeper.Config{})
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var worker sync.WaitGroup
 	defer worker.Wait()
 	defer cancel()
 	worker.Go(func() { _ = engine.Run(ctx, locks) })
-	w.WaitFor("the first scan", func() bool { return conn.scans.Load() > 0 })
+	env.WaitFor("the first scan", func() bool { return conn.scans.Load() > 0 })
 	time.Sleep(3500 * time.Millisecond) // enough for the usual delay of two seconds, and another scan
 
 	assert.Equal(t, conn.scans.Load(), 1)

@@ -119,10 +119,10 @@ func oneIf(err error) int {
 }
 
 // newCounter creates the fences and the counter.
-func newCounter(t *testing.T, p storetest.Database) *sql.DB {
+func newCounter(t *testing.T, database storetest.Database) *sql.DB {
 	t.Helper()
-	db := p.Open(t)
-	p.NewFenceStore(t, db)
+	db := database.Open(t)
+	database.NewFenceStore(t, db)
 	storetest.Exec(t, db, "CREATE TABLE counter (n BIGINT NOT NULL, fence BIGINT NOT NULL PRIMARY KEY)")
 	storetest.Exec(t, db, "INSERT INTO counter VALUES (0, 0)")
 	return db
@@ -130,14 +130,14 @@ func newCounter(t *testing.T, p storetest.Database) *sql.DB {
 
 // race lets workers count, each with its own connections. It returns how many additions succeeded and
 // were refused, and the value of the counter.
-func race(t *testing.T, p storetest.Database) (succeeded, refused, counter int) {
+func race(t *testing.T, database storetest.Database) (succeeded, refused, counter int) {
 	t.Helper()
-	db := newCounter(t, p)
+	db := newCounter(t, database)
 	var good, bad atomic.Int64
 	var wg sync.WaitGroup
 	for range 6 {
-		own := p.Open(t)
-		s := p.NewFenceStore(t, own)
+		own := database.Open(t)
+		s := database.NewFenceStore(t, own)
 		wg.Go(func() {
 			for range 25 {
 				n, err := claimFirst(context.Background(), own, s, badHold(), pauseRandomly)
@@ -160,8 +160,8 @@ func TestNoLostUpdate(t *testing.T) {
 	on(t, append(storetest.Variants, storetest.Kinds...), noLostUpdate)
 }
 
-func noLostUpdate(t *testing.T, p storetest.Database) {
-	succeeded, refused, counter := race(t, p)
+func noLostUpdate(t *testing.T, database storetest.Database) {
+	succeeded, refused, counter := race(t, database)
 	t.Logf("%d succeeded, %d refused", succeeded, refused)
 	if counter != succeeded {
 		t.Errorf("%d additions succeeded, and the counter says %d", succeeded, counter)
@@ -175,9 +175,9 @@ func noLostUpdate(t *testing.T, p storetest.Database) {
 // the test above is able to fail.
 func TestLostUpdateIsSeen(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
-		db := newCounter(t, p)
-		s := p.NewFenceStore(t, db)
+	on(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		db := newCounter(t, database)
+		s := database.NewFenceStore(t, db)
 		for name, add := range map[string]counting{"read before the claim": claimLate, "no check": unchecked, "compare at the write": comparing} {
 			storetest.Exec(t, db, "UPDATE counter SET n = 0")
 			succeeded := 0
@@ -198,8 +198,8 @@ func TestLostUpdateIsSeen(t *testing.T) {
 // claims, and the old one wants to write.
 func TestStaleWorker(t *testing.T) {
 	t.Parallel()
-	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Database) {
-		db, s := p.CreateLedger(t)
+	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, database storetest.Database) {
+		db, s := database.CreateLedger(t)
 		for _, fence := range []lockkeeper.Fence{11, 10, 3} { // of the new worker; the old one has 10
 			storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
 			old := storetest.RequireClaim(t, s, storetest.NewHolder(10))
@@ -238,14 +238,14 @@ func countInProcess(url string) error {
 
 func TestProcesses(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
-		db := newCounter(t, p)
+	on(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		db := newCounter(t, database)
 		var total atomic.Int64
 		var wg sync.WaitGroup
 		for range 4 {
 			wg.Go(func() {
 				cmd := osexec.Command(os.Args[0])
-				cmd.Env = append(os.Environ(), countIn+"="+p.URL, "GORACE=atexit_sleep_ms=0")
+				cmd.Env = append(os.Environ(), countIn+"="+database.URL, "GORACE=atexit_sleep_ms=0")
 				var stderr bytes.Buffer
 				cmd.Stderr = &stderr
 				out, err := cmd.Output()

@@ -21,9 +21,9 @@ import (
 // on runs a test on each of the named databases. No limit of a session runs out unless the test sets it.
 func on(t *testing.T, names []string, f func(*testing.T, storetest.Database)) {
 	t.Helper()
-	storetest.ForDatabases(t, names, func(t *testing.T, p storetest.Database) {
-		p.LongTimeouts = true
-		f(t, p)
+	storetest.ForDatabases(t, names, func(t *testing.T, database storetest.Database) {
+		database.LongTimeouts = true
+		f(t, database)
 	})
 }
 
@@ -61,8 +61,8 @@ func TestClaimAgainIsTheSameClaim(t *testing.T) {
 	on(t, storetest.Kinds, claimAgainIsTheSameClaim)
 }
 
-func claimAgainIsTheSameClaim(t *testing.T, p storetest.Database) {
-	db, s := p.CreateLedger(t)
+func claimAgainIsTheSameClaim(t *testing.T, database storetest.Database) {
+	db, s := database.CreateLedger(t)
 	h := storetest.NewHolder(10)
 	first, second := storetest.RequireClaim(t, s, h), storetest.RequireClaim(t, s, h)
 	if first.Epoch() != 1 || second.Epoch() != 1 || h.Raised != 0 {
@@ -92,8 +92,8 @@ func TestNewerClaimFencesTheOlder(t *testing.T) {
 	on(t, storetest.Kinds, newerClaimFencesTheOlder)
 }
 
-func newerClaimFencesTheOlder(t *testing.T, p storetest.Database) {
-	db, s := p.CreateLedger(t)
+func newerClaimFencesTheOlder(t *testing.T, database storetest.Database) {
+	db, s := database.CreateLedger(t)
 	a, b := storetest.NewHolder(10), storetest.NewHolder(11)
 	old := storetest.RequireClaim(t, s, a)
 	require.NoError(t, old.Write(t.Context(), put("a")))
@@ -134,8 +134,8 @@ func TestRefusedClaim(t *testing.T) {
 	on(t, storetest.Kinds, refusedClaim)
 }
 
-func refusedClaim(t *testing.T, p storetest.Database) {
-	db, s := p.CreateLedger(t)
+func refusedClaim(t *testing.T, database storetest.Database) {
+	db, s := database.CreateLedger(t)
 	for _, fence := range []lockkeeper.Fence{10, 7, 1} { // a duplicate, and going backwards
 		storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
 		storetest.RequireClaim(t, s, storetest.NewHolder(10))
@@ -165,8 +165,8 @@ func TestRefusedClaimGivesUp(t *testing.T) {
 	on(t, storetest.Kinds[:1], refusedClaimGivesUp)
 }
 
-func refusedClaimGivesUp(t *testing.T, p storetest.Database) {
-	_, s := p.CreateLedger(t)
+func refusedClaimGivesUp(t *testing.T, database storetest.Database) {
+	_, s := database.CreateLedger(t)
 	storetest.RequireClaim(t, s, storetest.NewHolder(10))
 	h := stuck{storetest.NewHolder(3)}
 	if _, err := s.Claim(t.Context(), "r", h); !errors.Is(err, sqlfence.ErrFenced) || h.Raised != 3 {
@@ -183,8 +183,8 @@ type ownerless struct{ *storetest.Holder }
 
 func (ownerless) Owner() string { return "" }
 
-func claimRefusesBadInput(t *testing.T, p storetest.Database) {
-	_, s := p.CreateLedger(t)
+func claimRefusesBadInput(t *testing.T, database storetest.Database) {
+	_, s := database.CreateLedger(t)
 	noOwner := ownerless{storetest.NewHolder(1)}
 	for name, try := range map[string]func() (*sqlfence.Claim, error){
 		"nil holder":  func() (*sqlfence.Claim, error) { return s.Claim(t.Context(), "r", nil) },
@@ -213,8 +213,8 @@ func TestRaiseEpoch(t *testing.T) {
 	on(t, storetest.Kinds, raiseEpoch)
 }
 
-func raiseEpoch(t *testing.T, p storetest.Database) {
-	_, s := p.CreateLedger(t)
+func raiseEpoch(t *testing.T, database storetest.Database) {
+	_, s := database.CreateLedger(t)
 	c := storetest.RequireClaim(t, s, storetest.NewHolder(1))
 	for _, step := range []struct{ seen, want int64 }{{41, 42}, {10, 43}, {43, 44}} {
 		if err := c.RaiseEpoch(t.Context(), step.seen); err != nil || c.Epoch() != step.want {
@@ -254,10 +254,10 @@ func TestMigrationPrintedIsApplied(t *testing.T) {
 // TestMigrateTogether: PostgreSQL's IF NOT EXISTS fails if two processes create a table at once.
 func TestMigrateTogether(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
+	on(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		var stores []*sqlfence.Store
 		for range 8 {
-			s, err := sqlfence.New(p.Open(t), p.Kind)
+			s, err := sqlfence.New(database.Open(t), database.Kind)
 			require.NoError(t, err)
 			stores = append(stores, s)
 		}
@@ -269,7 +269,7 @@ func TestMigrateTogether(t *testing.T) {
 				})
 			}
 			wg.Wait()
-			storetest.Exec(t, p.Open(t), "DROP TABLE lockkeeper_fence")
+			storetest.Exec(t, database.Open(t), "DROP TABLE lockkeeper_fence")
 		}
 	})
 }
@@ -277,8 +277,8 @@ func TestMigrateTogether(t *testing.T) {
 // TestNamesAreApart: names that are equal in some collations are different resources.
 func TestNamesAreApart(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
-		_, s := p.CreateLedger(t)
+	on(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		_, s := database.CreateLedger(t)
 		for i, name := range []string{"r", "R", "r ", " r", "ŕ", "r\t", "ß", "ss", strings.Repeat("ü", 127)} {
 			h := storetest.NewHolder(lockkeeper.Fence(100 - i)) // too small if the name were an earlier resource
 			c, err := s.Claim(t.Context(), name, h)
@@ -295,8 +295,8 @@ func TestNamesAreApart(t *testing.T) {
 // TestClaimedAt: the time comes from the database, and can be parsed.
 func TestClaimedAt(t *testing.T) {
 	t.Parallel()
-	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Database) {
-		_, s := p.CreateLedger(t)
+	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, database storetest.Database) {
+		_, s := database.CreateLedger(t)
 		before := time.Now().Truncate(time.Second)
 		storetest.RequireClaim(t, s, storetest.NewHolder(1))
 		row, err := s.Current(t.Context(), "r")
@@ -313,8 +313,8 @@ func TestTableIsMissing(t *testing.T) {
 	on(t, storetest.Kinds, tableIsMissing)
 }
 
-func tableIsMissing(t *testing.T, p storetest.Database) {
-	s, err := sqlfence.New(p.Open(t), p.Kind)
+func tableIsMissing(t *testing.T, database storetest.Database) {
+	s, err := sqlfence.New(database.Open(t), database.Kind)
 	require.NoError(t, err)
 	_, current := s.Current(t.Context(), "r")
 	_, claimed := s.Claim(t.Context(), "r", storetest.NewHolder(1))
@@ -330,8 +330,8 @@ func TestWriteRollsBack(t *testing.T) {
 	on(t, storetest.Kinds, writeRollsBack)
 }
 
-func writeRollsBack(t *testing.T, p storetest.Database) {
-	db, s := p.CreateLedger(t)
+func writeRollsBack(t *testing.T, database storetest.Database) {
+	db, s := database.CreateLedger(t)
 	c := storetest.RequireClaim(t, s, storetest.NewHolder(1))
 	boom := errors.New("boom")
 
@@ -369,20 +369,20 @@ func writeRollsBack(t *testing.T, p storetest.Database) {
 // TestClaimWaitsForTheWriter: if a claim comes while a write transaction is about to commit, it waits,
 // and the written rows stay.
 func TestClaimWaitsForTheWriter(t *testing.T) {
-	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Database) {
-		db, s := p.CreateLedger(t)
+	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, database storetest.Database) {
+		db, s := database.CreateLedger(t)
 		old := storetest.RequireClaim(t, s, storetest.NewHolder(1))
 		tx, err := db.BeginTx(t.Context(), nil)
 		require.NoError(t, err)
 		defer func() { _ = tx.Rollback() }() // already committed if the test passes
 		require.NoError(t, errors.Join(put("a")(t.Context(), tx), old.Check(t.Context(), tx)))
 		claimed := make(chan error, 1)
-		other := p.NewFenceStore(t, p.Open(t))
+		other := database.NewFenceStore(t, database.Open(t))
 		go func() {
 			_, err := other.Claim(context.Background(), "r", storetest.NewHolder(2))
 			claimed <- err
 		}()
-		p.WaitForBlockedSession(t, db)
+		database.WaitForBlockedSession(t, db)
 		select {
 		case err := <-claimed:
 			t.Errorf("claimed during a write: %v", err)
@@ -399,8 +399,8 @@ func TestClaimWaitsForTheWriter(t *testing.T) {
 // other's commit. SQLite allows one writer at a time.
 func TestWritesOfAClaimAreTogether(t *testing.T) {
 	t.Parallel()
-	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Database) {
-		db, s := p.CreateLedger(t)
+	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, database storetest.Database) {
+		db, s := database.CreateLedger(t)
 		c := storetest.RequireClaim(t, s, storetest.NewHolder(1))
 		var open []*sql.Tx
 		for range 2 {
@@ -418,8 +418,8 @@ func TestWritesOfAClaimAreTogether(t *testing.T) {
 // TestCheckSeesWhatItHasWaitedFor: an old worker's check comes during the transaction of a newer claim.
 // The check has to wait, and then to see whether the claim was committed.
 func TestCheckSeesWhatItHasWaitedFor(t *testing.T) {
-	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Database) {
-		db, s := p.CreateLedger(t)
+	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, database storetest.Database) {
+		db, s := database.CreateLedger(t)
 		for _, commits := range []bool{true, false} {
 			storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
 			old := storetest.RequireClaim(t, s, storetest.NewHolder(1))
@@ -436,7 +436,7 @@ func TestCheckSeesWhatItHasWaitedFor(t *testing.T) {
 						put("x")(ctx, tx))
 				})
 			}()
-			p.WaitForBlockedSession(t, db)
+			database.WaitForBlockedSession(t, db)
 			end, want := claiming.Rollback, "x"
 			if commits {
 				end, want = claiming.Commit, ""
@@ -456,8 +456,8 @@ func TestCheckSeesWhatItHasWaitedFor(t *testing.T) {
 // transaction, whose check then refuses it.
 func TestClaimDuringAWrite(t *testing.T) {
 	t.Parallel()
-	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, p storetest.Database) {
-		db, s := p.CreateLedger(t)
+	on(t, append(storetest.Variants, storetest.Kinds[1:]...), func(t *testing.T, database storetest.Database) {
+		db, s := database.CreateLedger(t)
 		old := storetest.RequireClaim(t, s, storetest.NewHolder(1))
 		err := old.Write(t.Context(), func(ctx context.Context, tx *sql.Tx) error {
 			if err := put("stale")(ctx, tx); err != nil {
@@ -475,12 +475,12 @@ func TestClaimDuringAWrite(t *testing.T) {
 // although the row may appear between a claim's two looks at it. On InnoDB there would be deadlocks if
 // the same transaction made the row first.
 func TestManyClaimsAtOnce(t *testing.T) {
-	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, p storetest.Database) {
+	on(t, append(storetest.Variants, storetest.Kinds...), func(t *testing.T, database storetest.Database) {
 		var stores []*sqlfence.Store
 		for range 12 {
-			stores = append(stores, p.NewFenceStore(t, p.Open(t)))
+			stores = append(stores, database.NewFenceStore(t, database.Open(t)))
 		}
-		deadlocks := deadlocksOf(t, p)
+		deadlocks := deadlocksOf(t, database)
 		for round := range rounds(20) {
 			resource := fmt.Sprint("r", round)
 			var wg sync.WaitGroup
@@ -498,15 +498,15 @@ func TestManyClaimsAtOnce(t *testing.T) {
 			assert.NoError(t, err)
 			assert.Equal(t, row.Fence, lockkeeper.Fence(len(stores)))
 		}
-		assert.Equal(t, deadlocksOf(t, p)-deadlocks, 0)
+		assert.Equal(t, deadlocksOf(t, database)-deadlocks, 0)
 	})
 }
 
 // deadlocksOf returns how many deadlocks a server has had; 0 if it does not tell.
-func deadlocksOf(t *testing.T, p storetest.Database) int {
+func deadlocksOf(t *testing.T, database storetest.Database) int {
 	t.Helper()
-	db := p.Open(t)
-	switch p.Kind {
+	db := database.Open(t)
+	switch database.Kind {
 	case sqlfence.Postgres:
 		return storetest.QueryValue[int](t, db, "SELECT deadlocks FROM pg_stat_database WHERE datname = current_database()")
 	case sqlfence.MariaDB:
@@ -523,9 +523,9 @@ var _ sqlfence.Holder = (*lockkeeper.Lease)(nil)
 // TestSQLiteTypes: the table refuses values of other types without being STRICT, which SQLite supports
 // only since 3.37 (https://www.sqlite.org/releaselog/3_37_2.html).
 func TestSQLiteTypes(t *testing.T) {
-	p := storetest.NewDatabase(t, "SQLite")
-	db, _ := p.CreateLedger(t)
-	assert.NotContains(t, p.Schema(t, db), "STRICT")
+	database := storetest.NewDatabase(t, "SQLite")
+	db, _ := database.CreateLedger(t)
+	assert.NotContains(t, database.Schema(t, db), "STRICT")
 	for _, values := range []string{"x'61', 1, 'a', 1, 'a'", "'a', 'b', 'a', 1, 'a'", "'a', 1.5, 'a', 1, 'a'", "'a', 1, x'61', 1, 'a'", "'a', 1, 'a', 'b', 'a'", "'a', 1, 'a', 1, x'61'", "NULL, 1, 'a', 1, 'a'"} {
 		_, err := db.ExecContext(t.Context(), "INSERT INTO lockkeeper_fence VALUES ("+values+")")
 		assert.Error(t, err, values)
@@ -534,8 +534,8 @@ func TestSQLiteTypes(t *testing.T) {
 
 func TestClaimsOfEachKindOfLock(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds[:1], func(t *testing.T, p storetest.Database) {
-		db, s := p.CreateLedger(t)
+	on(t, storetest.Kinds[:1], func(t *testing.T, database storetest.Database) {
+		db, s := database.CreateLedger(t)
 		ctx := t.Context()
 		locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{TTL: time.Hour})
 		require.NoError(t, err)

@@ -89,10 +89,10 @@ type stopped struct {
 	stdout *bufio.Reader
 }
 
-func startStopped(t *testing.T, p storetest.Database, env ...string) *stopped {
+func startStopped(t *testing.T, database storetest.Database, env ...string) *stopped {
 	t.Helper()
 	w := &stopped{cmd: osexec.Command(os.Args[0])}
-	w.cmd.Env = append(append(os.Environ(), stopIn+"="+p.URL, "GORACE=atexit_sleep_ms=0"), env...)
+	w.cmd.Env = append(append(os.Environ(), stopIn+"="+database.URL, "GORACE=atexit_sleep_ms=0"), env...)
 	w.cmd.Stderr = os.Stderr
 	stdin, err1 := w.cmd.StdinPipe()
 	stdout, err2 := w.cmd.StdoutPipe()
@@ -133,15 +133,15 @@ func add(ctx context.Context, c *sqlfence.Claim) error {
 // session, and the next worker claims and writes.
 func TestStoppedWorker(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Database) {
+	on(t, storetest.Kinds[1:], func(t *testing.T, database storetest.Database) {
 		for name, checked := range map[string]string{"before its check": "", "after its check": "1"} {
 			t.Run(name, func(t *testing.T) {
-				db := newCounter(t, p)
+				db := newCounter(t, database)
 				defer storetest.Exec(t, db, "DROP TABLE counter")
 				storetest.Exec(t, db, "DELETE FROM lockkeeper_fence")
-				old := startStopped(t, p, stopIdle+"=1", stopChecked+"="+checked)
+				old := startStopped(t, database, stopIdle+"=1", stopChecked+"="+checked)
 
-				c := storetest.RequireClaim(t, p.NewFenceStore(t, p.Open(t)), storetest.NewHolder(2))
+				c := storetest.RequireClaim(t, database.NewFenceStore(t, database.Open(t)), storetest.NewHolder(2))
 				assert.NoError(t, add(t.Context(), c), "the next worker can't write")
 				if result := old.finish(t); result == `"<nil>"` {
 					t.Error("the old worker has committed")
@@ -155,9 +155,9 @@ func TestStoppedWorker(t *testing.T) {
 }
 
 // impatientStore returns a store that waits one second for a lock.
-func impatientStore(t *testing.T, p storetest.Database) *sqlfence.Store {
+func impatientStore(t *testing.T, database storetest.Database) *sqlfence.Store {
 	t.Helper()
-	d, err := store.Parse(p.URL)
+	d, err := store.Parse(database.URL)
 	require.NoError(t, err)
 	impatient, kind, err := d.WithLimits(time.Hour, time.Second).Open(t.Context())
 	require.NoError(t, err)
@@ -171,12 +171,12 @@ func impatientStore(t *testing.T, p storetest.Database) *sqlfence.Store {
 // from writing, for as long as it is stopped.
 func TestStoppedWorkerWithoutLimits(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Database) {
-		db := newCounter(t, p)
-		old := startStopped(t, p)
-		s := impatientStore(t, p)
+	on(t, storetest.Kinds[1:], func(t *testing.T, database storetest.Database) {
+		db := newCounter(t, database)
+		old := startStopped(t, database)
+		s := impatientStore(t, database)
 		c := storetest.RequireClaim(t, s, storetest.NewHolder(2)) // the stopped worker has not locked the fence's row
-		want := map[sqlfence.Dialect]string{sqlfence.Postgres: "55P03", sqlfence.MariaDB: "1205", sqlfence.MySQL: "1205"}[p.Kind]
+		want := map[sqlfence.Dialect]string{sqlfence.Postgres: "55P03", sqlfence.MariaDB: "1205", sqlfence.MySQL: "1205"}[database.Kind]
 		err := add(t.Context(), c)
 		assert.Equal(t, store.ErrorCode(err), want, "the next worker's write", err)
 		assert.Contains(t, old.finish(t), "fenced", "the old worker")
@@ -191,15 +191,15 @@ func TestStoppedWorkerWithoutLimits(t *testing.T) {
 // again until its context ends.
 func TestClaimOutlastsLockTimeouts(t *testing.T) {
 	t.Parallel()
-	on(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Database) {
-		db, s := p.CreateLedger(t)
+	on(t, storetest.Kinds[1:], func(t *testing.T, database storetest.Database) {
+		db, s := database.CreateLedger(t)
 		storetest.RequireClaim(t, s, storetest.NewHolder(1))
 		tx, err := db.BeginTx(t.Context(), nil)
 		require.NoError(t, err)
 		defer func() { _ = tx.Rollback() }() // it has already ended if the test passes
 		_, err = tx.ExecContext(t.Context(), "UPDATE lockkeeper_fence SET epoch = epoch")
 		require.NoError(t, err)
-		waiting := impatientStore(t, p)
+		waiting := impatientStore(t, database)
 		claimed := make(chan error, 1)
 		go func() {
 			_, err := waiting.Claim(context.Background(), "r", storetest.NewHolder(2))

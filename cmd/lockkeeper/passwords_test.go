@@ -125,19 +125,19 @@ func TestPasswordFromAPipe(t *testing.T) {
 
 func TestDatabasePasswordChanges(t *testing.T) {
 	t.Parallel()
-	storetest.ForDatabases(t, []string{"PostgreSQL", "MariaDB", "MySQL"}, func(t *testing.T, p storetest.Database) {
-		db, server := p.Open(t), redistest.Start(t)
+	storetest.ForDatabases(t, []string{"PostgreSQL", "MariaDB", "MySQL"}, func(t *testing.T, database storetest.Database) {
+		db, server := database.Open(t), redistest.Start(t)
 		// The PostgreSQL of the tests asks only the user guarded for a password.
 		create := []string{"DROP ROLE IF EXISTS guarded", "CREATE ROLE guarded LOGIN SUPERUSER PASSWORD 'first'"}
 		change, sessions := "ALTER ROLE guarded PASSWORD 'second'", "SELECT 'SELECT pg_terminate_backend(' || pid || ')' FROM pg_stat_activity WHERE usename = 'guarded'"
-		if p.IsMySQL() {
+		if database.IsMySQL() {
 			create = []string{"DROP USER IF EXISTS guarded", "CREATE USER guarded IDENTIFIED BY 'first'", "GRANT ALL ON *.* TO guarded"}
 			change, sessions = "ALTER USER guarded IDENTIFIED BY 'second'", "SELECT concat('KILL ', id) FROM information_schema.processlist WHERE user = 'guarded'"
 		}
 		for _, statement := range create {
 			storetest.Exec(t, db, statement)
 		}
-		address, err := url.Parse(p.URL)
+		address, err := url.Parse(database.URL)
 		require.NoError(t, err)
 		address.User = url.UserPassword("guarded", "wrong")
 		password := clitest.WriteFile(t, "password", "first\n")

@@ -201,9 +201,9 @@ func (d *deployment) busySchedule() *clitest.Process {
 	for _, name := range strings.Fields("a b c d e f") {
 		jobs += "  - {name: " + name + ", every: 1s, run: [\"true\"]}\n"
 	}
-	p := d.start("--prefix", "busy", "schedule", "run", "-f", clitest.WriteFile(d.t, "busy.yaml", jobs))
-	p.WaitForLog("started")
-	return p
+	process := d.start("--prefix", "busy", "schedule", "run", "-f", clitest.WriteFile(d.t, "busy.yaml", jobs))
+	process.WaitForLog("started")
+	return process
 }
 
 func (d *deployment) everyCommand() {

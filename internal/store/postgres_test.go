@@ -14,12 +14,12 @@ import (
 
 // The variables of libpq count with every version of pgx: https://www.postgresql.org/docs/current/libpq-envars.html.
 func TestPostgresEnvironment(t *testing.T) {
-	p := storetest.NewDatabase(t, "PostgreSQL")
+	database := storetest.NewDatabase(t, "PostgreSQL")
 	t.Run("settings of the session", func(t *testing.T) {
 		t.Setenv("PGOPTIONS", "-c search_path=elsewhere")
 		t.Setenv("PGTZ", "Asia/Tokyo")
 		t.Setenv("PGCHANNELBINDING", "prefer")
-		got := storetest.QueryValue[string](t, p.Open(t), "SELECT current_setting('search_path') || ' ' || current_setting('timezone')")
+		got := storetest.QueryValue[string](t, database.Open(t), "SELECT current_setting('search_path') || ' ' || current_setting('timezone')")
 		assert.Equal(t, got, "elsewhere Asia/Tokyo")
 	})
 	// The server has neither TLS nor GSSAPI, so it meets none of these demands.
@@ -28,7 +28,7 @@ func TestPostgresEnvironment(t *testing.T) {
 	} {
 		t.Run(variable, func(t *testing.T) {
 			t.Setenv(variable, value)
-			db, _, err := store.Open(t.Context(), strings.Replace(p.URL, "sslmode=disable", "sslmode=prefer", 1))
+			db, _, err := store.Open(t.Context(), strings.Replace(database.URL, "sslmode=disable", "sslmode=prefer", 1))
 			if err == nil {
 				_ = db.Close()
 				t.Fatalf("connected in spite of %s=%s", variable, value)
@@ -44,7 +44,7 @@ func TestPostgresEnvironment(t *testing.T) {
 		t.Setenv("PGSERVICE", "app")
 		const statement = "SELECT current_query() WHERE $1::text <> ''"
 		var got string
-		err = p.Open(t).QueryRowContext(t.Context(), statement, "value").Scan(&got)
+		err = database.Open(t).QueryRowContext(t.Context(), statement, "value").Scan(&got)
 		assert.NoError(t, err)
 		assert.Equal(t, got, statement)
 	})

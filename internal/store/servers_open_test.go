@@ -143,10 +143,10 @@ func TestServerSettings(t *testing.T) {
 
 // TestOpenFindsTheKind: Open recognises MariaDB and MySQL, whichever of them the URL names.
 func TestOpenFindsTheKind(t *testing.T) {
-	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p storetest.Database) {
+	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, database storetest.Database) {
 		for _, scheme := range []string{"mysql", "mariadb"} {
-			p.URL = with(t, p.URL, func(u *url.URL) { u.Scheme = scheme })
-			p.Open(t) // checks the kind
+			database.URL = with(t, database.URL, func(u *url.URL) { u.Scheme = scheme })
+			database.Open(t) // checks the kind
 		}
 	})
 	for version, want := range map[string]sqlfence.Dialect{
@@ -195,11 +195,11 @@ func TestOpenServerFails(t *testing.T) {
 		{"user", "authentication failed: check the username", user("nobody"), "28000", "1045"},
 		{"database", "no such database", func(u *url.URL) { u.Path = "/nowhere" }, "3D000", "1049"},
 	}
-	storetest.ForDatabases(t, storetest.Kinds[1:], func(t *testing.T, p storetest.Database) {
-		kind := p.Kind.String()
+	storetest.ForDatabases(t, storetest.Kinds[1:], func(t *testing.T, database storetest.Database) {
+		kind := database.Kind.String()
 		if kind == "PostgreSQL" {
-			storetest.Exec(t, p.Open(t), "DROP ROLE IF EXISTS guarded")
-			storetest.Exec(t, p.Open(t), "CREATE ROLE guarded LOGIN PASSWORD 'other'")
+			storetest.Exec(t, database.Open(t), "DROP ROLE IF EXISTS guarded")
+			storetest.Exec(t, database.Open(t), "CREATE ROLE guarded LOGIN PASSWORD 'other'")
 		}
 		check := func(t *testing.T, text, want, code string) {
 			t.Helper()
@@ -227,10 +227,10 @@ func TestOpenServerFails(t *testing.T) {
 		for _, tt := range tests {
 			t.Run(tt.what, func(t *testing.T) {
 				code := tt.postgres
-				if p.IsMySQL() {
+				if database.IsMySQL() {
 					code = tt.mysq
 				}
-				check(t, with(t, p.URL, tt.change), tt.want, code)
+				check(t, with(t, database.URL, tt.change), tt.want, code)
 			})
 		}
 		t.Run("no TLS", func(t *testing.T) {
@@ -239,13 +239,13 @@ func TestOpenServerFails(t *testing.T) {
 			if kind == "MySQL" { // it makes a certificate of its own
 				want = "certificate is not trusted"
 			}
-			check(t, with(t, p.URL, query(asks)), want, "")
+			check(t, with(t, database.URL, query(asks)), want, "")
 		})
 		if kind == "PostgreSQL" {
 			t.Run("read-only", func(t *testing.T) {
-				storetest.Exec(t, p.Open(t), "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET default_transaction_read_only = on', current_database()); END $$")
+				storetest.Exec(t, database.Open(t), "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET default_transaction_read_only = on', current_database()); END $$")
 				for _, option := range []string{"", "sslmode=disable"} {
-					check(t, with(t, p.URL, query(option)), "the database is read-only: connect to the primary", "")
+					check(t, with(t, database.URL, query(option)), "the database is read-only: connect to the primary", "")
 				}
 			})
 		}
@@ -316,13 +316,13 @@ func TestPassword(t *testing.T) {
 		"MySQL":      user, // with caching_sha2_password, and without TLS
 	} {
 		t.Run(kind, func(t *testing.T) {
-			p := storetest.NewDatabase(t, kind)
-			db := p.Open(t)
+			database := storetest.NewDatabase(t, kind)
+			db := database.Open(t)
 			for _, statement := range statements {
 				storetest.Exec(t, db, statement)
 			}
-			bare := with(t, p.URL, func(u *url.URL) { u.User = url.User("guarded") })
-			full := with(t, p.URL, func(u *url.URL) { u.User = url.UserPassword("guarded", password) })
+			bare := with(t, database.URL, func(u *url.URL) { u.User = url.User("guarded") })
+			full := with(t, database.URL, func(u *url.URL) { u.User = url.UserPassword("guarded", password) })
 			d, err := store.Parse(bare)
 			require.NoError(t, err)
 			e, err := store.Parse(full)
@@ -339,10 +339,10 @@ func TestPassword(t *testing.T) {
 }
 
 func TestErrorCode(t *testing.T) {
-	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
-		db, _ := p.CreateLedger(t)
-		unique := map[sqlfence.Dialect]string{sqlfence.SQLite: "19", sqlfence.Postgres: "23505", sqlfence.MariaDB: "1062", sqlfence.MySQL: "1062"}[p.Kind]
-		syntax := map[sqlfence.Dialect]string{sqlfence.SQLite: "1", sqlfence.Postgres: "42601", sqlfence.MariaDB: "1064", sqlfence.MySQL: "1064"}[p.Kind]
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		db, _ := database.CreateLedger(t)
+		unique := map[sqlfence.Dialect]string{sqlfence.SQLite: "19", sqlfence.Postgres: "23505", sqlfence.MariaDB: "1062", sqlfence.MySQL: "1062"}[database.Kind]
+		syntax := map[sqlfence.Dialect]string{sqlfence.SQLite: "1", sqlfence.Postgres: "42601", sqlfence.MariaDB: "1064", sqlfence.MySQL: "1064"}[database.Kind]
 		storetest.Exec(t, db, "INSERT INTO t (id, v) VALUES (7, 'x')")
 		for statement, want := range map[string]string{"INSERT INTO t (id, v) VALUES (7, 'x')": unique, "SELEKT": syntax} {
 			_, err := db.ExecContext(t.Context(), statement)

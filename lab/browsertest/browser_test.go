@@ -106,8 +106,8 @@ func giveReason(t *testing.T, tab context.Context, reason string) {
 // starts no other one. A user who may only look has no such button.
 func TestRunInBrowser(t *testing.T) {
 	tab := browse(t)
-	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
-	page := binarytest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
+	env := binarytest.NewScheduleEnv(t, redistest.Start(t))
+	page := binarytest.Serve(t, env.Server.URL(), "--users", env.Users, "--host", ownSite)
 	const job = "/schedules/nightly/report"
 	do(t, tab, chromedp.Navigate(addressFor(page, bobLogin, ownSite, job)))
 	sees(t, tab, "every 24h")
@@ -123,9 +123,9 @@ func TestRunInBrowser(t *testing.T) {
 	sees(t, tab, "running for")
 	press(t, tab, "Run now")
 	sees(t, tab, "report is already running")
-	require.NoError(t, os.WriteFile(f.Done, nil, 0o600))
+	require.NoError(t, os.WriteFile(env.Done, nil, 0o600))
 	sees(t, tab, "\ntriggered") // below its time, in the list of runs
-	if n := f.Server.Do(t, "LLEN", strings.Replace(binarytest.JobState, ":state", ":runs", 1)); n != int64(1) {
+	if n := env.Server.Do(t, "LLEN", strings.Replace(binarytest.JobState, ":state", ":runs", 1)); n != int64(1) {
 		t.Errorf("%v runs", n)
 	}
 }
@@ -133,19 +133,19 @@ func TestRunInBrowser(t *testing.T) {
 // "Break" first shows the holder and its fence. If another hold has begun since then, nothing is broken.
 func TestBreakInBrowser(t *testing.T) {
 	tab := browse(t)
-	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
+	env := binarytest.NewScheduleEnv(t, redistest.Start(t))
 	take := func() string {
-		lease, err := f.Locks.Mutex("orders:7").Try(binarytest.Context(t))
+		lease, err := env.Locks.Mutex("orders:7").Try(binarytest.Context(t))
 		require.NoError(t, err)
 		return lease.Fence().String()
 	}
 	first := take()
-	page := binarytest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
+	page := binarytest.Serve(t, env.Server.URL(), "--users", env.Users, "--host", ownSite)
 	do(t, tab, chromedp.Navigate(address(page, ownSite, "/locks/orders:7")))
 	press(t, tab, "Break...")
 	sees(t, tab, "web-2/77 (fence "+first+") has held it")
 
-	f.Server.Do(t, "DEL", "lockkeeper:orders:7")
+	env.Server.Do(t, "DEL", "lockkeeper:orders:7")
 	second := take()
 	giveReason(t, tab, "it hangs")
 	press(t, tab, "Break the lock")
@@ -155,7 +155,7 @@ func TestBreakInBrowser(t *testing.T) {
 	sees(t, tab, "web-2/77 (fence "+second+") has held it")
 	press(t, tab, "Break the lock")
 	sees(t, tab, "the lock is now free")
-	if n := f.Server.Do(t, "EXISTS", "lockkeeper:orders:7"); n != int64(0) {
+	if n := env.Server.Do(t, "EXISTS", "lockkeeper:orders:7"); n != int64(0) {
 		t.Error("the lock is still held")
 	}
 }
@@ -163,8 +163,8 @@ func TestBreakInBrowser(t *testing.T) {
 // A form of another site changes nothing, although the browser sends ann's password with it.
 func TestForeignFormInBrowser(t *testing.T) {
 	tab := browse(t)
-	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
-	page := binarytest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite)
+	env := binarytest.NewScheduleEnv(t, redistest.Start(t))
+	page := binarytest.Serve(t, env.Server.URL(), "--users", env.Users, "--host", ownSite)
 	foreign := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
 		fmt.Fprintf(w, `<form method="post" action="%s"><button>Win</button></form>`, address(page, ownSite, "/api/v1/schedules/nightly/jobs/report/trigger"))
@@ -174,7 +174,7 @@ func TestForeignFormInBrowser(t *testing.T) {
 		chromedp.Navigate(strings.Replace(foreign.URL, "127.0.0.1", foreignSite, 1)))
 	press(t, tab, "Win")
 	sees(t, tab, "cross-origin request")
-	assert.Equal(t, f.Server.Do(t, "HGET", binarytest.JobState, "trigger"), nil, "the job was triggered")
+	assert.Equal(t, env.Server.Do(t, "HGET", binarytest.JobState, "trigger"), nil, "the job was triggered")
 	do(t, tab, chromedp.Navigate(address(page, foreignSite, "/api/v1/status")))
 	sees(t, tab, "this host name is not allowed")
 }

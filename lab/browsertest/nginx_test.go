@@ -57,10 +57,10 @@ func startNginx(t *testing.T, page *binarytest.Dashboard) (port string) {
 // A form of another site changes nothing.
 func TestBehindNginx(t *testing.T) {
 	tab := browse(t)
-	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
+	env := binarytest.NewScheduleEnv(t, redistest.Start(t))
 	file := binarytest.WriteFile(t, "daily.yaml", "schedule: daily\njobs:\n  - {name: db/backup, every: 24h, shell: 'true'}\n")
-	binarytest.Start(t, nil, "schedule", "run", "-f", file, "--redis", f.Server.URL())
-	port := startNginx(t, binarytest.Serve(t, f.Server.URL(), "--users", f.Users, "--host", ownSite))
+	binarytest.Start(t, nil, "schedule", "run", "-f", file, "--redis", env.Server.URL())
+	port := startNginx(t, binarytest.Serve(t, env.Server.URL(), "--users", env.Users, "--host", ownSite))
 	follow := func(text string) {
 		t.Helper()
 		is(t, tab, "there is a link to "+text, fmt.Sprintf(`[...document.querySelectorAll("main a")].some((a) => a.innerText.includes(%q) && !a.click())`, text))
@@ -80,14 +80,14 @@ func TestBehindNginx(t *testing.T) {
 		is(t, tab, "the browser is still below "+path, isBelowPath)
 
 		name := "/a//../b?#%2F" + path
-		_, err := f.Locks.Mutex(name).Try(binarytest.Context(t))
+		_, err := env.Locks.Mutex(name).Try(binarytest.Context(t))
 		require.NoError(t, err)
 		do(t, tab, chromedp.Navigate(root+"locks"))
 		follow(name)
 		press(t, tab, "Break...")
 		press(t, tab, "Break the lock")
 		sees(t, tab, "the lock is now free")
-		if n := f.Server.Do(t, "EXISTS", "lockkeeper:"+name); n != int64(0) {
+		if n := env.Server.Do(t, "EXISTS", "lockkeeper:"+name); n != int64(0) {
 			t.Errorf("%s is still held", name)
 		}
 
@@ -113,9 +113,9 @@ func TestBehindNginx(t *testing.T) {
 // nginx passes each event on at once, although it buffers answers by default.
 func TestEventsBehindNginx(t *testing.T) {
 	testcost.Long(t, "nginx")
-	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
-	port := startNginx(t, binarytest.Serve(t, f.Server.URL()))
-	if _, err := f.Locks.Mutex("orders").Try(binarytest.Context(t)); err != nil {
+	env := binarytest.NewScheduleEnv(t, redistest.Start(t))
+	port := startNginx(t, binarytest.Serve(t, env.Server.URL()))
+	if _, err := env.Locks.Mutex("orders").Try(binarytest.Context(t)); err != nil {
 		t.Fatal(err)
 	}
 	events := url.URL{Scheme: "http", Host: "127.0.0.1:" + port, Path: "/bare/api/v1/events"}

@@ -165,9 +165,9 @@ func TestPageInBrowser(t *testing.T) {
 		return label
 	}
 	before := active()
-	for _, p := range flushes {
-		if strings.HasSuffix(before, "/"+strconv.Itoa(p.Cmd.Process.Pid)) {
-			p.SignalAndWait(syscall.SIGKILL)
+	for _, process := range flushes {
+		if strings.HasSuffix(before, "/"+strconv.Itoa(process.Cmd.Process.Pid)) {
+			process.SignalAndWait(syscall.SIGKILL)
 		}
 	}
 	redistest.WaitFor(t, "the page names the new active process", func() bool { now := active(); return now != before && strings.Contains(now, "/") })
@@ -181,11 +181,11 @@ func TestPageInBrowser(t *testing.T) {
 // While Redis does not answer, the page shows the last known state in grey, and then goes on by itself.
 func TestOutageInBrowser(t *testing.T) {
 	tab := browse(t)
-	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
-	server := binarytest.Serve(t, f.Server.URL())
+	env := binarytest.NewScheduleEnv(t, redistest.Start(t))
+	server := binarytest.Serve(t, env.Server.URL())
 	do(t, tab, chromedp.Navigate(server.URL))
 	sees(t, tab, "every 24h")
-	f.Server.Pause()
+	env.Server.Pause()
 	is(t, tab, "the page is grey", `document.body.className === "old" && getComputedStyle(document.querySelector("main")).filter === "grayscale(1)"`)
 	sees(t, tab, "NO ANSWER FROM REDIS since ")
 	sees(t, tab, "every 24h")
@@ -193,7 +193,7 @@ func TestOutageInBrowser(t *testing.T) {
 		got, body := server.Request(http.MethodGet, path, nil, nil)
 		assert.Equal(t, got, want, path, body)
 	}
-	f.Server.Resume()
+	env.Server.Resume()
 	is(t, tab, "the page goes on", `document.body.className === ""`)
 	server.Process.Stop()
 	is(t, tab, "the first line no longer says OK", `document.querySelector("h1").innerText.startsWith("NO ANSWER FROM THE SERVER")`)

@@ -11,26 +11,26 @@ import (
 
 func TestJSONInsideField(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
-		w.Do("HSET", "product:1", "data", `{"sku": "a", "sizes": [4, 5]}`, "name", "hat")
-		w.Do("HSET", "product:2", "data", `{"sku": "inner"}`, "data.sku", "very name")
-		w.Do("HSET", "product:3", "data", `{"sku": "cut`)
-		w.Do("HSET", "product:4", "data", "a field of its own", "name", "cap")
-		w.Do("HSET", "product:5", "data", "no JSON")
-		w.Do("HSET", "product:6", "data", `{"SKU": "b"}`)
-		w.Do("HSET", "product:7", "data", `a:1:{s:3:"sku";s:1:"a";}`)
-		s := w.NewSession()
-		w.RunPassWith(s)
-		w.AssertRows(flushtest.SelectProducts, "1 a 4 hat;2 very name - -;4 - - cap;5 - - -")
-		w.AssertParked("product:3", "JSON")
-		w.AssertParked("product:7", "PHP's serialize")
-		w.AssertParked("product:6", "SKU")
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
+		env.Do("HSET", "product:1", "data", `{"sku": "a", "sizes": [4, 5]}`, "name", "hat")
+		env.Do("HSET", "product:2", "data", `{"sku": "inner"}`, "data.sku", "very name")
+		env.Do("HSET", "product:3", "data", `{"sku": "cut`)
+		env.Do("HSET", "product:4", "data", "a field of its own", "name", "cap")
+		env.Do("HSET", "product:5", "data", "no JSON")
+		env.Do("HSET", "product:6", "data", `{"SKU": "b"}`)
+		env.Do("HSET", "product:7", "data", `a:1:{s:3:"sku";s:1:"a";}`)
+		s := env.NewSession()
+		env.RunPassWith(s)
+		env.AssertRows(flushtest.SelectProducts, "1 a 4 hat;2 very name - -;4 - - cap;5 - - -")
+		env.AssertParked("product:3", "JSON")
+		env.AssertParked("product:7", "PHP's serialize")
+		env.AssertParked("product:6", "SKU")
 
-		w.Do("HSET", "product:1", "data", `{"sku": "c"}`)
-		w.RunPassWith(s)
-		w.AssertRows(flushtest.SelectProducts, "1 c - hat;2 very name - -;4 - - cap;5 - - -")
-		w.AssertNoDifference()
-		w.AssertContains(w.Load(flush.LoadOptions{}).Tables[0].Refusal, "no column stores the whole field data")
+		env.Do("HSET", "product:1", "data", `{"sku": "c"}`)
+		env.RunPassWith(s)
+		env.AssertRows(flushtest.SelectProducts, "1 c - hat;2 very name - -;4 - - cap;5 - - -")
+		env.AssertNoDifference()
+		env.AssertContains(env.Load(flush.LoadOptions{}).Tables[0].Refusal, "no column stores the whole field data")
 	}, flushtest.Products())
 }
 
@@ -39,11 +39,11 @@ func TestTextWithABracketIsNoJSON(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Products()
 	m.Columns = []flush.Column{m.Columns[0], {Name: "name", Field: "data", Type: flush.Text}}
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
-	w.Do("HSET", "product:1", "data", "[Draft] hat")
-	w.Do("HSET", "product:2", "data", "{name} cap")
-	w.RunPass()
-	w.AssertRows("SELECT sku, name FROM product ORDER BY id", "- [Draft] hat;- {name} cap")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+	env.Do("HSET", "product:1", "data", "[Draft] hat")
+	env.Do("HSET", "product:2", "data", "{name} cap")
+	env.RunPass()
+	env.AssertRows("SELECT sku, name FROM product ORDER BY id", "- [Draft] hat;- {name} cap")
 }
 
 // A name with a point keeps the digest and the load that it had before fields could have paths.
@@ -51,64 +51,64 @@ func TestFieldWithPointInItsName(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Products()
 	m.Columns = m.Columns[:1]
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
-	w.Do("HSET", "product:1", "data.sku", "a", "data", "{}")
-	w.RunPass()
-	w.AssertReply("adfba10e74dfa3600bde", "HGET", "lockkeeper:flush:{players}:digests:product", "product:1")
-	w.Do("FLUSHALL")
-	w.Load(flush.LoadOptions{})
-	w.AssertReply("a", "HGET", "product:1", "data.sku")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+	env.Do("HSET", "product:1", "data.sku", "a", "data", "{}")
+	env.RunPass()
+	env.AssertReply("adfba10e74dfa3600bde", "HGET", "lockkeeper:flush:{players}:digests:product", "product:1")
+	env.Do("FLUSHALL")
+	env.Load(flush.LoadOptions{})
+	env.AssertReply("a", "HGET", "product:1", "data.sku")
 
-	w.Do("FLUSHALL")
-	w.Exec("DELETE FROM lockkeeper_fence") // no worker of this version has written the rows
-	w.Load(flush.LoadOptions{})
-	w.AssertReply("a", "HGET", "product:1", "data.sku")
+	env.Do("FLUSHALL")
+	env.Exec("DELETE FROM lockkeeper_fence") // no worker of this version has written the rows
+	env.Load(flush.LoadOptions{})
+	env.AssertReply("a", "HGET", "product:1", "data.sku")
 }
 
 func TestWholeHashAsJSON(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Forms()
 	m.Limit = 1500
-	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.Do("HSET", "form:1", "size", "4", "colour", `"blue" <b>`)
-		w.Do("HSET", "form:2", "photo", "\xff")
-		w.Do("SET", "form:3", "text")
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.Do("HSET", "form:1", "size", "4", "colour", `"blue" <b>`)
+		env.Do("HSET", "form:2", "photo", "\xff")
+		env.Do("SET", "form:3", "text")
 		for _, size := range []int{1200, 1501} {
 			args := []any{"HSET", fmt.Sprint("form:", size)}
 			for i := range size {
 				args = append(args, i, i)
 			}
-			w.Do(args...)
+			env.Do(args...)
 		}
-		s := w.NewSession()
-		w.RunPassWith(s)
-		w.AssertRows("SELECT answers, size FROM form WHERE id < 9", `{"colour":"\"blue\" <b>","size":"4"} 4`)
-		w.AssertParked("form:2", "photo")
-		w.AssertParked("form:3", "not a hash")
-		w.AssertParked("form:1501", "limit")
+		s := env.NewSession()
+		env.RunPassWith(s)
+		env.AssertRows("SELECT answers, size FROM form WHERE id < 9", `{"colour":"\"blue\" <b>","size":"4"} 4`)
+		env.AssertParked("form:2", "photo")
+		env.AssertParked("form:3", "not a hash")
+		env.AssertParked("form:1501", "limit")
 
-		w.Do("HSET", "form:1", "added", "")
-		w.Do("HDEL", "form:1", "colour")
-		w.RunPassWith(s)
-		w.AssertRows("SELECT answers FROM form WHERE id < 9", `{"added":"","size":"4"}`)
-		w.AssertNoDifference()
+		env.Do("HSET", "form:1", "added", "")
+		env.Do("HDEL", "form:1", "colour")
+		env.RunPassWith(s)
+		env.AssertRows("SELECT answers FROM form WHERE id < 9", `{"added":"","size":"4"}`)
+		env.AssertNoDifference()
 
-		w.Do("FLUSHALL")
-		w.Load(flush.LoadOptions{})
-		w.AssertReply("[ 4]", "HMGET", "form:1", "added", "size")
-		w.AssertReply("1200", "HLEN", "form:1200")
+		env.Do("FLUSHALL")
+		env.Load(flush.LoadOptions{})
+		env.AssertReply("[ 4]", "HMGET", "form:1", "added", "size")
+		env.AssertReply("1200", "HLEN", "form:1200")
 	}, m)
 }
 
 func TestJSONOfStreamEntries(t *testing.T) {
 	t.Parallel()
 	for _, take := range []bool{false, true} {
-		w := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+		env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
 			Keys: "events", Source: flush.Streams, Take: take, Table: "event", Create: true, Columns: flushtest.Columns("id text", "sku text data.sku", "fields json ."),
 		})
-		w.Do("XADD", "events", "1-1", "kind", "sale", "data", `{"sku":"a"}`)
-		w.RunPass()
-		w.AssertRows("SELECT id, sku, fields FROM event", `1-1 a {"data":"{\"sku\":\"a\"}","kind":"sale"}`)
+		env.Do("XADD", "events", "1-1", "kind", "sale", "data", `{"sku":"a"}`)
+		env.RunPass()
+		env.AssertRows("SELECT id, sku, fields FROM event", `1-1 a {"data":"{\"sku\":\"a\"}","kind":"sale"}`)
 	}
 }
 
@@ -123,29 +123,29 @@ const allOrderLines = "SELECT id, sku, n, place, buyer FROM line ORDER BY id, sk
 
 func TestRowForEachElement(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.Do("SET", "order:1", `{"buyer": {"name": "Ann"}, "items": [{"sku": "a", "n": 1}, {"sku": "b"}, {"sku": "a", "n": 3}]}`)
-		w.Do("SET", "order:2", `{"items": []}`)
-		w.Do("SET", "order:3", `{"items": null}`)
-		w.Do("SET", "order:4", `{"itmes": []}`)
-		w.Do("SET", "order:5", `{"items": [{"sku": "a"}, {"sku": "b", "n": "many"}]}`)
-		w.Do("SET", "order:6", `{"n": 1, "items": [{"sku": "a"}]}`)
-		w.Do("SET", "order:7", `{"items": 7}`)
-		p := w.FirstPlan()
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.Do("SET", "order:1", `{"buyer": {"name": "Ann"}, "items": [{"sku": "a", "n": 1}, {"sku": "b"}, {"sku": "a", "n": 3}]}`)
+		env.Do("SET", "order:2", `{"items": []}`)
+		env.Do("SET", "order:3", `{"items": null}`)
+		env.Do("SET", "order:4", `{"itmes": []}`)
+		env.Do("SET", "order:5", `{"items": [{"sku": "a"}, {"sku": "b", "n": "many"}]}`)
+		env.Do("SET", "order:6", `{"n": 1, "items": [{"sku": "a"}]}`)
+		env.Do("SET", "order:7", `{"items": 7}`)
+		p := env.FirstPlan()
 		assert.Equal(t, p.Insert, 2)
 		assert.Equal(t, p.Update, 1)
 		assert.Equal(t, p.Park, 4)
-		w.RunPass()
-		w.AssertRows(allOrderLines, "1 a 3 2 Ann;1 b - 1 Ann")
-		w.AssertParked("order:4", "it has no items")
-		w.AssertParked("order:5", `element \"1\" of items`)
-		w.AssertParked("order:6", "field: $.n")
-		w.AssertParked("order:7", "not an array or map")
-		w.AssertNoDifference()
-		w.Exec("UPDATE line SET n = 9 WHERE sku = 'b'")
-		v := w.Verify(flush.VerifyOptions{})["line"]
+		env.RunPass()
+		env.AssertRows(allOrderLines, "1 a 3 2 Ann;1 b - 1 Ann")
+		env.AssertParked("order:4", "it has no items")
+		env.AssertParked("order:5", `element \"1\" of items`)
+		env.AssertParked("order:6", "field: $.n")
+		env.AssertParked("order:7", "not an array or map")
+		env.AssertNoDifference()
+		env.Exec("UPDATE line SET n = 9 WHERE sku = 'b'")
+		v := env.Verify(flush.VerifyOptions{})["line"]
 		assert.Equal(t, v.Differ, 1, v)
-		w.AssertContains(w.Load(flush.LoadOptions{}).Tables[0].Refusal, "only the elements of items")
+		env.AssertContains(env.Load(flush.LoadOptions{}).Tables[0].Refusal, "only the elements of items")
 	}, orderLines())
 }
 
@@ -167,13 +167,13 @@ func TestElementsOfEachSource(t *testing.T) {
 		for _, take := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", take ", take), func(t *testing.T) {
 				columns := flushtest.Columns(c.columns...)
-				w := flushtest.NewEnv(t, rdb, flush.Mapping{Keys: "k", Source: c.source, Each: &c.each, Take: take, Table: "line", Create: true, Key: columns[:1], Columns: columns[1:]})
-				w.Do("FLUSHALL")
-				w.Do(c.write...)
-				w.RunPass()
-				w.AssertRows("SELECT sku, n FROM line ORDER BY sku", "a 1;b 2")
+				env := flushtest.NewEnv(t, rdb, flush.Mapping{Keys: "k", Source: c.source, Each: &c.each, Take: take, Table: "line", Create: true, Key: columns[:1], Columns: columns[1:]})
+				env.Do("FLUSHALL")
+				env.Do(c.write...)
+				env.RunPass()
+				env.AssertRows("SELECT sku, n FROM line ORDER BY sku", "a 1;b 2")
 				if c.source != flush.Streams {
-					w.AssertReply(map[bool]string{false: "1", true: "0"}[take], "EXISTS", "k")
+					env.AssertReply(map[bool]string{false: "1", true: "0"}[take], "EXISTS", "k")
 				}
 			})
 		}

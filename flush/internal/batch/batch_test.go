@@ -15,13 +15,13 @@ func TestManyKeys(t *testing.T) {
 		"0", "1", "-1", "-2", "65", "97", "1114111", "1114112", "1114113", "55296", "55297", "65533",
 		"9223372036854775806", "9223372036854775807", "-9223372036854775808", "-9223372036854775807",
 	}
-	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		for _, id := range ids {
-			w.SetMarked("player:"+id, "name", "n"+id)
+			env.SetMarked("player:"+id, "name", "n"+id)
 		}
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: len(ids), Upserts: len(ids)})
-		w.AssertRows("SELECT count(*), count(DISTINCT id), count(CASE WHEN name = concat('n', id) THEN 1 END) FROM player", fmt.Sprintf("%[1]d %[1]d %[1]d", len(ids)))
-		w.AssertDirtyAndParked(0, 0)
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: len(ids), Upserts: len(ids)})
+		env.AssertRows("SELECT count(*), count(DISTINCT id), count(CASE WHEN name = concat('n', id) THEN 1 END) FROM player", fmt.Sprintf("%[1]d %[1]d %[1]d", len(ids)))
+		env.AssertDirtyAndParked(0, 0)
 	})
 }
 
@@ -29,28 +29,28 @@ func TestManyKeys(t *testing.T) {
 // would delete the row of another key that still exists.
 func TestTwoKeysOfOneRow(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
-		w.SetMarked("player:7", "name", "seven")
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
+		env.SetMarked("player:7", "name", "seven")
 		for _, key := range []string{"player:07", "player:007", "player:-0", "player:+7"} {
-			w.SetMarked(key, "name", "other")
+			env.SetMarked(key, "name", "other")
 		}
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: 5, Upserts: 1, Parked: 4})
-		w.DeleteMarked("player:07")
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Parked: 1})
-		w.AssertRows(flushtest.SelectPlayers, "7 seven -")
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: 5, Upserts: 1, Parked: 4})
+		env.DeleteMarked("player:07")
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Parked: 1})
+		env.AssertRows(flushtest.SelectPlayers, "7 seven -")
 	})
 }
 
 // TestNoMapping: keys that match no mapping.
 func TestNoMapping(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		for i := range 50 {
-			w.SetMarked(fmt.Sprintf("other:%d", i), "a", "b")
+			env.SetMarked(fmt.Sprintf("other:%d", i), "a", "b")
 		}
-		w.SetMarked("player:1", "name", "Ann")
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: 51, Upserts: 1, Parked: 50})
-		w.AssertParked("other:7", "no mapping matches")
-		w.AssertDirtyAndParked(0, 50)
+		env.SetMarked("player:1", "name", "Ann")
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: 51, Upserts: 1, Parked: 50})
+		env.AssertParked("other:7", "no mapping matches")
+		env.AssertDirtyAndParked(0, 50)
 	})
 }

@@ -9,7 +9,7 @@ import (
 
 func TestMissing(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		for _, tt := range []struct {
 			missing flush.Missing
 			stats   flush.Stats
@@ -21,20 +21,20 @@ func TestMissing(t *testing.T) {
 			{flush.Park, flush.Stats{Keys: 1, Parked: 1}, "1 Ann -", 1},
 			{flush.Delete, flush.Stats{Keys: 1, Deletes: 1}, "", 0},
 		} {
-			w.Do("FLUSHALL")
+			env.Do("FLUSHALL")
 			m := flushtest.Players()
 			m.Missing = tt.missing
-			w := w.WithMappings(m)
-			w.AcceptEmpty()
-			w.SetMarked("player:1", "name", "Ann")
-			w.RunPass()
-			w.SetMarked("player:1", "name", "Amy")
-			w.Do("DEL", "player:1") // no mark, as if it had expired
-			w.AssertStats(w.RunPass(), tt.stats)
-			w.AssertRows(flushtest.SelectPlayers, tt.rows)
-			w.AssertDirtyAndParked(0, tt.parked)
+			env := env.WithMappings(m)
+			env.AcceptEmpty()
+			env.SetMarked("player:1", "name", "Ann")
+			env.RunPass()
+			env.SetMarked("player:1", "name", "Amy")
+			env.Do("DEL", "player:1") // no mark, as if it had expired
+			env.AssertStats(env.RunPass(), tt.stats)
+			env.AssertRows(flushtest.SelectPlayers, tt.rows)
+			env.AssertDirtyAndParked(0, tt.parked)
 			if tt.parked > 0 {
-				w.AssertParked("player:1", "the key is gone")
+				env.AssertParked("player:1", "the key is gone")
 			}
 		}
 	})

@@ -43,32 +43,32 @@ func TestRollbackBehindADeferredStreamEntry(t *testing.T) {
 			if tc.hasPlayers {
 				mappings = append(mappings, flushtest.Players())
 			}
-			w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), mappings...)
-			w.CreateChildren(commentTable)
-			session := w.NewSession()
+			env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), mappings...)
+			env.CreateChildren(commentTable)
+			session := env.NewSession()
 			addComment := func(id string, post int) {
-				w.Do("XADD", "comments", id, "post", post)
-				w.Do("SADD", w.Keys().Changed, "comments")
+				env.Do("XADD", "comments", id, "post", post)
+				env.Do("SADD", env.Keys().Changed, "comments")
 			}
 
 			addComment("1-1", 1)
-			w.RunPassWith(session)
+			env.RunPassWith(session)
 			// The reread then has to get through several batches before it reaches the deferred entry.
-			w.DoMany(2*source.MaxEntries, func(i int) []any { return []any{"XADD", "comments", fmt.Sprint("1-", i+2), "post", 1} })
-			w.Do(tc.lastSave...)
+			env.DoMany(2*source.MaxEntries, func(i int) []any { return []any{"XADD", "comments", fmt.Sprint("1-", i+2), "post", 1} })
+			env.Do(tc.lastSave...)
 			addComment("8-1", 3) // deferred, because there is no post 3
 			addComment("9-1", 1)
-			w.PassUntilIdle(session)
+			env.PassUntilIdle(session)
 
 			server.Restart()
 			addComment("2-1", 2)
 			if tc.hasPlayers {
-				w.RequireHalted(session)
-				w.AcceptEmpty()
+				env.RequireHalted(session)
+				env.AcceptEmpty()
 			}
-			w.Exec("INSERT INTO post VALUES (3)")
-			w.PassUntilFlushed(session)
-			w.AssertRows("SELECT entry FROM comment WHERE entry NOT LIKE '1-%' ORDER BY entry", "2-1;8-1;9-1")
+			env.Exec("INSERT INTO post VALUES (3)")
+			env.PassUntilFlushed(session)
+			env.AssertRows("SELECT entry FROM comment WHERE entry NOT LIKE '1-%' ORDER BY entry", "2-1;8-1;9-1")
 		})
 	}
 }
@@ -77,46 +77,46 @@ func TestRollbackBehindADeferredStreamEntry(t *testing.T) {
 func startWithDeferredComment(t *testing.T) (*redistest.Server, *flushtest.Env, *flush.Session) {
 	t.Helper()
 	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
-	w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), commentStream())
-	w.CreateChildren(commentTable)
-	session := w.NewSession()
-	w.Do("XADD", "comments", "1-1", "post", 3) // deferred, because there is no post 3
-	return server, w, session
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), commentStream())
+	env.CreateChildren(commentTable)
+	session := env.NewSession()
+	env.Do("XADD", "comments", "1-1", "post", 3) // deferred, because there is no post 3
+	return server, env, session
 }
 
 // The worker advances its position before it acknowledges a batch, so it can't detect the loss of just that
 // acknowledgment.
 func TestLostRecordOfAParkedStreamEntry(t *testing.T) {
 	t.Parallel()
-	server, w, session := startWithDeferredComment(t)
-	w.Do("XADD", "comments", "2-1", "post", "not a number")
-	w.Do("SADD", w.Keys().Changed, "comments")
-	w.RunPassWith(session)
-	w.AssertReply("1", "HLEN", w.Keys().Parked)
+	server, env, session := startWithDeferredComment(t)
+	env.Do("XADD", "comments", "2-1", "post", "not a number")
+	env.Do("SADD", env.Keys().Changed, "comments")
+	env.RunPassWith(session)
+	env.AssertReply("1", "HLEN", env.Keys().Parked)
 
-	w.Do("DEL", w.Keys().Parked) // stands for the lost write
+	env.Do("DEL", env.Keys().Parked) // stands for the lost write
 	server.Restart()
-	w.Exec("INSERT INTO post VALUES (3)")
-	w.Do("PING") // reconnects
-	w.PassUntilFlushed(session)
+	env.Exec("INSERT INTO post VALUES (3)")
+	env.Do("PING") // reconnects
+	env.PassUntilFlushed(session)
 
-	w.AssertLosses()
-	w.AssertRows("SELECT entry FROM comment", "1-1")
-	w.AssertReply("[comments entry 2-1]", "HKEYS", w.Keys().Parked)
+	env.AssertLosses()
+	env.AssertRows("SELECT entry FROM comment", "1-1")
+	env.AssertReply("[comments entry 2-1]", "HKEYS", env.Keys().Parked)
 }
 
 func TestRestartWithoutLossWritesNoStreamEntryAgain(t *testing.T) {
 	t.Parallel()
-	server, w, session := startWithDeferredComment(t)
-	w.Do("XADD", "comments", "2-1", "post", 1)
-	w.Do("SADD", w.Keys().Changed, "comments")
-	w.RunPassWith(session)
-	w.AssertRows("SELECT entry FROM comment", "2-1")
+	server, env, session := startWithDeferredComment(t)
+	env.Do("XADD", "comments", "2-1", "post", 1)
+	env.Do("SADD", env.Keys().Changed, "comments")
+	env.RunPassWith(session)
+	env.AssertRows("SELECT entry FROM comment", "2-1")
 
-	w.Exec("DELETE FROM comment", "INSERT INTO post VALUES (3)")
+	env.Exec("DELETE FROM comment", "INSERT INTO post VALUES (3)")
 	server.Restart()
-	w.Do("PING") // reconnects
-	w.PassUntilFlushed(session)
+	env.Do("PING") // reconnects
+	env.PassUntilFlushed(session)
 
-	w.AssertRows("SELECT entry FROM comment", "1-1")
+	env.AssertRows("SELECT entry FROM comment", "1-1")
 }

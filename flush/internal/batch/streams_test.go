@@ -21,24 +21,24 @@ import (
 func TestStreamOnce(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("connection reset by test")
-	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		const n = 1100
 		const all = "SELECT count(*), count(DISTINCT entry), min(n), max(n), sum(n) FROM event"
 		add := func(from, to int) {
-			w.DoInTransaction(func(p redis.Pipeliner) {
+			env.DoInTransaction(func(p redis.Pipeliner) {
 				for i := from; i < to; i++ {
 					p.Do(t.Context(), "XADD", "events:1", fmt.Sprintf("%d-%d", i/10+1, i%10+1), "what", "e", "n", i)
 				}
-				p.SAdd(t.Context(), w.Keys().Changed, "events:1")
+				p.SAdd(t.Context(), env.Keys().Changed, "events:1")
 			})
 		}
-		want := func(n int) { w.AssertRows(all, fmt.Sprintf("%[1]d %[1]d 0 %d %d", n, n-1, n*(n-1)/2)) }
+		want := func(n int) { env.AssertRows(all, fmt.Sprintf("%[1]d %[1]d 0 %d %d", n, n-1, n*(n-1)/2)) }
 		add(0, n)
-		tap := flushtest.NewHookConn(w)
-		s := w.Begin(w.NewEngine(tap, nil))
-		w.RunPassWith(s)
+		tap := flushtest.NewHookConn(env)
+		s := env.Begin(env.NewEngine(tap, nil))
+		env.RunPassWith(s)
 		want(n)
-		w.AssertDirtyAndParked(0, 0)
+		env.AssertDirtyAndParked(0, 0)
 
 		// The batch is committed, but the reply of the acknowledgement is lost. Then the cursor is lost too.
 		add(n, n+30)
@@ -52,13 +52,13 @@ func TestStreamOnce(t *testing.T) {
 		assert.ErrorIs(t, err, broken)
 		want(n + 30)
 		tap.Before = nil
-		w.RunPassWith(s)
+		env.RunPassWith(s)
 		want(n + 30)
-		w.Do("DEL", w.Keys().Cursors)
+		env.Do("DEL", env.Keys().Cursors)
 		add(n+30, n+31)
-		w.RunPassWith(w.NewSession()) // it reads the whole stream again
+		env.RunPassWith(env.NewSession()) // it reads the whole stream again
 		want(n + 31)
-		w.AssertDirtyAndParked(0, 0)
+		env.AssertDirtyAndParked(0, 0)
 	}, flushtest.AllSources()[8])
 }
 
@@ -67,8 +67,8 @@ func TestBadEntries(t *testing.T) {
 	t.Parallel()
 	m := flushtest.AllSources()[8]
 	m.Create = false
-	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		storetest.Exec(t, w.DB, `CREATE TABLE event (id BIGINT, entry VARCHAR(100), what VARCHAR(100), n BIGINT, lockkeeper_version BIGINT NOT NULL,
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		storetest.Exec(t, env.DB, `CREATE TABLE event (id BIGINT, entry VARCHAR(100), what VARCHAR(100), n BIGINT, lockkeeper_version BIGINT NOT NULL,
 			PRIMARY KEY (id, entry), CONSTRAINT good CHECK (n <> 13))`)
 		add := func(from, to int) {
 			for i := from; i < to; i++ {
@@ -76,14 +76,14 @@ func TestBadEntries(t *testing.T) {
 				if i%50 == 7 {
 					n = "seven"
 				}
-				w.DoMarked("events:1", "XADD", fmt.Sprintf("2-%d", i), "n", n)
+				env.DoMarked("events:1", "XADD", fmt.Sprintf("2-%d", i), "n", n)
 			}
 		}
-		s := w.NewSession()
+		s := env.NewSession()
 		add(0, 120)
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 116, Parked: 4})
-		w.AssertRows("SELECT count(*) FROM event", "116")
-		list := w.AllParked()
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 116, Parked: 4})
+		env.AssertRows("SELECT count(*) FROM event", "116")
+		list := env.AllParked()
 		var names []string
 		for _, p := range list {
 			names = append(names, p.Name())
@@ -95,23 +95,23 @@ func TestBadEntries(t *testing.T) {
 		assert.Equal(t, list[0].Column, "n")
 		assert.NotEqual(t, list[1].Code, "")
 		// The table is repaired, but the entries without a number are not.
-		if w.Database.Kind == sqlfence.SQLite {
-			storetest.Exec(t, w.DB, "ALTER TABLE event RENAME TO old")
-			storetest.Exec(t, w.DB, "CREATE TABLE event (id BIGINT, entry VARCHAR(100), what VARCHAR(100), n BIGINT, lockkeeper_version BIGINT NOT NULL, PRIMARY KEY (id, entry))")
-			storetest.Exec(t, w.DB, "INSERT INTO event SELECT * FROM old")
+		if env.Database.Kind == sqlfence.SQLite {
+			storetest.Exec(t, env.DB, "ALTER TABLE event RENAME TO old")
+			storetest.Exec(t, env.DB, "CREATE TABLE event (id BIGINT, entry VARCHAR(100), what VARCHAR(100), n BIGINT, lockkeeper_version BIGINT NOT NULL, PRIMARY KEY (id, entry))")
+			storetest.Exec(t, env.DB, "INSERT INTO event SELECT * FROM old")
 		} else {
-			storetest.Exec(t, w.DB, "ALTER TABLE event DROP CONSTRAINT good")
+			storetest.Exec(t, env.DB, "ALTER TABLE event DROP CONSTRAINT good")
 		}
-		n, err := w.NewEngine(w.Conn, nil).RetryParked(t.Context(), list...)
+		n, err := env.NewEngine(env.Conn, nil).RetryParked(t.Context(), list...)
 		assert.NoError(t, err)
 		assert.GreaterOrEqual(t, n, 1)
-		w.RunPassWith(s)
-		w.AssertDirtyAndParked(0, 3)
-		w.AssertRows("SELECT count(*), sum(CASE WHEN n = 13 THEN 1 ELSE 0 END) FROM event", "117 1")
-		p := w.GetParked("events:1 entry 2-7")
+		env.RunPassWith(s)
+		env.AssertDirtyAndParked(0, 3)
+		env.AssertRows("SELECT count(*), sum(CASE WHEN n = 13 THEN 1 ELSE 0 END) FROM event", "117 1")
+		p := env.GetParked("events:1 entry 2-7")
 		assert.Equal(t, p.Attempts, 2, p)
 		add(120, 130)
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 10})
-		w.AssertDirtyAndParked(0, 3)
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 10})
+		env.AssertDirtyAndParked(0, 3)
 	}, m)
 }

@@ -15,10 +15,10 @@ import (
 
 func TestDefaultsReadTheLocalClock(t *testing.T) {
 	t.Run("PostgreSQL", func(t *testing.T) {
-		p := storetest.NewDatabase(t, "PostgreSQL")
-		q := p.Open(t)
+		database := storetest.NewDatabase(t, "PostgreSQL")
+		q := database.Open(t)
 		storetest.Exec(t, q, "ALTER DATABASE "+storetest.QueryValue[string](t, q, "SELECT current_database()")+" SET TimeZone = 'Asia/Tokyo'")
-		readsLocalClock(openApp(t, p))
+		readsLocalClock(openApp(t, database))
 	})
 	for kind, server := range map[sqlfence.Dialect]sqltest.Kind{sqlfence.MariaDB: sqltest.MariaDB, sqlfence.MySQL: sqltest.MySQL} {
 		t.Run(kind.String(), func(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 )
 
 func TestUpdateOfManyIntegerKeysGivesEachRowItsValue(t *testing.T) {
-	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p storetest.Database) {
-		db, whole := openLive(t, p), value.Type{Kind: value.Int64}
+	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, database storetest.Database) {
+		db, whole := openLive(t, database), value.Type{Kind: value.Int64}
 		table := &dialect.Table{Name: "t", Key: []dialect.Column{{Name: "id", Type: whole}}, ParentWidth: 1, Write: dialect.Update, KeepsRows: true, IsTaken: true,
 			Columns: []dialect.Column{{Name: "total", Type: whole, Merge: value.Add}, {Name: "best", Type: whole, Merge: value.Max}}}
 		insert := "INSERT INTO t (id) VALUES (-1000)"

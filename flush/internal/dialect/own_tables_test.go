@@ -27,11 +27,11 @@ type liveDB struct {
 	pool  *sql.DB
 }
 
-func openLive(t *testing.T, p storetest.Database) *liveDB {
-	p.LongTimeouts = true
-	db, err := dialect.New(p.Kind)
+func openLive(t *testing.T, database storetest.Database) *liveDB {
+	database.LongTimeouts = true
+	db, err := dialect.New(database.Kind)
 	require.NoError(t, err)
-	return &liveDB{db, t, p, p.Open(t)}
+	return &liveDB{db, t, database, database.Open(t)}
 }
 
 // onLive runs a test on each kind of database, and without -short also with other settings of the drivers.
@@ -40,7 +40,7 @@ func onLive(t *testing.T, f func(t *testing.T, db *liveDB)) {
 	if !testing.Short() {
 		names = slices.Concat(names, []string{"PostgreSQL behind a pooler", "MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"})
 	}
-	storetest.ForDatabases(t, names, func(t *testing.T, p storetest.Database) { f(t, openLive(t, p)) })
+	storetest.ForDatabases(t, names, func(t *testing.T, database storetest.Database) { f(t, openLive(t, database)) })
 }
 
 func (db *liveDB) must(err error) {

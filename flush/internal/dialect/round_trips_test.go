@@ -35,9 +35,9 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-func openCounted(t *testing.T, p storetest.Database) *countedDB {
+func openCounted(t *testing.T, database storetest.Database) *countedDB {
 	db := &countedDB{}
-	u, err := url.Parse(p.URL)
+	u, err := url.Parse(database.URL)
 	check(t, err)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
@@ -69,8 +69,8 @@ func openCounted(t *testing.T, p storetest.Database) *countedDB {
 		}
 	})
 	u.Host = listener.Addr().String()
-	p.URL = u.String()
-	db.liveDB = openLive(t, p)
+	database.URL = u.String()
+	db.liveDB = openLive(t, database)
 	db.pool.SetMaxOpenConns(1)
 	return db
 }
@@ -146,8 +146,8 @@ func movesOf(from, to string) (moves []dialect.Move) {
 
 func TestBacklogTakesFewRoundTrips(t *testing.T) {
 	testcost.Long(t, "the tests that write a large backlog")
-	storetest.ForDatabases(t, tripServers, func(t *testing.T, p storetest.Database) {
-		db := openCounted(t, p)
+	storetest.ForDatabases(t, tripServers, func(t *testing.T, database storetest.Database) {
+		db := openCounted(t, database)
 		db.fillBacklog()
 		db.expectTrips("counters", [3]int64{1, 1, 3}, db.apply(counters(t, "t", "id int64"), backlogOf(func(n int64) []any { return []any{n, n + 1} })))
 		db.expect("SELECT count(*) FROM t WHERE total = id + 1", "5000")
@@ -179,9 +179,9 @@ func TestBacklogTakesFewRoundTrips(t *testing.T) {
 // The server would take twice as long to prepare one statement for all rows. These drivers prepare one for 2,400 rows,
 // and one for the rest.
 func TestPreparedInsertsAreShorter(t *testing.T) {
-	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p storetest.Database) {
-		p.Plain = true
-		db := openCounted(t, p)
+	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, database storetest.Database) {
+		database.Plain = true
+		db := openCounted(t, database)
 		db.exec("CREATE TABLE q (id BIGINT, a TEXT)")
 		queue := table(t, "q", 0, 0, "id int64", "a text")
 		queue.Write, queue.KeepsRows, queue.IsTaken = dialect.Insert, true, true
@@ -198,12 +198,12 @@ func (db *liveDB) runForBacklog(ctx context.Context, text string) func(tx *sql.T
 
 func TestBacklogOfStatementsTakesFewRoundTrips(t *testing.T) {
 	testcost.Long(t, "the tests that write a large backlog")
-	storetest.ForDatabases(t, tripServers, func(t *testing.T, p storetest.Database) {
-		db := openCounted(t, p)
+	storetest.ForDatabases(t, tripServers, func(t *testing.T, database storetest.Database) {
+		db := openCounted(t, database)
 		db.exec("CREATE TABLE q (id BIGINT, s TEXT)")
 		db.expectTrips("insert", [3]int64{5, 7, 7}, db.runForBacklog(t.Context(), "INSERT INTO q VALUES (:id, :s)"))
 		db.expect("SELECT count(DISTINCT id) FROM q HAVING count(*) = 4900", "4900")
-		if p.Kind != sqlfence.MySQL { // it gets a request for each row
+		if database.Kind != sqlfence.MySQL { // it gets a request for each row
 			db.fillBacklog()
 			db.expectTrips("update", [3]int64{2, 7}, db.runForBacklog(t.Context(), "UPDATE t SET total = total + 1 WHERE id = :id"))
 			db.expect("SELECT count(*) FROM t WHERE total = 1", "4900")
@@ -263,8 +263,8 @@ func TestLongStatementsFitSmallPackets(t *testing.T) {
 
 // With many keys, a server would rather go through the whole table, and wait for the rows of others.
 func TestLongStatementsLockOnlyTheirRows(t *testing.T) {
-	storetest.ForDatabases(t, []string{"MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"}, func(t *testing.T, p storetest.Database) {
-		db := openLive(t, p)
+	storetest.ForDatabases(t, []string{"MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"}, func(t *testing.T, database storetest.Database) {
+		db := openLive(t, database)
 		db.fillBacklog()
 		db.exec("INSERT INTO t VALUES (-1, 'a', 0), (-2, 'b', 0)", "ANALYZE TABLE t")
 		application, err := db.pool.BeginTx(t.Context(), nil)

@@ -35,15 +35,15 @@ func onApps(t *testing.T, f func(a *app)) {
 	if !testing.Short() {
 		places = slices.Concat(places, []string{"PostgreSQL behind a pooler", "MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"})
 	}
-	storetest.ForDatabases(t, places, func(t *testing.T, p storetest.Database) { f(openApp(t, p)) })
+	storetest.ForDatabases(t, places, func(t *testing.T, database storetest.Database) { f(openApp(t, database)) })
 }
 
-func openApp(t *testing.T, p storetest.Database) *app {
-	p.LongTimeouts = true
-	db, err := dialect.New(p.Kind)
+func openApp(t *testing.T, database storetest.Database) *app {
+	database.LongTimeouts = true
+	db, err := dialect.New(database.Kind)
 	check(t, err)
-	q := p.Open(t)
-	return &app{Database: p, t: t, admin: q, q: q, db: db}
+	q := database.Open(t)
+	return &app{Database: database, t: t, admin: q, q: q, db: db}
 }
 
 func (a *app) choose(sqlite, postgres, mysql string) string {

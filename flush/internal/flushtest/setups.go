@@ -10,36 +10,36 @@ import (
 // NewEnvWithOnePlayer returns a World whose only row is "1 Ann 1000", and the worker that has written it.
 func NewEnvWithOnePlayer(t *testing.T, mappings ...flush.Mapping) (*Env, *flush.Session) {
 	t.Helper()
-	w := NewEnv(t, StartRedis(t), mappings...)
-	s := w.NewSession()
-	w.SetMarked("player:1", "name", "Ann", "points", "1000")
-	w.RunPassWith(s)
-	return w, s
+	env := NewEnv(t, StartRedis(t), mappings...)
+	s := env.NewSession()
+	env.SetMarked("player:1", "name", "Ann", "points", "1000")
+	env.RunPassWith(s)
+	return env, s
 }
 
 // EmptyRedisAndWrite empties Redis, and adds a point to player:1, as an application that knows nothing of the loss.
-func EmptyRedisAndWrite(w *Env) {
-	w.Do("FLUSHALL")
-	w.DoMarked("player:1", "HINCRBY", "points", "1")
+func EmptyRedisAndWrite(env *Env) {
+	env.Do("FLUSHALL")
+	env.DoMarked("player:1", "HINCRBY", "points", "1")
 }
 
 // FlushAllSources writes n keys for each mapping of [AllSources], and flushes them.
-func FlushAllSources(w *Env, n int) *flush.Session {
-	w.T.Helper()
+func FlushAllSources(env *Env, n int) *flush.Session {
+	env.T.Helper()
 	for i := range n {
 		id := strconv.Itoa(i)
-		w.SetMarked("player:"+id, "name", "n"+id, "points", id)
-		w.SetMarked("player:"+id+":stats:2026-01-02", "kills", id)
-		w.DoMarked("greeting:"+id, "SET", "hello "+id)
-		w.DoMarked("visits:"+id, "SET", id)
-		w.DoMarked("document:"+id, "SET", `{"address": {"city": "c`+id+`"}, "balance": `+id+`.5}`)
-		w.DoMarked("tags:"+id, "SADD", "a", "b", id)
-		w.DoMarked("queue:"+id, "RPUSH", "x", "y", id)
-		w.DoMarked("board:"+id, "ZADD", "1.5", "1", "2.5", "2")
-		w.DoMarked("events:"+id, "XADD", "1-1", "what", "a", "n", id)
-		w.DoMarked("events:"+id, "XADD", "1-2", "what", "b", "n", id)
+		env.SetMarked("player:"+id, "name", "n"+id, "points", id)
+		env.SetMarked("player:"+id+":stats:2026-01-02", "kills", id)
+		env.DoMarked("greeting:"+id, "SET", "hello "+id)
+		env.DoMarked("visits:"+id, "SET", id)
+		env.DoMarked("document:"+id, "SET", `{"address": {"city": "c`+id+`"}, "balance": `+id+`.5}`)
+		env.DoMarked("tags:"+id, "SADD", "a", "b", id)
+		env.DoMarked("queue:"+id, "RPUSH", "x", "y", id)
+		env.DoMarked("board:"+id, "ZADD", "1.5", "1", "2.5", "2")
+		env.DoMarked("events:"+id, "XADD", "1-1", "what", "a", "n", id)
+		env.DoMarked("events:"+id, "XADD", "1-2", "what", "b", "n", id)
 	}
-	s := w.NewSession()
-	w.PassUntilFlushed(s)
+	s := env.NewSession()
+	env.PassUntilFlushed(s)
 	return s
 }

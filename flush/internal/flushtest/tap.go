@@ -20,7 +20,7 @@ type HookConn struct {
 
 // NewHookConn returns a Tap on the Redis of a World. After is not called if the server answers with an error. It does so for a
 // script that it does not know yet, so flush once before you use the Tap.
-func NewHookConn(w *Env) *HookConn { return &HookConn{Conn: w.Conn, keys: w.Keys()} }
+func NewHookConn(env *Env) *HookConn { return &HookConn{Conn: env.Conn, keys: env.Keys()} }
 
 // OneServer saves the engine the request that finds out whether this is a cluster.
 func (c *HookConn) OneServer() bool { return true }

@@ -48,24 +48,24 @@ func NewEnv(t *testing.T, rdb redis.UniversalClient, mappings ...flush.Mapping) 
 }
 
 // NewEnvOn is [NewWorld] on a given database. It creates the job's tables.
-func NewEnvOn(t *testing.T, p storetest.Database, rdb redis.UniversalClient, mappings ...flush.Mapping) *Env {
+func NewEnvOn(t *testing.T, database storetest.Database, rdb redis.UniversalClient, mappings ...flush.Mapping) *Env {
 	t.Helper()
 	if len(mappings) == 0 {
 		mappings = []flush.Mapping{Players()}
 	}
-	p.LongTimeouts = true
-	w := &Env{T: t, Redis: rdb, Conn: NoDeadlineConn{goredisconn.New(rdb)}, Database: p, File: strings.TrimPrefix(p.URL, "sqlite:"), Fence: new(atomic.Int64)}
-	w.DB = w.Database.Open(t)
-	w.Config = flush.Config{Job: JobName, Mappings: mappings}
-	w.Sink = w.NewSink(w.DB)
-	if err := w.Sink.Migrate(t.Context()); err != nil {
+	database.LongTimeouts = true
+	env := &Env{T: t, Redis: rdb, Conn: NoDeadlineConn{goredisconn.New(rdb)}, Database: database, File: strings.TrimPrefix(database.URL, "sqlite:"), Fence: new(atomic.Int64)}
+	env.DB = env.Database.Open(t)
+	env.Config = flush.Config{Job: JobName, Mappings: mappings}
+	env.Sink = env.NewSink(env.DB)
+	if err := env.Sink.Migrate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	var err error
-	if w.Producer, err = flush.NewProducer(w.Conn, "", JobName); err != nil {
+	if env.Producer, err = flush.NewProducer(env.Conn, "", JobName); err != nil {
 		t.Fatal(err)
 	}
-	return w
+	return env
 }
 
 // NewSink returns a sink for the job's mappings.

@@ -23,67 +23,67 @@ import (
 // Config.AdoptDatabase allows it.
 func TestOtherDatabase(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
-	w.SetMarked("player:1", "name", "Ann")
-	w.RunPass()
-	other := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "SQLite"), w.Redis)
-	other.Fence = w.Fence
-	_, err := other.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(2))
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	env.SetMarked("player:1", "name", "Ann")
+	env.RunPass()
+	other := flushtest.NewEnvOn(t, storetest.NewDatabase(t, "SQLite"), env.Redis)
+	other.Fence = env.Fence
+	_, err := other.NewEngine(env.Conn, nil).Begin(t.Context(), storetest.NewHolder(2))
 	assert.ErrorIs(t, err, flush.ErrOtherDatabase)
 	// It does not stand for election either.
 	wrong := other.StartWorker("wrong", other.Sink, nil)
-	w.WaitForStatus("it says why", func(s flush.Status) bool {
+	env.WaitForStatus("it says why", func(s flush.Status) bool {
 		return len(s.Members) == 1 && strings.Contains(s.Members[0].Trouble, flush.ErrOtherDatabase.Error())
 	})
 	assert.LessOrEqual(t, wrong.Terms.Load(), 0, "it was elected")
 	wrong.Stop()
-	adopting := other.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true })
+	adopting := other.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true })
 	other.RunPassWith(other.Begin(adopting))
 	other.AssertRows(flushtest.SelectPlayers, "1 Ann -") // it lacked what was written
-	_, err = w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(9))
+	_, err = env.NewEngine(env.Conn, nil).Begin(t.Context(), storetest.NewHolder(9))
 	assert.ErrorIs(t, err, flush.ErrOtherDatabase, "the old one")
 }
 
 // copyTo returns the job in another database, which has the same rows in lockkeeper_fence.
-func copyTo(w *flushtest.Env, p storetest.Database) *flushtest.Env {
-	w.T.Helper()
-	copied := flushtest.NewEnvOn(w.T, p, w.Redis, w.Config.Mappings...)
-	copied.Fence = w.Fence
-	for _, row := range flushtest.QueryLines(w.T, w.DB, "SELECT resource, fence, owner, epoch, claimed_at FROM lockkeeper_fence", "\n") {
+func copyTo(env *flushtest.Env, database storetest.Database) *flushtest.Env {
+	env.T.Helper()
+	copied := flushtest.NewEnvOn(env.T, database, env.Redis, env.Config.Mappings...)
+	copied.Fence = env.Fence
+	for _, row := range flushtest.QueryLines(env.T, env.DB, "SELECT resource, fence, owner, epoch, claimed_at FROM lockkeeper_fence", "\n") {
 		values := strings.Split(row, "\n")
 		for i, v := range values {
-			if hex, isBytes := strings.CutPrefix(v, "x"); isBytes && p.IsMySQL() {
+			if hex, isBytes := strings.CutPrefix(v, "x"); isBytes && database.IsMySQL() {
 				values[i] = "x'" + hex + "'"
 			} else {
 				values[i] = "'" + v + "'"
 			}
 		}
-		storetest.Exec(w.T, copied.DB, "INSERT INTO lockkeeper_fence VALUES ("+strings.Join(values, ", ")+")")
+		storetest.Exec(env.T, copied.DB, "INSERT INTO lockkeeper_fence VALUES ("+strings.Join(values, ", ")+")")
 	}
 	return copied
 }
 
-func wantOtherDatabase(w *flushtest.Env, words string) {
-	w.T.Helper()
-	_, err := w.NewEngine(w.Conn, nil).Begin(w.T.Context(), storetest.NewHolder(lockkeeper.Fence(w.Fence.Add(1))))
+func wantOtherDatabase(env *flushtest.Env, words string) {
+	env.T.Helper()
+	_, err := env.NewEngine(env.Conn, nil).Begin(env.T.Context(), storetest.NewHolder(lockkeeper.Fence(env.Fence.Add(1))))
 	if !errors.Is(err, flush.ErrOtherDatabase) || !strings.Contains(err.Error(), words) {
-		w.T.Errorf("the term began with %v, want ErrOtherDatabase with %q", err, words)
+		env.T.Errorf("the term began with %v, want ErrOtherDatabase with %q", err, words)
 	}
 }
 
 func TestCopyIsNotTheJobsDatabase(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.RunPass()
-		copied := copyTo(w, storetest.NewDatabase(t, w.Database.Kind.String()))
-		w.SetMarked("player:1", "name", "Ann")
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.RunPass()
+		copied := copyTo(env, storetest.NewDatabase(t, env.Database.Kind.String()))
+		env.SetMarked("player:1", "name", "Ann")
 		wantOtherDatabase(copied, "a copy")
-		_, err := copied.NewEngine(w.Conn, nil).Load(t.Context(), copied.Sink, flush.LoadOptions{})
+		_, err := copied.NewEngine(env.Conn, nil).Load(t.Context(), copied.Sink, flush.LoadOptions{})
 		assert.ErrorIs(t, err, flush.ErrOtherDatabase, "a load from the copy")
-		w.RunPass()
+		env.RunPass()
 
-		copied.Begin(copied.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true }))
-		wantOtherDatabase(w, "a copy")
+		copied.Begin(copied.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true }))
+		wantOtherDatabase(env, "a copy")
 		copied.RunPass()
 		copied.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 	})
@@ -96,61 +96,61 @@ func TestStandbyProvesItsDatabase(t *testing.T) {
 	newPlace := func() storetest.Database {
 		return storetest.Database{Kind: sqlfence.Postgres, URL: sqltest.Start(t, sqltest.Postgres).NewDatabase(t)}
 	}
-	w := flushtest.NewEnvOn(t, newPlace(), flushtest.StartRedis(t))
-	active := w.StartWorker("production", w.Sink, nil)
-	w.WaitForStatus("it is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
-	copied := copyTo(w, newPlace())
+	env := flushtest.NewEnvOn(t, newPlace(), flushtest.StartRedis(t))
+	active := env.StartWorker("production", env.Sink, nil)
+	env.WaitForStatus("it is active", func(s flush.Status) bool { return len(s.Members) == 1 && s.Members[0].Epoch > 0 })
+	copied := copyTo(env, newPlace())
 	staging := copied.StartWorker("staging", copied.Sink, func(cfg *flush.Config) { cfg.Label = "staging" })
-	w.WaitForStatus("the standby says that it has a copy", func(s flush.Status) bool {
+	env.WaitForStatus("the standby says that it has a copy", func(s flush.Status) bool {
 		return len(s.Members) == 2 && strings.Contains(s.Members[1].Trouble, "is a copy")
 	})
 	active.Stop()
 	wantOtherDatabase(copied, "a copy")
 	assert.LessOrEqual(t, staging.Terms.Load(), 0, "the worker of the copy was active")
 	staging.Stop()
-	w.RunPass()
+	env.RunPass()
 }
 
 func TestRestartedOrMovedDatabaseNeedsNoOperator(t *testing.T) {
 	t.Parallel()
 	t.Run("SQLite", func(t *testing.T) {
-		w := flushtest.NewEnv(t, flushtest.StartRedis(t))
-		w.RunPass()
-		w.RequireNoError(w.DB.Close())
-		w.RequireNoError(os.Rename(w.File, w.File+".moved"))
-		w.DB = storetest.OpenFile(t, w.File+".moved")
-		w.Sink = w.NewSink(w.DB)
-		w.RunPass()
+		env := flushtest.NewEnv(t, flushtest.StartRedis(t))
+		env.RunPass()
+		env.RequireNoError(env.DB.Close())
+		env.RequireNoError(os.Rename(env.File, env.File+".moved"))
+		env.DB = storetest.OpenFile(t, env.File+".moved")
+		env.Sink = env.NewSink(env.DB)
+		env.RunPass()
 	})
 	t.Run("PostgreSQL", func(t *testing.T) {
 		testcost.Long(t, "the restart of a server")
 		server := sqltest.Start(t, sqltest.Postgres)
-		w := flushtest.NewEnvOn(t, storetest.Database{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, flushtest.StartRedis(t))
-		w.Sink.SetAddress("direct")
-		w.RunPass()
+		env := flushtest.NewEnvOn(t, storetest.Database{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, flushtest.StartRedis(t))
+		env.Sink.SetAddress("direct")
+		env.RunPass()
 		server.Kill()
-		w.RequireNoError(server.Restart())
-		w.Sink = w.NewSink(w.Database.Open(t))
-		w.Sink.SetAddress("through a pooler")
-		w.RunPass()
+		env.RequireNoError(server.Restart())
+		env.Sink = env.NewSink(env.Database.Open(t))
+		env.Sink.SetAddress("through a pooler")
+		env.RunPass()
 	})
 }
 
 func TestDroppedTablesAreNamed(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		s := w.NewSession()
-		w.Do("RPUSH", "log", "a")
-		w.RunPassWith(s)
-		storetest.Exec(t, w.DB, "DROP TABLE lockkeeper_parked")
-		storetest.Exec(t, w.DB, "DROP TABLE lockkeeper_fence")
-		w.Do("RPUSH", "log", "b")
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		s := env.NewSession()
+		env.Do("RPUSH", "log", "a")
+		env.RunPassWith(s)
+		storetest.Exec(t, env.DB, "DROP TABLE lockkeeper_parked")
+		storetest.Exec(t, env.DB, "DROP TABLE lockkeeper_fence")
+		env.Do("RPUSH", "log", "b")
 		_, _ = s.Pass(t.Context()) // its transaction fails
 		_, err := s.Pass(t.Context())
 		require.ErrorIs(t, err, sqlfence.ErrNoTable)
 		assert.Contains(t, err.Error(), "(lockkeeper_fence, lockkeeper_parked) were dropped")
-		w.RequireNoError(w.Sink.Migrate(t.Context()))
-		wantOtherDatabase(w, "recreated")
+		env.RequireNoError(env.Sink.Migrate(t.Context()))
+		wantOtherDatabase(env, "recreated")
 	}, flushtest.LogQueue())
 }
 
@@ -161,15 +161,15 @@ func TestRenamedDatabaseNeedsNoOperator(t *testing.T) {
 	server := sqltest.Start(t, sqltest.Postgres)
 	url, err := server.CreateDatabase(t.Context(), "before")
 	require.NoError(t, err)
-	w := flushtest.NewEnvOn(t, storetest.Database{Kind: sqlfence.Postgres, URL: url}, flushtest.StartRedis(t))
-	w.RunPass()
-	w.RequireNoError(w.DB.Close())
-	w.RequireNoError(server.Exec(t.Context(), "postgres", "ALTER DATABASE before RENAME TO after"))
-	w.DB = storetest.Database{Kind: sqlfence.Postgres, URL: server.URL("after")}.Open(t)
-	w.Sink = w.NewSink(w.DB)
-	w.SetMarked("player:1", "name", "Ann")
-	w.RunPass()
-	w.AssertRows(flushtest.SelectPlayers, "1 Ann -")
+	env := flushtest.NewEnvOn(t, storetest.Database{Kind: sqlfence.Postgres, URL: url}, flushtest.StartRedis(t))
+	env.RunPass()
+	env.RequireNoError(env.DB.Close())
+	env.RequireNoError(server.Exec(t.Context(), "postgres", "ALTER DATABASE before RENAME TO after"))
+	env.DB = storetest.Database{Kind: sqlfence.Postgres, URL: server.URL("after")}.Open(t)
+	env.Sink = env.NewSink(env.DB)
+	env.SetMarked("player:1", "name", "Ann")
+	env.RunPass()
+	env.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 }
 
 // If a database file is deleted or replaced while a worker uses it, no change is acknowledged that
@@ -181,74 +181,74 @@ func TestFileReplaced(t *testing.T) {
 	}
 	for name, want := range map[string]error{"deleted": store.ErrMissing, "replaced": store.ErrReplaced} {
 		t.Run(name, func(t *testing.T) {
-			w := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
-			database, err := store.Parse("sqlite:" + w.File)
+			env := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
+			database, err := store.Parse("sqlite:" + env.File)
 			require.NoError(t, err)
-			guard := database.Guard(w.DB)
-			w.Sink.Guard(guard)
-			s := w.NewSession()
-			w.SetMarked("player:1", "name", "before")
-			w.RunPassWith(s)
+			guard := database.Guard(env.DB)
+			env.Sink.Guard(guard)
+			s := env.NewSession()
+			env.SetMarked("player:1", "name", "before")
+			env.RunPassWith(s)
 
 			for _, suffix := range []string{"", "-wal", "-shm"} {
-				require.NoError(t, os.Remove(w.File+suffix))
+				require.NoError(t, os.Remove(env.File+suffix))
 			}
 			if want == store.ErrReplaced {
-				newFile(t, w.File)
+				newFile(t, env.File)
 			}
-			w.SetMarked("player:2", "name", "after")
+			env.SetMarked("player:2", "name", "after")
 			_, err = s.Pass(t.Context())
 			require.ErrorIs(t, err, want)
-			w.AssertDirtyAndParked(1, 0)
+			env.AssertDirtyAndParked(1, 0)
 			if want == store.ErrMissing {
-				require.Error(t, w.Sink.Migrate(t.Context()), "an open database makes a new file")
-				newFile(t, w.File)
+				require.Error(t, env.Sink.Migrate(t.Context()), "an open database makes a new file")
+				newFile(t, env.File)
 			}
 
 			// The next use opens the new file.
-			require.NoError(t, w.Sink.Migrate(t.Context()))
+			require.NoError(t, env.Sink.Migrate(t.Context()))
 			_, err = s.Pass(t.Context())
 			require.Error(t, err, "the old term goes on in a new file")
 			// The next worker does not take the new file for the old one.
-			_, err = w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(lockkeeper.Fence(w.Fence.Add(1))))
+			_, err = env.NewEngine(env.Conn, nil).Begin(t.Context(), storetest.NewHolder(lockkeeper.Fence(env.Fence.Add(1))))
 			assert.ErrorIs(t, err, flush.ErrOtherDatabase)
 			_ = guard() // it reports the new file once
-			next := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true }))
+			next := env.Begin(env.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.AdoptDatabase = true }))
 			_, err = next.Pass(t.Context())
 			require.NoError(t, err)
-			w.AssertRows(flushtest.SelectPlayers, "1 before -;2 after -")
-			w.AssertDirtyAndParked(0, 0)
+			env.AssertRows(flushtest.SelectPlayers, "1 before -;2 after -")
+			env.AssertDirtyAndParked(0, 0)
 		})
 	}
 }
 
 func TestCopyDoesNotTakeTheJobAfterFlushDB(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
-	w.RunPass()
-	copied := copyTo(w, storetest.NewDatabase(t, w.Database.Kind.String())).CreatePosts()
-	w.Do("FLUSHDB")
-	w.Do("INCR", "views:1")
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
+	env.RunPass()
+	copied := copyTo(env, storetest.NewDatabase(t, env.Database.Kind.String())).CreatePosts()
+	env.Do("FLUSHDB")
+	env.Do("INCR", "views:1")
 	wantOtherDatabase(copied, "a copy")
-	w.RunPass()
-	w.AssertRows(flushtest.SelectViews, "101;200;300")
+	env.RunPass()
+	env.AssertRows(flushtest.SelectViews, "101;200;300")
 }
 
 // mariadb-dump makes a table, and fills it with a later statement. A row that a worker adds in between ends the restore.
 func TestWorkerLeavesATableToItsDump(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.Do("RPUSH", "log", "a")
-		s := w.NewSession()
-		w.RunPassWith(s)
-		w.Exec("CREATE TABLE dump AS SELECT * FROM lockkeeper_fence", "DELETE FROM lockkeeper_fence")
-		w.Do("RPUSH", "log", "b")
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.Do("RPUSH", "log", "a")
+		s := env.NewSession()
+		env.RunPassWith(s)
+		env.Exec("CREATE TABLE dump AS SELECT * FROM lockkeeper_fence", "DELETE FROM lockkeeper_fence")
+		env.Do("RPUSH", "log", "b")
 		_, err := s.Pass(t.Context())
 		assert.Error(t, err, "a pass has succeeded without a claim")
-		_, err = w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(100))
+		_, err = env.NewEngine(env.Conn, nil).Begin(t.Context(), storetest.NewHolder(100))
 		assert.ErrorIs(t, err, flush.ErrOtherDatabase)
-		w.Exec("INSERT INTO lockkeeper_fence SELECT * FROM dump")
-		w.RunPass()
-		w.AssertRows(flushtest.SelectLines, "a;b")
+		env.Exec("INSERT INTO lockkeeper_fence SELECT * FROM dump")
+		env.RunPass()
+		env.AssertRows(flushtest.SelectLines, "a;b")
 	}, flushtest.LogQueue())
 }

@@ -16,57 +16,57 @@ import (
 func TestFlushDBDoesNotHaltAJobThatOnlyTakes(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.LogQueue())
-	e := w.NewEngine(w.Conn, nil)
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.LogQueue())
+	e := env.NewEngine(env.Conn, nil)
 	for _, line := range []string{"a", "b", "c"} {
-		w.Do("RPUSH", "log", line)
-		w.RunPassWith(w.Begin(e))
-		w.Do("FLUSHDB")
+		env.Do("RPUSH", "log", line)
+		env.RunPassWith(env.Begin(e))
+		env.Do("FLUSHDB")
 	}
-	w.RequireNoError(w.NewEngine(w.Conn, nil).AcceptEmpty(t.Context())) // as a script does
-	w.Do("RPUSH", "log", "d")
-	w.RunPassWith(w.Begin(e))
-	w.AssertRows(flushtest.SelectLines, "a;b;c;d")
+	env.RequireNoError(env.NewEngine(env.Conn, nil).AcceptEmpty(t.Context())) // as a script does
+	env.Do("RPUSH", "log", "d")
+	env.RunPassWith(env.Begin(e))
+	env.AssertRows(flushtest.SelectLines, "a;b;c;d")
 
-	w.RequireNoError(e.Pause(t.Context(), flush.Pause{Reason: "a migration"}))
-	w.Do("FLUSHDB")
-	if _, err := w.Begin(e).Pass(t.Context()); !errors.Is(err, flush.ErrPaused) || errors.Is(err, flush.ErrEmptied) {
+	env.RequireNoError(e.Pause(t.Context(), flush.Pause{Reason: "a migration"}))
+	env.Do("FLUSHDB")
+	if _, err := env.Begin(e).Pass(t.Context()); !errors.Is(err, flush.ErrPaused) || errors.Is(err, flush.ErrEmptied) {
 		t.Errorf("the pause has not outlasted FLUSHDB: %v", err)
 	}
-	w.AssertLosses("redis_emptied")
+	env.AssertLosses("redis_emptied")
 
 	server.Restart() // a new worker knows only that the job was paused
-	w.RequireHalted(w.NewSession())
+	env.RequireHalted(env.NewSession())
 }
 
 // A new process can't know what FLUSHDB has erased. It goes on only if the database knows it as it is.
 func TestFlushDBHidesNoEditAndNoPause(t *testing.T) {
 	t.Parallel()
-	for name, next := range map[string]func(w *flushtest.Env) *flushtest.Env{
-		"an edit": func(w *flushtest.Env) *flushtest.Env {
-			w.EditMappings(flushtest.ViewTotals("views:{id}", true, false))
-			return w
+	for name, next := range map[string]func(env *flushtest.Env) *flushtest.Env{
+		"an edit": func(env *flushtest.Env) *flushtest.Env {
+			env.EditMappings(flushtest.ViewTotals("views:{id}", true, false))
+			return env
 		},
-		"a pause": func(w *flushtest.Env) *flushtest.Env {
-			w.RequireNoError(w.NewEngine(w.Conn, nil).Pause(w.T.Context(), flush.Pause{Table: "post", Reason: "a migration"}))
-			w.RunPass()
-			return w
+		"a pause": func(env *flushtest.Env) *flushtest.Env {
+			env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(env.T.Context(), flush.Pause{Table: "post", Reason: "a migration"}))
+			env.RunPass()
+			return env
 		},
-		"nothing": func(w *flushtest.Env) *flushtest.Env { return w },
+		"nothing": func(env *flushtest.Env) *flushtest.Env { return env },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
-			w.RunPass()
-			w = next(w)
-			w.Do("FLUSHDB")
-			w.Do("INCR", "views:1")
+			env := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
+			env.RunPass()
+			env = next(env)
+			env.Do("FLUSHDB")
+			env.Do("INCR", "views:1")
 			if name == "nothing" {
-				w.RunPass()
-				w.AssertRows(flushtest.SelectViews, "101;200;300")
+				env.RunPass()
+				env.AssertRows(flushtest.SelectViews, "101;200;300")
 				return
 			}
-			w.RequireHalted(w.NewSession())
-			w.AssertRows(flushtest.SelectViews, "100;200;300")
+			env.RequireHalted(env.NewSession())
+			env.AssertRows(flushtest.SelectViews, "100;200;300")
 		})
 	}
 }
@@ -75,59 +75,59 @@ func TestFlushOfOnePrimaryDoesNotHaltAJobThatOnlyTakes(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the losses of a cluster")
 	c := flushtest.StartCluster(t)
-	w := flushtest.NewEnv(t, c.Client, flushtest.ViewKeys()).CreatePosts()
+	env := flushtest.NewEnv(t, c.Client, flushtest.ViewKeys()).CreatePosts()
 	for round, node := range c.Nodes {
-		s := w.NewSession()
+		s := env.NewSession()
 		for day := range 10 {
-			w.Do("INCR", fmt.Sprintf("views:%d:1", day))
+			env.Do("INCR", fmt.Sprintf("views:%d:1", day))
 		}
-		w.WaitFor("the job goes on", func() bool {
+		env.WaitFor("the job goes on", func() bool {
 			_, err := s.Pass(t.Context())
-			return err == nil && flushtest.QueryText(t, w.DB, "SELECT views FROM post WHERE id = 1") == strconv.Itoa(110+10*round)
+			return err == nil && flushtest.QueryText(t, env.DB, "SELECT views FROM post WHERE id = 1") == strconv.Itoa(110+10*round)
 		})
 		node.Do(t, "FLUSHALL")
 	}
-	w.AssertLosses("redis_emptied")
+	env.AssertLosses("redis_emptied")
 
 	// A script accepts the loss while no worker runs.
 	for round, node := range c.Nodes {
 		node.Do(t, "FLUSHALL")
-		w.RequireNoError(w.NewEngine(w.Conn, nil).AcceptEmpty(t.Context()))
+		env.RequireNoError(env.NewEngine(env.Conn, nil).AcceptEmpty(t.Context()))
 		for day := range 10 {
-			w.Do("INCR", fmt.Sprintf("views:%d:1", day))
+			env.Do("INCR", fmt.Sprintf("views:%d:1", day))
 		}
-		w.RunPass()
-		w.AssertRows("SELECT views FROM post WHERE id = 1", strconv.Itoa(110+10*(len(c.Nodes)+round)))
+		env.RunPass()
+		env.AssertRows("SELECT views FROM post WHERE id = 1", strconv.Itoa(110+10*(len(c.Nodes)+round)))
 	}
 }
 
 func TestEmptyRestartOfAJobThatOnlyTakes(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		prepare func(w *flushtest.Env)
+		prepare func(env *flushtest.Env)
 		halts   bool
 	}{
 		"no data":                        {func(*flushtest.Env) {}, false},
-		"a snapshot from before the job": {func(w *flushtest.Env) { w.Do("SET", "other", 1); w.Do("SAVE") }, true},
+		"a snapshot from before the job": {func(env *flushtest.Env) { env.Do("SET", "other", 1); env.Do("SAVE") }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := redistest.Start(t)
-			w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.LogQueue())
-			c.prepare(w)
-			w.Do("RPUSH", "log", "a")
-			w.RunPass()
+			env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.LogQueue())
+			c.prepare(env)
+			env.Do("RPUSH", "log", "a")
+			env.RunPass()
 			server.Restart()
-			w.Do("RPUSH", "log", "b")
-			if c.halts || !strings.Contains(fmt.Sprint(w.Do("INFO", "persistence")), "rdb_last_load_keys_loaded") {
-				w.RequireHalted(w.NewSession())
+			env.Do("RPUSH", "log", "b")
+			if c.halts || !strings.Contains(fmt.Sprint(env.Do("INFO", "persistence")), "rdb_last_load_keys_loaded") {
+				env.RequireHalted(env.NewSession())
 				return
 			}
-			w.RunPass()
-			w.AssertRows(flushtest.SelectLines, "a;b")
-			w.AssertLosses("redis_emptied")
+			env.RunPass()
+			env.AssertRows(flushtest.SelectLines, "a;b")
+			env.AssertLosses("redis_emptied")
 
-			w.Do("DEL", w.Keys().Control) // no restart explains this
-			w.RequireHalted(w.NewSession())
+			env.Do("DEL", env.Keys().Control) // no restart explains this
+			env.RequireHalted(env.NewSession())
 		})
 	}
 }
@@ -136,18 +136,18 @@ func TestEmptyRestartAcceptsNoRestore(t *testing.T) {
 	t.Parallel()
 	for _, isSameProcess := range []bool{true, false} {
 		server := redistest.Start(t)
-		w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.LogQueue())
-		loseCommits(w)
-		wantRestored(w, flush.Gap{Older: "database", Entries: 2})
-		e := w.NewEngine(w.Conn, nil)
-		_, _ = w.Begin(e).Pass(t.Context()) // it finds the halt
+		env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.LogQueue())
+		loseCommits(env)
+		wantRestored(env, flush.Gap{Older: "database", Entries: 2})
+		e := env.NewEngine(env.Conn, nil)
+		_, _ = env.Begin(e).Pass(t.Context()) // it finds the halt
 		server.Restart()
 		if !isSameProcess {
-			e = w.NewEngine(w.Conn, nil)
+			e = env.NewEngine(env.Conn, nil)
 		}
-		w.Do("RPUSH", "log", "e")
-		w.RequireHalted(w.Begin(e))
-		w.AssertRows(flushtest.SelectLines, "a")
+		env.Do("RPUSH", "log", "e")
+		env.RequireHalted(env.Begin(e))
+		env.AssertRows(flushtest.SelectLines, "a")
 	}
 }
 
@@ -155,16 +155,16 @@ func TestEmptyRestartOfAPrimary(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the other tests that write a witness to each slot")
 	c := flushtest.StartCluster(t)
-	w := flushtest.NewEnv(t, c.Client, flushtest.LogQueue())
-	w.Do("RPUSH", "log", "a")
-	w.RunPass()
+	env := flushtest.NewEnv(t, c.Client, flushtest.LogQueue())
+	env.Do("RPUSH", "log", "a")
+	env.RunPass()
 	lines := "a"
 	for _, node := range c.Nodes {
 		c.RestartNode(t, node)
-		w.Do("RPUSH", "log", "b")
-		w.RunPass()
+		env.Do("RPUSH", "log", "b")
+		env.RunPass()
 		lines += ";b"
-		w.AssertRows(flushtest.SelectLines, lines)
+		env.AssertRows(flushtest.SelectLines, lines)
 	}
-	w.AssertLosses("redis_emptied")
+	env.AssertLosses("redis_emptied")
 }

@@ -19,28 +19,28 @@ import (
 )
 
 // loseCommits writes one line, and then two that the database loses.
-func loseCommits(w *flushtest.Env) {
-	w.T.Helper()
-	w.Do("RPUSH", "log", "a")
-	w.RunPass()
-	restore := backUpTables(w, "lockkeeper_fence", "lockkeeper_taken", flushtest.LogQueue().Table)
-	w.Do("RPUSH", "log", "b", "c")
-	w.RunPass()
+func loseCommits(env *flushtest.Env) {
+	env.T.Helper()
+	env.Do("RPUSH", "log", "a")
+	env.RunPass()
+	restore := backUpTables(env, "lockkeeper_fence", "lockkeeper_taken", flushtest.LogQueue().Table)
+	env.Do("RPUSH", "log", "b", "c")
+	env.RunPass()
 	restore()
-	w.Do("RPUSH", "log", "d")
+	env.Do("RPUSH", "log", "d")
 }
 
 // The job has accepted one loss, and has written nothing since. That must not hide the next one.
 func TestEachLossOfEntriesIsCounted(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
-	w.Config.AcceptRestored = true
-	loseCommits(w)
-	w.Do("DEL", "log")
-	w.RunPass()
-	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken")
-	w.RunPass()
-	losses := w.ReadStatus().Losses
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	env.Config.AcceptRestored = true
+	loseCommits(env)
+	env.Do("DEL", "log")
+	env.RunPass()
+	storetest.Exec(t, env.DB, "DELETE FROM lockkeeper_taken")
+	env.RunPass()
+	losses := env.ReadStatus().Losses
 	require.Len(t, losses, 1)
 	assert.Contains(t, losses[0].Text, "up to 3 taken")
 	assert.Contains(t, losses[0].Text, "up to 2 more")
@@ -49,41 +49,41 @@ func TestEachLossOfEntriesIsCounted(t *testing.T) {
 // The IDs that earlier releases gave to batches do not tell how many entries are lost.
 func TestLossOfUnknownSizeIsNotCountedAsNone(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
-	w.Config.AcceptRestored = true
-	w.Do("RPUSH", "log", "a")
-	w.RunPass()
-	storetest.Exec(t, w.DB, "UPDATE lockkeeper_taken SET position = '0-1'")
-	w.RunPass()
-	w.AssertLosses("entries")
-	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken")
-	w.RunPass()
-	losses := w.ReadStatus().Losses
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	env.Config.AcceptRestored = true
+	env.Do("RPUSH", "log", "a")
+	env.RunPass()
+	storetest.Exec(t, env.DB, "UPDATE lockkeeper_taken SET position = '0-1'")
+	env.RunPass()
+	env.AssertLosses("entries")
+	storetest.Exec(t, env.DB, "DELETE FROM lockkeeper_taken")
+	env.RunPass()
+	losses := env.ReadStatus().Losses
 	require.Len(t, losses, 1)
 	assert.Contains(t, losses[0].Text, "an unknown number more")
 }
 
-func wantRestored(w *flushtest.Env, want flush.Gap) {
-	w.T.Helper()
-	worker := w.StartWorker("halts", w.Sink, nil)
-	w.WaitForStatus("the mappings with take halt", func(s flush.Status) bool { return !s.Restored.IsZero() })
+func wantRestored(env *flushtest.Env, want flush.Gap) {
+	env.T.Helper()
+	worker := env.StartWorker("halts", env.Sink, nil)
+	env.WaitForStatus("the mappings with take halt", func(s flush.Status) bool { return !s.Restored.IsZero() })
 	worker.Stop()
-	status := w.ReadStatus()
+	status := env.ReadStatus()
 	if got := status.Gap; got == nil || got.Older != want.Older || got.Entries != want.Entries || got.Seconds < 1 {
-		w.T.Errorf("the status has the gap %+v, want %+v", got, want)
+		env.T.Errorf("the status has the gap %+v, want %+v", got, want)
 	}
 }
 
 func TestRestoredDatabaseHaltsTakes(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		loseCommits(w)
-		wantRestored(w, flush.Gap{Older: "database", Entries: 2})
-		w.AssertRows(flushtest.SelectLines, "a")
-		w.Config.AcceptRestored = true
-		w.RunPass()
-		w.AssertRows(flushtest.SelectLines, "a;d")
-		w.AssertLosses("entries")
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		loseCommits(env)
+		wantRestored(env, flush.Gap{Older: "database", Entries: 2})
+		env.AssertRows(flushtest.SelectLines, "a")
+		env.Config.AcceptRestored = true
+		env.RunPass()
+		env.AssertRows(flushtest.SelectLines, "a;d")
+		env.AssertLosses("entries")
 	}, flushtest.LogQueue())
 }
 
@@ -92,22 +92,22 @@ func TestFailoverOfTheDatabaseIsReported(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "the restart of a server")
 	server := sqltest.Start(t, sqltest.Postgres, sqltest.Durable(), sqltest.Args("-c", "restore_command=false"))
-	w := flushtest.NewEnvOn(t, storetest.Database{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, flushtest.StartRedis(t), flushtest.LogQueue())
-	loseCommits(w)
-	w.RequireNoError(os.WriteFile(filepath.Join(storetest.QueryValue[string](t, w.DB, "SHOW data_directory"), "recovery.signal"), nil, 0o666))
+	env := flushtest.NewEnvOn(t, storetest.Database{Kind: sqlfence.Postgres, URL: server.NewDatabase(t)}, flushtest.StartRedis(t), flushtest.LogQueue())
+	loseCommits(env)
+	env.RequireNoError(os.WriteFile(filepath.Join(storetest.QueryValue[string](t, env.DB, "SHOW data_directory"), "recovery.signal"), nil, 0o666))
 	server.Kill()
-	w.RequireNoError(server.Restart())
-	w.DB = w.Database.Open(t)
-	w.Sink = w.NewSink(w.DB)
-	w.Do("DEL", "log")
-	w.RunPass()
-	w.RunPass()
-	losses := w.ReadStatus().Losses
+	env.RequireNoError(server.Restart())
+	env.DB = env.Database.Open(t)
+	env.Sink = env.NewSink(env.DB)
+	env.Do("DEL", "log")
+	env.RunPass()
+	env.RunPass()
+	losses := env.ReadStatus().Losses
 	require.Len(t, losses, 1)
 	assert.Contains(t, losses[0].Text, "up to 2 taken entries")
 
-	storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_taken") // that failover explains no later loss
-	if _, err := w.NewSession().Pass(t.Context()); !errors.Is(err, flush.ErrRestored) {
+	storetest.Exec(t, env.DB, "DELETE FROM lockkeeper_taken") // that failover explains no later loss
+	if _, err := env.NewSession().Pass(t.Context()); !errors.Is(err, flush.ErrRestored) {
 		t.Errorf("after a restore, the pass returned %v", err)
 	}
 }
@@ -115,69 +115,69 @@ func TestFailoverOfTheDatabaseIsReported(t *testing.T) {
 // rollBackBoth brings back a snapshot with an older score, and with a line that is written.
 func rollBackBoth(t *testing.T) *flushtest.Env {
 	server := redistest.Start(t)
-	w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard(), flushtest.LogQueue())
-	w.Do("ZADD", "board", 10, "ann")
-	w.Do("RPUSH", "log", "a")
-	w.RunPass()
-	w.Do("RPUSH", "log", "b")
-	w.Do("SAVE")
-	w.Do("ZADD", "board", 100, "ann")
-	w.RunPass()
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard(), flushtest.LogQueue())
+	env.Do("ZADD", "board", 10, "ann")
+	env.Do("RPUSH", "log", "a")
+	env.RunPass()
+	env.Do("RPUSH", "log", "b")
+	env.Do("SAVE")
+	env.Do("ZADD", "board", 100, "ann")
+	env.RunPass()
 	server.Restart()
-	return w
+	return env
 }
 
 func TestOneIncidentShowsBothHalts(t *testing.T) {
 	t.Parallel()
-	w := rollBackBoth(t)
-	wantRestored(w, flush.Gap{Older: "redis", Entries: 1})
-	halt := w.ReadStatus().Emptied
+	env := rollBackBoth(t)
+	wantRestored(env, flush.Gap{Older: "redis", Entries: 1})
+	halt := env.ReadStatus().Emptied
 	require.NotEqual(t, halt, nil)
 	assert.Greater(t, halt.LostSeconds, 0)
 	assert.False(t, halt.LostAt.IsZero())
-	w.AcceptEmpty()
-	w.RunPass()
-	w.AssertRows(flushtest.SelectPoints, "ann 10")
-	w.AssertRows(flushtest.SelectLines, "a;b;b")
+	env.AcceptEmpty()
+	env.RunPass()
+	env.AssertRows(flushtest.SelectPoints, "ann 10")
+	env.AssertRows(flushtest.SelectLines, "a;b;b")
 }
 
 func TestAcceptRestoredTurnsNoRowBack(t *testing.T) {
 	t.Parallel()
-	w := rollBackBoth(t)
-	w.Config.AcceptRestored = true
+	env := rollBackBoth(t)
+	env.Config.AcceptRestored = true
 	const positions = "SELECT position FROM lockkeeper_taken"
-	written := storetest.QueryValue[string](t, w.DB, positions)
-	worker := w.StartWorker("halts", w.Sink, nil)
-	w.WaitForStatus("it has accepted the entries", func(s flush.Status) bool { return len(s.Losses) > 0 })
+	written := storetest.QueryValue[string](t, env.DB, positions)
+	worker := env.StartWorker("halts", env.Sink, nil)
+	env.WaitForStatus("it has accepted the entries", func(s flush.Status) bool { return len(s.Losses) > 0 })
 	worker.Stop()
-	w.RequireHalted(w.NewSession())
-	w.AssertRows(positions, written) // an operator may still bring back the newer Redis
-	w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
-	w.RunPass()
-	w.AssertRows(flushtest.SelectPoints, "ann 100")
-	w.AssertRows(flushtest.SelectLines, "a;b;b")
-	w.AssertLosses("entries")
+	env.RequireHalted(env.NewSession())
+	env.AssertRows(positions, written) // an operator may still bring back the newer Redis
+	env.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
+	env.RunPass()
+	env.AssertRows(flushtest.SelectPoints, "ann 100")
+	env.AssertRows(flushtest.SelectLines, "a;b;b")
+	env.AssertLosses("entries")
 }
 
 func TestEntriesFromAfterARestoreAreWritten(t *testing.T) {
 	t.Parallel()
 	for _, before := range []string{"", "a"} {
-		w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
-		s := w.NewSession()
+		env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
+		s := env.NewSession()
 		if before != "" {
-			w.Do("RPUSH", "log", before)
+			env.Do("RPUSH", "log", before)
 		}
-		w.RunPassWith(s)
-		restore := backUpTables(w, "lockkeeper_fence", "lockkeeper_taken", "log")
-		w.Do("RPUSH", "log", "b")
-		w.RunPassWith(s)
+		env.RunPassWith(s)
+		restore := backUpTables(env, "lockkeeper_fence", "lockkeeper_taken", "log")
+		env.Do("RPUSH", "log", "b")
+		env.RunPassWith(s)
 		restore()
-		w.Do("RPUSH", "log", "c")
+		env.Do("RPUSH", "log", "c")
 		_, _ = s.Pass(t.Context()) // it takes the entry, and fails to write it
-		w.AssertReply("0", "LLEN", "log")
-		w.RequireNoError(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
-		w.RunPass()
-		w.AssertRows(flushtest.SelectLines, strings.TrimPrefix(before+";c", ";"))
-		w.AssertDirtyAndParked(0, 0)
+		env.AssertReply("0", "LLEN", "log")
+		env.RequireNoError(env.NewEngine(env.Conn, nil).AcceptRestored(t.Context()))
+		env.RunPass()
+		env.AssertRows(flushtest.SelectLines, strings.TrimPrefix(before+";c", ";"))
+		env.AssertDirtyAndParked(0, 0)
 	}
 }

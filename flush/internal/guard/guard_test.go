@@ -22,66 +22,66 @@ import (
 // goes on.
 func TestRedisLostEverything(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		s := w.NewSession()
-		w.SetMarked("player:1", "name", "Ann")
-		w.RunPassWith(s)
-		w.Do("FLUSHALL")
-		w.SetMarked("player:2", "name", "Bob")
-		w.RequireHalted(s)
-		w.AssertRows(flushtest.SelectPlayers, "1 Ann -")
-		w.AcceptEmpty()
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		s := env.NewSession()
+		env.SetMarked("player:1", "name", "Ann")
+		env.RunPassWith(s)
+		env.Do("FLUSHALL")
+		env.SetMarked("player:2", "name", "Bob")
+		env.RequireHalted(s)
+		env.AssertRows(flushtest.SelectPlayers, "1 Ann -")
+		env.AcceptEmpty()
 		_, err := s.Pass(t.Context())
 		flushtest.AssertFenced(t, err, "Redis has epoch")
-		w.RunPass()
-		w.AssertRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
-		w.AssertDirtyAndParked(0, 0)
+		env.RunPass()
+		env.AssertRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
+		env.AssertDirtyAndParked(0, 0)
 	})
 }
 
 func TestHoldOutlastsTermsAndResume(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewEnvWithOnePlayer(t)
-	flushtest.EmptyRedisAndWrite(w)
-	_, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Repair: true, Deletes: 1})
+	env, _ := flushtest.NewEnvWithOnePlayer(t)
+	flushtest.EmptyRedisAndWrite(env)
+	_, err := env.NewEngine(env.Conn, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{Repair: true, Deletes: 1})
 	assert.ErrorIs(t, err, flush.ErrEmptied, "a repair before a worker has noticed the loss")
-	w.RequireHalted(w.NewSession())
-	require.NoError(t, w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Reason: "a look"}))
-	w.Resume("")
-	s := w.NewSession()
-	w.RequireHalted(s)
-	assert.NotEqual(t, w.Do("HGET", w.Keys().Control, "pause"), nil, "a worker of a released version would find no pause")
-	w.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
+	env.RequireHalted(env.NewSession())
+	require.NoError(t, env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{Reason: "a look"}))
+	env.Resume("")
+	s := env.NewSession()
+	env.RequireHalted(s)
+	assert.NotEqual(t, env.Do("HGET", env.Keys().Control, "pause"), nil, "a worker of a released version would find no pause")
+	env.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
 
-	w.AcceptEmpty()
-	w.RunPassWith(s)
-	w.AssertRows(flushtest.SelectPlayers, "1 - 1")
-	flushtest.EmptyRedisAndWrite(w) // the decision was for one loss only
-	w.RequireHalted(s)
+	env.AcceptEmpty()
+	env.RunPassWith(s)
+	env.AssertRows(flushtest.SelectPlayers, "1 - 1")
+	flushtest.EmptyRedisAndWrite(env) // the decision was for one loss only
+	env.RequireHalted(s)
 }
 
 func TestHoldWhenRedisIsEmptiedDuringABatch(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewEnvWithOnePlayer(t)
-	w.SetMarked("player:1", "points", "1001")
-	conn := flushtest.NewHookConn(w)
+	env, _ := flushtest.NewEnvWithOnePlayer(t)
+	env.SetMarked("player:1", "points", "1001")
+	conn := flushtest.NewHookConn(env)
 	conn.Before = func(s flushtest.Step, _ []string) error {
 		if s == flushtest.StepRead {
-			flushtest.EmptyRedisAndWrite(w)
+			flushtest.EmptyRedisAndWrite(env)
 		}
 		return nil
 	}
-	w.RequireHalted(w.Begin(w.NewEngine(conn, nil)))
-	w.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
+	env.RequireHalted(env.Begin(env.NewEngine(conn, nil)))
+	env.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
 }
 
 func TestAcceptEmptyInTheConfig(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewEnvWithOnePlayer(t)
-	flushtest.EmptyRedisAndWrite(w)
-	w.Config.AcceptEmpty = true
-	w.RunPass()
-	w.AssertRows(flushtest.SelectPlayers, "1 - 1")
+	env, _ := flushtest.NewEnvWithOnePlayer(t)
+	flushtest.EmptyRedisAndWrite(env)
+	env.Config.AcceptEmpty = true
+	env.RunPass()
+	env.AssertRows(flushtest.SelectPlayers, "1 - 1")
 }
 
 // fillUntilEvicted makes a server evict any key, and writes to a cache until isEvicted reports true. With allkeys-random, the
@@ -115,31 +115,31 @@ func TestEvictedControl(t *testing.T) {
 		"all keys were deleted":       {isEmpty: true, halts: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, _ := flushtest.NewEnvWithOnePlayer(t)
-			server, e := w.Redis.(*redis.Client), w.NewEngine(w.Conn, nil)
+			env, _ := flushtest.NewEnvWithOnePlayer(t)
+			server, e := env.Redis.(*redis.Client), env.NewEngine(env.Conn, nil)
 			fillUntilEvicted(t, server, "a", func() bool { return !strings.Contains(server.Info(t.Context(), "stats").Val(), "evicted_keys:0") })
-			w.Do("CONFIG", "SET", "maxmemory", map[bool]string{false: "9mb", true: "100mb"}[c.isEmpty]) // nothing more is evicted
-			w.AcceptEmpty()                                                                             // the server may have evicted the hash
+			env.Do("CONFIG", "SET", "maxmemory", map[bool]string{false: "9mb", true: "100mb"}[c.isEmpty]) // nothing more is evicted
+			env.AcceptEmpty()                                                                             // the server may have evicted the hash
 			if c.wasHalted {
-				w.Begin(e)
-				w.Do("DEL", w.Keys().Control, w.Keys().Epoch)
-				e = w.NewEngine(w.Conn, nil)
+				env.Begin(e)
+				env.Do("DEL", env.Keys().Control, env.Keys().Epoch)
+				e = env.NewEngine(env.Conn, nil)
 			}
 			if c.wasPaused {
-				w.RequireNoError(e.Pause(t.Context(), flush.Pause{Table: "player", Reason: "a migration"}))
+				env.RequireNoError(e.Pause(t.Context(), flush.Pause{Table: "player", Reason: "a migration"}))
 			}
-			w.Begin(e)
-			w.Do("DEL", w.Keys().Control)
+			env.Begin(e)
+			env.Do("DEL", env.Keys().Control)
 			if c.isNewProcess {
-				e = w.NewEngine(w.Conn, nil)
+				e = env.NewEngine(env.Conn, nil)
 			}
-			w.SetMarked("player:1", "name", "Bea", "points", "1001")
+			env.SetMarked("player:1", "name", "Bea", "points", "1001")
 			if c.halts {
-				w.RequireHalted(w.Begin(e))
+				env.RequireHalted(env.Begin(e))
 				return
 			}
-			w.RunPassWith(w.Begin(e))
-			w.AssertRows(flushtest.SelectPlayers, map[bool]string{false: "1 Bea 1001", true: "1 Ann 1000"}[c.wasPaused])
+			env.RunPassWith(env.Begin(e))
+			env.AssertRows(flushtest.SelectPlayers, map[bool]string{false: "1 Bea 1001", true: "1 Ann 1000"}[c.wasPaused])
 		})
 	}
 }
@@ -147,66 +147,66 @@ func TestEvictedControl(t *testing.T) {
 // emptiedOnCluster empties a primary without the job's own keys, and then the one with them.
 func emptiedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	testcost.Long(t, "the other tests that write a witness to each slot")
-	w := flushtest.NewEnv(t, c.Client, flushtest.ScannedPlayers())
+	env := flushtest.NewEnv(t, c.Client, flushtest.ScannedPlayers())
 	for i := range 30 {
-		w.Do("HSET", fmt.Sprint("player:", i), "name", "Ann", "points", 1000)
+		env.Do("HSET", fmt.Sprint("player:", i), "name", "Ann", "points", 1000)
 	}
-	s := w.NewSession()
-	w.ScanAndPass(s)
+	s := env.NewSession()
+	env.ScanAndPass(s)
 	const totals = "SELECT count(name), sum(score) FROM player"
-	sum, own := 30_000, c.NodeOf(w.Keys().Dirty)
+	sum, own := 30_000, c.NodeOf(env.Keys().Dirty)
 	for _, emptied := range []int{(own + 1) % 3, own} {
 		c.Nodes[emptied].Do(t, "FLUSHALL")
 		kept := 0
 		for i := range 30 {
 			key := fmt.Sprint("player:", i)
-			w.Do("HINCRBY", key, "points", 1)
-			w.Do("SADD", w.Keys().Changed, key)
+			env.Do("HINCRBY", key, "points", 1)
+			env.Do("SADD", env.Keys().Changed, key)
 			if c.NodeOf(key) != emptied {
 				kept++
 			}
 		}
-		w.RequireHalted(s)
-		w.AssertRows(totals, fmt.Sprint("30 ", sum))
+		env.RequireHalted(s)
+		env.AssertRows(totals, fmt.Sprint("30 ", sum))
 
 		// The other primaries have newer values than the rows.
-		w.RequireLoad(flush.LoadOptions{Prefer: flush.PreferDatabase}, true, flush.Loaded{Rows: 30, Replaced: 30 - kept, Kept: kept})
-		s, sum = w.NewSession(), sum+kept
-		w.ScanAndPass(s)
-		w.AssertRows(totals, fmt.Sprint("30 ", sum))
+		env.RequireLoad(flush.LoadOptions{Prefer: flush.PreferDatabase}, true, flush.Loaded{Rows: 30, Replaced: 30 - kept, Kept: kept})
+		s, sum = env.NewSession(), sum+kept
+		env.ScanAndPass(s)
+		env.AssertRows(totals, fmt.Sprint("30 ", sum))
 	}
 	c.Nodes[(own+2)%3].Do(t, "FLUSHALL")
-	emptied, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink)
+	emptied, err := env.NewEngine(env.Conn, nil).IsEmptied(t.Context(), env.Sink)
 	assert.True(t, emptied, "IsEmptied has not noticed the loss", err)
 	redistest.WaitFor(t, "an idle job notices the loss", func() bool {
 		_, err := s.Pass(t.Context())
 		return errors.Is(err, flush.ErrEmptied)
 	})
-	w.AcceptEmpty()
-	w.AssertStats(w.ScanAndPass(s), flush.Stats{}) // lost keys are no deleted keys
+	env.AcceptEmpty()
+	env.AssertStats(env.ScanAndPass(s), flush.Stats{}) // lost keys are no deleted keys
 
 	c.Nodes[(own+1)%3].Do(t, "FLUSHALL")
 	for i := range 30 {
-		w.Do("HSET", fmt.Sprint("player:", i), "name", "Ann", "points", 2)
+		env.Do("HSET", fmt.Sprint("player:", i), "name", "Ann", "points", 2)
 	}
-	result := w.Resync()
+	result := env.Resync()
 	assert.True(t, result.HoldEnded, "resync of a refilled primary", result)
-	w.RunPass()
-	w.AssertRows(totals, "30 60")
+	env.RunPass()
+	env.AssertRows(totals, "30 60")
 }
 
 // emptiedWhilePlanting empties a primary while a load, before the job's first term, writes the witnesses.
 func emptiedWhilePlanting(t *testing.T, c *flushtest.Cluster) {
 	testcost.Long(t, "the other tests that write a witness to each slot")
-	w := flushtest.NewEnv(t, c.Client, flushtest.ScannedPlayers())
+	env := flushtest.NewEnv(t, c.Client, flushtest.ScannedPlayers())
 	var requests atomic.Int64
-	conn := flushtest.CheckingConn{NoDeadlineConn: w.Conn, Check: func([]string) error {
+	conn := flushtest.CheckingConn{NoDeadlineConn: env.Conn, Check: func([]string) error {
 		if requests.Add(1) == 8000 { // the first pipelines may write nothing, because the servers lack the script
-			c.Nodes[(c.NodeOf(w.Keys().Dirty)+1)%3].Do(t, "FLUSHALL")
+			c.Nodes[(c.NodeOf(env.Keys().Dirty)+1)%3].Do(t, "FLUSHALL")
 		}
 		return nil
 	}}
-	if result, err := w.NewEngine(conn, nil).Load(t.Context(), w.Sink, flush.LoadOptions{}); err != nil || !result.HoldEnded {
+	if result, err := env.NewEngine(conn, nil).Load(t.Context(), env.Sink, flush.LoadOptions{}); err != nil || !result.HoldEnded {
 		t.Errorf("the load has not noticed the loss: %+v, %v", result, err)
 	}
 }
@@ -215,10 +215,10 @@ func emptiedWhilePlanting(t *testing.T, c *flushtest.Cluster) {
 // that primary is really emptied.
 func evictingCluster(t *testing.T, c *flushtest.Cluster) {
 	testcost.Long(t, "the other tests that write a witness to each slot")
-	w := flushtest.NewEnv(t, c.Client, flushtest.ScannedPlayers()) // after a FLUSHALL, which is no loss for this job
-	s := w.NewSession()
-	w.ScanAndPass(s)
-	evicting := (c.NodeOf(w.Keys().Dirty) + 1) % 3
+	env := flushtest.NewEnv(t, c.Client, flushtest.ScannedPlayers()) // after a FLUSHALL, which is no loss for this job
+	s := env.NewSession()
+	env.ScanAndPass(s)
+	evicting := (c.NodeOf(env.Keys().Dirty) + 1) % 3
 	var keys []string
 	for i := 0; len(keys) < 60; i++ {
 		if key := fmt.Sprint("player:", i); c.NodeOf(key) == evicting {
@@ -231,27 +231,27 @@ func evictingCluster(t *testing.T, c *flushtest.Cluster) {
 	for i, policy := range []string{"allkeys-random", "volatile-lru"} {
 		server.ConfigSet(t.Context(), "maxmemory-policy", policy)
 		for _, key := range keys[i*30:][:30] {
-			w.Do("HSET", key, "name", "Ann")
+			env.Do("HSET", key, "name", "Ann")
 		}
-		isEmptied, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink)
+		isEmptied, err := env.NewEngine(env.Conn, nil).IsEmptied(t.Context(), env.Sink)
 		require.False(t, isEmptied, policy)
 		require.NoError(t, err, policy)
-		w.AssertStats(w.ScanAndPass(s), flush.Stats{Keys: 30, Upserts: 30})
+		env.AssertStats(env.ScanAndPass(s), flush.Stats{Keys: 30, Upserts: 30})
 	}
 	if n := server.DBSize(t.Context()).Val(); n < 5000 {
 		t.Errorf("the primary has only %d keys, so it lacks witnesses", n)
 	}
 	server.FlushAll(t.Context())
-	w.Do("SADD", w.Keys().Changed, keys[0])
-	w.RequireHalted(s)
+	env.Do("SADD", env.Keys().Changed, keys[0])
+	env.RequireHalted(s)
 
 	// As after a restart, nothing shows the loss once the primary evicts again. A load still brings its keys back.
 	server.ConfigResetStat(t.Context())
 	fillUntilEvicted(t, server, keys[0], func() bool { return !strings.Contains(server.Info(t.Context(), "stats").Val(), "evicted_keys:0") })
 	server.ConfigSet(t.Context(), "maxmemory", "100mb")
-	w.Do("HSET", keys[0], "name", "a stub")
-	w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
-	w.AssertReply("Ann", "HGET", keys[0], "name")
+	env.Do("HSET", keys[0], "name", "a stub")
+	env.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
+	env.AssertReply("Ann", "HGET", keys[0], "name")
 }
 
 func TestKeysOnCluster(t *testing.T) {
@@ -267,19 +267,19 @@ func TestKeysOnCluster(t *testing.T) {
 // The first worker of a job begins between a command's look at Redis and its look at the database.
 func TestFirstWorkerIsNoLoss(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
-	_, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink) // loads the script
-	w.RequireNoError(err)
-	tap := flushtest.NewHookConn(w)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	_, err := env.NewEngine(env.Conn, nil).IsEmptied(t.Context(), env.Sink) // loads the script
+	env.RequireNoError(err)
+	tap := flushtest.NewHookConn(env)
 	hasBegun := false
 	tap.After = func(flushtest.Step) error {
 		if !hasBegun {
 			hasBegun = true
-			w.NewSession()
+			env.NewSession()
 		}
 		return nil
 	}
-	isEmptied, err := w.NewEngine(tap, nil).IsEmptied(t.Context(), w.Sink)
+	isEmptied, err := env.NewEngine(tap, nil).IsEmptied(t.Context(), env.Sink)
 	assert.False(t, isEmptied)
 	assert.NoError(t, err)
 	assert.True(t, hasBegun)

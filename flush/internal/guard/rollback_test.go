@@ -17,61 +17,63 @@ import (
 )
 
 // restartFromSnapshot writes Ann's 10 points, saves them, writes 100, and brings back the snapshot. Then Bob joins.
-func restartFromSnapshot(w *flushtest.Env, server *redistest.Server, s *flush.Session) {
-	w.T.Helper()
-	w.Do("ZADD", "board", 10, "ann")
-	w.RunPassWith(s)
-	w.Do("SAVE")
-	w.Do("ZADD", "board", 100, "ann")
-	w.RunPassWith(s)
+func restartFromSnapshot(env *flushtest.Env, server *redistest.Server, s *flush.Session) {
+	env.T.Helper()
+	env.Do("ZADD", "board", 10, "ann")
+	env.RunPassWith(s)
+	env.Do("SAVE")
+	env.Do("ZADD", "board", 100, "ann")
+	env.RunPassWith(s)
 	server.Restart()
-	w.Do("ZADD", "board", 1, "bob")
+	env.Do("ZADD", "board", 1, "bob")
 }
 
 func TestSnapshotTurnsNoRowBack(t *testing.T) {
 	t.Parallel()
 	for name, way := range map[string]struct {
-		goOn func(w *flushtest.Env)
+		goOn func(env *flushtest.Env)
 		rows string
 	}{
-		"load":            {func(w *flushtest.Env) { w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase}) }, "ann 100;bob 1"},
-		"accept empty":    {(*flushtest.Env).AcceptEmpty, "ann 10;bob 1"},
-		"accept restored": {func(w *flushtest.Env) { w.RequireNoError(w.NewEngine(w.Conn, nil).AcceptRestored(w.T.Context())) }, "ann 10;bob 1"},
-		"config":          {func(w *flushtest.Env) { w.Config.AcceptEmpty = true }, "ann 10;bob 1"},
+		"load":         {func(env *flushtest.Env) { env.Load(flush.LoadOptions{Prefer: flush.PreferDatabase}) }, "ann 100;bob 1"},
+		"accept empty": {(*flushtest.Env).AcceptEmpty, "ann 10;bob 1"},
+		"accept restored": {func(env *flushtest.Env) {
+			env.RequireNoError(env.NewEngine(env.Conn, nil).AcceptRestored(env.T.Context()))
+		}, "ann 10;bob 1"},
+		"config": {func(env *flushtest.Env) { env.Config.AcceptEmpty = true }, "ann 10;bob 1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := redistest.Start(t)
-			w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
-			s := w.NewSession()
-			restartFromSnapshot(w, server, s)
-			isEmptied, err := w.NewEngine(w.Conn, nil).IsEmptied(t.Context(), w.Sink)
+			env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
+			s := env.NewSession()
+			restartFromSnapshot(env, server, s)
+			isEmptied, err := env.NewEngine(env.Conn, nil).IsEmptied(t.Context(), env.Sink)
 			assert.True(t, isEmptied, "before a worker has noticed it, IsEmptied is false", err)
-			w.RequireHalted(s)
-			w.RequireHalted(w.NewSession())
-			w.AssertRows(flushtest.SelectPoints, "ann 100")
-			assert.True(t, w.ReadStatus().Emptied.GoneBack, "the status does not say that Redis has gone back")
-			way.goOn(w)
-			w.RunPass()
-			w.AssertRows(flushtest.SelectPoints, way.rows)
+			env.RequireHalted(s)
+			env.RequireHalted(env.NewSession())
+			env.AssertRows(flushtest.SelectPoints, "ann 100")
+			assert.True(t, env.ReadStatus().Emptied.GoneBack, "the status does not say that Redis has gone back")
+			way.goOn(env)
+			env.RunPass()
+			env.AssertRows(flushtest.SelectPoints, way.rows)
 
 			server.Restart() // the same snapshot comes back
-			w.Config.AcceptEmpty = false
-			w.RequireHalted(w.NewSession())
+			env.Config.AcceptEmpty = false
+			env.RequireHalted(env.NewSession())
 		})
 	}
 }
 
 func TestSnapshotOnEachDatabase(t *testing.T) {
 	t.Parallel()
-	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		server := redistest.Start(t)
-		w := flushtest.NewEnvOn(t, p, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
-		restartFromSnapshot(w, server, w.NewSession())
+		env := flushtest.NewEnvOn(t, database, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
+		restartFromSnapshot(env, server, env.NewSession())
 		// no worker has noticed it
-		result := w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
+		result := env.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
 		assert.True(t, result.HoldEnded, result)
-		w.RunPass()
-		w.AssertRows(flushtest.SelectPoints, "ann 100;bob 1")
+		env.RunPass()
+		env.AssertRows(flushtest.SelectPoints, "ann 100;bob 1")
 	})
 }
 
@@ -79,40 +81,40 @@ func TestSnapshotOnEachDatabase(t *testing.T) {
 func TestSnapshotBringsBackNoDigest(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
-	restartFromSnapshot(w, server, w.NewSession())
-	w.Do("ZREM", "board", "bob")
-	w.Do("ZADD", "board", 100, "ann")
-	w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
-	w.Do("ZADD", "board", 10, "ann")
-	w.RunPass()
-	w.AssertRows(flushtest.SelectPoints, "ann 10")
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
+	restartFromSnapshot(env, server, env.NewSession())
+	env.Do("ZREM", "board", "bob")
+	env.Do("ZADD", "board", 100, "ann")
+	env.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
+	env.Do("ZADD", "board", 10, "ann")
+	env.RunPass()
+	env.AssertRows(flushtest.SelectPoints, "ann 10")
 }
 
 // Only an operator may have entries written twice.
 func TestLoadAfterASnapshotDoublesNoEntry(t *testing.T) {
 	t.Parallel()
-	for name, goOn := range map[string]func(w *flushtest.Env){
-		"load":   func(w *flushtest.Env) { w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase}) },
-		"config": func(w *flushtest.Env) { w.Config.AcceptEmpty = true },
+	for name, goOn := range map[string]func(env *flushtest.Env){
+		"load":   func(env *flushtest.Env) { env.Load(flush.LoadOptions{Prefer: flush.PreferDatabase}) },
+		"config": func(env *flushtest.Env) { env.Config.AcceptEmpty = true },
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := redistest.Start(t)
-			w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard(), flushtest.LogQueue())
-			s := w.NewSession()
-			w.Do("ZADD", "board", 10, "ann")
-			w.RunPassWith(s)
-			w.Do("RPUSH", "log", "a")
-			w.Do("SAVE")
-			w.Do("ZADD", "board", 100, "ann")
-			w.RunPassWith(s)
+			env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard(), flushtest.LogQueue())
+			s := env.NewSession()
+			env.Do("ZADD", "board", 10, "ann")
+			env.RunPassWith(s)
+			env.Do("RPUSH", "log", "a")
+			env.Do("SAVE")
+			env.Do("ZADD", "board", 100, "ann")
+			env.RunPassWith(s)
 			server.Restart()
-			w.RequireHalted(s)
-			goOn(w)
-			if _, err := w.NewSession().Pass(t.Context()); !errors.Is(err, flush.ErrRestored) {
+			env.RequireHalted(s)
+			goOn(env)
+			if _, err := env.NewSession().Pass(t.Context()); !errors.Is(err, flush.ErrRestored) {
 				t.Errorf("the pass returned %v, want ErrRestored", err)
 			}
-			w.AssertRows(flushtest.SelectLines, "a")
+			env.AssertRows(flushtest.SelectLines, "a")
 		})
 	}
 }
@@ -120,21 +122,21 @@ func TestLoadAfterASnapshotDoublesNoEntry(t *testing.T) {
 func TestRestartWithAllDataHaltsNothing(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard(), flushtest.LogQueue())
-	s := w.NewSession()
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard(), flushtest.LogQueue())
+	s := env.NewSession()
 	for points := range 3 {
-		w.Do("ZADD", "board", points, "ann")
-		w.Do("RPUSH", "log", points)
-		w.RunPassWith(s)
-		w.Do("SAVE")
-		w.RunPassWith(s) // an idle worker moves no position
-		w.RunPass()
+		env.Do("ZADD", "board", points, "ann")
+		env.Do("RPUSH", "log", points)
+		env.RunPassWith(s)
+		env.Do("SAVE")
+		env.RunPassWith(s) // an idle worker moves no position
+		env.RunPass()
 		server.Restart()
-		s = w.NewSession()
+		s = env.NewSession()
 	}
-	w.RunPassWith(s)
-	w.AssertRows(flushtest.SelectPoints, "ann 2")
-	w.AssertLosses()
+	env.RunPassWith(s)
+	env.AssertRows(flushtest.SelectPoints, "ann 2")
+	env.AssertLosses()
 }
 
 // A promoted replica keeps the ID of its former primary: https://redis.io/docs/latest/operate/oss_and_stack/management/replication/
@@ -144,32 +146,32 @@ func TestFailoverIsReported(t *testing.T) {
 		t.Run(fmt.Sprint("loses writes: ", losesWrites), func(t *testing.T) {
 			primary, replica := redistest.StartReplicated(t)
 			proxy := redistest.NewProxy(t, primary.Addr())
-			w := flushtest.NewEnv(t, flushtest.NewClient(t, proxy.Addr()), flushtest.Leaderboard())
+			env := flushtest.NewEnv(t, flushtest.NewClient(t, proxy.Addr()), flushtest.Leaderboard())
 			redistest.WaitFor(t, "the replica is not new", func() bool { // Redis 6 shows only by its age that it was a replica
 				info := replica.Do(t, "INFO").(string)
 				return strings.Contains(info, "total_net_repl_input_bytes") || !strings.Contains(info, "uptime_in_days:0") ||
 					!slices.ContainsFunc([]string{"0", "1"}, func(n string) bool { return strings.Contains(info, "uptime_in_seconds:"+n+"\r") })
 			})
-			s := w.NewSession()
-			w.Do("ZADD", "board", 10, "ann")
-			w.RunPassWith(s)
+			s := env.NewSession()
+			env.Do("ZADD", "board", 10, "ann")
+			env.RunPassWith(s)
 			primary.Do(t, "SET", "replicated", "1")
 			redistest.WaitFor(t, "the replica has all writes", func() bool { return replica.Do(t, "EXISTS", "replicated") == int64(1) })
 			replica.Do(t, "REPLICAOF", "NO", "ONE")
 			if losesWrites {
-				w.Do("ZADD", "board", 11, "ann")
-				w.RunPassWith(s)
+				env.Do("ZADD", "board", 11, "ann")
+				env.RunPassWith(s)
 			}
 			proxy.Redirect(replica.Addr())
 			primary.Kill()
-			w.Do("ZADD", "board", 1, "bob")
-			w.RunPassWith(s)
-			w.RunPass()
-			w.AssertRows(flushtest.SelectPoints, "ann 10;bob 1")
+			env.Do("ZADD", "board", 1, "bob")
+			env.RunPassWith(s)
+			env.RunPass()
+			env.AssertRows(flushtest.SelectPoints, "ann 10;bob 1")
 			if losesWrites {
-				w.AssertLosses("redis_writes")
+				env.AssertLosses("redis_writes")
 			} else {
-				w.AssertLosses()
+				env.AssertLosses()
 			}
 		})
 	}
@@ -179,10 +181,10 @@ func TestFailoverIsReported(t *testing.T) {
 func TestSnapshotOfAReplicatedPrimaryIsNoFailover(t *testing.T) {
 	t.Parallel()
 	primary, _ := redistest.StartReplicated(t)
-	w := flushtest.NewEnv(t, flushtest.NewClient(t, primary.Addr()), flushtest.Leaderboard())
-	s := w.NewSession()
-	restartFromSnapshot(w, primary, s)
-	w.RequireHalted(s)
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, primary.Addr()), flushtest.Leaderboard())
+	s := env.NewSession()
+	restartFromSnapshot(env, primary, s)
+	env.RequireHalted(s)
 }
 
 func TestRollbackOfOnePrimary(t *testing.T) {
@@ -191,33 +193,33 @@ func TestRollbackOfOnePrimary(t *testing.T) {
 	c := flushtest.StartCluster(t)
 	m := flushtest.Players()
 	m.Follow = true
-	w := flushtest.NewEnv(t, c.Client, m)
+	env := flushtest.NewEnv(t, c.Client, m)
 	setAll := func(points int) {
 		for id := range 30 {
-			w.Do("HSET", "player:"+strconv.Itoa(id), "points", points)
+			env.Do("HSET", "player:"+strconv.Itoa(id), "points", points)
 		}
 	}
 	for lost, node := range c.Nodes {
 		setAll(10)
-		s := w.NewSession()
-		w.RunPassWith(s)
+		s := env.NewSession()
+		env.RunPassWith(s)
 		node.Do(t, "SAVE")
 		setAll(100)
-		w.RunPassWith(s)
+		env.RunPassWith(s)
 		c.RestartNode(t, node)
-		w.RequireHalted(s)
-		w.AssertRows("SELECT DISTINCT score FROM player", "100")
+		env.RequireHalted(s)
+		env.AssertRows("SELECT DISTINCT score FROM player", "100")
 
 		newer := 0
 		for c.NodeOf("player:"+strconv.Itoa(newer)) == lost {
 			newer++
 		}
-		w.Do("HSET", "player:"+strconv.Itoa(newer), "points", 101)
-		if result := w.Load(flush.LoadOptions{Prefer: flush.PreferDatabase}); !result.HoldEnded {
+		env.Do("HSET", "player:"+strconv.Itoa(newer), "points", 101)
+		if result := env.Load(flush.LoadOptions{Prefer: flush.PreferDatabase}); !result.HoldEnded {
 			t.Fatalf("primary %d: the load says %+v", lost, result)
 		}
-		w.RunPass()
-		w.AssertRows("SELECT score, count(*) FROM player GROUP BY score ORDER BY score", "100 29;101 1")
+		env.RunPass()
+		env.AssertRows("SELECT score, count(*) FROM player GROUP BY score ORDER BY score", "100 29;101 1")
 	}
 }
 
@@ -226,31 +228,31 @@ func TestRollbackOfOnePrimary(t *testing.T) {
 func TestPowerCutIsReported(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
-	w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
-	s := w.NewSession()
-	w.Do("ZADD", "board", 10, "ann")
-	w.RunPassWith(s)
-	w.Do("CONFIG", "SET", "appendonly", "no") // the file lacks what follows
-	w.Do("ZADD", "board", 11, "ann")
-	w.RunPassWith(s)
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
+	s := env.NewSession()
+	env.Do("ZADD", "board", 10, "ann")
+	env.RunPassWith(s)
+	env.Do("CONFIG", "SET", "appendonly", "no") // the file lacks what follows
+	env.Do("ZADD", "board", 11, "ann")
+	env.RunPassWith(s)
 	server.Kill()
 	server.Restart()
-	w.Do("ZADD", "board", 500, "bob")
-	w.RunPass()
-	w.AssertRows(flushtest.SelectPoints, "ann 10;bob 500")
-	w.AssertLosses("redis_writes")
-	w.AssertContains(w.ReadStatus().Losses[0].Text, "; the job goes on, and some rows are newer than their keys until these change") // also a log message
+	env.Do("ZADD", "board", 500, "bob")
+	env.RunPass()
+	env.AssertRows(flushtest.SelectPoints, "ann 10;bob 500")
+	env.AssertLosses("redis_writes")
+	env.AssertContains(env.ReadStatus().Losses[0].Text, "; the job goes on, and some rows are newer than their keys until these change") // also a log message
 }
 
 // To restore a snapshot, an operator starts Redis without its append-only file, and turns that on again.
 func TestRestoredSnapshotIsNoPowerCut(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
-	restartFromSnapshot(w, server, w.NewSession())
-	w.Do("CONFIG", "SET", "appendonly", "yes")
-	w.RequireHalted(w.NewSession())
-	if t := w.Load(flush.LoadOptions{DryRun: true}).Tables[0]; t.Lower != 90 || t.Higher != 0 {
-		w.T.Errorf("the dry run says %+v", t)
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()), flushtest.Leaderboard())
+	restartFromSnapshot(env, server, env.NewSession())
+	env.Do("CONFIG", "SET", "appendonly", "yes")
+	env.RequireHalted(env.NewSession())
+	if t := env.Load(flush.LoadOptions{DryRun: true}).Tables[0]; t.Lower != 90 || t.Higher != 0 {
+		env.T.Errorf("the dry run says %+v", t)
 	}
 }

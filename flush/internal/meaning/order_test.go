@@ -30,18 +30,18 @@ func TestWhichParkedEntriesMayOverwrite(t *testing.T) {
 		"mirror":      {kinds["kept hash"].with(), false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := flushtest.NewEnv(t, flushtest.StartRedis(t), tt.mapping)
-			w.Exec(createOrders)
-			w.Do("RPUSH", "orders", `{"n":"x"}`)
-			w.Do("HSET", "order:1", "n", "x")
-			w.RunPass()
-			parked := w.AllParked()
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), tt.mapping)
+			env.Exec(createOrders)
+			env.Do("RPUSH", "orders", `{"n":"x"}`)
+			env.Do("HSET", "order:1", "n", "x")
+			env.RunPass()
+			parked := env.AllParked()
 			require.Len(t, parked, 1)
 			require.Equal(t, parked[0].MayOverwrite, tt.want)
-			observer, err := flush.NewObserver(w.Conn, "", flushtest.JobName)
-			w.RequireNoError(err)
+			observer, err := flush.NewObserver(env.Conn, "", flushtest.JobName)
+			env.RequireNoError(err)
 			observed, err := observer.GetParked(t.Context(), parked[0].Name())
-			w.RequireNoError(err)
+			env.RequireNoError(err)
 			assert.Equal(t, observed[0].MayOverwrite, tt.want, observed)
 		})
 	}

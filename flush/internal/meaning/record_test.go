@@ -24,13 +24,13 @@ func TestEditTogetherWithTheUpgrade(t *testing.T) {
 		"a second mapping": {[]flush.Mapping{mirror}, []flush.Mapping{mirror, playCounter()}, []string{"player:1*"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := flushtest.NewEnv(t, flushtest.StartRedis(t), c.before...).CreatePosts()
-			w.RunPass()
-			w.Do("HDEL", w.Keys().Control, "meanings")
-			w.EditMappings(c.after...)
-			w.RunPass()
-			w.RunPass()
-			w.AssertPauses(c.pauses...)
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), c.before...).CreatePosts()
+			env.RunPass()
+			env.Do("HDEL", env.Keys().Control, "meanings")
+			env.EditMappings(c.after...)
+			env.RunPass()
+			env.RunPass()
+			env.AssertPauses(c.pauses...)
 		})
 	}
 }
@@ -38,12 +38,12 @@ func TestEditTogetherWithTheUpgrade(t *testing.T) {
 func TestLoadRecordsTheMeanings(t *testing.T) {
 	t.Parallel()
 	totals := flushtest.ViewTotals("views:{id}", false, false)
-	w := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), totals).CreatePosts()
-	w.RunPass()
-	w.Do("FLUSHALL")
-	w.Load(flush.LoadOptions{})
-	w.EditMappings(flushtest.ViewTotals("views:{id}", true, true))
-	w.RunPass()
-	w.AssertPauses("post*")
-	w.AssertRows(flushtest.SelectViews, "100;200;300")
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.Start(t).Addr()), totals).CreatePosts()
+	env.RunPass()
+	env.Do("FLUSHALL")
+	env.Load(flush.LoadOptions{})
+	env.EditMappings(flushtest.ViewTotals("views:{id}", true, true))
+	env.RunPass()
+	env.AssertPauses("post*")
+	env.AssertRows(flushtest.SelectViews, "100;200;300")
 }

@@ -19,25 +19,25 @@ func TestRenamedJob(t *testing.T) {
 			old := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
 			old.Do("HSET", "views", "post_1", 1, "post_4", 9)
 			old.RunPass()
-			w := old.WithJobName("views")
-			w.Do("HSET", "views", "post_1", 10)
-			w.RunPass()
-			w.AssertPauses("post*")
-			w.AssertRows(flushtest.SelectViews, "101;200;300")
+			env := old.WithJobName("views")
+			env.Do("HSET", "views", "post_1", 10)
+			env.RunPass()
+			env.AssertPauses("post*")
+			env.AssertRows(flushtest.SelectViews, "101;200;300")
 			if isAccepted {
-				w.Resume("post")
-				w.RunPass()
-				jobs := w.ReadStatus().StrandedJobs
+				env.Resume("post")
+				env.RunPass()
+				jobs := env.ReadStatus().StrandedJobs
 				assert.SliceEqual(t, jobs, []string{flushtest.JobName})
 			}
 
-			storetest.Exec(t, w.DB, "INSERT INTO post VALUES (4, 'd', 0, 0)")
+			storetest.Exec(t, env.DB, "INSERT INTO post VALUES (4, 'd', 0, 0)")
 			old.RetryEntries()
 			old.RunPass()
-			w.RunPass()
-			w.AssertPauses()
-			w.AssertRows(flushtest.SelectViews, "111;200;300;9")
-			jobs := w.ReadStatus().StrandedJobs
+			env.RunPass()
+			env.AssertPauses()
+			env.AssertRows(flushtest.SelectViews, "111;200;300;9")
+			jobs := env.ReadStatus().StrandedJobs
 			assert.LessOrEqual(t, len(jobs), 0, jobs)
 		})
 	}
@@ -102,14 +102,14 @@ func TestNewNameEndsNoHalt(t *testing.T) {
 	server.Restart()
 	old.RequireHalted(old.NewSession())
 
-	w := old.WithJobName("points")
-	w.DoMarked("board", "ZADD", "1", "bob")
-	w.RunPass()
-	w.AssertPauses("board*")
-	w.AssertRows(flushtest.SelectPoints, "ann 100")
+	env := old.WithJobName("points")
+	env.DoMarked("board", "ZADD", "1", "bob")
+	env.RunPass()
+	env.AssertPauses("board*")
+	env.AssertRows(flushtest.SelectPoints, "ann 100")
 	old.Load(flush.LoadOptions{Prefer: flush.PreferDatabase})
-	w.RunPass()
-	w.AssertPauses()
+	env.RunPass()
+	env.AssertPauses()
 }
 
 func TestTwoJobsForTheSameKeys(t *testing.T) {
@@ -223,15 +223,15 @@ func TestRemovedJobLeavesItsKeysToTheNext(t *testing.T) {
 	old := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
 	old.Do("HSET", "views", "post_1", 1)
 	old.RunPass()
-	w := flushtest.NewEnv(t, old.Redis, flushtest.ViewCounts()).CreatePosts().WithJobName("next")
-	w.Do("HSET", "views", "post_1", 10)
-	w.RunPass()
-	w.AssertPauses("post*")
+	env := flushtest.NewEnv(t, old.Redis, flushtest.ViewCounts()).CreatePosts().WithJobName("next")
+	env.Do("HSET", "views", "post_1", 10)
+	env.RunPass()
+	env.AssertPauses("post*")
 
-	w.RequireNoError(old.Redis.Del(t.Context(), old.Redis.Keys(t.Context(), "*flush:{"+flushtest.JobName+"}:*").Val()...).Err())
-	w.RunPass()
-	w.AssertPauses()
-	w.AssertRows(flushtest.SelectViews, "110;200;300")
+	env.RequireNoError(old.Redis.Del(t.Context(), old.Redis.Keys(t.Context(), "*flush:{"+flushtest.JobName+"}:*").Val()...).Err())
+	env.RunPass()
+	env.AssertPauses()
+	env.AssertRows(flushtest.SelectViews, "110;200;300")
 }
 
 func TestRemovedJobStillProtectsItsRows(t *testing.T) {
@@ -239,10 +239,10 @@ func TestRemovedJobStillProtectsItsRows(t *testing.T) {
 	old := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
 	old.RunPass()
 	old.RequireNoError(old.Redis.Del(t.Context(), old.Redis.Keys(t.Context(), "*flush:{"+flushtest.JobName+"}:*").Val()...).Err())
-	w := old.WithJobName("next")
-	w.EditMappings(flushtest.ViewTotals("views:{id}", false, false))
-	w.Do("INCR", "views:1")
-	w.RunPass()
-	w.AssertPauses("post*")
-	w.AssertRows(flushtest.SelectViews, "100;200;300")
+	env := old.WithJobName("next")
+	env.EditMappings(flushtest.ViewTotals("views:{id}", false, false))
+	env.Do("INCR", "views:1")
+	env.RunPass()
+	env.AssertPauses("post*")
+	env.AssertRows(flushtest.SelectViews, "100;200;300")
 }

@@ -36,42 +36,42 @@ func TestEditThatChangesAMeaningIsPaused(t *testing.T) {
 		"sql is removed":      {viewsBySQL("views + :n"), lastValues, "set merge: add", "5"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := flushtest.NewEnv(t, flushtest.StartRedis(t), c.before).CreatePosts()
-			w.Do("SET", "views:1", 5)
-			w.RunPass()
-			before := flushtest.QueryText(t, w.DB, flushtest.SelectViews)
-			w.Do("SET", "views:1", 5)
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), c.before).CreatePosts()
+			env.Do("SET", "views:1", 5)
+			env.RunPass()
+			before := flushtest.QueryText(t, env.DB, flushtest.SelectViews)
+			env.Do("SET", "views:1", 5)
 
-			w.EditMappings(c.after)
-			announced, err := w.NewEngine(w.Conn, nil).PreviewPauses(t.Context())
+			env.EditMappings(c.after)
+			announced, err := env.NewEngine(env.Conn, nil).PreviewPauses(t.Context())
 			require.NoError(t, err)
 			require.Len(t, announced, 1)
 			assert.Contains(t, announced[0].Reason, c.words)
-			w.AssertPauses()
+			env.AssertPauses()
 			for _, mappings := range [][]flush.Mapping{{c.after}, {flushtest.Players()}, {flushtest.Players(), c.after}} { // later edits
-				w.EditMappings(mappings...)
-				w.RunPass()
-				w.AssertRows(flushtest.SelectViews, before)
+				env.EditMappings(mappings...)
+				env.RunPass()
+				env.AssertRows(flushtest.SelectViews, before)
 			}
-			w.AssertPauses("post*")
+			env.AssertPauses("post*")
 
-			s := w.NewSession()
-			w.Resume("post")
-			w.RequireNoError(func() error { _, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "post", nil); return err }())
-			w.RunPassWith(s)
-			w.RunPass()
-			w.AssertPauses()
-			w.AssertRows(flushtest.SelectViews, c.accepted+";200;300")
+			s := env.NewSession()
+			env.Resume("post")
+			env.RequireNoError(func() error { _, err := env.NewEngine(env.Conn, nil).Resync(t.Context(), "post", nil); return err }())
+			env.RunPassWith(s)
+			env.RunPass()
+			env.AssertPauses()
+			env.AssertRows(flushtest.SelectViews, c.accepted+";200;300")
 
 			if c.before.SQL != nil || c.after.SQL != nil { // a statement that begins to add is no sign of harm
 				return
 			}
-			w.EditMappings(c.before) // a worker with the old file is left
-			w.RunPass()
-			w.AssertPauses("post*")
-			w.EditMappings(c.after)
-			w.RunPass()
-			w.AssertPauses()
+			env.EditMappings(c.before) // a worker with the old file is left
+			env.RunPass()
+			env.AssertPauses("post*")
+			env.EditMappings(c.after)
+			env.RunPass()
+			env.AssertPauses()
 		})
 	}
 }
@@ -79,8 +79,8 @@ func TestEditThatChangesAMeaningIsPaused(t *testing.T) {
 func TestHarmlessEditsPauseNothing(t *testing.T) {
 	t.Parallel()
 	counter := flushtest.ViewTotals("views:{id}", true, true)
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), counter, flushtest.Players()).CreatePosts()
-	w.RunPass()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), counter, flushtest.Players()).CreatePosts()
+	env.RunPass()
 	renamed, wider, scanned := counter, counter, flushtest.Players()
 	renamed.Keys, renamed.Name, renamed.Key = "views:{n}", "counter", []flush.Column{{Name: "id", Field: "n", Type: flush.Int64}}
 	wider.Keys = "views:{id*}"
@@ -88,29 +88,29 @@ func TestHarmlessEditsPauseNothing(t *testing.T) {
 	updater := flushtest.Players()
 	updater.Keys, updater.Write, updater.Create = "rank:{id}", flush.Update, false
 	for _, mappings := range [][]flush.Mapping{{scanned, renamed}, {wider}, {flushtest.Players(), updater, counter, flushtest.LogQueue()}, {counter, flushtest.Players()}} {
-		w.EditMappings(mappings...)
-		w.RunPass()
-		w.AssertPauses()
+		env.EditMappings(mappings...)
+		env.RunPass()
+		env.AssertPauses()
 	}
 }
 
 func TestAcceptanceIsForOneChange(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
-	w.RunPass()
-	w.EditMappings(flushtest.ViewTotals("views:{id}", true, false))
-	s := w.NewSession()
-	w.Do("SET", "views:1", 5)
-	w.RequireNoError(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Table: "post", Reason: "a migration"}))
-	w.Resume("post") // ends the operator's pause
-	w.RunPassWith(s)
-	w.AssertPauses("post*")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewTotals("views:{id}", true, true)).CreatePosts()
+	env.RunPass()
+	env.EditMappings(flushtest.ViewTotals("views:{id}", true, false))
+	s := env.NewSession()
+	env.Do("SET", "views:1", 5)
+	env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{Table: "post", Reason: "a migration"}))
+	env.Resume("post") // ends the operator's pause
+	env.RunPassWith(s)
+	env.AssertPauses("post*")
 
-	w.Resume("post")
-	w.EditMappings(flushtest.ViewTotals("views:{id}", false, false))
-	w.RunPass()
-	w.AssertPauses("post*")
-	w.AssertRows(flushtest.SelectViews, "100;200;300")
+	env.Resume("post")
+	env.EditMappings(flushtest.ViewTotals("views:{id}", false, false))
+	env.RunPass()
+	env.AssertPauses("post*")
+	env.AssertRows(flushtest.SelectViews, "100;200;300")
 }
 
 func playCounter() flush.Mapping {
@@ -123,48 +123,48 @@ func playCounter() flush.Mapping {
 func TestSecondMappingEndsNoDeletes(t *testing.T) {
 	t.Parallel()
 	mirror := flushtest.Players()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), mirror)
-	w.SetMarked("player:1", "name", "Ann")
-	w.RunPass()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), mirror)
+	env.SetMarked("player:1", "name", "Ann")
+	env.RunPass()
 	mirror.Columns = mirror.Columns[:1]
-	w.EditMappings(mirror, playCounter())
-	w.DeleteMarked("player:1")
-	w.RunPass()
-	w.AssertPauses("player:1*")
+	env.EditMappings(mirror, playCounter())
+	env.DeleteMarked("player:1")
+	env.RunPass()
+	env.AssertPauses("player:1*")
 
 	updater := playCounter() // as the reason advises
 	updater.Write = flush.Update
-	w.EditMappings(mirror, updater)
-	w.PassUntilIdle(w.NewSession())
-	w.AssertPauses()
-	w.AssertRows(flushtest.SelectPlayers, "")
+	env.EditMappings(mirror, updater)
+	env.PassUntilIdle(env.NewSession())
+	env.AssertPauses()
+	env.AssertRows(flushtest.SelectPlayers, "")
 }
 
 func TestOperatorsPauseOutlastsEdits(t *testing.T) {
 	t.Parallel()
 	mirror, counter := flushtest.Players(), playCounter()
 	counter.Write = flush.Update
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), mirror)
-	w.RunPass()
-	w.RequireNoError(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Table: "player", Reason: "a migration"}))
-	w.SetMarked("player:1", "name", "Ann")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), mirror)
+	env.RunPass()
+	env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{Table: "player", Reason: "a migration"}))
+	env.SetMarked("player:1", "name", "Ann")
 	mirror.Columns = mirror.Columns[:1]
-	w.EditMappings(mirror, counter)
-	w.RunPass()
-	w.AssertPauses("player:1", "player:2")
+	env.EditMappings(mirror, counter)
+	env.RunPass()
+	env.AssertPauses("player:1", "player:2")
 
-	w.Resume("player:2")
-	w.EditMappings(counter, mirror)
-	w.RunPass()
-	w.AssertPauses("player:2")
-	w.EditMappings(mirror)
-	w.RunPass()
-	w.AssertPauses("player")
-	w.AssertRows(flushtest.SelectPlayers, "")
-	w.Resume("player")
-	w.RunPass() // brings the marks back
-	w.RunPass()
-	w.AssertRows(flushtest.SelectPlayers, "1 Ann -")
+	env.Resume("player:2")
+	env.EditMappings(counter, mirror)
+	env.RunPass()
+	env.AssertPauses("player:2")
+	env.EditMappings(mirror)
+	env.RunPass()
+	env.AssertPauses("player")
+	env.AssertRows(flushtest.SelectPlayers, "")
+	env.Resume("player")
+	env.RunPass() // brings the marks back
+	env.RunPass()
+	env.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 }
 
 func TestEditThatStartsDeletingRowsIsPaused(t *testing.T) {
@@ -172,10 +172,10 @@ func TestEditThatStartsDeletingRowsIsPaused(t *testing.T) {
 	updates := flushtest.Players()
 	updates.Write = flush.Update
 	updates.Create = false
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players())
-	w.EditMappings(updates)
-	w.RunPass()
-	w.EditMappings(flushtest.Players())
-	w.RunPass()
-	w.AssertPauses("player*")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players())
+	env.EditMappings(updates)
+	env.RunPass()
+	env.EditMappings(flushtest.Players())
+	env.RunPass()
+	env.AssertPauses("player*")
 }

@@ -19,23 +19,23 @@ import (
 // no difference.
 func TestVerifyWhileWriting(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.StartWorker("a", w.NewSink(w.Database.Open(t)), func(cfg *flush.Config) { cfg.Batch, cfg.Interval = 50, 5*time.Millisecond })
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.StartWorker("a", env.NewSink(env.Database.Open(t)), func(cfg *flush.Config) { cfg.Batch, cfg.Interval = 50, 5*time.Millisecond })
 		var turns atomic.Int64
 		for range 20 {
-			writeSources(w, turns.Add(1))
+			writeSources(env, turns.Add(1))
 		}
-		w.WaitForStatus("the first writes are flushed", flushtest.IsFlushed)
+		env.WaitForStatus("the first writes are flushed", flushtest.IsFlushed)
 		var writers sync.WaitGroup
 		defer writers.Wait()
-		tap := flushtest.NewHookConn(w)
+		tap := flushtest.NewHookConn(env)
 		tap.Before = func(flushtest.Step, []string) error {
-			writers.Go(func() { writeSources(w, turns.Add(1)) })
+			writers.Go(func() { writeSources(env, turns.Add(1)) })
 			return nil
 		}
 		compared := 0
 		for range 4 {
-			found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
+			found, err := env.NewEngine(tap, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{})
 			require.NoError(t, err)
 			writers.Wait() // so that no list outgrows its limit
 			for _, v := range found {
@@ -43,9 +43,9 @@ func TestVerifyWhileWriting(t *testing.T) {
 				assert.LessOrEqual(t, v.Differ+v.Orphans+v.Unreadable+v.Parked, 0, v)
 			}
 		}
-		w.WaitForStatus("everything is flushed", flushtest.IsFlushed)
+		env.WaitForStatus("everything is flushed", flushtest.IsFlushed)
 		same := 0
-		for table, v := range w.Verify(flush.VerifyOptions{}) {
+		for table, v := range env.Verify(flush.VerifyOptions{}) {
 			same += v.Same
 			assert.LessOrEqual(t, v.Differ+v.Orphans+v.Pending+v.Unreadable+v.Parked, 0, table, v)
 		}
@@ -56,7 +56,7 @@ func TestVerifyWhileWriting(t *testing.T) {
 }
 
 // writeSources writes, deletes and empties keys of several sources. Any goroutine may call it.
-func writeSources(w *flushtest.Env, turn int64) {
+func writeSources(env *flushtest.Env, turn int64) {
 	n, id, other := fmt.Sprint(turn), fmt.Sprint(turn%20), fmt.Sprint(turn*7%23)
 	for _, c := range [][]string{
 		{"player:" + id, "HSET", "name", n, "points", n}, {"player:" + other, "DEL"},
@@ -64,8 +64,8 @@ func writeSources(w *flushtest.Env, turn int64) {
 		{"queue:" + id, "RPUSH", n}, {"queue:" + id, "LTRIM", "-5", "-1"},
 		{"board:" + id, "ZADD", n, id}, {fmt.Sprint("events:", turn%3), "XADD", "*", "n", n},
 	} {
-		_, err := w.Producer.Do(w.T.Context(), c[0], c[1], c[2:]...)
-		assert.NoError(w.T, err)
+		_, err := env.Producer.Do(env.T.Context(), c[0], c[1], c[2:]...)
+		assert.NoError(env.T, err)
 	}
 }
 
@@ -77,27 +77,27 @@ func TestVerifyBesideAQuickWorker(t *testing.T) {
 		Keys: "fields", Each: &flush.Each{}, Table: "field", Create: true,
 		Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{{Name: "value", Type: flush.Text}},
 	}
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), append(flushtest.AllSources(), fields)...)
-	s := w.NewSession()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), append(flushtest.AllSources(), fields)...)
+	s := env.NewSession()
 	turn := 0
 	change := func() {
 		turn++
-		w.DoMarked("greeting:1", "SET", fmt.Sprint("hello ", turn))
-		w.DoMarked("events:1", "XADD", "*", "n", fmt.Sprint(turn))
-		w.DoMarked("fields", "HSET", fmt.Sprint("field ", turn), "1")
+		env.DoMarked("greeting:1", "SET", fmt.Sprint("hello ", turn))
+		env.DoMarked("events:1", "XADD", "*", "n", fmt.Sprint(turn))
+		env.DoMarked("fields", "HSET", fmt.Sprint("field ", turn), "1")
 	}
 	change()
-	tap := flushtest.NewHookConn(w)
+	tap := flushtest.NewHookConn(env)
 	tap.Before = func(next flushtest.Step, _ []string) error {
 		if next == flushtest.StepRead {
 			change()
 		} else {
-			w.PassUntilFlushed(s)
+			env.PassUntilFlushed(s)
 		}
 		return nil
 	}
 	for _, table := range []string{"greeting", "event", "field"} {
-		found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Table: table})
+		found, err := env.NewEngine(tap, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{Table: table})
 		require.NoError(t, err)
 		v := found[0]
 		assert.LessOrEqual(t, v.Differ, 0)
@@ -112,11 +112,11 @@ func TestVerifyDuringAWrite(t *testing.T) {
 	for _, what := range []string{"written after", "flushed before", "flushed after"} {
 		t.Run(what, func(t *testing.T) {
 			did, where, _ := strings.Cut(what, " ")
-			w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.AllSources()...)
-			s := flushtest.FlushAllSources(w, 3)
-			w = w.WithMappings(flushtest.Players(), flushtest.AllSources()[5], flushtest.AllSources()[6], flushtest.AllSources()[8]) // those whose keys change
-			tap := flushtest.NewHookConn(w)
-			e := w.NewEngine(tap, nil)
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.AllSources()...)
+			s := flushtest.FlushAllSources(env, 3)
+			env = env.WithMappings(flushtest.Players(), flushtest.AllSources()[5], flushtest.AllSources()[6], flushtest.AllSources()[8]) // those whose keys change
+			tap := flushtest.NewHookConn(env)
+			e := env.NewEngine(tap, nil)
 			steps, at, worked := 1, 0, false
 			for ; at < steps; at++ {
 				steps = 0
@@ -124,13 +124,13 @@ func TestVerifyDuringAWrite(t *testing.T) {
 					if steps++; steps-1 == at && !worked {
 						worked = true // only once, even if a script has to be loaded
 						n := strconv.Itoa(at + 10)
-						w.SetMarked("player:1", "points", n)
-						w.DeleteMarked("player:2")
-						w.DoMarked("tags:1", "SADD", n)
-						w.DoMarked("events:1", "XADD", "*", "n", n)
-						w.DoMarked("queue:2", "LSET", "0", n)
+						env.SetMarked("player:1", "points", n)
+						env.DeleteMarked("player:2")
+						env.DoMarked("tags:1", "SADD", n)
+						env.DoMarked("events:1", "XADD", "*", "n", n)
+						env.DoMarked("queue:2", "LSET", "0", n)
 						if did == "flushed" {
-							w.RunPassWith(s)
+							env.RunPassWith(s)
 						}
 					}
 					return nil
@@ -140,15 +140,15 @@ func TestVerifyDuringAWrite(t *testing.T) {
 				} else {
 					tap.After = func(flushtest.Step) error { return work() }
 				}
-				list, err := e.Verify(t.Context(), w.Sink, flush.VerifyOptions{})
+				list, err := e.Verify(t.Context(), env.Sink, flush.VerifyOptions{})
 				tap.Before, tap.After, worked = nil, nil, false
 				require.NoError(t, err)
 				for _, v := range list {
 					assert.LessOrEqual(t, v.Differ+v.Orphans+v.Unreadable, 0, at, v)
 				}
-				w.SetMarked("player:2", "points", "1")
-				w.DoMarked("tags:1", "SPOP")
-				w.RunPassWith(s)
+				env.SetMarked("player:2", "points", "1")
+				env.DoMarked("tags:1", "SPOP")
+				env.RunPassWith(s)
 			}
 			assert.GreaterOrEqual(t, at, 10)
 		})
@@ -158,14 +158,14 @@ func TestVerifyDuringAWrite(t *testing.T) {
 // The delete gets its mark between the comparison and the repair.
 func TestRepairOfADeleteOnItsWay(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewEnvWithOnePlayer(t)
-	w.Do("DEL", "player:1")
+	env, _ := flushtest.NewEnvWithOnePlayer(t)
+	env.Do("DEL", "player:1")
 	markAtTheEnd := func(p flush.Progress) {
 		if p.Share == 1 {
-			w.DeleteMarked("player:1")
+			env.DeleteMarked("player:1")
 		}
 	}
-	v := w.Verify(flush.VerifyOptions{Repair: true, Deletes: 1, Progress: markAtTheEnd})["player"]
+	v := env.Verify(flush.VerifyOptions{Repair: true, Deletes: 1, Progress: markAtTheEnd})["player"]
 	assert.Equal(t, v.Orphans, 0)
 	assert.Equal(t, v.Pending, 1)
 }

@@ -36,39 +36,39 @@ func TestLoadOfEverySourceAndType(t *testing.T) {
 	for i := range mappings {
 		mappings[i].Scan = time.Hour
 	}
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.SetMarked("typed:\xfe", fields...)
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.SetMarked("typed:\xfe", fields...)
 		for i := range 100 { // several pages
-			w.SetMarked(fmt.Sprintf("player:%d:stats:2026-01-0%d", i/3, 1+i%3), "kills", fmt.Sprint(i))
+			env.SetMarked(fmt.Sprintf("player:%d:stats:2026-01-0%d", i/3, 1+i%3), "kills", fmt.Sprint(i))
 		}
-		w.SetMarked("player:1", "name", "Ann")
-		w.DoMarked("greeting:de", "SET", "grüß dich")
-		w.DoMarked("visits:1", "SET", "18446744073709551615")
-		w.DoMarked("document:1", "SET", `{"address": {"city": "Ulm"}, "more": 1.50}`)
-		w.DoMarked("tags:1", "SADD", "b", "a", "B")
-		w.DoMarked("queue:1", "RPUSH", strings.Fields("z y x z a b c d e f g h")...)
-		w.DoMarked("board:1", "ZADD", "0.1", "9", "0.1", "10", "1e300", "7", "-3", "8")
-		w.DoMarked("events:1", "XADD", "5-1", "what", "came")
-		w.RunPass()
+		env.SetMarked("player:1", "name", "Ann")
+		env.DoMarked("greeting:de", "SET", "grüß dich")
+		env.DoMarked("visits:1", "SET", "18446744073709551615")
+		env.DoMarked("document:1", "SET", `{"address": {"city": "Ulm"}, "more": 1.50}`)
+		env.DoMarked("tags:1", "SADD", "b", "a", "B")
+		env.DoMarked("queue:1", "RPUSH", strings.Fields("z y x z a b c d e f g h")...)
+		env.DoMarked("board:1", "ZADD", "0.1", "9", "0.1", "10", "1e300", "7", "-3", "8")
+		env.DoMarked("events:1", "XADD", "5-1", "what", "came")
+		env.RunPass()
 		reads := [][]any{
 			{"HGETALL", "typed:\xfe"}, {"HGETALL", "player:1"}, {"HGETALL", "player:33:stats:2026-01-01"}, {"MGET", "greeting:de", "visits:1", "document:1"},
 			{"SORT", "tags:1", "ALPHA"}, {"LRANGE", "queue:1", 0, -1}, {"ZRANGE", "board:1", 0, -1, "WITHSCORES"}, {"TTL", "player:1"},
 		}
 		replies := make([]string, len(reads))
 		for i := range reads {
-			replies[i] = fmt.Sprint(w.Do(reads[i]...))
+			replies[i] = fmt.Sprint(env.Do(reads[i]...))
 		}
-		w.Do("FLUSHALL")
-		dry := w.Load(flush.LoadOptions{DryRun: true})
-		w.AssertReply("0", "DBSIZE")
-		if done := w.Load(flush.LoadOptions{}); !done.HoldEnded || !reflect.DeepEqual(done, dry) {
+		env.Do("FLUSHALL")
+		dry := env.Load(flush.LoadOptions{DryRun: true})
+		env.AssertReply("0", "DBSIZE")
+		if done := env.Load(flush.LoadOptions{}); !done.HoldEnded || !reflect.DeepEqual(done, dry) {
 			t.Fatalf("the load did %+v, and the dry run said %+v", done, dry)
 		}
 		for i := range reads {
-			w.AssertReply(replies[i], reads[i]...)
+			env.AssertReply(replies[i], reads[i]...)
 		}
-		w.AssertStats(w.ScanAndPass(w.NewSession()), flush.Stats{})
-		w.AssertLoadRoundTrip()
+		env.AssertStats(env.ScanAndPass(env.NewSession()), flush.Stats{})
+		env.AssertLoadRoundTrip()
 	}, mappings...)
 }
 
@@ -79,31 +79,31 @@ func TestLoadOfKeysThatDiffer(t *testing.T) {
 		t.Run(string(prefer), func(t *testing.T) {
 			m := flushtest.Players()
 			m.Missing = flush.Delete
-			w, _ := flushtest.NewEnvWithOnePlayer(t, m)
-			storetest.Exec(t, w.DB, "INSERT INTO player VALUES (2, 'Bob', 2, 0), (3, 'Cid', 3, 0), (4, 'Dan', 4, 0), (5, NULL, NULL, 0), (6, NULL, NULL, 0)")
-			flushtest.EmptyRedisAndWrite(w)
-			w.SetMarked("player:1", "session", "abc")
-			w.DeleteMarked("player:2")
-			w.SetMarked("player:3", "name", "Cid", "points", "3.0")
-			w.SetMarked("player:5", "name", "Eve")
-			w.SetMarked("player:9", "name", "New")
-			found := w.RequireLoad(flush.LoadOptions{Expire: time.Hour}, false, flush.Loaded{Rows: 6, Created: 1, Same: 1, Differ: 3, Skipped: 1})
+			env, _ := flushtest.NewEnvWithOnePlayer(t, m)
+			storetest.Exec(t, env.DB, "INSERT INTO player VALUES (2, 'Bob', 2, 0), (3, 'Cid', 3, 0), (4, 'Dan', 4, 0), (5, NULL, NULL, 0), (6, NULL, NULL, 0)")
+			flushtest.EmptyRedisAndWrite(env)
+			env.SetMarked("player:1", "session", "abc")
+			env.DeleteMarked("player:2")
+			env.SetMarked("player:3", "name", "Cid", "points", "3.0")
+			env.SetMarked("player:5", "name", "Eve")
+			env.SetMarked("player:9", "name", "New")
+			found := env.RequireLoad(flush.LoadOptions{Expire: time.Hour}, false, flush.Loaded{Rows: 6, Created: 1, Same: 1, Differ: 3, Skipped: 1})
 			assert.Equal(t, found[0].Key, "player:1")
 			assert.Equal(t, found[0].Database, `"Ann"`)
 			assert.Equal(t, found[1].Redis, "deleted")
-			if ttl := w.Do("TTL", "player:4").(int64); ttl <= 0 || ttl > 3600 {
+			if ttl := env.Do("TTL", "player:4").(int64); ttl <= 0 || ttl > 3600 {
 				t.Errorf("the loaded key has a TTL of %d s", ttl)
 			}
-			w.AssertReply("1", "HGET", "player:1", "points")
-			w.RequireHalted(w.NewSession())
+			env.AssertReply("1", "HGET", "player:1", "points")
+			env.RequireHalted(env.NewSession())
 
-			result := w.Load(flush.LoadOptions{Prefer: prefer})
+			result := env.Load(flush.LoadOptions{Prefer: prefer})
 			require.True(t, result.HoldEnded, "the job still holds", result)
-			w.AssertRows(flushtest.SelectPlayers, before)
-			w.RunPass()
-			w.AssertRows(flushtest.SelectPlayers, want)
-			w.AssertReply("abc", "HGET", "player:1", "session")
-			w.AssertReply(flushtest.QueryText(t, w.DB, "SELECT score FROM player WHERE id = 1"), "HGET", "player:1", "points")
+			env.AssertRows(flushtest.SelectPlayers, before)
+			env.RunPass()
+			env.AssertRows(flushtest.SelectPlayers, want)
+			env.AssertReply("abc", "HGET", "player:1", "session")
+			env.AssertReply(flushtest.QueryText(t, env.DB, "SELECT score FROM player WHERE id = 1"), "HGET", "player:1", "points")
 		})
 	}
 }
@@ -112,27 +112,27 @@ func TestLoadOfAbsoluteCounts(t *testing.T) {
 	t.Parallel()
 	likes := absoluteCounts("likes", flush.Max)
 	likes.Keys, likes.Each, likes.Scan = "post:{id}", nil, time.Hour
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.CreatePosts().RunPass()
-		storetest.Exec(t, w.DB, "UPDATE post SET likes = NULLIF(10 * id, 30)")
-		w.Do("FLUSHALL")
-		w.Do("HSET", "counts", "views_01", 1)
-		w.AssertContains(w.Load(flush.LoadOptions{Table: "views"}).Tables[0].Refusal, "views_01")
-		w.Do("FLUSHALL")
-		w.Do("HSET", "counts", "views_1", 1, "total", 1)
-		w.Do("HSET", "post:1", "likes", 1)
-		w.Do("HSET", "post:2", "other", 1)
-		w.RequireLoad(flush.LoadOptions{DryRun: true, Prefer: flush.PreferDatabase}, true, flush.Loaded{Rows: 3, Created: 2, Replaced: 1})
-		w.AssertReply("map[total:1 views_1:1]", "HGETALL", "counts")
-		w.RequireLoad(flush.LoadOptions{Table: "views"}, false, flush.Loaded{Rows: 3, Created: 2, Differ: 1})
-		w.RequireLoad(flush.LoadOptions{Table: "likes"}, false, flush.Loaded{Rows: 3, Differ: 2, Skipped: 1})
-		w.RequireLoad(flush.LoadOptions{Prefer: flush.PreferDatabase}, true, flush.Loaded{Rows: 3, Same: 2, Replaced: 1})
-		w.AssertReply("map[total:1 views_1:100 views_2:200 views_3:300]", "HGETALL", "counts")
-		w.AssertReply("map[likes:20 other:1]", "HGETALL", "post:2")
-		w.AssertReply("11", "HINCRBY", "post:1", "likes", 1)
-		w.Do("HINCRBY", "counts", "views_1", 1)
-		w.PassUntilIdle(w.NewSession())
-		w.AssertRows(flushtest.SelectViews, "101;200;300")
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.CreatePosts().RunPass()
+		storetest.Exec(t, env.DB, "UPDATE post SET likes = NULLIF(10 * id, 30)")
+		env.Do("FLUSHALL")
+		env.Do("HSET", "counts", "views_01", 1)
+		env.AssertContains(env.Load(flush.LoadOptions{Table: "views"}).Tables[0].Refusal, "views_01")
+		env.Do("FLUSHALL")
+		env.Do("HSET", "counts", "views_1", 1, "total", 1)
+		env.Do("HSET", "post:1", "likes", 1)
+		env.Do("HSET", "post:2", "other", 1)
+		env.RequireLoad(flush.LoadOptions{DryRun: true, Prefer: flush.PreferDatabase}, true, flush.Loaded{Rows: 3, Created: 2, Replaced: 1})
+		env.AssertReply("map[total:1 views_1:1]", "HGETALL", "counts")
+		env.RequireLoad(flush.LoadOptions{Table: "views"}, false, flush.Loaded{Rows: 3, Created: 2, Differ: 1})
+		env.RequireLoad(flush.LoadOptions{Table: "likes"}, false, flush.Loaded{Rows: 3, Differ: 2, Skipped: 1})
+		env.RequireLoad(flush.LoadOptions{Prefer: flush.PreferDatabase}, true, flush.Loaded{Rows: 3, Same: 2, Replaced: 1})
+		env.AssertReply("map[total:1 views_1:100 views_2:200 views_3:300]", "HGETALL", "counts")
+		env.AssertReply("map[likes:20 other:1]", "HGETALL", "post:2")
+		env.AssertReply("11", "HINCRBY", "post:1", "likes", 1)
+		env.Do("HINCRBY", "counts", "views_1", 1)
+		env.PassUntilIdle(env.NewSession())
+		env.AssertRows(flushtest.SelectViews, "101;200;300")
 	}, absoluteCounts("views", ""), likes)
 }
 
@@ -152,27 +152,27 @@ func loadEveryKindOfEntry(t *testing.T, rdb redis.UniversalClient) {
 		}
 		return m
 	}
-	w := flushtest.NewEnv(t, rdb, mapping("board", flush.SortedSets, &flush.Each{Name: "p{id}"}), mapping("visits", flush.Strings, nil), mapping("state", flush.Hashes, &flush.Each{Name: "{id}", Value: "n={n}"}))
+	env := flushtest.NewEnv(t, rdb, mapping("board", flush.SortedSets, &flush.Each{Name: "p{id}"}), mapping("visits", flush.Strings, nil), mapping("state", flush.Hashes, &flush.Each{Name: "{id}", Value: "n={n}"}))
 	members := []any{"ZADD", "board"}
 	for i := range 1200 {
 		members = append(members, -i, fmt.Sprint("p", i))
 	}
-	w.Do(members...)
-	w.Do("SET", "visits", 7)
-	w.Do("HSET", "state", 1, "n=8")
-	w.PassUntilIdle(w.NewSession())
-	for _, m := range w.Config.Mappings {
-		w.Do("DEL", m.Keys)
+	env.Do(members...)
+	env.Do("SET", "visits", 7)
+	env.Do("HSET", "state", 1, "n=8")
+	env.PassUntilIdle(env.NewSession())
+	for _, m := range env.Config.Mappings {
+		env.Do("DEL", m.Keys)
 	}
-	result := w.Load(flush.LoadOptions{Expire: time.Hour})
+	result := env.Load(flush.LoadOptions{Expire: time.Hour})
 	require.Equal(t, result.Tables[0].Created, 1200)
 	require.Equal(t, result.Tables[0].Skipped, 2)
-	w.AssertReply("1200", "ZCARD", "board")
-	w.AssertReply("-1199", "ZSCORE", "board", "p1199")
-	w.AssertReply("7", "GET", "visits")
-	w.AssertReply("map[1:n=8]", "HGETALL", "state")
-	w.AssertReply("1", "PERSIST", "board")
-	if all, some := w.Verify(flush.VerifyOptions{})["total:1"], w.Verify(flush.VerifyOptions{Sample: 5})["total:1"]; all.Same < 1200 || some.Same != 5 {
+	env.AssertReply("1200", "ZCARD", "board")
+	env.AssertReply("-1199", "ZSCORE", "board", "p1199")
+	env.AssertReply("7", "GET", "visits")
+	env.AssertReply("map[1:n=8]", "HGETALL", "state")
+	env.AssertReply("1", "PERSIST", "board")
+	if all, some := env.Verify(flush.VerifyOptions{})["total:1"], env.Verify(flush.VerifyOptions{Sample: 5})["total:1"]; all.Same < 1200 || some.Same != 5 {
 		t.Errorf("verify has found %+v, and in a sample %+v", all, some)
 	}
 }
@@ -190,13 +190,13 @@ func TestLoadOfRowsWithNullInTheKey(t *testing.T) {
 	t.Parallel()
 	m := flush.Mapping{Keys: "pair:{a}:{b}", Table: "pair", Source: flush.Strings,
 		Key: []flush.Column{{Name: "a", Type: flush.Int64}, {Name: "b", Type: flush.Int64}}, Columns: []flush.Column{{Name: "n", Type: flush.Int64}}}
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		storetest.Exec(t, w.DB, "CREATE TABLE pair (a BIGINT, b BIGINT, n BIGINT, lockkeeper_version BIGINT NOT NULL DEFAULT 0, UNIQUE (a, b))")
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		storetest.Exec(t, env.DB, "CREATE TABLE pair (a BIGINT, b BIGINT, n BIGINT, lockkeeper_version BIGINT NOT NULL DEFAULT 0, UNIQUE (a, b))")
 		for i := range 30 {
-			storetest.Exec(t, w.DB, fmt.Sprintf("INSERT INTO pair (a, b, n) VALUES (NULL, %d, 0), (%[1]d, NULL, 0), (%[1]d, 1, 7)", i))
+			storetest.Exec(t, env.DB, fmt.Sprintf("INSERT INTO pair (a, b, n) VALUES (NULL, %d, 0), (%[1]d, NULL, 0), (%[1]d, 1, 7)", i))
 		}
-		w.Load(flush.LoadOptions{})
-		if keys := w.Do("KEYS", "pair:*").([]any); len(keys) != 30 {
+		env.Load(flush.LoadOptions{})
+		if keys := env.Do("KEYS", "pair:*").([]any); len(keys) != 30 {
 			t.Errorf("%d of 30 keys are loaded", len(keys))
 		}
 	}, m)
@@ -206,19 +206,19 @@ func TestLoadOfAScoreWithTooManyDigits(t *testing.T) {
 	t.Parallel()
 	board := flushtest.AllSources()[7]
 	board.Columns[0].Type = flush.Decimal(22, 2)
-	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t), board)
-	w.Exec("INSERT INTO board VALUES (1, 1, '12345678901234567.89', 0), (2, 1, '0.10', 0)")
-	w.RequireLoad(flush.LoadOptions{}, false, flush.Loaded{Rows: 2, Created: 1, Unloadable: 1})
+	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t), board)
+	env.Exec("INSERT INTO board VALUES (1, 1, '12345678901234567.89', 0), (2, 1, '0.10', 0)")
+	env.RequireLoad(flush.LoadOptions{}, false, flush.Loaded{Rows: 2, Created: 1, Unloadable: 1})
 }
 
 func TestLoadOfFieldAndItsParts(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Products()
 	m.Columns = flushtest.Columns("sku text data.sku", "data json")
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
-	w.Do("HSET", "product:1", "data", `{"sku": "a"}`)
-	w.RunPass()
-	w.Do("FLUSHALL")
-	w.Load(flush.LoadOptions{})
-	w.AssertReply(`[data]`, "HKEYS", "product:1")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+	env.Do("HSET", "product:1", "data", `{"sku": "a"}`)
+	env.RunPass()
+	env.Do("FLUSHALL")
+	env.Load(flush.LoadOptions{})
+	env.AssertReply(`[data]`, "HKEYS", "product:1")
 }

@@ -18,8 +18,8 @@ import (
 )
 
 // wantVerified compares the counts of some tables. All others must have no difference.
-func wantVerified(w *flushtest.Env, found, want map[string]flush.Verified) {
-	w.T.Helper()
+func wantVerified(env *flushtest.Env, found, want map[string]flush.Verified) {
+	env.T.Helper()
 	for table, got := range found {
 		expected, some := want[table]
 		if !some {
@@ -27,7 +27,7 @@ func wantVerified(w *flushtest.Env, found, want map[string]flush.Verified) {
 		}
 		expected.Table, expected.Differences = table, got.Differences
 		if !reflect.DeepEqual(got, expected) {
-			w.T.Errorf("verify: got  %+v\nwant %+v", got, expected)
+			env.T.Errorf("verify: got  %+v\nwant %+v", got, expected)
 		}
 	}
 }
@@ -36,11 +36,11 @@ func wantVerified(w *flushtest.Env, found, want map[string]flush.Verified) {
 func TestVerify(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		const n = 12
-		s := flushtest.FlushAllSources(w, n)
-		wantVerified(w, w.Verify(flush.VerifyOptions{}), nil)
-		if found := w.Verify(flush.VerifyOptions{}); len(found) != 9 || found["tag"].Keys != n || found["tag"].Rows != n || found["event"].Rows != 0 {
+		s := flushtest.FlushAllSources(env, n)
+		wantVerified(env, env.Verify(flush.VerifyOptions{}), nil)
+		if found := env.Verify(flush.VerifyOptions{}); len(found) != 9 || found["tag"].Keys != n || found["tag"].Rows != n || found["event"].Rows != 0 {
 			t.Fatalf("%+v", found)
 		}
 
@@ -72,18 +72,18 @@ func TestVerify(t *testing.T) {
 			"UPDATE event SET n = 7 WHERE id = 2 AND entry = '1-2'",
 			"DELETE FROM event WHERE id = 3",
 		} {
-			storetest.Exec(t, w.DB, plant)
+			storetest.Exec(t, env.DB, plant)
 		}
-		w.Do("HSET", "player:6", "points", "66") // without a mark
-		w.Do("HSET", "player:600", "points", "6")
-		w.Do("DEL", "player:7", "queue:7", "events:7")
-		w.Do("RPUSH", "queue:8", "more")
-		w.SetMarked("player:8", "points", "88") // with a mark: no difference
-		w.DeleteMarked("tags:9")
-		w.Do("HSET", "player:9", "points", "bad")
+		env.Do("HSET", "player:6", "points", "66") // without a mark
+		env.Do("HSET", "player:600", "points", "6")
+		env.Do("DEL", "player:7", "queue:7", "events:7")
+		env.Do("RPUSH", "queue:8", "more")
+		env.SetMarked("player:8", "points", "88") // with a mark: no difference
+		env.DeleteMarked("tags:9")
+		env.Do("HSET", "player:9", "points", "bad")
 		// A bad value that was marked is parked.
-		w.Do("SET", "visits:10", "bad")
-		w.Do("SADD", w.Keys().Changed, "visits:10")
+		env.Do("SET", "visits:10", "bad")
+		env.Do("SADD", env.Keys().Changed, "visits:10")
 		want := map[string]flush.Verified{
 			"player":   {Keys: n, Rows: n, Same: 3, Differ: 7, Orphans: 2, Pending: 1, Unreadable: 1},
 			"stats":    {Keys: n, Rows: n, Same: n - 1, Differ: 1, Orphans: 1},
@@ -95,8 +95,8 @@ func TestVerify(t *testing.T) {
 			"board":    {Keys: n, Rows: n, Same: n - 1, Differ: 1},
 			"event":    {Keys: n - 1, Same: n - 4, Differ: 3},
 		}
-		found := w.Verify(flush.VerifyOptions{Differences: 100})
-		wantVerified(w, found, want)
+		found := env.Verify(flush.VerifyOptions{Differences: 100})
+		wantVerified(env, found, want)
 		for _, expected := range []flush.Difference{
 			{Key: "player:1", Table: "player", Column: "score", Redis: "1", Database: "1000"},
 			{Key: "player:2", Table: "player", Column: "name", Redis: `"n2"`, Database: "NULL"},
@@ -110,23 +110,23 @@ func TestVerify(t *testing.T) {
 			}
 		}
 		// One table, a sample, and few differences.
-		one := w.Verify(flush.VerifyOptions{Table: "board"})
+		one := env.Verify(flush.VerifyOptions{Table: "board"})
 		require.Equal(t, len(one), 1)
 		assert.Equal(t, one["board"].Differ, 1)
-		one = w.Verify(flush.VerifyOptions{Table: "player", Sample: 5, Differences: 1})
+		one = env.Verify(flush.VerifyOptions{Table: "player", Sample: 5, Differences: 1})
 		assert.Equal(t, one["player"].Keys, 5)
 		assert.Equal(t, one["player"].Rows, 0)
 		assert.LessOrEqual(t, len(one["player"].Differences), 1)
 
 		// Repair marks all keys that differ. Rows without a key stay.
-		w.RunPassWith(s)
-		fixed := w.Verify(flush.VerifyOptions{Repair: true})
+		env.RunPassWith(s)
+		fixed := env.Verify(flush.VerifyOptions{Repair: true})
 		for table, v := range fixed {
 			assert.Equal(t, v.Repaired, v.Differ+v.Unreadable, table)
 			assert.Equal(t, v.Deleted, 0, table)
 		}
-		w.PassUntilFlushed(s)
-		wantVerified(w, w.Verify(flush.VerifyOptions{}), map[string]flush.Verified{
+		env.PassUntilFlushed(s)
+		wantVerified(env, env.Verify(flush.VerifyOptions{}), map[string]flush.Verified{
 			"player":   {Keys: n, Rows: n + 2, Same: n - 1, Orphans: 2, Parked: 1},
 			"stats":    {Keys: n, Rows: n + 1, Same: n, Orphans: 1},
 			"greeting": {Keys: n, Rows: n + 1, Same: n, Orphans: 1},
@@ -136,14 +136,14 @@ func TestVerify(t *testing.T) {
 			"event":    {Keys: n - 1, Same: n - 1},
 		})
 		// Rows without a key are deleted, unless there are too many.
-		v := w.Verify(flush.VerifyOptions{Table: "player", Repair: true, Deletes: 0.1})["player"]
+		v := env.Verify(flush.VerifyOptions{Table: "player", Repair: true, Deletes: 0.1})["player"]
 		assert.True(t, v.TooMany)
 		assert.Equal(t, v.Deleted, 0)
-		w.PassUntilFlushed(s)
-		w.AssertRows("SELECT count(*) FROM player", strconv.Itoa(n+2))
-		w.Verify(flush.VerifyOptions{Repair: true, Deletes: 0.5})
-		w.PassUntilFlushed(s)
-		wantVerified(w, w.Verify(flush.VerifyOptions{}), map[string]flush.Verified{
+		env.PassUntilFlushed(s)
+		env.AssertRows("SELECT count(*) FROM player", strconv.Itoa(n+2))
+		env.Verify(flush.VerifyOptions{Repair: true, Deletes: 0.5})
+		env.PassUntilFlushed(s)
+		wantVerified(env, env.Verify(flush.VerifyOptions{}), map[string]flush.Verified{
 			"player":   {Keys: n, Rows: n, Same: n - 1, Parked: 1},
 			"visits":   {Keys: n, Rows: n, Same: n - 1, Parked: 1},
 			"tag":      {Keys: n - 1, Rows: n - 1, Same: n - 1},
@@ -151,21 +151,21 @@ func TestVerify(t *testing.T) {
 			"greeting": {Keys: n, Rows: n + 1, Same: n, Orphans: 1}, // no key can have this row
 			"event":    {Keys: n - 1, Same: n - 1},
 		})
-		w.AssertRows("SELECT id FROM tag WHERE id IN (9, 500)", "")
+		env.AssertRows("SELECT id FROM tag WHERE id IN (9, 500)", "")
 	}, flushtest.AllSources()...)
 }
 
 // A write with a merge lets the database compare the keys, and so does verify.
 func TestVerifyFindsTheRowOfAMerge(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{Keys: "best:{name}", Table: "best", Create: true,
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{Keys: "best:{name}", Table: "best", Create: true,
 		Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{{Name: "score", Type: flush.Int64, Merge: flush.Max}}})
-	w.Exec("DROP TABLE best", "CREATE TABLE best (name TEXT COLLATE NOCASE PRIMARY KEY, score INTEGER)", "INSERT INTO best VALUES ('Ann', 1)")
-	w.Sink = w.NewSink(w.DB)
-	w.SetMarked("best:ann", "score", "5")
-	w.RunPass()
-	w.AssertRows("SELECT name, score FROM best", "Ann 5")
-	found := w.Verify(flush.VerifyOptions{Sample: 5})["best"]
+	env.Exec("DROP TABLE best", "CREATE TABLE best (name TEXT COLLATE NOCASE PRIMARY KEY, score INTEGER)", "INSERT INTO best VALUES ('Ann', 1)")
+	env.Sink = env.NewSink(env.DB)
+	env.SetMarked("best:ann", "score", "5")
+	env.RunPass()
+	env.AssertRows("SELECT name, score FROM best", "Ann 5")
+	found := env.Verify(flush.VerifyOptions{Sample: 5})["best"]
 	assert.Equal(t, found.Same, 1, found)
 }
 
@@ -183,30 +183,30 @@ func TestVerifyOfEntries(t *testing.T) {
 		Key: flushtest.ViewCounts().Key, Columns: []flush.Column{{Name: "title", Type: flush.Text}}}
 	first := flush.Mapping{Keys: "first", Each: &flush.Each{Name: "{at}"}, Table: "first_seen", Create: true, Write: flush.Insert,
 		Key: []flush.Column{{Name: "at", Type: "timestamp(s)"}}, Columns: []flush.Column{{Name: "who", Type: flush.Text}}}
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.CreatePosts().Do("HSET", "counts", "views_1", 5, "views_2", "many", "views_9", 1, "likes_1", 4, "likes_2", 4, "total", 1)
-		w.Do("HSET", "first", 60, "Ann")
-		w.SetMarked("post:1", "title", "A")
-		w.SetMarked("post:2", "other", "x")
-		w.SetMarked("post:9", "title", "I")
-		wantPlan(w, flush.PlanOptions{}, flush.TablePlan{Update: 1, Park: 2, NoRow: 1, Stay: 1}, flush.TablePlan{Update: 2},
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.CreatePosts().Do("HSET", "counts", "views_1", 5, "views_2", "many", "views_9", 1, "likes_1", 4, "likes_2", 4, "total", 1)
+		env.Do("HSET", "first", 60, "Ann")
+		env.SetMarked("post:1", "title", "A")
+		env.SetMarked("post:2", "other", "x")
+		env.SetMarked("post:9", "title", "I")
+		wantPlan(env, flush.PlanOptions{}, flush.TablePlan{Update: 1, Park: 2, NoRow: 1, Stay: 1}, flush.TablePlan{Update: 2},
 			flush.TablePlan{Update: 1, Same: 1, NoRow: 1, Drop: 1}, flush.TablePlan{Insert: 1})
-		s := w.NewSession()
-		w.PassUntilIdle(s)
-		w.Do("HSET", "first", 60, "Bob", 120, "Cy")
-		storetest.Exec(t, w.DB, "UPDATE post SET views = 6, likes = 2 * id + 1, title = 'z'")
+		s := env.NewSession()
+		env.PassUntilIdle(s)
+		env.Do("HSET", "first", 60, "Bob", 120, "Cy")
+		storetest.Exec(t, env.DB, "UPDATE post SET views = 6, likes = 2 * id + 1, title = 'z'")
 		want := map[string]flush.Verified{
 			"views":      {KeepsRows: true, Keys: 3, Differ: 1, Parked: 2},
 			"likes":      {KeepsRows: true, Keys: 2, Differ: 1, Same: 1},
 			"titles":     {KeepsRows: true, Keys: 3, Differ: 1, Same: 1, Dropped: 1},
 			"first_seen": {KeepsRows: true, Keys: 2, Differ: 1, Same: 1},
 		}
-		wantVerified(w, w.Verify(flush.VerifyOptions{}), want)
-		w.AssertContains(w.Verify(flush.VerifyOptions{Table: "likes"})["likes"].Differences, "[{counts likes likes 4 3 likes_1}]")
-		w.Verify(flush.VerifyOptions{Repair: true, Deletes: 1})
-		w.PassUntilIdle(s)
-		w.AssertRows("SELECT title, views, likes FROM post ORDER BY id", "A 5 4;z 6 5;z 6 7")
-		w.AssertRows("SELECT who FROM first_seen ORDER BY who", "Ann;Cy")
+		wantVerified(env, env.Verify(flush.VerifyOptions{}), want)
+		env.AssertContains(env.Verify(flush.VerifyOptions{Table: "likes"})["likes"].Differences, "[{counts likes likes 4 3 likes_1}]")
+		env.Verify(flush.VerifyOptions{Repair: true, Deletes: 1})
+		env.PassUntilIdle(s)
+		env.AssertRows("SELECT title, views, likes FROM post ORDER BY id", "A 5 4;z 6 5;z 6 7")
+		env.AssertRows("SELECT who FROM first_seen ORDER BY who", "Ann;Cy")
 	}, absoluteCounts("views", ""), absoluteCounts("likes", flush.Max), titles, first)
 }
 
@@ -215,12 +215,12 @@ func TestVerifyOfEntries(t *testing.T) {
 func TestVerifyHoldsABatch(t *testing.T) {
 	testcost.Long(t, "the tests with many megabytes")
 	const keys, size = 30, 1 << 20
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	for i := range keys {
-		w.SetMarked(fmt.Sprint("player:", i), "name", strings.Repeat("x", size))
+		env.SetMarked(fmt.Sprint("player:", i), "name", strings.Repeat("x", size))
 	}
-	w.PassUntilFlushed(w.NewSession())
-	tap := flushtest.NewHookConn(w)
+	env.PassUntilFlushed(env.NewSession())
+	tap := flushtest.NewHookConn(env)
 	live := func() int {
 		var m runtime.MemStats
 		runtime.GC()
@@ -231,19 +231,19 @@ func TestVerifyHoldsABatch(t *testing.T) {
 	tap.After = func(flushtest.Step) error { peak = max(peak, live()); return nil }
 	verify := func(want flush.Verified) {
 		t.Helper()
-		found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Differences: 1})
+		found, err := env.NewEngine(tap, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{Differences: 1})
 		require.NoError(t, err)
-		wantVerified(w, map[string]flush.Verified{"player": found[0]}, map[string]flush.Verified{"player": want})
+		wantVerified(env, map[string]flush.Verified{"player": found[0]}, map[string]flush.Verified{"player": want})
 	}
 	verify(flush.Verified{Keys: keys, Rows: keys, Same: keys})
 	if most := 20 << 20; peak-before > most {
 		t.Errorf("verify has held %d MiB; want at most %d", (peak-before)>>20, most>>20)
 	}
 	for i := range keys { // now only the rows are large
-		w.Do("HSET", fmt.Sprint("player:", i), "name", "x")
+		env.Do("HSET", fmt.Sprint("player:", i), "name", "x")
 	}
 	verify(flush.Verified{Keys: keys, Rows: keys, Differ: keys})
-	w.Do("FLUSHALL")
+	env.Do("FLUSHALL")
 	verify(flush.Verified{Rows: keys, Orphans: keys})
 }
 
@@ -251,20 +251,20 @@ func TestVerifyHoldsABatch(t *testing.T) {
 // That must not make the key look changed, or Verify would count its missing row as pending until the next scan.
 func TestVerifyAfterAScanDuringAnAck(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.FollowedPlayers(nil))
-	w.Do("HSET", "player:1", "points", 1)
-	w.StartWorker("a", w.Sink, nil)
-	w.WaitForStatus("change capture has caught up", func(s flush.Status) bool {
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.FollowedPlayers(nil))
+	env.Do("HSET", "player:1", "points", 1)
+	env.StartWorker("a", env.Sink, nil)
+	env.WaitForStatus("change capture has caught up", func(s flush.Status) bool {
 		return len(s.Members) > 0 && s.Members[0].Follow != nil && s.Members[0].Follow.Gap == ""
 	})
-	w.WaitForStatus("the key is flushed", flushtest.IsFlushed)
+	env.WaitForStatus("the key is flushed", flushtest.IsFlushed)
 
-	digests := w.Keys().Digests("player")
-	digest := w.Do("HGET", digests, "player:1").(string)
-	w.Do("HSET", digests, "player:1", "?"+strings.TrimPrefix(digest, "?"))
-	w.Exec("DELETE FROM player")
+	digests := env.Keys().Digests("player")
+	digest := env.Do("HGET", digests, "player:1").(string)
+	env.Do("HSET", digests, "player:1", "?"+strings.TrimPrefix(digest, "?"))
+	env.Exec("DELETE FROM player")
 
-	if got := w.Verify(flush.VerifyOptions{})["player"]; got.Differ != 1 || got.Pending != 0 {
+	if got := env.Verify(flush.VerifyOptions{})["player"]; got.Differ != 1 || got.Pending != 0 {
 		t.Errorf("got %d different and %d pending keys, want 1 and 0", got.Differ, got.Pending)
 	}
 }

@@ -14,60 +14,60 @@ import (
 
 func TestChangesListedInASet(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()...)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()...)
 	for id := 1; id <= 4; id++ {
-		w.Do("HSET", fmt.Sprint("user:", id), "name", fmt.Sprint("n", id))
+		env.Do("HSET", fmt.Sprint("user:", id), "name", fmt.Sprint("n", id))
 	}
-	w.Do("SET", "user:1:bio", "b1")
-	w.Do("SET", "user:2:bio", "b2")
-	w.Do("SADD", "user:dirty", "1", "user:2", `"3"`, "order:7")
-	plan, err := w.NewEngine(w.Conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})
-	w.RequireNoError(err)
+	env.Do("SET", "user:1:bio", "b1")
+	env.Do("SET", "user:2:bio", "b2")
+	env.Do("SADD", "user:dirty", "1", "user:2", `"3"`, "order:7")
+	plan, err := env.NewEngine(env.Conn, nil).Plan(t.Context(), env.Sink, flush.PlanOptions{})
+	env.RequireNoError(err)
 	if users, bios := plan.Tables[0], plan.Tables[1]; users.Insert != 3 || bios.Insert != 1 {
 		t.Errorf("%+v", plan.Tables)
 	}
-	v := w.Verify(flush.VerifyOptions{})["users"]
+	v := env.Verify(flush.VerifyOptions{})["users"]
 	assert.Equal(t, v.Pending, 3)
 	assert.Equal(t, v.Differ, 1)
-	w.RunPass()
-	w.AssertRows(flushtest.SelectUsers, "1 n1;2 n2;3 n3")
-	w.AssertRows("SELECT id, bio FROM bios", "1 b1")
-	w.AssertReply("[order:7]", "SMEMBERS", "user:dirty")
-	w.AssertDirtyAndParked(0, 0)
+	env.RunPass()
+	env.AssertRows(flushtest.SelectUsers, "1 n1;2 n2;3 n3")
+	env.AssertRows("SELECT id, bio FROM bios", "1 b1")
+	env.AssertReply("[order:7]", "SMEMBERS", "user:dirty")
+	env.AssertDirtyAndParked(0, 0)
 
-	w.Do("DEL", "user:1")
-	w.Do("SADD", "user:dirty", "1")
-	w.RunPass()
-	w.AssertRows(flushtest.SelectUsers, "2 n2;3 n3")
+	env.Do("DEL", "user:1")
+	env.Do("SADD", "user:dirty", "1")
+	env.RunPass()
+	env.AssertRows(flushtest.SelectUsers, "2 n2;3 n3")
 }
 
 func TestListedKeysWithoutThePrefixOfTheirClient(t *testing.T) {
 	t.Parallel()
 	m := flushtest.ListedUsers()[0]
 	m.Keys = "app:user:{id*}"
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
-	w.Do("HSET", "app:user:a", "name", "Ann")
-	w.Do("HSET", "app:user:user:b", "name", "Bob")
-	w.Do("SADD", "user:dirty", "user:a", "user:b")
-	v := w.Verify(flush.VerifyOptions{})["users"]
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+	env.Do("HSET", "app:user:a", "name", "Ann")
+	env.Do("HSET", "app:user:user:b", "name", "Bob")
+	env.Do("SADD", "user:dirty", "user:a", "user:b")
+	v := env.Verify(flush.VerifyOptions{})["users"]
 	assert.Equal(t, v.Pending, 2)
 	assert.Equal(t, v.Differ, 0)
-	w.RunPass()
-	w.AssertRows(flushtest.SelectUsers, "a Ann;user:b Bob")
+	env.RunPass()
+	env.AssertRows(flushtest.SelectUsers, "a Ann;user:b Bob")
 }
 
 // The application changes a key and lists it before any request of a pass, and the next request fails or not.
 func TestNoListedChangeIsLost(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()[0])
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()[0])
 	change := func(name string) {
-		w.Do("HSET", "user:1", "name", name)
-		w.Do("SADD", "user:dirty", "1")
+		env.Do("HSET", "user:1", "name", name)
+		env.Do("SADD", "user:dirty", "1")
 	}
 	for request, isReached := 1, true; isReached; request++ {
 		for _, fails := range []bool{false, true} {
-			tap, want := flushtest.NewHookConn(w), fmt.Sprint(request, fails)
-			s := w.Begin(w.NewEngine(tap, nil))
+			tap, want := flushtest.NewHookConn(env), fmt.Sprint(request, fails)
+			s := env.Begin(env.NewEngine(tap, nil))
 			change("old")
 			var sent atomic.Int64
 			tap.Before = func(flushtest.Step, []string) error {
@@ -83,9 +83,9 @@ func TestNoListedChangeIsLost(t *testing.T) {
 			_, _ = s.Pass(t.Context()) // it may fail
 			isReached = sent.Load() >= int64(request)
 			if isReached {
-				w.RunPass()
-				w.AssertRows(flushtest.SelectUsers, "1 "+want)
-				w.AssertReply("0", "EXISTS", "user:dirty", strings.TrimSuffix(w.Keys().Dirty, "dirty")+"listed")
+				env.RunPass()
+				env.AssertRows(flushtest.SelectUsers, "1 "+want)
+				env.AssertReply("0", "EXISTS", "user:dirty", strings.TrimSuffix(env.Keys().Dirty, "dirty")+"listed")
 			}
 		}
 	}
@@ -93,27 +93,27 @@ func TestNoListedChangeIsLost(t *testing.T) {
 
 func TestWrongSetOfChangesIsReported(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()[0])
-	e := w.NewEngine(w.Conn, nil)
-	w.Do("RPUSH", "user:dirty", "1")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ListedUsers()[0])
+	e := env.NewEngine(env.Conn, nil)
+	env.Do("RPUSH", "user:dirty", "1")
 	_, err := e.Scan(t.Context(), "users")
 	assert.ErrorContains(t, err, "is a list, and changed needs a set")
-	w.Do("DEL", "user:dirty")
-	w.Do("SADD", "user:dirty", "users:1")
+	env.Do("DEL", "user:dirty")
+	env.Do("SADD", "user:dirty", "users:1")
 	result, err := e.Scan(t.Context(), "users")
 	assert.NoError(t, err)
 	assert.True(t, result.NothingFits)
 	assert.Contains(t, result.WhyIgnored, "users:1")
 
-	w.Do("DEL", "user:dirty")
-	w.Do("HSET", "app:user:1", "name", "Ann")
-	w.Do("SADD", "user:dirty", "1")
+	env.Do("DEL", "user:dirty")
+	env.Do("HSET", "app:user:1", "name", "Ann")
+	env.Do("SADD", "user:dirty", "1")
 	result, err = e.Scan(t.Context(), "users")
 	assert.NoError(t, err)
 	assert.True(t, result.NothingFits)
 	assert.Contains(t, result.WhyIgnored, "no Redis key matches")
-	w.AssertReply("[1]", "SMEMBERS", "user:dirty")
-	w.Do("HSET", "user:2", "name", "Bob") // so user:1 was deleted
+	env.AssertReply("[1]", "SMEMBERS", "user:dirty")
+	env.Do("HSET", "user:2", "name", "Bob") // so user:1 was deleted
 	result, err = e.Scan(t.Context(), "users")
 	assert.NoError(t, err)
 	assert.False(t, result.NothingFits)

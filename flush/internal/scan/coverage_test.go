@@ -34,37 +34,37 @@ func TestSearchForParentsWithChangeCapture(t *testing.T) {
 				Table: "article", Write: flush.Update, NoRow: flush.NoRowDrop, Key: id,
 				Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
 			}
-			w := flushtest.NewEnv(t, redisWithNotifications(t, "KA"), articles, views)
-			w.Exec("CREATE TABLE article (id bigint PRIMARY KEY, title text, views bigint DEFAULT 0)")
-			parent, child := w, w
+			env := flushtest.NewEnv(t, redisWithNotifications(t, "KA"), articles, views)
+			env.Exec("CREATE TABLE article (id bigint PRIMARY KEY, title text, views bigint DEFAULT 0)")
+			parent, child := env, env
 			if tc.inOtherJob {
-				parent = w.WithMappings(articles)
-				child = w.WithMappings(views).WithJobName("counters")
+				parent = env.WithMappings(articles)
+				child = env.WithMappings(views).WithJobName("counters")
 				child.StartWorker("child", child.Sink, nil)
 			}
 			parent.StartWorker("parent", parent.Sink, nil)
 			awaitFollowing(parent, "notifications")
-			scansBefore := scanCalls(w)
+			scansBefore := scanCalls(env)
 
 			if tc.losesNotifications {
-				w.Do("CONFIG", "SET", "notify-keyspace-events", "")
+				env.Do("CONFIG", "SET", "notify-keyspace-events", "")
 			}
-			w.Do("HSET", "article:1", "title", "new")
-			w.Do("HSET", "views", 1, 5, 404, 1)
+			env.Do("HSET", "article:1", "title", "new")
+			env.Do("HSET", "views", 1, 5, 404, 1)
 
-			w.WaitForRows("SELECT id, views FROM article", "1 5")
-			w.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "0")
+			env.WaitForRows("SELECT id, views FROM article", "1 5")
+			env.WaitForRows("SELECT count(*) FROM lockkeeper_parked", "0")
 			if !tc.losesNotifications {
-				assert.Equal(t, scanCalls(w), scansBefore)
+				assert.Equal(t, scanCalls(env), scansBefore)
 			}
 
-			scansBefore = scanCalls(w)
+			scansBefore = scanCalls(env)
 			parent.WaitForScans()
-			assert.NotEqual(t, scanCalls(w), scansBefore, "a command still gets a full scan")
+			assert.NotEqual(t, scanCalls(env), scansBefore, "a command still gets a full scan")
 		})
 	}
 }
 
-func scanCalls(w *flushtest.Env) string {
-	return regexp.MustCompile(`cmdstat_scan:calls=\d+`).FindString(w.Do("INFO", "commandstats").(string))
+func scanCalls(env *flushtest.Env) string {
+	return regexp.MustCompile(`cmdstat_scan:calls=\d+`).FindString(env.Do("INFO", "commandstats").(string))
 }

@@ -25,16 +25,16 @@ func redisWithNotifications(t *testing.T, classes string) *redis.Client {
 }
 
 // awaitFollow waits until the active process reports a state.
-func awaitFollow(w *flushtest.Env, what string, isReached func(f flush.FollowState) bool) {
-	w.T.Helper()
-	w.WaitForStatus(what, func(s flush.Status) bool {
+func awaitFollow(env *flushtest.Env, what string, isReached func(f flush.FollowState) bool) {
+	env.T.Helper()
+	env.WaitForStatus(what, func(s flush.Status) bool {
 		return len(s.Members) > 0 && s.Members[0].Follow != nil && isReached(*s.Members[0].Follow)
 	})
 }
 
-func awaitFollowing(w *flushtest.Env, method string) {
-	w.T.Helper()
-	awaitFollow(w, "it follows by "+method+" without a gap", func(f flush.FollowState) bool { return f.Method == method && f.Gap == "" })
+func awaitFollowing(env *flushtest.Env, method string) {
+	env.T.Helper()
+	awaitFollow(env, "it follows by "+method+" without a gap", func(f flush.FollowState) bool { return f.Method == method && f.Gap == "" })
 }
 
 func TestFollowUsesWhatTheServerOffers(t *testing.T) {
@@ -42,18 +42,18 @@ func TestFollowUsesWhatTheServerOffers(t *testing.T) {
 	for classes, method := range map[string]string{"KA": "notifications", "Egh": "notifications", "": "tracking", "KEg$x": "tracking"} {
 		t.Run(classes, func(t *testing.T) {
 			t.Parallel()
-			w := flushtest.NewEnv(t, redisWithNotifications(t, classes), flushtest.FollowedPlayers(nil))
-			if classes == "Egh" && expiresFieldsAsKeys(w) {
+			env := flushtest.NewEnv(t, redisWithNotifications(t, classes), flushtest.FollowedPlayers(nil))
+			if classes == "Egh" && expiresFieldsAsKeys(env) {
 				method = "tracking"
 			}
-			before := fmt.Sprint(w.Do("CONFIG", "GET", "notify-keyspace-events"))
-			w.Do("HSET", "player:1", "name", "before", "points", 1)
-			w.StartWorker("a", w.Sink, func(cfg *flush.Config) { cfg.Interval = time.Hour })
-			awaitFollowing(w, method)
-			w.Do("HSET", "player:2", "name", "after", "points", 2)
-			w.Do("HINCRBY", "player:1", "points", 10)
-			w.WaitForRows(flushtest.SelectPlayers, "1 before 11;2 after 2")
-			if after := fmt.Sprint(w.Do("CONFIG", "GET", "notify-keyspace-events")); after != before {
+			before := fmt.Sprint(env.Do("CONFIG", "GET", "notify-keyspace-events"))
+			env.Do("HSET", "player:1", "name", "before", "points", 1)
+			env.StartWorker("a", env.Sink, func(cfg *flush.Config) { cfg.Interval = time.Hour })
+			awaitFollowing(env, method)
+			env.Do("HSET", "player:2", "name", "after", "points", 2)
+			env.Do("HINCRBY", "player:1", "points", 10)
+			env.WaitForRows(flushtest.SelectPlayers, "1 before 11;2 after 2")
+			if after := fmt.Sprint(env.Do("CONFIG", "GET", "notify-keyspace-events")); after != before {
 				t.Errorf("the server's setting was %s, and is %s", before, after)
 			}
 		})
@@ -62,68 +62,68 @@ func TestFollowUsesWhatTheServerOffers(t *testing.T) {
 
 // expiresFieldsAsKeys reports whether the server is a Valkey that has TTLs for fields. It reports them in the class x:
 // https://valkey.io/topics/notifications/
-func expiresFieldsAsKeys(w *flushtest.Env) bool {
-	return hasFieldTTLs(w) && strings.Contains(w.Do("INFO", "server").(string), "valkey_version:")
+func expiresFieldsAsKeys(env *flushtest.Env) bool {
+	return hasFieldTTLs(env) && strings.Contains(env.Do("INFO", "server").(string), "valkey_version:")
 }
 
-func hasFieldTTLs(w *flushtest.Env) bool {
-	return w.Redis.Do(w.T.Context(), "HPEXPIRE", "none", 1, "FIELDS", 1, "none").Err() == nil
+func hasFieldTTLs(env *flushtest.Env) bool {
+	return env.Redis.Do(env.T.Context(), "HPEXPIRE", "none", 1, "FIELDS", 1, "none").Err() == nil
 }
 
 func TestFollowHearsOfExpiredFields(t *testing.T) {
 	t.Parallel()
 	for _, classes := range []string{"Kgh", "Kghx"} {
 		t.Run(classes, func(t *testing.T) {
-			w := flushtest.NewEnv(t, redisWithNotifications(t, classes), flushtest.FollowedPlayers(nil))
-			if !hasFieldTTLs(w) {
+			env := flushtest.NewEnv(t, redisWithNotifications(t, classes), flushtest.FollowedPlayers(nil))
+			if !hasFieldTTLs(env) {
 				t.Skip("the server has no TTLs for fields; make test-all runs newer ones")
 			}
-			w.Do("HSET", "player:1", "name", "Ann", "points", 1)
-			w.StartWorker("a", w.Sink, nil)
-			awaitFollow(w, "it has no gap", func(f flush.FollowState) bool { return f.Gap == "" })
-			w.WaitForRows("SELECT count(name) FROM player", "1")
-			w.Do("HPEXPIRE", "player:1", 500, "FIELDS", 1, "name") // after the batch for this command has read the key
-			w.WaitForRows("SELECT count(name) FROM player", "0")
+			env.Do("HSET", "player:1", "name", "Ann", "points", 1)
+			env.StartWorker("a", env.Sink, nil)
+			awaitFollow(env, "it has no gap", func(f flush.FollowState) bool { return f.Gap == "" })
+			env.WaitForRows("SELECT count(name) FROM player", "1")
+			env.Do("HPEXPIRE", "player:1", 500, "FIELDS", 1, "name") // after the batch for this command has read the key
+			env.WaitForRows("SELECT count(name) FROM player", "0")
 		})
 	}
 }
 
 // awaitEarlierChanges returns when the changes before it are flushed: it changes a key, and waits for its row.
-func awaitEarlierChanges(w *flushtest.Env, points int) {
-	w.T.Helper()
-	w.Do("HSET", "player:0", "points", points)
-	w.WaitForRows("SELECT score FROM player WHERE id = 0", fmt.Sprint(points))
-	w.WaitForStatus("no mark is left", flushtest.IsFlushed)
+func awaitEarlierChanges(env *flushtest.Env, points int) {
+	env.T.Helper()
+	env.Do("HSET", "player:0", "points", points)
+	env.WaitForRows("SELECT score FROM player WHERE id = 0", fmt.Sprint(points))
+	env.WaitForStatus("no mark is left", flushtest.IsFlushed)
 }
 
 func TestFollowSaysThatItMissesExpiredFields(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, redisWithNotifications(t, "Kgh"), flushtest.FollowedPlayers(nil))
-	if !expiresFieldsAsKeys(w) {
+	env := flushtest.NewEnv(t, redisWithNotifications(t, "Kgh"), flushtest.FollowedPlayers(nil))
+	if !expiresFieldsAsKeys(env) {
 		t.Skip("make test-all runs Valkey 9")
 	}
-	w.Do("ACL", "SETUSER", "default", "-client|tracking")
-	w.StartWorker("a", w.Sink, nil).WaitForLog("add x to notify-keyspace-events")
-	awaitFollow(w, "it names the expired fields", func(f flush.FollowState) bool {
+	env.Do("ACL", "SETUSER", "default", "-client|tracking")
+	env.StartWorker("a", env.Sink, nil).WaitForLog("add x to notify-keyspace-events")
+	awaitFollow(env, "it names the expired fields", func(f flush.FollowState) bool {
 		return f.Method == "notifications" && f.Gap == "" && strings.Contains(f.Unheard, "expired hash fields")
 	})
-	awaitEarlierChanges(w, 1)
-	w.Do("CONFIG", "SET", "notify-keyspace-events", "Kghx")
-	awaitFollow(w, "it hears all", func(f flush.FollowState) bool { return f == flush.FollowState{Method: "notifications"} })
+	awaitEarlierChanges(env, 1)
+	env.Do("CONFIG", "SET", "notify-keyspace-events", "Kghx")
+	awaitFollow(env, "it hears all", func(f flush.FollowState) bool { return f == flush.FollowState{Method: "notifications"} })
 }
 
 func TestFollowScansWithoutTheRights(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, redisWithNotifications(t, "KA"), flushtest.FollowedPlayers(nil))
-	w.Do("ACL", "SETUSER", "default", "-psubscribe", "-client|tracking")
-	w.StartWorker("a", w.Sink, nil)
-	awaitFollow(w, "it names both refusals", func(f flush.FollowState) bool {
+	env := flushtest.NewEnv(t, redisWithNotifications(t, "KA"), flushtest.FollowedPlayers(nil))
+	env.Do("ACL", "SETUSER", "default", "-psubscribe", "-client|tracking")
+	env.StartWorker("a", env.Sink, nil)
+	awaitFollow(env, "it names both refusals", func(f flush.FollowState) bool {
 		return f.Method == flush.FollowsByScan && strings.Contains(f.Gap, "'psubscribe'") && strings.Contains(f.Gap, "'client|tracking'")
 	})
-	awaitEarlierChanges(w, 1)
-	awaitEarlierChanges(w, 2)
-	w.Do("ACL", "SETUSER", "default", "+psubscribe")
-	awaitFollowing(w, "notifications")
+	awaitEarlierChanges(env, 1)
+	awaitEarlierChanges(env, 2)
+	env.Do("ACL", "SETUSER", "default", "+psubscribe")
+	awaitFollowing(env, "notifications")
 }
 
 // Each gap comes in one transaction with a change, so that Redis does not report it.
@@ -140,15 +140,15 @@ func TestFollowScansAfterAGap(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := flushtest.NewEnv(t, redisWithNotifications(t, c.classes), flushtest.FollowedPlayers(nil))
-			worker := w.StartWorker("a", w.Sink, nil)
-			awaitFollowing(w, c.before)
-			w.DoInTransaction(func(tx redis.Pipeliner) {
+			env := flushtest.NewEnv(t, redisWithNotifications(t, c.classes), flushtest.FollowedPlayers(nil))
+			worker := env.StartWorker("a", env.Sink, nil)
+			awaitFollowing(env, c.before)
+			env.DoInTransaction(func(tx redis.Pipeliner) {
 				tx.Do(t.Context(), c.gap...)
 				tx.HSet(t.Context(), "player:1", "name", "unheard", "points", 1)
 			})
-			w.WaitForRows(flushtest.SelectPlayers, "1 unheard 1")
-			awaitFollowing(w, c.after)
+			env.WaitForRows(flushtest.SelectPlayers, "1 unheard 1")
+			awaitFollowing(env, c.after)
 			worker.WaitForLog("change capture is unavailable")
 		})
 	}
@@ -158,13 +158,13 @@ func TestFollowScansWhenItsBufferIsFull(t *testing.T) {
 	t.Parallel()
 	m := flushtest.FollowedPlayers(nil)
 	m.Keys = "player:{padding}:{id}"
-	w := flushtest.NewEnv(t, redisWithNotifications(t, ""), m)
-	w.StartWorker("a", w.Sink, nil)
-	awaitFollowing(w, "tracking")
+	env := flushtest.NewEnv(t, redisWithNotifications(t, ""), m)
+	env.StartWorker("a", env.Sink, nil)
+	awaitFollowing(env, "tracking")
 	// Redis reports the writes of a script in one message, so their names fill the buffer at once.
-	w.Do("EVAL", `local padding = string.rep('x', 2^20)
+	env.Do("EVAL", `local padding = string.rep('x', 2^20)
 		for i = 1, 12 do redis.call('HSET', 'player:' .. padding .. ':' .. i, 'points', 1) end`, 0)
-	w.WaitForRows(flushtest.SelectScoreSum, "12 12")
+	env.WaitForRows(flushtest.SelectScoreSum, "12 12")
 }
 
 func TestFollowDeletesOnlyWhatTheMappingAllows(t *testing.T) {
@@ -180,26 +180,26 @@ func TestFollowDeletesOnlyWhatTheMappingAllows(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := flushtest.NewEnv(t, redisWithNotifications(t, "KA"), flushtest.FollowedPlayers(c.change))
+			env := flushtest.NewEnv(t, redisWithNotifications(t, "KA"), flushtest.FollowedPlayers(c.change))
 			for id := range 5 {
-				w.Do("HSET", fmt.Sprint("player:", id), "points", 0)
+				env.Do("HSET", fmt.Sprint("player:", id), "points", 0)
 			}
-			_, err := w.DB.Exec("INSERT INTO player (id, lockkeeper_version) VALUES (9, 0)")
+			_, err := env.DB.Exec("INSERT INTO player (id, lockkeeper_version) VALUES (9, 0)")
 			require.NoError(t, err)
-			w.StartWorker("a", w.Sink, nil)
-			awaitFollowing(w, "notifications")
-			awaitEarlierChanges(w, 1)
-			w.Do("EVAL", "redis.call('SELECT', 1) return redis.call('HSET', 'player:9', 'points', 1)", 0) // another database
-			w.Do("PEXPIRE", "player:1", 1)
-			w.WaitFor("the key expires", func() bool { return w.Do("EXISTS", "player:1") == int64(0) })
-			awaitEarlierChanges(w, 2)
-			w.WaitForRows(ids, c.afterOne)
-			w.Do("DEL", "player:2", "player:3", "player:4")
-			awaitEarlierChanges(w, 3)
-			awaitEarlierChanges(w, 4)
-			w.WaitForRows(ids, c.afterOthers)
+			env.StartWorker("a", env.Sink, nil)
+			awaitFollowing(env, "notifications")
+			awaitEarlierChanges(env, 1)
+			env.Do("EVAL", "redis.call('SELECT', 1) return redis.call('HSET', 'player:9', 'points', 1)", 0) // another database
+			env.Do("PEXPIRE", "player:1", 1)
+			env.WaitFor("the key expires", func() bool { return env.Do("EXISTS", "player:1") == int64(0) })
+			awaitEarlierChanges(env, 2)
+			env.WaitForRows(ids, c.afterOne)
+			env.Do("DEL", "player:2", "player:3", "player:4")
+			awaitEarlierChanges(env, 3)
+			awaitEarlierChanges(env, 4)
+			env.WaitForRows(ids, c.afterOthers)
 			if name == "a share" {
-				awaitFollow(w, "it shows the deletes that wait", func(f flush.FollowState) bool { return strings.Contains(f.Gap, "have disappeared") })
+				awaitFollow(env, "it shows the deletes that wait", func(f flush.FollowState) bool { return strings.Contains(f.Gap, "have disappeared") })
 			}
 		})
 	}
@@ -207,13 +207,13 @@ func TestFollowDeletesOnlyWhatTheMappingAllows(t *testing.T) {
 
 func TestFollowDeletesWhatDisappearedInAGap(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.FollowedPlayers(func(m *flush.Mapping) { m.Missing = flush.Delete }))
-	first := w.StartWorker("a", w.Sink, nil)
-	awaitEarlierChanges(w, 1)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.FollowedPlayers(func(m *flush.Mapping) { m.Missing = flush.Delete }))
+	first := env.StartWorker("a", env.Sink, nil)
+	awaitEarlierChanges(env, 1)
 	first.Stop()
-	w.Do("DEL", "player:0")
-	w.StartWorker("b", w.Sink, nil)
-	w.WaitForRows(flushtest.SelectPlayers, "")
+	env.Do("DEL", "player:0")
+	env.StartWorker("b", env.Sink, nil)
+	env.WaitForRows(flushtest.SelectPlayers, "")
 }
 
 func followedCounters() []flush.Mapping {
@@ -228,15 +228,15 @@ func followedCounters() []flush.Mapping {
 
 func TestFollowWithTakeAndEach(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), followedCounters()...)
-	w.StartWorker("a", w.Sink, nil)
-	awaitFollowing(w, "tracking")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), followedCounters()...)
+	env.StartWorker("a", env.Sink, nil)
+	awaitFollowing(env, "tracking")
 	for n := 1; n <= 3; n++ {
-		w.Do("INCRBY", "views:7", 5)
-		w.Do("ZINCRBY", "board", 2, 7)
-		w.WaitForRows("SELECT n, points FROM views, board", fmt.Sprint(5*n, " ", 2*n))
+		env.Do("INCRBY", "views:7", 5)
+		env.Do("ZINCRBY", "board", 2, 7)
+		env.WaitForRows("SELECT n, points FROM views, board", fmt.Sprint(5*n, " ", 2*n))
 	}
-	if left := w.Do("EXISTS", "views:7"); left != int64(0) {
+	if left := env.Do("EXISTS", "views:7"); left != int64(0) {
 		t.Error("the counter is still in Redis")
 	}
 }
@@ -246,16 +246,16 @@ func TestFollowOnCluster(t *testing.T) {
 	t.Parallel()
 	c := flushtest.StartCluster(t)
 	c.Nodes[1].Do(t, "CONFIG", "SET", "notify-keyspace-events", "KA")
-	w := flushtest.NewEnv(t, c.Client, flushtest.FollowedPlayers(nil))
-	worker := w.StartWorker("a", w.Sink, nil)
-	awaitFollowing(w, "notifications and tracking")
+	env := flushtest.NewEnv(t, c.Client, flushtest.FollowedPlayers(nil))
+	worker := env.StartWorker("a", env.Sink, nil)
+	awaitFollowing(env, "notifications and tracking")
 	for id := range 30 {
-		w.Do("HSET", fmt.Sprint("player:", id), "points", 1)
+		env.Do("HSET", fmt.Sprint("player:", id), "points", 1)
 	}
-	w.WaitForRows(flushtest.SelectScoreSum, "30 30")
+	env.WaitForRows(flushtest.SelectScoreSum, "30 30")
 	redistest.ClusterOf(t, c.Nodes).MoveSlot("player:1", c.Nodes[(c.NodeOf("player:1")+1)%3])
 	worker.WaitForLog("change capture is unavailable")
-	awaitFollowing(w, "notifications and tracking")
-	w.Do("HINCRBY", "player:1", "points", 1)
-	w.WaitForRows(flushtest.SelectScoreSum, "30 31")
+	awaitFollowing(env, "notifications and tracking")
+	env.Do("HINCRBY", "player:1", "points", 1)
+	env.WaitForRows(flushtest.SelectScoreSum, "30 31")
 }

@@ -20,9 +20,9 @@ func TestScan(t *testing.T) {
 		ms[i].Scan, ms[i].ScanDeletes = time.Hour, 0.5
 	}
 	ms[1].ScanDeletes = 0
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
-		s := w.NewSession()
-		e := w.NewEngine(w.Conn, nil)
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
+		s := env.NewSession()
+		e := env.NewEngine(env.Conn, nil)
 		scan := func(table string, want flush.ScanResult) {
 			t.Helper()
 			got, err := e.Scan(t.Context(), table)
@@ -31,62 +31,62 @@ func TestScan(t *testing.T) {
 			assert.Equal(t, got, want, table)
 		}
 		for i := range 10 {
-			w.Do("HSET", fmt.Sprintf("player:%d", i), "name", "n", "points", i)
-			w.Do("HSET", fmt.Sprintf("player:%d:stats:2026-01-02", i), "kills", i)
-			w.Do("RPUSH", "queue:1", i)
+			env.Do("HSET", fmt.Sprintf("player:%d", i), "name", "n", "points", i)
+			env.Do("HSET", fmt.Sprintf("player:%d:stats:2026-01-02", i), "kills", i)
+			env.Do("RPUSH", "queue:1", i)
 		}
-		w.Do("SET", "greeting:en", "hello")
-		w.Do("SADD", "tags:1", "a")
-		w.Do("ZADD", "board:1", "1", "1")
-		w.Do("XADD", "events:1", "1-1", "what", "x")
-		w.Do("SET", "document:1", "{}")
-		w.Do("SET", "player:x:y", "not of the mapping")
+		env.Do("SET", "greeting:en", "hello")
+		env.Do("SADD", "tags:1", "a")
+		env.Do("ZADD", "board:1", "1", "1")
+		env.Do("XADD", "events:1", "1-1", "what", "x")
+		env.Do("SET", "document:1", "{}")
+		env.Do("SET", "player:x:y", "not of the mapping")
 		scan("player", flush.ScanResult{Keys: 10, Changed: 10})
 		scan("stats", flush.ScanResult{Keys: 10, Changed: 10})
 		for _, table := range []string{"queue", "greeting", "tag", "board", "event", "document"} {
 			scan(table, flush.ScanResult{Keys: 1, Changed: 1})
 		}
 		scan("visits", flush.ScanResult{})
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 26, Upserts: 35})
-		w.AssertRows("SELECT count(*), sum(score) FROM player", "10 45")
-		w.AssertDirtyAndParked(0, 0)
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 26, Upserts: 35})
+		env.AssertRows("SELECT count(*), sum(score) FROM player", "10 45")
+		env.AssertDirtyAndParked(0, 0)
 
 		// Only keys that differ are marked. Fields without a column do not count.
-		w.Do("HSET", "player:3", "points", "33")
-		w.Do("HSET", "player:4", "other", "x")
-		w.Do("LSET", "queue:1", 0, "new")
-		w.Do("ZADD", "board:1", "2", "1")
-		w.Do("XADD", "events:1", "1-2", "what", "x")
+		env.Do("HSET", "player:3", "points", "33")
+		env.Do("HSET", "player:4", "other", "x")
+		env.Do("LSET", "queue:1", 0, "new")
+		env.Do("ZADD", "board:1", "2", "1")
+		env.Do("XADD", "events:1", "1-2", "what", "x")
 		scan("player", flush.ScanResult{Keys: 10, Changed: 1})
 		for _, table := range []string{"queue", "board", "event"} {
 			scan(table, flush.ScanResult{Keys: 1, Changed: 1})
 		}
 		scan("tag", flush.ScanResult{Keys: 1})
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 4, Upserts: 13})
-		w.AssertTables(map[string]string{"score FROM player WHERE id = 3": "33", "item FROM queue WHERE position = 0": "new",
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 4, Upserts: 13})
+		env.AssertTables(map[string]string{"score FROM player WHERE id = 3": "33", "item FROM queue WHERE position = 0": "new",
 			"score FROM board": "2", "count(*) FROM event": "2"})
 
 		// The rows of missing keys are deleted if the mapping allows it, and up to its share.
-		w.Do("DEL", "player:1", "player:2", "player:1:stats:2026-01-02")
+		env.Do("DEL", "player:1", "player:2", "player:1:stats:2026-01-02")
 		scan("player", flush.ScanResult{Keys: 8, Gone: 2, Deleted: 2})
 		scan("stats", flush.ScanResult{Keys: 9, Gone: 1})
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Deletes: 2})
-		w.AssertTables(map[string]string{"count(*) FROM player": "8", "count(*) FROM stats": "10"})
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Deletes: 2})
+		env.AssertTables(map[string]string{"count(*) FROM player": "8", "count(*) FROM stats": "10"})
 
 		// An emptied Redis deletes no row.
 		for i := range 10 {
-			w.Do("DEL", fmt.Sprintf("player:%d", i))
+			env.Do("DEL", fmt.Sprintf("player:%d", i))
 		}
 		scan("player", flush.ScanResult{Gone: 8, Refused: true})
-		w.AssertStats(w.RunPassWith(s), flush.Stats{})
-		w.AssertRows("SELECT count(*) FROM player", "8")
-		w.Do("FLUSHALL")
-		w.AcceptEmpty()
-		for _, m := range w.Config.Mappings {
+		env.AssertStats(env.RunPassWith(s), flush.Stats{})
+		env.AssertRows("SELECT count(*) FROM player", "8")
+		env.Do("FLUSHALL")
+		env.AcceptEmpty()
+		for _, m := range env.Config.Mappings {
 			scan(m.Table, flush.ScanResult{})
 		}
-		w.AssertStats(w.RunPass(), flush.Stats{})
-		w.AssertTables(map[string]string{"count(*) FROM player": "8", "count(*) FROM stats": "10", "count(*) FROM queue": "10"})
+		env.AssertStats(env.RunPass(), flush.Stats{})
+		env.AssertTables(map[string]string{"count(*) FROM player": "8", "count(*) FROM stats": "10", "count(*) FROM queue": "10"})
 	}, ms...)
 }
 
@@ -100,34 +100,34 @@ func TestScanOfValuesThatReturn(t *testing.T) {
 		"1sp2sxsp": "", "1s[xs]p": "", "1spxs1p": "1", "1spxs[1s]p": "1", "1spxs2[xs]p": "",
 	} {
 		t.Run(steps, func(t *testing.T) {
-			w := flushtest.NewEnv(t, rdb, flushtest.ScannedPlayers())
-			w.Do("FLUSHALL")
+			env := flushtest.NewEnv(t, rdb, flushtest.ScannedPlayers())
+			env.Do("FLUSHALL")
 			var s *flush.Session
 			run := func(steps string) {
 				for _, step := range steps {
 					switch step {
 					case 'm':
-						w.Do("SADD", w.Keys().Changed, "player:1")
+						env.Do("SADD", env.Keys().Changed, "player:1")
 					case 'x':
-						w.Do("DEL", "player:1")
+						env.Do("DEL", "player:1")
 					case 's':
-						w.ScanTable("player")
+						env.ScanTable("player")
 					case 'p':
-						w.RunPassWith(s)
+						env.RunPassWith(s)
 					default:
-						w.Do("HSET", "player:1", "points", string(step))
+						env.Do("HSET", "player:1", "points", string(step))
 					}
 				}
 			}
 			during := ""
-			s = w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Trace.Read = func(int) { run(during); during = "" } }))
+			s = env.Begin(env.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.Trace.Read = func(int) { run(during); during = "" } }))
 			before, rest, isSlow := strings.Cut(steps, "[")
 			if run(before); isSlow {
 				during, rest, _ = strings.Cut(rest, "]")
 				run("p" + rest)
 			}
-			w.AssertRows("SELECT score FROM player", want)
-			w.AssertDirtyAndParked(0, 0)
+			env.AssertRows("SELECT score FROM player", want)
+			env.AssertDirtyAndParked(0, 0)
 		})
 	}
 }
@@ -138,22 +138,22 @@ func TestScanFindsAKeyAgain(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Scan, m.ScanDeletes = time.Hour, 1
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
-		e := w.NewEngine(w.Conn, nil)
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
+		e := env.NewEngine(env.Conn, nil)
 		scan := func() {
 			t.Helper()
 			_, err := e.Scan(t.Context(), "player")
 			require.NoError(t, err)
 		}
-		w.Do("HSET", "player:1", "name", "Ann")
+		env.Do("HSET", "player:1", "name", "Ann")
 		scan()
-		w.RunPass()
-		w.Do("DEL", "player:1")
+		env.RunPass()
+		env.Do("DEL", "player:1")
 		scan()
-		w.Do("HSET", "player:1", "name", "Amy")
+		env.Do("HSET", "player:1", "name", "Amy")
 		scan()
-		w.RunPass()
-		w.AssertRows(flushtest.SelectPlayers, "1 Amy -")
+		env.RunPass()
+		env.AssertRows(flushtest.SelectPlayers, "1 Amy -")
 	}, m)
 }
 
@@ -161,20 +161,20 @@ func TestScanFindsAKeyAgain(t *testing.T) {
 // parked.
 func TestScanFindsAnotherType(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
-	e := w.NewEngine(w.Conn, nil)
-	w.Do("HSET", "player:1", "name", "Ann")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	e := env.NewEngine(env.Conn, nil)
+	env.Do("HSET", "player:1", "name", "Ann")
 	r, err := e.Scan(t.Context(), "player")
 	require.NoError(t, err)
 	require.Equal(t, r.Changed, 1)
-	w.RunPass()
-	w.Do("DEL", "player:1")
-	w.Do("SET", "player:1", "text")
+	env.RunPass()
+	env.Do("DEL", "player:1")
+	env.Do("SET", "player:1", "text")
 	for range 2 {
 		_, err := e.Scan(t.Context(), "player")
 		require.NoError(t, err)
-		w.RunPass()
-		w.AssertParked("player:1", "the key is a string, not a hash")
+		env.RunPass()
+		env.AssertParked("player:1", "the key is a string, not a hash")
 	}
 }
 
@@ -188,36 +188,36 @@ func TestFieldExpires(t *testing.T) {
 	}
 	m := flushtest.Players()
 	m.Scan = time.Hour
-	w := flushtest.NewEnv(t, rdb, m)
-	s, e := w.NewSession(), w.NewEngine(w.Conn, nil)
-	w.Do("HSET", "player:1", "name", "n", "points", "5")
+	env := flushtest.NewEnv(t, rdb, m)
+	s, e := env.NewSession(), env.NewEngine(env.Conn, nil)
+	env.Do("HSET", "player:1", "name", "n", "points", "5")
 	scan := func(changed int) {
 		t.Helper()
 		got, err := e.Scan(t.Context(), "player")
 		assert.NoError(t, err)
 		assert.Equal(t, got.Keys, 1)
 		assert.Equal(t, got.Changed, changed)
-		w.RunPassWith(s)
+		env.RunPassWith(s)
 	}
 	scan(1)
-	w.Do("HPEXPIRE", "player:1", "1", "FIELDS", "1", "points")
+	env.Do("HPEXPIRE", "player:1", "1", "FIELDS", "1", "points")
 	time.Sleep(20 * time.Millisecond)
-	w.RunPassWith(s)
-	w.AssertRows("SELECT score FROM player", "5")
+	env.RunPassWith(s)
+	env.AssertRows("SELECT score FROM player", "5")
 	scan(1)
-	w.AssertRows("SELECT coalesce(score, -1) FROM player", "-1")
+	env.AssertRows("SELECT coalesce(score, -1) FROM player", "-1")
 	scan(0)
 }
 
 // TestDigestsOfGoneKeys: the digest of a missing key is removed, even if no row is deleted.
 func TestDigestsOfGoneKeys(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
-	e := w.NewEngine(w.Conn, nil)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	e := env.NewEngine(env.Conn, nil)
 	for generation := range 5 {
 		for i := range 10 {
-			w.Do("HSET", fmt.Sprintf("player:%d%d", generation, i), "name", "n")
-			w.Do("DEL", fmt.Sprintf("player:%d%d", generation-1, i))
+			env.Do("HSET", fmt.Sprintf("player:%d%d", generation, i), "name", "n")
+			env.Do("DEL", fmt.Sprintf("player:%d%d", generation-1, i))
 		}
 		want := flush.ScanResult{Keys: 10, Changed: 10, Gone: min(generation, 1) * 10}
 		got, err := e.Scan(t.Context(), "player")
@@ -226,7 +226,7 @@ func TestDigestsOfGoneKeys(t *testing.T) {
 		assert.Equal(t, got.Changed, want.Changed, generation)
 		assert.Equal(t, got.Gone, want.Gone, generation)
 	}
-	if n := w.Do("HLEN", w.Keys().Digests("player")); n != int64(10) {
+	if n := env.Do("HLEN", env.Keys().Digests("player")); n != int64(10) {
 		t.Errorf("%v digests of 10 keys", n)
 	}
 }
@@ -234,13 +234,13 @@ func TestDigestsOfGoneKeys(t *testing.T) {
 // The digests of a table can have keys of its former pattern. Their rows are not this scan's to delete.
 func TestScanAfterAnEditedPattern(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewEnvWithOnePlayer(t, flushtest.ScannedPlayers())
-	w.Do("RENAME", "player:1", "gamer:1")
+	env, _ := flushtest.NewEnvWithOnePlayer(t, flushtest.ScannedPlayers())
+	env.Do("RENAME", "player:1", "gamer:1")
 	m := flushtest.ScannedPlayers()
 	m.Keys = "gamer:{id}"
-	w = w.WithMappings(m)
-	w.AssertStats(w.ScanAndPass(w.NewSession()), flush.Stats{Keys: 1, Upserts: 1})
-	w.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
+	env = env.WithMappings(m)
+	env.AssertStats(env.ScanAndPass(env.NewSession()), flush.Stats{Keys: 1, Upserts: 1})
+	env.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
 }
 
 // The value of the key is the same as before, so its digest alone would not bring the row up to date.
@@ -248,9 +248,9 @@ func TestScanAfterAnEditedColumn(t *testing.T) {
 	t.Parallel()
 	wrong := flushtest.ScannedPlayers()
 	wrong.Columns[0].Nulls = []string{"Ann"}
-	w, _ := flushtest.NewEnvWithOnePlayer(t, wrong)
-	w.AssertRows(flushtest.SelectPlayers, "1 - 1000")
-	w = w.WithMappings(flushtest.ScannedPlayers())
-	w.ScanAndPass(w.NewSession())
-	w.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
+	env, _ := flushtest.NewEnvWithOnePlayer(t, wrong)
+	env.AssertRows(flushtest.SelectPlayers, "1 - 1000")
+	env = env.WithMappings(flushtest.ScannedPlayers())
+	env.ScanAndPass(env.NewSession())
+	env.AssertRows(flushtest.SelectPlayers, "1 Ann 1000")
 }

@@ -21,16 +21,16 @@ func TestRunScans(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Scan, m.ScanDeletes = time.Second, 0.5
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	for i := range 4 {
-		w.Do("HSET", fmt.Sprintf("player:%d", i), "points", "1")
+		env.Do("HSET", fmt.Sprintf("player:%d", i), "points", "1")
 	}
-	w.StartWorker("a", w.Sink, nil)
-	w.WaitForRows(flushtest.SelectScoreSum, "4 4")
-	w.Do("HSET", "player:0", "points", "2")
-	w.Do("DEL", "player:1")
-	w.WaitForRows(flushtest.SelectScoreSum, "3 4")
-	w.WaitForStatus("the member says so", func(st flush.Status) bool {
+	env.StartWorker("a", env.Sink, nil)
+	env.WaitForRows(flushtest.SelectScoreSum, "4 4")
+	env.Do("HSET", "player:0", "points", "2")
+	env.Do("DEL", "player:1")
+	env.WaitForRows(flushtest.SelectScoreSum, "3 4")
+	env.WaitForStatus("the member says so", func(st flush.Status) bool {
 		return len(st.Members) == 1 && len(st.Members[0].Scans) == 1 && st.Members[0].Scans[0].Keys == 3
 	})
 }
@@ -59,43 +59,43 @@ func TestOnlyDrainsAndDeletesWaitForAResharding(t *testing.T) {
 	players := flushtest.Players()
 	players.Scan = time.Second
 	players.ScanDeletes = 1
-	w := flushtest.NewEnv(t, c.Client, append(counterMappings(2), players)...)
-	w.Do("SET", "unrelated", 1)
-	w.Do("HSET", "player:1", "points", 1)
+	env := flushtest.NewEnv(t, c.Client, append(counterMappings(2), players)...)
+	env.Do("SET", "unrelated", 1)
+	env.Do("HSET", "player:1", "points", 1)
 	cluster := redistest.ClusterOf(t, c.Nodes)
 	owner := c.NodeOf("unrelated")
-	conn := &reshardingConn{NoDeadlineConn: w.Conn, moveKey: func() {
+	conn := &reshardingConn{NoDeadlineConn: env.Conn, moveKey: func() {
 		owner = (owner + 1) % len(c.Nodes)
 		cluster.MoveSlot("unrelated", c.Nodes[owner])
 	}}
-	runWorkerOn(w, conn, 100*time.Millisecond)
-	w.WaitForRows(flushtest.SelectScoreSum, "1 1")
+	runWorkerOn(env, conn, 100*time.Millisecond)
+	env.WaitForRows(flushtest.SelectScoreSum, "1 1")
 
 	rounds := 0
 	writeTwice := func() { // the second round needs scans that began after the call
 		for range 2 {
 			rounds++
-			w.Do("INCR", "a:1")
-			w.Do("INCR", "b:1")
-			w.Do("HSET", fmt.Sprint("player:", 1+rounds), "points", 1)
-			w.WaitForRows("SELECT a.n, b.n FROM a, b", fmt.Sprint(rounds, rounds))
-			w.WaitForRows(flushtest.SelectScoreSum, fmt.Sprint(1+rounds, 1+rounds))
+			env.Do("INCR", "a:1")
+			env.Do("INCR", "b:1")
+			env.Do("HSET", fmt.Sprint("player:", 1+rounds), "points", 1)
+			env.WaitForRows("SELECT a.n, b.n FROM a, b", fmt.Sprint(rounds, rounds))
+			env.WaitForRows(flushtest.SelectScoreSum, fmt.Sprint(1+rounds, 1+rounds))
 		}
 	}
 	conn.isMoving.Store(true)
 	writeTwice()
-	w.Do("DEL", "player:1")
+	env.Do("DEL", "player:1")
 	drained := make(chan error, 1)
 	var drain sync.WaitGroup
 	t.Cleanup(drain.Wait)
-	operator := w.NewEngine(w.Conn, nil)
+	operator := env.NewEngine(env.Conn, nil)
 	drain.Go(func() { drained <- operator.AwaitScans(t.Context()) })
 	writeTwice()
 	writeTwice()
 	assert.LessOrEqual(t, len(drained), 0, "an incomplete scan has answered the drain")
 
 	conn.isMoving.Store(false)
-	w.WaitForRows(flushtest.SelectScoreSum, fmt.Sprint(rounds, rounds))
-	w.WaitFor("the drain ends", func() bool { return len(drained) > 0 })
-	w.RequireNoError(<-drained)
+	env.WaitForRows(flushtest.SelectScoreSum, fmt.Sprint(rounds, rounds))
+	env.WaitFor("the drain ends", func() bool { return len(drained) > 0 })
+	env.RequireNoError(<-drained)
 }

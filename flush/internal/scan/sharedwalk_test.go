@@ -91,34 +91,34 @@ func counterMappings(n int) (mappings []flush.Mapping) {
 }
 
 // runCountedWorker starts a worker, and waits for its first scans. With the interval of an hour, it scans only on request.
-func runCountedWorker(w *flushtest.Env, interval time.Duration) *walkCounter {
-	w.T.Helper()
-	counter := &walkCounter{NoDeadlineConn: w.Conn}
-	runWorkerOn(w, counter, interval)
+func runCountedWorker(env *flushtest.Env, interval time.Duration) *walkCounter {
+	env.T.Helper()
+	counter := &walkCounter{NoDeadlineConn: env.Conn}
+	runWorkerOn(env, counter, interval)
 	return counter
 }
 
 // runWorkerOn is runCountedWorker for any connection.
-func runWorkerOn(w *flushtest.Env, conn lockkeeper.Conn, interval time.Duration) {
-	w.T.Helper()
-	engine := w.NewEngine(conn, func(cfg *flush.Config) { cfg.Interval = interval })
-	locks := w.NewLocks(lockkeeper.Config{Label: "counted"})
+func runWorkerOn(env *flushtest.Env, conn lockkeeper.Conn, interval time.Duration) {
+	env.T.Helper()
+	engine := env.NewEngine(conn, func(cfg *flush.Config) { cfg.Interval = interval })
+	locks := env.NewLocks(lockkeeper.Config{Label: "counted"})
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { _ = engine.Run(ctx, locks) }) // it ends with the error of ctx
-	w.T.Cleanup(func() {
+	env.T.Cleanup(func() {
 		cancel()
 		running.Wait()
 	})
-	w.WaitForStatus("all mappings are scanned", func(s flush.Status) bool {
-		return len(s.Members) == 1 && len(s.Members[0].Scans) == len(w.Config.Mappings)
+	env.WaitForStatus("all mappings are scanned", func(s flush.Status) bool {
+		return len(s.Members) == 1 && len(s.Members[0].Scans) == len(env.Config.Mappings)
 	})
 }
 
 // lastScan returns what the worker has last reported of a mapping.
-func lastScan(w *flushtest.Env, table string) flush.ScanResult {
-	w.T.Helper()
-	scans := w.ReadStatus().Members[0].Scans
+func lastScan(env *flushtest.Env, table string) flush.ScanResult {
+	env.T.Helper()
+	scans := env.ReadStatus().Members[0].Scans
 	return scans[slices.IndexFunc(scans, func(scan flush.ScanResult) bool { return scan.Table == table })]
 }
 
@@ -129,26 +129,26 @@ func TestAllKindsOfScansShareAWalk(t *testing.T) {
 		mappings[2].Scan = time.Hour
 		mappings[3].KeepKeys = true
 		mappings[4].Changed = "changes"
-		w := flushtest.NewEnv(t, rdb, append(mappings, flushtest.ScannedPlayers())...)
-		w.Do("SET", ":1:t:7", 1)
-		counter := runCountedWorker(w, time.Hour)
+		env := flushtest.NewEnv(t, rdb, append(mappings, flushtest.ScannedPlayers())...)
+		env.Do("SET", ":1:t:7", 1)
+		counter := runCountedWorker(env, time.Hour)
 		if walks := counter.reset().walks; walks != 1 {
 			t.Errorf("%d walks at the start, want 1", walks)
 		}
-		w.Do("HSET", "player:1", "name", "Ann")
+		env.Do("HSET", "player:1", "name", "Ann")
 		for _, m := range mappings[:5] {
-			w.Do("INCRBY", m.Table+":1", 5)
+			env.Do("INCRBY", m.Table+":1", 5)
 		}
-		w.WaitForScans()
+		env.WaitForScans()
 		if walks := counter.reset().walks; walks != 1 {
 			t.Errorf("%d walks for a drain, want 1", walks)
 		}
 		for _, m := range mappings[:5] {
-			w.AssertRows("SELECT id, n FROM "+m.Table, "1 5")
+			env.AssertRows("SELECT id, n FROM "+m.Table, "1 5")
 		}
-		scan := lastScan(w, "player")
+		scan := lastScan(env, "player")
 		assert.Equal(t, scan.Changed, 1, scan)
-		scan = lastScan(w, "t")
+		scan = lastScan(env, "t")
 		assert.Contains(t, scan.WhyNoKeys, `differs only by the prefix ":1:"`, scan)
 	}
 	t.Run("one server", func(t *testing.T) { test(t, flushtest.StartRedis(t)) })
@@ -167,25 +167,25 @@ func TestFollowedMappingsBeginWithOneWalk(t *testing.T) {
 	for i := range mappings {
 		mappings[i].Follow = true
 	}
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), mappings...)
-	assert.Equal(t, runCountedWorker(w, time.Hour).reset().walks, 1)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), mappings...)
+	assert.Equal(t, runCountedWorker(env, time.Hour).reset().walks, 1)
 }
 
 func TestFixedKeysNeedNoWalk(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
-	w.Do("RPUSH", "log", "first")
-	counter := runCountedWorker(w, time.Hour)
-	w.Do("RPUSH", "log", "second")
-	w.WaitForScans()
-	w.AssertRows(flushtest.SelectLines, "first;second")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	env.Do("RPUSH", "log", "first")
+	counter := runCountedWorker(env, time.Hour)
+	env.Do("RPUSH", "log", "second")
+	env.WaitForScans()
+	env.AssertRows(flushtest.SelectLines, "first;second")
 	assert.Equal(t, counter.reset().walks, 0)
 }
 
 // setKeys sets n keys with a prefix to 1.
-func setKeys(w *flushtest.Env, prefix string, n int) {
-	w.T.Helper()
-	w.Do("EVAL", "for i = 1, ARGV[2] do redis.call('SET', ARGV[1] .. i, 1) end", 0, prefix, n)
+func setKeys(env *flushtest.Env, prefix string, n int) {
+	env.T.Helper()
+	env.Do("EVAL", "for i = 1, ARGV[2] do redis.call('SET', ARGV[1] .. i, 1) end", 0, prefix, n)
 }
 
 // The paused mapping has more keys than a walk keeps for it, so it walks alone.
@@ -195,20 +195,20 @@ func TestPausedBacklogHoldsUpNoOtherMapping(t *testing.T) {
 	const keys = 6000
 	mappings, prefix := counterMappings(2), strings.Repeat("a", 2000)
 	mappings[0].Keys = prefix + "{id}"
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), mappings...)
-	counter := runCountedWorker(w, time.Hour)
-	e := w.NewEngine(w.Conn, nil)
-	w.RequireNoError(e.Pause(t.Context(), flush.Pause{Table: "a", Reason: "a migration"}))
-	setKeys(w, prefix, keys)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), mappings...)
+	counter := runCountedWorker(env, time.Hour)
+	e := env.NewEngine(env.Conn, nil)
+	env.RequireNoError(e.Pause(t.Context(), flush.Pause{Table: "a", Reason: "a migration"}))
+	setKeys(env, prefix, keys)
 	counter.reset()
 	for look := 1; look <= 2; look++ {
-		setKeys(w, "b:", 100)
-		w.RequireNoError(e.Now(t.Context()))
-		w.WaitForRows("SELECT count(*), sum(n) FROM b", fmt.Sprint("100 ", 100*look))
+		setKeys(env, "b:", 100)
+		env.RequireNoError(e.Now(t.Context()))
+		env.WaitForRows("SELECT count(*), sum(n) FROM b", fmt.Sprint("100 ", 100*look))
 	}
-	w.RequireNoError(e.Resume(t.Context(), "a"))
-	w.WaitForScans()
-	w.AssertRows("SELECT count(*), sum(n) FROM a", fmt.Sprint(keys, " ", keys))
+	env.RequireNoError(e.Resume(t.Context(), "a"))
+	env.WaitForScans()
+	env.AssertRows("SELECT count(*), sum(n) FROM a", fmt.Sprint(keys, " ", keys))
 	// Whether the worker can join the scans that are due after the pause depends on when each request reaches it.
 	if walks := counter.reset().walks; walks < 4 || walks > 6 {
 		t.Errorf("%d walks, want one for each look, one for the large mapping, and up to three after the pause", walks)
@@ -219,13 +219,13 @@ func TestStepsOfAWalk(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	const others = 44_000
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), counterMappings(20)...)
-	setKeys(w, "a:", 100)
-	setKeys(w, "other:", others)
-	counter := &walkCounter{NoDeadlineConn: w.Conn}
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), counterMappings(20)...)
+	setKeys(env, "a:", 100)
+	setKeys(env, "other:", others)
+	counter := &walkCounter{NoDeadlineConn: env.Conn}
 	walk := func(patterns ...string) walkCounts {
 		t.Helper()
-		e := w.NewEngine(counter, func(cfg *flush.Config) {
+		e := env.NewEngine(counter, func(cfg *flush.Config) {
 			cfg.Mappings = counterMappings(len(patterns))
 			for i, pattern := range patterns {
 				cfg.Mappings[i].Keys, cfg.Mappings[i].Take = pattern, false
@@ -233,11 +233,11 @@ func TestStepsOfAWalk(t *testing.T) {
 			}
 		})
 		_, err := e.Resync(t.Context(), "", nil)
-		w.RequireNoError(err)
+		env.RequireNoError(err)
 		return counter.reset()
 	}
 	var twenty []string
-	for _, m := range w.Config.Mappings {
+	for _, m := range env.Config.Mappings {
 		twenty = append(twenty, m.Keys)
 	}
 	for _, c := range []struct {
@@ -249,13 +249,13 @@ func TestStepsOfAWalk(t *testing.T) {
 		{[]string{"other:{id}:views", "{id}:likes", "a:{id}"}, 100},
 		{[]string{"other:{id}"}, others},
 	} {
-		w.Do("DEL", w.Keys().Dirty, w.Keys().Versions)
+		env.Do("DEL", env.Keys().Dirty, env.Keys().Versions)
 		got := walk(c.patterns...)
 		assert.Equal(t, got.steps, 10, c.patterns)
 		assert.Equal(t, got.keys, c.keys, c.patterns)
 	}
-	w.Do("FLUSHALL")
-	setKeys(w, "a:"+strings.Repeat("x", 1000), 5000)
+	env.Do("FLUSHALL")
+	setKeys(env, "a:"+strings.Repeat("x", 1000), 5000)
 	if got := walk("a:{id}"); got.keys != 5000 || got.mostBytes > 600<<10 {
 		t.Errorf("long keys: %+v, want 5000 keys in steps of about 512 KiB", got)
 	}

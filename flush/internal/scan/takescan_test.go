@@ -19,7 +19,7 @@ import (
 func TestGrowingQueueStaysBehind(t *testing.T) {
 	t.Parallel()
 	rdb, writing, goOn := flushtest.StartRedis(t), make(chan struct{}, 1), make(chan struct{})
-	w := flushtest.NewEnv(t, rdb, flush.Mapping{
+	env := flushtest.NewEnv(t, rdb, flush.Mapping{
 		Keys: "log", Source: flush.Lists, Take: true, Name: "log", Values: []flush.Column{{Name: "line", Type: flush.Text}},
 		Func: func(ctx context.Context, _ *sql.Tx, _ []flush.Entry) error {
 			for {
@@ -33,20 +33,20 @@ func TestGrowingQueueStaysBehind(t *testing.T) {
 			}
 		},
 	})
-	w.RequireNoError(rdb.RPush(t.Context(), "log", "first").Err())
-	e := w.NewEngine(w.Conn, func(c *flush.Config) { c.Interval = time.Hour })
-	locks, err := lockkeeper.New(w.Conn, lockkeeper.Config{TTL: time.Hour})
-	w.RequireNoError(err)
+	env.RequireNoError(rdb.RPush(t.Context(), "log", "first").Err())
+	e := env.NewEngine(env.Conn, func(c *flush.Config) { c.Interval = time.Hour })
+	locks, err := lockkeeper.New(env.Conn, lockkeeper.Config{TTL: time.Hour})
+	env.RequireNoError(err)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- errors.Join(e.Run(ctx, locks), locks.Close(t.Context())) }()
 	defer func() { stop(); <-ended }()
 
 	<-writing
-	w.RequireNoError(rdb.RPush(t.Context(), "log", slices.Repeat([]string{"later"}, 1000)).Err())
-	w.WaitForStatus("the sweep is late", func(s flush.Status) bool { return s.Oldest >= time.Second })
+	env.RequireNoError(rdb.RPush(t.Context(), "log", slices.Repeat([]string{"later"}, 1000)).Err())
+	env.WaitForStatus("the sweep is late", func(s flush.Status) bool { return s.Oldest >= time.Second })
 	close(goOn)
-	w.WaitForStatus("the sweep has ended", func(s flush.Status) bool { return len(s.Members[0].Scans) == 1 })
+	env.WaitForStatus("the sweep has ended", func(s flush.Status) bool { return len(s.Members[0].Scans) == 1 })
 	s, err := e.Status(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, s.Backlogs[0].Entries, 1000)

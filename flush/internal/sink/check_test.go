@@ -23,15 +23,15 @@ import (
 
 func TestSinkCheck(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		check := func() error { return errors.Join(w.Sink.Check(t.Context()), w.Sink.CheckTables(t.Context())) }
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		check := func() error { return errors.Join(env.Sink.Check(t.Context()), env.Sink.CheckTables(t.Context())) }
 		assert.NoError(t, check())
 		for _, tt := range []struct{ change, want string }{
 			{"ALTER TABLE player DROP COLUMN score", "score"},
 			{"DROP TABLE player", "player"},
 			{"DROP TABLE lockkeeper_fence", "apply the migration"},
 		} {
-			storetest.Exec(t, w.DB, tt.change)
+			storetest.Exec(t, env.DB, tt.change)
 			assert.ErrorContains(t, check(), tt.want, tt.change)
 		}
 	})
@@ -70,13 +70,13 @@ func TestTableDoesNotFit(t *testing.T) {
 		{"SQLite", "CREATE TABLE base (id INTEGER PRIMARY KEY, v text" + flushtest.VersionColumn + "; CREATE VIEW old AS SELECT * FROM base", "v text", "is a view"},
 	} {
 		t.Run(c.want, func(t *testing.T) {
-			p := storetest.NewDatabase(t, c.place)
-			db := p.Open(t)
+			database := storetest.NewDatabase(t, c.place)
+			db := database.Open(t)
 			for statement := range strings.SplitSeq(c.tables, "; ") {
 				storetest.Exec(t, db, statement)
 			}
 			name, typ, _ := strings.Cut(c.column, " ")
-			sink, err := flush.NewSQL(db, p.Kind, []flush.Mapping{flushtest.OneColumnMapping("old", flush.Int64, name, flush.Type(typ))})
+			sink, err := flush.NewSQL(db, database.Kind, []flush.Mapping{flushtest.OneColumnMapping("old", flush.Int64, name, flush.Type(typ))})
 			require.NoError(t, err)
 			err = sink.CheckTables(t.Context())
 			require.ErrorContains(t, err, c.want, c.tables)
@@ -95,16 +95,16 @@ func TestTableCannotBeWritten(t *testing.T) {
 		{"rules", "PostgreSQL", "DROP ROLE IF EXISTS reader; CREATE ROLE reader LOGIN; GRANT ALL ON old TO reader; CREATE RULE r AS ON INSERT TO old DO ALSO SELECT 1", "0A000"},
 	} {
 		t.Run(c.place+" "+c.what, func(t *testing.T) {
-			p := storetest.NewDatabase(t, c.place)
-			admin := p.Open(t)
+			database := storetest.NewDatabase(t, c.place)
+			admin := database.Open(t)
 			for statement := range strings.SplitSeq(table+"; "+c.statements, "; ") {
 				storetest.Exec(t, admin, statement)
 			}
-			u, err := url.Parse(p.URL)
+			u, err := url.Parse(database.URL)
 			require.NoError(t, err)
 			u.User = url.UserPassword("reader", "pw")
-			p.URL = u.String()
-			sink, err := flush.NewSQL(p.Open(t), p.Kind, []flush.Mapping{flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text)})
+			database.URL = u.String()
+			sink, err := flush.NewSQL(database.Open(t), database.Kind, []flush.Mapping{flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text)})
 			require.NoError(t, err)
 			sink.Codes(store.ErrorCode)
 			assert.NoError(t, sink.CheckTables(t.Context()))
@@ -157,10 +157,10 @@ func TestKeysOfOneRow(t *testing.T) {
 		{"TEXT COLLATE NOCASE", flush.Text, [2]string{"Ann", "ann"}, "with collation NOCASE, "},
 		{"REAL", flush.Int64, [2]string{"9007199254740993", "9007199254740992"}, "has type REAL, "},
 	}}
-	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
 		_, place, _ := strings.Cut(t.Name(), "/")
-		db := p.Open(t)
-		if p.Kind == sqlfence.Postgres {
+		db := database.Open(t)
+		if database.Kind == sqlfence.Postgres {
 			storetest.Exec(t, db, "CREATE EXTENSION citext")
 			storetest.Exec(t, db, "CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false)")
 		}
@@ -171,25 +171,25 @@ func TestKeysOfOneRow(t *testing.T) {
 			mappings = append(mappings, m)
 			storetest.Exec(t, db, "CREATE TABLE "+m.Table+" (id "+c.declared+" NOT NULL PRIMARY KEY, v TEXT"+flushtest.VersionColumn)
 		}
-		w := flushtest.NewEnvOn(t, p, flushtest.StartRedis(t), mappings...)
+		env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), mappings...)
 		for i, c := range columns[place] {
 			table := mappings[i].Table
-			w.SetMarked(table+":"+c.ids[0], "v", "x")
-			w.RunPass()
-			w.SetMarked(table+":"+c.ids[1], "v", "x")
-			w.RunPass()
-			w.AssertRows("SELECT count(*) FROM "+table, "1")
-			_, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Table: table, Repair: true, Deletes: 1})
+			env.SetMarked(table+":"+c.ids[0], "v", "x")
+			env.RunPass()
+			env.SetMarked(table+":"+c.ids[1], "v", "x")
+			env.RunPass()
+			env.AssertRows("SELECT count(*) FROM "+table, "1")
+			_, err := env.NewEngine(env.Conn, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{Table: table, Repair: true, Deletes: 1})
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s as %s: verify: got %v, want %q", c.declared, c.typ, err, c.want)
 				continue
 			}
-			wantNoScanDeletes(w, table, c.ids[0], c.want)
-			refused := w.Sink.CheckTables(t.Context())
+			wantNoScanDeletes(env, table, c.ids[0], c.want)
+			refused := env.Sink.CheckTables(t.Context())
 			if c.typ == flush.Bytes && strings.Contains(fmt.Sprint(refused), "table "+table+" ") {
 				t.Errorf("a bytes key, which the first release accepts, is refused: %v", refused)
 			}
-			warned, lerr := w.Sink.Losses(t.Context())
+			warned, lerr := env.Sink.Losses(t.Context())
 			if told := fmt.Sprint(refused, warned); lerr != nil || !strings.Contains(told, errors.Unwrap(err).Error()) {
 				t.Errorf("%s as %s: check: got %s, %v, want %v", c.declared, c.typ, told, lerr, err)
 			}
@@ -200,30 +200,30 @@ func TestKeysOfOneRow(t *testing.T) {
 			storetest.Exec(t, db, "ALTER TABLE "+remedy)
 			o := flush.VerifyOptions{Table: table, Repair: true, Deletes: 1}
 			for range 2 { // the first run marks the missing rows
-				if _, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, o); err != nil {
+				if _, err := env.NewEngine(env.Conn, nil).Verify(t.Context(), env.Sink, o); err != nil {
 					t.Errorf("%s as %s: after the remedy: %v", c.declared, c.typ, err)
 				}
-				w.RunPass()
+				env.RunPass()
 			}
-			w.AssertRows("SELECT count(*) FROM "+table, "2")
+			env.AssertRows("SELECT count(*) FROM "+table, "2")
 		}
 	})
 }
 
 // wantNoScanDeletes checks that a scan leaves the row of a missing key, because another key has the same row.
-func wantNoScanDeletes(w *flushtest.Env, table, id, want string) {
-	w.T.Helper()
-	e := w.NewEngine(w.Conn, nil)
-	_, err := e.Scan(w.T.Context(), table)
-	assert.NoError(w.T, err)
-	w.Do("DEL", table+":"+id)
-	result, err := e.Scan(w.T.Context(), table)
-	assert.ErrorContains(w.T, err, want, table)
-	assert.Equal(w.T, result.Gone, 1, table)
-	assert.Equal(w.T, result.Deleted, 0, table)
-	w.RunPass()
-	w.AssertRows("SELECT count(*) FROM "+table, "1")
-	w.Do("HSET", table+":"+id, "v", "x")
+func wantNoScanDeletes(env *flushtest.Env, table, id, want string) {
+	env.T.Helper()
+	e := env.NewEngine(env.Conn, nil)
+	_, err := e.Scan(env.T.Context(), table)
+	assert.NoError(env.T, err)
+	env.Do("DEL", table+":"+id)
+	result, err := e.Scan(env.T.Context(), table)
+	assert.ErrorContains(env.T, err, want, table)
+	assert.Equal(env.T, result.Gone, 1, table)
+	assert.Equal(env.T, result.Deleted, 0, table)
+	env.RunPass()
+	env.AssertRows("SELECT count(*) FROM "+table, "1")
+	env.Do("HSET", table+":"+id, "v", "x")
 }
 
 // TestLosses: the check names the columns of an existing table that round without an error, or read a text
@@ -235,18 +235,18 @@ func TestLosses(t *testing.T) {
 		m.Columns = append(m.Columns, flush.Column{Name: name, Type: typ})
 	}
 	slices.SortFunc(m.Columns, func(a, b flush.Column) int { return cmp.Compare(a.Name, b.Name) })
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		at, price, want := "DATETIME", "DECIMAL(10,2)", []string{`"at" of table "lossy" has type `, "map it as date", "stores only 6 significant digits", "drops the time of day", "stores only 15 significant digits", "map it as timestamp", "at most 2 decimal places", "rounds numbers to 0 decimal places", "at most 3 decimal places"}
-		switch w.Database.Kind {
+		switch env.Database.Kind {
 		case sqlfence.Postgres:
-			storetest.Exec(t, w.DB, "CREATE DOMAIN cents AS DECIMAL(10,2)")
+			storetest.Exec(t, env.DB, "CREATE DOMAIN cents AS DECIMAL(10,2)")
 			at, price = "TIMESTAMP(0)", "cents"
 		case sqlfence.SQLite:
 			want = slices.Repeat([]string{"receives timestamps as text"}, 2)
 		}
-		storetest.Exec(t, w.DB, "CREATE TABLE lossy (id BIGINT PRIMARY KEY, at "+at+", day TIMESTAMP(6), price "+price+`, ranking INTEGER, whole BIGINT, exact DECIMAL(10,2),
+		storetest.Exec(t, env.DB, "CREATE TABLE lossy (id BIGINT PRIMARY KEY, at "+at+", day TIMESTAMP(6), price "+price+`, ranking INTEGER, whole BIGINT, exact DECIMAL(10,2),
 			half FLOAT(20), late DATE, lengthy DOUBLE PRECISION, short FLOAT(20), born DATE, tax DECIMAL(8,3), logged TIMESTAMP(6) NULL, lockkeeper_version BIGINT NOT NULL)`)
-		list, err := w.Sink.Losses(t.Context())
+		list, err := env.Sink.Losses(t.Context())
 		require.NoError(t, err, want)
 		require.Len(t, list, len(want), want)
 		for i, part := range want {
@@ -256,9 +256,9 @@ func TestLosses(t *testing.T) {
 }
 
 func TestLossesOfSpellingOnSQLite(t *testing.T) {
-	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t), flushtest.OneColumnMapping("old", flush.UUID, "v", flush.Timestamp))
-	w.Exec("CREATE TABLE old (id char(32) PRIMARY KEY, v DATETIME" + flushtest.VersionColumn)
-	losses, err := w.Sink.Losses(t.Context())
+	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t), flushtest.OneColumnMapping("old", flush.UUID, "v", flush.Timestamp))
+	env.Exec("CREATE TABLE old (id char(32) PRIMARY KEY, v DATETIME" + flushtest.VersionColumn)
+	losses, err := env.Sink.Losses(t.Context())
 	require.NoError(t, err)
 	require.Len(t, losses, 2)
 	assert.Contains(t, losses[0], "with dashes")
@@ -267,15 +267,15 @@ func TestLossesOfSpellingOnSQLite(t *testing.T) {
 
 // TestSharedTableWarnings: the checks say that whole rows are made and deleted, and leave the table's rules alone.
 func TestSharedTableWarnings(t *testing.T) {
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.Exec("CREATE TABLE account (id VARCHAR(20) PRIMARY KEY, v BIGINT, password TEXT NOT NULL, email VARCHAR(50) UNIQUE"+flushtest.VersionColumn,
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.Exec("CREATE TABLE account (id VARCHAR(20) PRIMARY KEY, v BIGINT, password TEXT NOT NULL, email VARCHAR(50) UNIQUE"+flushtest.VersionColumn,
 			"CREATE TABLE post (author VARCHAR(20), FOREIGN KEY (author) REFERENCES account (id) ON DELETE CASCADE)")
-		effects, err := w.Sink.SideEffects(t.Context())
+		effects, err := env.Sink.SideEffects(t.Context())
 		require.NoError(t, err)
 		require.Len(t, effects, 2)
 		assert.Contains(t, effects[0], "(password, email), but the flush inserts and deletes whole rows")
 		assert.Contains(t, effects[1], `"post"`)
-		err = w.Sink.CheckTables(t.Context())
+		err = env.Sink.CheckTables(t.Context())
 		if err == nil || regexp.MustCompile(`(?i)a default|drop|alter`).MatchString(err.Error()) {
 			t.Error(err)
 		}
@@ -284,20 +284,20 @@ func TestSharedTableWarnings(t *testing.T) {
 
 func TestZoneOfDatabaseIsNoticed(t *testing.T) {
 	t.Parallel()
-	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
-		w.CreateVisits()
-		w.Exec(fmt.Sprintf(`ALTER DATABASE "%s" SET TimeZone = 'Asia/Shanghai'`, flushtest.QueryText(t, w.DB, "SELECT current_database()")))
-		w.DB = w.Database.Open(t)
+	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+		env.CreateVisits()
+		env.Exec(fmt.Sprintf(`ALTER DATABASE "%s" SET TimeZone = 'Asia/Shanghai'`, flushtest.QueryText(t, env.DB, "SELECT current_database()")))
+		env.DB = env.Database.Open(t)
 		for storedIn, want := range map[string]int{"Asia/Shanghai": 0, "UTC": 0, "": 3} {
 			m := flushtest.Visits()
 			m.Columns[2].Zone = "Asia/Shanghai"
 			for i := range m.Columns {
 				m.Columns[i].StoredIn = storedIn
 			}
-			w.EditMappings(m)
-			losses, err := w.Sink.Losses(t.Context())
-			w.RequireNoError(err)
-			refusal := w.Sink.CheckZones(t.Context())
+			env.EditMappings(m)
+			losses, err := env.Sink.Losses(t.Context())
+			env.RequireNoError(err)
+			refusal := env.Sink.CheckZones(t.Context())
 			if strings.Count(fmt.Sprint(losses), "time zone is Asia/Shanghai") != want || (refusal != nil) != (want > 0) {
 				t.Errorf("with stored_in: %q, the losses are %q, and the zones have %v", storedIn, losses, refusal)
 			}
@@ -307,14 +307,14 @@ func TestZoneOfDatabaseIsNoticed(t *testing.T) {
 
 func TestLocalTimeForMomentInStatementIsNoticed(t *testing.T) {
 	t.Parallel()
-	flushtest.ForDatabases(t, []string{"MariaDB"}, func(t *testing.T, w *flushtest.Env) {
-		w.CreateVisits()
+	flushtest.ForDatabases(t, []string{"MariaDB"}, func(t *testing.T, env *flushtest.Env) {
+		env.CreateVisits()
 		for column, want := range map[string]int{"wall": 0, "moment": 1} {
-			w.EditMappings(flush.Mapping{
+			env.EditMappings(flush.Mapping{
 				Keys: "new:{id}", Name: "new", Take: true, Values: flushtest.Visits().Columns[:1], SQL: []string{"UPDATE visit SET " + column + " = :wall"},
 			})
-			losses, err := w.Sink.Losses(t.Context())
-			w.RequireNoError(err)
+			losses, err := env.Sink.Losses(t.Context())
+			env.RequireNoError(err)
 			if strings.Count(fmt.Sprint(losses), "remove its stored_in") != want {
 				t.Errorf("for the column %s, the losses are %q", column, losses)
 			}

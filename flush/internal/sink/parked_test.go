@@ -17,23 +17,23 @@ func TestIncrementsForAMissingRowAddUp(t *testing.T) {
 		{Name: "n", Type: flush.Int64, Merge: flush.Add}, {Name: "cost", Type: "decimal(10,2)", Merge: flush.Add},
 		{Name: "top", Type: flush.Int64, Merge: flush.Max}, {Name: "page", Type: flush.Text},
 	}}
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		storetest.Exec(t, w.DB, "CREATE TABLE stats (id bigint PRIMARY KEY, n bigint, cost decimal(10,2), top bigint, page varchar(9))")
-		s := w.NewSession()
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		storetest.Exec(t, env.DB, "CREATE TABLE stats (id bigint PRIMARY KEY, n bigint, cost decimal(10,2), top bigint, page varchar(9))")
+		s := env.NewSession()
 		for i, fields := range [][]any{{"n", 1, "top", 9, "page", "a"}, {"n", 2, "cost", "0.25", "top", 3, "page", "b"}, {"n", -7, "cost", "1.5", "page", "c"}} {
 			if i == 2 {
-				s = w.NewSession()
+				s = env.NewSession()
 			}
-			w.Do(append([]any{"HSET", "stats:1"}, fields...)...)
-			w.RunPassWith(s)
+			env.Do(append([]any{"HSET", "stats:1"}, fields...)...)
+			env.RunPassWith(s)
 		}
-		w.AssertDirtyAndParked(0, 1)
-		w.AssertRows("SELECT count(*) FROM lockkeeper_parked", "1")
-		storetest.Exec(t, w.DB, "INSERT INTO stats VALUES (1, 10, 1, 5, '')")
-		w.RetryEntries()
-		w.RunPassWith(s)
-		w.AssertRows("SELECT n, cost, top, page FROM stats", "6 2.75 9 c")
-		w.AssertDirtyAndParked(0, 0)
+		env.AssertDirtyAndParked(0, 1)
+		env.AssertRows("SELECT count(*) FROM lockkeeper_parked", "1")
+		storetest.Exec(t, env.DB, "INSERT INTO stats VALUES (1, 10, 1, 5, '')")
+		env.RetryEntries()
+		env.RunPassWith(s)
+		env.AssertRows("SELECT n, cost, top, page FROM stats", "6 2.75 9 c")
+		env.AssertDirtyAndParked(0, 0)
 	}, m)
 }
 
@@ -65,17 +65,17 @@ func (t repeatingTerm) Write(ctx context.Context, number int64, rows []flush.Row
 // TestSumThatGrowsAfterItWasReadIsWrittenWhole: the first transaction for it fails, behind a Term of the user's own.
 func TestSumThatGrowsAfterItWasReadIsWrittenWhole(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.CounterCases()["added"].Mapping)
-	w.CreateCounts()
-	w.Do("HSET", "n", 4, 5)
-	w.RunPass()
-	storetest.Exec(t, w.DB, "INSERT INTO counts (id, n) VALUES (4, 0)")
-	w.RetryEntries()
-	e, err := flush.New(w.Conn, repeatingSink{w.Sink, func() {
-		storetest.Exec(t, w.DB, "UPDATE lockkeeper_parked SET value = '8'")
-		storetest.Exec(t, w.DB, "CREATE TRIGGER refuse BEFORE UPDATE ON counts BEGIN SELECT RAISE(ABORT, 'no'); END")
-	}, func() { storetest.Exec(t, w.DB, "DROP TRIGGER refuse") }}, w.Config)
-	w.RequireNoError(err)
-	w.RunPassWith(w.Begin(e))
-	w.AssertRows(flushtest.SelectCounts, "0;0;0;8")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.CounterCases()["added"].Mapping)
+	env.CreateCounts()
+	env.Do("HSET", "n", 4, 5)
+	env.RunPass()
+	storetest.Exec(t, env.DB, "INSERT INTO counts (id, n) VALUES (4, 0)")
+	env.RetryEntries()
+	e, err := flush.New(env.Conn, repeatingSink{env.Sink, func() {
+		storetest.Exec(t, env.DB, "UPDATE lockkeeper_parked SET value = '8'")
+		storetest.Exec(t, env.DB, "CREATE TRIGGER refuse BEFORE UPDATE ON counts BEGIN SELECT RAISE(ABORT, 'no'); END")
+	}, func() { storetest.Exec(t, env.DB, "DROP TRIGGER refuse") }}, env.Config)
+	env.RequireNoError(err)
+	env.RunPassWith(env.Begin(e))
+	env.AssertRows(flushtest.SelectCounts, "0;0;0;8")
 }

@@ -19,16 +19,16 @@ import (
 func TestNarrowColumns(t *testing.T) {
 	m := flush.Mapping{Keys: "n:{id}", Table: "narrow", Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{
 		{Name: "name", Type: flush.Text, Field: "n"}, {Name: "level", Type: flush.Int64}, {Name: "price", Type: flush.Decimal(10, 2)}, {Name: "city", Type: flush.Text}}}
-	storetest.ForDatabases(t, append([]string{"MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"}, flushtest.DatabaseServers...), func(t *testing.T, p storetest.Database) {
+	storetest.ForDatabases(t, append([]string{"MariaDB with REPEATABLE READ", "MySQL with REPEATABLE READ"}, flushtest.DatabaseServers...), func(t *testing.T, database storetest.Database) {
 		text, city := "VARCHAR(5)", "VARCHAR(5)"
-		if p.IsMySQL() {
+		if database.IsMySQL() {
 			text, city = text+" CHARACTER SET utf8mb3", city+" CHARACTER SET latin1"
 		}
-		if p.Plain {
-			p.URL += "%3Fsql_mode=''"
+		if database.Plain {
+			database.URL += "%3Fsql_mode=''"
 		}
-		w := flushtest.NewEnvOn(t, p, flushtest.StartRedis(t), m)
-		storetest.Exec(t, w.DB, "CREATE TABLE narrow (id BIGINT PRIMARY KEY, name "+text+", level SMALLINT, price DECIMAL(5,2), city "+city+", lockkeeper_version BIGINT NOT NULL)")
+		env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), m)
+		storetest.Exec(t, env.DB, "CREATE TABLE narrow (id BIGINT PRIMARY KEY, name "+text+", level SMALLINT, price DECIMAL(5,2), city "+city+", lockkeeper_version BIGINT NOT NULL)")
 		bad := []struct{ field, value, column, reason string }{
 			{"n", "Annabel", "name", `field "n": "Annabel" does not fit into `},
 			{"level", "40000", "level", `field "level": 40000 does not fit into smallint`},
@@ -36,17 +36,17 @@ func TestNarrowColumns(t *testing.T) {
 			{"n", "😀", "name", `field "n": "😀" contains a character that utf8mb3 can't store: convert the column to utf8mb4`},
 			{"city", "Łódź", "city", `field "city": "Łódź" contains a character that latin1 can't store: convert the column to utf8mb4`},
 		}
-		if p.Kind == sqlfence.Postgres {
+		if database.Kind == sqlfence.Postgres {
 			bad = bad[:3]
 		}
 		for i, b := range bad {
-			w.SetMarked(fmt.Sprint("n:", i), b.field, b.value)
-			w.SetMarked(fmt.Sprint("n:", 10+i), "n", "Anna", "level", "-32768", "price", "999.99")
+			env.SetMarked(fmt.Sprint("n:", i), b.field, b.value)
+			env.SetMarked(fmt.Sprint("n:", 10+i), "n", "Anna", "level", "-32768", "price", "999.99")
 		}
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: 2 * len(bad), Upserts: len(bad), Parked: len(bad)})
-		w.AssertRows("SELECT count(*), min(name), min(level), min(price) FROM narrow", fmt.Sprint(len(bad), " Anna -32768 999.99"))
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: 2 * len(bad), Upserts: len(bad), Parked: len(bad)})
+		env.AssertRows("SELECT count(*), min(name), min(level), min(price) FROM narrow", fmt.Sprint(len(bad), " Anna -32768 999.99"))
 		for i, b := range bad {
-			if p := w.GetParked(fmt.Sprint("n:", i)); p.Column != b.column || !strings.HasPrefix(p.Reason, "the database refuses it: "+b.reason) || p.Code == "" {
+			if p := env.GetParked(fmt.Sprint("n:", i)); p.Column != b.column || !strings.HasPrefix(p.Reason, "the database refuses it: "+b.reason) || p.Code == "" {
 				t.Errorf("%+v; want %s", p, b.reason)
 			}
 		}
@@ -83,23 +83,23 @@ func TestKeysBeyondColumn(t *testing.T) {
 		{"MySQL", "CREATE TABLE old (id CHAR(3) COLLATE utf8mb4_0900_bin PRIMARY KEY, v text" + flushtest.VersionColumn, flush.Text, "ab", "ab "},
 	} {
 		t.Run(c.place+" "+c.bad, func(t *testing.T) {
-			w := flushtest.NewEnvOn(t, storetest.NewDatabase(t, c.place), flushtest.StartMiniredis(t), flushtest.OneColumnMapping("old", c.typ, "v", flush.Text))
-			w.Exec(strings.Split(c.tables, "; ")...)
-			w.SetMarked("a:"+c.good, "v", "x")
-			w.SetMarked("a:"+c.bad, "v", "x")
-			w.AssertStats(w.RunPass(), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
+			env := flushtest.NewEnvOn(t, storetest.NewDatabase(t, c.place), flushtest.StartMiniredis(t), flushtest.OneColumnMapping("old", c.typ, "v", flush.Text))
+			env.Exec(strings.Split(c.tables, "; ")...)
+			env.SetMarked("a:"+c.good, "v", "x")
+			env.SetMarked("a:"+c.bad, "v", "x")
+			env.AssertStats(env.RunPass(), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
 			unmarked := "a:" + c.bad[:len(c.bad)-1] + "1"
-			w.Do("HSET", unmarked, "v", "x")
-			found, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Deletes: 1, Repair: true})
+			env.Do("HSET", unmarked, "v", "x")
+			found, err := env.NewEngine(env.Conn, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{Deletes: 1, Repair: true})
 			require.NoError(t, err)
 			assert.Equal(t, found[0].Same, 1)
 			assert.Equal(t, found[0].Differ+found[0].Unreadable, 1)
 			assert.Equal(t, found[0].Orphans, 0)
-			w.DeleteMarked("a:" + c.bad)
-			w.DeleteMarked(unmarked)
-			s := w.RunPass()
+			env.DeleteMarked("a:" + c.bad)
+			env.DeleteMarked(unmarked)
+			s := env.RunPass()
 			assert.Equal(t, s.Parked, 0, s)
-			w.AssertRows("SELECT count(*) FROM old", "1")
+			env.AssertRows("SELECT count(*) FROM old", "1")
 		})
 	}
 }
@@ -108,28 +108,28 @@ func TestKeysBeyondColumn(t *testing.T) {
 // later is parked.
 func TestDuplicate(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		length := ""
-		if w.Database.IsMySQL() {
+		if env.Database.IsMySQL() {
 			length = "(100)"
 		}
-		storetest.Exec(t, w.DB, "CREATE UNIQUE INDEX one_name ON player (name"+length+")")
-		assert.NoError(t, w.Sink.CheckTables(t.Context()))
-		s := w.NewSession()
-		w.SetMarked("player:1", "name", "Ann")
-		w.RunPassWith(s)
-		w.SetMarked("player:2", "name", "Ann", "points", "2")
-		w.SetMarked("player:3", "name", "Cid")
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
-		w.AssertRows(flushtest.SelectPlayers, "1 Ann -;3 Cid -")
-		if p := w.GetParked("player:2"); w.Database.IsMySQL() && !strings.Contains(p.Reason, `a row with a different key has the same values in the unique index "one_name" on (name`) {
+		storetest.Exec(t, env.DB, "CREATE UNIQUE INDEX one_name ON player (name"+length+")")
+		assert.NoError(t, env.Sink.CheckTables(t.Context()))
+		s := env.NewSession()
+		env.SetMarked("player:1", "name", "Ann")
+		env.RunPassWith(s)
+		env.SetMarked("player:2", "name", "Ann", "points", "2")
+		env.SetMarked("player:3", "name", "Cid")
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Parked: 1})
+		env.AssertRows(flushtest.SelectPlayers, "1 Ann -;3 Cid -")
+		if p := env.GetParked("player:2"); env.Database.IsMySQL() && !strings.Contains(p.Reason, `a row with a different key has the same values in the unique index "one_name" on (name`) {
 			t.Errorf("%+v", p)
 		}
-		w.SetMarked("player:1", "name", "Amy", "points", "1") // the row itself can be changed
-		w.RunPassWith(s)
-		w.RetryParked(w.AllParked()...)
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 1})
-		w.AssertRows(flushtest.SelectPlayers, "1 Amy 1;2 Ann 2;3 Cid -")
+		env.SetMarked("player:1", "name", "Amy", "points", "1") // the row itself can be changed
+		env.RunPassWith(s)
+		env.RetryParked(env.AllParked()...)
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 1, Upserts: 1})
+		env.AssertRows(flushtest.SelectPlayers, "1 Amy 1;2 Ann 2;3 Cid -")
 	}, flushtest.Players())
 }
 
@@ -138,14 +138,14 @@ func TestMembersWithOneRow(t *testing.T) {
 	t.Parallel()
 	m := flush.Mapping{Keys: "tags:{id}", Source: flush.Sets, Table: "tag", Create: true,
 		Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: "member", Type: flush.Text}}}
-	flushtest.ForDatabases(t, []string{"MariaDB"}, func(t *testing.T, w *flushtest.Env) {
-		w.Exec("ALTER TABLE tag MODIFY member VARCHAR(20) COLLATE utf8mb4_general_ci NOT NULL")
-		w.Sink = w.NewSink(w.DB)
-		w.DoMarked("tags:1", "SADD", "Ann", "ann")
-		w.DoMarked("tags:2", "SADD", "Bob")
-		w.RunPass()
-		w.AssertRows("SELECT id, member FROM tag ORDER BY id", "1 Ann;2 Bob")
-		w.AssertContains(w.GetParked("tags:1").Reason, "is missing")
+	flushtest.ForDatabases(t, []string{"MariaDB"}, func(t *testing.T, env *flushtest.Env) {
+		env.Exec("ALTER TABLE tag MODIFY member VARCHAR(20) COLLATE utf8mb4_general_ci NOT NULL")
+		env.Sink = env.NewSink(env.DB)
+		env.DoMarked("tags:1", "SADD", "Ann", "ann")
+		env.DoMarked("tags:2", "SADD", "Bob")
+		env.RunPass()
+		env.AssertRows("SELECT id, member FROM tag ORDER BY id", "1 Ann;2 Bob")
+		env.AssertContains(env.GetParked("tags:1").Reason, "is missing")
 	}, m)
 }
 
@@ -153,9 +153,9 @@ func TestNewRowLacksAFieldThatIsNotNull(t *testing.T) {
 	t.Parallel()
 	m := flush.Mapping{Keys: "post:{id}", Take: true, Table: "post", Key: flushtest.ViewCounts().Key,
 		Columns: []flush.Column{{Name: "title", Type: flush.Text}, {Name: "views", Type: flush.Int64}}}
-	flushtest.ForDatabases(t, []string{"MariaDB"}, func(t *testing.T, w *flushtest.Env) {
-		w.CreatePosts().Do("HSET", "post:4", "views", 5)
-		w.RunPass()
-		w.AssertContains(w.ParkedEntries(), `field "title": the value is missing, but the column is NOT NULL`)
+	flushtest.ForDatabases(t, []string{"MariaDB"}, func(t *testing.T, env *flushtest.Env) {
+		env.CreatePosts().Do("HSET", "post:4", "views", 5)
+		env.RunPass()
+		env.AssertContains(env.ParkedEntries(), `field "title": the value is missing, but the column is NOT NULL`)
 	}, m)
 }

@@ -29,9 +29,9 @@ func TestServerInAnotherLanguage(t *testing.T) {
 	}
 }
 
-func serverInAnotherLanguage(t *testing.T, p storetest.Database) {
-	admin := p.Open(t)
-	u, err := url.Parse(p.URL)
+func serverInAnotherLanguage(t *testing.T, database storetest.Database) {
+	admin := database.Open(t)
+	u, err := url.Parse(database.URL)
 	require.NoError(t, err)
 	storetest.Exec(t, admin, "CREATE USER worker IDENTIFIED BY 'pw'")
 	storetest.Exec(t, admin, "GRANT ALL ON "+u.Path[1:]+".* TO worker")
@@ -39,7 +39,7 @@ func serverInAnotherLanguage(t *testing.T, p storetest.Database) {
 	db, _, err := store.Open(t.Context(), u.String())
 	require.NoError(t, err)
 	defer func() { _ = db.Close() }()
-	sink, err := flush.NewSQL(db, p.Kind, []flush.Mapping{flushtest.Players()})
+	sink, err := flush.NewSQL(db, database.Kind, []flush.Mapping{flushtest.Players()})
 	require.NoError(t, err)
 	sink.Codes(store.ErrorCode)
 
@@ -71,41 +71,41 @@ func wantError(t *testing.T, what string, err error, want string) {
 // TestCausesOnPostgres: a database that has become read-only, and a pooler that gives a transaction
 // another session, which lacks its prepared statements.
 func TestCausesOnPostgres(t *testing.T) {
-	p := storetest.NewDatabase(t, "PostgreSQL")
-	w := flushtest.NewEnvOn(t, p, flushtest.StartRedis(t))
-	w.DB.SetMaxOpenConns(1)
-	s := w.NewSession()
-	w.SetMarked("player:1", "points", "1")
-	w.RunPassWith(s)
+	database := storetest.NewDatabase(t, "PostgreSQL")
+	env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t))
+	env.DB.SetMaxOpenConns(1)
+	s := env.NewSession()
+	env.SetMarked("player:1", "points", "1")
+	env.RunPassWith(s)
 
-	storetest.Exec(t, w.DB, "SET default_transaction_read_only = on")
-	_, err := w.Sink.Claim(t.Context(), flushtest.JobName, storetest.NewHolder(9))
+	storetest.Exec(t, env.DB, "SET default_transaction_read_only = on")
+	_, err := env.Sink.Claim(t.Context(), flushtest.JobName, storetest.NewHolder(9))
 	wantError(t, "a claim on a read-only database", err, "connect to a writable primary, not a replica")
-	storetest.Exec(t, w.DB, "SET default_transaction_read_only = off")
+	storetest.Exec(t, env.DB, "SET default_transaction_read_only = off")
 
-	storetest.Exec(t, w.DB, "DEALLOCATE ALL") // as in another session
-	w.SetMarked("player:1", "points", "2")
+	storetest.Exec(t, env.DB, "DEALLOCATE ALL") // as in another session
+	env.SetMarked("player:1", "points", "2")
 	_, err = s.Pass(t.Context())
 	wantError(t, "without the prepared statements", err, "add ?pooler=true")
 
-	u, _ := url.Parse(p.URL)
-	storetest.Exec(t, w.DB, "ALTER DATABASE "+u.Path[1:]+" SET default_transaction_read_only = on")
-	_, _, err = store.Open(t.Context(), p.URL)
+	u, _ := url.Parse(database.URL)
+	storetest.Exec(t, env.DB, "ALTER DATABASE "+u.Path[1:]+" SET default_transaction_read_only = on")
+	_, _, err = store.Open(t.Context(), database.URL)
 	wantError(t, "a read-only database", err, "the database is read-only: connect to the primary")
 }
 
 // onEachSink runs a test on each database, with a sink that has only Lockkeeper's own tables.
 func onEachSink(t *testing.T, test func(t *testing.T, s *sink.SQL)) {
 	t.Helper()
-	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, p storetest.Database) {
-		p.LongTimeouts = true
-		db := p.Open(t)
-		tables, err := dialect.New(p.Kind)
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) {
+		database.LongTimeouts = true
+		db := database.Open(t)
+		tables, err := dialect.New(database.Kind)
 		require.NoError(t, err)
 		for _, statement := range tables.CreateTaken() {
 			storetest.Exec(t, db, statement)
 		}
-		test(t, &sink.SQL{DB: db, Fence: p.NewFenceStore(t, db), Tables: tables, ErrorCodeOf: store.ErrorCode})
+		test(t, &sink.SQL{DB: db, Fence: database.NewFenceStore(t, db), Tables: tables, ErrorCodeOf: store.ErrorCode})
 	})
 }
 

@@ -16,16 +16,16 @@ func TestRemovedEntryInTableThatIgnoresCase(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Carts()
 	m.Create, m.Key = false, flushtest.Columns("owner text", "sku text")
-	flushtest.ForDatabases(t, []string{"SQLite", "MariaDB"}, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForDatabases(t, []string{"SQLite", "MariaDB"}, func(t *testing.T, env *flushtest.Env) {
 		text := "varchar(20) COLLATE utf8mb4_general_ci"
-		if w.Database.Kind == sqlfence.SQLite {
+		if env.Database.Kind == sqlfence.SQLite {
 			text = "text COLLATE NOCASE"
 		}
-		w.Exec(fmt.Sprintf("CREATE TABLE cart (owner %s, sku %[1]s, n bigint, PRIMARY KEY (owner, sku))", text),
+		env.Exec(fmt.Sprintf("CREATE TABLE cart (owner %s, sku %[1]s, n bigint, PRIMARY KEY (owner, sku))", text),
 			"INSERT INTO cart VALUES ('ann', 'HAT', 1), ('ann', 'gone', 1), ('ANN', 'of another key', 1)")
-		w.Do("HSET", "cart:ann", "hat", 2)
-		w.PassUntilIdle(w.NewSession())
-		w.AssertRows(flushtest.SelectCarts, "ann HAT 2;ANN of another key 1")
+		env.Do("HSET", "cart:ann", "hat", 2)
+		env.PassUntilIdle(env.NewSession())
+		env.AssertRows(flushtest.SelectCarts, "ann HAT 2;ANN of another key 1")
 	}, m)
 }
 
@@ -36,22 +36,22 @@ func TestPagesOfRowsWithLocalTimes(t *testing.T) {
 		Keys: "slots", Source: flush.Sets, Missing: flush.Delete, Table: "slot",
 		Key: []flush.Column{{Name: "wall", Field: "member", Type: flush.Timestamp, StoredIn: "America/New_York"}},
 	}
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		typ := "datetime"
-		if w.Database.Kind == sqlfence.Postgres {
+		if env.Database.Kind == sqlfence.Postgres {
 			typ = "timestamp"
 		}
-		w.Exec("CREATE TABLE slot (wall " + typ + " PRIMARY KEY)")
+		env.Exec("CREATE TABLE slot (wall " + typ + " PRIMARY KEY)")
 		var values []string
 		for i := range 4999 {
 			values = append(values, time.Unix(int64(i), 0).UTC().Format("('2006-01-02 15:04:05')"))
 		}
-		w.Exec("INSERT INTO slot VALUES "+strings.Join(values, ", "), "INSERT INTO slot VALUES ('2026-03-08 03:10:00'), ('2026-03-08 03:20:00')")
-		if p := w.FirstPlan(); p.Delete != 5001 {
+		env.Exec("INSERT INTO slot VALUES "+strings.Join(values, ", "), "INSERT INTO slot VALUES ('2026-03-08 03:10:00'), ('2026-03-08 03:20:00')")
+		if p := env.FirstPlan(); p.Delete != 5001 {
 			t.Errorf("the plan deletes %d rows", p.Delete)
 		}
-		w.Exec("INSERT INTO slot VALUES ('2026-03-08 02:30:00')")
-		if p := w.FirstPlan(); p.Delete != 5001 {
+		env.Exec("INSERT INTO slot VALUES ('2026-03-08 02:30:00')")
+		if p := env.FirstPlan(); p.Delete != 5001 {
 			t.Errorf("with a time that the clocks skip, the plan deletes %d rows", p.Delete)
 		}
 	}, m)

@@ -181,9 +181,9 @@ func TestExistingColumns(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	columns := map[string][]oldColumn{"PostgreSQL": oldPostgres, "PostgreSQL behind a pooler": oldPostgres, "MariaDB": oldMariaDB, "MySQL": oldMySQL, "SQLite": oldSQLite}
-	storetest.ForDatabases(t, append([]string{"PostgreSQL behind a pooler"}, storetest.Kinds...), func(t *testing.T, p storetest.Database) {
+	storetest.ForDatabases(t, append([]string{"PostgreSQL behind a pooler"}, storetest.Kinds...), func(t *testing.T, database storetest.Database) {
 		_, name, _ := strings.Cut(t.Name(), "/")
-		db := p.Open(t)
+		db := database.Open(t)
 		if strings.HasPrefix(name, "PostgreSQL") {
 			for statement := range strings.SplitSeq(oldTypes, ";") {
 				storetest.Exec(t, db, statement)
@@ -197,19 +197,19 @@ func TestExistingColumns(t *testing.T) {
 			mappings = append(mappings, flush.Mapping{Keys: fmt.Sprintf("old%d:{id}", i), Table: fmt.Sprintf("old%d", i),
 				Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: fmt.Sprintf("v%d", i), Field: "v", Type: c.typ}}})
 		}
-		w := flushtest.NewEnvOn(t, p, flushtest.StartRedis(t), mappings...)
-		assert.NoError(t, w.Sink.CheckTables(t.Context()))
+		env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), mappings...)
+		assert.NoError(t, env.Sink.CheckTables(t.Context()))
 		parked := 0
 		for i, c := range list {
-			w.SetMarked(fmt.Sprintf("old%d:1", i), "v", c.good)
-			w.SetMarked(fmt.Sprintf("old%d:2", i), "other", "NULL")
-			w.SetMarked(fmt.Sprintf("old%d:4", i), "v", c.other)
+			env.SetMarked(fmt.Sprintf("old%d:1", i), "v", c.good)
+			env.SetMarked(fmt.Sprintf("old%d:2", i), "other", "NULL")
+			env.SetMarked(fmt.Sprintf("old%d:4", i), "v", c.other)
 			if c.bad != "" {
-				w.SetMarked(fmt.Sprintf("old%d:3", i), "v", c.bad)
+				env.SetMarked(fmt.Sprintf("old%d:3", i), "v", c.bad)
 				parked++
 			}
 		}
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: 3*len(list) + parked, Upserts: 3 * len(list), Parked: parked})
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: 3*len(list) + parked, Upserts: 3 * len(list), Parked: parked})
 		for i, c := range list {
 			if c.stored == "" {
 				c.stored = c.good
@@ -221,33 +221,33 @@ func TestExistingColumns(t *testing.T) {
 		}
 		for i, c := range list {
 			if c.bad != "" && !strings.Contains(c.declared, "CHECK") { // a CHECK may be about several columns
-				if p := w.GetParked(fmt.Sprintf("old%d:3", i)); p.Column != fmt.Sprint("v", i) || !strings.HasPrefix(p.Reason, `the database refuses it: field "v": `) {
+				if p := env.GetParked(fmt.Sprintf("old%d:3", i)); p.Column != fmt.Sprint("v", i) || !strings.HasPrefix(p.Reason, `the database refuses it: field "v": `) {
 					t.Errorf("%s as %s: parked without column or remedy: %+v", c.declared, c.typ, p)
 				}
 			}
 		}
-		compareOld(w, list)
+		compareOld(env, list)
 		var loadable []flush.Mapping // a float has lost the digits of a decimal
 		for i, c := range list {
 			if !strings.HasPrefix(string(c.typ), "decimal") || !slices.Contains([]string{"real", "double precision", "FLOAT"}, c.declared) {
 				loadable = append(loadable, mappings[i])
 			}
 		}
-		w.WithMappings(loadable...).AssertLoadRoundTrip()
+		env.WithMappings(loadable...).AssertLoadRoundTrip()
 	})
 }
 
 // compareOld checks that verify reports no difference if a column only spells a value in its own way. It
 // reports all others: in the database, on Redis, and for a value that the column can't have.
-func compareOld(w *flushtest.Env, list []oldColumn) {
-	w.T.Helper()
+func compareOld(env *flushtest.Env, list []oldColumn) {
+	env.T.Helper()
 	verify := func(what string, differ func(c *oldColumn) int) {
-		w.T.Helper()
-		found := w.Verify(flush.VerifyOptions{Repair: true})
+		env.T.Helper()
+		found := env.Verify(flush.VerifyOptions{Repair: true})
 		for i := range list {
 			v, want := found[fmt.Sprint("old", i)], differ(&list[i])
 			if v.Differ+v.Unreadable != want || v.Same != 3-want || v.Orphans > 0 {
-				w.T.Errorf("%s as %s: %s: want %d differences: %+v", list[i].declared, list[i].typ, what, want, v)
+				env.T.Errorf("%s as %s: %s: want %d differences: %+v", list[i].declared, list[i].typ, what, want, v)
 			}
 		}
 	}
@@ -255,19 +255,19 @@ func compareOld(w *flushtest.Env, list []oldColumn) {
 	one := func(*oldColumn) int { return 1 }
 	verify("flushed", none)
 	for i := range list {
-		storetest.Exec(w.T, w.DB, fmt.Sprintf("UPDATE old%d SET v%d = (SELECT v%d FROM (SELECT * FROM old%d WHERE id = 4) AS o) WHERE id = 1", i, i, i, i))
+		storetest.Exec(env.T, env.DB, fmt.Sprintf("UPDATE old%d SET v%d = (SELECT v%d FROM (SELECT * FROM old%d WHERE id = 4) AS o) WHERE id = 1", i, i, i, i))
 	}
 	verify("changed in the database", one)
-	w.RunPass() // without this repair, two keys would differ next
+	env.RunPass() // without this repair, two keys would differ next
 	for i, c := range list {
-		w.Do("HSET", fmt.Sprintf("old%d:4", i), "v", c.good)
+		env.Do("HSET", fmt.Sprintf("old%d:4", i), "v", c.good)
 	}
 	verify("changed on Redis", one)
-	w.RunPass()
+	env.RunPass()
 	verify("repaired", none)
 	for i, c := range list {
 		if c.bad != "" {
-			w.Do("HSET", fmt.Sprintf("old%d:1", i), "v", c.bad)
+			env.Do("HSET", fmt.Sprintf("old%d:1", i), "v", c.bad)
 		}
 	}
 	verify("spoilt on Redis", func(c *oldColumn) int { return min(1, len(c.bad)) })

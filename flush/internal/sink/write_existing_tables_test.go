@@ -85,49 +85,49 @@ func TestExistingTables(t *testing.T) {
 			flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text), [2]string{"7", "8"}},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			storetest.ForDatabases(t, []string{c.place}, func(t *testing.T, p storetest.Database) {
-				w := flushtest.NewEnvOn(t, p, flushtest.StartMiniredis(t), c.mapping)
-				w.Exec(strings.Split(c.tables, "; ")...)
-				assert.NoError(t, errors.Join(w.Sink.CheckTables(t.Context()), w.Sink.CheckWrites(t.Context())))
+			storetest.ForDatabases(t, []string{c.place}, func(t *testing.T, database storetest.Database) {
+				env := flushtest.NewEnvOn(t, database, flushtest.StartMiniredis(t), c.mapping)
+				env.Exec(strings.Split(c.tables, "; ")...)
+				assert.NoError(t, errors.Join(env.Sink.CheckTables(t.Context()), env.Sink.CheckWrites(t.Context())))
 				a, b := "a:"+c.ids[0], "a:"+c.ids[1]
-				w.SetMarked(a, "v", "x")
-				w.SetMarked(b, "v", "x")
-				w.AssertStats(w.RunPass(), flush.Stats{Keys: 2, Upserts: 2})
-				w.SetMarked(b, "v", "y")
-				w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Upserts: 1})
-				w.AssertRows("SELECT v FROM old ORDER BY v", "x;y")
-				found, err := w.NewEngine(w.Conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
+				env.SetMarked(a, "v", "x")
+				env.SetMarked(b, "v", "x")
+				env.AssertStats(env.RunPass(), flush.Stats{Keys: 2, Upserts: 2})
+				env.SetMarked(b, "v", "y")
+				env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Upserts: 1})
+				env.AssertRows("SELECT v FROM old ORDER BY v", "x;y")
+				found, err := env.NewEngine(env.Conn, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{})
 				require.NoError(t, err)
 				assert.Equal(t, found[0].Same, 2)
 				assert.Equal(t, found[0].Rows, 2)
 				assert.Equal(t, found[0].Orphans, 0)
-				if p.Kind == sqlfence.Postgres {
-					wantIndex(w, c.ids[0])
+				if database.Kind == sqlfence.Postgres {
+					wantIndex(env, c.ids[0])
 				}
-				w.DeleteMarked(a)
-				w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
-				w.AssertRows("SELECT v FROM old", "y")
+				env.DeleteMarked(a)
+				env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
+				env.AssertRows("SELECT v FROM old", "y")
 			})
 		})
 	}
 }
 
 // wantIndex checks that PostgreSQL can find the rows to delete with the index of the key.
-func wantIndex(w *flushtest.Env, id string) {
-	w.T.Helper()
-	plan, err := w.NewEngine(w.Conn, nil).Plan(w.T.Context(), w.Sink, flush.PlanOptions{})
-	require.NoError(w.T, err)
+func wantIndex(env *flushtest.Env, id string) {
+	env.T.Helper()
+	plan, err := env.NewEngine(env.Conn, nil).Plan(env.T.Context(), env.Sink, flush.PlanOptions{})
+	require.NoError(env.T, err)
 	_, remove, _ := strings.Cut(strings.TrimSuffix(plan.Tables[0].SQL, ";\n"), ";\n")
-	tx, err := w.DB.BeginTx(w.T.Context(), nil)
-	require.NoError(w.T, err)
+	tx, err := env.DB.BeginTx(env.T.Context(), nil)
+	require.NoError(env.T, err)
 	defer func() { _ = tx.Rollback() }()
-	if _, err := tx.ExecContext(w.T.Context(), "SET LOCAL enable_seqscan = off"); err != nil { // the table is small
-		w.T.Fatal(err)
+	if _, err := tx.ExecContext(env.T.Context(), "SET LOCAL enable_seqscan = off"); err != nil { // the table is small
+		env.T.Fatal(err)
 	}
 	var explained []byte
-	err = tx.QueryRowContext(w.T.Context(), "EXPLAIN (FORMAT JSON) "+strings.ReplaceAll(remove, "$1", "'{"+id+"}'")).Scan(&explained)
+	err = tx.QueryRowContext(env.T.Context(), "EXPLAIN (FORMAT JSON) "+strings.ReplaceAll(remove, "$1", "'{"+id+"}'")).Scan(&explained)
 	if err != nil || !strings.Contains(string(explained), `"Index Cond"`) {
-		w.T.Errorf("%s\nuses no index: %s, %v", remove, explained, err)
+		env.T.Errorf("%s\nuses no index: %s, %v", remove, explained, err)
 	}
 }
 
@@ -137,12 +137,12 @@ func TestExistingTable(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Create = false
-	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t), m)
-	storetest.Exec(t, w.DB, `CREATE TABLE player (id INT PRIMARY KEY, name VARCHAR(20), extra TEXT DEFAULT 'x', score NUMERIC, lockkeeper_version INT)`)
-	require.NoError(t, w.Sink.CheckTables(t.Context()))
-	w.SetMarked("player:1", "name", "123", "points", "9007199254740993")
-	w.RunPass()
-	w.AssertRows("SELECT id, typeof(name), name, extra, score FROM player", "1 text 123 x 9007199254740993")
+	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t), m)
+	storetest.Exec(t, env.DB, `CREATE TABLE player (id INT PRIMARY KEY, name VARCHAR(20), extra TEXT DEFAULT 'x', score NUMERIC, lockkeeper_version INT)`)
+	require.NoError(t, env.Sink.CheckTables(t.Context()))
+	env.SetMarked("player:1", "name", "123", "points", "9007199254740993")
+	env.RunPass()
+	env.AssertRows("SELECT id, typeof(name), name, extra, score FROM player", "1 text 123 x 9007199254740993")
 }
 
 // TestRowFromBefore: a row has no version, because the column was added to a table with
@@ -151,15 +151,15 @@ func TestRowFromBefore(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Create = false
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		storetest.Exec(t, w.DB, `CREATE TABLE player (id BIGINT PRIMARY KEY, name VARCHAR(100), score BIGINT)`)
-		storetest.Exec(t, w.DB, `INSERT INTO player VALUES (1, 'before', 1), (2, 'before', 2)`)
-		storetest.Exec(t, w.DB, `ALTER TABLE player ADD COLUMN lockkeeper_version BIGINT`)
-		w.SetMarked("player:1", "name", "after")
-		w.DeleteMarked("player:2")
-		w.RunPass()
-		w.AssertRows(flushtest.SelectPlayers, "1 after -")
-		w.AssertDirtyAndParked(0, 0)
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		storetest.Exec(t, env.DB, `CREATE TABLE player (id BIGINT PRIMARY KEY, name VARCHAR(100), score BIGINT)`)
+		storetest.Exec(t, env.DB, `INSERT INTO player VALUES (1, 'before', 1), (2, 'before', 2)`)
+		storetest.Exec(t, env.DB, `ALTER TABLE player ADD COLUMN lockkeeper_version BIGINT`)
+		env.SetMarked("player:1", "name", "after")
+		env.DeleteMarked("player:2")
+		env.RunPass()
+		env.AssertRows(flushtest.SelectPlayers, "1 after -")
+		env.AssertDirtyAndParked(0, 0)
 	}, m)
 }
 
@@ -168,12 +168,12 @@ func TestAutoIncrementZero(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Create = false
-	flushtest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, w *flushtest.Env) {
-		storetest.Exec(t, w.DB, `CREATE TABLE player (id BIGINT PRIMARY KEY AUTO_INCREMENT, name LONGTEXT, score BIGINT, lockkeeper_version BIGINT NOT NULL DEFAULT 0)`)
+	flushtest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, env *flushtest.Env) {
+		storetest.Exec(t, env.DB, `CREATE TABLE player (id BIGINT PRIMARY KEY AUTO_INCREMENT, name LONGTEXT, score BIGINT, lockkeeper_version BIGINT NOT NULL DEFAULT 0)`)
 		for _, name := range []string{"Ann", "Amy"} {
-			w.SetMarked("player:0", "name", name)
-			w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Upserts: 1})
+			env.SetMarked("player:0", "name", name)
+			env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Upserts: 1})
 		}
-		w.AssertRows(flushtest.SelectPlayers, "0 Amy -")
+		env.AssertRows(flushtest.SelectPlayers, "0 Amy -")
 	}, m)
 }

@@ -15,12 +15,12 @@ import (
 )
 
 // wantSameKeys checks how many keys of the table "old" verify finds the same, and how many differ.
-func wantSameKeys(w *flushtest.Env, same, differ int) {
-	w.T.Helper()
-	v := w.Verify(flush.VerifyOptions{})["old"]
-	assert.Equal(w.T, v.Same, same)
-	assert.Equal(w.T, v.Differ, differ)
-	assert.LessOrEqual(w.T, v.Orphans+v.Unreadable, 0)
+func wantSameKeys(env *flushtest.Env, same, differ int) {
+	env.T.Helper()
+	v := env.Verify(flush.VerifyOptions{})["old"]
+	assert.Equal(env.T, v.Same, same)
+	assert.Equal(env.T, v.Differ, differ)
+	assert.LessOrEqual(env.T, v.Orphans+v.Unreadable, 0)
 }
 
 // TestPostgresDefaults: the defaults of a database change no value. A pooler refuses most settings at the start
@@ -35,23 +35,23 @@ func TestPostgresDefaults(t *testing.T) {
 		"bytea_output = escape", "standard_conforming_strings = off", "array_nulls = off"} {
 		storetest.Exec(t, admin, "ALTER DATABASE "+name+" SET "+setting)
 	}
-	p := storetest.Database{Kind: sqlfence.Postgres, URL: server.URL(name)}
+	database := storetest.Database{Kind: sqlfence.Postgres, URL: server.URL(name)}
 	m := flushtest.OneColumnMapping("old", flush.Text, "größe", flush.Text)
 	m.Columns = append(m.Columns, []flush.Column{{Name: "at", Type: flush.Timestamp}, {Name: "day", Type: flush.Date}, {Name: "span", Type: flush.Text},
 		{Name: "f", Type: flush.Float64}, {Name: "raw", Field: "v", Type: flush.Bytes}, {Name: "absent", Type: flush.Text}}...)
-	for how, db := range map[string]*sql.DB{"direct": p.Open(t), "pooler": storetest.Database{Kind: p.Kind, URL: p.URL + "&pooler=true"}.Open(t), "own": flushtest.OpenWithoutSettings(t, "pgx", p.URL)} {
+	for how, db := range map[string]*sql.DB{"direct": database.Open(t), "pooler": storetest.Database{Kind: database.Kind, URL: database.URL + "&pooler=true"}.Open(t), "own": flushtest.OpenWithoutSettings(t, "pgx", database.URL)} {
 		t.Run(how, func(t *testing.T) {
-			w := flushtest.NewEnvOn(t, p, flushtest.StartMiniredis(t), m)
-			w.AcceptEmpty() // another Redis may have flushed into this database
-			w.Sink, w.DB = w.NewSink(db), flushtest.OpenWithoutSettings(t, "pgx", p.URL+"&client_encoding=UTF8")
-			w.Exec("DROP TABLE IF EXISTS old", "CREATE TABLE old (id text PRIMARY KEY, größe text, at timestamptz, day timestamptz, span interval, f float8, raw bytea, absent text"+flushtest.VersionColumn)
-			w.SetMarked("a:Köln", "v", `ü\`, "at", "1970-01-01T00:00:05Z", "day", "1970-01-02", "span", "-1 2:00:00", "f", "0.30000000000000004")
-			w.SetMarked("a:2", "v", "Łódź")
-			w.Do("HSET", "a:Łódź", "v", "x")
-			w.RunPass()
-			w.AssertRows("SELECT id, größe, date_part('epoch', at), date_part('epoch', day), date_part('epoch', span), f, raw, absent FROM old", `Köln ü\ 5 86400 -79200 0.30000000000000004 xc3bc5c -`)
-			w.AssertParked("a:2", "contains a character that the database's encoding can't store")
-			wantSameKeys(w, 1, 1)
+			env := flushtest.NewEnvOn(t, database, flushtest.StartMiniredis(t), m)
+			env.AcceptEmpty() // another Redis may have flushed into this database
+			env.Sink, env.DB = env.NewSink(db), flushtest.OpenWithoutSettings(t, "pgx", database.URL+"&client_encoding=UTF8")
+			env.Exec("DROP TABLE IF EXISTS old", "CREATE TABLE old (id text PRIMARY KEY, größe text, at timestamptz, day timestamptz, span interval, f float8, raw bytea, absent text"+flushtest.VersionColumn)
+			env.SetMarked("a:Köln", "v", `ü\`, "at", "1970-01-01T00:00:05Z", "day", "1970-01-02", "span", "-1 2:00:00", "f", "0.30000000000000004")
+			env.SetMarked("a:2", "v", "Łódź")
+			env.Do("HSET", "a:Łódź", "v", "x")
+			env.RunPass()
+			env.AssertRows("SELECT id, größe, date_part('epoch', at), date_part('epoch', day), date_part('epoch', span), f, raw, absent FROM old", `Köln ü\ 5 86400 -79200 0.30000000000000004 xc3bc5c -`)
+			env.AssertParked("a:2", "contains a character that the database's encoding can't store")
+			wantSameKeys(env, 1, 1)
 			if got := storetest.QueryValue[string](t, db, "SHOW DateStyle"); got != "German, DMY" {
 				t.Errorf("the session was changed to %s", got)
 			}
@@ -63,31 +63,31 @@ func TestPostgresDefaults(t *testing.T) {
 func TestMySQLDefaults(t *testing.T) {
 	m := flushtest.OneColumnMapping("old", flush.Text, "v", flush.Text)
 	m.Columns = append(m.Columns, flush.Column{Name: "at", Type: flush.Timestamp})
-	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p storetest.Database) {
-		u, _ := url.Parse(p.URL)
+	storetest.ForDatabases(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, database storetest.Database) {
+		u, _ := url.Parse(database.URL)
 		source := u.User.String() + "@tcp(" + u.Host + ")" + u.Path + "?"
 		for _, options := range []string{"time_zone='-07:00'&parseTime=true&loc=Asia%2FTokyo", "sql_select_limit=1", "character_set_results=utf8mb3",
 			"sql_mode='ANSI,PAD_CHAR_TO_FULL_LENGTH'", "sql_mode='NO_BACKSLASH_ESCAPES'&interpolateParams=true"} {
 			t.Run(options, func(t *testing.T) {
-				w := flushtest.NewEnvOn(t, p, flushtest.StartMiniredis(t), m)
-				w.AcceptEmpty() // another Redis may have flushed into this database
-				w.Sink = w.NewSink(flushtest.OpenWithoutSettings(t, "mysql", source+options))
-				w.Exec("DROP TABLE IF EXISTS old", "CREATE TABLE old (id CHAR(5) CHARACTER SET latin1 PRIMARY KEY, v TEXT CHARACTER SET utf8mb4, at TIMESTAMP NULL, n INT AUTO_INCREMENT, KEY (n)"+flushtest.VersionColumn)
+				env := flushtest.NewEnvOn(t, database, flushtest.StartMiniredis(t), m)
+				env.AcceptEmpty() // another Redis may have flushed into this database
+				env.Sink = env.NewSink(flushtest.OpenWithoutSettings(t, "mysql", source+options))
+				env.Exec("DROP TABLE IF EXISTS old", "CREATE TABLE old (id CHAR(5) CHARACTER SET latin1 PRIMARY KEY, v TEXT CHARACTER SET utf8mb4, at TIMESTAMP NULL, n INT AUTO_INCREMENT, KEY (n)"+flushtest.VersionColumn)
 				for _, key := range []string{"a:ö", "a:b", "a:日"} {
-					w.SetMarked(key, "v", `😀\n'`, "at", "1970-01-02T00:00:00Z")
+					env.SetMarked(key, "v", `😀\n'`, "at", "1970-01-02T00:00:00Z")
 				}
-				w.RunPass()
-				w.AssertRows("SELECT id, v, unix_timestamp(at) FROM old ORDER BY id", `b 😀\n' 86400;ö 😀\n' 86400`)
-				w.AssertDirtyAndParked(0, 1)
-				w.Do("HSET", "a:本", "v", "x")
-				wantSameKeys(w, 2, 1)
+				env.RunPass()
+				env.AssertRows("SELECT id, v, unix_timestamp(at) FROM old ORDER BY id", `b 😀\n' 86400;ö 😀\n' 86400`)
+				env.AssertDirtyAndParked(0, 1)
+				env.Do("HSET", "a:本", "v", "x")
+				wantSameKeys(env, 2, 1)
 			})
 		}
-		w := flushtest.NewEnvOn(t, p, flushtest.StartMiniredis(t), m)
-		w.AcceptEmpty() // another Redis may have flushed into this database
-		w.Sink = w.NewSink(flushtest.OpenWithoutSettings(t, "mysql", source+"charset=latin1"))
-		w.SetMarked("a:b", "v", "ü")
-		_, err := w.NewSession().Pass(t.Context())
+		env := flushtest.NewEnvOn(t, database, flushtest.StartMiniredis(t), m)
+		env.AcceptEmpty() // another Redis may have flushed into this database
+		env.Sink = env.NewSink(flushtest.OpenWithoutSettings(t, "mysql", source+"charset=latin1"))
+		env.SetMarked("a:b", "v", "ü")
+		_, err := env.NewSession().Pass(t.Context())
 		wantError(t, "latin1", err, "charset=utf8mb4")
 	})
 }
@@ -96,16 +96,16 @@ func TestMySQLDefaults(t *testing.T) {
 func TestInitConnect(t *testing.T) {
 	testcost.Long(t, "the tests that need a database server of their own")
 	server := sqltest.Start(t, sqltest.MariaDB, sqltest.Args("--init-connect=SET NAMES latin1, autocommit = 0, sql_select_limit = 1, sql_mode = 'EMPTY_STRING_IS_NULL'"))
-	p := storetest.Database{Kind: sqlfence.MariaDB, URL: server.NewDatabase(t)}
-	w := flushtest.NewEnvOn(t, p, flushtest.StartMiniredis(t), flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text))
-	w.Exec("CREATE TABLE old (id BIGINT PRIMARY KEY, v TEXT CHARACTER SET utf8mb4"+flushtest.VersionColumn, "CREATE USER worker IDENTIFIED BY 'pw'", "GRANT SELECT, INSERT, UPDATE, DELETE ON * TO worker")
-	u, _ := url.Parse(p.URL)
+	database := storetest.Database{Kind: sqlfence.MariaDB, URL: server.NewDatabase(t)}
+	env := flushtest.NewEnvOn(t, database, flushtest.StartMiniredis(t), flushtest.OneColumnMapping("old", flush.Int64, "v", flush.Text))
+	env.Exec("CREATE TABLE old (id BIGINT PRIMARY KEY, v TEXT CHARACTER SET utf8mb4"+flushtest.VersionColumn, "CREATE USER worker IDENTIFIED BY 'pw'", "GRANT SELECT, INSERT, UPDATE, DELETE ON * TO worker")
+	u, _ := url.Parse(database.URL)
 	u.User = url.UserPassword("worker", "pw")
-	p.URL = u.String()
-	w.Sink = w.NewSink(p.Open(t))
-	w.SetMarked("a:1", "v", "München")
-	w.SetMarked("a:2", "v", "")
-	w.RunPass()
-	w.AssertRows("SELECT id, v FROM old ORDER BY id", "1 München;2 ")
-	wantSameKeys(w, 2, 0)
+	database.URL = u.String()
+	env.Sink = env.NewSink(database.Open(t))
+	env.SetMarked("a:1", "v", "München")
+	env.SetMarked("a:2", "v", "")
+	env.RunPass()
+	env.AssertRows("SELECT id, v FROM old ORDER BY id", "1 München;2 ")
+	wantSameKeys(env, 2, 0)
 }

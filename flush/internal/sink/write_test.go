@@ -21,13 +21,13 @@ import (
 // two.
 func TestReplacedTogether(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		const size, turns = 12, 30
-		replaceSet(w, "tags:1", 0, size)
-		s := w.NewSession()
-		w.RunPassWith(s)
+		replaceSet(env, "tags:1", 0, size)
+		s := env.NewSession()
+		env.RunPassWith(s)
 		for turn := range turns {
-			replaceSet(w, "tags:1", turn+1, size)
+			replaceSet(env, "tags:1", turn+1, size)
 			passed := make(chan error, 1)
 			go func() {
 				_, err := s.Pass(t.Context())
@@ -35,7 +35,7 @@ func TestReplacedTogether(t *testing.T) {
 			}()
 			for isLast := false; !isLast && !t.Failed(); {
 				isLast = len(passed) > 0
-				w.AssertRows("SELECT count(*), count(DISTINCT substr(tag, 1, 3)) FROM tag", fmt.Sprint(size, " 1"))
+				env.AssertRows("SELECT count(*), count(DISTINCT substr(tag, 1, 3)) FROM tag", fmt.Sprint(size, " 1"))
 			}
 			require.NoError(t, <-passed)
 		}
@@ -43,27 +43,27 @@ func TestReplacedTogether(t *testing.T) {
 }
 
 // replaceSet replaces a set in one step, by elements that contain the number of this turn.
-func replaceSet(w *flushtest.Env, key string, turn, size int) {
-	w.T.Helper()
-	w.DoInTransaction(func(p redis.Pipeliner) {
-		p.Del(w.T.Context(), key)
+func replaceSet(env *flushtest.Env, key string, turn, size int) {
+	env.T.Helper()
+	env.DoInTransaction(func(p redis.Pipeliner) {
+		p.Del(env.T.Context(), key)
 		for i := range size {
-			p.SAdd(w.T.Context(), key, fmt.Sprintf("%03d-%d", turn, i))
+			p.SAdd(env.T.Context(), key, fmt.Sprintf("%03d-%d", turn, i))
 		}
-		p.SAdd(w.T.Context(), w.Keys().Changed, key)
+		p.SAdd(env.T.Context(), env.Keys().Changed, key)
 	})
 }
 
 // countUpdates makes the table audit, which gets a row for each update of a row of the table.
-func countUpdates(w *flushtest.Env, table string) {
-	storetest.Exec(w.T, w.DB, "CREATE TABLE IF NOT EXISTS audit (n int)")
+func countUpdates(env *flushtest.Env, table string) {
+	storetest.Exec(env.T, env.DB, "CREATE TABLE IF NOT EXISTS audit (n int)")
 	trigger := "CREATE TRIGGER audit_" + table + " AFTER UPDATE ON " + table + " FOR EACH ROW "
-	if w.Database.Kind != sqlfence.Postgres {
-		storetest.Exec(w.T, w.DB, trigger+"BEGIN INSERT INTO audit VALUES (1); END")
+	if env.Database.Kind != sqlfence.Postgres {
+		storetest.Exec(env.T, env.DB, trigger+"BEGIN INSERT INTO audit VALUES (1); END")
 		return
 	}
-	storetest.Exec(w.T, w.DB, "CREATE OR REPLACE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO audit VALUES (1); RETURN NEW; END'")
-	storetest.Exec(w.T, w.DB, trigger+"EXECUTE FUNCTION audit()")
+	storetest.Exec(env.T, env.DB, "CREATE OR REPLACE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO audit VALUES (1); RETURN NEW; END'")
+	storetest.Exec(env.T, env.DB, trigger+"EXECUTE FUNCTION audit()")
 }
 
 func TestRowDecidesWhetherItIsWritten(t *testing.T) {
@@ -80,42 +80,42 @@ func TestRowDecidesWhetherItIsWritten(t *testing.T) {
 		Columns: []flush.Column{{Name: "n", Field: "value", Type: flush.Int64, Merge: flush.Max}}}
 	visits := flush.Mapping{Keys: "visit:{id}", Source: flush.Strings, Table: "visit", Create: true, Key: id,
 		Columns: []flush.Column{{Name: "seen", Type: flush.Timestamp, Constant: &now}}}
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		for _, m := range w.Config.Mappings {
-			countUpdates(w, m.Table)
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		for _, m := range env.Config.Mappings {
+			countUpdates(env, m.Table)
 		}
-		s := w.NewSession()
+		s := env.NewSession()
 		change := func(updates int, key string, command ...string) {
 			t.Helper()
-			_, err := w.Producer.Do(t.Context(), key, command[0], command[1:]...)
-			w.RequireNoError(err)
-			w.PassUntilIdle(s)
-			w.AssertRows("SELECT count(*) FROM audit", fmt.Sprint(updates))
-			storetest.Exec(t, w.DB, "DELETE FROM audit")
+			_, err := env.Producer.Do(t.Context(), key, command[0], command[1:]...)
+			env.RequireNoError(err)
+			env.PassUntilIdle(s)
+			env.AssertRows("SELECT count(*) FROM audit", fmt.Sprint(updates))
+			storetest.Exec(t, env.DB, "DELETE FROM audit")
 		}
 		change(0, "player:1", "HSET", "points", "1", "doc", `{"b": 1,  "a": 2}`, "share", "0.1")
 		time.Sleep(2 * time.Millisecond)        // so that the clock has moved
 		change(1, "player:1", "EXPIRE", "1000") // the application's own mark sets the time
-		_, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "player", nil)
-		w.RequireNoError(err)
+		_, err := env.NewEngine(env.Conn, nil).Resync(t.Context(), "player", nil)
+		env.RequireNoError(err)
 		change(0, "best", "DEL") // a worker's mark does not
 		change(1, "player:1", "HSET", "points", "2")
 		change(1, "player:1", "HSET", "seen", "2020-01-01T00:00:00Z") // this is no value of the clock
 		change(0, "ranks:1", "ZADD", "1", "a", "2", "b", "3", "c")
 		change(1, "ranks:1", "ZADD", "5", "a")
 		change(0, "ranks:1", "ZREM", "b")
-		w.AssertRows("SELECT member, score FROM ranks ORDER BY member", "a 5;c 3")
+		env.AssertRows("SELECT member, score FROM ranks ORDER BY member", "a 5;c 3")
 		change(0, "best", "HSET", "1", "5")
 		change(0, "best", "HSET", "1", "4")
 		change(1, "best", "HSET", "1", "6")
 		change(0, "visit:1", "SET", "x")
 		change(1, "visit:1", "SET", "x") // the mapping has no other column
 		change(0, "board", "ZADD", "1", "1", "2", "2", "3", "3")
-		s = w.NewSession()
+		s = env.NewSession()
 		change(1, "board", "ZINCRBY", "1", "1")
-		storetest.Exec(t, w.DB, "DELETE FROM board WHERE id = 2")
+		storetest.Exec(t, env.DB, "DELETE FROM board WHERE id = 2")
 		change(1, "board", "ZINCRBY", "1", "1")
-		w.AssertRows("SELECT score FROM board ORDER BY id", "3;2;3")
+		env.AssertRows("SELECT score FROM board ORDER BY id", "3;2;3")
 	}, mirror, ranks, board, best, visits)
 }
 
@@ -123,17 +123,17 @@ func TestCommitIsDurable(t *testing.T) {
 	t.Parallel()
 	m := flush.Mapping{Keys: "log", Source: flush.Lists, Take: true, Name: "log", Values: []flush.Column{{Name: "value", Type: flush.Text}},
 		SQL: []string{"INSERT INTO log VALUES (:value, current_setting('synchronous_commit'))"}}
-	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
-		storetest.Exec(t, w.DB, "CREATE TABLE log (session text, flush text)")
-		db := w.Database.Open(t)
+	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+		storetest.Exec(t, env.DB, "CREATE TABLE log (session text, flush text)")
+		db := env.Database.Open(t)
 		db.SetMaxOpenConns(1)
-		w.Sink = w.NewSink(db)
+		env.Sink = env.NewSink(db)
 		for _, setting := range []string{"off", "remote_apply"} {
 			storetest.Exec(t, db, "SET synchronous_commit = "+setting)
-			w.Do("RPUSH", "log", setting)
-			w.RunPass()
+			env.Do("RPUSH", "log", setting)
+			env.RunPass()
 		}
-		w.AssertRows("SELECT * FROM log ORDER BY 1", "off on;remote_apply remote_apply")
+		env.AssertRows("SELECT * FROM log ORDER BY 1", "off on;remote_apply remote_apply")
 	}, m)
 }
 
@@ -152,13 +152,13 @@ func TestUpdatesUseNoIDs(t *testing.T) {
 		{"SQLite", "", "INTEGER PRIMARY KEY AUTOINCREMENT"},
 	} {
 		t.Run(c.place+" "+c.column, func(t *testing.T) {
-			w := newLadder(t, c.place, c.before, "CREATE TABLE ladder ("+ladderColumns+", n "+c.column+", UNIQUE (id, who))")
+			env := newLadder(t, c.place, c.before, "CREATE TABLE ladder ("+ladderColumns+", n "+c.column+", UNIQUE (id, who))")
 			for i, member := range []string{"a", "b", "a", "c", "b"} {
-				w.DoMarked("ladder:1", "ZADD", fmt.Sprint(i), member)
-				w.RunPass()
+				env.DoMarked("ladder:1", "ZADD", fmt.Sprint(i), member)
+				env.RunPass()
 			}
-			w.Exec("INSERT INTO ladder (id, who, score) VALUES (2, 'own', 0)")
-			w.AssertRows("SELECT n, who, round(score) FROM ladder ORDER BY n", "1 a 2;2 b 4;3 c 3;4 own 0")
+			env.Exec("INSERT INTO ladder (id, who, score) VALUES (2, 'own', 0)")
+			env.AssertRows("SELECT n, who, round(score) FROM ladder ORDER BY n", "1 a 2;2 b 4;3 c 3;4 own 0")
 		})
 	}
 }
@@ -174,24 +174,24 @@ func TestWordsOfSQL(t *testing.T) {
 		Columns: []flush.Column{{Name: "select", Type: flush.Text}, {Name: "GROUP", Type: flush.Int64}, {Name: long, Type: flush.Bool}}}
 	c := flush.Mapping{Keys: "values:{key}", Table: long, Create: true, Source: flush.SortedSets,
 		Key: []flush.Column{{Name: "key", Type: flush.Int64}}, Columns: []flush.Column{{Name: "table", Field: "member", Type: flush.Text}, {Name: "Limit", Field: "score", Type: flush.Float64}}}
-	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		assert.NoError(t, w.Sink.CheckTables(t.Context()))
-		s := w.NewSession()
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		assert.NoError(t, env.Sink.CheckTables(t.Context()))
+		s := env.NewSession()
 		for i := range 3 {
-			w.SetMarked(fmt.Sprintf("order:%d:u", i), "select", "s", "GROUP", "1", long, "yes")
-			w.DoMarked(fmt.Sprintf("values:%d", i), "ZADD", "1", "a", "2", "b")
+			env.SetMarked(fmt.Sprintf("order:%d:u", i), "select", "s", "GROUP", "1", long, "yes")
+			env.DoMarked(fmt.Sprintf("values:%d", i), "ZADD", "1", "a", "2", "b")
 		}
-		w.RunPassWith(s)
-		w.DeleteMarked("order:1:u")
-		w.DeleteMarked("values:1")
-		w.SetMarked("order:2:u", "select", "new")
-		w.DoMarked("values:2", "ZREM", "a")
-		plan, err := w.NewEngine(w.Conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})
+		env.RunPassWith(s)
+		env.DeleteMarked("order:1:u")
+		env.DeleteMarked("values:1")
+		env.SetMarked("order:2:u", "select", "new")
+		env.DoMarked("values:2", "ZREM", "a")
+		plan, err := env.NewEngine(env.Conn, nil).Plan(t.Context(), env.Sink, flush.PlanOptions{})
 		require.NoError(t, err)
 		assert.Equal(t, plan.Tables[0].Delete, 1)
 		assert.Equal(t, plan.Tables[1].Update, 1)
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 4, Upserts: 2, Deletes: 2})
-		for table, v := range w.Verify(flush.VerifyOptions{}) {
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 4, Upserts: 2, Deletes: 2})
+		for table, v := range env.Verify(flush.VerifyOptions{}) {
 			assert.Equal(t, v.Same, 2, table)
 			assert.Equal(t, v.Rows, 2, table)
 			assert.LessOrEqual(t, v.Differ+v.Orphans, 0, table)

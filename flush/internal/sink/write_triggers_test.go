@@ -20,11 +20,11 @@ const (
 // newLadder runs statements, and maps the sorted sets ladder:{id} to the table that they have made.
 func newLadder(t *testing.T, place string, statements ...string) *flushtest.Env {
 	t.Helper()
-	w := flushtest.NewEnvOn(t, storetest.NewDatabase(t, place), flushtest.StartMiniredis(t), flush.Mapping{Keys: "ladder:{id}", Source: flush.SortedSets, Table: "ladder",
+	env := flushtest.NewEnvOn(t, storetest.NewDatabase(t, place), flushtest.StartMiniredis(t), flush.Mapping{Keys: "ladder:{id}", Source: flush.SortedSets, Table: "ladder",
 		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
 		Columns: []flush.Column{{Name: "who", Field: "member", Type: flush.Text}, {Name: "score", Type: flush.Float64}}})
-	w.Exec(statements...)
-	return w
+	env.Exec(statements...)
+	return env
 }
 
 // ladderTrigger returns a BEFORE trigger of PostgreSQL. If it returns NULL, the row is skipped without an error
@@ -67,15 +67,15 @@ func TestHarmlessTriggers(t *testing.T) {
 			if alter != "" && (c.trigger == restore || c.what == "routes" || c.what == "a row without an element") { // only the version finds these rows
 				return
 			}
-			w := newLadder(t, c.place, ladderTable, c.trigger, alter)
-			w.DoMarked("ladder:1", "ZADD", "1", "a", "2.123", "b", "3", "c")
-			w.RunPass()
-			w.DoMarked("ladder:1", "ZADD", "9.1", "a", "4", "d")
-			w.RunPass()
-			w.DoMarked("ladder:1", "ZREM", "c")
-			w.RunPass()
-			w.AssertRows("SELECT lower(who), round(score) FROM ladder ORDER BY 1", "a 9;b 2;d 4")
-			w.AssertDirtyAndParked(0, 0)
+			env := newLadder(t, c.place, ladderTable, c.trigger, alter)
+			env.DoMarked("ladder:1", "ZADD", "1", "a", "2.123", "b", "3", "c")
+			env.RunPass()
+			env.DoMarked("ladder:1", "ZADD", "9.1", "a", "4", "d")
+			env.RunPass()
+			env.DoMarked("ladder:1", "ZREM", "c")
+			env.RunPass()
+			env.AssertRows("SELECT lower(who), round(score) FROM ladder ORDER BY 1", "a 9;b 2;d 4")
+			env.AssertDirtyAndParked(0, 0)
 		})
 	}
 }
@@ -84,15 +84,15 @@ func TestHarmlessTriggers(t *testing.T) {
 func TestTidiedMemberKeepsItsRow(t *testing.T) {
 	t.Parallel()
 	for _, keep := range []string{"NULL", "OLD"} {
-		w := newLadder(t, "PostgreSQL", ladderTable, ladderTrigger("INSERT OR UPDATE",
+		env := newLadder(t, "PostgreSQL", ladderTable, ladderTrigger("INSERT OR UPDATE",
 			"NEW.who = upper(NEW.who); IF TG_OP = 'UPDATE' AND NEW.score < OLD.score THEN RETURN "+keep+"; END IF"), "")
-		w.DoMarked("ladder:1", "ZADD", "9", "a", "2", "b")
-		w.RunPass()
-		w.DoMarked("ladder:1", "ZADD", "1", "a")
-		w.DoMarked("ladder:1", "ZREM", "b")
-		w.RunPass()
-		w.AssertRows("SELECT who, round(score) FROM ladder", "A 9")
-		w.AssertDirtyAndParked(0, 0)
+		env.DoMarked("ladder:1", "ZADD", "9", "a", "2", "b")
+		env.RunPass()
+		env.DoMarked("ladder:1", "ZADD", "1", "a")
+		env.DoMarked("ladder:1", "ZREM", "b")
+		env.RunPass()
+		env.AssertRows("SELECT who, round(score) FROM ladder", "A 9")
+		env.AssertDirtyAndParked(0, 0)
 	}
 }
 
@@ -121,48 +121,48 @@ func TestTriggersHaveTheLastWord(t *testing.T) {
 		{"MySQL", restore, "ZADD 5 a", "1 a 1;1 b 2;2 a 5;2 b 2"},
 	} {
 		withAndWithoutVersion(t, c.place+" "+c.command, func(t *testing.T, alter string) {
-			w := newLadder(t, c.place, ladderTable, "INSERT INTO ladder VALUES (1, 'a', 1, 0), (1, 'b', 2, 0), (2, 'a', 1, 0), (2, 'b', 2, 0)", alter, c.trigger)
+			env := newLadder(t, c.place, ladderTable, "INSERT INTO ladder VALUES (1, 'a', 1, 0), (1, 'b', 2, 0), (2, 'a', 1, 0), (2, 'b', 2, 0)", alter, c.trigger)
 			for _, key := range []string{"ladder:1", "ladder:2"} {
-				w.Do("ZADD", key, 1, "a", 2, "b")
+				env.Do("ZADD", key, 1, "a", 2, "b")
 				if words := strings.Fields(c.command); c.command == "DEL" {
-					w.DeleteMarked(key)
+					env.DeleteMarked(key)
 				} else {
-					w.DoMarked(key, words[0], words[1:]...)
+					env.DoMarked(key, words[0], words[1:]...)
 				}
 			}
-			w.RunPass()
-			w.AssertRows(allOfLadder, c.rows)
-			w.AssertDirtyAndParked(0, 0)
+			env.RunPass()
+			env.AssertRows(allOfLadder, c.rows)
+			env.AssertDirtyAndParked(0, 0)
 		})
 	}
 }
 
 // TestRowPolicies: PostgreSQL reports a row that a policy refuses with the same code as a missing right.
 func TestRowPolicies(t *testing.T) {
-	w := newLadder(t, "PostgreSQL", ladderTable, "INSERT INTO ladder VALUES (3, 'a', 200, 0), (4, 'a', 1, 0), (5, 'a', 1, 0), (6, 'a', 1, 0)",
+	env := newLadder(t, "PostgreSQL", ladderTable, "INSERT INTO ladder VALUES (3, 'a', 200, 0), (4, 'a', 1, 0), (5, 'a', 1, 0), (6, 'a', 1, 0)",
 		ladderTrigger("DELETE", "UPDATE ladder SET score = 0 WHERE id = 5; RETURN NULL")) // the policy keeps 4, and the trigger 5 and 6
-	u, _ := url.Parse(w.Database.URL)
+	u, _ := url.Parse(env.Database.URL)
 	role := "tenant_" + u.Path[1:]
-	w.Exec("CREATE ROLE "+role+" LOGIN", "GRANT ALL ON ladder, lockkeeper_fence TO "+role, "ALTER TABLE ladder ENABLE ROW LEVEL SECURITY",
+	env.Exec("CREATE ROLE "+role+" LOGIN", "GRANT ALL ON ladder, lockkeeper_fence TO "+role, "ALTER TABLE ladder ENABLE ROW LEVEL SECURITY",
 		"CREATE POLICY low ON ladder USING (score < 100)", "CREATE POLICY keep ON ladder AS RESTRICTIVE FOR DELETE USING (id <> 4 AND score > 0)")
 	u.User = url.User(role)
-	w.Sink = w.NewSink(storetest.Database{Kind: sqlfence.Postgres, URL: u.String()}.Open(t))
-	w.DoMarked("ladder:1", "ZADD", "1", "a")
-	w.DoMarked("ladder:2", "ZADD", "200", "a")
-	w.DoMarked("ladder:3", "ZADD", "1", "a")
-	w.DeleteMarked("ladder:4")
-	w.DeleteMarked("ladder:5")
-	w.DeleteMarked("ladder:6")
-	w.RunPass()
-	w.AssertRows(allOfLadder, "1 a 1;3 a 200;4 a 1;5 a 0;6 a 1")
-	w.AssertDirtyAndParked(0, 3)
-	w.AssertParked("ladder:2", "row-level security")
-	w.AssertParked("ladder:3", "row-level security")
-	w.AssertParked("ladder:4", "was not deleted")
+	env.Sink = env.NewSink(storetest.Database{Kind: sqlfence.Postgres, URL: u.String()}.Open(t))
+	env.DoMarked("ladder:1", "ZADD", "1", "a")
+	env.DoMarked("ladder:2", "ZADD", "200", "a")
+	env.DoMarked("ladder:3", "ZADD", "1", "a")
+	env.DeleteMarked("ladder:4")
+	env.DeleteMarked("ladder:5")
+	env.DeleteMarked("ladder:6")
+	env.RunPass()
+	env.AssertRows(allOfLadder, "1 a 1;3 a 200;4 a 1;5 a 0;6 a 1")
+	env.AssertDirtyAndParked(0, 3)
+	env.AssertParked("ladder:2", "row-level security")
+	env.AssertParked("ladder:3", "row-level security")
+	env.AssertParked("ladder:4", "was not deleted")
 
-	w.Exec("REVOKE UPDATE ON ladder FROM " + role)
-	w.DoMarked("ladder:1", "ZADD", "2", "a")
-	if stats := w.RunPass(); stats.Parked != 0 || w.Do("EXISTS", w.Keys().Held("ladder")) != int64(1) {
+	env.Exec("REVOKE UPDATE ON ladder FROM " + role)
+	env.DoMarked("ladder:1", "ZADD", "2", "a")
+	if stats := env.RunPass(); stats.Parked != 0 || env.Do("EXISTS", env.Keys().Held("ladder")) != int64(1) {
 		t.Errorf("without a right, the mapping is not paused: %+v", stats)
 	}
 }
@@ -171,24 +171,24 @@ func TestTriggerRevivesTheRowOfAKeyThatReturns(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Create = false
-	flushtest.ForDatabases(t, []string{"SQLite", "PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
-		storetest.Exec(t, w.DB, "CREATE TABLE player (id bigint PRIMARY KEY, name text, score bigint, gone int DEFAULT 0)")
+	flushtest.ForDatabases(t, []string{"SQLite", "PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+		storetest.Exec(t, env.DB, "CREATE TABLE player (id bigint PRIMARY KEY, name text, score bigint, gone int DEFAULT 0)")
 		triggers := `CREATE TRIGGER hide BEFORE DELETE ON player BEGIN UPDATE player SET gone = 1 WHERE id = OLD.id; SELECT RAISE(IGNORE); END;
 			CREATE TRIGGER show AFTER UPDATE OF score ON player BEGIN UPDATE player SET gone = 0 WHERE id = OLD.id; END`
-		if w.Database.Kind == sqlfence.Postgres {
+		if env.Database.Kind == sqlfence.Postgres {
 			triggers = `CREATE FUNCTION hide() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN UPDATE player SET gone = 1 WHERE id = OLD.id; RETURN NULL; END';
 				CREATE FUNCTION show() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.gone = 0; RETURN NEW; END';
 				CREATE TRIGGER hide BEFORE DELETE ON player FOR EACH ROW EXECUTE FUNCTION hide();
 				CREATE TRIGGER show BEFORE UPDATE OF score ON player FOR EACH ROW EXECUTE FUNCTION show()`
 		}
-		storetest.Exec(t, w.DB, triggers)
+		storetest.Exec(t, env.DB, triggers)
 		for range 2 {
-			w.SetMarked("player:1", "points", "1")
-			w.RunPass()
-			w.AssertRows("SELECT gone FROM player", "0")
-			w.DeleteMarked("player:1")
-			w.RunPass()
-			w.AssertRows("SELECT gone FROM player", "1")
+			env.SetMarked("player:1", "points", "1")
+			env.RunPass()
+			env.AssertRows("SELECT gone FROM player", "0")
+			env.DeleteMarked("player:1")
+			env.RunPass()
+			env.AssertRows("SELECT gone FROM player", "1")
 		}
 	}, m)
 }

@@ -42,39 +42,39 @@ func TestKeysOnCluster(t *testing.T) {
 }
 
 func markedOnCluster(t *testing.T, c *flushtest.Cluster) {
-	w := flushtest.NewEnv(t, c.Client, flushtest.TaggedPlayers())
+	env := flushtest.NewEnv(t, c.Client, flushtest.TaggedPlayers())
 	for i := range 5 {
-		w.SetMarked(flushtest.TaggedPrefix+strconv.Itoa(i), "name", "n", "points", strconv.Itoa(i))
+		env.SetMarked(flushtest.TaggedPrefix+strconv.Itoa(i), "name", "n", "points", strconv.Itoa(i))
 	}
-	s := w.NewSession()
-	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 5, Upserts: 5})
+	s := env.NewSession()
+	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 5, Upserts: 5})
 
 	// The application marks in its own transactions.
-	k := w.Keys()
-	w.DoInTransaction(func(tx redis.Pipeliner) {
+	k := env.Keys()
+	env.DoInTransaction(func(tx redis.Pipeliner) {
 		tx.HSet(t.Context(), flushtest.TaggedPrefix+"1", "points", 11)
 		tx.SAdd(t.Context(), k.Changed, flushtest.TaggedPrefix+"1")
 	})
-	w.DoInTransaction(func(tx redis.Pipeliner) {
+	env.DoInTransaction(func(tx redis.Pipeliner) {
 		tx.Del(t.Context(), flushtest.TaggedPrefix+"2")
 		tx.SAdd(t.Context(), k.Deleted, flushtest.TaggedPrefix+"2")
 	})
-	w.DeleteMarked(flushtest.TaggedPrefix + "3")
-	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 2})
-	w.AssertRows(flushtest.SelectPlayers, "0 n 0;1 n 11;4 n 4")
+	env.DeleteMarked(flushtest.TaggedPrefix + "3")
+	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 2})
+	env.AssertRows(flushtest.SelectPlayers, "0 n 0;1 n 11;4 n 4")
 
 	// A transaction can't mark a key of another slot. The mark of such a key does not hold up others.
-	w.Do("HSET", "player:7", "name", "elsewhere")
-	w.Do("SADD", k.Deleted, "player:7", flushtest.TaggedPrefix+"4")
-	w.Do("DEL", flushtest.TaggedPrefix+"4")
-	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Deletes: 1, Parked: 1})
-	w.AssertParked("player:7", "no mapping matches")
+	env.Do("HSET", "player:7", "name", "elsewhere")
+	env.Do("SADD", k.Deleted, "player:7", flushtest.TaggedPrefix+"4")
+	env.Do("DEL", flushtest.TaggedPrefix+"4")
+	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Deletes: 1, Parked: 1})
+	env.AssertParked("player:7", "no mapping matches")
 
-	e := w.NewEngine(w.Conn, nil)
+	e := env.NewEngine(env.Conn, nil)
 	found, err := e.Resync(t.Context(), "", nil)
 	assert.NoError(t, err)
 	assert.Equal(t, found, flush.Resync{Keys: 2, Marked: 2})
-	w.AssertDirtyAndParked(2, 1)
+	env.AssertDirtyAndParked(2, 1)
 }
 
 func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
@@ -82,18 +82,18 @@ func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	for i := range ms {
 		ms[i].Scan, ms[i].ScanDeletes = time.Hour, 1
 	}
-	w := flushtest.NewEnv(t, c.Client, ms...)
-	e := w.NewEngine(w.Conn, nil)
-	s := w.Begin(e)
+	env := flushtest.NewEnv(t, c.Client, ms...)
+	e := env.NewEngine(env.Conn, nil)
+	s := env.Begin(e)
 	const keys = 40
 	for i := range keys {
 		key := "player:" + strconv.Itoa(i)
-		w.Do("HSET", key+":hash", "name", "n")
-		w.Do("SET", key+":string", "text")
-		w.Do("SADD", key+":set", "a", "b")
-		w.Do("ZADD", key+":zset", 1, "a")
-		w.Do("RPUSH", key+":list", "a", "b", "c")
-		w.Do("XADD", key+":stream", "1-1", "f", "v")
+		env.Do("HSET", key+":hash", "name", "n")
+		env.Do("SET", key+":string", "text")
+		env.Do("SADD", key+":set", "a", "b")
+		env.Do("ZADD", key+":zset", 1, "a")
+		env.Do("RPUSH", key+":list", "a", "b", "c")
+		env.Do("XADD", key+":stream", "1-1", "f", "v")
 	}
 	scan := func(want flush.ScanResult) {
 		t.Helper()
@@ -105,40 +105,40 @@ func scannedOnCluster(t *testing.T, c *flushtest.Cluster) {
 		}
 	}
 	scan(flush.ScanResult{Keys: keys, Changed: keys})
-	w.AssertStats(w.PassUntilIdle(s), flush.Stats{Keys: 6 * keys, Upserts: keys * (1 + 1 + 2 + 1 + 3 + 1)})
+	env.AssertStats(env.PassUntilIdle(s), flush.Stats{Keys: 6 * keys, Upserts: keys * (1 + 1 + 2 + 1 + 3 + 1)})
 
 	c.MoveSlot(t, "player:1:hash", func() {
-		w.Do("HSET", "player:1:hash", "name", "moved")
-		w.Do("SET", "player:2:string", "new")
-		w.Do("SREM", "player:3:set", "a")
-		w.Do("ZADD", "player:4:zset", 2, "b")
-		w.Do("LPOP", "player:5:list")
-		w.Do("XADD", "player:6:stream", "2-1", "f", "v")
+		env.Do("HSET", "player:1:hash", "name", "moved")
+		env.Do("SET", "player:2:string", "new")
+		env.Do("SREM", "player:3:set", "a")
+		env.Do("ZADD", "player:4:zset", 2, "b")
+		env.Do("LPOP", "player:5:list")
+		env.Do("XADD", "player:6:stream", "2-1", "f", "v")
 		scan(flush.ScanResult{Keys: keys, Changed: 1})
-		w.AssertStats(w.PassUntilIdle(s), flush.Stats{Keys: 6, Upserts: 1 + 1 + 1 + 2 + 2 + 1})
+		env.AssertStats(env.PassUntilIdle(s), flush.Stats{Keys: 6, Upserts: 1 + 1 + 1 + 2 + 2 + 1})
 	})
-	w.AssertTables(map[string]string{"name FROM player_hash WHERE id = 1": "moved", "text FROM player_string WHERE id = 2": "new", "count(*) FROM player_stream": strconv.Itoa(keys + 1)})
+	env.AssertTables(map[string]string{"name FROM player_hash WHERE id = 1": "moved", "text FROM player_string WHERE id = 2": "new", "count(*) FROM player_stream": strconv.Itoa(keys + 1)})
 
 	for _, m := range ms {
-		w.Do("DEL", strings.Replace(m.Keys, "{id}", "7", 1))
+		env.Do("DEL", strings.Replace(m.Keys, "{id}", "7", 1))
 	}
 	scan(flush.ScanResult{Keys: keys - 1, Gone: 1, Deleted: 1})
-	w.AssertStats(w.PassUntilIdle(s), flush.Stats{Keys: 6, Deletes: 5}) // the rows of a stream stay
-	w.Do("SET", "player:8:string", "unmarked")
-	w.Do("DEL", "player:9:string")
-	found, err := e.Verify(t.Context(), w.Sink, flush.VerifyOptions{Repair: true, Deletes: 1})
+	env.AssertStats(env.PassUntilIdle(s), flush.Stats{Keys: 6, Deletes: 5}) // the rows of a stream stay
+	env.Do("SET", "player:8:string", "unmarked")
+	env.Do("DEL", "player:9:string")
+	found, err := e.Verify(t.Context(), env.Sink, flush.VerifyOptions{Repair: true, Deletes: 1})
 	require.NoError(t, err)
 	for _, v := range found {
 		if v.Table == "player_string" && (v.Differ != 1 || v.Repaired != 1 || v.Deleted != 1) || v.Table != "player_string" && v.Same != keys-1 {
 			t.Errorf("verify: %+v", v)
 		}
 	}
-	w.AssertStats(w.PassUntilIdle(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+	env.AssertStats(env.PassUntilIdle(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
 }
 
 // refusedOnCluster: a job that can't work on a cluster says so at the start, with the remedy.
 func refusedOnCluster(t *testing.T, c *flushtest.Cluster) {
-	w := flushtest.NewEnv(t, c.Client)
+	env := flushtest.NewEnv(t, c.Client)
 	refused := func(what string, err error, words ...string) {
 		t.Helper()
 		if !errors.Is(err, flush.ErrCluster) {
@@ -150,29 +150,29 @@ func refusedOnCluster(t *testing.T, c *flushtest.Cluster) {
 		}
 	}
 	remedy := []string{`"player:{id}"`, `"{{players}}:player:{id}"`, "scan"}
-	refused("run", w.NewEngine(w.Conn, nil).Run(t.Context(), w.NewLocks(lockkeeper.Config{})), remedy...)
+	refused("run", env.NewEngine(env.Conn, nil).Run(t.Context(), env.NewLocks(lockkeeper.Config{})), remedy...)
 	for what, do := range map[string]func(e *flush.Engine) error{
 		"status": func(e *flush.Engine) error { _, err := e.Status(t.Context()); return err },
 		"resync": func(e *flush.Engine) error { _, err := e.Resync(t.Context(), "", nil); return err },
-		"plan":   func(e *flush.Engine) error { _, err := e.Plan(t.Context(), w.Sink, flush.PlanOptions{}); return err },
+		"plan":   func(e *flush.Engine) error { _, err := e.Plan(t.Context(), env.Sink, flush.PlanOptions{}); return err },
 		"verify": func(e *flush.Engine) error {
-			_, err := e.Verify(t.Context(), w.Sink, flush.VerifyOptions{})
+			_, err := e.Verify(t.Context(), env.Sink, flush.VerifyOptions{})
 			return err
 		},
 		"parked": func(e *flush.Engine) error {
 			return e.EachParked(t.Context(), func(flush.Parked) bool { return true })
 		},
 	} {
-		refused(what, do(w.NewEngine(w.Conn, nil)), remedy...)
+		refused(what, do(env.NewEngine(env.Conn, nil)), remedy...)
 	}
-	refused("a producer", w.Producer.Set(t.Context(), "player:7", "name", "Ann"), "{players}", "player:7")
-	if n := w.Do("EXISTS", "player:7"); n != int64(0) {
+	refused("a producer", env.Producer.Set(t.Context(), "player:7", "name", "Ann"), "{players}", "player:7")
+	if n := env.Do("EXISTS", "player:7"); n != int64(0) {
 		t.Error("the producer has written to a key in another slot")
 	}
 	m := flushtest.Players()
 	m.Scan = time.Minute
-	bare := struct{ lockkeeper.Conn }{w.Conn}
-	_, err := w.NewEngine(bare, func(cfg *flush.Config) { cfg.Mappings = []flush.Mapping{m} }).Status(t.Context())
+	bare := struct{ lockkeeper.Conn }{env.Conn}
+	_, err := env.NewEngine(bare, func(cfg *flush.Config) { cfg.Mappings = []flush.Mapping{m} }).Status(t.Context())
 	refused("a Conn with scripts only", err, "Scanner")
 }
 
@@ -180,7 +180,7 @@ func refusedOnCluster(t *testing.T, c *flushtest.Cluster) {
 func manyOnCluster(t *testing.T, c *flushtest.Cluster) {
 	m := flushtest.Players()
 	m.Scan = time.Hour
-	w := flushtest.NewEnv(t, c.Client, m)
+	env := flushtest.NewEnv(t, c.Client, m)
 	pipe := c.Client.Pipeline()
 	for i := range 300 {
 		size := 10
@@ -191,7 +191,7 @@ func manyOnCluster(t *testing.T, c *flushtest.Cluster) {
 	}
 	_, err := pipe.Exec(t.Context())
 	require.NoError(t, err)
-	e := w.NewEngine(flushtest.CheckingConn{NoDeadlineConn: w.Conn, Check: func(keys []string) error {
+	e := env.NewEngine(flushtest.CheckingConn{NoDeadlineConn: env.Conn, Check: func(keys []string) error {
 		if len(keys) == 1 && strings.HasSuffix(keys[0], ":lk-witness") {
 			return lockkeeper.NewReplyError("NOPERM no permissions to access a key")
 		}
@@ -200,8 +200,8 @@ func manyOnCluster(t *testing.T, c *flushtest.Cluster) {
 	found, err := e.Scan(t.Context(), "player")
 	require.NoError(t, err)
 	require.Equal(t, found.Changed, 300)
-	w.AssertStats(w.PassUntilIdle(w.Begin(e)), flush.Stats{Keys: 300, Upserts: 300})
-	w.AssertRows("SELECT count(*), sum(score), sum(length(name)) FROM player", fmt.Sprintf("300 %d %d", 300*299/2, 30*200_000+270*10))
+	env.AssertStats(env.PassUntilIdle(env.Begin(e)), flush.Stats{Keys: 300, Upserts: 300})
+	env.AssertRows("SELECT count(*), sum(score), sum(length(name)) FROM player", fmt.Sprintf("300 %d %d", 300*299/2, 30*200_000+270*10))
 }
 
 // walkedOnCluster: one walk through the primaries finds the keys of all mappings.
@@ -210,9 +210,9 @@ func walkedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	for i := range ms {
 		ms[i].Scan = time.Hour
 	}
-	w := flushtest.NewEnv(t, c.Client, ms...)
+	env := flushtest.NewEnv(t, c.Client, ms...)
 	for i := range 100 {
-		w.Do("HSET", fmt.Sprintf("player:%d:hash", i), "name", "n")
+		env.Do("HSET", fmt.Sprintf("player:%d:hash", i), "name", "n")
 	}
 	scans := func(table string) int {
 		n := 0
@@ -222,7 +222,7 @@ func walkedOnCluster(t *testing.T, c *flushtest.Cluster) {
 			}
 		}
 		count(-1)
-		found, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), table, nil)
+		found, err := env.NewEngine(env.Conn, nil).Resync(t.Context(), table, nil)
 		assert.NoError(t, err)
 		assert.Equal(t, found.Keys, 100)
 		count(1)
@@ -236,14 +236,14 @@ func walkedOnCluster(t *testing.T, c *flushtest.Cluster) {
 // checkedByClient checks the keys of a request like rueidis: builder.go and cmds.go of v1.0.79,
 // https://github.com/redis/rueidis/blob/v1.0.79/internal/cmds/cmds.go
 func checkedByClient(t *testing.T, c *flushtest.Cluster) {
-	w := flushtest.NewEnv(t, c.Client)
-	conn := flushtest.CheckingConn{NoDeadlineConn: w.Conn, Check: func(keys []string) error {
+	env := flushtest.NewEnv(t, c.Client)
+	conn := flushtest.CheckingConn{NoDeadlineConn: env.Conn, Check: func(keys []string) error {
 		if slices.ContainsFunc(keys, func(key string) bool { return script.Slot(key) != script.Slot(keys[0]) }) {
 			panic("multi key command with different key slots are not allowed")
 		}
 		return nil
 	}}
-	if _, err := w.NewEngine(conn, nil).Status(t.Context()); !errors.Is(err, flush.ErrCluster) {
+	if _, err := env.NewEngine(conn, nil).Status(t.Context()); !errors.Is(err, flush.ErrCluster) {
 		t.Errorf("%v; want ErrCluster", err)
 	}
 	p, err := flush.NewProducer(conn, "", flushtest.JobName)
@@ -253,21 +253,21 @@ func checkedByClient(t *testing.T, c *flushtest.Cluster) {
 }
 
 func shapesOnCluster(t *testing.T, c *flushtest.Cluster) {
-	w := flushtest.NewEnv(t, c.Client, flushtest.Carts(), flushtest.Forms())
+	env := flushtest.NewEnv(t, c.Client, flushtest.Carts(), flushtest.Forms())
 	for id := range 20 {
-		w.Do("HSET", fmt.Sprint("cart:", id), "hat", 1, "cap", 2)
-		w.Do("HSET", fmt.Sprint("form:", id), "size", id)
+		env.Do("HSET", fmt.Sprint("cart:", id), "hat", 1, "cap", 2)
+		env.Do("HSET", fmt.Sprint("form:", id), "size", id)
 	}
-	s := w.NewSession()
-	w.PassUntilIdle(s)
+	s := env.NewSession()
+	env.PassUntilIdle(s)
 	for id := range 10 {
-		w.Do("HDEL", fmt.Sprint("cart:", id), "hat")
+		env.Do("HDEL", fmt.Sprint("cart:", id), "hat")
 	}
-	w.Do("DEL", "cart:19")
-	w.PassUntilIdle(s)
-	w.AssertRows("SELECT count(*) FROM cart", "28")
-	w.AssertRows(`SELECT count(*) FROM form WHERE answers = '{"size":"' || id || '"}'`, "20")
-	w.AssertNoDifference()
+	env.Do("DEL", "cart:19")
+	env.PassUntilIdle(s)
+	env.AssertRows("SELECT count(*) FROM cart", "28")
+	env.AssertRows(`SELECT count(*) FROM form WHERE answers = '{"size":"' || id || '"}'`, "20")
+	env.AssertNoDifference()
 }
 
 // A roundTripCounter counts the calls of a Conn. A pipeline makes a round trip to each of three primaries.
@@ -294,10 +294,10 @@ func (c roundTripCounter) Pipeline(ctx context.Context, commands []lockkeeper.Co
 // pipelinedOnCluster: keys in all slots cost few round trips, also if they lack a field, or have another type.
 func pipelinedOnCluster(t *testing.T, c *flushtest.Cluster) {
 	const keys = 3000
-	w := flushtest.NewEnv(t, c.Client, flushtest.FollowedPlayers(nil))
-	conn := roundTripCounter{w.Conn, new(atomic.Int64)}
-	s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = 1000 })) // on a busy machine, the worker would choose smaller ones
-	for _, points := range []int{1, 2} {                                          // the first round loads the scripts, and writes the witnesses
+	env := flushtest.NewEnv(t, c.Client, flushtest.FollowedPlayers(nil))
+	conn := roundTripCounter{env.Conn, new(atomic.Int64)}
+	s := env.Begin(env.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = 1000 })) // on a busy machine, the worker would choose smaller ones
+	for _, points := range []int{1, 2} {                                              // the first round loads the scripts, and writes the witnesses
 		conn.trips.Store(0)
 		_, err := c.Client.Pipelined(t.Context(), func(p redis.Pipeliner) error {
 			for id := range keys {
@@ -307,10 +307,10 @@ func pipelinedOnCluster(t *testing.T, c *flushtest.Cluster) {
 			return nil
 		})
 		require.NoError(t, err)
-		w.RunPassWith(s)
-		w.AssertRows(flushtest.SelectScoreSum, fmt.Sprint(keys, " ", keys*points))
+		env.RunPassWith(s)
+		env.AssertRows(flushtest.SelectScoreSum, fmt.Sprint(keys, " ", keys*points))
 	}
-	w.AssertParked("player:-1", "the key is a string")
+	env.AssertParked("player:-1", "the key is a string")
 	if trips := conn.trips.Load(); trips > keys/15 {
 		t.Errorf("a scan and a flush of %d keys took %d round trips", keys, trips)
 	}
@@ -320,19 +320,19 @@ func pipelinedOnCluster(t *testing.T, c *flushtest.Cluster) {
 func TestOneAddressWithSlots(t *testing.T) {
 	testcost.Long(t, "the other tests that write a witness to each slot")
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.StartCluster(t, 1, 0)[0].Addr()), flushtest.ScannedPlayers())
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, redistest.StartCluster(t, 1, 0)[0].Addr()), flushtest.ScannedPlayers())
 	for i := range 10 {
-		w.Do("HSET", fmt.Sprint("player:", i), "name", "Ann")
+		env.Do("HSET", fmt.Sprint("player:", i), "name", "Ann")
 	}
-	s := w.NewSession()
-	w.ScanAndPass(s)
-	w.AssertRows("SELECT count(*) FROM player", "10")
+	s := env.NewSession()
+	env.ScanAndPass(s)
+	env.AssertRows("SELECT count(*) FROM player", "10")
 
 	// The script intake gets an error when it asks whether these keys exist.
-	w.Do("DEL", "player:1")
-	w.Do("SADD", w.Keys().Deleted, "player:1", "player:2")
-	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
-	w.AssertRows("SELECT id FROM player WHERE id IN (1, 2)", "2")
+	env.Do("DEL", "player:1")
+	env.Do("SADD", env.Keys().Deleted, "player:1", "player:2")
+	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+	env.AssertRows("SELECT id FROM player WHERE id IN (1, 2)", "2")
 }
 
 // A worker would take the keys of other shards for deleted. Keys with the hash tag of the job are on one shard.
@@ -341,17 +341,17 @@ func TestJobOnShards(t *testing.T) {
 	a, b := redistest.Start(t), redistest.Start(t)
 	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": a.Addr(), "b": b.Addr()}, ReadTimeout: flushtest.Timeout, DialTimeout: flushtest.Timeout})
 	defer ring.Close()
-	w := flushtest.NewEnv(t, ring, flushtest.TaggedPlayers())
-	w.SetMarked(flushtest.TaggedPrefix+"1", "name", "n", "points", "1")
-	w.AssertStats(w.RunPassWith(w.NewSession()), flush.Stats{Keys: 1, Upserts: 1})
+	env := flushtest.NewEnv(t, ring, flushtest.TaggedPlayers())
+	env.SetMarked(flushtest.TaggedPrefix+"1", "name", "n", "points", "1")
+	env.AssertStats(env.RunPassWith(env.NewSession()), flush.Stats{Keys: 1, Upserts: 1})
 
 	wantRefused := func(t *testing.T, conn lockkeeper.Conn) {
 		a.Do(t, "FLUSHALL")
 		b.Do(t, "FLUSHALL")
-		w := flushtest.NewEnv(t, ring)
+		env := flushtest.NewEnv(t, ring)
 		ctx, cancel := context.WithTimeout(t.Context(), flushtest.Timeout)
 		defer cancel()
-		err := w.NewEngine(conn, nil).Run(ctx, w.NewLocks(lockkeeper.Config{}))
+		err := env.NewEngine(conn, nil).Run(ctx, env.NewLocks(lockkeeper.Config{}))
 		require.ErrorIs(t, err, flush.ErrCluster)
 		assert.Contains(t, err.Error(), "several servers")
 	}

@@ -86,10 +86,10 @@ func TestLargeValues(t *testing.T) {
 			ms[i].Limit = elements
 		}
 	}
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), ms...)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), ms...)
 	long, pad := strings.Repeat("x", size), strings.Repeat("-", 100)
 	keys := []string{"player:", "greeting:", "document:", "tags:", "queue:", "board:", "events:"}
-	w.DoInTransaction(func(p redis.Pipeliner) {
+	env.DoInTransaction(func(p redis.Pipeliner) {
 		for _, id := range []string{"1", "2", "3"} {
 			p.HSet(t.Context(), "player:"+id, "name", long, "points", id)
 			p.Set(t.Context(), "greeting:"+id, long, 0)
@@ -103,17 +103,17 @@ func TestLargeValues(t *testing.T) {
 				p.ZAdd(t.Context(), "board:"+id, redis.Z{Score: float64(i) / 10, Member: i})
 			}
 			for _, key := range keys {
-				p.SAdd(t.Context(), w.Keys().Changed, key+id)
+				p.SAdd(t.Context(), env.Keys().Changed, key+id)
 			}
 		}
 	})
 
-	scripts := &meter{Conn: w.Conn, t: t, rdb: w.Redis.(*redis.Client)}
-	commands := commandMeter{&meter{Conn: w.Conn, t: t, rdb: w.Redis.(*redis.Client)}}
+	scripts := &meter{Conn: env.Conn, t: t, rdb: env.Redis.(*redis.Client)}
+	commands := commandMeter{&meter{Conn: env.Conn, t: t, rdb: env.Redis.(*redis.Client)}}
 	scan := func(conn lockkeeper.Conn, changed int) {
 		t.Helper()
 		for _, table := range []string{"player", "greeting", "document", "tag", "queue", "board", "event"} {
-			r, err := w.NewEngine(conn, nil).Scan(t.Context(), table)
+			r, err := env.NewEngine(conn, nil).Scan(t.Context(), table)
 			assert.NoError(t, err, table)
 			assert.Equal(t, r.Keys, 3, table)
 			assert.Equal(t, r.Changed, changed, table)
@@ -121,9 +121,9 @@ func TestLargeValues(t *testing.T) {
 	}
 	scan(scripts, 3)
 	scan(commands, 0)
-	w.PassUntilFlushed(w.Begin(w.NewEngine(commands, nil)))
+	env.PassUntilFlushed(env.Begin(env.NewEngine(commands, nil)))
 	for _, conn := range []lockkeeper.Conn{scripts, commands} {
-		found, err := w.NewEngine(conn, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{})
+		found, err := env.NewEngine(conn, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{})
 		require.NoError(t, err)
 		for _, v := range found {
 			assert.Equal(t, v.Same, v.Keys)
@@ -140,13 +140,13 @@ func TestLargeValues(t *testing.T) {
 
 func TestRefusedReadIsNoAnswer(t *testing.T) {
 	t.Parallel()
-	w, s := flushtest.NewEnvWithOnePlayer(t)
-	w.Do("SADD", w.Keys().Changed, "player:2")
-	w.Do("ACL", "SETUSER", "default", "-hmget", "(+hmget ~lockkeeper:*)")
+	env, s := flushtest.NewEnvWithOnePlayer(t)
+	env.Do("SADD", env.Keys().Changed, "player:2")
+	env.Do("ACL", "SETUSER", "default", "-hmget", "(+hmget ~lockkeeper:*)")
 	if stats, err := s.Pass(t.Context()); err == nil {
 		t.Errorf("the pass did %+v, want an error", stats)
 	}
-	w.AssertDirtyAndParked(1, 0)
+	env.AssertDirtyAndParked(1, 0)
 }
 
 // The script joins the values of a hash with a separator, which a value can have too.
@@ -154,12 +154,12 @@ func TestValuesWithTheSeparatorOfTheScript(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Columns[0].Type = flush.Bytes
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	for id, name := range []string{"\xfe", "\x1e\xfe\x1f\xc0", "a\xfe\x1f\xc0\x1e1"} {
-		w.SetMarked(fmt.Sprint("player:", id), "name", name, "points", "7")
+		env.SetMarked(fmt.Sprint("player:", id), "name", name, "points", "7")
 	}
-	w.RunPass()
-	w.AssertRows(flushtest.SelectPlayers, "0 xfe 7;1 x1efe1fc0 7;2 x61fe1fc01e31 7")
+	env.RunPass()
+	env.AssertRows(flushtest.SelectPlayers, "0 xfe 7;1 x1efe1fc0 7;2 x61fe1fc01e31 7")
 }
 
 func TestReaderStopsAtItsBytesButReadsOneValue(t *testing.T) {

@@ -30,14 +30,14 @@ func TestOneWalk(t *testing.T) {
 		ms = append(ms, m)
 	}
 	rdb := flushtest.StartRedis(t)
-	w := flushtest.NewEnv(t, rdb, ms...)
-	w.DoInTransaction(func(p redis.Pipeliner) {
+	env := flushtest.NewEnv(t, rdb, ms...)
+	env.DoInTransaction(func(p redis.Pipeliner) {
 		for i := range mappings * keys {
 			p.HSet(t.Context(), fmt.Sprintf("m%d:%d", i%mappings, i), "points", 1)
 		}
 	})
-	one := w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Mappings = ms[:1] })
-	all := w.NewEngine(w.Conn, nil)
+	one := env.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.Mappings = ms[:1] })
+	all := env.NewEngine(env.Conn, nil)
 	scans := func(do func()) int {
 		before := callsOf(t, rdb, "scan")
 		do()
@@ -55,18 +55,18 @@ func TestOneWalk(t *testing.T) {
 			assert.Equal(t, found.Keys, mappings*keys)
 		},
 		"verify": func() {
-			for table, v := range w.Verify(flush.VerifyOptions{}) {
+			for table, v := range env.Verify(flush.VerifyOptions{}) {
 				assert.Equal(t, v.Keys, keys, table, v)
 			}
 		},
 		"a sample": func() {
-			for table, v := range w.Verify(flush.VerifyOptions{Sample: 7}) {
+			for table, v := range env.Verify(flush.VerifyOptions{Sample: 7}) {
 				assert.Equal(t, v.Keys, 7, table, v)
 			}
 		},
 		"the worker's scan": func() {
-			w.StartWorker("a", w.Sink, nil)
-			w.WaitForStatus("all mappings are scanned", func(st flush.Status) bool { return len(st.Members) == 1 && len(st.Members[0].Scans) == mappings })
+			env.StartWorker("a", env.Sink, nil)
+			env.WaitForStatus("all mappings are scanned", func(st flush.Status) bool { return len(st.Members) == 1 && len(st.Members[0].Scans) == mappings })
 		},
 	} {
 		if got := scans(do); got == 0 || got > 2*want { // the server may have resized its table
@@ -135,13 +135,13 @@ func TestWalkWhileSlotsMove(t *testing.T) {
 	plan := func(t *testing.T, pattern, tag string, disturb func(to *redistest.Server)) int {
 		m := flushtest.Players()
 		m.Keys, m.Follow = pattern, true
-		w := flushtest.NewEnv(t, rdb, m)
+		env := flushtest.NewEnv(t, rdb, m)
 		for i := range 20 {
-			w.Do("HSET", fmt.Sprintf("%s:%s:%d", pattern[:1], tag, i), "name", "n")
+			env.Do("HSET", fmt.Sprintf("%s:%s:%d", pattern[:1], tag, i), "name", "n")
 		}
 		to := other(tag)
-		conn := &disturbedConn{NoDeadlineConn: w.Conn, t: t, nodes: nodes[:2], first: to, disturb: func() { disturb(to) }}
-		p, err := w.NewEngine(conn, nil).Plan(t.Context(), w.Sink, flush.PlanOptions{})
+		conn := &disturbedConn{NoDeadlineConn: env.Conn, t: t, nodes: nodes[:2], first: to, disturb: func() { disturb(to) }}
+		p, err := env.NewEngine(conn, nil).Plan(t.Context(), env.Sink, flush.PlanOptions{})
 		require.NoError(t, err)
 		assert.Equal(t, p.Entries, 20)
 		return conn.scans
@@ -182,12 +182,12 @@ func TestWalkWhileSlotsMove(t *testing.T) {
 	t.Run("half of a slot rests on a new node", func(t *testing.T) {
 		m := flushtest.Players()
 		m.Keys, m.Scan = "f:{{f}}:{id}", time.Hour
-		w := flushtest.NewEnv(t, rdb, m)
+		env := flushtest.NewEnv(t, rdb, m)
 		for i := range 20 {
-			w.Do("HSET", fmt.Sprint("f:{f}:", i), "name", "n")
+			env.Do("HSET", fmt.Sprint("f:{f}:", i), "name", "n")
 		}
 		moveKeys(t, c, "{f}", nodes[2], 10)
-		found, err := w.NewEngine(w.Conn, nil).Resync(t.Context(), "", nil)
+		found, err := env.NewEngine(env.Conn, nil).Resync(t.Context(), "", nil)
 		assert.NoError(t, err)
 		assert.Equal(t, found.Marked, 20)
 	})
@@ -199,14 +199,14 @@ func TestWalkAcrossARestart(t *testing.T) {
 	t.Parallel()
 	const keys = 6000
 	server := redistest.Start(t)
-	w := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()))
-	w.DoInTransaction(func(p redis.Pipeliner) {
+	env := flushtest.NewEnv(t, flushtest.NewClient(t, server.Addr()))
+	env.DoInTransaction(func(p redis.Pipeliner) {
 		for i := range keys {
 			p.HSet(t.Context(), fmt.Sprint("player:", i), "points", 1)
 		}
 	})
 	server.Do(t, "SAVE")
-	tap, hasRestarted := flushtest.NewHookConn(w), false
+	tap, hasRestarted := flushtest.NewHookConn(env), false
 	tap.Before = func(_ flushtest.Step, args []string) error {
 		if len(args) == 4 && args[1] == "player:*" && args[0] != "0" && !hasRestarted {
 			hasRestarted = true
@@ -215,11 +215,11 @@ func TestWalkAcrossARestart(t *testing.T) {
 		}
 		return nil
 	}
-	found, err := w.NewEngine(tap, nil).Verify(t.Context(), w.Sink, flush.VerifyOptions{Repair: true})
+	found, err := env.NewEngine(tap, nil).Verify(t.Context(), env.Sink, flush.VerifyOptions{Repair: true})
 	require.NoError(t, err)
 	assert.True(t, hasRestarted)
 	assert.Equal(t, found[0].Keys, keys)
-	w.AssertDirtyAndParked(keys, 0)
+	env.AssertDirtyAndParked(keys, 0)
 }
 
 // TestOwnKeysAreNoData: a pattern that matches every key does not get Lockkeeper's own keys.
@@ -227,19 +227,19 @@ func TestOwnKeysAreNoData(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Players()
 	m.Keys, m.Key = "{id*}", []flush.Column{{Name: "id", Type: flush.Text}}
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
-	w.Do("HSET", "player:1", "name", "Ann")
-	w.Do("HSET", "lockkeeper:flush:{other}:control", "name", "no player")
-	w.Do("HSET", "{lockkeeper:lock}:lk-places", "name", "no player")
-	e := w.NewEngine(w.Conn, nil)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+	env.Do("HSET", "player:1", "name", "Ann")
+	env.Do("HSET", "lockkeeper:flush:{other}:control", "name", "no player")
+	env.Do("HSET", "{lockkeeper:lock}:lk-places", "name", "no player")
+	e := env.NewEngine(env.Conn, nil)
 	found, err := e.Resync(t.Context(), "", nil)
 	assert.NoError(t, err)
 	assert.Equal(t, found.Keys, 1)
 	_, err = e.Scan(t.Context(), "player")
 	require.NoError(t, err)
-	w.RunPass()
-	w.AssertRows("SELECT id, name FROM player", "player:1 Ann")
-	w.AssertDirtyAndParked(0, 0)
+	env.RunPass()
+	env.AssertRows("SELECT id, name FROM player", "player:1 Ann")
+	env.AssertDirtyAndParked(0, 0)
 }
 
 func TestScanFindsKeysWithGlobCharacters(t *testing.T) {
@@ -247,9 +247,9 @@ func TestScanFindsKeysWithGlobCharacters(t *testing.T) {
 	m := flushtest.ScannedPlayers()
 	m.Keys = `App\Player[eu]:{id}`
 	for name, rdb := range map[string]redis.UniversalClient{"server": flushtest.StartRedis(t), "cluster": flushtest.StartCluster(t).Client} {
-		w := flushtest.NewEnv(t, rdb, m)
-		w.Do("HSET", `App\Player[eu]:1`, "name", "Ann")
-		if found := w.Resync(); found.Keys != 1 {
+		env := flushtest.NewEnv(t, rdb, m)
+		env.Do("HSET", `App\Player[eu]:1`, "name", "Ann")
+		if found := env.Resync(); found.Keys != 1 {
 			t.Errorf("%s: the scan found %d keys, want 1", name, found.Keys)
 		}
 	}

@@ -30,13 +30,13 @@ func TestBatchStaysStagedUntilItsParkedEntriesArePublished(t *testing.T) {
 			t.Parallel()
 			queue := flushtest.LogQueue()
 			queue.Create = false
-			w := flushtest.NewEnv(t, flushtest.StartRedis(t), queue)
-			w.Exec("CREATE TABLE log (id integer PRIMARY KEY, line text CONSTRAINT short_line CHECK (length(line) = 1))")
-			w.RunPass()
-			w.Do("RPUSH", "log", "too long", "a", "b")
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), queue)
+			env.Exec("CREATE TABLE log (id integer PRIMARY KEY, line text CONSTRAINT short_line CHECK (length(line) = 1))")
+			env.RunPass()
+			env.Do("RPUSH", "log", "too long", "a", "b")
 
 			errPublish := errors.New("connection reset")
-			conn := flushtest.NewHookConn(w)
+			conn := flushtest.NewHookConn(env)
 			conn.Before = func(step flushtest.Step, args []string) error {
 				publishesEntry := step == flushtest.StepAck && strings.Contains(strings.Join(args, " "), "short_line")
 				if publishesEntry {
@@ -45,22 +45,22 @@ func TestBatchStaysStagedUntilItsParkedEntriesArePublished(t *testing.T) {
 				return nil
 			}
 			for range tc.failedWorkers {
-				engine := w.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = tc.batchSize })
-				_, err := w.Begin(engine).Pass(t.Context())
+				engine := env.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = tc.batchSize })
+				_, err := env.Begin(engine).Pass(t.Context())
 				require.ErrorIs(t, err, errPublish)
 			}
-			w.AssertRows(flushtest.SelectLines, "a;b")
-			w.AssertRows("SELECT count(*) FROM lockkeeper_parked", "1")
+			env.AssertRows(flushtest.SelectLines, "a;b")
+			env.AssertRows("SELECT count(*) FROM lockkeeper_parked", "1")
 
-			renamed := w.WithJobName("renamed")
+			renamed := env.WithJobName("renamed")
 			renamed.RunPass()
 			renamed.AssertPauses("log*")
 
 			// A healthy worker publishes the entry and drops the batches, without writing them again.
-			w.RunPass()
-			w.AssertDirtyAndParked(0, 1)
-			w.AssertReply("1", "HLEN", stagingLogKey) // only the field "ids"
-			w.AssertRows(flushtest.SelectLines, "a;b")
+			env.RunPass()
+			env.AssertDirtyAndParked(0, 1)
+			env.AssertReply("1", "HLEN", stagingLogKey) // only the field "ids"
+			env.AssertRows(flushtest.SelectLines, "a;b")
 		})
 	}
 }
@@ -89,38 +89,38 @@ func TestFullRedis62DropsStagedBatches(t *testing.T) {
 			t.Parallel()
 			queue := flushtest.LogQueue()
 			queue.Create = false
-			w := flushtest.NewEnv(t, flushtest.StartRedis(t), queue)
-			w.Exec(
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), queue)
+			env.Exec(
 				"CREATE TABLE letters (letter text PRIMARY KEY)",
 				"INSERT INTO letters VALUES ('a'), ('b')",
 				"CREATE TABLE log (id integer PRIMARY KEY, line text "+tc.constraint+")",
 			)
-			w.Do("RPUSH", "log", "a", "x", "b")
+			env.Do("RPUSH", "log", "a", "x", "b")
 
-			engine := w.NewEngine(noShebangConn{w.Conn}, func(cfg *flush.Config) {
-				cfg.Trace.Read = func(int) { w.Do("CONFIG", "SET", "maxmemory", "1") }
+			engine := env.NewEngine(noShebangConn{env.Conn}, func(cfg *flush.Config) {
+				cfg.Trace.Read = func(int) { env.Do("CONFIG", "SET", "maxmemory", "1") }
 			})
-			w.RunPassWith(w.Begin(engine))
+			env.RunPassWith(env.Begin(engine))
 
-			w.AssertRows(flushtest.SelectLines, "a;b")
-			w.AssertRows("SELECT count(*) FROM lockkeeper_parked", "1")
-			w.AssertReply("1", "HLEN", stagingLogKey) // only the field "ids"
+			env.AssertRows(flushtest.SelectLines, "a;b")
+			env.AssertRows("SELECT count(*) FROM lockkeeper_parked", "1")
+			env.AssertReply("1", "HLEN", stagingLogKey) // only the field "ids"
 		})
 	}
 }
 
 func TestWorkerStartsOnAFullRedis62(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
-	w.Do("RPUSH", "log", "a", "b")
-	w.Do("CONFIG", "SET", "maxmemory", "1")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	env.Do("RPUSH", "log", "a", "b")
+	env.Do("CONFIG", "SET", "maxmemory", "1")
 
-	engine := w.NewEngine(noShebangConn{w.Conn}, nil)
-	locks := w.NewLocks(lockkeeper.Config{})
+	engine := env.NewEngine(noShebangConn{env.Conn}, nil)
+	locks := env.NewLocks(lockkeeper.Config{})
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
 	running.Go(func() { assert.ErrorIs(t, engine.Run(t.Context(), locks), context.Canceled) })
 
-	w.WaitForRows(flushtest.SelectLines, "a;b")
-	w.AssertReply("0", "LLEN", "log")
+	env.WaitForRows(flushtest.SelectLines, "a;b")
+	env.AssertReply("0", "LLEN", "log")
 }

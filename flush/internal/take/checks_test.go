@@ -12,28 +12,28 @@ import (
 
 func TestNothingIsTakenAfterAMistake(t *testing.T) {
 	t.Parallel()
-	for reason, spoil := range map[string]func(w *flushtest.Env){
-		`no column "line"`: func(w *flushtest.Env) { storetest.Exec(w.T, w.DB, "ALTER TABLE log RENAME line TO text") },
-		"allkeys-lru": func(w *flushtest.Env) {
-			w.Do("CONFIG", "SET", "maxmemory", "1gb")
-			w.Do("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+	for reason, spoil := range map[string]func(env *flushtest.Env){
+		`no column "line"`: func(env *flushtest.Env) { storetest.Exec(env.T, env.DB, "ALTER TABLE log RENAME line TO text") },
+		"allkeys-lru": func(env *flushtest.Env) {
+			env.Do("CONFIG", "SET", "maxmemory", "1gb")
+			env.Do("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
 		},
-		"nowhere": func(w *flushtest.Env) {
-			m := &w.Config.Mappings[0]
+		"nowhere": func(env *flushtest.Env) {
+			m := &env.Config.Mappings[0]
 			m.SQL, m.Values, m.Columns, m.Create = []string{"INSERT INTO nowhere VALUES (:line)"}, m.Columns, nil, false
 		},
-		"LTRIM": func(w *flushtest.Env) { w.Do("ACL", "SETUSER", "default", "-ltrim") },
+		"LTRIM": func(env *flushtest.Env) { env.Do("ACL", "SETUSER", "default", "-ltrim") },
 	} {
 		t.Run(reason, func(t *testing.T) {
-			w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
-			w.Do("RPUSH", "log", "a")
-			spoil(w)
-			w.RunPass()
-			pauses := w.ReadStatus().Pauses
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
+			env.Do("RPUSH", "log", "a")
+			spoil(env)
+			env.RunPass()
+			pauses := env.ReadStatus().Pauses
 			require.Len(t, pauses, 1)
 			assert.Contains(t, pauses[0].Reason, reason)
-			w.AssertReply("[a]", "LRANGE", "log", 0, -1)
-			w.AssertReply("map[ids:0]", "HGETALL", stagingLogKey)
+			env.AssertReply("[a]", "LRANGE", "log", 0, -1)
+			env.AssertReply("map[ids:0]", "HGETALL", stagingLogKey)
 		})
 	}
 }
@@ -46,10 +46,10 @@ func TestTakeWarnsOfEvictionThatItCannotRuleOut(t *testing.T) {
 		"optimistic-volatile": redistest.WithPolicy("optimistic-volatile").Start(t, redistest.Start(t)),
 		"allkeys-lru":         redistest.WithoutInfoInScripts().Start(t, cache),
 	} {
-		w := flushtest.NewEnv(t, flushtest.NewClient(t, addr), flushtest.LogQueue())
-		w.Do("RPUSH", "log", "a")
-		worker := w.StartWorker("a", w.Sink, nil)
-		w.WaitForRows(flushtest.SelectLines, "a")
+		env := flushtest.NewEnv(t, flushtest.NewClient(t, addr), flushtest.LogQueue())
+		env.Do("RPUSH", "log", "a")
+		worker := env.StartWorker("a", env.Sink, nil)
+		env.WaitForRows(flushtest.SelectLines, "a")
 		worker.WaitForLog("disable eviction\" worker=a job=players policy=" + policy)
 	}
 }

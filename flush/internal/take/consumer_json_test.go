@@ -14,27 +14,27 @@ func TestTakeOfJSONInsideField(t *testing.T) {
 	t.Parallel()
 	m := flush.Mapping{Keys: "stats:{id}", Take: true, Table: "post", Write: flush.Update, Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("views int64 hits.web")}
 	m.Columns[0].Merge = flush.Add
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m).CreatePosts()
-	w.Do("HSET", "stats:1", "hits", `{"web": 3}`)
-	w.Do("HSET", "stats:2", "hits", "77", "hits.web", "4")
-	w.RunPass()
-	w.AssertRows(flushtest.SelectViews, "103;204;300")
-	w.AssertReply("0", "EXISTS", "stats:1")
-	w.AssertReply("[hits]", "HKEYS", "stats:2")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m).CreatePosts()
+	env.Do("HSET", "stats:1", "hits", `{"web": 3}`)
+	env.Do("HSET", "stats:2", "hits", "77", "hits.web", "4")
+	env.RunPass()
+	env.AssertRows(flushtest.SelectViews, "103;204;300")
+	env.AssertReply("0", "EXISTS", "stats:1")
+	env.AssertReply("[hits]", "HKEYS", "stats:2")
 }
 
 func TestWholeHashIsTaken(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Forms()
 	m.Take, m.Follow, m.Quoted = true, false, true
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
-	w.Do("HSET", "form:1", `"size"`, "4", "tags", `["a"]`, "plain", "text")
-	p := w.FirstPlan()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+	env.Do("HSET", "form:1", `"size"`, "4", "tags", `["a"]`, "plain", "text")
+	p := env.FirstPlan()
 	assert.Equal(t, p.Take, 1)
 	assert.Equal(t, p.Insert, 1)
-	w.RunPass()
-	w.AssertRows("SELECT answers, size FROM form", `{"size":4,"plain":"text","tags":["a"]} 4`)
-	w.AssertReply("0", "EXISTS", "form:1")
+	env.RunPass()
+	env.AssertRows("SELECT answers, size FROM form", `{"size":4,"plain":"text","tags":["a"]} 4`)
+	env.AssertReply("0", "EXISTS", "form:1")
 }
 
 // An entry of which one element lacks its row is parked whole, so that its retry adds nothing twice.
@@ -44,29 +44,29 @@ func TestElementsAreTakenTogether(t *testing.T) {
 		Keys: "batches", Source: flush.Lists, Each: &flush.Each{Path: "."}, Take: true, Table: "post", Write: flush.Update,
 		Key: flushtest.Columns("id int64 name"), Columns: []flush.Column{{Name: "views", Field: "value", Type: flush.Int64, Merge: flush.Add}},
 	}
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.CreatePosts()
-		w.Do("RPUSH", "batches", `{"1": 1, "2": 1}`, `{"1": 10, "4": 10}`, `{}`, `{"3": 5}`)
-		wantTaken(w, 4)
-		w.RunPass()
-		w.AssertRows(flushtest.SelectViews, "101;201;305")
-		w.AssertContains(w.ParkedEntries()[`={"1": 10, "4": 10}`].Reason, "no row with id = 4")
-		w.Exec("INSERT INTO post VALUES (4, 'd', 400, 0)")
-		w.RetryEntries()
-		w.RunPass()
-		w.AssertRows(flushtest.SelectViews, "111;201;305;410")
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.CreatePosts()
+		env.Do("RPUSH", "batches", `{"1": 1, "2": 1}`, `{"1": 10, "4": 10}`, `{}`, `{"3": 5}`)
+		wantTaken(env, 4)
+		env.RunPass()
+		env.AssertRows(flushtest.SelectViews, "101;201;305")
+		env.AssertContains(env.ParkedEntries()[`={"1": 10, "4": 10}`].Reason, "no row with id = 4")
+		env.Exec("INSERT INTO post VALUES (4, 'd', 400, 0)")
+		env.RetryEntries()
+		env.RunPass()
+		env.AssertRows(flushtest.SelectViews, "111;201;305;410")
 	}, m)
 }
 
 func TestElementsForStatements(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
 		Keys: "batches", Source: flush.Lists, Each: &flush.Each{Path: "ids"}, Take: true, Name: "views",
 		Values: flushtest.Columns("id int64 value", "n int64 $.n"), SQL: []string{"UPDATE post SET views = views + :n WHERE id = :id"},
 	}).CreatePosts()
-	w.Do("RPUSH", "batches", `{"n": 2, "ids": [1, 3, 1]}`, `{"n": 1, "ids": []}`)
-	w.RunPass()
-	w.AssertRows(flushtest.SelectViews, "104;200;302")
+	env.Do("RPUSH", "batches", `{"n": 2, "ids": [1, 3, 1]}`, `{"n": 1, "ids": []}`)
+	env.RunPass()
+	env.AssertRows(flushtest.SelectViews, "104;200;302")
 }
 
 // A field leaves its hash only if a column gets its value from it.
@@ -80,21 +80,21 @@ func TestTakeLeavesJSONThatNoColumnUses(t *testing.T) {
 	taken := []string{
 		` {"a": [{}, "]"], "views" : 1}`, `"{\"views\": 1}"`, `["com.shop.Meta", {"views": 1}]`, `{"\u00e9\ud83d\ude00": [[0, 0], 1]}`,
 	}
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		for i, text := range slices.Concat(left, taken) {
-			w.Do("HSET", fmt.Sprint("stats:", i), "meta", text)
+			env.Do("HSET", fmt.Sprint("stats:", i), "meta", text)
 		}
-		w.Do("HSET", "stats:99", "meta", `{"views": 5}`, "meta.views", 1)
-		p := w.FirstPlan()
+		env.Do("HSET", "stats:99", "meta", `{"views": 5}`, "meta.views", 1)
+		p := env.FirstPlan()
 		assert.Equal(t, p.Take, len(taken)+1)
 		assert.Equal(t, p.Park, 0)
-		w.RunPass()
-		w.AssertRows("SELECT count(*), sum(coalesce(n, m)) FROM stats", "5 5")
+		env.RunPass()
+		env.AssertRows("SELECT count(*), sum(coalesce(n, m)) FROM stats", "5 5")
 		for i, text := range left {
-			w.AssertReply(text, "HGET", fmt.Sprint("stats:", i), "meta")
+			env.AssertReply(text, "HGET", fmt.Sprint("stats:", i), "meta")
 		}
-		w.AssertReply("[meta]", "HKEYS", "stats:99")
-		w.AssertDirtyAndParked(0, 0)
+		env.AssertReply("[meta]", "HKEYS", "stats:99")
+		env.AssertDirtyAndParked(0, 0)
 	}, m)
 }
 
@@ -102,27 +102,27 @@ func TestTakeReportsSerializedFieldBehindPath(t *testing.T) {
 	t.Parallel()
 	m := flushtest.Products()
 	m.Take, m.Follow = true, false
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
-	w.Do("HSET", "product:1", "data", `a:1:{s:3:"sku";s:3:"hat";}`, "name", "hat")
-	p := w.FirstPlan()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+	env.Do("HSET", "product:1", "data", `a:1:{s:3:"sku";s:3:"hat";}`, "name", "hat")
+	p := env.FirstPlan()
 	assert.Equal(t, p.Park, 1, p)
-	w.RunPass()
-	w.AssertRows(flushtest.SelectProducts, "")
-	w.AssertParked("product:1", "PHP's serialize")
-	w.Do("HSET", "product:1", "data", `{"sku": "a"}`)
-	w.RunPass()
-	w.AssertRows(flushtest.SelectProducts, "1 a - hat")
+	env.RunPass()
+	env.AssertRows(flushtest.SelectProducts, "")
+	env.AssertParked("product:1", "PHP's serialize")
+	env.Do("HSET", "product:1", "data", `{"sku": "a"}`)
+	env.RunPass()
+	env.AssertRows(flushtest.SelectProducts, "1 a - hat")
 }
 
 func TestIDOfStreamEntryAroundElements(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
 		Keys: "orders", Source: flush.Streams, Take: true, Each: &flush.Each{Path: "items"}, Table: "line", Create: true,
 		Key: flushtest.Columns("sku text .id"), Columns: flushtest.Columns("entry text $.id"),
 	})
-	w.Do("XADD", "orders", "1-1", "items", `[{"id": "a"}]`)
-	w.RunPass()
-	w.AssertRows("SELECT sku, entry FROM line", "a 1-1")
+	env.Do("XADD", "orders", "1-1", "items", `[{"id": "a"}]`)
+	env.RunPass()
+	env.AssertRows("SELECT sku, entry FROM line", "a 1-1")
 }
 
 // JSON allows \u0000 and lone surrogates (RFC 8259, sections 7 and 8.2), but a text in PostgreSQL can't hold them.
@@ -145,16 +145,16 @@ func TestInvalidTextInJSONAffectsOnlyItsColumn(t *testing.T) {
 				{Name: "code", Field: shape.prefix + "code", Type: flush.Text},
 				{Name: "extra", Field: shape.prefix + "extra", Type: flush.JSON},
 			}}
-			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
-				w.Exec("CREATE TABLE event (title text, code text, extra jsonb)")
+			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+				env.Exec("CREATE TABLE event (title text, code text, extra jsonb)")
 				for _, invalid := range []string{`\ud83d`, `\ude00`, `\u0000`, "\xff"} {
 					for _, format := range []string{`{"title":"a","other%[1]s":"%[1]s"}`, `{"title":"b\t%s"}`, `{"code":"\t%s"}`, `{"extra":["%s"]}`} {
-						w.Do(shape.command(fmt.Sprintf(format, invalid))...)
+						env.Do(shape.command(fmt.Sprintf(format, invalid))...)
 					}
 				}
-				w.RunPass()
-				w.AssertRows("SELECT title, count(*) FROM event GROUP BY 1 ORDER BY 1", "a 4;b\t\uFFFD 4")
-				w.AssertRows("SELECT count(*) FROM lockkeeper_parked", "8")
+				env.RunPass()
+				env.AssertRows("SELECT title, count(*) FROM event GROUP BY 1 ORDER BY 1", "a 4;b\t\uFFFD 4")
+				env.AssertRows("SELECT count(*) FROM lockkeeper_parked", "8")
 			}, m)
 		})
 	}
@@ -163,24 +163,24 @@ func TestInvalidTextInJSONAffectsOnlyItsColumn(t *testing.T) {
 // Replacing the surrogates would give two different names the same primary key.
 func TestInvalidMemberNameIsNoPrimaryKey(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
 		Keys: "batches", Source: flush.Lists, Each: &flush.Each{Path: "."}, Take: true, Table: "tag", Create: true,
 		Key: flushtest.Columns("tag text name"), Columns: flushtest.Columns("n int64 value"),
 	})
-	w.Do("RPUSH", "batches", `{"a\ud83d": 1}`, `{"a\ud83e": 2}`, `{"a": 3}`)
-	w.RunPass()
-	w.AssertRows("SELECT tag, n FROM tag", "a 3")
-	w.AssertRows("SELECT count(*) FROM lockkeeper_parked", "2")
+	env.Do("RPUSH", "batches", `{"a\ud83d": 1}`, `{"a\ud83e": 2}`, `{"a": 3}`)
+	env.RunPass()
+	env.AssertRows("SELECT tag, n FROM tag", "a 3")
+	env.AssertRows("SELECT count(*) FROM lockkeeper_parked", "2")
 }
 
 func TestDoubleEncodedDocumentWithInvalidTextIsStoredAsAString(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flush.Mapping{
 		Keys: "events", Source: flush.Lists, Each: &flush.Each{Value: flush.EachJSON}, Take: true, Table: "event", Write: flush.Insert,
 		Columns: flushtest.Columns("n int64", "whole json .", "value json"),
 	})
-	w.Exec("CREATE TABLE event (n bigint, whole text, value text)")
-	w.Do("RPUSH", "events", `"{\"n\":1}"`, `"{\"n\":2,\"s\":\"\\u0000\"}"`, `"{\"n\":3,\"s\":\"\\ud83d\"}"`)
-	w.RunPass()
-	w.AssertRows("SELECT n, json_type(whole) FROM event WHERE whole = value ORDER BY n", "1 object;2 text;3 text")
+	env.Exec("CREATE TABLE event (n bigint, whole text, value text)")
+	env.Do("RPUSH", "events", `"{\"n\":1}"`, `"{\"n\":2,\"s\":\"\\u0000\"}"`, `"{\"n\":3,\"s\":\"\\ud83d\"}"`)
+	env.RunPass()
+	env.AssertRows("SELECT n, json_type(whole) FROM event WHERE whole = value ORDER BY n", "1 object;2 text;3 text")
 }

@@ -29,8 +29,8 @@ type pipelineTap struct {
 	inside                 func(rest []lockkeeper.Command) // is called between the halves of each wide pipeline of takes
 }
 
-func newPipelineTap(w *flushtest.Env) *pipelineTap {
-	return &pipelineTap{NoDeadlineConn: flushtest.NoDeadlineConn{Conn: goredisconn.New(w.Redis)}}
+func newPipelineTap(env *flushtest.Env) *pipelineTap {
+	return &pipelineTap{NoDeadlineConn: flushtest.NoDeadlineConn{Conn: goredisconn.New(env.Redis)}}
 }
 
 func hasDataKey(words ...string) bool {
@@ -103,12 +103,12 @@ func TestBacklogNeedsFewRequests(t *testing.T) {
 		{"hashes on a cluster", three, dataFields(), tenFields, 30},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := flushtest.NewEnv(t, c.rdb, c.mapping)
-			conn := newPipelineTap(w)
-			s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = flush.MaxBatch }))
-			w.DoMany(entries, c.command)
-			w.PassUntilIdle(s)
-			w.AssertRows(dataTotals, "5000 1 1")
+			env := flushtest.NewEnv(t, c.rdb, c.mapping)
+			conn := newPipelineTap(env)
+			s := env.Begin(env.NewEngine(conn, func(cfg *flush.Config) { cfg.Batch = flush.MaxBatch }))
+			env.DoMany(entries, c.command)
+			env.PassUntilIdle(s)
+			env.AssertRows(dataTotals, "5000 1 1")
 			if got := conn.requests.Load(); got > c.most {
 				t.Errorf("%d entries took %d requests for their keys, want at most %d", entries, got, c.most)
 			}
@@ -140,20 +140,20 @@ func TestWidePipelinesKeepTheirBudget(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := flushtest.NewEnv(t, flushtest.StartCluster(t).Client, c.mapping)
-			conn := newPipelineTap(w)
-			s := w.Begin(w.NewEngine(conn, nil))
-			w.DoMany(2000, func(i int) []any { return c.command(i, "x") })
-			w.PassUntilIdle(s)
+			env := flushtest.NewEnv(t, flushtest.StartCluster(t).Client, c.mapping)
+			conn := newPipelineTap(env)
+			s := env.Begin(env.NewEngine(conn, nil))
+			env.DoMany(2000, func(i int) []any { return c.command(i, "x") })
+			env.PassUntilIdle(s)
 			large := strings.Repeat("x", 50_000)
-			w.DoMany(3000, func(i int) []any {
+			env.DoMany(3000, func(i int) []any {
 				if i%20 == 0 {
 					return c.command(2000+i, large)
 				}
 				return c.command(2000+i, "x")
 			})
-			w.PassUntilIdle(s)
-			w.AssertRows("SELECT length(n), count(*) FROM data GROUP BY 1 ORDER BY 1", "1 4850;50000 150")
+			env.PassUntilIdle(s)
+			env.AssertRows("SELECT length(n), count(*) FROM data GROUP BY 1 ORDER BY 1", "1 4850;50000 150")
 			if got := conn.largestReply.Load(); got > 1200<<10 {
 				t.Errorf("a pipeline has returned %d bytes", got)
 			}
@@ -167,7 +167,7 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 	c := redistest.StartFailoverCluster(t)
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Timeout})
 	t.Cleanup(func() { _ = rdb.Close() })
-	w := flushtest.NewEnv(t, rdb, dataCounters())
+	env := flushtest.NewEnv(t, rdb, dataCounters())
 	otherPrimary := func(key string) *redistest.Server {
 		for i := 0; ; i++ {
 			if other := c.Primary(strconv.Itoa(i)); other != c.Primary(key) {
@@ -183,11 +183,11 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 			c.Primary(key) // waits for the new one
 		},
 	}
-	conn := newPipelineTap(w)
-	w.Config.Batch = 1000 // on a busy machine, the worker would choose batches that need no wide pipeline
-	s := w.Begin(w.NewEngine(conn, nil))
+	conn := newPipelineTap(env)
+	env.Config.Batch = 1000 // on a busy machine, the worker would choose batches that need no wide pipeline
+	s := env.Begin(env.NewEngine(conn, nil))
 	for round, strike := range faults {
-		w.DoMany(3000, increment)
+		env.DoMany(3000, increment)
 		c.Heal() // the replicas have the increments
 		due := make(chan string)
 		var once sync.Once
@@ -208,8 +208,8 @@ func TestFaultsInsideAPipeline(t *testing.T) {
 		strike(<-due)
 		close(due)
 		passes.Wait()
-		w.PassUntilIdle(s)
-		w.AssertRows(dataTotals, fmt.Sprint("3000 ", round+1, " ", round+1))
+		env.PassUntilIdle(s)
+		env.AssertRows(dataTotals, fmt.Sprint("3000 ", round+1, " ", round+1))
 	}
 }
 
@@ -220,10 +220,10 @@ func TestPipelineWaitsForReplicas(t *testing.T) {
 	c := redistest.StartFailoverCluster(t)
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ContextTimeoutEnabled: true, ReadTimeout: flushtest.Timeout})
 	t.Cleanup(func() { _ = rdb.Close() })
-	w := flushtest.NewEnv(t, rdb, dataCounters())
-	s := w.Begin(w.NewEngine(newPipelineTap(w), func(cfg *flush.Config) { cfg.Batch = flush.MaxBatch }))
-	w.PassUntilIdle(s)
-	w.DoMany(3000, increment)
+	env := flushtest.NewEnv(t, rdb, dataCounters())
+	s := env.Begin(env.NewEngine(newPipelineTap(env), func(cfg *flush.Config) { cfg.Batch = flush.MaxBatch }))
+	env.PassUntilIdle(s)
+	env.DoMany(3000, increment)
 	primaries := make(map[*redistest.Server]bool)
 	for i := range 20 {
 		primaries[c.Primary(strconv.Itoa(i))] = true
@@ -231,8 +231,8 @@ func TestPipelineWaitsForReplicas(t *testing.T) {
 	for primary := range primaries {
 		primary.ResetStats(t)
 	}
-	w.PassUntilIdle(s)
-	w.AssertRows(dataTotals, "3000 1 1")
+	env.PassUntilIdle(s)
+	env.AssertRows(dataTotals, "3000 1 1")
 	for primary := range primaries {
 		if waits := primary.Commands(t)["wait"]; waits == 0 || waits > 50 {
 			t.Errorf("%s has got %d WAITs for about 1,000 slots", primary.Addr(), waits)

@@ -16,9 +16,9 @@ func newOrdersWorld(t *testing.T, m flush.Mapping) *flushtest.Env {
 	m.Table = "orders"
 	m.Write = flush.Insert
 	m.Columns = flushtest.Columns("n int64", "amount int64 price.net")
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
-	w.Exec("CREATE TABLE orders (id bigint UNIQUE, n bigint, amount bigint)")
-	return w
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+	env.Exec("CREATE TABLE orders (id bigint UNIQUE, n bigint, amount bigint)")
+	return env
 }
 
 func orderQueue() flush.Mapping {
@@ -42,15 +42,15 @@ func TestDiscardedFieldsAreLoggedOnce(t *testing.T) {
 		"field stays in Redis": {hash, []any{"HSET", "order:1", "n", 1, "total", 5}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newOrdersWorld(t, tt.mapping)
+			env := newOrdersWorld(t, tt.mapping)
 			var log strings.Builder
-			w.Config.Logger = slog.New(slog.NewTextHandler(&log, nil))
-			s := w.NewSession()
+			env.Config.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			s := env.NewSession()
 			for range 2 {
-				w.Do(tt.command...)
-				w.RunPassWith(s)
+				env.Do(tt.command...)
+				env.RunPassWith(s)
 			}
-			w.AssertPauses()
+			env.AssertPauses()
 			got := ""
 			for line := range strings.Lines(log.String()) {
 				_, fields, _ := strings.Cut(line, " fields=")
@@ -65,17 +65,17 @@ func TestDiscardedFieldsAreLoggedOnce(t *testing.T) {
 
 func TestDiscardedNamesAreBounded(t *testing.T) {
 	t.Parallel()
-	w := newOrdersWorld(t, orderQueue())
+	env := newOrdersWorld(t, orderQueue())
 	var ids strings.Builder
 	for id := range 1000 {
 		fmt.Fprintf(&ids, `,"%d%s":1`, id, strings.Repeat("x", 200))
 	}
-	w.Do("RPUSH", "orders", `{"n":1`+ids.String()+"}", `{"n":2,"total":5}`)
-	w.StartWorker("worker", w.Sink, nil)
-	w.WaitForStatus("the newest field is reported", func(s flush.Status) bool {
+	env.Do("RPUSH", "orders", `{"n":1`+ids.String()+"}", `{"n":2,"total":5}`)
+	env.StartWorker("worker", env.Sink, nil)
+	env.WaitForStatus("the newest field is reported", func(s flush.Status) bool {
 		return len(s.Members) > 0 && slices.Contains(s.Members[0].Discarded["orders"], "total")
 	})
-	if names := w.ReadStatus().Members[0].Discarded["orders"]; len(names) != 200 || len(names[0]) != 100 {
+	if names := env.ReadStatus().Members[0].Discarded["orders"]; len(names) != 200 || len(names[0]) != 100 {
 		t.Errorf("got %d names of length %d, want 200 of length 100", len(names), len(names[0]))
 	}
 }

@@ -18,68 +18,68 @@ func TestManyParkedEntries(t *testing.T) {
 	t.Parallel()
 	testcost.Long(t, "tests with many entries")
 	const entries, listed = 12_000, 10_000
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.CreateCounts()
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.CreateCounts()
 		var log strings.Builder
-		w.Config.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		w.Do("EVAL", "for i = 1, ARGV[1] + 3 do redis.call('HSET', 'n', i, 1) end", 0, entries)
-		w.Config.MaxParked = 1
+		env.Config.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		env.Do("EVAL", "for i = 1, ARGV[1] + 3 do redis.call('HSET', 'n', i, 1) end", 0, entries)
+		env.Config.MaxParked = 1
 		for range 2 { // the second worker counts the entries in the database
-			w.RunPass()
-			w.AssertDirtyAndParked(0, entries)
-			w.AssertReply(fmt.Sprint(listed+1), "HLEN", w.Keys().Parked)
+			env.RunPass()
+			env.AssertDirtyAndParked(0, entries)
+			env.AssertReply(fmt.Sprint(listed+1), "HLEN", env.Keys().Parked)
 		}
 		assert.LessOrEqual(t, strings.Count(log.String(), "\n"), 100)
-		w.Do("EVAL", "for i = -10, -1 do redis.call('HSET', 'n', i, 1) end", 0)
-		w.RunPass()
-		w.AssertDirtyAndParked(0, entries+10)
-		storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_parked WHERE substr(name, 1, 1) = '-'")
-		w.RunPass()
+		env.Do("EVAL", "for i = -10, -1 do redis.call('HSET', 'n', i, 1) end", 0)
+		env.RunPass()
+		env.AssertDirtyAndParked(0, entries+10)
+		storetest.Exec(t, env.DB, "DELETE FROM lockkeeper_parked WHERE substr(name, 1, 1) = '-'")
+		env.RunPass()
 		values := "(4, 0)"
 		for id := 5; id < entries+3; id++ {
 			values += fmt.Sprintf(", (%d, 0)", id)
 		}
-		storetest.Exec(t, w.DB, "INSERT INTO counts (id, n) VALUES "+values)
-		list, count := w.AllParked(), 0
+		storetest.Exec(t, env.DB, "INSERT INTO counts (id, n) VALUES "+values)
+		list, count := env.AllParked(), 0
 		for _, p := range list {
 			count += max(1, p.Unlisted)
 		}
 		if count != entries {
 			t.Errorf("the list stands for %d entries", count)
 		}
-		_, err := w.NewEngine(w.Conn, nil).RetryParked(t.Context(), list...)
-		w.RequireNoError(err)
-		w.RunPass()
-		w.RunPass()
-		w.AssertRows("SELECT count(*), min(n), max(n) FROM counts", fmt.Sprint(entries+2, " 1 1"))
-		w.AssertDirtyAndParked(0, 1)
+		_, err := env.NewEngine(env.Conn, nil).RetryParked(t.Context(), list...)
+		env.RequireNoError(err)
+		env.RunPass()
+		env.RunPass()
+		env.AssertRows("SELECT count(*), min(n), max(n) FROM counts", fmt.Sprint(entries+2, " 1 1"))
+		env.AssertDirtyAndParked(0, 1)
 	}, flushtest.CounterCases()["added"].Mapping)
 }
 
 func TestDropOfTheSummaryKeepsTheListedEntries(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.CounterCases()["added"].Mapping)
-	w.CreateCounts()
-	w.Do("EVAL", "for i = 1, 10503 do redis.call('HSET', 'n', i, 1) end", 0)
-	w.Config.MaxParked = 1
-	s, e := w.NewSession(), w.NewEngine(w.Conn, nil)
-	w.RunPassWith(s)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.CounterCases()["added"].Mapping)
+	env.CreateCounts()
+	env.Do("EVAL", "for i = 1, 10503 do redis.call('HSET', 'n', i, 1) end", 0)
+	env.Config.MaxParked = 1
+	s, e := env.NewSession(), env.NewEngine(env.Conn, nil)
+	env.RunPassWith(s)
 	summary, err := e.GetParked(t.Context(), "n entry 0")
-	w.RequireNoError(err)
+	env.RequireNoError(err)
 	_, err = e.DropParked(t.Context(), summary...)
-	w.RequireNoError(err)
-	w.RunPassWith(s)
-	w.AssertRows("SELECT count(*) FROM lockkeeper_parked", "10000")
+	env.RequireNoError(err)
+	env.RunPassWith(s)
+	env.AssertRows("SELECT count(*) FROM lockkeeper_parked", "10000")
 }
 
 func TestLostParkedEntriesAreReported(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
-	w.Do("HSET", "views", "post_77", 9)
-	w.RunPass()
-	storetest.Exec(t, w.DB, "DROP TABLE lockkeeper_parked")
-	w.RequireNoError(w.Sink.Migrate(t.Context()))
-	w.RunPass()
-	w.AssertLosses("parked")
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.ViewCounts()).CreatePosts()
+	env.Do("HSET", "views", "post_77", 9)
+	env.RunPass()
+	storetest.Exec(t, env.DB, "DROP TABLE lockkeeper_parked")
+	env.RequireNoError(env.Sink.Migrate(t.Context()))
+	env.RunPass()
+	env.AssertLosses("parked")
 }

@@ -12,56 +12,56 @@ import (
 
 func TestTakeHoldsAfterARestore(t *testing.T) {
 	t.Parallel()
-	for name, backUp := range map[string]func(w *flushtest.Env) (restore func()){
-		"Redis": func(w *flushtest.Env) func() {
-			old := w.Do("DUMP", stagingLogKey)
-			return func() { w.Do("RESTORE", stagingLogKey, 0, old, "REPLACE") }
+	for name, backUp := range map[string]func(env *flushtest.Env) (restore func()){
+		"Redis": func(env *flushtest.Env) func() {
+			old := env.Do("DUMP", stagingLogKey)
+			return func() { env.Do("RESTORE", stagingLogKey, 0, old, "REPLACE") }
 		},
-		"database": func(w *flushtest.Env) func() {
-			old := storetest.QueryValue[string](w.T, w.DB, "SELECT position FROM lockkeeper_taken")
-			return func() { storetest.Exec(w.T, w.DB, "UPDATE lockkeeper_taken SET position = ?", old) }
+		"database": func(env *flushtest.Env) func() {
+			old := storetest.QueryValue[string](env.T, env.DB, "SELECT position FROM lockkeeper_taken")
+			return func() { storetest.Exec(env.T, env.DB, "UPDATE lockkeeper_taken SET position = ?", old) }
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue(), flushtest.Players())
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue(), flushtest.Players())
 			for round := range 2 { // accepting one restore does not accept the next
-				w.Do("RPUSH", "log", "a")
-				w.RunPass()
-				w.Do("RPUSH", "log", "b")
-				failAtGuard(w, w.NewSession(), 1)
-				restore := backUp(w)
-				w.Do("RPUSH", "log", "c")
-				w.RunPass()
+				env.Do("RPUSH", "log", "a")
+				env.RunPass()
+				env.Do("RPUSH", "log", "b")
+				failAtGuard(env, env.NewSession(), 1)
+				restore := backUp(env)
+				env.Do("RPUSH", "log", "c")
+				env.RunPass()
 				restore()
-				w.Do("RPUSH", "log", "d")
-				w.SetMarked("player:1", "points", fmt.Sprint(round))
-				s := w.NewSession()
+				env.Do("RPUSH", "log", "d")
+				env.SetMarked("player:1", "points", fmt.Sprint(round))
+				s := env.NewSession()
 				_, err := s.Pass(t.Context())
 				require.ErrorIs(t, err, flush.ErrRestored)
-				require.False(t, w.ReadStatus().Restored.IsZero())
-				w.AssertReply("[d]", "LRANGE", "log", 0, -1)
-				w.AssertRows("SELECT score FROM player", fmt.Sprint(round))
-				w.RequireNoError(w.NewEngine(w.Conn, nil).AcceptRestored(t.Context()))
-				w.RunPassWith(s)
+				require.False(t, env.ReadStatus().Restored.IsZero())
+				env.AssertReply("[d]", "LRANGE", "log", 0, -1)
+				env.AssertRows("SELECT score FROM player", fmt.Sprint(round))
+				env.RequireNoError(env.NewEngine(env.Conn, nil).AcceptRestored(t.Context()))
+				env.RunPassWith(s)
 			}
-			w.AssertRows(flushtest.SelectLines, "a;b;c;d;a;b;c;d")
-			w.AssertDirtyAndParked(0, map[string]int{"Redis": 2}[name]) // b was on its way in the backup
+			env.AssertRows(flushtest.SelectLines, "a;b;c;d;a;b;c;d")
+			env.AssertDirtyAndParked(0, map[string]int{"Redis": 2}[name]) // b was on its way in the backup
 		})
 	}
 }
 
 func TestTakeGoesOnAfterAnAcceptedLoss(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
-	w.Do("RPUSH", "log", "a")
-	w.RunPass()
-	w.Do("FLUSHALL")
-	w.Do("CONFIG", "RESETSTAT") // so it could be a restart
-	w.Do("RPUSH", "log", "b")
-	s := w.NewSession()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.LogQueue())
+	env.Do("RPUSH", "log", "a")
+	env.RunPass()
+	env.Do("FLUSHALL")
+	env.Do("CONFIG", "RESETSTAT") // so it could be a restart
+	env.Do("RPUSH", "log", "b")
+	s := env.NewSession()
 	_, err := s.Pass(t.Context())
 	require.ErrorIs(t, err, flush.ErrEmptied)
-	w.RequireNoError(w.NewEngine(w.Conn, nil).AcceptEmpty(t.Context()))
-	w.RunPassWith(s)
-	w.AssertRows(flushtest.SelectLines, "a;b")
+	env.RequireNoError(env.NewEngine(env.Conn, nil).AcceptEmpty(t.Context()))
+	env.RunPassWith(s)
+	env.AssertRows(flushtest.SelectLines, "a;b")
 }

@@ -17,18 +17,18 @@ import (
 func TestAckLost(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("connection reset by test")
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		for _, arrived := range []bool{false, true} {
-			tap := flushtest.NewHookConn(w)
-			e := w.NewEngine(tap, nil)
-			s := w.Begin(e)
-			w.SetMarked("player:1", "name", "warm up")
-			w.SetMarked("player:2", "name", "Bob")
-			w.RunPassWith(s)
+			tap := flushtest.NewHookConn(env)
+			e := env.NewEngine(tap, nil)
+			s := env.Begin(e)
+			env.SetMarked("player:1", "name", "warm up")
+			env.SetMarked("player:2", "name", "Bob")
+			env.RunPassWith(s)
 
-			w.SetMarked("player:1", "name", "Ann")
-			w.DeleteMarked("player:2")
-			w.SetMarked("player:3", "points", "x")
+			env.SetMarked("player:1", "name", "Ann")
+			env.DeleteMarked("player:2")
+			env.SetMarked("player:3", "points", "x")
 			fail := func(now flushtest.Step) error {
 				if now == flushtest.StepAck {
 					return broken
@@ -43,27 +43,27 @@ func TestAckLost(t *testing.T) {
 			_, err := s.Pass(t.Context())
 			assert.ErrorIs(t, err, broken, arrived)
 			assert.NotErrorIs(t, err, sqlfence.ErrFenced, arrived)
-			w.AssertRows(flushtest.SelectPlayers, "1 Ann -") // committed
+			env.AssertRows(flushtest.SelectPlayers, "1 Ann -") // committed
 			tap.Before, tap.After = nil, nil
 			if arrived {
-				w.AssertDirtyAndParked(0, 1)
+				env.AssertDirtyAndParked(0, 1)
 			} else {
-				w.AssertDirtyAndParked(3, 0)
-				w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 1, Parked: 1}) // the same worker
+				env.AssertDirtyAndParked(3, 0)
+				env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 1, Parked: 1}) // the same worker
 			}
-			w.AssertRows(flushtest.SelectPlayers, "1 Ann -")
-			w.AssertDirtyAndParked(0, 1)
+			env.AssertRows(flushtest.SelectPlayers, "1 Ann -")
+			env.AssertDirtyAndParked(0, 1)
 
-			w.SetMarked("player:3", "points", "3")
+			env.SetMarked("player:3", "points", "3")
 			tap.Before = func(now flushtest.Step, _ []string) error { return fail(now) }
 			_, err = s.Pass(t.Context())
 			assert.ErrorIs(t, err, broken)
-			w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Upserts: 1}) // the next worker
-			w.AssertRows(flushtest.SelectPlayers, "1 Ann -;3 - 3")
-			w.AssertDirtyAndParked(0, 0)
-			w.DeleteMarked("player:1")
-			w.DeleteMarked("player:3")
-			w.RunPass()
+			env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Upserts: 1}) // the next worker
+			env.AssertRows(flushtest.SelectPlayers, "1 Ann -;3 - 3")
+			env.AssertDirtyAndParked(0, 0)
+			env.DeleteMarked("player:1")
+			env.DeleteMarked("player:3")
+			env.RunPass()
 		}
 	})
 }
@@ -71,17 +71,17 @@ func TestAckLost(t *testing.T) {
 // The first acknowledgement arrives only after the next pass has read a newer value.
 func TestScanAfterALateAcknowledgement(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewEnvWithOnePlayer(t, flushtest.ScannedPlayers())
-	conn := &lateAck{HookConn: flushtest.NewHookConn(w)}
-	s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Trace.Read = func(int) { conn.arrive() } }))
-	w.SetMarked("player:1", "points", "1")
+	env, _ := flushtest.NewEnvWithOnePlayer(t, flushtest.ScannedPlayers())
+	conn := &lateAck{HookConn: flushtest.NewHookConn(env)}
+	s := env.Begin(env.NewEngine(conn, func(cfg *flush.Config) { cfg.Trace.Read = func(int) { conn.arrive() } }))
+	env.SetMarked("player:1", "points", "1")
 	_, err := s.Pass(t.Context())
 	require.Error(t, err, "the acknowledgement was not held up")
-	w.Do("HSET", "player:1", "points", 2)
-	w.RunPassWith(s)
-	w.Do("HSET", "player:1", "points", 1)
-	w.ScanAndPass(s)
-	w.AssertRows(flushtest.SelectPlayers, "1 Ann 1")
+	env.Do("HSET", "player:1", "points", 2)
+	env.RunPassWith(s)
+	env.Do("HSET", "player:1", "points", 1)
+	env.ScanAndPass(s)
+	env.AssertRows(flushtest.SelectPlayers, "1 Ann 1")
 }
 
 // A lateAck fails the first acknowledgement, and sends it when arrive is called.
@@ -107,15 +107,15 @@ func (c *lateAck) arrive() {
 // The acknowledgement that parks an entry arrives only while the next pass writes that entry.
 func TestEntryThatIsParkedLate(t *testing.T) {
 	t.Parallel()
-	w, _ := flushtest.NewEnvWithOnePlayer(t, flushtest.AllSources()...)
-	conn := &lateAck{HookConn: flushtest.NewHookConn(w)}
-	s := w.Begin(w.NewEngine(conn, func(cfg *flush.Config) { cfg.Trace.Read = func(int) { conn.arrive() } }))
-	w.Exec("CREATE TRIGGER closed BEFORE INSERT ON event BEGIN SELECT RAISE(ABORT, 'closed'); END")
-	w.DoMarked("events:1", "XADD", "1-1", "what", "came")
+	env, _ := flushtest.NewEnvWithOnePlayer(t, flushtest.AllSources()...)
+	conn := &lateAck{HookConn: flushtest.NewHookConn(env)}
+	s := env.Begin(env.NewEngine(conn, func(cfg *flush.Config) { cfg.Trace.Read = func(int) { conn.arrive() } }))
+	env.Exec("CREATE TRIGGER closed BEFORE INSERT ON event BEGIN SELECT RAISE(ABORT, 'closed'); END")
+	env.DoMarked("events:1", "XADD", "1-1", "what", "came")
 	_, err := s.Pass(t.Context())
 	require.Error(t, err, "the acknowledgement was not held up")
-	w.Exec("DROP TRIGGER closed")
-	w.RunPassWith(s)
-	w.AssertRows("SELECT what FROM event", "came")
-	w.AssertDirtyAndParked(0, 0)
+	env.Exec("DROP TRIGGER closed")
+	env.RunPassWith(s)
+	env.AssertRows("SELECT what FROM event", "came")
+	env.AssertDirtyAndParked(0, 0)
 }

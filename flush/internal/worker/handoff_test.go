@@ -18,15 +18,15 @@ func TestRestartBehindAWaitingStreamEntry(t *testing.T) {
 			wantRows:     "1 shipped;2 paid",
 		},
 		"so does a second one": {
-			whileStopped: func(w *flushtest.Env) { w.RunPass() },
+			whileStopped: func(env *flushtest.Env) { env.RunPass() },
 			wantRows:     "1 shipped;2 paid",
 		},
 		"a resync writes every entry again": {
-			whileStopped: func(w *flushtest.Env) { w.Resync() },
+			whileStopped: func(env *flushtest.Env) { env.Resync() },
 			wantRows:     "1 paid;2 paid",
 		},
 		"a crashed worker outdates the handoff": {
-			whileStopped: func(w *flushtest.Env) { w.NewSession() },
+			whileStopped: func(env *flushtest.Env) { env.NewSession() },
 			wantRows:     "1 paid;2 paid",
 		},
 	}
@@ -45,23 +45,23 @@ func TestRestartBehindAWaitingStreamEntry(t *testing.T) {
 				Key:     []flush.Column{{Name: "id", Field: "order", Type: flush.Int64}},
 				Columns: []flush.Column{{Name: "state", Type: flush.Text}},
 			}
-			w := flushtest.NewEnv(t, flushtest.StartRedis(t), buyers, payments)
-			w.Exec("CREATE TABLE orders (id bigint PRIMARY KEY, buyer text, state text)", "INSERT INTO orders (id) VALUES (1)")
-			w.RequireNoError(w.NewEngine(w.Conn, nil).Pause(t.Context(), flush.Pause{Table: "buyers"}))
-			w.SetMarked("order:2", "buyer", "Ann")
-			w.Do("XADD", "payments", "*", "order", 2, "state", "paid")
-			w.Do("XADD", "payments", "*", "order", 1, "state", "paid")
-			first := w.StartWorker("first", w.Sink, nil)
-			w.WaitForRows(selectOrders, "1 paid")
-			w.Exec("UPDATE orders SET state = 'shipped'")
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t), buyers, payments)
+			env.Exec("CREATE TABLE orders (id bigint PRIMARY KEY, buyer text, state text)", "INSERT INTO orders (id) VALUES (1)")
+			env.RequireNoError(env.NewEngine(env.Conn, nil).Pause(t.Context(), flush.Pause{Table: "buyers"}))
+			env.SetMarked("order:2", "buyer", "Ann")
+			env.Do("XADD", "payments", "*", "order", 2, "state", "paid")
+			env.Do("XADD", "payments", "*", "order", 1, "state", "paid")
+			first := env.StartWorker("first", env.Sink, nil)
+			env.WaitForRows(selectOrders, "1 paid")
+			env.Exec("UPDATE orders SET state = 'shipped'")
 
 			first.Stop()
-			tc.whileStopped(w)
-			w.StartWorker("second", w.Sink, nil)
-			w.Resume("buyers")
+			tc.whileStopped(env)
+			env.StartWorker("second", env.Sink, nil)
+			env.Resume("buyers")
 
-			w.WaitForRows("SELECT state FROM orders WHERE id = 2", "paid")
-			w.AssertRows(selectOrders, tc.wantRows)
+			env.WaitForRows("SELECT state FROM orders WHERE id = 2", "paid")
+			env.AssertRows(selectOrders, tc.wantRows)
 		})
 	}
 }

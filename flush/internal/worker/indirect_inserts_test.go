@@ -27,20 +27,20 @@ func postsWithSQL(statement string) flush.Mapping {
 }
 
 // startAndScan starts a worker, and waits until no scan is due for an hour.
-func startAndScan(w *flushtest.Env, name string) {
-	w.T.Helper()
-	w.StartWorker(name, w.Sink, nil)
-	w.WaitForStatus("the first scan has ended", func(s flush.Status) bool { return len(s.Members) > 0 && len(s.Members[0].Scans) > 0 })
-	w.WaitForScans()
+func startAndScan(env *flushtest.Env, name string) {
+	env.T.Helper()
+	env.StartWorker(name, env.Sink, nil)
+	env.WaitForStatus("the first scan has ended", func(s flush.Status) bool { return len(s.Members) > 0 && len(s.Members[0].Scans) > 0 })
+	env.WaitForScans()
 }
 
 // wantEventAfterItsPost writes a post and its event to Redis, and waits for the event's row.
-func wantEventAfterItsPost(w *flushtest.Env) {
-	w.T.Helper()
-	startAndScan(w, "a")
-	w.Do("HSET", "post:7", "likes", 1)
-	w.Do("RPUSH", "events", `{"post":7,"n":1}`)
-	w.WaitForRows("SELECT post, n FROM event", "7 1")
+func wantEventAfterItsPost(env *flushtest.Env) {
+	env.T.Helper()
+	startAndScan(env, "a")
+	env.Do("HSET", "post:7", "likes", 1)
+	env.Do("RPUSH", "events", `{"post":7,"n":1}`)
+	env.WaitForRows("SELECT post, n FROM event", "7 1")
 }
 
 func TestAnotherJobInsertsTheParentIndirectly(t *testing.T) {
@@ -60,12 +60,12 @@ func TestAnotherJobInsertsTheParentIndirectly(t *testing.T) {
 	for name, posts := range map[string]flush.Mapping{"sql without a table": withSQL, "trigger": slowPosts("draft")} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-				w.CreateChildren("event (post bigint, n bigint")
-				w.Exec("CREATE TABLE draft (id bigint PRIMARY KEY, likes bigint)")
-				w.Exec(triggers[w.Database.Kind]...)
-				startAndScan(w.WithJobName("posts").WithMappings(posts), "b")
-				wantEventAfterItsPost(w)
+			flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+				env.CreateChildren("event (post bigint, n bigint")
+				env.Exec("CREATE TABLE draft (id bigint PRIMARY KEY, likes bigint)")
+				env.Exec(triggers[env.Database.Kind]...)
+				startAndScan(env.WithJobName("posts").WithMappings(posts), "b")
+				wantEventAfterItsPost(env)
 			}, lateEvents())
 		})
 	}
@@ -83,13 +83,13 @@ func TestAnotherJobInsertsTheParentOnPostgres(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
-				w.CreateChildren("event (post bigint, n bigint")
-				w.Exec("CREATE TABLE draft (id bigint PRIMARY KEY, likes bigint)", "INSERT INTO draft VALUES (7, 0)",
+			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+				env.CreateChildren("event (post bigint, n bigint")
+				env.Exec("CREATE TABLE draft (id bigint PRIMARY KEY, likes bigint)", "INSERT INTO draft VALUES (7, 0)",
 					"CREATE FUNCTION add_post() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO post VALUES (7); RETURN NEW; END'",
 					"CREATE TRIGGER add_post AFTER INSERT OR UPDATE ON draft FOR EACH ROW EXECUTE FUNCTION add_post()")
-				startAndScan(w.WithJobName("posts").WithMappings(posts), "b")
-				wantEventAfterItsPost(w)
+				startAndScan(env.WithJobName("posts").WithMappings(posts), "b")
+				wantEventAfterItsPost(env)
 			}, lateEvents())
 		})
 	}
@@ -99,14 +99,14 @@ func TestAnotherJobInsertsTheParentOnPostgres(t *testing.T) {
 func TestLockedTableInAnotherSchemaDoesNotHoldUpOrphans(t *testing.T) {
 	testcost.Long(t, "waits for all attempts")
 	t.Parallel()
-	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
-		w.CreateChildren("event (post bigint, n bigint")
-		w.Exec("CREATE SCHEMA history", "CREATE TABLE history.post (id bigserial, likes bigint)")
-		w.WithJobName("posts").WithMappings(postsWithSQL("INSERT INTO history.post VALUES (:id, :likes)")).RunPass()
-		w.HoldLocks("LOCK TABLE history.post")
-		w.Do("RPUSH", "events", `{"post":7,"n":1}`)
-		w.StartWorker("a", w.Sink, nil)
-		awaitDropped(w, 1)
+	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+		env.CreateChildren("event (post bigint, n bigint")
+		env.Exec("CREATE SCHEMA history", "CREATE TABLE history.post (id bigserial, likes bigint)")
+		env.WithJobName("posts").WithMappings(postsWithSQL("INSERT INTO history.post VALUES (:id, :likes)")).RunPass()
+		env.HoldLocks("LOCK TABLE history.post")
+		env.Do("RPUSH", "events", `{"post":7,"n":1}`)
+		env.StartWorker("a", env.Sink, nil)
+		awaitDropped(env, 1)
 	}, lateEvents())
 }
 
@@ -115,11 +115,11 @@ func TestLockedTableInAnotherSchemaDoesNotHoldUpOrphans(t *testing.T) {
 func TestParentIsWrittenToAPartition(t *testing.T) {
 	testcost.Long(t, "waits for a second attempt")
 	t.Parallel()
-	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
-		w.Exec("CREATE TABLE post (id bigint PRIMARY KEY, likes bigint) PARTITION BY RANGE (id)",
+	flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+		env.Exec("CREATE TABLE post (id bigint PRIMARY KEY, likes bigint) PARTITION BY RANGE (id)",
 			"CREATE TABLE post_1 PARTITION OF post FOR VALUES FROM (0) TO (100)",
 			"CREATE TABLE event (post bigint REFERENCES post, n bigint)")
-		wantEventAfterItsPost(w)
+		wantEventAfterItsPost(env)
 	}, slowPosts("post_1"), lateEvents())
 }
 
@@ -131,17 +131,17 @@ func TestUpdateWaitsForAnInsertThroughAView(t *testing.T) {
 		Keys: "views", Each: &flush.Each{Name: "{id}"}, Take: true, Table: "post", Write: flush.Update, NoRow: flush.NoRowDrop,
 		Key: flushtest.Columns("id int64"), Columns: []flush.Column{{Name: "views", Type: flush.Int64, Merge: flush.Add}},
 	}
-	flushtest.ForDatabases(t, []string{"PostgreSQL", "SQLite"}, func(t *testing.T, w *flushtest.Env) {
-		w.Exec("CREATE TABLE post (id bigint PRIMARY KEY, likes bigint, views bigint DEFAULT 0)",
+	flushtest.ForDatabases(t, []string{"PostgreSQL", "SQLite"}, func(t *testing.T, env *flushtest.Env) {
+		env.Exec("CREATE TABLE post (id bigint PRIMARY KEY, likes bigint, views bigint DEFAULT 0)",
 			"CREATE VIEW published AS SELECT id, likes FROM post")
-		if w.Database.Kind == sqlfence.SQLite {
-			w.Exec("CREATE TRIGGER publish INSTEAD OF INSERT ON published BEGIN INSERT INTO post (id) VALUES (NEW.id); END")
+		if env.Database.Kind == sqlfence.SQLite {
+			env.Exec("CREATE TRIGGER publish INSTEAD OF INSERT ON published BEGIN INSERT INTO post (id) VALUES (NEW.id); END")
 		}
-		startAndScan(w, "a")
+		startAndScan(env, "a")
 
-		w.Do("HSET", "post:7", "likes", 1)
-		w.Do("HSET", "views", 7, 5)
+		env.Do("HSET", "post:7", "likes", 1)
+		env.Do("HSET", "views", 7, 5)
 
-		w.WaitForRows("SELECT id, views FROM post", "7 5")
+		env.WaitForRows("SELECT id, views FROM post", "7 5")
 	}, postsWithSQL("INSERT INTO published VALUES (:id, :likes)"), views)
 }

@@ -20,17 +20,17 @@ func TestBusyRowRepeatsNoOtherEntry(t *testing.T) {
 		"for i = 1, 2500 do redis.call('XADD', 'n', '*', 'row', 1 + i % 3, 'n', i) end": stream,
 		"redis.call('HSET', 'n', 1, 2499, 2, 2500, 3, 2498)":                            flushtest.CounterCases()["copied"].Mapping,
 	} {
-		flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
-			w.CreateCounts()
-			app := w.HoldLocks("UPDATE counts SET note = 'held' WHERE id = 2")
-			w.Do("EVAL", fill, 0)
-			w.StartWorkerWithShortLockTimeout()
-			w.WaitForRows(flushtest.SelectCounts, "2499;0;2498")
-			w.WaitForStatus("the key waits", func(s flush.Status) bool { return s.Waiting == 1 })
-			storetest.Exec(t, w.DB, "UPDATE counts SET n = -1 WHERE id <> 2")
-			w.RequireNoError(app.Commit())
-			w.WaitForStatus("everything is flushed", flushtest.IsFlushed)
-			w.AssertRows(flushtest.SelectCounts, "-1;2500;-1")
+		flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+			env.CreateCounts()
+			app := env.HoldLocks("UPDATE counts SET note = 'held' WHERE id = 2")
+			env.Do("EVAL", fill, 0)
+			env.StartWorkerWithShortLockTimeout()
+			env.WaitForRows(flushtest.SelectCounts, "2499;0;2498")
+			env.WaitForStatus("the key waits", func(s flush.Status) bool { return s.Waiting == 1 })
+			storetest.Exec(t, env.DB, "UPDATE counts SET n = -1 WHERE id <> 2")
+			env.RequireNoError(app.Commit())
+			env.WaitForStatus("everything is flushed", flushtest.IsFlushed)
+			env.AssertRows(flushtest.SelectCounts, "-1;2500;-1")
 		}, m)
 	}
 }
@@ -43,24 +43,24 @@ func TestChangesWaitForThoseTheyHavePassed(t *testing.T) {
 		Columns: []flush.Column{{Name: "account", Type: flush.Int64}, {Name: "code", Type: flush.Int64}}}
 	views := flushtest.CounterCases()["added"].Mapping
 	views.Table, views.NoRow = "orders", flush.NoRowDrop
-	flushtest.ForDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.Env) {
-		w.CreateCounts()
-		storetest.Exec(t, w.DB, "CREATE TABLE orders (id bigint PRIMARY KEY, account bigint, code bigint UNIQUE, n bigint DEFAULT 0, FOREIGN KEY (account) REFERENCES counts (id))")
-		storetest.Exec(t, w.DB, "INSERT INTO orders (id, account, code) VALUES (1, 1, 7)")
-		apps := []*sql.Tx{w.HoldLocks("SELECT id FROM counts WHERE id = 2 FOR UPDATE"), w.HoldLocks("SELECT id FROM orders WHERE id = 1 FOR UPDATE")}
+	flushtest.ForDatabases(t, flushtest.DatabaseServers, func(t *testing.T, env *flushtest.Env) {
+		env.CreateCounts()
+		storetest.Exec(t, env.DB, "CREATE TABLE orders (id bigint PRIMARY KEY, account bigint, code bigint UNIQUE, n bigint DEFAULT 0, FOREIGN KEY (account) REFERENCES counts (id))")
+		storetest.Exec(t, env.DB, "INSERT INTO orders (id, account, code) VALUES (1, 1, 7)")
+		apps := []*sql.Tx{env.HoldLocks("SELECT id FROM counts WHERE id = 2 FOR UPDATE"), env.HoldLocks("SELECT id FROM orders WHERE id = 1 FOR UPDATE")}
 		for _, order := range [][]int{{1, 1, 8}, {2, 2, 9}, {3, 1, 7}, {4, 1, 4}} {
-			w.Do("XADD", "orders", "*", "order", order[0], "account", order[1], "code", order[2])
+			env.Do("XADD", "orders", "*", "order", order[0], "account", order[1], "code", order[2])
 		}
-		w.StartWorkerWithShortLockTimeout()
-		w.WaitForRows("SELECT id FROM orders ORDER BY id", "1;4")
-		w.WaitForStatus("the stream waits", func(s flush.Status) bool { return s.Waiting == 1 })
-		w.Do("DEL", "orders")
-		w.Do("HSET", "n", 2, 5)
-		w.WaitForStatus("the increment waits", func(s flush.Status) bool { return s.Busy == 1 })
+		env.StartWorkerWithShortLockTimeout()
+		env.WaitForRows("SELECT id FROM orders ORDER BY id", "1;4")
+		env.WaitForStatus("the stream waits", func(s flush.Status) bool { return s.Waiting == 1 })
+		env.Do("DEL", "orders")
+		env.Do("HSET", "n", 2, 5)
+		env.WaitForStatus("the increment waits", func(s flush.Status) bool { return s.Busy == 1 })
 		for _, app := range apps {
-			w.RequireNoError(app.Commit())
+			env.RequireNoError(app.Commit())
 		}
-		w.WaitForRows("SELECT id, code, n FROM orders ORDER BY id", "1 8 0;2 9 5;3 7 0;4 4 0")
+		env.WaitForRows("SELECT id, code, n FROM orders ORDER BY id", "1 8 0;2 9 5;3 7 0;4 4 0")
 	}, orders, views)
 }
 
@@ -70,22 +70,22 @@ func TestRowThatIsNeverFreeIsWritten(t *testing.T) {
 	for _, name := range []string{"added", "sql"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			flushtest.ForDatabases(t, flushtest.DatabaseServers, func(t *testing.T, w *flushtest.Env) {
-				w.CreateCounts()
+			flushtest.ForDatabases(t, flushtest.DatabaseServers, func(t *testing.T, env *flushtest.Env) {
+				env.CreateCounts()
 				var apps sync.WaitGroup
 				done := make(chan struct{})
 				defer apps.Wait()
 				defer close(done)
-				first := w.HoldLocks("UPDATE counts SET note = 'held' WHERE id = 2")
+				first := env.HoldLocks("UPDATE counts SET note = 'held' WHERE id = 2")
 				for range 3 {
-					db := w.Database.Open(t)
+					db := env.Database.Open(t)
 					apps.Go(func() { holdInTurns(t, db, done) })
 				}
-				w.Do("HSET", "n", 2, 5)
-				w.StartWorkerWithShortLockTimeout()
-				w.WaitForStatus("the entry waits", func(s flush.Status) bool { return s.Busy > 0 })
-				w.RequireNoError(first.Commit())
-				w.WaitForRows(flushtest.SelectCounts, "0;5;0")
+				env.Do("HSET", "n", 2, 5)
+				env.StartWorkerWithShortLockTimeout()
+				env.WaitForStatus("the entry waits", func(s flush.Status) bool { return s.Busy > 0 })
+				env.RequireNoError(first.Commit())
+				env.WaitForRows(flushtest.SelectCounts, "0;5;0")
 			}, flushtest.CounterCases()[name].Mapping)
 		})
 	}

@@ -19,14 +19,14 @@ import (
 func TestTimeInAnotherUnit(t *testing.T) {
 	m := flushtest.Players()
 	m.Columns = []flush.Column{{Name: "seen", Type: "timestamp(ms)"}, {Name: "made", Type: "timestamp(ms)"}}
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
 	var log strings.Builder
-	w.Config.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	env.Config.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	for i := range 3 {
-		w.SetMarked(fmt.Sprint("player:", i), "seen", "1704164645", "made", "1704164645000")
+		env.SetMarked(fmt.Sprint("player:", i), "seen", "1704164645", "made", "1704164645000")
 	}
-	w.RunPass()
-	w.AssertRows("SELECT DISTINCT seen, made FROM player", "1970-01-20T17:22:44.645000Z 2024-01-02T03:04:05.000000Z")
+	env.RunPass()
+	env.AssertRows("SELECT DISTINCT seen, made FROM player", "1970-01-20T17:22:44.645000Z 2024-01-02T03:04:05.000000Z")
 	said := log.String()
 	assert.Equal(t, strings.Count(said, "likely=timestamp(s)"), 1)
 	assert.Contains(t, said, "column=seen")
@@ -41,26 +41,26 @@ func TestOptionalFieldWithANamesake(t *testing.T) {
 	stream.Keys, stream.Table, stream.Source = "stream:{id}", "stream", flush.Streams
 	stream.Columns = append(stream.Columns, flush.Column{Name: "entry", Field: "id", Type: flush.Text})
 	named.Keys, named.Table, named.Name = "named:{id}", "named", "named"
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), document, stream, named)
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players(), document, stream, named)
 	var log bytes.Buffer
-	engine := w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+	engine := env.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	for _, id := range []string{"1", "2"} { // in two terms
-		w.SetMarked("player:"+id, "points", "1", "payload", `{"user": {"name": "Cid"}}`)
-		w.SetMarked("player:1"+id, "name", "Bob", "Points", "1")
-		w.DoMarked("document:"+id, "SET", `{"points": 5, "data": {"items": [{"name": "socks"}]}}`)
-		w.DoMarked("stream:"+id, "XADD", "1-1", "points", "7", "NAME", "Dan")
-		w.SetMarked("named:"+id, "name", "Bob", "Points", "1")
-		w.AssertStats(w.RunPassWith(w.Begin(engine)), flush.Stats{Keys: 5, Upserts: 4, Parked: 1})
+		env.SetMarked("player:"+id, "points", "1", "payload", `{"user": {"name": "Cid"}}`)
+		env.SetMarked("player:1"+id, "name", "Bob", "Points", "1")
+		env.DoMarked("document:"+id, "SET", `{"points": 5, "data": {"items": [{"name": "socks"}]}}`)
+		env.DoMarked("stream:"+id, "XADD", "1-1", "points", "7", "NAME", "Dan")
+		env.SetMarked("named:"+id, "name", "Bob", "Points", "1")
+		env.AssertStats(env.RunPassWith(env.Begin(engine)), flush.Stats{Keys: 5, Upserts: 4, Parked: 1})
 	}
-	w.DoMarked("document:3", "SET", `["com.example.Player", {"points": 1}]`)
-	w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Parked: 1})
-	w.AssertRows(flushtest.SelectPlayers, "1 - 1;2 - 1;11 Bob -;12 Bob -")
-	w.AssertRows("SELECT name, score FROM document UNION ALL SELECT name, score FROM stream", "- 5;- 5;- 7;- 7")
-	w.AssertParked("named:1", "Points")
+	env.DoMarked("document:3", "SET", `["com.example.Player", {"points": 1}]`)
+	env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Parked: 1})
+	env.AssertRows(flushtest.SelectPlayers, "1 - 1;2 - 1;11 Bob -;12 Bob -")
+	env.AssertRows("SELECT name, score FROM document UNION ALL SELECT name, score FROM stream", "- 5;- 5;- 7;- 7")
+	env.AssertParked("named:1", "Points")
 	if n := strings.Count(log.String(), "similar name"); n != 4 {
 		t.Errorf("%d warnings about 4 columns:\n%s", n, &log)
 	}
-	found, err := engine.Verify(t.Context(), w.Sink, flush.VerifyOptions{Table: "player"})
+	found, err := engine.Verify(t.Context(), env.Sink, flush.VerifyOptions{Table: "player"})
 	require.NoError(t, err)
 	assert.Equal(t, found[0].Same, 4)
 }
@@ -69,26 +69,26 @@ func TestDropLimitCountsPartlyCommittedBatch(t *testing.T) {
 	t.Parallel()
 	m := flushtest.ViewCounts()
 	m.NoRow = flush.NoRowDrop
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), m).CreatePosts()
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), m).CreatePosts()
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	dropped := 0
-	w.Config.Trace.Transaction = func(tx flush.TransactionTrace) {
+	env.Config.Trace.Transaction = func(tx flush.TransactionTrace) {
 		if n := tx.Tables["post"].Dropped; tx.Err == nil && n > 0 {
 			dropped += n
 			interrupt()
 		}
 	}
 	viewMissingPost := func(i int) []any { return []any{"HINCRBY", "views", fmt.Sprint("post_", 100+i), 1} }
-	s := w.NewSession()
+	s := env.NewSession()
 
-	w.DoMany(10, viewMissingPost)
-	w.Do("HINCRBY", "views", "post_1", 1_000_000) // violates a constraint, which splits the batch
+	env.DoMany(10, viewMissingPost)
+	env.Do("HINCRBY", "views", "post_1", 1_000_000) // violates a constraint, which splits the batch
 	_, err := s.Pass(ctx)
 	require.Error(t, err, "the pass was not interrupted")
-	w.PassUntilIdle(s)
-	w.DoMany(11, viewMissingPost)
-	w.PassUntilIdle(s)
+	env.PassUntilIdle(s)
+	env.DoMany(11, viewMissingPost)
+	env.PassUntilIdle(s)
 
 	if dropped > 20 {
 		t.Errorf("a mapping that never found a row dropped %d values, want at most 20", dropped)

@@ -24,47 +24,47 @@ import (
 
 func TestFlush(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.SetMarked("player:1", "name", "Ann", "points", "10")
-		w.SetMarked("player:2", "name", "Bob")
-		w.SetMarked("player:3", "name", "Cid", "points", "30", "other", "x")
-		w.AssertDirtyAndParked(3, 0)
-		s := w.NewSession()
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 3})
-		w.AssertRows(flushtest.SelectPlayers, "1 Ann 10;2 Bob -;3 Cid 30")
-		w.AssertDirtyAndParked(0, 0)
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.SetMarked("player:1", "name", "Ann", "points", "10")
+		env.SetMarked("player:2", "name", "Bob")
+		env.SetMarked("player:3", "name", "Cid", "points", "30", "other", "x")
+		env.AssertDirtyAndParked(3, 0)
+		s := env.NewSession()
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 3})
+		env.AssertRows(flushtest.SelectPlayers, "1 Ann 10;2 Bob -;3 Cid 30")
+		env.AssertDirtyAndParked(0, 0)
 
-		w.AssertStats(w.RunPassWith(s), flush.Stats{})
-		w.SetMarked("player:1", "points", "11")
-		w.SetMarked("player:1", "points", "12")
-		w.DeleteMarked("player:2")
-		w.DeleteMarked("player:99") // never existed
-		w.AssertDirtyAndParked(3, 0)
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 2})
-		w.AssertRows(flushtest.SelectPlayers, "1 Ann 12;3 Cid 30")
+		env.AssertStats(env.RunPassWith(s), flush.Stats{})
+		env.SetMarked("player:1", "points", "11")
+		env.SetMarked("player:1", "points", "12")
+		env.DeleteMarked("player:2")
+		env.DeleteMarked("player:99") // never existed
+		env.AssertDirtyAndParked(3, 0)
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 3, Upserts: 1, Deletes: 2})
+		env.AssertRows(flushtest.SelectPlayers, "1 Ann 12;3 Cid 30")
 
 		// Deleted and created again, before and after a flush.
-		w.DeleteMarked("player:3")
-		w.SetMarked("player:3", "name", "Cyd")
-		w.DeleteMarked("player:1")
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
-		w.AssertRows(flushtest.SelectPlayers, "3 Cyd -")
-		w.SetMarked("player:1", "name", "Amy")
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Upserts: 1})
-		w.AssertRows(flushtest.SelectPlayers, "1 Amy -;3 Cyd -")
-		w.AssertDirtyAndParked(0, 0)
+		env.DeleteMarked("player:3")
+		env.SetMarked("player:3", "name", "Cyd")
+		env.DeleteMarked("player:1")
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+		env.AssertRows(flushtest.SelectPlayers, "3 Cyd -")
+		env.SetMarked("player:1", "name", "Amy")
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Upserts: 1})
+		env.AssertRows(flushtest.SelectPlayers, "1 Amy -;3 Cyd -")
+		env.AssertDirtyAndParked(0, 0)
 	})
 }
 
 func TestPages(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		const n = 123
 		for i := range n {
-			w.SetMarked(fmt.Sprintf("player:%d", i), "name", fmt.Sprintf("p%d", i), "points", fmt.Sprint(i))
+			env.SetMarked(fmt.Sprintf("player:%d", i), "name", fmt.Sprintf("p%d", i), "points", fmt.Sprint(i))
 		}
 		batches, transactions, told := 0, 0, flush.Stats{}
-		e := w.NewEngine(w.Conn, func(cfg *flush.Config) {
+		e := env.NewEngine(env.Conn, func(cfg *flush.Config) {
 			cfg.Batch = 10
 			cfg.Trace.Wrote = func(flush.Stats) { batches++ }
 			cfg.Trace.Transaction = func(tr flush.TransactionTrace) {
@@ -74,54 +74,54 @@ func TestPages(t *testing.T) {
 				}
 			}
 		})
-		w.DeleteMarked("player:0")
-		w.AssertStats(w.RunPassWith(w.Begin(e)), flush.Stats{Keys: n, Upserts: n - 1, Deletes: 1})
-		w.AssertStats(told, flush.Stats{Upserts: n - 1, Deletes: 1})
+		env.DeleteMarked("player:0")
+		env.AssertStats(env.RunPassWith(env.Begin(e)), flush.Stats{Keys: n, Upserts: n - 1, Deletes: 1})
+		env.AssertStats(told, flush.Stats{Upserts: n - 1, Deletes: 1})
 		if transactions != batches {
 			t.Errorf("%d transactions for %d batches", transactions, batches)
 		}
 		// a batch that is read while another is acknowledged can have fewer keys
 		assert.GreaterOrEqual(t, batches, 13)
 		assert.LessOrEqual(t, batches, 26)
-		w.AssertRows("SELECT count(*), sum(score), count(CASE WHEN name = concat('p', score) AND id = score THEN 1 END) FROM player", fmt.Sprintf("%d %d %d", n-1, n*(n-1)/2, n-1))
-		w.AssertDirtyAndParked(0, 0)
+		env.AssertRows("SELECT count(*), sum(score), count(CASE WHEN name = concat('p', score) AND id = score THEN 1 END) FROM player", fmt.Sprintf("%d %d %d", n-1, n*(n-1)/2, n-1))
+		env.AssertDirtyAndParked(0, 0)
 	})
 }
 
 // TestLargestBatch sends the longest requests that are possible.
 func TestLargestBatch(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		const n = 5000
 		ctx := t.Context()
-		w.DoInTransaction(func(p redis.Pipeliner) {
+		env.DoInTransaction(func(p redis.Pipeliner) {
 			for i := range n {
 				key := fmt.Sprintf("player:%d", i)
 				p.HSet(ctx, key, "name", "x")
-				p.ZAdd(ctx, w.Keys().Dirty, redis.Z{Score: 1, Member: key}) // marked by hand, without a version
+				p.ZAdd(ctx, env.Keys().Dirty, redis.Z{Score: 1, Member: key}) // marked by hand, without a version
 			}
 		})
-		e := w.NewEngine(w.Conn, func(cfg *flush.Config) { cfg.Batch = n })
-		w.AssertStats(w.RunPassWith(w.Begin(e)), flush.Stats{Keys: n, Upserts: n})
-		w.AssertRows("SELECT count(*) FROM player", fmt.Sprint(n))
-		w.AssertDirtyAndParked(0, 0)
+		e := env.NewEngine(env.Conn, func(cfg *flush.Config) { cfg.Batch = n })
+		env.AssertStats(env.RunPassWith(env.Begin(e)), flush.Stats{Keys: n, Upserts: n})
+		env.AssertRows("SELECT count(*) FROM player", fmt.Sprint(n))
+		env.AssertDirtyAndParked(0, 0)
 	})
 }
 
 func TestHotKeyStarvesNobody(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		const others = 20
-		w.SetMarked("player:0", "points", "0")
+		env.SetMarked("player:0", "points", "0")
 		for i := range others {
-			w.SetMarked(fmt.Sprintf("player:%d", i+1), "points", "1")
+			env.SetMarked(fmt.Sprintf("player:%d", i+1), "points", "1")
 		}
 
 		// The hot key would keep the pass going forever, so fail the last other key's acknowledgment. A Trace hook can't
 		// pick that moment: a periodic check changes how writes and acknowledgments interleave.
 		lastKey := fmt.Sprintf("player:%d", others)
 		errLastKey := errors.New("the last key is written")
-		tap := flushtest.NewHookConn(w)
+		tap := flushtest.NewHookConn(env)
 		tap.Before = func(step flushtest.Step, args []string) error {
 			if step == flushtest.StepAck && strings.Contains(strings.Join(args, " "), lastKey) {
 				return errLastKey
@@ -132,46 +132,46 @@ func TestHotKeyStarvesNobody(t *testing.T) {
 		steps := 0
 		ctx, giveUp := context.WithCancel(t.Context())
 		defer giveUp()
-		e := w.NewEngine(tap, func(cfg *flush.Config) {
+		e := env.NewEngine(tap, func(cfg *flush.Config) {
 			cfg.Batch = 1
 			cfg.Trace.Read = func(int) {
 				steps++
-				w.SetMarked("player:0", "points", fmt.Sprint(steps)) // before every write
+				env.SetMarked("player:0", "points", fmt.Sprint(steps)) // before every write
 				if steps > 10*others {
 					giveUp()
 				}
 			}
 		})
-		if _, err := w.Begin(e).Pass(ctx); !errors.Is(err, errLastKey) {
+		if _, err := env.Begin(e).Pass(ctx); !errors.Is(err, errLastKey) {
 			t.Errorf("the pass ended before it wrote %s: %v", lastKey, err)
 		}
 		if steps > others+2 {
 			t.Errorf("%d steps for %d keys and one that changes all the time", steps, others)
 		}
-		w.AssertRows("SELECT count(*) FROM player", fmt.Sprint(others+1))
-		w.AssertDirtyAndParked(2, 0) // the hot key, and the key whose acknowledgment failed
-		w.RunPass()
-		w.AssertDirtyAndParked(0, 0)
-		w.AssertRows("SELECT score FROM player WHERE id = 0", fmt.Sprint(steps))
+		env.AssertRows("SELECT count(*) FROM player", fmt.Sprint(others+1))
+		env.AssertDirtyAndParked(2, 0) // the hot key, and the key whose acknowledgment failed
+		env.RunPass()
+		env.AssertDirtyAndParked(0, 0)
+		env.AssertRows("SELECT score FROM player WHERE id = 0", fmt.Sprint(steps))
 	})
 }
 
 func TestChangedDuringThePass(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} { // before it
-			tap := flushtest.NewHookConn(w)
-			s := w.Begin(w.NewEngine(tap, nil))
-			w.SetMarked("player:1", "name", "warm up")
-			w.RunPassWith(s)
+			tap := flushtest.NewHookConn(env)
+			s := env.Begin(env.NewEngine(tap, nil))
+			env.SetMarked("player:1", "name", "warm up")
+			env.RunPassWith(s)
 
-			w.SetMarked("player:1", "name", "old")
-			w.SetMarked("player:2", "name", "same")
+			env.SetMarked("player:1", "name", "old")
+			env.SetMarked("player:2", "name", "same")
 			changed := 0
 			tap.Before = func(now flushtest.Step, _ []string) error {
 				if now == at && changed == 0 {
 					changed++
-					w.SetMarked("player:1", "name", "new")
+					env.SetMarked("player:1", "name", "new")
 				}
 				return nil
 			}
@@ -179,11 +179,11 @@ func TestChangedDuringThePass(t *testing.T) {
 			if at == flushtest.StepPage {
 				want.Changed = 0
 			}
-			w.AssertStats(w.RunPassWith(s), want)
-			w.AssertDirtyAndParked(want.Changed, 0)
-			w.RunPass()
-			w.AssertRows(flushtest.SelectPlayers, "1 new -;2 same -")
-			w.AssertDirtyAndParked(0, 0)
+			env.AssertStats(env.RunPassWith(s), want)
+			env.AssertDirtyAndParked(want.Changed, 0)
+			env.RunPass()
+			env.AssertRows(flushtest.SelectPlayers, "1 new -;2 same -")
+			env.AssertDirtyAndParked(0, 0)
 		}
 	})
 }
@@ -191,36 +191,36 @@ func TestChangedDuringThePass(t *testing.T) {
 // TestDeletedDuringThePass: a key is deleted, or deleted and created again, between the steps.
 func TestDeletedDuringThePass(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
 		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} {
 			for _, reborn := range []bool{false, true} {
-				tap := flushtest.NewHookConn(w)
-				s := w.Begin(w.NewEngine(tap, nil))
-				w.SetMarked("player:1", "name", "warm up")
-				w.RunPassWith(s)
+				tap := flushtest.NewHookConn(env)
+				s := env.Begin(env.NewEngine(tap, nil))
+				env.SetMarked("player:1", "name", "warm up")
+				env.RunPassWith(s)
 
-				w.SetMarked("player:1", "name", "old", "points", "1")
+				env.SetMarked("player:1", "name", "old", "points", "1")
 				done := false
 				tap.Before = func(now flushtest.Step, _ []string) error {
 					if now == at && !done {
 						done = true
-						w.DeleteMarked("player:1")
+						env.DeleteMarked("player:1")
 						if reborn {
-							w.SetMarked("player:1", "name", "new")
+							env.SetMarked("player:1", "name", "new")
 						}
 					}
 					return nil
 				}
-				w.RunPassWith(s)
-				w.RunPass()
+				env.RunPassWith(s)
+				env.RunPass()
 				want := ""
 				if reborn {
 					want = "1 new -"
 				}
-				w.AssertRows(flushtest.SelectPlayers, want)
-				w.AssertDirtyAndParked(0, 0)
-				w.DeleteMarked("player:1")
-				w.RunPass()
+				env.AssertRows(flushtest.SelectPlayers, want)
+				env.AssertDirtyAndParked(0, 0)
+				env.DeleteMarked("player:1")
+				env.RunPass()
 			}
 		}
 	})
@@ -229,46 +229,46 @@ func TestDeletedDuringThePass(t *testing.T) {
 // TestCancelled: a pass whose context ends keeps the marks, and writes no part of a batch.
 func TestCancelled(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.SetMarked("player:1", "name", "Ann")
-		w.SetMarked("player:2", "name", "Bob")
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.SetMarked("player:1", "name", "Ann")
+		env.SetMarked("player:2", "name", "Bob")
 		ctx, cancel := context.WithCancel(t.Context())
-		s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
+		s := env.Begin(env.NewEngine(env.Conn, func(cfg *flush.Config) {
 			cfg.Trace.Read = func(int) { cancel() }
 		}))
 		_, err := s.Pass(ctx)
 		assert.ErrorIs(t, err, context.Canceled)
 		assert.NotErrorIs(t, err, sqlfence.ErrFenced)
-		w.AssertRows(flushtest.SelectPlayers, "")
-		w.AssertDirtyAndParked(2, 0)
-		w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 2})
+		env.AssertRows(flushtest.SelectPlayers, "")
+		env.AssertDirtyAndParked(2, 0)
+		env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 2, Upserts: 2})
 	})
 }
 
 // TestFullRedis: a worker goes on when Redis is full, and so frees memory.
 func TestFullRedis(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t))
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t))
 	for i := range 200 {
-		w.SetMarked("player:"+strconv.Itoa(i), "name", "Ann")
+		env.SetMarked("player:"+strconv.Itoa(i), "name", "Ann")
 	}
-	w.Do("SADD", w.Keys().Changed, "player:1")
-	s := w.NewSession()
-	w.Do("CONFIG", "SET", "maxmemory", "1")
-	err := w.Producer.Set(t.Context(), "player:1", "name", "Amy")
+	env.Do("SADD", env.Keys().Changed, "player:1")
+	s := env.NewSession()
+	env.Do("CONFIG", "SET", "maxmemory", "1")
+	err := env.Producer.Set(t.Context(), "player:1", "name", "Amy")
 	require.ErrorContains(t, err, "OOM", "Redis is not full")
-	w.AssertStats(w.RunPassWith(s), flush.Stats{Keys: 200, Upserts: 200})
-	w.AssertDirtyAndParked(0, 0)
+	env.AssertStats(env.RunPassWith(s), flush.Stats{Keys: 200, Upserts: 200})
+	env.AssertDirtyAndParked(0, 0)
 }
 
 // The keys in the set changed get their versions 1,000 at a time, which must not limit a batch.
 func TestOwnTransactionsFillABatch(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players())
-	w.DoMany(3000, func(i int) []any { return []any{"HSET", "player:" + strconv.Itoa(i), "name", "n", "points", i} })
-	w.DoMany(3000, func(i int) []any { return []any{"SADD", w.Keys().Changed, "player:" + strconv.Itoa(i)} })
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t), flushtest.Players())
+	env.DoMany(3000, func(i int) []any { return []any{"HSET", "player:" + strconv.Itoa(i), "name", "n", "points", i} })
+	env.DoMany(3000, func(i int) []any { return []any{"SADD", env.Keys().Changed, "player:" + strconv.Itoa(i)} })
 	var batches []int
-	w.PassUntilIdle(w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
+	env.PassUntilIdle(env.Begin(env.NewEngine(env.Conn, func(cfg *flush.Config) {
 		cfg.Batch = flush.MaxBatch
 		cfg.Trace.Read = func(keys int) { batches = append(batches, keys) }
 	})))

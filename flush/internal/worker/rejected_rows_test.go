@@ -26,29 +26,31 @@ func family() []flush.Mapping {
 var exactCollation = map[sqlfence.Dialect]string{sqlfence.MariaDB: "utf8mb4_nopad_bin", sqlfence.MySQL: "utf8mb4_0900_bin"}
 
 // familyWorld makes a world with the tables of family.
-func familyWorld(t *testing.T, p storetest.Database, deferred string) *flushtest.Env {
+func familyWorld(t *testing.T, database storetest.Database, deferred string) *flushtest.Env {
 	t.Helper()
-	w := flushtest.NewEnvOn(t, p, flushtest.StartRedis(t), family()...)
+	env := flushtest.NewEnvOn(t, database, flushtest.StartRedis(t), family()...)
 	entry := "VARCHAR(100)"
-	if p.IsMySQL() {
-		entry = "VARCHAR(100) CHARACTER SET utf8mb4 COLLATE " + exactCollation[p.Kind]
+	if database.IsMySQL() {
+		entry = "VARCHAR(100) CHARACTER SET utf8mb4 COLLATE " + exactCollation[database.Kind]
 	}
 	for name, columns := range map[string]string{"child": "id BIGINT PRIMARY KEY", "log": "id BIGINT, entry " + entry} {
 		text := "CREATE TABLE " + name + " (" + columns + ", parent BIGINT, lockkeeper_version BIGINT"
 		if name == "log" {
 			text += ", PRIMARY KEY (id, entry)"
 		}
-		storetest.Exec(t, w.DB, text+", FOREIGN KEY (parent) REFERENCES player (id) "+deferred+")")
+		storetest.Exec(t, env.DB, text+", FOREIGN KEY (parent) REFERENCES player (id) "+deferred+")")
 	}
-	return w
+	return env
 }
 
 // onFamilies runs a test on all databases, and on some that check references only at the commit.
-func onFamilies(t *testing.T, test func(t *testing.T, w *flushtest.Env)) {
+func onFamilies(t *testing.T, test func(t *testing.T, env *flushtest.Env)) {
 	t.Helper()
-	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, p storetest.Database) { test(t, familyWorld(t, p, "")) })
+	storetest.ForDatabases(t, storetest.Kinds, func(t *testing.T, database storetest.Database) { test(t, familyWorld(t, database, "")) })
 	t.Run("deferred", func(t *testing.T) {
-		storetest.ForDatabases(t, storetest.Kinds[:2], func(t *testing.T, p storetest.Database) { test(t, familyWorld(t, p, "DEFERRABLE INITIALLY DEFERRED")) })
+		storetest.ForDatabases(t, storetest.Kinds[:2], func(t *testing.T, database storetest.Database) {
+			test(t, familyWorld(t, database, "DEFERRABLE INITIALLY DEFERRED"))
+		})
 	})
 }
 
@@ -59,52 +61,52 @@ func TestForeignKeys(t *testing.T) {
 	onFamilies(t, foreignKeys)
 }
 
-func foreignKeys(t *testing.T, w *flushtest.Env) {
-	s := w.NewSession()
+func foreignKeys(t *testing.T, env *flushtest.Env) {
+	s := env.NewSession()
 	// Both are in one batch, and either can come first.
-	w.SetMarked("child:1", "parent", "1")
-	w.DoMarked("log:1", "XADD", "1-1", "parent", "1")
-	w.SetMarked("player:1", "name", "Ann")
-	w.PassUntilFlushed(s)
-	w.AssertTables(map[string]string{"id, parent FROM child": "1 1", "entry, parent FROM log": "1-1 1"})
+	env.SetMarked("child:1", "parent", "1")
+	env.DoMarked("log:1", "XADD", "1-1", "parent", "1")
+	env.SetMarked("player:1", "name", "Ann")
+	env.PassUntilFlushed(s)
+	env.AssertTables(map[string]string{"id, parent FROM child": "1 1", "entry, parent FROM log": "1-1 1"})
 
-	w.SetMarked("child:2", "parent", "2")
-	w.SetMarked("child:3", "parent", "1")
+	env.SetMarked("child:2", "parent", "2")
+	env.SetMarked("child:3", "parent", "1")
 	for i, parent := range []int{1, 2, 1} {
-		w.DoMarked("log:1", "XADD", fmt.Sprintf("2-%d", i), "parent", fmt.Sprint(parent))
+		env.DoMarked("log:1", "XADD", fmt.Sprintf("2-%d", i), "parent", fmt.Sprint(parent))
 	}
-	w.DoMarked("log:2", "XADD", "2-9", "parent", "1")
-	w.RunPassWith(s)
-	w.AssertTables(map[string]string{"id, parent FROM child ORDER BY id": "1 1;3 1", "entry, parent FROM log WHERE id = 2": "2-9 1"})
-	st, err := w.NewEngine(w.Conn, nil).Status(t.Context())
+	env.DoMarked("log:2", "XADD", "2-9", "parent", "1")
+	env.RunPassWith(s)
+	env.AssertTables(map[string]string{"id, parent FROM child ORDER BY id": "1 1;3 1", "entry, parent FROM log WHERE id = 2": "2-9 1"})
+	st, err := env.NewEngine(env.Conn, nil).Status(t.Context())
 	assert.NoError(t, err)
 	assert.Equal(t, st.Waiting, 2)
 	assert.Equal(t, st.Dirty, 2)
 	assert.Equal(t, st.Parked, 0)
-	w.SetMarked("player:2", "name", "Bob")
-	w.PassUntilFlushed(s)
-	w.AssertTables(map[string]string{"id, parent FROM child ORDER BY id": "1 1;2 2;3 1", "entry, parent FROM log WHERE id = 1 ORDER BY entry": "1-1 1;2-0 1;2-1 2;2-2 1"})
-	w.AssertDirtyAndParked(0, 0)
+	env.SetMarked("player:2", "name", "Bob")
+	env.PassUntilFlushed(s)
+	env.AssertTables(map[string]string{"id, parent FROM child ORDER BY id": "1 1;2 2;3 1", "entry, parent FROM log WHERE id = 1 ORDER BY entry": "1-1 1;2-0 1;2-1 2;2-2 1"})
+	env.AssertDirtyAndParked(0, 0)
 
 	// A parent with children is not deleted until they are gone.
-	w.DeleteMarked("player:2")
-	w.RunPassWith(s)
-	w.AssertRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
-	w.SetMarked("child:2", "parent", "1")
-	storetest.Exec(t, w.DB, "DELETE FROM log WHERE parent = 2")
-	w.PassUntilFlushed(s)
-	w.AssertRows(flushtest.SelectPlayers, "1 Ann -")
+	env.DeleteMarked("player:2")
+	env.RunPassWith(s)
+	env.AssertRows(flushtest.SelectPlayers, "1 Ann -;2 Bob -")
+	env.SetMarked("child:2", "parent", "1")
+	storetest.Exec(t, env.DB, "DELETE FROM log WHERE parent = 2")
+	env.PassUntilFlushed(s)
+	env.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 }
 
 // TestAttemptsAreASecondApart: the passes themselves bring back a row that waits, but not at once.
 func TestAttemptsAreASecondApart(t *testing.T) {
 	t.Parallel()
-	w := familyWorld(t, storetest.NewDatabase(t, "SQLite"), "")
-	w.SetMarked("child:9", "parent", "9")
+	env := familyWorld(t, storetest.NewDatabase(t, "SQLite"), "")
+	env.SetMarked("child:9", "parent", "9")
 	began := time.Now()
-	s := w.NewSession()
+	s := env.NewSession()
 	for range 3 {
-		w.WaitFor("the row is tried", func() bool { return w.RunPassWith(s).Held > 0 })
+		env.WaitFor("the row is tried", func() bool { return env.RunPassWith(s).Held > 0 })
 	}
 	if took := time.Since(began); took < 2*time.Second {
 		t.Errorf("three attempts took only %s", took)
@@ -114,32 +116,32 @@ func TestAttemptsAreASecondApart(t *testing.T) {
 // TestParentNeverComes: a row is parked at its tenth attempt.
 func TestParentNeverComes(t *testing.T) {
 	t.Parallel()
-	onFamilies(t, func(t *testing.T, w *flushtest.Env) {
-		s := w.NewSession()
-		w.SetMarked("player:1", "name", "Ann")
-		w.RunPassWith(s)
-		w.SetMarked("child:9", "parent", "9")
-		w.DoMarked("log:1", "XADD", "3-0", "parent", "9")
-		w.DoMarked("log:1", "XADD", "3-1", "parent", "1")
+	onFamilies(t, func(t *testing.T, env *flushtest.Env) {
+		s := env.NewSession()
+		env.SetMarked("player:1", "name", "Ann")
+		env.RunPassWith(s)
+		env.SetMarked("child:9", "parent", "9")
+		env.DoMarked("log:1", "XADD", "3-0", "parent", "9")
+		env.DoMarked("log:1", "XADD", "3-1", "parent", "1")
 		for range 10 {
-			w.AssertDirtyAndParked(2, 0)
-			w.SkipRetryDelay()
-			w.RunPassWith(s)
+			env.AssertDirtyAndParked(2, 0)
+			env.SkipRetryDelay()
+			env.RunPassWith(s)
 		}
-		w.AssertDirtyAndParked(0, 2)
-		list := w.AllParked()
-		code := map[sqlfence.Dialect]string{sqlfence.SQLite: "19", sqlfence.Postgres: "23503", sqlfence.MariaDB: "1452", sqlfence.MySQL: "1452"}[w.Database.Kind]
+		env.AssertDirtyAndParked(0, 2)
+		list := env.AllParked()
+		code := map[sqlfence.Dialect]string{sqlfence.SQLite: "19", sqlfence.Postgres: "23503", sqlfence.MariaDB: "1452", sqlfence.MySQL: "1452"}[env.Database.Kind]
 		require.Len(t, list, 2)
 		require.Equal(t, list[0].Name(), "child:9")
 		require.Equal(t, list[1].Name(), "log:1 entry 3-0")
 		require.Equal(t, list[0].Code, code)
 		require.Equal(t, list[1].Code, code)
-		w.AssertRows("SELECT entry FROM log", "3-1")
-		w.SetMarked("player:9", "name", "Ida")
-		w.RetryParked(list...)
-		w.PassUntilFlushed(s)
-		w.AssertDirtyAndParked(0, 0)
-		w.AssertTables(map[string]string{"id, parent FROM child": "9 9", "entry FROM log ORDER BY entry": "3-0;3-1"})
+		env.AssertRows("SELECT entry FROM log", "3-1")
+		env.SetMarked("player:9", "name", "Ida")
+		env.RetryParked(list...)
+		env.PassUntilFlushed(s)
+		env.AssertDirtyAndParked(0, 0)
+		env.AssertTables(map[string]string{"id, parent FROM child": "9 9", "entry FROM log ORDER BY entry": "3-0;3-1"})
 	})
 }
 
@@ -151,15 +153,15 @@ func TestRetriesOfRowsWithoutParentsAreRationed(t *testing.T) {
 		m := flush.Mapping{Keys: "child:{id}", Source: flush.Strings, Take: takes, Write: flush.Insert, Table: "child", Key: flushtest.Columns("id int64"), Columns: flushtest.Columns("parent int64")}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, w *flushtest.Env) {
-				w.Exec("CREATE TABLE parent (id bigint PRIMARY KEY)", "CREATE TABLE child (id bigint PRIMARY KEY, parent bigint REFERENCES parent (id))",
+			flushtest.ForDatabases(t, []string{"PostgreSQL"}, func(t *testing.T, env *flushtest.Env) {
+				env.Exec("CREATE TABLE parent (id bigint PRIMARY KEY)", "CREATE TABLE child (id bigint PRIMARY KEY, parent bigint REFERENCES parent (id))",
 					"CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.005); RETURN NULL; END'",
 					"CREATE TRIGGER slow BEFORE INSERT ON child FOR EACH STATEMENT EXECUTE FUNCTION slow()")
 				for id := range orphans {
-					w.DoMarked(fmt.Sprint("child:", id), "SET", "1")
+					env.DoMarked(fmt.Sprint("child:", id), "SET", "1")
 				}
 				failures, most := 0, 0
-				s := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
+				s := env.Begin(env.NewEngine(env.Conn, func(cfg *flush.Config) {
 					cfg.Batch = 1000
 					cfg.Trace.Read = func(int) { failures = 0 }
 					cfg.Trace.Transaction = func(tx flush.TransactionTrace) {
@@ -169,19 +171,19 @@ func TestRetriesOfRowsWithoutParentsAreRationed(t *testing.T) {
 						}
 					}
 				}))
-				w.RunPassWith(s)
+				env.RunPassWith(s)
 				most = 0
-				w.WaitFor("some are tried again", func() bool {
-					w.RunPassWith(s)
+				env.WaitFor("some are tried again", func() bool {
+					env.RunPassWith(s)
 					return most > 0
 				})
 				if most > orphans/2 {
 					t.Errorf("one batch has kept other rows waiting for %d refusals", most)
 				}
-				w.Exec("INSERT INTO parent VALUES (1)")
-				w.WaitFor("all are written", func() bool {
-					w.RunPassWith(s)
-					return flushtest.QueryText(t, w.DB, "SELECT count(*) FROM child") == fmt.Sprint(orphans)
+				env.Exec("INSERT INTO parent VALUES (1)")
+				env.WaitFor("all are written", func() bool {
+					env.RunPassWith(s)
+					return flushtest.QueryText(t, env.DB, "SELECT count(*) FROM child") == fmt.Sprint(orphans)
 				})
 			}, m)
 		})
@@ -198,22 +200,22 @@ func TestRowsWithoutParentsDoNotHoldUpOthers(t *testing.T) {
 		"redis.call('XADD', 'child', '*', 'name', 'c' .. i, 'parent', parent)": {Keys: "child", Source: flush.Streams, Table: "child",
 			Key: []flush.Column{{Name: "name", Type: flush.Text}}, Columns: []flush.Column{parent}},
 	} {
-		w := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
-		storetest.Exec(t, w.DB, "CREATE TABLE parent (id bigint PRIMARY KEY); INSERT INTO parent VALUES (1)")
-		storetest.Exec(t, w.DB, "CREATE TABLE child (name text PRIMARY KEY, parent bigint REFERENCES parent (id))")
-		w.Do("EVAL", "for i = 1, 3000 do local parent = i % 50 == 0 and 2 or 1 "+fill+" end", 0)
-		s := w.NewSession()
-		w.RunPassWith(s)
-		w.AssertRows("SELECT count(*) FROM child", "2940")
-		status := w.ReadStatus()
+		env := flushtest.NewEnv(t, flushtest.StartRedis(t), m)
+		storetest.Exec(t, env.DB, "CREATE TABLE parent (id bigint PRIMARY KEY); INSERT INTO parent VALUES (1)")
+		storetest.Exec(t, env.DB, "CREATE TABLE child (name text PRIMARY KEY, parent bigint REFERENCES parent (id))")
+		env.Do("EVAL", "for i = 1, 3000 do local parent = i % 50 == 0 and 2 or 1 "+fill+" end", 0)
+		s := env.NewSession()
+		env.RunPassWith(s)
+		env.AssertRows("SELECT count(*) FROM child", "2940")
+		status := env.ReadStatus()
 		assert.Equal(t, status.Waiting, 1)
 		assert.LessOrEqual(t, status.Parked, 0)
 		assert.LessOrEqual(t, len(status.Pauses), 0)
-		storetest.Exec(t, w.DB, "INSERT INTO parent VALUES (2)")
-		w.WaitFor("the key is flushed", func() bool {
-			w.RunPassWith(s)
-			return flushtest.IsFlushed(w.ReadStatus())
+		storetest.Exec(t, env.DB, "INSERT INTO parent VALUES (2)")
+		env.WaitFor("the key is flushed", func() bool {
+			env.RunPassWith(s)
+			return flushtest.IsFlushed(env.ReadStatus())
 		})
-		w.AssertRows("SELECT count(*) FROM child", "3000")
+		env.AssertRows("SELECT count(*) FROM child", "3000")
 	}
 }

@@ -15,47 +15,47 @@ import (
 // TestStaleSession: another worker takes over at each step of a pass.
 func TestStaleSession(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, w *flushtest.Env) {
+	flushtest.ForEachRedisAndDatabase(t, func(t *testing.T, env *flushtest.Env) {
 		for _, at := range []flushtest.Step{flushtest.StepPage, flushtest.StepRead, flushtest.StepAck} {
-			tap := flushtest.NewHookConn(w)
-			stale := w.Begin(w.NewEngine(tap, nil))
-			w.SetMarked("player:1", "name", "warm up")
-			w.RunPassWith(stale)
+			tap := flushtest.NewHookConn(env)
+			stale := env.Begin(env.NewEngine(tap, nil))
+			env.SetMarked("player:1", "name", "warm up")
+			env.RunPassWith(stale)
 
-			w.SetMarked("player:1", "name", "old")
+			env.SetMarked("player:1", "name", "old")
 			var current *flush.Session
 			tap.Before = func(now flushtest.Step, _ []string) error {
 				if now == at && current == nil {
-					current = w.NewSession()
+					current = env.NewSession()
 				}
 				return nil
 			}
 			_, err := stale.Pass(t.Context())
 			if at == flushtest.StepAck {
 				flushtest.AssertFenced(t, err, "Redis has epoch")
-				w.AssertRows(flushtest.SelectPlayers, "1 old -") // the commit came before the new claim
+				env.AssertRows(flushtest.SelectPlayers, "1 old -") // the commit came before the new claim
 			} else {
 				flushtest.AssertFenced(t, err, "is claimed with fence")
-				w.AssertRows(flushtest.SelectPlayers, "1 warm up -")
+				env.AssertRows(flushtest.SelectPlayers, "1 warm up -")
 			}
-			w.AssertDirtyAndParked(1, 0) // the mark is left to the new worker
-			w.SetMarked("player:1", "name", "new")
-			w.AssertStats(w.RunPassWith(current), flush.Stats{Keys: 1, Upserts: 1})
-			w.AssertRows(flushtest.SelectPlayers, "1 new -")
+			env.AssertDirtyAndParked(1, 0) // the mark is left to the new worker
+			env.SetMarked("player:1", "name", "new")
+			env.AssertStats(env.RunPassWith(current), flush.Stats{Keys: 1, Upserts: 1})
+			env.AssertRows(flushtest.SelectPlayers, "1 new -")
 
-			w.SetMarked("player:1", "name", "newer")
+			env.SetMarked("player:1", "name", "newer")
 			_, err = stale.Pass(t.Context())
 			flushtest.AssertFenced(t, err, "is claimed with fence")
 
 			// Without a row to write, and with a key to park, only Redis can refuse.
-			w.RunPassWith(current)
-			w.SetMarked("player:2", "points", "x")
+			env.RunPassWith(current)
+			env.SetMarked("player:2", "points", "x")
 			_, err = stale.Pass(t.Context())
 			flushtest.AssertFenced(t, err, "Redis has epoch")
-			w.AssertDirtyAndParked(1, 0)
-			w.DeleteMarked("player:1")
-			w.DeleteMarked("player:2")
-			w.RunPassWith(current)
+			env.AssertDirtyAndParked(1, 0)
+			env.DeleteMarked("player:1")
+			env.DeleteMarked("player:2")
+			env.RunPassWith(current)
 		}
 	})
 }
@@ -64,42 +64,42 @@ func TestStaleSession(t *testing.T) {
 // deletes it.
 func TestResurrection(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.SetMarked("player:1", "name", "Ann")
-		w.RunPass()
-		w.SetMarked("player:1", "name", "Amy")
-		stale := w.Begin(w.NewEngine(w.Conn, func(cfg *flush.Config) {
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.SetMarked("player:1", "name", "Ann")
+		env.RunPass()
+		env.SetMarked("player:1", "name", "Amy")
+		stale := env.Begin(env.NewEngine(env.Conn, func(cfg *flush.Config) {
 			cfg.Trace.Read = func(int) {
-				w.DeleteMarked("player:1")
-				w.AssertStats(w.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
+				env.DeleteMarked("player:1")
+				env.AssertStats(env.RunPass(), flush.Stats{Keys: 1, Deletes: 1})
 			}
 		}))
 		_, err := stale.Pass(t.Context())
 		flushtest.AssertFenced(t, err, "is claimed with fence")
-		w.AssertRows(flushtest.SelectPlayers, "")
-		w.AssertDirtyAndParked(0, 0)
+		env.AssertRows(flushtest.SelectPlayers, "")
+		env.AssertDirtyAndParked(0, 0)
 	})
 }
 
 func TestEpochKeyIsForeign(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
-	w.Do("SET", w.Keys().Epoch, "x")
-	_, err := w.NewEngine(w.Conn, nil).Begin(t.Context(), storetest.NewHolder(1))
+	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
+	env.Do("SET", env.Keys().Epoch, "x")
+	_, err := env.NewEngine(env.Conn, nil).Begin(t.Context(), storetest.NewHolder(1))
 	require.Error(t, err)
 	require.NotErrorIs(t, err, sqlfence.ErrFenced)
-	assert.Contains(t, err.Error(), w.Keys().Epoch)
+	assert.Contains(t, err.Error(), env.Keys().Epoch)
 }
 
 // After a database has started to count again, no worker has the epoch of an earlier
 // one.
 func TestEpochsNeverMeet(t *testing.T) {
 	t.Parallel()
-	w := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
-	first := w.NewSession().Epoch()
-	_, err := w.DB.Exec("DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'")
+	env := flushtest.NewEnv(t, flushtest.StartMiniredis(t))
+	first := env.NewSession().Epoch()
+	_, err := env.DB.Exec("DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'")
 	require.NoError(t, err)
-	assert.Greater(t, w.NewSession().Epoch(), first)
+	assert.Greater(t, env.NewSession().Epoch(), first)
 }
 
 // TestFenceTableLost: Redis and the database have lost the epoch, and the rows have a later one. The
@@ -107,19 +107,19 @@ func TestEpochsNeverMeet(t *testing.T) {
 // a row.
 func TestFenceTableLost(t *testing.T) {
 	t.Parallel()
-	flushtest.ForEachDatabase(t, func(t *testing.T, w *flushtest.Env) {
-		w.NewSession()
-		w.NewSession()
-		w.SetMarked("player:1", "name", "Ann")
-		w.SetMarked("player:2", "name", "Bob")
-		w.RunPass() // epoch 3
-		storetest.Exec(t, w.DB, "DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'")
-		w.Do("DEL", w.Keys().Epoch)
+	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+		env.NewSession()
+		env.NewSession()
+		env.SetMarked("player:1", "name", "Ann")
+		env.SetMarked("player:2", "name", "Bob")
+		env.RunPass() // epoch 3
+		storetest.Exec(t, env.DB, "DELETE FROM lockkeeper_fence WHERE resource LIKE 'flush:%'")
+		env.Do("DEL", env.Keys().Epoch)
 
-		w.SetMarked("player:1", "name", "Amy")
-		w.DeleteMarked("player:2")
-		w.AssertStats(w.RunPass(), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
-		w.AssertRows(flushtest.SelectPlayers, "1 Amy -")
+		env.SetMarked("player:1", "name", "Amy")
+		env.DeleteMarked("player:2")
+		env.AssertStats(env.RunPass(), flush.Stats{Keys: 2, Upserts: 1, Deletes: 1})
+		env.AssertRows(flushtest.SelectPlayers, "1 Amy -")
 	})
 }
 

@@ -18,27 +18,27 @@ func TestParkedEntryGoesWithItsCause(t *testing.T) {
 		{Keys: "kept:{id}", Source: flush.Strings, Take: true, KeepKeys: true, Table: "kept", Create: true, Key: id, Columns: []flush.Column{{Name: "n", Type: flush.Int64, Merge: flush.Add}}},
 		{Keys: "queue", Source: flush.Lists, Take: true, Table: "queue", Create: true, Columns: n},
 	}
-	flushtest.ForEachRedis(t, func(t *testing.T, w *flushtest.Env) {
-		s := w.NewSession()
-		w.Do("RPUSH", "queue", "bad")
-		w.Do("SADD", w.Keys().Changed, "typo:1")
+	flushtest.ForEachRedis(t, func(t *testing.T, env *flushtest.Env) {
+		s := env.NewSession()
+		env.Do("RPUSH", "queue", "bad")
+		env.Do("SADD", env.Keys().Changed, "typo:1")
 		for _, entryID := range []string{"1-1", "2-1"} { // the same values are parked again when they come back
-			w.Do("MSET", "whole:1", "bad", "kept:1", "bad")
-			w.Do("HSET", "fields", 1, "bad", 2, 2)
-			w.Do("SADD", "members", "12.5 %", 1)
-			w.Do("XADD", "log:1", entryID, "n", "bad")
-			w.RunPassWith(s)
-			w.RunPassWith(s)
-			w.AssertDirtyAndParked(0, 7)
+			env.Do("MSET", "whole:1", "bad", "kept:1", "bad")
+			env.Do("HSET", "fields", 1, "bad", 2, 2)
+			env.Do("SADD", "members", "12.5 %", 1)
+			env.Do("XADD", "log:1", entryID, "n", "bad")
+			env.RunPassWith(s)
+			env.RunPassWith(s)
+			env.AssertDirtyAndParked(0, 7)
 
-			w.Do("DEL", "whole:1")
-			w.Do("SET", "kept:1", 3)
-			w.Do("HDEL", "fields", 1)
-			w.Do("SREM", "members", "12.5 %")
-			w.Do("XDEL", "log:1", entryID)
-			w.RunPassWith(s)
-			w.AssertDirtyAndParked(0, 2)
-			w.AssertParked("typo:1", "no mapping matches")
+			env.Do("DEL", "whole:1")
+			env.Do("SET", "kept:1", 3)
+			env.Do("HDEL", "fields", 1)
+			env.Do("SREM", "members", "12.5 %")
+			env.Do("XDEL", "log:1", entryID)
+			env.RunPassWith(s)
+			env.AssertDirtyAndParked(0, 2)
+			env.AssertParked("typo:1", "no mapping matches")
 		}
 	}, mappings...)
 }
@@ -46,29 +46,29 @@ func TestParkedEntryGoesWithItsCause(t *testing.T) {
 func TestVanishedParkedValueIsALoss(t *testing.T) {
 	t.Parallel()
 	id, n := flushtest.Columns("id int64"), flushtest.Columns("n int64")
-	w := flushtest.NewEnv(t, flushtest.StartRedis(t),
+	env := flushtest.NewEnv(t, flushtest.StartRedis(t),
 		flush.Mapping{Keys: "whole:{id}", Source: flush.Strings, Table: "whole", Create: true, Key: id, Columns: n},
 		flush.Mapping{Keys: "deleted:{id}", Source: flush.Strings, Missing: flush.Delete, Table: "deleted", Create: true, Key: id, Columns: n},
 		flush.Mapping{Keys: "log:{id}", Source: flush.Streams, Table: "log", Create: true, Key: id, Columns: append(flushtest.Columns("entry text id"), n...)},
 	)
 	for _, key := range []string{"whole:1", "whole:2", "whole:3", "whole:4", "deleted:1"} {
-		w.DoMarked(key, "SET", "bad")
+		env.DoMarked(key, "SET", "bad")
 	}
-	w.DoMarked("log:1", "XADD", "1-1", "n", "bad")
-	s := w.NewSession()
-	w.RunPassWith(s)
-	w.DeleteMarked("whole:1") // these three lose nothing
-	w.DoMarked("whole:2", "SET", "2")
-	w.Do("DEL", "deleted:1")
-	w.RunPassWith(s)
-	w.AssertDirtyAndParked(0, 3)
-	w.AssertLosses()
+	env.DoMarked("log:1", "XADD", "1-1", "n", "bad")
+	s := env.NewSession()
+	env.RunPassWith(s)
+	env.DeleteMarked("whole:1") // these three lose nothing
+	env.DoMarked("whole:2", "SET", "2")
+	env.Do("DEL", "deleted:1")
+	env.RunPassWith(s)
+	env.AssertDirtyAndParked(0, 3)
+	env.AssertLosses()
 
-	w.Do("DEL", "whole:3", "whole:4")
-	w.Do("SADD", w.Keys().Changed, "whole:4") // as follow marks a key that expires
-	w.DoMarked("log:1", "XADD", "MAXLEN", "1", "2-1", "n", "2")
-	w.RunPassWith(s)
-	w.AssertDirtyAndParked(0, 0)
-	w.AssertLosses("unwritten")
-	w.AssertContains(w.ReadStatus().Losses, "3 parked keys or entries have left Redis")
+	env.Do("DEL", "whole:3", "whole:4")
+	env.Do("SADD", env.Keys().Changed, "whole:4") // as follow marks a key that expires
+	env.DoMarked("log:1", "XADD", "MAXLEN", "1", "2-1", "n", "2")
+	env.RunPassWith(s)
+	env.AssertDirtyAndParked(0, 0)
+	env.AssertLosses("unwritten")
+	env.AssertContains(env.ReadStatus().Losses, "3 parked keys or entries have left Redis")
 }

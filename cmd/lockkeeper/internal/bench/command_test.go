@@ -233,10 +233,10 @@ func TestBenchInterrupted(t *testing.T) {
 // TestBenchAsAProcess: the benchmark also runs by the real clock, and a signal ends it.
 func TestBenchAsAProcess(t *testing.T) {
 	server := redistest.Start(t)
-	p := clitest.Start(t, nil, "bench", "--redis", server.URL(), "--duration=10m")
+	process := clitest.Start(t, nil, "bench", "--redis", server.URL(), "--duration=10m")
 	redistest.WaitFor(t, "it measures", func() bool { return server.Commands(t)["evalsha"] > 100 })
-	assert.Equal(t, p.SignalAndWait(syscall.SIGINT), cli.ExitFailed)
-	p.AssertLogged(t, "benchmark interrupted")
+	assert.Equal(t, process.SignalAndWait(syscall.SIGINT), cli.ExitFailed)
+	process.AssertLogged(t, "benchmark interrupted")
 	wantNoKeys(t, clitest.Redis(t, server))
 }
 

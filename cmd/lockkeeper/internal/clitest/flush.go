@@ -77,9 +77,9 @@ func NewFlushEnv(t *testing.T, settings string, opts ...redistest.Option) *Flush
 		settings = "interval: 10ms\n"
 	}
 
-	s := &FlushEnv{T: t, Server: redistest.Start(t, opts...), Database: filepath.Join(t.TempDir(), "players.db")}
-	s.Redis = Redis(t, s.Server)
-	s.File = WriteFile(t, "players.yaml", "job: players\ndatabase: sqlite:"+s.Database+"\n"+settings+`mappings:
+	env := &FlushEnv{T: t, Server: redistest.Start(t, opts...), Database: filepath.Join(t.TempDir(), "players.db")}
+	env.Redis = Redis(t, env.Server)
+	env.File = WriteFile(t, "players.yaml", "job: players\ndatabase: sqlite:"+env.Database+"\n"+settings+`mappings:
   - keys: "player:{id}"
     table: player
     create: true
@@ -89,7 +89,7 @@ func NewFlushEnv(t *testing.T, settings string, opts ...redistest.Option) *Flush
       score: {type: int64, field: points}
   - {keys: "tags:{id}", source: set, table: tag, create: true, key: {id: int64}, columns: {member: text}}
 `)
-	return s
+	return env
 }
 
 // Migrate makes the tables and the application, and returns the stage.

@@ -33,33 +33,33 @@ func NewTerminal(t *testing.T, server *redistest.Server) *Terminal {
 		t.Fatal(err)
 	}
 
-	w := &Terminal{t: t, file: file}
+	terminal := &Terminal{t: t, file: file}
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		buffer := make([]byte, 4096)
 		for {
-			n, err := w.file.Read(buffer)
+			n, err := terminal.file.Read(buffer)
 			if err != nil {
 				return
 			}
 
-			w.mu.Lock()
-			w.text.Write(buffer[:n])
-			w.mu.Unlock()
+			terminal.mu.Lock()
+			terminal.text.Write(buffer[:n])
+			terminal.mu.Unlock()
 		}
 	})
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("the terminal shows, after the last text that the test has seen:\n%s", w.shown())
+			t.Logf("the terminal shows, after the last text that the test has seen:\n%s", terminal.shown())
 		}
 
 		_ = shell.Process.Kill()
-		_ = w.file.Close() // ends the programs in the terminal (SIGHUP)
+		_ = terminal.file.Close() // ends the programs in the terminal (SIGHUP)
 		_ = shell.Wait()
 		reader.Wait()
 	})
-	w.WaitForOutput("ready> ")
-	return w
+	terminal.WaitForOutput("ready> ")
+	return terminal
 }
 
 func (w *Terminal) shown() string {

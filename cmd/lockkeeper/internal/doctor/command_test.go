@@ -130,32 +130,32 @@ func TestDoctorOfACluster(t *testing.T) {
 // For a user who lacks some, the doctor prints the commands that grant them.
 func TestDoctorOfRights(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always")).Migrate()
+	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always")).Migrate()
 	least := clitest.MinimalPermissions(t)
-	locks := diagnose(t, cli.ExitOK, "--redis", clitest.CreateUser(t, s.Server, least...))
+	locks := diagnose(t, cli.ExitOK, "--redis", clitest.CreateUser(t, env.Server, least...))
 	wantWell(t, locks, "settings")
 	wantFinding(t, locks, "settings", doctor.Note, "CONFIG was denied")
 	wantFinding(t, locks, "rights", doctor.OK, "has all required permissions")
 
-	url := clitest.CreateUser(t, s.Server, slices.DeleteFunc(slices.Clone(least), func(r string) bool { return r == "+zadd" || r == "+info" })...)
-	args := []string{"--redis", url, "-f", s.File, "--schedule"}
+	url := clitest.CreateUser(t, env.Server, slices.DeleteFunc(slices.Clone(least), func(r string) bool { return r == "+zadd" || r == "+info" })...)
+	args := []string{"--redis", url, "-f", env.File, "--schedule"}
 	lacks := diagnose(t, cli.ExitFailed, args...)
 	wantFinding(t, lacks, "rights", doctor.Serious, "ACL SETUSER locks ~player:* ~tags:* +zadd +dbsize")
 	wantFinding(t, lacks, "rights", doctor.Warning, "ACL SETUSER locks +info")
 	for _, f := range lacks.Findings {
 		if f.Check == "rights" {
-			s.Server.Do(t, strings.Fields(f.Commands[0])...)
+			env.Server.Do(t, strings.Fields(f.Commands[0])...)
 		}
 	}
 	wantFinding(t, diagnose(t, cli.ExitOK, args...), "rights", doctor.OK, "has all required permissions")
 
-	s.Server.Do(t, "ACL", "SETUSER", "locks", "reset", "on", ">pw")
-	s.Server.Do(t, strings.Fields(strings.Replace(lacks.Rule, ">PASSWORD", ">pw", 1))...)
+	env.Server.Do(t, "ACL", "SETUSER", "locks", "reset", "on", ">pw")
+	env.Server.Do(t, strings.Fields(strings.Replace(lacks.Rule, ">PASSWORD", ">pw", 1))...)
 	wantFinding(t, diagnose(t, cli.ExitOK, args...), "rights", doctor.OK, "has all required permissions")
 
-	s.Server.Do(t, "ACL", "SETUSER", "locks", "-eval")
+	env.Server.Do(t, "ACL", "SETUSER", "locks", "-eval")
 	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "rights", doctor.Serious, "lacks +eval")
-	s.Server.Do(t, "ACL", "SETUSER", "locks", "+eval", "-select")
+	env.Server.Do(t, "ACL", "SETUSER", "locks", "+eval", "-select")
 	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", url+"/3"), "rights", doctor.Serious, "lacks +select")
 }
 
@@ -190,26 +190,26 @@ func TestDoctorOfKeys(t *testing.T) {
 
 func TestDoctorOfADatabase(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
-	args := []string{"--redis", s.Server.URL(), "-f", s.File}
+	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always"))
+	args := []string{"--redis", env.Server.URL(), "-f", env.File}
 	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "no such file; to create it, run lockkeeper flush migrate -f ")
-	s.Migrate()
+	env.Migrate()
 	r := diagnose(t, cli.ExitOK, args...)
 	wantWell(t, r)
 	wantFinding(t, r, "database", doctor.OK, "SQLite 3.")
-	worker := clitest.Start(t, nil, s.Args("run")...)
+	worker := clitest.Start(t, nil, env.Args("run")...)
 	worker.WaitForLog("term began")
 	worker.SignalAndWait(syscall.SIGTERM)
-	s.Server.Do(t, "FLUSHALL")
+	env.Server.Do(t, "FLUSHALL")
 	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "lockkeeper flush load --dry-run -f ")
-	s.Flush("load").Assert(t, cli.ExitOK, "", "")
-	s.Server.Do(t, "SADD", "{lockkeeper:7}:flush:players:lk-load:ID", "the member of a key that a load builds")
+	env.Flush("load").Assert(t, cli.ExitOK, "", "")
+	env.Server.Do(t, "SADD", "{lockkeeper:7}:flush:players:lk-load:ID", "the member of a key that a load builds")
 	wantWell(t, diagnose(t, cli.ExitOK, args...))
-	s.Server.Do(t, "HSET", "lockkeeper:flush:{players}:control", "database", "ANOTHER")
+	env.Server.Do(t, "HSET", "lockkeeper:flush:{players}:control", "database", "ANOTHER")
 	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "database", doctor.Serious, "ANOTHER")
-	s.Exec("DROP TABLE tag")
+	env.Exec("DROP TABLE tag")
 	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "tables", doctor.Serious, "table tag does not fit")
-	s.Exec("DROP TABLE lockkeeper_fence")
+	env.Exec("DROP TABLE lockkeeper_fence")
 	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "tables", doctor.Serious, "lockkeeper_fence")
 }
 
@@ -297,24 +297,24 @@ func TestDoctorOfAReader(t *testing.T) {
 
 func TestDoctorAdvisesNoLoadOfWhatIsTaken(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").UseTakeMappings("")
-	s.Server.Do(t, "SET", "likes:1", "5")
-	s.Server.Do(t, "SAVE") // the restart brings this entry back, and none of the job's own keys
-	worker := clitest.Start(t, nil, s.Args("run")...)
+	env := clitest.NewFlushEnv(t, "").UseTakeMappings("")
+	env.Server.Do(t, "SET", "likes:1", "5")
+	env.Server.Do(t, "SAVE") // the restart brings this entry back, and none of the job's own keys
+	worker := clitest.Start(t, nil, env.Args("run")...)
 	worker.WaitForLog("term began")
 	worker.SignalAndWait(syscall.SIGTERM)
-	s.Server.Restart()
-	r := diagnose(t, cli.ExitFailed, "--redis", s.Server.URL(), "-f", s.File)
+	env.Server.Restart()
+	r := diagnose(t, cli.ExitFailed, "--redis", env.Server.URL(), "-f", env.File)
 	wantFinding(t, r, "database", doctor.Serious, "lockkeeper flush resume --accept-empty -f ")
-	wantFinding(t, r, "database", doctor.Serious, "lockkeeper flush status -f "+s.File+" --redis "+s.Server.URL())
+	wantFinding(t, r, "database", doctor.Serious, "lockkeeper flush status -f "+env.File+" --redis "+env.Server.URL())
 }
 
 func TestDoctorLeavesStatementsToMigrate(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").UseTakeMappings("")
+	env := clitest.NewFlushEnv(t, "").UseTakeMappings("")
 	for _, c := range [][2]string{{"post", "visible to this database user"}, {"lockkeeper_parked", "INSERT and DELETE"}} {
-		s.Exec("DROP TABLE " + c[0])
-		r := diagnose(t, cli.ExitFailed, "--redis", s.Server.URL(), "-f", s.File)
+		env.Exec("DROP TABLE " + c[0])
+		r := diagnose(t, cli.ExitFailed, "--redis", env.Server.URL(), "-f", env.File)
 		wantFinding(t, r, "tables", doctor.Serious, c[1])
 		if said := fmt.Sprint(r); strings.Contains(said, "CREATE TABLE") {
 			t.Errorf("without %s, the doctor says %s", c[0], said)

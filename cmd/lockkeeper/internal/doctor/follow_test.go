@@ -18,9 +18,9 @@ const followedMapping = `  - {keys: "fans:{id}", source: set, follow: true, tabl
 // With the printed rule a worker follows, and the rights of either method satisfy the doctor.
 func TestDoctorOfFollow(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--notify-keyspace-events", "KA")).UseTakeMappings(followedMapping)
-	rule := diagnose(t, cli.ExitOK, "--redis", s.Server.URL(), "-f", s.File).Rule
-	args := []string{"--redis", clitest.CreateUser(t, s.Server, strings.Fields(rule)[5:]...), "-f", s.File}
+	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--notify-keyspace-events", "KA")).UseTakeMappings(followedMapping)
+	rule := diagnose(t, cli.ExitOK, "--redis", env.Server.URL(), "-f", env.File).Rule
+	args := []string{"--redis", clitest.CreateUser(t, env.Server, strings.Fields(rule)[5:]...), "-f", env.File}
 	wantFollows := func(method string) {
 		t.Helper()
 		wantFinding(t, diagnose(t, cli.ExitOK, args...), "follow", doctor.OK, "change capture would use "+method)
@@ -29,7 +29,7 @@ func TestDoctorOfFollow(t *testing.T) {
 		worker.SignalAndWait(syscall.SIGTERM)
 		worker.WaitForExit()
 	}
-	change := func(rights ...string) { s.Server.Do(t, append([]string{"ACL", "SETUSER", "locks"}, rights...)...) }
+	change := func(rights ...string) { env.Server.Do(t, append([]string{"ACL", "SETUSER", "locks"}, rights...)...) }
 	wantFollows("notifications")
 	change("-psubscribe")
 	wantFollows("tracking")
@@ -43,10 +43,10 @@ func TestDoctorOfFollow(t *testing.T) {
 
 func TestRuleForFollowedJSON(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes")).UseTakeMappings(
+	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes")).UseTakeMappings(
 		"  - {keys: 'user:{id}', source: json, follow: true, table: users, create: true, key: {id: int64}, columns: {name: text}}\n")
-	rule := diagnose(t, cli.ExitOK, "--redis", s.Server.URL(), "-f", s.File).Rule
-	s.Server.Do(t, strings.Fields(rule)...)
+	rule := diagnose(t, cli.ExitOK, "--redis", env.Server.URL(), "-f", env.File).Rule
+	env.Server.Do(t, strings.Fields(rule)...)
 }
 
 // Rights to channels came with Redis 6.2: https://redis.io/docs/latest/commands/acl-setuser/#history

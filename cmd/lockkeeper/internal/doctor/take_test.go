@@ -32,30 +32,30 @@ func printedRights(t *testing.T, args ...string) []string {
 }
 
 // wantAllWritten gives each mapping an entry, and lets a worker write them.
-func wantAllWritten(s *clitest.FlushEnv, args ...string) {
-	t := s.T
+func wantAllWritten(env *clitest.FlushEnv, args ...string) {
+	t := env.T
 	t.Helper()
 	for _, command := range [][]any{{"HSET", "views", "post_1", 1}, {"SET", "likes:1", 2}, {"RPUSH", "log", `{"n":3}`}, {"SADD", "fans", 4}, {"ZADD", "board", 1, 5}} {
-		require.NoError(t, s.Redis.Do(t.Context(), command...).Err())
+		require.NoError(t, env.Redis.Do(t.Context(), command...).Err())
 	}
 	clitest.Start(t, nil, append([]string{"flush", "run"}, args...)...).WaitForLog("term began")
 	redistest.WaitFor(t, "all entries are written", func() bool {
 		var found int
-		return s.App.DB.QueryRow("SELECT 1 FROM post, event, fan, board WHERE views = 101 AND likes = 12 AND n = 3 AND fan.id = 4 AND board.id = 5").Scan(&found) == nil
+		return env.App.DB.QueryRow("SELECT 1 FROM post, event, fan, board WHERE views = 101 AND likes = 12 AND n = 3 AND fan.id = 4 AND board.id = 5").Scan(&found) == nil
 	})
 }
 
 // TestDoctorOfTake: the printed rights are enough for a worker on a server with a replica, and mirrors get no more than before.
 func TestDoctorOfTake(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--repl-diskless-sync-delay", "0"))
-	redistest.Start(t, redistest.Args("--replicaof", fmt.Sprint("127.0.0.1 ", s.Server.Port())))
+	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--repl-diskless-sync-delay", "0"))
+	redistest.Start(t, redistest.Args("--replicaof", fmt.Sprint("127.0.0.1 ", env.Server.Port())))
 	redistest.WaitFor(t, "the replica follows", func() bool {
-		return strings.Contains(s.Server.Do(t, "INFO", "replication").(string), "state=online")
+		return strings.Contains(env.Server.Do(t, "INFO", "replication").(string), "state=online")
 	})
-	url := clitest.CreateUser(t, s.Server, clitest.MinimalPermissions(t)...)
-	ofMirrors := printedRights(t, "--redis", url, "-f", s.File)
-	args := []string{"--redis", url, "-f", s.UseTakeMappings(pagedMappings).File}
+	url := clitest.CreateUser(t, env.Server, clitest.MinimalPermissions(t)...)
+	ofMirrors := printedRights(t, "--redis", url, "-f", env.File)
+	args := []string{"--redis", url, "-f", env.UseTakeMappings(pagedMappings).File}
 	printed := printedRights(t, args...)
 	further := slices.DeleteFunc(slices.Clone(printed), func(right string) bool { return slices.Contains(ofMirrors, right) })
 	got := strings.Join(further, " ")
@@ -64,34 +64,34 @@ func TestDoctorOfTake(t *testing.T) {
 	wantFinding(t, lacks, "rights", doctor.Serious, "+ltrim +sscan +zscan\n")
 	wantFinding(t, lacks, "take", doctor.Serious, "ACL SETUSER locks +wait")
 
-	clitest.CreateUser(t, s.Server, printed...)
-	wantAllWritten(s, args...)
+	clitest.CreateUser(t, env.Server, printed...)
+	wantAllWritten(env, args...)
 	clitest.Run(t, append([]string{"flush", "drain", "--timeout=1m"}, args...)...).Assert(t, cli.ExitOK, "is drained", "")
 	wantFinding(t, diagnose(t, cli.ExitOK, args...), "database", doctor.OK, "")
 
-	s.SimulateRestore()
-	s.Server.Do(t, "CONFIG", "SET", "appendonly", "no")
-	s.Server.Do(t, "CONFIG", "SET", "maxmemory", "100mb")
-	s.Server.Do(t, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+	env.SimulateRestore()
+	env.Server.Do(t, "CONFIG", "SET", "appendonly", "no")
+	env.Server.Do(t, "CONFIG", "SET", "maxmemory", "100mb")
+	env.Server.Do(t, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
 	r := diagnose(t, cli.ExitFailed, args...)
 	wantFinding(t, r, "database", doctor.Serious, "flush resume --accept-restored -f ")
 	wantFinding(t, r, "take", doctor.Serious, "even with --allow-eviction")
 	wantFinding(t, r, "take", doctor.Warning, "the last snapshot restores")
-	s.Exec("DROP TABLE lockkeeper_parked")
+	env.Exec("DROP TABLE lockkeeper_parked")
 	wantFinding(t, diagnose(t, cli.ExitFailed, args...), "tables", doctor.Serious, "check the table lockkeeper_parked")
 }
 
 // The doctor calls take safe where the worker waits for the replica, and only there.
 func TestDoctorTriesToWait(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0")).UseTakeMappings("")
-	replica := redistest.Start(t, redistest.Args("--replicaof", fmt.Sprint("127.0.0.1 ", s.Server.Port())))
+	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0")).UseTakeMappings("")
+	replica := redistest.Start(t, redistest.Args("--replicaof", fmt.Sprint("127.0.0.1 ", env.Server.Port())))
 	redistest.WaitFor(t, "the replica follows", func() bool {
-		return strings.Contains(s.Server.Do(t, "INFO", "replication").(string), "state=online")
+		return strings.Contains(env.Server.Do(t, "INFO", "replication").(string), "state=online")
 	})
 	behind := func(service redistest.Service) *doctor.Report {
-		s.Server.Do(t, "SCRIPT", "FLUSH") // a service sees a script only if the server does not know it
-		return diagnose(t, cli.ExitOK, "-f", s.File, "--redis", "redis://"+service.Start(t, s.Server))
+		env.Server.Do(t, "SCRIPT", "FLUSH") // a service sees a script only if the server does not know it
+		return diagnose(t, cli.ExitOK, "-f", env.File, "--redis", "redis://"+service.Start(t, env.Server))
 	}
 	redistest.WaitFor(t, "the doctor calls take safe", func() bool { // a new or starved replica confirms late
 		return slices.ContainsFunc(behind(redistest.WithoutInfoInScripts()).Findings, func(f doctor.Finding) bool {
@@ -117,15 +117,15 @@ func TestTakeOnACluster(t *testing.T) {
 	testcost.Bulk(t)
 	testcost.Long(t, "a cluster")
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "", redistest.Args("--cluster-enabled", "yes")).UseTakeMappings(pagedMappings)
+	env := clitest.NewFlushEnv(t, "", redistest.Args("--cluster-enabled", "yes")).UseTakeMappings(pagedMappings)
 	slots := []string{"CLUSTER", "ADDSLOTS"}
 	for slot := range 16384 {
 		slots = append(slots, fmt.Sprint(slot))
 	}
-	s.Server.Do(t, slots...)
-	redistest.WaitFor(t, "the cluster is up", func() bool { return strings.Contains(s.Server.Do(t, "CLUSTER", "INFO").(string), "cluster_state:ok") })
-	clitest.CreateUser(t, s.Server, append(clitest.MinimalPermissions(t), "+cluster|slots")...)
-	args := []string{"--redis", strings.Replace(clitest.ClusterURL(s.Server), "://", "://locks:pw@", 1), "--prefix={app}:", "-f", s.File}
-	clitest.CreateUser(t, s.Server, printedRights(t, args...)...)
-	wantAllWritten(s, args...)
+	env.Server.Do(t, slots...)
+	redistest.WaitFor(t, "the cluster is up", func() bool { return strings.Contains(env.Server.Do(t, "CLUSTER", "INFO").(string), "cluster_state:ok") })
+	clitest.CreateUser(t, env.Server, append(clitest.MinimalPermissions(t), "+cluster|slots")...)
+	args := []string{"--redis", strings.Replace(clitest.ClusterURL(env.Server), "://", "://locks:pw@", 1), "--prefix={app}:", "-f", env.File}
+	clitest.CreateUser(t, env.Server, printedRights(t, args...)...)
+	wantAllWritten(env, args...)
 }

@@ -58,8 +58,8 @@ mappings:
 	untagged := clitest.WriteFile(t, "visits.yaml", "job: visits\ndatabase: sqlite:"+database+"\nmappings: [{keys: 'visit:{id}', table: visit, create: true, key: {id: int64}, columns: {n: int64}}]\n")
 	clitest.Run(t, "flush", "run", "-f", untagged, "--redis", nodes[0].URL(), "--migrate").
 		Assert(t, cli.ExitUsage, "", "is a Redis Cluster node: flush: not possible on a Redis Cluster: mapping of \"visit:{id}\": a change can only be marked if the key has the hash tag {visits}")
-	p := clitest.Start(t, env, "flush", "run", "-f", file, "--migrate")
-	p.WaitForLog("term began")
+	process := clitest.Start(t, env, "flush", "run", "-f", file, "--migrate")
+	process.WaitForLog("term began")
 
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nodes[2].Addr()}})
 	defer func() { _ = rdb.Close() }()
@@ -103,5 +103,5 @@ mappings:
 		return strings.Contains(clitest.RunWithEnv(t, env, "flush", "status", "-f", file).Stdout, "everything is flushed")
 	})
 	clitest.RunWithEnv(t, env, "flush", "parked", "ls", "-f", file).Assert(t, cli.ExitOK, "", "")
-	p.Stop()
+	process.Stop()
 }

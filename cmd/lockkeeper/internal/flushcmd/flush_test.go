@@ -42,8 +42,8 @@ func TestFlushRun(t *testing.T) {
 	players, database := clitest.PlayersFile(t)
 	app := clitest.NewApplication(t, clitest.Redis(t, server), "", database)
 	for i, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP} {
-		p := clitest.Start(t, nil, "flush", "run", "-f", players, "--redis", server.URL(), "--migrate")
-		p.WaitForLog("term began")
+		process := clitest.Start(t, nil, "flush", "run", "-f", players, "--redis", server.URL(), "--migrate")
+		process.WaitForLog("term began")
 		for id := range 100 {
 			app.SetPoints(id, i+1)
 		}
@@ -51,12 +51,12 @@ func TestFlushRun(t *testing.T) {
 		if lockIsFree(app) {
 			t.Error("it works without the lock")
 		}
-		assert.Equal(t, p.SignalAndWait(sig), cli.ExitOK, sig)
+		assert.Equal(t, process.SignalAndWait(sig), cli.ExitOK, sig)
 		if !lockIsFree(app) {
 			t.Errorf("%v: the lock is still held", sig)
 		}
 		for _, line := range []string{"started; stands by", "term ended", "stopped"} {
-			assert.Contains(t, p.Stderr(), line)
+			assert.Contains(t, process.Stderr(), line)
 		}
 	}
 }
@@ -65,30 +65,30 @@ func TestFlushRun(t *testing.T) {
 const endlessTTL = "interval: 10ms\nttl: 1h\n"
 
 // expireLock does what the end of the lock's TTL does.
-func expireLock(s *clitest.FlushEnv) { s.Server.Do(s.T, "DEL", lockKey) }
+func expireLock(env *clitest.FlushEnv) { env.Server.Do(env.T, "DEL", lockKey) }
 
 // TestFlushKilled: the active process dies by SIGKILL; the other one takes over when
 // its TTL has ended, and loses nothing.
 func TestFlushKilled(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, endlessTTL).Migrate()
-	a, b := works(s), runs(s)
+	env := clitest.NewFlushEnv(t, endlessTTL).Migrate()
+	a, b := works(env), runs(env)
 	for id := range 50 {
-		s.App.SetPoints(id, 1)
+		env.App.SetPoints(id, 1)
 	}
-	total(s.App, 50, 50)
+	total(env.App, 50, 50)
 	for id := range 50 {
-		s.App.SetPoints(id, 2) // on its way, some of it
+		env.App.SetPoints(id, 2) // on its way, some of it
 	}
 	a.SignalAndWait(syscall.SIGKILL)
 	for id := range 60 {
-		s.App.SetPoints(id, 3)
+		env.App.SetPoints(id, 3)
 	}
-	if left := s.Redis.PTTL(t.Context(), lockKey).Val(); left <= lockkeeper.DefaultTTL || left > time.Hour {
+	if left := env.Redis.PTTL(t.Context(), lockKey).Val(); left <= lockkeeper.DefaultTTL || left > time.Hour {
 		t.Errorf("the lock has %s left, and the file's TTL is an hour", left)
 	}
-	expireLock(s)
-	total(s.App, 60, 180)
+	expireLock(env)
+	total(env.App, 60, 180)
 	b.WaitForLog("epoch=2")
 	b.Stop()
 }
@@ -96,43 +96,43 @@ func TestFlushKilled(t *testing.T) {
 // TestFlushHandover: after a clean stop, the next process does not wait for the TTL.
 func TestFlushHandover(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, endlessTTL).Migrate()
-	a, b := works(s), runs(s)
-	redistest.WaitFor(t, "it is in line", func() bool { return s.Server.Do(t, "ZCARD", lockKey+":lk-line") == int64(1) })
+	env := clitest.NewFlushEnv(t, endlessTTL).Migrate()
+	a, b := works(env), runs(env)
+	redistest.WaitFor(t, "it is in line", func() bool { return env.Server.Do(t, "ZCARD", lockKey+":lk-line") == int64(1) })
 	a.Stop()
 	b.WaitForLog("term began")
 }
 
 func TestFlushRunWaitsForRedis(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "interval: 50ms\nttl: 1500ms\n").Migrate() // at its end, it tries for a TTL to release its lock
-	s.Server.Kill()
-	p := runs(s)
+	env := clitest.NewFlushEnv(t, "interval: 50ms\nttl: 1500ms\n").Migrate() // at its end, it tries for a TTL to release its lock
+	env.Server.Kill()
+	process := runs(env)
 	const outage = "Redis is not serving requests"
-	p.WaitForLog(outage + "; waiting for it")
-	s.Server.Restart()
-	p.WaitForLog("Redis answers again")
-	s.App.SetPoints(1, 1)
-	total(s.App, 1, 1)
-	told := strings.Count(p.Stderr(), outage)
-	s.Server.Kill()
-	redistest.WaitFor(t, "it says so again", func() bool { return strings.Count(p.Stderr(), outage) > told })
-	p.Stop()
+	process.WaitForLog(outage + "; waiting for it")
+	env.Server.Restart()
+	process.WaitForLog("Redis answers again")
+	env.App.SetPoints(1, 1)
+	total(env.App, 1, 1)
+	told := strings.Count(process.Stderr(), outage)
+	env.Server.Kill()
+	redistest.WaitFor(t, "it says so again", func() bool { return strings.Count(process.Stderr(), outage) > told })
+	process.Stop()
 }
 
 func TestFlushRunWithoutMigration(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	players, _ := clitest.PlayersFile(t)
-	p := clitest.Start(t, nil, "flush", "run", "-f", players, "--redis", server.URL())
+	process := clitest.Start(t, nil, "flush", "run", "-f", players, "--redis", server.URL())
 	remedy := "the table lockkeeper_fence is missing; run lockkeeper flush migrate -f " + players
-	p.WaitForLog(remedy)
+	process.WaitForLog(remedy)
 	redistest.WaitFor(t, "the status names the command once", func() bool {
 		out := clitest.Run(t, "flush", "status", "-f", players, "--redis", server.URL()).Stdout
 		return strings.Count(out, remedy) == 1 && strings.Contains(out, "see above")
 	})
 	clitest.Run(t, "flush", "migrate", "-f", players).Assert(t, cli.ExitOK, "is ready", "")
-	p.WaitForLog("term began")
+	process.WaitForLog("term began")
 }
 
 func TestFlushStatus(t *testing.T) {
@@ -179,11 +179,11 @@ func TestFlushStatus(t *testing.T) {
 	status().Assert(t, cli.ExitOK, "NO ACTIVE PROCESS: 1 key pending, lag ", "")
 
 	started := time.Now().Truncate(time.Second)
-	p := clitest.Start(t, nil, "flush", "run", "-f", players, "--redis", server.URL(), "--migrate")
-	p.WaitForLog("term began")
+	process := clitest.Start(t, nil, "flush", "run", "-f", players, "--redis", server.URL(), "--migrate")
+	process.WaitForLog("term began")
 	total(app, 1, 1)
 	require.NoError(t, app.Set(clitest.Context(t), "player:2", "points", "many"))
-	p.WaitForLog("key parked")
+	process.WaitForLog("key parked")
 	redistest.WaitFor(t, "the key is parked", func() bool { return strings.Contains(status().Stdout, "parked  1 key can't be flushed") })
 	var s jobStatus
 	require.NoError(t, json.Unmarshal([]byte(status("--json").Stdout), &s))
@@ -191,12 +191,12 @@ func TestFlushStatus(t *testing.T) {
 	require.Equal(t, s.Parked, 1)
 	require.Equal(t, s.Epoch, 1)
 	require.NotEqual(t, s.Active, nil)
-	if l := s.Active; !strings.HasSuffix(l.Label, fmt.Sprintf("/%d", p.Cmd.Process.Pid)) || l.Fence == "" ||
+	if l := s.Active; !strings.HasSuffix(l.Label, fmt.Sprintf("/%d", process.Cmd.Process.Pid)) || l.Fence == "" ||
 		l.Since.Before(started) || l.LeaseSeconds <= 0 || l.LeaseSeconds > lockkeeper.DefaultTTL.Seconds() {
 		t.Errorf("%+v", l)
 	}
 	status().Assert(t, cli.ExitOK, "active  "+s.Active.Label+", for ", "")
-	p.SignalAndWait(syscall.SIGTERM)
+	process.SignalAndWait(syscall.SIGTERM)
 
 	require.NoError(t, app.Redis.Set(clitest.Context(t), lockKey, "another program", 0).Err())
 	status().Assert(t, cli.ExitOK, "active  a holder that is not Lockkeeper, without a TTL\n", "")
@@ -208,12 +208,12 @@ func TestForeignHolder(t *testing.T) {
 	players, _ := clitest.PlayersFile(t)
 	rdb := clitest.Redis(t, server)
 	require.NoError(t, rdb.Set(clitest.Context(t), lockKey, "foo", 0).Err())
-	p := clitest.Start(t, nil, "flush", "run", "-f", players, "--migrate", "--redis", server.URL())
-	p.WaitForLog("held by another program")
-	p.WaitForLog(lockKey)
+	process := clitest.Start(t, nil, "flush", "run", "-f", players, "--migrate", "--redis", server.URL())
+	process.WaitForLog("held by another program")
+	process.WaitForLog(lockKey)
 	require.NoError(t, rdb.Del(clitest.Context(t), lockKey).Err())
-	p.WaitForLog("term began")
-	p.SignalAndWait(syscall.SIGTERM)
+	process.WaitForLog("term began")
+	process.SignalAndWait(syscall.SIGTERM)
 }
 
 // TestPrefix: the prefix is that of every key, and can be nothing.
@@ -234,7 +234,7 @@ func TestPrefix(t *testing.T) {
 		players, database := clitest.PlayersFile(t)
 		app := clitest.NewApplication(t, clitest.Redis(t, server), tt.library, database)
 		args := append([]string{"flush", "run", "-f", players, "--migrate", "--redis", server.URL()}, tt.args...)
-		p := clitest.Start(t, tt.env, args...)
+		process := clitest.Start(t, tt.env, args...)
 		app.SetPoints(1, 1)
 		total(app, 1, 1)
 		if n := app.Redis.Exists(clitest.Context(t), tt.lock).Val(); n != 1 {
@@ -243,7 +243,7 @@ func TestPrefix(t *testing.T) {
 		args[1] = "status"
 		args = append(args[:4], args[5:]...) // without --migrate
 		clitest.RunWithEnv(t, tt.env, args...).Assert(t, cli.ExitOK, "epoch   1\n", "")
-		p.SignalAndWait(syscall.SIGTERM)
+		process.SignalAndWait(syscall.SIGTERM)
 	}
 }
 
@@ -251,10 +251,10 @@ func TestLogFormat(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	players, _ := clitest.PlayersFile(t)
-	p := clitest.Start(t, []string{"LOCKKEEPER_LOG_FORMAT=json"}, "flush", "run", "-f", players, "--migrate", "--redis", server.URL(), "--log-level", "debug")
-	p.WaitForLog("term began")
-	p.SignalAndWait(syscall.SIGTERM)
-	for line := range strings.Lines(p.Stderr()) {
+	process := clitest.Start(t, []string{"LOCKKEEPER_LOG_FORMAT=json"}, "flush", "run", "-f", players, "--migrate", "--redis", server.URL(), "--log-level", "debug")
+	process.WaitForLog("term began")
+	process.SignalAndWait(syscall.SIGTERM)
+	for line := range strings.Lines(process.Stderr()) {
 		if !json.Valid([]byte(line)) {
 			t.Errorf("not JSON: %s", line)
 		}
@@ -305,9 +305,9 @@ func TestPasswords(t *testing.T) {
 				args = append(args, tt.args...)
 				var r clitest.Result
 				if args[1] == "run" && tt.code == cli.ExitOK {
-					p := clitest.Start(t, environ, args...)
-					p.WaitForLog("term began")
-					r = clitest.Result{Code: p.SignalAndWait(syscall.SIGTERM), Stderr: p.Stderr()}
+					process := clitest.Start(t, environ, args...)
+					process.WaitForLog("term began")
+					r = clitest.Result{Code: process.SignalAndWait(syscall.SIGTERM), Stderr: process.Stderr()}
 				} else {
 					r = clitest.RunWithEnv(t, environ, args...)
 				}
@@ -367,22 +367,22 @@ func TestNoRights(t *testing.T) {
 // when another has taken over. It stands by then, and ends in good order.
 func TestFlushStopped(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").Migrate()
-	a, b := works(s), runs(s)
-	awaitFirstPass(s) // now it has nothing to do, so no transaction is open
+	env := clitest.NewFlushEnv(t, "").Migrate()
+	a, b := works(env), runs(env)
+	awaitFirstPass(env) // now it has nothing to do, so no transaction is open
 	a.SendSignal(syscall.SIGSTOP)
-	expireLock(s)
+	expireLock(env)
 	b.WaitForLog("term began")
-	s.App.SetPoints(1, 1)
-	total(s.App, 1, 1)
+	env.App.SetPoints(1, 1)
+	total(env.App, 1, 1)
 	a.SendSignal(syscall.SIGCONT)
 	a.WaitForLog("stands by again")
-	s.App.SetPoints(1, 2)
-	total(s.App, 1, 2)
+	env.App.SetPoints(1, 2)
+	total(env.App, 1, 2)
 	assert.Equal(t, strings.Count(a.Stderr(), "term began"), 1)
 	b.Stop()
-	s.App.SetPoints(1, 3)
-	total(s.App, 1, 3)
+	env.App.SetPoints(1, 3)
+	total(env.App, 1, 3)
 	a.Stop()
 }
 

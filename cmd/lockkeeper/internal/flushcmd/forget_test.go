@@ -9,18 +9,18 @@ import (
 
 func TestForget(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "ttl: 1h\n").Migrate()
-	worker := clitest.Start(t, nil, s.Args("run")...)
+	env := clitest.NewFlushEnv(t, "ttl: 1h\n").Migrate()
+	worker := clitest.Start(t, nil, env.Args("run")...)
 	worker.WaitForLog("term began")
-	byName := []string{"flush", "forget", "players", "--yes", "--redis", s.Server.URL()}
+	byName := []string{"flush", "forget", "players", "--yes", "--redis", env.Server.URL()}
 
-	s.Flush("forget", "--yes").Assert(t, cli.ExitFailed, "", "still running")
+	env.Flush("forget", "--yes").Assert(t, cli.ExitFailed, "", "still running")
 
 	worker.Stop()
-	s.App.SetPoints(1, 10)
+	env.App.SetPoints(1, 10)
 
-	s.Flush("forget").Assert(t, cli.ExitUsage, "", "--yes")
-	s.Flush("forget", "other", "--yes").Assert(t, cli.ExitUsage, "", "either one job name or -f")
+	env.Flush("forget").Assert(t, cli.ExitUsage, "", "--yes")
+	env.Flush("forget", "other", "--yes").Assert(t, cli.ExitUsage, "", "either one job name or -f")
 	clitest.Run(t, byName...).Assert(t, cli.ExitOK, "leaving 1 dirty or parked key unflushed", "")
 	clitest.Run(t, byName...).Assert(t, cli.ExitUsage, "", "not found")
 }

@@ -82,8 +82,8 @@ func TestInitStartWorksOnceFilled(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			onEachDatabase(t, func(t *testing.T, p storetest.Database) {
-				u := c.install(t, p)
+			onEachDatabase(t, func(t *testing.T, database storetest.Database) {
+				u := c.install(t, database)
 				flushFile(t, u.env, u.fillBlanks(c.args, c.says, c.fills...))
 				u.wantRows(c.query, c.want)
 			})
@@ -156,11 +156,11 @@ func TestInitTriesItsFile(t *testing.T) {
 
 func TestInitWarnsOfTheTimeZone(t *testing.T) {
 	t.Parallel()
-	storetest.ForDatabases(t, storetest.Installed(), func(t *testing.T, p storetest.Database) {
-		if p.Kind != sqlfence.Postgres {
+	storetest.ForDatabases(t, storetest.Installed(), func(t *testing.T, database storetest.Database) {
+		if database.Kind != sqlfence.Postgres {
 			t.Skip("only PostgreSQL has a zone for each database")
 		}
-		u := application{tables: auditTrail, keys: `RPUSH audit {"kind":"a","created_at":"2026-01-01T00:00:00Z"}`}.install(t, p)
+		u := application{tables: auditTrail, keys: `RPUSH audit {"kind":"a","created_at":"2026-01-01T00:00:00Z"}`}.install(t, database)
 		storetest.Exec(t, u.db, "ALTER DATABASE "+u.selectText("SELECT current_database()")+" SET timezone = 'Asia/Tokyo'")
 		u.runInit("--keys", "audit", "--table", "audit", "--as", "queue").Assert(t, cli.ExitOK, "Asia/Tokyo", "Review these warnings")
 	})

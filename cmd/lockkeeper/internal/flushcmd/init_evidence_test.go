@@ -131,12 +131,12 @@ func TestInitNeedsEvidence(t *testing.T) {
 
 func TestInitShowsTheEffectWithoutNeedlessWarnings(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, p storetest.Database) {
+	onEachDatabase(t, func(t *testing.T, database storetest.Database) {
 		declared := "timestamp(0)"
-		if p.IsMySQL() {
+		if database.IsMySQL() {
 			declared = "datetime"
 		}
-		u := application{keys: "HSET post:7 views 3 last_seen 1767225600123"}.install(t, p)
+		u := application{keys: "HSET post:7 views 3 last_seen 1767225600123"}.install(t, database)
 		storetest.Exec(t, u.db, "CREATE TABLE posts (id integer PRIMARY KEY, views integer, last_seen "+declared+")")
 		storetest.Exec(t, u.db, "INSERT INTO posts VALUES (7, 1000, NULL)")
 		r := u.runInit("--keys", "post:*", "--table", "posts", "--as", "increments")
@@ -149,8 +149,8 @@ func TestInitShowsTheEffectWithoutNeedlessWarnings(t *testing.T) {
 
 func TestPlanParksAKeyWithSeveralRows(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, p storetest.Database) {
-		u := application{tables: counters + ", (3, 'Post', 1, 50)", keys: "MSET views:1:a 7 views:1:b 1 views:2:a 1"}.install(t, p)
+	onEachDatabase(t, func(t *testing.T, database storetest.Database) {
+		u := application{tables: counters + ", (3, 'Post', 1, 50)", keys: "MSET views:1:a 7 views:1:b 1 views:2:a 1"}.install(t, database)
 		const file = "job: f\nmax_parked: 100%\nmappings:\n  - {keys: 'views:{owner_id}:{n}', source: string, take: true, table: counters, write: update, " +
 			"key: {owner_id: int64}, columns: {views: {type: int64, merge: add}}}\n"
 		plan := clitest.RunWithEnv(t, u.env, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", file))
@@ -163,20 +163,20 @@ func TestPlanParksAKeyWithSeveralRows(t *testing.T) {
 
 func TestPlanCorrectsSlips(t *testing.T) {
 	t.Parallel()
-	p := onSQLite(t)
-	u := application{tables: "CREATE TABLE articles (id SERIAL, v integer)", keys: "SET v:1 1"}.install(t, p)
+	database := onSQLite(t)
+	u := application{tables: "CREATE TABLE articles (id SERIAL, v integer)", keys: "SET v:1 1"}.install(t, database)
 	good := strings.Replace(fileOf("v:{id}", "take: true", "type: int64, merge: add"), "table: t", "table: articles", 1)
-	folder, name := filepath.Split(strings.TrimPrefix(p.URL, "sqlite:"))
+	folder, name := filepath.Split(strings.TrimPrefix(database.URL, "sqlite:"))
 	for _, c := range []struct {
 		file, url string
 		exit      int
 		says      string
 	}{
-		{strings.Replace(good, "v:{id}", "v:*", 1), p.URL, cli.ExitUsage, `write keys: "v:{id}"`},
-		{strings.NewReplacer("v:{id}", "v:*", "string", "hash").Replace(good), p.URL, cli.ExitOK, "v:{id}"},
-		{strings.Replace(good, "articles", "artciles", 1), p.URL, cli.ExitOK, `write table: "articles"`},
-		{good, "sqlite:" + folder + "x" + name, cli.ExitOK, "did you mean " + p.URL},
-		{good, "sqlite:" + folder + strings.TrimSuffix(name, ".db") + ".sqlite3", cli.ExitOK, "did you mean " + p.URL},
+		{strings.Replace(good, "v:{id}", "v:*", 1), database.URL, cli.ExitUsage, `write keys: "v:{id}"`},
+		{strings.NewReplacer("v:{id}", "v:*", "string", "hash").Replace(good), database.URL, cli.ExitOK, "v:{id}"},
+		{strings.Replace(good, "articles", "artciles", 1), database.URL, cli.ExitOK, `write table: "articles"`},
+		{good, "sqlite:" + folder + "x" + name, cli.ExitOK, "did you mean " + database.URL},
+		{good, "sqlite:" + folder + strings.TrimSuffix(name, ".db") + ".sqlite3", cli.ExitOK, "did you mean " + database.URL},
 	} {
 		r := clitest.RunWithEnv(t, []string{u.env[0], cli.EnvDatabase + "=" + c.url}, "flush", "plan", "-f", clitest.WriteFile(t, "f.yaml", c.file))
 		if said := r.Stdout + r.Stderr; r.Code != c.exit || !strings.Contains(said, c.says) || strings.Contains(said, "CREATE TABLE") {

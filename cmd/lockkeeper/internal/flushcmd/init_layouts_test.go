@@ -184,16 +184,16 @@ type newUser struct {
 	env   []string
 }
 
-func (app application) install(t *testing.T, p storetest.Database) *newUser {
-	u := &newUser{t: t, redis: redistest.Start(t), db: p.Open(t)}
-	u.env = []string{"LOCKKEEPER_REDIS=" + u.redis.URL(), cli.EnvDatabase + "=" + p.URL}
-	if parsed, err := url.Parse(p.URL); err == nil && parsed.User != nil {
+func (app application) install(t *testing.T, database storetest.Database) *newUser {
+	u := &newUser{t: t, redis: redistest.Start(t), db: database.Open(t)}
+	u.env = []string{"LOCKKEEPER_REDIS=" + u.redis.URL(), cli.EnvDatabase + "=" + database.URL}
+	if parsed, err := url.Parse(database.URL); err == nil && parsed.User != nil {
 		password, _ := parsed.User.Password()
 		u.env = append(u.env, cli.EnvDatabasePassword+"="+password)
 	}
-	serial := map[sqlfence.Dialect]string{sqlfence.SQLite: "INTEGER PRIMARY KEY", sqlfence.Postgres: "serial PRIMARY KEY"}[p.Kind]
+	serial := map[sqlfence.Dialect]string{sqlfence.SQLite: "INTEGER PRIMARY KEY", sqlfence.Postgres: "serial PRIMARY KEY"}[database.Kind]
 	tables := strings.ReplaceAll(app.tables, "SERIAL", cmp.Or(serial, "integer AUTO_INCREMENT PRIMARY KEY"))
-	if p.IsMySQL() {
+	if database.IsMySQL() {
 		tables = strings.ReplaceAll(tables, " timestamp", " datetime(6)")
 	}
 	for statement := range strings.SplitSeq(tables, "; ") {
@@ -298,7 +298,7 @@ func (u *newUser) wantRows(query, want string) {
 }
 
 // onEachDatabase runs a test on SQLite, and unless the tests are short, on the other databases too.
-func onEachDatabase(t *testing.T, test func(t *testing.T, p storetest.Database)) {
+func onEachDatabase(t *testing.T, test func(t *testing.T, database storetest.Database)) {
 	kinds := storetest.Installed()
 	if testing.Short() {
 		kinds = kinds[:1]
@@ -312,8 +312,8 @@ func TestInitFindsTheJob(t *testing.T) {
 	for _, app := range applications {
 		t.Run(app.name, func(t *testing.T) {
 			t.Parallel()
-			onEachDatabase(t, func(t *testing.T, p storetest.Database) {
-				u := app.install(t, p)
+			onEachDatabase(t, func(t *testing.T, database storetest.Database) {
+				u := app.install(t, database)
 				file, wasAsked := u.takeFirstOptions(u.firstCommand(app))
 				assert.Equal(t, wasAsked, app.asks, "init has asked")
 				flushFile(t, u.env, file)

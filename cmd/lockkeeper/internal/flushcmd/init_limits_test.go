@@ -34,8 +34,8 @@ func TestInitPrintsNoFileIfTheLayoutNeedsSQL(t *testing.T) {
 
 func TestInitSQLExampleRuns(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, p storetest.Database) {
-		u := application{tables: scoresByUser, keys: "SET points:bob 4"}.install(t, p)
+	onEachDatabase(t, func(t *testing.T, database storetest.Database) {
+		u := application{tables: scoresByUser, keys: "SET points:bob 4"}.install(t, database)
 		r := u.runInit("--keys", "points:*", "--table", "scores", "--as", "increments")
 		example := regexp.MustCompile(`(?s) +- keys:.*:login\)\n`).FindString(r.Stderr)
 		flushFile(t, u.env, "job: f\nmappings:\n"+example)
@@ -55,8 +55,8 @@ func TestInitWarnsAboutItsAssumptions(t *testing.T) {
 	} {
 		t.Run(app.name, func(t *testing.T) {
 			t.Parallel()
-			onEachDatabase(t, func(t *testing.T, p storetest.Database) {
-				app.install(t, p).runInit(strings.Fields("--keys "+app.args)...).Assert(t, cli.ExitOK, "WARNING", app.note)
+			onEachDatabase(t, func(t *testing.T, database storetest.Database) {
+				app.install(t, database).runInit(strings.Fields("--keys "+app.args)...).Assert(t, cli.ExitOK, "WARNING", app.note)
 			})
 		})
 	}

@@ -85,11 +85,11 @@ func TestInitListsWholePatternsWithoutAMeaning(t *testing.T) {
 
 func TestInitNeedsSQLForAnArray(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, p storetest.Database) {
-		if p.Kind != sqlfence.Postgres {
+	onEachDatabase(t, func(t *testing.T, database storetest.Database) {
+		if database.Kind != sqlfence.Postgres {
 			t.Skip("only PostgreSQL has arrays")
 		}
-		u := application{tables: "CREATE TABLE t (id SERIAL, tags varchar[], sizes integer[])", keys: `RPUSH q {"tags":["a","b"],"sizes":[1]} {"tags":null,"sizes":[]}`}.install(t, p)
+		u := application{tables: "CREATE TABLE t (id SERIAL, tags varchar[], sizes integer[])", keys: `RPUSH q {"tags":["a","b"],"sizes":[1]} {"tags":null,"sizes":[]}`}.install(t, database)
 		u.runInit("--keys", "q", "--table", "t", "--as", "queue").Assert(t, cli.ExitUsage, "", `column "tags" is an array`)
 	})
 }

@@ -52,8 +52,8 @@ func chooseBystanders(app application, random *rand.Rand) (chosen []*bystander) 
 }
 
 // add gives the table the column, and each row its value. A new row gets none.
-func (b *bystander) add(u *newUser, p storetest.Database) {
-	if p.IsMySQL() {
+func (b *bystander) add(u *newUser, database storetest.Database) {
+	if database.IsMySQL() {
 		b.declared = strings.NewReplacer("timestamp", "datetime", "jsonb", "json").Replace(b.declared)
 	}
 	alter, fill := "ALTER TABLE "+b.table, fmt.Sprintf("UPDATE %s SET %s = %s", b.table, b.name, b.stored)
@@ -61,9 +61,9 @@ func (b *bystander) add(u *newUser, p storetest.Database) {
 	storetest.Exec(u.t, u.db, fill)
 	switch column := b.name + " " + b.declared; {
 	case !b.isRequired:
-	case p.IsMySQL():
+	case database.IsMySQL():
 		storetest.Exec(u.t, u.db, alter+" MODIFY "+column+" NOT NULL")
-	case p.Kind == sqlfence.Postgres:
+	case database.Kind == sqlfence.Postgres:
 		storetest.Exec(u.t, u.db, alter+" ALTER "+b.name+" SET NOT NULL")
 	default: // https://www.sqlite.org/lang_altertable.html#otheralter
 		storetest.Exec(u.t, u.db, fmt.Sprintf("PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = replace(sql, ', %s', ', %[1]s NOT NULL') WHERE name = '%s'; PRAGMA writable_schema = RESET", column, b.table))
@@ -81,11 +81,11 @@ func TestInitLeavesOtherColumnsAlone(t *testing.T) {
 			t.Run(fmt.Sprint(app.name, "/seed ", seed), func(t *testing.T) {
 				t.Parallel()
 				kinds := storetest.Installed()
-				p := storetest.NewDatabase(t, kinds[int(seed)%len(kinds)])
-				u, added := app.install(t, p), chooseBystanders(app, rand.New(rand.NewPCG(seed, uint64(i))))
+				database := storetest.NewDatabase(t, kinds[int(seed)%len(kinds)])
+				u, added := app.install(t, database), chooseBystanders(app, rand.New(rand.NewPCG(seed, uint64(i))))
 				args := u.firstCommand(app)
 				for _, b := range added {
-					b.add(u, p)
+					b.add(u, database)
 					t.Logf("%+v", *b)
 				}
 				r := u.runInit(args...)

@@ -46,10 +46,10 @@ func flushFile(t *testing.T, env []string, text string) (file, log string) {
 
 func TestInitFillsAnExistingTable(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, p storetest.Database) {
-		server, db := redistest.Start(t), p.Open(t)
+	onEachDatabase(t, func(t *testing.T, database storetest.Database) {
+		server, db := redistest.Start(t), database.Open(t)
 		env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
-		if u, err := url.Parse(p.URL); err == nil { // the file has no password
+		if u, err := url.Parse(database.URL); err == nil { // the file has no password
 			password, _ := u.User.Password()
 			env = append(env, cli.EnvDatabasePassword+"="+password)
 		}
@@ -60,8 +60,8 @@ func TestInitFillsAnExistingTable(t *testing.T) {
 		server.Do(t, "HSET", "meta:a", "price", "1.25", "isHot", "true", "seenAt", "1767225600", "other", "x")
 		server.Do(t, "HSET", "meta:b", "title", "Later")
 
-		flushDraft(t, env, "--keys", "article:*:views", "--table", "articles", "--as", "totals", "--database", p.URL)
-		flushDraft(t, env, "--keys", "meta:*", "--table", "articles", "--database", p.URL, "--job", "meta")
+		flushDraft(t, env, "--keys", "article:*:views", "--table", "articles", "--as", "totals", "--database", database.URL)
+		flushDraft(t, env, "--keys", "meta:*", "--table", "articles", "--database", database.URL, "--job", "meta")
 		if got := rows(t, db, `SELECT id FROM articles
 			WHERE (title = 'Hello' AND view_count = 30 AND price = 1.25 AND is_hot AND seen_at = '2026-01-01 00:00:00')
 			OR (title = 'Later' AND view_count = 2 AND price IS NULL) ORDER BY id`); got != "7,8" {

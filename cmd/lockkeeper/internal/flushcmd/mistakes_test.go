@@ -30,8 +30,8 @@ var articleApp = application{
 
 func TestMistakesGetSafeAdvice(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, p storetest.Database) {
-		u := articleApp.install(t, p)
+	onEachDatabase(t, func(t *testing.T, database storetest.Database) {
+		u := articleApp.install(t, database)
 		for _, tt := range []struct{ name, command, right, wrong, want, unwanted string }{
 			{"no mistake", "plan", "", "", "Plan: 1 to update\n", "no key matches"},
 			{"pattern", "plan", "article:", "artcle:", "Plan: nothing to write\nWARNING: articles: no key matches \"artcle:{id}\"", "other databases"},

@@ -23,29 +23,29 @@ func TestFileMoved(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := clitest.NewFlushEnv(t, "").Migrate()
-			p := works(s)
-			s.App.SetPoints(1, 1)
-			hasPlayers(s, "1")
-			s.Exec("VACUUM INTO '" + s.Database + ".copy'")
-			s.App.SetPoints(2, 2)
-			hasPlayers(s, "1,2")
-			closeDatabase(s)
+			env := clitest.NewFlushEnv(t, "").Migrate()
+			process := works(env)
+			env.App.SetPoints(1, 1)
+			hasPlayers(env, "1")
+			env.Exec("VACUUM INTO '" + env.Database + ".copy'")
+			env.App.SetPoints(2, 2)
+			hasPlayers(env, "1,2")
+			closeDatabase(env)
 
 			if tt.says == missing {
-				move(t, s.Database, s.Database+".old")
-				s.App.SetPoints(3, 3)
-				p.WaitForLog(missing)
-				_, err := os.Stat(s.Database)
+				move(t, env.Database, env.Database+".old")
+				env.App.SetPoints(3, 3)
+				process.WaitForLog(missing)
+				_, err := os.Stat(env.Database)
 				assert.ErrorIs(t, err, fs.ErrNotExist, "the worker has made a new file")
 			}
-			move(t, s.Database+tt.back, s.Database)
-			s.App.SetPoints(3, 3)
-			p.WaitForLog(tt.says)
-			s.App.DB = clitest.OpenDatabase(t, s.Database)
-			hasPlayers(s, "1,2,3") // a copy lacks a commit, so it gets all keys again
-			assert.Equal(t, rows(t, s.App.DB, "PRAGMA integrity_check"), "ok", "the file is damaged")
-			assert.NotContains(t, p.Stderr(), "mapping paused", "the mapping was paused")
+			move(t, env.Database+tt.back, env.Database)
+			env.App.SetPoints(3, 3)
+			process.WaitForLog(tt.says)
+			env.App.DB = clitest.OpenDatabase(t, env.Database)
+			hasPlayers(env, "1,2,3") // a copy lacks a commit, so it gets all keys again
+			assert.Equal(t, rows(t, env.App.DB, "PRAGMA integrity_check"), "ok", "the file is damaged")
+			assert.NotContains(t, process.Stderr(), "mapping paused", "the mapping was paused")
 		})
 	}
 }
@@ -53,22 +53,22 @@ func TestFileMoved(t *testing.T) {
 // TestFileComesAfterStart: a worker that was started without the file takes the one that comes.
 func TestFileComesAfterStart(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").Migrate()
-	closeDatabase(s)
-	move(t, s.Database, s.Database+".old")
-	s.App.SetPoints(1, 1)
-	p := runs(s)
-	p.WaitForLog("the table lockkeeper_fence is missing")
-	move(t, s.Database+".old", s.Database)
-	p.WaitForLog("term began")
-	s.App.DB = clitest.OpenDatabase(t, s.Database)
-	hasPlayers(s, "1")
+	env := clitest.NewFlushEnv(t, "").Migrate()
+	closeDatabase(env)
+	move(t, env.Database, env.Database+".old")
+	env.App.SetPoints(1, 1)
+	process := runs(env)
+	process.WaitForLog("the table lockkeeper_fence is missing")
+	move(t, env.Database+".old", env.Database)
+	process.WaitForLog("term began")
+	env.App.DB = clitest.OpenDatabase(t, env.Database)
+	hasPlayers(env, "1")
 }
 
 // closeDatabase closes the test's own connections, which would keep the old file.
-func closeDatabase(s *clitest.FlushEnv) {
-	s.T.Helper()
-	require.NoError(s.T, s.App.DB.Close())
+func closeDatabase(env *clitest.FlushEnv) {
+	env.T.Helper()
+	require.NoError(env.T, env.App.DB.Close())
 }
 
 func move(t *testing.T, from, to string) {
@@ -77,9 +77,9 @@ func move(t *testing.T, from, to string) {
 }
 
 // hasPlayers waits until the database has these players.
-func hasPlayers(s *clitest.FlushEnv, ids string) {
-	s.T.Helper()
-	redistest.WaitFor(s.T, "the players are "+ids, func() bool {
-		return rows(s.T, s.App.DB, "SELECT id FROM player ORDER BY id") == ids
+func hasPlayers(env *clitest.FlushEnv, ids string) {
+	env.T.Helper()
+	redistest.WaitFor(env.T, "the players are "+ids, func() bool {
+		return rows(env.T, env.App.DB, "SELECT id FROM player ORDER BY id") == ids
 	})
 }

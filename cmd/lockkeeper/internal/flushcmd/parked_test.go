@@ -22,31 +22,31 @@ type parkedJSON struct {
 	}
 }
 
-func parked(s *clitest.FlushEnv, more ...string) parkedJSON {
-	s.T.Helper()
-	r := s.Flush("parked ls", append(more, "--json")...)
-	r.Assert(s.T, cli.ExitOK, "", "")
+func parked(env *clitest.FlushEnv, more ...string) parkedJSON {
+	env.T.Helper()
+	r := env.Flush("parked ls", append(more, "--json")...)
+	r.Assert(env.T, cli.ExitOK, "", "")
 	var list parkedJSON
-	require.NoError(s.T, json.Unmarshal([]byte(r.Stdout), &list))
+	require.NoError(env.T, json.Unmarshal([]byte(r.Stdout), &list))
 	return list
 }
 
 func TestParked(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "max_parked: 100%\ninterval: 10ms\n").Migrate()
-	s.Flush("parked ls").Assert(t, cli.ExitOK, "no parked keys\n", "")
-	if list := parked(s); list.Total != 0 || list.Parked == nil {
+	env := clitest.NewFlushEnv(t, "max_parked: 100%\ninterval: 10ms\n").Migrate()
+	env.Flush("parked ls").Assert(t, cli.ExitOK, "no parked keys\n", "")
+	if list := parked(env); list.Total != 0 || list.Parked == nil {
 		t.Errorf("%+v; want an empty list", list)
 	}
-	works(s)
+	works(env)
 	const odd = "player:a b\n\x1b[31m\xff\"'"
 	for _, key := range []string{"player:1", odd, "nobody's" + strings.Repeat("-", 90)} {
-		do(s, key, "HSET", "points", "more than anybody has")
+		do(env, key, "HSET", "points", "more than anybody has")
 	}
-	do(s, "tags:x", "SADD", "a")
-	s.Flush("drain").Assert(t, cli.ExitOK, "4 keys are parked", "")
+	do(env, "tags:x", "SADD", "a")
+	env.Flush("drain").Assert(t, cli.ExitOK, "4 keys are parked", "")
 
-	r := s.Flush("parked ls")
+	r := env.Flush("parked ls")
 	r.Assert(t, cli.ExitOK, "NAME ", "")
 	for _, want := range []string{
 		"player:1 ", ` field "points": "more than anybody has" is not a 64-bit integer: correct it, or use the type text` + "\n", `"player:a b\n\x1b[31m\xff\"'" `, "  player  id ", "nobody's---", "---...---", "no mapping matches this key\n", "\n--json shows long names in full\n",
@@ -56,11 +56,11 @@ func TestParked(t *testing.T) {
 	if strings.Contains(r.Stdout, "\x1b") || strings.Count(r.Stdout, "\n") != 6 {
 		t.Errorf("not fit for a terminal: %q", r.Stdout)
 	}
-	s.Flush("parked ls", "--limit", "1").Assert(t, cli.ExitOK, "and 3 more; --limit 0 lists all\n", "")
-	list := parked(s, "--limit", "2")
+	env.Flush("parked ls", "--limit", "1").Assert(t, cli.ExitOK, "and 3 more; --limit 0 lists all\n", "")
+	list := parked(env, "--limit", "2")
 	assert.Equal(t, list.Total, 4)
 	assert.Len(t, list.Parked, 2)
-	list = parked(s, "--table", "tag")
+	list = parked(env, "--table", "tag")
 	assert.Equal(t, list.Total, 1)
 	assert.Equal(t, list.Parked[0].Name, "tags:x")
 	assert.Equal(t, list.Parked[0].Column, "id")
@@ -68,85 +68,85 @@ func TestParked(t *testing.T) {
 
 	// A name is taken as it is, and as it is shown.
 	shown := ""
-	for _, p := range parked(s).Parked {
+	for _, p := range parked(env).Parked {
 		if strings.HasPrefix(p.Key, "player:a") {
 			shown = p.Name
 		}
 	}
 	for _, name := range []string{odd, shown, strings.Trim(shown, `"`)} {
-		s.Flush("parked show", name).Assert(t, cli.ExitOK, "name      "+shown+"\nkey       "+shown+"\nentry     -\ntable     player\ncolumn    id\nreason    ", "")
+		env.Flush("parked show", name).Assert(t, cli.ExitOK, "name      "+shown+"\nkey       "+shown+"\nentry     -\ntable     player\ncolumn    id\nreason    ", "")
 	}
-	s.Flush("parked show", "player:1", "player:2").Assert(t, cli.ExitFailed, "", "lockkeeper: player:2 is not parked, and may have been flushed already; see lockkeeper flush parked ls -f ")
-	s.Flush("parked show", "player:1", "--json").Assert(t, cli.ExitOK, `"reason": "field \"points\": \"more than anybody has\" is not a 64-bit integer`, "")
+	env.Flush("parked show", "player:1", "player:2").Assert(t, cli.ExitFailed, "", "lockkeeper: player:2 is not parked, and may have been flushed already; see lockkeeper flush parked ls -f ")
+	env.Flush("parked show", "player:1", "--json").Assert(t, cli.ExitOK, `"reason": "field \"points\": \"more than anybody has\" is not a 64-bit integer`, "")
 
-	s.Flush("parked retry", "player:1").Assert(t, cli.ExitOK, "1 key queued for retry; it stays parked until it is flushed\n", "")
-	s.Flush("drain").Assert(t, cli.ExitOK, "4 keys are parked", "")
+	env.Flush("parked retry", "player:1").Assert(t, cli.ExitOK, "1 key queued for retry; it stays parked until it is flushed\n", "")
+	env.Flush("drain").Assert(t, cli.ExitOK, "4 keys are parked", "")
 	// without a mark
-	require.NoError(t, s.Redis.HSet(clitest.Context(t), "player:1", "points", "3").Err())
-	s.Flush("parked retry", "--table", "player").Assert(t, cli.ExitOK, "2 keys queued for retry; each stays parked until it is flushed\n", "")
-	s.Flush("drain").Assert(t, cli.ExitOK, "3 keys are parked", "")
-	total(s.App, 1, 3)
-	s.Flush("parked retry", "--all").Assert(t, cli.ExitOK, "3 keys queued for retry", "")
-	s.Flush("drain").Assert(t, cli.ExitOK, "3 keys are parked", "")
+	require.NoError(t, env.Redis.HSet(clitest.Context(t), "player:1", "points", "3").Err())
+	env.Flush("parked retry", "--table", "player").Assert(t, cli.ExitOK, "2 keys queued for retry; each stays parked until it is flushed\n", "")
+	env.Flush("drain").Assert(t, cli.ExitOK, "3 keys are parked", "")
+	total(env.App, 1, 3)
+	env.Flush("parked retry", "--all").Assert(t, cli.ExitOK, "3 keys queued for retry", "")
+	env.Flush("drain").Assert(t, cli.ExitOK, "3 keys are parked", "")
 
-	s.Flush("parked drop", shown).Assert(t, cli.ExitUsage, "", "Drop 1 parked key from players?")
-	s.Flush("parked drop", shown, "--yes").Assert(t, cli.ExitOK, "1 key dropped\n", "")
-	s.Flush("parked drop", "--table", "player", "--yes").Assert(t, cli.ExitOK, "0 keys dropped\n", "")
-	s.Flush("parked drop", "--all", "--yes").Assert(t, cli.ExitOK, "2 keys dropped\n", "")
-	s.Flush("parked ls").Assert(t, cli.ExitOK, "no parked keys\n", "")
-	total(s.App, 1, 3)
+	env.Flush("parked drop", shown).Assert(t, cli.ExitUsage, "", "Drop 1 parked key from players?")
+	env.Flush("parked drop", shown, "--yes").Assert(t, cli.ExitOK, "1 key dropped\n", "")
+	env.Flush("parked drop", "--table", "player", "--yes").Assert(t, cli.ExitOK, "0 keys dropped\n", "")
+	env.Flush("parked drop", "--all", "--yes").Assert(t, cli.ExitOK, "2 keys dropped\n", "")
+	env.Flush("parked ls").Assert(t, cli.ExitOK, "no parked keys\n", "")
+	total(env.App, 1, 3)
 }
 
 func TestRetryWarnsOfOverwrites(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").UseTakeMappings(`  - {keys: orders, source: list, each: {value: json}, take: true, table: orders, create: true, key: {id: int64}, columns: {step: int64}}`)
-	s.Exec("INSERT INTO orders (id, step) VALUES (1, 0)")
-	s.Exec("CREATE TRIGGER reject BEFORE UPDATE ON orders WHEN new.step = 1 BEGIN SELECT RAISE(ABORT, 'rejected'); END")
-	reports(s)
+	env := clitest.NewFlushEnv(t, "").UseTakeMappings(`  - {keys: orders, source: list, each: {value: json}, take: true, table: orders, create: true, key: {id: int64}, columns: {step: int64}}`)
+	env.Exec("INSERT INTO orders (id, step) VALUES (1, 0)")
+	env.Exec("CREATE TRIGGER reject BEFORE UPDATE ON orders WHEN new.step = 1 BEGIN SELECT RAISE(ABORT, 'rejected'); END")
+	reports(env)
 	for _, entry := range []string{`{"id":1,"step":1}`, `{"id":1,"step":2}`} {
-		s.Server.Do(t, "RPUSH", "orders", entry)
-		s.Flush("drain").Assert(t, cli.ExitOK, "1 entry is parked", "")
+		env.Server.Do(t, "RPUSH", "orders", entry)
+		env.Flush("drain").Assert(t, cli.ExitOK, "1 entry is parked", "")
 	}
 	const warning, retried = "may overwrite newer values", "1 entry queued for retry"
-	s.Flush("parked ls").Assert(t, cli.ExitOK, warning, "")
-	s.Flush("parked show", "orders").Assert(t, cli.ExitOK, warning, "")
-	s.Flush("parked retry", "--all").Assert(t, cli.ExitOK, retried, warning)
+	env.Flush("parked ls").Assert(t, cli.ExitOK, warning, "")
+	env.Flush("parked show", "orders").Assert(t, cli.ExitOK, warning, "")
+	env.Flush("parked retry", "--all").Assert(t, cli.ExitOK, retried, warning)
 
-	terminal := clitest.NewTerminal(t, s.Server)
-	retry := "${run% run} flush parked retry --all -f " + s.File
+	terminal := clitest.NewTerminal(t, env.Server)
+	retry := "${run% run} flush parked retry --all -f " + env.File
 	for _, unattended := range []string{" --yes", " 2>&1 | cat"} {
 		terminal.Type(retry + unattended + "\n")
 		terminal.WaitForOutput(retried)
 	}
-	s.Flush("drain").Assert(t, cli.ExitOK, "1 entry is parked", "")
-	s.Exec("DROP TRIGGER reject")
+	env.Flush("drain").Assert(t, cli.ExitOK, "1 entry is parked", "")
+	env.Exec("DROP TRIGGER reject")
 	for _, tt := range []struct{ answer, output, step string }{{"n", "nothing was changed", "2"}, {"y", retried, "1"}} {
 		terminal.Type(retry + "\n")
 		terminal.WaitForOutput("Retry anyway? [y/N]")
 		terminal.Type(tt.answer + "\n")
 		terminal.WaitForOutput(tt.output)
-		s.Flush("drain").Assert(t, cli.ExitOK, "", "")
-		wantQuery(s, "SELECT step FROM orders", tt.step)
+		env.Flush("drain").Assert(t, cli.ExitOK, "", "")
+		wantQuery(env, "SELECT step FROM orders", tt.step)
 	}
 }
 
 // TestManyParked: more than a request takes.
 func TestManyParked(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "max_parked: 100%\ninterval: 10ms\n").Migrate()
-	works(s)
+	env := clitest.NewFlushEnv(t, "max_parked: 100%\ninterval: 10ms\n").Migrate()
+	works(env)
 	const n = 1234
 	for i := range n {
-		do(s, fmt.Sprintf("player:%d", i), "HSET", "points", "x")
+		do(env, fmt.Sprintf("player:%d", i), "HSET", "points", "x")
 	}
-	s.Flush("drain").Assert(t, cli.ExitOK, fmt.Sprintf("%d keys are parked", n), "")
-	list := parked(s, "--limit", "0")
+	env.Flush("drain").Assert(t, cli.ExitOK, fmt.Sprintf("%d keys are parked", n), "")
+	list := parked(env, "--limit", "0")
 	assert.Equal(t, list.Total, n)
 	require.Len(t, list.Parked, n)
 	assert.Equal(t, list.Parked[0].Key, "player:0")
-	s.Flush("parked retry", "--all").Assert(t, cli.ExitOK, fmt.Sprintf("%d keys queued for retry", n), "")
-	s.Flush("drain").Assert(t, cli.ExitOK, "", "")
-	s.Flush("parked drop", "--all", "--yes").Assert(t, cli.ExitOK, fmt.Sprintf("%d keys dropped\n", n), "")
+	env.Flush("parked retry", "--all").Assert(t, cli.ExitOK, fmt.Sprintf("%d keys queued for retry", n), "")
+	env.Flush("drain").Assert(t, cli.ExitOK, "", "")
+	env.Flush("parked drop", "--all", "--yes").Assert(t, cli.ExitOK, fmt.Sprintf("%d keys dropped\n", n), "")
 }
 
 func TestShownName(t *testing.T) {

@@ -14,21 +14,21 @@ import (
 // A rollout goes on only if the new pod is ready: https://kubernetes.io/docs/concepts/workloads/controllers/deployment/#min-ready-seconds
 func TestOnlyAWorkerThatCouldTakeOverIsReady(t *testing.T) {
 	t.Parallel()
-	s := newEmptiedStage(t, "")
-	works(s).WaitForLog(holdLog)
-	corrected := runs(s, clitest.WithMetrics...)
+	env := newEmptiedStage(t, "")
+	works(env).WaitForLog(holdLog)
+	corrected := runs(env, clitest.WithMetrics...)
 	redistest.WaitFor(t, "a standby of the halted job is ready", func() bool {
 		code, _ := corrected.Get("/readyz")
 		return code == http.StatusOK
 	})
 
-	file := clitest.ReadFile(t, s.File)
+	file := clitest.ReadFile(t, env.File)
 	for database, says := range map[string]string{
-		"postgres://app@" + s.Server.Addr() + "/app?sslmode=disable": "waiting for the database", // a wrong port
-		"sqlite:" + filepath.Join(t.TempDir(), "other.db"):           "not ready to become active",
+		"postgres://app@" + env.Server.Addr() + "/app?sslmode=disable": "waiting for the database", // a wrong port
+		"sqlite:" + filepath.Join(t.TempDir(), "other.db"):             "not ready to become active",
 	} {
-		s.File = clitest.WriteFile(t, "wrong.yaml", strings.Replace(file, "sqlite:"+s.Database, database, 1))
-		wrong := clitest.Start(t, nil, s.Args("run", append([]string{"--migrate"}, clitest.WithMetrics...)...)...)
+		env.File = clitest.WriteFile(t, "wrong.yaml", strings.Replace(file, "sqlite:"+env.Database, database, 1))
+		wrong := clitest.Start(t, nil, env.Args("run", append([]string{"--migrate"}, clitest.WithMetrics...)...)...)
 		wrong.WaitForLog(says)
 		wrong.Get("/check/") // Redis answers this process
 		code, body := wrong.Get("/readyz")

@@ -23,14 +23,14 @@ import (
 // said so.
 func TestEviction(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "", redistest.Args("--maxmemory-policy", "allkeys-lru", "--maxmemory", "100mb")).Migrate()
+	env := clitest.NewFlushEnv(t, "", redistest.Args("--maxmemory-policy", "allkeys-lru", "--maxmemory", "100mb")).Migrate()
 	const refusal = " may evict unflushed changes (maxmemory-policy allkeys-lru): set maxmemory-policy noeviction, or accept the risk with --allow-eviction\n"
-	s.Flush("run").Assert(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+s.Server.Addr()+refusal)
-	p := works(s, "--allow-eviction")
-	p.WaitForLog("Redis may evict unflushed changes; set maxmemory-policy noeviction")
-	p.WaitForLog("Redis has no append-only file")
-	p.SignalAndWait(syscall.SIGTERM)
-	assert.Equal(t, strings.Count(p.Stderr(), "append-only"), 1)
+	env.Flush("run").Assert(t, cli.ExitUnavailable, "", "lockkeeper: the Redis server at "+env.Server.Addr()+refusal)
+	process := works(env, "--allow-eviction")
+	process.WaitForLog("Redis may evict unflushed changes; set maxmemory-policy noeviction")
+	process.WaitForLog("Redis has no append-only file")
+	process.SignalAndWait(syscall.SIGTERM)
+	assert.Equal(t, strings.Count(process.Stderr(), "append-only"), 1)
 
 	for _, tt := range []struct{ policy, memory, says string }{
 		{"allkeys-lru", "0", "Redis may evict unflushed changes"},
@@ -38,15 +38,15 @@ func TestEviction(t *testing.T) {
 		{"volatile-ttl", "0", ""},
 		{"noeviction", "100mb", ""},
 	} {
-		s.Server.Do(t, "CONFIG", "SET", "maxmemory-policy", tt.policy)
-		s.Server.Do(t, "CONFIG", "SET", "maxmemory", tt.memory)
-		p := works(s)
+		env.Server.Do(t, "CONFIG", "SET", "maxmemory-policy", tt.policy)
+		env.Server.Do(t, "CONFIG", "SET", "maxmemory", tt.memory)
+		process := works(env)
 		if tt.says != "" {
-			p.WaitForLog(tt.says)
-		} else if strings.Contains(p.Stderr(), "evict") {
-			t.Errorf("%+v: %s", tt, p.Stderr())
+			process.WaitForLog(tt.says)
+		} else if strings.Contains(process.Stderr(), "evict") {
+			t.Errorf("%+v: %s", tt, process.Stderr())
 		}
-		p.SignalAndWait(syscall.SIGTERM)
+		process.SignalAndWait(syscall.SIGTERM)
 	}
 }
 
@@ -54,65 +54,65 @@ func TestEviction(t *testing.T) {
 func TestUnknownEviction(t *testing.T) {
 	t.Parallel()
 	for policy, says := range map[string]string{"eviction": "an unrecognized policy", "": "can't read the Redis eviction policy"} {
-		s := clitest.NewFlushEnv(t, "").UseTakeMappings("")
-		p := clitest.Start(t, nil, "flush", "run", "-f", s.File, "--redis", "redis://"+redistest.WithPolicy(policy).Start(t, s.Server))
-		p.WaitForLog(says)
-		p.WaitForLog("term began")
+		env := clitest.NewFlushEnv(t, "").UseTakeMappings("")
+		process := clitest.Start(t, nil, "flush", "run", "-f", env.File, "--redis", "redis://"+redistest.WithPolicy(policy).Start(t, env.Server))
+		process.WaitForLog(says)
+		process.WaitForLog("term began")
 	}
 }
 
 // TestEvictionLater: Redis does not answer at first.
 func TestEvictionLater(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "", redistest.Args("--maxmemory-policy", "allkeys-lfu", "--maxmemory", "100mb", "--appendonly", "yes")).Migrate()
-	s.App.SetPoints(1, 1)
-	s.Server.Kill()
-	p := runs(s)
-	p.WaitForLog("waiting for it")
-	s.Server.Restart()
-	code := p.WaitForExit()
+	env := clitest.NewFlushEnv(t, "", redistest.Args("--maxmemory-policy", "allkeys-lfu", "--maxmemory", "100mb", "--appendonly", "yes")).Migrate()
+	env.App.SetPoints(1, 1)
+	env.Server.Kill()
+	process := runs(env)
+	process.WaitForLog("waiting for it")
+	env.Server.Restart()
+	code := process.WaitForExit()
 	assert.Equal(t, code, cli.ExitUnavailable)
-	assert.Contains(t, p.Stderr(), "may evict unflushed changes (maxmemory-policy allkeys-lfu)")
-	assert.NotContains(t, p.Stderr(), "append-only", "it complains of an append-only file that is there")
-	assert.Equal(t, rows(t, s.App.DB, "SELECT count(*) FROM player"), "0")
+	assert.Contains(t, process.Stderr(), "may evict unflushed changes (maxmemory-policy allkeys-lfu)")
+	assert.NotContains(t, process.Stderr(), "append-only", "it complains of an append-only file that is there")
+	assert.Equal(t, rows(t, env.App.DB, "SELECT count(*) FROM player"), "0")
 }
 
 // TestInfoNotAllowed: who may not ask Redis for its settings works all the same, and is
 // told what to look at.
 func TestInfoNotAllowed(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "", redistest.Args("--user", "worker", "on", ">pw", "~*", "&*", "+@all", "-info")).Migrate()
-	args := s.Args("run", "--log-level", "debug")
+	env := clitest.NewFlushEnv(t, "", redistest.Args("--user", "worker", "on", ">pw", "~*", "&*", "+@all", "-info")).Migrate()
+	args := env.Args("run", "--log-level", "debug")
 	for i := range args {
-		if args[i] == s.Server.URL() {
-			args[i] = "redis://worker:pw@" + s.Server.Addr()
+		if args[i] == env.Server.URL() {
+			args[i] = "redis://worker:pw@" + env.Server.Addr()
 		}
 	}
-	p := clitest.Start(t, nil, args...)
-	p.WaitForLog("can't read the Redis eviction policy")
-	p.WaitForLog("term began")
+	process := clitest.Start(t, nil, args...)
+	process.WaitForLog("can't read the Redis eviction policy")
+	process.WaitForLog("term began")
 }
 
 // TestRunTellsWhatIsLeft: the batch on its way is finished at a signal, acknowledged as
 // far as it is written, and the rest is told.
 func TestRunTellsWhatIsLeft(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "batch: 10\n").Migrate()
+	env := clitest.NewFlushEnv(t, "batch: 10\n").Migrate()
 	const n = 2000
-	fill(s, n)
-	s.Flush("pause", "--table=tag", "--reason=one key is left on the fastest machine").Assert(t, cli.ExitOK, "", "")
-	do(s, "tags:1", "SADD", "a")
-	s.Flush("resync").Assert(t, cli.ExitOK, "", "")
-	p := works(s)
-	redistest.WaitFor(t, "some rows are there", func() bool { return rows(t, s.App.DB, "SELECT count(*) FROM player") != "0" })
-	p.Stop()
-	dirty := statusOf(s).Dirty
-	p.AssertLogged(t, fmt.Sprintf("msg=stopped job=players dirty=%d oldest=", dirty))
-	if got := rows(t, s.App.DB, "SELECT count(*) FROM player"); got != fmt.Sprint(n+1-dirty) {
+	fill(env, n)
+	env.Flush("pause", "--table=tag", "--reason=one key is left on the fastest machine").Assert(t, cli.ExitOK, "", "")
+	do(env, "tags:1", "SADD", "a")
+	env.Flush("resync").Assert(t, cli.ExitOK, "", "")
+	process := works(env)
+	redistest.WaitFor(t, "some rows are there", func() bool { return rows(t, env.App.DB, "SELECT count(*) FROM player") != "0" })
+	process.Stop()
+	dirty := statusOf(env).Dirty
+	process.AssertLogged(t, fmt.Sprintf("msg=stopped job=players dirty=%d oldest=", dirty))
+	if got := rows(t, env.App.DB, "SELECT count(*) FROM player"); got != fmt.Sprint(n+1-dirty) {
 		t.Errorf("%s rows are written, and %d of %d keys are left", got, dirty, n+1)
 	}
-	s.Server.Kill()
-	q := runs(s)
+	env.Server.Kill()
+	q := runs(env)
 	q.WaitForLog("waiting for it")
 	q.SignalAndWait(syscall.SIGTERM)
 	q.AssertLogged(t, "stopped; can't read the remaining backlog from Redis")
@@ -125,10 +125,10 @@ func TestRunStoppedWhileItConnects(t *testing.T) {
 	require.NoError(t, err)
 	defer listener.Close()
 	_ = listener.(*net.TCPListener).SetDeadline(time.Now().Add(time.Minute)) // it can have one
-	s := clitest.NewFlushEnv(t, "")
-	s.File = clitest.WriteFile(t, "postgres.yaml", strings.Replace(clitest.ReadFile(t, s.File),
-		"sqlite:"+s.Database, fmt.Sprintf("postgres://flusher@%s/game", listener.Addr()), 1))
-	p := clitest.Start(t, nil, s.Args("run")...)
+	env := clitest.NewFlushEnv(t, "")
+	env.File = clitest.WriteFile(t, "postgres.yaml", strings.Replace(clitest.ReadFile(t, env.File),
+		"sqlite:"+env.Database, fmt.Sprintf("postgres://flusher@%s/game", listener.Addr()), 1))
+	process := clitest.Start(t, nil, env.Args("run")...)
 	for range 2 { // with TLS, and then without
 		conn, err := listener.Accept()
 		require.NoError(t, err)
@@ -136,18 +136,18 @@ func TestRunStoppedWhileItConnects(t *testing.T) {
 		_, err = conn.Write([]byte("N"))
 		require.NoError(t, err)
 	}
-	p.Stop()
+	process.Stop()
 }
 
 // TestTableDoesNotFit is told at the start, and what goes on does.
 func TestTableDoesNotFit(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").Migrate()
-	s.Exec("DROP TABLE tag")
-	p := works(s)
-	p.WaitForLog("a table does not match its mapping")
-	s.App.SetPoints(1, 1)
-	total(s.App, 1, 1)
+	env := clitest.NewFlushEnv(t, "").Migrate()
+	env.Exec("DROP TABLE tag")
+	process := works(env)
+	process.WaitForLog("a table does not match its mapping")
+	env.App.SetPoints(1, 1)
+	total(env.App, 1, 1)
 }
 
 // TestColumnThatRounds: a table that changes values without an error is no failure, but it is reported.
@@ -200,10 +200,10 @@ func TestServers(t *testing.T) {
 			password, _ := u.User.Password()
 			whole := u.String()
 			u.User = url.User(u.User.Username())
-			s := clitest.NewFlushEnv(t, "")
-			env := []string{"LOCKKEEPER_DATABASE=" + u.String(), "LOCKKEEPER_DATABASE_PASSWORD=" + password}
+			env := clitest.NewFlushEnv(t, "")
+			environ := []string{"LOCKKEEPER_DATABASE=" + u.String(), "LOCKKEEPER_DATABASE_PASSWORD=" + password}
 			flush := func(verb string, more ...string) clitest.Result {
-				return clitest.RunWithEnv(t, env, s.Args(verb, more...)...)
+				return clitest.RunWithEnv(t, environ, env.Args(verb, more...)...)
 			}
 			db, _, err := store.Open(t.Context(), whole)
 			require.NoError(t, err)
@@ -211,11 +211,11 @@ func TestServers(t *testing.T) {
 
 			flush("plan").Assert(t, cli.ExitOK, "SQL for player:\n    CREATE TABLE ", "")
 			flush("migrate").Assert(t, cli.ExitOK, " is ready for job players\n", "")
-			fill(s, 100)
+			fill(env, 100)
 			flush("resync").Assert(t, cli.ExitOK, "100 keys in players: 100 marked", "")
 			flush("plan").Assert(t, cli.ExitOK, "player  100     0 ", "")
-			p := clitest.Start(t, env, s.Args("run")...)
-			p.WaitForLog("term began")
+			process := clitest.Start(t, environ, env.Args("run")...)
+			process.WaitForLog("term began")
 			flush("drain", "--timeout", "1m").Assert(t, cli.ExitOK, "is drained", "")
 			flush("verify").Assert(t, cli.ExitOK, "database match\n", "")
 			storetest.Exec(t, db, "UPDATE player SET name = 'zz' WHERE id = 7")
@@ -224,16 +224,16 @@ func TestServers(t *testing.T) {
 			flush("drain", "--timeout", "1m").Assert(t, cli.ExitOK, "", "")
 			assert.Equal(t, rows(t, db, "SELECT name FROM player WHERE id = 7"), "n7")
 			storetest.Exec(t, db, "ALTER TABLE player ADD CONSTRAINT few CHECK (score < 1000)")
-			s.App = &clitest.Application{Producer: clitest.Producer(t, s.Redis, ""), T: t, Redis: s.Redis, DB: db}
-			s.App.SetPoints(7, 5000)
+			env.App = &clitest.Application{Producer: clitest.Producer(t, env.Redis, ""), T: t, Redis: env.Redis, DB: db}
+			env.App.SetPoints(7, 5000)
 			flush("drain", "--timeout", "1m").Assert(t, cli.ExitOK, "1 key is parked", "")
 			code := map[sqltest.Kind]string{sqltest.Postgres: "23514", sqltest.MariaDB: "4025", sqltest.MySQL: "3819"}[kind]
-			list := parked(s)
+			list := parked(env)
 			assert.Equal(t, list.Total, 1)
 			assert.Equal(t, list.Parked[0].Code, code)
-			p.SignalAndWait(syscall.SIGTERM)
+			process.SignalAndWait(syscall.SIGTERM)
 			if kind != sqltest.Postgres {
-				wrong := clitest.RunCommand(t, clitest.Command(t, append(env, "LOCKKEEPER_DATABASE_PASSWORD=s3cr3t"), s.Args("verify")...))
+				wrong := clitest.RunCommand(t, clitest.Command(t, append(environ, "LOCKKEEPER_DATABASE_PASSWORD=s3cr3t"), env.Args("verify")...))
 				wrong.Assert(t, cli.ExitUnavailable, "", "authentication failed")
 				assert.NotContains(t, wrong.Stderr, "s3cr3t", "the password is told")
 			}
@@ -244,15 +244,15 @@ func TestServers(t *testing.T) {
 func TestRunWaitsForItsDatabase(t *testing.T) {
 	t.Parallel()
 	server := sqltest.Start(t, sqltest.Postgres)
-	s := clitest.NewFlushEnv(t, "")
-	file := clitest.ReadFile(t, s.File)
-	s.File = clitest.WriteFile(t, "wrong.yaml", strings.Replace(file, "sqlite:"+s.Database, server.URL("none"), 1))
-	s.Flush("run").Assert(t, cli.ExitUnavailable, "", "no such database")
+	env := clitest.NewFlushEnv(t, "")
+	file := clitest.ReadFile(t, env.File)
+	env.File = clitest.WriteFile(t, "wrong.yaml", strings.Replace(file, "sqlite:"+env.Database, server.URL("none"), 1))
+	env.Flush("run").Assert(t, cli.ExitUnavailable, "", "no such database")
 
-	s.File = clitest.WriteFile(t, "right.yaml", strings.Replace(file, "sqlite:"+s.Database, server.NewDatabase(t), 1))
+	env.File = clitest.WriteFile(t, "right.yaml", strings.Replace(file, "sqlite:"+env.Database, server.NewDatabase(t), 1))
 	server.Kill()
-	p := clitest.Start(t, nil, s.Args("run", "--migrate")...)
-	p.WaitForLog("waiting for the database")
+	process := clitest.Start(t, nil, env.Args("run", "--migrate")...)
+	process.WaitForLog("waiting for the database")
 	require.NoError(t, server.Restart())
-	p.WaitForLog("term began")
+	process.WaitForLog("term began")
 }

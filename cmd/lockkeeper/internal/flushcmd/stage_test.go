@@ -16,55 +16,55 @@ import (
 )
 
 // runs starts a process that flushes. It may stand by.
-func runs(s *clitest.FlushEnv, more ...string) *clitest.Process {
-	s.T.Helper()
-	p := clitest.Start(s.T, nil, s.Args("run", more...)...)
-	p.WaitForLog("started; stands by")
-	return p
+func runs(env *clitest.FlushEnv, more ...string) *clitest.Process {
+	env.T.Helper()
+	process := clitest.Start(env.T, nil, env.Args("run", more...)...)
+	process.WaitForLog("started; stands by")
+	return process
 }
 
 // works starts a process, which is the only one, and waits until it is active.
-func works(s *clitest.FlushEnv, more ...string) *clitest.Process {
-	s.T.Helper()
-	p := runs(s, more...)
-	p.WaitForLog("term began")
-	return p
+func works(env *clitest.FlushEnv, more ...string) *clitest.Process {
+	env.T.Helper()
+	process := runs(env, more...)
+	process.WaitForLog("term began")
+	return process
 }
 
 // statusOf returns the status.
-func statusOf(s *clitest.FlushEnv) *jobStatus {
-	s.T.Helper()
-	r := s.Flush("status", "--json")
-	r.Assert(s.T, cli.ExitOK, "", "")
+func statusOf(env *clitest.FlushEnv) *jobStatus {
+	env.T.Helper()
+	r := env.Flush("status", "--json")
+	r.Assert(env.T, cli.ExitOK, "", "")
 	status := &jobStatus{}
-	require.NoError(s.T, json.Unmarshal([]byte(r.Stdout), status))
+	require.NoError(env.T, json.Unmarshal([]byte(r.Stdout), status))
 	return status
 }
 
 // until waits for a status.
-func until(s *clitest.FlushEnv, what string, cond func(*jobStatus) bool) {
-	s.T.Helper()
-	redistest.WaitFor(s.T, what, func() bool { return cond(statusOf(s)) })
+func until(env *clitest.FlushEnv, what string, cond func(*jobStatus) bool) {
+	env.T.Helper()
+	redistest.WaitFor(env.T, what, func() bool { return cond(statusOf(env)) })
 }
 
-func awaitFirstPass(s *clitest.FlushEnv) {
-	s.T.Helper()
-	until(s, "the first pass is over", func(j *jobStatus) bool { w := j.Worker(); return w != nil && !w.LastPass.IsZero() })
+func awaitFirstPass(env *clitest.FlushEnv) {
+	env.T.Helper()
+	until(env, "the first pass is over", func(j *jobStatus) bool { w := j.Worker(); return w != nil && !w.LastPass.IsZero() })
 }
 
 // do runs a command that marks what it changes.
-func do(s *clitest.FlushEnv, key, command string, args ...string) {
-	s.T.Helper()
-	_, err := s.App.Do(clitest.Context(s.T), key, command, args...)
-	require.NoError(s.T, err)
+func do(env *clitest.FlushEnv, key, command string, args ...string) {
+	env.T.Helper()
+	_, err := env.App.Do(clitest.Context(env.T), key, command, args...)
+	require.NoError(env.T, err)
 }
 
 // fill makes players from 1 to n on Redis, without marks.
-func fill(s *clitest.FlushEnv, n int) {
-	s.T.Helper()
+func fill(env *clitest.FlushEnv, n int) {
+	env.T.Helper()
 	const script = `for i = 1, tonumber(ARGV[1]) do redis.call('HSET', 'player:' .. i, 'name', 'n' .. i, 'points', 1) end`
-	if err := s.Redis.Eval(clitest.Context(s.T), script, nil, n).Err(); err != nil && err != redis.Nil {
-		s.T.Fatal(err)
+	if err := env.Redis.Eval(clitest.Context(env.T), script, nil, n).Err(); err != nil && err != redis.Nil {
+		env.T.Fatal(err)
 	}
 }
 
@@ -88,11 +88,11 @@ func rows(t *testing.T, db *sql.DB, query string) string {
 }
 
 // contents is all that is on Redis, the databases' clocks aside.
-func contents(s *clitest.FlushEnv) map[string]string {
-	s.T.Helper()
+func contents(env *clitest.FlushEnv) map[string]string {
+	env.T.Helper()
 	all := make(map[string]string)
-	for _, key := range s.Redis.Keys(clitest.Context(s.T), "*").Val() {
-		all[key] = s.Redis.Dump(clitest.Context(s.T), key).Val()
+	for _, key := range env.Redis.Keys(clitest.Context(env.T), "*").Val() {
+		all[key] = env.Redis.Dump(clitest.Context(env.T), key).Val()
 	}
 	return all
 }

@@ -156,17 +156,17 @@ func TestStatusLines(t *testing.T) {
 // TestWatch: blocks where there is no terminal, with what Redis says and when it does not.
 func TestWatch(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").Migrate()
-	works(s)
-	cmd := clitest.Command(t, nil, s.Args("status", "--watch")...)
+	env := clitest.NewFlushEnv(t, "").Migrate()
+	works(env)
+	cmd := clitest.Command(t, nil, env.Args("status", "--watch")...)
 	lines := clitest.ReadLines(t, cmd.StdoutPipe)
 	require.NoError(t, cmd.Start())
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
 	lines.WaitForLine("OK: nothing pending, and ")
 	lines.WaitForLine("rates   in ")
-	s.Server.Kill()
+	env.Server.Kill()
 	lines.WaitForLine("NO ANSWER FROM REDIS: no answer from Redis at ")
-	s.Server.Restart()
+	env.Server.Restart()
 	lines.WaitForLine("dirty   0 keys pending")
 	require.NoError(t, cmd.Process.Signal(syscall.SIGINT))
 	lines.Drain()
@@ -176,14 +176,14 @@ func TestWatch(t *testing.T) {
 // TestWatchJSON: a line of JSON each time.
 func TestWatchJSON(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "")
-	cmd := clitest.Command(t, nil, s.Args("status", "--watch", "--json")...)
+	env := clitest.NewFlushEnv(t, "")
+	cmd := clitest.Command(t, nil, env.Args("status", "--watch", "--json")...)
 	lines := clitest.ReadLines(t, cmd.StdoutPipe)
 	require.NoError(t, cmd.Start())
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
 	for i, want := range []string{monitor.StateInactive, monitor.StateInactive, monitor.StateUnreachable} {
 		if i == 2 {
-			s.Server.Kill()
+			env.Server.Kill()
 		}
 		var status jobStatus
 		require.NoError(t, json.Unmarshal([]byte(lines.WaitForLine(`"state":"`+want+`"`)), &status))
@@ -226,7 +226,7 @@ func TestFlushVerdict(t *testing.T) {
 			t.Errorf("%+v, want %q", v, tt.want)
 		}
 	}
-	s := clitest.NewFlushEnv(t, "")
-	s.Flush("status", "--check").Assert(t, cli.ExitFailed, "NO ACTIVE PROCESS: ", "")
-	s.Flush("status", "--check", "--watch").Assert(t, cli.ExitUsage, "", "--check or --watch, not both")
+	env := clitest.NewFlushEnv(t, "")
+	env.Flush("status", "--check").Assert(t, cli.ExitFailed, "NO ACTIVE PROCESS: ", "")
+	env.Flush("status", "--check", "--watch").Assert(t, cli.ExitUsage, "", "--check or --watch, not both")
 }

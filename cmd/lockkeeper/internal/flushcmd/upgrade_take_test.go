@@ -17,34 +17,34 @@ import (
 func testBothVersionsTake(t *testing.T, first, second clitest.Version) {
 	// Only a job with a mirror mapping reports a missing checkpoint row.
 	const mirror = `  - {keys: "player:{id}", table: player, create: true, key: {id: int64}, columns: {points: int64}}`
-	s := clitest.NewFlushEnv(t, "")
-	s.File = clitest.WriteFile(t, "players.yaml", "job: players\n"+endlessTTL+"database: sqlite:"+s.Database+"\n"+clitest.TakeMappings+mirror)
-	s.App = clitest.NewApplication(t, s.Redis, "", s.Database)
-	s.Exec("CREATE TABLE post (id integer PRIMARY KEY, views integer, likes integer); INSERT INTO post VALUES (1, 0, 0); CREATE TABLE event (n integer)")
-	first.Program(t, s.Args("migrate")...).Assert(t, cli.ExitOK, "is ready", "")
+	env := clitest.NewFlushEnv(t, "")
+	env.File = clitest.WriteFile(t, "players.yaml", "job: players\n"+endlessTTL+"database: sqlite:"+env.Database+"\n"+clitest.TakeMappings+mirror)
+	env.App = clitest.NewApplication(t, env.Redis, "", env.Database)
+	env.Exec("CREATE TABLE post (id integer PRIMARY KEY, views integer, likes integer); INSERT INTO post VALUES (1, 0, 0); CREATE TABLE event (n integer)")
+	first.Program(t, env.Args("migrate")...).Assert(t, cli.ExitOK, "is ready", "")
 	written := 0
 	write := func() {
 		for range 20 {
 			written++
-			s.App.SetPoints(1, written)
-			s.Server.Do(t, "HINCRBY", "views", "post_1", "1")
-			s.Server.Do(t, "INCR", "likes:1")
-			s.Server.Do(t, "RPUSH", "log", fmt.Sprintf(`{"n": %d}`, written))
+			env.App.SetPoints(1, written)
+			env.Server.Do(t, "HINCRBY", "views", "post_1", "1")
+			env.Server.Do(t, "INCR", "likes:1")
+			env.Server.Do(t, "RPUSH", "log", fmt.Sprintf(`{"n": %d}`, written))
 		}
 	}
 	for _, v := range []clitest.Version{first, second, first} {
 		write()
-		p := v.Start(t, s.Args("run")...)
-		p.WaitForLog("term began")
+		process := v.Start(t, env.Args("run")...)
+		process.WaitForLog("term began")
 		for _, query := range []string{
 			"SELECT points FROM player", "SELECT views FROM post", "SELECT likes FROM post", "SELECT count(*) FROM event", "SELECT count(DISTINCT n) FROM event",
 		} {
-			redistest.WaitFor(t, fmt.Sprint(query, " returns ", written), func() bool { return rows(t, s.App.DB, query) == strconv.Itoa(written) })
+			redistest.WaitFor(t, fmt.Sprint(query, " returns ", written), func() bool { return rows(t, env.App.DB, query) == strconv.Itoa(written) })
 		}
-		control := fmt.Sprint(s.Server.Do(t, "HGETALL", lockKey+":control"))
+		control := fmt.Sprint(env.Server.Do(t, "HGETALL", lockKey+":control"))
 		assert.NotContains(t, control, "loss:", "the job reports a loss")
 		write()
-		p.SignalAndWait(syscall.SIGKILL)
-		expireLock(s)
+		process.SignalAndWait(syscall.SIGKILL)
+		expireLock(env)
 	}
 }

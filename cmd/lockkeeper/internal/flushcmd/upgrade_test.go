@@ -47,111 +47,111 @@ func TestUpgradeFlush(t *testing.T) {
 // nothing while the job takes that counter, and work again when it no longer does.
 func testMixedTake(t *testing.T, released clitest.Version) {
 	const excluded, total = "need a newer version of Lockkeeper", "SELECT n FROM hit"
-	s := clitest.NewFlushEnv(t, "")
+	env := clitest.NewFlushEnv(t, "")
 	old := new(clitest.FlushEnv)
-	*old = *s
-	head := "job: players\n" + endlessTTL + "database: sqlite:" + s.Database + "\nmappings:\n" +
+	*old = *env
+	head := "job: players\n" + endlessTTL + "database: sqlite:" + env.Database + "\nmappings:\n" +
 		`  - {keys: "hits:{id}", source: string, table: hit, create: true, key: {id: int64}, `
 	old.File = clitest.WriteFile(t, "old.yaml", head+"missing: delete, scan: {every: 1s}, columns: {n: int64}}\n")
-	s.File = clitest.WriteFile(t, "new.yaml", head+"take: true, columns: {n: {type: int64, merge: add}}}\n")
+	env.File = clitest.WriteFile(t, "new.yaml", head+"take: true, columns: {n: {type: int64, merge: add}}}\n")
 	released.Program(t, old.Args("migrate")...).Assert(t, cli.ExitOK, "is ready", "")
-	s.Migrate()
+	env.Migrate()
 	awaitTotal := func(want string) {
 		t.Helper()
-		redistest.WaitFor(t, "the total is "+want, func() bool { return rows(t, s.App.DB, total) == want })
+		redistest.WaitFor(t, "the total is "+want, func() bool { return rows(t, env.App.DB, total) == want })
 	}
 	awaitLine := func(n int64) {
-		redistest.WaitFor(t, "it is in line", func() bool { return s.Server.Do(t, "ZCARD", lockKey+":lk-line") == n })
+		redistest.WaitFor(t, "it is in line", func() bool { return env.Server.Do(t, "ZCARD", lockKey+":lk-line") == n })
 	}
 
 	wasActive := released.Start(t, old.Args("run")...)
-	do(s, "hits:1", "SET", "0")
+	do(env, "hits:1", "SET", "0")
 	awaitTotal("0")
-	taker := runs(s)
+	taker := runs(env)
 	awaitLine(1)
 	stoodBy := released.Start(t, old.Args("run")...)
 	awaitLine(2)
-	expireLock(s) // wasActive does not notice that
+	expireLock(env) // wasActive does not notice that
 	redistest.WaitFor(t, "a worker takes over", func() bool { return strings.Contains(taker.Stderr()+stoodBy.Stderr(), "term began") })
 	if strings.Contains(stoodBy.Stderr(), "term began") { // a slow process loses its place in the line
-		expireLock(s)
+		expireLock(env)
 	}
 	taker.WaitForLog("term began")
-	do(s, "hits:1", "INCRBY", "100")
+	do(env, "hits:1", "INCRBY", "100")
 	awaitTotal("100")
 	taker.SignalAndWait(syscall.SIGKILL)
-	do(s, "hits:1", "INCRBY", "5")
-	expireLock(s)
-	for _, p := range []*clitest.Process{wasActive, stoodBy, released.Start(t, old.Args("run")...)} {
-		p.WaitForLog(excluded)
+	do(env, "hits:1", "INCRBY", "5")
+	expireLock(env)
+	for _, process := range []*clitest.Process{wasActive, stoodBy, released.Start(t, old.Args("run")...)} {
+		process.WaitForLog(excluded)
 	}
-	wantQuery(s, total, "100")
-	wantReply(s, "5", "GET", "hits:1")
-	taker = works(s)
+	wantQuery(env, total, "100")
+	wantReply(env, "5", "GET", "hits:1")
+	taker = works(env)
 	awaitTotal("105")
 	taker.SignalAndWait(syscall.SIGTERM)
 
 	// One term of this version with the old file admits the releases, and pauses the mapping until the keys have their totals.
 	works(old).SignalAndWait(syscall.SIGTERM)
-	do(s, "hits:1", "INCRBY", "1")
+	do(env, "hits:1", "INCRBY", "1")
 	until(old, "a released worker has put the key aside", func(j *jobStatus) bool { return len(j.Held) == 1 })
-	wantQuery(s, total, "105")
-	do(s, "hits:1", "INCRBY", "105")
+	wantQuery(env, total, "105")
+	do(env, "hits:1", "INCRBY", "105")
 	released.Program(t, old.Args("resume", "--table=hit")...).Assert(t, cli.ExitOK, "goes on", "")
 	awaitTotal("106")
 }
 
 // testMixedHold: a job holds without a new migrate, whichever version began it, and a released worker respects that.
 func testMixedHold(t *testing.T, first, released clitest.Version) {
-	s := clitest.NewFlushEnv(t, "")
-	first.Program(t, s.Args("migrate")...).Assert(t, cli.ExitOK, "is ready", "")
-	s.App = clitest.NewApplication(t, s.Redis, "", s.Database)
-	p := first.Start(t, s.Args("run")...)
-	flushPlayers(s)
-	p.SignalAndWait(syscall.SIGTERM)
-	emptyRedis(s)
-	p = works(s)
-	p.WaitForLog(holdLog)
-	p.SignalAndWait(syscall.SIGTERM)
+	env := clitest.NewFlushEnv(t, "")
+	first.Program(t, env.Args("migrate")...).Assert(t, cli.ExitOK, "is ready", "")
+	env.App = clitest.NewApplication(t, env.Redis, "", env.Database)
+	process := first.Start(t, env.Args("run")...)
+	flushPlayers(env)
+	process.SignalAndWait(syscall.SIGTERM)
+	emptyRedis(env)
+	process = works(env)
+	process.WaitForLog(holdLog)
+	process.SignalAndWait(syscall.SIGTERM)
 
-	p = released.Start(t, s.Args("run")...)
-	p.WaitForLog("term began")
-	s.Flush("resume").Assert(t, cli.ExitFailed, "", waysOut(s))
+	process = released.Start(t, env.Args("run")...)
+	process.WaitForLog("term began")
+	env.Flush("resume").Assert(t, cli.ExitFailed, "", waysOut(env))
 	halt := "REDIS EMPTIED: Redis has lost its data"
 	if released.IsBefore("82f1c142f492") {
 		halt = "Redis has lost the job's data"
 	}
-	released.Program(t, s.Args("status")...).Assert(t, cli.ExitOK, halt, "")
-	s.Flush("step-down").Assert(t, cli.ExitOK, "has stepped down", "") // so the worker has looked at the job
-	wantPlayers(s, goodPlayers)
-	p.SignalAndWait(syscall.SIGTERM)
+	released.Program(t, env.Args("status")...).Assert(t, cli.ExitOK, halt, "")
+	env.Flush("step-down").Assert(t, cli.ExitOK, "has stepped down", "") // so the worker has looked at the job
+	wantPlayers(env, goodPlayers)
+	process.SignalAndWait(syscall.SIGTERM)
 
-	s.Flush("load", "--prefer=database").Assert(t, cli.ExitOK, "cleared the data-loss halt for players", "")
-	released.Start(t, s.Args("run")...)
-	do(s, "player:1", "HINCRBY", "points", "1")
-	awaitPlayers(s, "Ann 1001,Bob 5")
+	env.Flush("load", "--prefer=database").Assert(t, cli.ExitOK, "cleared the data-loss halt for players", "")
+	released.Start(t, env.Args("run")...)
+	do(env, "player:1", "HINCRBY", "points", "1")
+	awaitPlayers(env, "Ann 1001,Bob 5")
 }
 
 // testMixedFlush: processes of both versions take over from each other while keys of all kinds change.
 func testMixedFlush(t *testing.T, first, second clitest.Version) {
-	s := clitest.NewFlushEnv(t, "")
-	s.File = clitest.WriteFile(t, "players.yaml", "job: players\n"+endlessTTL+"database: sqlite:"+s.Database+"\n"+mixedMappings)
-	first.Program(t, s.Args("migrate")...).Assert(t, cli.ExitOK, "is ready", "")
-	written := writes(t, clitest.Producer(t, s.Redis, ""))
+	env := clitest.NewFlushEnv(t, "")
+	env.File = clitest.WriteFile(t, "players.yaml", "job: players\n"+endlessTTL+"database: sqlite:"+env.Database+"\n"+mixedMappings)
+	first.Program(t, env.Args("migrate")...).Assert(t, cli.ExitOK, "is ready", "")
+	written := writes(t, clitest.Producer(t, env.Redis, ""))
 	runs := func(v clitest.Version) *clitest.Process {
 		t.Helper()
-		p := v.Start(t, s.Args("run")...)
-		p.WaitForLog("started; stands by")
+		process := v.Start(t, env.Args("run")...)
+		process.WaitForLog("started; stands by")
 		redistest.WaitFor(t, "it is in line, or active", func() bool {
-			return s.Server.Do(t, "ZCARD", lockKey+":lk-line") == int64(1) || strings.Contains(p.Stderr(), "term began")
+			return env.Server.Do(t, "ZCARD", lockKey+":lk-line") == int64(1) || strings.Contains(process.Stderr(), "term began")
 		})
-		return p
+		return process
 	}
 	a := runs(first)
 	a.WaitForLog("term began")
 	b := runs(second)
 	a.SignalAndWait(syscall.SIGKILL)
-	expireLock(s)
+	expireLock(env)
 	b.WaitForLog("term began")
 	c := runs(first)
 	b.Stop()
@@ -160,7 +160,7 @@ func testMixedFlush(t *testing.T, first, second clitest.Version) {
 	for _, v := range []clitest.Version{first, second} {
 		redistest.WaitFor(t, "the status shows both processes", func() bool {
 			var j jobStatus
-			v.Read(t, &j, s.Args("status")...)
+			v.Read(t, &j, env.Args("status")...)
 			roles := make(map[string]string)
 			for _, p := range j.Processes {
 				roles[p.Role] = p.Label
@@ -168,19 +168,19 @@ func testMixedFlush(t *testing.T, first, second clitest.Version) {
 			return strings.HasSuffix(roles["active"], fmt.Sprint("/", c.Cmd.Process.Pid)) && strings.HasSuffix(roles["standby"], fmt.Sprint("/", d.Cmd.Process.Pid))
 		})
 	}
-	first.Program(t, s.Args("pause", "--reason=upgrade")...).Assert(t, cli.ExitOK, "players is paused", "")
-	second.Program(t, s.Args("step-down")...).Assert(t, cli.ExitOK, fmt.Sprintf("/%d is active (epoch ", d.Cmd.Process.Pid), "")
+	first.Program(t, env.Args("pause", "--reason=upgrade")...).Assert(t, cli.ExitOK, "players is paused", "")
+	second.Program(t, env.Args("step-down")...).Assert(t, cli.ExitOK, fmt.Sprintf("/%d is active (epoch ", d.Cmd.Process.Pid), "")
 	entries := written()
-	second.Program(t, s.Args("now")...).Assert(t, cli.ExitFailed, "", " paused by ")
-	app := clitest.NewApplication(t, s.Redis, "", s.Database)
+	second.Program(t, env.Args("now")...).Assert(t, cli.ExitFailed, "", " paused by ")
+	app := clitest.NewApplication(t, env.Redis, "", env.Database)
 	app.SetPoints(1000, 1)
 	time.Sleep(200 * time.Millisecond) // time for a worker that ignores the pause; a right one needs none
 	got := rows(t, app.DB, "SELECT id FROM player WHERE id = 1000")
 	assert.Equal(t, got, "", "a key is flushed during a pause")
-	first.Program(t, s.Args("resume")...).Assert(t, cli.ExitOK, first.Wording("players goes on", "players resumed"), "")
-	first.Program(t, s.Args("drain", "--timeout=1m")...).Assert(t, cli.ExitOK, first.Wording("is drained: nothing waits\n", "is drained: no pending changes\n"), "")
+	first.Program(t, env.Args("resume")...).Assert(t, cli.ExitOK, first.Wording("players goes on", "players resumed"), "")
+	first.Program(t, env.Args("drain", "--timeout=1m")...).Assert(t, cli.ExitOK, first.Wording("is drained: nothing waits\n", "is drained: no pending changes\n"), "")
 	for _, v := range []clitest.Version{first, second} {
-		v.Program(t, s.Args("verify")...).Assert(t, cli.ExitOK, v.Wording("are the same\n", "database match\n"), "")
+		v.Program(t, env.Args("verify")...).Assert(t, cli.ExitOK, v.Wording("are the same\n", "database match\n"), "")
 	}
 	if got := rows(t, app.DB, "SELECT count(*) FROM log"); got != fmt.Sprint(entries) {
 		t.Errorf("%s entries of streams are in the database, and %d were written", got, entries)
@@ -190,10 +190,10 @@ func testMixedFlush(t *testing.T, first, second clitest.Version) {
 	c.SignalAndWait(syscall.SIGTERM)
 	d.SignalAndWait(syscall.SIGTERM)
 	for i, v := range []clitest.Version{first, second, first} {
-		p := runs(v)
-		until(s, "it has compared the sorted sets", func(j *jobStatus) bool {
+		process := runs(v)
+		until(env, "it has compared the sorted sets", func(j *jobStatus) bool {
 			w := j.Worker()
-			if w == nil || !strings.HasSuffix(w.Label, fmt.Sprint("/", p.Cmd.Process.Pid)) || len(w.Scans) == 0 {
+			if w == nil || !strings.HasSuffix(w.Label, fmt.Sprint("/", process.Cmd.Process.Pid)) || len(w.Scans) == 0 {
 				return false
 			}
 			if n := w.Scans[0].Changed; n != 0 && i > 0 {
@@ -201,7 +201,7 @@ func testMixedFlush(t *testing.T, first, second clitest.Version) {
 			}
 			return true
 		})
-		p.SignalAndWait(syscall.SIGTERM)
+		process.SignalAndWait(syscall.SIGTERM)
 	}
 }
 

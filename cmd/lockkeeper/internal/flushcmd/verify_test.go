@@ -28,43 +28,43 @@ import (
 func TestVerify(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "")
-	s.Flush("verify").Assert(t, cli.ExitUnavailable, "", "no such file; to create it, run lockkeeper flush migrate -f "+s.File+" --redis "+s.Server.URL()+"\n")
-	_, err := os.Stat(s.Database)
+	env := clitest.NewFlushEnv(t, "")
+	env.Flush("verify").Assert(t, cli.ExitUnavailable, "", "no such file; to create it, run lockkeeper flush migrate -f "+env.File+" --redis "+env.Server.URL()+"\n")
+	_, err := os.Stat(env.Database)
 	assert.Error(t, err, "verify has made the database")
-	s.Migrate()
-	p := works(s)
-	fill(s, 40)
-	do(s, "tags:1", "SADD", "a", "b")
-	s.Flush("resync").Assert(t, cli.ExitOK, "", "")
-	s.Flush("drain").Assert(t, cli.ExitOK, "", "")
+	env.Migrate()
+	process := works(env)
+	fill(env, 40)
+	do(env, "tags:1", "SADD", "a", "b")
+	env.Flush("resync").Assert(t, cli.ExitOK, "", "")
+	env.Flush("drain").Assert(t, cli.ExitOK, "", "")
 	for _, args := range [][]string{nil, {"--full"}, {"--table", "tag"}, {"--repair", "--deletes", "5%"}} {
-		s.Flush("verify", args...).Assert(t, cli.ExitOK, "Redis and the database match\n", "")
+		env.Flush("verify", args...).Assert(t, cli.ExitOK, "Redis and the database match\n", "")
 	}
-	s.Flush("verify", "--sample", "10").Assert(t, cli.ExitOK, "player  10    0     10    0 ", "")
-	s.Flush("verify", "--sample", "10").Assert(t, cli.ExitOK, "no differences found in the sample\n", "")
+	env.Flush("verify", "--sample", "10").Assert(t, cli.ExitOK, "player  10    0     10    0 ", "")
+	env.Flush("verify", "--sample", "10").Assert(t, cli.ExitOK, "no differences found in the sample\n", "")
 
-	s.Exec("UPDATE player SET name = 'zz' WHERE id = 3")
-	s.Exec("DELETE FROM player WHERE id = 4")
-	s.Exec("DELETE FROM tag WHERE member = 'a'")
-	s.Exec("INSERT INTO player VALUES (500, 'x', 1, 1)")
-	r := s.Flush("verify")
+	env.Exec("UPDATE player SET name = 'zz' WHERE id = 3")
+	env.Exec("DELETE FROM player WHERE id = 4")
+	env.Exec("DELETE FROM tag WHERE member = 'a'")
+	env.Exec("INSERT INTO player VALUES (500, 'x', 1, 1)")
+	r := env.Flush("verify")
 	r.Assert(t, cli.ExitFailed, `player:3  player.name  Redis: "n3"  database: "zz"`+"\n", "lockkeeper: found differences between Redis and the database (see above)\n")
 	r.Assert(t, cli.ExitFailed, "player:4  player  Redis: a row  database: no row\n", "")
 	r.Assert(t, cli.ExitFailed, `tags:1  tag  Redis: member "a"  database: no row`+"\n", "")
 	r.Assert(t, cli.ExitFailed, "player:500  player  Redis: no key  database: a row\n", "")
-	s.Flush("verify", "--differences", "1").Assert(t, cli.ExitFailed, "and more in table player; increase --differences to see them\n", "")
-	s.Flush("verify", "--ignore-orphans").Assert(t, cli.ExitFailed, "", "differ")
+	env.Flush("verify", "--differences", "1").Assert(t, cli.ExitFailed, "and more in table player; increase --differences to see them\n", "")
+	env.Flush("verify", "--ignore-orphans").Assert(t, cli.ExitFailed, "", "differ")
 
-	p.Stop() // the repaired row must not be there before the rows are counted
-	s.Flush("verify", "--repair", "--deletes", "1%").Assert(t, cli.ExitFailed, "table player: 1 of 40 rows have no Redis key, which exceeds the 1% limit; no rows were deleted\n", "")
-	works(s)
-	s.Flush("drain").Assert(t, cli.ExitOK, "", "")
-	s.Flush("verify", "--ignore-orphans").Assert(t, cli.ExitOK, "Redis and the database match\n", "")
-	s.Flush("verify").Assert(t, cli.ExitFailed, "", "differ")
-	s.Flush("verify", "--repair", "--deletes", "10%").Assert(t, cli.ExitOK, "all differing keys are marked as dirty and will be flushed again\n", "")
-	s.Flush("drain").Assert(t, cli.ExitOK, "", "")
-	r = s.Flush("verify", "--json")
+	process.Stop() // the repaired row must not be there before the rows are counted
+	env.Flush("verify", "--repair", "--deletes", "1%").Assert(t, cli.ExitFailed, "table player: 1 of 40 rows have no Redis key, which exceeds the 1% limit; no rows were deleted\n", "")
+	works(env)
+	env.Flush("drain").Assert(t, cli.ExitOK, "", "")
+	env.Flush("verify", "--ignore-orphans").Assert(t, cli.ExitOK, "Redis and the database match\n", "")
+	env.Flush("verify").Assert(t, cli.ExitFailed, "", "differ")
+	env.Flush("verify", "--repair", "--deletes", "10%").Assert(t, cli.ExitOK, "all differing keys are marked as dirty and will be flushed again\n", "")
+	env.Flush("drain").Assert(t, cli.ExitOK, "", "")
+	r = env.Flush("verify", "--json")
 	r.Assert(t, cli.ExitOK, "", "")
 	var found struct {
 		OK     bool             `json:"ok"`
@@ -78,60 +78,60 @@ func TestVerify(t *testing.T) {
 	assert.Equal(t, found.Tables[1].Same, 1)
 	assert.Equal(t, r.Stderr, "")
 
-	s.Exec("ALTER TABLE player RENAME COLUMN name TO title")
-	s.Flush("verify").Assert(t, cli.ExitUnavailable, "", "; see lockkeeper flush migrate -f ")
+	env.Exec("ALTER TABLE player RENAME COLUMN name TO title")
+	env.Flush("verify").Assert(t, cli.ExitUnavailable, "", "; see lockkeeper flush migrate -f ")
 }
 
 func TestResync(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").Migrate()
-	fill(s, 700)
-	s.Flush("resync", "--table", "tag").Assert(t, cli.ExitOK, "0 keys in table tag of job players: 0 marked as dirty; to wait for the flush, run lockkeeper flush drain", "")
-	s.Flush("resync").Assert(t, cli.ExitOK, "700 keys in players: 700 marked as dirty; to wait for the flush, run ", "")
-	s.Flush("resync").Assert(t, cli.ExitOK, "700 keys in players: 0 marked as dirty, 700 already dirty; to wait for the flush, run ", "")
-	s.Flush("resync", "--json").Assert(t, cli.ExitOK, "{\n  \"keys\": 700,\n  \"marked\": 0\n}\n", "")
-	assert.Equal(t, statusOf(s).Dirty, 700)
-	works(s)
-	s.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
-	total(s.App, 700, 700)
+	env := clitest.NewFlushEnv(t, "").Migrate()
+	fill(env, 700)
+	env.Flush("resync", "--table", "tag").Assert(t, cli.ExitOK, "0 keys in table tag of job players: 0 marked as dirty; to wait for the flush, run lockkeeper flush drain", "")
+	env.Flush("resync").Assert(t, cli.ExitOK, "700 keys in players: 700 marked as dirty; to wait for the flush, run ", "")
+	env.Flush("resync").Assert(t, cli.ExitOK, "700 keys in players: 0 marked as dirty, 700 already dirty; to wait for the flush, run ", "")
+	env.Flush("resync", "--json").Assert(t, cli.ExitOK, "{\n  \"keys\": 700,\n  \"marked\": 0\n}\n", "")
+	assert.Equal(t, statusOf(env).Dirty, 700)
+	works(env)
+	env.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
+	total(env.App, 700, 700)
 }
 
 // TestInterrupted: a signal ends long work cleanly, which says how far it came.
 func TestInterrupted(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").Migrate()
+	env := clitest.NewFlushEnv(t, "").Migrate()
 	const keys = 10_000
-	fill(s, keys)
+	fill(env, keys)
 	for _, tt := range []struct{ verb, want string }{
 		{"resync", " keys so far; "},
 		{"plan", " keys; nothing was written\n"}, // of those that resync has marked
 		{"verify", " rows so far: 0 differ"},
 	} {
 		ctx, interrupt := context.WithCancel(t.Context())
-		r := clitest.Call(ctx, t, nil, "flush", tt.verb, "-f", s.File, "--redis", relayScripts(s, 10, interrupt))
+		r := clitest.Call(ctx, t, nil, "flush", tt.verb, "-f", env.File, "--redis", relayScripts(env, 10, interrupt))
 		r.Assert(t, cli.ExitFailed, "", tt.want)
 		_, summary, isInterrupted := strings.Cut(r.Stderr, "lockkeeper: interrupted: ") // a slow run prints its progress first
 		if !isInterrupted || strings.Contains(summary, " 0 keys") {
 			t.Errorf("%s has done nothing: %q", tt.verb, r.Stderr)
 		}
 	}
-	dirty := statusOf(s).Dirty
+	dirty := statusOf(env).Dirty
 	assert.NotEqual(t, dirty, 0)
 	assert.NotEqual(t, dirty, keys)
 }
 
 // relayScripts returns another URL of the stage's Redis, which passes n scripts on, and calls interrupt before the next.
-func relayScripts(s *clitest.FlushEnv, n int64, interrupt func()) (url string) {
+func relayScripts(env *clitest.FlushEnv, n int64, interrupt func()) (url string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(s.T, err)
+	require.NoError(env.T, err)
 	var relays sync.WaitGroup
-	s.T.Cleanup(func() { _ = listener.Close(); relays.Wait() })
+	env.T.Cleanup(func() { _ = listener.Close(); relays.Wait() })
 	counter := &scriptCounter{limit: n, exceeded: interrupt}
 	relays.Go(func() {
 		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
-			server, err := net.Dial("tcp", s.Server.Addr())
+			server, err := net.Dial("tcp", env.Server.Addr())
 			if err != nil {
-				s.T.Error(err)
+				env.T.Error(err)
 				return
 			}
 			relays.Go(func() { _, _ = io.Copy(io.MultiWriter(counter, server), client); _ = server.Close() })
@@ -157,41 +157,41 @@ func (c *scriptCounter) Write(requests []byte) (int, error) {
 func TestPlan(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "")
+	env := clitest.NewFlushEnv(t, "")
 	temporary := t.TempDir()
-	r := clitest.RunCommand(t, clitest.Command(t, []string{"TMPDIR=" + temporary}, s.Args("plan")...))
+	r := clitest.RunCommand(t, clitest.Command(t, []string{"TMPDIR=" + temporary}, env.Args("plan")...))
 	files, err := os.ReadDir(temporary)
 	assert.NoError(t, err)
 	assert.Len(t, files, 0)
-	r.Assert(t, cli.ExitOK, "0 pending keys in job players -> sqlite:"+s.Database+" (dry run)\n", "")
+	r.Assert(t, cli.ExitOK, "0 pending keys in job players -> sqlite:"+env.Database+" (dry run)\n", "")
 	r.Assert(t, cli.ExitOK, "table player\n  does not exist; flush migrate would create it\n", "")
 	r.Assert(t, cli.ExitOK, "SQL for player:\n    CREATE TABLE ", "")
 	r.Assert(t, cli.ExitOK, "\n    INSERT INTO \"player\"", "")
-	files, _ = os.ReadDir(filepath.Dir(s.Database))
+	files, _ = os.ReadDir(filepath.Dir(env.Database))
 	assert.Len(t, files, 0)
-	if n := s.Redis.DBSize(clitest.Context(t)).Val(); n != 0 {
+	if n := env.Redis.DBSize(clitest.Context(t)).Val(); n != 0 {
 		t.Errorf("plan has made %d keys on Redis", n)
 	}
 
-	s.Migrate()
-	p := works(s)
+	env.Migrate()
+	process := works(env)
 	for i := range 4 {
-		s.App.SetPoints(i, 1)
+		env.App.SetPoints(i, 1)
 	}
-	s.Flush("drain").Assert(t, cli.ExitOK, "", "")
-	p.SignalAndWait(syscall.SIGTERM)
-	s.App.SetPoints(1, 2)                       // an update
-	s.App.SetPoints(2, 1)                       // what it is already
-	s.App.SetPoints(10, 5)                      // an insert
-	do(s, "player:3", "DEL")                    // a delete
-	do(s, "player:x\n", "HSET", "points", "1")  // no key of ours
-	do(s, "player:11", "HSET", "points", "a\n") // no number
-	do(s, "tags:1", "SADD", "a", "b")
-	do(s, "other", "SET", "1")
-	err = s.Redis.SAdd(clitest.Context(t), "lockkeeper:flush:{players}:changed", "player:77").Err()
+	env.Flush("drain").Assert(t, cli.ExitOK, "", "")
+	process.SignalAndWait(syscall.SIGTERM)
+	env.App.SetPoints(1, 2)                       // an update
+	env.App.SetPoints(2, 1)                       // what it is already
+	env.App.SetPoints(10, 5)                      // an insert
+	do(env, "player:3", "DEL")                    // a delete
+	do(env, "player:x\n", "HSET", "points", "1")  // no key of ours
+	do(env, "player:11", "HSET", "points", "a\n") // no number
+	do(env, "tags:1", "SADD", "a", "b")
+	do(env, "other", "SET", "1")
+	err = env.Redis.SAdd(clitest.Context(t), "lockkeeper:flush:{players}:changed", "player:77").Err()
 	require.NoError(t, err)
-	before, rowsBefore := contents(s), rows(t, s.App.DB, "SELECT id || ' ' || score || ' ' || lockkeeper_version FROM player ORDER BY id")
-	r = s.Flush("plan")
+	before, rowsBefore := contents(env), rows(t, env.App.DB, "SELECT id || ' ' || score || ' ' || lockkeeper_version FROM player ORDER BY id")
+	r = env.Flush("plan")
 	for _, want := range []string{
 		"Plan: 2 to insert, 1 to update, 1 to delete, 3 to park\n",
 		"8 pending keys in job players -> ",
@@ -207,25 +207,25 @@ func TestPlan(t *testing.T) {
 	assert.False(t, t.Failed())
 	assert.Equal(t, r.Code, cli.ExitOK)
 	assert.Equal(t, r.Stderr, "")
-	s.Flush("plan", "--keys", "2", "--changes", "1").Assert(t, cli.ExitOK, "2 pending keys in job players -> ", "")
+	env.Flush("plan", "--keys", "2", "--changes", "1").Assert(t, cli.ExitOK, "2 pending keys in job players -> ", "")
 	var plan flush.Plan
-	require.NoError(t, json.Unmarshal([]byte(s.Flush("plan", "--json").Stdout), &plan))
+	require.NoError(t, json.Unmarshal([]byte(env.Flush("plan", "--json").Stdout), &plan))
 	assert.Equal(t, plan.Keys, 8)
 	assert.Equal(t, plan.Unmapped, 1)
 	require.Len(t, plan.Tables, 2)
 	assert.Equal(t, plan.Tables[0].Update, 1)
 	assert.Len(t, plan.Tables[0].Changes, 3)
-	if after := contents(s); !maps.Equal(before, after) {
+	if after := contents(env); !maps.Equal(before, after) {
 		t.Errorf("plan has written to Redis")
 	}
-	after := rows(t, s.App.DB, "SELECT id || ' ' || score || ' ' || lockkeeper_version FROM player ORDER BY id")
+	after := rows(t, env.App.DB, "SELECT id || ' ' || score || ' ' || lockkeeper_version FROM player ORDER BY id")
 	assert.Equal(t, after, rowsBefore, "plan has written to the database")
 
-	s.Flush("pause", "--reason", "why", "--by", "ana", "--table", "tag").Assert(t, cli.ExitOK, "", "")
-	s.Flush("plan").Assert(t, cli.ExitOK, "table tag of job players is paused by ana: why\n", "")
-	s.Exec("ALTER TABLE player DROP COLUMN score")
-	s.Flush("plan").Assert(t, cli.ExitOK, "\nPROBLEM: player: ", "")
-	r = s.Flush("plan")
+	env.Flush("pause", "--reason", "why", "--by", "ana", "--table", "tag").Assert(t, cli.ExitOK, "", "")
+	env.Flush("plan").Assert(t, cli.ExitOK, "table tag of job players is paused by ana: why\n", "")
+	env.Exec("ALTER TABLE player DROP COLUMN score")
+	env.Flush("plan").Assert(t, cli.ExitOK, "\nPROBLEM: player: ", "")
+	r = env.Flush("plan")
 	assert.NotContains(t, r.Stdout, "CREATE TABLE", "it would make a table that is there")
 }
 
@@ -241,46 +241,46 @@ func TestCommandsInMessages(t *testing.T) {
 
 func TestPlanVerifyAndLoadOfTake(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").Migrate()
-	s.Exec("INSERT INTO player VALUES (7, 'Ann', 1000, 0)")
-	s.File = clitest.WriteFile(t, "take.yaml", "job: players\ndatabase: sqlite:"+s.Database+`
+	env := clitest.NewFlushEnv(t, "").Migrate()
+	env.Exec("INSERT INTO player VALUES (7, 'Ann', 1000, 0)")
+	env.File = clitest.WriteFile(t, "take.yaml", "job: players\ndatabase: sqlite:"+env.Database+`
 mappings:
   - {name: points, keys: points, each: {name: "{id}"}, take: true, table: player, write: update, key: {id: int64}, columns: {score: {type: int64, merge: add}}}
   - {name: names, keys: names, each: {name: "{id}"}, table: player, write: update, key: {id: int64}, columns: {name: {type: text, field: value}}}
 `)
-	s.Server.Do(t, "HSET", "points", "7", "3", "8", "1", "total", "4")
-	plan := s.Flush("plan")
+	env.Server.Do(t, "HSET", "points", "7", "3", "8", "1", "total", "4")
+	plan := env.Flush("plan")
 	for _, want := range []string{"2 entries would be removed from Redis\n", "1 entry would be parked (no matching row)", "stay in Redis (not matched by the mapping):\n    points total ", "(id = 7)\n    score: 1000 -> 1003\n"} {
 		plan.Assert(t, cli.ExitOK, want, "")
 	}
-	s.Flush("migrate").Assert(t, cli.ExitOK, "is ready", "")
-	s.Flush("load").Assert(t, cli.ExitOK, "points needs no load", "")
-	s.Flush("verify").Assert(t, cli.ExitOK, "not compared: points\n", "")
-	s.Flush("verify", "--table", "points", "--json").Assert(t, cli.ExitFailed, `"not_compared"`, "nothing was compared")
+	env.Flush("migrate").Assert(t, cli.ExitOK, "is ready", "")
+	env.Flush("load").Assert(t, cli.ExitOK, "points needs no load", "")
+	env.Flush("verify").Assert(t, cli.ExitOK, "not compared: points\n", "")
+	env.Flush("verify", "--table", "points", "--json").Assert(t, cli.ExitFailed, `"not_compared"`, "nothing was compared")
 }
 
 func TestVerifyGivesARemedyForDroppedStreamEntries(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "")
-	s.File = clitest.WriteFile(t, "log.yaml", "job: players\ndatabase: sqlite:"+s.Database+`
+	env := clitest.NewFlushEnv(t, "")
+	env.File = clitest.WriteFile(t, "log.yaml", "job: players\ndatabase: sqlite:"+env.Database+`
 interval: 10ms
 mappings:
   - {name: audit, keys: "log:{user}", source: stream, table: log, create: true, key: {user: int64}, columns: {id: text, n: int64}}
 `)
-	s.Migrate()
-	s.Exec("CREATE TRIGGER reject BEFORE INSERT ON log WHEN new.n = 13 BEGIN SELECT RAISE(ABORT, 'rejected'); END")
-	do(s, "log:1", "XADD", "1-1", "n", "1")
-	do(s, "log:1", "XADD", "2-1", "n", "not a number")
-	do(s, "log:1", "XADD", "3-1", "n", "13")
-	works(s)
-	s.Flush("drain").Assert(t, cli.ExitOK, "", "")
-	s.Flush("parked", "drop", "--all", "--yes").Assert(t, cli.ExitOK, "", "")
+	env.Migrate()
+	env.Exec("CREATE TRIGGER reject BEFORE INSERT ON log WHEN new.n = 13 BEGIN SELECT RAISE(ABORT, 'rejected'); END")
+	do(env, "log:1", "XADD", "1-1", "n", "1")
+	do(env, "log:1", "XADD", "2-1", "n", "not a number")
+	do(env, "log:1", "XADD", "3-1", "n", "13")
+	works(env)
+	env.Flush("drain").Assert(t, cli.ExitOK, "", "")
+	env.Flush("parked", "drop", "--all", "--yes").Assert(t, cli.ExitOK, "", "")
 
-	result := s.Flush("verify")
+	result := env.Flush("verify")
 
 	for _, want := range []string{"log:1 2-1 ", "log:1 3-1 ", "run XDEL"} {
 		result.Assert(t, cli.ExitFailed, want, "")
 	}
-	do(s, "log:1", "XDEL", "2-1", "3-1")
-	s.Flush("verify").Assert(t, cli.ExitOK, "", "")
+	do(env, "log:1", "XDEL", "2-1", "3-1")
+	env.Flush("verify").Assert(t, cli.ExitOK, "", "")
 }

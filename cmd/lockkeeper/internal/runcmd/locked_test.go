@@ -61,14 +61,14 @@ func TestRunFrozenUntilJustBeforeExpiry(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	server := redistest.Start(t)
-	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "30s", "x", "--", "sh", "-c", stubborn)
-	pid := pid(p)
-	p.SendSignal(syscall.SIGSTOP)
+	process := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "30s", "x", "--", "sh", "-c", stubborn)
+	pid := pid(process)
+	process.SendSignal(syscall.SIGSTOP)
 	redistest.WaitFor(t, "less than the grace period of 5 s is left", func() bool { return script.Number(server.Do(t, "PTTL", "lockkeeper:x")) < 4000 })
-	p.SendSignal(syscall.SIGCONT)
+	process.SendSignal(syscall.SIGCONT)
 	redistest.WaitFor(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
 	if alive(t, pid) {
 		t.Error("the command outlived its lock")
 	}
-	assert.Equal(t, p.WaitForExit(), cli.ExitLost)
+	assert.Equal(t, process.WaitForExit(), cli.ExitLost)
 }

@@ -149,11 +149,11 @@ func TestRunUnreachable(t *testing.T) {
 	server := redistest.Start(t)
 	proxy := redistest.NewProxy(t, server.Addr())
 	proxy.RefuseNew(true)
-	p := clitest.Start(t, nil, "run", "--redis", "redis://"+proxy.Addr(), "x", "--", "sh", "-c", "echo ran >&2; exit 5")
-	p.WaitForLog("lockkeeper: Redis is not serving requests; waiting indefinitely (use --wait to set a limit) (redis " + proxy.Addr())
+	process := clitest.Start(t, nil, "run", "--redis", "redis://"+proxy.Addr(), "x", "--", "sh", "-c", "echo ran >&2; exit 5")
+	process.WaitForLog("lockkeeper: Redis is not serving requests; waiting indefinitely (use --wait to set a limit) (redis " + proxy.Addr())
 	proxy.Heal()
-	p.WaitForLog("ran")
-	assert.Equal(t, p.WaitForExit(), 5)
+	process.WaitForLog("ran")
+	assert.Equal(t, process.WaitForExit(), 5)
 }
 
 func TestRunWaits(t *testing.T) {
@@ -162,25 +162,25 @@ func TestRunWaits(t *testing.T) {
 	server.Do(t, "SET", "lockkeeper:x", "lk1:a.b:7:1700000000000000:web1/42", "PX", "600000")
 	env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
 	waits := func() *clitest.Process {
-		p := clitest.Start(t, env, "run", "x", "--", "sh", "-c", "echo ran >&2")
-		p.WaitForLog(`lockkeeper: waiting for "x", held by web1/42 (fence 7), `)
-		p.WaitForLog(" left unless renewed")
-		return p
+		process := clitest.Start(t, env, "run", "x", "--", "sh", "-c", "echo ran >&2")
+		process.WaitForLog(`lockkeeper: waiting for "x", held by web1/42 (fence 7), `)
+		process.WaitForLog(" left unless renewed")
+		return process
 	}
 	for sig, want := range map[syscall.Signal]int{syscall.SIGTERM: 143, syscall.SIGQUIT: 131} {
-		p := waits()
-		_ = p.Cmd.Process.Signal(syscall.SIGUSR1) // this signal is for the command
-		code := p.SignalAndWait(sig)
+		process := waits()
+		_ = process.Cmd.Process.Signal(syscall.SIGUSR1) // this signal is for the command
+		code := process.SignalAndWait(sig)
 		assert.Equal(t, code, want, sig)
-		assert.NotContains(t, p.Stderr(), "ran", sig)
+		assert.NotContains(t, process.Stderr(), "ran", sig)
 	}
 	if left := server.Do(t, "ZCARD", "{lockkeeper:x}:lk-line"); left != int64(0) {
 		t.Errorf("%v places are left in the line", left)
 	}
-	p := waits()
+	process := waits()
 	server.Do(t, "DEL", "lockkeeper:x")
-	p.WaitForLog("ran")
-	assert.Equal(t, p.WaitForExit(), 0)
+	process.WaitForLog("ran")
+	assert.Equal(t, process.WaitForExit(), 0)
 }
 
 // TestRunCircle: run refuses at once to wait for a command that waits for this run.
@@ -216,20 +216,20 @@ func TestRunCircle(t *testing.T) {
 func TestRunSignals(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--grace", "10ms", "x", "--", "sh", "-c",
+	process := clitest.Start(t, nil, "run", "--redis", server.URL(), "--grace", "10ms", "x", "--", "sh", "-c",
 		"trap 'echo user >&2' USR1; trap 'echo term >&2' TERM; trap 'exit 7' HUP; echo ready >&2; while :; do sleep 0.1; done")
-	p.WaitForLog("ready")
+	process.WaitForLog("ready")
 	for sig, word := range map[syscall.Signal]string{syscall.SIGUSR1: "user", syscall.SIGTERM: "term"} {
-		p.SendSignal(sig)
-		p.WaitForLog(word)
+		process.SendSignal(sig)
+		process.WaitForLog(word)
 	}
 	time.Sleep(1100 * time.Millisecond) // after a second, another signal would end any other verb
-	p.SendSignal(syscall.SIGTERM)
-	redistest.WaitFor(t, "the second one has come", func() bool { return strings.Count(p.Stderr(), "term") == 2 })
+	process.SendSignal(syscall.SIGTERM)
+	redistest.WaitFor(t, "the second one has come", func() bool { return strings.Count(process.Stderr(), "term") == 2 })
 	if server.Do(t, "EXISTS", "lockkeeper:x") != int64(1) {
 		t.Error("the lock is free while the command runs")
 	}
-	if code := p.SignalAndWait(syscall.SIGHUP); code != 7 || server.Do(t, "EXISTS", "lockkeeper:x") != int64(0) {
+	if code := process.SignalAndWait(syscall.SIGHUP); code != 7 || server.Do(t, "EXISTS", "lockkeeper:x") != int64(0) {
 		t.Errorf("exit code %d, or the lock is held", code)
 	}
 }
@@ -238,12 +238,12 @@ func TestRunSignals(t *testing.T) {
 const stubborn = "trap '' TERM; sleep 600 & echo pid $! >&2; while :; do sleep 1; done"
 
 // pid returns the process ID that a command has printed.
-func pid(p *clitest.Process) int {
-	p.T.Helper()
-	p.WaitForLog("pid ")
+func pid(process *clitest.Process) int {
+	process.T.Helper()
+	process.WaitForLog("pid ")
 	var n int
-	redistest.WaitFor(p.T, "it says a process id", func() bool {
-		_, text, _ := strings.Cut(p.Stderr(), "pid ")
+	redistest.WaitFor(process.T, "it says a process id", func() bool {
+		_, text, _ := strings.Cut(process.Stderr(), "pid ")
 		_, err := fmt.Sscanf(text, "%d\n", &n)
 		return err == nil
 	})
@@ -267,25 +267,25 @@ func alive(t *testing.T, pid int) bool {
 func TestRunLosesItsKey(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "10s", "--grace", "50ms", "x", "--", "sh", "-c", stubborn)
-	pid := pid(p)
+	process := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "10s", "--grace", "50ms", "x", "--", "sh", "-c", stubborn)
+	pid := pid(process)
 	server.Do(t, "DEL", "lockkeeper:x")
-	if code := p.WaitForExit(); code != cli.ExitLost || alive(t, pid) {
+	if code := process.WaitForExit(); code != cli.ExitLost || alive(t, pid) {
 		t.Errorf("exit code %d, or process %d runs on", code, pid)
 	}
-	p.AssertLogged(t, `lockkeeper: lease on "x" (fence `)
-	p.AssertLogged(t, "lost: the key on the server is gone or has another owner; the command exited with code 137\n")
+	process.AssertLogged(t, `lockkeeper: lease on "x" (fence `)
+	process.AssertLogged(t, "lost: the key on the server is gone or has another owner; the command exited with code 137\n")
 
 	// With --on-lost ignore the command runs on. Its exit code counts, but never as a success.
 	for own, want := range map[int]int{0: cli.ExitLost, 4: 4} {
-		p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--on-lost", "ignore", "y", "--", "sh", "-c",
+		process := clitest.Start(t, nil, "run", "--redis", server.URL(), "--on-lost", "ignore", "y", "--", "sh", "-c",
 			fmt.Sprintf("trap 'exit %d' HUP; echo ready >&2; while :; do sleep 0.1; done", own))
-		p.WaitForLog("ready")
+		process.WaitForLog("ready")
 		server.Do(t, "DEL", "lockkeeper:y")
-		if code := p.SignalAndWait(syscall.SIGHUP); code != want {
+		if code := process.SignalAndWait(syscall.SIGHUP); code != want {
 			t.Errorf("exit code %d of a command that ended with %d", code, own)
 		}
-		p.AssertLogged(t, "the command kept running without the lock")
+		process.AssertLogged(t, "the command kept running without the lock")
 	}
 }
 
@@ -295,26 +295,26 @@ func TestRunLosesRedis(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	proxy := redistest.NewProxy(t, server.Addr())
-	p := clitest.Start(t, nil, "run", "--redis", "redis://"+proxy.Addr(), "--ttl", "30s", "x", "--", "sh", "-c", stubborn)
-	pid := pid(p)
+	process := clitest.Start(t, nil, "run", "--redis", "redis://"+proxy.Addr(), "--ttl", "30s", "x", "--", "sh", "-c", stubborn)
+	pid := pid(process)
 	proxy.DropTraffic()
 	redistest.WaitFor(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
 	if alive(t, pid) {
 		t.Error("the lock is free, and the command runs")
 	}
-	assert.Equal(t, p.WaitForExit(), cli.ExitLost)
-	p.AssertLogged(t, "no renewal was answered in time")
+	assert.Equal(t, process.WaitForExit(), cli.ExitLost)
+	process.AssertLogged(t, "no renewal was answered in time")
 }
 
 func TestRunIsKilled(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "x", "--", "sh", "-c", stubborn)
-	pid := pid(p)
+	process := clitest.Start(t, nil, "run", "--redis", server.URL(), "x", "--", "sh", "-c", stubborn)
+	pid := pid(process)
 	// pkill -f lockkeeper must not also hit the process that ends the command.
-	found, err := exec.Command("pgrep", "-a", "-f", "-P", strconv.Itoa(p.Cmd.Process.Pid), "lockkeeper").Output()
+	found, err := exec.Command("pgrep", "-a", "-f", "-P", strconv.Itoa(process.Cmd.Process.Pid), "lockkeeper").Output()
 	assert.Error(t, err, "it has the name of the program", found)
-	p.SignalAndWait(syscall.SIGKILL)
+	process.SignalAndWait(syscall.SIGKILL)
 	redistest.WaitFor(t, "the command is dead", func() bool { return !alive(t, pid) })
 }
 
@@ -328,21 +328,21 @@ func TestRunEndsOtherGroups(t *testing.T) {
 	clitest.RequireProgram(t, "timeout")
 	server := redistest.Start(t)
 	script := "timeout 600 sh -c '" + strings.ReplaceAll(stubborn, "'", `"`) + "'; echo never >&2"
-	for how, end := range map[string]func(p *clitest.Process) int{
-		"SIGTERM": func(p *clitest.Process) int { return p.SignalAndWait(syscall.SIGTERM) },
-		"SIGKILL": func(p *clitest.Process) int { return p.SignalAndWait(syscall.SIGKILL) },
-		"a loss": func(p *clitest.Process) int {
+	for how, end := range map[string]func(process *clitest.Process) int{
+		"SIGTERM": func(process *clitest.Process) int { return process.SignalAndWait(syscall.SIGTERM) },
+		"SIGKILL": func(process *clitest.Process) int { return process.SignalAndWait(syscall.SIGKILL) },
+		"a loss": func(process *clitest.Process) int {
 			server.Do(t, "DEL", "lockkeeper:a loss")
-			return p.WaitForExit()
+			return process.WaitForExit()
 		},
 	} {
-		p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "10s", "--grace", "50ms", how, "--", "sh", "-c", script)
-		pid := pid(p)
-		end(p)
+		process := clitest.Start(t, nil, "run", "--redis", server.URL(), "--ttl", "10s", "--grace", "50ms", how, "--", "sh", "-c", script)
+		pid := pid(process)
+		end(process)
 		if how == "SIGKILL" {
 			redistest.WaitFor(t, "the guard has killed it", func() bool { return !alive(t, pid) })
 		}
-		if alive(t, pid) || strings.Contains(p.Stderr(), "never") {
+		if alive(t, pid) || strings.Contains(process.Stderr(), "never") {
 			t.Errorf("after %s process %d runs on", how, pid)
 		}
 	}
@@ -368,10 +368,10 @@ func TestRunHolds(t *testing.T) {
 	if server.Do(t, "EXISTS", "lockkeeper:z") != int64(0) {
 		t.Error("the lock is held after --max-hold")
 	}
-	p := clitest.Start(t, nil, "run", "--redis", server.URL(), "--min-hold", "1m", "l", "--", "sh", "-c", "trap 'exit 0' HUP; echo ready >&2; while :; do sleep 0.1; done")
-	p.WaitForLog("ready")
+	process := clitest.Start(t, nil, "run", "--redis", server.URL(), "--min-hold", "1m", "l", "--", "sh", "-c", "trap 'exit 0' HUP; echo ready >&2; while :; do sleep 0.1; done")
+	process.WaitForLog("ready")
 	server.Do(t, "SET", "lockkeeper:l", "another")
-	if code := p.SignalAndWait(syscall.SIGHUP); code != cli.ExitLost || server.Do(t, "PTTL", "lockkeeper:l") != int64(-1) {
+	if code := process.SignalAndWait(syscall.SIGHUP); code != cli.ExitLost || server.Do(t, "PTTL", "lockkeeper:l") != int64(-1) {
 		t.Errorf("exit code %d of a run that has lost its lock, or the lock of another has a TTL now", code)
 	}
 }
@@ -426,8 +426,8 @@ func TestRunInOrder(t *testing.T) {
 		fmt.Fprintln(&want, i)
 	}
 	server.Do(t, "DEL", "lockkeeper:x")
-	for i, p := range all {
-		if code := p.WaitForExit(); code != 0 {
+	for i, process := range all {
+		if code := process.WaitForExit(); code != 0 {
 			t.Errorf("number %d: exit code %d", i, code)
 		}
 	}

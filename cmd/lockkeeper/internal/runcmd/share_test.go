@@ -124,10 +124,10 @@ func TestRunLosesItsSlot(t *testing.T) {
 	s := newShareStage(t)
 	s.take(s.locks.Semaphore("x", 2))
 	for _, flags := range []string{"--slots 2", "--slots 2 --min-hold 1h"} {
-		p := s.start(flags)
-		p.WaitForLog("runs in slot 1")
+		process := s.start(flags)
+		process.WaitForLog("runs in slot 1")
 		require.NoError(t, s.locks.Break(clitest.Context(t), "x", s.holds()[1].Holder.Fence))
-		code := p.SignalAndWait(syscall.SIGHUP)
+		code := process.SignalAndWait(syscall.SIGHUP)
 		assert.Equal(t, code, cli.ExitLost, flags)
 		assert.Len(t, s.holds(), 1, flags)
 	}

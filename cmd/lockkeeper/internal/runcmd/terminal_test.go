@@ -50,16 +50,16 @@ func TestRunOnTerminals(t *testing.T) {
 func TestRunCtrlC(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	w := clitest.NewTerminal(t, server)
+	terminal := clitest.NewTerminal(t, server)
 	for _, command := range []string{
 		"for i in 1 2; do $run x -- sh -c 'echo now $0; exec sleep 600' $i; done\n",
 		"for i in 1 2; do $run x -- sh -c 'echo now $0; exec sleep 600' $i | cat; done\n",
 		"bash -c 'for i in 1 2; do $run x -- sh -c \"echo now \\$0; exec sleep 600\" $i; done'\n",
 	} {
-		w.Type(command)
-		w.WaitForOutput("\nnow 1\r\n")
-		w.Type(clitest.CtrlC)
-		assert.NotContains(t, w.WaitForOutput("ready> "), "now 2", command)
+		terminal.Type(command)
+		terminal.WaitForOutput("\nnow 1\r\n")
+		terminal.Type(clitest.CtrlC)
+		assert.NotContains(t, terminal.WaitForOutput("ready> "), "now 2", command)
 		redistest.WaitFor(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
 	}
 }
@@ -67,17 +67,17 @@ func TestRunCtrlC(t *testing.T) {
 // TestRunInTheBackground: a command that wants to read stops, until it has the terminal.
 func TestRunInTheBackground(t *testing.T) {
 	t.Parallel()
-	w := clitest.NewTerminal(t, redistest.Start(t))
-	w.Type("$run x -- sh -c 'read name; echo hello $name' &\n")
-	w.WaitForOutput("ready> ")
+	terminal := clitest.NewTerminal(t, redistest.Start(t))
+	terminal.Type("$run x -- sh -c 'read name; echo hello $name' &\n")
+	terminal.WaitForOutput("ready> ")
 	redistest.WaitFor(t, "the shell says that it has stopped", func() bool {
-		w.Type("\n")
-		return strings.Contains(w.WaitForOutput("ready> "), "Stopped")
+		terminal.Type("\n")
+		return strings.Contains(terminal.WaitForOutput("ready> "), "Stopped")
 	})
-	w.Type("fg\n")
-	w.WaitForOutput("read name")
-	w.Type("Bob\n")
-	w.WaitForOutput("hello Bob\r\n")
+	terminal.Type("fg\n")
+	terminal.WaitForOutput("read name")
+	terminal.Type("Bob\n")
+	terminal.WaitForOutput("hello Bob\r\n")
 }
 
 // TestRunStoppedForTooLong: a command whose lock was lost while it was stopped does nothing
@@ -86,12 +86,12 @@ func TestRunStoppedForTooLong(t *testing.T) {
 	testcost.Long(t, "the tests that wait for a whole TTL")
 	t.Parallel()
 	server := redistest.Start(t)
-	w := clitest.NewTerminal(t, server)
-	w.Type("$run --ttl 10s x -- sh -c 'trap \"echo I go on\" TERM CONT; echo begun; while :; do :; done'; echo code=$?\n")
-	w.WaitForOutput("begun\r\n")
-	w.Type(clitest.CtrlZ)
-	w.WaitForOutput("Stopped")
+	terminal := clitest.NewTerminal(t, server)
+	terminal.Type("$run --ttl 10s x -- sh -c 'trap \"echo I go on\" TERM CONT; echo begun; while :; do :; done'; echo code=$?\n")
+	terminal.WaitForOutput("begun\r\n")
+	terminal.Type(clitest.CtrlZ)
+	terminal.WaitForOutput("Stopped")
 	redistest.WaitFor(t, "the lock is free", func() bool { return server.Do(t, "EXISTS", "lockkeeper:x") == int64(0) })
-	w.Type("fg\n")
-	assert.NotContains(t, w.WaitForOutput("was answered in time"), "\nI go on", "it has gone on")
+	terminal.Type("fg\n")
+	assert.NotContains(t, terminal.WaitForOutput("was answered in time"), "\nI go on", "it has gone on")
 }

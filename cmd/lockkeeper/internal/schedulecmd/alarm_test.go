@@ -86,12 +86,12 @@ func TestScheduleFailure(t *testing.T) {
     ping: URL/secret-3/
     on_failure: [sh, SCRIPT, OUT]
 `))
-	p := f.runs()
-	p.WaitForLog("this host can't run the on_failure command\" schedule=nightly job=flaky ")
+	process := f.runs()
+	process.WaitForLog("this host can't run the on_failure command\" schedule=nightly job=flaky ")
 	r := f.schedule("trigger broken", "--wait")
 	r.Assert(t, cli.ExitFailed, "", ": failed: attempt 3 of 3: exit code 3\n    no\\x00 disk\n    at all\n")
 	f.writes("tried\ntried\ntried\nann: nightly/broken failed 3 3 (attempt 3 of 3: exit code 3) no disk\nat all")
-	p.WaitForLog("on_failure has failed\" schedule=nightly job=broken error=\"exit code 5\"")
+	process.WaitForLog("on_failure has failed\" schedule=nightly job=broken error=\"exit code 5\"")
 	want := []string{"POST /secret-1/start", "POST /secret-1/fail: attempt 3 of 3: exit code 3\nno\x00 disk\nat all"}
 	assert.SliceEqual(t, service.of(t, "secret-1", 2), want)
 
@@ -104,12 +104,12 @@ func TestScheduleFailure(t *testing.T) {
 	// What a stop cuts short has failed, and the process ends when all have heard of it.
 	f.schedule("trigger slow").Assert(t, cli.ExitOK, "", "")
 	f.writes("slow")
-	p.Stop()
+	process.Stop()
 	f.writes(": nightly/slow stopped 1 143 (its scheduler was shut down: ended with exit code 143) ")
 	if got := service.of(t, "secret-3", 2); got[0] != "POST /secret-3/start" || !strings.HasPrefix(got[1], "POST /secret-3/fail: its scheduler was shut down") {
 		t.Errorf("got %q", got)
 	}
-	said := p.Stderr()
+	said := process.Stderr()
 	for _, verb := range []string{"ls", "ls --json", "history broken --json"} {
 		said += f.schedule(verb).Stdout
 	}

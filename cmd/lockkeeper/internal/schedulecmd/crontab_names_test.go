@@ -185,19 +185,19 @@ func (s *taskStage) status(v clitest.Version, tasks string) (found status) {
 // start starts a process, and waits until Redis has it and its jobs.
 func (s *taskStage) start(v clitest.Version, tasks string) *clitest.Process {
 	s.t.Helper()
-	p := v.Start(s.t, s.args(tasks, "run")...)
-	s.awaitAgreement(v, tasks, p)
-	return p
+	process := v.Start(s.t, s.args(tasks, "run")...)
+	s.awaitAgreement(v, tasks, process)
+	return process
 }
 
 // awaitAgreement waits until a process has the names that schedule ls has for its file.
-func (s *taskStage) awaitAgreement(v clitest.Version, tasks string, p *clitest.Process) {
+func (s *taskStage) awaitAgreement(v clitest.Version, tasks string, process *clitest.Process) {
 	s.t.Helper()
 	redistest.WaitFor(s.t, "the process has the jobs of its file", func() bool {
 		found, agrees := s.status(v, tasks), false
-		for _, process := range found.Processes {
-			if strings.HasSuffix(process.Label, fmt.Sprint("/", p.Cmd.Process.Pid)) {
-				agrees = !process.ConfigDiffers
+		for _, member := range found.Processes {
+			if strings.HasSuffix(member.Label, fmt.Sprint("/", process.Cmd.Process.Pid)) {
+				agrees = !member.ConfigDiffers
 			}
 		}
 		for _, job := range found.Jobs {
@@ -217,10 +217,10 @@ func TestCrontabKeepsNames(t *testing.T) {
 	t.Parallel()
 	s := newTaskStage(t, "0 0 1 1 *")
 	names := s.checkedNames("", "abc")
-	p := s.start("", "abc")
+	process := s.start("", "abc")
 	clitest.Run(t, s.args("abc", "pause --reason retired "+names[0])...).Assert(t, cli.ExitOK, "", "")
 	clitest.Run(t, s.args("abc", "trigger --wait "+names[2])...).Assert(t, cli.ExitOK, "", "")
-	p.Stop()
+	process.Stop()
 	for _, tasks := range []string{"bc", "c", "dc"} {
 		s.start("", tasks).Stop()
 		jobs := s.status("", tasks).Jobs
@@ -253,7 +253,7 @@ func TestCrontabAfterALossOfData(t *testing.T) {
 	s := newTaskStage(t, "0 0 1 1 *")
 	s.start("", "b").Stop()
 	name := s.status("", "b").Jobs[0].Name
-	p := s.start("", "ab")
+	process := s.start("", "ab")
 	s.server.Do(t, "DEL", key)
 	redistest.WaitFor(t, "the records are back", func() bool { return s.server.Do(t, "EXISTS", key) == int64(1) })
 	if got := s.status("", "ab").Jobs[1].Name; got != name {
@@ -266,7 +266,7 @@ func TestCrontabAfterALossOfData(t *testing.T) {
 	other := &taskStage{t, redistest.Start(t), s.times, s.out}
 	other.start("", "ab").Stop()
 	s.server.Do(t, "HSET", key, "digest", other.server.Do(t, "HGET", key, "digest").(string), "jobs", other.server.Do(t, "HGET", key, "jobs").(string))
-	p.WaitForLog("to match other schedulers")
+	process.WaitForLog("to match other schedulers")
 	redistest.WaitFor(t, "the job has its new name", func() bool {
 		return s.server.Do(t, "EXISTS", "lockkeeper:schedule:{sync/"+s.checkedNames("", "ab")[1]+"}:state") == int64(1)
 	})
@@ -277,7 +277,7 @@ func TestCrontabAfterALossOfData(t *testing.T) {
 		return strings.Contains(history, "outcome")
 	})
 	assert.Contains(t, history, `"ok"`, "the command was ended")
-	p.Stop()
+	process.Stop()
 }
 
 // wantOnce checks that these tasks have run a tick, and that no task has run any tick twice.

@@ -42,8 +42,8 @@ WHO="$USER "
 		t.Fatalf("the job is %q", job)
 	}
 	run("trigger "+job).Assert(t, cli.ExitFailed, "", "start one: lockkeeper schedule run --crontab "+file+" --name ann --redis "+server.URL()+"\n")
-	p := clitest.Start(t, nil, "schedule", "run", "--crontab", file, "--redis", server.URL())
-	p.WaitForLog("msg=started schedule=ann jobs=1")
+	process := clitest.Start(t, nil, "schedule", "run", "--crontab", file, "--redis", server.URL())
+	process.WaitForLog("msg=started schedule=ann jobs=1")
 	redistest.WaitFor(t, "others see the process", func() bool { return strings.HasPrefix(run("ls").Stdout, "OK: 1 process runs 1 job") })
 	me, err := user.Current()
 	require.NoError(t, err)
@@ -53,7 +53,7 @@ WHO="$USER "
 	run("pause "+job, "--reason", "x").Assert(t, cli.ExitOK, "is paused until you run lockkeeper schedule resume "+job+" --crontab ", "")
 	run("resume "+job).Assert(t, cli.ExitOK, " resumed\n", "")
 	clitest.Run(t, "__complete", "schedule", "trigger", "--crontab", file, "").Assert(t, cli.ExitOK, job+"\n", "")
-	p.Stop()
+	process.Stop()
 }
 
 func TestCrontabUsage(t *testing.T) {
@@ -125,8 +125,8 @@ func TestCrontabOfOtherUser(t *testing.T) {
 	server := redistest.Start(t)
 	file := clitest.WriteFile(t, "system", "CRON_TZ=UTC\n@yearly nobody id -un; id -G; exit 3\n")
 	args := []string{"--crontab", file, "--crontab-users", "--redis", server.URL()}
-	p := clitest.Start(t, nil, append([]string{"schedule", "run"}, args...)...)
-	p.WaitForLog("started")
+	process := clitest.Start(t, nil, append([]string{"schedule", "run"}, args...)...)
+	process.WaitForLog("started")
 	name := strings.Split(clitest.Run(t, append([]string{"schedule", "check"}, args...)...).Stdout, "\n")[2]
 	name, _, _ = strings.Cut(name, ":")
 	redistest.WaitFor(t, "others see the process", func() bool {

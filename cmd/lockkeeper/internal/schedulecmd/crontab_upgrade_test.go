@@ -65,8 +65,8 @@ func testMixedCrontab(t *testing.T, first, second clitest.Version) {
 			return hasFinished(t, v, args("ls"), tick)
 		})
 	}
-	for _, p := range processes {
-		p.Stop()
+	for _, process := range processes {
+		process.Stop()
 	}
 	ran := slices.Sorted(strings.Lines(clitest.ReadFile(t, out)))
 	assert.Len(t, slices.Compact(slices.Clone(ran)), len(ran), "a tick has run twice", ran)
@@ -129,8 +129,8 @@ func testMixedEqualLines(t *testing.T, first, second clitest.Version) {
 			hasFinished(t, "", different.args("bc", "ls"), tick) && hasFinished(t, release, different.args("abc", "ls"), tick) &&
 			hasFinished(t, "", edited.args("bc", "ls"), tick) && hasFinished(t, release, edited.args("bc", "ls"), tick)
 	})
-	for _, p := range processes {
-		p.Stop()
+	for _, process := range processes {
+		process.Stop()
 	}
 	same.wantOnce("the same file", "bc", tick)
 	different.wantOnce("different files", "abc", tick)

@@ -24,24 +24,24 @@ func overwrite(t *testing.T, path, text string) {
 func TestReloadLetsARunFinish(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, quiet+"  - {name: export, every: 100000h, shell: 'echo begun >> OUT; until [ -e OUT.go ]; do sleep 0.05; done; echo v1 >> OUT'}\n")
-	p := clitest.Start(t, nil, f.args("run --reload", clitest.WithMetrics...)...)
-	f.sees(p)
+	process := clitest.Start(t, nil, f.args("run --reload", clitest.WithMetrics...)...)
+	f.sees(process)
 	f.schedule("trigger", "export").Assert(t, cli.ExitOK, "", "")
 	f.writes("begun")
 
 	overwrite(t, f.file, clitest.ReadFile(t, f.with("  - {name: export, every: 100000h, leader: true, shell: 'echo v2 >> OUT'}\n")))
-	p.SendSignal(syscall.SIGHUP)
-	p.WaitForLog("msg=reloaded schedule=nightly jobs=1")
+	process.SendSignal(syscall.SIGHUP)
+	process.WaitForLog("msg=reloaded schedule=nightly jobs=1")
 	f.until("one scheduler has the new file", func(s *status) bool { return len(s.Processes) == 1 && !s.Processes[0].ConfigDiffers })
 	f.schedule("trigger", "export").Assert(t, cli.ExitOK, "", "")
 	overwrite(t, f.out+".go", "")
 
-	p.WaitForMetrics(`lockkeeper_schedule_runs_total{name="export",outcome="ok",schedule="nightly"} 2`, `lockkeeper_leader{name="schedule:{nightly/export}"} 1`)
+	process.WaitForMetrics(`lockkeeper_schedule_runs_total{name="export",outcome="ok",schedule="nightly"} 2`, `lockkeeper_leader{name="schedule:{nightly/export}"} 1`)
 	got := f.written()
 	assert.SliceEqual(t, got, []string{"begun", "v1", "v2"})
-	_, body := p.Get("/metrics")
+	_, body := process.Get("/metrics")
 	assert.NotContains(t, body, "quiet", "the removed job still has metrics")
-	p.Stop()
+	process.Stop()
 }
 
 func TestFailedReloadKeepsTheOldJobs(t *testing.T) {
@@ -49,22 +49,22 @@ func TestFailedReloadKeepsTheOldJobs(t *testing.T) {
 	f := newFleet(t, quiet)
 	valid := clitest.ReadFile(t, f.file)
 	validCopy := clitest.WriteFile(t, "copy.yaml", valid)
-	p := clitest.Start(t, nil, f.args("run --reload", clitest.WithMetrics...)...)
-	f.sees(p)
-	p.WaitForMetrics(reloadOK + "1")
+	process := clitest.Start(t, nil, f.args("run --reload", clitest.WithMetrics...)...)
+	f.sees(process)
+	process.WaitForMetrics(reloadOK + "1")
 	wantRejected := func(message string) {
 		t.Helper()
-		p.SendSignal(syscall.SIGHUP)
-		p.WaitForLog(message)
-		p.WaitForMetrics(reloadOK + "0")
+		process.SendSignal(syscall.SIGHUP)
+		process.WaitForLog(message)
+		process.WaitForMetrics(reloadOK + "0")
 		clitest.Run(t, "schedule", "trigger", "nightly/quiet", "--wait", "--redis", f.server.URL()).Assert(t, cli.ExitOK, "", "")
 		redistest.WaitFor(t, "the check reports the failed reload", func() bool {
 			check := clitest.Run(t, "schedule", "ls", "-f", validCopy, "--check", "--redis", f.server.URL())
 			return check.Code == 1 && strings.Contains(check.Stdout, "RELOAD FAILED: the old jobs are still running on ")
 		})
 		overwrite(t, f.file, valid)
-		p.SendSignal(syscall.SIGHUP)
-		p.WaitForMetrics(reloadOK + "1")
+		process.SendSignal(syscall.SIGHUP)
+		process.WaitForMetrics(reloadOK + "1")
 		f.until("the status recovers", func(s *status) bool { return s.State == "OK" })
 	}
 	for _, tt := range []struct{ text, message string }{
@@ -85,11 +85,11 @@ func TestReloadNoticesAnEditedCrontab(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, quiet)
 	crontab := clitest.WriteFile(t, "nightly.crontab", "CRON_TZ=UTC\n@yearly true\n")
-	p := clitest.Start(t, nil, "schedule", "run", "--reload", "--crontab", crontab, "--redis", f.server.URL())
-	f.sees(p)
+	process := clitest.Start(t, nil, "schedule", "run", "--reload", "--crontab", crontab, "--redis", f.server.URL())
+	f.sees(process)
 	overwrite(t, crontab, "CRON_TZ=UTC\n@yearly true\n@yearly echo added\n")
-	p.WaitForLog("msg=reloaded schedule=nightly jobs=2")
-	p.Stop()
+	process.WaitForLog("msg=reloaded schedule=nightly jobs=2")
+	process.Stop()
 }
 
 func TestSIGHUPStopsASchedulerWithoutReload(t *testing.T) {

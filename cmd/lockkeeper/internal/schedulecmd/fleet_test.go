@@ -96,8 +96,8 @@ func TestScheduleFleet(t *testing.T) {
 func (f *fleet) lastToWrite(processes []*clitest.Process) int {
 	f.t.Helper()
 	lines := f.written()
-	return slices.IndexFunc(processes, func(p *clitest.Process) bool {
-		return strings.HasSuffix(lines[len(lines)-1], fmt.Sprint(" ", p.Cmd.Process.Pid))
+	return slices.IndexFunc(processes, func(process *clitest.Process) bool {
+		return strings.HasSuffix(lines[len(lines)-1], fmt.Sprint(" ", process.Cmd.Process.Pid))
 	})
 }
 

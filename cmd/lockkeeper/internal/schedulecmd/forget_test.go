@@ -59,16 +59,16 @@ func testForget(t *testing.T, url string, nodes ...*redistest.Server) {
 	forget("nightly", "--yes").Assert(t, cli.ExitUsage, "", `"nightly" not found in Redis`)
 
 	all := file("a", "b/c", "d", "old")
-	p := clitest.Start(t, env, "schedule", "run", "-f", all)
+	process := clitest.Start(t, env, "schedule", "run", "-f", all)
 	redistest.WaitFor(t, "the schedule runs", func() bool { return strings.Contains(do("ls", "-f", all).Stdout, "OK: 1 process runs") })
 	do("trigger", "-f", all, "old", "--wait").Assert(t, cli.ExitOK, "", "")
 	forget("nightly", "--yes").Assert(t, cli.ExitFailed, "", "nightly is still running on ")
 	forget("nightly/old", "--yes").Assert(t, cli.ExitFailed, "", " runs nightly/old, or did in the last few minutes")
 
 	// Another process runs a file without the job, and has not reported it for ten minutes.
-	p.SignalAndWait(syscall.SIGTERM)
+	process.SignalAndWait(syscall.SIGTERM)
 	few := file("a", "b/c", "d")
-	p = clitest.Start(t, env, "schedule", "run", "-f", few)
+	process = clitest.Start(t, env, "schedule", "run", "-f", few)
 	redistest.WaitFor(t, "the schedule runs again", func() bool { return strings.Contains(do("ls", "-f", few).Stdout, "OK: 1 process runs") })
 	for _, node := range nodes {
 		if len(node.Do(t, "KEYS", "*{nightly/old}:state").([]any)) > 0 {
@@ -82,7 +82,7 @@ func testForget(t *testing.T, url string, nodes ...*redistest.Server) {
 	assert.NotContains(t, left, "old")
 	assert.Contains(t, left, "{nightly/b/c}:state")
 
-	p.SignalAndWait(syscall.SIGTERM)
+	process.SignalAndWait(syscall.SIGTERM)
 	forget("nightly").Assert(t, cli.ExitUsage, "", "Forget nightly? This deletes the history and pause state of 3 jobs. Can't prompt without a terminal; to confirm, add --yes")
 	if r := forget("nightly", "--yes"); r.Code != cli.ExitOK || r.Stdout != "deleted nightly/a and its history\ndeleted nightly/b/c and its history\ndeleted nightly/d and its history\n" {
 		t.Errorf("a schedule that no process runs: %+v", r)

@@ -15,13 +15,13 @@ func TestMetrics(t *testing.T) {
 	f := newFleet(t, `  - {name: led, every: 24h, leader: true, shell: "true"}
   - {name: shared, every: 24h, shell: "true"}
 `)
-	p := clitest.Start(t, nil, f.args("run", clitest.WithMetrics...)...)
+	process := clitest.Start(t, nil, f.args("run", clitest.WithMetrics...)...)
 	const runs = `lockkeeper_schedule_runs_total{name="shared",outcome="%s",schedule="nightly"} %d`
-	p.WaitForMetrics(`lockkeeper_leader{name="schedule:{nightly/led}"} 1`, "lockkeeper_leases 1", fmt.Sprintf(runs, "ok", 0))
-	f.sees(p)
+	process.WaitForMetrics(`lockkeeper_leader{name="schedule:{nightly/led}"} 1`, "lockkeeper_leases 1", fmt.Sprintf(runs, "ok", 0))
+	f.sees(process)
 	clitest.Run(t, f.args("trigger", "shared", "--wait")...)
-	p.WaitForMetrics(fmt.Sprintf(runs, "ok", 1), fmt.Sprintf(runs, "failed", 0))
-	code, text := p.Get("/check/schedule/nightly/shared")
+	process.WaitForMetrics(fmt.Sprintf(runs, "ok", 1), fmt.Sprintf(runs, "failed", 0))
+	code, text := process.Get("/check/schedule/nightly/shared")
 	assert.Equal(t, code, http.StatusOK, "the check of a job", text)
 	second := clitest.Start(t, nil, f.args("run", clitest.WithMetrics...)...)
 	second.WaitForMetrics(`lockkeeper_leader{name="schedule:{nightly/led}"} 0`, "lockkeeper_leases 0")

@@ -32,8 +32,8 @@ func TestStopCommand(t *testing.T) {
   - {name: fails, every: 24h, retries: 1, retry_pause: 1h, shell: "echo no disk; exit 3"}
   - {name: drains, every: 24h, shell: "echo drains >> OUT; `+forever+`"}
 `)
-	p := clitest.Start(t, nil, f.args("run", "--finish", "1h")...)
-	f.sees(p)
+	process := clitest.Start(t, nil, f.args("run", "--finish", "1h")...)
+	f.sees(process)
 	f.schedule("stop polite").Assert(t, cli.ExitFailed, "", "polite is not running, so nothing was stopped")
 	f.schedule("stop polite", "--run", "").Assert(t, cli.ExitUsage, "", "must be a run ID")
 	for _, job := range []string{"polite", "deaf", "drains", "fails"} {
@@ -57,10 +57,10 @@ func TestStopCommand(t *testing.T) {
 	f.schedule("logs deaf").Assert(t, cli.ExitOK, "", "because it printed nothing\n")
 	f.schedule("logs fails").Assert(t, cli.ExitOK, "no disk\n", "failed: attempt 1 of 2: exit code 3")
 
-	require.NoError(t, p.Cmd.Process.Signal(syscall.SIGTERM))
+	require.NoError(t, process.Cmd.Process.Signal(syscall.SIGTERM))
 	f.until("the process shuts down", func(s *status) bool { return len(s.Processes) == 0 })
 	f.schedule("stop drains").Assert(t, cli.ExitOK, "drains is stopped\n", "")
-	p.WaitForLog("msg=stopped")
+	process.WaitForLog("msg=stopped")
 	if got := strings.Join(f.written(), " "); got != "polite deaf drains told" {
 		t.Errorf("the jobs have written %q", got)
 	}
@@ -140,7 +140,7 @@ func testLogs(t *testing.T, url string) {
 	do := func(args string) clitest.Result {
 		return clitest.RunWithEnv(t, env, append([]string{"schedule"}, strings.Fields(args)...)...)
 	}
-	p := clitest.Start(t, env, "schedule", "run", "-f", file)
+	process := clitest.Start(t, env, "schedule", "run", "-f", file)
 	redistest.WaitFor(t, "the schedule runs", func() bool {
 		return strings.Contains(do("ls -f "+file).Stdout, "OK: 1 process runs") && do("logs nightly/talks").Code+do("logs nightly/floods").Code == 0
 	})
@@ -166,7 +166,7 @@ func testLogs(t *testing.T, url string) {
 	r := do("logs nightly/floods")
 	assert.Equal(t, len(r.Stdout), 64<<10)
 	assert.Contains(t, r.Stderr, " bytes omitted")
-	p.Stop()
+	process.Stop()
 	do("forget nightly --yes").Assert(t, cli.ExitOK, "", "")
 }
 
@@ -176,16 +176,16 @@ func TestKeepOutput(t *testing.T) {
 	const job = `  - {name: leaks, every: 24h, shell: "echo hunter2; exit 1", on_failure: [sh, -c, 'env | grep hunter2 >> OUT']}` + "\n"
 	const outputKey = "lockkeeper:schedule:{nightly}:state"
 	f := newFleet(t, job)
-	p := f.runs()
+	process := f.runs()
 	f.schedule("trigger leaks", "--wait").Assert(t, cli.ExitFailed, "", "hunter2")
 	f.schedule("logs leaks").Assert(t, cli.ExitOK, "hunter2\n", "")
-	p.Stop()
+	process.Stop()
 	for i, args := range [][]string{f.args("run", "--keep-output=false"), {"schedule", "run", "--redis", f.server.URL(), "-f", f.with(job + "keep_output: false\n")}} {
-		p = clitest.Start(t, nil, args...)
-		f.sees(p)
+		process = clitest.Start(t, nil, args...)
+		f.sees(process)
 		redistest.WaitFor(t, "the earlier output is deleted", func() bool { return f.server.Do(t, "EXISTS", outputKey) == int64(0) })
 		f.schedule("trigger leaks", "--wait").Assert(t, cli.ExitFailed, "", "exit code 1")
-		p.Stop()
+		process.Stop()
 		latest := fmt.Sprint(f.server.Do(t, "LINDEX", "lockkeeper:schedule:{nightly/leaks}:runs", "0"))
 		if strings.Contains(latest, "hunter2") || f.server.Do(t, "EXISTS", outputKey) != int64(0) {
 			t.Errorf("%q: Redis has the output; the history has %q", args, latest)
@@ -208,15 +208,15 @@ func TestBackgroundTasksOfACrontab(t *testing.T) {
 		return append([]string{"schedule", "--crontab", crontab, "--redis", f.server.URL()}, words...)
 	}
 	job := regexp.MustCompile(`(?m)^(\S+): cron `).FindStringSubmatch(clitest.Run(t, args("check")...).Stdout)[1]
-	p := clitest.Start(t, nil, args("run", "--log-format", "json")...)
+	process := clitest.Start(t, nil, args("run", "--log-format", "json")...)
 	redistest.WaitFor(t, "the schedule runs", func() bool { return strings.Contains(clitest.Run(t, args("ls")...).Stdout, "OK: 1 process runs") })
 	for range 2 {
 		clitest.Run(t, args("trigger", job, "--wait")...).Assert(t, cli.ExitOK, "succeeded", "")
 	}
 	clitest.Run(t, args("ls")...).Assert(t, cli.ExitOK, "OK: 1 process runs", "")
 	f.touch(".1")
-	p.WaitForLog(`"msg":"late"`)
-	p.Stop()
+	process.WaitForLog(`"msg":"late"`)
+	process.Stop()
 	f.touch(".2")
 	f.writes("finished\nfinished")
 }
@@ -225,8 +225,8 @@ func TestBackgroundTasksOfACrontab(t *testing.T) {
 func TestUpgradeStopAndLogs(t *testing.T) {
 	clitest.Upgrade(t, func(t *testing.T, first, second clitest.Version) {
 		f := newFleet(t, `  - {name: hangs, every: 24h, shell: "echo begun; echo begun >> OUT; `+forever+`"}`+"\n")
-		p := first.Start(t, f.args("run")...)
-		f.sees(p)
+		process := first.Start(t, f.args("run")...)
+		f.sees(process)
 		second.Program(t, f.args("trigger hangs")...).Assert(t, cli.ExitOK, "", "")
 		f.writes("begun")
 		if f.status().Jobs[0].Unstoppable {

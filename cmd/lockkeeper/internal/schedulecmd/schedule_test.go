@@ -60,25 +60,25 @@ func (f *fleet) schedule(verb string, more ...string) clitest.Result {
 // starts starts a process.
 func (f *fleet) starts(env ...string) *clitest.Process {
 	f.t.Helper()
-	p := clitest.Start(f.t, env, f.args("run")...)
-	p.WaitForLog("msg=started schedule=nightly")
-	return p
+	process := clitest.Start(f.t, env, f.args("run")...)
+	process.WaitForLog("msg=started schedule=nightly")
+	return process
 }
 
 // runs starts a process, and waits until others see it.
 func (f *fleet) runs(env ...string) *clitest.Process {
 	f.t.Helper()
-	p := f.starts(env...)
-	f.sees(p)
-	return p
+	process := f.starts(env...)
+	f.sees(process)
+	return process
 }
 
 // sees waits until a process is there for others.
-func (f *fleet) sees(p *clitest.Process) {
+func (f *fleet) sees(process *clitest.Process) {
 	f.t.Helper()
 	f.until("the process is there", func(s *status) bool {
 		return slices.ContainsFunc(s.Processes, func(other monitor.ScheduleProcess) bool {
-			return strings.HasSuffix(other.Label, fmt.Sprint("/", p.Cmd.Process.Pid))
+			return strings.HasSuffix(other.Label, fmt.Sprint("/", process.Cmd.Process.Pid))
 		})
 	})
 }
@@ -164,14 +164,14 @@ func TestScheduleWithoutRedis(t *testing.T) {
 	for _, verb := range []string{"ls", "history often", "trigger often", "pause often --reason x", "resume often"} {
 		f.schedule(verb).Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+f.server.Addr()+": ")
 	}
-	p := f.starts()
-	p.WaitForLog("waiting for it")
+	process := f.starts()
+	process.WaitForLog("waiting for it")
 	f.server.Restart()
 	f.writes("ran")
-	log := p.Stderr()
+	log := process.Stderr()
 	assert.Equal(t, strings.Count(log, "connection refused"), strings.Count(log, "waiting for it"), "more than one line for an outage", log)
-	p.Stop()
-	p.AssertLogged(t, "msg=stopped schedule=nightly")
+	process.Stop()
+	process.AssertLogged(t, "msg=stopped schedule=nightly")
 
 	f.server.Do(t, "ACL", "SETUSER", "poor", "on", ">pw", "~*", "&*", "+@all", "-hgetall")
 	poor := clitest.Run(t, "schedule", "run", "-f", f.file, "--redis", "redis://poor:pw@"+f.server.Addr())
@@ -187,14 +187,14 @@ func TestScheduleLosesRedis(t *testing.T) {
   - {name: deaf, every: 24h, grace: 10m, shell: "trap '' TERM; echo deaf >> OUT; while :; do sleep 0.1; done"}
 ttl: 20s
 `)
-	p := f.runs()
+	process := f.runs()
 	f.schedule("trigger deaf").Assert(t, cli.ExitOK, "", "")
 	f.writes("deaf")
 	f.schedule("trigger long").Assert(t, cli.ExitOK, "triggered long; see lockkeeper schedule ls -f "+f.file+" --redis "+f.server.URL()+"\n", "")
 	f.writes("began")
 	f.server.Kill()
 	f.writes("told")
-	p.WaitForLog("outcome=lost error=\"its lock was lost: killed with SIGKILL because it did not exit in time after SIGTERM: ") // long before its grace is over
+	process.WaitForLog("outcome=lost error=\"its lock was lost: killed with SIGKILL because it did not exit in time after SIGTERM: ") // long before its grace is over
 	f.server.Restart()
 	f.until("it leads again", func(s *status) bool { return s.Jobs[0].Holder != nil && len(s.Processes) == 1 })
 	f.schedule("trigger long").Assert(t, cli.ExitOK, "", "")
@@ -257,8 +257,8 @@ func TestScheduleCommand(t *testing.T) {
 	f.schedule("history report").Assert(t, cli.ExitOK, "exit code 3\n", "")
 	f.schedule("history report").Assert(t, cli.ExitOK, "    no end\n", "")
 
-	p := f.runs()
-	p.WaitForLog("this host can't run a job and leaves it to others\" schedule=nightly job=none ")
+	process := f.runs()
+	process.WaitForLog("this host can't run a job and leaves it to others\" schedule=nightly job=none ")
 	f.until("all can see that", func(s *status) bool { return s.State == monitor.StateUnable })
 	f.schedule("trigger none", "--wait").Assert(t, cli.ExitFailed, "", "no host in schedule nightly can run none: ")
 	f.schedule("trigger slow", "--wait").Assert(t, cli.ExitFailed, "", ": timeout: exceeded its timeout of 300ms")
@@ -266,7 +266,7 @@ func TestScheduleCommand(t *testing.T) {
 	f.schedule("history behind").Assert(t, cli.ExitOK, "    done, but the command left processes in the background, which were killed: sleep\n", "")
 	f.schedule("ls").Assert(t, cli.ExitOK, "PROCESSES KILLED: behind left processes in the background, which were killed when its last run ended on ", "")
 	f.schedule("trigger endless", "--wait", "--timeout", "10ms").Assert(t, cli.ExitTimeout, "", "endless did not finish within 10ms, and the run has not been canceled")
-	p.SignalAndWait(syscall.SIGTERM)
+	process.SignalAndWait(syscall.SIGTERM)
 	r := f.schedule("history slow", "--json")
 	var runs []schedule.Run
 	err = json.Unmarshal([]byte(r.Stdout), &runs)
@@ -424,13 +424,13 @@ func TestScheduleWithoutReader(t *testing.T) {
 	defer reader.Close()
 	cmd := clitest.Command(t, nil, f.args("run")...)
 	cmd.Stdout, cmd.Stderr = writer, writer
-	p := clitest.StartCommand(t, cmd)
+	process := clitest.StartCommand(t, cmd)
 	_ = writer.Close()
 	redistest.WaitFor(t, "both jobs go on", func() bool {
 		ran := strings.Join(f.written(), "\n")
 		return strings.Count(ran, "loud") > 2 && strings.Count(ran, "led") > 4
 	})
-	p.Stop()
+	process.Stop()
 }
 
 // A machine without the program of a job leaves the job to others, also one that leads it, until
@@ -495,9 +495,9 @@ func TestFinishDoesNotWaitForADaemon(t *testing.T) {
     every: 100000h
     shell: setsid sh -c 'echo begun >> OUT; while [ -e OUT ]; do sleep 0.2; done' & until [ -s OUT ]; do sleep 0.1; done
 `)
-	p := f.runs("LOCKKEEPER_SCHEDULE_RUN_FINISH=1h")
+	process := f.runs("LOCKKEEPER_SCHEDULE_RUN_FINISH=1h")
 	f.schedule("trigger", "tunnel", "--wait").Assert(t, 0, "", "")
-	p.Stop()
+	process.Stop()
 }
 
 // The daemon holds the output pipes, which keeps the run open for a few seconds after its command has exited.
@@ -518,9 +518,9 @@ func TestShutdownDoesNotFailACommandThatHasExited(t *testing.T) {
         while [ -e OUT ]; do sleep 0.2; done' $$ &
       until [ -s OUT ]; do sleep 0.1; done
 `)
-	p := f.runs()
+	process := f.runs()
 	f.schedule("trigger", "tunnel").Assert(t, 0, "", "")
 	f.writes("exited")
-	p.Stop()
+	process.Stop()
 	f.schedule("history", "tunnel").Assert(t, 0, " ok ", "")
 }

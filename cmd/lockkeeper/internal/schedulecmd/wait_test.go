@@ -52,15 +52,15 @@ func (f *fleet) startWaits(stopArgs ...string) waits {
 func (w waits) all() []*clitest.Process { return []*clitest.Process{w.trigger, w.logs, w.stop} }
 
 func (w waits) noticeOutage() {
-	for _, p := range w.all() {
-		p.WaitForLog(waitsForRedis)
+	for _, process := range w.all() {
+		process.WaitForLog(waitsForRedis)
 	}
 }
 
-func wantEnd(t *testing.T, p *clitest.Process, code int, said string) {
+func wantEnd(t *testing.T, process *clitest.Process, code int, said string) {
 	t.Helper()
-	if got := p.WaitForExit(); got != code || !strings.Contains(p.Stderr(), said) {
-		t.Errorf("%q: exit code %d, want %d and %q:\n%s", p.Cmd.Args, got, code, said, p.Stderr())
+	if got := process.WaitForExit(); got != code || !strings.Contains(process.Stderr(), said) {
+		t.Errorf("%q: exit code %d, want %d and %q:\n%s", process.Cmd.Args, got, code, said, process.Stderr())
 	}
 }
 
@@ -77,9 +77,9 @@ func TestWaitsGoOnThroughARestart(t *testing.T) {
 	f.touch(".go")
 	f.writes("ended")
 	f.server.Restart("--key-load-delay", "10000", "--loading-process-events-interval-bytes", "1024")
-	for _, p := range w.all() {
-		if code := p.WaitForExit(); code == cli.ExitUnavailable || strings.Count(p.Stderr(), waitsForRedis) != 1 {
-			t.Errorf("%q: exit code %d:\n%s", p.Cmd.Args, code, p.Stderr())
+	for _, process := range w.all() {
+		if code := process.WaitForExit(); code == cli.ExitUnavailable || strings.Count(process.Stderr(), waitsForRedis) != 1 {
+			t.Errorf("%q: exit code %d:\n%s", process.Cmd.Args, code, process.Stderr())
 		}
 	}
 	wantEnd(t, w.stop, cli.ExitOK, "")
@@ -104,8 +104,8 @@ func TestWaitsEndAtARefusal(t *testing.T) {
 	f := newFleet(t, slowJob)
 	w := f.startWaits("--timeout", "0")
 	f.server.Do(t, "ACL", "SETUSER", "default", "-evalsha")
-	for _, p := range w.all() {
-		wantEnd(t, p, cli.ExitUnavailable, "NOPERM")
+	for _, process := range w.all() {
+		wantEnd(t, process, cli.ExitUnavailable, "NOPERM")
 	}
 }
 
@@ -115,8 +115,8 @@ func TestWaitsEndAtASignal(t *testing.T) {
 	w := f.startWaits("--timeout", "0")
 	f.server.Kill()
 	w.noticeOutage()
-	for _, p := range w.all() {
-		p.SendSignal(syscall.SIGINT)
+	for _, process := range w.all() {
+		process.SendSignal(syscall.SIGINT)
 	}
 	wantEnd(t, w.trigger, cli.ExitFailed, "interrupted")
 	wantEnd(t, w.logs, cli.ExitOK, "")

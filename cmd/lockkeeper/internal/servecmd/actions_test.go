@@ -38,21 +38,21 @@ func documentedRights(t *testing.T) (reads, acts []string) {
 // Every action does the same as the command of its name, answers with the result, and is recorded.
 func TestActions(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").Migrate()
-	f := binarytest.NewScheduleEnv(t, s.Server)
-	s.App.SetPoints(1, 5)
-	require.NoError(t, s.App.Set(clitest.Context(t), "player:2", "points", "many"))
+	flushEnv := clitest.NewFlushEnv(t, "").Migrate()
+	env := binarytest.NewScheduleEnv(t, flushEnv.Server)
+	flushEnv.App.SetPoints(1, 5)
+	require.NoError(t, flushEnv.App.Set(clitest.Context(t), "player:2", "points", "many"))
 	for range 2 {
-		clitest.Start(t, nil, s.Args("run")...)
+		clitest.Start(t, nil, flushEnv.Args("run")...)
 	}
-	redistest.WaitFor(t, "two processes flush", func() bool { return s.Server.Do(t, "HLEN", "lockkeeper:flush:{players}:members") == int64(2) })
-	s.Flush("drain")
-	lease, err := f.Locks.Mutex("orders:7").Try(clitest.Context(t))
+	redistest.WaitFor(t, "two processes flush", func() bool { return flushEnv.Server.Do(t, "HLEN", "lockkeeper:flush:{players}:members") == int64(2) })
+	flushEnv.Flush("drain")
+	lease, err := env.Locks.Mutex("orders:7").Try(clitest.Context(t))
 	require.NoError(t, err)
 	fence := lease.Fence().String()
 
 	reads, acts := documentedRights(t)
-	readOnly := clitest.Serve(t, clitest.CreateUser(t, s.Server, reads...))
+	readOnly := clitest.Serve(t, clitest.CreateUser(t, flushEnv.Server, reads...))
 	for _, path := range []string{"/", "/schedules/nightly/report", "/flush/players", "/locks", "/locks/orders:7", "/api/v1/actions", "/metrics"} {
 		status, body := readOnly.Request(http.MethodGet, path, nil, nil)
 		assert.Equal(t, status, http.StatusOK, path)
@@ -62,7 +62,7 @@ func TestActions(t *testing.T) {
 	_ = readOnly.Process.Cmd.Process.Kill()
 	commands := slices.DeleteFunc(reads, func(right string) bool { return right[0] != '+' })
 
-	page := clitest.Serve(t, clitest.CreateUser(t, s.Server, slices.Concat(clitest.MinimalPermissions(t), commands, acts)...), "--users", f.Users).As(ann)
+	page := clitest.Serve(t, clitest.CreateUser(t, flushEnv.Server, slices.Concat(clitest.MinimalPermissions(t), commands, acts)...), "--users", env.Users).As(ann)
 	const job, players, orders = "schedules/nightly/jobs/report/", "flush/players/", "locks/orders:7/break"
 	why := url.Values{"reason": {"a <test>"}}
 	for _, step := range []struct {
@@ -114,13 +114,13 @@ func TestActions(t *testing.T) {
 // A request without the right to act changes nothing, and neither does a request from another site.
 func TestOnlyUsersAct(t *testing.T) {
 	t.Parallel()
-	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
-	state := func() any { return f.Server.Do(t, "HGET", binarytest.JobState, "trigger") }
+	env := binarytest.NewScheduleEnv(t, redistest.Start(t))
+	state := func() any { return env.Server.Do(t, "HGET", binarytest.JobState, "trigger") }
 	const trigger = "schedules/nightly/jobs/report/trigger"
 
-	open := clitest.Serve(t, f.Server.URL())
+	open := clitest.Serve(t, env.Server.URL())
 	open.AssertAction(http.StatusForbidden, "--users FILE", trigger, nil)
-	page := clitest.Serve(t, f.Server.URL(), "--users", f.Users)
+	page := clitest.Serve(t, env.Server.URL(), "--users", env.Users)
 	page.As(bob).AssertAction(http.StatusForbidden, "bob has read-only access", trigger, nil)
 	status, _ := page.Request(http.MethodPost, "/api/v1/"+trigger, nil, nil)
 	assert.Equal(t, status, http.StatusUnauthorized, "without a user")
@@ -140,6 +140,6 @@ func TestOnlyUsersAct(t *testing.T) {
 	page.As(ann).AssertAction(http.StatusOK, "was triggered", trigger, nil)
 
 	// The port is no number, so that the command ends even if it does not check the address.
-	clitest.Run(t, "serve", "--listen", "0.0.0.0:none", "--redis", f.Server.URL()).
+	clitest.Run(t, "serve", "--listen", "0.0.0.0:none", "--redis", env.Server.URL()).
 		Assert(t, cli.ExitUsage, "", "lockkeeper serve user NAME >> users.txt\n  lockkeeper serve --listen 0.0.0.0:none --users users.txt\n")
 }

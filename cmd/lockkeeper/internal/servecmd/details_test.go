@@ -21,11 +21,11 @@ func wantHidden(t *testing.T, where, text string, secrets ...string) {
 
 func TestReadOnlyUserSeesMappings(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").Migrate()
-	worker := clitest.Start(t, nil, s.Args("run")...)
+	env := clitest.NewFlushEnv(t, "").Migrate()
+	worker := clitest.Start(t, nil, env.Args("run")...)
 	worker.WaitForLog("term began")
 	reads, _ := documentedRights(t)
-	url := clitest.CreateUser(t, s.Server, reads...)
+	url := clitest.CreateUser(t, env.Server, reads...)
 	page := clitest.Serve(t, url)
 	page.WaitForResponse("/flush/players", http.StatusOK, "<dt>Interval</dt>")
 	page.WaitForResponse("/api/v1/flush/players", http.StatusOK, `"mappings":[{"name":"player","keys":"player:{id}","type":"hash","table":"player"}`)
@@ -61,16 +61,16 @@ func TestCrontabJobsShowTheirLines(t *testing.T) {
 
 func TestChecksOmitConnectionDetails(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").Migrate()
-	require.NoError(t, s.App.Set(clitest.Context(t), "player:1", "points", "many"))
-	clitest.Start(t, nil, s.Args("run")...).WaitForLog("key parked")
-	s.Server.Do(t, "ACL", "SETUSER", "billing", "on", ">pw", "~*", "&*", "+@all")
-	url := "redis://billing@" + s.Server.Addr()
+	env := clitest.NewFlushEnv(t, "").Migrate()
+	require.NoError(t, env.App.Set(clitest.Context(t), "player:1", "points", "many"))
+	clitest.Start(t, nil, env.Args("run")...).WaitForLog("key parked")
+	env.Server.Do(t, "ACL", "SETUSER", "billing", "on", ">pw", "~*", "&*", "+@all")
+	url := "redis://billing@" + env.Server.Addr()
 	passwordFile := clitest.WriteFile(t, "it's hunter2", "pw")
-	secrets := []string{"billing", "hunter2", "--redis", s.Server.Addr()}
+	secrets := []string{"billing", "hunter2", "--redis", env.Server.Addr()}
 
 	page := clitest.Serve(t, url, "--redis-password-file", passwordFile)
-	args := append([]string{"flush", "run", "-f", s.File, "--redis", url, "--redis-password-file", passwordFile}, clitest.WithMetrics...)
+	args := append([]string{"flush", "run", "-f", env.File, "--redis", url, "--redis-password-file", passwordFile}, clitest.WithMetrics...)
 	process := clitest.Start(t, nil, args...)
 	const remedy = "lockkeeper flush parked"
 	for _, path := range []string{"/check/", "/check/flush/players"} {
@@ -83,7 +83,7 @@ func TestChecksOmitConnectionDetails(t *testing.T) {
 	}
 	process.Stop()
 
-	s.Server.Kill()
+	env.Server.Kill()
 	page = clitest.Serve(t, url, "--redis-password-file", passwordFile)
 	for _, path := range []string{"/readyz", "/check/"} {
 		wantHidden(t, path+" during an outage", page.WaitForResponse(path, http.StatusServiceUnavailable, "NO ANSWER"), secrets...)

@@ -12,15 +12,15 @@ import (
 // TestEntriesAreShown: without the file, the page, the checks and the metrics know of counters and queues.
 func TestEntriesAreShown(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").UseTakeMappings("")
-	s.Server.Do(t, "RPUSH", "log", "<b>no JSON</b>")
-	s.Server.Do(t, "HSET", "views", "post_1", "1", "total", "1")
-	worker := clitest.Start(t, nil, s.Args("run")...)
+	env := clitest.NewFlushEnv(t, "").UseTakeMappings("")
+	env.Server.Do(t, "RPUSH", "log", "<b>no JSON</b>")
+	env.Server.Do(t, "HSET", "views", "post_1", "1", "total", "1")
+	worker := clitest.Start(t, nil, env.Args("run")...)
 	worker.WaitForLog("key parked")
-	p := clitest.Serve(t, s.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
+	p := clitest.Serve(t, env.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
 	p.WaitForResponse("/flush/players", http.StatusOK, "entries don't match the mapping<small>")
-	s.SimulateRestore()
-	s.Server.Do(t, "RPUSH", "log", "1", "2", "3")
+	env.SimulateRestore()
+	env.Server.Do(t, "RPUSH", "log", "1", "2", "3")
 
 	p.AssertAction(http.StatusConflict, "flush resume --accept-restored", "flush/players/resume", nil)
 	p.WaitForResponse("/", http.StatusOK, "flush resume --accept-restored")
@@ -36,21 +36,21 @@ func TestEntriesAreShown(t *testing.T) {
 	}
 	worker.Stop()
 	p.WaitForResponse("/", http.StatusOK, `"Oldest change">unknown<`)
-	clitest.Run(t, "status", "--redis", s.Server.URL()).Assert(t, cli.ExitOK, "backlog unknown", "")
+	clitest.Run(t, "status", "--redis", env.Server.URL()).Assert(t, cli.ExitOK, "backlog unknown", "")
 }
 
 func TestDashboardReportsDiscardsAndOverwrites(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").UseTakeMappings(`  - {keys: orders, source: list, each: {value: json}, take: true, table: orders, create: true, key: {id: int64}, columns: {step: int64}}`)
-	s.Server.Do(t, "RPUSH", "log", `{"n":1,"<b>":2}`)
-	s.Server.Do(t, "HSET", "views", "post_2", "1")
-	clitest.Start(t, nil, s.Args("run")...).WaitForLog("key parked")
-	p := clitest.Serve(t, s.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
+	env := clitest.NewFlushEnv(t, "").UseTakeMappings(`  - {keys: orders, source: list, each: {value: json}, take: true, table: orders, create: true, key: {id: int64}, columns: {step: int64}}`)
+	env.Server.Do(t, "RPUSH", "log", `{"n":1,"<b>":2}`)
+	env.Server.Do(t, "HSET", "views", "post_2", "1")
+	clitest.Start(t, nil, env.Args("run")...).WaitForLog("key parked")
+	p := clitest.Serve(t, env.Server.URL(), "--users", clitest.WriteFile(t, "users.txt", binarytest.UsersText)).As(ann)
 	p.WaitForResponse("/flush/players", http.StatusOK, "take discards unmapped fields: &#34;&lt;b&gt;&#34;")
 	p.WaitForResponse("/flush/players", http.StatusOK, "<button>Retry parked keys</button>") // a delta overwrites nothing
 
 	const warning = "1 parked entry may overwrite newer values"
-	s.Server.Do(t, "RPUSH", "orders", `{"id":1,"step":"x"}`)
+	env.Server.Do(t, "RPUSH", "orders", `{"id":1,"step":"x"}`)
 	p.WaitForResponse("/flush/players", http.StatusOK, "<button>Retry parked keys...</button>")
 	p.WaitForResponse("/api/v1/flush/players/retry", http.StatusOK, warning)
 	p.AssertAction(http.StatusOK, warning, "flush/players/retry", nil)

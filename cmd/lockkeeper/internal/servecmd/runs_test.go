@@ -18,15 +18,15 @@ import (
 // Programs follow the output of a run and stop it. Users who may only look see the output only with --output-for-all.
 func TestOutputAndStop(t *testing.T) {
 	t.Parallel()
-	f := binarytest.NewScheduleEnv(t, redistest.Start(t))
+	env := binarytest.NewScheduleEnv(t, redistest.Start(t))
 	file := clitest.WriteFile(t, "daily.yaml", `schedule: daily
 jobs:
   - {name: sync, every: 24h, shell: 'printf "<b>secret\033[0m\n"; exec sleep 1000'}
 `)
-	clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", f.Server.URL())
+	clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", env.Server.URL())
 	const job, jobPage = "schedules/daily/jobs/sync/", "/schedules/daily/sync"
 	const output = "/api/v1/" + job + "output"
-	server := clitest.Serve(t, f.Server.URL(), "--users", f.Users)
+	server := clitest.Serve(t, env.Server.URL(), "--users", env.Users)
 	page := server.As(ann)
 	page.WaitForResponse("/check/schedule/daily/sync", http.StatusOK, "OK")
 	page.WaitForResponse(output, http.StatusNotFound, "has not run yet")
@@ -52,9 +52,9 @@ jobs:
 	server.As(bob).WaitForResponse(output, http.StatusForbidden, "--output-for-all")
 	body := server.As(bob).WaitForResponse(jobPage+"?run="+out.Run.ID, http.StatusOK, "requires the act role")
 	assert.NotContains(t, body, "&gt;secret", "bob sees the output")
-	clitest.Serve(t, f.Server.URL(), "--users", f.Users, "--output-for-all").As(bob).WaitForResponse(output, http.StatusOK, "<b>secret")
+	clitest.Serve(t, env.Server.URL(), "--users", env.Users, "--output-for-all").As(bob).WaitForResponse(output, http.StatusOK, "<b>secret")
 	reads, _ := documentedRights(t)
-	clitest.Serve(t, clitest.CreateUser(t, f.Server, reads...)).WaitForResponse(output, http.StatusOK, "<b>secret")
+	clitest.Serve(t, clitest.CreateUser(t, env.Server, reads...)).WaitForResponse(output, http.StatusOK, "<b>secret")
 
 	server.As(bob).AssertAction(http.StatusForbidden, "bob has read-only access", job+"stop", nil)
 	page.AssertAction(http.StatusConflict, "nothing was stopped", job+"stop", url.Values{"run": {"other"}})

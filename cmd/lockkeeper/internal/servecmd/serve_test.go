@@ -43,9 +43,9 @@ func TestTLS(t *testing.T) {
 	}
 	install(first)
 	args := []string{"serve", "--redis", first.URL(), "--redis-ca-file", file(first, "tls-ca-cert-file"), "--listen", "127.0.0.1:0", "--tls-cert"}
-	p := clitest.Start(t, nil, append(args, certificate)...)
-	p.WaitForLog("serve: started")
-	url := regexp.MustCompile(`https://\S+`).FindString(p.Stderr())
+	process := clitest.Start(t, nil, append(args, certificate)...)
+	process.WaitForLog("serve: started")
+	url := regexp.MustCompile(`https://\S+`).FindString(process.Stderr())
 	trusts := func(s *redistest.Server) error {
 		client := http.Client{Transport: &http.Transport{TLSClientConfig: s.TLSConfig(), DisableKeepAlives: true}}
 		response, err := client.Get(url + "/readyz")

@@ -27,22 +27,22 @@ func TestMain(m *testing.M) {
 // TestStatus: without a file, the command shows what needs attention, with the output of a failed job.
 func TestStatus(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").Migrate()
+	env := clitest.NewFlushEnv(t, "").Migrate()
 	status := func(more ...string) clitest.Result {
-		return clitest.Run(t, append([]string{"status", "--redis", s.Server.URL()}, more...)...)
+		return clitest.Run(t, append([]string{"status", "--redis", env.Server.URL()}, more...)...)
 	}
 	status().Assert(t, cli.ExitOK, "OK: nothing needs your attention\n\nno locks are held\n", "")
 	status("--check").Assert(t, cli.ExitOK, "OK: nothing needs your attention\n", "")
 
 	file := clitest.WriteFile(t, "nightly.yaml", "schedule: nightly\ntimezone: UTC\njobs:\n  - {name: report, cron: '30 2 * * *', shell: 'echo No space left; exit 3'}\n")
-	clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", s.Server.URL())
-	clitest.Start(t, nil, s.Args("run")...)
+	clitest.Start(t, nil, "schedule", "run", "-f", file, "--redis", env.Server.URL())
+	clitest.Start(t, nil, env.Args("run")...)
 	redistest.WaitFor(t, "the schedule has a process, and the flush an active one", func() bool {
-		flushes := fmt.Sprint(s.Server.Do(t, "HVALS", "lockkeeper:flush:{players}:members"))
-		return s.Server.Do(t, "EXISTS", "lockkeeper:schedule:{nightly}:members") == int64(1) && strings.Contains(flushes, `"epoch":1`)
+		flushes := fmt.Sprint(env.Server.Do(t, "HVALS", "lockkeeper:flush:{players}:members"))
+		return env.Server.Do(t, "EXISTS", "lockkeeper:schedule:{nightly}:members") == int64(1) && strings.Contains(flushes, `"epoch":1`)
 	})
-	clitest.Run(t, "schedule", "trigger", "-f", file, "--redis", s.Server.URL(), "report", "--wait")
-	redistest.WaitFor(t, "the job's lock is free", func() bool { return s.Server.Do(t, "EXISTS", "lockkeeper:schedule:{nightly/report}") == int64(0) })
+	clitest.Run(t, "schedule", "trigger", "-f", file, "--redis", env.Server.URL(), "report", "--wait")
+	redistest.WaitFor(t, "the job's lock is free", func() bool { return env.Server.Do(t, "EXISTS", "lockkeeper:schedule:{nightly/report}") == int64(0) })
 
 	want := regexp.MustCompile(`^RUN FAILED: nightly/report: failed \S+ ago on \S+: exit code 3; see lockkeeper schedule history nightly/report --redis redis://\S+
     No space left
@@ -66,11 +66,11 @@ $`)
 	assert.Equal(t, o.State, monitor.StateFailed)
 	assert.Len(t, o.Flushes, 1)
 
-	require.NoError(t, s.App.Set(t.Context(), "player:7", "points", "many"))
+	require.NoError(t, env.App.Set(t.Context(), "player:7", "points", "many"))
 	redistest.WaitFor(t, "the parked key is shown with its reason", func() bool {
 		return strings.Contains(status().Stdout, "\n    player:7: field \"points\": \"many\" is not a 64-bit integer")
 	})
-	s.Server.Kill()
+	env.Server.Kill()
 	status("--check").Assert(t, cli.ExitUnavailable, "", "connection refused")
 }
 
@@ -80,16 +80,16 @@ var readRights = strings.Fields("~lockkeeper:* ~{lockkeeper:* -@all +eval +evals
 // TestRefusedWrites: no check passes while Redis refuses writes, and the views still work.
 func TestRefusedWrites(t *testing.T) {
 	t.Parallel()
-	s := clitest.NewFlushEnv(t, "").Migrate()
+	env := clitest.NewFlushEnv(t, "").Migrate()
 	file := clitest.WriteFile(t, "nightly.yaml", "schedule: nightly\ntimezone: UTC\njobs:\n  - {name: report, cron: '30 2 * * *', shell: 'true'}\n")
-	url := clitest.CreateUser(t, s.Server, readRights...)
-	isOld := strings.Contains(s.Server.Do(t, "INFO", "server").(string), "redis_version:6.")
+	url := clitest.CreateUser(t, env.Server, readRights...)
+	isOld := strings.Contains(env.Server.Do(t, "INFO", "server").(string), "redis_version:6.")
 	if isOld {
-		url = s.Server.URL()
+		url = env.Server.URL()
 	}
 	wantRefusal := func(code string) {
 		t.Helper()
-		for _, args := range [][]string{{"status"}, {"flush", "status", "-f", s.File}, {"schedule", "ls", "-f", file}} {
+		for _, args := range [][]string{{"status"}, {"flush", "status", "-f", env.File}, {"schedule", "ls", "-f", file}} {
 			for check, exit := range map[string]int{"--check": cli.ExitFailed, "--check=false": cli.ExitOK} {
 				r := clitest.Run(t, append(args, "--redis", url, check)...)
 				if args[0] == "schedule" && r.Code == cli.ExitUnavailable && strings.Contains(r.Stderr, code) {
@@ -102,32 +102,32 @@ func TestRefusedWrites(t *testing.T) {
 		}
 	}
 	clitest.Run(t, "status", "--check", "--redis", url).Assert(t, cli.ExitOK, "OK", "")
-	keys := s.Server.Do(t, "KEYS", "*probe*").([]any)
+	keys := env.Server.Do(t, "KEYS", "*probe*").([]any)
 	assert.LessOrEqual(t, len(keys), 0, keys)
 
-	s.Server.Do(t, "CONFIG", "SET", "maxmemory", "1")
+	env.Server.Do(t, "CONFIG", "SET", "maxmemory", "1")
 	wantRefusal("OOM")
-	s.Server.Do(t, "CONFIG", "SET", "maxmemory", "0")
+	env.Server.Do(t, "CONFIG", "SET", "maxmemory", "0")
 
-	s.Server.Do(t, "CONFIG", "SET", "min-replicas-to-write", "1")
+	env.Server.Do(t, "CONFIG", "SET", "min-replicas-to-write", "1")
 	if !isOld { // there, scripts may write all the same
 		wantRefusal("NOREPLICAS")
 	}
-	s.Server.Do(t, "CONFIG", "SET", "min-replicas-to-write", "0")
+	env.Server.Do(t, "CONFIG", "SET", "min-replicas-to-write", "0")
 
-	s.Server.Do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(redistest.Start(t, redistest.Args("--repl-diskless-sync-delay", "0")).Port()))
+	env.Server.Do(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(redistest.Start(t, redistest.Args("--repl-diskless-sync-delay", "0")).Port()))
 	redistest.WaitFor(t, "the replica has its data", func() bool {
-		return strings.Contains(fmt.Sprint(s.Server.Try("INFO", "replication")), "master_link_status:up")
+		return strings.Contains(fmt.Sprint(env.Server.Try("INFO", "replication")), "master_link_status:up")
 	})
 	wantRefusal("READONLY")
-	s.Server.Do(t, "REPLICAOF", "NO", "ONE")
+	env.Server.Do(t, "REPLICAOF", "NO", "ONE")
 
-	snapshot := s.Server.Dir() + "/dump.rdb"
+	snapshot := env.Server.Dir() + "/dump.rdb"
 	require.NoError(t, errors.Join(os.RemoveAll(snapshot), os.Mkdir(snapshot, 0o700)))
-	s.Server.Do(t, "CONFIG", "SET", "save", "3600 1")
-	s.Server.Do(t, "BGSAVE")
+	env.Server.Do(t, "CONFIG", "SET", "save", "3600 1")
+	env.Server.Do(t, "BGSAVE")
 	redistest.WaitFor(t, "the snapshot has failed", func() bool {
-		return strings.Contains(s.Server.Do(t, "INFO", "persistence").(string), "rdb_last_bgsave_status:err")
+		return strings.Contains(env.Server.Do(t, "INFO", "persistence").(string), "rdb_last_bgsave_status:err")
 	})
 	wantRefusal("MISCONF")
 }
