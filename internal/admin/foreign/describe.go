@@ -21,7 +21,7 @@ var (
 )
 
 const (
-	// PageKeys is how many keys one request reads.
+	// PageKeys is the maximum number of keys per request.
 	PageKeys = 100
 
 	requestTimeout = 5 * time.Second
@@ -29,10 +29,10 @@ const (
 
 var errUnexpectedReply = errors.New("unexpected reply")
 
-// A description is what lua/describe.lua says about one key.
+// A description is the result of lua/describe.lua for one key.
 type description struct {
 	key      string
-	isDenied bool // the user has no right to the key, so nothing else is known
+	isDenied bool // the ACL denies access to the key, so nothing else is known
 
 	exists        bool
 	at            time.Time
@@ -41,13 +41,13 @@ type description struct {
 	count         int
 }
 
-// isOwnLock reports whether a client of Lockkeeper holds the key.
+// isOwnLock reports whether a Lockkeeper client holds the key.
 func (d *description) isOwnLock() bool {
 	_, isOurs := script.ParseValue(d.clue)
 	return isOurs
 }
 
-// queue returns the key as a lock with a foreign holder, or as a free one.
+// queue converts the description to a lock that is either free or has a foreign holder.
 func (d *description) queue() lockkeeper.Queue {
 	q := lockkeeper.Queue{State: lockkeeper.State{Name: d.key}, At: d.at}
 	if d.exists {
@@ -57,13 +57,14 @@ func (d *description) queue() lockkeeper.Queue {
 	return q
 }
 
-// describe returns a description of each key, in the same order. It asks for the user's rights first.
+// describe returns a description of each key, in order. It checks the Redis user's permissions first.
 func (r *Reader) describe(ctx context.Context, keys ...string) ([]description, error) {
 	if len(keys) == 0 {
 		return nil, nil
 	}
 
-	// ElastiCache Serverless refuses a script without a key. A user may have rights only to the other library's keys.
+	// ElastiCache Serverless rejects scripts without a key, so pass one. Retry without it for users who can only access
+	// the other library's keys.
 	reply, err := r.run(ctx, permittedScript, []string{r.locks.Prefix() + "foreign"}, keys)
 	if script.Denied(script.ErrorText(err)) {
 		reply, err = r.run(ctx, permittedScript, nil, keys)
@@ -90,12 +91,12 @@ func (r *Reader) describe(ctx context.Context, keys ...string) ([]description, e
 	return all, r.fill(ctx, permitted)
 }
 
-// fill reads the keys in one request, or else side by side in one for each key.
+// fill reads the keys in a single request if possible, and otherwise in one concurrent request per key.
 func (r *Reader) fill(ctx context.Context, page []*description) error {
 	conn, canTell := r.locks.Conn().(lockkeeper.OneServer)
 	if canTell && conn.OneServer() && len(page) > 1 {
 		err := r.fillBatch(ctx, page)
-		if !errors.As(err, new(*lockkeeper.ReplyError)) { // a refusal may be about one key, or about their slots
+		if !errors.As(err, new(*lockkeeper.ReplyError)) { // an error reply may be due to one key, or to keys in different slots
 			return err
 		}
 	}

@@ -1,5 +1,6 @@
-// Package foreign reads the locks of other libraries, and never writes. It returns them as a lockkeeper.Queue with a
-// foreign holder, whose Label and Since it fills in if the key has the format of Redisson, ShedLock or Symfony.
+// Package foreign provides read-only access to locks created by other libraries. Each lock is returned as a
+// lockkeeper.Queue with a foreign holder. For Redisson, ShedLock and Symfony locks, the holder's Label and Since are
+// filled in where the format provides them.
 //
-// Nothing else of a value leaves this package, because it may be a session, or the token that releases the lock.
+// No other part of a value is exposed, because it could be session data or the token that releases the lock.
 package foreign

@@ -11,13 +11,13 @@ import (
 
 const uuid = `[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}`
 
-// The clues of lua/describe.lua that are known. node-redisson has a second UUID in place of the thread.
+// Patterns for the clues that lua/describe.lua returns. node-redisson uses a second UUID instead of a thread ID.
 var (
 	redissonClue = regexp.MustCompile(`^(read|write|) (` + uuid + `):(?:(-?\d{1,19})|` + uuid + `)$`)
 	shedLockClue = regexp.MustCompile(`^ADDED:([0-9T:.-]{19,29}Z)@([\w.-]{1,255})(?::` + uuid + `)?$`)
 )
 
-// Library returns the library that a foreign holder uses, or "" if it is not known. Its label begins with that.
+// Library returns a foreign holder's library, which is the first word of its label, or "" if it is unknown.
 func Library(h lockkeeper.Holder) string {
 	if !h.Foreign {
 		return ""
@@ -27,7 +27,7 @@ func Library(h lockkeeper.Holder) string {
 	return library
 }
 
-// holder returns what the key's format says about its holder.
+// holder identifies the holder from the key's format.
 func (d *description) holder() lockkeeper.Holder {
 	h := lockkeeper.Holder{Foreign: true}
 	switch {
@@ -54,7 +54,7 @@ func (d *description) redissonLabel() string {
 	switch {
 	case thread != "":
 		label += ", thread " + thread
-	case d.ttl < 0: // two UUIDs and a count are also a row of a shopping cart
+	case d.ttl < 0: // without a TTL, two UUIDs and a count could be a shopping cart item
 		return ""
 	}
 
@@ -68,7 +68,7 @@ func (d *description) redissonLabel() string {
 	return label
 }
 
-// shedLockHolder returns the label, and when the hold began by the holder's clock.
+// shedLockHolder returns the holder's label and the time it acquired the lock, by its own clock.
 func (d *description) shedLockHolder() (label string, since time.Time) {
 	match := shedLockClue.FindStringSubmatch(d.clue)
 	if match == nil {
@@ -83,7 +83,7 @@ func (d *description) shedLockHolder() (label string, since time.Time) {
 	return "ShedLock " + match[2], since
 }
 
-// readCommand returns the words of a command that shows a key of this type.
+// readCommand returns a Redis command, with its arguments, that displays a key of this type.
 func (d *description) readCommand() []string {
 	switch d.keyType {
 	case "string":

@@ -14,20 +14,21 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// HasLiteralPrefix reports whether a pattern begins with a text, and so says which keys are locks, as a prefix does.
+// HasLiteralPrefix reports whether a pattern starts with literal text. Like a key prefix, such a pattern identifies
+// which keys are locks.
 func HasLiteralPrefix(pattern string) bool { return strings.IndexAny(pattern, "*?[") != 0 }
 
-// A Search lists the locks of other libraries once, and counts the keys that it could not judge.
+// A Search is a single-use query for foreign locks. It also counts the keys that it couldn't classify.
 type Search struct {
-	Pattern string // for whole keys
-	AnyKey  bool   // all keys that match are locks, and not only those in a known format
+	Pattern string // matched against full Redis keys
+	AnyKey  bool   // treat every matching key as a lock, even in an unknown format
 
 	deniedKeys, unreadHashes int
 	seed                     maphash.Seed
 	found                    map[uint64]bool // a scan can return a key twice
 }
 
-// Notes returns a sentence for each reason why the list may lack locks for want of a right.
+// Notes describes the missing permissions that may have left the results incomplete.
 func (s *Search) Notes() (notes []string) {
 	if s.deniedKeys > 0 {
 		notes = append(notes, "this Redis user has no permission for "+text.Count(s.deniedKeys, "key that matches", "keys that match")+
@@ -42,8 +43,8 @@ func (s *Search) Notes() (notes []string) {
 	return notes
 }
 
-// List yields the held locks in no order, named as their keys are. It leaves out the keys of Lockkeeper. The first
-// error ends it.
+// List yields held locks in no particular order, named by their full Redis keys. It skips Lockkeeper's own keys, and
+// stops at the first error.
 func (r *Reader) List(ctx context.Context, s *Search) iter.Seq2[lockkeeper.Queue, error] {
 	return func(yield func(lockkeeper.Queue, error) bool) {
 		s.seed, s.found = maphash.MakeSeed(), make(map[uint64]bool)
@@ -67,7 +68,7 @@ func (r *Reader) List(ctx context.Context, s *Search) iter.Seq2[lockkeeper.Queue
 	}
 }
 
-// readLocks returns the keys that the search takes for locks.
+// readLocks returns the keys that qualify as locks for the search.
 func (r *Reader) readLocks(ctx context.Context, s *Search, keys []string) (locks []lockkeeper.Queue, err error) {
 	descriptions, err := r.describe(ctx, keys...)
 	if err != nil {
@@ -92,7 +93,7 @@ func (r *Reader) readLocks(ctx context.Context, s *Search, keys []string) (locks
 	return locks, r.countWaiters(ctx, locks)
 }
 
-// auxiliarySuffix ends the keys that Lockkeeper keeps beside its locks, with any prefix.
+// auxiliarySuffix matches the suffix of the auxiliary keys that Lockkeeper stores for a lock, under any prefix.
 var auxiliarySuffix = regexp.MustCompile(`^:lk-[a-z]+$`)
 
 func (r *Reader) isAuxiliaryKey(key string) bool {
@@ -100,7 +101,7 @@ func (r *Reader) isAuxiliaryKey(key string) bool {
 	return auxiliarySuffix.MatchString(key[max(0, strings.LastIndexByte(key, ':')):]) || hasPrefix && keyspace.Type(name) != ""
 }
 
-// pages yields the keys that match, some at a time. A pattern without wildcards is a key, which needs no scan.
+// pages yields the matching keys in batches. A pattern without wildcards names one key, so it needs no scan.
 func (r *Reader) pages(ctx context.Context, pattern string) iter.Seq2[[]string, error] {
 	return func(yield func([]string, error) bool) {
 		if !strings.ContainsAny(pattern, `*?[\`) {

@@ -16,11 +16,11 @@ type Reader struct {
 	shebang script.ShebangSupport
 }
 
-// NewReader returns a reader on the connection of a client.
+// NewReader returns a Reader that uses the client's connection.
 func NewReader(locks *lockkeeper.Client) *Reader { return &Reader{locks: locks} }
 
-// Queue is Client.Queue with the holder named, for a lock whose name is its whole key. Unlike a name, the key may have
-// any braces, and the user needs no right to the keys that Lockkeeper derives from it.
+// Queue is like Client.Queue, but takes a full Redis key and identifies foreign holders. Unlike a lock name, the key
+// may contain arbitrary braces, and the Redis user needs no permission for its auxiliary keys.
 func (r *Reader) Queue(ctx context.Context, key string, maxWaiters int) (lockkeeper.Queue, error) {
 	d := description{key: key}
 	if err := r.fillBatch(ctx, []*description{&d}); err != nil {
@@ -40,7 +40,6 @@ func (r *Reader) Queue(ctx context.Context, key string, maxWaiters int) (lockkee
 	if err != nil {
 		return lockkeeper.Queue{}, err
 	}
-
 	defer func() { _ = unprefixed.Close(ctx) }() // it holds no lock
 
 	q, err := unprefixed.Queue(ctx, key, maxWaiters)
@@ -51,8 +50,7 @@ func (r *Reader) Queue(ctx context.Context, key string, maxWaiters int) (lockkee
 	return q, err
 }
 
-// NameHolders fills in the foreign holders of locks that the client has read. A holder that it can't read stays
-// unnamed.
+// NameHolders identifies the foreign holders of the given locks, in place. Holders that can't be read are left unnamed.
 func (r *Reader) NameHolders(ctx context.Context, locks ...*lockkeeper.Queue) {
 	locks = slices.DeleteFunc(slices.Clone(locks), func(q *lockkeeper.Queue) bool { return !q.Holder.Foreign })
 	for page := range slices.Chunk(locks, PageKeys) {
@@ -71,7 +69,7 @@ func (r *Reader) NameHolders(ctx context.Context, locks ...*lockkeeper.Queue) {
 	}
 }
 
-// FindHolder returns the holder of a key in a known format. It finds none after an error, or without the right to the key.
+// FindHolder returns the holder of a key in a known lock format. found is false if the read fails or is denied.
 func (r *Reader) FindHolder(ctx context.Context, key string) (holder lockkeeper.Holder, found bool) {
 	if descriptions, err := r.describe(ctx, key); err == nil {
 		holder = descriptions[0].holder()
@@ -80,14 +78,14 @@ func (r *Reader) FindHolder(ctx context.Context, key string) (holder lockkeeper.
 	return holder, Library(holder) != ""
 }
 
-// ReadCommand returns the words of a command with which a person can look at a key.
+// ReadCommand returns a Redis command, with its arguments, that an operator can run to inspect a key.
 func (r *Reader) ReadCommand(ctx context.Context, key string) []string {
 	d := description{key: key}
-	_ = r.fillBatch(ctx, []*description{&d}) // there is a command for an unknown type too
+	_ = r.fillBatch(ctx, []*description{&d}) // readCommand also handles an unknown type
 	return d.readCommand()
 }
 
-// countWaiters sets how many processes of Lockkeeper wait for each lock, as far as the user may know.
+// countWaiters sets the number of Lockkeeper waiters for each lock whose wait queue the Redis user can read.
 func (r *Reader) countWaiters(ctx context.Context, locks []lockkeeper.Queue) error {
 	keys := make([]string, len(locks))
 	for i := range locks {
@@ -108,7 +106,7 @@ func (r *Reader) countWaiters(ctx context.Context, locks []lockkeeper.Queue) err
 	return nil
 }
 
-// canBeName is false for a key such as {orders}, whose line would be that of the key orders.
+// canBeName is false for a key such as "{orders}", whose wait queue would be the same as that of "orders".
 func canBeName(key string) bool { return key != "{"+core.HashTag(key)+"}" }
 
 func unavailable(op, name string, err error) error {

@@ -21,21 +21,21 @@ var (
 	recordedScript = script.New(script.Text(luaFiles, "recorded"))
 )
 
-// An Action is a request of a user of the page. Its JSON is part of the program's interface.
+// An Action is an audit log entry for a dashboard user's request. Its JSON encoding is public API.
 type Action struct {
-	At     time.Time `json:"at"` // by the clock of Redis
+	At     time.Time `json:"at"` // by the Redis clock
 	User   string    `json:"user"`
 	Action string    `json:"action"` // the command's name, such as schedule pause
 	Target string    `json:"target"` // such as nightly/report
 	Reason string    `json:"reason,omitempty"`
 	OK     bool      `json:"ok"`
-	Result string    `json:"result"` // in a sentence
+	Result string    `json:"result"` // a one-sentence description
 }
 
-// MaxActions is how many actions Redis keeps.
+// MaxActions is the maximum length of the audit log.
 const MaxActions = 1000
 
-// AddAction keeps an action on Redis. From then on the collector's values count as old.
+// AddAction appends an action to the audit log in Redis, and invalidates the collector's cache.
 func (c *Collector) AddAction(ctx context.Context, a *Action) error {
 	c.cache.expire()
 	kept, err := json.Marshal(a)
@@ -47,7 +47,7 @@ func (c *Collector) AddAction(ctx context.Context, a *Action) error {
 	return err
 }
 
-// Actions returns the last actions, the latest first.
+// Actions returns up to limit recent actions, newest first.
 func (c *Collector) Actions(ctx context.Context, limit int) Reading[[]Action] {
 	return get(ctx, c.cache, "actions "+strconv.Itoa(limit), func(ctx context.Context) ([]Action, error) {
 		reply, err := recordedScript.Run(ctx, c.locks.Conn(), &c.shebang, []string{keyspace.Actions(c.locks.Prefix())}, []string{strconv.Itoa(limit)})
@@ -71,5 +71,5 @@ func (c *Collector) Actions(ctx context.Context, limit int) Reading[[]Action] {
 	})
 }
 
-// Client returns the client with which the collector reads.
+// Client returns the collector's client.
 func (c *Collector) Client() *lockkeeper.Client { return c.locks }

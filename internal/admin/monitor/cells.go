@@ -43,7 +43,7 @@ func (s *Schedule) next(j *schedule.JobStatus, zone *time.Location) (next, in st
 		return "triggered", "-"
 	case j.Paused != nil:
 		return "paused", "-"
-	case j.Next.IsZero() && (j.When == "" || len(s.Processes) == 0): // no process runs the job
+	case j.Next.IsZero() && (j.When == "" || len(s.Processes) == 0): // no scheduler runs the job
 		return "-", "-"
 	case j.Next.IsZero():
 		return "never", "-"
@@ -57,18 +57,18 @@ func (s *Schedule) next(j *schedule.JobStatus, zone *time.Location) (next, in st
 	return next, text.Duration(j.Next.Sub(s.At))
 }
 
-// An Activity is what happens to a job at present. The tables of the terminal and of the web page describe it.
+// An Activity is what a job is currently doing, as shown by the CLI and the dashboard.
 type Activity string
 
 // The activities. Idle is the zero value.
 const (
 	Idle     Activity = ""
-	Stuck    Activity = "stuck"    // no process can run the job
-	Foreign  Activity = "foreign"  // another program has its lock
-	Running  Activity = "running"  // the job runs
-	Retrying Activity = "retrying" // it has failed, and its process waits for the next attempt
+	Stuck    Activity = "stuck"    // no scheduler can run the job
+	Foreign  Activity = "foreign"  // another program holds its lock
+	Running  Activity = "running"  // a run is in progress
+	Retrying Activity = "retrying" // an attempt failed, and the scheduler is waiting to retry
 	Leading  Activity = "leading"  // its leader waits for the next tick
-	Locked   Activity = "locked"   // a process has its lock, before or after a run
+	Locked   Activity = "locked"   // a scheduler holds its lock, before or after a run
 )
 
 func (s *Schedule) Activity(j *schedule.JobStatus) Activity {
@@ -90,7 +90,7 @@ func (s *Schedule) Activity(j *schedule.JobStatus) Activity {
 	return Locked
 }
 
-// describeActivity describes the activity of a job, with its process.
+// describeActivity describes what a job is doing, and on which scheduler.
 func (s *Schedule) describeActivity(j *schedule.JobStatus) string {
 	switch s.Activity(j) {
 	case Stuck:
@@ -119,8 +119,8 @@ func (s *Schedule) describeActivity(j *schedule.JobStatus) string {
 	return "-"
 }
 
-// Zone returns the time zone of a job with a cron expression. Other jobs have that of the first such job, so
-// that the times of a schedule can be compared, or UTC.
+// Zone returns the time zone in which to display a job. A job without a cron expression uses the zone of the schedule's
+// first cron job, so that times are comparable, or UTC if there is none.
 func (s *Schedule) Zone(j *schedule.JobStatus) *time.Location {
 	if zone := zoneOf(j); zone != nil {
 		return zone
@@ -136,15 +136,15 @@ func zoneOf(j *schedule.JobStatus) *time.Location {
 	}
 
 	zone, err := time.LoadLocation(j.When[strings.LastIndex(j.When, " ")+1:])
-	if err != nil { // this machine does not know the time zone
+	if err != nil { // the time zone is unknown on this host
 		return nil
 	}
 
 	return zone
 }
 
-// IsRetry reports whether a run in a history, which has the latest first, repeats an earlier attempt. It has
-// then begun after a planned pause or a takeover, so it is not late.
+// IsRetry reports whether history[i] repeats an earlier attempt. history is ordered newest first. A retry starts after
+// a backoff or a takeover, so it doesn't count as late.
 func IsRetry(history []schedule.Run, i int) bool {
 	run := &history[i]
 	if i+1 < len(history) && history[i+1].Triggered == run.Triggered && history[i+1].Scheduled.Equal(run.Scheduled) {

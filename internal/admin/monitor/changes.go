@@ -10,34 +10,34 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// Changes of a lock between two looks, and of Redis.
+// Event types, for changes to a lock or to Redis availability between two polls.
 const (
-	EventHeld       = "held"        // at the first look
+	EventHeld       = "held"        // already held at the first poll
 	EventTaken      = "taken"       // it was free, or had a free slot
-	EventReleased   = "released"    // or broken: its TTL had not ended
-	EventHandedOver = "handed_over" // another hold has it now
-	EventLost       = "lost"        // its TTL ended, since it was not renewed
+	EventReleased   = "released"    // released or broken before its TTL expired
+	EventHandedOver = "handed_over" // passed to another holder
+	EventLost       = "lost"        // expired because it wasn't renewed
 	EventGone       = "gone"        // it is free, but the reason is unknown
 	EventNoAnswer   = "no_answer"
 	EventAnswers    = "answers"
 )
 
-// An Event is a change that watch has seen; its JSON is part of the program's interface.
+// An Event is a change detected by a Watch. Its JSON encoding is public API.
 type Event struct {
-	At      time.Time   `json:"at"` // when watch saw it, by the clock of its machine
+	At      time.Time   `json:"at"` // when it was detected, by the local clock
 	Event   string      `json:"event"`
 	Name    string      `json:"name,omitempty"`
-	Holder  *LockHolder `json:"holder,omitempty"` // the holder that the change has brought, if any
-	Before  *LockHolder `json:"before,omitempty"` // the holder whose hold has ended, if any
+	Holder  *LockHolder `json:"holder,omitempty"` // the new holder, if any
+	Before  *LockHolder `json:"before,omitempty"` // the previous holder, if any
 	Waiting int         `json:"waiting"`
-	Holders int         `json:"holder_count,omitempty"` // how many hold a semaphore or a lock of readers now
+	Holders int         `json:"holder_count,omitempty"` // current holders of a semaphore or shared lock
 	Error   string      `json:"error,omitempty"`
-	Silence float64     `json:"silent_seconds,omitempty"` // how long Redis did not answer
+	Silence float64     `json:"silent_seconds,omitempty"` // duration of the outage
 
 	now, then lockkeeper.Holder
 }
 
-// Line describes an event for people. describe returns the details of the present holder.
+// Line formats the event for display. describe formats the current holder.
 func (e *Event) Line(describe func(lockkeeper.Holder) string) string {
 	name := text.QuoteName(e.Name)
 	switch e.Event {
@@ -73,16 +73,15 @@ func (e *Event) Line(describe func(lockkeeper.Holder) string) string {
 	return fmt.Sprintf("Redis is responding again after %s", text.Duration(text.FromSeconds(e.Silence)))
 }
 
-// A Watch compares each look at the locks with the last one, and returns the changes as events,
-// also after outages of Redis.
+// A Watch turns successive snapshots of the locks into events, including across Redis outages.
 type Watch struct {
-	DownSince time.Time // the time of the first request without an answer; zero while Redis answers
+	DownSince time.Time // start of the first failed poll; zero while Redis is responding
 
 	ledger Ledger
-	outage Event // the event that began the silence
+	outage Event // the event that reported the outage
 }
 
-// Update adds the result of a look, or its error, and returns the events. asked is when the look began.
+// Update records the result of a poll that began at started, and returns the resulting events.
 func (w *Watch) Update(locks []lockkeeper.Queue, err error, started, now time.Time) (events []Event) {
 	if err != nil {
 		if w.DownSince.IsZero() {
@@ -103,8 +102,7 @@ func (w *Watch) Update(locks []lockkeeper.Queue, err error, started, now time.Ti
 	return append(events, w.ledger.Update(locks, started, now, afterOutage)...)
 }
 
-// Snapshot returns the events for a new subscriber: the locks that are held, and whether Redis is
-// silent.
+// Snapshot returns the initial events for a new subscriber: the held locks and any ongoing outage.
 func (w *Watch) Snapshot(now time.Time) []Event {
 	locks := make([]lockkeeper.Queue, 0, len(w.ledger.seen))
 	for _, seen := range w.ledger.seen {
@@ -119,7 +117,7 @@ func (w *Watch) Snapshot(now time.Time) []Event {
 	return events
 }
 
-// A Ledger keeps the locks of the last look, to find changes.
+// A Ledger detects changes by remembering the previous snapshot of the locks.
 type Ledger struct {
 	seen map[string]*seenLock
 }
@@ -134,12 +132,12 @@ type seenLock struct {
 type seenHold struct {
 	lockkeeper.Hold
 	lock   *lockkeeper.Queue
-	at     time.Time     // when the look began: Left may have been read as early as that
-	maxTTL time.Duration // the longest remaining TTL so far: with less than half of it left, a renewal is long overdue
+	at     time.Time     // start of the poll, the earliest time at which Left was read
+	maxTTL time.Duration // highest TTL seen; below half of it, a renewal is long overdue
 }
 
-// Update compares the locks with those of the last look, and returns the changes of each hold, sorted by name.
-// blind means that Redis was silent in between, so it may have lost everything.
+// Update compares locks with the previous snapshot, and returns the changes to each hold, sorted by lock name.
+// afterOutage means that Redis was unresponsive in between, so it may have lost its data.
 func (l *Ledger) Update(locks []lockkeeper.Queue, started, now time.Time, afterOutage bool) []Event {
 	var events []Event
 	seen := make(map[string]*seenLock, len(locks))
@@ -173,8 +171,8 @@ func (l *Ledger) Update(locks []lockkeeper.Queue, started, now time.Time, afterO
 	return events
 }
 
-// newSeenLock returns the state of a lock. If the look has missed some of its holders, the holds stay those of
-// before, because a holder that is not listed may still have the lock.
+// newSeenLock returns the state of a lock. If the list of holders is incomplete, it keeps the previous holds, because
+// an unlisted holder may still have the lock.
 func newSeenLock(q *lockkeeper.Queue, started time.Time, before []seenHold) *seenLock {
 	seen := &seenLock{lock: *q}
 	isUnlisted := q.Holder.Group > 0 && len(q.Holds) == 0
@@ -194,8 +192,8 @@ func newSeenLock(q *lockkeeper.Queue, started time.Time, before []seenHold) *see
 	return seen
 }
 
-// compareHolds returns the changes between two looks at the holds of the lock q, and carries what is known about
-// a lasting hold over to after. A new holder in the slot of a former one is one event, unless both are readers.
+// compareHolds returns the changes between two snapshots of q's holds, and carries the maxTTL of continuing holds over
+// to after. A change of holder within a slot is a single event, unless both holders are readers.
 func compareHolds(before, after []seenHold, q *lockkeeper.Queue, now time.Time, afterOutage bool) (events []Event) {
 	ended := make(map[string]*seenHold, len(before))
 	for i := range before {
@@ -255,7 +253,7 @@ func (h *seenHold) end(now time.Time, afterOutage bool) string {
 	return EventReleased
 }
 
-// newEvent returns a change of the lock q. before and after may be nil.
+// newEvent returns an event for the lock q. before and after may be nil.
 func newEvent(event string, at time.Time, q *lockkeeper.Queue, before, after *seenHold) Event {
 	e := Event{At: at.UTC().Truncate(time.Millisecond), Event: event, Name: q.Name, Waiting: q.Length, Holders: len(q.Holds)}
 	if before != nil {

@@ -10,23 +10,23 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// A Verdict says in one line whether all is well. The commands with --check and the URLs for
-// monitors give the same verdicts.
+// A Verdict is the one-line result of a health check. The --check flags and the HTTP health checks share it.
 type Verdict struct {
 	OK   bool
 	Text string
 }
 
-// Check reports whether all jobs of a schedule are well.
+// Check reports whether all of the schedule's jobs are healthy.
 func (s *Schedule) Check() Verdict { return s.verdict(func(State) bool { return true }) }
 
-// CheckJob reports whether one job is well. It fails from a failed run until the next success, if the job is
-// late, if its lock has a foreign value, or if no process can run it. A paused job is well.
+// CheckJob reports whether one job is healthy. The check fails if the job hasn't succeeded since a failed run, is late,
+// is blocked by a foreign lock, or has no scheduler that can run it. A pause doesn't fail the check.
 func (s *Schedule) CheckJob(name string) Verdict {
 	v := s.verdict(func(state State) bool {
 		affectsAllJobs := state.Job == "" && state.Name != StateOK && state.Name != StateReload
 		return state.Job == name || affectsAllJobs
 	})
+
 	i := slices.IndexFunc(s.Jobs, func(j schedule.JobStatus) bool { return j.Name == name })
 	if v.Text != "" || i < 0 {
 		return v
@@ -36,7 +36,7 @@ func (s *Schedule) CheckJob(name string) Verdict {
 	return v
 }
 
-// progress describes a job without a problem.
+// progress describes a healthy job.
 func (s *Schedule) progress(j *schedule.JobStatus) string {
 	switch {
 	case !j.Retry.IsZero():
@@ -131,13 +131,13 @@ func (s *Flush) failOverdueStates() {
 	}
 }
 
-// Check reports whether all is well with everything.
+// Check reports whether everything in the overview is healthy.
 func (o *Overview) Check() Verdict {
 	first := o.Summary()[0]
 	return Verdict{!first.Fails, first.Line()}
 }
 
-// Summary returns the states that need attention, or one that says that none does.
+// Summary returns the states that need attention, or a single OK state if there are none.
 func (o *Overview) Summary() []State {
 	if len(o.States) == 0 {
 		return []State{{Name: StateOK, Text: "nothing needs your attention"}}
@@ -146,7 +146,7 @@ func (o *Overview) Summary() []State {
 	return WithoutImplied(o.States)
 }
 
-// CheckLock reports whether a lock is held, or free, as it should be.
+// CheckLock checks that a lock is held or, if held is false, that it is free.
 func CheckLock(q *lockkeeper.Queue, held bool) Verdict {
 	line := text.QuoteName(q.Name) + " is free"
 	if q.Held {

@@ -19,10 +19,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// ErrNotFound matches the error for a schedule, a job or a flush that Redis does not know.
+// ErrNotFound matches the error for a schedule, scheduled job or flush job that doesn't exist in Redis.
 var ErrNotFound = errors.New("not found")
 
-// A notFoundError matches ErrNotFound, and names the missing thing.
+// A notFoundError matches ErrNotFound while keeping a more specific message.
 type notFoundError struct{ error }
 
 func (e notFoundError) Unwrap() error      { return e.error }
@@ -30,9 +30,8 @@ func (notFoundError) Is(target error) bool { return target == ErrNotFound }
 
 var errSlowSubscriber = errors.New("the subscriber is too slow")
 
-// A Collector reads the state of everything that uses one Redis. It is safe for concurrent use.
-// Callers that ask for the same within two seconds share one answer, so many of them cost Redis
-// no more than one.
+// A Collector reads the state of all schedules, flush jobs and locks in one Redis. It is safe for concurrent use.
+// Identical queries within about two seconds share a result, so additional callers add no load on Redis.
 type Collector struct {
 	// Commands formats the commands that states suggest. By default they carry only the client's prefix.
 	// Set it before calling any method.
@@ -46,18 +45,18 @@ type Collector struct {
 	record  record
 
 	mu        sync.Mutex
-	observers map[string]*observer // by the name of the schedule
+	observers map[string]*observer // by schedule name
 	zones     map[string]*time.Location
-	meters    map[string]*Meter // by the job of a flush
+	meters    map[string]*Meter // by flush job name
 }
 
-// An observer knows the jobs of a schedule.
+// An observer reads the status of a fixed set of jobs in a schedule.
 type observer struct {
 	jobs []string
 	*schedule.Scheduler
 }
 
-// NewCollector makes a collector. It reads only what its callers ask for.
+// NewCollector returns a Collector that reads from Redis on demand.
 func NewCollector(locks *lockkeeper.Client) *Collector {
 	var commands text.CommandBuilder
 	if locks.Prefix() != lockkeeper.DefaultPrefix {
@@ -77,14 +76,13 @@ func NewCollector(locks *lockkeeper.Client) *Collector {
 	}
 }
 
-// SetTimeout sets the longest time that callers wait for Redis, which is otherwise 2 seconds. Call it before
-// any other method.
+// SetTimeout sets how long callers wait for Redis. The default is 2 seconds. Call it before any other method.
 func (c *Collector) SetTimeout(limit time.Duration) { c.cache.timeout = limit }
 
-// Close ends all reads, and waits for them.
+// Close cancels all reads and waits for them to return.
 func (c *Collector) Close() { c.cache.close() }
 
-// Ping measures how long Redis takes to answer.
+// Ping measures the round-trip time to Redis.
 func (c *Collector) Ping(ctx context.Context) Reading[time.Duration] {
 	return get(ctx, c.cache, "ping", func(ctx context.Context) (time.Duration, error) {
 		began := time.Now()
@@ -93,14 +91,14 @@ func (c *Collector) Ping(ctx context.Context) Reading[time.Duration] {
 	})
 }
 
-// indexName is the name of the index in the cache.
+// indexName is the cache key of the index.
 const indexName = "index"
 
 func (c *Collector) index(ctx context.Context) Reading[*index] {
 	return get(ctx, c.cache, indexName, func(ctx context.Context) (*index, error) { return readIndex(ctx, c.locks) })
 }
 
-// forgetAfter is how long a schedule without a process stays visible.
+// forgetAfter is how long a schedule stays visible without a running scheduler.
 const forgetAfter = 7 * 24 * time.Hour
 
 // Schedule returns the state of a schedule, with all its jobs.
@@ -127,7 +125,7 @@ func (c *Collector) Schedule(ctx context.Context, name string) Reading[*Schedule
 	})
 }
 
-// Job returns the state of a schedule, with this job alone.
+// Job is like Schedule, but includes only the given job.
 func (c *Collector) Job(ctx context.Context, name, job string) Reading[*Schedule] {
 	return getWithRefusal(ctx, c, "job "+name+"/"+job, func(ctx context.Context) (*Schedule, error) {
 		s, err := c.readSchedule(ctx, name, []string{job})
@@ -135,7 +133,7 @@ func (c *Collector) Job(ctx context.Context, name, job string) Reading[*Schedule
 			err = notFoundError{fmt.Errorf("job %q of schedule %q not found in Redis", job, name)}
 		}
 
-		if err == nil && zoneOf(&s.Jobs[0]) == nil { // as in the list of all jobs
+		if err == nil && zoneOf(&s.Jobs[0]) == nil { // use the same zone as the full job list
 			c.mu.Lock()
 			s.zone = cmp.Or(c.zones[name], s.zone)
 			c.mu.Unlock()
@@ -145,7 +143,7 @@ func (c *Collector) Job(ctx context.Context, name, job string) Reading[*Schedule
 	})
 }
 
-// JobNames returns all jobs of a schedule that Redis knows, including those without a process.
+// JobNames returns the names of all of a schedule's jobs in Redis, including those that no scheduler runs.
 func (c *Collector) JobNames(ctx context.Context, schedule string) Reading[[]string] {
 	x := c.index(ctx)
 	r := Reading[[]string]{At: x.At, Err: x.Err, Since: x.Since}
@@ -169,8 +167,8 @@ func (c *Collector) readSchedule(ctx context.Context, name string, jobs []string
 		return nil, err
 	}
 
-	// Processes report their jobs every few seconds, and less often if there are many. Redis
-	// still has jobs that were removed from the file.
+	// Jobs that were removed from the config file remain in Redis, so hide those that haven't been reported recently.
+	// Schedulers report their jobs every few seconds, or less often if there are many.
 	limit := time.Minute + time.Duration(len(jobs)/500)*10*time.Second
 	if len(s.Members) == 0 {
 		limit = forgetAfter
@@ -180,6 +178,7 @@ func (c *Collector) readSchedule(ctx context.Context, name string, jobs []string
 		isUnable := slices.ContainsFunc(s.Members, func(m schedule.Member) bool { return m.Unable[j.Name] != "" })
 		return !isUnable && s.Time.Sub(j.Seen) > limit
 	})
+
 	slices.SortStableFunc(s.Jobs, compareSources)
 	return NewSchedule(ScheduleOnRedis(name).WithCommands(c.Commands), s), nil
 }
@@ -194,8 +193,7 @@ func compareSources(a, b schedule.JobStatus) int {
 	)
 }
 
-// observer returns a scheduler that reads the state of these jobs. It is kept, since it knows
-// their times.
+// observer returns an observer for the jobs. Observers are reused because they cache the jobs' scheduled times.
 func (c *Collector) observer(name string, jobs []string) (*observer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -210,14 +208,14 @@ func (c *Collector) observer(name string, jobs []string) (*observer, error) {
 	}
 
 	o := &observer{jobs, s}
-	if len(jobs) > 1 { // an observer of one job costs nothing, and callers can ask for any name
+	if len(jobs) > 1 { // single-job observers are cheap, and callers can request arbitrary names
 		c.observers[name] = o
 	}
 
 	return o, nil
 }
 
-// Runs returns the last runs of a job.
+// Runs returns up to limit of a job's most recent runs.
 func (c *Collector) Runs(ctx context.Context, name, job string, limit int) Reading[[]schedule.Run] {
 	return get(ctx, c.cache, fmt.Sprintf("runs %d %s/%s", limit, name, job), func(ctx context.Context) ([]schedule.Run, error) {
 		o, err := c.observer(name, []string{job})
@@ -232,11 +230,11 @@ func (c *Collector) Runs(ctx context.Context, name, job string, limit int) Readi
 			}
 		}
 
-		return append([]schedule.Run{}, runs...), err // no runs are [], and not null
+		return append([]schedule.Run{}, runs...), err // encode an empty list as [], not null
 	})
 }
 
-// Flush returns the state of a flush's job.
+// Flush returns the state of a flush job.
 func (c *Collector) Flush(ctx context.Context, job string) Reading[*Flush] {
 	return getWithRefusal(ctx, c, "flush "+job, func(ctx context.Context) (*Flush, error) {
 		var tables []string
@@ -268,6 +266,7 @@ func (c *Collector) Flush(ctx context.Context, job string) Reading[*Flush] {
 		f := NewFlush(FlushFile("", 0).WithCommands(c.Commands), job, s, lock.State, time.Now())
 		f.lockWaiters = lock.Length
 		f.ReadParkedCauses(ctx, e, maxParkedCauses)
+
 		c.mu.Lock()
 		defer c.mu.Unlock()
 
@@ -286,7 +285,7 @@ const maxParkedCauses = 1000
 // prefix returns the prefix in the form that package flush needs.
 func (c *Collector) prefix() string { return cmp.Or(c.locks.Prefix(), lockkeeper.NoPrefix) }
 
-// Parked returns parked keys of a flush, in any order.
+// Parked returns up to limit of a flush job's parked records, in no particular order.
 func (c *Collector) Parked(ctx context.Context, job string, limit int) Reading[[]flush.Parked] {
 	return get(ctx, c.cache, fmt.Sprintf("parked %d %s", limit, job), func(ctx context.Context) ([]flush.Parked, error) {
 		e, err := flush.NewObserver(c.locks.Conn(), c.prefix(), job)
@@ -303,10 +302,10 @@ func (c *Collector) Parked(ctx context.Context, job string, limit int) Reading[[
 	})
 }
 
-// maxWaiters is how many waiting processes of one lock a Collector reads.
+// maxWaiters is the maximum number of waiters that a Collector reads per lock.
 const maxWaiters = 100
 
-// Lock returns one lock, with the first processes that wait for it.
+// Lock returns a lock and the front of its wait queue.
 func (c *Collector) Lock(ctx context.Context, name string) Reading[lockkeeper.Queue] {
 	return get(ctx, c.cache, "lock "+name, func(ctx context.Context) (lockkeeper.Queue, error) { return ReadQueue(ctx, c.locks, name, maxWaiters) })
 }
@@ -318,7 +317,7 @@ func (c *Collector) Match(ctx context.Context, pattern string, limit int) Readin
 	})
 }
 
-// firstLocks returns the locks that are found first, sorted by name.
+// firstLocks collects the first limit locks and sorts them by name.
 func firstLocks(locks iter.Seq2[lockkeeper.Queue, error], limit int) ([]Lock, error) {
 	list := []Lock{}
 	for q, err := range locks {

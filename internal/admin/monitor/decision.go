@@ -6,26 +6,27 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A Decision is a state that waits for a person, in the parts in which the terminal and the page show it.
+// A Decision describes a problem for which an operator must choose a recovery option. The CLI and the dashboard each
+// lay out its parts.
 type Decision struct {
-	Summary string   `json:"summary"`           // what has happened, in one short line
-	Details []string `json:"details,omitempty"` // each has a line of its own
+	Summary string   `json:"summary"`           // one line on what happened
+	Details []string `json:"details,omitempty"` // one line each
 	Choices []Choice `json:"choices"`
 }
 
-// A Choice is a way on.
+// A Choice is a recovery option.
 type Choice struct {
-	When    string `json:"when"`              // says when to choose it, and what it does
-	Cost    string `json:"cost"`              // says what it discards
-	Command string `json:"command,omitempty"` // "" if it needs none of Lockkeeper
+	When    string `json:"when"`              // when to choose it, and what it does
+	Cost    string `json:"cost"`              // what it discards
+	Command string `json:"command,omitempty"` // "" if no Lockkeeper command is needed
 }
 
-// String returns a choice in one line.
+// String formats the choice as a single line.
 func (c Choice) String() string {
 	return text.Line(strings.TrimSpace(c.When + " " + c.Cost + " " + c.Command))
 }
 
-// withDecision gives a state a decision, and returns it.
+// withDecision attaches d to the state and returns s.
 func (s *State) withDecision(d Decision) *State {
 	s.Decision = &d
 	for _, c := range d.Choices {
@@ -35,7 +36,7 @@ func (s *State) withDecision(d Decision) *State {
 	return s
 }
 
-// lines returns the details and the choices for a terminal. A command has a line of its own, so that it can be copied.
+// lines formats the details and choices for a terminal. Each command is on its own line for easy copying.
 func (d *Decision) lines() (lines []string) {
 	for _, detail := range d.Details {
 		lines = append(lines, "  "+text.Line(detail))

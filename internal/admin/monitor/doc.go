@@ -1,10 +1,10 @@
-// Package monitor reads the state of everything that uses Lockkeeper on one Redis: schedules,
-// flushes and locks. The commands that show it, the checks for monitors and the HTTP API share
-// its types and its judgement. The JSON of the types is part of the program's interface.
+// Package monitor reads the schedules, flush jobs and locks in one Redis and evaluates their health. The CLI, the
+// health checks and the HTTP API all use it, so they agree. The JSON encoding of its types is public API.
 //
-//   - [NewSchedule], [NewFlush] and [NewLock] convert the status values of the packages schedule, flush and
-//     lockkeeper into those types, and add the states that apply, with their remedies.
-//   - [Schedule.Check], [Schedule.CheckJob], [Flush.Check] and [CheckLock] say in one line whether all is well.
-//   - A [Collector] reads them from Redis, for many readers at once. It needs no file: it finds schedules and
-//     flushes by their keys.
+// [NewSchedule], [NewFlush] and [NewLock] convert status values from the schedule, flush and lockkeeper packages.
+// Schedules and flush jobs get a [State] for each condition that applies, with a suggested fix. [Schedule.Check],
+// [Schedule.CheckJob], [Flush.Check] and [CheckLock] reduce these to a one-line verdict.
+//
+// A [Collector] reads and caches this data for concurrent callers. It discovers schedules and flush jobs from their
+// Redis keys, so it needs no config file.
 package monitor

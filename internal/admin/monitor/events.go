@@ -10,37 +10,34 @@ import (
 )
 
 const (
-	// pollInterval is the rest between two looks at the locks. After a slow look, the rest is watchShare
-	// times as long as the look.
+	// The delay between polls is pollDelayFactor times the duration of the last poll, but at least pollInterval.
 	pollInterval    = time.Second
 	pollDelayFactor = 9
 
-	// keepaliveInterval is the time after which a subscriber without changes gets an empty list.
+	// keepaliveInterval is how often subscribers receive an empty batch of events.
 	keepaliveInterval = 15 * time.Second
 
-	// subscriberBuffer is how many lists of changes can wait for a slow subscriber.
+	// subscriberBuffer is how many batches of events can be queued for a slow subscriber.
 	subscriberBuffer = 16
 )
 
-// A feed sends changes of locks to subscribers. While there are any, one loop reads the locks for all
-// of them.
+// A feed publishes lock events. Its subscribers share one polling loop, which runs only while there are any.
 type feed struct {
 	mu          sync.Mutex
 	subscribers map[chan []Event]bool
 	isPolling   bool
 	watch       Watch
-	hasSnapshot bool // the watch has seen the locks
+	hasSnapshot bool // at least one poll has succeeded
 }
 
-// Events calls tell with the held locks, and then with all changes, until ctx ends or tell returns an
-// error. Now and then it calls tell without a change, so that tell can notice a lost connection. Events
-// also ends if tell is too slow. Each look reads all locks.
+// Events calls notify with the held locks and then with each batch of changes, until ctx is canceled or notify fails or
+// falls too far behind. It also calls notify periodically with no events, so that it can detect a broken connection.
+// Every poll reads all locks.
 func (c *Collector) Events(ctx context.Context, notify func([]Event) error) error {
 	events := make(chan []Event, subscriberBuffer)
 	if err := c.subscribe(events); err != nil {
 		return err
 	}
-
 	defer c.feed.unsubscribe(events)
 
 	keepalive := time.NewTicker(keepaliveInterval)
@@ -67,7 +64,7 @@ func (c *Collector) Events(ctx context.Context, notify func([]Event) error) erro
 }
 
 func (c *Collector) subscribe(events chan []Event) error {
-	c.cache.mu.Lock() // no look begins after close
+	c.cache.mu.Lock() // prevents polling from starting after close
 	defer c.cache.mu.Unlock()
 
 	if err := c.cache.ctx.Err(); err != nil {
@@ -98,7 +95,7 @@ func (f *feed) unsubscribe(events chan []Event) {
 	delete(f.subscribers, events)
 }
 
-// pollLocks reads the locks again and again, until there is no subscriber.
+// pollLocks polls the locks until no subscribers remain.
 func (c *Collector) pollLocks(ctx context.Context) {
 	for {
 		began := time.Now()
@@ -120,7 +117,7 @@ func (c *Collector) pollLocks(ctx context.Context) {
 	}
 }
 
-// publish sends the changes to the subscribers. It returns false if there is no subscriber.
+// publish sends the changes found by a poll to the subscribers. It returns false if there are none left to notify.
 func (f *feed) publish(locks []lockkeeper.Queue, err error, started, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

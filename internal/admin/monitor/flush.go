@@ -12,45 +12,44 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A Flush is the state of a flush's job, as flush status --json shows it; its JSON is part of the
-// program's interface.
+// A Flush is the state of a flush job, as printed by "flush status --json". Its JSON encoding is public API.
 type Flush struct {
 	Job           string         `json:"job"`
-	State         string         `json:"state"`          // in a few words, such as OK
-	OldestSeconds float64        `json:"oldest_seconds"` // how long the oldest change has waited
-	Dirty         int            `json:"dirty"`          // keys with unflushed changes; the next three fields count parts of them
-	Unaged        int            `json:"unaged"`         // keys of unknown age, which an application has put into a set; not in oldest_seconds
+	State         string         `json:"state"`          // a short name, such as OK
+	OldestSeconds float64        `json:"oldest_seconds"` // age of the oldest pending change
+	Dirty         int            `json:"dirty"`          // keys with pending changes; the next three fields are subsets
+	Unaged        int            `json:"unaged"`         // keys in the application's dirty set, which has no timestamps; excluded from oldest_seconds
 	Waiting       int            `json:"waiting"`        // keys whose rows are locked, or refer to missing rows
 	Held          []FlushHeld    `json:"held"`           // keys whose mapping is or was paused
 	Parked        int            `json:"parked"`
 	Epoch         int64          `json:"epoch"`
-	Refused       int            `json:"refused"` // late writes of the present processes that the database refused
-	Active        *FlushLeader   `json:"active"`  // null if no process is active
-	States        []State        `json:"states"`  // all that apply, the one in State first
+	Refused       int            `json:"refused"` // stale writes by the current workers that the database rejected
+	Active        *FlushLeader   `json:"active"`  // null if no worker is active
+	States        []State        `json:"states"`  // all that apply, starting with State
 	Pauses        []FlushPause   `json:"pauses"`
 	Processes     []FlushProcess `json:"processes"`
-	Rates         *Rates         `json:"rates,omitempty"` // missing at the first look
-	At            time.Time      `json:"at"`              // by the clock of the reader's machine
+	Rates         *Rates         `json:"rates,omitempty"` // omitted on the first poll
+	At            time.Time      `json:"at"`              // by the local clock
 
-	Stranded int            `json:"stranded,omitempty"` // dirty keys that were put aside for a table that no mapping has
-	Emptied  *flush.Emptied `json:"emptied,omitempty"`  // the job holds, because Redis has lost its data
-	Loading  bool           `json:"loading,omitempty"`  // flush load keeps the workers from writing
+	Stranded int            `json:"stranded,omitempty"` // dirty keys set aside for a table that no mapping uses
+	Emptied  *flush.Emptied `json:"emptied,omitempty"`  // the job is halted because Redis lost its data
+	Loading  bool           `json:"loading,omitempty"`  // "flush load" is blocking the workers
 
-	Polls    bool           `json:"polls,omitempty"`    // the job has mappings with take or a fixed key, whose changes are not in dirty
-	Backlogs []FlushBacklog `json:"backlogs,omitempty"` // of the mappings with take; missing without an active process
-	Busy     int            `json:"busy,omitempty"`     // entries of the backlogs that wait for rows that are locked or missing
-	Restored time.Time      `json:"restored,omitzero"`  // since when the job takes nothing, because Redis or the database has gone back in time
-	Gap      *flush.Gap     `json:"gap,omitempty"`      // how far they are apart, if that is known
+	Polls    bool           `json:"polls,omitempty"`    // the job has take or fixed-key mappings, whose changes aren't counted in dirty
+	Backlogs []FlushBacklog `json:"backlogs,omitempty"` // for take mappings; omitted without an active worker
+	Busy     int            `json:"busy,omitempty"`     // backlog entries waiting for locked or missing rows
+	Restored time.Time      `json:"restored,omitzero"`  // when take mappings halted because Redis or the database reverted to older data
+	Gap      *flush.Gap     `json:"gap,omitempty"`      // how far Redis and the database have diverged, if known
 
-	Rewriting    bool         `json:"rewriting,omitempty"`     // the database has gone back in time, and not all keys are marked again yet
-	Losses       []flush.Loss `json:"losses,omitempty"`        // of the last 24 hours, after which the job has gone on
-	StrandedJobs []string     `json:"stranded_jobs,omitempty"` // former jobs of these keys that have left taken entries
-	Successor    string       `json:"successor,omitempty"`     // the job that has taken over all work of this one
+	Rewriting    bool         `json:"rewriting,omitempty"`     // the database reverted to older data, and keys are still being marked dirty again
+	Losses       []flush.Loss `json:"losses,omitempty"`        // losses in the last 24 hours after which the job continued
+	StrandedJobs []string     `json:"stranded_jobs,omitempty"` // earlier jobs for these keys that left consumed entries behind
+	Successor    string       `json:"successor,omitempty"`     // the job that replaced this one
 
 	Mappings []flush.RecordedMapping `json:"mappings,omitempty"` // those that the job last ran with
 
 	origin      Origin
-	lockWaiters int    // processes that wait for the lock
+	lockWaiters int    // length of the lock's wait queue
 	refusal     *State // see WithRefusal
 
 	progress     flushstate.Progress
@@ -58,42 +57,42 @@ type Flush struct {
 	parkedCauses parkedCauses
 }
 
-// A FlushHeld has the changes of a paused mapping, which wait apart from the others.
+// A FlushHeld summarizes the pending changes that were set aside for a paused mapping.
 type FlushHeld struct {
 	Table         string  `json:"table"`
 	Keys          int     `json:"keys"`
 	OldestSeconds float64 `json:"oldest_seconds"`
 }
 
-// A FlushLeader is the process that has the lock of the job.
+// A FlushLeader is the holder of a flush job's lock.
 type FlushLeader struct {
 	Label        string    `json:"label"`
-	Fence        string    `json:"fence"` // a string, since some JSON readers would round the number
+	Fence        string    `json:"fence"` // a string, because some JSON parsers would round the number
 	Since        time.Time `json:"since"`
-	LeaseSeconds float64   `json:"lease_seconds"` // until another process can take over, unless the lease is renewed; negative if it never ends
+	LeaseSeconds float64   `json:"lease_seconds"` // remaining TTL, after which a standby can take over; negative if there is no TTL
 
-	Foreign bool `json:"-"` // another program has the key
+	Foreign bool `json:"-"` // held by another program
 }
 
-// A FlushPause says that the job, or a mapping, is paused.
+// A FlushPause describes a paused job or mapping.
 type FlushPause struct {
 	flush.Pause
-	Seconds float64 `json:"seconds"` // since its beginning
+	Seconds float64 `json:"seconds"` // time since the pause began
 }
 
-// A FlushProcess is the last report of a process, which sends one every two seconds.
+// A FlushProcess is a worker's latest report. Workers report every two seconds.
 type FlushProcess struct {
 	Label         string             `json:"label"`
 	ID            string             `json:"id"`
 	Role          string             `json:"role"` // active, standby, former or silent; see RoleActive and the others
 	Epoch         int64              `json:"epoch"`
-	Ready         bool               `json:"ready"` // the process can reach the database
+	Ready         bool               `json:"ready"` // the worker can reach the database
 	Trouble       string             `json:"trouble,omitempty"`
-	ConfigDiffers bool               `json:"config_differs"` // its mappings differ from those of the reader's file, or without a file, of the newest process
+	ConfigDiffers bool               `json:"config_differs"` // its mappings differ from the caller's config file or, without one, from the newest worker's
 	Started       time.Time          `json:"started"`
 	LastPass      time.Time          `json:"last_pass,omitzero"`
 	SaidSeconds   float64            `json:"said_seconds"` // the age of this report
-	Total         flush.Stats        `json:"total"`        // the sum of its passes
+	Total         flush.Stats        `json:"total"`        // totals over all its passes
 	Refused       int                `json:"refused"`
 	Scans         []flush.ScanResult `json:"scans,omitempty"`
 	Follow        *flush.FollowState `json:"follow,omitempty"`
@@ -102,14 +101,14 @@ type FlushProcess struct {
 
 	IntervalSeconds float64 `json:"interval_seconds,omitempty"` // older workers don't report it
 
-	// See flush.Member for these.
+	// These fields are documented in flush.Member.
 	scanDelays    map[string]time.Duration
 	scanIntervals map[string]time.Duration
 	unmarked      []string
 	troubleSource string
 }
 
-// The roles of a process.
+// Worker roles.
 const (
 	RoleActive  = string(flushstate.RoleActive)
 	RoleStandby = string(flushstate.RoleStandby)
@@ -117,7 +116,7 @@ const (
 	RoleSilent  = string(flushstate.RoleSilent)
 )
 
-// NewFlush returns the state of a job, with the states that apply.
+// NewFlush converts a flush job's status and evaluates its states.
 func NewFlush(of Origin, job string, s flush.Status, lock lockkeeper.State, now time.Time) *Flush {
 	status := copyFlush(s, lock, now)
 	status.Job = job
@@ -131,7 +130,7 @@ func NewFlush(of Origin, job string, s flush.Status, lock lockkeeper.State, now 
 	return status
 }
 
-// copyFlush returns the facts about a job, without any judgement.
+// copyFlush converts a flush job's status without evaluating it.
 func copyFlush(s flush.Status, lock lockkeeper.State, now time.Time) *Flush {
 	status := &Flush{
 		OldestSeconds: text.Seconds(s.Oldest),
@@ -158,6 +157,7 @@ func copyFlush(s flush.Status, lock lockkeeper.State, now time.Time) *Flush {
 		Mappings:      s.Recorded,
 		mappings:      s.Mappings,
 	}
+
 	for _, b := range s.Backlogs {
 		status.Backlogs = append(status.Backlogs, FlushBacklog{b.Table, b.Entries, text.Seconds(b.Oldest)})
 	}
@@ -191,6 +191,7 @@ func newFlushLeader(lock lockkeeper.State) *FlushLeader {
 		LeaseSeconds: text.Seconds(lock.Left),
 		Foreign:      lock.Holder.Foreign,
 	}
+
 	if lock.Holder.Foreign {
 		leader.Label = lock.Holder.String()
 	}
@@ -220,14 +221,15 @@ func newFlushProcess(m *flush.Member, s *flush.Status) FlushProcess {
 		unmarked:        m.Unmarked,
 		troubleSource:   m.TroubleSource,
 	}
+
 	if flushstate.IsLegacyPause(m.Trouble, m.TroubleSource) {
-		p.Trouble = "" // a pause is no trouble, and is reported elsewhere
+		p.Trouble = "" // a pause isn't an error, and is reported separately
 	}
 
 	return p
 }
 
-// DescribeRole describes the process's role.
+// DescribeRole formats the worker's role for display.
 func (p *FlushProcess) DescribeRole() string {
 	switch {
 	case p.Role == RoleSilent:
@@ -245,14 +247,14 @@ func (p *FlushProcess) DescribeRole() string {
 	return "standby, NOT READY"
 }
 
-// CanPass reports whether an active process would follow a request for a pass.
+// CanPass reports whether an active worker would honor a request to flush now.
 func (s *Flush) CanPass() bool { return !s.IsPaused() && !s.Progress().AwaitsLoad() }
 
 // IsPaused reports whether the whole job is paused.
 func (s *Flush) IsPaused() bool { return s.Progress().Has(flushstate.JobPaused) }
 
-// Standbys returns how many processes could take over. The processes of a program with its own
-// loop report nothing, but they wait for the lock.
+// Standbys returns the number of workers that could take over. Programs with a custom flush loop send no reports, so
+// without any reports it counts the lock's waiters.
 func (s *Flush) Standbys() int {
 	n := 0
 	for i := range s.Processes {
@@ -313,7 +315,7 @@ func (s *Flush) ScanIntervals() (sentences []string) {
 	return sentences
 }
 
-// UnreachableFlush returns the state of a job while Redis does not answer.
+// UnreachableFlush returns a placeholder for a job whose status is unavailable because Redis isn't responding.
 func UnreachableFlush(of Origin, job string, err error) *Flush {
 	return &Flush{
 		Job:    job,

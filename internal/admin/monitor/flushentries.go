@@ -11,12 +11,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// Counters and queues have no marks. All that is known about them comes from the reports of the active process.
+// Counters and queues aren't tracked in the dirty set, so their status comes only from the active worker's reports.
 
-// A FlushBacklog is what a mapping with take has found more than a second ago, and not yet written.
+// A FlushBacklog summarizes the entries that a take mapping found more than a second ago and hasn't written yet.
 type FlushBacklog struct {
 	Table         string  `json:"table"`   // the name of the mapping
-	Entries       int     `json:"entries"` // the size of a fixed key; for a pattern, at least so many keys
+	Entries       int     `json:"entries"` // the size of a fixed key; for a pattern, a lower bound on the number of keys
 	OldestSeconds float64 `json:"oldest_seconds"`
 }
 
@@ -29,7 +29,7 @@ func (s *Flush) Entries() (n int) {
 	return n
 }
 
-// Scans returns the last scan of each mapping by the active process.
+// Scans returns the active worker's latest scan of each mapping.
 func (s *Flush) Scans() []flush.ScanResult {
 	if w := s.Worker(); w != nil {
 		return w.Scans
@@ -38,18 +38,19 @@ func (s *Flush) Scans() []flush.ScanResult {
 	return nil
 }
 
-// hasBacklog reports whether the active process is behind with a mapping.
+// hasBacklog reports whether the active worker has a backlog for a mapping.
 func (s *Flush) hasBacklog(table string) bool {
 	return slices.ContainsFunc(s.Backlogs, func(b FlushBacklog) bool { return b.Table == table && b.Entries > 0 })
 }
 
-// isPolling reports whether the active process has written all that its last scans have found, and goes on.
+// isPolling reports whether the active worker has written everything that its latest scans found, and is still
+// scanning.
 func (s *Flush) isPolling() bool {
 	overdue, _ := s.overdueScan()
 	return s.Progress().WritesAllMappings() && overdue == "" && len(s.Scans()) > 0 && s.OldestSeconds == 0
 }
 
-// Amount returns how many keys and entries are known to wait, or "" for none.
+// Amount describes how many keys and entries are known to be pending, or returns "" if there are none.
 func (s *Flush) Amount() string {
 	switch entries := s.Entries(); {
 	case entries > 0 && s.Dirty > 0:
@@ -76,7 +77,7 @@ func (s *Flush) isOldestKnown() bool {
 	return s.Amount() != "" || !s.Polls || s.isPolling()
 }
 
-// OldestChange returns the age of the oldest change in a few words, or why there is none.
+// OldestChange briefly describes the age of the oldest pending change, or why there is no age to show.
 func (s *Flush) OldestChange() string {
 	switch {
 	case s.Amount() != "":
@@ -104,7 +105,7 @@ func (s *Flush) Remaining() string {
 	return "nothing pending"
 }
 
-// ParkedNoun returns the noun for the number Parked.
+// ParkedNoun returns the noun to print after s.Parked, such as "keys" or "entry".
 func (s *Flush) ParkedNoun() string {
 	one, many := "key", "keys"
 	if s.Polls {
@@ -118,7 +119,7 @@ func (s *Flush) ParkedNoun() string {
 	return many
 }
 
-// IgnoredNote returns the end of a sentence about the entries that take leaves alone, or "" if there are none.
+// IgnoredNote returns a trailing clause about entries that match no take mapping, or "" if there are none.
 func (s *Flush) IgnoredNote() string {
 	n := 0
 	for _, scan := range s.Scans() {
@@ -132,7 +133,7 @@ func (s *Flush) IgnoredNote() string {
 	return "; " + text.Count(n, "entry matches no mapping and remains", "entries match no mapping and remain") + " in Redis"
 }
 
-// StateNamed returns the state with a name if it applies, or nil.
+// StateNamed returns the job's state with the given name, or nil if it doesn't apply.
 func (s *Flush) StateNamed(name string) *State {
 	if i := slices.IndexFunc(s.States, func(state State) bool { return state.Name == name }); i >= 0 {
 		return &s.States[i]
@@ -141,7 +142,8 @@ func (s *Flush) StateNamed(name string) *State {
 	return nil
 }
 
-// DescribeRefusedScan returns the state after a scan that has found too many keys gone.
+// DescribeRefusedScan returns the state for a scan that refused to delete rows because too many Redis keys had
+// disappeared.
 func (o Origin) DescribeRefusedScan(table string, keys, gone int) *State {
 	return newState(StateScan, fmt.Sprintf("%d of %d keys for table %s disappeared between scans, so no rows were deleted", gone, keys+gone, table),
 		"restore the keys, or if they were deleted on purpose and flush verify lists only obsolete rows, delete those: "+o.Command("verify --repair --deletes 100% --table", table))
@@ -158,8 +160,8 @@ func (s *Flush) hasFoundNoKeys() bool {
 	return !slices.ContainsFunc(w.Scans, func(scan flush.ScanResult) bool { return scan.Keys > 0 || scan.Trouble != "" })
 }
 
-// describeDrops returns the end of a sentence if the active worker has dropped values and written none, which suggests
-// the wrong table.
+// describeDrops returns a trailing clause if the active worker has dropped values and written none, which suggests the
+// wrong table.
 func (s *Flush) describeDrops() string {
 	w := s.Worker()
 	if w == nil || w.Total.Dropped == 0 || w.Total.Upserts > 0 {
@@ -169,7 +171,7 @@ func (s *Flush) describeDrops() string {
 	return "; the active worker has written no rows, and dropped " + text.Count(w.Total.Dropped, "value", "values") + " without a matching row"
 }
 
-// UnmatchedNotes returns the signs of a wrong key pattern that the scans have found.
+// UnmatchedNotes describes scan results that suggest a wrong key pattern.
 func (s *Flush) UnmatchedNotes() (notes []string) {
 	foundNoKeys := s.hasFoundNoKeys()
 	for _, scan := range s.Scans() {
@@ -209,7 +211,7 @@ func (s *Flush) DiscardNotes() (notes []string) {
 	return notes
 }
 
-// Advice returns a sentence for each mapping whose rows could arrive sooner. It has no effect on the state.
+// Advice returns suggestions for mappings whose changes could be flushed sooner. They don't affect the job's state.
 func (s *Flush) Advice() (sentences []string) {
 	if w := s.Worker(); w != nil {
 		for _, mapping := range w.unmarked {
@@ -227,7 +229,7 @@ func (s *Flush) Advice() (sentences []string) {
 	return sentences
 }
 
-// DescribeUnmatched reports keys that begin like the pattern of a mapping, and fit no mapping.
+// DescribeUnmatched describes Redis keys that share a mapping's prefix but match no mapping.
 func DescribeUnmatched(table string, keys int, example string) string {
 	if keys == 1 {
 		return fmt.Sprintf("1 key has the same prefix as mapping %s but matches no mapping: %s", table, text.QuoteName(example))

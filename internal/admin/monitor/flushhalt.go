@@ -10,10 +10,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// This file has all that people are told about a halt after a loss: what was lost, and the choices that apply to the job.
-// No command appears twice, and the first one never discards the application's writes since the data loss.
+// This file builds the messages for a job that halted after data loss: what was lost, and which recovery options apply.
+// No list of options repeats a command, and the first option never discards the application's writes since the loss.
 
-// SummarizeHalt says in one line why a job has halted. job names it.
+// SummarizeHalt explains in one line why a job has halted. job is how the message refers to it.
 func SummarizeHalt(reason flushstate.Reason, job string, gap *flush.Gap) string {
 	switch {
 	case reason == flushstate.RedisEmptied:
@@ -29,7 +29,8 @@ func SummarizeHalt(reason flushstate.Reason, job string, gap *flush.Gap) string 
 	return "Redis has reverted to older data, so " + job + " has halted its take mappings"
 }
 
-// ListChoices returns the ways to end a halt, also one that no worker has noticed yet. It is for commands that refuse their work.
+// ListChoices returns the recovery options for a halt, even if no worker has detected it yet. Commands print them when
+// they refuse to run.
 func ListChoices(reason flushstate.Reason, s flush.Status, command CommandFunc) []Choice {
 	h := halt{command: command, mappings: s.Mappings, emptied: s.Emptied, restored: s.Restored, gap: s.Gap, now: time.Now()}
 	return h.listChoices(reason)
@@ -50,23 +51,23 @@ func (s *Flush) describeHalt(reason flushstate.Reason) *State {
 	return state.withDecision(d)
 }
 
-// A halt has the facts on which the choices depend.
+// A halt contains the facts that determine the recovery options.
 type halt struct {
-	command  CommandFunc // returns the whole command line for a subcommand of flush
+	command  CommandFunc // formats a flush subcommand
 	mappings flush.MappingCounts
 	emptied  *flush.Emptied // nil unless a worker has noticed that Redis has lost data
-	restored time.Time      // zero unless the mappings with take have halted
+	restored time.Time      // zero unless the take mappings have halted
 	gap      *flush.Gap
 	now      time.Time
 }
 
-// mayTake reports whether the job has mappings with take, or is not known to have none.
+// mayTake reports whether the job has take mappings or its mappings are unknown.
 func mayTake(m flush.MappingCounts) bool { return m.All == 0 || m.Taking > 0 }
 
-// lacksKeys reports whether the rows of some mapping need keys that no load has filled in.
+// lacksKeys reports whether any mapping may still need its Redis keys restored.
 func (h halt) lacksKeys() bool { return h.mappings.All == 0 || h.countLoaded() < h.mappings.NeedLoad }
 
-// canLoad reports whether a load would fill in some of the missing keys.
+// canLoad reports whether "flush load" could restore any of the missing keys.
 func (h halt) canLoad() bool {
 	return h.mappings.All == 0 || h.countLoaded() < h.mappings.NeedLoad-h.mappings.Unloadable
 }
@@ -121,7 +122,7 @@ func (h halt) listDetails(reason flushstate.Reason) []string {
 	return details
 }
 
-// describeTime returns "" for a time that is unknown.
+// describeTime formats a duration after a qualifier such as "at most". It returns "" if the duration is unknown.
 func describeTime(bound string, d time.Duration) string {
 	if d <= 0 {
 		return ""
@@ -200,7 +201,7 @@ func (h halt) listChoices(reason flushstate.Reason) []Choice {
 	return h.listChoicesAfterRestore()
 }
 
-// ChooseEntries returns the way to end the halt after an emptied Redis, if only the entries to take are left.
+// ChooseEntries returns the recovery option for an emptied Redis when only take mappings remain to be resumed.
 func ChooseEntries(command CommandFunc) Choice {
 	return Choice{
 		"If Redis started empty, resume with its current entries.",
@@ -225,6 +226,7 @@ func (h halt) listChoicesAfterEmptied() []Choice {
 		"A key that wasn't repopulated replaces its row the next time the application writes to it, which discards the row's values.",
 		h.command("resume --accept-empty"),
 	}
+
 	if !h.canLoad() {
 		return []Choice{withoutLoad}
 	}
@@ -262,6 +264,7 @@ func (h halt) listChoicesAfterRollback() []Choice {
 		"This discards " + h.describeLostWrites() + " from the database" + twice + ".",
 		h.command(resume),
 	}
+
 	if !h.canLoad() {
 		keepKeys.When = "If you repaired the keys yourself or don't need the lost writes, keep the Redis values."
 		return []Choice{keepKeys}
@@ -281,7 +284,7 @@ func (h halt) listChoicesAfterRollback() []Choice {
 func (h halt) listChoicesAfterRestore() []Choice {
 	server, cost := "the restored server", "all writes to that server since the restore"
 	switch {
-	case h.gap == nil: // it is unknown which server that is
+	case h.gap == nil: // either server may have been restored
 	case h.gap.Older == flushstate.OlderDatabase:
 		server, cost = "the database", "other clients' writes to the database since the restore"
 	default:

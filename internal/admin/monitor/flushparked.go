@@ -9,7 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// parkedCauses counts the parked entries for which the status has more advice than a look at their reasons.
+// parkedCauses counts the kinds of parked entries for which the status offers specific advice.
 type parkedCauses struct {
 	read    int
 	inDoubt int // see flush.Parked.MayBeWritten
@@ -19,7 +19,8 @@ type parkedCauses struct {
 	overwriting int // see flush.Parked.MayOverwrite
 }
 
-// ReadParkedCauses looks at up to so many parked entries, and judges the job again. If it can't, only advice is missing.
+// ReadParkedCauses classifies up to limit parked entries and reevaluates the job's states. It ignores errors, which
+// only make the advice less specific.
 func (s *Flush) ReadParkedCauses(ctx context.Context, e *flush.Engine, limit int) {
 	if s.Parked == 0 {
 		return
@@ -41,7 +42,7 @@ func (s *Flush) RetryMayOverwrite() bool {
 
 const (
 	dropSetting         = "no_row: drop"
-	codeProbablyWritten = "probably_written" // the database has entries that were taken later
+	codeProbablyWritten = "probably_written" // the database has entries that were consumed later
 )
 
 func (c *parkedCauses) add(p *flush.Parked) {

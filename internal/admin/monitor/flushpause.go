@@ -44,7 +44,7 @@ func (s *Flush) describePausedMappings() *State {
 
 	state := newState(StateMapping, strings.Join(list, "; "), cmp.Or(resume, repair))
 	first := slices.IndexFunc(s.Pauses, func(p FlushPause) bool { return p.Table != "" && p.Auto })
-	if first < 0 { // an operator knows what to do about an own pause
+	if first < 0 { // a manual pause needs no recovery options
 		return state
 	}
 
@@ -52,7 +52,7 @@ func (s *Flush) describePausedMappings() *State {
 	return state.withDecision(Decision{Summary: p.summarize(), Details: list, Choices: s.listChoicesOfPause(p)})
 }
 
-// summarize says why a worker has paused a mapping.
+// summarize explains why a worker paused a mapping.
 func (p *FlushPause) summarize() string {
 	switch {
 	case p.ChangesMeaning:
@@ -85,12 +85,13 @@ func (s *Flush) listChoicesOfPause(p *FlushPause) []Choice {
 	}
 }
 
-// privilegeError matches the codes of PostgreSQL, MariaDB and MySQL for a missing right. The message can be in any language.
+// privilegeError matches the PostgreSQL, MariaDB and MySQL error codes for a missing privilege. The message text may be
+// localized.
 var privilegeError = regexp.MustCompile(`SQLSTATE 42501|Error (1142|1143|1370)\b`)
 
 const grantRedisPermissions = "grant the Redis user the permissions listed in docs/operations/redis-acl.md"
 
-// suggestRepair returns the remedy for a mapping that the worker has paused. It goes by what the servers have said.
+// suggestRepair suggests a fix for a mapping that the worker paused, based on the server error quoted in reason.
 func (s *Flush) suggestRepair(reason string) string {
 	switch {
 	case privilegeError.MatchString(reason):

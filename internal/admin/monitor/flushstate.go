@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// The states that only a flush has, the most urgent first.
+// States specific to flush jobs, most urgent first.
 const (
 	StateEmptied     = "REDIS EMPTIED"
 	StateLoading     = "LOADING"
@@ -38,7 +38,7 @@ const (
 // behindAfter is how much longer than the interval a change may wait before the status is CATCHING UP.
 const behindAfter = 5 * time.Second
 
-// Judge sets the states that apply, the most urgent first.
+// Judge evaluates the job and sets its states, most urgent first.
 func (s *Flush) Judge() {
 	s.States = s.describeObstacles()
 	for _, check := range []func() *State{
@@ -65,14 +65,14 @@ func (s *Flush) Judge() {
 	s.State = s.States[0].Name
 }
 
-// IsReplaced reports whether another job does the work of this one, as after a rename.
+// IsReplaced reports whether another job has taken over this job's work, for example after a rename.
 func (s *Flush) IsReplaced() bool {
 	progress := s.Progress()
 	return s.Successor != "" && progress.Has(flushstate.NoProcess) && progress.Halt() == nil
 }
 
-// describeGoodState describes a job without any trouble. A worker reports flushed keys some seconds late.
-// If it reports none, the keys may have existed before any change was marked.
+// describeGoodState describes a healthy job. Workers report flushed keys with a delay of a few seconds. If none are
+// reported, the keys may predate the marking of changes, so it suggests a resync.
 func (s *Flush) describeGoodState() string {
 	if s.Amount() != "" {
 		return fmt.Sprintf("flushing; lag %s", s.Age())
@@ -103,7 +103,7 @@ func (s *Flush) describeGoodState() string {
 	return "everything is flushed"
 }
 
-// Age returns how long the oldest change has waited, as far as that is known.
+// Age formats the age of the oldest pending change, noting if it is unknown or only a lower bound.
 func (s *Flush) Age() string {
 	switch {
 	case s.Unaged == 0:
@@ -117,8 +117,8 @@ func (s *Flush) Age() string {
 
 func (s *Flush) oldest() time.Duration { return text.FromSeconds(s.OldestSeconds) }
 
-// checkMissingReport returns a state if the holder of the lock has given no evidence of its work. The processes of a
-// program with its own loop report nothing, but they claim an epoch.
+// checkMissingReport returns a state if the lock holder hasn't reported any activity. Programs with a custom flush loop
+// never report, so for them a claimed epoch is enough.
 func (s *Flush) checkMissingReport() *State {
 	hasOwnLoop := len(s.Processes) == 0 && s.Epoch > 0
 	if s.Active == nil || s.Worker() != nil || len(s.States) > 0 || hasOwnLoop {
@@ -128,8 +128,8 @@ func (s *Flush) checkMissingReport() *State {
 	return newState(StateInactive, fmt.Sprintf("%s holds the lock but has not reported any activity; %s", s.Active.Label, s.Remaining()), "")
 }
 
-// overdueScan returns the table that lacks a recent scan for longest, and for how long, or "". A scan may
-// take twice as long as the one before.
+// overdueScan returns the table whose scan is most overdue and by how much, or "" if none is. A scan is allowed to take
+// twice as long as the previous one.
 func (s *Flush) overdueScan() (table string, overdue time.Duration) {
 	w := s.Worker()
 	if w == nil || s.Progress().AwaitsLoad() {
@@ -161,14 +161,14 @@ func (s *Flush) checkOverdueScan() *State {
 	return newState(StateScanning, fmt.Sprintf("the scan for table %s was due %s ago and has not finished", table, text.Duration(overdue)), "")
 }
 
-// capturesAllChanges reports whether the active process follows Redis without a gap.
+// capturesAllChanges reports whether the active worker's change capture is running without a gap.
 func (s *Flush) capturesAllChanges() bool {
 	w := s.Worker()
 	return w != nil && w.Follow != nil && w.Follow.Gap == ""
 }
 
-// checkCaptureGap returns a state until a scan has found the changes that Redis has not reported. A process that hears
-// nothing scans all the time, so the age of its last scan says all.
+// checkCaptureGap returns a state while changes missed by change capture are waiting for a scan. It doesn't apply to a
+// worker that receives no notifications: that worker scans continuously, so the age of its last scan is sufficient.
 func (s *Flush) checkCaptureGap() *State {
 	w := s.Worker()
 	if w == nil || w.Follow == nil || w.Follow.Gap == "" || w.Follow.Method == flush.FollowsByScan || s.Progress().AwaitsLoad() || s.checkOverdueScan() != nil {
@@ -178,7 +178,7 @@ func (s *Flush) checkCaptureGap() *State {
 	return newState(StateScanning, "a scan is needed to find missed changes: "+text.Line(w.Follow.Gap), "")
 }
 
-// Following says how the active process learns of changes, or "" if no mapping has Follow.
+// Following describes how the active worker detects changes, or returns "" if no mapping uses follow.
 func (s *Flush) Following() string {
 	w := s.Worker()
 	if w == nil || w.Follow == nil {
@@ -198,8 +198,8 @@ func (s *Flush) Following() string {
 	return "by " + w.Follow.Method + ", no changes missed"
 }
 
-// checkStrandedKeys returns a state for marks that no mapping of the reader's file would flush. A reader without a
-// file learns of a table only some time after its marks were put aside.
+// checkStrandedKeys returns a state for dirty keys that no mapping in the caller's config file would flush. The check
+// is skipped without a config file, because a table is then discovered only some time after its keys were set aside.
 func (s *Flush) checkStrandedKeys() *State {
 	if s.Stranded == 0 || s.origin.file == "" {
 		return nil
@@ -235,7 +235,7 @@ func (s *Flush) describeLastLoss() string {
 	return "; " + s.DescribeLoss(s.Losses[len(s.Losses)-1])
 }
 
-// DescribeLoss says what was lost, and when.
+// DescribeLoss describes what was lost, and when.
 func (s *Flush) DescribeLoss(loss flush.Loss) string {
 	what := loss.Text
 	if progress := s.Progress(); progress.Halt() != nil {

@@ -10,11 +10,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// Trouble is the error that a process of a flush reports, and its source says where it comes from, such as Redis or the
-// database. This file turns it into a State for the status: a name, what has happened, and what to do. Where an
-// operator has to decide, each Choice says when to take it, what it costs, and its command.
+// A worker reports its current error as Trouble, along with a source such as Redis or the database. This file converts
+// that error to a State with a description and a suggested fix, and adds recovery options where an operator must
+// decide.
 
-// describeTrouble returns the state for the error that a process reports. what describes it in full.
+// describeTrouble returns the state for a worker's error. what is the full description.
 func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	name, do := s.classifyTrouble(p.Trouble, p.troubleSource)
 	state := newState(name, what, do)
@@ -33,7 +33,8 @@ func (s *Flush) describeTrouble(p *FlushProcess, what string) *State {
 	return state.withDecision(d)
 }
 
-// recreateTables does in one step what would otherwise be two halts: new tables look like another database.
+// recreateTables also adopts the database, because new tables look like a different database and would cause a second
+// halt.
 const recreateTables = "run --migrate --adopt-database"
 
 func (s *Flush) listChoicesOfDatabase() []Choice {
@@ -59,7 +60,8 @@ func (s *Flush) listChoicesOfTables(fallback string) []Choice {
 	}
 }
 
-// announceRestored returns a sentence about the halt that follows the move to an older database, if the job may take.
+// announceRestored warns that moving to an older database will halt the job. It returns "" if the job is known to have
+// no take mappings.
 func (s *Flush) announceRestored(condition string) string {
 	if !mayTake(s.mappings) {
 		return ""
@@ -68,7 +70,7 @@ func (s *Flush) announceRestored(condition string) string {
 	return " " + condition + ", the job then halts with " + StateRestored + " until you run resume --accept-restored."
 }
 
-// classifyTrouble returns the state for the error that a process reports, and the remedy.
+// classifyTrouble returns the state name and suggested fix for a worker's error.
 func (s *Flush) classifyTrouble(trouble, source string) (name, do string) {
 	if source == "" {
 		source = guessTroubleSource(trouble)
@@ -104,13 +106,14 @@ func (s *Flush) suggestForDroppedTables(fallback string) string {
 	return do + fallback
 }
 
-// Workers of earlier releases report their trouble without its source. These are their words, whatever the errors say today.
+// Older workers report errors without a source. These strings match their messages, and must not change when the
+// current messages do.
 const (
 	legacyOtherDatabase = "flush: this is another database than the one that the job was flushed into"
 	legacyRedis         = ": Redis: "
 )
 
-// guessTroubleSource returns the source of the trouble of such a worker.
+// guessTroubleSource infers the source of an older worker's error from its text.
 func guessTroubleSource(trouble string) string {
 	switch {
 	case strings.Contains(trouble, legacyOtherDatabase):

@@ -8,16 +8,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/admin/foreign"
 )
 
-// ForeignLocks are locks of other libraries, named as their keys are.
+// ForeignLocks lists locks created by other libraries, named by their full Redis keys.
 type ForeignLocks struct {
 	Locks []Lock   // sorted by name
 	Notes []string // why some may be missing
 }
 
-// foreignCooldownFactor is restShare for a search of ForeignLocks, which may look into every key of the server.
+// foreignCooldownFactor replaces cooldownFactor for foreign lock searches, which may inspect every key on the server.
 const foreignCooldownFactor = 10
 
-// MatchForeign returns the locks of other libraries that a search finds.
+// MatchForeign returns up to limit foreign locks that match a search.
 func (c *Collector) MatchForeign(ctx context.Context, search foreign.Search, limit int) Reading[ForeignLocks] {
 	name := fmt.Sprintf("foreign locks %d %t %s", limit, search.AnyKey, search.Pattern)
 	return get(ctx, c.cache, name, func(ctx context.Context) (ForeignLocks, error) {
@@ -26,7 +26,7 @@ func (c *Collector) MatchForeign(ctx context.Context, search foreign.Search, lim
 	})
 }
 
-// ForeignLock is Lock for a name that is a whole key.
+// ForeignLock is like Lock, but takes a full Redis key.
 func (c *Collector) ForeignLock(ctx context.Context, key string) Reading[lockkeeper.Queue] {
 	return get(ctx, c.cache, "foreign lock "+key, func(ctx context.Context) (lockkeeper.Queue, error) {
 		return c.foreign.Queue(ctx, key, maxWaiters)

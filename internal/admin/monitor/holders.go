@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// MaxHolds is how many holders of one lock a lockkeeper.Queue has.
+	// MaxHolds is the maximum number of holders listed in a lockkeeper.Queue.
 	MaxHolds = 1000
 
-	// maxNamedHolders is how many holders a sentence names.
+	// maxNamedHolders is the maximum number of holders named in a message.
 	maxNamedHolders = 3
 )
 
-// Holds returns each holder of a lock of any kind, by slot. If Redis has not listed the members of a group, for
-// example because it has just ended, the result is the group itself.
+// Holds returns the holds of any kind of lock, ordered by slot. If Redis didn't list a group's members, for example
+// because the group just ended, it returns the group as a single hold.
 func Holds(q *lockkeeper.Queue) []lockkeeper.Hold {
 	if !q.Held || len(q.Holds) > 0 {
 		return q.Holds
@@ -30,13 +30,13 @@ func Holds(q *lockkeeper.Queue) []lockkeeper.Hold {
 	return []lockkeeper.Hold{{Holder: q.Holder, Left: q.Left}}
 }
 
-// OldestHold returns the hold of a held lock that began first. The age of a group says nothing, because a busy
+// OldestHold returns the oldest hold of a lock, which must be held. The group's own age isn't useful, because a busy
 // semaphore is never free.
 func OldestHold(q *lockkeeper.Queue) lockkeeper.Hold {
 	return slices.MinFunc(Holds(q), func(a, b lockkeeper.Hold) int { return a.Holder.Since.Compare(b.Holder.Since) })
 }
 
-// FindHold returns the hold of one holder, by its fence.
+// FindHold returns the individual hold with the given fencing token.
 func FindHold(q *lockkeeper.Queue, fence lockkeeper.Fence) (hold lockkeeper.Hold, found bool) {
 	for _, hold := range Holds(q) {
 		if hold.Holder.Fence == fence && hold.Holder.Group == 0 {
@@ -47,10 +47,10 @@ func FindHold(q *lockkeeper.Queue, fence lockkeeper.Fence) (hold lockkeeper.Hold
 	return hold, false
 }
 
-// MayHaveMoreHolds reports whether a lock has so many holders that some may be missing in q.
+// MayHaveMoreHolds reports whether q's list of holders may be truncated.
 func MayHaveMoreHolds(q *lockkeeper.Queue) bool { return len(q.Holds) >= MaxHolds }
 
-// HeldFor returns how long the oldest holder has had the lock, by the clock of the server.
+// HeldFor returns how long the oldest holder has held the lock, by the Redis clock.
 func HeldFor(q *lockkeeper.Queue) time.Duration {
 	if !q.Held {
 		return 0
@@ -59,24 +59,24 @@ func HeldFor(q *lockkeeper.Queue) time.Duration {
 	return HoldAge(q, OldestHold(q))
 }
 
-// HoldAge returns how long one holder has had the lock, by the clock of the server.
+// HoldAge returns the age of one hold, by the Redis clock.
 func HoldAge(q *lockkeeper.Queue, h lockkeeper.Hold) time.Duration {
 	return max(0, q.At.Sub(h.Holder.Since))
 }
 
-// IsSharer reports whether a holder is a reader, or has a slot of a semaphore.
+// IsSharer reports whether a holder is a reader or holds a semaphore slot.
 func IsSharer(h lockkeeper.Holder) bool { return h.Reader || h.Slots > 0 }
 
-// IsTicket reports whether a hold was passed on, and waits for a process that adopts it.
+// IsTicket reports whether a hold is a ticket that no process has adopted yet.
 func IsTicket(h lockkeeper.Holder) bool { return strings.HasPrefix(h.Owner, "ticket.") }
 
-// A Sharing says with whom a holder or a waiter shares its lock. The zero value is that of a mutex.
+// Sharing is the mode in which a lock is held or requested. The zero value means exclusive.
 type Sharing struct {
 	Reader bool `json:"reader,omitempty"`
 	Slots  int  `json:"slots,omitempty"` // of a semaphore
 }
 
-// SharingOf reads the end of a waiter's owner: ~N for a semaphore, and ~0 for a reader.
+// SharingOf parses the suffix of a waiter's owner token: ~N for a semaphore, or ~0 for a reader.
 func SharingOf(w lockkeeper.Waiter) Sharing {
 	_, digits, _ := strings.Cut(w.Owner, "~")
 	n, err := strconv.ParseUint(digits, 10, 31)
@@ -90,7 +90,7 @@ func SharingOf(w lockkeeper.Waiter) Sharing {
 // IsShared reports whether others can hold the lock at the same time.
 func (s Sharing) IsShared() bool { return s != Sharing{} }
 
-// Kind returns the kind of lock in words.
+// Kind formats the lock mode for display.
 func (s Sharing) Kind() string {
 	switch {
 	case s.Reader:
@@ -102,7 +102,7 @@ func (s Sharing) Kind() string {
 	return "exclusive"
 }
 
-// role returns the few words that follow the label of a holder, or "" for a mutex.
+// role returns the annotation for a holder's label, or "" for an exclusive lock.
 func (s Sharing) role(slot int) string {
 	switch {
 	case s.Reader:
@@ -117,16 +117,16 @@ func (s Sharing) role(slot int) string {
 // HolderLabel returns the label of a holder, safe for a terminal.
 func HolderLabel(h lockkeeper.Holder) string {
 	if h.Foreign {
-		return cmp.Or(h.Label, "another program") // package foreign has made the label
+		return cmp.Or(h.Label, "another program") // the label comes from package foreign
 	}
 
 	return text.OrDash(text.Line(h.Label))
 }
 
-// HolderName returns a short name for one holder: its label, and its slot or that it is a reader.
+// HolderName returns a holder's label, annotated with its slot or reader role.
 func HolderName(h lockkeeper.Holder) string { return describeHolder(h, "") }
 
-// HolderLine is HolderName with the fence, if there is one.
+// HolderLine is like HolderName, but includes the fencing token if there is one.
 func HolderLine(h lockkeeper.Holder) string {
 	if h.Foreign {
 		return HolderName(h)
@@ -156,7 +156,7 @@ func describeHolder(h lockkeeper.Holder, fence string) string {
 	return HolderLabel(h) + " (" + strings.Join(details, ", ") + ")"
 }
 
-// CountHolders says how many hold a lock, as in "3 readers".
+// CountHolders formats the number of holders, as in "3 readers".
 func CountHolders(q *lockkeeper.Queue) string {
 	holds := Holds(q)
 	one, many := "reader", "readers"
@@ -174,7 +174,7 @@ func CountHolders(q *lockkeeper.Queue) string {
 	return text.Count(len(holds), one, many)
 }
 
-// HoldersLine names the holders of a held lock: one with its fence, or the number of several and the first labels.
+// HoldersLine describes who holds a lock: a single holder with its fencing token, or a count with the first few labels.
 func HoldersLine(q *lockkeeper.Queue) string {
 	holds := Holds(q)
 	if len(holds) == 1 {

@@ -13,26 +13,26 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// An index has the schedules, flushes and locks that one scan finds by the names of their keys.
+// An index lists the schedules, flush jobs and locks discovered by one scan of the key names.
 type index struct {
 	schedules map[string][]string // the jobs of each schedule
-	flushes   map[string][]string // the tables of each flush with changes that were put aside
+	flushes   map[string][]string // for each flush job, the tables with changes set aside
 
 	held    int      // the number of locks; unknown without a prefix
-	locks   []string // the names of the first ones
-	waiting []string // names of locks for which processes wait
+	locks   []string // up to maxIndexedLocks lock names
+	waiting []string // names of locks with waiters
 
-	cooldown time.Duration // before the next scan
+	cooldown time.Duration // delay before the next scan
 }
 
-// maxIndexedLocks is how many names of locks are kept.
+// maxIndexedLocks limits each list of lock names in an index.
 const maxIndexedLocks = 1000
 
-// cooldownPerKey is the rest between two scans, for each key of the server. A key costs the server up
-// to a microsecond, so scans take a twentieth of its time at most.
+// cooldownPerKey is the delay between scans, per key on the server. Scanning a key takes Redis up to a microsecond, so
+// scans use at most 5% of its time.
 const cooldownPerKey = 20 * time.Microsecond
 
-// readIndex reads the names of all keys, in steps that do not block the server.
+// readIndex builds an index with an incremental scan, which doesn't block the server.
 func readIndex(ctx context.Context, locks *lockkeeper.Client) (*index, error) {
 	scanner, ok := locks.Conn().(lockkeeper.Scanner)
 	if !ok {
@@ -56,7 +56,7 @@ func readIndex(ctx context.Context, locks *lockkeeper.Client) (*index, error) {
 		}
 	}
 
-	x.cooldown = time.Minute // for a user without the right to ask for the number of keys
+	x.cooldown = time.Minute // fallback if the ACL denies DBSIZE
 	if n, err := locks.Conn().Eval(ctx, "return redis.call('DBSIZE')", nil, nil); err == nil {
 		x.cooldown = time.Duration(script.Number(n)) * cooldownPerKey
 	}
@@ -74,8 +74,7 @@ func (x *index) add(prefix, key string) {
 	}
 
 	if name, ok := strings.CutSuffix(key, core.FenceSuffix); ok {
-		// Without a prefix, any key could be a lock. A lock that was held in the last hour has a
-		// fence key.
+		// Without a prefix, any key could be a lock. Use fence keys instead: every lock held in the last hour has one.
 		if name, ok = lockOf(prefix, name); ok && prefix == "" && len(x.locks) < maxIndexedLocks {
 			x.locks = append(x.locks, name)
 		}
@@ -98,8 +97,8 @@ func (x *index) add(prefix, key string) {
 	}
 }
 
-// lockOf returns the lock to which a key without its suffix belongs. The key is that of the lock,
-// in braces if it has no hash tag of its own.
+// lockOf returns the lock name for an auxiliary key whose suffix has been removed. What remains is the lock's key,
+// wrapped in braces unless it has its own hash tag.
 func lockOf(prefix, key string) (name string, ok bool) {
 	if key != "" && key[0] == '{' && strings.IndexByte(key, '}') == len(key)-1 {
 		key = key[1 : len(key)-1]
@@ -108,15 +107,14 @@ func lockOf(prefix, key string) (name string, ok bool) {
 	return strings.CutPrefix(key, prefix)
 }
 
-// addPart adds a key that a schedule or a flush has beside its locks, such as
-// schedule:{nightly/report}:state.
+// addPart indexes a data key of a schedule or flush job, such as schedule:{nightly/report}:state.
 func (x *index) addPart(name string) {
 	group, rest, _ := strings.Cut(name, ":{")
 	id, part, _ := strings.Cut(rest, "}:")
 	switch group {
 	case "schedule":
 		schedule, job, isJob := strings.Cut(id, "/")
-		jobs := x.schedules[schedule] // an entry without jobs also says that the schedule exists
+		jobs := x.schedules[schedule] // an entry without jobs still records that the schedule exists
 		if isJob {
 			jobs = append(jobs, job)
 		}

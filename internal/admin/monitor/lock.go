@@ -14,32 +14,32 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A Lock is a lock as ls, show and watch print it; its JSON is part of the program's interface.
+// A Lock is a lock as printed by ls, show and watch. Its JSON encoding is public API.
 type Lock struct {
 	Name    string      `json:"name"`
 	Holder  *LockHolder `json:"holder"`  // the oldest of several; null if the lock is free
-	Waiting int         `json:"waiting"` // processes that wait
+	Waiting int         `json:"waiting"` // number of waiters
 
-	// Only a semaphore and a lock of readers have these fields.
+	// These fields are set only for semaphores and shared locks.
 	Holders     []LockHolder `json:"holders,omitempty"`      // by slot
 	MoreHolders bool         `json:"more_holders,omitempty"` // Holders is full, so there may be more
-	GroupFence  string       `json:"group_fence,omitempty"`  // with this fence, break --all ends all holds
+	GroupFence  string       `json:"group_fence,omitempty"`  // the fencing token for "break --all"
 }
 
 type LockHolder struct {
-	Label        string    `json:"label"` // host and process, unless the process has another name
-	Fence        string    `json:"fence"` // a string, since some JSON readers would round the number
+	Label        string    `json:"label"` // host and process, or a custom label
+	Fence        string    `json:"fence"` // a string, because some JSON parsers would round the number
 	Owner        string    `json:"owner"`
-	Since        time.Time `json:"since,omitzero"` // by the clock of Redis, like the other times
+	Since        time.Time `json:"since,omitzero"` // by the Redis clock, like the other times
 	HeldSeconds  float64   `json:"held_seconds"`
-	LeaseSeconds float64   `json:"lease_seconds"` // until the lock is free, unless the lease is renewed; negative if it never ends
-	Foreign      bool      `json:"foreign"`       // another program has the key; then only lease_seconds is known, unless it has a Library
+	LeaseSeconds float64   `json:"lease_seconds"` // remaining TTL; negative if there is no TTL
+	Foreign      bool      `json:"foreign"`       // held by another program; only lease_seconds is known, unless Library is set
 
-	Library string `json:"library,omitempty"` // of a foreign holder whose format is known; then Label is known, and perhaps Since
+	Library string `json:"library,omitempty"` // set for a foreign lock in a known format, along with Label and possibly Since
 
 	Sharing
-	Slot   *int `json:"slot,omitempty"`   // nil for a mutex
-	Ticket bool `json:"ticket,omitempty"` // the hold was passed on, and no process has adopted it yet
+	Slot   *int `json:"slot,omitempty"`   // nil for an exclusive lock
+	Ticket bool `json:"ticket,omitempty"` // the hold is a ticket that hasn't been adopted yet
 }
 
 func NewLock(q *lockkeeper.Queue) Lock {
@@ -79,7 +79,7 @@ func newLockHolder(q *lockkeeper.Queue, hold lockkeeper.Hold) *LockHolder {
 	return shown
 }
 
-// Role returns the holder's slot in words, or that it is a reader. It returns "" for a mutex.
+// Role describes the holder's slot or reader role. It returns "" for an exclusive lock.
 func (h LockHolder) Role() string {
 	if h.Slot == nil {
 		return ""
@@ -88,27 +88,25 @@ func (h LockHolder) Role() string {
 	return h.role(*h.Slot)
 }
 
-// IsOfJob reports whether the lock belongs to a flush or to a schedule's job, which have their own pages
-// and commands.
+// IsOfJob reports whether the lock belongs to a flush job or scheduled job. Those have their own pages and commands.
 func (l *Lock) IsOfJob() bool { return isOfJob(l.Name) }
 
 func isOfJob(lock string) bool {
 	return strings.HasPrefix(lock, core.FlushLockPrefix) || strings.HasPrefix(lock, core.ScheduleLockPrefix)
 }
 
-// A Queue is a lock with the processes that wait for it; its JSON is part of the program's
-// interface.
+// A Queue is a lock and its waiters. Its JSON encoding is public API.
 type Queue struct {
 	Lock
-	Waiters []LockWaiter `json:"waiters"` // the next one first
+	Waiters []LockWaiter `json:"waiters"` // in queue order
 }
 
 type LockWaiter struct {
 	Label       string    `json:"label"`
-	Owner       string    `json:"owner"` // of its next hold
+	Owner       string    `json:"owner"` // the owner token that it will hold the lock with
 	Since       time.Time `json:"since"`
 	WaitSeconds float64   `json:"wait_seconds"`
-	Silent      bool      `json:"silent"` // the waiter has been silent for too long, and will not get the lock
+	Silent      bool      `json:"silent"` // the waiter is unresponsive and will be skipped
 
 	Sharing
 }
@@ -126,8 +124,8 @@ func WaitsFor(q *lockkeeper.Queue, w lockkeeper.Waiter) time.Duration {
 	return max(0, q.At.Sub(w.Since))
 }
 
-// HeldLocks returns the held locks whose names match a pattern, without other keys that look like locks.
-// It names the holders of other libraries.
+// HeldLocks yields the held locks whose names match a pattern, skipping keys that only resemble locks. It identifies
+// foreign holders.
 func HeldLocks(ctx context.Context, locks *lockkeeper.Client, pattern string) iter.Seq2[lockkeeper.Queue, error] {
 	return func(yield func(lockkeeper.Queue, error) bool) {
 		reader := foreign.NewReader(locks)
@@ -147,7 +145,7 @@ func HeldLocks(ctx context.Context, locks *lockkeeper.Client, pattern string) it
 			case !q.Holder.Foreign:
 				wantsMore = yield(q, nil)
 			case isLock(locks.Prefix(), &q):
-				lock := q // only these go to the heap
+				lock := q // copy, so that only foreign locks escape to the heap
 				unnamed = append(unnamed, &lock)
 				wantsMore = len(unnamed) < foreign.PageKeys || yieldNamed()
 			}
@@ -161,15 +159,15 @@ func HeldLocks(ctx context.Context, locks *lockkeeper.Client, pattern string) it
 	}
 }
 
-// ReadQueue is Client.Queue, and names a holder of another library.
+// ReadQueue is like Client.Queue, but also identifies a foreign holder.
 func ReadQueue(ctx context.Context, locks *lockkeeper.Client, name string, maxWaiters int) (lockkeeper.Queue, error) {
 	q, err := locks.Queue(ctx, name, maxWaiters)
 	foreign.NewReader(locks).NameHolders(ctx, &q)
 	return q, err
 }
 
-// isLock reports whether a key is probably a lock. Without a prefix, any key of the database could be a
-// foreign lock, so such a key only counts as a lock if a process waits for it.
+// isLock reports whether a key is probably a lock. Without a prefix, any key could be a foreign lock, so a foreign key
+// counts only if it has waiters.
 func isLock(prefix string, q *lockkeeper.Queue) bool {
 	switch {
 	case !q.Holder.Foreign:

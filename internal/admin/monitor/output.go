@@ -8,7 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// ExplainNoOutput says why Redis has no output of a run, as far as that is known.
+// ExplainNoOutput explains why no output is stored for a run, if the reason is known.
 func ExplainNoOutput(out schedule.Output) string {
 	const none = "No output is stored for this run"
 	switch {
@@ -27,7 +27,7 @@ func ExplainNoOutput(out schedule.Output) string {
 	return none + " (reason unknown); check the log on " + out.Run.Who
 }
 
-// Output returns what a run has printed from an offset on, see schedule.Scheduler.Output. Each call asks Redis.
+// Output returns a run's output, starting at offset. The result isn't cached. See schedule.Scheduler.Output.
 func (c *Collector) Output(ctx context.Context, name, job, run string, offset int64) (schedule.Output, error) {
 	observer, err := schedule.NewObserver(c.locks, name, job)
 	if err != nil {
@@ -37,8 +37,8 @@ func (c *Collector) Output(ctx context.Context, name, job, run string, offset in
 	return observer.Output(ctx, job, run, offset)
 }
 
-// PrintableOutput returns a run's output as text that no terminal obeys. Line breaks and tabs stay, a carriage
-// return becomes a line break, and other control characters and bytes that are not UTF-8 are escaped.
+// PrintableOutput makes a run's output safe to print to a terminal. It keeps newlines and tabs, converts carriage
+// returns to newlines, and escapes other control characters and invalid UTF-8.
 func PrintableOutput(output string) string {
 	var b strings.Builder
 	output = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(output)

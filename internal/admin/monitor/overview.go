@@ -13,46 +13,44 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// An Overview is the state of everything that uses one Redis. Its JSON is part of the program's
-// interface.
+// An Overview is the state of all schedules, flush jobs and locks in one Redis. Its JSON encoding is public API.
 type Overview struct {
 	State     string      `json:"state"`  // OK, or the name of the first state
-	States    []State     `json:"states"` // states that need attention; none if all is well
+	States    []State     `json:"states"` // states that need attention; empty if healthy
 	Redis     Redis       `json:"redis"`
 	Schedules []*Schedule `json:"schedules"`
 	Flushes   []*Flush    `json:"flushes"`
 	Locks     Locks       `json:"locks"`
-	Changes   []Change    `json:"changes"` // since this server was started, the latest first
-	At        time.Time   `json:"at"`      // by the clock of the reader's machine
+	Changes   []Change    `json:"changes"` // since this server started, newest first
+	At        time.Time   `json:"at"`      // by the local clock
 
-	// Unread has the reason for each of schedules, flushes and locks that could not be read. That
-	// part is old, or missing.
+	// Unread maps "schedules", "flushes" or "locks" to the error from reading that section, which is then stale or
+	// missing.
 	Unread map[string]string `json:"unread,omitempty"`
 }
 
-// Redis says whether the server answers. While it does not, the rest of an Overview is the state
-// at Seen.
+// Redis describes the server's availability. During an outage, the rest of an Overview shows the state as of Seen.
 type Redis struct {
 	Answers          bool      `json:"answers"`
 	RoundTripSeconds float64   `json:"round_trip_seconds"`
-	Seen             time.Time `json:"seen,omitzero"`         // the time of its last answer
-	SilentSince      time.Time `json:"silent_since,omitzero"` // zero while it answers
+	Seen             time.Time `json:"seen,omitzero"`         // time of the last response
+	SilentSince      time.Time `json:"silent_since,omitzero"` // zero while Redis is responding
 	Error            string    `json:"error,omitempty"`
 }
 
-// Locks has the number of locks, and some of them. Locks with waiting processes come first.
+// Locks contains the number of held locks and a partial list. Locks with waiters come first.
 type Locks struct {
 	Held    int    `json:"held"`
-	Waiting int    `json:"waiting"` // processes that wait for the locks in List
+	Waiting int    `json:"waiting"` // total waiters for the locks in List
 	List    []Lock `json:"list"`
 
 	queues []lockkeeper.Queue // the locks in List
 }
 
-// maxListedLocks is how many locks an Overview has. One request reads them all.
+// maxListedLocks is the maximum number of locks in an Overview. They are read in one request.
 const maxListedLocks = 100
 
-// Locks returns how many locks are held, and some of them.
+// Locks returns the number of held locks and a partial list.
 func (c *Collector) Locks(ctx context.Context) Reading[Locks] {
 	return get(ctx, c.cache, "locks", func(ctx context.Context) (Locks, error) {
 		l := Locks{List: []Lock{}, queues: []lockkeeper.Queue{}}
@@ -96,7 +94,7 @@ func (c *Collector) Locks(ctx context.Context) Reading[Locks] {
 	})
 }
 
-// Schedules returns all schedules, except those that no process has run for a week.
+// Schedules returns all schedules, except those that have had no scheduler for a week.
 func (c *Collector) Schedules(ctx context.Context) Reading[[]*Schedule] {
 	return readAll(c.index(ctx), func(x *index) map[string][]string { return x.schedules }, func(name string) Reading[*Schedule] {
 		r := c.Schedule(ctx, name)
@@ -108,12 +106,12 @@ func (c *Collector) Schedules(ctx context.Context) Reading[[]*Schedule] {
 	})
 }
 
-// Flushes returns the jobs of all flushes.
+// Flushes returns all flush jobs.
 func (c *Collector) Flushes(ctx context.Context) Reading[[]*Flush] {
 	return readAll(c.index(ctx), func(x *index) map[string][]string { return x.flushes }, func(job string) Reading[*Flush] { return c.Flush(ctx, job) })
 }
 
-// readAll reads all schedules or all flushes at the same time, and sorts them by name.
+// readAll reads all schedules or all flush jobs concurrently, and returns them sorted by name.
 func readAll[T any](found Reading[*index], kind func(*index) map[string][]string, read func(name string) Reading[*T]) Reading[[]*T] {
 	r := Reading[[]*T]{At: found.At, Err: found.Err, Since: found.Since, Value: []*T{}}
 	if found.Value == nil {
@@ -128,9 +126,10 @@ func readAll[T any](found Reading[*index], kind func(*index) map[string][]string
 	}
 
 	reads.Wait()
+
 	for _, one := range each {
 		switch {
-		case errors.Is(one.Err, ErrNotFound): // the key has gone since the scan
+		case errors.Is(one.Err, ErrNotFound): // deleted since the scan
 			continue
 		case one.Err != nil && r.Err == nil:
 			r.Err, r.Since = one.Err, one.Since
@@ -144,8 +143,7 @@ func readAll[T any](found Reading[*index], kind func(*index) map[string][]string
 	return r
 }
 
-// Overview returns the last known state of everything. Parts that Redis has never returned are
-// missing.
+// Overview returns the last known state of everything. It omits sections that have never been read successfully.
 func (c *Collector) Overview(ctx context.Context) *Overview {
 	o := &Overview{At: time.Now().UTC().Truncate(time.Millisecond)}
 	var schedules Reading[[]*Schedule]
@@ -159,6 +157,7 @@ func (c *Collector) Overview(ctx context.Context) *Overview {
 	reads.Go(func() { schedules = c.Schedules(ctx) })
 	reads.Go(func() { flushes = c.Flushes(ctx) })
 	reads.Wait()
+
 	o.Schedules, o.Flushes, o.Locks = schedules.Value, slices.DeleteFunc(flushes.Value, (*Flush).IsReplaced), locks.Value
 	if o.Locks.List == nil {
 		o.Locks.List = []Lock{}
@@ -183,16 +182,16 @@ func (c *Collector) Overview(ctx context.Context) *Overview {
 	return o
 }
 
-// StateUnread is the state when Redis answers, but a part could not be read.
+// StateUnread means that Redis is responding, but some of the data couldn't be read.
 const StateUnread = "CAN'T BE READ"
 
-// addReadError records that a part could not be read.
+// addReadError records the error, if any, from reading a section.
 func (o *Overview) addReadError(what string, err error) {
 	if err == nil {
 		return
 	}
 
-	if o.Unread == nil { // the parts usually have the same cause, so one state is enough
+	if o.Unread == nil { // sections usually fail for the same reason, so one state is enough
 		o.Unread = make(map[string]string)
 		o.States = append(o.States, *newFailure(StateUnread, what+": "+text.Line(err.Error()), ""))
 	}
@@ -200,7 +199,7 @@ func (o *Overview) addReadError(what string, err error) {
 	o.Unread[what] = text.Line(err.Error())
 }
 
-// Redis returns whether the server answers, and how fast.
+// Redis returns the server's availability and latency.
 func (c *Collector) Redis(ctx context.Context) Redis {
 	ping := c.Ping(ctx)
 	r := Redis{Answers: ping.Err == nil, RoundTripSeconds: ping.Value.Round(time.Microsecond).Seconds(), Seen: ping.At.UTC(), SilentSince: ping.Since.UTC()}
@@ -211,8 +210,7 @@ func (c *Collector) Redis(ctx context.Context) Redis {
 	return r
 }
 
-// OutageReason returns the reason why Redis does not answer. It leaves out the fact itself, which the text
-// around it has.
+// OutageReason returns the underlying cause of an outage, for messages that already say that Redis is unavailable.
 func OutageReason(err error) string {
 	var unavailable *lockkeeper.UnavailableError
 	if errors.As(err, &unavailable) && unavailable.Err != nil {
@@ -222,7 +220,7 @@ func OutageReason(err error) string {
 	return text.Line(err.Error())
 }
 
-// addStates adds the states of a schedule or a flush that need attention.
+// addStates adds those states of a schedule or flush job that need attention.
 func (o *Overview) addStates(kind, name string, states []State) {
 	for _, state := range states {
 		if state.Name != StateOK && !state.isRoutine() && state.Name != StateNoWrites {
@@ -244,7 +242,8 @@ func (o *Overview) addStates(kind, name string, states []State) {
 	}
 }
 
-// rankOf orders states, the worst first. Parked entries and the failed runs of a job stop no other work.
+// rankOf ranks a state by severity, with 0 the worst. Parked entries and failed runs rank below other failures because
+// they don't block other work.
 func rankOf(s State) int {
 	switch {
 	case s.IsHalt:
@@ -258,7 +257,7 @@ func rankOf(s State) int {
 	return 3
 }
 
-// judge sorts the states: first an outage of Redis or its refusal of writes, and then by rankOf.
+// judge sorts the states by rankOf, and puts a Redis outage or write refusal first.
 func (o *Overview) judge(refusal *State) {
 	slices.SortStableFunc(o.States, func(a, b State) int { return rankOf(a) - rankOf(b) })
 	o.States = PutFirst(refusal, o.States)

@@ -8,14 +8,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// rateWindow is the time over which rates are calculated.
+// rateWindow is the period over which rates are averaged.
 const rateWindow = 10 * time.Second
 
-// Rates say how fast keys become dirty, and how fast they are flushed. A taken entry counts as a key.
+// Rates measures how fast keys become dirty and how fast they are flushed. A consumed entry counts as one key.
 type Rates struct {
-	In           float64 `json:"in"`            // keys a second
-	Out          float64 `json:"out"`           // keys a second
-	EmptySeconds float64 `json:"empty_seconds"` // until no key waits; negative if that never happens at this rate
+	In           float64 `json:"in"`            // keys per second
+	Out          float64 `json:"out"`           // keys per second
+	EmptySeconds float64 `json:"empty_seconds"` // time until the backlog clears; negative if it never will at this rate
 }
 
 func (r *Rates) String() string {
@@ -35,7 +35,7 @@ func (s *Flush) HasRates() bool {
 
 // A Meter calculates rates from a series of statuses.
 type Meter struct {
-	samples []sample // the oldest first
+	samples []sample // oldest first
 	out     int      // keys that were flushed since the first status
 	last    map[string]int
 }
@@ -45,13 +45,13 @@ type sample struct {
 	dirty, out int
 }
 
-// Add adds a status, and sets its rates.
+// Add records a sample of s and sets s.Rates.
 func (m *Meter) Add(s *Flush) {
 	s.Rates = m.rates(s)
-	s.Judge() // again, now with the rates
+	s.Judge() // reevaluate with the new rates
 }
 
-// rates returns the rates over about ratesOver, or nil for the first status.
+// rates returns the rates over roughly the last rateWindow, or nil for the first sample.
 func (m *Meter) rates(s *Flush) *Rates {
 	before, dirty := m.last, s.Dirty+s.Entries()
 	m.last = make(map[string]int)
@@ -62,7 +62,7 @@ func (m *Meter) rates(s *Flush) *Rates {
 		if was, known := before[p.ID]; known {
 			m.out += max(0, flushed-was)
 		} else if before != nil {
-			m.out += flushed // the process is new
+			m.out += flushed // a new worker
 		}
 	}
 

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// recordInterval is how often the collector looks for changes while no caller asks.
+	// recordInterval is how often the collector polls for changes in the background.
 	recordInterval = 5 * time.Second
 
 	// SampleMaxAge is how long a measurement counts as current.
@@ -21,24 +21,23 @@ const (
 	// maxChanges is how many changes a record keeps.
 	maxChanges = 100
 
-	// sampleRetention is how long a record keeps the samples of a flush.
+	// sampleRetention is how long a flush job's samples are kept.
 	sampleRetention = time.Hour
 )
 
-// A Change is a change of a schedule, a flush or a lock. Its JSON is part of the program's
-// interface.
+// A Change is a recent event concerning a schedule, flush job or lock. Its JSON encoding is public API.
 type Change struct {
-	At    time.Time `json:"at"`    // when it last happened, by the clock of the reader's machine
+	At    time.Time `json:"at"`    // latest occurrence, by the local clock
 	Kind  string    `json:"kind"`  // schedule, flush, lock or redis
-	Name  string    `json:"name"`  // of the schedule, the flush or the lock
-	Job   string    `json:"job"`   // of the schedule; "" is all jobs
-	Text  string    `json:"text"`  // in a sentence, without the name
-	Times int       `json:"times"` // how often this change has happened
+	Name  string    `json:"name"`  // name of the schedule, flush job or lock
+	Job   string    `json:"job"`   // the scheduled job, or "" for the whole schedule
+	Text  string    `json:"text"`  // a description that omits the name
+	Times int       `json:"times"` // number of occurrences
 
-	event string // the record keeps only the last change with the same event
+	event string // identifies repeats, of which only the latest is kept
 }
 
-// A Sample is the state of a flush at one moment.
+// A Sample is a flush job's lag and throughput at one point in time.
 type Sample struct {
 	At time.Time
 
@@ -65,26 +64,26 @@ func newSample(f *Flush, now time.Time) Sample {
 	return s
 }
 
-// A record has the changes between overviews, and the samples of flushes.
+// A record is the in-memory history of changes between overviews, and of flush job samples.
 type record struct {
 	mu      sync.Mutex
-	last    time.Time // of the last overview
+	last    time.Time // time of the last overview
 	urgent  int       // how many of its states fail a check
-	changes []Change  // the latest first
+	changes []Change  // newest first
 	states  map[subject]string
 	watch   Watch
-	wasAll  bool                   // the last overview had all locks
-	active  map[string]FlushLeader // the last known one of each flush
+	wasAll  bool                   // the last overview listed every lock
+	active  map[string]FlushLeader // last known active worker, by flush job
 	tracks  map[string][]Sample
 }
 
-// A subject is a schedule, one of its jobs, or a flush.
+// A subject identifies a schedule, a scheduled job or a flush job.
 type subject struct{ kind, name, job string }
 
-// Record looks for changes regularly until the collector is closed. So callers also get changes from before
-// their first request.
+// Record polls in the background until the collector is closed, so that callers also see changes from before their
+// first request.
 func (c *Collector) Record() {
-	c.cache.mu.Lock() // no read begins after close
+	c.cache.mu.Lock() // prevents reads from starting after close
 	defer c.cache.mu.Unlock()
 
 	if c.cache.ctx.Err() != nil {
@@ -99,7 +98,7 @@ func (c *Collector) Record() {
 	})
 }
 
-// Samples returns the recorded samples of a flush in the last hour, the oldest first.
+// Samples returns a flush job's samples from the last hour, oldest first.
 func (c *Collector) Samples(job string) []Sample {
 	c.record.mu.Lock()
 	defer c.record.mu.Unlock()
@@ -115,7 +114,7 @@ func (c *Collector) Urgent() int {
 	return c.record.urgent
 }
 
-// update adds the changes since the last overview, and returns the last ones.
+// update records the changes since the previous overview, and returns the recent changes.
 func (r *record) update(o *Overview) []Change {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -139,13 +138,13 @@ func (r *record) update(o *Overview) []Change {
 	return append([]Change{}, r.changes...)
 }
 
-// add puts a change first. If the same change has happened before, the record keeps only the new one, with
-// their number.
+// add prepends a change. A repeated change replaces the earlier entry and increments its count.
 func (r *record) add(c Change) {
 	c.Times = 1
 	same := func(old Change) bool {
 		return old.Kind == c.Kind && old.Name == c.Name && old.Job == c.Job && old.event == c.event
 	}
+
 	if i := slices.IndexFunc(r.changes, same); i >= 0 {
 		c.Times += r.changes[i].Times
 		r.changes = slices.Delete(r.changes, i, i+1)
@@ -155,8 +154,8 @@ func (r *record) add(c Change) {
 	r.changes = r.changes[:min(len(r.changes), maxChanges)]
 }
 
-// updateLocks records changes of locks, and outages of Redis. If Redis has more locks than the overview, a
-// lock that is missing there may still be held.
+// updateLocks records lock events and Redis outages. If the overview's list is truncated, a lock that is missing from
+// it may still be held.
 func (r *record) updateLocks(o *Overview) {
 	var err error
 	if !o.Redis.Answers {
@@ -188,7 +187,7 @@ func (r *record) updateLocks(o *Overview) {
 	}
 }
 
-// updateFlushes records takeovers, and adds a sample of each flush.
+// updateFlushes records takeovers and samples each flush job.
 func (r *record) updateFlushes(o *Overview) {
 	for _, f := range o.Flushes {
 		if n := len(r.tracks[f.Job]); n == 0 || o.At.Sub(r.tracks[f.Job][n-1].At) >= recordInterval*9/10 {
@@ -216,8 +215,7 @@ func (r *record) updateFlushes(o *Overview) {
 	}
 }
 
-// takeover names the new active process and its predecessor. It does not say how long none was active: Redis
-// does not know when a process died.
+// takeover describes a change of active worker. It omits the downtime, because Redis doesn't know when a worker died.
 func takeover(before, now string) string {
 	if before == now {
 		return now + " is active again"
@@ -226,7 +224,7 @@ func takeover(before, now string) string {
 	return now + " took over from " + before
 }
 
-// updateStates records the states that have begun or ended.
+// updateStates records state transitions.
 func (r *record) updateStates(o *Overview, isFirst bool) {
 	states := make(map[subject]string)
 	observe := func(of subject, name, line string) {
@@ -236,6 +234,7 @@ func (r *record) updateStates(o *Overview, isFirst bool) {
 			r.add(Change{At: o.At, Kind: of.kind, Name: of.name, Job: of.job, Text: text.Line(line), event: name})
 		}
 	}
+
 	for _, f := range o.Flushes {
 		state := f.States[0]
 		if state.isRoutine() {
@@ -257,7 +256,7 @@ func (r *record) updateStates(o *Overview, isFirst bool) {
 	r.states = states
 }
 
-// describeTransition describes a state that has just begun.
+// describeTransition describes a state that the job has just entered.
 func (s *Flush) describeTransition(state State) string {
 	for _, p := range s.Pauses {
 		if state.Name == StatePaused && p.Table == "" {
@@ -273,8 +272,8 @@ func (s *Flush) describeTransition(state State) string {
 	return state.Line()
 }
 
-// stateOf returns the first state of a job, or with "" the first state that is about the whole schedule.
-// line describes it as a state that has just begun.
+// stateOf returns a job's first state, or the first schedule-wide state if job is "". line describes the transition to
+// that state.
 func (s *Schedule) stateOf(job string) (name, line string) {
 	i := slices.IndexFunc(s.States, func(state State) bool { return state.Job == job })
 	if i < 0 || s.States[i].Name == StateOK {

@@ -11,36 +11,35 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// A Schedule is the state of a schedule, as schedule ls --json shows it; its JSON is part of the
-// program's interface.
+// A Schedule is the state of a schedule, as printed by "schedule ls --json". Its JSON encoding is public API.
 type Schedule struct {
 	Schedule  string               `json:"schedule"`
-	State     string               `json:"state"`  // in a few words, such as OK
-	States    []State              `json:"states"` // all that apply, the one in State first
+	State     string               `json:"state"`  // a short name, such as OK
+	States    []State              `json:"states"` // all that apply, starting with State
 	Jobs      []schedule.JobStatus `json:"jobs"`
 	Processes []ScheduleProcess    `json:"processes"`
-	At        time.Time            `json:"at"` // by the clock of the server, like all times except next and scheduled
+	At        time.Time            `json:"at"` // by the Redis clock, like all times except next and scheduled
 
 	origin Origin
 	zone   *time.Location // for jobs without their own time zone
 }
 
-// A ScheduleProcess is the last report of a process that runs the schedule. It sends one every ten seconds.
+// A ScheduleProcess is a scheduler's latest report. Schedulers report every ten seconds.
 type ScheduleProcess struct {
 	Label         string    `json:"label"`
 	ID            string    `json:"id"`
 	Since         time.Time `json:"since"`
-	ConfigDiffers bool      `json:"config_differs"` // its jobs differ from those of the reader's file, or without a file, of the process that loaded its jobs last
-	AheadSeconds  float64   `json:"ahead_seconds"`  // how far its clock is ahead of the server's; negative if it is behind
+	ConfigDiffers bool      `json:"config_differs"` // its jobs differ from the caller's config file or, without one, from the most recently updated scheduler's
+	AheadSeconds  float64   `json:"ahead_seconds"`  // how far its clock is ahead of the Redis clock; negative if behind
 
-	CannotRun   map[string]string `json:"cannot_run,omitempty"`   // jobs that it leaves to others, with the reasons
+	CannotRun   map[string]string `json:"cannot_run,omitempty"`   // reasons, by job name
 	ReloadError string            `json:"reload_error,omitempty"` // why its last reload failed
 
 	Stale bool   `json:"-"` // ConfigDiffers, and the other side is known to be current
 	hash  string // of its jobs
 }
 
-// NewSchedule returns the state of a schedule, with the states that apply.
+// NewSchedule converts a schedule's status and evaluates its states.
 func NewSchedule(of Origin, s schedule.Status) *Schedule {
 	status := &Schedule{Schedule: s.Schedule, Jobs: s.Jobs, Processes: []ScheduleProcess{}, At: s.Time, origin: of, zone: time.UTC}
 	for i := range s.Jobs {
@@ -68,7 +67,7 @@ func NewSchedule(of Origin, s schedule.Status) *Schedule {
 	return status
 }
 
-// The states that only a schedule has.
+// States specific to schedules.
 const (
 	StateNoProcess = "NO PROCESS"
 	StateReload    = "RELOAD FAILED"
@@ -83,7 +82,7 @@ const (
 	StateKilled    = "PROCESSES KILLED"
 )
 
-// judge sets the states that apply, the most urgent first.
+// judge evaluates the schedule and sets its states, most urgent first.
 func (s *Schedule) judge() {
 	for _, check := range []func(){s.checkForeignLocks, s.checkSchedulers, s.checkReloads, s.checkConfig, s.checkRunnable, s.checkClocks, s.checkTimeZones, s.checkFailed,
 		s.checkPaused, s.checkStopping, s.checkLate, s.checkLongRuns, s.checkKilledProcesses} {
@@ -97,12 +96,12 @@ func (s *Schedule) judge() {
 	s.State = s.States[0].Name
 }
 
-// addState adds a state that does not fail a check. job is "" if the state is about all jobs.
+// addState adds a state that doesn't fail a check. job is "" for a schedule-wide state.
 func (s *Schedule) addState(job, name, do, format string, args ...any) {
 	s.States = append(s.States, State{Name: name, Text: fmt.Sprintf(format, args...), Do: do, Job: job})
 }
 
-// addFailure adds a state for which a check fails.
+// addFailure adds a state that fails a check.
 func (s *Schedule) addFailure(job, name, do, format string, args ...any) {
 	s.addState(job, name, do, format, args...)
 	s.States[len(s.States)-1].Fails = true
@@ -122,7 +121,7 @@ func (s *Schedule) checkSchedulers() {
 	}
 
 	do := "start one: " + s.origin.Command("run")
-	if s.origin.name != "" { // the reader has no file, perhaps because the schedule is gone for good
+	if s.origin.name != "" { // no config file, so the schedule may have been retired
 		do += "; or delete its remaining keys: " + s.origin.Command("forget")
 	}
 
@@ -187,7 +186,7 @@ func (s *Schedule) checkRunnable() {
 	}
 }
 
-// Unable returns the processes that can't run a job, and the reason of the last one.
+// Unable returns the schedulers that can't run a job, and the reason given by the last of them.
 func (s *Schedule) Unable(job string) (who []string, why string) {
 	for i := range s.Processes {
 		if reason, ok := s.Processes[i].CannotRun[job]; ok {
@@ -198,14 +197,14 @@ func (s *Schedule) Unable(job string) (who []string, why string) {
 	return who, why
 }
 
-// NoneCanRun reports whether there are processes, and none of them can run a job.
+// NoneCanRun reports whether schedulers are running but none of them can run the job.
 func (s *Schedule) NoneCanRun(job string) bool {
 	who, _ := s.Unable(job)
 	return len(who) > 0 && len(who) == len(s.Processes)
 }
 
-// maxClockSkew is the largest difference between clocks without the status CLOCK IS WRONG. Clocks with NTP
-// differ by less. Each tick runs only once even if the difference is larger.
+// maxClockSkew is the clock skew above which StateClock is reported. Clocks synchronized by NTP stay within it. Even
+// with more skew, each tick runs only once.
 const maxClockSkew = 2 * time.Second
 
 func (s *Schedule) checkClocks() {
@@ -216,8 +215,8 @@ func (s *Schedule) checkClocks() {
 	}
 }
 
-// checkTimeZones reports the first tick that machines would run at different times. Other jobs usually have
-// the same cause, so one state is enough.
+// checkTimeZones reports the earliest tick that hosts would run at different times. One state is enough, because the
+// cause is usually the same for all jobs.
 func (s *Schedule) checkTimeZones() {
 	var jobs []*schedule.JobStatus
 	for i := range s.Jobs {
@@ -250,7 +249,7 @@ func (s *Schedule) checkFailed() {
 		do := "see " + s.origin.Command("history", j.Name)
 		switch {
 		case !hasFailed(j):
-		case j.Interrupted != nil: // the history has this run only after the next one begins
+		case j.Interrupted != nil: // the run isn't added to the history until the next one starts
 			s.addFailure(j.Name, StateFailed, "", "%s: %s died or lost the lock during a run that started %s ago%s", j.Name, j.Interrupted.Who, text.Duration(s.Since(j.Interrupted.Started)), afterStop(j))
 		case j.Latest.Outcome == schedule.Lost && !j.Latest.IsEndKnown():
 			stop := strings.TrimSuffix(", after "+text.Line(j.Latest.Error), ", after ")
@@ -262,8 +261,8 @@ func (s *Schedule) checkFailed() {
 	}
 }
 
-// hasFailed reports whether the last run of a job has failed. An attempt that is repeated or replaced does not count while
-// the job is otherwise well, but no new attempt clears an earlier failure: only a success does.
+// hasFailed reports whether a job's last run failed. An attempt that is retried or replaced doesn't count if the job is
+// otherwise healthy. An earlier failure is cleared only by a success, not by starting a new attempt.
 func hasFailed(j *schedule.JobStatus) bool {
 	if j.Interrupted != nil {
 		return true
@@ -273,7 +272,7 @@ func hasFailed(j *schedule.JobStatus) bool {
 	return j.Latest != nil && j.Latest.Outcome != schedule.OK && (isFinal || j.EarlierFailure != nil || j.Late())
 }
 
-// nextAttempt returns the end of a sentence about a failed run that is repeated, or "".
+// nextAttempt returns a trailing clause about the retry of a failed run, or "" if there is none.
 func (s *Schedule) nextAttempt(j *schedule.JobStatus) string {
 	switch {
 	case !j.IsRepeated():
@@ -307,7 +306,7 @@ func (s *Schedule) checkLate() {
 	}
 }
 
-// suggestStop returns the remedy for a run that may hang.
+// suggestStop suggests how to stop a run that may be stuck.
 func (s *Schedule) suggestStop(j *schedule.JobStatus) string {
 	switch {
 	case j.Stop != nil:
@@ -319,7 +318,7 @@ func (s *Schedule) suggestStop(j *schedule.JobStatus) string {
 	return "if it is stuck, stop it: " + s.origin.Command("stop", j.Name)
 }
 
-// afterStop returns the end of a sentence about a run that a user has asked to stop, or "".
+// afterStop returns a trailing clause about a user's stop request, or "" if there is none.
 func afterStop(j *schedule.JobStatus) string {
 	if j.Stop == nil {
 		return ""
@@ -336,14 +335,15 @@ func (s *Schedule) checkStopping() {
 	}
 }
 
-// LeftoversKilled is in the history of a run whose command has left processes behind, followed by their names.
-// The releases write formerLeftoversKilled instead.
+// LeftoversKilled is recorded in the history when a run's command leaves background processes, followed by their names.
+// Earlier releases write legacyLeftoversKilled instead.
 const (
 	LeftoversKilled       = "the command left processes in the background, which were killed"
 	legacyLeftoversKilled = "what it had left running was ended"
 )
 
-// checkKilledProcesses reports successful runs whose work may not be done. A failed run has the same words in its reason.
+// checkKilledProcesses reports successful runs whose background processes were killed, so their work may be incomplete.
+// A failed run already includes this in its error.
 func (s *Schedule) checkKilledProcesses() {
 	for i := range s.Jobs {
 		j := &s.Jobs[i]
@@ -358,7 +358,8 @@ func (s *Schedule) checkKilledProcesses() {
 	}
 }
 
-// checkLongRuns reports first runs that may hang. Later ones are late if they take much longer than the last.
+// checkLongRuns reports possibly stuck runs of jobs that have never succeeded. Other jobs are reported as late if a run
+// takes much longer than the previous one.
 func (s *Schedule) checkLongRuns() {
 	for i := range s.Jobs {
 		if j := &s.Jobs[i]; j.Overruns && j.Succeeded == nil {
@@ -377,11 +378,11 @@ func (s *Schedule) checkPaused() {
 	}
 }
 
-// Since returns the time that has passed since then, by the clock of the server.
+// Since returns the time elapsed since at, by the Redis clock.
 func (s *Schedule) Since(at time.Time) time.Duration { return max(0, s.At.Sub(at)) }
 
-// Clock describes how a process's clock differs from the server's. It ignores differences that
-// the network may cause.
+// Clock describes a scheduler's clock skew relative to Redis. It ignores differences that network latency could
+// explain.
 func (p *ScheduleProcess) Clock() string {
 	switch d := text.FromSeconds(p.AheadSeconds); {
 	case d.Abs() < 100*time.Millisecond:

@@ -10,19 +10,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A State is a condition of a flush or a schedule, and its remedy.
+// A State is a condition of a flush job or schedule, with a suggested fix.
 type State struct {
-	Name string `json:"name"`         // in a few words, such as OK
-	Text string `json:"text"`         // in a sentence
-	Do   string `json:"do,omitempty"` // what to do; "" is nothing
+	Name string `json:"name"`         // a short name, such as OK
+	Text string `json:"text"`         // a one-sentence description
+	Do   string `json:"do,omitempty"` // the suggested fix, if any
 
-	// Decision is nil unless a person has to choose a way on. Ways has its choices, each in one line.
+	// Decision is nil unless an operator must choose a recovery option. Ways lists the same options, one line each.
 	Decision *Decision `json:"decision,omitempty"`
 	Ways     []string  `json:"ways,omitempty"`
 
 	Fails  bool   `json:"-"` // this state fails a check
-	IsHalt bool   `json:"-"` // a flush has halted until an operator decides about its data
-	Job    string `json:"-"` // the job of the schedule; "" is all jobs
+	IsHalt bool   `json:"-"` // a flush job is waiting for an operator to choose a recovery option
+	Job    string `json:"-"` // the scheduled job, or "" for the whole schedule
 
 	// IsImplied means that an earlier state describes the same incident. JSON lists both; text and pages omit this one.
 	IsImplied bool `json:"-"`
@@ -50,7 +50,7 @@ func newFailure(name, what, do string) *State {
 	return &State{Name: name, Text: what, Do: do, Fails: true}
 }
 
-// Line returns a state as a line for people.
+// Line formats the state as a single line.
 func (s *State) Line() string {
 	line := s.Name + ": " + s.Text
 	if strings.HasPrefix(s.Text, "by ") {
@@ -64,7 +64,7 @@ func (s *State) Line() string {
 	return text.Line(line)
 }
 
-// Lines returns a state as it stands in a list, with the choices of its decision.
+// Lines formats the state as a list item, including any recovery options.
 func (s State) Lines(isFirst bool) []string {
 	also := "also "
 	if isFirst {
@@ -79,12 +79,12 @@ func (s State) Lines(isFirst bool) []string {
 	return append([]string{also + s.Line()}, s.Decision.lines()...)
 }
 
-// WithoutImplied returns the states to show to people.
+// WithoutImplied returns the states to display, omitting those with IsImplied set.
 func WithoutImplied(states []State) []State {
 	return slices.DeleteFunc(slices.Clone(states), func(s State) bool { return s.IsImplied })
 }
 
-// StateLines returns states as lines for people, the most urgent one first.
+// StateLines formats states for a terminal, most urgent first.
 func StateLines(states []State) (lines []string) {
 	states = WithoutImplied(states)
 	for i := range states {
@@ -94,7 +94,7 @@ func StateLines(states []State) (lines []string) {
 	return lines
 }
 
-// AppendState appends the lines of one of some states. An empty line sets it apart from the choices of the state before.
+// AppendState appends the lines for states[i], after a blank line if the previous state listed recovery options.
 func AppendState(lines []string, states []State, i int) []string {
 	if i > 0 && states[i-1].Decision != nil {
 		lines = append(lines, "")
@@ -103,14 +103,14 @@ func AppendState(lines []string, states []State, i int) []string {
 	return append(lines, states[i].Lines(i == 0)...)
 }
 
-// The states that a flush and a schedule have in common.
+// States shared by flush jobs and schedules.
 const (
 	StateForeign = "HELD BY ANOTHER PROGRAM"
 	StateConfig  = "CONFIGURATION DIFFERS"
 	StateOK      = "OK"
 )
 
-// PausedBy returns the part of a sentence about a pause that names the user and its start.
+// PausedBy describes who paused a job and when, as in "by alice 5m ago".
 func PausedBy(user string, since time.Time, took time.Duration) string {
 	by := text.Line(cmp.Or(user, text.UnknownUser))
 	if since.IsZero() {
@@ -120,26 +120,26 @@ func PausedBy(user string, since time.Time, took time.Duration) string {
 	return fmt.Sprintf("by %s %s ago", by, text.Duration(max(0, took)))
 }
 
-// An Origin says where the settings of a schedule or a flush are: in a file, or only on Redis. Messages and
-// commands name it.
+// An Origin identifies where the settings of a schedule or flush job come from: a config file, or Redis alone. Messages
+// and suggested commands refer to it.
 type Origin struct {
 	group string // "schedule" or "flush", like the command
-	file  string // "" if the reader has no file
-	name  string // of the schedule, if there is no file
+	file  string // "" if the caller has no config file
+	name  string // the schedule's name, if there is no file
 
 	flags    []string // flags that select the config file; nil means -f
 	commands text.CommandBuilder
 
-	interval time.Duration // how long a flush rests when no key waits
+	interval time.Duration // how long a flush worker sleeps when nothing is pending
 }
 
-// ScheduleFile is the origin of a schedule.
+// ScheduleFile returns the origin of a schedule defined in a file.
 func ScheduleFile(file string) Origin { return Origin{group: "schedule", file: file} }
 
-// ScheduleOnRedis is the origin of a schedule for a reader that has no file.
+// ScheduleOnRedis returns the origin of a schedule for a caller without a config file.
 func ScheduleOnRedis(name string) Origin { return Origin{group: "schedule", name: name} }
 
-// FlushFile is the origin of a flush with this interval. A reader that has no file passes "" and 0.
+// FlushFile returns the origin of a flush job with the given interval. Callers without a config file pass "" and 0.
 func FlushFile(file string, interval time.Duration) Origin {
 	return Origin{group: "flush", file: file, interval: interval}
 }
@@ -185,7 +185,7 @@ func (o Origin) WithCommands(commands text.CommandBuilder) Origin {
 	return o
 }
 
-// configDiffers returns the state for processes with other settings than the file.
+// configDiffers returns the state for processes whose settings differ from the config file.
 func (o Origin) configDiffers(what string, processes []string) *State {
 	file := cmp.Or(o.file, "the newest process")
 	return newState(StateConfig, fmt.Sprintf("the %s of %s differ from those of %s", what, strings.Join(processes, " and "), file), "deploy the same config file to every host and restart")

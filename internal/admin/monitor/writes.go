@@ -14,18 +14,18 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// StateNoWrites is the state while Redis answers reads, but refuses writes.
+// StateNoWrites means that Redis serves reads but rejects writes.
 const StateNoWrites = "REDIS REFUSES WRITES"
 
 var writesScript = script.New(script.Text(luaFiles, "writes"))
 
-// probeTimeout limits the wait for a server that holds back writes, as in a planned failover.
+// probeTimeout limits the wait for a server that has paused writes, as in a planned failover.
 const probeTimeout = 3 * time.Second
 
-// probeName is the end of the name of a key that does not exist.
+// probeName is a random suffix for a key that must not exist.
 var probeName = rand.Text() + ":lk-probe"
 
-// refusalMessages has the cause and the remedy of each refusal.
+// refusalMessages gives the cause and suggested fix for each kind of write refusal.
 var refusalMessages = map[script.WriteRefusal]struct{ cause, do string }{
 	script.CantSave:       {"can't save to disk (MISCONF)", "see the Redis log; the disk is probably full"},
 	script.OutOfMemory:    {"has reached maxmemory (OOM)", "raise maxmemory, or free memory"},
@@ -33,8 +33,8 @@ var refusalMessages = map[script.WriteRefusal]struct{ cause, do string }{
 	script.IsReplica:      {"is a replica (READONLY)", "connect to the primary, or promote this server"},
 }
 
-// ProbeWrites returns a state if Redis, or a primary of a cluster, refuses all writes. It changes no data. It returns
-// nil if it can't tell: the caller's reads report a server that does not answer.
+// ProbeWrites returns a state if Redis, or any primary in a cluster, rejects all writes. It changes no data. An
+// inconclusive probe returns nil, because the caller's own reads will report an unresponsive server.
 func ProbeWrites(ctx context.Context, locks *lockkeeper.Client) *State {
 	return probeWrites(ctx, locks, &script.ShebangSupport{})
 }
@@ -60,6 +60,7 @@ func probeWrites(ctx context.Context, locks *lockkeeper.Client, shebang *script.
 	}
 
 	probes.Wait()
+
 	i := slices.IndexFunc(refusals, func(r script.WriteRefusal) bool { return r != script.NoWriteRefusal })
 	if i < 0 {
 		return nil
@@ -74,7 +75,7 @@ func probeWrites(ctx context.Context, locks *lockkeeper.Client, shebang *script.
 	return newFailure(StateNoWrites, server+" "+words.cause+", so locks can't be acquired on it", words.do)
 }
 
-// probeKeys returns the name of a key on each primary that can have keys of Lockkeeper.
+// probeKeys returns one key for each primary that can store Lockkeeper's keys.
 func probeKeys(ctx context.Context, locks *lockkeeper.Client) []string {
 	prefix := locks.Prefix()
 	var slots []uint16
@@ -94,7 +95,7 @@ func probeKeys(ctx context.Context, locks *lockkeeper.Client) []string {
 	return keys
 }
 
-// tagOfSlot returns a hash tag that leads to a slot, and that the rights to Lockkeeper's keys cover.
+// tagOfSlot returns a hash tag that maps to slot and is covered by the ACL permissions for Lockkeeper's keys.
 func tagOfSlot(prefix string, slot uint16) string {
 	for n := 0; ; n++ {
 		tag := "{" + prefix + strconv.Itoa(n) + "}"
@@ -104,7 +105,7 @@ func tagOfSlot(prefix string, slot uint16) string {
 	}
 }
 
-// readSlotRanges returns the slots of a cluster, or nil.
+// readSlotRanges returns the cluster's slot ranges, or nil if they are unavailable.
 func readSlotRanges(ctx context.Context, conn lockkeeper.Conn) []script.SlotRange {
 	one, canTell := conn.(lockkeeper.OneServer)
 	commander, canAsk := conn.(lockkeeper.Commander)
@@ -113,19 +114,20 @@ func readSlotRanges(ctx context.Context, conn lockkeeper.Conn) []script.SlotRang
 	}
 
 	var reply any
-	_ = script.Catch(func() (err error) { // without an answer, there are no ranges
+	_ = script.Catch(func() (err error) { // an error yields no ranges
 		reply, err = commander.Command(ctx, "CLUSTER", "SLOTS")
 		return err
 	})
+
 	return script.ParseSlotRanges(reply)
 }
 
-// WriteRefusal is ProbeWrites for callers that share the answer.
+// WriteRefusal is a cached version of ProbeWrites.
 func (c *Collector) WriteRefusal(ctx context.Context) *State {
 	return get(ctx, c.cache, "writes", func(ctx context.Context) (*State, error) { return probeWrites(ctx, c.locks, &c.shebang), nil }).Value
 }
 
-// PutFirst returns the states with an urgent one before them, which replaces OK. urgent may be nil.
+// PutFirst prepends urgent to states, removing OK and any duplicate. urgent may be nil.
 func PutFirst(urgent *State, states []State) []State {
 	if urgent == nil {
 		return states
@@ -150,8 +152,8 @@ func (s Schedule) WithRefusal(refusal *State) *Schedule {
 	return &s
 }
 
-// getWithRefusal is get for a schedule or a flush. It adds the refusal outside of the read, which a probe that has to wait
-// would otherwise turn into an outage.
+// getWithRefusal is like get, but adds any write refusal to the schedule or flush job. The probe runs outside read, so
+// that a blocked probe isn't reported as an outage.
 func getWithRefusal[T interface{ WithRefusal(*State) T }](ctx context.Context, c *Collector, name string, read func(context.Context) (T, error)) Reading[T] {
 	r := get(ctx, c.cache, name, read)
 	if r.Err != nil {

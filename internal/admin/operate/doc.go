@@ -1,7 +1,6 @@
-// Package operate carries out users' requests about schedules, flushes and locks, such as a run,
-// a pause or a hand-over. The commands and the web page share it, so both make the same checks
-// and give the same answers.
+// Package operate implements operator actions on schedules, flush jobs and locks, such as triggering, pausing and
+// stepping down. The CLI and the dashboard share it, so their checks and messages are the same.
 //
-//   - [Schedule], [Flush] and [Break] return the result of a request in a sentence. A [Refusal] says why nothing
-//     was done, and an [UnconfirmedError] that a failover may undo it. All other errors are those of Redis.
+// [Schedule], [Flush] and [Break] return a message that describes the result. A [Refusal] explains why an action was
+// rejected, and an [UnconfirmedError] means that a failover may undo it. All other errors come from Redis.
 package operate

@@ -14,32 +14,31 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A Flush carries out users' requests about the job of a flush.
+// A Flush performs operator actions on a flush job.
 type Flush struct {
 	*flush.Engine
 	Hints
 	Job   string
 	Locks *lockkeeper.Client // on the same Redis as the Engine
 
-	// Inspect returns the present state of the job, and of its lock. Its errors are explained
-	// already.
+	// Inspect returns the current state of the job and its lock. Its errors aren't passed through Hints.Explain.
 	Inspect func(context.Context) (flush.Status, lockkeeper.State, error)
 
-	// NamesOf returns the names of the mappings of a table. Only requests about a table need it.
+	// NamesOf returns the names of a table's mappings. It is required only for actions on a table.
 	NamesOf func(table string) []string
 }
 
-// sendRequest sends a request about the job, see sendConfirmed. Its errors are explained.
+// sendRequest calls sendConfirmed for the job, passing send's error through Hints.Explain.
 func (f *Flush) sendRequest(ctx context.Context, send func() error) error {
 	return sendConfirmed(ctx, f.Locks, flush.LockName(f.Job), func() error { return f.explain(send()) })
 }
 
-// selects reports whether a request about a table, or with "" about the job, means what has this name.
+// selects reports whether an action on table applies to the mapping called name. For both, "" means the whole job.
 func (f *Flush) selects(table, name string) bool {
 	return name == table || (table != "" && slices.Contains(f.NamesOf(table), name))
 }
 
-// Now asks the active process for a pass at once.
+// Now asks the active worker to start a pass immediately.
 func (f *Flush) Now(ctx context.Context) (string, error) {
 	s, lock, err := f.Inspect(ctx)
 	if err != nil {
@@ -77,7 +76,7 @@ func (f *Flush) Now(ctx context.Context) (string, error) {
 	return message, nil
 }
 
-// HaltError returns the refusal for a job that has halted, with the ways to end the halt.
+// HaltError returns the Refusal for a halted job, including its recovery options.
 func (f *Flush) HaltError(s flush.Status, reason flushstate.Reason) error {
 	summary := monitor.SummarizeHalt(reason, f.Job, s.Gap)
 	if reason == flushstate.RedisEmptied {
@@ -87,7 +86,7 @@ func (f *Flush) HaltError(s flush.Status, reason flushstate.Reason) error {
 	return refuse("%s", monitor.WithChoices(summary, monitor.ListChoices(reason, s, f.Command)...))
 }
 
-// An Acceptance says which kinds of data loss an operator accepts.
+// An Acceptance specifies which kinds of data loss an operator accepts.
 type Acceptance struct {
 	Empty    bool // Redis has lost the job's data
 	Restored bool // consumed entries may be written twice or stay lost
@@ -105,8 +104,9 @@ func (a Acceptance) covers(halt flushstate.Reason) bool {
 	return a.Empty || a.Restored
 }
 
-// Accept ends the halt after a data loss, and the pause of the job. It refuses if the job is halted for another kind of
-// loss. A restore is never accepted in advance, because that could hide one that the operator doesn't know about.
+// Accept resumes a job that halted after data loss, even if it is also paused. It refuses if the job is halted for
+// another kind of loss. A restore is never accepted in advance, because that could hide one that the operator doesn't
+// know about.
 func (f *Flush) Accept(ctx context.Context, accepted Acceptance) (string, error) {
 	s, lock, err := f.Inspect(ctx)
 	if err != nil {
@@ -158,7 +158,7 @@ func (f *Flush) describeAccepted(s flush.Status) string {
 	return f.Job + " was not halted on this Redis, so there was no halt to end; any data loss that no worker has reported yet is now accepted"
 }
 
-// PauseOf returns the pause of the job, or of the mapping of a table, or nil.
+// PauseOf returns the pause for a table, or for the whole job if table is "". It returns nil if there is none.
 func PauseOf(s flush.Status, table string) *flush.Pause {
 	for i := range s.Pauses {
 		if s.Pauses[i].Table == table {
@@ -178,7 +178,7 @@ func holderName(lock lockkeeper.State) string {
 	return text.Line(lock.Holder.Label)
 }
 
-// describeScope names the job, or the mapping of a table.
+// describeScope names a table of the job, or the job itself if table is "".
 func (f *Flush) describeScope(table string) string {
 	if table == "" {
 		return f.Job
@@ -187,7 +187,7 @@ func (f *Flush) describeScope(table string) string {
 	return fmt.Sprintf("table %s of job %s", table, f.Job)
 }
 
-// Pause stops the job, or the mapping of a table, until it is resumed.
+// Pause suspends the job, or a table's mappings, until it is resumed.
 func (f *Flush) Pause(ctx context.Context, p flush.Pause) (string, error) {
 	s, _, err := f.Inspect(ctx)
 	if err != nil {
@@ -211,7 +211,7 @@ func (f *Flush) Pause(ctx context.Context, p flush.Pause) (string, error) {
 	return message + "; changes stay in Redis until " + resume, nil
 }
 
-// Resume ends the pause of the job, or of the mapping of a table.
+// Resume resumes a table's mappings, or the job if table is "".
 func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 	s, lock, err := f.Inspect(ctx)
 	if err != nil {
@@ -242,17 +242,16 @@ func (f *Flush) Resume(ctx context.Context, table string) (string, error) {
 	return f.describeScope(table) + message + others, nil
 }
 
-// A StepDown is the request to an active process to hand over.
+// A StepDown is a pending request for the active worker to step down.
 type StepDown struct {
-	Who   string // the process
-	Epoch int64  // in which it is active
+	Who   string // the worker's label
+	Epoch int64  // the worker's current epoch
 
 	flush  *Flush
 	before lockkeeper.State
 }
 
-// StepDown asks the active process to hand over to a standby. With a fence, it only asks the
-// process whose lock has that fence.
+// StepDown asks the active worker to hand off to a standby. If fence is set, it must match that worker's fencing token.
 func (f *Flush) StepDown(ctx context.Context, fence lockkeeper.Fence) (*StepDown, error) {
 	s, lock, err := f.Inspect(ctx)
 	switch {
@@ -269,8 +268,8 @@ func (f *Flush) StepDown(ctx context.Context, fence lockkeeper.Fence) (*StepDown
 	return &StepDown{holderName(lock), s.Epoch, f, lock}, f.sendRequest(ctx, func() error { return f.Engine.StepDown(ctx, s.Epoch) })
 }
 
-// Wait waits until another epoch is active, or until no process is active and none stands by. It
-// returns a sentence that says which of the two has happened.
+// Wait blocks until a new epoch is active, or until there is neither an active worker nor another standby. It returns a
+// message that describes the outcome.
 func (d *StepDown) Wait(ctx context.Context, interval time.Duration) (string, error) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
@@ -296,7 +295,7 @@ func (d *StepDown) Wait(ctx context.Context, interval time.Duration) (string, er
 	}
 }
 
-// hasOtherStandby reports whether a process with another label could become active.
+// hasOtherStandby reports whether a worker with a different label could take over.
 func hasOtherStandby(s flush.Status, label string) bool {
 	return slices.ContainsFunc(s.Members, func(m flush.Member) bool {
 		return m.Label != label && m.Ready && m.Age < flush.MemberTimeout

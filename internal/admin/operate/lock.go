@@ -10,7 +10,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// An UnknownOutcomeError says that Redis did not answer, and may have run the request all the same.
+// An UnknownOutcomeError means that Redis didn't respond, but may still have executed the request.
 type UnknownOutcomeError struct{ Err error }
 
 func (e *UnknownOutcomeError) Error() string {
@@ -18,8 +18,8 @@ func (e *UnknownOutcomeError) Error() string {
 }
 func (e *UnknownOutcomeError) Unwrap() error { return e.Err }
 
-// Break ends the hold with this fence and no other, and says which processes have the lock now. If it refuses, the
-// Refusal has the state of the lock.
+// Break revokes only the hold with the given fencing token, and reports who holds the lock afterwards. A Refusal from
+// Break includes the lock's state.
 func Break(ctx context.Context, locks *lockkeeper.Client, name string, fence lockkeeper.Fence) (string, error) {
 	q, err := readBreakable(ctx, locks, name)
 	if err != nil {
@@ -35,7 +35,7 @@ func Break(ctx context.Context, locks *lockkeeper.Client, name string, fence loc
 		return "", refuseBreak(q, "fencing token %s refers to all holders of %s; nothing was broken. %s", fence, shown, describeHolders(q, "it", monitor.HolderLine))
 	case !found && !monitor.MayHaveMoreHolds(q):
 		return "", refuseBreak(q, "no current holder of %s has fencing token %s; nothing was broken. %s", shown, fence, describeHolders(q, "it", monitor.HolderLine))
-	case !found: // the library finds it among all holders
+	case !found: // the list is truncated, but Client.Break searches all holders
 		hold.Holder = lockkeeper.Holder{Label: "a holder", Fence: fence}
 	}
 
@@ -53,8 +53,8 @@ func Break(ctx context.Context, locks *lockkeeper.Client, name string, fence loc
 	return fmt.Sprintf("%s was revoked from %s; %s\n%s", shown, monitor.HolderLine(hold.Holder), now, warning), nil
 }
 
-// BreakAll ends all holds of a lock. The fence is that of their group, which lasts until the lock is free. If the lock
-// has one holder and no group, BreakAll is Break.
+// BreakAll revokes all holds of a lock. fence is the group's fencing token, which stays valid until the lock is free.
+// For a single holder without a group, it is equivalent to Break.
 func BreakAll(ctx context.Context, locks *lockkeeper.Client, name string, fence lockkeeper.Fence) (string, error) {
 	q, err := readBreakable(ctx, locks, name)
 	if err != nil {
@@ -94,7 +94,7 @@ func readBreakable(ctx context.Context, locks *lockkeeper.Client, name string) (
 	return &q, nil
 }
 
-// RefuseUnbreakable returns the refusal to break a lock that is free or belongs to another program, and otherwise nil.
+// RefuseUnbreakable returns a Refusal if the lock is free or foreign, and otherwise nil.
 func RefuseUnbreakable(q *lockkeeper.Queue) *Refusal {
 	switch name := text.QuoteName(q.Name); {
 	case !q.Held:
@@ -110,7 +110,7 @@ func refuseBreak(q *lockkeeper.Queue, format string, args ...any) *Refusal {
 	return &Refusal{fmt.Sprintf(format, args...), q}
 }
 
-// sendBreak ends the hold or the group with this fence, and says who has the lock afterwards.
+// sendBreak revokes the hold or group with the given fencing token, and describes who holds the lock afterwards.
 func sendBreak(ctx context.Context, locks *lockkeeper.Client, q *lockkeeper.Queue, fence lockkeeper.Fence, holder string) (now string, err error) {
 	err = sendConfirmed(ctx, locks, q.Name, func() error { return locks.Break(ctx, q.Name, fence) })
 	switch {
@@ -135,7 +135,7 @@ func sendBreak(ctx context.Context, locks *lockkeeper.Client, q *lockkeeper.Queu
 	return monitor.HoldersLine(&after) + " now holds it", nil
 }
 
-// describeHolders names the holders of a lock in a sentence. describe names a holder that is alone.
+// describeHolders returns a sentence that names a lock's holders. describe formats the holder if there is only one.
 func describeHolders(q *lockkeeper.Queue, lock string, describe func(lockkeeper.Holder) string) string {
 	holds := monitor.Holds(q)
 	if len(holds) > 1 {

@@ -9,7 +9,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A Refusal says why nothing was done.
+// A Refusal is an error that explains why an action was rejected.
 type Refusal struct {
 	Text string
 	Lock *lockkeeper.Queue // the state of the lock that was not broken
@@ -19,8 +19,8 @@ func (r *Refusal) Error() string { return r.Text }
 
 func refuse(format string, args ...any) error { return &Refusal{Text: fmt.Sprintf(format, args...)} }
 
-// An UnconfirmedError says that the primary has carried out a request, but that a failover may undo it. It
-// matches lockkeeper.ErrUnavailable.
+// An UnconfirmedError means that the primary executed a request, but a failover may undo it. It matches
+// lockkeeper.ErrUnavailable.
 type UnconfirmedError struct{ Err error }
 
 func (e *UnconfirmedError) Error() string {
@@ -31,8 +31,8 @@ func (e *UnconfirmedError) Error() string {
 func (e *UnconfirmedError) Unwrap() error      { return e.Err }
 func (*UnconfirmedError) Is(target error) bool { return target == lockkeeper.ErrUnavailable }
 
-// sendConfirmed sends a request about the lock with this name, or about its job. Behind Sentinel, the request
-// counts only when the replicas have it: a former primary goes on taking writes, and all of them are lost.
+// sendConfirmed sends a request for the named lock or its job. With Sentinel, it succeeds only once the replicas
+// confirm the request, because a former primary keeps accepting writes that are later lost.
 func sendConfirmed(ctx context.Context, locks *lockkeeper.Client, name string, send func() error) error {
 	confirmErr, err := locks.Replicas().ConfirmWrites(ctx, locks.Prefix()+name+":lk-confirm", send)
 	if confirmErr != nil {
@@ -42,7 +42,7 @@ func sendConfirmed(ctx context.Context, locks *lockkeeper.Client, name string, s
 	return err
 }
 
-// Hints adapt the sentences about a schedule or a flush to their readers.
+// Hints adapts messages to the CLI or the dashboard.
 type Hints struct {
 	// Command returns a command line to suggest.
 	Command monitor.CommandFunc
@@ -50,7 +50,7 @@ type Hints struct {
 	// HasResumeButton omits the command for ending a pause.
 	HasResumeButton bool
 
-	// Explain says what an error of Redis means; nil leaves it as it is.
+	// Explain, if set, adds an explanation to Redis errors.
 	Explain func(error) error
 }
 
@@ -71,7 +71,7 @@ func (h *Hints) untilResumed(verb string, args ...string) string {
 	return "you run " + h.Command(verb, args...)
 }
 
-// wasPaused returns a remark about a pause that replaces another one.
+// wasPaused returns a note about the earlier pause that a new one replaces.
 func wasPaused(by, reason string) string {
 	return fmt.Sprintf(" (previously paused by %s: %s)", text.Line(by), text.Line(reason))
 }

@@ -84,6 +84,7 @@ func (f *Flush) IsParked(ctx context.Context, name string) (bool, error) {
 		found = true
 		return false
 	})
+
 	return found, f.explain(err)
 }
 

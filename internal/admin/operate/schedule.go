@@ -13,22 +13,22 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// A Schedule carries out users' requests about a schedule.
+// A Schedule performs operator actions on a schedule's jobs.
 type Schedule struct {
 	*schedule.Scheduler
 	Hints
-	Inspect func(context.Context) (*monitor.Schedule, error) // its present state; errors are explained already
+	Inspect func(context.Context) (*monitor.Schedule, error) // returns the current state; errors bypass Hints.Explain
 
-	Locks *lockkeeper.Client // of the Scheduler
+	Locks *lockkeeper.Client // the Scheduler's client
 }
 
-// sendRequest sends a request about a job, see sendConfirmed. Its errors are explained.
+// sendRequest calls sendConfirmed for a job, passing send's error through Hints.Explain.
 func (s *Schedule) sendRequest(ctx context.Context, status *monitor.Schedule, job string, send func() error) error {
 	return sendConfirmed(ctx, s.Locks, schedule.LockName(status.Schedule, job), func() error { return s.explain(send()) })
 }
 
-// Trigger asks for a run now, and returns the time of the request by the clock of Redis. If the
-// job is running, it runs once more afterwards.
+// Trigger requests an immediate run, and returns the time of the request by the Redis clock. If the job is running, it
+// runs again afterwards.
 func (s *Schedule) Trigger(ctx context.Context, job string, r schedule.Request) (time.Time, error) {
 	status, err := s.Inspect(ctx)
 	if err != nil {
@@ -38,7 +38,7 @@ func (s *Schedule) Trigger(ctx context.Context, job string, r schedule.Request) 
 	return s.trigger(ctx, status, job, r)
 }
 
-// TriggerOnce asks for a run now, unless the job is running or has such a request already.
+// TriggerOnce requests an immediate run, unless the job is already running or triggered.
 func (s *Schedule) TriggerOnce(ctx context.Context, job string, r schedule.Request) (string, error) {
 	status, err := s.Inspect(ctx)
 	if err != nil {
@@ -58,7 +58,7 @@ func (s *Schedule) TriggerOnce(ctx context.Context, job string, r schedule.Reque
 }
 
 func (s *Schedule) trigger(ctx context.Context, status *monitor.Schedule, job string, r schedule.Request) (time.Time, error) {
-	if len(status.Processes) == 0 { // else the job would run whenever a process is started, perhaps in a week
+	if len(status.Processes) == 0 { // otherwise the job would run when a scheduler next starts, perhaps a week later
 		return time.Time{}, refuse("no scheduler is running %s, so %s can't run; start one: %s", status.Schedule, job, s.Command("run"))
 	}
 
@@ -71,10 +71,11 @@ func (s *Schedule) trigger(ctx context.Context, status *monitor.Schedule, job st
 		asked, err = s.Scheduler.Trigger(ctx, job, r)
 		return err
 	})
+
 	return asked, err
 }
 
-// Pause stops the ticks of a job until it is resumed.
+// Pause suspends a job's scheduled runs until it is resumed.
 func (s *Schedule) Pause(ctx context.Context, job string, p schedule.Pause) (string, error) {
 	status, err := s.Inspect(ctx)
 	if err != nil {
@@ -93,7 +94,7 @@ func (s *Schedule) Pause(ctx context.Context, job string, p schedule.Pause) (str
 	return message + " until " + s.untilResumed("resume", job), nil
 }
 
-// Resume ends the pause of a job.
+// Resume resumes a paused job.
 func (s *Schedule) Resume(ctx context.Context, job string) (string, error) {
 	status, err := s.Inspect(ctx)
 	if err != nil {
@@ -111,8 +112,8 @@ func (s *Schedule) Resume(ctx context.Context, job string) (string, error) {
 	return job + " resumed", nil
 }
 
-// Stop asks the process that has a run to end it, and does not wait for that. run is the ID of the run that the
-// user has seen; "" is the current one. It returns the attempt that it found in progress or waiting for a retry.
+// Stop asks a scheduler to stop a run, without waiting for it to end. run is the run's ID, or "" for the current run.
+// It returns the attempt that was in progress or waiting for a retry.
 func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop) (message string, stopped *schedule.Run, err error) {
 	status, err := s.Inspect(ctx)
 	if err != nil {
@@ -161,10 +162,12 @@ func (s *Schedule) Stop(ctx context.Context, job, run string, stop schedule.Stop
 	return message, current, nil
 }
 
-// recentFailure is for how long after a failure its on_failure may still run, or wait for those of earlier runs.
+// recentFailure is how long after a failure its on_failure command may still be running, or queued behind those of
+// earlier runs.
 const recentFailure = 5 * time.Minute
 
-// mayStillRun returns the end of a sentence about processes of an idle job that a stop can't reach, or "". j may be nil.
+// mayStillRun returns a trailing clause if an idle job may still have processes that Stop can't reach, and otherwise
+// "". j may be nil.
 func mayStillRun(status *monitor.Schedule, j *schedule.JobStatus) string {
 	if j == nil {
 		return ""
@@ -182,7 +185,7 @@ func mayStillRun(status *monitor.Schedule, j *schedule.JobStatus) string {
 	return ""
 }
 
-// findJob returns the state of a job, or nil.
+// findJob returns a job's status, or nil if there is no such job.
 func findJob(s *monitor.Schedule, job string) *schedule.JobStatus {
 	for i := range s.Jobs {
 		if s.Jobs[i].Name == job {

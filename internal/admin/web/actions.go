@@ -19,13 +19,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// An action is a change that a user can request. A POST to its path does it.
+// An action is an operation that users perform with a POST to its path.
 type action struct {
 	path string
 	name string // the command's name
 	do   func(context.Context, *handler, *actionRequest) (string, error)
 
-	// confirm returns the question before a dangerous action. A GET of the path shows it.
+	// confirm builds the confirmation page for a dangerous action, which a GET of the path displays.
 	confirm func(context.Context, *handler, *actionRequest) (*confirmation, error)
 }
 
@@ -42,14 +42,14 @@ var actions = []action{
 	{"/api/v1/locks/{name}/break", "break", breakLock, confirmBreak},
 }
 
-// An actionRequest is the request of a user for an action, as a form or as JSON.
+// An actionRequest contains an action's parameters, parsed from a form or JSON.
 type actionRequest struct {
 	Reason string   `json:"reason"`
-	Fence  string   `json:"fence"` // of the hold that the user means; "" is any
-	All    bool     `json:"all"`   // the user means all holders of a lock
-	Run    string   `json:"run"`   // the ID of the run that the user means; "" is the current one
-	Names  []string `json:"names"` // of parked keys; none is all
-	Back   string   `json:"-"`     // the link to the page to which the browser returns
+	Fence  string   `json:"fence"` // fencing token of the target hold; "" means any
+	All    bool     `json:"all"`   // target all holders of a lock
+	Run    string   `json:"run"`   // ID of the target run; "" means the current one
+	Names  []string `json:"names"` // parked keys to select; empty means all
+	Back   string   `json:"-"`     // where to redirect the browser afterwards
 
 	fence  lockkeeper.Fence // Fence as a number
 	user   string
@@ -61,7 +61,7 @@ const (
 	maxRequestBytes = 1 << 20
 	maxReason       = 1000
 
-	// actionTimeout is how long an action may take. It is less than the WriteTimeout of Serve.
+	// actionTimeout limits the duration of an action. It is shorter than the WriteTimeout in Serve.
 	actionTimeout = 20 * time.Second
 )
 
@@ -112,13 +112,13 @@ func parseActionRequest(w http.ResponseWriter, r *http.Request) (*actionRequest,
 	return req, nil
 }
 
-// isLocal reports whether a link leads to a page of this server.
+// isLocal reports whether a link is relative to this server.
 func isLocal(link string) bool {
 	u, err := url.Parse(link)
 	return err == nil && u.Scheme == "" && u.Host == "" && !strings.HasPrefix(link, "//") && !strings.Contains(link, `\`)
 }
 
-// requireActRole refuses users who may not act.
+// requireActRole is middleware that rejects anonymous and read-only users.
 func (h *handler) requireActRole(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch u := userOf(r.Context()); {
@@ -132,7 +132,7 @@ func (h *handler) requireActRole(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// missingField says which field is missing, or returns "".
+// missingField returns an error message if a required field is missing, and otherwise "".
 func (a *action) missingField(req *actionRequest) string {
 	switch {
 	case strings.HasSuffix(a.name, " pause") && req.Reason == "":
@@ -146,7 +146,7 @@ func (a *action) missingField(req *actionRequest) string {
 	return ""
 }
 
-// act carries out an action, and keeps a record of it.
+// act returns a handler that performs an action and records it in the audit log.
 func (h *handler) act(a *action) http.HandlerFunc {
 	return h.requireActRole(func(w http.ResponseWriter, r *http.Request) {
 		req, err := parseActionRequest(w, r)
@@ -173,9 +173,10 @@ func (h *handler) act(a *action) http.HandlerFunc {
 			done = err.Error()
 		}
 
-		done, choices, _ := strings.Cut(done, "\n\n") // a page shows the choices of a halt already
+		done, choices, _ := strings.Cut(done, "\n\n") // the job's page already shows the recovery options
 		done = text.Line(strings.ReplaceAll(done, "\n", ". "))
 		h.record(ctx, &monitor.Action{User: req.user, Action: a.name, Target: req.target, Reason: req.Reason, OK: err == nil, Result: done})
+
 		status := statusOfAction(err)
 		if !wantsPage(r) {
 			if choices != "" {
@@ -191,7 +192,7 @@ func (h *handler) act(a *action) http.HandlerFunc {
 			return
 		}
 
-		back, _ := url.Parse(req.Back) // isLocal has parsed it before
+		back, _ := url.Parse(req.Back) // already validated by isLocal
 		query := back.Query()
 		query.Set("result", h.results.add(result{err == nil, done}))
 		back.RawQuery = query.Encode()
@@ -199,7 +200,7 @@ func (h *handler) act(a *action) http.HandlerFunc {
 	})
 }
 
-// record writes an action into the log and the list on Redis, even if the client has gone.
+// record logs an action and adds it to the audit log in Redis, even if the client has disconnected.
 func (h *handler) record(ctx context.Context, a *monitor.Action) {
 	h.log.Info("serve: action", "user", a.User, "action", a.Action, "target", a.Target, "reason", a.Reason, "ok", a.OK, "result", a.Result)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
@@ -223,7 +224,7 @@ func statusOfAction(err error) int {
 	return statusOf(err)
 }
 
-// auditLog lists the last actions of users.
+// auditLog serves the most recent user actions.
 func (h *handler) auditLog(w http.ResponseWriter, r *http.Request) {
 	if limit, ok := parseLimit(w, r, "limit", 100, monitor.MaxActions); ok {
 		send(w, h.collector.Actions(r.Context(), limit))

@@ -11,7 +11,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// outageHeader is the header of an old answer. It says since when Redis has been silent.
+// outageHeader marks a stale response. Its value is the time at which Redis stopped responding.
 const outageHeader = "Lockkeeper-Silent-Since"
 
 func (h *handler) status(w http.ResponseWriter, r *http.Request) {
@@ -63,7 +63,8 @@ func (h *handler) parked(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// parseLimit reads a number from 1 to most. It refuses the request if the value is no such number.
+// parseLimit parses a parameter that must be between 1 and maximum. If it is invalid, parseLimit responds with 400 and
+// returns false.
 func parseLimit(w http.ResponseWriter, r *http.Request, name string, fallback, maximum int) (limit int, ok bool) {
 	value := r.FormValue(name)
 	if value == "" {
@@ -79,7 +80,7 @@ func parseLimit(w http.ResponseWriter, r *http.Request, name string, fallback, m
 	return limit, true
 }
 
-// send sends the last answer of Redis, or an error if there was none yet.
+// send writes a reading as JSON. During an outage, it serves the last known value, or an error if there is none.
 func send[T any](w http.ResponseWriter, r monitor.Reading[T]) {
 	if r.Err != nil {
 		if status := statusOf(r.Err); r.At.IsZero() || status != http.StatusServiceUnavailable {
@@ -102,5 +103,5 @@ func writeJSON(w http.ResponseWriter, status int, value any) {
 	w.WriteHeader(status)
 	encoder := json.NewEncoder(w)
 	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(value) // the client may have gone
+	_ = encoder.Encode(value) // the client may have disconnected
 }

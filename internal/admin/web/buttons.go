@@ -10,10 +10,10 @@ import (
 type button struct {
 	Name              string
 	To                target
-	NeedsConfirmation bool // a question comes first
+	NeedsConfirmation bool
 }
 
-// Buttons are the actions that the user can start on this page.
+// Buttons returns the actions available to the user on this page.
 func (p *page) Buttons() (list []button) {
 	if !p.User.MayAct {
 		return nil
@@ -69,7 +69,7 @@ func retryButton(to target, mayOverwrite bool) button {
 	return button{"Retry parked keys", to, false}
 }
 
-// BackFrom returns the link from the path of an action to this page.
+// BackFrom returns a link to this page, relative to an action's path.
 func (p *page) BackFrom(path string) string {
 	return strings.Repeat("../", strings.Count(path, "/")) + p.Here.String()
 }

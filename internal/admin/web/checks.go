@@ -13,10 +13,10 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// Checks is the path below which ChecksHandler answers.
+// Checks is the path prefix that ChecksHandler serves.
 const Checks = "/check/"
 
-// ChecksHandler answers monitors that ask about everything, or a schedule, a job, a flush or a lock.
+// ChecksHandler serves the overall health check, and those for individual schedules, jobs, flush jobs and locks.
 func ChecksHandler(collector *monitor.Collector) http.Handler {
 	h := &handler{collector: collector}
 	mux := http.NewServeMux()
@@ -28,12 +28,12 @@ func ChecksHandler(collector *monitor.Collector) http.Handler {
 	return rejoinNames(mux)
 }
 
-// health says that this process lives, whatever the state of Redis.
+// health is the liveness probe. It succeeds regardless of the state of Redis.
 func (h *handler) health(w http.ResponseWriter, _ *http.Request) {
 	h.writeVerdict(w, monitor.Verdict{OK: true, Text: "OK"})
 }
 
-// ready says whether Redis answers.
+// ready is the readiness probe. It succeeds if Redis responds.
 func (h *handler) ready(w http.ResponseWriter, r *http.Request) {
 	ping := h.collector.Ping(r.Context())
 	if ping.Err != nil {
@@ -85,7 +85,7 @@ func (h *handler) checkLock(w http.ResponseWriter, r *http.Request) {
 	check(h, w, r, h.collector.Lock(r.Context(), nameIn(r, "name")), func(q lockkeeper.Queue) monitor.Verdict { return monitor.CheckLock(&q, held) })
 }
 
-// check answers a monitor. It reports an old value as an outage, since that proves nothing.
+// check responds to a health check. A stale value is no evidence of health, so it is reported as an outage.
 func check[T any](h *handler, w http.ResponseWriter, r *http.Request, read monitor.Reading[T], judge func(T) monitor.Verdict) {
 	if read.Err != nil && statusOf(read.Err) != http.StatusServiceUnavailable {
 		http.Error(w, text.Line(read.Err.Error()), statusOf(read.Err))
@@ -119,10 +119,10 @@ func (h *handler) writeVerdict(w http.ResponseWriter, v monitor.Verdict) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
 
-	_, _ = fmt.Fprintln(w, redact(h.collector.Commands.StripConnection(v.Text))) // the client may have gone
+	_, _ = fmt.Fprintln(w, redact(h.collector.Commands.StripConnection(v.Text))) // the client may have disconnected
 }
 
-// statusOf returns the status code for an error of the collector.
+// statusOf returns the HTTP status code for a collector error.
 func statusOf(err error) int {
 	switch {
 	case errors.Is(err, monitor.ErrNotFound), errors.Is(err, schedule.ErrNoRun):

@@ -1,14 +1,12 @@
-// Package web shows over HTTP the state of everything that uses Lockkeeper on one Redis. Its
-// [Handler] needs only a [monitor.Collector]: it knows no flags and no exit codes. Go programs mount
-// it through package dashboard.
+// Package web implements the dashboard, the health checks and the JSON API. Its [Handler] needs only a
+// [monitor.Collector], and is independent of the CLI. Go programs mount it through package dashboard.
 //
-//   - handler.go lists all paths. Its guard checks the host name of each request, and sets the headers of the
-//     answer.
-//   - origin.go refuses requests of other sites, and names.go keeps names whole in links; both also behind a proxy.
-//   - page.go and subpages.go have the pages, and templates/ has their HTML.
-//   - actions.go and verbs.go carry out what users request, and questions.go asks before dangerous actions.
-//   - output.go shows what runs print, to those who may see it.
-//   - checks.go answers monitors with one line of text.
-//   - api.go sends the JSON of the commands, and events.go sends changes of locks.
-//   - server.go runs a handler until a context ends.
+//   - handler.go defines the routes, validates the Host header and sets security headers.
+//   - origin.go rejects cross-origin actions, and names.go encodes names in URLs. Both account for reverse proxies.
+//   - page.go, subpages.go and lockpages.go render the pages from the HTML in templates/.
+//   - actions.go and jobactions.go perform user actions, and confirm.go prompts before dangerous ones.
+//   - output.go serves the output of runs to authorized users.
+//   - checks.go serves one-line health checks.
+//   - api.go serves the same JSON as the CLI, and events.go streams lock events.
+//   - server.go runs an HTTP server with graceful shutdown.
 package web

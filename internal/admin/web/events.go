@@ -10,14 +10,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 )
 
-// sendTimeout is the longest time for sending one message.
+// sendTimeout is the write timeout for one message.
 const sendTimeout = 10 * time.Second
 
-// events sends the lines of watch --json as server-sent events:
+// events streams the output of "watch --json" as server-sent events:
 // https://html.spec.whatwg.org/multipage/server-sent-events.html
 func (h *handler) events(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the events back until its buffer is full
+	w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx buffers the events
 	control := http.NewResponseController(w)
 	send := func(message []byte) error {
 		if err := control.SetWriteDeadline(time.Now().Add(sendTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
@@ -30,6 +30,7 @@ func (h *handler) events(w http.ResponseWriter, r *http.Request) {
 
 		return control.Flush()
 	}
+
 	if send([]byte("retry: 2000\n\n")) != nil {
 		return
 	}
@@ -48,9 +49,9 @@ func (h *handler) events(w http.ResponseWriter, r *http.Request) {
 		}
 
 		if len(events) == 0 {
-			message.WriteString(":\n\n") // a comment, which proves that the connection lives
+			message.WriteString(":\n\n") // an SSE comment, as a keepalive
 		}
 
 		return send(message.Bytes())
-	}) // the client connects again
+	}) // the client reconnects after an error
 }

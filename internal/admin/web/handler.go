@@ -7,31 +7,32 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 )
 
-// A Config has the settings of a Handler.
+// Config configures a Handler.
 type Config struct {
 	Collector *monitor.Collector
 
-	// Metrics serves /metrics. It is nil for a program that has metrics of its own.
+	// Metrics serves /metrics. Leave it nil if the program exposes its own metrics.
 	Metrics http.Handler
 
-	// Hosts are the names under which browsers may reach the handler, besides localhost and IP addresses. A
-	// foreign site can make its own name point here, but the browser then sends that name. With a port, as in
-	// ops.example.com:8080, pages on other ports of that name can't act through a proxy that hides the port.
+	// Hosts lists the hostnames that browsers may use, in addition to localhost and IP addresses. This prevents DNS
+	// rebinding: another site can point its name at this server, but the browser then sends that name.
+	//
+	// Include a port, as in ops.example.com:8080, to stop pages on the host's other ports from performing actions
+	// through a proxy that strips the port.
 	Hosts []string
 
-	// Authenticate wraps all paths except /healthz and /readyz, and refuses users who may not
-	// look. It sets the user of a request with [WithUser]; without that, no request may act. It
-	// is nil if only users who may look can reach the address.
+	// Authenticate is middleware that rejects unauthorized users on all paths except /healthz and /readyz. It must call
+	// [WithUser] to allow actions. It can be nil if only authorized viewers can reach the address.
 	Authenticate func(http.Handler) http.Handler
 
-	// OutputForAll shows the output of runs also to users who may only look.
+	// OutputForAll lets read-only users see the output of runs.
 	OutputForAll bool
 
-	// Log gets the actions of users. nil logs nothing.
+	// Log records user actions. If nil, nothing is logged.
 	Log *slog.Logger
 }
 
-// Handler returns the handler of all paths.
+// Handler returns the handler for all routes.
 func Handler(cfg Config) http.Handler {
 	h := &handler{collector: cfg.Collector, log: cfg.Log, outputForAll: cfg.OutputForAll, triggering: make(chan struct{}, 1)}
 	if h.log == nil {
@@ -86,21 +87,22 @@ func Handler(cfg Config) http.Handler {
 	all := http.NewServeMux()
 	all.HandleFunc("GET /healthz", h.health)
 	all.HandleFunc("GET /readyz", h.ready)
+
 	own := parseSites(cfg.Hosts)
 	all.Handle("/", own.rejectCrossOrigin(users))
 	return guard(own, all)
 }
 
-// A handler answers with the values of the collector.
+// A handler serves the collector's data.
 type handler struct {
 	collector    *monitor.Collector
 	log          *slog.Logger
 	outputForAll bool
 	results      results
-	triggering   chan struct{} // has room for one: runs are requested one at a time
+	triggering   chan struct{} // a semaphore that serializes triggers
 }
 
-// guard refuses requests with a foreign host name, and keeps answers out of caches and frames.
+// guard rejects requests for unknown hostnames, and sets headers that prevent caching and framing.
 func guard(own allowedSites, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		header := w.Header()

@@ -12,7 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// foreignParameter makes a request ask for the locks of other libraries, whose names are whole keys.
+// foreignParameter is the query parameter that selects foreign locks, which are named by their full Redis keys.
 const foreignParameter = "foreign"
 
 func asksForForeign(r *http.Request) bool {
@@ -20,7 +20,7 @@ func asksForForeign(r *http.Request) bool {
 	return isForeign
 }
 
-// A locksPage is the data of the template "locks".
+// A locksPage is the data for the "locks" template.
 type locksPage struct {
 	Pattern string
 	Locks   []monitor.Lock
@@ -31,14 +31,15 @@ type locksPage struct {
 // maxLocks is how many locks a page shows.
 const maxLocks = 500
 
-// readLocks returns the locks that a request asks for, and why some may be missing.
+// readLocks returns the locks that match a request, with notes on why some may be missing.
 func (h *handler) readLocks(r *http.Request, limit int) (locks monitor.Reading[[]monitor.Lock], notes []string) {
 	pattern := cmp.Or(r.FormValue("match"), "*")
 	if !asksForForeign(r) {
 		return h.collector.Match(r.Context(), pattern, limit), nil
 	}
 
-	// The name of any key can be a secret, such as that of a session, just as the output of a run can.
+	// Key names can contain secrets such as session IDs, so listing arbitrary keys needs the same access as reading
+	// output.
 	search := foreign.Search{Pattern: pattern, AnyKey: foreign.HasLiteralPrefix(pattern) && h.mayReadOutput(r)}
 	switch known := "only Redisson, ShedLock and Symfony locks are detected automatically; "; {
 	case !h.mayReadOutput(r):
@@ -88,7 +89,7 @@ func (h *handler) lockPage(w http.ResponseWriter, r *http.Request) {
 // LockPath returns the link to a lock that this page lists.
 func (p *page) LockPath(name string) string { return p.linkTo("locks/{name}", name) }
 
-// linkTo returns a link that stays among the locks of other libraries if this page shows those.
+// linkTo returns a link that preserves the page's foreignParameter.
 func (p *page) linkTo(pattern string, names ...string) string {
 	to := newTarget(pattern, names...)
 	if p.IsForeign {
@@ -98,5 +99,6 @@ func (p *page) linkTo(pattern string, names ...string) string {
 	return to.String()
 }
 
-// MayBreak reports whether a lock's page has buttons. Their actions take a name, and not a whole key.
+// MayBreak reports whether to show a lock's break buttons. Pages for foreign locks have none, because the action takes
+// a lock name rather than a full key.
 func (p *page) MayBreak() bool { return p.User.MayAct && !p.IsForeign }

@@ -12,7 +12,7 @@ import (
 
 const breakPattern = "api/v1/locks/{name}/break"
 
-// A holderList has the first holders of a lock.
+// A holderList is a possibly truncated list of a lock's holders.
 type holderList struct {
 	First []monitor.LockHolder
 	More  string // a note about the others; "" if there are none
@@ -30,7 +30,8 @@ func firstHolders(l monitor.Lock, limit int) holderList {
 	return list
 }
 
-// lockButtons returns the buttons at the top of a lock's page. A reader or a slot has its button in its own row.
+// lockButtons returns the buttons at the top of a lock's page. Readers and semaphore slots have a button in their own
+// rows.
 func lockButtons(name string, l *monitor.Lock) []button {
 	to := newTarget(breakPattern, name)
 	switch {
@@ -44,14 +45,15 @@ func lockButtons(name string, l *monitor.Lock) []button {
 	return nil
 }
 
-// BreakButton returns the button that ends one hold of this page's lock.
+// BreakButton returns the button that revokes one hold of this page's lock.
 func (p *page) BreakButton(fence string) button {
 	to := newTarget(breakPattern, p.Title)
 	to.Query.Set("fence", fence)
 	return button{"Break...", to, true}
 }
 
-// confirmBreak asks about the hold with the order's fence, about the only hold if the order has none, or about all holds.
+// confirmBreak builds the confirmation for breaking all holds, the hold with the requested fencing token or, without a
+// token, the only hold.
 func confirmBreak(ctx context.Context, h *handler, req *actionRequest) (*confirmation, error) {
 	lock, err := h.collector.Client().Queue(ctx, req.path("name"), 1)
 	if err != nil {
@@ -84,6 +86,7 @@ func confirmBreakOne(lock *lockkeeper.Queue, hold lockkeeper.Hold) *confirmation
 		fmt.Sprintf("%s has held it for %s. %s", monitor.HolderLine(hold.Holder), text.Duration(monitor.HoldAge(lock, hold)), describeNextWaiter(lock)),
 		"Do this only if the holder is stuck. It detects the loss within a third of its TTL. Until then, it may run concurrently with the next holder, and its writes are rejected only if the database checks fencing tokens.",
 	}
+
 	if monitor.IsTicket(hold.Holder) {
 		facts[1] = "This lease is being transferred with a ticket, so no process is using it. If you break it, the recipient can't adopt it and won't finish the work."
 	}
@@ -94,6 +97,7 @@ func confirmBreakOne(lock *lockkeeper.Queue, hold lockkeeper.Hold) *confirmation
 		Button: "Break the lock",
 		Fence:  hold.Holder.Fence.String(),
 	}
+
 	if len(lock.Holds) > 1 {
 		q.Facts, q.Button = append(facts, "The other holders keep the lock."), "Break this lease"
 	}

@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// A name with a slash is not safe in a path, even as %2F: nginx decodes it, merges slashes and resolves dots before it
-// passes the path on. So links have inQuery in the place of such a name, and the name in their query, as in
-// locks/-?name=reports%2Fdaily.
+// inQuery is a path placeholder for a name that is passed in the query string, as in locks/-?name=reports%2Fdaily. A slash
+// isn't safe in a path even as %2F, because nginx decodes it, merges slashes and resolves dot segments before
+// forwarding the request.
 const inQuery = "-"
 
-// nameKeys are the wildcards of the paths that stand for names.
+// nameKeys lists the route wildcards that contain names.
 var nameKeys = []string{"schedule", "job", "name"}
 
-// nameIn returns the name that a request has for a wildcard of its path.
+// nameIn returns the value of a route wildcard, resolving the inQuery placeholder.
 func nameIn(r *http.Request, key string) string {
 	name := r.PathValue(key)
 	if name != inQuery {
@@ -29,7 +29,7 @@ func nameIn(r *http.Request, key string) string {
 	return name
 }
 
-// namesInQuery returns the names that a request has in its query instead of its path.
+// namesInQuery returns the names that a request passes in its query string instead of its path.
 func namesInQuery(r *http.Request) url.Values {
 	names := url.Values{}
 	for _, key := range nameKeys {
@@ -41,9 +41,9 @@ func namesInQuery(r *http.Request) url.Values {
 	return names
 }
 
-// A target is where a link or a form leads.
+// A target is the destination of a link or form.
 type target struct {
-	Path  string // from the first page
+	Path  string // relative to the home page
 	Query url.Values
 }
 
@@ -74,7 +74,7 @@ func (t target) String() string {
 	return t.Path + "?" + t.Query.Encode()
 }
 
-// Links to pages, from the first one.
+// Links to pages, relative to the home page.
 
 func schedulePath(name string) string { return newTarget("schedules/{schedule}", name).String() }
 func flushPath(job string) string     { return newTarget("flush/{job}", job).String() }
@@ -82,10 +82,10 @@ func jobPath(name, job string) string { return newTarget(jobPattern, name, job).
 
 const jobPattern = "schedules/{schedule}/{job}"
 
-// maxParts is the largest number of parts of a path in which rejoinNames looks for a name.
+// maxParts is the maximum number of segments in a path that rejoinNames tries to repair.
 const maxParts = 24
 
-// rejoinNames serves a mux, and also finds the route of a path in which a proxy has decoded the %2F of a name.
+// rejoinNames wraps mux so that routes still match after a proxy has decoded %2F in a name.
 func rejoinNames(mux *http.ServeMux) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		joined, pattern, name := findSplitName(mux, r)
@@ -100,8 +100,8 @@ func rejoinNames(mux *http.ServeMux) http.Handler {
 	})
 }
 
-// findSplitName joins as few parts of a path without a route as needed to find one. It returns nil if the path has a
-// route already, or if no joining helps.
+// findSplitName joins the fewest path segments needed to match a route. It returns nil if the path already matches, or
+// if no join does.
 func findSplitName(mux *http.ServeMux, r *http.Request) (joined *http.Request, pattern, name string) {
 	parts := strings.Split(r.URL.EscapedPath(), "/")
 	if _, pattern := mux.Handler(r); pattern != "" || len(parts) > maxParts || slices.Contains(parts[1:], "") {
@@ -123,9 +123,9 @@ func findSplitName(mux *http.ServeMux, r *http.Request) (joined *http.Request, p
 	return nil, "", ""
 }
 
-// redirectToPage sends a browser to the link that has the name in its query. A page needs to know its depth for its
-// relative links, and the browser may have sent slashes or %2F. So the first redirect replaces only the last part of
-// the browser's path, and each further one goes up a level.
+// redirectToPage redirects to the URL that has the name in its query string. Relative links depend on the page's depth,
+// which is unknown because the browser may have sent either slashes or %2F. The first redirect therefore replaces only
+// the last segment, and each later one goes up a level.
 func redirectToPage(w http.ResponseWriter, r *http.Request, pattern, name string) {
 	key := strings.Trim(pattern[strings.LastIndexByte(pattern, '/')+1:], "{}") // the path of a page ends with its name
 	to := target{"../" + inQuery, r.URL.Query()}
@@ -137,7 +137,8 @@ func redirectToPage(w http.ResponseWriter, r *http.Request, pattern, name string
 	redirect(w, to.String(), http.StatusFound)
 }
 
-// redirect answers with a relative link. http.Redirect would make it absolute, without the prefix that a proxy has removed.
+// redirect sends a relative redirect. http.Redirect would make it absolute, losing any prefix that a proxy has
+// stripped.
 func redirect(w http.ResponseWriter, link string, status int) {
 	w.Header().Set("Location", link)
 	w.WriteHeader(status)

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// A site is a host name in lower case, and its port or "".
+// A site is a lowercase hostname with an optional port.
 type site struct{ name, port string }
 
 func parseSite(host string) site {
@@ -22,7 +22,7 @@ func parseSite(host string) site {
 	return site{strings.ToLower(strings.TrimSuffix(name, ".")), port}
 }
 
-// allowedSites are the sites of Config.Hosts.
+// allowedSites is the parsed form of Config.Hosts.
 type allowedSites []site
 
 func parseSites(hosts []string) (sites allowedSites) {
@@ -37,17 +37,17 @@ func (own allowedSites) hasName(name string) bool {
 	return slices.ContainsFunc(own, func(s site) bool { return s.name == name })
 }
 
-// allowsHost reports whether a Host header is an IP address, localhost, or one of the names.
+// allowsHost reports whether a Host header is an IP address, localhost or a configured name.
 func (own allowedSites) allowsHost(host string) bool {
 	name := parseSite(host).name
 	return net.ParseIP(name) != nil || name == "localhost" || own.hasName(name)
 }
 
-// rejectCrossOrigin refuses requests that change something if a page of another site has made the browser send them.
+// rejectCrossOrigin protects against CSRF by rejecting state-changing requests that originate from another site.
 //
-// Over https, the browser says so itself, in Sec-Fetch-Site. Over http it only sends Origin, which package http
-// compares with Host. But nginx replaces Host by the address of this server, or with Debian's proxy_params removes
-// its port, so such requests get a second look.
+// Over HTTPS, browsers identify these in Sec-Fetch-Site. Over HTTP they send only Origin, which net/http compares with
+// Host. However, nginx replaces Host with this server's address or, with Debian's proxy_params, strips its port.
+// Requests that fail that comparison are therefore rechecked with allowsOrigin.
 func (own allowedSites) rejectCrossOrigin(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -85,7 +85,8 @@ func (own allowedSites) allowsOrigin(origin site, r *http.Request) bool {
 	return own.hasName(origin.name)
 }
 
-// isProxied reports whether a request shows signs of a proxy. A page of another site can't make a browser send any of them.
+// isProxied reports whether a request shows signs of a proxy. A cross-origin page can't make a browser send any of
+// them.
 func isProxied(r *http.Request) bool {
 	for name := range r.Header {
 		if strings.HasPrefix(name, "X-Forwarded-") || name == "X-Real-Ip" || name == "Forwarded" {

@@ -15,8 +15,8 @@ import (
 // outputTimeout is how long a request waits for the output of a run.
 const outputTimeout = 2 * time.Second
 
-// mayReadOutput reports whether the sender of a request may see what runs print, which can hold secrets. Where the
-// server knows its users, the right to look is not enough, since monitors have it too.
+// mayReadOutput reports whether the user may see the output of runs, which can contain secrets. If users are
+// authenticated, read-only access isn't enough by default, because monitoring systems have it too.
 func (h *handler) mayReadOutput(r *http.Request) bool {
 	u, isKnown := r.Context().Value(userKey{}).(user)
 	return !isKnown || u.MayAct || h.outputForAll
@@ -25,7 +25,7 @@ func (h *handler) mayReadOutput(r *http.Request) bool {
 const outputDenied = "viewing job output requires the act role, because output can contain secrets; " +
 	"to show it to all users, use lockkeeper serve --output-for-all (Config.OutputForAll in Go)"
 
-// readOutput reads the output of the run that a request names, or else of the current or the latest one.
+// readOutput reads the output of the requested run, which defaults to the current or latest one.
 func (h *handler) readOutput(r *http.Request, offset int64) (schedule.Output, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), outputTimeout)
 	defer cancel()
@@ -33,7 +33,7 @@ func (h *handler) readOutput(r *http.Request, offset int64) (schedule.Output, er
 	return h.collector.Output(ctx, nameIn(r, "schedule"), nameIn(r, "job"), r.FormValue("run"), offset)
 }
 
-// output answers with a part of a run's output.
+// output serves a run's output, starting at the requested offset.
 func (h *handler) output(w http.ResponseWriter, r *http.Request) {
 	if !h.mayReadOutput(r) {
 		fail(w, http.StatusForbidden, outputDenied)
@@ -63,14 +63,14 @@ func (h *handler) output(w http.ResponseWriter, r *http.Request) {
 	}{out.Run, out.Text, out.Offset, out.Next})
 }
 
-// A shownOutput is the data of the template "output".
+// A shownOutput is the data for the "output" template.
 type shownOutput struct {
 	schedule.Output
-	IsChosen bool   // the link names the run, so the page stays with it
+	IsChosen bool   // the URL pins the page to this run
 	Unread   string // why the output can't be shown
 }
 
-// Skipped returns how many bytes of the beginning are not kept.
+// Skipped returns the number of bytes truncated from the start of the output.
 func (o *shownOutput) Skipped() int { return int(o.Offset) }
 
 // outputOfPage returns the output for the page of a job, or nil if the job has not run yet.

@@ -17,29 +17,29 @@ import (
 //go:embed templates assets
 var files embed.FS
 
-// pagePolicy allows pages to load only files of this server: https://www.w3.org/TR/CSP3/
+// pagePolicy is a Content Security Policy that allows only same-origin resources: https://www.w3.org/TR/CSP3/
 const pagePolicy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
-// A page is the data of the template "page".
+// A page is the data for the "page" template.
 type page struct {
 	Title     string
 	Crumb     string // a shorter name for the navigation; defaults to Title
-	Root      string // the relative path of the first page
+	Root      string // relative path to the home page
 	Here      target // this page
 	User      user
 	Redis     monitor.Redis
 	States    []monitor.State
-	Result    *result // of an action
-	Trail     []link  // to the pages between the first one and this one
+	Result    *result // outcome of the user's last action
+	Trail     []link  // breadcrumbs between the home page and this page
 	At        time.Time
-	Urgent    int  // how many states need attention on all pages together
-	Refresh   int  // in seconds; 0 is never
-	NoRefresh bool // the page is never refreshed: a question is about what the user has seen
+	Urgent    int  // number of problems across all pages
+	Refresh   int  // in seconds; 0 disables refreshing
+	NoRefresh bool // set for confirmations, which must apply to what the user saw
 	Body      string
 	Data      any
 
-	IsForeign bool // it is about the locks of other libraries
-	isLive    bool // it has the output of runs, which has to be less than two seconds old
+	IsForeign bool // the page shows foreign locks
+	isLive    bool // the page shows run output, which must be less than two seconds old
 }
 
 type link struct{ Path, Name string }
@@ -50,7 +50,8 @@ type interval struct {
 	Name    string
 }
 
-// Intervals are the ones that users may choose. Any other one could make a page useless. The first is the default.
+// Intervals returns the allowed refresh intervals, starting with the default. An arbitrary value could make the page
+// unusable.
 func (p *page) Intervals() []interval {
 	usual := interval{2, "every 2 s"}
 	if p.isLive {
@@ -60,8 +61,7 @@ func (p *page) Intervals() []interval {
 	return []interval{usual, {10, "every 10 s"}, {60, "every minute"}, {0, "off"}}
 }
 
-// prepare sets the fields that all pages need. Links are relative, so that pages work below any
-// prefix.
+// prepare sets the fields common to all pages. Links are relative, so that the dashboard works under any path prefix.
 func (h *handler) prepare(p *page, r *http.Request) {
 	p.Here = target{strings.TrimPrefix(r.URL.EscapedPath(), "/"), namesInQuery(r)}
 	if p.IsForeign {
@@ -81,7 +81,7 @@ func (h *handler) prepare(p *page, r *http.Request) {
 	}
 }
 
-// Elsewhere returns how many states need attention, if this page says that all is well.
+// Elsewhere returns the number of problems on other pages, or 0 if this page already shows a failure.
 func (p *page) Elsewhere() int {
 	if p.NoRefresh || len(p.States) == 0 || p.States[0].Fails {
 		return 0
@@ -90,7 +90,7 @@ func (p *page) Elsewhere() int {
 	return p.Urgent
 }
 
-// TabTitle begins with the most urgent state, since a tab is narrow.
+// TabTitle returns the title for the browser tab. The most urgent state comes first, because tabs truncate it.
 func (p *page) TabTitle() string {
 	switch {
 	case !p.Redis.Answers:
@@ -102,7 +102,7 @@ func (p *page) TabTitle() string {
 	return p.Title
 }
 
-// write sends the page. If the template of its body fails, the page shows the reason instead; see Part.
+// write renders and sends the page. If the body fails to render, the page shows the error in its place. See Part.
 func (p *page) write(w http.ResponseWriter, status int) {
 	w.Header().Set("Content-Security-Policy", pagePolicy)
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
@@ -113,10 +113,10 @@ func (p *page) write(w http.ResponseWriter, status int) {
 	}
 
 	w.WriteHeader(status)
-	_, _ = w.Write(all.Bytes()) // the client may have gone
+	_, _ = w.Write(all.Bytes()) // the client may have disconnected
 }
 
-// Part returns the HTML of a template, or of the reason why it has failed.
+// Part renders a template, or an error message if the template fails.
 func (p *page) Part(name string) (template.HTML, error) {
 	var b bytes.Buffer
 	if err := templates.ExecuteTemplate(&b, name, p); err != nil {
@@ -129,10 +129,10 @@ func (p *page) Part(name string) (template.HTML, error) {
 	return template.HTML(b.String()), nil //nolint:gosec // the templates have escaped it
 }
 
-// An overview is the data of the template "overview".
+// An overview is the data for the "overview" template.
 type overview struct {
 	*monitor.Overview
-	Actions []monitor.Action // of users
+	Actions []monitor.Action // recent audit log entries
 }
 
 func (h *handler) homePage(w http.ResponseWriter, r *http.Request) {

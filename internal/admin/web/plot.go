@@ -126,8 +126,7 @@ func knownDuration(run *schedule.Run) time.Duration {
 	return max(0, run.Ended.Sub(run.Started))
 }
 
-// strip draws a bar for each run, the latest one last. A longer run has a higher bar, and a
-// failed run has a coloured background.
+// strip draws a bar chart of run durations, oldest first. Failed runs have a colored background.
 func strip(runs []schedule.Run) template.HTML {
 	longest, failed := time.Second, 0
 	for i := range runs {
@@ -151,5 +150,5 @@ func strip(runs []schedule.Run) template.HTML {
 	}
 
 	b.WriteString("</svg>")
-	return template.HTML(b.String()) //nolint:gosec // it contains no foreign text
+	return template.HTML(b.String()) //nolint:gosec // it contains no user text
 }

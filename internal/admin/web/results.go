@@ -13,8 +13,8 @@ type result struct {
 	Text string `json:"text"`
 }
 
-// results keeps the last results for browsers that return to a page. The link has a random word
-// and not the text, so that a stranger's link can't put words on the page.
+// results stores recent action results for display after a redirect. The URL carries a random token rather than the
+// text, so that a crafted link can't inject a message into the page.
 type results struct {
 	mu   sync.Mutex
 	list []storedResult
@@ -37,7 +37,7 @@ func (s *results) add(r result) (token string) {
 	return token
 }
 
-// of returns the result whose word is in the request's link, or nil.
+// of returns the result for the request's token, or nil.
 func (s *results) of(r *http.Request) *result {
 	token := r.FormValue("result")
 	s.mu.Lock()
@@ -52,5 +52,5 @@ func (s *results) of(r *http.Request) *result {
 	return nil
 }
 
-// wantsPage reports whether the client is a browser, and not a program.
+// wantsPage reports whether the client accepts HTML, as browsers do.
 func wantsPage(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }

@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// Serve answers requests on a listener until ctx ends. Requests in progress then have a few
-// seconds to end.
+// Serve serves HTTP on listener until ctx is canceled, and then gives in-flight requests a few seconds to finish.
 func Serve(ctx context.Context, listener net.Listener, handler http.Handler) error {
 	server := &http.Server{
 		Handler:           handler,
-		BaseContext:       func(net.Listener) context.Context { return ctx }, // its end ends the streams of events
+		BaseContext:       func(net.Listener) context.Context { return ctx }, // canceling ctx closes the event streams
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       10 * time.Second,
 		WriteTimeout:      30 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    32 << 10,
 	}
+
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(listener) }()
 	select {
@@ -32,7 +32,7 @@ func Serve(ctx context.Context, listener net.Listener, handler http.Handler) err
 
 	err := server.Shutdown(grace)
 	if err != nil {
-		err = server.Close() // do not wait for a client that reads nothing
+		err = server.Close() // don't wait for stalled clients
 	}
 
 	<-ended

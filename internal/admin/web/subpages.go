@@ -16,25 +16,26 @@ func (h *handler) schedulePage(w http.ResponseWriter, r *http.Request) {
 	show(h, w, r, &page{Title: name, Body: "schedule"}, h.collector.Schedule(r.Context(), name), func(p *page, s *monitor.Schedule) {
 		p.States, p.Data = slices.Clone(s.States), s
 		for i := range p.States {
-			if state := &p.States[i]; state.Job != "" { // a link to the page of the job
+			if state := &p.States[i]; state.Job != "" { // link to the job's page
 				state.Kind, state.Of = "schedule", name
 			}
 		}
 	})
 }
 
-// A jobPage is the data of the template "job".
+// A jobPage is the data for the "job" template.
 type jobPage struct {
 	Schedule *monitor.Schedule
 	Job      schedule.JobStatus
 	Runs     []schedule.Run
-	Unread   string // why there are no runs, or old ones
+	Unread   string // why Runs is missing or stale
 
 	MayReadOutput bool
 	Output        *shownOutput // nil if the job has not run, or the user may not read it
 }
 
-// showsOtherRunThan reports whether the page has the output of another run. A button beside it would mislead.
+// showsOtherRunThan reports whether the page shows a different run's output, in which case a stop button would be
+// misleading.
 func (j *jobPage) showsOtherRunThan(run *schedule.Run) bool {
 	return j.Output != nil && j.Output.Run.ID != "" && j.Output.Run.ID != run.ID
 }
@@ -49,8 +50,7 @@ func (j *jobPage) LinkTo(run string) string {
 // Strip draws all runs as bars.
 func (j *jobPage) Strip() any { return strip(j.Runs) }
 
-// recentRuns is how many of the last runs a page always lists. It lists earlier ones only if they have
-// failed.
+// recentRuns is how many of the latest runs are always listed. Older runs are listed only if they failed.
 const recentRuns = 20
 
 // A listedRun is a row of the table of runs.
@@ -76,7 +76,7 @@ func (h *handler) jobPage(w http.ResponseWriter, r *http.Request) {
 		runs := h.collector.Runs(r.Context(), name, job, maxRuns)
 		data := &jobPage{Schedule: s, Job: s.Jobs[0], Runs: runs.Value, Unread: errorText(runs.Err), MayReadOutput: h.mayReadOutput(r)}
 		if lost := data.Job.Interrupted; lost != nil && !slices.ContainsFunc(data.Runs, func(r schedule.Run) bool { return r.ID == lost.ID }) {
-			data.Runs = append([]schedule.Run{*data.Job.LastRun()}, data.Runs...) // the history has it only once the next run begins
+			data.Runs = append([]schedule.Run{*data.Job.LastRun()}, data.Runs...) // it isn't added to the history until the next run starts
 		}
 
 		if data.MayReadOutput {
@@ -90,12 +90,12 @@ func (h *handler) jobPage(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// A flushPage is the data of the template "flush".
+// A flushPage is the data for the "flush" template.
 type flushPage struct {
 	Flush  *monitor.Flush
 	Plots  []plot
 	Parked []flush.Parked
-	Unread string // why there are no parked keys, or old ones
+	Unread string // why Parked is missing or stale
 }
 
 // maxParked is how many parked keys a page shows.
@@ -115,7 +115,7 @@ func (h *handler) flushPage(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// show sends a page with the last answer of Redis, or the reason why there is none.
+// show renders a page from the last value read from Redis, or shows the error if there is no value.
 func show[T any](h *handler, w http.ResponseWriter, r *http.Request, p *page, read monitor.Reading[T], fill func(*page, T)) {
 	h.prepare(p, r)
 	status := http.StatusOK

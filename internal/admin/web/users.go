@@ -5,8 +5,8 @@ import (
 	"net/http"
 )
 
-// A user is the sender of a request. The zero user has no name and may only look: it stands for
-// everybody if no users are configured.
+// A user identifies who sent a request. The zero value is anonymous and read-only, and applies to everyone if no users
+// are configured.
 type user struct {
 	Name   string
 	MayAct bool
@@ -14,7 +14,7 @@ type user struct {
 
 type userKey struct{}
 
-// WithUser returns the request with its user, for [Config.Authenticate].
+// WithUser returns r with a user attached. Call it from [Config.Authenticate].
 func WithUser(r *http.Request, name string, mayAct bool) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), userKey{}, user{name, mayAct}))
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// templates has the templates of all pages. The template "page" includes the one that page.Body names.
+// templates contains all HTML templates. "page" is the layout, and includes the template named by page.Body.
 var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"args": func(list ...any) []any { return list },
 	"mark": mark, "markOf": markOf, "linkOf": linkOf, "doOf": doOf, "summaryOf": summaryOf, "outcome": markOfRun,
@@ -28,10 +28,10 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"took": took, "lastRun": func(j schedule.JobStatus) *schedule.Run { return j.LastRun() },
 }).ParseFS(files, "templates/*.html"))
 
-// mark shows a state as a shape, so that readers can tell states apart without colours. The text
-// beside it says the same.
+// mark returns a status icon. Icons differ in shape so that they don't rely on color, and only repeat what the adjacent
+// text says.
 func mark(kind string) template.HTML {
-	return template.HTML(`<svg class="mark ` + kind + `" aria-hidden="true"><use href="#mark-` + kind + `"/></svg>`) //nolint:gosec // kind is one of ours
+	return template.HTML(`<svg class="mark ` + kind + `" aria-hidden="true"><use href="#mark-` + kind + `"/></svg>`) //nolint:gosec // kind is never user input
 }
 
 func markOf(s monitor.State) string {
@@ -53,7 +53,7 @@ func markOfRun(o schedule.Outcome) string {
 	return "bad"
 }
 
-// linkOf returns the path of the page with more about a state, or "" for a state of this page.
+// linkOf returns the path of a state's detail page, or "" if the state belongs to the current page.
 func linkOf(s monitor.State) string {
 	switch {
 	case s.Kind == "flush":
@@ -67,7 +67,7 @@ func linkOf(s monitor.State) string {
 	return ""
 }
 
-// summaryOf returns the line about a state.
+// summaryOf returns a state's one-line summary.
 func summaryOf(s monitor.State) string {
 	if s.Decision != nil {
 		return s.Decision.Summary
@@ -76,8 +76,8 @@ func summaryOf(s monitor.State) string {
 	return s.Text
 }
 
-// doOf returns the remedy for a state. It leaves out remedies such as "see ...", since the page
-// shows that already, and those that the link of the state leads to. A decision lists its choices instead.
+// doOf returns a state's suggested fix, unless it would be redundant: the page already shows what "see ..." refers to,
+// a linked page shows the fix itself, and a decision lists recovery options instead.
 func doOf(s monitor.State) string {
 	if strings.HasPrefix(s.Do, "see ") || linkOf(s) != "" || s.Decision != nil {
 		return ""
@@ -86,7 +86,7 @@ func doOf(s monitor.State) string {
 	return s.Do
 }
 
-// span formats a time with its two largest units.
+// span formats a duration using its two largest units.
 func span(d time.Duration) string {
 	var large, small time.Duration
 	units := ""
@@ -111,7 +111,7 @@ func span(d time.Duration) string {
 	return fmt.Sprintf("%d%c%d%c", large, units[0], small, units[1])
 }
 
-// took says how long a run took, if that is known.
+// took formats a run's duration, if it is known.
 func took(run schedule.Run) string {
 	if !run.IsEndKnown() {
 		return "unknown"
@@ -136,10 +136,10 @@ func moment(t time.Time) string { return text.Moment(t, time.Now()) }
 // local returns a time in the time zone of a job.
 func local(s *monitor.Schedule, j schedule.JobStatus, t time.Time) time.Time { return t.In(s.Zone(&j)) }
 
-// activity returns what happens to a job at present.
+// activity returns what a job is currently doing.
 func activity(s *monitor.Schedule, j schedule.JobStatus) string { return string(s.Activity(&j)) }
 
-// inUTC formats a time in UTC, unless that is its own time zone.
+// inUTC formats a time in UTC, or returns "" if its offset is already zero.
 func inUTC(t time.Time) string {
 	utc := t.UTC()
 	switch _, offset := t.Zone(); {
@@ -152,7 +152,7 @@ func inUTC(t time.Time) string {
 	return utc.Format("15:04 UTC")
 }
 
-// stamp formats a time of today or yesterday, for people who compare it with a log.
+// stamp formats a recent time without its date, for comparison with logs.
 func stamp(t time.Time) string { return t.UTC().Format("15:04:05 UTC") }
 
 func until(t, now time.Time) string {
@@ -163,7 +163,7 @@ func until(t, now time.Time) string {
 	return span(t.Sub(now))
 }
 
-// nextIn says when the next run of a job begins, as "in 5m" does. A tick that is due waits for the current run.
+// nextIn describes when a job next runs, as in "in 5m". A tick that is due waits for the current run.
 func nextIn(s *monitor.Schedule, j schedule.JobStatus) string {
 	if j.Current() != nil && until(j.Next, s.At) == "now" {
 		return "after the current run"
@@ -175,12 +175,12 @@ func nextIn(s *monitor.Schedule, j schedule.JobStatus) string {
 // zeroUnits matches the end of an interval such as 24h0m0s or 5m0s.
 var zeroUnits = regexp.MustCompile(`^(every \S*?[hm])(0m)?0s\b`)
 
-// when says in words when a job runs.
+// when describes a job's cron expression or interval in plain English.
 func when(j schedule.JobStatus) string {
 	return zeroUnits.ReplaceAllString(cmp.Or(j.Words, j.When), "$1")
 }
 
-// in is until for a sentence.
+// in is like until, but returns a phrase such as "in 5m".
 func in(t, now time.Time) string {
 	if left := until(t, now); left != "now" {
 		return "in " + left
@@ -189,11 +189,11 @@ func in(t, now time.Time) string {
 	return "now"
 }
 
-// maxListed is how many locks and changes the first page shows.
+// maxListed is how many locks, changes and actions the home page shows.
 const maxListed = 12
 
-// someLocks returns the first locks, without those of schedules and flushes: the page shows their
-// jobs.
+// someLocks returns the locks for the home page. It omits those of scheduled jobs and flush jobs, which have their own
+// sections.
 func someLocks(list []monitor.Lock) []monitor.Lock {
 	list = slices.DeleteFunc(slices.Clone(list), func(l monitor.Lock) bool { return l.IsOfJob() })
 	return list[:min(maxListed, len(list))]
@@ -201,7 +201,7 @@ func someLocks(list []monitor.Lock) []monitor.Lock {
 
 func someChanges(list []monitor.Change) []monitor.Change { return list[:min(maxListed, len(list))] }
 
-// began says how long after its time a run of a history began. A retry is not late.
+// began describes when history[i] started relative to its scheduled time. A retry doesn't count as late.
 func began(history []schedule.Run, i int) string {
 	r := &history[i]
 	if monitor.IsRetry(history, i) {
@@ -212,14 +212,14 @@ func began(history []schedule.Run, i int) string {
 		return "on time"
 	}
 
-	if d := r.Started.Sub(r.Scheduled); d < 0 { // the machine's clock was ahead
+	if d := r.Started.Sub(r.Scheduled); d < 0 { // the host's clock was ahead
 		return span(-d) + " early"
 	}
 
 	return span(r.Started.Sub(r.Scheduled)) + " late"
 }
 
-// A runFailure is the reason why a run has failed, and the last output of its command.
+// A runFailure is a failed run's error message and the tail of its command's output.
 type runFailure struct{ Why, Output string }
 
 func output(err string) runFailure {

@@ -1,11 +1,12 @@
-// Refreshes a page without loading it again. Without this script, the browser reloads the page.
+// Refreshes the page in place. Without JavaScript, the browser falls back to full reloads.
 "use strict";
 
 const choice = document.getElementById("every");
 let timer;
 let isLoading = false;
 
-// patch makes one element like another, and leaves equal parts alone: focus, selection and scrolling stay.
+// patch updates one node to match another. It leaves unchanged parts alone to preserve focus, selection and scroll
+// position.
 function patch(old, now) {
 	if (old.nodeName !== now.nodeName || old.id !== now.id) {
 		old.replaceWith(now);
@@ -17,7 +18,7 @@ function patch(old, now) {
 		return;
 	}
 	if (old.isEqualNode(now) || old === choice) return;
-	if (old.nodeName === "DETAILS") now.open = old.open; // the reader has opened or closed it
+	if (old.nodeName === "DETAILS") now.open = old.open; // preserve the user's choice
 	for (const { name } of [...old.attributes]) if (!now.hasAttribute(name)) old.removeAttribute(name);
 	for (const { name, value } of now.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
 	const rows = new Map([...old.children].filter((child) => child.id).map((child) => [child.id, child]));
@@ -43,9 +44,9 @@ async function refresh() {
 	if (isLoading) return;
 	isLoading = true;
 	try {
-		const answer = await fetch(location.href, { signal: AbortSignal.timeout(10000) });
-		const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-		if (!page.getElementById("main")) throw new Error(answer.statusText);
+		const response = await fetch(location.href, { signal: AbortSignal.timeout(10000) });
+		const page = new DOMParser().parseFromString(await response.text(), "text/html");
+		if (!page.getElementById("main")) throw new Error(response.statusText);
 		document.title = page.title;
 		document.body.className = page.body.className;
 		for (const id of ["verdict", "pages", "redis", "clock", "main"]) patch(document.getElementById(id), page.getElementById(id));
@@ -58,12 +59,12 @@ async function refresh() {
 		document.getElementById("redis").textContent = "";
 	} finally {
 		isLoading = false;
-		plan();
+		scheduleRefresh();
 	}
 }
 
-// plan sets the time of the next refresh. There is none while the page is hidden.
-function plan() {
+// scheduleRefresh sets the timer for the next refresh, unless the page is hidden.
+function scheduleRefresh() {
 	clearTimeout(timer);
 	const seconds = Number(choice.value);
 	if (seconds > 0 && !document.hidden) timer = setTimeout(refresh, seconds * 1000);
@@ -71,12 +72,12 @@ function plan() {
 
 document.addEventListener("visibilitychange", () => {
 	if (!document.hidden && Number(choice.value) > 0) refresh();
-	else plan();
+	else scheduleRefresh();
 });
 choice.addEventListener("change", () => {
 	localStorage.setItem("refresh", choice.value);
-	plan();
+	scheduleRefresh();
 });
 const chosen = localStorage.getItem("refresh");
 if ([...choice.options].some((option) => option.value === chosen)) choice.value = chosen;
-plan();
+scheduleRefresh();

@@ -12,39 +12,37 @@ import (
 )
 
 const (
-	// cacheTTL is how long callers share a value. A page asks every two seconds, so it gets a new
-	// value each time.
+	// cacheTTL is how long a value stays fresh. It is just under the dashboard's two-second refresh interval, so that
+	// each refresh gets a new value.
 	cacheTTL = 1900 * time.Millisecond
 
-	// cooldownFactor is the rest after a read, as a multiple of the time that the read took.
+	// cooldownFactor is the delay before a value is read again, as a multiple of the last read's duration.
 	cooldownFactor = 2
 
-	// defaultTimeout is how long callers wait for Redis, and briefly how long they wait if the last read has
-	// failed.
+	// Callers wait for Redis for defaultTimeout, or for outageTimeout if the previous read failed.
 	defaultTimeout = 2 * time.Second
 	outageTimeout  = 300 * time.Millisecond
 
-	// settleTimeout is how long processes may need after an outage of Redis until they have reported again, and
-	// have run the due jobs.
+	// settleTimeout is how long processes get after a Redis outage to report again and run the jobs that are due.
 	settleTimeout  = 5 * time.Second
 	settleInterval = 200 * time.Millisecond
 
-	// evictionThreshold is the number of values from which on the cache forgets the unused ones.
+	// evictionThreshold is the cache size at which unused values are evicted.
 	evictionThreshold = 1000
 )
 
-// A Reading is the last answer of Redis, and whether Redis still answers.
+// A Reading is the last value read from Redis, along with the current error, if any.
 type Reading[T any] struct {
 	Value T
-	At    time.Time // when Redis gave the answer; zero if there was none yet
-	Err   error     // why Redis does not answer now, or nil
-	Since time.Time // when the silence began
+	At    time.Time // when Value was read; zero if no read has succeeded
+	Err   error     // why the latest read failed, or nil
+	Since time.Time // when reads started failing
 }
 
-// A cache shares values from Redis between many callers. It reads a value when a caller wants it
-// and the last one is too old, and never twice at the same time.
+// A cache shares values read from Redis among callers. It refreshes stale values on demand, with at most one in-flight
+// read per value.
 type cache struct {
-	ctx    context.Context // of all reads
+	ctx    context.Context // used for all reads
 	cancel context.CancelFunc
 	reads  sync.WaitGroup
 
@@ -52,18 +50,18 @@ type cache struct {
 
 	mu      sync.Mutex
 	values  map[string]*cached
-	expired time.Time // values that were read before are old
+	expired time.Time // values read before this time are stale
 
-	isDown      bool      // Redis has not answered the last read
-	recoveredAt time.Time // when it answered again
+	isDown      bool      // Redis didn't respond to the last read
+	recoveredAt time.Time // when the last outage ended
 }
 
 type cached struct {
 	Reading[any]
 	began    time.Time     // when the last read began
-	due      time.Time     // when the value is too old
+	due      time.Time     // when the value becomes stale
 	lastUsed time.Time     // when a caller last asked for it
-	done     chan struct{} // closed when the current read has ended; nil if there is none
+	done     chan struct{} // closed when the in-flight read finishes; nil if there is none
 }
 
 func newCache() *cache {
@@ -72,16 +70,17 @@ func newCache() *cache {
 	return c
 }
 
-// close ends all reads, and waits for them.
+// close cancels all reads and waits for them to return.
 func (c *cache) close() {
 	c.mu.Lock()
 	c.cancel()
 	c.mu.Unlock()
+
 	c.reads.Wait()
 }
 
-// get returns the value of a name. If it is too old, get calls read for a new one. The end of a caller's
-// context does not end the read, since other callers may wait for it too.
+// get returns the value cached under name, calling read to refresh it if it is stale. Canceling ctx doesn't cancel the
+// read, because other callers may be waiting for it.
 func get[T any](ctx context.Context, c *cache, name string, read func(context.Context) (T, error)) Reading[T] {
 	now := time.Now()
 	c.mu.Lock()
@@ -106,6 +105,7 @@ func get[T any](ctx context.Context, c *cache, name string, read func(context.Co
 		limit = outageTimeout
 	}
 	c.mu.Unlock()
+
 	if done != nil {
 		timer := time.NewTimer(limit)
 		defer timer.Stop()
@@ -122,7 +122,7 @@ func get[T any](ctx context.Context, c *cache, name string, read func(context.Co
 
 	r := Reading[T]{At: v.At, Err: v.Err, Since: v.Since}
 	r.Value, _ = v.Value.(T)
-	if v.done != nil && v.Err == nil { // the read goes on
+	if v.done != nil && v.Err == nil { // the read is still in flight
 		r.Err, r.Since = fmt.Errorf("no response within %s", c.timeout), v.began
 	}
 
@@ -133,7 +133,7 @@ func get[T any](ctx context.Context, c *cache, name string, read func(context.Co
 	return r
 }
 
-// store stores the result of a read.
+// store saves the result of a read and wakes the callers waiting for it.
 func (c *cache) store(v *cached, began time.Time, value any, err error) {
 	now := time.Now()
 	c.mu.Lock()
@@ -179,8 +179,8 @@ func (c *cache) store(v *cached, began time.Time, value any, err error) {
 	v.done = nil
 }
 
-// settled reads a value. Shortly after an outage of Redis, it repeats the read until all is well, because
-// live processes need a moment to report again.
+// settled calls read. Shortly after a Redis outage, it retries for up to settleTimeout until the value is healthy,
+// because running processes need a moment to report again.
 func settled[T any](ctx context.Context, c *cache, read func(context.Context) (T, error), isHealthy func(T) bool) (T, error) {
 	for end := time.Now().Add(settleTimeout); ; {
 		value, err := read(ctx)
@@ -193,7 +193,7 @@ func settled[T any](ctx context.Context, c *cache, read func(context.Context) (T
 	}
 }
 
-// expire makes all values old after a change by a user. It leaves out the index, which costs more to read.
+// expire invalidates the cache after a user action. It keeps the index, which is more expensive to read.
 func (c *cache) expire() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -206,7 +206,7 @@ func (c *cache) expire() {
 	}
 }
 
-// evict drops values that no caller has asked for recently, if there are too many.
+// evict removes values that haven't been used recently, once the cache reaches evictionThreshold.
 func (c *cache) evict(now time.Time) {
 	if len(c.values) < evictionThreshold {
 		return

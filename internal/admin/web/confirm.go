@@ -10,19 +10,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// A confirmation comes before a dangerous action. Without a Button, it is only a message on its own page.
+// A confirmation is the prompt shown before a dangerous action. Without a Button, it is a plain message page.
 type confirmation struct {
 	Title       string
 	Facts       []string
 	Button      string
-	Fence       string // of the hold that the user has seen
-	All         bool   // Fence is that of all holders of a lock
-	Run         string // the ID of the run that the user has seen
-	NeedsReason bool   // a reason is required
+	Fence       string // fencing token of the hold shown to the user
+	All         bool   // Fence refers to the whole group of holders
+	Run         string // ID of the run shown to the user
+	NeedsReason bool
 	Back        string
 }
 
-// confirmationPage shows the question before an action.
+// confirmationPage returns the handler for an action's confirmation page.
 func (h *handler) confirmationPage(a *action) http.HandlerFunc {
 	return h.requireActRole(func(w http.ResponseWriter, r *http.Request) {
 		req, err := parseActionRequest(w, r)
@@ -42,7 +42,7 @@ func (h *handler) confirmationPage(a *action) http.HandlerFunc {
 	})
 }
 
-// writeMessage answers with a sentence: browsers get a page, and programs get JSON.
+// writeMessage responds with a message, as HTML for browsers and as JSON for other clients.
 func (h *handler) writeMessage(w http.ResponseWriter, r *http.Request, status int, what, back string) {
 	if !wantsPage(r) {
 		writeJSON(w, status, result{status == http.StatusOK, what})
@@ -53,12 +53,12 @@ func (h *handler) writeMessage(w http.ResponseWriter, r *http.Request, status in
 }
 
 func (h *handler) show(w http.ResponseWriter, r *http.Request, status int, q *confirmation) {
-	p := &page{Title: q.Title, Crumb: "Action", Body: "question", Data: q, NoRefresh: true}
+	p := &page{Title: q.Title, Crumb: "Action", Body: "confirmation", Data: q, NoRefresh: true}
 	h.prepare(p, r)
 	p.write(w, status)
 }
 
-// confirmStopRun asks about the current run, unless the page had shown another one.
+// confirmStopRun builds the confirmation for stopping the current run, provided that it is the one the user selected.
 func confirmStopRun(ctx context.Context, h *handler, req *actionRequest) (*confirmation, error) {
 	s, job, err := h.scheduleOf(ctx, req)
 	if err != nil {

@@ -14,12 +14,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// hints adapts messages to the page. Its users have buttons, but no file of the schedule or the flush.
+// hints adapts messages for dashboard users, who have buttons but no config file.
 func hints(of monitor.Origin) operate.Hints {
 	return operate.Hints{Command: of.Command, HasResumeButton: true}
 }
 
-// scheduleOf returns the schedule and the job of an order.
+// scheduleOf returns the schedule and job that a request targets.
 func (h *handler) scheduleOf(ctx context.Context, req *actionRequest) (*operate.Schedule, string, error) {
 	name, job := req.path("schedule"), req.path("job")
 	if known := h.collector.Job(ctx, name, job); known.Err != nil {
@@ -44,7 +44,7 @@ func trigger(ctx context.Context, h *handler, req *actionRequest) (string, error
 		return "", err
 	}
 
-	select { // a second click waits, and then finds the request of the first
+	select { // on a double click, the second request waits and then sees the first one's trigger
 	case h.triggering <- struct{}{}:
 		defer func() { <-h.triggering }()
 	case <-ctx.Done():
@@ -82,7 +82,7 @@ func resumeJob(ctx context.Context, h *handler, req *actionRequest) (string, err
 	return s.Resume(ctx, job)
 }
 
-// flushOf returns the flush of an order.
+// flushOf returns the flush job that a request targets.
 func (h *handler) flushOf(ctx context.Context, req *actionRequest) (*operate.Flush, error) {
 	job := req.path("job")
 	if known := h.collector.Flush(ctx, job); known.Err != nil {
@@ -134,7 +134,7 @@ func resumeFlush(ctx context.Context, h *handler, req *actionRequest) (string, e
 	return f.Resume(ctx, "")
 }
 
-// stepDownTimeout is how long a user waits for the name of the new active process.
+// stepDownTimeout is how long a step-down request waits for a new active worker.
 const stepDownTimeout = 15 * time.Second
 
 func stepDown(ctx context.Context, h *handler, req *actionRequest) (string, error) {
@@ -159,7 +159,7 @@ func stepDown(ctx context.Context, h *handler, req *actionRequest) (string, erro
 	return done, err
 }
 
-// parkedOf returns the parked entries that an order selects for a retry. It is an error if there are none.
+// parkedOf returns the parked entries that a request selects for a retry, or an error if there are none.
 func parkedOf(ctx context.Context, f *operate.Flush, req *actionRequest) (*operate.ParkedSelection, error) {
 	selection, err := f.SelectToRetry(ctx, operate.ParkedFilter{Names: req.Names})
 	if err != nil {
