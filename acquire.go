@@ -56,17 +56,17 @@ func (l *Lock) Acquire(ctx context.Context) (*Lease, error) {
 // An acquireMode says how one call acquires a lock.
 type acquireMode struct {
 	waits            bool         // Acquire or Do, not Try
-	isReleasedByCall bool         // the call releases the lease itself, also when the client closes
-	defersMaxHold    bool         // the time of WithMaxHold begins only with Lease.startMaxHold
+	isReleasedByCall bool         // the call releases the lease itself, even during Close
+	defersMaxHold    bool         // WithMaxHold doesn't start counting until Lease.startMaxHold
 	needsConfirming  bool         // the caller gets the lease only after Lease.confirm
-	until            core.Instant // a call that does not wait ends then at the latest
+	until            core.Instant // the deadline of a non-blocking call
 
 	// reserve is the time that the call needs after its grant. It leaves the queue that long before its deadline.
 	// Otherwise, under overload, each grant would go to the oldest call, which has no time left to use it.
 	reserve time.Duration
 }
 
-// An obtainFunc gets a lease of a lock. Each kind of lock has its own, and options such as Reentrant wrap it.
+// An obtainFunc acquires a lease. Each kind of lock has its own, and options such as Reentrant wrap it.
 type obtainFunc func(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error)
 
 // acquire runs the steps that all kinds of lock share, and calls l.obtain for those of this kind.
@@ -109,8 +109,8 @@ func (l *Lock) acquire(ctx context.Context, mode acquireMode) (*Lease, error) {
 	return lease, err
 }
 
-// attributeToOutage makes an error match ErrUnavailable if Redis has failed since the call began. Otherwise the caller would
-// see only the end of its context, because the last request had too little time to show the failure.
+// attributeToOutage makes an error match ErrUnavailable if Redis has failed since the call began. Otherwise the caller
+// would see only a context error, because the last request was too short to detect the failure.
 func (l *Lock) attributeToOutage(ctx context.Context, err error, began core.Instant) error {
 	if !transport.IsCutOff(err) || errors.Is(err, ErrUnavailable) {
 		return err
@@ -155,7 +155,7 @@ func (l *Lock) try(ctx context.Context, mode acquireMode) (*Lease, error) {
 
 	owner := l.newOwner()
 	var overdue *asyncRequest  // the first request, while it continues beyond its deadline
-	var hasResentReleases bool // Try has sent a release of this client that an outage had held up
+	var hasResentReleases bool // Try has resent a release that an outage delayed
 	for isFirst := true; ; isFirst = false {
 		r := acquireRequest{lock: l, Request: core.Request{Owner: owner, Kind: l.kind, Sent: now, Deadline: machine.Deadline(now)}}
 		r.notAfter = c.transport.ServerTime(machine.Until())
@@ -282,9 +282,9 @@ type call struct {
 	waitQueue *waitQueue // nil for a sharer
 	joined    core.Instant
 	waiter    core.Waiter
-	ready     chan struct{}   // gets a value when lease or err is set; nil until the caller waits
-	ctxDone   <-chan struct{} // of the caller's context; nil until the caller waits
-	isTooLate bool            // the context had ended when the lock came
+	ready     chan struct{}   // signaled when lease or err is set; nil until the caller waits
+	ctxDone   <-chan struct{} // the caller's ctx.Done; nil until the caller waits
+	isTooLate bool            // the context was already done when the lock was granted
 
 	lease        *Lease
 	err          error
@@ -303,11 +303,11 @@ type firstCall struct {
 	hold      hold
 }
 
-// sendFirstRequest sends the first request of a queue in the caller's goroutine, which saves two switches between
-// goroutines. The keeper sends the later ones. The client's mutex must be held, and is released meanwhile.
+// sendFirstRequest sends a queue's first request from the caller's goroutine, which saves two goroutine switches. The
+// keeper sends later ones. The client's mutex must be held, and is unlocked during the request.
 func (a *call) sendFirstRequest(ctx context.Context, wq *waitQueue, now core.Instant) {
 	c := a.lock.c
-	if c.health.IsSlowOrDown(a.lock.key()) { // the caller must be able to leave before the answer
+	if c.health.IsSlowOrDown(a.lock.key()) { // the caller must be able to return before Redis responds
 		wq.apply(now, core.Action{Ask: true})
 		return
 	}
@@ -325,7 +325,7 @@ func (a *call) sendFirstRequest(ctx context.Context, wq *waitQueue, now core.Ins
 	}
 }
 
-// awaitAndUnlock waits until the call is served, or ctx has ended. The client's mutex must be held, and is released.
+// awaitAndUnlock blocks until the call is served or ctx is done. It unlocks the client's mutex, which must be held.
 func (a *call) awaitAndUnlock(ctx context.Context, queue localQueue) (*Lease, error) {
 	c := a.lock.c
 	if a.isServed() {
@@ -336,7 +336,7 @@ func (a *call) awaitAndUnlock(ctx context.Context, queue localQueue) (*Lease, er
 
 	a.ready = make(chan struct{}, 1)
 	a.ctxDone = ctx.Done()
-	if queue.lastAnswer(c.clock.NowOrEarlier()).err == nil { // otherwise the next answer shows whether there is a holder to wait for
+	if queue.lastAnswer(c.clock.NowOrEarlier()).err == nil { // otherwise, the next response shows whether there is a holder to wait for
 		c.listen()
 	}
 	c.mu.Unlock()
@@ -357,7 +357,7 @@ func (a *call) awaitAndUnlock(ctx context.Context, queue localQueue) (*Lease, er
 
 		now := c.clock.Now()
 		last := queue.lastAnswer(now)
-		// At leaveTimer, the call leaves only if it can name a holder as the reason. Otherwise it stays until ctx ends.
+		// When leaveTimer fires, leave only if a holder is known to be the cause. Otherwise, wait until ctx is done.
 		leaves := a.hasGivenUp() || (last.held != nil && last.err == nil)
 		if leaves {
 			queue.leave(a, now)
@@ -401,7 +401,7 @@ func (a *call) leaveTimer(ctx context.Context) <-chan time.Time {
 
 func (a *call) isServed() bool { return a.lease != nil || a.err != nil }
 
-// hasGivenUp reports whether the context of a waiting call has ended.
+// hasGivenUp reports whether a waiting call's context is done.
 func (a *call) hasGivenUp() bool {
 	select {
 	case <-a.ctxDone:
@@ -411,7 +411,7 @@ func (a *call) hasGivenUp() bool {
 	}
 }
 
-// result returns the lease or the error of a served call. It releases a lease that came after the context had ended.
+// result returns a served call's lease or error. It releases a lease that was granted after the context was done.
 func (a *call) result(ctx context.Context) (*Lease, error) {
 	if a.lease == nil || !a.isTooLate {
 		return a.lease, a.err
@@ -430,7 +430,7 @@ func (a *call) waitingCall() *call { return a }
 
 func (*call) noteQueued(core.Instant) {} // the calls for a mutex share one position
 
-// accept gives the call a lease on a lock that this process has, lets the keeper renew it, and wakes the caller.
+// accept creates the call's lease on a hold, registers it for renewal, and wakes the caller.
 func (a *call) accept(h *hold, now core.Instant, wasContended bool) {
 	c := a.lock.c
 	l := &a.leaseStorage
@@ -465,26 +465,26 @@ func (a *call) reject(err error) {
 // wake wakes the call's goroutine, if it waits.
 func (a *call) wake() {
 	if a.ready != nil {
-		a.ready <- struct{}{} // never blocks: each call gets one value
+		a.ready <- struct{}{} // never blocks: each call is signaled once
 	}
 }
 
 // A localQueue is where a call waits inside its process: the queue of a mutex, or the queue of a semaphore or of
 // readers. Its methods need the client's mutex.
 type localQueue interface {
-	// lastAnswer returns the holder of the lock, and why Redis has given no usable answer, as far as they are known.
+	// lastAnswer returns the lock's holder and the last Redis error, if known.
 	lastAnswer(now core.Instant) answer
 
 	// leave removes a call that has neither its lease nor an error.
 	leave(a *call, now core.Instant)
 }
 
-// A mutexQueue is the queue of a mutex as the localQueue of a call.
+// A mutexQueue adapts a call's mutex wait queue to localQueue.
 type mutexQueue struct{ *call }
 
 func (r mutexQueue) lastAnswer(now core.Instant) answer {
 	last := r.waitQueue.lastAnswer(now)
-	if last.held == nil && r.waitQueue.heldUntil > r.joined { // the call has waited behind its own process, which is asking again
+	if last.held == nil && r.waitQueue.heldUntil > r.joined { // the call waited behind a local holder, and the process is reacquiring
 		last.held = &HeldError{Name: r.lock.name}
 	}
 

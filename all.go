@@ -18,11 +18,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/transport"
 )
 
-// This file has All, whose single locks are called its parts. All first tries to take the parts with one request
-// (takeFreeParts), and otherwise takes them one by one (acquireParts). releaseParts releases them.
+// This file implements All. The individual locks of a multi-lock are its parts. All first tries to acquire them in one
+// request (takeFreeParts), and falls back to acquiring them one by one (acquireParts).
 //
-// An owner is the random token under which a process asks for a lock. To withdraw a request means to release, in the
-// background, whatever the request may have taken.
+// An owner is the random token that identifies an acquisition. Withdrawing a request releases anything that it may have
+// acquired, in the background.
 
 // All returns a multi-lock: a set of locks that are held together or not at all. It accepts 1 to 1000 locks created
 // by c, which may differ in kind, options and hash slot. If a name appears twice, the most exclusive lock is used.
@@ -56,7 +56,7 @@ func (c *Client) All(locks ...*Lock) *Lock {
 		}
 	}
 
-	// Of locks with one name, the most exclusive comes first, and CompactFunc keeps that one.
+	// Sort duplicate names by exclusivity, so that CompactFunc keeps the most exclusive lock.
 	slices.SortStableFunc(all.parts, func(a, b *Lock) int {
 		return cmp.Or(strings.Compare(a.name, b.name), a.sharing.sharingRank()-b.sharing.sharingRank())
 	})
@@ -74,7 +74,7 @@ func (c *Client) All(locks ...*Lock) *Lock {
 	return all
 }
 
-// maxAll limits the locks of one All.
+// maxAll limits the number of locks in a multi-lock.
 const maxAll = 1000
 
 // obtainAll is the obtainFunc of All.
@@ -103,12 +103,12 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 				return l.combineParts(parts), nil
 			}
 
-			if partWasLost && mode.waits && ctx.Err() != nil { // no time is left to begin again
+			if partWasLost && mode.waits && ctx.Err() != nil { // no time is left to start over
 				return nil, fmt.Errorf("lockkeeper: acquire %q: %w: %w", l.name, contextError(ctx), lost)
 			}
 		}
 
-		if !partWasLost || ctx.Err() != nil { // only a lost part is a reason to begin again
+		if !partWasLost || ctx.Err() != nil { // start over only if a part was lost
 			if err != nil {
 				return nil, err
 			}
@@ -121,12 +121,12 @@ func obtainAll(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 		}
 
 		l.c.cfg.Logger.Info("lost a lock while waiting for the others; retrying", "name", l.name, "error", lost)
-		_ = l.c.clock.SleepUntil(ctx, l.c.clock.Now().Add(pauseAfterLostGrant)) // the next attempt reports the end of ctx
+		_ = l.c.clock.SleepUntil(ctx, l.c.clock.Now().Add(pauseAfterLostGrant)) // the next attempt reports a context error
 	}
 }
 
-// acquireParts takes the locks one after the other. lost is why one of them ended before the last was taken. After any
-// error, it has released them all. busy is the lock that takeFreeParts has found held, or nil.
+// acquireParts acquires the locks sequentially, and releases them all on error. lost is set if a lease ended before the
+// last lock was acquired. busy is the lock that takeFreeParts found held, or nil.
 func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock) (parts []*Lease, lost, err error) {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
@@ -134,9 +134,9 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 	parts = make([]*Lease, 0, len(l.parts))
 	for i, lock := range l.parts {
 		began := l.c.clock.NowOrEarlier()
-		// The reserve is the part of the call's time that the wait for this lock leaves to the later ones.
+		// Reserve part of the timeout for the remaining locks.
 		mode.reserve = 0
-		if later := l.parts[i+1:]; len(later) > 0 { // a free lock takes one round trip, and one that is handed over up to three
+		if later := l.parts[i+1:]; len(later) > 0 { // a free lock takes one round trip, and a handoff up to three
 			mode.reserve = time.Duration(len(later)) * (3*l.c.health.RoundTrip(later[0].key()) + later[0].confirmReserve())
 		}
 
@@ -152,7 +152,7 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 		}
 
 		parts = append(parts, part)
-		part.callAtEnd(cancel) // its loss ends the wait for the later ones
+		part.callAtEnd(cancel) // losing it cancels the wait for the remaining locks
 	}
 
 	for _, part := range parts {
@@ -173,9 +173,9 @@ func (l *Lock) acquireParts(parent context.Context, mode acquireMode, busy *Lock
 	return nil, lost, err
 }
 
-// explainTimeout turns a timeout into a HeldError if other holders have used up the call's time, so that the caller does
-// not suspect Redis. err is the error for the next lock, whose attempt has lasted for took. The HeldError names the last
-// of the earlier locks for which the call has waited, or else busy, which takeFreeParts has found held.
+// explainTimeout converts a timeout caused by contention to a HeldError, so that it isn't blamed on Redis. err and took
+// describe the failed attempt. The HeldError names the last earlier lock that the call waited for, or else busy, which
+// takeFreeParts found held.
 func explainTimeout(ctx context.Context, err error, earlier []*Lease, busy *Lock, took time.Duration) error {
 	if errors.Is(err, ErrHeld) || !ranOutOfTime(ctx, err, took) || !errors.Is(err, ctx.Err()) {
 		return err
@@ -194,7 +194,7 @@ func explainTimeout(ctx context.Context, err error, earlier []*Lease, busy *Lock
 	return err
 }
 
-// abandonParts releases, in the background, the locks that a failed call has taken so far. It waits briefly for that.
+// abandonParts releases a failed call's locks in the background, and waits briefly for the result.
 func (c *Client) abandonParts(ctx context.Context, parts []*Lease) {
 	if len(parts) == 0 {
 		return
@@ -211,7 +211,7 @@ func (c *Client) abandonParts(ctx context.Context, parts []*Lease) {
 	c.withdrawals.await(ctx, c.clock, keys[0], until)
 }
 
-// combineParts returns the lease of All, and begins the time of WithMaxHold for each of its parts.
+// combineParts returns the multi-lock lease, and starts each part's WithMaxHold limit.
 func (l *Lock) combineParts(parts []*Lease) *Lease {
 	whole := &Lease{lock: l, parts: parts}
 	l.c.mu.Lock()
@@ -232,8 +232,8 @@ func (l *Lock) combineParts(parts []*Lease) *Lease {
 // one server.
 const maxSurveyWait = 100 * time.Millisecond
 
-// takeFreeParts takes all locks of All with one request, if they are free and have no waiters. Otherwise it returns
-// no leases, but a lock that is in the way if it knows one, or an error if the request had no usable answer.
+// takeFreeParts acquires all parts in one request, if they are free and have no waiters. Otherwise it returns the
+// contended lock, if known, or an error if the request failed.
 func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Lease, busy *Lock, err error) {
 	c := l.c
 	if len(l.parts) < 2 || c.health.IsSlowOrDown(l.parts[0].key()) || slices.ContainsFunc(l.parts, (*Lock).needsReplicas) {
@@ -267,7 +267,7 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 	}
 
 	grants := validGrants(requests, reply, c.clock.Now())
-	if grants == nil { // the request may have taken the locks, but the call can't rely on them
+	if grants == nil { // the request may have acquired the locks, but the call can't rely on them
 		var unanswered core.Unanswered
 		if err != nil && classifyError(err).Answer == core.NoAnswer {
 			unanswered = core.Unanswered{Count: 1, Deadline: deadline, NotAfter: notAfter, Only: true}
@@ -281,8 +281,8 @@ func (l *Lock) takeFreeParts(ctx context.Context, mode acquireMode) (parts []*Le
 	return parts, nil, err
 }
 
-// requestsForParts returns a request for each lock of All. Their owners have the same token, so that Redis can give
-// one value to all locks that are alike.
+// requestsForParts returns one request per part. They share an owner token, so that Redis can reuse one value for
+// similar locks.
 func (l *Lock) requestsForParts(now core.Instant) []acquireRequest {
 	requests := make([]acquireRequest, len(l.parts))
 	token := rand.Text()
@@ -323,7 +323,7 @@ func (l *Lock) reachesAllParts(ctx context.Context) bool {
 	if c.layout.HasOneAddress() && !c.layout.ReachesAll(len(l.parts), keyOf) {
 		if surveyed := c.layout.StartSurvey(ctx); surveyed != nil {
 			now := c.clock.Now()
-			_ = backoff.Sleep(ctx, min(maxSurveyWait, c.clock.DeadlineOf(ctx).Sub(now)/4), surveyed) // the next step notices the end of ctx
+			_ = backoff.Sleep(ctx, min(maxSurveyWait, c.clock.DeadlineOf(ctx).Sub(now)/4), surveyed) // the next step checks ctx
 		}
 	}
 
@@ -351,7 +351,7 @@ func validGrants(requests []acquireRequest, reply lockproto.AcquireAllReply, now
 	return grants
 }
 
-// withdrawRequests gives back whatever these requests have taken.
+// withdrawRequests releases anything that the requests acquired.
 func (c *Client) withdrawRequests(ctx context.Context, requests []acquireRequest, unanswered core.Unanswered) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -361,7 +361,7 @@ func (c *Client) withdrawRequests(ctx context.Context, requests []acquireRequest
 	}
 }
 
-// beginHolds makes the leases for the locks that one request has taken.
+// beginHolds creates the leases for locks that were acquired in one request.
 func (l *Lock) beginHolds(ctx context.Context, mode acquireMode, requests []acquireRequest, grants []core.Grant, start time.Time) ([]*Lease, error) {
 	c := l.c
 	now := c.clock.Now()
@@ -394,7 +394,7 @@ func (l *Lock) beginHolds(ctx context.Context, mode acquireMode, requests []acqu
 // releaseParts releases the locks of All, with one request if it can, and joins the errors.
 func releaseParts(ctx context.Context, parts []*Lease) error {
 	releases := make([]release, len(parts))
-	plain := make([]*release, 0, len(parts)) // the releases that need nothing but the deletion of their key
+	plain := make([]*release, 0, len(parts)) // releases that only need to delete their Redis key
 	for i, part := range parts {
 		releases[i] = part.beginRelease(ctx)
 		if r := &releases[i]; r.needsServer && r.next.Owner == "" && r.usedFence() == 0 {
@@ -420,8 +420,8 @@ func releaseParts(ctx context.Context, parts []*Lease) error {
 	return errors.Join(errs...)
 }
 
-// sendCombinedRelease sends the first request of several releases as one, if one script can reach their locks. A
-// release whose lock the script has left alone sends its own.
+// sendCombinedRelease combines the first requests of several releases, if one script can access all their locks. Any
+// lock that the script skips is released separately.
 func sendCombinedRelease(ctx context.Context, releases []*release) {
 	if len(releases) < 2 {
 		return
@@ -469,7 +469,7 @@ func sendCombinedRelease(ctx context.Context, releases []*release) {
 	}
 }
 
-// maxParallel is how many requests one call sends side by side.
+// maxParallel limits the concurrent requests per call.
 const maxParallel = 16
 
 // forEach calls f for each item, a few at a time, and joins the errors.

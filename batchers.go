@@ -6,8 +6,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/transport"
 )
 
-// lockBatchers send the requests of one kind of lock, each with the script for that kind. A Lock points to its own, so
-// the code that acquires and releases needs to know no kinds.
+// lockBatchers send requests with the scripts for one kind of lock. Each Lock points to its set, which keeps the
+// acquire and release code independent of the kind.
 type lockBatchers struct {
 	acquire, release *transport.Batcher
 	confirm          transport.ReplicatedBatcher // see renewOnReplicas

@@ -36,20 +36,20 @@ type Client struct {
 	replicas    *replication.Replicas
 	scripts     *lockproto.Scripts
 	batchers    clientBatchers
-	withdrawals withdrawals    // releases in the background that a later Try waits for
+	withdrawals withdrawals    // background releases that a later Try waits for
 	watches     replicaWatches // whether the replicas confirm the grants of each lock
 	losses      recentLosses   // rate-limits the warnings about lost leases
-	ended       chan struct{}  // closed when everything has ended
+	ended       chan struct{}  // closed when shutdown is complete
 
 	lockTemplate  Lock          // a mutex without a name and options; each new Lock begins as a copy
-	newMutexOwner func() string // returns a new owner: the random token under which the client asks for a lock
+	newMutexOwner func() string // generates a random owner token
 
 	asyncRequests    atomic.Int32  // acquire requests that run in goroutines of their own
-	repeatingTries   atomic.Int32  // calls of Try that are asking a second time
-	confirmTime      atomic.Int64  // how long the replicas usually take for a grant
+	repeatingTries   atomic.Int32  // Try calls that are retrying
+	confirmTime      atomic.Int64  // typical time for replicas to acknowledge a grant
 	lateWakeUps      atomic.Uint64 // how often the keeper was woken late
 	nextSlotsWarning atomic.Int64  // a core.Instant: when to warn again that callers disagree on a semaphore's size
-	isPauseChecked   atomic.Bool   // the client has asked whether Config.FailoverPause works on this server
+	isPauseChecked   atomic.Bool   // the server was probed for Config.FailoverPause support
 
 	// mu guards the fields below, and the leases, holds, queues and undos of the client. A function whose name ends in
 	// Locked needs it.
@@ -63,8 +63,8 @@ type Client struct {
 	waitQueues      map[string]*waitQueue           // the client's queue positions, by waitQueue.id
 	sharerQueues    map[sharerQueueKey]*sharerQueue // the calls that wait for a semaphore or as readers
 	retryQueues     map[retryQueueKey]*retryQueue   // the requests that wait for their turn after a failure
-	undos           undos                           // releases in the background of what failed calls may have taken
-	releasing       map[lockOwner]struct{}          // owners whose release is being tried again
+	undos           undos                           // background cleanup after failed calls
+	releasing       map[lockOwner]struct{}          // owners whose release is being retried
 	awaitingRelease map[*hold]struct{}              // holds ended by Release or Close, until they are released or left to an undo
 	listener        listener
 
@@ -171,12 +171,12 @@ func loadScripts(cfg *Config, hasOneAddress bool) *lockproto.Scripts {
 	return lockproto.Load(lockproto.Settings{Prefix: cfg.Prefix, FenceTTL: cfg.FenceTTL, FailoverPause: cfg.FailoverPause, HasOneAddress: hasOneAddress})
 }
 
-// send sends a request by itself, and gives it up at deadline. Package lockproto reads the reply.
+// send sends an unbatched request with a deadline. Package lockproto parses the reply.
 func (c *Client) send(ctx context.Context, deadline core.Instant, r lockproto.Request) (any, error) {
 	return c.transport.Run(ctx, r.Script, deadline, r.Keys, r.Args)
 }
 
-// sendReplicated is send for a write that the replicas have to confirm.
+// sendReplicated is like send, for a write that replicas must acknowledge.
 func (c *Client) sendReplicated(ctx context.Context, need replication.Need, deadline core.Instant, r lockproto.Request) (any, error) {
 	return c.transport.RunReplicated(ctx, need, r.Script, deadline, r.Keys, r.Args)
 }

@@ -138,7 +138,7 @@ func (e *ReplyError) Error() string {
 // Line returns the server's message, unchanged.
 func (e *ReplyError) Line() string { return e.Message }
 
-// advice has the remedies for errors of the server, by code.
+// advice maps Redis error codes to suggested fixes.
 var advice = map[string]string{
 	"LOADING":     "the server is loading its dataset; retry when it has finished",
 	"BUSY":        "a script blocks the server; find it with SLOWLOG, end it with SCRIPT KILL",

@@ -74,7 +74,7 @@ func (l *Lease) run(ctx context.Context, fn func(ctx context.Context, lease *Lea
 		}
 
 		releaseErr := l.Release(ctx)
-		if lost == errPassed { // fn has handed the lease on, which is no loss
+		if lost == errPassed { // fn called Pass, so the lease wasn't lost
 			lost = nil
 		}
 

@@ -100,7 +100,7 @@ func (e *Election) state(ctx context.Context) (State, error) {
 	return e.lock.c.Inspect(ctx, e.lock.name)
 }
 
-// observeEvery is the time between two requests of Observe, and of Run while the queue is full.
+// observeEvery is the poll interval of Observe, and of Run while the wait queue is full.
 const observeEvery = 500 * time.Millisecond
 
 // Observe yields the current leader and then each change, until ctx is done or the caller stops

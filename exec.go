@@ -110,7 +110,7 @@ func (l *Lease) checkOneServer(ctx context.Context, key string) error {
 	}
 
 	found, err := l.lock.c.layout.FindSpreadOfAllKeys(ctx)
-	var panicked *script.PanicError // rueidis panics at keys of several slots, which shows a cluster
+	var panicked *script.PanicError // rueidis panics on cross-slot keys, which indicates a cluster
 	if found == script.OnOneServer || (err != nil && !errors.As(err, &panicked)) {
 		return err
 	}
@@ -123,9 +123,9 @@ func (l *Lease) checkOneServer(ctx context.Context, key string) error {
 	return invalidf("Exec on %q: this key may be on another server than the lock %q; give it the hash tag {%s}", key, lock.name, tagOf(lock.key()))
 }
 
-// beginWrite returns the owner and the fencing token that the server has to find for each lock of the lease, and the request's
-// deadline. Until endWrite reports an answer, no other call of this process gets these locks directly. Such a call would
-// keep the lock's value, so the server would accept the late write.
+// beginWrite returns the expected owner and fencing token of each lock in the lease, and the request's deadline. It
+// disables local handoffs until endWrite records a response: they don't change the lock's value, so Redis would accept
+// a delayed write.
 func (l *Lease) beginWrite() (holds []lockproto.Hold, deadline core.Instant, err error) {
 	c := l.lock.c
 	leases := l.partsOrSelf()
@@ -168,8 +168,8 @@ func (l *Lease) endWrite(holds []lockproto.Hold, isAnswered bool) (isCurrent boo
 	return isCurrent
 }
 
-// describeForWriteLocked returns the hold as the server has it. It leaves the fencing token out once RaiseFence may have
-// changed it there.
+// describeForWriteLocked returns the hold's expected state in Redis. It omits the fencing token if RaiseFence may have
+// changed it.
 func (h *hold) describeForWriteLocked() lockproto.Hold {
 	if h.mayBeRaised {
 		return h.describe(anyFence)

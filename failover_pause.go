@@ -8,8 +8,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/replication"
 )
 
-// checkFailoverPause warns if Config.FailoverPause can't work, because the server does not tell scripts its identity. It
-// asks once, in the background, after the server has answered an acquire. The pause itself is in
+// checkFailoverPause warns if Config.FailoverPause can't work because scripts can't read the server's identity. It
+// probes once, in the background, after Redis responds to an acquire. The pause is implemented in
 // internal/lock/lockproto/lua/pause.lua.
 func (c *Client) checkFailoverPause(ctx context.Context) {
 	if c.isPauseChecked.Swap(true) {
@@ -24,7 +24,7 @@ func (c *Client) checkFailoverPause(ctx context.Context) {
 		if errors.Is(err, replication.ErrNoIdentity) {
 			c.cfg.Logger.Warn("the failover pause can't detect failovers, so a failover can give a lock to two holders", "error", err)
 		} else if err != nil {
-			c.isPauseChecked.Store(false) // the next acquire asks again
+			c.isPauseChecked.Store(false) // retry on the next acquire
 		}
 	})
 }

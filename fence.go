@@ -8,8 +8,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lock/lockproto"
 )
 
-// The server makes the fencing tokens: each is its time in microseconds, or the last fencing token plus one if that is larger. The
-// scripts in internal/lock/lockproto/lua that do so are:
+// Redis generates each fencing token as the larger of its time in microseconds and the last token plus one. These
+// scripts in internal/lock/lockproto/lua are involved:
 //
 //   - acquire.lua, acquire_batch.lua, acquireall.lua and acquire_shared.lua, for a free lock;
 //   - handoff.lua, for a lock that goes to a waiter;

@@ -20,8 +20,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// This file is for tools and operators. It reads who holds locks and who waits for them, and breaks a lock. A sharer is a
-// reader or a holder of a semaphore, and a group is all sharers that hold one lock together.
+// This file implements the operator API for inspecting and breaking locks. A sharer is a reader or a semaphore holder,
+// and a group is the set of sharers that hold one lock.
 
 // A State is a snapshot of a lock in Redis.
 type State struct {
@@ -293,8 +293,7 @@ func (c *Client) stateOf(key string, found lockproto.LockState) State {
 	return s
 }
 
-// maxWaiters is how many positions one request may read. That takes the server some milliseconds, in
-// which it answers no other client.
+// maxWaiters limits the queue positions read per request. Reading that many blocks Redis for a few milliseconds.
 const maxWaiters = 1000
 
 // queues reads the locks with these keys, and the first waiters of each, in one request.
@@ -347,7 +346,7 @@ func (c *Client) addHolds(ctx context.Context, q *Queue) (err error) {
 	return err
 }
 
-// maxHolds is how many holders of one lock a Queue has.
+// maxHolds limits the length of Queue.Holds.
 const maxHolds = 1000
 
 // readHolds returns the members of a lock's group, by slot and then by fencing token.
@@ -379,7 +378,7 @@ func (c *Client) readHolds(ctx context.Context, key string, most int) ([]Hold, e
 
 func (h Holder) isSharer() bool { return h.Reader || h.Slots > 0 }
 
-// quoteIfUnsafe returns a label as it may be printed. Any client, in any language, can have written it.
+// quoteIfUnsafe makes a label safe to print. Labels are untrusted, because any Redis client can write them.
 func quoteIfUnsafe(label string) string {
 	if strings.ContainsFunc(label, controlsTerminal) {
 		return strconv.Quote(label)
@@ -388,8 +387,7 @@ func quoteIfUnsafe(label string) string {
 	return label
 }
 
-// controlsTerminal reports whether a terminal obeys a character instead of showing it: control characters, and
-// marks that change the direction of a text.
+// controlsTerminal reports whether r is a control character or a bidirectional control.
 func controlsTerminal(r rune) bool {
 	return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)
 }
@@ -441,8 +439,8 @@ func listHeld[T any](ctx context.Context, c *Client, match string, read func(pag
 	}
 }
 
-// pages yields the keys of the matching locks, some at a time and each once. The first error ends it. A
-// page is valid until the next one.
+// pages yields the deduplicated keys of matching locks in pages, and stops at the first error. Each page is valid only
+// until the next iteration.
 func (c *Client) pages(ctx context.Context, match string) iter.Seq2[[]string, error] {
 	return func(yield func([]string, error) bool) {
 		if c.isClosed() {
@@ -563,7 +561,7 @@ func readOneByOne[T any](keys []string, read func(keys []string) ([]T, error)) (
 	return readGroups(slices.Collect(slices.Chunk(keys, 1)), read)
 }
 
-// readGroups sends one request for each group of keys, side by side.
+// readGroups sends one request per group of keys, concurrently.
 func readGroups[T any](groups [][]string, read func(keys []string) ([]T, error)) ([]T, error) {
 	var requests sync.WaitGroup
 	lists := make([][]T, len(groups))

@@ -18,12 +18,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// This file has a lock while it is held. The process has one hold on the server, and its calls take turns with that hold,
-// each with a Lease of its own. The keeper, a goroutine of the client, renews the hold (renew.go). The public methods
-// come first. Then follow the ways in which a lease ends, the hold, and the limit of WithMaxHold.
+// This file implements leases. A process has one hold on a lock in Redis, which its calls use in turn, each with its
+// own Lease. The client's keeper goroutine renews the hold (renew.go).
 //
-// Without a renewal, a lease ends a margin before its key expires, so that the work has time to stop. That margin and the
-// interval of renewals are set in internal/lock/core/margin_and_intervals.go.
+// Unless renewed, a lease ends one safety margin before its Redis key expires, so that the work has time to stop.
+// internal/lock/core/margin_and_intervals.go defines the margin and the renewal interval.
 
 // A Lease is one holder's time-limited ownership of a lock. The client renews it automatically until it is released
 // or lost. All methods are safe for concurrent use.
@@ -32,24 +31,24 @@ type Lease struct {
 	hold  *hold         // nil for the lease of All
 	parts []*Lease      // for All: the lease of each lock, sorted by name
 	outer *Lease        // for a reentrant call: the lease that its context already held
-	fence atomic.Uint64 // unused if there is an outer lease, whose fencing token counts
-	turn  int           // how many calls of this process had the hold before
+	fence atomic.Uint64 // unused by a nested lease, which has the outer lease's token
+	turn  int           // the number of local calls that used the hold before
 	began core.Instant
 
 	wasContended bool // its call has waited for other holders
 
 	// Guarded by the client's mutex.
-	err              error // why it is over
+	err              error // why the lease ended
 	isReleasedByCall bool  // Do or Adopt releases it, so Close must not
 	released         bool  // Release was called
-	isUnconfirmed    bool  // no caller has it until the replicas do, so its loss is not reported
+	isUnconfirmed    bool  // awaiting replicas and not yet returned, so a loss isn't reported
 	isGrantTraced    bool  // Trace.Grant was called, so Trace.End has to follow
 	done             chan struct{}
 	boundContexts    map[*context.CancelCauseFunc]struct{} // the contexts from Bind whose cancel function has not been called
 	workStopped      chan struct{}                         // wakes awaitWork; nil unless that is waiting
 	whole            *Lease                                // the lease of All that this one is a part of, or nil
 	nesting          *nesting                              // the inner leases of reentrant calls; nil until the first one
-	atEnd            func(error)                           // tells the lease of All that this part has ended
+	atEnd            func(error)                           // notifies the multi-lock lease when this part ends
 }
 
 // Name returns the lock's name, or a comma-separated list of names for a multi-lock.
@@ -199,10 +198,10 @@ func (l *Lease) Bind(parent context.Context) (context.Context, context.CancelFun
 	}
 }
 
-// errReleased is Err of a lease that was released.
+// errReleased is what Err returns after Release.
 var errReleased = fmt.Errorf("%w: the lease was released", ErrNotHeld)
 
-// errPassed is Err of a lease that was passed on.
+// errPassed is what Err returns after Pass.
 var errPassed = fmt.Errorf("%w: the lease was passed on", ErrNotHeld)
 
 // partsOrSelf returns the parts of the lease of All, or else the lease itself.
@@ -225,7 +224,7 @@ func (l *Lease) doneLocked() <-chan struct{} {
 	return l.done
 }
 
-// checkParts is Err for the lease of All.
+// checkParts implements Err for a multi-lock.
 func (l *Lease) checkParts() error {
 	for _, part := range l.parts {
 		if err := part.Err(); err != nil {
@@ -236,7 +235,7 @@ func (l *Lease) checkParts() error {
 	return nil
 }
 
-// errAt is Err for one lock. It ends the lease if the lease's Deadline has passed by now.
+// errAt implements Err for a single lock. It ends the lease if its deadline has passed.
 func (l *Lease) errAt(now core.Instant) error {
 	c := l.lock.c
 	c.mu.Lock()
@@ -261,7 +260,7 @@ func (l *Lease) errAt(now core.Instant) error {
 	return l.err
 }
 
-// loseWithInner ends a lease as lost, with the inner leases that Reentrant has made of it.
+// loseWithInner marks a lease and its nested reentrant leases as lost.
 func (l *Lease) loseWithInner(end core.End) {
 	c := l.lock.c
 	c.mu.Lock()
@@ -302,7 +301,8 @@ func (l *Lease) addLossAfterClose(lost error) bool {
 	return true
 }
 
-// finish ends the lease with its channel and contexts, once. It returns why the lease is over.
+// finish ends the lease, closes its channel and cancels its contexts. It is idempotent, and returns why the lease
+// ended.
 func (l *Lease) finish(err error) error {
 	c := l.lock.c
 	c.mu.Lock()
@@ -358,7 +358,7 @@ func (l *Lease) lostError(end core.End) error {
 	return e
 }
 
-// endAsLost ends a lease that is still in use, because the server has said that its owner does not have the lock.
+// endAsLost ends an active lease after Redis reports that its owner no longer holds the lock.
 func (l *Lease) endAsLost() error {
 	c := l.lock.c
 	now := c.clock.Now()
@@ -402,7 +402,8 @@ func (l *Lease) heldErrorLocked(now core.Instant) *HeldError {
 	}
 }
 
-// callAtEnd has f called when the lease is over, or now if it is. It replaces an earlier function.
+// callAtEnd registers f to run when the lease ends, replacing any earlier callback. If the lease has already ended, f
+// runs immediately.
 func (l *Lease) callAtEnd(f func(error)) {
 	c := l.lock.c
 	c.mu.Lock()
@@ -445,21 +446,21 @@ func (b *boundContext) Err() error {
 	return b.Context.Err()
 }
 
-// A hold is a lock that this process has. The calls of the process take turns with it, each with a
-// Lease of its own. The client's mutex guards it.
+// A hold is a lock that Redis has granted to this process. Local calls use it in turn, each with its own Lease. The
+// client's mutex guards it.
 type hold struct {
 	core      *core.Hold
-	waitQueue *waitQueue // nil if the lock was taken outside a queue
+	waitQueue *waitQueue // nil if the lock was acquired without a queue
 	lock      *Lock      // the Lock of the first call, which has the keys
-	current   *Lease     // the lease of the call that has the turn
+	current   *Lease     // the lease that is using the hold
 	confirmed bool       // a call has waited for the replicas
 	replicas  int        // how many replicas are known to have it
 	renewErr  error      // the error of the last renewal, or nil
 
-	backgroundCtx *tasks.Context // has the context values of the call that has the turn
+	backgroundCtx *tasks.Context // carries the current call's context values
 	marginTimer   *time.Timer    // frees the lock after WithMaxHold
 
-	priority    breaker.Priority // with which the adapter sends the requests that wait for replicas
+	priority    breaker.Priority // the priority of requests that wait for replicas
 	mayBeRaised bool             // RaiseFence was called, so the server may have a larger fencing token
 }
 
@@ -475,7 +476,7 @@ func (h *hold) start(wq *waitQueue, l *Lock) {
 
 func (h *hold) id() lockOwner { return lockOwner{h.lock.key(), h.core.Owner} }
 
-// describe returns the hold as the server has to find it, with this fencing token or with anyFence.
+// describe returns the hold's expected state in Redis. fence may be anyFence.
 func (h *hold) describe(fence uint64) lockproto.Hold {
 	return lockproto.Hold{Keys: &h.lock.keys, Owner: h.core.Owner, Slot: h.core.Slot, Fence: fence}
 }
@@ -483,8 +484,7 @@ func (h *hold) describe(fence uint64) lockproto.Hold {
 // anyFence tells the server to compare only the owner, and not the fencing token.
 const anyFence = 0
 
-// lose ends a hold before its time. The current turn is lost, and the calls that wait for the next one
-// have to ask the server.
+// lose ends a hold prematurely. The current lease is lost, and local waiters must acquire the lock from Redis.
 func (h *hold) lose(end core.End, now core.Instant) {
 	c := h.lock.c
 	c.mu.Lock()
@@ -501,7 +501,7 @@ func (h *hold) lose(end core.End, now core.Instant) {
 	l.loseWithInner(end)
 }
 
-// startMaxHold begins the time of WithMaxHold for a lease whose call has deferred it, and for an inner lease.
+// startMaxHold starts the WithMaxHold limit for a nested lease, or for one whose call deferred it.
 func (l *Lease) startMaxHold() {
 	c := l.lock.c
 	longest := l.lock.maxHold

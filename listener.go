@@ -18,17 +18,17 @@ import (
 type listener struct {
 	isStarted    bool
 	isSubscribed bool
-	hasWarned    bool // the log says that there is no subscription
+	hasWarned    bool // the missing subscription has been logged
 }
 
-// channelPrefix returns the beginning of the names of all clients' channels.
+// channelPrefix returns the prefix of every client's Pub/Sub channel.
 func (c *Client) channelPrefix() string { return c.cfg.Prefix + "wake:" }
 
-// Pauses before a broken subscription is made again.
+// Delays before resubscribing.
 const (
 	minListenPause     = 100 * time.Millisecond
 	maxListenPause     = 2 * time.Second
-	refusedListenPause = 30 * time.Second // after a refusal by the server
+	refusedListenPause = 30 * time.Second // after Redis rejects the subscription
 )
 
 // listen starts the subscription if need be. c.mu must be held.
@@ -64,8 +64,8 @@ func (c *Client) runListener() {
 	}
 }
 
-// setSubscribed records whether the subscription works. When that changes, every queue asks at once: messages
-// may have been missed, and the server has to know whether it can reach this client.
+// setSubscribed records the subscription's state. On a change, every wait queue polls immediately, because
+// notifications may have been missed and Redis needs to know whether it can notify this client.
 func (c *Client) setSubscribed(live bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -93,7 +93,7 @@ func (c *Client) setSubscribed(live bool, err error) {
 	}
 }
 
-// receive handles a message of a script: the lock was handed to this client, or another process waits for a lock that it holds.
+// receive handles a notification: either a handoff to this client, or a new waiter for a lock that it holds.
 func (c *Client) receive(text string) {
 	message, ok := lockproto.ReadMessage(text)
 	key := message.Key
@@ -129,7 +129,7 @@ func (c *Client) receive(text string) {
 		if action, ours := wq.core.Granted(now, owner, grant); ours {
 			wq.isContended = true // a handoff shows that the lock has had a holder
 			wq.apply(now, action)
-			if sharing.isSharer && grant.Others { // a writer's release serves only the first of the queue
+			if sharing.isSharer && grant.Others { // a writer's release serves only the head of the queue
 				c.admitSharersLocked(wq.backgroundCtx, key)
 			}
 
@@ -138,10 +138,10 @@ func (c *Client) receive(text string) {
 	}
 
 	if c.isReleasing(lockOwner{key, owner}) {
-		return // the message is late: the owner has had the lock, and is releasing it
+		return // stale notification: the owner is already releasing the lock
 	}
 
-	// No call waits for the lock any more, so release it in the background. Calls may even have used it, and lost it, before
-	// this message came. So all fencing tokens of the grant count as used.
+	// No call is waiting any more, so release the lock in the background. Calls may have used and lost it before this
+	// notification arrived, so treat all of the grant's fencing tokens as used.
 	c.undoLocked(c.tasks.Context(), c.lockOfKey(key, sharing), owner, core.Unanswered{}, grant.Last)
 }

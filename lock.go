@@ -16,15 +16,15 @@ type Lock struct {
 	name       string
 	keys       lockproto.Keys
 	batchers   *lockBatchers
-	obtain     obtainFunc       // gets a lease in the way that this kind of lock and its options need
+	obtain     obtainFunc       // acquires a lease according to the lock's kind and options
 	source     source           // where the lock comes from: the queue on the server, or a ticket of Lease.Pass
 	kind       core.Kind        // the TTL, the margin and the label
 	ttl        lockproto.Millis // the TTL, encoded for the scripts
 	label      string
-	queueTerms queueTerms // the arguments that ask for a queue position
+	queueTerms queueTerms // the arguments for joining the wait queue
 	maxWait    time.Duration
 	maxHold    time.Duration
-	// replicas is how many replicas must have the lock before a lease counts.
+	// replicas is the number of replicas that must acknowledge an acquisition.
 	replicas int
 	// failsOnTooFew makes a waiting call return an error if fewer replicas have the lock.
 	failsOnTooFew bool
@@ -77,7 +77,7 @@ func (l *Lock) complete() {
 
 	terms := l.kind.Terms
 	l.kind.Label = l.label
-	// A release hands the lock over with a short margin. That must not cut a margin on which the caller relies.
+	// A handoff uses a short margin, which must not replace one that the caller relies on.
 	l.kind.WholeMargin = (l.c.cfg.Margin > 0 || l.maxHold > 0) && terms.Handoff().Margin < terms.Margin
 	if terms != l.c.lockTemplate.kind.Terms {
 		l.ttl = lockproto.MillisOf(terms.TTL)
@@ -127,8 +127,8 @@ func (l *Lock) setSharing(s sharing) {
 // key returns the lock's key on the server: the prefix and the name.
 func (l *Lock) key() string { return l.keys.Lock() }
 
-// newOwner returns a new owner: the text that identifies one hold, and with which the lock's value begins. It has the
-// client's id, a dot, 130 random bits, and a suffix for the kind of lock.
+// newOwner returns a new owner, which identifies one hold and prefixes the lock's value. It contains the client ID, a
+// dot, 130 random bits and a suffix for the kind of lock.
 func (l *Lock) newOwner() string { return l.ownerWith(rand.Text()) }
 
 func (l *Lock) ownerWith(token string) string {

@@ -25,7 +25,7 @@ func withReentry(obtain obtainFunc) obtainFunc {
 			return lease, nil
 		}
 
-		if err := checkContext(ctx); err != nil { // it may have ended with the outer lease
+		if err := checkContext(ctx); err != nil { // it may have been canceled with the outer lease
 			return nil, unavailable("acquire", l.name, err)
 		}
 
@@ -110,10 +110,10 @@ func (l *Lease) awaitTurn(ctx context.Context, inner *Lock, wait bool) (bool, er
 	return false, acquireError(inner.name, contextError(ctx), held, nil)
 }
 
-// longTurnWait is how long an inner call waits for its turn before the log says so. Short waits are normal.
+// longTurnWait is how long a nested call waits before the wait is logged. Short waits are normal.
 const longTurnWait = 5 * time.Second
 
-// addInner makes an inner lease for a call that has its turn. It returns nil if the lease has ended meanwhile.
+// addInner creates the lease for a nested call whose turn has come. It returns nil if the outer lease has ended.
 func (l *Lease) addInner(lock *Lock, isReleasedByCall bool) *Lease {
 	c := l.lock.c
 	c.mu.Lock()
@@ -130,7 +130,7 @@ func (l *Lease) addInner(lock *Lock, isReleasedByCall bool) *Lease {
 	return inner
 }
 
-// applyOptions carries out the options of an inner call that ask for more than the outer lease has.
+// applyOptions applies the options of a nested call that are stricter than the outer lease's.
 func (l *Lease) applyOptions(ctx context.Context, mode acquireMode) (*Lease, error) {
 	if l.lock.replicas > 0 {
 		until := l.lock.c.endOfCall(ctx, mode)
@@ -163,7 +163,7 @@ func (l *Lock) leaseIn(ctx context.Context) *Lease {
 	}
 }
 
-// A nesting has the inner leases of a lease. The client's mutex guards it.
+// A nesting tracks a lease's inner leases. The client's mutex guards it.
 type nesting struct {
 	inner     map[*Lease]struct{} // the inner leases that are not released, or have inner leases themselves
 	turnToken chan struct{}       // has a value while one of them has its turn; nil if they take no turns
@@ -188,7 +188,7 @@ func (l *Lease) appendWithInnerLocked(to []*Lease) []*Lease {
 }
 
 // markReleasedLocked records the first release of a lease. It reports whether the outermost lease and all its inner
-// leases are released now, so that the lock has to be given back.
+// leases are now released, in which case the lock itself must be released.
 func (l *Lease) markReleasedLocked() (isLast bool) {
 	l.released = true
 	l.signalIfStoppedLocked()

@@ -55,8 +55,7 @@ func releaseForHolders(ctx context.Context, leases ...*Lease) {
 	_ = forEach(releases, func(_ int, r release) error { return r.finish(ctx) }) // a failed release continues in the background
 }
 
-// A release is one call of Lease.Release. beginRelease does what the process can do alone, and finish sends what
-// is left to the server.
+// A release is the state of one Lease.Release call. beginRelease does the local work, and finish contacts Redis.
 type release struct {
 	lease       *Lease
 	began       core.Instant
@@ -65,19 +64,19 @@ type release struct {
 	isPassed    bool  // another call of this process uses the lock
 	err         error // the result, if it is known without the server
 
-	next acquireRequest // asks for the lock again, for the calls that still wait; its Owner is "" if none does
+	next acquireRequest // reacquires the lock for local waiters; its Owner is "" if there are none
 
 	wasCombined bool  // the first request was part of one request for all locks of All
 	combinedErr error // the error of that request; nil means that it has deleted the lock
 }
 
-// beginRelease ends the lease, and passes the lock to the next call of this process if it may.
+// beginRelease ends the lease, and hands the lock off to the next local waiter if allowed.
 func (l *Lease) beginRelease(ctx context.Context) release {
 	c := l.lock.c
 	h := l.hold
 	now := c.clock.Now()
 	r := release{lease: l, began: now}
-	why := l.errAt(now) // why the lease is over: an earlier end, or else this release
+	why := l.errAt(now) // an earlier cause takes precedence over this release
 	if why == nil {
 		why = l.finish(errReleased)
 	}
@@ -120,7 +119,7 @@ func (l *Lease) beginRelease(ctx context.Context) release {
 	return r
 }
 
-// endTurnLocked gives the hold to the next call of this process, or prepares its release on the server.
+// endTurnLocked hands the hold off to the next local waiter, or prepares to release it in Redis.
 func (r *release) endTurnLocked() {
 	c := r.lease.lock.c
 	h := r.lease.hold
@@ -168,13 +167,13 @@ func (r *release) finish(ctx context.Context) error {
 	return err
 }
 
-// newMachine returns the state machine of the release. The release may continue until graceEnd even if ctx has ended.
+// newMachine returns the release's state machine. The release may continue until graceEnd even if ctx is done.
 func (r *release) newMachine(ctx context.Context) (machine core.Release, graceEnd core.Instant) {
 	h := r.lease.hold
 	c := r.lease.lock.c
 	began := r.began
 	if answered := c.health.LastAnswer(); answered > began && c.health.Failure(h.lock.key()) == nil {
-		began = answered // the time behind other releases of All or Close does not count while Redis answers
+		began = answered // while Redis responds, don't count time queued behind other releases of All or Close
 	}
 
 	graceEnd = began.Add(core.ReleaseGrace + c.health.Slowness())
@@ -187,7 +186,7 @@ func (r *release) newMachine(ctx context.Context) (machine core.Release, graceEn
 	return machine, graceEnd
 }
 
-// send carries out the steps that core.Release decides.
+// send executes the steps of core.Release.
 func (r *release) send(ctx context.Context) error {
 	l := r.lease
 	h := l.hold
@@ -214,7 +213,7 @@ func (r *release) send(ctx context.Context) error {
 				return unavailable("release", l.lock.name, err)
 			}
 
-			if last == nil || !transport.IsCutOff(err) { // an earlier error says more than a request that was cut off
+			if last == nil || !transport.IsCutOff(err) { // an earlier error is more informative than an interrupted request
 				last = err
 			}
 
@@ -272,7 +271,8 @@ func (r *release) usedFence() uint64 {
 	return used
 }
 
-// sendOnce sends one request. The first one also asks for the next turn, and the queue handles its result.
+// sendOnce sends one request. The first also tries to reacquire the lock for local waiters, and passes that result to
+// the wait queue.
 func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst bool) (deleted bool, err error) {
 	h := r.lease.hold
 	c := r.lease.lock.c
@@ -299,12 +299,12 @@ func (r *release) sendOnce(ctx context.Context, deadline core.Instant, isFirst b
 		result = next.readResponse(got)
 		err = got.err
 		if result.Answer == core.NoAnswer && deadline.Sub(r.began) < c.health.FailureTimeout() {
-			result.err = transport.CutOff(result.err) // the lease has ended too soon for an answer, so waiters must not report an outage
+			result.err = transport.CutOff(result.err) // the lease ended before Redis could respond, so waiters must not report an outage
 		}
 
 	case isSent: // the combined request of All has succeeded
 		deleted = true
-	case waitsAgain && lockproto.AnswersNext(got.reply): // the process waits again, or has the lock again
+	case waitsAgain && lockproto.AnswersNext(got.reply): // the process has rejoined the queue or reacquired the lock
 		result = next.readResponse(got)
 		deleted = true
 	default:
@@ -337,7 +337,7 @@ func (l *Lock) sendRelease(ctx context.Context, deadline core.Instant, r lockpro
 	return l.batchers.release.Run(ctx, deadline, request.Keys, request.Args)
 }
 
-// undoUnanswered ends a release. Requests of the owner without an answer may still run later, and are undone.
+// undoUnanswered completes a release by undoing the owner's unanswered requests, which may still run.
 func (h *hold) undoUnanswered(ctx context.Context) {
 	c := h.lock.c
 	c.mu.Lock()
@@ -353,8 +353,8 @@ func (h *hold) undoUnanswered(ctx context.Context) {
 // maxAbandonWait is how long a call waits for the release of a lease that it does not return.
 const maxAbandonWait = 100 * time.Millisecond
 
-// abandon releases, in the background, a lease that its caller will not get. It waits briefly for that, and not beyond
-// until.
+// abandon releases a lease that won't be returned to its caller. The release runs in the background, and abandon waits
+// for it briefly, with until as the deadline.
 func (l *Lease) abandon(ctx context.Context, until core.Instant) {
 	c := l.lock.c
 	key := l.lock.key()
@@ -367,7 +367,7 @@ func (l *Lease) abandon(ctx context.Context, until core.Instant) {
 // The client's mutex guards it.
 type pendingRelease struct {
 	*undo
-	promisedUntil core.Instant // its caller would have waited until then, if its context had not ended
+	promisedUntil core.Instant // when the caller would have stopped waiting, had its context not been done first
 }
 
 // startPendingReleaseLocked releases a hold in the background. c.mu must be held.
@@ -413,14 +413,14 @@ func (c *Client) resendPendingReleases(key string, now core.Instant) bool {
 		p.endWithdrawal() // wakes an earlier Try that waits for this release
 		p.endWithdrawal = c.withdrawals.begin(key, now).end
 		if p.request.task.IsWaiting() {
-			p.schedule(0) // due at once
+			p.schedule(0) // due immediately
 		}
 	}
 
 	return len(c.pendingReleases[key]) > 0
 }
 
-// newUndoLocked describes the release of the hold in the background.
+// newUndoLocked returns an undo that releases the hold in the background.
 func (h *hold) newUndoLocked(ctx context.Context, unanswered core.Unanswered) *undo {
 	if h.marginTimer != nil {
 		h.marginTimer.Stop()

@@ -38,7 +38,7 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	return l.extend(ctx, ttl, min(c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxRetry)))
 }
 
-// extend is Extend with a valid TTL. It returns by the instant limit.
+// extend implements Extend for a validated TTL, with limit as its deadline.
 func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instant) error {
 	if err := l.Err(); err != nil {
 		return err
@@ -72,8 +72,8 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, limit core.Instan
 	return unavailable("extend", l.lock.name, err)
 }
 
-// runKeeper is the keeper's goroutine. It ends the leases that were not renewed in time, starts renewals, and lets
-// waiting calls poll the server. It never waits for the network, so no slow request delays the news of a loss.
+// runKeeper is the keeper's main loop. It expires leases, starts renewals and schedules polls for waiters. It never
+// blocks on the network, so a slow request can't delay reporting a lost lease.
 func (c *Client) runKeeper() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -117,8 +117,8 @@ func (c *Client) runKeeper() {
 	}
 }
 
-// wakeKeeperLocked wakes the keeper if it would sleep for too long. Taking a lock that is
-// released again at once must not cost a wake-up.
+// wakeKeeperLocked wakes the keeper only if it would otherwise oversleep, so that a briefly held lock doesn't cost a
+// wake-up.
 func (c *Client) wakeKeeperLocked(now core.Instant) {
 	wake := c.keeper.Wake(now)
 	if !c.isKeeperStarted && wake != core.Never {
@@ -136,8 +136,8 @@ func (c *Client) wakeKeeperLocked(now core.Instant) {
 	}
 }
 
-// A wake-up of the keeper counts as late after a delay of lateFrom. Leases can spare more
-// than that, but it shows that the process gets too little CPU.
+// A keeper wake-up is late once it is delayed by lateFrom. Leases tolerate longer delays, but this one indicates CPU
+// starvation.
 const (
 	lateFrom    = 50 * time.Millisecond
 	logLateFrom = 500 * time.Millisecond // later than this is logged
@@ -159,9 +159,9 @@ func (c *Client) noteLateWakeUp(by time.Duration) {
 	}
 }
 
-// renewAll sends the renewals, many in a request, each request in a goroutine that Close joins. Leases
-// share a request only if they need the same script and have the same TTL, because its timeout is a part of the TTL. If a
-// request may have keys of one slot only, they must be in the same slot too.
+// renewAll sends renewals in batches, each from a goroutine that Close joins. The leases in a batch must use the same
+// script and the same TTL, from which the timeout is derived. Where cross-slot requests aren't allowed, they must also
+// share a hash slot.
 func (c *Client) renewAll(leases []*core.Lease) {
 	type request struct {
 		ttl      time.Duration
@@ -220,8 +220,8 @@ func (c *Client) startRenewalLocked(batch []*core.Lease) {
 	c.scheduleLocked(entry, renewalRetry, key, due)
 }
 
-// renew renews a batch in one request, which ends by limit. An error concerns the whole batch and is no loss: the leases
-// stand until their time.
+// renew renews a batch in one request, with limit as its deadline. An error applies to the whole batch, whose leases
+// remain valid until their current deadlines.
 func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Instant) error {
 	r := lockproto.NewRenew(len(batch))
 	asked := make([]core.Terms, len(batch))
@@ -271,8 +271,8 @@ func (c *Client) renew(ctx context.Context, batch []*core.Lease, limit core.Inst
 	return err
 }
 
-// sendRenewal sends a renewal. With Config.Sentinel, it counts only if a planned failover
-// keeps it: a former primary continues renewing a lock that expires on the new one.
+// sendRenewal sends a renewal. With Config.Sentinel, it succeeds only if it would survive a planned failover, because a
+// former primary keeps accepting renewals while the lock expires on the new one.
 func (c *Client) sendRenewal(ctx context.Context, deadline core.Instant, r lockproto.Request) (any, error) {
 	ctx = breaker.WithPriority(ctx, breaker.PriorityUrgent)
 	if c.cfg.Sentinel != nil {
@@ -286,9 +286,9 @@ func (c *Client) sendRenewal(ctx context.Context, deadline core.Instant, r lockp
 	return c.send(ctx, deadline, r)
 }
 
-// recordRenewal records the outcomes of a batch. Without outcomes, they are unknown. A lease is renewed again at once, and
-// alone, if its key may be on another server than the batch went to: a moving slot has keys on two nodes, and a
-// proxy that shards goes by the first key.
+// recordRenewal records a batch's outcomes, which are unknown if omitted. It immediately retries a lease by itself if
+// its key may be on another server: a migrating hash slot spans two nodes, and a sharding proxy routes by the first
+// key.
 func (c *Client) recordRenewal(batch []*core.Lease, asked []core.Terms, sent core.Instant, outcomes []core.Outcome, err error) {
 	var lost []*core.Lease
 	isMoving := len(batch) > 1 && script.IsSlotMoving(err)

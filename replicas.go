@@ -23,11 +23,10 @@ import (
 // A failed call must report the right cause: other holders (HeldError) or the replicas. The threshold is longSilence. A
 // shorter wait for replicas may be normal, while a longer one indicates an outage.
 
-// needsReplicas reports whether a grant counts only once replicas have it.
+// needsReplicas reports whether replicas must acknowledge a grant.
 func (l *Lock) needsReplicas() bool { return l.replicas > 0 || l.c.cfg.Sentinel != nil }
 
-// withReplicas wraps the obtainFunc of a lock that counts only once replicas have it. The time of WithMaxHold
-// begins then.
+// withReplicas wraps an obtainFunc to wait for replicas. WithMaxHold counts from their acknowledgment.
 func withReplicas(obtain obtainFunc) obtainFunc {
 	return func(ctx context.Context, l *Lock, mode acquireMode) (*Lease, error) {
 		unconfirmed := mode
@@ -57,10 +56,10 @@ func withReplicas(obtain obtainFunc) obtainFunc {
 	}
 }
 
-// pauseAfterLostGrant is the pause of a waiting call after a grant that it had to give back.
+// pauseAfterLostGrant is a blocking call's retry delay after it had to release a grant.
 const pauseAfterLostGrant = 100 * time.Millisecond
 
-// endOfCall returns when a call that begins now has to return.
+// endOfCall returns the deadline of a call that starts now.
 func (c *Client) endOfCall(ctx context.Context, mode acquireMode) core.Instant {
 	if mode.waits {
 		return c.clock.DeadlineOf(ctx)
@@ -69,8 +68,8 @@ func (c *Client) endOfCall(ctx context.Context, mode acquireMode) core.Instant {
 	return min(mode.until, c.clock.DeadlineOf(ctx), c.clock.Now().Add(core.MaxTry))
 }
 
-// confirmReserve returns how much time before its deadline a call needs for the wait for replicas. That is twice the
-// usual time, to leave room for a slower answer. A time above longSilence does not count as usual.
+// confirmReserve returns the time that a call reserves for waiting for replicas: twice the typical latency, to allow
+// for a slow response. Latencies above longSilence aren't considered typical.
 func (l *Lock) confirmReserve() time.Duration {
 	if !l.needsReplicas() {
 		return 0
@@ -85,7 +84,7 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 	until := mode.until
 	var replicaErr error // why the replicas have not confirmed the last grant
 	var replicaErrAt core.Instant
-	// The end of the wait can cut off a request to a healthy server. Then the replicas are still the reason.
+	// A timeout can interrupt a request to a healthy server, in which case the replicas are still the cause.
 	explain := func(err error) error {
 		hasEndedSoonAfter := replicaErr != nil && contextError(ctx) != nil && c.clock.Now().Sub(replicaErrAt) < core.MaxTry
 		if hasEndedSoonAfter && (errors.Is(err, ErrUnavailable) || transport.IsCutOff(err)) {
@@ -116,7 +115,7 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 			<-ctx.Done() // the deadline has cut the wait for the replicas short, so it is what ends the call
 		}
 
-		// A call that does not wait asks again only if its grant has vanished, and it has time left.
+		// A non-blocking call retries only if its grant was lost and it has time left.
 		mayAskAgain := mode.waits || (errors.Is(err, errGrantGone) && again < until)
 		hasWaitedOnlyForHolders := lease.wasContended && replicaErr == nil
 		if final := l.finalConfirmError(ctx, err, granted, mayAskAgain, hasWaitedOnlyForHolders); final != nil {
@@ -138,7 +137,7 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 	}
 }
 
-// finalConfirmError returns the error with which a call ends after confirm has failed with err, or nil if the call asks again.
+// finalConfirmError returns the call's error after confirm has failed with err, or nil if the call should retry.
 func (l *Lock) finalConfirmError(ctx context.Context, err error, granted core.Instant, mayAskAgain, hasWaitedOnlyForHolders bool) error {
 	switch {
 	case l.c.isClosed():
@@ -152,7 +151,7 @@ func (l *Lock) finalConfirmError(ctx context.Context, err error, granted core.In
 	return nil
 }
 
-// endsWait reports whether an error of confirm is final, so that a waiting call returns it and does not ask again.
+// endsWait reports whether an error from confirm is final, so that even a blocking call doesn't retry.
 func (l *Lock) endsWait(err error) bool {
 	if errors.As(err, new(*replication.TooFewError)) {
 		return l.failsOnTooFew
@@ -164,7 +163,7 @@ func (l *Lock) endsWait(err error) bool {
 
 var errGrantGone = errors.New("the grant was lost before the replicas had it")
 
-// confirmGrant is confirm within the time that the call has for it. until is the end of the call.
+// confirmGrant calls confirm with the appropriate timeout. until is the call's deadline.
 func (l *Lease) confirmGrant(ctx context.Context, until core.Instant) error {
 	c := l.lock.c
 	longCtx := replication.ConfirmContext(ctx) // not nil if the caller allows more time for the replicas than for the grant
@@ -196,7 +195,7 @@ func (l *Lease) confirmWithRetries(ctx context.Context) error {
 	}
 }
 
-// confirm waits until the replicas have the lock. Calls of this process that pass the lock on need to wait only once.
+// confirm waits for the replicas to acknowledge the lock. A local handoff doesn't need to repeat the wait.
 func (l *Lease) confirm(ctx context.Context, until core.Instant) error {
 	c := l.lock.c
 	h := l.hold
@@ -252,11 +251,11 @@ func (l *Lease) confirmDeadlineLocked() core.Instant {
 	return min(latest, c.health.StretchDeadline(now, likeRenewal, lease.Until()))
 }
 
-// renewOnReplicas renews the lock and waits until the replicas have this write, and so all earlier ones.
-// fence is the one that the hold must have there, or anyFence.
+// renewOnReplicas renews the lock and waits for the replicas to acknowledge that write, and hence all earlier ones.
+// fence is the expected fencing token, or anyFence.
 func (l *Lease) renewOnReplicas(ctx context.Context, fence uint64, until core.Instant) error {
 	c := l.lock.c
-	ctx, cancel := l.Bind(ctx) // ends with Close
+	ctx, cancel := l.Bind(ctx) // canceled by Close
 	defer cancel()
 
 	need := replication.Need{AtLeast: l.lock.replicas}
@@ -267,7 +266,7 @@ func (l *Lease) renewOnReplicas(ctx context.Context, fence uint64, until core.In
 	reply, err := l.hold.lock.batchers.confirm.Run(breaker.WithPriority(ctx, l.hold.priority), need, until, request.Keys, request.Args)
 	if err == nil {
 		usual := max(time.Duration(c.confirmTime.Load()), c.health.RoundTrip(l.lock.key()))
-		c.confirmTime.Store(int64(min(c.clock.Now().Sub(sent), usual+usual/4))) // one slow answer changes little
+		c.confirmTime.Store(int64(min(c.clock.Now().Sub(sent), usual+usual/4))) // limit the effect of one slow response
 		if !lockproto.IsAllRenewed(reply) {
 			_ = l.endAsLost() // the caller never gets this lease
 		}
@@ -280,7 +279,7 @@ func (l *Lease) renewOnReplicas(ctx context.Context, fence uint64, until core.In
 	return err
 }
 
-// maxPrimarySwitch is the time in which a Sentinel notices that its promotion has worked, and a client follows.
+// maxPrimarySwitch is the time allowed for Sentinel to detect a completed promotion and for a client to switch over.
 const maxPrimarySwitch = 2500 * time.Millisecond
 
 // releaseOnNewPrimary repeats a release in the background, with Config.Sentinel. If the first one has gone
@@ -315,7 +314,7 @@ type replicaWatch struct {
 
 	mu         sync.Mutex
 	grants     core.Unconfirmed
-	replicaErr error // what the replicas have last answered, if they have confirmed no grant since
+	replicaErr error // the last replication error; cleared when a grant is confirmed
 }
 
 // replicaWatches has a replicaWatch for each key for which a call needs replicas. The zero value is ready, and is safe
@@ -362,8 +361,8 @@ func (w *replicaWatch) begin(now core.Instant) {
 	w.grants.Begin(now)
 }
 
-// end records the result of that wait. wasRushed means that other holders had used up most of the time for it,
-// and hadTime that the rest was enough for an answer.
+// end records the result of that wait. wasRushed means that contention used up most of the timeout, and hadTime that
+// enough remained for a response.
 func (w *replicaWatch) end(now core.Instant, err error, wasRushed, hadTime bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

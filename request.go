@@ -22,13 +22,13 @@ type acquireRequest struct {
 	core.Request
 	lock         *Lock
 	notAfter     int64 // the server's time in microseconds after which the request must not run, or 0
-	isSubscribed bool  // the client listens to its channel, so a release can notify it
+	isSubscribed bool  // the client is subscribed, so a release can notify it
 	isSuccessor  bool  // its owner replaces another from this process, so the queue limit doesn't apply
 }
 
 // A response is the result of one request.
 type response struct {
-	reply any // only package lockproto looks into it
+	reply any // opaque outside package lockproto
 	err   error
 }
 
@@ -79,7 +79,7 @@ func (r *acquireRequest) describe(ttl lockproto.Millis, queue lockproto.QueueTer
 	}
 }
 
-// readResponse reads the response to any request that asks for a lock, also to a release that asks for it again.
+// readResponse parses the response to an acquire, or to a release that reacquires the lock.
 func (r *acquireRequest) readResponse(got response) acquireResult {
 	if got.err != nil {
 		return acquireResult{Reply: classifyError(got.err), err: got.err}
@@ -165,12 +165,12 @@ func classifyError(err error) core.Reply {
 	return core.Reply{Answer: answer, NoEffect: script.NoEffect(reply.Code, reply.Message), Stale: script.IsReadOnly(reply.Message)}
 }
 
-// longSilence is how long a request must be unanswered to count as trouble with Redis. Before that, the
-// caller's wait may simply have ended first.
+// longSilence is how long a request must go unanswered before Redis is considered unresponsive. Anything shorter may
+// just mean that the caller's timeout was short.
 const longSilence = 500 * time.Millisecond
 
-// ranOutOfTime reports whether a step has failed only because ctx ended: it has lasted too briefly (took) to show trouble
-// with Redis, and its error shows none. The caller then reports the holders behind which it has waited.
+// ranOutOfTime reports whether a step failed only because ctx was done: neither its duration (took) nor its error
+// indicates a Redis problem. The caller then reports contention instead.
 func ranOutOfTime(ctx context.Context, err error, took time.Duration) bool {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < time.Millisecond {
 		<-ctx.Done() // a request can notice the deadline a moment before ctx does
@@ -192,7 +192,7 @@ type queueTerms struct {
 
 // A source is where a lock is acquired from, and where an unused grant is returned to.
 type source interface {
-	// sendAcquire asks for the lock, and returns a reply for lockproto.ReadAcquire.
+	// sendAcquire requests the lock, and returns a reply for lockproto.ReadAcquire.
 	sendAcquire(ctx context.Context, l *Lock, deadline core.Instant, acquire lockproto.Acquire) (any, error)
 
 	// undoAcquire releases, in the background, anything that an owner's requests have acquired or may still acquire.
@@ -229,8 +229,8 @@ type asyncRequest struct {
 // maxAsyncRequests limits how many of a client's first requests can continue past their deadline.
 const maxAsyncRequests = 64
 
-// sendAndKeepOverdue sends a request, and returns by its deadline. If no answer has come by then, the request continues
-// until limit, and is returned as the second result.
+// sendAndKeepOverdue sends a request and returns by its deadline. A request that is still in flight continues until
+// limit, and is returned as the second result.
 func (r *acquireRequest) sendAndKeepOverdue(ctx context.Context, mode waitMode, limit core.Instant) (response, *asyncRequest) {
 	c := r.lock.c
 	if limit <= r.Deadline || !c.health.MayAnswerLate(r.lock.key(), r.Sent) || c.asyncRequests.Load() >= maxAsyncRequests {
@@ -249,26 +249,26 @@ func (r *acquireRequest) sendAndKeepOverdue(ctx context.Context, mode waitMode, 
 	}
 }
 
-// sendWhileOverdue sends a request of Try while an earlier one is overdue, and returns the first answer. It sets r to the
-// request that was answered. It returns the overdue asyncRequest if that is still in flight.
+// sendWhileOverdue sends another Try request while one is overdue. It returns the first response, and sets r to the
+// matching request. It also returns the overdue request if that is still in flight.
 func (r *acquireRequest) sendWhileOverdue(ctx context.Context, overdue *asyncRequest) (response, *asyncRequest) {
 	async := startAsyncRequest(ctx, *r, failIfHeld, r.Deadline)
 	select {
 	case <-overdue.ended:
 	case <-async.ended:
-		// The second request has ended first. Its result counts, unless it has failed at once for lack of a connection.
+		// The second request finished first. Use its result, unless it failed immediately for lack of a connection.
 		if async.isAnswered() || script.Closed(async.response.err) || r.lock.c.clock.Now().Sub(r.Sent) >= transport.QuickAnswer {
 			return async.response, overdue
 		}
 
-		select { // the second request has failed at once, so the first one has the only connection
+		select { // the second request failed immediately, so the first has the only connection
 		case <-overdue.ended:
 		case <-ctx.Done():
 			return async.response, overdue
 		}
 	}
 
-	if !overdue.isAnswered() { // the first request has failed, so only the second can bring an answer
+	if !overdue.isAnswered() { // the first request failed, so wait for the second
 		<-async.ended
 		return async.response, nil
 	}
@@ -292,7 +292,8 @@ func startAsyncRequest(ctx context.Context, r acquireRequest, mode waitMode, lim
 		}
 
 		if c.isClosed() {
-			// Close cuts the cleanup of failed calls short, so that may have ended before this request took the lock.
+			// Close shortens the cleanup of failed calls, which may have finished before this request acquired the
+			// lock.
 			c.tasks.RunWhenIdle(func() { async.undo(ctx) })
 		}
 	})
@@ -310,12 +311,12 @@ func (async *asyncRequest) undo(ctx context.Context) {
 	l.source.undoAcquire(ctx, l, async.request.Owner, core.Unanswered{})
 }
 
-// isAnswered reports whether an asyncRequest has ended with a reply, an error of the server, or the loss of its ticket.
+// isAnswered reports whether the request finished with a reply, a Redis error reply or a lost ticket.
 func (async *asyncRequest) isAnswered() bool {
 	return async.response.err == nil || script.ErrorText(async.response.err) != "" || errors.Is(async.response.err, ErrLost)
 }
 
-// requestDeadline returns when the client gives up a request that belongs to no lease.
+// requestDeadline returns the deadline for a request that isn't tied to a lease.
 func (c *Client) requestDeadline(ctx context.Context) core.Instant {
 	return min(c.clock.Now().Add(3*time.Second), c.clock.DeadlineOf(ctx))
 }

@@ -28,7 +28,7 @@ type retryQueueKey struct {
 type retryKind int
 
 const (
-	undoRetry    retryKind = iota // releases of what failed calls may have taken
+	undoRetry    retryKind = iota // releases of locks that failed calls may have acquired
 	waiterRetry                   // requests of waiting calls, after a failure
 	renewalRetry                  // renewals that came due while the server was failing
 )
@@ -57,7 +57,7 @@ func (c *Client) scheduleLocked(r *retryEntry, kind retryKind, key string, due c
 	r.queue.wake()
 }
 
-// cancelLocked takes the request out of its retry queue, if it still waits there. r may be nil.
+// cancelLocked removes the request from its retry queue, if it is still queued. r may be nil.
 func (r *retryEntry) cancelLocked() {
 	if r != nil && r.task.IsWaiting() {
 		r.queue.core.Remove(&r.task)
@@ -65,7 +65,8 @@ func (r *retryEntry) cancelLocked() {
 	}
 }
 
-// retryQueueLocked returns a retry queue, which may be a new one. After Close has given up, a new one sends nothing.
+// retryQueueLocked returns a retry queue, creating it if necessary. One created after Close has timed out sends
+// nothing.
 func (c *Client) retryQueueLocked(key retryQueueKey) *retryQueue {
 	if q := c.retryQueues[key]; q != nil {
 		return q
@@ -73,13 +74,13 @@ func (c *Client) retryQueueLocked(key retryQueueKey) *retryQueue {
 
 	q := &retryQueue{c: c, key: key, core: core.NewRetryQueue(1), wakeUp: make(chan struct{}, 1)}
 	c.retryQueues[key] = q
-	if key.kind == renewalRetry { // renewals go side by side, so that one dead connection does not cost all leases
+	if key.kind == renewalRetry { // renew concurrently, so that one dead connection doesn't lose every lease
 		q.core = core.NewRetryQueue(core.MaxSending)
 		c.tasks.Start(q.run)
 		return q
 	}
 
-	c.tasks.StartAwaited(q.run) // Close waits, because it has to release what these requests take
+	c.tasks.StartAwaited(q.run) // Close waits, because it must release what these requests acquire
 	return q
 }
 

@@ -48,7 +48,7 @@ func (c *Client) Shared(name string, opts ...Option) *Lock {
 	return c.newLock(name, sharing{isSharer: true}, opts)
 }
 
-// A sharing says with whom an owner shares its lock. The zero value is that of a mutex.
+// A sharing describes how a lock is shared. The zero value means a mutex.
 type sharing struct {
 	isSharer bool
 	slots    int // 0 for a reader
@@ -75,7 +75,7 @@ func (s sharing) ownerSuffix() string {
 	return "~" + strconv.Itoa(s.slots) + ":"
 }
 
-// sharingOf reads the end of an owner, with or without the colon.
+// sharingOf parses an owner's suffix, with or without the trailing colon.
 func sharingOf(owner string) sharing {
 	_, digits, found := strings.Cut(strings.TrimSuffix(owner, ":"), "~")
 	if !found {
@@ -139,7 +139,7 @@ type sharerQueue struct {
 	entries      map[*call]*list.Element
 	positions    []*sharerPosition // the first is for the first call, and so on
 	maxPositions int
-	former       answer // the last holder that was known to a position which is gone now; for errors
+	former       answer // the last holder seen by a removed position, for error messages
 }
 
 // maxPositions limits a process's queue positions per lock, because each one polls Redis.
@@ -165,15 +165,15 @@ type sharerPosition struct {
 	hasOwner bool // nextOwner has returned waitQueue.id, so its next call needs a new one
 }
 
-// sharerQueueOf returns the queue for a lock, which may be a new one. c.mu must be held.
+// sharerQueueOf returns a lock's queue, creating it if necessary. c.mu must be held.
 func (c *Client) sharerQueueOf(l *Lock) *sharerQueue {
 	key := sharerQueueKey{l.key(), l.sharing.slots}
 	if q := c.sharerQueues[key]; q != nil {
 		return q
 	}
 
-	// If all holders release at once, they are faster than the requests for new positions, and a later call of another
-	// process would be served. Spare positions prevent that. A short queue has no room for them.
+	// If all holders release simultaneously, new positions can't be requested fast enough, and a later call from
+	// another process would jump ahead. Spare positions prevent that, unless the queue limit is too low for them.
 	holders := l.sharing.sharingRank()
 	spares := min(holders, c.cfg.MaxQueue/100)
 	q := &sharerQueue{c: c, key: key, entries: make(map[*call]*list.Element), maxPositions: min(holders+spares, maxPositions)}
@@ -181,7 +181,7 @@ func (c *Client) sharerQueueOf(l *Lock) *sharerQueue {
 	return q
 }
 
-// addPosition makes a position for a call. The caller has to send its first request.
+// addPosition creates a queue position for a call. The caller must send its first request.
 func (q *sharerQueue) addPosition(a *call, now core.Instant) *sharerPosition {
 	p := &sharerPosition{queue: q, call: a}
 	p.waiter = &core.Waiter{Call: p, Kind: a.lock.kind}
@@ -239,8 +239,8 @@ func (q *sharerQueue) sortPositions() {
 	slices.SortStableFunc(known, func(a, b *sharerPosition) int { return cmp.Compare(a.since(), b.since()) })
 }
 
-// addLatePosition makes a position for a call that has waited here. It joins the queue on the server as if it had waited
-// there from the start, and behind the earlier positions of the queue.
+// addLatePosition creates a queue position for a call that has been waiting locally. The position is backdated to the
+// start of that wait, but stays behind this queue's earlier positions.
 func (q *sharerQueue) addLatePosition(a *queuedCall, now core.Instant) {
 	since := q.c.transport.ServerTime(a.joinedAt)
 	if since != 0 {
@@ -264,7 +264,7 @@ func (q *sharerQueue) nextCall(p *sharerPosition) *call {
 	for e := q.calls.Front(); e != nil && visited < maxPositions; e = e.Next() {
 		visited++
 		a := &e.Value.(*queuedCall).call
-		// A call gets its channel ready only when it begins to wait, after its first request.
+		// A call's ready channel is nil until it starts waiting, after its first request.
 		isWaiting := !a.hasGivenUp() && (a.ready != nil || a == p.call)
 		if isWaiting && a.lock.kind == p.waiter.Kind {
 			return a
@@ -295,7 +295,7 @@ func (q *sharerQueue) lastAnswer(now core.Instant) answer {
 	return last.newer(q.former)
 }
 
-// assign gives the position to a call. If that call wants another TTL or label, the queue asks the server again.
+// assign assigns the position to a call. If the call's TTL or label differs, the queue sends a new request.
 func (p *sharerPosition) assign(a *call, now core.Instant) {
 	p.call = a
 	if a.lock.kind == p.waiter.Kind {
@@ -309,7 +309,7 @@ func (p *sharerPosition) assign(a *call, now core.Instant) {
 	p.waitQueue.apply(now, action)
 }
 
-// nextOwner returns an owner for the position. Messages find the queue of a sharer by its owner.
+// nextOwner returns an owner for the position. Notifications are routed to a sharer's queue by owner.
 func (p *sharerPosition) nextOwner() string {
 	if p.hasOwner {
 		wq := &p.waitQueue
@@ -357,8 +357,8 @@ func (p *sharerPosition) reject(err error) {
 	}
 }
 
-// admitSharersLocked lets the sharers at the head of a queue in. Each release of a sharer does that, so the client sends a
-// release for an owner that does not exist.
+// admitSharersLocked admits the sharers at the head of a wait queue. That is a side effect of any sharer's release, so
+// it sends a release for a nonexistent owner.
 func (c *Client) admitSharersLocked(ctx context.Context, key string) {
 	owner := script.ValueMark + c.id + ".0~0:" // "~0:" makes it a reader, see ownerSuffix
 	c.undoLocked(ctx, c.lockOfKey(key, sharingOf(owner)), owner, core.Unanswered{}, 0)

@@ -19,11 +19,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// This file moves a lock to another process. A lock's value names its holder by a random token, the owner. Pass gives the
-// lock to a new owner that belongs to no client, and the ticket names that owner. Adopt takes the lock from there.
+// This file transfers a lock between processes. Pass assigns the lock to a new owner token that belongs to no client,
+// and returns it in a ticket. Adopt transfers the lock from that owner.
 //
-// If either fails halfway, an undo cleans up in the background: it releases the lock after Pass, and gives it back to the
-// ticket after Adopt. A withdrawal lets a later call of the client wait for that undo.
+// If either fails halfway, an undo cleans up in the background: it releases the lock after Pass, and restores the
+// ticket after Adopt. A withdrawal makes the client's later calls wait for that undo.
 
 // Pass ends the lease without releasing the lock, so that another process can finish the work. It returns a ticket
 // for [Client.Adopt], a single line of ASCII that you can send with a job. A lease shared by [Reentrant] calls can't
@@ -130,14 +130,14 @@ func (c *Client) Adopt(ctx context.Context, ticket string, opts ...Option) (*Lea
 	return parts[0], nil
 }
 
-// ticketClient stands in a ticket's owner where others have the id of their client.
+// ticketClient replaces the client ID in a ticket's owner.
 const ticketClient = "ticket"
 
-// ticketPart matches what a ticket has for each lock: its key in base64, and the owner that has it meanwhile. That is
-// KEY.ticket.END_TOKEN~N. END_ is missing if the server's time was unknown, and ~N for a mutex; see newTicketOwner.
+// ticketPart matches one lock in a ticket: its base64-encoded key and its interim owner, as KEY.ticket.END_TOKEN~N.
+// END_ is omitted if the server's time was unknown, and ~N for a mutex. See newTicketOwner.
 var ticketPart = regexp.MustCompile(`^([\w-]+)\.(` + ticketClient + `\.(?:\d+_)?[^\W_]{26,64}(?:~\d{1,5})?)$`)
 
-// outliveLease returns a context that ends with ctx, unless that ends because its lease was passed on.
+// outliveLease returns a context that is canceled with ctx, except when Pass is the cause.
 func outliveLease(ctx context.Context) (context.Context, context.CancelFunc) {
 	outliving, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
@@ -151,8 +151,8 @@ func outliveLease(ctx context.Context) (context.Context, context.CancelFunc) {
 	}
 }
 
-// newTicketOwner returns the owner that has a lock while it is passed on. It names the server time in ms at which the
-// ticket ends, so that a failed Adopt can restore it.
+// newTicketOwner returns the owner of a lock in transit. It encodes the ticket's expiry in server milliseconds, so that
+// a failed Adopt can restore it.
 func (l *Lock) newTicketOwner(ttl time.Duration) string {
 	token := rand.Text()
 	if end := l.c.transport.ServerTime(l.c.clock.Now().Add(ttl)); end != 0 {
@@ -162,7 +162,8 @@ func (l *Lock) newTicketOwner(ttl time.Duration) string {
 	return script.ValueMark + ticketClient + "." + token + l.sharing.ownerSuffix()
 }
 
-// beginPass takes the leases from their caller, so that no Release gives them back. Close waits until tasks.EndWork is called.
+// beginPass takes ownership of the leases, so that Release has no effect on them. Close waits until tasks.EndWork is
+// called.
 func (c *Client) beginPass(leases []*Lease) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -187,8 +188,8 @@ func (c *Client) beginPass(leases []*Lease) error {
 	return nil
 }
 
-// detachHold ends a lease for a reason, and stops its renewals without releasing the lock. It returns why the lease is
-// over, which is another reason if the lease was lost before.
+// detachHold ends a lease and stops renewing it, without releasing the lock. It returns reason, or the earlier cause if
+// the lease was already lost.
 func (l *Lease) detachHold(reason error) error {
 	c := l.lock.c
 	h := l.hold
@@ -231,7 +232,7 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, cal
 			return unanswered, l.changeEndToLoss()
 		}
 
-		// A transfer is answered like an acquire.
+		// A transfer has the same reply as an acquire.
 		r := acquireRequest{lock: l.lock, Request: core.Request{Sent: now}}
 		result := r.readResponse(response{reply, err})
 		switch result.Answer {
@@ -244,7 +245,7 @@ func (l *Lease) passTo(ctx context.Context, owner string, ttl time.Duration, cal
 		again := c.clock.Now().Add(backoff.Delay(failures))
 		givesUp := l.lock.endsWait(result.err) || result.Answer == core.Rejected || again >= until
 		if givesUp || c.clock.SleepUntil(ctx, again) != nil {
-			return unanswered, &UnavailableError{Op: "pass", Name: l.lock.name, Err: result.err} // also if ctx has ended, because the lease is over
+			return unanswered, &UnavailableError{Op: "pass", Name: l.lock.name, Err: result.err} // even if ctx is done, because the lease has ended
 		}
 	}
 }
@@ -261,7 +262,7 @@ func (l *Lock) sendPass(ctx context.Context, deadline core.Instant, transfer loc
 	return l.c.send(ctx, deadline, request)
 }
 
-// parseTicket returns the locks of a ticket as one lock of All.
+// parseTicket returns a ticket's locks as a multi-lock.
 func (c *Client) parseTicket(ticket string, opts []Option) (*Lock, error) {
 	opts = append(slices.Clip(opts), option(func(l *Lock) {
 		l.isReentrant = false
@@ -289,7 +290,7 @@ func (c *Client) parseTicket(ticket string, opts []Option) (*Lock, error) {
 	return all, all.err
 }
 
-// adoptParts adopts the locks of a ticket in the order of their names, so the first one decides among several adopters.
+// adoptParts adopts a ticket's locks in name order, so the first lock decides a race between adopters.
 func adoptParts(ctx context.Context, locks []*Lock) (parts []*Lease, err error) {
 	mode := acquireMode{isReleasedByCall: true, defersMaxHold: true, until: core.Never} // Close must not release what belongs to the ticket
 	for _, l := range locks {
@@ -350,8 +351,8 @@ func freeTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 	locks[0].c.abandonParts(ctx, adopted)
 }
 
-// restoreTicket gives the adopted locks back to the ticket, and waits a little for that. It restores the first
-// lock last, because an adopter that gets that lock must find all the others.
+// restoreTicket returns the adopted locks to the ticket, and waits briefly for the result. It restores the first lock
+// last, because an adopter that acquires it must find all the others.
 func restoreTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 	c := locks[0].c
 	firstKey := locks[0].key()
@@ -360,7 +361,7 @@ func restoreTicket(ctx context.Context, locks []*Lock, adopted []*Lease) {
 	ctx = context.WithoutCancel(ctx)
 	if len(adopted) > 0 {
 		c.startWithdrawal([]string{firstKey}, func() {
-			if len(adopted) < len(locks) { // the lock that has failed is given back already
+			if len(adopted) < len(locks) { // the failed lock is restored separately
 				c.withdrawals.await(ctx, c.clock, locks[len(adopted)].key(), core.Never)
 			}
 
@@ -401,8 +402,8 @@ func (s ticketSource) giveBack(ctx context.Context, lease *Lease) {
 	_ = backoff.Sleep(context.WithoutCancel(ctx), maxWithdrawal, restored) // the undo continues by itself
 }
 
-// startRestore starts an undo that gives the hold of an owner back to the ticket. It returns a channel that is closed
-// when that has succeeded, or has failed for the first time.
+// startRestore starts an undo that returns an owner's hold to the ticket. The returned channel is closed on success or
+// on the first failure.
 func (s ticketSource) startRestore(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered) <-chan struct{} {
 	c := l.c
 	u := newUndo(ctx, l, owner, unanswered, 0)

@@ -45,14 +45,14 @@ type undo struct {
 	endWithdrawal func() // unblocks a Try that is waiting for this undo
 }
 
-// maxUndos limits the undos of a client. The TTL frees the locks of further ones. It does not apply during Close, which
-// accepts no new calls and has to release every lock.
+// maxUndos limits a client's pending undos. Beyond it, locks are left to expire. The limit doesn't apply during Close,
+// which accepts no new calls and must release every lock.
 const maxUndos = 10_000
 
 // undos keeps track of a client's running undos.
 type undos struct {
 	running        map[*undo]struct{}
-	awaitingAnswer map[lockOwner]*undo // the undos whose owner has a request without an answer
+	awaitingAnswer map[lockOwner]*undo // undos whose owner has an unanswered request
 	dropped        int                 // how many undos were not started because of maxUndos
 	warnedAt       core.Instant
 }
@@ -70,7 +70,7 @@ func newUndo(ctx context.Context, l *Lock, owner string, unanswered core.Unanswe
 
 func (u *undo) id() lockOwner { return lockOwner{u.lock.key(), u.owner} }
 
-// undoLocked makes an undo with newUndo, and starts it.
+// undoLocked creates and starts an undo.
 func (c *Client) undoLocked(ctx context.Context, l *Lock, owner string, unanswered core.Unanswered, used uint64) {
 	c.startUndoLocked(newUndo(ctx, l, owner, unanswered, used))
 }
@@ -94,7 +94,7 @@ func (c *Client) startUndoLocked(u *undo) {
 	u.schedule(now)
 }
 
-// countDroppedUndoLocked counts an undo that does not fit, and logs the count once a second at most.
+// countDroppedUndoLocked counts an undo dropped because of maxUndos, and logs the count at most once a second.
 func (c *Client) countDroppedUndoLocked(now core.Instant) {
 	c.undos.dropped++
 	if count := c.undos.dropped; count == 1 || now.Sub(c.undos.warnedAt) >= time.Second {
@@ -122,13 +122,13 @@ func (c *Client) handleStaleReply(ctx context.Context, l *Lock, owner string, r 
 			u.schedule(c.clock.Now())
 		}
 	case (r.Answer == core.Granted || r.Answer == core.Held) && !c.isReleasing(id):
-		// The undo ran first: the owner may have the lock, or a queue position, since then.
+		// The undo ran first, so the owner may since have acquired the lock or a queue position.
 		c.undoLocked(ctx, l, owner, core.Unanswered{}, r.Grant.Last)
 	}
 }
 
-// isReleasing reports whether a release of the owner is being retried. No undo may run beside it, or the
-// release would find the lock gone.
+// isReleasing reports whether the owner's release is being retried. An undo must not run concurrently, or the release
+// would find the lock missing.
 func (c *Client) isReleasing(id lockOwner) bool {
 	_, found := c.releasing[id]
 	return found
@@ -222,7 +222,7 @@ func (u *undo) logIfUnreleased() {
 	}
 }
 
-// sendRelease gives up whatever the owner has: the lock or a queue position. The caller must not hold c.mu.
+// sendRelease releases the owner's lock or queue position. The caller must not hold c.mu.
 func (u *undo) sendRelease(ctx context.Context, deadline core.Instant) (lockproto.ReleaseReply, error) {
 	l := u.lock
 	c := l.c
@@ -247,13 +247,13 @@ func (u *undo) sendRelease(ctx context.Context, deadline core.Instant) (lockprot
 type withdrawal struct {
 	until core.Instant
 	ended chan struct{}
-	end   func() // is called, once or more, when the withdrawal has succeeded or failed
+	end   func() // called on success or failure; idempotent
 }
 
-// maxWithdrawal is how long after its start a withdrawal holds up a Try.
+// maxWithdrawal limits how long a withdrawal can block a Try, measured from the withdrawal's start.
 const maxWithdrawal = 500 * time.Millisecond
 
-// withdrawals has a client's running withdrawals, by the key of the lock. The zero value is ready, and is safe for
+// withdrawals tracks a client's active withdrawals by Redis key. The zero value is ready to use, and is safe for
 // concurrent use.
 type withdrawals struct {
 	count atomic.Int32 // lets Try skip the mutex if there are none
@@ -301,7 +301,7 @@ func (ws *withdrawals) await(ctx context.Context, clk *clock.Clock, key string, 
 	begun := slices.Clone(ws.byKey[key])
 	ws.mu.Unlock()
 	for _, w := range begun {
-		_ = backoff.Sleep(ctx, clk.Until(min(until, w.until)), w.ended) // the caller notices the end of ctx
+		_ = backoff.Sleep(ctx, clk.Until(min(until, w.until)), w.ended) // the caller checks ctx
 	}
 
 	return len(begun) > 0
@@ -334,7 +334,7 @@ func (c *Client) startWithdrawal(keys []string, giveBack func()) {
 
 		giveBack()
 	})
-	if !isStarted { // Close has given up, so the TTL frees the locks
+	if !isStarted { // Close has timed out, so the locks are left to expire
 		end()
 	}
 }

@@ -32,14 +32,14 @@ type waitQueue struct {
 	isContended bool         // the lock has been held since the queue was opened, even if no reply named the holder
 	heldUntil   core.Instant // when the last hold of the process has ended, unless an outage has ended it
 
-	last answer       // the server's last answer
+	last answer       // the last response from Redis
 	sent core.Instant // when the last request was sent
 }
 
-// An answer is what a process has learned about a lock that it waits for.
+// An answer is the last known state of a lock that this process is waiting for.
 type answer struct {
 	held *HeldError // the holder
-	err  error      // why Redis has given no usable answer
+	err  error      // why the request failed
 	at   core.Instant
 }
 
@@ -110,7 +110,7 @@ func (wq *waitQueue) ask(now core.Instant) {
 	if !wq.core.HasTrouble() && c.health.Failure(key) == nil {
 		r := wq.nextRequest(now, core.SentInBackground, core.Never)
 		ctx := wq.backgroundCtx
-		c.tasks.StartAwaited(func() { wq.sendRequest(ctx, &r) }) // Close has to undo what the request takes
+		c.tasks.StartAwaited(func() { wq.sendRequest(ctx, &r) }) // Close must release what the request acquires
 		return
 	}
 
@@ -159,7 +159,7 @@ func (wq *waitQueue) handleResult(now core.Instant, r *acquireRequest, result ac
 // applyAnswer executes the action that follows a reply. It saves the reply for the errors of calls that time out.
 func (wq *waitQueue) applyAnswer(now core.Instant, action core.Action, r *acquireRequest, result acquireResult) {
 	h := wq.core.Hold()
-	isOutdated := h != nil && h.Owner == r.Owner // the owner has got the lock meanwhile
+	isOutdated := h != nil && h.Owner == r.Owner // the owner has since acquired the lock
 	if !isOutdated {
 		switch {
 		case result.Answer == core.Granted && now < r.Kind.Terms.Until(r.Sent): // another request may follow to adjust the TTL
@@ -208,7 +208,7 @@ func (wq *waitQueue) awaitLateGrant(f *asyncRequest) {
 	}
 }
 
-// apply carries out a decision of core.WaitQueue.
+// apply executes an action from core.WaitQueue.
 func (wq *waitQueue) apply(now core.Instant, action core.Action) {
 	c := wq.lock.c
 	if action.Ask || !wq.core.IsAsking() {
@@ -281,7 +281,7 @@ func (wq *waitQueue) serve(now core.Instant, w *core.Waiter) {
 	waiter.accept(h, now, wasContended)
 }
 
-// dropHold makes the waiters ask the server, because the hold has ended without a release.
+// dropHold makes the waiters contact Redis after a hold has ended without a release.
 func (wq *waitQueue) dropHold(now core.Instant, h *hold) {
 	if h.core == wq.core.Hold() && h.core.Lease.End() != core.Expired {
 		wq.heldUntil = now
@@ -309,7 +309,7 @@ func (wq *waitQueue) holder(now core.Instant) *HeldError {
 	return h.Lease.Holder.(*hold).current.heldErrorLocked(now)
 }
 
-// lastAnswer returns the holder of the lock, and why there is no usable answer, as far as they are known.
+// lastAnswer returns the lock's holder and the last Redis error, if known.
 func (wq *waitQueue) lastAnswer(now core.Instant) answer {
 	c := wq.lock.c
 	silence := now.Sub(wq.sent)

@@ -44,12 +44,12 @@ func (r *runner) runWithRetries(ctx, leaseCtx context.Context, lease *lockkeeper
 			}
 
 			// Withdraw the retry by recording the same attempt again, this time as final.
-			if run.stop != nil { // an operator has stopped the run during the pause
+			if run.stop != nil { // an operator stopped the run during the retry delay
 				outcome, jobErr = afterStop(run.stop, outcome, jobErr)
 				err = r.finish(leaseCtx, &run, Stopped, fmt.Errorf("%w before attempt %d of %d", &StopError{*run.stop}, n+1, r.Retries+1), noRetry)
 			} else {
 				outcome = outcomeWithoutRetry(ctx, leaseCtx, outcome, jobErr, err)
-				withdrawErr := r.finish(leaseCtx, &run, outcome, jobErr, noRetry) // also after an error
+				withdrawErr := r.finish(leaseCtx, &run, outcome, jobErr, noRetry) // even after an error
 				if err == nil {
 					err = withdrawErr
 				}

@@ -13,7 +13,7 @@ const headStart = 2 * time.Second
 // A failure is a run whose final attempt failed on this scheduler. The zero value means no failure.
 type failure struct {
 	run jobstore.RunName
-	at  time.Time // by the clock of this scheduler
+	at  time.Time // on this scheduler's clock
 }
 
 // peers describes the other live schedulers that can run a job.
@@ -22,7 +22,7 @@ type peers struct {
 	behind time.Duration // how far the slowest of their clocks is behind that of this scheduler
 }
 
-// headStartLeft returns for how much longer this scheduler leaves a run to its peers.
+// headStartLeft returns how much longer this scheduler yields a run to its peers.
 func (f failure) headStartLeft(j *Job, run plannedRun, st jobstore.State, now time.Time, p peers) time.Duration {
 	if f.at.IsZero() || run.Kind == "" || !p.exist {
 		return 0

@@ -55,7 +55,7 @@ func (r *runner) followFormer(ctx context.Context) (jobstore.State, error) {
 	}
 
 	if own.DoneUntil == 0 && former.When == r.When.String() {
-		r.memory.learnTick(former.DoneUntil, former.ZonedTick) // so that a tick is caught up that fell between the old scheduler and this one
+		r.memory.learnTick(former.DoneUntil, former.ZonedTick) // catch up a tick that fell between the old scheduler and this one
 	}
 
 	switch {
@@ -78,7 +78,7 @@ func sharePause(ctx context.Context, paused *runner, p jobstore.Pause, other *ru
 	return other.store.Pause(ctx, other.Name, p)
 }
 
-// leadUnderBothNames is lead for a job with a former name. It waits until no scheduler leads under that name.
+// leadUnderBothNames is like lead, but first waits until the former name has no leader.
 func (r *runner) leadUnderBothNames(ctx, leaseCtx context.Context, lease *lockkeeper.Lease) error {
 	return r.former.election.Run(leaseCtx, func(leaseCtx context.Context, formerLease *lockkeeper.Lease) error {
 		r.formerLease = formerLease
@@ -91,8 +91,8 @@ type elsewhereError struct{ error }
 
 func (e elsewhereError) Unwrap() error { return e.error }
 
-// runUnderFormerName runs the job while it holds the lock of the former name, unless the tick has run under
-// that name. If Redis knows nothing of that name, no scheduler has it, and the job just runs.
+// runUnderFormerName runs the job while holding the former name's lock, unless the tick has already run under that
+// name. If Redis has no record of the name, no scheduler uses it, and the job runs directly.
 func (r *runner) runUnderFormerName(ctx context.Context, t Tick) error {
 	former := r.former
 	found, err := former.inspectWithRetries(ctx)
@@ -117,7 +117,7 @@ func (r *runner) runUnderFormerName(ctx context.Context, t Tick) error {
 		return former.explainWait(ctx, t, err)
 	}
 
-	defer func() { _ = lease.Release(context.WithoutCancel(ctx)) }() // after an error, its TTL frees it
+	defer func() { _ = lease.Release(context.WithoutCancel(ctx)) }() // on error, the lock expires with its TTL
 	defer r.lengthenTTL(ctx, lease, r.When.Next(t.Scheduled))()
 
 	if err := r.reportLoss(ctx, former, lease); err != nil {
@@ -129,7 +129,7 @@ func (r *runner) runUnderFormerName(ctx context.Context, t Tick) error {
 
 // explainWait returns the result of a run that failed to acquire the former name's lock.
 func (r *runner) explainWait(ctx context.Context, t Tick, err error) error {
-	found, _ := r.inspect(context.WithoutCancel(ctx), 1, 0) // without an answer, the tick may be lost
+	found, _ := r.inspect(context.WithoutCancel(ctx), 1, 0) // on error, the tick may be lost
 	if !t.Triggered && found.LastClaimed >= t.Scheduled.UnixMilli() {
 		return elsewhereError{fmt.Errorf("%w by another process, which has begun it under the former name %s", ErrDone, r.Name)}
 	}

@@ -228,7 +228,7 @@ func (j *Job) checkFormerName() error {
 	return checkName("former name", j.FormerName, "{}")
 }
 
-// checkName refuses names that can't be part of a key.
+// checkName rejects names that can't be part of a Redis key.
 func checkName(what, name, not string) error {
 	if name == "" || len(name) > 100 || strings.ContainsAny(name, not) || strings.ContainsFunc(name, func(r rune) bool {
 		return unicode.IsControl(r) || unicode.IsSpace(r)
@@ -261,7 +261,7 @@ func (j *Job) hasSettingsOf(other Job) bool {
 	return hashOf([]Job{*j}) == hashOf([]Job{other}) && j.FormerName == other.FormerName && j.DiscardOutput == other.DiscardOutput
 }
 
-// hashOf returns a short hash of all settings that must be the same on all machines.
+// hashOf returns a short hash of the settings that must match on all hosts.
 func hashOf(jobs []Job) string {
 	h := sha256.New()
 	for _, j := range slices.SortedFunc(slices.Values(jobs), func(a, b Job) int { return cmp.Compare(a.Name, b.Name) }) {

@@ -19,7 +19,7 @@ import (
 // during each run.
 
 const (
-	// reconnectTime is how long other schedulers get after an outage to tell Redis what they know.
+	// reconnectTime is how long other schedulers get to restore their state to Redis after an outage.
 	reconnectTime = 3 * time.Second
 
 	// alivePoll is how often a scheduler checks on a run that is alive but has no lock.
@@ -46,7 +46,7 @@ func (r *runner) alive() jobstore.Alive {
 	return jobstore.Alive{ID: current.id, For: time.Until(current.lease.Deadline())}
 }
 
-// watch reports the job's last run if it is lost, and returns when to look again.
+// watch reports the job's last run if it is lost, and returns when to check again.
 func (r *runner) watch(ctx context.Context, run plannedRun) (time.Duration, error) {
 	var none jobstore.Attempt
 	switch {
@@ -64,7 +64,7 @@ func (r *runner) watch(ctx context.Context, run plannedRun) (time.Duration, erro
 // watchLock reports an unsettled run if its lock is free, and returns when to check again. named is r or r.former.
 func (r *runner) watchLock(ctx context.Context, named *runner) (time.Duration, error) {
 	lock, err := r.locks.Inspect(ctx, jobstore.LockName(r.cfg.Name, named.Name))
-	afterExpiry := max(lock.Left+lostRaceDelay, time.Second) // look again just after the lock would expire
+	afterExpiry := max(lock.Left+lostRaceDelay, time.Second) // check again just after the lock would expire
 	if err != nil {
 		return afterExpiry, err
 	}
@@ -130,7 +130,7 @@ func (r *runner) reportLoss(ctx context.Context, named *runner, lease *lockkeepe
 		return nil
 	}
 
-	if end, isMissing := named.memory.missingEnd(found.State); isMissing && end.IsDone { // this scheduler knows the end that Redis lacks
+	if end, isMissing := named.memory.missingEnd(found.State); isMissing && end.IsDone { // this scheduler has the outcome that Redis is missing
 		_, err := r.store.Finish(ctx, named.Name, end)
 		return err
 	}

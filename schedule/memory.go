@@ -20,7 +20,7 @@ type memory struct {
 	ownEnd      jobstore.Finish  // the outcome of this scheduler's last run
 }
 
-// learn notes a state that Redis has returned.
+// learn records a state read from Redis.
 func (m *memory) learn(st jobstore.State) {
 	if st.DoneUntil != st.Created || st.NowMicros/1000-st.Created >= recoveryWindow.Milliseconds() { // else another scheduler may still know a later tick
 		m.learnTick(st.DoneUntil, st.ZonedTick)
@@ -33,7 +33,7 @@ func (m *memory) learn(st jobstore.State) {
 	m.reported = cmp.Or(st.Reported, m.reported)
 	m.known.Running = nil
 	if run := st.Running; run != nil && run.Kind == jobstore.Tick && run.Number <= st.DoneUntil && st.NowMicros/1000-st.Started >= watchAfter.Milliseconds() {
-		m.known.Running = run // a younger one has probably ended by the time that Redis loses it
+		m.known.Running = run // a more recent run will probably end before Redis loses it
 	}
 
 	if st.PauseChange.IsAfter(m.known.PauseChange) {
@@ -69,7 +69,7 @@ func (m *memory) learnTick(last int64, zonedTick cron.ZonedTick) {
 	}
 }
 
-// learnMissed notes a tick that has missed its deadline, and returns the latest such tick.
+// learnMissed records a tick that missed its deadline, and returns the latest such tick.
 func (m *memory) learnMissed(tick int64) int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -78,7 +78,7 @@ func (m *memory) learnMissed(tick int64) int64 {
 	return m.lastMissed
 }
 
-// learnDone notes that a run must not begin again.
+// learnDone records that a run must not start again.
 func (m *memory) learnDone(run jobstore.RunName, zonedTick cron.ZonedTick) {
 	if run.Kind == jobstore.Tick {
 		m.learnTick(max(run.Number, zonedTick.Last), zonedTick)
@@ -91,7 +91,7 @@ func (m *memory) learnDone(run jobstore.RunName, zonedTick cron.ZonedTick) {
 	m.known.ClaimedTrigger = run.Number
 }
 
-// learnEnd notes how this scheduler has ended a run.
+// learnEnd records the outcome of a run on this scheduler.
 func (m *memory) learnEnd(end jobstore.Finish) {
 	if end.IsDone {
 		m.learnDone(end.RunName, end.ZonedTick)

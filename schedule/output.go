@@ -28,13 +28,13 @@ type Output struct {
 	Absence Absence
 }
 
-// absenceOf returns why Redis has no output of a run, or "" if it can't tell.
+// absenceOf returns why Redis has no output for a run, or "" if the reason is unknown.
 func absenceOf(st jobstore.State, run *jobstore.Run) Absence {
 	if absence, found := st.AbsenceOf(run.ID); found {
 		return Absence(absence)
 	}
 
-	if run.Fence > st.Stoppable { // the versions that send output are those that hear a stop
+	if run.Fence > st.Stoppable { // versions that don't support stop requests don't upload output either
 		return OutputUnsupported
 	}
 
@@ -57,7 +57,7 @@ func (s *Scheduler) Output(ctx context.Context, job, run string, offset int64) (
 		return Output{}, fmt.Errorf("schedule: offset %d: must not be negative", offset)
 	}
 
-	found, err := r.findRun(ctx, run) // first, because a process sends all output before it records the end
+	found, err := r.findRun(ctx, run) // read first, because a scheduler uploads all output before recording the outcome
 	if err != nil {
 		return Output{}, err
 	}
@@ -82,7 +82,7 @@ func (s *Scheduler) Output(ctx context.Context, job, run string, offset int64) (
 	return out, nil
 }
 
-// cutOutput returns the part of some blocks that was asked for. They begin at the offset from.
+// cutOutput returns the requested part of text, which starts at byte offset from.
 func cutOutput(run Run, from int64, text string, offset int64) Output {
 	end := from + int64(len(text))
 	if offset >= end {
@@ -118,7 +118,8 @@ func (s *Scheduler) DeleteOutput(ctx context.Context, job string) error {
 	return s.store.DeleteOutput(ctx, job)
 }
 
-// findRun returns the attempt with an ID, or for "" the latest one. One whose process has died is Lost.
+// findRun returns the attempt with the given ID, or the latest if id is empty. Its outcome is Lost if its scheduler
+// crashed.
 func (r *runner) findRun(ctx context.Context, id string) (jobstore.Run, error) {
 	for _, n := range []int{2, historyPageSize} { // most callers want one of the latest
 		found, err := r.inspect(ctx, n, 0)
@@ -136,7 +137,7 @@ func (r *runner) findRun(ctx context.Context, id string) (jobstore.Run, error) {
 		}
 
 		if id == "" && len(runs) > 1 && runs[0].Attempt == runs[1].Attempt {
-			runs = runs[1:] // the first one is no attempt: it records a stop during the pause after one
+			runs = runs[1:] // the first entry isn't an attempt: it records a stop during a retry delay
 		}
 
 		if i := slices.IndexFunc(runs, func(run jobstore.Run) bool { return id == "" || run.ID == id }); i >= 0 {

@@ -13,27 +13,26 @@ const (
 	// uploadEvery is how often a scheduler sends the new output of its runs.
 	uploadEvery = 500 * time.Millisecond
 
-	// One request has the output of at most maxUploadRuns runs. No further run is added once it has
-	// maxUploadBytes.
+	// A request carries the output of at most maxUploadRuns runs, and is full once it reaches maxUploadBytes.
 	maxUploadRuns  = 50
 	maxUploadBytes = 256 << 10
 
-	// maxUploadWait is how long the end of a run waits for its last output to reach Redis.
+	// maxUploadWait is how long a finished run waits for its remaining output to reach Redis.
 	maxUploadWait = 2 * time.Second
 
-	// maxUploadTries is how often the output of a run that has ended is sent until it is given up.
+	// maxUploadTries limits the attempts to upload a finished run's output.
 	maxUploadTries = 10
 )
 
-// An uploader sends the output of a scheduler's runs to Redis. It has one request in flight, and a run adds
-// little more than MaxOutput to it, so no amount of output takes the connections that renewals need.
+// An uploader sends run output to Redis. It keeps one request in flight, with little more than MaxOutput per run, so
+// that heavy output can't starve renewals of connections.
 type uploader struct {
 	store *jobstore.Store
 	cfg   *Config
-	wake  chan struct{} // gets a value when a run has new output, or has ended
+	wake  chan struct{} // signaled when a run writes output or ends
 
 	mu     sync.Mutex
-	unsent []*outputBuffer // those with bytes that Redis does not have
+	unsent []*outputBuffer // buffers with output to upload
 }
 
 // An outputBuffer is the Tick.Output of one attempt. It keeps the last blocks, and never waits for Redis.
@@ -45,9 +44,9 @@ type outputBuffer struct {
 	bytes    []byte
 	start    int64         // the offset of bytes, a multiple of jobstore.OutputBlock
 	sent     int64         // the offset up to which Redis has the output
-	failures int           // of requests since the run has ended
-	isQueued bool          // the uploader has it, in unsent or in a request
-	flushed  chan struct{} // not nil once the run has ended; gets a value after each request
+	failures int           // failed uploads since the run ended
+	isQueued bool          // in uploader.unsent or in flight
+	flushed  chan struct{} // non-nil once the run has ended; signaled after each request
 }
 
 func (b *outputBuffer) Write(p []byte) (int, error) {
@@ -78,13 +77,13 @@ func (b *outputBuffer) Write(p []byte) (int, error) {
 
 func (b *outputBuffer) end() int64 { return b.start + int64(len(b.bytes)) }
 
-// firstKept returns the offset of the first block that is kept of an output with this length.
+// firstKept returns the offset of the first retained block, given the output's total length.
 func firstKept(length int64) int64 { return blockStart(max(0, length-MaxOutput)) }
 
 func blockStart(offset int64) int64 { return offset - offset%jobstore.OutputBlock }
 
-// close sends the rest of the output, and waits until Redis has it, a request has failed, or
-// maxUploadWait has passed. Later writes are dropped. Another call starts over, also with output that was given up.
+// close flushes the remaining output, and waits for success, a failed request or maxUploadWait. Later writes are
+// discarded. Calling it again retries the upload, even if it was abandoned.
 func (b *outputBuffer) close() {
 	b.mu.Lock()
 	b.failures = 0
@@ -111,7 +110,7 @@ func (b *outputBuffer) close() {
 	}
 }
 
-// unsentBlocks returns the bytes that Redis does not have.
+// unsentBlocks returns the output that hasn't been uploaded.
 func (b *outputBuffer) unsentBlocks() jobstore.Blocks {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -121,8 +120,8 @@ func (b *outputBuffer) unsentBlocks() jobstore.Blocks {
 	return jobstore.Blocks{Job: b.job, Run: b.run, Keep: keep, From: from, Text: string(b.bytes[from-b.start:])}
 }
 
-// recordUpload notes the result of a request that had the output up to end. The output of a run that has
-// ended is given up if Redis refuses it, or stays silent.
+// recordUpload records the result of uploading the output up to end. A finished run's output is abandoned if Redis
+// rejects it or stays unresponsive.
 func (b *outputBuffer) recordUpload(end int64, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -163,8 +162,7 @@ func (u *uploader) enqueue(b *outputBuffer) {
 	nudge(u.wake)
 }
 
-// take removes the buffers that are to be sent now from the queue: all, or those whose runs have ended. It
-// reports whether others stay.
+// take dequeues the buffers of finished runs, or every buffer if all is set. It reports whether any remain.
 func (u *uploader) take(all bool) (due []*outputBuffer, othersWait bool) {
 	u.mu.Lock()
 	due = u.unsent
@@ -186,10 +184,9 @@ func (u *uploader) take(all bool) (due []*outputBuffer, othersWait bool) {
 	return due, len(later) > 0
 }
 
-// run sends output until ctx is canceled: that of a run in progress every uploadEvery, and the rest of a run that
-// has ended at once.
+// run uploads output until ctx is canceled: every uploadEvery during a run, and immediately when the run ends.
 func (u *uploader) run(ctx context.Context) {
-	var round <-chan time.Time // nil while no output waits
+	var round <-chan time.Time // nil while no output is pending
 	for isFailing := false; ; {
 		all := false
 		select {
@@ -246,7 +243,7 @@ func (u *uploader) upload(ctx context.Context, buffers []*outputBuffer) (err err
 	return err
 }
 
-// absenceOf returns why Redis would have no output of an attempt that has ended.
+// absenceOf returns the reason to report if a finished attempt's output is missing from Redis.
 func (j *Job) absenceOf(b *outputBuffer) Absence {
 	b.mu.Lock()
 	defer b.mu.Unlock()

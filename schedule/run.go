@@ -31,7 +31,7 @@ func (r *Run) IsEndKnown() bool {
 	return !r.Ended.IsZero() && !isUnreported
 }
 
-// runOf returns a stored run of a job as callers see it, and nil for nil.
+// runOf converts a stored run to the public type. It returns nil if r is nil.
 func runOf(job string, r *jobstore.Run) *Run {
 	if r == nil {
 		return nil
@@ -88,8 +88,7 @@ const (
 	OutputUnsupported Absence = "unsupported" // the scheduler's Lockkeeper version does not upload output
 )
 
-// afterStop returns the outcome and the error of a run that an operator has asked to stop. A run that has
-// done its work nevertheless stays a success.
+// afterStop returns a run's outcome and error after a stop request. A run that completed anyway remains a success.
 func afterStop(stop *Stop, outcome Outcome, err error) (Outcome, error) {
 	cause := &StopError{*stop}
 	if outcome == OK {

@@ -10,11 +10,11 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 )
 
-// ttlSlack is how long before the following tick a longer TTL ends, since clocks differ and requests take time.
+// ttlSlack is how long before the next tick an extended TTL expires, to allow for clock skew and latency.
 const ttlSlack = time.Second
 
-// lengthenTTL gives the lock of a guarded run Config.RunTTL, until stop is called. The added time never reaches the
-// following tick, which is zero if there is none, so a crash delays that tick no more than with the client's TTL.
+// lengthenTTL extends a guarded run's lock to Config.RunTTL until stop is called. The extension ends before the
+// following tick (zero if there is none), so it doesn't add to that tick's delay after a crash.
 func (s *shared) lengthenTTL(ctx context.Context, lease *lockkeeper.Lease, following time.Time) (stop func()) {
 	left := func() time.Duration {
 		if following.IsZero() {
@@ -31,7 +31,7 @@ func (s *shared) lengthenTTL(ctx context.Context, lease *lockkeeper.Lease, follo
 
 	ctx, cancel := context.WithCancel(ctx)
 	extend := func(ttl time.Duration) {
-		// After other errors the next renewal asks for this TTL, or the run hears of the loss.
+		// After any other error, either the next renewal requests this TTL or the run is notified of the lost lease.
 		if err := lease.Extend(ctx, ttl); errors.Is(err, lockkeeper.ErrInvalid) {
 			s.cfg.Logger.Warn("can't apply the run TTL; using the client's TTL", "schedule", s.cfg.Name, "error", err)
 		}
@@ -43,11 +43,11 @@ func (s *shared) lengthenTTL(ctx context.Context, lease *lockkeeper.Lease, follo
 		}
 
 		for left() > long && ctx.Err() == nil {
-			_ = sleep(ctx, min(left()-long, long)) // in steps, because the wall clock may be set
+			_ = sleep(ctx, min(left()-long, long)) // sleep in steps, because the wall clock may jump
 		}
 
 		extend(max(usual, min(long, left())))
-		extend(usual) // Redis keeps the time that it has granted
+		extend(usual) // this doesn't shorten the time already granted
 	})
 	return func() {
 		cancel()

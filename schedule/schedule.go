@@ -29,10 +29,10 @@ type Scheduler struct {
 	started     atomic.Pointer[jobSet] // the last set whose runners were started; other schedulers see this one
 	reloadError atomic.Value           // a string; see SetReloadError
 
-	observes bool // it has only the names of the jobs
+	observes bool // an observer, which has only the job names
 
 	refreshed   int         // where refresh continues
-	isListening atomic.Bool // requests of operators arrive as messages
+	isListening atomic.Bool // subscribed to operator requests
 }
 
 // New returns a Scheduler for the given jobs, without contacting Redis. It validates cfg and the jobs, and
@@ -65,7 +65,7 @@ func (s *Scheduler) forEach(jobs []*runner, f func(i int, r *runner) error) erro
 	return s.store.ForEach(len(jobs), func(i int) error { return f(i, jobs[i]) })
 }
 
-// job returns the job of a name, or nil.
+// job returns the named job, or nil.
 func (s *Scheduler) job(name string) *runner { return s.set.Load().byName[name] }
 
 // findJob returns the job that a caller has named, or an error that matches ErrNoJob.
@@ -111,7 +111,7 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	})
 	wg.Go(func() { s.runJobs(work, cancel, startReports) })
 	wg.Go(func() { s.listen(work) })
-	uploading, endUploads := context.WithCancel(context.WithoutCancel(ctx)) // runs write while they end
+	uploading, endUploads := context.WithCancel(context.WithoutCancel(ctx)) // runs may write output during shutdown
 	var uploads sync.WaitGroup
 	uploads.Go(func() { s.uploader.run(uploading) })
 	wg.Wait()
@@ -132,12 +132,12 @@ func (s *Scheduler) listen(ctx context.Context) {
 			s.isListening.Store(true)
 			nudge(s.heartbeatNow)
 			for _, r := range s.jobs() {
-				nudge(r.wake) // a message may have come before
+				nudge(r.wake) // a notification may have been missed
 			}
 		}, func(name string) {
 			if r := s.set.Load().find(name); r != nil {
 				nudge(r.wake)
-				if r.awaited.Load() == nil { // a standby has to know of a pause and its end too
+				if r.awaited.Load() == nil { // a standby must track pauses and resumes too
 					r.isStale.Store(true)
 					nudge(s.changed)
 				}

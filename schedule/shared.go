@@ -21,8 +21,8 @@ type shared struct {
 	changed      chan struct{} // requests a sync of the jobs with isStale set
 
 	set        atomic.Pointer[jobSet]          // from New, or the last Reload
-	roster     atomic.Pointer[jobstore.Roster] // as it was read last
-	rosterRead atomic.Int64                    // when updateRoster last asked, in s
+	roster     atomic.Pointer[jobstore.Roster] // the last roster read
+	rosterRead atomic.Int64                    // when updateRoster last polled, in seconds
 }
 
 func newShared(locks *lockkeeper.Client, cfg Config) *shared {
@@ -39,7 +39,7 @@ func newShared(locks *lockkeeper.Client, cfg Config) *shared {
 	return s
 }
 
-// updateRoster reads the live schedulers, at most once a second. After an error, the last ones count.
+// updateRoster reads the live schedulers, at most once a second. On error, it keeps the previous roster.
 func (s *shared) updateRoster(ctx context.Context) {
 	if now := time.Now().Unix(); s.rosterRead.Swap(now) == now {
 		return
@@ -50,7 +50,7 @@ func (s *shared) updateRoster(ctx context.Context) {
 	}
 }
 
-// ablePeers describes the other live schedulers, apart from those that say that they can't run a job.
+// ablePeers describes the other live schedulers, excluding those that report being unable to run the job.
 func (s *shared) ablePeers(job string) (p peers) {
 	var own, slowest time.Duration
 	for _, m := range s.roster.Load().Schedulers {

@@ -28,13 +28,13 @@ type Stop struct {
 	At     time.Time `json:"at,omitzero"` // set by Scheduler.Stop from the Redis clock
 }
 
-// maxStopNote is how many bytes of the user and the reason the history keeps.
+// maxStopNote limits the bytes of a stop request's user and reason that are stored in the history.
 const maxStopNote = 400
 
-// stopWords follow the user in the line that the history has about a request.
+// stopWords follows the user's name in the history entry for a stop request.
 const stopWords = " asked to stop it"
 
-// isStopNote reports whether the error of a run has only the line of Stop.String.
+// isStopNote reports whether a run's error consists only of the result of Stop.String.
 func isStopNote(text string) bool {
 	_, reason, found := strings.Cut(text, stopWords)
 	return found && (reason == "" || strings.HasSuffix(reason, ")") || strings.HasSuffix(reason, " ..."))

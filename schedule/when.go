@@ -86,8 +86,7 @@ func (e every) Check() error {
 	return nil
 }
 
-// latest returns the last tick after an instant that is not later than now, or the zero time. It does not
-// walk through all ticks of a long time without runs.
+// latest returns the last tick in (after, now], or the zero time. It avoids iterating over every tick of a long gap.
 func latest(w When, after, now time.Time) time.Time {
 	from := after
 	for back := time.Minute; now.Add(-back).After(after); back *= 2 {
@@ -109,7 +108,7 @@ func latest(w When, after, now time.Time) time.Time {
 	}
 }
 
-// A foreignWhen is the text of another program's own When.
+// A foreignWhen is the description of another program's custom When.
 type foreignWhen string
 
 func (foreignWhen) Next(time.Time) time.Time { return time.Time{} }
@@ -148,7 +147,7 @@ func parseWhen(text string) When {
 	return foreignWhen(text)
 }
 
-// inWords describes a When in plain words; "" for a program's own When.
+// inWords returns a human-readable description of w, or "" for a custom When.
 func inWords(w When) string {
 	switch w := w.(type) {
 	case every:

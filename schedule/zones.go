@@ -29,7 +29,7 @@ func (i Instant) String() string {
 	return at + " on " + strings.Join(i.Who, " and ")
 }
 
-// A view is a time zone as in the databases of some schedulers.
+// A view is a time zone as defined by the time zone database of one group of schedulers.
 type view struct {
 	zone cron.Offsets
 	job  *Job       // the job in that zone
@@ -38,9 +38,9 @@ type view struct {
 	who  []string
 }
 
-// instants returns the instants of the next tick that differs between hosts, the earliest first. If
-// there is none, it returns those of the last tick, if that ran at an instant that other hosts don't
-// have for it; or nil. ranBy is the label of the scheduler that ran that tick.
+// instants returns each host's time for the next tick on which hosts disagree, earliest first. If there is none, it
+// does the same for the last tick, or returns nil if they agree on that too. ranBy is the label of the scheduler that
+// ran the last tick.
 func (r *runner) instants(now time.Time, views []*view, unseen []string, st jobstore.State, ranBy string) []Instant {
 	list := nextDisagreement(now, views)
 	switch {
@@ -129,8 +129,7 @@ func nextDisagreement(now time.Time, views []*view) []Instant {
 	return nil
 }
 
-// lastDisagreement returns the instants of the last tick if some views have it at another instant than that of
-// its run, or nil.
+// lastDisagreement returns the instants of the last tick if any view disagrees with the one at which it ran, or nil.
 func lastDisagreement(st jobstore.State, ranBy string, views []*view) []Instant {
 	for _, v := range views {
 		due, isOther := v.cron.OtherInstant(st.ZonedTick)
@@ -146,8 +145,8 @@ func lastDisagreement(st jobstore.State, ranBy string, views []*view) []Instant 
 	return nil
 }
 
-// nextTick returns the next tick, at the earliest time that any host has for it; zero if there is
-// none. If no host has reported its zone, this scheduler's zone counts.
+// nextTick returns the earliest time that any host computes for the next tick, or zero if there is none. It uses this
+// scheduler's time zone data if no host has reported any.
 func (r *runner) nextTick(now time.Time, views []*view, st jobstore.State) (next time.Time) {
 	var jobs []*Job
 	for _, v := range views {
@@ -167,7 +166,7 @@ func (r *runner) nextTick(now time.Time, views []*view, st jobstore.State) (next
 	return next
 }
 
-// checkZones warns when hosts begin to have different times for a job.
+// checkZones warns when hosts start to disagree on a job's scheduled times.
 func (r *runner) checkZones(now time.Time, schedulers []jobstore.SchedulerInfo, st jobstore.State) {
 	views, unseen := r.views(schedulers, st)
 	list := r.instants(now, views, unseen, st, "another machine")
