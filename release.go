@@ -172,7 +172,7 @@ func (r *release) newMachine(ctx context.Context) (machine core.Release, graceEn
 	h := r.lease.hold
 	c := r.lease.lock.c
 	began := r.began
-	if answered := c.health.LastAnswer(); answered > began && c.health.Failure(h.lock.key()) == nil {
+	if answered := c.health.LastReply(); answered > began && c.health.Failure(h.lock.key()) == nil {
 		began = answered // while Redis responds, don't count time queued behind other releases of All or Close
 	}
 

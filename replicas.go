@@ -104,7 +104,7 @@ func (l *Lock) obtainReplicated(ctx context.Context, obtain obtainFunc, mode acq
 		err = lease.confirmGrant(ctx, until)
 		took := c.clock.Now().Sub(granted)
 		wasRushed := lease.wasContended && took < longSilence
-		watch.end(granted.Add(took), err, wasRushed, c.health.HadTimeToAnswer(took))
+		watch.end(granted.Add(took), err, wasRushed, c.health.HadTimeToReply(took))
 		if err == nil {
 			return lease, nil
 		}

@@ -233,7 +233,7 @@ const maxAsyncRequests = 64
 // limit, and is returned as the second result.
 func (r *acquireRequest) sendAndKeepOverdue(ctx context.Context, mode waitMode, limit core.Instant) (response, *asyncRequest) {
 	c := r.lock.c
-	if limit <= r.Deadline || !c.health.MayAnswerLate(r.lock.key(), r.Sent) || c.asyncRequests.Load() >= maxAsyncRequests {
+	if limit <= r.Deadline || !c.health.MayReplyLate(r.lock.key(), r.Sent) || c.asyncRequests.Load() >= maxAsyncRequests {
 		return r.send(ctx, mode), nil
 	}
 
@@ -245,7 +245,7 @@ func (r *acquireRequest) sendAndKeepOverdue(ctx context.Context, mode waitMode, 
 	case <-async.ended:
 		return async.response, nil
 	case <-timer.C:
-		return response{err: transport.ErrNoAnswer}, async
+		return response{err: transport.ErrNoReply}, async
 	}
 }
 
@@ -257,7 +257,7 @@ func (r *acquireRequest) sendWhileOverdue(ctx context.Context, overdue *asyncReq
 	case <-overdue.ended:
 	case <-async.ended:
 		// The second request finished first. Use its result, unless it failed immediately for lack of a connection.
-		if async.isAnswered() || script.Closed(async.response.err) || r.lock.c.clock.Now().Sub(r.Sent) >= transport.QuickAnswer {
+		if async.isAnswered() || script.Closed(async.response.err) || r.lock.c.clock.Now().Sub(r.Sent) >= transport.QuickReply {
 			return async.response, overdue
 		}
 

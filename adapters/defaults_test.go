@@ -76,7 +76,7 @@ func withDefaultClients(t *testing.T, test func(*testing.T, service)) {
 		runInBubble(t, name, func(t *testing.T, k *link) {
 			conn, closeClient := open(t, k, server.Addr())
 			t.Cleanup(closeClient)
-			test(t, service{k, warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(breaker.Router)}), closeClient, server})
+			test(t, service{k, warmClientOf(t, routerInBubble{inBubble{conn}, conn.(breaker.Router)}), closeClient, server})
 		})
 	}
 }

@@ -44,8 +44,8 @@ func crowd(t *testing.T, locks *lockkeeper.Client, lasts time.Duration) int32 {
 	return failed.Load()
 }
 
-// A gatedInBubble also shows the gates of its adapter.
-type gatedInBubble struct {
+// A routerInBubble also shows the breakers of its adapter.
+type routerInBubble struct {
 	inBubble
 	breaker.Router
 }
@@ -56,7 +56,7 @@ func TestCrowdThroughSilence(t *testing.T) {
 	for name, open := range overLink {
 		runInBubble(t, name, func(t *testing.T, k *link) {
 			conn := open(t, k, addr)
-			locks := warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(breaker.Router)})
+			locks := warmClientOf(t, routerInBubble{inBubble{conn}, conn.(breaker.Router)})
 			before := k.made.Load()
 			k.dead.Store(math.MaxInt32)
 			if failed := crowd(t, locks, 10*time.Second); failed != 1000 {
@@ -92,7 +92,7 @@ func TestStallKeepsIdleConnections(t *testing.T) {
 	} {
 		runInBubble(t, name, func(t *testing.T, k *link) {
 			conn, borrow, countIdle := open(t, k)
-			locks := warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(breaker.Router)})
+			locks := warmClientOf(t, routerInBubble{inBubble{conn}, conn.(breaker.Router)})
 			var borrowed []io.Closer
 			for range 30 {
 				borrowed = append(borrowed, borrow())
@@ -100,7 +100,7 @@ func TestStallKeepsIdleConnections(t *testing.T) {
 			for _, conn := range borrowed {
 				_ = conn.Close() // back to the pool
 			}
-			time.Sleep(time.Minute) // the gate forgets the first requests
+			time.Sleep(time.Minute) // the breaker forgets the first requests
 			k.dead.Store(math.MaxInt32)
 			crowd(t, locks, 5*time.Second)
 			if idle := countIdle(); idle < 24 {
@@ -117,11 +117,11 @@ func TestFullServerEndsAnOutage(t *testing.T) {
 		server := redistest.Start(t)
 		runInBubble(t, name, func(t *testing.T, k *link) {
 			conn := open(t, k, server.Addr())
-			locks := warmClientOf(t, gatedInBubble{inBubble{conn}, conn.(breaker.Router)})
+			locks := warmClientOf(t, routerInBubble{inBubble{conn}, conn.(breaker.Router)})
 			k.refuses.Store(true)
 			_, err := conn.Eval(t.Context(), "return redis.error_reply('BUSY a script runs')", []string{"key"}, nil)
 			require.Error(t, err, "the server was not busy")
-			require.Error(t, conn.(breaker.Router).Gate("key").Failure(), "the gate is open")
+			require.Error(t, conn.(breaker.Router).Gate("key").Failure(), "the breaker is closed")
 			assert.NoError(t, acquire(t, locks, "orders").Release(t.Context()))
 		})
 	}

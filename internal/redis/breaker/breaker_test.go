@@ -26,8 +26,8 @@ const (
 // A server answers each request after a round trip, unless it is silent or fails.
 type server struct {
 	script.Runner
-	gate  *breaker.Breaker
-	calls sync.WaitGroup
+	breaker *breaker.Breaker
+	calls   sync.WaitGroup
 
 	mu             sync.Mutex
 	isSilent       bool
@@ -42,7 +42,7 @@ func withServer(t *testing.T, poolSize int, test func(t *testing.T, s *server)) 
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := new(server)
-		s.gate = breaker.New(breaker.Client{Name: "test", Conn: s, PoolSize: poolSize, Ping: func(ctx context.Context, _ string, kind breaker.PingKind) error {
+		s.breaker = breaker.New(breaker.Client{Name: "test", Conn: s, PoolSize: poolSize, Ping: func(ctx context.Context, _ string, kind breaker.PingKind) error {
 			s.change(func() { s.pings = append(s.pings, kind) })
 			return s.answer(ctx)
 		}})
@@ -95,7 +95,7 @@ func (s *server) Eval(ctx context.Context, _ string, _, _ []string) (any, error)
 func (s *server) send(ctx context.Context, name string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	_, err := breaker.Send(ctx, s.gate, "key", name, func(ctx context.Context, name string) (any, error) {
+	_, err := breaker.Send(ctx, s.breaker, "key", name, func(ctx context.Context, name string) (any, error) {
 		s.change(func() { s.sent = append(s.sent, name) })
 		return nil, s.answer(ctx)
 	})
@@ -152,7 +152,7 @@ func TestBacklogGoesLastAndOpensFewConnections(t *testing.T) {
 		s.load("lost", roundTrip, 2*roundTrip, 400*ms)
 		old := s.load("old", ms, time.Second, time.Hour)
 		s.change(func() { s.isSilent = false })
-		for s.gate.Failure() != nil {
+		for s.breaker.Failure() != nil {
 			time.Sleep(ms)
 		}
 		s.forget()
@@ -223,7 +223,7 @@ func TestPiledUpRenewalsGoSoon(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		s.change(func() { s.isSilent = false })
-		for s.gate.Failure() != nil {
+		for s.breaker.Failure() != nil {
 			time.Sleep(ms)
 		}
 		began := time.Now()
@@ -245,8 +245,8 @@ func TestShortDeadlineCostsNoConnection(t *testing.T) {
 		}
 		var givenUp int
 		s.change(func() { givenUp = s.givenUp })
-		if givenUp > 0 || s.gate.Failure() != nil {
-			t.Errorf("%d requests were given up, and the gate is closed for %v", givenUp, s.gate.Failure())
+		if givenUp > 0 || s.breaker.Failure() != nil {
+			t.Errorf("%d requests were given up, and the breaker was tripped by %v", givenUp, s.breaker.Failure())
 		}
 	})
 }
@@ -280,14 +280,14 @@ func TestRefusalOfTheClientIsNoOutage(t *testing.T) {
 	withServer(t, 0, func(t *testing.T, s *server) {
 		refusal := errors.New("no tenant in the context")
 		s.change(func() { s.failure = refusal })
-		if err := s.send(t.Context(), "refused", time.Second); err != refusal || s.gate.Failure() != nil {
-			t.Errorf("after %v, the gate is closed for %v", err, s.gate.Failure())
+		if err := s.send(t.Context(), "refused", time.Second); err != refusal || s.breaker.Failure() != nil {
+			t.Errorf("after %v, the breaker was tripped by %v", err, s.breaker.Failure())
 		}
 		s.change(func() { s.failure = io.EOF })
 		_ = s.send(t.Context(), "cut", time.Second)
 		s.change(func() { s.failure = refusal })
 		if err := s.send(t.Context(), "after the outage", time.Second); breaker.IsUnsent(err) {
-			t.Errorf("a refused ping has kept the gate closed: %v", err)
+			t.Errorf("a refused ping has kept the breaker open: %v", err)
 		}
 	})
 }

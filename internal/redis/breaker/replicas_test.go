@@ -21,7 +21,7 @@ func TestHungReplicaTakesFewConnections(t *testing.T) {
 			s.calls.Go(func() {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
-				_, _, err := s.gate.EvalWait(ctx, waitRequest(200*ms), func(context.Context, breaker.WaitRequest) (any, int, error) {
+				_, _, err := s.breaker.EvalWait(ctx, waitRequest(200*ms), func(context.Context, breaker.WaitRequest) (any, int, error) {
 					s.change(func() { s.inFlight, s.peak = s.inFlight+1, max(s.peak, s.inFlight+1) })
 					defer s.change(func() { s.inFlight-- })
 					time.Sleep(200 * ms)
@@ -39,7 +39,7 @@ func TestHungReplicaTakesFewConnections(t *testing.T) {
 	})
 }
 
-// The WAIT commands block for so long that the gate suspects the server, and pings it.
+// The WAIT commands block for so long that the breaker suspects the server, and pings it.
 func TestWaitsLeaveHalfOfThePool(t *testing.T) {
 	for name, c := range map[string]struct{ poolSize, want int }{
 		"pool of 20": {20, 10},
@@ -65,7 +65,7 @@ func TestWaitsLeaveHalfOfThePool(t *testing.T) {
 					s.calls.Go(func() {
 						ctx, cancel := context.WithTimeout(t.Context(), 2500*ms)
 						defer cancel()
-						_, _, _ = s.gate.EvalWait(ctx, waitRequest(time.Second), frozenReplica)
+						_, _, _ = s.breaker.EvalWait(ctx, waitRequest(time.Second), frozenReplica)
 					})
 				}
 				s.calls.Wait()
@@ -91,7 +91,7 @@ func TestOptionalWaitsDoNotQueueBehindAFrozenReplica(t *testing.T) {
 		start := time.Now()
 		for range 200 {
 			s.calls.Go(func() {
-				if _, have, err := s.gate.EvalWait(optional, waitRequest(200*ms), frozenReplica); have != 0 || err != nil {
+				if _, have, err := s.breaker.EvalWait(optional, waitRequest(200*ms), frozenReplica); have != 0 || err != nil {
 					t.Errorf("got %d replicas and error %v, want 0 and nil", have, err)
 				}
 			})
@@ -104,7 +104,7 @@ func TestOptionalWaitsDoNotQueueBehindAFrozenReplica(t *testing.T) {
 		// A required WAIT still blocks. Once it succeeds, optional ones block again too.
 		healthyReplica := func(_ context.Context, r breaker.WaitRequest) (any, int, error) { return nil, r.Replicas, nil }
 		for i, ctx := range []context.Context{t.Context(), optional} {
-			if _, have, err := s.gate.EvalWait(ctx, waitRequest(200*ms), healthyReplica); have != 1 || err != nil {
+			if _, have, err := s.breaker.EvalWait(ctx, waitRequest(200*ms), healthyReplica); have != 1 || err != nil {
 				t.Errorf("request %d after recovery: got %d replicas and error %v, want 1 and nil", i, have, err)
 			}
 		}
@@ -116,13 +116,13 @@ func TestWaitOnADeadConnectionFreesItsPlace(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		s.calls.Go(func() {
-			_, _, _ = s.gate.EvalWait(ctx, waitRequest(200*ms), func(ctx context.Context, _ breaker.WaitRequest) (any, int, error) {
+			_, _, _ = s.breaker.EvalWait(ctx, waitRequest(200*ms), func(ctx context.Context, _ breaker.WaitRequest) (any, int, error) {
 				<-ctx.Done()
 				return nil, 0, ctx.Err()
 			})
 		})
 		time.Sleep(ms)
-		_, have, err := s.gate.EvalWait(ctx, waitRequest(200*ms), func(context.Context, breaker.WaitRequest) (any, int, error) { return nil, 1, nil })
+		_, have, err := s.breaker.EvalWait(ctx, waitRequest(200*ms), func(context.Context, breaker.WaitRequest) (any, int, error) { return nil, 1, nil })
 		if have != 1 || err != nil {
 			t.Errorf("the next request got %d replicas and error %v, want 1 and nil", have, err)
 		}

@@ -17,8 +17,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A frozenReplicaConn connects, through a gate, to a primary whose only replica acknowledges nothing.
-type frozenReplicaConn struct{ gate *breaker.Breaker }
+// A frozenReplicaConn connects, through a breaker, to a primary whose only replica acknowledges nothing.
+type frozenReplicaConn struct{ breaker *breaker.Breaker }
 
 func (*frozenReplicaConn) Eval(context.Context, string, []string, []string) (any, error) {
 	const info = "slave0:ip=127.0.0.1,port=1,state=online,offset=1,lag=0\nmaster_repl_offset:100"
@@ -31,7 +31,7 @@ func (c *frozenReplicaConn) EvalSha(ctx context.Context, sha string, keys, args 
 
 func (c *frozenReplicaConn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (any, int, error) {
 	request := breaker.NewWaitRequest(src, keys, args, replicas, timeout)
-	return c.gate.EvalWait(ctx, request, func(ctx context.Context, r breaker.WaitRequest) (any, int, error) {
+	return c.breaker.EvalWait(ctx, request, func(ctx context.Context, r breaker.WaitRequest) (any, int, error) {
 		if r.Replicas > 0 {
 			time.Sleep(r.Timeout)
 		}
@@ -58,7 +58,7 @@ func dialSentinel(context.Context, string, string) (net.Conn, error) {
 func TestOnlyPrimaryDoesNotQueueBehindAFrozenReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn := new(frozenReplicaConn)
-		conn.gate = breaker.New(breaker.Client{Conn: conn, PoolSize: 20})
+		conn.breaker = breaker.New(breaker.Client{Conn: conn, PoolSize: 20})
 		r := replication.NewReplicasWith(conn, replication.Policy{
 			Sentinel: &replication.SentinelConfig{Name: "m", Addrs: []string{"127.0.0.1:1"}, Dial: dialSentinel},
 		})
@@ -90,7 +90,7 @@ func TestCallAfterCloseLeavesNoSentinelConnection(t *testing.T) {
 			return conn, err
 		}
 		conn := new(frozenReplicaConn)
-		conn.gate = breaker.New(breaker.Client{Conn: conn, PoolSize: 20})
+		conn.breaker = breaker.New(breaker.Client{Conn: conn, PoolSize: 20})
 		r := replication.NewReplicasWith(conn, replication.Policy{
 			Sentinel: &replication.SentinelConfig{Name: "m", Addrs: []string{"127.0.0.1:1"}, Dial: dial},
 		})

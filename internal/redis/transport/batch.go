@@ -149,7 +149,7 @@ func (b *Batcher) run(ctx context.Context, need replication.Need, deadline core.
 	}
 
 	// The batch timed out at the earliest deadline of its requests. Don't report a timeout before this request's own.
-	if late, isLate := reply.err.(*noAnswerError); isLate && reply.hasTimedOut {
+	if late, isLate := reply.err.(*noReplyError); isLate && reply.hasTimedOut {
 		_ = t.clock.SleepUntil(context.Background(), deadline) // the context can't be canceled
 		return nil, errorForCaller(ctx, t.clock.AsDeadline(deadline), late.err, t.health.isTooShortToJudge(now, deadline))
 	}

@@ -69,12 +69,12 @@ func TestEachCallerOfABatchGetsItsOwnReply(t *testing.T) {
 type fakeCluster struct {
 	script.Runner
 	delays    map[string]time.Duration
-	gates     breaker.Set
+	breakers  breaker.Set
 	pipelines atomic.Int32
 }
 
 func (c *fakeCluster) Gate(key string) *breaker.Breaker {
-	return c.gates.Get(key, func() breaker.Client { return breaker.Client{Conn: c, Pipeline: c.pipeline} })
+	return c.breakers.Get(key, func() breaker.Client { return breaker.Client{Conn: c, Pipeline: c.pipeline} })
 }
 
 func (c *fakeCluster) EvalSha(_ context.Context, _ string, keys, args []string) (any, error) {

@@ -9,12 +9,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A request can time out in two ways. If it reaches its own deadline, Redis failed to respond (ErrNoAnswer). If the
+// A request can time out in two ways. If it reaches its own deadline, Redis failed to respond (ErrNoReply). If the
 // caller's context is done before a reply could have arrived, the request is cut off (CutOff), which implies nothing
 // about Redis.
 
-// ErrNoAnswer is the error for a request that is still in flight at its deadline.
-var ErrNoAnswer error = &noAnswerError{context.DeadlineExceeded}
+// ErrNoReply is the error for a request that is still in flight at its deadline.
+var ErrNoReply error = &noReplyError{context.DeadlineExceeded}
 
 // CutOff marks err as caused by a context that was done before Redis had time to respond.
 func CutOff(err error) error { return &cutOffError{err} }
@@ -51,7 +51,7 @@ func errorForCaller(caller context.Context, deadline time.Time, err error, wasSh
 
 	for _, own := range []error{context.DeadlineExceeded, context.Canceled} {
 		if own != callersErr && errors.Is(err, own) {
-			return &noAnswerError{err}
+			return &noReplyError{err}
 		}
 	}
 
@@ -62,18 +62,18 @@ func errorForCaller(caller context.Context, deadline time.Time, err error, wasSh
 	return err
 }
 
-// A noAnswerError reports that a request reached its deadline. It is a net.Error timeout, and hides the underlying
+// A noReplyError reports that a request reached its deadline. It is a net.Error timeout, and hides the underlying
 // context error.
-type noAnswerError struct{ err error }
+type noReplyError struct{ err error }
 
-func (e *noAnswerError) Error() string { return "no answer in time (" + e.err.Error() + ")" }
+func (e *noReplyError) Error() string { return "no answer in time (" + e.err.Error() + ")" }
 
-func (*noAnswerError) Timeout() bool { return true }
+func (*noReplyError) Timeout() bool { return true }
 
-func (*noAnswerError) Temporary() bool { return true }
+func (*noReplyError) Temporary() bool { return true }
 
 // As exposes only a wrapped *breaker.UnsentError.
-func (e *noAnswerError) As(target any) bool {
+func (e *noReplyError) As(target any) bool {
 	_, wantsUnsent := target.(**breaker.UnsentError)
 	return wantsUnsent && errors.As(e.err, target)
 }

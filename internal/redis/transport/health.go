@@ -45,8 +45,8 @@ type failure struct {
 }
 
 const (
-	// QuickAnswer is the latency above which the network or the server is considered slow.
-	QuickAnswer = 100 * time.Millisecond
+	// QuickReply is the latency above which the network or the server is considered slow.
+	QuickReply = 100 * time.Millisecond
 
 	busyAfter = 16                    // consecutive quick replies after which the client counts as busy
 	maxJitter = 40 * time.Millisecond // allowance for delays on a busy host
@@ -89,15 +89,15 @@ func (h *Health) FailureSince(key string, began core.Instant) error {
 		return err
 	}
 
-	if h.clock.NowOrEarlier().Sub(max(began, h.LastAnswer())) >= timeout {
+	if h.clock.NowOrEarlier().Sub(max(began, h.LastReply())) >= timeout {
 		return breaker.ErrUnresponsive
 	}
 
 	return nil
 }
 
-// LastAnswer returns the approximate time of the last reply.
-func (h *Health) LastAnswer() core.Instant { return core.Instant(h.lastReplyAt.Load()) }
+// LastReply returns the approximate time of the last reply.
+func (h *Health) LastReply() core.Instant { return core.Instant(h.lastReplyAt.Load()) }
 
 // RoundTrip estimates the latency of the next request for key, rounded up to milliseconds. A higher estimate makes
 // waiters leave the wait queue earlier, so it must not reflect a stall that has ended. An idle breaker can't detect
@@ -119,19 +119,19 @@ func (h *Health) FailureTimeout() time.Duration {
 	return min(maxJitter+breaker.TripsToConnect*roundUp(h.lastTook()), maxFailureTimeout)
 }
 
-// HadTimeToAnswer reports whether a reply would normally have arrived within took.
-func (h *Health) HadTimeToAnswer(took time.Duration) bool { return took > 2*roundUp(h.lastTook()) }
+// HadTimeToReply reports whether a reply would normally have arrived within took.
+func (h *Health) HadTimeToReply(took time.Duration) bool { return took > 2*roundUp(h.lastTook()) }
 
-// MayAnswerLate reports whether a request is worth waiting for past its deadline. It isn't if the server is known to be
+// MayReplyLate reports whether a request is worth waiting for past its deadline. It isn't if the server is known to be
 // down, or if other replies keep arriving quickly, which indicates a dead connection rather than a slow network.
-func (h *Health) MayAnswerLate(key string, now core.Instant) bool {
-	isBusy := h.quickReplies.Load() >= busyAfter && now.Sub(h.LastAnswer()) <= QuickAnswer
+func (h *Health) MayReplyLate(key string, now core.Instant) bool {
+	isBusy := h.quickReplies.Load() >= busyAfter && now.Sub(h.LastReply()) <= QuickReply
 	return !isBusy && h.Failure(key) == nil
 }
 
-// Slowness returns the last reply's latency if it exceeded QuickAnswer, and 0 otherwise.
+// Slowness returns the last reply's latency if it exceeded QuickReply, and 0 otherwise.
 func (h *Health) Slowness() time.Duration {
-	if took := h.lastTook(); took > QuickAnswer {
+	if took := h.lastTook(); took > QuickReply {
 		return took
 	}
 
@@ -151,16 +151,16 @@ func (h *Health) StretchDeadline(now, deadline, limit core.Instant) core.Instant
 
 // recordReply records a successful request.
 func (h *Health) recordReply(sent, now core.Instant) {
-	took, pause := now.Sub(sent), now.Sub(h.LastAnswer())
+	took, pause := now.Sub(sent), now.Sub(h.LastReply())
 	if roundUp(took) != roundUp(h.lastTook()) {
 		h.lastLatency.Store(int64(took))
 	}
 
-	if pause > QuickAnswer/10 { // at most one write in 10 ms
+	if pause > QuickReply/10 { // at most one write in 10 ms
 		h.lastReplyAt.Store(int64(now))
 	}
 
-	if took > QuickAnswer || pause > QuickAnswer {
+	if took > QuickReply || pause > QuickReply {
 		h.quickReplies.Store(0)
 	} else if h.quickReplies.Load() < busyAfter {
 		h.quickReplies.Add(1)

@@ -13,29 +13,29 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A gatedServer is a Conn like those of the adapters. Its requests are for the key "a", and other keys have another gate.
-type gatedServer struct {
+// A breakerServer is a Conn like those of the adapters. Its requests are for the key "a", and other keys have another breaker.
+type breakerServer struct {
 	*fakeServer
-	gates breaker.Set
+	breakers breaker.Set
 }
 
-func (s *gatedServer) Gate(key string) *breaker.Breaker {
-	return s.gates.Get(key, func() breaker.Client { return breaker.Client{Name: "test", PoolSize: 1} })
+func (s *breakerServer) Gate(key string) *breaker.Breaker {
+	return s.breakers.Get(key, func() breaker.Client { return breaker.Client{Name: "test", PoolSize: 1} })
 }
 
-func (s *gatedServer) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+func (s *breakerServer) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
 	return breaker.Send(ctx, s.Gate("a"), "a", sha, func(ctx context.Context, sha string) (any, error) {
 		return s.fakeServer.EvalSha(ctx, sha, keys, args)
 	})
 }
 
-func withAndWithoutGate(t *testing.T, test func(t *testing.T, s *fakeServer, tr *Transport)) {
-	plain, gated := new(fakeServer), &gatedServer{fakeServer: new(fakeServer)}
-	t.Run("without a gate", func(t *testing.T) {
+func withAndWithoutBreaker(t *testing.T, test func(t *testing.T, s *fakeServer, tr *Transport)) {
+	plain, withBreaker := new(fakeServer), &breakerServer{fakeServer: new(fakeServer)}
+	t.Run("without a breaker", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) { test(t, plain, newTransport(plain)) })
 	})
-	t.Run("with a gate", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) { test(t, gated.fakeServer, newTransport(gated)) })
+	t.Run("with a breaker", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) { test(t, withBreaker.fakeServer, newTransport(withBreaker)) })
 	})
 }
 
@@ -48,7 +48,7 @@ func mustSend(t *testing.T, tr *Transport, times int) {
 
 // One slow answer gives the next request more time at once, but the estimate of the round trip rises only slowly.
 func TestHealthFollowsTheLink(t *testing.T) {
-	withAndWithoutGate(t, func(t *testing.T, s *fakeServer, tr *Transport) {
+	withAndWithoutBreaker(t, func(t *testing.T, s *fakeServer, tr *Transport) {
 		type times struct{ roundTrip, patience, forRequest time.Duration }
 		for i, step := range []struct {
 			delay time.Duration
@@ -70,9 +70,9 @@ func TestHealthFollowsTheLink(t *testing.T) {
 	})
 }
 
-func TestRoundTripIsThatOfTheGateWithItsQueue(t *testing.T) {
+func TestRoundTripIsThatOfTheBreakerWithItsQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		conn := &gatedServer{fakeServer: &fakeServer{delay: 10 * ms}}
+		conn := &breakerServer{fakeServer: &fakeServer{delay: 10 * ms}}
 		busy, idle := newTransport(conn), newTransport(conn)
 		idle.health.recordReply(0, core.Instant(time.Second)) // so that its last answer does not limit the estimate
 		mustSend(t, busy, 3)
@@ -86,9 +86,9 @@ func TestRoundTripIsThatOfTheGateWithItsQueue(t *testing.T) {
 	})
 }
 
-func TestQuickAnswerOfAnotherServerEndsAStall(t *testing.T) {
+func TestQuickReplyOfAnotherServerEndsAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTransport(&gatedServer{fakeServer: &fakeServer{delay: 200 * ms}})
+		tr := newTransport(&breakerServer{fakeServer: &fakeServer{delay: 200 * ms}})
 		mustSend(t, tr, 10)
 		assert.Equal(t, tr.health.RoundTrip("a"), 200*ms, "during the stall")
 		now := tr.clock.Now()
@@ -98,21 +98,21 @@ func TestQuickAnswerOfAnotherServerEndsAStall(t *testing.T) {
 }
 
 func TestBusyClientExpectsNoLateAnswer(t *testing.T) {
-	withAndWithoutGate(t, func(t *testing.T, _ *fakeServer, tr *Transport) {
+	withAndWithoutBreaker(t, func(t *testing.T, _ *fakeServer, tr *Transport) {
 		mustSend(t, tr, busyAfter)
-		if tr.health.MayAnswerLate("a", tr.clock.Now()) {
+		if tr.health.MayReplyLate("a", tr.clock.Now()) {
 			t.Error("a late answer is expected while quick ones keep coming")
 		}
 		time.Sleep(time.Second)
-		if !tr.health.MayAnswerLate("a", tr.clock.Now()) {
+		if !tr.health.MayReplyLate("a", tr.clock.Now()) {
 			t.Error("no late answer is expected after a pause")
 		}
 	})
 }
 
 func TestFailureCountsForItsServer(t *testing.T) {
-	withAndWithoutGate(t, func(t *testing.T, s *fakeServer, tr *Transport) {
-		h, hasGates := tr.health, tr.health.breakers != nil
+	withAndWithoutBreaker(t, func(t *testing.T, s *fakeServer, tr *Transport) {
+		h, hasBreakers := tr.health, tr.health.breakers != nil
 		s.err = serverError("NOPERM no right")
 		err := send(t.Context(), tr, time.Second)
 		require.Error(t, err)
@@ -121,10 +121,10 @@ func TestFailureCountsForItsServer(t *testing.T) {
 		err = send(t.Context(), tr, time.Second)
 		require.Error(t, err)
 		assert.Equal(t, h.FailureSince("a", 0), io.EOF)
-		if err := h.FailureSince("b", 0); (err == nil) != hasGates {
+		if err := h.FailureSince("b", 0); (err == nil) != hasBreakers {
 			t.Errorf("the failure of another key is %v", err)
 		}
-		if err := h.Failure("a"); (err != nil) != hasGates {
+		if err := h.Failure("a"); (err != nil) != hasBreakers {
 			t.Errorf("requests are held back because of %v", err)
 		}
 	})

@@ -26,7 +26,7 @@ type serverError string
 func (e serverError) Error() string { return string(e) }
 func (e serverError) Line() string  { return string(e) }
 
-// A fakeServer is a Conn without gates. After a delay, it returns its error, or the arguments of the request.
+// A fakeServer is a Conn without breakers. After a delay, it returns its error, or the arguments of the request.
 type fakeServer struct {
 	delay    time.Duration
 	err      error
