@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -26,16 +27,16 @@ func StartCluster(t *testing.T) *Cluster {
 	for i, node := range c.Nodes {
 		addrs[i] = node.Addr()
 	}
+
 	c.Client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs, ContextTimeoutEnabled: true, ReadTimeout: Timeout, DialTimeout: Timeout})
 	t.Cleanup(func() {
-		if err := c.Client.Close(); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, c.Client.Close())
 	})
+
 	return c
 }
 
-// RunOnCluster runs subtests one after the other on one cluster, which it empties before each.
+// RunOnCluster runs subtests sequentially on a shared cluster, which it empties before each one.
 func RunOnCluster(t *testing.T, tests map[string]func(*testing.T, *Cluster)) {
 	t.Helper()
 	c := StartCluster(t)
@@ -49,11 +50,11 @@ func RunOnCluster(t *testing.T, tests map[string]func(*testing.T, *Cluster)) {
 	}
 }
 
-// NodeOf returns the index of the node that had the slot of a key at the start.
+// NodeOf returns the index of the node that initially owned the key's slot.
 func (c *Cluster) NodeOf(key string) int { return int(script.Slot(key)) * 3 / 16384 }
 
-// RestartNode restarts a node, and waits until all nodes take requests again. After a slow restart, the others have
-// declared the cluster down too.
+// RestartNode restarts a node and waits until every node accepts requests. After a slow restart, the other nodes
+// consider the cluster down too.
 func (c *Cluster) RestartNode(t *testing.T, restarted *redistest.Server) {
 	t.Helper()
 	restarted.Restart()
@@ -64,8 +65,8 @@ func (c *Cluster) RestartNode(t *testing.T, restarted *redistest.Server) {
 	}
 }
 
-// MoveSlot moves the slot of a key to another node. It runs f when the keys have moved and the cluster does
-// not know it yet, so their old node sends every client to the new one.
+// MoveSlot migrates the key's slot to another node. It calls f after the keys have moved but before the slot is
+// reassigned, while the old node redirects clients to the new one.
 func (c *Cluster) MoveSlot(t *testing.T, key string, f func()) {
 	t.Helper()
 	slot := strconv.Itoa(int(script.Slot(key)))
@@ -79,6 +80,7 @@ func (c *Cluster) MoveSlot(t *testing.T, key string, f func()) {
 	for _, k := range from.Do(t, "CLUSTER", "GETKEYSINSLOT", slot, "100").([]any) {
 		migrate = append(migrate, k.(string))
 	}
+
 	from.Do(t, migrate...)
 	f()
 	for _, node := range []*redistest.Server{to, from, c.Nodes[(c.NodeOf(key)+2)%3]} {

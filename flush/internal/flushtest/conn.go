@@ -8,7 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-// A NoDeadlineConn ignores the deadlines of requests, so that a slow machine does not look like a silent Redis.
+// A NoDeadlineConn ignores request deadlines, so that a slow host isn't mistaken for an unresponsive Redis.
 type NoDeadlineConn struct{ *goredisconn.Conn }
 
 // InProcess claims that the server is in this process, so that an engine skips its check for a proxy that shards.
@@ -30,7 +30,8 @@ func (c NoDeadlineConn) Pipeline(ctx context.Context, commands []lockkeeper.Comm
 	return c.Conn.Pipeline(redistest.WithoutDeadline(ctx), commands)
 }
 
-// A CheckingConn shows the keys of each request to Check, which can refuse it. Unlike a [Tap], it works on a cluster.
+// A CheckingConn passes each request's keys to Check, which can reject it. Unlike a [HookConn], it works on a
+// cluster.
 type CheckingConn struct {
 	NoDeadlineConn
 	Check func(keys []string) error
@@ -40,6 +41,7 @@ func (c CheckingConn) EvalSha(ctx context.Context, sha string, keys, args []stri
 	if err := c.Check(keys); err != nil {
 		return nil, err
 	}
+
 	return c.NoDeadlineConn.EvalSha(ctx, sha, keys, args)
 }
 
@@ -49,5 +51,6 @@ func (c CheckingConn) Pipeline(ctx context.Context, commands []lockkeeper.Comman
 			return nil, err
 		}
 	}
+
 	return c.NoDeadlineConn.Pipeline(ctx, commands)
 }

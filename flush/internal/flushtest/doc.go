@@ -1,14 +1,15 @@
-// Package flushtest is the fixture for the tests of package flush and its internal packages. A test makes a [World], which
-// is one job on real servers. It then acts as the application, the worker or an operator, and compares the rows:
+// Package flushtest provides fixtures for testing package flush and its internal packages. A test creates an [Env],
+// which is one job on real servers. It then acts as the application, a worker or an operator, and checks the rows:
 //
-//	flushtest.OnEachDatabase(t, func(t *testing.T, w *flushtest.World) {
-//		w.SetMarked("player:1", "name", "Ann")
-//		w.Pass()
-//		w.WantRows(flushtest.SelectPlayers, "1 Ann -")
+//	flushtest.ForEachDatabase(t, func(t *testing.T, env *flushtest.Env) {
+//		env.SetMarked("player:1", "name", "Ann")
+//		env.RunPass()
+//		env.AssertRows(flushtest.SelectPlayers, "1 Ann -")
 //	}, flushtest.Players())
 //
-// A method whose name begins with Want compares at once, and one with Await waits for a running [Worker]. A [Tap] lets
-// a test act between the worker's requests to Redis. What only one package needs stays in that package's tests.
+// Assert methods report a failure and continue, Require methods stop the test, and WaitFor methods wait for a running
+// [Worker]. A [HookConn] runs test code between a worker's Redis requests. Helpers that only one package needs belong
+// in that package's tests.
 //
 // flushtest imports flush, so only an external test package such as guard_test can use it. It also links all SQL drivers,
 // so a package whose tests need no database does without it.

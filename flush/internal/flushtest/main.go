@@ -3,15 +3,15 @@ package flushtest
 import (
 	"runtime/debug"
 	"testing"
-	_ "time/tzdata" // the machine may have no zones
+	_ "time/tzdata" // the host may have no zones
 
 	"github.com/redis/go-redis/v9/logging"
 )
 
-// Main prepares the process, and runs the tests. Each package that uses a World calls it in its TestMain.
+// Main prepares the process, and runs the tests. Each package that uses an Env calls it in its TestMain.
 func Main(m *testing.M) {
 	logging.Disable()       // go-redis logs to standard error when a test stops its server
-	debug.SetGCPercent(400) // the tests make much garbage
+	debug.SetGCPercent(400) // the tests allocate heavily
 	m.Run()
 }
 
@@ -22,5 +22,6 @@ func SampleIfShort[T any](cases []T) (sample []T) {
 			sample = append(sample, c)
 		}
 	}
+
 	return sample
 }

@@ -7,16 +7,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
-// Columns returns columns for texts such as "sku text data.sku": a name, a type, and perhaps a field.
+// Columns parses column specs such as "sku text data.sku": a name, a type and an optional field.
 func Columns(texts ...string) (columns []flush.Column) {
 	for _, text := range texts {
 		words := append(strings.Fields(text), "")
 		columns = append(columns, flush.Column{Name: words[0], Type: flush.Type(words[1]), Field: words[2]})
 	}
+
 	return columns
 }
 
-// Players is the mapping of most tests. It writes each hash player:{id} that is marked to a row.
+// Players is the default mapping. It writes each dirty player:{id} hash to a row.
 func Players() flush.Mapping {
 	return flush.Mapping{
 		Keys:   "player:{id}",
@@ -50,6 +51,7 @@ func FollowedPlayers(change func(m *flush.Mapping)) flush.Mapping {
 	if m.Follow = true; change != nil {
 		change(&m)
 	}
+
 	return m
 }
 
@@ -60,10 +62,11 @@ func TaggedPlayers() flush.Mapping {
 	return m
 }
 
-// TaggedPrefix begins the keys of [TaggedPlayers].
+// TaggedPrefix is the key prefix of [TaggedPlayers].
 const TaggedPrefix = "player:{players}:"
 
-// ListedUsers are two mappings whose application lists its changes in one set. That set fits a pattern, too.
+// ListedUsers returns two mappings whose application records changes in a shared set. The set's own key also matches
+// one of the patterns.
 func ListedUsers() []flush.Mapping {
 	id := []flush.Column{{Name: "id", Type: flush.Text}}
 	return []flush.Mapping{
@@ -129,13 +132,13 @@ func LogQueue() flush.Mapping {
 // SelectLines reads the table of [LogQueue].
 const SelectLines = "SELECT line FROM log ORDER BY id"
 
-// WithKeepKeys returns a mapping whose counters stay in Redis at 0 when they are taken.
+// WithKeepKeys returns a copy of m that resets consumed counters to 0 instead of deleting them.
 func WithKeepKeys(m flush.Mapping) flush.Mapping {
 	m.KeepKeys = true
 	return m
 }
 
-// AllSources has a mapping of every source, and one whose key has two parts.
+// AllSources returns a mapping for every source type, plus one with a composite primary key.
 func AllSources() []flush.Mapping {
 	id := []flush.Column{{Name: "id", Type: flush.Int64}}
 	return []flush.Mapping{
@@ -171,6 +174,7 @@ func PlayerKeysOfEachType() []flush.Mapping {
 	mapping := func(name string, source flush.Source, columns ...flush.Column) flush.Mapping {
 		return flush.Mapping{Keys: "player:{id}:" + name, Source: source, Table: "player_" + name, Create: true, Key: id, Columns: columns}
 	}
+
 	member := flush.Column{Name: "member", Type: flush.Text}
 	return []flush.Mapping{
 		mapping("hash", flush.Hashes, flush.Column{Name: "name", Type: flush.Text}),

@@ -35,6 +35,7 @@ func ViewTotals(keys string, takes, adds bool) flush.Mapping {
 	if adds {
 		m.Columns[0].Merge = flush.Add
 	}
+
 	return m
 }
 
@@ -44,7 +45,7 @@ const SelectCounts = "SELECT n FROM counts ORDER BY id"
 // A CounterCase is a mapping into the table counts.
 type CounterCase struct {
 	flush.Mapping
-	Want int // what a row has after the values 5 and 7
+	Want int // the column's value after flushing 5 and then 7
 }
 
 // CounterCases returns a mapping for each way in which the fields of the hash n can reach the table counts.
@@ -62,13 +63,14 @@ func CounterCases() map[string]CounterCase {
 	return map[string]CounterCase{"copied": {copied, 7}, "replaced": {replaced, 7}, "added": {added, 12}, "sql": {custom, 57}}
 }
 
-// Visits writes times in the zone Asia/Shanghai to the table of [World.CreateVisits].
+// Visits writes times in the zone Asia/Shanghai to the table of [Env.CreateVisits].
 func Visits() flush.Mapping {
 	now := flush.Now
 	m := flush.Mapping{Keys: "visit:{id}", Follow: true, Table: "visit", Key: Columns("id int64"), Columns: Columns("wall timestamp", "moment timestamp", "made timestamp")}
 	for i := range m.Columns {
 		m.Columns[i].StoredIn = "Asia/Shanghai"
 	}
+
 	m.Columns[2].Default = &now
 	return m
 }

@@ -7,10 +7,11 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
-// Timeout is the timeout of what never hangs in a test that passes.
+// Timeout limits operations that hang only in a failing test.
 const Timeout = time.Minute
 
 // StartRedis starts a real server for one test, and returns its client.
@@ -30,10 +31,9 @@ func NewClient(t *testing.T, addr string) *redis.Client {
 	t.Helper()
 	rdb := redis.NewClient(&redis.Options{Addr: addr, ContextTimeoutEnabled: true, ReadTimeout: Timeout, DialTimeout: Timeout})
 	t.Cleanup(func() {
-		if err := rdb.Close(); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, rdb.Close())
 	})
+
 	return rdb
 }
 
@@ -49,5 +49,6 @@ func ReplySize(reply any) int {
 		}
 		return n
 	}
+
 	return 0
 }

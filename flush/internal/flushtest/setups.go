@@ -7,7 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
-// NewEnvWithOnePlayer returns a World whose only row is "1 Ann 1000", and the worker that has written it.
+// NewEnvWithOnePlayer returns an Env whose only row is "1 Ann 1000", and the worker that has written it.
 func NewEnvWithOnePlayer(t *testing.T, mappings ...flush.Mapping) (*Env, *flush.Session) {
 	t.Helper()
 	env := NewEnv(t, StartRedis(t), mappings...)
@@ -17,7 +17,8 @@ func NewEnvWithOnePlayer(t *testing.T, mappings ...flush.Mapping) (*Env, *flush.
 	return env, s
 }
 
-// EmptyRedisAndWrite empties Redis, and adds a point to player:1, as an application that knows nothing of the loss.
+// EmptyRedisAndWrite empties Redis and then increments player:1, like an application that is unaware of the data
+// loss.
 func EmptyRedisAndWrite(env *Env) {
 	env.Do("FLUSHALL")
 	env.DoMarked("player:1", "HINCRBY", "points", "1")
@@ -39,6 +40,7 @@ func FlushAllSources(env *Env, n int) *flush.Session {
 		env.DoMarked("events:"+id, "XADD", "1-1", "what", "a", "n", id)
 		env.DoMarked("events:"+id, "XADD", "1-2", "what", "b", "n", id)
 	}
+
 	s := env.NewSession()
 	env.PassUntilFlushed(s)
 	return s

@@ -21,38 +21,39 @@ type Worker struct {
 	Terms     atomic.Int64 // how often it has become active
 	IsActive  atomic.Bool
 	Log       LogBuffer
-	Cancel    context.CancelFunc // is Stop without the wait
+	Cancel    context.CancelFunc // like Stop, but doesn't wait
 
 	t     *testing.T
 	name  string
 	ended chan error
 }
 
-// WaitForLog waits until the worker has logged a text.
+// WaitForLog waits until the worker's log contains text.
 func (wk *Worker) WaitForLog(text string) {
 	wk.t.Helper()
 	redistest.WaitFor(wk.t, wk.name+" logs "+text, func() bool { return wk.Log.Contains(text) })
 }
 
-// Stop ends the worker as a signal does. The second call does nothing.
+// Stop shuts the worker down as a signal would, and waits for it. It is idempotent.
 func (wk *Worker) Stop() {
 	wk.t.Helper()
 	wk.Cancel()
 	select {
 	case err, open := <-wk.ended:
 		if open && !errors.Is(err, context.Canceled) {
-			wk.t.Errorf("%s ended with %v", wk.name, err)
+			wk.t.Errorf("worker %s: got error %v, want context.Canceled", wk.name, err)
 		}
 	case <-time.After(Timeout):
-		wk.t.Fatalf("%s does not end", wk.name)
+		wk.t.Fatalf("timed out waiting for worker %s to stop", wk.name)
 	}
+
 	select {
 	case wk.ended <- context.Canceled: // for the next stop
 	default:
 	}
 }
 
-// A LogBuffer collects the log of a worker. Any goroutine may use it.
+// A LogBuffer collects a worker's log. It is safe for concurrent use.
 type LogBuffer struct {
 	mu   sync.Mutex
 	text []byte
@@ -66,7 +67,7 @@ func (s *LogBuffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Contains reports whether the log has a text.
+// Contains reports whether the log contains want.
 func (s *LogBuffer) Contains(want string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // AsProgram is the variable that makes the test binary run as lockkeeper.
@@ -25,15 +27,13 @@ type Result struct {
 	Stdout, Stderr string
 }
 
-// Command prepares a run of the program. env has lines NAME=VALUE. The program inherits the variables of the test,
-// except those of lockkeeper, and GOGC, with which a worker sets no memory limit. Its default Redis is one that refuses
-// connections, and not that of this machine.
+// Command prepares a lockkeeper process with the NAME=VALUE pairs in env. It inherits the test's environment, except
+// for LOCKKEEPER_* and GOGC, which disables a worker's memory limit. Its default Redis address refuses connections,
+// so that it doesn't reach a local server by accident.
 func Command(t *testing.T, env []string, args ...string) *exec.Cmd {
 	t.Helper()
 	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 
 	cmd := exec.Command(cmp.Or(os.Getenv(BinaryPath), self), args...)
 	for _, line := range os.Environ() {
@@ -47,7 +47,7 @@ func Command(t *testing.T, env []string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// RunCommand runs a command to its end.
+// RunCommand runs cmd to completion.
 func RunCommand(t *testing.T, cmd *exec.Cmd) Result {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
@@ -61,7 +61,7 @@ func RunCommand(t *testing.T, cmd *exec.Cmd) Result {
 	return Result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 }
 
-// Assert checks the exit code, and that the output has these texts.
+// Assert checks the exit code, and that stdout and stderr contain the given substrings.
 func (r Result) Assert(t *testing.T, code int, inStdout, inStderr string) {
 	t.Helper()
 	if r.Code != code || !strings.Contains(r.Stdout, inStdout) || !strings.Contains(r.Stderr, inStderr) {

@@ -1,3 +1,3 @@
-// Package binarytest starts processes of lockkeeper for tests, and talks to them. It imports none of the commands, so
-// the tests in lab can use it too. The tests of the commands use it through their package clitest.
+// Package binarytest starts and controls lockkeeper processes for tests. It doesn't import the commands, so lab can
+// use it too. Command tests use it through package clitest.
 package binarytest

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 var metricsURL = regexp.MustCompile(`http://127\.0\.0\.1:[0-9]+`)
@@ -15,26 +16,22 @@ var metricsURL = regexp.MustCompile(`http://127\.0\.0\.1:[0-9]+`)
 func (p *Process) Get(path string) (code int, body string) {
 	p.T.Helper()
 	p.WaitForLog("serves metrics")
-	answer, err := http.Get(metricsURL.FindString(p.Stderr()) + path)
-	if err != nil {
-		p.T.Fatal(err)
-	}
+	resp, err := http.Get(metricsURL.FindString(p.Stderr()) + path)
+	require.NoError(p.T, err)
 
-	defer func() { _ = answer.Body.Close() }() // it was only read
+	defer func() { _ = resp.Body.Close() }() // it was only read
 
-	text, err := io.ReadAll(answer.Body)
-	if err != nil {
-		p.T.Fatal(err)
-	}
+	text, err := io.ReadAll(resp.Body)
+	require.NoError(p.T, err)
 
-	return answer.StatusCode, string(text)
+	return resp.StatusCode, string(text)
 }
 
-// WaitForMetrics waits until the process has these metrics, each as a line.
+// WaitForMetrics waits until each of the lines has appeared in /metrics.
 func (p *Process) WaitForMetrics(lines ...string) {
 	p.T.Helper()
 	for _, line := range lines {
-		redistest.WaitFor(p.T, "there is the metric "+line, func() bool {
+		redistest.WaitFor(p.T, "the metrics include "+line, func() bool {
 			_, body := p.Get("/metrics")
 			return strings.Contains("\n"+body, "\n"+line+"\n")
 		})

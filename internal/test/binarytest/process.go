@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A Process is the program in the background.
@@ -32,9 +33,7 @@ func StartCommand(t *testing.T, cmd *exec.Cmd) *Process {
 		cmd.Stderr = &p.stderr
 	}
 
-	if err := p.Cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, p.Cmd.Start())
 
 	go func() {
 		_ = p.Cmd.Wait() // ProcessState has the exit code
@@ -47,28 +46,30 @@ func StartCommand(t *testing.T, cmd *exec.Cmd) *Process {
 			t.Logf("standard error of %q:\n%s", cmd.Args, p.Stderr())
 		}
 	})
+
 	return p
 }
 
 // Stderr returns the standard error of the process until now.
 func (p *Process) Stderr() string { return p.stderr.String() }
 
-// WaitForLog waits until the process has logged a text.
+// WaitForLog waits until stderr contains text.
 func (p *Process) WaitForLog(text string) {
 	p.T.Helper()
-	redistest.WaitFor(p.T, "the process says "+text, func() bool {
+	redistest.WaitFor(p.T, "the process logs "+text, func() bool {
 		return p.hasExited() || strings.Contains(p.Stderr(), text)
 	})
+
 	if !strings.Contains(p.Stderr(), text) {
-		p.T.Fatalf("it has ended, and does not say %q", text)
+		p.T.Fatalf("the process exited, want it to log %q first", text)
 	}
 }
 
-// AssertLogged checks that the process has logged a text by now.
+// AssertLogged checks that stderr already contains text.
 func (p *Process) AssertLogged(t *testing.T, text string) {
 	t.Helper()
 	if !strings.Contains(p.Stderr(), text) {
-		t.Errorf("the log has no %q", text)
+		t.Errorf("got log:\n%s\nwant it to contain %q", p.Stderr(), text)
 	}
 }
 
@@ -82,16 +83,14 @@ func (p *Process) SignalAndWait(sig syscall.Signal) int {
 // SendSignal sends a signal, and does not wait for its effect.
 func (p *Process) SendSignal(sig syscall.Signal) {
 	p.T.Helper()
-	if err := p.Cmd.Process.Signal(sig); err != nil {
-		p.T.Fatal(err)
-	}
+	require.NoError(p.T, p.Cmd.Process.Signal(sig))
 }
 
 // Stop sends SIGTERM, and checks that the process ends with the exit code 0.
 func (p *Process) Stop() {
 	p.T.Helper()
 	if code := p.SignalAndWait(syscall.SIGTERM); code != 0 {
-		p.T.Errorf("exit code %d after SIGTERM", code)
+		p.T.Errorf("got exit code %d after SIGTERM, want 0", code)
 	}
 }
 

@@ -11,15 +11,14 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // WriteFile writes a file and returns its path.
 func WriteFile(t *testing.T, name, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 
 	return path
 }
@@ -32,8 +31,7 @@ func Redis(t *testing.T, s *redistest.Server) *redis.Client {
 	return rdb
 }
 
-// Context returns a context for requests to a test server. It ends after 3 minutes, so that a
-// request without an answer fails the test.
+// Context returns a context that times out after 3 minutes, so that a hung request fails the test.
 func Context(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)

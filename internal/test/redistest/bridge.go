@@ -14,21 +14,20 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A Bridge connects clients in a synctest bubble to real servers. The bubble's clock stands still
-// while a server works on a request, so no timeout of a client runs out on a slow machine. Keys
-// still expire by the server's own clock.
+// A Bridge connects clients in a synctest bubble to real servers. The fake clock doesn't advance while a server
+// handles a request, so clients don't time out on a slow host. Keys still expire in real time.
 //
 // Start the servers outside the bubble, and do not pause them. A Bridge carries neither TLS nor
 // MULTI nor ASKING. The zero value is ready, and is safe for concurrent use.
 type Bridge struct {
-	silent sync.Map // has the addresses of Swallow
+	silent sync.Map // addresses passed to DropTraffic
 }
 
 // MessageDelay is the longest time that a published message needs to cross a Bridge.
 const MessageDelay = 20 * time.Millisecond
 
-// A server refuses AUTH without arguments with these words, in every state and for every user, so they show that all
-// earlier replies have arrived. To an unknown command, Valkey 9.1 can answer NOAUTH.
+// AUTH without arguments fails with this message in every state and for every user, so it marks the end of the
+// preceding replies. An unknown command wouldn't do: Valkey 9.1 can reply NOAUTH.
 const endCommand, endMark = "AUTH", "wrong number of arguments for 'auth'"
 
 // DropTraffic silently drops everything from and to a server.
@@ -55,17 +54,19 @@ func (b *Bridge) Dial(_ context.Context, network, addr string) (net.Conn, error)
 	go func() {
 		defer close(commands)
 
-		w := &wire{Conn: pipe, r: bufio.NewReader(pipe)}
+		w := &respConn{Conn: pipe, r: bufio.NewReader(pipe)}
 		for command, err := w.read(); err == nil; command, err = w.read() {
 			commands <- script.Texts(command)
 		}
 	}()
+
 	go func() {
 		defer close(answers)
 		defer server.Close()
 
-		b.forward(addr, &wire{Conn: server, r: bufio.NewReader(server)}, commands, answers)
+		b.forward(addr, &respConn{Conn: server, r: bufio.NewReader(server)}, commands, answers)
 	}()
+
 	go func() {
 		defer pipe.Close()
 
@@ -73,12 +74,13 @@ func (b *Bridge) Dial(_ context.Context, network, addr string) (net.Conn, error)
 			_, _ = pipe.Write(answer) // the client may have gone
 		}
 	}()
+
 	return client, nil
 }
 
-// forward passes commands and answers on until either side has gone. It polls for messages, because
-// a goroutine that waited on the socket would stop the bubble's clock for ever.
-func (b *Bridge) forward(addr string, server *wire, commands <-chan []string, answers chan<- []byte) {
+// forward relays commands and replies until either side disconnects. It polls for messages, because a goroutine
+// blocked on the socket would stop the fake clock forever.
+func (b *Bridge) forward(addr string, server *respConn, commands <-chan []string, answers chan<- []byte) {
 	var poll <-chan time.Time
 	for {
 		var command []string
@@ -111,7 +113,7 @@ func (b *Bridge) forward(addr string, server *wire, commands <-chan []string, an
 
 // exchange sends a command, unless that is nil, and returns all that the server has sent since
 // the last call.
-func (w *wire) exchange(command []string) (answer []byte, err error) {
+func (w *respConn) exchange(command []string) (answer []byte, err error) {
 	if command != nil {
 		_ = w.send(command...) // on a broken connection, the read fails too
 	}
@@ -131,7 +133,7 @@ func (w *wire) exchange(command []string) (answer []byte, err error) {
 func overBridge(t *testing.T, name string, test func(*testing.T, *Bridge)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			t.Cleanup(func() { time.Sleep(patience) }) // goroutines of a library may outlive its Close
+			t.Cleanup(func() { time.Sleep(waitTimeout) }) // goroutines of a library may outlive its Close
 			test(t, new(Bridge))
 		})
 	})

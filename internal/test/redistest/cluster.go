@@ -13,12 +13,12 @@ import (
 
 const clusterSlots = 16384
 
-// StartCluster starts a Redis Cluster with some primaries, which share the slots evenly, and some
-// nodes without slots, which may become replicas. It returns the nodes in this order, once each
-// of them reports that the cluster is up. Redis lets no node say so in its first two seconds.
+// StartCluster starts a Redis Cluster and waits until every node reports that it is up, which takes at least two
+// seconds. It returns the primaries, which share the slots evenly, followed by the other nodes, which have no slots
+// and can become replicas.
 func StartCluster(tb testing.TB, primaries, others int, opts ...Option) []*Server {
 	tb.Helper()
-	// A node that gets no processor must not count as failed, unless opts say so.
+	// By default, don't treat a CPU-starved node as failed.
 	opts = append([]Option{Args("--cluster-enabled", "yes", "--cluster-node-timeout", "60000")}, opts...)
 	nodes := make([]*Server, primaries+others)
 	for i := range nodes {
@@ -58,7 +58,7 @@ func (s *Server) clusterIsUp(nodes int) bool {
 }
 
 // A Cluster is a Redis Cluster of three primaries with one replica each. A replica takes over
-// when its primary has not answered for a second. The methods are for the test's goroutine.
+// when its primary has been unresponsive for a second. The methods are for the test's goroutine.
 type Cluster struct {
 	Servers []*Server // three primaries, and then their replicas in the same order
 
@@ -71,12 +71,12 @@ func StartFailoverCluster(tb testing.TB, opts ...Option) *Cluster {
 	tb.Helper()
 	SkipFailoverIfShort(tb)
 	opts = append([]Option{Args("--cluster-node-timeout", "1000", "--cluster-replica-validity-factor", "0")}, opts...)
-	c := &Cluster{StartCluster(tb, 3, 3, append(opts, replicates)...), tb}
+	c := &Cluster{StartCluster(tb, 3, 3, append(opts, withReplication)...), tb}
 	for i, primary := range c.Servers[:3] {
 		c.Servers[3+i].Do(tb, "CLUSTER", "REPLICATE", primary.Do(tb, "CLUSTER", "MYID").(string))
 	}
 
-	c.settle()
+	c.waitForStable()
 	return c
 }
 
@@ -86,8 +86,8 @@ func ClusterOf(tb testing.TB, nodes []*Server) *Cluster { return &Cluster{nodes,
 // Addrs returns the addresses of all nodes, for clients.
 func (c *Cluster) Addrs() []string { return addrs(c.Servers) }
 
-// Primary returns the node that has the slot of key, according to all running nodes. It waits for
-// the end of a failover in progress.
+// Primary returns the node that owns the key's slot according to all running nodes. It waits for any failover to
+// finish.
 func (c *Cluster) Primary(key string) *Server {
 	c.tb.Helper()
 	var primary *Server
@@ -107,6 +107,7 @@ func (c *Cluster) Primary(key string) *Server {
 		primary = nodes[i]
 		return primary.isPrimary()
 	})
+
 	return primary
 }
 
@@ -122,8 +123,8 @@ func (s *Server) ownerOf(slot int64) int64 {
 	return 0
 }
 
-// Heal resumes, restarts and joins the nodes that are paused, killed or cut off. It returns once
-// the next failover is possible: each primary has a replica with all data.
+// Heal restores paused, killed and partitioned nodes. It waits until each primary has a synced replica, so that
+// another failover is possible.
 func (c *Cluster) Heal() {
 	c.tb.Helper()
 	for first := range 3 { // wait for failovers in progress, before an old primary comes back
@@ -135,10 +136,10 @@ func (c *Cluster) Heal() {
 		node.revive()
 	}
 
-	c.settle()
+	c.waitForStable()
 }
 
-// keyOf returns a key whose slot a node had at the start.
+// keyOf returns a key in a slot that the node initially owned.
 func (c *Cluster) keyOf(node int) string {
 	for i := 0; ; i++ {
 		if key := strconv.Itoa(i); int(script.Slot(key))*3/clusterSlots == node {
@@ -147,8 +148,8 @@ func (c *Cluster) keyOf(node int) string {
 	}
 }
 
-// settle waits until all nodes agree on three primaries with a synced replica each.
-func (c *Cluster) settle() {
+// waitForStable waits until all nodes agree on three primaries with a synced replica each.
+func (c *Cluster) waitForStable() {
 	c.tb.Helper()
 	written := make(progress)
 	WaitFor(c.tb, "each primary has a replica", func() bool {
@@ -168,7 +169,7 @@ func (c *Cluster) settle() {
 	})
 }
 
-// MoveSlot moves the slot of key to another primary, with its keys one by one, while clients go on.
+// MoveSlot migrates the key's slot to another primary, one key at a time, while clients keep running.
 func (c *Cluster) MoveSlot(key string, to *Server) {
 	c.tb.Helper()
 	c.MoveSlotInTwoSteps(key, to, func(string) bool { return false }, func() {})
@@ -197,6 +198,7 @@ func (c *Cluster) MoveSlotInTwoSteps(key string, to *Server, isFirst func(key st
 
 		return len(keys) == 0
 	})
+
 	to.Do(c.tb, "CLUSTER", "SETSLOT", slot, "NODE", toID)
 	for _, node := range running(c.Servers) {
 		if node != to && node.isPrimary() {

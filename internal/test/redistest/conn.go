@@ -17,14 +17,12 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 )
 
-// pingEvery is how long a connection may be silent before Listen sends a ping, and how long
-// Listen waits for the answer.
+// pingEvery is how long Listen lets a connection idle before it sends a ping, and how long it waits for the reply.
 const pingEvery = 3 * time.Second
 
-// A Conn is a plain Redis client over RESP2: a pool of connections, each with one request at a
-// time. It is as strict as a lockkeeper.Conn can be: a deadline and a cancellation end a call at
-// once, and after any error a connection is closed and never used again. It sends each request
-// once.
+// A Conn is a minimal RESP2 client with a connection pool and no pipelining. It implements lockkeeper.Conn strictly:
+// deadlines and cancellation interrupt a call immediately, failed connections are discarded, and requests are never
+// retried.
 //
 // It is safe for concurrent use. The fields are set before the first call.
 type Conn struct {
@@ -35,13 +33,13 @@ type Conn struct {
 
 	addr     string
 	bridge   *Bridge       // nil for a plain socket
-	ping     time.Duration // pingEvery, but in tests
+	ping     time.Duration // pingEvery, unless a test overrides it
 	requests atomic.Int64
 
 	mu     sync.Mutex
 	closed bool
-	idle   []*wire
-	open   map[*wire]struct{} // also those that are in use
+	idle   []*respConn
+	open   map[*respConn]struct{} // also those that are in use
 }
 
 var (
@@ -54,7 +52,7 @@ var errClosed = errors.New("redistest: client is closed")
 
 // NewConn returns a client of the server at addr. It connects at the first call.
 func NewConn(addr string) *Conn {
-	return &Conn{addr: addr, ping: pingEvery, open: make(map[*wire]struct{})}
+	return &Conn{addr: addr, ping: pingEvery, open: make(map[*respConn]struct{})}
 }
 
 // Close closes all connections; calls in progress fail.
@@ -77,7 +75,7 @@ func (c *Conn) Requests() int64 { return c.requests.Load() }
 // OneServer implements lockkeeper.OneServer.
 func (c *Conn) OneServer() bool { return true }
 
-// InProcess tells a client behind a Bridge to use no other clock than that of its bubble.
+// InProcess makes a client behind a Bridge use only the bubble's fake clock.
 func (c *Conn) InProcess() bool { return c.bridge != nil }
 
 // EvalSha implements lockkeeper.Conn.
@@ -92,13 +90,14 @@ func (c *Conn) Eval(ctx context.Context, src string, keys, args []string) (any, 
 
 // EvalWait implements lockkeeper.ReplicaWaiter.
 func (c *Conn) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, timeout time.Duration) (reply any, have int, err error) {
-	count, err := c.useWire(ctx, func(w *wire) (_ any, err error) {
+	count, err := c.withConn(ctx, func(w *respConn) (_ any, err error) {
 		if reply, err = w.roundTrip(scriptCommand("EVAL", src, keys, args)); err != nil {
 			return nil, err
 		}
 
 		return w.roundTrip([]string{"WAIT", strconv.Itoa(replicas), strconv.FormatInt(timeout.Milliseconds(), 10)})
 	})
+
 	n, _ := count.(int64)
 	return reply, int(n), err
 }
@@ -111,11 +110,11 @@ func scriptCommand(verb, script string, keys, args []string) []string {
 // also inside an array, is a *lockkeeper.ReplyError. If ctx ends first, the error is ctx's, and
 // the command may or may not have run.
 func (c *Conn) Do(ctx context.Context, args ...string) (any, error) {
-	return c.useWire(ctx, func(w *wire) (any, error) { return w.roundTrip(args) })
+	return c.withConn(ctx, func(w *respConn) (any, error) { return w.roundTrip(args) })
 }
 
-// useWire makes one request on a connection of the pool.
-func (c *Conn) useWire(ctx context.Context, use func(*wire) (any, error)) (any, error) {
+// withConn makes one request on a connection of the pool.
+func (c *Conn) withConn(ctx context.Context, use func(*respConn) (any, error)) (any, error) {
 	w, err := c.get(ctx)
 	if err != nil {
 		return nil, contextError(ctx, err)
@@ -159,8 +158,8 @@ func (c *Conn) Scan(ctx context.Context, match string) iter.Seq2[string, error] 
 	}
 }
 
-// Listen implements lockkeeper.Conn, on a connection of its own. If the connection is silent for
-// a while, Listen sends a ping, and gives up if no answer comes.
+// Listen implements lockkeeper.Conn on a dedicated connection. It pings the server when idle, and fails if there is
+// no reply.
 func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message func(payload string)) error {
 	w, err := c.dial(ctx)
 	if err != nil {
@@ -173,7 +172,7 @@ func (c *Conn) Listen(ctx context.Context, channel string, ready func(), message
 }
 
 // get returns an idle connection or a new one.
-func (c *Conn) get(ctx context.Context) (*wire, error) {
+func (c *Conn) get(ctx context.Context) (*respConn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -189,9 +188,9 @@ func (c *Conn) get(ctx context.Context) (*wire, error) {
 	return c.dial(ctx)
 }
 
-// put takes a connection back, or closes it. If one is broken, the idle ones most likely are as
-// well. So they are closed, too, rather than fail one call each.
-func (c *Conn) put(w *wire, sound bool) {
+// put returns a healthy connection to the pool. It closes a broken one along with all idle connections, which are
+// probably broken too and would each fail a call.
+func (c *Conn) put(w *respConn, healthy bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -199,7 +198,7 @@ func (c *Conn) put(w *wire, sound bool) {
 		return // Close has closed w as well
 	}
 
-	if sound {
+	if healthy {
 		c.idle = append(c.idle, w)
 		return
 	}
@@ -212,8 +211,8 @@ func (c *Conn) put(w *wire, sound bool) {
 	c.idle = nil
 }
 
-// dial makes a connection that is ready for use.
-func (c *Conn) dial(ctx context.Context) (*wire, error) {
+// dial creates a connection that is ready for use.
+func (c *Conn) dial(ctx context.Context) (*respConn, error) {
 	dial := new(net.Dialer).DialContext
 	if c.bridge != nil {
 		dial = c.bridge.Dial
@@ -228,13 +227,13 @@ func (c *Conn) dial(ctx context.Context) (*wire, error) {
 		conn = tls.Client(conn, c.TLS)
 	}
 
-	w := &wire{Conn: conn, r: bufio.NewReader(conn)}
+	w := &respConn{Conn: conn, r: bufio.NewReader(conn)}
 	if err := c.register(w); err != nil {
 		return nil, err
 	}
 
 	stop := w.bind(ctx)
-	err = c.hello(w)
+	err = c.handshake(w)
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -247,8 +246,8 @@ func (c *Conn) dial(ctx context.Context) (*wire, error) {
 	return w, nil
 }
 
-// hello prepares a new connection as the fields of c say.
-func (c *Conn) hello(w *wire) error {
+// handshake authenticates a new connection and selects its database.
+func (c *Conn) handshake(w *respConn) error {
 	auth := []string{"AUTH", c.Password}
 	if c.User != "" {
 		auth = []string{"AUTH", c.User, c.Password}
@@ -271,7 +270,7 @@ func (c *Conn) hello(w *wire) error {
 
 // register adds w to the connections that Close closes. If Close was called before, register
 // closes w.
-func (c *Conn) register(w *wire) error {
+func (c *Conn) register(w *respConn) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -294,8 +293,8 @@ func replyCode(err error) (code string, isReply bool) {
 	return reply.Code, true
 }
 
-// contextError returns the error of a call that failed with err. If ctx is over, that is ctx's
-// error, with err as text. The network's deadline can pass a moment before ctx's.
+// contextError wraps ctx's error, with err as text, if ctx is done and err isn't an error reply. It also checks the
+// deadline itself, because the socket can time out just before ctx does.
 func contextError(ctx context.Context, err error) error {
 	cause := ctx.Err()
 	if deadline, ok := ctx.Deadline(); cause == nil && ok && !time.Now().Before(deadline) {

@@ -33,11 +33,11 @@ func TestConnServerErrors(t *testing.T) {
 	t.Parallel()
 	c := connTo(t, Start(t).Addr())
 	_, err := c.EvalSha(t.Context(), "ffffffffffffffffffffffffffffffffffffffff", nil, nil)
-	wantCode(t, err, "NOSCRIPT")
+	assertReplyCode(t, err, "NOSCRIPT")
 	_, err = c.Eval(t.Context(), `return redis.error_reply('MINE not today')`, nil, nil)
-	wantCode(t, err, "MINE")
+	assertReplyCode(t, err, "MINE")
 	_, err = c.Eval(t.Context(), `return {1, redis.error_reply('NESTED x'), 2}`, nil, nil)
-	wantCode(t, err, "NESTED")
+	assertReplyCode(t, err, "NESTED")
 	if got, err := c.Do(t.Context(), "PING"); got != "PONG" || err != nil {
 		t.Errorf("after errors PING = %v, %v", got, err)
 	}
@@ -56,11 +56,11 @@ func TestConnUser(t *testing.T) {
 		t.Errorf("SET lock:a: %v", err)
 	}
 	_, err := c.Do(t.Context(), "SET", "other", "1")
-	wantCode(t, err, "NOPERM")
+	assertReplyCode(t, err, "NOPERM")
 	bad := connTo(t, s.Addr())
 	bad.User, bad.Password = "worker", "wrong"
 	_, err = bad.Do(t.Context(), "PING")
-	wantCode(t, err, "WRONGPASS")
+	assertReplyCode(t, err, "WRONGPASS")
 }
 
 func TestConnContext(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// DieWithParent makes a child die with this process, even while it is stopped, and keeps a
-// terminal's interrupt from it.
+// DieWithParent arranges for the child to be killed when this process exits, even if the child is stopped. It also
+// shields the child from Ctrl-C.
 func DieWithParent(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 }

@@ -18,5 +18,6 @@ func reserve(port int) (io.Closer, error) {
 	if err == nil {
 		err = l.Close()
 	}
+
 	return l, err
 }

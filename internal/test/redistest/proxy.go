@@ -9,21 +9,20 @@ import (
 	"time"
 )
 
-// A Proxy is a TCP connection to a server that can be broken in the ways in which
-// networks break. Clients connect to Addr. It is safe for concurrent use.
+// A Proxy is a TCP proxy that injects network faults. Clients connect to Addr. It is safe for concurrent use.
 type Proxy struct {
 	listen net.Listener
 	wg     sync.WaitGroup // every goroutine of the proxy
 
-	mu      sync.Mutex
-	target  string
-	closed  bool
-	refuse  bool
-	lose    [2]bool // by direction: data that arrives is lost
-	apart   string  // the client's IP address from and to which all is lost
-	only    string  // the server from and to which nothing is lost, while all others are out of reach
-	delay   time.Duration
-	streams map[*link]struct{}
+	mu            sync.Mutex
+	target        string
+	closed        bool
+	refuse        bool
+	lose          [2]bool // whether to drop data, by direction
+	droppedIP     string  // drop traffic for this client IP address
+	allowedTarget string  // if set, drop traffic for every server except this one
+	delay         time.Duration
+	streams       map[*link]struct{}
 }
 
 // The two directions of a link.
@@ -51,8 +50,7 @@ func listen(tb testing.TB) net.Listener {
 	return l
 }
 
-// Add returns one more address of the proxy, which leads to another server. A fault of the proxy
-// affects all its addresses.
+// Add opens another listener that forwards to target. Injected faults apply to all of the proxy's listeners.
 func (p *Proxy) Add(tb testing.TB, target string) (addr string) {
 	tb.Helper()
 	l := listen(tb)
@@ -67,8 +65,8 @@ func portOf(p *Proxy) int { return p.listen.Addr().(*net.TCPAddr).Port }
 // Addr returns host and port, for clients.
 func (p *Proxy) Addr() string { return p.listen.Addr().String() }
 
-// Redirect leads new connections to another server. Existing ones stay where they are, as behind
-// the one address of a managed Redis after a failover.
+// Redirect routes new connections to another server and leaves existing ones alone, like a managed Redis endpoint
+// after a failover.
 func (p *Proxy) Redirect(target string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -76,33 +74,30 @@ func (p *Proxy) Redirect(target string) {
 	p.target = target
 }
 
-// DropTraffic makes the network a silent hole: everything that either side sends is lost, while all
-// connections stay open. New connections are accepted, and their data is lost, too. If one side
-// closes its end, the other side does not notice.
+// DropTraffic silently discards data in both directions. Connections stay open and new ones are accepted, but neither
+// side notices if the other closes.
 func (p *Proxy) DropTraffic() { p.set(true, true) }
 
-// DropReplies lets requests reach the server, and loses its replies, so that no client knows
-// whether its request has run.
+// DropReplies forwards requests but discards replies, so clients can't tell whether a request ran.
 func (p *Proxy) DropReplies() { p.set(false, true) }
 
-// DropTrafficFrom is Swallow for the clients at one IP address.
+// DropTrafficFrom is DropTraffic for the clients at one IP address.
 func (p *Proxy) DropTrafficFrom(ip string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	p.apart = ip
+	p.droppedIP = ip
 }
 
-// DropTrafficExcept is Swallow for all servers but one.
+// DropTrafficExcept is DropTraffic for all servers but one.
 func (p *Proxy) DropTrafficExcept(target string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	p.only = target
+	p.allowedTarget = target
 }
 
-// Heal ends Swallow, SwallowFrom, SwallowAllBut, SwallowReplies and RefuseNew. It closes
-// connections that have lost data, since they are useless.
+// Heal undoes RefuseNew and the Drop methods. It resets connections that have lost data, since they are unusable.
 func (p *Proxy) Heal() {
 	p.set(false, false)
 	p.DropTrafficFrom("")
@@ -111,11 +106,10 @@ func (p *Proxy) Heal() {
 	p.cut(func(l *link) bool { return l.isLossy() })
 }
 
-// ResetConnections breaks every connection at once, with a reset for both sides.
+// ResetConnections breaks every connection immediately, with a reset for both sides.
 func (p *Proxy) ResetConnections() { p.cut(func(*link) bool { return true }) }
 
-// Delay makes everything that is sent from now on arrive later by d, in each direction. It delays
-// bytes, not new connections.
+// Delay adds latency d in each direction. It delays data, but not connection setup.
 func (p *Proxy) Delay(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -123,7 +117,7 @@ func (p *Proxy) Delay(d time.Duration) {
 	p.delay = d
 }
 
-// RefuseNew makes every new connection break at once, or ends that. Existing connections go on.
+// RefuseNew sets whether new connections are reset immediately. Existing ones are unaffected.
 func (p *Proxy) RefuseNew(refuse bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -185,7 +179,7 @@ func (p *Proxy) accept(from net.Listener, target string) {
 	}
 }
 
-// serve decides what becomes of a new connection. Without a target it leads where Redirect says.
+// serve handles a new connection. An empty target means the proxy's current one.
 func (p *Proxy) serve(client net.Conn, target string) {
 	l := &link{proxy: p, ip: client.RemoteAddr().(*net.TCPAddr).IP.String(), done: make(chan struct{})}
 	l.ends[requests] = client
@@ -217,7 +211,7 @@ func (p *Proxy) serve(client net.Conn, target string) {
 	p.wg.Go(l.connect)
 }
 
-// state returns what holds now for one direction of a link. It marks a loss at once, so that Heal
+// state returns the current faults for one direction of a link. It records data loss under the lock, so that Heal
 // can't miss it.
 func (p *Proxy) state(l *link, direction int) (lose bool, delay time.Duration) {
 	p.mu.Lock()
@@ -231,7 +225,7 @@ func (p *Proxy) state(l *link, direction int) (lose bool, delay time.Duration) {
 }
 
 func (p *Proxy) losesLocked(l *link, direction int) bool {
-	return p.lose[direction] || p.apart != "" && p.apart == l.ip || p.only != "" && p.only != l.target
+	return p.lose[direction] || p.droppedIP != "" && p.droppedIP == l.ip || p.allowedTarget != "" && p.allowedTarget != l.target
 }
 
 func (p *Proxy) forget(l *link) {
@@ -241,18 +235,17 @@ func (p *Proxy) forget(l *link) {
 	delete(p.streams, l)
 }
 
-// A link is one connection through the proxy. Its end [requests] is where requests
-// come from, the client; its end [replies] is the server.
+// A link is a proxied connection. ends[requests] is the client side, and ends[replies] is the server side.
 type link struct {
 	proxy  *Proxy
 	ip     string        // of the client
 	target string        // the address of the server
 	done   chan struct{} // closed by reset
 
-	mu    sync.Mutex
-	ends  [2]net.Conn
-	lossy bool
-	over  bool
+	mu     sync.Mutex
+	ends   [2]net.Conn
+	lossy  bool
+	closed bool
 }
 
 // A chunk is the data of one read. Without data it is the end of the stream.
@@ -265,7 +258,7 @@ type chunk struct {
 func (l *link) connect() {
 	defer l.proxy.forget(l)
 
-	server, err := net.DialTimeout("tcp", l.target, patience)
+	server, err := net.DialTimeout("tcp", l.target, waitTimeout)
 	if err != nil || !l.join(server) {
 		l.reset()
 		return
@@ -282,12 +275,12 @@ func (l *link) connect() {
 	l.reset()
 }
 
-// join adds the server's end, unless the link is over.
+// join attaches the server connection, unless the link is already closed.
 func (l *link) join(server net.Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if l.over {
+	if l.closed {
 		_ = server.Close() // unused
 		return false
 	}
@@ -296,7 +289,7 @@ func (l *link) join(server net.Conn) bool {
 	return true
 }
 
-// read reads the data from one end. Without chunks all of it is lost.
+// read reads from one end of the link. If chunks is nil, it discards the data.
 func (l *link) read(direction int, chunks chan<- chunk) {
 	if chunks != nil {
 		defer close(chunks)
@@ -324,8 +317,7 @@ func (l *link) deliver(chunks chan<- chunk, c chunk) {
 	}
 }
 
-// write brings each chunk to the other end when it is due. The end of the stream
-// ends the link, so that the other side notices; a lost one is not noticed.
+// write forwards each chunk when it is due. EOF closes the link, unless it is dropped too.
 func (l *link) write(direction int, chunks <-chan chunk) {
 	to := l.ends[1-direction]
 	for c := range chunks {
@@ -346,7 +338,7 @@ func (l *link) write(direction int, chunks <-chan chunk) {
 	}
 }
 
-// wait returns at the time due, or when the link is over.
+// wait blocks until due, or until the link is closed.
 func (l *link) wait(due time.Time) {
 	d := time.Until(due)
 	if d <= 0 {
@@ -376,7 +368,7 @@ func (l *link) isLossy() bool {
 	return l.lossy
 }
 
-// reset breaks both ends with a TCP reset; close ends them in order.
+// reset aborts both connections with a TCP reset, and close shuts them down gracefully.
 func (l *link) reset() { l.end(true) }
 func (l *link) close() { l.end(false) }
 
@@ -384,11 +376,11 @@ func (l *link) end(reset bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if l.over {
+	if l.closed {
 		return
 	}
 
-	l.over = true
+	l.closed = true
 	close(l.done)
 	for _, conn := range l.ends {
 		if conn == nil {

@@ -9,20 +9,21 @@ import (
 	"sync"
 )
 
-// Restrictions are those of a rented Redis. Names of commands are in capitals, and can have a second word.
+// Restrictions describes the limits of a managed Redis service. Command names are uppercase and may include a
+// subcommand.
 type Restrictions struct {
 	Refused          []string // commands that the service does not have
 	RefusedInScripts []string // further ones that only clients may send
 	HiddenInfo       []string // fields that INFO leaves out, as regular expressions
 	NeedsScriptKey   bool     // a script has to name a key
-	HasSlots         bool     // it calls itself one server, but has slots, and says ERR CROSSSLOT; the server has to be a cluster of one node
-	TLS              bool     // with a certificate that no machine trusts
+	HasSlots         bool     // reports standalone mode but returns ERR CROSSSLOT; requires a single-node cluster
+	TLS              bool     // with a certificate that no host trusts
 	MaxConnections   int
 }
 
-// Service returns the stand-in.
+// Service returns a Service that enforces the restrictions.
 func (r Restrictions) Service() Service {
-	var hashes sync.Map // of the script that the server has, by that of the client's
+	var hashes sync.Map // original script hash -> rewritten script hash
 	s := Service{Command: func(words []string) []string { return r.restrictCommand(words, &hashes) }, TLS: r.TLS, MaxConnections: r.MaxConnections}
 	hidden := regexp.MustCompile(`(?m)^(` + strings.Join(r.HiddenInfo, "|") + `):.*\n`)
 	s.Text = func(text string) string {
@@ -36,6 +37,7 @@ func (r Restrictions) Service() Service {
 
 		return hidden.ReplaceAllString(text, "")
 	}
+
 	if r.HasSlots {
 		s.Error = strings.NewReplacer("-CROSSSLOT ", "-ERR CROSSSLOT ").Replace
 	}

@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// SentinelName is the name by which the Sentinels of StartSentinel know the primary.
+// SentinelName is the master name that StartSentinel configures.
 const SentinelName = "lockkeeper"
 
 // A Sentinel is one primary with two replicas, and three Sentinels that replace the primary when
-// it has not answered for half a second. The methods are for the test's goroutine.
+// it has been unresponsive for half a second. The methods are for the test's goroutine.
 type Sentinel struct {
 	Name      string
 	Servers   []*Server // the first one begins as the primary
@@ -33,17 +33,17 @@ func StartSentinel(tb testing.TB, opts ...Option) *Sentinel {
 	SkipFailoverIfShort(tb)
 	s := &Sentinel{Name: SentinelName, tb: tb}
 	for i := range 3 {
-		s.Servers = append(s.Servers, Start(tb, append(slices.Clip(opts), replicates)...))
+		s.Servers = append(s.Servers, Start(tb, append(slices.Clip(opts), withReplication)...))
 		if i > 0 {
 			s.Servers[i].follow(s.Servers[0])
 		}
 	}
 
 	for range 3 {
-		s.Sentinels = append(s.Sentinels, Start(tb, append(slices.Clip(opts), watches(s.Servers[0]))...))
+		s.Sentinels = append(s.Sentinels, Start(tb, append(slices.Clip(opts), asSentinelOf(s.Servers[0]))...))
 	}
 
-	s.hurry()
+	s.shortenTimers()
 	s.WaitForStable()
 	return s
 }
@@ -56,11 +56,10 @@ func SkipFailoverIfShort(tb testing.TB) {
 	}
 }
 
-// StartReplicated starts a primary, and a replica that has all data. No other process watches
-// them: Replace is the failover.
+// StartReplicated starts a primary and a synced replica. There is no automatic failover: call Replace instead.
 func StartReplicated(tb testing.TB, opts ...Option) (primary, replica *Server) {
 	tb.Helper()
-	opts = append(slices.Clip(opts), replicates)
+	opts = append(slices.Clip(opts), withReplication)
 	primary, replica = Start(tb, opts...), Start(tb, opts...)
 	replica.follow(primary)
 	written := make(progress)
@@ -68,11 +67,11 @@ func StartReplicated(tb testing.TB, opts ...Option) (primary, replica *Server) {
 		time.Sleep(10 * time.Millisecond)
 		return written.reached(primary, 1)
 	})
+
 	return primary, replica
 }
 
-// Replace makes a replica the primary, and old its replica if that still runs. Clients of old
-// stay connected.
+// Replace promotes s to primary. If old is still running, it becomes a replica of s, and its clients stay connected.
 func (s *Server) Replace(old *Server) {
 	s.tb.Helper()
 	s.Do(s.tb, "REPLICAOF", "NO", "ONE")
@@ -81,18 +80,17 @@ func (s *Server) Replace(old *Server) {
 	}
 }
 
-// replicates is the option of a server that may become a replica. As a primary it starts a sync
-// without waiting for more replicas, and sends pings so often that a replica notices its end
-// within seconds.
-func replicates(s *Server) {
+// withReplication configures a server for replication. As a primary, it starts syncing without delay, and pings often
+// enough for replicas to detect its failure within seconds.
+func withReplication(s *Server) {
 	s.args = append(s.args, "--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1")
 	if s.findPassword(); s.password != "" {
 		s.args = append(s.args, "--masterauth", s.password)
 	}
 }
 
-// watches makes a server a Sentinel of primary. It needs a file, which it writes its state to.
-func watches(primary *Server) Option {
+// asSentinelOf configures a server as a Sentinel for primary. A Sentinel requires a writable config file.
+func asSentinelOf(primary *Server) Option {
 	return func(s *Server) {
 		s.config = filepath.Join(s.dir, "sentinel.conf")
 		lines := []string{
@@ -116,14 +114,13 @@ func (s *Server) follow(primary *Server) {
 	s.Try("REPLICAOF", "127.0.0.1", strconv.Itoa(primary.peerPort()))
 }
 
-// A progress has how much each primary had written when it was first asked about its replicas.
+// A progress records each primary's replication offset at the time of the first check.
 type progress map[*Server]int
 
 var replicaOffset = regexp.MustCompile(`state=online,offset=(\d+)`)
 
-// reached reports whether a number of replicas have everything that the primary had written then.
-// It is not enough that they are online: after its first sync a replica gets no more data until
-// it has answered.
+// reached reports whether the given number of replicas have reached the recorded offset. Being online isn't enough:
+// after the initial sync, a replica receives no more data until it sends an acknowledgment.
 func (p progress) reached(s *Server, replicas int) bool {
 	info, _ := s.Try("INFO", "replication").(string)
 	if _, asked := p[s]; !asked {
@@ -141,9 +138,9 @@ func (p progress) reached(s *Server, replicas int) bool {
 	return replicas == 0
 }
 
-// hurry makes the Sentinels greet each other ten times a second, not every 2 s, and shortens
-// the 30 s for which they do nothing after a pause of the machine. Only Redis 7 can do that.
-func (s *Sentinel) hurry() {
+// shortenTimers shortens the Sentinels' hello interval from 2 s to 100 ms, and their TILT period from 30 s to 1 s. It has no
+// effect before Redis 7.
+func (s *Sentinel) shortenTimers() {
 	s.tb.Helper()
 	for _, sentinel := range s.Sentinels {
 		sentinel.Try("SENTINEL", "DEBUG", "publish-period", "100", "tilt-period", "1000")
@@ -183,12 +180,12 @@ func (s *Sentinel) Primary() *Server {
 
 		return len(ports) == 1 && primary != nil
 	})
+
 	return primary
 }
 
-// Heal resumes, restarts and joins the servers that are paused, killed or cut off. It returns
-// once the next failover is possible: the primary has two replicas with all data, and all
-// Sentinels know that.
+// Heal restores paused, killed and partitioned servers. It waits until all Sentinels see a primary with two synced
+// replicas, so that another failover is possible.
 func (s *Sentinel) Heal() {
 	s.tb.Helper()
 	primary := s.Primary()
@@ -203,11 +200,11 @@ func (s *Sentinel) Heal() {
 		sentinel.revive()
 	}
 
-	s.hurry()
+	s.shortenTimers()
 	s.WaitForStable()
 }
 
-// WaitForStable waits until the next failover is possible. On a busy machine the Sentinels may start one
+// WaitForStable waits until the next failover is possible. On a busy host the Sentinels may start one
 // meanwhile.
 func (s *Sentinel) WaitForStable() {
 	s.tb.Helper()
@@ -216,12 +213,12 @@ func (s *Sentinel) WaitForStable() {
 		time.Sleep(10 * time.Millisecond)
 		primary := s.Primary()
 		return written.reached(primary, len(s.Servers)-1) &&
-			!slices.ContainsFunc(s.Sentinels, func(sentinel *Server) bool { return !s.sees(sentinel, primary) })
+			!slices.ContainsFunc(s.Sentinels, func(sentinel *Server) bool { return !s.seesAllHealthy(sentinel, primary) })
 	})
 }
 
-// sees reports whether a Sentinel finds all other servers in order.
-func (s *Sentinel) sees(sentinel, primary *Server) bool {
+// seesAllHealthy reports whether a Sentinel considers all the other servers healthy.
+func (s *Sentinel) seesAllHealthy(sentinel, primary *Server) bool {
 	master := pairs(sentinel.Try("SENTINEL", "MASTER", s.Name))
 	if master["port"] != strconv.Itoa(primary.peerPort()) || master["flags"] != "master" {
 		return false
@@ -250,7 +247,7 @@ func pairs(reply any) map[string]string {
 
 // running returns the servers that are neither killed nor paused nor cut off.
 func running(servers []*Server) []*Server {
-	return slices.DeleteFunc(slices.Clone(servers), func(s *Server) bool { return s.process == nil || s.alone || s.stopped() })
+	return slices.DeleteFunc(slices.Clone(servers), func(s *Server) bool { return s.process == nil || s.partitioned || s.stopped() })
 }
 
 // revive restarts or resumes a server, and reports whether that was needed.

@@ -20,21 +20,20 @@ import (
 	"time"
 )
 
-// A Server is one redis-server process that belongs to one test. Its methods are
-// for the test's goroutine, one at a time; the server itself serves everybody.
+// A Server is a redis-server process owned by one test. Call its methods only from the test's goroutine.
 type Server struct {
-	tb       testing.TB
-	binary   string
-	dir      string
-	port     int
-	args     []string
-	env      []string    // in addition to that of this process
-	debug    []string    // allows DEBUG; servers before Redis 7 allow it anyway, and refuse the setting
-	config   string      // the file of a Sentinel; empty for other servers
-	password string      // of the default user, taken from the arguments
-	tls      *tls.Config // for clients; nil without TLS
-	front    []*Proxy    // to the port for clients and that for cluster nodes; nil without the option Apart
-	alone    bool        // cut off from the others
+	tb          testing.TB
+	binary      string
+	dir         string
+	port        int
+	args        []string
+	env         []string    // in addition to that of this process
+	debug       []string    // allows DEBUG; servers before Redis 7 allow it anyway, and refuse the setting
+	config      string      // the file of a Sentinel; empty for other servers
+	password    string      // of the default user, taken from the arguments
+	tls         *tls.Config // for clients; nil without TLS
+	peerProxies []*Proxy    // to the port for clients and that for cluster nodes; nil without the option Partitionable
+	partitioned bool        // cut off from the others
 
 	process *os.Process   // nil when the server is not running
 	exited  chan struct{} // closed when process has ended
@@ -62,12 +61,12 @@ func Env(vars ...string) Option {
 	return func(s *Server) { s.env = append(s.env, vars...) }
 }
 
-// DataDir keeps the server's files in a folder that stays.
+// DataDir stores the server's files in dir, which isn't removed after the test.
 func DataDir(dir string) Option {
 	return func(s *Server) { s.dir = dir }
 }
 
-// Port makes the server use this port, on a machine that the test has for itself.
+// Port sets a fixed port. Use it only on a host dedicated to the test.
 func Port(port int) Option { return func(s *Server) { s.port = port } }
 
 // TLS makes the server speak TLS only, with a certificate that TLSConfig trusts. Servers that
@@ -85,13 +84,11 @@ func TLS() Option {
 	}
 }
 
-// Start runs a redis-server on a free port of the loopback interface, waits until
-// it answers, and stops it when the test ends. It keeps nothing on disk unless
-// Args says so. When the test has failed, the end of the server's log is printed.
+// Start runs redis-server on a free loopback port, waits until it responds, and stops it when the test ends.
+// Persistence is off unless Args enables it. If the test fails, the tail of the server's log is printed.
 //
-// The binary is LOCKKEEPER_REDIS_SERVER, or redis-server in PATH. Without one the
-// test is skipped, or fails where CI=true, so that no run there is green for
-// having tested nothing.
+// The binary is LOCKKEEPER_REDIS_SERVER, or redis-server in PATH. If it is missing, the test is skipped, or fails if
+// CI=true so that CI can't pass without testing anything.
 func Start(tb testing.TB, opts ...Option) *Server {
 	tb.Helper()
 	s := &Server{tb: tb, binary: Program(tb), dir: tb.TempDir(), debug: []string{"--enable-debug-command", "yes"}}
@@ -166,9 +163,8 @@ func Program(tb testing.TB) string {
 	return ""
 }
 
-// freePort returns a port that is the server's until the test ends. A cluster node also uses the
-// port 10000 above. Both are below the ports that the system gives to outgoing connections:
-// otherwise a connection attempt to a stopped server could take that server's port.
+// freePort reserves a port until the test ends. A cluster node also uses that port plus 10000. Both are below the
+// ephemeral range, so an outgoing connection can't take a stopped server's port.
 func freePort(tb testing.TB) int {
 	tb.Helper()
 	for range 1000 {
@@ -183,8 +179,7 @@ func freePort(tb testing.TB) int {
 	return 0
 }
 
-// run starts the process, with additional arguments for this start only, and waits until it
-// answers.
+// run starts the process and waits until it responds. The extra arguments apply only to this run.
 func (s *Server) run(more ...string) error {
 	out, err := os.OpenFile(s.log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -209,7 +204,7 @@ func (s *Server) run(more ...string) error {
 	cmd.Args = append(cmd.Args, ports...)
 	cmd.Args = append(cmd.Args, "--bind", "127.0.0.1", "--protected-mode", "no", "--dir", s.dir,
 		"--save", "", "--appendonly", "no")
-	cmd.Args = slices.Concat(cmd.Args, s.debug, s.apartArgs(), s.args, more)
+	cmd.Args = slices.Concat(cmd.Args, s.debug, s.partitionArgs(), s.args, more)
 	cmd.Env = append(os.Environ(), s.env...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = s.dir, out, out
 	DieWithParent(cmd)
@@ -222,15 +217,14 @@ func (s *Server) run(more ...string) error {
 		_ = cmd.Wait() // a signal ends the process, or its log has the reason
 		close(exited)
 	}(s.exited)
-	return s.ready()
+	return s.waitForReady()
 }
 
-// ready waits until the server answers commands. The line in its log shows that this process
-// answers, and not another one that took the port.
-func (s *Server) ready() error {
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
+// waitForReady waits until the server responds. It checks the log too, in case another process has taken the port.
+func (s *Server) waitForReady() error {
+	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); {
 		log := s.tail()
-		if (strings.Contains(log, "Ready to accept connections") || strings.Contains(log, "Sentinel ID is")) && s.answers() {
+		if (strings.Contains(log, "Ready to accept connections") || strings.Contains(log, "Sentinel ID is")) && s.responds() {
 			return nil
 		}
 
@@ -243,12 +237,12 @@ func (s *Server) ready() error {
 	}
 
 	s.Kill()
-	return fmt.Errorf("redis-server was not ready after %s", patience)
+	return fmt.Errorf("redis-server was not ready after %s", waitTimeout)
 }
 
-// answers reports whether the server replies to PING, even with an error such as NOAUTH, but not
+// responds reports whether the server replies to PING, even with an error such as NOAUTH, but not
 // while it loads its data.
-func (s *Server) answers() bool {
+func (s *Server) responds() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 
@@ -260,7 +254,7 @@ func (s *Server) answers() bool {
 	return err == nil || isReply && code != "LOADING"
 }
 
-// conn returns a client of the server with the rights of the default user.
+// conn returns a client of the server with the permissions of the default user.
 func (s *Server) conn() *Conn {
 	c := NewConn(s.Addr())
 	c.Password, c.TLS = s.password, s.tls
@@ -292,7 +286,7 @@ func (s *Server) cleanup() {
 // Addr returns host and port, for clients.
 func (s *Server) Addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)) }
 
-// Dir returns the folder for the data.
+// Dir returns the directory for the data.
 func (s *Server) Dir() string { return s.dir }
 
 // PID returns the process ID, or 0 while the server does not run.
@@ -316,12 +310,11 @@ func (s *Server) URL() string {
 	return "redis://" + s.Addr()
 }
 
-// TLSConfig returns what a client needs to trust the server, each call a copy of
-// its own; nil without the option TLS.
+// TLSConfig returns a new client configuration that trusts the server, or nil without the TLS option.
 func (s *Server) TLSConfig() *tls.Config { return s.tls.Clone() }
 
-// Pause stops the process, and returns once it has stopped. Its connections stay open, the kernel
-// still accepts new ones, and nothing is answered until Resume.
+// Pause suspends the process and waits until it has stopped. Connections stay open and the kernel accepts new ones,
+// but the server doesn't respond until Resume.
 func (s *Server) Pause() {
 	s.tb.Helper()
 	s.signal(syscall.SIGSTOP)
@@ -329,7 +322,7 @@ func (s *Server) Pause() {
 }
 
 // stopped reports whether the kernel has stopped the process, which it does a moment after the
-// signal. Without /proc it returns true at once.
+// signal. Without /proc it returns true immediately.
 func (s *Server) stopped() bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", s.process.Pid))
 	if err != nil {
@@ -341,8 +334,7 @@ func (s *Server) stopped() bool {
 	return bytes.HasPrefix(rest, []byte("T"))
 }
 
-// Resume lets a paused server go on. It then handles all requests that clients have sent
-// meanwhile.
+// Resume continues a paused server, which then handles the requests sent in the meantime.
 func (s *Server) Resume() { s.signal(syscall.SIGCONT) }
 
 func (s *Server) signal(sig os.Signal) {
@@ -356,8 +348,7 @@ func (s *Server) signal(sig os.Signal) {
 	}
 }
 
-// Kill ends the server as a crash does, and returns when it is gone. It does
-// nothing when the server is not running.
+// Kill simulates a crash and waits for the process to exit. It does nothing if the server isn't running.
 func (s *Server) Kill() {
 	if s.process == nil {
 		return
@@ -368,7 +359,7 @@ func (s *Server) Kill() {
 	s.process = nil
 }
 
-// Restart starts the server again on its port and in its folder, after killing it if it still
+// Restart starts the server again on its port and in its directory, after killing it if it still
 // runs. It has the data that it kept on disk: none, unless Args configured that. Additional
 // arguments are for this start only.
 func (s *Server) Restart(more ...string) {
@@ -381,8 +372,8 @@ func (s *Server) Restart(more ...string) {
 
 func (s *Server) portIsTaken() bool { return strings.Contains(s.tail(), "Address already in use") }
 
-// Do runs one command as the default user on a connection of its own, and returns its reply: nil,
-// int64, string or []any. An error ends the test tb.
+// Do runs a command as the default user on a new connection, and returns nil, int64, string or []any. It stops the
+// test on error.
 func (s *Server) Do(tb testing.TB, args ...string) any {
 	tb.Helper()
 	reply, err := s.do(args)
@@ -400,7 +391,7 @@ func (s *Server) Try(args ...string) any {
 }
 
 func (s *Server) do(args []string) (any, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 
 	c := s.conn()

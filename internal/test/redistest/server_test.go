@@ -38,7 +38,7 @@ func TestServerWithPassword(t *testing.T) {
 	c := NewConn(s.Addr())
 	defer c.Close()
 	_, err := c.Do(t.Context(), "GET", "key")
-	wantCode(t, err, "NOAUTH")
+	assertReplyCode(t, err, "NOAUTH")
 }
 
 func TestServerWithTLS(t *testing.T) {

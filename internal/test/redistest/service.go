@@ -13,15 +13,16 @@ import (
 	"testing"
 )
 
-// A Service makes a real server answer as the documentation of another product says. Each function may be nil.
+// A Service rewrites a real server's traffic to emulate another product's documented behavior. Any function may be
+// nil.
 type Service struct {
-	// Command returns the command that the server gets in the place of the client's.
+	// Command rewrites a client's command.
 	Command func(words []string) []string
 
-	// Text returns what the client gets in the place of a string in a reply.
+	// Text rewrites a string in a reply.
 	Text func(text string) string
 
-	// Error does the same for the line of an error.
+	// Error rewrites an error line.
 	Error func(line string) string
 
 	TLS            bool // with a certificate of an authority of its own
@@ -62,11 +63,12 @@ func (s Service) Start(tb testing.TB, server *Server) (addr string) {
 		_ = listener.Close() // Accept sees it
 		links.Wait()
 	})
+
 	return NewProxy(tb, listener.Addr().String()).Addr() // it ends first, and closes all connections
 }
 
 func (s Service) serve(client net.Conn, target string) {
-	server, err := net.DialTimeout("tcp", target, patience)
+	server, err := net.DialTimeout("tcp", target, waitTimeout)
 	if err != nil {
 		return
 	}
@@ -80,10 +82,11 @@ func (s Service) serve(client net.Conn, target string) {
 
 		s.passReplies(bufio.NewReader(server), client)
 	})
-	s.passCommands(&wire{Conn: client, r: bufio.NewReader(client)}, &wire{Conn: server})
+
+	s.passCommands(&respConn{Conn: client, r: bufio.NewReader(client)}, &respConn{Conn: server})
 }
 
-func (s Service) passCommands(client, server *wire) {
+func (s Service) passCommands(client, server *respConn) {
 	for {
 		command, err := client.read()
 		if err != nil {
@@ -105,8 +108,8 @@ func (s Service) passCommands(client, server *wire) {
 	}
 }
 
-// passReplies works in RESP2 and RESP3, because it looks only at strings. It passes on in one piece what has come in
-// one, as a server does: go-redis 9.20 ends a subscription if a push message arrives without its name.
+// passReplies inspects only strings, so it supports both RESP2 and RESP3. Data that arrives together is forwarded
+// together, because go-redis 9.20 drops a subscription if a push message arrives without its name.
 func (s Service) passReplies(server *bufio.Reader, conn io.Writer) {
 	client := bufio.NewWriter(conn)
 	for {

@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// DefaultSignals makes the processes that a test starts react to SIGINT and SIGHUP. If nohup, or
-// a shell's &, has started the tests, those processes would inherit that the signals are ignored.
+// DefaultSignals restores the default handling of SIGINT and SIGHUP in child processes. They would otherwise inherit
+// ignored signals when the tests run under nohup or in the background.
 func DefaultSignals() {
 	for _, sig := range []os.Signal{os.Interrupt, syscall.SIGHUP} {
 		if signal.Ignored(sig) {

@@ -24,11 +24,10 @@ type Target struct {
 	Bridge   *Bridge     // only TimingSuite and ClusterSuite have one
 }
 
-// Suite checks that the client that open returns keeps the promises of lockkeeper.Conn and
-// lockkeeper.Scanner, on a real server and on a broken network, and that it connects in every way
-// that a Target asks for. open makes a client, and closes it in t.Cleanup. If it can't connect,
-// it fails the test, or leaves that to the first call. The client's own timeouts are an hour, so
-// that a call without an answer can only end with its context.
+// Suite checks a client against the lockkeeper.Conn and lockkeeper.Scanner contracts, on a real server, with network
+// faults and every Target option. open creates the client and closes it in t.Cleanup. If it can't connect, it may
+// fail the test or let the first call fail. The client's own timeouts must be an hour, so that only the context can
+// interrupt a hung call.
 func Suite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Conn) {
 	for name, run := range map[string]func(*suite, *testing.T){
 		"replies":                            (*suite).replies,
@@ -42,8 +41,8 @@ func Suite(t *testing.T, open func(t *testing.T, to Target) lockkeeper.Conn) {
 		"other errors are not the context's": (*suite).plainErrors,
 		"no retry":                           (*suite).noRetry,
 		"listen":                             (*suite).listen,
-		"listen and broken wire":             (*suite).listenBroken,
-		"listen in a hole":                   (*suite).listenInHole,
+		"listen on a broken connection":      (*suite).listenBroken,
+		"listen with dropped traffic":        (*suite).listenWithDroppedTraffic,
 		"scan":                               (*suite).scan,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -89,24 +88,23 @@ type suite struct {
 	open func(t *testing.T, to Target) lockkeeper.Conn
 }
 
-// proxied returns a server, a proxy in front of it, and a Conn through the proxy. The Conn has
-// already made the connections that it uses for one call at a time. It may choose among several
-// at random, so proxied makes many calls.
+// proxied returns a server, a proxy and a Conn that connects through the proxy. It warms up the Conn with many calls,
+// because a client may choose among several connections at random.
 func (s *suite) proxied(t *testing.T) (*Server, *Proxy, lockkeeper.Conn) {
 	t.Helper()
 	server := Start(t)
 	proxy := NewProxy(t, server.Addr())
 	conn := s.open(t, Target{Addr: proxy.Addr()})
 	for range 64 {
-		mustEval(t, conn, "return 1", []string{"key"})
+		requireEval(t, conn, "return 1", []string{"key"})
 	}
 
 	return server, proxy, conn
 }
 
-func mustEval(t *testing.T, conn lockkeeper.Conn, src string, keysAndArgs ...[]string) any {
+func requireEval(t *testing.T, conn lockkeeper.Conn, src string, keysAndArgs ...[]string) any {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 
 	both := append(keysAndArgs, nil, nil) // nil for missing keys or args
@@ -118,10 +116,10 @@ func mustEval(t *testing.T, conn lockkeeper.Conn, src string, keysAndArgs ...[]s
 	return reply
 }
 
-func wantCode(t *testing.T, err error, want string) {
+func assertReplyCode(t *testing.T, err error, want string) {
 	t.Helper()
 	if code, _ := replyCode(err); code != want {
-		t.Errorf("error %v, want one of the server with the code %s", err, want)
+		t.Errorf("got error %v, want an error reply with code %s", err, want)
 	}
 }
 
@@ -145,7 +143,7 @@ func (s *suite) replies(t *testing.T) {
 		`return {KEYS[1], KEYS[2], ARGV[1], ARGV[2], #KEYS, #ARGV}`: []any{
 			"k\x00\r\n {}", "k 2", "\xff\xfe\r\n'\"", "", int64(2), int64(2)},
 	} {
-		got := mustEval(t, conn, script, []string{"k\x00\r\n {}", "k 2"}, []string{"\xff\xfe\r\n'\"", ""})
+		got := requireEval(t, conn, script, []string{"k\x00\r\n {}", "k 2"}, []string{"\xff\xfe\r\n'\"", ""})
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %#v, want %#v", script, got, want)
 		}
@@ -156,13 +154,13 @@ func (s *suite) replies(t *testing.T) {
 		many[i] = fmt.Sprint("argument ", i)
 	}
 
-	if got := mustEval(t, conn, `return {#KEYS, #ARGV, KEYS[100], ARGV[100]}`, many, many); !reflect.DeepEqual(
+	if got := requireEval(t, conn, `return {#KEYS, #ARGV, KEYS[100], ARGV[100]}`, many, many); !reflect.DeepEqual(
 		got, []any{int64(100), int64(100), many[99], many[99]}) {
-		t.Errorf("with 100 keys and 100 arguments: got %#v", got)
+		t.Errorf("got %#v, want counts of 100 and the last key and argument", got)
 	}
 
-	if got := mustEval(t, conn, `return {#KEYS, #ARGV}`); !reflect.DeepEqual(got, []any{int64(0), int64(0)}) {
-		t.Errorf("without keys and arguments: got %#v", got)
+	if got := requireEval(t, conn, `return {#KEYS, #ARGV}`); !reflect.DeepEqual(got, []any{int64(0), int64(0)}) {
+		t.Errorf("got %#v, want 0 keys and 0 arguments", got)
 	}
 }
 
@@ -171,10 +169,11 @@ func (s *suite) serverErrors(t *testing.T) {
 	const src = `return 'known now'`
 	sha := fmt.Sprintf("%x", sha1.Sum([]byte(src)))
 	_, err := conn.EvalSha(t.Context(), sha, nil, nil)
-	wantCode(t, err, "NOSCRIPT")
-	mustEval(t, conn, src)
+	assertReplyCode(t, err, "NOSCRIPT")
+
+	requireEval(t, conn, src)
 	if got, err := conn.EvalSha(t.Context(), sha, nil, nil); got != "known now" || err != nil {
-		t.Errorf("EvalSha after Eval: %v, %v", got, err)
+		t.Errorf("EvalSha after Eval: got %v, %v, want known now, nil", got, err)
 	}
 
 	for script, want := range map[string]*lockkeeper.ReplyError{
@@ -189,27 +188,31 @@ func (s *suite) serverErrors(t *testing.T) {
 		}
 	}
 
-	mustEval(t, conn, `return redis.call('SET', KEYS[1], 'text')`, []string{"key"})
+	requireEval(t, conn, `return redis.call('SET', KEYS[1], 'text')`, []string{"key"})
 	_, err = conn.Eval(t.Context(), `return redis.call('RPUSH', KEYS[1], 1)`, []string{"key"}, nil)
-	wantCode(t, err, "WRONGTYPE")
+	assertReplyCode(t, err, "WRONGTYPE")
+
 	_, err = conn.Eval(t.Context(), `return redis.call('INCR', KEYS[1])`, []string{"key"}, nil)
-	wantCode(t, err, "ERR")
+	assertReplyCode(t, err, "ERR")
+
 	_, err = conn.Eval(t.Context(), `return nonsense(`, nil, nil)
-	wantCode(t, err, "ERR")
+	assertReplyCode(t, err, "ERR")
 }
 
 func (s *suite) permissions(t *testing.T) {
 	server := Start(t, Args("--requirepass", "secret",
 		"--user", "worker", "on", ">pw", "~lock:*", "resetchannels", "&lock:*", "+@all"))
 	conn := s.open(t, Target{Addr: server.Addr(), User: "worker", Password: "pw"})
-	mustEval(t, conn, `return redis.call('SET', KEYS[1], 1)`, []string{"lock:a"})
+	requireEval(t, conn, `return redis.call('SET', KEYS[1], 1)`, []string{"lock:a"})
 	_, err := conn.Eval(t.Context(), `return redis.call('SET', KEYS[1], 1)`, []string{"other"}, nil)
-	wantCode(t, err, "NOPERM")
+	assertReplyCode(t, err, "NOPERM")
+
 	err = conn.Listen(t.Context(), "other", func() { t.Error("ready was called") }, func(string) {})
-	wantCode(t, err, "NOPERM")
+	assertReplyCode(t, err, "NOPERM")
+
 	server.Do(t, "ACL", "SETUSER", "worker", "-eval")
 	_, err = conn.Eval(t.Context(), `return 1`, nil, nil)
-	wantCode(t, err, "NOPERM")
+	assertReplyCode(t, err, "NOPERM")
 }
 
 func (s *suite) options(t *testing.T) {
@@ -232,7 +235,7 @@ func (s *suite) options(t *testing.T) {
 			to := c.to
 			to.Addr, to.TLS = server.Addr(), server.TLSConfig()
 			conn := s.open(t, to)
-			if got := mustEval(t, conn, script, []string{"key"}, []string{name}); got != name {
+			if got := requireEval(t, conn, script, []string{"key"}, []string{name}); got != name {
 				t.Errorf("got %v, want %v", got, name)
 			}
 
@@ -241,7 +244,7 @@ func (s *suite) options(t *testing.T) {
 			defer direct.Close()
 
 			if got, err := direct.Do(t.Context(), "GET", "key"); got != name || err != nil {
-				t.Errorf("in database %d the key is %v, %v", to.DB, got, err)
+				t.Errorf("GET in database %d: got %v, %v, want %v, nil", to.DB, got, err, name)
 			}
 		})
 	}
@@ -253,7 +256,7 @@ func (s *suite) concurrent(t *testing.T) {
 	for i := range 64 {
 		wg.Go(func() {
 			for j := range 20 {
-				ctx, cancel := context.WithTimeout(t.Context(), patience)
+				ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 				want := []any{fmt.Sprint("key ", i), fmt.Sprint("value ", j)}
 				got, err := conn.Eval(ctx, `return {KEYS[1], ARGV[1]}`,
 					[]string{want[0].(string)}, []string{want[1].(string)})

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// certificates makes an authority and a server certificate in dir. It returns the
+// certificates creates an authority and a server certificate in dir. It returns the
 // arguments that give them to redis-server, and what a client needs to trust them.
 func certificates(tb testing.TB, dir string) ([]string, *tls.Config) {
 	tb.Helper()
@@ -29,6 +29,7 @@ func certificates(tb testing.TB, dir string) ([]string, *tls.Config) {
 		BasicConstraintsValid: true,
 		IsCA:                  true,
 	}
+
 	server := &x509.Certificate{
 		SerialNumber: big.NewInt(2),
 		Subject:      pkix.Name{CommonName: "Lockkeeper test server"},
@@ -39,6 +40,7 @@ func certificates(tb testing.TB, dir string) ([]string, *tls.Config) {
 		IPAddresses:  []net.IP{net.IPv4(127, 0, 0, 1)},
 		DNSNames:     []string{"localhost"},
 	}
+
 	caKey, serverKey := newKey(tb), newKey(tb)
 	caDER := sign(tb, ca, ca, caKey, caKey)
 	serverDER := sign(tb, server, ca, serverKey, caKey)

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // StartTwemproxy runs twemproxy in front of some servers until the test ends, and returns its address. byTags
@@ -42,20 +44,17 @@ func StartTwemproxy(tb testing.TB, byTags bool, servers ...*Server) (addr string
 	}
 
 	file := filepath.Join(tb.TempDir(), "twemproxy.yml")
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		tb.Fatal(err)
-	}
+	require.NoError(tb, os.WriteFile(file, []byte(config), 0o600))
 
 	cmd := exec.Command(program, "-c", file, "-a", "127.0.0.1", "-s", strconv.Itoa(freePort(tb)))
 	DieWithParent(cmd)
-	if err := cmd.Start(); err != nil {
-		tb.Fatal(err)
-	}
+	require.NoError(tb, cmd.Start())
 
 	tb.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait() // it was killed
 	})
+
 	conn := NewConn(addr)
 	defer conn.Close()
 
@@ -63,5 +62,6 @@ func StartTwemproxy(tb testing.TB, byTags bool, servers ...*Server) (addr string
 		_, err := conn.Do(tb.Context(), "PING")
 		return err == nil
 	})
+
 	return addr
 }

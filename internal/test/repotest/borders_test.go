@@ -45,17 +45,17 @@ var arrows = []struct{ from, to string }{
 	{"internal/admin/web", ". flush schedule internal/admin/foreign internal/admin/monitor internal/admin/operate internal/text"},
 	{"dashboard", ". schedule internal/logging internal/admin/monitor internal/admin/web"}, // its tests run a schedule
 	{"internal/test/redistest", ". internal"},
-	{"internal/test/binarytest", ". adapters/goredisconn internal/test/redistest internal/test/testcost"},
+	{"internal/test/binarytest", ". adapters/goredisconn internal/test/redistest internal/test/testcost internal/test/assert internal/test/require"},
 	{"internal/memredis", "."},
 	{"internal/test/assert", ""},
 	{"internal/test/require", "internal/test/assert"},
 	{"internal/test/testcost", ""},
 	{"internal/test/sqltest", "internal/test/testcost"},
 	{"internal/store", "sqlfence"},
-	{"internal/test/storetest", ". sqlfence internal/store internal/test/sqltest"},
+	{"internal/test/storetest", ". sqlfence internal/store internal/test/sqltest internal/test/assert internal/test/require"},
 	{"lockkeepertest", ". internal flush schedule sqlfence"}, // its tests run a flush and a schedule
 	{"sqlfence", ". internal/flushstate"},
-	{flushtest, ". flush sqlfence adapters/goredisconn internal/redis/script internal/test/redistest internal/store internal/test/storetest"},
+	{flushtest, ". flush sqlfence adapters/goredisconn internal/redis/script internal/test/redistest internal/store internal/test/storetest internal/test/assert internal/test/require"},
 	{"flush/internal/lists", ""},
 	{"flush/internal/value", ""},
 	{"flush/internal/rows", "flush/internal/value internal/setting flush/internal/lists"},
@@ -90,7 +90,7 @@ var arrows = []struct{ from, to string }{
 	{"gocronlock", ". adapters/gocronlock"},                                                // the former paths of the adapters
 	{"goredisconn", "adapters/goredisconn"},
 	{"rueidisconn", "adapters/rueidisconn"},
-	{clitest, ". flush adapters internal/test/binarytest internal/test/testcost internal/test/redistest cmd/lockkeeper/internal/cli internal/store"},
+	{clitest, ". flush adapters internal/test/binarytest internal/test/testcost internal/test/redistest cmd/lockkeeper/internal/cli internal/store internal/test/assert internal/test/require"},
 	{"cmd/lockkeeper/internal/cli", ". adapters cmd/lockkeeper/internal/child cmd/lockkeeper/internal/config cmd/lockkeeper/internal/textfile internal/flushstate internal/redis/breaker internal/redis/script internal/setting internal/store internal/text internal/admin/monitor"},
 	{"cmd", ". sqlfence flush schedule adapters internal/lock/core internal/lock/lockproto internal/flushstate internal/schedulerules internal/redis/script internal/redis/replication internal/backoff internal/store internal/text internal/keyspace internal/admin/foreign internal/admin/monitor internal/admin/operate internal/admin/web internal/setting"},
 	{"examples", ". flush sqlfence adapters/goredisconn"},
@@ -114,7 +114,7 @@ const (
 
 // lean are the packages that need only the standard library, except for their tests. A program that
 // imports only these downloads nothing else.
-const lean = ". internal/logging internal/lock/lockproto internal/lock/clock internal/lock/tasks internal/redis/transport internal/redis/breaker internal/lock/core internal/flushstate internal/schedulerules internal/redis/script internal/redis/replication internal/backoff internal/setting internal/text internal/keyspace internal/admin/foreign internal/admin/monitor internal/admin/operate internal/admin/web dashboard internal/test/redistest internal/test/sqltest sqlfence flush schedule packaging"
+const lean = ". internal/logging internal/lock/lockproto internal/lock/clock internal/lock/tasks internal/redis/transport internal/redis/breaker internal/lock/core internal/flushstate internal/schedulerules internal/redis/script internal/redis/replication internal/backoff internal/setting internal/text internal/keyspace internal/admin/foreign internal/admin/monitor internal/admin/operate internal/admin/web dashboard internal/test/assert internal/test/require internal/test/redistest internal/test/sqltest sqlfence flush schedule packaging"
 
 // In internal/lock/core, internal/flushstate and pureFiles nothing may wait, read a clock, do I/O or depend on chance.
 const (

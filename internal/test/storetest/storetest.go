@@ -15,6 +15,8 @@ import (
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/internal/store"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
@@ -30,22 +32,21 @@ func OpenFile(t *testing.T, path string) *sql.DB {
 	return Database{Kind: sqlfence.SQLite, URL: "sqlite:" + path}.Open(t)
 }
 
-// A Database is a database of one test.
+// A Database describes a database that belongs to one test.
 type Database struct {
 	Kind         sqlfence.Dialect
 	URL          string
 	Plain        bool // not opened by package store: without its settings
-	LongTimeouts bool // opened by OpenPatiently
+	LongTimeouts bool // opened by OpenWithLongTimeouts
 }
 
-// Every test of the fence runs on all of Kinds. The races also run on Variants, which are other ways to
-// open and configure a server.
+// Fencing tests run on all Kinds. Concurrency tests also run on Variants, which are alternative configurations.
 var (
 	Kinds    = []string{"SQLite", "PostgreSQL", "MariaDB", "MySQL"}
 	Variants = []string{"PostgreSQL behind a pooler", "PostgreSQL with REPEATABLE READ", "MariaDB with REPEATABLE READ"}
 )
 
-// Installed returns those of Kinds that this machine has, for a test that uses all of them at the same time.
+// Installed returns those of Kinds that this host has, for a test that uses all of them at the same time.
 // Only MySQL may be missing.
 func Installed() []string {
 	return slices.DeleteFunc(slices.Clone(Kinds), func(name string) bool { return name == "MySQL" && !sqltest.Installed(sqltest.MySQL) })
@@ -59,7 +60,7 @@ func ForDatabases(t *testing.T, names []string, f func(t *testing.T, p Database)
 	}
 }
 
-// NewDatabase makes an empty database.
+// NewDatabase creates an empty database.
 func NewDatabase(t *testing.T, name string) Database {
 	t.Helper()
 	switch name {
@@ -87,46 +88,42 @@ func NewDatabase(t *testing.T, name string) Database {
 		return p
 	}
 
-	t.Fatalf("no place %q", name)
+	t.Fatalf("got database name %q, want one of Kinds or Variants", name)
 	return Database{}
 }
 
 // IsMySQL reports whether this is MySQL or MariaDB.
-func (p Database) IsMySQL() bool { return p.Kind == sqlfence.MySQL || p.Kind == sqlfence.MariaDB }
+func (d Database) IsMySQL() bool { return d.Kind == sqlfence.MySQL || d.Kind == sqlfence.MariaDB }
 
 // Open opens the database, each time with new connections.
-func (p Database) Open(t *testing.T) *sql.DB {
+func (d Database) Open(t *testing.T) *sql.DB {
 	t.Helper()
 	var db *sql.DB
 	var err error
-	kind := p.Kind
-	if p.Plain {
-		u, _ := url.Parse(p.URL)
+	kind := d.Kind
+	if d.Plain {
+		u, _ := url.Parse(d.URL)
 		db, err = sql.Open("mysql", fmt.Sprintf("%s@tcp(%s)%s", u.User, u.Host, u.Path))
-	} else if p.LongTimeouts {
-		db, kind, err = OpenWithLongTimeouts(t.Context(), p.URL)
+	} else if d.LongTimeouts {
+		db, kind, err = OpenWithLongTimeouts(t.Context(), d.URL)
 	} else {
-		db, kind, err = store.Open(t.Context(), p.URL)
+		db, kind, err = store.Open(t.Context(), d.URL)
 	}
+	require.NoError(t, err)
 
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	if kind != p.Kind {
-		t.Fatalf("this is %s", kind)
+	if kind != d.Kind {
+		t.Fatalf("got dialect %s, want %s", kind, d.Kind)
 	}
 
 	t.Cleanup(func() {
-		if err := db.Close(); err != nil {
-			t.Error(err)
-		}
+		assert.NoError(t, db.Close())
 	})
+
 	return db
 }
 
-// OpenWithLongTimeouts is store.Open with sessions that may be idle or wait for a lock for an hour. A slow machine can exceed
-// the few seconds that the product allows.
+// OpenWithLongTimeouts is like store.Open, with idle and lock timeouts of an hour. A slow host can exceed the default
+// of a few seconds.
 func OpenWithLongTimeouts(ctx context.Context, url string) (*sql.DB, sqlfence.Dialect, error) {
 	d, err := store.Parse(url)
 	if err != nil {
@@ -154,17 +151,13 @@ func OpenWithLongTimeouts(ctx context.Context, url string) (*sql.DB, sqlfence.Di
 	return db, kind, nil
 }
 
-// NewFenceStore returns a store of fences in a database, and creates its table.
-func (p Database) NewFenceStore(t *testing.T, db *sql.DB) *sqlfence.Store {
+// NewFenceStore returns a fencing token store and creates its table.
+func (d Database) NewFenceStore(t *testing.T, db *sql.DB) *sqlfence.Store {
 	t.Helper()
-	s, err := sqlfence.New(db, p.Kind)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s, err := sqlfence.New(db, d.Kind)
+	require.NoError(t, err)
 
-	if err := s.Migrate(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, s.Migrate(t.Context()))
 
 	return s
 }
@@ -215,70 +208,63 @@ func (h *Holder) RaiseFence(_ context.Context, seen lockkeeper.Fence) error {
 func RequireClaim(t *testing.T, s *sqlfence.Store, h sqlfence.Holder) *sqlfence.Claim {
 	t.Helper()
 	c, err := s.Claim(t.Context(), "r", h)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 
 	return c
 }
 
-// CreateLedger creates the table of fences, and the table t for put.
-func (p Database) CreateLedger(t *testing.T) (*sql.DB, *sqlfence.Store) {
+// CreateLedger creates the fencing token table, and a table named t for the test's writes.
+func (d Database) CreateLedger(t *testing.T) (*sql.DB, *sqlfence.Store) {
 	t.Helper()
-	db := p.Open(t)
-	s := p.NewFenceStore(t, db)
+	db := d.Open(t)
+	s := d.NewFenceStore(t, db)
 	Exec(t, db, "CREATE TABLE t (id "+map[sqlfence.Dialect]string{
 		sqlfence.SQLite:   "INTEGER PRIMARY KEY",
 		sqlfence.Postgres: "bigserial PRIMARY KEY",
 		sqlfence.MariaDB:  "BIGINT AUTO_INCREMENT PRIMARY KEY",
 		sqlfence.MySQL:    "BIGINT AUTO_INCREMENT PRIMARY KEY",
-	}[p.Kind]+", v VARCHAR(40) NOT NULL)")
+	}[d.Kind]+", v VARCHAR(40) NOT NULL)")
 	return db, s
 }
 
 // Schema describes the tables of a database.
-func (p Database) Schema(t *testing.T, db *sql.DB) string {
+func (d Database) Schema(t *testing.T, db *sql.DB) string {
 	t.Helper()
 	query := "SELECT type, name, coalesce(sql, ''), '', '' FROM sqlite_schema ORDER BY name"
-	if p.Kind != sqlfence.SQLite {
-		current := map[sqlfence.Dialect]string{sqlfence.Postgres: "current_schema()", sqlfence.MariaDB: "database()", sqlfence.MySQL: "database()"}[p.Kind]
+	if d.Kind != sqlfence.SQLite {
+		current := map[sqlfence.Dialect]string{sqlfence.Postgres: "current_schema()", sqlfence.MariaDB: "database()", sqlfence.MySQL: "database()"}[d.Kind]
 		query = `SELECT table_name, column_name, data_type, is_nullable, coalesce(collation_name, '')
 			FROM information_schema.columns WHERE table_schema = ` + current + ` ORDER BY table_name, ordinal_position`
 	}
 
 	rows, err := db.QueryContext(t.Context(), query)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 
 	var b strings.Builder
 	for rows.Next() {
 		var of [5]string
-		if err := rows.Scan(&of[0], &of[1], &of[2], &of[3], &of[4]); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, rows.Scan(&of[0], &of[1], &of[2], &of[3], &of[4]))
 
 		b.WriteString(strings.Join(of[:], " ") + "\n")
 	}
 
-	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(rows.Err(), rows.Close()))
 
 	return b.String()
 }
 
-// WaitForBlockedSession waits until a session of a server waits for a lock. SQLite does not show that.
-func (p Database) WaitForBlockedSession(t *testing.T, db *sql.DB) {
+// WaitForBlockedSession waits until a session is blocked on a lock. It returns immediately on SQLite, which doesn't
+// expose that.
+func (d Database) WaitForBlockedSession(t *testing.T, db *sql.DB) {
 	t.Helper()
 	query, ok := map[sqlfence.Dialect]string{
 		sqlfence.Postgres: "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()",
 		sqlfence.MariaDB:  "SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'INNODB_ROW_LOCK_CURRENT_WAITS'",
 		sqlfence.MySQL:    "SELECT variable_value FROM performance_schema.global_status WHERE variable_name = 'INNODB_ROW_LOCK_CURRENT_WAITS'",
-	}[p.Kind]
+	}[d.Kind]
 	for deadline := time.Now().Add(time.Minute); ok && QueryValue[int](t, db, query) == 0; {
 		if time.Now().After(deadline) {
-			t.Fatal("no session waits for a lock")
+			t.Fatal("timed out waiting for a session to block on a lock")
 		}
 
 		<-After(5)

@@ -1,4 +1,4 @@
-// Package testcost lets a test declare what it costs, and so which run of the Makefile has it.
+// Package testcost marks expensive tests, which determines the make targets that run them.
 //
 //	declaration   make test   make test-all
 //	none          runs        runs, under the race detector

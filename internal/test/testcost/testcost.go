@@ -14,8 +14,8 @@ func Long(tb testing.TB, what string) {
 	}
 }
 
-// Bulk skips a test under -short and under the race detector, unless LOCKKEEPER_BULK is set. It is for one that goes
-// through much data, many cases or all slots of a cluster, on paths that other tests take too.
+// Bulk skips a test under -short or the race detector, unless LOCKKEEPER_BULK is set. Use it for tests that run a lot
+// of data, many cases or every cluster slot through code that other tests also cover.
 //
 // The call must be the first line of a test function, because scripts/bulk-tests.sh finds the test by it.
 func Bulk(tb testing.TB) {

@@ -1,4 +1,4 @@
-// Package clitest runs commands of lockkeeper for tests, as functions and as processes, and checks their output.
+// Package clitest runs lockkeeper commands, in-process or as subprocesses, and checks their output.
 //
 // A package that tests commands gives them to Main:
 //

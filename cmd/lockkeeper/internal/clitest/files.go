@@ -9,31 +9,28 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 var update = flag.Bool("update", false, "write the golden files")
 
-// AssertGolden compares a text with a file in testdata.
+// AssertGolden checks that got matches a golden file in testdata.
 func AssertGolden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	if *update {
-		if err := os.WriteFile(path, []byte(got), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(path, []byte(got), 0o600))
 	}
 
 	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 
 	if got != string(want) {
 		t.Errorf("got:\n%s\nwant, from %s (go test -update writes it):\n%s", got, path, want)
 	}
 }
 
-// PlayersFile writes the file of a flush. It returns its path, and that of the SQLite database in it.
+// PlayersFile writes a flush config file. It returns the paths of the file and its SQLite database.
 func PlayersFile(t *testing.T) (path, database string) {
 	t.Helper()
 	database = filepath.Join(t.TempDir(), "players.db")
@@ -51,7 +48,7 @@ mappings:
 `), database
 }
 
-// ClusterURL returns the URL of a cluster without failovers, whose clients need not give up on a slow node.
+// ClusterURL returns a cluster URL with long timeouts, for tests that don't involve a failover.
 func ClusterURL(nodes ...*redistest.Server) string {
 	var addrs []string
 	for _, node := range nodes {
@@ -65,9 +62,7 @@ func ClusterURL(nodes ...*redistest.Server) string {
 func ReadFile(t *testing.T, path string) string {
 	t.Helper()
 	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 
 	return string(data)
 }

@@ -14,15 +14,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/store"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // OpenDatabase opens an SQLite file.
 func OpenDatabase(t *testing.T, path string) *sql.DB {
 	t.Helper()
 	db, _, err := store.Open(t.Context(), "sqlite:"+path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 
 	t.Cleanup(func() { _ = db.Close() })
 	return db
@@ -36,7 +35,7 @@ type Application struct {
 	DB    *sql.DB
 }
 
-// NewApplication returns an application of the job players. prefix is that of the job's keys; "" for the default.
+// NewApplication returns an Application for the "players" job. An empty prefix selects the default key prefix.
 func NewApplication(t *testing.T, rdb *redis.Client, prefix, database string) *Application {
 	t.Helper()
 	return &Application{Producer(t, rdb, prefix), t, rdb, OpenDatabase(t, database)}
@@ -46,9 +45,7 @@ func NewApplication(t *testing.T, rdb *redis.Client, prefix, database string) *A
 func Producer(t *testing.T, rdb redis.UniversalClient, prefix string) *flush.Producer {
 	t.Helper()
 	p, err := flush.NewProducer(goredisconn.New(rdb), prefix, "players")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 
 	return p
 }
@@ -56,12 +53,10 @@ func Producer(t *testing.T, rdb redis.UniversalClient, prefix string) *flush.Pro
 // SetPoints changes the points of a player, and marks the change.
 func (a *Application) SetPoints(id, points int) {
 	a.T.Helper()
-	if err := a.Set(Context(a.T), fmt.Sprintf("player:%d", id), "points", fmt.Sprint(points)); err != nil {
-		a.T.Fatal(err)
-	}
+	require.NoError(a.T, a.Set(Context(a.T), fmt.Sprintf("player:%d", id), "points", fmt.Sprint(points)))
 }
 
-// A FlushEnv is a Redis server, and the file of the flush players, which has two mappings.
+// A FlushEnv is a Redis server and a config file for the "players" flush job, which has two mappings.
 type FlushEnv struct {
 	T              *testing.T
 	Server         *redistest.Server
@@ -70,7 +65,8 @@ type FlushEnv struct {
 	App            *Application
 }
 
-// NewFlushEnv starts a server and writes the file. settings are further lines of it; "" for an interval of 10 ms.
+// NewFlushEnv starts Redis and writes the config file. settings holds extra YAML lines, and defaults to a 10 ms
+// interval.
 func NewFlushEnv(t *testing.T, settings string, opts ...redistest.Option) *FlushEnv {
 	t.Helper()
 	if settings == "" {
@@ -92,35 +88,35 @@ func NewFlushEnv(t *testing.T, settings string, opts ...redistest.Option) *Flush
 	return env
 }
 
-// Migrate makes the tables and the application, and returns the stage.
-func (s *FlushEnv) Migrate() *FlushEnv {
-	s.T.Helper()
-	s.Flush("migrate").Assert(s.T, cli.ExitOK, "is ready", "")
-	s.App = NewApplication(s.T, s.Redis, "", s.Database)
-	return s
+// Migrate creates the tables, sets App and returns env.
+func (env *FlushEnv) Migrate() *FlushEnv {
+	env.T.Helper()
+	env.Flush("migrate").Assert(env.T, cli.ExitOK, "is ready", "")
+	env.App = NewApplication(env.T, env.Redis, "", env.Database)
+	return env
 }
 
 // Args returns the arguments for a command of flush, such as "parked ls".
-func (s *FlushEnv) Args(command string, more ...string) []string {
+func (env *FlushEnv) Args(command string, more ...string) []string {
 	args := append([]string{"flush"}, strings.Fields(command)...)
-	return append(append(args, "-f", s.File, "--redis", s.Server.URL()), more...)
+	return append(append(args, "-f", env.File, "--redis", env.Server.URL()), more...)
 }
 
-// Flush runs a command of flush to its end.
-func (s *FlushEnv) Flush(command string, more ...string) Result {
-	s.T.Helper()
+// Flush runs a flush subcommand to completion.
+func (env *FlushEnv) Flush(command string, more ...string) Result {
+	env.T.Helper()
 	if command == "drain" && more == nil {
 		more = []string{"--timeout", "1m"} // so that a bug fails the test instead of hanging it
 	}
 
-	return Run(s.T, s.Args(command, more...)...)
+	return Run(env.T, env.Args(command, more...)...)
 }
 
 // Exec runs a statement on the database.
-func (s *FlushEnv) Exec(statement string) {
-	s.T.Helper()
-	if _, err := s.App.DB.Exec(statement); err != nil {
-		s.T.Fatal(err)
+func (env *FlushEnv) Exec(statement string) {
+	env.T.Helper()
+	if _, err := env.App.DB.Exec(statement); err != nil {
+		env.T.Fatal(err)
 	}
 }
 
@@ -131,24 +127,25 @@ const TakeMappings = `mappings:
   - {keys: log, source: list, each: {value: json}, take: true, name: events, values: {n: int64}, sql: ["INSERT INTO event VALUES (:n)"]}
 `
 
-// UseTakeMappings gives the stage a file with TakenMappings, and their tables with one post. more are further lines of the file.
-func (s *FlushEnv) UseTakeMappings(more string) *FlushEnv {
-	s.T.Helper()
-	s.File = WriteFile(s.T, "players.yaml", "job: players\nttl: 1h\ndatabase: sqlite:"+s.Database+"\n"+TakeMappings+more)
-	s.App = NewApplication(s.T, s.Redis, "", s.Database)
-	s.Exec("CREATE TABLE post (id integer PRIMARY KEY, views integer, likes integer); INSERT INTO post VALUES (1, 100, 10); CREATE TABLE event (n integer)")
-	return s.Migrate()
+// UseTakeMappings switches to a config file with TakeMappings followed by more, and creates their tables with one
+// post.
+func (env *FlushEnv) UseTakeMappings(more string) *FlushEnv {
+	env.T.Helper()
+	env.File = WriteFile(env.T, "players.yaml", "job: players\nttl: 1h\ndatabase: sqlite:"+env.Database+"\n"+TakeMappings+more)
+	env.App = NewApplication(env.T, env.Redis, "", env.Database)
+	env.Exec("CREATE TABLE post (id integer PRIMARY KEY, views integer, likes integer); INSERT INTO post VALUES (1, 100, 10); CREATE TABLE event (n integer)")
+	return env.Migrate()
 }
 
-// SimulateRestore makes the database forget what it has taken, as a restore does, and waits until the worker holds. It then
-// adds a parcel with 7 views, since chance decides whether a worker takes one before it notices a restore.
-func (s *FlushEnv) SimulateRestore() {
-	s.T.Helper()
-	s.Server.Do(s.T, "HINCRBY", "views", "post_1", "0")
-	s.Flush("drain").Assert(s.T, cli.ExitOK, "is drained", "")
-	s.Exec("DELETE FROM lockkeeper_taken")
-	s.Flush("drain").Assert(s.T, cli.ExitFailed, "", "flush resume --accept-restored -f ")
+// SimulateRestore deletes the database's record of consumed batches, as a restore would, and waits for the job to
+// halt. It then stages a batch of 7 views, because a worker may or may not stage one before it detects the restore.
+func (env *FlushEnv) SimulateRestore() {
+	env.T.Helper()
+	env.Server.Do(env.T, "HINCRBY", "views", "post_1", "0")
+	env.Flush("drain").Assert(env.T, cli.ExitOK, "is drained", "")
+	env.Exec("DELETE FROM lockkeeper_taken")
+	env.Flush("drain").Assert(env.T, cli.ExitFailed, "", "flush resume --accept-restored -f ")
 	const parcels = "lockkeeper:flush:{players}:parcels"
-	ids, _ := s.Server.Do(s.T, "HGET", parcels, "ids").(string)
-	s.Server.Do(s.T, "HSET", parcels, "ids", ids+" 0-late", "0-late", "field -6 6 1\nviews"+"post_1"+"7")
+	ids, _ := env.Server.Do(env.T, "HGET", parcels, "ids").(string)
+	env.Server.Do(env.T, "HSET", parcels, "ids", ids+" 0-late", "0-late", "field -6 6 1\nviews"+"post_1"+"7")
 }

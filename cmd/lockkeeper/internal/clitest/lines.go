@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // A LineReader reads the output of a process.
@@ -18,9 +20,7 @@ type LineReader struct {
 func ReadLines(t *testing.T, pipe func() (io.ReadCloser, error)) *LineReader {
 	t.Helper()
 	out, err := pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 
 	r := &LineReader{t, make(chan string, 1000)}
 	go func() {
@@ -30,24 +30,25 @@ func ReadLines(t *testing.T, pipe func() (io.ReadCloser, error)) *LineReader {
 			r.lines <- s.Text()
 		}
 	}()
+
 	return r
 }
 
-// WaitForLine reads lines until one has the text, and returns that line.
+// WaitForLine returns the next line that contains text.
 func (r *LineReader) WaitForLine(text string) string {
 	r.t.Helper()
 	for watchdog := time.After(time.Minute); ; {
 		select {
 		case line, open := <-r.lines:
 			if !open {
-				r.t.Fatalf("it has ended, and did not print %q", text)
+				r.t.Fatalf("got end of output, want a line containing %q", text)
 			}
 
 			if strings.Contains(line, text) {
 				return line
 			}
 		case <-watchdog:
-			r.t.Fatalf("it does not print %q", text)
+			r.t.Fatalf("timed out waiting for a line containing %q", text)
 		}
 	}
 }

@@ -2,7 +2,7 @@ package clitest
 
 import "github.com/lockkeeper/lockkeeper/internal/test/binarytest"
 
-// The parts that lab needs too are in package binarytest. These names save the tests of commands a second import.
+// These helpers live in binarytest because lab also uses them. The aliases save command tests a second import.
 type (
 	Process    = binarytest.Process
 	Result     = binarytest.Result
@@ -27,5 +27,5 @@ var (
 	RequireProgram = binarytest.RequireProgram
 )
 
-// WithMetrics has the flags that a process needs for Get and Measures.
+// WithMetrics holds the flags that Process.Get and Process.WaitForMetrics require.
 var WithMetrics = []string{"--metrics", "127.0.0.1:0", "--log-level", "debug"}

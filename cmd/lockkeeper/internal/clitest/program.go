@@ -42,14 +42,14 @@ func Main(m *testing.M, sections ...cli.Section) {
 	}
 }
 
-// Run runs the program to its end.
+// Run runs the program to completion.
 func Run(t *testing.T, args ...string) Result {
 	t.Helper()
 	return RunWithEnv(t, nil, args...)
 }
 
-// RunWithEnv runs the program to its end, with more variables. It calls the program as a function, which is much quicker
-// than a process. The commands run and demo need a process, because they start others and handle signals.
+// RunWithEnv is like Run with extra environment variables. It runs in-process for speed, except for run and demo,
+// which start child processes and handle signals.
 func RunWithEnv(t *testing.T, env []string, args ...string) Result {
 	t.Helper()
 	if slices.Contains(args, "run") || slices.Contains(args, "demo") {
@@ -59,7 +59,7 @@ func RunWithEnv(t *testing.T, env []string, args ...string) Result {
 	return Call(t.Context(), t, env, args...)
 }
 
-// Call calls the program as a function. The end of ctx has the effect of Ctrl-C.
+// Call runs the program in-process. Canceling ctx acts like Ctrl-C.
 func Call(ctx context.Context, t *testing.T, env []string, args ...string) Result {
 	t.Helper()
 	cmd := Command(t, env, args...)

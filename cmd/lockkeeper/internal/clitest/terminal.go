@@ -10,15 +10,16 @@ import (
 	"github.com/creack/pty"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A Terminal is a terminal with a shell, for tests of the keyboard.
+// A Terminal is a shell on a pseudo-terminal, for testing keyboard input.
 type Terminal struct {
 	t    *testing.T
 	file *os.File
 
 	mu   sync.Mutex
-	text bytes.Buffer // shown since the last text that See has found
+	text bytes.Buffer // output since the last WaitForOutput match
 }
 
 // NewTerminal opens a terminal. In its shell, $run stands for lockkeeper run.
@@ -29,9 +30,7 @@ func NewTerminal(t *testing.T, server *redistest.Server) *Terminal {
 	shell.Env = append(shell.Env, "run="+shell.Path+" run")
 	shell.Path, shell.Args = bash, []string{"bash", "--norc", "--noprofile", "--noediting", "-i"}
 	file, err := pty.Start(shell)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 
 	terminal := &Terminal{t: t, file: file}
 	var reader sync.WaitGroup
@@ -58,40 +57,42 @@ func NewTerminal(t *testing.T, server *redistest.Server) *Terminal {
 		_ = shell.Wait()
 		reader.Wait()
 	})
+
 	terminal.WaitForOutput("ready> ")
 	return terminal
 }
 
-func (w *Terminal) shown() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (terminal *Terminal) shown() string {
+	terminal.mu.Lock()
+	defer terminal.mu.Unlock()
 
-	return w.text.String()
+	return terminal.text.String()
 }
 
 // Type presses keys.
-func (w *Terminal) Type(keys string) {
-	w.t.Helper()
-	if _, err := w.file.WriteString(keys); err != nil {
-		w.t.Fatal(err)
+func (terminal *Terminal) Type(keys string) {
+	terminal.t.Helper()
+	if _, err := terminal.file.WriteString(keys); err != nil {
+		terminal.t.Fatal(err)
 	}
 }
 
 // WaitForOutput waits until the terminal shows a text, and returns the output between the previous text and this one.
-func (w *Terminal) WaitForOutput(text string) (before string) {
-	w.t.Helper()
-	redistest.WaitFor(w.t, "the terminal shows "+text, func() bool {
-		w.mu.Lock()
-		defer w.mu.Unlock()
+func (terminal *Terminal) WaitForOutput(text string) (before string) {
+	terminal.t.Helper()
+	redistest.WaitFor(terminal.t, "the terminal shows "+text, func() bool {
+		terminal.mu.Lock()
+		defer terminal.mu.Unlock()
 
-		shown, _, found := strings.Cut(w.text.String(), text)
+		shown, _, found := strings.Cut(terminal.text.String(), text)
 		if found {
 			before = shown
-			w.text.Next(len(shown) + len(text))
+			terminal.text.Next(len(shown) + len(text))
 		}
 
 		return found
 	})
+
 	return before
 }
 

@@ -2,8 +2,8 @@ package redistest
 
 import "context"
 
-// A NoDeadlineConn runs scripts without the deadlines of their contexts, so that a slow machine does not look like a silent
-// Redis. It is for code that sets short timeouts of its own.
+// A NoDeadlineConn ignores the deadlines of scripts, so that a slow host isn't mistaken for an unresponsive Redis.
+// Use it for code that sets its own short timeouts.
 type NoDeadlineConn struct{ *Conn }
 
 // EvalSha is that of Conn, without the deadline.
@@ -16,7 +16,7 @@ func (c NoDeadlineConn) Eval(ctx context.Context, src string, keys, args []strin
 	return c.Conn.Eval(WithoutDeadline(ctx), src, keys, args)
 }
 
-// WithoutDeadline returns a context that never ends, unless ctx is cancelled already.
+// WithoutDeadline removes the deadline and cancellation from ctx, unless it is already canceled.
 func WithoutDeadline(ctx context.Context) context.Context {
 	if ctx.Err() == context.Canceled {
 		return ctx

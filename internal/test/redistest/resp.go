@@ -13,8 +13,8 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 )
 
-// A wire is one connection.
-type wire struct {
+// A respConn is a single RESP2 connection.
+type respConn struct {
 	net.Conn
 	r   *bufio.Reader
 	buf []byte
@@ -23,15 +23,15 @@ type wire struct {
 // past is a deadline that interrupts reads and writes in progress.
 var past = time.Unix(1, 0)
 
-// bind makes the end of ctx interrupt w's reads and writes, until stop is called. If stop returns
-// false, ctx had ended before, and w must not be used again.
-func (w *wire) bind(ctx context.Context) (stop func() bool) {
+// bind interrupts w's reads and writes when ctx is done, until stop is called. If stop returns false, ctx was already
+// done and w must be discarded.
+func (w *respConn) bind(ctx context.Context) (stop func() bool) {
 	deadline, _ := ctx.Deadline()
 	_ = w.SetDeadline(deadline) // fails on a closed connection, and so will its use
 	return context.AfterFunc(ctx, func() { _ = w.SetDeadline(past) })
 }
 
-func (w *wire) roundTrip(args []string) (any, error) {
+func (w *respConn) roundTrip(args []string) (any, error) {
 	if err := w.send(args...); err != nil {
 		return nil, err
 	}
@@ -39,7 +39,7 @@ func (w *wire) roundTrip(args []string) (any, error) {
 	return w.read()
 }
 
-func (w *wire) send(args ...string) error {
+func (w *respConn) send(args ...string) error {
 	b := strconv.AppendInt(append(w.buf[:0], '*'), int64(len(args)), 10)
 	for _, arg := range args {
 		b = strconv.AppendInt(append(b, "\r\n$"...), int64(len(arg)), 10)
@@ -52,9 +52,8 @@ func (w *wire) send(args ...string) error {
 	return err
 }
 
-// read reads one reply. An error inside of an array is returned as the error of the
-// whole, after all of it was read.
-func (w *wire) read() (any, error) {
+// read reads one reply. If an array contains an error, it consumes the whole array and returns that error.
+func (w *respConn) read() (any, error) {
 	line, err := w.r.ReadString('\n')
 	if err != nil {
 		return nil, err
@@ -91,7 +90,7 @@ func (w *wire) read() (any, error) {
 	return nil, fmt.Errorf("redistest: bad reply %q", line)
 }
 
-func (w *wire) readArray(n int64) (any, error) {
+func (w *respConn) readArray(n int64) (any, error) {
 	array := make([]any, n)
 	var first error
 	for i := range array {
@@ -115,7 +114,7 @@ func (w *wire) readArray(n int64) (any, error) {
 }
 
 // listen subscribes and receives until anything fails, or ctx ends.
-func (w *wire) listen(ctx context.Context, ping time.Duration, channel string, ready func(), message func(string)) error {
+func (w *respConn) listen(ctx context.Context, ping time.Duration, channel string, ready func(), message func(string)) error {
 	if err := w.send("SUBSCRIBE", channel); err != nil {
 		return err
 	}
@@ -146,7 +145,7 @@ func (w *wire) listen(ctx context.Context, ping time.Duration, channel string, r
 
 // receive waits for the next push for as long as the server answers pings. It peeks first, so
 // that a timeout never cuts a message in two.
-func (w *wire) receive(ctx context.Context, ping time.Duration) (any, error) {
+func (w *respConn) receive(ctx context.Context, ping time.Duration) (any, error) {
 	for pinged := false; ; pinged = true {
 		_ = w.SetReadDeadline(time.Now().Add(ping)) // as in bind
 		if ctx.Err() != nil {

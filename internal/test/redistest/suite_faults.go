@@ -12,8 +12,7 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 )
 
-// overrun makes a call that gets no answer, with a deadline after d, and returns how long after
-// that it ended.
+// overrun calls an unresponsive server with timeout d, and returns how long after the deadline the call returned.
 func overrun(t *testing.T, conn lockkeeper.Conn, d time.Duration) time.Duration {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -30,14 +29,15 @@ func overrun(t *testing.T, conn lockkeeper.Conn, d time.Duration) time.Duration 
 			}
 		}
 	}()
-	err := awaitError(t, "a call with a deadline", result)
+
+	err := waitForError(t, "a call with a deadline", result)
 	over := time.Since(deadline)
 	if !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v; want an error that is context.DeadlineExceeded", err)
 	}
 
 	if over < 0 {
-		t.Errorf("a call with a deadline of %s took %s", d, d+over)
+		t.Errorf("want the call to block for its timeout of %s, got %s", d, d+over)
 	}
 
 	return over
@@ -46,7 +46,7 @@ func overrun(t *testing.T, conn lockkeeper.Conn, d time.Duration) time.Duration 
 func (s *suite) deadline(t *testing.T) {
 	server := Start(t)
 	conn := s.open(t, Target{Addr: server.Addr()})
-	mustEval(t, conn, `return 1`)
+	requireEval(t, conn, `return 1`)
 	server.Pause()
 	defer server.Resume()
 
@@ -59,7 +59,7 @@ func (s *suite) deadline(t *testing.T) {
 // uses all connections.
 func (s *suite) deadlineWhileConnecting(t *testing.T) {
 	_, proxy, conn := s.proxied(t)
-	inHole := func() bool { return proxy.count((*link).isLossy) > 0 }
+	hasDroppedData := func() bool { return proxy.count((*link).isLossy) > 0 }
 	proxy.DropTraffic()
 	proxy.ResetConnections()
 	overrun(t, conn, 10*time.Millisecond) // after a failed call, the adapter knows that connecting may take long
@@ -75,38 +75,39 @@ func (s *suite) deadlineWhileConnecting(t *testing.T) {
 			_, _ = conn.Eval(ctx, `return 1`, nil, nil)
 		}
 	})
-	WaitFor(t, "the long call connects", inHole)
+
+	WaitFor(t, "the long call connects", hasDroppedData)
 	for range 5 {
 		overrun(t, conn, 50*time.Millisecond)
 	}
 }
 
-// No other call may return a reply that comes after its own call has ended.
+// A late reply must not be delivered to a different call.
 func (s *suite) lateReply(t *testing.T) {
 	server := Start(t)
 	conn := s.open(t, Target{Addr: server.Addr()})
-	mustEval(t, conn, `return 1`)
+	requireEval(t, conn, `return 1`)
 	server.Pause()
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 
 	if _, err := conn.Eval(ctx, `return 'late'`, nil, nil); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("on a paused server: %v", err)
+		t.Errorf("paused server: got error %v, want context.DeadlineExceeded", err)
 	}
 
 	server.Resume()
 	for i := range 10 {
 		want := fmt.Sprint("reply ", i)
-		if got := evalAgain(t, conn, fmt.Sprintf(`return '%s'`, want)); got != want {
+		if got := evalWithRetry(t, conn, fmt.Sprintf(`return '%s'`, want)); got != want {
 			t.Errorf("got %v, want %v", got, want)
 		}
 	}
 }
 
-// evalAgain repeats a script until the client uses a connection that works.
-func evalAgain(t *testing.T, conn lockkeeper.Conn, src string) (reply any) {
+// evalWithRetry repeats a script until the client uses a connection that works.
+func evalWithRetry(t *testing.T, conn lockkeeper.Conn, src string) (reply any) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 
 	WaitFor(t, src, func() (ok bool) {
@@ -114,32 +115,33 @@ func evalAgain(t *testing.T, conn lockkeeper.Conn, src string) (reply any) {
 		reply, err = conn.Eval(ctx, src, nil, nil)
 		return err == nil
 	})
+
 	return reply
 }
 
-// An error with another cause than the caller's context must not match a context's error: the
-// caller would take it for its own timeout.
+// Unrelated failures must not match a context error, or callers would mistake them for their own timeout.
 func (s *suite) plainErrors(t *testing.T) {
 	server, proxy, conn := s.proxied(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 
 	check := func(what string) {
 		t.Helper()
 		_, err := conn.Eval(ctx, `return 1`, nil, nil)
 		if err == nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-			t.Errorf("%s: error %v", what, err)
+			t.Errorf("%s: got error %v, want a non-context error", what, err)
 		}
 
 		if _, isReply := replyCode(err); isReply {
-			t.Errorf("%s: error %v is said to be the server's", what, err)
+			t.Errorf("%s: got error reply %v, want a connection error", what, err)
 		}
 	}
+
 	server.Kill()
 	check("killed")
 	check("killed, new connection")
 	server.Restart()
-	evalAgain(t, conn, `return 1`)
+	evalWithRetry(t, conn, `return 1`)
 
 	// Other calls time out, and may close the connection.
 	proxy.DropTraffic()
@@ -148,11 +150,12 @@ func (s *suite) plainErrors(t *testing.T) {
 		_, err := conn.Eval(ctx, `return 1`, nil, nil)
 		long <- err
 	}()
+
 	overrun(t, conn, 50*time.Millisecond)
 	overrun(t, conn, 50*time.Millisecond)
 	proxy.Heal()
 	if err := <-long; errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		t.Errorf("a call whose context is not over: %v", err)
+		t.Errorf("call with a live context: got %v, want no context error", err)
 	}
 }
 
@@ -162,39 +165,39 @@ func (s *suite) noRetry(t *testing.T) {
 	server, proxy, conn := s.proxied(t)
 	proxy.DropReplies()
 	result := make(chan error)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 
 	go func() {
 		_, err := conn.Eval(ctx, `return redis.call('INCR', KEYS[1])`, []string{"count"}, nil)
 		result <- err
 	}()
+
 	WaitFor(t, "the request has run", func() bool { return server.Do(t, "GET", "count") == "1" })
 	WaitFor(t, "the reply is lost", func() bool { return proxy.count((*link).isLossy) > 0 })
 	proxy.Heal()
 	if err := <-result; err == nil {
-		t.Error("the call was answered")
+		t.Error("got no error, want one because the reply was dropped")
 	}
 
-	evalAgain(t, conn, `return 1`)
+	evalWithRetry(t, conn, `return 1`)
 	if got := server.Do(t, "GET", "count"); got != "1" {
-		t.Errorf("the request has run %v times", got)
+		t.Errorf("got %v executions, want 1", got)
 	}
 }
 
-// A listening is a running Listen. Its channels get the calls of ready and message, and the
-// error.
-type listening struct {
+// A subscription is a running Listen call. Its channels receive the callbacks and the result.
+type subscription struct {
 	ready    chan struct{}
 	messages chan string
 	err      chan error
 	cancel   context.CancelFunc
 }
 
-func listenTo(t *testing.T, conn lockkeeper.Conn, channel string) *listening {
+func listenTo(t *testing.T, conn lockkeeper.Conn, channel string) *subscription {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	l := &listening{make(chan struct{}, 1), make(chan string, 100), make(chan error, 1), cancel}
+	l := &subscription{make(chan struct{}, 1), make(chan string, 100), make(chan error, 1), cancel}
 	go func() {
 		l.err <- conn.Listen(ctx, channel, func() { l.ready <- struct{}{} }, func(m string) { l.messages <- m })
 	}()
@@ -202,34 +205,34 @@ func listenTo(t *testing.T, conn lockkeeper.Conn, channel string) *listening {
 	return l
 }
 
-// awaitError waits for the end of a call and returns its error.
-func awaitError(t *testing.T, what string, result <-chan error) error {
+// waitForError waits for the end of a call and returns its error.
+func waitForError(t *testing.T, what string, result <-chan error) error {
 	t.Helper()
 	select {
 	case err := <-result:
 		return err
-	case <-time.After(patience):
-		t.Fatalf("%s does not end", what)
+	case <-time.After(waitTimeout):
+		t.Fatalf("timed out waiting for %s to return", what)
 		return nil
 	}
 }
 
-func (l *listening) cancelled(t *testing.T) {
+func (l *subscription) assertCancelable(t *testing.T) {
 	t.Helper()
 	l.cancel()
-	if err := awaitError(t, "Listen", l.err); !errors.Is(err, context.Canceled) {
-		t.Errorf("Listen ended with %v", err)
+	if err := waitForError(t, "Listen", l.err); !errors.Is(err, context.Canceled) {
+		t.Errorf("Listen: got error %v, want context.Canceled", err)
 	}
 }
 
-func (l *listening) mustBeReady(t *testing.T) {
+func (l *subscription) requireReady(t *testing.T) {
 	t.Helper()
 	select {
 	case <-l.ready:
 	case err := <-l.err:
 		t.Fatalf("Listen ended before it was ready: %v", err)
-	case <-time.After(patience):
-		t.Fatal("Listen does not get ready")
+	case <-time.After(waitTimeout):
+		t.Fatal("timed out waiting for Listen to call ready")
 	}
 }
 
@@ -238,7 +241,7 @@ func (s *suite) listen(t *testing.T) {
 	conn := s.open(t, Target{Addr: server.Addr()})
 	for range 3 {
 		l := listenTo(t, conn, "news")
-		l.mustBeReady(t)
+		l.requireReady(t)
 		for i := range 10 {
 			if n := server.Do(t, "PUBLISH", "news", fmt.Sprint("message ", i)); n != int64(1) {
 				t.Fatalf("%v subscribers, want 1", n)
@@ -253,8 +256,8 @@ func (s *suite) listen(t *testing.T) {
 			}
 		}
 
-		mustEval(t, conn, `return 1`)
-		l.cancelled(t)
+		requireEval(t, conn, `return 1`)
+		l.assertCancelable(t)
 		WaitFor(t, "the subscription is gone", func() bool {
 			return server.Do(t, "PUBLISH", "news", "nobody") == int64(0)
 		})
@@ -263,7 +266,7 @@ func (s *suite) listen(t *testing.T) {
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := conn.Listen(over, "news", nil, nil); !errors.Is(err, context.Canceled) {
-		t.Errorf("Listen with a context that is over: %v", err)
+		t.Errorf("Listen with a canceled context: got error %v, want context.Canceled", err)
 	}
 }
 
@@ -273,33 +276,33 @@ func (s *suite) listenBroken(t *testing.T) {
 		server.Do(t, "CLIENT", "KILL", "TYPE", "pubsub")
 	}} {
 		l := listenTo(t, conn, "news")
-		l.mustBeReady(t)
+		l.requireReady(t)
 		fail()
-		if err := awaitError(t, "Listen", l.err); err == nil || errors.Is(err, context.Canceled) {
-			t.Errorf("Listen on a broken connection ended with %v", err)
+		if err := waitForError(t, "Listen", l.err); err == nil || errors.Is(err, context.Canceled) {
+			t.Errorf("Listen on a broken connection: got %v, want a connection error", err)
 		}
 
 		server.Restart()
 	}
 
 	server.Kill()
-	if err := awaitError(t, "Listen", listenTo(t, conn, "news").err); err == nil || errors.Is(err, context.Canceled) {
-		t.Errorf("Listen on a server that is down ended with %v", err)
+	if err := waitForError(t, "Listen", listenTo(t, conn, "news").err); err == nil || errors.Is(err, context.Canceled) {
+		t.Errorf("Listen on a server that is down: got %v, want a connection error", err)
 	}
 }
 
-// Listen notices the end of its context whatever it is doing.
-func (s *suite) listenInHole(t *testing.T) {
+// Listen must honor cancellation, whether it is connecting or subscribed.
+func (s *suite) listenWithDroppedTraffic(t *testing.T) {
 	_, proxy, conn := s.proxied(t)
 	l := listenTo(t, conn, "news")
-	l.mustBeReady(t)
+	l.requireReady(t)
 	proxy.DropTraffic()
 	connecting := listenTo(t, conn, "news")
-	WaitFor(t, "both connections are in the hole", func() bool { return proxy.count((*link).isLossy) >= 1 })
-	l.cancelled(t)
-	connecting.cancelled(t)
+	WaitFor(t, "the proxy drops data", func() bool { return proxy.count((*link).isLossy) >= 1 })
+	l.assertCancelable(t)
+	connecting.assertCancelable(t)
 	if len(connecting.ready) != 0 {
-		t.Error("ready was called in a silent hole")
+		t.Error("got a call to ready, want none while traffic is dropped")
 	}
 }
 
@@ -311,11 +314,11 @@ func (s *suite) scan(t *testing.T) {
 		t.Fatal("not a Scanner")
 	}
 
-	mustEval(t, conn, `for i = 1, 2000 do redis.call('SET', 'scan:' .. i, 1) end redis.call('SET', 'other', 1)`)
+	requireEval(t, conn, `for i = 1, 2000 do redis.call('SET', 'scan:' .. i, 1) end redis.call('SET', 'other', 1)`)
 	found := make(map[string]bool)
 	for key, err := range scanner.Scan(t.Context(), "scan:*") {
 		if err != nil || !strings.HasPrefix(key, "scan:") {
-			t.Fatal(key, err)
+			t.Fatalf("got %q, %v, want a key that matches scan:*", key, err)
 		}
 
 		found[key] = true

@@ -9,8 +9,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
-// A HookConn is a Conn that calls functions of a test before and after each script of an engine. These functions can change
-// Redis or the database at that moment, or make the request fail.
+// A HookConn calls hooks before and after each script that an engine runs. A hook can modify Redis or the database at
+// that point, or fail the request.
 type HookConn struct {
 	lockkeeper.Conn
 	keys   flush.Keys
@@ -18,11 +18,11 @@ type HookConn struct {
 	After  func(s Step) error
 }
 
-// NewHookConn returns a Tap on the Redis of a World. After is not called if the server answers with an error. It does so for a
-// script that it does not know yet, so flush once before you use the Tap.
+// NewHookConn wraps the connection of env. After isn't called for error replies, including NOSCRIPT, so flush once to
+// load the scripts before relying on it.
 func NewHookConn(env *Env) *HookConn { return &HookConn{Conn: env.Conn, keys: env.Keys()} }
 
-// OneServer saves the engine the request that finds out whether this is a cluster.
+// OneServer lets the engine skip cluster detection.
 func (c *HookConn) OneServer() bool { return true }
 
 // EvalSha runs a script between Before and After, which may be nil.
@@ -32,6 +32,7 @@ func (c *HookConn) EvalSha(ctx context.Context, sha string, keys, args []string)
 			return nil, err
 		}
 	}
+
 	reply, err := c.Conn.EvalSha(ctx, sha, keys, args)
 	var errorReply *lockkeeper.ReplyError
 	if c.After != nil && !errors.As(err, &errorReply) {
@@ -39,10 +40,11 @@ func (c *HookConn) EvalSha(ctx context.Context, sha string, keys, args []string)
 			return nil, err
 		}
 	}
+
 	return reply, err
 }
 
-// StepOf tells the step of a script by its keys and arguments.
+// StepOf identifies a script by its keys and arguments.
 func (c *HookConn) StepOf(keys, args []string) Step {
 	switch {
 	case len(keys) == 1 && keys[0] == c.keys.Control && len(args) == 0:
@@ -58,18 +60,19 @@ func (c *HookConn) StepOf(keys, args []string) Step {
 	case strings.HasPrefix(keys[0], c.keys.Epoch[:len(c.keys.Epoch)-len("epoch")]):
 		return StepOther
 	}
+
 	return StepRead
 }
 
 // A Step is a request of an engine to Redis.
 type Step string
 
-// The steps that a Tap tells apart.
+// The steps that a HookConn distinguishes.
 const (
 	StepInstall Step = "install" // stores the epoch of a new worker
 	StepPage    Step = "page"    // reads marks
 	StepRead    Step = "read"    // reads the application's keys
 	StepAck     Step = "ack"     // removes the marks of a written batch
-	StepPoll    Step = "poll"    // looks for requests of operators
+	StepPoll    Step = "poll"    // polls for operator requests
 	StepOther   Step = "other"
 )

@@ -8,16 +8,15 @@ import (
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// MinimalPermissions returns the rights that docs/operations/redis-acl.md lists for a lock client with the default prefix,
-// including those to connect.
+// MinimalPermissions returns the ACL rules that docs/operations/redis-acl.md lists for a lock client with the default
+// prefix, including those needed to connect.
 func MinimalPermissions(t *testing.T) []string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "operations", "redis-acl.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 
 	match := regexp.MustCompile(`(?m)^ACL SETUSER locks on >password (.*)$`).FindSubmatch(text)
 	if match == nil {
@@ -27,11 +26,11 @@ func MinimalPermissions(t *testing.T) []string {
 	return strings.Fields(string(match[1]))
 }
 
-// CreateUser makes a user with these rights, and returns the URL of the server for this user.
-func CreateUser(t *testing.T, server *redistest.Server, rights ...string) string {
+// CreateUser creates a Redis user with the given permissions and returns a URL that logs in as that user.
+func CreateUser(t *testing.T, server *redistest.Server, permissions ...string) string {
 	t.Helper()
 	server.Do(t, "ACL", "DELUSER", "locks")
-	server.Do(t, append([]string{"ACL", "SETUSER", "locks", "on", ">pw"}, rights...)...)
+	server.Do(t, append([]string{"ACL", "SETUSER", "locks", "on", ">pw"}, permissions...)...)
 	server.Do(t, "ACL", "LOG", "RESET")
 	return "redis://locks:pw@" + server.Addr()
 }
