@@ -26,6 +26,7 @@ contents:
   - {src: completions/_lockkeeper, dst: /usr/share/zsh/vendor-completions/, packager: deb}
   - {src: completions/_lockkeeper, dst: /usr/share/zsh/site-functions/, packager: rpm}
   - {src: README.md, dst: /usr/share/doc/lockkeeper/}
+  - {src: CHANGELOG.md, dst: /usr/share/doc/lockkeeper/}
   - {src: CONTRIBUTING.md, dst: /usr/share/doc/lockkeeper/}
   - {src: SECURITY.md, dst: /usr/share/doc/lockkeeper/}
   - {src: docs, dst: /usr/share/doc/lockkeeper/docs} # with a slash at the end, nfpm would put all pages into one folder

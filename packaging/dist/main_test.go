@@ -72,7 +72,7 @@ func TestRelease(t *testing.T) {
 	}
 	names, binary := untar(t, data)
 	all := strings.Join(names, "\n")
-	for _, want := range []string{"/LICENSE", "/README.md", "/docs/guides/flush.md", "/docs/operations/flush.md", "/docs/reference/benchmarks-locks.svg", "/docs/reference/benchmarks-flush.svg", "/lockkeeper", "/man/man1/lockkeeper.1", "/completions/lockkeeper.bash", "/completions/_lockkeeper", "/flush/lua/mark.lua", "/packaging/schemas/flush.schema.json", "/packaging/schemas/schedule.schema.json", "/" + notices} {
+	for _, want := range []string{"/LICENSE", "/README.md", "/CHANGELOG.md", "/docs/guides/flush.md", "/docs/operations/flush.md", "/docs/reference/benchmarks-locks.svg", "/docs/reference/benchmarks-flush.svg", "/lockkeeper", "/man/man1/lockkeeper.1", "/completions/lockkeeper.bash", "/completions/_lockkeeper", "/flush/lua/mark.lua", "/packaging/schemas/flush.schema.json", "/packaging/schemas/schedule.schema.json", "/" + notices} {
 		assert.Contains(t, all+"\n", want+"\n", want, all)
 	}
 	stamp, err := exec.Command(binary).Output()

@@ -178,7 +178,7 @@ func checkRPM(t *testing.T, rpm string) {
 		"/usr/bin/lockkeeper", "/usr/lib/systemd/system/lockkeeper-flush@.service", "/usr/share/man/man1/lockkeeper.1.gz", "/usr/share/lockkeeper/mark.lua",
 		"/usr/share/lockkeeper/schemas/schedule.schema.json",
 		"/usr/share/bash-completion/completions/lockkeeper", "/usr/share/zsh/site-functions/_lockkeeper", "/usr/share/licenses/lockkeeper/LICENSE",
-		"/usr/share/doc/lockkeeper/README.md", "/usr/share/doc/lockkeeper/docs/guides/flush.md",
+		"/usr/share/doc/lockkeeper/README.md", "/usr/share/doc/lockkeeper/CHANGELOG.md", "/usr/share/doc/lockkeeper/docs/guides/flush.md",
 	} {
 		assert.Contains(t, files, want+"\n", want)
 	}
