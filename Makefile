@@ -192,5 +192,14 @@ tidy: ## go mod tidy in every module
 tidy-check: ## fail if go mod tidy would change a file
 	@go -C packaging/tools mod tidy -diff && go mod tidy $(CURRENT) -diff && $(call each,go mod tidy -diff)
 
+.PHONY: api-check smoke
+api-check smoke: export CGO_ENABLED := 0
+
+api-check: ## fail if the public Go API is incompatible with the last release; BASE=COMMIT compares with another commit
+	@scripts/api-check.sh $(filter-out lab,$(MODULES))
+
+smoke: deps ## the end-to-end test of the binary that CI runs on macOS and Windows; part of make test-all
+	@go test -count=1 ./packaging/smoke
+
 clean: ## remove the files that the targets above have made
 	rm -rf bin dist demo-* coverage.*

@@ -1,5 +1,5 @@
-// What only make dist needs, apart from the dependencies of the product: nfpm writes the packages for
-// Debian and Red Hat, and the bundle has the root certificates for the image.
+// Release tools, kept separate from the product's dependencies. nfpm builds the deb and rpm packages, the bundle has
+// the image's root certificates, and make api-check runs apidiff.
 module github.com/lockkeeper/lockkeeper/packaging/tools
 
 go 1.26.4
@@ -7,6 +7,7 @@ go 1.26.4
 tool (
 	github.com/goreleaser/nfpm/v2/cmd/nfpm
 	golang.org/x/crypto/x509roots/fallback/bundle
+	golang.org/x/exp/cmd/apidiff
 )
 
 require (
@@ -81,12 +82,15 @@ require (
 	go.mozilla.org/pkcs7 v0.9.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.5 // indirect
 	go.yaml.in/yaml/v4 v4.0.0-rc.6 // indirect
-	golang.org/x/crypto v0.58.0 // indirect
+	golang.org/x/crypto v0.61.0 // indirect
 	golang.org/x/crypto/x509roots/fallback v0.0.0-20261202032733-168022f7de66 // indirect
-	golang.org/x/net v0.60.0 // indirect
-	golang.org/x/sync v0.24.0 // indirect
-	golang.org/x/sys v0.49.0 // indirect
-	golang.org/x/text v0.43.0 // indirect
+	golang.org/x/exp v0.0.0-20261211212107-2c960c75c82f // indirect
+	golang.org/x/mod v0.44.0 // indirect
+	golang.org/x/net v0.65.0 // indirect
+	golang.org/x/sync v0.25.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
+	golang.org/x/tools v0.54.0 // indirect
 	gopkg.in/warnings.v0 v0.1.2 // indirect
 	software.sslmate.com/src/go-pkcs12 v0.7.2 // indirect
 )
