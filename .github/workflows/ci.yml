@@ -4,12 +4,41 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_dispatch:
+  workflow_call: # from release.yml
 
 permissions:
   contents: read
 
+# A push to a pull request cancels its previous run. Other runs are independent.
+concurrency:
+  group: ci-${{ github.event.pull_request.number || github.run_id }}
+  cancel-in-progress: true
+
 jobs:
-  test:
+  quick:
+    if: github.event_name == 'pull_request'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    # The runner's own MySQL conflicts with MariaDB's package. --init reaps the orphans of killed processes.
+    container:
+      image: golang:1.26-bookworm
+      options: --init --shm-size=1g
+    # With the same flags as make lint, make test reuses the compiled packages.
+    env:
+      CGO_ENABLED: '0'
+      GOFLAGS: -trimpath
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Let git use the checkout, which belongs to the runner's user
+        run: git config --system --add safe.directory '*'
+      - run: make lint
+      - run: make test
+
+  full:
+    if: github.event_name != 'pull_request'
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # The tests run as root on Debian. The runner itself has a MySQL that conflicts with MariaDB's package, and its user
@@ -44,3 +73,46 @@ jobs:
           go-version: '1.25'
       - run: go vet ./...
       - run: make cross
+
+  modules:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # make api-check needs the last release
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: '1.26'
+          check-latest: true
+      - run: make --keep-going tidy-check api-check
+
+  smoke:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-15, windows-2025]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - name: Check out the embedded Lua scripts with LF line endings, as in a release
+        run: git config --global core.autocrlf false
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: '1.26'
+      - name: Install Redis
+        if: runner.os == 'macOS'
+        run: brew install redis
+      - name: Install Memurai, because Redis has no Windows build
+        if: runner.os == 'Windows'
+        run: |
+          choco install memurai-developer --yes --no-progress
+          echo 'LOCKKEEPER_REDIS_SERVER=C:/Program Files/Memurai/memurai.exe' >>"$GITHUB_ENV"
+      - run: go test -count=1 -timeout 25m -v ./packaging/smoke

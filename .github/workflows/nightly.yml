@@ -25,7 +25,20 @@ jobs:
           - target: soak
             args: -topology cluster
           - target: chaos-flush
+          - target: chaos-flush
+            args: -take server
+          - target: chaos-flush
+            args: -take sentinel
+          - target: chaos-flush
+            args: -take cluster
+          - target: chaos-flush
+            args: -follow server
+          - target: chaos-flush
+            args: -follow cluster
           - target: fuzz
+          - target: test-lab
+          - target: test-versions-oldest
+          - target: test-versions-newest
     # The runner's own MySQL conflicts with MariaDB's package. --init reaps the orphans of killed processes.
     container:
       image: golang:1.26-bookworm
@@ -36,13 +49,27 @@ jobs:
           persist-credentials: false
       - name: Let git use the checkout, which belongs to the runner's user
         run: git config --system --add safe.directory '*'
+      - name: Install micromamba, which installs the server versions
+        if: startsWith(matrix.target, 'test-versions')
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Install the browser and the other programs that lab tests use
+        if: matrix.target == 'test-lab'
+        run: make deps-all
       - run: make ${{ matrix.target }} ARGS='${{ matrix.args }}'
       - name: Save the inputs that made a fuzz test fail
         if: failure() && matrix.target == 'fuzz'
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: fuzz-inputs
           path: '**/testdata/fuzz/'
+      - name: Save the logs of a failed chaos test
+        if: failure() && matrix.target == 'chaos-flush'
+        uses: actions/upload-artifact@v7
+        with:
+          name: chaos-logs-${{ strategy.job-index }}
+          path: /tmp/flushchaos-*/**/*.log
 
   govulncheck:
     runs-on: ubuntu-24.04
