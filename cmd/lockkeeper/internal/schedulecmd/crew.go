@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -240,7 +241,14 @@ func findProgram(program, dir string) error {
 			return fmt.Errorf("working directory: %w", err)
 		}
 
-		if strings.Contains(program, "/") && !filepath.IsAbs(program) {
+		if runtime.GOOS == "windows" {
+			absDir, err := filepath.Abs(dir)
+			if err != nil {
+				return fmt.Errorf("working directory: %w", err)
+			}
+
+			program = resolveWindowsProgram(program, absDir)
+		} else if strings.Contains(program, "/") && !filepath.IsAbs(program) {
 			program = dir + "/" + program
 		}
 	}
@@ -262,6 +270,29 @@ func findProgram(program, dir string) error {
 	}
 
 	return err
+}
+
+// resolveWindowsProgram returns the path at which Windows finds a program that is started in absDir, following the
+// rules of syscall.StartProcess. It avoids package filepath so that it can be tested on any system.
+func resolveWindowsProgram(program, absDir string) string {
+	path := strings.ReplaceAll(program, "/", `\`)
+	drive := absDir[:2]
+	dirPrefix := strings.TrimSuffix(absDir, `\`) + `\`
+
+	switch {
+	case !strings.ContainsAny(path, `:\`): // a bare name is looked up in PATH
+		return program
+	case strings.HasPrefix(path, `\\`), strings.HasPrefix(path[1:], `:\`): // absolute
+		return program
+	case path[0] == '\\': // relative to the root of the directory's drive
+		return drive + path
+	case !strings.HasPrefix(path[1:], ":"):
+		return dirPrefix + path
+	case strings.EqualFold(path[:2], drive): // such as D:task.exe
+		return dirPrefix + path[2:]
+	default: // relative to the current directory of another drive
+		return program
+	}
 }
 
 // mustEnd waits until a command has to be told to end, or is over. ctx is the context of the run.
