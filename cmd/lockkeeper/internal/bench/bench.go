@@ -20,27 +20,27 @@ import (
 // Options are the settings of a run.
 type Options struct {
 	Open       func() (*cli.Server, error) // opens a client with its own connections, which Run closes
-	Address    string                      // of the server, for the result
-	Prefix     string                      // of Lockkeeper's keys, as in lockkeeper.Config
-	Duration   time.Duration               // of all steps together
-	Goroutines int                         // that send requests at the same time
-	Leases     int                         // to renew
+	Address    string                      // server address, shown in the result
+	Prefix     string                      // key prefix, as in lockkeeper.Config
+	Duration   time.Duration               // total for all steps
+	Goroutines int                         // number of concurrent callers
+	Leases     int                         // number of leases to renew
 	Logger     *slog.Logger
 
-	Tell func(text string)                                  // gets an announcement before the first step; may be nil
-	Step func(number, of int, name string, d time.Duration) // called at the beginning of each step; may be nil
+	Announce func(text string)                                  // called with a summary before the first step; may be nil
+	Step     func(number, of int, name string, d time.Duration) // called at the beginning of each step; may be nil
 
-	// inProcessDelay is added to each hand-off in one process, which would take no time by the fake clock of a test.
+	// inProcessDelay is added to each in-process handoff, which would take no time under a test's fake clock.
 	inProcessDelay time.Duration
 }
 
-// Errors of Run.
+// Errors returned by Run.
 var (
 	ErrUsage       = errors.New("bench: invalid options")
 	ErrInterrupted = errors.New("interrupted")
 )
 
-// Check returns the errors in the options.
+// Check validates the options.
 func (o *Options) Check() error {
 	var errs []error
 	bad := func(format string, args ...any) {
@@ -61,13 +61,13 @@ func (o *Options) Check() error {
 	return errors.Join(errs...)
 }
 
-// A RightsError means that the user of Redis lacks rights that locks need.
-type RightsError struct {
-	Missing []string // missing rights, in the form of ACL SETUSER
-	Err     error    // the refusal of a request; nil if the run ended before one was refused
+// A PermissionError reports that the Redis user lacks permissions that locks require.
+type PermissionError struct {
+	Missing []string // in ACL SETUSER syntax
+	Err     error    // the error from Redis; nil if the run stopped before any request was denied
 }
 
-func (e *RightsError) Error() string {
+func (e *PermissionError) Error() string {
 	lacks := "this user lacks " + strings.Join(e.Missing, " ")
 	if e.Err == nil {
 		return lacks
@@ -81,26 +81,26 @@ func (e *RightsError) Error() string {
 	return e.Err.Error() + "; " + lacks
 }
 
-// Unwrap returns the refusal.
-func (e *RightsError) Unwrap() error { return e.Err }
+// Unwrap returns the error from Redis.
+func (e *PermissionError) Unwrap() error { return e.Err }
 
-// ttl is the TTL of all locks except those that are renewed. It also limits how long a client tries to
-// release a lock on a silent server.
+// ttl applies to all locks except those of the renewal step. It also limits how long a client tries to release a
+// lock while Redis is unresponsive.
 const ttl = 5 * time.Second
 
-// closeWithin limits requests outside of the measured time, such as those that delete the keys.
-const closeWithin = 10 * time.Second
+// requestTimeout limits unmeasured requests, such as setup and cleanup.
+const requestTimeout = 10 * time.Second
 
 // A bench is one run.
 type bench struct {
-	o       Options
-	run     string // the random part of all names
-	stop    context.CancelCauseFunc
-	now     string   // the name of the current step
-	noInfo  bool     // the server refuses INFO
-	cluster bool     // a request can't have the keys of several locks
-	used    []string // names of locks whose keys may exist
-	out     Result
+	o           Options
+	run         string // the random part of all names
+	stop        context.CancelCauseFunc
+	currentStep string   // the name of the current step
+	noInfo      bool     // INFO is unavailable
+	cluster     bool     // each request must be limited to one lock's keys
+	used        []string // names of locks whose keys may exist
+	out         Result
 }
 
 // A step is one measurement.
@@ -120,15 +120,15 @@ func (b *bench) steps() []step {
 		{rowHandOff + " in one process, " + crowd, 2, b.handOffInProcess},
 		{rowRenewals, 4, b.renewals},
 	}
-	if b.o.Goroutines == 1 { // then the steps for many goroutines measure nothing new
+	if b.o.Goroutines == 1 { // the concurrent steps would add nothing
 		return []step{steps[0], steps[1], steps[3], steps[5]}
 	}
 
 	return steps
 }
 
-// Run runs all steps. If an error ends the run early, Run also returns a Result with the values so far. The
-// error is ErrInterrupted if ctx has ended.
+// Run runs the benchmark. If a step fails, it returns the partial Result along with the error. If ctx is canceled,
+// the error is ErrInterrupted.
 func Run(ctx context.Context, o Options) (*Result, error) {
 	if err := o.Check(); err != nil {
 		return nil, err
@@ -144,11 +144,11 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 		Goroutines: o.Goroutines, Notes: []string{},
 	}
 	begun := time.Now()
-	if err := b.why(outer, ctx, b.prepare(ctx)); err != nil {
+	if err := b.stopReason(outer, ctx, b.prepare(ctx)); err != nil {
 		return nil, err
 	}
 
-	err := b.why(outer, ctx, b.perform(ctx))
+	err := b.stopReason(outer, ctx, b.runSteps(ctx))
 	b.out.Complete, b.out.Seconds = err == nil, *rounded(time.Since(begun).Seconds())
 	if err != nil {
 		b.out.Error = err.Error()
@@ -157,12 +157,12 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 	return &b.out, err
 }
 
-// why returns the reason for the end of a run: trouble with the server, an interruption, or err.
-func (b *bench) why(outer, ctx context.Context, err error) error {
-	var trouble *troubleError
+// stopReason returns why the run stopped: an outage, an interruption, or err.
+func (b *bench) stopReason(outer, ctx context.Context, err error) error {
+	var outage *outageError
 	switch {
-	case errors.As(context.Cause(ctx), &trouble):
-		return trouble.err
+	case errors.As(context.Cause(ctx), &outage):
+		return outage.err
 	case outer.Err() != nil:
 		return ErrInterrupted
 	}
@@ -170,8 +170,8 @@ func (b *bench) why(outer, ctx context.Context, err error) error {
 	return err
 }
 
-// perform runs all steps.
-func (b *bench) perform(ctx context.Context) error {
+// runSteps runs each step for its share of the total duration.
+func (b *bench) runSteps(ctx context.Context) error {
 	steps := b.steps()
 	sum := 0
 	for _, s := range steps {
@@ -180,7 +180,7 @@ func (b *bench) perform(ctx context.Context) error {
 
 	for i, s := range steps {
 		d := b.o.Duration * time.Duration(s.weight) / time.Duration(sum)
-		b.now = s.name
+		b.currentStep = s.name
 		if b.o.Step != nil {
 			b.o.Step(i+1, len(steps), s.name, d)
 		}
@@ -197,25 +197,24 @@ func (b *bench) perform(ctx context.Context) error {
 	return nil
 }
 
-// prepare checks the rights and passes a lock from one client to another. So an error ends the run before
-// there is any load.
+// prepare checks permissions and tries one handoff, so that problems surface before any load is generated.
 func (b *bench) prepare(ctx context.Context) error {
-	return b.with(ctx, 2, ttl, func(clients []*client) error {
-		asking, cancel := context.WithTimeout(ctx, closeWithin)
+	return b.withClients(ctx, 2, ttl, func(clients []*client) error {
+		requestCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 
-		missing, err := b.missingRights(asking, clients[0].Conn)
+		missing, err := b.missingPermissions(requestCtx, clients[0].Conn)
 		if err != nil {
 			return err
 		}
 
 		if slices.Contains(missing, "+del") { // the benchmark could not delete its keys
-			return &RightsError{Missing: missing}
+			return &PermissionError{Missing: missing}
 		}
 
-		if err := b.rehearse(asking, clients[0], clients[1]); err != nil {
+		if err := b.tryHandoff(requestCtx, clients[0], clients[1]); err != nil {
 			if rights.Refused(err) && len(missing) > 0 {
-				return &RightsError{Missing: missing, Err: err}
+				return &PermissionError{Missing: missing, Err: err}
 			}
 
 			return err
@@ -223,18 +222,18 @@ func (b *bench) prepare(ctx context.Context) error {
 
 		b.noteMissing(missing, rights.NobodyWoken)
 		b.noteMissing(missing, rights.DeadServed)
-		b.askServer(asking, clients[0].Server)
-		b.tell()
+		b.inspectServer(requestCtx, clients[0].Server)
+		b.announce()
 		return nil
 	})
 }
 
-// noteMissing adds a note about missing rights that have this effect.
+// noteMissing adds a note listing the missing permissions that have the given effect.
 func (b *bench) noteMissing(missing []string, effect string) {
 	var lacks []string
-	for _, right := range missing {
-		if rights.Without(right) == effect {
-			lacks = append(lacks, right)
+	for _, permission := range missing {
+		if rights.Without(permission) == effect {
+			lacks = append(lacks, permission)
 		}
 	}
 
@@ -243,9 +242,9 @@ func (b *bench) noteMissing(missing []string, effect string) {
 	}
 }
 
-// rehearse takes a lock with one client, and waits for it with another.
-func (b *bench) rehearse(ctx context.Context, first, second *client) error {
-	name := b.use("check")
+// tryHandoff acquires a lock with one client and hands it to another.
+func (b *bench) tryHandoff(ctx context.Context, first, second *client) error {
+	name := b.newLockName("check")
 	lease, err := first.locks.Mutex(name).Try(ctx)
 	if err != nil {
 		return err
@@ -260,14 +259,14 @@ func (b *bench) rehearse(ctx context.Context, first, second *client) error {
 
 		waiting <- err
 	}()
-	within(100*time.Millisecond, ctx.Done()) // until the second client is in line, most likely
+	waitUpTo(100*time.Millisecond, ctx.Done()) // usually enough for the second client to join the wait queue
 	err = lease.Release(ctx)
 	return cmp.Or(<-waiting, err)
 }
 
-// tell announces the run: its duration, its load and its keys.
-func (b *bench) tell() {
-	if b.o.Tell == nil {
+// announce describes the run's duration, load and keys.
+func (b *bench) announce() {
+	if b.o.Announce == nil {
 		return
 	}
 
@@ -276,7 +275,7 @@ func (b *bench) tell() {
 		besides = fmt.Sprintf(" (%d for the handoff between clients)", handOffClients)
 	}
 
-	b.o.Tell(fmt.Sprintf("running for about %.0f s on Redis at %s, with up to %s at a time%s and up to %s. This "+
+	b.o.Announce(fmt.Sprintf("running for about %.0f s on Redis at %s, with up to %s at a time%s and up to %s. This "+
 		"can saturate one Redis core for a fifth of the run. Test keys (%s) are deleted afterward.",
 		b.o.Duration.Seconds(), b.o.Address, count(b.o.Goroutines, "request", "requests"), besides,
 		count(b.o.Leases, "lock", "locks"), b.out.KeyPattern))
@@ -284,8 +283,8 @@ func (b *bench) tell() {
 
 func (b *bench) note(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	for _, said := range b.out.Notes {
-		if said == text {
+	for _, existing := range b.out.Notes {
+		if existing == text {
 			return
 		}
 	}

@@ -46,7 +46,7 @@ func TestHistogram(t *testing.T) {
 			t.Errorf("%g: %s, want about %s", share, got, want)
 		}
 	}
-	assert.Equal(t, one.most, all[len(all)-1])
+	assert.Equal(t, one.max, all[len(all)-1])
 	assert.Equal(t, one.n, 20000)
 	assert.Equal(t, (&histogram{}).percentile(0.5), 0)
 }
@@ -99,7 +99,7 @@ func TestTerms(t *testing.T) {
 	} {
 		b := &bench{o: Options{Leases: 2000}}
 		b.out.RoundTrip = &Timing{P50: micros(tt.rtt)}
-		leases, term := b.terms(tt.d)
+		leases, term := b.planRenewals(tt.d)
 		assert.Equal(t, leases, tt.leases)
 		assert.Equal(t, term, tt.term)
 	}
@@ -117,40 +117,40 @@ func TestWatchFor(t *testing.T) {
 func TestCrew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		each := func(ctx context.Context, log *samples) error {
-			for log.goesOn() {
+			for log.isRunning() {
 				began := time.Now()
 				time.Sleep(time.Millisecond)
 				log.add(began, time.Now())
 			}
 			return ctx.Err()
 		}
-		got, err := crew(t.Context(), 100*time.Millisecond, []worker{each, each})
+		got, err := runWorkers(t.Context(), 100*time.Millisecond, []worker{each, each})
 		if err != nil || got.early || got.took.n == 0 || int64(got.all) <= got.took.n || got.elapsed != 95*time.Millisecond {
 			t.Errorf("early %t, %d of %d counted, in %s: %v", got.early, got.took.n, got.all, got.elapsed, err)
 		}
 
 		stuck := func(ctx context.Context, _ *samples) error { <-ctx.Done(); return nil }
-		if got, err := crew(t.Context(), 10*time.Millisecond, []worker{stuck}); err != nil || got.took.n != 0 {
+		if got, err := runWorkers(t.Context(), 10*time.Millisecond, []worker{stuck}); err != nil || got.took.n != 0 {
 			t.Errorf("an endless wait is not cut short: %v", err)
 		}
 
 		broken := errors.New("broken")
-		got, err = crew(t.Context(), time.Minute, []worker{each, stuck, func(context.Context, *samples) error { return broken }})
+		got, err = runWorkers(t.Context(), time.Minute, []worker{each, stuck, func(context.Context, *samples) error { return broken }})
 		if !errors.Is(err, broken) || !got.early {
 			t.Errorf("one fails: %v", err)
 		}
 
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(20*time.Millisecond, cancel)
-		got, err = crew(ctx, time.Minute, []worker{each})
+		got, err = runWorkers(ctx, time.Minute, []worker{each})
 		require.ErrorIs(t, err, context.Canceled)
 		assert.True(t, got.early)
 
-		lost := &troubleError{broken}
+		lost := &outageError{broken}
 		spoilt, spoil := context.WithCancelCause(t.Context())
 		spoil(lost)
 		begun := time.Now()
-		_, err = crew(spoilt, time.Minute, []worker{stuck})
+		_, err = runWorkers(spoilt, time.Minute, []worker{stuck})
 		assert.ErrorIs(t, err, lost)
 		if took := time.Since(begun); took >= grace {
 			t.Errorf("it waited %s for a server in trouble", took)
@@ -164,9 +164,9 @@ func TestTrouble(t *testing.T) {
 		"READONLY You can't write": true, "OOM command not allowed": true, "LOADING Redis is loading": true,
 		"ERR max number of clients reached": true,
 	} {
-		assert.Equal(t, isTrouble(lockkeeper.NewReplyError(line)), want, line)
+		assert.Equal(t, isOutage(lockkeeper.NewReplyError(line)), want, line)
 	}
-	if isTrouble(context.Canceled) || !isTrouble(context.DeadlineExceeded) || !isTrouble(errors.New("EOF")) {
+	if isOutage(context.Canceled) || !isOutage(context.DeadlineExceeded) || !isOutage(errors.New("EOF")) {
 		t.Error("errors of the network")
 	}
 }
@@ -184,21 +184,21 @@ func TestPatience(t *testing.T) {
 				m.since.Store(0) // like an answer
 				continue
 			}
-			m.fails(eof, start.Add(d))
+			m.recordFailure(eof, start.Add(d))
 		}
 		return errors.Is(context.Cause(ctx), eof)
 	}
 	const answer = -1
 	switch {
-	case ends(0, patience-1), ends(0, answer, patience, patience+1), ends(time.Hour):
+	case ends(0, maxOutage-1), ends(0, answer, maxOutage, maxOutage+1), ends(time.Hour):
 		t.Error("a stall has ended the run")
-	case !ends(0, patience), !ends(0, answer, 1, 2, 1+patience):
+	case !ends(0, maxOutage), !ends(0, answer, 1, 2, 1+maxOutage):
 		t.Error("an outage has not ended it")
 	}
 	m := &meter{stop: func(error) { t.Error("closing has ended it") }}
 	m.closing.Store(true)
-	m.fails(eof, start)
-	m.fails(eof, start.Add(time.Hour))
+	m.recordFailure(eof, start)
+	m.recordFailure(eof, start.Add(time.Hour))
 }
 
 func TestKeysOf(t *testing.T) {
@@ -213,7 +213,7 @@ func TestKeysOf(t *testing.T) {
 // With one goroutine, no row appears twice, and the announcement has the right load.
 func TestOneGoroutine(t *testing.T) {
 	var told string
-	b := &bench{o: Options{Goroutines: 1, Leases: 10, Duration: time.Minute, Tell: func(text string) { told = text }}}
+	b := &bench{o: Options{Goroutines: 1, Leases: 10, Duration: time.Minute, Announce: func(text string) { told = text }}}
 	names := make(map[string]bool)
 	for _, s := range b.steps() {
 		if names[s.name] || strings.HasPrefix(s.name, rowHandOff+" in one process") {
@@ -221,7 +221,7 @@ func TestOneGoroutine(t *testing.T) {
 		}
 		names[s.name] = true
 	}
-	b.tell()
+	b.announce()
 	assert.Equal(t, len(names), 4)
 	assert.Contains(t, told, "with up to 1 request at a time (4 for the handoff between clients) and ")
 	timing := &Timing{Complete: true, Goroutines: 1, Connections: 1, P50: 1, PerSecond: 1}

@@ -9,20 +9,20 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 )
 
-// A client is a lock client with connections of its own.
+// A client is a lock client with dedicated connections.
 type client struct {
 	*cli.Server
 	locks *lockkeeper.Client
 	meter *meter
 }
 
-// with calls f with n clients. Then it closes them and deletes the used keys, even if ctx has ended. An
-// error of f takes precedence.
-func (b *bench) with(ctx context.Context, n int, ttl time.Duration, f func(clients []*client) error) (err error) {
+// withClients calls f with n new clients. It then closes them and deletes their keys, even if ctx is canceled. An
+// error from f takes precedence over cleanup errors.
+func (b *bench) withClients(ctx context.Context, n int, ttl time.Duration, f func(clients []*client) error) (err error) {
 	clients := make([]*client, 0, n)
 	defer func() {
 		for _, c := range clients {
-			err = cmp.Or(err, c.giveBack(ctx))
+			err = cmp.Or(err, c.releaseAll(ctx))
 		}
 
 		if len(clients) > 0 {
@@ -63,11 +63,10 @@ func (b *bench) open(ttl time.Duration) (*client, error) {
 	return &client{Server: server, locks: locks, meter: m}, nil
 }
 
-// giveBack releases all leases of the client, even if ctx has ended. Leases that it can't release expire
-// soon.
-func (c *client) giveBack(ctx context.Context) error {
+// releaseAll releases the client's leases, even if ctx is canceled. Any that it can't release expire soon.
+func (c *client) releaseAll(ctx context.Context) error {
 	c.meter.closing.Store(true)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*closeWithin)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*requestTimeout)
 	defer cancel()
 
 	err := c.locks.Close(ctx)

@@ -25,10 +25,10 @@ type benchFlags struct {
 	json       bool
 }
 
-// Command returns the command bench.
+// Command returns the bench command.
 func Command(a *cli.App) *cobra.Command { return newCommand(a, Run) }
 
-// newCommand returns the command with a function in the place of Run.
+// newCommand is like Command, but lets tests replace Run.
 func newCommand(a *cli.App, run func(context.Context, Options) (*Result, error)) *cobra.Command {
 	var f benchFlags
 	c := &cobra.Command{
@@ -70,6 +70,7 @@ and with a local Redis, so throughput is lower than with clients on separate hos
 			return runCommand(c.Context(), a, &f, run)
 		},
 	}
+
 	flags := c.Flags()
 	flags.SortFlags = false
 	flags.DurationVar(&f.duration, "duration", time.Minute, "approximate total run time")
@@ -81,7 +82,7 @@ and with a local Redis, so throughput is lower than with clients on separate hos
 }
 
 func runCommand(ctx context.Context, a *cli.App, f *benchFlags, run func(context.Context, Options) (*Result, error)) error {
-	first, err := a.Connect() // finds errors in the flags
+	first, err := a.Connect() // validates the connection flags
 	if err != nil {
 		return err
 	}
@@ -96,7 +97,7 @@ func runCommand(ctx context.Context, a *cli.App, f *benchFlags, run func(context
 		Goroutines: f.goroutines,
 		Leases:     f.leases,
 		Logger:     benchLog(a),
-		Tell:       func(text string) { fmt.Fprintf(a.Stderr, "lockkeeper bench: %s\n", text) },
+		Announce:   func(text string) { fmt.Fprintf(a.Stderr, "lockkeeper bench: %s\n", text) },
 		Step:       progress.step,
 	})
 	progress.end()
@@ -109,7 +110,7 @@ func runCommand(ctx context.Context, a *cli.App, f *benchFlags, run func(context
 	return explainBench(first, err)
 }
 
-// benchLog returns a log only for --log-level debug, because the result has notes about all problems.
+// benchLog returns a logger only at debug level, because the result's notes already report problems.
 func benchLog(a *cli.App) *slog.Logger {
 	if a.Log.Enabled(context.Background(), slog.LevelDebug) {
 		return a.Log
@@ -128,16 +129,16 @@ func printBench(a *cli.App, result *Result, asJSON bool) error {
 	return encoder.Encode(result)
 }
 
-// explainBench returns the error for users.
+// explainBench converts err to a user-facing error.
 func explainBench(s *cli.Server, err error) error {
-	var rights *RightsError
+	var denied *PermissionError
 	switch {
 	case errors.Is(err, ErrUsage):
 		return cli.Usagef("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
 	case errors.Is(err, ErrInterrupted):
 		return errors.New("benchmark interrupted; the results are incomplete")
-	case errors.As(err, &rights):
-		if rights.Err == nil { // otherwise, rights.Err already refers to that page
+	case errors.As(err, &denied):
+		if denied.Err == nil { // otherwise, denied.Err already refers to that page
 			err = fmt.Errorf("%w; see docs/operations/redis-acl.md for the required permissions", err)
 		}
 

@@ -1,14 +1,11 @@
-// Package bench measures how fast locks are on a Redis server: the round trip, a free lock, the hand-off
-// from one holder to the next, and renewals.
+// Package bench measures lock performance on a Redis server: round trips, uncontended locks, handoffs and renewals.
 //
 //	result, err := bench.Run(ctx, bench.Options{Open: open, Duration: time.Minute, Goroutines: 64, Leases: 2000})
 //
-// The benchmark can run on a server that other programs use. All its keys have a random part in their
-// names. It deletes them after each step, and they expire if the process dies. It sends scripts, a
-// subscription for each client, and INFO where that is allowed, but nothing that changes a setting. The run
-// ends if no request gets a usable answer for five seconds, to spare a server in trouble.
+// The benchmark can run on a shared server. Its keys have randomized names, are deleted after each step, and expire
+// if the process dies. It uses scripts, one subscription per client and, if permitted, INFO. It changes no
+// settings. To spare a struggling server, it stops if no request gets a usable response for five seconds.
 //
-// All clients are in this process and share its clock. So the benchmark can measure the time from one
-// client's release until another client has the lock. The clients have their own connections and do not
-// know of each other, but they share the CPUs.
+// All clients run in this process, so one clock can time a handoff from release to acquisition. They are
+// independent and have separate connections, but compete for CPU.
 package bench

@@ -8,23 +8,23 @@ import (
 	"github.com/lockkeeper/lockkeeper"
 )
 
-// handOffClients is the number of clients that want the same lock. It is large enough that others wait
-// while the last holder gets in line again.
+// handOffClients is the number of clients that contend for the lock. It is large enough that others are waiting
+// while the previous holder rejoins the wait queue.
 const handOffClients = 4
 
-// A baton records the last release of the lock.
-type baton struct {
+// A handoffTracker records the lock's most recent release.
+type handoffTracker struct {
 	delay time.Duration // before each release
 
 	mu    sync.Mutex
-	by    int           // the worker
+	by    int           // the releasing worker
 	at    time.Time     // zero before the first release
-	taken chan struct{} // closed when the next worker has the lock
+	taken chan struct{} // closed when the lock is next acquired
 }
 
-// give records that a worker is about to release the lock. It returns a channel that is closed when the
-// next worker has the lock.
-func (h *baton) give(worker int) <-chan struct{} {
+// recordRelease is called just before a worker releases the lock. The returned channel is closed when the lock is
+// next acquired.
+func (h *handoffTracker) recordRelease(worker int) <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -32,9 +32,9 @@ func (h *baton) give(worker int) <-chan struct{} {
 	return h.taken
 }
 
-// take records that a worker has the lock. It returns the time of the last release, and whether another
-// worker has released the lock.
-func (h *baton) take(worker int) (given time.Time, passed bool) {
+// recordAcquire is called when a worker acquires the lock. It returns the time of the last release, and whether
+// that was by a different worker.
+func (h *handoffTracker) recordAcquire(worker int) (given time.Time, passed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -46,58 +46,58 @@ func (h *baton) take(worker int) (given time.Time, passed bool) {
 	return h.at, h.by != worker
 }
 
-// handOff measures the time from one client's release until another client has the lock. After a release, a
-// client waits until another one has the lock, and only then gets in line again.
+// handOff measures the time from one client's release to the next client's acquisition. A client rejoins the wait
+// queue only after another has acquired the lock.
 func (b *bench) handOff(ctx context.Context, d time.Duration) error {
-	return b.with(ctx, handOffClients, ttl, func(clients []*client) (err error) {
-		name := b.use("hand-off")
+	return b.withClients(ctx, handOffClients, ttl, func(clients []*client) (err error) {
+		name := b.newLockName("hand-off")
 		var workers []worker
-		var shared baton
+		var shared handoffTracker
 		for i, c := range clients {
-			workers = append(workers, passOn(c.locks.Mutex(name), &shared, i, true))
+			workers = append(workers, handoffWorker(c.locks.Mutex(name), &shared, i, true))
 		}
 
-		b.out.HandOff, err = b.tallied(ctx, d, clients, workers)
+		b.out.HandOff, err = b.timeWorkers(ctx, d, clients, workers)
 		return err
 	})
 }
 
-// handOffInProcess measures the same between the goroutines of one client.
+// handOffInProcess measures handoffs between goroutines that share a client.
 func (b *bench) handOffInProcess(ctx context.Context, d time.Duration) error {
-	return b.with(ctx, 1, ttl, func(clients []*client) (err error) {
-		lock := clients[0].locks.Mutex(b.use("in-process"))
+	return b.withClients(ctx, 1, ttl, func(clients []*client) (err error) {
+		lock := clients[0].locks.Mutex(b.newLockName("in-process"))
 		var workers []worker
-		shared := baton{delay: b.o.inProcessDelay}
+		shared := handoffTracker{delay: b.o.inProcessDelay}
 		for i := range b.o.Goroutines {
-			workers = append(workers, passOn(lock, &shared, i, false))
+			workers = append(workers, handoffWorker(lock, &shared, i, false))
 		}
 
-		b.out.HandOffInProcess, err = b.tallied(ctx, d, clients, workers)
+		b.out.HandOffInProcess, err = b.timeWorkers(ctx, d, clients, workers)
 		return err
 	})
 }
 
-// passOn returns a worker that takes the lock and releases it at once. With standBack, it then waits until
-// another worker has the lock.
-func passOn(lock *lockkeeper.Lock, shared *baton, number int, standBack bool) worker {
+// handoffWorker returns a worker that acquires the lock and releases it immediately. With awaitNext, it then waits
+// until another worker has acquired it.
+func handoffWorker(lock *lockkeeper.Lock, shared *handoffTracker, number int, awaitNext bool) worker {
 	return func(ctx context.Context, log *samples) error {
-		for log.goesOn() {
+		for log.isRunning() {
 			lease, err := lock.Acquire(ctx)
 			if err != nil {
-				return unlessEnded(ctx, err)
+				return ignoreIfCanceled(ctx, err)
 			}
 
-			if given, passed := shared.take(number); passed {
+			if given, passed := shared.recordAcquire(number); passed {
 				log.add(given, time.Now())
 			}
 
-			taken := shared.give(number)
+			taken := shared.recordRelease(number)
 			time.Sleep(shared.delay)
 			if err := lease.Release(ctx); err != nil {
 				return err
 			}
 
-			if !standBack {
+			if !awaitNext {
 				continue
 			}
 

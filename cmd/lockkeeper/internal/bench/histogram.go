@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// A histogram counts up to millions of times in little memory. It keeps each with an error of at most 1/64.
+// A histogram records durations in constant memory, with a relative error of at most 1/64.
 type histogram struct {
 	counts [64 * 59]int64
 	n      int64
-	most   time.Duration
+	max    time.Duration
 }
 
-// precision is how many bits of a time the histogram keeps. The first of them is always 1.
+// precision is the number of significant bits kept for each duration, including the leading 1.
 const precision = 7
 
 func (h *histogram) add(d time.Duration) {
 	d = max(d, 0)
 	h.counts[bucket(uint64(d))]++
 	h.n++
-	h.most = max(h.most, d)
+	h.max = max(h.max, d)
 }
 
 func (h *histogram) merge(other *histogram) {
@@ -28,29 +28,28 @@ func (h *histogram) merge(other *histogram) {
 	}
 
 	h.n += other.n
-	h.most = max(h.most, other.most)
+	h.max = max(h.max, other.max)
 }
 
-// percentile returns the time that a share of all times does not exceed. For the 99th percentile, share is
-// 0.99.
+// percentile returns the given quantile, such as 0.99 for the 99th percentile.
 func (h *histogram) percentile(share float64) time.Duration {
 	rank, seen := int64(float64(h.n)*share), int64(0)
 	for i, n := range h.counts {
 		if seen += n; seen > rank {
-			return min(middle(i), h.most)
+			return min(middle(i), h.max)
 		}
 	}
 
-	return h.most
+	return h.max
 }
 
-// bucket returns the index of the counter for a time.
+// bucket returns the bucket index for a duration in nanoseconds.
 func bucket(v uint64) int {
 	shift := max(0, bits.Len64(v)-precision)
 	return shift<<(precision-1) + int(v>>shift)
 }
 
-// middle returns the time in the middle of a bucket.
+// middle returns a bucket's midpoint.
 func middle(i int) time.Duration {
 	shift := max(0, i>>(precision-1)-1)
 	low := uint64(i-shift<<(precision-1)) << shift

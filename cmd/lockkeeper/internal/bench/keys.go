@@ -19,8 +19,7 @@ var (
 	expireFences = script.Text(luaFiles, "expire_counters")
 )
 
-// locksPerRequest is the number of locks whose keys one request changes. It is small, so that the request
-// does not block the server for long.
+// locksPerRequest is the batch size for cleanup. It is small to avoid blocking Redis for long.
 const locksPerRequest = 50
 
 func (b *bench) keyPrefix() string {
@@ -34,30 +33,30 @@ func (b *bench) keyPrefix() string {
 	return b.o.Prefix
 }
 
-// name returns the name of a lock of this run. "bench:" is a part of the name and not of the prefix, because
-// the Redis user may have rights only for the keys and channels of the configured prefix.
+// name returns a lock name for this run. "bench:" goes in the name rather than the prefix, because the Redis user
+// may only have access to keys and channels under the configured prefix.
 func (b *bench) name(kind string) string { return "bench:" + b.run + ":" + kind }
 
-// use returns the name of a lock, and remembers it for sweep.
-func (b *bench) use(kind string) string {
+// newLockName returns a lock name and registers it for cleanup by sweep.
+func (b *bench) newLockName(kind string) string {
 	name := b.name(kind)
 	b.used = append(b.used, name)
 	return name
 }
 
-// uses does the same for n locks.
-func (b *bench) uses(kind string, n int) []string {
+// newLockNames is newLockName for n locks.
+func (b *bench) newLockNames(kind string, n int) []string {
 	names := make([]string, n)
 	for i := range names {
-		names[i] = b.use(fmt.Sprintf("%s-%d", kind, i))
+		names[i] = b.newLockName(fmt.Sprintf("%s-%d", kind, i))
 	}
 
 	return names
 }
 
-// sweep deletes all keys of the used locks, even if ctx has ended. All lock clients must be closed before.
+// sweep deletes the keys of all registered locks, even if ctx is canceled. Close all lock clients first.
 func (b *bench) sweep(ctx context.Context, conn lockkeeper.Conn) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeWithin)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
 
 	if err := b.onKeys(ctx, conn, deleteKeys, b.used); err != nil {
@@ -70,7 +69,7 @@ func (b *bench) sweep(ctx context.Context, conn lockkeeper.Conn) error {
 	return nil
 }
 
-// perRequest returns how many locks one request can have: n, or 1 on a cluster.
+// perRequest returns the number of locks per request: n, or 1 on a cluster.
 func (b *bench) perRequest(n int) int {
 	if b.cluster {
 		return 1
@@ -79,7 +78,7 @@ func (b *bench) perRequest(n int) int {
 	return n
 }
 
-// onKeys runs a script on all keys of locks. Each lock has four, as keysOf returns them.
+// onKeys runs a script on the named locks in batches, passing the four keys from keysOf for each lock.
 func (b *bench) onKeys(ctx context.Context, conn lockkeeper.Conn, source string, names []string) error {
 	for len(names) > 0 {
 		n := min(len(names), b.perRequest(locksPerRequest))
@@ -98,7 +97,7 @@ func (b *bench) onKeys(ctx context.Context, conn lockkeeper.Conn, source string,
 	return nil
 }
 
-// keysOf returns all keys that a lock can have: its own, the fence counter, and two for its line.
+// keysOf returns a lock's Redis keys: the lock itself, its fencing token counter, and two for its wait queue.
 func keysOf(key string) []string {
 	keys := core.LockKeys(key)
 	return keys[:]

@@ -12,8 +12,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A meter is a Conn that counts requests. It ends the run if none gets a usable answer for some time, since
-// the locks would only wait and ask again.
+// A meter is a Conn that counts requests. It aborts the run after a sustained outage, during which the lock clients
+// would just keep retrying.
 type meter struct {
 	*cli.Conn
 	stop     context.CancelCauseFunc
@@ -22,18 +22,17 @@ type meter struct {
 	failed   atomic.Int64
 	since    atomic.Int64               // time of the first failure after the last success in ns, or 0
 	renewals atomic.Pointer[renewalLog] // set while the client sends only renewals
-	nameKey  atomic.Pointer[string]     // the key that the client's search for shards may have written
+	nameKey  atomic.Pointer[string]     // the key that the client's shard discovery may have written
 }
 
-// patience is how long the server may be in trouble before the run ends. Shorter stalls belong to the
-// measured times.
-const patience = 5 * time.Second
+// maxOutage is how long requests may keep failing before the run is aborted. Shorter stalls count as latency.
+const maxOutage = 5 * time.Second
 
-// A troubleError means that the server gave no usable answer for too long.
-type troubleError struct{ err error }
+// An outageError reports that Redis gave no usable response for maxOutage.
+type outageError struct{ err error }
 
-func (e *troubleError) Error() string { return e.err.Error() }
-func (e *troubleError) Unwrap() error { return e.err }
+func (e *outageError) Error() string { return e.err.Error() }
+func (e *outageError) Unwrap() error { return e.err }
 
 // EvalSha implements lockkeeper.Conn.
 func (m *meter) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
@@ -42,7 +41,7 @@ func (m *meter) EvalSha(ctx context.Context, sha string, keys, args []string) (a
 
 // Eval implements lockkeeper.Conn.
 func (m *meter) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
-	if len(keys) == 2 && strings.HasSuffix(keys[1], ":lk-server") { // the search for shards runs once, and is not measured
+	if len(keys) == 2 && strings.HasSuffix(keys[1], ":lk-server") { // shard discovery runs once, and is not measured
 		m.nameKey.Store(&keys[1])
 		return m.Conn.Eval(ctx, src, keys, args)
 	}
@@ -60,8 +59,8 @@ func (m *meter) send(ctx context.Context, f eval, source string, keys, args []st
 
 	reply, err := f(ctx, source, keys, args)
 	switch {
-	case err != nil && isTrouble(err):
-		m.fails(err, time.Now())
+	case err != nil && isOutage(err):
+		m.recordFailure(err, time.Now())
 	case m.since.Load() != 0:
 		m.since.Store(0)
 	}
@@ -69,21 +68,21 @@ func (m *meter) send(ctx context.Context, f eval, source string, keys, args []st
 	return reply, err
 }
 
-// fails records a request without a usable answer, and ends the run after too long an outage.
-func (m *meter) fails(err error, now time.Time) {
+// recordFailure counts a failed request, and aborts the run if the outage has lasted too long.
+func (m *meter) recordFailure(err error, now time.Time) {
 	m.failed.Add(1)
 	if m.since.CompareAndSwap(0, now.UnixNano()) || m.closing.Load() {
 		return
 	}
 
-	if since := m.since.Load(); since != 0 && now.Sub(time.Unix(0, since)) >= patience {
-		m.stop(&troubleError{err})
+	if since := m.since.Load(); since != 0 && now.Sub(time.Unix(0, since)) >= maxOutage {
+		m.stop(&outageError{err})
 	}
 }
 
-// isTrouble reports whether an error means that the server or the network is in a bad state. An unknown
-// script is no trouble, and neither is a missing right, which the locks report.
-func isTrouble(err error) bool {
+// isOutage reports whether err indicates a server or network problem. That excludes unknown scripts, and missing
+// permissions, which the lock client reports itself.
+func isOutage(err error) bool {
 	var reply *lockkeeper.ReplyError
 	if errors.As(err, &reply) {
 		return !script.IsScriptUnknown(reply.Message) && reply.Transient()
@@ -92,16 +91,16 @@ func isTrouble(err error) bool {
 	return !errors.Is(err, context.Canceled)
 }
 
-// A renewalLog sends batches of renewals one after the other, as over one connection, and measures them. A
-// failed batch does not end the run, because the client renews the leases again.
+// A renewalLog times renewal batches, and serializes them to simulate a single connection. A failed batch doesn't
+// abort the run, because the client retries.
 type renewalLog struct {
-	turn chan struct{} // has room for one; guards the fields below
+	turn chan struct{} // a cancelable mutex for the fields below
 
-	took    histogram     // times of the batches
+	took    histogram     // batch durations
 	busy    time.Duration // their sum
 	renewed int           // leases
 	failed  int           // batches
-	err     error         // of the last failed batch
+	err     error         // error of the last failed batch
 }
 
 func newRenewalLog() *renewalLog { return &renewalLog{turn: make(chan struct{}, 1)} }
@@ -112,7 +111,6 @@ func (l *renewalLog) send(ctx context.Context, f eval, source string, keys, args
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-
 	defer func() { <-l.turn }()
 
 	begun := time.Now()
@@ -124,7 +122,7 @@ func (l *renewalLog) send(ctx context.Context, f eval, source string, keys, args
 		l.took.add(took)
 		l.busy += took
 		l.renewed += len(keys)
-	case errors.As(err, &refused) && (script.IsScriptUnknown(refused.Message) || script.IsCrossSlot(refused.Message)): // the client sends the batch again, with the whole script or by slot
+	case errors.As(err, &refused) && (script.IsScriptUnknown(refused.Message) || script.IsCrossSlot(refused.Message)): // the client retries with the script's source, or slot by slot
 	default:
 		l.failed++
 		l.err = err
@@ -133,14 +131,13 @@ func (l *renewalLog) send(ctx context.Context, f eval, source string, keys, args
 	return reply, err
 }
 
-// read returns a copy of the values. It waits for the current batch.
+// read waits for the in-flight batch and returns a snapshot.
 func (l *renewalLog) read(ctx context.Context) (*renewalLog, error) {
 	select {
 	case l.turn <- struct{}{}:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-
 	defer func() { <-l.turn }()
 
 	return &renewalLog{took: l.took, busy: l.busy, renewed: l.renewed, failed: l.failed, err: l.err}, nil

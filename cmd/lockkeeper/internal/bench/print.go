@@ -61,13 +61,13 @@ func (r *Result) printTable(b *strings.Builder) {
 	line("", "p50", "p99", "max", "ops/s", "")
 	for _, row := range r.rows() {
 		if t := row.timing; t != nil {
-			line(row.name, duration(t.P50), duration(t.P99), duration(t.Max), grouped(t.PerSecond), part(t.Complete))
+			line(row.name, duration(t.P50), duration(t.P99), duration(t.Max), grouped(t.PerSecond), incompleteNote(t.Complete))
 		}
 	}
 
 	if n := r.Renewals; n != nil {
 		batch := "batch of " + count(int(math.Round(n.PerBatch)), "renewal", "renewals")
-		line(batch, duration(n.BatchP50), duration(n.BatchP99), "", "", part(n.Complete))
+		line(batch, duration(n.BatchP50), duration(n.BatchP99), "", "", incompleteNote(n.Complete))
 	}
 }
 
@@ -165,8 +165,8 @@ func (r *Result) printServer(b *strings.Builder) {
 	}
 }
 
-// part marks an incomplete row.
-func part(complete bool) string {
+// incompleteNote marks an incomplete row.
+func incompleteNote(complete bool) string {
 	if complete {
 		return ""
 	}
@@ -199,7 +199,7 @@ func number(n float64) string { return strconv.FormatFloat(significant(n, 2), 'f
 // roughly formats a large number with two significant digits and commas, as in 120,000.
 func roughly(n float64) string { return grouped(significant(n, 2)) }
 
-// significant rounds a number to some significant digits.
+// significant rounds n to the given number of significant digits.
 func significant(n float64, digits int) float64 {
 	if n == 0 {
 		return 0

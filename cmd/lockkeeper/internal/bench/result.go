@@ -8,8 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 )
 
-// A Result has the values of a run. Its JSON is part of the program's interface. A value that was not
-// measured is null.
+// A Result holds a run's measurements. Its JSON form is a public interface, in which unmeasured values are null.
 type Result struct {
 	Redis          string   `json:"redis"`
 	RedisVersion   *string  `json:"redis_version"`
@@ -30,12 +29,12 @@ type Result struct {
 	Notes []string `json:"notes"`
 }
 
-// A Timing has the times of many operations of one kind. p50_us and p99_us are exact to 2 percent.
+// A Timing summarizes the latency and throughput of one kind of operation. P50 and P99 are accurate to 2 percent.
 type Timing struct {
 	Complete    bool    `json:"complete"`
 	Goroutines  int     `json:"goroutines"`
 	Clients     int     `json:"clients"`
-	Connections int     `json:"connections"` // of all clients, without subscriptions
+	Connections int     `json:"connections"` // total for all clients, excluding subscriptions
 	Count       int     `json:"count"`
 	Seconds     float64 `json:"seconds"`
 	P50         float64 `json:"p50_us"`
@@ -45,8 +44,8 @@ type Timing struct {
 	Cost
 }
 
-// A Cost is the average cost of an operation. The costs of the server include the requests of other clients.
-// An unknown cost is null.
+// A Cost is the average resource use per operation. Server costs include other clients' load. Unknown costs are
+// null.
 type Cost struct {
 	Requests      float64  `json:"requests_per_op"`
 	ProcessCPU    *float64 `json:"process_cpu_us_per_op"`
@@ -54,7 +53,7 @@ type Cost struct {
 	ServerScripts *float64 `json:"server_scripts_us_per_op"` // a part of ServerCPU
 }
 
-// Renewals has the times and costs of renewals. Its Cost is for the renewal of one lease.
+// Renewals summarizes the renewal step. Its Cost is per renewed lease.
 type Renewals struct {
 	Complete   bool    `json:"complete"`
 	Leases     int     `json:"leases"`
@@ -95,13 +94,13 @@ func newTiming(t *tally, clients []*client, workers int, cost Cost) *Timing {
 	return &Timing{
 		Complete: !t.early, Goroutines: workers, Clients: len(clients), Connections: connections,
 		Count: int(t.took.n), Seconds: *rounded(t.elapsed.Seconds()),
-		P50: micros(t.took.percentile(0.50)), P99: micros(t.took.percentile(0.99)), Max: micros(t.took.most),
+		P50: micros(t.took.percentile(0.50)), P99: micros(t.took.percentile(0.99)), Max: micros(t.took.max),
 		PerSecond: *rounded(float64(t.took.n) / t.elapsed.Seconds()),
 		Cost:      cost,
 	}
 }
 
-// project calculates how many renewals and leases one connection, one core and one server can carry.
+// project extrapolates the renewals and leases that one connection, one client core and one Redis core can sustain.
 func (r *Renewals) project(busy time.Duration) {
 	r.Connection = *rounded(float64(r.Count) / busy.Seconds())
 	r.LeasesConnection = math.Floor(r.Connection * renewEvery)

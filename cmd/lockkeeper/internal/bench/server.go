@@ -9,9 +9,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 )
 
-// askServer records the version of the server and the load by other clients, on a cluster the sum of all
+// inspectServer records the server's version and existing load. On a cluster, the load is summed over all
 // primaries.
-func (b *bench) askServer(ctx context.Context, server *cli.Server) {
+func (b *bench) inspectServer(ctx context.Context, server *cli.Server) {
 	texts, err := server.Info(ctx, "server")
 	if err != nil {
 		b.noInfo = true
@@ -39,9 +39,9 @@ func (b *bench) askServer(ctx context.Context, server *cli.Server) {
 	}
 }
 
-// A usage has the resources that were used up to a moment. An unknown value is negative.
+// A usage is a snapshot of cumulative resource use. Unknown values are negative.
 type usage struct {
-	process  [2]time.Duration // CPU time of this process, before and after measure has asked the server
+	process  [2]time.Duration // CPU time of this process, before and after querying the server
 	server   float64          // CPU time of the server in us
 	scripts  float64          // time of EVAL and EVALSHA in us
 	requests int64
@@ -55,18 +55,18 @@ func (b *bench) measure(ctx context.Context, clients []*client) usage {
 	}
 
 	if !b.noInfo {
-		asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		requestCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
 
-		u.server = sum(asking, clients[0].Server, "cpu", serverCPU)
-		u.scripts = sum(asking, clients[0].Server, "commandstats", scriptTime)
+		u.server = sum(requestCtx, clients[0].Server, "cpu", serverCPU)
+		u.scripts = sum(requestCtx, clients[0].Server, "commandstats", scriptTime)
 	}
 
 	u.process[1] = processCPU()
 	return u
 }
 
-// sum adds up a value from the INFO of each server. The result is negative if one value is unknown.
+// sum totals an INFO value over all servers. The result is negative if any value is unknown.
 func sum(ctx context.Context, server *cli.Server, section string, read func(info string) float64) (total float64) {
 	texts, err := server.Info(ctx, section)
 	if err != nil {

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// backgroundPoll is how often a Background looks whether the tasks of a command have ended.
+// backgroundPoll is how often a Background checks whether a command's background processes have exited.
 const backgroundPoll = time.Second
 
-// A Background lets the processes that commands leave behind finish, as cron does. It goes on copying their
-// output, and reaps them.
+// A Background lets processes outlive the command that started them, as cron does. It keeps copying their output,
+// and reaps them.
 type Background struct {
 	closing  chan struct{}
 	watchers sync.WaitGroup
@@ -27,7 +27,7 @@ type Background struct {
 // NewBackground returns a Background, which must be closed.
 func NewBackground() *Background { return &Background{closing: make(chan struct{})} }
 
-// watch takes over a group whose command has ended, and its output. It calls ended when both are over.
+// watch takes over the group and the output of a command that has exited. It calls ended when both are finished.
 func (b *Background) watch(g *group, isGone bool, output *pipes, ended func()) {
 	b.tasks.Add(1)
 	b.watchers.Go(func() {
@@ -44,7 +44,7 @@ func (b *Background) watch(g *group, isGone bool, output *pipes, ended func()) {
 		g.close(0)
 		select {
 		case <-output.ended:
-		case <-time.After(lingerMost): // long enough to copy the last lines of a task that has just exited
+		case <-time.After(lingerTimeout): // long enough to copy the last lines of a task that has just exited
 			output.abandon()
 		}
 	})
@@ -77,13 +77,13 @@ func (b *Background) Close(ctx context.Context) (left int) {
 	return b.left
 }
 
-// pipes copy the output of a command for as long as any process keeps them open. Those of package exec are
-// closed soon after the command's end, and a task that writes then dies of SIGPIPE.
+// pipes copy a command's output for as long as any process keeps them open. Package exec closes its own pipes soon
+// after the command exits, so a background process that wrote to them later would die of SIGPIPE.
 type pipes struct {
-	stdout, stderr *os.File // the ends for the command
+	stdout, stderr *os.File // the command's write ends
 	readers        []*os.File
 	copies         sync.WaitGroup
-	ended          chan struct{} // closed when no copy goes on
+	ended          chan struct{} // closed when all copying has finished
 }
 
 // openPipes returns pipes to two writers, which may be nil. The caller must call closeWriters.
@@ -92,10 +92,12 @@ func openPipes(stdout, stderr io.Writer) (*pipes, error) {
 	var errOut, errErr error
 	p.stdout, errOut = p.open(stdout)
 	p.stderr, errErr = p.open(stderr)
-	go func() { // ends with the copies, for which haveEnded or abandon waits
+
+	go func() { // haveEnded or abandon waits for this goroutine
 		p.copies.Wait()
 		close(p.ended)
 	}()
+
 	if err := errors.Join(errOut, errErr); err != nil {
 		p.closeWriters()
 		<-p.ended
@@ -117,7 +119,7 @@ func (p *pipes) open(to io.Writer) (*os.File, error) {
 
 	p.readers = append(p.readers, r)
 	p.copies.Go(func() {
-		if _, err := io.Copy(to, r); !errors.Is(err, os.ErrDeadlineExceeded) { // else abandon has the pipe
+		if _, err := io.Copy(to, r); !errors.Is(err, os.ErrDeadlineExceeded) { // otherwise abandon owns the pipe
 			_ = r.Close()
 		}
 	})
@@ -138,8 +140,8 @@ func (p *pipes) haveEnded() bool {
 	}
 }
 
-// abandon ends the copies. A pipe that is still open goes to cat, which outlives this process, so that the tasks
-// can go on writing.
+// abandon stops copying. Each pipe that is still open is handed to a cat process, which outlives this one, so that
+// background processes can keep writing.
 func (p *pipes) abandon() {
 	for _, r := range p.readers {
 		if errors.Is(r.SetReadDeadline(time.Now()), os.ErrNoDeadline) { // as on Windows; it also fails for one that is closed

@@ -14,51 +14,51 @@ import (
 	"time"
 )
 
-// Exit codes as in a shell, for a command that could not run, or that Ctrl-C has ended.
+// Shell exit codes for a command that could not be run or was interrupted by Ctrl-C.
 const (
 	CodeCannotRun   = 126
 	CodeNotFound    = 127
 	CodeInterrupted = 128 + 2
 )
 
-// A Command is a program to run, and the rules for its end.
+// A Command describes a program to run and how to terminate it.
 type Command struct {
-	Args []string // the program, which is looked for in PATH, and its arguments
-	Env  []string // lines NAME=VALUE; nil is the environment of this process
-	Dir  string   // "" is the folder of this process
+	Args []string // the program, which is looked up in PATH, and its arguments
+	Env  []string // NAME=VALUE pairs; nil inherits this process's environment
+	Dir  string   // working directory; "" inherits this process's
 
-	// User is the user that runs the command, for which this process must be root. nil is the user of
-	// this process.
+	// User is the user to run the command as, which requires root. nil means the current user.
 	User *user.User
 
-	// An *os.File is passed on as it is, anything else is copied. nil is the null device.
+	// The command inherits an *os.File directly; other streams are copied. nil means the null device.
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 
-	// Mark is a text in Env that is in no other environment, such as a token. On Linux it identifies
-	// processes that have left the group, and whose parents have ended. It may be empty.
+	// Mark is an optional string, such as a token, that occurs in Env and in no other environment. On Linux, it
+	// identifies orphaned descendants that have left the process group.
 	Mark string
 
-	// Grace is the time between telling the group to end and killing it.
+	// Grace is the delay between asking the group to terminate and killing it.
 	Grace time.Duration
 
-	// Latest, if it is not nil, is called when ctx has ended, and returns the deadline for the death of
-	// the group. The deadline can come before the end of the grace, or have passed, as when the machine
-	// was suspended.
-	Latest func() time.Time
+	// KillDeadline, if it is not nil, is called when ctx is canceled, and returns the time by which the group must
+	// be killed. That may cut the grace period short, or already be past, for example after the host was suspended.
+	KillDeadline func() time.Time
 
 	// Interrupted, if it is not nil, is called when ctx is canceled before the group has exited. A later cancellation,
 	// while Run only waits for output, interrupts nothing.
 	Interrupted func()
 
-	// Leftover, if it is not nil, is called when the command has ended and processes that it left behind
-	// must end too. It gets their names, where the system provides them.
+	// Leftover, if it is not nil, is called when the command has exited and its remaining processes are about to be
+	// terminated. It receives their names if the system provides them.
 	Leftover func(names []string)
 
-	// Background, if it is not nil, copies the output of processes that outlive the command, such as those that setsid has
-	// started. They may write to Stdout and Stderr after Run has returned. OutputEnded, if it is not nil, is called after
-	// their last write. With KeepsTasks, it also takes over the other processes that the command leaves behind when it
-	// ends by itself, so they are not told to end.
+	// Background, if it is not nil, copies the output of processes that outlive the command, such as those started
+	// with setsid. They may write to Stdout and Stderr after Run returns. OutputEnded, if it is not nil, is called
+	// after their last write.
+	//
+	// If KeepsTasks is set and the command exits on its own, Background also takes over its other remaining
+	// processes, which would otherwise be terminated.
 	Background  *Background
 	KeepsTasks  bool
 	OutputEnded func()
@@ -66,33 +66,31 @@ type Command struct {
 	// Throttle, if it is not nil, is shared by commands that may start in a burst.
 	Throttle *Throttle
 
-	// Signals are passed on to the group. It may be nil.
+	// Signals delivers signals to forward to the group. It may be nil.
 	Signals <-chan os.Signal
 
-	// Terminal gives the command the controlling terminal of this process, if it has one, and
-	// does for Ctrl-Z what a shell does. Only one command at a time can have it.
+	// Terminal gives the command this process's controlling terminal, if any, and handles Ctrl-Z as a shell would.
+	// Only one command at a time can use the terminal.
 	Terminal bool
 }
 
-// outputMost is how long Run waits for output after the whole group has ended: a process that has left
-// the group may keep it open for ever.
-const outputMost = 3 * time.Second
+// outputTimeout is how long Run waits for output after the whole group has exited. A process that has left the
+// group may keep the pipes open forever.
+const outputTimeout = 3 * time.Second
 
-// lingerMost is how long processes that a command leaves behind may take to end by themselves, as tee
-// does after writing the last lines.
-const lingerMost = 500 * time.Millisecond
+// lingerTimeout is how long leftover processes get to exit on their own, as tee does after writing its last lines.
+const lingerTimeout = 500 * time.Millisecond
 
-// reapEvery is how often Run looks for adopted processes that have ended.
-const reapEvery = 10 * time.Second
+// reapInterval is how often Run reaps adopted processes that have exited.
+const reapInterval = 10 * time.Second
 
-// Run runs the command and waits until it and all processes that it has started have ended. When ctx
-// ends, Run tells them to end (SIGTERM), and kills them after the grace. It does the same with processes
-// that the command has left behind, soon after its end, unless it KeepsTasks. A command that stops
-// itself, or ignores SIGTERM, does not block Run.
+// Run runs the command and waits for it and its descendants to exit. If ctx is canceled, Run sends them SIGTERM,
+// and kills them after the grace period. Unless KeepsTasks is set, it does the same to processes that remain
+// shortly after the command exits. A command can't block Run by suspending itself or ignoring SIGTERM.
 //
-// It returns the exit code as a shell does: 128 and the signal's number for a command that a
-// signal has ended. There is an error only if the command was not run: with code 127 if there
-// is no such program, and 126 otherwise.
+// The exit code follows shell conventions: 128 plus the signal number if a signal killed the command. Run returns
+// an error only if the command was not started. The code is then 127 if the program was not found, and 126
+// otherwise.
 func (c *Command) Run(ctx context.Context) (code int, err error) {
 	if len(c.Args) == 0 || c.Args[0] == "" {
 		return CodeNotFound, errors.New("no command")
@@ -103,7 +101,7 @@ func (c *Command) Run(ctx context.Context) (code int, err error) {
 		return CodeCannotRun, err
 	}
 
-	// Linux kills the child when the thread ends that has started it.
+	// Linux kills the child when the thread that started it exits.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 
@@ -117,9 +115,10 @@ func (c *Command) Run(ctx context.Context) (code int, err error) {
 		return c.notRun(err)
 	}
 
-	a := attendant{Command: c, group: g}
-	code = a.attend(ctx)
-	_ = cmd.Wait() // for the output; the process has been waited for
+	a := supervisor{Command: c, group: g}
+	code = a.supervise(ctx)
+
+	_ = cmd.Wait() // waits for the output; the process is already reaped
 	g.close(code)
 	reap()
 	return code, nil
@@ -143,14 +142,14 @@ func (c *Command) runWithBackground(ctx context.Context, releaseSlot func()) (co
 		return c.notRun(err)
 	}
 
-	a := attendant{Command: c, group: g}
-	code = a.attend(ctx)
+	a := supervisor{Command: c, group: g}
+	code = a.supervise(ctx)
 	g.release()
-	_ = cmd.Wait() // for the input; the process has been waited for
+	_ = cmd.Wait() // waits for the input; the process is already reaped
 	if !a.leftTasks {
 		select {
 		case <-output.ended:
-		case <-time.After(outputMost):
+		case <-time.After(outputTimeout):
 		}
 	}
 
@@ -163,8 +162,7 @@ func (c *Command) runWithBackground(ctx context.Context, releaseSlot func()) (co
 	return code, nil
 }
 
-// start starts the command, and gives a script without a first line that names its
-// interpreter to the shell, as everything does that starts programs by execvp.
+// start starts the command. Like execvp, it falls back to the shell for a script without a shebang line.
 func (c *Command) start() (*exec.Cmd, *group, error) {
 	cmd := c.prepare(c.Args)
 	credential, err := credentialOf(c.User)
@@ -185,7 +183,7 @@ func (c *Command) prepare(args []string) *exec.Cmd {
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env, cmd.Dir = c.Env, c.Dir
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Stdin, c.Stdout, c.Stderr
-	cmd.WaitDelay = outputMost
+	cmd.WaitDelay = outputTimeout
 	return cmd
 }
 
@@ -210,27 +208,28 @@ func (c *Command) notRun(err error) (code int, _ error) {
 	return CodeCannotRun, err
 }
 
-// An attendant sees a started command through to the end of its group.
-type attendant struct {
+// A supervisor manages a started command until its whole group has exited.
+type supervisor struct {
 	*Command
-	group  *group
-	ending bool      // the group was told to end
-	killAt time.Time // then it is killed
-	kill   <-chan time.Time
-	killed bool
+	group       *group
+	terminating bool      // the group has been asked to terminate
+	killAt      time.Time // when to kill it
+	kill        <-chan time.Time
+	killed      bool
 
-	fatalCode int // the exit code of the command if the last SIGHUP or SIGQUIT ends it; 0 before these
+	fatalCode int // the exit code if the last SIGHUP or SIGQUIT kills the command; 0 if none was sent
 
-	leftTasks bool // the command has ended, and the rest of its group is for the Background
+	leftTasks bool // the command has exited, and the Background takes over the rest of its group
 }
 
-// attend returns the exit code when the whole group has ended, or its rest is left to the Background.
-func (a *attendant) attend(ctx context.Context) (code int) {
+// supervise waits until the whole group has exited or is left to the Background, and returns the exit code.
+func (a *supervisor) supervise(ctx context.Context) (code int) {
 	done := ctx.Done()
 	exited := a.group.exited
-	var look, linger <-chan time.Time
+	var poll, linger <-chan time.Time
 	pause := time.Millisecond
-	orphans := time.NewTicker(reapEvery)
+
+	orphans := time.NewTicker(reapInterval)
 	defer orphans.Stop()
 
 	for {
@@ -241,24 +240,24 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 		case code = <-exited:
 			exited = nil
 			a.noteExit(code)
-			linger = time.After(lingerMost)
-		case <-look:
+			linger = time.After(lingerTimeout)
+		case <-poll:
 			pause = min(2*pause, 50*time.Millisecond)
 		case <-linger:
-			if a.group.gone() || !a.endLeftovers() {
+			if a.group.gone() || !a.terminateLeftovers() {
 				return code
 			}
 
 			continue
 		case sig := <-a.Signals:
-			a.passOn(sig)
+			a.forwardSignal(sig)
 			continue
 		case sig := <-a.group.keys:
 			a.group.signal(sig)
 			continue
 		case sig := <-a.group.halted:
-			if !a.ending { // else it is killed when the grace is over
-				a.group.stopped(sig, func() bool { return ctx.Err() != nil })
+			if !a.terminating { // otherwise it is killed after the grace period
+				a.group.handleStop(sig, func() bool { return ctx.Err() != nil })
 			}
 
 			continue
@@ -277,25 +276,25 @@ func (a *attendant) attend(ctx context.Context) (code int) {
 		}
 
 		if a.killed {
-			a.group.kill() // what was being started then
+			a.group.kill() // catches processes that were starting during the last kill
 		}
 
-		look = time.After(pause)
+		poll = time.After(pause)
 	}
 }
 
 // interrupt terminates the group and its detached processes.
-func (a *attendant) interrupt() {
+func (a *supervisor) interrupt() {
 	a.group.includeDetached()
-	a.end(a.deadline())
+	a.terminate(a.deadline())
 	if a.Interrupted != nil {
 		a.Interrupted()
 	}
 }
 
-// passOn sends a signal to the group. One that tells the command to end also reaches its descendants in other
-// sessions. SIGHUP and SIGQUIT may ask for a reload or a dump instead, so they count only if the command dies of them.
-func (a *attendant) passOn(sig os.Signal) {
+// forwardSignal sends a signal to the group. Termination signals also reach descendants in other sessions. SIGHUP
+// and SIGQUIT may only request a reload or a dump, so they count as termination only if they kill the command.
+func (a *supervisor) forwardSignal(sig os.Signal) {
 	switch sig {
 	case syscall.SIGINT, syscall.SIGTERM, syscall.SIGKILL:
 		a.group.includeDetached()
@@ -308,47 +307,46 @@ func (a *attendant) passOn(sig os.Signal) {
 	a.group.signal(sig)
 }
 
-// noteExit takes a command that has died of a signal from passOn as told to end.
-func (a *attendant) noteExit(code int) {
+// noteExit treats the command as terminated if a forwarded SIGHUP or SIGQUIT killed it.
+func (a *supervisor) noteExit(code int) {
 	if code != 0 && code == a.fatalCode {
 		a.group.includeDetached()
 	}
 }
 
-// endLeftovers tells the processes that the command has left behind to end. It returns false if they are for
-// the Background instead.
-func (a *attendant) endLeftovers() bool {
-	if a.leftTasks = a.Background != nil && a.KeepsTasks && !a.ending; a.leftTasks {
+// terminateLeftovers terminates the command's remaining processes. It returns false if the Background takes them
+// over instead.
+func (a *supervisor) terminateLeftovers() bool {
+	if a.leftTasks = a.Background != nil && a.KeepsTasks && !a.terminating; a.leftTasks {
 		return false
 	}
 
-	if a.Leftover != nil && !a.ending {
+	if a.Leftover != nil && !a.terminating {
 		a.Leftover(a.group.names())
 	}
 
-	a.end(time.Now().Add(a.Grace))
+	a.terminate(time.Now().Add(a.Grace))
 	return true
 }
 
-// deadline returns the time by which the group must be dead if it has to end now.
-func (a *attendant) deadline() time.Time {
+// deadline returns when to kill the group if termination starts now.
+func (a *supervisor) deadline() time.Time {
 	at := time.Now().Add(a.Grace)
-	if a.Latest == nil {
+	if a.KillDeadline == nil {
 		return at
 	}
 
-	if latest := a.Latest(); latest.Before(at) {
+	if latest := a.KillDeadline(); latest.Before(at) {
 		return latest
 	}
 
 	return at
 }
 
-// end tells the group to end, once, and sets the time at which it is killed, if that is earlier than
-// before.
-func (a *attendant) end(at time.Time) {
-	if !a.ending {
-		a.ending = true
+// terminate asks the group to terminate, and schedules its kill. Later calls can only bring the kill forward.
+func (a *supervisor) terminate(at time.Time) {
+	if !a.terminating {
+		a.terminating = true
 		a.group.terminate()
 	} else if !at.Before(a.killAt) {
 		return

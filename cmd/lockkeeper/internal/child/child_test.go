@@ -181,7 +181,7 @@ func TestEnd(t *testing.T) {
 func TestLatest(t *testing.T) {
 	path, pid := ready(t)
 	command := shell("trap '' TERM; echo $$ >"+path+"; while :; do sleep 1; done", nil)
-	command.Latest = func() time.Time { return time.Now().Add(-time.Hour) }
+	command.KillDeadline = func() time.Time { return time.Now().Add(-time.Hour) }
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
 		pid()

@@ -1,21 +1,21 @@
-// Package child runs a command so that nothing of it outlives the call: in a process group
-// of its own, which is told to end, and then killed, when the context ends, or when the
-// command has ended and left others behind. On Linux so is what has made another group, as
-// timeout does, and the jobs of some shells.
+// Package child runs a command and cleans up the processes that it starts.
+//
+// The command gets its own process group. When the context is canceled, or the command exits and leaves processes
+// behind, the group is asked to terminate and then killed. On Linux, this includes descendants in other process
+// groups, such as those created by timeout or by a shell's job control.
 //
 //	backup := child.Command{Args: []string{"backup", "--all"}, Stdout: os.Stdout, Grace: 10 * time.Second}
 //	code, err := backup.Run(ctx)
 //
-// With a [Background], what a command leaves behind may finish, as under cron.
+// With a [Background], leftover processes can run to completion, as they do under cron.
 //
-// Processes that leave the session, as daemons do with setsid, are left alone when the command ends by
-// itself. On Linux this process becomes their parent, and reaps them when they have ended: it can be the
-// first process of a container. When the command is told to end, those that are still its descendants, as
-// under su -c, end with it on Linux.
+// Processes that leave the session, as daemons do with setsid, keep running if the command exits on its own. On
+// Linux, this process adopts and reaps them, so it can be a container's init process. If the command is terminated
+// on Linux, so are those that are still its descendants, for example under su -c.
 //
-// If this process is killed, the group is killed as well, by a shell that runs beside it. Without a
-// shell, Linux kills the command, but not the processes that it has started. Neither can kill processes
-// of another user. On Windows the group is a job, which ends with this process.
+// If this process is killed, a helper shell kills the group. Without a shell, Linux kills the command but not its
+// descendants. Neither mechanism can kill another user's processes. On Windows, the group is a job object, which is
+// terminated when this process exits.
 //
-// While SIGSTOP has stopped this process, the group runs on.
+// The group keeps running while this process is suspended by SIGSTOP.
 package child

@@ -5,5 +5,5 @@ const (
 	EnvName  = "LOCKKEEPER_NAME"
 	EnvFence = "LOCKKEEPER_FENCE"
 	EnvOwner = "LOCKKEEPER_OWNER"
-	EnvAbove = "LOCKKEEPER_OWNERS_ABOVE" // the tokens of the commands that have started this one's lockkeeper
+	EnvAbove = "LOCKKEEPER_OWNERS_ABOVE" // the owner tokens of enclosing lockkeeper commands
 )

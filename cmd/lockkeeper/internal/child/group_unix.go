@@ -12,24 +12,23 @@ import (
 	"syscall"
 )
 
-// A group is the process group of a started command, whose process ID it has, together with the command's
-// kin outside of the group.
+// A group is a started command's process group, plus its descendants in other groups. Its ID is the command's PID.
 type group struct {
 	id       int
 	mark     string       // see Command.Mark
-	known    map[int]bool // the kin at the last look
+	known    map[int]bool // descendants found by the last scan
 	guard    *guard       // nil where there is no shell
 	terminal *terminal    // nil if the command does not get one
 
-	isToldToEnd bool         // so descendants in other sessions are kin too
-	sessions    map[int]bool // of the descendants, at the last look into all sessions
+	isTerminating bool         // descendants in other sessions are included
+	sessions      map[int]bool // the descendants' sessions, as of the last scan of all sessions
 
-	exited chan int            // gets the exit code of the command
-	halted chan syscall.Signal // gets the signal that has stopped the command, if it has a terminal
-	keys   <-chan os.Signal    // Ctrl-Z for the group that this process got
+	exited chan int            // receives the command's exit code
+	halted chan syscall.Signal // receives the signal that suspended the command, if it has a terminal
+	keys   <-chan os.Signal    // receives Ctrl-Z signals to forward to the group
 }
 
-// credentialOf returns what a command needs to run as a user, or nil for the user of this process.
+// credentialOf returns the credentials for running a command as u, or nil if u is nil.
 func credentialOf(u *user.User) (*syscall.Credential, error) {
 	if u == nil {
 		return nil, nil
@@ -56,40 +55,40 @@ func credentialOf(u *user.User) (*syscall.Credential, error) {
 // start starts a command as the leader of a new group.
 func start(cmd *exec.Cmd, as *syscall.Credential, mark string, interactive, terminal bool) (*group, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: as}
-	dieWithUs(cmd.SysProcAttr)
+	dieWithParent(cmd.SysProcAttr)
 	adopt()
 	g := &group{mark: mark, guard: startGuard(mark), exited: make(chan int, 1), halted: make(chan syscall.Signal)}
 	if terminal {
-		g.terminal = openTerminal() // before: Ctrl-Z must not stop us and leave the command running
+		g.terminal = openTerminal() // before Start, so that Ctrl-Z can't suspend us while the command runs
 	}
 
 	if err := cmd.Start(); err != nil {
-		g.guard.tell("") // no group
+		g.guard.send("") // no group
 		g.guard.dismiss()
 		g.terminal.close(0, 0)
 		return nil, err
 	}
 
 	g.id = cmd.Process.Pid
-	g.guard.tell(strconv.Itoa(g.id))
+	g.guard.send(strconv.Itoa(g.id))
 	options := 0
 	if t := g.terminal; t != nil {
 		options = syscall.WUNTRACED
 		g.keys = t.stops
-		signal.Ignore(syscall.SIGTTOU) // so that we can take the terminal back; the command is started
+		signal.Ignore(syscall.SIGTTOU) // lets us reclaim the terminal; after Start, so it isn't inherited
 		if interactive {
 			t.pass(t.ours, g.id)
 		}
 	}
 
-	go g.wait(options) // ends with the command, which attend waits for
+	go g.wait(options) // returns when the command exits, which supervise waits for
 	return g, nil
 }
 
-// isBareScript reports whether the system does not know how to run a file that may be run.
+// isBareScript reports whether err means that an executable file has an unrecognized format.
 func isBareScript(err error) bool { return errors.Is(err, syscall.ENOEXEC) }
 
-// wait waits for the command to end, and tells when it stops if the options say so.
+// wait waits for the command to exit. With WUNTRACED, it also reports when the command is suspended.
 func (g *group) wait(options int) {
 	for {
 		var status syscall.WaitStatus
@@ -97,7 +96,7 @@ func (g *group) wait(options int) {
 		switch {
 		case err == syscall.EINTR:
 			continue
-		case err != nil: // another part of this process has waited for it
+		case err != nil: // reaped elsewhere in this process
 			g.exited <- CodeCannotRun
 		case status.Stopped():
 			g.halted <- status.StopSignal()
@@ -112,14 +111,17 @@ func (g *group) wait(options int) {
 	}
 }
 
-// stopped goes on after the command has stopped. over says whether it has to end.
-func (g *group) stopped(sig syscall.Signal, over func() bool) { g.terminal.stopped(g, sig, over) }
+// handleStop handles the suspension of the command. isCanceled reports whether it must be killed rather than
+// resumed.
+func (g *group) handleStop(sig syscall.Signal, isCanceled func() bool) {
+	g.terminal.handleStop(g, sig, isCanceled)
+}
 
-// includeDetached makes the command's descendants in other sessions end with it.
-func (g *group) includeDetached() { g.isToldToEnd = true }
+// includeDetached extends termination to the command's descendants in other sessions.
+func (g *group) includeDetached() { g.isTerminating = true }
 
-// gone reports whether the group and its kin have ended, once the command itself has. It reaps those that
-// this process has adopted.
+// gone reports whether all processes of the group have exited, and reaps adopted ones. Call it only after the
+// command itself has exited.
 func (g *group) gone() bool {
 	for {
 		pid, err := syscall.Wait4(-g.id, nil, syscall.WNOHANG, nil)
@@ -137,7 +139,7 @@ func (g *group) release() {
 	g.guard = nil
 }
 
-// close ends the guard and the terminal of the group, which has ended with this code.
+// close dismisses the guard and reclaims the terminal. code is the command's exit code.
 func (g *group) close(code int) {
 	g.guard.dismiss()
 	g.terminal.close(g.id, code)

@@ -9,16 +9,16 @@ import (
 	"syscall"
 )
 
-// A guard kills a command and its kin if this process is gone before them: a shell that reads
-// from a pipe whose other end closes with us, whatever ends us.
+// A guard kills a command and its descendants if this process dies first. It is a shell that reads from a pipe,
+// which closes no matter how this process exits.
 type guard struct {
 	cmd  *exec.Cmd
 	pipe io.WriteCloser
 }
 
-// guardScript gets a session and a mark, and then reads the group of the command. Besides the group it
-// kills what is of the session and has the mark in its environment, until nothing new appears. It is
-// written as every shell takes it, and needs no other program.
+// guardScript takes a session ID and a mark as arguments, and reads the command's process group ID from its input.
+// It kills that group, and then every process in the session that has the mark in its environment, repeating until
+// it finds no new ones. It uses only portable shell syntax and builtins.
 const guardScript = `trap '' HUP INT TERM
 session=$1 mark=$2
 read group && read ended && exit
@@ -37,13 +37,13 @@ while [ "$found" != "$before" ]; do
 	done
 done`
 
-// startGuard is called before the command starts, so that there is no moment without a guard. It returns
-// nil where there is no shell, as in some containers. The guard's arguments do not have the name of this
-// program: pkill -f lockkeeper must not end the guard.
+// startGuard is called before the command starts, so that the command is never unguarded. It returns nil if there
+// is no shell, as in some containers. The guard's arguments omit this program's name, so that it survives pkill -f
+// lockkeeper.
 func startGuard(mark string) *guard {
 	cmd := exec.Command("/bin/sh", "-c", guardScript, "guard", strconv.Itoa(ourSession()), mark)
 	cmd.Env, cmd.Dir = []string{}, "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // signals to the command and its kin are not for it
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // shields it from signals meant for the command
 	pipe, err := cmd.StdinPipe()
 	if err != nil {
 		return nil
@@ -57,20 +57,20 @@ func startGuard(mark string) *guard {
 	return &guard{cmd, pipe}
 }
 
-// tell writes a line to the guard, unless that was killed.
-func (g *guard) tell(line string) {
+// send writes a line to the guard. It ignores errors, because the guard may have been killed.
+func (g *guard) send(line string) {
 	if g != nil {
 		_, _ = io.WriteString(g.pipe, line+"\n")
 	}
 }
 
-// dismiss ends the guard when the command and its kin have ended, or did not start.
+// dismiss makes the guard exit without killing anything.
 func (g *guard) dismiss() {
 	if g == nil {
 		return
 	}
 
-	g.tell("ended")
+	g.send("ended")
 	_ = g.pipe.Close()
 	_ = g.cmd.Wait()
 }

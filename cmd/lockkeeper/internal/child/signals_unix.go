@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// Signals returns the signals that a process passes on to its command. Those that it was told to
-// ignore, as by nohup, are not among them: they stay ignored, also by the command.
+// Signals returns the signals to forward to a command. It omits those that this process ignores, for example under
+// nohup, so that both it and the command keep ignoring them.
 func Signals() []os.Signal {
 	all := []os.Signal{
 		syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT,
@@ -19,21 +19,21 @@ func Signals() []os.Signal {
 	return slices.DeleteFunc(all, signal.Ignored)
 }
 
-// terminate tells the group and its kin to end. A stopped process must be continued to get the signal.
+// terminate sends SIGTERM, followed by SIGCONT so that suspended processes can handle it.
 func (g *group) terminate() { g.signal(syscall.SIGTERM, syscall.SIGCONT) }
 
 func (g *group) kill() { g.signal(syscall.SIGKILL) }
 
-// signal sends signals to the command's process group, and to its kin: its descendants outside of that group.
+// signal sends signals to the command's process group and to its descendants in other groups.
 func (g *group) signal(signals ...os.Signal) {
-	// The kin is looked for first, since a process that has ended does not lead to it. The group gets the signal
-	// first, or a script would go on to its next command when its child has ended.
+	// Find the descendants first, because they can't be traced through a parent that has exited. Signal the group
+	// before them, or a script would start its next command as soon as its child died.
 	targets := append([]int{-g.id}, g.others()...)
 	for _, sig := range signals {
 		s, ok := sig.(syscall.Signal)
 		for _, target := range targets {
 			if ok {
-				_ = syscall.Kill(target, s) // one that has ended needs none
+				_ = syscall.Kill(target, s) // the target may have exited already
 			}
 		}
 	}

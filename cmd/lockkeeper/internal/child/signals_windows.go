@@ -5,5 +5,5 @@ import (
 	"syscall"
 )
 
-// Signals returns the signals that a process passes on to its command.
+// Signals returns the signals to forward to a command.
 func Signals() []os.Signal { return []os.Signal{os.Interrupt, syscall.SIGTERM} }

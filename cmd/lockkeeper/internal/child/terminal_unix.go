@@ -12,17 +12,16 @@ import (
 	"golang.org/x/term"
 )
 
-// A terminal is the controlling terminal of this process. One process group at a time has it:
-// it may read, and gets what Ctrl-C and Ctrl-Z send. The shell gives it to our group, and we
-// give it to that of the command.
+// A terminal is this process's controlling terminal. Only its foreground process group can read from it and
+// receives Ctrl-C and Ctrl-Z. The shell puts our group in the foreground, and we do the same for the command's.
 type terminal struct {
 	file  *os.File
-	modes *term.State    // as the shell has left them
+	modes *term.State    // the original modes, to be restored
 	ours  int            // our process group
-	stops chan os.Signal // Ctrl-Z, when it comes to us
+	stops chan os.Signal // receives Ctrl-Z while we are in the foreground
 }
 
-// openTerminal returns nil if there is none, as under cron.
+// openTerminal returns nil if there is no controlling terminal, as under cron.
 func openTerminal() *terminal {
 	file, err := os.OpenFile("/dev/tty", os.O_RDWR, 0)
 	if err != nil {
@@ -35,8 +34,8 @@ func openTerminal() *terminal {
 	return t
 }
 
-// isInteractive reports whether the command reads from a terminal and writes to it. In a
-// pipeline another process may need the terminal: there it has to ask for it, by reading.
+// isInteractive reports whether the command's standard input and output are both terminals. In a pipeline, another
+// process may need the terminal, so the command only gets it when it tries to read.
 func (c *Command) isInteractive() bool {
 	for _, stream := range []any{c.Stdin, c.Stdout} {
 		file, ok := stream.(*os.File)
@@ -48,8 +47,8 @@ func (c *Command) isInteractive() bool {
 	return true
 }
 
-// has returns the group that has the terminal, or 0.
-func (t *terminal) has() int {
+// foreground returns the foreground process group, or 0.
+func (t *terminal) foreground() int {
 	group, err := unix.IoctlGetInt(int(t.file.Fd()), unix.TIOCGPGRP)
 	if err != nil {
 		return 0
@@ -58,13 +57,13 @@ func (t *terminal) has() int {
 	return group
 }
 
-// pass gives the terminal from one group to another, if the first one has it.
+// pass moves a group to the foreground, provided that from is the current foreground group.
 func (t *terminal) pass(from, to int) bool {
-	return t.has() == from && unix.IoctlSetPointerInt(int(t.file.Fd()), unix.TIOCSPGRP, to) == nil
+	return t.foreground() == from && unix.IoctlSetPointerInt(int(t.file.Fd()), unix.TIOCSPGRP, to) == nil
 }
 
-// close takes the terminal back when a command has ended. It restores the modes, since a command that
-// was killed can't have done so.
+// close reclaims the terminal after the command has exited. If a signal killed the command, close also restores the
+// terminal modes on its behalf.
 func (t *terminal) close(group, code int) {
 	if t == nil {
 		return
@@ -76,51 +75,50 @@ func (t *terminal) close(group, code int) {
 	}
 
 	if had && code == CodeInterrupted {
-		_ = syscall.Kill(0, syscall.SIGINT) // Ctrl-C is also for the script that has started us
+		_ = syscall.Kill(0, syscall.SIGINT) // propagate Ctrl-C to the calling script
 	}
 
 	signal.Stop(t.stops)
 	_ = t.file.Close()
 }
 
-// standstill is how long it takes at most until this process stands still after it has told
-// its group to stop. If it does not, there is no shell that would continue it.
-const standstill = 100 * time.Millisecond
+// signalDelay is how long to wait for a signal that this process sent to itself to take effect. If a stop signal
+// has no effect, there is no shell that could resume the process.
+const signalDelay = 100 * time.Millisecond
 
-// stopped goes on after the command has stopped. over says whether it has to end.
-func (t *terminal) stopped(g *group, sig syscall.Signal, over func() bool) {
-	asks := sig == syscall.SIGTTIN || sig == syscall.SIGTTOU
-	if asks && (t.has() == g.id || t.pass(t.ours, g.id)) {
+// handleStop handles the suspension of the command. isCanceled reports whether it must be killed rather than
+// resumed.
+func (t *terminal) handleStop(g *group, sig syscall.Signal, isCanceled func() bool) {
+	needsTerminal := sig == syscall.SIGTTIN || sig == syscall.SIGTTOU
+	if needsTerminal && (t.foreground() == g.id || t.pass(t.ours, g.id)) {
 		g.signal(syscall.SIGCONT)
 		return
 	}
 
-	// It was Ctrl-Z, or we are in the background. Our whole group stops, as a shell expects it:
-	// a script that has started us as well. SIGTTIN does what SIGTSTP would, if we did not
-	// listen for that.
-	for _, pid := range g.others() { // the terminal does not stop those, and we can't guard them now
+	// Either the user pressed Ctrl-Z, or we are in the background. Suspend our whole group, including any calling
+	// script, as the shell expects. Use SIGTTIN because we catch SIGTSTP.
+	for _, pid := range g.others() { // the terminal doesn't stop these, and we can't supervise them while suspended
 		_ = syscall.Kill(pid, syscall.SIGSTOP)
 	}
 
 	had := t.pass(g.id, t.ours)
 	_ = syscall.Kill(0, syscall.SIGTTIN)
-	time.Sleep(standstill)
-	if over() {
+	time.Sleep(signalDelay)
+	if isCanceled() {
 		g.includeDetached()
 		g.kill() // before it does anything more
 		return
 	}
 
-	if had || asks {
+	if had || needsTerminal {
 		t.pass(t.ours, g.id)
 	}
 
 	g.signal(syscall.SIGCONT)
 }
 
-// Interrupt ends this process as Ctrl-C does, for a command that was ended by it: so shells
-// know that a loop or script is to end as well. It returns if there is no terminal, or if
-// nothing ends this process.
+// Interrupt kills this process with SIGINT. Call it after Ctrl-C has killed a command, so that the calling shell
+// also aborts its loop or script. It returns if there is no terminal or the signal has no effect.
 func Interrupt() {
 	file, err := os.Open("/dev/tty")
 	if err != nil {
@@ -130,5 +128,5 @@ func Interrupt() {
 	_ = file.Close()
 	signal.Reset(syscall.SIGINT)
 	_ = syscall.Kill(syscall.Getpid(), syscall.SIGINT)
-	time.Sleep(standstill)
+	time.Sleep(signalDelay)
 }

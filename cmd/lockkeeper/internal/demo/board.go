@@ -18,33 +18,33 @@ type Takeover struct {
 	GapMS float64 `json:"gap_ms"` // the time without an active worker
 }
 
-// A board has the state of all workers. Their events change it, and the director and the screen read it.
-// It is safe for concurrent use.
+// A board tracks the workers' state from their events, for the fault injector and the screen. It is safe for
+// concurrent use.
 type board struct {
 	start time.Time
 
 	mu       sync.Mutex
 	changed  chan struct{} // closed and replaced at every change
 	order    []string
-	workers  map[string]*role
+	workers  map[string]*workerState
 	active   string
 	outage   *outage
 	flushed  flush.Stats
 	batches  int
 	refused  int
 	takeover []Takeover
-	news     []string
-	emptied  bool // Redis was emptied; the terms that this and the load end are no takeovers or stale writes
+	messages []string
+	emptied  bool // Redis was emptied; epochs ended by that or the load don't count as takeovers or stale writes
 }
 
-// A role is the state of one worker.
-type role struct {
-	what  string // starting, standing by, active, stopped or killed
+// A workerState is the last known state of one worker.
+type workerState struct {
+	state string // starting, standing by, active, stopped or killed
 	since time.Time
 	epoch int64
 }
 
-// An outage is a time without an active worker.
+// An outage is a period without an active worker.
 type outage struct {
 	cause string
 	from  string
@@ -52,9 +52,9 @@ type outage struct {
 }
 
 func newBoard(names []string) *board {
-	b := &board{start: time.Now(), changed: make(chan struct{}), order: names, workers: make(map[string]*role)}
+	b := &board{start: time.Now(), changed: make(chan struct{}), order: names, workers: make(map[string]*workerState)}
 	for _, name := range names {
-		b.workers[name] = &role{what: "starting", since: b.start}
+		b.workers[name] = &workerState{state: "starting", since: b.start}
 	}
 
 	return b
@@ -70,9 +70,9 @@ func (b *board) change(f func()) {
 	b.changed = make(chan struct{})
 }
 
-// wait waits until cond is true. It returns false if that takes longer than most, or if ctx ends.
-func (b *board) wait(ctx context.Context, most time.Duration, cond func() bool) bool {
-	timer := time.NewTimer(most)
+// wait blocks until cond is true. It returns false if the timeout expires or ctx is canceled first.
+func (b *board) wait(ctx context.Context, timeout time.Duration, cond func() bool) bool {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 
 	for {
@@ -93,8 +93,8 @@ func (b *board) wait(ctx context.Context, most time.Duration, cond func() bool) 
 	}
 }
 
-// take updates the board with an event.
-func (b *board) take(r report) {
+// apply updates the board with an event.
+func (b *board) apply(r report) {
 	b.change(func() {
 		w := b.workers[r.worker.name]
 		if b.emptied && (r.Kind == refused || r.Kind == endedTerm) {
@@ -114,38 +114,39 @@ func (b *board) take(r report) {
 			b.flushed.Add(r.Stats)
 		case freezing:
 			w.set("stopped", r)
-			b.out("stopped", r.worker.name, r.at)
-			b.say(r.at, "%s is stopped between reading a batch and writing it", r.worker.name)
+			b.markInactive("stopped", r.worker.name, r.at)
+			b.logLocked(r.at, "%s is stopped between reading a batch and writing it", r.worker.name)
 		case refused:
 			b.refused++
-			b.say(r.at, "the database REFUSED a stale write from %s (epoch %d)", r.worker.name, r.Epoch)
+			b.logLocked(r.at, "the database REFUSED a stale write from %s (epoch %d)", r.worker.name, r.Epoch)
 		case endedTerm:
-			if b.out("lost", r.worker.name, r.at) {
-				b.say(r.at, "%s is no longer active: %s", r.worker.name, r.Error)
+			if b.markInactive("lost", r.worker.name, r.at) {
+				b.logLocked(r.at, "%s is no longer active: %s", r.worker.name, r.Error)
 			}
 		}
 	})
 }
 
-func (w *role) set(what string, r report) { *w = role{what: what, since: r.at, epoch: r.Epoch} }
+func (w *workerState) set(state string, r report) {
+	*w = workerState{state: state, since: r.at, epoch: r.Epoch}
+}
 
 // begin records that a worker has become active. b.mu must be held.
-func (b *board) begin(w *role, r report) {
+func (b *board) begin(w *workerState, r report) {
 	w.set("active", r)
 	if o := b.outage; o != nil {
 		gap := r.at.Sub(o.at)
 		b.takeover = append(b.takeover, Takeover{o.cause, o.from, r.worker.name, r.Epoch, millis(gap)})
-		b.say(r.at, "%s took over from %s after %.2f s (epoch %d)", r.worker.name, o.from, gap.Seconds(), r.Epoch)
+		b.logLocked(r.at, "%s took over from %s after %.2f s (epoch %d)", r.worker.name, o.from, gap.Seconds(), r.Epoch)
 	} else if !b.emptied {
-		b.say(r.at, "%s is active (epoch %d)", r.worker.name, r.Epoch)
+		b.logLocked(r.at, "%s is active (epoch %d)", r.worker.name, r.Epoch)
 	}
 
 	b.active, b.outage = r.worker.name, nil
 }
 
-// out records that a worker has stopped working, and reports whether it was the active one. b.mu must be
-// held.
-func (b *board) out(cause, name string, at time.Time) bool {
+// markInactive records that a worker has stopped working, and reports whether it was active. b.mu must be held.
+func (b *board) markInactive(cause, name string, at time.Time) bool {
 	if b.active != name {
 		return false
 	}
@@ -154,13 +155,13 @@ func (b *board) out(cause, name string, at time.Time) bool {
 	return true
 }
 
-// say adds a line of news. b.mu must be held.
-func (b *board) say(at time.Time, format string, args ...any) {
-	b.news = append(b.news, fmt.Sprintf("%6.2f s  ", at.Sub(b.start).Seconds())+fmt.Sprintf(format, args...))
+// logLocked appends a timestamped message. b.mu must be held.
+func (b *board) logLocked(at time.Time, format string, args ...any) {
+	b.messages = append(b.messages, fmt.Sprintf("%6.2f s  ", at.Sub(b.start).Seconds())+fmt.Sprintf(format, args...))
 }
 
-func (b *board) tell(format string, args ...any) {
-	b.change(func() { b.say(time.Now(), format, args...) })
+func (b *board) log(format string, args ...any) {
+	b.change(func() { b.logLocked(time.Now(), format, args...) })
 }
 
 func millis(d time.Duration) float64 {

@@ -15,7 +15,7 @@ type demoFlags struct {
 	json bool
 }
 
-// Command returns the command demo.
+// Command returns the demo command.
 func Command(a *cli.App) *cobra.Command {
 	var f demoFlags
 	c := &cobra.Command{
@@ -47,6 +47,7 @@ took over, and a stale write was rejected.`,
 		Args: cli.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return runCommand(a, c, &f) },
 	}
+
 	flags := c.Flags()
 	flags.SortFlags = false
 	flags.Float64Var(&f.Seconds, "seconds", 20, "how long to generate writes")
@@ -61,7 +62,7 @@ took over, and a stale write was rejected.`,
 	return c
 }
 
-// errDemo is the error of a failed demo. The summary has the reasons.
+// errDemo reports that the demo failed. The summary lists the reasons.
 var errDemo = errors.New("the demo failed; see the summary above")
 
 func runCommand(a *cli.App, c *cobra.Command, f *demoFlags) error {
@@ -77,6 +78,7 @@ func runCommand(a *cli.App, c *cobra.Command, f *demoFlags) error {
 		width, _ := screen.Size()
 		return width
 	}
+
 	summary, err := Run(c.Context(), a, o)
 	var database *DatabaseError
 	switch {

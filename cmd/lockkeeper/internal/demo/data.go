@@ -22,17 +22,17 @@ type record struct {
 	fields map[string]string
 }
 
-// A dataset has the records that the writer writes.
+// A dataset holds the records for the writer.
 type dataset struct {
 	columns []flush.Column
 	records []record
 	restore bool // at the end, the writer restores every record, so that the database must equal the input
 }
 
-// dataPrefix is the beginning of all data keys.
+// dataPrefix is the prefix of all data keys.
 const dataPrefix = "lockkeeper-demo:"
 
-// dataKey returns the key of a record. Its hash tag is the job, as a flush on a cluster needs it.
+// dataKey returns a record's Redis key. It uses the job name as its hash tag, for flushing on Redis Cluster.
 func dataKey(job, id string) string { return dataPrefix + "{" + job + "}:" + id }
 
 func (d *dataset) mapping(job string) flush.Mapping {
@@ -45,8 +45,8 @@ func (d *dataset) mapping(job string) flush.Mapping {
 	}
 }
 
-// madeUp returns n made-up items of a shop.
-func madeUp(n int) *dataset {
+// sampleDataset generates n fictional shop items.
+func sampleDataset(n int) *dataset {
 	d := &dataset{columns: []flush.Column{
 		{Name: "name", Type: flush.Text, Required: true},
 		{Name: "price_cents", Type: flush.Int64},
@@ -71,7 +71,7 @@ func madeUp(n int) *dataset {
 	return d
 }
 
-// change returns a new value for a column that had old.
+// change derives a new column value from the old value and a sequence number.
 func change(t flush.Type, old string, n int) string {
 	switch t {
 	case flush.Int64:
@@ -85,8 +85,8 @@ func change(t flush.Type, old string, n int) string {
 	return old + " #" + strconv.Itoa(n)
 }
 
-// loadInput reads a file with one flat JSON object per line, and derives the columns and their types. It
-// refuses values that would change on their way to the database.
+// loadInput reads one flat JSON object per line, and infers the columns and their types. It rejects values that
+// can't be stored unchanged in the database.
 func loadInput(path string) (*dataset, error) {
 	text, err := textfile.ReadFile(path, maxInput)
 	if err != nil {
@@ -101,13 +101,13 @@ func loadInput(path string) (*dataset, error) {
 	return d, nil
 }
 
-// Limits of the input in bytes.
+// Input size limits, in bytes.
 const (
 	maxInput = 256 << 20
 	maxLine  = 16 << 20
 )
 
-// inputForm ends the errors about lines that are no object.
+// inputForm is the hint appended to errors about malformed input.
 const inputForm = `use one JSON object per line, such as {"id": 1, "name": "Ann"}`
 
 func parseInput(text []byte) (*dataset, error) {
@@ -152,7 +152,7 @@ func parseInput(text []byte) (*dataset, error) {
 	return d, m.Check()
 }
 
-// parseLine parses one object. kinds has the type of each column; it becomes Text if objects disagree.
+// parseLine parses one object and updates the column types in kinds. A column with conflicting types becomes Text.
 func parseLine(text []byte, kinds map[string]flush.Type) (record, error) {
 	var object map[string]any
 	decoder := json.NewDecoder(bytes.NewReader(text))
@@ -199,7 +199,7 @@ func parseLine(text []byte, kinds map[string]flush.Type) (record, error) {
 	return rec, nil
 }
 
-// notObject returns an error that says why a line is no JSON object.
+// notObject explains why a line is not a JSON object.
 func notObject(line []byte, err error) error {
 	switch {
 	case line[0] == '[':

@@ -23,17 +23,17 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/store"
 )
 
-// A stage has the server and the database of a show, and the parent's connections to them.
-type stage struct {
-	options *Options
-	app     *cli.App
-	dir     string // temporary, for the logs, and for the database unless --db names one
-	dbPath  string
-	redis   string // the address of the server, or "embedded"
-	job     string
-	data    *dataset
-	mapping flush.Mapping
-	page    string // the URL of the web page, or ""
+// An environment holds the demo's Redis server and database, and the parent process's connections to them.
+type environment struct {
+	options      *Options
+	app          *cli.App
+	dir          string // temporary directory for the logs and, without --db, the database
+	dbPath       string
+	redis        string // the address of the server, or "embedded"
+	job          string
+	data         *dataset
+	mapping      flush.Mapping
+	dashboardURL string // the dashboard's URL, or ""
 
 	embedded *embedded
 	server   *cli.Server
@@ -43,9 +43,8 @@ type stage struct {
 	locks    *lockkeeper.Client
 }
 
-// Run runs a show and returns its result. If the show has run and failed, OK is false in the Summary. Run
-// returns an error if the show could not start. Without --redis on the command line, Run starts an
-// embedded Redis, and ignores all other settings of Redis.
+// Run runs the demo. It returns an error if the demo can't start, and reports later failures through Summary.OK.
+// Without --redis on the command line, it starts an embedded Redis and ignores all other Redis settings.
 func Run(ctx context.Context, a *cli.App, o Options) (*Summary, error) {
 	if err := o.Check(); err != nil {
 		return nil, err
@@ -72,13 +71,13 @@ func Run(ctx context.Context, a *cli.App, o Options) (*Summary, error) {
 		defer stop()
 	}
 
-	return s.play(ctx)
+	return s.runScenario(ctx)
 }
 
 var errNoStop = errors.New("demo: suspending processes is not supported on this operating system; use Linux, macOS or WSL")
 
-func build(ctx context.Context, a *cli.App, o *Options) (*stage, error) {
-	s := &stage{options: o, app: a, job: "demo-" + strings.ToLower(rand.Text()[:8]), data: madeUp(400)}
+func build(ctx context.Context, a *cli.App, o *Options) (*environment, error) {
+	s := &environment{options: o, app: a, job: "demo-" + strings.ToLower(rand.Text()[:8]), data: sampleDataset(400)}
 	var err error
 	if o.Input != "" {
 		if s.data, err = loadInput(o.Input); err != nil {
@@ -102,7 +101,7 @@ func build(ctx context.Context, a *cli.App, o *Options) (*stage, error) {
 	return s, s.connectDB(ctx)
 }
 
-func (s *stage) connectRedis(ctx context.Context) (err error) {
+func (s *environment) connectRedis(ctx context.Context) (err error) {
 	if !s.app.RedisFlag {
 		if s.embedded, err = startEmbedded(); err != nil {
 			return err
@@ -119,10 +118,10 @@ func (s *stage) connectRedis(ctx context.Context) (err error) {
 		s.redis = "embedded"
 	}
 
-	asking, cancel := context.WithTimeout(ctx, 5*time.Second)
+	requestCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 
-	err = s.ping(asking)
+	err = s.ping(requestCtx)
 	var reply redis.Error
 	if errors.As(err, &reply) {
 		err = lockkeeper.NewReplyError(reply.Error())
@@ -132,12 +131,12 @@ func (s *stage) connectRedis(ctx context.Context) (err error) {
 }
 
 // ping sends a request to the server that has the keys of this run.
-func (s *stage) ping(ctx context.Context) error {
+func (s *environment) ping(ctx context.Context) error {
 	return s.server.Redis.Exists(ctx, dataKey(s.job, "")).Err()
 }
 
-// redisName returns a name of the server for messages.
-func (s *stage) redisName() string {
+// redisName describes the server for use in messages.
+func (s *environment) redisName() string {
 	if s.embedded != nil {
 		return "the embedded Redis"
 	}
@@ -150,10 +149,10 @@ type DatabaseError struct{ Err error }
 
 func (e *DatabaseError) Error() string { return e.Err.Error() }
 
-// Unwrap returns the error of the database.
+// Unwrap returns the underlying error.
 func (e *DatabaseError) Unwrap() error { return e.Err }
 
-func (s *stage) connectDB(ctx context.Context) error {
+func (s *environment) connectDB(ctx context.Context) error {
 	db, dialect, err := store.Open(ctx, "sqlite:"+s.dbPath)
 	if err != nil {
 		return &DatabaseError{err}
@@ -169,7 +168,7 @@ func (s *stage) connectDB(ctx context.Context) error {
 		return err
 	}
 
-	if err := s.wantEmpty(ctx); err != nil {
+	if err := s.checkEmpty(ctx); err != nil {
 		return err
 	}
 
@@ -182,8 +181,8 @@ func (s *stage) connectDB(ctx context.Context) error {
 	return err
 }
 
-// wantEmpty refuses a database with rows of another run, which would count as differences.
-func (s *stage) wantEmpty(ctx context.Context) error {
+// checkEmpty rejects a database with rows from an earlier run, which would count as differences.
+func (s *environment) checkEmpty(ctx context.Context) error {
 	for _, table := range []string{s.mapping.Table, viewsTable} {
 		switch n, err := s.countRows(ctx, table); {
 		case err != nil:
@@ -196,12 +195,12 @@ func (s *stage) wantEmpty(ctx context.Context) error {
 	return nil
 }
 
-func (s *stage) countRows(ctx context.Context, table string) (n int, err error) {
+func (s *environment) countRows(ctx context.Context, table string) (n int, err error) {
 	err = s.db.QueryRowContext(ctx, `SELECT count(*) FROM "`+table+`"`).Scan(&n)
 	return n, err
 }
 
-func (s *stage) play(ctx context.Context) (*Summary, error) {
+func (s *environment) runScenario(ctx context.Context) (*Summary, error) {
 	producer, err := flush.NewProducer(s.server.Conn, s.app.KeyPrefix(), s.job)
 	if err != nil {
 		return nil, err
@@ -212,50 +211,52 @@ func (s *stage) play(ctx context.Context) (*Summary, error) {
 		return nil, err
 	}
 
-	show := &show{
-		stage:  s,
-		fleet:  fleet,
-		board:  newBoard(fleet.names()),
-		writer: newWriter(producer, s.job, s.data, s.options.Rate),
-		views:  viewCounter{conn: s.server.Conn, job: s.job},
-		pulse:  newPulse(s.ping),
+	sc := &scenario{
+		environment: s,
+		fleet:       fleet,
+		board:       newBoard(fleet.names()),
+		writer:      newWriter(producer, s.job, s.data, s.options.Rate),
+		views:       viewCounter{conn: s.server.Conn, job: s.job},
+		heartbeat:   newHeartbeat(s.ping),
 	}
-	return show.run(ctx)
+	return sc.run(ctx)
 }
 
-// A show is one run: workers, writer, director, screen.
-type show struct {
-	*stage
-	fleet  *fleet
-	board  *board
-	writer *writer
-	views  viewCounter
-	pulse  *pulse
+// A scenario is one run of the demo.
+type scenario struct {
+	*environment
+	fleet     *fleet
+	board     *board
+	writer    *writer
+	views     viewCounter
+	heartbeat *heartbeat
 }
 
-// run runs all parts until the time is up and the faults have had their effects. Then it flushes the
-// remaining changes, and compares. An embedded Redis is then emptied and loaded. If the show ends early, the
-// summary has only the reason: without the remaining changes, a comparison would prove nothing.
-func (s *show) run(ctx context.Context) (*Summary, error) {
+// run generates writes and injects faults, then drains the backlog and compares Redis with the database. An
+// embedded Redis is then emptied and reloaded. If the demo stops early, the summary gives the reason instead of a
+// comparison, which would be meaningless with changes still pending.
+func (s *scenario) run(ctx context.Context) (*Summary, error) {
 	events := make(chan struct{})
-	go func() { // until fleet.stop closes the events
+	go func() { // runs until fleet.stop closes the channel
 		defer close(events)
 
 		for r := range s.fleet.events {
-			s.board.take(r)
+			s.board.apply(r)
 		}
 	}()
+
 	screen := newScreen(s)
 	var parts sync.WaitGroup
 	watching, stopWatching := context.WithCancel(context.WithoutCancel(ctx))
 	parts.Go(func() { screen.run(watching) })
+
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 
-	parts.Go(func() { s.pulse.run(watching, func() { end(&silenceError{s.redisName()}) }) })
+	parts.Go(func() { s.heartbeat.run(watching, func() { end(&unresponsiveError{s.redisName()}) }) })
 
 	sum := &Summary{Redis: s.redis, Database: s.dbPath}
-	sum.fail(s.perform(ctx))
+	sum.fail(s.runWorkload(ctx))
 	if endedEarly(ctx) == nil {
 		sum.fail(s.drain(ctx, sum))
 	}
@@ -287,17 +288,17 @@ func (s *show) run(ctx context.Context) (*Summary, error) {
 		sum.Failures, sum.Reloaded, sum.Views, c = []string{reason.Error()}, nil, nil, nil
 	}
 
-	s.leave(ctx, sum, reason)
+	s.cleanUp(ctx, sum, reason)
 	sum.finish(s, c, reason != nil)
 	return sum, nil
 }
 
-// leave deletes this run's keys, and notes in the summary what is kept.
-func (s *show) leave(ctx context.Context, sum *Summary, reason error) {
+// cleanUp deletes this run's keys unless --keep is set, and lists what remains in the summary.
+func (s *scenario) cleanUp(ctx context.Context, sum *Summary, reason error) {
 	if s.options.Keep {
-		sum.left("database: %s; worker logs: %s", s.dbPath, s.dir)
+		sum.addKept("database: %s; worker logs: %s", s.dbPath, s.dir)
 		if s.embedded == nil {
-			sum.left("Redis keys: %s", s.keys())
+			sum.addKept("Redis keys: %s", s.keys())
 		}
 
 		return
@@ -306,44 +307,45 @@ func (s *show) leave(ctx context.Context, sum *Summary, reason error) {
 	cleaning, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
 	defer cancel()
 
-	if err := s.clean(cleaning); err != nil {
+	if err := s.deleteKeys(cleaning); err != nil {
 		if reason == nil {
 			sum.fail(err)
 		}
 
-		sum.left("Redis keys: %s", s.keys())
+		sum.addKept("Redis keys: %s", s.keys())
 	}
 }
 
-// perform runs the writer and the director until the time is up.
-func (s *show) perform(ctx context.Context) error {
+// runWorkload runs the writers and the fault injector until the time is up.
+func (s *scenario) runWorkload(ctx context.Context) error {
 	total := time.Duration(s.options.Seconds * float64(time.Second))
-	enough, stop := context.WithCancel(ctx)
+	writing, stop := context.WithCancel(ctx)
 	defer stop()
 
 	var writer sync.WaitGroup
-	writer.Go(func() { s.writer.run(ctx, enough) })
-	writer.Go(func() { s.views.run(ctx, enough) })
-	d := &director{board: s.board, fleet: s.fleet, ttl: s.options.TTL, total: total}
+	writer.Go(func() { s.writer.run(ctx, writing) })
+	writer.Go(func() { s.views.run(ctx, writing) })
+
+	d := &faultInjector{board: s.board, fleet: s.fleet, ttl: s.options.TTL, total: total}
 	err := d.run(ctx)
 	if err == nil {
-		d.at(ctx, total)
+		d.sleepUntil(ctx, total)
 		err = context.Cause(ctx)
 	}
 
 	stop()
 	writer.Wait()
 	if reason := endedEarly(ctx); reason != nil {
-		s.board.tell("the demo ended early: %s", reason)
+		s.board.log("the demo ended early: %s", reason)
 	} else {
-		s.board.tell("the writer is done; flushing the remaining changes")
+		s.board.log("the writer is done; flushing the remaining changes")
 	}
 
 	return err
 }
 
 // drain waits until the workers have flushed all changes.
-func (s *show) drain(ctx context.Context, sum *Summary) error {
+func (s *scenario) drain(ctx context.Context, sum *Summary) error {
 	start := time.Now()
 	status, err := s.awaitStatus(ctx, "flush the last changes", isDrained)
 	if err == nil {
@@ -355,10 +357,10 @@ func (s *show) drain(ctx context.Context, sum *Summary) error {
 
 func isDrained(status flush.Status) bool { return status.Dirty == 0 }
 
-// awaitStatus waits until the status of the job shows that the workers have done a task.
-func (s *show) awaitStatus(ctx context.Context, task string, isDone func(flush.Status) bool) (flush.Status, error) {
-	const most = time.Minute
-	ctx, cancel := context.WithTimeout(ctx, most)
+// awaitStatus polls the job's status until isDone returns true. task describes the goal in the timeout error.
+func (s *scenario) awaitStatus(ctx context.Context, task string, isDone func(flush.Status) bool) (flush.Status, error) {
+	const timeout = time.Minute
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	dirty := -1
@@ -371,19 +373,19 @@ func (s *show) awaitStatus(ctx context.Context, task string, isDone func(flush.S
 		switch {
 		case err == nil && isDone(status):
 			return status, nil
-		case ctx.Err() == nil: // go on waiting
+		case ctx.Err() == nil: // keep waiting
 		case dirty < 0:
-			return status, fmt.Errorf("the backlog is unknown because Redis has not reported it for %s: %w", most, err)
+			return status, fmt.Errorf("the backlog is unknown because Redis has not reported it for %s: %w", timeout, err)
 		default:
-			return status, fmt.Errorf("the workers did not %s within %s; %d keys are still dirty", task, most, dirty)
+			return status, fmt.Errorf("the workers did not %s within %s; %d keys are still dirty", task, timeout, dirty)
 		}
 
 		pause(ctx, 20*time.Millisecond)
 	}
 }
 
-// clean deletes the keys of this run, unless the server is embedded.
-func (s *show) clean(ctx context.Context) error {
+// deleteKeys deletes the keys of this run, unless the server is embedded.
+func (s *scenario) deleteKeys(ctx context.Context) error {
 	if s.embedded != nil {
 		return nil
 	}
@@ -408,17 +410,17 @@ func (s *show) clean(ctx context.Context) error {
 	}
 
 	err := s.server.Redis.HDel(ctx, flushstate.RegistryKey(s.locks.Prefix()), s.job).Err()
-	if err != nil && !strings.HasPrefix(err.Error(), "NOPERM") { // without the right, the workers have not written there either
+	if err != nil && !strings.HasPrefix(err.Error(), "NOPERM") { // without permission, the workers couldn't register the job either
 		return fmt.Errorf("remove this run from the list of jobs: %w", err)
 	}
 
 	return nil
 }
 
-// keys returns a pattern for all keys of this run: data, marks and the lock have the same hash tag.
-func (s *stage) keys() string { return "*{" + s.job + "}*" }
+// keys returns a pattern that matches all of this run's keys. The data, dirty set and lock share a hash tag.
+func (s *environment) keys() string { return "*{" + s.job + "}*" }
 
-func (s *stage) close() {
+func (s *environment) close() {
 	if s.locks != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
@@ -439,7 +441,7 @@ func (s *stage) close() {
 	}
 
 	if s.options.Keep {
-		_ = os.Remove(s.dir) // fails if the folder has files, which are kept
+		_ = os.Remove(s.dir) // removes the directory only if it is empty
 		return
 	}
 

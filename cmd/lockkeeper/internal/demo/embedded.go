@@ -7,8 +7,8 @@ import (
 	"github.com/alicebob/miniredis/v2"
 )
 
-// An embedded is a Redis server in this process. In miniredis, TTLs do not run by themselves, so a
-// goroutine moves its time forward.
+// embedded is an in-process Redis server. miniredis doesn't expire keys on its own, so a goroutine advances its
+// clock.
 type embedded struct {
 	server *miniredis.Miniredis
 	stop   chan struct{}
@@ -26,7 +26,7 @@ func startEmbedded() (*embedded, error) {
 	return e, nil
 }
 
-// tick moves the time of TTLs forward until close. A late tick makes keys live longer, never shorter.
+// tick advances the TTL clock until close is called. A late tick can only delay an expiry.
 func (e *embedded) tick() {
 	defer close(e.done)
 

@@ -16,7 +16,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 )
 
-// A fleet has the worker processes.
+// A fleet manages the worker processes.
 type fleet struct {
 	processes []*process
 	events    chan report // the events of all workers; stop closes it
@@ -66,8 +66,7 @@ func (f *fleet) start(app *cli.App, dir string, a assignment) (*process, error) 
 	if err != nil {
 		return nil, err
 	}
-
-	defer func() { _ = logFile.Close() }() // the child has its own
+	defer func() { _ = logFile.Close() }() // the child has its own descriptor
 
 	p.cmd = exec.Command(program, workerName)
 	p.cmd.Env, p.cmd.Stderr = app.Environment(), logFile
@@ -108,21 +107,21 @@ func (f *fleet) names() []string {
 	return names
 }
 
-// tell sends a worker a command.
-func (p *process) tell(command string) error {
+// send sends a command to the worker.
+func (p *process) send(command string) error {
 	_, err := io.WriteString(p.stdin, command+"\n")
 	return err
 }
 
 func (p *process) kill() error { return p.cmd.Process.Kill() }
 
-// stop closes the standard input of the workers, so that each releases its lock and ends. It waits for
-// them, and kills them when ctx ends.
+// stop closes the workers' standard input, which makes them release the lock and exit. It waits for them, and kills
+// them if ctx is canceled.
 func (f *fleet) stop(ctx context.Context) error {
 	for _, p := range f.processes {
-		// A stopped worker can't end, and a worker that was told to freeze ignores the end of its context.
+		// A suspended worker can't exit, and a worker ignores cancellation after cmdFreeze.
 		_ = resume(p.cmd.Process)
-		_ = p.tell(cmdNeverMind)
+		_ = p.send(cmdCancelFreeze)
 		_ = p.stdin.Close()
 	}
 
@@ -151,7 +150,7 @@ func (f *fleet) killAll() {
 func (f *fleet) abort() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	go func() { // until stop closes the events
+	go func() { // runs until stop closes the channel
 		for range f.events {
 		}
 	}()

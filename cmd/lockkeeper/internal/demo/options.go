@@ -11,23 +11,23 @@ import (
 type Options struct {
 	Seconds float64       // how long the writer writes
 	Workers int           // worker processes; at least 3
-	Rate    int           // writes a second
-	TTL     time.Duration // of the lock
+	Rate    int           // writes per second
+	TTL     time.Duration // lock TTL
 	DB      string        // path of the SQLite file; "" is a temporary file
-	Input   string        // path of a file with records as JSON lines; "" makes up records
+	Input   string        // path of a JSON Lines file of records; "" generates sample data
 	Keep    bool          // keep the database and the keys
-	Serve   bool          // also show the processes on a web page
+	Serve   bool          // also serve the dashboard
 
 	Screen io.Writer  // shows the progress
 	Live   bool       // Screen is a terminal that can be redrawn
-	Color  bool       // Screen shows colours
-	Width  func() int // of the terminal
+	Color  bool       // Screen supports color
+	Width  func() int // returns the terminal's width
 }
 
 // ErrUsage means that an option is invalid.
 var ErrUsage = errors.New("demo: invalid options")
 
-// Check returns the errors in the options.
+// Check validates the options.
 func (o *Options) Check() error {
 	var errs []error
 	bad := func(format string, args ...any) {

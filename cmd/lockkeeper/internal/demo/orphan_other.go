@@ -4,5 +4,5 @@ package demo
 
 import "os/exec"
 
-// dieWithParent does nothing on this system: a worker ends when its standard input does.
+// dieWithParent does nothing on this system. A worker exits when its standard input is closed.
 func dieWithParent(*exec.Cmd) {}

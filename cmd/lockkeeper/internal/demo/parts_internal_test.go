@@ -131,27 +131,27 @@ func TestCompareFindsEveryDifference(t *testing.T) {
 }
 
 func TestSummaryIsNotOKWithoutItsFaults(t *testing.T) {
-	good := func() (*show, *Comparison, *Summary) {
+	good := func() (*scenario, *Comparison, *Summary) {
 		b := newBoard([]string{"a", "b"})
 		b.takeover = []Takeover{{Cause: "killed"}}
 		b.refused = 1
-		return &show{stage: &stage{data: &dataset{}}, board: b, writer: &writer{}}, &Comparison{Keys: 1, Rows: 1}, &Summary{}
+		return &scenario{environment: &environment{data: &dataset{}}, board: b, writer: &writer{}}, &Comparison{Keys: 1, Rows: 1}, &Summary{}
 	}
 	for _, c := range []struct {
 		name  string
-		spoil func(*show, *Comparison, *Summary)
+		spoil func(*scenario, *Comparison, *Summary)
 		ok    bool
 	}{
-		{"good", func(*show, *Comparison, *Summary) {}, true},
-		{"a difference", func(_ *show, c *Comparison, _ *Summary) { c.Differences = 1 }, false},
-		{"nothing compared", func(_ *show, c *Comparison, _ *Summary) { c.Keys = 0 }, false},
-		{"no takeover", func(s *show, _ *Comparison, _ *Summary) { s.board.takeover = nil }, false},
-		{"nothing refused", func(s *show, _ *Comparison, _ *Summary) { s.board.refused = 0 }, false},
-		{"parked", func(_ *show, _ *Comparison, sum *Summary) { sum.Parked = 1 }, false},
-		{"a view doubled", func(_ *show, _ *Comparison, sum *Summary) { sum.Views = &Views{Counted: 1, Stored: 2} }, false},
-		{"a view lost by the load", func(_ *show, _ *Comparison, sum *Summary) { sum.Reloaded = &Reload{Views: &Views{Counted: 1}} }, false},
-		{"a failure", func(_ *show, _ *Comparison, sum *Summary) { sum.fail(ErrUsage) }, false},
-		{"input lost", func(s *show, _ *Comparison, _ *Summary) {
+		{"good", func(*scenario, *Comparison, *Summary) {}, true},
+		{"a difference", func(_ *scenario, c *Comparison, _ *Summary) { c.Differences = 1 }, false},
+		{"nothing compared", func(_ *scenario, c *Comparison, _ *Summary) { c.Keys = 0 }, false},
+		{"no takeover", func(s *scenario, _ *Comparison, _ *Summary) { s.board.takeover = nil }, false},
+		{"nothing refused", func(s *scenario, _ *Comparison, _ *Summary) { s.board.refused = 0 }, false},
+		{"parked", func(_ *scenario, _ *Comparison, sum *Summary) { sum.Parked = 1 }, false},
+		{"a view doubled", func(_ *scenario, _ *Comparison, sum *Summary) { sum.Views = &Views{Counted: 1, Stored: 2} }, false},
+		{"a view lost by the load", func(_ *scenario, _ *Comparison, sum *Summary) { sum.Reloaded = &Reload{Views: &Views{Counted: 1}} }, false},
+		{"a failure", func(_ *scenario, _ *Comparison, sum *Summary) { sum.fail(ErrUsage) }, false},
+		{"input lost", func(s *scenario, _ *Comparison, _ *Summary) {
 			s.data = &dataset{restore: true, records: make([]record, 2)}
 		}, false},
 	} {
@@ -170,11 +170,11 @@ func TestBoardMeasuresGaps(t *testing.T) {
 	b := newBoard([]string{"a", "b"})
 	a, other := &process{name: "a"}, &process{name: "b"}
 	at := func(ms int) time.Time { return b.start.Add(time.Duration(ms) * time.Millisecond) }
-	b.take(report{a, at(0), event{Kind: active, Epoch: 1}})
-	b.take(report{a, at(1000), event{Kind: freezing}})
-	b.take(report{other, at(1250), event{Kind: active, Epoch: 2}})
-	b.take(report{a, at(2000), event{Kind: refused, Epoch: 1}})
-	b.take(report{a, at(2001), event{Kind: endedTerm, Epoch: 1}}) // this worker was no longer active, so there is no outage
+	b.apply(report{a, at(0), event{Kind: active, Epoch: 1}})
+	b.apply(report{a, at(1000), event{Kind: freezing}})
+	b.apply(report{other, at(1250), event{Kind: active, Epoch: 2}})
+	b.apply(report{a, at(2000), event{Kind: refused, Epoch: 1}})
+	b.apply(report{a, at(2001), event{Kind: endedTerm, Epoch: 1}}) // this worker was no longer active, so there is no outage
 	require.Equal(t, b.refused, 1)
 	require.Equal(t, b.outage, nil)
 	require.Equal(t, b.active, "b")
@@ -191,21 +191,21 @@ func TestPulse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answers := []error{nil, errors.New("gone"), nil, errors.New("gone")}
 		asked := 0
-		p := newPulse(func(context.Context) error {
+		p := newHeartbeat(func(context.Context) error {
 			err := answers[min(asked, len(answers)-1)]
 			asked++
 			return err
 		})
-		p.most = 500 * time.Millisecond
+		p.timeout = 500 * time.Millisecond
 		ended := false
 		p.run(t.Context(), func() { ended = true })
-		silent, err := p.silence()
+		silent, err := p.downtime()
 		assert.True(t, ended)
 		assert.GreaterOrEqual(t, asked, 5)
-		assert.GreaterOrEqual(t, silent, p.most)
+		assert.GreaterOrEqual(t, silent, p.timeout)
 		assert.Error(t, err)
-		p.heard(nil)
-		if silent, err := p.silence(); silent != 0 || err != nil {
+		p.record(nil)
+		if silent, err := p.downtime(); silent != 0 || err != nil {
 			t.Errorf("it answers again: %s, %v", silent, err)
 		}
 	})
@@ -213,8 +213,8 @@ func TestPulse(t *testing.T) {
 
 func TestWhatIsNotKnownIsNotShown(t *testing.T) {
 	b := newBoard([]string{"a"})
-	s := &screen{show: &show{stage: &stage{redis: "host:1", options: &Options{Width: func() int { return 80 }}}, board: b, writer: &writer{}}}
-	r := reading{err: errors.New("refused"), silent: 3200 * time.Millisecond, rows: 7}
+	s := &screen{scenario: &scenario{environment: &environment{redis: "host:1", options: &Options{Width: func() int { return 80 }}}, board: b, writer: &writer{}}}
+	r := snapshot{err: errors.New("refused"), downtime: 3200 * time.Millisecond, rows: 7}
 	const want = "Redis at host:1 has been UNRESPONSIVE for 3.2 s (refused)"
 	frame := strings.Join(s.lines(r), "\n")
 	assert.Contains(t, frame, "  backlog    unknown: "+want)
@@ -225,8 +225,8 @@ func TestWhatIsNotKnownIsNotShown(t *testing.T) {
 func TestOnlyEventsArePrintedWithoutATerminal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
-		b, p := newBoard([]string{"a"}), newPulse(nil)
-		s := newScreen(&show{stage: &stage{redis: "host:1", options: &Options{Screen: &out}}, board: b, pulse: p})
+		b, p := newBoard([]string{"a"}), newHeartbeat(nil)
+		s := newScreen(&scenario{environment: &environment{redis: "host:1", options: &Options{Screen: &out}}, board: b, heartbeat: p})
 		ctx, stop := context.WithCancel(t.Context())
 		go s.run(ctx)
 		synctest.Wait()
@@ -234,15 +234,15 @@ func TestOnlyEventsArePrintedWithoutATerminal(t *testing.T) {
 
 		time.Sleep(100 * time.Millisecond) // so that no event comes at the instant at which the screen looks
 		for _, happen := range []func(){
-			func() { b.take(report{&process{name: "a"}, time.Now(), event{Kind: active, Epoch: 1}}) },
-			func() { b.take(report{&process{name: "a"}, time.Now(), event{Kind: wrote}}) },
-			func() { p.heard(nil); p.heard(errors.New("refused")) },
-			func() { p.heard(nil) },
+			func() { b.apply(report{&process{name: "a"}, time.Now(), event{Kind: active, Epoch: 1}}) },
+			func() { b.apply(report{&process{name: "a"}, time.Now(), event{Kind: wrote}}) },
+			func() { p.record(nil); p.record(errors.New("refused")) },
+			func() { p.record(nil) },
 		} {
 			happen()
 			time.Sleep(5 * time.Second)
 		}
-		b.tell("the end")
+		b.log("the end")
 		stop()
 		synctest.Wait()
 
@@ -258,7 +258,7 @@ func TestOnlyEventsArePrintedWithoutATerminal(t *testing.T) {
 }
 
 func TestLinesAreCutToTheTerminal(t *testing.T) {
-	assert.Equal(t, cut("früh und spät", 4), "früh")
+	assert.Equal(t, truncate("früh und spät", 4), "früh")
 }
 
 // A fakeStdin is the standard input of a fake worker. It passes commands to the test.
@@ -275,8 +275,8 @@ func (fakeStdin) Close() error { return nil }
 func TestFreezeTakesTheNextWorker(t *testing.T) {
 	b := newBoard([]string{"a", "b"})
 	a, other := &process{name: "a", stdin: fakeStdin{make(chan string, 9)}}, &process{name: "b", stdin: fakeStdin{make(chan string, 9)}}
-	d := &director{board: b, fleet: &fleet{processes: []*process{a, other}}, ttl: time.Second}
-	b.take(report{a, time.Now(), event{Kind: active, Epoch: 1}})
+	d := &faultInjector{board: b, fleet: &fleet{processes: []*process{a, other}}, ttl: time.Second}
+	b.apply(report{a, time.Now(), event{Kind: active, Epoch: 1}})
 	type result struct {
 		stopped bool
 		err     error
@@ -287,11 +287,11 @@ func TestFreezeTakesTheNextWorker(t *testing.T) {
 		done <- result{stopped, err}
 	}()
 	require.Equal(t, <-a.stdin.(fakeStdin).told, cmdFreeze)
-	b.take(report{a, time.Now(), event{Kind: endedTerm, Epoch: 1, Error: "lost"}})
-	b.take(report{other, time.Now(), event{Kind: active, Epoch: 2}})
+	b.apply(report{a, time.Now(), event{Kind: endedTerm, Epoch: 1, Error: "lost"}})
+	b.apply(report{other, time.Now(), event{Kind: active, Epoch: 2}})
 	got := <-done
 	require.False(t, got.stopped)
 	require.NoError(t, got.err)
-	assert.Equal(t, <-a.stdin.(fakeStdin).told, cmdNeverMind)
+	assert.Equal(t, <-a.stdin.(fakeStdin).told, cmdCancelFreeze)
 	assert.Equal(t, d.activeProcess(t.Context()), other)
 }

@@ -13,5 +13,5 @@ func stop(p *os.Process) error { return p.Signal(syscall.SIGSTOP) }
 // resume continues a stopped process.
 func resume(p *os.Process) error { return p.Signal(syscall.SIGCONT) }
 
-// canStop says whether this system can suspend a process.
+// canStop reports whether this system can suspend a process.
 const canStop = true

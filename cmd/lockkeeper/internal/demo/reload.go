@@ -10,16 +10,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
-// A Reload is the result of emptying the embedded Redis, and filling it from the rows.
+// A Reload is the result of emptying the embedded Redis and reloading it from the database.
 type Reload struct {
 	Loaded   int        `json:"loaded"` // keys
 	Compared Comparison `json:"compared"`
-	Views    *Views     `json:"views"` // with one that was counted during the halt
+	Views    *Views     `json:"views"` // includes one view counted during the halt
 }
 
-// emptyAndLoad empties the embedded Redis while the workers run, loads it, and compares once more. It returns an
-// error if a row has changed meanwhile. The table must have a row.
-func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
+// emptyAndLoad empties the embedded Redis while the workers are running, reloads it, and compares again. It fails
+// if any row changes in the process. The table must not be empty.
+func (s *scenario) emptyAndLoad(ctx context.Context) (*Reload, error) {
 	before, err := readRows(ctx, s.db, &s.mapping)
 	if err != nil {
 		return nil, err
@@ -38,7 +38,8 @@ func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
 		return nil, fmt.Errorf("load Redis: %w", err)
 	}
 
-	// A load can't tell a new view from one that an old snapshot has brought back. The demo knows that it is new.
+	// A load can't distinguish a new view from one restored from an old snapshot, but the demo knows that it is
+	// new.
 	if len(result.Untaken) == 0 {
 		return nil, fmt.Errorf("the load did not report the view that was counted during the halt: %+v", result)
 	}
@@ -48,7 +49,7 @@ func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
 	}
 
 	loaded := result.Tables[0].Created + result.Tables[0].Replaced
-	s.board.tell("%d keys are LOADED from the database, and the job resumes", loaded)
+	s.board.log("%d keys are LOADED from the database, and the job resumes", loaded)
 	if _, err := s.awaitStatus(ctx, "flush the changes after the load", isDrained); err != nil {
 		return nil, err
 	}
@@ -73,10 +74,10 @@ func (s *show) emptyAndLoad(ctx context.Context) (*Reload, error) {
 
 // causeHalt empties the embedded Redis, writes one field of a record, and waits until the job halts. Without the
 // halt, the other columns of the record's row would become NULL.
-func (s *show) causeHalt(ctx context.Context, id string) error {
+func (s *scenario) causeHalt(ctx context.Context, id string) error {
 	s.board.change(func() { s.board.emptied = true })
-	s.embedded.server.FlushAll() // this is no command on a connection, so it can't reach a real server
-	s.board.tell("Redis is EMPTIED, and the writer recreates a key with one field")
+	s.embedded.server.FlushAll() // a direct method call, so it can't reach a real server
+	s.board.log("Redis is EMPTIED, and the writer recreates a key with one field")
 	column := s.data.columns[0]
 	if err := s.writer.producer.Set(ctx, dataKey(s.job, id), column.Name, change(column.Type, "new", 1)); err != nil {
 		return fmt.Errorf("write to the emptied Redis: %w", err)
@@ -84,7 +85,7 @@ func (s *show) causeHalt(ctx context.Context, id string) error {
 
 	_, err := s.awaitStatus(ctx, "detect that Redis was emptied", func(status flush.Status) bool { return status.Emptied != nil })
 	if err == nil {
-		s.board.tell("the job detects the data loss and HALTS without changing any rows")
+		s.board.log("the job detects the data loss and HALTS without changing any rows")
 	}
 
 	return err

@@ -11,29 +11,29 @@ import (
 
 // A screen shows the progress. On a terminal, it redraws a frame; otherwise it prints a line for each event.
 type screen struct {
-	show   *show
-	drawn  int  // lines of the last frame
-	told   int  // number of printed news
-	silent bool // the news has said that Redis does not answer
+	scenario *scenario
+	drawn    int  // lines of the last frame
+	printed  int  // number of messages printed
+	inOutage bool // the current outage has been reported
 }
 
-func newScreen(s *show) *screen { return &screen{show: s} }
+func newScreen(s *scenario) *screen { return &screen{scenario: s} }
 
-// A reading is the state of Redis and the database at one moment.
-type reading struct {
-	dirty  int           // keys with unflushed changes
-	oldest time.Duration // age of the first unflushed change
-	rows   int
-	views  int64         // in the database
-	left   time.Duration // of the active worker's lease
-	err    error         // why dirty, oldest and left are unknown
-	silent time.Duration // since the last answer of Redis
+// A snapshot is the state of Redis and the database at one moment.
+type snapshot struct {
+	dirty    int           // keys with unflushed changes
+	oldest   time.Duration // age of the first unflushed change
+	rows     int
+	views    int64         // in the database
+	left     time.Duration // remaining TTL of the active worker's lease
+	err      error         // why dirty, oldest and left are unknown
+	downtime time.Duration // time since Redis last responded
 }
 
-// run draws until ctx ends, and then a last time.
+// run draws until ctx is canceled, and then once more.
 func (s *screen) run(ctx context.Context) {
-	draw := s.printNews
-	if s.show.options.Live {
+	draw := s.printMessages
+	if s.scenario.options.Live {
 		draw = s.redraw
 	}
 
@@ -52,98 +52,99 @@ func (s *screen) run(ctx context.Context) {
 	}
 }
 
-// read asks Redis and the database. Values that can't be read stay zero.
-func (s *screen) read() reading {
+// read queries Redis and the database. Values that can't be read are left zero.
+func (s *screen) read() snapshot {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 
-	var r reading
-	r.rows, _ = s.show.countRows(ctx, s.show.mapping.Table) // first, because a silent Redis uses up the time
-	r.views, _ = s.show.storedViews(ctx)
-	status, err := s.show.engine.Status(ctx)
+	var r snapshot
+	r.rows, _ = s.scenario.countRows(ctx, s.scenario.mapping.Table) // first, because an unresponsive Redis would use up the timeout
+	r.views, _ = s.scenario.storedViews(ctx)
+
+	status, err := s.scenario.engine.Status(ctx)
 	r.dirty, r.oldest, r.err = status.Dirty, status.Oldest, err
-	if lock, err := s.show.locks.Inspect(ctx, flush.LockName(s.show.job)); err == nil && lock.Held {
+	if lock, err := s.scenario.locks.Inspect(ctx, flush.LockName(s.scenario.job)); err == nil && lock.Held {
 		r.left = lock.Left
 	}
 
-	if silent, err := s.show.pulse.silence(); err != nil {
-		r.silent, r.err = silent, err
+	if downtime, err := s.scenario.heartbeat.downtime(); err != nil {
+		r.downtime, r.err = downtime, err
 	}
 
 	return r
 }
 
 func (s *screen) title() {
-	o := s.show.options
+	o := s.scenario.options
 	fmt.Fprintf(o.Screen, "lockkeeper demo: %d workers, one active at a time (lock TTL %s)\n", o.Workers, o.TTL)
-	fmt.Fprintf(o.Screen, "Redis: %s   database: %s\n", s.show.redis, s.show.dbPath)
-	if s.show.page != "" {
-		fmt.Fprintf(o.Screen, "Dashboard: %s\n", s.show.page)
+	fmt.Fprintf(o.Screen, "Redis: %s   database: %s\n", s.scenario.redis, s.scenario.dbPath)
+	if s.scenario.dashboardURL != "" {
+		fmt.Fprintf(o.Screen, "Dashboard: %s\n", s.scenario.dashboardURL)
 	}
 }
 
-// printNews prints the news since its last call. A Redis that stops answering, or answers again, is news too.
-func (s *screen) printNews() {
-	b := s.show.board
-	silent, err := s.show.pulse.silence()
+// printMessages prints the messages logged since the last call, including the start or end of a Redis outage.
+func (s *screen) printMessages() {
+	b := s.scenario.board
+	downtime, err := s.scenario.heartbeat.downtime()
 	switch {
-	case err != nil && !s.silent:
-		b.tell("%s", s.trouble(reading{silent: silent, err: err}))
-	case err == nil && s.silent:
-		b.tell("%s is responding again", s.show.redisName())
+	case err != nil && !s.inOutage:
+		b.log("%s", s.describeOutage(snapshot{downtime: downtime, err: err}))
+	case err == nil && s.inOutage:
+		b.log("%s is responding again", s.scenario.redisName())
 	}
 
-	s.silent = err != nil
+	s.inOutage = err != nil
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	for ; s.told < len(b.news); s.told++ {
-		fmt.Fprintln(s.show.options.Screen, b.news[s.told])
+	for ; s.printed < len(b.messages); s.printed++ {
+		fmt.Fprintln(s.scenario.options.Screen, b.messages[s.printed])
 	}
 }
 
 // redraw reads the state, and draws a frame with it.
 func (s *screen) redraw() {
 	r := s.read()
-	s.show.board.mu.Lock()
-	defer s.show.board.mu.Unlock()
+	s.scenario.board.mu.Lock()
+	defer s.scenario.board.mu.Unlock()
 
 	s.frame(r)
 }
 
-// trouble describes why the state of Redis is unknown.
-func (s *screen) trouble(r reading) string {
-	if r.silent == 0 {
-		return fmt.Sprintf("%s did not report the backlog (%v)", s.show.redisName(), r.err)
+// describeOutage explains why the state of Redis is unknown.
+func (s *screen) describeOutage(r snapshot) string {
+	if r.downtime == 0 {
+		return fmt.Sprintf("%s did not report the backlog (%v)", s.scenario.redisName(), r.err)
 	}
 
-	return fmt.Sprintf("%s has been UNRESPONSIVE for %.1f s (%v)", s.show.redisName(), r.silent.Seconds(), r.err)
+	return fmt.Sprintf("%s has been UNRESPONSIVE for %.1f s (%v)", s.scenario.redisName(), r.downtime.Seconds(), r.err)
 }
 
-// newsShown is the number of news lines in a frame.
-const newsShown = 8
+// maxMessages is the number of message lines in a frame.
+const maxMessages = 8
 
 // frame moves the cursor to the beginning of the last frame, and draws over it.
-func (s *screen) frame(r reading) {
+func (s *screen) frame(r snapshot) {
 	lines := s.lines(r)
 	var out strings.Builder
 	if s.drawn > 0 {
 		fmt.Fprintf(&out, "\x1b[%dA", s.drawn)
 	}
 
-	width := max(20, s.show.options.Width()-1)
+	width := max(20, s.scenario.options.Width()-1)
 	for _, line := range lines {
-		out.WriteString("\r\x1b[K" + s.paint(cut(line, width)) + "\n")
+		out.WriteString("\r\x1b[K" + s.paint(truncate(line, width)) + "\n")
 	}
 
 	s.drawn = len(lines)
-	_, _ = s.show.options.Screen.Write([]byte(out.String())) // the demo goes on without its terminal
+	_, _ = s.scenario.options.Screen.Write([]byte(out.String())) // the demo continues even without its terminal
 }
 
-func (s *screen) lines(r reading) []string {
-	b := s.show.board
-	total := s.show.options.Seconds
+func (s *screen) lines(r snapshot) []string {
+	b := s.scenario.board
+	total := s.scenario.options.Seconds
 	lines := []string{
 		"",
 		fmt.Sprintf("  %5.1f s of %.0f s", min(time.Since(b.start).Seconds(), 9999), total),
@@ -153,34 +154,34 @@ func (s *screen) lines(r reading) []string {
 		lines = append(lines, s.worker(name, b.workers[name], r))
 	}
 
-	writer := s.show.writer
+	writer := s.scenario.writer
 	backlog := fmt.Sprintf("%d dirty keys, oldest pending change %.2f s", r.dirty, r.oldest.Seconds())
 	if r.err != nil {
-		backlog = "unknown: " + s.trouble(r)
+		backlog = "unknown: " + s.describeOutage(r)
 	}
 
 	lines = append(lines, "",
 		"  backlog    "+backlog,
 		fmt.Sprintf("  writer     %d sets, %d deletes", writer.sets.Load(), writer.deletes.Load()),
 		fmt.Sprintf("  database   %d rows, %d upserts, %d deletes in %d batches", r.rows, b.flushed.Upserts, b.flushed.Deletes, b.batches),
-		fmt.Sprintf("  views      %d counted, %d in the database", s.show.views.counted.Load(), r.views),
+		fmt.Sprintf("  views      %d counted, %d in the database", s.scenario.views.counted.Load(), r.views),
 		fmt.Sprintf("  takeovers  %s", gaps(b.takeover)),
 		fmt.Sprintf("  refused    stale writes: %d", b.refused),
 		"",
 	)
-	news := b.news[max(0, len(b.news)-newsShown):]
-	lines = append(lines, news...)
-	for range newsShown - len(news) {
+	messages := b.messages[max(0, len(b.messages)-maxMessages):]
+	lines = append(lines, messages...)
+	for range maxMessages - len(messages) {
 		lines = append(lines, "")
 	}
 
 	return lines
 }
 
-func (s *screen) worker(name string, w *role, r reading) string {
-	line := fmt.Sprintf("  %-10s %-12s for %5.1f s", name, w.what, time.Since(w.since).Seconds())
-	if w.what == "active" && r.err == nil {
-		line += fmt.Sprintf("   epoch %d   lease %.1f s left of %s", w.epoch, r.left.Seconds(), s.show.options.TTL)
+func (s *screen) worker(name string, w *workerState, r snapshot) string {
+	line := fmt.Sprintf("  %-10s %-12s for %5.1f s", name, w.state, time.Since(w.since).Seconds())
+	if w.state == "active" && r.err == nil {
+		line += fmt.Sprintf("   epoch %d   lease %.1f s left of %s", w.epoch, r.left.Seconds(), s.scenario.options.TTL)
 	}
 
 	return line
@@ -199,8 +200,8 @@ func gaps(takeovers []Takeover) string {
 	return fmt.Sprintf("%d (no active worker for: %s)", len(takeovers), strings.Join(parts, ", "))
 }
 
-// cut cuts a line to the width of the terminal. A wrapped line would break the redrawing.
-func cut(line string, width int) string {
+// truncate shortens a line to the terminal's width, because wrapping would break redrawing.
+func truncate(line string, width int) string {
 	runes := []rune(line)
 	if len(runes) <= width {
 		return line
@@ -209,11 +210,11 @@ func cut(line string, width int) string {
 	return string(runes[:width])
 }
 
-// paint colours lines with important words.
+// paint colors lines that contain certain keywords.
 func (s *screen) paint(line string) string {
 	color := ""
 	switch {
-	case !s.show.options.Color:
+	case !s.scenario.options.Color:
 	case strings.Contains(line, "REFUSED"), strings.Contains(line, "UNRESPONSIVE"), strings.Contains(line, "KILLED"),
 		strings.Contains(line, "EMPTIED"), strings.Contains(line, " killed  "):
 		color = "\x1b[31m"

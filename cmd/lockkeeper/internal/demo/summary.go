@@ -8,7 +8,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
-// A Summary is the result of a show. --json prints it.
+// A Summary is the result of the demo, as printed by --json.
 type Summary struct {
 	OK       bool    `json:"ok"`
 	Seconds  float64 `json:"seconds"`
@@ -50,21 +50,20 @@ func (s *Summary) failf(bad bool, format string, args ...any) {
 	}
 }
 
-// left adds files or keys that the demo has not deleted.
-func (s *Summary) left(format string, args ...any) {
+// addKept records files or keys that the demo has not deleted.
+func (s *Summary) addKept(format string, args ...any) {
 	s.kept = append(s.kept, fmt.Sprintf(format, args...))
 }
 
-// finish fills in all counts, and decides whether the show has succeeded. If the show has ended early, the
-// summary already has the reason.
-func (s *Summary) finish(show *show, c *Comparison, ended bool) {
-	b := show.board
+// finish fills in the counts and sets OK. If the demo ended early, the summary must already contain the reason.
+func (s *Summary) finish(sc *scenario, c *Comparison, ended bool) {
+	b := sc.board
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
 	s.Seconds = float64(time.Since(b.start).Milliseconds()) / 1000 // three decimals
-	s.Written.Sets, s.Written.Deletes = show.writer.sets.Load(), show.writer.deletes.Load()
-	s.Written.Retries = show.writer.errors.Load()
+	s.Written.Sets, s.Written.Deletes = sc.writer.sets.Load(), sc.writer.deletes.Load()
+	s.Written.Retries = sc.writer.errors.Load()
 	s.Flushed, s.Batches = b.flushed, b.batches
 	s.Takeovers, s.Refused = b.takeover, b.refused
 	if ended {
@@ -75,8 +74,8 @@ func (s *Summary) finish(show *show, c *Comparison, ended bool) {
 		s.Compared, s.compared = *c, true
 		s.failf(c.Differences > 0, "%d differences between Redis and the database", c.Differences)
 		s.failf(c.Keys == 0, "there were no keys to compare")
-		lost := show.data.restore && c.Keys != len(show.data.records)
-		s.failf(lost, "found %d of %d input records at the end", c.Keys, len(show.data.records))
+		lost := sc.data.restore && c.Keys != len(sc.data.records)
+		s.failf(lost, "found %d of %d input records at the end", c.Keys, len(sc.data.records))
 	}
 
 	if r := s.Reloaded; r != nil {

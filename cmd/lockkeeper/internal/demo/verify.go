@@ -55,7 +55,7 @@ func compare(ctx context.Context, rdb redis.UniversalClient, db *sql.DB, job str
 		}
 
 		id := strings.TrimPrefix(key, dataKey(job, ""))
-		c.one(id, fields, rows[id], m)
+		c.compareKey(id, fields, rows[id], m)
 		delete(rows, id)
 	}
 
@@ -67,8 +67,8 @@ func compare(ctx context.Context, rdb redis.UniversalClient, db *sql.DB, job str
 	return c, nil
 }
 
-// one compares a key with its row.
-func (c *Comparison) one(id string, fields map[string]string, row map[string]string, m *flush.Mapping) {
+// compareKey compares a Redis key with its row.
+func (c *Comparison) compareKey(id string, fields map[string]string, row map[string]string, m *flush.Mapping) {
 	if row == nil {
 		c.differ("key %s has no row", id)
 		return
@@ -95,7 +95,6 @@ func readRows(ctx context.Context, db *sql.DB, m *flush.Mapping) (map[string]map
 	if err != nil {
 		return nil, err
 	}
-
 	defer func() { _ = rows.Close() }()
 
 	out := make(map[string]map[string]string)
@@ -123,7 +122,7 @@ func readRows(ctx context.Context, db *sql.DB, m *flush.Mapping) (map[string]map
 	return out, rows.Err()
 }
 
-// asText returns a column's value in the form in which the writer writes it.
+// asText formats a column value the way the writer does.
 func asText(t flush.Type, value any) string {
 	switch v := value.(type) {
 	case int64:
@@ -141,7 +140,7 @@ func asText(t flush.Type, value any) string {
 	return fmt.Sprint(value)
 }
 
-// canonical returns the text of Redis in the form of asText: 3.0 becomes 3, and the 1 of a loaded bool becomes true.
+// canonical normalizes a Redis value to match asText: 3.0 becomes 3, and a loaded boolean's 1 becomes true.
 func canonical(t flush.Type, text string) string {
 	if t == flush.Bool && (text == "0" || text == "1") {
 		return strconv.FormatBool(text == "1")

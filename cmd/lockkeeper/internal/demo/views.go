@@ -19,7 +19,7 @@ const (
 	pages      = 10
 )
 
-// viewsMapping takes the counts of one hash, and adds them to the rows.
+// viewsMapping returns a mapping that consumes the deltas in one hash and adds them to the rows.
 func viewsMapping(job string) flush.Mapping {
 	return flush.Mapping{
 		Keys: dataPrefix + "views:{{" + job + "}}", Each: &flush.Each{Name: "page_{id}"}, Take: true, Table: viewsTable, Create: true,
@@ -33,7 +33,7 @@ var luaFiles embed.FS
 
 var countView = script.Text(luaFiles, "count_view")
 
-// A viewCounter counts views of pages in Redis, without marks.
+// A viewCounter counts page views in Redis without marking keys as dirty.
 type viewCounter struct {
 	conn    lockkeeper.Conn
 	job     string
@@ -41,9 +41,9 @@ type viewCounter struct {
 	err     error // why run has ended early
 }
 
-// run counts views until the context enough ends. Its parent ctx also ends the view that is on its way.
-func (v *viewCounter) run(ctx, enough context.Context) {
-	for ; v.err == nil && enough.Err() == nil; pause(enough, 20*time.Millisecond) {
+// run counts views until writing is canceled. Canceling its parent, ctx, also aborts the in-flight request.
+func (v *viewCounter) run(ctx, writing context.Context) {
+	for ; v.err == nil && writing.Err() == nil; pause(writing, 20*time.Millisecond) {
 		v.err = v.countOne(ctx)
 	}
 }
@@ -71,7 +71,7 @@ func (v *viewCounter) countOne(ctx context.Context) error {
 type Views struct {
 	Counted int64  `json:"counted"`
 	Stored  int64  `json:"stored"`
-	Skipped string `json:"skipped,omitempty"` // why this Redis can't have the counter; then nothing was compared
+	Skipped string `json:"skipped,omitempty"` // why the counter can't run on this Redis; if set, nothing was compared
 }
 
 func (v *Views) String() string {
@@ -85,14 +85,14 @@ func (v *Views) String() string {
 	return fmt.Sprintf("%d counted in Redis, %d in the database: none lost or duplicated", v.Counted, v.Stored)
 }
 
-func (s *stage) storedViews(ctx context.Context) (n int64, err error) {
+func (s *environment) storedViews(ctx context.Context) (n int64, err error) {
 	err = s.db.QueryRowContext(ctx, "SELECT coalesce(sum(views), 0) FROM "+viewsTable).Scan(&n)
 	return n, err
 }
 
-// compareViews waits until the workers have taken all views, and adds up the rows. A server that may evict any key,
-// or a user without the rights, keeps the counter from starting; the rest of the show still counts there.
-func (s *show) compareViews(ctx context.Context) (*Views, error) {
+// compareViews waits for the workers to consume all views, and sums the rows. If the server may evict any key or
+// the user lacks permissions, the counter can't start. The comparison is then skipped without failing the demo.
+func (s *scenario) compareViews(ctx context.Context) (*Views, error) {
 	if err := s.views.err; rights.Refused(err) {
 		return &Views{Skipped: err.Error()}, nil
 	} else if err != nil {
@@ -101,7 +101,7 @@ func (s *show) compareViews(ctx context.Context) (*Views, error) {
 
 	var stored int64
 	status, err := s.awaitStatus(ctx, "write a view", func(status flush.Status) bool {
-		stored, _ = s.storedViews(ctx) // the next look tries again
+		stored, _ = s.storedViews(ctx) // retried by the next poll
 		return stored > 0 || len(status.Pauses) > 0
 	})
 	if err != nil {
@@ -115,7 +115,7 @@ func (s *show) compareViews(ctx context.Context) (*Views, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 
-	for err := s.engine.AwaitScans(ctx); err != nil; err = s.engine.AwaitScans(ctx) { // Redis or a worker may be away for a moment
+	for err := s.engine.AwaitScans(ctx); err != nil; err = s.engine.AwaitScans(ctx) { // Redis or a worker may be briefly unavailable
 		if pause(ctx, 100*time.Millisecond); ctx.Err() != nil {
 			return nil, fmt.Errorf("the workers did not write the last views: %w", err)
 		}

@@ -30,14 +30,14 @@ type assignment struct {
 
 // Commands to a worker.
 const (
-	// cmdFreeze makes the worker wait after it has read the next batch, so that the parent can stop the
-	// process there. A moment later, the worker could have SQLite's write lock, and would block all others.
-	// From this command on, the worker ignores the loss of its lease.
+	// cmdFreeze makes the worker block after reading its next batch, so that the parent can suspend it there. Any
+	// later, it might hold SQLite's write lock and block the other workers. It also makes the worker ignore the
+	// loss of its lease.
 	cmdFreeze = "freeze"
-	// cmdGoOn ends the wait.
-	cmdGoOn = "go on"
-	// cmdNeverMind revokes cmdFreeze.
-	cmdNeverMind = "never mind"
+	// cmdResume unblocks the worker.
+	cmdResume = "go on"
+	// cmdCancelFreeze undoes cmdFreeze.
+	cmdCancelFreeze = "never mind"
 )
 
 // An event is one line on a worker's standard output.
@@ -54,11 +54,11 @@ const (
 	active    = "active"    // the worker has claimed the job
 	wrote     = "wrote"     // a batch is in the database, and acknowledged
 	freezing  = "freezing"  // the worker has read a batch, and waits to be stopped
-	refused   = "refused"   // the database has refused the worker's write
+	refused   = "refused"   // the database rejected the worker's write
 	endedTerm = "ended"     // the worker is no longer active
 )
 
-// runWorker runs a worker process until ctx or its standard input ends.
+// runWorker runs a worker until ctx is canceled or standard input is closed.
 func runWorker(ctx context.Context, app *cli.App) error {
 	lines := bufio.NewScanner(app.Stdin)
 	if !lines.Scan() {
@@ -70,20 +70,20 @@ func runWorker(ctx context.Context, app *cli.App) error {
 		return fmt.Errorf("demo worker: assignment: %w", err)
 	}
 
-	w := &worker{assignment: a, app: app, log: app.Log, out: json.NewEncoder(app.Stdout), goOn: make(chan struct{}, 1)}
+	w := &worker{assignment: a, app: app, log: app.Log, out: json.NewEncoder(app.Stdout), resumed: make(chan struct{}, 1)}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	go func() { // until the process ends, because a read of standard input can't be interrupted
+	go func() { // may run until the process exits, because reading standard input can't be interrupted
 		defer cancel()
 
 		for lines.Scan() {
 			switch lines.Text() {
 			case cmdFreeze:
 				w.frozen.Store(true)
-			case cmdGoOn:
+			case cmdResume:
 				w.release()
-			case cmdNeverMind:
+			case cmdCancelFreeze:
 				w.frozen.Store(false)
 				w.release()
 			}
@@ -94,30 +94,29 @@ func runWorker(ctx context.Context, app *cli.App) error {
 
 type worker struct {
 	assignment
-	app    *cli.App
-	log    *slog.Logger
-	goOn   chan struct{}
-	frozen atomic.Bool // from cmdFreeze to the refused write; the worker then ignores the loss of its lease
-	epoch  int64       // of the last term; only the engine uses it
+	app     *cli.App
+	log     *slog.Logger
+	resumed chan struct{}
+	frozen  atomic.Bool // set from cmdFreeze until the write is rejected; lease loss is ignored meanwhile
+	epoch   int64       // the latest epoch; only the engine accesses it
 
 	mu  sync.Mutex
 	out *json.Encoder
 }
 
-func (w *worker) tell(e event) {
+func (w *worker) emit(e event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	_ = w.out.Encode(e) // fails if the parent has ended; then this process soon ends too
+	_ = w.out.Encode(e) // fails if the parent has exited, in which case this process will too
 }
 
-// run stands by and works until ctx ends.
+// run runs the flush job, as the active worker or a standby, until ctx is canceled.
 func (w *worker) run(ctx context.Context) error {
 	db, dialect, err := store.Open(ctx, "sqlite:"+w.DB)
 	if err != nil {
 		return err
 	}
-
 	defer func() { _ = db.Close() }()
 
 	server, err := w.app.Connect()
@@ -135,7 +134,6 @@ func (w *worker) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-
 	defer func() {
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		defer cancel()
@@ -143,7 +141,7 @@ func (w *worker) run(ctx context.Context) error {
 		_ = locks.Close(closing) // otherwise the lock expires
 	}()
 
-	w.tell(event{Kind: standsBy})
+	w.emit(event{Kind: standsBy})
 	if err := engine.Run(ctx, locks); ctx.Err() == nil {
 		return err
 	}
@@ -168,55 +166,55 @@ func (w *worker) engine(ctx context.Context, conn lockkeeper.Conn, db *sql.DB, d
 		Trace: flush.Trace{
 			Began: func(epoch int64) {
 				w.epoch = epoch
-				w.tell(event{Kind: active, Epoch: epoch})
+				w.emit(event{Kind: active, Epoch: epoch})
 			},
 			Read: func(marks int) {
-				if marks > 0 { // other batches may have nothing that the database could refuse
-					w.freezeIfTold(ctx)
+				if marks > 0 { // other batches may contain nothing for the database to reject
+					w.freezeIfRequested(ctx)
 				}
 			},
 			Wrote: func(s flush.Stats) {
 				if s != (flush.Stats{}) {
-					w.tell(event{Kind: wrote, Stats: s})
+					w.emit(event{Kind: wrote, Stats: s})
 				}
 			},
-			Ended: func(err error) { w.ended(ctx, err) },
+			Ended: func(err error) { w.reportEnd(ctx, err) },
 		},
 	})
 }
 
-// release ends the wait of freezeIfTold.
+// release unblocks freezeIfRequested.
 func (w *worker) release() {
 	select {
-	case w.goOn <- struct{}{}:
+	case w.resumed <- struct{}{}:
 	default:
 	}
 }
 
-// freezeIfTold runs between reading a batch and writing it. After cmdFreeze it waits there: the parent stops
-// the process, and continues it after the lease has expired.
-func (w *worker) freezeIfTold(ctx context.Context) {
+// freezeIfRequested runs between reading a batch and writing it. After cmdFreeze, it blocks so that the parent can
+// suspend the process until its lease has expired.
+func (w *worker) freezeIfRequested(ctx context.Context) {
 	if !w.frozen.Load() {
 		return
 	}
 
 	select { // drop a release that came before this wait
-	case <-w.goOn:
+	case <-w.resumed:
 	default:
 	}
 
-	w.tell(event{Kind: freezing})
+	w.emit(event{Kind: freezing})
 	select {
-	case <-w.goOn:
+	case <-w.resumed:
 	case <-ctx.Done():
 	}
 }
 
-// ended tells why a term is over.
-func (w *worker) ended(ctx context.Context, err error) {
+// reportEnd reports why the worker is no longer active.
+func (w *worker) reportEnd(ctx context.Context, err error) {
 	if errors.Is(err, sqlfence.ErrFenced) {
 		w.frozen.Store(false)
-		w.tell(event{Kind: refused, Epoch: w.epoch, Error: err.Error()})
+		w.emit(event{Kind: refused, Epoch: w.epoch, Error: err.Error()})
 	}
 
 	why := fmt.Sprint(err)
@@ -224,18 +222,18 @@ func (w *worker) ended(ctx context.Context, err error) {
 		why = "shutdown requested"
 	}
 
-	w.tell(event{Kind: endedTerm, Epoch: w.epoch, Error: why})
-	w.tell(event{Kind: standsBy})
+	w.emit(event{Kind: endedTerm, Epoch: w.epoch, Error: why})
+	w.emit(event{Kind: standsBy})
 }
 
-// A frozenSink writes the batch of a frozen worker even if the lease is lost, as with a wrong clock. So the
-// database has to refuse the batch.
+// A frozenSink writes a frozen worker's batch even after the lease is lost, as a worker with a faulty clock would.
+// It is then up to the database to reject the batch.
 type frozenSink struct {
 	*flush.SQL
 	worker *worker
 }
 
-// Claim returns a term with this Write.
+// Claim returns a term whose Write ignores cancellation while the worker is frozen.
 func (s *frozenSink) Claim(ctx context.Context, job string, holder sqlfence.Holder) (flush.Term, error) {
 	term, err := s.SQL.Claim(ctx, job, holder)
 	return &frozenTerm{term, s.worker}, err

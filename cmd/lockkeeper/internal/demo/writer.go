@@ -9,12 +9,12 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush"
 )
 
-// A writer changes, creates and deletes keys all the time with a flush.Producer, as an application does.
+// A writer simulates an application by continuously creating, updating and deleting keys through a flush.Producer.
 type writer struct {
 	producer *flush.Producer
 	job      string
 	data     *dataset
-	exists   []bool // by record: whether its key exists
+	exists   []bool // whether each record's key exists
 	rate     int
 
 	sets    atomic.Int64
@@ -26,22 +26,22 @@ func newWriter(p *flush.Producer, job string, d *dataset, rate int) *writer {
 	return &writer{producer: p, job: job, data: d, exists: make([]bool, len(d.records)), rate: rate}
 }
 
-// run first creates all records as fast as it can. Since that can take long, it also makes some changes in
-// between. Then it makes changes at its rate until the context enough ends. If the dataset has to be
-// restored, run then writes all records again, unless ctx, the parent of enough, has ended too.
-func (w *writer) run(ctx, enough context.Context) {
+// run creates all records as fast as possible, interleaving some updates because that can take a while. It then
+// makes changes at the configured rate until writing is canceled. Finally, if the dataset must be restored, it
+// rewrites every record, unless the parent context ctx is also canceled.
+func (w *writer) run(ctx, writing context.Context) {
 	for i := range w.data.records {
-		if enough.Err() != nil {
+		if writing.Err() != nil {
 			break
 		}
 
-		w.create(enough, i)
+		w.create(writing, i)
 		if i%4 == 3 {
-			w.one(enough, rand.IntN(i), i)
+			w.mutate(writing, rand.IntN(i), i)
 		}
 	}
 
-	w.churn(enough)
+	w.churn(writing)
 	if !w.data.restore {
 		return
 	}
@@ -69,13 +69,13 @@ func (w *writer) churn(ctx context.Context) {
 
 		for due := int(time.Since(start).Seconds() * float64(w.rate)); done < due && ctx.Err() == nil; done++ {
 			n++
-			w.one(ctx, rand.IntN(len(w.data.records)), n)
+			w.mutate(ctx, rand.IntN(len(w.data.records)), n)
 		}
 	}
 }
 
-// one makes a random change to a record.
-func (w *writer) one(ctx context.Context, i, n int) {
+// mutate makes a random change to a record.
+func (w *writer) mutate(ctx context.Context, i, n int) {
 	switch {
 	case !w.exists[i]:
 		w.create(ctx, i)
@@ -84,7 +84,7 @@ func (w *writer) one(ctx context.Context, i, n int) {
 	default:
 		c := w.data.columns[rand.IntN(len(w.data.columns))]
 		value := change(c.Type, w.data.records[i].fields[c.Name], n)
-		w.until(ctx, &w.sets, func() error { return w.producer.Set(ctx, w.key(i), c.Name, value) })
+		w.retry(ctx, &w.sets, func() error { return w.producer.Set(ctx, w.key(i), c.Name, value) })
 	}
 }
 
@@ -95,19 +95,19 @@ func (w *writer) create(ctx context.Context, i int) {
 		args = append(args, name, value)
 	}
 
-	if w.until(ctx, &w.sets, func() error { return w.producer.Set(ctx, w.key(i), args...) }) {
+	if w.retry(ctx, &w.sets, func() error { return w.producer.Set(ctx, w.key(i), args...) }) {
 		w.exists[i] = true
 	}
 }
 
 func (w *writer) remove(ctx context.Context, i int) {
-	if w.until(ctx, &w.deletes, func() error { return w.producer.Delete(ctx, w.key(i)) }) {
+	if w.retry(ctx, &w.deletes, func() error { return w.producer.Delete(ctx, w.key(i)) }) {
 		w.exists[i] = false
 	}
 }
 
-// until repeats a write until it succeeds, and counts it. Writing twice is harmless.
-func (w *writer) until(ctx context.Context, count *atomic.Int64, write func() error) bool {
+// retry repeats an idempotent write until it succeeds, and counts it. It returns false if ctx is canceled first.
+func (w *writer) retry(ctx context.Context, count *atomic.Int64, write func() error) bool {
 	for ctx.Err() == nil {
 		if write() == nil {
 			count.Add(1)

@@ -74,7 +74,7 @@ func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.F
 	case err == nil:
 		return c.Printf("%s\n", done)
 	case errors.As(err, &refusal):
-		return c.refused(ctx, refusal, fence, all)
+		return c.explainRefusal(ctx, refusal, fence, all)
 	case errors.As(err, new(*operate.UnconfirmedError)):
 		return err
 	case errors.As(err, &unsure):
@@ -84,16 +84,16 @@ func (c *console) breakLock(ctx context.Context, name string, fence lockkeeper.F
 	return c.explain(ctx, err)
 }
 
-// refused adds the remedy to the refusal to break a lock.
-func (c *console) refused(ctx context.Context, r *operate.Refusal, fence lockkeeper.Fence, all bool) error {
+// explainRefusal adds a suggested fix to the error for a lock that was not broken.
+func (c *console) explainRefusal(ctx context.Context, r *operate.Refusal, fence lockkeeper.Fence, all bool) error {
 	q := r.Lock
 	switch {
 	case !q.Held:
-		if meant := c.meantLock(ctx, q); meant != "" {
+		if meant := c.intendedLock(ctx, q); meant != "" {
 			return fmt.Errorf("%s is free, but a lock that ls displays under that name is held: %s", text.QuoteName(q.Name), c.commandFor("break", meant))
 		}
 
-		if hint := c.foreignNamesake(ctx, q); hint != "" {
+		if hint := c.foreignKeyHint(ctx, q); hint != "" {
 			return fmt.Errorf("%w; %s", r, hint)
 		}
 
@@ -113,7 +113,7 @@ func (c *console) refused(ctx context.Context, r *operate.Refusal, fence lockkee
 	return r
 }
 
-// remedy returns the command to use in place of one with a missing or wrong fence. It returns "" if the fence was right.
+// remedy suggests the correct command if the fencing token was missing or wrong, and otherwise returns "".
 func (c *console) remedy(q *lockkeeper.Queue, fence lockkeeper.Fence, all bool) string {
 	holds := monitor.Holds(q)
 	_, found := monitor.FindHold(q, fence)

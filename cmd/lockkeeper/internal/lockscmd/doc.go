@@ -1,2 +1,2 @@
-// Package lockscmd has the commands about locks: ls, show, watch and break.
+// Package lockscmd implements the commands that inspect and break locks: ls, show, watch and break.
 package lockscmd

@@ -13,14 +13,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// foreignFlag makes a command look at the locks of other libraries, whose names are whole keys.
+// foreignFlag selects other libraries' locks, which are named by their full Redis keys.
 const foreignFlag = "foreign"
 
 func addForeignFlag(c *cobra.Command) {
 	c.Flags().Bool(foreignFlag, false, "inspect other libraries' locks, named by their full Redis keys")
 }
 
-// commandFor returns the command line of a verb for a lock, with --foreign if this command has it.
+// commandFor is like lockCommand, but preserves --foreign.
 func (c *console) commandFor(verb, name string) string {
 	if c.isForeign {
 		return c.lockCommand(verb, name, "--"+foreignFlag)
@@ -39,8 +39,8 @@ func newSearch(pattern string) *foreign.Search {
 	return &foreign.Search{Pattern: pattern, AnyKey: foreign.HasLiteralPrefix(pattern)}
 }
 
-// remarkOnSearch says which locks a list of --foreign may lack.
-func (c *console) remarkOnSearch(s *foreign.Search, asJSON bool) {
+// printSearchNotes explains which locks ls --foreign may have missed.
+func (c *console) printSearchNotes(s *foreign.Search, asJSON bool) {
 	for _, note := range s.Notes() {
 		c.Remark("%s", note)
 	}
@@ -51,9 +51,9 @@ func (c *console) remarkOnSearch(s *foreign.Search, asJSON bool) {
 	}
 }
 
-// foreignNamesake returns a hint if a lock is free, but another library holds the key that is spelled like its name.
+// foreignKeyHint returns a hint if the lock is free but another library holds a Redis key with the same name.
 // Otherwise it returns "".
-func (c *console) foreignNamesake(ctx context.Context, q *lockkeeper.Queue) string {
+func (c *console) foreignKeyHint(ctx context.Context, q *lockkeeper.Queue) string {
 	if q.Held || c.isForeign || c.Prefix == "" {
 		return ""
 	}
@@ -67,7 +67,7 @@ func (c *console) foreignNamesake(ctx context.Context, q *lockkeeper.Queue) stri
 		monitor.HolderLabel(holder), text.QuoteName(q.Name), c.lockCommand("show", q.Name, "--"+foreignFlag))
 }
 
-// refuseForeignBreak is break --foreign, which changes nothing.
+// refuseForeignBreak implements break --foreign, which only explains why it changes nothing.
 func (c *console) refuseForeignBreak(ctx context.Context, key string) error {
 	q, err := c.queue(ctx, key, 0)
 	if err != nil {
@@ -75,13 +75,13 @@ func (c *console) refuseForeignBreak(ctx context.Context, key string) error {
 	}
 
 	if refusal := operate.RefuseUnbreakable(&q); refusal != nil {
-		return c.refused(ctx, refusal, 0, false)
+		return c.explainRefusal(ctx, refusal, 0, false)
 	}
 
 	return fmt.Errorf("nothing was broken: %s is a Lockkeeper lock; omit --%s and use the lock name without its prefix", text.QuoteName(key), foreignFlag)
 }
 
-// foreignHolder returns the error for a key that another program has set, with the commands that help.
+// foreignHolder returns the error for another program's key, with commands to inspect and delete it.
 func (c *console) foreignHolder(ctx context.Context, r *operate.Refusal) error {
 	left := "has no TTL and never expires"
 	if r.Lock.Left >= 0 {

@@ -220,7 +220,7 @@ func TestWatchScreenOfSeveralHolders(t *testing.T) {
 			screen:  &cli.Screen{Out: io.Discard, Live: true, Size: func() (int, int) { return 80, height }},
 			now:     func() time.Time { return sharedAt },
 		}
-		require.NoError(t, w.took(slices.Clone(locks), nil))
+		require.NoError(t, w.handlePoll(slices.Clone(locks), nil))
 		if lines := w.lines(); len(lines) >= height || !strings.HasPrefix(lines[len(lines)-1], want) {
 			t.Errorf("%d lines:\n%s", height, strings.Join(lines, "\n"))
 		}

@@ -19,26 +19,25 @@ import (
 )
 
 const (
-	// maxSorted is how many locks ls always sorts. More locks are printed as they arrive, so that they
-	// need no memory.
+	// maxSorted is the most locks that ls sorts by default. Longer lists are streamed to bound memory use.
 	maxSorted = 5000
 
-	// maxTogether is how many unsorted locks are printed at a time.
-	maxTogether = 100
+	// streamBatchSize is how many locks are printed at a time while streaming.
+	streamBatchSize = 100
 
-	// maxRun is how many locks are sorted at a time if all must be sorted.
+	// maxRun is the size of each sorted run when sorting is required.
 	maxRun = 50_000
 )
 
-// A lockList prints locks, some at a time.
+// A lockList prints locks in batches.
 type lockList struct {
 	out     *bufio.Writer
 	table   lockTable
 	asJSON  bool
 	inOrder bool               // sorts even more than maxSorted locks
 	locks   []lockkeeper.Queue // not printed yet
-	sorter  lockSorter         // has the locks before them
-	before  string             // the text before the next lock in JSON
+	sorter  lockSorter         // holds the earlier locks
+	before  string             // the JSON separator to print before the next lock
 }
 
 func newLockList(w io.Writer, screen *cli.Screen, order string, asJSON, inOrder bool) *lockList {
@@ -51,7 +50,7 @@ func (l *lockList) add(q lockkeeper.Queue) error {
 	switch n := len(l.locks); {
 	case l.inOrder && n == maxRun:
 		err = l.sorter.add(l.locks)
-	case !l.inOrder && (n == maxSorted || n == maxTogether && l.table.isBegun()):
+	case !l.inOrder && (n == maxSorted || n == streamBatchSize && l.table.hasStarted()):
 		err = l.print(l.locks)
 	default:
 		l.locks = append(l.locks, q)
@@ -62,9 +61,9 @@ func (l *lockList) add(q lockkeeper.Queue) error {
 	return err
 }
 
-// finish prints the remaining locks, or none if there were no locks.
+// finish prints the remaining locks. If the table is empty, it prints the message none.
 func (l *lockList) finish(none string) error {
-	if !l.table.isBegun() {
+	if !l.table.hasStarted() {
 		slices.SortFunc(l.locks, l.sorter.compare)
 	}
 
@@ -96,14 +95,14 @@ func (l *lockList) finish(none string) error {
 		fmt.Fprintln(l.out, "[]")
 	case l.asJSON:
 		fmt.Fprintln(l.out, "\n]")
-	case !l.table.isBegun():
+	case !l.table.hasStarted():
 		fmt.Fprintln(l.out, none)
 	}
 
 	return l.out.Flush()
 }
 
-// print prints locks as a table, or as a part of a JSON array with a lock on each line.
+// print prints locks as table rows, or as JSON array elements with one per line.
 func (l *lockList) print(locks []lockkeeper.Queue) error {
 	if !l.asJSON {
 		if len(locks) > 0 {
@@ -126,14 +125,13 @@ func (l *lockList) print(locks []lockkeeper.Queue) error {
 	return l.out.Flush()
 }
 
-// The orders of ls.
+// Values of --sort.
 const (
 	sortName = "name"
 	sortAge  = "age"
 )
 
-// compareLocks returns an order. By age, locks of other programs come first if their age is
-// unknown.
+// compareLocks returns the comparison function for a sort order. By age, foreign locks of unknown age sort first.
 func compareLocks(order string) func(a, b lockkeeper.Queue) int {
 	return func(a, b lockkeeper.Queue) int {
 		if order == sortAge {
@@ -148,27 +146,26 @@ func compareLocks(order string) func(a, b lockkeeper.Queue) int {
 
 // heldSince returns when the oldest hold of a lock began.
 func heldSince(q *lockkeeper.Queue) time.Time {
-	if len(q.Holds) == 0 { // a mutex needs no allocation, and there may be millions
+	if len(q.Holds) == 0 { // avoid allocating for mutexes, of which there may be millions
 		return q.Holder.Since
 	}
 
 	return monitor.OldestHold(q).Holder.Since
 }
 
-// A lockSorter sorts any number of locks. It keeps most of them in sorted, compressed runs, since a
-// million locks would need 700 MB.
+// A lockSorter merge-sorts locks. It compresses its runs, because a million locks would otherwise take 700 MB.
 type lockSorter struct {
 	compare func(a, b lockkeeper.Queue) int
 	runs    []*lockRun
 }
 
-// A lockRun is a sorted run of locks, read from the first one on.
+// A lockRun is a sorted run of locks that is decoded sequentially.
 type lockRun struct {
 	first lockkeeper.Queue
 	rest  *gob.Decoder
 }
 
-// add sorts locks into a run. The caller keeps the slice.
+// add sorts locks and stores them as a new run. It doesn't retain the slice.
 func (s *lockSorter) add(locks []lockkeeper.Queue) error {
 	slices.SortFunc(locks, s.compare)
 	var packed bytes.Buffer
@@ -198,9 +195,9 @@ func (r *lockRun) next() error {
 	return r.rest.Decode(&r.first)
 }
 
-// take removes and returns the first locks in the order, at most so many.
-func (s *lockSorter) take(most int) (locks []lockkeeper.Queue, err error) {
-	for len(locks) < most && len(s.runs) > 0 {
+// take removes and returns up to limit locks in sorted order.
+func (s *lockSorter) take(limit int) (locks []lockkeeper.Queue, err error) {
+	for len(locks) < limit && len(s.runs) > 0 {
 		i := 0
 		for n, run := range s.runs {
 			if s.compare(run.first, s.runs[i].first) < 0 {

@@ -18,19 +18,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// Commands returns the commands about locks, whichever program has taken them.
+// Commands returns the ls, show, watch and break commands.
 func Commands() []cli.Command {
 	return []cli.Command{lsCommand, showCommand, watchCommand, breakCommand}
 }
 
-// A console is for the commands that look at locks, or break them.
+// A console holds the state of a command that inspects or breaks locks.
 type console struct {
 	*cli.Console
 	foreign   *foreign.Reader
-	isForeign bool // the command has --foreign
+	isForeign bool // --foreign is set
 }
 
-// onConsole connects to Redis and calls run. A signal also ends a request that Redis does not answer.
+// onConsole connects to Redis and calls run. A signal closes the connection, which aborts in-flight requests.
 func onConsole(a *cli.App, c *cobra.Command, run func(context.Context, *console) error) error {
 	return a.OnConsole(0, func(k *cli.Console) error {
 		stop := context.AfterFunc(c.Context(), k.Server.Close)
@@ -41,7 +41,7 @@ func onConsole(a *cli.App, c *cobra.Command, run func(context.Context, *console)
 	})
 }
 
-// queue reads one lock, with the first processes that wait for it.
+// queue reads a lock and up to maxWaiters of its waiters.
 func (c *console) queue(ctx context.Context, name string, maxWaiters int) (lockkeeper.Queue, error) {
 	if c.isForeign {
 		return c.foreign.Queue(ctx, name, maxWaiters)
@@ -78,12 +78,12 @@ func completeLock(a *cli.App) func(*cobra.Command, []string, string) ([]string, 
 	}
 }
 
-// explain returns the error with Redis's refusal, and names a missing right on keys.
+// explain converts a Redis error to a user-facing one, naming any missing key permissions.
 func (c *console) explain(ctx context.Context, err error) error {
 	var reply *lockkeeper.ReplyError
 	var what *lockkeeper.UnavailableError
 	if errors.As(err, &what) {
-		err = what.Err // the user knows the request
+		err = what.Err // the user already knows which operation failed
 	}
 
 	switch {
@@ -117,10 +117,9 @@ func (c *console) each(ctx context.Context, locks iter.Seq2[lockkeeper.Queue, er
 	return nil
 }
 
-// meantLock returns the name of the held lock that the user meant, if q is free and its name is the
-// printed form of a held lock in ls: with escapes, and perhaps without the quotes. Otherwise it returns
-// "".
-func (c *console) meantLock(ctx context.Context, q *lockkeeper.Queue) string {
+// intendedLock handles names copied from ls, which escapes special characters. If q is free and its name, with or
+// without quotes, unescapes to that of a held lock, it returns that name. Otherwise it returns "".
+func (c *console) intendedLock(ctx context.Context, q *lockkeeper.Queue) string {
 	if q.Held {
 		return ""
 	}

@@ -88,8 +88,8 @@ func (c *console) list(ctx context.Context, match, order string, asJSON, inOrder
 
 	switch {
 	case c.isForeign:
-		c.remarkOnSearch(search, asJSON)
-	case c.Prefix == "" && !asJSON && !l.table.isBegun():
+		c.printSearchNotes(search, asJSON)
+	case c.Prefix == "" && !asJSON && !l.table.hasStarted():
 		c.Remark("other programs' keys are not listed; to see their locks, run %s, adding a pattern such as 'lock:*' if the library is not detected",
 			c.CommandLine("ls", "--"+foreignFlag))
 	}
@@ -104,15 +104,15 @@ func lockLines(locks []lockkeeper.Queue, s *cli.Screen) []string {
 	return append([]string{""}, table.lines(locks)...)
 }
 
-// A lockTable shows locks in columns. The first locks set the widths, and on a terminal the table fits
-// it. Locks without a TTL are red.
+// A lockTable formats locks in columns. The first batch determines the widths, which are fitted to the terminal if
+// there is one. Locks without a TTL are red.
 type lockTable struct {
 	screen *cli.Screen
 	table  cli.Table
 	*lockFit
 }
 
-func (t *lockTable) isBegun() bool { return t.lockFit != nil }
+func (t *lockTable) hasStarted() bool { return t.lockFit != nil }
 
 func (t *lockTable) print(w io.Writer, locks []lockkeeper.Queue) {
 	for _, line := range t.lines(locks) {
@@ -120,10 +120,10 @@ func (t *lockTable) print(w io.Writer, locks []lockkeeper.Queue) {
 	}
 }
 
-// lines returns the rows of locks, and the head above the first ones.
+// lines returns the rows for locks, preceded by the header on the first call.
 func (t *lockTable) lines(locks []lockkeeper.Queue) []string {
 	var rows [][]string
-	if !t.isBegun() {
+	if !t.hasStarted() {
 		rows = append(rows, []string{"NAME", "HOLDER", "FENCE", "FOR", "LEFT", "WAITING"})
 	}
 
@@ -136,7 +136,7 @@ func (t *lockTable) lines(locks []lockkeeper.Queue) []string {
 		rows = append(rows, lockRows(&locks[i])...)
 	}
 
-	if !t.isBegun() {
+	if !t.hasStarted() {
 		t.lockFit = &lockFit{}
 		if t.screen.Live {
 			width, _ := t.screen.Size()
@@ -156,7 +156,7 @@ func (t *lockTable) lines(locks []lockkeeper.Queue) []string {
 	return lines
 }
 
-// maxHolderRows is how many holders of one lock a table of locks shows.
+// maxHolderRows limits the holders shown for each lock.
 const maxHolderRows = 10
 
 // lockRows returns a row for each holder of a lock, and one with a note if there are too many. Only the first row
@@ -195,7 +195,7 @@ func timeLeft(hold lockkeeper.Hold) string {
 	return text.Duration(hold.Left)
 }
 
-// moreHolders says how many holders a list leaves out.
+// moreHolders describes how many holders were omitted.
 func moreHolders(q *lockkeeper.Queue, shown int) string {
 	switch more := len(q.Holds) - shown; {
 	case !monitor.MayHaveMoreHolds(q):
@@ -207,15 +207,15 @@ func moreHolders(q *lockkeeper.Queue, shown int) string {
 	return "and perhaps more"
 }
 
-// A lockFit makes a table of locks as narrow as the terminal. It first leaves out the fence, which show
-// prints, and then cuts names and holders. The zero value changes nothing.
+// A lockFit narrows a table to fit the terminal. It first drops the fencing token, which is available from show,
+// and then truncates names and holders. The zero value changes nothing.
 type lockFit struct {
 	hasNoFence         bool
 	maxName, maxHolder int // 0 is no limit
 }
 
-// fit returns the cuts for a width. If the names or the holders need less than half of the room, the
-// other column gets the rest.
+// fit computes the lockFit for a width. Names and holders each get half of the available space, plus whatever the
+// other column doesn't need.
 func fit(rows [][]string, width int) *lockFit {
 	widths := cli.Widths(rows)
 	room := width - 2*(len(widths)-1)

@@ -52,7 +52,7 @@ Any other exit code means that the lock's state is unknown.`,
 	return c
 }
 
-// check sets the exit code for a lock that is held or free. No error may look like a free lock.
+// check implements show --check. Errors must never produce the exit code that means "free".
 func (c *console) check(ctx context.Context, name string) error {
 	q, err := c.queue(ctx, name, 0)
 	switch {
@@ -76,18 +76,18 @@ func (c *console) show(ctx context.Context, name string, limit int, asJSON bool)
 	}
 
 	lines := queueLines(&q, limit)
-	if meant := c.meantLock(ctx, &q); meant != "" {
+	if meant := c.intendedLock(ctx, &q); meant != "" {
 		lines = append(lines, "", "a lock that ls displays under that name is held: "+c.commandFor("show", meant))
 	}
 
-	if hint := c.foreignNamesake(ctx, &q); hint != "" {
+	if hint := c.foreignKeyHint(ctx, &q); hint != "" {
 		lines = append(lines, "", hint)
 	}
 
 	return cli.PrintLines(c.Stdout, lines)
 }
 
-// queueLines describes one lock for people, with up to maxHolders of its holders.
+// queueLines formats one lock, with up to maxHolders of its holders.
 func queueLines(q *lockkeeper.Queue, maxHolders int) []string {
 	lines := []string{"name     " + text.QuoteName(q.Name)}
 	if len(q.Holds) > 0 {
@@ -97,7 +97,7 @@ func queueLines(q *lockkeeper.Queue, maxHolders int) []string {
 	}
 
 	isShared := monitor.IsSharer(q.Holder) || slices.ContainsFunc(q.Waiters, func(w lockkeeper.Waiter) bool { return monitor.SharingOf(w).IsShared() })
-	if isShared { // a process has a place in the line for each of its calls
+	if isShared { // each call has its own queue position
 		lines = append(lines, "waiting  "+text.Count(q.Length, "caller", "callers"))
 	} else {
 		lines = append(lines, "waiting  "+text.Count(q.Length, "process", "processes"))
@@ -106,7 +106,7 @@ func queueLines(q *lockkeeper.Queue, maxHolders int) []string {
 	return slices.Concat(lines, holdsTable(q, maxHolders), waitersTable(q, isShared))
 }
 
-// ticketMeaning explains a hold that was passed on.
+// ticketMeaning explains a lease that was transferred with Pass.
 const ticketMeaning = "a ticket reserves the lease, without renewal, until it is adopted or expires"
 
 // holderLines describes the only holder of a lock.
@@ -140,7 +140,7 @@ func holderLines(q *lockkeeper.Queue) (lines []string) {
 	return append(lines, "left     "+text.Duration(q.Left)+", unless it is renewed")
 }
 
-// occupancy says how many hold a lock, and how many slots it has if they agree on that.
+// occupancy describes the number of holders, and the number of slots if all holders agree on it.
 func occupancy(q *lockkeeper.Queue) string {
 	slots := q.Holds[0].Holder.Slots
 	switch {
@@ -157,7 +157,7 @@ func occupancy(q *lockkeeper.Queue) string {
 	return fmt.Sprintf("%d of %d slots are taken", len(q.Holds), slots)
 }
 
-// holdsTable lists the holders of a semaphore or a lock of readers.
+// holdsTable lists the holders of a semaphore or shared lock.
 func holdsTable(q *lockkeeper.Queue, maxHolders int) []string {
 	holds := q.Holds[:min(len(q.Holds), maxHolders)]
 	if len(holds) == 0 {
@@ -183,28 +183,28 @@ func holdsTable(q *lockkeeper.Queue, maxHolders int) []string {
 	return lines
 }
 
-// waitersTable lists the first waiters, and with hasKinds the kind of lock that each one wants.
+// waitersTable lists the first waiters. hasKinds adds a column for the kind of lock that each requested.
 func waitersTable(q *lockkeeper.Queue, hasKinds bool) []string {
 	if len(q.Waiters) == 0 {
 		return nil
 	}
 
 	lines := cli.TableLines(func(row func(cells ...string)) {
-		add := func(next, label, kind, waited, says string) {
+		add := func(next, label, kind, waited, notes string) {
 			if hasKinds {
-				row(next, label, kind, waited, says)
+				row(next, label, kind, waited, notes)
 			} else {
-				row(next, label, waited, says)
+				row(next, label, waited, notes)
 			}
 		}
 		add("NEXT", "WAITER", "KIND", "FOR", "NOTES")
 		for i, w := range q.Waiters {
-			says := "-"
+			notes := "-"
 			if w.Left == 0 {
-				says = "silent: skipped unless it polls again"
+				notes = "silent: skipped unless it polls again"
 			}
 
-			add(strconv.Itoa(i+1), text.OrDash(text.Line(w.Label)), monitor.SharingOf(w).Kind(), text.Duration(monitor.WaitsFor(q, w)), says)
+			add(strconv.Itoa(i+1), text.OrDash(text.Line(w.Label)), monitor.SharingOf(w).Kind(), text.Duration(monitor.WaitsFor(q, w)), notes)
 		}
 	})
 	if more := q.Length - len(q.Waiters); more > 0 {

@@ -34,8 +34,8 @@ polls less often to limit the load on Redis.`,
   lockkeeper watch --json | jq -c 'select(.event == "lost")'`,
 		Args: onePattern,
 		RunE: func(c *cobra.Command, args []string) error {
-			if every < leastInterval {
-				return cli.Usagef("--interval %s: must be at least %s", every, leastInterval)
+			if every < minInterval {
+				return cli.Usagef("--interval %s: must be at least %s", every, minInterval)
 			}
 
 			return onConsole(a, c, func(ctx context.Context, c *console) error {
@@ -50,25 +50,25 @@ polls less often to limit the load on Redis.`,
 }
 
 const (
-	leastInterval = 50 * time.Millisecond
+	minInterval = 50 * time.Millisecond
 
-	// restShare is how many times as long as a look the pause after it lasts.
-	restShare = 2
+	// idleFactor is the minimum delay after a poll, as a multiple of the poll's duration.
+	idleFactor = 2
 
-	// patience is how long a request may take before watch reports that. The request continues.
-	patience = time.Second
+	// slowRequestThreshold is how long a request may take before watch reports it. The request is not canceled.
+	slowRequestThreshold = time.Second
 
-	// againAfter is the longest pause between requests while Redis does not answer.
-	againAfter = time.Second
+	// maxRetryDelay is the longest delay between polls while Redis is unresponsive.
+	maxRetryDelay = time.Second
 
-	// leastRows is how many rows of locks have priority over the latest changes.
-	leastRows = 4
+	// minLockRows is how many table rows take priority over recent events on a small terminal.
+	minLockRows = 4
 
-	// newsShown is how many changes a terminal shows.
-	newsShown = 8
+	// maxRecentEvents is how many events a terminal shows.
+	maxRecentEvents = 8
 )
 
-// A lockWatch shows the locks until its context ends.
+// A lockWatch polls locks and displays their changes until its context is canceled.
 type lockWatch struct {
 	*console
 	match  string
@@ -76,18 +76,18 @@ type lockWatch struct {
 	asJSON bool
 	now    func() time.Time
 
-	changes monitor.Watch
-	locks   []lockkeeper.Queue // the result of the last look, by name
-	news    []monitor.Event    // the latest last
-	seen    time.Time          // the time of the last look
-	asked   time.Time          // about when the latest request was sent
-	why     error              // the reason why Redis does not answer; nil while it does
+	changes      monitor.Watch
+	locks        []lockkeeper.Queue // result of the last successful poll, sorted by name
+	recentEvents []monitor.Event    // oldest first
+	seen         time.Time          // time of the last successful poll
+	sentAt       time.Time          // approximately when the latest request was sent
+	outageErr    error              // why Redis is unresponsive, or nil
 }
 
 func (w *lockWatch) run(ctx context.Context, every time.Duration) error {
 	for {
 		began := w.now()
-		err := w.look(ctx)
+		err := w.poll(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -96,9 +96,9 @@ func (w *lockWatch) run(ctx context.Context, every time.Duration) error {
 			return err
 		}
 
-		wait := pause(every, w.now().Sub(began))
+		wait := pollDelay(every, w.now().Sub(began))
 		if !w.changes.DownSince.IsZero() {
-			wait = min(every, againAfter)
+			wait = min(every, maxRetryDelay)
 		}
 
 		if cli.Sleep(ctx, wait) != nil {
@@ -107,38 +107,40 @@ func (w *lockWatch) run(ctx context.Context, every time.Duration) error {
 	}
 }
 
-// look reads the locks, and shows the changes, or that Redis does not answer.
-func (w *lockWatch) look(ctx context.Context) error {
+// poll reads the locks and displays the changes, or reports that Redis is unresponsive.
+func (w *lockWatch) poll(ctx context.Context) error {
 	var locks []lockkeeper.Queue
 	answered := make(chan error, 1)
 	began := w.now()
-	w.asked = began
+	w.sentAt = began
+
 	go func() {
 		answered <- w.each(ctx, monitor.HeldLocks(ctx, w.Locks, w.match), func(q lockkeeper.Queue) error { locks = append(locks, q); return nil })
 	}()
-	tick := time.NewTicker(patience / 5)
+
+	tick := time.NewTicker(slowRequestThreshold / 5)
 	defer tick.Stop()
 
 	for requests := requestsSent(w.Server); ; {
 		select {
 		case err := <-answered:
 			if err == nil {
-				w.asked = began // the TTLs count from here
+				w.sentAt = began // the TTLs count from here
 			}
 
-			return w.took(locks, err)
+			return w.handlePoll(locks, err)
 		case <-tick.C:
 		}
 
-		if n := requestsSent(w.Server); n != requests { // with many locks there are many requests, each with its own patience
-			requests, w.asked = n, w.now()
+		if n := requestsSent(w.Server); n != requests { // a large scan takes many requests, so time each one separately
+			requests, w.sentAt = n, w.now()
 		}
 
-		if w.now().Sub(w.asked) < patience {
+		if w.now().Sub(w.sentAt) < slowRequestThreshold {
 			continue
 		}
 
-		if err := w.took(nil, cmp.Or(w.why, w.Server.NoAnswer(patience))); err != nil {
+		if err := w.handlePoll(nil, cmp.Or(w.outageErr, w.Server.NoAnswer(slowRequestThreshold))); err != nil {
 			w.Server.Close()
 			<-answered
 			return err
@@ -146,25 +148,24 @@ func (w *lockWatch) look(ctx context.Context) error {
 	}
 }
 
-// requestsSent returns how many requests were sent. An increase means that the previous one was answered.
+// requestsSent counts the requests sent so far. An increase means that the previous request has completed.
 func requestsSent(s *cli.Server) uint32 {
 	pool := s.Redis.PoolStats()
 	return pool.Hits + pool.Misses
 }
 
-// pause returns the pause after a look.
-func pause(every, took time.Duration) time.Duration { return max(every-took, restShare*took) }
+// pollDelay returns how long to sleep after a poll.
+func pollDelay(every, took time.Duration) time.Duration { return max(every-took, idleFactor*took) }
 
-// took handles the result of a look, and shows the changes. It returns an error only if waiting can't
-// mend it.
-func (w *lockWatch) took(locks []lockkeeper.Queue, err error) error {
+// handlePoll records the result of a poll and displays the changes. It doesn't return transient errors.
+func (w *lockWatch) handlePoll(locks []lockkeeper.Queue, err error) error {
 	if err != nil && !cli.IsTransient(err) {
 		return err
 	}
 
 	now := w.now()
-	events := w.changes.Update(locks, err, w.asked, now)
-	if w.why = err; err == nil {
+	events := w.changes.Update(locks, err, w.sentAt, now)
+	if w.outageErr = err; err == nil {
 		slices.SortFunc(locks, compareLocks(sortName))
 		w.locks, w.seen = locks, now
 	}
@@ -176,11 +177,11 @@ func (w *lockWatch) show(events []monitor.Event) error {
 	if w.screen.Live && !w.asJSON {
 		for _, e := range events {
 			if e.Event != monitor.EventHeld && e.Event != monitor.EventNoAnswer { // the screen shows these anyway
-				w.news = append(w.news, e)
+				w.recentEvents = append(w.recentEvents, e)
 			}
 		}
 
-		w.news = w.news[max(0, len(w.news)-newsShown):]
+		w.recentEvents = w.recentEvents[max(0, len(w.recentEvents)-maxRecentEvents):]
 		w.screen.Draw(w.lines())
 		return nil
 	}
@@ -203,16 +204,16 @@ func (w *lockWatch) show(events []monitor.Event) error {
 	return nil
 }
 
-// lines returns the lines for a terminal: the number of locks, or the reason why it is unknown, a table
-// of locks, and the latest changes.
+// lines renders the terminal view: the lock count or the outage, the table of locks, and recent events.
 func (w *lockWatch) lines() []string {
 	const head = 2 // lines of a table before its rows
 	_, height := w.screen.Size()
 	lines := w.headline()
+
 	room := height - 1 - len(lines)
-	_, neededRows := countFitting(w.locks, leastRows)
-	news := w.newsLines(min(height/3, room-head-min(neededRows, leastRows)-1))
-	room -= len(news)
+	_, neededRows := countFitting(w.locks, minLockRows)
+	events := w.eventLines(min(height/3, room-head-min(neededRows, minLockRows)-1))
+	room -= len(events)
 	if len(w.locks) > 0 {
 		maxRows := max(1, room-head)
 		fits, rows := countFitting(w.locks, maxRows)
@@ -228,10 +229,10 @@ func (w *lockWatch) lines() []string {
 		lines = append(lines, table...)
 	}
 
-	return append(lines, news...)
+	return append(lines, events...)
 }
 
-// countFitting returns how many of the first locks begin within so many rows of a table, and all rows of these locks.
+// countFitting returns how many locks start within the first maxRows table rows, and their total number of rows.
 func countFitting(locks []lockkeeper.Queue, maxRows int) (fits, rows int) {
 	for ; fits < len(locks) && rows < maxRows; fits++ {
 		rows += len(lockRows(&locks[fits]))
@@ -240,7 +241,7 @@ func countFitting(locks []lockkeeper.Queue, maxRows int) (fits, rows int) {
 	return fits, rows
 }
 
-// moreLine returns the note below a table that is cut after so many rows.
+// moreLine returns the footer for a table that is truncated to shown rows.
 func (w *lockWatch) moreLine(shown int) string {
 	fits, rows := countFitting(w.locks, shown)
 	switch more := len(w.locks) - fits; {
@@ -255,7 +256,7 @@ func (w *lockWatch) moreLine(shown int) string {
 
 func (w *lockWatch) headline() []string {
 	if !w.changes.DownSince.IsZero() {
-		lines := []string{w.screen.Paint(cli.Red, text.Line(w.why.Error()))}
+		lines := []string{w.screen.Paint(cli.Red, text.Line(w.outageErr.Error()))}
 		if w.seen.IsZero() {
 			return lines
 		}
@@ -272,14 +273,14 @@ func (w *lockWatch) headline() []string {
 		text.Count(waiting, "waiter", "waiters"), w.Server.Address)}
 }
 
-// newsLines returns an empty line and the latest changes, if there is room for any.
-func (w *lockWatch) newsLines(most int) []string {
-	if len(w.news) == 0 || most <= 0 {
+// eventLines returns a blank line and up to limit recent events, or nil if there are none to show.
+func (w *lockWatch) eventLines(limit int) []string {
+	if len(w.recentEvents) == 0 || limit <= 0 {
 		return nil
 	}
 
 	lines := []string{""}
-	for _, e := range w.news[max(0, len(w.news)-most):] {
+	for _, e := range w.recentEvents[max(0, len(w.recentEvents)-limit):] {
 		line := fmt.Sprintf("%8s ago  %s", text.Duration(w.now().Sub(e.At)), e.Line(monitor.HolderName))
 		if e.Event == monitor.EventLost {
 			line = w.screen.Paint(cli.Red, line)

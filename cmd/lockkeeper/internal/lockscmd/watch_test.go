@@ -98,8 +98,8 @@ func TestWatchScreen(t *testing.T) {
 	}
 	look := func(locks []lockkeeper.Queue, err error) {
 		t.Helper()
-		w.asked = now
-		require.NoError(t, w.took(locks, err))
+		w.sentAt = now
+		require.NoError(t, w.handlePoll(locks, err))
 		now = now.Add(time.Second)
 		out.WriteString("\n")
 	}
@@ -132,7 +132,7 @@ func TestWatchSmallScreen(t *testing.T) {
 			now:     func() time.Time { return now },
 		}
 		for _, look := range [][]lockkeeper.Queue{nil, locks} { // every lock is newly taken, which is a change
-			require.NoError(t, w.took(look, nil))
+			require.NoError(t, w.handlePoll(look, nil))
 		}
 		lines := w.lines()
 		rows := 0
@@ -238,7 +238,7 @@ func TestWatchSilence(t *testing.T) {
 		want       string
 		least      time.Duration
 	}{
-		{"stopped", s.server.Pause, s.server.Resume, " within 1s; the server may be overloaded or blocked by a firewall", patience},
+		{"stopped", s.server.Pause, s.server.Resume, " within 1s; the server may be overloaded or blocked by a firewall", slowRequestThreshold},
 		{"killed", s.server.Kill, func() { s.server.Restart() }, "connection refused; check that Redis is running and that --redis is correct", 1},
 	} {
 		tt.begin()
@@ -260,7 +260,7 @@ func TestWatchRests(t *testing.T) {
 		{time.Second, 10 * time.Millisecond, 990 * time.Millisecond},
 		{time.Second, time.Second, 2 * time.Second},
 	} {
-		if got := pause(tt.every, tt.took); got != tt.want {
+		if got := pollDelay(tt.every, tt.took); got != tt.want {
 			t.Errorf("after a look of %s it rests for %s, want %s", tt.took, got, tt.want)
 		}
 	}

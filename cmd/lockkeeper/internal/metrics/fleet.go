@@ -13,7 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/admin/monitor"
 )
 
-// Handler answers with the metrics of a collector, and those of Go and the system about this process.
+// Handler serves a collector's metrics along with the standard Go runtime and process metrics.
 func Handler(c prometheus.Collector) http.Handler {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(c, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -24,7 +24,7 @@ func describe(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("lockkeeper_"+name, help, labels, nil)
 }
 
-// The metrics of a fleet.
+// Descriptors of the Fleet metrics.
 var (
 	redisUp        = describe("redis_up", "1 if Redis is responding. Otherwise, lockkeeper_readable is 0 and all other fleet metrics are absent.")
 	readable       = describe("readable", "1 if this part (schedules, flush jobs or locks) could be read from Redis. Otherwise, its metrics are absent.", "part")
@@ -69,19 +69,19 @@ func describeJob(name, help string) *prometheus.Desc {
 
 func describeFlush(name, help string) *prometheus.Desc { return describe("flush_"+name, help, "name") }
 
-// A Fleet has the metrics of everything on one Redis.
+// A Fleet collects metrics for all schedules, flush jobs and locks in a Redis deployment.
 type Fleet struct {
 	Collector *monitor.Collector
-	Locks     string // pattern of the locks that have metrics of their own; "" for none
+	Locks     string // pattern that selects locks for per-lock metrics; "" for none
 
 	mu      sync.Mutex
-	refused map[string]*counter // by the job of a flush
+	refused map[string]*counter // keyed by flush job
 }
 
-// maxLocks is the largest number of locks that have metrics of their own.
+// maxLocks limits the number of locks with per-lock metrics.
 const maxLocks = 1000
 
-// collectTimeout limits the time of an answer. By default, Prometheus gives up after 10 s.
+// collectTimeout keeps a scrape within Prometheus's default timeout of 10 s.
 const collectTimeout = 8 * time.Second
 
 var _ prometheus.Collector = (*Fleet)(nil)
@@ -114,15 +114,15 @@ func (out sender) flag(d *prometheus.Desc, is bool, labels ...string) {
 	out.gauge(d, value, labels...)
 }
 
-// at sends a time, unless it is zero.
-func (out sender) at(d *prometheus.Desc, t time.Time, labels ...string) {
+// timestamp sends t as a Unix time, unless it is zero.
+func (out sender) timestamp(d *prometheus.Desc, t time.Time, labels ...string) {
 	if !t.IsZero() {
 		out.gauge(d, float64(t.UnixMilli())/1000, labels...)
 	}
 }
 
-// Collect implements prometheus.Collector. It leaves out the metrics for which Redis gives no answer, although the
-// collector has their last values.
+// Collect implements prometheus.Collector. It omits metrics that can't be read from Redis rather than reporting
+// cached values.
 func (f *Fleet) Collect(ch chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), collectTimeout)
 	defer cancel()
@@ -130,14 +130,14 @@ func (f *Fleet) Collect(ch chan<- prometheus.Metric) {
 	out := sender(ch)
 	ping := f.Collector.Ping(ctx)
 	out.flag(redisUp, ping.Err == nil)
-	answers := ping.Err == nil
-	if answers {
+	isUp := ping.Err == nil
+	if isUp {
 		out.gauge(redisRoundTrip, ping.Value.Seconds())
 	}
 
-	out.flag(readable, answers && f.collectLocks(ctx, out), "locks")
-	out.flag(readable, answers && f.collectSchedules(ctx, out), "schedules")
-	out.flag(readable, answers && f.collectFlushes(ctx, out), "flushes")
+	out.flag(readable, isUp && f.collectLocks(ctx, out), "locks")
+	out.flag(readable, isUp && f.collectSchedules(ctx, out), "schedules")
+	out.flag(readable, isUp && f.collectFlushes(ctx, out), "flushes")
 }
 
 func (f *Fleet) collectLocks(ctx context.Context, out sender) (isRead bool) {
@@ -200,23 +200,23 @@ func (out sender) schedule(s *monitor.Schedule) {
 		out.flag(jobOK, s.CheckJob(j.Name).OK, labels...)
 		out.flag(jobPaused, j.Paused != nil, labels...)
 		out.flag(jobRunning, j.Running != nil, labels...)
-		out.at(jobNext, j.Next, labels...)
+		out.timestamp(jobNext, j.Next, labels...)
 		if run := j.Latest; run != nil {
-			out.at(jobLastRun, run.Ended, labels...)
+			out.timestamp(jobLastRun, run.Ended, labels...)
 			if run.IsEndKnown() {
 				out.gauge(jobLastDuration, max(0, run.Ended.Sub(run.Started).Seconds()), labels...)
 			}
 		}
 
 		if run := j.Succeeded; run != nil {
-			out.at(jobLastSuccess, run.Ended, labels...)
+			out.timestamp(jobLastSuccess, run.Ended, labels...)
 		}
 	}
 }
 
 func (f *Fleet) collectFlush(out sender, s *monitor.Flush) {
 	out.flag(flushOK, s.Health().OK, s.Job)
-	if s.IsReplaced() { // no alert misses its process, and none takes the job for lost
+	if s.IsReplaced() { // export only its health, so that no alert reports a missing worker or a lost job
 		return
 	}
 
@@ -224,6 +224,7 @@ func (f *Fleet) collectFlush(out sender, s *monitor.Flush) {
 	out.gauge(flushLagLimit, s.LagLimit().Seconds(), s.Job)
 	out.gauge(flushDirty, float64(s.Dirty), s.Job)
 	out.gauge(flushParked, float64(s.Parked), s.Job)
+
 	standbys, lastPass := 0, time.Time{}
 	for i := range s.Processes {
 		p := &s.Processes[i]
@@ -251,17 +252,17 @@ func (f *Fleet) collectFlush(out sender, s *monitor.Flush) {
 
 	out.flag(flushActive, s.Active != nil && !s.Active.Foreign, s.Job)
 	out.gauge(flushStandbys, float64(standbys), s.Job)
-	out.at(flushLastPass, lastPass, s.Job)
+	out.timestamp(flushLastPass, lastPass, s.Job)
 	out <- prometheus.MustNewConstMetric(flushRefused, prometheus.CounterValue, float64(f.count(s)), s.Job)
 }
 
-// A counter adds up the counts of processes that come and go, so that the total never falls.
+// A counter sums per-worker counts into a total that never decreases as workers come and go.
 type counter struct {
 	total int
-	last  map[string]int // the last count of each process, by its ID
+	last  map[string]int // each worker's last count, keyed by ID
 }
 
-// count returns how many refused writes the processes of a job have reported to this one.
+// count returns the total number of rejected writes that this process has seen the job's workers report.
 func (f *Fleet) count(s *monitor.Flush) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -20,8 +20,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/admin/web"
 )
 
-// A Process has the metrics of this process, and serves them at the address of --metrics. Without that flag it is
-// nil, and Trace, Schedule, Transactions and Close do nothing.
+// A Process collects this process's metrics and serves them on the --metrics address. Without that flag it is nil,
+// and Trace, Schedule, Transactions and Close are no-ops.
 type Process struct {
 	*prometheus.Registry
 	server    *http.Server
@@ -41,7 +41,7 @@ type Process struct {
 	flushTransactionSeconds  *prometheus.HistogramVec
 }
 
-// AddFlag gives a command the flag --metrics.
+// AddFlag adds the --metrics flag to a command.
 func AddFlag(c *cobra.Command, address *string) {
 	c.Flags().StringVar(address, "metrics", "", "serve /metrics, /healthz, /readyz and /check/... on this `address`, such as "+exampleAddress+
 		"; anyone who can connect can see lock, job and table names")
@@ -49,14 +49,14 @@ func AddFlag(c *cobra.Command, address *string) {
 
 const exampleAddress = "127.0.0.1:7576"
 
-// A Conn also knows whether Redis answers.
+// A Conn is a lockkeeper.Conn that also reports whether Redis is responding.
 type Conn interface {
 	lockkeeper.Conn
 	Ready() error
 }
 
-// Listen serves the metrics and checks of this process at an address until Close. It returns nil if the address is
-// "". The checks cover all schedules, flushes and locks with the prefix.
+// Listen serves metrics and health checks on address until Close is called. It returns nil if address is "". The
+// checks cover all schedules, flush jobs and locks under prefix.
 func Listen(ctx context.Context, log *slog.Logger, address string, conn Conn, prefix string) (*Process, error) {
 	if address == "" {
 		return nil, nil
@@ -79,7 +79,7 @@ func Listen(ctx context.Context, log *slog.Logger, address string, conn Conn, pr
 	return p, nil
 }
 
-// serve answers requests until Close. If the listener fails, it logs that, and the work of the process goes on.
+// serve starts the HTTP server. A listener failure is logged, and doesn't stop the process.
 func (p *Process) serve(log *slog.Logger, listener net.Listener, ready func() error) {
 	p.server = &http.Server{
 		Handler:        p.handler(ready),
@@ -111,10 +111,10 @@ func reasonOf(err error) error {
 	return err
 }
 
-// Close stops the server at once, even if it has not finished an answer.
+// Close stops the server immediately, without waiting for in-flight requests.
 func (p *Process) Close() {
 	if p != nil {
-		_ = p.server.Close() // the process ends, whatever becomes of a connection
+		_ = p.server.Close() // the process is exiting anyway
 		p.serving.Wait()
 		p.collector.Close()
 		_ = p.locks.Close(context.Background()) // it holds no lock
@@ -132,12 +132,12 @@ func (p *Process) handler(ready func() error) http.Handler {
 			return
 		}
 
-		_, _ = fmt.Fprintln(w, "OK: Redis answers") // a client that has gone needs no answer
+		_, _ = fmt.Fprintln(w, "OK: Redis answers") // fails if the client has disconnected
 	})
 	return mux
 }
 
-// buckets are in seconds. They fit a request to Redis on the same machine as well as the wait for a long job.
+// buckets, in seconds, range from a request to a local Redis to the wait for a long job.
 var buckets = []float64{0.001, 0.005, 0.025, 0.1, 0.5, 2.5, 10, 60, 300, 1800, 7200}
 
 func newProcess(locks *lockkeeper.Client) *Process {
@@ -150,6 +150,7 @@ func newProcess(locks *lockkeeper.Client) *Process {
 	seconds := func(name, help string) prometheus.HistogramOpts {
 		return prometheus.HistogramOpts{Name: "lockkeeper_" + name + "_seconds", Help: help, Buckets: buckets}
 	}
+
 	p := &Process{
 		Registry:                prometheus.NewRegistry(),
 		locks:                   locks,
@@ -172,8 +173,7 @@ func newProcess(locks *lockkeeper.Client) *Process {
 	return p
 }
 
-// Trace returns the functions with which a lock client reports its events. The metric lockkeeper_leader covers the
-// locks with these names.
+// Trace returns hooks that record a lock client's events. The named locks are exported in lockkeeper_leader.
 func (p *Process) Trace(names ...string) *lockkeeper.Trace {
 	if p == nil {
 		return nil
@@ -206,7 +206,7 @@ func (p *Process) Trace(names ...string) *lockkeeper.Trace {
 	}
 }
 
-// Transactions returns the function with which a flush reports its transactions.
+// Transactions returns a hook that records a flush job's transactions.
 func (p *Process) Transactions(job string) func(flush.TransactionTrace) {
 	if p == nil {
 		return nil

@@ -1,2 +1,2 @@
-// Package runcmd has the command run, which runs another command under a lock, on one machine at a time or on a few.
+// Package runcmd implements lockkeeper run, which runs a command while holding a distributed lock.
 package runcmd

@@ -20,7 +20,7 @@ import (
 func TestPauseIsNoConflict(t *testing.T) {
 	for _, quiet := range []bool{false, true} {
 		r := &lockedRun{App: &cli.App{}, lockedFlags: &lockedFlags{quiet: quiet, conflict: 0}}
-		err := r.notObtained(&lockkeeper.HeldError{Name: "x", Paused: true, Left: time.Minute})
+		err := r.acquireError(&lockkeeper.HeldError{Name: "x", Paused: true, Left: time.Minute})
 		assert.Equal(t, cli.ExitCode(err), cli.ExitUnavailable, quiet)
 		assert.Contains(t, err.Error(), "no lock is granted for 1m", quiet)
 	}

@@ -24,30 +24,30 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 )
 
-// A lockedRun is a command under a lock.
+// A lockedRun is one invocation of lockkeeper run.
 type lockedRun struct {
 	*cli.App
 	*lockedFlags
 	name    string
 	command []string
-	waits   bool // run waits for the lock
+	waits   bool // false with --wait 0
 
 	server  *cli.Server
 	conn    *cli.WatchedConn
 	log     *slog.Logger
 	locks   *lockkeeper.Client
 	signals chan os.Signal
-	queued  chan struct{} // gets a value when the wait begins
+	queued  chan struct{} // signaled when the wait begins
 }
 
-// partMost bounds the last requests to Redis, after the command has ended or if it will not run: the TTL
-// does the rest.
-const partMost = 3 * time.Second
+// cleanupTimeout limits the final requests to Redis, whether or not the command ran. Anything that remains expires
+// after its TTL.
+const cleanupTimeout = 3 * time.Second
 
-// closeTimeoutInOutage replaces partMost if Redis is known to be down, because Close retries until its deadline.
+// closeTimeoutInOutage replaces cleanupTimeout if Redis is known to be down, because Close retries until its deadline.
 const closeTimeoutInOutage = time.Second
 
-// run waits for the lock and runs the command. The error has the exit code.
+// run acquires the lock and runs the command. The error carries the exit code.
 func (r *lockedRun) run(ctx context.Context) error {
 	server, err := r.Connect()
 	if err != nil {
@@ -57,9 +57,11 @@ func (r *lockedRun) run(ctx context.Context) error {
 
 	r.server, r.log = server, r.PlainLog(r.quiet)
 	r.queued = make(chan struct{}, 1)
+
 	conn := server.WatchOutages(r.log)
 	r.conn = conn
-	conn.SetOutageAction(r.patience())
+	conn.SetOutageAction(r.outageAction())
+
 	own, err := metrics.Listen(ctx, r.log, r.metrics, conn, r.KeyPrefix())
 	if err != nil {
 		return err
@@ -69,14 +71,14 @@ func (r *lockedRun) run(ctx context.Context) error {
 	cfg := r.leaseConfig()
 	cfg.Logger = r.clientLog()
 	cfg.Trace = cmp.Or(own.Trace(r.name), &lockkeeper.Trace{})
-	cfg.Trace.Wait = r.begun
+	cfg.Trace.Wait = r.onWait
 	r.locks, err = lockkeeper.New(conn, r.LockConfig(conn, cfg))
 	if err != nil {
 		return err
 	}
 
-	// These signals are for the command. Signals that end this program also end ctx, because one may have
-	// come before this line.
+	// These signals are forwarded to the command. Termination signals also cancel ctx, which covers any that
+	// arrived before this point.
 	r.signals = make(chan os.Signal, 64)
 	signal.Notify(r.signals, child.Signals()...)
 	defer signal.Stop(r.signals)
@@ -88,7 +90,7 @@ func (r *lockedRun) run(ctx context.Context) error {
 	}
 
 	conn.SetOutageAction("") // during an outage, renewals wait
-	return r.under(context.WithoutCancel(ctx), lease)
+	return r.runWithLease(context.WithoutCancel(ctx), lease)
 }
 
 // leaseConfig returns the settings that decide when a lease expires.
@@ -96,8 +98,8 @@ func (r *lockedRun) leaseConfig() lockkeeper.Config {
 	return lockkeeper.Config{TTL: r.ttl, Margin: r.margin()}
 }
 
-// patience describes what run does if Redis does not answer before it has the lock.
-func (r *lockedRun) patience() string {
+// outageAction describes what run does if Redis is unresponsive before the lock is acquired.
+func (r *lockedRun) outageAction() string {
 	switch {
 	case !r.waits:
 		return "not waiting for it"
@@ -108,15 +110,15 @@ func (r *lockedRun) patience() string {
 	return "waiting for up to " + r.wait.String()
 }
 
-// begun is called when the wait for the lock begins.
-func (r *lockedRun) begun(lockkeeper.WaitTrace) {
+// onWait is called when the wait for the lock begins.
+func (r *lockedRun) onWait(lockkeeper.WaitTrace) {
 	select {
 	case r.queued <- struct{}{}:
-	default: // it was called before
+	default: // already signaled
 	}
 }
 
-// close closes the lock client, which frees its locks and its place in the line.
+// close closes the lock client, which releases its locks and leaves the wait queue.
 func (r *lockedRun) close() {
 	if r.conn.Ready() != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeoutInOutage)
@@ -126,7 +128,7 @@ func (r *lockedRun) close() {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), partMost)
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
 
 	if err := r.locks.Close(ctx); err != nil {
@@ -134,12 +136,12 @@ func (r *lockedRun) close() {
 	}
 }
 
-// under runs the command under a lease, and releases the lease.
-func (r *lockedRun) under(ctx context.Context, lease *lockkeeper.Lease) error {
+// runWithLease runs the command, and then releases the lease.
+func (r *lockedRun) runWithLease(ctx context.Context, lease *lockkeeper.Lease) error {
 	began := time.Now()
 	if r.maxHold > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, r.maxHold, errHeldMost)
+		ctx, cancel = context.WithTimeoutCause(ctx, r.maxHold, errMaxHold)
 		defer cancel()
 	}
 
@@ -150,12 +152,12 @@ func (r *lockedRun) under(ctx context.Context, lease *lockkeeper.Lease) error {
 	}
 
 	code, failed := r.newChild(lease).Run(ctx)
-	heldMost := errors.Is(context.Cause(ctx), errHeldMost)
+	exceededMaxHold := errors.Is(context.Cause(ctx), errMaxHold)
 	var lost error
 	if left := r.minHold - time.Since(began); left > 0 && failed == nil && lease.Err() == nil {
-		lost = r.leave(lease, left)
+		lost = r.holdAfterExit(lease, left)
 	} else {
-		lost = r.giveBack(lease)
+		lost = r.release(lease)
 	}
 
 	var loss *lockkeeper.LostError
@@ -172,14 +174,13 @@ func (r *lockedRun) under(ctx context.Context, lease *lockkeeper.Lease) error {
 		return cli.Exit(code, failed)
 	}
 
-	return r.outcome(code, heldMost, lost)
+	return r.outcome(code, exceededMaxHold, lost)
 }
 
-var errHeldMost = errors.New("it exceeded --max-hold")
+var errMaxHold = errors.New("it exceeded --max-hold")
 
-// outcome returns the exit code for a command that has run. lost is the reason if it lost the lock
-// meanwhile.
-func (r *lockedRun) outcome(code int, heldMost bool, lost error) error {
+// outcome converts the command's result to an error with an exit code. lost is non-nil if the lock was lost.
+func (r *lockedRun) outcome(code int, exceededMaxHold bool, lost error) error {
 	switch {
 	case lost != nil && r.onLost == onLostTerminate:
 		return cli.Exit(cli.ExitLost, fmt.Errorf("%w; the command exited with code %d", lost, code))
@@ -189,8 +190,8 @@ func (r *lockedRun) outcome(code int, heldMost bool, lost error) error {
 		}
 
 		return cli.Exit(code, fmt.Errorf("%w; the command kept running without the lock", lost))
-	case heldMost:
-		return cli.Exit(cli.ExitLost, fmt.Errorf("the command was terminated: %w", errHeldMost))
+	case exceededMaxHold:
+		return cli.Exit(cli.ExitLost, fmt.Errorf("the command was terminated: %w", errMaxHold))
 	case code != 0:
 		return cli.Exit(code, nil)
 	}
@@ -198,19 +199,19 @@ func (r *lockedRun) outcome(code int, heldMost bool, lost error) error {
 	return nil
 }
 
-// envSlot is the variable with the slot of a semaphore. A run without --slots leaves it alone, so that its command
-// still sees the slot of a run further up.
+// envSlot holds the semaphore slot. Without --slots it is left unchanged, so the command still sees the slot of an
+// enclosing run.
 const envSlot = "LOCKKEEPER_SLOT"
 
-// ownVariables stand for flags that must not reach a lockkeeper run within the command. The address of the metrics
-// is taken, and another lock would admit several holders although no flag says so.
-var ownVariables = []string{"LOCKKEEPER_RUN_METRICS", "LOCKKEEPER_RUN_SLOTS", "LOCKKEEPER_RUN_SHARED"}
+// uninheritedVariables set flags that a nested lockkeeper run must not inherit. The metrics address is already in
+// use, and the others would silently make the nested lock non-exclusive.
+var uninheritedVariables = []string{"LOCKKEEPER_RUN_METRICS", "LOCKKEEPER_RUN_SLOTS", "LOCKKEEPER_RUN_SHARED"}
 
 // newChild returns the command, with the environment and limits of a lease.
 func (r *lockedRun) newChild(lease *lockkeeper.Lease) *child.Command {
 	env := make([]string, 0, len(r.Env)+3)
 	for name, value := range r.Env {
-		if !slices.Contains(ownVariables, name) {
+		if !slices.Contains(uninheritedVariables, name) {
 			env = append(env, name+"="+value)
 		}
 	}
@@ -221,7 +222,7 @@ func (r *lockedRun) newChild(lease *lockkeeper.Lease) *child.Command {
 		env = append(env, envSlot+"="+strconv.Itoa(lease.Slot()))
 	}
 
-	if above := r.above(); len(above) > 0 {
+	if above := r.outerOwners(); len(above) > 0 {
 		env = append(env, child.EnvAbove+"="+strings.Join(above, " "))
 	}
 
@@ -232,7 +233,7 @@ func (r *lockedRun) newChild(lease *lockkeeper.Lease) *child.Command {
 
 	return &child.Command{
 		Args: r.command, Env: env, Mark: lease.Owner(), Stdin: r.Stdin, Stdout: r.Stdout, Stderr: r.Stderr,
-		Grace: r.grace, Latest: latest, Signals: r.signals, Terminal: true, Leftover: r.warnOfLeftovers,
+		Grace: r.grace, KillDeadline: latest, Signals: r.signals, Terminal: true, Leftover: r.warnOfLeftovers,
 	}
 }
 
@@ -246,10 +247,10 @@ func (r *lockedRun) warnOfLeftovers(names []string) {
 	r.PlainLog(false).Warn(monitor.LeftoversKilled+"; start a daemon with setsid to keep it running without the lock", attrs...)
 }
 
-// giveBack releases the lease and closes the client. If the lease was lost, it returns the reason.
-func (r *lockedRun) giveBack(lease *lockkeeper.Lease) error {
+// release releases the lease and closes the client. If the lease was lost, it returns the reason.
+func (r *lockedRun) release(lease *lockkeeper.Lease) error {
 	released := make(chan error, 1)
-	go func() { released <- lease.Release(context.Background()) }() // ends with the process if Redis does not answer
+	go func() { released <- lease.Release(context.Background()) }() // abandoned if Redis is unresponsive
 	select {
 	case err := <-released:
 		r.close()
@@ -260,22 +261,21 @@ func (r *lockedRun) giveBack(lease *lockkeeper.Lease) error {
 		if err != nil {
 			r.log.Warn("lock not released; it will expire after its TTL", "error", cli.NetworkError(err))
 		}
-	case <-time.After(partMost):
+	case <-time.After(cleanupTimeout):
 		r.log.Warn("lock not released because Redis is unresponsive; it will expire after its TTL", "redis", r.server.Address)
 	}
 
 	return nil
 }
 
-// leave keeps the lock held for a while after this process has ended, for --min-hold. If the lease was
-// lost, it returns the reason. It closes neither the lease nor its client, because that would free the
-// lock.
-func (r *lockedRun) leave(lease *lockkeeper.Lease, left time.Duration) error {
-	ctx, cancel := context.WithTimeout(context.Background(), partMost)
+// holdAfterExit implements --min-hold by leaving the lock to expire after this process exits. It returns an error
+// if the lease was lost. It closes neither the lease nor the client, because that would release the lock.
+func (r *lockedRun) holdAfterExit(lease *lockkeeper.Lease, left time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
 
 	if r.isSharer() {
-		return r.leaveSlot(ctx, lease, left)
+		return r.holdSlotAfterExit(ctx, lease, left)
 	}
 
 	request := lockproto.Expire{Key: r.locks.Prefix() + r.name, Owner: lease.Owner(), TTL: left}.Encode()
@@ -290,13 +290,13 @@ func (r *lockedRun) leave(lease *lockkeeper.Lease, left time.Duration) error {
 	return nil
 }
 
-// shortestTicket is the shortest time for which the library passes a lease on.
-const shortestTicket = 10 * time.Millisecond
+// minTicketTTL is the shortest duration that Lease.Pass accepts.
+const minTicketTTL = 10 * time.Millisecond
 
-// leaveSlot is leave for one of several holders, whose key has no TTL of its own. It passes the lease to a ticket that
-// no process adopts.
-func (r *lockedRun) leaveSlot(ctx context.Context, lease *lockkeeper.Lease, left time.Duration) error {
-	_, err := lease.Pass(ctx, max(shortestTicket, left.Truncate(time.Millisecond)))
+// holdSlotAfterExit is holdAfterExit for semaphores and shared locks, whose holders don't each have a key with a
+// TTL. It transfers the lease to a ticket that is never adopted.
+func (r *lockedRun) holdSlotAfterExit(ctx context.Context, lease *lockkeeper.Lease, left time.Duration) error {
+	_, err := lease.Pass(ctx, max(minTicketTTL, left.Truncate(time.Millisecond)))
 	if errors.Is(err, lockkeeper.ErrLost) {
 		return err
 	}
@@ -308,28 +308,28 @@ func (r *lockedRun) leaveSlot(ctx context.Context, lease *lockkeeper.Lease, left
 	return nil
 }
 
-// obtain waits for the lock, or tries once to get it.
+// obtain acquires the lock, waiting if the flags allow it.
 func (r *lockedRun) obtain(ctx context.Context) (*lockkeeper.Lease, error) {
 	w := r.startWait(ctx)
 	lease, err := w.acquire()
 	sig := w.stop()
 	switch {
-	case w.circle != nil && err != nil: // a slot may have become free meanwhile
-		return nil, w.circle
+	case w.deadlockErr != nil && err != nil: // a slot may have become free meanwhile
+		return nil, w.deadlockErr
 	case sig != nil: // the signal may have come together with the lock
 		return nil, cli.Exit(128+int(sig.(syscall.Signal)), nil)
 	case err != nil:
-		return nil, r.notObtained(err)
+		return nil, r.acquireError(err)
 	}
 
 	return lease, nil
 }
 
-// notObtained returns the error with the reason why run did not get the lock.
-func (r *lockedRun) notObtained(err error) error {
+// acquireError explains why the lock was not acquired, and sets the exit code.
+func (r *lockedRun) acquireError(err error) error {
 	var held *lockkeeper.HeldError
 	switch {
-	case errors.As(err, &held) && held.Paused: // no conflict: it may be that no machine runs the command
+	case errors.As(err, &held) && held.Paused: // not a conflict: possibly no host is running the command
 		return cli.Unavailable(fmt.Errorf("%w; to wait out the pause, set --wait to more than %s", err, r.Locks.FailoverPause))
 	case held != nil && r.quiet:
 		return cli.Exit(r.conflict, nil)
@@ -349,7 +349,8 @@ func (r *lockedRun) notObtained(err error) error {
 	return r.server.Explain(cli.NetworkError(err))
 }
 
-// holdersOf returns the lock of a HeldError. That error only counts several holders, so it asks Redis for their names.
+// holdersOf returns the lock state for a HeldError. With several holders, the error has only their count, so their
+// names are read from Redis.
 func (r *lockedRun) holdersOf(held *lockkeeper.HeldError) *lockkeeper.Queue {
 	if monitor.IsSharer(held.Holder) {
 		if q, err := r.readLock(context.Background()); err == nil && q.Held {
@@ -360,8 +361,9 @@ func (r *lockedRun) holdersOf(held *lockkeeper.HeldError) *lockkeeper.Queue {
 	return &lockkeeper.Queue{State: lockkeeper.State{Held: true, Holder: held.Holder, Left: held.Left}}
 }
 
-// clientLog returns the log of the lock client. Of its messages, run prints those about replicas and about callers that
-// disagree on --slots: it has its own for the rest. --quiet hides the wait for replicas, but no wrong setting.
+// clientLog returns the lock client's logger. It passes only messages about replicas and conflicting --slots
+// values, because run reports everything else itself. --quiet hides the wait for replicas, but not
+// misconfiguration.
 func (r *lockedRun) clientLog() *slog.Logger {
 	return slog.New(clientLogFilter{r.PlainLog(false).Handler(), r.quiet})
 }

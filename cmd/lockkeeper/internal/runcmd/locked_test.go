@@ -31,14 +31,14 @@ func TestKillDeadlinePrecedesKeyExpiry(t *testing.T) {
 			lease, err := locks.Mutex("x").Try(t.Context())
 			require.NoError(t, err)
 			command := r.newChild(lease)
-			if command.Latest == nil {
+			if command.KillDeadline == nil {
 				t.Fatal("the lease does not bound SIGKILL")
 			}
 			time.Sleep(ttl / 2) // the deadline must follow renewals
-			if grace := command.Latest().Sub(lease.Deadline()); grace != ttl/6 {
+			if grace := command.KillDeadline().Sub(lease.Deadline()); grace != ttl/6 {
 				t.Errorf("--ttl %s: SIGKILL is due %s after the lease expires, want %s", ttl, grace, ttl/6)
 			}
-			if spare := server.TTL("lockkeeper:x") - time.Until(command.Latest()); spare < ttl/10 {
+			if spare := server.TTL("lockkeeper:x") - time.Until(command.KillDeadline()); spare < ttl/10 {
 				t.Errorf("--ttl %s: SIGKILL is due %s before the key expires, want at least %s", ttl, spare, ttl/10)
 			}
 		})

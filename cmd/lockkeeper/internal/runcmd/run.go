@@ -17,8 +17,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/metrics"
 )
 
-// shortestWait is the shortest wait that flags accept.
-const shortestWait = 100 * time.Millisecond
+// minWait is the smallest nonzero value of --wait.
+const minWait = 100 * time.Millisecond
 
 // lockedFlags are the flags of run.
 type lockedFlags struct {
@@ -35,7 +35,7 @@ type lockedFlags struct {
 
 const runExample = `lockkeeper run nightly-report -- ./report.sh --all`
 
-// Command returns the command run.
+// Command returns the run command.
 func Command(a *cli.App) *cobra.Command {
 	var f lockedFlags
 	c := &cobra.Command{
@@ -122,7 +122,7 @@ func looksLikeShell(program string) bool {
 	return strings.ContainsAny(program, " \t\n|&;<>$=") || slices.Contains([]string{"cd", "export", "source"}, program)
 }
 
-// newLockedRun checks the command line.
+// newLockedRun validates the command line and returns the run that it describes.
 func newLockedRun(a *cli.App, c *cobra.Command, args []string, f *lockedFlags) (*lockedRun, error) {
 	dash := c.ArgsLenAtDash()
 	if dash < 0 {
@@ -152,7 +152,7 @@ func newLockedRun(a *cli.App, c *cobra.Command, args []string, f *lockedFlags) (
 	}
 
 	if !c.Flags().Changed("grace") {
-		f.grace = f.ttl / gracePart
+		f.grace = f.ttl / graceDivisor
 	}
 
 	if err := cmp.Or(f.check(), f.checkSharing(c.Flags().Changed("slots"), a.Locks.FailoverPause)); err != nil {
@@ -163,7 +163,7 @@ func newLockedRun(a *cli.App, c *cobra.Command, args []string, f *lockedFlags) (
 	return r, nil
 }
 
-// check refuses flags that run can't keep.
+// check validates the flag values.
 func (f *lockedFlags) check() error {
 	for _, d := range []struct {
 		flag string
@@ -175,14 +175,14 @@ func (f *lockedFlags) check() error {
 	}
 
 	switch {
-	case f.wait > 0 && f.wait < shortestWait:
-		return cli.Usagef("--wait %s: must be 0 or at least %s, to give Redis time to respond", f.wait, shortestWait)
+	case f.wait > 0 && f.wait < minWait:
+		return cli.Usagef("--wait %s: must be 0 or at least %s, to give Redis time to respond", f.wait, minWait)
 	case f.ttl < config.MinCommandTTL:
 		return cli.Usagef("--ttl %s: must be at least %s, to leave time to terminate the command", f.ttl, config.MinCommandTTL)
 	case f.onLost != onLostTerminate && f.onLost != onLostIgnore:
 		return cli.Usagef("--on-lost %q: must be %s or %s", f.onLost, onLostTerminate, onLostIgnore)
-	case f.onLost == onLostTerminate && f.grace > f.ttl/gracePart:
-		return cli.Usagef("--grace %s requires --ttl %s or more, so that the command exits before the lock expires", f.grace, gracePart*f.grace)
+	case f.onLost == onLostTerminate && f.grace > f.ttl/graceDivisor:
+		return cli.Usagef("--grace %s requires --ttl %s or more, so that the command exits before the lock expires", f.grace, graceDivisor*f.grace)
 	case f.maxHold > 0 && f.minHold > f.maxHold:
 		return cli.Usagef("--min-hold %s is longer than --max-hold %s", f.minHold, f.maxHold)
 	case f.conflict < 0 || f.conflict > 255:
@@ -192,7 +192,7 @@ func (f *lockedFlags) check() error {
 	return nil
 }
 
-// checkSharing refuses what makes no sense with --slots or --shared.
+// checkSharing validates --slots, --shared and the flags that interact with them.
 func (f *lockedFlags) checkSharing(hasSlots bool, failoverPause time.Duration) error {
 	switch {
 	case hasSlots && (f.slots < 1 || f.slots > lockkeeper.MaxSlots):
@@ -210,15 +210,14 @@ func (f *lockedFlags) checkSharing(hasSlots bool, failoverPause time.Duration) e
 // isSharer reports whether others may hold the lock at the same time.
 func (f *lockedFlags) isSharer() bool { return f.slots > 0 || f.shared }
 
-// gracePart is the part of the TTL that the grace can take: a sixth.
-const gracePart = 6
+// graceDivisor limits the grace period to a sixth of the TTL.
+const graceDivisor = 6
 
 const (
 	onLostTerminate = "terminate"
 	onLostIgnore    = "ignore"
 )
 
-// margin returns how long before its deadline the lock counts as lost: nearly a third of the TTL, the
-// most that the library accepts. Half of the margin is for the grace. The other half is for SIGKILL,
-// which takes a good part of a second on a busy machine, and for clocks that run at different speeds.
+// margin returns the safety margin: just under a third of the TTL, the library's maximum. Half of it covers the
+// grace period. The rest covers clock drift and SIGKILL, which can take much of a second on a busy host.
 func (f *lockedFlags) margin() time.Duration { return f.ttl / 100 * 33 }

@@ -131,7 +131,7 @@ func TestRunConflict(t *testing.T) {
 
 func TestGiveUp(t *testing.T) {
 	r := &lockedRun{lockedFlags: &lockedFlags{wait: time.Minute, conflict: 9}, name: "x", waits: true}
-	err := r.notObtained(errors.Join(context.DeadlineExceeded, &lockkeeper.HeldError{Left: time.Second}))
+	err := r.acquireError(errors.Join(context.DeadlineExceeded, &lockkeeper.HeldError{Left: time.Second}))
 	if cli.ExitCode(err) != 9 || !strings.HasSuffix(err.Error(), "; gave up after 1m0s") {
 		t.Errorf("exit code %d: %v", cli.ExitCode(err), err)
 	}

@@ -89,7 +89,7 @@ func TestRunShared(t *testing.T) {
 	writer := s.start("")
 	writer.WaitForLog(`waiting for "x", held by 2 readers (`)
 	late := s.start("--shared")
-	late.WaitForLog("is first in the line, and needs the lock alone")
+	late.WaitForLog("is first in the wait queue, and needs exclusive access")
 	for _, reader := range readers {
 		reader.SignalAndWait(syscall.SIGHUP)
 	}

@@ -18,41 +18,41 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// While run waits, it names the holder of the lock: at once, after holderEvery, and then every
-// holderToldEvery. It also does so whenever it finds another holder.
+// While waiting, run logs the lock's holder immediately, again after holderPollInterval, and then every
+// holderLogInterval. It also logs each change of holder that it sees.
 const (
-	holderEvery     = 10 * time.Second
-	holderToldEvery = time.Minute
+	holderPollInterval = 10 * time.Second
+	holderLogInterval  = time.Minute
 )
 
-// A lockWait is the wait for the lock, with its messages and the signals that end it.
+// A lockWait waits for the lock, logs its progress and handles signals.
 type lockWait struct {
 	*lockedRun
-	ctx    context.Context // ends with the wait
+	ctx    context.Context // canceled when the wait is over
 	cancel context.CancelFunc
 	began  time.Time
 	tasks  sync.WaitGroup
-	over   chan struct{} // closed when there is an outcome
-	signal os.Signal     // the signal that has ended the wait
+	done   chan struct{} // closed when there is an outcome
+	signal os.Signal     // the signal that interrupted the wait
 
-	circle error // the error if run would wait for itself
+	deadlockErr error // set if run would wait for an enclosing run
 
-	told   time.Time // when run last named the holder
-	oldest string    // the owner of the oldest hold at that time
+	loggedAt time.Time // when the holder was last logged
+	oldest   string    // the owner of the oldest hold at that time
 }
 
-// startWait starts a wait. program is the context that ends with the program.
+// startWait starts the wait's goroutines. The program context is canceled on shutdown.
 func (r *lockedRun) startWait(program context.Context) *lockWait {
-	w := &lockWait{lockedRun: r, began: time.Now(), over: make(chan struct{})}
+	w := &lockWait{lockedRun: r, began: time.Now(), done: make(chan struct{})}
 	w.ctx, w.cancel = context.WithCancel(context.WithoutCancel(program))
-	w.tasks.Go(func() { w.hear(program) })
-	w.tasks.Go(w.tell)
+	w.tasks.Go(func() { w.watchSignals(program) })
+	w.tasks.Go(w.watchHolder)
 	return w
 }
 
-// stop ends the wait's goroutines and returns the signal that has ended it, if one has.
+// stop stops the wait's goroutines, and returns the signal that interrupted it, if any.
 func (w *lockWait) stop() os.Signal {
-	close(w.over)
+	close(w.done)
 	w.tasks.Wait()
 	w.cancel()
 	return w.signal
@@ -70,7 +70,7 @@ func (r *lockedRun) lock() *lockkeeper.Lock {
 	return r.locks.Mutex(r.name)
 }
 
-// acquire gets the lock. --wait is about other holders, so it does not cut the wait for the replicas short.
+// acquire acquires the lock. --wait limits only the wait for other holders, not the wait for replicas.
 func (w *lockWait) acquire() (*lockkeeper.Lease, error) {
 	lock := w.lock()
 	if w.waits && w.wait == 0 {
@@ -88,22 +88,22 @@ func (w *lockWait) acquire() (*lockkeeper.Lease, error) {
 	return lock.Acquire(ctx)
 }
 
-// hear ends the wait when a signal comes that ends programs. Other signals are for the command, which
-// does not run yet.
-func (w *lockWait) hear(program context.Context) {
+// watchSignals cancels the wait on a termination signal. It drops other signals, because the command hasn't
+// started.
+func (w *lockWait) watchSignals(program context.Context) {
 	ended := program.Done()
 	var late <-chan time.Time
 	sig := os.Signal(syscall.SIGTERM)
 	for {
 		select {
-		case <-w.over:
+		case <-w.done:
 			return
-		case <-ended: // by a signal that also arrives here, unless it came before w.signals existed
+		case <-ended: // the signal also arrives on w.signals, unless it predates that channel
 			ended, late = nil, time.After(10*time.Millisecond)
 			continue
 		case <-late:
 		case sig = <-w.signals:
-			if !slices.Contains(ending, sig) {
+			if !slices.Contains(terminationSignals, sig) {
 				continue
 			}
 		}
@@ -114,52 +114,50 @@ func (w *lockWait) hear(program context.Context) {
 	}
 }
 
-// ending are the signals that end a program by default. Other signals have no effect while there is no
-// command to pass them on to.
-var ending = []os.Signal{os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}
+// terminationSignals are the signals that interrupt the wait for the lock.
+var terminationSignals = []os.Signal{os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}
 
-// tell names the holder of the lock once the wait has begun.
-func (w *lockWait) tell() {
+// watchHolder polls the lock's holder during the wait, and cancels the wait on a deadlock.
+func (w *lockWait) watchHolder() {
 	select {
 	case <-w.queued:
-	case <-w.over:
+	case <-w.done:
 		return
 	}
 
 	for {
-		w.look()
-		if w.circle != nil {
+		w.pollHolder()
+		if w.deadlockErr != nil {
 			w.cancel()
 			return
 		}
 
 		select {
-		case <-w.over:
+		case <-w.done:
 			return
-		case <-time.After(holderEvery):
+		case <-time.After(holderPollInterval):
 		}
 	}
 }
 
-// look asks Redis for the holder of the lock, and names the holder if that is due. The connection logs
-// outages.
-func (w *lockWait) look() {
+// pollHolder reads the lock's holder, and logs it if a message is due. The connection logs outages.
+func (w *lockWait) pollHolder() {
 	lock, err := w.readLock(w.ctx)
 	if err != nil || !lock.Held {
 		return
 	}
 
-	if w.circle = w.checkCircle(&lock); w.circle != nil {
+	if w.deadlockErr = w.checkDeadlock(&lock); w.deadlockErr != nil {
 		return
 	}
 
-	first, oldest := w.told.IsZero(), monitor.OldestHold(&lock).Holder.Owner
+	first, oldest := w.loggedAt.IsZero(), monitor.OldestHold(&lock).Holder.Owner
 	waited := time.Since(w.began)
-	if !first && oldest == w.oldest && waited > 2*holderEvery && time.Since(w.told) < holderToldEvery {
+	if !first && oldest == w.oldest && waited > 2*holderPollInterval && time.Since(w.loggedAt) < holderLogInterval {
 		return
 	}
 
-	w.told, w.oldest = time.Now(), oldest
+	w.loggedAt, w.oldest = time.Now(), oldest
 	since := ""
 	if !first {
 		since = " since " + text.Duration(waited)
@@ -176,10 +174,10 @@ func (r *lockedRun) readLock(ctx context.Context) (lockkeeper.Queue, error) {
 	return r.locks.Queue(ctx, r.name, 1)
 }
 
-// checkCircle returns an error if run waits for a lock that a command above it holds. Even a wait for another slot
-// can last for ever: all holders may wait in the same way, or a writer may be first in the line.
-func (r *lockedRun) checkCircle(q *lockkeeper.Queue) error {
-	above := r.above()
+// checkDeadlock returns an error if an enclosing command holds the lock. Even waiting for another slot can
+// deadlock: all holders may be waiting in the same way, or a writer may be first in the wait queue.
+func (r *lockedRun) checkDeadlock(q *lockkeeper.Queue) error {
+	above := r.outerOwners()
 	for _, hold := range monitor.Holds(q) {
 		if !slices.Contains(above, hold.Holder.Owner) {
 			continue
@@ -196,13 +194,14 @@ func (r *lockedRun) checkCircle(q *lockkeeper.Queue) error {
 	return nil
 }
 
-// above returns the owner tokens of the leases under which this process runs, from the environment. Each
-// token belongs to one lease, whatever the server, the prefix and the name.
-func (r *lockedRun) above() []string {
+// outerOwners returns the owner tokens of enclosing commands, from the environment. A token identifies one lease
+// across all servers, prefixes and lock names.
+func (r *lockedRun) outerOwners() []string {
 	return strings.Fields(r.Env[child.EnvAbove] + " " + r.Env[child.EnvOwner])
 }
 
-// heldBy names the holders of the lock. If they could share it with this run, it also names a waiter that is in the way.
+// heldBy describes the lock's holders. If this run could share the lock with them, it also names the waiter that
+// blocks it.
 func (r *lockedRun) heldBy(q *lockkeeper.Queue) string {
 	holders := q.Holder.String()
 	if len(q.Holds) > 0 || monitor.IsTicket(q.Holder) {
@@ -221,7 +220,7 @@ func (r *lockedRun) heldBy(q *lockkeeper.Queue) string {
 	}
 
 	if r.isSharer() && monitor.IsSharer(q.Holder) && len(q.Waiters) > 0 && !monitor.SharingOf(q.Waiters[0]).IsShared() {
-		line += "; " + text.OrDash(text.Line(q.Waiters[0].Label)) + " is first in the line, and needs the lock alone"
+		line += "; " + text.OrDash(text.Line(q.Waiters[0].Label)) + " is first in the wait queue, and needs exclusive access"
 	}
 
 	return line

@@ -35,8 +35,8 @@ is 64.`,
 	}
 }
 
-// describe shows what a schedule does from now on.
-func (t timetable) describe(now time.Time) []string {
+// describe formats the schedule's settings and upcoming ticks.
+func (t scheduleFile) describe(now time.Time) []string {
 	lines := []string{fmt.Sprintf("schedule %s: lock TTL %s, history of %s per job", t.Name, t.TTL, text.Count(t.History, "run", "runs"))}
 	for _, note := range t.Notes {
 		lines = append(lines, "note: "+text.Line(note))
@@ -77,7 +77,7 @@ func (t timetable) describe(now time.Time) []string {
 				row("on failure", text.Line(text.ShellLine(j.OnFailure)))
 			}
 
-			if j.Ping != nil { // the rest of it is a secret
+			if j.Ping != nil { // the rest of the URL is secret
 				row("pings", j.Ping.Scheme+"://"+j.Ping.Host)
 			}
 		})[1:] {
@@ -96,8 +96,8 @@ const editAdvice = `Editing an entry creates a new job, so a tick runs twice whi
 To avoid this, reload or restart all schedulers between two of its ticks. If the job runs too
 often for that, first pause it with lockkeeper schedule pause and wait for its run to finish.`
 
-// nextTicks shows the next three times of a job.
-func (t timetable) nextTicks(j *config.Command, now time.Time) string {
+// nextTicks formats a job's next three scheduled times.
+func (t scheduleFile) nextTicks(j *config.Command, now time.Time) string {
 	var list []string
 	for at := j.When.Next(now); !at.IsZero() && len(list) < 3; at = j.When.Next(at) {
 		list = append(list, text.Moment(at.In(t.zone(j.Name)), now))

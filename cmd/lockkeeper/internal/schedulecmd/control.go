@@ -46,17 +46,17 @@ func (c *console) pauseJob(ctx context.Context, job string, p schedule.Pause) er
 		p.By = c.User()
 	}
 
-	return c.say(c.operated().Pause(ctx, job, p))
+	return c.printResult(c.operations().Pause(ctx, job, p))
 }
 
-// operated returns the operations that this command shares with the web page.
-func (c *console) operated() *operate.Schedule {
+// operations returns the operations that the CLI shares with the dashboard.
+func (c *console) operations() *operate.Schedule {
 	return &operate.Schedule{
 		Scheduler: c.scheduler,
 		Locks:     c.Locks,
 		Hints:     operate.Hints{Command: c.command, Explain: c.Server.Explain},
 		Inspect: func(ctx context.Context) (*monitor.Schedule, error) {
-			s, err := c.look(ctx)
+			s, err := c.fetchStatus(ctx)
 			if err != nil {
 				return nil, err
 			}
@@ -66,8 +66,8 @@ func (c *console) operated() *operate.Schedule {
 	}
 }
 
-// say prints the result of a request.
-func (c *console) say(done string, err error) error {
+// printResult prints the result of a request.
+func (c *console) printResult(done string, err error) error {
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func resumeCommand(a *cli.App) *cobra.Command {
 		Example: `  lockkeeper schedule resume -f nightly.yaml report`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error {
-				return c.say(c.operated().Resume(ctx, job.Name))
+				return c.printResult(c.operations().Resume(ctx, job.Name))
 			})
 		},
 	}
@@ -131,7 +131,7 @@ func (c *console) trigger(ctx context.Context, job string, o triggerOptions) err
 		o.By = c.User()
 	}
 
-	asked, err := c.operated().Trigger(ctx, job, o.Request)
+	triggeredAt, err := c.operations().Trigger(ctx, job, o.Request)
 	if err != nil {
 		return err
 	}
@@ -144,16 +144,15 @@ func (c *console) trigger(ctx context.Context, job string, o triggerOptions) err
 	if o.timeout > 0 {
 		waiting, cancel = context.WithTimeout(ctx, o.timeout)
 	}
-
 	defer cancel()
 
 	c.beginWait()
-	run, err := c.await(waiting, job, asked)
+	run, err := c.await(waiting, job, triggeredAt)
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("interrupted: %s was triggered, and the run has not been canceled", job)
 	case err != nil && cli.TimedOut(waiting):
-		return c.tooLate(job, o.timeout, fmt.Errorf("%s did not finish within %s, and the run has not been canceled; see %s", job, o.timeout, c.command("ls")))
+		return c.timeoutError(job, o.timeout, fmt.Errorf("%s did not finish within %s, and the run has not been canceled; see %s", job, o.timeout, c.command("ls")))
 	case err != nil:
 		return err
 	}
@@ -172,15 +171,14 @@ func (c *console) trigger(ctx context.Context, job string, o triggerOptions) err
 	return c.Printf("%s succeeded %s\n", job, took)
 }
 
-// mostAwaited is how many of the last runs each look reads while a command waits for a run. Reading a
-// long history each time would keep the server busy.
-const mostAwaited = 100
+// maxPolledRuns is how many recent runs each poll reads. Reading a long history every time would keep Redis busy.
+const maxPolledRuns = 100
 
-// await waits for the end of the run that was requested at a time, or of a run that replaced it. If the
-// process of the run has died, await returns when Redis shows that.
-func (c *console) await(ctx context.Context, job string, asked time.Time) (*schedule.Run, error) {
+// await waits for the run triggered at the given time, or one that replaced it, to finish. If its scheduler
+// crashes, await returns once Redis shows the run as lost.
+func (c *console) await(ctx context.Context, job string, triggeredAt time.Time) (*schedule.Run, error) {
 	for isOver, wasMissing := false, false; ; {
-		runs, err := c.pollHistory(ctx, job, min(c.History, mostAwaited))
+		runs, err := c.pollHistory(ctx, job, min(c.History, maxPolledRuns))
 		if err != nil {
 			return nil, err
 		}
@@ -195,9 +193,9 @@ func (c *console) await(ctx context.Context, job string, asked time.Time) (*sche
 			runs = append(runs, *j.LastRun())
 		}
 
-		i := slices.IndexFunc(runs, func(r schedule.Run) bool { return r.Triggered && !r.Scheduled.Before(asked) })
+		i := slices.IndexFunc(runs, func(r schedule.Run) bool { return r.Triggered && !r.Scheduled.Before(triggeredAt) })
 		isMissing := i < 0 && j.Request == nil && j.Current() == nil && c.retrier.HasSeenOutage()
-		if isMissing && wasMissing { // once proves nothing: the run may have ended between the two reads
+		if isMissing && wasMissing { // one miss is not enough: the run may have finished between the two reads
 			return nil, fmt.Errorf("the trigger for %s is gone from Redis, which may have lost data; check the schedulers' logs to see whether it ran", job)
 		}
 
@@ -208,7 +206,7 @@ func (c *console) await(ctx context.Context, job string, asked time.Time) (*sche
 			}
 
 			if isOver = !j.IsRepeated(); isOver {
-				continue // this may have been the last attempt but one
+				continue // reread the history, which may have lacked the final attempt
 			}
 		}
 

@@ -18,14 +18,14 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/textfile"
 )
 
-// The flags for a crontab, which go with each other.
+// Names of the crontab flags.
 const (
 	crontabFlag      = "crontab"
 	crontabNameFlag  = "name"
 	crontabUsersFlag = "crontab-users"
 )
 
-// AddCrontabFlags gives a command the flags for a crontab in place of the file of a schedule.
+// AddCrontabFlags adds the flags for using a crontab instead of a schedule config file.
 func AddCrontabFlags(c *cobra.Command) {
 	c.Flags().String(crontabFlag, "", "crontab `file` to use instead of -f, or - for standard input")
 	c.Flags().String(crontabNameFlag, "", "schedule `name` for the crontab (default: derived from the file name)")
@@ -33,8 +33,8 @@ func AddCrontabFlags(c *cobra.Command) {
 	_ = c.MarkFlagFilename(crontabFlag) // fails for an unknown flag only
 }
 
-// LoadCrontab reads the crontab that a command names, and looks whether cron runs it too. It returns nil if
-// the command names none.
+// LoadCrontab loads the file named by --crontab, and checks whether cron also runs it. It returns nil if the flag
+// is not set.
 func LoadCrontab(a *cli.App, c *cobra.Command) (*config.Schedule, error) {
 	src, err := readCrontab(a, c)
 	if err != nil {
@@ -65,14 +65,14 @@ func readCrontab(a *cli.App, c *cobra.Command) (*source, error) {
 		return nil, cli.Usagef("-f and --crontab are mutually exclusive")
 	}
 
-	name, _ := c.Flags().GetString(crontabNameFlag) // the flags are there
+	name, _ := c.Flags().GetString(crontabNameFlag) // AddCrontabFlags defines these flags
 	hasUsers, _ := c.Flags().GetBool(crontabUsersFlag)
 	text, err := a.ReadNamed("--"+crontabFlag, file)
 	if err != nil {
 		return nil, err
 	}
 
-	o := config.Crontab{Name: name, Location: localZone(a.Env["TZ"]), HasUsers: hasUsers, Machine: thisMachine{a.Env["PATH"]}}
+	o := config.Crontab{Name: name, Location: localZone(a.Env["TZ"]), HasUsers: hasUsers, Machine: localHost{a.Env["PATH"]}}
 	parse := func(text []byte, file string) (*config.Schedule, error) { return parseCrontab(text, file, o) }
 	return &source{path: file, text: text, parse: parse}, nil
 }
@@ -82,7 +82,7 @@ func parseCrontab(text []byte, file string, o config.Crontab) (*config.Schedule,
 	path := ""
 	if abs, err := filepath.Abs(file); err == nil && file != "-" {
 		path = abs
-		placeCrontab(&o, path)
+		applyPathDefaults(&o, path)
 	}
 
 	cronFile, isSame := findInCron(cronFiles, path, text)
@@ -95,17 +95,17 @@ func parseCrontab(text []byte, file string, o config.Crontab) (*config.Schedule,
 	return s, err
 }
 
-// thisMachine looks up the users and programs of this machine.
-type thisMachine struct {
-	path string // the variable PATH of this process
+// localHost looks up users and programs on this host.
+type localHost struct {
+	path string // this process's PATH
 }
 
-func (thisMachine) HasUser(name string) bool {
+func (localHost) HasUser(name string) bool {
 	_, err := user.Lookup(name)
 	return err == nil
 }
 
-func (m thisMachine) HasProgram(name string, env []string) bool {
+func (m localHost) HasProgram(name string, env []string) bool {
 	for _, v := range env {
 		if path, ok := strings.CutPrefix(v, "PATH="); ok {
 			m.path = path
@@ -118,8 +118,8 @@ func (m thisMachine) HasProgram(name string, env []string) bool {
 	})
 }
 
-// localZone returns the time zone of this machine by its name, which machines can compare, or nil. tz is the
-// variable TZ.
+// localZone returns this host's time zone under a name that hosts can compare, or nil if the name is unknown. tz is
+// the value of TZ.
 func localZone(tz string) *time.Location {
 	name := strings.TrimPrefix(tz, ":")
 	if name == "" {
@@ -137,7 +137,7 @@ func localZone(tz string) *time.Location {
 		name = after
 	}
 
-	if name == "Etc/UTC" { // machines compare the names
+	if name == "Etc/UTC" { // hosts compare zones by name
 		name = "UTC"
 	}
 
@@ -149,15 +149,15 @@ func localZone(tz string) *time.Location {
 	return location
 }
 
-// atHome returns a line of a crontab as a normal job with cron's settings for its command: the user, the
-// user's home as the folder, and variables. It returns other jobs as they are.
-func atHome(job *config.Command) (*config.Command, error) {
+// withCronDefaults returns a copy of a crontab job with the user, working directory (the user's home) and variables
+// that cron would use. Other jobs are returned unchanged.
+func withCronDefaults(job *config.Command) (*config.Command, error) {
 	if job.Line == nil {
 		return job, nil
 	}
 
 	u, err := user.Current()
-	if err != nil { // a container may have no list of users
+	if err != nil { // a container may have no user database
 		u = &user.User{}
 	}
 
@@ -188,7 +188,7 @@ func atHome(job *config.Command) (*config.Command, error) {
 		}
 	}
 
-	if _, err := os.Stat(here.Dir); err != nil { // those of system users may not exist
+	if _, err := os.Stat(here.Dir); err != nil { // system users may have no home directory
 		here.Dir = "/"
 	}
 

@@ -9,16 +9,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/config"
 )
 
-// The file alone can't say what the job of a line is called. A single line keeps its name when its variables change,
-// so that name has no part of them; but then two equal lines can't both have the name that each would have alone. So
-// Redis has a record of each job, and this file finds the record of each line. It does no I/O.
+// A crontab alone doesn't determine its job names. An entry must keep its name when its variables change, so the
+// name can't depend on them. But duplicate entries, which differ at most in their variables, need distinct names.
+// Redis therefore stores a record for each job, and this file matches entries to records. It does no I/O.
 
-// A jobRecord has the names of one job of a crontab, and the variables of its line as config.CronLine has them.
+// A jobRecord holds a crontab job's names and its entry's variables, as in config.CronLine.
 type jobRecord struct {
 	Name       string            `json:"name"`
 	FormerName string            `json:"former_name,omitempty"`
 	Variables  map[string]string `json:"variables,omitempty"`
-	IsDeleted  bool              `json:"deleted,omitempty"` // the file that was started last has only other equal lines
+	IsDeleted  bool              `json:"deleted,omitempty"` // the most recently started file has only duplicates of this entry
 }
 
 func (r jobRecord) hasName(name string) bool { return r.Name == name || r.FormerName == name }
@@ -27,31 +27,31 @@ func (r jobRecord) hasSameNames(other jobRecord) bool {
 	return r.Name == other.Name && r.FormerName == other.FormerName
 }
 
-// A recordGroup has the records of equal lines, also of those that this file does not have.
+// A recordGroup holds the records of duplicate entries, including entries that are not in this file.
 type recordGroup []jobRecord
 
 func (g recordGroup) hasName(name string) bool {
 	return slices.ContainsFunc(g, func(r jobRecord) bool { return r.hasName(name) })
 }
 
-// jobRecords has the records of a schedule, by the BaseName of their lines.
+// jobRecords holds a schedule's records, keyed by their entries' BaseName.
 type jobRecords map[string]recordGroup
 
-// A naming has the facts from which the jobs of a crontab get their names.
+// A naming holds the inputs for naming a crontab's jobs.
 type naming struct {
 	jobs []config.Command // with the names from the file
 
-	// current has the record of each job that this process runs already. It is nil at the start.
+	// current holds the records of the jobs that this scheduler already runs. It is nil at startup.
 	current []jobRecord
 
-	// stored has the numbered names under which Redis has a job.
+	// stored is the set of numbered names that exist as jobs in Redis.
 	stored map[string]bool
 
-	// followsRelease makes each job share its ticks with the one that a release makes of the same line.
+	// followsRelease makes each job share its ticks with the job that an older release creates for the same entry.
 	followsRelease bool
 }
 
-// apply returns the record of each job, and the records that Redis should have.
+// apply returns each job's record, and the records to store in Redis.
 func (n *naming) apply(before jobRecords) (ofJobs []jobRecord, after jobRecords) {
 	groups := make(map[string][]int)
 	for i := range n.jobs {
@@ -68,44 +68,44 @@ func (n *naming) apply(before jobRecords) (ofJobs []jobRecord, after jobRecords)
 	return ofJobs, after
 }
 
-// applyToGroup sets the records of jobs with equal lines in ofJobs, and returns the group as Redis should have it.
+// applyToGroup fills in ofJobs for a set of duplicate entries, and returns the group to store in Redis.
 func (n *naming) applyToGroup(before recordGroup, jobs []int, ofJobs []jobRecord) recordGroup {
 	lines := make([]*config.CronLine, len(jobs))
 	for i, job := range jobs {
 		lines[i] = n.jobs[job].Line
 	}
 
-	group, places := slices.Clone(before), n.match(before, jobs)
-	isStart := n.current == nil // only a start changes records, or processes with different files would do so in turns
+	group, indexes := slices.Clone(before), n.match(before, jobs)
+	isStart := n.current == nil // update only at startup, or schedulers with different files would keep overwriting each other
 	if isStart {
-		for place := range group {
-			group[place].IsDeleted = !slices.Contains(places, place)
+		for index := range group {
+			group[index].IsDeleted = !slices.Contains(indexes, index)
 		}
 	}
 
 	for i, job := range jobs {
 		switch {
-		case places[i] == noRecord:
-			places[i] = len(group)
+		case indexes[i] == noRecord:
+			indexes[i] = len(group)
 			group = append(group, group.withFreeNames(n.newRecord(job, len(before) == 0), lines[i]))
 		case isStart:
-			group[places[i]].Variables = lines[i].Variables
+			group[indexes[i]].Variables = lines[i].Variables
 		}
 	}
 
 	if n.followsRelease {
-		group.renumber(lines, places)
+		group.renumber(lines, indexes)
 	}
 
 	for i, line := range lines {
-		record := &group[places[i]]
+		record := &group[indexes[i]]
 		isInPlace := record.Name == line.NumberedName
 		if isInPlace && line.UntrimmedName != "" && !group.hasName(line.UntrimmedName) {
 			record.FormerName = line.UntrimmedName
 		}
 
 		ofJobs[jobs[i]] = *record
-		if isInPlace && line.UntrimmedName == "" { // the white space is gone, and so is the need for the former name
+		if isInPlace && line.UntrimmedName == "" { // without the extra whitespace, the former name isn't needed
 			ofJobs[jobs[i]].FormerName = ""
 		}
 	}
@@ -113,13 +113,13 @@ func (n *naming) applyToGroup(before recordGroup, jobs []int, ofJobs []jobRecord
 	return slices.DeleteFunc(group, func(r jobRecord) bool { return r.Name == "" })
 }
 
-// newRecord returns the record that a job without one should get. isFirst is true if no equal line has a record.
+// newRecord creates a record for a job that has none. isFirst means that none of its duplicates has one either.
 func (n *naming) newRecord(job int, isFirst bool) jobRecord {
 	command, line := &n.jobs[job], n.jobs[job].Line
 	switch {
 	case n.current != nil: // Redis has lost it
 		return jobRecord{n.current[job].Name, n.current[job].FormerName, line.Variables, !isFirst}
-	case !isFirst: // what Redis has under the numbered name is of another line
+	case !isFirst: // the numbered name in Redis belongs to another entry
 		return jobRecord{command.Name, "", line.Variables, false}
 	case n.stored[line.NumberedName], line.UntrimmedName != "": // a job can't have two former names
 		return jobRecord{line.NumberedName, line.UntrimmedName, line.Variables, false}
@@ -128,7 +128,7 @@ func (n *naming) newRecord(job int, isFirst bool) jobRecord {
 	return jobRecord{command.Name, command.FormerName, line.Variables, false}
 }
 
-// withFreeNames returns a new record without names that others have.
+// withFreeNames returns r with names that don't conflict with the group's.
 func (g recordGroup) withFreeNames(r jobRecord, line *config.CronLine) jobRecord {
 	if g.hasName(r.Name) {
 		r.Name = line.VariantName
@@ -145,12 +145,12 @@ func (g recordGroup) withFreeNames(r jobRecord, line *config.CronLine) jobRecord
 	return r
 }
 
-// renumber gives the record of each line the name that a release has for it, if possible as its former name. Records
-// of other lines lose these names.
-func (g recordGroup) renumber(lines []*config.CronLine, places []int) {
+// renumber gives each entry's record the name that older releases use, as its former name if possible. It removes
+// those names from other records.
+func (g recordGroup) renumber(lines []*config.CronLine, indexes []int) {
 	wanted := make(recordGroup, len(lines))
 	for i, line := range lines {
-		r := g[places[i]]
+		r := g[indexes[i]]
 		wanted[i] = jobRecord{r.Name, line.NumberedName, r.Variables, r.IsDeleted}
 		if isNumbered(r.Name, line) || line.UntrimmedName != "" {
 			wanted[i] = jobRecord{line.NumberedName, line.UntrimmedName, r.Variables, r.IsDeleted}
@@ -167,126 +167,128 @@ func (g recordGroup) renumber(lines []*config.CronLine, places []int) {
 		}
 	}
 
-	for i, place := range places {
-		g[place] = wanted[i]
+	for i, index := range indexes {
+		g[index] = wanted[i]
 	}
 }
 
-// isNumbered reports whether a name of a line has no hash of variables, which is longer than any number.
+// isNumbered reports whether name lacks a hash of the variables. Such a hash is longer than any numeric suffix.
 func isNumbered(name string, line *config.CronLine) bool {
 	return strings.HasPrefix(name, line.BaseName) && len(name) < len(line.VariantName)
 }
 
 const noRecord = -1
 
-// match returns the index of each job's record in a group, or noRecord. A line gets the record with the same variables.
-// If there is none, it is compared with the lines of the file that was started last. That comparison is the same in
-// both directions, so the processes that still run the other file keep their names.
+// match returns the index of each job's record in g, or noRecord. An entry matches the record with the same
+// variables. Failing that, it is compared with the entries of the most recently started file. The comparison is
+// symmetric, so schedulers that still run the other file keep their names.
 func (n *naming) match(g recordGroup, jobs []int) []int {
-	places, isTaken := slices.Repeat([]int{noRecord}, len(jobs)), make([]bool, len(g))
-	take := func(fits func(line, place int) bool) {
+	indexes, isTaken := slices.Repeat([]int{noRecord}, len(jobs)), make([]bool, len(g))
+	take := func(fits func(line, index int) bool) {
 		for line := range jobs {
-			for place := range g {
-				if places[line] == noRecord && !isTaken[place] && fits(line, place) {
-					places[line], isTaken[place] = place, true
+			for index := range g {
+				if indexes[line] == noRecord && !isTaken[index] && fits(line, index) {
+					indexes[line], isTaken[index] = index, true
 				}
 			}
 		}
 	}
 	var file, lastFile []variables
-	var lastPlaces []int
+	var lastIndexes []int
 	for _, job := range jobs {
 		file = append(file, n.jobs[job].Line.Variables)
 	}
 
-	for place, r := range g {
+	for index, r := range g {
 		if !r.IsDeleted {
 			lastFile = append(lastFile, r.Variables)
-			lastPlaces = append(lastPlaces, place)
+			lastIndexes = append(lastIndexes, index)
 		}
 	}
 
-	take(func(line, place int) bool { return maps.Equal(file[line], g[place].Variables) })
-	take(func(line, place int) bool { // a process keeps the job of a line that later files have changed and deleted
-		return n.current != nil && g[place].IsDeleted && g[place].Name == n.current[jobs[line]].Name
+	take(func(line, index int) bool { return maps.Equal(file[line], g[index].Variables) })
+	take(func(line, index int) bool { // keep a running job whose entry newer files changed and then deleted
+		return n.current != nil && g[index].IsDeleted && g[index].Name == n.current[jobs[line]].Name
 	})
-	if !slices.Contains(places, noRecord) {
-		return places
+	if !slices.Contains(indexes, noRecord) {
+		return indexes
 	}
 
 	lines, lastLines := identify(file), identify(lastFile)
-	for _, fits := range likenesses {
-		take(func(line, place int) bool {
-			last := slices.Index(lastPlaces, place)
+	for _, fits := range matchRules {
+		take(func(line, index int) bool {
+			last := slices.Index(lastIndexes, index)
 			return last >= 0 && fits.only(lines[line], lastLines[last], lastLines) && fits.only(lastLines[last], lines[line], lines)
 		})
 	}
 
-	return places
+	return indexes
 }
 
 type variables = map[string]string
 
-// An identity has the variables of a line, and the names of those that tell it from the equal lines of its file.
+// An identity holds an entry's variables, and the names of those that distinguish it from its duplicates.
 type identity struct {
-	all     variables
-	telling []string
+	all            variables
+	distinguishing []string
 }
 
-// identify returns the identity of each equal line of a file. Two lines are told apart by the variables for which they
-// have different values. Only if there are none, those count that just one of them has.
+// identify returns the identity of each duplicate entry in a file. Two entries are distinguished by the variables
+// that they set to different values or, if there are none, by those that only one of them sets.
 func identify(file []variables) []identity {
 	lines := make([]identity, len(file))
 	for i, own := range file {
-		var telling []string
+		var distinguishing []string
 		for _, other := range file {
 			names := slices.AppendSeq(slices.Collect(maps.Keys(own)), maps.Keys(other))
 			hasClash := clash(own, other, names)
-			telling = append(telling, slices.DeleteFunc(names, func(name string) bool {
+			distinguishing = append(distinguishing, slices.DeleteFunc(names, func(name string) bool {
 				return own[name] == other[name] || hasClash && (own[name] == "" || other[name] == "")
 			})...)
 		}
 
-		slices.Sort(telling)
-		lines[i] = identity{own, slices.Compact(telling)}
+		slices.Sort(distinguishing)
+		lines[i] = identity{own, slices.Compact(distinguishing)}
 	}
 
 	return lines
 }
 
-// clash reports whether both have one of these variables, with different values.
+// clash reports whether a and b set any of the named variables to different values.
 func clash(a, b variables, names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return a[name] != "" && b[name] != "" && a[name] != b[name] })
 }
 
-// holdsFor reports whether what tells a line apart is the same for a line of another file.
+// holdsFor reports whether an entry of another file has the same values for l's distinguishing variables.
 func (l identity) holdsFor(other identity) bool {
-	return !slices.ContainsFunc(l.telling, func(name string) bool { return l.all[name] != other.all[name] })
+	return !slices.ContainsFunc(l.distinguishing, func(name string) bool { return l.all[name] != other.all[name] })
 }
 
-// A likeness reports whether lines of two files may be the same job.
-type likeness func(a, b identity) bool
+// A matchRule reports whether entries from two files may be the same job.
+type matchRule func(a, b identity) bool
 
-// likenesses has the closest one first. What tells the lines apart is unchanged as both files see it, or as one of
-// them does, or it has at least no other value.
-var likenesses = []likeness{
+// matchRules are ordered from strictest to loosest: the distinguishing variables of both entries are unchanged,
+// those of one entry are unchanged, or none of them has a conflicting value.
+var matchRules = []matchRule{
 	func(a, b identity) bool { return a.holdsFor(b) && b.holdsFor(a) },
 	func(a, b identity) bool { return a.holdsFor(b) || b.holdsFor(a) },
-	func(a, b identity) bool { return !clash(a.all, b.all, a.telling) && !clash(a.all, b.all, b.telling) },
+	func(a, b identity) bool {
+		return !clash(a.all, b.all, a.distinguishing) && !clash(a.all, b.all, b.distinguishing)
+	},
 }
 
-// only reports whether a is like b, and like no line of b's file with other variables.
-func (fits likeness) only(a, b identity, file []identity) bool {
+// only reports whether a matches b, and no entry in b's file that has different variables.
+func (fits matchRule) only(a, b identity, file []identity) bool {
 	return fits(a, b) && !slices.ContainsFunc(file, func(other identity) bool { return fits(a, other) && !maps.Equal(other.all, b.all) })
 }
 
-// withNames returns the timetable with the names of a record for each job.
-func (t timetable) withNames(records []jobRecord) timetable {
+// withNames returns a copy of t in which each job has the names from its record.
+func (t scheduleFile) withNames(records []jobRecord) scheduleFile {
 	named := *t.Schedule
 	named.Jobs = slices.Clone(t.Jobs)
 	for i, r := range records {
 		named.Jobs[i].Name, named.Jobs[i].FormerName = r.Name, r.FormerName
 	}
 
-	return timetable{&named}
+	return scheduleFile{&named}
 }

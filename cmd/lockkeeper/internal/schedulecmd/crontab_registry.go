@@ -23,49 +23,49 @@ var luaFiles embed.FS
 
 var recordsScript = script.New(script.Text(luaFiles, "records"))
 
-// recordsLife is how long the records outlive the last process, as long as the state of a job does.
-const recordsLife = 90 * 24 * time.Hour
+// recordsTTL is how long the records outlive the last scheduler. It matches the retention of job state.
+const recordsTTL = 90 * 24 * time.Hour
 
-// recordsKey returns the key with the records of a crontab's jobs. The releases take it for the places of a lock, and so
-// leave it out of their lists.
+// recordsKey returns the Redis key for a crontab's job records. Its suffix makes older releases treat it as part of
+// a wait queue, so they don't list it as a lock.
 func recordsKey(prefix, schedule string) string {
 	return prefix + "crontab:{" + schedule + "}:lk-jobs" + core.PlacesSuffix
 }
 
-// A registry finds the names of a crontab's jobs in the records on Redis. It is not safe for concurrent use.
+// A registry resolves a crontab's job names from the records in Redis. It is not safe for concurrent use.
 type registry struct {
 	locks   *lockkeeper.Client
-	file    timetable
+	file    scheduleFile
 	dialect script.ShebangSupport
 
-	digest  string     // of the records that Redis had last; "" for none
+	digest  string     // digest of the records last seen in Redis; "" if none
 	records jobRecords // nil for none
 	current []jobRecord
 
-	// isOfRelease says for the hash of a process's jobs whether these are the jobs of this file with numbered names.
+	// isOfRelease caches, by the hash of a scheduler's jobs, whether it runs this file with numbered names.
 	isOfRelease map[string]bool
 }
 
-func newRegistry(locks *lockkeeper.Client, file timetable) *registry {
+func newRegistry(locks *lockkeeper.Client, file scheduleFile) *registry {
 	return &registry{locks: locks, file: file, isOfRelease: make(map[string]bool)}
 }
 
-// lookUp returns the timetable with the names that its jobs have on Redis, or would get there. It writes nothing.
-func (r *registry) lookUp(ctx context.Context) (timetable, error) {
+// lookUp returns the file with the job names that are, or would be, registered in Redis. It is read-only.
+func (r *registry) lookUp(ctx context.Context) (scheduleFile, error) {
 	if _, err := r.send(ctx, "read", r.digest, ""); err != nil {
-		return timetable{}, err
+		return scheduleFile{}, err
 	}
 
 	ofJobs, _, err := r.name(ctx)
 	return r.file.withNames(ofJobs), err
 }
 
-// register makes sure that Redis has a record of each job. It returns the timetable with their names, and whether
-// these are others than at the last call.
-func (r *registry) register(ctx context.Context) (named timetable, isRenamed bool, err error) {
-	life := strconv.FormatInt(recordsLife.Milliseconds(), 10)
+// register ensures that every job has a record in Redis. It returns the file with the registered names, and reports
+// whether they have changed since the last call.
+func (r *registry) register(ctx context.Context) (named scheduleFile, isRenamed bool, err error) {
+	life := strconv.FormatInt(recordsTTL.Milliseconds(), 10)
 	if _, err := r.send(ctx, "read", r.digest, life); err != nil {
-		return timetable{}, false, err
+		return scheduleFile{}, false, err
 	}
 
 	for {
@@ -75,19 +75,19 @@ func (r *registry) register(ctx context.Context) (named timetable, isRenamed boo
 		}
 
 		if err != nil {
-			return timetable{}, false, err
+			return scheduleFile{}, false, err
 		}
 
-		text, _ := json.Marshal(records) // every field can be JSON
+		text, _ := json.Marshal(records) // can't fail for these types
 		sum := sha256.Sum256(text)
 		digest := hex.EncodeToString(sum[:16])
 		if digest != r.digest {
 			isWritten, err := r.send(ctx, "write", r.digest, life, digest, string(text))
 			if err != nil {
-				return timetable{}, false, err
+				return scheduleFile{}, false, err
 			}
 
-			if !isWritten { // another process was faster
+			if !isWritten { // lost a race with another scheduler
 				continue
 			}
 		}
@@ -98,7 +98,8 @@ func (r *registry) register(ctx context.Context) (named timetable, isRenamed boo
 	}
 }
 
-// send runs records.lua. If Redis has other records than r, it takes these over, and returns false.
+// send runs records.lua. If the records in Redis differ from the cached ones, it updates the cache and returns
+// false.
 func (r *registry) send(ctx context.Context, args ...string) (isDone bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, cli.RequestTimeout)
 	defer cancel()
@@ -121,7 +122,7 @@ func (r *registry) send(ctx context.Context, args ...string) (isDone bool, err e
 	return false, nil
 }
 
-// name returns the record of each job, and the records that Redis should have.
+// name returns each job's record, and the records to store in Redis.
 func (r *registry) name(ctx context.Context) (ofJobs []jobRecord, records jobRecords, err error) {
 	n := naming{jobs: r.file.Jobs, current: r.current}
 	var candidates []string
@@ -152,7 +153,7 @@ func (r *registry) name(ctx context.Context) (ofJobs []jobRecord, records jobRec
 	return ofJobs, records, err
 }
 
-// findStored returns the names under which Redis has a job.
+// findStored reports which of the names exist as jobs in Redis.
 func (r *registry) findStored(ctx context.Context, names []string) (map[string]bool, error) {
 	if len(names) == 0 {
 		return nil, nil
@@ -183,8 +184,8 @@ func readStatus(ctx context.Context, scheduler *schedule.Scheduler) (schedule.St
 	return scheduler.Status(ctx)
 }
 
-// releaseRunsFile reports whether a process runs this very file with numbered names. A release reads no records, so
-// the other processes have to use its names.
+// releaseRunsFile reports whether any scheduler runs this exact file with numbered names. Older releases don't read
+// the records, so other schedulers must adopt their names.
 func (r *registry) releaseRunsFile(ctx context.Context) (bool, error) {
 	status, err := r.observe(ctx)
 	if err != nil {
@@ -195,7 +196,7 @@ func (r *registry) releaseRunsFile(ctx context.Context) (bool, error) {
 		_, isKnown := r.isOfRelease[m.Hash]
 		return !isKnown
 	}
-	if slices.ContainsFunc(status.Members, isUnknown) { // this reads all jobs, so its result is kept
+	if slices.ContainsFunc(status.Members, isUnknown) { // this reads every job, so the result is cached
 		jobs := r.file.Work(nil)
 		for i := range jobs {
 			jobs[i].Name, jobs[i].FormerName = r.file.Jobs[i].Line.NumberedName, ""
@@ -219,7 +220,7 @@ func (r *registry) releaseRunsFile(ctx context.Context) (bool, error) {
 	return slices.ContainsFunc(status.Members, func(m schedule.Member) bool { return r.isOfRelease[m.Hash] }), nil
 }
 
-// prune deletes the records of jobs that are not in the file, and that Redis has forgotten.
+// prune deletes the records of jobs that are no longer in the file or in Redis.
 func (r *registry) prune(ctx context.Context, records jobRecords, ofJobs []jobRecord) error {
 	isInFile := make(map[string]bool)
 	for _, record := range ofJobs {

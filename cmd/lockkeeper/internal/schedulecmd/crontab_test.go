@@ -87,7 +87,7 @@ func TestPlaceOfCrontab(t *testing.T) {
 		"/home/ann/my.cron":            {Name: "my"},
 	} {
 		var got config.Crontab
-		placeCrontab(&got, path)
+		applyPathDefaults(&got, path)
 		assert.Equal(t, got, want, path)
 	}
 	for tz, want := range map[string]string{"Europe/Berlin": "Europe/Berlin", ":/usr/share/zoneinfo/Asia/Tokyo": "Asia/Tokyo", "Etc/UTC": "UTC", "EST5EDT4,M3": ""} {
@@ -105,20 +105,20 @@ func TestPlaceOfCrontab(t *testing.T) {
 func TestCrontabOfOtherUser(t *testing.T) {
 	t.Parallel()
 	job := &config.Command{Line: new(config.CronLine), User: "nobody", Args: []string{"/bin/sh", "-c", "id"}, Env: []string{"A=b"}}
-	if _, err := atHome(&config.Command{Line: new(config.CronLine), User: "no such user"}); err == nil {
+	if _, err := withCronDefaults(&config.Command{Line: new(config.CronLine), User: "no such user"}); err == nil {
 		t.Error("a user who is not there can run commands")
 	}
 	if os.Getuid() != 0 {
-		_, err := atHome(&config.Command{Line: new(config.CronLine), User: "root"})
+		_, err := withCronDefaults(&config.Command{Line: new(config.CronLine), User: "root"})
 		assert.ErrorContains(t, err, "only root can switch users")
 		return
 	}
-	here, err := atHome(job)
+	here, err := withCronDefaults(job)
 	require.NoError(t, err)
 	require.NotEqual(t, here.Account, nil)
 	require.NotEqual(t, here.Dir, "")
 	require.Equal(t, job.Account, nil)
-	c := &crew{App: cli.NewApp(nil, nil, nil, []string{"PATH=/bin", "SECRET=1", "HOME=/root"})}
+	c := &jobRunner{App: cli.NewApp(nil, nil, nil, []string{"PATH=/bin", "SECRET=1", "HOME=/root"})}
 	if env := strings.Join(c.commonEnv(here), " "); strings.Contains(env, "SECRET") || strings.Contains(env, "/root") || !strings.HasPrefix(env, "PATH=/bin SHELL=/bin/sh HOME=") || !strings.HasSuffix(env, "USER=nobody A=b") {
 		t.Errorf("got %s", env)
 	}

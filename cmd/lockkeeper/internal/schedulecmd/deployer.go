@@ -21,27 +21,27 @@ const syncEvery = 5 * time.Second
 // A deployer runs a scheduler and keeps its jobs up to date. They change when the file is reloaded, and when other
 // schedulers have registered different names for identical crontab entries.
 type deployer struct {
-	*crew
+	*jobRunner
 	locks       *lockkeeper.Client
 	watcher     *watcher // nil without --reload
 	keepsOutput bool
 
-	file      timetable // the last valid version
-	isPending bool      // the scheduler doesn't have that version yet
-	rejection error     // why a later version has failed to load, if one has
-	names     *registry // nil unless the file is a crontab
+	file      scheduleFile // the last valid version
+	isPending bool         // the scheduler doesn't have that version yet
+	rejection error        // why a later version has failed to load, if one has
+	names     *registry    // nil unless the file is a crontab
 
 	scheduler      *schedule.Scheduler // nil until the jobs have names
 	unwantedOutput []string            // jobs with keep_output: false, whose earlier output may still be in Redis
 }
 
 // accept makes a version of the file the one to deploy.
-func (d *deployer) accept(t timetable) {
+func (d *deployer) accept(t scheduleFile) {
 	for i := range t.Jobs {
 		t.Jobs[i].DropsOutput = t.Jobs[i].DropsOutput || !d.keepsOutput
 	}
 
-	d.checkAlarms(t)
+	d.checkOnFailure(t)
 	for _, note := range t.Notes {
 		d.Log.Warn(note)
 	}
@@ -134,9 +134,9 @@ func (d *deployer) sync(ctx context.Context) error {
 }
 
 // deploy gives the jobs to the scheduler, which it creates the first time.
-func (d *deployer) deploy(t timetable) (err error) {
+func (d *deployer) deploy(t scheduleFile) (err error) {
 	if d.scheduler == nil {
-		d.scheduler, err = newScheduler(d.App, d.locks, t, d.crew)
+		d.scheduler, err = newScheduler(d.App, d.locks, t, d.jobRunner)
 	} else {
 		err = d.scheduler.Reload(d.jobs(t)...)
 	}
@@ -233,7 +233,7 @@ func (d *deployer) publishReload(err error) {
 }
 
 // restartSettings returns the settings that differ between two versions of a file, and that a reload can't apply.
-func restartSettings(before, after timetable) (names []string) {
+func restartSettings(before, after scheduleFile) (names []string) {
 	if before.Name != after.Name {
 		names = append(names, "'schedule'")
 	}

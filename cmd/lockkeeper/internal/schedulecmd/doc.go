@@ -1,3 +1,3 @@
-// Package schedulecmd has the commands below schedule: they run commands at their times, each on one
-// of many machines, and show and control that.
+// Package schedulecmd implements the lockkeeper schedule commands, which run, inspect and control cron jobs across
+// several hosts.
 package schedulecmd

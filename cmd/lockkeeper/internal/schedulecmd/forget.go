@@ -65,7 +65,7 @@ func forget(ctx context.Context, k *cli.Console, what string, yes bool) error {
 			return err
 		}
 
-		if jobs, err = unusedJobs(ctx, k, collector, what); err != nil { // a process may have been started meanwhile
+		if jobs, err = unusedJobs(ctx, k, collector, what); err != nil { // a scheduler may have started during the prompt
 			return err
 		}
 	}
@@ -76,7 +76,7 @@ func forget(ctx context.Context, k *cli.Console, what string, yes bool) error {
 		return err
 	}
 
-	if name == what { // first: without its jobs, the schedule can't be found again
+	if name == what { // do this first, because a schedule without jobs can't be found again
 		if err := forgetRecords(ctx, k.Locks, name); err != nil {
 			return k.Server.Explain(err)
 		}
@@ -94,8 +94,8 @@ func forget(ctx context.Context, k *cli.Console, what string, yes bool) error {
 	return cli.PrintLines(k.Stdout, lines)
 }
 
-// unusedJobs returns the jobs of a schedule, or the one that is named as nightly/report. It returns an
-// error if Redis has none, or if a process has them.
+// unusedJobs returns all jobs of a schedule, or the single job for a name like nightly/report. It fails if they are
+// not in Redis or a scheduler still uses them.
 func unusedJobs(ctx context.Context, k *cli.Console, c *monitor.Collector, what string) ([]string, error) {
 	name, job, isJob := strings.Cut(what, "/")
 	jobs, found := c.JobNames(ctx, name), c.Schedule(ctx, name)

@@ -44,9 +44,9 @@ The ENDED column shows "not yet" for a run in progress. --json lists only finish
 
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error {
 				var s *status
-				if !asJSON { // before the history, so that a run which ends now is not missing in both
+				if !asJSON { // read the status first, so that a run that finishes in between isn't missed
 					var err error
-					if s, err = c.look(ctx); err != nil {
+					if s, err = c.fetchStatus(ctx); err != nil {
 						return err
 					}
 				}
@@ -60,7 +60,7 @@ The ENDED column shows "not yet" for a run in progress. --json lists only finish
 				}
 
 				if asJSON {
-					return cli.PrintJSON(a.Stdout, append([]schedule.Run{}, list...)) // none is [], and not null
+					return cli.PrintJSON(a.Stdout, append([]schedule.Run{}, list...)) // print [] rather than null
 				}
 
 				list = withUnfinished(list, &s.Jobs[0], s.At)
@@ -73,7 +73,7 @@ The ENDED column shows "not yet" for a run in progress. --json lists only finish
 	return c
 }
 
-// withUnfinished puts the run without a recorded end first, as it is now: in progress, or lost with its process.
+// withUnfinished prepends the run that has no recorded result, if any, as either in progress or lost.
 func withUnfinished(runs []schedule.Run, j *schedule.JobStatus, now time.Time) []schedule.Run {
 	run, outcome := j.Running, schedule.Outcome("not yet")
 	if run == nil {
@@ -94,7 +94,7 @@ func withUnfinished(runs []schedule.Run, j *schedule.JobStatus, now time.Time) [
 }
 
 // historyLines lists runs, each with its output below it.
-func (t timetable) historyLines(job string, runs []schedule.Run, now time.Time) []string {
+func (t scheduleFile) historyLines(job string, runs []schedule.Run, now time.Time) []string {
 	if len(runs) == 0 {
 		return []string{job + " has not run yet"}
 	}
@@ -108,7 +108,7 @@ func (t timetable) historyLines(job string, runs []schedule.Run, now time.Time) 
 				scheduled = "triggered " + scheduled
 			}
 
-			began := late(r.Started.Sub(r.Scheduled))
+			began := formatDelay(r.Started.Sub(r.Scheduled))
 			if monitor.IsRetry(runs, i) {
 				began = "retry"
 			}
@@ -129,9 +129,9 @@ func (t timetable) historyLines(job string, runs []schedule.Run, now time.Time) 
 	return lines
 }
 
-// late describes how long after its time a run began.
-func late(d time.Duration) string {
-	if d < 0 { // the clock of its machine was ahead
+// formatDelay describes when a run started relative to its scheduled time.
+func formatDelay(d time.Duration) string {
+	if d < 0 { // the host's clock was ahead
 		return text.Duration(-d) + " early"
 	}
 

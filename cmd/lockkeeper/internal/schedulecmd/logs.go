@@ -49,7 +49,7 @@ failover. If a triggered run is waiting for a host, --follow waits for that run.
 					return fmt.Errorf("%s has keep_output: false, so its output is only in the log of the scheduler that ran it", job.Name)
 				}
 
-				if err := c.showLogs(ctx, job.Name, o); ctx.Err() == nil || !o.follow { // Ctrl-C is the usual end of --follow
+				if err := c.showLogs(ctx, job.Name, o); ctx.Err() == nil || !o.follow { // Ctrl-C is the normal way to exit --follow
 					return err
 				}
 
@@ -65,7 +65,8 @@ failover. If a triggered run is waiting for a host, --follow waits for that run.
 
 const runFlag = "run"
 
-// checkRunFlag refuses what can't be the ID of a run. An empty variable in a script must not mean the current run.
+// checkRunFlag validates --run. It rejects "", so that an unset variable in a script doesn't select the current
+// run.
 func checkRunFlag(c *cobra.Command, id string) error {
 	if _, err := strconv.ParseUint(id, 10, 64); err != nil && c.Flags().Changed(runFlag) {
 		return cli.Usagef("--run %s: must be a run ID from the RUN column of schedule history", cli.QuoteArg(id))
@@ -76,7 +77,7 @@ func checkRunFlag(c *cobra.Command, id string) error {
 
 func (c *console) showLogs(ctx context.Context, job string, o logsOptions) error {
 	if o.follow {
-		if _, err := c.look(ctx); err != nil { // only a Redis that has answered is waited for
+		if _, err := c.fetchStatus(ctx); err != nil { // fail fast if Redis is unreachable from the start
 			return err
 		}
 
@@ -120,7 +121,7 @@ func (c *console) readOutput(ctx context.Context, job, id string, offset int64) 
 	return out, err
 }
 
-// explainVanished replaces the error for a run that Redis has known before, and knows no more.
+// explainVanished rewrites ErrNoRun for a run that has disappeared from Redis.
 func explainVanished(err error, job string, run *schedule.Run) error {
 	if errors.Is(err, schedule.ErrNoRun) {
 		return fmt.Errorf("run %s of %s is gone from Redis, which may have lost data; the rest of its output is in the log of %s", run.ID, job, text.Line(run.Who))
@@ -129,7 +130,8 @@ func explainVanished(err error, job string, run *schedule.Run) error {
 	return err
 }
 
-// printAttempt prints the output of one attempt, with --follow until it has ended. It returns that attempt.
+// printAttempt prints an attempt's output and returns the attempt. With --follow, it streams until the attempt
+// finishes.
 func (c *console) printAttempt(ctx context.Context, job, id string, o logsOptions) (*schedule.Run, error) {
 	out, err := c.readOutput(ctx, job, id, 0)
 	if err != nil {
@@ -139,7 +141,7 @@ func (c *console) printAttempt(ctx context.Context, job, id string, o logsOption
 	began := text.Moment(out.Run.Started.In(c.zone(job)), c.Clock())
 	c.Remark("run %s of %s started at %s on %s", out.Run.ID, job, began, out.Run.Who)
 	isMidLine := false
-	endLine := func() { // so that a remark on the same terminal has its own line
+	endLine := func() { // starts status messages on a new line
 		if isMidLine && !o.raw {
 			_, _ = io.WriteString(c.Stdout, "\n")
 		}
@@ -165,10 +167,10 @@ func (c *console) printAttempt(ctx context.Context, job, id string, o logsOption
 		}
 
 		offset = out.Next
-		// After an outage, the last output of a run can reach Redis later than its end.
+		// After an outage, a run's final output can reach Redis after its result.
 		if !o.follow || out.Run.Outcome != "" && !c.retrier.IsRecovering() {
 			endLine()
-			c.remarkOnEnd(&out)
+			c.printRunState(&out)
 			return &out.Run, nil
 		}
 
@@ -184,8 +186,8 @@ func (c *console) printAttempt(ctx context.Context, job, id string, o logsOption
 	}
 }
 
-// remarkOnEnd says how far a run has come, after the last output that is printed of it.
-func (c *console) remarkOnEnd(last *schedule.Output) {
+// printRunState reports the state of a run after its output has been printed.
+func (c *console) printRunState(last *schedule.Output) {
 	if last.Next == 0 {
 		c.Remark("%s", monitor.ExplainNoOutput(*last))
 	}
@@ -202,7 +204,7 @@ func (c *console) remarkOnEnd(last *schedule.Output) {
 	}
 }
 
-// awaitTriggeredRun waits while a job is idle and has a trigger that a process is going to take.
+// awaitTriggeredRun waits while the job is idle and has a pending trigger that a scheduler can run.
 func (c *console) awaitTriggeredRun(ctx context.Context, job string) error {
 	for {
 		s, err := c.poll(ctx)
@@ -221,10 +223,10 @@ func (c *console) awaitTriggeredRun(ctx context.Context, job string) error {
 	}
 }
 
-// awaitNextAttempt returns the ID of the attempt that repeats one that has ended, or "" if none follows.
+// awaitNextAttempt returns the ID of the retry that follows a finished attempt, or "" if there is none.
 func (c *console) awaitNextAttempt(ctx context.Context, job string, ended *schedule.Run) (id string, err error) {
 	for {
-		s, err := c.poll(ctx) // first, so that an attempt that begins now is not missing in both
+		s, err := c.poll(ctx) // read the status first, so that an attempt that starts in between isn't missed
 		if err != nil {
 			return "", err
 		}

@@ -41,7 +41,7 @@ long runs count as healthy.`,
   lockkeeper schedule ls -f nightly.yaml --json | jq '.jobs[] | {name, next}'`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return onConsole(a, c, func(ctx context.Context, c *console, _ *config.Command) error {
-				s, err := c.look(ctx)
+				s, err := c.fetchStatus(ctx)
 				if err != nil {
 					return err
 				}
@@ -63,27 +63,27 @@ long runs count as healthy.`,
 	return c
 }
 
-// A status is a schedule, with its file.
+// A status combines a schedule's state with its config file.
 type status struct {
 	*monitor.Schedule
-	of timetable
+	file scheduleFile
 }
 
-// look reads the status of the schedule from Redis.
-func (c *console) look(ctx context.Context) (*status, error) {
+// fetchStatus reads the status of the schedule from Redis.
+func (c *console) fetchStatus(ctx context.Context) (*status, error) {
 	s, err := readStatus(ctx, c.scheduler)
 	if err != nil {
 		return nil, c.Server.Explain(err)
 	}
 
-	return newStatus(c.timetable, s, c.Commands()), nil
+	return newStatus(c.scheduleFile, s, c.Commands()), nil
 }
 
-func newStatus(t timetable, s schedule.Status, commands text.CommandBuilder) *status {
+func newStatus(t scheduleFile, s schedule.Status, commands text.CommandBuilder) *status {
 	return &status{monitor.NewSchedule(t.origin().WithCommands(commands), s), t}
 }
 
-// lines shows a schedule to people: first its state, then its jobs, and the processes that run them.
+// lines formats the schedule's state, jobs and schedulers.
 func (s *status) lines() []string {
 	lines := monitor.StateLines(s.States)
 	lines = append(lines, cli.TableLines(func(row func(cells ...string)) {
@@ -91,7 +91,7 @@ func (s *status) lines() []string {
 		row(columns...)
 		for i := range s.Jobs {
 			j := &s.Jobs[i]
-			cells := append([]string{j.Name}, s.Cells(j, s.of.zone(j.Name))...)
+			cells := append([]string{j.Name}, s.Cells(j, s.file.zone(j.Name))...)
 			row(cells[:len(columns)]...)
 		}
 	})...)
@@ -103,13 +103,13 @@ func (s *status) lines() []string {
 		row("PROCESS", "FOR", "CLOCK", "NOTES")
 		for i := range s.Processes {
 			p := &s.Processes[i]
-			row(p.Label, text.Duration(s.Since(p.Since)), p.Clock(), says(p))
+			row(p.Label, text.Duration(s.Since(p.Since)), p.Clock(), schedulerNotes(p))
 		}
 	})...)
 }
 
-// says returns the remarks about a process.
-func says(p *monitor.ScheduleProcess) string {
+// schedulerNotes returns the NOTES column for a scheduler.
+func schedulerNotes(p *monitor.ScheduleProcess) string {
 	var list []string
 	if p.ReloadError != "" {
 		list = append(list, "reload failed")
@@ -131,7 +131,7 @@ func says(p *monitor.ScheduleProcess) string {
 }
 
 // zone returns the time zone of a job.
-func (t timetable) zone(job string) *time.Location {
+func (t scheduleFile) zone(job string) *time.Location {
 	if j, err := t.job(job); err == nil && j.Location != nil {
 		return j.Location
 	}

@@ -40,11 +40,11 @@ jobs:
     ping: https://hc-ping.com/secret
 `
 
-func nightlyTable(t *testing.T) timetable {
+func nightlyTable(t *testing.T) scheduleFile {
 	t.Helper()
 	f, err := config.ParseSchedule([]byte(nightly), "nightly.yaml")
 	require.NoError(t, err)
-	return timetable{f}
+	return scheduleFile{f}
 }
 
 // goodSchedule is a schedule of which nothing has to be said: one process leads, one stands by.

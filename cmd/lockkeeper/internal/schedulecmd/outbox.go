@@ -6,43 +6,43 @@ import (
 	"time"
 )
 
-// mostWaiting is how many reports can wait for each job. A new one replaces the oldest.
-const mostWaiting = 10
+// maxQueuedReports limits each job's queue. When it is full, the oldest report is dropped.
+const maxQueuedReports = 10
 
-// An outbox sends reports about jobs in the background, one after the other for each job.
+// An outbox sends reports in the background, sequentially for each job.
 type outbox struct {
-	ctx  context.Context
-	end  context.CancelFunc
-	work sync.WaitGroup
+	ctx    context.Context
+	cancel context.CancelFunc
+	work   sync.WaitGroup
 
 	mu      sync.Mutex
-	waiting map[string][]func(context.Context) // by job, for those that have a goroutine
+	waiting map[string][]func(context.Context) // has an entry for each job with a running goroutine
 }
 
 func newOutbox() *outbox {
 	o := &outbox{waiting: make(map[string][]func(context.Context))}
-	o.ctx, o.end = context.WithCancel(context.Background())
+	o.ctx, o.cancel = context.WithCancel(context.Background())
 	return o
 }
 
-// add queues a report of a job. It does not wait.
+// add queues a report without blocking.
 func (o *outbox) add(job string, do func(context.Context)) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	list, isBusy := o.waiting[job]
-	if len(list) == mostWaiting {
+	if len(list) == maxQueuedReports {
 		list = list[1:]
 	}
 
 	o.waiting[job] = append(list, do)
 	if !isBusy {
-		o.work.Go(func() { o.empty(job) })
+		o.work.Go(func() { o.drain(job) })
 	}
 }
 
-// empty sends the waiting reports of a job until none is left.
-func (o *outbox) empty(job string) {
+// drain sends a job's queued reports until none remain.
+func (o *outbox) drain(job string) {
 	for {
 		o.mu.Lock()
 		list := o.waiting[job]
@@ -58,12 +58,11 @@ func (o *outbox) empty(job string) {
 	}
 }
 
-// close waits until all reports are sent, but cuts them short after some time. Nothing can be added any
-// more.
+// close waits for all reports to be sent, and cancels them after the given timeout. Don't call add afterward.
 func (o *outbox) close(after time.Duration) {
-	timer := time.AfterFunc(after, o.end)
+	timer := time.AfterFunc(after, o.cancel)
 	defer timer.Stop()
 
 	o.work.Wait()
-	o.end()
+	o.cancel()
 }

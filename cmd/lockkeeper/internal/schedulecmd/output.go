@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// mostLine is how long a line of a command may be until it is broken.
-	mostLine = 16 << 10
+	// maxLineBytes is the length at which a line of output is split.
+	maxLineBytes = 16 << 10
 
-	// mostTail is how much of the end of a failed command's output the history keeps.
-	mostTail = 800
+	// maxTailBytes is how much of a failed command's final output is kept in the history.
+	maxTailBytes = 800
 )
 
 // The names of the streams.
@@ -29,25 +29,25 @@ const (
 	stderr = "stderr"
 )
 
-// A jobStream is the output of one command on one of its streams. It is passed on line by line, so that
-// lines of different jobs do not mix, and each line has the name of its job.
+// A jobStream forwards a command's standard output or standard error. It writes whole lines, labeled with the job
+// name, so that the output of concurrent jobs doesn't mix within a line.
 type jobStream struct {
 	job, stream string
 	tail        *tail
 
-	mu   sync.Mutex // background tasks write while the run is closed
-	line []byte     // the beginning of a line that has not ended
+	mu   sync.Mutex // background processes may write concurrently with close
+	line []byte     // the current, incomplete line
 
 	to         io.Writer
 	json       slog.Handler // replaces to if it is not nil
 	onTerminal bool
 }
 
-// newStream makes a stream of a job. out has standard output.
+// newStream returns a stream for a job. out writes to standard output.
 func newStream(a *cli.App, out *cli.AsyncWriter, job, stream string, last *tail) *jobStream {
 	s := &jobStream{job: job, stream: stream, tail: last}
 	to := a.Logs
-	if a.LogFormat == "json" { // then standard error has nothing but JSON
+	if a.LogFormat == "json" { // standard error must contain only JSON
 		s.json = slog.NewJSONHandler(to.CommandWriter(), nil)
 		return s
 	}
@@ -69,37 +69,37 @@ func (s *jobStream) Write(b []byte) (int, error) {
 	n := len(b)
 	for len(b) > 0 {
 		piece, rest, ended := bytes.Cut(b, []byte("\n"))
-		if room := mostLine - len(s.line); len(piece) > room {
+		if room := maxLineBytes - len(s.line); len(piece) > room {
 			piece, rest, ended = b[:room], b[room:], true
 		}
 
 		s.line, b = append(s.line, piece...), rest
 		if ended {
-			s.end()
+			s.flushLine()
 		}
 	}
 
 	return n, nil
 }
 
-// end ends a line.
-func (s *jobStream) end() {
+// flushLine records and prints the buffered line.
+func (s *jobStream) flushLine() {
 	line := bytes.TrimSuffix(s.line, []byte("\r"))
 	s.tail.add(line, s.stream, time.Now())
 	s.show(line)
 	s.line = s.line[:0]
 }
 
-// show passes on one line, which ends without its line break.
+// show prints one line, which must not include its newline.
 func (s *jobStream) show(line []byte) {
 	if s.json != nil {
 		r := slog.NewRecord(time.Now(), slog.LevelInfo, string(line), 0)
 		r.AddAttrs(slog.String("job", s.job), slog.String("stream", s.stream))
-		_ = s.json.Handle(context.Background(), r) // whatever the level is
+		_ = s.json.Handle(context.Background(), r) // bypasses the log level
 		return
 	}
 
-	if s.onTerminal { // a terminal obeys control characters
+	if s.onTerminal { // a terminal would interpret control characters
 		cells := strings.Split(string(line), "\t")
 		for i := range cells {
 			cells[i] = text.Line(cells[i])
@@ -111,13 +111,13 @@ func (s *jobStream) show(line []byte) {
 	_, _ = fmt.Fprintf(s.to, "%s | %s\n", text.Line(s.job), line)
 }
 
-// close prints the rest, which has no line break.
+// close flushes any incomplete last line.
 func (s *jobStream) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if len(s.line) > 0 {
-		s.end()
+		s.flushLine()
 	}
 }
 
@@ -141,33 +141,33 @@ type tailLine struct {
 	at           time.Time
 }
 
-// sameTime is how far apart two lines can be read that a command has written in the other order.
-const sameTime = 10 * time.Millisecond
+// reorderWindow is the interval within which lines from the two streams may be read out of order.
+const reorderWindow = 10 * time.Millisecond
 
-// add adds a line. The streams are read apart, which loses the order of lines that come at the same time.
-// Those of standard error then come last, since the reason of a failure mostly does.
+// add appends a line. The streams are read separately, so the order of nearly simultaneous lines is unknown.
+// Standard error is then put last, because the cause of a failure is usually printed last.
 func (t *tail) add(line []byte, stream string, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	if len(line) > mostTail {
-		line = line[len(line)-mostTail:]
+	if len(line) > maxTailBytes {
+		line = line[len(line)-maxTailBytes:]
 	}
 
 	i := len(t.lines)
-	for stream == stdout && i > 0 && t.lines[i-1].stream == stderr && now.Sub(t.lines[i-1].at) < sameTime {
+	for stream == stdout && i > 0 && t.lines[i-1].stream == stderr && now.Sub(t.lines[i-1].at) < reorderWindow {
 		i--
 	}
 
 	t.lines = slices.Insert(t.lines, i, tailLine{string(line), stream, now})
 	t.size += len(line) + 1
-	for t.size > mostTail+1 {
+	for t.size > maxTailBytes+1 {
 		t.size -= len(t.lines[0].text) + 1
 		t.lines = t.lines[1:]
 	}
 }
 
-// String returns the lines; "" if there are none but empty ones.
+// String returns the lines, or "" if they are all blank.
 func (t *tail) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

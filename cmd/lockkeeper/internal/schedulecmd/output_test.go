@@ -20,7 +20,7 @@ func TestJobOutput(t *testing.T) {
 	last := &tail{}
 	printed := a.NewAsyncWriter(&out)
 	s := newStream(a, printed, "j", stdout, last)
-	long := strings.Repeat("x", mostLine)
+	long := strings.Repeat("x", maxLineBytes)
 	for _, piece := range []string{"on", "e\ntwo\r\n\n", "thr", "ee", "\n" + long, "\n", long + "yz\nend"} {
 		n, err := s.Write([]byte(piece))
 		require.Equal(t, n, len(piece))
@@ -39,8 +39,8 @@ func TestJobOutput(t *testing.T) {
 		last.add([]byte("0123456789"), stdout, clitest.Now)
 	}
 	got := last.String()
-	require.LessOrEqual(t, len(got), mostTail)
-	assert.GreaterOrEqual(t, len(got), mostTail-11)
+	require.LessOrEqual(t, len(got), maxTailBytes)
+	assert.GreaterOrEqual(t, len(got), maxTailBytes-11)
 }
 
 // Lines of both streams that come at the same time end with the error.

@@ -70,7 +70,6 @@ func runCommand(a *cli.App) *cobra.Command {
 				if o.watcher, err = newWatcher(src); err != nil {
 					return err
 				}
-
 				defer o.watcher.close()
 			}
 
@@ -93,8 +92,8 @@ type runOptions struct {
 	watcher     *watcher // nil without --reload
 }
 
-// runSchedule runs the jobs until ctx ends.
-func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) error {
+// runSchedule runs the jobs until ctx is canceled.
+func runSchedule(ctx context.Context, a *cli.App, t scheduleFile, o runOptions) error {
 	server, err := a.Connect()
 	if err != nil {
 		return err
@@ -110,7 +109,7 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 
 	locks, err := lockkeeper.New(conn, a.LockConfig(conn, lockkeeper.Config{
 		TTL:    t.TTL,
-		Margin: t.TTL * 3 / 10, // a third of it is for SIGKILL, and for clocks that run at different speeds
+		Margin: t.TTL * 3 / 10, // a third of the margin covers SIGKILL and clock drift
 		Logger: a.Log,
 		Trace:  own.Trace(),
 	}))
@@ -121,14 +120,16 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 	out := a.NewAsyncWriter(a.Stdout)
 	defer out.Close()
 
-	crew := &crew{
+	runner := &jobRunner{
 		App: a, schedule: t.Name, out: out, stopping: ctx.Done(), finish: o.finish, lostGrace: t.TTL / 5,
-		pings: newOutbox(), alarms: newOutbox(), metrics: own.Schedule(t.Name), background: child.NewBackground(), throttle: child.NewThrottle(),
+		pings: newOutbox(), failureHooks: newOutbox(), metrics: own.Schedule(t.Name), background: child.NewBackground(), throttle: child.NewThrottle(),
 	}
-	jobs := &deployer{crew: crew, locks: locks, watcher: o.watcher, keepsOutput: o.keepsOutput}
+	jobs := &deployer{jobRunner: runner, locks: locks, watcher: o.watcher, keepsOutput: o.keepsOutput}
 	jobs.accept(t)
 	a.Log.Info("started", "schedule", t.Name, "jobs", len(t.Jobs), "redis", server.Address)
-	err = crew.runJobs(ctx, func() error { return jobs.run(ctx) })
+
+	err = runner.runJobs(ctx, func() error { return jobs.run(ctx) })
+
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 
@@ -136,7 +137,7 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 		a.Log.Warn("shutdown did not complete", "error", err)
 	}
 
-	crew.pings.close(pingsAtStop)
+	runner.pings.close(pingDrainTimeout)
 	if ctx.Err() != nil {
 		a.Log.Info("stopped", "schedule", t.Name)
 		return nil
@@ -145,22 +146,23 @@ func runSchedule(ctx context.Context, a *cli.App, t timetable, o runOptions) err
 	return server.Explain(err)
 }
 
-// runJobs calls run, which ends with ctx, and then waits for on_failure, and for background tasks for the rest of --finish.
-func (c *crew) runJobs(ctx context.Context, run func() error) error {
+// runJobs calls run, which must return when ctx is canceled. It then waits for on_failure commands, and gives
+// background processes the remainder of --finish.
+func (c *jobRunner) runJobs(ctx context.Context, run func() error) error {
 	running, stopped := context.WithCancel(ctx)
 	finishing, finished := context.WithCancel(context.WithoutCancel(ctx))
 	var helpers sync.WaitGroup
 	helpers.Go(func() {
 		<-running.Done()
 		if ctx.Err() != nil {
-			_ = cli.Sleep(finishing, c.finish) // ends early when no task is left
+			_ = cli.Sleep(finishing, c.finish) // returns early once all background processes have exited
 		}
 
 		finished()
 	})
 	err := run()
 	stopped()
-	c.alarms.close(alarmsAtStop) // their commands can leave tasks too
+	c.failureHooks.close(onFailureDrainTimeout) // these can leave background processes too
 	if left := c.background.Close(finishing); left > 0 {
 		c.Log.Warn("background tasks are still running, and their output is dropped from now on; --finish waits for them", "schedule", c.schedule, "runs", left)
 	}
@@ -170,8 +172,8 @@ func (c *crew) runJobs(ctx context.Context, run func() error) error {
 	return err
 }
 
-// leaderLocks returns the names of the locks that a leader keeps for as long as it lives.
-func (t timetable) leaderLocks() (names []string) {
+// leaderLocks returns the lock names of the leader jobs, which stay held between runs.
+func (t scheduleFile) leaderLocks() (names []string) {
 	for i := range t.Jobs {
 		if t.Jobs[i].Leader {
 			names = append(names, schedule.LockName(t.Name, t.Jobs[i].Name))

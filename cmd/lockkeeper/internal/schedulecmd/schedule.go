@@ -14,7 +14,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// Command returns the command schedule, with those below it.
+// Command returns the schedule command and its subcommands.
 func Command(a *cli.App) *cobra.Command {
 	c := cli.Group(&cobra.Command{
 		Use:   "schedule",
@@ -56,7 +56,7 @@ trigger, stop, pause and resume commands accept a full job name, such as nightly
 func oneJob(c *cobra.Command, args []string) error {
 	switch len(args) {
 	case 0:
-		if c.Flags().Lookup("follow") != nil && c.Flags().Changed(cli.FileFlag) { // -f follows in tail, docker and kubectl
+		if c.Flags().Lookup("follow") != nil && c.Flags().Changed(cli.FileFlag) { // -f means --follow in tail, docker and kubectl
 			return cli.Usagef("missing job name: -f specifies the config file; to follow a run, use %s SCHEDULE/JOB --follow", c.CommandPath())
 		}
 
@@ -68,7 +68,7 @@ func oneJob(c *cobra.Command, args []string) error {
 	return cli.Usagef("%s takes one job; unexpected argument %s", c.CommandPath(), cli.QuoteArg(args[1]))
 }
 
-// completeJob offers the jobs of the file to a shell.
+// completeJob provides shell completion for job names.
 func completeJob(a *cli.App) func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 	return func(c *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 		if t, err := loadSchedule(a, c); err == nil && len(args) == 0 {
@@ -79,14 +79,14 @@ func completeJob(a *cli.App) func(*cobra.Command, []string, string) ([]string, c
 	}
 }
 
-// A timetable is the file of a schedule.
-type timetable struct{ *config.Schedule }
+// A scheduleFile is a parsed schedule config file or crontab.
+type scheduleFile struct{ *config.Schedule }
 
-// loadSchedule reads the file that -f or --crontab names. It touches nothing else.
-func loadSchedule(a *cli.App, c *cobra.Command) (timetable, error) {
+// loadSchedule loads the file named by -f or --crontab, without connecting to Redis.
+func loadSchedule(a *cli.App, c *cobra.Command) (scheduleFile, error) {
 	src, err := readSource(a, c)
 	if err != nil {
-		return timetable{}, err
+		return scheduleFile{}, err
 	}
 
 	return src.load(src.text)
@@ -119,13 +119,13 @@ func readSource(a *cli.App, c *cobra.Command) (*source, error) {
 }
 
 // load parses one version of the file.
-func (s *source) load(data []byte) (timetable, error) {
+func (s *source) load(data []byte) (scheduleFile, error) {
 	parsed, err := s.parse(data, s.path)
-	return timetable{parsed}, err
+	return scheduleFile{parsed}, err
 }
 
-// origin describes the source of the schedule for people.
-func (t timetable) origin() monitor.Origin {
+// origin describes where the schedule came from, for use in messages.
+func (t scheduleFile) origin() monitor.Origin {
 	if t.File == "" {
 		return monitor.ScheduleOnRedis(t.Name)
 	}
@@ -143,8 +143,8 @@ func (t timetable) origin() monitor.Origin {
 	return origin.WithFlags(flags...)
 }
 
-// job returns the job of a name.
-func (t timetable) job(name string) (*config.Command, error) {
+// job returns the named job.
+func (t scheduleFile) job(name string) (*config.Command, error) {
 	for i := range t.Jobs {
 		if t.Jobs[i].Name == name {
 			return &t.Jobs[i], nil
@@ -154,7 +154,7 @@ func (t timetable) job(name string) (*config.Command, error) {
 	return nil, cli.Usagef("%s has no job %s; available jobs: %s", t.File, cli.QuoteArg(name), strings.Join(t.jobNames(), ", "))
 }
 
-func (t timetable) jobNames() (names []string) {
+func (t scheduleFile) jobNames() (names []string) {
 	for i := range t.Jobs {
 		names = append(names, t.Jobs[i].Name)
 	}
@@ -162,10 +162,10 @@ func (t timetable) jobNames() (names []string) {
 	return names
 }
 
-// A console is for the commands that look at a schedule on Redis, or control it.
+// A console holds the state of a command that inspects or controls a schedule in Redis.
 type console struct {
 	*cli.Console
-	timetable
+	scheduleFile
 	scheduler *schedule.Scheduler
 	retrier   *cli.Retrier // nil until the command begins to wait
 }
@@ -175,8 +175,8 @@ func (c *console) command(verb string, args ...string) string {
 	return c.origin().WithCommands(c.Commands()).Command(verb, args...)
 }
 
-// onConsole reads the file that a command names, connects to Redis, and calls run. job is the command's
-// job, or nil. A job that is named as nightly/report needs no file.
+// onConsole loads the config file, connects to Redis, and calls run with the job that the arguments name, or nil. A
+// full job name, such as nightly/report, needs no file.
 func onConsole(a *cli.App, c *cobra.Command, run func(ctx context.Context, k *console, job *config.Command) error) error {
 	if !c.Flags().Changed(cli.FileFlag) && !c.Flags().Changed(crontabFlag) && c.Flags().NArg() > 0 {
 		if name, job, ok := strings.Cut(c.Flags().Arg(0), "/"); ok {
@@ -192,7 +192,7 @@ func onConsole(a *cli.App, c *cobra.Command, run func(ctx context.Context, k *co
 	}
 
 	jobName := c.Flags().Arg(0)
-	if t.Crontab == nil && jobName != "" { // a wrong name is reported even if Redis is away
+	if t.Crontab == nil && jobName != "" { // report an unknown job even if Redis is down
 		if _, err := t.job(jobName); err != nil {
 			return err
 		}
@@ -205,22 +205,22 @@ func onConsole(a *cli.App, c *cobra.Command, run func(ctx context.Context, k *co
 		}
 
 		asked := *named.Schedule
-		if job != nil { // then only this job is read from Redis
+		if job != nil { // read only this job from Redis
 			asked.Jobs = []config.Command{*job}
 		}
 
-		scheduler, err := newScheduler(a, k.Locks, timetable{&asked}, nil)
+		scheduler, err := newScheduler(a, k.Locks, scheduleFile{&asked}, nil)
 		if err != nil {
 			return err
 		}
 
-		return run(c.Context(), &console{Console: k, timetable: named, scheduler: scheduler}, job)
+		return run(c.Context(), &console{Console: k, scheduleFile: named, scheduler: scheduler}, job)
 	})
 }
 
-// lookUp returns the timetable with the names that its jobs have on Redis, and the job that the arguments name, or nil.
-// The job of a crontab also answers to the name that schedule check shows for it.
-func (t timetable) lookUp(ctx context.Context, k *cli.Console, args []string) (named timetable, job *config.Command, err error) {
+// lookUp returns the file with the job names registered in Redis, and the job named by args, or nil. A crontab job
+// can also be selected by the name that schedule check prints.
+func (t scheduleFile) lookUp(ctx context.Context, k *cli.Console, args []string) (named scheduleFile, job *config.Command, err error) {
 	named = t
 	if t.Crontab != nil {
 		named, err = newRegistry(k.Locks, t).lookUp(ctx)
@@ -239,7 +239,7 @@ func (t timetable) lookUp(ctx context.Context, k *cli.Console, args []string) (n
 	return named, job, err
 }
 
-// onRedis calls run with what Redis knows of a job.
+// onRedis is onConsole without a config file: it reads the job from Redis.
 func onRedis(ctx context.Context, a *cli.App, name, job string, run func(context.Context, *console, *config.Command) error) error {
 	return a.OnConsole(0, func(k *cli.Console) error {
 		scheduler, err := schedule.NewObserver(k.Locks, name, job)
@@ -247,8 +247,8 @@ func onRedis(ctx context.Context, a *cli.App, name, job string, run func(context
 			return cli.Usagef("%w", err)
 		}
 
-		c := &console{Console: k, timetable: timetable{&config.Schedule{Name: name, History: config.DefaultHistory}}, scheduler: scheduler}
-		s, err := c.look(ctx)
+		c := &console{Console: k, scheduleFile: scheduleFile{&config.Schedule{Name: name, History: config.DefaultHistory}}, scheduler: scheduler}
+		s, err := c.fetchStatus(ctx)
 		switch {
 		case err != nil:
 			return err
@@ -261,17 +261,17 @@ func onRedis(ctx context.Context, a *cli.App, name, job string, run func(context
 	})
 }
 
-// newScheduler makes a scheduler whose commands a crew runs. A scheduler that only asks Redis has nil.
-func newScheduler(a *cli.App, locks *lockkeeper.Client, t timetable, c *crew) (*schedule.Scheduler, error) {
+// newScheduler returns a scheduler that runs commands through c, which may be nil if it won't run any jobs.
+func newScheduler(a *cli.App, locks *lockkeeper.Client, t scheduleFile, c *jobRunner) (*schedule.Scheduler, error) {
 	runTTL := t.RunTTL
-	if pause := a.Locks.FailoverPause; pause > 0 { // no lock may outlast it
+	if pause := a.Locks.FailoverPause; pause > 0 { // no TTL may exceed the failover pause
 		runTTL = min(runTTL, pause)
 	}
 
 	return schedule.New(locks, schedule.Config{Name: t.Name, Runs: t.History, RunTTL: runTTL, Now: a.Clock, Logger: a.Log}, c.jobs(t)...)
 }
 
-// FileHelp explains the file of a schedule.
+// FileHelp is the help text for schedule config files.
 const FileHelp = `A schedule config file defines jobs and when they run. For example, nightly.yaml:
 
   schedule: nightly             # schedulers with the same name share the jobs

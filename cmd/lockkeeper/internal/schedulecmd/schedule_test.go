@@ -342,8 +342,8 @@ func TestMustEnd(t *testing.T) {
 		{"it is to stop, and the command has ended", ended, ended, closed, open, time.Hour, false},
 		{"the command has ended", t.Context(), ended, open, open, 0, false},
 	} {
-		c := &crew{stopping: tt.stopping, finish: tt.finish}
-		assert.Equal(t, c.mustEnd(tt.ctx, tt.over, tt.lost, nil), tt.want, tt.name)
+		c := &jobRunner{stopping: tt.stopping, finish: tt.finish}
+		assert.Equal(t, c.mustTerminate(tt.ctx, tt.over, tt.lost, nil), tt.want, tt.name)
 	}
 }
 

@@ -56,6 +56,7 @@ The command waits for the run to end, even across a Redis restart or failover. E
 			return onConsole(a, c, func(ctx context.Context, c *console, job *config.Command) error { return c.stopRun(ctx, job.Name, o) })
 		},
 	}
+
 	c.Flags().StringVar(&o.Reason, "reason", "", "`text` explaining why the run is stopped, saved in the history")
 	c.Flags().StringVar(&o.By, "by", "", "user `name` to record with the request (default user@host)")
 	c.Flags().StringVar(&o.run, runFlag, "", "stop only the run with this `ID` (see schedule history)")
@@ -64,7 +65,7 @@ The command waits for the run to end, even across a Redis restart or failover. E
 	return c
 }
 
-// maxStopText is how long the reason and the user may be together, as the reason of a pause may.
+// maxStopText limits the combined length of --reason and --by. It matches the limit for a pause reason.
 const maxStopText = 10_000
 
 func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error {
@@ -72,8 +73,8 @@ func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error 
 		o.By = c.User()
 	}
 
-	said, run, err := c.operated().Stop(ctx, job, o.run, o.Stop)
-	if err := c.say(said, err); err != nil || !o.wait {
+	message, run, err := c.operations().Stop(ctx, job, o.run, o.Stop)
+	if err := c.printResult(message, err); err != nil || !o.wait {
 		return err
 	}
 
@@ -81,7 +82,6 @@ func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error 
 	if o.timeout > 0 {
 		waiting, cancel = context.WithTimeout(ctx, o.timeout)
 	}
-
 	defer cancel()
 
 	c.beginWait()
@@ -90,7 +90,7 @@ func (c *console) stopRun(ctx context.Context, job string, o stopOptions) error 
 	case ctx.Err() != nil:
 		return fmt.Errorf("interrupted: the request to stop %s remains in effect", job)
 	case err != nil && cli.TimedOut(waiting):
-		return c.tooLate(job, o.timeout, fmt.Errorf("the run of %s did not finish within %s, but the stop request remains in effect; see %s", job, o.timeout, c.command("ls")))
+		return c.timeoutError(job, o.timeout, fmt.Errorf("the run of %s did not finish within %s, but the stop request remains in effect; see %s", job, o.timeout, c.command("ls")))
 	case err != nil:
 		return err
 	}
@@ -136,7 +136,7 @@ func (c *console) awaitStop(ctx context.Context, job string, run *schedule.Run) 
 		}
 	}
 
-	runs, err := c.pollHistory(ctx, job, mostAwaited)
+	runs, err := c.pollHistory(ctx, job, maxPolledRuns)
 	if err != nil {
 		return nil, err
 	}

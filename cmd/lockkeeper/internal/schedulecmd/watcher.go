@@ -89,10 +89,10 @@ func (w *watcher) poll(now time.Time) (isReady bool) {
 }
 
 // load parses what the last poll has read.
-func (w *watcher) load() (timetable, error) {
+func (w *watcher) load() (scheduleFile, error) {
 	w.loaded = w.latest
 	if w.loaded.err != nil {
-		return timetable{}, w.loaded.err
+		return scheduleFile{}, w.loaded.err
 	}
 
 	return w.source.load(w.loaded.text)

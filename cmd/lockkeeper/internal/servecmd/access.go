@@ -17,13 +17,13 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// An access has the flags about users and TLS.
+// access holds the authentication and TLS settings.
 type access struct {
 	usersFile, userHeader string
 	proxies               []string
 	certFile, keyFile     string
 
-	gate *users.Authenticator // nil if there are no users: every client may look
+	auth *users.Authenticator // nil without authentication, when every client has read access
 }
 
 const (
@@ -41,7 +41,7 @@ func (s *access) add(flags *pflag.FlagSet) {
 
 // open checks the flags and reads the files.
 func (s *access) open(log *slog.Logger, listen string) error {
-	gate := &users.Authenticator{File: s.usersFile, Header: s.userHeader, Log: log}
+	auth := &users.Authenticator{File: s.usersFile, Header: s.userHeader, Log: log}
 	if (s.userHeader == "") != (len(s.proxies) == 0) {
 		return cli.Usagef("--user-header and --trust-proxy must be used together, because any client other than the proxy could forge the header")
 	}
@@ -56,15 +56,15 @@ func (s *access) open(log *slog.Logger, listen string) error {
 			return cli.Usagef("--trust-proxy %s: must be an IP address or CIDR range, such as 10.0.0.5 or 10.0.0.0/24", cli.QuoteArg(proxy))
 		}
 
-		gate.Proxies = append(gate.Proxies, network.Masked())
+		auth.Proxies = append(auth.Proxies, network.Masked())
 	}
 
 	if s.usersFile != "" || s.userHeader != "" {
-		if err := gate.Open(); err != nil {
+		if err := auth.Open(); err != nil {
 			return cli.Usagef("--users: %w", err)
 		}
 
-		s.gate = gate
+		s.auth = auth
 	}
 
 	if s.certFile != "" || s.keyFile != "" {
@@ -80,7 +80,7 @@ func (s *access) open(log *slog.Logger, listen string) error {
 	return s.checkListen(log, listen)
 }
 
-// checkListen refuses an address that other machines can reach, unless there are users.
+// checkListen rejects a non-loopback address unless authentication is configured.
 func (s *access) checkListen(log *slog.Logger, address string) error {
 	host, _, err := net.SplitHostPort(address)
 	var wrong *net.AddrError
@@ -91,7 +91,7 @@ func (s *access) checkListen(log *slog.Logger, address string) error {
 		return cli.Usagef("--listen %s: %w", cli.QuoteArg(address), err)
 	case host == "localhost" || net.ParseIP(host).IsLoopback():
 		return nil
-	case s.gate == nil:
+	case s.auth == nil:
 		return cli.Usagef("--listen %s: other hosts could access the dashboard without a password. Create a user and pass --users:\n"+
 			"  lockkeeper serve user NAME >> users.txt\n  lockkeeper serve --listen %s --users users.txt", cli.QuoteArg(address), text.ShellWord(address))
 	case s.certFile == "" && s.usersFile != "":
@@ -101,21 +101,21 @@ func (s *access) checkListen(log *slog.Logger, address string) error {
 	return nil
 }
 
-// authenticate returns the check of each request's user, or nil if there are no users.
+// authenticate returns the authentication middleware, or nil if none is configured.
 func (s *access) authenticate() func(http.Handler) http.Handler {
-	if s.gate == nil {
+	if s.auth == nil {
 		return nil
 	}
 
-	return s.gate.Authenticate
+	return s.auth.Authenticate
 }
 
-// certificate reads the certificate. The server calls it for each connection, so it needs no restart after a renewal.
+// certificate loads the TLS certificate. It is called for each connection, so renewals need no restart.
 func (s *access) certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return cli.ReadCertificate(certFlag, s.certFile, keyFlag, s.keyFile)
 }
 
-// withTLS returns a listener for https, or the given one if there is no certificate.
+// withTLS wraps the listener in TLS if a certificate is configured.
 func (s *access) withTLS(listener net.Listener) (_ net.Listener, scheme string) {
 	if s.certFile == "" {
 		return listener, "http"

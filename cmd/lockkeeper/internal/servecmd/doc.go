@@ -1,2 +1,2 @@
-// Package servecmd has the command serve, which shows the state of everything on one Redis over HTTP.
+// Package servecmd implements lockkeeper serve, which serves the dashboard, health checks, metrics and HTTP API.
 package servecmd

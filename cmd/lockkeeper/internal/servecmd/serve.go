@@ -17,7 +17,7 @@ import (
 // defaultListen is the default of --listen.
 const defaultListen = "127.0.0.1:7575"
 
-// Command returns the command serve.
+// Command returns the serve command.
 func Command(a *cli.App) *cobra.Command {
 	s := server{App: a}
 	c := &cobra.Command{
@@ -52,6 +52,7 @@ can also trigger, stop, pause and resume jobs, read job output, and break locks.
 		Args:        cli.NoArgs,
 		RunE:        func(c *cobra.Command, _ []string) error { return s.run(c.Context()) },
 	}
+
 	c.Flags().StringVar(&s.listen, "listen", defaultListen, "`address` and port to listen on")
 	c.Flags().StringSliceVar(&s.hosts, "host", nil, "host `name` or name:port that browsers use for the server or its proxy; localhost and IP addresses are always allowed")
 	c.Flags().StringVar(&s.locks, "lock-metrics", "", "export per-lock metrics for up to 1000 locks that match this `pattern`")
@@ -61,7 +62,7 @@ can also trigger, stop, pause and resume jobs, read job output, and break locks.
 	return c
 }
 
-// A server is the command with its flags.
+// A server holds the settings of the serve command.
 type server struct {
 	*cli.App
 	listen       string
@@ -86,7 +87,6 @@ func (s *server) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-
 	defer func() { _ = locks.Close(context.Background()) }() // it holds no lock
 
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", s.listen)
@@ -101,7 +101,7 @@ func (s *server) run(ctx context.Context) error {
 	defer collector.Close()
 
 	collector.Record()
-	s.Log.Info("serve: started", "url", scheme+"://"+reachable(listener.Addr()), "redis", redis.Address)
+	s.Log.Info("serve: started", "url", scheme+"://"+browserAddress(listener.Addr()), "redis", redis.Address)
 	err = web.Serve(ctx, listener, web.Handler(web.Config{
 		Collector: collector,
 		Metrics:   metrics.Handler(&metrics.Fleet{Collector: collector, Locks: s.locks}),
@@ -118,8 +118,8 @@ func (s *server) run(ctx context.Context) error {
 	return err
 }
 
-// reachable returns the address as a browser on this machine can open it.
-func reachable(address net.Addr) string {
+// browserAddress returns an address that a browser on this host can open.
+func browserAddress(address net.Addr) string {
 	if tcp, ok := address.(*net.TCPAddr); ok && tcp.IP.IsUnspecified() {
 		return net.JoinHostPort("localhost", strconv.Itoa(tcp.Port))
 	}

@@ -1,2 +1,2 @@
-// Package statuscmd has the command status. It shows the same as the first page of lockkeeper serve.
+// Package statuscmd implements lockkeeper status, the command-line equivalent of the dashboard's overview.
 package statuscmd

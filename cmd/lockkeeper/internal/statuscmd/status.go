@@ -13,7 +13,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// Command returns the command status.
+// Command returns the status command.
 func Command(a *cli.App) *cobra.Command {
 	var asJSON, check bool
 	c := &cobra.Command{
@@ -61,19 +61,19 @@ few replicas or is itself a replica.`,
 	return c
 }
 
-// mostParked is how many parked keys the command shows for each flush.
-const mostParked = 3
+// maxParkedShown limits the parked keys shown for each flush job.
+const maxParkedShown = 3
 
-// states returns the lines about states that need attention, with their details.
+// states formats the states that need attention, with their details.
 func states(ctx context.Context, c *monitor.Collector, o *monitor.Overview) (lines []string) {
 	summary := o.Summary()
 	for i := range summary {
 		lines = monitor.AppendState(lines, summary, i)
 		switch state := &summary[i]; state.Name {
 		case monitor.StateFailed:
-			lines = append(lines, cli.Indent(printed(o, state))...)
+			lines = append(lines, cli.Indent(failureOutput(o, state))...)
 		case monitor.StateParked:
-			for _, key := range c.Parked(ctx, state.Of, mostParked).Value {
+			for _, key := range c.Parked(ctx, state.Of, maxParkedShown).Value {
 				lines = append(lines, cli.Indent(text.QuoteName(key.Key)+": "+key.Reason)...)
 			}
 		}
@@ -82,7 +82,7 @@ func states(ctx context.Context, c *monitor.Collector, o *monitor.Overview) (lin
 	return lines
 }
 
-// tables lists schedules and flushes, and counts locks.
+// tables lists the schedules and flush jobs, followed by the lock count.
 func tables(o *monitor.Overview, commands text.CommandBuilder) (lines []string) {
 	if len(o.Schedules) > 0 {
 		lines = append(lines, cli.TableLines(func(row func(cells ...string)) {
@@ -121,8 +121,9 @@ func tables(o *monitor.Overview, commands text.CommandBuilder) (lines []string) 
 	return append(lines, "", locks)
 }
 
-// printed returns the last output of a failed command, or "". The reason of the failure is in the state.
-func printed(o *monitor.Overview, state *monitor.State) string {
+// failureOutput returns a failed command's final output, or "". It omits the reason, which the state already
+// includes.
+func failureOutput(o *monitor.Overview, state *monitor.State) string {
 	for _, s := range o.Schedules {
 		for i := range s.Jobs {
 			if j := &s.Jobs[i]; s.Schedule == state.Of && j.Name == state.Job && j.Latest != nil && j.Interrupted == nil {

@@ -12,20 +12,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dieWithUs has the system kill the command when the thread that starts it ends, and so when
-// this process is killed.
-func dieWithUs(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
+// dieWithParent asks the kernel to kill the command when the thread that starts it exits, which includes this
+// process being killed.
+func dieWithParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
 
-// adopt makes this process the parent of processes that its commands leave behind. So it learns of their
-// end, even where the first process reaps no others, as in many containers.
+// adopt makes this process a subreaper, which inherits its commands' orphans. It can then detect their exit even if
+// init doesn't reap processes, as in many containers.
 func adopt() {
-	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // an old kernel: the first process waits for them
+	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // fails on old kernels, where init reaps them
 }
 
-// names returns the names of the processes in the group that have not ended.
+// names returns the names of the group's running processes.
 func (g *group) names() (names []string) {
 	for _, p := range g.candidates(false) {
-		if p.group == g.id && !p.ended {
+		if p.group == g.id && !p.exited {
 			names = append(names, p.name)
 		}
 	}
@@ -33,13 +33,13 @@ func (g *group) names() (names []string) {
 	return names
 }
 
-// reap waits for adopted processes that have ended. It leaves those that are in our own process group,
-// or lead one in our session, to the code that has started them: commands are started so.
+// reap reaps adopted processes that have exited. It skips members of our own process group and group leaders in our
+// session, because those may be commands that other code is waiting for.
 func reap() {
 	orphans, err := adopted()
 	session, serr := unix.Getsid(0)
 	if err != nil || serr != nil {
-		return // not a kernel that says so
+		return // the kernel doesn't provide this information
 	}
 
 	for _, pid := range orphans {
@@ -49,12 +49,12 @@ func reap() {
 			continue
 		}
 
-		_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil) // unless it runs
+		_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil) // no effect if it is still running
 	}
 }
 
-// ourSession returns the session of this process and its commands, or -1 if /proc does not
-// show them, as where it is that of another container.
+// ourSession returns the session ID of this process and its commands. It returns -1 if /proc doesn't show them, for
+// example because it belongs to another container.
 func ourSession() int {
 	self, err := os.Readlink("/proc/self")
 	session, serr := unix.Getsid(0) // 0 in a container that was entered from outside
@@ -65,34 +65,34 @@ func ourSession() int {
 	return session
 }
 
-// A process is what the system shows of one.
+// A process is the parsed content of /proc/PID/stat.
 type process struct {
 	name                       string
 	id, parent, group, session int
-	ended                      bool // and was not waited for yet
+	exited                     bool // a zombie: exited, but not yet reaped
 	envSize                    int  // in bytes, or -1 if it is unknown, as during an exec
 }
 
-// findKin returns the processes that the command has started, directly or not. While their parents live,
-// these lead to them. Afterwards this process is their parent, and they have the mark, or were seen before.
+// findDescendants returns the processes that the command started, directly or indirectly, by following parent IDs.
+// Orphans are reparented to this process, and are recognized by the mark or from an earlier scan.
 //
-// With inAllSessions it also follows descendants into sessions of their own, and remembers these: all
-// processes of such a session stem from the one that made it. A daemon that no parent leads to is no kin.
-func (g *group) findKin(all []process, inAllSessions bool) map[int]bool {
+// With inAllSessions, it also follows descendants into other sessions. It remembers those sessions, because every
+// process in a session descends from its creator. A daemon that can't be traced to the command is excluded.
+func (g *group) findDescendants(all []process, inAllSessions bool) map[int]bool {
 	self, ours := os.Getpid(), ourSession()
-	kin, sessions := make(map[int]bool), make(map[int]bool)
-	isKin := func(p process) bool {
+	descendants, sessions := make(map[int]bool), make(map[int]bool)
+	isDescendant := func(p process) bool {
 		if p.session != ours {
-			return inAllSessions && (kin[p.parent] || (p.parent == self && (g.known[p.id] || sessions[p.session] || g.sessions[p.session])))
+			return inAllSessions && (descendants[p.parent] || (p.parent == self && (g.known[p.id] || sessions[p.session] || g.sessions[p.session])))
 		}
 
-		return p.group == g.id || kin[p.parent] || (p.parent == self && (g.known[p.id] || g.marked(p.id)))
+		return p.group == g.id || descendants[p.parent] || (p.parent == self && (g.known[p.id] || g.marked(p.id)))
 	}
 	for grown := true; grown; {
 		grown = false
 		for _, p := range all {
-			if !kin[p.id] && isKin(p) {
-				kin[p.id], sessions[p.session], grown = true, true, true
+			if !descendants[p.id] && isDescendant(p) {
+				descendants[p.id], sessions[p.session], grown = true, true, true
 			}
 		}
 	}
@@ -101,24 +101,24 @@ func (g *group) findKin(all []process, inAllSessions bool) map[int]bool {
 		g.sessions = sessions
 	}
 
-	return kin
+	return descendants
 }
 
 // noteSessions remembers the sessions of the command's descendants, in case a signal is about to end their parents.
-func (g *group) noteSessions() { g.findKin(g.candidates(true), true) }
+func (g *group) noteSessions() { g.findDescendants(g.candidates(true), true) }
 
-// others returns the kin of the command that has left its group, such as the processes that timeout runs, and
-// the jobs of some shells. Kin that has left our session too, as under su -c, counts only once the command
-// was told to end. others reaps those that have ended.
+// others returns the descendants that have left the command's process group, such as those run by timeout or by a
+// shell's job control, and reaps any that have exited. Descendants that have also left our session, as under su -c,
+// are included only once the command is being terminated.
 func (g *group) others() []int {
-	self, all := os.Getpid(), g.candidates(g.isToldToEnd)
-	kin := g.findKin(all, g.isToldToEnd)
-	g.known = kin
+	self, all := os.Getpid(), g.candidates(g.isTerminating)
+	descendants := g.findDescendants(all, g.isTerminating)
+	g.known = descendants
 	var others []int
 	for _, p := range all {
 		switch {
-		case !kin[p.id] || p.group == g.id:
-		case !p.ended:
+		case !descendants[p.id] || p.group == g.id:
+		case !p.exited:
 			others = append(others, p.id)
 		case p.parent == self:
 			_, _ = unix.Wait4(p.id, nil, unix.WNOHANG, nil)
@@ -145,7 +145,7 @@ func readEnviron(pid int) []byte {
 			return nil
 		}
 
-		if p, ok := readProcess(pid); !ok || p.ended || p.envSize == len(env) {
+		if p, ok := readProcess(pid); !ok || p.exited || p.envSize == len(env) {
 			return env
 		}
 
@@ -159,17 +159,17 @@ func readEnviron(pid int) []byte {
 	return nil
 }
 
-// candidates returns the processes that may be kin of the command: its descendants, and those of the orphans that it
-// may have left. It doesn't visit other commands, so its cost doesn't depend on how many are running.
+// candidates returns the process trees of the command and of the orphans that it may have left. It doesn't visit
+// other commands, so its cost doesn't depend on how many are running.
 //
-// It returns nothing where /proc does not show our processes: then only the group is known.
+// It returns nil if /proc doesn't show our processes, in which case only the process group is tracked.
 func (g *group) candidates(inAllSessions bool) []process {
 	ours := ourSession()
 	if ours < 0 {
 		return nil
 	}
 
-	mayBeKin := func(orphan int) bool {
+	mayBeDescendant := func(orphan int) bool {
 		if session, _ := unix.Getsid(orphan); session != ours {
 			return inAllSessions
 		}
@@ -186,7 +186,7 @@ func (g *group) candidates(inAllSessions bool) []process {
 		}
 
 		for _, pid := range orphans {
-			if !seen[pid] && mayBeKin(pid) {
+			if !seen[pid] && mayBeDescendant(pid) {
 				found = appendTree(found, pid, seen)
 			}
 		}
@@ -270,8 +270,8 @@ func readProcess(pid int) (process, bool) {
 	return parseStat(string(stat))
 }
 
-// parseStat reads a line of /proc/*/stat: id (name) state parent group session and so on. The
-// name can have anything in it.
+// parseStat parses a line of /proc/*/stat, which starts with "id (name) state parent group session". The name can
+// contain any character.
 func parseStat(line string) (p process, ok bool) {
 	const threads = 17
 	last := strings.LastIndexByte(line, ')')
@@ -283,8 +283,9 @@ func parseStat(line string) (p process, ok bool) {
 	_, p.name, _ = strings.Cut(line[:last], "(")
 	_, err := fmt.Sscan(line, &p.id)
 	_, ferr := fmt.Sscan(strings.Join(fields[1:4], " "), &p.parent, &p.group, &p.session)
-	// The first thread may have ended before the others.
-	p.ended = strings.Contains("ZXx", fields[0]) && (fields[threads] == "0" || fields[threads] == "1")
+
+	// The main thread can be a zombie while other threads are still running.
+	p.exited = strings.Contains("ZXx", fields[0]) && (fields[threads] == "0" || fields[threads] == "1")
 	p.envSize = parseEnvSize(fields)
 	return p, err == nil && ferr == nil
 }

@@ -9,17 +9,19 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/admin/web"
 )
 
-// serve shows the web page of lockkeeper serve on a free port of this machine, until stop is called.
-func (s *stage) serve(ctx context.Context) (stop func(), err error) {
+// serve serves the dashboard on a free loopback port until stop is called.
+func (s *environment) serve(ctx context.Context) (stop func(), err error) {
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
 
-	s.page = "http://" + listener.Addr().String()
+	s.dashboardURL = "http://" + listener.Addr().String()
+
 	collector := monitor.NewCollector(s.locks)
 	collector.Commands = s.app.StandaloneCommands()
 	collector.Record()
+
 	ctx, cancel := context.WithCancel(ctx)
 	var server sync.WaitGroup
 	server.Go(func() {
@@ -27,6 +29,7 @@ func (s *stage) serve(ctx context.Context) (stop func(), err error) {
 			s.app.Log.Warn("the dashboard has stopped", "error", err)
 		}
 	})
+
 	return func() {
 		cancel()
 		server.Wait()

@@ -20,19 +20,18 @@ import (
 )
 
 const (
-	// mostOnFailure is how long the command of on_failure may take, and alarmsAtStop how long all
-	// remaining ones may take when the process stops.
-	mostOnFailure = time.Minute
-	alarmsAtStop  = 30 * time.Second
+	// onFailureTimeout limits one on_failure command, and onFailureDrainTimeout all that are pending at shutdown.
+	onFailureTimeout      = time.Minute
+	onFailureDrainTimeout = 30 * time.Second
 
-	// pingTries is how often a ping is sent until it arrives, pingTimeout how long each try may take, and
-	// pingsAtStop how long all remaining pings may take when the process stops.
-	pingTries   = 3
-	pingTimeout = 5 * time.Second
-	pingsAtStop = 10 * time.Second
+	// A ping is tried up to pingAttempts times, for pingTimeout each. pingDrainTimeout limits all pings that are
+	// pending at shutdown.
+	pingAttempts     = 3
+	pingTimeout      = 5 * time.Second
+	pingDrainTimeout = 10 * time.Second
 )
 
-// Environment variables of the command of on_failure, besides the scheduled time of the run.
+// Environment variables for the on_failure command, in addition to envScheduled.
 const (
 	envSchedule = "LOCKKEEPER_SCHEDULE"
 	envJob      = "LOCKKEEPER_JOB"
@@ -43,9 +42,9 @@ const (
 	envOutput   = "LOCKKEEPER_OUTPUT"
 )
 
-// ended reports the outcome of a run after its last attempt, by a metric, a ping and the command of
-// on_failure. If the next leader repeats the run, only the metric changes.
-func (c *crew) ended(job *config.Command, tick schedule.Tick, outcome schedule.Outcome, problem error) {
+// reportOutcome updates the metrics, sends the ping and runs on_failure after a run's final attempt. If the next
+// leader will rerun the tick, it only updates the metrics.
+func (c *jobRunner) reportOutcome(job *config.Command, tick schedule.Tick, outcome schedule.Outcome, problem error) {
 	c.metrics.CountRun(job.Name, outcome)
 	switch {
 	case outcome == schedule.OK:
@@ -55,10 +54,10 @@ func (c *crew) ended(job *config.Command, tick schedule.Tick, outcome schedule.O
 		return
 	}
 
-	c.ping(job, "fail", strings.ToValidUTF8(problem.Error(), "\uFFFD")) // the service keeps no other text
+	c.ping(job, "fail", strings.ToValidUTF8(problem.Error(), "\uFFFD")) // the service stores only valid UTF-8
 	if job.OnFailure != nil {
 		env := c.failureEnv(job, tick, outcome, problem)
-		c.alarms.add(job.Name, func(ctx context.Context) {
+		c.failureHooks.add(job.Name, func(ctx context.Context) {
 			if err := c.runOnFailure(ctx, job, env); err != nil {
 				c.Log.Warn("on_failure has failed", "schedule", c.schedule, "job", job.Name, "error", err)
 			}
@@ -66,9 +65,9 @@ func (c *crew) ended(job *config.Command, tick schedule.Tick, outcome schedule.O
 	}
 }
 
-// failureEnv is the environment of the command of on_failure.
-func (c *crew) failureEnv(job *config.Command, tick schedule.Tick, outcome schedule.Outcome, problem error) []string {
-	reason, output, _ := strings.Cut(strings.ReplaceAll(problem.Error(), "\x00", ""), "\n") // no variable can have a zero byte
+// failureEnv returns the environment for the on_failure command.
+func (c *jobRunner) failureEnv(job *config.Command, tick schedule.Tick, outcome schedule.Outcome, problem error) []string {
+	reason, output, _ := strings.Cut(strings.ReplaceAll(problem.Error(), "\x00", ""), "\n") // variables can't contain NUL
 	code := ""
 	var command *commandError
 	if errors.As(problem, &command) {
@@ -87,8 +86,8 @@ func (c *crew) failureEnv(job *config.Command, tick schedule.Tick, outcome sched
 	)
 }
 
-func (c *crew) runOnFailure(ctx context.Context, job *config.Command, env []string) error {
-	ctx, cancel := context.WithTimeout(ctx, mostOnFailure)
+func (c *jobRunner) runOnFailure(ctx context.Context, job *config.Command, env []string) error {
+	ctx, cancel := context.WithTimeout(ctx, onFailureTimeout)
 	defer cancel()
 
 	last := &tail{}
@@ -124,9 +123,9 @@ func onFailureDir(job *config.Command) string {
 	return job.Dir
 }
 
-// checkAlarms warns of on_failure commands that this machine lacks: otherwise nobody notices before a
-// failure.
-func (c *crew) checkAlarms(t timetable) {
+// checkOnFailure warns about on_failure commands that this host can't run, which would otherwise go unnoticed until
+// a job fails.
+func (c *jobRunner) checkOnFailure(t scheduleFile) {
 	for i := range t.Jobs {
 		if job := &t.Jobs[i]; job.OnFailure != nil {
 			if err := findProgram(job.OnFailure[0], onFailureDir(job)); err != nil {
@@ -136,9 +135,9 @@ func (c *crew) checkAlarms(t timetable) {
 	}
 }
 
-// ping tells the service of a job, if it has one, that a run has begun ("start"), succeeded ("") or failed
-// ("fail"), as https://healthchecks.io/docs/http_api/ has it.
-func (c *crew) ping(job *config.Command, signal, text string) {
+// ping notifies the job's monitoring service, if any, that a run has started ("start"), succeeded ("") or failed
+// ("fail"). See https://healthchecks.io/docs/http_api/.
+func (c *jobRunner) ping(job *config.Command, signal, text string) {
 	if job.Ping == nil {
 		return
 	}
@@ -149,9 +148,9 @@ func (c *crew) ping(job *config.Command, signal, text string) {
 	}
 
 	c.pings.add(job.Name, func(ctx context.Context) {
-		again, err := ping(ctx, to, text)
-		for try := 1; again && try < pingTries && cli.Sleep(ctx, time.Duration(try)*time.Second) == nil; try++ {
-			again, err = ping(ctx, to, text)
+		retry, err := ping(ctx, to, text)
+		for try := 1; retry && try < pingAttempts && cli.Sleep(ctx, time.Duration(try)*time.Second) == nil; try++ {
+			retry, err = ping(ctx, to, text)
 		}
 
 		if err != nil {
@@ -160,12 +159,12 @@ func (c *crew) ping(job *config.Command, signal, text string) {
 	})
 }
 
-// pinger sends pings. It uses the proxies that the environment names. No connection is left behind.
+// pinger sends pings. It honors the proxy environment variables and keeps no idle connections.
 var pinger = &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, ForceAttemptHTTP2: true}
 
-// ping sends one request, and reports whether a retry can help. It does not use http.Client, whose errors
-// contain the whole URL, which is a secret, and which would follow redirects to any address.
-func ping(ctx context.Context, to *url.URL, text string) (again bool, err error) {
+// ping sends one request, and reports whether to retry it. It avoids http.Client, which would include the secret
+// URL in errors and follow redirects to any address.
+func ping(ctx context.Context, to *url.URL, text string) (retry bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 
@@ -181,7 +180,7 @@ func ping(ctx context.Context, to *url.URL, text string) (again bool, err error)
 		r.SetBasicAuth(to.User.Username(), password)
 	}
 
-	answer, err := pinger.RoundTrip(r)
+	resp, err := pinger.RoundTrip(r)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return true, fmt.Errorf("no response within %s", pingTimeout)
@@ -190,16 +189,16 @@ func ping(ctx context.Context, to *url.URL, text string) (again bool, err error)
 	}
 
 	var body strings.Builder
-	_, err = io.Copy(&body, io.LimitReader(answer.Body, 1<<10))
-	_ = answer.Body.Close()
-	switch code := answer.StatusCode; {
-	case code < 300 && err != nil: // another try could count the ping twice
+	_, err = io.Copy(&body, io.LimitReader(resp.Body, 1<<10))
+	_ = resp.Body.Close()
+	switch code := resp.StatusCode; {
+	case code < 300 && err != nil: // a retry could count the ping twice
 		return false, fmt.Errorf("incomplete response from the service, which may have ignored the ping: %w", err)
 	case code < 300:
-		return checkPingAnswer(strings.TrimSpace(body.String()))
+		return checkPingResponse(strings.TrimSpace(body.String()))
 	case code < 400:
 		where := "another address"
-		if at, err := answer.Location(); err == nil {
+		if at, err := resp.Location(); err == nil {
 			where = at.Scheme + "://" + at.Host
 		}
 
@@ -209,10 +208,10 @@ func ping(ctx context.Context, to *url.URL, text string) (again bool, err error)
 	}
 }
 
-// checkPingAnswer returns an error if the body of a successful answer says that the ping was ignored.
-// Healthchecks.io answers 200 to every ping by UUID, and adds the reason in parentheses if it drops one.
-// Compatible services answer with other texts, which count as a success.
-func checkPingAnswer(body string) (again bool, err error) {
+// checkPingResponse returns an error if a successful response says that the ping was ignored. Healthchecks.io
+// returns 200 for every ping by UUID, with the reason in parentheses if it drops one. Other bodies, as sent by
+// compatible services, count as success.
+func checkPingResponse(body string) (retry bool, err error) {
 	switch {
 	case body == "OK (not found)":
 		return false, errors.New(`the service returned "OK (not found)": no check has this URL; correct the job's ping`)

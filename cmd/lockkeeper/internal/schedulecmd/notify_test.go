@@ -206,13 +206,13 @@ func TestOutbox(t *testing.T) {
 		var done []int
 		o.add("a", func(context.Context) { close(begun); <-goOn })
 		<-begun
-		for i := range mostWaiting + 2 {
+		for i := range maxQueuedReports + 2 {
 			o.add("a", func(context.Context) { mu.Lock(); defer mu.Unlock(); done = append(done, i) })
 		}
 		o.add("b", func(context.Context) { close(goOn) })
 		o.add("b", func(ctx context.Context) { <-ctx.Done() })
 		o.close(10 * time.Millisecond)
-		if len(done) != mostWaiting || done[0] != 2 || !slices.IsSorted(done) {
+		if len(done) != maxQueuedReports || done[0] != 2 || !slices.IsSorted(done) {
 			t.Errorf("got %v", done)
 		}
 	})

@@ -23,51 +23,52 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule"
 )
 
-// envScheduled is the time for which a command runs. The other variables are those of run.
+// envScheduled holds a run's scheduled time. The other variables are the same as for lockkeeper run.
 const envScheduled = "LOCKKEEPER_SCHEDULED"
 
-// A crew runs the commands of a schedule.
-type crew struct {
+// A jobRunner runs the commands of a schedule's jobs.
+type jobRunner struct {
 	*cli.App
-	schedule string           // its name
+	schedule string           // the schedule's name
 	out      *cli.AsyncWriter // standard output
-	stopping <-chan struct{}  // closed when this process must stop
+	stopping <-chan struct{}  // closed when shutdown begins
 
-	// finish is how long commands may go on after that, before they are told to end.
+	// finish is how long commands may keep running after shutdown begins, before they are terminated.
 	finish time.Duration
 
-	// lostGrace is how long commands have to end after the lock is lost, before another process can get
-	// it.
+	// lostGrace is how long commands have to exit after the lock is lost, before another scheduler can acquire it.
 	lostGrace time.Duration
 
-	background *child.Background // has the tasks that commands leave behind
+	background *child.Background // takes over the commands' background processes
 	throttle   *child.Throttle
 
-	pings, alarms *outbox // alarms are the commands of on_failure
-	metrics       *metrics.Schedule
+	pings, failureHooks *outbox // failureHooks runs the on_failure commands
+	metrics             *metrics.Schedule
 }
 
-// jobs returns the jobs of a timetable, with this crew running their commands.
-func (c *crew) jobs(t timetable) []schedule.Job {
+// jobs returns the file's jobs, set up to run their commands through c.
+func (c *jobRunner) jobs(t scheduleFile) []schedule.Job {
 	jobs := t.Work(c.run)
 	for i := range jobs {
 		job := &t.Jobs[i]
 		jobs[i].DiscardOutput = job.DropsOutput
 		jobs[i].Able = func() error { return findProgramOf(job) }
-		jobs[i].Ended = func(t schedule.Tick, o schedule.Outcome, err error) { c.ended(job, t, o, withPrivateOutput(err)) }
+		jobs[i].Ended = func(t schedule.Tick, o schedule.Outcome, err error) {
+			c.reportOutcome(job, t, o, withPrivateOutput(err))
+		}
 	}
 
 	return jobs
 }
 
-// run runs the command of a job for one tick. Its error has the reason of a failure, and the last lines
-// of the output. A command that was told to end has failed, whatever its exit code.
-func (c *crew) run(ctx context.Context, job *config.Command, tick schedule.Tick) error {
+// run runs a job's command for one tick. On failure, the error includes the last lines of output. A command that
+// was terminated counts as failed regardless of its exit code.
+func (c *jobRunner) run(ctx context.Context, job *config.Command, tick schedule.Tick) error {
 	if tick.Attempt == 1 {
 		c.ping(job, "start", "")
 	}
 
-	job, err := atHome(job)
+	job, err := withCronDefaults(job)
 	if err != nil {
 		return err
 	}
@@ -90,37 +91,38 @@ func (c *crew) run(ctx context.Context, job *config.Command, tick schedule.Tick)
 			left += ": " + strings.Join(names, ", ")
 		}
 	}
-	code, wasTold, err := c.supervise(ctx, &command, tick)
+
+	code, wasTerminated, err := c.supervise(ctx, &command, tick)
 	stdout.close()
 	stderr.close()
 	if err != nil {
 		return err
 	}
 
-	if wasTold {
-		err = c.whyEnded(ctx, job, tick, code)
+	if wasTerminated {
+		err = c.terminationError(ctx, job, tick, code)
 	}
 
 	return resultOf(err, code, left, last.String(), job.DropsOutput)
 }
 
-// supervise runs a command, and tells it to end when its run has to. ctx is the context of the run.
-func (c *crew) supervise(ctx context.Context, command *child.Command, tick schedule.Tick) (code int, wasTold bool, err error) {
+// supervise runs a command, and terminates it if the run must stop. ctx is the run's context.
+func (c *jobRunner) supervise(ctx context.Context, command *child.Command, tick schedule.Tick) (code int, wasTerminated bool, err error) {
 	kill := make(chan os.Signal, 1)
 	command.Signals = kill
-	command.Interrupted = func() { wasTold = true }
-	work, tell := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer tell(nil)
+	command.Interrupted = func() { wasTerminated = true }
+	work, terminate := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer terminate(nil)
 
 	over, end := context.WithCancel(context.Background())
 	var watch sync.WaitGroup
 	watch.Go(func() {
-		if !c.mustEnd(ctx, over, tick.Lease.Done(), tick.Stopped) {
+		if !c.mustTerminate(ctx, over, tick.Lease.Done(), tick.Stopped) {
 			return
 		}
 
-		tell(context.Cause(ctx))
-		select { // the full grace only applies while this process has the job's lock
+		terminate(context.Cause(ctx))
+		select { // the full grace period applies only while the job's lock is held
 		case <-tick.Lease.Done():
 			if cli.Sleep(over, time.Until(tick.Lease.Deadline().Add(c.lostGrace))) == nil {
 				kill <- os.Kill
@@ -131,33 +133,33 @@ func (c *crew) supervise(ctx context.Context, command *child.Command, tick sched
 	code, err = command.Run(work)
 	end()
 	watch.Wait()
-	return code, wasTold, err
+	return code, wasTerminated, err
 }
 
-// resultOf returns the error of a command that has ended, or nil. told is the reason if it was told to
-// end, left names the processes that it left behind, and said has its last lines of output. The text of the
-// error goes to Redis, so it lacks them if isPrivate.
-func resultOf(told error, code int, left, said string, isPrivate bool) error {
-	err := told
+// resultOf converts a command's result to an error, or nil. terminationErr is why it was terminated, if it was, and
+// leftovers describes the processes that it left behind. The error message is stored in Redis, so it omits the
+// output if isPrivate is set.
+func resultOf(terminationErr error, code int, leftovers, output string, isPrivate bool) error {
+	err := terminationErr
 	switch {
-	case told != nil:
+	case terminationErr != nil:
 	case code != 0:
 		err = fmt.Errorf("exit code %d", code)
-	case left != "":
-		return fmt.Errorf("%w, but %s", schedule.ErrDone, left)
+	case leftovers != "":
+		return fmt.Errorf("%w, but %s", schedule.ErrDone, leftovers)
 	default:
 		return nil
 	}
 
-	if left != "" {
-		err = fmt.Errorf("%w; %s", err, left)
+	if leftovers != "" {
+		err = fmt.Errorf("%w; %s", err, leftovers)
 	}
 
 	if isPrivate {
-		return &commandError{error: err, code: code, privateOutput: said}
+		return &commandError{error: err, code: code, privateOutput: output}
 	}
 
-	return &commandError{error: withOutput(err, said), code: code}
+	return &commandError{error: withOutput(err, output), code: code}
 }
 
 // withOutput adds lines of output to an error.
@@ -169,7 +171,7 @@ func withOutput(err error, output string) error {
 	return fmt.Errorf("%w\n%s", err, output)
 }
 
-// withPrivateOutput adds the output that must not go to Redis to the error of a run, for on_failure and the ping.
+// withPrivateOutput adds the output that is withheld from Redis to a run's error, for on_failure and the ping.
 func withPrivateOutput(err error) error {
 	var command *commandError
 	if errors.As(err, &command) {
@@ -179,22 +181,21 @@ func withPrivateOutput(err error) error {
 	return err
 }
 
-// A commandError is the error of a command that has ended.
+// A commandError reports that a command ran and failed.
 type commandError struct {
 	error
 	code          int    // its exit code
-	privateOutput string // its last lines, if the error's text must not have them
+	privateOutput string // the last lines of output, if the message must omit them
 }
 
 func (e *commandError) Unwrap() error { return e.error }
 
-// whyEnded returns the reason why a command was told to end, and how it ended. ctx is the context of the
-// run.
-func (c *crew) whyEnded(ctx context.Context, job *config.Command, tick schedule.Tick, code int) error {
+// terminationError describes why a command was terminated and how it exited. ctx is the run's context.
+func (c *jobRunner) terminationError(ctx context.Context, job *config.Command, tick schedule.Tick, code int) error {
 	how := fmt.Sprintf("ended with exit code %d", code)
 	if code == codeKilled {
 		how = fmt.Sprintf("killed with SIGKILL after its grace period of %s", job.Grace)
-		if tick.Lease.Err() != nil { // the grace may have been cut short
+		if tick.Lease.Err() != nil { // the grace period may have been cut short
 			how = "killed with SIGKILL because it did not exit in time after SIGTERM"
 		}
 	}
@@ -215,7 +216,7 @@ func (c *crew) whyEnded(ctx context.Context, job *config.Command, tick schedule.
 	return fmt.Errorf("its scheduler was shut down: %s", how)
 }
 
-// codeKilled is the exit code of a command that SIGKILL has ended.
+// codeKilled is the exit code after SIGKILL.
 const codeKilled = 128 + 9
 
 // errCommandLine doesn't quote the program's name. It probably includes arguments, which can contain secrets, and the
@@ -223,9 +224,9 @@ const codeKilled = 128 + 9
 var errCommandLine = errors.New("program not found, and its name contains spaces: " +
 	"separate the arguments with commas, as in [report, --all], or use a shell command")
 
-// findProgramOf returns an error if this machine can't run the command of a job.
+// findProgramOf returns an error if this host can't run the job's command.
 func findProgramOf(job *config.Command) error {
-	job, err := atHome(job)
+	job, err := withCronDefaults(job)
 	if err != nil {
 		return err
 	}
@@ -233,7 +234,7 @@ func findProgramOf(job *config.Command) error {
 	return findProgram(job.Args[0], job.Dir)
 }
 
-// findProgram returns an error if this machine can't run a program in a folder, which may be "".
+// findProgram returns an error if this host can't run a program in the working directory dir, which may be "".
 func findProgram(program, dir string) error {
 	hasSpaces := strings.ContainsAny(program, " \t\n")
 	if dir != "" {
@@ -295,8 +296,8 @@ func resolveWindowsProgram(program, absDir string) string {
 	}
 }
 
-// mustEnd waits until a command has to be told to end, or is over. ctx is the context of the run.
-func (c *crew) mustEnd(ctx, over context.Context, lost, stopped <-chan struct{}) bool {
+// mustTerminate blocks until the command must be terminated (true) or has exited (false). ctx is the run's context.
+func (c *jobRunner) mustTerminate(ctx, over context.Context, lost, stopped <-chan struct{}) bool {
 	select {
 	case <-ctx.Done():
 	case <-over.Done():
@@ -328,9 +329,9 @@ func (c *crew) mustEnd(ctx, over context.Context, lost, stopped <-chan struct{})
 	return true
 }
 
-// commonEnv returns the environment that all commands of a job share. The environment of this process may
-// have secrets, which are not for other users.
-func (c *crew) commonEnv(job *config.Command) []string {
+// commonEnv returns the environment shared by all of a job's commands. Commands that run as another user inherit
+// only a few variables, because the rest may contain secrets.
+func (c *jobRunner) commonEnv(job *config.Command) []string {
 	env := make([]string, 0, len(c.Env)+len(job.Env)+10)
 	for name, value := range c.Env {
 		if job.Account == nil || slices.Contains([]string{"PATH", "LANG", "TZ"}, name) {
@@ -342,8 +343,8 @@ func (c *crew) commonEnv(job *config.Command) []string {
 	return append(env, job.Env...)
 }
 
-// jobEnv returns the environment of a command. Lockkeeper's variables about the run come last, and win.
-func (c *crew) jobEnv(job *config.Command, tick schedule.Tick) []string {
+// jobEnv returns the environment for a run. Lockkeeper's variables come last, so they take precedence.
+func (c *jobRunner) jobEnv(job *config.Command, tick schedule.Tick) []string {
 	return append(c.commonEnv(job),
 		child.EnvName+"="+tick.Lease.Name(),
 		child.EnvFence+"="+tick.Lease.Fence().String(),

@@ -7,19 +7,19 @@ import (
 	"time"
 )
 
-// A worker repeats an operation while log.goesOn, and adds the time of each to log. ctx only ends later, to
-// cut short a wait that takes too long.
+// A worker repeats an operation while log.isRunning, and records each duration in log. ctx is canceled later, to
+// abort an operation that takes too long to finish.
 type worker func(ctx context.Context, log *samples) error
 
-// samples has the measured times of one worker.
+// samples holds one worker's measurements.
 type samples struct {
-	over        <-chan struct{} // closed when the worker should end
-	from, until time.Time       // only operations within this time are counted
+	over        <-chan struct{} // closed when the worker should stop
+	from, until time.Time       // only operations within this window are counted
 	took        histogram
 	all         int // number of operations, counted or not
 }
 
-func (s *samples) goesOn() bool {
+func (s *samples) isRunning() bool {
 	select {
 	case <-s.over:
 		return false
@@ -35,23 +35,23 @@ func (s *samples) add(began, ended time.Time) {
 	}
 }
 
-// A tally is the sum of all samples of a crew.
+// A tally combines the samples of all workers.
 type tally struct {
 	took    histogram
-	elapsed time.Duration // the time in which operations were counted
+	elapsed time.Duration // length of the measurement window
 	all     int
-	early   bool // the crew ended before the time was up
+	early   bool // the workers stopped before the time was up
 }
 
 var errTimeUp = errors.New("the time is up")
 
-// grace is how long workers may take to end. In this time, a waiting worker usually gets its lock. If its
-// wait were cut short, the client would need seconds to take back the request.
+// grace is how long workers get to finish, which is usually enough for a waiter to acquire its lock. If the wait
+// were canceled instead, the client would need seconds to undo the request.
 const grace = time.Second
 
-// crew runs workers for d, and adds up their samples. It does not count the first twentieth of the time, in
-// which clients connect and load scripts. The first error ends all workers.
-func crew(parent context.Context, d time.Duration, workers []worker) (*tally, error) {
+// runWorkers runs workers for d and merges their samples. The first 5% of the time is a warm-up, in which clients
+// connect and load scripts. The first error stops all workers.
+func runWorkers(parent context.Context, d time.Duration, workers []worker) (*tally, error) {
 	over, end := context.WithCancelCause(parent)
 	defer end(nil)
 
@@ -71,7 +71,7 @@ func crew(parent context.Context, d time.Duration, workers []worker) (*tally, er
 		})
 	}
 
-	// A timer and no deadline in the context, which would cut the last requests short.
+	// Use a timer, because a context deadline would abort the final requests.
 	timer := time.AfterFunc(d, func() { end(errTimeUp) })
 	defer timer.Stop()
 
@@ -84,7 +84,7 @@ func crew(parent context.Context, d time.Duration, workers []worker) (*tally, er
 	case <-ended:
 	case <-over.Done():
 		if mayLinger(parent, context.Cause(over)) {
-			within(grace, ended)
+			waitUpTo(grace, ended)
 		}
 
 		stopWaiting()
@@ -100,15 +100,15 @@ func crew(parent context.Context, d time.Duration, workers []worker) (*tally, er
 	return t, nil
 }
 
-// mayLinger reports whether workers get the grace time: if the time is up, or if the user has interrupted
-// the run, but not after an error.
+// mayLinger reports whether workers get the grace period. They do when the time is up or the user interrupts the
+// run, but not after an error.
 func mayLinger(parent context.Context, cause error) bool {
-	var trouble *troubleError
-	return errors.Is(cause, errTimeUp) || parent.Err() != nil && !errors.As(cause, &trouble)
+	var outage *outageError
+	return errors.Is(cause, errTimeUp) || parent.Err() != nil && !errors.As(cause, &outage)
 }
 
-// within waits until done is closed, but at most for d.
-func within(d time.Duration, done <-chan struct{}) {
+// waitUpTo waits until done is closed or d has elapsed.
+func waitUpTo(d time.Duration, done <-chan struct{}) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 

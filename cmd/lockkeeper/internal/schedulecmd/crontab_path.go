@@ -13,28 +13,28 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/text"
 )
 
-// cronFiles are patterns of the files that cron runs. The first two have a user before each command. The
-// others are the spools of Debian, Red Hat, SUSE, Alpine, the BSDs and macOS, where a file is named after its user.
+// cronFiles are glob patterns for the files that cron runs. The first two have a user column. The rest are the
+// spool directories of Debian, Red Hat, SUSE, Alpine, the BSDs and macOS, where each file is named after its user.
 var cronFiles = []string{
 	"/etc/crontab", "/etc/cron.d/*",
 	"/var/spool/cron/crontabs/*", "/var/spool/cron/*", "/var/spool/cron/tabs/*", "/etc/crontabs/*", "/var/cron/tabs/*", "/var/at/tabs/*",
 }
 
-// ignoredByCron fits the names of files that neither Debian's cron nor cronie reads.
+// ignoredByCron matches file names that both Debian's cron and cronie skip.
 var ignoredByCron = regexp.MustCompile(`^[.#]|~$|\.rpm(save|orig|new)$`)
 
-// isCronFile reports whether a path fits one of some patterns, and cron reads a file of that name.
+// isCronFile reports whether path matches one of the patterns and is not ignored by cron.
 func isCronFile(patterns []string, path string) bool {
 	return !ignoredByCron.MatchString(filepath.Base(path)) && slices.ContainsFunc(patterns, func(pattern string) bool {
-		fits, _ := filepath.Match(pattern, path) // the patterns are valid
-		return fits
+		matches, _ := filepath.Match(pattern, path) // the patterns are valid
+		return matches
 	})
 }
 
 func hasUserColumn(path string) bool { return isCronFile(cronFiles[:2], path) }
 
-// placeCrontab sets the options that follow from the place of a crontab, as cron itself does.
-func placeCrontab(o *config.Crontab, path string) {
+// applyPathDefaults sets the options that a crontab's location implies, as cron does.
+func applyPathDefaults(o *config.Crontab, path string) {
 	dir, base := filepath.Dir(path), filepath.Base(path)
 	if o.Name == "" {
 		o.Name = strings.TrimSuffix(base, filepath.Ext(base))
@@ -50,18 +50,18 @@ func placeCrontab(o *config.Crontab, path string) {
 	}
 }
 
-// findInCron returns a file from which cron runs the commands of a crontab, or "". That is the crontab itself,
-// perhaps through a link in either direction, or else a file that has one of its lines. path is "" for
-// standard input. Files that this process may not read are found only by their place.
+// findInCron returns the file from which cron runs a crontab's commands, or "". That is either the crontab itself,
+// possibly through a link in either direction, or a file that shares an entry with it. path is "" for standard
+// input. Unreadable files can only be detected by their location.
 func findInCron(patterns []string, path string, content []byte) (file string, isSame bool) {
-	target, _ := filepath.EvalSymlinks(path) // a pipe has none
+	target, _ := filepath.EvalSymlinks(path) // fails for a pipe
 	for _, place := range []string{path, target} {
 		if isCronFile(patterns, place) {
 			return place, true
 		}
 	}
 
-	own, _ := os.Stat(path) // nil is the same as no file
+	own, _ := os.Stat(path) // nil on error, which matches no file
 	lines := make(map[string]bool)
 	for _, line := range config.CommandLines(content) {
 		lines[line] = true
@@ -89,8 +89,8 @@ func findInCron(patterns []string, path string, content []byte) (file string, is
 	return file, false
 }
 
-// cronWarning says that cron runs the commands of a crontab too, and how to end that without changing the
-// names of the schedule and its jobs.
+// cronWarning warns that cron also runs the crontab's commands, and explains how to fix that without renaming the
+// schedule or its jobs.
 func cronWarning(s *config.Schedule, isSame bool) string {
 	o := s.Crontab
 	warning := fmt.Sprintf("%s: cron also runs %s, on each machine and without a lock, so jobs run twice", s.File, o.CronFile)

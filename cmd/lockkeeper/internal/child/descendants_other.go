@@ -1,0 +1,23 @@
+//go:build unix && !linux
+
+package child
+
+import "syscall"
+
+// dieWithParent does nothing, because the parent-death signal is only used on Linux.
+func dieWithParent(*syscall.SysProcAttr) {}
+
+// adopt does nothing, because init reaps orphans on this system.
+func adopt() {}
+
+func reap() {}
+
+func (*group) names() []string { return nil }
+
+// ourSession returns -1, because this system doesn't expose sessions in /proc.
+func ourSession() int { return -1 }
+
+// others returns nil, because only the process group is tracked on this system.
+func (*group) others() []int { return nil }
+
+func (*group) noteSessions() {}

@@ -1,0 +1,94 @@
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+)
+
+// maxOutage is how long Redis may be unresponsive before the demo is aborted.
+const maxOutage = 10 * time.Second
+
+// errInterrupted reports that the user interrupted the demo.
+var errInterrupted = errors.New("interrupted; the results were not verified")
+
+// An unresponsiveError reports that the demo was aborted because Redis stopped responding.
+type unresponsiveError struct{ redis string }
+
+func (e *unresponsiveError) Error() string {
+	return fmt.Sprintf("%s has not responded for %g s; the results were not verified", e.redis, maxOutage.Seconds())
+}
+
+// A heartbeat pings Redis so that the screen can show outages. It aborts the demo after a long one, because
+// everything else would keep waiting.
+type heartbeat struct {
+	ping    func(context.Context) error
+	timeout time.Duration // maxOutage, or less in tests
+
+	mu           sync.Mutex
+	lastResponse time.Time // initially the start time
+	err          error     // result of the last ping
+}
+
+func newHeartbeat(ping func(context.Context) error) *heartbeat {
+	return &heartbeat{ping: ping, timeout: maxOutage, lastResponse: time.Now()}
+}
+
+// run pings Redis until ctx is canceled. If Redis is unresponsive for too long, it calls onTimeout and returns.
+func (p *heartbeat) run(ctx context.Context, onTimeout func()) {
+	for ctx.Err() == nil {
+		requestCtx, cancel := context.WithTimeout(ctx, time.Second)
+		err := p.ping(requestCtx)
+		cancel()
+		if ctx.Err() != nil {
+			return // not an outage
+		}
+
+		if p.record(err) >= p.timeout {
+			onTimeout()
+			return
+		}
+
+		pause(ctx, 200*time.Millisecond)
+	}
+}
+
+// record stores the result of a ping, and returns the time since the last response.
+func (p *heartbeat) record(err error) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.err = err
+	if err == nil {
+		p.lastResponse = time.Now()
+	}
+
+	return time.Since(p.lastResponse)
+}
+
+// downtime returns the time since the last response and the last ping's error, or 0 and nil if Redis is responding.
+func (p *heartbeat) downtime() (time.Duration, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.err == nil {
+		return 0, nil
+	}
+
+	return time.Since(p.lastResponse), p.err
+}
+
+// endedEarly returns why the demo was aborted, or nil.
+func endedEarly(ctx context.Context) error {
+	var silence *unresponsiveError
+	switch {
+	case ctx.Err() == nil:
+		return nil
+	case errors.As(context.Cause(ctx), &silence):
+		return silence
+	}
+
+	return errInterrupted
+}
