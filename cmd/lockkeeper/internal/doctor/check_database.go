@@ -62,6 +62,10 @@ func checkTables(f *Facts) []Finding {
 		return bad(Serious, oneLine(d.Fence), "workers can't write without the lockkeeper_fence table", "create the table", d.Migrate)
 	case d.Tables != nil:
 		return bad(Serious, withoutStatements(d.Tables), "the mapping is paused, and its changes stay pending in Redis", "check the names in the mapping, then run this command; it adds only the tables of mappings that ask for that, and alters none", d.Migrate)
+	case d.UnlockableTables.N > 0: // not serious, because a mapping works until it needs a locking read
+		return bad(Warning, "MySQL is too old to allow locking reads without the UPDATE privilege on "+d.UnlockableTables.String(),
+			"a mapping with write: insert is paused as soon as it has to look up existing rows",
+			"grant UPDATE on these tables, or upgrade to MySQL 8.0.22 or newer")
 	}
 
 	return fine("all tables match their mappings")

@@ -113,22 +113,6 @@ func checkCluster(f *Facts) []Finding {
 	return fine("all hash slots are served")
 }
 
-func checkVersion(f *Facts) []Finding {
-	name, _ := f.Info.kind()
-	major := f.Info.major()
-	switch {
-	case major == 0:
-		return nil
-	case major < 6:
-		return bad(Serious, f.Info.product()+" is too old", "Lockkeeper's scripts require version 6.0 or newer", "upgrade the server")
-	case name != "Redis" && name != "Valkey":
-		return bad(Warning, f.Info.product()+" implements the Redis protocol, but has not been tested with Lockkeeper",
-			"its scripting, ACLs and key expiration may differ in ways that affect locks", "use Redis or Valkey")
-	}
-
-	return fine("%s", f.Info.product())
-}
-
 func checkRights(f *Facts) []Finding {
 	r := &f.Rights
 	switch {

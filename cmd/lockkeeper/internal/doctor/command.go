@@ -111,6 +111,7 @@ func run(a *cli.App, c *cobra.Command, f *doctorFlags) error {
 func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, conn lockkeeper.Conn, j *flushfile.Definition, f *doctorFlags, facts []*Facts) {
 	var trials Trials
 	var follow Follow
+	var unsupportedStreams Some
 	if first := facts[0]; !first.Info.isSentinel() && first.canDelete() {
 		mayHaveReplicas := len(first.Replicas) > 0 || !first.Info.tellsReplicas()
 		trials = tryLocks(ctx, conn, a.LockConfig(s.Conn, lockkeeper.Config{TTL: f.ttl}), mayHaveReplicas)
@@ -121,11 +122,13 @@ func addCommonFacts(ctx context.Context, a *cli.App, s *cli.Server, conn lockkee
 		cfg := j.Flush()
 		cfg.Prefix = a.KeyPrefix()
 		follow = tryFollow(ctx, conn, cfg, a.Prefix, s.Topology() == cli.Cluster)
+		unsupportedStreams = findUnsupportedStreams(ctx, conn, a.Prefix, j.Mappings)
 		facts[0].Database = lookAtDatabase(ctx, a, j, conn)
 	}
 
 	for _, server := range facts {
 		server.Trials, server.Follow, server.CronFile = trials, follow, f.cronFile
+		server.UnsupportedStreams = unsupportedStreams
 		server.DB = s.Options().DB
 		server.CommandBuilder = a.StandaloneCommands()
 		if j != nil {
@@ -289,6 +292,10 @@ func lookAtDatabase(ctx context.Context, a *cli.App, j *flushfile.Definition, co
 				d.AcceptRestored = j.Command("resume --accept-restored")
 			}
 		}
+	}
+
+	if strings.HasPrefix(d.Version, "MySQL") {
+		d.UnlockableTables = findUnlockableTables(ctx, sink.DB, j.Mappings)
 	}
 
 	return d

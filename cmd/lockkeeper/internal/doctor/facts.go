@@ -33,6 +33,8 @@ type Facts struct {
 	WaitDoubt       error // why a worker with take may not wait for replicas, or nil
 	NoChannelRights bool  // the server is Redis 6.0
 
+	UnsupportedStreams Some // see findUnsupportedStreams
+
 	Topology   cli.Topology
 	IsSharded  bool           // a proxy spreads the keys over several servers
 	HasAllKeys bool           // the one node in the URL has sent no key on to another one
@@ -165,4 +167,6 @@ type Database struct {
 	AcceptEmpty string // the command that ends the hold instead, if all mappings have take; otherwise ""
 
 	AcceptRestored string // the command that ends the hold after a restore; "" without such a hold
+
+	UnlockableTables Some // see findUnlockableTables
 }

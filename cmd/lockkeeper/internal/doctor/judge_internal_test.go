@@ -234,6 +234,7 @@ var sick = []struct {
 	{"database", Serious, "a different database: ABC", func(f *Facts) { f.Database.Other = "ABC" }},
 	{"tables", Serious, "flush migrate -f players.yaml", func(f *Facts) { f.Database.Fence = errors.New("no table") }},
 	{"tables", Serious, "one; two", func(f *Facts) { f.Database.Tables = errors.Join(errors.New("one"), errors.New("two")) }},
+	{"tables", Warning, `UPDATE privilege on "event"`, func(f *Facts) { f.Database.UnlockableTables.add("event") }},
 	{"commits", Warning, "set fsync = on", func(f *Facts) {
 		f.Database.Settings.Loose = []store.LooseSetting{{Now: "fsync = off", Safe: "fsync = on"}}
 	}},
