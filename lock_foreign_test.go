@@ -83,11 +83,11 @@ func TestForeignValuesAreLeftAlone(t *testing.T) {
 			lease := mustTry(t, lock) // and lose it to the foreign value
 			s.Do(t, "DEL", ordersKey)
 			s.Do(t, command...)
-			dump, ttl := s.Do(t, "DUMP", ordersKey), s.Do(t, "PEXPIRETIME", ordersKey)
+			dump, ttl := s.Do(t, "DUMP", ordersKey), s.ExpireTime(t, ordersKey)
 			for what, err := range useAgainst(t, c, lease) {
 				assert.NoError(t, err, what)
-				if now := s.Do(t, "DUMP", ordersKey); !reflect.DeepEqual(now, dump) || s.Do(t, "PEXPIRETIME", ordersKey) != ttl {
-					t.Fatalf("%s changed it to %q, expiring at %v", what, now, s.Do(t, "PEXPIRETIME", ordersKey))
+				if now := s.Do(t, "DUMP", ordersKey); !reflect.DeepEqual(now, dump) || s.ExpireTime(t, ordersKey) != ttl {
+					t.Fatalf("%s changed it to %q, expiring at %v", what, now, s.ExpireTime(t, ordersKey))
 				}
 			}
 		})

@@ -205,6 +205,9 @@ func TestSlowLinkWithoutAConnection(t *testing.T) {
 	addr := redistest.Start(t).Addr()
 	for _, delay := range []time.Duration{time.Second, 2 * time.Second} {
 		runInBubble(t, delay.String(), func(t *testing.T, k *link) {
+			if delay > time.Second {
+				redistest.SkipOnRedis6(t, "script flags, and detecting that takes two round trips within the request timeout of 3 s")
+			}
 			lock := slowClient(t, k, addr, delay, lockkeeper.Config{}).Mutex("orders", lockkeeper.WithMaxWait(25*time.Second))
 			_, err := lock.Acquire(t.Context())
 			assert.NoError(t, err)

@@ -253,15 +253,18 @@ func TestTiming(t *testing.T) {
 func TestRESP3Replies(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
+	replies := map[string]any{
+		`redis.setresp(3); return true`:                      int64(1),
+		`redis.setresp(3); return {double = 0.5}`:            "0.5",
+		`redis.setresp(3); return {map = {field = 'value'}}`: []any{"field", "value"},
+		`redis.setresp(3); return {set = {member = true}}`:   []any{"member"},
+	}
+	if !redistest.IsRedis6(t) { // its scripts can't return any other RESP3 type
+		replies[`redis.setresp(3); return {big_number = '12345678901'}`] = "12345678901"
+	}
 	for _, protocol := range []int{2, 3} {
 		conn := New(connect(t, &redis.Options{Addr: server.Addr(), ReadTimeout: time.Hour, Protocol: protocol}))
-		for script, want := range map[string]any{
-			`redis.setresp(3); return true`:                         int64(1),
-			`redis.setresp(3); return {double = 0.5}`:               "0.5",
-			`redis.setresp(3); return {map = {field = 'value'}}`:    []any{"field", "value"},
-			`redis.setresp(3); return {set = {member = true}}`:      []any{"member"},
-			`redis.setresp(3); return {big_number = '12345678901'}`: "12345678901",
-		} {
+		for script, want := range replies {
 			got, err := conn.Eval(t.Context(), script, nil, nil)
 			if err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("RESP%d: %s: got %#v, %v; want %#v", protocol, script, got, err, want)

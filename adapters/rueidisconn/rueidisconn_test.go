@@ -139,18 +139,21 @@ func TestErrorWhileConnecting(t *testing.T) {
 func TestRESP3Replies(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
+	replies := map[string]any{
+		`redis.setresp(3); return true`:                      int64(1),
+		`redis.setresp(3); return {double = 0.5}`:            "0.5",
+		`redis.setresp(3); return {map = {field = 'value'}}`: []any{"field", "value"},
+		`redis.setresp(3); return {set = {member = true}}`:   []any{"member"},
+	}
+	if !redistest.IsRedis6(t) { // its scripts can't return any other RESP3 type
+		replies[`redis.setresp(3); return {big_number = '12345678901'}`] = "12345678901"
+		replies[`redis.setresp(3); return {verbatim_string = {format = 'txt', string = 'as it is'}}`] = "as it is"
+	}
 	for _, resp2 := range []bool{false, true} {
 		opts := options(redistest.Target{Addr: server.Addr()})
 		opts.AlwaysRESP2, opts.DisableCache = resp2, resp2
 		conn := New(connect(t, opts))
-		for script, want := range map[string]any{
-			`redis.setresp(3); return true`:                                                      int64(1),
-			`redis.setresp(3); return {double = 0.5}`:                                            "0.5",
-			`redis.setresp(3); return {map = {field = 'value'}}`:                                 []any{"field", "value"},
-			`redis.setresp(3); return {set = {member = true}}`:                                   []any{"member"},
-			`redis.setresp(3); return {big_number = '12345678901'}`:                              "12345678901",
-			`redis.setresp(3); return {verbatim_string = {format = 'txt', string = 'as it is'}}`: "as it is",
-		} {
+		for script, want := range replies {
 			got, err := conn.Eval(t.Context(), script, nil, nil)
 			if err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("RESP2 %t: %s: got %#v, %v; want %#v", resp2, script, got, err, want)

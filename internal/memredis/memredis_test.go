@@ -80,6 +80,7 @@ end
 return {reply, type(reply)}`
 
 func TestCommandsMatchRedis(t *testing.T) {
+	redistest.SkipOnRedis6(t, "options that the in-memory server implements, such as EXPIRE NX")
 	t.Parallel()
 	conn, succeeded := startRedis(t), map[string]bool{"TIME": true, "INFO": true}
 	seeds := 600

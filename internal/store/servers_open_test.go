@@ -106,12 +106,13 @@ func TestServerSettings(t *testing.T) {
 		"current_setting('idle_in_transaction_session_timeout')": "5s",
 		"current_setting('lock_timeout')":                        "5s",
 		"current_setting('statement_timeout')":                   "1min",
-		"current_setting('tcp_user_timeout')":                    "10000",
 		"current_setting('tcp_keepalives_idle')":                 "5",
 		"current_setting('application_name')":                    "lockkeeper",
 		"current_setting('client_encoding')":                     "UTF8",
 		"current_database()":                                     "t",
 	}
+	// A server that was built without TCP_USER_TIMEOUT always shows 0, so read the value that the session requested.
+	postgres["reset_val FROM pg_settings WHERE name = 'tcp_user_timeout'"] = "10000"
 	pooler := map[string]string{
 		"current_setting('application_name')": "lockkeeper",
 		"current_setting('lock_timeout')":     "0",

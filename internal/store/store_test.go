@@ -122,12 +122,15 @@ func TestOpenFails(t *testing.T) {
 	folder := t.TempDir()
 	text := filepath.Join(folder, "text.db")
 	require.NoError(t, os.WriteFile(text, []byte(strings.Repeat("this is no database\n", 100)), 0o600))
-	tests := []struct{ path, want string }{
+	type testCase struct{ path, want string }
+	tests := []testCase{
 		{filepath.Join(folder, "none", "x.db"), "does not exist: create it"},
 		{filepath.Join(text, "x.db"), "not a"},
 		{folder, "this is a directory, not a file"},
 		{text, "file is not a database"},
-		{"/proc/x.db", "the directory must be writable"},
+	}
+	if dir := unwritableDir(t); dir != "" {
+		tests = append(tests, testCase{filepath.Join(dir, "x.db"), "the directory must be writable"})
 	}
 	for _, tt := range tests {
 		db, _, err := store.Open(t.Context(), "sqlite:"+tt.path)
@@ -140,6 +143,21 @@ func TestOpenFails(t *testing.T) {
 			t.Errorf("Open(%s): matches ErrURL", tt.path)
 		}
 	}
+}
+
+// unwritableDir returns a directory in which this user can't create files, or "" if there is none. Root ignores file
+// modes, but can't create files in a mounted /proc.
+func unwritableDir(t *testing.T) string {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		dir := t.TempDir()
+		require.NoError(t, os.Chmod(dir, 0o500))
+		return dir
+	}
+	if _, err := os.Stat("/proc/self"); err == nil {
+		return "/proc"
+	}
+	return ""
 }
 
 // TestPrepareTouchesNothing: --print shows a migration and creates no file.

@@ -358,6 +358,10 @@ func writesEveryType(a *app) {
 }
 
 func joinsEqualKeys(a *app) {
+	const hasICU = "SELECT EXISTS (SELECT FROM pg_collation WHERE collprovider = 'i')"
+	if a.Kind == sqlfence.Postgres && !storetest.QueryValue[bool](a.t, a.Open(a.t), hasICU) {
+		a.t.Skip("this PostgreSQL was built without ICU")
+	}
 	a.exec(a.choose("", "CREATE EXTENSION citext; CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false)", ""))
 	for _, key := range []string{
 		a.choose("TEXT COLLATE NOCASE", "citext", "VARCHAR(9) COLLATE utf8mb4_unicode_ci") + " UNIQUE",

@@ -115,10 +115,11 @@ func TestFollowSaysThatItMissesExpiredFields(t *testing.T) {
 func TestFollowScansWithoutTheRights(t *testing.T) {
 	t.Parallel()
 	env := flushtest.NewEnv(t, redisWithNotifications(t, "KA"), flushtest.FollowedPlayers(nil))
-	env.Do("ACL", "SETUSER", "default", "-psubscribe", "-client|tracking")
+	tracking := redistest.ACLName(t, "client|tracking")
+	env.Do("ACL", "SETUSER", "default", "-psubscribe", "-"+tracking)
 	env.StartWorker("a", env.Sink, nil)
 	awaitFollow(env, "it names both refusals", func(f flush.FollowState) bool {
-		return f.Method == flush.FollowsByScan && strings.Contains(f.Gap, "'psubscribe'") && strings.Contains(f.Gap, "'client|tracking'")
+		return f.Method == flush.FollowsByScan && strings.Contains(f.Gap, "'psubscribe'") && strings.Contains(f.Gap, "'"+tracking+"'")
 	})
 	awaitEarlierChanges(env, 1)
 	awaitEarlierChanges(env, 2)

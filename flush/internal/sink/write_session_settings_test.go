@@ -30,7 +30,7 @@ func TestPostgresDefaults(t *testing.T) {
 	u, _ := url.Parse(server.NewDatabase(t))
 	name := u.Path[1:] + "_latin"
 	admin := flushtest.OpenWithoutSettings(t, "pgx", u.String())
-	storetest.Exec(t, admin, "CREATE DATABASE "+name+" ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
+	storetest.Exec(t, admin, "CREATE DATABASE "+name+" ENCODING 'LATIN1' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0")
 	for _, setting := range []string{"TimeZone = 'Asia/Tokyo'", "DateStyle = German", "IntervalStyle = sql_standard", "extra_float_digits = -5",
 		"bytea_output = escape", "standard_conforming_strings = off", "array_nulls = off"} {
 		storetest.Exec(t, admin, "ALTER DATABASE "+name+" SET "+setting)

@@ -19,6 +19,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/flush/internal/rows"
 	"github.com/lockkeeper/lockkeeper/flush/internal/source"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -139,6 +140,7 @@ func TestLargeValues(t *testing.T) {
 }
 
 func TestRefusedReadIsNoAnswer(t *testing.T) {
+	redistest.SkipOnRedis6(t, "ACL selectors")
 	t.Parallel()
 	env, s := flushtest.NewEnvWithOnePlayer(t)
 	env.Do("SADD", env.Keys().Changed, "player:2")

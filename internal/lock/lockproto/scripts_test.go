@@ -509,7 +509,8 @@ func (p *pair) line(dead int) {
 // ask, it passes over a waiter that is not. The model has all rights.
 func TestHandOffWithoutTheRightToAsk(t *testing.T) {
 	t.Parallel()
-	for right, want := range map[string]string{"+pubsub": "", "-pubsub|numsub": "lk1:gone.1:", "-info": "lk1:gone.1:", "-publish": ""} {
+	denyNumsub := "-" + redistest.ACLName(t, "pubsub|numsub")
+	for right, want := range map[string]string{"+pubsub": "", denyNumsub: "lk1:gone.1:", "-info": "lk1:gone.1:", "-publish": ""} {
 		s := start(t)
 		s.Do(t, "ACL", "SETUSER", "default", right)
 		conn := s.conn

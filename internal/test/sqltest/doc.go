@@ -35,5 +35,6 @@
 //   - Galera: libgalera_smm.so, where the packages of Linux distributions have it.
 //
 // Without them a test is skipped. With CI=true it fails, so that a run there is never green without
-// having tested them. Only MySQL is optional there too. With -short, tests on MySQL and Galera are skipped.
+// having tested them. Only MySQL is optional there too. With -short, tests on Galera are skipped, and so are those on
+// MySQL unless LOCKKEEPER_MYSQLD is set.
 package sqltest

@@ -116,7 +116,7 @@ func (p *postgres) prepare(ctx context.Context, s *Server) error {
 
 	// With --no-sync the files may not be on the disk yet. That matters only if the power fails.
 	initdb := p.run(ctx, "initdb", "--pgdata", s.data(), "--username", admin, "--auth", "trust",
-		"--encoding", "UTF8", "--locale", "C", "--no-sync", "--no-instructions")
+		"--encoding", "UTF8", "--locale", "C", "--no-sync")
 	if err := s.initData(initdb); err != nil {
 		return err
 	}
@@ -143,6 +143,7 @@ func (p *postgres) command(s *Server) *exec.Cmd {
 		"shared_buffers=64MB",
 		"dynamic_shared_memory_type=mmap", // in the folder, so that it goes with it
 		"log_timezone=UTC",
+		"password_encryption=scram-sha-256", // the default since PostgreSQL 14
 	}
 	if !s.durable {
 		// With the minimal level, CREATE DATABASE does not write the whole database to the log.

@@ -181,13 +181,18 @@ func (s *Server) prepare(ctx context.Context) error {
 // Installed reports whether tests can use this kind: its programs are on this machine, and -short does not leave it out.
 func Installed(kind Kind) bool {
 	_, err := find(kind)
-	return err == nil && (kind != MySQL || !testing.Short())
+	return err == nil && !excludedByShort(kind)
 }
 
-// skipIfShort skips a test on MySQL under -short.
+// excludedByShort reports whether -short excludes this kind. It excludes MySQL unless LOCKKEEPER_MYSQLD selects a server.
+func excludedByShort(kind Kind) bool {
+	return kind == MySQL && testing.Short() && os.Getenv("LOCKKEEPER_MYSQLD") == ""
+}
+
+// skipIfShort skips the test if -short excludes this kind.
 func skipIfShort(tb testing.TB, kind Kind) {
 	tb.Helper()
-	if kind == MySQL && testing.Short() {
+	if excludedByShort(kind) {
 		tb.Skip("make test-all runs the tests on MySQL")
 	}
 }
@@ -302,13 +307,24 @@ func (s *Server) NewDatabase(tb testing.TB) (url string) {
 			ctx, cancel := context.WithTimeout(context.Background(), patience)
 			defer cancel()
 
-			if err := s.Exec(ctx, "", "DROP DATABASE "+name+" WITH (FORCE)"); err != nil {
+			if err := s.dropPostgresDatabase(ctx, name); err != nil {
 				tb.Error(err)
 			}
 		})
 	}
 
 	return url
+}
+
+// dropPostgresDatabase disconnects the clients of a database and drops it. PostgreSQL 12 has no WITH (FORCE).
+func (s *Server) dropPostgresDatabase(ctx context.Context, name string) error {
+	disconnect := "BEGIN; ALTER DATABASE " + name + " ALLOW_CONNECTIONS false; COMMIT; " +
+		"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '" + name + "'"
+	if err := s.Exec(ctx, "", disconnect); err != nil {
+		return err
+	}
+
+	return s.Exec(ctx, "", "DROP DATABASE "+name)
 }
 
 // CreateDatabase makes an empty database, and returns its URL. The name goes into the statement unquoted.

@@ -72,7 +72,9 @@ func TestDoctor(t *testing.T) {
 	r := diagnose(t, cli.ExitFailed, "--redis", server.URL())
 	wantFinding(t, r, "persistence", doctor.Warning, "loses everything")
 	wantFinding(t, r, "eviction", doctor.Serious, "CONFIG SET maxmemory-policy noeviction")
-	wantFinding(t, r, "replicas", doctor.Serious, "requires 2 replicas but has 0")
+	if !redistest.IsRedis6(t) { // its scripts ignore min-replicas-to-write
+		wantFinding(t, r, "replicas", doctor.Serious, "requires 2 replicas but has 0")
+	}
 	wantFinding(t, r, "connections", doctor.Warning, "idle for 1 s")
 	wantFinding(t, r, "subscriptions", doctor.Warning, "tcp-keepalive 0")
 	wantFinding(t, r, "subscriptions", doctor.Warning, "1000 bytes")
@@ -87,7 +89,7 @@ func TestDoctor(t *testing.T) {
 func TestDoctorOfReplicas(t *testing.T) {
 	t.Parallel()
 	primary := redistest.Start(t, redistest.Args("--appendonly", "yes", "--repl-diskless-sync-delay", "0"))
-	replica := redistest.Start(t, redistest.Args("--replicaof", "127.0.0.1 "+fmt.Sprint(primary.Port())))
+	replica := redistest.Start(t, redistest.Args("--replicaof", "127.0.0.1", fmt.Sprint(primary.Port())))
 	redistest.WaitFor(t, "the replica follows", func() bool {
 		return strings.Contains(primary.Do(t, "INFO", "replication").(string), "state=online")
 	})
@@ -217,7 +219,11 @@ func TestDoctorOfADatabase(t *testing.T) {
 func TestDoctorOfADisabledCommand(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t, redistest.Args("--rename-command", "EVALSHA", ""))
-	clitest.Run(t, "run", "report", "--redis", server.URL(), "--", "true").Assert(t, cli.ExitUnavailable, "", "unknown command 'evalsha'")
+	wantError := "unknown command 'evalsha'"
+	if redistest.IsRedis6(t) {
+		wantError = "unknown command `evalsha`"
+	}
+	clitest.Run(t, "run", "report", "--redis", server.URL(), "--", "true").Assert(t, cli.ExitUnavailable, "", wantError)
 	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", server.URL()), "rights", doctor.Serious, "this server does not provide EVALSHA (disabled, renamed")
 }
 

@@ -78,7 +78,7 @@ func TestIsPublic(t *testing.T) {
 func TestLook(t *testing.T) {
 	t.Parallel()
 	primary := redistest.Start(t, redistest.Args("--repl-diskless-sync-delay", "0", "--requirepass", "pw", "--slowlog-log-slower-than", "0"))
-	replica := redistest.Start(t, redistest.Args("--replicaof", "127.0.0.1 "+fmt.Sprint(primary.Port()), "--masterauth", "pw", "--requirepass", "pw"))
+	replica := redistest.Start(t, redistest.Args("--replicaof", "127.0.0.1", fmt.Sprint(primary.Port()), "--masterauth", "pw", "--requirepass", "pw"))
 	redistest.WaitFor(t, "the replica follows", func() bool {
 		return strings.Contains(primary.Do(t, "INFO", "replication").(string), "state=online")
 	})

@@ -49,7 +49,7 @@ func wantAllWritten(env *clitest.FlushEnv, args ...string) {
 func TestDoctorOfTake(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--repl-diskless-sync-delay", "0"))
-	redistest.Start(t, redistest.Args("--replicaof", fmt.Sprint("127.0.0.1 ", env.Server.Port())))
+	redistest.Start(t, redistest.Args("--replicaof", "127.0.0.1", fmt.Sprint(env.Server.Port())))
 	redistest.WaitFor(t, "the replica follows", func() bool {
 		return strings.Contains(env.Server.Do(t, "INFO", "replication").(string), "state=online")
 	})
@@ -85,7 +85,7 @@ func TestDoctorOfTake(t *testing.T) {
 func TestDoctorTriesToWait(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0")).UseTakeMappings("")
-	replica := redistest.Start(t, redistest.Args("--replicaof", fmt.Sprint("127.0.0.1 ", env.Server.Port())))
+	replica := redistest.Start(t, redistest.Args("--replicaof", "127.0.0.1", fmt.Sprint(env.Server.Port())))
 	redistest.WaitFor(t, "the replica follows", func() bool {
 		return strings.Contains(env.Server.Do(t, "INFO", "replication").(string), "state=online")
 	})

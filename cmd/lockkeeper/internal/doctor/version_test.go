@@ -40,8 +40,8 @@ func TestDoctorReportsStreamsThatRedisCannotConsume(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			stage := clitest.NewStage(t, "", redistest.Args("--appendonly", "yes")).Taking(tt.mapping)
-			args := []string{"--redis", "redis://" + tt.service.Start(t, stage.Server), "-f", stage.File}
+			env := clitest.NewFlushEnv(t, "", redistest.Args("--appendonly", "yes")).UseTakeMappings(tt.mapping)
+			args := []string{"--redis", "redis://" + tt.service.Start(t, env.Server), "-f", env.File}
 
 			if tt.wantTooOld {
 				wantFinding(t, diagnose(t, cli.ExitFailed, args...), "version", doctor.Serious, `consume streams with take: "clicks"`)

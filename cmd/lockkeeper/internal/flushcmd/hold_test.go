@@ -210,6 +210,7 @@ func TestDrainScans(t *testing.T) {
 
 // TestLoadEndsTheHaltBesideNewEntries: Redis has loaded no snapshot, so the application has written the entries since.
 func TestLoadEndsTheHaltBesideNewEntries(t *testing.T) {
+	redistest.SkipOnRedis6(t, "the INFO field that shows whether it loaded a snapshot")
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings(`  - {keys: "player:{id}", table: player, create: true, key: {id: int64}, columns: {name: text}}`)
 	worker := works(env)

@@ -21,6 +21,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/flushfile"
 	"github.com/lockkeeper/lockkeeper/flush"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
@@ -102,13 +103,17 @@ func TestInterrupted(t *testing.T) {
 	env := clitest.NewFlushEnv(t, "").Migrate()
 	const keys = 10_000
 	fill(env, keys)
+	scripts := int64(10)
+	if redistest.IsRedis6(t) {
+		scripts += 3 // the requests that detect the lack of script flags
+	}
 	for _, tt := range []struct{ verb, want string }{
 		{"resync", " keys so far; "},
 		{"plan", " keys; nothing was written\n"}, // of those that resync has marked
 		{"verify", " rows so far: 0 differ"},
 	} {
 		ctx, interrupt := context.WithCancel(t.Context())
-		r := clitest.Call(ctx, t, nil, "flush", tt.verb, "-f", env.File, "--redis", relayScripts(env, 10, interrupt))
+		r := clitest.Call(ctx, t, nil, "flush", tt.verb, "-f", env.File, "--redis", relayScripts(env, scripts, interrupt))
 		r.Assert(t, cli.ExitFailed, "", tt.want)
 		_, summary, isInterrupted := strings.Cut(r.Stderr, "lockkeeper: interrupted: ") // a slow run prints its progress first
 		if !isInterrupted || strings.Contains(summary, " 0 keys") {

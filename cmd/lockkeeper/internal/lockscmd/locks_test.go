@@ -402,7 +402,15 @@ func TestRightsToLook(t *testing.T) {
 	for _, args := range [][]string{{"ls"}, {"ls", "report"}, {"show", "report"}, {"show", "exports"}} {
 		clitest.Run(t, append(args, "--redis", url)...).Assert(t, cli.ExitOK, "web-2/77", "")
 	}
-	assert.LessOrEqual(t, len(s.rdb.Do(clitest.Context(t), "ACL", "LOG").Val().([]any)), 0)
+	denials, err := s.rdb.ACLLog(clitest.Context(t), 100).Result()
+	require.NoError(t, err)
+	for _, denial := range denials {
+		// Without redis.acl_check_cmd, a script has to try the optional commands.
+		isOptional := denial.Object == "getrange" || denial.Object == "type"
+		if !isOptional || !redistest.IsRedis6(t) {
+			t.Errorf("Redis denied %s", denial.Object)
+		}
+	}
 }
 
 // shownLocks are locks of all kinds, at a fixed time.

@@ -76,7 +76,11 @@ func TestWaitsGoOnThroughARestart(t *testing.T) {
 	w.noticeOutage()
 	f.touch(".go")
 	f.writes("ended")
-	f.server.Restart("--key-load-delay", "10000", "--loading-process-events-interval-bytes", "1024")
+	slowLoad := []string{"--key-load-delay", "10000"}
+	if !redistest.IsRedis6(t) { // it lacks this setting, so it is unresponsive instead of replying LOADING
+		slowLoad = append(slowLoad, "--loading-process-events-interval-bytes", "1024")
+	}
+	f.server.Restart(slowLoad...)
 	for _, process := range w.all() {
 		if code := process.WaitForExit(); code == cli.ExitUnavailable || strings.Count(process.Stderr(), waitsForRedis) != 1 {
 			t.Errorf("%q: exit code %d:\n%s", process.Cmd.Args, code, process.Stderr())

@@ -83,7 +83,7 @@ func TestRefusedWrites(t *testing.T) {
 	env := clitest.NewFlushEnv(t, "").Migrate()
 	file := clitest.WriteFile(t, "nightly.yaml", "schedule: nightly\ntimezone: UTC\njobs:\n  - {name: report, cron: '30 2 * * *', shell: 'true'}\n")
 	url := clitest.CreateUser(t, env.Server, readRights...)
-	isOld := strings.Contains(env.Server.Do(t, "INFO", "server").(string), "redis_version:6.")
+	isOld := redistest.IsRedis6(t)
 	if isOld {
 		url = env.Server.URL()
 	}
