@@ -118,6 +118,29 @@ test-plain-redis test-plain-valkey: test-plain-%:
 		./flush/internal/{batch,guard,job,ledger,meaning,reconcile,scan,source,take,worker} ./internal/{lock/lockproto,redis/replication,redis/script} && \
 	$(call gotest,.) -run '^TestClusterWithADatabaseNumber$$' ./cmd/lockkeeper
 
+.PHONY: test-versions test-versions-oldest test-versions-newest
+test-versions: ## the quick tests on old and new versions of Redis, PostgreSQL and MySQL; needs micromamba
+	@$(MAKE) --no-print-directory --keep-going --jobs 1 test-versions-oldest test-versions-newest
+
+# Keep docs/reference/versions.md in sync with these versions.
+test-versions-oldest: REDIS_VERSION    := 6.2.6
+test-versions-oldest: POSTGRES_VERSION := 12.2
+test-versions-oldest: MYSQL_VERSION    := 8.0.33
+test-versions-newest: REDIS_VERSION    := 8.8.0
+test-versions-newest: POSTGRES_VERSION := 18.6
+test-versions-newest: MYSQL_VERSION    := 9.6.0
+
+# Only packages whose tests can start a server run. The simulations, miniredis and MariaDB are the same as in make test.
+test-versions-%: PACKAGES = $$(go list -e -test -f '{{if .ForTest}}{{.ForTest}} {{.Deps}}{{end}}' ./... | \
+	awk '/internal\/test\/(redistest|sqltest)/ { print $$1 }' | grep -Ev '/packaging|/internal/test/|/child$$')
+test-versions-%: export CGO_ENABLED := 0
+test-versions-oldest test-versions-newest: deps
+	@redis=$$(scripts/deps.sh --server redis $(REDIS_VERSION)) && \
+	postgres=$$(scripts/deps.sh --server postgresql $(POSTGRES_VERSION)) && \
+	mysql=$$(scripts/deps.sh --server mysql $(MYSQL_VERSION)) && \
+	export LOCKKEEPER_REDIS_SERVER="$$redis/redis-server" LOCKKEEPER_POSTGRES_BIN="$$postgres" LOCKKEEPER_MYSQLD="$$mysql/mysqld" && \
+	$(call gotest,.) -short -skip '^TestSimulation|./^(MariaDB|miniredis)' $(PACKAGES)
+
 test-race-lab:
 	@$(call gotest,lab) -short $(RACE) $$(go list -C lab -e ./... | grep -Ev '$(PLAIN)')
 

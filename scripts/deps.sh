@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
 # Usage: deps.sh [--report] [GROUP...]
+#        deps.sh --server NAME VERSION
 # Installs the programs that the tests need with apt-get, if that needs no password. The groups are servers, which is
 # the default and enough for make test, compiler and others. With --report, it only lists the missing programs and how
 # to install them.
 #
 # It fails if an essential program is still missing, or any program with CI=true. Other tests skip themselves.
+#
+# With --server, it installs one server for make test-versions: see install_server.
 #
 #   LOCKKEEPER_REDIS_SERVER=/path/to/redis-server   use this server
 #   LOCKKEEPER_POSTGRES_BIN=/path/to/bin            use the PostgreSQL of this folder
@@ -197,10 +200,29 @@ advise() {
 	echo "To use Valkey, or a server that is not in PATH, see CONTRIBUTING.md#test-servers."
 }
 
+fail() {
+	echo "deps: $*" >&2
+	exit 1
+}
+
+# conda_create FOLDER PACKAGE... installs packages from conda-forge. FOLDER appears only when they are complete, so
+# several of these scripts can run concurrently. It is a symlink, because PostgreSQL can't be moved once installed.
+conda_create() {
+	local folder=$1 prefix=$1.$$
+	shift
+	if mkdir -p "$prefix" &&
+		timeout 300 micromamba create -y -q -p "$prefix" --override-channels -c conda-forge "$@" &&
+		[[ ! -d $folder ]] && ln -sfn "$prefix" "$folder"; then
+		return
+	fi
+	rm -rf "$prefix"
+	[[ -d $folder ]] # another script may have finished first
+}
+
 # install_from_conda NAME FOLDER PACKAGE... installs a server from conda-forge where the tests look for it, without
 # root. Debian has no MySQL, and older versions of the others. Each is optional: its tests are skipped without it.
 install_from_conda() {
-	local name=$1 cache=${XDG_CACHE_HOME:-${HOME:+$HOME/.cache}} folder new said
+	local name=$1 cache=${XDG_CACHE_HOME:-${HOME:+$HOME/.cache}} folder output
 	folder=$cache/lockkeeper-tests/$2
 	shift 2
 	if [[ -d $folder ]]; then
@@ -213,18 +235,38 @@ install_from_conda() {
 		return
 	fi
 	echo "deps: installing $name with micromamba in $folder"
-	# The folder gets its name when it is complete, so several of these scripts can run at a time.
-	new=$folder.$$
-	if ! said=$(
-		{
-			mkdir -p "$new" &&
-				timeout 300 micromamba create -y -q -p "$new" --override-channels -c conda-forge "$@" &&
-				{ [[ -d $folder ]] || mv -T "$new" "$folder"; }
-		} 2>&1
-	); then
-		echo "deps: no $name, so its tests are skipped: the installation failed: $(tail -n 1 <<<"$said")"
+	if ! output=$(conda_create "$folder" "$@" 2>&1); then
+		echo "deps: no $name, so its tests are skipped: the installation failed: $(tail -n 1 <<<"$output")"
 	fi
-	rm -rf "$new"
+}
+
+# install_server NAME VERSION installs one version of redis, postgresql or mysql from conda-forge, or exits. It prints
+# the directory of the programs to stdout, and the version that the server reports to stderr.
+install_server() {
+	local name=$1 version=$2 cache=${XDG_CACHE_HOME:-${HOME:+$HOME/.cache}} folder program packages reported
+	case $name in
+	redis) program=redis-server packages=("redis-server=$version") ;;
+	postgresql) program=postgres packages=("postgresql=$version" tzdata) ;; # old builds don't declare tzdata
+	mysql) program=mysqld packages=("mysql-server=$version" "mysql-client=$version") ;;
+	*) fail "unknown server $name: use redis, postgresql or mysql" ;;
+	esac
+
+	# Under root, the tests run PostgreSQL as another user, who can't read root's home directory.
+	if [[ $name == postgresql && $(id -u) == 0 ]]; then
+		cache=/var/cache
+	fi
+	[[ $cache == /* ]] || fail "can't install $name $version: set HOME or XDG_CACHE_HOME"
+
+	folder=$cache/lockkeeper-tests/$name-$version
+	if [[ ! -d $folder ]]; then
+		have micromamba || fail "can't install $name $version: micromamba is not in PATH"
+		echo "deps: installing $name $version with micromamba in $folder" >&2
+		conda_create "$folder" "${packages[@]}" >&2 || fail "can't install $name $version from conda-forge"
+	fi
+
+	reported=$("$folder/bin/$program" --version) || fail "$name $version doesn't run: delete $folder to reinstall it"
+	echo "deps: using ${reported#/*/bin/}" >&2
+	echo "$folder/bin"
 }
 
 install_conda_servers() {
@@ -256,6 +298,11 @@ unpack_cron() {
 
 main() {
 	local name group needs='' mode=install
+	if [[ ${1:-} == --server ]]; then
+		(($# == 3)) || fail "usage: deps.sh --server NAME VERSION"
+		install_server "$2" "$3"
+		return
+	fi
 	if [[ ${1:-} == --report ]]; then
 		mode=report
 		shift

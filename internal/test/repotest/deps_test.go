@@ -28,19 +28,13 @@ func TestDepsWithoutApt(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			bin := t.TempDir()
 			programs := map[string]string{"cut": "cut", "env": "env", "grep": "grep", "id": "id", "paste": "paste", "ps": "true"}
 			if tt.hasRedis {
 				programs["redis-server"] = "true"
 			}
-			for name, target := range programs {
-				path, err := exec.LookPath(target)
-				require.NoError(t, err)
-				require.NoError(t, os.Symlink(path, filepath.Join(bin, name)))
-			}
 
 			cmd := exec.CommandContext(t.Context(), "bash", append([]string{"scripts/deps.sh"}, tt.args...)...)
-			cmd.Env = []string{"PATH=" + bin, "CI=" + tt.ci}
+			cmd.Env = []string{"PATH=" + linkPrograms(t, programs), "CI=" + tt.ci}
 			output, err := cmd.CombinedOutput()
 			assert.Equal(t, cmd.ProcessState.ExitCode(), tt.wantCode, err)
 			if !strings.Contains(string(output), tt.wantOutput) {
@@ -48,4 +42,44 @@ func TestDepsWithoutApt(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestDepsFailsIfServerVersionCannotBeInstalled(t *testing.T) {
+	tests := []struct {
+		name       string
+		micromamba string // the program that stands in for it
+		wantOutput string
+	}{
+		{name: "micromamba is missing", wantOutput: "can't install redis 6.2.6: micromamba is not in PATH"},
+		{name: "the installation fails", micromamba: "false", wantOutput: "can't install redis 6.2.6 from conda-forge"},
+		{name: "the server doesn't run", micromamba: "true", wantOutput: "redis 6.2.6 doesn't run"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			programs := map[string]string{"ln": "ln", "mkdir": "mkdir", "rm": "rm"}
+			if tt.micromamba != "" {
+				programs["micromamba"] = tt.micromamba
+				programs["timeout"] = tt.micromamba // macOS has none
+			}
+			cmd := exec.CommandContext(t.Context(), "bash", "scripts/deps.sh", "--server", "redis", "6.2.6")
+			cmd.Env = []string{"PATH=" + linkPrograms(t, programs), "HOME=" + t.TempDir()}
+
+			output, err := cmd.CombinedOutput()
+
+			assert.Equal(t, cmd.ProcessState.ExitCode(), 1, err)
+			assert.Contains(t, string(output), tt.wantOutput)
+		})
+	}
+}
+
+// linkPrograms returns a directory with a symlink for each name, which points to the program that the name maps to.
+func linkPrograms(t *testing.T, programs map[string]string) string {
+	t.Helper()
+	bin := t.TempDir()
+	for name, target := range programs {
+		path, err := exec.LookPath(target)
+		require.NoError(t, err)
+		require.NoError(t, os.Symlink(path, filepath.Join(bin, name)))
+	}
+	return bin
 }
