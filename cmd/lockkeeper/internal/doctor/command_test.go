@@ -93,7 +93,9 @@ func TestDoctorOfReplicas(t *testing.T) {
 	redistest.WaitFor(t, "the replica follows", func() bool {
 		return strings.Contains(primary.Do(t, "INFO", "replication").(string), "state=online")
 	})
-	wantFinding(t, diagnose(t, cli.ExitOK, "--redis", primary.URL()), "replicas", doctor.Warning, "CONFIG SET min-replicas-to-write 1")
+	if !redistest.IsRedis6(t) { // its scripts ignore min-replicas-to-write
+		wantFinding(t, diagnose(t, cli.ExitOK, "--redis", primary.URL()), "replicas", doctor.Warning, "CONFIG SET min-replicas-to-write 1")
+	}
 	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", primary.URL(), "--replicas", "2"), "lock", doctor.Serious, "of 2 replicas have the lock")
 	wantFinding(t, diagnose(t, cli.ExitFailed, "--redis", replica.URL()), "role", doctor.Serious, "lockkeeper doctor --redis "+primary.URL())
 }

@@ -405,8 +405,9 @@ func TestRightsToLook(t *testing.T) {
 	denials, err := s.rdb.ACLLog(clitest.Context(t), 100).Result()
 	require.NoError(t, err)
 	for _, denial := range denials {
-		// Without redis.acl_check_cmd, a script has to try the optional commands.
-		isOptional := denial.Object == "getrange" || denial.Object == "type"
+		// On Redis 6, a script has to try GETRANGE to see if it is allowed. That version also logs the CLIENT
+		// subcommands that go-redis tries when it connects, even those that it doesn't have.
+		isOptional := denial.Object == "getrange" || denial.Object == "client"
 		if !isOptional || !redistest.IsRedis6(t) {
 			t.Errorf("Redis denied %s", denial.Object)
 		}
