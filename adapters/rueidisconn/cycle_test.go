@@ -22,8 +22,12 @@ func TestFreeMutexAllocatesLittle(t *testing.T) {
 	mutex := locks.Mutex("orders")
 	allocs := fewestAllocs(func() {
 		lease, err := mutex.Acquire(t.Context())
-		require.NoError(t, err)
-		require.NoError(t, lease.Release(t.Context()))
+		if err != nil { // require would add allocations of its own
+			t.Fatal(err)
+		}
+		if err := lease.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 	})
 	if allocs > 12 {
 		t.Errorf("taking and releasing a free mutex allocates %v times, want at most 12", allocs)
