@@ -159,6 +159,9 @@ func (m Mismatch) compare() (older string, from, to stamp) {
 }
 
 // MeasureGap adds up the mismatches of a job, of which there must be one. failedOverAt is Locations.FailedOverAt.
+//
+// Durations are measured between the times at which batches were staged in Redis, not committed. One second of commits
+// just after a database outage can therefore span the whole outage, and losing it can halt the take mappings.
 func MeasureGap(mismatches []Mismatch, failedOverAt int64) Gap {
 	var g Gap
 	var olderAt int64     // the time of the older server's latest batch

@@ -20,6 +20,7 @@ import (
 
 // probeInterval is how often a Feed checks that its subscriptions still deliver messages, and that no hash slot has
 // moved. To probe a subscription, its listener writes a probe key and waits for the notification.
+// Switching notifications off and on again between two probes goes unnoticed.
 const probeInterval = time.Second
 
 // A Feed subscribes to key changes on every primary, without changing server settings. A stalled worker can't exhaust the
