@@ -15,7 +15,8 @@ import (
 // Redis keeps the state of a removed job. When a rollback brings the job back, that state looks exactly as it would
 // after an outage. To tell the two apart, every scheduler records the names of its jobs with each heartbeat.
 
-// presumedRunning is how long a scheduler counts as running after a heartbeat: until its next one is overdue.
+// presumedRunning is how long a scheduler counts as running after a heartbeat: until its next one is overdue. A
+// job that a stopped or crashed scheduler lacked therefore also skips the ticks in this period.
 const presumedRunning = heartbeatInterval + 5*time.Second
 
 // absentReason explains the ticks that skipAbsentTicks skips.

@@ -22,7 +22,9 @@ type peers struct {
 	behind time.Duration // how far the slowest of their clocks is behind that of this scheduler
 }
 
-// headStartLeft returns how much longer this scheduler yields a run to its peers.
+// headStartLeft returns how much longer this scheduler yields a run to its peers. It yields for longer if their
+// clocks are behind, because they see the tick later. The delay never exceeds half the time to the next tick or to the
+// catch-up deadline, so this scheduler can still run the tick if no peer does.
 func (f failure) headStartLeft(j *Job, run plannedRun, st jobstore.State, now time.Time, p peers) time.Duration {
 	if f.at.IsZero() || run.Kind == "" || !p.exist {
 		return 0

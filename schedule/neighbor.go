@@ -100,6 +100,10 @@ func (s *Scheduler) readNeighbors(ctx context.Context, own *jobSet, roster jobst
 
 // mayReplace reports whether the neighbor could be another version of the job's config file, which overlapped with
 // it during a deploy. The job was running until lastSeen.
+//
+// A neighbor that ran alongside the job for two ticks is not such a version. Neither is one that predates the job or
+// shares no jobs with this scheduler, unless one of its jobs could be this one after an edit: a job with the same
+// scheduled times, or one that has run since and is at most four times as frequent.
 func (n neighbor) mayReplace(j *Job, st jobstore.State, lastSeen time.Time) bool {
 	created := time.UnixMilli(st.Created)
 	coexistedForTwoTicks := !j.lastButOne(laterOf(n.loaded, time.UnixMilli(st.Since)), lastSeen).IsZero()

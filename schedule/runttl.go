@@ -15,6 +15,8 @@ const ttlSlack = time.Second
 
 // lengthenTTL extends a guarded run's lock to Config.RunTTL until stop is called. The extension ends before the
 // following tick (zero if there is none), so it doesn't add to that tick's delay after a crash.
+//
+// A margin that the client sets explicitly doesn't grow with the TTL, so all the extra time is available for an outage.
 func (s *shared) lengthenTTL(ctx context.Context, lease *lockkeeper.Lease, following time.Time) (stop func()) {
 	left := func() time.Duration {
 		if following.IsZero() {
