@@ -16,6 +16,8 @@ import (
 	"github.com/go-redsync/redsync/v4"
 	redsyncgoredis "github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
+	"github.com/redis/rueidis/rueidislock"
 
 	"github.com/lockkeeper/lockkeeper"
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
@@ -38,7 +40,7 @@ func withBothLocks(ctx context.Context, rs *redsync.Redsync, locks *lockkeeper.C
 	return locks.Mutex("orders").Do(ctx, work)
 }
 
-// oldLibraries returns a service for each library that the guide names. Each asks for the lock every millisecond.
+// oldLibraries returns a service for each library that stores a lock in one Redis key. Each polls every millisecond.
 func oldLibraries(rdb *redis.Client) map[string]deployment {
 	return map[string]deployment{
 		"redsync": func(ctx context.Context, work lockedWork) error {
@@ -143,4 +145,62 @@ func TestMovingWithoutAStop(t *testing.T) {
 		return nil
 	})
 	assert.NoError(t, err)
+}
+
+func withRueidislockToo(ctx context.Context, locker rueidislock.Locker, locks *lockkeeper.Client, work lockedWork) error {
+	ctx, release, err := locker.WithContext(ctx, "orders") // exactly as before
+	if err != nil {
+		return err
+	}
+	defer release()
+	return locks.Mutex("orders").Do(ctx, work)
+}
+
+func TestMovingFromRueidislock(t *testing.T) {
+	addr := redistest.Start(t).Addr()
+	rdb := redis.NewClient(&redis.Options{Addr: addr})
+	defer rdb.Close()
+
+	locks, err := lockkeeper.New(goredisconn.New(rdb), lockkeeper.Config{TTL: time.Hour})
+	require.NoError(t, err)
+	defer locks.Close(t.Context())
+
+	locker, err := rueidislock.NewLocker(rueidislock.LockerOption{
+		ClientOption: rueidis.ClientOption{InitAddress: []string{addr}},
+		KeyValidity:  time.Hour,
+		TryNextAfter: time.Minute, // the request timeout, whose default is too short for a busy host
+	})
+	require.NoError(t, err)
+	defer locker.Close()
+
+	old := func(ctx context.Context, work lockedWork) error {
+		ctx, release, err := locker.WithContext(ctx, "orders")
+		if err != nil {
+			return err
+		}
+		defer release()
+
+		return work(ctx, nil)
+	}
+	both := func(ctx context.Context, work lockedWork) error { return withRueidislockToo(ctx, locker, locks, work) }
+	moved := locks.Mutex("orders").Do
+
+	runSideBySide(t, old, both)
+	runSideBySide(t, both, moved)
+
+	err = old(t.Context(), func(ctx context.Context, _ *lockkeeper.Lease) error {
+		return locks.Mutex("orders").TryDo(ctx, func(context.Context, *lockkeeper.Lease) error { return nil })
+	})
+	assert.NoError(t, err, "the old lock alone must not exclude Lockkeeper")
+
+	err = both(t.Context(), func(ctx context.Context, _ *lockkeeper.Lease) error {
+		require.NoError(t, rdb.Del(t.Context(), "rueidislock:0:orders", "rueidislock:1:orders", "rueidislock:2:orders").Err())
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Minute):
+		}
+
+		return ctx.Err()
+	})
+	assert.ErrorIs(t, err, context.Canceled, "losing the old lock must cancel the work")
 }
