@@ -12,27 +12,27 @@ import (
 // The client is closed after a call was counted and before it joins the line.
 func TestAcquireBesideClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, err := New(new(grantor), Config{})
+		client, err := New(new(grantingConn), Config{})
 		require.NoError(t, err)
-		c.beginClose(t.Context(), false)
+		client.beginClose(t.Context(), false)
 		for _, mode := range []acquireMode{{until: core.Never}, {waits: true, until: core.Never}} {
-			lease, err := obtainExclusive(t.Context(), c.Mutex("orders"), mode)
+			lease, err := obtainExclusive(t.Context(), client.Mutex("orders"), mode)
 			assert.Equal(t, err, ErrClosed, mode)
 			assert.Equal(t, lease, nil, mode)
 		}
-		c.tasks.Stop()
+		client.tasks.Stop()
 	})
 }
 
 // Work may check its lease after Close has begun, and before it has canceled that lease.
 func TestErrDuringCloseIsNoLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, err := New(new(grantor), Config{})
+		client, err := New(new(grantingConn), Config{})
 		require.NoError(t, err)
-		defer c.tasks.Stop()
-		lease, err := c.Mutex("orders").Try(t.Context())
+		defer client.tasks.Stop()
+		lease, err := client.Mutex("orders").Try(t.Context())
 		require.NoError(t, err)
-		c.beginClose(t.Context(), false)
+		client.beginClose(t.Context(), false)
 		assert.Equal(t, lease.Err(), ErrClosed)
 	})
 }

@@ -32,21 +32,21 @@ func (s *sleeper) wall(t time.Time) int64 { return t.UnixNano() + s.gap.Load() +
 
 func (s *sleeper) suspend(d time.Duration) { s.gap.Add(int64(d)) }
 
-// A grantor is a Conn that grants and renews everything.
-type grantor struct{ fence atomic.Int64 }
+// A grantingConn is a Conn that grants and renews everything.
+type grantingConn struct{ fence atomic.Int64 }
 
-func (g *grantor) EvalSha(_ context.Context, _ string, keys, args []string) (any, error) {
+func (g *grantingConn) EvalSha(_ context.Context, _ string, keys, args []string) (any, error) {
 	if len(keys) == 4 && len(args) > 2 {
 		return strconv.FormatInt(g.fence.Add(1), 10), nil
 	}
 	return int64(1), nil
 }
 
-func (g *grantor) Eval(ctx context.Context, _ string, keys, args []string) (any, error) {
+func (g *grantingConn) Eval(ctx context.Context, _ string, keys, args []string) (any, error) {
 	return g.EvalSha(ctx, "", keys, args)
 }
 
-func (g *grantor) Listen(ctx context.Context, _ string, _ func(), _ func(string)) error {
+func (g *grantingConn) Listen(ctx context.Context, _ string, _ func(), _ func(string)) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
@@ -55,10 +55,10 @@ func (g *grantor) Listen(ctx context.Context, _ string, _ func(), _ func(string)
 func suspended(t *testing.T) (*sleeper, *Lease, context.Context) {
 	t.Helper()
 	s := &sleeper{start: time.Now()}
-	c, err := newClient(new(grantor), Config{}, clock.NewOn(clock.Machine{SinceBoot: s.read, WallNanos: s.wall}))
+	client, err := newClient(new(grantingConn), Config{}, clock.NewOn(clock.Machine{SinceBoot: s.read, WallNanos: s.wall}))
 	require.NoError(t, err)
-	t.Cleanup(func() { _ = c.Close(context.Background()) })
-	lease, err := c.Mutex("orders").Try(t.Context())
+	t.Cleanup(func() { _ = client.Close(context.Background()) })
+	lease, err := client.Mutex("orders").Try(t.Context())
 	require.NoError(t, err)
 	ctx, cancel := lease.Bind(t.Context())
 	t.Cleanup(cancel)
@@ -145,11 +145,11 @@ func TestSuspendBelowBelief(t *testing.T) {
 func TestBoundContextDoesNotWaitForTheKeeper(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, lease, ctx := suspended(t)
-		c := lease.lock.c
-		c.mu.Lock()
-		c.keeper.Drop(&lease.hold.core.Lease)
+		client := lease.lock.c
+		client.mu.Lock()
+		client.keeper.Drop(&lease.hold.core.Lease)
 		lease.err = lease.lostError(core.Expired)
-		c.mu.Unlock()
+		client.mu.Unlock()
 		require.Error(t, ctx.Err())
 		assert.ErrorIs(t, context.Cause(ctx), ErrLost)
 	})

@@ -16,34 +16,34 @@ import (
 
 // Plain clients and Lockkeeper exclude each other.
 func TestPlainClientsExcludeAndAreExcluded(t *testing.T) {
-	withRedis(t, func(t *testing.T, s *real) {
-		c := newClient(t, s.conn, lockkeeper.Config{Prefix: lockkeeper.NoPrefix, TTL: time.Minute})
-		lock := c.Mutex("orders")
+	withRedis(t, func(t *testing.T, redis *realRedis) {
+		client := newClient(t, redis.conn, lockkeeper.Config{Prefix: lockkeeper.NoPrefix, TTL: time.Minute})
+		lock := client.Mutex("orders")
 
-		if got := s.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != "OK" {
+		if got := redis.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != "OK" {
 			t.Fatalf("SET: %v", got)
 		}
-		held := wantHeld(t, lock)
+		held := requireHeld(t, lock)
 		assert.True(t, held.Holder.Foreign)
 		assert.Greater(t, held.Left, 0)
 		assert.LessOrEqual(t, held.Left, time.Minute)
-		s.Do(t, "PEXPIRE", "orders", "1")
+		redis.Do(t, "PEXPIRE", "orders", "1")
 		lease := mustAcquire(t, lock) // after the foreign value has expired
-		if got := s.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != nil {
+		if got := redis.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != nil {
 			t.Errorf("SET NX beside a lease: %v", got)
 		}
 		time.Sleep(30 * time.Second) // the lease is renewed meanwhile
-		if got := s.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != nil {
+		if got := redis.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != nil {
 			t.Errorf("SET NX beside a renewed lease: %v", got)
 		}
 		mustRelease(t, lease)
-		if got := s.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != "OK" {
+		if got := redis.Do(t, "SET", "orders", "theirs", "NX", "PX", "60000"); got != "OK" {
 			t.Errorf("SET NX after the release: %v", got)
 		}
-		result := waits(t.Context(), lock)
-		redistest.WaitFor(t, "the waiter is in the line", func() bool { return s.Do(t, "EXISTS", "{orders}:lk-line") == int64(1) })
-		s.Do(t, "DEL", "orders") // by its holder, without a wake-up
-		got := soon(t, "the waiter", result)
+		result := acquireAsync(t.Context(), lock)
+		redistest.WaitFor(t, "the waiter is in the line", func() bool { return redis.Do(t, "EXISTS", "{orders}:lk-line") == int64(1) })
+		redis.Do(t, "DEL", "orders") // by its holder, without a wake-up
+		got := receiveOrFail(t, "the waiter", result)
 		require.NoError(t, got.err)
 		mustRelease(t, got.lease)
 	})
@@ -77,17 +77,17 @@ func TestForeignValuesAreLeftAlone(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	for name, command := range foreign {
-		runOnEmptied(t, name, server, func(t *testing.T, s *real) {
-			c := newClient(t, s.conn, lockkeeper.Config{TTL: time.Second})
-			lock := c.Mutex("orders")
+		runOnEmptyServer(t, name, server, func(t *testing.T, redis *realRedis) {
+			client := newClient(t, redis.conn, lockkeeper.Config{TTL: time.Second})
+			lock := client.Mutex("orders")
 			lease := mustTry(t, lock) // and lose it to the foreign value
-			s.Do(t, "DEL", ordersKey)
-			s.Do(t, command...)
-			dump, ttl := s.Do(t, "DUMP", ordersKey), s.ExpireTime(t, ordersKey)
-			for what, err := range useAgainst(t, c, lease) {
+			redis.Do(t, "DEL", ordersKey)
+			redis.Do(t, command...)
+			dump, ttl := redis.Do(t, "DUMP", ordersKey), redis.ExpireTime(t, ordersKey)
+			for what, err := range useAgainst(t, client, lease) {
 				assert.NoError(t, err, what)
-				if now := s.Do(t, "DUMP", ordersKey); !reflect.DeepEqual(now, dump) || s.ExpireTime(t, ordersKey) != ttl {
-					t.Fatalf("%s changed it to %q, expiring at %v", what, now, s.ExpireTime(t, ordersKey))
+				if now := redis.Do(t, "DUMP", ordersKey); !reflect.DeepEqual(now, dump) || redis.ExpireTime(t, ordersKey) != ttl {
+					t.Fatalf("%s changed it to %q, expiring at %v", what, now, redis.ExpireTime(t, ordersKey))
 				}
 			}
 		})
@@ -95,8 +95,8 @@ func TestForeignValuesAreLeftAlone(t *testing.T) {
 }
 
 // useAgainst makes every call on a foreign value, and yields what went wrong with each.
-func useAgainst(t *testing.T, c *lockkeeper.Client, lease *lockkeeper.Lease) func(func(string, error) bool) {
-	lock := c.Mutex("orders")
+func useAgainst(t *testing.T, client *lockkeeper.Client, lease *lockkeeper.Lease) func(func(string, error) bool) {
+	lock := client.Mutex("orders")
 	want := func(err, target error) error {
 		if errors.Is(err, target) {
 			return nil
@@ -117,16 +117,16 @@ func useAgainst(t *testing.T, c *lockkeeper.Client, lease *lockkeeper.Lease) fun
 			_, err := lock.Acquire(ctx)
 			return want(err, lockkeeper.ErrHeld)
 		}},
-		{"break", func() error { return want(c.Break(t.Context(), "orders", lease.Fence()), lockkeeper.ErrHeld) }},
-		{"break 6", func() error { return want(c.Break(t.Context(), "orders", 6), lockkeeper.ErrHeld) }},
+		{"break", func() error { return want(client.Break(t.Context(), "orders", lease.Fence()), lockkeeper.ErrHeld) }},
+		{"break 6", func() error { return want(client.Break(t.Context(), "orders", 6), lockkeeper.ErrHeld) }},
 		{"inspect", func() error {
-			state, err := c.Inspect(t.Context(), "orders")
+			state, err := client.Inspect(t.Context(), "orders")
 			if err == nil && !state.Held {
 				err = errors.New("the lock does not count as held")
 			}
 			return err
 		}},
-		{"close", func() error { return c.Close(t.Context()) }},
+		{"close", func() error { return client.Close(t.Context()) }},
 	}
 	return func(yield func(string, error) bool) {
 		for _, step := range steps {
@@ -139,20 +139,20 @@ func useAgainst(t *testing.T, c *lockkeeper.Client, lease *lockkeeper.Lease) fun
 
 // Break with the fence that a foreign value seems to have does not delete it either.
 func TestBreakLeavesForeignValuesAlone(t *testing.T) {
-	withRedis(t, func(t *testing.T, s *real) {
-		c := newClient(t, s.conn, lockkeeper.Config{})
+	withRedis(t, func(t *testing.T, redis *realRedis) {
+		client := newClient(t, redis.conn, lockkeeper.Config{})
 		for name, command := range foreign {
-			s.Do(t, "DEL", ordersKey)
-			s.Do(t, command...)
-			err := c.Break(t.Context(), "orders", 5)
+			redis.Do(t, "DEL", ordersKey)
+			redis.Do(t, command...)
+			err := client.Break(t.Context(), "orders", 5)
 			if name == "ours, by shape" {
-				if err != nil || s.exists(t, ordersKey) {
+				if err != nil || redis.exists(t, ordersKey) {
 					t.Errorf("%s: %v", name, err)
 				}
 				continue
 			}
 			var held *lockkeeper.HeldError
-			if !errors.As(err, &held) || !held.Holder.Foreign || !s.exists(t, ordersKey) {
+			if !errors.As(err, &held) || !held.Holder.Foreign || !redis.exists(t, ordersKey) {
 				t.Errorf("%s: %v, %+v", name, err, held)
 			}
 		}
