@@ -23,14 +23,14 @@ lab = go build -C lab $(2) -o ../bin/$(1) ./$(1) && bin/$(1) $(ARGS)
 # Only make test and make demo keep the user's flags, to share what the README's go run has compiled.
 USER_GOFLAGS := $(GOFLAGS)
 export GOFLAGS += -trimpath
-vet lint test-install histories test-plain-%: export CGO_ENABLED := 0
+vet lint cover test-install histories test-plain-%: export CGO_ENABLED := 0
 test demo: export GOFLAGS := $(USER_GOFLAGS)
 
 # Most of a first make test is compiling, which is faster with fewer garbage collections.
 test: export GOGC ?= 400
 
 .DEFAULT_GOAL := help
-.PHONY: help deps deps-race deps-all vet lint test test-all test-short test-lab test-install build dist cross demo screenshots bench bench-peers bench-flush bench-scripts bench-plots soak chaos-flush histories fuzz tidy tidy-check clean
+.PHONY: help deps deps-race deps-all vet lint test cover test-all test-short test-lab test-install build dist cross demo screenshots bench bench-peers bench-flush bench-scripts bench-plots soak chaos-flush histories fuzz tidy tidy-check clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -76,6 +76,13 @@ test: deps ## the quick tests of the lock, the schedule, the flush, the commands
 	@$(call gotest,.) -short $(PACKAGES); status=$$?; scripts/deps.sh --report servers; exit $$status
 
 test-short: test
+
+# Many packages are tested through their callers, so every test counts toward every package of the product.
+cover: COVERED = $$(go list ./... | grep -Ev '/internal/test/|/(clitest|flushtest)$$|/examples/|/packaging' | paste -sd , -)
+cover: ARGS ?= -short
+cover: deps ## cross-package statement coverage of the quick tests, in coverage.html; ARGS= adds the long tests
+	@$(call gotest,.) $(ARGS) -coverpkg=$(COVERED) -coverprofile=coverage.out $(PACKAGES); status=$$?; \
+	scripts/cover.sh coverage.out && go tool cover -html=coverage.out -o coverage.html && exit $$status
 
 test-all: deps-all lint ## lint, race detector, long tests, browser, packages, MySQL, Galera, the newest Redis and Valkey, failovers, upgrades, docs and lab's short tests
 	@$(MAKE) --no-print-directory --keep-going --jobs 2 test-race-root test-plain-root test-plain-bulk test-plain-lab test-race-lab test-plain-browser test-plain-drivers \
