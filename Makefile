@@ -49,7 +49,8 @@ vet: ## go vet in every module
 
 lint: vet ## gofmt, go vet and staticcheck in every module
 	@files=$$(gofmt -l .) || exit 1; if [ -n "$$files" ]; then printf 'not formatted, run gofmt -w on:\n%s\n' "$$files"; exit 1; fi
-	@staticcheck=$$(go -C lab tool -n staticcheck) && $(call each,$$staticcheck ./...)
+	@go build -C lab -buildvcs=false -o ../bin/staticcheck honnef.co/go/tools/cmd/staticcheck
+	@$(call each,'$(CURDIR)/bin/staticcheck' ./...)
 
 # $(call gotest,MODULE) is go test with a line for each package, then the output of the failed tests, and the counts.
 # go tool would ignore -trimpath, and compile the standard library once more for gotestsum.
@@ -67,9 +68,10 @@ ifndef CI
 test: CACHING = -skip=^environment-$(shell scripts/test-environment.sh)
 endif
 
-# The packages that take longest start first.
+# The packages that take longest start first. BEFORE_TEST_ALL=1 leaves out those that make test-all runs in full with the
+# same flags and dependencies.
 ALL_PACKAGES := go list -e ./cmd/lockkeeper/internal/flushcmd ./flush ./flush/internal/worker . ./schedule ./...
-PACKAGES      = $$($(ALL_PACKAGES) | grep -v /packaging)
+PACKAGES      = $$($(ALL_PACKAGES) | grep -Ev '/packaging$(if $(BEFORE_TEST_ALL),|$(PLAIN)|$(DRIVERS))')
 
 # A test that is too long for this says so itself, with package internal/test/testcost.
 test: deps ## the quick tests of the lock, the schedule, the flush, the commands and the adapters, on real servers; SKIPPED=1 lists the skipped tests
@@ -112,8 +114,9 @@ test-plain-bulk:
 	@$(call gotest,.) $$(scripts/bulk-tests.sh)
 
 # Here the long tests of the clients and drivers meet the oldest dependencies.
+DRIVERS := /adapters|/internal/store$$
 test-plain-drivers:
-	@$(call gotest,.) ./adapters/... ./internal/store
+	@$(call gotest,.) $$($(ALL_PACKAGES) | grep -E '$(DRIVERS)')
 
 # The short tests of the lock, the schedule and the flush on the servers that make deps-all takes from conda-forge. The
 # simulations and miniredis use no server, and SQLite stands for all databases.

@@ -40,7 +40,10 @@ func (r *release) packages(ctx context.Context, name, arch string, files map[str
 		return err
 	}
 
-	nfpm, err := command(ctx, nil, "go", "-C", "packaging/tools", "tool", "-n", "nfpm")
+	// go tool ignores -trimpath, so it would compile the standard library again.
+	nfpm := filepath.Join(folder, "nfpm")
+	_, err = command(ctx, []string{"CGO_ENABLED=0"}, "go", "build", "-C", "packaging/tools", "-trimpath", "-buildvcs=false",
+		"-ldflags=-s -w", "-o", nfpm, "github.com/goreleaser/nfpm/v2/cmd/nfpm")
 	if err != nil {
 		return err
 	}
