@@ -1,64 +1,128 @@
 package oracle
 
-import "testing"
+import (
+	"slices"
+	"testing"
+)
 
-// shares returns a hold of the lock L. With 0 slots, it is that of a mutex.
-func shares(who string, slot, slots int, fence uint64, from, to float64) Hold {
-	h := has("L", who, from, to)
-	h.Slot, h.Slots, h.Fence = slot, slots, fence
+// slotHold returns a hold of one slot of the semaphore L.
+func slotHold(who string, slot, slots int, fence uint64, from, to float64) Hold {
+	h := fencedHold("L", who, fence, from, to)
+	h.Slot, h.Slots = slot, slots
 	return h
 }
 
-func TestOverlapsOfSharers(t *testing.T) {
-	a, b := shares("a", 0, 2, 1, 0, 10), shares("b", 1, 2, 2, 1, 10)
-	expect(t, "O1", Overlaps([]Hold{a, b, shares("c", 2, 3, 3, 2, 10), shares("d", 0, 0, 4, 10, 11)}))
-	for text, c := range map[string]Hold{
-		"no room for c": shares("c", 2, 2, 3, 2, 10),
-		"while b":       shares("c", 1, 3, 3, 2, 10),
-		"while a":       shares("c", 0, 0, 3, 2, 10),
+func TestOverlapsChecksSemaphoreSlots(t *testing.T) {
+	a := slotHold("a", 0, 2, 1, 0, 10)
+	b := slotHold("b", 1, 2, 2, 1, 10)
+	assertViolations(t, "O1", Overlaps([]Hold{a, b, slotHold("c", 2, 3, 3, 2, 10), fencedHold("L", "d", 4, 10, 11)}))
+
+	for _, tt := range []struct {
+		name, want string
+		third      Hold
+	}{
+		{name: "too many holders", third: slotHold("c", 2, 2, 3, 2, 10), want: "no room for c"},
+		{name: "occupied slot", third: slotHold("c", 1, 3, 3, 2, 10), want: "while b"},
+		{name: "exclusive holder", third: fencedHold("L", "c", 3, 2, 10), want: "while a"},
 	} {
-		expect(t, "O1", Overlaps([]Hold{a, b, c}), broken{"L", ms(2), text})
+		t.Run(tt.name, func(t *testing.T) {
+			assertViolations(t, "O1", Overlaps([]Hold{a, b, tt.third}), finding{"L", ms(2), tt.want})
+		})
 	}
-	expect(t, "O1", Overlaps([]Hold{shares("w", 0, 0, 1, 0, 10), b}), broken{"L", ms(1), "while w"})
+
+	writer := fencedHold("L", "w", 1, 0, 10)
+	assertViolations(t, "O1", Overlaps([]Hold{writer, b}), finding{"L", ms(1), "while w"})
 }
 
-func TestFencesOfSharers(t *testing.T) {
-	before := []Hold{shares("w", 0, 0, 10, 0, 1), shares("a", 0, 3, 30, 1, 2), shares("b", 1, 3, 20, 2, 3)}
-	expect(t, "O3", Fences(append(before, shares("c", 1, 3, 21, 3, 4), shares("d", 0, 0, 31, 4, 5))))
-	for text, c := range map[string]Hold{
-		"after a":   shares("c", 0, 0, 25, 3, 4),
-		"after b":   shares("c", 1, 3, 15, 3, 4),
-		"after w":   shares("c", 2, 3, 5, 3, 4),
-		"one fence": shares("c", 2, 3, 20, 3, 4),
+func TestFencesChecksSemaphoreSlots(t *testing.T) {
+	before := []Hold{fencedHold("L", "w", 10, 0, 1), slotHold("a", 0, 3, 30, 1, 2), slotHold("b", 1, 3, 20, 2, 3)}
+	assertViolations(t, "O3", Fences(append(before, slotHold("c", 1, 3, 21, 3, 4), fencedHold("L", "d", 31, 4, 5))))
+
+	for _, tt := range []struct {
+		name, want string
+		next       Hold
+	}{
+		{name: "writer below a slot's token", next: fencedHold("L", "c", 25, 3, 4), want: "after a"},
+		{name: "below the same slot's token", next: slotHold("c", 1, 3, 15, 3, 4), want: "after b"},
+		{name: "below the writer's token", next: slotHold("c", 2, 3, 5, 3, 4), want: "after w"},
+		{name: "same as another slot's token", next: slotHold("c", 2, 3, 20, 3, 4), want: "one fence"},
 	} {
-		expect(t, "O3", Fences(append(before, c)), broken{"L", ms(3), text})
+		t.Run(tt.name, func(t *testing.T) {
+			assertViolations(t, "O3", Fences(append(before, tt.next)), finding{"L", ms(3), tt.want})
+		})
 	}
 }
 
-func TestTickets(t *testing.T) {
-	passed, adopted := shares("a", 1, 2, 1, 0, 10), shares("b", 1, 2, 5, 30, 40)
-	judge := func(adoptions []Hold, others ...Hold) []Violation {
-		return Tickets([]Ticket{{Passed: passed, Until: ms(20), Adopted: adoptions}}, append(append(others, passed), adoptions...))
+func TestTicketsDetectsInvalidTransfers(t *testing.T) {
+	passed := slotHold("a", 1, 2, 1, 0, 10)
+	adopted := slotHold("b", 1, 2, 5, 30, 40)
+
+	for _, tt := range []struct {
+		name              string
+		adoptions, others []Hold
+		want              []finding
+	}{
+		{name: "valid: another slot is held", adoptions: []Hold{adopted}, others: []Hold{slotHold("c", 0, 2, 2, 5, 50)}},
+		{name: "valid: acquired after the ticket expired", others: []Hold{slotHold("c", 1, 2, 2, 20, 25)}},
+		{
+			name:   "acquired before the ticket expired",
+			others: []Hold{fencedHold("L", "c", 2, 19, 25)},
+			want:   []finding{{"L", ms(19), "the ticket of a"}},
+		},
+		{
+			name:      "acquired before the adoption",
+			adoptions: []Hold{adopted},
+			others:    []Hold{slotHold("c", 1, 2, 2, 20, 25)},
+			want:      []finding{{"L", ms(20), "the ticket of a"}},
+		},
+		{
+			name:      "adopted twice",
+			adoptions: []Hold{adopted, slotHold("c", 1, 2, 6, 50, 60)},
+			want:      []finding{{"L", ms(50), "and so has b"}},
+		},
+		{
+			name:      "adopted in another slot",
+			adoptions: []Hold{slotHold("b", 0, 2, 5, 30, 40)},
+			want:      []finding{{"L", ms(30), "another slot"}},
+		},
+		{
+			name:      "adopted with the same token",
+			adoptions: []Hold{slotHold("b", 1, 2, 1, 30, 40)},
+			want:      []finding{{"L", ms(30), "larger fence"}},
+		},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			tickets := []Ticket{{Passed: passed, Until: ms(20), Adopted: tt.adoptions}}
+			holds := slices.Concat(tt.others, []Hold{passed}, tt.adoptions)
+
+			assertViolations(t, "O9", Tickets(tickets, holds), tt.want...)
+		})
 	}
-	expect(t, "O9", judge([]Hold{adopted}, shares("c", 0, 2, 2, 5, 50)))
-	expect(t, "O9", judge(nil, shares("c", 1, 2, 2, 20, 25)))
-	expect(t, "O9", judge(nil, shares("c", 0, 0, 2, 19, 25)), broken{"L", ms(19), "the ticket of a"})
-	expect(t, "O9", judge([]Hold{adopted}, shares("c", 1, 2, 2, 20, 25)), broken{"L", ms(20), "the ticket of a"})
-	expect(t, "O9", judge([]Hold{adopted, shares("c", 1, 2, 6, 50, 60)}), broken{"L", ms(50), "and so has b"})
-	expect(t, "O9", judge([]Hold{shares("b", 0, 2, 5, 30, 40)}), broken{"L", ms(30), "another slot"})
-	expect(t, "O9", judge([]Hold{shares("b", 1, 2, 1, 30, 40)}), broken{"L", ms(30), "larger fence"})
 }
 
-func TestExecs(t *testing.T) {
-	a, b, c := shares("a", 0, 2, 1, 0, 10), shares("b", 1, 2, 2, 0, 10), shares("c", 0, 2, 3, 10, 20)
-	exec := func(h Hold, told Outcome, ran ...int) Exec { return Exec{Under: h, At: ms(5), Outcome: told, Ran: ran} }
-	expect(t, "O10", Execs([]Exec{exec(a, Yes, 1), exec(a, Unknown, 2), exec(c, Yes, 3), exec(b, Yes, 4), exec(a, No), exec(a, Unknown)}))
-	for text, e := range map[string]Exec{
-		"2 times":            exec(b, Yes, 1, 2),
-		"has run, although":  exec(b, No, 1),
-		"has not run":        exec(b, Yes),
-		"after a write of c": exec(a, Unknown, 4),
+func TestExecsDetectsInvalidWrites(t *testing.T) {
+	a := slotHold("a", 0, 2, 1, 0, 10)
+	b := slotHold("b", 1, 2, 2, 0, 10)
+	c := slotHold("c", 0, 2, 3, 10, 20) // follows a in slot 0
+	exec := func(h Hold, outcome Outcome, positions ...int) Exec {
+		return Exec{Under: h, At: ms(5), Outcome: outcome, Ran: positions}
+	}
+
+	assertViolations(t, "O10", Execs([]Exec{
+		exec(a, Yes, 1), exec(a, Unknown, 2), exec(c, Yes, 3), exec(b, Yes, 4), exec(a, No), exec(a, Unknown),
+	}))
+
+	for _, tt := range []struct {
+		name, want string
+		exec       Exec
+	}{
+		{name: "ran twice", exec: exec(b, Yes, 1, 2), want: "2 times"},
+		{name: "rejected but ran", exec: exec(b, No, 1), want: "has run, although"},
+		{name: "confirmed but never ran", exec: exec(b, Yes), want: "has not run"},
+		{name: "stale holder", exec: exec(a, Unknown, 4), want: "after a write of c"},
 	} {
-		expect(t, "O10", Execs([]Exec{e, exec(c, Yes, 3)}), broken{"L", ms(5), text})
+		t.Run(tt.name, func(t *testing.T) {
+			assertViolations(t, "O10", Execs([]Exec{tt.exec, exec(c, Yes, 3)}), finding{"L", ms(5), tt.want})
+		})
 	}
 }

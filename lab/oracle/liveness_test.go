@@ -9,38 +9,80 @@ func waited(who string, from, to float64) Wait {
 	return Wait{Lock: "L", Who: who, Call: 3, From: ms(from), To: ms(to), Served: true}
 }
 
-// All faults are healed at 100 ms, waits should be over within 50 ms, and the end is at 1 s.
-func TestLiveness(t *testing.T) {
-	ever := func(from float64) Wait {
+func TestLivenessDetectsBlockedWaiters(t *testing.T) {
+	const limit = 50 * time.Millisecond // for each wait, once the faults have healed
+	end := ms(1000)
+	blocked := func(from float64) Wait {
 		return Wait{Lock: "L", Who: "e", From: ms(from), To: Never}
 	}
-	left := waited("a", 90, 160)
-	left.Served = false
-	for name, c := range map[string]struct {
+	gaveUp := waited("a", 90, 160)
+	gaveUp.Served = false
+
+	for _, tt := range []struct {
+		name   string
 		waits  []Wait
 		healed Time
-		end    Time
-		want   []broken
+		want   []finding
 	}{
-		"served too late":                {[]Wait{waited("a", 90, 151)}, ms(100), ms(1000), []broken{{"L", ms(150), "served at 0.151000 s, 1ms too late"}}},
-		"by a nanosecond":                {[]Wait{waited("a", 90, 150.000001)}, ms(100), ms(1000), []broken{{"L", ms(150), "1ns too late"}}},
-		"left too late":                  {[]Wait{left}, ms(100), ms(1000), []broken{{"L", ms(150), "was over at 0.160000 s, 10ms too late"}}},
-		"stranded":                       {[]Wait{ever(0)}, ms(100), ms(1000), []broken{{"L", ms(150), "still waits at the end, 850ms too late"}}},
-		"stranded later":                 {[]Wait{ever(700)}, ms(100), ms(1000), []broken{{"L", ms(750), "250ms too late"}}},
-		"began later, served late":       {[]Wait{waited("a", 300, 351)}, ms(100), ms(1000), []broken{{"L", ms(350), "1ms too late"}}},
-		"over after the end":             {[]Wait{waited("a", 300, 2000)}, ms(100), ms(1000), []broken{{"L", ms(350), "still waits at the end"}}},
-		"never ill":                      {[]Wait{waited("a", 10, 61)}, 0, ms(1000), []broken{{"L", ms(60), ""}}},
-		"the second of two":              {[]Wait{waited("a", 10, 60), waited("b", 10, 151)}, ms(100), ms(1000), []broken{{"L", ms(150), "b call 3"}}},
-		"good: none":                     {nil, ms(100), ms(1000), nil},
-		"good: at the last instant":      {[]Wait{waited("a", 0, 150), waited("a", 120, 170)}, ms(100), ms(1000), nil},
-		"good: long, but while ill":      {[]Wait{waited("a", 0, 99)}, ms(100), ms(1000), nil},
-		"good: the end came too soon":    {[]Wait{ever(960), ever(950)}, ms(100), ms(1000), nil},
-		"good: healed too late to judge": {[]Wait{ever(0)}, ms(950), ms(1000), nil},
-		"good: never healed":             {[]Wait{ever(0), waited("a", 0, 900)}, Never, ms(1000), nil},
-		"good: no time at all":           {[]Wait{waited("a", 100, 100)}, ms(100), ms(1000), nil},
+		{
+			name:   "served too late",
+			waits:  []Wait{waited("a", 90, 151)},
+			healed: ms(100),
+			want:   []finding{{"L", ms(150), "served at 0.151000 s, 1ms too late"}},
+		},
+		{
+			name:   "by a nanosecond",
+			waits:  []Wait{waited("a", 90, 150.000001)},
+			healed: ms(100),
+			want:   []finding{{"L", ms(150), "1ns too late"}},
+		},
+		{
+			name:   "gave up too late",
+			waits:  []Wait{gaveUp},
+			healed: ms(100),
+			want:   []finding{{"L", ms(150), "was over at 0.160000 s, 10ms too late"}},
+		},
+		{
+			name:   "never served",
+			waits:  []Wait{blocked(0)},
+			healed: ms(100),
+			want:   []finding{{"L", ms(150), "still waits at the end, 850ms too late"}},
+		},
+		{
+			name:   "starts after healing, never served",
+			waits:  []Wait{blocked(700)},
+			healed: ms(100),
+			want:   []finding{{"L", ms(750), "250ms too late"}},
+		},
+		{
+			name:   "starts after healing, served late",
+			waits:  []Wait{waited("a", 300, 351)},
+			healed: ms(100),
+			want:   []finding{{"L", ms(350), "1ms too late"}},
+		},
+		{
+			name:   "served after the history ends",
+			waits:  []Wait{waited("a", 300, 2000)},
+			healed: ms(100),
+			want:   []finding{{"L", ms(350), "still waits at the end"}},
+		},
+		{name: "no faults", waits: []Wait{waited("a", 10, 61)}, want: []finding{{"L", ms(60), ""}}},
+		{
+			name:   "second of two waiters",
+			waits:  []Wait{waited("a", 10, 60), waited("b", 10, 151)},
+			healed: ms(100),
+			want:   []finding{{"L", ms(150), "b call 3"}},
+		},
+		{name: "valid: empty", healed: ms(100)},
+		{name: "valid: at the last instant", waits: []Wait{waited("a", 0, 150), waited("a", 120, 170)}, healed: ms(100)},
+		{name: "valid: long wait during a fault", waits: []Wait{waited("a", 0, 99)}, healed: ms(100)},
+		{name: "valid: history ends before the limit", waits: []Wait{blocked(960), blocked(950)}, healed: ms(100)},
+		{name: "valid: healed too late to check", waits: []Wait{blocked(0)}, healed: ms(950)},
+		{name: "valid: never healed", waits: []Wait{blocked(0), waited("a", 0, 900)}, healed: Never},
+		{name: "valid: served immediately", waits: []Wait{waited("a", 100, 100)}, healed: ms(100)},
 	} {
-		t.Run(name, func(t *testing.T) {
-			expect(t, "O5", Liveness(c.waits, c.healed, 50*time.Millisecond, c.end), c.want...)
+		t.Run(tt.name, func(t *testing.T) {
+			assertViolations(t, "O5", Liveness(tt.waits, tt.healed, limit, end), tt.want...)
 		})
 	}
 }

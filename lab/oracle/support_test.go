@@ -5,32 +5,27 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// ms is a time of a hand-made history.
+// ms converts milliseconds, the unit of all test histories, to a Time.
 func ms(n float64) Time { return Time(n * float64(time.Millisecond)) }
 
-// A violation that a self-test expects.
-type broken struct {
+// A finding describes an expected violation.
+type finding struct {
 	lock string
 	at   Time
-	text string // a part that readers need
+	text string // a substring of the message
 }
 
-// expect compares what an oracle has found with what it should have.
-func expect(t *testing.T, oracle string, found []Violation, want ...broken) {
+// assertViolations checks that an oracle reported exactly the wanted violations, in order.
+func assertViolations(t *testing.T, oracle string, got []Violation, want ...finding) {
 	t.Helper()
-	for i, v := range found {
-		if i >= len(want) {
-			t.Errorf("found what is right to be wrong: %+v", v)
-			continue
-		}
-		w := want[i]
+	require.Len(t, got, len(want))
+	for i, v := range got {
 		assert.Equal(t, v.Oracle, oracle, v.Text)
-		assert.Equal(t, v.Lock, w.lock, v.Text)
-		assert.Equal(t, v.At, w.at, v.Text)
-		assert.Contains(t, v.Text, w.text)
-		t.Log(v.Text)
+		assert.Equal(t, v.Lock, want[i].lock, v.Text)
+		assert.Equal(t, v.At, want[i].at, v.Text)
+		assert.Contains(t, v.Text, want[i].text)
 	}
-	assert.GreaterOrEqual(t, len(found), len(want))
 }

@@ -9,13 +9,13 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// quiet discards the logs of go-redis, which would report every refused connection.
-type quiet struct{}
+// discardLogger discards the logs of go-redis, which would report every refused connection.
+type discardLogger struct{}
 
-func (quiet) Printf(context.Context, string, ...any) {}
+func (discardLogger) Printf(context.Context, string, ...any) {}
 
 func TestMain(m *testing.M) {
-	redis.SetLogger(quiet{})
-	debug.SetGCPercent(400) // histories make much garbage
+	redis.SetLogger(discardLogger{})
+	debug.SetGCPercent(400) // histories allocate heavily
 	os.Exit(m.Run())
 }

@@ -19,21 +19,31 @@ import (
 	"github.com/lockkeeper/lockkeeper/lab/oracle"
 )
 
-// setting reads a number from the environment.
-func setting(t *testing.T, name string, otherwise uint64) uint64 {
+// The random streams from which a history draws its parts. See source.
+const (
+	paramsStream = 1
+	planStream   = 2
+	mixStream    = 7
+)
+
+// maxHandoff is the longest that a handoff may take without faults.
+const maxHandoff = 5 * time.Millisecond
+
+// envUint reads a number from the environment.
+func envUint(t *testing.T, name string, fallback uint64) uint64 {
 	t.Helper()
 	text := os.Getenv(name)
 	if text == "" {
-		return otherwise
+		return fallback
 	}
 	n, err := strconv.ParseUint(text, 10, 64)
 	require.NoError(t, err, name)
 	return n
 }
 
-// ofOracles skips a test of the oracles under the race detector, where it takes ten times as long. make
-// test runs this package both with and without the race detector.
-func ofOracles(t *testing.T) {
+// skipUnderRace skips an oracle self-test, which the race detector slows down tenfold. make test-all runs this package
+// both with and without it.
+func skipUnderRace(t *testing.T) {
 	t.Helper()
 	if raceEnabled {
 		t.Skip("optional: it finds no race that TestHistories does not find")
@@ -43,57 +53,62 @@ func ofOracles(t *testing.T) {
 // play runs a history in its own bubble, and judges it.
 func play(t *testing.T, seed uint64, p params) (r Result) {
 	defer func() {
-		if p := recover(); p != nil { // a deadlock in the bubble, or goroutines left in it
+		if cause := recover(); cause != nil { // a deadlock in the bubble, or goroutines left in it
 			stacks := make([]byte, 1<<18)
-			t.Errorf("seed %d: %v\n%s", seed, p, stacks[:runtime.Stack(stacks, true)])
+			t.Errorf("seed %d: %v\n%s", seed, cause, stacks[:runtime.Stack(stacks, true)])
 		}
 	}()
+
 	var played Played
 	synctest.Test(t, func(*testing.T) { played = Play(seed, p) })
 	return played.Judge()
 }
 
-// A total sums up the results of many histories.
-type total struct {
-	histories, lossy, broken, operations, requests, holds, taken, writes, checked, violations int
-	faults                                                                                    map[kind]int
-	paths                                                                                     map[string]int
-	pairs                                                                                     map[[2]string]bool
+// totals aggregates the results of many histories.
+type totals struct {
+	histories, lossy, broken, violations                int
+	operations, requests, holds, taken, writes, checked int
+
+	faults map[kind]int
+	paths  map[string]int
+	pairs  map[[2]string]bool
 }
 
-func (a *total) add(r Result) {
-	a.histories++
-	maps.Copy(a.pairs, r.world.pairs)
+func (sum *totals) add(r Result) {
+	sum.histories++
+	maps.Copy(sum.pairs, r.world.pairs)
 	if r.Lossy && r.world.pause == 0 {
-		a.lossy++
+		sum.lossy++
 	}
 	if r.Broken && r.Lossy {
-		a.broken++
+		sum.broken++
 	}
-	a.operations += r.Operations
-	a.requests += r.Requests
-	a.holds += r.Holds
-	a.taken += r.Taken
-	a.writes += r.Writes
-	a.checked += r.Checked
-	a.violations += len(r.Violations)
+	sum.operations += r.Operations
+	sum.requests += r.Requests
+	sum.holds += r.Holds
+	sum.taken += r.Taken
+	sum.writes += r.Writes
+	sum.checked += r.Checked
+	sum.violations += len(r.Violations)
 	for path, n := range r.world.paths {
-		a.paths[path] += n
+		sum.paths[path] += n
 	}
 	for k, n := range r.Faults {
-		a.faults[k] += n
+		sum.faults[k] += n
 	}
 }
 
-// campaign plays histories, two at a time.
-func campaign(t *testing.T, first, n uint64) total {
-	sum := total{faults: make(map[kind]int), paths: make(map[string]int), pairs: make(map[[2]string]bool)}
+// playHistories plays histories, two at a time.
+func playHistories(t *testing.T, first, n uint64) totals {
+	const maxFailures = 5
+	sum := totals{faults: make(map[kind]int), paths: make(map[string]int), pairs: make(map[[2]string]bool)}
 	var mu sync.Mutex
 	var next, failed atomic.Uint64
-	var lanes sync.WaitGroup
+	var workers sync.WaitGroup
+
 	for range 2 {
-		lanes.Go(func() {
-			for i := next.Add(1); i <= n && failed.Load() < 5; i = next.Add(1) {
+		workers.Go(func() {
+			for i := next.Add(1); i <= n && failed.Load() < maxFailures; i = next.Add(1) {
 				seed := first + i - 1
 				r := play(t, seed, paramsOf(seed))
 				if r.world == nil { // play has reported a panic
@@ -111,89 +126,94 @@ func campaign(t *testing.T, first, n uint64) total {
 			}
 		})
 	}
-	lanes.Wait()
+	workers.Wait()
 	return sum
 }
 
-// TestHistories plays random histories. It also checks that every kind of fault has happened often
-// enough, and prints the totals in its last line.
+// TestHistories plays random histories, checks that they cover every kind of fault, and prints the totals.
 func TestHistories(t *testing.T) {
 	histories := uint64(1000)
 	if raceEnabled {
 		histories = 100
 	}
-	first := setting(t, "LOCKKEEPER_PIPE_SEED", 1)
-	began := time.Now()
-	sum := campaign(t, first, setting(t, "LOCKKEEPER_PIPE_HISTORIES", histories))
-	n := 0
+	first := envUint(t, "LOCKKEEPER_PIPE_SEED", 1)
+
+	start := time.Now()
+	sum := playHistories(t, first, envUint(t, "LOCKKEEPER_PIPE_HISTORIES", histories))
+
+	faults := 0
 	for _, k := range slices.Sorted(maps.Keys(sum.faults)) {
-		n += sum.faults[k]
+		faults += sum.faults[k]
 		t.Logf("%-24s %d", k, sum.faults[k])
 	}
 	if sum.histories >= minHistoriesForCoverage {
 		checkCoverage(t, sum)
 	}
-	took := time.Since(began)
-	fmt.Fprintf(t.Output(), "pipe: histories=%d operations=%d faults=%d kinds=%d violations=%d requests=%d holds=%d writes=%d checked=%d lossy=%d broken=%d us_each=%d\n",
-		sum.histories, sum.operations, n, len(sum.faults), sum.violations, sum.requests, sum.holds, sum.writes, sum.checked,
-		sum.lossy, sum.broken, took.Microseconds()/int64(max(1, sum.histories)))
+
+	took := time.Since(start)
+	fmt.Fprintf(t.Output(), "pipe: histories=%d operations=%d faults=%d kinds=%d violations=%d "+
+		"requests=%d holds=%d writes=%d checked=%d lossy=%d broken=%d us_each=%d\n",
+		sum.histories, sum.operations, faults, len(sum.faults), sum.violations,
+		sum.requests, sum.holds, sum.writes, sum.checked, sum.lossy, sum.broken,
+		took.Microseconds()/int64(max(1, sum.histories)))
 }
 
 // minHistoriesForCoverage is the size from which a campaign must reach every case. A replay of a few seeds can't.
 const minHistoriesForCoverage = 500
 
 // checkCoverage fails if the histories were too tame to exercise the oracles.
-func checkCoverage(t *testing.T, sum total) {
-	for _, k := range slices.Concat(ofRequests, ofProcesses, outOfModel) {
-		if sum.faults[k] < sum.histories/20 {
-			t.Errorf("%q has happened only %d times in %d histories", k, sum.faults[k], sum.histories)
-		}
+func checkCoverage(t *testing.T, sum totals) {
+	for _, fault := range slices.Concat(ofRequests, ofProcesses, outOfModel) {
+		assert.GreaterOrEqual(t, sum.faults[fault], sum.histories/20, "this fault is too rare", fault)
 	}
-	for i, a := range features[:len(features)-3] {
+
+	const waysToAcquire = 3 // the last features, which are mutually exclusive
+	for i, a := range features[:len(features)-waysToAcquire] {
 		for _, b := range features[i+1:] {
-			if !sum.pairs[[2]string{a, b}] {
-				t.Errorf("no hold has combined %s with %s", a, b)
-			}
+			assert.True(t, sum.pairs[[2]string{a, b}], "some hold must combine "+a+" with "+b)
 		}
 	}
+
 	for _, path := range paths {
 		t.Logf("%-40s %d", path, sum.paths[path])
-		assert.NotEqual(t, sum.paths[path], 0, path)
+		assert.NotEqual(t, sum.paths[path], 0, "this path was never reached", path)
 	}
-	assert.NotEqual(t, sum.taken, 0, "no process was told that it had lost a lock, so nothing has checked such answers")
-	if sum.broken*5 < sum.lossy {
-		t.Errorf("of %d histories with a broken assumption, only %d had two holders at a time", sum.lossy, sum.broken)
-	}
+	assert.NotEqual(t, sum.taken, 0, "no process was notified of a lost lock, so those results went unchecked")
+	assert.GreaterOrEqual(t, sum.broken*5, sum.lossy, "a fifth of the lossy histories must have two holders")
 }
 
-// TestSameFaultsForASeed checks that a seed always gives the same faults and work, and that different
-// seeds give different ones.
-func TestSameFaultsForASeed(t *testing.T) {
-	plans := make(map[string]uint64)
+func TestSeedDeterminesFaultsAndWorkload(t *testing.T) {
+	describe := func(seed uint64) string {
+		p := newParams(source(seed, paramsStream))
+		return fmt.Sprint(p, plan(p, source(seed, planStream)))
+	}
+
+	seeds := make(map[string]uint64)
 	for seed := range uint64(200) {
-		p := newParams(source(seed, 1))
-		text := fmt.Sprint(p, plan(p, source(seed, 2)))
-		again := newParams(source(seed, 1))
-		if other := fmt.Sprint(again, plan(again, source(seed, 2))); other != text {
-			t.Fatalf("seed %d gives\n%s\nand then\n%s", seed, text, other)
+		text := describe(seed)
+
+		require.Equal(t, describe(seed), text, "seed", seed)
+		if other, ok := seeds[text]; ok {
+			t.Errorf("got the same plan for seeds %d and %d, want different ones", other, seed)
 		}
-		if twin, ok := plans[text]; ok {
-			t.Errorf("seeds %d and %d give the same history", twin, seed)
-		}
-		plans[text] = seed
+		seeds[text] = seed
 	}
 }
 
-// TestFlawsAreFound uses the database in wrong ways that look right. The oracle must find a lost update.
+// TestFlawsAreFound uses plausible but incorrect fencing schemes. The oracle must detect a lost update.
 func TestFlawsAreFound(t *testing.T) {
-	ofOracles(t)
-	for name, f := range map[string]flaw{"the claim comes after the read": claimLate, "at least the largest fence": atLeast} {
+	skipUnderRace(t)
+	for name, f := range map[string]flaw{"claim after the read": claimLate, "at least the highest token": atLeast} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(1000) {
-				p := newParams(source(seed, 1))
+				p := newParams(source(seed, paramsStream))
 				// With broken assumptions and long work on one lock, about every tenth history loses an update.
-				p.flaw, p.lossy, p.faults = f, true, 40
-				p.locks, p.length = 1, 150*time.Millisecond
+				p.flaw = f
+				p.lossy = true
+				p.faults = 40
+				p.locks = 1
+				p.length = 150 * time.Millisecond
+
 				for _, v := range play(t, seed, p).Violations {
 					if v.Oracle == "O2" {
 						t.Logf("seed %d: %s", seed, v.Text)
@@ -201,37 +221,37 @@ func TestFlawsAreFound(t *testing.T) {
 					}
 				}
 			}
-			t.Error("no update was lost")
+			t.Error("got no lost update, want at least one")
 		})
 	}
 }
 
-// TestLinesWithoutFaults plays histories without faults. There must be no violation, and no lock may stay
-// free while a call waits for it.
+// Without faults, there must be no violation, and no lock may stay free while a call waits for it.
 func TestLinesWithoutFaults(t *testing.T) {
 	waited := 0
 	for seed := range uint64(40) {
-		p := newParams(source(seed, 1))
+		p := newParams(source(seed, paramsStream))
 		p.calm()
-		r := play(t, seed, p)
-		n, idle := r.idle()
-		if waited += n; len(r.Violations) > 0 || idle > 5*time.Millisecond {
-			t.Errorf("seed %d: a lock stayed free for %s; violations %v", seed, idle, r.Violations)
-		}
+
+		result := play(t, seed, p)
+
+		n, idle := result.idle()
+		waited += n
+		assert.Len(t, result.Violations, 0, "seed", seed)
+		assert.LessOrEqual(t, idle, maxHandoff, "a lock stayed free despite a waiter, with seed", seed)
 	}
-	if waited < 400 {
-		t.Errorf("only %d holds ended while a call was waiting", waited)
-	}
+	assert.GreaterOrEqual(t, waited, 400, "holds that ended while a call was waiting")
 }
 
-// TestSlotsWithoutFaults plays histories of sharers and writers without faults. No slot may stay free for
-// longer than a hand-off takes while the first of the line could have it.
+// Without faults, a slot that the head of the queue could use must not stay free for longer than a handoff takes.
 func TestSlotsWithoutFaults(t *testing.T) {
 	for seed := range uint64(40) {
-		p := newParams(source(seed, 1))
+		p := newParams(source(seed, paramsStream))
 		p.calm()
-		p.drawMix(source(seed, 7))
-		p.roomWithin, p.mix.passes = 5*time.Millisecond, 0 // waiters find the end of a ticket only by asking
+		p.drawMix(source(seed, mixStream))
+		p.roomWithin = maxHandoff
+		p.mix.passes = 0 // waiters notice an expired ticket only by polling
+
 		if r := play(t, seed, p); len(r.Violations) > 0 {
 			r.Tell(t.Output())
 			t.Fail()
@@ -240,20 +260,21 @@ func TestSlotsWithoutFaults(t *testing.T) {
 }
 
 // idle returns how many holds ended while a call had been waiting for some time, and the longest time
-// until the next hold began.
+// until the next hold start.
 func (r Result) idle() (waited int, longest time.Duration) {
-	const while = oracle.Time(10 * time.Millisecond)
+	const minWait = oracle.Time(10 * time.Millisecond)
 	history := r.world.history
 	for _, h := range history.holds {
 		next := oracle.Never
 		for _, w := range history.waits {
-			if w.Lock == h.Lock && w.From+while < h.To && w.To > h.To {
+			if w.Lock == h.Lock && w.From+minWait < h.To && w.To > h.To {
 				next = min(next, w.To)
 			}
 		}
 		if next == oracle.Never {
 			continue
 		}
+
 		for _, other := range history.holds {
 			if other.Lock == h.Lock && other.From >= h.To {
 				next = min(next, other.From)

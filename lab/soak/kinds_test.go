@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// inSlot makes the last hold of the story one of a semaphore with two slots.
-func (s *story) inSlot(slot int) *story {
+// inSlot assigns the most recent hold to a slot of a two-slot semaphore.
+func (s *scenario) inSlot(slot int) *scenario {
 	for i, e := range slices.Backward(s.events) {
 		if e.What == held {
 			s.events[i].Slots, s.events[i].Slot = 2, slot
@@ -16,39 +16,70 @@ func (s *story) inSlot(slot int) *story {
 	return s
 }
 
-// withKinds is a history without violations: two sharers, of which one writes and passes its lease on.
-func withKinds() *story {
-	s := newStory()
+// semaphoreScenario has two concurrent holders and no violations. One holder calls Exec and passes its lease on.
+func semaphoreScenario() *scenario {
+	s := newScenario()
 	s.round.Locks[0].Slots = 2
-	return s.has("w1", 1, 10, 500, 100).inSlot(0).
-		has("w2", 1, 20, 30, 101).inSlot(1).
-		says(25, "w2", 1, event{What: execs, Text: dark}).
-		says(31, "w2", 1, event{What: passed, Text: "ticket", Until: ms(900)}).
-		has("w3", 1, 100, 110, 110).inSlot(1).
-		says(99, "w3", 1, event{What: adopts, Text: "ticket"}).
-		says(105, "w3", 1, event{What: execs, Text: yes}).
-		says(9000, "w3", 1, event{What: ran, N: 1})
+	return s.hold("w1", 1, 10, 500, 100).inSlot(0).
+		hold("w2", 1, 20, 30, 101).inSlot(1).
+		emit(25, "w2", 1, event{What: execs, Text: dark}).
+		emit(31, "w2", 1, event{What: passed, Text: "ticket", Until: ms(900)}).
+		hold("w3", 1, 100, 110, 110).inSlot(1).
+		emit(99, "w3", 1, event{What: adopts, Text: "ticket"}).
+		emit(105, "w3", 1, event{What: execs, Text: yes}).
+		emit(9000, "w3", 1, event{What: ran, N: 1})
 }
 
-func TestOraclesJudgeAllKinds(t *testing.T) {
-	for _, v := range withKinds().history().judge() {
-		t.Errorf("%s: %s", v.oracle, v.text)
-	}
-	for _, c := range []struct {
-		mistake, oracle string
-		story           *story
+func TestOraclesCheckSemaphoresTicketsAndExec(t *testing.T) {
+	assertValid(t, semaphoreScenario())
+
+	for _, tt := range []struct {
+		name, oracle string
+		scenario     *scenario
 	}{
-		{"a slot twice", "O1 no two holders", withKinds().has("w4", 1, 200, 210, 120).inSlot(0)},
-		{"a writer beside a sharer", "O1 no two holders", withKinds().has("w4", 1, 200, 210, 120)},
-		{"a smaller fence in a slot", "O3 fences grow", withKinds().has("w4", 1, 200, 210, 105).inSlot(1)},
-		{"a hold under a ticket", "O9 a ticket works once", withKinds().has("w4", 1, 50, 60, 105).inSlot(1)},
-		{"a second adoption", "O9 a ticket works once", withKinds().has("w4", 1, 200, 210, 120).inSlot(1).
-			says(199, "w4", 1, event{What: adopts, Text: "ticket"})},
-		{"a late write", "O10 Exec needs its lock", withKinds().says(9000, "w2", 1, event{What: ran, N: 2})},
-		{"a write twice", "O10 Exec needs its lock", withKinds().says(9000, "w3", 1, event{What: ran, N: 2})},
+		{
+			name:     "two holders in one slot",
+			oracle:   "O1 no two holders",
+			scenario: semaphoreScenario().hold("w4", 1, 200, 210, 120).inSlot(0),
+		},
+		{
+			name:     "exclusive holder alongside a shared one",
+			oracle:   "O1 no two holders",
+			scenario: semaphoreScenario().hold("w4", 1, 200, 210, 120),
+		},
+		{
+			name:     "slot's token decreases",
+			oracle:   "O3 fences grow",
+			scenario: semaphoreScenario().hold("w4", 1, 200, 210, 105).inSlot(1),
+		},
+		{
+			name:     "hold between Pass and Adopt",
+			oracle:   "O9 a ticket works once",
+			scenario: semaphoreScenario().hold("w4", 1, 50, 60, 105).inSlot(1),
+		},
+		{
+			name:   "ticket adopted twice",
+			oracle: "O9 a ticket works once",
+			scenario: semaphoreScenario().
+				hold("w4", 1, 200, 210, 120).
+				inSlot(1).
+				emit(199, "w4", 1, event{What: adopts, Text: "ticket"}),
+		},
+		{
+			name:     "stale write",
+			oracle:   "O10 Exec needs its lock",
+			scenario: semaphoreScenario().emit(9000, "w2", 1, event{What: ran, N: 2}),
+		},
+		{
+			name:     "duplicate write",
+			oracle:   "O10 Exec needs its lock",
+			scenario: semaphoreScenario().emit(9000, "w3", 1, event{What: ran, N: 2}),
+		},
 	} {
-		if found := c.story.history().judge(); !slices.ContainsFunc(found, func(v violation) bool { return v.oracle == c.oracle }) {
-			t.Errorf("%s: got %v, want a violation of %q", c.mistake, found, c.oracle)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			if found := tt.scenario.history().judge(); !slices.ContainsFunc(found, reportedBy(tt.oracle)) {
+				t.Errorf("got %v, want a violation of %q", found, tt.oracle)
+			}
+		})
 	}
 }

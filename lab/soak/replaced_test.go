@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -13,38 +12,40 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A lock is released at a primary that was killed and is back, and does not know the lock: another
-// server has taken over, and has granted it.
-func TestReplacedPrimaryAnswers(t *testing.T) {
+// A release reaches a restarted former primary, which doesn't know the lock that its replacement granted. The
+// violations are expected only if that server was acting as a primary during the request.
+func TestStalePrimaryExplainsFailedRelease(t *testing.T) {
 	for _, tt := range []struct {
-		name        string
-		from, until int64 // in which the old primary answers
-		want        bool
+		name          string
+		from, until   int64 // when the stale primary responds
+		wantAnnounced bool
 	}{
-		{"there was none", 0, 0, false},
-		{"it answers", 100, 400, true},
-		{"it begins while the request is on its way", 200, 400, true},
-		{"it has ended before", 50, 199, false},
-		{"it begins afterwards", 202, 400, false},
+		{name: "no stale primary"},
+		{name: "throughout the request", from: 100, until: 400, wantAnnounced: true},
+		{name: "while the request is in flight", from: 200, until: 400, wantAnnounced: true},
+		{name: "before the request", from: 50, until: 199},
+		{name: "after the request", from: 202, until: 400},
 	} {
-		s := newStory().gets(100, "w1", 1, 100, 900).says(199, "w1", 1, event{What: free}).
-			asks(200, "w1", 1, toRelease, no, 0).says(202, "w1", 1, event{What: released, Text: string(kindLost)})
-		if tt.until > 0 {
-			s.parent(tt.from, replaced, parentName, tt.until, "")
-		}
-		var oracles []string
-		for _, v := range s.history().judge() {
-			assert.Equal(t, v.announced, tt.want, tt.name, v.text)
-			oracles = append(oracles, v.oracle)
-		}
-		got := strings.Join(oracles, ", ")
-		assert.Equal(t, got, "O4 leases in an order, O7 no loss before its time", tt.name)
+		t.Run(tt.name, func(t *testing.T) {
+			s := newScenario().acquire(100, "w1", 1, 100, 900).emit(199, "w1", 1, event{What: free}).
+				request(200, "w1", 1, toRelease, no, 0).emit(202, "w1", 1, event{What: released, Text: string(kindLost)})
+			if tt.until > 0 {
+				s.emitParent(tt.from, replaced, parentName, tt.until, "")
+			}
+
+			var oracles []string
+			for _, v := range s.history().judge() {
+				assert.Equal(t, v.announced, tt.wantAnnounced, v.text)
+				oracles = append(oracles, v.oracle)
+			}
+			assert.SliceEqual(t, oracles, []string{"O4 leases in an order", "O7 no loss before its time"})
+		})
 	}
 }
 
-// There is one primary too many from the promotion of a replica until the old primary follows it, and
-// again when a server comes back as what it was.
-func TestWatchRoles(t *testing.T) {
+// There is an extra primary from a replica's promotion until the old primary is demoted, and again when a killed server
+// restarts as a primary.
+func TestWatchRolesRecordsExtraPrimaries(t *testing.T) {
 	old, next := redistest.StartReplicated(t)
 	path := filepath.Join(t.TempDir(), "parent.jsonl")
 	j, err := openJournal(path)
@@ -55,14 +56,16 @@ func TestWatchRoles(t *testing.T) {
 		t.Cleanup(g.conns[s].Close)
 	}
 	g.primaries.Store(&[]*redistest.Server{old})
+
 	var watch sync.WaitGroup
 	ctx, stop := context.WithCancel(t.Context())
 	watch.Go(func() { (&round{journal: j, group: g}).watchRoles(ctx, time.Hour) })
 	defer watch.Wait()
 	defer stop()
-	ends := func(n int) event {
+
+	waitForEvent := func(n int) event {
 		var events []event
-		redistest.WaitFor(t, "the watcher has seen it", func() bool {
+		redistest.WaitFor(t, "the watcher records the event", func() bool {
 			events, err = readJournal(path)
 			return err != nil || len(events) == n
 		})
@@ -70,32 +73,33 @@ func TestWatchRoles(t *testing.T) {
 		require.Equal(t, events[n-1].What, replaced)
 		return events[n-1]
 	}
-	asked := func(s *redistest.Server) { // all servers, once more
+	waitForPoll := func(s *redistest.Server) { // long enough for a full pass over all servers
 		n := g.conns[s].Requests()
-		redistest.WaitFor(t, "the watcher has asked", func() bool { return g.conns[s].Requests() > n+2 })
+		redistest.WaitFor(t, "the watcher polls again", func() bool { return g.conns[s].Requests() > n+2 })
 	}
 
-	began := monotonic()
-	asked(next)
+	start := monotonic()
+	waitForPoll(next)
 	next.Do(t, "REPLICAOF", "NO", "ONE")
 	promoted := monotonic()
-	asked(next)
+	waitForPoll(next)
 	demoted := monotonic()
 	old.Replace(next)
-	if e := ends(1); e.At < began || e.At > promoted || e.Until < demoted {
-		t.Errorf("one too many from %d to %d, want from %d..%d to %d or later", e.At, e.Until, began, promoted, demoted)
-	}
+
+	period := waitForEvent(1)
+	assert.GreaterOrEqual(t, period.At, start)
+	assert.LessOrEqual(t, period.At, promoted)
+	assert.GreaterOrEqual(t, period.Until, demoted)
 
 	old.Kill()
-	asked(next)
+	waitForPoll(next)
 	next.Do(t, "REPLICAOF", "NO", "ONE")
-	ends(2) // at once
+	waitForEvent(2) // recorded immediately
 	down := monotonic()
-	asked(next)
+	waitForPoll(next)
 	old.Restart()
-	asked(old)
+	waitForPoll(old)
 	next.Replace(old)
-	if e := ends(3); e.At < down {
-		t.Errorf("one too many from %d on, but the old one was down at %d", e.At, down)
-	}
+
+	assert.GreaterOrEqual(t, waitForEvent(3).At, down, "a server that is down must not count as a primary")
 }
