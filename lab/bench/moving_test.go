@@ -1,7 +1,6 @@
 package main
 
-// This file has the code with which docs/guides/moving.md moves from another lock library, and runs it beside
-// that library.
+// This file runs the migration code from docs/guides/moving.md alongside the libraries that it replaces.
 
 import (
 	"context"
@@ -44,7 +43,8 @@ func withBothLocks(ctx context.Context, rs *redsync.Redsync, locks *lockkeeper.C
 func oldLibraries(rdb *redis.Client) map[string]deployment {
 	return map[string]deployment{
 		"redsync": func(ctx context.Context, work lockedWork) error {
-			m := redsync.New(redsyncgoredis.NewPool(rdb)).NewMutex("orders", redsync.WithExpiry(time.Hour), redsync.WithRetryDelay(time.Millisecond), redsync.WithTries(1<<30))
+			m := redsync.New(redsyncgoredis.NewPool(rdb)).NewMutex("orders",
+				redsync.WithExpiry(time.Hour), redsync.WithRetryDelay(time.Millisecond), redsync.WithTries(1<<30))
 			if err := m.LockContext(ctx); err != nil {
 				return err
 			}
@@ -52,7 +52,8 @@ func oldLibraries(rdb *redis.Client) map[string]deployment {
 			return work(ctx, nil)
 		},
 		"redislock": func(ctx context.Context, work lockedWork) error {
-			lock, err := redislock.Obtain(ctx, rdb, "orders", time.Hour, &redislock.Options{RetryStrategy: redislock.LinearBackoff(time.Millisecond)})
+			opts := &redislock.Options{RetryStrategy: redislock.LinearBackoff(time.Millisecond)}
+			lock, err := redislock.Obtain(ctx, rdb, "orders", time.Hour, opts)
 			if err != nil {
 				return err
 			}
@@ -70,11 +71,13 @@ func oldLibraries(rdb *redis.Client) map[string]deployment {
 	}
 }
 
-// runSideBySide runs two instances of each version until each instance has worked five times. No two may overlap.
+// runSideBySide runs two instances of each version until all have held the lock several times. No two may overlap.
 func runSideBySide(t *testing.T, versions ...deployment) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
+
+	const minHolds = 5
 	var working, finished atomic.Int32
 	var instances sync.WaitGroup
 	for _, version := range append(versions, versions...) {
@@ -82,15 +85,15 @@ func runSideBySide(t *testing.T, versions ...deployment) {
 			for holds := 1; int(finished.Load()) < 2*len(versions); holds++ {
 				err := version(ctx, func(context.Context, *lockkeeper.Lease) error {
 					defer working.Add(-1)
-					assert.LessOrEqual(t, working.Add(1), 1, "two instances work at the same time")
+					assert.LessOrEqual(t, working.Add(1), 1, "concurrent holders")
 					time.Sleep(time.Millisecond)
 					return nil
 				})
 				if err != nil {
-					t.Errorf("hold %d: %v", holds, err)
+					t.Errorf("hold %d: unexpected error: %v", holds, err)
 					return
 				}
-				if holds == 5 {
+				if holds == minHolds {
 					finished.Add(1)
 				}
 				time.Sleep(2 * time.Millisecond)
@@ -100,7 +103,7 @@ func runSideBySide(t *testing.T, versions ...deployment) {
 	instances.Wait()
 }
 
-func TestMovingWithoutAStop(t *testing.T) {
+func TestRollingMigrationKeepsMutualExclusion(t *testing.T) {
 	rdb := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr()})
 	defer rdb.Close()
 	clientWith := func(prefix string) *lockkeeper.Client {
@@ -111,37 +114,39 @@ func TestMovingWithoutAStop(t *testing.T) {
 	locks, unprefixed := clientWith(""), clientWith(lockkeeper.NoPrefix)
 	defer locks.Close(t.Context())
 	defer unprefixed.Close(t.Context())
-	moved := locks.Mutex("orders").Do
+	migrated := locks.Mutex("orders").Do
+
 	for name, old := range oldLibraries(rdb) {
 		t.Run(name, func(t *testing.T) {
 			both := func(ctx context.Context, work lockedWork) error {
-				return old(ctx, func(ctx context.Context, _ *lockkeeper.Lease) error { return moved(ctx, work) })
+				return old(ctx, func(ctx context.Context, _ *lockkeeper.Lease) error { return migrated(ctx, work) })
 			}
 			runSideBySide(t, old, both)
-			runSideBySide(t, both, moved)
+			runSideBySide(t, both, migrated)
 
 			// Only the same key excludes the old library.
 			err := old(t.Context(), func(ctx context.Context, _ *lockkeeper.Lease) error {
 				_, err := unprefixed.Mutex("orders").Try(ctx)
-				assert.ErrorIs(t, err, lockkeeper.ErrHeld)
-				return moved(ctx, func(context.Context, *lockkeeper.Lease) error { return nil })
+				assert.ErrorIs(t, err, lockkeeper.ErrHeld, "with NoPrefix")
+				return migrated(ctx, func(context.Context, *lockkeeper.Lease) error { return nil })
 			})
 			assert.NoError(t, err)
+
 			err = unprefixed.Mutex("orders").Do(t.Context(), func(ctx context.Context, _ *lockkeeper.Lease) error {
 				ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 				defer cancel()
 				return old(ctx, func(context.Context, *lockkeeper.Lease) error {
-					t.Error("the old library got the lock too")
+					t.Error("the old library acquired a held lock, want it to time out")
 					return nil
 				})
 			})
-			assert.Error(t, err, "the old library reports no error")
+			assert.Error(t, err, "the old library must time out")
 		})
 	}
-	err := withBothLocks(t.Context(), redsync.New(redsyncgoredis.NewPool(rdb)), locks, func(ctx context.Context, _ *lockkeeper.Lease) error {
-		if n := rdb.Exists(ctx, "orders", "lockkeeper:orders").Val(); n != 2 {
-			t.Errorf("the guide's code holds %d of 2 locks", n)
-		}
+
+	rs := redsync.New(redsyncgoredis.NewPool(rdb))
+	err := withBothLocks(t.Context(), rs, locks, func(ctx context.Context, _ *lockkeeper.Lease) error {
+		assert.Equal(t, rdb.Exists(ctx, "orders", "lockkeeper:orders").Val(), 2, "both locks must be held")
 		return nil
 	})
 	assert.NoError(t, err)

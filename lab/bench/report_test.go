@@ -8,21 +8,27 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func TestTable(t *testing.T) {
+func TestTableRendersAsMarkdown(t *testing.T) {
 	tab := &table{
-		Name: "S9", Title: "a test", Main: "p50", Columns: []column{{"p50", "p50 µs", 1}, {"rate", "cycles/s", 0}},
+		Name: "S9", Title: "a test", Main: "p50",
+		Columns: []column{{Key: "p50", Title: "p50 µs", digits: 1}, {Key: "rate", Title: "cycles/s"}},
 		Rows: []*row{
 			{System: "raw-goredis", Samples: []sample{
-				{Values: map[string]float64{"p50": 10, "rate": 100}}, {Values: map[string]float64{"p50": 20, "rate": 300}}}},
+				{Values: map[string]float64{"p50": 10, "rate": 100}},
+				{Values: map[string]float64{"p50": 20, "rate": 300}},
+			}},
 			{System: "redsync", Samples: []sample{
 				{Values: map[string]float64{"p50": 15}, Violations: 2, Notes: []string{"strange"}, Others: 4},
-				{Values: map[string]float64{"p50": 60}, Error: "worker\nended", Others: 8}}},
+				{Values: map[string]float64{"p50": 60}, Error: "worker\nended", Others: 8},
+			}},
 		},
 	}
+
 	tab.addRatios([]system{{}, {raw: "raw-goredis"}})
 	tab.sum()
 	var b strings.Builder
 	tab.markdown(&b)
+
 	want := `## S9: a test
 
 | System | p50 µs | cycles/s | × raw | min–max | violations |
@@ -42,42 +48,54 @@ Other programs used 2 % of the cores in the median cell, 8 % in the worst.
 func TestRequestsIncludeKeepAlives(t *testing.T) {
 	before := usage{commands: map[string]int64{"evalsha": 5, "ping": 1, "pubsub|numsub": 3, "publish": 2}}
 	after := usage{commands: map[string]int64{"evalsha": 25, "ping": 4, "pubsub|numsub": 15, "publish": 12, "get": 20}}
-	if all, idle := after.requests(before, system{}), after.keepAlives(before); all != 25 || idle != 5 {
-		t.Errorf("%v requests with %v keep-alives, want 20 scripts, 3 pings and 2 checks", all, idle)
-	}
+	const scripts, pings, subscriberChecks = 20, 3, 2
+
+	assert.Equal(t, after.requests(before, system{}), scripts+pings+subscriberChecks)
+	assert.Equal(t, after.keepAlives(before), pings+subscriberChecks)
 }
 
-func TestSelected(t *testing.T) {
+func TestRunFlagSelectsScenariosAndVariants(t *testing.T) {
 	all := scenarios(quickSettings())
-	names := func(chosen []scenario) string {
-		var b strings.Builder
+	namesOf := func(chosen []scenario) (names []string) {
 		for _, s := range chosen {
-			b.WriteString(s.name + " ")
+			names = append(names, s.name)
 		}
-		return b.String()
+		return names
 	}
-	for _, test := range []struct{ run, want string }{
-		{"", names(all)},
-		{"S1", "S1 "}, {"S2,S4", "S2-4 S2-16 S2-64 S2-512 S4 "}, {"S2-512", "S2-512 "},
+
+	for run, want := range map[string][]string{
+		"":       namesOf(all),
+		"S1":     {"S1"},
+		"S2,S4":  {"S2-4", "S2-16", "S2-64", "S2-512", "S4"},
+		"S2-512": {"S2-512"},
 	} {
-		chosen, err := selected(all, list(test.run))
-		require.NoError(t, err, test.run)
-		assert.Equal(t, names(chosen), test.want, test.run)
+		t.Run("run="+run, func(t *testing.T) {
+			chosen, err := selected(all, list(run))
+
+			require.NoError(t, err)
+			assert.SliceEqual(t, namesOf(chosen), want)
+		})
 	}
+
 	_, err := selected(all, []string{"S99"})
-	assert.Error(t, err, "the unknown scenario S99 was accepted")
+	assert.Error(t, err, "unknown scenario")
 }
 
-func TestFlags(t *testing.T) {
+func TestParseFlagsRejectsInvalidArguments(t *testing.T) {
 	for _, args := range [][]string{{"-systems", "redlock"}, {"-run", "S99"}, {"S1"}} {
-		if _, err := parseFlags(args); err == nil {
-			t.Errorf("the wrong arguments %v were accepted", args)
-		}
+		_, err := parseFlags(args)
+		assert.Error(t, err, args)
 	}
-	o, err := parseFlags([]string{"-quick", "-reps", "5", "-hold", "60s", "-systems", "redsync,redislock", "-run", "S3"})
+}
+
+func TestFlagsOverrideQuickSettings(t *testing.T) {
+	args := []string{"-quick", "-reps", "5", "-hold", "60s", "-systems", "redsync,redislock", "-run", "S3"}
+
+	opts, err := parseFlags(args)
+
 	require.NoError(t, err)
-	assert.Equal(t, o.settings.reps, 5)
-	assert.Equal(t, o.settings.hold.Seconds(), 60)
-	assert.Len(t, o.systems, 2)
-	assert.Len(t, o.scenarios, 1)
+	assert.Equal(t, opts.settings.reps, 5)
+	assert.Equal(t, opts.settings.hold.Seconds(), 60)
+	assert.Len(t, opts.systems, 2)
+	assert.Len(t, opts.scenarios, 1)
 }

@@ -11,29 +11,32 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func TestJain(t *testing.T) {
-	for _, test := range []struct {
+func TestJainIndexMeasuresFairness(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
 		shares []int64
 		want   float64
 	}{
-		{[]int64{5, 5, 5, 5}, 1},
-		{[]int64{8, 0, 0, 0}, 0.25},
-		{[]int64{1, 3}, 0.8},
-		{[]int64{7}, 1},
+		{name: "equal shares", shares: []int64{5, 5, 5, 5}, want: 1},
+		{name: "one takes all", shares: []int64{8, 0, 0, 0}, want: 0.25},
+		{name: "unequal shares", shares: []int64{1, 3}, want: 0.8},
+		{name: "single contender", shares: []int64{7}, want: 1},
 	} {
-		if got := jain(test.shares); math.Abs(got-test.want) > 1e-12 {
-			t.Errorf("jain(%v) = %v, want %v", test.shares, got, test.want)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			if got := jain(tt.shares); math.Abs(got-tt.want) > 1e-12 {
+				t.Errorf("got %v, want %v", got, tt.want)
+			}
+		})
 	}
-	for _, nothing := range [][]int64{nil, {0, 0}} {
-		if got := jain(nothing); !math.IsNaN(got) {
-			t.Errorf("jain(%v) = %v, want NaN", nothing, got)
+
+	for _, empty := range [][]int64{nil, {0, 0}} {
+		if got := jain(empty); !math.IsNaN(got) {
+			t.Errorf("jain(%v) = %v, want NaN", empty, got)
 		}
 	}
 }
 
-// TestHistogram compares quantiles with those of the sorted values.
-func TestHistogram(t *testing.T) {
+func TestHistogramApproximatesQuantiles(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var whole, a, b histogram
 	var values []int64
@@ -48,44 +51,50 @@ func TestHistogram(t *testing.T) {
 		}
 	}
 	slices.Sort(values)
+
 	a.merge(&b)
-	assert.Equal(t, a, whole, "two halves that are merged differ from the whole")
+
+	assert.Equal(t, a, whole, "the merged halves must equal the whole")
+	const relativeError, rounding = 0.005, 0.5
 	for _, q := range []float64{0, 0.01, 0.5, 0.99, 0.999, 1} {
 		want := float64(values[max(int(math.Ceil(q*float64(len(values))))-1, 0)])
-		if got := whole.quantile(q); math.Abs(got-want) > 0.005*want+0.5 {
+		if got := whole.quantile(q); math.Abs(got-want) > relativeError*want+rounding {
 			t.Errorf("quantile(%v) = %v, want %v", q, got, want)
 		}
 	}
 }
 
-func TestHistogramEdges(t *testing.T) {
+func TestHistogramHandlesExtremeValues(t *testing.T) {
 	var h histogram
 	if got := h.quantile(0.5); !math.IsNaN(got) {
-		t.Errorf("median of nothing = %v", got)
+		t.Errorf("got median %v for an empty histogram, want NaN", got)
 	}
+
 	h.add(-5) // two CPUs may read a clock slightly differently
-	if got := h.quantile(0.5); got != 0 {
-		t.Errorf("median of a negative value = %v", got)
-	}
+	assert.Equal(t, h.quantile(0.5), 0, "a negative value counts as zero")
+
 	h.add(math.MaxInt64)
-	assert.Greater(t, h.quantile(1), 0)
+	assert.Greater(t, h.quantile(1), 0, "the largest value must not overflow")
+}
+
+func TestBucketContainsItsMidpoint(t *testing.T) {
 	for i := range 40 * subBuckets {
 		ns := int64(math.Round(middle(i)))
-		if got := bucket(ns); got != i {
-			t.Fatalf("bucket %d stands for %d ns, which is in bucket %d", i, ns, got)
-		}
+		require.Equal(t, bucket(ns), i, ns)
 	}
 }
 
-func TestHistogramBetweenProcesses(t *testing.T) {
+func TestHistogramSurvivesJSONRoundTrip(t *testing.T) {
 	var h, copied histogram
 	for ns := range int64(1000) {
 		h.add(ns * ns)
 	}
+
 	encoded, err := json.Marshal(h.sparse())
 	require.NoError(t, err)
 	var s sparse
 	require.NoError(t, json.Unmarshal(encoded, &s))
 	copied.addSparse(s)
-	assert.Equal(t, copied, h, "the histogram has changed on its way")
+
+	assert.Equal(t, copied, h)
 }

@@ -13,10 +13,11 @@ import (
 	"github.com/lockkeeper/lockkeeper/adapters/goredisconn"
 	"github.com/lockkeeper/lockkeeper/adapters/rueidisconn"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
-// A cycle takes a free lock and gives it back.
+// A cycle acquires and releases a free lock.
 type cycle func(ctx context.Context) error
 
 // contestant is one client library, with the raw commands and with Lockkeeper.
@@ -33,7 +34,9 @@ func BenchmarkUncontended(b *testing.B) {
 func goRedis(b *testing.B, addr string) contestant {
 	rdb := redis.NewClient(&redis.Options{Addr: addr})
 	b.Cleanup(func() { _ = rdb.Close() })
-	script, n := redis.NewScript(compareAndDelete), 0
+
+	script := redis.NewScript(compareAndDelete)
+	n := 0
 	return contestant{
 		raw: func(ctx context.Context) error {
 			n++
@@ -49,11 +52,11 @@ func goRedis(b *testing.B, addr string) contestant {
 
 func rueidisClient(b *testing.B, addr string) contestant {
 	client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{addr}, DisableCache: true})
-	if err != nil {
-		b.Fatal(err)
-	}
+	require.NoError(b, err)
 	b.Cleanup(client.Close)
-	script, n := rueidis.NewLuaScript(compareAndDelete), 0
+
+	script := rueidis.NewLuaScript(compareAndDelete)
+	n := 0
 	return contestant{
 		raw: func(ctx context.Context) error {
 			n++
@@ -70,10 +73,9 @@ func rueidisClient(b *testing.B, addr string) contestant {
 
 func lockCycle(b *testing.B, conn lockkeeper.Conn) cycle {
 	locks, err := lockkeeper.New(conn, lockkeeper.Config{TTL: 10 * time.Second})
-	if err != nil {
-		b.Fatal(err)
-	}
+	require.NoError(b, err)
 	b.Cleanup(func() { _ = locks.Close(context.Background()) })
+
 	mutex := locks.Mutex("bench")
 	return func(ctx context.Context) error {
 		lease, err := mutex.Acquire(ctx)
@@ -84,25 +86,29 @@ func lockCycle(b *testing.B, conn lockkeeper.Conn) cycle {
 	}
 }
 
-// compare runs both in turns. It reports the percentiles of each, their ratio, and the requests
-// and allocations per cycle.
+// compare alternates between raw commands and Lockkeeper. It reports their percentiles and ratio, and the requests and
+// allocations per cycle.
 func compare(b *testing.B, open func(b *testing.B, addr string) contestant) {
 	server := redistest.Start(b)
 	c := open(b, server.Addr())
-	// The raw commands get a context that can't end, which is faster. The lock gets one that can
-	// end, as callers usually have.
+
+	// The raw commands get a context that can't be canceled, which is faster. The lock gets a cancelable one,
+	// as it usually does in production.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	raw, lock := func() error { return c.raw(context.Background()) }, func() error { return c.lock(ctx) }
-	for range 200 {
+	raw := func() error { return c.raw(context.Background()) }
+	lock := func() error { return c.lock(ctx) }
+	for range 200 { // warm up
 		must(b, raw())
 		must(b, lock())
 	}
+
 	var rawTimes, lockTimes []time.Duration
 	for b.Loop() {
 		rawTimes = append(rawTimes, timed(b, raw))
 		lockTimes = append(lockTimes, timed(b, lock))
 	}
+
 	rawP50, rawP99 := percentiles(rawTimes)
 	lockP50, lockP99 := percentiles(lockTimes)
 	b.ReportMetric(micros(rawP50), "raw-p50-us")
@@ -116,6 +122,7 @@ func compare(b *testing.B, open func(b *testing.B, addr string) contestant) {
 	b.ReportMetric(0, "ns/op") // hides the time per loop, which is meaningless for two cycles
 }
 
+// must is a minimal error check for measured code.
 func must(b *testing.B, err error) {
 	if err != nil {
 		b.Fatal(err)
@@ -134,8 +141,8 @@ func percentiles(d []time.Duration) (p50, p99 time.Duration) {
 	return rig.Percentile(d, 50), rig.Percentile(d, 99)
 }
 
-// requests returns the number of requests per cycle of the lock. All of them are scripts, and the
-// commands inside of scripts are no requests.
+// requests returns the number of requests per lock cycle. Each request is a script, and the commands that a script
+// calls don't count.
 func requests(b *testing.B, server *redistest.Server, lock func() error) float64 {
 	const cycles = 1000
 	server.ResetStats(b)

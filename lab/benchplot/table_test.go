@@ -1,13 +1,12 @@
 package main
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestColumn(t *testing.T) {
+func TestColumnParsesMarkdownFigures(t *testing.T) {
 	const header = "| System | Client | Rate |\n|---|---|---:|\n"
 	tests := []struct {
 		name    string
@@ -15,10 +14,26 @@ func TestColumn(t *testing.T) {
 		want    []figure
 		wantErr string
 	}{
-		{name: "number with a ratio", section: header + "| `a` | b | 1,400 (0.49) |", want: []figure{{"a, b", "1,400", 1400, 1400}}},
-		{name: "range", section: header + "| a | b | 4.9–5.9 |", want: []figure{{"a, b", "4.9–5.9", 4.9, 5.9}}},
-		{name: "empty cell", section: header + "| a | b | |\n| c | d | 2 |", want: []figure{{"c, d", "2", 2, 2}}},
-		{name: "second table", section: header + "| a | b | 1 |\n\n" + header + "| c | d | 2 |", want: []figure{{"a, b", "1", 1, 1}}},
+		{
+			name:    "number with a ratio",
+			section: header + "| `a` | b | 1,400 (0.49) |",
+			want:    []figure{{label: "a, b", text: "1,400", low: 1400, high: 1400}},
+		},
+		{
+			name:    "range",
+			section: header + "| a | b | 4.9–5.9 |",
+			want:    []figure{{label: "a, b", text: "4.9–5.9", low: 4.9, high: 5.9}},
+		},
+		{
+			name:    "empty cell",
+			section: header + "| a | b | |\n| c | d | 2 |",
+			want:    []figure{{label: "c, d", text: "2", low: 2, high: 2}},
+		},
+		{
+			name:    "second table",
+			section: header + "| a | b | 1 |\n\n" + header + "| c | d | 2 |",
+			want:    []figure{{label: "a, b", text: "1", low: 1, high: 1}},
+		},
 		{name: "no table", wantErr: "no table"},
 		{name: "renamed column", section: "| System | Speed |\n|---|---:|\n| a | 1 |", wantErr: `column "Rate"`},
 		{name: "left-aligned column", section: "| System | Rate |\n|---|---|\n| a | 1 |", wantErr: "right-aligned"},
@@ -29,10 +44,9 @@ func TestColumn(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			got, err := parseTables("## Locks\n\n" + tt.section)["Locks"].column("Rate")
+
 			if tt.wantErr != "" {
-				if err == nil || !strings.Contains(err.Error(), tt.wantErr) {
-					t.Errorf("got error %v, want one containing %q", err, tt.wantErr)
-				}
+				assert.ErrorContains(t, err, tt.wantErr)
 				return
 			}
 			assert.NoError(t, err)

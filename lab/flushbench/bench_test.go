@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"io"
 	"os"
 	"regexp"
 	"strings"
@@ -26,20 +27,35 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// All parts finish with a few rows, and each measures something.
-func TestSmall(t *testing.T) {
+func requireBenchmark(t *testing.T) {
+	t.Helper()
 	if !rig.Supported {
 		t.Skip("optional: the benchmark needs Linux")
 	}
-	redistest.Program(t) // skips or fails the test if there is none
+	redistest.Program(t) // skips or fails the test without redis-server
+}
+
+func assertMatches(t *testing.T, report, pattern string) {
+	t.Helper()
+	if !regexp.MustCompile(pattern).MatchString(report) {
+		t.Errorf("got this report, want a match for %s:\n%s", pattern, report)
+	}
+}
+
+func TestQuickPartsReportFigures(t *testing.T) {
+	requireBenchmark(t)
+
 	for name, kind := range kinds {
 		t.Run(name, func(t *testing.T) {
 			if testing.Short() && name != "sqlite" {
 				t.Skip("it starts a database server")
 			}
 			var out strings.Builder
-			o := options{only: "speed,produce,take,far,application,load,memory", db: name, rows: 1200, backlog: 2400, rounds: 1, silent: true}
-			err := run(t.Context(), &out, o)
+			err := run(t.Context(), &out, options{
+				only: "speed,produce,take,far,application,load,memory",
+				db:   name, rows: 1200, backlog: 2400, rounds: 1, silent: true,
+			})
+
 			if errors.Is(err, sqltest.ErrNotInstalled) && os.Getenv("CI") != "true" {
 				t.Skip("optional: ", err)
 			}
@@ -52,27 +68,26 @@ func TestSmall(t *testing.T) {
 				`\| new rows of a mirror ÷ the database alone( \| [0-9.]+){3} \|`,
 				`( \| [1-9][0-9.,]*){4} \| 0 \|\n`, // the application
 				`\| queue \| 2,400 \| [1-9][0-9]*`, // the worker's peak
-				`\| load \| [0-9]+ \|`,             // the time of the part
+				`\| load \| [0-9]+ \|`,             // the part's duration
 			} {
-				if !regexp.MustCompile(want).MatchString(out.String()) {
-					t.Errorf("no line %s in\n%s", want, out.String())
-				}
+				assertMatches(t, out.String(), want)
 			}
 		})
 	}
 }
 
-// The parts that need a cluster or a running worker finish with a few rows, which they check themselves.
-func TestSlowParts(t *testing.T) {
+// These parts need a cluster or a long-running worker. They verify their own rows.
+func TestSlowPartsReportFigures(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it starts a cluster, and waits for the reports of workers")
+		t.Skip("it starts a cluster, and waits for worker reports")
 	}
-	if !rig.Supported {
-		t.Skip("optional: the benchmark needs Linux")
-	}
-	redistest.Program(t) // skips or fails the test if there is none
+	requireBenchmark(t)
+
 	var out strings.Builder
-	err := run(t.Context(), &out, options{only: "distance,cluster,trips,search,follow,orphans", db: "sqlite", rows: 200, rounds: 1, silent: true})
+	err := run(t.Context(), &out, options{
+		only: "distance,cluster,trips,search,follow,orphans", db: "sqlite", rows: 200, rounds: 1, silent: true,
+	})
+
 	require.NoError(t, err)
 	for _, want := range []string{
 		`without a delay( \| [0-9.]+){3} \|`,
@@ -83,66 +98,77 @@ func TestSlowParts(t *testing.T) {
 		`20 mappings( \| [0-9.,]+){3} \|`,
 		`\| tracking( \| [0-9.,]+){5} \|`, // the delay with follow
 	} {
-		if !regexp.MustCompile(want).MatchString(out.String()) {
-			t.Errorf("no line %s in\n%s", want, out.String())
-		}
+		assertMatches(t, out.String(), want)
 	}
 }
 
-func TestRefuses(t *testing.T) {
-	for name, o := range map[string]options{"part": {only: "nothing"}, "database": {db: "oracle"}, "layout": {layouts: "heap"}, "size": {rows: -1}} {
-		assert.Error(t, run(t.Context(), &strings.Builder{}, o), name)
+func TestInvalidOptionsAreRejected(t *testing.T) {
+	for name, opts := range map[string]options{
+		"unknown part":     {only: "nothing"},
+		"unknown database": {db: "oracle"},
+		"unknown layout":   {layouts: "heap"},
+		"negative size":    {rows: -1},
+	} {
+		t.Run(name, func(t *testing.T) { assert.Error(t, run(t.Context(), io.Discard, opts)) })
 	}
 }
 
-// The steady rate leaves out the rows and the time of the first batch, unless there is no other.
-func TestSteadyRate(t *testing.T) {
-	for rows, want := range map[int]float64{10: 10.0 / 4, 110: 100} {
-		c := cell{result: result{Rows: rows, Took: 4 * time.Second, First: firstBatch{10, 3 * time.Second}}}
-		assert.Equal(t, c.steadyRate(), want, rows)
-	}
+func TestSteadyRateExcludesFirstBatch(t *testing.T) {
+	first := firstBatch{Rows: 10, Took: 3 * time.Second}
+	several := cell{result: result{Rows: first.Rows + 100, Took: first.Took + time.Second, First: first}}
+	single := cell{result: result{Rows: first.Rows, Took: 4 * time.Second, First: first}}
+
+	assert.Equal(t, several.steadyRate(), 100)
+	assert.Equal(t, single.steadyRate(), 10.0/4, "the first batch counts if it is the only one")
 }
 
-// A proxy delays a long reply once, counts a pipeline once, and leaves out what goes by the clock.
-func TestProxy(t *testing.T) {
-	const delay = 100 * time.Millisecond
+func TestProxyDelaysAndCountsPipelineOnce(t *testing.T) {
+	const (
+		delay      = 100 * time.Millisecond
+		commands   = 2
+		valueSize  = 16 << 20 // the replies arrive in at least 128 chunks
+		isDatabase = false
+	)
 	ctx := t.Context()
-	n := newNetwork(delay)
-	defer n.close()
-	addr, err := n.add(redistest.Start(t).Addr(), false)
+	proxies := newNetwork(delay)
+	defer proxies.close()
+	addr, err := proxies.add(redistest.Start(t).Addr(), isDatabase)
 	require.NoError(t, err)
 	rdb := newClient([]string{addr}, nil)
 	defer rdb.Close()
-	// Pipelines may have connections of their own, so both kinds are opened before the count.
-	err = inPipelines(ctx, rdb, 2, 2, func(p redis.Pipeliner, _ int) { p.SetRange(ctx, "long", 16<<20, "x") })
-	err = errors.Join(err, rdb.Ping(ctx).Err())
+
+	// Pipelines may use separate connections, so open both kinds before counting.
+	err = inPipelines(ctx, rdb, commands, commands, func(p redis.Pipeliner, _ int) {
+		p.SetRange(ctx, "long", valueSize, "x")
+	})
 	require.NoError(t, err)
-	n.takeTrips()
-	began := time.Now()
-	err = inPipelines(ctx, rdb, 2, 2, func(p redis.Pipeliner, _ int) { p.Get(ctx, "long") })
-	// the replies have at least 128 pieces
-	took := time.Since(began)
+	require.NoError(t, rdb.Ping(ctx).Err())
+	proxies.takeTrips()
+
+	start := time.Now()
+	err = inPipelines(ctx, rdb, commands, commands, func(p redis.Pipeliner, _ int) { p.Get(ctx, "long") })
+	elapsed := time.Since(start)
+	rdb.Exists(ctx, "job:members") // periodic requests count only toward allRedis
+
 	require.NoError(t, err)
-	require.GreaterOrEqual(t, took, delay)
-	require.LessOrEqual(t, took, 60*delay)
-	rdb.Exists(ctx, "job:members")
-	got := n.takeTrips()
-	require.Equal(t, got, trips{redis: 1, allRedis: 2})
+	assert.GreaterOrEqual(t, elapsed, delay)
+	assert.LessOrEqual(t, elapsed, 60*delay, "the delay must not apply to each chunk")
+	assert.Equal(t, proxies.takeTrips(), trips{redis: 1, allRedis: 2})
 }
 
-// Keys and rows have the sizes that the report names, in each edition.
-func TestValues(t *testing.T) {
+func TestKeysAndRowsHaveReportedSizes(t *testing.T) {
+	const keyBytes, minRowBytes, maxRowBytes = 11, 140, 160
+	const laterEdition = 7
 	for i := range 1000 {
-		if len(key(i)) != 11 {
-			t.Fatal(key(i))
+		require.Equal(t, len(key(i)), keyBytes, key(i))
+
+		rowBytes := 0
+		updated := values(i, laterEdition)
+		for j, value := range values(i, 0) {
+			rowBytes += len(value)
+			require.Equal(t, len(updated[j]), len(value), updated[j], value)
 		}
-		n := 0
-		for j, v := range values(i, 0) {
-			n += len(v)
-			w := values(i, 7)[j]
-			require.Equal(t, len(w), len(v), v, w)
-		}
-		require.GreaterOrEqual(t, n, 140, i)
-		require.LessOrEqual(t, n, 160, i)
+		require.GreaterOrEqual(t, rowBytes, minRowBytes, key(i))
+		require.LessOrEqual(t, rowBytes, maxRowBytes, key(i))
 	}
 }

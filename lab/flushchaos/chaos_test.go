@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"errors"
+	"io"
 	"os"
 	"regexp"
 	"strings"
@@ -11,8 +12,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
-	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/sqltest"
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
@@ -27,8 +28,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// long skips the test if the chaos can't run here or -short is set.
-func long(t *testing.T) {
+// requireChaos skips the test if the chaos can't run here or -short is set.
+func requireChaos(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("it takes about a minute for each database")
@@ -36,91 +37,101 @@ func long(t *testing.T) {
 	if !rig.Supported {
 		t.Skip("optional: the chaos needs Linux")
 	}
-	redistest.Program(t) // skips or fails the test if there is none
+	redistest.Program(t) // skips or fails the test without redis-server
 }
 
-// All episodes and five seconds of random faults on each database. make chaos-flush runs the faults for longer.
+// runChaos runs the chaos test and logs its output. Outside CI, it skips the test if the database isn't installed.
+func runChaos(t *testing.T, opts options) (output string, err error) {
+	t.Helper()
+	opts.keep = t.TempDir()
+	opts.writers = 6
+	opts.workers = 3
+
+	var out strings.Builder
+	err = chaos(t.Context(), &out, opts)
+	t.Log(out.String())
+	if errors.Is(err, sqltest.ErrNotInstalled) && os.Getenv("CI") != "true" {
+		t.Skip("optional: ", err)
+	}
+	return out.String(), err
+}
+
+// TestChaos runs all episodes and five seconds of random faults on each database. make chaos-flush runs for longer.
 func TestChaos(t *testing.T) {
-	long(t)
-	for _, name := range []string{"sqlite", "postgres", "mariadb"} {
-		t.Run(name, func(t *testing.T) {
-			var out strings.Builder
-			err := chaos(t.Context(), &out, options{duration: 5 * time.Second, episodes: regexp.MustCompile(""), db: name, keep: t.TempDir(), writers: 6, workers: 3})
-			t.Log(out.String())
-			if errors.Is(err, sqltest.ErrNotInstalled) && os.Getenv("CI") != "true" {
-				t.Skip("optional: ", err)
-			}
-			require.NoError(t, err)
+	requireChaos(t)
+	allEpisodes := regexp.MustCompile("")
+	for _, db := range []string{"sqlite", "postgres", "mariadb"} {
+		t.Run(db, func(t *testing.T) {
+			_, err := runChaos(t, options{duration: 5 * time.Second, episodes: allEpisodes, db: db})
+			assert.NoError(t, err)
 		})
 	}
 }
 
-// The chaos must find a planted bug.
-func TestChaosFindsBug(t *testing.T) {
-	long(t)
-	var out strings.Builder
-	err := chaos(t.Context(), &out, options{
-		duration: 5 * time.Second, db: "sqlite", plant: plantAnyVersion, keep: t.TempDir(), writers: 6, workers: 3,
-	})
-	found := regexp.MustCompile(`VIOLATION: (lost|different|left over): row`).MatchString(out.String())
-	if !errors.Is(err, errViolated) || !found {
-		t.Fatalf("workers that remove marks of any version passed: %v\n%s", err, out.String())
-	}
+// The planted bug makes workers clear a dirty mark regardless of its version.
+func TestChaosDetectsPlantedBug(t *testing.T) {
+	requireChaos(t)
+
+	output, err := runChaos(t, options{duration: 5 * time.Second, db: "sqlite", plant: plantAnyVersion})
+
+	assert.ErrorIs(t, err, errViolated)
+	want := regexp.MustCompile(`VIOLATION: (lost|different|left over): row`)
+	assert.True(t, want.MatchString(output), "the output must match", want)
 }
 
-// Counters and queues on each database and each kind of Redis, and with planted bugs.
+// TestChaosOfTake consumes counters and queues with each database and Redis topology, and with planted bugs.
 func TestChaosOfTake(t *testing.T) {
-	long(t)
-	for _, c := range []struct {
+	requireChaos(t)
+	const noViolations = "\n0 violations"
+	for _, tt := range []struct {
 		db          string
 		take        topology
 		plant, want string
 	}{
-		{"postgres", sentinel, "", "\n0 violations"}, {"mariadb", cluster, "", "\n0 violations"}, {"sqlite", oneServer, "", "\n0 violations"},
-		{"mysql", oneServer, "", "\n0 violations"},
-		{"sqlite", oneServer, plantSkipOne, "VIOLATION: (lost|order)"}, {"sqlite", oneServer, plantRepeatOne, "VIOLATION: (doubled|order)"},
+		{db: "postgres", take: sentinel, want: noViolations},
+		{db: "mariadb", take: cluster, want: noViolations},
+		{db: "sqlite", take: oneServer, want: noViolations},
+		{db: "mysql", take: oneServer, want: noViolations},
+		{db: "sqlite", take: oneServer, plant: plantSkipOne, want: "VIOLATION: (lost|order)"},
+		{db: "sqlite", take: oneServer, plant: plantRepeatOne, want: "VIOLATION: (doubled|order)"},
 	} {
-		t.Run(string(c.take)+" "+cmp.Or(c.plant, c.db), func(t *testing.T) {
-			o := options{duration: 30 * time.Second, minFaults: 10, minTransactions: 10_000, db: c.db, take: c.take, plant: c.plant, keep: t.TempDir(), writers: 6, workers: 3}
-			if c.take == oneServer {
-				o.duration = time.Second
+		t.Run(string(tt.take)+" "+cmp.Or(tt.plant, tt.db), func(t *testing.T) {
+			opts := options{
+				db: tt.db, take: tt.take, plant: tt.plant,
+				duration: 30 * time.Second, minFaults: 10, minTransactions: 10_000,
 			}
-			var out strings.Builder
-			err := chaos(t.Context(), &out, o)
-			t.Log(out.String())
-			if errors.Is(err, sqltest.ErrNotInstalled) && os.Getenv("CI") != "true" {
-				t.Skip("optional: ", err)
+			if tt.take == oneServer {
+				opts.duration = time.Second
 			}
-			if !regexp.MustCompile(c.want).MatchString(out.String()) {
-				t.Fatalf("got the error %v, and want %q in the output", err, c.want)
-			}
+
+			output, err := runChaos(t, opts)
+
+			assert.True(t, regexp.MustCompile(tt.want).MatchString(output), "the output must match", tt.want, err)
 		})
 	}
 }
 
-// Each fault once, with writers that mark nothing.
+// TestChaosOfFollow injects each fault once, with writers that don't mark their keys as dirty.
 func TestChaosOfFollow(t *testing.T) {
-	long(t)
+	requireChaos(t)
 	for _, follow := range []topology{oneServer, cluster} {
 		t.Run(string(follow), func(t *testing.T) {
-			var out strings.Builder
-			err := chaos(t.Context(), &out, options{db: "sqlite", follow: follow, keep: t.TempDir(), writers: 6, workers: 3})
-			t.Log(out.String())
-			require.NoError(t, err)
+			_, err := runChaos(t, options{db: "sqlite", follow: follow})
+			assert.NoError(t, err)
 		})
 	}
 }
 
-func TestChaosRefuses(t *testing.T) {
-	for name, o := range map[string]options{
+func TestInvalidOptionsAreRejected(t *testing.T) {
+	for name, opts := range map[string]options{
 		"unknown database": {db: "oracle", writers: 2, workers: 2},
 		"unknown bug":      {plant: "none", writers: 2, workers: 2},
 		"one worker":       {db: "sqlite", writers: 2, workers: 1},
 		"two jobs":         {db: "sqlite", take: oneServer, follow: oneServer, writers: 2, workers: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o.keep = t.TempDir()
-			require.Error(t, chaos(t.Context(), &strings.Builder{}, o), "no error")
+			opts.keep = t.TempDir()
+			assert.Error(t, chaos(t.Context(), io.Discard, opts))
 		})
 	}
 }

@@ -8,10 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lockkeeper/lockkeeper/internal/test/assert"
-	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"go.yaml.in/yaml/v4"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
 // validate checks a config file against the schema for its kind. Compiling also checks the schema itself.
@@ -19,6 +20,7 @@ func validate(t *testing.T, text string) error {
 	t.Helper()
 	var document map[string]any
 	require.NoError(t, yaml.Unmarshal([]byte(text), &document), text)
+
 	kind := "flush"
 	if document["schedule"] != nil {
 		kind = "schedule"
@@ -47,22 +49,19 @@ func TestExamplesAreValid(t *testing.T) {
 	} {
 		files, err := fs.Glob(repo, glob)
 		require.NoError(t, err)
-		found := false
+
+		examples := 0
 		for _, file := range files {
 			data, err := fs.ReadFile(repo, file)
 			require.NoError(t, err)
 			for _, match := range example.FindAllStringSubmatch(string(data), -1) {
-				found = true
+				examples++
 				t.Run(path.Base(file), func(t *testing.T) {
-					if err := validate(t, complete(match[1])); err != nil {
-						t.Errorf("%s: %v in:\n%s", file, err, match[1])
-					}
+					assert.NoError(t, validate(t, complete(match[1])), file, match[1])
 				})
 			}
 		}
-		if !found {
-			t.Errorf("found no examples in %s", glob)
-		}
+		assert.Greater(t, examples, 0, "examples in "+glob)
 	}
 }
 
@@ -81,33 +80,35 @@ func complete(text string) string {
 }
 
 func TestMistakesAreRejected(t *testing.T) {
-	flush := complete("- {keys: k, table: t, absent: null, each: {value: json}, scan: {every: 1m30s, deletes: 5%}, key: {id: int64}, columns: {n: {type: 'decimal(9,2)', merge: max}}}")
+	flush := complete("- {keys: k, table: t, absent: null, each: {value: json}, scan: {every: 1m30s, deletes: 5%}, " +
+		"key: {id: int64}, columns: {n: {type: 'decimal(9,2)', merge: max}}}")
 	schedule := complete("- {name: report, every: 1h, run: [sleep, 1], catch_up: 2h, retries: 1, retry_pause: 1s}")
-	for name, tt := range map[string]struct{ valid, old, mistake string }{
-		"unknown flush setting":    {flush, "mappings:", "intervall: 1s\nmappings:"},
-		"unknown mapping setting":  {flush, "columns:", "colums:"},
-		"unknown each setting":     {flush, "value:", "values:"},
-		"unknown scan setting":     {flush, "deletes:", "delete:"},
-		"unknown column setting":   {flush, "merge:", "merges:"},
-		"unknown type":             {flush, "int64", "integer"},
-		"merge in a key column":    {flush, "int64", "{type: int64, merge: max}"},
-		"key without a type":       {flush, "{id: int64}", "id"},
-		"no table or SQL":          {flush, "table: t,", ""},
-		"duration without a unit":  {flush, "1m30s", "90"},
-		"no percent sign":          {flush, "5%", "'5'"},
-		"unknown schedule setting": {schedule, "jobs:", "zone: UTC\njobs:"},
-		"unknown job setting":      {schedule, "catch_up:", "catchup:"},
-		"duration in days":         {schedule, "1h", "1d"},
-		"both cron and every":      {schedule, "every:", "cron: '@daily', every:"},
-		"no command":               {schedule, "run: [sleep, 1],", ""},
-		"shell line in run":        {schedule, "[sleep, 1]", "sleep 1"},
-		"boolean catch_up":         {schedule, "2h", "true"},
-		"pause without retries":    {schedule, "retries: 1,", ""},
+	for _, tt := range []struct{ name, valid, old, mistake string }{
+		{name: "unknown flush setting", valid: flush, old: "mappings:", mistake: "intervall: 1s\nmappings:"},
+		{name: "unknown mapping setting", valid: flush, old: "columns:", mistake: "colums:"},
+		{name: "unknown each setting", valid: flush, old: "value:", mistake: "values:"},
+		{name: "unknown scan setting", valid: flush, old: "deletes:", mistake: "delete:"},
+		{name: "unknown column setting", valid: flush, old: "merge:", mistake: "merges:"},
+		{name: "unknown type", valid: flush, old: "int64", mistake: "integer"},
+		{name: "merge in a key column", valid: flush, old: "int64", mistake: "{type: int64, merge: max}"},
+		{name: "key without a type", valid: flush, old: "{id: int64}", mistake: "id"},
+		{name: "no table or SQL", valid: flush, old: "table: t,", mistake: ""},
+		{name: "duration without a unit", valid: flush, old: "1m30s", mistake: "90"},
+		{name: "no percent sign", valid: flush, old: "5%", mistake: "'5'"},
+		{name: "unknown schedule setting", valid: schedule, old: "jobs:", mistake: "zone: UTC\njobs:"},
+		{name: "unknown job setting", valid: schedule, old: "catch_up:", mistake: "catchup:"},
+		{name: "duration in days", valid: schedule, old: "1h", mistake: "1d"},
+		{name: "both cron and every", valid: schedule, old: "every:", mistake: "cron: '@daily', every:"},
+		{name: "no command", valid: schedule, old: "run: [sleep, 1],", mistake: ""},
+		{name: "shell line in run", valid: schedule, old: "[sleep, 1]", mistake: "sleep 1"},
+		{name: "boolean catch_up", valid: schedule, old: "2h", mistake: "true"},
+		{name: "pause without retries", valid: schedule, old: "retries: 1,", mistake: ""},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(tt.name, func(t *testing.T) {
 			require.NoError(t, validate(t, tt.valid), "without the mistake")
+
 			text := strings.Replace(tt.valid, tt.old, tt.mistake, 1)
-			assert.Error(t, validate(t, text), "got no error, want one for", text)
+			assert.Error(t, validate(t, text), text)
 		})
 	}
 }

@@ -12,41 +12,50 @@ import (
 	"github.com/lockkeeper/lockkeeper/lab/rig"
 )
 
-const root = "../.."
+const (
+	root        = "../.."
+	renewScript = "internal/lock/lockproto/lua/renew.lua"
+)
 
-// Each script needs a case, and each case needs an existing script and existing limits.
 func TestEveryScriptHasACase(t *testing.T) {
 	scripts, cases, err := load(root)
-	require.NoError(t, err)
+	require.NoError(t, err, "each script needs a case, and each case needs an existing script and limits")
+
+	// The check detects a mismatch in either direction.
 	scripts["flush/lua/forgotten.lua"] = script.New("return 1")
-	delete(scripts, "internal/lock/lockproto/lua/renew.lua")
+	delete(scripts, renewScript)
 	err = checkCases(scripts, cases)
-	for _, want := range []string{"flush/lua/forgotten.lua has no case", "internal/lock/lockproto/lua/renew.lua has a case, but is no script"} {
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("the check returned %v, want an error with %q", err, want)
-		}
-	}
-	l := limits{files: os.DirFS(root)}
-	n := l.of(sourceDir, "MaxScriptBytes")
-	assert.GreaterOrEqual(t, n, 1<<10)
-	assert.NoError(t, l.err)
-	l.of("flush", "noSuchLimit")
-	assert.Error(t, l.err, "an unknown limit was accepted")
+
+	assert.ErrorContains(t, err, "flush/lua/forgotten.lua has no case")
+	assert.ErrorContains(t, err, renewScript+" has a case, but is no script")
 }
 
-// In one run of all cases, each script returns the reply that its case wants.
-func TestCases(t *testing.T) {
+func TestLimitsAreReadFromSource(t *testing.T) {
+	reader := limits{files: os.DirFS(root)}
+
+	assert.GreaterOrEqual(t, reader.of(sourceDir, "MaxScriptBytes"), 1<<10)
+	assert.NoError(t, reader.err)
+
+	reader.of("flush", "noSuchLimit")
+	assert.Error(t, reader.err, "unknown limit")
+}
+
+func TestScriptsReturnExpectedReplies(t *testing.T) {
 	if !rig.Supported {
 		t.Skip("optional: the benchmark needs Linux")
 	}
-	if _, err := exec.LookPath("redis-server"); err != nil && os.Getenv("LOCKKEEPER_REDIS_SERVER") == "" && os.Getenv("CI") != "true" {
+	_, err := exec.LookPath("redis-server")
+	if err != nil && os.Getenv("LOCKKEEPER_REDIS_SERVER") == "" && os.Getenv("CI") != "true" {
 		t.Skip("optional: redis-server is not installed: run make deps")
 	}
 	only := ""
 	if testing.Short() {
 		only = "^internal/lock/lockproto/lua/re"
 	}
+
+	const runs = 1
 	var out strings.Builder
-	require.NoError(t, run(t.Context(), &out, root, only, 1))
-	assert.Contains(t, out.String(), "| internal/lock/lockproto/lua/renew.lua | 128 leases of one client | ", "no row of renew.lua in")
+	require.NoError(t, run(t.Context(), &out, root, only, runs))
+
+	assert.Contains(t, out.String(), "| "+renewScript+" | 128 leases of one client | ")
 }
