@@ -178,7 +178,7 @@ cross: ## check that the binary and the adapters compile for macOS and Windows
 demo: ## run lockkeeper demo: three workers flush Redis to SQLite, and one of them is killed
 	@go run ./cmd/lockkeeper demo
 
-screenshots: deps-all ## dist/screenshots/: pictures of the web page with the demo's data; docs/page.png is the one for the README
+screenshots: deps-all ## dist/screenshots/: screenshots of the dashboard with an example shop's data; docs/page.png is the one for the README
 	@mkdir -p dist/screenshots
 	@SCREENSHOTS=$(CURDIR)/dist/screenshots go test -C lab -count=1 -run '^TestScreenshots$$' ./browsertest
 	@cp dist/screenshots/overview.png docs/page.png

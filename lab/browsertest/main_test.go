@@ -16,11 +16,13 @@ import (
 func TestMain(m *testing.M) {
 	flag.Parse()
 	redistest.DefaultSignals()
+
 	dir, err := os.MkdirTemp("", "browsertest")
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer func() { _ = os.RemoveAll(dir) }() // the system cleans up what is left
+	defer func() { _ = os.RemoveAll(dir) }() // best effort
+
 	if !testing.Short() && os.Getenv(binarytest.BinaryPath) == "" {
 		if err := buildBinary(filepath.Join(dir, "lockkeeper")); err != nil {
 			log.Panic(err)
@@ -29,7 +31,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// buildBinary builds lockkeeper with the flags of make build, and makes it the program of the tests.
+// buildBinary builds lockkeeper with the same flags as make build, and points binarytest to it.
 func buildBinary(path string) error {
 	cmd := exec.Command("go", "build", "-C", "../..", "-trimpath", "-buildvcs=false", "-o", path, "./cmd/lockkeeper")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")

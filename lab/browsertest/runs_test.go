@@ -13,48 +13,58 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// The page of a job shows the output of its run as text while it grows. "Stop" ends the run that the page showed, and
-// no later one. Earlier runs keep their output.
-func TestStopInBrowser(t *testing.T) {
-	tab := browse(t)
-	server := redistest.Start(t)
-	printed := binarytest.WriteFile(t, "printed", hostile+"\n")
-	file := binarytest.WriteFile(t, "nightly.yaml", "schedule: nightly\njobs:\n  - {name: report, every: 24h, retries: 3, shell: 'echo pid $$; exec tail -f "+printed+"'}\n")
-	binarytest.Start(t, nil, "schedule", "run", "-f", file, "--redis", server.URL())
-	redistest.WaitFor(t, "the schedule is there", func() bool {
-		return server.Do(t, "EXISTS", binarytest.JobState, "lockkeeper:schedule:{nightly}:members") == int64(2)
-	})
-	page := binarytest.Serve(t, server.URL(), "--users", binarytest.WriteFile(t, "users.txt", binarytest.UsersText), "--host", ownSite)
-	logs := func(text string) {
+// reportRunsKey is the run history of the job nightly/report.
+const reportRunsKey = "lockkeeper:schedule:{nightly/report}:runs"
+
+// A job's page streams the output of its run as plain text. "Stop" ends the run that the page showed, never a later
+// one. Earlier runs keep their output.
+func TestStopAffectsOnlyTheConfirmedRun(t *testing.T) {
+	tab := openBrowser(t)
+	redis := redistest.Start(t)
+	outputPath := binarytest.WriteFile(t, "output", htmlOutput+"\n")
+	startNightly(t, redis, `schedule: nightly
+jobs:
+  - {name: report, every: 24h, retries: 3, shell: 'echo pid $$; exec tail -f `+outputPath+`'}
+`)
+	users := binarytest.WriteFile(t, "users.txt", binarytest.UsersText)
+	dashboard := binarytest.Serve(t, redis.URL(), "--users", users, "--host", ownSite)
+	const logText = `document.querySelector(".log").innerText`
+	waitForOutput := func(text string) {
 		t.Helper()
-		is(t, tab, "the output has "+text, fmt.Sprintf(`document.querySelector(".log").innerText.includes(%q) && !document.querySelector("img")`, text))
+		script := fmt.Sprintf(`%s.includes(%q) && !document.querySelector("img")`, logText, text)
+		waitUntil(t, tab, "the output contains "+text, script)
 	}
-	do(t, tab, chromedp.Navigate(address(page, ownSite, "/schedules/nightly/report")))
-	press(t, tab, "Run now")
-	logs(hostile)
-	first, err := chromedp.Run(tab, chromedp.Evaluate[string](`document.querySelector(".log").innerText.split("\n")[0]`))
-	require.NoError(t, err)
-	more, err := os.OpenFile(printed, os.O_APPEND|os.O_WRONLY, 0)
-	require.NoError(t, err)
-	defer func() { _ = more.Close() }()
-	fmt.Fprint(more, strings.Repeat("a line\n", 100)+"the last line\n")
-	logs("the last line")
 
-	press(t, tab, "Stop...")
-	sees(t, tab, "Stop this run of report?")
-	run(t, "schedule", "stop", "nightly/report", "--redis", server.URL()).Assert(t, 0, "", "")
-	redistest.WaitFor(t, "the first run has ended", func() bool { return server.Do(t, "LLEN", "lockkeeper:schedule:{nightly/report}:runs") == int64(1) })
-	run(t, "schedule", "trigger", "nightly/report", "--redis", server.URL()).Assert(t, 0, "", "")
-	redistest.WaitFor(t, "the second run has begun", func() bool {
-		return strings.Contains(run(t, "status", "--json", "--redis", server.URL()).Stdout, `"running"`)
+	perform(t, tab, chromedp.Navigate(operatorURL(dashboard, ownSite, "/schedules/nightly/report")))
+	pressButton(t, tab, "Run now")
+	waitForOutput(htmlOutput)
+	firstPID, err := chromedp.Run(tab, chromedp.Evaluate[string](logText+`.split("\n")[0]`))
+	require.NoError(t, err)
+
+	output, err := os.OpenFile(outputPath, os.O_APPEND|os.O_WRONLY, 0)
+	require.NoError(t, err)
+	defer func() { _ = output.Close() }()
+	fmt.Fprint(output, strings.Repeat("a line\n", 100)+"the last line\n")
+	waitForOutput("the last line")
+
+	// Another run replaces the first one while the confirmation page is open.
+	pressButton(t, tab, "Stop...")
+	waitForText(t, tab, "Stop this run of report?")
+	runBinary(t, "schedule", "stop", "nightly/report", "--redis", redis.URL()).Assert(t, 0, "", "")
+	redistest.WaitFor(t, "the first run ends", func() bool { return redis.Do(t, "LLEN", reportRunsKey) == int64(1) })
+	runBinary(t, "schedule", "trigger", "nightly/report", "--redis", redis.URL()).Assert(t, 0, "", "")
+	redistest.WaitFor(t, "the second run starts", func() bool {
+		return strings.Contains(runBinary(t, "status", "--json", "--redis", redis.URL()).Stdout, `"running"`)
 	})
-	press(t, tab, "Stop the run")
-	sees(t, tab, "is not in progress, so nothing was stopped")
+	pressButton(t, tab, "Stop the run")
+	waitForText(t, tab, "is not in progress, so nothing was stopped")
 
-	press(t, tab, "Stop...")
-	giveReason(t, tab, "it hangs")
-	press(t, tab, "Stop the run")
-	is(t, tab, "the history has two runs, and names ann", `document.querySelectorAll("#runs tbody").length === 2 && runs.innerText.includes("ann asked to stop it (it hangs)")`)
+	pressButton(t, tab, "Stop...")
+	typeReason(t, tab, "it hangs")
+	pressButton(t, tab, "Stop the run")
+	waitUntil(t, tab, "the history has two runs", `document.querySelectorAll("#runs tbody").length === 2`)
+	waitUntil(t, tab, "the history names the user", `runs.innerText.includes("ann asked to stop it (it hangs)")`)
+
 	click(t, tab, "#runs tbody:last-child a")
-	logs(first + "\n")
+	waitForOutput(firstPID + "\n")
 }
