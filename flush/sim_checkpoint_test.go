@@ -156,13 +156,16 @@ func (w *world) failOverToLaggingDatabase() {
 	}
 	w.backUpDatabase()
 	staged := w.chain()[1:]
+	commitsInBackup := len(w.events.committedBatches)
 	w.keepBusy()
 	if !w.cutDatabase() {
 		return
 	}
 	w.note("-", databaseLags, nil)
 	// This loss may add to an earlier one that no worker has seen yet. After an outage, it may also include old entries.
-	if k := w.takes; k != nil && (k.wasRestored || slices.ContainsFunc(staged, w.stagedLongAgo)) {
+	// A batch that a stalled worker has only just staged is old too, because it is stamped with a time from before the stall.
+	lostBatches := w.events.committedBatches[commitsInBackup:]
+	if k := w.takes; k != nil && (k.wasRestored || slices.ContainsFunc(slices.Concat(staged, lostBatches), w.stagedLongAgo)) {
 		k.mayHalt = true
 	}
 	w.rollBackDatabase(w.events.backup)

@@ -94,6 +94,8 @@ type simEvents struct {
 	newestPosition flushstate.RedisPosition // that a worker has got from Redis
 	formerPosition flushstate.RedisPosition // the same, when the present server became the primary
 
+	committedBatches []string // for each commit that advanced the job's position, the ID of the staged batch
+
 	file, oldFile []Mapping
 	wasEdited     bool
 	pausedAt      map[string]uint64 // the tables that an operator has paused, with world.fences at that time

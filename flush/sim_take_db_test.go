@@ -176,6 +176,9 @@ func (t *simTerm) writeItems(rows []Row, step *dialect.CheckpointStep) error {
 		w.checkItems(t.slot, rows, next.seen, step)
 		db.applyStep(step)
 		before := db.items.position
+		if db == w.db && next.position != before {
+			w.events.committedBatches = append(w.events.committedBatches, strings.Fields(next.position)[0])
+		}
 		if db.items, db.locked = next, nil; w.flaw == positionApart {
 			db.items.position = before
 		}
