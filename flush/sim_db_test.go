@@ -5,377 +5,251 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/dialect"
+	"github.com/lockkeeper/lockkeeper/flush/internal/guard"
 	"github.com/lockkeeper/lockkeeper/flush/internal/sink"
 	"github.com/lockkeeper/lockkeeper/internal/flushstate"
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A simDB is the database of a world. A transaction locks the row of the claim from its check of the
-// fence to its end.
+// This file simulates the database's claim and checkpoint. Each workload's tables and transactions are in
+// sim_mirror_db_test.go and sim_take_db_test.go.
+
+// A simDB is a simulated database. Commits replace rows and items instead of mutating them, so a shallow copy works
+// as a backup.
 type simDB struct {
-	epoch  int64
-	fence  uint64
-	owner  string
-	locked *request
-	rows   map[string]simRow // by key; for a stream by key and entry
-	broken map[string]bool   // tables that refuse every write
-	takes  bool              // accepts refusedValue too
-	items  itemTables
+	// The claim. A transaction locks its row from the fencing check until it ends.
+	epoch    int64
+	fence    uint64
+	owner    string
+	lockedBy *request
 
 	checkpoint dialect.Checkpoint
 	location   flushstate.Location
-	isAway     bool
+	rows       map[string]simRow // the mirror workload's tables, by Redis key or entryRowID
+	items      itemTables        // the take workload's tables
+
+	brokenTables map[string]bool // these reject every write
+	isLenient    bool            // it accepts the values and items that it otherwise rejects
+	isDown       bool
 }
 
-// A simRow is the row, or the rows, of a key.
-type simRow struct {
-	text   string
-	parent string // the key of the row that it refers to, or ""
-	kids   map[string]int64
+// databaseOf returns the database that a process is connected to. p may be nil.
+func (w *world) databaseOf(p *process) *simDB {
+	if p != nil && p.db != nil {
+		return p.db
+	}
+	return w.db
 }
 
-// A refusal is an error of the database.
-type refusal struct {
-	class Class
-	text  string
+func (db *simDB) isLocked() bool { return db.lockedBy != nil }
+
+func (db *simDB) fencedError() error {
+	return fmt.Errorf("%w: claimed by %s", sqlfence.ErrFenced, db.owner)
 }
 
-func (e *refusal) Error() string { return e.text }
+type simDBError struct {
+	class   Class
+	message string
+}
 
-// Mistakes that can be planted in the database, or in the order of its steps.
-const (
-	noFence           flaw = "no fence: a transaction does not look at the claim"
-	fenceBefore       flaw = "the fence is checked before the transaction, not in it"
-	replyBeforeCommit flaw = "a write says that it is done before it is committed"
+func (e *simDBError) Error() string { return e.message }
+
+var (
+	errNoSuchColumn    = &simDBError{BadSchema, "no such column"}
+	errCheckConstraint = &simDBError{BadRow, "check constraint violated"}
+	errForeignKey      = &simDBError{BadReference, "foreign key violated"}
 )
 
-// simSink is one worker's connection to the database.
+// missingTable is a table that doesn't exist.
+const missingTable = "typo"
+
+func (db *simDB) isBroken(table string) bool { return db.brokenTables[table] || table == missingTable }
+
+// validateStep applies the condition of dialect.DB.AdvanceCheckpoint. step may be nil.
+func (db *simDB) validateStep(step *dialect.CheckpointStep) error {
+	if step != nil && (db.checkpoint.Commit < step.Known || db.checkpoint.Commit >= step.Next.Commit) {
+		return dialect.ErrCheckpointMoved
+	}
+	return nil
+}
+
+func (db *simDB) applyStep(step *dialect.CheckpointStep) {
+	if step == nil {
+		return
+	}
+	db.checkpoint = dialect.Checkpoint{
+		Commit:   step.Next.Commit,
+		Position: cmp.Or(step.Next.Position, db.checkpoint.Position),
+		Proof:    cmp.Or(step.Next.Proof, db.checkpoint.Proof),
+		Server:   cmp.Or(step.Next.Server, db.checkpoint.Server),
+	}
+}
+
+// A simSink is a connection to the simulated database.
 type simSink struct {
 	world *world
-	slot  *slot
+	proc  *process // if nil, requests run immediately
 }
 
 var _ Sink = simSink{}
 
-func (s simSink) Check(context.Context) error {
-	return s.ask("ping", func(*simDB) error { return nil })
+// query runs f as a request to the database.
+func (s simSink) query(name string, f func(db *simDB) error) error {
+	w := s.world
+	if s.proc == nil {
+		return f(w.db)
+	}
+
+	r := s.proc.newRequest(name, func() error { return f(w.databaseOf(s.proc)) })
+	r.isSQL = true
+	if name == "move checkpoint" {
+		r.canArriveLate = true
+		r.blocked = func() bool { return !r.started() && w.databaseOf(s.proc).isLocked() }
+	}
+	return w.submit(r)
 }
 
-func (s simSink) Identity(context.Context) (string, error) { return "sim", nil }
-
-// forgetsClaim is what a worker knows without the claim in the database.
-const forgetsClaim flaw = "the database does not tell that the job was claimed before"
-
-func (s simSink) Current(context.Context, string) (row sqlfence.Row, err error) {
-	if s.world.flaw == forgetsClaim {
-		return sqlfence.Row{}, nil
-	}
-	if s.world.flaw == staleHold && s.slot != nil {
-		return sqlfence.Row{Epoch: s.slot.epoch}, nil
-	}
-	err = s.ask("current", func(db *simDB) error {
-		row.Epoch = db.epoch
+// read is like query, for a request that only a fault can fail.
+func (s simSink) read(name string, f func(db *simDB)) error {
+	return s.query(name, func(db *simDB) error {
+		f(db)
 		return nil
 	})
-	return row, err
 }
 
-func (s simSink) Class(err error) Class {
-	var refused *refusal
-	if errors.As(err, &refused) {
-		return refused.class
+func (simSink) Identity(context.Context) (string, error)                      { return "sim", nil }
+func (simSink) HasIdentity(context.Context) (bool, error)                     { return true, nil }
+func (simSink) CheckConnections() error                                       { return nil }
+func (simSink) FindMissingTables(context.Context, []string) ([]string, error) { return nil, nil }
+
+func (s simSink) Check(context.Context) error { return s.read("ping", func(*simDB) {}) }
+
+func (simSink) Class(err error) Class {
+	var dbErr *simDBError
+	if errors.As(err, &dbErr) {
+		return dbErr.class
 	}
 	return Transient
 }
 
-func (s simSink) Claim(_ context.Context, _ string, holder sqlfence.Holder) (Term, error) {
-	db, t := s.world.database(s.slot), &simTerm{slot: s.slot}
-	fence, owner := uint64(holder.Fence()), holder.Owner()
-	r := &request{slot: s.slot, what: "claim", isSQL: true, blocked: func() bool { return db.locked != nil }}
-	r.steps = []func() bool{
-		func() bool {
-			switch {
-			case fence < db.fence:
-				r.err = fmt.Errorf("%w: the claim of %s stands", sqlfence.ErrFenced, db.owner)
-			case fence > db.fence:
-				db.fence, db.owner = fence, owner
-				db.epoch++
-			}
-			t.epoch, t.slot.epoch = db.epoch, db.epoch
-			s.slot.world.note(s.slot.name, "claims", fmt.Sprint("epoch ", db.epoch, " error ", r.err))
-			return false
-		},
-		func() bool { return true },
+func (s simSink) checkpointStore() guard.Store {
+	if slices.Contains(bugsWithoutCheckpoint, s.world.bug) {
+		return nil
 	}
-	s.slot.world.submit(r)
-	if r.err != nil {
-		return nil, r.err
-	}
-	return t, nil
+	return s
 }
 
+func (s simSink) ReadCheckpoint(context.Context, string) (checkpoint dialect.Checkpoint, err error) {
+	err = s.read("checkpoint", func(db *simDB) { checkpoint = db.checkpoint })
+	return checkpoint, err
+}
+
+func (s simSink) AdvanceCheckpoint(_ context.Context, _ string, known int64, next dialect.Checkpoint) error {
+	return s.query("move checkpoint", func(db *simDB) error {
+		if db.isLocked() { // only a delayed request gets here, and it gives up
+			return errConnLost
+		}
+
+		step := &dialect.CheckpointStep{Known: known, Next: next}
+		if err := db.validateStep(step); err != nil {
+			return err
+		}
+		db.applyStep(step)
+		return nil
+	})
+}
+
+func (s simSink) ReadLocation(context.Context, flushstate.Location) (location flushstate.Location, err error) {
+	err = s.read("location", func(db *simDB) { location = db.location })
+	return location, err
+}
+
+func (s simSink) Current(context.Context, string) (claim sqlfence.Row, err error) {
+	if s.world.bug == forgetsClaim {
+		return sqlfence.Row{}, nil
+	}
+	if s.world.bug == staleWorkerHalts && s.proc != nil {
+		return sqlfence.Row{Epoch: s.proc.epoch}, nil
+	}
+
+	err = s.read("current", func(db *simDB) { claim.Epoch = db.epoch })
+	return claim, err
+}
+
+func (s simSink) Claim(_ context.Context, _ string, holder sqlfence.Holder) (Term, error) {
+	db := s.world.databaseOf(s.proc)
+	term := &simTerm{world: s.world, proc: s.proc}
+	fence, owner := uint64(holder.Fence()), holder.Owner()
+	r := &request{proc: s.proc, name: "claim", isSQL: true, blocked: db.isLocked}
+	r.steps = executeThenReply(func() {
+		switch {
+		case fence < db.fence:
+			r.err = db.fencedError()
+		case fence > db.fence:
+			db.fence, db.owner = fence, owner
+			db.epoch++
+		}
+		term.epoch, s.proc.epoch = db.epoch, db.epoch
+		s.world.log(s.proc.name, workerClaims, fmt.Sprint("epoch ", db.epoch, " error ", r.err))
+	})
+
+	if err := s.world.submit(r); err != nil {
+		return nil, err
+	}
+	return term, nil
+}
+
+// A simTerm writes to the database under one worker's claim.
 type simTerm struct {
-	slot  *slot
+	world *world
+	proc  *process
 	epoch int64
 }
 
 func (t *simTerm) Epoch() int64 { return t.epoch }
 
-func (t *simTerm) stands() bool { return t.slot.fence == t.slot.world.database(t.slot).fence }
+func (t *simTerm) db() *simDB { return t.world.databaseOf(t.proc) }
+
+func (t *simTerm) holdsClaim() bool { return t.proc.fence == t.db().fence }
 
 func (t *simTerm) RaiseEpoch(_ context.Context, seen int64) error {
-	db := t.slot.world.database(t.slot)
-	r := &request{slot: t.slot, what: "raise", isSQL: true, blocked: func() bool { return db.locked != nil }}
-	raised := int64(0)
-	r.steps = []func() bool{
-		func() bool {
-			if !t.stands() {
-				r.err = sqlfence.ErrFenced
-				return false
-			}
-			db.epoch = max(db.epoch, seen) + 1
-			raised, t.slot.epoch = db.epoch, db.epoch
-			return false
-		},
-		func() bool { return true },
-	}
-	t.slot.world.submit(r)
-	if r.err == nil {
-		t.epoch = raised
-	}
-	return r.err
-}
+	db := t.db()
+	var raised int64
+	r := &request{proc: t.proc, name: "raise", isSQL: true, blocked: db.isLocked}
+	r.steps = executeThenReply(func() {
+		if !t.holdsClaim() {
+			r.err = sqlfence.ErrFenced
+			return
+		}
+		raised = max(db.epoch, seen) + 1
+		db.epoch, t.proc.epoch = raised, raised
+	})
 
-// A change is a row to write in a transaction.
-type change struct {
-	row   Row
-	state int // of its key, when the worker read it
+	if err := t.world.submit(r); err != nil {
+		return err
+	}
+	t.epoch = raised
+	return nil
 }
 
 func (t *simTerm) Write(ctx context.Context, number int64, rows []Row) (err error) {
-	w, step := t.slot.world, sink.TxOptionsFrom(ctx).Step
-	var sent *dialect.CheckpointStep // a late commit must not see what the worker does to its step
+	step := sink.TxOptionsFrom(ctx).Step
+	var stepCopy *dialect.CheckpointStep // a delayed commit must not see the worker's later changes to step
 	if step != nil {
-		sent = &dialect.CheckpointStep{Known: step.Known, Next: step.Next}
+		stepCopy = &dialect.CheckpointStep{Known: step.Known, Next: step.Next}
 	}
-	if w.takes != nil {
-		err = t.writeItems(rows, sent)
+
+	if t.world.takes != nil {
+		err = t.writeItems(rows, stepCopy)
 	} else {
-		err = t.writeMirrors(number, rows, sent)
+		err = t.writeMirrors(number, rows, stepCopy)
 	}
 	if err == nil {
 		step.NoteCommitted()
-		w.countDrops(t.slot, rows)
+		t.world.checkDroppedValues(t.proc, rows)
 	}
 	return err
-}
-
-func (t *simTerm) writeMirrors(number int64, rows []Row, step *dialect.CheckpointStep) error {
-	w, db := t.slot.world, t.slot.world.database(t.slot)
-	changes := make([]change, len(rows))
-	for i := range rows {
-		changes[i] = change{rows[i], t.slot.reads[rows[i].origin.Mark.Key]}
-	}
-	r := &request{slot: t.slot, what: "write", isSQL: true, args: namesOf(rows)}
-	r.undo = func() {
-		if db.locked == r {
-			db.locked = nil
-		}
-	}
-	r.blocked = func() bool { return r.phase == 1 && db.locked != nil }
-	fencedBefore := !t.stands()
-	r.steps = []func() bool{
-		func() bool {
-			t.checkBatch(rows)
-			_, r.err = db.apply(t.epoch<<32|number, changes)
-			w.note(t.slot.name, "write, first step", fmt.Sprint(r.args, " error ", r.err))
-			if r.err != nil {
-				w.countRefusal(t.slot, rows, r.err)
-			}
-			return r.err != nil
-		},
-		func() bool {
-			r.err = t.checkClaim(fencedBefore, step)
-			if r.err == nil && w.flaw != noFence && w.flaw != fenceBefore {
-				db.locked = r
-			}
-			return r.err != nil
-		},
-		func() bool {
-			if w.flaw == replyBeforeCommit && w.rng.IntN(2) == 0 {
-				w.late = append(w.late, t.lateCommit(number, changes, step))
-				r.undo()
-				return true
-			}
-			t.commit(number, changes, step)
-			r.undo()
-			return false
-		},
-		func() bool { return true },
-	}
-	w.submit(r)
-	return r.err
-}
-
-// checkBatch checks the rows that a worker sends.
-func (t *simTerm) checkBatch(rows []Row) {
-	w, names := t.slot.world, namesOf(rows)
-	inOrder := slices.IsSortedFunc(rows, func(a, b Row) int {
-		return cmp.Or(cmp.Compare(a.origin.Route.Rank, b.origin.Route.Rank), cmp.Compare(a.Key[0].(int64), b.Key[0].(int64)))
-	})
-	if !inOrder {
-		w.fail("the rows of %s are in no order: %v", t.slot.name, names)
-	}
-	for i := range rows {
-		if !t.slot.paged[rows[i].origin.Mark.Key+" "+rows[i].origin.Mark.Version] {
-			w.fail("%s writes what it has read in a pause: %s", t.slot.name, names[i])
-		}
-	}
-}
-
-// checkClaim is the end of a transaction.
-func (t *simTerm) checkClaim(fencedBefore bool, step *dialect.CheckpointStep) error {
-	w, db := t.slot.world, t.slot.world.database(t.slot)
-	switch {
-	case w.flaw == noFence, w.flaw == fenceBefore && !fencedBefore:
-		return nil
-	case t.stands():
-		return db.checkStep(step)
-	}
-	w.note(t.slot.name, "write is fenced", nil)
-	return fmt.Errorf("%w: the claim of %s stands", sqlfence.ErrFenced, db.owner)
-}
-
-// lateCommit is the commit of a write that has already reported success.
-func (t *simTerm) lateCommit(number int64, changes []change, step *dialect.CheckpointStep) *request {
-	r := &request{slot: t.slot, what: "late commit"}
-	r.steps = []func() bool{func() bool {
-		if t.stands() && !t.slot.crashed {
-			t.commit(number, changes, step)
-		}
-		return true
-	}}
-	return r
-}
-
-func namesOf(rows []Row) []string {
-	names := make([]string, len(rows))
-	for i := range rows {
-		names[i] = rows[i].origin.ParkedName() + "@" + rows[i].origin.Mark.Version
-		if rows[i].Delete {
-			names[i] += " delete"
-		}
-	}
-	return names
-}
-
-// commit makes changes in the database, and checks them.
-func (t *simTerm) commit(number int64, changes []change, step *dialect.CheckpointStep) {
-	w := t.slot.world
-	for i := range changes {
-		w.checkWriter(t.slot, changes[i].row.Mapping.Table, true)
-	}
-	w.note(t.slot.name, "commits", number&0xff)
-	if !t.stands() && w.flaw != noFence && w.flaw != fenceBefore {
-		w.fail("%s has written after a newer claim", t.slot.name)
-	}
-	broken, takes := w.db.broken, w.db.takes
-	w.db.broken, w.db.takes = nil, true // a change of a table has to wait for the transaction
-	rows, err := w.db.apply(t.epoch<<32|number, changes)
-	w.db.broken, w.db.takes = broken, takes
-	if err != nil {
-		return // only with a planted mistake: another worker has written meanwhile
-	}
-	w.db.rows = rows
-	w.db.applyStep(step)
-	for i := range changes {
-		w.checkRow(&changes[i], step)
-	}
-}
-
-// apply returns the rows after some changes.
-func (db *simDB) apply(version int64, changes []change) (map[string]simRow, error) {
-	rows := maps.Clone(db.rows)
-	for i := range changes {
-		row := &changes[i].row
-		if err := db.checkTable(row.Mapping.Table); err != nil {
-			return nil, &TableError{row.origin.Route.Name, errors.Unwrap(err)}
-		}
-		if err := db.applyRow(rows, row, version); err != nil {
-			return nil, &TableError{row.origin.Route.Name, err}
-		}
-	}
-	return rows, nil
-}
-
-func (db *simDB) checkTable(table string) error {
-	if db.broken[table] || table == wrongTable {
-		return &TableError{table, &refusal{BadSchema, "no such column"}}
-	}
-	return nil
-}
-
-func (db *simDB) applyRow(rows map[string]simRow, row *Row, version int64) error {
-	key := row.origin.Mark.Key
-	switch {
-	case row.Delete:
-		for _, other := range rows {
-			if other.parent == key {
-				return &refusal{BadReference, "a row refers to it"}
-			}
-		}
-		delete(rows, key)
-		return nil
-	case row.origin.Entry != "":
-		key += "|" + row.origin.Entry
-	case row.Values == nil:
-		return db.applyKids(rows, row, version)
-	}
-	values := row.Values
-	if row.origin.Entry != "" {
-		values = row.Children[0][1:]
-	}
-	next := simRow{text: fmt.Sprint(values)}
-	if slices.Contains(values, any(int64(refusedValue))) && !db.takes {
-		return &refusal{BadRow, "a check refuses it"}
-	}
-	if parent := values[len(values)-1]; parent != nil && hasParent(row.Mapping.Table) {
-		next.parent = fmt.Sprintf("parent:%d", parent)
-		if _, there := rows[next.parent]; !there {
-			return &refusal{BadReference, "there is no " + next.parent}
-		}
-	}
-	rows[key] = next
-	return nil
-}
-
-// applyKids replaces the rows of a set: it deletes those that do not get the version.
-func (db *simDB) applyKids(rows map[string]simRow, row *Row, version int64) error {
-	kids := make(map[string]int64)
-	maps.Copy(kids, rows[row.origin.Mark.Key].kids)
-	for _, child := range row.Children {
-		if child[0] == any(int64(refusedValue)) && !db.takes {
-			return &refusal{BadRow, "a check refuses it"}
-		}
-		kids[fmt.Sprint(child[0])] = version
-	}
-	maps.DeleteFunc(kids, func(_ string, v int64) bool { return v != version })
-	rows[row.origin.Mark.Key] = simRow{text: textOfKids(kids), kids: kids}
-	return nil
-}
-
-func textOfKids(kids map[string]int64) string {
-	return strings.Join(slices.Sorted(maps.Keys(kids)), " ")
-}
-
-func (w *world) countRefusal(s *slot, rows []Row, err error) {
-	var refused *refusal
-	if errors.As(err, &refused) && refused.class == BadReference && len(rows) == 1 {
-		s.refusals[rows[0].origin.ParkedName()]++
-	}
 }

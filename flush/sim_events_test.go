@@ -18,7 +18,7 @@ import (
 //   - Deploy: Adding or removing take or merge: add, a second mapping for a table, an unrelated config change, a
 //     wrong key with no_row: drop, a renamed job, two jobs sharing Redis keys.
 //
-// A simulated operator can arrive at any time and act on the output of flush status. The test requires that:
+// A simulated operator can arrive at any time and act on the output of flush status. The invariants are:
 //
 //   - No row reverts to an older value or is double-counted until the operator accepts it. The exception is writes
 //     lost in an ordinary failover, which status must report.
@@ -30,117 +30,136 @@ import (
 // The simulated Redis is a single server. No run loses data in both Redis and the database, or combines FLUSHDB with
 // a clone or with a config change that reinterprets Redis keys.
 
-// The events, by their names in the trace.
+// The operational events, as they appear in the trace.
 const (
 	redisRestarts    = "Redis restarts"
-	powerCut         = "a power cut"
+	powerFailure     = "Redis loses power"
 	redisRestored    = "Redis is restored"
-	redisEmptied     = "Redis is emptied"
-	plannedFailover  = "a planned failover"
-	ordinaryFailover = "a failover"
-	staleFailover    = "a failover to a stale replica"
+	redisFlushed     = "FLUSHDB"
+	plannedFailover  = "Redis switches over"
+	ordinaryFailover = "Redis fails over"
+	staleFailover    = "Redis fails over to a stale replica"
 
-	databaseAway      = "the database is away"
-	databaseRestored  = "the database is restored"
-	databaseFailsOver = "the database fails over"
-	databaseLags      = "the database fails over, and lacks its last commits"
-	workerWithCopy    = "a worker starts with a copy"
-	jobMoves          = "the job moves to another database"
+	databaseOutage   = "database is down"
+	marksPileUp      = "database is down while marks pile up"
+	databaseRestored = "database is restored"
+	databaseFailover = "database fails over"
+	laggingFailover  = "database fails over to a lagging replica"
+	databaseMigrated = "database is migrated"
+	workerOnClone    = "worker connects to a clone"
 
-	unrelatedEdit = "an unrelated edit"
-	secondMapping = "a table gets a second mapping"
+	unrelatedEdit = "unrelated mapping is added or removed"
+	secondMapping = "table gets a second mapping"
 	takeAdded     = "take is added"
 	takeRemoved   = "take is removed"
 	addRemoved    = "merge: add is removed"
-	wrongKey      = "a wrong key drops values"
-	jobRenamed    = "the job is renamed"
-	secondJob     = "a second job starts"
-	marksPileUp   = "marks pile up while the database is away"
+	wrongKey      = "wrong primary key is deployed"
+	jobRenamed    = "job is renamed"
+	secondJob     = "second job starts"
 )
 
 var (
-	lossesOfRedis  = []string{powerCut, redisRestored, redisEmptied, ordinaryFailover, staleFailover}
-	eventsOfMirror = append([]string{
-		redisRestarts, plannedFailover, databaseAway, databaseRestored, databaseFailsOver, databaseLags, workerWithCopy, jobMoves, unrelatedEdit, secondMapping,
-	}, lossesOfRedis...)
-	eventsOfTake = append([]string{takeAdded, takeRemoved, addRemoved, wrongKey, jobRenamed, secondJob, marksPileUp}, eventsOfMirror...)
+	redisLossEvents = []string{powerFailure, redisRestored, redisFlushed, ordinaryFailover, staleFailover}
+
+	mirrorEvents = append([]string{
+		redisRestarts, plannedFailover, databaseOutage, databaseRestored, databaseFailover, laggingFailover,
+		workerOnClone, databaseMigrated, unrelatedEdit, secondMapping,
+	}, redisLossEvents...)
+
+	takeEvents = append([]string{
+		takeAdded, takeRemoved, addRemoved, wrongKey, jobRenamed, secondJob, marksPileUp,
+	}, mirrorEvents...)
 )
 
-// keptApart has the events that no schedule draws together with some others.
-var keptApart = map[string][]string{
-	// If both sides go back, neither may know what the other one has lost.
-	databaseRestored: lossesOfRedis,
-	databaseLags:     append([]string{jobMoves}, lossesOfRedis...), // after a move, it may be an old copy
-	// A server starts either from its append-only file or from its snapshot.
-	powerCut: {redisRestored},
-	// Only Redis has the meanings and the location of the database.
-	redisEmptied: {takeAdded, takeRemoved, addRemoved, secondMapping, workerWithCopy, jobMoves},
-	// The second job has no operator, and no backup.
-	jobRenamed: append([]string{databaseRestored, databaseLags, jobMoves}, lossesOfRedis...),
-	secondJob:  append([]string{databaseRestored, databaseLags, jobMoves}, lossesOfRedis...),
-	// The simulator has no subscription whose end would call for a scan.
-	marksPileUp: lossesOfRedis,
+// incompatibleEvents lists the events that never occur in the same run.
+var incompatibleEvents = map[string][]string{
+	// If both servers are rolled back, neither may have evidence of the other's loss.
+	databaseRestored: redisLossEvents,
+	// Also, after a migration, a lagging replica could be an old clone.
+	laggingFailover: append([]string{databaseMigrated}, redisLossEvents...),
+	// Redis starts from either its append-only file or its snapshot.
+	powerFailure: {redisRestored},
+	// Only Redis records how the keys were interpreted, and where the database is.
+	redisFlushed: {takeAdded, takeRemoved, addRemoved, secondMapping, workerOnClone, databaseMigrated},
+	// The second job has no operator and no backup.
+	jobRenamed: append([]string{databaseRestored, laggingFailover, databaseMigrated}, redisLossEvents...),
+	secondJob:  append([]string{databaseRestored, laggingFailover, databaseMigrated}, redisLossEvents...),
+	// Real change capture scans when its subscription breaks, but the simulation has no subscription.
+	marksPileUp: redisLossEvents,
 }
 
-// simEvents is what a world knows about its events.
-type simEvents struct {
-	kinds []string // that the schedule draws; nil if it has only faults
+// eventState tracks a run's backups, losses and deploys.
+type eventState struct {
+	kinds []string // the events that can occur; nil if the run has only faults
 
-	snapshot       *redisCopy
-	backup         *dbBackup
-	servers        int // of databases, so far
-	losses         []*redisLoss
-	written        []writtenValue
-	newestPosition flushstate.RedisPosition // that a worker has got from Redis
-	formerPosition flushstate.RedisPosition // the same, when the present server became the primary
+	snapshot         *redisCopy
+	losses           []*redisLoss
+	committedValues  []committedValue
+	newestPosition   flushstate.RedisPosition // the newest that a worker has received from Redis
+	positionAtSwitch flushstate.RedisPosition // newestPosition when the current primary took over
 
+	backup           *dbBackup
+	databaseServers  int      // how many have been created
 	committedBatches []string // for each commit that advanced the job's position, the ID of the staged batch
 
-	file, oldFile []Mapping
-	wasEdited     bool
-	pausedAt      map[string]uint64 // the tables that an operator has paused, with world.fences at that time
-	copyWorker    *slot
-	otherJob      *slot
-	otherAdmin    *Engine
-	isRenamed     bool // only the other job runs
+	config, previousConfig []Mapping
+	wasEdited              bool
+	pausedAtFence          map[string]uint64 // by table: world.lastFence when the operator paused it
+	cloneWorker            *process
+	otherJob               *process
+	otherAdmin             *Engine
+	isRenamed              bool // only the other job is running
 
-	mayHalt  bool // Redis has lost more than an ordinary failover does, and no operator has accepted that
-	mayPause bool // a file or a job has given keys another meaning
+	mayHalt  bool // Redis has lost more than an ordinary failover would, and the operator hasn't accepted that
+	mayPause bool // a config change or another job has reinterpreted the keys
 }
 
-func (e *simEvents) has(kind string) bool { return slices.Contains(e.kinds, kind) }
+func (e *eventState) enabled() bool { return e.kinds != nil }
 
-// chooseEvents returns a few kinds of events, so that each one comes often enough to meet the others.
-func chooseEvents(rng *rand.Rand, all []string) (kinds []string) {
+func (e *eventState) has(kind string) bool { return slices.Contains(e.kinds, kind) }
+
+// drawEventKinds picks only a few compatible events, so that each occurs often enough to interact with the others.
+func drawEventKinds(rng *rand.Rand, all []string) (kinds []string) {
 	for _, i := range rng.Perm(len(all))[:1+rng.IntN(5)] {
-		isApart := func(other string) bool {
-			return slices.Contains(keptApart[all[i]], other) || slices.Contains(keptApart[other], all[i])
+		kind := all[i]
+		conflicts := func(other string) bool {
+			return slices.Contains(incompatibleEvents[kind], other) || slices.Contains(incompatibleEvents[other], kind)
 		}
-		if !slices.ContainsFunc(kinds, isApart) {
-			kinds = append(kinds, all[i])
+		if !slices.ContainsFunc(kinds, conflicts) {
+			kinds = append(kinds, kind)
 		}
 	}
 	return kinds
 }
 
-// newEventWorld is newWorld for mirrors, for mappings that take, or for both, with events.
-func newEventWorld(seed uint64, f flaw) *world {
+// newEventWorld adds random events to the mirror workload for even seeds, and to the take workload for odd ones.
+func newEventWorld(seed uint64, bug injectedBug) *world {
 	rng := rand.New(rand.NewPCG(seed, 4))
 	if seed%2 == 0 {
-		return newWorld(seed, f).withEvents(chooseEvents(rng, eventsOfMirror)...)
+		return newMirrorWorld(seed, bug).withEvents(drawEventKinds(rng, mirrorEvents))
 	}
-	all := takeMappings()
-	mappings := [][]Mapping{all, all[:3], all[:2], {all[0], all[3]}, {all[1], all[3]}, all[2:]}[rng.IntN(6)]
-	return newTakeWorldOf(seed, f, mappings).withEvents(chooseEvents(rng, eventsOfTake)...)
+
+	views, hits, queue, seen := takeMappings()
+	jobs := [][]Mapping{
+		{views, hits, queue, seen}, {views, hits, queue}, {views, hits}, {views, seen}, {hits, seen}, {queue, seen},
+	}
+	return newTakeWorldWith(seed, bug, oneOf(rng, jobs...)).withEvents(drawEventKinds(rng, takeEvents))
 }
 
-// withEvents lets a world draw these events, in place of its own restores and edits.
-func (w *world) withEvents(kinds ...string) *world {
-	w.events.kinds, w.events.file = kinds, w.admin.cfg.Mappings
-	w.edits, w.empties, w.lossy = false, false, false
+// with enables the given events in every run.
+func (f worldFactory) with(events ...string) worldFactory {
+	return func(seed uint64, bug injectedBug) *world { return f(seed, bug).withEvents(events) }
+}
+
+// withEvents enables events, which replace the workload's own restores and config edits.
+func (w *world) withEvents(kinds []string) *world {
+	w.events.kinds = kinds
+	w.events.config = w.admin.cfg.Mappings
+	w.profile.edits, w.profile.flushes, w.profile.lossy = false, false, false
 	if w.takes != nil {
 		w.takes.mayRestore = false
 	}
+
 	w.replica = nil
 	if w.events.has(ordinaryFailover) {
 		w.replica = w.copyRedis()
@@ -148,43 +167,45 @@ func (w *world) withEvents(kinds ...string) *world {
 	return w
 }
 
-// beginEvents waits until the job has run once, and makes the first backups.
+// beginEvents waits for a worker to become active, and makes the first backups.
 func (w *world) beginEvents() {
-	if w.events.kinds == nil {
+	if !w.events.enabled() {
 		return
 	}
-	for !slices.ContainsFunc(w.slots, func(s *slot) bool { return s.isActive }) && w.failure == "" {
-		w.goOn()
+	for !slices.ContainsFunc(w.workers, func(p *process) bool { return p.isActive }) && !w.failed() {
+		w.advance()
 	}
+
 	w.events.snapshot = w.copyRedis()
 	w.replicate()
 	w.backUpDatabase()
 }
 
-// drawEvent sometimes lets an event happen, or prepares or ends one.
-func (w *world) drawEvent() {
-	if w.events.kinds == nil {
+// maybeRunEvent occasionally runs an event, prepares for one, or recovers from one.
+func (w *world) maybeRunEvent() {
+	if !w.events.enabled() {
 		return
 	}
-	switch n := w.rng.IntN(300); {
-	case n < 6:
-		w.runEvent(w.events.kinds[w.rng.IntN(len(w.events.kinds))])
-	case n == 6:
+
+	switch roll := w.rng.IntN(300); {
+	case roll < 6:
+		w.runEvent(oneOf(w.rng, w.events.kinds...))
+	case roll == 6:
 		w.events.snapshot = w.copyRedis()
-	case n == 7:
+	case roll == 7:
 		w.backUpDatabase()
-	case n < 11:
+	case roll < 11:
 		w.replicate()
-	case n < 13:
-		w.followStatus()
-	case n < 15:
+	case roll < 13:
+		w.recoverFromHalt()
+	case roll < 15:
 		w.runFor(job.CheckInterval / 2)
-	case n < 19 && w.events.has(staleFailover):
+	case roll < 19 && w.events.has(staleFailover):
 		w.runFor(tick)
-		w.note("-", "minutes pass", nil)
+		w.log(noActor, "minutes pass", nil)
 		w.now += 4 * flushstate.FailoverLoss.Microseconds()
-	case n < 30:
-		w.db.isAway = false
+	case roll < 30:
+		w.db.isDown = false
 	}
 }
 
@@ -192,112 +213,88 @@ func (w *world) runEvent(kind string) {
 	switch kind {
 	case redisRestarts:
 		w.restartRedis()
-	case powerCut:
+	case powerFailure:
 		w.restartFromAOF()
-	case databaseLags:
-		w.failOverToLaggingDatabase()
 	case redisRestored:
 		w.restartFromSnapshot()
-	case redisEmptied:
+	case redisFlushed:
 		w.flushRedis()
 	case plannedFailover:
-		w.failOverAsPlanned()
+		w.switchOverRedis()
 	case ordinaryFailover:
-		w.failOver()
+		w.failOverRedis()
 	case staleFailover:
-		w.failOverToStale()
-	case workerWithCopy:
-		w.startWithCopy(w.copyDatabase())
-	case jobMoves:
-		w.moveDatabase()
+		w.failOverToStaleReplica()
+
+	case databaseOutage:
+		w.startOutage(kind)
+	case marksPileUp:
+		w.pileUpMarks()
+	case databaseRestored:
+		if w.disconnectDatabase() {
+			w.restoreDatabase()
+		}
+	case databaseFailover:
+		if w.disconnectDatabase() {
+			w.failOverDatabase()
+		}
+	case laggingFailover:
+		w.failOverToLaggingDatabase()
+	case databaseMigrated:
+		w.migrateDatabase()
+	case workerOnClone:
+		w.startWorkerOnClone(w.cloneDatabase())
+
 	case unrelatedEdit:
-		w.editElsewhere()
+		w.toggleUnrelatedMapping()
 	case secondMapping:
 		w.addSecondMapping()
 	case takeAdded, takeRemoved, addRemoved:
-		w.changeMeaning(kind)
+		w.reinterpretKeys(kind)
 	case wrongKey:
-		w.mistakeKey()
+		w.deployWrongKey()
 	case jobRenamed:
 		w.renameJob()
 	case secondJob:
-		w.note("-", secondJob, nil)
+		w.log(noActor, secondJob, nil)
 		w.startOtherJob()
-	default:
-		w.disturbDatabase(kind)
 	}
 }
 
-func (w *world) disturbDatabase(kind string) {
-	switch {
-	case kind == databaseAway:
-		w.note("-", kind, nil)
-		w.db.isAway = true
-		w.cutDatabase()
-	case kind == marksPileUp:
-		w.pileUpMarks()
-	case !w.cutDatabase():
-	case kind == databaseRestored:
-		w.restoreDatabase()
-	case kind == databaseFailsOver:
-		w.failOverDatabase()
-	}
-}
-
-// pileUpMarks lets the application count and mark ever new keys while the database is away.
+// pileUpMarks has the application increment and mark many new counters during a database outage.
 func (w *world) pileUpMarks() {
-	m := w.takes.mappingOf("hits")
-	if m == nil {
+	hits := w.takes.mappingOf("hits")
+	if hits == nil {
 		return
 	}
-	w.note("-", marksPileUp, nil)
-	w.db.isAway = true
-	w.cutDatabase()
-	for id := range int64(24) {
-		w.increment(m, account{"hits", 100 + id}, 1)
+
+	const firstID, counters = 100, 24
+	w.startOutage(marksPileUp)
+	for i := range int64(counters) {
+		w.increment(hits, account{"hits", firstID + i}, 1)
 		w.runFor(2 * time.Second)
 	}
-	w.db.isAway = false
+	w.db.isDown = false
 }
 
-// runFor lets the workers go on without faults for some time.
-func (w *world) runFor(d time.Duration) {
-	end := time.Now().Add(d)
-	for steps := 0; w.failure == ""; steps++ {
-		switch ready := w.ready(); {
-		case steps > 50_000:
-			w.fail("%s: the workers never rest", hangs)
-		case len(ready) > 0:
-			w.step(ready[w.rng.IntN(len(ready))])
-		case len(w.late) > 0 && w.finished:
-			w.runLate()
-		case !time.Now().Before(end):
-			return
-		default:
-			if !w.led() {
-				w.electAnother()
-			}
-			w.sleep(min(d, 9*tick))
-		}
-	}
-}
-
-// endEvents gives the workers the time to notice what has happened, and does what the status then asks for.
+// endEvents gives the workers time to detect what has happened, and then follows the advice of status.
 func (w *world) endEvents() {
-	if w.events.kinds == nil {
+	if !w.events.enabled() {
 		return
 	}
-	if w.events.has(marksPileUp) { // earlier, the scan of the next term mostly finds a forgotten key
+	if w.events.has(marksPileUp) { // earlier in the run, the next term's scan would usually hide a lost mark
 		w.runFor(tick)
 		w.pileUpMarks()
 	}
-	w.db.isAway = false
-	w.runFor(job.CheckInterval + tick)
-	w.undoEdits()
-	w.judgeJobs()
-	w.runFor(job.CheckInterval + tick)
-	if w.followStatus() {
-		w.runFor(job.CheckInterval + tick)
+
+	const detectionTime = job.CheckInterval + tick
+	w.db.isDown = false
+	w.runFor(detectionTime)
+	w.revertConfig()
+	w.endOtherJob()
+	w.runFor(detectionTime)
+	if w.recoverFromHalt() {
+		w.runFor(detectionTime)
 	}
-	w.events.pausedAt = nil
+	w.events.pausedAtFence = nil
 }

@@ -21,209 +21,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// A simulation is one job with a producer and several workers. Dice stop the workers at any step of a
-// pass for any time, let them go on after they were superseded, and lose requests and replies. All of
-// it is the product's code, on a real database. Each value is larger than all before, so a row that
-// goes back shows.
-type simulation struct {
-	*flushtest.Env
-	turn     sync.Mutex // of the dice: a pass reads the next batch while it writes one
-	dice     *rand.Rand
-	sessions []*flush.Session
-	value    int
-	refused  int
-
-	looking  sync.Mutex
-	seen     map[string]int // by id: the largest value that a row has had
-	wentBack int
-
-	plantAck  bool                            // planted mistake: acknowledge without comparing versions
-	plantSink func(*flushtest.Env) flush.Sink // planted mistake: another sink
-	theSink   flush.Sink
-}
-
-// simKeys is how many keys there are. There are few, so that workers meet at the same key, but enough
-// that the next change does not repair every loss.
-const simKeys = 15
-
-var errFault = errors.New("fault by the dice")
-
-func (s *simulation) run(steps int) {
-	s.theSink = s.Sink
-	if s.plantSink != nil {
-		s.theSink = s.plantSink(s.Env)
-	}
-	s.theSink = tappedSink{s.theSink, s}
-	s.beginUndisturbed()
-	for range steps {
-		switch n := s.dice.IntN(100); {
-		case n < 40:
-			s.produce()
-		case n < 45:
-			s.beginUndisturbed()
-		case n < 85:
-			s.passOne(s.sessions[len(s.sessions)-1])
-		default: // mostly a worker that was superseded
-			s.passOne(s.sessions[s.dice.IntN(len(s.sessions))])
-		}
-	}
-	for _, session := range s.sessions[max(0, len(s.sessions)-5):] { // superseded workers finish late
-		s.passOne(session)
-	}
-}
-
-func (s *simulation) produce() {
-	key := fmt.Sprintf("player:%d", s.dice.IntN(simKeys))
-	if s.dice.IntN(4) == 0 {
-		s.DeleteMarked(key)
-		return
-	}
-	s.value++
-	s.SetMarked(key, "points", strconv.Itoa(s.value))
-}
-
-func (s *simulation) begin() {
-	tap := flushtest.NewHookConn(s.Env)
-	tap.Before = s.before
-	tap.After = s.after
-	e, err := flush.New(tap, s.theSink, flush.Config{Job: flushtest.JobName, Mappings: s.Config.Mappings, Batch: 1 + s.dice.IntN(4)})
-	require.NoError(s.T, err)
-	s.sessions = append(s.sessions, s.Env.Begin(e))
-}
-
-// beginUndisturbed begins a term without faults.
-func (s *simulation) beginUndisturbed() {
-	s.turn.Lock()
-	defer s.turn.Unlock()
-	s.begin()
-}
-
-func (s *simulation) passOne(session *flush.Session) {
-	_, err := session.Pass(s.T.Context())
-	switch {
-	case errors.Is(err, sqlfence.ErrFenced):
-		s.refused++
-	case err != nil && strings.Contains(err.Error(), "SQLSTATE 55P03"): // on a busy machine, another term has kept a row for too long
-	case err != nil && !errors.Is(err, errFault):
-		s.T.Errorf("pass: %v", err)
-	}
-}
-
-// look notes the values of the rows, and counts the rows that have gone back.
-func (s *simulation) look() {
-	s.looking.Lock()
-	defer s.looking.Unlock()
-	rows, err := s.DB.QueryContext(s.T.Context(), "SELECT id, score FROM player")
-	require.NoError(s.T, err)
-	defer func() { _ = rows.Close() }()
-	for rows.Next() {
-		var id string
-		var score int
-		require.NoError(s.T, rows.Scan(&id, &score))
-		if score < s.seen[id] {
-			s.wentBack++
-		}
-		s.seen[id] = max(s.seen[id], score)
-	}
-}
-
-// before runs before a step of a worker. It lets the others go on, or fails.
-func (s *simulation) before(now flushtest.Step, args []string) error {
-	err := s.fault(s.others)
-	if now == flushtest.StepAck && s.plantAck {
-		for i := 3; i < len(args); i += 3 {
-			args[i+1], _ = s.Do("HGET", s.Keys().Versions, args[i]).(string)
-		}
-	}
-	return err
-}
-
-func (s *simulation) after(flushtest.Step) error { return s.fault(func() {}) }
-
-// fault calls first, and then sometimes fails. It does nothing if another call is still
-// running.
-func (s *simulation) fault(first func()) error {
-	if !s.turn.TryLock() {
-		return nil
-	}
-	defer s.turn.Unlock()
-	first()
-	if s.dice.IntN(25) == 0 {
-		return errFault
-	}
-	return nil
-}
-
-// others lets the producer and other workers go on while a worker stands between two steps.
-func (s *simulation) others() {
-	for s.dice.IntN(2) == 0 {
-		s.produce()
-	}
-	if s.dice.IntN(12) == 0 {
-		s.begin()
-		s.passOne(s.sessions[len(s.sessions)-1])
-	}
-}
-
-// diverged flushes everything without faults, and returns how many keys and rows
-// differ.
-func (s *simulation) diverged() (n int) {
-	s.RunPass()
-	s.AssertDirtyAndParked(0, 0)
-	for i := range simKeys {
-		inRedis, err := s.Redis.HGet(s.T.Context(), fmt.Sprintf("player:%d", i), "points").Result()
-		if err != nil && !errors.Is(err, redis.Nil) {
-			s.T.Fatal(err)
-		}
-		if flushtest.QueryText(s.T, s.DB, fmt.Sprintf("SELECT score FROM player WHERE id = %d", i)) != inRedis {
-			n++
-		}
-	}
-	return n
-}
-
-// simulate runs many simulations, and counts those that went wrong. With a planted mistake it stops at
-// the first of these.
-func simulate(t *testing.T, env *flushtest.Env, runs int, plant func(*simulation)) (diverged, wentBack int) {
-	t.Helper()
-	refused := 0
-	for _, seed := range testcost.Seeds(t, runs) {
-		env.Do("FLUSHALL")
-		storetest.Exec(t, env.DB, "DELETE FROM player")
-		storetest.Exec(t, env.DB, "DELETE FROM lockkeeper_fence")
-		env.NewSession() // binds the database, whose identity the tapped sink hides
-		s := &simulation{
-			Env:  env,
-			dice: rand.New(rand.NewPCG(seed, 7)),
-			seen: make(map[string]int),
-		}
-		if plant != nil {
-			plant(s)
-		}
-		s.run(40)
-		if n := s.diverged(); n > 0 {
-			diverged++
-			if plant == nil {
-				t.Errorf("seed %d: %d keys differ from their rows", seed, n)
-			}
-		}
-		if s.wentBack > 0 {
-			wentBack++
-			if plant == nil {
-				t.Errorf("seed %d: %d rows went back", seed, s.wentBack)
-			}
-		}
-		refused += s.refused
-		if s.plantAck && diverged > 0 || s.plantSink != nil && wentBack > 0 {
-			break
-		}
-	}
-	t.Logf("of at most %d runs %d diverged, in %d a row went back; %d passes were refused", runs, diverged, wentBack, refused)
-	if plant == nil && refused == 0 {
-		t.Error("no stale worker was refused: the simulation does not test the fence")
-	}
-	return diverged, wentBack
-}
+// This simulation runs a producer and several workers against real servers. It stalls workers at random steps of a
+// pass, resumes them after they are superseded, and drops requests and replies. There are two invariants: no row
+// reverts to an older value, and every row matches its Redis key in the end.
 
 func TestSimulation(t *testing.T) {
 	testcost.Bulk(t)
@@ -233,67 +33,275 @@ func TestSimulation(t *testing.T) {
 		if testing.Short() {
 			runs = 2
 		}
-		if strings.HasSuffix(t.Name(), "/redis") { // the others are slower
+		if strings.HasSuffix(t.Name(), "/redis") { // the other servers are slower
 			runs *= 3
 		}
-		simulate(t, env, runs, nil)
+
+		fencedPasses := 0
+		for _, seed := range testcost.Seeds(t, runs) {
+			sim := newSimulation(env, seed)
+
+			sim.run()
+
+			assert.Equal(t, sim.divergedRows, 0, fmt.Sprint("rows that differ from Redis with seed ", seed))
+			assert.Equal(t, sim.revertedRows, 0, fmt.Sprint("rows that reverted with seed ", seed))
+			fencedPasses += sim.fencedPasses
+		}
+		assert.Greater(t, fencedPasses, 0, "no superseded worker was rejected, so fencing went untested")
 	})
 }
 
-// tappedSink lets the others go on before each transaction of a worker.
-type tappedSink struct {
+func TestSimulationDetectsBugsOnRealServers(t *testing.T) {
+	testcost.Bulk(t)
+	testcost.Long(t, "the simulations with injected bugs")
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		inject      func(*simulation)
+		damagedRows func(*simulation) int
+	}{
+		"acknowledge without comparing versions": {
+			inject:      func(s *simulation) { s.ackIgnoresVersion = true },
+			damagedRows: func(s *simulation) int { return s.divergedRows },
+		},
+		"write without fencing": {
+			inject:      func(s *simulation) { s.workerSink = &unfencedSink{Sink: s.Sink} },
+			damagedRows: func(s *simulation) int { return s.revertedRows },
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const maxRuns = 1000
+			env := flushtest.NewEnv(t, flushtest.StartRedis(t))
+
+			for _, seed := range testcost.Seeds(t, maxRuns) {
+				sim := newSimulation(env, seed)
+				tt.inject(sim)
+				sim.run()
+				if tt.damagedRows(sim) > 0 {
+					return
+				}
+			}
+			t.Errorf("got no damaged row in %d runs, want at least one", maxRuns)
+		})
+	}
+}
+
+// A simulation is the state of one run.
+type simulation struct {
+	*flushtest.Env
+	workerSink        flush.Sink
+	ackIgnoresVersion bool // an injected bug
+
+	faultMu      sync.Mutex // a pass reads its next batch while it writes, so hooks run concurrently
+	rng          *rand.Rand
+	sessions     []*flush.Session
+	lastScore    int // increases with each write, which exposes a row that reverts
+	fencedPasses int
+
+	oracleMu     sync.Mutex
+	highScores   map[string]int // by row ID
+	revertedRows int
+	divergedRows int
+}
+
+const (
+	simSteps = 40
+
+	// simKeys is small enough for workers to collide on a key, but large enough that later writes don't repair
+	// every loss.
+	simKeys = 15
+)
+
+var errSimulatedFault = errors.New("simulated fault")
+
+// newSimulation resets the servers for a new run.
+func newSimulation(env *flushtest.Env, seed uint64) *simulation {
+	env.Do("FLUSHALL")
+	storetest.Exec(env.T, env.DB, "DELETE FROM player")
+	storetest.Exec(env.T, env.DB, "DELETE FROM lockkeeper_fence")
+	env.NewSession() // binds the database, whose identity simHookSink hides
+	return &simulation{Env: env, workerSink: env.Sink, rng: rand.New(rand.NewPCG(seed, 7)), highScores: map[string]int{}}
+}
+
+func (s *simulation) run() {
+	s.beginTermWithoutFaults()
+	for range simSteps {
+		switch roll := s.rng.IntN(100); {
+		case roll < 40:
+			s.produce()
+		case roll < 45:
+			s.beginTermWithoutFaults()
+		case roll < 85:
+			s.passWithFaults(s.activeSession())
+		default: // usually a superseded worker
+			s.passWithFaults(s.sessions[s.rng.IntN(len(s.sessions))])
+		}
+	}
+	for _, session := range s.sessions[max(0, len(s.sessions)-5):] { // superseded workers finish late
+		s.passWithFaults(session)
+	}
+
+	s.RunPass()
+	s.AssertDirtyAndParked(0, 0)
+	s.countDivergedRows()
+}
+
+func (s *simulation) activeSession() *flush.Session { return s.sessions[len(s.sessions)-1] }
+
+func (s *simulation) produce() {
+	key := fmt.Sprintf("player:%d", s.rng.IntN(simKeys))
+	if s.rng.IntN(4) == 0 {
+		s.DeleteMarked(key)
+		return
+	}
+	s.lastScore++
+	s.SetMarked(key, "points", strconv.Itoa(s.lastScore))
+}
+
+// beginTerm starts a new active worker. The caller holds faultMu.
+func (s *simulation) beginTerm() {
+	conn := flushtest.NewHookConn(s.Env)
+	conn.Before = s.beforeStep
+	conn.After = s.afterStep
+	cfg := flush.Config{Job: flushtest.JobName, Mappings: s.Config.Mappings, Batch: 1 + s.rng.IntN(4)}
+	engine, err := flush.New(conn, simHookSink{s.workerSink, s}, cfg)
+	require.NoError(s.T, err)
+	s.sessions = append(s.sessions, s.Begin(engine))
+}
+
+func (s *simulation) beginTermWithoutFaults() {
+	s.faultMu.Lock()
+	defer s.faultMu.Unlock()
+	s.beginTerm()
+}
+
+func (s *simulation) passWithFaults(session *flush.Session) {
+	const lockTimeout = "SQLSTATE 55P03"
+	switch _, err := session.Pass(s.T.Context()); {
+	case err == nil:
+	case errors.Is(err, sqlfence.ErrFenced):
+		s.fencedPasses++
+	case strings.Contains(err.Error(), lockTimeout): // on a busy host, another term can hold a row lock for too long
+	default:
+		assert.ErrorIs(s.T, err, errSimulatedFault)
+	}
+}
+
+// beforeStep stalls a worker while others run, and sometimes drops its request.
+func (s *simulation) beforeStep(step flushtest.Step, args []string) error {
+	err := s.maybeFailAfter(s.runOthers)
+	if step == flushtest.StepAck && s.ackIgnoresVersion {
+		// Replace each version that the worker read with the current one.
+		const firstMark, argsPerMark = 3, 3 // see ack.lua
+		for i := firstMark; i < len(args); i += argsPerMark {
+			args[i+1], _ = s.Do("HGET", s.Keys().Versions, args[i]).(string)
+		}
+	}
+	return err
+}
+
+// afterStep sometimes drops a reply.
+func (s *simulation) afterStep(flushtest.Step) error { return s.maybeFailAfter(func() {}) }
+
+// maybeFailAfter runs an action, and then sometimes returns an error. A nested or concurrent call does neither.
+func (s *simulation) maybeFailAfter(action func()) error {
+	if !s.faultMu.TryLock() {
+		return nil
+	}
+	defer s.faultMu.Unlock()
+
+	action()
+	if s.rng.IntN(25) == 0 {
+		return errSimulatedFault
+	}
+	return nil
+}
+
+// runOthers lets the producer write, and sometimes lets a new worker take over.
+func (s *simulation) runOthers() {
+	for s.rng.IntN(2) == 0 {
+		s.produce()
+	}
+	if s.rng.IntN(12) == 0 {
+		s.beginTerm()
+		s.passWithFaults(s.activeSession())
+	}
+}
+
+// countRevertedRows compares each row with the highest score that it has had.
+func (s *simulation) countRevertedRows() error {
+	s.oracleMu.Lock()
+	defer s.oracleMu.Unlock()
+	rows, err := s.DB.QueryContext(s.T.Context(), "SELECT id, score FROM player")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = rows.Close() }()
+
+	for rows.Next() {
+		var id string
+		var score int
+		if err := rows.Scan(&id, &score); err != nil {
+			return err
+		}
+		if score < s.highScores[id] {
+			s.revertedRows++
+		}
+		s.highScores[id] = max(s.highScores[id], score)
+	}
+	return rows.Err()
+}
+
+// countDivergedRows compares each row with its Redis key.
+func (s *simulation) countDivergedRows() {
+	for id := range simKeys {
+		inRedis, err := s.Redis.HGet(s.T.Context(), fmt.Sprintf("player:%d", id), "points").Result()
+		if !errors.Is(err, redis.Nil) {
+			require.NoError(s.T, err)
+		}
+		if flushtest.QueryText(s.T, s.DB, fmt.Sprintf("SELECT score FROM player WHERE id = %d", id)) != inRedis {
+			s.divergedRows++
+		}
+	}
+}
+
+// A simHookSink injects faults around each transaction, and checks the rows after it.
+type simHookSink struct {
 	flush.Sink
 	sim *simulation
 }
 
-func (k tappedSink) Claim(ctx context.Context, job string, h sqlfence.Holder) (flush.Term, error) {
-	term, err := k.Sink.Claim(ctx, job, h)
-	return tappedTerm{term, k.sim}, err
+func (s simHookSink) Claim(ctx context.Context, job string, holder sqlfence.Holder) (flush.Term, error) {
+	term, err := s.Sink.Claim(ctx, job, holder)
+	return simHookTerm{term, s.sim}, err
 }
 
-type tappedTerm struct {
+type simHookTerm struct {
 	flush.Term
 	sim *simulation
 }
 
-func (t tappedTerm) Write(ctx context.Context, number int64, rows []flush.Row) error {
-	if err := t.sim.before("write", nil); err != nil {
+func (t simHookTerm) Write(ctx context.Context, number int64, rows []flush.Row) error {
+	if err := t.sim.beforeStep("write", nil); err != nil {
 		return err
 	}
+
 	err := t.Term.Write(ctx, number, rows)
-	t.sim.look()
+	assert.NoError(t.sim.T, t.sim.countRevertedRows())
 	if err != nil {
 		return err
 	}
-	return t.sim.after("write")
+	return t.sim.afterStep("write")
 }
 
-// TestSimulationSeesPlants removes one protection at a time.
-func TestSimulationSeesPlants(t *testing.T) {
-	testcost.Bulk(t)
-	testcost.Long(t, "the planted mistakes")
-	t.Parallel()
-	t.Run("acknowledge without comparing", func(t *testing.T) {
-		diverged, _ := simulate(t, flushtest.NewEnv(t, flushtest.StartRedis(t)), 1000, func(s *simulation) { s.plantAck = true })
-		assert.NotEqual(t, diverged, 0, "nothing diverged")
-	})
-	t.Run("write without a fence", func(t *testing.T) {
-		_, wentBack := simulate(t, flushtest.NewEnv(t, flushtest.StartRedis(t)), 1000, func(s *simulation) {
-			s.plantSink = func(env *flushtest.Env) flush.Sink { return &unfenced{Sink: env.Sink} }
-		})
-		assert.NotEqual(t, wentBack, 0, "no row went back")
-	})
-}
-
-// unfenced is a sink in which every worker writes as if it were the latest.
-type unfenced struct {
+// An unfencedSink is an injected bug: every worker writes under the latest claim.
+type unfencedSink struct {
 	flush.Sink
 	mu     sync.Mutex
 	latest flush.Term
 	number int64
 }
 
-func (u *unfenced) Claim(ctx context.Context, job string, h sqlfence.Holder) (flush.Term, error) {
+func (u *unfencedSink) Claim(ctx context.Context, job string, h sqlfence.Holder) (flush.Term, error) {
 	term, err := u.Sink.Claim(ctx, job, h)
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -303,7 +311,7 @@ func (u *unfenced) Claim(ctx context.Context, job string, h sqlfence.Holder) (fl
 
 type unfencedTerm struct {
 	flush.Term
-	sink *unfenced
+	sink *unfencedSink
 }
 
 func (t unfencedTerm) Write(ctx context.Context, _ int64, rows []flush.Row) error {

@@ -1,236 +1,214 @@
 package flush
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"maps"
-	"slices"
+	"runtime/pprof"
+	"strings"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/flushstate"
+	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/flush/internal/lists"
+	"github.com/lockkeeper/lockkeeper/flush/internal/scan"
 	"github.com/lockkeeper/lockkeeper/internal/memredis"
 )
 
-// This file has the events that happen to the simulated Redis: restarts, failovers and FLUSHDB.
-
-// A simServer is what the primary says about its past.
-type simServer struct {
-	number     int // grows with each restart and failover, and gives the run ID and the replication ID
-	former     int // the server whose stream of writes it continues
-	startedAt  int64
-	wasReplica bool
-	hasAOF     bool
-	flushes    int
+// A simConn is a connection to the simulated Redis.
+type simConn struct {
+	world *world
+	proc  *process // if nil, requests run immediately
 }
 
-// longAgo is when the servers of a schedule were started.
-const longAgo = simStart - int64(24*time.Hour/time.Microsecond)
+func (c *simConn) OneServer() bool { return true }
+func (c *simConn) InProcess() bool { return true }
 
-func (w *world) describeRedis() string {
-	s, received := w.server, 0
-	if s.wasReplica {
-		received = 1
+func (c *simConn) Listen(context.Context, string, func(), func(string)) error { return errConnLost }
+
+func (c *simConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	source, _ := c.world.scriptSources.LoadOrStore(sha, sourcesBySHA()[sha])
+	return c.send(ctx, c.newRequest(scriptCall{source: source.(string), bySHA: true, keys: keys, args: args}))
+}
+
+func (c *simConn) Eval(ctx context.Context, source string, keys, args []string) (any, error) {
+	c.world.scriptSources.Store(memredis.Compile(source).SHA, source)
+	return c.send(ctx, c.newRequest(scriptCall{source: source, keys: keys, args: args}))
+}
+
+// EvalWait runs a script followed by WAIT, which sometimes times out.
+func (c *simConn) EvalWait(
+	_ context.Context, source string, keys, args []string, replicas int, _ time.Duration,
+) (any, int, error) {
+	w := c.world
+	r := c.newRequest(scriptCall{source: source, keys: keys, args: args})
+	runScript := r.steps[0]
+
+	var primaryID, acks int
+	eval := func() {
+		primaryID = w.primary.id
+		acks = 0 // the request may be resent
+		runScript()
 	}
-	info := fmt.Sprintf("run_id:%016d\r\nmaster_replid:%012d\r\nmaster_replid2:%012d\r\ncluster_enabled:0\r\n", s.number, s.number, s.former)
-	info += fmt.Sprintf("server_time_usec:%d\r\nuptime_in_seconds:%d\r\ntotal_net_repl_input_bytes:%d\r\n", w.now, w.now/1e6-s.startedAt/1e6, received)
-	if s.hasAOF && w.flaw != ignoresAOF {
-		info += "aof_enabled:1\r\n"
-	}
-	if s.flushes > 0 {
-		info += fmt.Sprintf("cmdstat_flushdb:calls=%d,usec=9,usec_per_call=9.00\r\n", s.flushes)
-	}
-	if w.takes != nil && w.replica != nil {
-		info += fmt.Sprintf("slave0:ip=replica,port=1,state=online,offset=%d,lag=0\r\nmaster_repl_offset:%d\r\n", w.replica.offset, w.offset)
-	}
-	return info
-}
-
-// A redisCopy is a replica or a snapshot, with what the oracle knew when it was made.
-type redisCopy struct {
-	server  *memredis.Server
-	primary int   // simServer.number
-	offset  int   // world.offset
-	counter int   // world.counter
-	at      int64 // world.now
-
-	written amounts
-	truths  map[*truth]truthCopy
-}
-
-func (w *world) copyRedis() *redisCopy {
-	c := &redisCopy{server: w.redis.Clone(), primary: w.server.number, offset: w.offset, counter: w.counter, at: w.now}
-	if w.takes != nil {
-		c.written = maps.Clone(w.takes.written)
-		return c
-	}
-	c.truths = make(map[*truth]truthCopy)
-	for _, t := range w.truths {
-		c.truths[t] = t.copy()
-	}
-	return c
-}
-
-// replicate gives the replica all writes.
-func (w *world) replicate() {
-	if w.replica != nil {
-		w.replica = w.copyRedis()
-	}
-}
-
-// saveRedis gives all writes to the replica and to the snapshot.
-func (w *world) saveRedis() {
-	w.replicate()
-	if w.events.snapshot != nil {
-		w.events.snapshot = w.copyRedis()
-	}
-}
-
-// restartRedis restarts the primary with all its data.
-func (w *world) restartRedis() {
-	w.note("-", redisRestarts, nil)
-	w.changeServer(simServer{former: w.server.number, startedAt: w.now}, w.redis)
-	w.replicate()
-	clear(w.loaded)
-	w.cutRedis()
-}
-
-// restartFromSnapshot kills the primary. As Redis does, it continues the stream of writes that the snapshot names.
-func (w *world) restartFromSnapshot() {
-	w.note("-", redisRestored, nil)
-	c := w.events.snapshot
-	w.changeServer(simServer{former: c.primary, startedAt: w.now}, c.server)
-	w.rollBack(c).mustHalt = true
-	clear(w.loaded)
-	w.mayCutRedis()
-}
-
-// restartFromAOF cuts the power while the application and the workers are busy. The file lacks what they did last.
-func (w *world) restartFromAOF() {
-	c := w.copyRedis()
-	w.keepBusy()
-	w.note("-", powerCut, nil)
-	w.changeServer(simServer{startedAt: w.now, hasAOF: true}, c.server)
-	mayHalt := w.events.mayHalt
-	w.rollBack(c)
-	w.events.mayHalt = mayHalt
-	clear(w.loaded)
-	w.cutRedis()
-}
-
-// keepBusy lets the application write, and the workers go on for a moment.
-func (w *world) keepBusy() {
-	for range 3 {
-		if w.takes == nil {
-			w.produce(w.truths[w.rng.IntN(len(w.truths))])
-		} else {
-			w.produceItems(&w.takes.mappings[w.rng.IntN(len(w.takes.mappings))])
+	wait := func() {
+		switch {
+		case primaryID != w.primary.id:
+			r.reply, r.err = nil, errConnLost
+		case w.bug == noWaitAfterTake && r.name == "take", w.bug == noWaitAfterList && r.name == "parcels":
+			acks = 1
+		case replicas > 0 && !w.oneIn(16):
+			acks = 1
+			w.replicate()
 		}
 	}
-	w.runFor(6 * tick)
+	r.steps = executeThenReply(eval, wait)
+
+	err := w.submit(r)
+	return r.reply, acks, err
 }
 
-// failOverToStale promotes a replica that has lost its connection some time ago, so that no WAIT has counted it.
-func (w *world) failOverToStale() {
-	w.note("-", staleFailover, nil)
-	c := w.events.snapshot
-	w.changeServer(simServer{former: c.primary, startedAt: longAgo, wasReplica: true}, c.server)
-	w.rollBack(c)
-	w.mayCutRedis()
-}
-
-// failOver promotes the replica. Replies that the old primary has sent still arrive.
-func (w *world) failOver() {
-	w.note("-", ordinaryFailover, nil)
-	if w.now-w.replica.at >= flushstate.FailoverLoss.Microseconds() { // it would not be an ordinary one
-		w.replicate()
+func (c *simConn) send(ctx context.Context, r *request) (any, error) {
+	r.scan, _ = pprof.Label(ctx, scan.ProfileLabel)
+	if c.proc == nil {
+		r.steps[0]()
+		return r.reply, r.err
 	}
-	w.changeServer(simServer{former: w.server.number, startedAt: longAgo, wasReplica: true}, w.replica.server)
-	w.replaceRedis(w.replica)
+
+	err := c.world.submit(r)
+	return r.reply, err
 }
 
-// failOverAsPlanned promotes the replica once it has all writes.
-func (w *world) failOverAsPlanned() {
-	w.note("-", plannedFailover, nil)
-	w.changeServer(simServer{former: w.server.number, startedAt: longAgo, wasReplica: true}, w.redis)
-	w.replicate()
-	w.mayCutRedis()
+// writeScripts is the set of scripts that could do damage by arriving late.
+var writeScripts = map[string]bool{
+	"ack": true, "advance": true, "hold": true, "unhold": true, "control": true, "intake": true, "touch": true,
+	"epoch": true, "digest": true, "written": true, "take": true, "parcels": true, "pick": true, "listed": true,
+	"noted": true,
 }
 
-// changeServer makes another server the primary. It has the data of kept.
-//
-// A server names only the one before it, and counts only its own calls of FLUSHDB. So if an earlier loss has not been
-// dealt with in these data, nothing shows any more that it was harmless, and the job may halt.
-func (w *world) changeServer(next simServer, kept *memredis.Server) {
-	e, fields := &w.events, kept.Peek(w.keys.Control).Fields
-	if flushstate.ParsePosition(fields["position"]).IsBehind(e.formerPosition) || (w.server.flushes > 0 && fields["database"] == "") {
-		e.mayHalt = true
+func (c *simConn) newRequest(call scriptCall) *request {
+	compiled := memredis.Compile(call.source)
+	call.script, call.sha = compiled.Name, compiled.SHA
+
+	r := &request{proc: c.proc, name: call.script, keys: call.keys, args: call.args}
+	r.canArriveLate = writeScripts[call.script]
+	r.steps = executeThenReply(func() { r.reply, r.err = c.world.execute(c.proc, call) })
+	return r
+}
+
+// A scriptCall is one invocation of a Lua script, with its result.
+type scriptCall struct {
+	script      string // its name
+	source, sha string
+	bySHA       bool // EVALSHA rather than EVAL
+	keys, args  []string
+	reply       any
+	err         error
+}
+
+// deferredSet returns the set to which a call of the hold script moves marks.
+func (c scriptCall) deferredSet() string { return c.keys[3] }
+
+func (c scriptCall) String() string {
+	keys := lists.Map(c.keys, func(key string) string { return strings.TrimPrefix(key, simPrefix) })
+	return strings.Join(strings.Fields(fmt.Sprintf("%q %q -> %v %v", keys, c.args, c.reply, c.err)), " ")
+}
+
+// execute runs a script, and has the oracle check its effects. p may be nil.
+func (w *world) execute(p *process, call scriptCall) (any, error) {
+	const itemLimitArg = 1 // see items.lua
+	w.now += w.rng.Int64N(3)
+	before := w.snapshotMarks()
+	switch {
+	case call.script == "hold":
+		before.deferred = maps.Clone(w.redis.Peek(call.deferredSet()).Scores)
+	case call.script == "intake" && p != nil && w.bug == intakeNotAtomic:
+		w.runNonAtomicIntake(p, call.keys)
+		return int64(0), nil
+	case call.script == "items" && call.args[itemLimitArg] != "0":
+		call.args[itemLimitArg] = fmt.Sprint(1 + w.rng.IntN(8)) // force small pages
 	}
-	e.formerPosition = e.newestPosition
-	next.number = w.server.number + 1
-	w.server = next
-	w.late = slices.DeleteFunc(w.late, func(r *request) bool { return len(r.keys) > 0 && e.kinds != nil })
+
+	call.reply, call.err = w.runScript(call)
+	actor := noActor
+	if p != nil {
+		actor = p.name
+	}
+	w.log(actor, call.script, call)
+	if call.err != nil {
+		return call.reply, call.err
+	}
+
+	w.replOffset += 100
+	w.injectBugAfterScript(call)
+	w.checkHaltsHaveCauses(call.script)
+	if w.takes == nil {
+		return w.checkMirrorScript(p, call, before), nil
+	}
+	w.now += 1000 + w.rng.Int64N(1000)
+	w.checkTakeScript(p, call)
+	return call.reply, nil
 }
 
-// rollBack makes an old copy the primary. It may have entries that are written already.
-func (w *world) rollBack(c *redisCopy) *redisLoss {
-	w.events.mayHalt = true
-	if k := w.takes; k != nil {
-		k.wasRestored, k.mayHalt = true, true
-		for a, n := range k.written {
-			k.undone[a] += max(0, n-c.written[a])
+func (w *world) runScript(call scriptCall) (any, error) {
+	if call.bySHA && !w.loadedScripts[call.sha] {
+		return nil, lockkeeper.NewReplyError("NOSCRIPT No matching script. Please use EVAL.")
+	}
+	w.loadedScripts[call.sha] = true
+
+	reply, err := w.redis.Run(memredis.Compile(w.bug.patch(call.script, call.source)), call.keys, call.args)
+	if (err != nil && !strings.HasPrefix(err.Error(), "READONLY")) || call.script == "" {
+		w.failf("%s: %q: %v", scriptFailed, call.script, err)
+	}
+	return reply, err
+}
+
+// command runs a Redis command immediately.
+func (w *world) command(name, key string, args ...string) {
+	if _, err := w.redis.Do(append([]string{name, key}, args...)...); err != nil {
+		panic(err) // the simulation's commands are valid
+	}
+}
+
+// control returns the job's control hash.
+func (w *world) control() map[string]string { return w.redis.Peek(w.keys.Control).Fields }
+
+func (w *world) isHalted() bool {
+	control := w.control()
+	return control["restored"] != "" || control["emptied"] != ""
+}
+
+// isPaused reports whether the job or any of its mappings is paused.
+func (w *world) isPaused() bool {
+	for field := range w.control() {
+		if strings.HasPrefix(field, "pause") {
+			return true
 		}
 	}
-	return w.replaceRedis(c)
+	return false
 }
 
-// replaceRedis makes a copy the primary, and returns what is lost by that.
-func (w *world) replaceRedis(c *redisCopy) *redisLoss {
-	w.redis = c.server.Clone()
-	if w.takes != nil {
-		w.takes.written = maps.Clone(c.written)
-	}
-	for _, t := range w.truths {
-		t.goBackTo(c.truths[t])
-	}
-	w.replicate()
-	if snapshot := w.events.snapshot; snapshot != nil && snapshot.offset >= c.offset {
-		w.events.snapshot = w.copyRedis()
-	}
-	return w.noteLoss(c.counter)
+// isProtectivePause reports whether a field of the control hash pauses a mapping because its keys were reinterpreted.
+func isProtectivePause(field, value string) bool {
+	return strings.HasPrefix(field, "pause:") && strings.Contains(value, `"change":`)
 }
 
-// flushRedis is the application's FLUSHDB.
-func (w *world) flushRedis() {
-	w.note("-", redisEmptied, nil)
-	w.redis.DeleteAll()
-	w.server.flushes++
-	isHarmless := w.admin.job.Routes.OnlyTake() && w.server.number == 1
-	mayDiffer := w.events.wasEdited || w.events.has(databaseFailsOver) || w.events.has(jobMoves) // a new worker's file or database, from the last one's
-	w.events.mayHalt = w.events.mayHalt || !isHarmless || mayDiffer
-	loss := w.noteLoss(0)
-	loss.mustHalt, loss.isFlush = !isHarmless, true
-	if k := w.takes; k != nil {
-		received := w.received()
-		for a, n := range k.written {
-			k.undone[a] += max(0, n-received[a])
-			k.written[a] = min(n, received[a])
-		}
-	} else {
-		w.forgetKeys()
-	}
-	w.saveRedis()
+// isParked reports whether Redis lists a key or an entry as parked.
+func (w *world) isParked(name string) bool {
+	_, ok := w.redis.Peek(w.keys.Parked).Fields[name]
+	return ok
 }
 
-// mayCutRedis sometimes ends the requests that are on their way. Otherwise the clients connect again unnoticed.
-func (w *world) mayCutRedis() {
-	if w.rng.IntN(2) == 0 {
-		w.cutRedis()
-	}
+// simEntryName returns the name under which an entry is parked.
+func simEntryName(key, id string) string { return key + " entry " + id }
+
+const (
+	stagingLogKey = simPrefix + "parcels"
+	noBatchID     = "0" // precedes the first batch
+)
+
+// stagingLog returns the ID of the last dropped batch, followed by those of the staged batches.
+func (w *world) stagingLog() []string {
+	return strings.Fields(cmp.Or(w.redis.Peek(stagingLogKey).Fields["ids"], noBatchID))
 }
 
-func (w *world) cutRedis() {
-	for _, r := range w.ready() {
-		if len(r.keys) > 0 {
-			w.cut(r, errCut)
-		}
-	}
-}
+func (w *world) stagedBatches() []string { return w.stagingLog()[1:] }

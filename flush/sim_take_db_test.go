@@ -3,7 +3,6 @@ package flush
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,110 +19,113 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// itemTables are the tables of takeMappings, and those for taken entries. Each transaction makes a new copy.
+// This file simulates the take workload's tables and transactions.
+
+// itemTables holds the tables of takeMappings and Lockkeeper's own. Each transaction works on a clone.
 type itemTables struct {
-	totals   amounts // with the entries that an operator has dropped
+	totals   amounts // includes entries that were dropped on purpose
 	seen     map[int64]int64
-	position string
+	position string // starts with the ID of the last batch written
 	parked   map[int64]dialect.ParkedEntry
 
-	lastInQueue int64
-	wasRefused  map[account]bool // these may be written out of order
+	lastQueueID int64
+	wasRejected map[account]bool // these may be written out of order
 }
 
 func newItemTables() itemTables {
-	return itemTables{totals: amounts{}, seen: map[int64]int64{}, parked: map[int64]dialect.ParkedEntry{}, wasRefused: map[account]bool{}}
+	return itemTables{
+		totals:      amounts{},
+		seen:        map[int64]int64{},
+		parked:      map[int64]dialect.ParkedEntry{},
+		wasRejected: map[account]bool{},
+	}
 }
 
 func (t itemTables) clone() itemTables {
-	t.totals, t.seen, t.parked, t.wasRefused = maps.Clone(t.totals), maps.Clone(t.seen), maps.Clone(t.parked), maps.Clone(t.wasRefused)
+	t.totals = maps.Clone(t.totals)
+	t.seen = maps.Clone(t.seen)
+	t.parked = maps.Clone(t.parked)
+	t.wasRejected = maps.Clone(t.wasRejected)
 	return t
 }
 
-// received returns all that is written, dropped or parked.
+func (t itemTables) lastBatch() string { return strings.Fields(t.position)[0] }
+
+// received returns the amounts that are written, dropped or parked.
 func (t itemTables) received() amounts {
 	all := maps.Clone(t.totals)
-	for _, e := range t.parked {
-		a, n := amountOf(e)
-		all[a] += n
+	for _, entry := range t.parked {
+		acct, amount := parseParked(entry)
+		all[acct] += amount
 	}
 	return all
 }
 
-// received returns what both jobs have received.
-func (w *world) received() amounts {
-	all := w.db.items.received()
-	if other := w.events.otherJob; other != nil {
-		for a, n := range other.db.items.received() {
-			all[a] += n
-		}
+// parseParked returns a parked entry's account and amount.
+func parseParked(entry dialect.ParkedEntry) (account, int64) {
+	if acct, amount, ok := parseShapedParked(entry); ok {
+		return acct, amount
 	}
-	return all
-}
 
-func amountOf(e dialect.ParkedEntry) (account, int64) {
-	if a, n, isShaped := amountOfShaped(e); isShaped {
-		return a, n
+	table, idInKey, _ := strings.Cut(entry.Key, ":")
+	if entry.Kind == "stream" {
+		entry.Value = batch.ItemOf(&entry).Fields[1]
 	}
-	table, id, _ := strings.Cut(e.Key, ":")
-	if e.Kind == "stream" {
-		e.Value = batch.ItemOf(&e).Fields[1]
-	}
-	n, _ := strconv.ParseInt(strings.TrimPrefix(e.Value, "x"), 10, 64)
+	value, _ := strconv.ParseInt(strings.TrimPrefix(entry.Value, notANumber), 10, 64)
 	if table == "queue" {
-		return account{table, n}, 1
+		return account{table, value}, 1
 	}
-	row, _ := strconv.ParseInt(id+e.Name, 10, 64)
-	return account{table, row}, n
+	id, _ := strconv.ParseInt(idInKey+entry.Name, 10, 64) // one of the two is empty
+	return account{table, id}, value
 }
 
-func (s simSink) takeStore() take.Store { return s }
+func accountOf(row *Row) account { return account{row.Mapping.Table, row.origin.Cells[0].(int64)} }
+
+// amountOf returns the amount that a row adds or sets.
+func amountOf(row *Row) int64 {
+	switch {
+	case row.Delete:
+		return 0
+	case row.Mapping.Table == "queue":
+		return int64(len(row.origin.TableRows()))
+	}
+	return row.Values[0].(int64)
+}
 
 func originsOf(rows []Row) []batch.Change {
 	return lists.Map(rows, func(r Row) batch.Change { return *r.origin })
 }
 
-// inTurn runs f as a request of a process.
-func (s *slot) inTurn(what string, f func() error) error {
-	r := s.newTurn(what, f)
-	s.world.submit(r)
-	return r.err
-}
+func (s simSink) takeStore() take.Store { return s }
 
-func (s *slot) newTurn(what string, f func() error) *request {
-	r := &request{slot: s, what: what}
-	r.steps = []func() bool{
-		func() bool {
-			r.err = f()
-			s.world.note(s.name, what, r.err)
-			return false
-		},
-		func() bool { return true },
-	}
-	return r
-}
+func (simSink) IsBusy(error) bool { return false }
 
 func (s simSink) CheckWrites(_ context.Context, r *route.Route) error {
-	return s.ask("check", func(*simDB) error { return s.world.db.checkTable(r.Table.Name) })
-}
-
-func (s simSink) ReadPositions(context.Context, string) (map[int]string, error) {
-	w, positions := s.world, make(map[int]string)
-	return positions, s.ask("positions", func(db *simDB) error {
-		at := &db.items.position
-		if chain := w.chain(); w.flaw == noHold && *at != "" && !slices.Contains(chain, strings.Fields(*at)[0]) {
-			*at = chain[0]
-		}
-		if *at != "" {
-			positions[source.OwnSlot] = *at
+	return s.query("check", func(*simDB) error {
+		if s.world.db.isBroken(r.Table.Name) {
+			return &TableError{r.Table.Name, errNoSuchColumn}
 		}
 		return nil
 	})
 }
 
+func (s simSink) ReadPositions(context.Context, string) (map[int]string, error) {
+	positions := make(map[int]string)
+	err := s.read("positions", func(db *simDB) {
+		if db.items.position == "" {
+			return
+		}
+		if log := s.world.stagingLog(); s.world.bug == noHalt && !slices.Contains(log, db.items.lastBatch()) {
+			db.items.position = log[0]
+		}
+		positions[source.OwnSlot] = db.items.position
+	})
+	return positions, err
+}
+
 func (s simSink) MovePositions(_ context.Context, _ string, moves []dialect.Move) error {
-	return s.ask("repair", func(db *simDB) error {
-		if db.locked != nil || db.items.position != moves[0].From {
+	return s.query("repair", func(db *simDB) error {
+		if db.isLocked() || db.items.position != moves[0].From {
 			return dialect.ErrMoved
 		}
 		db.items.position = moves[0].To
@@ -135,95 +137,126 @@ func (s simSink) ListParked(_ context.Context, _ string, afterID int64, _ bool) 
 	return s.selectParked(func(id int64) bool { return id > afterID })
 }
 
-func (simSink) IsBusy(error) bool { return false }
-
-func (s simSink) CountParked(context.Context, string, int64) (map[string]int, int64, error) {
-	panic("no schedule parks more entries than Redis lists")
+func (simSink) CountParked(context.Context, string, int64) (map[string]int, int64, error) {
+	panic("no run parks more entries than Redis lists")
 }
 
 func (s simSink) ReadParked(_ context.Context, _ string, ids []int64) ([]dialect.ParkedEntry, int, error) {
-	ids = ids[:min(len(ids), 7)] // as if the others had too many bytes
+	const pageSize = 7 // stands in for the size limit
+	ids = ids[:min(len(ids), pageSize)]
 	entries, err := s.selectParked(func(id int64) bool { return slices.Contains(ids, id) })
 	return entries, len(ids), err
 }
 
 func (s simSink) selectParked(where func(id int64) bool) (entries []dialect.ParkedEntry, err error) {
-	err = s.ask("parked", func(db *simDB) error {
-		parked := db.items.parked
-		for _, id := range slices.Sorted(maps.Keys(parked)) {
+	err = s.read("parked", func(db *simDB) {
+		for _, id := range slices.Sorted(maps.Keys(db.items.parked)) {
 			if where(id) {
-				entries = append(entries, parked[id])
+				entries = append(entries, db.items.parked[id])
 			}
 		}
-		return nil
 	})
 	return entries, err
 }
 
-// writeItems is Write for takeMappings. If the worker gives up during the commit, the database may finish it later.
-func (t *simTerm) writeItems(rows []Row, step *dialect.CheckpointStep) error {
-	w, db := t.slot.world, t.slot.world.database(t.slot)
-	var next itemTables
-	var disorder string
-	_, unparked := batch.TakenSources(originsOf(rows))
-	r := &request{slot: t.slot, what: "write", isSQL: true, unparks: len(unparked) > 0}
-	r.blocked = func() bool { return r.phase == 0 && db.locked != nil }
-	commit := func() bool {
-		w.note(t.slot.name, "commits", next.position)
-		if !t.stands() {
-			w.checkStaleCommit(next.seen)
-		}
-		w.checkItems(t.slot, rows, next.seen, step)
-		db.applyStep(step)
-		before := db.items.position
-		if db == w.db && next.position != before {
-			w.events.committedBatches = append(w.events.committedBatches, strings.Fields(next.position)[0])
-		}
-		if db.items, db.locked = next, nil; w.flaw == positionApart {
-			db.items.position = before
-		}
-		w.checkCommit(disorder)
-		return false
-	}
-	r.undo = func() {
-		switch {
-		case r.phase == 2:
-			w.note(t.slot.name, "the answer to a commit is lost", nil)
-		case db.locked != r:
-		case w.rng.IntN(3) == 0:
-			db.locked = nil
-		default:
-			w.note(t.slot.name, "a commit is on its way", nil)
-			w.late = append(w.late, &request{slot: t.slot, what: "commit", steps: []func() bool{commit}})
-		}
-	}
-	r.steps = []func() bool{
-		func() bool {
-			if !t.stands() && w.flaw != noFence {
-				w.note(t.slot.name, "write is fenced", nil)
-				r.err = sqlfence.ErrFenced
-				return true
+func (s simSink) rowFinder() batch.RowFinder { return s }
+
+func (s simSink) FindSurplus(_ context.Context, contents []batch.Contents) (surplus [][][]any, err error) {
+	err = s.read("surplus", func(db *simDB) {
+		surplus = make([][][]any, 1) // seen is the only Redis key
+		for _, id := range slices.Sorted(maps.Keys(db.items.seen)) {
+			hasField := slices.ContainsFunc(contents[0].PrimaryKeys, func(key []any) bool { return key[0] == id })
+			if (!hasField && s.world.bug != keepsSurplusRows) || s.world.bug == deletesAllRows {
+				surplus[0] = append(surplus[0], []any{id})
 			}
-			next = db.items.clone()
-			disorder, r.err = w.runStatements(&next, rows)
-			r.err = cmp.Or(r.err, db.checkStep(step))
-			if w.note(t.slot.name, "writes", itemsDetail{rows, r.err}); r.err == nil {
-				db.locked = r
-			}
-			return r.err != nil
-		},
-		commit,
-		func() bool {
-			if w.flaw == positionApart && t.stands() {
-				db.items.position = next.position
-			}
-			return true
-		},
-	}
-	w.submit(r)
-	return r.err
+		}
+	})
+	return surplus, err
 }
 
+func (s simSink) CountRows(context.Context, *route.Route, int) (count int, err error) {
+	err = s.read("count", func(db *simDB) { count = len(db.items.seen) })
+	return count, err
+}
+
+// stepsThroughCommit is how many steps a request of writeItems has taken once it is committed.
+const stepsThroughCommit = 2
+
+// writeItems runs a transaction in three steps: the statements, the commit and the reply. If the worker gives up
+// during the commit, the database may still complete it later.
+func (t *simTerm) writeItems(rows []Row, step *dialect.CheckpointStep) error {
+	w, db := t.world, t.db()
+	_, unparked := batch.TakenSources(originsOf(rows))
+	r := &request{proc: t.proc, name: "write", isSQL: true, unparks: len(unparked) > 0}
+	var next itemTables
+	var reordering string
+
+	runStatements := func() bool {
+		if !t.holdsClaim() && w.bug != noFence {
+			w.log(t.proc.name, writeFenced, nil)
+			r.err = sqlfence.ErrFenced
+			return true
+		}
+
+		next = db.items.clone()
+		r.err = w.markProcessed(&next, rows)
+		if r.err == nil {
+			reordering, r.err = w.applyItems(&next, rows)
+		}
+		r.err = cmp.Or(r.err, db.validateStep(step))
+		w.log(t.proc.name, "writes", itemsDetail{rows, r.err})
+		if r.err == nil {
+			db.lockedBy = r
+		}
+		return r.err != nil
+	}
+	commit := func() bool {
+		w.log(t.proc.name, workerCommits, next.position)
+		if !t.holdsClaim() {
+			w.checkStaleCommit(next.seen)
+		}
+		w.checkItems(t.proc, rows, next.seen, step)
+		w.commitItems(db, next, step)
+		w.checkCommittedItems(reordering)
+		return false
+	}
+	reply := func() bool {
+		if w.bug == positionOutsideTx && t.holdsClaim() {
+			db.items.position = next.position
+		}
+		return true
+	}
+
+	r.steps = []requestStep{runStatements, commit, reply}
+	r.blocked = func() bool { return !r.started() && db.isLocked() }
+	r.onAbandon = func() {
+		switch {
+		case r.stepsDone == stepsThroughCommit:
+			w.log(t.proc.name, commitReplyLost, nil)
+		case db.lockedBy != r: // the transaction never began
+		case w.oneIn(3): // roll back
+			db.lockedBy = nil
+		default:
+			w.log(t.proc.name, commitDelayed, nil)
+			w.delay(t.proc, "commit", func() { commit() })
+		}
+	}
+	return w.submit(r)
+}
+
+func (w *world) commitItems(db *simDB, next itemTables, step *dialect.CheckpointStep) {
+	if db == w.db && next.position != db.items.position {
+		w.events.committedBatches = append(w.events.committedBatches, next.lastBatch())
+	}
+	if w.bug == positionOutsideTx {
+		next.position = db.items.position
+	}
+	db.items = next
+	db.applyStep(step)
+	db.lockedBy = nil
+}
+
+// itemsDetail formats a transaction for the trace.
 type itemsDetail struct {
 	rows []Row
 	err  error
@@ -238,141 +271,143 @@ func (d itemsDetail) String() (text string) {
 	return fmt.Sprint(text, d.err)
 }
 
-func (w *world) runStatements(t *itemTables, rows []Row) (disorder string, err error) {
-	if err := w.claimItems(t, rows); err != nil {
-		return "", err
-	}
-	return w.applyItems(t, rows)
-}
-
-// checkItems checks the rows of a transaction just before its commit. seen has the next values of that table.
-func (w *world) checkItems(s *slot, rows []Row, seen map[int64]int64, step *dialect.CheckpointStep) {
-	for i := range rows {
-		row := &rows[i]
-		if !row.origin.IsForTable() || row.origin.TableResult != batch.Written {
-			continue
-		}
-		w.checkWriter(s, row.Mapping.Table, row.origin.Taken == nil)
-		w.checkMeaning(row)
-		w.checkShaped(row)
-		if id := row.origin.Cells[0].(int64); row.Mapping.Table == "seen" && w.events.kinds != nil && !row.Delete {
-			w.checkOverwrite(fmt.Sprint("seen/", id), int(w.db.items.seen[id]), int(seen[id]), step)
-		}
-	}
-}
-
-// claimItems does what sink.Writer.markProcessed does.
-func (w *world) claimItems(t *itemTables, rows []Row) error {
+// markProcessed advances the position and unparks retried entries, like sink.Writer.markProcessed.
+func (w *world) markProcessed(tables *itemTables, rows []Row) error {
 	moves, unparked := batch.TakenSources(originsOf(rows))
 	for _, move := range moves {
-		if t.position != move.From && w.flaw != noSwap && w.flaw != noPosition {
+		if tables.position != move.From && w.bug != noCompareAndSwap && w.bug != noPosition {
 			return dialect.ErrMoved
 		}
-		if w.flaw != noPosition {
-			t.position = move.To
+		if w.bug != noPosition {
+			tables.position = move.To
 		}
-		if w.flaw == dropBeforeCommit {
-			_, _ = w.redis.Run(memredis.Compile(luaSources()["parcels"]), []string{simParcels}, []string{move.To})
+		if w.bug == dropBeforeCommit {
+			_, _ = w.redis.Run(memredis.Compile(luaSources()["parcels"]), []string{stagingLogKey}, []string{move.To})
 		}
 	}
+
 	for _, id := range unparked {
-		if _, isParked := t.parked[id]; !isParked && w.flaw != unparkUnchecked {
+		if _, isParked := tables.parked[id]; !isParked && w.bug != unparkUnchecked {
 			return dialect.ErrMoved
 		}
-		if w.flaw != noUnpark {
-			delete(t.parked, id)
+		if w.bug != noUnpark {
+			delete(tables.parked, id)
 		}
 	}
 	return nil
 }
 
-// applyItems writes and parks rows. disorder describes an entry of the queue that comes after a later one.
-func (w *world) applyItems(t *itemTables, rows []Row) (disorder string, err error) {
-	isBusy := w.chooseBusyRows()
+// applyItems writes, drops and parks rows. reordering describes a queue entry that was written out of order, if any.
+func (w *world) applyItems(tables *itemTables, rows []Row) (reordering string, err error) {
+	isLocked := w.drawLockedRows()
 	for i := range rows {
 		row := &rows[i]
-		row.origin.ClearResult()
-		if row.origin.Taken != nil && row.origin.Taken.Retry != nil && row.origin.Taken.Retry.IsDrop && w.takes.mayDrop[row.origin.Taken.ID] {
-			w.note("-", "an entry is dropped", row.origin.Taken.ID)
-			a, n := amountOf(w.db.items.parked[row.origin.Taken.ID])
-			t.totals[a] += n
+		origin := row.origin
+		origin.ClearResult()
+		if taken := origin.Taken; taken != nil && taken.Retry != nil && taken.Retry.IsDrop && w.takes.mayDrop[taken.ID] {
+			w.log(noActor, entryDropped, taken.ID)
+			acct, amount := parseParked(w.db.items.parked[taken.ID])
+			tables.totals[acct] += amount
 		}
-		if !row.origin.IsForTable() {
+		if !origin.IsForTable() {
 			continue
 		}
-		a, n := account{row.Mapping.Table, row.origin.Cells[0].(int64)}, amountOfRow(row)
-		if err := w.db.checkItem(a); err != nil {
-			return "", &TableError{row.origin.Route.Name, errors.Unwrap(err)}
+
+		acct := accountOf(row)
+		if err := w.db.validateItem(acct); err != nil {
+			return "", &TableError{origin.Route.Name, err}
 		}
-		switch lacksRow := (a == missingRow && !w.db.takes) || (a.table == "views" && row.Mapping.Key[0].Name == wrongColumn); {
-		case lacksRow && w.flaw == dropsWithoutRow && row.origin.Route.DropsWithoutRow:
-			row.origin.TableResult = batch.Dropped
-		case lacksRow:
-			row.origin.TableResult = row.origin.IfMissing
-		case isBusy(a):
-			row.origin.TableResult = batch.Waiting
+		usesWrongKey := acct.table == "views" && row.Mapping.Key[0].Name == wrongColumn
+		switch hasNoRow := usesWrongKey || (acct == missingRow && !w.db.isLenient); {
+		case hasNoRow && w.bug == dropsWithoutRow && origin.Route.DropsWithoutRow:
+			origin.TableResult = batch.Dropped
+		case hasNoRow:
+			origin.TableResult = origin.IfMissing
+		case isLocked(acct):
+			origin.TableResult = batch.Waiting
 		}
-		switch {
-		case row.origin.TableResult == batch.Parked:
-		case row.origin.TableResult == batch.Dropped:
-			t.totals[a] += n // the file asks to drop it, and countDrops judges that
-		case row.origin.TableResult == batch.Waiting:
-			w.note("-", "a row is busy", a)
-		case row.Delete:
-			w.note("-", "an entry loses its row", a)
-			delete(t.seen, a.id)
-		case a.table == "seen":
-			t.seen[a.id] = n
-		case a.table != "queue":
-			t.totals[a] += n
-		case t.wasRefused[a]:
-			w.note("-", "a refused entry is written", a)
-			t.totals[a] += n
-		default:
-			if a.id < t.lastInQueue {
-				disorder = fmt.Sprintf("entry %d is written after %d", a.id, t.lastInQueue)
-			}
-			t.totals[a] += n
-			t.lastInQueue = a.id
-		}
+		reordering = cmp.Or(w.applyItem(tables, row), reordering)
 	}
-	for _, e := range batch.ParkedEntries(originsOf(rows)) {
-		if a, _ := amountOf(e); e.Waits {
-			w.note("-", "an entry waits for its table", a)
+
+	w.parkItems(tables, rows)
+	return reordering, nil
+}
+
+func (w *world) applyItem(tables *itemTables, row *Row) (reordering string) {
+	acct, amount := accountOf(row), amountOf(row)
+	switch result := row.origin.TableResult; {
+	case result == batch.Parked:
+	case result == batch.Dropped:
+		tables.totals[acct] += amount // the config asks for this, and checkDroppedValues limits it
+	case result == batch.Waiting:
+		w.log(noActor, rowLocked, acct)
+	case row.Delete:
+		w.log(noActor, "row is deleted", acct)
+		delete(tables.seen, acct.id)
+	case acct.table == "seen":
+		tables.seen[acct.id] = amount
+	case acct.table != "queue":
+		tables.totals[acct] += amount
+	case tables.wasRejected[acct]:
+		w.log(noActor, rejectedEntryWritten, acct)
+		tables.totals[acct] += amount
+	default:
+		if acct.id < tables.lastQueueID {
+			reordering = fmt.Sprintf("entry %d was written after %d", acct.id, tables.lastQueueID)
+		}
+		tables.totals[acct] += amount
+		tables.lastQueueID = acct.id
+	}
+	return reordering
+}
+
+func (w *world) parkItems(tables *itemTables, rows []Row) {
+	for _, entry := range batch.ParkedEntries(originsOf(rows)) {
+		if acct, _ := parseParked(entry); entry.Waits {
+			w.log(noActor, entryWaits, acct)
 		} else {
-			t.wasRefused[a] = true
+			tables.wasRejected[acct] = true
 		}
-		if e.Waits = e.Waits && w.flaw != forgetsWaiting; w.flaw != noParking {
-			t.parked[e.ID] = e
-		}
-	}
-	return disorder, nil
-}
 
-// chooseBusyRows returns which rows the application has locked during one transaction. The queue counts as one row.
-func (w *world) chooseBusyRows() func(account) bool {
-	locked := int64(w.rng.IntN(12))
-	return func(a account) bool {
-		if a.table == "queue" {
-			return !w.db.takes && locked < 2
+		if w.bug == forgetsWaiting {
+			entry.Waits = false
 		}
-		return !w.db.takes && a.id%4 == locked
+		if w.bug != noParking {
+			tables.parked[entry.ID] = entry
+		}
 	}
 }
 
-// Unless simDB.takes is set, one row is missing, one refers to a missing row, and a check refuses some IDs.
-var missingRow, orphanRow = account{"views", 9}, account{"hits", 9}
+// drawLockedRows picks the rows that the application has locked during one transaction. The queue counts as one row.
+func (w *world) drawLockedRows() (isLocked func(account) bool) {
+	roll := int64(w.rng.IntN(12))
+	return func(acct account) bool {
+		if acct.table == "queue" {
+			return !w.db.isLenient && roll < 2
+		}
+		return !w.db.isLenient && acct.id%4 == roll
+	}
+}
 
-const refusedEvery = 7
+// Unless the database is lenient, these rows can't be written.
+var (
+	missingRow = account{"views", 9} // there is no row to update
+	orphanRow  = account{"hits", 9}  // violates a foreign key
+)
 
-func (db *simDB) checkItem(a account) error {
-	switch err := db.checkTable(a.table); {
-	case err != nil || db.takes:
-		return err
-	case a.id%refusedEvery == 0:
-		return &TableError{a.table, &refusal{BadRow, "a check refuses it"}}
-	case a == orphanRow:
-		return &TableError{a.table, &refusal{BadReference, "it refers to a missing row"}}
+// IDs that are multiples of rejectedEvery violate a check constraint.
+const rejectedEvery = 7
+
+func (db *simDB) validateItem(acct account) error {
+	switch {
+	case db.isBroken(acct.table):
+		return errNoSuchColumn
+	case db.isLenient:
+		return nil
+	case acct.id%rejectedEvery == 0:
+		return errCheckConstraint
+	case acct == orphanRow:
+		return errForeignKey
 	}
 	return nil
 }

@@ -1,328 +1,400 @@
 package flush
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
-	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/flush/internal/batch"
-	"github.com/lockkeeper/lockkeeper/flush/internal/job"
 	"github.com/lockkeeper/lockkeeper/flush/internal/retry"
-	"github.com/lockkeeper/lockkeeper/flush/internal/route"
 	"github.com/lockkeeper/lockkeeper/flush/internal/take"
-	"github.com/lockkeeper/lockkeeper/internal/test/require"
-	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// The kinds of failures.
-const (
-	lost         = "LOST"
-	doubled      = "DOUBLED"
-	reordered    = "REORDERED"
-	diverged     = "DIVERGED"
-	needlessHold = "HOLDS"
-	hangs        = "HANGS"
-)
+// This file drives the take workload, in which the job consumes counters and a queue.
 
-// runTakes runs one schedule. At its end each total is exact, or else one side was restored and the job holds.
-// Then the operator accepts the restore, and everything after that has to be exact.
+// takeMappings returns the workload's mappings:
+//
+//	views   counters in the fields of one hash
+//	hits    counters in strings
+//	queue   a list
+//	seen    a hash that is copied rather than consumed
+func takeMappings() (views, hits, queue, seen Mapping) {
+	id := []Column{{Name: "id", Type: Int64}}
+	value := []Column{{Name: "n", Type: Int64}}
+	sum := []Column{{Name: "n", Type: Int64, Merge: Add}}
+
+	views = Mapping{
+		Keys: "views", Each: &Each{Name: "{id}"}, Take: true, Table: "views", Write: Update, Key: id, Columns: sum,
+	}
+	hits = Mapping{Keys: "hits:{id}", Source: Strings, Take: true, Table: "hits", Key: id, Columns: sum}
+	queue = Mapping{Keys: "queue", Source: Lists, Take: true, Table: "queue", Columns: value}
+	seen = Mapping{Keys: "seen", Each: &Each{Name: "{id}"}, Table: "seen", Key: id, Columns: value}
+	return views, hits, queue, seen
+}
+
+func allTakeMappings() []Mapping {
+	views, hits, queue, seen := takeMappings()
+	return []Mapping{views, hits, queue, seen}
+}
+
+// newTakeWorld sets up a run with a random subset of takeMappings.
+func newTakeWorld(seed uint64, bug injectedBug) *world {
+	rng := rand.New(rand.NewPCG(seed, 3))
+	mappings := allTakeMappings()
+	shuffleMappings(rng, mappings)
+	return newTakeWorldWith(seed, bug, mappings[:oneOf(rng, 1, 1, 2, 4)])
+}
+
+// takeWorlds sets up runs with the takeMappings of the given tables.
+func takeWorlds(tables ...string) worldFactory {
+	return func(seed uint64, bug injectedBug) *world {
+		isUnwanted := func(m Mapping) bool { return !slices.Contains(tables, m.Table) }
+		return newTakeWorldWith(seed, bug, slices.DeleteFunc(allTakeMappings(), isUnwanted))
+	}
+}
+
+const anyTable = ""
+
+// drawMappings returns the mapping of one table or, for anyTable, up to three random mappings.
+func drawMappings(rng *rand.Rand, mappings []Mapping, table string) []Mapping {
+	shuffleMappings(rng, mappings)
+	mappings = slices.DeleteFunc(mappings, func(m Mapping) bool { return table != anyTable && m.Table != table })
+	return mappings[:min(len(mappings), 1+rng.IntN(3))]
+}
+
+func shuffleMappings(rng *rand.Rand, m []Mapping) {
+	rng.Shuffle(len(m), func(i, j int) { m[i], m[j] = m[j], m[i] })
+}
+
+func newTakeWorldWith(seed uint64, bug injectedBug, mappings []Mapping) *world {
+	const maxBatch = 12
+	w := newWorld(seed, bug, mappings, maxBatch)
+	w.takes = &takeModel{mappings: mappings, written: amounts{}, rolledBack: amounts{}, mayDrop: make(map[int64]bool)}
+	w.db.items = newItemTables()
+
+	rng := rand.New(rand.NewPCG(seed, 2))
+	w.profile.lossy = rng.IntN(3) == 0
+	w.profile.retries = rng.IntN(3) == 0
+	w.takes.mayRestore = rng.IntN(4) == 0
+	if bug == noWaitAfterList || bug == unparkUnchecked { // these show only after several faults in a row
+		w.profile = faultProfile{lossy: bug == noWaitAfterList, retries: bug == unparkUnchecked}
+		w.takes.mayRestore = false
+	}
+
+	w.redis.ScanPages = 1 + rng.IntN(4)
+	if rng.IntN(2) == 0 || bug == noWaitAfterList {
+		w.replica = w.copyRedis()
+	}
+	return w
+}
+
+func (w *world) randomTakeMapping() *Mapping {
+	return &w.takes.mappings[w.rng.IntN(len(w.takes.mappings))]
+}
+
+// runTakes requires exact totals at the end, unless a server was restored. In that case, the job must halt or report
+// the loss, and everything written after the recovery must be exact.
 func (w *world) runTakes() {
-	k := w.takes
-	w.elect(w.slots[0])
-	for range 20 { // a failover that loses the job's first write looks like an emptied Redis
-		w.goOn()
+	model := w.takes
+	w.elect(w.workers[0])
+	for range 20 { // a failover that loses the job's very first write would look like FLUSHDB
+		w.advance()
 	}
 	w.replicate()
 	w.beginEvents()
-	for n := 150 + w.rng.IntN(350); n > 0 && w.failure == ""; n-- {
-		w.actOnTakes()
+
+	for steps := 150 + w.rng.IntN(350); steps > 0 && !w.failed(); steps-- {
+		w.randomTakeStep()
 	}
-	w.finished, w.frozen = true, nil
-	w.note("-", "THE END OF FAULTS", nil)
-	clear(w.db.broken)
-	w.endEvents()
-	w.retryOrDrop()
-	if k.wasRestored { // an idle worker looks at the database only so often
+
+	w.endFaults()
+	w.retryOrDropParked()
+	if model.wasRestored { // an idle worker polls the database only occasionally
 		w.settleTakes()
 		w.sleep(4 * take.SyncInterval)
 	}
 	w.settleTakes()
-	for i := 0; i < 2 && w.failure == "" && w.followStatus(); i++ { // the halt of the job may come before that of take
+	const maxHalts = 2 // the whole job may halt first, and then its take mappings
+	for i := 0; i < maxHalts && !w.failed() && w.recoverFromHalt(); i++ {
 		w.settleTakes()
 	}
-	hasReportedLoss := k.wasRestored && w.redis.Peek(w.keys.Control).Fields["loss:entries"] != ""
-	if (k.isAccepting || hasReportedLoss) && w.failure == "" {
-		k.written, k.undone, k.isAccepting, k.wasRestored, k.mayHalt = w.received(), nil, false, false, false
-		if w.rng.IntN(2) == 0 {
-			w.crashAll()
-		}
-		for i := range k.mappings {
-			w.produceItems(&k.mappings[i])
-		}
-		w.settleTakes()
+	hasReportedLoss := model.wasRestored && w.control()["loss:entries"] != ""
+	if (model.isRestoreAccepted || hasReportedLoss) && !w.failed() {
+		w.continueAfterRestore()
 	}
-	w.checkReceived(k.written, "at the end")
-	if w.holds() {
-		w.fail("%s: the commands that the status names do not end the halt", hangs)
+
+	w.checkNothingLost(model.written, "at the end")
+	if w.isHalted() {
+		w.failf("%s: the commands that status suggests don't end the halt", stuck)
 	}
 	w.checkLossIsReported()
-	w.checkSeen()
+	w.checkSeenConverges()
 	w.checkKeptKeys()
-	w.crashAll()
 }
 
-func (w *world) holds() bool {
-	fields := w.redis.Peek(w.keys.Control).Fields
-	return fields["restored"] != "" || fields["emptied"] != ""
+// continueAfterRestore makes the database's totals the model's new baseline, and flushes some more writes.
+func (w *world) continueAfterRestore() {
+	model := w.takes
+	model.written = w.received()
+	model.rolledBack = nil
+	model.isRestoreAccepted, model.wasRestored, model.mayHalt = false, false, false
+
+	if w.oneIn(2) {
+		w.crashAll()
+	}
+	for i := range model.mappings {
+		w.produceItems(&model.mappings[i])
+	}
+	w.settleTakes()
 }
 
-func (w *world) chain() []string {
-	return strings.Fields(cmp.Or(w.redis.Peek(simParcels).Fields["ids"], "0"))
+// randomTakeStep makes some writes, injects a fault, or advances a request.
+func (w *world) randomTakeStep() {
+	w.maybeRunEvent()
+	if w.oneIn(8) || w.stalled != nil {
+		w.maybeStall()
+	}
+
+	m := w.randomTakeMapping()
+	runnable := w.runnable()
+	switch roll := w.rng.IntN(200); {
+	case roll < 20:
+		w.produceItems(m)
+	case roll < 25:
+		w.injectTakeFault(m.Table)
+	case roll < 26, roll < 34 && w.profile.retries:
+		w.retryOrDropParked()
+	case roll == 34:
+		w.electAnother()
+	case roll == 35:
+		w.stopRandomWorker()
+	case roll > 196 && len(w.delayed) > 0:
+		w.deliverDelayed()
+	case len(runnable) == 0 && w.db.isLocked() && len(w.delayed) > 0 && roll%3 == 0:
+		w.deliverDelayed() // a delayed commit may be blocking the workers
+	case len(runnable) == 0:
+		w.advance()
+	case roll == 36:
+		w.sleep(6 * tick)
+	default:
+		w.serveOrFail(oneOf(w.rng, runnable...))
+	}
 }
 
-// settleTakes lets the workers go on without faults, until nothing is left to do or the job holds.
+// serveOrFail runs most requests to completion. Those that move entries advance one step, and attract more faults.
+func (w *world) serveOrFail(r *request) {
+	movesEntries := slices.Contains([]string{"take", "parcels", "write", "listed", "noted"}, r.name)
+	isCommitting := w.db.lockedBy == r
+	mayStall := movesEntries && !r.started() && w.stalled == nil
+	mayFailOver := r.name == "write" && r.stepsDone == stepsThroughCommit && w.replica != nil
+
+	switch roll := w.rng.IntN(100); {
+	case roll == 0,
+		roll < 4 && movesEntries,
+		roll < 12 && movesEntries && w.profile.lossy,
+		roll < 25 && isCommitting,
+		roll < 70 && isCommitting && r.unparks:
+		w.failRequest(r, errConnLost)
+	case mayStall && (roll > 96 || (roll > 80 && w.bug == noFence)):
+		w.stall(r.proc, 30+w.rng.IntN(100)) // long enough for the next worker to write
+		w.electAnother()
+	case mayFailOver && (roll > 90 || (roll > 50 && w.bug == noWaitAfterList)):
+		w.failOverRedis()
+	case roll == 12 && r.canArriveLate && r.started() && r.name != "epoch":
+		w.log(r.proc.name, requestResent, r.name)
+		r.stepsDone = 0
+	default:
+		w.step(r)
+		for !movesEntries && roll > 25 && slices.Contains(w.runnable(), r) {
+			w.step(r)
+		}
+	}
+}
+
+// injectTakeFault disrupts or repairs a server, or starts an operator command.
+func (w *world) injectTakeFault(table string) {
+	model := w.takes
+	switch roll := w.rng.IntN(10); {
+	case w.db.brokenTables[table] && roll > 3:
+		w.db.brokenTables[table] = false
+		w.log(noActor, "table is repaired", table)
+		if !w.events.enabled() { // otherwise, resuming could accept a bad config by accident
+			_ = w.admin.Resume(context.Background(), table)
+		}
+	case roll < 2:
+		w.db.brokenTables[table] = true
+		w.log(noActor, tableBreaks, table)
+	case roll < 4:
+		w.db.isLenient = !w.db.isLenient
+	case roll < 7 && w.replica != nil:
+		w.failOverRedis()
+	case model.mayRestore && model.restore == nil:
+		w.backUpEitherServer()
+	case model.mayRestore && !model.wasRestored && !w.db.isLocked():
+		model.restore()
+	case roll == 7 && !w.events.enabled():
+		w.setRedisClockBack()
+	default:
+		w.replicate()
+		w.startOperatorCommand(table)
+	}
+}
+
+func (w *world) backUpEitherServer() {
+	w.log(noActor, "backup", nil)
+	w.backUpDatabase()
+	w.takes.restore = w.restoreDatabase
+	if w.oneIn(2) {
+		w.events.snapshot = w.copyRedis()
+		w.takes.restore = w.restartFromSnapshot
+	}
+}
+
+// invalidEvery is how often a queue entry isn't a number.
+const invalidEvery = 23
+
+// produceItems makes a few application writes to a mapping's keys.
+func (w *world) produceItems(m *Mapping) {
+	acct := account{m.Table, oneOf(w.rng, 1, 1, 1, 2, 2, 3, 4, 5, missingRow.id, rejectedEvery)}
+	if w.produceShaped(m, acct) {
+		return
+	}
+
+	switch m.Table {
+	case "seen":
+		value := w.rng.IntN(2)  // values recur
+		if w.events.enabled() { // checkOverwrite needs unique values
+			w.writeSeq++
+			value = w.writeSeq
+		}
+		w.command("HSET", "seen", fmt.Sprint(acct.id), strconv.Itoa(value))
+		w.addToChangedSet(m, "n") // the {rest} of "see{rest}"
+		w.log("producer", "sets", fmt.Sprint(acct.id, "=", value))
+	case "queue":
+		for range 1 + w.rng.IntN(4) {
+			w.enqueue(m)
+		}
+		w.markIfFollowed("queue")
+		w.log("producer", "enqueues up to", w.writeSeq)
+	default:
+		for range 1 + w.rng.IntN(30) {
+			w.increment(m, acct, w.randomDelta())
+		}
+		w.log("producer", "increments", acct)
+	}
+}
+
+// randomDelta draws from a wide range, so that a loss and a duplicate hardly ever cancel out.
+func (w *world) randomDelta() int64 { return 1 + w.rng.Int64N(1<<20) }
+
+func (w *world) enqueue(m *Mapping) {
+	w.writeSeq++
+	value := strconv.Itoa(w.writeSeq)
+	if w.writeSeq%invalidEvery == 0 {
+		value = notANumber + value
+	}
+	w.takes.written[account{"queue", int64(w.writeSeq)}] = 1
+	w.takes.writes++
+
+	if m.Source == Lists {
+		w.command("RPUSH", "queue", value)
+		return
+	}
+	w.command("XADD", "queue", "1-"+strconv.Itoa(w.writeSeq), "n", value)
+	if w.oneIn(4) {
+		w.runAuditConsumer(1 + w.rng.IntN(8))
+	}
+}
+
+func (w *world) increment(m *Mapping, acct account, delta int64) {
+	id := strconv.FormatInt(acct.id, 10)
+	key := m.Keys
+	if m.Table == "views" {
+		w.command("HINCRBY", key, id, strconv.FormatInt(delta, 10))
+	} else {
+		key = "hits:" + id
+		w.command("INCRBY", key, strconv.FormatInt(delta, 10))
+	}
+	w.markIfFollowed(key)
+	w.addToChangedSet(m, []string{id, key}[delta%2]) // the set accepts either form
+
+	w.takes.written[acct] += delta
+	w.takes.writes++
+}
+
+// markIfFollowed stands in for Mapping.Follow, which marks each changed key, and scans only when a term begins.
+func (w *world) markIfFollowed(key string) {
+	if w.events.has(marksPileUp) {
+		w.command("SADD", w.keys.Changed, key)
+	}
+}
+
+// addToChangedSet reports a change as the application would, if the mapping has a Changed set.
+func (w *world) addToChangedSet(m *Mapping, member string) {
+	if m.Changed != "" {
+		w.command("SADD", m.Changed, member)
+	}
+}
+
+// settleTakes runs the workers without faults, until the job has been idle or halted for several rounds in a row.
 func (w *world) settleTakes() {
-	for rounds, calm, steps := 0, 0, 0; calm < 3 && w.failure == ""; steps++ {
-		switch ready := w.ready(); {
-		case rounds > 60 || steps > 50_000:
-			w.fail("%s: %s", hangs, w.workLeft())
-		case len(w.late) > 0 && (len(ready) == 0 || w.rng.IntN(8) == 0):
-			w.runLate()
-		case len(ready) > 0:
-			w.step(ready[w.rng.IntN(len(ready))])
-		case !w.led() && slices.ContainsFunc(w.slots, func(s *slot) bool { return !s.running }):
+	const wantIdleRounds, maxRounds = 3, 60
+	var rounds, idleRounds int
+	for steps := 0; idleRounds < wantIdleRounds && !w.failed(); steps++ {
+		switch runnable := w.runnable(); {
+		case rounds > maxRounds || steps > livelockSteps:
+			w.failf("%s: %s", stuck, w.remainingWork())
+		case len(w.delayed) > 0 && (len(runnable) == 0 || w.oneIn(8)):
+			w.deliverDelayed()
+		case len(runnable) > 0:
+			w.step(oneOf(w.rng, runnable...))
+		case !w.hasLeader() && slices.ContainsFunc(w.workers, func(p *process) bool { return !p.running }):
 			w.electAnother()
 		default:
-			if rounds, calm = rounds+1, calm+1; w.workLeft() != "" && !w.holds() {
-				calm = 0
+			rounds++
+			idleRounds++
+			if w.remainingWork() != "" && !w.isHalted() {
+				idleRounds = 0
 			}
 			w.resumeAll()
-			if calm < 3 {
+			if idleRounds < wantIdleRounds {
 				w.sleep(retry.MinDelay + time.Duration(rounds)*tick)
 			}
 		}
 	}
 }
 
-// workLeft names something that the worker still has to do, or returns "".
-func (w *world) workLeft() string {
+// remainingWork describes something that the workers still have to do, or returns "".
+func (w *world) remainingWork() string {
+	workQueues := []string{simPrefix + "requests", simPrefix + "listed", w.keys.Versions}
 	for _, key := range w.redis.Keys() {
-		if key == simRequests || key == simListed || key == w.keys.Versions || (key != "seen" && !strings.Contains(key, "lockkeeper:") && !w.isAtRest(key)) {
+		isConsumable := key != "seen" && !strings.Contains(key, "lockkeeper:")
+		if slices.Contains(workQueues, key) || (isConsumable && !w.isFullyConsumed(key)) {
 			return "Redis has the key " + key
 		}
 	}
-	shown := maps.Clone(w.redis.Peek(w.keys.Parked).Fields)
-	for id, e := range w.db.items.parked {
-		name := simEntryName(e.Key, strconv.FormatInt(id, 10))
-		if e.Reason == batch.ReasonWaits || shown[name] == "" {
-			return name + " waits, or is parked and not shown"
+
+	inRedis := maps.Clone(w.redis.Peek(w.keys.Parked).Fields)
+	for id, entry := range w.db.items.parked {
+		name := simEntryName(entry.Key, strconv.FormatInt(id, 10))
+		if entry.Reason == batch.ReasonWaits || inRedis[name] == "" {
+			return name + " is waiting, or is parked only in the database"
 		}
-		delete(shown, name)
+		delete(inRedis, name)
 	}
-	for name := range shown {
+	for name := range inRedis {
 		if !strings.HasPrefix(name, "seen") {
-			return name + " is shown and not parked"
+			return name + " is parked only in Redis"
 		}
 	}
-	if w.redis.Peek(simParcels).Len() > 1 || w.isPaused() {
-		return "there is a parcel or a pause"
+
+	if w.redis.Peek(stagingLogKey).Len() > 1 || w.isPaused() {
+		return "a staged batch or a pause remains"
 	}
 	return ""
-}
-
-func (w *world) checkCommit(disorder string) {
-	k := w.takes
-	if k.isAccepting {
-		return
-	}
-	for a, n := range w.received() {
-		if n > k.written[a]+k.undone[a] {
-			w.fail("%s: the database has %d of %v, and the producers wrote %d", doubled, n, a, k.written[a])
-		}
-	}
-	if disorder != "" && !k.wasRestored {
-		w.fail("%s: %s", reordered, disorder)
-	}
-}
-
-// checkStaleCommit finds a former worker that spoils a right row while no mark is left to mend it.
-func (w *world) checkStaleCommit(next map[int64]int64) {
-	for id, n := range w.db.items.seen {
-		if next[id] != n && w.redis.Peek("seen").Fields[fmt.Sprint(id)] == fmt.Sprint(n) && w.redis.Peek(w.keys.Versions).Len() == 0 {
-			w.fail("%s: a former worker writes an old value of the field %d", diverged, id)
-		}
-	}
-}
-
-func (w *world) checkReceived(written amounts, when string) {
-	received := w.received()
-	for a, n := range written {
-		if received[a] < n {
-			w.fail("%s: %s the database has %d of %v, and the producers wrote %d", lost, when, received[a], a, n)
-		}
-	}
-}
-
-// checkDrain asks for a scan as a drain does. When the worker has answered, the database has all that was written before.
-func (w *world) checkDrain(ctx context.Context, s *slot) {
-	k, before, losses := w.takes, amounts{}, 0
-	var request int64
-	var wasRestored bool
-	err := s.inTurn("drain", func() (err error) {
-		before, losses, wasRestored = maps.Clone(k.written), len(w.events.losses), k.wasRestored
-		request, err = w.admin.job.Ledger.RequestScan(ctx)
-		return err
-	})
-	var report Member
-	for waits := 0; err == nil && report.ScanRequest < request && waits < 20; waits++ {
-		err = sleep(ctx, 2*tick+time.Millisecond) // no scan ends at this moment
-		s.engine.reporter.update(func(me *Member) { report = *me })
-	}
-	if err != nil || report.ScanRequest < request {
-		return
-	}
-	maps.DeleteFunc(before, func(a account, _ int64) bool {
-		return !slices.ContainsFunc(s.engine.job.Routes, func(r *route.Route) bool {
-			hasFailed := slices.ContainsFunc(report.Scans, func(scan ScanResult) bool { return scan.Table == r.Name && scan.Trouble != "" })
-			return r.Take && strings.HasPrefix(r.Mapper.Keys.Text, a.table) && !hasFailed
-		})
-	})
-	_ = s.inTurn("drained", func() error {
-		if losses == len(w.events.losses) && !k.mayRestore && !wasRestored && !k.wasRestored && w.events.otherJob == nil {
-			w.checkReceived(before, "after a drain")
-		}
-		return nil
-	})
-}
-
-// checkSeen compares the hash that is not taken with its rows. If Redis has lost writes, that needs a resync first.
-func (w *world) checkSeen() {
-	if w.redis.Peek("seen").Len() > 0 && w.events.losses != nil {
-		_, _ = w.admin.Resync(context.Background(), "seen", nil)
-		w.settleTakes()
-	}
-	// After two slow scans in a row, the worker sleeps nine times as long as the faster one. It must wake up by itself.
-	deadline := time.Now().Add(maxScanSleep)
-	for w.failure == "" {
-		difference := cmp.Or(w.findStaleRow(), w.findSurplusRow())
-		if difference == "" {
-			return
-		}
-		if time.Now().After(deadline) {
-			w.fail("%s: %s, and the rows are %v", diverged, difference, w.db.items.seen)
-		}
-		w.settleTakes()
-	}
-}
-
-// maxScanSleep allows for two consecutive scans that each stalled for half a minute.
-const maxScanSleep = job.PollSleepFactor * 30 * time.Second
-
-// findStaleRow describes a field whose row is missing or has another value, or returns "".
-func (w *world) findStaleRow() string {
-	for field, value := range w.redis.Peek("seen").Fields {
-		id, _ := strconv.ParseInt(field, 10, 64)
-		n, exists := w.db.items.seen[id]
-		if (!exists || fmt.Sprint(n) != strings.TrimPrefix(value, simPadding)) && !(id == refusedEvery && w.isParked(simEntryName("seen", field))) {
-			return fmt.Sprintf("the field %s is %s", field, value)
-		}
-	}
-	return ""
-}
-
-// The events that a census counts for these schedules, beside those of counted.
-var (
-	takeFaults = []string{"fails", "crashes", "stops for a while", "the client repeats a request", "a failover", "a table breaks", "Redis is restored", "the database is restored"}
-	takeEvents = []string{
-		"comes late", "write is fenced", "a commit is on its way", "the answer to a commit is lost", "an entry waits for its table",
-		"a row is busy", "a refused entry is written", "an entry is dropped", "the operator accepts the restore",
-	}
-)
-
-// TestSimulationOfTake reads the same variables as TestSimulation.
-func TestSimulationOfTake(t *testing.T) {
-	testcost.Bulk(t)
-	t.Parallel()
-	n, seed := fromEnv("LOCKKEEPER_SIM_SCHEDULES", 60), fromEnv("LOCKKEEPER_SIM_SEED", 1)
-	seen, faults := make(census), 0
-	require.Equal(t, simulate(t, newTakeWorld, uint64(seed), n, "", seen), nil)
-	for i, what := range slices.Concat(takeFaults, takeEvents) {
-		if t.Logf("%7d %s", seen[what], what); i < len(takeFaults) {
-			faults += seen[what]
-		}
-		if seen[what] == 0 && n >= 1000 {
-			t.Errorf("in no schedule: %s", what)
-		}
-	}
-	t.Logf("%d schedules: %d increments and entries through %d faults", n, seen["increments and entries"], faults)
-}
-
-// Each of these takes out one safeguard.
-const (
-	noWaitAfterTake  flaw = "a new parcel is written before the replica has it"
-	noWaitAfterList  flaw = "a parcel that was left is written before the replica has it"
-	noPosition       flaw = "the database stores no position"
-	positionApart    flaw = "the position moves after the transaction"
-	noSwap           flaw = "the position moves without a comparison"
-	noNewestCheck    flaw = "a take does not check the newest parcel"
-	noParcel         flaw = "a take keeps no parcel"
-	dropWithoutID    flaw = "a drop removes all parcels"
-	dropBeforeCommit flaw = "a parcel is dropped before the commit"
-	noHold           flaw = "a worker goes on from a position that the chain lacks"
-	staleHold        flaw = "a former worker may begin a hold"
-	noParking        flaw = "a refused entry is not kept"
-	forgetsWaiting   flaw = "the database forgets which entries wait for their table"
-	noUnpark         flaw = "a retry leaves its entry parked"
-	unparkUnchecked  flaw = "a retry does not check that its entry is still parked"
-)
-
-// TestSimulationFindsFlawsOfTake wants the harm that each safeguard is there to prevent. Where that is a hold, the
-// hold is a second safeguard, which keeps the flaw from doubling or hiding anything.
-func TestSimulationFindsFlawsOfTake(t *testing.T) {
-	testcost.Bulk(t)
-	t.Parallel()
-	testcost.Long(t, "the simulations without safeguards")
-	for f, harm := range map[flaw]string{
-		noWaitAfterTake: needlessHold, noWaitAfterList: needlessHold, noPosition: doubled, positionApart: doubled, noSwap: doubled,
-		noNewestCheck: lost, noParcel: lost, dropWithoutID: needlessHold, dropBeforeCommit: needlessHold, noHold: doubled,
-		staleHold: needlessHold, noParking: lost, forgetsWaiting: reordered, noUnpark: doubled, unparkUnchecked: doubled,
-	} {
-		t.Run(string(f), func(t *testing.T) { findFlaw(t, worldsOf("queue"), f, harm) })
-	}
-	// Both the fence and the comparison of the position keep a former worker from doubling an entry. The comparison alone
-	// stops the late commit of the current worker. The fence alone protects what is not taken, and keeps the chain from
-	// moving on while the current worker looks at it.
-	t.Run(string(noFence), func(t *testing.T) {
-		findFlaw(t, worldsOf("seen"), noFence, diverged)
-		findFlaw(t, worldsOf("views"), noFence, needlessHold)
-	})
-}
-
-// A failover can lose the copy of a parked entry while no request of the worker fails.
-func TestLostCopyOfParkedEntryReturns(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		w := worldsOf("queue")(1, "")
-		defer w.crashAll()
-		w.finished, w.takes.written[account{"queue", 1}] = true, 1
-		w.command("RPUSH", "queue", "x1")
-		w.settleTakes()
-		w.redis.Delete(w.keys.Parked)
-		w.settleTakes()
-		require.Equal(t, w.failure, "")
-		require.Equal(t, w.redis.Peek(w.keys.Parked).Len(), 1)
-	})
-}
-
-// In this schedule, the scan for a drain fails. The next scan finds no key, because a batch has the entries, and the
-// commit of that batch is late.
-func TestDrainAfterAFailedScanWaitsForStagedBatches(t *testing.T) {
-	require.Equal(t, simulate(t, newTakeWorld, 1798510039, 1, "", make(census)), nil)
 }

@@ -1,16 +1,15 @@
 package flush
 
 import (
-	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// These schedules of the parent simulation test progress. A queue of orders has a backlog with orphans, and its job has
+// This variant of the parent simulation tests liveness. A queue of orders has a backlog with orphans, and its job has
 // two unrelated mappings: a live counter, and a log that may be paused. Every valid entry has a deadline.
 
 const (
@@ -19,16 +18,12 @@ const (
 	maxHitWait   = 10 * time.Second
 )
 
-// TestSimulationOfBacklogs reads the same variables as TestSimulation.
+// Orphans in a backlog hold up neither the valid entries behind them nor other mappings for long.
 func TestSimulationOfBacklogs(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
-	firstSeed := fromEnv("LOCKKEEPER_SIM_SEED", 1)
-	for i := range max(1, fromEnv("LOCKKEEPER_SIM_SCHEDULES", 400)/50) {
-		t.Run(fmt.Sprint("seed ", firstSeed+i), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { newParentWorld(t, uint64(firstSeed+i)).runBacklog() })
-		})
-	}
+	const relativeCost = 50 // of one run, compared with the other simulations
+	simulateParents(t, firstSeed(), max(1, runCount(400)/relativeCost), (*parentWorld).runBacklog)
 }
 
 // sqlQueue consumes a list or stream, and inserts its entries with custom SQL into the table of the same name.
@@ -49,8 +44,9 @@ func sqlQueue(table string, source Source) Mapping {
 func (w *parentWorld) drawBacklogJob() *parentJob {
 	storetest.Exec(w.t, w.db, "CREATE TABLE hits (id bigint, parent bigint)")
 	storetest.Exec(w.t, w.db, "CREATE TABLE users_log (id bigint, parent bigint)")
+
 	orders := sqlQueue("orders", oneOf(w.rng, Lists, Streams))
-	if w.rng.IntN(3) == 0 {
+	if w.rng.IntN(3) == 0 { // map columns instead of using custom SQL
 		orders.Table = "orders"
 		orders.NoRow = oneOf(w.rng, NoRowPark, NoRowDrop)
 		orders.Key, orders.Columns = orders.Values[:1], orders.Values[1:]
@@ -71,7 +67,7 @@ func (w *parentWorld) runBacklog() {
 	w.runFor(time.Second)
 	if w.rng.IntN(2) == 0 {
 		w.t.Log("pausing users_log")
-		w.must(shop.admin.Pause(w.t.Context(), Pause{Table: "users_log"}))
+		require.NoError(w.t, shop.admin.Pause(w.t.Context(), Pause{Table: "users_log"}))
 	}
 
 	// Only requests advance the fake clock, so small batches make a short backlog behave like a long one.
@@ -99,7 +95,7 @@ func (w *parentWorld) sendOrders(count, orphanEvery int) {
 	for i := range count {
 		if i%orphanEvery == 0 {
 			w.orphans++
-			w.write("orders", firstOrphan+w.orphans, 2*firstOrphan)
+			w.write("orders", firstOrphan+w.orphans, absentParentID)
 		}
 		w.write("orders", i, 1)
 	}
