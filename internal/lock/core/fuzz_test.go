@@ -6,219 +6,212 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
-	"github.com/lockkeeper/lockkeeper/internal/test/require"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// A bytesSource has the bytes of a fuzzer that are left. They decide what happens. When they are used
-// up, every byte is high.
-type bytesSource struct{ data []byte }
-
-func (b *bytesSource) next() byte {
-	if len(b.data) == 0 {
-		return 0xff
-	}
-	first := b.data[0]
-	b.data = b.data[1:]
-	return first
-}
-
-// pickOf chooses one of several by a byte.
-func pickOf[T any](b *bytesSource, from ...T) T { return from[int(b.next())%len(from)] }
-
-// A keeperWorld is one keeper with its leases, and what the test has computed about them.
-type keeperWorld struct {
-	t      *testing.T
-	keeper core.Keeper
-	now    core.Instant
-	kept   []*kept
-	sent   []*flight
-}
-
-// kept is a lease, and how long it may be relied on, computed anew from the requests and answers.
-type kept struct {
-	lease  core.Lease
-	terms  core.Terms
-	proven core.Instant
-	most   core.Instant
-	end    core.End
-}
-
-type flight struct {
-	of    *kept
-	sent  core.Instant
-	terms core.Terms // what the request asked for
-}
-
-func (k *kept) until() core.Instant { return min(k.proven, k.most) }
-
-func (w *keeperWorld) hold(terms, granted core.Terms, ago, longest time.Duration) {
-	sent := w.now.Add(-ago)
-	k := &kept{terms: terms, proven: granted.Until(sent), most: core.Never}
-	if k.proven <= w.now {
-		return // the root package does not keep a lease that is over
-	}
-	k.lease = core.NewLease(terms, granted, sent)
-	k.lease.Holder = k
-	w.kept = append(w.kept, k)
-	k.limit(w.now, longest)
-	k.lease.Limit(w.now, longest)
-	w.keeper.Hold(&k.lease)
-}
-
-func (k *kept) limit(now core.Instant, longest time.Duration) {
-	if k.most = core.Never; longest > 0 {
-		k.most = now.Add(longest)
-	}
-}
-
-// over notes that a lease has ended, which happens only once.
-func (w *keeperWorld) over(k *kept, end core.End) {
-	w.t.Helper()
-	switch {
-	case end == core.NotEnded || k.lease.End() != end:
-		w.t.Fatalf("a lease ends with %d, and says %d", end, k.lease.End())
-	case k.end != core.NotEnded && k.end != end:
-		w.t.Fatalf("a lease that ended with %d ends with %d", k.end, end)
-	case (end == core.Expired || end == core.MaxHoldReached) && k.end == core.NotEnded && w.now < k.until():
-		w.t.Fatalf("a lease ends with %d, %s before its time", end, k.until().Sub(w.now))
-	}
-	k.end = end
-}
-
-func (w *keeperWorld) tick() {
-	w.t.Helper()
-	renew, ended := w.keeper.Tick(w.now)
-	for _, l := range ended {
-		k := l.Holder.(*kept)
-		require.Equal(w.t, k.end, core.NotEnded, "a lease is told to have ended twice")
-		w.over(k, l.End())
-	}
-	for _, l := range renew {
-		k := l.Holder.(*kept)
-		if k.end != core.NotEnded {
-			w.t.Fatalf("a lease that ended with %d is renewed", k.end)
-		}
-		w.send(k)
-	}
-	for _, k := range w.kept {
-		if k.end == core.NotEnded && w.now >= k.until() {
-			w.t.Fatalf("a lease is %s beyond its belief after a tick", w.now.Sub(k.until()))
-		}
-	}
-}
-
-func (w *keeperWorld) send(k *kept) {
-	w.sent = append(w.sent, &flight{k, w.now, k.terms})
-}
-
-// answer handles the outcome of a renewal.
-func (w *keeperWorld) answer(i int, outcome core.Outcome) {
-	w.t.Helper()
-	f := w.sent[i]
-	w.sent = slices.Delete(w.sent, i, i+1)
-	k := f.of
-	if believed := k.end == core.NotEnded && w.now < k.until(); believed && outcome == core.Renewed {
-		k.proven = max(k.proven, f.terms.Until(f.sent))
-	}
-	if end := w.keeper.Renewal(&k.lease, f.terms, f.sent, w.now, outcome); end != core.NotEnded {
-		w.over(k, end)
-	} else if k.end != core.NotEnded || outcome == core.NotOurs || w.now >= k.until() {
-		w.t.Fatalf("a lease goes on after outcome %d, end %d, at %s of its belief", outcome, k.end, w.now.Sub(k.until()))
-	}
-}
-
-// check compares the keeper with the test's own results.
-func (w *keeperWorld) check() {
-	w.t.Helper()
-	wake, live := w.keeper.Wake(w.now), 0
-	for _, k := range w.kept {
-		if got := k.lease.End(); got != k.end {
-			w.t.Fatalf("a lease that ended with %d says %d", k.end, got)
-		}
-		if k.end != core.NotEnded {
-			continue
-		}
-		live++
-		if got := k.lease.Until(); got > k.until() {
-			w.t.Fatalf("a lease is believed for %s too long", got.Sub(k.until()))
-		}
-		if wake > k.until() || wake > w.now.Add(max(k.terms.Margin/2, time.Millisecond)) {
-			w.t.Fatalf("the keeper sleeps for %s beside a lease with %s left and a margin of %s", wake.Sub(w.now), k.until().Sub(w.now), k.terms.Margin)
-		}
-		if !slices.Contains(w.keeper.Leases(), &k.lease) {
-			w.t.Fatal("a lease is forgotten")
-		}
-	}
-	require.Equal(w.t, live, w.keeper.Len())
-}
-
-func (w *keeperWorld) play(b *bytesSource) {
-	terms := func() core.Terms {
-		ttl := pickOf(b, 10*ms, 100*ms, 900*ms, 10*time.Second, time.Hour)
-		return core.Terms{TTL: ttl, Margin: pickOf(b, ttl/10, ttl/4, 2*ms)}
-	}
-	one := func() *kept { return w.kept[int(b.next())%len(w.kept)] }
-	switch op := b.next() % 16; {
-	case op < 4:
-		w.now = w.now.Add(pickOf(b, 0, 1, ms, 3*ms, 30*ms, 300*ms, 3*time.Second, time.Hour))
-	case op < 6 || len(w.kept) == 0:
-		t := terms()
-		granted := t
-		if b.next()%2 == 0 {
-			granted = t.Handoff()
-		}
-		w.hold(t, granted, pickOf(b, 0, ms, 50*ms, time.Second), pickOf(b, 0, 0, 5*ms, time.Minute))
-	case op < 9:
-		w.tick()
-	case op < 12 && len(w.sent) > 0:
-		w.answer(int(b.next())%len(w.sent), pickOf(b, core.Renewed, core.Renewed, core.Unsure, core.NotOurs))
-	case op == 12:
-		if k := one(); k.end == core.NotEnded { // Extend checks the lease, and then changes it at once
-			k.terms = terms()
-			w.keeper.Change(&k.lease, k.terms)
-			w.send(k)
-		}
-	case op == 13:
-		if k := one(); k.end == core.NotEnded {
-			longest := pickOf(b, 0, 5*ms, time.Minute)
-			k.limit(w.now, longest)
-			w.keeper.Limit(&k.lease, w.now, longest)
-		}
-	case op == 14:
-		k := one()
-		w.keeper.Drop(&k.lease)
-		if k.end == core.NotEnded {
-			w.over(k, core.Withdrawn)
-		}
-	case op == 15:
-		if k := one(); w.keeper.Expire(&k.lease, w.now) {
-			w.over(k, k.lease.End())
-		} else if w.now >= k.until() {
-			w.t.Fatal("a lease stands beyond its belief")
-		}
-	}
-	w.check()
-}
-
-// FuzzKeeper: leases come, are renewed, changed and dropped, and answers arrive, in any order. Belief lasts
-// only as long as the answered requests allow, a lease that is over stays so, and none is forgotten.
+// FuzzKeeper adds, renews, changes and drops leases, and delivers replies, in any order. A lease must be valid only as
+// long as the replies justify, must never be revived, and must not be forgotten.
 func FuzzKeeper(f *testing.F) {
 	f.Add([]byte{4, 2, 0, 1, 0, 0, 0, 5, 6, 9, 0, 0, 0, 6, 6})                   // held, renewed, renewed late
-	f.Add([]byte{4, 2, 0, 1, 0, 0, 0, 5, 6, 12, 0, 4, 0, 9, 0, 0, 0, 6, 6})      // changed while a renewal is on its way
+	f.Add([]byte{4, 2, 0, 1, 0, 0, 0, 5, 6, 12, 0, 4, 0, 9, 0, 0, 0, 6, 6})      // changed during a renewal
 	f.Add([]byte{4, 2, 0, 0, 1, 2, 13, 0, 1, 0, 3, 6, 14, 0, 9, 0, 0})           // limited, dropped
-	f.Add([]byte{4, 1, 1, 1, 0, 0, 4, 3, 0, 0, 0, 0, 0, 4, 6, 9, 0, 2, 0, 3, 6}) // two, one without an answer
+	f.Add([]byte{4, 1, 1, 1, 0, 0, 4, 3, 0, 0, 0, 0, 0, 4, 6, 9, 0, 2, 0, 3, 6}) // two leases, one without a reply
+
 	f.Fuzz(func(t *testing.T, data []byte) {
-		b := &bytesSource{data: data[:min(len(data), 600)]}
-		w := &keeperWorld{t: t, now: core.Instant(time.Hour)}
-		for len(b.data) > 0 {
-			w.play(b)
+		input := &fuzzInput{data: data[:min(len(data), 600)]}
+		sim := &keeperSim{t: t, now: core.Instant(time.Hour)}
+		for len(input.data) > 0 && !t.Failed() {
+			sim.step(input)
+			sim.checkInvariants()
 		}
-		// All belief ends, whatever requests are still on their way.
-		w.now = w.now.Add(10000 * time.Hour)
-		w.tick()
-		w.check()
-		if w.keeper.Len() != 0 || w.keeper.Wake(w.now) != core.Never {
-			t.Fatal("the keeper keeps what is over")
-		}
+
+		// Every lease ends eventually, even with renewals in flight.
+		sim.now = sim.now.Add(10000 * time.Hour)
+		sim.tick()
+		sim.checkInvariants()
+		assert.Equal(t, sim.keeper.Len(), 0)
+		assert.Equal(t, sim.keeper.Wake(sim.now), core.Never)
 	})
+}
+
+// A fuzzInput turns the fuzzer's bytes into choices.
+type fuzzInput struct{ data []byte }
+
+// intN consumes a byte and returns a number in [0, n). Exhausted input reads as 0xff.
+func (in *fuzzInput) intN(n int) int {
+	if len(in.data) == 0 {
+		return 0xff % n
+	}
+	first := in.data[0]
+	in.data = in.data[1:]
+	return int(first) % n
+}
+
+func pick[T any](in *fuzzInput, choices ...T) T { return choices[in.intN(len(choices))] }
+
+func pickTerms(in *fuzzInput) core.Terms {
+	ttl := pick(in, 10*ms, 100*ms, 900*ms, 10*time.Second, time.Hour)
+	return core.Terms{TTL: ttl, Margin: pick(in, ttl/10, ttl/4, 2*ms)}
+}
+
+// A keeperSim drives a keeper, and independently derives each lease's validity from the requests and replies.
+type keeperSim struct {
+	t        *testing.T
+	keeper   core.Keeper
+	now      core.Instant
+	leases   []*simLease
+	inFlight []simRenewal
+}
+
+// A simLease is a lease with its expected state.
+type simLease struct {
+	actual     core.Lease
+	terms      core.Terms
+	proven     core.Instant
+	maxHoldEnd core.Instant
+	end        core.End
+}
+
+type simRenewal struct {
+	lease *simLease
+	sent  core.Instant
+	terms core.Terms
+}
+
+func (l *simLease) until() core.Instant { return min(l.proven, l.maxHoldEnd) }
+func (l *simLease) isLive() bool        { return l.end == core.NotEnded }
+
+func (l *simLease) limit(now core.Instant, maxHold time.Duration) {
+	l.maxHoldEnd = core.Never
+	if maxHold > 0 {
+		l.maxHoldEnd = now.Add(maxHold)
+	}
+}
+
+// step applies the next operation in the input.
+func (s *keeperSim) step(in *fuzzInput) {
+	switch op := in.intN(16); {
+	case op < 4:
+		s.now = s.now.Add(pick(in, 0, 1, ms, 3*ms, 30*ms, 300*ms, 3*time.Second, time.Hour))
+	case op < 6 || len(s.leases) == 0:
+		s.addLease(in)
+	case op < 9:
+		s.tick()
+	case op < 12 && len(s.inFlight) > 0:
+		s.reply(in.intN(len(s.inFlight)), pick(in, core.Renewed, core.Renewed, core.Unsure, core.NotOurs))
+	case op == 12:
+		if lease := pick(in, s.leases...); lease.isLive() { // like Extend, which checks the lease first
+			lease.terms = pickTerms(in)
+			s.keeper.Change(&lease.actual, lease.terms)
+			s.sendRenewal(lease)
+		}
+	case op == 13:
+		if lease := pick(in, s.leases...); lease.isLive() {
+			maxHold := pick(in, noMaxHold, 5*ms, time.Minute)
+			lease.limit(s.now, maxHold)
+			s.keeper.Limit(&lease.actual, s.now, maxHold)
+		}
+	case op == 14:
+		lease := pick(in, s.leases...)
+		s.keeper.Drop(&lease.actual)
+		if lease.isLive() {
+			s.recordEnd(lease, core.Withdrawn)
+		}
+	case op == 15:
+		if lease := pick(in, s.leases...); s.keeper.Expire(&lease.actual, s.now) {
+			s.recordEnd(lease, lease.actual.End())
+		} else {
+			assert.Less(s.t, s.now, lease.until(), "Expire must end an expired lease")
+		}
+	}
+}
+
+func (s *keeperSim) addLease(in *fuzzInput) {
+	terms := pickTerms(in)
+	grantedTerms := pick(in, terms.Handoff(), terms)
+	sent := s.now.Add(-pick(in, 0, ms, 50*ms, time.Second))
+	maxHold := pick(in, noMaxHold, noMaxHold, 5*ms, time.Minute)
+	lease := &simLease{actual: core.NewLease(terms, grantedTerms, sent), terms: terms, proven: grantedTerms.Until(sent)}
+	if lease.proven <= s.now {
+		return // the root package doesn't keep an expired lease
+	}
+
+	lease.limit(s.now, maxHold)
+	s.leases = append(s.leases, lease)
+
+	lease.actual.Holder = lease
+	lease.actual.Limit(s.now, maxHold)
+	s.keeper.Hold(&lease.actual)
+}
+
+// recordEnd checks and records the keeper's report that a lease has ended.
+func (s *keeperSim) recordEnd(lease *simLease, reason core.End) {
+	assert.NotEqual(s.t, reason, core.NotEnded)
+	assert.Equal(s.t, lease.actual.End(), reason)
+	if !lease.isLive() {
+		assert.Equal(s.t, reason, lease.end, "the reason must not change")
+	} else if reason == core.Expired || reason == core.MaxHoldReached {
+		assert.GreaterOrEqual(s.t, s.now, lease.until(), "a lease must not expire early")
+	}
+	lease.end = reason
+}
+
+func (s *keeperSim) tick() {
+	renew, ended := s.keeper.Tick(s.now)
+	for _, actual := range ended {
+		lease := actual.Holder.(*simLease)
+		assert.Equal(s.t, lease.end, core.NotEnded, "a lease must end only once")
+		s.recordEnd(lease, actual.End())
+	}
+	for _, actual := range renew {
+		lease := actual.Holder.(*simLease)
+		assert.Equal(s.t, lease.end, core.NotEnded, "an ended lease must not be renewed")
+		s.sendRenewal(lease)
+	}
+
+	for _, lease := range s.leases {
+		if lease.isLive() {
+			assert.Less(s.t, s.now, lease.until(), "Tick must end every expired lease")
+		}
+	}
+}
+
+func (s *keeperSim) sendRenewal(lease *simLease) {
+	s.inFlight = append(s.inFlight, simRenewal{lease: lease, sent: s.now, terms: lease.terms})
+}
+
+// reply completes the in-flight renewal at index i.
+func (s *keeperSim) reply(i int, outcome core.Outcome) {
+	renewal := s.inFlight[i]
+	s.inFlight = slices.Delete(s.inFlight, i, i+1)
+	lease := renewal.lease
+	if outcome == core.Renewed && lease.isLive() && s.now < lease.until() {
+		lease.proven = max(lease.proven, renewal.terms.Until(renewal.sent))
+	}
+
+	if end := s.keeper.Renewal(&lease.actual, renewal.terms, renewal.sent, s.now, outcome); end != core.NotEnded {
+		s.recordEnd(lease, end)
+		return
+	}
+	assert.Equal(s.t, lease.end, core.NotEnded, "Renewal must not revive a lease")
+	assert.NotEqual(s.t, outcome, core.NotOurs, "Renewal must end a lease whose lock is taken")
+	assert.Less(s.t, s.now, lease.until(), "Renewal must end an expired lease")
+}
+
+func (s *keeperSim) checkInvariants() {
+	wake := s.keeper.Wake(s.now)
+	live := 0
+	for _, lease := range s.leases {
+		assert.Equal(s.t, lease.actual.End(), lease.end)
+		if !lease.isLive() {
+			continue
+		}
+
+		live++
+		assert.LessOrEqual(s.t, lease.actual.Until(), lease.until(), "the replies must justify the validity")
+		assert.LessOrEqual(s.t, wake, lease.until(), "the keeper must wake by the end of the lease")
+		assert.LessOrEqual(s.t, wake.Sub(s.now), max(lease.terms.Margin/2, ms), "and within half a margin")
+		assert.True(s.t, slices.Contains(s.keeper.Leases(), &lease.actual), "the keeper must have every live lease")
+	}
+	assert.Equal(s.t, s.keeper.Len(), live)
 }

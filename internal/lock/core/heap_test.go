@@ -1,6 +1,7 @@
 package core_test
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -8,188 +9,185 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
-	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A naive keeper is a list that is searched each time. It only knows what the tests have told it about
-// a lease, and does not use the heap.
-type naive struct {
-	leases []*naiveLease
-}
-
-type naiveLease struct {
-	l        *core.Lease
-	until    core.Instant
-	most     core.Instant
-	due      core.Instant
-	failures int
-	end      core.End
-}
-
-func (n *naive) next() core.Instant {
-	next := core.Never
-	for _, x := range n.leases {
-		if x.end == core.NotEnded {
-			next = min(next, x.until, x.due)
-		}
-	}
-	return next
-}
-
-func (n *naive) live() (live []*naiveLease) {
-	for _, x := range n.leases {
-		if x.end == core.NotEnded {
-			live = append(live, x)
-		}
-	}
-	return live
-}
-
-// tick expires leases that are over. It checks the renewals from two sides: all leases that are due are
-// renewed, and none that is not nearly due.
-func (n *naive) tick(now core.Instant, renew, ended []*core.Lease) error {
-	for _, x := range n.live() {
-		over := now >= x.until
-		if over != slices.Contains(ended, x.l) {
-			return fmt.Errorf("until %d at %d: ended is %t", x.until, now, !over)
-		}
-		if over {
-			x.end = core.Expired
-			if x.until == x.most {
-				x.end = core.MaxHoldReached
+// The test applies random operations to a keeper and to a model without a heap. After each, they must agree on which
+// leases have ended, which are renewed, and when to wake up.
+func TestKeeperAgreesWithListModel(t *testing.T) {
+	for seed := range uint64(300) {
+		model := &listModel{rng: rand.New(rand.NewPCG(seed, 1))}
+		for range 400 {
+			if err := cmp.Or(model.step(), model.compare()); err != nil {
+				t.Fatalf("seed %d, at %s: %v", seed, time.Duration(model.now), err)
 			}
+		}
+	}
+}
+
+// A listModel drives a keeper, and tracks the expected state of its leases in a plain list.
+type listModel struct {
+	keeper core.Keeper
+	rng    *rand.Rand
+	now    core.Instant
+	leases []*modelLease
+}
+
+// A modelLease is the expected state of a lease.
+type modelLease struct {
+	actual     *core.Lease
+	until      core.Instant
+	maxHoldEnd core.Instant
+	due        core.Instant
+	failures   int
+	end        core.End
+}
+
+func (l *modelLease) isLive() bool { return l.end == core.NotEnded }
+
+func (l *modelLease) expire() {
+	l.end = core.Expired
+	if l.until == l.maxHoldEnd {
+		l.end = core.MaxHoldReached
+	}
+}
+
+// extend records a grant or a successful renewal.
+func (l *modelLease) extend(sent, now core.Instant) {
+	terms := l.actual.Terms()
+	l.until = min(l.maxHoldEnd, max(l.until, sent.Add(terms.TTL-terms.Margin)))
+	l.failures = 0
+	l.due = max(now, sent.Add(terms.TTL/3))
+	if l.until == l.maxHoldEnd {
+		l.due = core.Never
+	}
+}
+
+func (l *modelLease) recordRenewal(sent, now core.Instant, outcome core.Outcome) {
+	switch {
+	case !l.isLive():
+	case outcome == core.NotOurs:
+		l.end = core.Taken
+	case now >= l.until:
+		l.expire()
+	case outcome == core.Renewed:
+		l.extend(sent, now)
+	default:
+		const firstBackoff = 20 * ms
+		ttl := l.actual.Terms().TTL
+		delay := min(firstBackoff<<min(l.failures, 16), ttl/10, max(l.until.Sub(now)/4, ttl/20, firstBackoff))
+		l.due = max(now.Add(min(delay, firstBackoff)), sent.Add(delay))
+		l.failures++
+	}
+}
+
+// millisBelow returns a random number of milliseconds in [0, n).
+func (m *listModel) millisBelow(n int) time.Duration { return time.Duration(m.rng.IntN(n)) * ms }
+
+func (m *listModel) pickLease() *modelLease { return m.leases[m.rng.IntN(len(m.leases))] }
+
+// step advances the time and applies a random operation.
+func (m *listModel) step() error {
+	m.now = m.now.Add(7 * m.millisBelow(6))
+	switch op := m.rng.IntN(10); {
+	case op < 3:
+		m.addLease()
+	case op < 6:
+		return m.tick()
+	case len(m.leases) == 0: // the other operations need a lease
+	case op == 6:
+		lease := m.pickLease()
+		m.keeper.Drop(lease.actual)
+		if lease.isLive() {
+			lease.end = core.Withdrawn
+		}
+	case op == 7:
+		if lease := m.pickLease(); m.keeper.Expire(lease.actual, m.now) && lease.isLive() {
+			lease.expire()
+		}
+	default:
+		lease := m.pickLease()
+		sent := m.now.Add(-m.millisBelow(60))
+		outcomes := []core.Outcome{core.Renewed, core.Renewed, core.Unsure, core.Unsure, core.NotOurs}
+		outcome := outcomes[m.rng.IntN(len(outcomes))]
+		m.keeper.Renewal(lease.actual, lease.actual.Terms(), sent, m.now, outcome)
+		lease.recordRenewal(sent, m.now, outcome)
+	}
+	return nil
+}
+
+func (m *listModel) addLease() {
+	terms := core.Terms{TTL: 100*ms + 100*m.millisBelow(4), Margin: 5*ms + m.millisBelow(20)}
+	maxHold := time.Duration(m.rng.IntN(2)) * m.millisBelow(900) // half of the leases have no limit
+	lease := &modelLease{actual: newLease(terms, m.now, maxHold), maxHoldEnd: core.Never}
+	if maxHold > 0 {
+		lease.maxHoldEnd = m.now.Add(maxHold)
+	}
+	lease.extend(m.now, m.now)
+
+	m.keeper.Hold(lease.actual)
+	m.leases = append(m.leases, lease)
+}
+
+// tick checks that the keeper ends exactly the expired leases. It must renew those that are due, and may also renew
+// those that are almost due.
+func (m *listModel) tick() error {
+	renew, ended := m.keeper.Tick(m.now)
+	for _, lease := range m.leases {
+		if !lease.isLive() {
 			continue
 		}
-		sent := slices.Contains(renew, x.l)
-		mayRide := x.failures == 0 && x.due <= now.Add(x.l.Terms().TTL/20)
-		if x.due <= now && !sent || sent && x.due > now && !mayRide {
-			return fmt.Errorf("due %d at %d: renewed is %t", x.due, now, sent)
+
+		isExpired := m.now >= lease.until
+		if got := slices.Contains(ended, lease.actual); got != isExpired {
+			return fmt.Errorf("lease valid until %d: got ended=%t, want %t", lease.until, got, isExpired)
 		}
-		if sent {
-			x.due = core.Never
+		if isExpired {
+			lease.expire()
+			continue
+		}
+
+		isRenewed := slices.Contains(renew, lease.actual)
+		mustRenew := lease.due <= m.now
+		mayRenew := mustRenew || lease.failures == 0 && lease.due <= m.now.Add(lease.actual.Terms().TTL/20)
+		if mustRenew && !isRenewed || isRenewed && !mayRenew {
+			return fmt.Errorf("lease due at %d: got renewed=%t, want %t", lease.due, isRenewed, !isRenewed)
+		}
+		if isRenewed {
+			lease.due = core.Never
 		}
 	}
 	return nil
 }
 
-func (n *naive) renewal(x *naiveLease, sent, now core.Instant, outcome core.Outcome) {
-	ttl := x.l.Terms().TTL
-	switch {
-	case x.end != core.NotEnded:
-	case outcome == core.NotOurs:
-		x.end = core.Taken
-	case now >= x.until:
-		x.end = core.Expired
-		if x.until == x.most {
-			x.end = core.MaxHoldReached
+// compare returns the first difference between the keeper and the model.
+func (m *listModel) compare() error {
+	const maxSleep = 13 * ms // just over half of the largest margin
+	kept := m.keeper.Leases()
+	live := 0
+	wakeBy := core.Never
+	for _, lease := range m.leases {
+		if got := lease.actual.End(); got != lease.end {
+			return fmt.Errorf("got end reason %d, want %d", got, lease.end)
 		}
-	case outcome == core.Renewed:
-		x.until = min(x.most, max(x.until, sent.Add(ttl-x.l.Terms().Margin)))
-		x.due, x.failures = max(now, sent.Add(ttl/3)), 0
-		if x.until == x.most {
-			x.due = core.Never
+		if got := lease.actual.Until(); got != lease.until {
+			return fmt.Errorf("got validity until %d, want %d", got, lease.until)
 		}
-	default:
-		pause := 20 * ms << min(x.failures, 16)
-		pause = min(pause, ttl/10, max(x.until.Sub(now)/4, ttl/20, 20*ms))
-		x.due = max(now.Add(min(pause, 20*ms)), sent.Add(pause))
-		x.failures++
+		if got := slices.Contains(kept, lease.actual); got != lease.isLive() {
+			return fmt.Errorf("lease with end reason %d: got kept=%t, want %t", lease.end, got, lease.isLive())
+		}
+		if lease.isLive() {
+			live++
+			wakeBy = min(wakeBy, lease.until, lease.due, m.now.Add(maxSleep))
+		}
 	}
-}
 
-// TestKeeperAgainstNaive does random things to a keeper and to the list. After each, it compares which
-// leases are over, which are renewed, and when to look next.
-func TestKeeperAgainstNaive(t *testing.T) {
-	for seed := range uint64(300) {
-		require.NoError(t, compare(rand.New(rand.NewPCG(seed, 1))), seed)
-	}
-}
-
-func compare(r *rand.Rand) error {
-	var k core.Keeper
-	var n naive
-	now := core.Instant(0)
-	for range 400 {
-		now = now.Add(ms * 7 * time.Duration(r.IntN(6)))
-		switch action := r.IntN(10); {
-		case action < 3:
-			n.hold(&k, r, now)
-		case action < 6:
-			renew, ended := k.Tick(now)
-			if err := n.tick(now, renew, ended); err != nil {
-				return err
-			}
-		default:
-			live := n.leases
-			if len(live) == 0 {
-				continue
-			}
-			x := live[r.IntN(len(live))]
-			n.touch(&k, r, x, now, action)
-		}
-		if err := n.agree(&k, now); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (n *naive) hold(k *core.Keeper, r *rand.Rand, now core.Instant) {
-	terms := core.Terms{TTL: ms * time.Duration(100+100*r.IntN(4)), Margin: ms * time.Duration(5+r.IntN(20))}
-	longest := ms * time.Duration(r.IntN(2)*r.IntN(900))
-	l := lease(terms, now, longest)
-	x := &naiveLease{l: &l, most: core.Never, due: now.Add(terms.TTL / 3)}
-	if longest > 0 {
-		x.most = now.Add(longest)
-	}
-	x.until = min(x.most, now.Add(terms.TTL-terms.Margin))
-	if x.until == x.most {
-		x.due = core.Never
-	}
-	k.Hold(&l)
-	n.leases = append(n.leases, x)
-}
-
-func (n *naive) touch(k *core.Keeper, r *rand.Rand, x *naiveLease, now core.Instant, action int) {
-	switch action {
-	case 6:
-		k.Drop(x.l)
-		if x.end == core.NotEnded {
-			x.end = core.Withdrawn
-		}
-	case 7:
-		if got := k.Expire(x.l, now); x.end == core.NotEnded && got {
-			x.end = core.Expired
-			if x.until == x.most {
-				x.end = core.MaxHoldReached
-			}
-		}
-	default:
-		sent := now.Add(-ms * time.Duration(r.IntN(60)))
-		outcome := []core.Outcome{core.Renewed, core.Renewed, core.Unsure, core.Unsure, core.NotOurs}[r.IntN(5)]
-		k.Renewal(x.l, x.l.Terms(), sent, now, outcome)
-		n.renewal(x, sent, now, outcome)
-	}
-}
-
-func (n *naive) agree(k *core.Keeper, now core.Instant) error {
-	live := n.live()
-	if k.Len() != len(live) {
-		return fmt.Errorf("at %d: %d leases are kept, want %d", now, k.Len(), len(live))
-	}
-	kept := k.Leases()
-	for _, x := range n.leases {
-		if x.l.End() != x.end || x.l.Until() != x.until {
-			return fmt.Errorf("at %d: end %d until %d, want %d %d", now, x.l.End(), x.l.Until(), x.end, x.until)
-		}
-		if slices.Contains(kept, x.l) != (x.end == core.NotEnded) {
-			return fmt.Errorf("at %d: a lease with end %d is kept although it is over, or the reverse", now, x.end)
-		}
-	}
-	// Wake is never later than the next event, nor than half a margin.
-	wake := k.Wake(now)
-	if next := n.next(); wake > next || len(live) > 0 && wake > now.Add(13*ms) || len(live) == 0 && wake != core.Never {
-		return fmt.Errorf("at %d: wakes at %d, next is %d", now, wake, next)
+	switch wake := m.keeper.Wake(m.now); {
+	case m.keeper.Len() != live:
+		return fmt.Errorf("got %d leases, want %d", m.keeper.Len(), live)
+	case wake > wakeBy:
+		return fmt.Errorf("got a wakeup at %d, want one by %d", wake, wakeBy)
+	case live == 0 && wake != core.Never:
+		return fmt.Errorf("got a wakeup at %d, want none without leases", wake)
 	}
 	return nil
 }

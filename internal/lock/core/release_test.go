@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
-	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 var actionNames = map[core.ReleaseAction]string{
@@ -20,57 +19,61 @@ func assertStep(t *testing.T, got core.ReleaseStep, do core.ReleaseAction, until
 	}
 }
 
-func TestReleaseAnswers(t *testing.T) {
-	r := core.NewRelease(at(5000))
-	assertStep(t, r.Start(at(100)), core.Send, at(1100))
-	assertStep(t, r.Done(true), core.Freed, 0)
+// What a failed request has done in Redis.
+const (
+	noEffect   = true
+	mayHaveRun = false
+)
 
-	r = core.NewRelease(at(5000))
-	r.Start(at(100))
-	assertStep(t, r.Done(false), core.NotHeld, 0)
+func TestReleaseReportsWhetherLockWasHeld(t *testing.T) {
+	release := core.NewRelease(at(5000))
+	assertStep(t, release.Start(at(100)), core.Send, at(100+sendTimeout))
+	assertStep(t, release.Done(deleted), core.Freed, 0)
+
+	release = core.NewRelease(at(5000))
+	release.Start(at(100))
+	assertStep(t, release.Done(notHeld), core.NotHeld, 0)
 }
 
-// If a retry finds that the owner does not have the lock, the request without an answer has released it.
-func TestReleaseIsIdempotentAfterUnsure(t *testing.T) {
-	r := core.NewRelease(at(5000))
-	r.Start(0)
-	assertStep(t, r.Failed(at(10), false), core.Sleep, at(35))
-	assertStep(t, r.Resume(at(35)), core.Send, at(1035))
-	assertStep(t, r.Failed(at(40), true), core.Sleep, at(90)) // LOADING does not remove the doubt
-	assertStep(t, r.Done(false), core.Freed, 0)
+func TestReleaseAssumesThatUnansweredRequestFreedLock(t *testing.T) {
+	release := core.NewRelease(at(5000))
+	release.Start(0)
+	assertStep(t, release.Failed(at(10), mayHaveRun), core.Sleep, at(10+minBackoff))
+
+	// A later error, such as LOADING, says nothing about the first request.
+	assertStep(t, release.Resume(at(35)), core.Send, at(35+sendTimeout))
+	assertStep(t, release.Failed(at(40), noEffect), core.Sleep, at(40+2*minBackoff))
+
+	assertStep(t, release.Done(notHeld), core.Freed, 0)
 }
 
-// After proof that the server did nothing, there is no doubt.
-func TestReleaseAfterErrorWithoutEffect(t *testing.T) {
-	r := core.NewRelease(at(5000))
-	r.Start(0)
-	assertStep(t, r.Failed(at(10), true), core.Sleep, at(35))
-	r.Resume(at(35))
-	assertStep(t, r.Done(false), core.NotHeld, 0)
+func TestReleaseReportsNotHeldAfterErrorWithoutEffect(t *testing.T) {
+	release := core.NewRelease(at(5000))
+	release.Start(0)
+	assertStep(t, release.Failed(at(10), noEffect), core.Sleep, at(10+minBackoff))
+	release.Resume(at(35))
+
+	assertStep(t, release.Done(notHeld), core.NotHeld, 0)
 }
 
-func TestReleaseIsCappedByBelief(t *testing.T) {
-	r := core.NewRelease(at(700))
-	assertStep(t, r.Start(0), core.Send, at(700))
-	var tries int
+func TestReleaseBacksOffUntilDeadline(t *testing.T) {
+	deadline := at(700)
+	release := core.NewRelease(deadline)
 	now := at(0)
-	for {
-		tries++
-		s := r.Failed(now, false)
-		if s.Do == core.GiveUp {
-			break
-		}
-		if s.Do != core.Sleep || s.Until <= now || s.Until >= at(700) {
-			t.Fatalf("after %s: %+v", time.Duration(now), s)
-		}
-		now = s.Until
-		if s := r.Resume(now); s.Do != core.Send || s.Until != at(700) {
-			t.Fatalf("at %s: %+v", time.Duration(now), s)
-		}
+	assertStep(t, release.Start(now), core.Send, deadline)
+
+	for _, retryAt := range []core.Instant{at(25), at(75), at(175), at(375)} {
+		assertStep(t, release.Failed(now, mayHaveRun), core.Sleep, retryAt)
+		now = retryAt
+		assertStep(t, release.Resume(now), core.Send, deadline)
 	}
-	// at 0, 25, 75, 175, 375; the next would be at 775
-	assert.Equal(t, tries, 5)
-	late := core.NewRelease(at(10))
-	late.Start(at(20))
-	assertStep(t, late.Failed(at(20), false), core.GiveUp, 0)
+
+	assertStep(t, release.Failed(now, mayHaveRun), core.GiveUp, 0) // the next retry would be at 775 ms
+}
+
+func TestReleaseStartedAfterDeadlineIsNotRetried(t *testing.T) {
+	release := core.NewRelease(at(10))
+	release.Start(at(20))
+
+	assertStep(t, release.Failed(at(20), mayHaveRun), core.GiveUp, 0)
 }

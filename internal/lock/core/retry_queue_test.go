@@ -7,29 +7,33 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestBacklogSendsOneAtATimeUntilASuccess(t *testing.T) {
-	b := core.NewRetryQueue(1)
+// The outcomes of a retry queue's request.
+const (
+	failed    = true
+	succeeded = false
+)
+
+func TestRetryQueueSendsOneRequestAtATimeUntilSuccess(t *testing.T) {
+	queue := core.NewRetryQueue(1)
 	for i := range 1000 {
 		task := core.NewTask(i)
-		b.Schedule(&task, core.Instant(i))
+		queue.Schedule(&task, core.Instant(i))
 	}
 	sendAll := func(now core.Instant) (count int) {
-		for task, _ := b.Next(now); task != nil; task, _ = b.Next(now) {
-			b.Sent()
+		for task, _ := queue.Next(now); task != nil; task, _ = queue.Next(now) {
+			queue.Sent()
 			count++
 		}
 		return count
 	}
 	assert.Equal(t, sendAll(at(1)), 1)
-	b.Ended(at(10), true)
-	if task, wake := b.Next(at(10)); task != nil || wake != at(35) {
-		t.Errorf("after a failure: %v, and the next at %d", task, wake)
-	}
-	if n := sendAll(at(35)); n != 1 {
-		t.Errorf("%d requests after a failure", n)
-	}
-	b.Ended(at(40), false)
-	if n := sendAll(at(40)); n != core.MaxSending {
-		t.Errorf("%d requests after a success", n)
-	}
+
+	queue.Ended(at(10), failed)
+	task, wake := queue.Next(at(10))
+	assert.Equal(t, task, nil)
+	assertInstant(t, wake, at(10+minBackoff))
+	assert.Equal(t, sendAll(wake), 1)
+
+	queue.Ended(at(40), succeeded)
+	assert.Equal(t, sendAll(at(40)), core.MaxSending)
 }

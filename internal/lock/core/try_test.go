@@ -1,6 +1,7 @@
 package core_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -8,86 +9,102 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// Every answer to a request that does not wait.
-func TestTryAnswers(t *testing.T) {
+func TestTryHandlesEachReply(t *testing.T) {
+	grant := core.Reply{Answer: core.Granted}
+	fromReplica := core.Reply{Answer: core.Trouble, NoEffect: true, Stale: true}
+	connectionClosed := core.Reply{Answer: core.NoAnswer, Stale: true}
+	panicked := core.Reply{Answer: core.NoAnswer, Panicked: true}
+	const now = 10
 	for _, tt := range []struct {
-		name  string
-		reply core.Reply
-		sent  core.Instant
-		do    core.Do
-		undo  bool
+		name     string
+		reply    core.Reply
+		sent     core.Instant
+		want     core.Do
+		wantUndo bool
 	}{
-		{"granted", core.Reply{Answer: core.Granted}, 0, core.Obtained, false},
-		{"granted in the last moment", core.Reply{Answer: core.Granted}, at(-890) + 1, core.Obtained, false},
-		{"granted after its belief", core.Reply{Answer: core.Granted}, at(-890), core.Fail, true},
-		{"held", core.Reply{Answer: core.Held, Left: time.Second}, 0, core.Fail, false},
-		{"late", core.Reply{Answer: core.Late}, 0, core.Ask, false},
-		{"from a replica", core.Reply{Answer: core.Trouble, NoEffect: true, Stale: true}, 0, core.Ask, false},
-		{"closed connection", core.Reply{Answer: core.NoAnswer, Stale: true}, 0, core.Ask, true},
-		{"trouble", core.Reply{Answer: core.Trouble}, 0, core.Fail, true},
-		{"trouble without effect", core.Reply{Answer: core.Trouble, NoEffect: true}, 0, core.Fail, false},
-		{"rejected", core.Reply{Answer: core.Rejected}, 0, core.Fail, true},
-		{"rejected without effect", core.Reply{Answer: core.Rejected, NoEffect: true}, 0, core.Fail, false},
-		{"no answer at once", core.Reply{Answer: core.NoAnswer}, 0, core.Fail, true},
-		{"no answer for a while", core.Reply{Answer: core.NoAnswer}, at(-490), core.Ask, true},
-		{"no answer, with a panic", core.Reply{Answer: core.NoAnswer, Panicked: true}, at(-490), core.Fail, true},
+		{name: "granted", reply: grant, want: core.Obtained},
+		{name: "granted at the last moment", reply: grant, sent: at(now-validity) + 1, want: core.Obtained},
+		{name: "granted but no longer valid", reply: grant, sent: at(now - validity), want: core.Fail, wantUndo: true},
+		{name: "held", reply: heldFor(time.Second, 0), want: core.Fail},
+		{name: "late", reply: lateReply, want: core.Ask},
+		{name: "error from a replica", reply: fromReplica, want: core.Ask},
+		{name: "connection closed", reply: connectionClosed, want: core.Ask, wantUndo: true},
+		{name: "transient error", reply: transientError, want: core.Fail, wantUndo: true},
+		{name: "transient error without effect", reply: errorWithoutEffect, want: core.Fail},
+		{name: "rejected", reply: rejected, want: core.Fail, wantUndo: true},
+		{name: "rejected without effect", reply: rejectedWithoutEffect, want: core.Fail},
+		{name: "immediate network error", reply: noReply, want: core.Fail, wantUndo: true},
+		{name: "timeout", reply: noReply, sent: at(now - 500), want: core.Ask, wantUndo: true},
+		{name: "client panic", reply: panicked, sent: at(now - 500), want: core.Fail, wantUndo: true},
 	} {
-		try := core.NewTry(terms, 0, core.Never)
-		try.Asked(0)
-		do, undo := try.Replied(at(10), tt.sent, tt.reply)
-		assert.Equal(t, do, tt.do, tt.name)
-		assert.Equal(t, undo, tt.undo, tt.name)
+		t.Run(tt.name, func(t *testing.T) {
+			try := core.NewTry(terms, 0, core.Never)
+			try.Asked(noNotAfter)
+
+			next, undo := try.Replied(at(now), tt.sent, tt.reply)
+
+			assert.Equal(t, next, tt.want)
+			assert.Equal(t, undo, tt.wantUndo)
+		})
 	}
 }
 
-func TestTryIsLateAFewTimes(t *testing.T) {
+func TestTryRetriesLateRequestThreeTimes(t *testing.T) {
 	try := core.NewTry(terms, 0, core.Never)
-	for range 3 {
-		if do, undo := try.Replied(at(10), 0, core.Reply{Answer: core.Late}); do != core.Ask || undo {
-			t.Errorf("do %d, undo %t, want to ask again", do, undo)
-		}
-	}
-	if do, undo := try.Replied(at(10), 0, core.Reply{Answer: core.Late}); do != core.Fail || undo {
-		t.Errorf("do %d, undo %t after the fourth, want to fail", do, undo)
+
+	for i, want := range []core.Do{core.Ask, core.Ask, core.Ask, core.Fail} {
+		next, undo := try.Replied(at(10), 0, lateReply)
+		assert.Equal(t, next, want, fmt.Sprint("reply ", i+1))
+		assert.False(t, undo, "a late request has no effect to undo")
 	}
 }
 
-// TestTryBound: each request gets more time than the one before, and leaves time for another one, unless the attempt
-// is short.
-func TestTryBound(t *testing.T) {
-	long := core.Terms{TTL: 10 * time.Second, Margin: time.Second}
+func TestTryTimeoutsGrowAndLeaveTimeForRetry(t *testing.T) {
+	now := at(50)
 	for _, tt := range []struct {
-		terms         core.Terms
-		until         core.Instant
-		first, second time.Duration
+		name                  string
+		terms                 core.Terms
+		until                 core.Instant
+		wantFirst, wantSecond time.Duration
 	}{
-		{terms, core.Never, 500 * ms, 900 * ms},
-		{long, core.Never, 500 * ms, time.Second},
-		{long, at(1050), 500 * ms, time.Second},
-		{long, at(600), 550 * ms, 550 * ms},
+		{name: "short TTL", terms: terms, until: core.Never, wantFirst: 500 * ms, wantSecond: validity * ms},
+		{name: "long TTL", terms: longTerms, until: core.Never, wantFirst: 500 * ms, wantSecond: time.Second},
+		{name: "deadline", terms: longTerms, until: at(1050), wantFirst: 500 * ms, wantSecond: time.Second},
+		{name: "no time for a retry", terms: longTerms, until: at(600), wantFirst: 550 * ms, wantSecond: 550 * ms},
 	} {
-		try := core.NewTry(tt.terms, at(50), tt.until)
-		for i, want := range []time.Duration{tt.first, tt.second} {
-			got := try.Deadline(at(50))
-			if got != at(50).Add(want) {
-				t.Errorf("%+v until %d: bound %d is %s, want %s after 50ms", tt.terms, tt.until, i, time.Duration(got), want)
-			}
-			try.Asked(1)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			try := core.NewTry(tt.terms, now, tt.until)
+			assert.Equal(t, try.Deadline(now).Sub(now), tt.wantFirst)
+
+			try.Asked(notAfter)
+			assert.Equal(t, try.Deadline(now).Sub(now), tt.wantSecond)
+		})
 	}
 }
 
-// TestTryRemembersUnansweredRequests: they may run after the attempt, however the last one is answered.
+// An unanswered request may run after the attempt has ended, whatever the reply to its retry.
 func TestTryRemembersUnansweredRequests(t *testing.T) {
-	for answer, want := range map[core.Answer]core.Do{core.Granted: core.Obtained, core.Held: core.Fail, core.Rejected: core.Fail} {
-		try := core.NewTry(terms, 0, core.Never)
-		try.Asked(9)
-		try.Replied(at(500), 0, core.Reply{Answer: core.NoAnswer})
-		try.Asked(9)
-		do, undo := try.Replied(at(510), at(500), core.Reply{Answer: answer, NoEffect: true})
-		unanswered := core.Unanswered{Count: 1, Deadline: at(900), NotAfter: 9}
-		assert.Equal(t, do, want, answer)
-		assert.Equal(t, undo, do == core.Fail, answer)
-		assert.Equal(t, try.Unanswered(), unanswered, answer)
+	for _, tt := range []struct {
+		name     string
+		answer   core.Answer
+		want     core.Do
+		wantUndo bool
+	}{
+		{name: "granted", answer: core.Granted, want: core.Obtained},
+		{name: "held", answer: core.Held, want: core.Fail, wantUndo: true},
+		{name: "rejected", answer: core.Rejected, want: core.Fail, wantUndo: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			try := core.NewTry(terms, 0, core.Never)
+			try.Asked(notAfter)
+			try.Replied(at(500), 0, noReply)
+			try.Asked(notAfter)
+
+			next, undo := try.Replied(at(510), at(500), core.Reply{Answer: tt.answer, NoEffect: true})
+
+			assert.Equal(t, next, tt.want)
+			assert.Equal(t, undo, tt.wantUndo)
+			assert.Equal(t, try.Unanswered(), core.Unanswered{Count: 1, Deadline: at(validity), NotAfter: notAfter})
+		})
 	}
 }
