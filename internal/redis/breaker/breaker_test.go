@@ -6,288 +6,188 @@ import (
 	"io"
 	"net"
 	"slices"
-	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
-	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-const (
-	ms        = time.Millisecond
-	roundTrip = 10 * ms
-)
+// trippingLoad is enough to trip the breaker of an unresponsive server.
+var trippingLoad = load{requests: 2, every: roundTrip, timeout: 400 * ms}
 
-// A server answers each request after a round trip, unless it is silent or fails.
-type server struct {
-	script.Runner
-	breaker *breaker.Breaker
-	calls   sync.WaitGroup
+func TestUnresponsiveServerGetsFewRequests(t *testing.T) {
+	withFakeRedis(t, unlimitedPool, func(t *testing.T, redis *fakeRedis) {
+		oneSecond := load{requests: 333, every: 3 * ms, timeout: time.Second}
+		outage := load{requests: 3000, every: 3 * ms, timeout: time.Second}
+		redis.sendLoad(oneSecond)
+		healthyPeak := redis.stats().peakInFlight
+		redis.resetStats()
 
-	mu             sync.Mutex
-	isSilent       bool
-	failure        error
-	sent           []string // without the pings
-	pings          []breaker.PingKind
-	inFlight, peak int // with the pings
-	givenUp        int // requests that have lost their connection
-}
+		redis.stopResponding()
+		unsent := redis.countErrors(redis.sendLoad(outage), breaker.IsUnsent)
 
-func withServer(t *testing.T, poolSize int, test func(t *testing.T, s *server)) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		s := new(server)
-		s.breaker = breaker.New(breaker.Client{Name: "test", Conn: s, PoolSize: poolSize, Ping: func(ctx context.Context, _ string, kind breaker.PingKind) error {
-			s.change(func() { s.pings = append(s.pings, kind) })
-			return s.answer(ctx)
-		}})
-		require.NoError(t, s.send(t.Context(), "first", time.Second))
-		s.forget()
-		test(t, s)
-		s.calls.Wait()
-		time.Sleep(time.Minute) // for the last ping
+		stats := redis.stats()
+		assert.LessOrEqual(t, len(stats.sent), healthyPeak+1)
+		assert.Equal(t, unsent, outage.requests-len(stats.sent))
+		assert.LessOrEqual(t, stats.peakInFlight, healthyPeak+3, "the concurrency limit plus two pings")
+		require.True(t, slices.Contains(stats.pings, breaker.LongPing), "one ping must be long", stats.pings)
+		assert.Equal(t, stats.pings[0], breaker.FirstPing)
+		assert.LessOrEqual(t, len(stats.pings), 20)
+
+		redis.resumeResponding()
+		assert.Equal(t, redis.countErrors(redis.sendLoad(oneSecond), anyError), 0, "failures after recovery")
 	})
 }
 
-func (s *server) change(f func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	f()
-}
+func TestBacklogYieldsToNewRequestsAndOpensFewConnections(t *testing.T) {
+	withFakeRedis(t, unlimitedPool, func(t *testing.T, redis *fakeRedis) {
+		redis.stopResponding()
+		redis.sendLoad(trippingLoad)
+		backlog := redis.sendLoad(load{requests: 1000, every: ms, timeout: time.Hour})
+		redis.resumeResponding()
+		redis.waitUntilBreakerCloses()
+		redis.resetStats()
 
-func (s *server) forget() { s.change(func() { s.sent, s.pings, s.peak = nil, nil, 0 }) }
+		start := time.Now()
+		assert.NoError(t, redis.send(t.Context(), "new", time.Second))
+		assert.LessOrEqual(t, time.Since(start), 2*roundTrip)
 
-// seen returns what the server has seen since forget.
-func (s *server) seen() (sent []string, pings []breaker.PingKind, peak int) {
-	s.change(func() { sent, pings, peak = slices.Clone(s.sent), slices.Clone(s.pings), s.peak })
-	return sent, pings, peak
-}
-
-func (s *server) answer(ctx context.Context) error {
-	var answered <-chan time.Time
-	var err error
-	s.change(func() {
-		s.inFlight++
-		s.peak, err = max(s.peak, s.inFlight), s.failure
-		if !s.isSilent {
-			answered = time.After(roundTrip)
-		}
-	})
-	defer s.change(func() { s.inFlight-- })
-	select {
-	case <-answered:
-		return err
-	case <-ctx.Done():
-		s.change(func() { s.givenUp++ })
-		return ctx.Err()
-	}
-}
-
-func (s *server) Eval(ctx context.Context, _ string, _, _ []string) (any, error) {
-	return nil, s.send(ctx, "ping of a wait", time.Minute)
-}
-
-func (s *server) send(ctx context.Context, name string, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	_, err := breaker.Send(ctx, s.breaker, "key", name, func(ctx context.Context, name string) (any, error) {
-		s.change(func() { s.sent = append(s.sent, name) })
-		return nil, s.answer(ctx)
-	})
-	return err
-}
-
-// load starts a request every so often for a time, and returns a channel with their errors.
-func (s *server) load(name string, every, lasts, timeout time.Duration) <-chan error {
-	errs := make(chan error, lasts/every)
-	for range lasts / every {
-		s.calls.Go(func() { errs <- s.send(context.Background(), name, timeout) })
-		time.Sleep(every)
-	}
-	return errs
-}
-
-func (s *server) countErrors(errs <-chan error, is func(error) bool) (n int) {
-	s.calls.Wait()
-	for len(errs) > 0 {
-		if is(<-errs) {
-			n++
-		}
-	}
-	return n
-}
-
-func isError(err error) bool { return err != nil }
-
-func TestSilentServerGetsFewRequests(t *testing.T) {
-	withServer(t, 0, func(t *testing.T, s *server) {
-		s.load("healthy", 3*ms, time.Second, time.Second)
-		_, _, healthy := s.seen()
-		s.forget()
-		s.change(func() { s.isSilent = true })
-		errs := s.load("silent", 3*ms, 9*time.Second, time.Second)
-		unsent := s.countErrors(errs, breaker.IsUnsent)
-		sent, pings, peak := s.seen()
-		if len(sent) > healthy+1 || unsent != 3000-len(sent) || peak > healthy+3 {
-			t.Errorf("%d requests were sent and %d unsent, %d at a time; a healthy server had %d at a time", len(sent), unsent, peak, healthy)
-		}
-		if pings[0] != breaker.FirstPing || !slices.Contains(pings, breaker.LongPing) || len(pings) > 20 {
-			t.Errorf("the pings were %v", pings)
-		}
-		s.change(func() { s.isSilent = false })
-		if failed := s.countErrors(s.load("back", 3*ms, time.Second, time.Second), isError); failed > 0 {
-			t.Errorf("%d requests have failed since the server was back", failed)
-		}
+		assert.Equal(t, redis.countErrors(backlog, anyError), 0)
+		assert.LessOrEqual(t, redis.stats().peakInFlight, 5)
 	})
 }
 
-func TestBacklogGoesLastAndOpensFewConnections(t *testing.T) {
-	withServer(t, 0, func(t *testing.T, s *server) {
-		s.change(func() { s.isSilent = true })
-		s.load("lost", roundTrip, 2*roundTrip, 400*ms)
-		old := s.load("old", ms, time.Second, time.Hour)
-		s.change(func() { s.isSilent = false })
-		for s.breaker.Failure() != nil {
-			time.Sleep(ms)
-		}
-		s.forget()
-		began := time.Now()
-		err := s.send(t.Context(), "new", time.Second)
-		if took := time.Since(began); err != nil || took > 2*roundTrip {
-			t.Errorf("a new request has taken %s beside the backlog: %v", took, err)
-		}
-		failed := s.countErrors(old, isError)
-		if _, _, peak := s.seen(); failed > 0 || peak > 5 {
-			t.Errorf("%d requests of the backlog have failed, and %d were on their way at a time", failed, peak)
-		}
-	})
-}
-
-func TestOrderOfPriorities(t *testing.T) {
-	withServer(t, 1, func(t *testing.T, s *server) {
-		for i, p := range []breaker.Priority{breaker.PriorityNormal, breaker.PriorityRetry, breaker.PriorityNormal, breaker.PriorityUrgent} {
-			s.calls.Go(func() { _ = s.send(breaker.WithPriority(t.Context(), p), "abcd"[i:i+1], time.Second) })
+func TestQueuedRequestsAreSentByPriority(t *testing.T) {
+	const poolSize = 1
+	withFakeRedis(t, poolSize, func(t *testing.T, redis *fakeRedis) {
+		sendAsync := func(name string, priority breaker.Priority) {
+			redis.calls.Go(func() { _ = redis.send(breaker.WithPriority(t.Context(), priority), name, time.Second) })
 			synctest.Wait()
 		}
-		s.calls.Wait()
-		assert.Equal(t, strings.Join(s.sent, ""), "adcb")
+
+		sendAsync("in flight", breaker.PriorityNormal)
+		sendAsync("retry", breaker.PriorityRetry)
+		sendAsync("normal", breaker.PriorityNormal)
+		sendAsync("urgent", breaker.PriorityUrgent)
+		redis.calls.Wait()
+
+		assert.SliceEqual(t, redis.stats().sent, []string{"in flight", "urgent", "normal", "retry"})
 	})
 }
 
-func TestBusyClientGetsToItsBacklog(t *testing.T) {
-	withServer(t, 1, func(t *testing.T, s *server) {
-		s.load("new", ms, 100*ms, time.Hour)
-		err := s.send(breaker.WithPriority(t.Context(), breaker.PriorityRetry), "undo", 20*roundTrip)
+func TestBusyClientDoesNotStarveRetries(t *testing.T) {
+	const poolSize = 1
+	withFakeRedis(t, poolSize, func(t *testing.T, redis *fakeRedis) {
+		redis.sendLoad(load{requests: 100, every: ms, timeout: time.Hour})
+
+		err := redis.send(breaker.WithPriority(t.Context(), breaker.PriorityRetry), "undo", 20*roundTrip)
+
 		assert.NoError(t, err)
 	})
 }
 
-func TestLimitFollowsTheCallers(t *testing.T) {
-	withServer(t, 0, func(t *testing.T, s *server) {
-		if failed := s.countErrors(s.load("burst", ms/10, 100*ms, 10*roundTrip), isError); failed > 0 {
-			t.Errorf("%d requests of a burst have failed", failed)
-		}
-		s.load("calm", 100*ms, 30*time.Second, time.Second)
-		s.forget()
-		s.change(func() { s.isSilent = true })
-		s.load("silent", roundTrip, time.Second, time.Second)
-		if sent, _, _ := s.seen(); len(sent) != 2 {
-			t.Errorf("%d requests were sent to a silent server, long after the burst", len(sent))
-		}
+func TestConcurrencyLimitTracksDemand(t *testing.T) {
+	withFakeRedis(t, unlimitedPool, func(t *testing.T, redis *fakeRedis) {
+		burst := redis.sendLoad(load{requests: 1000, every: ms / 10, timeout: 10 * roundTrip})
+		assert.Equal(t, redis.countErrors(burst, anyError), 0)
+
+		// After 30 s with one request at a time, an outage reveals the limit.
+		redis.sendLoad(load{requests: 300, every: 100 * ms, timeout: time.Second})
+		redis.resetStats()
+		redis.stopResponding()
+		redis.sendLoad(load{requests: 100, every: roundTrip, timeout: time.Second})
+
+		assert.Len(t, redis.stats().sent, 2)
 	})
 }
 
-func TestBurstGoesAtOnce(t *testing.T) {
-	withServer(t, 0, func(t *testing.T, s *server) {
-		for _, before := range []breaker.Priority{breaker.PriorityNormal, breaker.PriorityRetry} { // a late undo is no outage
+func TestBurstIsSentWithoutQueueing(t *testing.T) {
+	withFakeRedis(t, unlimitedPool, func(t *testing.T, redis *fakeRedis) {
+		timeoutsAfter := func(previous breaker.Priority) int {
 			time.Sleep(time.Minute)
-			_ = s.send(breaker.WithPriority(t.Context(), before), "calm", time.Second)
-			if failed := s.countErrors(s.load("burst", time.Microsecond, ms, roundTrip+ms), isError); failed > 0 {
-				t.Errorf("%d of 1000 requests have had to wait", failed)
-			}
+			_ = redis.send(breaker.WithPriority(t.Context(), previous), "previous", time.Second)
+			burst := redis.sendLoad(load{requests: 1000, every: time.Microsecond, timeout: roundTrip + ms})
+			return redis.countErrors(burst, anyError)
 		}
+
+		assert.Equal(t, timeoutsAfter(breaker.PriorityNormal), 0)
+		assert.Equal(t, timeoutsAfter(breaker.PriorityRetry), 0, "a single retry doesn't indicate an outage")
 	})
 }
 
-func TestPiledUpRenewalsGoSoon(t *testing.T) {
-	withServer(t, 0, func(t *testing.T, s *server) {
-		s.change(func() { s.isSilent = true })
-		s.load("lost", roundTrip, 2*roundTrip, 400*ms)
+func TestQueuedRenewalsDrainQuicklyAfterOutage(t *testing.T) {
+	withFakeRedis(t, unlimitedPool, func(t *testing.T, redis *fakeRedis) {
+		redis.stopResponding()
+		redis.sendLoad(trippingLoad)
+		urgent := breaker.WithPriority(t.Context(), breaker.PriorityUrgent)
 		for range 500 {
-			s.calls.Go(func() { _ = s.send(breaker.WithPriority(t.Context(), breaker.PriorityUrgent), "renewal", time.Hour) })
+			redis.calls.Go(func() { _ = redis.send(urgent, "renewal", time.Hour) })
 		}
 		time.Sleep(time.Second)
-		s.change(func() { s.isSilent = false })
-		for s.breaker.Failure() != nil {
-			time.Sleep(ms)
-		}
-		began := time.Now()
-		s.calls.Wait()
-		if took := time.Since(began); took > 15*roundTrip {
-			t.Errorf("the renewals have taken %s", took)
-		}
+
+		redis.resumeResponding()
+		redis.waitUntilBreakerCloses()
+		start := time.Now()
+		redis.calls.Wait()
+
+		assert.LessOrEqual(t, time.Since(start), 15*roundTrip)
 	})
 }
 
-func TestShortDeadlineCostsNoConnection(t *testing.T) {
-	withServer(t, 0, func(t *testing.T, s *server) {
+func TestShortDeadlineDoesNotAbortRequestOrTripBreaker(t *testing.T) {
+	withFakeRedis(t, unlimitedPool, func(t *testing.T, redis *fakeRedis) {
 		for range 10 {
-			began := time.Now()
-			err := s.send(t.Context(), "short", ms)
-			require.ErrorIs(t, err, context.DeadlineExceeded)
-			assert.Equal(t, time.Since(began), ms)
+			start := time.Now()
+			require.ErrorIs(t, redis.send(t.Context(), "short", ms), context.DeadlineExceeded)
+			assert.Equal(t, time.Since(start), ms)
 			time.Sleep(roundTrip)
 		}
-		var givenUp int
-		s.change(func() { givenUp = s.givenUp })
-		if givenUp > 0 || s.breaker.Failure() != nil {
-			t.Errorf("%d requests were given up, and the breaker was tripped by %v", givenUp, s.breaker.Failure())
-		}
+
+		assert.Equal(t, redis.stats().aborted, 0)
+		assert.NoError(t, redis.breaker.Failure())
 	})
 }
 
-type line string
-
-func (l line) Error() string { return string(l) }
-func (l line) Line() string  { return string(l) }
-
-func TestWaitersGetTheErrorOfThePing(t *testing.T) {
+func TestQueuedRequestsFailWithErrorOfPing(t *testing.T) {
 	for name, failure := range map[string]error{
 		"refused": &net.OpError{Op: "dial", Err: errors.New("connection refused")},
-		"loading": line("LOADING Redis is loading the dataset in memory"),
+		"loading": redisError("LOADING Redis is loading the dataset in memory"),
 	} {
+		isPingError := func(err error) bool {
+			return errors.Is(err, failure) && !errors.Is(err, context.DeadlineExceeded)
+		}
 		t.Run(name, func(t *testing.T) {
-			withServer(t, 0, func(t *testing.T, s *server) {
-				s.change(func() { s.failure = failure })
-				_ = s.send(t.Context(), "the first to fail", time.Second)
-				errs := s.load("fails", ms, time.Second, 200*ms)
-				got := s.countErrors(errs, func(err error) bool { return errors.Is(err, failure) && !errors.Is(err, context.DeadlineExceeded) })
-				if sent, pings, _ := s.seen(); got != 1000 || len(sent)+len(pings) > 25 {
-					t.Errorf("%d of 1000 calls have got the error, by %d requests and %d pings", got, len(sent), len(pings))
-				}
+			withFakeRedis(t, unlimitedPool, func(t *testing.T, redis *fakeRedis) {
+				redis.failWith(failure)
+				_ = redis.send(t.Context(), "trips the breaker", time.Second)
+
+				errs := redis.sendLoad(load{requests: 1000, every: ms, timeout: 200 * ms})
+
+				assert.Equal(t, redis.countErrors(errs, isPingError), 1000)
+				stats := redis.stats()
+				assert.LessOrEqual(t, len(stats.sent)+len(stats.pings), 25)
 			})
 		})
 	}
 }
 
-// A hook of the application may refuse some keys, or all requests without a value in their context.
-func TestRefusalOfTheClientIsNoOutage(t *testing.T) {
-	withServer(t, 0, func(t *testing.T, s *server) {
-		refusal := errors.New("no tenant in the context")
-		s.change(func() { s.failure = refusal })
-		if err := s.send(t.Context(), "refused", time.Second); err != refusal || s.breaker.Failure() != nil {
-			t.Errorf("after %v, the breaker was tripped by %v", err, s.breaker.Failure())
-		}
-		s.change(func() { s.failure = io.EOF })
-		_ = s.send(t.Context(), "cut", time.Second)
-		s.change(func() { s.failure = refusal })
-		if err := s.send(t.Context(), "after the outage", time.Second); breaker.IsUnsent(err) {
-			t.Errorf("a refused ping has kept the breaker open: %v", err)
-		}
+// An application's hook may reject some keys, or all requests that lack a context value.
+func TestErrorFromClientHookIsNotAnOutage(t *testing.T) {
+	withFakeRedis(t, unlimitedPool, func(t *testing.T, redis *fakeRedis) {
+		errHook := errors.New("no tenant in the context")
+
+		redis.failWith(errHook)
+		assert.Equal(t, redis.send(t.Context(), "rejected", time.Second), errHook)
+		assert.NoError(t, redis.breaker.Failure())
+
+		redis.failWith(io.EOF)
+		_ = redis.send(t.Context(), "trips the breaker", time.Second)
+
+		redis.failWith(errHook)
+		err := redis.send(t.Context(), "after the outage", time.Second)
+		assert.False(t, breaker.IsUnsent(err), "a rejected ping must not keep the breaker open", err)
 	})
 }

@@ -8,14 +8,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-type errorReply string
-
-func (e errorReply) Error() string { return string(e) }
-func (e errorReply) Line() string  { return string(e) }
-
-func TestCollectReplies(t *testing.T) {
-	notRun := errorReply("TRYAGAIN Multiple keys request during rehashing of slot")
-	aborted := errorReply("ERR Error running script")
+func TestPipelineFailsOnlyIfReplyIsLostOrAllCallsFail(t *testing.T) {
+	notRun := redisError("TRYAGAIN Multiple keys request during rehashing of slot")
+	aborted := redisError("ERR Error running script")
 	unsent := &breaker.UnsentError{Err: io.EOF}
 	for name, tt := range map[string]struct {
 		errs    []error

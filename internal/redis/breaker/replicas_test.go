@@ -10,121 +10,125 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
+const waitTimeout = 200 * ms
+
+// waitRequest returns a request that waits for one replica.
 func waitRequest(timeout time.Duration) breaker.WaitRequest {
 	return breaker.NewWaitRequest("return 1", []string{"key"}, nil, 1, timeout)
 }
 
+func healthyReplica(_ context.Context, req breaker.WaitRequest) (any, int, error) {
+	return nil, req.Replicas, nil
+}
+
 func TestHungReplicaTakesFewConnections(t *testing.T) {
-	withServer(t, 0, func(t *testing.T, s *server) {
-		errs := make(chan error, 1000)
-		for range cap(errs) {
-			s.calls.Go(func() {
+	withFakeRedis(t, unlimitedPool, func(t *testing.T, redis *fakeRedis) {
+		const requests = 1000
+		hungReplica := func(context.Context, breaker.WaitRequest) (any, int, error) {
+			redis.addInFlight(1)
+			defer redis.addInFlight(-1)
+			time.Sleep(waitTimeout)
+			return nil, 0, nil
+		}
+
+		errs := make(chan error, requests)
+		for range requests {
+			redis.calls.Go(func() {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
-				_, _, err := s.breaker.EvalWait(ctx, waitRequest(200*ms), func(context.Context, breaker.WaitRequest) (any, int, error) {
-					s.change(func() { s.inFlight, s.peak = s.inFlight+1, max(s.peak, s.inFlight+1) })
-					defer s.change(func() { s.inFlight-- })
-					time.Sleep(200 * ms)
-					return nil, 0, nil
-				})
+				_, _, err := redis.breaker.EvalWait(ctx, waitRequest(waitTimeout), hungReplica)
 				errs <- err
 			})
 			time.Sleep(5 * ms)
 		}
-		assert.NoError(t, s.send(t.Context(), "no wait", 2*roundTrip), "a request that waits for no replica")
-		named := s.countErrors(errs, func(err error) bool { return errors.As(err, new(*breaker.FewReplicasError)) })
-		if _, _, peak := s.seen(); peak > 4 || named < 900 {
-			t.Errorf("%d requests were on their way at a time, and %d errors name the replicas", peak, named)
-		}
+
+		assert.NoError(t, redis.send(t.Context(), "plain", 2*roundTrip), "a request without WAIT must not queue")
+		blamesReplicas := func(err error) bool { return errors.As(err, new(*breaker.FewReplicasError)) }
+		assert.GreaterOrEqual(t, redis.countErrors(errs, blamesReplicas), requests*9/10)
+		assert.LessOrEqual(t, redis.stats().peakInFlight, 4)
 	})
 }
 
-// The WAIT commands block for so long that the breaker suspects the server, and pings it.
+// The WAIT commands block for so long that the breaker suspects an outage, and pings the server.
 func TestWaitsLeaveHalfOfThePool(t *testing.T) {
-	for name, c := range map[string]struct{ poolSize, want int }{
-		"pool of 20": {20, 10},
-		"pool of 1":  {1, 1},
-		"no pool":    {0, 32},
+	for name, tt := range map[string]struct{ poolSize, wantPeak int }{
+		"pool of 20": {poolSize: 20, wantPeak: 10},
+		"pool of 1":  {poolSize: 1, wantPeak: 1},
+		"no pool":    {poolSize: unlimitedPool, wantPeak: 32},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withServer(t, c.poolSize, func(t *testing.T, s *server) {
-				var blocked, peak int
-				frozenReplica := func(ctx context.Context, r breaker.WaitRequest) (any, int, error) {
-					s.change(func() {
+			withFakeRedis(t, tt.poolSize, func(t *testing.T, redis *fakeRedis) {
+				var blocked, peak int // unlike the fixture's counts, these exclude pings
+				hungReplica := func(ctx context.Context, req breaker.WaitRequest) (any, int, error) {
+					redis.locked(func() {
 						blocked++
 						peak = max(peak, blocked)
 					})
-					defer s.change(func() { blocked-- })
-					time.Sleep(r.Timeout)
-					if ctx.Err() != nil {
-						t.Errorf("a WAIT of %s outlasted its deadline", r.Timeout)
-					}
+					defer redis.locked(func() { blocked-- })
+					time.Sleep(req.Timeout)
+					assert.NoError(t, ctx.Err(), "WAIT must not outlast the deadline", req.Timeout)
 					return nil, 0, nil
 				}
+
 				for range 200 {
-					s.calls.Go(func() {
+					redis.calls.Go(func() {
 						ctx, cancel := context.WithTimeout(t.Context(), 2500*ms)
 						defer cancel()
-						_, _, _ = s.breaker.EvalWait(ctx, waitRequest(time.Second), frozenReplica)
+						_, _, _ = redis.breaker.EvalWait(ctx, waitRequest(time.Second), hungReplica)
 					})
 				}
-				s.calls.Wait()
-				s.change(func() {
-					if peak != c.want {
-						t.Errorf("got %d concurrent WAIT commands, want %d", peak, c.want)
-					}
-				})
+				redis.calls.Wait()
+
+				redis.locked(func() { assert.Equal(t, peak, tt.wantPeak, "concurrent WAIT commands") })
 			})
 		})
 	}
 }
 
-func TestOptionalWaitsDoNotQueueBehindAFrozenReplica(t *testing.T) {
-	withServer(t, 20, func(t *testing.T, s *server) {
-		frozenReplica := func(_ context.Context, r breaker.WaitRequest) (any, int, error) {
-			if r.Replicas > 0 {
-				time.Sleep(r.Timeout)
+func TestOptionalWaitsDoNotQueueBehindHungReplica(t *testing.T) {
+	const poolSize = 20
+	withFakeRedis(t, poolSize, func(t *testing.T, redis *fakeRedis) {
+		hungReplica := func(_ context.Context, req breaker.WaitRequest) (any, int, error) {
+			if req.Replicas > 0 {
+				time.Sleep(req.Timeout)
 			}
 			return nil, 0, nil
 		}
+		countAcks := func(ctx context.Context, replica breaker.WaitFunc) int {
+			_, acks, err := redis.breaker.EvalWait(ctx, waitRequest(waitTimeout), replica)
+			assert.NoError(t, err)
+			return acks
+		}
 		optional := breaker.WithOptionalWait(t.Context())
+
 		start := time.Now()
 		for range 200 {
-			s.calls.Go(func() {
-				if _, have, err := s.breaker.EvalWait(optional, waitRequest(200*ms), frozenReplica); have != 0 || err != nil {
-					t.Errorf("got %d replicas and error %v, want 0 and nil", have, err)
-				}
-			})
+			redis.calls.Go(func() { assert.Equal(t, countAcks(optional, hungReplica), 0) })
 		}
-		s.calls.Wait()
-		if took := time.Since(start); took != 200*ms {
-			t.Errorf("200 optional waits took %s, want one timeout of 200ms", took)
-		}
+		redis.calls.Wait()
+		assert.Equal(t, time.Since(start), waitTimeout)
 
 		// A required WAIT still blocks. Once it succeeds, optional ones block again too.
-		healthyReplica := func(_ context.Context, r breaker.WaitRequest) (any, int, error) { return nil, r.Replicas, nil }
-		for i, ctx := range []context.Context{t.Context(), optional} {
-			if _, have, err := s.breaker.EvalWait(ctx, waitRequest(200*ms), healthyReplica); have != 1 || err != nil {
-				t.Errorf("request %d after recovery: got %d replicas and error %v, want 1 and nil", i, have, err)
-			}
-		}
+		assert.Equal(t, countAcks(t.Context(), healthyReplica), 1)
+		assert.Equal(t, countAcks(optional, healthyReplica), 1)
 	})
 }
 
-func TestWaitOnADeadConnectionFreesItsPlace(t *testing.T) {
-	withServer(t, 2, func(t *testing.T, s *server) {
+func TestWaitOnDeadConnectionDoesNotBlockNextWait(t *testing.T) {
+	const poolSize = 2 // allows one WAIT at a time
+	withFakeRedis(t, poolSize, func(t *testing.T, redis *fakeRedis) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
-		s.calls.Go(func() {
-			_, _, _ = s.breaker.EvalWait(ctx, waitRequest(200*ms), func(ctx context.Context, _ breaker.WaitRequest) (any, int, error) {
-				<-ctx.Done()
-				return nil, 0, ctx.Err()
-			})
-		})
-		time.Sleep(ms)
-		_, have, err := s.breaker.EvalWait(ctx, waitRequest(200*ms), func(context.Context, breaker.WaitRequest) (any, int, error) { return nil, 1, nil })
-		if have != 1 || err != nil {
-			t.Errorf("the next request got %d replicas and error %v, want 1 and nil", have, err)
+		deadConnection := func(ctx context.Context, _ breaker.WaitRequest) (any, int, error) {
+			<-ctx.Done()
+			return nil, 0, ctx.Err()
 		}
+		redis.calls.Go(func() { _, _, _ = redis.breaker.EvalWait(ctx, waitRequest(waitTimeout), deadConnection) })
+		time.Sleep(ms)
+
+		_, acks, err := redis.breaker.EvalWait(ctx, waitRequest(waitTimeout), healthyReplica)
+
+		assert.NoError(t, err)
+		assert.Equal(t, acks, 1)
 	})
 }

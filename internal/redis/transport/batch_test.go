@@ -10,58 +10,66 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lockkeeper/lockkeeper/internal/lock/clock"
 	"github.com/lockkeeper/lockkeeper/internal/lock/core"
 	"github.com/lockkeeper/lockkeeper/internal/redis/breaker"
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// On busy cores, a caller that has yielded may not run again for a long time. Later callers do not wait for it, whether
-// or not their requests can travel with its own.
-func TestCallerThatHasYieldedHoldsUpNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for _, fits := range []bool{true, false} {
-			clock := clock.New(true)
-			request := func(label string) *batchedRequest {
-				return &batchedRequest{args: []string{label}, joinedAt: clock.NowOrEarlier(), reply: make(chan batchedReply, 1)}
+// On busy cores, a caller that has yielded may not run again for a long time. Later callers don't wait for it, whether
+// or not their requests fit into its batch.
+func TestYieldedCallerDoesNotDelayLaterCallers(t *testing.T) {
+	for name, fits := range map[string]func(a, b []string) bool{
+		"same batch":       func(_, _ []string) bool { return true },
+		"separate batches": slices.Equal[[]string],
+	} {
+		runWithFakeClock(t, name, func(t *testing.T) {
+			clock := newClock()
+			newRequest := func(arg string) *batchedRequest {
+				reply := make(chan batchedReply, 1)
+				return &batchedRequest{args: []string{arg}, joinedAt: clock.NowOrEarlier(), reply: reply}
 			}
-			b := &Batcher{transport: &Transport{clock: clock}, rule: &BatchRule{Fits: func(a, b []string) bool { return fits || a[0] == b[0] }}}
-			b.waiting = []*batchedRequest{request("first")}
-			b.sendBy = clock.NowOrEarlier().Add(maxBatchWait)
-			b.yieldEnd, b.nextYield = clock.NowOrEarlier().Add(maxYield), core.Never
+			batcher := &Batcher{transport: &Transport{clock: clock}, rule: &BatchRule{Fits: fits}}
+			batcher.waiting = []*batchedRequest{newRequest("yielded")}
+			batcher.sendBy = clock.NowOrEarlier().Add(maxBatchWait)
+			batcher.yieldEnd = clock.NowOrEarlier().Add(maxYield)
+			batcher.nextYield = core.Never
 			time.Sleep(maxYield)
-			later := request("later")
-			b.join(later)
-			if len(later.reply) == 0 || (<-later.reply).batch == nil {
-				t.Errorf("fits is %t: the later caller may not send its request", fits)
-			}
-		}
-	})
+
+			later := newRequest("later")
+			batcher.join(later)
+
+			require.Equal(t, len(later.reply), 1, "the later caller must not wait")
+			assert.True(t, (<-later.reply).batch != nil, "the later caller must get a batch to send")
+		})
+	}
 }
 
 func TestEachCallerOfABatchGetsItsOwnReply(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		server := &fakeServer{delay: ms}
-		tr := newTransport(server)
-		b := tr.NewBatcher(script.Probe, &BatchRule{
+		const fullBatches = 2
+		redis := &fakeRedis{delay: ms}
+		batcher := newTransport(redis).NewBatcher(script.Probe, &BatchRule{
 			Script:  script.Probe,
 			Accepts: func([]string) bool { return true },
 			Fits:    func(_, _ []string) bool { return true },
 			Pack:    func(args [][]string) []string { return slices.Concat(args...) },
 		})
+
 		var callers sync.WaitGroup
-		for i := range 2 * maxBatchSize {
+		for i := range fullBatches * maxBatchSize {
 			callers.Go(func() {
-				own := []string{strconv.Itoa(i)}
-				if reply, err := b.Run(t.Context(), core.Instant(time.Second), own, own); reply != own[0] {
-					t.Errorf("caller %d got %v, %v", i, reply, err)
-				}
+				id := strconv.Itoa(i)
+				reply, err := batcher.Run(t.Context(), core.Instant(time.Second), []string{id}, []string{id})
+				assert.NoError(t, err)
+				assert.Equal(t, reply, any(id))
 			})
 		}
 		callers.Wait()
-		got, most := server.requests.Load(), int32(manyCallers-1+maxBatchesInFlight+2)
-		assert.LessOrEqual(t, got, most)
+
+		const unbatched = manyCallers - 1
+		assert.LessOrEqual(t, redis.requests.Load(), unbatched+maxBatchesInFlight+fullBatches)
 	})
 }
 

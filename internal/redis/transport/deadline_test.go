@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -12,100 +13,109 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-type key struct{}
-
-func newRequest(d time.Duration) (*requestContext, context.CancelFunc) {
-	parent, cancel := context.WithCancel(context.WithValue(context.Background(), key{}, "value"))
-	return &requestContext{Context: parent, deadline: time.Now().Add(d), idleTimers: new(sync.Pool)}, cancel
+func newRequestContext(caller context.Context, timeout time.Duration) *requestContext {
+	return &requestContext{Context: caller, deadline: time.Now().Add(timeout), idleTimers: new(sync.Pool)}
 }
 
-func TestRequestEndsAtItsDeadline(t *testing.T) {
+func TestRequestContextOutlivesCallerUntilItsDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, cancel := newRequest(time.Second)
-		defer r.free()
+		type key struct{}
+		caller, cancel := context.WithCancel(context.WithValue(t.Context(), key{}, "value"))
+		request := newRequestContext(caller, time.Second)
+		defer request.free()
 		start := time.Now()
-		if deadline, ok := r.Deadline(); !ok || !deadline.Equal(start.Add(time.Second)) || r.Err() != nil {
-			t.Errorf("deadline %v %t, err %v", deadline, ok, r.Err())
-		}
-		cancel() // the caller's cancellation does not end the request
-		if r.Value(key{}) != "value" {
-			t.Error("the caller's values are lost")
-		}
-		<-r.Done()
-		took := time.Since(start)
-		assert.Equal(t, took, time.Second)
-		assert.Equal(t, r.Err(), context.DeadlineExceeded)
+
+		deadline, ok := request.Deadline()
+		assert.True(t, ok, "the request must have a deadline")
+		assert.Equal(t, deadline.Sub(start), time.Second)
+		assert.NoError(t, request.Err())
+
+		cancel()
+		assert.Equal(t, request.Value(key{}), "value")
+
+		<-request.Done()
+		assert.Equal(t, time.Since(start), time.Second)
+		assert.Equal(t, request.Err(), context.DeadlineExceeded)
 	})
 }
 
-// TestRequestAtTheCallersDeadline: a caller who gets the error of a context finds its context over.
-func TestRequestAtTheCallersDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for early, want := range map[time.Duration]bool{0: true, 900 * time.Microsecond: true, 2 * time.Millisecond: false} {
-			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-			at, _ := ctx.Deadline()
-			r := &requestContext{Context: ctx, deadline: at.Add(-early), idleTimers: new(sync.Pool)}
-			<-r.Done()
-			err := errorForCaller(ctx, r.deadline, r.Err(), false)
-			if got := errors.Is(err, context.DeadlineExceeded); got != want || got && time.Now().Before(at) {
-				t.Errorf("%s early: %v, %s before the deadline", early, err, time.Until(at))
-			}
-			r.free()
-			cancel()
-		}
-	})
-}
-
-func TestAlarmServesOneRequestAfterAnother(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var a deadlineTimer
-		for _, c := range []struct{ former, pause, next time.Duration }{
-			{former: time.Second, next: time.Minute},
-			{former: time.Minute, next: time.Second},
-			{former: time.Second, pause: time.Minute, next: time.Second},
-		} {
-			former := a.set(time.Now().Add(c.former))
-			a.clear()
-			<-former
-			time.Sleep(c.pause)
+func TestCallerNeverGetsDeadlineExceededBeforeItsDeadline(t *testing.T) {
+	const wasShort = false
+	for early, wantExceeded := range map[time.Duration]bool{0: true, 900 * time.Microsecond: true, 2 * ms: false} {
+		runWithFakeClock(t, fmt.Sprintf("request times out %s early", early), func(t *testing.T) {
 			start := time.Now()
-			<-a.set(start.Add(c.next))
-			if took := time.Since(start); took != c.next {
-				t.Errorf("%+v: the channel was closed after %s", c, took)
+			caller, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			request := newRequestContext(caller, time.Second-early)
+			defer request.free()
+			<-request.Done()
+
+			err := errorForCaller(caller, request.deadline, request.Err(), wasShort)
+
+			assert.Equal(t, errors.Is(err, context.DeadlineExceeded), wantExceeded, err)
+			if wantExceeded {
+				assert.GreaterOrEqual(t, time.Since(start), time.Second)
 			}
-			a.clear()
+		})
+	}
+}
+
+func TestDeadlineTimerCanBeReused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var timer deadlineTimer
+		for _, step := range []struct {
+			name                 string
+			previous, idle, next time.Duration
+		}{
+			{name: "later deadline", previous: time.Second, next: time.Minute},
+			{name: "earlier deadline", previous: time.Minute, next: time.Second},
+			{name: "after the previous deadline", previous: time.Second, idle: time.Minute, next: time.Second},
+		} {
+			previous := timer.set(time.Now().Add(step.previous))
+			timer.clear()
+			<-previous
+			time.Sleep(step.idle)
+
+			start := time.Now()
+			<-timer.set(start.Add(step.next))
+
+			assert.Equal(t, time.Since(start), step.next, step.name)
+			timer.clear()
 		}
 	})
 }
 
-func TestRequestNobodyAsksFor(t *testing.T) {
-	r, cancel := newRequest(time.Hour)
-	defer cancel()
-	r.free()
-	r.free()
-	assert.Equal(t, r.timer, nil, "an alarm was set")
-	// A driver that still uses the request after it returned sees it end.
+func TestUnusedRequestContextIsCanceledWithoutTimer(t *testing.T) {
+	request := newRequestContext(t.Context(), time.Hour)
+
+	request.free()
+	request.free() // free is idempotent
+
+	assert.Equal(t, request.timer, nil)
+
+	// A driver may still use the context after the request has returned.
 	select {
-	case <-r.Done():
+	case <-request.Done():
 	default:
-		t.Error("Done is not closed")
+		t.Error("Done is open, want it closed")
 	}
-	assert.Equal(t, r.Err(), context.Canceled)
+	assert.Equal(t, request.Err(), context.Canceled)
 }
 
-// Package context panics if a parent's Done is closed and its Err is nil. If a driver derives a
-// context, a goroutine of that package may look at the parent after the request is over.
-func TestRequestAsAParent(t *testing.T) {
+// Package context panics if a parent's Done is closed while its Err is nil. If a driver derives a context, a goroutine
+// of that package may inspect the parent after the request has ended.
+func TestFreedRequestContextCancelsItsChildren(t *testing.T) {
 	for range 2000 {
-		r, cancel := newRequest(time.Hour)
-		child, cancelChild := context.WithTimeout(r, time.Minute)
-		stop := context.AfterFunc(r, func() {})
-		r.free()
-		require.Error(t, r.Err(), "no error though Done is closed")
+		request := newRequestContext(t.Context(), time.Hour)
+		child, cancelChild := context.WithTimeout(request, time.Minute)
+		stop := context.AfterFunc(request, func() {})
+
+		request.free()
+
+		require.Error(t, request.Err(), "Done is closed")
 		<-child.Done()
 		require.ErrorIs(t, child.Err(), context.Canceled)
 		stop()
 		cancelChild()
-		cancel()
 	}
 }

@@ -2,23 +2,28 @@ package transport
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"testing"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// Each Try that finds its lock held asks whether it was cut off.
-func TestCutOffIsFoundWithoutAnAllocation(t *testing.T) {
-	marked := fmt.Errorf("acquire: %w", CutOff(context.Canceled))
-	allocs := testing.AllocsPerRun(100, func() {
-		if !IsCutOff(marked) || IsCutOff(context.Canceled) || IsCutOff(nil) {
-			t.Fatal("IsCutOff does not go by the mark")
-		}
-	})
-	if allocs > 0 {
-		t.Errorf("IsCutOff allocates %v times", allocs)
-	}
-	if !errors.Is(marked, context.Canceled) || marked.Error() != "acquire: context canceled" {
-		t.Errorf("the mark has changed the error: %v", marked)
+var errWrappedCutOff = fmt.Errorf("acquire: %w", CutOff(context.Canceled))
+
+func TestCutOffPreservesError(t *testing.T) {
+	assert.ErrorIs(t, errWrappedCutOff, context.Canceled)
+	assert.Equal(t, errWrappedCutOff.Error(), "acquire: context canceled")
+}
+
+// Every Try that finds its lock held calls IsCutOff.
+func TestIsCutOffDoesNotAllocate(t *testing.T) {
+	for err, want := range map[error]bool{errWrappedCutOff: true, context.Canceled: false, nil: false} {
+		t.Run(fmt.Sprint(err), func(t *testing.T) {
+			var got bool
+			allocs := testing.AllocsPerRun(100, func() { got = IsCutOff(err) })
+
+			assert.Equal(t, got, want)
+			assert.Equal(t, allocs, 0)
+		})
 	}
 }

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"testing"
 	"testing/synctest"
@@ -13,119 +14,122 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// A breakerServer is a Conn like those of the adapters. Its requests are for the key "a", and other keys have another breaker.
-type breakerServer struct {
-	*fakeServer
+// A breakerConn has circuit breakers, like the bundled adapters. Each key has its own, and requests use that of testKey.
+type breakerConn struct {
+	*fakeRedis
 	breakers breaker.Set
 }
 
-func (s *breakerServer) Gate(key string) *breaker.Breaker {
-	return s.breakers.Get(key, func() breaker.Client { return breaker.Client{Name: "test", PoolSize: 1} })
+func (c *breakerConn) Gate(key string) *breaker.Breaker {
+	return c.breakers.Get(key, func() breaker.Client { return breaker.Client{Name: "test", PoolSize: 1} })
 }
 
-func (s *breakerServer) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
-	return breaker.Send(ctx, s.Gate("a"), "a", sha, func(ctx context.Context, sha string) (any, error) {
-		return s.fakeServer.EvalSha(ctx, sha, keys, args)
+func (c *breakerConn) EvalSha(ctx context.Context, sha string, keys, args []string) (any, error) {
+	return breaker.Send(ctx, c.Gate(testKey), testKey, sha, func(ctx context.Context, sha string) (any, error) {
+		return c.fakeRedis.EvalSha(ctx, sha, keys, args)
 	})
 }
 
-func withAndWithoutBreaker(t *testing.T, test func(t *testing.T, s *fakeServer, tr *Transport)) {
-	plain, withBreaker := new(fakeServer), &breakerServer{fakeServer: new(fakeServer)}
-	t.Run("without a breaker", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) { test(t, plain, newTransport(plain)) })
+func withAndWithoutBreaker(t *testing.T, test func(t *testing.T, redis *fakeRedis, tr *Transport)) {
+	runWithFakeClock(t, "without a breaker", func(t *testing.T) {
+		redis := new(fakeRedis)
+		test(t, redis, newTransport(redis))
 	})
-	t.Run("with a breaker", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) { test(t, withBreaker.fakeServer, newTransport(withBreaker)) })
+	runWithFakeClock(t, "with a breaker", func(t *testing.T) {
+		redis := new(fakeRedis)
+		test(t, redis, newTransport(&breakerConn{fakeRedis: redis}))
 	})
 }
 
-func mustSend(t *testing.T, tr *Transport, times int) {
+// sendRequests sends requests one after another, and checks that they succeed.
+func sendRequests(t *testing.T, tr *Transport, count int) {
 	t.Helper()
-	for range times {
+	for range count {
 		assert.NoError(t, send(t.Context(), tr, time.Minute))
 	}
 }
 
-// One slow answer gives the next request more time at once, but the estimate of the round trip rises only slowly.
-func TestHealthFollowsTheLink(t *testing.T) {
-	withAndWithoutBreaker(t, func(t *testing.T, s *fakeServer, tr *Transport) {
-		type times struct{ roundTrip, patience, forRequest time.Duration }
-		for i, step := range []struct {
-			delay time.Duration
-			want  times
-		}{
-			{10 * ms, times{2 * ms, 90 * ms, time.Second}},
-			{10 * ms, times{6 * ms, 90 * ms, time.Second}},
-			{10 * ms, times{10 * ms, 90 * ms, time.Second}},
-			{400 * ms, times{22 * ms, maxFailureTimeout, 2 * time.Second}},
-			{400 * ms, times{46 * ms, maxFailureTimeout, 2 * time.Second}},
-			{ms / 10, times{ms, 45 * ms, time.Second}},
+// One slow reply extends the next request's timeout immediately, but the round-trip estimate rises only slowly.
+func TestHealthTracksLatency(t *testing.T) {
+	withAndWithoutBreaker(t, func(t *testing.T, redis *fakeRedis, tr *Transport) {
+		for i, step := range []struct{ latency, roundTrip, failureTimeout, timeout time.Duration }{
+			{latency: 10 * ms, roundTrip: 2 * ms, failureTimeout: 90 * ms, timeout: time.Second},
+			{latency: 10 * ms, roundTrip: 6 * ms, failureTimeout: 90 * ms, timeout: time.Second},
+			{latency: 10 * ms, roundTrip: 10 * ms, failureTimeout: 90 * ms, timeout: time.Second},
+			{latency: 400 * ms, roundTrip: 22 * ms, failureTimeout: maxFailureTimeout, timeout: 2 * time.Second},
+			{latency: 400 * ms, roundTrip: 46 * ms, failureTimeout: maxFailureTimeout, timeout: 2 * time.Second},
+			{latency: ms / 10, roundTrip: ms, failureTimeout: 45 * ms, timeout: time.Second},
 		} {
-			s.delay = step.delay
-			mustSend(t, tr, 1)
-			h := tr.health
-			got := times{h.RoundTrip("a"), h.FailureTimeout(), h.StretchDeadline(0, core.Instant(time.Second), core.Never).Sub(0)}
-			assert.Equal(t, got, step.want, i)
+			redis.delay = step.latency
+			sendRequests(t, tr, 1)
+
+			note := fmt.Sprint("after reply ", i+1)
+			assert.Equal(t, tr.health.RoundTrip(testKey), step.roundTrip, note)
+			assert.Equal(t, tr.health.FailureTimeout(), step.failureTimeout, note)
+			deadline := tr.health.StretchDeadline(0, core.Instant(time.Second), core.Never)
+			assert.Equal(t, deadline.Sub(0), step.timeout, note)
 		}
 	})
 }
 
-func TestRoundTripIsThatOfTheBreakerWithItsQueue(t *testing.T) {
+func TestRoundTripIncludesQueueOfSharedBreaker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		conn := &breakerServer{fakeServer: &fakeServer{delay: 10 * ms}}
+		const latency = 10 * ms
+		conn := &breakerConn{fakeRedis: &fakeRedis{delay: latency}}
 		busy, idle := newTransport(conn), newTransport(conn)
-		idle.health.recordReply(0, core.Instant(time.Second)) // so that its last answer does not limit the estimate
-		mustSend(t, busy, 3)
+		idle.health.recordReply(0, core.Instant(time.Second)) // so that its last reply doesn't cap the estimate
+		sendRequests(t, busy, 3)
+
 		for range 4 {
-			go mustSend(t, busy, 1)
+			go sendRequests(t, busy, 1)
 		}
 		synctest.Wait()
-		assert.Equal(t, idle.health.RoundTrip("a"), 40*ms, "behind three waiting requests")
+		assert.Equal(t, idle.health.RoundTrip(testKey), 4*latency, "behind three queued requests")
+
 		time.Sleep(time.Second)
-		assert.Equal(t, idle.health.RoundTrip("a"), 10*ms, "without other requests")
+		assert.Equal(t, idle.health.RoundTrip(testKey), latency, "after the queue has drained")
 	})
 }
 
-func TestQuickReplyOfAnotherServerEndsAStall(t *testing.T) {
+func TestQuickReplyFromAnyServerLowersRoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTransport(&breakerServer{fakeServer: &fakeServer{delay: 200 * ms}})
-		mustSend(t, tr, 10)
-		assert.Equal(t, tr.health.RoundTrip("a"), 200*ms, "during the stall")
+		tr := newTransport(&breakerConn{fakeRedis: &fakeRedis{delay: 200 * ms}})
+		sendRequests(t, tr, 10)
+		assert.Equal(t, tr.health.RoundTrip(testKey), 200*ms)
+
 		now := tr.clock.Now()
 		tr.health.recordReply(now.Add(-ms), now)
-		assert.Equal(t, tr.health.RoundTrip("a"), ms, "after a quick answer")
+
+		assert.Equal(t, tr.health.RoundTrip(testKey), ms)
 	})
 }
 
-func TestBusyClientExpectsNoLateAnswer(t *testing.T) {
-	withAndWithoutBreaker(t, func(t *testing.T, _ *fakeServer, tr *Transport) {
-		mustSend(t, tr, busyAfter)
-		if tr.health.MayReplyLate("a", tr.clock.Now()) {
-			t.Error("a late answer is expected while quick ones keep coming")
-		}
+func TestBusyClientExpectsNoLateReply(t *testing.T) {
+	withAndWithoutBreaker(t, func(t *testing.T, _ *fakeRedis, tr *Transport) {
+		sendRequests(t, tr, busyAfter)
+		assert.False(t, tr.health.MayReplyLate(testKey, tr.clock.Now()), "while quick replies keep arriving")
+
 		time.Sleep(time.Second)
-		if !tr.health.MayReplyLate("a", tr.clock.Now()) {
-			t.Error("no late answer is expected after a pause")
-		}
+		assert.True(t, tr.health.MayReplyLate(testKey, tr.clock.Now()), "after an idle period")
 	})
 }
 
-func TestFailureCountsForItsServer(t *testing.T) {
-	withAndWithoutBreaker(t, func(t *testing.T, s *fakeServer, tr *Transport) {
-		h, hasBreakers := tr.health, tr.health.breakers != nil
-		s.err = serverError("NOPERM no right")
-		err := send(t.Context(), tr, time.Second)
-		require.Error(t, err)
-		assert.NoError(t, h.FailureSince("a", 0))
-		s.err = io.EOF
-		err = send(t.Context(), tr, time.Second)
-		require.Error(t, err)
-		assert.Equal(t, h.FailureSince("a", 0), io.EOF)
-		if err := h.FailureSince("b", 0); (err == nil) != hasBreakers {
-			t.Errorf("the failure of another key is %v", err)
-		}
-		if err := h.Failure("a"); (err != nil) != hasBreakers {
-			t.Errorf("requests are held back because of %v", err)
+func TestFailureIsAttributedToItsServer(t *testing.T) {
+	withAndWithoutBreaker(t, func(t *testing.T, redis *fakeRedis, tr *Transport) {
+		redis.err = redisError("NOPERM no permission")
+		require.Error(t, send(t.Context(), tr, time.Second))
+		assert.NoError(t, tr.health.FailureSince(testKey, 0), "a permission error is not a server failure")
+
+		redis.err = io.EOF
+		require.Error(t, send(t.Context(), tr, time.Second))
+		assert.Equal(t, tr.health.FailureSince(testKey, 0), io.EOF)
+
+		if tr.health.breakers != nil {
+			assert.NoError(t, tr.health.FailureSince("other", 0), "that key is on another server")
+			assert.Error(t, tr.health.Failure(testKey), "the breaker must be open")
+		} else {
+			assert.Error(t, tr.health.FailureSince("other", 0), "all servers count as one")
+			assert.NoError(t, tr.health.Failure(testKey), "there is no breaker to trip")
 		}
 	})
 }

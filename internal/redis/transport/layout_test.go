@@ -8,31 +8,33 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestLayoutLearnsFromARequestForSeveralSlots(t *testing.T) {
-	several, one := []string{"a", "b"}, []string{"{t}a", "{t}b"}
-	for name, c := range map[string]struct {
-		keys                []string
-		err                 error
-		isCluster, isSingle bool
+func TestLayoutLearnsFromCrossSlotRequest(t *testing.T) {
+	crossSlot := []string{"a", "b"}
+	sameSlot := []string{"{t}a", "{t}b"}
+	errCrossSlot := redisError("CROSSSLOT Keys in request don't hash to the same slot")
+	for name, tt := range map[string]struct {
+		keys                        []string
+		err                         error
+		wantCluster, wantStandalone bool // neither if the result is inconclusive
 	}{
-		"accepted":           {keys: several, isSingle: true},
-		"refused":            {keys: several, err: serverError("CROSSSLOT Keys in request don't hash to the same slot"), isCluster: true},
-		"a panic of rueidis": {keys: several, err: new(script.PanicError), isCluster: true},
-		"no answer":          {keys: several, err: io.EOF},
-		"only one slot":      {keys: one},
+		"accepted":       {keys: crossSlot, wantStandalone: true},
+		"rejected":       {keys: crossSlot, err: errCrossSlot, wantCluster: true},
+		"rueidis panics": {keys: crossSlot, err: new(script.PanicError), wantCluster: true},
+		"no reply":       {keys: crossSlot, err: io.EOF},
+		"only one slot":  {keys: sameSlot},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := newTransport(new(fakeServer)).layout
-			assert.Equal(t, l.MustSplit(c.keys, c.err), c.isCluster)
-			if usual, overdue := l.NeedsOneSlot(), l.MayHaveSeveralServers(); usual != c.isCluster || overdue == c.isSingle {
-				t.Errorf("NeedsOneSlot is %t, and %t for an overdue request", usual, overdue)
+			layout := newTransport(new(fakeRedis)).layout
+			reachesAll := func(keys []string) bool {
+				return layout.ReachesAll(len(keys), func(i int) string { return keys[i] })
 			}
-			if got := l.ReachesAll(2, func(i int) string { return several[i] }); got == c.isCluster {
-				t.Errorf("ReachesAll is %t for several slots", got)
-			}
-			if !l.ReachesAll(2, func(i int) string { return one[i] }) {
-				t.Error("one request does not reach keys with the same hash tag")
-			}
+
+			assert.Equal(t, layout.MustSplit(tt.keys, tt.err), tt.wantCluster)
+
+			assert.Equal(t, layout.NeedsOneSlot(), tt.wantCluster)
+			assert.Equal(t, layout.MayHaveSeveralServers(), !tt.wantStandalone)
+			assert.Equal(t, reachesAll(crossSlot), !tt.wantCluster)
+			assert.True(t, reachesAll(sameSlot), "one request can always reach keys with the same hash tag")
 		})
 	}
 }

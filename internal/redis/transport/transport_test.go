@@ -18,33 +18,37 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-const ms = time.Millisecond
+const (
+	ms      = time.Millisecond
+	testKey = "a"
+)
 
-// A serverError is an error line of Redis.
-type serverError string
+// A redisError is an error reply.
+type redisError string
 
-func (e serverError) Error() string { return string(e) }
-func (e serverError) Line() string  { return string(e) }
+func (e redisError) Error() string { return string(e) }
+func (e redisError) Line() string  { return string(e) }
 
-// A fakeServer is a Conn without breakers. After a delay, it returns its error, or the arguments of the request.
-type fakeServer struct {
+// A fakeRedis is a Conn without breakers. After a delay, it returns its error, or echoes the arguments.
+type fakeRedis struct {
 	delay    time.Duration
 	err      error
 	requests atomic.Int32
 }
 
-func (*fakeServer) InProcess() bool { return true } // so it needs no survey
-func (*fakeServer) OneServer() bool { return true }
+func (*fakeRedis) InProcess() bool { return true } // so it needs no survey
+func (*fakeRedis) OneServer() bool { return true }
 
-func (s *fakeServer) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
-	return s.EvalSha(ctx, src, keys, args)
+func (r *fakeRedis) Eval(ctx context.Context, src string, keys, args []string) (any, error) {
+	return r.EvalSha(ctx, src, keys, args)
 }
 
-func (s *fakeServer) EvalSha(ctx context.Context, _ string, _, args []string) (any, error) {
-	s.requests.Add(1)
-	if err := cmp.Or(backoff.Sleep(ctx, s.delay, nil), s.err); err != nil {
+func (r *fakeRedis) EvalSha(ctx context.Context, _ string, _, args []string) (any, error) {
+	r.requests.Add(1)
+	if err := cmp.Or(backoff.Sleep(ctx, r.delay, nil), r.err); err != nil {
 		return nil, err
 	}
+
 	if len(args) == 1 {
 		return args[0], nil
 	}
@@ -55,48 +59,60 @@ func (s *fakeServer) EvalSha(ctx context.Context, _ string, _, args []string) (a
 	return replies, nil
 }
 
-func newTransport(conn script.Runner) *Transport {
-	isFailure := func(err error) bool { return script.ErrorText(err) == "" }
-	return New(Config{Conn: conn, Clock: clock.New(true), Tasks: tasks.New(), IsFailure: isFailure})
+// runWithFakeClock runs a subtest in a synctest bubble.
+func runWithFakeClock(t *testing.T, name string, test func(t *testing.T)) {
+	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 }
 
-// send sends one request for the key "a".
-func send(ctx context.Context, tr *Transport, limit time.Duration) error {
-	_, err := tr.Run(ctx, script.Probe, tr.clock.Now().Add(limit), []string{"a"}, nil)
+func newClock() *clock.Clock {
+	const isServerInProcess = true // use only Go's clock, which synctest controls
+	return clock.New(isServerInProcess)
+}
+
+func newTransport(conn script.Runner) *Transport {
+	isFailure := func(err error) bool { return script.ErrorText(err) == "" }
+	return New(Config{Conn: conn, Clock: newClock(), Tasks: tasks.New(), IsFailure: isFailure})
+}
+
+// send sends one request for testKey.
+func send(ctx context.Context, tr *Transport, timeout time.Duration) error {
+	_, err := tr.Run(ctx, script.Probe, tr.clock.Now().Add(timeout), []string{testKey}, nil)
 	return err
 }
 
-func TestErrorSaysWhoseTimeHasRunOut(t *testing.T) {
-	for name, c := range map[string]struct {
-		caller, request     time.Duration
-		isCallers, isCutOff bool
+func TestErrorDistinguishesCallerTimeoutFromRequestTimeout(t *testing.T) {
+	for name, tt := range map[string]struct {
+		caller, request          time.Duration
+		wantExceeded, wantCutOff bool
 	}{
-		"the request's":                        {caller: time.Minute, request: time.Second},
-		"the caller's, after a long silence":   {caller: time.Second, request: time.Second, isCallers: true},
-		"the caller's, too soon for an answer": {caller: 10 * ms, request: 10 * ms, isCallers: true, isCutOff: true},
+		"request times out":        {caller: time.Minute, request: time.Second},
+		"caller times out":         {caller: time.Second, request: time.Second, wantExceeded: true},
+		"caller allows too little": {caller: 10 * ms, request: 10 * ms, wantExceeded: true, wantCutOff: true},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			tr := newTransport(&fakeServer{delay: time.Hour})
-			ctx, cancel := context.WithTimeout(t.Context(), c.caller)
+		runWithFakeClock(t, name, func(t *testing.T) {
+			tr := newTransport(&fakeRedis{delay: time.Hour})
+			ctx, cancel := context.WithTimeout(t.Context(), tt.caller)
 			defer cancel()
-			err := send(ctx, tr, c.request)
-			require.Error(t, err, name)
-			assert.Equal(t, errors.Is(err, context.DeadlineExceeded), c.isCallers, name)
-			assert.Equal(t, IsCutOff(err), c.isCutOff, name)
-			if failure := tr.health.FailureSince("a", 0); (failure == nil) != c.isCutOff {
-				t.Errorf("%s: the server's failure is %v", name, failure)
-			}
+
+			err := send(ctx, tr, tt.request)
+
+			require.Error(t, err)
+			assert.Equal(t, errors.Is(err, context.DeadlineExceeded), tt.wantExceeded, err)
+			assert.Equal(t, IsCutOff(err), tt.wantCutOff, err)
+			failure := tr.health.FailureSince(testKey, 0)
+			assert.Equal(t, failure == nil, tt.wantCutOff, "the server has failed unless it had no time", failure)
 		})
 	}
 }
 
-func TestServerTimeFollowsTheClientsClock(t *testing.T) {
-	tr := newTransport(new(fakeServer))
+func TestServerTimeAdvancesWithClientClock(t *testing.T) {
+	const unknown, serverMicros = 0, 7_000_000
+	tr := newTransport(new(fakeRedis))
 	sent := core.Instant(time.Second)
-	tr.NoteServerTime(sent, 0) // a reply without a time
-	assert.Equal(t, tr.ServerTime(sent), 0)
-	tr.NoteServerTime(sent, 7_000_000)
-	if got := tr.ServerTime(sent.Add(ms)); got != 7_001_000 {
-		t.Errorf("a millisecond later, the time is %d", got)
-	}
+
+	tr.NoteServerTime(sent, unknown)
+	assert.Equal(t, tr.ServerTime(sent), unknown)
+
+	tr.NoteServerTime(sent, serverMicros)
+	assert.Equal(t, tr.ServerTime(sent.Add(ms)), serverMicros+ms.Microseconds())
 }
