@@ -11,9 +11,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// In Go 1.26, all timers of a bubble share one context of the race detector: see unlockAndRun in runtime/time.go. A timer that
-// is due already runs on the thread of its goroutine, and two of them at once crash the process.
-func TestManyGoroutinesSleepForNoTime(t *testing.T) {
+// In Go 1.26, all timers in a synctest bubble share one race detector context (see unlockAndRun in runtime/time.go). A
+// timer that is already due runs on its goroutine's thread, and two that do so concurrently crash the process.
+func TestConcurrentZeroSleepsDoNotCrashRaceDetector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sleepers sync.WaitGroup
 		for range 8 {
@@ -27,9 +27,10 @@ func TestManyGoroutinesSleepForNoTime(t *testing.T) {
 	})
 }
 
-func TestSleepForNoTimeReportsAnEndedContext(t *testing.T) {
+func TestZeroSleepReportsCanceledContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
+
 	for range 100 {
 		require.ErrorIs(t, backoff.Sleep(ctx, 0, nil), context.Canceled)
 	}

@@ -11,19 +11,31 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestType(t *testing.T) {
-	for name, want := range map[string]string{
-		"{lockkeeper:orders}:lk-fence": "string", "{user:7}:cart:lk-line": "zset", "{lockkeeper:orders}:lk-places": "hash", "{lockkeeper:0}:lk-server": "string",
-		"schedule:{nightly/report}:state": "hash", "schedule:{nightly/report}:runs": "list", "schedule:{nightly}:members": "hash",
-		"gocron:{report}:last": "hash", "gocron:{main.start.func1}:last": "hash", "gocron:{a}b {c}:last": "hash",
-		"orders": "", "gocron:{report}": "", "schedule:{nightly/report}": "", "flush:{players}": "", "my:flush:{players}:dirty": "",
+func TestTypeRecognizesOnlyAuxiliaryKeys(t *testing.T) {
+	for key, want := range map[string]string{
+		"{lockkeeper:orders}:lk-fence":    "string",
+		"{user:7}:cart:lk-line":           "zset",
+		"{lockkeeper:orders}:lk-places":   "hash",
+		"{lockkeeper:0}:lk-server":        "string",
+		"schedule:{nightly/report}:state": "hash",
+		"schedule:{nightly/report}:runs":  "list",
+		"schedule:{nightly}:members":      "hash",
+		"gocron:{report}:last":            "hash",
+		"gocron:{main.start.func1}:last":  "hash",
+		"gocron:{a}b {c}:last":            "hash",
+
+		// Locks and foreign keys.
+		"orders":                    "",
+		"gocron:{report}":           "",
+		"schedule:{nightly/report}": "",
+		"flush:{players}":           "",
+		"my:flush:{players}:dirty":  "",
 	} {
-		assert.Equal(t, keyspace.Type(name), want, name)
+		t.Run(key, func(t *testing.T) { assert.Equal(t, keyspace.Type(key), want) })
 	}
 }
 
-// TestKeysOfAFlush: Type knows each key of a flush.
-func TestKeysOfAFlush(t *testing.T) {
+func TestTypeRecognizesEveryKeyOfFlushJob(t *testing.T) {
 	keys := flush.KeysOf(lockkeeper.NoPrefix, "players")
 	names := []string{keys.Held("player"), keys.Digests("player")}
 	fields := reflect.ValueOf(keys)
@@ -32,9 +44,9 @@ func TestKeysOfAFlush(t *testing.T) {
 			names = append(names, fields.FieldByIndex(field.Index).String())
 		}
 	}
+
 	for _, name := range names {
-		if !strings.HasPrefix(name, "flush:{players}:") || keyspace.Type(name) == "" {
-			t.Errorf("%q is not known", name)
-		}
+		assert.True(t, strings.HasPrefix(name, "flush:{players}:"), "the key must have the job's prefix", name)
+		assert.NotEqual(t, keyspace.Type(name), "", name)
 	}
 }

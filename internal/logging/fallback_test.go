@@ -12,6 +12,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
+// These repeat the limiter's constants, so that a change to those fails the tests.
+const repeatLimit, subjectLimit = 10, 1000
+
 func newFallback(level slog.Level) (*slog.Logger, *bytes.Buffer) {
 	output := new(bytes.Buffer)
 	target := slog.New(slog.NewTextHandler(output, &slog.HandlerOptions{Level: level}))
@@ -40,12 +43,12 @@ func TestFallbackLimitsRepeatsPerJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, output := newFallback(slog.LevelInfo)
 
-		for attempt := range 100 {
+		for attempt := range repeatLimit + 90 {
 			log.With("job", "noisy").Warn("failed", "attempt", attempt)
 		}
 		log.Warn("failed", "job", "quiet")
 
-		assert.Equal(t, strings.Count(output.String(), "job=noisy"), 10)
+		assert.Equal(t, strings.Count(output.String(), "job=noisy"), repeatLimit)
 		assert.Contains(t, output.String(), "job=quiet")
 
 		time.Sleep(time.Minute)
@@ -60,12 +63,12 @@ func TestFallbackLimitsDistinctMessages(t *testing.T) {
 		log, output := newFallback(slog.LevelInfo)
 
 		for minute := range 2 {
-			for i := range 1100 {
+			for i := range subjectLimit + 100 {
 				log.Warn(fmt.Sprint(minute, i))
 			}
 			time.Sleep(time.Minute)
 		}
 
-		assert.Equal(t, strings.Count(output.String(), "\n"), 2*(1000+10))
+		assert.Equal(t, strings.Count(output.String(), "\n"), 2*(subjectLimit+repeatLimit), "the excess shares one quota")
 	})
 }

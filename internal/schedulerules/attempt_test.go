@@ -6,7 +6,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestParseAttempt(t *testing.T) {
+func TestParseAttemptReadsPrefixOrDefaultsToOne(t *testing.T) {
 	t.Parallel()
 	for stored, want := range map[string]int{
 		"":                               1,
@@ -17,6 +17,6 @@ func TestParseAttempt(t *testing.T) {
 		"done in attempt 2 of 3":         2,
 		FormatAttempt(3, 4) + ": failed": 3,
 	} {
-		assert.Equal(t, ParseAttempt(stored), want, stored)
+		t.Run(stored, func(t *testing.T) { assert.Equal(t, ParseAttempt(stored), want) })
 	}
 }

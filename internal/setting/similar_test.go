@@ -6,12 +6,15 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestSimilar(t *testing.T) {
+func TestSimilarSuggestsOnlyCloseMatches(t *testing.T) {
 	known := []string{"keys", "table", "columns", "job"}
 	for word, want := range map[string]string{
-		"collumns": "columns", "Table": "table", "tabel": "table", "key": "keys", "jobs": "job",
-		"": "", "x": "", "abc": "", "database": "", "ob": "job", "jbo": "job", "kyes": "keys",
+		"Table":    "table",                  // different case
+		"collumns": "columns", "jobs": "job", // extra letter
+		"key": "keys", "ob": "job", // missing letter
+		"tabel": "table", "jbo": "job", "kyes": "keys", // swapped letters
+		"": "", "x": "", "abc": "", "database": "", // no match
 	} {
-		assert.Equal(t, Similar(word, known), want, word)
+		t.Run(word, func(t *testing.T) { assert.Equal(t, Similar(word, known), want) })
 	}
 }

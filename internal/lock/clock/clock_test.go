@@ -1,7 +1,6 @@
 package clock
 
 import (
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,100 +9,102 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// A sleeper is a machine that can be suspended. gap is how far the clock that includes suspensions is
-// ahead of Go's clock, which is the bubble's.
-type sleeper struct {
-	start time.Time
-	gap   atomic.Int64
-	set   atomic.Int64 // by how much the time was set
+// A fakeHost is a host that can be suspended. Go's monotonic clock, which synctest controls, excludes that time.
+type fakeHost struct {
+	start     time.Time
+	suspended time.Duration
+	wallStep  time.Duration // by how much the system time was changed
 }
 
-func (s *sleeper) read() (time.Duration, bool) {
-	return time.Hour + time.Since(s.start) + time.Duration(s.gap.Load()), true
+func newClockOnFakeHost() (*Clock, *fakeHost) {
+	host := &fakeHost{start: time.Now()}
+	return NewOn(Machine{SinceBoot: host.sinceBoot, WallNanos: host.wallNanos}), host
 }
 
-// wall is the wall clock, which also runs while the machine is suspended.
-func (s *sleeper) wall(t time.Time) int64 { return t.UnixNano() + s.gap.Load() + s.set.Load() }
+func (h *fakeHost) sinceBoot() (time.Duration, bool) {
+	return time.Hour + time.Since(h.start) + h.suspended, true
+}
 
-func (s *sleeper) suspend(d time.Duration) { s.gap.Add(int64(d)) }
+func (h *fakeHost) wallNanos(now time.Time) int64 {
+	return now.Add(h.suspended + h.wallStep).UnixNano()
+}
 
-func TestClockNeverGoesBack(t *testing.T) {
+func TestClockAddsSuspendedTimeToMonotonicTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &sleeper{start: time.Now()}
-		c := NewOn(Machine{SinceBoot: s.read, WallNanos: s.wall})
+		clock, host := newClockOnFakeHost()
+
 		time.Sleep(time.Second)
-		if got := c.Now(); got != core.Instant(time.Second) {
-			t.Errorf("now is %s", time.Duration(got))
-		}
-		s.suspend(-500 * time.Millisecond) // the other clock is behind: it does not count
-		if got := c.Now(); got != core.Instant(time.Second) {
-			t.Errorf("now is %s", time.Duration(got))
-		}
-		s.suspend(time.Second)
-		if got := c.Now(); got != core.Instant(1500*time.Millisecond) {
-			t.Errorf("now is %s", time.Duration(got))
-		}
-		if got := c.WallTime(core.Instant(2 * time.Second)); !got.Equal(time.Now().Add(500 * time.Millisecond)) {
-			t.Errorf("2 s is in %s", time.Until(got))
-		}
-		c.machine.SinceBoot = func() (time.Duration, bool) { return 0, false } // the system has no such clock any more
-		if got := c.Sync(); got != core.Instant(time.Second) {
-			t.Errorf("now is %s", time.Duration(got))
-		}
+		assert.Equal(t, time.Duration(clock.Now()), time.Second)
+
+		host.suspended = -500 * time.Millisecond
+		assert.Equal(t, time.Duration(clock.Now()), time.Second, "a boot clock that lags must be ignored")
+
+		host.suspended = 500 * time.Millisecond
+		assert.Equal(t, time.Duration(clock.Now()), 1500*time.Millisecond)
+		assert.Equal(t, time.Until(clock.WallTime(core.Instant(2*time.Second))), 500*time.Millisecond)
+
+		clock.machine.SinceBoot = func() (time.Duration, bool) { return 0, false }
+		assert.Equal(t, time.Duration(clock.Sync()), time.Second, "without a boot clock, only Go's clock counts")
 	})
 }
 
-// The clock asks the system only after a suspension or a change of the time, which move the wall clock
-// and Go's clock apart.
-func TestClockAsksTheSystemRarely(t *testing.T) {
+func TestClockReadsBootClockOnlyAfterWallClockJumps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &sleeper{start: time.Now()}
-		asked := 0
-		c := NewOn(Machine{SinceBoot: s.read, WallNanos: s.wall})
-		c.machine.SinceBoot = func() (time.Duration, bool) { asked++; return s.read() }
-		look := func(want core.Instant, questions int) {
+		clock, host := newClockOnFakeHost()
+		bootReads := 0
+		clock.machine.SinceBoot = func() (time.Duration, bool) {
+			bootReads++
+			return host.sinceBoot()
+		}
+		assertNow := func(want time.Duration) {
 			t.Helper()
-			asked = 0
 			for range 3 {
-				if got := c.Now(); got != want {
-					t.Errorf("now is %s, want %s", time.Duration(got), time.Duration(want))
-				}
+				assert.Equal(t, time.Duration(clock.Now()), want)
 			}
-			assert.Equal(t, asked, questions)
 		}
+
 		time.Sleep(time.Second)
-		look(core.Instant(time.Second), 0)
-		s.suspend(time.Minute)
-		look(core.Instant(61*time.Second), 1)
-		s.set.Store(-int64(time.Hour))
-		look(core.Instant(61*time.Second), 1)
+		assertNow(time.Second)
+		assert.Equal(t, bootReads, 0)
+
+		host.suspended = time.Minute
+		assertNow(time.Minute + time.Second)
+		assert.Equal(t, bootReads, 1)
+
+		host.wallStep = -time.Hour
+		assertNow(time.Minute + time.Second)
+		assert.Equal(t, bootReads, 2)
+
 		time.Sleep(time.Second)
-		look(core.Instant(62*time.Second), 0)
+		assertNow(time.Minute + 2*time.Second)
+		assert.Equal(t, bootReads, 2)
 	})
 }
 
-// On a busy machine, the process can pause between its reads of the two clocks.
-func TestPauseBetweenTwoClocksIsNoSuspension(t *testing.T) {
+// On a busy host, the process can be descheduled between its reads of the two clocks.
+func TestPauseBetweenClockReadsIsNotMistakenForSuspend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &sleeper{start: time.Now()}
-		c := NewOn(Machine{SinceBoot: s.read, WallNanos: s.wall})
-		c.machine.SinceBoot = func() (time.Duration, bool) {
-			time.Sleep(time.Second) // before the second clock is read
+		clock, host := newClockOnFakeHost()
+		clock.machine.SinceBoot = func() (time.Duration, bool) {
+			time.Sleep(time.Second)
 			defer time.Sleep(time.Second)
-			return s.read()
+			return host.sinceBoot()
 		}
-		now := c.Sync()
-		old := core.Instant(time.Since(c.origin)).Sub(now)
-		if left := time.Until(c.AsDeadline(now.Add(10 * time.Second))); left != 10*time.Second-old {
-			t.Errorf("a deadline in 10 s has %s left, %s later", left, old)
-		}
+
+		synced := clock.Sync()
+
+		sinceSync := core.Instant(time.Since(clock.origin)).Sub(synced)
+		deadline := clock.AsDeadline(synced.Add(10 * time.Second))
+		assert.Equal(t, time.Until(deadline), 10*time.Second-sinceSync)
 	})
 }
 
-// A server in the same process is suspended together with the client.
-func TestInProcessServerNeedsNoOtherClock(t *testing.T) {
-	assert.Equal(t, New(true).bootAtOrigin, 0, "the clock reads the system's although the server is in the same process")
-	if boot, ok := sinceBoot(); ok && New(false).bootAtOrigin < boot {
-		t.Error("the clock does not read the system's although the server is elsewhere")
+// An in-process server is suspended along with its client.
+func TestBootClockIsUsedOnlyForRemoteServer(t *testing.T) {
+	const inProcess, remote = true, false
+
+	assert.Equal(t, New(inProcess).bootAtOrigin, 0)
+	if boot, ok := sinceBoot(); ok {
+		assert.GreaterOrEqual(t, New(remote).bootAtOrigin, boot)
 	}
 }

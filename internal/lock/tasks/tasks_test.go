@@ -12,62 +12,64 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func TestFinishWaitsForWorkBeforeItStopsGoroutines(t *testing.T) {
+func TestFinishWaitsForWorkBeforeStoppingGoroutines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := tasks.New()
-		ended := make(chan string, 8)
-		work := func(name string) func() {
-			return func() {
-				time.Sleep(time.Second)
-				ended <- name
-			}
+		group := tasks.New()
+		finished := make(chan string, 8)
+		work := func(name string) {
+			time.Sleep(time.Second)
+			finished <- name
 		}
-		g.Start(func() {
-			<-g.Context().Done()
-			work("goroutine")()
+		group.Start(func() {
+			<-group.Context().Done()
+			work("goroutine")
 		})
-		g.RunWhenIdle(work("asked for too early"))
-		require.True(t, g.BeginCall(), "a new group refuses a call")
+		group.RunWhenIdle(func() { work("ignored before RefuseCalls") })
+
+		require.True(t, group.BeginCall(), "a new group must accept calls")
 		go func() {
-			defer g.EndWork()
-			work("call")()
-			g.RunWhenIdle(func() { g.StartAwaited(work("last work")) })
-			g.StartAwaited(work("work of the call"))
+			defer group.EndWork()
+			work("call")
+			group.RunWhenIdle(func() {
+				group.StartAwaited(func() { work("deferred work") })
+			})
+			group.StartAwaited(func() { work("awaited work") })
 		}()
-		g.RefuseCalls()
-		require.False(t, g.BeginCall(), "a call begins after RefuseCalls")
+
+		group.RefuseCalls()
+		require.False(t, group.BeginCall(), "no call may begin after RefuseCalls")
 		start := time.Now()
-		g.Finish()
-		close(ended)
-		for _, want := range []string{"call", "work of the call", "last work", "goroutine", ""} {
-			assert.Equal(t, <-ended, want)
+		group.Finish()
+
+		require.Equal(t, len(finished), 4)
+		for _, want := range []string{"call", "awaited work", "deferred work", "goroutine"} {
+			assert.Equal(t, <-finished, want)
 		}
-		if took := time.Since(start); took != 4*time.Second {
-			t.Errorf("Finish took %s, want a second for each step", took)
-		}
+		assert.Equal(t, time.Since(start), 4*time.Second, "the steps must not overlap")
 	})
 }
 
 func TestStoppedGroupStartsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := tasks.New()
-		g.Stop()
-		if g.Start(t.Fail) || g.StartAwaited(t.Fail) {
-			t.Error("a goroutine was started")
-		}
-		g.Finish() // must not wait for the work that was refused
+		group := tasks.New()
+		group.Stop()
+
+		assert.False(t, group.Start(t.Fail), "Start must refuse")
+		assert.False(t, group.StartAwaited(t.Fail), "StartAwaited must refuse")
+		group.Finish() // must not wait for the refused work
 	})
 }
 
-func TestContextKeepsTheCallersValuesAndEndsWithItsGroup(t *testing.T) {
+func TestContextHasValuesOfCallerAndCancellationOfGroup(t *testing.T) {
 	type key struct{}
 	caller, cancel := context.WithCancelCause(context.WithValue(t.Context(), key{}, "value"))
 	cancel(errors.New("the caller has left"))
-	g := tasks.New()
-	ctx := g.WithValuesOf(caller)
-	if ctx.Err() != nil || ctx.Value(key{}) != "value" {
-		t.Errorf("the error is %v, and the value %v", ctx.Err(), ctx.Value(key{}))
-	}
-	g.Stop()
+	group := tasks.New()
+
+	ctx := group.WithValuesOf(caller)
+	assert.NoError(t, ctx.Err())
+	assert.Equal(t, ctx.Value(key{}), "value")
+
+	group.Stop()
 	assert.Equal(t, context.Cause(ctx), context.Canceled)
 }
