@@ -201,3 +201,59 @@ func TestThirdMissedHandoffMovesWaiterToBackOfQueue(t *testing.T) {
 	queue.reply(at(3000), queue.poll(at(3000)), heldAt(requeuedAt))
 	assert.Equal(t, queue.poll(at(3300)).Since, requeuedAt)
 }
+
+func TestHandoffIsRenewedEarlyOnlyIfItHasLessThanFullTTL(t *testing.T) {
+	const notified, earlyRenewal = 10, 100
+	for name, tt := range map[string]struct {
+		kind    core.Kind
+		wantDue core.Instant
+	}{
+		"reduced TTL": {kind: longKind, wantDue: at(notified + earlyRenewal)},
+		"full TTL":    {kind: kind, wantDue: at(renewInterval)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			queue := newQueue(t)
+			waiter := queue.waitInRedis(tt.kind)
+			require.Equal(t, queue.handOff(at(notified), "o1", newGrant(5)).Serve, waiter)
+			keeper := new(core.Keeper)
+			keeper.Hold(&queue.Hold().Lease)
+
+			assertTickIsIdle(t, keeper, tt.wantDue-1)
+			assertTickRenews(t, keeper, tt.wantDue, &queue.Hold().Lease)
+		})
+	}
+}
+
+func TestHandoffWithOwnTTLIsUsedDespiteLargeMargin(t *testing.T) {
+	queue := newQueue(t)
+	waiter := queue.waitInRedis(core.Kind{Terms: core.Terms{TTL: time.Second, Margin: 600 * ms}})
+
+	assert.Equal(t, queue.handOff(at(10), "o1", newGrant(5)).Serve, waiter)
+}
+
+func TestHandoffIsNotUsedIfLostRequestMaySetLongerTTL(t *testing.T) {
+	queue := newQueue(t)
+	first, req := queue.addFirstWaiter(0, longKind)
+	queue.addWaiter(0, kind)
+	queue.reply(at(1), req, noReply)
+	queue.removeWaiter(first)
+	queue.reply(at(3), queue.send(at(2)), held)
+
+	assert.Equal(t, queue.handOff(at(10), "o1", newGrant(5)), askAction)
+}
+
+func TestCountOfMissedHandoffsRestartsAtBackOfQueue(t *testing.T) {
+	queue := newQueue(t)
+	queue.waitInRedis(kind)
+	stale := core.Grant{Fence: 5, Server: held.Server - 1}
+
+	var since []int64
+	for range 6 {
+		queue.handOff(at(10), "o1", stale)
+		req := queue.send(at(10))
+		since = append(since, req.Since)
+		queue.reply(at(10), req, held)
+	}
+
+	assert.SliceEqual(t, since, []int64{held.Server, held.Server, 0, held.Server, held.Server, 0})
+}

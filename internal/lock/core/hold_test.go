@@ -482,3 +482,22 @@ func TestLostHold(t *testing.T) {
 		assert.Equal(t, queue.Released(at(12), "o1", req, held), noAction)
 	})
 }
+
+func TestReleasedOwnerCannotRegainLockFromStaleHandoff(t *testing.T) {
+	queue := newHoldingQueue(t, newGrant(1))
+	require.Equal(t, queue.endTurn(at(1)), releaseOnly)
+	queue.Released(at(2), "o1", noRejoin, core.Reply{})
+	queue.Take(at(3), core.NewHold("t1", kind, at(3), newGrant(2)))
+	queue.addWaiter(at(4), kind)
+
+	queue.assertIgnored(queue.Granted(at(5), "o1", newGrant(1)))
+}
+
+func TestTimeLimitForPassesStartsAtTake(t *testing.T) {
+	const taken = 5000
+	queue := newQueue(t)
+	queue.Take(at(taken), core.NewHold("t1", kind, at(taken), newGrant(1)))
+	waiter := queue.addWaiter(at(taken), kind)
+
+	assert.Equal(t, queue.endTurn(at(taken+1)), turnEnd{next: waiter})
+}

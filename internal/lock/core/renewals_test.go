@@ -374,3 +374,26 @@ func TestKeeperSchedulesOneMoreWakeupAfterShortHold(t *testing.T) {
 	assertInstant(t, keeper.Rest(0), at(50), "half of the margin")
 	assert.Equal(t, keeper.Rest(at(50)), core.Never)
 }
+
+func TestKeeperKeepsCheckingForLeaseWithSmallestMargin(t *testing.T) {
+	keeper, _ := newKeeper(noMaxHold)
+	addLease(keeper, core.Terms{TTL: time.Hour, Margin: 10 * ms}, 0)
+
+	for range 4 { // enough for the keeper to recompute its interval
+		keeper.Tick(0)
+	}
+
+	assertInstant(t, keeper.Wake(0), at(5), "half of the smallest margin")
+}
+
+func TestRenewalBackoffIsAtMostOneSecond(t *testing.T) {
+	keeper := new(core.Keeper)
+	lease := addLease(keeper, core.Terms{TTL: time.Hour, Margin: time.Minute}, 0)
+	now := core.Instant(20 * time.Minute)
+
+	for range 10 {
+		assertTickRenews(t, keeper, now, lease)
+		keeper.Renewal(lease, lease.Terms(), now, now, core.Unsure)
+		now = now.Add(time.Second)
+	}
+}

@@ -132,3 +132,12 @@ func TestPollThatCompletesDuringReleaseIsUndone(t *testing.T) {
 		assertStep(t, undo.Done(at(305), notHeld, serverTime(305)), core.Freed, 0)
 	})
 }
+
+func TestAnsweredRetryDoesNotProlongUndo(t *testing.T) {
+	queue := newQueue(t)
+	waiter, req := queue.addFirstWaiter(0, kind)
+	queue.reply(at(100), req, noReply)
+	queue.reply(at(140), queue.poll(at(130)), held)
+
+	assert.Equal(t, queue.removeWaiter(waiter).Position.Unanswered, unansweredUntil(1, validity))
+}

@@ -212,3 +212,80 @@ func TestUndoEndsWithFirstReleaseSentAfterLateReply(t *testing.T) {
 		assertStep(t, undo.Done(at(2), notHeld, 2*serverMs), core.Freed, 0)
 	})
 }
+
+// During an outage, a shutdown may abandon a queue position, but not a lock.
+func TestUndoIsOptionalOnlyIfOwnerWasLastSeenWaiting(t *testing.T) {
+	grant := granted(newGrant(1))
+	for _, tt := range []struct {
+		name         string
+		replies      []core.Reply
+		wantOptional bool
+	}{
+		{name: "queued", replies: []core.Reply{held}, wantOptional: true},
+		{name: "granted", replies: []core.Reply{grant}},
+		{name: "queued, then granted", replies: []core.Reply{held, grant}},
+		{name: "granted, then queued", replies: []core.Reply{grant, held}, wantOptional: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			queue := newQueue(t)
+			waiter := &core.Waiter{Kind: kind}
+			now := at(0)
+			queue.Join(now, waiter)
+			for i, reply := range tt.replies {
+				if i > 0 {
+					queue.Resume()
+				}
+				req := queue.send(now)
+				now += at(validity) // too late to rely on a grant
+				queue.reply(now, req, reply)
+			}
+
+			position := queue.removeWaiter(waiter).Position
+			undo := core.NewUndo(now, position.Unanswered, terms.TTL)
+			undo.Withdraws(position)
+
+			assert.Equal(t, undo.IsOptional(now), tt.wantOptional)
+			assert.Equal(t, undo.IsOptional(at(11_000)), tt.wantOptional, "after a long outage")
+		})
+	}
+}
+
+func TestUndoOfSoleRequestContinuesIfNothingWasDeleted(t *testing.T) {
+	sole := lostRequests(1, notAfter)
+	sole.Only = true
+	undo := core.NewUndo(0, sole, time.Second)
+	undo.Resume(0)
+
+	assertStep(t, undo.Done(at(10), notHeld, notAfter), core.Sleep, at(10+slack))
+}
+
+func TestUndoNeedsOneRetryIfLateReplyAccompaniesFailedRelease(t *testing.T) {
+	for _, replyComesFirst := range []bool{true, false} {
+		t.Run(fmt.Sprintf("replyComesFirst=%t", replyComesFirst), func(t *testing.T) {
+			undo := core.NewUndo(0, lostRequests(1, notAfter), time.Second)
+			undo.Resume(0)
+			if replyComesFirst {
+				undo.Answered()
+				undo.Failed(0)
+			} else {
+				undo.Failed(0)
+				undo.Answered()
+			}
+
+			undo.Resume(at(minBackoff))
+
+			assertStep(t, undo.Done(at(30), notHeld, 30*serverMs), core.Freed, 0)
+		})
+	}
+}
+
+func TestUndoGivesUpAfterRepeatedRejections(t *testing.T) {
+	const maxRejections = 40
+	undo := core.NewUndo(0, core.Unanswered{}, time.Hour)
+
+	for range maxRejections - 1 {
+		require.Equal(t, undo.Refused(0).Do, core.Sleep)
+	}
+
+	assertStep(t, undo.Refused(0), core.GiveUp, 0)
+}

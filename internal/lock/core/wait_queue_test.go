@@ -430,3 +430,119 @@ func TestKeeperReturnsQueuesInOrderOfDueTime(t *testing.T) {
 	keeper.Drop(keeper.Leases()[0])
 	assert.Equal(t, keeper.Wake(0), core.Never)
 }
+
+// A queue position has the TTL and label of the first call.
+func TestLeaveUpdatesQueuePositionOnlyIfOptionsChange(t *testing.T) {
+	queue := newQueue(t)
+	first := queue.waitInRedis(kind)
+	second := queue.addWaiter(at(2), kind)
+	third := queue.addWaiter(at(2), longKind)
+	queue.addWaiter(at(2), longKind)
+
+	assert.Equal(t, queue.removeWaiter(third), noAction)
+	assert.Equal(t, queue.removeWaiter(first), noAction)
+	assert.Equal(t, queue.removeWaiter(second), askAction)
+}
+
+func TestCloseKeepsHoldInQueue(t *testing.T) {
+	queue := newHoldingQueue(t, newGrant(1))
+
+	queue.Close()
+
+	assert.False(t, queue.IsEmpty(), "the lock has yet to be released")
+}
+
+func TestLateGrantIsAcceptedOnlyIfValidAndOwnerIsCurrent(t *testing.T) {
+	grant := granted(newGrant(1))
+	setup := func(t *testing.T) (*queueFixture, *core.Waiter, core.Request) {
+		queue := newQueue(t)
+		waiter, req := queue.addFirstWaiter(0, kind)
+		queue.reply(at(500), req, noReply)
+		return queue, waiter, req
+	}
+
+	t.Run("valid", func(t *testing.T) {
+		queue, waiter, req := setup(t)
+
+		action, isAccepted := queue.RepliedLate(at(validity)-1, req, grant)
+
+		assert.True(t, isAccepted, "the grant is still valid")
+		require.Equal(t, action.Serve, waiter)
+		assert.Equal(t, queue.Hold().Unanswered.Count, 0)
+	})
+
+	t.Run("expired", func(t *testing.T) {
+		queue, _, req := setup(t)
+
+		queue.assertIgnored(queue.RepliedLate(at(validity), req, grant))
+	})
+
+	t.Run("contradicted by a later reply", func(t *testing.T) {
+		queue, _, req := setup(t)
+		queue.reply(at(530), queue.poll(at(525)), held)
+
+		queue.assertIgnored(queue.RepliedLate(at(600), req, grant))
+	})
+
+	t.Run("owner is being undone", func(t *testing.T) {
+		queue, _, req := setup(t)
+		queue.Close()
+
+		queue.assertIgnored(queue.RepliedLate(at(600), req, grant))
+	})
+}
+
+// A short TTL limits how long a poll whose reply is lost can block the lock.
+func TestPollRequestsShortTTLAndExtendsItBeforeServing(t *testing.T) {
+	queue := newQueue(t)
+	waiter := queue.waitInRedis(core.Kind{Terms: core.Terms{TTL: time.Hour, Margin: time.Minute}})
+
+	poll := queue.poll(at(1000))
+	assert.Equal(t, poll.PollTTL, 10*time.Second)
+	require.Equal(t, queue.reply(at(1001), poll, granted(newGrant(1))), askAction)
+
+	extension := queue.send(at(1001))
+	assert.Equal(t, extension.PollTTL, 0)
+	queue.grant(at(1002), extension, waiter, newGrant(1))
+}
+
+// After a crash, such a lock would outlast the TTL that its holder chose.
+func TestGrantWithLongerTTLOfDepartedCallIsUndone(t *testing.T) {
+	queue := newQueue(t)
+	first, req := queue.addFirstWaiter(0, longKind)
+	queue.addWaiter(0, kind)
+	queue.removeWaiter(first)
+	grant := newGrant(1)
+
+	action := queue.reply(at(1), req, granted(grant))
+
+	assert.True(t, action.Drop, "the owner must be undone")
+	assert.Equal(t, action.Position.Owner, "o1")
+	assert.True(t, action.Ask, "a new owner must request the lock")
+	queue.assertAsking()
+
+	req = queue.send(at(1))
+	assert.Equal(t, req.Owner, "o2")
+	assert.Equal(t, req.Since, grant.Server, "the new owner inherits the queue position")
+	assert.Equal(t, req.Kind.Terms.TTL, (terms.TTL * 7 / 8).Truncate(ms))
+
+	queue.reply(at(500), req, noReply)
+	assert.Equal(t, queue.poll(at(525)).Kind, kind, "a slow network may need the full TTL")
+}
+
+func TestGrantWithShorterTTLOfDepartedCallIsRequestedAgainOnce(t *testing.T) {
+	queue := newQueue(t)
+	first, req := queue.addFirstWaiter(0, kind)
+	second := queue.addWaiter(0, core.Kind{Terms: core.Terms{TTL: 5 * time.Second, Margin: 100 * ms}})
+	third := queue.addWaiter(0, longKind)
+
+	queue.removeWaiter(first)
+	require.Equal(t, queue.reply(at(1), req, granted(newGrant(1))), askAction)
+
+	req = queue.send(at(1))
+	queue.removeWaiter(second)
+	hold := queue.grant(at(2), req, third, newGrant(1))
+
+	assert.Equal(t, hold.Kind, longKind)
+	assertInstant(t, hold.Lease.Until(), at(1).Add(second.Kind.Terms.TTL-longTerms.Margin))
+}
