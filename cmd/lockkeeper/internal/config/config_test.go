@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -20,11 +21,13 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files")
 
-func TestGood(t *testing.T) {
+func TestParseReadsFullConfig(t *testing.T) {
 	data, err := os.ReadFile("testdata/good/full.yaml")
 	require.NoError(t, err)
+
 	got, err := Parse(data, "full.yaml")
 	require.NoError(t, err)
+
 	text := func(s string) *string { return &s }
 	want := &File{
 		Name: "full.yaml", Job: "players", Database: "sqlite:players.db",
@@ -56,15 +59,18 @@ func TestGood(t *testing.T) {
 			},
 			{
 				Keys: "tags:{id}", Source: flush.Sets, Table: "tag", Limit: 500,
-				Key: []flush.Column{{Name: "id", Type: flush.UUID}}, Columns: []flush.Column{{Name: "member", Type: flush.Text}},
+				Key:     []flush.Column{{Name: "id", Type: flush.UUID}},
+				Columns: []flush.Column{{Name: "member", Type: flush.Text}},
 			},
 			{
 				Keys: "log:{id}", Source: flush.Streams, Table: "log",
-				Key: []flush.Column{{Name: "id", Type: flush.Text}}, Columns: []flush.Column{{Name: "entry", Type: flush.Text, Field: "id"}},
+				Key:     []flush.Column{{Name: "id", Type: flush.Text}},
+				Columns: []flush.Column{{Name: "entry", Type: flush.Text, Field: "id"}},
 			},
 			{
 				Keys: "doc:{id}", Source: flush.Documents, Table: "doc",
-				Key: []flush.Column{{Name: "id", Type: flush.Text}}, Columns: []flush.Column{{Name: "city", Type: flush.Text, Field: "address.city"}},
+				Key:     []flush.Column{{Name: "id", Type: flush.Text}},
+				Columns: []flush.Column{{Name: "city", Type: flush.Text, Field: "address.city"}},
 			},
 		},
 	}
@@ -73,112 +79,145 @@ func TestGood(t *testing.T) {
 	}
 }
 
-func TestDefaults(t *testing.T) {
+func TestParseAppliesDefaults(t *testing.T) {
 	data, err := os.ReadFile("testdata/good/short.yaml")
 	require.NoError(t, err)
-	for _, text := range []string{string(data), strings.TrimSuffix(string(data), "\n")} {
-		f, err := Parse([]byte(text), "short.yaml")
-		require.NoError(t, err, text)
-		assert.Equal(t, f.Interval, time.Second, text)
-		assert.Equal(t, f.TTL, lockkeeper.DefaultTTL, text)
-		assert.Equal(t, f.Batch, 0, text)
-		assert.Equal(t, f.Database, "", text)
-		assert.Equal(t, f.MaxParked, 0.05, text)
-		assert.False(t, f.Mappings[0].Create, text)
-		c := f.Flush()
-		assert.Equal(t, c.Job, "j", text)
-		assert.Equal(t, c.Batch, 0, text)
-		assert.Equal(t, c.Interval, time.Second, text)
-		assert.Equal(t, c.MaxParked, 0.05, text)
-		assert.Len(t, c.Mappings, 1, text)
+
+	for name, text := range map[string]string{
+		"with final newline":    string(data),
+		"without final newline": strings.TrimSuffix(string(data), "\n"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			file, err := Parse([]byte(text), "short.yaml")
+
+			require.NoError(t, err)
+			assert.Equal(t, file.Interval, time.Second)
+			assert.Equal(t, file.TTL, lockkeeper.DefaultTTL)
+			assert.Equal(t, file.Batch, 0)
+			assert.Equal(t, file.Database, "")
+			assert.Equal(t, file.MaxParked, 0.05)
+			assert.False(t, file.Mappings[0].Create, "create must be off by default")
+
+			cfg := file.Flush()
+			assert.Equal(t, cfg.Job, "j")
+			assert.Equal(t, cfg.Batch, 0)
+			assert.Equal(t, cfg.Interval, time.Second)
+			assert.Equal(t, cfg.MaxParked, 0.05)
+			assert.Len(t, cfg.Mappings, 1)
+		})
 	}
 }
 
-func TestBad(t *testing.T) {
-	testBad(t, "testdata/bad", 12, func(data []byte, name string) error {
+func TestParseReportsErrors(t *testing.T) {
+	const minFiles = 12
+	testGoldenErrors(t, "testdata/bad", minFiles, func(data []byte, name string) error {
 		_, err := Parse(data, name)
 		return err
 	})
 }
 
-// testBad compares what is wrong with the files of a folder, of which there are some.
-func testBad(t *testing.T, folder string, some int, parse func(data []byte, name string) error) {
+// testGoldenErrors compares the errors for each YAML file in a folder with the file's .want counterpart.
+func testGoldenErrors(t *testing.T, dir string, minFiles int, parse func(data []byte, name string) error) {
 	t.Helper()
-	files, err := filepath.Glob(folder + "/*.yaml")
+	files, err := filepath.Glob(dir + "/*.yaml")
 	require.NoError(t, err)
-	require.GreaterOrEqual(t, len(files), some)
+	require.GreaterOrEqual(t, len(files), minFiles)
+
 	for _, file := range files {
 		name := filepath.Base(file)
 		t.Run(name, func(t *testing.T) {
 			data, err := os.ReadFile(file)
 			require.NoError(t, err)
+
 			err = parse(data, name)
-			var errs *Errors
-			require.True(t, errors.As(err, &errs), err)
-			require.NotEqual(t, len(errs.List), 0, err)
+
+			requireErrorList(t, err)
 			got := err.Error() + "\n"
-			assert.NotContains(t, got, "secret", "a password is told")
+			assert.NotContains(t, got, "secret", "errors must not reveal passwords")
+
 			golden := strings.TrimSuffix(file, ".yaml") + ".want"
 			if *update {
 				require.NoError(t, os.WriteFile(golden, []byte(got), 0o600))
 			}
 			want, err := os.ReadFile(golden)
 			require.NoError(t, err)
-			assert.Equal(t, got, string(want), want)
+			assert.Equal(t, got, string(want))
 		})
 	}
 }
 
-// No file takes much more time and memory than others of its size. A parser that needs the square of it
-// would need gigabytes here.
-func TestLargeAndDeep(t *testing.T) {
+// A parser with quadratic memory use would need gigabytes for these files.
+func TestParseBoundsMemoryUse(t *testing.T) {
 	testcost.Bulk(t)
 	const size = 64 << 10
+	const maxErrorBytes, maxAllocatedMiB = 200_000, 150
 	repeat := func(before, part string) string { return before + strings.Repeat(part, size/len(part)) }
 	for name, text := range map[string]string{
-		"lists": repeat("", "["), "objects": repeat("", "{a: "), "dashes": repeat("", "- "), "both": repeat("", "a: ["), "questions": repeat("", "? "),
-		"quotes": repeat("", "\""), "anchors": repeat("", "&a "), "aliases": repeat("- &a b\n", "- *a\n"),
-		"aliases that multiply": "a: &a [x]\n" + repeat("", "b: &a [*a, *a, *a, *a]\n"),
-		"keys":                  repeat("", "a:\n"), "a long key": repeat("", "k") + ": x", "a long key with a list": strings.Repeat("k", size/2) + ":\n" + strings.Repeat("- \n", size/6),
-		"empty lines in a text": repeat("a: |\n  x", "\n"), "comments": repeat("", "#\n"), "commas": "mappings: [" + repeat("", "a,") + "]",
+		"lists":                  repeat("", "["),
+		"objects":                repeat("", "{a: "),
+		"dashes":                 repeat("", "- "),
+		"both":                   repeat("", "a: ["),
+		"questions":              repeat("", "? "),
+		"quotes":                 repeat("", "\""),
+		"anchors":                repeat("", "&a "),
+		"aliases":                repeat("- &a b\n", "- *a\n"),
+		"aliases that multiply":  "a: &a [x]\n" + repeat("", "b: &a [*a, *a, *a, *a]\n"),
+		"keys":                   repeat("", "a:\n"),
+		"a long key":             repeat("", "k") + ": x",
+		"a long key with a list": strings.Repeat("k", size/2) + ":\n" + strings.Repeat("- \n", size/6),
+		"empty lines in a text":  repeat("a: |\n  x", "\n"),
+		"comments":               repeat("", "#\n"),
+		"commas":                 "mappings: [" + repeat("", "a,") + "]",
 	} {
 		t.Run(name, func(t *testing.T) {
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			if _, err := Parse([]byte(text), "large.yaml"); err == nil {
-				t.Error("accepted")
-			} else if len(err.Error()) > 200_000 {
-				t.Errorf("%d bytes are told", len(err.Error()))
-			}
+			_, err := Parse([]byte(text), "large.yaml")
+			message := fmt.Sprint(err)
 			runtime.ReadMemStats(&after)
-			assert.LessOrEqual(t, (after.TotalAlloc-before.TotalAlloc)>>20, 150)
+
+			assert.Error(t, err)
+			assert.LessOrEqual(t, len(message), maxErrorBytes)
+			assert.LessOrEqual(t, (after.TotalAlloc-before.TotalAlloc)>>20, maxAllocatedMiB)
 		})
 	}
+}
+
+func TestParseLimitsNesting(t *testing.T) {
 	deep := func(levels int) string { return "a: " + strings.Repeat("[", levels-1) + strings.Repeat("]", levels-1) }
+
 	_, err := Parse([]byte(deep(maxDepth)), "x")
-	require.Error(t, err, maxDepth)
-	assert.NotContains(t, err.Error(), "levels", maxDepth)
-	if _, err := Parse([]byte(deep(maxDepth+2)), "x"); err == nil || !strings.Contains(err.Error(), "x:1:") || !strings.Contains(err.Error(), "more than 20 levels") {
-		t.Errorf("%d levels: %v", maxDepth+2, err)
-	}
+	require.Error(t, err)
+	assert.NotContains(t, err.Error(), "levels")
+
+	_, err = Parse([]byte(deep(maxDepth+2)), "x")
+	assert.ErrorContains(t, err, "x:1:")
+	assert.ErrorContains(t, err, "more than 20 levels")
 }
 
 func TestIsSchedule(t *testing.T) {
 	for text, want := range map[string]bool{
-		"schedule: nightly\njobs: []\n": true, "jobs:\n  - cron: * * *\n": true, "# nightly\nschedule : x": true,
-		"job: players\nmappings: []\n": false, "jobs: players\nmappings: []\n": false, "": false,
+		"schedule: nightly\njobs: []\n": true,
+		"jobs:\n  - cron: * * *\n":      true,
+		"# nightly\nschedule : x":       true,
+		"job: players\nmappings: []\n":  false,
+		"jobs: players\nmappings: []\n": false,
+		"":                              false,
 		"job: players\ncolumns:\n  jobs: text\n  schedule: text\n": false,
 	} {
 		assert.Equal(t, IsSchedule([]byte(text)), want, text)
 	}
 }
 
-func TestShare(t *testing.T) {
-	for text, want := range map[string]float64{"5%": 0.05, "0%": 0, "100%": 1, "0.1%": 0.001, "2.5%": 0.025, "1e1%": 0.1} {
+func TestShareParsesPercentages(t *testing.T) {
+	for text, want := range map[string]float64{
+		"5%": 0.05, "0%": 0, "100%": 1, "0.1%": 0.001, "2.5%": 0.025, "1e1%": 0.1,
+	} {
 		got, err := Share(text)
 		assert.NoError(t, err, text)
 		assert.Equal(t, got, want, text)
 	}
+
 	for _, text := range []string{"", "5", "%", "-1%", "100.1%", "NaN%", "Inf%", "5 %", "5%%", "five%"} {
 		got, err := Share(text)
 		assert.Error(t, err, text)
@@ -186,49 +225,52 @@ func TestShare(t *testing.T) {
 	}
 }
 
-// addFiles makes the files that fit a pattern the first that are tried.
+// addFiles seeds the fuzzer with the files that match a pattern.
 func addFiles(f *testing.F, pattern string) {
 	f.Helper()
 	files, err := filepath.Glob(pattern)
-	if err != nil {
-		f.Fatal(err)
-	}
+	require.NoError(f, err)
+
 	for _, file := range files {
 		data, err := os.ReadFile(file)
-		if err != nil {
-			f.Fatal(err)
-		}
+		require.NoError(f, err)
 		f.Add(data)
 	}
 }
 
-// FuzzParse: no file makes it panic; an error always has its line and column; a file
-// that is accepted makes an engine.
+// Parse never panics, every error has a position, and flush.New accepts every file that Parse does.
 func FuzzParse(f *testing.F) {
 	addFiles(f, "testdata/*/*.yaml")
 	f.Fuzz(func(t *testing.T, data []byte) {
 		file, err := Parse(data, "fuzz.yaml")
-		if err == nil {
-			_, err := flush.New(stub{}, stub{}, file.Flush())
-			assert.NoError(t, err, "accepted, but")
-			assert.Greater(t, file.Interval, 0)
-			assert.GreaterOrEqual(t, file.Batch, 0)
-			assert.Greater(t, file.TTL, 0)
+		if err != nil {
+			assertPositions(t, err)
 			return
 		}
-		checkPlaces(t, err)
+
+		_, err = flush.New(stub{}, stub{}, file.Flush())
+		assert.NoError(t, err)
+		assert.Greater(t, file.Interval, 0)
+		assert.GreaterOrEqual(t, file.Batch, 0)
+		assert.Greater(t, file.TTL, 0)
 	})
 }
 
-// checkPlaces wants an error to have its lines and columns.
-func checkPlaces(t *testing.T, err error) {
+// requireErrorList checks that err is a non-empty *Errors, and returns it.
+func requireErrorList(t *testing.T, err error) *Errors {
 	t.Helper()
 	var errs *Errors
-	require.True(t, errors.As(err, &errs), err)
-	require.NotEqual(t, len(errs.List), 0, err)
-	for _, e := range errs.List {
-		assert.GreaterOrEqual(t, e.Line, 1)
-		assert.GreaterOrEqual(t, e.Column, 1)
+	require.True(t, errors.As(err, &errs), "the error must be an *Errors", err)
+	require.NotEqual(t, len(errs.List), 0)
+	return errs
+}
+
+// assertPositions checks that every error in err has a line, a column and a message.
+func assertPositions(t *testing.T, err error) {
+	t.Helper()
+	for _, e := range requireErrorList(t, err).List {
+		assert.GreaterOrEqual(t, e.Line, 1, e)
+		assert.GreaterOrEqual(t, e.Column, 1, e)
 		assert.NotEqual(t, e.Message, "")
 	}
 }

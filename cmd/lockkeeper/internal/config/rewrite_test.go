@@ -10,9 +10,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// TestFormsOfReleases checks that what a released version has read keeps its meaning.
-func TestFormsOfReleases(t *testing.T) {
-	for text, want := range map[string]string{ // the arguments, variables and folder of a job
+func TestSyntaxAcceptedByReleasesKeepsItsMeaning(t *testing.T) {
+	for text, want := range map[string]string{ // the job's arguments, variables and directory
 		"run: [tar, -cf, -, data, -]":                      "tar|-cf|-|data|-",
 		"run: [rsync, a:, :, :b, host:]":                   "rsync|a:|:|:b|host:",
 		"run: [echo, %Y, ?, a}, „b“]":                      "echo|%Y|?|a}|„b“",
@@ -38,26 +37,31 @@ func TestFormsOfReleases(t *testing.T) {
 		"shell: curl\n  -H 'Accept: text/csv'\n  a\ndir: d":        "sh|-c|curl -H 'Accept: text/csv' a|d",
 		"shell: | # \xFC\n   \n  # it's\n  {a:b}\n # \xFC\ndir: ,": "sh|-c|\n# it's\n{a:b}\n|,",
 	} {
-		file := "schedule: s\njobs:\n- name: a\n  every: 1h\n  " + strings.ReplaceAll(text, "\n", "\n  ") + "\n"
-		s, err := ParseSchedule([]byte(file), "x")
-		if err != nil {
-			t.Errorf("%q: %v", text, err)
-			continue
-		}
-		job := s.Jobs[0]
-		got := strings.TrimSuffix(strings.Join(slices.Concat(job.Args, job.Env), "|")+"|"+job.Dir, "|")
-		assert.Equal(t, got, want, text)
+		t.Run(text, func(t *testing.T) {
+			file := "schedule: s\njobs:\n- name: a\n  every: 1h\n  " + strings.ReplaceAll(text, "\n", "\n  ") + "\n"
+
+			s, err := ParseSchedule([]byte(file), "x")
+
+			require.NoError(t, err)
+			job := s.Jobs[0]
+			got := strings.TrimSuffix(strings.Join(slices.Concat(job.Args, job.Env), "|")+"|"+job.Dir, "|")
+			assert.Equal(t, got, want)
+		})
 	}
 }
 
-func TestFlushWithoutSpaces(t *testing.T) {
-	f, err := Parse([]byte(`{job:j,batch:7,ttl:9s,mappings:[{keys:"p:{id}",table:p,create:true,key:{id:int64},columns:{n:{type:text,nulls:[-]}}}]}`), "x")
+func TestParseAcceptsFlowStyleWithoutSpaces(t *testing.T) {
+	const text = `{job:j,batch:7,ttl:9s,mappings:[{keys:"p:{id}",table:p,create:true,key:{id:int64},` +
+		`columns:{n:{type:text,nulls:[-]}}}]}`
+
+	f, err := Parse([]byte(text), "x")
+
 	require.NoError(t, err)
 	m := f.Mappings[0]
 	assert.Equal(t, f.Batch, 7)
 	assert.Equal(t, f.TTL, 9*time.Second)
 	assert.Equal(t, m.Keys, "p:{id}")
-	assert.True(t, m.Create)
+	assert.True(t, m.Create, "create:true must be parsed")
 	assert.Equal(t, m.Key[0].Type, "int64")
 	assert.SliceEqual(t, m.Columns[0].Nulls, []string{"-"})
 }

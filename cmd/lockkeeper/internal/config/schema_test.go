@@ -39,19 +39,21 @@ func TestSchemasMatchParser(t *testing.T) {
 	flushSchema, scheduleSchema := readSchema(t, "flush"), readSchema(t, "schedule")
 	const mapping = "job: j\nmappings:\n- keys: 'k:{id}'\n  table: t\n  "
 	const key, columns = "key: {id: int64}\n  ", "columns: {value: text}\n  "
+
 	for name, tt := range map[string]struct {
 		schema jsonSchema
 		file   string // %s stands for one setting
 	}{
-		"flush":      {flushSchema, "%s"},
-		"mapping":    {flushSchema.Definitions["mapping"], mapping + key + columns + "%s"},
-		"each":       {flushSchema.Definitions["each"], mapping + key + columns + "source: list\n  take: true\n  each: {%s}"},
-		"scan":       {flushSchema.Definitions["scan"], mapping + key + columns + "scan: {%s}"},
-		"column":     {flushSchema.Definitions["column"], mapping + key + "columns: {c: {type: text, %s}}"},
-		"key column": {flushSchema.Definitions["keyColumn"], mapping + columns + "key: {id: {type: text, %s}}"},
-		"parameter":  {flushSchema.Definitions["parameter"], mapping + key + "values: {c: {type: text, %s}}"},
-		"schedule":   {scheduleSchema, "schedule: s\n%s"},
-		"job":        {scheduleSchema.Definitions["job"], "schedule: s\njobs:\n- %s"},
+		"flush":   {schema: flushSchema, file: "%s"},
+		"mapping": {schema: flushSchema.Definitions["mapping"], file: mapping + key + columns + "%s"},
+		"each": {schema: flushSchema.Definitions["each"],
+			file: mapping + key + columns + "source: list\n  take: true\n  each: {%s}"},
+		"scan":       {schema: flushSchema.Definitions["scan"], file: mapping + key + columns + "scan: {%s}"},
+		"column":     {schema: flushSchema.Definitions["column"], file: mapping + key + "columns: {c: {type: text, %s}}"},
+		"key column": {schema: flushSchema.Definitions["keyColumn"], file: mapping + columns + "key: {id: {type: text, %s}}"},
+		"parameter":  {schema: flushSchema.Definitions["parameter"], file: mapping + key + "values: {c: {type: text, %s}}"},
+		"schedule":   {schema: scheduleSchema, file: "schedule: s\n%s"},
+		"job":        {schema: scheduleSchema.Definitions["job"], file: "schedule: s\njobs:\n- %s"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			const unknown = "zzzzzzzz"
@@ -63,41 +65,44 @@ func TestSchemasMatchParser(t *testing.T) {
 				}
 				return fmt.Sprint(err)
 			}
-			wantListed(t, errorFor(unknown), "valid keys: ", slices.Collect(maps.Keys(tt.schema.Properties)))
+			assertListed(t, errorFor(unknown), "valid keys: ", slices.Collect(maps.Keys(tt.schema.Properties)))
 
 			for setting, property := range tt.schema.Properties {
 				if property.Ref != "" {
 					property = flushSchema.Definitions["column"].Properties[path.Base(property.Ref)]
 				}
 				assert.NotEqual(t, property.Description, "", setting)
+
 				got := errorFor(setting)
-				if isBoolean := strings.Contains(got, "expected true or false"); isBoolean != (string(property.Type) == `"boolean"`) {
-					t.Errorf("%s has type %s in the schema, but the parser says: %s", setting, property.Type, got)
+				isBoolean := string(property.Type) == `"boolean"`
+				assert.Equal(t, strings.Contains(got, "expected true or false"), isBoolean,
+					"the parser and the schema must agree on whether this is a boolean", setting, got)
+				if property.Maximum > 0 {
+					want := fmt.Sprintf("integer from %d to %d\n", property.Minimum, property.Maximum)
+					assert.Contains(t, got+"\n", want, setting)
 				}
-				if want := fmt.Sprintf("integer from %d to %d\n", property.Minimum, property.Maximum); property.Maximum > 0 && !strings.Contains(got+"\n", want) {
-					t.Errorf("%s: got %q, want %q", setting, got, want)
-				}
-				if setting == "merge" { // package flush writes this error, and doesn't know the config file's name for its default
+
+				if setting == "merge" {
+					// This error comes from package flush, which doesn't know the config file's name for the default.
 					got = strings.Replace(got, ": use ", ": use replace, ", 1)
 				}
 				if property.Enum != nil {
-					wantListed(t, got, unknown+`".*[:;] use `, property.Enum)
+					assertListed(t, got, unknown+`".*[:;] use `, property.Enum)
 				}
 			}
 		})
 	}
 }
 
-// wantListed checks the list of words that follows a pattern in the parser's error.
-func wantListed(t *testing.T, message, pattern string, inSchema []string) {
+// assertListed checks the list of words that follows a pattern in the parser's error.
+func assertListed(t *testing.T, message, pattern string, inSchema []string) {
 	t.Helper()
 	var got []string
 	if match := regexp.MustCompile(pattern + `([\w, ]+)`).FindStringSubmatch(message); match != nil {
 		got = regexp.MustCompile(`,? or |, `).Split(match[1], -1)
 	}
+
 	slices.Sort(got)
 	want := slices.DeleteFunc(slices.Sorted(slices.Values(inSchema)), func(word string) bool { return word == "" })
-	if !slices.Equal(got, want) {
-		t.Errorf("the parser accepts %q, but the schema has %q:\n%s", got, want, message)
-	}
+	assert.SliceEqual(t, got, want, "the parser must accept the same words as the schema", message)
 }

@@ -11,21 +11,26 @@ import (
 )
 
 // A password from a variable may end with a line break, as one from a secret store often does.
-func TestPasswordFromTheEnvironment(t *testing.T) {
+func TestPasswordFromEnvironmentIsTrimmed(t *testing.T) {
+	const file = "job: j\nmappings: [{keys: \"k:{id}\", table: t, key: {id: int64}, columns: {v: text}}]"
 	parse := func(password string) *Definition {
-		a := &cli.App{Env: map[string]string{cli.EnvDatabase: "postgres://u@h/d", cli.EnvDatabasePassword: password}}
-		j, err := Parse(a, "x", []byte("job: j\nmappings: [{keys: \"k:{id}\", table: t, key: {id: int64}, columns: {v: text}}]"))
+		app := &cli.App{Env: map[string]string{cli.EnvDatabase: "postgres://u@h/d", cli.EnvDatabasePassword: password}}
+		job, err := Parse(app, "x", []byte(file))
 		require.NoError(t, err)
-		return j
+		return job
 	}
-	want := parse("secret").Target
-	if got := parse("secret\r\n").Target; !reflect.DeepEqual(got, want) || reflect.DeepEqual(got, parse("other").Target) {
-		t.Errorf("%+v, want %+v", got, want)
+
+	got := parse("secret\r\n").Target
+
+	if want := parse("secret").Target; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
+	assert.False(t, reflect.DeepEqual(got, parse("other").Target), "the target must include the password")
 }
 
 func TestCommandKeepsDatabaseFromEnvironment(t *testing.T) {
-	const file = `{job: j, database: "sqlite:a.db", mappings: [{keys: "k:{id}", table: t, key: {id: int64}, columns: {v: text}}]}`
+	const file = `{job: j, database: "sqlite:a.db", mappings: [{keys: "k:{id}", table: t, key: {id: int64}, ` +
+		`columns: {v: text}}]}`
 	const required = "LOCKKEEPER_DATABASE=${LOCKKEEPER_DATABASE:?} "
 	for _, tt := range []struct{ url, assignment string }{
 		{"", ""},
@@ -36,10 +41,13 @@ func TestCommandKeepsDatabaseFromEnvironment(t *testing.T) {
 		{"postgres://u@h/d?password=secret", required},
 		{"postgres://u@h/d?sslpassword=secret", required},
 	} {
-		a := &cli.App{Prefix: lockkeeper.DefaultPrefix, Env: map[string]string{cli.EnvDatabase: tt.url}}
-		j, err := Parse(a, "f", []byte(file))
-		require.NoError(t, err)
-		want := tt.assignment + "lockkeeper flush load -f f"
-		assert.Equal(t, j.Command("load"), want, tt.url)
+		t.Run(tt.url, func(t *testing.T) {
+			app := &cli.App{Prefix: lockkeeper.DefaultPrefix, Env: map[string]string{cli.EnvDatabase: tt.url}}
+
+			job, err := Parse(app, "f", []byte(file))
+
+			require.NoError(t, err)
+			assert.Equal(t, job.Command("load"), tt.assignment+"lockkeeper flush load -f f")
+		})
 	}
 }
