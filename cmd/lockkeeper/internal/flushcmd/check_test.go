@@ -17,89 +17,109 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
-func TestConfigErrors(t *testing.T) {
+func TestEveryCommandReportsConfigErrors(t *testing.T) {
 	t.Parallel()
 	bad := clitest.WriteFile(t, "bad.yaml", "job: a b\nmappings:\n  - keys: x}\n    tabel: y\n")
+
 	for _, verb := range []string{
-		"check", "run", "migrate", "plan", "status", "now", "pause --reason x", "resume", "drain", "step-down", "verify", "resync",
-		"parked ls", "parked show k", "parked retry k", "parked drop k",
+		"check", "run", "migrate", "plan", "status", "now", "pause --reason x", "resume", "drain", "step-down",
+		"verify", "resync", "parked ls", "parked show k", "parked retry k", "parked drop k",
 	} {
-		r := clitest.Run(t, append(append([]string{"flush"}, strings.Fields(verb)...), "-f", bad)...)
-		r.Assert(t, cli.ExitUsage, "", "lockkeeper: 3 errors; nothing was changed\n"+bad+":1:6: job name")
-		for _, place := range []string{":3:11: key pattern", ":4:5: unknown key \"tabel\"; did you mean \"table\"?\n"} {
-			assert.Contains(t, r.Stderr, "\n"+bad+place, verb, place)
-		}
+		t.Run(verb, func(t *testing.T) {
+			result := clitest.Run(t, append(strings.Fields("flush "+verb), "-f", bad)...)
+
+			result.Assert(t, cli.ExitUsage, "", "lockkeeper: 3 errors; nothing was changed\n"+bad+":1:6: job name")
+			assert.Contains(t, result.Stderr, "\n"+bad+":3:11: key pattern")
+			assert.Contains(t, result.Stderr, "\n"+bad+":4:5: unknown key \"tabel\"; did you mean \"table\"?\n")
+		})
 	}
+
 	cmd := clitest.Command(t, nil, "flush", "check", "-f", "-")
 	cmd.Stdin = strings.NewReader("job: x\n")
 	clitest.RunCommand(t, cmd).Assert(t, cli.ExitUsage, "", "-:1:1: \"mappings\" is missing")
 }
 
-func TestCheck(t *testing.T) {
+func TestCheckDescribesConfig(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile(filepath.Join("..", "config", "testdata", "good", "full.yaml"))
-	require.NoError(t, err)
-	r := clitest.Run(t, "flush", "check", "-f", clitest.WriteFile(t, "full.yaml", string(text)))
-	r.Assert(t, cli.ExitOK, "", "")
-	clitest.AssertGolden(t, "check.txt", r.Stdout)
+	text := clitest.ReadFile(t, filepath.Join("..", "config", "testdata", "good", "full.yaml"))
+	result := clitest.Run(t, "flush", "check", "-f", clitest.WriteFile(t, "full.yaml", text))
+	result.Assert(t, cli.ExitOK, "", "")
+	clitest.AssertGolden(t, "check.txt", result.Stdout)
 
-	short := clitest.WriteFile(t, "short.yaml", "job: j\nmappings: [{keys: 'k:{k}', table: t, missing: park, key: {k: text}, columns: {v: text}}]\n")
-	clitest.Run(t, "flush", "check", "-f", short).Assert(t, cli.ExitOK, "job j -> no database; set LOCKKEEPER_DATABASE", "")
-	r = clitest.RunWithEnv(t, []string{"LOCKKEEPER_DATABASE=sqlite:x.db"}, "flush", "check", "-f", short)
-	r.Assert(t, cli.ExitOK, "job j -> sqlite:x.db", "")
-	r.Assert(t, cli.ExitOK, "a missing key is parked", "")
+	short := clitest.WriteFile(t, "short.yaml",
+		"job: j\nmappings: [{keys: 'k:{k}', table: t, missing: park, key: {k: text}, columns: {v: text}}]\n")
+	clitest.Run(t, "flush", "check", "-f", short).
+		Assert(t, cli.ExitOK, "job j -> no database; set LOCKKEEPER_DATABASE", "")
+	result = clitest.RunWithEnv(t, []string{"LOCKKEEPER_DATABASE=sqlite:x.db"}, "flush", "check", "-f", short)
+	result.Assert(t, cli.ExitOK, "job j -> sqlite:x.db", "")
+	result.Assert(t, cli.ExitOK, "a missing key is parked", "")
 }
 
-func TestMigrate(t *testing.T) {
+func TestMigrateCreatesAndValidatesTables(t *testing.T) {
 	t.Parallel()
 	players, database := clitest.PlayersFile(t)
+
 	clitest.Run(t, "flush", "check", "-f", players, "--tables").Assert(t, cli.ExitUnavailable, "", "no such file")
 	printed := clitest.Run(t, "flush", "migrate", "-f", players, "--print")
 	printed.Assert(t, cli.ExitOK, "CREATE TABLE IF NOT EXISTS lockkeeper_fence", "")
 	printed.Assert(t, cli.ExitOK, `CREATE TABLE IF NOT EXISTS "player"`, "")
 	_, err := os.Stat(database)
-	assert.Error(t, err, "--print has made the database")
+	assert.Error(t, err, "--print must not create the database")
+
 	for range 2 {
-		clitest.Run(t, "flush", "migrate", "-f", players).Assert(t, cli.ExitOK, database+" is ready for job players\n", "")
+		clitest.Run(t, "flush", "migrate", "-f", players).
+			Assert(t, cli.ExitOK, database+" is ready for job players\n", "")
 	}
 
-	clitest.Run(t, "flush", "check", "-f", players, "--tables").Assert(t, cli.ExitOK, "the tables match their mappings", "")
+	clitest.Run(t, "flush", "check", "-f", players, "--tables").
+		Assert(t, cli.ExitOK, "the tables match their mappings", "")
+
 	db := clitest.OpenDatabase(t, database)
 	_, err = db.Exec("ALTER TABLE player DROP COLUMN score")
 	require.NoError(t, err)
-	clitest.Run(t, "flush", "migrate", "-f", players).Assert(t, cli.ExitFailed, "", "but validation failed: flush: table player does not fit its mapping")
-	clitest.Run(t, "flush", "check", "-f", players, "--tables").Assert(t, cli.ExitFailed, "", "flush: table player does not fit its mapping")
+	clitest.Run(t, "flush", "migrate", "-f", players).
+		Assert(t, cli.ExitFailed, "", "but validation failed: flush: table player does not fit its mapping")
+	clitest.Run(t, "flush", "check", "-f", players, "--tables").
+		Assert(t, cli.ExitFailed, "", "flush: table player does not fit its mapping")
+}
 
-	none := clitest.WriteFile(t, "none.yaml", "job: j\nmappings: [{keys: 'k:{k}', table: t, key: {k: text}, columns: {v: text}}]\n")
-	for _, args := range [][]string{{"migrate"}, {"migrate", "--print"}, {"run"}, {"plan"}, {"verify"}} {
-		clitest.Run(t, append([]string{"flush", "-f", none}[:1], append(args, "-f", none)...)...).
-			Assert(t, cli.ExitUsage, "", `no database configured: add a URL to `+none+`, such as "database: sqlite:PATH", or set LOCKKEEPER_DATABASE`)
+func TestCommandsReportMissingDatabase(t *testing.T) {
+	t.Parallel()
+	none := clitest.WriteFile(t, "none.yaml",
+		"job: j\nmappings: [{keys: 'k:{k}', table: t, key: {k: text}, columns: {v: text}}]\n")
+
+	want := "no database configured: add a URL to " + none +
+		`, such as "database: sqlite:PATH", or set LOCKKEEPER_DATABASE`
+	for _, verb := range []string{"migrate", "migrate --print", "run", "plan", "verify"} {
+		clitest.Run(t, append(strings.Fields("flush "+verb), "-f", none)...).Assert(t, cli.ExitUsage, "", want)
 	}
+
 	env := []string{"LOCKKEEPER_DATABASE=sqlite:/nowhere/x.db"}
-	for _, command_ := range []string{"migrate", "run"} {
-		clitest.RunWithEnv(t, env, "flush", command_, "-f", none).
-			Assert(t, cli.ExitUnavailable, "", "lockkeeper: database sqlite:/nowhere/x.db: the directory /nowhere does not exist: create it\n")
+	want = "lockkeeper: database sqlite:/nowhere/x.db: the directory /nowhere does not exist: create it\n"
+	for _, verb := range []string{"migrate", "run"} {
+		clitest.RunWithEnv(t, env, "flush", verb, "-f", none).Assert(t, cli.ExitUnavailable, "", want)
 	}
 }
 
 func TestMigrateAcceptsTablesThatWorkersWrite(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ database, keyType, warning string }{
-		{"MariaDB", "VARCHAR(20) COLLATE utf8mb4_general_ci PRIMARY KEY", "utf8mb4_general_ci"},
-		{"MariaDB", "VARCHAR(20) COLLATE utf8mb4_nopad_bin", "no unique index"},
-		{"SQLite", "TEXT COLLATE NOCASE PRIMARY KEY", "NOCASE"},
-		{"PostgreSQL", "inet PRIMARY KEY", "inet"},
-		{"PostgreSQL", "text", "no unique index"},
+		{database: "MariaDB", keyType: "VARCHAR(20) COLLATE utf8mb4_general_ci PRIMARY KEY",
+			warning: "utf8mb4_general_ci"},
+		{database: "MariaDB", keyType: "VARCHAR(20) COLLATE utf8mb4_nopad_bin", warning: "no unique index"},
+		{database: "SQLite", keyType: "TEXT COLLATE NOCASE PRIMARY KEY", warning: "NOCASE"},
+		{database: "PostgreSQL", keyType: "inet PRIMARY KEY", warning: "inet"},
+		{database: "PostgreSQL", keyType: "text", warning: "no unique index"},
 	} {
-		t.Run(tt.database, func(t *testing.T) {
+		t.Run(tt.database+"/"+tt.warning, func(t *testing.T) {
 			t.Parallel()
-			place := storetest.NewDatabase(t, tt.database)
-			db := place.Open(t)
+			database := storetest.NewDatabase(t, tt.database)
+			db := database.Open(t)
 			storetest.Exec(t, db, "CREATE TABLE totals (ip "+tt.keyType+", n BIGINT)")
 			storetest.Exec(t, db, "INSERT INTO totals VALUES ('10.0.0.1', 5)")
 			server := redistest.Start(t)
 			server.Do(t, "MSET", "total:10.0.0.1", "7", "total:10.0.0.2", "3")
-			env := []string{cli.EnvDatabase + "=" + place.URL}
+			env := []string{cli.EnvDatabase + "=" + database.URL}
 			file := clitest.WriteFile(t, "f.yaml", `{job: j, mappings: [{keys: "total:{ip}", source: string, follow: true,
   table: totals, key: {ip: text}, columns: {n: {type: int64, merge: max}}}]}`)
 
@@ -108,7 +128,7 @@ func TestMigrateAcceptsTablesThatWorkersWrite(t *testing.T) {
 			worker.WaitForLog(tt.warning)
 			redistest.WaitFor(t, "both totals are written", func() bool {
 				var sum int
-				return db.QueryRow("SELECT sum(n) FROM totals").Scan(&sum) == nil && sum == 10
+				return db.QueryRow("SELECT sum(n) FROM totals").Scan(&sum) == nil && sum == 7+3
 			})
 			worker.Stop()
 		})
@@ -117,126 +137,184 @@ func TestMigrateAcceptsTablesThatWorkersWrite(t *testing.T) {
 
 func TestMigrateRequiresAnExactIndexOnlyForWholeRowUpserts(t *testing.T) {
 	t.Parallel()
-	place := storetest.NewDatabase(t, "MariaDB")
-	db := place.Open(t)
+	database := storetest.NewDatabase(t, "MariaDB")
+	db := database.Open(t)
 	storetest.Exec(t, db, "CREATE TABLE totals (site BIGINT, id BIGINT, n BIGINT)")
 	storetest.Exec(t, db, "INSERT INTO totals VALUES (1, 1, 5)")
-	env := []string{cli.EnvDatabase + "=" + place.URL}
+	env := []string{cli.EnvDatabase + "=" + database.URL}
 	fileWith := func(column string) string {
 		return clitest.WriteFile(t, "f.yaml", `{job: j, mappings: [{keys: "total:{site}:{id}", source: string, follow: true,
   table: totals, key: {site: int64, id: int64}, columns: {n: `+column+`}}]}`)
 	}
-	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", fileWith("int64")).Assert(t, cli.ExitFailed, "", "duplicate rows: add a unique index")
+
+	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", fileWith("int64")).
+		Assert(t, cli.ExitFailed, "", "duplicate rows: add a unique index")
 
 	storetest.Exec(t, db, "ALTER TABLE totals ADD PRIMARY KEY (id)")
 	merging := fileWith("{type: int64, merge: max}")
-	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", merging).Assert(t, cli.ExitOK, "is ready", "only part of the mapping's key")
+	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", merging).
+		Assert(t, cli.ExitOK, "is ready", "only part of the mapping's key")
+
 	server := redistest.Start(t)
 	server.Do(t, "MSET", "total:1:1", "7", "total:1:2", "3")
 	worker := clitest.Start(t, env, "flush", "run", "-f", merging, "--redis", server.URL())
 	redistest.WaitFor(t, "both totals are written", func() bool {
 		var sum int
-		return db.QueryRow("SELECT sum(n) FROM totals").Scan(&sum) == nil && sum == 10
+		return db.QueryRow("SELECT sum(n) FROM totals").Scan(&sum) == nil && sum == 7+3
 	})
 	worker.Stop()
 }
 
 func TestNowInIntegerColumnSuggestsSQL(t *testing.T) {
 	t.Parallel()
-	for _, database := range []string{"MariaDB", "PostgreSQL"} {
-		place := storetest.NewDatabase(t, database)
-		storetest.Exec(t, place.Open(t), "CREATE TABLE posts (id INT PRIMARY KEY, n INT, seen INT)")
-		env := []string{cli.EnvDatabase + "=" + place.URL}
+	storetest.ForDatabases(t, []string{"MariaDB", "PostgreSQL"}, func(t *testing.T, database storetest.Database) {
+		storetest.Exec(t, database.Open(t), "CREATE TABLE posts (id INT PRIMARY KEY, n INT, seen INT)")
+		env := []string{cli.EnvDatabase + "=" + database.URL}
+
 		for typ, code := range map[string]int{"timestamp(s)": cli.ExitFailed, "int64": cli.ExitUsage} {
 			file := clitest.WriteFile(t, "f.yaml", `{job: j, mappings: [{keys: "post:{id}", table: posts, key: {id: int64},
   columns: {n: int64, seen: {type: `+typ+`, default: now}}}]}`)
-			clitest.RunWithEnv(t, env, "flush", "migrate", "-f", file).Assert(t, code, "", "compute it in a mapping with sql")
+			clitest.RunWithEnv(t, env, "flush", "migrate", "-f", file).
+				Assert(t, code, "", "compute it in a mapping with sql")
 		}
-	}
+	})
 }
 
 func TestCheckDescribesAndWarns(t *testing.T) {
 	t.Parallel()
-	r := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", filepath.Join("testdata", "doubtful.yaml"))
-	clitest.AssertGolden(t, "doubtful.txt", r.Stdout)
+	result := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", filepath.Join("testdata", "doubtful.yaml"))
+	clitest.AssertGolden(t, "doubtful.txt", result.Stdout)
+
 	warnings := []string{
-		"differ in {day} may overwrite seen of the same row", "also sets seen,", "key column user_id is looked up in the value, and {id} is unused",
-		"the field visits is missing after it is consumed", "take discards values that aren't mapped to a column", "lacks their name, and they are written in any order",
+		"differ in {day} may overwrite seen of the same row",
+		"also sets seen,",
+		"key column user_id is looked up in the value, and {id} is unused",
+		"the field visits is missing after it is consumed",
+		"take discards values that aren't mapped to a column",
+		"lacks their name, and they are written in any order",
 	}
 	for _, warning := range warnings {
-		r.Assert(t, cli.ExitOK, "", warning)
+		result.Assert(t, cli.ExitOK, "", warning)
 	}
-	assert.Equal(t, strings.Count(r.Stderr, "\n"), len(warnings), "further warnings", r.Stderr)
+	assert.Equal(t, strings.Count(result.Stderr, "\n"), len(warnings), "there must be no other warnings", result.Stderr)
 }
 
-func TestStatementsAndRightsAreCheckedFirst(t *testing.T) {
+func TestStatementsAndPrivilegesAreCheckedBeforeConsuming(t *testing.T) {
 	t.Parallel()
-	place := storetest.NewDatabase(t, "PostgreSQL")
-	db, server := place.Open(t), redistest.Start(t)
-	asGuest, _ := url.Parse(place.URL)
+	database := storetest.NewDatabase(t, "PostgreSQL")
+	db := database.Open(t)
+	server := redistest.Start(t)
+	asGuest, _ := url.Parse(database.URL)
 	guest := "guest_" + strings.ToLower(rand.Text())
 	asGuest.User = url.User(guest)
 	storetest.Exec(t, db, "CREATE TABLE log (line text); CREATE ROLE "+guest+" LOGIN")
-	asOwner := []string{cli.EnvDatabase + "=" + place.URL}
-	queue := clitest.WriteFile(t, "q.yaml", "job: j\nmappings: [{keys: q, source: list, take: true, table: log, columns: {line: text}}]\n")
-	clitest.Call(t.Context(), t, asOwner, "flush", "check", "--tables", "-f", queue).Assert(t, cli.ExitOK, "", "take mappings can't run until")
-	for i, c := range []struct {
-		target, cause string
-		ofMigrate     int // for the owner of the table
+	asOwner := []string{cli.EnvDatabase + "=" + database.URL}
+	queue := clitest.WriteFile(t, "q.yaml",
+		"job: j\nmappings: [{keys: q, source: list, take: true, table: log, columns: {line: text}}]\n")
+
+	clitest.Call(t.Context(), t, asOwner, "flush", "check", "--tables", "-f", queue).
+		Assert(t, cli.ExitOK, "", "take mappings can't run until")
+
+	for i, tt := range []struct {
+		name, target, cause string
+		migrateCode         int // when the table's owner runs it
 	}{
-		{`name: q, values: {line: text}, sql: "INSERT INTO log (lien) VALUES (:line)"`, "lien", cli.ExitFailed},
-		{`name: q, values: {line: text}, sql: "INSERT INTO log (line) VALUES (:line)"`, "permission denied", cli.ExitOK},
-		{`table: log, columns: {line: text}`, "permission denied", cli.ExitOK},
+		{name: "misspelled column",
+			target: `name: q, values: {line: text}, sql: "INSERT INTO log (lien) VALUES (:line)"`, cause: "lien",
+			migrateCode: cli.ExitFailed},
+		{name: "statement without privilege",
+			target: `name: q, values: {line: text}, sql: "INSERT INTO log (line) VALUES (:line)"`,
+			cause:  "permission denied", migrateCode: cli.ExitOK},
+		{name: "table without privilege", target: `table: log, columns: {line: text}`, cause: "permission denied",
+			migrateCode: cli.ExitOK},
 	} {
-		file := clitest.WriteFile(t, "q.yaml", fmt.Sprintf("job: j%d\nmappings: [{keys: q, source: list, take: true, %s}]\n", i, c.target))
-		clitest.Call(t.Context(), t, asOwner, "flush", "migrate", "-f", file).Assert(t, c.ofMigrate, "", "")
-		storetest.Exec(t, db, "GRANT ALL ON lockkeeper_fence, lockkeeper_taken, lockkeeper_parked TO "+guest+"; GRANT SELECT ON log TO "+guest)
-		env := []string{cli.EnvDatabase + "=" + asGuest.String()}
-		clitest.Call(t.Context(), t, env, "flush", "check", "--tables", "-f", file).Assert(t, cli.ExitFailed, "", c.cause)
-		length := server.Do(t, "RPUSH", "q", "a")
-		worker := clitest.Start(t, env, "flush", "run", "-f", file, "--redis", server.URL())
-		worker.WaitForLog(c.cause)
-		worker.WaitForLog("paused")
-		worker.Stop()
-		assert.Equal(t, server.Do(t, "LLEN", "q"), length, c.target)
+		t.Run(tt.name, func(t *testing.T) {
+			file := clitest.WriteFile(t, "q.yaml",
+				fmt.Sprintf("job: j%d\nmappings: [{keys: q, source: list, take: true, %s}]\n", i, tt.target))
+			clitest.Call(t.Context(), t, asOwner, "flush", "migrate", "-f", file).Assert(t, tt.migrateCode, "", "")
+			storetest.Exec(t, db, "GRANT ALL ON lockkeeper_fence, lockkeeper_taken, lockkeeper_parked TO "+guest)
+			storetest.Exec(t, db, "GRANT SELECT ON log TO "+guest)
+
+			env := []string{cli.EnvDatabase + "=" + asGuest.String()}
+			clitest.Call(t.Context(), t, env, "flush", "check", "--tables", "-f", file).
+				Assert(t, cli.ExitFailed, "", tt.cause)
+
+			length := server.Do(t, "RPUSH", "q", "a")
+			worker := clitest.Start(t, env, "flush", "run", "-f", file, "--redis", server.URL())
+			worker.WaitForLog(tt.cause)
+			worker.WaitForLog("paused")
+			worker.Stop()
+			assert.Equal(t, server.Do(t, "LLEN", "q"), length, "the entries must stay in the list")
+		})
 	}
 }
 
-func TestMappingsThatWouldLoseCounts(t *testing.T) {
+func TestCheckReportsMappingsThatWouldLoseCounts(t *testing.T) {
 	t.Parallel()
-	const table, sql = "table: t, key: {id: int64}, columns: ", "take: true, name: x, sql: 'UPDATE t SET n = n + :n WHERE id = :post_id', values: "
-	for _, c := range []struct {
-		settings string
-		code     int
-		says     string
+	const table = "table: t, key: {id: int64}, columns: "
+	const sql = "take: true, name: x, sql: 'UPDATE t SET n = n + :n WHERE id = :post_id', values: "
+	for _, tt := range []struct {
+		name, settings string
+		code           int
+		want           string // in stderr; if empty, stderr must be empty too
 	}{
-		{"source: string, take: true, " + table + "{n: int64}", cli.ExitOK, "set merge: add"},
-		{"source: list, take: true, " + table + "{n: {type: int64, default: 1, merge: add}}", cli.ExitUsage, `use constant: "1"`},
-		{"source: string, write: update, " + table + "{n: int64, kind: {type: text, default: a}}", cli.ExitUsage, `use constant: "a"`},
-		{"source: string, " + table + "{n: int64, kind: {type: text, default: a}}", cli.ExitOK, ""},
-		{table + "{n: {type: int64, constant: now}}", cli.ExitUsage, `constant "now" is not`},
-		{table + "{n: {type: int64, constant: 1, field: n}}", cli.ExitUsage, "can't be combined with field"},
-		{"table: t, key: {day: {type: date, default: now}}, columns: {n: int64}", cli.ExitUsage, "add take: true"},
-		{"take: true, " + table + "{n: {type: int64, merge: add}, at: {type: timestamp, default: now}}", cli.ExitOK, ""},
-		{"source: string, " + sql + "{post_id: int64, n: {type: int64, default: 1}}", cli.ExitUsage, "set field to id or value"},
-		{"source: string, " + sql + "{post_id: int64, n: {type: int64, constant: 1}}", cli.ExitUsage, "set field to id or value"},
-		{sql + "{post_id: int64, n: int64}", cli.ExitOK, "looks for :post_id, :n in the value, and {id} is unused"},
-		{sql + "{post_id: {type: int64, required: true}, n: int64}", cli.ExitOK, "so :n can be NULL"},
-		{sql + "{id: int64, post_id: int64, n: int64}", cli.ExitOK, "no statement uses :id"},
-		{sql + "{post_id: {type: int64, field: id}, n: int64}", cli.ExitOK, ""},
+		{name: "counter without merge", settings: "source: string, take: true, " + table + "{n: int64}",
+			code: cli.ExitOK, want: "set merge: add"},
+		{name: "default as an increment",
+			settings: "source: list, take: true, " + table + "{n: {type: int64, default: 1, merge: add}}",
+			code:     cli.ExitUsage, want: `use constant: "1"`},
+		{name: "default in an update",
+			settings: "source: string, write: update, " + table + "{n: int64, kind: {type: text, default: a}}",
+			code:     cli.ExitUsage, want: `use constant: "a"`},
+		{name: "default in an upsert",
+			settings: "source: string, " + table + "{n: int64, kind: {type: text, default: a}}", code: cli.ExitOK},
+		{name: "now as a constant", settings: table + "{n: {type: int64, constant: now}}",
+			code: cli.ExitUsage, want: `constant "now" is not`},
+		{name: "constant with a field", settings: table + "{n: {type: int64, constant: 1, field: n}}",
+			code: cli.ExitUsage, want: "can't be combined with field"},
+		{name: "now in a key without take",
+			settings: "table: t, key: {day: {type: date, default: now}}, columns: {n: int64}",
+			code:     cli.ExitUsage, want: "add take: true"},
+		{name: "now in a column",
+			settings: "take: true, " + table + "{n: {type: int64, merge: add}, at: {type: timestamp, default: now}}",
+			code:     cli.ExitOK},
+		{name: "ambiguous parameter with a default",
+			settings: "source: string, " + sql + "{post_id: int64, n: {type: int64, default: 1}}",
+			code:     cli.ExitUsage, want: "set field to id or value"},
+		{name: "ambiguous parameter with a constant",
+			settings: "source: string, " + sql + "{post_id: int64, n: {type: int64, constant: 1}}",
+			code:     cli.ExitUsage, want: "set field to id or value"},
+		{name: "unused placeholder", settings: sql + "{post_id: int64, n: int64}",
+			code: cli.ExitOK, want: "looks for :post_id, :n in the value, and {id} is unused"},
+		{name: "nullable parameter", settings: sql + "{post_id: {type: int64, required: true}, n: int64}",
+			code: cli.ExitOK, want: "so :n can be NULL"},
+		{name: "unused parameter", settings: sql + "{id: int64, post_id: int64, n: int64}",
+			code: cli.ExitOK, want: "no statement uses :id"},
+		{name: "parameter from a placeholder", settings: sql + "{post_id: {type: int64, field: id}, n: int64}",
+			code: cli.ExitOK},
 	} {
-		file := clitest.WriteFile(t, "j.yaml", "job: j\nmappings: [{keys: 'k:{id}', "+c.settings+"}]\n")
-		if r := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", file); r.Code != c.code || !strings.Contains(r.Stderr, c.says) || (c.says == "" && r.Stderr != "") {
-			t.Errorf("%s: exit code %d, %s", c.settings, r.Code, r.Stderr)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			file := clitest.WriteFile(t, "j.yaml", "job: j\nmappings: [{keys: 'k:{id}', "+tt.settings+"}]\n")
+
+			result := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", file)
+
+			result.Assert(t, tt.code, "", tt.want)
+			if tt.want == "" {
+				assert.Equal(t, result.Stderr, "")
+			}
+		})
 	}
 }
 
 func TestPlanAndRunWarn(t *testing.T) {
 	t.Parallel()
-	server, env := redistest.Start(t), []string{cli.EnvDatabase + "=sqlite:" + filepath.Join(t.TempDir(), "app.db")}
-	file := clitest.WriteFile(t, "j.yaml", "job: j\nmappings: [{keys: 'k:{id}', take: true, table: t, create: true, key: {id: int64}, columns: {n: int64}}]\n")
-	clitest.Call(t.Context(), t, env, "flush", "plan", "-f", file, "--redis", server.URL()).Assert(t, cli.ExitOK, "", "set merge: add")
+	server := redistest.Start(t)
+	env := []string{cli.EnvDatabase + "=sqlite:" + filepath.Join(t.TempDir(), "app.db")}
+	file := clitest.WriteFile(t, "j.yaml",
+		"job: j\nmappings: [{keys: 'k:{id}', take: true, table: t, create: true, key: {id: int64}, columns: {n: int64}}]\n")
+
+	clitest.Call(t.Context(), t, env, "flush", "plan", "-f", file, "--redis", server.URL()).
+		Assert(t, cli.ExitOK, "", "set merge: add")
 	worker := clitest.Start(t, env, "flush", "run", "--migrate", "-f", file, "--redis", server.URL())
 	worker.WaitForLog("set merge: add")
 	worker.Stop()
@@ -244,8 +322,12 @@ func TestPlanAndRunWarn(t *testing.T) {
 
 func TestCheckSaysThatFollowIgnoresTheInterval(t *testing.T) {
 	t.Parallel()
-	for settings, remedy := range map[string]string{"follow: true, take: true": "remove follow", "follow: true": "replace follow with scan: {every: 1m0s}"} {
-		file := clitest.WriteFile(t, "f.yaml", fileOf("v:{id}", settings, "type: text")+"interval: 60s\n")
-		clitest.Run(t, "flush", "check", "-f", file).Assert(t, cli.ExitOK, "regardless of interval (1m0s); to reduce database load, "+remedy, "")
+	for settings, remedy := range map[string]string{
+		"follow: true, take: true": "remove follow",
+		"follow: true":             "replace follow with scan: {every: 1m0s}",
+	} {
+		file := clitest.WriteFile(t, "f.yaml", stringConfig("v:{id}", settings, "type: text")+"interval: 60s\n")
+		clitest.Run(t, "flush", "check", "-f", file).
+			Assert(t, cli.ExitOK, "regardless of interval (1m0s); to reduce database load, "+remedy, "")
 	}
 }

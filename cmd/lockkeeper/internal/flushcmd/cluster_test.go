@@ -20,8 +20,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// TestFlushOnACluster: the commands work with keys that can be marked or are scanned, and refuse
-// others before they touch anything.
+// On a cluster, keys must either have the job's hash tag or be scanned. Commands reject other mappings before they
+// change anything.
 func TestFlushOnACluster(t *testing.T) {
 	testcost.Long(t, "the flush on a cluster")
 	t.Parallel()
@@ -29,14 +29,14 @@ func TestFlushOnACluster(t *testing.T) {
 	env := []string{"LOCKKEEPER_REDIS=" + clitest.ClusterURL(nodes[:2]...)}
 
 	players, database := clitest.PlayersFile(t)
+	const needsTag = `not possible on a Redis Cluster: mapping of %q: ` +
+		`a change can only be marked if the key has the hash tag {%s}`
 	for _, command := range []string{"check", "run --migrate", "status", "resync", "verify", "parked ls"} {
-		args := append([]string{"flush"}, strings.Fields(command)...)
-		clitest.RunWithEnv(t, env, append(args, "-f", players)...).Assert(t, cli.ExitUsage, "",
-			players+`:5:11: not possible on a Redis Cluster: mapping of "player:{id}": a change can only be marked if the key has the hash tag {players}`)
+		result := clitest.RunWithEnv(t, env, append(strings.Fields("flush "+command), "-f", players)...)
+		result.Assert(t, cli.ExitUsage, "", players+":5:11: "+fmt.Sprintf(needsTag, "player:{id}", "players"))
 	}
-	if found, _ := filepath.Glob(database); found != nil {
-		t.Error("a refused command has made the database")
-	}
+	created, _ := filepath.Glob(database)
+	assert.Len(t, created, 0, "a rejected command must not create the database")
 
 	file := clitest.WriteFile(t, "cluster.yaml", `job: players
 database: sqlite:`+database+`
@@ -54,12 +54,18 @@ mappings:
     key: {id: int64}
     columns: {name: text}
 `)
-	clitest.RunWithEnv(t, env, "flush", "check", "-f", file).Assert(t, cli.ExitOK, "player:{{players}}:{id} -> table player", "")
-	untagged := clitest.WriteFile(t, "visits.yaml", "job: visits\ndatabase: sqlite:"+database+"\nmappings: [{keys: 'visit:{id}', table: visit, create: true, key: {id: int64}, columns: {n: int64}}]\n")
+	run := func(command string) clitest.Result {
+		return clitest.RunWithEnv(t, env, append(strings.Fields("flush "+command), "-f", file)...)
+	}
+	run("check").Assert(t, cli.ExitOK, "player:{{players}}:{id} -> table player", "")
+
+	untagged := clitest.WriteFile(t, "visits.yaml", "job: visits\ndatabase: sqlite:"+database+`
+mappings: [{keys: 'visit:{id}', table: visit, create: true, key: {id: int64}, columns: {n: int64}}]`)
 	clitest.Run(t, "flush", "run", "-f", untagged, "--redis", nodes[0].URL(), "--migrate").
-		Assert(t, cli.ExitUsage, "", "is a Redis Cluster node: flush: not possible on a Redis Cluster: mapping of \"visit:{id}\": a change can only be marked if the key has the hash tag {visits}")
-	process := clitest.Start(t, env, "flush", "run", "-f", file, "--migrate")
-	process.WaitForLog("term began")
+		Assert(t, cli.ExitUsage, "", "is a Redis Cluster node: flush: "+fmt.Sprintf(needsTag, "visit:{id}", "visits"))
+
+	worker := clitest.Start(t, env, "flush", "run", "-f", file, "--migrate")
+	worker.WaitForLog("term began")
 
 	rdb := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nodes[2].Addr()}})
 	defer func() { _ = rdb.Close() }()
@@ -69,39 +75,44 @@ mappings:
 	conn := rueidisconn.New(client)
 	producer, err := flush.NewProducer(conn, "", "players")
 	require.NoError(t, err)
+
 	assert.ErrorIs(t, producer.Set(t.Context(), "player:7", "points", "1"), flush.ErrCluster)
 	for id := range 10 {
 		require.NoError(t, producer.Set(t.Context(), fmt.Sprintf("player:{players}:%d", id), "points", "1"))
 		require.NoError(t, rdb.HSet(t.Context(), fmt.Sprintf("visitor:%d", id), "name", "Ann").Err())
 	}
+
 	db := clitest.OpenDatabase(t, database)
-	rows := func(table string, want int) {
+	awaitRows := func(table string, want int) {
 		t.Helper()
 		redistest.WaitFor(t, fmt.Sprintf("%d rows in %s", want, table), func() bool {
 			n := 0
 			return db.QueryRow("SELECT count(*) FROM "+table).Scan(&n) == nil && n == want
 		})
 	}
-	rows("player", 10)
-	rows("visitor", 10)
+	awaitRows("player", 10)
+	awaitRows("visitor", 10)
 	require.NoError(t, rdb.Del(t.Context(), "visitor:3").Err())
-	rows("visitor", 9)
+	awaitRows("visitor", 9)
 
-	visitors := flush.Mapping{Keys: "visitor:{id}", Table: "visitor", Scan: time.Minute,
-		Key: []flush.Column{{Name: "id", Type: flush.Int64}}, Columns: []flush.Column{{Name: "name", Type: flush.Text}}}
+	visitors := flush.Mapping{
+		Keys: "visitor:{id}", Table: "visitor", Scan: time.Minute,
+		Key:     []flush.Column{{Name: "id", Type: flush.Int64}},
+		Columns: []flush.Column{{Name: "name", Type: flush.Text}},
+	}
 	engine, err := flush.New(conn, noSink{}, flush.Config{Job: "others", Mappings: []flush.Mapping{visitors}})
 	require.NoError(t, err)
-	if found, err := engine.Scan(t.Context(), "visitor"); err != nil || found.Changed != 9 {
-		t.Errorf("a scan with rueidis: %+v, %v", found, err)
-	}
+	scan, err := engine.Scan(t.Context(), "visitor")
+	require.NoError(t, err)
+	assert.Equal(t, scan.Changed, 9, "a scan through rueidis must cover every node")
 
-	clitest.RunWithEnv(t, env, "flush", "drain", "-f", file).Assert(t, cli.ExitOK, "players is drained", "")
-	clitest.RunWithEnv(t, env, "flush", "resync", "-f", file).Assert(t, cli.ExitOK, "19 keys in players: 19 marked", "")
-	clitest.RunWithEnv(t, env, "flush", "drain", "-f", file).Assert(t, cli.ExitOK, "players is drained", "")
-	clitest.RunWithEnv(t, env, "flush", "verify", "-f", file).Assert(t, cli.ExitOK, "Redis and the database match", "")
+	run("drain").Assert(t, cli.ExitOK, "players is drained", "")
+	run("resync").Assert(t, cli.ExitOK, "19 keys in players: 19 marked", "")
+	run("drain").Assert(t, cli.ExitOK, "players is drained", "")
+	run("verify").Assert(t, cli.ExitOK, "Redis and the database match", "")
 	redistest.WaitFor(t, "the worker has reported its keys", func() bool {
-		return strings.Contains(clitest.RunWithEnv(t, env, "flush", "status", "-f", file).Stdout, "everything is flushed")
+		return strings.Contains(run("status").Stdout, "everything is flushed")
 	})
-	clitest.RunWithEnv(t, env, "flush", "parked", "ls", "-f", file).Assert(t, cli.ExitOK, "", "")
-	process.Stop()
+	run("parked ls").Assert(t, cli.ExitOK, "", "")
+	worker.Stop()
 }

@@ -2,6 +2,7 @@ package flushcmd
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,71 +16,85 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-func TestVerbUsage(t *testing.T) {
+func TestUsageErrorsPrintOneLineAndChangeNothing(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "")
+
 	for _, tt := range []struct {
 		verb string
 		args []string
 		want string
 	}{
-		{"pause", nil, "a pause needs a reason, which is shown in the status: add --reason TEXT"},
-		{"pause", []string{"--reason", "  "}, "a pause needs a reason"},
-		{"pause", []string{"--reason", "x", "--table", "players"}, `has no mapping for table "players"; available mappings: player, tag`},
-		{"resume", []string{"--table", "Player"}, `has no mapping for table "Player"; available mappings: player, tag`},
-		{"resync", []string{"--table", "x"}, `has no mapping for table "x"`},
-		{"verify", []string{"--table", "x"}, `has no mapping for table "x"`},
-		{"parked ls", []string{"--table", "x"}, `has no mapping for table "x"`},
-		{"drain", []string{"--timeout", "-1s"}, "must not be negative"},
-		{"drain", []string{"--timeout", "1"}, "expected a duration such as"},
-		{"step-down", []string{"--timeout", "0s"}, "must be positive; to skip waiting, use --wait=false"},
-		{"verify", []string{"--full", "--sample", "3"}, "--full and --sample are mutually exclusive"},
-		{"verify", []string{"--sample", "0"}, "--sample 0: must be at least 1"},
-		{"verify", []string{"--deletes", "5%"}, "--deletes requires --repair"},
-		{"verify", []string{"--deletes", "5", "--repair"}, `--deletes: "5" is not a percentage; include the percent sign, as in 5%`},
-		{"verify", []string{"--deletes", "5%", "--repair", "--sample", "3"}, "--deletes requires --full"},
-		{"verify", []string{"--differences", "0"}, "must be at least 1"},
-		{"plan", []string{"--keys", "-1"}, "must not be negative"},
-		{"plan", []string{"--changes", "0"}, "must be at least 1"},
-		{"parked ls", []string{"--limit", "-1"}, "must not be negative"},
-		{"parked show", nil, "missing key name"},
-		{"parked retry", nil, "requires exactly one of NAME..., --all, --table"},
-		{"parked retry", []string{"--all", "player:1"}, "requires exactly one of"},
-		{"parked drop", []string{"--all", "--table", "player"}, "requires exactly one of"},
-		{"parked lst", nil, `unknown command "lst" for lockkeeper flush parked; did you mean ls?`},
-		{"now", []string{"x"}, "lockkeeper flush now takes no arguments"},
+		{verb: "pause", want: "a pause needs a reason, which is shown in the status: add --reason TEXT"},
+		{verb: "pause", args: []string{"--reason", "  "}, want: "a pause needs a reason"},
+		{verb: "pause", args: []string{"--reason", "x", "--table", "players"},
+			want: `has no mapping for table "players"; available mappings: player, tag`},
+		{verb: "resume", args: []string{"--table", "Player"},
+			want: `has no mapping for table "Player"; available mappings: player, tag`},
+		{verb: "resync", args: []string{"--table", "x"}, want: `has no mapping for table "x"`},
+		{verb: "verify", args: []string{"--table", "x"}, want: `has no mapping for table "x"`},
+		{verb: "parked ls", args: []string{"--table", "x"}, want: `has no mapping for table "x"`},
+		{verb: "drain", args: []string{"--timeout", "-1s"}, want: "must not be negative"},
+		{verb: "drain", args: []string{"--timeout", "1"}, want: "expected a duration such as"},
+		{verb: "step-down", args: []string{"--timeout", "0s"},
+			want: "must be positive; to skip waiting, use --wait=false"},
+		{verb: "verify", args: []string{"--full", "--sample", "3"}, want: "--full and --sample are mutually exclusive"},
+		{verb: "verify", args: []string{"--sample", "0"}, want: "--sample 0: must be at least 1"},
+		{verb: "verify", args: []string{"--deletes", "5%"}, want: "--deletes requires --repair"},
+		{verb: "verify", args: []string{"--deletes", "5", "--repair"},
+			want: `--deletes: "5" is not a percentage; include the percent sign, as in 5%`},
+		{verb: "verify", args: []string{"--deletes", "5%", "--repair", "--sample", "3"},
+			want: "--deletes requires --full"},
+		{verb: "verify", args: []string{"--differences", "0"}, want: "must be at least 1"},
+		{verb: "plan", args: []string{"--keys", "-1"}, want: "must not be negative"},
+		{verb: "plan", args: []string{"--changes", "0"}, want: "must be at least 1"},
+		{verb: "parked ls", args: []string{"--limit", "-1"}, want: "must not be negative"},
+		{verb: "parked show", want: "missing key name"},
+		{verb: "parked retry", want: "requires exactly one of NAME..., --all, --table"},
+		{verb: "parked retry", args: []string{"--all", "player:1"}, want: "requires exactly one of"},
+		{verb: "parked drop", args: []string{"--all", "--table", "player"}, want: "requires exactly one of"},
+		{verb: "parked lst", want: `unknown command "lst" for lockkeeper flush parked; did you mean ls?`},
+		{verb: "now", args: []string{"x"}, want: "lockkeeper flush now takes no arguments"},
 	} {
-		r := env.Flush(tt.verb, tt.args...)
-		r.Assert(t, cli.ExitUsage, "", tt.want)
-		if r.Stdout != "" || !strings.HasPrefix(r.Stderr, "lockkeeper: ") || strings.Count(r.Stderr, "\n") != 1 {
-			t.Errorf("%s %q: not one line on standard error: %q, %q", tt.verb, tt.args, r.Stdout, r.Stderr)
-		}
+		t.Run(fmt.Sprint(tt.verb, tt.args), func(t *testing.T) {
+			result := clitest.Run(t, env.Args(tt.verb, tt.args...)...)
+
+			result.Assert(t, cli.ExitUsage, "", tt.want)
+			assert.Equal(t, result.Stdout, "")
+			assertPrefix(t, result.Stderr, "lockkeeper: ")
+			assert.Equal(t, strings.Count(result.Stderr, "\n"), 1, result.Stderr)
+		})
 	}
-	if n := env.Redis.DBSize(clitest.Context(t)).Val(); n != 0 {
-		t.Errorf("they have left %d keys", n)
-	}
+
+	assert.Equal(t, env.Redis.DBSize(t.Context()).Val(), 0, "a usage error must not write to Redis")
 }
 
-// TestVerbsWithoutRedis: each says where Redis is not.
-func TestVerbsWithoutRedis(t *testing.T) {
+func TestCommandsNameUnreachableRedis(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").Migrate()
 	env.Server.Kill()
+
 	for _, verb := range []string{
 		"status", "now", "resume", "drain", "step-down", "resync", "verify", "plan",
 		"pause --reason x", "parked ls", "parked show k", "parked retry --all", "parked drop --all --yes",
 	} {
-		env.Flush(verb).Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+env.Server.Addr()+": ")
+		t.Run(verb, func(t *testing.T) {
+			env.Flush(verb).
+				Assert(t, cli.ExitUnavailable, "", "lockkeeper: no answer from Redis at "+env.Server.Addr()+": ")
+		})
 	}
 }
 
-func TestPauseAndResume(t *testing.T) {
+func TestPauseDefersChangesUntilResume(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").Migrate()
-	env.Flush("pause", "--reason", "a\nmigration", "--by", "ana").Assert(t, cli.ExitOK, "players is paused; changes stay in Redis until you run lockkeeper flush resume -f "+env.File+" --redis "+env.Server.URL()+"\n", "")
-	works(env) // only now, since a pause does not end a pass that has begun
+
+	env.Flush("pause", "--reason", "a\nmigration", "--by", "ana").
+		Assert(t, cli.ExitOK, "players is paused; changes stay in Redis until you run "+commandLine(env, "resume"), "")
+	startActiveWorker(env) // start it after the pause, which wouldn't interrupt a pass in progress
 	env.App.SetPoints(1, 1)
-	status := statusOf(env)
+
+	status := readStatus(env)
 	assert.Equal(t, status.State, monitor.StatePaused)
 	require.Len(t, status.Pauses, 1)
 	assert.Equal(t, status.Pauses[0].By, "ana")
@@ -87,149 +102,173 @@ func TestPauseAndResume(t *testing.T) {
 	env.Flush("status").Assert(t, cli.ExitOK, "PAUSED by ana ", "")
 	env.Flush("status").Assert(t, cli.ExitOK, ": a migration; 1 key pending, lag ", "")
 	env.Flush("now").Assert(t, cli.ExitFailed, "", "players was paused by ana ")
-	env.Flush("drain").Assert(t, cli.ExitFailed, "", "cannot drain: players is paused by ana (a migration), and 1 key is pending; to resume, run lockkeeper flush resume -f "+env.File+" --redis "+env.Server.URL()+"\n")
+	want := "cannot drain: players is paused by ana (a migration), and 1 key is pending; to resume, run "
+	env.Flush("drain").Assert(t, cli.ExitFailed, "", want+commandLine(env, "resume"))
 
 	env.Flush("pause", "--reason", "other").Assert(t, cli.ExitOK, " (previously paused by ana: a migration); ", "")
-	assert.Contains(t, statusOf(env).Pauses[0].By, "@")
-	env.Flush("pause", "--reason", "bad rows", "--table", "tag").Assert(t, cli.ExitOK, "table tag of job players is paused; changes stay in Redis until you run lockkeeper flush resume --table tag -f ", "")
+	assert.Contains(t, readStatus(env).Pauses[0].By, "@")
+
+	want = "table tag of job players is paused; " +
+		"changes stay in Redis until you run lockkeeper flush resume --table tag -f "
+	env.Flush("pause", "--reason", "bad rows", "--table", "tag").Assert(t, cli.ExitOK, want, "")
 	env.Flush("resume").Assert(t, cli.ExitOK, "players resumed; table tag of job players is still paused by ", "")
-	total(env.App, 1, 1)
+	awaitTotals(env.App, 1, 1)
 	env.Flush("resume").Assert(t, cli.ExitOK, "players was not paused; table tag", "")
 
-	do(env, "tags:1", "SADD", "a")
-	until(env, "the tag is held", func(j *jobStatus) bool { return len(j.Held) == 1 && j.Held[0].Table == "tag" && j.Held[0].Keys == 1 })
+	writeMarked(env, "tags:1", "SADD", "a")
+	awaitStatus(env, "the tag is deferred", func(s *jobStatus) bool {
+		return len(s.Held) == 1 && s.Held[0].Table == "tag" && s.Held[0].Keys == 1
+	})
 	env.Flush("status").Assert(t, cli.ExitOK, "MAPPING PAUSED: table tag was paused by ", "")
 	env.Flush("status").Assert(t, cli.ExitOK, "        1 for table tag, which is or was paused; oldest ", "")
 	env.Flush("drain").Assert(t, cli.ExitFailed, "", "cannot drain: table tag is paused by ")
+
 	env.Flush("resume", "--table", "tag").Assert(t, cli.ExitOK, "table tag of job players resumed\n", "")
 	env.Flush("drain", "--timeout", "1m").Assert(t, cli.ExitOK, "players is drained: no pending changes\n", "")
-	assert.Equal(t, rows(t, env.App.DB, "SELECT member FROM tag"), "a")
+	assertQuery(env, "SELECT member FROM tag", "a")
 }
 
-func TestNow(t *testing.T) {
+func TestNowFlushesBeforeInterval(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "interval: 1h\n").Migrate()
-	env.Flush("now").Assert(t, cli.ExitFailed, "", "players has no active worker; a new worker flushes immediately, so start one: lockkeeper flush run -f "+env.File+" --redis "+env.Server.URL()+"\n")
-	process := works(env)
+	const noWorker = "players has no active worker; a new worker flushes immediately, so start one: "
+	env.Flush("now").Assert(t, cli.ExitFailed, "", noWorker+commandLine(env, "run"))
+
+	worker := startActiveWorker(env)
 	awaitFirstPass(env)
 	env.App.SetPoints(1, 7)
-	env.Flush("now").Assert(t, cli.ExitOK, fmt.Sprintf("/%d was asked to flush now; 1 key is pending\n", process.Cmd.Process.Pid), "")
-	total(env.App, 1, 7)
+	env.Flush("now").Assert(t, cli.ExitOK, pidSuffix(worker)+" was asked to flush now; 1 key is pending\n", "")
+	awaitTotals(env.App, 1, 7)
+
 	env.App.SetPoints(1, 8)
 	env.Flush("drain").Assert(t, cli.ExitOK, "players is drained: no pending changes\n", "")
-	total(env.App, 1, 8)
+	awaitTotals(env.App, 1, 8)
 }
 
-func TestStepDown(t *testing.T) {
+func TestStepDownHandsOffToStandby(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").Migrate()
 	env.Flush("step-down").Assert(t, cli.ExitFailed, "", "players has no active worker to step down")
+
 	awaitEpoch := func(epoch int64, processes int) {
 		t.Helper()
-		until(env, fmt.Sprint("all are ready in the epoch ", epoch), func(j *jobStatus) bool {
-			w := j.Worker()
-			return w != nil && w.Epoch == epoch && len(j.Processes) == processes && j.Processes[processes-1].Ready
+		awaitStatus(env, fmt.Sprint("all workers are ready in epoch ", epoch), func(s *jobStatus) bool {
+			w := s.Worker()
+			return w != nil && w.Epoch == epoch && len(s.Processes) == processes && s.Processes[processes-1].Ready
 		})
 	}
-	a, b := works(env), runs(env)
+
+	first := startActiveWorker(env)
+	second := startWorker(env)
 	awaitEpoch(1, 2)
-	env.Flush("step-down").Assert(t, cli.ExitOK, fmt.Sprintf("/%d is active (epoch 2)\n", b.Cmd.Process.Pid), "")
-	b.WaitForLog("term began")
-	a.Stop() // it would leave the job to others for some seconds
-	c := runs(env)
+	env.Flush("step-down").Assert(t, cli.ExitOK, pidSuffix(second)+" is active (epoch 2)\n", "")
+	second.WaitForLog("term began")
+	first.Stop() // after stepping down, it wouldn't compete for several seconds
+
+	third := startWorker(env)
 	awaitEpoch(2, 2)
 	env.Flush("step-down", "--wait=false").Assert(t, cli.ExitOK, "was asked to step down (epoch 2)\n", "")
-	c.WaitForLog("term began")
-	b.Stop()
+	third.WaitForLog("term began")
+	second.Stop()
+
 	awaitEpoch(3, 1)
-	env.Flush("step-down").Assert(t, cli.ExitOK, fmt.Sprintf("/%d has stepped down; no worker is active, and there is no other standby\n", c.Cmd.Process.Pid), "")
-	c.Stop()
+	const noStandby = " has stepped down; no worker is active, and there is no other standby\n"
+	env.Flush("step-down").Assert(t, cli.ExitOK, pidSuffix(third)+noStandby, "")
+	third.Stop()
 
 	require.NoError(t, env.Redis.Set(clitest.Context(t), lockKey, "foo", 0).Err())
 	env.Flush("step-down").Assert(t, cli.ExitFailed, "", "it can't step down")
-	env.Flush("status").Assert(t, cli.ExitOK, "HELD BY ANOTHER PROGRAM: the job's lock key was not set by Lockkeeper; it has no TTL", "")
+	env.Flush("status").Assert(t, cli.ExitOK,
+		"HELD BY ANOTHER PROGRAM: the job's lock key was not set by Lockkeeper; it has no TTL", "")
 	env.App.SetPoints(1, 1)
 	env.Flush("drain").Assert(t, cli.ExitFailed, "", "another program holds the lock for players, and 1 key is pending")
 }
 
-// TestTimeouts: the active process is stopped, and does nothing in time.
-func TestTimeouts(t *testing.T) {
+func TestCommandsTimeOutIfWorkerIsFrozen(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, endlessTTL).Migrate()
-	process := works(env)
-	process.SendSignal(syscall.SIGSTOP)
-	// until it has stopped
-	_, err := syscall.Wait4(process.Cmd.Process.Pid, nil, syscall.WUNTRACED, nil)
+	worker := startActiveWorker(env)
+	worker.SendSignal(syscall.SIGSTOP)
+	_, err := syscall.Wait4(worker.Cmd.Process.Pid, nil, syscall.WUNTRACED, nil) // returns once it has stopped
 	require.NoError(t, err)
+
 	env.App.SetPoints(1, 1)
-	env.Flush("step-down", "--timeout", "300ms").Assert(t, cli.ExitTimeout, "", "did not step down within 300ms, but may still do so; see lockkeeper flush status")
+	env.Flush("step-down", "--timeout", "300ms").Assert(t, cli.ExitTimeout, "",
+		"did not step down within 300ms, but may still do so; see lockkeeper flush status")
 	env.Flush("drain", "--timeout", "300ms").Assert(t, cli.ExitTimeout, "", "not drained within 300ms: ")
-	process.SendSignal(syscall.SIGCONT)
+
+	worker.SendSignal(syscall.SIGCONT)
 	env.Flush("drain", "--timeout", "1m").Assert(t, cli.ExitOK, "players is drained: no pending changes\n", "")
-	process.WaitForLog("epoch=2") // it has stepped down after all, and has no standby
+	worker.WaitForLog("epoch=2") // it has stepped down after all, and has no standby
 }
 
-func TestDrain(t *testing.T) {
+func TestDrainWaitsOnlyIfWorkerCanBeActive(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, endlessTTL).Migrate()
 	env.Flush("drain").Assert(t, cli.ExitOK, "players is drained: no pending changes\n", "")
 	env.App.SetPoints(1, 1)
-	env.Flush("drain").Assert(t, cli.ExitFailed, "", "cannot drain: no worker is active, and 1 key is pending; start one with lockkeeper flush run -f "+env.File+" --redis "+env.Server.URL()+"\n")
+	const noWorker = "cannot drain: no worker is active, and 1 key is pending; start one with "
+	env.Flush("drain").Assert(t, cli.ExitFailed, "", noWorker+commandLine(env, "run"))
 
-	process := works(env)
-	fill(env, 1200)
+	worker := startActiveWorker(env)
+	const players = 1200
+	seedPlayers(env, players)
 	env.Flush("resync").Assert(t, cli.ExitOK, "1200 keys in players: ", "")
-	do(env, "player:x", "HSET", "points", "1")
-	env.Flush("drain").Assert(t, cli.ExitOK, "players is drained: no pending changes; 1 key is parked: lockkeeper flush parked ls -f "+env.File+" --redis "+env.Server.URL()+"\n", "")
-	total(env.App, 1200, 1200)
+	writeMarked(env, "player:x", "HSET", "points", "1")
+	env.Flush("drain").Assert(t, cli.ExitOK,
+		"players is drained: no pending changes; 1 key is parked: "+commandLine(env, "parked ls"), "")
+	awaitTotals(env.App, players, players)
 
-	// A process that has died is waited for as long as its TTL.
+	// After a worker dies, drain waits one TTL for a successor.
 	awaitFirstPass(env)
-	process.SignalAndWait(syscall.SIGKILL)
+	worker.SignalAndWait(syscall.SIGKILL)
 	expireLock(env)
-	for id, report := range env.Redis.HGetAll(t.Context(), lockKey+":members").Val() { // or it would count as a standby for a while
+	// Otherwise, the dead worker would count as a standby for a while.
+	for id, report := range env.Redis.HGetAll(t.Context(), lockKey+":members").Val() {
 		env.Server.Do(t, "HSET", lockKey+":members", id, strings.Replace(report, `"ready":true`, `"ready":false`, 1))
 	}
-	impatient := *env
-	impatient.File = clitest.WriteFile(t, "short.yaml", strings.Replace(clitest.ReadFile(t, env.File), "ttl: 1h", "ttl: 1s", 1))
+	shortTTL := *env
+	editConfig(&shortTTL, "ttl: 1h", "ttl: 1s")
 	env.App.SetPoints(1, 2)
-	began := time.Now()
-	impatient.Flush("drain").Assert(t, cli.ExitFailed, "", "no worker is active, and 1 key is pending")
-	if d := time.Since(began); d < time.Second {
-		t.Errorf("it gave up after %s; the TTL is 1 s", d)
-	}
+	start := time.Now()
+	shortTTL.Flush("drain").Assert(t, cli.ExitFailed, "", "no worker is active, and 1 key is pending")
+	assert.GreaterOrEqual(t, time.Since(start), time.Second)
 
-	// One that is active and can't work is no reason to give up.
-	q := works(env)
-	total(env.App, 1200, 1201)
+	// It keeps waiting while a worker is active, even one that can't write.
+	worker = startActiveWorker(env)
+	awaitTotals(env.App, players, players+1)
 	env.Exec("ALTER TABLE player RENAME TO elsewhere")
 	env.App.SetPoints(1, 3)
-	q.WaitForLog("mapping paused")
-	const control = "lockkeeper:flush:{players}:control"
-	env.Redis.HDel(clitest.Context(t), control, "now")
-	d := clitest.Start(t, nil, env.Args("drain")...)
-	redistest.WaitFor(t, "it waits", func() bool { return env.Redis.HExists(clitest.Context(t), control, "now").Val() })
-	code := d.SignalAndWait(syscall.SIGINT)
-	assert.Equal(t, code, cli.ExitFailed)
-	assert.Contains(t, d.Stderr(), "lockkeeper: interrupted: 1 key pending, lag ")
+	worker.WaitForLog("mapping paused")
+
+	const control = lockKey + ":control"
+	env.Redis.HDel(t.Context(), control, "now")
+	drain := clitest.Start(t, nil, env.Args("drain")...)
+	redistest.WaitFor(t, "drain waits", func() bool { return env.Redis.HExists(t.Context(), control, "now").Val() })
+	assert.Equal(t, drain.SignalAndWait(syscall.SIGINT), cli.ExitFailed)
+	assert.Contains(t, drain.Stderr(), "lockkeeper: interrupted: 1 key pending, lag ")
+
 	env.Exec("ALTER TABLE elsewhere RENAME TO player")
 	env.Flush("resume", "--table", "player").Assert(t, cli.ExitOK, "resumed", "")
 	env.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 }
 
-// TestFileFromStandardInput: a verb that asks can't be answered then.
-func TestFileFromStandardInput(t *testing.T) {
+func TestConfigFromStdinDisablesPrompts(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").Migrate()
-	works(env)
-	do(env, "player:x", "HSET", "points", "1")
+	startActiveWorker(env)
+	writeMarked(env, "player:x", "HSET", "points", "1")
 	env.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
 	withInput := func(verb ...string) clitest.Result {
-		cmd := clitest.Command(t, nil, append(append([]string{"flush"}, verb...), "-f", "-", "--redis", env.Server.URL())...)
+		args := slices.Concat([]string{"flush"}, verb, []string{"-f", "-", "--redis", env.Server.URL()})
+		cmd := clitest.Command(t, nil, args...)
 		cmd.Stdin = strings.NewReader(clitest.ReadFile(t, env.File))
 		return clitest.RunCommand(t, cmd)
 	}
+
 	withInput("parked", "ls").Assert(t, cli.ExitOK, "player:x", "")
-	withInput("parked", "drop", "--all").Assert(t, cli.ExitUsage, "", "Drop 1 parked key from players? Their rows will not be updated. Can't prompt without a terminal; to confirm, add --yes")
+	const cantPrompt = "Drop 1 parked key from players? Their rows will not be updated. " +
+		"Can't prompt without a terminal; to confirm, add --yes"
+	withInput("parked", "drop", "--all").Assert(t, cli.ExitUsage, "", cantPrompt)
 	withInput("parked", "drop", "--all", "--yes").Assert(t, cli.ExitOK, "1 key dropped\n", "")
 }

@@ -13,45 +13,36 @@ import (
 
 const postsQuery = "SELECT views || ' ' || likes FROM post ORDER BY id"
 
-func wantQuery(env *clitest.FlushEnv, query, want string) {
-	env.T.Helper()
-	assert.Equal(env.T, rows(env.T, env.App.DB, query), want, query)
-}
-
-// reports starts a worker, and waits until Redis knows of it. It may not be active yet.
-func reports(env *clitest.FlushEnv, more ...string) *clitest.Process {
-	env.T.Helper()
-	process := runs(env, more...)
-	until(env, "the worker reports", func(j *jobStatus) bool { return len(j.Processes) > 0 })
-	return process
-}
-
-func TestDrainOfEntries(t *testing.T) {
+func TestDrainConsumesEntries(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings("interval: 1h\n")
 	env.Server.Do(t, "HSET", "views", "post_1", "5", "total", "5")
 	env.Server.Do(t, "MSET", "likes:1", "2", "likes:9", "1")
 	env.Server.Do(t, "RPUSH", "log", `{"n":1}`, `{"n":2}`)
+
 	env.Flush("status").Assert(t, cli.ExitOK, "NO ACTIVE PROCESS: backlog unknown", "")
 	env.Flush("drain").Assert(t, cli.ExitFailed, "", "no worker is active")
 
-	process := reports(env, clitest.WithMetrics...)
-	env.Flush("drain").Assert(t, cli.ExitOK, "from before the drain; 1 entry matches no mapping and remains in Redis\n", "")
-	wantQuery(env, postsQuery, "105 12")
-	wantQuery(env, "SELECT n FROM event", "1,2")
-	until(env, "all is counted", func(j *jobStatus) bool { return j.Processes[0].Total.Taken == 4 })
-	env.Flush("status").Assert(t, cli.ExitOK, "4 entries consumed and sent to the database; 1 value dropped (no matching row)", "")
+	worker := startRegisteredWorker(env, clitest.WithMetrics...)
+	env.Flush("drain").
+		Assert(t, cli.ExitOK, "from before the drain; 1 entry matches no mapping and remains in Redis\n", "")
+	assertQuery(env, postsQuery, "105 12")
+	assertQuery(env, "SELECT n FROM event", "1,2")
+
+	awaitStatus(env, "all entries are counted", func(s *jobStatus) bool { return s.Processes[0].Total.Taken == 4 })
+	env.Flush("status").
+		Assert(t, cli.ExitOK, "4 entries consumed and sent to the database; 1 value dropped (no matching row)", "")
 	env.Flush("status").Assert(t, cli.ExitOK, `1 left in Redis, such as "views": `, "")
-	process.WaitForMetrics(`lockkeeper_flush_taken_entries_total{name="players",table="events"} 2`,
+	worker.WaitForMetrics(`lockkeeper_flush_taken_entries_total{name="players",table="events"} 2`,
 		`lockkeeper_flush_dropped_values_total{name="players",table="post:2"} 1`)
 
 	env.Server.Do(t, "INCR", "likes:1")
 	env.Flush("now").Assert(t, cli.ExitOK, "was asked to flush now\n", "")
-	redistest.WaitFor(t, "the like is added", func() bool { return rows(t, env.App.DB, postsQuery) == "105 13" })
+	awaitQuery(env, postsQuery, "105 13")
 	env.Flush("resync").Assert(t, cli.ExitUsage, "", "does not apply to post:1, post:2, events")
 
-	process.SignalAndWait(syscall.SIGTERM)
-	reports(env) // it finds only the field total, but the mapping has fitted before
+	worker.SignalAndWait(syscall.SIGTERM)
+	startRegisteredWorker(env) // only the field "total" is left, which is fine because the mapping has matched before
 	env.Flush("drain").Assert(t, cli.ExitOK, "1 entry matches no mapping", "")
 }
 
@@ -59,49 +50,58 @@ func TestStatusNamesDiscardedFields(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings("interval: 1h\n")
 	env.Server.Do(t, "RPUSH", "log", `{"n":1,"total":5,"\u001b[2J":1}`)
-	reports(env)
-	until(env, "the fields are reported", func(j *jobStatus) bool { return len(j.DiscardNotes()) > 0 })
+
+	startRegisteredWorker(env)
+	awaitStatus(env, "the fields are reported", func(s *jobStatus) bool { return len(s.DiscardNotes()) > 0 })
+
 	env.Flush("status").Assert(t, cli.ExitOK, `note    events: take discards unmapped fields: "total", "\x1b[2J";`, "")
 	env.Flush("status", "--check").Assert(t, cli.ExitOK, "", "")
 }
 
-func TestPausedQueueIsLate(t *testing.T) {
+func TestPausedQueueReportsLag(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings("interval: 1h\n")
+
 	env.Flush("pause", "--reason=test", "--table=post").Assert(t, cli.ExitOK, "is paused", "")
-	env.Flush("resume", "--table=post:1").Assert(t, cli.ExitOK, "resumed; table post:2 of job players is still paused", "")
+	env.Flush("resume", "--table=post:1").
+		Assert(t, cli.ExitOK, "resumed; table post:2 of job players is still paused", "")
 	env.Flush("resume", "--table=post").Assert(t, cli.ExitOK, "table post of job players resumed\n", "")
-	env.Flush("pause", "--reason=test", "--table=event").Assert(t, cli.ExitUsage, "", "available mappings: post:1, post:2, events")
+	env.Flush("pause", "--reason=test", "--table=event").
+		Assert(t, cli.ExitUsage, "", "available mappings: post:1, post:2, events")
 
 	env.Flush("pause", "--reason=test").Assert(t, cli.ExitOK, "is paused", "")
 	env.Server.Do(t, "RPUSH", "log", `{"n":1}`, `{"n":2}`)
-	runs(env)
-	until(env, "the backlog is known", func(j *jobStatus) bool { return j.Entries() == 2 })
+	startWorker(env)
+	awaitStatus(env, "the backlog is known", func(s *jobStatus) bool { return s.Entries() == 2 })
 	env.Flush("status").Assert(t, cli.ExitOK, "backlog at least 2 entries for events; oldest ", "")
 	env.Flush("status", "--check", "--max-age=500ms").Assert(t, cli.ExitFailed, "at least 2 entries pending, lag ", "")
 	env.Flush("drain").Assert(t, cli.ExitFailed, "", "players is paused by ")
+
 	env.Flush("resume").Assert(t, cli.ExitOK, "resumed", "")
 	env.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
-	wantQuery(env, "SELECT n FROM event", "1,2")
+	assertQuery(env, "SELECT n FROM event", "1,2")
 }
 
-func TestNothingFits(t *testing.T) {
+func TestDrainFailsIfNoDataMatchesMapping(t *testing.T) {
 	t.Parallel()
-	env := clitest.NewFlushEnv(t, "").UseTakeMappings(`  - {keys: "stats:{id}", take: true, table: stats, create: true, key: {id: int64}, columns: {hits: {type: int64, merge: add}}}
+	env := clitest.NewFlushEnv(t, "").UseTakeMappings(`
+  - {keys: "stats:{id}", take: true, table: stats, create: true,
+     key: {id: int64}, columns: {hits: {type: int64, merge: add}}}
   - {keys: seen, each: {name: "user_{id}"}, table: seen, create: true, key: {id: int64}, columns: {value: int64}}
 `)
-	cases := [][3]string{{"views", "article_1", "post_1"}, {"stats:1", "count", "hits"}, {"seen", "1", "user_1"}}
-	for _, c := range cases {
-		env.Server.Do(t, "HSET", c[0], c[1], "1")
+	for key, unmatchedField := range map[string]string{"views": "article_1", "stats:1": "count", "seen": "1"} {
+		env.Server.Do(t, "HSET", key, unmatchedField, "1")
 	}
-	reports(env)
+
+	startRegisteredWorker(env)
 	env.Flush("drain").Assert(t, cli.ExitFailed, "", "found 1 key but no matching data")
 	env.Flush("status", "--check").Assert(t, cli.ExitFailed, "NOTHING FITS: ", "")
-	for _, scan := range statusOf(env).Scans() {
+	for _, scan := range readStatus(env).Scans() {
 		assert.Equal(t, scan.NothingFits, scan.Keys > 0, scan)
 	}
-	for _, c := range cases {
-		env.Server.Do(t, "HSET", c[0], c[2], "1")
+
+	for key, matchingField := range map[string]string{"views": "post_1", "stats:1": "hits", "seen": "user_1"} {
+		env.Server.Do(t, "HSET", key, matchingField, "1")
 	}
 	env.Server.Do(t, "HSET", "seen", "user_2", "yesterday")
 	env.Flush("drain").Assert(t, cli.ExitOK, "1 entry is parked", "")
@@ -110,15 +110,16 @@ func TestNothingFits(t *testing.T) {
 	env.Exec("DELETE FROM seen")
 	env.Flush("resync").Assert(t, cli.ExitOK, "skipped take mappings: post:1, post:2, events, stats", "")
 	env.Flush("drain").Assert(t, cli.ExitOK, "is drained", "")
-	wantQuery(env, "SELECT id FROM seen", "1")
+	assertQuery(env, "SELECT id FROM seen", "1")
 }
 
-func TestParkedEntries(t *testing.T) {
+func TestParkedEntriesCanBeShownDroppedAndRetried(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings("interval: 1h\n")
 	env.Server.Do(t, "HSET", "views", "post_2", "5", "post_3", "6")
 	env.Server.Do(t, "RPUSH", "log", "\x1b[2Jgrün", "\xff\xfe", "x"+strings.Repeat("ü", 600))
-	reports(env)
+	startRegisteredWorker(env)
+
 	env.Flush("drain").Assert(t, cli.ExitOK, "5 entries are parked", "")
 	env.Flush("status", "--check").Assert(t, cli.ExitFailed, "set no_row: drop", "")
 	env.Flush("parked retry", "--in-doubt").Assert(t, cli.ExitOK, "0 keys", "")
@@ -126,21 +127,25 @@ func TestParkedEntries(t *testing.T) {
 	for _, want := range []string{`value     \x1b[2Jgrün`, `value     "\xff\xfe"`, "üü...\ntaken     removed from Redis"} {
 		env.Flush("parked show", "log").Assert(t, cli.ExitOK, want, "")
 	}
+
 	env.Flush("parked drop", "log").Assert(t, cli.ExitUsage, "", "destroys the only copy of 3 consumed values")
-	env.Flush("parked drop", "log", "--yes").Assert(t, cli.ExitOK, "will delete the only copy of 3 consumed values\n", "")
+	env.Flush("parked drop", "log", "--yes").
+		Assert(t, cli.ExitOK, "will delete the only copy of 3 consumed values\n", "")
+
 	env.Exec("INSERT INTO post VALUES (2, 200, 0)")
 	env.Flush("parked retry", "views").Assert(t, cli.ExitOK, "2 entries queued for retry", "")
 	env.Flush("drain").Assert(t, cli.ExitOK, "1 entry is parked", "")
-	wantQuery(env, postsQuery, "100 10,205 0")
-	wantQuery(env, "SELECT count(*) FROM lockkeeper_parked", "1")
+	assertQuery(env, postsQuery, "100 10,205 0")
+	assertQuery(env, "SELECT count(*) FROM lockkeeper_parked", "1")
 }
 
-// TestRestored: only --accept-restored ends the hold, and no entry is written again unless the user names it.
-func TestRestored(t *testing.T) {
+// Entries that may have been written already are only written again if the user asks for it.
+func TestRestoreHaltsJobUntilAccepted(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "").UseTakeMappings("interval: 1h\n")
-	reports(env)
+	startRegisteredWorker(env)
 	env.Flush("resume", "--accept-restored").Assert(t, cli.ExitFailed, "", "nothing to accept")
+
 	env.SimulateRestore()
 	env.Server.Do(t, "INCR", "likes:1")
 	for _, command := range []string{"resume", "now", "drain"} {
@@ -149,20 +154,23 @@ func TestRestored(t *testing.T) {
 	env.Flush("resume", "--accept-empty").Assert(t, cli.ExitFailed, "", "--accept-restored")
 	env.Flush("resume", "--accept-restored", "--table=post").Assert(t, cli.ExitUsage, "", "applies to the whole job")
 	env.Flush("status", "--check").Assert(t, cli.ExitFailed, "RESTORED: ", "")
-	wantQuery(env, postsQuery, "100 10")
+	assertQuery(env, postsQuery, "100 10")
 
 	env.Flush("resume", "--accept-restored").Assert(t, cli.ExitOK, "are written a second time", "")
 	env.Flush("drain").Assert(t, cli.ExitOK, "1 entry is parked", "")
 	env.Flush("parked retry", "--all").Assert(t, cli.ExitOK, "0 entries queued for retry", "")
-	wantQuery(env, postsQuery, "100 11")
-	env.Flush("status").Assert(t, cli.ExitOK, "\n      lockkeeper flush parked retry --in-doubt -f "+env.File+" --redis "+env.Server.URL()+"\n", "")
+	assertQuery(env, postsQuery, "100 11")
+
+	env.Flush("status").Assert(t, cli.ExitOK, "\n      "+commandLine(env, "parked retry --in-doubt"), "")
 	env.Flush("parked retry", "--in-doubt").Assert(t, cli.ExitOK, "1 entry queued for retry", "")
 	env.Flush("drain").Assert(t, cli.ExitOK, "from before the drain\n", "")
-	wantQuery(env, postsQuery, "107 11")
+	assertQuery(env, postsQuery, "107 11")
 }
 
 func TestTakeRefusesEviction(t *testing.T) {
 	t.Parallel()
-	env := clitest.NewFlushEnv(t, "", redistest.Args("--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")).UseTakeMappings("")
+	evicting := redistest.Args("--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")
+	env := clitest.NewFlushEnv(t, "", evicting).UseTakeMappings("")
+
 	env.Flush("run", "--allow-eviction").Assert(t, cli.ExitUnavailable, "", "take mappings require noeviction")
 }

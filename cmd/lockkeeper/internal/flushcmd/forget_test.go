@@ -7,7 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 )
 
-func TestForget(t *testing.T) {
+func TestForgetRequiresStoppedJobAndConfirmation(t *testing.T) {
 	t.Parallel()
 	env := clitest.NewFlushEnv(t, "ttl: 1h\n").Migrate()
 	worker := clitest.Start(t, nil, env.Args("run")...)

@@ -10,53 +10,69 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/storetest"
 )
 
-const scoresByUser = users + "CREATE TABLE scores (user_id integer PRIMARY KEY, points integer NOT NULL); INSERT INTO scores VALUES (2, 10)"
+const scoresByUser = users +
+	"CREATE TABLE scores (user_id integer PRIMARY KEY, points integer NOT NULL); INSERT INTO scores VALUES (2, 10)"
 
 func TestInitPrintsNoFileIfTheLayoutNeedsSQL(t *testing.T) {
 	t.Parallel()
 	const usage = "usage:{org_id}:{period_start} --table usage_records --column quantity"
 	for _, app := range []application{
-		{name: "join", tables: scoresByUser, keys: "SET points:bob 4", args: "points:* --table scores --as increments", note: `"user_id"`},
-		{name: "computed value", tables: products, keys: "HSET sale:1 boxes 2 each 6", args: "sale:{id} --table products --as increments", note: "--as copy"},
-		{name: "month as a date", tables: usageRecords("date", "2026-03-01"), keys: "SET usage:1:2026-03 1050", args: usage + " --as totals", note: "must be converted"},
-		{name: "month as a timestamp", tables: usageRecords("timestamp", "2026-03-01 00:00:00"), keys: "SET usage:1:2026-03 5", args: usage + " --as increments", note: "must be converted"},
-		{name: "generated ID", tables: "CREATE TABLE t (id uuid PRIMARY KEY, kind text)", keys: `RPUSH q {"kind":"a"}`, args: "q --table t --as queue", note: `generated value for "id"`},
+		{name: "join", tables: scoresByUser, keys: "SET points:bob 4",
+			args: "points:* --table scores --as increments", wantText: `"user_id"`},
+		{name: "computed value", tables: products, keys: "HSET sale:1 boxes 2 each 6",
+			args: "sale:{id} --table products --as increments", wantText: "--as copy"},
+		{name: "month as a date", tables: usageRecords("date", "2026-03-01"), keys: "SET usage:1:2026-03 1050",
+			args: usage + " --as totals", wantText: "must be converted"},
+		{name: "month as a timestamp", tables: usageRecords("timestamp", "2026-03-01 00:00:00"),
+			keys: "SET usage:1:2026-03 5", args: usage + " --as increments", wantText: "must be converted"},
+		{name: "generated ID", tables: "CREATE TABLE t (id uuid PRIMARY KEY, kind text)",
+			keys: `RPUSH q {"kind":"a"}`, args: "q --table t --as queue", wantText: `generated value for "id"`},
 	} {
 		t.Run(app.name, func(t *testing.T) {
 			t.Parallel()
-			r := app.install(t, onSQLite(t)).runInit(strings.Fields("--keys " + app.args)...)
-			r.Assert(t, cli.ExitUsage, "", app.note)
-			r.Assert(t, cli.ExitUsage, "", "This layout needs")
-			assert.Equal(t, r.Stdout, "", "want no file")
+			result := app.install(t, newSQLite(t)).runInit(strings.Fields("--keys " + app.args)...)
+
+			result.Assert(t, cli.ExitUsage, "", app.wantText)
+			result.Assert(t, cli.ExitUsage, "", "This layout needs")
+			assert.Equal(t, result.Stdout, "")
 		})
 	}
 }
 
 func TestInitSQLExampleRuns(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, database storetest.Database) {
-		u := application{tables: scoresByUser, keys: "SET points:bob 4"}.install(t, database)
-		r := u.runInit("--keys", "points:*", "--table", "scores", "--as", "increments")
-		example := regexp.MustCompile(`(?s) +- keys:.*:login\)\n`).FindString(r.Stderr)
-		flushFile(t, u.env, "job: f\nmappings:\n"+example)
-		u.wantRows("SELECT * FROM scores", "2 14")
+	forEachDatabase(t, func(t *testing.T, database storetest.Database) {
+		fixture := application{tables: scoresByUser, keys: "SET points:bob 4"}.install(t, database)
+
+		result := fixture.runInit("--keys", "points:*", "--table", "scores", "--as", "increments")
+		example := regexp.MustCompile(`(?s) +- keys:.*:login\)\n`).FindString(result.Stderr)
+		flushFile(t, fixture.env, "job: f\nmappings:\n"+example)
+
+		fixture.assertRows("SELECT * FROM scores", "2 14")
 	})
 }
 
 func TestInitWarnsAboutItsAssumptions(t *testing.T) {
 	t.Parallel()
-	const stats = "CREATE TABLE stats (user_id integer PRIMARY KEY, wins integer, losses integer, draws integer DEFAULT 0)"
+	const stats = "CREATE TABLE stats (user_id integer PRIMARY KEY, wins integer, losses integer, " +
+		"draws integer DEFAULT 0)"
 	for _, app := range []application{
-		{name: "list direction", tables: orderEvents, keys: `LPUSH q {"kind":"a"} {"kind":"b"}`, args: "q --table order_events --as queue", note: "LPUSH"},
-		{name: "list direction for a new table", keys: "LPUSH q a b", args: "q --as queue", note: "LPUSH"},
-		{name: "unordered times", keys: `LPUSH q {"due":1767225601} {"due":1767225603} {"due":1767225602} {"due":1767225604}`, args: "q --as queue", note: "LPUSH"},
-		{name: "unmapped counter", tables: stats, keys: "SET wins:1 2", args: "wins:* --table stats --as increments", note: `NULL in "losses".`},
-		{name: "missing field", tables: stats, keys: "HSET s:1 wins 2; HSET s:2 wins 1 losses 1", args: "s:* --table stats --as increments", note: `no value for "losses",`},
+		{name: "list direction", tables: orderEvents, keys: `LPUSH q {"kind":"a"} {"kind":"b"}`,
+			args: "q --table order_events --as queue", wantText: "LPUSH"},
+		{name: "list direction for a new table", keys: "LPUSH q a b", args: "q --as queue", wantText: "LPUSH"},
+		{name: "unordered times",
+			keys: `LPUSH q {"due":1767225601} {"due":1767225603} {"due":1767225602} {"due":1767225604}`,
+			args: "q --as queue", wantText: "LPUSH"},
+		{name: "unmapped counter", tables: stats, keys: "SET wins:1 2", args: "wins:* --table stats --as increments",
+			wantText: `NULL in "losses".`},
+		{name: "missing field", tables: stats, keys: "HSET s:1 wins 2; HSET s:2 wins 1 losses 1",
+			args: "s:* --table stats --as increments", wantText: `no value for "losses",`},
 	} {
 		t.Run(app.name, func(t *testing.T) {
 			t.Parallel()
-			onEachDatabase(t, func(t *testing.T, database storetest.Database) {
-				app.install(t, database).runInit(strings.Fields("--keys "+app.args)...).Assert(t, cli.ExitOK, "WARNING", app.note)
+			forEachDatabase(t, func(t *testing.T, database storetest.Database) {
+				app.install(t, database).runInit(strings.Fields("--keys "+app.args)...).
+					Assert(t, cli.ExitOK, "WARNING", app.wantText)
 			})
 		})
 	}
@@ -64,7 +80,11 @@ func TestInitWarnsAboutItsAssumptions(t *testing.T) {
 
 func TestInitNamesTheMeaningThatApplies(t *testing.T) {
 	t.Parallel()
-	u := application{tables: articles, keys: "RPUSH log a; SADD tags a; HSET article:7 title x; MSET likes:7 1 likes:8 2"}.install(t, onSQLite(t))
+	fixture := application{
+		tables: articles,
+		keys:   "RPUSH log a; SADD tags a; HSET article:7 title x; MSET likes:7 1 likes:8 2",
+	}.install(t, newSQLite(t))
+
 	for args, want := range map[string]string{
 		"log --as totals":           "--as queue",
 		"tags --as increments":      "--as copy",
@@ -72,24 +92,34 @@ func TestInitNamesTheMeaningThatApplies(t *testing.T) {
 		"article:* --as queue":      "--as copy",
 		"likes:* --as totals":       "--as increments",
 	} {
-		u.runInit(strings.Fields("--table articles --keys "+args)...).Assert(t, cli.ExitUsage, "", want)
+		t.Run(args, func(t *testing.T) {
+			fixture.runInit(strings.Fields("--table articles --keys "+args)...).Assert(t, cli.ExitUsage, "", want)
+		})
 	}
 }
 
 func TestInitSuggestsQueueForAListOfEvents(t *testing.T) {
 	t.Parallel()
 	const table = "CREATE TABLE events (id SERIAL, kind text, amount integer)"
-	u := application{tables: table, keys: `RPUSH texts {"kind":"a"}; RPUSH numbers {"kind":"a","amount":2}`}.install(t, onSQLite(t))
+	fixture := application{
+		tables: table,
+		keys:   `RPUSH texts {"kind":"a"}; RPUSH numbers {"kind":"a","amount":2}`,
+	}.install(t, newSQLite(t))
+
 	for _, list := range []string{"texts", "numbers"} {
-		u.runInit("--keys", list, "--table", "events", "--as", "increments").Assert(t, cli.ExitUsage, "", "--as queue")
+		fixture.runInit("--keys", list, "--table", "events", "--as", "increments").
+			Assert(t, cli.ExitUsage, "", "--as queue")
 	}
 }
 
 func TestInitSuggestsNoTimeForAnOptionalUniqueColumn(t *testing.T) {
 	t.Parallel()
-	const table = "CREATE TABLE stats (user_id integer PRIMARY KEY, wins integer, updated_at timestamp UNIQUE); INSERT INTO stats VALUES (1, 50, NULL)"
-	u := application{tables: table, keys: "SET wins:1 2"}.install(t, onSQLite(t))
-	r := u.runInit("--keys", "wins:{user_id}", "--table", "stats", "--as", "increments")
-	r.Assert(t, cli.ExitOK, "merge: add", "")
-	assert.NotContains(t, r.Stdout, "updated_at:", "want no setting for updated_at")
+	const table = "CREATE TABLE stats (user_id integer PRIMARY KEY, wins integer, updated_at timestamp UNIQUE); " +
+		"INSERT INTO stats VALUES (1, 50, NULL)"
+	fixture := application{tables: table, keys: "SET wins:1 2"}.install(t, newSQLite(t))
+
+	result := fixture.runInit("--keys", "wins:{user_id}", "--table", "stats", "--as", "increments")
+
+	result.Assert(t, cli.ExitOK, "merge: add", "")
+	assert.NotContains(t, result.Stdout, "updated_at:")
 }

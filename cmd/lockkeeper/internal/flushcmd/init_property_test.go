@@ -19,14 +19,24 @@ import (
 type bystander struct {
 	table, name, declared, stored string
 	isRequired                    bool
-	rows                          string // how many have the stored value
+	rows                          string // the number of rows with the stored value
 }
 
+// A typedValue is an SQL type and a literal of that type.
+type typedValue struct{ sqlType, literal string }
+
 var (
-	temptingNames = strings.Fields("content data value count body payload amount score points total quantity status position time updated_at")
-	storedValues  = [][2]string{
-		{"text", "'an essay'"}, {"varchar(200)", "'a title'"}, {"integer", "7001"}, {"bigint", "2"}, {"decimal(8,2)", "19.25"}, {"double precision", "0.5"},
-		{"boolean", "true"}, {"date", "'2020-02-03'"}, {"timestamp", "'2020-02-03 04:05:06'"}, {"jsonb", `'{"a": 1}'`},
+	// Column names that init might mistake for its target.
+	textNames     = strings.Fields("content data body payload")
+	temptingNames = strings.Fields("content data value count body payload amount score points total quantity " +
+		"status position time updated_at")
+
+	textValue    = typedValue{"text", "'an essay'"}
+	integerValue = typedValue{"integer", "7001"}
+	storedValues = []typedValue{
+		textValue, {"varchar(200)", "'a title'"}, integerValue, {"bigint", "2"}, {"decimal(8,2)", "19.25"},
+		{"double precision", "0.5"}, {"boolean", "true"}, {"date", "'2020-02-03'"},
+		{"timestamp", "'2020-02-03 04:05:06'"}, {"jsonb", `'{"a": 1}'`},
 	}
 	createdTable = regexp.MustCompile(`CREATE TABLE (\w+)`)
 )
@@ -38,41 +48,54 @@ func chooseBystanders(app application, random *rand.Rand) (chosen []*bystander) 
 			return regexp.MustCompile(`(?i)(^|[^a-z])` + name + `s?($|[^a-z])`).MatchString(app.keys + " " + app.tables)
 		})
 		for i, name := range names {
+			// Pick about two names at random, and additionally half of the first four.
 			if random.IntN(len(names)) > 1 && (i > 3 || random.IntN(2) == 0) {
 				continue
 			}
+
 			value := storedValues[random.IntN(len(storedValues))]
-			if random.IntN(2) == 0 { // the type that the name leads one to expect
-				value = storedValues[map[bool]int{true: 0, false: 2}[strings.Contains("content data body payload", name)]]
+			if random.IntN(2) == 0 { // use the type that the name suggests
+				value = integerValue
+				if slices.Contains(textNames, name) {
+					value = textValue
+				}
 			}
-			chosen = append(chosen, &bystander{table: table[1], name: name, declared: value[0], stored: value[1], isRequired: random.IntN(2) == 0})
+			chosen = append(chosen, &bystander{
+				table: table[1], name: name, declared: value.sqlType, stored: value.literal,
+				isRequired: random.IntN(2) == 0,
+			})
 		}
 	}
 	return chosen
 }
 
-// add gives the table the column, and each row its value. A new row gets none.
-func (b *bystander) add(u *newUser, database storetest.Database) {
+// add adds the column without a default, and sets it in every existing row.
+func (b *bystander) add(fixture *initFixture, database storetest.Database) {
 	if database.IsMySQL() {
 		b.declared = strings.NewReplacer("timestamp", "datetime", "jsonb", "json").Replace(b.declared)
 	}
-	alter, fill := "ALTER TABLE "+b.table, fmt.Sprintf("UPDATE %s SET %s = %s", b.table, b.name, b.stored)
-	storetest.Exec(u.t, u.db, fmt.Sprintf("%s ADD COLUMN %s %s", alter, b.name, b.declared))
-	storetest.Exec(u.t, u.db, fill)
+	alter := "ALTER TABLE " + b.table
+	storetest.Exec(fixture.t, fixture.db, fmt.Sprintf("%s ADD COLUMN %s %s", alter, b.name, b.declared))
+	storetest.Exec(fixture.t, fixture.db, fmt.Sprintf("UPDATE %s SET %s = %s", b.table, b.name, b.stored))
+
 	switch column := b.name + " " + b.declared; {
 	case !b.isRequired:
 	case database.IsMySQL():
-		storetest.Exec(u.t, u.db, alter+" MODIFY "+column+" NOT NULL")
+		storetest.Exec(fixture.t, fixture.db, alter+" MODIFY "+column+" NOT NULL")
 	case database.Kind == sqlfence.Postgres:
-		storetest.Exec(u.t, u.db, alter+" ALTER "+b.name+" SET NOT NULL")
+		storetest.Exec(fixture.t, fixture.db, alter+" ALTER "+b.name+" SET NOT NULL")
 	default: // https://www.sqlite.org/lang_altertable.html#otheralter
-		storetest.Exec(u.t, u.db, fmt.Sprintf("PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = replace(sql, ', %s', ', %[1]s NOT NULL') WHERE name = '%s'; PRAGMA writable_schema = RESET", column, b.table))
+		const setNotNull = "PRAGMA writable_schema = ON; " +
+			"UPDATE sqlite_schema SET sql = replace(sql, ', %s', ', %[1]s NOT NULL') WHERE name = '%s'; " +
+			"PRAGMA writable_schema = RESET"
+		storetest.Exec(fixture.t, fixture.db, fmt.Sprintf(setNotNull, column, b.table))
 	}
-	b.rows = u.selectText("SELECT count(*) FROM " + b.table)
+
+	b.rows = fixture.selectText("SELECT count(*) FROM " + b.table)
 }
 
-// No file writes to a column for which it has no evidence, be it ready or filled with the first options. The user here
-// takes the first command that names none of the added columns.
+// A generated config never writes to a column without evidence, whether it is complete or filled in with the first
+// options. The test follows the first suggested command that names none of the added columns.
 func TestInitLeavesOtherColumnsAlone(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
@@ -82,38 +105,45 @@ func TestInitLeavesOtherColumnsAlone(t *testing.T) {
 				t.Parallel()
 				kinds := storetest.Installed()
 				database := storetest.NewDatabase(t, kinds[int(seed)%len(kinds)])
-				u, added := app.install(t, database), chooseBystanders(app, rand.New(rand.NewPCG(seed, uint64(i))))
-				args := u.firstCommand(app)
+				fixture := app.install(t, database)
+				added := chooseBystanders(app, rand.New(rand.NewPCG(seed, uint64(i))))
+				args := fixture.firstCommand(app)
 				for _, b := range added {
-					b.add(u, database)
+					b.add(fixture, database)
 					t.Logf("%+v", *b)
 				}
-				r := u.runInit(args...)
-				for range 3 {
-					commands := slices.DeleteFunc(commandsIn(r.Stderr), func(command []string) bool {
+
+				result := fixture.runInit(args...)
+				for range maxInitRuns - 1 {
+					commands := slices.DeleteFunc(commandsIn(result.Stderr), func(command []string) bool {
 						return slices.ContainsFunc(added, func(b *bystander) bool {
-							return slices.Contains(command, b.name) || strings.Contains(strings.Join(command, " "), "{"+b.name+"}")
+							return slices.Contains(command, b.name) ||
+								strings.Contains(strings.Join(command, " "), "{"+b.name+"}")
 						})
 					})
-					if r.Code != cli.ExitOK && len(commands) > 0 {
-						r = u.runInit(commands[0]...)
+					if result.Code != cli.ExitOK && len(commands) > 0 {
+						result = fixture.runInit(commands[0]...)
 					}
 				}
-				t.Log(r.Stdout, r.Stderr)
-				if r.Code != cli.ExitOK {
-					r.Assert(t, cli.ExitUsage, "", "")
+				t.Log(result.Stdout, result.Stderr)
+				if result.Code != cli.ExitOK {
+					result.Assert(t, cli.ExitUsage, "", "")
 				}
-				file := fillFirstOptions(r.Stdout)
-				if _, err := config.Parse([]byte(file), "draft"); err != nil && r.Code != cli.ExitOK {
+
+				file := fillFirstOptions(result.Stdout)
+				if _, err := config.Parse([]byte(file), "draft"); err != nil && result.Code != cli.ExitOK {
 					return // the user has to name something
 				}
-				flushFile(t, u.env, file)
+				flushFile(t, fixture.env, file)
+
 				for _, b := range added {
-					if r.Code != cli.ExitOK || b.isRequired { // new rows may get a value
-						u.wantRows(fmt.Sprintf("SELECT count(*) FROM (SELECT 1 FROM %s WHERE %s = %s LIMIT %s) AS kept", b.table, b.name, b.stored, b.rows), b.rows)
+					if result.Code != cli.ExitOK || b.isRequired { // new rows may get a value
+						const kept = "SELECT count(*) FROM (SELECT 1 FROM %s WHERE %s = %s LIMIT %s) AS kept"
+						fixture.assertRows(fmt.Sprintf(kept, b.table, b.name, b.stored, b.rows), b.rows)
 						continue
 					}
-					u.wantRows(fmt.Sprintf("SELECT count(CASE WHEN %s = %s THEN 1 END), count(%[1]s) FROM %[3]s", b.name, b.stored, b.table), b.rows+" "+b.rows)
+					const keptAndSet = "SELECT count(CASE WHEN %s = %s THEN 1 END), count(%[1]s) FROM %[3]s"
+					fixture.assertRows(fmt.Sprintf(keptAndSet, b.name, b.stored, b.table), b.rows+" "+b.rows)
 				}
 			})
 		}

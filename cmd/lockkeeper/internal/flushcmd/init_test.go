@@ -18,55 +18,57 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// flushDraft runs init, migrate, run and drain, as a new user does. It returns the text of the file.
-func flushDraft(t *testing.T, env []string, args ...string) string {
+// flushDraft runs init, migrate, run and drain, as a new user would.
+func flushDraft(t *testing.T, env []string, args ...string) {
 	t.Helper()
-	r := clitest.RunWithEnv(t, env, append([]string{"flush", "init"}, args...)...)
-	if r.Code != cli.ExitOK {
-		t.Fatalf("init %q: exit code %d: %s", args, r.Code, r.Stderr)
-	}
-	t.Log(r.Stdout)
-	flushFile(t, env, r.Stdout)
-	return r.Stdout
+	result := clitest.RunWithEnv(t, env, append([]string{"flush", "init"}, args...)...)
+	require.Equal(t, result.Code, cli.ExitOK, args, result.Stderr)
+
+	t.Log(result.Stdout)
+	flushFile(t, env, result.Stdout)
 }
 
 var intervalLine = regexp.MustCompile(`(?m)^interval: .*\n`)
 
-// flushFile runs migrate, run and drain for the text of a file. It returns the file's path, and the worker's log.
-func flushFile(t *testing.T, env []string, text string) (file, log string) {
+// flushFile runs migrate, run and drain with the given config text, and returns the worker's log.
+func flushFile(t *testing.T, env []string, text string) (log string) {
 	t.Helper()
-	file = clitest.WriteFile(t, "job.yaml", intervalLine.ReplaceAllString(text, "")+"interval: 10ms\n")
+	file := clitest.WriteFile(t, "job.yaml", intervalLine.ReplaceAllString(text, "")+"interval: 10ms\n")
 	clitest.RunWithEnv(t, env, "flush", "migrate", "-f", file).Assert(t, cli.ExitOK, "is ready", "")
+
 	worker := clitest.Start(t, env, "flush", "run", "-f", file)
 	worker.WaitForLog("term began")
 	clitest.RunWithEnv(t, env, "flush", "drain", "-f", file, "--timeout", "1m").Assert(t, cli.ExitOK, "is drained", "")
 	worker.Stop()
-	return file, worker.Stderr()
+	return worker.Stderr()
 }
 
 func TestInitFillsAnExistingTable(t *testing.T) {
 	t.Parallel()
-	onEachDatabase(t, func(t *testing.T, database storetest.Database) {
-		server, db := redistest.Start(t), database.Open(t)
+	forEachDatabase(t, func(t *testing.T, database storetest.Database) {
+		server := redistest.Start(t)
+		db := database.Open(t)
 		env := []string{"LOCKKEEPER_REDIS=" + server.URL()}
 		if u, err := url.Parse(database.URL); err == nil { // the file has no password
 			password, _ := u.User.Password()
 			env = append(env, cli.EnvDatabasePassword+"="+password)
 		}
-		storetest.Exec(t, db, `CREATE TABLE articles (id integer PRIMARY KEY, slug varchar(20) UNIQUE, title varchar(20) NOT NULL,
-			view_count bigint, price decimal(8,2), is_hot boolean, seen_at timestamp NULL)`)
-		storetest.Exec(t, db, "INSERT INTO articles (id, slug, title, view_count) VALUES (7, 'a', 'Hello', 1), (8, 'b', 'Bye', 2)")
+
+		storetest.Exec(t, db, `CREATE TABLE articles (id integer PRIMARY KEY, slug varchar(20) UNIQUE,
+			title varchar(20) NOT NULL, view_count bigint, price decimal(8,2), is_hot boolean, seen_at timestamp NULL)`)
+		storetest.Exec(t, db, `INSERT INTO articles (id, slug, title, view_count)
+			VALUES (7, 'a', 'Hello', 1), (8, 'b', 'Bye', 2)`)
 		server.Do(t, "SET", "article:7:views", "30")
 		server.Do(t, "HSET", "meta:a", "price", "1.25", "isHot", "true", "seenAt", "1767225600", "other", "x")
 		server.Do(t, "HSET", "meta:b", "title", "Later")
 
 		flushDraft(t, env, "--keys", "article:*:views", "--table", "articles", "--as", "totals", "--database", database.URL)
 		flushDraft(t, env, "--keys", "meta:*", "--table", "articles", "--database", database.URL, "--job", "meta")
-		if got := rows(t, db, `SELECT id FROM articles
+
+		const correctRows = `SELECT id FROM articles
 			WHERE (title = 'Hello' AND view_count = 30 AND price = 1.25 AND is_hot AND seen_at = '2026-01-01 00:00:00')
-			OR (title = 'Later' AND view_count = 2 AND price IS NULL) ORDER BY id`); got != "7,8" {
-			t.Errorf("the rows %q have the right values, want 7,8", got)
-		}
+			OR (title = 'Later' AND view_count = 2 AND price IS NULL) ORDER BY id`
+		assert.Equal(t, queryColumn(t, db, correctRows), "7,8")
 	})
 }
 
@@ -74,68 +76,91 @@ func TestInitCreatesTables(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	const hostile = "a\"b\n    take: true # ${HOME} \u2028\t{x}"
-	for _, c := range []struct {
+	for _, tt := range []struct {
 		keys        string
 		command     []string
 		query, want string
 	}{
-		{"h:*", []string{"HSET", "h:7", hostile, "x", "null", "1"}, `SELECT id || a_b_take_true_home_x || "null" FROM h`, "7x1"},
-		{"j:{*}", []string{"SET", "j:{a}", `{"userName":"Ann","id":3,"tags":[1]}`}, "SELECT j_id || id || user_name || tags FROM j", "a3Ann[1]"},
-		{"big:*", []string{"SETRANGE", "big:7", "1000000", "x"}, "SELECT length(value) FROM big", "1000001"},
-		{"likes", []string{"HSET", "likes", "7::42", "1"}, "SELECT id || id_2 || likes FROM likes", "7421"},
-		{"users", []string{"HSET", "users", "7", `{"name":"Ann"}`}, "SELECT id || name FROM users", "7Ann"},
-		{"tags:*", []string{"SADD", "tags:7", "a"}, "SELECT tag_id || member FROM tags", "7a"},
-		{"online", []string{"SADD", "online", "7"}, "SELECT id FROM online", "7"},
-		{"board", []string{"ZADD", "board", "1.5", "ann"}, "SELECT name || score FROM board", "ann1.5"},
-		{"board:*", []string{"ZADD", "board:2026-01-02", "1.5", "ann"}, "SELECT day || member || score FROM board", "2026-01-02ann1.5"},
-		{"log", []string{"RPUSH", "log", "a", "b"}, "SELECT position || value FROM log ORDER BY 1", "0a,1b"},
-		{"log:*", []string{"RPUSH", "log:7", "a"}, "SELECT log_id || position || value FROM log", "70a"},
-		{"events", []string{"XADD", "events", "1-1", "path", "/", "id", "3"}, "SELECT entry_id || path FROM events", "1-1/"},
-		{"events:*", []string{"XADD", "events:7", "1-1", "path", "/"}, "SELECT event_id || entry_id || path FROM events", "71-1/"},
+		{keys: "h:*", command: []string{"HSET", "h:7", hostile, "x", "null", "1"},
+			query: `SELECT id || a_b_take_true_home_x || "null" FROM h`, want: "7x1"},
+		{keys: "j:{*}", command: []string{"SET", "j:{a}", `{"userName":"Ann","id":3,"tags":[1]}`},
+			query: "SELECT j_id || id || user_name || tags FROM j", want: "a3Ann[1]"},
+		{keys: "big:*", command: []string{"SETRANGE", "big:7", "1000000", "x"},
+			query: "SELECT length(value) FROM big", want: "1000001"},
+		{keys: "likes", command: []string{"HSET", "likes", "7::42", "1"},
+			query: "SELECT id || id_2 || likes FROM likes", want: "7421"},
+		{keys: "users", command: []string{"HSET", "users", "7", `{"name":"Ann"}`},
+			query: "SELECT id || name FROM users", want: "7Ann"},
+		{keys: "tags:*", command: []string{"SADD", "tags:7", "a"},
+			query: "SELECT tag_id || member FROM tags", want: "7a"},
+		{keys: "online", command: []string{"SADD", "online", "7"}, query: "SELECT id FROM online", want: "7"},
+		{keys: "board", command: []string{"ZADD", "board", "1.5", "ann"},
+			query: "SELECT name || score FROM board", want: "ann1.5"},
+		{keys: "board:*", command: []string{"ZADD", "board:2026-01-02", "1.5", "ann"},
+			query: "SELECT day || member || score FROM board", want: "2026-01-02ann1.5"},
+		{keys: "log", command: []string{"RPUSH", "log", "a", "b"},
+			query: "SELECT position || value FROM log ORDER BY 1", want: "0a,1b"},
+		{keys: "log:*", command: []string{"RPUSH", "log:7", "a"},
+			query: "SELECT log_id || position || value FROM log", want: "70a"},
+		{keys: "events", command: []string{"XADD", "events", "1-1", "path", "/", "id", "3"},
+			query: "SELECT entry_id || path FROM events", want: "1-1/"},
+		{keys: "events:*", command: []string{"XADD", "events:7", "1-1", "path", "/"},
+			query: "SELECT event_id || entry_id || path FROM events", want: "71-1/"},
 	} {
-		t.Run(c.keys, func(t *testing.T) {
+		t.Run(tt.keys, func(t *testing.T) {
 			t.Parallel()
-			server, path := redistest.Start(t), storetest.NewFile(t)
-			server.Do(t, c.command...)
-			flushDraft(t, []string{"LOCKKEEPER_REDIS=" + server.URL(), cli.EnvDatabase + "=sqlite:" + path}, "--keys", c.keys)
-			assert.Equal(t, rows(t, clitest.OpenDatabase(t, path), c.query), c.want, c.query)
+			server := redistest.Start(t)
+			path := storetest.NewFile(t)
+			env := []string{"LOCKKEEPER_REDIS=" + server.URL(), cli.EnvDatabase + "=sqlite:" + path}
+			server.Do(t, tt.command...)
+
+			flushDraft(t, env, "--keys", tt.keys)
+
+			assert.Equal(t, queryColumn(t, clitest.OpenDatabase(t, path), tt.query), tt.want, tt.query)
 		})
 	}
 }
 
 func TestInitWritesNothing(t *testing.T) {
 	t.Parallel()
-	server, folder := redistest.Start(t), t.TempDir()
+	server := redistest.Start(t)
+	dir := t.TempDir()
 	server.Do(t, "SET", "article:7:views", "3")
 	server.Do(t, "ACL", "SETUSER", "default", "-@write")
 	run := func(more ...string) clitest.Result {
-		return clitest.Run(t, append([]string{"flush", "init", "--redis", server.URL(), "--keys", "article:*:views"}, more...)...)
+		args := []string{"flush", "init", "--redis", server.URL(), "--keys", "article:*:views"}
+		return clitest.Run(t, append(args, more...)...)
 	}
+
 	run().Assert(t, cli.ExitOK, "table: article_views", "")
-	run("--keys", "").Assert(t, cli.ExitOK, "lockkeeper flush init --redis "+server.URL()+" --keys 'article:*:views'", "")
+	run("--keys", "").
+		Assert(t, cli.ExitOK, "lockkeeper flush init --redis "+server.URL()+" --keys 'article:*:views'", "")
 	run().Assert(t, cli.ExitOK, "lockkeeper flush run -f FILE --redis "+server.URL(), "")
 	run("--as", "counters").Assert(t, cli.ExitUsage, "", "increments, totals, queue or copy")
 	run("--table", "articles").Assert(t, cli.ExitUsage, "", "pass --database")
 	run("--keys", "article:*").Assert(t, cli.ExitUsage, "", `for keys such as "article:7:views", use one * per segment`)
 	run("--job", "a b").Assert(t, cli.ExitUsage, "", "--job: ")
-	run("--database", "sqlite:"+filepath.Join(folder, "missing.db")).Assert(t, cli.ExitOK, "create: true", "")
+	run("--database", "sqlite:"+filepath.Join(dir, "missing.db")).Assert(t, cli.ExitOK, "create: true", "")
 
-	path := filepath.Join(folder, "app.db")
+	path := filepath.Join(dir, "app.db")
 	db := clitest.OpenDatabase(t, path)
 	storetest.Exec(t, db, "CREATE TABLE articles (id integer PRIMARY KEY, views integer); PRAGMA journal_mode = DELETE")
-	_ = db.Close() // so that no file of this connection is left
+	_ = db.Close() // removes the connection's temporary files
 	before := clitest.ReadFile(t, path)
+
 	run("--database", "sqlite:"+path, "--table", "articles").Assert(t, cli.ExitOK, "write: upsert", "")
 	run("--database", "sqlite:"+path, "--keys", "").Assert(t, cli.ExitOK, "--table articles", "")
-	if files, _ := os.ReadDir(folder); len(files) != 1 || clitest.ReadFile(t, path) != before {
-		t.Errorf("the folder has %v, want only app.db, unchanged", files)
-	}
+
+	files, _ := os.ReadDir(dir)
+	assert.Len(t, files, 1, "init must not create files")
+	assert.True(t, clitest.ReadFile(t, path) == before, "init must not change the database")
 }
 
 func TestInitCorrectsRelativeSQLiteURL(t *testing.T) {
 	server := redistest.Start(t)
 	server.Do(t, "SET", "views:7", "3")
 	t.Chdir(filepath.Dir(clitest.WriteFile(t, "existing.db", "")))
+
 	for name, code := range map[string]int{"existing.db": cli.ExitUsage, "new.sqlite3": cli.ExitOK} {
 		clitest.Run(t, "flush", "init", "--redis", server.URL(), "--database", "sqlite:///./"+name).
 			Assert(t, code, "", "for a relative path, use sqlite:./"+name)
@@ -148,23 +173,28 @@ func TestInitLeavesOutThePassword(t *testing.T) {
 		u.User = url.UserPassword("u", "secret")
 		target, err := store.Parse(u.String())
 		require.NoError(t, err)
+
 		head := draftHeader("j", target)
+
 		assert.NotContains(t, head, "secret")
 		assert.Contains(t, head, plain)
 		assert.Contains(t, head, cli.EnvDatabasePassword)
 	}
 }
 
-func TestInitOnACluster(t *testing.T) {
+func TestInitSamplesEveryClusterNode(t *testing.T) {
 	testcost.Long(t, "init on a cluster")
 	t.Parallel()
 	nodes := redistest.StartCluster(t, 3, 0)
 	for _, node := range nodes {
 		rdb := clitest.Redis(t, node)
 		for id := range 150 {
-			_ = rdb.HSet(t.Context(), fmt.Sprint("player:", id), "points", id).Err() // only the node with the slot accepts it
+			_ = rdb.HSet(t.Context(), fmt.Sprint("player:", id), "points", id).Err() // only the slot's owner accepts it
 		}
 	}
-	clitest.Run(t, "flush", "init", "--redis", clitest.ClusterURL(nodes...), "--keys", "player:*").Assert(t, cli.ExitOK, "(100 sampled)", "")
-	clitest.Run(t, "flush", "init", "--redis", clitest.ClusterURL(nodes...)).Assert(t, cli.ExitOK, "player:*  hash  150", "")
+
+	clitest.Run(t, "flush", "init", "--redis", clitest.ClusterURL(nodes...), "--keys", "player:*").
+		Assert(t, cli.ExitOK, "(100 sampled)", "")
+	clitest.Run(t, "flush", "init", "--redis", clitest.ClusterURL(nodes...)).
+		Assert(t, cli.ExitOK, "player:*  hash  150", "")
 }

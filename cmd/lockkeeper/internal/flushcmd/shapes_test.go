@@ -21,26 +21,28 @@ import (
 	"github.com/lockkeeper/lockkeeper/sqlfence"
 )
 
-// TestShapes flushes the layouts of real programs into tables such as theirs.
-func TestShapes(t *testing.T) {
+func TestRealWorldLayoutsAreFlushed(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	for _, shape := range strings.Split(clitest.ReadFile(t, filepath.Join("testdata", "shapes.txt")), "\n== ")[1:] {
 		name, text, _ := strings.Cut(shape, "\n")
-		t.Run(name, func(t *testing.T) { playOnDatabases(t, "job: shape\nttl: 1h\nmax_parked: 100%\nmappings:\n"+text) })
+		t.Run(name, func(t *testing.T) {
+			playOnDatabases(t, "job: shape\nttl: 1h\nmax_parked: 100%\nmappings:\n"+text)
+		})
 	}
 }
 
-func TestExamples(t *testing.T) {
+func TestExampleConfigsWork(t *testing.T) {
 	testcost.Bulk(t)
 	t.Parallel()
 	files, err := filepath.Glob("../../../../examples/flush/*.yaml")
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, len(files), 6)
+
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
-			r := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", file)
-			assert.Equal(t, r.Stderr, "")
+			result := clitest.Call(t.Context(), t, nil, "flush", "check", "-f", file)
+			assert.Equal(t, result.Stderr, "")
 			playOnDatabases(t, strings.Replace(clitest.ReadFile(t, file), "database: sqlite:app.db", "ttl: 1h", 1))
 		})
 	}
@@ -52,22 +54,30 @@ func playOnDatabases(t *testing.T, text string) {
 	if testing.Short() {
 		kinds = kinds[:1]
 	}
+
 	server := redistest.Start(t)
-	storetest.ForDatabases(t, kinds, func(t *testing.T, place storetest.Database) {
+	storetest.ForDatabases(t, kinds, func(t *testing.T, database storetest.Database) {
 		server.Do(t, "FLUSHALL")
-		playComments(t, server, place, translateSQL(place, text))
+		playComments(t, server, database, translateSQL(database, text))
 	})
 }
 
-// translateSQL rewrites the little of PostgreSQL's SQL that other databases spell differently.
-func translateSQL(place storetest.Database, text string) string {
-	if place.Kind == sqlfence.Postgres {
+// translateSQL rewrites the few PostgreSQL constructs in text that other databases spell differently.
+func translateSQL(database storetest.Database, text string) string {
+	if database.Kind == sqlfence.Postgres {
 		return text
 	}
-	text = strings.NewReplacer("text[]", "text", "ARRAY(SELECT json_array_elements_text(:tags::json))", ":tags", "tags[2]", "replace(json_extract(tags, '$[1]'), '\"', '')").Replace(text)
-	exact := map[sqlfence.Dialect]string{sqlfence.SQLite: "BINARY", sqlfence.MariaDB: "utf8mb4_nopad_bin", sqlfence.MySQL: "utf8mb4_0900_bin"}
-	text = strings.ReplaceAll(text, `COLLATE "C"`, "COLLATE "+exact[place.Kind])
-	if !place.IsMySQL() {
+
+	text = strings.NewReplacer(
+		"text[]", "text",
+		"ARRAY(SELECT json_array_elements_text(:tags::json))", ":tags",
+		"tags[2]", "replace(json_extract(tags, '$[1]'), '\"', '')",
+	).Replace(text)
+	exact := map[sqlfence.Dialect]string{
+		sqlfence.SQLite: "BINARY", sqlfence.MariaDB: "utf8mb4_nopad_bin", sqlfence.MySQL: "utf8mb4_0900_bin",
+	}
+	text = strings.ReplaceAll(text, `COLLATE "C"`, "COLLATE "+exact[database.Kind])
+	if !database.IsMySQL() {
 		return strings.NewReplacer("serial PRIMARY", "integer PRIMARY", "greatest(", "max(").Replace(text)
 	}
 	return regexp.MustCompile(`ON CONFLICT \(.*?\) DO UPDATE SET`).ReplaceAllString(text, "ON DUPLICATE KEY UPDATE")
@@ -75,27 +85,33 @@ func translateSQL(place storetest.Database, text string) string {
 
 var commentStep = regexp.MustCompile(`(?m)^# +(sql|redis|flush)> (.*?)(?: => (.*))?$`)
 
-// playComments runs the commands in the comments of a file. It drains the job before a command that has a result.
-func playComments(t *testing.T, server *redistest.Server, place storetest.Database, text string) {
-	db, env := place.Open(t), []string{cli.EnvDatabase + "=" + place.URL}
+// playComments runs the steps in a config file's comments, such as "# sql> SELECT n FROM t => 3". It drains the job
+// before a step that has an expected result.
+func playComments(t *testing.T, server *redistest.Server, database storetest.Database, text string) {
+	db := database.Open(t)
+	env := []string{cli.EnvDatabase + "=" + database.URL}
 	file := clitest.WriteFile(t, "job.yaml", text)
 	args := func(command string) []string {
 		return slices.Concat([]string{"flush"}, strings.Fields(command), []string{"-f", file, "--redis", server.URL()})
 	}
+
 	var worker *clitest.Process
 	isDrained := false
 	for _, step := range commentStep.FindAllStringSubmatch(text, -1) {
-		program, command, want, got := step[1], step[2], step[3], ""
+		program, command, want := step[1], step[2], step[3]
 		if want != "" && worker == nil {
-			r := clitest.Call(t.Context(), t, env, args("migrate")...)
-			require.Equal(t, r.Code, cli.ExitOK, r.Stderr)
+			result := clitest.Call(t.Context(), t, env, args("migrate")...)
+			require.Equal(t, result.Code, cli.ExitOK, result.Stderr)
 			worker = clitest.Start(t, env, args("run")...)
 			worker.WaitForLog("term began")
 		}
 		if want != "" && !isDrained {
 			clitest.Call(t.Context(), t, env, args("drain --timeout 1m")...).Assert(t, cli.ExitOK, "is drained", "")
 		}
-		switch isDrained = want != ""; {
+
+		isDrained = want != ""
+		var got string
+		switch {
 		case program == "redis":
 			words := strings.Fields(command)
 			for i := range words {
@@ -103,8 +119,8 @@ func playComments(t *testing.T, server *redistest.Server, place storetest.Databa
 			}
 			got = fmt.Sprint(server.Do(t, words...))
 		case program == "flush":
-			r := clitest.Call(t.Context(), t, env, args(command)...)
-			if got = r.Stdout + r.Stderr; strings.Contains(got, want) {
+			result := clitest.Call(t.Context(), t, env, args(command)...)
+			if got = result.Stdout + result.Stderr; strings.Contains(got, want) {
 				continue
 			}
 		case want == "":
@@ -112,28 +128,19 @@ func playComments(t *testing.T, server *redistest.Server, place storetest.Databa
 		default:
 			got = selectRows(t, db, command)
 		}
-		if want != "" && got != want {
-			t.Fatalf("%s\ngot  %s\nwant %s\n%s", command, got, want, worker.Stderr())
+		if want != "" {
+			require.Equal(t, got, want, command, worker.Stderr())
 		}
 	}
 	worker.Stop()
 }
 
-// selectRows returns the result of a query in the same spelling for all databases.
+// selectRows returns the result of a query in the same format for all databases.
 func selectRows(t *testing.T, db *sql.DB, query string) string {
-	found, err := db.QueryContext(t.Context(), query)
-	require.NoError(t, err)
-	defer func() { _ = found.Close() }()
 	var lines []string
-	for found.Next() {
-		names, _ := found.Columns()
-		cells, words := make([]any, len(names)), make([]string, len(names))
-		for i := range cells {
-			cells[i] = new(sql.NullString)
-		}
-		require.NoError(t, found.Scan(cells...))
-		for i := range cells {
-			cell := cells[i].(*sql.NullString)
+	for _, row := range queryCells(t, db, query) {
+		words := make([]string, len(row))
+		for i, cell := range row {
 			if at, err := time.Parse(time.DateTime, cell.String); err == nil {
 				cell.String = at.Format(time.RFC3339)
 			}
@@ -143,6 +150,5 @@ func selectRows(t *testing.T, db *sql.DB, query string) string {
 		}
 		lines = append(lines, strings.Join(words, " "))
 	}
-	require.NoError(t, found.Err())
 	return strings.Join(lines, "; ")
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/cli"
 	"github.com/lockkeeper/lockkeeper/cmd/lockkeeper/internal/clitest"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
-	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
 // testBothVersionsTake alternates between two versions that consume the same keys. Each worker is killed while entries
@@ -18,10 +17,12 @@ func testBothVersionsTake(t *testing.T, first, second clitest.Version) {
 	// Only a job with a mirror mapping reports a missing checkpoint row.
 	const mirror = `  - {keys: "player:{id}", table: player, create: true, key: {id: int64}, columns: {points: int64}}`
 	env := clitest.NewFlushEnv(t, "")
-	env.File = clitest.WriteFile(t, "players.yaml", "job: players\n"+endlessTTL+"database: sqlite:"+env.Database+"\n"+clitest.TakeMappings+mirror)
+	writeConfig(env, endlessTTL+clitest.TakeMappings+mirror)
 	env.App = clitest.NewApplication(t, env.Redis, "", env.Database)
-	env.Exec("CREATE TABLE post (id integer PRIMARY KEY, views integer, likes integer); INSERT INTO post VALUES (1, 0, 0); CREATE TABLE event (n integer)")
+	env.Exec(`CREATE TABLE post (id integer PRIMARY KEY, views integer, likes integer);
+		INSERT INTO post VALUES (1, 0, 0); CREATE TABLE event (n integer)`)
 	first.Program(t, env.Args("migrate")...).Assert(t, cli.ExitOK, "is ready", "")
+
 	written := 0
 	write := func() {
 		for range 20 {
@@ -32,19 +33,25 @@ func testBothVersionsTake(t *testing.T, first, second clitest.Version) {
 			env.Server.Do(t, "RPUSH", "log", fmt.Sprintf(`{"n": %d}`, written))
 		}
 	}
-	for _, v := range []clitest.Version{first, second, first} {
+
+	for _, version := range []clitest.Version{first, second, first} {
 		write()
-		process := v.Start(t, env.Args("run")...)
-		process.WaitForLog("term began")
+		worker := version.Start(t, env.Args("run")...)
+		worker.WaitForLog("term began")
 		for _, query := range []string{
-			"SELECT points FROM player", "SELECT views FROM post", "SELECT likes FROM post", "SELECT count(*) FROM event", "SELECT count(DISTINCT n) FROM event",
+			"SELECT points FROM player",
+			"SELECT views FROM post",
+			"SELECT likes FROM post",
+			"SELECT count(*) FROM event",
+			"SELECT count(DISTINCT n) FROM event",
 		} {
-			redistest.WaitFor(t, fmt.Sprint(query, " returns ", written), func() bool { return rows(t, env.App.DB, query) == strconv.Itoa(written) })
+			awaitQuery(env, query, strconv.Itoa(written))
 		}
 		control := fmt.Sprint(env.Server.Do(t, "HGETALL", lockKey+":control"))
-		assert.NotContains(t, control, "loss:", "the job reports a loss")
+		assert.NotContains(t, control, "loss:", "the job must not report a loss")
+
 		write()
-		process.SignalAndWait(syscall.SIGKILL)
+		worker.SignalAndWait(syscall.SIGKILL)
 		expireLock(env)
 	}
 }
