@@ -7,7 +7,7 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestNilConn(t *testing.T) {
+func TestNewRejectsNilConn(t *testing.T) {
 	_, err := lockkeeper.New(nil, lockkeeper.Config{})
 	assert.ErrorIs(t, err, lockkeeper.ErrInvalid)
 }

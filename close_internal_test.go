@@ -9,12 +9,16 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// The client is closed after a call was counted and before it joins the line.
-func TestAcquireBesideClose(t *testing.T) {
+// notHurried is the argument of beginClose for a Close whose context is still live.
+const notHurried = false
+
+// The client is closed after it has registered a call, but before the call joins the wait queue.
+func TestAcquireRacingWithCloseReturnsErrClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client, err := New(new(grantingConn), Config{})
 		require.NoError(t, err)
-		client.beginClose(t.Context(), false)
+		client.beginClose(t.Context(), notHurried)
+
 		for _, mode := range []acquireMode{{until: core.Never}, {waits: true, until: core.Never}} {
 			lease, err := obtainExclusive(t.Context(), client.Mutex("orders"), mode)
 			assert.Equal(t, err, ErrClosed, mode)
@@ -25,14 +29,16 @@ func TestAcquireBesideClose(t *testing.T) {
 }
 
 // Work may check its lease after Close has begun, and before it has canceled that lease.
-func TestErrDuringCloseIsNoLoss(t *testing.T) {
+func TestLeaseErrDuringCloseIsErrClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client, err := New(new(grantingConn), Config{})
 		require.NoError(t, err)
 		defer client.tasks.Stop()
 		lease, err := client.Mutex("orders").Try(t.Context())
 		require.NoError(t, err)
-		client.beginClose(t.Context(), false)
+
+		client.beginClose(t.Context(), notHurried)
+
 		assert.Equal(t, lease.Err(), ErrClosed)
 	})
 }

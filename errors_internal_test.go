@@ -8,22 +8,22 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-// A context ends between two looks at it: its own error is still visible.
-func TestContextEndsInBetween(t *testing.T) {
+func TestContextErrorSeesCancellationBetweenChecks(t *testing.T) {
 	inner, cancel := context.WithCancelCause(t.Context())
 	cancel(errors.New("gave up"))
-	assert.ErrorIs(t, contextError(&endsLate{Context: inner}), context.Canceled)
+
+	assert.ErrorIs(t, contextError(&lateCancelContext{Context: inner}), context.Canceled)
 }
 
-// endsLate is a context that has not ended at the first look.
-type endsLate struct {
+// A lateCancelContext hides its cancellation from the first call to Err.
+type lateCancelContext struct {
 	context.Context
-	asked bool
+	checked bool
 }
 
-func (c *endsLate) Err() error {
-	if !c.asked {
-		c.asked = true
+func (c *lateCancelContext) Err() error {
+	if !c.checked {
+		c.checked = true
 		return nil
 	}
 	return c.Context.Err()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,9 +17,9 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// leastRights are the rights that a client with the default prefix needs, as listed in docs/operations/redis-acl.md. Client
-// libraries need a few more to connect, such as HELLO, CLIENT SETINFO and PING.
-var leastRights = []string{
+// minimalACL is what a client with the default prefix needs, as listed in docs/operations/redis-acl.md. Client
+// libraries need a few more commands to connect, such as HELLO, CLIENT SETINFO and PING.
+var minimalACL = []string{
 	"resetkeys", "~lockkeeper:*", "~{lockkeeper:*", // the locks, and the keys that derive from them
 	"resetchannels", "&lockkeeper:wake:*",
 	"-@all", "+eval", "+evalsha", "+time", "+get", "+set", "+del", "+exists", "+pttl", "+pexpire",
@@ -29,60 +28,77 @@ var leastRights = []string{
 	"+scan", // for List only
 }
 
-// connectRights are the further rights that redistest.Conn needs: it pings a silent subscription.
-const connectRights = "+ping"
+// allowPing is needed by redistest.Conn, which pings an idle subscription.
+const allowPing = "+ping"
 
-func TestLeastRightsAreEnough(t *testing.T) {
+// minimalACLWithout returns the rules for a test connection that lacks one permission.
+func minimalACLWithout(missing string) []string {
+	rules := append([]string{allowPing}, minimalACL...)
+	return slices.DeleteFunc(rules, func(rule string) bool { return rule == missing })
+}
+
+// requiredCommands returns the commands that minimalACL allows.
+func requiredCommands() (commands []string) {
+	for _, rule := range minimalACL {
+		if command, ok := strings.CutPrefix(rule, "+"); ok {
+			commands = append(commands, command)
+		}
+	}
+	return commands
+}
+
+func TestMinimalPermissionsAreSufficient(t *testing.T) {
 	withRedis(t, func(t *testing.T, redis *realRedis) {
-		denied, err := redis.useWith(t, append([]string{connectRights}, leastRights...))
+		denied, err := redis.useAllFeatures(t, append([]string{allowPing}, minimalACL...))
+
 		require.NoError(t, err, denied)
-		assert.LessOrEqual(t, len(denied), 0, denied)
+		assert.Len(t, denied, 0)
 	})
 }
 
-func TestEachRightIsNeeded(t *testing.T) {
+func TestEveryMinimalPermissionIsNeeded(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	for i, right := range leastRights {
-		if right[0] != '+' && right[0] != '~' && right[0] != '&' {
+	for _, rule := range minimalACL {
+		if grantsAccess := strings.ContainsAny(rule[:1], "+~&"); !grantsAccess {
 			continue
 		}
-		runOnEmptyServer(t, right, server, func(t *testing.T, redis *realRedis) {
-			rest := slices.Delete(slices.Clone(leastRights), i, i+1)
-			denied, _ := redis.useWith(t, append([]string{connectRights}, rest...))
-			if right[0] == '+' {
-				if !slices.Contains(denied, "command "+redistest.ACLName(t, right[1:])) {
-					t.Errorf("everything works without it; denied: %v", denied)
-				}
-			} else if len(denied) == 0 {
-				t.Error("everything works without it")
+		runOnEmptyServer(t, rule, server, func(t *testing.T, redis *realRedis) {
+			denied, _ := redis.useAllFeatures(t, minimalACLWithout(rule))
+
+			require.NotEqual(t, len(denied), 0, "everything works without this permission")
+			if command, ok := strings.CutPrefix(rule, "+"); ok {
+				want := "command " + redistest.ACLName(t, command)
+				assert.True(t, slices.Contains(denied, want), "the command was never denied", denied)
 			}
 		})
 	}
 }
 
-// useWith uses every feature of a client as a user with these rights. It returns the server's denials.
-func (r *realRedis) useWith(t *testing.T, rights []string) (denied []string, err error) {
+// useAllFeatures exercises every feature as a user with the given ACL rules, and returns what the server denied.
+func (r *realRedis) useAllFeatures(t *testing.T, rules []string) (denied []string, err error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	conn := r.connWithPermissions(t, rights...)
+	ctx := withTimeout(t, 10*time.Second)
+	conn := r.connWithPermissions(t, rules...)
 	r.Do(t, "ACL", "LOG", "RESET")
 	var log logBuffer
-	cfg := lockkeeper.Config{TTL: time.Minute, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+	cfg := lockkeeper.Config{TTL: time.Minute, Logger: log.logger()}
 	a, b := newClient(t, conn, cfg), newClient(t, conn, cfg)
+
 	for _, use := range []func(context.Context, *lockkeeper.Client, *lockkeeper.Client) error{
-		useLock, useLine, useTools, useAbandonedWait, r.useDeadWaiter, useSharers,
+		useLock, useWaitQueue, useAdminMethods, useAbandonedWait, r.useDeadWaiter, useSemaphore,
 	} {
 		err = errors.Join(err, use(ctx, a, b))
 	}
 	closeClient(t, a)
 	closeClient(t, b)
+
 	for line := range strings.Lines(log.String()) {
 		if !strings.Contains(line, script.NotOurs) { // the scenario breaks its own locks
 			err = errors.Join(err, errors.New(line))
 		}
 	}
+
 	for _, entry := range r.Do(t, "ACL", "LOG").([]any) {
 		fields := entry.([]any)
 		var reason, object string
@@ -108,6 +124,7 @@ func useLock(ctx context.Context, a, b *lockkeeper.Client) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = b.Mutex("orders").Try(ctx)
 	if !errors.Is(err, lockkeeper.ErrHeld) {
 		return fmt.Errorf("try of a held lock: %w", err)
@@ -115,12 +132,13 @@ func useLock(ctx context.Context, a, b *lockkeeper.Client) error {
 	return errors.Join(lease.Extend(ctx, 2*time.Minute), lease.RaiseFence(ctx, lease.Fence()), lease.Release(ctx))
 }
 
-// useLine makes b wait for a's release.
-func useLine(ctx context.Context, a, b *lockkeeper.Client) error {
+// useWaitQueue makes b wait until a releases the lock.
+func useWaitQueue(ctx context.Context, a, b *lockkeeper.Client) error {
 	lease, err := a.Mutex("{user:7}:cart").Try(ctx)
 	if err != nil {
 		return err
 	}
+
 	result := async(func() error {
 		lease, err := b.Mutex("{user:7}:cart").Acquire(ctx)
 		if err == nil {
@@ -128,15 +146,16 @@ func useLine(ctx context.Context, a, b *lockkeeper.Client) error {
 		}
 		return err
 	})
-	time.Sleep(300 * ms) // b is in the line by then
+	time.Sleep(300 * ms) // let b join the queue
 	return errors.Join(lease.Release(ctx), <-result)
 }
 
-func useTools(ctx context.Context, a, b *lockkeeper.Client) error {
+func useAdminMethods(ctx context.Context, a, b *lockkeeper.Client) error {
 	lease, err := a.Mutex("orders").Try(ctx)
 	if err != nil {
 		return err
 	}
+
 	for state, err := range b.List(ctx, "*") {
 		if err != nil || state.Name != "orders" {
 			return fmt.Errorf("list: %+v, %w", state, err)
@@ -157,6 +176,7 @@ func useAbandonedWait(ctx context.Context, a, b *lockkeeper.Client) error {
 	if err != nil {
 		return err
 	}
+
 	short, cancel := context.WithTimeout(ctx, 300*ms)
 	defer cancel()
 	if _, err := b.Mutex("cart").Acquire(short); !errors.Is(err, lockkeeper.ErrHeld) {
@@ -165,21 +185,21 @@ func useAbandonedWait(ctx context.Context, a, b *lockkeeper.Client) error {
 	return lease.Release(ctx)
 }
 
-// useDeadWaiter makes a pass over a waiter that has died.
+// useDeadWaiter makes a release skip a dead waiter.
 func (r *realRedis) useDeadWaiter(ctx context.Context, a, _ *lockkeeper.Client) error {
 	lease, err := a.Mutex("orders").Try(ctx)
 	if err != nil {
 		return err
 	}
-	args := []string{"lk1:dead.x:", "10000", "", "0", "10000:4000:0:1:lockkeeper:wake:"}
+	args := acquireScriptArgs("dead.x", subscribedEntry)
 	if _, err := evalScript(ctx, r.conn, "acquire", ordersKeys, args); err != nil {
 		return err
 	}
 	return lease.Release(ctx)
 }
 
-// useSharers needs no right that a mutex does not need.
-func useSharers(ctx context.Context, a, b *lockkeeper.Client) error {
+// useSemaphore must need no more permissions than a mutex.
+func useSemaphore(ctx context.Context, a, b *lockkeeper.Client) error {
 	lock := a.Semaphore("exports", 3)
 	return lock.Do(ctx, func(ctx context.Context, first *lockkeeper.Lease) error {
 		return lock.Do(ctx, func(ctx context.Context, second *lockkeeper.Lease) error {
@@ -195,27 +215,25 @@ func useSharers(ctx context.Context, a, b *lockkeeper.Client) error {
 				return err
 			}
 			_, err = second.Exec(ctx, "DEL", "{lockkeeper:exports}:data")
-			return errors.Join(err, first.Extend(ctx, time.Hour), second.RaiseFence(ctx, 5), a.Break(ctx, "exports", third.Fence()))
+			return errors.Join(err,
+				first.Extend(ctx, time.Hour), second.RaiseFence(ctx, 5), a.Break(ctx, "exports", third.Fence()))
 		})
 	})
 }
 
-// A denied right leads to a log line or an error, never to a wrong answer: a free lock is not called
-// held, and a held one is not called lost.
-func TestMissingRightIsNoWrongAnswer(t *testing.T) {
+// A denied command may cause a log entry or an error, but a free lock is never reported as held, nor a held one as
+// lost.
+func TestMissingPermissionNeverMisreportsLockState(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	for _, right := range leastRights {
-		if right[0] != '+' {
-			continue
-		}
-		runOnEmptyServer(t, right, server, func(t *testing.T, redis *realRedis) {
-			all := newClient(t, redis.conn, lockkeeper.Config{TTL: time.Minute})
+	for _, command := range requiredCommands() {
+		runOnEmptyServer(t, command, server, func(t *testing.T, redis *realRedis) {
+			unrestricted := newClient(t, redis.conn, lockkeeper.Config{TTL: time.Minute})
 			conn := redis.connWithPermissions(t, "+@all")
 			client := newClient(t, conn, lockkeeper.Config{TTL: time.Minute})
 			lease := mustTry(t, client.Mutex("held"))
-			mustTry(t, all.Mutex("theirs"))
-			redis.Do(t, "ACL", "SETUSER", "locks", "-"+redistest.ACLName(t, right[1:]))
+			mustTry(t, unrestricted.Mutex("theirs"))
+			redis.Do(t, "ACL", "SETUSER", "locks", "-"+redistest.ACLName(t, command))
 
 			if _, err := client.Mutex("free").Try(t.Context()); err != nil {
 				assert.ErrorIs(t, err, lockkeeper.ErrUnavailable)
@@ -230,35 +248,34 @@ func TestMissingRightIsNoWrongAnswer(t *testing.T) {
 			}
 			if state, err := client.Inspect(t.Context(), "held"); err != nil {
 				assert.ErrorIs(t, err, lockkeeper.ErrUnavailable)
-			} else if !state.Held || state.Holder.Owner != lease.Owner() {
-				t.Errorf("inspect says %+v", state)
+			} else {
+				assert.True(t, state.Held, state)
+				assert.Equal(t, state.Holder.Owner, lease.Owner())
 			}
 			if err := lease.Release(t.Context()); err != nil {
 				assert.ErrorIs(t, err, lockkeeper.ErrUnavailable)
 				assert.NotErrorIs(t, err, lockkeeper.ErrLost)
-				if !strings.Contains(err.Error(), "the ACL user lacks a permission") {
-					t.Errorf("release: %q does not say what to do", err)
-				}
+				assert.ErrorContains(t, err, "the ACL user lacks a permission")
 			}
 		})
 	}
 }
 
-// Whatever right is missing, every key that is left has a TTL.
-func TestMissingRightLeavesNoKeyForEver(t *testing.T) {
+func TestMissingPermissionLeavesNoKeyWithoutTTL(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	for _, right := range leastRights {
-		if right[0] != '+' || right == "+pexpire" { // without PEXPIRE no key can get one
+	for _, command := range requiredCommands() {
+		if command == "pexpire" { // this is what sets the TTL
 			continue
 		}
-		runOnEmptyServer(t, right, server, func(t *testing.T, redis *realRedis) {
+		runOnEmptyServer(t, command, server, func(t *testing.T, redis *realRedis) {
 			mustTry(t, newClient(t, redis.conn, lockkeeper.Config{TTL: time.Minute}).Mutex("orders"))
-			// The waiter dies: its connection sends no more requests.
-			rights := slices.DeleteFunc(slices.Clone(leastRights), func(r string) bool { return r == right })
-			conn := redis.connWithPermissions(t, append([]string{connectRights}, rights...)...)
-			args := []string{"lk1:w.1:", "10000", "", "0", "10000:4000:100:1:lockkeeper:wake:"}
+			conn := redis.connWithPermissions(t, minimalACLWithout("+"+command)...)
+
+			// Simulate a waiter that dies after its first request.
+			args := acquireScriptArgs("w.1", "10000:4000:100:1:lockkeeper:wake:")
 			_, _ = evalScript(t.Context(), conn, "acquire", ordersKeys, args)
+
 			for _, key := range redis.Do(t, "KEYS", "*").([]any) {
 				assert.GreaterOrEqual(t, redis.Do(t, "TTL", key.(string)).(int64), 0, key)
 			}
@@ -266,58 +283,58 @@ func TestMissingRightLeavesNoKeyForEver(t *testing.T) {
 	}
 }
 
-// Without the right to read the line, a release can't hand the lock on, and its error says so.
-func TestMissingRightIsSaid(t *testing.T) {
+// A release can't hand off the lock unless it may read the wait queue.
+func TestReleaseReportsMissingPermission(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	for _, right := range []string{"zrange", "hget"} {
-		runOnEmptyServer(t, right, server, func(t *testing.T, redis *realRedis) {
-			conn := redis.connWithPermissions(t, "+@all", "-"+right)
+	for _, command := range []string{"zrange", "hget"} {
+		runOnEmptyServer(t, command, server, func(t *testing.T, redis *realRedis) {
+			conn := redis.connWithPermissions(t, "+@all", "-"+command)
 			lease := mustTry(t, newClient(t, conn, lockkeeper.Config{TTL: time.Minute}).Mutex("orders"))
 			result := acquireAsync(t.Context(), newClient(t, redis.conn, lockkeeper.Config{}).Mutex("orders"))
-			redistest.WaitFor(t, "somebody waits", func() bool { return redis.exists(t, queueKey) })
+			redistest.WaitFor(t, "the waiter is queued", func() bool { return redis.exists(t, queueKey) })
+
 			err := lease.Release(t.Context())
+
 			assert.ErrorIs(t, err, lockkeeper.ErrUnavailable)
-			assert.ErrorContains(t, err, "lacks a permission", right)
+			assert.ErrorContains(t, err, "lacks a permission")
+
 			redis.Do(t, "DEL", ordersKey)
 			mustRelease(t, receiveOrFail(t, "the waiter", result).lease)
 		})
 	}
 }
 
-// Whatever right is missing for a while, a lock that is free beside a line never gets an old fence, and
-// the counter does not go back.
-func TestMissingRightTakesNoFenceBack(t *testing.T) {
+// A script is denied a command while it acquires a free lock that has waiters. Whatever the client sends next, the
+// counter must not decrease.
+func TestMissingPermissionNeverLowersFence(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	const place = "100:4000:0:0:"
-	acquire := []string{"lk1:w.1:", "10000", "", "0", place}
-	for _, right := range leastRights {
-		if right[0] != '+' {
-			continue
-		}
-		runOnEmptyServer(t, right, server, func(t *testing.T, redis *realRedis) {
+	const entry = "100:4000:0:0:"
+	argsFor := map[string][]string{"acquire": acquireScriptArgs("w.1", entry), "release": {"lk1:w.1:", ""}}
+	for _, command := range requiredCommands() {
+		runOnEmptyServer(t, command, server, func(t *testing.T, redis *realRedis) {
 			conn := redis.connWithPermissions(t, "+@all")
-			eval := func(script string, args []string) {
-				_, _ = evalScript(t.Context(), conn, script, ordersKeys, args) // refused or not
+			eval := func(name string, args []string) {
+				_, _ = evalScript(t.Context(), conn, name, ordersKeys, args) // may be denied
 			}
-			for _, then := range [][]string{{"acquire"}, {"release"}, {"acquire", "release"}} {
-				ahead := time.Now().Add(time.Hour).UnixMicro()
-				redis.Do(t, "SET", ordersKeys[1], strconv.FormatInt(ahead, 10), "PX", "600000")
+			for _, nextScripts := range [][]string{{"acquire"}, {"release"}, {"acquire", "release"}} {
+				lastFence := time.Now().Add(time.Hour).UnixMicro()
+				redis.Do(t, "SET", fenceKey, strconv.FormatInt(lastFence, 10), "PX", "600000")
 				redis.Do(t, "SET", ordersKey, "somebody", "PX", "10000")
-				eval("acquire", []string{"lk1:dead.x:", "10000", "", "0", place})
+				eval("acquire", acquireScriptArgs("dead.x", entry))
 				redis.Do(t, "DEL", ordersKey)
-				redis.Do(t, "ACL", "SETUSER", "locks", "-"+redistest.ACLName(t, right[1:]))
-				eval("acquire", acquire)
+
+				redis.Do(t, "ACL", "SETUSER", "locks", "-"+redistest.ACLName(t, command))
+				eval("acquire", argsFor["acquire"])
 				redis.Do(t, "ACL", "SETUSER", "locks", "+@all")
-				for _, script := range then {
-					eval(script, map[string][]string{"acquire": acquire, "release": {"lk1:w.1:", ""}}[script])
+				for _, name := range nextScripts {
+					eval(name, argsFor[name])
 				}
+
 				redis.Do(t, "DEL", ordersKey, queueKey)
 				lease := mustTry(t, newClient(t, redis.conn, lockkeeper.Config{}).Mutex("orders"))
-				if int64(lease.Fence()) <= ahead {
-					t.Errorf("%s after it: fence %s, and %d was given before", then, lease.Fence(), ahead)
-				}
+				assert.Greater(t, int64(lease.Fence()), lastFence, nextScripts)
 				mustRelease(t, lease)
 			}
 		})
