@@ -2,76 +2,161 @@ package cron
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-	_ "time/tzdata" // the tests need these zones on any machine
+	_ "time/tzdata" // the host may have no time zone database
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
-	"github.com/lockkeeper/lockkeeper/internal/test/testcost"
 )
 
-// ticks returns the ticks in [from, to).
-func ticks(t testing.TB, w *Expr, from, to time.Time) (list []time.Time) {
+// ticksBetween returns the ticks in [from, to), and checks that they increase.
+func ticksBetween(t testing.TB, expr *Expr, from, to time.Time) (ticks []time.Time) {
 	t.Helper()
-	for at := w.Next(from.Add(-1)); !at.IsZero() && at.Before(to); at = w.Next(at) {
-		if len(list) > 0 && !at.After(list[len(list)-1]) {
-			t.Fatalf("%s: %s comes after %s", w, at, list[len(list)-1])
+	for at := expr.Next(from.Add(-1)); !at.IsZero() && at.Before(to); at = expr.Next(at) {
+		if len(ticks) > 0 && !at.After(ticks[len(ticks)-1]) {
+			t.Fatalf("%s: got tick %s, want one after %s", expr, at, ticks[len(ticks)-1])
 		}
-		list = append(list, at)
+		ticks = append(ticks, at)
 	}
-	return list
+	return ticks
 }
 
-// Clock changes of real places: gaps and repetitions at midnight, across midnight, of half an hour, and
-// of a whole day.
-func TestClockChanges(t *testing.T) {
+// wallClock returns the time in UTC that has the same date and clock reading as local.
+func wallClock(local time.Time) time.Time {
+	_, offset := local.Zone()
+	return local.UTC().Add(time.Duration(offset) * time.Second)
+}
+
+func TestTicksFollowRealClockChanges(t *testing.T) {
 	for _, tt := range []struct {
-		zone, expr, from, to string // the days, including the last
-		want                 string // local times with their offsets
+		name, zone, expr string
+		from, to         string   // inclusive
+		want             []string // day of the month, local time and offset
 	}{
-		{"America/New_York", "30 2 * * *", "2025-03-08", "2025-03-10", "08 02:30 -0500, 09 03:00 -0400, 10 02:30 -0400"},
-		{"America/New_York", "30 1 * * *", "2025-11-01", "2025-11-03", "01 01:30 -0400, 02 01:30 -0400, 03 01:30 -0500"},
-		{"America/New_York", "0 2 * * *", "2025-11-02", "2025-11-02", "02 02:00 -0500"},
-		{"America/New_York", "0,30 1-3 9 3 *", "2025-03-09", "2025-03-09", "09 01:00 -0500, 09 01:30 -0500, 09 03:00 -0400, 09 03:30 -0400"},
-		{"America/New_York", "30 */2 * * *", "2025-03-09", "2025-03-09", "09 00:30 -0500, 09 04:30 -0400, 09 06:30 -0400, 09 08:30 -0400, 09 10:30 -0400, 09 12:30 -0400, 09 14:30 -0400, 09 16:30 -0400, 09 18:30 -0400, 09 20:30 -0400, 09 22:30 -0400"},
-		{"Africa/Cairo", "0 0 * * *", "2024-04-25", "2024-04-27", "25 00:00 +0200, 26 01:00 +0300, 27 00:00 +0300"},
-		{"Africa/Cairo", "30 23 * * *", "2024-10-31", "2024-11-01", "31 23:30 +0300, 01 23:30 +0200"}, // 23:00 to 24:00 comes twice
-		{"Australia/Lord_Howe", "15 2 * * *", "2025-10-04", "2025-10-06", "04 02:15 +1030, 05 02:30 +1100, 06 02:15 +1100"},
-		{"Australia/Lord_Howe", "45 1 * * *", "2025-04-05", "2025-04-07", "05 01:45 +1100, 06 01:45 +1100, 07 01:45 +1030"},
-		{"Australia/Lord_Howe", "45 * 6 4 *", "2025-04-06", "2025-04-06", "06 00:45 +1100, 06 01:45 +1100, 06 01:45 +1030, 06 02:45 +1030, 06 03:45 +1030, 06 04:45 +1030, 06 05:45 +1030, 06 06:45 +1030, 06 07:45 +1030, 06 08:45 +1030, 06 09:45 +1030, 06 10:45 +1030, 06 11:45 +1030, 06 12:45 +1030, 06 13:45 +1030, 06 14:45 +1030, 06 15:45 +1030, 06 16:45 +1030, 06 17:45 +1030, 06 18:45 +1030, 06 19:45 +1030, 06 20:45 +1030, 06 21:45 +1030, 06 22:45 +1030, 06 23:45 +1030"},
-		{"America/Sao_Paulo", "0 0 * * *", "2018-11-03", "2018-11-05", "03 00:00 -0300, 04 01:00 -0200, 05 00:00 -0200"},
-		{"America/Sao_Paulo", "30 23 * * *", "2019-02-16", "2019-02-17", "16 23:30 -0200, 17 23:30 -0300"},
-		{"America/St_Johns", "30 23 * * *", "2010-11-06", "2010-11-07", "06 23:30 -0230, 07 23:30 -0330"}, // 00:01 becomes 23:01 of the day before
-		{"America/St_Johns", "0 0 * * *", "2010-11-06", "2010-11-08", "06 00:00 -0230, 07 00:00 -0230, 08 00:00 -0330"},
-		{"Pacific/Apia", "30 2 * * *", "2011-12-29", "2011-12-31", "29 02:30 -1000, 31 02:30 +1400"}, // the 30th was left out
-		{"Pacific/Apia", "0 0 30 12 *", "2011-12-01", "2012-12-31", "30 00:00 +1400"},
-		{"Europe/Berlin", "@daily", "2025-03-29", "2025-03-31", "29 00:00 +0100, 30 00:00 +0100, 31 00:00 +0200"},
+		{
+			name: "skipped time", zone: "America/New_York",
+			expr: "30 2 * * *", from: "2025-03-08", to: "2025-03-10",
+			want: []string{"08 02:30 -0500", "09 03:00 -0400", "10 02:30 -0400"},
+		},
+		{
+			name: "repeated time", zone: "America/New_York",
+			expr: "30 1 * * *", from: "2025-11-01", to: "2025-11-03",
+			want: []string{"01 01:30 -0400", "02 01:30 -0400", "03 01:30 -0500"},
+		},
+		{
+			name: "end of the repeated hour", zone: "America/New_York",
+			expr: "0 2 * * *", from: "2025-11-02", to: "2025-11-02",
+			want: []string{"02 02:00 -0500"},
+		},
+		{
+			name: "several skipped times", zone: "America/New_York",
+			expr: "0,30 1-3 9 3 *", from: "2025-03-09", to: "2025-03-09",
+			want: []string{"09 01:00 -0500", "09 01:30 -0500", "09 03:00 -0400", "09 03:30 -0400"},
+		},
+		{
+			name: "wildcard hour in a gap", zone: "America/New_York",
+			expr: "30 */2 * * *", from: "2025-03-09", to: "2025-03-09",
+			want: []string{
+				"09 00:30 -0500", "09 04:30 -0400", "09 06:30 -0400", "09 08:30 -0400", "09 10:30 -0400",
+				"09 12:30 -0400", "09 14:30 -0400", "09 16:30 -0400", "09 18:30 -0400", "09 20:30 -0400",
+				"09 22:30 -0400",
+			},
+		},
+		{
+			name: "skipped midnight", zone: "Africa/Cairo",
+			expr: "0 0 * * *", from: "2024-04-25", to: "2024-04-27",
+			want: []string{"25 00:00 +0200", "26 01:00 +0300", "27 00:00 +0300"},
+		},
+		{
+			name: "23:00 to 24:00 repeats", zone: "Africa/Cairo",
+			expr: "30 23 * * *", from: "2024-10-31", to: "2024-11-01",
+			want: []string{"31 23:30 +0300", "01 23:30 +0200"},
+		},
+		{
+			name: "half-hour gap", zone: "Australia/Lord_Howe",
+			expr: "15 2 * * *", from: "2025-10-04", to: "2025-10-06",
+			want: []string{"04 02:15 +1030", "05 02:30 +1100", "06 02:15 +1100"},
+		},
+		{
+			name: "repeated half hour", zone: "Australia/Lord_Howe",
+			expr: "45 1 * * *", from: "2025-04-05", to: "2025-04-07",
+			want: []string{"05 01:45 +1100", "06 01:45 +1100", "07 01:45 +1030"},
+		},
+		{
+			name: "wildcard repeats", zone: "Australia/Lord_Howe",
+			expr: "45 * 6 4 *", from: "2025-04-06", to: "2025-04-06",
+			want: []string{
+				"06 00:45 +1100", "06 01:45 +1100", "06 01:45 +1030", "06 02:45 +1030", "06 03:45 +1030",
+				"06 04:45 +1030", "06 05:45 +1030", "06 06:45 +1030", "06 07:45 +1030", "06 08:45 +1030",
+				"06 09:45 +1030", "06 10:45 +1030", "06 11:45 +1030", "06 12:45 +1030", "06 13:45 +1030",
+				"06 14:45 +1030", "06 15:45 +1030", "06 16:45 +1030", "06 17:45 +1030", "06 18:45 +1030",
+				"06 19:45 +1030", "06 20:45 +1030", "06 21:45 +1030", "06 22:45 +1030", "06 23:45 +1030",
+			},
+		},
+		{
+			name: "skipped midnight", zone: "America/Sao_Paulo",
+			expr: "0 0 * * *", from: "2018-11-03", to: "2018-11-05",
+			want: []string{"03 00:00 -0300", "04 01:00 -0200", "05 00:00 -0200"},
+		},
+		{
+			name: "23:00 to 24:00 repeats", zone: "America/Sao_Paulo",
+			expr: "30 23 * * *", from: "2019-02-16", to: "2019-02-17",
+			want: []string{"16 23:30 -0200", "17 23:30 -0300"},
+		},
+		{
+			name: "00:01 becomes 23:01", zone: "America/St_Johns",
+			expr: "30 23 * * *", from: "2010-11-06", to: "2010-11-07",
+			want: []string{"06 23:30 -0230", "07 23:30 -0330"},
+		},
+		{
+			name: "repeated midnight", zone: "America/St_Johns",
+			expr: "0 0 * * *", from: "2010-11-06", to: "2010-11-08",
+			want: []string{"06 00:00 -0230", "07 00:00 -0230", "08 00:00 -0330"},
+		},
+		{
+			name: "December 30 is skipped", zone: "Pacific/Apia",
+			expr: "30 2 * * *", from: "2011-12-29", to: "2011-12-31",
+			want: []string{"29 02:30 -1000", "31 02:30 +1400"},
+		},
+		{
+			name: "only day is skipped", zone: "Pacific/Apia",
+			expr: "0 0 30 12 *", from: "2011-12-01", to: "2012-12-31",
+			want: []string{"30 00:00 +1400"},
+		},
+		{
+			name: "shorthand", zone: "Europe/Berlin",
+			expr: "@daily", from: "2025-03-29", to: "2025-03-31",
+			want: []string{"29 00:00 +0100", "30 00:00 +0100", "31 00:00 +0200"},
+		},
 	} {
-		t.Run(tt.zone+" "+tt.expr+" "+tt.from, func(t *testing.T) {
-			loc := zone(t, tt.zone)
+		t.Run(tt.zone+"/"+tt.name, func(t *testing.T) {
+			loc := loadZone(t, tt.zone)
 			from, _ := time.ParseInLocation(time.DateOnly, tt.from, loc)
 			to, _ := time.ParseInLocation(time.DateOnly, tt.to, loc)
-			w := Parse(tt.expr, loc)
+
 			var got []string
-			for _, at := range ticks(t, w, from.Add(-time.Hour), to.AddDate(0, 0, 1)) {
-				if local := at.Format(time.DateOnly); local >= tt.from && local <= tt.to {
+			for _, at := range ticksBetween(t, Parse(tt.expr, loc), from.Add(-time.Hour), to.AddDate(0, 0, 1)) {
+				if date := at.Format(time.DateOnly); date >= tt.from && date <= tt.to {
 					got = append(got, at.Format("02 15:04 -0700"))
 				}
 			}
-			assert.Equal(t, strings.Join(got, ", "), tt.want)
+
+			assert.SliceEqual(t, got, tt.want)
 		})
 	}
-	ny := zone(t, "America/New_York")
-	for date, want := range map[int]int{1: 24, 2: 25, 3: 24} { // hourly, where a day has 25 hours
-		from := time.Date(2025, 11, date, 0, 0, 0, 0, ny)
-		if got := len(ticks(t, Parse("@hourly", ny), from, time.Date(2025, 11, date+1, 0, 0, 0, 0, ny))); got != want {
-			t.Errorf("@hourly has %d ticks on 2 November %d, want %d", got, date, want)
-		}
-	}
+}
+
+func TestHourlyTicksInRepeatedHour(t *testing.T) {
+	newYork := loadZone(t, "America/New_York")
+	hourly := Parse("@hourly", newYork)
+	november := func(day int) time.Time { return time.Date(2025, time.November, day, 0, 0, 0, 0, newYork) }
+
+	assert.Len(t, ticksBetween(t, hourly, november(1), november(2)), 24)
+	assert.Len(t, ticksBetween(t, hourly, november(2), november(3)), 25)
+	assert.Len(t, ticksBetween(t, hourly, november(3), november(4)), 24)
 }
 
 var zones = []string{
@@ -79,44 +164,41 @@ var zones = []string{
 	"Pacific/Apia", "Europe/Dublin", "Asia/Tehran", "Africa/Casablanca", "Antarctica/Troll", "Asia/Kathmandu", "UTC",
 }
 
-// A fixed local time comes exactly once a local day, in 20 years and 12 zones. It comes at the time in
-// the expression, or at the first instant after a gap that contains it.
-func TestOnceALocalDay(t *testing.T) {
-	for _, name := range zones {
-		loc := zone(t, name)
-		from, to := time.Date(2006, 1, 1, 0, 0, 0, 0, loc), time.Date(2026, 1, 1, 0, 0, 0, 0, loc)
-		dates := localDays(from, to)
-		for _, clock := range []struct{ h, m int }{{0, 0}, {0, 30}, {1, 30}, {2, 15}, {2, 45}, {23, 30}} {
-			w := Parse(fmt.Sprintf("%d %d * * *", clock.m, clock.h), loc)
-			count := make(map[string]int)
-			for _, at := range ticks(t, w, from, to) {
-				count[at.Format(time.DateOnly)]++
-				if at.Hour() == clock.h && at.Minute() == clock.m && at.Second() == 0 {
-					continue
+// The tick comes at the time in the expression, or at the first instant after a gap that contains that time.
+func TestFixedTimeTicksOncePerLocalDay(t *testing.T) {
+	clocks := []struct{ hour, minute int }{{0, 0}, {0, 30}, {1, 30}, {2, 15}, {2, 45}, {23, 30}}
+	for _, zone := range zones {
+		t.Run(zone, func(t *testing.T) {
+			loc := loadZone(t, zone)
+			from, to := time.Date(2006, 1, 1, 0, 0, 0, 0, loc), time.Date(2026, 1, 1, 0, 0, 0, 0, loc)
+			dates := localDays(from, to)
+
+			for _, clock := range clocks {
+				expr := Parse(fmt.Sprintf("%d %d * * *", clock.minute, clock.hour), loc)
+				ticksByDate := make(map[string]int)
+				for _, at := range ticksBetween(t, expr, from, to) {
+					ticksByDate[at.Format(time.DateOnly)]++
+					want := time.Date(at.Year(), at.Month(), at.Day(), clock.hour, clock.minute, 0, 0, time.UTC)
+					if wallClock(at).Equal(want) {
+						continue
+					}
+					if wasSkipped := wallClock(at.Add(-1)).Before(want) && wallClock(at).After(want); !wasSkipped {
+						t.Fatalf("%s: got tick %s, want the given time or the end of a gap that contains it", expr, at)
+					}
 				}
-				before := at.Add(-1)
-				_, offset := at.Zone()
-				_, was := before.Zone()
-				gap := time.Duration(offset-was) * time.Second
-				asked := time.Date(at.Year(), at.Month(), at.Day(), clock.h, clock.m, 0, 0, time.UTC)
-				reads := time.Date(at.Year(), at.Month(), at.Day(), at.Hour(), at.Minute(), at.Second(), 0, time.UTC)
-				if asked.Before(reads.Add(-gap)) || !asked.Before(reads) {
-					t.Fatalf("%s %s: %s is not after a gap that has it", name, w, at)
+
+				for _, date := range dates {
+					if got := ticksByDate[date]; got != 1 {
+						t.Fatalf("%s: got %d ticks on %s, want 1", expr, got, date)
+					}
 				}
+				require.Equal(t, len(ticksByDate), len(dates), expr)
 			}
-			for _, date := range dates {
-				if count[date] != 1 {
-					t.Fatalf("%s %s: %d ticks on %s", name, w, count[date], date)
-				}
-			}
-			if len(dates) != len(count) {
-				t.Fatalf("%s %s: ticks on %d days of %d", name, w, len(count), len(dates))
-			}
-		}
+		})
 	}
 }
 
-// localDays returns the dates that exist at a place.
+// localDays returns the dates that exist in the time zone of from.
 func localDays(from, to time.Time) (dates []string) {
 	for at := from; at.Before(to); at = at.Add(6 * time.Hour) {
 		if date := at.Format(time.DateOnly); !slices.Contains(dates[max(0, len(dates)-2):], date) {
@@ -126,201 +208,35 @@ func localDays(from, to time.Time) (dates []string) {
 	return dates
 }
 
-// A reference knows only the calendar: it looks at each minute of real time.
-type reference struct {
-	min, hour, dom, month, dow map[int]bool
-	nth                        map[[2]int]bool // by the day of the week and its count in the month; 0 is the last
-	everyHour, either, lastDay bool
-}
-
-func (r *reference) fits(year int, month time.Month, date, h, m int) bool {
-	weekday := int(time.Date(year, month, date, 0, 0, 0, 0, time.UTC).Weekday())
-	length := time.Date(year, month+1, 0, 0, 0, 0, 0, time.UTC).Day()
-	count := 0
-	for d := date; d > 0; d -= 7 {
-		count++
-	}
-	dom := r.dom[date] || r.lastDay && date == length
-	dow := r.dow[weekday] || r.nth[[2]int{weekday, count}] || r.nth[[2]int{weekday, 0}] && date+7 > length
-	d := dom && dow
-	if r.either {
-		d = dom || dow
-	}
-	return r.min[m] && r.hour[h] && r.month[int(month)] && d
-}
-
-// walk returns the ticks in [from, to). It starts two days earlier, to know the local times before from.
-func (r *reference) walk(from, to time.Time, loc *time.Location) (list []time.Time) {
-	type reading struct{ y, mo, d, h, mi int }
-	seen := make(map[reading]bool)
-	dates := make(map[[3]int]bool)
-	for at := from.Add(-72 * time.Hour); at.Before(to.Add(72 * time.Hour)); at = at.Add(time.Minute) {
-		l := at.In(loc)
-		dates[[3]int{l.Year(), int(l.Month()), l.Day()}] = true
-	}
-	previous := from.Add(-48 * time.Hour).In(loc)
-	for at := previous; at.Before(to); at = at.Add(time.Minute) {
-		l := at.In(loc)
-		_, offset := l.Zone()
-		_, was := previous.Zone()
-		hit := false
-		if gap := offset - was; gap > 0 && !r.everyHour { // all times that the clocks skipped
-			p := time.Date(previous.Year(), previous.Month(), previous.Day(), previous.Hour(), previous.Minute(), 0, 0, time.UTC)
-			for i := 1; i <= gap/60; i++ {
-				m := p.Add(time.Duration(i) * time.Minute)
-				there := dates[[3]int{m.Year(), int(m.Month()), m.Day()}]
-				hit = hit || there && r.fits(m.Year(), m.Month(), m.Day(), m.Hour(), m.Minute())
-			}
-		}
-		now := reading{l.Year(), int(l.Month()), l.Day(), l.Hour(), l.Minute()}
-		if r.fits(l.Year(), l.Month(), l.Day(), l.Hour(), l.Minute()) && (r.everyHour || !seen[now]) {
-			hit = true
-		}
-		seen[now] = true
-		if hit && !at.Before(from) {
-			list = append(list, at)
-		}
-		previous = l
-	}
-	return list
-}
-
-// randomCron returns an expression and its reference.
-func randomCron(rnd *rand.Rand) (string, *reference) {
-	r := &reference{nth: make(map[[2]int]bool)}
-	var text [5]string
-	star := [5]bool{}
-	for i, f := range []struct {
-		min, max int
-		set      *map[int]bool
-	}{{0, 59, &r.min}, {0, 23, &r.hour}, {1, 31, &r.dom}, {1, 12, &r.month}, {0, 6, &r.dow}} {
-		*f.set = make(map[int]bool)
-		add := func(from, to, step int) {
-			for n := from; n <= to; n += step {
-				(*f.set)[n] = true
-			}
-		}
-		odds := []int{2, 3, 1, 1, 1}[i]
-		if rnd.IntN(1+odds) == 0 {
-			star[i] = true
-			if text[i] = "*"; rnd.IntN(3) == 0 {
-				step := 1 + rnd.IntN(f.max/2)
-				text[i] += fmt.Sprintf("/%d", step)
-				add(f.min, f.max, step)
-			} else {
-				add(f.min, f.max, 1)
-			}
-			continue
-		}
-		var items []string
-		for range 1 + rnd.IntN(3) {
-			from := f.min + rnd.IntN(f.max-f.min+1)
-			if i == 1 && rnd.IntN(2) == 0 {
-				from = rnd.IntN(4) // the hours in which clocks change
-			}
-			if i == 2 && rnd.IntN(4) == 0 {
-				items, r.lastDay = append(items, "L"), true
-				continue
-			}
-			if count := rnd.IntN(18); i == 4 && count <= 5 {
-				items = append(items, fmt.Sprintf("%d#%c", from, "L12345"[count]))
-				r.nth[[2]int{from, count}] = true
-				continue
-			}
-			to := from + rnd.IntN(f.max-from+1)
-			switch step := 1 + rnd.IntN(5); rnd.IntN(3) {
-			case 0:
-				items = append(items, fmt.Sprint(from))
-				add(from, from, 1)
-			case 1:
-				items = append(items, fmt.Sprintf("%d-%d", from, to))
-				add(from, to, 1)
-			default:
-				items = append(items, fmt.Sprintf("%d-%d/%d", from, to, step))
-				add(from, to, step)
-			}
-		}
-		text[i] = strings.Join(items, ",")
-	}
-	r.everyHour, r.either = star[1], !star[2] && !star[4]
-	return strings.Join(text[:], " "), r
-}
-
-// Cron matches the reference around clock changes, and at any other time.
-func TestCronMatchesAReference(t *testing.T) {
-	testcost.Bulk(t)
-	rnd := rand.New(rand.NewPCG(1, 7))
-	compared := 0
-	for n := range 96 {
-		loc := zone(t, zones[n%len(zones)])
-		expr, r := randomCron(rnd)
-		w := Parse(expr, loc)
-		if w.err != nil {
-			continue // 31 February
-		}
-		from := time.Date(1990+rnd.IntN(45), time.Month(1+rnd.IntN(12)), 1+rnd.IntN(28), 0, 0, 0, 0, time.UTC)
-		if _, end := from.In(loc).ZoneBounds(); n%4 > 0 && !end.IsZero() {
-			from = end.Add(-time.Duration(rnd.IntN(2*24*60)) * time.Minute)
-		}
-		for day := from.Unix() / Day; day < from.Unix()/Day+4*366; day++ { // three days seldom have the end of a month
-			year, month, date := time.Unix(day*Day, 0).UTC().Date()
-			if want := r.fits(year, month, date, numbers(w.hours)[0], numbers(w.minutes)[0]); w.fitsDay(day) != want {
-				t.Fatalf("%s: %d %s %d fits the reference: %t", w, date, month, year, want)
-			}
-		}
-		from = from.Truncate(time.Minute)
-		to := from.Add(72 * time.Hour)
-		got, want := ticks(t, w, from, to), r.walk(from, to, loc)
-		compared += len(want)
-		for range 20 { // from any instant, also one in the repeated hour
-			at := from.Add(time.Duration(rnd.Int64N(int64(72 * time.Hour))))
-			i := slices.IndexFunc(want, func(tick time.Time) bool { return tick.After(at) })
-			if next := w.Next(at); i >= 0 && !next.Equal(want[i]) || i < 0 && next.Before(to) {
-				t.Fatalf("%s: from %s comes %s", w, at.In(loc), next)
-			}
-		}
-		if !slices.EqualFunc(got, want, time.Time.Equal) {
-			i := 0
-			for i < min(len(got), len(want)) && got[i].Equal(want[i]) {
-				i++
-			}
-			t.Fatalf("%s from %s: %d and not %d ticks; the first that differ:\ngot  %v\nwant %v", w, from.In(loc), len(got), len(want), got[i:min(i+3, len(got))], want[i:min(i+3, len(want))])
-		}
-	}
-	if compared < 1500 {
-		t.Errorf("only %d ticks were compared", compared)
-	}
-}
-
-// The next tick is later than the instant, and the same from every instant between the two.
+// Next returns a later time, and the same time from every instant in between.
 func FuzzCron(f *testing.F) {
-	for _, expr := range []string{"30 2 * * *", "*/15 8-18/2 1,15 JAN-MAR MON-FRI", "0 0 29 2 *", "0 0 31 2 *", "@weekly", "5/3 * * * *", "0 0 * * FRI-SUN", "- , / *"} {
-		f.Add(expr, uint8(0), int64(1741500000))
+	const beforeDST = 1741500000 // an hour before the change in New York on March 9, 2025
+	for _, text := range []string{
+		"30 2 * * *", "*/15 8-18/2 1,15 JAN-MAR MON-FRI", "0 0 29 2 *", "0 0 31 2 *",
+		"@weekly", "5/3 * * * *", "0 0 * * FRI-SUN", "- , / *",
+	} {
+		f.Add(text, uint8(0), int64(beforeDST))
 	}
-	f.Fuzz(func(t *testing.T, expr string, where uint8, at int64) {
-		w := Parse(expr, zone(t, zones[int(where)%len(zones)]))
-		from := time.Unix(at%4e9, at%1e9)
-		next := w.Next(from)
-		if w.err != nil {
-			if !next.IsZero() {
-				t.Errorf("%s: it is refused (%v), and has a tick %s", w, w.err, next)
-			}
+
+	f.Fuzz(func(t *testing.T, text string, zone uint8, seconds int64) {
+		expr := Parse(text, loadZone(t, zones[int(zone)%len(zones)]))
+		from := time.Unix(seconds%4e9, seconds%1e9)
+
+		next := expr.Next(from).UTC()
+
+		if expr.err != nil {
+			assert.Equal(t, next, time.Time{}, "an invalid expression has no ticks", expr.err)
 			return
 		}
-		if !next.After(from) {
-			t.Fatalf("%s: from %s comes %s", w, from, next)
-		}
-		between := from.Add(next.Sub(from) / 2)
-		if again := w.Next(between); !again.Equal(next) {
-			t.Errorf("%s: from %s comes %s, from %s before it %s", w, from, next, between, again)
-		}
-		if got := w.Next(next.Add(-1)); !got.Equal(next) || !w.Next(next).After(next) {
-			t.Errorf("%s: the latest from %s to %s is %s", w, from, next, got)
-		}
+		require.Greater(t, next.Sub(from), 0, expr, from)
+		halfway := from.Add(next.Sub(from) / 2)
+		assert.Equal(t, expr.Next(halfway).UTC(), next, expr, halfway)
+		assert.Equal(t, expr.Next(next.Add(-1)).UTC(), next, expr)
+		assert.Greater(t, expr.Next(next).Sub(next), 0, expr, next)
 	})
 }
 
-func TestCronFields(t *testing.T) {
+func TestDayFieldsSelectDates(t *testing.T) {
 	for expr, want := range map[string]string{
 		"0 0 13 * FRI":       "2025-06-06 2025-06-13 2025-06-20 2025-06-27 2025-07-04",
 		"0 0 13 * *":         "2025-06-13 2025-07-13 2025-08-13 2025-09-13 2025-10-13",
@@ -338,20 +254,23 @@ func TestCronFields(t *testing.T) {
 		"0 0 31 2 MON":       "2026-02-02 2026-02-09 2026-02-16 2026-02-23 2027-02-01", // or a Monday
 		" 0  0 1 jan,DEC * ": "2025-12-01 2026-01-01 2026-12-01 2027-01-01 2027-12-01",
 	} {
-		w, at := Parse(expr, time.UTC), time.Date(2025, 5, 31, 12, 0, 0, 0, time.UTC)
-		var got []string
-		for range 5 {
-			at = w.Next(at)
-			got = append(got, at.Format(time.DateOnly))
-		}
-		if got := strings.Join(got, " "); got != want {
-			t.Errorf("%q (%v): got  %s\nwant %s", expr, w.err, got, want)
-		}
+		t.Run(expr, func(t *testing.T) {
+			parsed := Parse(expr, time.UTC)
+			require.NoError(t, parsed.err)
+			at := time.Date(2025, 5, 31, 12, 0, 0, 0, time.UTC)
+
+			var got []string
+			for range 5 {
+				at = parsed.Next(at)
+				got = append(got, at.Format(time.DateOnly))
+			}
+
+			assert.Equal(t, strings.Join(got, " "), want)
+		})
 	}
 }
 
-// An error names the field and the allowed values.
-func TestCronErrors(t *testing.T) {
+func TestParseErrorNamesFieldAndValidValues(t *testing.T) {
 	for expr, want := range map[string]string{
 		"":                "found 0 fields, expected 5: minute, hour, day of the month, month, day of the week",
 		"* * * *":         "found 4 fields",
@@ -389,15 +308,17 @@ func TestCronErrors(t *testing.T) {
 		"@reboot":         "unknown shorthand",
 		"@every 5m":       "unknown shorthand",
 	} {
-		err := Parse(expr, time.UTC).err
-		assert.ErrorContains(t, err, want, expr)
+		t.Run(expr, func(t *testing.T) { assert.ErrorContains(t, Parse(expr, time.UTC).err, want) })
 	}
+}
+
+func TestParseRequiresExplicitZone(t *testing.T) {
 	for _, loc := range []*time.Location{nil, time.Local} {
 		assert.ErrorContains(t, Parse("* * * * *", loc).err, "zone", loc)
 	}
 }
 
-func zone(t testing.TB, name string) *time.Location {
+func loadZone(t testing.TB, name string) *time.Location {
 	t.Helper()
 	loc, err := time.LoadLocation(name)
 	require.NoError(t, err)

@@ -7,7 +7,8 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
-func TestInWords(t *testing.T) {
+func TestWordsDescribesExpression(t *testing.T) {
+	const oddDays = "1, 3, 5, 7, 9, 11, 13, 15, 17, 19, 21, 23, 25, 27, 29 and 31"
 	for expr, want := range map[string]string{
 		"30 2 * * MON-FRI":      "at 02:30 on Monday to Friday",
 		"0 4 * * 0":             "at 04:00 on Sunday",
@@ -27,8 +28,8 @@ func TestInWords(t *testing.T) {
 		"0 6 1 * *":             "at 06:00 on day 1 of the month",
 		"0 6 1-7 */6 *":         "at 06:00 on day 1 to 7 of the month in January and July",
 		"0 6 13 * FRI":          "at 06:00 on day 13 of the month and on Friday",
-		"0 6 */2 * FRI":         "at 06:00 on day 1, 3, 5, 7, 9, 11, 13, 15, 17, 19, 21, 23, 25, 27, 29 and 31 of the month if it is Friday",
+		"0 6 */2 * FRI":         "at 06:00 on day " + oddDays + " of the month if it is Friday",
 	} {
-		assert.Equal(t, Parse(expr, time.UTC).Words(), want, expr)
+		t.Run(expr, func(t *testing.T) { assert.Equal(t, Parse(expr, time.UTC).Words(), want) })
 	}
 }

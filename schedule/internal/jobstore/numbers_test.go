@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 )
 
@@ -13,34 +14,50 @@ func TestScriptsCompareNumbersByValue(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	for _, tt := range []struct {
-		script, what, before string
+		script, name, before string
 		args                 argv
 		want                 string // one field of the state afterwards
 	}{
-		{"claim", "a later tick", "last=9", argv{4: "10"}, "last=10"},
-		{"claim", "an earlier tick", "last=10", argv{4: "9"}, "last=10"},
-		{"claim", "fewer lost runs than the limit", "lost=8,run=6 tick 20 5 it", argv{5: "leader", 11: "10"}, "lost=9"},
-		{"finish", "a later tick", "last=9,run=7 tick 10 5 me", argv{3: "10"}, "last=10"},
-		{"finish", "an earlier tick", "last=10,run=7 tick 9 5 me", argv{3: "9"}, "last=10"},
-		{"finish", "a later run without a claim", "ended=6 tick 9 ", argv{3: "10", 6: "0"}, "ended=7 tick 10 "},
-		{"finish", "an earlier run without a claim", "ended=6 tick 10 ", argv{3: "9", 6: "0"}, "ended=6 tick 10 "},
-		{"stop", "a later tick", "last=9,run=7 tick 10 5 me,stoppable=7", argv{2: "10"}, "last=10"},
-		{"stop", "an earlier tick", "last=10,run=7 tick 9 5 me,stoppable=7", argv{2: "9"}, "last=10"},
-		{"join", "a later tick", "last=9", argv{4: "10"}, "last=10"},
-		{"join", "an earlier tick", "last=10", argv{4: "9"}, "last=10"},
-		{"join", "a later start", "last=1,started=9", argv{4: "2", 8: "10"}, "started=10"},
-		{"join", "an earlier start", "last=1,started=10", argv{4: "2", 8: "9"}, "started=10"},
-		{"join", "a later pause", "last=1,switched=9 resumed", argv{9: "10 paused", 10: "{}"}, "switched=10 paused"},
-		{"join", "an earlier pause", "last=1,switched=10 resumed", argv{9: "9 paused", 10: "{}"}, "switched=10 resumed"},
-		{"join", "a new When after an old tick", "last=9,when=daily", argv{2: "1"}, "last=MS"},
-		{"control", "resuming after an old tick", "last=9,pause={}", nil, "last=MS"},
+		{script: "claim", name: "later tick", before: "last=9", args: argv{"number": "10"}, want: "last=10"},
+		{script: "claim", name: "earlier tick", before: "last=10", args: argv{"number": "9"}, want: "last=10"},
+		{script: "claim", name: "fewer lost runs than the limit", before: "lost=8,run=6 tick 20 5 it",
+			args: argv{"mode": "leader", "maxLostRuns": "10"}, want: "lost=9"},
+		{script: "finish", name: "later tick", before: "last=9,run=7 tick 10 5 me", args: argv{"number": "10"},
+			want: "last=10"},
+		{script: "finish", name: "earlier tick", before: "last=10,run=7 tick 9 5 me", args: argv{"number": "9"},
+			want: "last=10"},
+		{script: "finish", name: "later run without a claim", before: "ended=6 tick 9 ",
+			args: argv{"number": "10", "isDone": "0"}, want: "ended=7 tick 10 "},
+		{script: "finish", name: "earlier run without a claim", before: "ended=6 tick 10 ",
+			args: argv{"number": "9", "isDone": "0"}, want: "ended=6 tick 10 "},
+		{script: "stop", name: "later tick", before: "last=9,run=7 tick 10 5 me,stoppable=7",
+			args: argv{"number": "10"}, want: "last=10"},
+		{script: "stop", name: "earlier tick", before: "last=10,run=7 tick 9 5 me,stoppable=7",
+			args: argv{"number": "9"}, want: "last=10"},
+		{script: "join", name: "later tick", before: "last=9", args: argv{"knownLast": "10"}, want: "last=10"},
+		{script: "join", name: "earlier tick", before: "last=10", args: argv{"knownLast": "9"}, want: "last=10"},
+		{script: "join", name: "later start", before: "last=1,started=9",
+			args: argv{"knownLast": "2", "knownStartedMs": "10"}, want: "started=10"},
+		{script: "join", name: "earlier start", before: "last=1,started=10",
+			args: argv{"knownLast": "2", "knownStartedMs": "9"}, want: "started=10"},
+		{script: "join", name: "later pause", before: "last=1,switched=9 resumed",
+			args: argv{"knownSwitched": "10 paused", "knownPause": "{}"}, want: "switched=10 paused"},
+		{script: "join", name: "earlier pause", before: "last=1,switched=10 resumed",
+			args: argv{"knownSwitched": "9 paused", "knownPause": "{}"}, want: "switched=10 resumed"},
+		{script: "join", name: "new When after an old tick", before: "last=9,when=daily",
+			args: argv{"isFirstJoin": "1"}, want: "last=MS"},
+		{script: "control", name: "resuming after an old tick", before: "last=9,pause={}", want: "last=MS"},
 	} {
-		t.Run(tt.script+"/"+tt.what, func(t *testing.T) {
-			c := scriptCase{what: tt.what, before: tt.before, args: tt.args}
-			_, after := c.run(t, server, tt.script, tt.script)
-			if !slices.Contains(strings.Split(after, ","), tt.want) {
-				t.Errorf("got the state %q, want it to have %q", after, tt.want)
+		t.Run(tt.script+"/"+tt.name, func(t *testing.T) {
+			c := scriptCase{name: tt.name, before: tt.before, args: tt.args}
+			keys, args := c.setUp(t, server, tt.script, "job")
+
+			evalScript(t, server, tt.script, keys, args)
+
+			if got := strings.Split(readJob(t, server, "job"), ","); !slices.Contains(got, tt.want) {
+				t.Errorf("got state %q, want it to include %q", got, tt.want)
 			}
+			c.assertNewKeysExpire(t, server, "job")
 		})
 	}
 }
@@ -48,14 +65,20 @@ func TestScriptsCompareNumbersByValue(t *testing.T) {
 func TestOutputOffsetsCompareByValue(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	const blockSize, runID = "1", "9000000000000000" // the ID is a start time that hasn't expired
+	const (
+		blockSize = "1"
+		maxBytes  = "1000000"
+		maxRuns   = "1"
+		runID     = "9000000000000000" // a start time that hasn't expired
+		keepFrom  = "0"
+	)
 	appendOutput := func(offset, text string) {
-		server.Do(t, "EVAL", loadScript("appendoutput").Source(), "1", "output", blockSize, "1000000", "1", "3600000",
-			"job", runID, "0", offset, text)
+		args := []string{blockSize, maxBytes, maxRuns, oneHourMs, "job", runID, keepFrom, offset, text}
+		evalScript(t, server, "appendoutput", []string{"output"}, args)
 	}
+
 	appendOutput("0", "0123456789")
 	appendOutput("9", "9ab") // overlaps the end at 10, so there is no gap that would discard the beginning
-	if got, want := server.Do(t, "HGET", "output", "run job "+runID), "0 12"; got != want {
-		t.Errorf("stored range: got %q, want %q", got, want)
-	}
+
+	assert.Equal(t, server.Do(t, "HGET", "output", "run job "+runID), "0 12", "the stored range")
 }

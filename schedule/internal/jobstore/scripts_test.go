@@ -12,187 +12,295 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/redis/script"
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// usualArgs has the arguments of each script, which a scriptCase changes by their numbers in ARGV.
-var usualArgs = map[string][]string{
-	"join":       {"hourly", "0", "100000", "0", "100000", "", "", "0", "", "", "0", "", "", "0"},
-	"joblists":   {"x", "a b", "100000", "100000"},
-	"reportloss": {"7", "tick", "20", "x", "100000"},
-	"claim":      {"a.1", "7", "tick", "20", "guarded", "0", "10000", "me", "2", "100000", "3", "", ""},
-	"finish":     {"7", "tick", "20", "ok", "", "1", "2", "100000", "", ""},
-	"control":    {"resume", "{}", "channel", "job", "100000"},
-	"stop":       {"tick", "20", "{}", "by ann", "me", "channel", "job", "100000"},
-	"look":       {"1", "0"},
-	"member":     {"x", "{}", "100000"},
+// A scriptArg is an element of ARGV, named as in the Lua source.
+type scriptArg struct{ name, value string }
+
+// defaultArgs lists the arguments of each script in order.
+var defaultArgs = map[string][]scriptArg{
+	"join": {
+		{"when", "hourly"}, {"isFirstJoin", "0"}, {"keyTtlMs", "100000"}, {"knownLast", "0"},
+		{"recoveryWindowMs", "100000"}, {"missingZonedTick", ""}, {"knownZonedTick", ""}, {"knownStartedMs", "0"},
+		{"knownSwitched", ""}, {"knownPause", ""}, {"claimedTrigger", "0"}, {"knownRun", ""}, {"aliveAttemptId", ""},
+		{"aliveForMs", "0"},
+	},
+	"joblists":   {{"jobsHash", "x"}, {"jobNames", "a b"}, {"maxAgeMs", "100000"}, {"keyTtlMs", "100000"}},
+	"reportloss": {{"fence", "7"}, {"kind", "tick"}, {"number", "20"}, {"schedulerId", "x"}, {"keyTtlMs", "100000"}},
+	"claim": {
+		{"owner", "a.1"}, {"fence", "7"}, {"kind", "tick"}, {"number", "20"}, {"mode", "guarded"},
+		{"minIntervalMs", "0"}, {"maxEarlyMs", "10000"}, {"scheduler", "me"}, {"historyLimit", "2"},
+		{"keyTtlMs", "100000"}, {"maxLostRuns", "3"}, {"zonedTick", ""}, {"failedFence", ""},
+	},
+	"finish": {
+		{"fence", "7"}, {"kind", "tick"}, {"number", "20"}, {"outcome", "ok"}, {"errorText", ""}, {"isDone", "1"},
+		{"historyLimit", "2"}, {"keyTtlMs", "100000"}, {"zonedTick", ""}, {"retryDelayMs", ""},
+	},
+	"control": {
+		{"action", "resume"}, {"details", "{}"}, {"channel", "channel"}, {"job", "job"}, {"keyTtlMs", "100000"},
+	},
+	"stop": {
+		{"kind", "tick"}, {"number", "20"}, {"details", "{}"}, {"note", "by ann"}, {"scheduler", "me"},
+		{"channel", "channel"}, {"job", "job"}, {"keyTtlMs", "100000"},
+	},
+	"look":   {{"count", "1"}, {"offset", "0"}},
+	"member": {{"schedulerId", "x"}, {"report", "{}"}, {"reportTtlMs", "100000"}},
 }
 
-type argv = map[int]string
+// argv overrides default arguments by name.
+type argv = map[string]string
 
-// A scriptCase is one call of a script. before and after have the fields of its hash in alphabetical order,
-// and then the entries of the history, each behind a ">". MS and US are the present, and MS+2h is two hours
-// later. The owner a.1 has the lock, unless before has a field "lock" with another value.
+// A scriptCase is one call of a script.
+//
+// The job's data is a comma-separated list: the fields of its hash (see lua/state.lua) as FIELD=VALUE in alphabetical
+// order, and then its history as >ENTRY, newest first. MS and US stand for the current time in milliseconds and
+// microseconds, and MS+2h is two hours later. The owner a.1 holds the lock, unless before has "lock=VALUE".
 type scriptCase struct {
-	what   string
-	before string
-	args   argv
-	reply  string // its beginning
-	after  string
+	name      string
+	before    string
+	args      argv
+	wantReply string // a prefix of the reply
+	want      string // the job's data afterwards
 }
 
 const (
-	unchanged   = "unchanged"
-	tickRuns    = "run=7 tick 20 US me,started=MS,stoppable=7"
-	triggerRuns = "run=7 trigger 20 US me,started=MS,stoppable=7"
-	tickStopped = "stop=tick 20 8 {}\nby ann"
-	tickEnded   = ">7 tick 20 5 US ok me"
+	oneHourMs  = "3600000"
+	twoHoursMs = "7200000"
+
+	noData         = ""
+	unchanged      = "unchanged"
+	tickRunning    = "run=7 tick 20 US me,started=MS,stoppable=7"
+	triggerRunning = "run=7 trigger 20 US me,started=MS,stoppable=7"
+	tickStopped    = "stop=tick 20 8 {}\nby ann"
+	tickFailed     = "cut=7 tick 20 ,ended=7 tick 20 ,outcome=7 tick 20 failed"
+	tickEnded      = ">7 tick 20 5 US ok me"
 )
 
 var scriptCases = map[string][]scriptCase{
 	"join": {
-		{"a new job", "", nil, "[US [", "last=MS,new=MS,since=MS,when=hourly"},
-		{"another When", "last=10,when=daily", nil, "[US [last 10 when daily] 0 daily 10]", unchanged},
-		{"a new When", "last=10,when=daily", argv{2: "1"}, "", "last=MS,since=MS,when=hourly"},
-		{"a new When keeps a later tick", "last=MS+2h,when=daily", argv{2: "1"}, "", "last=MS+2h,since=MS,when=hourly"},
-		{"a mark for the last tick", "last=10,when=hourly", argv{6: "11 10 3"}, "", "last=11,local=11 10 3,when=hourly"},
-		{"a mark for an earlier tick", "last=20,when=hourly", argv{6: "11 10 3"}, "", unchanged},
-		{"another When takes the mark back", "last=MS+2h,local=MS+2h MS+1h 3", nil, "", "last=MS+1h"},
-		{"but no further than to now", "last=MS+2h,local=MS+2h 10 3", nil, "", "last=MS"},
-		{"and not that of an earlier tick", "last=MS+2h,local=11 10 3", nil, "", "last=MS+2h"},
-		{"a live attempt", "last=10,when=hourly", argv{13: "5", 14: "3600000"}, "", "alive=5 MS+1h,last=10,when=hourly"},
-		{"a lost job", "", argv{4: "10"}, "", "back=MS,last=10,when=hourly"},
-		{"a lost job that seemed new", "last=MS,new=MS", argv{4: "10"}, "", "back=MS,last=10"},
-		{"and has run since", "last=MS+1h,new=MS", argv{4: "10"}, "", "back=MS,last=MS+1h"},
-		{"a later tick of a new job", "last=MS,new=MS", argv{4: "MS+1h"}, "", "last=MS+1h,new=MS"},
-		{"a later tick of a lost job", "back=MS,last=10", argv{4: "20"}, "", "back=MS,last=20"},
-		{"an earlier one", "back=MS,last=20", argv{4: "10"}, "", unchanged},
-		{"a snapshot", "last=10,run=6 tick 10 5 it,started=10", argv{4: "21", 7: "21 20 3", 8: "20"}, "", "last=21,local=21 20 3,started=20"},
-		{"a mark that was taken back", "last=20", argv{4: "25", 7: "25 20 3"}, "", unchanged},
-		{"a request that has run", "last=10,trigger=20 {}", argv{11: "20"}, "", "last=10"},
-		{"another request", "last=10,trigger=19 {}", argv{11: "20"}, "", unchanged},
-		{"a lost pause", "last=10", argv{9: "5 paused", 10: "{}"}, "", "last=10,pause={},switched=5 paused"},
-		{"a pause that has ended", "last=10,switched=6 resumed", argv{9: "5 paused", 10: "{}"}, "", unchanged},
-		{"one that a release has ended", "last=10,switched=5 paused", argv{9: "5 paused", 10: "{}"}, "", "last=10,switched=US resumed"},
-		{"the pause of a release", "last=10,pause={}", argv{9: "5 resumed"}, "", "last=10,pause={},switched=US paused"},
-		{"a lost end of a pause", "last=10,pause={},switched=5 paused", argv{9: "30000 resumed"}, "", "last=30,since=30,switched=30000 resumed"},
+		{name: "new job", wantReply: "[US [", want: "last=MS,new=MS,since=MS,when=hourly"},
+		{name: "poll with another When", before: "last=10,when=daily",
+			wantReply: "[US [last 10 when daily] 0 daily 10]", want: unchanged},
+		{name: "new When", before: "last=10,when=daily", args: argv{"isFirstJoin": "1"},
+			want: "last=MS,since=MS,when=hourly"},
+		{name: "new When keeps a later tick", before: "last=MS+2h,when=daily", args: argv{"isFirstJoin": "1"},
+			want: "last=MS+2h,since=MS,when=hourly"},
+		{name: "local time for the last tick", before: "last=10,when=hourly",
+			args: argv{"missingZonedTick": "11 10 3"}, want: "last=11,local=11 10 3,when=hourly"},
+		{name: "local time for an earlier tick", before: "last=20,when=hourly",
+			args: argv{"missingZonedTick": "11 10 3"}, want: unchanged},
+		{name: "another When rewinds a zoned tick", before: "last=MS+2h,local=MS+2h MS+1h 3", want: "last=MS+1h"},
+		{name: "rewind stops at the present", before: "last=MS+2h,local=MS+2h 10 3", want: "last=MS"},
+		{name: "outdated zoned tick is not rewound", before: "last=MS+2h,local=11 10 3", want: "last=MS+2h"},
+		{name: "live attempt", before: "last=10,when=hourly",
+			args: argv{"aliveAttemptId": "5", "aliveForMs": oneHourMs}, want: "alive=5 MS+1h,last=10,when=hourly"},
+		{name: "lost job", args: argv{"knownLast": "10"}, want: "back=MS,last=10,when=hourly"},
+		{name: "lost job that seemed new", before: "last=MS,new=MS", args: argv{"knownLast": "10"},
+			want: "back=MS,last=10"},
+		{name: "lost job that seemed new and has run since", before: "last=MS+1h,new=MS",
+			args: argv{"knownLast": "10"}, want: "back=MS,last=MS+1h"},
+		{name: "later tick of a new job", before: "last=MS,new=MS", args: argv{"knownLast": "MS+1h"},
+			want: "last=MS+1h,new=MS"},
+		{name: "later tick of a lost job", before: "back=MS,last=10", args: argv{"knownLast": "20"},
+			want: "back=MS,last=20"},
+		{name: "earlier tick of a lost job", before: "back=MS,last=20", args: argv{"knownLast": "10"}, want: unchanged},
+		{name: "restored snapshot", before: "last=10,run=6 tick 10 5 it,started=10",
+			args: argv{"knownLast": "21", "knownZonedTick": "21 20 3", "knownStartedMs": "20"},
+			want: "last=21,local=21 20 3,started=20"},
+		{name: "zoned tick that was rewound", before: "last=20",
+			args: argv{"knownLast": "25", "knownZonedTick": "25 20 3"}, want: unchanged},
+		{name: "trigger that has run", before: "last=10,trigger=20 {}", args: argv{"claimedTrigger": "20"},
+			want: "last=10"},
+		{name: "another trigger", before: "last=10,trigger=19 {}", args: argv{"claimedTrigger": "20"}, want: unchanged},
+		{name: "lost pause", before: "last=10", args: argv{"knownSwitched": "5 paused", "knownPause": "{}"},
+			want: "last=10,pause={},switched=5 paused"},
+		{name: "pause that has ended", before: "last=10,switched=6 resumed",
+			args: argv{"knownSwitched": "5 paused", "knownPause": "{}"}, want: unchanged},
+		{name: "resumed by an older release", before: "last=10,switched=5 paused",
+			args: argv{"knownSwitched": "5 paused", "knownPause": "{}"}, want: "last=10,switched=US resumed"},
+		{name: "paused by an older release", before: "last=10,pause={}", args: argv{"knownSwitched": "5 resumed"},
+			want: "last=10,pause={},switched=US paused"},
+		{name: "lost resume", before: "last=10,pause={},switched=5 paused",
+			args: argv{"knownSwitched": "30000 resumed"}, want: "last=30,since=30,switched=30000 resumed"},
 	},
 	"claim": {
-		{"a guarded tick", "last=10", nil, "[run US]", "last=20," + tickRuns},
-		{"a leader's tick", "last=10", argv{5: "leader"}, "[run US]", "last=10," + tickRuns},
-		{"a tick with a mark", "", argv{12: "21 20 3"}, "[run US]", "last=21,local=21 20 3," + tickRuns},
-		{"a later turn of the owner", "", argv{1: "a.1.3"}, "[run US]", "last=20," + tickRuns},
-		{"another owner", "", argv{1: "a.10"}, "[lost]", unchanged},
-		{"a foreign holder", "lock=plain", nil, "[lost]", ""},
-		{"the same request again", "last=20,run=7 tick 20 5 me", nil, "[run 5]", unchanged},
-		{"a tick that is done", "last=20", nil, "[done]", unchanged},
-		{"a pause", "pause={}", nil, "[paused]", unchanged},
-		{"a trigger in a pause", "pause={},trigger=20 {}", argv{3: "trigger"}, "[run US]", "pause={}," + triggerRuns},
-		{"a replaced trigger", "trigger=200 {}", argv{3: "trigger"}, "[done]", unchanged},
-		{"a tick ahead of the server", "", argv{4: "MS+2h"}, "[early 2h]", unchanged},
-		{"a job that rests", "started=MS", argv{6: "7200000"}, "[early 2h]", unchanged},
-		{"a clock that went back", "started=MS+1h", argv{6: "7200000"}, "[run US]", "last=20," + tickRuns},
-		{"an unfinished run", "run=6 tick 20 5 it,>b,>a", argv{5: "leader"}, "[run US]", "lost=1," + tickRuns + ",>6 tick 20 5 US lost it,>b"},
-		{"the third in a row", "lost=2,run=6 tick 20 5 it", argv{5: "leader"}, "[done]", "last=20,>6 tick 20 5 US lost it"},
-		{"the retry of a tick", "ended=6 tick 20 ,last=30,retry=6 9,started=MS", argv{6: "7200000", 13: "6"}, "[run US]", "ended=6 tick 20 ,last=30," + tickRuns},
-		{"the retry of a run that was stopped", "ended=6 tick 20 ," + tickStopped, argv{13: "6"}, "[done]", unchanged},
-		{"a run after one that was stopped and lost", "run=6 tick 10 5 it,stop=tick 10 8 {}\nby ann", nil, "[run US]", "last=20," + tickRuns + ",>6 tick 10 5 US lost it\nby ann"},
-		{"the retry of a trigger", "ended=6 trigger 20 ,trigger=30 {}", argv{3: "trigger", 13: "6"}, "[run US]", "ended=6 trigger 20 ," + triggerRuns + ",trigger=30 {}"},
+		{name: "guarded tick", before: "last=10", wantReply: "[run US]", want: "last=20," + tickRunning},
+		{name: "leader's tick", before: "last=10", args: argv{"mode": "leader"},
+			wantReply: "[run US]", want: "last=10," + tickRunning},
+		{name: "zoned tick", args: argv{"zonedTick": "21 20 3"},
+			wantReply: "[run US]", want: "last=21,local=21 20 3," + tickRunning},
+		{name: "owner after an in-process handoff", args: argv{"owner": "a.1.3"},
+			wantReply: "[run US]", want: "last=20," + tickRunning},
+		{name: "another owner", args: argv{"owner": "a.10"}, wantReply: "[lost]", want: unchanged},
+		{name: "foreign holder", before: "lock=plain", wantReply: "[lost]", want: noData},
+		{name: "duplicate request", before: "last=20,run=7 tick 20 5 me", wantReply: "[run 5]", want: unchanged},
+		{name: "tick that is done", before: "last=20", wantReply: "[done]", want: unchanged},
+		{name: "paused job", before: "pause={}", wantReply: "[paused]", want: unchanged},
+		{name: "trigger while paused", before: "pause={},trigger=20 {}", args: argv{"kind": "trigger"},
+			wantReply: "[run US]", want: "pause={}," + triggerRunning},
+		{name: "replaced trigger", before: "trigger=200 {}", args: argv{"kind": "trigger"},
+			wantReply: "[done]", want: unchanged},
+		{name: "tick ahead of the server", args: argv{"number": "MS+2h"}, wantReply: "[early 2h]", want: unchanged},
+		{name: "within the minimum interval", before: "started=MS", args: argv{"minIntervalMs": twoHoursMs},
+			wantReply: "[early 2h]", want: unchanged},
+		{name: "clock was set back", before: "started=MS+1h", args: argv{"minIntervalMs": twoHoursMs},
+			wantReply: "[run US]", want: "last=20," + tickRunning},
+		{name: "unfinished run", before: "run=6 tick 20 5 it,>b,>a", args: argv{"mode": "leader"},
+			wantReply: "[run US]", want: "lost=1," + tickRunning + ",>6 tick 20 5 US lost it,>b"},
+		{name: "third lost run in a row", before: "lost=2,run=6 tick 20 5 it", args: argv{"mode": "leader"},
+			wantReply: "[done]", want: "last=20,>6 tick 20 5 US lost it"},
+		{name: "retry of a tick", before: "ended=6 tick 20 ,last=30,retry=6 9,started=MS",
+			args:      argv{"minIntervalMs": twoHoursMs, "failedFence": "6"},
+			wantReply: "[run US]", want: "ended=6 tick 20 ,last=30," + tickRunning},
+		{name: "retry of a run that was stopped", before: "ended=6 tick 20 ," + tickStopped,
+			args: argv{"failedFence": "6"}, wantReply: "[done]", want: unchanged},
+		{name: "run after one that was stopped and lost", before: "run=6 tick 10 5 it,stop=tick 10 8 {}\nby ann",
+			wantReply: "[run US]", want: "last=20," + tickRunning + ",>6 tick 10 5 US lost it\nby ann"},
+		{name: "retry of a trigger", before: "ended=6 trigger 20 ,trigger=30 {}",
+			args:      argv{"kind": "trigger", "failedFence": "6"},
+			wantReply: "[run US]", want: "ended=6 trigger 20 ," + triggerRunning + ",trigger=30 {}"},
 	},
 	"finish": {
-		{"a tick", "lost=1,retry=6 9,run=7 tick 20 5 me,>b,>a", nil, "1", "ended=7 tick 20 ,last=20,outcome=7 tick 20 ok," + tickEnded + ",>b"},
-		{"a tick with a mark", "run=7 tick 20 5 me", argv{9: "21 20 3"}, "1", "ended=7 tick 20 ,last=21,local=21 20 3,outcome=7 tick 20 ok," + tickEnded},
-		{"a tick before the last", "last=30,run=7 tick 20 5 me", nil, "1", "ended=7 tick 20 ,last=30,outcome=7 tick 20 ok," + tickEnded},
-		{"a trigger", "run=7 trigger 20 5 me", argv{2: "trigger"}, "1", "ended=7 trigger 20 ,outcome=7 trigger 20 ok,>7 trigger 20 5 US ok me"},
-		{"a failure", "run=7 tick 20 5 me", argv{4: "failed", 5: "no disk", 6: "0", 10: "7200000"}, "1", "cut=7 tick 20 ,ended=7 tick 20 ,outcome=7 tick 20 failed,retry=7 MS+2h,>7 tick 20 5 US failed me\nno disk"},
-		{"the same request again", "ended=7 tick 20 ,last=20", nil, "1", unchanged},
-		{"a failure before the process hears of a stop", "run=7 tick 20 5 me," + tickStopped, argv{4: "failed", 5: "no disk", 6: "0", 10: "7200000"}, "1",
-			"cut=7 tick 20 ,ended=7 tick 20 ,outcome=7 tick 20 failed," + tickStopped + ",>7 tick 20 5 US failed me\nby ann; no disk"},
-		{"another run has begun", "run=8 tick 20 5 it", nil, "0", unchanged},
-		{"and this one was reported", "reported=7 tick 20 x,run=8 tick 20 5 it", nil, "2", unchanged},
-		{"a retry is called off", "cut=7 tick 20 ,ended=7 tick 20 ,retry=7 9", nil, "1", "ended=7 tick 20 ,last=20"},
-		{"a run that was cut short and forgotten", "", argv{6: "0"}, "0", "cut=7 tick 20 ,ended=7 tick 20 "},
+		{name: "tick", before: "lost=1,retry=6 9,run=7 tick 20 5 me,>b,>a",
+			wantReply: "1", want: "ended=7 tick 20 ,last=20,outcome=7 tick 20 ok," + tickEnded + ",>b"},
+		{name: "zoned tick", before: "run=7 tick 20 5 me", args: argv{"zonedTick": "21 20 3"},
+			wantReply: "1", want: "ended=7 tick 20 ,last=21,local=21 20 3,outcome=7 tick 20 ok," + tickEnded},
+		{name: "tick before the last", before: "last=30,run=7 tick 20 5 me",
+			wantReply: "1", want: "ended=7 tick 20 ,last=30,outcome=7 tick 20 ok," + tickEnded},
+		{name: "trigger", before: "run=7 trigger 20 5 me", args: argv{"kind": "trigger"},
+			wantReply: "1", want: "ended=7 trigger 20 ,outcome=7 trigger 20 ok,>7 trigger 20 5 US ok me"},
+		{name: "failure", before: "run=7 tick 20 5 me",
+			args:      argv{"outcome": "failed", "errorText": "no disk", "isDone": "0", "retryDelayMs": twoHoursMs},
+			wantReply: "1",
+			want:      tickFailed + ",retry=7 MS+2h,>7 tick 20 5 US failed me\nno disk"},
+		{name: "duplicate request", before: "ended=7 tick 20 ,last=20", wantReply: "1", want: unchanged},
+		{name: "failure before the scheduler receives a stop request", before: "run=7 tick 20 5 me," + tickStopped,
+			args:      argv{"outcome": "failed", "errorText": "no disk", "isDone": "0", "retryDelayMs": twoHoursMs},
+			wantReply: "1",
+			want:      tickFailed + "," + tickStopped + ",>7 tick 20 5 US failed me\nby ann; no disk"},
+		{name: "superseded run", before: "run=8 tick 20 5 it", wantReply: "0", want: unchanged},
+		{name: "superseded run that was reported lost", before: "reported=7 tick 20 x,run=8 tick 20 5 it",
+			wantReply: "2", want: unchanged},
+		{name: "canceled retry", before: "cut=7 tick 20 ,ended=7 tick 20 ,retry=7 9",
+			wantReply: "1", want: "ended=7 tick 20 ,last=20"},
+		{name: "interrupted run that Redis has lost", args: argv{"isDone": "0"},
+			wantReply: "0", want: "cut=7 tick 20 ,ended=7 tick 20 "},
 	},
 	"reportloss": {
-		{"a run without an end", "run=7 tick 20 5 it", nil, "1", "reported=7 tick 20 x,run=7 tick 20 5 it"},
-		{"the same request again", "reported=7 tick 20 x,run=7 tick 20 5 it", nil, "1", unchanged},
-		{"a second process", "reported=7 tick 20 y,run=7 tick 20 5 it", nil, "0", unchanged},
-		{"a run that has ended since", "ended=7 tick 20 ", nil, "0", unchanged},
+		{name: "unfinished run", before: "run=7 tick 20 5 it",
+			wantReply: "1", want: "reported=7 tick 20 x,run=7 tick 20 5 it"},
+		{name: "duplicate request", before: "reported=7 tick 20 x,run=7 tick 20 5 it", wantReply: "1", want: unchanged},
+		{name: "second scheduler", before: "reported=7 tick 20 y,run=7 tick 20 5 it", wantReply: "0", want: unchanged},
+		{name: "run that has ended since", before: "ended=7 tick 20 ", wantReply: "0", want: unchanged},
 	},
 	"control": {
-		{"skipping ticks keeps a pause", "last=10,pause={}", argv{1: "skip", 2: "20"}, "US", "last=20,pause={},since=20"},
-		{"pause", "", argv{1: "pause"}, "US", "pause={},switched=US paused"},
-		{"resume", "last=10,pause={}", nil, "US", "last=MS,since=MS,switched=US resumed"},
-		{"resume keeps a later tick", "last=MS+1h,pause={}", nil, "US", "last=MS+1h,since=MS,switched=US resumed"},
-		{"resume without a pause", "last=10", nil, "US", "last=10,switched=US resumed"},
-		{"trigger", "trigger=5 {}", argv{1: "trigger"}, "US", "trigger=US {}"},
-		{"forget", "last=10,>a", argv{1: "forget"}, "US", ""},
+		{name: "skipping ticks keeps a pause", before: "last=10,pause={}",
+			args: argv{"action": "skip", "details": "20"}, wantReply: "US", want: "last=20,pause={},since=20"},
+		{name: "pause", args: argv{"action": "pause"}, wantReply: "US", want: "pause={},switched=US paused"},
+		{name: "resume", before: "last=10,pause={}", wantReply: "US", want: "last=MS,since=MS,switched=US resumed"},
+		{name: "resume keeps a later tick", before: "last=MS+1h,pause={}",
+			wantReply: "US", want: "last=MS+1h,since=MS,switched=US resumed"},
+		{name: "resume without a pause", before: "last=10", wantReply: "US", want: "last=10,switched=US resumed"},
+		{name: "trigger", before: "trigger=5 {}", args: argv{"action": "trigger"},
+			wantReply: "US", want: "trigger=US {}"},
+		{name: "forget", before: "last=10,>a", args: argv{"action": "forget"}, wantReply: "US", want: noData},
 	},
 	"stop": {
-		{"a leader's tick", "last=10,run=7 tick 20 5 me,stoppable=7", nil, "asked", "last=20,run=7 tick 20 5 me,stop=tick 20 US {}\nby ann,stoppable=7"},
-		{"a second request", "last=20,run=7 tick 20 5 me," + tickStopped + ",stoppable=7", argv{4: "by bob"}, "asked", unchanged},
-		{"a planned retry", "ended=7 trigger 20 ,retry=7 9,stoppable=7", argv{1: "trigger"}, "asked", "run=7 trigger 20 US me,stop=trigger 20 US {}\nby ann,stoppable=7"},
-		{"a run that has ended", "ended=7 tick 20 ,stoppable=7", nil, "over", unchanged},
-		{"another run", "run=7 tick 200 5 me,stoppable=7", nil, "over", unchanged},
-		{"a run of a release", "run=7 tick 20 5 me,stoppable=6", nil, "deaf", unchanged},
+		{name: "leader's tick", before: "last=10,run=7 tick 20 5 me,stoppable=7",
+			wantReply: "asked", want: "last=20,run=7 tick 20 5 me,stop=tick 20 US {}\nby ann,stoppable=7"},
+		{name: "second request", before: "last=20,run=7 tick 20 5 me," + tickStopped + ",stoppable=7",
+			args: argv{"note": "by bob"}, wantReply: "asked", want: unchanged},
+		{name: "pending retry", before: "ended=7 trigger 20 ,retry=7 9,stoppable=7", args: argv{"kind": "trigger"},
+			wantReply: "asked", want: "run=7 trigger 20 US me,stop=trigger 20 US {}\nby ann,stoppable=7"},
+		{name: "run that has ended", before: "ended=7 tick 20 ,stoppable=7", wantReply: "over", want: unchanged},
+		{name: "another run", before: "run=7 tick 200 5 me,stoppable=7", wantReply: "over", want: unchanged},
+		{name: "run of an older release", before: "run=7 tick 20 5 me,stoppable=6", wantReply: "deaf", want: unchanged},
 	},
 	"look": {
-		{"the last success", "last=2,>8 tick 2 5 6 lost it,>7 tick 1 3 4 ok me", nil, "[US lk1:a.1:7:8: [last 2] [8 tick 2 5 6 lost it] 7 tick 1 3 4 ok me -1 8 tick 2 5 6 lost it <nil>]", unchanged},
-		{"two runs were handed over", "last=1,>9 tick 3 7 8 stopped it,>8 tick 2 5 6 stopped me", nil, "[US lk1:a.1:7:8: [last 1] [9 tick 3 7 8 stopped it] <nil> -1 <nil> 8 tick 2 5 6 stopped me]", unchanged},
-		{"only attempts have failed", ">9 tick 2 7 8 failed it,>8 tick 2 5 6 timeout it,>7 tick 1 3 4 ok me", nil, "[US lk1:a.1:7:8: [] [9 tick 2 7 8 failed it] 7 tick 1 3 4 ok me -2 <nil> <nil>]", unchanged},
-		{"an earlier run has failed", ">9 tick 2 7 8 failed it,>7 tick 1 3 4 stopped me", nil, "[US lk1:a.1:7:8: [] [9 tick 2 7 8 failed it] <nil> -2 7 tick 1 3 4 stopped me <nil>]", unchanged},
-		{"a page of runs", ">d,>c,>b,>a", argv{1: "2", 2: "1"}, "[US lk1:a.1:7:8: [] [c b] <nil> -2 <nil> <nil>]", unchanged},
+		{name: "last success", before: "last=2,>8 tick 2 5 6 lost it,>7 tick 1 3 4 ok me",
+			wantReply: "[US lk1:a.1:7:8: [last 2] [8 tick 2 5 6 lost it] 7 tick 1 3 4 ok me -1 8 tick 2 5 6 lost it <nil>]",
+			want:      unchanged},
+		{name: "two runs were handed over", before: "last=1,>9 tick 3 7 8 stopped it,>8 tick 2 5 6 stopped me",
+			wantReply: "[US lk1:a.1:7:8: [last 1] [9 tick 3 7 8 stopped it] <nil> -1 <nil> 8 tick 2 5 6 stopped me]",
+			want:      unchanged},
+		{name: "only attempts have failed",
+			before:    ">9 tick 2 7 8 failed it,>8 tick 2 5 6 timeout it,>7 tick 1 3 4 ok me",
+			wantReply: "[US lk1:a.1:7:8: [] [9 tick 2 7 8 failed it] 7 tick 1 3 4 ok me -2 <nil> <nil>]",
+			want:      unchanged},
+		{name: "earlier run has failed", before: ">9 tick 2 7 8 failed it,>7 tick 1 3 4 stopped me",
+			wantReply: "[US lk1:a.1:7:8: [] [9 tick 2 7 8 failed it] <nil> -2 7 tick 1 3 4 stopped me <nil>]",
+			want:      unchanged},
+		{name: "page of runs", before: ">d,>c,>b,>a", args: argv{"count": "2", "offset": "1"},
+			wantReply: "[US lk1:a.1:7:8: [] [c b] <nil> -2 <nil> <nil>]", want: unchanged},
 	},
 	"joblists": {
-		{"the first list", "", nil, "[]", "x=US a b"},
-		{"a write keeps only ten outdated lists", "a=2 j,b=2 j,c=2 j,d=2 j,e=2 j,f=2 j,g=2 j,h=2 j,i=2 j,j=2 j,z=1 c", nil, "[]",
-			"a=2 j,b=2 j,c=2 j,d=2 j,e=2 j,f=2 j,g=2 j,h=2 j,i=2 j,j=2 j,x=US a b"},
-		{"a read keeps them", "z=1 c", argv{1: ""}, "[z 1 c]", unchanged},
+		{name: "first list", wantReply: "[]", want: "x=US a b"},
+		{name: "write keeps only ten outdated lists",
+			before:    "a=2 j,b=2 j,c=2 j,d=2 j,e=2 j,f=2 j,g=2 j,h=2 j,i=2 j,j=2 j,z=1 c",
+			wantReply: "[]", want: "a=2 j,b=2 j,c=2 j,d=2 j,e=2 j,f=2 j,g=2 j,h=2 j,i=2 j,j=2 j,x=US a b"},
+		{name: "read keeps outdated lists", before: "z=1 c", args: argv{"jobsHash": ""},
+			wantReply: "[z 1 c]", want: unchanged},
 	},
 	"member": {
-		{"a new process beside a dead one", "z=1 {}", nil, "[US [x US {}] 0]", "x=US {}"},
-		{"a process leaves", "x=1 {}", argv{2: ""}, "[US [] 1]", ""},
-		{"a reader", "z=1 {}", argv{1: ""}, "[US [] 0]", unchanged},
+		{name: "heartbeat removes an expired scheduler", before: "z=1 {}",
+			wantReply: "[US [x US {}] 0]", want: "x=US {}"},
+		{name: "scheduler shuts down", before: "x=1 {}", args: argv{"report": ""}, wantReply: "[US [] 1]", want: noData},
+		{name: "reader", before: "z=1 {}", args: argv{"schedulerId": ""}, wantReply: "[US [] 0]", want: unchanged},
 	},
 }
 
-// Each script does on a real server what its head says, also in its form for several jobs.
-func TestScripts(t *testing.T) {
+func TestScriptsReplyAndUpdateState(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	for name, cases := range scriptCases {
-		for _, form := range strings.Fields(name + " " + plurals[name]) {
-			for _, c := range cases {
-				if c.after == unchanged {
-					c.after = c.before
-				}
-				if reply, after := c.run(t, server, name, form); !strings.HasPrefix(reply, c.reply) || after != c.after {
-					t.Errorf("%s, %s:\ngot  %s and %q\nwant %s and %q", form, c.what, reply, after, c.reply, c.after)
-				}
+		for _, c := range cases {
+			t.Run(name+"/"+c.name, func(t *testing.T) {
+				keys, args := c.setUp(t, server, name, "job")
+				c.check(t, server, "job", evalScript(t, server, name, keys, args))
+			})
+			if batchName, ok := batchScripts[name]; ok {
+				t.Run(batchName+"/"+c.name, func(t *testing.T) { checkBatch(t, server, name, c) })
 			}
 		}
 	}
 }
 
-// run sets a case up, and returns the reply and the data after the call.
-func (c scriptCase) run(t *testing.T, server *redistest.Server, name, form string) (reply, after string) {
-	keys, args := c.setUp(t, server, name, "")
-	if form != name {
-		args = slices.Insert(args, 0, strconv.Itoa(len(keys)), strconv.Itoa(len(args)))
+func evalScript(t *testing.T, server *redistest.Server, name string, keys, args []string) any {
+	t.Helper()
+	command := []string{"EVAL", loadScript(name).Source(), strconv.Itoa(len(keys))}
+	return server.Do(t, slices.Concat(command, keys, args)...)
+}
+
+// check verifies the reply and the job's data after the call.
+func (c scriptCase) check(t *testing.T, server *redistest.Server, job string, reply any) {
+	if got := symbolizeTimes(fmt.Sprint(reply)); !strings.HasPrefix(got, c.wantReply) {
+		t.Errorf("%s: got reply %q, want prefix %q", c.name, got, c.wantReply)
 	}
-	got := server.Do(t, slices.Concat([]string{"EVAL", loadScript(form).Source(), strconv.Itoa(len(keys))}, keys, args)...)
-	if form != name {
-		got = got.([]any)[0]
+
+	want := c.want
+	if want == unchanged {
+		want = c.before
 	}
-	if (c.before == "" && server.Do(t, "TTL", "state") == int64(-1)) || (!strings.Contains(c.before, ">") && server.Do(t, "TTL", "runs") == int64(-1)) {
-		t.Errorf("%s, %s: a new key has no TTL", form, c.what)
+	assert.Equal(t, readJob(t, server, job), want, c.name)
+	c.assertNewKeysExpire(t, server, job)
+}
+
+func (c scriptCase) assertNewKeysExpire(t *testing.T, server *redistest.Server, job string) {
+	const noTTL = -1
+	if c.before == "" {
+		assert.NotEqual(t, server.Do(t, "TTL", job+"state").(int64), noTTL, "a new state must have a TTL", c.name)
 	}
-	return nameTimes(fmt.Sprint(got)), readJob(t, server, "")
+	if !strings.Contains(c.before, ">") {
+		assert.NotEqual(t, server.Do(t, "TTL", job+"runs").(int64), noTTL, "a new history must have a TTL", c.name)
+	}
 }
 
 // setUp stores the initial state of a case in keys that begin with job, and returns the request.
 func (c scriptCase) setUp(t *testing.T, server *redistest.Server, name, job string) (keys, args []string) {
 	in := func(d time.Duration) string { return fmt.Sprint(time.Now().Add(d).UnixMilli()) }
 	times := strings.NewReplacer("MS+2h", in(2*time.Hour), "MS+1h", in(time.Hour), "MS", in(0))
+
 	server.Do(t, "DEL", job+"state", job+"runs")
 	server.Do(t, "SET", job+"lock", "lk1:a.1:7:8:")
 	for item := range strings.SplitSeq(times.Replace(c.before), ",") {
@@ -205,58 +313,63 @@ func (c scriptCase) setUp(t *testing.T, server *redistest.Server, name, job stri
 			server.Do(t, "RPUSH", job+"runs", item[1:])
 		}
 	}
+
 	keys = []string{job + "state", job + "runs"}
-	args = slices.Clone(usualArgs[name])
 	if name == "claim" || name == "look" {
 		keys = slices.Insert(keys, 0, job+"lock")
 	}
-	for i, arg := range c.args {
-		args[i-1] = times.Replace(arg)
+
+	for _, arg := range defaultArgs[name] {
+		args = append(args, arg.value)
+	}
+	for argName, value := range c.args {
+		i := slices.IndexFunc(defaultArgs[name], func(arg scriptArg) bool { return arg.name == argName })
+		require.GreaterOrEqual(t, i, 0, "unknown argument "+argName)
+		args[i] = times.Replace(value)
 	}
 	return keys, args
 }
 
-// readJob returns the state of a job in the format of scriptCase.after.
+// readJob returns the state of a job in the format of scriptCase.want.
 func readJob(t *testing.T, server *redistest.Server, job string) string {
 	var items []string
 	for pair := range slices.Chunk(script.Texts(server.Do(t, "HGETALL", job+"state")), 2) {
 		items = append(items, pair[0]+"="+pair[1])
 	}
 	slices.Sort(items)
+
 	for _, run := range script.Texts(server.Do(t, "LRANGE", job+"runs", "0", "-1")) {
 		items = append(items, ">"+run)
 	}
-	return nameTimes(strings.Join(items, ","))
+	return symbolizeTimes(strings.Join(items, ","))
 }
 
-// nameTimes writes the times and durations in a text as a scriptCase does, rounded to hours.
-func nameTimes(text string) string {
-	return regexp.MustCompile(`\d{7,}`).ReplaceAllStringFunc(text, func(digits string) string {
-		n := number(digits)
-		base, d := "", time.Duration(n)*time.Millisecond
-		switch len(digits) {
-		case 13:
-			base, d = "MS+", time.Until(time.UnixMilli(n))
-		case 16:
-			base, d = "US+", time.Until(time.UnixMicro(n))
+var longNumber = regexp.MustCompile(`\d{7,}`)
+
+// symbolizeTimes rewrites timestamps and durations in the notation of scriptCase, rounded to hours.
+func symbolizeTimes(text string) string {
+	const unixMilliDigits, unixMicroDigits = 13, 16
+	hours := func(d time.Duration) string { return fmt.Sprintf("%dh", d.Round(time.Hour)/time.Hour) }
+
+	return longNumber.ReplaceAllStringFunc(text, func(digits string) string {
+		switch n := number(digits); len(digits) {
+		case unixMilliDigits:
+			return strings.TrimSuffix("MS+"+hours(time.Until(time.UnixMilli(n))), "+0h")
+		case unixMicroDigits:
+			return strings.TrimSuffix("US+"+hours(time.Until(time.UnixMicro(n))), "+0h")
+		default:
+			return hours(time.Duration(n) * time.Millisecond)
 		}
-		return strings.TrimSuffix(fmt.Sprintf("%s%dh", base, d.Round(time.Hour)/time.Hour), "+0h")
 	})
 }
 
-// All keys of a job are in one cluster slot.
 func TestKeysOfAJobAreInOneSlot(t *testing.T) {
 	server := redistest.Start(t, redistest.Args("--cluster-enabled", "yes"))
+	slot := func(key string) any { return server.Do(t, "CLUSTER", "KEYSLOT", key) }
+
 	for _, prefix := range []string{"", "lockkeeper:", "{mine}:"} {
-		k := keysOf(prefix, "nightly", "a/report")
-		var slots []any
-		for _, key := range []string{k.Lock, k.State, k.Runs} {
-			slots = append(slots, server.Do(t, "CLUSTER", "KEYSLOT", key))
-		}
-		assert.Equal(t, slots[0], slots[1], k)
-		assert.Equal(t, slots[1], slots[2], k)
+		keys := keysOf(prefix, "nightly", "a/report")
+		assert.Equal(t, slot(keys.State), slot(keys.Lock), keys)
+		assert.Equal(t, slot(keys.Runs), slot(keys.Lock), keys)
 	}
 }
-
-// plurals are the scripts for several jobs.
-var plurals = map[string]string{"join": "joins", "claim": "claims", "finish": "finishes", "look": "looks"}
