@@ -2,8 +2,8 @@ package schedule
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,174 +12,190 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// failing returns a job that fails so many times, and then takes a second each time. ended returns the
-// calls of Ended.
-func failing(l *logbook, who string, j Job, times int64) (job Job, ended func() string) {
-	job = l.job(who, j, time.Second)
-	work, left, heard := job.Run, &atomic.Int64{}, &atomic.Pointer[string]{}
-	left.Store(times)
-	job.Run = func(ctx context.Context, t Tick) error {
-		if err := work(ctx, t); err != nil || left.Add(-1) < 0 {
+// failFirst returns a copy of job whose first n attempts fail after doing their work.
+func failFirst(n int, job Job) Job {
+	work := job.Run
+	var attempts atomic.Int64
+	job.Run = func(ctx context.Context, tick Tick) error {
+		if err := work(ctx, tick); err != nil || attempts.Add(1) > int64(n) {
 			return err
 		}
-		return errors.New("no disk")
+		return errNoDisk
 	}
-	job.Ended = func(t Tick, o Outcome, err error) {
-		text := fmt.Sprintf("%s after %d: %v", o, t.Attempt, err)
-		if before := heard.Load(); before != nil {
-			text = *before + ", " + text
-		}
-		heard.Store(&text)
-	}
-	return job, func() string {
-		if text := heard.Swap(nil); text != nil {
-			return *text
-		}
-		return ""
-	}
+	return job
 }
 
-// The same process repeats a failed run. Meanwhile no other process begins that tick or the next one.
-func TestRetries(t *testing.T) {
-	for _, leader := range []bool{false, true} {
-		bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-			report := Job{Name: "report", When: Every(time.Minute), Leader: leader, Retries: 2, RetryPause: 40 * time.Second, MinHold: 50 * time.Second}
-			job, ended := failing(l, "a", report, 5)
-			a := startProcess(t, server, "a", 0, job)
-			time.Sleep(time.Second)
-			b := startProcess(t, server, "b", -time.Second, l.job("b", report, time.Second))
-			time.Sleep(69 * time.Second)
-			st, err := b.s.Status(t.Context())
-			if j := st.Jobs[0]; err != nil || !j.IsRepeated() || !j.Retry.Equal(l.start.Add(101*time.Second)) || j.Running != nil || j.Latest.Error != "attempt 1 of 3: no disk" {
-				t.Errorf("leader %t: in the pause: %+v, %v", leader, j, err)
-			}
-			time.Sleep(31*time.Second + time.Second/2)
-			st, err = b.s.Status(t.Context())
-			require.NoError(t, err, leader)
-			assert.True(t, st.Jobs[0].IsRepeated(), leader)
-			assert.True(t, st.Jobs[0].Retry.IsZero(), leader)
-			assert.NotEqual(t, st.Jobs[0].Running, nil, leader)
-			time.Sleep(42 * time.Second) // the third attempt has just ended, and MinHold delays the missed tick
-			if got, want := ended(), "failed after 3: attempt 3 of 3: no disk"; got != want {
-				t.Errorf("leader %t: Ended has heard %q, want %q", leader, got, want)
-			}
-			st, err = b.s.Status(t.Context())
-			require.NoError(t, err, leader)
-			assert.False(t, st.Jobs[0].IsRepeated(), leader)
-			a.stop()
-			b.stop()
-			l.want(t, "a 1m0s@1m0s, a 1m0s@1m41s, a 1m0s@2m22s")
-		})
+// recordEnded sets job.Ended, and returns a function that lists its calls as "OUTCOME after ATTEMPTS: ERROR".
+func recordEnded(job *Job) func() string {
+	var calls logBuffer
+	job.Ended = func(tick Tick, outcome Outcome, err error) {
+		fmt.Fprintf(&calls, "%s after %d: %v, ", outcome, tick.Attempt, err)
 	}
+	return func() string { return strings.TrimSuffix(calls.String(), ", ") }
 }
 
-// An event comes in the pause before an attempt. A run begins at 1m, and fails 1 s later; the next
-// attempt is due at 6m1s.
-func TestRetryPause(t *testing.T) {
-	none := func(*testing.T, *process) {}
-	request := func(t *testing.T, a *process) {
-		_, err := a.s.Trigger(t.Context(), "report", Request{})
-		assert.NoError(t, err)
+// Between attempts, no other scheduler starts that tick or the next one.
+func TestRetriesStayOnOneScheduler(t *testing.T) {
+	forEachJobKind(t, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
+		report := Job{
+			Name: "report", When: Every(time.Minute), Leader: isLeader,
+			Retries: 2, RetryPause: 40 * time.Second, MinHold: 50 * time.Second,
+		}
+		const secondAttempt, thirdAttempt = 101 * time.Second, 142 * time.Second
+		job := failFirst(5, runs.track("a", report, time.Second))
+		endedCalls := recordEnded(&job)
+		a := startProcess(t, server, "a", noSkew, job)
+		time.Sleep(time.Second)
+		b := startProcess(t, server, "b", -time.Second, runs.track("b", report, time.Second))
+
+		sleepUntil(70 * time.Second)
+		status := jobStatus(t, b.scheduler)
+		assert.True(t, status.IsRepeated(), "while a retry is pending")
+		assert.Equal(t, status.Retry.Sub(clockStart), secondAttempt)
+		assert.Equal(t, status.Running, nil)
+		require.NotEqual(t, status.Latest, nil)
+		assert.Equal(t, status.Latest.Error, "attempt 1 of 3: no disk")
+
+		sleepUntil(secondAttempt + 500*time.Millisecond)
+		status = jobStatus(t, b.scheduler)
+		assert.True(t, status.IsRepeated(), "during the second attempt")
+		assert.Equal(t, status.Retry, time.Time{})
+		assert.NotEqual(t, status.Running, nil)
+
+		sleepUntil(thirdAttempt + 1500*time.Millisecond) // it has just ended, and MinHold delays the missed tick
+		assert.Equal(t, endedCalls(), "failed after 3: attempt 3 of 3: no disk")
+		assert.False(t, jobStatus(t, b.scheduler).IsRepeated(), "after the last attempt")
+
+		a.stop()
+		b.stop()
+		runs.assertNew(t, "a 1m0s@1m0s, a 1m0s@1m41s, a 1m0s@2m22s")
+	})
+}
+
+// A run starts at 1m and fails a second later, so its retry is due at 6m1s. The event happens at 2m.
+func TestPendingRetryReactsToEvents(t *testing.T) {
+	nothing := func(*testing.T, *process) {}
+	shutDown := func(_ *testing.T, p *process) { p.stop() }
+	crash := func(_ *testing.T, p *process) { p.kill() }
+	trigger := func(t *testing.T, p *process) { requireTrigger(t, p.scheduler, "report") }
+	triggerTwice := func(t *testing.T, p *process) {
+		trigger(t, p)
+		time.Sleep(time.Minute)
+		trigger(t, p)
 	}
+	pause := func(t *testing.T, p *process) { assert.NoError(t, p.scheduler.Pause(t.Context(), "report", Pause{})) }
+	pauseAndResume := func(t *testing.T, p *process) {
+		pause(t, p)
+		assert.NoError(t, p.scheduler.Resume(t.Context(), "report"))
+	}
+
 	for _, tt := range []struct {
-		name        string
-		at2m        func(t *testing.T, a *process)
-		leader      bool
-		want, ended string
-		retries     int // so many attempts fail
+		name                string
+		event               func(*testing.T, *process)
+		isLeader            bool
+		retries             int // this many attempts fail
+		wantRuns, wantEnded string
 	}{
-		{"nothing", none, false, "a 1m0s@1m0s, a 1m0s@6m1s", "ok after 2: done in attempt 2 of 2", 1},
-		{"a stop", func(_ *testing.T, a *process) { a.stop() }, false, "a 1m0s@1m0s", "stopped after 1: attempt 1 of 2: no disk", 1},
-		{"a stop of the leader", func(_ *testing.T, a *process) { a.stop() }, true, "a 1m0s@1m0s, b 1m0s@2m0s", "stopped after 1: attempt 1 of 2: no disk", 1},
-		{"a crash", func(_ *testing.T, a *process) { a.kill() }, false, "a 1m0s@1m0s", "", 1},
-		{"a crash of the leader", func(_ *testing.T, a *process) { a.kill() }, true, "a 1m0s@1m0s, b 1m0s@2m10s", "", 1},
-		{"a pause of the job", func(t *testing.T, a *process) {
-			assert.NoError(t, a.s.Pause(t.Context(), "report", Pause{}))
-		}, true, "a 1m0s@1m0s", "failed after 1: attempt 1 of 2: no disk", 1},
-		{"a pause that is over", func(t *testing.T, a *process) {
-			err := errors.Join(a.s.Pause(t.Context(), "report", Pause{}), a.s.Resume(t.Context(), "report"))
-			assert.NoError(t, err)
-		}, false, "a 1m0s@1m0s, a 1m0s@6m1s", "ok after 2: done in attempt 2 of 2", 1},
-		{"a request", request, true, "a 1m0s@1m0s, a 1m0s@2m0s, a !2m0s@2m1s", "ok after 2: done in attempt 2 of 2, ok after 1: <nil>", 1},
-		{"a request before several attempts", request, true, "a 1m0s@1m0s, a 1m0s@2m0s, a 1m0s@7m1s, a !2m0s@7m2s", "ok after 3: done in attempt 3 of 3, ok after 1: <nil>", 2},
-		{"two requests", func(t *testing.T, a *process) {
-			request(t, a)
-			time.Sleep(time.Minute)
-			request(t, a)
-		}, true, "a 1m0s@1m0s, a 1m0s@2m0s, a 1m0s@3m0s, a 1m0s@8m1s, a !3m0s@8m2s", "ok after 4: done in attempt 4 of 4, ok after 1: <nil>", 3},
+		{name: "no event", event: nothing, retries: 1,
+			wantRuns: "a 1m0s@1m0s, a 1m0s@6m1s", wantEnded: "ok after 2: done in attempt 2 of 2"},
+		{name: "shutdown", event: shutDown, retries: 1,
+			wantRuns: "a 1m0s@1m0s", wantEnded: "stopped after 1: attempt 1 of 2: no disk"},
+		{name: "leader shutdown", event: shutDown, isLeader: true, retries: 1,
+			wantRuns: "a 1m0s@1m0s, b 1m0s@2m0s", wantEnded: "stopped after 1: attempt 1 of 2: no disk"},
+		{name: "crash", event: crash, retries: 1, wantRuns: "a 1m0s@1m0s"},
+		{name: "leader crash", event: crash, isLeader: true, retries: 1, wantRuns: "a 1m0s@1m0s, b 1m0s@2m10s"},
+		{name: "pause", event: pause, isLeader: true, retries: 1,
+			wantRuns: "a 1m0s@1m0s", wantEnded: "failed after 1: attempt 1 of 2: no disk"},
+		{name: "pause and resume", event: pauseAndResume, retries: 1,
+			wantRuns: "a 1m0s@1m0s, a 1m0s@6m1s", wantEnded: "ok after 2: done in attempt 2 of 2"},
+		{name: "trigger skips the delay", event: trigger, isLeader: true, retries: 1,
+			wantRuns:  "a 1m0s@1m0s, a 1m0s@2m0s, a !2m0s@2m1s",
+			wantEnded: "ok after 2: done in attempt 2 of 2, ok after 1: <nil>"},
+		{name: "trigger skips only one delay", event: trigger, isLeader: true, retries: 2,
+			wantRuns:  "a 1m0s@1m0s, a 1m0s@2m0s, a 1m0s@7m1s, a !2m0s@7m2s",
+			wantEnded: "ok after 3: done in attempt 3 of 3, ok after 1: <nil>"},
+		{name: "two triggers skip two delays", event: triggerTwice, isLeader: true, retries: 3,
+			wantRuns:  "a 1m0s@1m0s, a 1m0s@2m0s, a 1m0s@3m0s, a 1m0s@8m1s, a !3m0s@8m2s",
+			wantEnded: "ok after 4: done in attempt 4 of 4, ok after 1: <nil>"},
 	} {
-		bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-			report := Job{Name: "report", When: Cron("1 0 * * *", time.UTC), Leader: tt.leader, Retries: tt.retries, RetryPause: 5 * time.Minute}
-			job, ended := failing(l, "a", report, int64(tt.retries))
-			a := startProcess(t, server, "a", 0, job)
+		runCase(t, tt.name, func(t *testing.T, server *fakeServer, runs *runLog) {
+			when := Cron("1 0 * * *", time.UTC)
+			report := Job{Name: "report", When: when, Leader: tt.isLeader, Retries: tt.retries, RetryPause: 5 * time.Minute}
+			job := failFirst(tt.retries, runs.track("a", report, time.Second))
+			endedCalls := recordEnded(&job)
+			a := startProcess(t, server, "a", noSkew, job)
 			time.Sleep(time.Second)
-			b := startProcess(t, server, "b", -time.Second, l.job("b", report, time.Second))
-			time.Sleep(2*time.Minute - time.Second)
-			tt.at2m(t, a)
+			b := startProcess(t, server, "b", -time.Second, runs.track("b", report, time.Second))
+
+			sleepUntil(2 * time.Minute)
+			tt.event(t, a)
 			time.Sleep(8 * time.Minute)
-			assert.Equal(t, l.take(), tt.want, tt.name)
-			if got := ended(); got != tt.ended && !a.dead.Load() { // the goroutines of a dead process see a stop
-				t.Errorf("%s: Ended has heard %q, want %q", tt.name, got, tt.ended)
+
+			assert.Equal(t, runs.drain(), tt.wantRuns)
+			if !a.dead.Load() { // a simulated crash still calls Ended
+				assert.Equal(t, endedCalls(), tt.wantEnded)
 			}
+
 			b.stop()
 			if a.dead.Load() {
-				a.bury()
-			} else if a.s.running.Load() {
+				a.reap()
+			} else if a.scheduler.running.Load() {
 				a.stop()
 			}
 		})
 	}
 }
 
-// A success has no error, also after a failed attempt.
-func TestLogOfRetries(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		job, _ := failing(l, "a", Job{Name: "report", When: Every(time.Minute), Retries: 1}, 1)
-		a, log := newProcess(t, server, "a", 0, job), &aLog{}
-		a.s.cfg.Logger = log.logger()
-		a.start()
-		time.Sleep(90 * time.Second)
-		a.stop()
-		for _, want := range []string{`outcome=failed error="attempt 1 of 2: no disk"`, `outcome=ok note="done in attempt 2 of 2"`} {
-			assert.Contains(t, log.String(), want, log)
-		}
-	})
-}
-
-// Each attempt has the whole timeout.
-func TestRetryAfterTimeout(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		job := l.job("a", Job{Name: "report", When: Every(time.Minute), Timeout: 10 * time.Second, Retries: 1}, time.Hour)
-		a := startProcess(t, server, "a", 0, job)
-		time.Sleep(90 * time.Second)
-		l.want(t, "a 1m0s@1m0s, a 1m0s@1m10s")
-		got, want := history(t, a.s, "report"), "a timeout (attempt 1 of 2: schedule: the timeout of the run has passed), a timeout (attempt 2 of 2: schedule: the timeout of the run has passed)"
-		assert.Equal(t, got, want)
-		a.stop()
-	})
-}
-
-// Other processes always see that a run is repeated, even when its process has a new fence but no new run
-// yet.
-func TestRetryHasNoGap(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+func TestSuccessfulRetryIsLoggedWithoutError(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
 		report := Job{Name: "report", When: Every(time.Minute), Retries: 1}
-		job, _ := failing(l, "a", report, 1)
-		a, ask := newProcess(t, server, "a", 0, job), newProcess(t, server, "ask", 0, job)
-		alive, seen := a.conn.before, make(chan bool, 10)
-		a.conn.before = func(ctx context.Context, name string) error {
-			if name == "claim" {
-				st, err := ask.s.Status(ctx)
-				seen <- err == nil && st.Jobs[0].IsRepeated()
-			}
-			return alive(ctx, name)
-		}
+		a := newProcess(t, server, "a", noSkew, failFirst(1, runs.track("a", report, time.Second)))
+		logs := a.captureLogs()
+
 		a.start()
 		time.Sleep(90 * time.Second)
-		if first, second := <-seen, <-seen; first || !second {
-			t.Errorf("repeated: %t before the first attempt, %t before the second", first, second)
-		}
 		a.stop()
-		_ = ask.locks.Close(t.Context())
+
+		assert.Contains(t, logs.String(), `outcome=failed error="attempt 1 of 2: no disk"`)
+		assert.Contains(t, logs.String(), `outcome=ok note="done in attempt 2 of 2"`)
+	})
+}
+
+func TestRetryGetsFullTimeout(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		report := Job{Name: "report", When: Every(time.Minute), Timeout: 10 * time.Second, Retries: 1}
+		a := startProcess(t, server, "a", noSkew, runs.track("a", report, time.Hour))
+		defer a.stop()
+
+		time.Sleep(90 * time.Second)
+
+		runs.assertNew(t, "a 1m0s@1m0s, a 1m0s@1m10s")
+		assertHistory(t, a.scheduler,
+			"a timeout (attempt 1 of 2: schedule: the timeout of the run has passed)",
+			"a timeout (attempt 2 of 2: schedule: the timeout of the run has passed)")
+	})
+}
+
+// Just before it claims a retry, the scheduler has a new fencing token, but no new run yet.
+func TestRetryStaysVisibleUntilClaimed(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		job := failFirst(1, runs.track("a", Job{Name: "report", When: Every(time.Minute), Retries: 1}, time.Second))
+		reader := newProcess(t, server, "reader", noSkew, job)
+		defer reader.closeClient()
+		a := newProcess(t, server, "a", noSkew, job)
+		isRepeated := make(chan bool, 10)
+		a.conn.before = func(ctx context.Context, script string) error {
+			if script == "claim" {
+				status, err := reader.scheduler.Status(ctx)
+				isRepeated <- err == nil && status.Jobs[0].IsRepeated()
+			}
+			return nil
+		}
+
+		defer a.start().stop()
+		time.Sleep(90 * time.Second)
+
+		assert.False(t, <-isRepeated, "before the first attempt")
+		assert.True(t, <-isRepeated, "before the second attempt")
 	})
 }

@@ -2,7 +2,6 @@ package schedule
 
 import (
 	"context"
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -33,10 +32,10 @@ func TestSchedulerWarnsOnceOfEviction(t *testing.T) {
 					}
 					return run()
 				})
-				var log aLog
-				locks, err := lockkeeper.New(redis, lockkeeper.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+				var logs logBuffer
+				locks, err := lockkeeper.New(redis, lockkeeper.Config{Logger: logs.logger()})
 				require.NoError(t, err)
-				job := Job{Name: "report", When: Every(time.Hour), Run: func(context.Context, Tick) error { return nil }}
+				job := Job{Name: "report", When: Every(time.Hour), Run: doNothing}
 				scheduler, err := New(locks, Config{Name: testSchedule}, job)
 				require.NoError(t, err)
 
@@ -45,7 +44,7 @@ func TestSchedulerWarnsOnceOfEviction(t *testing.T) {
 				assert.ErrorIs(t, scheduler.Run(ctx), context.DeadlineExceeded)
 				require.NoError(t, locks.Close(t.Context()))
 
-				assert.Equal(t, strings.Count(log.String(), "Redis may evict keys"), tt.wantWarnings)
+				assert.Equal(t, strings.Count(logs.String(), "Redis may evict keys"), tt.wantWarnings)
 			})
 		})
 	}

@@ -16,7 +16,7 @@ import (
 func report(context.Context, schedule.Tick) error { return nil }
 func sync(context.Context, schedule.Tick) error   { return nil }
 
-// start is the example of the package's documentation.
+// start is the example in the package documentation.
 func start(ctx context.Context, locks *lockkeeper.Client, berlin *time.Location) error {
 	nightly, err := schedule.New(locks, schedule.Config{Name: "nightly"},
 		schedule.Job{Name: "report", When: schedule.Cron("30 2 * * MON-FRI", berlin), Run: report},
@@ -28,8 +28,7 @@ func start(ctx context.Context, locks *lockkeeper.Client, berlin *time.Location)
 	return nightly.Run(ctx) // run on every host; blocks until ctx is canceled
 }
 
-// The example in the documentation is a valid schedule, which ends with its context.
-func TestDocumentation(t *testing.T) {
+func TestPackageExampleRunsUntilCanceled(t *testing.T) {
 	t.Parallel()
 	locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
 	if err != nil {
@@ -38,8 +37,9 @@ func TestDocumentation(t *testing.T) {
 	defer locks.Close(context.Background())
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
+
 	if err := start(ctx, locks, time.UTC); !errors.Is(err, context.Canceled) {
-		t.Error(err)
+		t.Errorf("got error %v, want context.Canceled", err)
 	}
 }
 

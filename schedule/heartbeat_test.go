@@ -2,20 +2,17 @@ package schedule
 
 import (
 	"context"
-	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 // Concurrent requests would each need a connection.
 func TestIdleSchedulerSendsOneRequestAtATime(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		var jobs []Job
-		for i := range 12 {
-			jobs = append(jobs, l.job("a", Job{Name: fmt.Sprint("job", i), When: Every(time.Hour)}, 0))
-		}
-		p := newProcess(t, server, "a", 0, jobs...)
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		p := newProcess(t, server, "a", noSkew, numberedJobs(12, Job{When: Every(time.Hour), Run: doNothing})...)
 		var inFlight, overlaps atomic.Int64
 		p.conn.before = func(ctx context.Context, _ string) error {
 			if inFlight.Add(1) > 1 {
@@ -24,12 +21,12 @@ func TestIdleSchedulerSendsOneRequestAtATime(t *testing.T) {
 			defer inFlight.Add(-1)
 			return sleep(ctx, time.Millisecond)
 		}
+
 		defer p.start().stop()
 		time.Sleep(time.Second)
-		overlaps.Store(0)
+		overlaps.Store(0) // requests may overlap during startup
 		time.Sleep(2 * time.Minute)
-		if n := overlaps.Load(); n > 0 {
-			t.Errorf("%d requests overlapped another", n)
-		}
+
+		assert.Equal(t, overlaps.Load(), 0)
 	})
 }

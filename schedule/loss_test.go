@@ -4,27 +4,29 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 )
 
 func TestLostRunAlertsIfRefreshOvertakesTheReply(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, _ *logbook) {
-		s := newStage(t, server, Job{}, false)
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		s := newScenario(t, server, Job{})
 		defer s.close()
 		s.start()
-		s.at(65)
-		killAll(s)
+		s.play(steps{65: killAll})
 
-		p := newProcess(t, server, "survivor", 0)
-		s.must(p.s.Reload(s.jobOf(p)))
-		p.conn.after = func(_ context.Context, script string) error {
+		survivor := newProcess(t, server, "survivor", noSkew)
+		s.reload(survivor)
+		survivor.conn.after = func(_ context.Context, script string) error {
 			if script == "reportloss" {
-				nudge(p.s.heartbeatNow)
+				nudge(survivor.scheduler.heartbeatNow)
 				time.Sleep(time.Second)
 			}
 			return nil
 		}
-		defer p.start().stop()
-		s.at(110)
-		wantLog("run ALARM", "")(s)
+		defer survivor.start().stop()
+		sleepUntil(110 * time.Second)
+
+		assert.Equal(t, s.String(), "run ALERT")
 	})
 }

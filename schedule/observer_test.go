@@ -2,8 +2,8 @@ package schedule
 
 import (
 	"context"
-	"errors"
-	"strings"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,119 +12,126 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// yearly is a program's own When.
+// yearly is a custom When, whose ticks an observer can't compute.
 type yearly struct{}
 
 func (yearly) Next(after time.Time) time.Time { return after.AddDate(1, 0, 0) }
 func (yearly) String() string                 { return "once a year" }
 
-// An observer knows only the names of the jobs, and sees the same as a process of the schedule.
-func TestObserver(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		berlin, err := time.LoadLocation("Europe/Berlin")
-		require.NoError(t, err)
-		var repaired atomic.Bool
-		broken := Job{Name: "broken", When: Every(ten), Run: func(context.Context, Tick) error {
-			if repaired.Load() {
+// An observer knows only the names of the jobs.
+func TestObserverSeesSameStatusAsScheduler(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		const interval = 10 * time.Second
+		var isFixed atomic.Bool
+		failUntilFixed := func(context.Context, Tick) error {
+			if isFixed.Load() {
 				return nil
 			}
-			return errors.New("no disk")
-		}}
-		jobs := []Job{
-			l.job("a", Job{Name: "quick", When: Every(ten)}, 0),
-			l.job("a", Job{Name: "slow", When: Every(ten)}, 25*time.Second),
-			l.job("a", Job{Name: "rests", When: Every(time.Second), MinHold: 30 * time.Second}, 0),
-			l.job("a", Job{Name: "local", When: Cron("* * * * *", berlin)}, 0),
-			l.job("a", Job{Name: "leads", When: Every(ten), Leader: true}, 0),
-			l.job("a", Job{Name: "own", When: yearly{}}, 0),
-			broken,
+			return errNoDisk
 		}
-		a := startProcess(t, server, "a", 0, jobs...)
-		time.Sleep(1050 * time.Millisecond)
-		o, err := NewObserver(a.locks, testSchedule, "quick", "slow", "rests", "local", "leads", "own", "broken")
+		a := startProcess(t, server, "a", noSkew,
+			Job{Name: "quick", When: Every(interval), Run: doNothing},
+			runs.track("a", Job{Name: "slow", When: Every(interval)}, 25*time.Second),
+			Job{Name: "held", When: Every(time.Second), MinHold: 30 * time.Second, Run: doNothing},
+			Job{Name: "zoned", When: Cron("* * * * *", loadZone(t, "Europe/Berlin")), Run: doNothing},
+			Job{Name: "leader", When: Every(interval), Leader: true, Run: doNothing},
+			Job{Name: "custom", When: yearly{}, Run: doNothing},
+			Job{Name: "broken", When: Every(interval), Run: failUntilFixed})
+		time.Sleep(1050 * time.Millisecond) // so that no sample coincides with a tick
+		observer, err := NewObserver(a.locks, testSchedule, "quick", "slow", "held", "zoned", "leader", "custom", "broken")
 		require.NoError(t, err)
+
 		overran := make(map[string]bool)
-		late := func() string {
-			t.Helper()
-			own, err1 := a.s.Status(t.Context())
-			seen, err2 := o.Status(t.Context())
-			require.NoError(t, err1)
-			require.NoError(t, err2)
-			require.False(t, seen.Differs)
-			require.Len(t, seen.Members, 1)
-			var names []string
-			for i := range own.Jobs {
-				a, b := &own.Jobs[i], &seen.Jobs[i]
-				if a.When != b.When || a.Next != b.Next && a.Name != "own" || a.Due != b.Due && a.Name != "own" || a.Late() != b.Late() || a.Overruns != b.Overruns && a.Name != "own" {
-					t.Errorf("the process has  %+v\nthe observer sees %+v", a, b)
+		lateJobs := func() (names []string) {
+			for _, job := range compareStatus(t, observer, a.scheduler) {
+				if job.Overruns {
+					overran[job.Name] = true
 				}
-				if b.Overruns {
-					overran[b.Name] = true
-				}
-				if b.Late() {
-					names = append(names, b.Name)
+				if job.Late() {
+					names = append(names, job.Name)
 				}
 			}
-			return strings.Join(names, " ")
+			return names
 		}
-		for range 200 { // at all times between the ticks
+
+		for range 200 { // sample all phases of the interval
 			time.Sleep(1700 * time.Millisecond)
-			if got := late(); got != "" && (got != "broken" || time.Since(l.start) < 20*time.Second) {
-				t.Fatalf("late after %s: %s", time.Since(l.start), got)
+			if late := lateJobs(); len(late) > 0 {
+				require.SliceEqual(t, late, []string{"broken"}, time.Since(clockStart))
+				require.GreaterOrEqual(t, time.Since(clockStart), 2*interval, "no job is late before its second tick")
 			}
 		}
-		if len(overran) != 1 || !overran["slow"] {
-			t.Errorf("runs that take longer than the time between two ticks: %v", overran)
-		}
-		repaired.Store(true)
-		time.Sleep(ten)
-		assert.Equal(t, late(), "")
-		assert.NoError(t, o.Pause(t.Context(), "quick", Pause{Reason: "a test"}))
+		assert.SliceEqual(t, slices.Sorted(maps.Keys(overran)), []string{"slow"})
+
+		isFixed.Store(true)
+		time.Sleep(interval)
+		assert.Len(t, lateJobs(), 0, "after a success")
+
+		assert.NoError(t, observer.Pause(t.Context(), "quick", Pause{Reason: "a test"}))
 		time.Sleep(time.Hour)
-		assert.Equal(t, late(), "", "late while one is paused")
-		assert.NoError(t, o.Resume(t.Context(), "quick"))
+		assert.Len(t, lateJobs(), 0, "during a pause")
+
+		assert.NoError(t, observer.Resume(t.Context(), "quick"))
 		time.Sleep(time.Second)
-		assert.Equal(t, late(), "", "late after a pause")
+		assert.Len(t, lateJobs(), 0, "after a pause")
+
 		a.stop()
 		time.Sleep(time.Minute)
-		s, err := o.Status(t.Context())
-		if err != nil || !s.Jobs[0].Late() || s.Time.Sub(s.Jobs[0].Seen).Round(ten) != time.Minute {
-			t.Errorf("after its end: %+v, %v", s.Jobs[0], err)
-		}
-		assert.ErrorIs(t, o.Run(t.Context()), errObserver)
-		_, err = NewObserver(o.locks, testSchedule, "a{b")
+		status := requireStatus(t, observer)
+		assert.True(t, status.Jobs[0].Late(), "a job without a scheduler becomes late")
+		assert.Equal(t, status.Time.Sub(status.Jobs[0].Seen).Round(interval), time.Minute)
+
+		assert.ErrorIs(t, observer.Run(t.Context()), errObserver)
+		_, err = NewObserver(observer.locks, testSchedule, "a{b")
 		require.Error(t, err)
-		assert.NotContains(t, err.Error(), "When")
+		assert.NotContains(t, err.Error(), "When", "an observer validates only the names")
 	})
 }
 
-func TestObserverSeesJobSource(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		jobAt := func(source string) Job {
-			return l.job("a", Job{Name: "report", When: Every(time.Hour), Source: source}, 0)
+// compareStatus checks that an observer agrees with the only scheduler, and returns the observer's view of the jobs.
+func compareStatus(t *testing.T, observer, scheduler *Scheduler) []JobStatus {
+	actual := requireStatus(t, scheduler)
+	observed := requireStatus(t, observer)
+	require.False(t, observed.Differs, "an observer must not count as another version")
+	require.Len(t, observed.Members, 1)
+
+	for i, want := range actual.Jobs {
+		got := observed.Jobs[i]
+		assert.Equal(t, got.When, want.When, want.Name)
+		assert.Equal(t, got.Late(), want.Late(), want.Name)
+		if want.Name != "custom" {
+			assert.Equal(t, got.Next, want.Next, want.Name)
+			assert.Equal(t, got.Due, want.Due, want.Name)
+			assert.Equal(t, got.Overruns, want.Overruns, want.Name)
 		}
-		first := startProcess(t, server, "b", 0, jobAt("crontab:1"))
+	}
+	return observed.Jobs
+}
+
+func TestObserverSeesJobSource(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		jobAt := func(source string) Job {
+			return Job{Name: "report", When: Every(time.Hour), Source: source, Run: doNothing}
+		}
+		first := startProcess(t, server, "b", noSkew, jobAt("crontab:1"))
 		defer first.stop()
-		observer, err := NewObserver(first.locks, testSchedule, "report")
-		require.NoError(t, err)
-		expect := func(step, want string) {
+		observer := newReportObserver(t, server)
+		assertSource := func(want, step string) {
 			t.Helper()
 			time.Sleep(time.Second)
-			status, err := observer.Status(t.Context())
-			require.NoError(t, err)
-			got := status.Jobs[0].Source
-			assert.Equal(t, got, want, step)
-			assert.False(t, status.Differs, step)
+			status := requireStatus(t, observer)
+			assert.Equal(t, status.Jobs[0].Source, want, step)
+			assert.False(t, status.Differs, "Source is not a setting", step)
 		}
-		expect("one scheduler", "crontab:1")
+		assertSource("crontab:1", "one scheduler")
 
-		require.NoError(t, first.s.Reload(jobAt("crontab:2")))
-		expect("a reload moves the line", "crontab:2")
+		require.NoError(t, first.scheduler.Reload(jobAt("crontab:2")))
+		assertSource("crontab:2", "a reload moves the line")
 
-		defer startProcess(t, server, "c", 0, jobAt("")).stop()
-		expect("a scheduler reports no sources", "crontab:2")
+		defer startProcess(t, server, "c", noSkew, jobAt("")).stop()
+		assertSource("crontab:2", "a scheduler reports no sources")
 
-		defer startProcess(t, server, "a", 0, jobAt("crontab:3")).stop()
-		expect("a deploy moves the line", "crontab:3")
+		defer startProcess(t, server, "a", noSkew, jobAt("crontab:3")).stop()
+		assertSource("crontab:3", "a deploy moves the line")
 	})
 }

@@ -3,7 +3,6 @@ package schedule
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -13,139 +12,174 @@ import (
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
-// A reader that follows a run gets each byte at its offset within a second, whatever the sizes of the writes,
-// also if replies of Redis are lost.
-func TestOutputFollowsARun(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, _ *logbook) {
-		rnd := rand.New(rand.NewPCG(1, 2))
-		writers, finish := make(chan io.Writer), make(chan struct{})
-		a, ask := newProcess(t, server, "a", 0, Job{Name: "report", When: Every(time.Hour), Run: func(_ context.Context, t Tick) error {
-			writers <- t.Output
+// Each byte is readable at its offset within a second, whatever the sizes of the writes, even if replies are lost.
+func TestOutputIsReadableDuringRun(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		writers := make(chan io.Writer)
+		finish := make(chan struct{})
+		job := Job{Name: "report", When: Every(time.Hour), Run: func(_ context.Context, tick Tick) error {
+			writers <- tick.Output
 			<-finish
-			_, err := io.WriteString(t.Output, "the end")
+			_, err := io.WriteString(tick.Output, "the end")
 			return err
-		}}), observer(t, server)
-		var losesReply atomic.Bool
-		a.conn.after = func(_ context.Context, name string) error {
-			if name == "appendoutput" && losesReply.Swap(false) {
-				return errDead
+		}}
+		a := newProcess(t, server, "a", noSkew, job)
+		var dropNextReply atomic.Bool
+		a.conn.after = func(_ context.Context, script string) error {
+			if script == "appendoutput" && dropNextReply.Swap(false) {
+				return errConnReset
 			}
 			return nil
 		}
-		_, err := ask.Output(t.Context(), "report", "", 0)
+
+		observer := newReportObserver(t, server)
+		_, err := observer.Output(t.Context(), "report", "", 0)
 		assert.ErrorIs(t, err, ErrNoRun, "before the first run")
+
 		a.start()
-		w, all, seen := <-writers, []byte(nil), Output{}
+		writer := <-writers
+		rng := rand.New(rand.NewPCG(1, 2))
+		var written []byte
+		var previous Output
 		for i := range 60 {
-			for range 1 + rnd.IntN(3) {
-				p := make([]byte, []int{1, 50, jobstore.OutputBlock, 30_000, 200_000}[rnd.IntN(5)])
-				for j := range p {
-					p[j] = byte(rnd.IntN(128))
-				}
-				_, _ = w.Write(p)
-				all = append(all, p...)
+			for range 1 + rng.IntN(3) {
+				chunk := randomASCII(rng)
+				_, _ = writer.Write(chunk)
+				written = append(written, chunk...)
 			}
-			losesReply.Store(i%7 == 0)
+			dropNextReply.Store(i%7 == 0)
 			time.Sleep(1100 * time.Millisecond)
-			got, err := ask.Output(t.Context(), "report", seen.Run.ID, seen.Next)
-			from := max(seen.Next, int64(len(all)-MaxOutput))
-			if err != nil || got.Offset != from || got.Text != string(all[from:]) || got.Run.Outcome != "" {
-				t.Fatalf("step %d: %d bytes at %d, want %d at %d; %v", i, len(got.Text), got.Offset, len(all[from:]), from, err)
-			}
-			seen = got
+
+			got, err := observer.Output(t.Context(), "report", previous.Run.ID, previous.Next)
+
+			step := fmt.Sprint("step ", i)
+			require.NoError(t, err, step)
+			require.Equal(t, got.Offset, max(previous.Next, int64(len(written)-MaxOutput)), step)
+			require.Equal(t, got.Run.Outcome, "", step)
+			requireSameText(t, got.Text, written[got.Offset:], step)
+			previous = got
 		}
+
 		close(finish)
 		time.Sleep(time.Millisecond)
-		all = append(all, "the end"...)
-		got, err := ask.Output(t.Context(), "report", "", 0)
+		written = append(written, "the end"...)
+		got, err := observer.Output(t.Context(), "report", "", 0)
 		assert.NoError(t, err)
 		assert.Equal(t, got.Run.Outcome, OK)
-		assert.Equal(t, got.Text, string(all[len(all)-MaxOutput:]))
+		requireSameText(t, got.Text, written[len(written)-MaxOutput:], "after the run")
+
 		a.stop()
-		if err := ask.Forget(t.Context()); err != nil || strings.Contains(strings.Join(server.Keys(), " "), ":state") {
-			t.Errorf("after Forget: %q, %v", server.Keys(), err)
-		}
+		assert.NoError(t, observer.Forget(t.Context()))
+		assert.NotContains(t, strings.Join(server.Keys(), " "), ":state")
 	})
 }
 
-// Write does not wait for a silent Redis, and the end of the run waits only briefly.
+func randomASCII(rng *rand.Rand) []byte {
+	sizes := []int{1, 50, jobstore.OutputBlock, 30_000, 200_000}
+	text := make([]byte, sizes[rng.IntN(len(sizes))])
+	for i := range text {
+		text[i] = byte(rng.IntN(128))
+	}
+	return text
+}
+
+// requireSameText compares texts that are too long to print.
+func requireSameText(t *testing.T, got string, want []byte, step string) {
+	t.Helper()
+	if got != string(want) {
+		t.Fatalf("%s: got %.20q... (%d bytes), want %.20q... (%d bytes)", step, got, len(got), want, len(want))
+	}
+}
+
+// Write doesn't wait for an unresponsive Redis, and the end of the run waits only briefly.
 func TestOutputDelaysNoRun(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, _ *logbook) {
-		a, ask := newProcess(t, server, "a", 0, Job{Name: "report", When: Every(time.Hour), Run: func(_ context.Context, tick Tick) error {
-			piece := bytes.Repeat([]byte("x"), 32<<10)
-			for range 1 << 30 / len(piece) {
-				_, _ = tick.Output.Write(piece)
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		job := Job{Name: "report", When: Every(time.Hour), Run: func(_ context.Context, tick Tick) error {
+			const gibibyte = 1 << 30
+			chunk := bytes.Repeat([]byte("x"), 32<<10)
+			for range gibibyte / len(chunk) {
+				_, _ = tick.Output.Write(chunk)
 			}
-			if kept := cap(tick.Output.(*outputBuffer).bytes); kept > 4*MaxOutput {
-				return fmt.Errorf("the buffer has %d bytes", kept)
-			}
+			assert.LessOrEqual(t, cap(tick.Output.(*outputBuffer).bytes), 4*MaxOutput)
 			return nil
-		}}), observer(t, server)
-		var requests atomic.Int64
-		a.conn.before = func(ctx context.Context, name string) error {
-			if name == "appendoutput" {
-				requests.Add(1)
+		}}
+		a := newProcess(t, server, "a", noSkew, job)
+		observer := newReportObserver(t, server)
+		var uploads atomic.Int64
+		a.conn.before = func(ctx context.Context, script string) error {
+			if script == "appendoutput" {
+				uploads.Add(1)
 				<-ctx.Done()
 			}
 			return nil
 		}
-		a.start()
+
+		defer a.start().stop()
 		time.Sleep(time.Hour + maxUploadWait + time.Millisecond)
-		assert.Equal(t, history(t, ask, "report"), "a ok")
+		assertHistory(t, observer, "a ok")
+
 		time.Sleep(30 * time.Minute)
-		assert.Equal(t, requests.Load(), maxUploadTries)
-		a.stop()
+		assert.Equal(t, uploads.Load(), maxUploadTries)
 	})
 }
 
 func TestOutputIsCutBetweenCharacters(t *testing.T) {
-	const euro = "€"
+	const euro = "€"  // three bytes
+	const start = 100 // the offset of the stored text
 	for _, tt := range []struct {
-		outcome      Outcome
-		text, want   string
-		offset, next int64
+		name             string
+		outcome          Outcome // "" during the run
+		text, want       string
+		offset, wantNext int64
 	}{
-		{"", "a" + euro[:2], "a", 100, 101},
-		{"", "a" + euro, "a" + euro, 100, 104},
-		{OK, "a" + euro[:2], "a" + euro[:2], 100, 103},
-		{OK, euro[1:] + "b", "b", 0, 103},
-		{OK, "ab", "", 200, 200},
+		{name: "partial last character", text: "a" + euro[:2], offset: start, want: "a", wantNext: start + 1},
+		{name: "complete last character", text: "a" + euro, offset: start, want: "a" + euro, wantNext: start + 4},
+		{name: "finished run", outcome: OK, text: "a" + euro[:2], offset: start, want: "a" + euro[:2], wantNext: start + 3},
+		{name: "partial first character", outcome: OK, text: euro[1:] + "b", want: "b", wantNext: start + 3},
+		{name: "offset beyond the end", outcome: OK, text: "ab", offset: 2 * start, want: "", wantNext: 2 * start},
 	} {
-		got := cutOutput(Run{Outcome: tt.outcome}, 100, tt.text, tt.offset)
-		assert.Equal(t, got.Text, tt.want)
-		assert.Equal(t, got.Next, tt.next)
+		t.Run(tt.name, func(t *testing.T) {
+			got := cutOutput(Run{Outcome: tt.outcome}, start, tt.text, tt.offset)
+
+			assert.Equal(t, got.Text, tt.want)
+			assert.Equal(t, got.Next, tt.wantNext)
+		})
 	}
 }
 
-// A run that ends during a long outage has all its output on Redis before its end is there.
-func TestOutputComesBeforeTheEndAfterAnOutage(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, _ *logbook) {
-		var isAway atomic.Bool
-		a, ask := newProcess(t, server, "a", 0, Job{Name: "report", When: Every(time.Hour), Run: func(_ context.Context, tick Tick) error {
-			isAway.Store(true)
+func TestOutputIsStoredBeforeOutcomeAfterOutage(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		var isDown atomic.Bool
+		job := Job{Name: "report", When: Every(time.Hour), Run: func(_ context.Context, tick Tick) error {
+			isDown.Store(true)
 			_, err := tick.Output.Write([]byte("the end"))
 			return err
-		}}), observer(t, server)
-		a.conn.before = func(_ context.Context, name string) error {
-			if isAway.Load() && (name == "appendoutput" || name == "finish") {
-				return errors.New("connection refused")
+		}}
+		a := newProcess(t, server, "a", noSkew, job)
+		observer := newReportObserver(t, server)
+		a.conn.before = func(_ context.Context, script string) error {
+			if isDown.Load() && (script == "appendoutput" || script == "finish") {
+				return errConnRefused
 			}
 			return nil
 		}
-		a.start()
+
+		defer a.start().stop()
 		time.Sleep(time.Hour + 2*maxUploadTries*uploadEvery + time.Millisecond)
-		isAway.Store(false)
+		isDown.Store(false)
+
 		for range 1000 {
-			if got, err := ask.Output(t.Context(), "report", "", 0); err != nil || got.Run.Outcome != "" && got.Text != "the end" {
-				t.Errorf("got %+v, %v", got, err)
-				break
+			got, err := observer.Output(t.Context(), "report", "", 0)
+			require.NoError(t, err)
+			if got.Run.Outcome != "" {
+				require.Equal(t, got.Text, "the end")
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		assert.Equal(t, history(t, ask, "report"), "a ok")
-		a.stop()
+		assertHistory(t, observer, "a ok")
 	})
 }

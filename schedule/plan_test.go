@@ -1,95 +1,118 @@
 package schedule
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper/internal/test/assert"
+	"github.com/lockkeeper/lockkeeper/internal/test/require"
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
-// next returns the next run for a state and a time.
-func TestNext(t *testing.T) {
-	at := func(s float64) time.Time {
-		return time.Unix(1_000_000, 0).Add(time.Duration(s * float64(time.Second)))
+func TestNextRunFollowsFromStateAndTime(t *testing.T) {
+	at := func(seconds float64) time.Time {
+		return time.Unix(1_000_000, 0).Add(time.Duration(seconds * float64(time.Second))).UTC()
 	}
-	ms := func(s float64) int64 { return at(s).UnixMilli() }
-	jittered := Job{Name: "j", When: Every(ten), Jitter: 9 * time.Second}
-	late := jittered.jitterOf(at(20)).Seconds() // the jitter of the tick at 20 s
-	for _, tt := range []struct {
-		name string
-		job  Job
-		st   jobstore.State
-		now  float64
-		want float64 // the tick
-		due  bool
+	when := Every(10 * time.Second)
+	plain := Job{When: when}
+	noCatchUp := Job{When: when, CatchUp: CatchUpNone}
+	shortHold := Job{When: when, MinHold: 10 * time.Second}
+	longHold := Job{When: when, MinHold: 30 * time.Second}
+	jittered := Job{Name: "j", When: when, Jitter: 9 * time.Second}
+	jitterEnd := 20 + jittered.jitterOf(at(20)).Seconds()
+
+	for _, tt := range []struct { // times are in seconds
+		name      string
+		job       Job
+		done, now float64
+		started   float64 // of the last run, if any
+		redisNow  float64 // defaults to now
+		wantTick  float64
+		wantDue   bool
 	}{
-		{"the next one", Job{When: Every(ten)}, jobstore.State{DoneUntil: ms(0)}, 5, 10, false},
-		{"it is due", Job{When: Every(ten)}, jobstore.State{DoneUntil: ms(0)}, 10, 10, true},
-		{"the latest that was missed", Job{When: Every(ten)}, jobstore.State{DoneUntil: ms(0)}, 59, 50, true},
-		{"a slow clock", Job{When: Every(ten)}, jobstore.State{DoneUntil: ms(10)}, 7, 20, false},
-		{"not caught up", Job{When: Every(ten), CatchUp: CatchUpNone}, jobstore.State{DoneUntil: ms(0)}, 15, 20, false},
-		{"a bit late", Job{When: Every(ten), CatchUp: CatchUpNone}, jobstore.State{DoneUntil: ms(0)}, 14.9, 10, true},
-		{"the jitter is not over", jittered, jobstore.State{DoneUntil: ms(10)}, 20 + late - 0.01, 20, false},
-		{"the jitter is over", jittered, jobstore.State{DoneUntil: ms(10)}, 20 + late + 0.01, 20, true},
-		{"one before it was missed", jittered, jobstore.State{DoneUntil: ms(0)}, 20 + late - 0.01, 10, true},
-		{"it rests", Job{When: Every(ten), MinHold: 30 * time.Second}, jobstore.State{DoneUntil: ms(10), Started: ms(10), NowMicros: 1000 * ms(25)}, 25, 20, false},
-		{"it has rested", Job{When: Every(ten), MinHold: 10 * time.Second}, jobstore.State{DoneUntil: ms(10), Started: ms(10), NowMicros: 1000 * ms(25)}, 25, 20, true},
-		{"the server's clock went back", Job{When: Every(ten), MinHold: 30 * time.Second}, jobstore.State{DoneUntil: ms(10), Started: ms(100), NowMicros: 1000 * ms(25)}, 25, 20, true},
-		{"too far ahead of the server", Job{When: Every(ten)}, jobstore.State{DoneUntil: ms(10), NowMicros: 1000 * ms(9)}, 20.5, 20, false},
-		{"not too far", Job{When: Every(ten)}, jobstore.State{DoneUntil: ms(10), NowMicros: 1000 * ms(10.5)}, 20.5, 20, true},
+		{name: "before the tick", job: plain, now: 5, wantTick: 10},
+		{name: "at the tick", job: plain, now: 10, wantTick: 10, wantDue: true},
+		{name: "latest missed tick", job: plain, now: 59, wantTick: 50, wantDue: true},
+		{name: "slow clock", job: plain, done: 10, now: 7, wantTick: 20},
+		{name: "too late without catch-up", job: noCatchUp, now: 15, wantTick: 20},
+		{name: "slightly late without catch-up", job: noCatchUp, now: 14.9, wantTick: 10, wantDue: true},
+		{name: "during the jitter", job: jittered, done: 10, now: jitterEnd - 0.01, wantTick: 20},
+		{name: "after the jitter", job: jittered, done: 10, now: jitterEnd + 0.01, wantTick: 20, wantDue: true},
+		{name: "missed tick during the jitter", job: jittered, now: jitterEnd - 0.01, wantTick: 10, wantDue: true},
+		{name: "during MinHold", job: longHold, done: 10, started: 10, now: 25, wantTick: 20},
+		{name: "after MinHold", job: shortHold, done: 10, started: 10, now: 25, wantTick: 20, wantDue: true},
+		{name: "Redis clock was set back", job: longHold, done: 10, started: 100, now: 25, wantTick: 20, wantDue: true},
+		{name: "too far ahead of Redis", job: plain, done: 10, now: 20.5, redisNow: 9, wantTick: 20},
+		{name: "tolerably ahead of Redis", job: plain, done: 10, now: 20.5, redisNow: 10.5, wantTick: 20, wantDue: true},
 	} {
-		if tt.st.NowMicros == 0 {
-			tt.st.NowMicros = 1000 * ms(tt.now)
-		}
-		w := tt.job.next(tt.st, at(tt.now))
-		if w.Kind != jobstore.Tick || !w.scheduled.Equal(at(tt.want)) || w.due(at(tt.now)) != tt.due {
-			t.Errorf("%s: %+v, due %t", tt.name, w, w.due(at(tt.now)))
-		}
-		tt.st.Paused = &jobstore.Pause{}
-		w = tt.job.next(tt.st, at(tt.now))
-		assert.Equal(t, w.Kind, "", tt.name, w)
-		tt.st.Request = &jobstore.Request{At: at(1)}
-		if w := tt.job.next(tt.st, at(tt.now)); w.Kind != jobstore.Trigger || w.Number != at(1).UnixMicro() || !w.scheduled.Equal(at(1)) {
-			t.Errorf("%s, but triggered: %+v", tt.name, w)
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			now := at(tt.now)
+			redisNow := at(cmp.Or(tt.redisNow, tt.now)).Truncate(time.Millisecond)
+			state := jobstore.State{DoneUntil: at(tt.done).UnixMilli(), NowMicros: redisNow.UnixMicro()}
+			if tt.started != 0 {
+				state.Started = at(tt.started).UnixMilli()
+			}
+
+			run := tt.job.next(state, now)
+			assert.Equal(t, run.Kind, jobstore.Tick)
+			assert.Equal(t, run.scheduled, at(tt.wantTick))
+			assert.Equal(t, run.due(now), tt.wantDue)
+
+			state.Paused = &jobstore.Pause{}
+			assert.Equal(t, tt.job.next(state, now).Kind, "", "a paused job has no next run")
+
+			state.Request = &jobstore.Request{At: at(1)}
+			run = tt.job.next(state, now)
+			assert.Equal(t, run.Kind, jobstore.Trigger, "a trigger overrides the pause")
+			assert.Equal(t, run.Number, at(1).UnixMicro())
+			assert.Equal(t, run.scheduled, at(1))
+		})
 	}
 }
 
-// Jitter is the same on all machines, and differs from tick to tick and from job to job.
-func TestJitter(t *testing.T) {
-	j, k := Job{Name: "j", When: Every(ten), Jitter: 5 * time.Second}, Job{Name: "k", When: Every(ten), Jitter: time.Hour}
-	var sums [2]time.Duration
-	seen := make(map[time.Duration]bool)
-	for i := range 1000 {
-		at := time.Unix(int64(i)*10, 0)
-		for n, job := range []*Job{&j, &k} {
-			d := job.jitterOf(at)
-			if d < 0 || d >= min(job.Jitter, ten) || d != job.jitterOf(at) {
-				t.Fatalf("job %s: delay %s", job.Name, d)
-			}
-			sums[n] += d
-			seen[d] = true
+func TestJitterVariesByJobAndTick(t *testing.T) {
+	const interval = 10 * time.Second
+	const ticks = 1000
+	distinct := make(map[time.Duration]bool)
+	meanJitter := func(job Job) time.Duration {
+		var sum time.Duration
+		for i := range time.Duration(ticks) {
+			tick := time.Unix(0, 0).Add(i * interval)
+			jitter := job.jitterOf(tick)
+			require.GreaterOrEqual(t, jitter, 0)
+			require.Less(t, jitter, min(job.Jitter, interval))
+			require.Equal(t, job.jitterOf(tick), jitter, "jitter must be deterministic")
+			sum += jitter
+			distinct[jitter] = true
 		}
+		return sum / ticks
 	}
-	a, b := sums[0]/1000, sums[1]/1000
-	assert.GreaterOrEqual(t, a, 2300*time.Millisecond)
-	assert.LessOrEqual(t, a, 2700*time.Millisecond)
-	assert.GreaterOrEqual(t, b, 4700*time.Millisecond)
-	assert.LessOrEqual(t, b, 5300*time.Millisecond)
-	assert.GreaterOrEqual(t, len(seen), 1990)
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		a := startProcess(t, server, "a", 0, l.job("x", j, 0))
-		b := startProcess(t, server, "b", 0, l.job("x", j, 0))
-		time.Sleep(100 * time.Second)
-		want := ""
-		for i := 1; i < 10; i++ {
-			at := l.start.Add(time.Duration(i) * ten)
-			want += fmt.Sprintf(", x %s@%s", time.Duration(i)*ten, (time.Duration(i)*ten + j.jitterOf(at)).Round(100*time.Millisecond))
+
+	short := meanJitter(Job{Name: "j", When: Every(interval), Jitter: interval / 2})
+	capped := meanJitter(Job{Name: "k", When: Every(interval), Jitter: time.Hour})
+
+	assert.LessOrEqual(t, (short - interval/4).Abs(), 200*time.Millisecond)
+	assert.LessOrEqual(t, (capped - interval/2).Abs(), 300*time.Millisecond)
+	assert.GreaterOrEqual(t, len(distinct), 2*ticks-10)
+}
+
+func TestJitterIsTheSameOnAllSchedulers(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		const interval = 10 * time.Second
+		job := runs.track("x", Job{Name: "j", When: Every(interval), Jitter: interval / 2}, noWork)
+		defer startProcess(t, server, "a", noSkew, job).stop()
+		defer startProcess(t, server, "b", noSkew, job).stop()
+
+		time.Sleep(10 * interval)
+
+		var want []string
+		for tick := interval; tick < 10*interval; tick += interval {
+			started := tick + job.jitterOf(clockStart.Add(tick))
+			want = append(want, fmt.Sprintf("x %s@%s", tick, started.Round(100*time.Millisecond)))
 		}
-		l.want(t, want[2:])
-		a.stop()
-		b.stop()
+		runs.assertNew(t, strings.Join(want, ", "))
 	})
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,190 +20,287 @@ import (
 	"github.com/lockkeeper/lockkeeper/schedule/internal/jobstore"
 )
 
-// A process is one machine of a fleet: a client and a scheduler with their own connection.
-type process struct {
-	t      testing.TB
-	name   string
-	conn   *fakeConn
-	locks  *lockkeeper.Client
-	s      *Scheduler
-	cancel context.CancelFunc
-	done   chan error
-	dead   atomic.Bool
-	death  chan struct{}
+// clockStart is the initial time of the fake clock.
+var clockStart = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// sleepUntil sleeps until the fake clock has run for the given time.
+func sleepUntil(elapsed time.Duration) { time.Sleep(time.Until(clockStart.Add(elapsed))) }
+
+// withFakeClock runs a test in a synctest bubble, and then checks that every key has a TTL.
+func withFakeClock(t *testing.T, test func(*testing.T, *fakeServer, *runLog)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		server := newFakeServer()
+		test(t, server, newRunLog())
+		server.assertAllKeysExpire(t)
+	})
 }
 
-var errDead = errors.New("this process is dead")
+// runCase runs a subtest with a fake clock.
+func runCase(t *testing.T, name string, test func(*testing.T, *fakeServer, *runLog)) {
+	t.Run(name, func(t *testing.T) { withFakeClock(t, test) })
+}
 
-// newProcess makes a process whose clock is ahead by a duration.
-func newProcess(t testing.TB, server *fakeServer, name string, ahead time.Duration, jobs ...Job) *process {
+type jobKindTest func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool)
+
+// forEachJobKind runs a test with a fake clock, once for a guarded job and once for a leader job.
+func forEachJobKind(t *testing.T, test jobKindTest) {
+	for kind, isLeader := range map[string]bool{"guarded": false, "leader": true} {
+		runCase(t, kind, func(t *testing.T, server *fakeServer, runs *runLog) { test(t, server, runs, isLeader) })
+	}
+}
+
+// runCaseForEachKind calls forEachJobKind in a subtest.
+func runCaseForEachKind(t *testing.T, name string, test jobKindTest) {
+	t.Run(name, func(t *testing.T) { forEachJobKind(t, test) })
+}
+
+// A process simulates one host: a scheduler with its own client, connection and clock.
+type process struct {
+	t         testing.TB
+	name      string
+	conn      *fakeConn
+	locks     *lockkeeper.Client
+	scheduler *Scheduler
+	cancel    context.CancelFunc
+	done      chan error // receives the result of Run
+	dead      atomic.Bool
+	killed    chan struct{} // closed by kill
+}
+
+var (
+	errDead         = errors.New("this process is dead")
+	errNoDisk       = errors.New("no disk")
+	errConnRefused  = errors.New("connection refused")
+	errConnReset    = errors.New("connection reset")
+	errNoPermission = lockkeeper.NewReplyError("NOPERM no")
+)
+
+const noSkew time.Duration = 0
+
+// newProcess creates a process whose clock is ahead of the server's by skew. The fastest clock wins a guarded tick.
+func newProcess(t testing.TB, server *fakeServer, name string, skew time.Duration, jobs ...Job) *process {
 	t.Helper()
-	p := &process{t: t, name: name, done: make(chan error, 1), death: make(chan struct{})}
-	p.conn = &fakeConn{server: server}
-	alive := func(ctx context.Context, _ string) error {
-		if p.dead.Load() { // a dead process sends and receives nothing
-			<-ctx.Done()
-			return ctx.Err()
-		}
-		return nil
-	}
-	p.conn.before, p.conn.after = alive, alive
-	p.conn.listening = func(ctx context.Context) (context.Context, context.CancelFunc) {
-		ctx, cancel := context.WithCancel(ctx)
-		go func() {
-			select {
-			case <-p.death:
-			case <-ctx.Done():
-			}
-			cancel()
-		}()
-		return ctx, cancel
-	}
+	p := &process{t: t, name: name, done: make(chan error, 1), killed: make(chan struct{})}
+	p.conn = &fakeConn{server: server, before: p.blockIfDead, after: p.blockIfDead, subscription: p.untilKilled}
+
 	var err error
 	p.locks, err = lockkeeper.New(p.conn, lockkeeper.Config{})
 	require.NoError(t, err)
-	p.s, err = New(p.locks, Config{Name: testSchedule, Label: name}, jobs...)
+	p.scheduler, err = New(p.locks, Config{Name: testSchedule, Label: name}, jobs...)
 	require.NoError(t, err)
-	p.s.cfg.Now = func() time.Time { return time.Now().Add(ahead) }
+	p.scheduler.cfg.Now = func() time.Time { return time.Now().Add(skew) }
 	return p
+}
+
+func startProcess(t testing.TB, server *fakeServer, name string, skew time.Duration, jobs ...Job) *process {
+	t.Helper()
+	return newProcess(t, server, name, skew, jobs...).start()
+}
+
+// blockIfDead is a connHook that keeps a killed process from sending or receiving anything.
+func (p *process) blockIfDead(ctx context.Context, _ string) error {
+	if p.dead.Load() {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	return nil
+}
+
+// untilKilled returns a context that is canceled when the process is killed.
+func (p *process) untilKilled(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		select {
+		case <-p.killed:
+		case <-ctx.Done():
+		}
+		cancel()
+	}()
+	return ctx, cancel
+}
+
+// captureLogs collects the scheduler's log. Call it before start.
+func (p *process) captureLogs() *logBuffer {
+	logs := new(logBuffer)
+	p.scheduler.cfg.Logger = logs.logger()
+	return logs
 }
 
 func (p *process) start() *process {
 	ctx, cancel := context.WithCancel(context.Background())
 	p.cancel = cancel
-	go func() { p.done <- p.s.Run(ctx) }()
+	go func() { p.done <- p.scheduler.Run(ctx) }()
 	return p
 }
 
-func startProcess(t testing.TB, server *fakeServer, name string, ahead time.Duration, jobs ...Job) *process {
-	t.Helper()
-	return newProcess(t, server, name, ahead, jobs...).start()
-}
-
-// stop ends the process as SIGTERM does, and waits for it.
+// stop shuts the process down gracefully, like SIGTERM, and waits for it.
 func (p *process) stop() {
+	p.t.Helper()
 	p.cancel()
-	if err := <-p.done; !errors.Is(err, context.Canceled) {
-		p.t.Errorf("%s: Run returned %v", p.name, err)
-	}
-	if err := p.locks.Close(context.Background()); err != nil {
-		p.t.Errorf("%s: Close returned %v", p.name, err)
-	}
+	assert.ErrorIs(p.t, <-p.done, context.Canceled, "Run of "+p.name)
+	assert.NoError(p.t, p.locks.Close(context.Background()), "Close of "+p.name)
 }
 
-// kill ends the process as SIGKILL does. Its remaining goroutines have no connection.
+// kill simulates SIGKILL by disconnecting the process. Call reap before the test ends.
 func (p *process) kill() {
 	p.dead.Store(true)
-	close(p.death)
+	close(p.killed)
 	p.cancel()
 }
 
-// bury waits for the goroutines of a killed process.
-func (p *process) bury() {
+// reap waits for the goroutines of a killed process.
+func (p *process) reap() {
 	<-p.done
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	_ = p.locks.Close(ctx)
 }
 
-// A logbook records the runs of a test.
-type logbook struct {
+func (p *process) closeClient() { _ = p.locks.Close(context.Background()) }
+
+// newReportObserver returns an observer of the job "report", which works even if no scheduler is running.
+func newReportObserver(t *testing.T, server *fakeServer) *Scheduler {
+	t.Helper()
+	p := newProcess(t, server, "observer", noSkew)
+	t.Cleanup(func() { assert.NoError(t, p.locks.Close(context.Background())) })
+	observer, err := NewObserver(p.locks, testSchedule, "report")
+	require.NoError(t, err)
+	return observer
+}
+
+// A runLog records each run as "LABEL SCHEDULED@STARTED", with times relative to the log's creation. For example,
+// "a 10s@12s" is the tick at 10s, which a started two seconds late. A "!" marks a triggered run: "a !10s@12s".
+type runLog struct {
 	mu      sync.Mutex
 	start   time.Time
-	lines   []string
-	active  map[string]int // how many runs of a job are active
+	entries []string
+	active  map[string]int // runs in progress, by job
 	overlap bool
 }
 
-func newLogbook() *logbook { return &logbook{start: time.Now(), active: make(map[string]int)} }
+func newRunLog() *runLog { return &runLog{start: time.Now(), active: make(map[string]int)} }
 
-// job returns a job that takes some time and records its runs as "NAME tick@start".
-func (l *logbook) job(who string, j Job, takes time.Duration) Job {
-	j.Run = func(ctx context.Context, t Tick) error {
-		l.mu.Lock()
-		kind := ""
-		if t.Triggered {
-			kind = "!"
+// noWork is the duration of a run that returns immediately.
+const noWork time.Duration = 0
+
+// track returns a copy of job whose Run adds an entry to the log, and then sleeps for duration.
+func (l *runLog) track(label string, job Job, duration time.Duration) Job {
+	job.Run = func(ctx context.Context, tick Tick) error {
+		scheduled := tick.Scheduled.Sub(l.start).Round(time.Millisecond).String()
+		if tick.Triggered {
+			scheduled = "!" + scheduled
 		}
-		l.lines = append(l.lines, fmt.Sprintf("%s %s%s@%s", who, kind, t.Scheduled.Sub(l.start).Round(time.Millisecond), time.Since(l.start).Round(100*time.Millisecond)))
-		l.active[t.Job]++
-		l.overlap = l.overlap || l.active[t.Job] > 1
+		started := time.Since(l.start).Round(100 * time.Millisecond)
+
+		l.mu.Lock()
+		l.entries = append(l.entries, fmt.Sprintf("%s %s@%s", label, scheduled, started))
+		l.active[tick.Job]++
+		l.overlap = l.overlap || l.active[tick.Job] > 1
 		l.mu.Unlock()
 		defer func() {
 			l.mu.Lock()
-			l.active[t.Job]--
+			l.active[tick.Job]--
 			l.mu.Unlock()
 		}()
-		return sleep(ctx, takes)
+
+		return sleep(ctx, duration)
 	}
-	return j
+	return job
 }
 
-// take returns the runs recorded since the last call.
-func (l *logbook) take() string {
+// drain empties the log and returns its entries, separated by commas.
+func (l *runLog) drain() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	text := strings.Join(l.lines, ", ")
-	l.lines = nil
+	text := strings.Join(l.entries, ", ")
+	l.entries = nil
 	return text
 }
 
-func (l *logbook) want(t *testing.T, want string) {
+// assertNew drains the log and checks its entries. It also checks that no two runs of a job have overlapped.
+func (l *runLog) assertNew(t *testing.T, want string) {
 	t.Helper()
-	assert.Equal(t, l.take(), want)
+	assert.Equal(t, l.drain(), want)
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	assert.False(t, l.overlap, "two runs of a job at a time")
+	assert.False(t, l.overlap, "runs of a job must not overlap")
 }
 
-// history returns the outcomes of a job's runs, the oldest first.
-func history(t *testing.T, s *Scheduler, job string) string {
+// history returns a job's runs as "WHO OUTCOME (ERROR)", oldest first.
+func history(t *testing.T, scheduler *Scheduler, job string) []string {
 	t.Helper()
-	runs, err := s.History(t.Context(), job, 1000)
+	runs, err := scheduler.History(t.Context(), job, 1000)
 	require.NoError(t, err)
-	var list []string
-	for _, r := range runs {
-		text := r.Who + " " + string(r.Outcome)
-		if r.Error != "" {
-			text += " (" + r.Error + ")"
+
+	var entries []string
+	for _, run := range slices.Backward(runs) {
+		entry := run.Who + " " + string(run.Outcome)
+		if run.Error != "" {
+			entry += " (" + run.Error + ")"
 		}
-		list = append([]string{text}, list...)
+		entries = append(entries, entry)
 	}
-	return strings.Join(list, ", ")
+	return entries
 }
 
-// bubble runs a test in a bubble, whose time begins at midnight UTC.
-func bubble(t *testing.T, f func(t *testing.T, server *fakeServer, l *logbook)) {
+// assertHistory checks the history of the job "report".
+func assertHistory(t *testing.T, scheduler *Scheduler, want ...string) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		server := newFakeServer()
-		f(t, server, newLogbook())
-		server.checkTTLs(t)
-	})
+	assert.SliceEqual(t, history(t, scheduler, "report"), want)
 }
 
-// aLog collects log output.
-type aLog struct {
+func requireStatus(t *testing.T, scheduler *Scheduler) Status {
+	t.Helper()
+	status, err := scheduler.Status(t.Context())
+	require.NoError(t, err)
+	return status
+}
+
+// jobStatus returns the status of the scheduler's first job.
+func jobStatus(t *testing.T, scheduler *Scheduler) *JobStatus {
+	t.Helper()
+	return &requireStatus(t, scheduler).Jobs[0]
+}
+
+func requireTrigger(t *testing.T, scheduler *Scheduler, job string) {
+	t.Helper()
+	_, err := scheduler.Trigger(t.Context(), job, Request{})
+	require.NoError(t, err)
+}
+
+func assertMatches(t *testing.T, got, pattern string) {
+	t.Helper()
+	if !regexp.MustCompile(pattern).MatchString(got) {
+		t.Errorf("got %q, want a match for %q", got, pattern)
+	}
+}
+
+// A logBuffer collects log output. It is safe for concurrent use.
+type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (l *aLog) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
-func (l *aLog) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
-func (l *aLog) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
+func (l *logBuffer) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
 
-// tickWork returns the work of the tick with this number.
-func tickWork(number int64) *plannedRun {
-	w := newPlannedRun(jobstore.RunName{Kind: jobstore.Tick, Number: number}, time.Time{}, time.Time{})
-	return &w
+func doNothing(context.Context, Tick) error { return nil }
+
+// plannedTick returns the run for a scheduled time.
+func plannedTick(unixMilli int64) *plannedRun {
+	run := newPlannedRun(jobstore.RunName{Kind: jobstore.Tick, Number: unixMilli}, time.Time{}, time.Time{})
+	return &run
 }

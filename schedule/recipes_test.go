@@ -33,6 +33,7 @@ func TestOneOffJobFinishesDuringShutdown(t *testing.T) {
 				locks, err := lockkeeper.New(lockkeepertest.NewMemory(), lockkeeper.Config{})
 				require.NoError(t, err)
 				defer locks.Close(context.Background())
+
 				var results []error
 				export := func(ctx context.Context) error {
 					time.Sleep(time.Minute)
@@ -47,6 +48,7 @@ func TestOneOffJobFinishesDuringShutdown(t *testing.T) {
 					defer cancel()
 					return export(ctx)
 				}
+
 				for range 2 { // a restart must not repeat the job
 					scheduler, err := schedule.New(locks, schedule.Config{Name: "shop"}, job)
 					require.NoError(t, err)
@@ -55,6 +57,7 @@ func TestOneOffJobFinishesDuringShutdown(t *testing.T) {
 					cancel()
 					require.ErrorIs(t, err, context.DeadlineExceeded)
 				}
+
 				require.Len(t, results, 1)
 				assert.NoError(t, results[0])
 			})

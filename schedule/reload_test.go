@@ -12,36 +12,44 @@ import (
 )
 
 func TestReloadRejectsInvalidJobs(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		job := l.job("a", Job{Name: "report", When: Every(time.Minute)}, 0)
-		p := startProcess(t, server, "a", 0, job)
-		defer p.stop()
-		for _, jobs := range [][]Job{{{Name: "report"}}, {job, job}} {
-			assert.Error(t, p.s.Reload(jobs...), jobs)
-		}
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		job := runs.track("a", Job{Name: "report", When: Every(time.Minute)}, noWork)
+		a := startProcess(t, server, "a", noSkew, job)
+		defer a.stop()
+
+		assert.Error(t, a.scheduler.Reload(Job{Name: "report"}), "incomplete job")
+		assert.Error(t, a.scheduler.Reload(job, job), "duplicate name")
+
 		time.Sleep(61 * time.Second)
-		l.want(t, "a 1m0s@1m0s")
+		runs.assertNew(t, "a 1m0s@1m0s")
 	})
 }
 
+func TestReloadDetectsChangedCatchUpDeadline(t *testing.T) {
+	original := Job{CatchUpWithin: time.Minute}
+	edited := Job{CatchUpWithin: time.Hour}
+
+	assert.False(t, original.hasSettingsOf(edited), "CatchUpWithin must count as a setting")
+}
+
 func TestRepeatedReloadsKeepLeadersAndLeakNoGoroutines(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
 		const reloads = 100
-		unchanged := l.job("a", Job{Name: "unchanged", When: Every(time.Minute), Leader: true}, 0)
-		p := startProcess(t, server, "a", 0, unchanged)
-		defer p.stop()
+		unchanged := runs.track("a", Job{Name: "unchanged", When: Every(time.Minute), Leader: true}, noWork)
+		a := startProcess(t, server, "a", noSkew, unchanged)
+		defer a.stop()
 		time.Sleep(time.Second)
-		defer startProcess(t, server, "b", 0, l.job("b", unchanged, 0)).stop()
+		defer startProcess(t, server, "b", noSkew, runs.track("b", unchanged, noWork)).stop()
 		synctest.Wait()
 		before := runtime.NumGoroutine()
+
 		for i := range reloads {
-			edited := l.job("a", Job{Name: "edited", When: Every(time.Hour), Leader: i%2 == 0, Detail: fmt.Sprint(i)}, 0)
-			require.NoError(t, p.s.Reload(unchanged, edited))
+			edited := Job{Name: "edited", When: Every(time.Hour), Leader: i%2 == 0, Detail: fmt.Sprint(i)}
+			require.NoError(t, a.scheduler.Reload(unchanged, runs.track("a", edited, noWork)))
 			time.Sleep(time.Second)
 		}
-		l.want(t, "a 1m0s@1m0s")
-		if added := runtime.NumGoroutine() - before; added > reloads/4 {
-			t.Errorf("%d reloads left %d goroutines", reloads, added)
-		}
+
+		runs.assertNew(t, "a 1m0s@1m0s")
+		assert.LessOrEqual(t, runtime.NumGoroutine()-before, reloads/4, "leaked goroutines")
 	})
 }

@@ -13,45 +13,51 @@ import (
 	"github.com/lockkeeper/lockkeeper/lockkeepertest"
 )
 
-// lateClaims is a server whose replica gets the locks, but no claim before a certain time.
-type lateClaims struct {
+// A laggingServer has a replica that acknowledges locks immediately, but no claim before caughtUpAt.
+type laggingServer struct {
 	*lockkeepertest.Memory
-	back time.Time
+	caughtUpAt time.Time
 }
 
-func (s lateClaims) EvalWait(ctx context.Context, src string, keys, args []string, replicas int, _ time.Duration) (any, int, error) {
-	if strings.Contains(src, "-- claim:") && time.Now().Before(s.back) {
+func (s laggingServer) EvalWait(
+	ctx context.Context, src string, keys, args []string, replicas int, _ time.Duration,
+) (any, int, error) {
+	if strings.Contains(src, "-- claim:") && time.Now().Before(s.caughtUpAt) {
 		replicas = 0
 	}
 	reply, err := s.Eval(ctx, src, keys, args)
 	return reply, replicas, err
 }
 
-func TestTickBeginsWhenTheReplicasHaveItsClaim(t *testing.T) {
+func TestRunStartsOnlyAfterClaimIsReplicated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(30 * time.Second)
-		server := lateClaims{lockkeepertest.NewMemory(), time.Now().Add(50 * time.Second)}
+		const caughtUp = 80 * time.Second // after the first tick
+		sleepUntil(30 * time.Second)
+		server := laggingServer{Memory: lockkeepertest.NewMemory(), caughtUpAt: clockStart.Add(caughtUp)}
 		locks, err := lockkeeper.New(server, lockkeeper.Config{Replicas: 1})
 		require.NoError(t, err)
 		defer locks.Close(context.Background())
-		var began []time.Time
-		s, err := New(locks, Config{Name: "s"}, Job{Name: "pay", When: Every(time.Minute), Run: func(context.Context, Tick) error {
-			began = append(began, time.Now())
+
+		var starts []time.Duration
+		job := Job{Name: "pay", When: Every(time.Minute), Run: func(context.Context, Tick) error {
+			starts = append(starts, time.Since(clockStart))
 			return nil
-		}})
+		}}
+		scheduler, err := New(locks, Config{Name: testSchedule}, job)
 		require.NoError(t, err)
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_ = s.Run(ctx)
-		if len(began) != 1 || began[0].Before(server.back) {
-			t.Errorf("the replica had the claim at %s, and the tick began at %s", server.back, began)
-		}
+		_ = scheduler.Run(ctx)
+
+		require.Len(t, starts, 1)
+		assert.GreaterOrEqual(t, starts[0], caughtUp)
 	})
 }
 
 func TestFailoverPauseIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		server, log := lockkeepertest.NewMemory(), new(aLog)
+		server := lockkeepertest.NewMemory()
 		server.SetHook(func(_ context.Context, call lockkeepertest.Call, run func() (any, error)) (any, error) {
 			if call.Script == "acquire" {
 				return []any{"paused", "", time.Hour.Milliseconds(), time.Now().UnixMicro()}, nil
@@ -61,11 +67,16 @@ func TestFailoverPauseIsLoggedOnce(t *testing.T) {
 		locks, err := lockkeeper.New(server, lockkeeper.Config{})
 		require.NoError(t, err)
 		defer locks.Close(context.Background())
-		s, err := New(locks, Config{Name: "s", Logger: log.logger()}, Job{Name: "pay", When: Every(10 * time.Second), Run: func(context.Context, Tick) error { return nil }})
+
+		logs := new(logBuffer)
+		job := Job{Name: "pay", When: Every(10 * time.Second), Run: doNothing}
+		scheduler, err := New(locks, Config{Name: testSchedule, Logger: logs.logger()}, job)
 		require.NoError(t, err)
+
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
-		_ = s.Run(ctx)
-		assert.Equal(t, strings.Count(log.String(), "failover pause"), 1, log)
+		_ = scheduler.Run(ctx)
+
+		assert.Equal(t, strings.Count(logs.String(), "failover pause"), 1, logs)
 	})
 }

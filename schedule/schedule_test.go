@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -15,748 +17,771 @@ import (
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-const ten = 10 * time.Second
-
-// The first process runs a tick, and no other does, though clocks differ by seconds.
 func TestGuardedTickRunsOnce(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		report := Job{Name: "report", When: Every(ten)}
-		fast := startProcess(t, server, "fast", 3*time.Second, l.job("fast", report, time.Second))
-		right := startProcess(t, server, "right", 0, l.job("right", report, time.Second))
-		slow := startProcess(t, server, "slow", -3*time.Second, l.job("slow", report, time.Second))
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		report := Job{Name: "report", When: Every(10 * time.Second)}
+		fast := startProcess(t, server, "fast", 3*time.Second, runs.track("fast", report, time.Second))
+		exact := startProcess(t, server, "exact", noSkew, runs.track("exact", report, time.Second))
+		slow := startProcess(t, server, "slow", -3*time.Second, runs.track("slow", report, time.Second))
+		defer slow.stop()
+
+		// Only the scheduler with the fastest clock runs a tick.
 		time.Sleep(35 * time.Second)
-		l.want(t, "fast 10s@7s, fast 20s@17s, fast 30s@27s")
+		runs.assertNew(t, "fast 10s@7s, fast 20s@17s, fast 30s@27s")
+
 		fast.stop()
 		time.Sleep(20 * time.Second)
-		l.want(t, "right 40s@40s, right 50s@50s")
-		right.stop()
+		runs.assertNew(t, "exact 40s@40s, exact 50s@50s")
+
+		exact.stop()
 		time.Sleep(20 * time.Second)
-		l.want(t, "slow 1m0s@1m3s, slow 1m10s@1m13s")
-		slow.stop()
+		runs.assertNew(t, "slow 1m0s@1m3s, slow 1m10s@1m13s")
 	})
 }
 
-// The leader's ticks continue: within the TTL and a second after a crash, at once after a stop.
-func TestLeaderTakeover(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+func TestStandbyTakesOverFromLeader(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
 		report := Job{Name: "report", When: Every(time.Second), Leader: true}
-		a := startProcess(t, server, "a", 0, l.job("a", report, 0))
+		a := startProcess(t, server, "a", noSkew, runs.track("a", report, noWork))
 		time.Sleep(time.Second / 2)
-		b := startProcess(t, server, "b", 0, l.job("b", report, 0))
+		b := startProcess(t, server, "b", noSkew, runs.track("b", report, noWork))
 		time.Sleep(2 * time.Second)
-		l.want(t, "a 1s@1s, a 2s@2s")
+		runs.assertNew(t, "a 1s@1s, a 2s@2s")
+
+		// After a crash, the takeover needs at most the TTL plus a second.
+		const ttl = 10 * time.Second
 		time.Sleep(time.Second / 4)
 		a.kill()
-		time.Sleep(11 * time.Second)
-		if got := l.take(); !strings.HasPrefix(got, "b ") || strings.Contains(got, "a ") {
-			t.Errorf("after a crash: %s", got)
-		}
-		c := startProcess(t, server, "c", 0, l.job("c", report, 0))
+		defer a.reap()
+		time.Sleep(ttl + time.Second)
+		got := runs.drain()
+		assertMatches(t, got, "^b ")
+		assert.NotContains(t, got, "a ")
+
+		// After a graceful shutdown, it is immediate.
+		c := startProcess(t, server, "c", noSkew, runs.track("c", report, noWork))
+		defer c.stop()
 		time.Sleep(time.Second)
-		l.take()
+		runs.drain()
 		b.cancel()
-		stopped := time.Now()
-		for l.take() == "" { // the tick after the stop
+		defer b.stop()
+		stoppedAt := time.Now()
+		for runs.drain() == "" { // wait for the next tick
 			time.Sleep(time.Millisecond)
 		}
-		holder, err := c.s.Status(t.Context())
-		if err != nil || holder.Jobs[0].Holder == nil || holder.Jobs[0].Holder.Who != "c" || holder.Jobs[0].Holder.Since.Sub(stopped) > 100*time.Millisecond {
-			t.Errorf("after a stop: %+v, %v", holder, err)
-		}
-		b.stop()
-		c.stop()
-		a.bury()
+
+		holder := jobStatus(t, c.scheduler).Holder
+		require.NotEqual(t, holder, nil)
+		assert.Equal(t, holder.Who, "c")
+		assert.LessOrEqual(t, holder.Since.Sub(stoppedAt), 100*time.Millisecond)
 	})
 }
 
-// A takeover loses no tick, not even one that no process has begun, or whose run was not finished.
-func TestLeaderFinishesWhatWasBegun(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+func TestNewLeaderRunsMissedAndInterruptedTicks(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
 		report := Job{Name: "report", When: Every(time.Minute), Leader: true}
-		a := startProcess(t, server, "a", 0, l.job("a", report, ten))
-		time.Sleep(time.Second)
-		b := startProcess(t, server, "b", 0, l.job("b", report, ten))
-		time.Sleep(57 * time.Second)
-		a.kill() // before the first tick
-		time.Sleep(20 * time.Second)
-		c := startProcess(t, server, "c", 0, l.job("c", report, ten))
-		time.Sleep(45 * time.Second)
-		b.kill() // during the second tick
-		time.Sleep(50 * time.Second)
-		d := startProcess(t, server, "d", 0, l.job("d", report, ten))
-		time.Sleep(9 * time.Second)
-		c.stop() // during the third tick
-		time.Sleep(time.Minute - time.Second)
-		got := l.take()
-		if !strings.HasPrefix(got, "b 1m0s@1m") || !strings.Contains(got, ", b 2m0s@2m0s, c 2m0s@2m") || !strings.Contains(got, ", c 3m0s@3m0s, d 3m0s@3m") || !strings.HasSuffix(got, ", d 4m0s@4m0s") {
-			t.Errorf("got %s", got)
+		start := func(name string) *process {
+			return startProcess(t, server, name, noSkew, runs.track(name, report, 10*time.Second))
 		}
-		got, want := history(t, d.s, "report"), "b ok, b lost, c ok, c stopped (context canceled), d ok"
-		assert.Equal(t, got, want)
-		d.stop()
-		a.bury()
-		b.bury()
+
+		a := start("a")
+		sleepUntil(time.Second)
+		b := start("b")
+		sleepUntil(58 * time.Second)
+		a.kill() // before the first tick
+		defer a.reap()
+
+		sleepUntil(time.Minute + 18*time.Second)
+		c := start("c")
+		sleepUntil(2*time.Minute + 3*time.Second)
+		b.kill() // during the second run
+		defer b.reap()
+
+		sleepUntil(2*time.Minute + 53*time.Second)
+		d := start("d")
+		defer d.stop()
+		sleepUntil(3*time.Minute + 2*time.Second)
+		c.stop() // during the third run
+		sleepUntil(4*time.Minute + time.Second)
+
+		got := runs.drain()
+		assertMatches(t, got, "^b 1m0s@1m")
+		assert.Contains(t, got, ", b 2m0s@2m0s, c 2m0s@2m")
+		assert.Contains(t, got, ", c 3m0s@3m0s, d 3m0s@3m")
+		assertMatches(t, got, ", d 4m0s@4m0s$")
+		assertHistory(t, d.scheduler, "b ok", "b lost", "c ok", "c stopped (context canceled)", "d ok")
 	})
 }
 
-// Ticks that came while no process lived become one run, or none.
-func TestCatchUp(t *testing.T) {
-	for _, leader := range []bool{false, true} {
-		bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-			jobs := func(who string) []Job {
-				return []Job{
-					l.job(who+" one", Job{Name: "one", When: Every(ten), Leader: leader}, 0),
-					l.job(who+" none", Job{Name: "none", When: Cron("* * * * *", time.UTC), Leader: leader, CatchUp: CatchUpNone}, 0),
-				}
-			}
-			a := startProcess(t, server, "a", 0, jobs("a")...)
-			time.Sleep(65 * time.Second)
-			a.stop()
-			if got := l.take(); !strings.HasPrefix(got, "a one 10s@10s, a one 20s@20s, a one 30s@30s, a one 40s@40s, a one 50s@50s, a ") || !strings.Contains(got, "a none 1m0s@1m0s") {
-				t.Errorf("at first: %s", got)
-			}
-			time.Sleep(10 * time.Minute)
-			b := startProcess(t, server, "b", 0, jobs("b")...)
-			time.Sleep(7 * time.Second)
-			l.want(t, "b one 11m0s@11m5s, b one 11m10s@11m10s")
-			time.Sleep(50 * time.Second)
-			l.take()
-			b.stop()
-		})
-	}
-}
+func TestCatchUpRunsAtMostOneMissedTick(t *testing.T) {
+	forEachJobKind(t, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
+		one := Job{Name: "one", When: Every(10 * time.Second), Leader: isLeader}
+		none := Job{Name: "none", When: Cron("* * * * *", time.UTC), Leader: isLeader, CatchUp: CatchUpNone}
+		jobs := []Job{runs.track("one", one, noWork), runs.track("none", none, noWork)}
 
-// A run that lasts beyond the next tick never overlaps with another run, and the job does not lag behind.
-func TestNoOverlap(t *testing.T) {
-	for _, leader := range []bool{false, true} {
-		bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-			report := Job{Name: "report", When: Every(ten), Leader: leader}
-			a := startProcess(t, server, "a", 0, l.job("x", report, 34*time.Second))
-			b := startProcess(t, server, "b", 0, l.job("x", report, 34*time.Second))
-			time.Sleep(90 * time.Second)
-			l.want(t, "x 10s@10s, x 40s@44s, x 1m10s@1m18s")
-			a.stop()
-			b.stop()
-		})
-	}
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) { // without catching up, the job waits for the next tick
-		report := Job{Name: "report", When: Every(ten), CatchUp: CatchUpNone}
-		a := startProcess(t, server, "a", 0, l.job("x", report, 17*time.Second))
-		b := startProcess(t, server, "b", 0, l.job("x", report, 17*time.Second))
-		time.Sleep(72 * time.Second)
-		l.want(t, "x 10s@10s, x 30s@30s, x 50s@50s, x 1m10s@1m10s")
+		a := startProcess(t, server, "a", noSkew, jobs...)
+		time.Sleep(65 * time.Second)
 		a.stop()
-		b.stop()
-	})
-}
+		got := runs.drain()
+		assertMatches(t, got, "^one 10s@10s, one 20s@20s, one 30s@30s, one 40s@40s, one 50s@50s, ")
+		assert.Contains(t, got, "none 1m0s@1m0s")
 
-func TestMinHold(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		report := Job{Name: "report", When: Every(ten), MinHold: 25 * time.Second}
-		a := startProcess(t, server, "a", 0, l.job("a", report, 0))
-		b := startProcess(t, server, "b", 0, l.job("a", report, 0))
+		time.Sleep(10 * time.Minute) // no scheduler is running
+		b := startProcess(t, server, "b", noSkew, jobs...)
+		time.Sleep(7 * time.Second)
+		runs.assertNew(t, "one 11m0s@11m5s, one 11m10s@11m10s")
+
 		time.Sleep(50 * time.Second)
-		a.stop()
-		time.Sleep(15 * time.Second)
-		_, err := b.s.Trigger(t.Context(), "report", Request{})
-		require.NoError(t, err)
-		time.Sleep(25 * time.Second)
-		l.want(t, "a 10s@10s, a 30s@35s, a 1m0s@1m0s, a !1m5s@1m25s")
 		b.stop()
 	})
 }
 
-// A hanging run loses the job. Its process no longer runs the job, but the others do.
-func TestMaxHold(t *testing.T) {
-	for _, leader := range []bool{false, true} {
-		bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-			release := make(chan struct{})
-			cause := make(chan error, 1)
-			hanging := Job{Name: "report", When: Every(time.Minute), Leader: leader, MaxHold: 30 * time.Second, Run: func(ctx context.Context, _ Tick) error {
-				<-ctx.Done()
-				cause <- context.Cause(ctx)
-				<-release
-				return nil
-			}}
-			a := startProcess(t, server, "a", 0, hanging)
-			time.Sleep(time.Second)
-			b := startProcess(t, server, "b", -time.Second, l.job("b", Job{Name: "report", When: Every(time.Minute), Leader: leader, MaxHold: 30 * time.Second}, 0))
-			time.Sleep(3*time.Minute + ten)
-			l.want(t, "b 2m0s@2m1s, b 3m0s@3m1s")
-			assert.ErrorIs(t, <-cause, errMaxHold)
-			got, want := history(t, b.s, "report"), "a hanging (schedule: the run does not return), b ok, b ok"
-			assert.Equal(t, got, want)
-			close(release)
-			a.stop()
-			b.stop()
-		})
-	}
+func TestLongRunsNeitherOverlapNorQueueUp(t *testing.T) {
+	forEachJobKind(t, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
+		job := runs.track("x", Job{Name: "report", When: Every(10 * time.Second), Leader: isLeader}, 34*time.Second)
+		defer startProcess(t, server, "a", noSkew, job).stop()
+		defer startProcess(t, server, "b", noSkew, job).stop()
+
+		time.Sleep(90 * time.Second)
+
+		runs.assertNew(t, "x 10s@10s, x 40s@44s, x 1m10s@1m18s")
+	})
+
+	runCase(t, "without catch-up", func(t *testing.T, server *fakeServer, runs *runLog) {
+		job := runs.track("x", Job{Name: "report", When: Every(10 * time.Second), CatchUp: CatchUpNone}, 17*time.Second)
+		defer startProcess(t, server, "a", noSkew, job).stop()
+		defer startProcess(t, server, "b", noSkew, job).stop()
+
+		time.Sleep(72 * time.Second)
+
+		runs.assertNew(t, "x 10s@10s, x 30s@30s, x 50s@50s, x 1m10s@1m10s")
+	})
 }
 
-// The outcome of a run is in the history, and no run disturbs the others.
-func TestOutcomes(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+func TestMinHoldDelaysTicksAndTriggers(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		job := runs.track("x", Job{Name: "report", When: Every(10 * time.Second), MinHold: 25 * time.Second}, noWork)
+		a := startProcess(t, server, "a", noSkew, job)
+		b := startProcess(t, server, "b", noSkew, job)
+		defer b.stop()
+
+		sleepUntil(50 * time.Second)
+		a.stop()
+		sleepUntil(65 * time.Second)
+		requireTrigger(t, b.scheduler, "report")
+		time.Sleep(job.MinHold)
+
+		runs.assertNew(t, "x 10s@10s, x 30s@35s, x 1m0s@1m0s, x !1m5s@1m25s")
+	})
+}
+
+func TestMaxHoldMovesHangingJobToAnotherScheduler(t *testing.T) {
+	forEachJobKind(t, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
+		report := Job{Name: "report", When: Every(time.Minute), Leader: isLeader, MaxHold: 30 * time.Second}
+		unblock := make(chan struct{})
+		cause := make(chan error, 1)
+		hanging := report
+		hanging.Run = func(ctx context.Context, _ Tick) error {
+			<-ctx.Done()
+			cause <- context.Cause(ctx)
+			<-unblock
+			return nil
+		}
+
+		defer startProcess(t, server, "a", noSkew, hanging).stop()
+		time.Sleep(time.Second)
+		b := startProcess(t, server, "b", -time.Second, runs.track("b", report, noWork))
+		defer b.stop()
+		defer close(unblock)
+		time.Sleep(3*time.Minute + 10*time.Second)
+
+		runs.assertNew(t, "b 2m0s@2m1s, b 3m0s@3m1s")
+		assert.ErrorIs(t, <-cause, errMaxHold)
+		assertHistory(t, b.scheduler, "a hanging (schedule: the run does not return)", "b ok", "b ok")
+	})
+}
+
+// All runs share one scheduler, which must survive each of them.
+func TestHistoryRecordsEveryOutcome(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
 		var cause error
-		bodies := []func(ctx context.Context) error{
+		callbacks := []func(context.Context) error{
 			func(context.Context) error { return nil },
 			func(context.Context) error { return errors.New("no disk\nleft \xff") },
 			func(context.Context) error { panic("oh") },
 			func(context.Context) error { runtime.Goexit(); return nil },
-			func(ctx context.Context) error { <-ctx.Done(); cause = context.Cause(ctx); return ctx.Err() },
+			func(ctx context.Context) error {
+				<-ctx.Done()
+				cause = context.Cause(ctx)
+				return ctx.Err()
+			},
 			func(context.Context) error { return errors.New(strings.Repeat("ä", 2000)) },
-			func(ctx context.Context) error { return sleep(ctx, time.Hour) },
+			func(ctx context.Context) error { return sleep(ctx, 2*time.Second) }, // interrupted by the shutdown
 		}
-		n := 0
-		job := Job{Name: "report", When: Every(ten), Timeout: 3 * time.Second, Run: func(ctx context.Context, _ Tick) error {
-			n++
-			if n == len(bodies) {
-				return sleep(ctx, 2*time.Second)
-			}
-			return bodies[n-1](ctx)
-		}}
-		a := startProcess(t, server, "a", 0, job)
-		time.Sleep(71 * time.Second)
+		calls := 0
+		job := Job{Name: "report", When: Every(10 * time.Second), Timeout: 3 * time.Second}
+		job.Run = func(ctx context.Context, _ Tick) error {
+			calls++
+			return callbacks[calls-1](ctx)
+		}
+
+		const lastTick = 70 * time.Second
+		a := startProcess(t, server, "a", noSkew, job)
+		time.Sleep(lastTick + time.Second)
 		a.stop()
-		ask := newProcess(t, server, "b", 0, job)
-		long := strings.Repeat("ä", 500) + " ..."
-		want := "a ok, a failed (no disk\nleft \uFFFD), a failed (panic: oh), a failed (schedule: Run has ended its goroutine), " +
-			"a timeout (context deadline exceeded), a failed (" + long + "), a stopped (context canceled)"
-		assert.Equal(t, history(t, ask.s, "report"), want)
+
+		reader := newProcess(t, server, "b", noSkew, job).scheduler
+		assertHistory(t, reader,
+			"a ok",
+			"a failed (no disk\nleft \uFFFD)",
+			"a failed (panic: oh)",
+			"a failed (schedule: Run has ended its goroutine)",
+			"a timeout (context deadline exceeded)",
+			"a failed ("+strings.Repeat("ä", 500)+" ...)",
+			"a stopped (context canceled)")
 		assert.ErrorIs(t, cause, errTimeout)
-		runs, err := ask.s.History(t.Context(), "report", 1)
+
+		entries, err := reader.History(t.Context(), "report", 1)
 		require.NoError(t, err)
-		require.Len(t, runs, 1)
-		r := runs[0]
-		assert.Equal(t, r.Job, "report")
-		assert.Equal(t, r.Scheduled, l.start.Add(70*time.Second).UTC())
-		assert.Equal(t, r.Started, r.Scheduled)
-		assert.Equal(t, r.Ended.Sub(r.Started), time.Second)
-		assert.NotEqual(t, r.Fence, 0)
-		assert.False(t, r.Triggered)
+		require.Len(t, entries, 1)
+		last := entries[0]
+		assert.Equal(t, last.Job, "report")
+		assert.Equal(t, last.Scheduled, clockStart.Add(lastTick))
+		assert.Equal(t, last.Started, last.Scheduled)
+		assert.Equal(t, last.Ended.Sub(last.Started), time.Second)
+		assert.NotEqual(t, last.Fence, 0)
+		assert.False(t, last.Triggered, "a tick is not a manual run")
 	})
 }
 
-// The history keeps at most Config.Runs runs.
 func TestHistoryIsBounded(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		a := startProcess(t, server, "a", 0, l.job("a", Job{Name: "report", When: Every(time.Second)}, 0))
-		time.Sleep(150 * time.Second)
-		if runs, err := a.s.History(t.Context(), "report", 1000); err != nil || len(runs) != 100 || !runs[0].Started.After(runs[99].Started) {
-			t.Errorf("%d runs, %v", len(runs), err)
-		}
-		a.stop()
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		const limit = 100 // the default of Config.Runs
+		a := startProcess(t, server, "a", noSkew, Job{Name: "report", When: Every(time.Second), Run: doNothing})
+		defer a.stop()
+		time.Sleep((limit + 50) * time.Second)
+
+		entries, err := a.scheduler.History(t.Context(), "report", 10*limit)
+
+		require.NoError(t, err)
+		require.Len(t, entries, limit)
+		assert.Greater(t, entries[0].Started.Sub(entries[limit-1].Started), 0, "the newest run comes first")
 	})
 }
 
-func TestTriggerPauseResume(t *testing.T) {
-	for _, leader := range []bool{false, true} {
-		for _, deaf := range []bool{false, true} { // deaf: no process may subscribe
-			bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-				report := Job{Name: "report", When: Every(time.Minute), Leader: leader}
-				var all []*process
-				for range 3 {
-					p := newProcess(t, server, "x", 0, l.job("x", report, time.Second))
-					if deaf {
-						p.conn.listening = func(ctx context.Context) (context.Context, context.CancelFunc) {
-							ctx, cancel := context.WithCancel(ctx)
-							cancel()
-							return ctx, cancel
-						}
-					}
-					all = append(all, p.start())
-				}
-				time.Sleep(65 * time.Second)
-				l.want(t, "x 1m0s@1m0s")
-				s := all[1].s
-				do := func(err error) {
-					t.Helper()
-					require.NoError(t, err)
-				}
-				lag := 10 * time.Millisecond
-				if deaf {
-					lag += pollInterval
-				}
-				asked, err := s.Trigger(t.Context(), "report", Request{By: "ann", Reason: "now"})
-				do(err)
-				assert.Equal(t, asked, l.start.Add(65*time.Second).UTC())
-				time.Sleep(lag)
-				if got := l.take(); !strings.HasPrefix(got, "x !1m5s@1m") {
-					t.Errorf("triggered: %s", got)
-				}
-				time.Sleep(15*time.Second - lag)
-				do(s.Pause(t.Context(), "report", Pause{By: "ben", Reason: "migration"}))
-				time.Sleep(lag)
-				st, err := s.Status(t.Context())
-				do(err)
-				p := st.Jobs[0].Paused
-				require.NotEqual(t, p, nil)
-				assert.Equal(t, p.By, "ben")
-				assert.Equal(t, p.Reason, "migration")
-				assert.True(t, st.Jobs[0].Next.IsZero())
-				time.Sleep(105*time.Second - lag)
-				l.want(t, "")
-				_, err = s.Trigger(t.Context(), "report", Request{})
-				do(err)
-				time.Sleep(10 * time.Second)
-				if got := l.take(); !strings.HasPrefix(got, "x !3m5s@3m") {
-					t.Errorf("triggered while it is paused: %s", got)
-				}
-				do(s.Resume(t.Context(), "report"))
-				do(s.Resume(t.Context(), "report"))
-				time.Sleep(50 * time.Second)
-				l.want(t, "x 4m0s@4m0s")
-				for _, p := range all {
-					p.stop()
-				}
-			})
+func TestHistoryReadsAllPages(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		p := newProcess(t, server, "a", noSkew, Job{Name: "report", When: Every(time.Hour), Run: doNothing})
+		defer p.closeClient()
+		const stored = 2*historyPageSize + 100
+		key := p.scheduler.store.Keys("report").Runs
+		for fence := 1; fence <= stored; fence++ {
+			server.do(t, "LPUSH", key, fmt.Sprintf("%d tick 1000 5 6 ok a", fence))
 		}
+		server.do(t, "PEXPIRE", key, "60000")
+
+		for _, limit := range []int{1, historyPageSize, historyPageSize + 1, stored, 10 * stored} {
+			entries, err := p.scheduler.History(t.Context(), "report", limit)
+
+			require.NoError(t, err)
+			require.Len(t, entries, min(limit, stored))
+			for i, run := range entries {
+				require.Equal(t, run.Fence, lockkeeper.Fence(stored-i))
+			}
+		}
+	})
+}
+
+func TestTriggerPauseAndResumeReachAllSchedulers(t *testing.T) {
+	for name, canSubscribe := range map[string]bool{"subscribed": true, "polling": false} {
+		runCaseForEachKind(t, name, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
+			job := runs.track("x", Job{Name: "report", When: Every(time.Minute), Leader: isLeader}, time.Second)
+			var processes []*process
+			for range 3 {
+				p := newProcess(t, server, "x", noSkew, job)
+				if !canSubscribe {
+					p.conn.subscription = failSubscription
+				}
+				defer p.start().stop()
+				processes = append(processes, p)
+			}
+			scheduler := processes[1].scheduler
+			latency := 10 * time.Millisecond
+			if !canSubscribe {
+				latency += pollInterval
+			}
+			sleepUntil(65 * time.Second)
+			runs.assertNew(t, "x 1m0s@1m0s")
+
+			requestedAt, err := scheduler.Trigger(t.Context(), "report", Request{By: "ann", Reason: "now"})
+			require.NoError(t, err)
+			assert.Equal(t, requestedAt, clockStart.Add(65*time.Second))
+			time.Sleep(latency)
+			assertMatches(t, runs.drain(), "^x !1m5s@1m")
+
+			sleepUntil(80 * time.Second)
+			require.NoError(t, scheduler.Pause(t.Context(), "report", Pause{By: "ben", Reason: "migration"}))
+			time.Sleep(latency)
+			status := jobStatus(t, scheduler)
+			require.NotEqual(t, status.Paused, nil)
+			assert.Equal(t, status.Paused.By, "ben")
+			assert.Equal(t, status.Paused.Reason, "migration")
+			assert.Equal(t, status.Next, time.Time{})
+
+			// A paused job skips its ticks, but can still be triggered.
+			sleepUntil(3*time.Minute + 5*time.Second)
+			runs.assertNew(t, "")
+			requireTrigger(t, scheduler, "report")
+			time.Sleep(10 * time.Second)
+			assertMatches(t, runs.drain(), "^x !3m5s@3m")
+
+			require.NoError(t, scheduler.Resume(t.Context(), "report"))
+			require.NoError(t, scheduler.Resume(t.Context(), "report"), "Resume must be idempotent")
+			time.Sleep(50 * time.Second)
+			runs.assertNew(t, "x 4m0s@4m0s")
+		})
 	}
 }
 
-func TestStatus(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		logs := &aLog{}
-		jobs := func(d string) []Job {
-			return []Job{
-				l.job("x", Job{Name: "report", When: Every(time.Minute), Leader: true, Detail: d}, ten),
-				l.job("x", Job{Name: "clean", When: Cron("30 2 * * *", time.UTC)}, 0),
-			}
+func failSubscription(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	return ctx, cancel
+}
+
+func TestStatusReportsSchedulersAndJobs(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		jobs := func(version string) []Job {
+			report := Job{Name: "report", When: Every(time.Minute), Leader: true, Detail: version}
+			clean := Job{Name: "clean", When: Cron("30 2 * * *", time.UTC), Run: doNothing}
+			return []Job{runs.track("x", report, 10*time.Second), clean}
 		}
 		a := startProcess(t, server, "a", 2*time.Second, jobs("v1")...)
 		time.Sleep(time.Second)
-		b := newProcess(t, server, "b", 0, jobs("v2")...)
-		b.s.cfg.Logger = logs.logger()
+		b := newProcess(t, server, "b", noSkew, jobs("v2")...)
+		logs := b.captureLogs()
 		b.start()
 		time.Sleep(65 * time.Second)
-		st, err := b.s.Status(t.Context())
-		require.NoError(t, err)
-		m := st.Members
-		assert.Equal(t, st.Schedule, testSchedule)
-		assert.True(t, st.Differs)
-		require.Len(t, m, 2)
-		assert.Equal(t, m[0].Label, "a")
-		assert.Equal(t, m[0].Ahead, 2*time.Second)
-		assert.Equal(t, m[1].Ahead, 0)
-		assert.True(t, m[0].Differs)
-		assert.False(t, m[1].Differs)
-		report, clean := st.Jobs[0], st.Jobs[1]
+
+		status := requireStatus(t, b.scheduler)
+		assert.Equal(t, status.Schedule, testSchedule)
+		assert.True(t, status.Differs, "the schedulers have different versions")
+		require.Len(t, status.Members, 2)
+		assert.Equal(t, status.Members[0].Label, "a")
+		assert.Equal(t, status.Members[0].Ahead, 2*time.Second)
+		assert.Equal(t, status.Members[1].Ahead, 0)
+		assert.True(t, status.Members[0].Differs, "a differs from the caller")
+		assert.False(t, status.Members[1].Differs, "b is the caller")
+		assert.Contains(t, logs.String(), "other schedulers have different jobs or settings")
+		assert.Equal(t, strings.Count(logs.String(), "different jobs"), 1, logs)
+
+		report := status.Jobs[0]
 		require.NotEqual(t, report.Holder, nil)
 		assert.Equal(t, report.Holder.Who, "a")
 		require.NotEqual(t, report.Running, nil)
 		assert.Equal(t, report.Running.Who, "a")
 		assert.Equal(t, report.Interrupted, nil)
 		assert.Equal(t, report.Latest, nil)
-		assert.Equal(t, report.Next, l.start.Add(time.Minute).UTC())
-		assert.Equal(t, clean.Next, l.start.Add(150*time.Minute).UTC())
+		assert.Equal(t, report.Next, clockStart.Add(time.Minute))
+
+		clean := status.Jobs[1]
+		assert.Equal(t, clean.Next, clockStart.Add(2*time.Hour+30*time.Minute))
 		assert.Equal(t, clean.When, "cron 30 2 * * * UTC")
 		assert.Equal(t, clean.Holder, nil)
-		assert.Contains(t, logs.String(), "other schedulers have different jobs or settings")
-		assert.Equal(t, strings.Count(logs.String(), "different jobs"), 1)
+
+		// A crashed scheduler stays listed until its heartbeat expires.
 		a.kill()
 		time.Sleep(6 * time.Second)
-		st, _ = b.s.Status(t.Context())
-		assert.Len(t, st.Members, 2, "after a crash", st)
+		assert.Len(t, requireStatus(t, b.scheduler).Members, 2)
+
 		time.Sleep(40 * time.Second)
-		st, _ = b.s.Status(t.Context())
-		if len(st.Members) != 1 || st.Differs || st.Jobs[0].Latest == nil || st.Jobs[0].Latest.Who != "b" {
-			t.Errorf("after a while: %+v", st)
-		}
+		status = requireStatus(t, b.scheduler)
+		assert.Len(t, status.Members, 1)
+		assert.False(t, status.Differs, "only b is left")
+		require.NotEqual(t, status.Jobs[0].Latest, nil)
+		assert.Equal(t, status.Jobs[0].Latest.Who, "b")
+
 		b.stop()
-		a.bury()
-		ask := newProcess(t, server, "c", 0)
-		if st, err := ask.s.Status(t.Context()); err != nil || len(st.Members) != 0 || st.Differs || len(st.Jobs) != 0 {
-			t.Errorf("after the end: %+v, %v", st, err)
-		}
+		a.reap()
+		status = requireStatus(t, newProcess(t, server, "c", noSkew).scheduler)
+		assert.Len(t, status.Members, 0)
+		assert.False(t, status.Differs, "no scheduler is left")
+		assert.Len(t, status.Jobs, 0)
 	})
 }
 
-// After a server has lost its data, the processes report to it at once.
-func TestMembersComeBack(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		a := newProcess(t, server, "a", 0, l.job("a", Job{Name: "report", When: Every(time.Hour)}, 0))
-		cuts := make(chan context.CancelFunc, 2)
-		a.conn.listening = func(ctx context.Context) (context.Context, context.CancelFunc) {
+// A broken subscription may mean that Redis has restarted without its data.
+func TestSchedulerSendsHeartbeatAfterResubscribing(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		a := newProcess(t, server, "a", noSkew, Job{Name: "report", When: Every(time.Hour), Run: doNothing})
+		cancels := make(chan context.CancelFunc, 2)
+		a.conn.subscription = func(ctx context.Context) (context.Context, context.CancelFunc) {
 			ctx, cancel := context.WithCancel(ctx)
-			cuts <- cancel
+			cancels <- cancel
 			return ctx, cancel
 		}
-		a.start()
+		defer a.start().stop()
 		time.Sleep(time.Second)
-		server.do(t, "HDEL", "lockkeeper:schedule:{nightly}:members", a.s.id)
-		(<-cuts)()
+
+		server.do(t, "HDEL", "lockkeeper:schedule:{nightly}:members", a.scheduler.id)
+		breakSubscription := <-cancels
+		breakSubscription()
 		time.Sleep(time.Second)
-		st, err := a.s.Status(t.Context())
-		assert.NoError(t, err)
-		assert.Len(t, st.Members, 1)
-		a.stop()
+
+		assert.Len(t, requireStatus(t, a.scheduler).Members, 1)
 	})
 }
 
-// Status never shows the run of a dead process as running, whichever process leads.
-func TestInterrupted(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+func TestStatusShowsCrashedRunAsInterrupted(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
 		report := Job{Name: "report", When: Every(time.Minute), Leader: true, CatchUp: CatchUpNone}
-		a := startProcess(t, server, "a", 0, l.job("a", report, 30*time.Second))
+		a := startProcess(t, server, "a", noSkew, runs.track("a", report, 30*time.Second))
 		time.Sleep(time.Second)
-		b := startProcess(t, server, "b", 0, l.job("b", report, 0))
-		time.Sleep(64 * time.Second)
+		b := startProcess(t, server, "b", noSkew, runs.track("b", report, noWork))
+
+		sleepUntil(65 * time.Second)
 		a.kill()
+		defer a.reap()
+		defer b.stop()
 		time.Sleep(15 * time.Second)
-		st, err := b.s.Status(t.Context())
-		require.NoError(t, err)
-		j := st.Jobs[0]
-		assert.Equal(t, j.Running, nil)
-		require.NotEqual(t, j.Interrupted, nil)
-		assert.Equal(t, j.Interrupted.Who, "a")
-		require.NotEqual(t, j.Holder, nil)
-		assert.Equal(t, j.Holder.Who, "b")
-		assert.Equal(t, j.Latest, nil)
+
+		// The lock is held again, but not by the scheduler that started the run.
+		status := jobStatus(t, b.scheduler)
+		assert.Equal(t, status.Running, nil)
+		require.NotEqual(t, status.Interrupted, nil)
+		assert.Equal(t, status.Interrupted.Who, "a")
+		require.NotEqual(t, status.Holder, nil)
+		assert.Equal(t, status.Holder.Who, "b")
+		assert.Equal(t, status.Latest, nil)
+
 		time.Sleep(time.Minute)
-		l.want(t, "a 1m0s@1m0s, b 2m0s@2m0s")
-		got, want := history(t, b.s, "report"), "a lost, b ok"
-		assert.Equal(t, got, want)
-		b.stop()
-		a.bury()
+		runs.assertNew(t, "a 1m0s@1m0s, b 2m0s@2m0s")
+		assertHistory(t, b.scheduler, "a lost", "b ok")
 	})
 }
 
-// A machine whose clock is far ahead neither runs ticks too early, nor uses them up.
-func TestClockFarAhead(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+func TestFastClockDoesNotConsumeFutureTicks(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
+		const lag = 3 * time.Second
 		report := Job{Name: "report", When: Every(time.Minute)}
-		a := newProcess(t, server, "a", 24*time.Hour, l.job("a", report, 0))
-		logs, claims := &aLog{}, 0
-		a.s.cfg.Logger = logs.logger()
-		a.conn.before = func(_ context.Context, name string) error {
-			if name == "claim" {
-				claims++
+		fast := newProcess(t, server, "fast", 24*time.Hour, runs.track("fast", report, noWork))
+		logs := fast.captureLogs()
+		var claims atomic.Int64
+		fast.conn.before = func(_ context.Context, script string) error {
+			if script == "claim" {
+				claims.Add(1)
 			}
 			return nil
 		}
-		a.start()
-		b := startProcess(t, server, "b", -3*time.Second, l.job("b", report, 0))
+
+		defer fast.start().stop()
+		defer startProcess(t, server, "slow", -lag, runs.track("slow", report, noWork)).stop()
 		time.Sleep(10 * time.Minute)
-		if claims > 30 {
-			t.Errorf("%d claims in ten minutes", claims)
-		}
+
+		assert.LessOrEqual(t, claims.Load(), 30, "at most three claims per tick")
 		assert.Contains(t, logs.String(), "clock skew")
-		assert.Equal(t, strings.Count(logs.String(), "clock"), 1)
-		for _, line := range strings.Split(l.take(), ", ") {
-			part := strings.Split(strings.Fields(line)[1], "@")
-			scheduled, _ := time.ParseDuration(part[0])
-			at, _ := time.ParseDuration(part[1])
-			assert.GreaterOrEqual(t, at, scheduled-maxEarly-time.Second, scheduled)
-			assert.LessOrEqual(t, at, scheduled+3*time.Second, scheduled)
+		assert.Equal(t, strings.Count(logs.String(), "clock"), 1, logs)
+		for entry := range strings.SplitSeq(runs.drain(), ", ") {
+			times := strings.Split(strings.Fields(entry)[1], "@")
+			scheduled, _ := time.ParseDuration(times[0])
+			started, _ := time.ParseDuration(times[1])
+			assert.GreaterOrEqual(t, started, scheduled-maxEarly-time.Second, entry)
+			assert.LessOrEqual(t, started, scheduled+lag, entry)
 		}
-		a.stop()
-		b.stop()
 	})
 }
 
-// A new job, or one with a new When, has nothing to catch up.
-func TestNewTicksAreNotCaughtUp(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
+func TestNewOrRescheduledJobDoesNotCatchUp(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, runs *runLog) {
 		time.Sleep(10 * time.Minute)
-		a := startProcess(t, server, "a", 0, l.job("a", Job{Name: "report", When: Cron("0 * * * *", time.UTC)}, 0))
+		report := Job{Name: "report", When: Cron("0 * * * *", time.UTC)}
+		a := startProcess(t, server, "a", noSkew, runs.track("a", report, noWork))
 		time.Sleep(90 * time.Minute)
 		a.stop()
-		l.want(t, "a 1h0m0s@1h0m0s")
-		b := startProcess(t, server, "b", 0, l.job("b", Job{Name: "report", When: Cron("30 * * * *", time.UTC)}, 0))
+		runs.assertNew(t, "a 1h0m0s@1h0m0s")
+
+		report.When = Cron("30 * * * *", time.UTC)
+		defer startProcess(t, server, "b", noSkew, runs.track("b", report, noWork)).stop()
 		time.Sleep(time.Hour)
-		l.want(t, "b 2h30m0s@2h30m0s")
-		b.stop()
+		runs.assertNew(t, "b 2h30m0s@2h30m0s")
 	})
 }
 
-// A job raises its fence during a run because its database has seen a larger one. It remains the same
-// run.
-func TestFenceIsRaised(t *testing.T) {
-	for _, leader := range []bool{false, true} {
-		bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-			report := l.job("a", Job{Name: "report", When: Every(ten), Leader: leader}, time.Second)
-			work := report.Run
-			report.Run = func(ctx context.Context, tick Tick) error {
-				if err := tick.Lease.RaiseFence(ctx, tick.Lease.Fence()+1_000_000_000); err != nil {
-					return err
-				}
-				return work(ctx, tick)
+// A job raises its fencing token if its database has seen a larger one.
+func TestRaisingFenceDoesNotInterruptRun(t *testing.T) {
+	forEachJobKind(t, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
+		job := runs.track("a", Job{Name: "report", When: Every(10 * time.Second), Leader: isLeader}, time.Second)
+		work := job.Run
+		job.Run = func(ctx context.Context, tick Tick) error {
+			if err := tick.Lease.RaiseFence(ctx, tick.Lease.Fence()+1_000_000_000); err != nil {
+				return err
 			}
-			a := startProcess(t, server, "a", 0, report)
-			time.Sleep(20*time.Second + time.Second/2)
-			st, err := a.s.Status(t.Context())
-			require.NoError(t, err, leader)
-			require.NotEqual(t, st.Jobs[0].Running, nil, leader)
-			assert.Equal(t, st.Jobs[0].Interrupted, nil, leader)
-			time.Sleep(14 * time.Second)
-			l.want(t, "a 10s@10s, a 20s@20s, a 30s@30s")
-			got, want := history(t, a.s, "report"), "a ok, a ok, a ok"
-			assert.Equal(t, got, want, leader)
-			a.stop()
-		})
-	}
+			return work(ctx, tick)
+		}
+		a := startProcess(t, server, "a", noSkew, job)
+		defer a.stop()
+
+		time.Sleep(20*time.Second + time.Second/2) // halfway through the second run
+		status := jobStatus(t, a.scheduler)
+		assert.NotEqual(t, status.Running, nil)
+		assert.Equal(t, status.Interrupted, nil)
+
+		time.Sleep(14 * time.Second)
+		runs.assertNew(t, "a 10s@10s, a 20s@20s, a 30s@30s")
+		assertHistory(t, a.scheduler, "a ok", "a ok", "a ok")
+	})
 }
 
-// Whatever a process believes, the server gives a tick out once, in order, and only to the holder of the
-// lock.
-func TestClaim(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		p := newProcess(t, server, "a", 0, l.job("a", Job{Name: "report", When: Every(ten)}, 0))
-		r := p.s.jobs()[0]
-		claim := func(number int64) string {
+func TestOnlyLockHolderClaimsTicksOnceAndInOrder(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		p := newProcess(t, server, "a", noSkew, Job{Name: "report", When: Every(10 * time.Second), Run: doNothing})
+		defer p.closeClient()
+		runner := p.scheduler.job("report")
+		claim := func(tick int64) bool {
 			t.Helper()
-			lease, err := r.lock.Try(t.Context())
+			lease, err := runner.lock.Try(t.Context())
 			require.NoError(t, err)
-			ok, err := r.claim(t.Context(), lease, tickWork(number))
-			if err := errors.Join(err, lease.Release(t.Context())); err != nil {
-				return err.Error()
-			}
-			return fmt.Sprint(ok)
+			isClaimed, err := runner.claim(t.Context(), lease, plannedTick(tick))
+			assert.NoError(t, err)
+			assert.NoError(t, lease.Release(t.Context()))
+			return isClaimed
 		}
-		got := []string{claim(20), claim(10), claim(20), claim(30)}
-		if got, want := strings.Join(got, " "), "true false false true"; got != want {
-			t.Errorf("got %s, want %s", got, want)
-		}
-		lease, err := r.lock.Try(t.Context())
+
+		assert.True(t, claim(20), "the first tick")
+		assert.False(t, claim(10), "an earlier tick")
+		assert.False(t, claim(20), "the same tick again")
+		assert.True(t, claim(30), "a later tick")
+
+		lease, err := runner.lock.Try(t.Context())
 		require.NoError(t, err)
-		server.Del(r.store.Keys(r.Name).Lock)
-		if ok, err := r.claim(t.Context(), lease, tickWork(40)); ok || !errors.Is(err, lockkeeper.ErrLost) {
-			t.Errorf("without the lock: %t, %v", ok, err)
-		}
+		server.Del(runner.store.Keys("report").Lock)
+		isClaimed, err := runner.claim(t.Context(), lease, plannedTick(40))
+		assert.False(t, isClaimed, "a later tick without the lock")
+		assert.ErrorIs(t, err, lockkeeper.ErrLost)
 		_ = lease.Release(t.Context())
-		_ = p.locks.Close(t.Context())
 	})
 }
 
-// A leader resigns if Redis refuses its requests or does not answer, and another process does the work.
-func TestLeaderResigns(t *testing.T) {
-	for _, refused := range []string{"join", "claim", "finish"} {
-		for _, why := range []error{lockkeeper.NewReplyError("NOPERM no"), errors.New("the connection broke")} {
-			bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-				report := Job{Name: "report", When: Every(ten), Leader: true}
-				a := newProcess(t, server, "a", 0, l.job("a", report, 0))
-				a.conn.before = func(_ context.Context, name string) error {
-					if name == refused && time.Since(l.start) > 25*time.Second {
-						return why
+func TestLeaderResignsIfItsRequestsFail(t *testing.T) {
+	for _, failingScript := range []string{"join", "claim", "finish"} {
+		for name, fault := range map[string]error{"rejected": errNoPermission, "lost": errConnReset} {
+			runCase(t, failingScript+" is "+name, func(t *testing.T, server *fakeServer, runs *runLog) {
+				report := Job{Name: "report", When: Every(10 * time.Second), Leader: true}
+				a := newProcess(t, server, "a", noSkew, runs.track("a", report, noWork))
+				a.conn.before = func(_ context.Context, script string) error {
+					if script == failingScript && time.Since(clockStart) > 25*time.Second {
+						return fault
 					}
 					return nil
 				}
+
 				a.start()
 				time.Sleep(time.Second)
-				b := startProcess(t, server, "b", 0, l.job("b", report, 0))
-				time.Sleep(94 * time.Second)
-				got := l.take()
-				if !strings.HasPrefix(got, "a 10s@10s, a 20s@20s, ") || !strings.HasSuffix(got, "b 1m20s@1m20s, b 1m30s@1m30s") {
-					t.Errorf("%s, %v: got %s", refused, why, got)
-				}
-				if n := strings.Count(got, "a 30s"); n > 1 {
-					t.Errorf("%s, %v: the tick was run %d times by one process", refused, why, n)
-				}
-				a.cancel()
+				defer startProcess(t, server, "b", noSkew, runs.track("b", report, noWork)).stop()
+				sleepUntil(95 * time.Second)
+
+				got := runs.drain()
+				assertMatches(t, got, "^a 10s@10s, a 20s@20s, ")
+				assertMatches(t, got, "b 1m20s@1m20s, b 1m30s@1m30s$")
+				assert.LessOrEqual(t, strings.Count(got, "a 30s"), 1, "a must not repeat the tick", got)
+
+				a.cancel() // stop would fail the test if Run has returned the fault
 				<-a.done
-				_ = a.locks.Close(t.Context())
-				b.stop()
+				a.closeClient()
 			})
 		}
 	}
 }
 
-// A leader's tick that kills every process is given up in the end.
-func TestDeadlyTick(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		n := 0
-		for i := range 8 {
+func TestTickThatCrashesEveryLeaderIsAbandoned(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		const schedulers = 8 // more than maxLostRuns
+		crashes := 0
+		for i := range schedulers {
 			var p *process
-			p = newProcess(t, server, fmt.Sprint(i), 0, Job{Name: "report", When: Every(time.Hour), Leader: true, Run: func(ctx context.Context, _ Tick) error {
-				n++
+			job := Job{Name: "report", When: Every(time.Hour), Leader: true}
+			job.Run = func(ctx context.Context, _ Tick) error {
+				crashes++
 				p.kill()
 				return ctx.Err()
-			}})
-			if i == 0 {
-				defer p.start().bury()
-				time.Sleep(time.Hour + time.Minute)
-				continue
 			}
+			p = newProcess(t, server, fmt.Sprint(i), noSkew, job)
+
 			p.start()
-			time.Sleep(time.Minute)
+			sleepUntil(time.Hour + time.Duration(i+1)*time.Minute)
+			if i == 0 {
+				assert.True(t, p.dead.Load(), "the first leader must run the tick")
+			}
 			if p.dead.Load() {
-				defer p.bury()
+				defer p.reap()
 			} else {
 				p.stop()
 			}
 		}
-		assert.Equal(t, n, maxLostRuns)
+
+		assert.Equal(t, crashes, maxLostRuns)
 	})
 }
 
-// A lost request or a lost reply changes nothing.
-func TestLostRequests(t *testing.T) {
-	for _, leader := range []bool{false, true} {
-		for _, lost := range []string{"claim", "finish", "join"} {
-			bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-				report := Job{Name: "report", When: Every(ten), Leader: leader}
-				a := newProcess(t, server, "a", 0, l.job("a", report, 0))
-				fail := func(every int64) func(context.Context, string) error {
-					var n atomic.Int64
-					return func(_ context.Context, name string) error {
-						if name != lost {
-							return nil
-						}
-						if n.Add(1)%every == 1 {
-							return errors.New("the connection broke")
-						}
-						return nil
-					}
-				}
-				a.conn.before, a.conn.after = fail(5), fail(4)
-				a.start()
-				time.Sleep(65 * time.Second)
-				var got []string
-				for _, line := range strings.Split(l.take(), ", ") {
-					got = append(got, strings.Split(line, "@")[0])
-				}
-				if got, want := strings.Join(got, ", "), "a 10s, a 20s, a 30s, a 40s, a 50s, a 1m0s"; got != want {
-					t.Errorf("%s, leader %t: got %s", lost, leader, got)
-				}
-				if got, want := history(t, a.s, "report"), "a ok, a ok, a ok, a ok, a ok, a ok"; lost != "finish" && got != want {
-					t.Errorf("%s, leader %t: history %s", lost, leader, got)
-				}
-				a.stop()
-			})
-		}
-	}
-}
+func TestTicksRunOnceDespiteLostRequestsAndReplies(t *testing.T) {
+	startTimes := regexp.MustCompile(`@[^,]*`)
+	for _, script := range []string{"claim", "finish", "join"} {
+		runCaseForEachKind(t, script, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
+			report := Job{Name: "report", When: Every(10 * time.Second), Leader: isLeader}
+			a := newProcess(t, server, "a", noSkew, runs.track("a", report, noWork))
+			a.conn.before = dropOneIn(5, script)
+			a.conn.after = dropOneIn(4, script)
 
-// Run returns only errors that waiting can't mend.
-func TestRunEnds(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		job := l.job("a", Job{Name: "report", When: Every(ten)}, 0)
-		refused := newProcess(t, server, "a", 0, job)
-		refused.conn.before = func(context.Context, string) error { return lockkeeper.NewReplyError("NOPERM no") }
-		var reply *lockkeeper.ReplyError
-		err := refused.s.Run(t.Context())
-		assert.True(t, errors.As(err, &reply), err)
-		_ = refused.locks.Close(t.Context())
+			defer a.start().stop()
+			time.Sleep(65 * time.Second)
 
-		led := l.job("a", Job{Name: "led", When: Every(ten), Leader: true}, 0)
-		leader := startProcess(t, server, "leader", 0, led)
-		time.Sleep(time.Second)
-		standby := newProcess(t, server, "standby", 0, led)
-		standby.conn.before = func(_ context.Context, name string) error {
-			if name == "join" {
-				return lockkeeper.NewReplyError("NOPERM no")
+			ticks := startTimes.ReplaceAllString(runs.drain(), "")
+			assert.Equal(t, ticks, "a 10s, a 20s, a 30s, a 40s, a 50s, a 1m0s")
+			if got := history(t, a.scheduler, "report"); script != "finish" {
+				assert.SliceEqual(t, got, slices.Repeat([]string{"a ok"}, 6))
 			}
-			return nil
-		}
-		err = standby.s.Run(t.Context())
-		assert.True(t, errors.As(err, &reply), "a standby is refused", err)
-		_ = standby.locks.Close(t.Context())
-		leader.stop()
-
-		p := startProcess(t, server, "b", 0, job)
-		time.Sleep(time.Second)
-		assert.ErrorIs(t, p.s.Run(t.Context()), errRunning, "a second Run")
-		_ = p.locks.Close(t.Context())
-		assert.ErrorIs(t, <-p.done, lockkeeper.ErrClosed)
-
-		down := newProcess(t, server, "c", 0, job)
-		down.conn.before = func(context.Context, string) error { return errors.New("connection refused") }
-		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-		defer cancel()
-		assert.ErrorIs(t, down.s.Run(ctx), context.DeadlineExceeded)
-		_ = down.locks.Close(t.Context())
-	})
-}
-
-// Two schedulers of one client share the job as two processes do.
-func TestTwoInOneProcess(t *testing.T) {
-	for _, leader := range []bool{false, true} {
-		bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-			report := l.job("x", Job{Name: "report", When: Every(ten), Leader: leader}, time.Second)
-			a := startProcess(t, server, "a", 0, report)
-			second, err := New(a.locks, Config{Name: testSchedule, Label: "second"}, report)
-			require.NoError(t, err)
-			ctx, cancel := context.WithCancel(t.Context())
-			done := make(chan error)
-			go func() { done <- second.Run(ctx) }()
-			time.Sleep(35 * time.Second)
-			l.want(t, "x 10s@10s, x 20s@20s, x 30s@30s")
-			cancel()
-			<-done
-			a.stop()
 		})
 	}
 }
 
-// New returns all mistakes at once, before it sends anything.
-func TestNewChecks(t *testing.T) {
+// dropOneIn returns a hook that fails the first of every n calls of a script.
+func dropOneIn(n int64, failingScript string) connHook {
+	var calls atomic.Int64
+	return func(_ context.Context, script string) error {
+		if script == failingScript && calls.Add(1)%n == 1 {
+			return errConnReset
+		}
+		return nil
+	}
+}
+
+func TestRunReturnsOnlyPermanentErrors(t *testing.T) {
+	job := Job{Name: "report", When: Every(10 * time.Second), Run: doNothing}
+
+	runCase(t, "missing permissions", func(t *testing.T, server *fakeServer, _ *runLog) {
+		p := newProcess(t, server, "a", noSkew, job)
+		defer p.closeClient()
+		p.conn.before = func(context.Context, string) error { return errNoPermission }
+
+		assertReplyError(t, p.scheduler.Run(t.Context()))
+	})
+
+	runCase(t, "missing permissions on a standby", func(t *testing.T, server *fakeServer, _ *runLog) {
+		leaderJob := job
+		leaderJob.Leader = true
+		defer startProcess(t, server, "leader", noSkew, leaderJob).stop()
+		time.Sleep(time.Second)
+		standby := newProcess(t, server, "standby", noSkew, leaderJob)
+		defer standby.closeClient()
+		standby.conn.before = func(_ context.Context, script string) error {
+			if script == "join" {
+				return errNoPermission
+			}
+			return nil
+		}
+
+		assertReplyError(t, standby.scheduler.Run(t.Context()))
+	})
+
+	runCase(t, "second call and closed client", func(t *testing.T, server *fakeServer, _ *runLog) {
+		p := startProcess(t, server, "a", noSkew, job)
+		time.Sleep(time.Second)
+		assert.ErrorIs(t, p.scheduler.Run(t.Context()), errRunning)
+
+		p.closeClient()
+		assert.ErrorIs(t, <-p.done, lockkeeper.ErrClosed)
+	})
+
+	runCase(t, "outage is not permanent", func(t *testing.T, server *fakeServer, _ *runLog) {
+		p := newProcess(t, server, "a", noSkew, job)
+		defer p.closeClient()
+		p.conn.before = func(context.Context, string) error { return errConnRefused }
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+
+		assert.ErrorIs(t, p.scheduler.Run(ctx), context.DeadlineExceeded)
+	})
+}
+
+func assertReplyError(t *testing.T, err error) {
+	t.Helper()
+	var reply *lockkeeper.ReplyError
+	if !errors.As(err, &reply) {
+		t.Errorf("got error %v, want a ReplyError", err)
+	}
+}
+
+func TestSchedulersSharingClientRunEachTickOnce(t *testing.T) {
+	forEachJobKind(t, func(t *testing.T, server *fakeServer, runs *runLog, isLeader bool) {
+		job := runs.track("x", Job{Name: "report", When: Every(10 * time.Second), Leader: isLeader}, time.Second)
+		first := startProcess(t, server, "first", noSkew, job)
+		defer first.stop()
+		second, err := New(first.locks, Config{Name: testSchedule, Label: "second"}, job)
+		require.NoError(t, err)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 35*time.Second)
+		defer cancel()
+		assert.ErrorIs(t, second.Run(ctx), context.DeadlineExceeded)
+
+		runs.assertNew(t, "x 10s@10s, x 20s@20s, x 30s@30s")
+	})
+}
+
+func TestInvalidArgumentsFailWithoutContactingRedis(t *testing.T) {
 	server := newFakeServer()
 	locks, err := lockkeeper.New(server, lockkeeper.Config{})
 	require.NoError(t, err)
 	defer locks.Close(t.Context())
-	good := Job{Name: "report", When: Every(time.Hour), Run: func(context.Context, Tick) error { return nil }}
-	with := func(change func(*Job)) Job {
-		j := good
-		change(&j)
-		return j
-	}
-	for _, tt := range []struct {
-		cfg  Config
-		jobs []Job
-		want string
-	}{
-		{Config{}, nil, `name ""`},
-		{Config{Name: "a/b"}, nil, `name "a/b"`},
-		{Config{Name: "a b"}, nil, `name "a b"`},
-		{Config{Name: "a", Label: "x\ny"}, nil, `label "x\ny"`},
-		{Config{Name: "a", Runs: -1}, nil, "-1 runs"},
-		{Config{Name: "a"}, []Job{{}}, "missing When"},
-		{Config{Name: "a"}, []Job{{}}, "missing Run"},
-		{Config{Name: "a"}, []Job{with(func(j *Job) { j.Name = "{x}" })}, `job name "{x}"`},
-		{Config{Name: "a"}, []Job{with(func(j *Job) { j.When = Cron("0 0 31 2 *", time.UTC) })}, `job "report": cron "0 0 31 2 *": never matches`},
-		{Config{Name: "a"}, []Job{with(func(j *Job) { j.When = Every(0) })}, "every 0s: must be at least 100ms"},
-		{Config{Name: "a"}, []Job{with(func(j *Job) { j.Timeout = -1 })}, "timeout -1ns: must not be negative"},
-		{Config{Name: "a"}, []Job{with(func(j *Job) { j.MinHold = -1 })}, "min hold -1ns"},
-		{Config{Name: "a"}, []Job{with(func(j *Job) { j.MaxHold = -1 })}, "max hold -1ns"},
-		{Config{Name: "a"}, []Job{with(func(j *Job) { j.Jitter = -1 })}, "jitter -1ns"},
-		{Config{Name: "a"}, []Job{with(func(j *Job) { j.MaxHold, j.Timeout = 1, 2 })}, "must not be shorter than the timeout"},
-		{Config{Name: "a"}, []Job{with(func(j *Job) { j.CatchUp = 7 })}, "catch up 7"},
-		{Config{Name: "a"}, []Job{good, good}, "duplicate job name"},
-	} {
-		_, err := New(locks, tt.cfg, tt.jobs...)
-		assert.ErrorContains(t, err, tt.want, tt.cfg)
-	}
-	if _, err := New(nil, Config{Name: "a"}); err == nil {
-		t.Error("a nil client is accepted")
-	}
-	s, err := New(locks, Config{Name: "a"}, good)
-	require.NoError(t, err)
-	_, err = s.Trigger(t.Context(), "other", Request{})
-	assert.ErrorIs(t, err, ErrNoJob)
-	_, err = s.History(t.Context(), "report", 0)
-	assert.Error(t, err, "a history of no runs is accepted")
-	assert.Equal(t, server.Requests(), 0)
-}
+	config := Config{Name: "a"}
+	valid := Job{Name: "report", When: Every(time.Hour), Run: doNothing}
 
-// History reads a long history in several requests, and returns all of it.
-func TestLongHistory(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, l *logbook) {
-		p := newProcess(t, server, "a", 0, l.job("a", Job{Name: "report", When: Every(time.Hour)}, 0))
-		defer func() { _ = p.locks.Close(t.Context()) }()
-		const kept = 2*historyPageSize + 100
-		key := p.s.jobs()[0].store.Keys(p.s.jobs()[0].Name).Runs
-		for i := range kept {
-			server.do(t, "LPUSH", key, fmt.Sprintf("%d tick 1000 5 6 ok a", i+1))
-		}
-		server.do(t, "PEXPIRE", key, "60000")
-		for _, n := range []int{1, historyPageSize, historyPageSize + 1, kept, 10 * kept} {
-			runs, err := p.s.History(t.Context(), "report", n)
-			require.NoError(t, err)
-			require.Len(t, runs, min(n, kept))
-			for i, run := range runs {
-				if run.Fence != lockkeeper.Fence(kept-i) {
-					t.Fatalf("run %d has the fence %d, want %d", i, run.Fence, kept-i)
-				}
-			}
-		}
-	})
+	// Both tables are keyed by the expected error.
+	for want, invalid := range map[string]Config{
+		`name ""`:      {},
+		`name "a/b"`:   {Name: "a/b"},
+		`name "a b"`:   {Name: "a b"},
+		`label "x\ny"`: {Name: "a", Label: "x\ny"},
+		"-1 runs":      {Name: "a", Runs: -1},
+	} {
+		t.Run(want, func(t *testing.T) {
+			_, err := New(locks, invalid)
+			assert.ErrorContains(t, err, want)
+		})
+	}
+	for want, edit := range map[string]func(*Job){
+		`job name "{x}"`: func(j *Job) { j.Name = "{x}" },
+		"min hold -1ns":  func(j *Job) { j.MinHold = -1 },
+		"max hold -1ns":  func(j *Job) { j.MaxHold = -1 },
+		"jitter -1ns":    func(j *Job) { j.Jitter = -1 },
+		"catch up 7":     func(j *Job) { j.CatchUp = 7 },
+
+		`job "report": cron "0 0 31 2 *": never matches`: func(j *Job) { j.When = Cron("0 0 31 2 *", time.UTC) },
+		"every 0s: must be at least 100ms":               func(j *Job) { j.When = Every(0) },
+		"timeout -1ns: must not be negative":             func(j *Job) { j.Timeout = -1 },
+		"must not be shorter than the timeout":           func(j *Job) { j.MaxHold, j.Timeout = 1, 2 },
+	} {
+		t.Run(want, func(t *testing.T) {
+			invalid := valid
+			edit(&invalid)
+			_, err := New(locks, config, invalid)
+			assert.ErrorContains(t, err, want)
+		})
+	}
+
+	_, err = New(locks, config, Job{})
+	assert.ErrorContains(t, err, "missing When")
+	assert.ErrorContains(t, err, "missing Run", "New must report all problems together")
+	_, err = New(locks, config, valid, valid)
+	assert.ErrorContains(t, err, "duplicate job name")
+	_, err = New(nil, config)
+	assert.Error(t, err, "a nil client is invalid")
+
+	scheduler, err := New(locks, config, valid)
+	require.NoError(t, err)
+	_, err = scheduler.Trigger(t.Context(), "other", Request{})
+	assert.ErrorIs(t, err, ErrNoJob)
+	_, err = scheduler.History(t.Context(), "report", 0)
+	assert.Error(t, err, "a limit of 0 is invalid")
+
+	assert.Equal(t, server.Requests(), 0)
 }

@@ -2,57 +2,57 @@ package schedule
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/lockkeeper/lockkeeper"
+	"github.com/lockkeeper/lockkeeper/internal/test/assert"
 	"github.com/lockkeeper/lockkeeper/internal/test/redistest"
 	"github.com/lockkeeper/lockkeeper/internal/test/require"
 )
 
-// The state of each job is on the server where other processes look for it, or the schedule refuses to run.
-func TestJobsBehindTwemproxy(t *testing.T) {
+// Each job's state must be on the shard where other schedulers will read it.
+func TestTwemproxyMustShardByHashTags(t *testing.T) {
 	t.Parallel()
-	a, b := redistest.Start(t), redistest.Start(t)
-	for _, byTags := range []bool{false, true} {
-		conn := redistest.NewConn(redistest.StartTwemproxy(t, byTags, a, b))
-		defer conn.Close()
-		locks, err := lockkeeper.New(patientConn{slowConn{conn}}, lockkeeper.Config{TTL: time.Hour})
-		require.NoError(t, err)
-		defer locks.Close(context.Background())
-		jobs := make([]Job, 200)
-		for i := range jobs {
-			jobs[i] = Job{Name: fmt.Sprint("job", i), When: Every(24 * time.Hour), Run: func(context.Context, Tick) error { return nil }}
-		}
-		s, err := New(locks, Config{Name: "nightly"}, jobs...)
-		require.NoError(t, err)
-		if !byTags {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			if err := s.Run(ctx); !errors.Is(err, lockkeeper.ErrInvalid) || !strings.Contains(err.Error(), "hash tags") {
-				t.Errorf("behind a proxy that ignores hash tags: %v", err)
+	shardA, shardB := redistest.Start(t), redistest.Start(t)
+	jobs := numberedJobs(200, Job{When: Every(24 * time.Hour), Run: doNothing})
+	for name, usesHashTags := range map[string]bool{"without hash tags": false, "with hash tags": true} {
+		t.Run(name, func(t *testing.T) {
+			conn := redistest.NewConn(redistest.StartTwemproxy(t, usesHashTags, shardA, shardB))
+			defer conn.Close()
+			locks, err := lockkeeper.New(noDeadlineConn{slowConn{conn}}, lockkeeper.Config{TTL: time.Hour})
+			require.NoError(t, err)
+			defer locks.Close(context.Background())
+			scheduler, err := New(locks, Config{Name: testSchedule}, jobs...)
+			require.NoError(t, err)
+
+			if !usesHashTags {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				err := scheduler.Run(ctx)
+				assert.ErrorIs(t, err, lockkeeper.ErrInvalid)
+				assert.ErrorContains(t, err, "hash tags")
+				return
 			}
-			continue
-		}
-		require.NoError(t, s.joinAll(t.Context()))
-		for _, r := range s.jobs() {
-			if n, err := conn.Do(t.Context(), "EXISTS", r.store.Keys(r.Name).State); n != int64(1) {
-				t.Fatalf("%s: EXISTS answers %v, %v", r.store.Keys(r.Name).State, n, err)
+
+			require.NoError(t, scheduler.joinAll(t.Context()))
+			for _, job := range jobs {
+				key := scheduler.store.Keys(job.Name).State
+				exists, err := conn.Do(t.Context(), "EXISTS", key)
+				require.NoError(t, err)
+				require.Equal[any](t, exists, int64(1), key)
 			}
-		}
+		})
 	}
 }
 
-// A patientConn ignores deadlines.
-type patientConn struct{ slowConn }
+// A noDeadlineConn ignores the caller's context.
+type noDeadlineConn struct{ slowConn }
 
-func (c patientConn) EvalSha(_ context.Context, sha string, keys, args []string) (any, error) {
+func (c noDeadlineConn) EvalSha(_ context.Context, sha string, keys, args []string) (any, error) {
 	return c.slowConn.EvalSha(context.Background(), sha, keys, args)
 }
 
-func (c patientConn) Eval(_ context.Context, src string, keys, args []string) (any, error) {
+func (c noDeadlineConn) Eval(_ context.Context, src string, keys, args []string) (any, error) {
 	return c.slowConn.Eval(context.Background(), src, keys, args)
 }

@@ -1,7 +1,6 @@
 package schedule
 
 import (
-	"context"
 	"regexp"
 	"strings"
 	"testing"
@@ -15,22 +14,15 @@ import (
 
 var skipLine = regexp.MustCompile(`msg="ticks skipped" schedule=nightly job=report (.*)`)
 
-// skipsIn returns the logged skips of the job "report". Times are shortened to minutes and seconds.
-func skipsIn(log *aLog) string {
+// loggedSkips returns the logged skips of the job "report". Times are shortened to minutes and seconds.
+func loggedSkips(logs *logBuffer) string {
 	var lines []string
-	for _, match := range skipLine.FindAllStringSubmatch(log.String(), -1) {
+	for _, match := range skipLine.FindAllStringSubmatch(logs.String(), -1) {
 		lines = append(lines, match[1])
 	}
-	return strings.NewReplacer("2000-01-01T00:", "", ".000Z", "", `reason="`, "", `"`, "").Replace(strings.Join(lines, "\n"))
-}
 
-// forBothKinds runs a test in a bubble, for a guarded job and for a leader job.
-func forBothKinds(t *testing.T, name string, test func(t *testing.T, server *fakeServer, l *logbook, isLeader bool)) {
-	for kind, isLeader := range map[string]bool{"guarded": false, "leader": true} {
-		t.Run(name+"/"+kind, func(t *testing.T) {
-			bubble(t, func(t *testing.T, server *fakeServer, l *logbook) { test(t, server, l, isLeader) })
-		})
-	}
+	shorten := strings.NewReplacer("2000-01-01T00:", "", ".000Z", "", `reason="`, "", `"`, "")
+	return shorten.Replace(strings.Join(lines, "\n"))
 }
 
 // A customWhen has a description that other schedulers can't parse.
@@ -38,112 +30,126 @@ type customWhen struct{ When }
 
 func (customWhen) String() string { return "custom" }
 
-// operator returns an observer of the job, which works even if no scheduler is running.
-func (s *stage) operator() *Scheduler {
-	locks, err := lockkeeper.New(s.server.Memory, lockkeeper.Config{})
-	s.must(err)
-	s.t.Cleanup(func() { s.must(locks.Close(context.Background())) })
-	observer, err := NewObserver(locks, testSchedule, s.job.Name)
-	s.must(err)
-	return observer
-}
-
 func TestSkippedTicksAreLoggedOnce(t *testing.T) {
 	t.Parallel()
-	start := (*stage).start
-	startWith := func(edit func(*Job)) step {
-		return func(s *stage) {
-			edit(&s.job)
-			s.start()
-		}
+	pause := func(s *scenario) {
+		assert.NoError(s.t, newReportObserver(s.t, s.server).Pause(s.t.Context(), "report", Pause{}))
 	}
-	pause := func(s *stage) { s.must(s.operator().Pause(s.t.Context(), "report", Pause{})) }
-	resume := func(s *stage) { s.must(s.operator().Resume(s.t.Context(), "report")) }
+	resume := func(s *scenario) {
+		assert.NoError(s.t, newReportObserver(s.t, s.server).Resume(s.t.Context(), "report"))
+	}
 	customTimes := func(j *Job) { j.When = customWhen{j.When} }
-	const one, two = "first=01:00 last=01:00 count=1 ", "first=01:00 last=02:00 count=2 "
-	const paused = "first=01:00 the job was paused, which skips all ticks until it is resumed"
-	none := Job{CatchUp: CatchUpNone}
+	noCatchUp := Job{CatchUp: CatchUpNone}
 	deadline := Job{CatchUpWithin: 30 * time.Second}
+	const (
+		firstTick = "first=01:00 last=01:00 count=1 "
+		firstTwo  = "first=01:00 last=02:00 count=2 "
+		middleTwo = "first=02:00 last=03:00 count=2 "
+		paused    = "the job was paused, which skips all ticks until it is resumed"
+		dataLoss  = "Redis lost its data; check whether another scheduler ran the job before you trigger it"
+	)
+
 	for _, tt := range []struct {
-		name  string
-		job   Job
-		steps steps
-		runs  int // of the four ticks
-		want  string
+		name     string
+		job      Job
+		steps    steps
+		wantRuns int // out of four ticks
+		wantLog  string
 	}{
-		{"three healthy schedulers", Job{CatchUp: CatchUpNone, Jitter: ten}, steps{1: start, 2: start}, 4, ""},
-		{"short outage without catch-up", none, steps{58: silenceRedis, 66: heal}, 3, one + "missed the catch-up deadline of 5s: Redis was unavailable"},
-		{"data loss without catch-up", none, steps{57: emptyRedis}, 3, one + "missed the catch-up deadline of 5s: Redis lost its data; check whether another scheduler ran the job before you trigger it"},
-		{"long outage", Job{}, steps{50: silenceRedis, 190: heal}, 2, two + "superseded by a later tick: Redis was unavailable"},
-		{"restart within the deadline", deadline, steps{50: stopAll, 89: start}, 4, ""},
-		{"restart after the deadline", deadline, steps{50: stopAll, 151: start}, 2, two + "missed the catch-up deadline of 30s: no scheduler was able to start the job"},
-		{"long run", Job{}, steps{1: runsTake(130), 2: start, 70: runsTake(1)}, 3, "first=02:00 last=02:00 count=1 superseded by a later tick: the previous run had not finished"},
-		{"long run past the deadline", deadline, steps{1: runsTake(160), 70: runsTake(1)}, 2, "first=02:00 last=03:00 count=2 missed the catch-up deadline of 30s: the previous run had not finished"},
-		{"min_hold", Job{MinHold: 190 * time.Second}, nil, 2, "first=02:00 last=03:00 count=2 superseded by a later tick: the previous run's min_hold had not elapsed"},
-		{"long pause", Job{}, steps{30: pause}, 0, paused},
-		{"short pause", Job{}, steps{59: pause, 61: resume}, 3, paused},
-		{"pause between ticks", Job{}, steps{30: pause, 50: resume}, 4, ""},
-		{"pause without a scheduler", Job{}, steps{20: stopAll, 30: pause, 130: resume, 140: start}, 2, paused},
-		{"the same after a run", Job{}, steps{90: stopAll, 100: pause, 130: resume, 190: start}, 3, strings.Replace(paused, "01:00", "02:00", 1)},
-		{"the same between ticks", Job{}, steps{90: stopAll, 100: pause, 110: resume, 130: start}, 4, ""},
-		{"resume without a pause", Job{}, steps{20: stopAll, 70: resume, 80: start}, 4, ""},
-		{"new times for a custom When", Job{}, steps{30: reload(customTimes), 90: stopAll, 125: startWith(editTimes)}, 3, "after=01:00 the job's scheduled times have changed, which skips the missed ticks, if any, of: custom"},
-		{"new times", Job{}, steps{50: stopAll, 125: startWith(editTimes)}, 2, two + "the job's scheduled times have changed"},
-		{"rollback", Job{}, steps{30: reload(commentOut), 130: reload(rollBack)}, 2, two + absentReason},
-		{"rename", none, steps{30: startWith(editName), 200: reload(rollBack)}, 4, ""},
+		{name: "three healthy schedulers", job: Job{CatchUp: CatchUpNone, Jitter: 10 * time.Second},
+			steps: steps{1: startOne, 2: startOne}, wantRuns: 4},
+		{name: "short outage without catch-up", job: noCatchUp, steps: steps{58: disconnectRedis, 66: reconnect},
+			wantRuns: 3, wantLog: firstTick + "missed the catch-up deadline of 5s: Redis was unavailable"},
+		{name: "data loss without catch-up", job: noCatchUp, steps: steps{57: flushRedis},
+			wantRuns: 3, wantLog: firstTick + "missed the catch-up deadline of 5s: " + dataLoss},
+		{name: "long outage", steps: steps{50: disconnectRedis, 190: reconnect},
+			wantRuns: 2, wantLog: firstTwo + "superseded by a later tick: Redis was unavailable"},
+		{name: "restart within the deadline", job: deadline, steps: steps{50: stopAll, 89: startOne}, wantRuns: 4},
+		{name: "restart after the deadline", job: deadline, steps: steps{50: stopAll, 151: startOne},
+			wantRuns: 2,
+			wantLog:  firstTwo + "missed the catch-up deadline of 30s: no scheduler was able to start the job"},
+		{name: "long run", steps: steps{1: setRunSeconds(130), 2: startOne, 70: setRunSeconds(1)},
+			wantRuns: 3,
+			wantLog:  "first=02:00 last=02:00 count=1 superseded by a later tick: the previous run had not finished"},
+		{name: "long run past the deadline", job: deadline,
+			steps:    steps{1: setRunSeconds(160), 70: setRunSeconds(1)},
+			wantRuns: 2, wantLog: middleTwo + "missed the catch-up deadline of 30s: the previous run had not finished"},
+		{name: "min_hold", job: Job{MinHold: 190 * time.Second},
+			wantRuns: 2, wantLog: middleTwo + "superseded by a later tick: the previous run's min_hold had not elapsed"},
+		{name: "long pause", steps: steps{30: pause}, wantRuns: 0, wantLog: "first=01:00 " + paused},
+		{name: "short pause", steps: steps{59: pause, 61: resume}, wantRuns: 3, wantLog: "first=01:00 " + paused},
+		{name: "pause between ticks", steps: steps{30: pause, 50: resume}, wantRuns: 4},
+		{name: "pause without a scheduler", steps: steps{20: stopAll, 30: pause, 130: resume, 140: startOne},
+			wantRuns: 2, wantLog: "first=01:00 " + paused},
+		{name: "pause without a scheduler after a run",
+			steps:    steps{90: stopAll, 100: pause, 130: resume, 190: startOne},
+			wantRuns: 3, wantLog: "first=02:00 " + paused},
+		{name: "pause without a scheduler between ticks",
+			steps: steps{90: stopAll, 100: pause, 110: resume, 130: startOne}, wantRuns: 4},
+		{name: "resume without a pause", steps: steps{20: stopAll, 70: resume, 80: startOne}, wantRuns: 4},
+		{name: "new times for a custom When",
+			steps:    steps{30: reload(customTimes), 90: stopAll, 125: startWith(editTimes)},
+			wantRuns: 3,
+			wantLog:  "after=01:00 the job's scheduled times have changed, which skips the missed ticks, if any, of: custom"},
+		{name: "new times", steps: steps{50: stopAll, 125: startWith(editTimes)},
+			wantRuns: 2, wantLog: firstTwo + "the job's scheduled times have changed"},
+		{name: "rollback", steps: steps{30: reload(commentOut), 130: reload(rollBack)},
+			wantRuns: 2, wantLog: firstTwo + absentReason},
+		{name: "rename", job: noCatchUp, steps: steps{30: startWith(editName), 200: reload(rollBack)}, wantRuns: 4},
 	} {
-		forBothKinds(t, tt.name, func(t *testing.T, server *fakeServer, _ *logbook, isLeader bool) {
-			s := newStage(t, server, tt.job, isLeader)
+		runCaseForEachKind(t, tt.name, func(t *testing.T, server *fakeServer, _ *runLog, isLeader bool) {
+			tt.job.Leader = isLeader
+			s := newScenario(t, server, tt.job)
 			defer s.close()
 			s.start()
+
 			s.play(tt.steps)
-			s.at(290)
-			assert.Equal(t, skipsIn(&s.output), tt.want)
-			assert.Equal(t, strings.Count(s.String(), "run ok"), tt.runs)
+			sleepUntil(290 * time.Second)
+
+			assert.Equal(t, loggedSkips(&s.logs), tt.wantLog)
+			assert.Equal(t, strings.Count(s.String(), "run ok"), tt.wantRuns)
 		})
 	}
 }
 
 func TestTickSkippedAfterRepeatedCrashesIsLogged(t *testing.T) {
-	bubble(t, func(t *testing.T, server *fakeServer, _ *logbook) {
-		s := newStage(t, server, Job{}, true)
+	withFakeClock(t, func(t *testing.T, server *fakeServer, _ *runLog) {
+		s := newScenario(t, server, Job{Leader: true})
 		defer s.close()
 		s.start()
-		s.at(65)
-		killAll(s)
-		server.do(t, "HSET", stageState, "lost", "4")
-		s.at(125)
-		s.start()
-		s.at(170)
+
+		s.play(steps{65: killAll})
+		server.do(t, "HSET", reportStateKey, "lost", "4") // this crash was the fifth in a row
+		s.play(steps{125: startOne})
+		sleepUntil(170 * time.Second)
+
 		const want = "first=02:00 last=02:00 count=1 too many schedulers in a row have crashed while running the job"
-		assert.Equal(t, skipsIn(&s.output), want)
+		assert.Equal(t, loggedSkips(&s.logs), want)
 	})
 }
 
 func TestSkippedTickDoesNotRunAfterDeadlineIsRaised(t *testing.T) {
 	t.Parallel()
 	raise := func(j *Job) { j.CatchUp = CatchUpOne }
-	start := (*stage).start
-	tests := map[string]steps{
+	for name, change := range map[string]steps{
 		"reload":    {80: reload(raise)},
-		"restart":   {75: stopAll, 78: func(s *stage) { raise(&s.job) }, 80: start},
-		"rename":    {75: stopAll, 78: func(s *stage) { raise(&s.job); editName(&s.job) }, 80: start},
-		"data loss": {72: emptyRedis, 80: reload(raise)},
-	}
-	for name, change := range tests {
-		forBothKinds(t, name, func(t *testing.T, server *fakeServer, _ *logbook, isLeader bool) {
-			s := newStage(t, server, Job{CatchUp: CatchUpNone}, isLeader)
+		"restart":   {75: stopAll, 80: startWith(raise)},
+		"rename":    {75: stopAll, 80: startWith(raise, editName)},
+		"data loss": {72: flushRedis, 80: reload(raise)},
+	} {
+		runCaseForEachKind(t, name, func(t *testing.T, server *fakeServer, _ *runLog, isLeader bool) {
+			s := newScenario(t, server, Job{CatchUp: CatchUpNone, Leader: isLeader})
 			defer s.close()
 			s.start()
-			s.play(steps{50: stopAll, 70: start})
-			s.at(71)
-			require.Contains(t, skipsIn(&s.output), "first=01:00 last=01:00")
+			s.play(steps{50: stopAll, 70: startOne})
+			sleepUntil(71 * time.Second)
+			require.Contains(t, loggedSkips(&s.logs), "first=01:00 last=01:00")
 
 			s.play(change)
 
-			s.at(119)
-			assert.Equal(t, strings.Count(s.String(), "run ok"), 0)
-			s.at(170)
+			sleepUntil(119 * time.Second)
+			assert.NotContains(t, s.String(), "run ok")
+			sleepUntil(170 * time.Second)
 			assert.Equal(t, strings.Count(s.String(), "run ok"), 1, "the next tick runs")
 		})
 	}
@@ -153,29 +159,31 @@ func TestSkippedTickDoesNotRunAfterDeadlineIsRaised(t *testing.T) {
 func TestTickIsEitherClaimedOrRecordedAsMissed(t *testing.T) {
 	t.Parallel()
 	for name, isClaimFirst := range map[string]bool{"claim first": true, "record first": false} {
-		forBothKinds(t, name, func(t *testing.T, server *fakeServer, l *logbook, isLeader bool) {
+		runCaseForEachKind(t, name, func(t *testing.T, server *fakeServer, _ *runLog, isLeader bool) {
 			ctx := t.Context()
 			locks, err := lockkeeper.New(server.Memory, lockkeeper.Config{})
 			require.NoError(t, err)
 			defer locks.Close(ctx)
-			scheduler, err := New(locks, Config{Name: testSchedule}, l.job("a", Job{Name: "report", When: Every(time.Minute), Leader: isLeader}, 0))
+			job := Job{Name: "report", When: Every(time.Minute), Leader: isLeader, Run: doNothing}
+			scheduler, err := New(locks, Config{Name: testSchedule}, job)
 			require.NoError(t, err)
-			r := scheduler.job("report")
-			seen, err := r.join(ctx)
+
+			runner := scheduler.job("report")
+			seen, err := runner.join(ctx)
 			require.NoError(t, err)
 			time.Sleep(70 * time.Second)
-			run, err := r.next(ctx)
+			run, err := runner.next(ctx)
 			require.NoError(t, err)
-			lease, err := r.lock.Try(ctx)
+			lease, err := runner.lock.Try(ctx)
 			require.NoError(t, err)
 
 			if isClaimFirst {
-				_, err = r.claim(ctx, lease, &run)
+				_, err = runner.claim(ctx, lease, &run)
 				require.NoError(t, err)
 			}
-			isRecorded, err := r.store.RecordMissed(ctx, r.Name, run.Number, seen)
+			isRecorded, err := runner.store.RecordMissed(ctx, runner.Name, run.Number, seen)
 			require.NoError(t, err)
-			isClaimed, err := r.claim(ctx, lease, &run) // idempotent
+			isClaimed, err := runner.claim(ctx, lease, &run) // idempotent
 			require.NoError(t, err)
 
 			assert.Equal(t, isRecorded, !isClaimFirst)
